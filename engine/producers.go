@@ -169,7 +169,7 @@ func (ps *producers) checkTxn(p *producer, id int64, epoch int16, c Checks, vs *
 	case !c.Verify:
 		return nil
 	}
-	return vs.check(id, c.Guard, leaderEpoch)
+	return vs.check(id, epoch, c.Guard, leaderEpoch)
 }
 
 // follows reports whether a batch has the next sequence of its producer.
@@ -200,6 +200,12 @@ func (p *producer) checkMarker(m *Marker) error {
 		return wire.TransactionCoordinatorFenced
 	}
 	return nil
+}
+
+// repeated reports whether the marker was written before. The first one with an epoch for each
+// transaction raises the epoch of p.
+func (m *Marker) repeated(p *producer) bool {
+	return p != nil && m.Version >= 2 && m.ProducerEpoch == p.epoch && p.txnFirst < 0 && m.ProducerEpoch != math.MaxInt16
 }
 
 // apply updates the state after an appended batch, and cannot fail. Batches of clients were checked

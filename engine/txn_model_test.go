@@ -54,6 +54,7 @@ type txnEntry struct {
 	marker        bool
 	commit        bool
 	coordinator   int32
+	repeated      bool // a marker that was written before
 	settled       bool // the log was opened since, so it may treat the marker as committed
 }
 
@@ -114,14 +115,14 @@ func (m *txnModel) producer(pid int64) txnProducer {
 }
 
 // guardHolds reports whether no batch of a transaction and no marker of the producer came since the
-// question, except the marker that the client did not wait for.
+// question, except late ones, and the marker that the client did not wait for.
 func (m *txnModel) guardHolds(pid int64) bool {
 	g, ok := m.guards[pid]
 	if !ok {
 		return false
 	}
 	for _, e := range m.log[min(g.at, len(m.log)):] {
-		if e.pid == pid && e.transactional && !(g.bump && e.marker && e.epoch == g.epoch) {
+		if e.pid == pid && e.transactional && e.epoch >= g.epoch && !e.repeated && !(g.bump && e.marker && e.epoch == g.epoch) {
 			return false
 		}
 	}
@@ -321,7 +322,7 @@ func (m *txnModel) want(p txnProducer, e txnEntry, c Checks) (*txnEntry, error) 
 	if p.known && e.epoch < p.epoch {
 		return nil, wire.InvalidProducerEpoch
 	}
-	if e.transactional && !(p.open >= 0 && p.epoch == e.epoch) && !(held && c.Guard == g.guard) {
+	if e.transactional && !(p.open >= 0 && p.epoch == e.epoch) && !(held && c.Guard == g.guard && e.epoch >= g.epoch) {
 		return nil, wire.InvalidTxnState
 	}
 	if held && !p.known && (e.first > g.low || g.bump && e.first != 0) {
@@ -382,7 +383,8 @@ func (m *txnModel) end(pid int64) {
 			m.count[want.(wire.Code).String()]++
 			continue
 		}
-		m.log = append(m.log, txnEntry{base: at, last: at, pid: k.ProducerID, epoch: k.ProducerEpoch, transactional: true, marker: true, commit: k.Commit, coordinator: k.CoordinatorEpoch})
+		m.log = append(m.log, txnEntry{base: at, last: at, pid: k.ProducerID, epoch: k.ProducerEpoch, transactional: true, marker: true, commit: k.Commit, coordinator: k.CoordinatorEpoch,
+			repeated: p.known && k.Version == 2 && k.ProducerEpoch == p.epoch && p.open < 0})
 		at++
 		if p.open >= 0 {
 			m.count[map[bool]string{true: "commit", false: "abort"}[k.Commit]]++

@@ -137,26 +137,36 @@ func (vs *txnState) expire(now, after int64) {
 	}
 }
 
-// end makes the guard of the batch's producer invalid. There is one exception. The client of a
-// producer with epochBump begins its next transaction before the marker of the last one is written,
-// and that marker has the epoch of the next transaction already.
+// end makes the guard of the batch's producer invalid. The next transaction of a producer may begin
+// before the last one is complete here. So late batches and markers with an earlier epoch do not
+// count. Nor does the marker of the last transaction of a producer with epochBump, which has the epoch
+// of the next one already.
 func (vs *txnState) end(b record.Batch) {
 	if vs == nil {
 		return
 	}
-	if v := vs.byID[b.ProducerID()]; v != nil && !(v.epochBump && b.Control() && b.ProducerEpoch() == v.epoch) {
+	v := vs.byID[b.ProducerID()]
+	if v != nil && b.ProducerEpoch() >= v.epoch && !(v.epochBump && b.Control() && b.ProducerEpoch() == v.epoch) {
 		delete(vs.byID, b.ProducerID())
 	}
 }
 
+// of returns the open verification of a producer, or nil.
+func (vs *txnState) of(producerID int64) *verification {
+	if vs == nil {
+		return nil
+	}
+	return vs.byID[producerID]
+}
+
 // check decides whether a producer may begin a transaction with this guard.
-func (vs *txnState) check(producerID int64, g Guard, leaderEpoch int32) error {
+func (vs *txnState) check(producerID int64, epoch int16, g Guard, leaderEpoch int32) error {
 	if vs == nil {
 		return wire.InvalidTxnState
 	}
 	v := vs.byID[producerID]
 	switch {
-	case v == nil || g == 0 || v.guard != g:
+	case v == nil || g == 0 || v.guard != g, epoch < v.epoch:
 		return wire.InvalidTxnState
 	case v.leaderEpoch != leaderEpoch:
 		// Another leader may have written a marker that this log does not have. The client asks
@@ -215,9 +225,19 @@ func (l *Log) appendMarkersLocked(ms []Marker, leaderEpoch int32, now int64, err
 	}
 	o.producers.checkMarkers(ms, errs)
 	var b []byte
+	var kept map[int64]*verification // repeated markers end no verification
 	for i := range ms {
 		if errs[i] == nil {
 			m := ms[i].Marker
+			if v := l.mu.txns.of(m.ProducerID); v != nil {
+				if !ms[i].repeated(o.producers.byID[m.ProducerID]) {
+					v = nil
+				}
+				if kept == nil {
+					kept = map[int64]*verification{}
+				}
+				kept[m.ProducerID] = v
+			}
 			m.Timestamp = now
 			b, _ = record.AppendControl(b, m)
 		}
@@ -228,6 +248,11 @@ func (l *Log) appendMarkersLocked(ms []Marker, leaderEpoch int32, now int64, err
 	base := l.logEnd.Load()
 	if want, err = l.stampAndAppendLocked(o, b, base, leaderEpoch, now); err != nil || want&awaitedJobs != 0 {
 		return a, 0, want, err
+	}
+	for id, v := range kept {
+		if v != nil {
+			l.mu.txns.byID[id] = v
+		}
 	}
 	return Appended{BaseOffset: base, LastOffset: l.logEnd.Load() - 1, LogAppendTime: record.NoTimestamp, LogStart: l.logStart.Load()}, len(b), want, nil
 }
