@@ -268,6 +268,7 @@ func (n *Node) open() (err error) {
 	n.copySettings()
 	n.flusher = replica.NewFlusher(replica.FlusherOptions{
 		Go:    n.workers.flush.Go,
+		Next:  n.workers.flush.Next,
 		Rest:  n.workers.rest.Go,
 		Later: n.later,
 		Clock: n.metrics.now,

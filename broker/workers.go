@@ -1,9 +1,10 @@
 package broker
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
+
+	"github.com/millrace/millrace/internal/sleep"
 )
 
 // workers are pools of goroutines for work that must not run on an event loop. Each pool has a
@@ -24,7 +25,7 @@ func newWorkers() *workers {
 	w.files.max = filesAtOnce
 	w.flush.max = 8
 	w.rest.max = 1
-	w.check.max = runtime.GOMAXPROCS(0)
+	w.check.max = sleep.Cores()
 	w.cold.max = 16
 	return w
 }
@@ -72,13 +73,14 @@ type pool struct {
 	max int
 
 	mu      sync.Mutex
-	wake    sync.Cond
 	idled   sync.Cond // signalled when a goroutine becomes idle or ends
 	queue   []func()  // ring buffer with n jobs, the first at queue[head]
 	head, n int
 	given   uint64 // number of jobs until now
 	started int
-	idle    int
+	// idle has the goroutines that wait for a job. The last one is woken first, so that a steady
+	// load keeps few of them busy.
+	idle    []*sleep.Signal
 	stopped bool
 }
 
@@ -90,8 +92,37 @@ func (p *pool) Go(job func()) {
 		job()
 		return
 	}
-	if p.wake.L == nil {
-		p.wake.L, p.idled.L = &p.mu, &p.mu
+	p.pushLocked(job)
+	var worker *sleep.Signal
+	switch last := len(p.idle) - 1; {
+	case last >= 0:
+		worker, p.idle = p.idle[last], p.idle[:last]
+	case p.started < p.max:
+		p.started++
+		go p.run()
+	}
+	p.mu.Unlock()
+	if worker != nil {
+		worker.Set()
+	}
+}
+
+// Next is Go for the last step of a job of this pool. It wakes no goroutine, because that of the
+// caller is about to be free.
+func (p *pool) Next(job func()) {
+	p.mu.Lock()
+	if p.started == 0 { // the pool has stopped
+		p.mu.Unlock()
+		job()
+		return
+	}
+	p.pushLocked(job)
+	p.mu.Unlock()
+}
+
+func (p *pool) pushLocked(job func()) {
+	if p.idled.L == nil {
+		p.idled.L = &p.mu
 	}
 	if p.n == len(p.queue) {
 		p.grow()
@@ -99,16 +130,6 @@ func (p *pool) Go(job func()) {
 	p.queue[(p.head+p.n)%len(p.queue)] = job
 	p.n++
 	p.given++
-	switch {
-	case p.idle >= p.n:
-		p.wake.Signal()
-	case p.started < p.max:
-		p.started++
-		go p.run()
-	case p.idle > 0:
-		p.wake.Signal()
-	}
-	p.mu.Unlock()
 }
 
 func (p *pool) grow() {
@@ -120,6 +141,7 @@ func (p *pool) grow() {
 }
 
 func (p *pool) run() {
+	wake := sleep.NewSignal()
 	p.mu.Lock()
 	for {
 		for p.n == 0 {
@@ -129,10 +151,11 @@ func (p *pool) run() {
 				p.mu.Unlock()
 				return
 			}
-			p.idle++
+			p.idle = append(p.idle, wake)
 			p.idled.Broadcast()
-			p.wake.Wait()
-			p.idle--
+			p.mu.Unlock()
+			wake.Wait()
+			p.mu.Lock()
 		}
 		job := p.queue[p.head]
 		p.queue[p.head] = nil
@@ -140,6 +163,7 @@ func (p *pool) run() {
 		p.n--
 		p.mu.Unlock()
 		job()
+		wake.Yield()
 		p.mu.Lock()
 	}
 }
@@ -149,7 +173,7 @@ func (p *pool) run() {
 func (p *pool) wait() (given uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for p.n > 0 || p.idle < p.started {
+	for p.n > 0 || len(p.idle) < p.started {
 		p.idled.Wait()
 	}
 	return p.given
@@ -158,9 +182,10 @@ func (p *pool) wait() (given uint64) {
 func (p *pool) stop() {
 	p.mu.Lock()
 	p.stopped = true
-	if p.wake.L != nil {
-		p.wake.Broadcast()
+	for _, worker := range p.idle {
+		worker.Set()
 	}
+	p.idle = nil
 	for p.started > 0 {
 		p.idled.Wait()
 	}

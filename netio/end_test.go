@@ -295,13 +295,13 @@ type otherLoop struct {
 }
 
 func TestListenFailsWhenGnetIsBuiltDifferently(t *testing.T) {
-	_, err := epollOf(&otherLoop{poller: struct{ descriptor int }{3}})
+	_, _, err := pollerOf(&otherLoop{poller: struct{ descriptor int }{3}})
 	if err == nil || !strings.Contains(err.Error(), gnetVersion) || !strings.Contains(err.Error(), "eventloop.poller.fd") {
 		t.Errorf("error: %v", err)
 	}
 	s, _ := serve(t, funcs{}, nil)
 	for _, l := range s.engine.(*engine).loops {
-		if fd, err := epollOf(l.handle); err != nil || fd != l.epoll {
+		if fd, _, err := pollerOf(l.handle); err != nil || fd != l.epoll {
 			t.Errorf("epoll descriptor %d, %v", fd, err)
 		}
 	}

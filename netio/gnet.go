@@ -9,9 +9,12 @@ import (
 	"os"
 	"reflect"
 	"runtime/debug"
+	"sync/atomic"
 
 	"github.com/panjf2000/gnet/v2"
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/sleep"
 )
 
 // engine is gnet's event loops. Only this file names gnet.
@@ -41,6 +44,11 @@ type gnetLoop struct {
 	handle gnet.EventLoop
 	epoll  int // epoll instance of the loop
 	loop   *loop
+	input  *sleep.Input // of epoll
+	// hasTasks is a field of gnet. While it is 1, a new task causes no event.
+	hasTasks *int32
+	sentinel net.Conn // the other end
+	poked    bool     // the sentinel has an unread byte; owned by the loop's goroutine
 }
 
 type sentinel struct{ loop *loop }
@@ -90,33 +98,37 @@ func (e *engine) attachLoop(l *loop) error {
 	if err != nil {
 		return fmt.Errorf("gnet: %w", err)
 	}
-	g := &gnetLoop{handle: conn.EventLoop(), loop: l}
+	g := &gnetLoop{handle: conn.EventLoop(), loop: l, sentinel: ends[1]}
 	for _, other := range e.loops {
 		if other.handle == g.handle {
 			return fmt.Errorf("gnet %s gives out its loops in another way than %s, for which netio is written", loadedGnet(), gnetVersion)
 		}
 	}
-	if g.epoll, err = epollOf(g.handle); err != nil {
+	if g.epoll, g.hasTasks, err = pollerOf(g.handle); err != nil {
 		return err
 	}
 	if err := g.watch(conn.Fd(), unix.EPOLLIN|unix.EPOLLPRI); err != nil {
 		return fmt.Errorf("gnet %s does not keep its sockets where %s does, for which netio is written: %w", loadedGnet(), gnetVersion, err)
+	}
+	if g.input, err = sleep.NewInput(g.epoll); err != nil {
+		return err
 	}
 	e.loops = append(e.loops, g)
 	l.waker, l.transport = g, g
 	return nil
 }
 
-// epollOf reads the descriptor of a loop's epoll instance from private fields of gnet. netio needs
-// it to pause reading.
-func epollOf(handle gnet.EventLoop) (fd int, err error) {
+// pollerOf finds two private fields of gnet, which netio only reads. It needs them to pause reading
+// and to wait for events.
+func pollerOf(handle gnet.EventLoop) (fd int, hasTasks *int32, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			fd, err = -1, fmt.Errorf("gnet %s is built in another way than %s, for which netio is written: eventloop.poller.fd: %v", loadedGnet(), gnetVersion, p)
+			fd, err = -1, fmt.Errorf("gnet %s is built in another way than %s, for which netio is written: eventloop.poller.fd and wakeupCall: %v", loadedGnet(), gnetVersion, p)
 		}
 	}()
-	poller := reflect.Indirect(reflect.ValueOf(handle)).FieldByName("poller")
-	return int(poller.Elem().FieldByName("fd").Int()), nil
+	poller := reflect.Indirect(reflect.ValueOf(handle)).FieldByName("poller").Elem()
+	flag := poller.FieldByName("wakeupCall").Addr().Convert(reflect.TypeFor[*int32]())
+	return int(poller.FieldByName("fd").Int()), (*int32)(flag.UnsafePointer()), nil
 }
 
 // loadedGnet returns the version of gnet in this program.
@@ -174,6 +186,9 @@ func (e *engine) stop() {
 	if err := e.client.Stop(); err != nil {
 		e.server.log.Debug("gnet has stopped", "err", err)
 	}
+	for _, g := range e.loops {
+		g.input.Close()
+	}
 	for _, c := range e.ends {
 		_ = c.Close()
 	}
@@ -190,7 +205,25 @@ func (g *gnetLoop) wake() {
 // Run implements gnet.Runnable. It runs after wake.
 func (g *gnetLoop) Run(context.Context) error {
 	g.loop.pass()
+	if !g.input.Frequent() && !g.poked {
+		// A task cannot call await. A byte for the sentinel makes the loop call it next.
+		g.poked = true
+		_, _ = g.sentinel.Write(oneByte[:]) // after an error gnet waits by itself
+	}
 	return nil
+}
+
+var oneByte [1]byte
+
+// await returns when gnet has an event to handle. So gnet does not wait by itself: it would yield
+// before each wait, which wakes another thread, and keep its processor however long it waits.
+//
+// gnet may have read more events than it has handled. Those of sockets are reported again. That of
+// its tasks is reported only once, so await looks at hasTasks.
+func (g *gnetLoop) await() {
+	if atomic.LoadInt32(g.hasTasks) == 0 {
+		_ = g.input.Wait(0) // after an error gnet waits by itself
+	}
 }
 
 // watch sets the events that gnet's loop gets for a socket. This agrees with gnet's own state as
@@ -231,10 +264,16 @@ func (e *events) OnOpen(conn gnet.Conn) ([]byte, gnet.Action) {
 func (e *events) OnTraffic(conn gnet.Conn) gnet.Action {
 	// Taking all bytes returns gnet's read buffer itself and not a copy.
 	p, _ := conn.Next(-1)
-	if c, ok := conn.Context().(*Conn); ok {
+	switch c := conn.Context().(type) {
+	case *Conn:
 		c.loop.beginEvent(c)
 		c.feed(p, len(p) == readBuffer)
 		c.loop.end()
+		c.loop.transport.(*gnetLoop).await()
+	case sentinel:
+		g := c.loop.transport.(*gnetLoop)
+		g.poked = false
+		g.await()
 	}
 	return gnet.None
 }

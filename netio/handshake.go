@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/sleep"
 )
 
 // handshakes runs the TLS handshakes of new connections, each on a goroutine of its own. An event
@@ -71,7 +72,7 @@ type handshake struct {
 }
 
 func (h *handshakes) init() {
-	h.turns = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
+	h.turns = make(chan struct{}, max(sleep.Cores()/2, 1))
 }
 
 // enter registers a new connection. It waits while there is no room. It returns nil after stop.

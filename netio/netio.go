@@ -34,11 +34,12 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/internal/sleep"
 )
 
 // Handler gets the events of all connections. Each call for a connection runs on its event loop and
@@ -140,7 +141,7 @@ func (o Options) withDefaults() Options {
 			*p = v
 		}
 	}
-	def(&o.Loops, runtime.GOMAXPROCS(0))
+	def(&o.Loops, sleep.Cores())
 	def(&o.MaxFrame, 100<<20)
 	def(&o.MaxQueued, 512)
 	def(&o.flushBudget, 4<<20)

@@ -10,6 +10,8 @@ import (
 type FlusherOptions struct {
 	// Go runs a flush, on a small pool outside the event loops.
 	Go func(job func())
+	// Next is Go for the last step of a flush. The job may run on the same goroutine. nil means Go.
+	Next func(job func())
 	// Rest runs a flush that no request waits for, one after the other. nil means Go.
 	Rest func(job func())
 	// Later runs job about LazyAfter from now. It is used for the background flushes of
@@ -32,8 +34,9 @@ const (
 )
 
 // osFlushBytes is how much a partition of an `os` topic appends before a background flush. It keeps
-// the part of the log that a recovery scans below 64 MiB.
-const osFlushBytes = 24 << 20
+// the part of the log that a recovery scans short. It also keeps each flush of the disk's cache short:
+// allocations and rolls wait behind it.
+const osFlushBytes = 4 << 20
 
 // Flusher groups the flushes of partitions. Each partition has at most one running flush, which
 // covers everything that was appended before it began. Durable partitions of the same log directory
@@ -55,6 +58,9 @@ type Flusher struct {
 
 // NewFlusher returns a flusher.
 func NewFlusher(o FlusherOptions) *Flusher {
+	if o.Next == nil {
+		o.Next = o.Go
+	}
 	if o.Rest == nil {
 		o.Rest = o.Go
 	}

@@ -88,10 +88,13 @@ func (g *group) commit() {
 	g.running = len(g.next) > 0
 	again := g.running
 	g.mu.Unlock()
-	if again {
-		o.Go(g.run)
-	}
-	if alone != nil {
+	switch {
+	case alone != nil:
+		if again {
+			o.Go(g.run)
+		}
 		alone.flush()
+	case again:
+		o.Next(g.run)
 	}
 }

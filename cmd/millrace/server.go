@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/sleep"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/quorum"
 )
@@ -129,6 +130,7 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 	if err != nil {
 		return err
 	}
+	sleep.Reserve()
 	broken := make(chan error, 1)
 	node, err := broker.Start(broker.Options{
 		Config:  cfg,

@@ -21,12 +21,12 @@ package coord
 
 import (
 	"log/slog"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 	"unicode/utf16"
 
+	"github.com/millrace/millrace/internal/sleep"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -132,7 +132,7 @@ type state interface {
 // init prepares a runner without shards. A shard starts when it is first used, or by Load.
 func (r *runner) init(topic string, k kind, o Options) {
 	r.o, r.topic, r.kind, r.shards = o.withDefaults(), topic, k, map[int32]*shard{}
-	loads := max(1, runtime.GOMAXPROCS(0)/2)
+	loads := max(1, sleep.Cores()/2)
 	if r.o.Simulation != nil {
 		loads = 1 // on every machine
 	}

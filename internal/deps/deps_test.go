@@ -62,6 +62,7 @@ var packages = []rule{
 	{0, "internal/invariant", ""},
 	{0, "internal/vfs", ""},
 	{0, "internal/deadline", ""},
+	{0, "internal/sleep", ""},
 	{0, "internal/brokerproc", ""}, // brokers as child processes, for the demo, bench and tests
 	{0, "internal/deps", ""},
 	{0, "internal/legacytest", ""}, // message sets of formats 0 and 1 for the tests of all packages

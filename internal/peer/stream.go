@@ -8,7 +8,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -32,10 +31,10 @@ const (
 // Stream is one connection between two brokers, with or without TLS. One goroutine reads, and one
 // sends in Talk. Without TLS other goroutines may send in its place with Visit.
 type Stream struct {
-	conn net.Conn
-	raw  syscall.RawConn // nil with TLS
-	r    *bufio.Reader
-	body []byte
+	conn   *tls.Conn // nil without TLS
+	socket *socket   // nil with TLS
+	r      *bufio.Reader
+	body   []byte
 
 	turn sync.Mutex // held while sending; guards the fields below
 	out  []byte     // buffer for outgoing frames
@@ -44,35 +43,42 @@ type Stream struct {
 	rest    []byte // the part of out that a visit could not send
 	// spoke is set when something was sent since the last tick, and while rest is not empty.
 	spoke bool
-	over  bool     // Close was called
-	once  struct { // arguments and results of send, kept here to avoid a closure for each call
-		send  func(fd uintptr)
-		bytes []byte
-		flags int
-		n     int
-		err   error
-	}
+	over  bool // Close was called
 }
 
 // NewStream returns a stream that owns the connection.
 func NewStream(conn net.Conn) (*Stream, error) {
-	s := &Stream{conn: conn, r: bufio.NewReaderSize(conn, readBuffer)}
-	s.once.send = s.send
 	switch c := conn.(type) {
 	case *tls.Conn:
-		return s, nil
+		return &Stream{conn: c, r: bufio.NewReaderSize(timedReader{c}, readBuffer)}, nil
 	case *net.TCPConn:
-		var err error
-		s.raw, err = c.SyscallConn()
-		return s, err
+		s, err := takeSocket(c)
+		if err != nil {
+			return nil, err
+		}
+		return &Stream{socket: s, r: bufio.NewReaderSize(s, readBuffer)}, nil
 	}
 	return nil, fmt.Errorf("peer: %T is not a TCP connection", conn)
 }
 
+// timedReader waits at most Silence for bytes.
+type timedReader struct{ conn net.Conn }
+
+func (r timedReader) Read(p []byte) (int, error) {
+	if err := r.conn.SetReadDeadline(time.Now().Add(Silence)); err != nil {
+		return 0, err
+	}
+	return r.conn.Read(p)
+}
+
 // Close ends the stream, so Read and Write return. A later visit takes no frames, which belong to
 // the next stream. Any goroutine may call it that does not hold turn.
-func (s *Stream) Close() error {
-	err := closeNow(s.conn)
+func (s *Stream) Close() (err error) {
+	if s.socket != nil {
+		err = s.socket.close()
+	} else {
+		err = closeNow(s.conn)
+	}
 	s.turn.Lock()
 	s.over = true
 	s.turn.Unlock()
@@ -81,9 +87,6 @@ func (s *Stream) Close() error {
 
 // Read returns the next frame. The body is valid until the next call.
 func (s *Stream) Read() (h Header, body []byte, err error) {
-	if err := s.conn.SetReadDeadline(time.Now().Add(Silence)); err != nil {
-		return h, nil, err
-	}
 	head, err := s.r.Peek(HeaderSize)
 	if err != nil {
 		return h, nil, err
@@ -94,6 +97,17 @@ func (s *Stream) Read() (h Header, body []byte, err error) {
 	if _, err = s.r.Discard(HeaderSize); err != nil {
 		return h, nil, err
 	}
+	// do not keep the memory of one large batch
+	if cap(s.body) > 4*bodyStep && h.Length <= bodyStep {
+		s.body = nil
+	}
+	if h.Length <= readBuffer { // such a body needs no copy
+		if body, err = s.r.Peek(h.Length); err != nil {
+			return h, nil, err
+		}
+		_, err = s.r.Discard(h.Length)
+		return h, slices.Clip(body), err
+	}
 	s.body = s.body[:0]
 	for len(s.body) < h.Length {
 		n := min(h.Length-len(s.body), bodyStep)
@@ -103,15 +117,6 @@ func (s *Stream) Read() (h Header, body []byte, err error) {
 		if _, err = io.ReadFull(s.r, s.body[at:]); err != nil {
 			return h, nil, err
 		}
-		if len(s.body) < h.Length {
-			if err = s.conn.SetReadDeadline(time.Now().Add(Silence)); err != nil {
-				return h, nil, err
-			}
-		}
-	}
-	// do not keep the memory of one large batch
-	if cap(s.body) > 4*bodyStep && h.Length <= bodyStep {
-		s.body = slices.Clone(s.body)
 	}
 	return h, s.body, nil
 }
@@ -129,41 +134,20 @@ func (s *Stream) More() bool {
 	return err != nil || s.r.Buffered() >= HeaderSize+h.Length
 }
 
-// try sends as much as the socket takes at once. The caller holds turn.
-func (s *Stream) try(b []byte, flags int) (n int, err error) {
-	s.once.bytes, s.once.flags, s.once.n = b, flags, 0 // send is not called for a closed connection
-	if err = s.raw.Control(s.once.send); err == nil {
-		err = s.once.err
-	}
-	s.once.bytes = nil
-	return s.once.n, err
-}
-
-func (s *Stream) send(fd uintptr) {
-	o := &s.once
-	o.n, o.err = unix.SendmsgN(int(fd), o.bytes, nil, nil, o.flags|unix.MSG_NOSIGNAL|unix.MSG_DONTWAIT)
-	if o.err != nil {
-		o.n = 0
-	}
-	if o.err == unix.EAGAIN || o.err == unix.EINTR {
-		o.err = nil
-	}
-}
-
 // Write sends frames. The body of the last one may be in a file, which goes by sendfile. The caller
 // keeps the slice. It holds turn, or Talk has not begun.
 func (s *Stream) Write(frames []byte, file vfs.Slice) error {
-	if s.raw == nil {
+	if s.socket == nil {
 		return s.encrypt(frames, file)
 	}
 	flags := 0
 	if file.Length > 0 {
 		flags = unix.MSG_MORE
 	}
-	n, err := s.try(frames, flags)
+	n, err := s.socket.try(frames, flags)
 	if err == nil && n < len(frames) {
 		frames = frames[n:]
-		err = s.push(len(frames), func(fd, from int) (int, error) {
+		err = s.socket.push(len(frames), func(fd, from int) (int, error) {
 			return unix.SendmsgN(fd, frames[from:], nil, nil, flags|unix.MSG_NOSIGNAL)
 		})
 	}
@@ -177,7 +161,7 @@ func (s *Stream) Write(frames []byte, file vfs.Slice) error {
 		}
 		return s.Write(b, vfs.Slice{})
 	}
-	return s.push(file.Length, func(fd, from int) (int, error) {
+	return s.socket.push(file.Length, func(fd, from int) (int, error) {
 		offset := file.Position + int64(from)
 		n, err := unix.Sendfile(fd, file.Fd(), &offset, file.Length-from)
 		if n == 0 && err == nil {
@@ -210,32 +194,4 @@ func (s *Stream) encrypt(frames []byte, file vfs.Slice) error {
 		}
 	}
 	return nil
-}
-
-// push calls send until length bytes have left, and waits while the socket is full.
-func (s *Stream) push(length int, send func(fd, from int) (int, error)) (err error) {
-	for sent := 0; sent < length && err == nil; {
-		if err := s.conn.SetWriteDeadline(time.Now().Add(Silence)); err != nil {
-			return err
-		}
-		werr := s.raw.Write(func(fd uintptr) bool {
-			var n int
-			n, err = send(int(fd), sent)
-			if n > 0 {
-				sent += n
-			}
-			if err == unix.EINTR {
-				err = nil
-			}
-			if err == unix.EAGAIN {
-				err = nil
-				return false
-			}
-			return true
-		})
-		if err == nil {
-			err = werr
-		}
-	}
-	return err
 }

@@ -110,7 +110,7 @@ func TestLateVisit(t *testing.T) {
 	if left = 100; !a.Visit(next) {
 		t.Error("an idle connection has not taken all frames")
 	}
-	if err := a.conn.Close(); err != nil {
+	if err := a.socket.close(); err != nil {
 		t.Fatal(err)
 	}
 	if left = 1; a.Visit(next) { // less than the last time, of which nothing leaves

@@ -68,7 +68,7 @@ func (s *Stream) sendAll(next Next) error {
 // Visit sends small frames in the place of Talk, on the goroutine that has just produced them,
 // which saves a switch of threads. It does not wait. If it returns false, the caller wakes Talk.
 func (s *Stream) Visit(next Next) bool {
-	if s.raw == nil || !s.turn.TryLock() {
+	if s.socket == nil || !s.turn.TryLock() {
 		return false // writing with TLS may wait, and Talk may already have called next
 	}
 	defer s.turn.Unlock()
@@ -80,7 +80,7 @@ func (s *Stream) Visit(next Next) bool {
 		s.keep(frames)
 		if len(frames) > 0 {
 			s.spoke = true
-			if n, err := s.try(frames, 0); err != nil || n < len(frames) {
+			if n, err := s.socket.try(frames, 0); err != nil || n < len(frames) {
 				s.rest = frames[n:] // Talk gets the same error
 				return false
 			}

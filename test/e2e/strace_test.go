@@ -227,7 +227,7 @@ func TestFetchMovesPayloadOnlyBySendfile(t *testing.T) {
 // them uses a file.
 var network = map[string]bool{"epoll_pwait": true, "epoll_wait": true, "epoll_ctl": true, "read": true, "recvfrom": true, "sendmsg": true, "sendto": true, "writev": true,
 	"write": true, "futex": true, "nanosleep": true, "sched_yield": true, "getpid": true, "tgkill": true, "rt_sigreturn": true, "restart_syscall": true,
-	"rt_sigprocmask": true, "clock_nanosleep": true, "timer_settime": true, "ioctl": true}
+	"rt_sigprocmask": true, "clock_nanosleep": true, "timer_settime": true, "ioctl": true, "ppoll": true, "clone": true, "gettid": true, "sigaltstack": true}
 
 // In os mode an append needs one pwrite, besides the calls that receive the request and send the
 // response.
@@ -235,7 +235,7 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 	needStrace(t)
 	b := start(t, t.TempDir(), 0)
 	create(t, b, "quick", 1, map[string]string{"millrace.durability": "os"})
-	fill(t, b, "quick", 10_000, 1000, 100_000) // skips the first steps of preallocation
+	fill(t, b, "quick", 1000, 1000, 100_000) // skips the first allocations, and causes no flush
 	cl := b.client(kgo.DefaultProduceTopic("quick"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	one := func() {
 		if err := cl.ProduceSync(within(t, 10*time.Second), &kgo.Record{Value: make([]byte, 1000)}).FirstErr(); err != nil {
@@ -256,6 +256,7 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 		switch file := c.file(); {
 		case (c.name == "pwrite64" || c.name == "pwritev") && strings.HasSuffix(file, ".log"):
 			writes++
+		case c.name == "mmap" && strings.Contains(c.args, "MAP_ANONYMOUS"): // memory of the runtime
 		case !network[c.name] || strings.HasPrefix(file, "/") && c.name != "epoll_ctl":
 			touched[c.name+" "+filepath.Base(file)]++
 		}
