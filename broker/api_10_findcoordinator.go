@@ -47,7 +47,7 @@ func (n *Node) handleFindCoordinator(c *call) {
 		c.fail(errTooManyGroups)
 		return
 	}
-	im := n.image()
+	im := n.member.Applied() // in a newer image the coordinator may not know its role yet
 	switch {
 	case !c.findsAny(req):
 		n.answerFindCoordinator(c, req, "", nil)

@@ -36,7 +36,7 @@ type SenderOptions struct {
 	// Wake is called when Next has frames again after it had none. It must not block or call back,
 	// because locks may be held.
 	Wake func()
-	// Later asks for a call of Tick within a few milliseconds. A high watermark has moved, and
+	// Later asks for a call of Tick after a short delay. A high watermark has moved, and
 	// records that carry it may follow. Without Later it is sent at once. The rules of Wake apply.
 	Later func()
 }
@@ -521,7 +521,7 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 			return h, slice, nil, err
 		}
 		var base, next int64
-		records, base, next, err = wholeBatches(slice, wait)
+		records, base, next, err = wholeBatches(slice, slice.Asked || from >= p.highWatermark.Load(), wait)
 		if err == nil && len(records) == 0 {
 			records, base, next, err = p.legacyBatches(slice, room, wait)
 			slice.Release()
@@ -550,9 +550,10 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 }
 
 // wholeBatches returns the bytes of a slice that are whole batches, perhaps none, and their first
-// offset and end.
-func wholeBatches(s vfs.Slice, wait bool) (batches []byte, base, end int64, err error) {
-	if !s.Resident() {
+// offset and end. cached means that the slice is known to be in memory, as records are that still wait
+// for a follower.
+func wholeBatches(s vfs.Slice, cached, wait bool) (batches []byte, base, end int64, err error) {
+	if !cached && !s.Resident() {
 		if !wait {
 			return nil, 0, 0, segment.ErrCold
 		}
@@ -654,7 +655,7 @@ func (p *Partition) firstBatch(at *peer.Position) (start, first int64, err error
 		return -1, -1, err
 	}
 	defer s.Release()
-	records, first, _, err := wholeBatches(s, true)
+	records, first, _, err := wholeBatches(s, false, true)
 	if err == nil && len(records) == 0 {
 		_, first, _, err = p.legacyBatches(s, 0, true)
 	}

@@ -22,7 +22,7 @@ func (m *Member) whenImage(ready func(im *meta.Image) bool, then func()) {
 	m.waiting.Lock()
 	m.waiting.list = append(m.waiting.list, w)
 	m.waiting.Unlock()
-	m.wakeWaiters(m.image()) // the image may have come before the waiter was added
+	m.wakeWaiters(m.Applied()) // the image may have come before the waiter was added
 }
 
 // wakeWaiters calls the waiters that accept the new image.

@@ -113,6 +113,7 @@ type Member struct {
 	// uncleanElections counts the partitions while this node was the controller.
 	uncleanElections atomic.Int64
 
+	applied atomic.Pointer[meta.Image] // see Applied
 	waiting struct {
 		sync.Mutex
 		list []*imageWaiter
@@ -164,6 +165,8 @@ func (m *Member) Open(table *replica.Table) (q *quorum.Quorum, err error) {
 		Soon:    m.o.Soon,
 		Visitor: m.o.Visitor,
 		Log:     m.o.Log,
+
+		FollowerReads: m.o.Config.String("replica.selector.class") != "",
 	})
 	defer func() {
 		if err != nil {
@@ -190,12 +193,22 @@ func (m *Member) Open(table *replica.Table) (q *quorum.Quorum, err error) {
 	return m.quorum, err
 }
 
-// image returns the newest cluster image that this node has applied.
+// Applied returns the newest image for which Options.OnImage has returned. The partitions of this
+// node have their roles in it.
+func (m *Member) Applied() *meta.Image {
+	if im := m.applied.Load(); im != nil {
+		return im
+	}
+	return meta.Empty()
+}
+
+// image returns the newest cluster image of this node. Options.OnImage may still be running for it.
 func (m *Member) image() *meta.Image { return m.quorum.Image() }
 
 // onImage passes a new cluster image on. It runs on the quorum's goroutine.
 func (m *Member) onImage(old, new *meta.Image) {
 	m.o.OnImage(old, new)
+	m.applied.Store(new)
 	m.noteUncleanElections(old, new)
 	m.wakeWaiters(new)
 }

@@ -44,9 +44,10 @@ type replicationOptions struct {
 	Dial func(broker int32) (net.Conn, error)
 	// Soon runs f at the end of the current pass of an event loop. It returns false if none is
 	// running. It is netio's Server.Soon; nil: no event loop ever runs f.
-	Soon    func(f func()) bool
-	Visitor *netio.Visitor // of the server for clients; nil: none
-	Log     *slog.Logger
+	Soon          func(f func()) bool
+	Visitor       *netio.Visitor // of the server for clients; nil: none
+	FollowerReads bool           // leaders send consumers to followers
+	Log           *slog.Logger
 }
 
 const (
@@ -54,10 +55,13 @@ const (
 	redialMost  = 500 * time.Millisecond
 	maxStreams  = 1000 // in both directions together; far more than a cluster needs
 
-	// A new high watermark waits at most marksAfter for records that carry it.
-	marksAfter = 5 * time.Millisecond
-	smallBody  = 64 << 10 // in bytes; such a frame is processed within about 20 µs
-	atOnce     = 32       // frames that are processed before the results are sent
+	// A new high watermark waits at most marksAfter for records that carry it, or marksForReaders if
+	// consumers read from followers. Each expiry wakes threads on both brokers.
+	marksAfter      = 50 * time.Millisecond
+	marksForReaders = 5 * time.Millisecond
+
+	smallBody = 80 << 10 // in bytes; such a frame is processed within about 30 µs
+	atOnce    = 32       // frames that are processed before the results are sent
 )
 
 func newReplication(o replicationOptions) *replication {
@@ -261,13 +265,17 @@ func (r *replication) serveOne(conn net.Conn) error {
 	var sender *replica.Sender
 	next := func(dst []byte, wait bool) ([]byte, vfs.Slice, bool) { return sender.Next(dst, wait) }
 	wake, notify := r.waker(s, next)
+	after := marksAfter
+	if r.o.FollowerReads {
+		after = marksForReaders
+	}
 	marks := time.AfterFunc(time.Hour, func() { sender.Tick() })
 	defer marks.Stop()
 	sender = r.o.Table.NewSender(replica.SenderOptions{
 		Follower:    id.Follower,
 		BrokerEpoch: id.BrokerEpoch,
 		Wake:        notify,
-		Later:       func() { marks.Reset(marksAfter) },
+		Later:       func() { marks.Reset(after) },
 	})
 	defer sender.Close()
 	return r.run(s, next, sender.Receive, wake, nil)
