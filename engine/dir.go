@@ -47,7 +47,7 @@ type DirOptions struct {
 	AllProducers int64 // the same for all logs together; 0: 500,000 (about 80 MB)
 	// BudgetPercent limits the space allocated ahead, in percent of the free space. 0: 5.
 	BudgetPercent int
-	// JournalBytes is the size of each file of the journal. 0: they grow from 1 to 16 MiB.
+	// JournalBytes is the size of each file of the journal. 0: they grow from 1 to 8 MiB.
 	JournalBytes int64
 	IdleAfter    int64 // ms without use after which a log closes its files; 0: 60,000
 	// OnOffline is called once, when the directory goes offline. The caller may hold any lock, so

@@ -103,7 +103,7 @@ const (
 	journalGroup = 1 << 20        // largest group
 	journalFirst = int64(1 << 20) // size of the first two files; each following one is four times as large,
 	journalMost  = 8 << 20        // up to this size
-	journalFiles = 5              // most files
+	journalFiles = 9              // most files
 	// journalEarly is the number of new bytes of a log after which the kernel is asked to write them
 	// to the segment. If megabytes are written at once, the flushes of the journal wait for them.
 	journalEarly = 128 << 10
@@ -220,12 +220,26 @@ func (j *journal) next() bool {
 	j.retire()
 	j.current = j.free[0]
 	j.free = slices.Delete(j.free, 0, 1)
-	// A log is synced less often if several files are full. Before there are all files, another one
-	// is made instead.
-	if len(j.free) <= 1 && (j.files >= journalFiles || j.failed.Load() != 0) {
+	if j.settlingIsDue() {
 		j.startSettling()
 	}
 	return true
+}
+
+// settlingIsDue reports whether the logs of the full files should be synced now. Waiting saves syncs
+// if there are many logs, but needs more files, which a start after a crash has to read.
+func (j *journal) settlingIsDue() bool {
+	var full, free int64
+	logs := 0
+	for _, f := range j.full {
+		full, logs = full+f.size, max(logs, len(f.logs))
+	}
+	for _, f := range j.free {
+		free += f.size
+	}
+	// The free files take the groups that come during the syncs.
+	last := (j.files >= journalFiles || j.failed.Load() != 0) && 2*free < full
+	return last || full >= max(journalMost, int64(logs)*journalEarly)
 }
 
 // retire ends the use of the current file until its logs are synced.

@@ -405,12 +405,18 @@ func (s *Segment) EndOf(slice vfs.Slice) (end int64, ok bool) {
 
 // ReadRaw reads len(p) bytes of the log file from position on. They must lie below Size. It returns
 // ErrCold while the files are closed.
-func (s *Segment) ReadRaw(p []byte, position int64) error {
+func (s *Segment) ReadRaw(p []byte, position int64) (err error) {
 	f := s.open.Load()
 	if f == nil || !f.pin.TryRetain() {
 		return ErrCold
 	}
 	defer f.pin.Release()
+	size := s.size.Load()
+	if position >= f.hot(size) && position+int64(len(p)) <= min(size, int64(len(f.b))) {
+		defer catchFault(debug.SetPanicOnFault(true), &err)
+		copy(p, f.b[position:])
+		return nil
+	}
 	n, err := f.log.ReadAt(p, position)
 	if n == len(p) {
 		return nil
