@@ -48,6 +48,10 @@ type files struct {
 	// indexTrust is the number of look-ups before residency of the offset index is checked again.
 	indexTrust atomic.Int32
 
+	// allocating is set during a large fallocate. The file system holds the lock of the inode then,
+	// also while it reads its tables from the disk, so a write would block.
+	allocating atomic.Bool
+
 	room atomic.Int64 // size of the log file for which disk space is allocated
 	// stepAt is the size of the log at which the appender requests the next allocation step.
 	stepAt      atomic.Int64

@@ -218,6 +218,9 @@ func (s *Segment) Append(b record.Batch) error {
 	if end > f.room.Load() || f.offsets.Room() < 1 || f.times.Room() < 1 {
 		return s.work.wait(wantStep, end)
 	}
+	if f.allocating.Load() {
+		return ErrWait
+	}
 	if err := s.put(f, b, position); err != nil {
 		if errors.Is(err, vfs.ErrNoSpace) {
 			return err

@@ -56,14 +56,15 @@ func (c *recovery) cut(reason string) error {
 
 // lastByte returns the position behind the last byte that is not zero. The result is at least from.
 func lastByte(h vfs.File, from, end int64) (int64, error) {
+	end = vfs.DataEnd(h, from, end) // up to 96 MiB were allocated ahead
 	buf := make([]byte, min(end-from, tornChunk))
 	for end > from {
 		p := buf[:min(end-from, int64(len(buf)))]
 		if _, err := h.ReadAt(p, end-int64(len(p))); err != nil && err != io.EOF {
 			return 0, err
 		}
-		if rest := bytes.TrimRight(p, "\x00"); len(rest) > 0 {
-			return end - int64(len(p)-len(rest)), nil
+		if bytes.Count(p, zeros[:1]) < len(p) { // much faster than TrimRight
+			return end - int64(len(p)-len(bytes.TrimRight(p, "\x00"))), nil
 		}
 		end -= int64(len(p))
 	}

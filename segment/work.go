@@ -258,6 +258,8 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 // allocate reserves between least and want bytes of the budget, and allocates them behind room.
 func (s *Segment) allocate(f *files, room, want, least int64) (int64, error) {
 	grant := s.o.Budget.take(want, least)
+	f.allocating.Store(grant > zeroStep)
+	defer f.allocating.Store(false)
 	if err := f.log.Allocate(room, grant); err != nil {
 		s.o.Budget.give(grant)
 		return 0, err

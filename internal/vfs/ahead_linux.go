@@ -77,3 +77,22 @@ func kernelVersion(release string) (v [2]int) {
 	}
 	return v
 }
+
+// DataEnd returns a position between from and end. The file has only zeros from there to end. The
+// file system knows that of holes, and of allocated space that was neither written nor read. If it
+// cannot tell, the result is end.
+func DataEnd(f File, from, end int64) int64 {
+	for from < end {
+		data, err := unix.Seek(f.Fd(), from, unix.SEEK_DATA)
+		if err == unix.ENXIO || err == nil && data >= end {
+			return from
+		}
+		if err == nil {
+			from, err = unix.Seek(f.Fd(), data, unix.SEEK_HOLE)
+		}
+		if err != nil || from <= data {
+			break
+		}
+	}
+	return end
+}
