@@ -27,6 +27,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/coord"
 	"github.com/millrace/millrace/internal/member"
@@ -169,6 +170,7 @@ type Node struct {
 // limits has settings that are needed too often to be looked up each time.
 type limits struct {
 	fetchMaxBytes int32 // fetch.max.bytes, the limit of each response
+	openLogs      engine.OpenLimit
 	// rackAware reports that replica.selector.class is set. Consumers are then sent to a replica in
 	// their rack.
 	rackAware   bool
@@ -216,6 +218,7 @@ func Start(o Options) (*Node, error) {
 	n.logins = newLogins()
 	n.recompressions.most = maxRecompressions
 	n.limits.fetchMaxBytes = int32(o.Config.Int("fetch.max.bytes"))
+	n.limits.openLogs.Most = mostOpenLogs()
 	n.limits.rackAware = o.Config.String("replica.selector.class") != ""
 	n.permissions.configure(o.Config)
 	n.quotas.configure(o.Config)

@@ -111,6 +111,7 @@ func (n *Node) openDir(path string) (d *engine.Dir, err error) {
 		Log:       n.log,
 		NodeID:    n.id,
 		BootID:    n.options.BootID,
+		OpenLimit: &n.limits.openLogs,
 		OnOffline: func(err error) { n.offline(path, err) },
 	})
 	if err == nil && d.TailLost() {

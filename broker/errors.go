@@ -62,6 +62,8 @@ func messageOf(err error) string {
 		return r.text
 	case errors.As(err, &check):
 		return check.Reason
+	case errors.Is(err, engine.ErrTooManyOpen):
+		return "Too many partitions of the broker are in use at the same time. Raise its limit of open files (ulimit -n) and vm.max_map_count."
 	case errors.Is(err, engine.ErrDiskFull):
 		return "The disk of the log directory is full, except for the space that is reserved for other files."
 	case errors.Is(err, replica.ErrDamaged):

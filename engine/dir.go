@@ -49,7 +49,8 @@ type DirOptions struct {
 	BudgetPercent int
 	// JournalBytes is the size of each file of the journal. 0: they grow from 1 to 8 MiB.
 	JournalBytes int64
-	IdleAfter    int64 // ms without use after which a log closes its files; 0: 60,000
+	IdleAfter    int64      // ms without use after which a log closes its files; 0: 60,000
+	OpenLimit    *OpenLimit // nil: no limit
 	// OnOffline is called once, when the directory goes offline. The caller may hold any lock, so
 	// OnOffline must neither block nor call methods of this package.
 	OnOffline func(error)
@@ -80,6 +81,9 @@ func (o DirOptions) withDefaults() DirOptions {
 	}
 	if o.BudgetPercent == 0 {
 		o.BudgetPercent = 5
+	}
+	if o.OpenLimit == nil {
+		o.OpenLimit = &OpenLimit{Most: math.MaxInt64}
 	}
 	if o.IdleAfter == 0 {
 		o.IdleAfter = 60_000
@@ -762,6 +766,7 @@ func (d *Dir) addOpen(l *Log) {
 	defer d.mu.Unlock()
 	l.openAt = int32(len(d.mu.open))
 	d.mu.open = append(d.mu.open, l)
+	d.o.OpenLimit.open.Add(1)
 }
 
 func (d *Dir) removeOpen(l *Log) {
@@ -775,6 +780,7 @@ func (d *Dir) removeOpen(l *Log) {
 	d.mu.open[l.openAt], moved.openAt = moved, l.openAt
 	d.mu.open[last] = nil
 	d.mu.open = d.mu.open[:last]
+	d.o.OpenLimit.open.Add(-1)
 }
 
 func (d *Dir) allLogs() []*Log {

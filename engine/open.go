@@ -99,13 +99,16 @@ func (l *Log) segmentOptions() segment.Options {
 func (l *Log) openJob() {
 	l.work.Lock()
 	l.mu.Lock()
-	create := l.mu.create
+	create, phase := l.mu.create, l.mu.phase
 	l.mu.create = false
 	l.mu.Unlock()
-	err := l.open(create)
+	err := l.mayOpen(phase)
+	if err == nil {
+		err = l.open(create)
+	}
 	l.work.Unlock()
 	l.end(jobOpen, err)
-	if err != nil && l.offline() == nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) {
+	if err != nil && l.offline() == nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) && !errors.Is(err, ErrTooManyOpen) {
 		l.dir.o.Log.Error("opening a log failed", "topic", l.topic, "partition", l.partition, "err", err)
 	}
 }

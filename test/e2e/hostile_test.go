@@ -42,6 +42,10 @@ func frame(correlation int32, req kmsg.Request) []byte {
 // produceFrame returns a request that appends one batch to partition 0 of a topic. The caller
 // compresses the records according to attributes.
 func produceFrame(topic string, attributes int16, count int32, records []byte) []byte {
+	return frame(7, produceRequest(topic, attributes, count, records))
+}
+
+func produceRequest(topic string, attributes int16, count int32, records []byte) *kmsg.ProduceRequest {
 	batch := kmsg.RecordBatch{PartitionLeaderEpoch: -1, Magic: 2, Attributes: attributes, LastOffsetDelta: count - 1, FirstTimestamp: 1, MaxTimestamp: 1,
 		ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: count, Records: records}
 	batch.Length = int32(len(batch.AppendTo(nil))) - 12
@@ -54,7 +58,7 @@ func produceFrame(topic string, attributes int16, count int32, records []byte) [
 	rt := kmsg.NewProduceRequestTopic()
 	rt.Topic, rt.Partitions = topic, append(rt.Partitions, part)
 	req.Topics = append(req.Topics, rt)
-	return frame(7, req)
+	return req
 }
 
 // roundTrip sends a frame and returns the response without its size field.
