@@ -18,7 +18,7 @@ GOVULNCHECK := $(GO) run golang.org/x/vuln/cmd/govulncheck@v1.9.0
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist arm64 demo bench test race sim crash mutants fuzz soak gate bench-kafka compat compat-three chaos lint api generate figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist arm64 demo bench test race sim crash mutants fuzz soak gate bench-kafka bench-sustained growth compat compat-three chaos lint api generate figures clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -53,7 +53,7 @@ bench: build ## the short suite in 90 s, with a table and a report (BENCHFLAGS="
 	@mkdir -p dist
 	@env -u MILLRACE_BROKERS $(BIN) bench suite short --again -1 --allow-disturbed --html dist/bench.html $(BENCHFLAGS)
 
-gate: build ## eight workloads against the limits in bench/goals*.yaml, which suit any machine; part of CI
+gate: build ## nine workloads against the limits in bench/goals*.yaml, which suit any machine; part of CI
 	@rm -rf dist/gate; mkdir -p dist
 	@env -u MILLRACE_BROKERS $(BIN) bench suite smoke --allow-disturbed --dir dist/gate || [ $$? = 4 ] # 4: a generator was the limit; the gate reports it
 	@$(BIN) bench gate --allow-disturbed bench/goals.yaml dist/gate
@@ -62,6 +62,14 @@ gate: build ## eight workloads against the limits in bench/goals*.yaml, which su
 
 bench-kafka: build ## the matrix against Apache Kafka (from Maven, default and tuned) and bench/floor; an hour, resumable
 	@bench/kafka.sh $(if $(DIR),$(DIR),dist/bench-kafka)
+
+bench-sustained: build ## 50 MB/s for ten minutes in each durability mode; memory and latency must not grow; needs 20 GB of disk
+	@rm -rf dist/sustained; mkdir -p dist
+	@env -u MILLRACE_BROKERS $(BIN) bench suite sustained --again -1 --allow-disturbed --dir dist/sustained || [ $$? = 4 ]
+	@$(BIN) bench gate bench/goals-sustained.yaml dist/sustained
+
+growth: ## measure CPU and start by partitions, connections and bytes, and draw docs/growth.svg
+	$(GO) test ./test/e2e -count=1 -v -run TestGrowth -timeout 30m -growth $(CURDIR)/docs/growth.svg
 
 test: ## unit and integration tests against the real binary (needs no other clients)
 	@.ci/need strace

@@ -1,4 +1,4 @@
-# The limits that `make gate` checks for the six workloads of the suite smoke. They are absolute and
+# The limits that `make gate` checks for the workloads of the suite smoke. They are absolute and
 # several times the values of a quiet machine with two processors, so that only mistakes exceed them
 # and not other programs. `bench ab` and the matrix measure the speed itself. System calls and memory
 # do not depend on the speed of the machine, so their limits are closer. broker/alloc_test.go checks
@@ -24,3 +24,7 @@
 
 - {cell: Z1-churn, metric: e2e.p50, limit: "<= 50ms", reason: "Connections that open and close must not delay the other clients."}
 - {cell: Z1-churn, metric: rss_anon, limit: "<= 64 MB", reason: "Closed connections must not keep memory."}
+
+- {cell: L3-os-20s, metric: cpu_per_request, limit: "<= 600us", reason: "A batch of 16 KB needs about 150 us to be stored and delivered."}
+- {cell: L3-os-20s, metric: e2e.p99, limit: "<= 500ms", reason: "Flushes, allocations and new segments must not stop the requests."}
+- {cell: L3-os-20s, metric: rss_anon, limit: "<= 32 MB", reason: "Private memory must not grow with the gigabyte that was written."}

@@ -16,10 +16,10 @@ import (
 // sharedEngine runs the loops in a process that has other work, such as a Go test with clients. See
 // Options.Shared.
 //
-// gnet's loops sleep in epoll_wait. Go does not know that they sleep, and leaves each of them one
-// of its processors (GOMAXPROCS) for up to 10 ms. If no processor is left, the other goroutines of
-// the process wait that long. Here each connection has a goroutine that waits in Go's own poller.
-// When bytes arrive, it runs a pass of its loop.
+// gnet's loops sometimes sleep in epoll_wait. Go then leaves each of them one of its processors
+// (GOMAXPROCS) for up to 10 ms. Only a server that owns its process can reserve further ones (package
+// sleep). Here each connection has a goroutine that waits in Go's own poller. When bytes arrive, it
+// runs a pass of its loop.
 type sharedEngine struct {
 	loops   []*sharedLoop
 	quit    chan struct{}

@@ -93,7 +93,9 @@ func short() []Cell {
 
 // smoke is the suite for CI. It needs neither a cluster nor Kafka.
 func smoke() []Cell {
-	return withTimes(time.Second/2, 4*time.Second, withCalls(p1Big()), withCalls(p2(16, 50)), l1(10_000, 1), start(), idle(1000), churn(500))
+	return slices.Concat(
+		withTimes(time.Second/2, 4*time.Second, withCalls(p1Big()), withCalls(p2(16, 50)), l1(10_000, 1), start(), idle(1000), churn(500)),
+		withTimes(time.Second/2, 20*time.Second, lasting("os", "-20s")))
 }
 
 // matrix contains the cells for the goals. It takes 75 minutes with Millrace, two configurations of
@@ -269,7 +271,7 @@ func l2Retention() Cell {
 
 // lasting writes 50 MB/s, and deletes the oldest segments above 2 GB.
 func lasting(durability, suffix string) Cell {
-	return Cell{Name: "L3-" + durability + suffix, Title: "50 MB/s for minutes, " + durability, What: "end to end, 50,000 records/s in batches of 16, at most 2 GB kept, " + durability, Durability: durability, Headline: "e2e.p99.9",
+	return Cell{Name: "L3-" + durability + suffix, Title: "Sustained 50 MB/s, " + durability, What: "end to end, 50,000 records/s in batches of 16, at most 2 GB kept, " + durability, Durability: durability, Headline: "e2e.p99.9",
 		Spec: bench.Spec{Rate: 50_000, BatchRecords: 16, Producers: 4, Partitions: 4, TopicConfigs: map[string]string{"segment.bytes": "134217728", "retention.bytes": "536870912"}}}
 }
 

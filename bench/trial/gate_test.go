@@ -141,7 +141,7 @@ func TestSystemCallsAreCounted(t *testing.T) {
 
 // The goals of this repository must refer to existing cells.
 func TestOurOwnGoalsAreOfTheirSuites(t *testing.T) {
-	for file, suite := range map[string]string{"../goals.yaml": "smoke", "../goals-replicas.yaml": "replicas"} {
+	for file, suite := range map[string]string{"../goals.yaml": "smoke", "../goals-replicas.yaml": "replicas", "../goals-sustained.yaml": "sustained"} {
 		gs, err := ReadGoals(file)
 		if err != nil {
 			t.Fatal(err)

@@ -87,6 +87,8 @@ var metrics = func() []Metric {
 			}
 			return float64(n), true
 		}},
+		{"anon_growth", "bytes", "growth of private memory after the first minute", true, false, anonGrowth},
+		{"tail_growth", "", "p99.9 of the last minute divided by that of the second", false, false, tailGrowth},
 		{"throughput", "MB/s", "throughput", false, true, func(r *bench.Result) (float64, bool) {
 			return r.Load.MegabytesASecond, r.Load.Asked == 0 // with a rate it is the requested one
 		}},

@@ -80,7 +80,7 @@ func TestSuitesAreWhatTheyShouldBe(t *testing.T) {
 				t.Errorf("%s has no %s", name, prefix)
 			}
 		}
-		if name == "smoke" && len(cells) != 6 {
+		if name == "smoke" && len(cells) != 7 {
 			t.Errorf("smoke has %d cells", len(cells))
 		}
 	}

@@ -121,3 +121,20 @@ func TestLateVisit(t *testing.T) {
 		t.Error("a visit took frames that are the next stream's")
 	}
 }
+
+func TestABatchCrossesAStreamWithoutAnAllocation(t *testing.T) {
+	a, b := streams(t)
+	h := Header{Kind: Data, Length: 16 << 10, Detail: 1}
+	frame := append(h.Append(nil), make([]byte, h.Length)...)
+	n := testing.AllocsPerRun(200, func() {
+		if err := a.Write(frame, vfs.Slice{}); err != nil {
+			t.Fatal(err)
+		}
+		if _, body, err := b.Read(); err != nil || len(body) != h.Length {
+			t.Fatalf("%d bytes, %v", len(body), err)
+		}
+	})
+	if n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
