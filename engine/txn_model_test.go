@@ -129,6 +129,14 @@ func (m *txnModel) guardHolds(pid int64) bool {
 	return true
 }
 
+// overtaken reports whether a late batch or marker with at least this epoch came since the question.
+func (m *txnModel) overtaken(pid int64, epoch int16) bool {
+	g := m.guards[pid]
+	return slices.ContainsFunc(m.log[min(g.at, len(m.log)):], func(e txnEntry) bool {
+		return e.pid == pid && e.transactional && e.epoch >= epoch && e.epoch < g.epoch
+	})
+}
+
 func (m *txnModel) step() {
 	pid := int64(1 + m.r.IntN(5))
 	switch n := m.r.IntN(1000); {
@@ -243,7 +251,7 @@ func (m *txnModel) produce(pid int64) {
 			return
 		}
 		if is, ok := m.guards[pid]; !ok || is.guard != g {
-			if ok && m.guardHolds(pid) {
+			if ok && m.guardHolds(pid) && !m.overtaken(pid, e.epoch) {
 				m.t.Errorf("another guard: %+v, then %d", is, g)
 			}
 			m.guards[pid] = txnGuard{guard: g, at: len(m.log), epoch: e.epoch, bump: bump, low: e.first}
@@ -322,7 +330,7 @@ func (m *txnModel) want(p txnProducer, e txnEntry, c Checks) (*txnEntry, error) 
 	if p.known && e.epoch < p.epoch {
 		return nil, wire.InvalidProducerEpoch
 	}
-	if e.transactional && !(p.open >= 0 && p.epoch == e.epoch) && !(held && c.Guard == g.guard && e.epoch >= g.epoch) {
+	if e.transactional && !(p.open >= 0 && p.epoch == e.epoch) && !(held && c.Guard == g.guard && !m.overtaken(e.pid, e.epoch)) {
 		return nil, wire.InvalidTxnState
 	}
 	if held && !p.known && (e.first > g.low || g.bump && e.first != 0) {

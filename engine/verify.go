@@ -44,6 +44,7 @@ type verification struct {
 	guard       Guard
 	leaderEpoch int32 // in which the leader asked
 	epoch       int16 // of the producer
+	leastEpoch  int16 // a batch or a marker has made the guard invalid for earlier producer epochs
 	epochBump   bool  // the producer gets a new epoch with each transaction
 	lowest      int32 // smallest sequence that was to be verified in that epoch
 	since       int64 // ms
@@ -98,7 +99,7 @@ func (l *Log) txnsLocked() *txnState {
 
 func (vs *txnState) begin(producerID int64, v verification) Guard {
 	is := vs.byID[producerID]
-	if is == nil || is.leaderEpoch != v.leaderEpoch {
+	if is == nil || is.leaderEpoch != v.leaderEpoch || v.epoch < is.leastEpoch {
 		if len(vs.byID) >= maxVerifications {
 			vs.evict()
 		}
@@ -138,15 +139,14 @@ func (vs *txnState) expire(now, after int64) {
 }
 
 // end makes the guard of the batch's producer invalid. The next transaction of a producer may begin
-// before the last one is complete here. So late batches and markers with an earlier epoch do not
-// count. Nor does the marker of the last transaction of a producer with epochBump, which has the epoch
-// of the next one already.
+// before the last one is complete here. So late batches and markers count only up to their own epoch.
+// With epochBump the marker of the last transaction has the epoch of the next one, and does not count.
 func (vs *txnState) end(b record.Batch) {
-	if vs == nil {
-		return
-	}
-	v := vs.byID[b.ProducerID()]
-	if v != nil && b.ProducerEpoch() >= v.epoch && !(v.epochBump && b.Control() && b.ProducerEpoch() == v.epoch) {
+	switch v, epoch := vs.of(b.ProducerID()), b.ProducerEpoch(); {
+	case v == nil, v.epochBump && b.Control() && epoch == v.epoch:
+	case epoch < v.epoch:
+		v.leastEpoch = max(v.leastEpoch, epoch+1)
+	default:
 		delete(vs.byID, b.ProducerID())
 	}
 }
@@ -166,7 +166,7 @@ func (vs *txnState) check(producerID int64, epoch int16, g Guard, leaderEpoch in
 	}
 	v := vs.byID[producerID]
 	switch {
-	case v == nil || g == 0 || v.guard != g, epoch < v.epoch:
+	case v == nil || g == 0 || v.guard != g, epoch < v.leastEpoch:
 		return wire.InvalidTxnState
 	case v.leaderEpoch != leaderEpoch:
 		// Another leader may have written a marker that this log does not have. The client asks

@@ -220,7 +220,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"		if duplicate {\n",
 		"		if duplicate && b == nil {\n"},
 	{"a batch begins a transaction only after its verification", "engine TestTraces", "engine/verify.go",
-		"	case v == nil || g == 0 || v.guard != g, epoch < v.epoch:\n",
+		"	case v == nil || g == 0 || v.guard != g, epoch < v.leastEpoch:\n",
 		"	case v == nil:\n		return nil\n	case false:\n"},
 	{"a marker ends the verification of its producer", "engine TestTransactionsFollowTheModel", "engine/verify.go",
 		"		delete(vs.byID, b.ProducerID())\n",
