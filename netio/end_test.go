@@ -211,7 +211,7 @@ func TestDrainDoesNotWaitForAClientThatDoesNotRead(t *testing.T) {
 			r.Send()
 		},
 		closed: func(_ *Conn, err error) { closed <- err },
-	}, func(o *Options) { o.drainStall = 200 * time.Millisecond })
+	}, func(o *Options) { o.drainStall = 2 * time.Second }) // the reader pauses to compare 16 MiB
 	stuck, reading := dial(t, s), dial(t, s)
 	stuck.send(nil, nil)
 	reading.send(nil, nil)
