@@ -88,3 +88,9 @@ func failOnce(t *testing.T, seed uint64, op int, failure error, all bool) (ended
 	}
 	return n <= op, nil
 }
+
+// In this history a truncation cannot open the newest file of producers.
+func TestProducersKeepTheirBatchesAfterAFailedOpen(t *testing.T) {
+	_, err := failOnce(t, 37, 126, failures[0], false)
+	must(t, err)
+}

@@ -54,7 +54,9 @@ func (l *Log) loadNewest(ps *producers, ls listing, limit, first int64) (from in
 			continue
 		}
 		list, _, err := l.readSidecar(offset)
-		if err != nil {
+		// Kafka's file has only the last batch of each producer. After an error of the disk, an
+		// earlier file and a replay are better.
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errSnapshot) || err != nil && offset == first {
 			var b []byte
 			if b, err = readFile(l.dir.fs, l.path(offsetName(offset, snapshotSuffix))); err == nil {
 				list, err = parseSnapshot(b)
