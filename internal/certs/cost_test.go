@@ -23,7 +23,7 @@ func TestCostlyPasswordsAreRefused(t *testing.T) {
 	}
 	type pbkdf2 struct {
 		Salt       []byte
-		Iterations int
+		Iterations int64
 	}
 	type scrypt struct {
 		Salt                  []byte
@@ -44,7 +44,7 @@ func TestCostlyPasswordsAreRefused(t *testing.T) {
 			Digest    []byte
 		}
 		Salt       []byte
-		Iterations int
+		Iterations int64
 	}
 	store := struct {
 		Version int
