@@ -12,7 +12,7 @@
 # Millrace part 90 s.
 #
 # Millrace runs twice. By default it acknowledges a record when it is on disk. With
-# millrace.durability=replicated it gives the same guarantee as Kafka. This needs the tools of
+# millrace.durability=os it gives the same guarantee as Kafka. This needs the tools of
 # bench/kafka.sh, and python3.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -28,8 +28,8 @@ run() { # NAME BROKER WARM-UP REPLICAS ARGUMENT...
 import json, sys
 r = json.load(open(sys.argv[1]))
 cpu, load, ms = sum(b["user_ns"] + b["system_ns"] for b in r["brokers"]), r["load"], r["latency"]["produce"]
-print("%-20s %s replica%s, %2d records a batch, %6s/s: p50 %.3f ms, p99 %.3f ms; %7.1f us of CPU a request, %6.2f CPU-s/GB, %.1f MB/s" % (sys.argv[2], sys.argv[3],
-    " s"[sys.argv[3] != "1"], r["spec"]["batch_records"], load["records"] * 1000000000 // load["elapsed_ns"], ms["p50_ms"], ms["p99_ms"], cpu / 1e3 / load["requests"], cpu / load["bytes"], load["mb_per_second"]))
+print("%-20s %s replica%s, %2d records a batch, %6s/s: p50 %.3f ms, p99 %.3f ms, p99.9 %.3f ms; %7.1f us of CPU a request, %6.2f CPU-s/GB, %.1f MB/s" % (sys.argv[2], sys.argv[3],
+    " s"[sys.argv[3] != "1"], r["spec"]["batch_records"], load["records"] * 1000000000 // load["elapsed_ns"], ms["p50_ms"], ms["p99_ms"], ms["p99_9_ms"], cpu / 1e3 / load["requests"], cpu / load["bytes"], load["mb_per_second"]))
 P
 }
 all() { # NAME BROKER WARM-UP ARGUMENT...
@@ -62,4 +62,4 @@ RESTART=0 test/compat/three.sh "$work/millrace" "$work/ports.json" & pids=($!)
 while [ ! -s "$work/ports.json" ]; do kill -0 "${pids[0]}"; sleep 0.1; done
 ours=$(sed -n 's/.*"kafka": *"\([^"]*\)".*/\1/p' "$work/ports.json")
 all "Millrace, fsync" "$ours" 1
-all "Millrace, replicated" "$ours" 1 -c millrace.durability=replicated
+all "Millrace, os" "$ours" 1 -c millrace.durability=os
