@@ -74,8 +74,8 @@ type Options struct {
 	// needed only with a Transport.
 	Found func() ([]meta.Node, error)
 
-	// Heartbeat is the interval of the leader's heartbeats. An election follows after 5 to 10
-	// missed ones. 0: 30 ms.
+	// Heartbeat is the interval of the leader's heartbeats. An election follows after 6 to 12
+	// missed ones. 0: 75 ms.
 	Heartbeat       time.Duration
 	SnapshotBytes   int64 // a snapshot is written after so many bytes of records; 0: 4 MiB
 	SnapshotRecords int64 // or after so many records; 0: 100,000

@@ -81,7 +81,7 @@ func TestThreeQuorums(t *testing.T) {
 		founders = append(founders, founder(id, dir.ID()))
 	}
 	for i, id := range ids {
-		q, err := Open(Options{Dir: dirs[i], FS: disks[i], Path: dataDir, NodeID: id, Transport: w, Found: func() ([]meta.Node, error) { return founders, nil }, Heartbeat: 10 * time.Millisecond,
+		q, err := Open(Options{Dir: dirs[i], FS: disks[i], Path: dataDir, NodeID: id, Transport: w, Found: func() ([]meta.Node, error) { return founders, nil }, Heartbeat: 25 * time.Millisecond,
 			OnImage: func(_, _ *meta.Image) {
 				select {
 				case news <- struct{}{}:

@@ -10,16 +10,16 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Times for voters that are near each other. A leader counts as lost after 15 heartbeats without a
+// Times for voters that are near each other. A leader counts as lost after 6 heartbeats without a
 // message. A voter then waits for a random time, at most twice as long in total, before it calls an
 // election. That is less than the session of a broker, so it does not delay a failover. A shorter
 // time would let voters on a busy machine elect one leader after the other. The end of a process is
-// reported at once, see died.
+// reported at once, see died. Heartbeats are most of the work of an idle cluster.
 const (
-	defaultHeartbeat = 30 // ms
-	electionBeats    = 15 // heartbeats
+	defaultHeartbeat = 75 // ms
+	electionBeats    = 6  // heartbeats
 	// snapshotBeats is the number of heartbeats until a snapshot without an answer counts as lost.
-	snapshotBeats = 50
+	snapshotBeats = 20
 	// successionDelay is the time in ms between the candidates that may follow a dead leader.
 	successionDelay = 15
 )
