@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/deadline"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/wire"
@@ -16,6 +17,9 @@ const heartbeatEvery = 100 * time.Millisecond
 
 // ticksEvery is the number of heartbeats between two checks of the in-sync replicas.
 const ticksEvery = 5
+
+// standbyEvery is the number of heartbeats between two that go to voters which do not lead.
+const standbyEvery = 3
 
 // joinEvery is the number of heartbeats between two attempts to become a voter.
 const joinEvery = 10
@@ -53,6 +57,7 @@ func (m *Member) heartbeatLoop() {
 	defer tick.Stop()
 	entered := false
 	leader, silent := quorum.NoLeader, 0
+	session := deadline.Milliseconds(m.o.Config.Int64("broker.session.timeout.ms"))
 	for count := 1; ; count++ {
 		select {
 		case <-m.heartbeats.stop:
@@ -81,7 +86,7 @@ func (m *Member) heartbeatLoop() {
 			m.controllerTick()
 		}
 		if m.epoch.Load() >= 0 {
-			m.sendHeartbeats()
+			m.sendHeartbeats(func(voter int32) bool { return getsHeartbeat(voter, leader, count, session) })
 			m.table.Refill(m.o.Now())
 			if count%ticksEvery == 0 {
 				m.table.Tick(m.o.Now())
@@ -175,8 +180,15 @@ func (m *Member) onNodeDied(id int32) {
 	}
 }
 
-// sendHeartbeats sends a heartbeat to every voter. Only the response of the controller matters.
-func (m *Member) sendHeartbeats() {
+// getsHeartbeat reports whether a voter gets the heartbeat with this number. Each voter may lead next
+// and must know which brokers live. Until then it needs only a few heartbeats in a session.
+func getsHeartbeat(voter, leader int32, count int, session time.Duration) bool {
+	return voter == leader || leader == quorum.NoLeader || count%standbyEvery == 0 || session < 3*standbyEvery*heartbeatEvery
+}
+
+// sendHeartbeats sends a heartbeat to the voters for which to is true. Only the response of the
+// controller matters.
+func (m *Member) sendHeartbeats(to func(voter int32) bool) {
 	if m.paused.Load() {
 		return // without heartbeats, the broker loses its leaderships
 	}
@@ -188,8 +200,7 @@ func (m *Member) sendHeartbeats() {
 		return // this type can always be encoded
 	}
 	m.image().EachNode(func(other *meta.Node) bool {
-		// Every voter may lead next and must know which brokers live.
-		if l := m.link(other.ID); l != nil && other.Votes {
+		if l := m.link(other.ID); l != nil && other.Votes && to(other.ID) {
 			l.ask.Ask(keyed(askKey, message), func(reply []byte, err error) {
 				b := new(controllerResponse)
 				if err == nil && json.Unmarshal(reply, b) == nil {
@@ -214,6 +225,10 @@ func (m *Member) decideHeartbeat(h *meta.Heartbeat, b *controllerResponse, done 
 	m.sessions.Lock()
 	m.sessions.Touch(m.image(), h, m.o.Now())
 	m.sessions.Unlock()
+	if leader := m.quorum.Leader(); leader != m.id && !m.alone {
+		done(m.image(), &quorum.NotLeaderError{Leader: leader}) // without a wake-up of the quorum
+		return
+	}
 	m.quorum.Propose(func(im *meta.Image, now int64) ([]meta.Record, error) {
 		m.sessions.Lock()
 		defer m.sessions.Unlock()
