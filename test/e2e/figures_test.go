@@ -135,7 +135,9 @@ func figurePartitions(t *testing.T) {
 
 	// One record in each partition creates its directory and its file.
 	oneToEach(t, b, "many", 10_000)
+	began = time.Now()
 	b.stop()
+	t.Logf("clean stop with 10,000 open partitions: %v", time.Since(began))
 	var starts []time.Duration
 	for range 5 {
 		began = time.Now()
