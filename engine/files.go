@@ -85,7 +85,7 @@ func replaceFile(fs vfs.FS, name string, content []byte, sync bool) error {
 	return err
 }
 
-// makeFolder durably creates a folder and its parents.
+// makeFolder durably creates a log directory and its parents.
 func makeFolder(fs vfs.FS, path string) error {
 	var missing []string
 	for p := filepath.Clean(path); ; p = filepath.Dir(p) {
@@ -95,6 +95,11 @@ func makeFolder(fs vfs.FS, path string) error {
 		missing = append(missing, p)
 	}
 	if len(missing) == 0 {
+		if _, err := fs.Stat(join(path, metaName)); err != nil {
+			// Other code has created the directory, perhaps a moment ago and without a sync. The error is
+			// ignored, because the parent may be unreadable, or on a file system that is read-only.
+			_ = fs.SyncDir(filepath.Join(path, ".."))
+		}
 		return nil
 	}
 	if err := fs.MkdirAll(path, 0o755); err != nil {

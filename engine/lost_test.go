@@ -84,3 +84,15 @@ func testGivenUp(t *testing.T, noted bool) {
 	again(100, w.boot) // the process was killed
 	again(0, "boot-2") // the power has failed
 }
+
+// The data directory of a secure server exists before it becomes a log directory.
+func TestANewDirectoryOfOtherCodeSurvivesAPowerCut(t *testing.T) {
+	w := memWorld(t)
+	if err := w.fs.MkdirAll(w.path, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	w.open()
+	if _, err := w.mem().CrashClone(rand.New(rand.NewPCG(1, 2)), 0).Stat(join(w.path, metaName)); err != nil {
+		t.Error(err)
+	}
+}

@@ -23,7 +23,7 @@ import (
 
 var (
 	groupFigures  = flag.Bool("group-figures", false, "take the figures of groups: CPU of the broker per commit and per heartbeat")
-	groupPeer     = flag.String("group-peer", "", "PID@HOST:PORT of another broker that gets the same load, in turns with ours")
+	groupPeer     = flag.String("group-peer", "", "PID@HOST:PORT of another broker that gets the same load, in turns with ours; it needs group.initial.rebalance.delay.ms=0")
 	groupCount    = flag.Int("group-count", 100, "groups of the load, each with one member and a connection of its own")
 	groupRate     = flag.Int("group-rate", 10_000, "requests a second of all groups together")
 	groupSeconds  = flag.Int("group-seconds", 10, "length of one turn")
