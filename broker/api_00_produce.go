@@ -119,11 +119,10 @@ func (n *Node) handleProduce(c *call) {
 	s.throttle = c.chargeProduce()
 	s.refs.Store(1)
 	s.waiting.Store(1)
-	if slow {
+	if slow || !s.check(true) {
 		s.hold(s.checkLater)
 		return
 	}
-	s.check()
 	switch s.append() {
 	case mustWait:
 		s.hold(s.items[s.next].p.WhenReady)
@@ -138,7 +137,7 @@ func (n *Node) handleProduce(c *call) {
 func (s *produce) checkLater(ready func()) {
 	check := func() {
 		s.n.workers.check.Go(func() {
-			s.check()
+			s.check(false)
 			ready()
 		})
 	}
@@ -232,7 +231,6 @@ func (s *produce) prepare() (slow bool, err error) {
 			default:
 				work += cheapBatchIs
 			}
-			slow = slow || !it.batch.Cheap()
 		}
 	}
 	if s.txn.refused != nil {
@@ -272,8 +270,9 @@ const recompressAtOnce = 4 << 20
 const maxRecompressions = 16
 
 // check validates the batches and recompresses some of them. It runs on the event loop, or on a
-// worker while the connection is held.
-func (s *produce) check() {
+// worker while the connection is held. On the loop it returns false at the first batch that takes
+// too long.
+func (s *produce) check(onLoop bool) bool {
 	recompressed := 0
 	for ; s.checked < len(s.items) && recompressed < recompressAtOnce; s.checked++ {
 		it := &s.items[s.checked]
@@ -296,10 +295,15 @@ func (s *produce) check() {
 			MaxRaw:             maxRaw(c),
 			FromClient:         true,
 			Rewritten:          rewritten,
+			Quick:              onLoop,
 		})
+		if it.err == record.ErrSlow {
+			it.err = nil
+			return false
+		}
 		if it.err == record.ErrOffsetDeltas {
 			it.err, it.needsRecount, s.needsRecompression = nil, true, true
-			return // a worker continues here, because recompression is slow
+			return true // a worker continues here, because recompression is slow
 		}
 		if it.err == nil && rewritten {
 			o := record.RecompressOptions{MaxRaw: maxRaw(c), OneTime: oneTime, Time: time}
@@ -314,6 +318,7 @@ func (s *produce) check() {
 			it.err = wire.RecordListTooLarge
 		}
 	}
+	return true
 }
 
 // maxBatch converts max.message.bytes for record.CheckOptions, where 0 means no limit. Here 0

@@ -129,7 +129,7 @@ func BenchmarkCheckText(b *testing.B) {
 	r := rand.New(rand.NewPCG(1, 1))
 	words := strings.Fields("account amount archive basket billing cancel catalog change checkout client confirm courier credit customer delivery discount dispatch order package payment refund returned warehouse")
 	var plain Builder
-	values := make([][]byte, 64)
+	values := make([][]byte, 60)
 	for i := range values {
 		values[i] = fmt.Appendf(nil, `{"time":"2026-05-17T08:%02d:%02d.%03dZ","service":"%s","event":"%s.%s","user":"%016x","amount":%d.%02d,"items":["%s","%s"],"note":"`,
 			r.IntN(60), r.IntN(60), r.IntN(1000), words[r.IntN(len(words))], words[r.IntN(len(words))], words[r.IntN(len(words))], r.Uint64(), r.IntN(500), r.IntN(100), words[r.IntN(len(words))], words[r.IntN(len(words))])
@@ -138,18 +138,22 @@ func BenchmarkCheckText(b *testing.B) {
 		}
 		values[i] = append(values[i], `"}`...)
 	}
-	for _, codec := range []Codec{LZ4, Zstd} {
-		b.Run(codec.String(), func(b *testing.B) {
-			plain.Reset(BuildOptions{Codec: codec})
-			for _, v := range values {
-				plain.Add(now, nil, v)
-			}
-			_, batch, err := plain.Build(nil)
-			if err != nil {
-				b.Fatal(err)
-			}
+	build := func(codec Codec) Batch {
+		plain.Reset(BuildOptions{Codec: codec})
+		for _, v := range values {
+			plain.Add(now, nil, v)
+		}
+		_, batch, err := plain.Build(nil)
+		if err != nil {
+			b.Fatal(err)
+		}
+		return batch
+	}
+	for name, batch := range map[string]Batch{"lz4": build(LZ4), "lz4 4 MiB blocks": wrap(LZ4, 60, lz4Framed(build(None).Records())), "zstd": build(Zstd)} {
+		b.Run(name, func(b *testing.B) {
 			o := limits()
-			b.SetBytes(64 << 10)
+			o.Quick = true
+			b.SetBytes(60 << 10)
 			b.ReportAllocs()
 			for b.Loop() {
 				if err := batch.Check(&o); err != nil {

@@ -159,7 +159,14 @@ type CheckOptions struct {
 	// Rewritten means that Recompress follows, so that the offset deltas of the records do not
 	// matter.
 	Rewritten bool
+	// Quick means that Check runs on an event loop. For a batch that is not Cheap it returns ErrSlow.
+	// That takes less time than a call of Cheap before Check.
+	Quick bool
 }
+
+// ErrSlow is the error of a check with Quick that would take too long. Check has not changed the
+// batch. Call it again without Quick, outside the event loop.
+var ErrSlow = errors.New("the records take too long to decompress")
 
 // ErrOffsetDeltas is the error of an uncompressed batch that is good, except that the offset deltas
 // of its records are not 0, 1, 2 and so on. Kafka stores such a batch unchanged, and consumers then
@@ -169,7 +176,7 @@ var ErrOffsetDeltas = errors.New(reasonOffsetsNotAdjacent)
 
 // Check makes the checks of Kafka before an append, in the same order and with the same error
 // codes. It corrects the timestamp type and the largest timestamp in place. The error is a
-// *CheckError or ErrOffsetDeltas.
+// *CheckError, ErrOffsetDeltas or ErrSlow.
 //
 // In cases that no known client produces, Check is stricter than Kafka. A length below -1 is not
 // null, and nothing may follow a gzip or lz4 stream, because only the Java consumer can read such
@@ -179,7 +186,17 @@ func (b Batch) Check(o *CheckOptions) error {
 	if err := b.checkShape(); err != nil {
 		return err
 	}
-	codec := b.Codec()
+	codec, whole := b.Codec(), !o.HeaderOnly || o.Compacted
+	var block []byte
+	if o.Quick && whole {
+		// Only its decompression tells the size of an lz4 block.
+		if codec == LZ4 {
+			block = lz4OnlyBlock(b.Records(), cheapRaw)
+		}
+		if block == nil && !b.Cheap() {
+			return ErrSlow
+		}
+	}
 	if codec == Zstd && !o.ZstdAllowed && o.FromClient {
 		return refuse(codeUnsupportedCodec, "zstd needs Produce version 7 or later")
 	}
@@ -203,10 +220,10 @@ func (b Batch) Check(o *CheckOptions) error {
 			return err
 		}
 	}
-	if o.HeaderOnly && !o.Compacted {
+	if !whole {
 		return b.checkTimestamps(o)
 	}
-	return b.checkRecords(o)
+	return b.checkRecords(o, block)
 }
 
 // checkClient makes the checks for batches of producers.
@@ -263,12 +280,17 @@ func (b Batch) settleTimestamp(o *CheckOptions, largest int64) {
 	}
 }
 
-// checkRecords reads every record.
-func (b Batch) checkRecords(o *CheckOptions) error {
+// checkRecords reads every record. block is nil, or the only lz4 block of a check with Quick.
+func (b Batch) checkRecords(o *CheckOptions, block []byte) error {
 	c := cursor{win: b.Records()}
 	if b.Codec() != None {
 		c = cursor{in: openInflater(b.Codec(), b.Records(), o.MaxRaw), most: o.MaxRecord}
 		defer c.in.close()
+	}
+	if block != nil {
+		if c.win = c.in.onlyLZ4(block, cheapRaw); c.win == nil {
+			return ErrSlow
+		}
 	}
 	var (
 		base, largest = b.BaseTimestamp(), NoTimestamp

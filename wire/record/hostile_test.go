@@ -3,6 +3,7 @@ package record
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"math"
 	"runtime"
 	"testing"
@@ -208,6 +209,15 @@ func TestCheap(t *testing.T) {
 	} {
 		if got := c.b.Cheap(); got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+		quick := limits()
+		quick.Quick = true
+		want := c.b.Check(&o)
+		if !c.want {
+			want = ErrSlow
+		}
+		if got := c.b.Check(&quick); fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("%s: the quick check returns %v, want %v", name, got, want)
 		}
 	}
 }

@@ -146,6 +146,35 @@ func (d *inflater) nextLZ4() []byte {
 	return d.stepLZ4()
 }
 
+// lz4OnlyBlock returns the block of a valid frame that has one compressed block of at most limit
+// bytes. For other frames it returns nil.
+func lz4OnlyBlock(p []byte, limit int) []byte {
+	var f lz4Frame
+	p, ok := f.open(p, false)
+	if !ok || len(p) > limit {
+		return nil
+	}
+	block, p, stored, ok := f.next(p)
+	if !ok || stored {
+		return nil
+	}
+	if second, rest, _, ok := f.next(p); !ok || second != nil || len(rest) != 0 {
+		return nil
+	}
+	return block
+}
+
+// onlyLZ4 decodes the result of lz4OnlyBlock as the last window. It returns nil if the block is
+// damaged, or has more than limit raw bytes. limit is at most the smallest size of a block.
+func (d *inflater) onlyLZ4(block []byte, limit int64) []byte {
+	n, err := lz4.UncompressBlock(block, d.buf[:min(limit, d.maxRaw)])
+	if err != nil {
+		return nil
+	}
+	d.oneShot = true
+	return d.buf[:n]
+}
+
 // stepLZ4 decodes the next part of a block into the window. In front of it the window keeps as much
 // earlier output as matches can reach.
 func (d *inflater) stepLZ4() []byte {
