@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -171,14 +172,17 @@ func TestProgramsCommit(t *testing.T) {
 	budget(t, "programs: commit", 20*time.Second)
 	addr := startBroker(t)
 	topic := fresh(t, addr, "transactions", 1)
+	var want atomic.Int64 // flags may leave out some clients
 	together(t, func(t *testing.T, p program) {
+		if p.name != "kafka-go" { // it only gets a producer id
+			want.Add(1)
+		}
 		got := p.run(t, addr, "transact", "--topic", topic)
 		if last := got[len(got)-1]; last.name != "committed" {
 			t.Errorf("a transaction ended with %v", last)
 		}
 	})
-	// kafka-go only gets a producer id
-	if got := len(committedRecords(t, addr, topic)); got != len(programs)-1 && *only == "" {
-		t.Errorf("%d records are committed, want one of each client", got)
+	if got := len(committedRecords(t, addr, topic)); int64(got) != want.Load() {
+		t.Errorf("%d records are committed, want one of each of %d clients", got, want.Load())
 	}
 }
