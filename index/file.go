@@ -61,10 +61,8 @@ func (f *file) openWrite(keep, limit int) error {
 		if size < kept {
 			return fmt.Errorf("%s: %d bytes, %d entries expected", *f.path.Load(), size, keep)
 		}
-		if size > kept {
-			if err := h.Truncate(kept); err != nil {
-				return err
-			}
+		if err := cut(h, size, kept); err != nil {
+			return err
 		}
 		if f.mapping, err = h.Map(int64(f.limit)*int64(f.entrySize), vfs.MapOptions{Write: true}); err != nil {
 			return err
@@ -79,6 +77,21 @@ func (f *file) openWrite(keep, limit int) error {
 		}
 		return nil
 	})
+}
+
+// cut removes the entries behind the first kept bytes. An empty index keeps its first block, filled
+// with zeros, because on a full disk it might not get another one.
+func cut(h vfs.File, size, kept int64) error {
+	if kept == 0 && size >= allocStep {
+		if _, err := h.WriteAt(make([]byte, allocStep), 0); err != nil {
+			return err
+		}
+		kept = allocStep
+	}
+	if size == kept {
+		return nil
+	}
+	return h.Truncate(kept)
 }
 
 // openRead maps the entries of a file that nobody appends to.

@@ -120,14 +120,16 @@ func (c *recovery) run() error {
 	return err
 }
 
-// scan finds From, verifies the batches from there on, truncates the log, and trims the indexes.
+// scan finds From, verifies the batches from there on, and truncates the log.
 func (c *recovery) scan(distrust bool) (err error) {
 	offsets, position, err := c.begin(distrust)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		err = errors.Join(err, c.w.end(false))
+		// The indexes are not trimmed. They are opened again next, and a full disk may not return their
+		// space.
+		err = errors.Join(err, c.w.f.offsets.Close(), c.w.f.times.Close())
 		c.s.idleOffsets.Store(int32(c.w.f.offsets.Len()))
 		c.s.idleTimes.Store(int32(c.w.f.times.Len()))
 		c.s.lastIndexed = c.w.s.lastIndexed

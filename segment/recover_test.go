@@ -746,3 +746,25 @@ func TestRecoveryOnAFullDisk(t *testing.T) {
 		})
 	}
 }
+
+// Other programs may take each block that becomes free on a full disk.
+func TestRecoveryOfASmallLogNeedsNoNewSpace(t *testing.T) {
+	fs := vfs.NewMem()
+	if err := fs.MkdirAll("/d", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	o := Options{FS: fs, Go: func(job func()) { job() }}
+	s, err := Create("/d", 0, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Append(batch(0, 0, 100, 1)); err != nil {
+		t.Fatal(err)
+	}
+	next, killed := s.NextOffset(), fs.CrashClone(rand.New(rand.NewPCG(1, 2)), 100)
+	killed.SetCapacity(1)
+	o.FS = killed
+	if _, rec, err := Recover("/d", 0, o, RecoverOptions{}, nil); err != nil || rec.NextOffset != next {
+		t.Errorf("the log ends at offset %d of %d: %v", rec.NextOffset, next, err)
+	}
+}
