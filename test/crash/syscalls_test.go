@@ -2,9 +2,12 @@ package crash
 
 import (
 	"fmt"
+	"math"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/vfs"
 )
 
 // injections are the faults that strace injects into the system calls with which the broker writes:
@@ -89,72 +94,88 @@ func TestFullDisk(t *testing.T) {
 	for _, kind := range []string{"ext4", "tmpfs"} {
 		t.Run(kind, func(t *testing.T) {
 			r := random(t)
-			var at string
-			if kind == "tmpfs" {
-				if missing != "" {
-					t.Skip("SKIPPED: ", missing)
+			for done := 0; done < *fills; {
+				before := done
+				if !t.Run(strconv.Itoa(done), func(t *testing.T) { done += filled(t, r, kind, *fills-done, done == 0) }) || done == before {
+					return // failed or skipped
 				}
-				at = filepath.Join(base, "full")
-				if err := os.MkdirAll(at, 0o755); err != nil {
-					t.Fatal(err)
-				}
-				if err := unix.Mount("tmpfs", at, "tmpfs", 0, "size=64m"); err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(func() { _ = unix.Unmount(at, unix.MNT_DETACH) })
-			} else {
-				at = newDisk(t, kind, 64).at
 			}
-			nodes := newNodes(t, []string{filepath.Join(at, "data")}, "log.retention.check.interval.ms=100", "log.segment.delete.delay.ms=0")
-			b := nodes[0]
-			b.start()
-			createTopic(t, nodes, map[string]*string{"segment.bytes": &small})
-			p := newProducer(t, nodes, [partitions]int64{})
-			admin := kadm.NewClient(newClient(t, nodes))
-			for i := range *fills {
-				retention := i == 1 // only once, because retention begins 30 s after a start
-				if retention {
-					p.more(5000) // more than the space that a volume reserves
-				}
-				p.more(100)
-				ballast := filepath.Join(at, "ballast")
-				fill(t, ballast)
-				if !poll(time.Minute, func() bool {
-					was := p.count.Load()
-					return !poll(300*time.Millisecond, func() bool { return p.count.Load() > was })
-				}) {
-					t.Fatal("the producer goes on although the disk is full")
-				}
-				if r.IntN(2) == 0 {
-					b.Kill()
-					b.start()
-				}
-				readable(t, nodes)
-				if !retention {
-					if err := os.Remove(ballast); err != nil {
-						t.Fatal(err)
-					}
-				} else {
-					retain := func(bytes string) {
-						if _, err := admin.AlterTopicConfigs(within(t, 20), []kadm.AlterConfig{{Name: "retention.bytes", Value: &bytes}}, topic); err != nil {
-							t.Fatal(err)
-						}
-					}
-					retain("1")
-					p.more(100)
-					retain("-1")
-					if err := os.Remove(ballast); err != nil {
-						t.Fatal(err)
-					}
-				}
-				p.more(100)
-			}
-			p.end()
-			records := verify(t, nodes, p.sent)
-			b.stop()
-			t.Logf("filled %d times; %d records there once and in order", *fills, records)
 		})
 	}
+}
+
+// filled fills a new disk at most so many times, and returns the number. It ends early when the
+// records of the test take half of the disk, because they would soon fill it for good.
+func filled(t *testing.T, r *rand.Rand, kind string, most int, first bool) (n int) {
+	var at string
+	if kind == "tmpfs" {
+		if missing != "" {
+			t.Skip("SKIPPED: ", missing)
+		}
+		at = filepath.Join(base, "full")
+		if err := os.MkdirAll(at, 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := unix.Mount("tmpfs", at, "tmpfs", 0, "size=64m"); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = unix.Unmount(at, unix.MNT_DETACH) })
+	} else {
+		at = newDisk(t, kind, 64).at
+	}
+	nodes := newNodes(t, []string{filepath.Join(at, "data")}, "log.retention.check.interval.ms=100", "log.segment.delete.delay.ms=0")
+	b := nodes[0]
+	b.start()
+	createTopic(t, nodes, map[string]*string{"segment.bytes": &small})
+	p := newProducer(t, nodes, [partitions]int64{})
+	admin := kadm.NewClient(newClient(t, nodes))
+	for free := int64(math.MaxInt64); n < most && free > 32<<20; n++ {
+		retention := first && n == 1 // only once, because retention begins 30 s after a start
+		if retention {
+			p.more(5000) // more than the space that a volume reserves
+		}
+		p.more(100)
+		ballast := filepath.Join(at, "ballast")
+		fill(t, ballast)
+		if !poll(time.Minute, func() bool {
+			was := p.count.Load()
+			return !poll(300*time.Millisecond, func() bool { return p.count.Load() > was })
+		}) {
+			t.Fatal("the producer goes on although the disk is full")
+		}
+		if r.IntN(2) == 0 {
+			b.Kill()
+			b.start()
+		}
+		readable(t, nodes)
+		if !retention {
+			if err := os.Remove(ballast); err != nil {
+				t.Fatal(err)
+			}
+		} else {
+			retain := func(bytes string) {
+				if _, err := admin.AlterTopicConfigs(within(t, 20), []kadm.AlterConfig{{Name: "retention.bytes", Value: &bytes}}, topic); err != nil {
+					t.Fatal(err)
+				}
+			}
+			retain("1")
+			p.more(100)
+			retain("-1")
+			if err := os.Remove(ballast); err != nil {
+				t.Fatal(err)
+			}
+		}
+		p.more(100)
+		var err error
+		if free, err = vfs.OS.FreeBytes(at); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p.end()
+	records := verify(t, nodes, p.sent)
+	b.stop()
+	t.Logf("filled %d times; %d records there once and in order", n, records)
+	return n
 }
 
 // fill fills a disk completely.
