@@ -172,11 +172,12 @@ func TestOthersAreServedBesideACrowd(t *testing.T) {
 	}
 }
 
-// measure runs a steady load of small requests on the listener without logins.
+// measure runs a steady load of small requests on the listener without logins. They do not wait for
+// the disk, whose delays would hide those of the crowd.
 func (g *guarded) measure() *bench.Result {
 	g.t.Helper()
 	cmd := exec.Command(millrace, "bench", "run", "-b", g.open, "--rate", "1k/s", "-P", "4", "-p", "4", "--warmup", "1s", "--duration", strconv.Itoa(*crowdSeconds)+"s",
-		"--live", "off", "--allow-disturbed", "-o", "json")
+		"-c", "millrace.durability=os", "--live", "off", "--allow-disturbed", "-o", "json")
 	var said bytes.Buffer
 	cmd.Stderr = &said
 	out, err := cmd.Output()
