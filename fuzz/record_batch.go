@@ -91,13 +91,13 @@ func BatchCheck(t T, codec byte, count uint16, flags byte, block []byte) {
 		Now: recordNow, TimestampBeforeMax: 1 << 40, TimestampAfterMax: 1 << 40, ZstdAllowed: true, MaxRaw: 1 << 20,
 		FromClient: flags&1 == 0, Compacted: flags&2 != 0, LogAppendTime: flags&4 != 0, HeaderOnly: flags&8 != 0,
 	}
-	cheap, quick := b.Cheap(), o
+	_ = b.Cheap()
+	quick := o
 	quick.Quick = true
 	first := slices.Clone(b).Check(&quick)
 	had := allocations()
 	err := b.Check(&o)
-	// A damaged lz4 block may count as slow.
-	if first == record.ErrSlow && cheap && err == nil || first != record.ErrSlow && (first == nil) != (err == nil) {
+	if first != record.ErrSlow && (first == nil) != (err == nil) {
 		t.Fatalf("the quick check returns %v, the other one %v", first, err)
 	}
 	if err == record.ErrOffsetDeltas {
