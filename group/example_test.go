@@ -42,5 +42,5 @@ func Example() {
 	// sync: NONE
 	// commit: NONE
 	// orders 0 42
-	// records to store: 3
+	// records to store: 4
 }

@@ -1,6 +1,6 @@
 // Package group decides for the coordinator of classic consumer groups: membership, generations,
 // assignments and committed offsets. It behaves like the group coordinator of Kafka 4.4, with the
-// same error codes in the same order.
+// same error codes in the same order. Unlike Kafka, it also stores a rebalance in progress.
 //
 // A [Shard] holds all groups of one partition of __consumer_offsets. It is pure. It gets the time
 // and random ids as arguments. After each call, TakeRecords returns the records to append to the
@@ -159,6 +159,8 @@ type group struct {
 	delay     int64 // last step of an initial wait in ms
 	remaining int64 // how much longer the initial wait may get
 	grown     bool  // a member came during an initial wait
+
+	unfinished int // records of an unfinished rebalance in this generation
 }
 
 func (s *Shard) create(now int64, id string) *group {

@@ -224,7 +224,7 @@ func (s *Shard) replace(now int64, g *group, m *member, id string, r *JoinReques
 
 	switch g.state {
 	case Stable:
-		if g.selectProtocol() != g.protocol.Value || !s.fits(g) {
+		if g.selectProtocol() != g.protocol.Value || !s.fits(g, g.value()) {
 			break
 		}
 		g.subscribe()
@@ -250,7 +250,9 @@ func (s *Shard) replace(now int64, g *group, m *member, id string, r *JoinReques
 }
 
 // fits reports whether a record of the group is small enough for the partition.
-func (s *Shard) fits(g *group) bool { return 4+len(g.id)+g.value().size() <= s.options.MaxRecordBytes }
+func (s *Shard) fits(g *group, v *groupValue) bool {
+	return 4+len(g.id)+v.size() <= s.options.MaxRecordBytes
+}
 
 // prepareOrComplete starts a rebalance. If one is in progress, it checks whether all members have
 // joined.
@@ -324,6 +326,7 @@ func (s *Shard) complete(now int64, g *group) {
 		return
 	}
 	g.generation++
+	g.unfinished = 0
 	if len(g.members) == 0 {
 		g.protocol = wire.NullString{}
 		g.subscribe()
@@ -336,6 +339,9 @@ func (s *Shard) complete(now int64, g *group) {
 	g.turn(now, CompletingRebalance)
 	for _, m := range g.members {
 		m.isNew = false
+	}
+	s.emitUnfinished(g)
+	for _, m := range g.members {
 		m.mustSync()
 		s.timers.plan(&m.session, now+int64(m.sessionTimeoutMs))
 		if m.join != nil {

@@ -66,3 +66,27 @@ func TestRequestsAreCopied(t *testing.T) {
 		}
 	}
 }
+
+// Each record of an unfinished rebalance has all members. So only the first departures are stored.
+func TestDeparturesCostALimitedNumberOfRecords(t *testing.T) {
+	const members = 200
+	issued := 0
+	s := New(Options{InitialRebalanceDelayMs: -1, NewID: func() string { issued++; return fmt.Sprint(issued) }})
+	s.Loaded(0)
+	var ids []string
+	for range members {
+		s.Join(0, &JoinRequest{Group: "g", SessionTimeoutMs: 10_000, RebalanceTimeoutMs: 10_000, ProtocolType: "consumer", Protocols: []Protocol{{Name: "range"}}},
+			func(r *JoinResponse) { ids = append(ids, r.Member) })
+	}
+	s.Advance(0)
+	s.TakeRecords()
+	if len(ids) != members {
+		t.Fatalf("%d joins are answered", len(ids))
+	}
+	for _, id := range ids[1:] {
+		s.Leave(0, &LeaveRequest{"g", []LeavingMember{{Member: id}}})
+	}
+	if n := len(s.TakeRecords()); n != maxUnfinished-1 {
+		t.Errorf("%d records for %d departures", n, members-1)
+	}
+}

@@ -416,12 +416,11 @@ func (m *model) deleteSome(c *modelClient) {
 	}
 }
 
-// restart is a coordinator that fails over. What it had not written is gone, and so are the
-// requests that waited; a generation that was being completed will be given out again, to others.
+// restart is a coordinator that fails over. The requests that waited are gone. No generation is
+// given out twice.
 func (m *model) restart() {
 	m.life++
 	clear(m.open)
-	clear(m.told)
 	m.shard.Release()
 	m.shard = New(m.options)
 	for _, r := range m.log {
@@ -430,14 +429,8 @@ func (m *model) restart() {
 		}
 	}
 	m.shard.Loaded(m.now)
-	for id, g := range m.shard.groups {
-		m.told[id] = told{g.generation, g.protocol.Value}
-	}
 	for _, c := range m.clients {
 		c.waiting = false
-		if c.joined != nil && m.told[c.group].generation < c.joined.Generation {
-			c.joined = nil
-		}
 	}
 }
 

@@ -123,17 +123,23 @@ func (v *groupValue) check() error {
 	return nil
 }
 
-// Loaded makes the shard active and starts the sessions of the restored members. A group above the
-// size limit rebalances after its members had time to commit.
+// Loaded makes the shard active and starts the sessions of the restored members. An unfinished
+// rebalance begins again. A group above the size limit rebalances after its members had time to
+// commit.
 func (s *Shard) Loaded(now int64) {
 	s.members.serve()
 	s.offsets.serve()
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[groupID]
+		marker := g.byID[markerID]
+		if marker != nil {
+			s.remove(g, marker)
+			g.subscribe()
+		}
 		for _, m := range g.members {
 			s.prolong(now, m)
 		}
-		if len(g.members) > s.options.MaxSize {
+		if marker != nil || len(g.members) > s.options.MaxSize {
 			s.prepare(now, g)
 		}
 	}

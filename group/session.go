@@ -42,6 +42,7 @@ func (m *member) expire(s *Shard, now int64) {
 	} else {
 		s.prepare(now, g)
 	}
+	s.emitDeparture(g)
 }
 
 // expire removes an id that no client has used.
@@ -76,6 +77,7 @@ func (s *Shard) Leave(now int64, r *LeaveRequest) *LeaveResponse {
 	}
 	if left && g.state != Empty {
 		s.prepareOrComplete(now, g)
+		s.emitDeparture(g)
 	}
 	return answer
 }

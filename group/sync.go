@@ -68,7 +68,7 @@ func (s *Shard) assign(now int64, g *group, assignments []Assignment) {
 			m.assign(a.Data) // a view until the group is stored
 		}
 	}
-	if !s.fits(g) || !s.members.reserve(1) {
+	if !s.fits(g, g.value()) || !s.members.reserve(1) {
 		s.refuseSyncs(now, g, wire.UnknownServerError)
 		s.prepare(now, g)
 		return
@@ -109,4 +109,5 @@ func (s *Shard) expireSyncs(now int64, g *group) {
 		}
 	}
 	s.prepare(now, g)
+	s.emitDeparture(g)
 }
