@@ -125,7 +125,7 @@ compat-three: build ## the clients of compat against three brokers that are rest
 chaos: build ## an order system on three nodes with KILLS kills and other faults (15; 200 before a release); TRANSACTIONS under kills (as many as 6 s allow; 1000000); SEED repeats the faults
 	@test/compat/setup.sh chaos
 	@$(GO) run ./test/chaos -kills $(or $(KILLS),15) $(if $(SEED),-seed $(SEED))
-	@$(GO) run ./test/chaos transactions -count $(or $(TRANSACTIONS),1000000 -limit 6s) $(if $(SEED),-seed $(SEED))
+	@$(GO) run ./test/chaos transactions -count $(if $(TRANSACTIONS),$(TRANSACTIONS) -writers 100,1000000 -limit 6s) $(if $(SEED),-seed $(SEED))
 
 lint: ## gofmt, go vet, staticcheck, govulncheck
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "gofmt would change:"; echo "$$out"; exit 1; }
