@@ -86,7 +86,7 @@ func (n *Node) newLogin(conn *netio.Conn, s *saslListener) *login {
 		})
 	}
 	l.late = func() { conn.Close(errLoginSlow) }
-	n.logins.timers.add(&l.clock, maxLogin)
+	n.logins.timers.add(&l.clock, n.logins.timeLimit(n.logins.timers.now()))
 	conn.LimitFrame(s.maxFrame)
 	return l
 }
@@ -367,6 +367,7 @@ func (n *Node) refuseOrder(conn *netio.Conn, cl *client, q *loginRequest) {
 func (n *Node) failLogin(conn *netio.Conn, cl *client, q *loginRequest, err error) {
 	l := cl.login
 	n.logins.failed.Add(1)
+	conn.LoginFailed()
 	l.state, l.server = failed, nil
 	conn.Hold()
 	if !l.again { // the time limit of the login uses the same timer

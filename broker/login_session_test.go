@@ -187,6 +187,19 @@ func TestManyFailedLoginsAreAnsweredSlowly(t *testing.T) {
 	}
 }
 
+// The time limits of many new connections do not end in the same moment.
+func TestTheTimeLimitsOfLoginsAreSpread(t *testing.T) {
+	l := newLogins()
+	for i := range int64(2 * maxLogin) {
+		if got, want := l.timeLimit(1000), min(maxLogin+i, 2*maxLogin); got != want {
+			t.Fatalf("after %d others: %d ms, want %d", i, got, want)
+		}
+	}
+	if got := l.timeLimit(1001 + maxLogin); got != maxLogin {
+		t.Errorf("later: %d ms", got)
+	}
+}
+
 // Before the login a client can make the broker keep only a small request.
 func TestLargeFramesNeedALogin(t *testing.T) {
 	n := startNode(t, loginSettings()...)

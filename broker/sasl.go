@@ -143,6 +143,7 @@ type logins struct {
 	mu       sync.Mutex
 	keys     map[string]*tokenKeys // by URL
 	answered int64                 // time of the last answer to a failed login that is planned, in ms
+	limited  int64                 // last time limit of a login that was given, in ms
 }
 
 const (
@@ -162,6 +163,16 @@ func (l *logins) failureDelay(now, least int64) int64 {
 	defer l.mu.Unlock()
 	l.answered = now + min(max(least, l.answered+failurePause-now), max(least, maxFailurePause))
 	return l.answered - now
+}
+
+// timeLimit returns the time in ms that a new connection gets for its login: maxLogin, or up to twice
+// as much if many come at once. The limits end a millisecond apart. Otherwise a crowd of silent
+// clients would be closed in one moment, and connect again in the next.
+func (l *logins) timeLimit(now int64) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.limited = min(max(now+maxLogin, l.limited+1), now+2*maxLogin)
+	return l.limited - now
 }
 
 func newLogins() *logins {

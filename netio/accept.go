@@ -27,6 +27,7 @@ type acceptor struct {
 	once       sync.Once
 	running    sync.WaitGroup
 	handshakes handshakes
+	suspects   suspects
 	pace       pace // of all listeners together
 	pick       struct {
 		sync.Mutex
@@ -159,7 +160,7 @@ func (a *acceptor) run(l *listener) {
 		}
 		c := a.newConn(l, nc)
 		if config := s.tlsFor(l); config != nil {
-			a.secure(c, nc, config)
+			a.screen(newcomer{c, nc, config, time.Now()})
 			continue
 		}
 		result, err := s.engine.enroll(c, nc)
@@ -172,14 +173,19 @@ func (a *acceptor) run(l *listener) {
 	}
 }
 
+// maxConnections returns the current limit of the server's connections.
+func (s *Server) maxConnections() int {
+	if s.options.Connections != nil {
+		return min(s.options.MaxConnections, s.options.Connections())
+	}
+	return s.options.MaxConnections
+}
+
 // admit checks whether the limits allow one more connection, in all and from its address. It counts
 // the connection in open in any case.
 func (s *Server) admit(l *listener, nc *net.TCPConn) bool {
 	from := addrPort(nc.RemoteAddr())
-	most := s.options.MaxConnections
-	if s.options.Connections != nil {
-		most = min(most, s.options.Connections())
-	}
+	most := s.maxConnections()
 	if s.open.Add(1) > int64(most) {
 		s.noise.warn("connection refused: too many are open", "client", from, "listener", l.name, "maxConnections", most)
 		return false

@@ -1,6 +1,7 @@
 package netio
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -58,9 +59,10 @@ var (
 
 // handshake is one handshake in work.
 type handshake struct {
-	all *handshakes
-	nc  *net.TCPConn
-	cut bool // closed to make room
+	all      *handshakes
+	nc       *net.TCPConn
+	cut      bool // closed to make room
+	answered bool // the server has sent something
 	// since is the time at which the handshake began to wait for its client, moved back by all earlier
 	// waits. So a client that sends byte after byte counts as silent. It is zero while the handshake
 	// computes, or waits for its turn.
@@ -198,31 +200,32 @@ func (s *Server) tlsFor(l *listener) *tls.Config {
 	return s.options.TLS(l.name)
 }
 
-// secure runs the handshake of an accepted connection and then gives it to its loop.
-func (a *acceptor) secure(c *Conn, nc *net.TCPConn, config *tls.Config) {
-	one := a.handshakes.enter(nc)
+// secure runs the handshake of an accepted connection and then gives it to its loop. It returns
+// false if the server has stopped.
+func (a *acceptor) secure(n newcomer) bool {
+	c := n.c
+	one := a.handshakes.enter(n.nc)
 	if one == nil {
 		c.lost(ErrShutdown)
-		_ = nc.Close()
-		return
+		_ = n.nc.Close()
+		return false
 	}
 	a.handshakes.running.Go(func() {
-		err := one.run(c, config)
+		err := one.run(c, n.config)
 		closed := a.handshakes.leave(one, err != nil)
 		if err == nil {
+			a.suspects.note(c.remote, -1)
 			var result <-chan enrolled
-			if result, err = a.server.engine.enroll(c, nc); err == nil {
+			if result, err = a.server.engine.enroll(c, n.nc); err == nil {
 				enrolment{c, result}.follow()
 				return
 			}
+		} else if one.answered || closed != nil { // a health check only connects and closes
+			a.suspects.note(c.remote, failureScore)
 		}
-		_ = nc.Close()
-		if closed != nil {
-			err = closed
-		}
-		a.server.handshakesFailed.Add(1)
-		c.lost(err)
+		n.refuse(cmp.Or(closed, err))
 	})
+	return true
 }
 
 func (one *handshake) run(c *Conn, config *tls.Config) error {

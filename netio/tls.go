@@ -107,6 +107,7 @@ func (s *socket) Read(p []byte) (n int, err error) {
 func (s *socket) Write(p []byte) (int, error) {
 	switch {
 	case s.shaking != nil:
+		s.shaking.answered = true
 		return s.shaking.waitFor(s.direct.Write, p)
 	case s.direct != nil:
 		return s.direct.Write(p)

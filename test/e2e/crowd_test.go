@@ -26,10 +26,15 @@ var crowdSeconds = flag.Int("crowd-seconds", 0, "length of each measurement of T
 
 // crowdLoads are the ways in which the clients of a crowd misbehave.
 var crowdLoads = map[string]func(address string) error{
-	// A request that never ends, without TLS. This is the control for the next one.
-	"parts of requests": func(address string) error { return stayAfter(address, []byte{0, 0, 0x40, 0, 0, 18}) },
+	// A login that never ends, without TLS. The broker has answered the first message of SCRAM.
+	"parts of logins": func(address string) error { return stayAfter(address, stopHalfway) },
 	// A handshake that never ends. The broker has answered with its certificate.
-	"parts of handshakes": func(address string) error { return stayAfter(address, clientHello()) },
+	"parts of handshakes": func(address string) error {
+		return stayAfter(address, func(c net.Conn) error {
+			_, err := c.Write(clientHello())
+			return err
+		})
+	},
 	"wrong passwords": func(address string) error {
 		c, err := net.Dial("tcp", address)
 		if err != nil {
@@ -48,14 +53,14 @@ var crowdLoads = map[string]func(address string) error{
 	},
 }
 
-// stayAfter connects, sends some bytes, and stays until the broker closes the connection.
-func stayAfter(address string, begin []byte) error {
+// stayAfter connects, calls begin, and stays until the broker closes the connection.
+func stayAfter(address string, begin func(net.Conn) error) error {
 	c, err := net.Dial("tcp", address)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if _, err := c.Write(begin); err != nil {
+	if err := begin(c); err != nil {
 		return err
 	}
 	_, err = io.Copy(io.Discard, c)
@@ -74,6 +79,25 @@ func failLogin(c net.Conn) error {
 		err = fmt.Errorf("a wrong password is answered with %d", answer.ErrorCode)
 	}
 	return err
+}
+
+// After many failed logins an address gets 20 handshakes a second. A busy machine only makes this
+// test slower.
+func TestFailedLoginsSlowDownTheHandshakesOfAnAddress(t *testing.T) {
+	g := startGuarded(t, "connection.failed.authentication.delay.ms=0")
+	fail := func(times int) time.Duration {
+		began := time.Now()
+		for range times {
+			if err := crowdLoads["wrong passwords with TLS"](g.sealed); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return time.Since(began)
+	}
+	fail(33)
+	if took := fail(11); took < 10*50*time.Millisecond {
+		t.Errorf("11 more logins took only %v", took)
+	}
 }
 
 // TestBeACrowd is the process of the misbehaving clients. It ends with its standard input, and prints
@@ -103,10 +127,10 @@ func TestBeACrowd(t *testing.T) {
 	os.Exit(0)
 }
 
-// startCrowd starts the misbehaving clients. Their process has the lowest priority, so that they leave
-// the processors to the broker and the measurement. stop returns the number of their connections.
+// startCrowd starts the misbehaving clients. They stand for other machines, so their process runs
+// only on idle processors. stop returns the number of their connections.
 func startCrowd(t *testing.T, load, address string, size int) (stop func() int) {
-	cmd := exec.Command("nice", "-n", "19", os.Args[0], "-test.run=^TestBeACrowd$", "-millrace="+millrace)
+	cmd := exec.Command("chrt", "--idle", "0", os.Args[0], "-test.run=^TestBeACrowd$", "-millrace="+millrace)
 	cmd.Env = append(os.Environ(), "CROWD_LOAD="+load, "CROWD_ADDRESS="+address, "CROWD_SIZE="+strconv.Itoa(size))
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
@@ -129,46 +153,42 @@ func startCrowd(t *testing.T, load, address string, size int) (stop func() int) 
 }
 
 // Clients that have logged in get their answers in time while others only begin handshakes, or try
-// wrong passwords as fast as they can. The control is the same number of connections without TLS.
+// wrong passwords as fast as they can. Each crowd has a broker of its own, which is measured before
+// the crowd comes, too.
 func TestOthersAreServedBesideACrowd(t *testing.T) {
 	if *crowdSeconds == 0 {
 		t.Skip("not asked for: -crowd-seconds 5")
 	}
-	g := startGuarded(t)
-	var control float64
 	for _, tc := range []struct {
-		load, address string
-		size          int
-		control       bool
+		load string
+		size int
+		tls  bool
 	}{
-		{"", "", 0, false},
-		{"parts of requests", g.login, 10_000, true},
-		{"parts of handshakes", g.sealed, 10_000, false},
-		{"parts of requests", g.login, 1000, true},
-		{"wrong passwords", g.login, 1000, false},
-		{"wrong passwords with TLS", g.sealed, 1000, false},
+		{"parts of logins", 10_000, false},
+		{"parts of handshakes", 10_000, true},
+		{"wrong passwords", 1000, false},
+		{"wrong passwords with TLS", 1000, true},
 	} {
-		name, tries := "nobody", 0
-		stop := func() int { return 0 }
-		if tc.load != "" {
-			name = fmt.Sprintf("%d clients with %s", tc.size, tc.load)
-			stop = startCrowd(t, tc.load, tc.address, tc.size)
+		t.Run(tc.load, func(t *testing.T) {
+			g := startGuarded(t)
+			usual := g.measure().Latency[bench.LatencyProduce]
+			address := g.login
+			if tc.tls {
+				address = g.sealed
+			}
+			stop := startCrowd(t, tc.load, address, tc.size)
 			<-time.After(3 * time.Second) // until they have all connected
-		}
-		ran, waited := g.scheduled()
-		began := time.Now()
-		r := g.measure()
-		span := time.Since(began).Seconds()
-		ranAfter, waitedAfter := g.scheduled()
-		tries = stop()
-		p99 := r.Latency[bench.LatencyProduce].P99
-		t.Logf("%-45s %7d connections; produce p50 %.2f ms, p99 %.2f ms; the broker uses %.2f processors and waits %.2f s a second for one",
-			name+":", tries, r.Latency[bench.LatencyProduce].P50, p99, (ranAfter-ran).Seconds()/span, (waitedAfter-waited).Seconds()/span)
-		if tc.control {
-			control = p99
-		} else if tc.load != "" && p99 > 2*control {
-			t.Errorf("%s: p99 is %.2f ms, and %.2f ms beside the control", name, p99, control)
-		}
+			ran, waited := g.scheduled()
+			began := time.Now()
+			got := g.measure().Latency[bench.LatencyProduce]
+			span := time.Since(began).Seconds()
+			ranAfter, waitedAfter := g.scheduled()
+			t.Logf("%d clients, %d connections: p50 %.2f -> %.2f ms, p99 %.2f -> %.2f ms; the broker uses %.2f processors and waits %.2f s a second for one",
+				tc.size, stop(), usual.P50, got.P50, usual.P99, got.P99, (ranAfter-ran).Seconds()/span, (waitedAfter-waited).Seconds()/span)
+			if got.P99 > 2*usual.P99 {
+				t.Error("the p99 has more than doubled")
+			}
+		})
 	}
 }
 
