@@ -178,13 +178,6 @@ func (s previousStop) String() string {
 // failure is the reason why a directory or a log is offline.
 type failure struct{ err error }
 
-// trash is a file or folder that is deleted later.
-type trash struct {
-	at     int64 // ms
-	name   string
-	unlink func() error
-}
-
 // kafkaCheckpoints are the three offset checkpoints of Kafka.
 type kafkaCheckpoints struct {
 	recoveryPoints, logStarts, highWatermarks offsetCheckpoint
@@ -656,36 +649,6 @@ func (d *Dir) recoverNext() {
 	d.o.Go(d.recoverNext)
 }
 
-// deleteLater adds a file or folder to those that Tick deletes.
-func (d *Dir) deleteLater(t trash) {
-	d.mu.Lock()
-	d.mu.trash = append(d.mu.trash, t)
-	d.mu.Unlock()
-}
-
-// emptyTrash deletes the files and folders whose time has come.
-func (d *Dir) emptyTrash(now int64) {
-	d.mu.Lock()
-	var due []trash
-	d.mu.trash = slices.DeleteFunc(d.mu.trash, func(t trash) bool {
-		if t.at <= now {
-			due = append(due, t)
-		}
-		return t.at <= now
-	})
-	d.mu.Unlock()
-	if len(due) == 0 {
-		return
-	}
-	d.o.Go(func() {
-		for _, t := range due {
-			if err := t.unlink(); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				d.o.Log.Warn("deleting a file failed", "name", t.name, "err", err)
-			}
-		}
-	})
-}
-
 // idlePerTick limits the number of idle logs that a tick closes. Each one costs a few syncs, which
 // slow down the logs in use.
 const idlePerTick = 32
@@ -699,7 +662,7 @@ const checkpointInterval = 60_000
 // the directory is offline, or nil. It blocks.
 func (d *Dir) Tick(now int64) error {
 	d.now.Store(now)
-	d.emptyTrash(now)
+	d.emptyTrash(now, !d.space.low.Load())
 	if err := d.Err(); err != nil || d.closed.Load() {
 		return err
 	}
@@ -853,7 +816,7 @@ func (d *Dir) Close(clean bool) error {
 		if first = d.journal.end(); first == nil {
 			first = d.markClean()
 		}
-		d.emptyTrash(math.MaxInt64) // the next process may never open the logs of these files
+		d.emptyTrash(math.MaxInt64, false) // the next process may never open the logs of these files
 	}
 	d.journal.close()
 	if err := d.table.file.Close(); first == nil {

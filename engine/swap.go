@@ -63,7 +63,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 		if err := old.Close(false); err != nil {
 			return l.fail(err)
 		}
-		l.dir.deleteLater(trash{at: due, name: l.folder + "/" + offsetName(old.Base(), logSuffix), unlink: old.Delete})
+		l.dir.deleteLater(trash{at: due, name: l.folder + "/" + offsetName(old.Base(), logSuffix), bytes: old.Size(), unlink: old.Delete})
 	}
 	return nil
 }

@@ -93,7 +93,8 @@ func (t *targetFlags) withOwn(c *cobra.Command, where place, f func(context.Cont
 	if t.three {
 		return t.withThree(c, where, f)
 	}
-	o := childOptions{name: "bench", parent: t.dataDir, cpus: where.server, args: []string{"server", "-o", "millrace.durability=" + t.durability, "-o", "log.segment.delete.delay.ms=500"}}
+	o := childOptions{name: "bench", parent: t.dataDir, cpus: where.server, args: []string{"server", "-o", "millrace.durability=" + t.durability, "-o", "log.segment.delete.delay.ms=500",
+		"-o", "log.retention.check.interval.ms=5000"}}
 	return withChild(c.Context(), o, func(ctx context.Context, own *child) error {
 		return f(ctx, own.target(ownName))
 	})
