@@ -88,7 +88,6 @@ type Log struct {
 	// lastGroup is the sequence of the newest group with an entry of this log that is not void. 0:
 	// none. It is written under journal.writing.
 	lastGroup atomic.Uint64
-	bypass    int8 // see journalBypass; guarded by journal.writing
 
 	// The following fields are guarded by noting.
 
