@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 )
 
 // tool runs a command of the binary against a cluster.
@@ -73,6 +74,12 @@ func TestToolsShowWhatIsThere(t *testing.T) {
 	}
 	c.nodes[away].Kill()
 	why := fmt.Sprintf("it has no leader, because broker %d has the only replica and is down", away+1)
+	for deadline := time.Now().Add(30 * time.Second); !strings.Contains(out, why); { // until the node is fenced
+		if time.Now().After(deadline) {
+			t.Fatalf("the partition keeps its leader:\n%s", out)
+		}
+		out, _, _ = tool(t, rest, "", "topic", "describe", topic)
+	}
 	// The commands run at the same time, because each waits for the missing node.
 	t.Run("produce", func(t *testing.T) {
 		t.Parallel()
