@@ -165,9 +165,9 @@ func (l *logins) failureDelay(now, least int64) int64 {
 	return l.answered - now
 }
 
-// timeLimit returns the time in ms that a new connection gets for its login: maxLogin, or up to twice
-// as much if many come at once. The limits end a millisecond apart. Otherwise a crowd of silent
-// clients would be closed in one moment, and connect again in the next.
+// timeLimit returns the time in ms that a new connection gets for its login: maxLogin, or up to
+// twice as much if many come at once. The limits end a millisecond apart. Otherwise a crowd of
+// silent clients would be closed in one moment, and connect again in the next.
 func (l *logins) timeLimit(now int64) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
