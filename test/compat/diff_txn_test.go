@@ -10,17 +10,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// Conversations in which a verification fails run alone. Kafka verifies the requests of all
+// producers together, and answers each with the error codes of the version of the first.
 var txnConversations = []talking{
 	{name: "txn-init", speak: txnInit},
 	{name: "txn-partitions", speak: txnPartitions},
 	{name: "txn-groups", speak: txnGroups},
 	{name: "txn-end", speak: txnEnd},
-	{name: "txn-offsets", speak: txnOffsets},
+	{name: "txn-offsets", alone: true, speak: txnOffsets},
 	{name: "txn-members", speak: txnMembers},
 	{name: "txn-produce", alone: true, speak: txnProduce},
 	{name: "txn-read", speak: txnRead},
-	{name: "txn-fenced", speak: txnFenced},
-	{name: "txn-late", speak: txnLate},
+	{name: "txn-fenced", alone: true, speak: txnFenced},
+	{name: "txn-late", alone: true, speak: txnLate},
 	{name: "txn-markers", speak: txnMarkers},
 	{name: "txn-lists", speak: txnLists},
 }
