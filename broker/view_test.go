@@ -53,7 +53,9 @@ func TestViewCountsWhatRequestsComeTo(t *testing.T) {
 	ask[*kmsg.FetchResponse](c, fetchRequest(12, "t", id, 1, 0))
 	ask[*kmsg.FetchResponse](c, fetchRequest(12, "t", id, 1, 99))
 	ask[*kmsg.FetchResponse](c, fetchRequest(12, "missing", id, 0, 0))
-	dial(t, n).write([]byte{0, 0, 0, 4, 0x7f, 0xff, 0, 0})
+	unknown := dial(t, n)
+	unknown.write([]byte{0, 0, 0, 4, 0x7f, 0xff, 0, 0})
+	unknown.mustClose()
 	bad := dial(t, n)
 	// This fetch ends in its header.
 	bad.write([]byte{0, 0, 0, 11, 0, 1, 0, 12, 0, 0, 0, 1, 0xff, 0xff, 0})
