@@ -107,6 +107,9 @@ const (
 	// journalEarly is the number of new bytes of a log after which the kernel is asked to write them
 	// to the segment. If megabytes are written at once, the flushes of the journal wait for them.
 	journalEarly = 128 << 10
+	// journalBypass is the number of small commits of a single log that sync its files after a
+	// large one. Under such a load the next large commit would soon write their bytes again.
+	journalBypass = 4
 	// journalStep is the number of logs that one job syncs in the background.
 	journalStep = 32
 )
@@ -152,7 +155,7 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 		}
 		j.begin()
 		for ; next < len(logs); next++ {
-			fits, done := j.take(logs[next], next, min(room, journalGroup))
+			fits, done := j.take(logs[next], next, min(room, journalGroup), len(logs) == 1)
 			if !fits {
 				break
 			}
@@ -260,8 +263,8 @@ func (j *journal) begin() {
 }
 
 // take adds the new batches of a log to the group. fits is false if the group would get larger than
-// most bytes. done means that the log has nothing new.
-func (j *journal) take(l *Log, at, most int) (fits, done bool) {
+// most bytes. done means that the log has nothing new. alone means that the commit has one log.
+func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 	l.mu.Lock()
 	o, end := l.mu.o, l.logEnd.Load()
 	if l.flushedTo.Load() >= end {
@@ -288,6 +291,11 @@ func (j *journal) take(l *Log, at, most int) (fits, done bool) {
 		bytes += s.Size()
 	}
 	if bytes > journalEach {
+		l.bypass = journalBypass
+		return true, false
+	}
+	if alone && l.bypass > 0 {
+		l.bypass--
 		return true, false
 	}
 	start := len(j.buf)
