@@ -33,9 +33,10 @@ type session struct {
 }
 
 const (
-	// sealAtOnce is how many bytes of replies are encrypted for one system call. A connection whose
-	// client does not read holds as many.
-	sealAtOnce = 64 << 10
+	// sealAtOnce is how many bytes of replies are encrypted for one system call. With the headers
+	// of their records they fill two of the kernel's largest packets, which have less than 64 KiB.
+	// A connection whose client does not read holds as many bytes.
+	sealAtOnce = 126 << 10
 	// sealedShare limits the bytes that one connection sends before others get their turn.
 	// Encryption takes longer than sendfile. A response with 1 MiB of a partition, which consumers ask
 	// for by default, leaves at once.
