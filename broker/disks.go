@@ -6,10 +6,14 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/vfs"
 )
+
+// deletionPause follows each 4 MiB that a deletion frees. That makes about 400 MB in a second.
+const deletionPause = 10 * time.Millisecond
 
 // disks are the log directories of a node. When one fails, only the partitions in it are offline.
 // The node ends when the directory of the metadata log fails, or all directories for partitions.
@@ -102,12 +106,14 @@ func (n *Node) sameDir(path string) *engine.Dir {
 }
 
 func (n *Node) openDir(path string) (d *engine.Dir, err error) {
+	n.workers.files.allowOneMore() // each directory has one job that deletes, and that job sleeps
 	d, err = engine.OpenDir(engine.DirOptions{
 		FS:        n.options.FS,
 		Path:      path,
 		Go:        n.workers.files.Go,
 		Rest:      n.workers.rest.Go,
 		Each:      each,
+		Pause:     func() { time.Sleep(deletionPause) },
 		Log:       n.log,
 		NodeID:    n.id,
 		BootID:    n.options.BootID,

@@ -84,6 +84,13 @@ type pool struct {
 	stopped bool
 }
 
+// allowOneMore raises the limit of goroutines.
+func (p *pool) allowOneMore() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.max++
+}
+
 // Go queues a job. It never blocks. It allocates only when the ring buffer has to grow.
 func (p *pool) Go(job func()) {
 	p.mu.Lock()

@@ -28,6 +28,9 @@ type DirOptions struct {
 	// Rest runs jobs of low priority, one after the other, and must drop none. No request waits for
 	// them. nil: Go.
 	Rest func(job func())
+	// Pause sleeps for some milliseconds. A deletion calls it after each few MiB that it has freed,
+	// so that flushes get their turn at the disk. nil: files are freed at once.
+	Pause func()
 	// Each calls do for 0 to n-1, several at a time, and returns when all calls have returned. Close
 	// uses it: the file system may take milliseconds to free the space that was allocated ahead.
 	// nil: one call after the other.
@@ -146,6 +149,8 @@ type Dir struct {
 		dirty []*Log  // logs to recover in the background, in the order of the calls of Dir.Log
 		busy  bool    // a background job recovers one of them
 		trash []trash // files and folders to delete later
+		// deleting means that a job deletes trash.
+		deleting bool
 
 		// Kafka's checkpoints at the start, for folders that have no Log yet
 		kafka   kafkaCheckpoints
@@ -662,7 +667,7 @@ const checkpointInterval = 60_000
 // the directory is offline, or nil. It blocks.
 func (d *Dir) Tick(now int64) error {
 	d.now.Store(now)
-	d.emptyTrash(now, !d.space.low.Load())
+	d.emptyTrash(now)
 	if err := d.Err(); err != nil || d.closed.Load() {
 		return err
 	}
@@ -816,7 +821,7 @@ func (d *Dir) Close(clean bool) error {
 		if first = d.journal.end(); first == nil {
 			first = d.markClean()
 		}
-		d.emptyTrash(math.MaxInt64, false) // the next process may never open the logs of these files
+		d.emptyTrash(math.MaxInt64) // the next process may never open the logs of these files
 	}
 	d.journal.close()
 	if err := d.table.file.Close(); first == nil {

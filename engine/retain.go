@@ -169,7 +169,7 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 		if err := s.Close(false); err != nil {
 			return l.fail(err)
 		}
-		l.dir.deleteLater(trash{at: at, name: l.folder + "/" + offsetName(s.Base(), logSuffix), bytes: s.Size(), unlink: s.Delete})
+		l.dir.deleteLater(trash{at: at, name: l.folder + "/" + offsetName(s.Base(), logSuffix) + deletedSuffix, unlink: s.Delete})
 	}
 	l.noting.Lock()
 	_, _ = l.dropState(o, start, l.logEnd.Load()) // files below the start of the log are not used

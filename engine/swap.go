@@ -63,7 +63,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 		if err := old.Close(false); err != nil {
 			return l.fail(err)
 		}
-		l.dir.deleteLater(trash{at: due, name: l.folder + "/" + offsetName(old.Base(), logSuffix), bytes: old.Size(), unlink: old.Delete})
+		l.dir.deleteLater(trash{at: due, name: l.folder + "/" + offsetName(old.Base(), logSuffix) + l.swapSuffix(), unlink: old.Delete})
 	}
 	return nil
 }
@@ -107,12 +107,9 @@ func (l *Log) findGroup(o *opened, group []*segment.Segment) (at int, err error)
 // installCleaned completes a swap after the commit. It renames the old files, gives the new ones
 // their final names, and opens the new segment for reading. The caller holds work.
 func (l *Log) installCleaned(group []*segment.Segment, next int64) (*segment.Segment, *index.Txn, error) {
-	// The suffix is different each time, because files of an earlier swap are deleted later by
-	// their names. Readers may still open those files.
 	l.swaps++
-	suffix := fmt.Sprintf(".%d%s", l.swaps, deletedSuffix)
 	for _, old := range group {
-		if err := old.Retire(suffix); err != nil {
+		if err := old.Retire(l.swapSuffix()); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -130,6 +127,11 @@ func (l *Log) installCleaned(group []*segment.Segment, next int64) (*segment.Seg
 	t, err := index.OpenTxn(l.dir.fs, l.path(offsetName(base, txnIndexSuffix)))
 	return s, t, err
 }
+
+// swapSuffix returns the suffix of the files that the last swap has replaced. It is different each
+// time, because files of an earlier swap are deleted later by their names. Readers may still open
+// those files. The caller holds work.
+func (l *Log) swapSuffix() string { return fmt.Sprintf(".%d%s", l.swaps, deletedSuffix) }
 
 // resumeSwaps completes the swaps that a crash has interrupted. A log file with the suffix .swap is
 // a valid segment, which replaces all segments that begin below its end. Other files with the

@@ -4,61 +4,93 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/internal/vfs"
 )
 
-// trash is a file or folder that is deleted later.
+// trash is a segment or a folder that is deleted later.
+//
+// Retention finds the segments of several minutes at once. A file system that discards freed blocks
+// keeps the disk busy with them for seconds, and every flush waits. So one job deletes them, frees
+// their space in small steps, and pauses in between.
 type trash struct {
-	at     int64 // ms
-	name   string
-	bytes  int64 // of a segment; 0 for a folder
+	at     int64  // ms
+	name   string // of the log file or the folder, relative to the directory
 	unlink func() error
 }
 
-// Retention finds the segments of several minutes at once. A file system that discards freed blocks
-// keeps the disk busy with them for seconds, and every flush waits. So a Tick deletes only a part.
-const (
-	trashPerTick = 128 << 20 // bytes that a Tick may always delete
-	trashShare   = 60        // it may delete more, up to this part of all that is due
-)
+// trashLate is the time in ms after which a deletion that is due makes no more pauses. So deletions
+// keep up with any rate of appends.
+const trashLate = 60_000
 
-// deleteLater adds a file or folder to those that Tick deletes.
+// deleteLater adds a segment or a folder to those that Tick deletes.
 func (d *Dir) deleteLater(t trash) {
 	d.mu.Lock()
 	d.mu.trash = append(d.mu.trash, t)
 	d.mu.Unlock()
 }
 
-// emptyTrash deletes the files and folders whose time has come. With slowly it deletes only the
-// share of one Tick, but at least one file.
-func (d *Dir) emptyTrash(now int64, slowly bool) {
-	d.mu.Lock()
-	var all, taken int64
-	for _, t := range d.mu.trash {
-		if t.at <= now {
-			all += t.bytes
-		}
-	}
-	most := all
-	if slowly {
-		most = max(trashPerTick, all/trashShare)
-	}
+// emptyTrash starts a job that deletes everything whose time has come. It leaves that to a later
+// call if such a job runs, unless the directory is closed.
+func (d *Dir) emptyTrash(now int64) {
 	var due []trash
-	d.mu.trash = slices.DeleteFunc(d.mu.trash, func(t trash) bool {
-		if t.at > now || taken > 0 && t.bytes > 0 && taken+t.bytes > most {
-			return false
-		}
-		due, taken = append(due, t), taken+t.bytes
-		return true
-	})
+	d.mu.Lock()
+	if !d.mu.deleting || d.closed.Load() {
+		d.mu.trash = slices.DeleteFunc(d.mu.trash, func(t trash) bool {
+			if t.at <= now {
+				due = append(due, t)
+			}
+			return t.at <= now
+		})
+	}
+	d.mu.deleting = d.mu.deleting || len(due) > 0
 	d.mu.Unlock()
-	if len(due) == 0 {
+	if len(due) > 0 {
+		d.o.Go(func() { d.deleteAll(due, now) })
+	}
+}
+
+// deleteAll is the job of emptyTrash. began is the time of its start.
+func (d *Dir) deleteAll(due []trash, began int64) {
+	var unpaused int64 // bytes that were freed since the last pause
+	for _, t := range due {
+		since := t.at
+		if since == 0 { // found by the start
+			since = began
+		}
+		d.eraseLogFiles(d.path(t.name), func(bytes int64) {
+			if unpaused += bytes; unpaused < vfs.EraseStep {
+				return
+			}
+			unpaused = 0
+			if !d.closed.Load() && !d.space.low.Load() && d.now.Load()-since < trashLate {
+				d.o.Pause()
+			}
+		})
+		if err := t.unlink(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			d.o.Log.Warn("deleting a file failed", "name", t.name, "err", err)
+		}
+	}
+	d.mu.Lock()
+	d.mu.deleting = false
+	d.mu.Unlock()
+}
+
+// eraseLogFiles frees a log file, or those of a folder, in steps. It ignores errors, because
+// trash.unlink then meets and reports them.
+func (d *Dir) eraseLogFiles(path string, freed func(bytes int64)) {
+	if d.o.Pause == nil || d.closed.Load() {
 		return
 	}
-	d.o.Go(func() {
-		for _, t := range due {
-			if err := t.unlink(); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				d.o.Log.Warn("deleting a file failed", "name", t.name, "err", err)
-			}
+	if info, err := d.fs.Stat(path); err == nil && !info.IsDir() {
+		_ = vfs.Erase(d.fs, path, freed)
+		return
+	}
+	entries, _ := d.fs.ReadDir(path)
+	for _, e := range entries {
+		if !e.IsDir() && isPartitionFile(e.Name()) && strings.Contains(e.Name(), logSuffix) {
+			_ = vfs.Erase(d.fs, join(path, e.Name()), freed)
 		}
-	})
+	}
 }

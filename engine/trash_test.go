@@ -1,44 +1,79 @@
 package engine
 
 import (
-	"slices"
+	"path/filepath"
 	"testing"
+
+	"github.com/millrace/millrace/internal/vfs"
 )
 
-func TestATickDeletesAShareOfTheTrash(t *testing.T) {
-	const mib = 1 << 20
+// pausedWorld returns a directory on the disk with a log of four segments of two steps each.
+// It calls pause for each pause of a deletion.
+func pausedWorld(t *testing.T, pause func(*world)) (*world, *Log) {
+	w := newWorld(t, vfs.OS, t.TempDir())
+	o := w.options()
+	o.Pause = func() { pause(w) }
+	var err error
+	w.d, err = OpenDir(o)
+	must(t, err)
+	t.Cleanup(w.close)
+	must(t, w.d.Tick(w.now))
+	l := w.d.Log("t", testID, 0, Config{SegmentBytes: int32(2*vfs.EraseStep + 100)})
+	for range 4 {
+		w.mustAppend(l, batch(1, int(2*vfs.EraseStep), w.now), 1)
+	}
+	w.pump()
+	return w, l
+}
+
+func TestSpaceIsFreedInSteps(t *testing.T) {
+	retain := func(w *world, l *Log) {
+		must(t, l.DeleteBefore(3))
+		_, err := l.Retain(w.now, 3)
+		must(t, err)
+	}
 	for _, tc := range []struct {
-		name  string
-		files int
-		bytes int64
-		low   bool
-		want  []int // files that the first ticks delete
+		name   string
+		delete func(*world, *Log)
+		pause  func(*world)
+		want   int
 	}{
-		{"small files", 100, mib, false, []int{100, 0}},
-		{"large files", 3, 1024 * mib, false, []int{1, 1, 1, 0}},
-		{"many files", 600, 100 * mib, false, []int{10, 9, 9}},
-		{"a full volume", 3, 1024 * mib, true, []int{3, 0}},
+		{"segments", retain, func(*world) {}, 6},
+		{"a topic", func(w *world, l *Log) { must(t, l.Remove()) }, func(*world) {}, 8},
+		{"a full volume", retain, func(w *world) { w.d.space.low.Store(true) }, 1},
+		{"late", retain, func(w *world) { w.d.now.Add(trashLate) }, 1},
+		{"a stop", retain, func(w *world) { must(t, w.d.Close(true)) }, 1},
 	} {
-		w := memWorld(t).open()
-		deleted := 0
-		for range tc.files {
-			w.d.deleteLater(trash{at: w.now, bytes: tc.bytes, unlink: func() error { deleted++; return nil }})
-		}
-		w.d.space.low.Store(tc.low)
-		var got []int
-		for range tc.want {
-			before := deleted
-			must(t, w.d.Tick(w.now))
+		t.Run(tc.name, func(t *testing.T) {
+			pauses := 0
+			w, l := pausedWorld(t, func(w *world) { pauses++; tc.pause(w) })
+			tc.delete(w, l)
+			must(t, w.d.Tick(w.now+l.config.Load().FileDeleteDelayMs))
 			w.pump()
-			got = append(got, deleted-before)
-		}
-		if !slices.Equal(got, tc.want) {
-			t.Errorf("%s: the ticks delete %v, want %v", tc.name, got, tc.want)
-		}
-		w.close()
-		w.pump()
-		if deleted != tc.files {
-			t.Errorf("%s: a clean stop leaves %d files", tc.name, tc.files-deleted)
-		}
+			if pauses != tc.want {
+				t.Errorf("%d pauses, want %d", pauses, tc.want)
+			}
+			if left, _ := filepath.Glob(w.path + "/t-*/0000000000000000000[012].log*"); len(left) > 0 {
+				t.Errorf("left: %v", left)
+			}
+		})
+	}
+}
+
+func TestOneJobDeletesAtATime(t *testing.T) {
+	w := memWorld(t).open()
+	defer w.close()
+	deleted := 0
+	later := trash{at: w.now, unlink: func() error { deleted++; return nil }}
+	for range 2 {
+		w.d.deleteLater(later)
+		must(t, w.d.Tick(w.now))
+	}
+	if w.pump(); deleted != 1 {
+		t.Errorf("%d deletions, want only that of the first job", deleted)
+	}
+	must(t, w.d.Tick(w.now))
+	if w.pump(); deleted != 2 {
+		t.Errorf("%d deletions after the next tick", deleted)
 	}
 }
