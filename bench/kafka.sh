@@ -60,7 +60,8 @@ millrace=$root/bin/millrace
 [ -x "$millrace" ] || { echo "bench-kafka: $millrace is missing: make build" >&2; exit 1; }
 # The topic of a run is deleted between two runs: a minute later, which is the default, its gigabytes would be unlinked in the middle of another.
 soon=log.segment.delete.delay.ms=500
-tuned=("$soon" socket.send.buffer.bytes=-1 socket.receive.buffer.bytes=-1 num.network.threads=1 num.io.threads=2)
+often=log.retention.check.interval.ms=5000 # with the default of five minutes, retention would delete nothing in a run
+tuned=("$soon" "$often" socket.send.buffer.bytes=-1 socket.receive.buffer.bytes=-1 num.network.threads=1 num.io.threads=2)
 mkdir -p "$out"
 work=$(mktemp -d)
 pids=()
@@ -117,9 +118,9 @@ fi
 for variant in pwrite+sendfile copy+sendfile direct+sendfile pwrite+mapping copy+mapping direct+mapping; do
   broker "floor/$variant" "$millrace" bench floor-server --variant "$variant" --port PORT --ports-file DIR.ports --data-dir DIR
 done
-broker kafka "$here/kafka.sh" start DIR PORT "$soon"
+broker kafka "$here/kafka.sh" start DIR PORT "$soon" "$often"
 broker kafka-tuned "$here/kafka.sh" start DIR PORT "${tuned[@]}"
-broker millrace "$millrace" server --data-dir DIR --port PORT --ports-file DIR.ports -o "$soon"
+broker millrace "$millrace" server --data-dir DIR --port PORT --ports-file DIR.ports -o "$soon" -o "$often"
 
 flags=(--warm --settle 2s --dir "$out" --resume --html "$out/report.html")
 [ -z "${BLOCKS:-}" ] || flags+=(--blocks "$BLOCKS")
