@@ -33,6 +33,7 @@ const (
 	tagPreviousID = 0
 	tagNextID     = 1
 	tagVersion    = 2
+	tagNextEpoch  = 3
 
 	// valueOverhead is an upper limit for the size of key and value without the transactional id
 	// and the partitions.
@@ -166,6 +167,8 @@ func decodeValue(b []byte) (v value, err error) {
 			v.nextID = field.number(8)
 		case tagVersion:
 			v.version = int16(field.number(2))
+		case tagNextEpoch:
+			field.number(2) // not used, but Kafka cannot read a shorter one
 		}
 	})
 	if d.err != nil {
