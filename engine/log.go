@@ -80,7 +80,7 @@ type Log struct {
 	foreign  bool  // the folder on disk belongs to another topic, according to the table
 	ours     bool  // the folder on disk belongs to this topic, according to the table
 	wasOpen  bool  // the log has been open since its directory was opened
-	bypass   int8  // see journalBypass; guarded by journal.writing instead, and here to save padding
+	bypass   int8  // see journalBypass; journal.writing guards it, not work; here it fills padding
 	swaps    int32 // number of times that compaction has replaced segments
 	warnedAt int64 // time in ms of the last warning about timestamps in the future
 	begun    begun // the first append to the active segment, kept while the files are closed

@@ -76,4 +76,12 @@ func TestOneJobDeletesAtATime(t *testing.T) {
 	if w.pump(); deleted != 2 {
 		t.Errorf("%d deletions after the next tick", deleted)
 	}
+	// A clean stop leaves nothing, also while a job runs.
+	w.d.deleteLater(later)
+	must(t, w.d.Tick(w.now))
+	w.d.deleteLater(later)
+	must(t, w.d.Close(true))
+	if w.pump(); deleted != 4 {
+		t.Errorf("%d of 4 deletions after a clean stop", deleted)
+	}
 }

@@ -168,7 +168,7 @@ func decodeValue(b []byte) (v value, err error) {
 		case tagVersion:
 			v.version = int16(field.number(2))
 		case tagNextEpoch:
-			field.number(2) // not used, but Kafka cannot read a shorter one
+			field.number(2) // not used, but a shorter field is damage
 		}
 	})
 	if d.err != nil {
