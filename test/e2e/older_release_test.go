@@ -13,12 +13,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// A data directory moves between the previous release and this one, after clean stops and after
+// A data directory moves between the first release and this one, after clean stops and after
 // kill -9. Every acknowledged record and committed offset is there. Only after a kill of this
-// release does the previous one refuse the directory, because some records may be in the journal.
+// release does the first one refuse the directory, because some records may be in the journal.
 func TestDirectoryOfThePreviousRelease(t *testing.T) {
 	const partitions, limit = 8, 30 * time.Second
-	dir, old := t.TempDir(), previousBinary(t)
+	dir, old := t.TempDir(), releaseBinary(t, firstRelease)
 	kill, stop := func(b *broker) { b.Kill() }, (*broker).stop
 	var sent [partitions]int64
 	run := func(binary string, end func(*broker)) {
@@ -80,7 +80,7 @@ func TestDirectoryOfThePreviousRelease(t *testing.T) {
 	refused.Command[0] = old
 	refused.launch()
 	if err := refused.Await(t.Context(), limit, refused.Ready); err == nil || !strings.Contains(err.Error(), `meta.properties: version "2"`) {
-		t.Errorf("the previous release starts in a directory with a journal: %v", err)
+		t.Errorf("the first release starts in a directory with a journal: %v", err)
 	}
 
 	run(millrace, kill)

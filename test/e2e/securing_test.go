@@ -122,11 +122,11 @@ func (f *follower) end(sent []uint64) {
 	f.done.Wait()
 }
 
-// A cluster of the previous release is upgraded node by node, still in plaintext. Then it gets TLS,
+// A cluster of the first release is upgraded node by node, still in plaintext. Then it gets TLS,
 // logins and permissions by the steps in docs/security.md. A producer and a group work all the time,
 // and no record is lost.
 func TestAPlaintextClusterIsSecuredWithoutAStop(t *testing.T) {
-	old := previousBinary(t)
+	old := releaseBinary(t, firstRelease)
 	steps := documentedSteps(t, "Securing a running cluster")
 	if len(steps) != 3 {
 		t.Fatalf("the section has %d steps with settings or commands", len(steps))

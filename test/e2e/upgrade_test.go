@@ -1,14 +1,9 @@
 package e2e
 
 import (
-	"bytes"
 	"crypto/rand"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -16,47 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
-
-// previous is the commit of the last release. During an upgrade, its nodes form a cluster with
-// those of this build.
-const previous = "4aeec87679b769c30eeac16051a537f66cd81060"
-
-// previousBinary builds the last release from the history of this repository, once for all tests.
-func previousBinary(t *testing.T) string {
-	t.Helper()
-	binary := filepath.Join(scratch, "previous", "millrace")
-	if _, err := os.Stat(binary); err == nil {
-		return binary
-	}
-	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
-	if err != nil {
-		t.Skipf("the previous release cannot be built: this is not a git repository, or git is missing: %v", err)
-	}
-	git := func(args ...string) *exec.Cmd {
-		c := exec.Command("git", args...)
-		c.Dir = strings.TrimSpace(string(top))
-		return c
-	}
-	if git("cat-file", "-e", previous+"^{commit}").Run() != nil {
-		t.Skipf("the previous release cannot be built: commit %s is not in this clone; git fetch --unshallow brings it", previous)
-	}
-	source, err := git("archive", "--format=tar", previous).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	untar := exec.Command("tar", "-x", "-C", dir)
-	untar.Stdin = bytes.NewReader(source)
-	if out, err := untar.CombinedOutput(); err != nil {
-		t.Fatalf("tar: %v\n%s", err, out)
-	}
-	build := exec.Command("go", "build", "-trimpath", "-o", binary, "./cmd/millrace")
-	build.Dir, build.Env = dir, append(build.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building the previous release: %v\n%s", err, out)
-	}
-	return binary
-}
 
 // controller returns the leader of the metadata quorum.
 func (c *three) controller(client *kgo.Client) int {
@@ -107,12 +61,12 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 	}
 }
 
-// A cluster of the previous release is upgraded node by node while a producer runs. When one node
+// A cluster of the first release is upgraded node by node while a producer runs. When one node
 // of the old release is left, leadership returns to the preferred replicas, a throttled
 // reassignment moves a partition, and an unclean election takes place. No acknowledged record of
 // the producer is lost.
 func TestUpgradeNodeByNode(t *testing.T) {
-	c, old := prepareThree(t), previousBinary(t)
+	c, old := prepareThree(t), releaseBinary(t, firstRelease)
 	for _, b := range c.nodes {
 		b.Command[0] = old
 	}
