@@ -4,9 +4,10 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
+
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // Limits of a file with numbers.
@@ -18,13 +19,12 @@ const (
 // readNumbers reads a file with one number a line. It skips empty lines and lines that begin with
 // #.
 func readNumbers(what, path string) ([]float64, error) {
-	file, err := os.Open(path)
+	content, err := textfile.Read(path)
 	if err != nil {
 		return nil, fmt.Errorf("%s file: %w", what, err)
 	}
-	defer file.Close()
 	var numbers []float64
-	lines := bufio.NewScanner(file)
+	lines := bufio.NewScanner(strings.NewReader(content))
 	lines.Buffer(make([]byte, 0, 4096), 4096)
 	n := 0
 	for lines.Scan() {

@@ -2,9 +2,9 @@ package broker
 
 import (
 	"fmt"
-	"os"
 
 	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/textfile"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -22,16 +22,19 @@ func (n *Node) createFirstUsers() error {
 		n.log.Info("the setting has no effect, because the cluster has users", "setting", firstUsersFile)
 		return nil
 	}
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return fmt.Errorf("%s: %w", firstUsersFile, err)
 	}
-	users, err := sasl.ParseUsers(string(text))
+	users, err := sasl.ParseUsers(text)
 	if err != nil {
 		return fmt.Errorf("%s: %s: %w", firstUsersFile, path, err)
 	}
 	first := make([]meta.ScramUpsertion, len(users))
 	for i, u := range users {
+		if u.HasOuterBlanks && u.Mechanism == sasl.SHA512 { // such a line gives both mechanisms
+			n.log.Warn("the password begins or ends with a blank, which counts as a part of it", "file", path, "user", u.Name)
+		}
 		first[i] = meta.ScramUpsertion{User: u.Name, Mechanism: int8(u.Mechanism), Iterations: int32(u.Iterations), Salt: u.Salt, SaltedPassword: []byte(u.Salted)}
 	}
 	n.member.CreateFirstUsers(first, func(err error) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // tokenKeys has the public keys of an OAuth provider, which sign the tokens of OAUTHBEARER. They come
@@ -141,5 +142,5 @@ func readLimited(r io.Reader) ([]byte, error) {
 	if err == nil && len(b) > maxKeysSize {
 		err = fmt.Errorf("the key set has more than %d bytes", maxKeysSize)
 	}
-	return b, err
+	return []byte(textfile.Decode(string(b))), err
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/internal/textfile"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -201,7 +202,7 @@ func (m metaProperties) append(dst []byte) []byte {
 
 func parseMetaProperties(b []byte) (m metaProperties, err error) {
 	set := map[string]string{}
-	for line := range strings.Lines(string(b)) {
+	for line := range strings.Lines(textfile.Decode(string(b))) {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' || line[0] == '!' {
 			continue

@@ -3,6 +3,7 @@ package fuzz
 import (
 	"fmt"
 	"strings"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/internal/config"
@@ -25,11 +26,8 @@ func ConfigProperties(t T, text string) {
 		return
 	}
 	var escaped strings.Builder
-	for _, r := range text {
-		if r > 0xffff {
-			return // needs a surrogate pair, which the parser does not support
-		}
-		fmt.Fprintf(&escaped, "\\u%04x", r)
+	for _, unit := range utf16.Encode([]rune(text)) {
+		fmt.Fprintf(&escaped, "\\u%04x", unit)
 	}
 	c, err := config.Parse("f", configLoopback+"broker.rack="+escaped.String(), nil)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // Read reads files written by the bench: results, comparisons, sweeps and suites. For a directory
@@ -55,6 +56,7 @@ func (d *Document) read(file string) error {
 	if err != nil {
 		return err
 	}
+	text = []byte(textfile.Decode(string(text))) // a shell may have written the file
 	var head struct{ Schema string }
 	if json.Unmarshal(text, &head) != nil {
 		return errOther

@@ -1,16 +1,16 @@
 package trial
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"strconv"
 	"strings"
 
 	yaml "go.yaml.in/yaml/v3"
+
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // Goal is a limit for a metric, with the reason for it.
@@ -34,12 +34,12 @@ type Goal struct {
 // ReadGoals reads a YAML list of goals. Errors for unknown fields, unknown metrics and limits in
 // the wrong direction name the goal.
 func ReadGoals(path string) ([]Goal, error) {
-	data, err := os.ReadFile(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
 	}
 	var goals []Goal
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	decoder := yaml.NewDecoder(strings.NewReader(text))
 	decoder.KnownFields(true)
 	if err := decoder.Decode(&goals); err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: %w", path, err)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // ResultsSchema is the version of a document with several results.
@@ -47,10 +48,11 @@ func ReadResults(path string) (all []*bench.Result, err error) {
 }
 
 func resultsIn(path string) (all []*bench.Result, err error) {
-	data, err := os.ReadFile(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
 	}
+	data := []byte(text)
 	raw := []json.RawMessage{data}
 	if bytes.HasPrefix(bytes.TrimSpace(data), []byte("[")) {
 		if err := json.Unmarshal(data, &raw); err != nil {

@@ -26,6 +26,7 @@ import (
 	"github.com/millrace/millrace/internal/join"
 	"github.com/millrace/millrace/internal/member"
 	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/internal/textfile"
 	"github.com/millrace/millrace/quorum"
 )
 
@@ -230,7 +231,7 @@ func readToken(text string, skipInput bool) (*join.Token, error) {
 	if err != nil {
 		return nil, err
 	}
-	return join.Parse(string(b))
+	return join.Parse(textfile.Decode(string(b)))
 }
 
 type (

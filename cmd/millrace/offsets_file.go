@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/csvtext"
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // readOffsets reads the offsets of a group from a CSV or JSON file. JSON begins with a brace.
@@ -26,10 +27,11 @@ func readOffsets(file, group string) (partitions[int64], error) {
 		defer f.Close()
 		in = f
 	}
-	text, err := io.ReadAll(in)
+	decoded, err := textfile.ReadFrom(in, file)
 	if err != nil {
 		return nil, err
 	}
+	text := []byte(decoded)
 	parse := parseOffsetsCSV
 	if trimmed := bytes.TrimSpace(text); len(trimmed) > 0 && trimmed[0] == '{' {
 		parse = parseOffsetsJSON
@@ -86,7 +88,6 @@ func parseOffsetsJSON(text []byte, group string) (partitions[int64], error) {
 // parseOffsetsCSV parses topic,partition,offset or group,topic,partition,offset. A heading can
 // define other columns.
 func parseOffsetsCSV(text []byte, group string) (partitions[int64], error) {
-	text = bytes.TrimPrefix(text, []byte("\ufeff")) // the byte order mark of a spreadsheet
 	reader := csv.NewReader(bytes.NewReader(text))
 	reader.FieldsPerRecord, reader.TrimLeadingSpace, reader.Comment = -1, true, '#'
 	for _, border := range ";\t" { // some locales use these separators

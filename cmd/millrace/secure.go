@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/join"
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // Files in the first data directory of a server that runs with --secure. Kafka ignores such names.
@@ -221,14 +222,14 @@ func clientFiles(cfg *config.Config, address string) (dir string, err error) {
 	if _, err := os.Stat(filepath.Join(dir, environmentFile)); err == nil {
 		return "", nil
 	}
-	text, err := os.ReadFile(users)
+	text, err := textfile.Read(users)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil // it is not needed any more, and may have been deleted
 	}
 	if err != nil {
 		return "", err
 	}
-	user, password, _ := strings.Cut(strings.TrimSpace(string(text)), ":")
+	user, password, _ := strings.Cut(strings.TrimSpace(text), ":")
 	ca, err := os.ReadFile(filepath.Join(dir, trustedFile))
 	if err != nil {
 		return "", err

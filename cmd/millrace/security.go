@@ -24,6 +24,7 @@ import (
 	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // securityFlags say how a command connects to brokers: with TLS, and as which user. A password is
@@ -85,9 +86,9 @@ type security struct {
 func (s *securityFlags) read() (*security, error) {
 	set := map[string]string{}
 	if s.file != "" {
-		text, err := os.ReadFile(s.file)
+		text, err := textfile.Read(s.file)
 		if err == nil {
-			set, err = config.Properties(string(text))
+			set, err = config.Properties(text)
 		}
 		if err != nil {
 			return nil, wrongSecurity("--command-config: %v", err)
@@ -146,10 +147,11 @@ func (s *securityFlags) readTLS(set map[string]string) error {
 
 // pemBlocks returns the wanted parts of a PEM file. Certificate and key may be in one file.
 func pemBlocks(path string, wanted func(kind string) bool) (string, error) {
-	text, err := os.ReadFile(path)
+	decoded, err := textfile.Read(path)
 	if err != nil {
 		return "", err
 	}
+	text := []byte(decoded)
 	var found []byte
 	for {
 		var block *pem.Block
@@ -210,15 +212,17 @@ func (s *securityFlags) readLogin(to *security) error {
 	case to.user == "" && to.mechanism != sasl.OAuthBearer:
 		return wrongSecurity("the login with %s needs a user: --sasl-user", to.mechanism)
 	case s.passwordFile != "":
-		text, err := os.ReadFile(s.passwordFile)
-		if err != nil {
+		var err error
+		if to.secret, err = readPasswordFile(s.passwordFile); err != nil {
 			return wrongSecurity("--sasl-password-file: %v", err)
 		}
-		to.secret = firstLine(text)
 	case to.secret == "": // the file of --command-config may have it
 		to.secret = sasl.Secret(os.Getenv(passwordVariable))
 	}
 	if to.secret != "" {
+		if !s.silent {
+			warnOfOuterBlanks(to.secret)
+		}
 		return nil
 	}
 	if s.silent || !term.IsTerminal(int(os.Stdin.Fd())) {
@@ -229,9 +233,17 @@ func (s *securityFlags) readLogin(to *security) error {
 	return err
 }
 
-// firstLine returns the text of a password file without the line end that editors add.
-func firstLine(text []byte) sasl.Secret {
-	return sasl.Secret(strings.TrimSuffix(strings.TrimSuffix(string(text), "\n"), "\r"))
+// readPasswordFile returns the text of a file without the line ends that editors add.
+func readPasswordFile(path string) (sasl.Secret, error) {
+	text, err := textfile.Read(path)
+	return sasl.Secret(strings.TrimRight(text, "\n")), err
+}
+
+// warnOfOuterBlanks prints a warning for a password that was probably copied with a blank.
+func warnOfOuterBlanks(password sasl.Secret) {
+	if textfile.HasOuterBlanks(string(password)) {
+		tell("warning: the password begins or ends with a blank, which counts as a part of it")
+	}
 }
 
 // askPassword reads a password from the terminal without showing it.

@@ -209,11 +209,10 @@ func newPassword(user, file string) (sasl.Secret, error) {
 		if file == "-" {
 			file = "/dev/stdin"
 		}
-		text, err := os.ReadFile(file)
-		if err != nil {
+		var err error
+		if password, err = readPasswordFile(file); err != nil {
 			return "", err
 		}
-		password = firstLine(text)
 	case !term.IsTerminal(int(os.Stdin.Fd())):
 		return "", &failure{exitUsage, "usage", "the password is missing", "use --password-file FILE, or --password-file - for the standard input"}
 	default:
@@ -232,6 +231,7 @@ func newPassword(user, file string) (sasl.Secret, error) {
 	if password == "" || strings.ContainsAny(string(password), "\n\x00") {
 		return "", &failure{exitUsage, "usage", "the password must be one line, and not empty", ""}
 	}
+	warnOfOuterBlanks(password)
 	return password, nil
 }
 

@@ -13,22 +13,16 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"unicode/utf16"
 
 	"github.com/youmark/pkcs8"
+
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // plainText returns PEM text in one encoding. Text from an environment variable may have \n in the
 // place of line ends, and editors of Windows write UTF-16.
 func plainText(b []byte) []byte {
-	if len(b) > 1 && (b[0] == 0xff && b[1] == 0xfe || b[0] == 0xfe && b[1] == 0xff) {
-		low := int(b[0]&1 ^ 1)
-		units := make([]uint16, len(b)/2)
-		for i := range units {
-			units[i] = uint16(b[2*i+low]) | uint16(b[2*i+1-low])<<8
-		}
-		b = []byte(string(utf16.Decode(units)))
-	}
+	b = []byte(textfile.Decode(string(b)))
 	return bytes.ReplaceAll(bytes.ReplaceAll(b, []byte(`\r`), nil), []byte(`\n`), []byte("\n"))
 }
 

@@ -4,6 +4,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // MountedFile is the place of the configuration file that a user mounts into a container. It is the
@@ -41,11 +43,11 @@ func LoadContainerWith(defaults map[string]string, file string, environ, overrid
 	l.container, l.variables = true, kafkaVariables(environ)
 	var properties []property
 	if file != "" {
-		text, err := os.ReadFile(file)
+		text, err := textfile.Read(file)
 		if err != nil {
 			return nil, err
 		}
-		properties = l.parse(file, string(text))
+		properties = l.parse(file, text)
 	}
 	return l.load(file, properties, overrides)
 }

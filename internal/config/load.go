@@ -3,12 +3,13 @@ package config
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // withoutFile has the defaults of a broker without a configuration file. Unlike Kafka's they let a
@@ -30,12 +31,12 @@ func LoadWith(defaults map[string]string, file string, overrides []string) (*Con
 	if file == "" {
 		return newLoader(withoutFile, defaults).load("", nil, overrides)
 	}
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
 	}
 	l := newLoader(defaults)
-	return l.load(file, l.parse(file, string(text)), overrides)
+	return l.load(file, l.parse(file, text), overrides)
 }
 
 // Parse does the same as Load with a text that has been read already. The name of the file appears
@@ -71,7 +72,7 @@ func newLoader(defaults ...map[string]string) *loader {
 
 // parse returns the properties of a text. The name of the text appears in messages.
 func (l *loader) parse(name, text string) []property {
-	properties, mistakes := parseProperties(decode(text))
+	properties, mistakes := parseProperties(text)
 	for _, m := range mistakes {
 		l.errs = append(l.errs, fmt.Errorf("%s:%d: %s", name, m.line, m.message))
 	}

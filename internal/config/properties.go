@@ -6,6 +6,8 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // property is a key with its value, and the line where the key begins.
@@ -14,25 +16,8 @@ type property struct {
 	line       int
 }
 
-// decode converts UTF-16 to UTF-8. Some editors and shells of Windows write UTF-16.
-func decode(text string) string {
-	low, high := 0, 1
-	switch {
-	case strings.HasPrefix(text, "\xff\xfe"):
-	case strings.HasPrefix(text, "\xfe\xff"):
-		low, high = 1, 0
-	default:
-		return text
-	}
-	units := make([]uint16, len(text)/2)
-	for i := range units {
-		units[i] = uint16(text[2*i+low]) | uint16(text[2*i+high])<<8
-	}
-	return string(utf16.Decode(units))
-}
-
-// parseProperties parses the format of Java's Properties.load in UTF-8. A line that is not UTF-8 is
-// read as Latin-1.
+// parseProperties parses the format of Java's Properties.load, in each encoding that package
+// textfile decodes.
 //
 //	# comment            ! comment
 //	key=value            key: value           key value
@@ -42,20 +27,13 @@ func decode(text string) string {
 //
 // It returns every mistake, and the properties of all other lines.
 func parseProperties(text string) (list []property, mistakes []lineError) {
-	text = strings.TrimPrefix(text, "\ufeff")
+	text = textfile.Decode(text)
 	for line, rest := 1, text; rest != ""; {
 		first := line
 		var logical string
 		logical, rest, line = logicalLine(rest, line)
 		if logical == "" {
 			continue
-		}
-		if !utf8.ValidString(logical) { // Java reads the whole file as Latin-1
-			latin := make([]rune, len(logical))
-			for i := range latin {
-				latin[i] = rune(logical[i])
-			}
-			logical = string(latin)
 		}
 		rawKey, rawValue := splitProperty(logical)
 		key, err := unescape(rawKey)
@@ -103,15 +81,8 @@ func logicalLine(text string, line int) (logical, rest string, next int) {
 }
 
 func naturalLine(text string, line int) (natural, rest string, next int) {
-	end := strings.IndexAny(text, "\r\n")
-	if end < 0 {
-		return text, "", line + 1
-	}
-	skip := 1
-	if strings.HasPrefix(text[end:], "\r\n") {
-		skip = 2
-	}
-	return text[:end], text[end+skip:], line + 1
+	natural, rest, _ = strings.Cut(text, "\n")
+	return natural, rest, line + 1
 }
 
 // endsInBackslash reports whether the text ends with a backslash that is not escaped itself.
@@ -167,9 +138,15 @@ func unescape(s string) (string, error) {
 			if err != nil {
 				return "", fmt.Errorf(`\u must be followed by four hexadecimal digits (got %q)`, s[i+1:i+5])
 			}
-			// Half of a surrogate pair becomes U+FFFD, which is enough for settings.
-			b.WriteRune(rune(n))
+			r := rune(n)
 			i += 4
+			if rest := s[i+1:]; utf16.IsSurrogate(r) && len(rest) >= 6 && rest[:2] == `\u` {
+				low, _ := strconv.ParseUint(rest[2:6], 16, 16) // the next round reports a mistake
+				if pair := utf16.DecodeRune(r, rune(low)); pair != utf8.RuneError {
+					r, i = pair, i+6
+				}
+			}
+			b.WriteRune(r)
 		default:
 			b.WriteByte(s[i])
 		}

@@ -27,8 +27,8 @@ func TestPropertiesReadAsJavaDoes(t *testing.T) {
 		{"a \t: \t b", []property{{"a", "b", 1}}},
 		{"\n\n\n", nil},
 		{"a=M\xfcnchen\nb=München", []property{{"a", "München", 1}, {"b", "München", 2}}},
-		{decode("\xff\xfea\x00=\x00\xfc\x00\r\x00\n\x00b\x00"), []property{{"a", "ü", 1}, {"b", "", 2}}},
-		{decode("\xfe\xff\x00a\x00=\x00b"), []property{{"a", "b", 1}}},
+		{"\xff\xfea\x00=\x00\xfc\x00\r\x00\n\x00b\x00", []property{{"a", "ü", 1}, {"b", "", 2}}},
+		{"\xfe\xff\x00a\x00=\x00b", []property{{"a", "b", 1}}},
 	} {
 		got, mistakes := parseProperties(test.text)
 		if diff := cmp.Diff(test.want, got, cmp.AllowUnexported(property{})); diff != "" || mistakes != nil {

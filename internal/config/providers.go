@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // A value in the file may refer to a config provider (KIP-297), which keeps passwords and keys out
@@ -127,12 +129,12 @@ func fileProvider(params map[string]string) (func(path, key string) (string, err
 		}
 		list, known := files[path]
 		if !known {
-			text, err := os.ReadFile(path)
+			text, err := textfile.Read(path)
 			if err != nil {
 				return "", err
 			}
 			var mistakes []lineError
-			if list, mistakes = parseProperties(decode(string(text))); len(mistakes) > 0 {
+			if list, mistakes = parseProperties(text); len(mistakes) > 0 {
 				return "", fmt.Errorf("line %d: %s", mistakes[0].line, mistakes[0].message)
 			}
 			files[path] = list
@@ -156,8 +158,7 @@ func directoryProvider(params map[string]string) (func(path, key string) (string
 		if key == "" || key != filepath.Base(key) || key == ".." || key == "." {
 			return "", fmt.Errorf("not the name of a file in this directory")
 		}
-		text, err := os.ReadFile(filepath.Join(path, key))
-		return string(text), err
+		return textfile.Read(filepath.Join(path, key))
 	}, nil
 }
 

@@ -247,7 +247,7 @@ func (l *loader) sasl(st *state) {
 
 // Properties parses the settings of a client, in the format of Kafka's client.properties.
 func Properties(text string) (map[string]string, error) {
-	list, mistakes := parseProperties(decode(text))
+	list, mistakes := parseProperties(text)
 	if len(mistakes) > 0 {
 		return nil, fmt.Errorf("line %d: %s", mistakes[0].line, mistakes[0].message)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/textfile"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 )
@@ -108,7 +109,7 @@ func Identify(path string) (*Dir, error) {
 
 func (d *Dir) identify(properties string) error {
 	set := map[string]string{}
-	for line := range strings.Lines(properties) {
+	for line := range strings.Lines(textfile.Decode(properties)) {
 		if key, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok && !strings.HasPrefix(key, "#") {
 			set[strings.TrimSpace(key)] = strings.ReplaceAll(strings.TrimSpace(value), `\`, "")
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/internal/kraft"
 	"github.com/millrace/millrace/internal/text"
+	"github.com/millrace/millrace/internal/textfile"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -146,7 +147,7 @@ func readCheckpoint(path string) (entries []checkpointEntry, invalid []string, e
 	if err != nil {
 		return nil, nil, err
 	}
-	all := strings.Split(strings.TrimSpace(string(b)), "\n")
+	all := strings.Split(strings.TrimSpace(textfile.Decode(string(b))), "\n")
 	// Skips the version and the number of lines.
 	for _, line := range all[min(2, len(all)):] {
 		fields := strings.Fields(line)

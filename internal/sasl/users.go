@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/millrace/millrace/internal/textfile"
 )
 
 // NewUser is a user with a password, or with a salted password that was derived from it.
@@ -14,6 +16,8 @@ type NewUser struct {
 	Iterations int
 	Salt       []byte
 	Salted     Secret // bytes of the salted password
+	// HasOuterBlanks says that the password begins or ends with white space.
+	HasOuterBlanks bool
 }
 
 // ParseUsers reads the first users of a cluster, one in each line. A line has the form alice:password,
@@ -28,9 +32,9 @@ func ParseUsers(text string) ([]NewUser, error) {
 	var users []NewUser
 	seen := map[string]bool{}
 	number := 0
-	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
+	for line := range strings.Lines(textfile.Decode(text)) {
 		number++
-		line = strings.TrimRight(line, "\r\n")
+		line = strings.TrimSuffix(line, "\n")
 		if trimmed := strings.TrimSpace(line); trimmed == "" || trimmed[0] == '#' {
 			continue
 		}
@@ -67,15 +71,19 @@ func parseUser(line string) ([]NewUser, error) {
 	if name = strings.TrimSpace(name); !ok || name == "" || password == "" {
 		return nil, fmt.Errorf("expected alice:password, or SCRAM-SHA-512=[name=alice,password=...]")
 	}
-	var both []NewUser
+	return WithBothMechanisms(name, Secret(password)), nil
+}
+
+// WithBothMechanisms returns a user for SCRAM-SHA-256 and for SCRAM-SHA-512.
+func WithBothMechanisms(name string, password Secret) (both []NewUser) {
 	for _, m := range []Scram{SHA256, SHA512} {
-		both = append(both, newUser(m, name, Secret(password), DefaultIterations, NewSalt()))
+		both = append(both, newUser(m, name, password, DefaultIterations, NewSalt()))
 	}
-	return both, nil
+	return both
 }
 
 func newUser(m Scram, name string, password Secret, iterations int, salt []byte) NewUser {
-	return NewUser{name, m, iterations, salt, Secret(m.Salted(password, salt, iterations))}
+	return NewUser{name, m, iterations, salt, Secret(m.Salted(password, salt, iterations)), textfile.HasOuterBlanks(string(password))}
 }
 
 // parseAddScram reads the text between the brackets.
@@ -124,5 +132,5 @@ func parseAddScram(m Scram, body string) (NewUser, error) {
 	if err != nil || len(b) != m.Size() {
 		return NewUser{}, fmt.Errorf("saltedpassword is not %d bytes in base64", m.Size())
 	}
-	return NewUser{name, m, iterations, salt, Secret(b)}, nil
+	return NewUser{name, m, iterations, salt, Secret(b), false}, nil
 }
