@@ -104,17 +104,26 @@ func (c *change) record() (r PartitionChangeRecord, ok bool) {
 	return r, ok
 }
 
-// completeReassignment removes the old replicas when all replicas that stay are in sync. Until then
-// a reassignment does not shrink the ISR.
+// completeReassignment removes the old replicas when all new ones are in sync. A reassignment to
+// fewer replicas waits for all that stay, so that it does not shrink the ISR (KAFKA-19975). It also
+// waits while it would leave fewer than min.insync.replicas copies of the committed records.
 func (c *change) completeReassignment() {
 	if len(c.adding) == 0 && len(c.removing) == 0 {
 		return
 	}
 	stay, inSync := minus(c.replicas, c.removing...), minus(c.isr, c.removing...)
-	if len(stay) == 0 || !covers(inSync, stay) {
+	awaited := minus(c.adding, c.removing...)
+	if len(c.adding) < len(c.removing) {
+		awaited = stay
+	}
+	if len(inSync) == 0 || !covers(inSync, awaited) {
 		return
 	}
-	c.replicas, c.isr, c.adding, c.removing = stay, inSync, nil, nil
+	done := *c
+	done.replicas, done.isr, done.adding, done.removing = stay, inSync, nil, nil
+	if keep := len(inSync) + len(done.eligible()); keep >= min(done.minISR(), len(c.was.ISR)+len(c.was.ELR)) {
+		*c = done
+	}
 }
 
 func (c *change) minISR() int {
