@@ -61,7 +61,8 @@ type produce struct {
 	items   []produceItem
 	checked int   // first item that is not checked yet
 	next    int   // first item that is not appended yet
-	now     int64 // ms
+	now     int64 // ms, monotonic
+	wall    int64 // ms since 1970
 	// throttle is the time in ms for which the client should wait.
 	throttle int32
 	named    bool // the response contains a topic name that is a view of the frame
@@ -106,7 +107,7 @@ var errTooManyPartitions = errors.New("the request names too many partitions")
 
 func (n *Node) handleProduce(c *call) {
 	s := produces.get((*produce).bind)
-	s.n, s.c, s.now = n, c, n.nowOn(c.conn)
+	s.n, s.c, s.now, s.wall = n, c, n.nowOn(c.conn), n.wallOn(c.conn)
 	if err := s.req.Decode(c.header.Version, c.body); err != nil {
 		s.abort(err)
 		return
@@ -283,7 +284,7 @@ func (s *produce) check(onLoop bool) bool {
 		foreign, oneTime, time := it.foreign(), it.batch.LogAppendTime(), it.batch.MaxTimestamp()
 		rewritten := foreign || it.needsRecount
 		it.err = it.batch.Check(&record.CheckOptions{
-			Now:                s.now,
+			Now:                s.wall,
 			TimestampBeforeMax: c.TimestampBeforeMaxMs,
 			TimestampAfterMax:  c.TimestampAfterMaxMs,
 			LogAppendTime:      c.LogAppendTime,

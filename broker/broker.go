@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/clock"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/coord"
 	"github.com/millrace/millrace/internal/member"
@@ -54,7 +55,7 @@ type Options struct {
 	// Fatal is called when the node cannot continue, because its listeners, its metadata log or its
 	// last log directory have failed. Default: panic.
 	Fatal  func(error)
-	Now    func() int64 // milliseconds since 1970; default: the clock
+	Now    func() int64 // milliseconds since 1970, for records and retention; default: the clock
 	BootID string       // identifies the current run of the operating system; default: BootID()
 	// Shared means that the process does other work than this node, such as a Go test with clients.
 	// The node then does not keep Go's processors (GOMAXPROCS) while it waits for requests, and leaves
@@ -70,7 +71,7 @@ type Options struct {
 	// several goroutines. nil: this node gives no certificates.
 	Join func(request []byte, from netip.Addr) (answer []byte, err error)
 
-	ownClock bool // Now is the default
+	skipped func() int64 // ms that a test adds to the monotonic clock
 }
 
 // ErrCancelled is returned by Start when Options.Cancel has ended its wait for other nodes.
@@ -88,10 +89,6 @@ func (o Options) withDefaults() Options {
 	}
 	if o.BootID == "" {
 		o.BootID = BootID()
-	}
-	if o.Now == nil {
-		o.Now = func() int64 { return time.Now().UnixMilli() }
-		o.ownClock = true
 	}
 	return o
 }
@@ -114,6 +111,7 @@ func (o Options) withDefaults() Options {
 // other requests finish, flushes all logs and marks the directories as clean. Kill does none of
 // that. Only the first call of either has an effect.
 type Node struct {
+	clocks
 	options Options
 	config  *config.Config
 	log     *slog.Logger
@@ -183,18 +181,6 @@ type limits struct {
 // image returns the newest cluster image that this node has applied.
 func (n *Node) image() *meta.Image { return n.quorum.Image() }
 
-// now returns the time in milliseconds since 1970.
-func (n *Node) now() int64 { return n.options.Now() }
-
-// nowOn returns the time for a request, without a system call: the event loop of the connection has
-// read the clock when it woke up. It must be called on that event loop.
-func (n *Node) nowOn(c *netio.Conn) int64 {
-	if n.options.ownClock {
-		return c.Now()
-	}
-	return n.options.Now()
-}
-
 // Start starts a node. When it returns, the node serves requests.
 func Start(o Options) (*Node, error) {
 	o = o.withDefaults()
@@ -214,6 +200,7 @@ func Start(o Options) (*Node, error) {
 		produceTimers: newTimers(),
 	}
 	_, _ = rand.Read(n.incarnation[:]) // never fails (crypto/rand)
+	n.clocks = clocks{clock.Start(), o.Now, o.skipped}
 	n.metrics = newMetrics()
 	n.logins = newLogins()
 	n.recompressions.most = maxRecompressions
@@ -334,7 +321,8 @@ func (n *Node) memberOptions() member.Options {
 		Incarnation: n.incarnation,
 		FS:          n.options.FS,
 		Log:         n.log,
-		Now:         n.options.Now,
+		Now:         n.now,
+		Wall:        n.wall,
 		Fatal:       n.options.Fatal,
 		Cancel:      n.options.Cancel,
 		Metadata:    n.dir,

@@ -33,7 +33,8 @@ func (n *Node) groupOptions() coord.GroupOptions {
 	return coord.GroupOptions{
 		Options: coord.Options{
 			Table:     n.table,
-			Now:       n.options.Now,
+			Now:       n.now,
+			Wall:      n.wall,
 			Log:       n.log.With("topic", meta.OffsetsTopic),
 			CommitMs:  c.Int64("offsets.commit.timeout.ms"),
 			LoadBytes: c.Int("offsets.load.buffer.size"),

@@ -108,6 +108,7 @@ func (n *Node) sameDir(path string) *engine.Dir {
 func (n *Node) openDir(path string) (d *engine.Dir, err error) {
 	n.workers.files.allowOneMore() // each directory has one job that deletes, and that job sleeps
 	d, err = engine.OpenDir(engine.DirOptions{
+		Wall:      n.wall,
 		FS:        n.options.FS,
 		Path:      path,
 		Go:        n.workers.files.Go,

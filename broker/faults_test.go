@@ -478,9 +478,8 @@ func TestBackgroundFlushOfTheOtherModes(t *testing.T) {
 // appended just now count as in memory.
 func TestColdRangesAreWarmedOffTheLoop(t *testing.T) {
 	var clock atomic.Int64
-	clock.Store(time.Now().UnixMilli())
 	fs := &faultyFS{FS: vfs.OS, word: "/t-"}
-	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs, Now: clock.Load})
+	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs, skipped: clock.Load})
 	id := createTopic(t, n, "t", 1, "millrace.durability", "os")
 	c := dial(t, n)
 	large := strings.Repeat("0123456789", 10_000)

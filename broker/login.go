@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/deadline"
 	"github.com/millrace/millrace/internal/sasl"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -96,7 +97,7 @@ func (n *Node) newLogin(conn *netio.Conn, s *saslListener) *login {
 func (n *Node) admit(conn *netio.Conn, cl *client, reply *netio.Reply) bool {
 	l := cl.login
 	if l.state == loggedIn {
-		key, now := keyOf(reply.Frame), conn.Now()
+		key, now := keyOf(reply.Frame), n.nowOn(conn)
 		switch {
 		case key == wire.KeySaslHandshake && l.expires != 0 && now-l.began >= minRepeat:
 			l.began, l.state, l.again, l.headers = now, awaitsHandshake, true, false
@@ -264,7 +265,7 @@ func (n *Node) step(conn *netio.Conn, cl *client, q *loginRequest, message []byt
 // stepped sends the answer of the mechanism.
 func (n *Node) stepped(conn *netio.Conn, cl *client, q *loginRequest, answer []byte, done bool, err error) {
 	l := cl.login
-	now := conn.Now()
+	now := n.nowOn(conn)
 	var session sasl.Session
 	if err == nil && done {
 		session = l.server.Session()
@@ -289,9 +290,9 @@ func (n *Node) stepped(conn *netio.Conn, cl *client, q *loginRequest, answer []b
 		l.session, l.in, l.server, l.state = session, l.mechanism, nil, loggedIn
 		l.checked = -1
 		var limited bool
-		lifetime, limited = l.listener.lifetime(l.mechanism, session, now)
+		lifetime, limited = l.listener.lifetime(l.mechanism, session, conn.Now())
 		if l.expires = 0; limited {
-			l.expires = now + lifetime
+			l.expires = deadline.After(now, lifetime)
 		}
 		cl.principal = principal{Type: userType, Name: session.User}
 		if !l.again {

@@ -235,7 +235,7 @@ func (n *Node) renewCertificates() {
 				l.failed.Store(true)
 				n.log.Error("the new certificates cannot be used; the old ones stay in use", "listener", name, "err", err)
 			}
-			l.warnOfExpiry(s, n.now(), n.log)
+			l.warnOfExpiry(s, n.wall(), n.log)
 		}
 	}
 }

@@ -20,7 +20,8 @@ func (n *Node) newTransactions() *coord.Transactions {
 	return coord.NewTransactions(coord.TransactionOptions{
 		Options: coord.Options{
 			Table:     n.table,
-			Now:       n.options.Now,
+			Now:       n.now,
+			Wall:      n.wall,
 			Log:       n.log.With("topic", meta.TransactionsTopic),
 			LoadBytes: c.Int("transaction.state.log.load.buffer.size"),
 		},

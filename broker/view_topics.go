@@ -48,7 +48,7 @@ type TopicStats struct {
 func (v View) Topics(partitions bool, f func(t *TopicStats)) {
 	n := v.n
 	im, controls := n.image(), n.quorum.Leader() == n.id
-	now, late := n.now(), n.config.Int64("transaction.max.timeout.ms")+lateTransactionMs
+	now, late := n.wall(), n.config.Int64("transaction.max.timeout.ms")+lateTransactionMs
 	var t TopicStats
 	im.EachTopic(func(is *meta.Topic) bool {
 		topic := n.table.TopicByID(is.ID)

@@ -135,7 +135,7 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 	if first || o.begun.at == 0 {
 		o.begun.at = now
 	}
-	if !first && mustRoll(o, s, b, base, now, config) {
+	if !first && l.dir.mustRoll(o, s, b, base, now, config) {
 		o.rolling = true
 		return jobRoll, nil
 	}
@@ -213,7 +213,7 @@ func (l *Log) producedLocked(o *opened, b record.Batch) {
 // mustRoll reports whether a batch must begin a new segment. The rules are Kafka's: the size, the
 // age by the timestamps of the records if they have any, and offsets that do not fit an index
 // entry.
-func mustRoll(o *opened, s *segment.Segment, b record.Batch, base, now int64, c *Config) bool {
+func (d *Dir) mustRoll(o *opened, s *segment.Segment, b record.Batch, base, now int64, c *Config) bool {
 	if s.Size()+int64(len(b)) > int64(c.SegmentBytes) {
 		return true
 	}
@@ -221,7 +221,7 @@ func mustRoll(o *opened, s *segment.Segment, b record.Batch, base, now int64, c 
 	if o.firstTimestamp >= 0 {
 		timestamp := b.MaxTimestamp()
 		if timestamp < 0 {
-			timestamp = now
+			timestamp = d.wall(now)
 		}
 		age = timestamp - o.firstTimestamp
 	}

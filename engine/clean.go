@@ -122,6 +122,7 @@ type pass struct {
 	l    *Log
 	o    *opened
 	now  int64
+	wall int64 // the same moment in ms since 1970, for delete horizons
 	dirt Dirt
 
 	highWatermark int64
@@ -169,7 +170,7 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	if err := l.dir.table.sync(); err != nil {
 		return nil, l.dir.fail(err)
 	}
-	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, dirt: dirt, highWatermark: highWatermark, retention: l.config.Load().DeleteRetentionMs}
+	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, wall: l.dir.wall(now), dirt: dirt, highWatermark: highWatermark, retention: l.config.Load().DeleteRetentionMs}
 	end := slices.IndexFunc(o.segments, func(s *segment.Segment) bool { return s.Base() >= dirt.bound })
 	p.segments = o.segments[:end:end]
 	p.done.From = dirt.first

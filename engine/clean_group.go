@@ -114,13 +114,13 @@ func (k *sink) batch(b record.Batch, last bool) error {
 	p, c := k.p, k.p.c
 	discardable := p.txns.read(b)
 	horizon := b.DeleteHorizonMs()
-	discard := discardable && (!b.Control() || horizon != record.NoHorizon && horizon <= p.now)
+	discard := discardable && (!b.Control() || horizon != record.NoHorizon && horizon <= p.wall)
 	keepEmpty := last || b.NextOffset() == p.highWatermark || k.lastOfProducer(b)
 	var n record.Retained
 	var err error
 	switch {
 	case !discard:
-		o := record.RetainOptions{Horizon: deadline.After(p.now, p.retention), Marker: discardable, KeepEmpty: keepEmpty}
+		o := record.RetainOptions{Horizon: deadline.After(p.wall, p.retention), Marker: discardable, KeepEmpty: keepEmpty}
 		c.out, n, err = c.sieve.Retain(c.out[:0], b, o, func(offset int64, key []byte, hasValue bool) bool {
 			return b.Control() || p.stays(offsetIn(b, offset), key, hasValue, horizon)
 		})
@@ -193,7 +193,7 @@ func (p *pass) stays(offset int64, key []byte, hasValue bool, horizon int64) boo
 	case key == nil:
 		p.done.NoKey++
 		return false
-	case !hasValue && horizon != record.NoHorizon && horizon <= p.now:
+	case !hasValue && horizon != record.NoHorizon && horizon <= p.wall:
 		return false
 	}
 	return offset >= p.c.keys.get(key)

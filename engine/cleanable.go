@@ -65,7 +65,7 @@ func (l *Log) Cleanable(now, highWatermark int64) (Dirt, error) {
 	case phaseClosed:
 		active = l.recordCopy().activeBase
 	}
-	if k := l.measured.Load(); k != nil && k.config == c && k.active == active && now < k.until {
+	if k := l.measured.Load(); k != nil && k.config == c && k.active == active && l.dir.wall(now) < k.until {
 		return k.dirt, nil
 	}
 	cleanedTo, cleaned, err := l.dir.cleanedTo(l.folder)
@@ -109,6 +109,7 @@ func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
 	if err != nil {
 		return Dirt{}, l.fail(err)
 	}
+	now = l.dir.wall(now) // it is compared with timestamps
 	c := l.config.Load()
 	v := &view{o.segments} // the list changes only under work
 	last := len(v.segments) - 1

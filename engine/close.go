@@ -31,7 +31,7 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 		}
 		if now-o.expiredAt >= producersCheck {
 			o.expiredAt = now
-			o.producers.expire(now, l.dir.producerExpiry.Load())
+			o.producers.expire(l.dir.wall(now), l.dir.producerExpiry.Load())
 			l.mu.txns.expire(now, l.dir.producerExpiry.Load())
 		}
 		if now-o.sealedIdleAt >= l.dir.o.IdleAfter {

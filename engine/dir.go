@@ -57,6 +57,17 @@ type DirOptions struct {
 	// OnOffline is called once, when the directory goes offline. The caller may hold any lock, so
 	// OnOffline must neither block nor call methods of this package.
 	OnOffline func(error)
+	// Wall returns ms since 1970, for timestamps, retention and compaction. Time-outs use the
+	// arguments called now, which should come from a monotonic clock. nil: now is used for both.
+	Wall func() int64
+}
+
+// wall returns the time since 1970 at the moment now.
+func (d *Dir) wall(now int64) int64 {
+	if d.o.Wall == nil {
+		return now
+	}
+	return d.o.Wall()
 }
 
 func (o DirOptions) withDefaults() DirOptions {

@@ -238,7 +238,7 @@ func (l *Log) appendMarkersLocked(ms []Marker, leaderEpoch int32, now int64, err
 				}
 				kept[m.ProducerID] = v
 			}
-			m.Timestamp = now
+			m.Timestamp = l.dir.wall(now)
 			b, _ = record.AppendControl(b, m)
 		}
 	}

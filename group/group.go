@@ -41,6 +41,9 @@ type Options struct {
 
 	// NewID returns a random UUID as text of 36 characters, for member ids. It is required.
 	NewID func() string
+	// Wall returns ms since 1970, for the records and the retention of offsets. Time-outs use the
+	// arguments called now, which should come from a monotonic clock. nil: now is used for both.
+	Wall func() int64
 }
 
 const (
@@ -55,6 +58,14 @@ const (
 	// joined.
 	minRetryMs = 1000
 )
+
+// wall returns the time since 1970 at the moment now.
+func (s *Shard) wall(now int64) int64 {
+	if s.options.Wall == nil {
+		return now
+	}
+	return s.options.Wall()
+}
 
 func (o Options) withDefaults() Options {
 	if o.InitialRebalanceDelayMs == 0 {
@@ -95,7 +106,7 @@ func (o Options) withDefaults() Options {
 
 // Shard holds all groups and committed offsets of one partition of __consumer_offsets. One
 // goroutine at a time may call it. The funcs that it calls must not call it back. now is in ms
-// since 1970 and does not go back.
+// and does not go back; see Options.Wall.
 type Shard struct {
 	options  Options
 	groups   map[string]*group
@@ -131,7 +142,7 @@ type group struct {
 	id         string
 	state      State
 	previous   State
-	stateSince int64 // -1: unknown
+	stateSince int64 // wall time; -1: unknown
 	generation int32
 
 	protocolType wire.NullString // kept when the last member has left
@@ -163,8 +174,8 @@ type group struct {
 	unfinished int // records of an unfinished rebalance in this generation
 }
 
-func (s *Shard) create(now int64, id string) *group {
-	g := &group{shard: s, id: strings.Clone(id), previous: Dead, stateSince: now}
+func (s *Shard) create(since int64, id string) *group {
+	g := &group{shard: s, id: strings.Clone(id), previous: Dead, stateSince: since}
 	g.rebalance.owner = g
 	s.groups[g.id] = g
 	s.members.charge(groupBytes(g.id))
@@ -225,7 +236,7 @@ func (g *group) value() *groupValue {
 }
 
 func (g *group) turn(now int64, to State) {
-	g.previous, g.state, g.stateSince = g.state, to, now
+	g.previous, g.state, g.stateSince = g.state, to, g.shard.wall(now)
 }
 
 // add adds a member.

@@ -45,7 +45,7 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 			done(refusedJoin("", wire.CoordinatorNotAvailable)) // clients repeat the request
 			return
 		}
-		g = s.create(now, r.Group)
+		g = s.create(s.wall(now), r.Group)
 		s.emitGroup(g.id, g.value())
 	}
 	more := r.size(protocols)

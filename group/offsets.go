@@ -20,9 +20,9 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 	if g != nil && g.state != Empty && r.Producer == nil {
 		s.prolong(now, g.byID[r.Member])
 	}
-	expiresAt := int64(-1)
+	wall, expiresAt := s.wall(now), int64(-1)
 	if r.RetentionMs != -1 {
-		expiresAt = deadline.After(now, r.RetentionMs)
+		expiresAt = deadline.After(wall, r.RetentionMs)
 	}
 	size := 0
 	for i := range r.Topics {
@@ -47,13 +47,13 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 		if !s.members.room(groupBytes(r.Group)) {
 			return r.refuse(wire.CoordinatorNotAvailable) // clients repeat the request
 		}
-		g = s.create(now, r.Group)
+		g = s.create(wall, r.Group)
 	}
 	buf := make([]byte, 0, size) // the records of a request share one buffer
 	for i := range r.Topics {
 		t := &r.Topics[i]
 		if r.Producer != nil {
-			buf = s.commitUnstable(now, g, r.Producer, t, buf)
+			buf = s.commitUnstable(wall, g, r.Producer, t, buf)
 			continue
 		}
 		offsets := g.topicOffsets(t.Name)
@@ -77,7 +77,7 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 				s.offsets.charge(len(p.Metadata.Value) - len(metadata))
 				metadata = strings.Clone(p.Metadata.Value)
 			}
-			*c = committed{offset: p.Offset, leaderEpoch: p.LeaderEpoch, metadata: metadata, topicID: t.ID, committedAt: now, expiresAt: expiresAt}
+			*c = committed{offset: p.Offset, leaderEpoch: p.LeaderEpoch, metadata: metadata, topicID: t.ID, committedAt: wall, expiresAt: expiresAt}
 			if expiresAt != -1 { // the old record format has no place for them
 				c.leaderEpoch, c.topicID = -1, wire.UUID{}
 			}
@@ -360,6 +360,7 @@ func (s *Shard) RemoveGoneTopics(exists func(topic string, id wire.UUID) bool) {
 // offsets (KIP-211). Partitions with an offset in an open transaction stay. Call it every
 // offsets.retention.check.interval.ms.
 func (s *Shard) Expire(now int64) {
+	now = s.wall(now) // it is compared with times in the records
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[groupID]
 		left := len(g.offsets)+len(g.unstable) > 0 && !g.expires()

@@ -26,14 +26,14 @@ type offsetID struct {
 
 // commitUnstable stores the offsets of a topic in the transaction of a producer. It appends their
 // records to buf, and returns the longer buf.
-func (s *Shard) commitUnstable(now int64, g *group, of *Producer, t *CommitTopic, buf []byte) []byte {
+func (s *Shard) commitUnstable(wall int64, g *group, of *Producer, t *CommitTopic, buf []byte) []byte {
 	topic := strings.Clone(t.Name)
 	for j := range t.Partitions {
 		p := &t.Partitions[j]
 		if p.Code != wire.None {
 			continue
 		}
-		c := &committed{offset: p.Offset, leaderEpoch: p.LeaderEpoch, metadata: p.Metadata.Value, topicID: t.ID, committedAt: now, expiresAt: -1}
+		c := &committed{offset: p.Offset, leaderEpoch: p.LeaderEpoch, metadata: p.Metadata.Value, topicID: t.ID, committedAt: wall, expiresAt: -1}
 		if !s.offsets.room(unstableBytes(topic, c)) {
 			p.Code = wire.CoordinatorNotAvailable // clients repeat the request
 			continue

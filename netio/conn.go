@@ -4,6 +4,7 @@ import (
 	"math/bits"
 	"net/netip"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -76,7 +77,10 @@ func (c *Conn) Loop() int { return c.loop.index }
 
 // Now returns the time at which the loop was woken, in ms since 1970. All requests of one wake-up
 // get the same time. Loop only.
-func (c *Conn) Now() int64 { return c.loop.time }
+func (c *Conn) Now() int64 { return c.loop.woken.UnixMilli() }
+
+// WokenAt returns the same moment as Now. It has a reading of the monotonic clock, for durations.
+func (c *Conn) WokenAt() time.Time { return c.loop.woken }
 
 // LocalAddr returns the address that the client has reached.
 func (c *Conn) LocalAddr() netip.AddrPort { return *c.local }

@@ -55,8 +55,8 @@ type loop struct {
 	// Buffers for connections with TLS, allocated at the first use: decrypted requests, replies to
 	// encrypt, and encrypted replies.
 	plain, unsealed, sealed []byte
-	began                   int64 // start of the pass on the server's clock, in ns
-	time                    int64 // the same in ms since 1970
+	began                   int64     // start of the pass on the server's clock, in ns
+	woken                   time.Time // the same moment
 	// looked is the last reading of the clock in this pass. 0: work was done since.
 	looked   int64
 	counters counters
@@ -192,7 +192,7 @@ func (l *loop) openPass() {
 	l.counters.passes++
 	l.tick = l.server.tick.Load()
 	now := time.Now() // one reading for both clocks
-	l.began, l.time, l.looked = int64(now.Sub(l.server.started)), now.UnixMilli(), 0
+	l.began, l.woken, l.looked = int64(now.Sub(l.server.started)), now, 0
 	l.inbox.Lock()
 	l.inbox.awake = true
 	l.inbox.Unlock()

@@ -200,7 +200,7 @@ func (v *voter) append(records []meta.Record, now, began int64) error {
 		}
 	}
 	if e.Data == nil {
-		if e.Data, err = v.disk.encoder.decision(records, now); err != nil {
+		if e.Data, err = v.disk.encoder.decision(records, v.o.Wall()); err != nil {
 			return err
 		}
 	}
@@ -239,7 +239,7 @@ func (v *voter) propose(e *raftpb.Entry, now int64) error {
 // stateHash appends the hash of the image at the hash point. On a full disk it is left out.
 func (v *voter) stateHash(now int64) {
 	v.hashDue = false
-	data, err := v.disk.encoder.hash(int64(v.hashPoint.index), v.hashPoint.image.Hash(), now)
+	data, err := v.disk.encoder.hash(int64(v.hashPoint.index), v.hashPoint.image.Hash(), v.o.Wall())
 	if err == nil {
 		err = v.propose(&raftpb.Entry{Data: data}, now)
 	}

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/clock"
 	"github.com/millrace/millrace/internal/deadline"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -60,7 +61,8 @@ type Options struct {
 	NodeID    int32
 	Transport Transport     // connection to the other members; nil for a single node
 	Log       *slog.Logger  // nil: no log messages
-	Now       func() int64  // returns ms since 1970; nil: the system clock
+	Now       func() int64  // returns ms for decisions; nil: a monotonic clock that begins at Wall
+	Wall      func() int64  // returns ms since 1970 for timestamps; nil: Now, or the system clock
 	Rand      func() uint64 // nil: math/rand/v2
 	// OnImage receives each new image. It runs on the quorum's goroutine, before the done funcs of
 	// the proposals that the image contains. The first call is made by Open. OnImage must not
@@ -88,8 +90,14 @@ func (o Options) withDefaults() Options {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
+	if o.Wall == nil {
+		o.Wall = o.Now
+	}
+	if o.Wall == nil {
+		o.Wall = clock.Wall
+	}
 	if o.Now == nil {
-		o.Now = func() int64 { return time.Now().UnixMilli() }
+		o.Now = clock.Start().Now
 	}
 	if o.Rand == nil {
 		o.Rand = rand.Uint64

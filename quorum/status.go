@@ -86,14 +86,21 @@ func (v *voter) replicas() ([]Replica, error) {
 	if !v.leads && !v.sole {
 		return nil, &NotLeaderError{nodeID(v.leader)}
 	}
+	now, wall := v.o.Now(), v.o.Wall()
+	inWallTime := func(at int64) int64 {
+		if at < 0 {
+			return at
+		}
+		return wall - (now - at)
+	}
 	var list []Replica
 	for _, m := range v.membersOf(v.image) {
 		r := Replica{Node: m.ID, Directory: m.Directory, Votes: m.Votes, Heard: -1, CaughtUp: -1}
 		if c := v.contacts[m.Raft]; c != nil {
-			r.LogEnd, r.Heard, r.CaughtUp = int64(c.end), c.heard, c.caughtUp
+			r.LogEnd, r.Heard, r.CaughtUp = int64(c.end), inWallTime(c.heard), inWallTime(c.caughtUp)
 		}
 		if m.ID == v.o.NodeID {
-			r.LogEnd, r.Heard, r.CaughtUp = int64(v.disk.last()), v.o.Now(), v.o.Now()
+			r.LogEnd, r.Heard, r.CaughtUp = int64(v.disk.last()), wall, wall
 		}
 		list = append(list, r)
 	}

@@ -71,6 +71,7 @@ func (f *Filter) matches(id string) bool {
 
 // List returns the selected transactional ids, sorted.
 func (s *Shard) List(now int64, f *Filter) []Listing {
+	now = s.wall(now) // it is compared with times in the records
 	var out []Listing
 	for _, t := range s.sorted(func(t *transaction) bool {
 		return (f.all || f.states[t.state]) &&

@@ -109,7 +109,7 @@ func (s *Shard) prepare(now int64, t *transaction, commit bool, version int16) w
 		t.producerEpoch = int16(min(int(t.producerEpoch)+1, math.MaxInt16))
 	}
 	if t.state != Ongoing {
-		t.startedAt, t.partitions = now, partitions{}
+		t.startedAt, t.partitions = s.wall(now), partitions{}
 	}
 	t.previousID, t.version = t.producerID, version
 	if commit {
@@ -136,7 +136,7 @@ func (s *Shard) finish(now int64, t *transaction) {
 // AbortTimedOut aborts transactions that are open for longer than their time-out, and fences their
 // producers. Call it every transaction.abort.timed.out.transaction.cleanup.interval.ms.
 func (s *Shard) AbortTimedOut(now int64) {
-	for _, t := range s.sorted(func(t *transaction) bool { return t.state == Ongoing && now-t.startedAt > int64(t.timeoutMs) }) {
+	for _, t := range s.sorted(func(t *transaction) bool { return t.state == Ongoing && now-t.began > int64(t.timeoutMs) }) {
 		s.fence(now, t) // without a free producer id, the next call tries again
 	}
 }
@@ -144,8 +144,9 @@ func (s *Shard) AbortTimedOut(now int64) {
 // Expire removes transactional ids that were not used for a long time. Call it every
 // transaction.remove.expired.transaction.cleanup.interval.ms.
 func (s *Shard) Expire(now int64) {
+	wall := s.wall(now)
 	for _, t := range s.sorted(func(t *transaction) bool {
-		return t.state != Ongoing && !t.state.prepared() && now-t.updatedAt >= s.options.IDExpirationMs
+		return t.state != Ongoing && !t.state.prepared() && wall-t.updatedAt >= s.options.IDExpirationMs
 	}) {
 		s.emit(appendKey(nil, t.id), nil)
 		s.drop(t)

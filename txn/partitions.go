@@ -33,7 +33,7 @@ func (s *Shard) AddPartitions(now int64, r *PartitionsRequest) wire.Code {
 		return wire.CoordinatorNotAvailable
 	}
 	if t.state != Ongoing {
-		t.startedAt = now
+		t.startedAt, t.began = s.wall(now), now
 	}
 	t.previousID, t.partitions, t.version = t.producerID, all, 0
 	if r.Version >= 4 { // a broker adds the partition of a client that relies on it

@@ -61,6 +61,11 @@ func (v *value) lastEpoch() int16 {
 // the last coordinator may not have written them.
 func (s *Shard) Loaded(now int64) {
 	s.memory.serve()
+	// A start in the future was written by a clock that was ahead. Its time-out counts from now.
+	wall := s.wall(now)
+	for _, t := range s.ids {
+		t.began = now - max(wall-t.startedAt, 0)
+	}
 	for _, t := range s.sorted(func(t *transaction) bool { return t.state.prepared() }) {
 		s.writeMarkers(now, t)
 	}

@@ -44,6 +44,9 @@ type Options struct {
 	// NewProducerID returns a producer id that nobody has used. ok is false while the broker has
 	// none. It is required.
 	NewProducerID func() (id int64, ok bool)
+	// Wall returns ms since 1970, for the records and the expiry of transactional ids. Time-outs use the
+	// arguments called now, which should come from a monotonic clock. nil: now is used for both.
+	Wall func() int64
 }
 
 func (o Options) withDefaults() Options {
@@ -76,7 +79,7 @@ const (
 )
 
 // Shard holds all transactional ids of one partition of __transaction_state. One goroutine at a
-// time may call it. now is in ms since 1970.
+// time may call it. now is in ms; see Options.Wall.
 type Shard struct {
 	options Options
 	ids     map[string]*transaction
@@ -116,6 +119,15 @@ type transaction struct {
 	writing   *writing  // the markers that are not written yet, in a Prepare state
 	waiters   []*waiter // requests that wait for the end of the transaction
 	bytes     int       // approximate memory
+	began     int64     // startedAt of an open transaction, on the clock of now
+}
+
+// wall returns the time since 1970 at the moment now.
+func (s *Shard) wall(now int64) int64 {
+	if s.options.Wall == nil {
+		return now
+	}
+	return s.options.Wall()
 }
 
 func (s *Shard) create(id string) *transaction {
@@ -139,7 +151,7 @@ func (s *Shard) charge(t *transaction) {
 
 // enter changes the state and emits the record of the transaction.
 func (s *Shard) enter(now int64, t *transaction, to State) {
-	t.state, t.updatedAt = to, now
+	t.state, t.updatedAt = to, s.wall(now)
 	s.charge(t)
 	s.emit(appendKey(nil, t.id), appendValue(nil, &t.value, s.recordVersion(&t.value)))
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/signal"
 	"slices"
@@ -488,15 +489,20 @@ func (r *reading) flushAndCommit(ctx context.Context) error {
 }
 
 // pulse records the time of the last answer of a broker. The client itself retries without a limit.
-type pulse struct{ last atomic.Int64 }
+type pulse struct{ last atomic.Pointer[time.Time] }
 
 var _ kgo.HookBrokerE2E = (*pulse)(nil)
 
 // OnBrokerE2E implements kgo.HookBrokerE2E.
 func (p *pulse) OnBrokerE2E(_ kgo.BrokerMetadata, _ int16, e2e kgo.BrokerE2E) {
 	if e2e.Err() == nil {
-		p.last.Store(time.Now().UnixNano())
+		p.last.Store(new(time.Now()))
 	}
 }
 
-func (p *pulse) silence() time.Duration { return time.Duration(time.Now().UnixNano() - p.last.Load()) }
+func (p *pulse) silence() time.Duration {
+	if last := p.last.Load(); last != nil {
+		return time.Since(*last)
+	}
+	return math.MaxInt64
+}

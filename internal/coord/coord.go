@@ -41,7 +41,8 @@ const (
 // Options are the settings that all coordinators have.
 type Options struct {
 	Table *replica.Table // finds the partitions
-	Now   func() int64   // ms since 1970
+	Now   func() int64   // ms on a monotonic clock
+	Wall  func() int64   // ms since 1970, for the records; nil: Now
 	Log   *slog.Logger
 
 	// CommitMs is how long records wait for their replicas before clients are told to repeat their
@@ -62,6 +63,9 @@ type Options struct {
 func (o Options) withDefaults() Options {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
+	}
+	if o.Wall == nil {
+		o.Wall = o.Now
 	}
 	if o.CommitMs == 0 {
 		o.CommitMs = 5_000

@@ -47,6 +47,7 @@ func NewGroups(o GroupOptions) *Groups {
 	if o.Group.Offsets == nil {
 		o.Group.Offsets = &group.Memory{Max: maxOffsetBytes}
 	}
+	o.Group.Wall = o.Wall
 	g := &Groups{options: o}
 	g.init(meta.OffsetsTopic, g, o.Options)
 	return g

@@ -518,12 +518,13 @@ func (s *shard) build() (b record.Batch, next int, err error) {
 		o.Transactional, o.Idempotent, o.ProducerID, o.ProducerEpoch = true, true, producer.ID, producer.Epoch
 	}
 	s.builder.Reset(o)
+	timestamp := s.runner.o.Wall()
 	for next < len(r.records) {
 		x := &r.records[next]
 		if x.producer != producer || x.marker != nil || producer == nil && next > r.next && s.builder.Size()+x.bytes() > s.runner.o.BatchBytes {
 			break
 		}
-		s.builder.Add(s.now, x.Key, x.Value)
+		s.builder.Add(timestamp, x.Key, x.Value)
 		next++
 	}
 	if cap(s.scratch) > 2*s.runner.o.BatchBytes {

@@ -46,7 +46,8 @@ type Options struct {
 	Incarnation wire.UUID // random ID of this start
 	FS          vfs.FS
 	Log         *slog.Logger
-	Now         func() int64 // ms since 1970
+	Now         func() int64 // ms on a monotonic clock
+	Wall        func() int64 // ms since 1970
 	Fatal       func(error)  // called when the metadata log or the controller listener has failed
 	// Cancel ends a start that waits for other nodes, when it is closed. nil: such a start ends only
 	// with its time limit.
@@ -180,6 +181,7 @@ func (m *Member) Open(table *replica.Table) (q *quorum.Quorum, err error) {
 		NodeID:  m.id,
 		Log:     m.o.Log,
 		Now:     m.o.Now,
+		Wall:    m.o.Wall,
 		OnImage: m.onImage,
 		Fatal:   m.o.Fatal,
 	}

@@ -55,7 +55,7 @@ func (m *Member) AddVoter(id int32, directory wire.UUID, over time.Time, done fu
 			return
 		}
 		for _, r := range list {
-			if r.Node == id && r.Directory == directory && !r.Votes && r.CaughtUp < m.o.Now()-voterLag {
+			if r.Node == id && r.Directory == directory && !r.Votes && r.CaughtUp < m.o.Wall()-voterLag {
 				again(&meta.Refusal{Code: wire.RequestTimedOut, Message: "The node has not caught up with the metadata log yet"})
 				return
 			}

@@ -60,6 +60,8 @@ func (w *world) fault() {
 		w.unregister(w.anyNode())
 	case x < 33:
 		w.leap()
+	case x < 36:
+		w.setClocks()
 	}
 }
 

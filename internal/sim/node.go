@@ -25,6 +25,8 @@ type node struct {
 	lives int   // starts of the process
 	epoch int64 // broker epoch on its disk; -1: a new disk
 
+	clockSteps int64 // hours by which its wall clock was set
+
 	lossy bool // records were lost, and the controller does not know yet
 
 	copy   *vfs.Mem // a copy of the disk
@@ -83,6 +85,7 @@ func (n *node) start() {
 	dir, err := engine.OpenDir(engine.DirOptions{
 		FS: n.disk, Path: "/d", Go: later, Log: log, NodeID: n.id, BootID: fmt.Sprint("boot ", n.boots), Rand: seed.Uint64,
 		JournalBytes: 64 << 10, // so that the files are used again
+		Wall:         n.wall,
 	})
 	if err != nil {
 		n.w.fail("broker %d does not start: %v", n.id, err)

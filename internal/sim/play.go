@@ -53,6 +53,7 @@ func (s *Sum) add(r *Result) {
 	s.Errors += r.Errors
 	s.Full += r.Full
 	s.Pauses += r.Pauses
+	s.ClockSteps += r.ClockSteps
 	s.Moves += r.Moves
 	s.Unclean += r.Unclean
 	s.Cuts += r.Cuts

@@ -62,13 +62,14 @@ type Result struct {
 	Crashes   int    `json:"crashes"`
 	// Disks counts lost disks, disks replaced by an old copy, and lost page caches that no other
 	// promise covers.
-	Disks   int `json:"disks_lost"`
-	Errors  int `json:"disk_errors"`
-	Full    int `json:"disks_full"`
-	Pauses  int `json:"pauses"`
-	Moves   int `json:"reassignments"`
-	Unclean int `json:"unclean_elections"`
-	Cuts    int `json:"logs_cut"` // truncated logs without acknowledged records
+	Disks      int `json:"disks_lost"`
+	Errors     int `json:"disk_errors"`
+	Full       int `json:"disks_full"`
+	Pauses     int `json:"pauses"`
+	Moves      int `json:"reassignments"`
+	Unclean    int `json:"unclean_elections"`
+	ClockSteps int `json:"clock_steps"`
+	Cuts       int `json:"logs_cut"` // truncated logs without acknowledged records
 	// Committed and aborted transactions, and those whose producer has died or was fenced.
 	TxnsCommitted int `json:"transactions_committed"`
 	TxnsAborted   int `json:"transactions_aborted"`
@@ -81,10 +82,12 @@ var topicID = wire.UUID{1, 2, 3, 4, 5, 6, 0x47, 8, 0x89, 10, 11, 12, 13, 14, 15,
 
 // world is the simulated cluster with its clients.
 type world struct {
-	o    Options
-	r    *rand.Rand
-	now  int64 // in ms
-	hash interface {
+	o   Options
+	r   *rand.Rand
+	now int64 // in ms, monotonic
+	// clocksMisledAt is the last time at which a wall clock was set forward or differed from another.
+	clocksMisledAt int64
+	hash           interface {
 		io.Writer
 		Sum64() uint64
 	}

@@ -378,7 +378,7 @@ func (c *transactor) alone() bool { return c.init == c.inits }
 // refused ends a producer that was fenced.
 func (c *transactor) refused(t *transactions, what string, code wire.Code) {
 	tx := c.current
-	if c.alone() && (tx == nil || t.w.now-tx.began <= int64(c.timeout)) {
+	if c.alone() && (tx == nil || !t.w.mayTimeOut(tx.began, int64(c.timeout))) {
 		t.w.fail("fencing: %s of the only producer of %s gets %v", what, c.id, code)
 	}
 	t.w.tell("the producer %d/%d of %s is fenced: %v", c.producerID, c.epoch, c.id, code)
@@ -481,7 +481,7 @@ func (c *transactor) send(t *transactions, s *step) {
 		case wire.InvalidProducerIDMapping, wire.ProducerFenced:
 			c.refused(t, "Produce", code)
 		case wire.InvalidProducerEpoch, wire.InvalidTxnState, wire.TransactionAbortable, wire.OutOfOrderSequenceNumber:
-			if c.alone() && t.w.now-c.current.began <= int64(c.timeout) {
+			if c.alone() && !t.w.mayTimeOut(c.current.began, int64(c.timeout)) {
 				t.w.fail("fencing: Produce of the only producer of %s gets %v", c.id, code)
 			}
 			c.finish(false)
