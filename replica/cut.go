@@ -15,10 +15,10 @@ func (p *Partition) diverge(f *following, h *peer.Header) {
 			return err
 		}
 		// Only after an unclean election: the leader's log ends before this one begins.
-		if to < p.log.LogStart() {
-			return p.log.ResetTo(to)
+		if to < p.Log().LogStart() {
+			return p.Log().ResetTo(to)
 		}
-		return p.log.TruncateTo(to)
+		return p.Log().TruncateTo(to)
 	}, asked)
 }
 
@@ -31,11 +31,11 @@ func (p *Partition) diverge(f *following, h *peer.Header) {
 // election since the last record of this log: the operator or the settings of the topic have
 // allowed the loss.
 func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error) {
-	_, end, err := p.log.EpochEnd(h.Detail)
+	_, end, err := p.Log().EpochEnd(h.Detail)
 	if err != nil {
 		return -1, err
 	}
-	latest, err := p.log.LatestEpoch()
+	latest, err := p.Log().LatestEpoch()
 	if err != nil {
 		return -1, err
 	}
@@ -43,7 +43,7 @@ func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error)
 	if end >= 0 {
 		to = min(to, end)
 	}
-	logEnd, highWatermark := p.log.LogEnd(), p.highWatermark.Load()
+	logEnd, highWatermark := p.Log().LogEnd(), p.highWatermark.Load()
 	switch {
 	case to >= logEnd: // a cut there would change nothing, and the leader would answer the same again
 		f.state = halted
@@ -59,7 +59,7 @@ func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error)
 		p.table.o.Log.Warn("an unclean election removes acknowledged records", "topic", p.Topic.Name, "partition", p.Index,
 			"leaderEpoch", f.leaderEpoch, "agreement", to, "highWatermark", highWatermark)
 		p.highWatermark.Store(to)
-		p.log.NoteHighWatermark(to)
+		p.Log().NoteHighWatermark(to)
 	}
 	return to, nil
 }
@@ -68,15 +68,15 @@ func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error)
 // records that would come next. The high watermark moves there, too (KAFKA-9491).
 func (p *Partition) restart(f *following, h *peer.Header) {
 	p.changeLog(f, h, func(h *peer.Header) error {
-		if h.BaseOffset < p.log.LogEnd() && p.log.LogStart() < p.log.LogEnd() {
+		if h.BaseOffset < p.Log().LogEnd() && p.Log().LogStart() < p.Log().LogEnd() {
 			return nil // the log has changed since the follower subscribed
 		}
-		if err := p.log.ResetTo(h.BaseOffset); err != nil {
+		if err := p.Log().ResetTo(h.BaseOffset); err != nil {
 			return err
 		}
 		p.mu.Lock()
 		p.highWatermark.Store(h.BaseOffset)
-		p.log.NoteHighWatermark(h.BaseOffset)
+		p.Log().NoteHighWatermark(h.BaseOffset)
 		p.mu.Unlock()
 		return nil
 	}, asked)
@@ -98,12 +98,12 @@ func (p *Partition) replaceDamaged(self int32) (counted bool) {
 		return true
 	case f == nil:
 		return false // without a leader nobody has the records
-	case !p.log.Damaged():
+	case !p.Log().Damaged():
 		return false // the files cannot be reached, but may be whole
 	}
 	f.state, p.mu.cutting = cutting, true
 	p.table.o.Go(func() {
-		err := p.log.Renew()
+		err := p.Log().Renew()
 		if err == nil {
 			p.mu.Lock()
 			p.highWatermark.Store(0)
@@ -134,7 +134,7 @@ func (p *Partition) changeLog(f *following, h *peer.Header, change func(h *peer.
 		p.mu.Unlock()
 		var err error
 		if current {
-			err = change(&header)
+			err = p.onCurrentLog(func() error { return change(&header) })
 		}
 		p.logChanged(f, err)
 	})

@@ -18,7 +18,7 @@ import (
 func (x *pair) fail(id int32) {
 	x.t.Helper()
 	x.disks[id].SetHook(func(string, string) error { return syscall.EIO })
-	if log := x.partition(id).log; log.DeleteBefore(log.LogStart()) == nil || !log.Failed() {
+	if log := x.partition(id).Log(); log.DeleteBefore(log.LogStart()) == nil || !log.Failed() {
 		x.t.Fatal("it needs nothing of the disk")
 	}
 	x.disks[id].SetHook(nil)
@@ -75,7 +75,7 @@ func TestDamagedReplicaDoesNotLead(t *testing.T) {
 	}
 	x.apply(meta.PartitionChangeRecord{TopicID: pairTopic, Leader: meta.LeaderUnchanged, ISR: []int32{1}})
 	p := x.partition(2)
-	if err := p.log.TruncateTo(1); err == nil || !p.log.Damaged() || !p.log.Failed() {
+	if err := p.Log().TruncateTo(1); err == nil || !p.Log().Damaged() || !p.Log().Failed() {
 		t.Fatalf("the log is not offline: %v", err)
 	}
 	if _, _, err := p.Append(nil, AppendOptions{All: true, Now: 1000}, nil); err != wire.NotLeaderOrFollower {
@@ -126,7 +126,7 @@ func TestDamagedLeaderIsLoggedOnce(t *testing.T) {
 		x.receiver.Tick()
 		x.settle()
 	}
-	if end := x.partition(2).log.LogEnd(); end != 1 {
+	if end := x.partition(2).Log().LogEnd(); end != 1 {
 		t.Errorf("the follower ends at %d", end)
 	}
 }
@@ -142,7 +142,7 @@ func TestLeaderWhoseCutHasFailed(t *testing.T) {
 		x.append(10)
 		x.settle()
 	}
-	if err := x.partition(1).log.TruncateTo(2); err != nil {
+	if err := x.partition(1).Log().TruncateTo(2); err != nil {
 		t.Fatal(err)
 	}
 	x.disks[2].SetCapacity(1)
@@ -176,7 +176,7 @@ func TestUncleanLeaderEndsBeforeTheFollowerBegins(t *testing.T) {
 	x.append(10)
 	x.settle()
 	for id, start := range map[int32]int64{1: 0, 2: 5} {
-		if err := x.partition(id).log.ResetTo(start); err != nil {
+		if err := x.partition(id).Log().ResetTo(start); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -186,8 +186,8 @@ func TestUncleanLeaderEndsBeforeTheFollowerBegins(t *testing.T) {
 		x.toLeader()
 		x.toFollower(x.fromLeader())
 	}
-	if p := x.partition(2); p.log.LogStart() != 0 || p.log.LogEnd() != 0 || p.mu.following.state != streaming {
-		t.Errorf("the follower has [%d,%d) and is %s", p.log.LogStart(), p.log.LogEnd(), p.mu.following.state)
+	if p := x.partition(2); p.Log().LogStart() != 0 || p.Log().LogEnd() != 0 || p.mu.following.state != streaming {
+		t.Errorf("the follower has [%d,%d) and is %s", p.Log().LogStart(), p.Log().LogEnd(), p.mu.following.state)
 	}
 }
 
@@ -220,7 +220,7 @@ func TestFollowerWithAFullDiskLeavesTheISR(t *testing.T) {
 		x.receiver.Tick()
 		x.settle()
 	}
-	if end := x.partition(2).log.LogEnd(); end != 1 || len(x.changes) != 2 || len(x.changes[1].ISR) != 2 {
+	if end := x.partition(2).Log().LogEnd(); end != 1 || len(x.changes) != 2 || len(x.changes[1].ISR) != 2 {
 		t.Errorf("the follower ends at %d, want 1; the leader asks for %v, want both", end, x.changes)
 	}
 }

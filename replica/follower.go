@@ -79,17 +79,17 @@ const maxHeld = 2*partitionWindow + peer.MaxData
 func (p *Partition) ask(f *following) {
 	p.mu.Lock()
 	// replaceDamaged handles a damaged log.
-	if p.mu.following != f || f.state != waiting || p.mu.cutting || p.removed() || p.log.Damaged() {
+	if p.mu.following != f || f.state != waiting || p.mu.cutting || p.removed() || p.Log().Damaged() {
 		p.mu.Unlock()
 		return
 	}
 	flush, err := p.openLocked()
 	at := peer.Position{TopicID: p.Topic.ID, Partition: p.Index, LastFetchedEpoch: -1}
 	if err == nil {
-		at.LogEnd, at.FlushedTo = p.log.LogEnd(), min(p.log.FlushedTo(), p.log.LogEnd())
+		at.LogEnd, at.FlushedTo = p.Log().LogEnd(), min(p.Log().FlushedTo(), p.Log().LogEnd())
 		// An empty log has no last record, even if it remembers epochs.
-		if p.log.LogStart() < at.LogEnd {
-			at.LastFetchedEpoch, err = p.log.LatestEpoch()
+		if p.Log().LogStart() < at.LogEnd {
+			at.LastFetchedEpoch, err = p.Log().LatestEpoch()
 		}
 	}
 	switch {
@@ -102,7 +102,7 @@ func (p *Partition) ask(f *following) {
 	p.mu.Unlock()
 	p.flushUnlocked(flush)
 	if errors.Is(err, ErrWait) {
-		p.log.WhenReady(func() { p.ask(f) })
+		p.Log().WhenReady(func() { p.ask(f) })
 	}
 }
 
@@ -209,11 +209,11 @@ func (p *Partition) receive(f *following, h *peer.Header, body []byte, now int64
 func (p *Partition) afterAppend(f *following, h *peer.Header, flush, later bool, err error) {
 	p.flushUnlocked(flush)
 	if later {
-		p.group.f.later(p)
+		p.table.o.Flush.later(p)
 	}
 	switch {
 	case errors.Is(err, ErrWait):
-		p.log.WhenReady(func() { p.resume(f) })
+		p.Log().WhenReady(func() { p.resume(f) })
 	case errors.Is(err, errGap):
 		p.again(f, h, true)
 	// The leader continues without this replica, so that acks=all requests do not wait for room on
@@ -256,7 +256,7 @@ var errGap = errors.New("replica: a gap")
 // f.held.
 func (p *Partition) appendDataLocked(f *following, h peer.Header, body []byte, now int64, wake *woken) (flush, later bool, err error) {
 	end := h.BaseOffset + int64(h.Detail)
-	switch logEnd := p.log.LogEnd(); {
+	switch logEnd := p.Log().LogEnd(); {
 	case end <= logEnd: // the records are in the log already
 		body = nil
 	case h.BaseOffset != logEnd:
@@ -268,7 +268,7 @@ func (p *Partition) appendDataLocked(f *following, h peer.Header, body []byte, n
 		var rest []byte
 		b, rest, err = record.Next(body)
 		if err == nil {
-			err = p.log.AppendFollower(b, now)
+			err = p.Log().AppendFollower(b, now)
 		}
 		if err != nil {
 			break
@@ -286,7 +286,7 @@ func (p *Partition) appendDataLocked(f *following, h peer.Header, body []byte, n
 		flush, later = p.dirtyLocked(c)
 	}
 	if errors.Is(err, ErrWait) {
-		h.BaseOffset = p.log.LogEnd()
+		h.BaseOffset = p.Log().LogEnd()
 		h.Detail = int32(end - h.BaseOffset)
 		f.held = append([]held{{h, bytes.Clone(body), now}}, f.held...)
 		f.heldBytes += len(body)
@@ -337,11 +337,11 @@ func (p *Partition) receiveHighWatermark(f *following, e *peer.Entry) {
 func (p *Partition) ackLocked(f *following) {
 	// The records may never reach the disk, so they do not count, whatever the durability of the
 	// topic.
-	if p.log.Failed() {
+	if p.Log().Failed() {
 		return
 	}
 	f.unacked = 0
-	f.receiver.ack(f, p.log.LogEnd(), p.log.FlushedTo())
+	f.receiver.ack(f, p.Log().LogEnd(), p.Log().FlushedTo())
 }
 
 // followLocked applies the start of the leader's log, and then its high watermark, both as far as
@@ -351,11 +351,11 @@ func (p *Partition) followLocked(f *following, highWatermark, logStart int64, wa
 	f.leaderHighWatermark, f.leaderLogStart = max(f.leaderHighWatermark, highWatermark), max(f.leaderLogStart, logStart)
 	switch {
 	case f.trimming:
-	case min(f.leaderLogStart, p.log.LogEnd()) > p.log.LogStart():
+	case min(f.leaderLogStart, p.Log().LogEnd()) > p.Log().LogStart():
 		f.trimming = true
 		p.table.o.Go(func() { p.trim(f) })
 	default:
-		p.publishHighWatermarkLocked(min(f.leaderHighWatermark, p.log.LogEnd()), wake)
+		p.publishHighWatermarkLocked(min(f.leaderHighWatermark, p.Log().LogEnd()), wake)
 	}
 }
 
@@ -364,19 +364,19 @@ func (p *Partition) trim(f *following) {
 	for {
 		var wake woken
 		p.mu.Lock()
-		start, to := p.log.LogStart(), min(f.leaderLogStart, p.log.LogEnd())
+		start, to := p.Log().LogStart(), min(f.leaderLogStart, p.Log().LogEnd())
 		// These records were below the high watermark of an earlier leader.
 		p.publishHighWatermarkLocked(start, &wake)
 		on := to > start && p.mu.following == f && f.state == streaming
 		if f.trimming = on; !on && p.mu.following == f && f.state == streaming {
-			p.publishHighWatermarkLocked(min(f.leaderHighWatermark, p.log.LogEnd()), &wake)
+			p.publishHighWatermarkLocked(min(f.leaderHighWatermark, p.Log().LogEnd()), &wake)
 		}
 		p.mu.Unlock()
 		wake.fire()
 		if !on {
 			return
 		}
-		if err := p.log.DeleteBefore(to); err != nil {
+		if err := p.onCurrentLog(func() error { return p.Log().DeleteBefore(to) }); err != nil {
 			p.table.o.Log.Error("cannot delete the records that the leader has deleted", "topic", p.Topic.Name, "partition", p.Index, "offset", to, "err", err)
 			p.mu.Lock()
 			f.trimming = false // the next frame tries again

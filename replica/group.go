@@ -58,12 +58,20 @@ func (g *group) commit() {
 	g.mu.Lock()
 	g.partitions, g.next = g.next, g.partitions[:0]
 	g.mu.Unlock()
+	o := &g.f.o
 	for _, p := range g.partitions {
 		p.beginFlush()
-		g.logs = append(g.logs, p.log)
+		log := p.Log()
+		if log.Dir() != g.dir { // the replica has moved to another directory since it was queued
+			o.Go(p.flushJob)
+			continue
+		}
+		g.partitions[len(g.logs)] = p
+		g.logs = append(g.logs, log)
 		g.committed = append(g.committed, false)
 	}
-	o := &g.f.o
+	clear(g.partitions[len(g.logs):])
+	g.partitions = g.partitions[:len(g.logs)]
 	began := o.Clock()
 	err := g.dir.Commit(g.logs, g.committed)
 	g.f.took.Observe(o.Clock() - began)

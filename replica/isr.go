@@ -83,7 +83,7 @@ func (p *Partition) tick(now int64) {
 		p.mu.Unlock()
 		return
 	}
-	end := p.log.LogEnd()
+	end := p.Log().LogEnd()
 	for i := range l.followers {
 		f := &l.followers[i]
 		f.refused = false

@@ -276,9 +276,9 @@ func (p *Partition) compareLocked(sub *subscription, at *peer.Position, start, f
 	// Its earlier reports are void: its log may have been cut or lost since.
 	f.end(wake)
 	f.subscribed = false
-	answer.LogStart = p.log.LogStart()
+	answer.LogStart = p.Log().LogStart()
 	answer.HighWatermark = p.highWatermark.Load()
-	empty, found, end := at.LastFetchedEpoch < 0, at.LastFetchedEpoch, p.log.LogEnd()
+	empty, found, end := at.LastFetchedEpoch < 0, at.LastFetchedEpoch, p.Log().LogEnd()
 	if !empty {
 		found, end, err = p.epochEndLocked(at.LastFetchedEpoch)
 	}
@@ -290,7 +290,7 @@ func (p *Partition) compareLocked(sub *subscription, at *peer.Position, start, f
 	}
 	// This comes after the last ErrWait, because the same subscription is then tried again.
 	f.brokerEpoch, f.handle = sub.sender.o.BrokerEpoch, sub.handle
-	if at.LogEnd < first || at.LogEnd == first && !empty || at.LogEnd > first && at.LogEnd < p.log.LogEnd() && empty {
+	if at.LogEnd < first || at.LogEnd == first && !empty || at.LogEnd > first && at.LogEnd < p.Log().LogEnd() && empty {
 		// The log no longer has any of its records, so they may be of another history. Or it has no
 		// records and its log ends inside a batch, after an unclean election.
 		answer.Kind, answer.BaseOffset = peer.OutOfRange, first
@@ -313,14 +313,14 @@ func (p *Partition) compareLocked(sub *subscription, at *peer.Position, start, f
 // epochEndLocked returns the largest epoch up to epoch that has records in this log, and its end.
 // In an empty log every epoch ends at the end of the log.
 func (p *Partition) epochEndLocked(epoch int32) (found int32, end int64, err error) {
-	latest, err := p.log.LatestEpoch()
+	latest, err := p.Log().LatestEpoch()
 	if err != nil {
 		return -1, -1, err
 	}
 	if latest < 0 {
-		return epoch, p.log.LogEnd(), nil
+		return epoch, p.Log().LogEnd(), nil
 	}
-	return p.log.EpochEnd(min(epoch, latest))
+	return p.Log().EpochEnd(min(epoch, latest))
 }
 
 // acked records the progress that a follower reports. It returns false if the report is impossible.
@@ -338,7 +338,7 @@ func (p *Partition) acked(sub *subscription, logEnd, flushedTo, now int64) bool 
 		p.mu.Unlock()
 		return true
 	}
-	if logEnd > p.log.LogEnd() {
+	if logEnd > p.Log().LogEnd() {
 		p.mu.Unlock()
 		return false
 	}
@@ -357,7 +357,7 @@ func (p *Partition) acked(sub *subscription, logEnd, flushedTo, now int64) bool 
 // current time takes its place. Kafka uses the time of the last fetch request. Here that does not
 // work, because a later batch is always on its way.
 func (p *Partition) updateLagLocked(f *follower, c *config.TopicConfig, now int64) {
-	end, has := p.log.LogEnd(), f.progress(c)
+	end, has := p.Log().LogEnd(), f.progress(c)
 	if has < f.lagEnd && has < end {
 		return
 	}

@@ -60,10 +60,10 @@ func TestFollowerOfALogOfOldFormats(t *testing.T) {
 			x.append(10)
 			x.settle()
 			p := x.partition(2)
-			if p.log.LogEnd() != 41 || p.HighWatermark() != 41 || x.logged[2].Len() > 0 || x.logged[1].Len() > 0 {
-				t.Fatalf("the follower ends at %d, high watermark %d; %q, %q", p.log.LogEnd(), p.HighWatermark(), x.logged[1].String(), x.logged[2].String())
+			if p.Log().LogEnd() != 41 || p.HighWatermark() != 41 || x.logged[2].Len() > 0 || x.logged[1].Len() > 0 {
+				t.Fatalf("the follower ends at %d, high watermark %d; %q, %q", p.Log().LogEnd(), p.HighWatermark(), x.logged[1].String(), x.logged[2].String())
 			}
-			s, err := p.log.Read(0, 41, 1<<20, true, true)
+			s, err := p.Log().Read(0, 41, 1<<20, true, true)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -130,7 +130,7 @@ func (p *Partition) Visible() int64 {
 	if p.opened.Load() {
 		return p.highWatermark.Load()
 	}
-	return min(max(p.log.HighWatermark(), p.log.LogStart()), p.log.LogEnd())
+	return min(max(p.Log().HighWatermark(), p.Log().LogStart()), p.Log().LogEnd())
 }
 
 // Flushes adds the durations of the flushes to c.

@@ -36,7 +36,7 @@ func (p *Partition) OffsetFor(timestamp int64, currentLeaderEpoch int32, committ
 	end := p.highWatermark.Load()
 	final := p.isHighWatermarkFinal(end)
 	if committed {
-		end = p.log.LastStable(end)
+		end = p.Log().LastStable(end)
 	}
 	at := nowhere
 	var err error
@@ -48,10 +48,10 @@ func (p *Partition) OffsetFor(timestamp int64, currentLeaderEpoch int32, committ
 		}
 		return Located{end, -1, int32(role >> roleBits)}, nil
 	case EarliestTimestamp, EarliestLocalTimestamp:
-		start := p.log.LogStart()
+		start := p.Log().LogStart()
 		epoch := int32(role >> roleBits) // an empty log: the next record gets this leader's epoch
-		if start < p.log.LogEnd() {
-			if epoch, err = p.log.EpochAt(start); err != nil {
+		if start < p.Log().LogEnd() {
+			if epoch, err = p.Log().EpochAt(start); err != nil {
 				return nowhere, err
 			}
 		}
@@ -59,9 +59,9 @@ func (p *Partition) OffsetFor(timestamp int64, currentLeaderEpoch int32, committ
 	case LatestTieredTimestamp, EarliestPendingUpload:
 		return nowhere, nil
 	case MaxTimestamp:
-		at.Offset, at.Timestamp, at.LeaderEpoch, err = p.log.MaxTimestamp(block)
+		at.Offset, at.Timestamp, at.LeaderEpoch, err = p.Log().MaxTimestamp(block)
 	default:
-		at.Offset, at.Timestamp, at.LeaderEpoch, err = p.log.OffsetForTime(timestamp, block)
+		at.Offset, at.Timestamp, at.LeaderEpoch, err = p.Log().OffsetForTime(timestamp, block)
 	}
 	switch {
 	case err != nil:
@@ -108,9 +108,9 @@ func (p *Partition) epochEnd(epoch, own int32) (found int32, end int64, err erro
 	case epoch == -1 || epoch > own:
 		return -1, -1, nil
 	case epoch == own:
-		return own, p.log.LogEnd(), nil
+		return own, p.Log().LogEnd(), nil
 	}
-	latest, err := p.log.LatestEpoch()
+	latest, err := p.Log().LatestEpoch()
 	switch {
 	case err != nil:
 		return -1, -1, err
@@ -119,18 +119,18 @@ func (p *Partition) epochEnd(epoch, own int32) (found int32, end int64, err erro
 	case epoch > latest: // nothing written in this leader's epoch yet
 		epoch = latest
 	}
-	return p.log.EpochEnd(epoch)
+	return p.Log().EpochEnd(epoch)
 }
 
 // Aborted appends to dst the aborted transactions that overlap offsets [from, to).
 func (p *Partition) Aborted(dst []engine.AbortedTxn, from, to int64) ([]engine.AbortedTxn, error) {
-	return p.log.Aborted(dst, from, to)
+	return p.Log().Aborted(dst, from, to)
 }
 
 // AbortedIn appends to dst the aborted transactions that overlap the result of a Read from an
 // offset.
 func (p *Partition) AbortedIn(dst []engine.AbortedTxn, from int64, r *ReadResult) ([]engine.AbortedTxn, error) {
-	return p.log.AbortedIn(dst, from, r.Bound, r.Slice)
+	return p.Log().AbortedIn(dst, from, r.Bound, r.Slice)
 }
 
 // Retain deletes the records that the topic's retention no longer keeps. It may block.
@@ -138,7 +138,7 @@ func (p *Partition) Retain(now int64) (deleted int, err error) {
 	if err := p.ensureOpen(); err != nil {
 		return 0, err
 	}
-	return p.log.Retain(now, p.highWatermark.Load())
+	return p.Log().Retain(now, p.highWatermark.Load())
 }
 
 // ensureOpen makes the high watermark known.
@@ -158,12 +158,12 @@ func (p *Partition) Cleanable(now int64) (engine.Dirt, error) {
 	if err := p.ensureOpen(); err != nil {
 		return engine.Dirt{}, err
 	}
-	return p.log.Cleanable(now, p.highWatermark.Load())
+	return p.Log().Cleanable(now, p.highWatermark.Load())
 }
 
 // Clean compacts the partition. It may block. Only one cleaner runs at a time.
 func (p *Partition) Clean(c *engine.Cleaner, now int64) (engine.Cleaned, error) {
-	return c.Clean(p.log, now, p.highWatermark.Load())
+	return c.Clean(p.Log(), now, p.highWatermark.Load())
 }
 
 // Removed reports whether the topic was deleted, or the replica was taken from this broker.
@@ -200,7 +200,7 @@ func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 	case offset < 0 || offset > highWatermark:
 		return -1, wire.OffsetOutOfRange
 	}
-	if err := p.log.DeleteBefore(offset); err != nil {
+	if err := p.onCurrentLog(func() error { return p.Log().DeleteBefore(offset) }); err != nil {
 		return -1, err
 	}
 	var wake woken
@@ -210,11 +210,11 @@ func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 	}
 	p.mu.Unlock()
 	wake.fire()
-	return p.log.LogStart(), nil
+	return p.Log().LogStart(), nil
 }
 
 // Size returns the bytes of the partition's segments, also while the log is closed.
-func (p *Partition) Size() int64 { return p.log.Size() }
+func (p *Partition) Size() int64 { return p.Log().Size() }
 
-// Log returns the log of the partition.
-func (p *Partition) Log() *engine.Log { return p.log }
+// Log returns the log of the partition. A move to another directory replaces it.
+func (p *Partition) Log() *engine.Log { return p.log.Load() }

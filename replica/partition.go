@@ -45,8 +45,9 @@ type Partition struct {
 	Topic *Topic
 	Index int32
 
-	log   *engine.Log
-	group *group // flushes the records, together with those of other partitions
+	// log and group are written under mu. They change when the replica moves to another directory.
+	log   atomic.Pointer[engine.Log]
+	group atomic.Pointer[group] // flushes the records, together with those of other partitions
 	table *Table
 
 	highWatermark atomic.Int64 // written under mu; never above the end of the log
@@ -84,7 +85,9 @@ type Partition struct {
 }
 
 func newPartition(table *Table, t *Topic, index int32, log *engine.Log) *Partition {
-	p := &Partition{Topic: t, Index: index, log: log, group: table.o.Flush.groupOf(log.Dir()), table: table}
+	p := &Partition{Topic: t, Index: index, table: table}
+	p.log.Store(log)
+	p.group.Store(table.o.Flush.groupOf(log.Dir()))
 	p.mu.state = &unplaced
 	return p
 }
@@ -144,7 +147,7 @@ func (p *Partition) Append(b record.Batch, o AppendOptions, w *AckWaiter) (a eng
 	p.mu.Lock()
 	flush, err := p.writableLocked(c, o.All)
 	if err == nil {
-		a, err = p.log.AppendChecked(b, p.LeaderEpoch(), o.Now, engine.Checks{Verify: true, Guard: o.Guard, Coordinator: o.Coordinator})
+		a, err = p.Log().AppendChecked(b, p.LeaderEpoch(), o.Now, engine.Checks{Verify: true, Guard: o.Guard, Coordinator: o.Coordinator})
 	}
 	if err != nil {
 		return a, false, p.refuseAppend(err, flush)
@@ -173,7 +176,7 @@ func (p *Partition) writableLocked(c *config.TopicConfig, all bool) (flush bool,
 // refuseAppend ends an append that has failed, and returns the error for the client. The caller
 // holds mu, and refuseAppend unlocks it.
 func (p *Partition) refuseAppend(err error, flush bool) error {
-	if p.leads() && p.log.Damaged() && p.log.Failed() && len(p.mu.state.ISR) == 1 {
+	if p.leads() && p.Log().Damaged() && p.Log().Failed() && len(p.mu.state.ISR) == 1 {
 		err = ErrDamaged
 	}
 	p.mu.Unlock()
@@ -209,7 +212,7 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 
 	p.flushUnlocked(flushNow)
 	if flushLater {
-		p.group.f.later(p)
+		p.table.o.Flush.later(p)
 	}
 	done.finish()
 	wake.fire()
@@ -248,10 +251,10 @@ func (p *Partition) openLocked() (flush bool, err error) {
 	if p.opened.Load() {
 		return false, nil
 	}
-	if err := p.log.Ready(); err != nil {
+	if err := p.Log().Ready(); err != nil {
 		return false, err
 	}
-	p.highWatermark.Store(min(max(p.log.HighWatermark(), p.log.LogStart(), p.highWatermark.Load()), p.log.LogEnd()))
+	p.highWatermark.Store(min(max(p.Log().HighWatermark(), p.Log().LogStart(), p.highWatermark.Load()), p.Log().LogEnd()))
 	p.opened.Store(true)
 	p.enterEpochLocked()
 	return p.unflushedLocked(p.Topic.Config()), nil
@@ -260,7 +263,7 @@ func (p *Partition) openLocked() (flush bool, err error) {
 // unflushedLocked starts a flush if a durable topic has records that are not flushed. If it returns
 // true, the caller queues the flush after unlock.
 func (p *Partition) unflushedLocked(c *config.TopicConfig) bool {
-	if !p.opened.Load() || !p.leads() && p.mu.following == nil || c.Durability != config.Fsync || p.log.FlushedTo() >= p.log.LogEnd() {
+	if !p.opened.Load() || !p.leads() && p.mu.following == nil || c.Durability != config.Fsync || p.Log().FlushedTo() >= p.Log().LogEnd() {
 		return false
 	}
 	p.mu.again = p.mu.flushing // the running flush may have begun before the last append
@@ -280,11 +283,11 @@ func (p *Partition) flushUnlocked(started bool) {
 func (p *Partition) queueFlush() {
 	switch p.Topic.Config().Durability {
 	case config.OS:
-		p.group.f.o.Rest(p.flushJob)
+		p.table.o.Flush.o.Rest(p.flushJob)
 	case config.Fsync:
-		p.group.add(p)
+		p.group.Load().add(p)
 	default:
-		p.group.f.o.Go(p.flushJob)
+		p.table.o.Flush.o.Go(p.flushJob)
 	}
 }
 
@@ -300,10 +303,10 @@ func (p *Partition) enterEpochLocked() {
 	if !p.opened.Load() || !p.leads() || p.mu.epochStartSet || p.mu.cutting {
 		return
 	}
-	p.mu.epochStart, p.mu.epochStartSet = p.log.LogEnd(), true
+	p.mu.epochStart, p.mu.epochStartSet = p.Log().LogEnd(), true
 	// An ISR of one is this broker alone: no change of the ISR has been asked for yet in this
 	// epoch.
-	if c := p.Topic.Config(); len(p.mu.state.ISR) == 1 && p.hasMinISRLocked(c) && !p.log.Failed() {
+	if c := p.Topic.Config(); len(p.mu.state.ISR) == 1 && p.hasMinISRLocked(c) && !p.Log().Failed() {
 		p.setHighWatermarkLocked(p.ownLocked(c))
 	}
 }
@@ -313,9 +316,9 @@ func (p *Partition) enterEpochLocked() {
 // disk is slow and no other replica is in sync.
 func (p *Partition) ownLocked(c *config.TopicConfig) int64 {
 	if c.Durability == config.Fsync || c.Durability == config.Replicated && p.mu.behind && len(p.mu.state.ISR) == 1 {
-		return p.log.FlushedTo()
+		return p.Log().FlushedTo()
 	}
-	return p.log.LogEnd()
+	return p.Log().LogEnd()
 }
 
 // setHighWatermarkLocked raises the high watermark. It returns false if the high watermark is there
@@ -324,9 +327,9 @@ func (p *Partition) setHighWatermarkLocked(to int64) bool {
 	if to <= p.highWatermark.Load() {
 		return false
 	}
-	invariant.Check(to <= p.log.LogEnd(), "high watermark %d above log end %d", to, p.log.LogEnd())
+	invariant.Check(to <= p.Log().LogEnd(), "high watermark %d above log end %d", to, p.Log().LogEnd())
 	p.highWatermark.Store(to)
-	p.log.NoteHighWatermark(to)
+	p.Log().NoteHighWatermark(to)
 	return true
 }
 
@@ -346,7 +349,7 @@ func (p *Partition) publishHighWatermarkLocked(to int64, wake *woken) bool {
 // produce requests that are complete, and adds the fetches that have enough bytes to wake. The
 // caller finishes the first and fires the second after unlock.
 func (p *Partition) advanceLocked(c *config.TopicConfig, wake *woken) *AckWaiter {
-	if !p.leads() || !p.opened.Load() || !p.hasMinISRLocked(c) || p.mu.cutting || p.log.Failed() {
+	if !p.leads() || !p.opened.Load() || !p.hasMinISRLocked(c) || p.mu.cutting || p.Log().Failed() {
 		return nil // too few replicas in sync commit nothing, whatever the acks (KIP-966)
 	}
 	to := p.ownLocked(c)
@@ -363,7 +366,7 @@ func (p *Partition) advanceLocked(c *config.TopicConfig, wake *woken) *AckWaiter
 // fetches that have enough.
 func (p *Partition) wakeReadersLocked(wake *woken) {
 	highWatermark := p.highWatermark.Load()
-	lastStable := p.log.LastStable(highWatermark)
+	lastStable := p.Log().LastStable(highWatermark)
 	// The range measured last: most fetches wait at the same offset.
 	var from, to, bytes int64 = -1, -1, 0
 	for w := p.mu.reads.first; w != nil; {
@@ -399,7 +402,7 @@ const enough = 1 << 40
 // bytesBetween returns the size of the batches in [from, to). If they span segments, it returns
 // enough, as Kafka does.
 func (p *Partition) bytesBetween(from, to int64) int64 {
-	s, err := p.log.Read(from, to, 1<<30, true, false)
+	s, err := p.Log().Read(from, to, 1<<30, true, false)
 	if err != nil {
 		return enough
 	}
@@ -498,14 +501,14 @@ func (p *Partition) FlushSoon() {
 // appended before it began. The waiting requests get their answers before the log notes the sync.
 func (p *Partition) flush() {
 	p.beginFlush()
-	began := p.group.f.o.Clock()
-	_, err := p.log.Sync()
-	p.group.f.took.Observe(p.group.f.o.Clock() - began)
-	p.group.f.o.Begin()
+	began := p.table.o.Flush.o.Clock()
+	_, err := p.Log().Sync()
+	p.table.o.Flush.took.Observe(p.table.o.Flush.o.Clock() - began)
+	p.table.o.Flush.o.Begin()
 	p.endFlush(err)
-	p.group.f.o.End()
+	p.table.o.Flush.o.End()
 	if err == nil {
-		_ = p.log.NoteSync() // if this fails, engine has taken the directory offline
+		_ = p.Log().NoteSync() // if this fails, engine has taken the directory offline
 	}
 }
 
@@ -600,8 +603,8 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 		return err
 	}
 	r.HighWatermark = p.highWatermark.Load()
-	r.LastStable = p.log.LastStable(r.HighWatermark)
-	r.LogStart = p.log.LogStart()
+	r.LastStable = p.Log().LastStable(r.HighWatermark)
+	r.LogStart = p.Log().LogStart()
 	r.Bound = r.HighWatermark
 	if o.Committed {
 		r.Bound = r.LastStable
@@ -620,7 +623,7 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 			return nil
 		}
 	}
-	if o.Offset < r.LogStart || o.Offset > p.log.LogEnd() {
+	if o.Offset < r.LogStart || o.Offset > p.Log().LogEnd() {
 		return wire.OffsetOutOfRange
 	}
 	if o.Offset >= r.Bound || o.MaxBytes <= 0 && !o.MinOne {
@@ -628,7 +631,7 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 	}
 	var err error
 	r.Hot = p.hot(o.Offset, o.Now)
-	r.Slice, err = p.log.Read(o.Offset, r.Bound, o.MaxBytes, o.MinOne, o.Block)
+	r.Slice, err = p.Log().Read(o.Offset, r.Bound, o.MaxBytes, o.MinOne, o.Block)
 	return err
 }
 
@@ -667,7 +670,7 @@ func (p *Partition) Wait(w *ReadWaiter, r *ReadResult) bool {
 	defer p.mu.Unlock()
 	bound := p.highWatermark.Load()
 	if w.Committed {
-		bound = p.log.LastStable(bound)
+		bound = p.Log().LastStable(bound)
 	}
 	if bound != r.Bound || p.role.Load() != r.role {
 		return false
@@ -685,7 +688,7 @@ func (p *Partition) Leave(w *ReadWaiter) {
 }
 
 // WhenReady calls f once, on any goroutine, when the work behind an ErrWait has ended.
-func (p *Partition) WhenReady(f func()) { p.log.WhenReady(f) }
+func (p *Partition) WhenReady(f func()) { p.Log().WhenReady(f) }
 
 // become applies the state of the partition in the cluster image. r receives the stream of the
 // leader. It is nil if this broker leads, or if there is no leader.

@@ -48,6 +48,9 @@ type Options struct {
 	Log *slog.Logger
 	// LagMax is how long, in ms, a follower may be behind and stay in the ISR. 0 means 30,000.
 	LagMax int64
+	// Place returns the directory of a replica without a folder, which the image assigns to the
+	// directory in. It must not block. nil: the image decides.
+	Place func(topic *Topic, partition int32, in wire.UUID) wire.UUID
 
 	// Follow is called once for each broker that leads a partition followed here. It opens a stream
 	// to r.Leader, and opens it again after each failure. It must not block. A broker without peers
@@ -293,14 +296,17 @@ func (t *Table) change(e *edits, is *meta.Topic, im *meta.Image) {
 		}
 		logConfig.Alone = len(m.Replicas) == 1
 		in := m.Directory(t.o.NodeID)
-		if have[i] != nil && t.o.Dirs.Replaced(have[i].log, in) {
+		if t.o.Place != nil {
+			in = t.o.Place(tp, int32(i), in)
+		}
+		if have[i] != nil && t.o.Dirs.Replaced(have[i].Log(), in) {
 			t.drop(have[i])
 			have[i] = nil
 		}
 		if have[i] == nil {
 			have[i] = newPartition(t, tp, int32(i), t.o.Dirs.Log(tp.Name, tp.ID, int32(i), logConfig, in))
 		} else if !created {
-			have[i].log.SetConfig(logConfig)
+			have[i].Log().SetConfig(logConfig)
 		}
 		if len(m.Replicas) > 1 && !have[i].listed {
 			have[i].listed = true
@@ -341,7 +347,7 @@ func (t *Table) Tick(now int64) {
 	var damaged []meta.Replica
 	for _, p := range all {
 		p.tick(now)
-		if (p.log.Damaged() || p.log.Unreachable()) && p.replaceDamaged(t.o.NodeID) && len(damaged) < maxDamaged {
+		if (p.Log().Damaged() || p.Log().Unreachable()) && p.replaceDamaged(t.o.NodeID) && len(damaged) < maxDamaged {
 			damaged = append(damaged, meta.Replica{TopicID: p.Topic.ID, Partition: p.Index, LeaderEpoch: p.LeaderEpoch()})
 		}
 	}
@@ -397,7 +403,7 @@ func (t *Table) Reconfigure(im *meta.Image) {
 		for i, p := range *tp.partitions.Load() {
 			if p != nil {
 				logConfig.Alone = i < len(is.Partitions) && len(is.Partitions[i].Replicas) == 1
-				p.log.SetConfig(logConfig)
+				p.Log().SetConfig(logConfig)
 				p.reconfigure()
 			}
 		}
@@ -434,7 +440,7 @@ func (t *Table) removeReassigned(p *Partition, m *meta.Partition, im *meta.Image
 	p.remove()
 	t.unlist(p)
 	if t.registered && !t.o.Incarnation.IsZero() {
-		p.log.Leave()
+		p.Log().Leave()
 		t.removeLog(p)
 	}
 }
@@ -444,7 +450,7 @@ func (t *Table) removeReassigned(p *Partition, m *meta.Partition, im *meta.Image
 func (t *Table) drop(p *Partition) {
 	p.remove()
 	t.unlist(p)
-	p.log.Leave()
+	p.Log().Leave()
 	t.removeLog(p)
 }
 
@@ -457,7 +463,7 @@ func (t *Table) unlist(p *Partition) {
 
 func (t *Table) removeLog(p *Partition) {
 	t.o.Go(func() {
-		if err := p.log.Remove(); err != nil {
+		if err := p.removeCurrentLog(); err != nil {
 			t.o.Log.Error("cannot remove the folder of a partition", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 		}
 	})

@@ -189,7 +189,7 @@ func (s *Sender) trySubscribe(sub *subscription, at *peer.Position, now int64) {
 	}
 	switch {
 	case errors.Is(err, ErrWait):
-		sub.p.log.WhenReady(func() { s.trySubscribe(sub, at, now) })
+		sub.p.Log().WhenReady(func() { s.trySubscribe(sub, at, now) })
 		return
 	case errors.Is(err, errEarly):
 		return
@@ -418,11 +418,11 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 		}
 		if errors.Is(err, ErrWait) {
 			s.mu.Unlock()
-			sub.p.log.WhenReady(func() { s.again(sub) })
+			sub.p.Log().WhenReady(func() { s.again(sub) })
 			s.mu.Lock()
 			continue
 		}
-		if !wait && (errors.Is(err, segment.ErrCold) || err == nil && len(records) == 0 && next < sub.p.log.LogEnd()) {
+		if !wait && (errors.Is(err, segment.ErrCold) || err == nil && len(records) == 0 && next < sub.p.Log().LogEnd()) {
 			s.queueLocked(sub)
 			return dst, vfs.Slice{}, true
 		}
@@ -432,7 +432,7 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 		}
 		if len(records) == 0 {
 			// The next batch does not fit into the window yet.
-			sub.blocked = next < sub.p.log.LogEnd()
+			sub.blocked = next < sub.p.Log().LogEnd()
 			s.markLocked(sub)
 			continue
 		}
@@ -460,7 +460,7 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 // markLocked sends a high watermark, or a start of the log, that no records carry.
 func (s *Sender) markLocked(sub *subscription) {
 	highWatermark := sub.p.highWatermark.Load()
-	logStart := min(sub.p.log.LogStart(), highWatermark)
+	logStart := min(sub.p.Log().LogStart(), highWatermark)
 	if epoch, leads := sub.p.Leads(); !leads || epoch != sub.leaderEpoch || highWatermark <= sub.sentHighWatermark && logStart <= sub.sentLogStart {
 		return
 	}
@@ -515,9 +515,9 @@ func (s *Sender) Close() {
 func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.Header, slice vfs.Slice, records []byte, err error) {
 	p := sub.p
 	h = peer.Header{Kind: peer.Data, Handle: sub.handle, LeaderEpoch: sub.leaderEpoch, BaseOffset: from}
-	if end := p.log.LogEnd(); from < end {
-		start := p.log.LogStart()
-		if slice, err = p.log.Read(max(from, start), end, room, alone, wait); err != nil {
+	if end := p.Log().LogEnd(); from < end {
+		start := p.Log().LogStart()
+		if slice, err = p.Log().Read(max(from, start), end, room, alone, wait); err != nil {
 			return h, slice, nil, err
 		}
 		var base, next int64
@@ -539,7 +539,7 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 		h.Length, h.Detail = len(records), int32(next-from)
 	}
 	h.HighWatermark = p.highWatermark.Load()
-	h.LogStart = min(p.log.LogStart(), h.HighWatermark)
+	h.LogStart = min(p.Log().LogStart(), h.HighWatermark)
 	// The records belong to this leader epoch if it has not changed since, because only a follower
 	// cuts its log.
 	if epoch, leads := p.Leads(); !leads || epoch != sub.leaderEpoch {
@@ -613,14 +613,14 @@ func (p *Partition) legacyBatches(s vfs.Slice, room int, wait bool) (batches []b
 			return batches, base, end, nil // the end, another format, or an incomplete entry
 		}
 		if err := entry.CheckSum(); err != nil {
-			p.log.Changed(entry.LastOffset(), err)
+			p.Log().Changed(entry.LastOffset(), err)
 			return nil, 0, 0, err
 		}
 		out, b, err := u.Append(batches, entry, record.Limits{})
 		if err != nil {
 			return nil, 0, 0, err
 		}
-		epoch, err := p.log.EpochAt(b.BaseOffset())
+		epoch, err := p.Log().EpochAt(b.BaseOffset())
 		if err != nil {
 			return nil, 0, 0, err
 		}
@@ -639,18 +639,18 @@ func (p *Partition) legacyBatches(s vfs.Slice, room int, wait bool) (batches []b
 // It may wait for the disk, but not if the follower continues behind the start of the log. After an
 // election that is true for nearly all followers, and the oldest records are seldom in memory.
 func (p *Partition) firstBatch(at *peer.Position) (start, first int64, err error) {
-	if err := p.log.Ready(); err != nil {
+	if err := p.Log().Ready(); err != nil {
 		return -1, -1, err
 	}
-	start = p.log.LogStart()
-	first, end := start, p.log.LogEnd()
+	start = p.Log().LogStart()
+	first, end := start, p.Log().LogEnd()
 	if at.LastFetchedEpoch < 0 && at.LogEnd < end {
 		first = max(start, at.LogEnd)
 	}
 	if first == 0 || first == end || at.LastFetchedEpoch >= 0 && at.LogEnd > start {
 		return start, first, nil
 	}
-	s, err := p.log.Read(first, end, 0, true, true)
+	s, err := p.Log().Read(first, end, 0, true, true)
 	if err != nil {
 		return -1, -1, err
 	}

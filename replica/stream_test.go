@@ -264,8 +264,8 @@ func TestDataIsPipelinedWithinTheWindow(t *testing.T) {
 			t.Errorf("append %d is not acknowledged", i)
 		}
 	}
-	if a, b := x.partition(1), x.partition(2); b.log.LogEnd() != 33 || a.HighWatermark() != 33 || b.HighWatermark() != 33 {
-		t.Errorf("the follower ends at %d, high watermarks are %d and %d, want 33", b.log.LogEnd(), a.HighWatermark(), b.HighWatermark())
+	if a, b := x.partition(1), x.partition(2); b.Log().LogEnd() != 33 || a.HighWatermark() != 33 || b.HighWatermark() != 33 {
+		t.Errorf("the follower ends at %d, high watermarks are %d and %d, want 33", b.Log().LogEnd(), a.HighWatermark(), b.HighWatermark())
 	}
 }
 
@@ -289,8 +289,8 @@ func TestAcknowledgementWaitsForTheFollowersDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if x.partition(2).log.LogEnd() != 2 || *done {
-		t.Fatalf("the follower's log ends at %d, acknowledged %v", x.partition(2).log.LogEnd(), *done)
+	if x.partition(2).Log().LogEnd() != 2 || *done {
+		t.Fatalf("the follower's log ends at %d, acknowledged %v", x.partition(2).Log().LogEnd(), *done)
 	}
 	x.settle()
 	if !*done {
@@ -307,7 +307,7 @@ func TestDamagedDataIsRefused(t *testing.T) {
 	sent := x.fromLeader()
 	sent[0].body[80] ^= 1
 	x.toFollower(sent)
-	if end := x.partition(2).log.LogEnd(); end != 0 {
+	if end := x.partition(2).Log().LogEnd(); end != 0 {
 		t.Fatalf("damaged bytes were appended: the log ends at %d", end)
 	}
 	if kinds := x.toLeader(); !slices.Contains(kinds, peer.Nack) {
@@ -322,7 +322,7 @@ func TestDamagedDataIsRefused(t *testing.T) {
 	}
 	x.receiver.Tick()
 	x.settle()
-	if !*done || x.partition(2).log.LogEnd() != 1 {
+	if !*done || x.partition(2).Log().LogEnd() != 1 {
 		t.Error("it did not come again")
 	}
 }
@@ -342,8 +342,8 @@ func TestFollowerBehindTheLogStart(t *testing.T) {
 	x.connect()
 	x.settle()
 	p := x.partition(2)
-	if p.log.LogStart() != 3 || p.log.LogEnd() != 5 || p.HighWatermark() != 5 {
-		t.Errorf("the follower has [%d,%d), high watermark %d, want [3,5), 5", p.log.LogStart(), p.log.LogEnd(), p.HighWatermark())
+	if p.Log().LogStart() != 3 || p.Log().LogEnd() != 5 || p.HighWatermark() != 5 {
+		t.Errorf("the follower has [%d,%d), high watermark %d, want [3,5), 5", p.Log().LogStart(), p.Log().LogEnd(), p.HighWatermark())
 	}
 	if len(x.changes) != 1 || len(x.changes[0].ISR) != 2 || x.changes[0].ISR[1] != (x.life(2)) {
 		t.Errorf("the leader asks for %+v", x.changes)
@@ -371,15 +371,15 @@ func TestAnotherHistoryBelowTheLogStart(t *testing.T) {
 	for up, down := 1, 1; up+down > 0; {
 		x.work()
 		up = len(x.toLeader())
-		if leader.mu.leading.followers[0].subscribed && follower.log.LogStart() < 3 {
-			t.Errorf("the follower is taken for in sync with [%d,%d)", follower.log.LogStart(), follower.log.LogEnd())
+		if leader.mu.leading.followers[0].subscribed && follower.Log().LogStart() < 3 {
+			t.Errorf("the follower is taken for in sync with [%d,%d)", follower.Log().LogStart(), follower.Log().LogEnd())
 		}
 		frames := x.fromLeader()
 		down = len(frames)
 		x.toFollower(frames)
 	}
-	if !leader.mu.leading.followers[0].subscribed || follower.log.LogStart() != 3 || follower.log.LogEnd() != 3 {
-		t.Errorf("the follower has [%d,%d)", follower.log.LogStart(), follower.log.LogEnd())
+	if !leader.mu.leading.followers[0].subscribed || follower.Log().LogStart() != 3 || follower.Log().LogEnd() != 3 {
+		t.Errorf("the follower has [%d,%d)", follower.Log().LogStart(), follower.Log().LogEnd())
 	}
 }
 
@@ -388,13 +388,13 @@ func TestEmptyLogThatEndsInsideABatch(t *testing.T) {
 	x := newPair(t)
 	x.append(10, 10, 10)
 	x.work()
-	if err := x.partition(2).log.ResetTo(1); err != nil {
+	if err := x.partition(2).Log().ResetTo(1); err != nil {
 		t.Fatal(err)
 	}
 	x.connect()
 	x.settle()
-	if p := x.partition(2); p.log.LogEnd() != 3 || p.HighWatermark() != 3 || x.logged[2].Len() > 0 {
-		t.Errorf("the follower has [%d,%d), high watermark %d, and says %q", p.log.LogStart(), p.log.LogEnd(), p.HighWatermark(), x.logged[2].String())
+	if p := x.partition(2); p.Log().LogEnd() != 3 || p.HighWatermark() != 3 || x.logged[2].Len() > 0 {
+		t.Errorf("the follower has [%d,%d), high watermark %d, and says %q", p.Log().LogStart(), p.Log().LogEnd(), p.HighWatermark(), x.logged[2].String())
 	}
 }
 
@@ -411,13 +411,13 @@ func TestFollowerOfALogWithHoles(t *testing.T) {
 		t.Fatal(err)
 	}
 	batch.Stamp(5, 0)
-	for err = x.partition(1).log.AppendFollower(batch, 1000); errors.Is(err, ErrWait); err = x.partition(1).log.AppendFollower(batch, 1000) {
+	for err = x.partition(1).Log().AppendFollower(batch, 1000); errors.Is(err, ErrWait); err = x.partition(1).Log().AppendFollower(batch, 1000) {
 		x.work()
 	}
 	x.apply(meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: "t"}, Name: "cleanup.policy", Value: "delete"})
 	x.connect()
 	x.settle()
-	if end := x.partition(2).log.LogEnd(); err != nil || end != 6 || x.logged[2].Len() > 0 {
+	if end := x.partition(2).Log().LogEnd(); err != nil || end != 6 || x.logged[2].Len() > 0 {
 		t.Errorf("the follower ends at %d, want 6, and says %q; %v", end, x.logged[2].String(), err)
 	}
 }
@@ -432,14 +432,14 @@ func TestFollowerDoesNotGiveUpWhatWasAcknowledged(t *testing.T) {
 	x.append(10)
 	x.settle()
 	// The same offsets from another history: the leader has lost its disk.
-	if err := x.partition(1).log.TruncateTo(1); err != nil {
+	if err := x.partition(1).Log().TruncateTo(1); err != nil {
 		t.Fatal(err)
 	}
 	x.apply(meta.PartitionChangeRecord{TopicID: pairTopic, Leader: 1})
 	x.settle()
 	p := x.partition(2)
-	if p.log.LogEnd() != 2 || p.mu.following.state != halted || !strings.Contains(x.logged[2].String(), "replica halted") {
-		t.Errorf("the follower ends at %d, is %s, and says %q", p.log.LogEnd(), p.mu.following.state, x.logged[2].String())
+	if p.Log().LogEnd() != 2 || p.mu.following.state != halted || !strings.Contains(x.logged[2].String(), "replica halted") {
+		t.Errorf("the follower ends at %d, is %s, and says %q", p.Log().LogEnd(), p.mu.following.state, x.logged[2].String())
 	}
 }
 
@@ -460,8 +460,8 @@ func TestFollowerOfAContradictoryLeaderSaysWhy(t *testing.T) {
 	answer[0].h.Kind, answer[0].h.BaseOffset, answer[0].h.Detail = peer.Diverge, 7, 0
 	x.toFollower(answer[:1])
 	said := x.logged[2].String()
-	if p := x.partition(2); p.log.LogEnd() != 1 || p.mu.following.state != halted || !strings.Contains(said, "beyond the end") || strings.Contains(said, "acknowledged") {
-		t.Errorf("the follower ends at %d, is %s, and says %q", p.log.LogEnd(), p.mu.following.state, said)
+	if p := x.partition(2); p.Log().LogEnd() != 1 || p.mu.following.state != halted || !strings.Contains(said, "beyond the end") || strings.Contains(said, "acknowledged") {
+		t.Errorf("the follower ends at %d, is %s, and says %q", p.Log().LogEnd(), p.mu.following.state, said)
 	}
 }
 
@@ -607,7 +607,7 @@ func TestSubscriptionThatContinuesReadsNoOldRecords(t *testing.T) {
 		}
 		x.settle()
 		if start == 0 {
-			p.log.Idle(0, 0)
+			p.Log().Idle(0, 0)
 		}
 		x.receiver.Disconnected()
 		x.sender.Close()
@@ -674,8 +674,8 @@ func TestDeletedRecordsAreDeletedAtFollowers(t *testing.T) {
 		t.Fatal(err)
 	}
 	x.settle()
-	if p := x.partition(2); p.log.LogStart() != 3 || p.log.LogEnd() != 5 || p.HighWatermark() != 5 {
-		t.Errorf("the follower has [%d,%d), high watermark %d", p.log.LogStart(), p.log.LogEnd(), p.HighWatermark())
+	if p := x.partition(2); p.Log().LogStart() != 3 || p.Log().LogEnd() != 5 || p.HighWatermark() != 5 {
+		t.Errorf("the follower has [%d,%d), high watermark %d", p.Log().LogStart(), p.Log().LogEnd(), p.HighWatermark())
 	}
 }
 
@@ -715,13 +715,13 @@ func TestUncleanElection(t *testing.T) {
 	x.append(10)
 	x.append(10)
 	x.settle()
-	if err := x.partition(1).log.TruncateTo(1); err != nil {
+	if err := x.partition(1).Log().TruncateTo(1); err != nil {
 		t.Fatal(err)
 	}
 	x.apply(meta.PartitionChangeRecord{TopicID: pairTopic, Leader: 1, ISR: []int32{1}, Unclean: true})
 	x.settle()
-	if p := x.partition(2); p.log.LogEnd() != 1 || p.HighWatermark() > 1 || p.mu.following.state != streaming {
-		t.Errorf("the follower ends at %d, high watermark %d, is %s", p.log.LogEnd(), p.HighWatermark(), p.mu.following.state)
+	if p := x.partition(2); p.Log().LogEnd() != 1 || p.HighWatermark() > 1 || p.mu.following.state != streaming {
+		t.Errorf("the follower ends at %d, high watermark %d, is %s", p.Log().LogEnd(), p.HighWatermark(), p.mu.following.state)
 	}
 	x.tables[1].Tick(1000)
 	if len(x.changes) == 0 || x.changes[len(x.changes)-1].Recovering {
@@ -845,8 +845,8 @@ func TestNextWithoutWaitLeavesLargeBatches(t *testing.T) {
 		t.Errorf("%d frames, %d bytes, a slice of %d bytes, more %v; want the first batch alone, and more", frames, bytes, slice.Length, more)
 	}
 	x.settle()
-	if a, b := x.partition(1), x.partition(2); b.log.LogEnd() != 3 || a.HighWatermark() != 3 {
-		t.Errorf("the follower ends at %d, the high watermark is %d, want 3", b.log.LogEnd(), a.HighWatermark())
+	if a, b := x.partition(1), x.partition(2); b.Log().LogEnd() != 3 || a.HighWatermark() != 3 {
+		t.Errorf("the follower ends at %d, the high watermark is %d, want 3", b.Log().LogEnd(), a.HighWatermark())
 	}
 }
 

@@ -17,7 +17,7 @@ func (x *pair) pass(from, tenths int64) (logEnd int64) {
 		x.tables[1].Refill(from + 100*(i+1))
 		x.settle()
 	}
-	return x.partition(2).log.LogEnd()
+	return x.partition(2).Log().LogEnd()
 }
 
 // A replica out of sync gets as much as the rates of the leader and of its own broker allow. A
@@ -53,7 +53,7 @@ func TestThrottledReplicas(t *testing.T) {
 				x.append(50_000)
 			}
 			x.settle()
-			if got := x.partition(2).log.LogEnd(); got != 20 {
+			if got := x.partition(2).Log().LogEnd(); got != 20 {
 				t.Fatalf("a replica in sync has %d batches of 20", got)
 			}
 
@@ -67,7 +67,7 @@ func TestThrottledReplicas(t *testing.T) {
 				x.append(50_000)
 			}
 			x.settle()
-			before := x.partition(2).log.LogEnd()
+			before := x.partition(2).Log().LogEnd()
 			if !test.throttled {
 				if before != 60 {
 					t.Errorf("a replica without a limit has %d batches of 60", before)

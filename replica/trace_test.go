@@ -291,7 +291,7 @@ func (tr *tracer) do(words []string) {
 		tr.printf("epoch %d end %d %s", epoch, end, text(err))
 	case "state":
 		p := partition()
-		tr.printf("epoch %d leads %v; high watermark %d, flushed %d, end %d", p.LeaderEpoch(), p.leads(), p.HighWatermark(), p.log.FlushedTo(), p.log.LogEnd())
+		tr.printf("epoch %d leads %v; high watermark %d, flushed %d, end %d", p.LeaderEpoch(), p.leads(), p.HighWatermark(), p.Log().FlushedTo(), p.Log().LogEnd())
 	case "delete":
 		start, err := partition().DeleteRecords(number(words[2], 0))
 		for err == ErrWait {
@@ -370,7 +370,7 @@ func (tr *tracer) end(p *Partition, list []string) {
 	if pending {
 		tr.acks[name], tr.acksOf[name] = w, p
 	}
-	tr.printf("end %d, %s waits %v %s", p.log.LogEnd(), name, pending, text(err))
+	tr.printf("end %d, %s waits %v %s", p.Log().LogEnd(), name, pending, text(err))
 	for i, err := range errs {
 		if err != nil {
 			tr.printf("%s: %s", list[i], text(err))

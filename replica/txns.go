@@ -11,7 +11,7 @@ func (p *Partition) BeginVerification(producerID int64, epoch int16, sequence in
 	p.mu.Lock()
 	flush, err := p.writableLocked(p.Topic.Config(), false)
 	if err == nil {
-		g, needed, err = p.log.BeginVerification(producerID, epoch, sequence, epochBump, p.LeaderEpoch(), now)
+		g, needed, err = p.Log().BeginVerification(producerID, epoch, sequence, epochBump, p.LeaderEpoch(), now)
 	}
 	if err != nil {
 		return 0, false, p.refuseAppend(err, flush)
@@ -33,7 +33,7 @@ func (p *Partition) AppendMarkers(ms []engine.Marker, now int64, errs []error, w
 	var a engine.Appended
 	var bytes int
 	if err == nil {
-		a, bytes, err = p.log.AppendMarkers(ms, p.LeaderEpoch(), now, errs)
+		a, bytes, err = p.Log().AppendMarkers(ms, p.LeaderEpoch(), now, errs)
 	}
 	if err != nil {
 		return false, p.refuseAppend(err, flush)
@@ -48,14 +48,14 @@ func (p *Partition) AppendMarkers(ms []engine.Marker, now int64, errs []error, w
 
 // CheckMarkers sets errs as AppendMarkers would at this moment, and appends nothing.
 func (p *Partition) CheckMarkers(ms []engine.Marker, errs []error) error {
-	return p.check(func() error { return p.log.CheckMarkers(ms, errs) })
+	return p.check(func() error { return p.Log().CheckMarkers(ms, errs) })
 }
 
 // CheckTransactional returns the error with which Append would refuse the offsets of a transaction
 // at this moment, and appends nothing.
 func (p *Partition) CheckTransactional(producerID int64, epoch int16, o AppendOptions) error {
 	return p.check(func() error {
-		return p.log.CheckTransactional(producerID, epoch, engine.Checks{Verify: true, Guard: o.Guard, Coordinator: true}, p.LeaderEpoch())
+		return p.Log().CheckTransactional(producerID, epoch, engine.Checks{Verify: true, Guard: o.Guard, Coordinator: true}, p.LeaderEpoch())
 	})
 }
 
