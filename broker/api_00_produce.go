@@ -408,11 +408,13 @@ func (s *produce) append() progress {
 	if s.checked < len(s.items) {
 		return unchecked
 	}
+	// Another goroutine that holds a reference may build the response after the frame's buffer is
+	// reused, also if it has lowered waiting already.
+	if s.named && s.refs.Load() > 1 {
+		s.c.keep()
+		s.rebind()
+	}
 	if s.waiting.Load() > 1 {
-		if s.named {
-			s.c.keep() // the response is built after the frame's buffer is reused
-			s.rebind()
-		}
 		s.refs.Add(1)
 		s.timerSet = true
 		s.n.produceTimers.add(&s.timer, int64(s.req.TimeoutMs))

@@ -374,7 +374,7 @@ func (n *Node) listenOptions() netio.Options {
 	}
 	o.TLS = n.tlsOf
 	o.Connections = func() int { return int(n.limits.connections.Load()) }
-	o.PerAddress = n.connectionsFrom
+	o.PerAddress, o.Throttle = n.connectionsFrom, n.limitConnection
 	o.PerListener = func(listener string) int { return n.config.ListenerLimit(listener, "max.connections") }
 	o.PerSecond = func(listener string) int {
 		if listener == "" {

@@ -76,10 +76,7 @@ type client struct {
 var errUnsupported = errors.New("the broker does not serve this API key or version")
 
 // Opened is called by netio for a new connection.
-func (n *Node) Opened(c *netio.Conn) {
-	n.newClient(c)
-	n.limitConnection(c)
-}
+func (n *Node) Opened(c *netio.Conn) { n.newClient(c) }
 
 // newClient creates the state of a connection.
 func (n *Node) newClient(c *netio.Conn) *client {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/netio"
@@ -28,7 +29,7 @@ type Fate struct {
 
 // intercept asks Options.Intercept. It returns false if the request is to be served at once.
 func (n *Node) intercept(c *call, a *api) bool {
-	f := n.options.Intercept(&Request{Key: c.header.Key, Version: c.header.Version, ClientID: c.header.ClientID, Body: c.body})
+	f := n.options.Intercept(&Request{Key: c.header.Key, Version: c.header.Version, ClientID: strings.Clone(c.header.ClientID), Body: c.body})
 	if f.Lost {
 		c.reply.Lose()
 	}

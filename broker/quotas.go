@@ -2,6 +2,7 @@ package broker
 
 import (
 	"encoding/binary"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -181,29 +182,24 @@ func (c *call) tellThrottled() {
 	}
 }
 
-// errManyConnections is the reason for which a connection is closed.
-var errManyConnections error = &refusal{wire.ThrottlingQuotaExceeded, "the address of the client has exceeded its quota " + meta.ConnectionCreationRate}
-
-// limitConnection charges a new connection to the address of its client. Over the quota nothing is
-// read from the connection, and it is closed after the wait. As in Kafka such a connection is not
-// charged. Otherwise a client that goes on trying would never be admitted again.
-func (n *Node) limitConnection(conn *netio.Conn) {
+// limitConnection is netio.Options.Throttle. It charges a new connection to the address of its
+// client. As in Kafka a connection over the quota is not charged. Otherwise a client that goes on
+// trying would never be admitted again.
+func (n *Node) limitConnection(from netip.Addr) time.Duration {
 	im := n.image()
 	if im.QuotasChangedAt() == 0 {
-		return
+		return 0
 	}
-	now := n.micros(conn)
-	b := n.quotas.table.FindAddress(im, now, conn.RemoteAddr().Addr().Unmap().String(), n.quotas.burst)
+	now := n.now() * 1000
+	b := n.quotas.table.FindAddress(im, now, from, n.quotas.burst)
 	if b == nil {
-		return
+		return 0
 	}
 	wait := b.Would(now, 1)
 	if wait <= 0 {
 		b.Use(now, 1)
-		return
 	}
-	conn.Mute()
-	n.fetchTimers.add(&timer{fire: func() { conn.Post(func() { conn.Close(errManyConnections) }) }}, wait/1000)
+	return time.Duration(wait) * time.Microsecond
 }
 
 // mutations returns the bucket for created and deleted partitions of the client, or nil. It runs on

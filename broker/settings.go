@@ -86,5 +86,8 @@ func (n *Node) connectionsFrom(ip netip.Addr) int {
 	if most, ok := limit.others[ip]; ok {
 		return most
 	}
+	if most, ok := limit.others[ip.WithZone("")]; ok {
+		return most
+	}
 	return limit.most
 }

@@ -123,10 +123,10 @@ func (f *ACLFilter) Check() string {
 
 // Matches reports whether the filter selects the ACL.
 func (f *ACLFilter) Matches(a *ACL) bool {
-	either := func(of, is wire.NullString) bool { return !of.Valid || of.Value == is.Value }
 	return (f.Resource == ACLAny || f.Resource == a.Resource) &&
 		f.covers(a) &&
-		either(f.Principal, wire.Str(a.Principal)) && either(f.Host, wire.Str(a.Host)) &&
+		(!f.Principal.Valid || f.Principal.Value == a.Principal) &&
+		(!f.Host.Valid || SameHost(f.Host.Value, a.Host)) &&
 		(f.Operation == ACLAny || f.Operation == a.Operation) &&
 		(f.Permission == ACLAny || f.Permission == a.Permission)
 }
@@ -174,5 +174,8 @@ func (im *Image) ACLsChangedAt() int64 { return im.aclsChanged }
 // ParseNetwork returns the network of an ACL whose host is in CIDR notation, such as 10.0.0.0/8.
 func ParseNetwork(host string) (netip.Prefix, bool) {
 	p, err := netip.ParsePrefix(host)
+	if p.Addr().Is4In6() && p.Bits() >= 96 { // the addresses of clients are never mapped
+		p = netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
+	}
 	return p.Masked(), err == nil
 }

@@ -138,15 +138,16 @@ func AlterQuotas(im *Image, changes []QuotaChange) ([]Record, []QuotaResult, err
 	results := make([]QuotaResult, len(changes))
 	times := make(map[QuotaEntity]int, len(changes))
 	for i := range changes {
-		times[changes[i].Entity]++
+		times[changes[i].Entity.normalized()]++
 	}
+	addresses := im.AddressQuotas()
 	room := maxAccessBytes - im.accessBytes
 	for i := range changes {
 		c := &changes[i]
 		results[i].Entity = c.Entity
 		var rs []Record
 		size, reason := 0, ""
-		if times[c.Entity] > 1 {
+		if times[c.Entity.normalized()] > 1 {
 			reason = "Ignoring duplicate entity " + c.Entity.String()
 		} else {
 			rs, size, reason = c.decide(im)
@@ -160,9 +161,31 @@ func AlterQuotas(im *Image, changes []QuotaChange) ([]Record, []QuotaResult, err
 			continue
 		}
 		room -= size
-		records = append(records, rs...)
+		records = append(append(records, rs...), c.removeOtherTexts(im, addresses)...)
 	}
 	return records, results, nil
+}
+
+// normalized returns the entity with the usual text of its address.
+func (e QuotaEntity) normalized() QuotaEntity {
+	if address, ok := ParseAddress(e.IP.Name); ok {
+		e.IP.Name = address.String()
+	}
+	return e
+}
+
+// removeOtherTexts returns the records that remove the changed quotas from entities with another
+// text of the same address. So the last change of an address applies, whatever its text is.
+func (c *QuotaChange) removeOtherTexts(im *Image, addresses map[netip.Addr][]QuotaEntity) (rs []Record) {
+	address, _ := ParseAddress(c.Entity.IP.Name)
+	for _, e := range addresses[address] {
+		for _, op := range c.Ops {
+			if _, had := im.Quotas(&e)[op.Key]; had && e != c.Entity {
+				rs = append(rs, QuotaRecord{Entity: e, Key: op.Key, Remove: true})
+			}
+		}
+	}
+	return rs
 }
 
 // decide returns the records for one entity, or the reason why they are refused. size is the memory
@@ -217,7 +240,7 @@ func (e *QuotaEntity) check() (reason string) {
 	case e.User.Kind != QuotaAbsent || e.ClientID.Kind != QuotaAbsent:
 		return "Invalid quota entity combination, IP entity should not be combined with User or ClientId"
 	}
-	if _, err := netip.ParseAddr(e.IP.Name); e.IP.Kind == QuotaNamed && err != nil {
+	if _, ok := ParseAddress(e.IP.Name); e.IP.Kind == QuotaNamed && !ok {
 		return e.IP.Name + " is not a valid IP address."
 	}
 	return ""

@@ -159,6 +159,9 @@ func (a *acceptor) run(l *listener) {
 			continue
 		}
 		c := a.newConn(l, nc)
+		if a.throttled(c, nc) {
+			continue
+		}
 		if config := s.tlsFor(l); config != nil {
 			a.screen(newcomer{c, nc, config, time.Now()})
 			continue
@@ -171,6 +174,31 @@ func (a *acceptor) run(l *listener) {
 		}
 		pending <- enrolment{c, result}
 	}
+}
+
+// longestThrottle bounds the time for which a refused connection stays open. close waits that long.
+const longestThrottle = time.Second
+
+var errThrottled = errors.New("the address of the client has exceeded its quota connection_creation_rate")
+
+// throttled reports whether Options.Throttle refuses the connection. The delay of its close slows
+// down a client that connects again at once.
+func (a *acceptor) throttled(c *Conn, nc *net.TCPConn) bool {
+	throttle := a.server.options.Throttle
+	if throttle == nil {
+		return false
+	}
+	wait := throttle(c.remote)
+	if wait <= 0 {
+		return false
+	}
+	a.running.Add(1)
+	time.AfterFunc(min(wait, longestThrottle), func() {
+		defer a.running.Done()
+		_ = nc.Close() // the client has received nothing
+		c.lost(errThrottled)
+	})
+	return true
 }
 
 // maxConnections returns the current limit of the server's connections.

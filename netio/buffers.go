@@ -1,6 +1,10 @@
 package netio
 
-import "math/bits"
+import (
+	"math/bits"
+
+	"github.com/millrace/millrace/internal/invariant"
+)
 
 // buffers holds the free frame buffers of a loop by size. Sizes are powers of two from 1 KiB to 1
 // MiB. Above that there are eight sizes for each power of two.
@@ -68,6 +72,9 @@ func (b *buffers) get(n int) []byte {
 // put stores a buffer for reuse, or leaves it to the garbage collector.
 func (b *buffers) put(buf []byte) {
 	size := cap(buf)
+	if invariant.Enabled {
+		poison(buf[:size])
+	}
 	if b.bytes+size > maxFreeBytes {
 		return
 	}

@@ -161,12 +161,12 @@ func (c *Conn) dispatch(frame, own []byte, token bool) {
 	c.out.append(c, r)
 	l.counters.frames++
 	l.server.handler.Frame(c, r)
+	if invariant.Enabled && own == nil { // Keep has made a copy
+		poison(frame)
+	}
 	if !r.kept {
 		// Another goroutine may already have the reply, and must not see a frame that was not kept.
 		r.Frame = nil
-		if invariant.Enabled {
-			poison(frame)
-		}
 		if own != nil {
 			r.frame = nil
 			l.putBuffer(own)
@@ -181,10 +181,14 @@ func (c *Conn) dispatch(frame, own []byte, token bool) {
 	}
 }
 
-// poison overwrites a frame, so that tests notice a use after its end.
-func poison(frame []byte) {
-	for i := range frame {
-		frame[i] = 0xdb
+// poison overwrites a frame or a buffer, so that tests notice a use after its end.
+func poison(b []byte) {
+	if len(b) == 0 {
+		return
+	}
+	b[0] = 0xdb
+	for n := 1; n < len(b); n *= 2 { // the race detector checks a copy faster than single bytes
+		copy(b[n:], b[:n])
 	}
 }
 

@@ -81,6 +81,10 @@ type Options struct {
 	// PerSecond returns how many connections are accepted in a second, on one listener or with ""
 	// on all together. It is called at each accept. Further ones wait. nil: no limit.
 	PerSecond func(listener string) int
+	// Throttle is called at each accept, before the TLS handshake. A result above 0 refuses the
+	// connection: nothing is read from it, and it is closed after that time or after a second. nil:
+	// no connection is refused.
+	Throttle func(from netip.Addr) time.Duration
 	// TLS returns the configuration for the next connection of a listener. nil, also as a result: the
 	// connection is not encrypted.
 	TLS func(listener string) *tls.Config

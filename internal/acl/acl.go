@@ -214,17 +214,17 @@ func implies(has, wants meta.ACLOperation) bool {
 }
 
 // hostCovers reports whether the host of an ACL covers an address. A host name covers none, as in
-// Kafka.
+// Kafka. An IPv6 address without a zone covers that address on all interfaces.
 func hostCovers(pattern string, host netip.Addr) bool {
 	if pattern == "*" {
 		return true
 	}
 	if strings.IndexByte(pattern, '/') >= 0 {
 		network, ok := meta.ParseNetwork(pattern)
-		return ok && network.Contains(host)
+		return ok && network.Contains(host.WithZone(""))
 	}
-	address, err := netip.ParseAddr(pattern)
-	return err == nil && address.Unmap() == host
+	address, ok := meta.ParseAddress(pattern)
+	return ok && (address == host || address == host.WithZone(""))
 }
 
 // operations has the operations that resources of each type have.

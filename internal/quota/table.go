@@ -1,6 +1,8 @@
 package quota
 
 import (
+	"net/netip"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -15,7 +17,8 @@ type Table struct {
 	crowded int   // size above which buckets that owe nothing are removed at once
 	swept   int64 // time of the last sweep, µs
 
-	removals atomic.Int64
+	removals  atomic.Int64
+	addresses atomic.Pointer[addressRates]
 }
 
 // roomy is the least value of Table.crowded, in bytes. A client chooses its ID, and could otherwise
@@ -49,7 +52,7 @@ const idleFor = 3600 * 1e6
 // Find returns the bucket of a client for a quota, or nil if the client has none. burst is in
 // microseconds. The first of these quotas applies: of the user with this client ID, of the user
 // with any client ID, of the user, the same three of the default user, of the client ID, of the
-// default client ID.
+// default client ID. The table copies the names, so they may be views of a request.
 func (t *Table) Find(im *meta.Image, now int64, key, user, client string, burst int64) *Bucket {
 	a := account{key: key}
 	rate, found := 0.0, false
@@ -77,16 +80,46 @@ func (t *Table) Find(im *meta.Image, now int64, key, user, client string, burst 
 }
 
 // FindAddress returns the bucket for the connections of an address, or nil if it has no quota.
-func (t *Table) FindAddress(im *meta.Image, now int64, address string, burst int64) *Bucket {
+func (t *Table) FindAddress(im *meta.Image, now int64, address netip.Addr, burst int64) *Bucket {
 	const key = meta.ConnectionCreationRate
-	rate, found := im.Quotas(&meta.QuotaEntity{IP: meta.QuotaName{Kind: meta.QuotaNamed, Name: address}})[key]
+	address = address.Unmap()
+	rates := t.ratesOfAddresses(im)
+	rate, found := rates[address]
+	if !found {
+		rate, found = rates[address.WithZone("")]
+	}
 	if !found {
 		rate, found = im.Quotas(&meta.QuotaEntity{IP: meta.QuotaName{Kind: meta.QuotaDefault}})[key]
 	}
 	if !found {
 		return nil
 	}
-	return t.bucket(account{key: key, client: address}, now, rate, burst)
+	return t.bucket(account{key: key, client: address.String()}, now, rate, burst)
+}
+
+// addressRates has the connection_creation_rate of single addresses. It is immutable.
+type addressRates struct {
+	changed int64 // meta.Image.QuotasChangedAt of the quotas to which the rates belong
+	rates   map[netip.Addr]float64
+}
+
+// ratesOfAddresses returns the rates in the image. If several texts of an address have a rate, the
+// lowest one applies.
+func (t *Table) ratesOfAddresses(im *meta.Image) map[netip.Addr]float64 {
+	if known := t.addresses.Load(); known != nil && known.changed == im.QuotasChangedAt() {
+		return known.rates
+	}
+	rates := map[netip.Addr]float64{}
+	for address, entities := range im.AddressQuotas() {
+		for _, e := range entities {
+			rate, has := im.Quotas(&e)[meta.ConnectionCreationRate]
+			if other, twice := rates[address]; has && (!twice || rate < other) {
+				rates[address] = rate
+			}
+		}
+	}
+	t.addresses.Store(&addressRates{im.QuotasChangedAt(), rates})
+	return rates
 }
 
 func (t *Table) bucket(a account, now int64, rate float64, burst int64) *Bucket {
@@ -103,6 +136,7 @@ func (t *Table) bucket(a account, now int64, rate float64, burst int64) *Bucket 
 			t.crowded = 2 * t.size
 		}
 		e = new(entry)
+		a.user, a.client = strings.Clone(a.user), strings.Clone(a.client)
 		t.buckets[a] = e
 	}
 	if e.bucket == nil || e.bucket.rate != rate || e.bucket.burst != burst {
