@@ -184,7 +184,10 @@ func (c *call) mayProduce() bool {
 	if c.node.permissions.rules.AllowedOnAny(c.node.image(), &c.caller, meta.OpWrite, meta.ACLTopic) {
 		return true
 	}
-	c.logDenial(meta.OpIdempotentWrite, meta.ACLCluster, meta.ClusterName, nil)
+	// The request names no topic. The older right is no remedy, because it allows no write.
+	const placeholder = "NAME_OF_TOPIC"
+	_, rule := c.node.permissions.rules.Allowed(c.node.image(), &c.caller, meta.OpWrite, meta.ACLTopic, placeholder)
+	c.logDenial(meta.OpWrite, meta.ACLTopic, placeholder, rule)
 	return false
 }
 

@@ -19,6 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/term"
+
+	"github.com/millrace/millrace/meta"
 )
 
 type produceFlags struct {
@@ -91,7 +93,7 @@ batch for one partition, and then goes on to another partition. The exit code is
 		if len(files) == 0 {
 			lines, readErr = readLines(os.Stdin)
 		}
-		err = f.send(c, client, lines, readErr, headers, &document, flags.timeout)
+		err = flags.adviseACL(f.send(c, client, lines, readErr, headers, &document, flags.timeout), meta.OpWrite, args[0])
 		if *output == "json" {
 			if err := printJSON(os.Stdout, document); err != nil {
 				return err
