@@ -41,6 +41,7 @@ type tokenKeys struct {
 const (
 	keysRetry   = 10 * time.Second // pause after a failed request
 	keysUnknown = time.Minute      // pause between requests because of tokens with an unknown key
+	keysOfFile  = time.Second      // pause between two reads of a file, and the shortest of all
 	keysWait    = 10 * time.Second
 	maxKeysSize = 1 << 20 // bytes
 )
@@ -49,8 +50,12 @@ const (
 func (k *tokenKeys) current(now time.Time) *sasl.Keys {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.keys == nil || now.Sub(k.fetched) >= k.refresh {
-		k.askLocked(now, keysRetry)
+	refresh := k.refresh
+	if strings.HasPrefix(k.url, "file:") {
+		refresh = min(refresh, keysOfFile)
+	}
+	if k.keys.Empty() || now.Sub(k.fetched) >= refresh {
+		k.askLocked(now, min(keysRetry, max(refresh, keysOfFile)))
 	}
 	return k.keys
 }
@@ -89,7 +94,10 @@ func (k *tokenKeys) fetch() {
 		k.failing = true
 		return
 	}
-	if k.failing || k.keys == nil {
+	switch {
+	case keys.Empty() && (k.keys == nil || !k.keys.Empty()):
+		k.log.Warn("the key set has no public key for signatures, so all logins with OAUTHBEARER fail", "url", plainURL(k.url))
+	case !keys.Empty() && (k.failing || k.keys.Empty()):
 		k.log.Info("the keys for tokens have been read", "url", plainURL(k.url))
 	}
 	k.keys, k.fetched, k.failing = keys, time.Now(), false

@@ -2,7 +2,6 @@ package sasl
 
 import (
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -11,6 +10,9 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+	// Unlike encoding/json it compares names exactly (RFC 7519, section 7.3), and refuses a name
+	// that occurs twice.
+	"github.com/go-jose/go-jose/v4/json"
 )
 
 // TokenRules says which tokens of OAUTHBEARER are accepted.
@@ -42,13 +44,17 @@ type Keys struct{ keys []jose.JSONWebKey }
 // maxKeys is the largest number of keys in a set.
 const maxKeys = 1000
 
-// ParseKeys reads a set of keys. It skips keys that cannot sign tokens.
+// ParseKeys reads a set of keys. It skips keys that cannot sign tokens. The set may be empty,
+// because a provider may withdraw all its keys.
 func ParseKeys(b []byte) (*Keys, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
 	if err := json.Unmarshal(b, &set); err != nil {
 		return nil, fmt.Errorf("the key set is not JSON: %w", err)
+	}
+	if set.Keys == nil {
+		return nil, errors.New(`the key set has no list "keys"`)
 	}
 	if len(set.Keys) > maxKeys {
 		return nil, fmt.Errorf("the key set has %d keys; the limit is %d", len(set.Keys), maxKeys)
@@ -63,11 +69,11 @@ func ParseKeys(b []byte) (*Keys, error) {
 			k.keys = append(k.keys, key)
 		}
 	}
-	if len(k.keys) == 0 {
-		return nil, errors.New("the key set has no public key for signatures")
-	}
 	return k, nil
 }
+
+// Empty reports whether the set has no key, so that it accepts no token.
+func (k *Keys) Empty() bool { return k == nil || len(k.keys) == 0 }
 
 // find returns the keys with the id. A token without an id may be signed by any key.
 func (k *Keys) find(id string) []jose.JSONWebKey {
@@ -186,6 +192,9 @@ func signed(keys *Keys, token string) ([]byte, error) {
 		return nil, &UnknownKeyError{id}
 	}
 	for i := range found {
+		if only := found[i].Algorithm; only != "" && only != parsed.Signatures[0].Header.Algorithm {
+			continue
+		}
 		if payload, err := parsed.Verify(&found[i]); err == nil {
 			return payload, nil
 		}

@@ -148,15 +148,50 @@ func TestUnsignedTokensNeedTheirSetting(t *testing.T) {
 
 func TestKeySets(t *testing.T) {
 	for text, want := range map[string]string{
-		`{"keys":[]}`: "no public key",
-		`{}`:          "no public key",
+		`{}`:          `no list "keys"`,
+		`{"KEYS":[]}`: `no list "keys"`,
 		`x`:           "not JSON",
-		`{"keys":[{"kty":"oct","k":"AAAA","kid":"1"}]}`:        "no public key",
-		`{"keys":[{"kty":"new"},{"kty":"RSA","n":"","e":""}]}`: "no public key",
-		`{"keys":[` + strings.Repeat("0,", maxKeys) + `0]}`:    "limit",
+		`{"keys":[` + strings.Repeat("0,", maxKeys) + `0]}`: "limit",
 	} {
 		if _, err := ParseKeys([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60s: %v, want %q", text, err, want)
 		}
+	}
+}
+
+func TestKeySetWithoutUsableKeysIsEmpty(t *testing.T) {
+	for _, text := range []string{`{"keys":[]}`, `{"keys":[{"kty":"oct","k":"AAAA","kid":"1"}]}`, `{"keys":[{"kty":"new"},{"kty":"RSA","n":"","e":""}]}`} {
+		if keys, err := ParseKeys([]byte(text)); err != nil || !keys.Empty() {
+			t.Errorf("%s: %v, %v", text, keys, err)
+		}
+	}
+}
+
+func TestNamesOfClaimsAreExact(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys := keySet(t, jose.JSONWebKey{Key: key.Public(), KeyID: "1"}, jose.JSONWebKey{Key: key.Public(), KeyID: "2", Algorithm: "ES384"})
+	rules, now := TokenRules{Issuer: "id", Audience: []string{"kafka"}}, time.Unix(1000, 0)
+	const good = `{"sub":"a","iss":"id","aud":"kafka","iat":900,"exp":2000}`
+	for _, test := range []struct{ was, is, want string }{
+		{`"aud":"kafka"`, `"aud":"kafka","AUD":"other"`, ""},
+		{`"aud":"kafka"`, `"aud":"other","AUD":"kafka"`, "its audience"},
+		{`"aud":"kafka"`, `"aud":"other","aud":"kafka"`, "expected form"},
+		{`"iss":"id"`, `"iss":"other","Iss":"id"`, "its issuer"},
+		{`"iss":"id"`, `"iſſ":"id"`, "its issuer"},
+		{`"exp":2000`, `"exp":950,"EXP":2000`, "expired"},
+		{`"iat":900`, `"IAT":900`, "no iat"},
+		{`"iat":900`, `"iat":900,"nbf":1500,"NBF":0`, "not valid before"},
+		{`"sub":"a"`, `"SUB":"a"`, "no user"},
+	} {
+		token := sign(t, jose.ES256, key, "1", json.RawMessage(strings.Replace(good, test.was, test.is, 1)))
+		if _, err := rules.Verify(keys, token, now); (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%s: got %v, want %q", test.is, err, test.want)
+		}
+	}
+	if _, err := rules.Verify(keys, sign(t, jose.ES256, key, "2", json.RawMessage(good)), now); err == nil {
+		t.Error("a key for another algorithm is accepted")
 	}
 }
