@@ -64,7 +64,7 @@ func (osFS) MkdirAll(name string, perm os.FileMode) error {
 	if errors.Is(err, fs.ErrExist) {
 		err = missing(name, &os.PathError{Op: "mkdir", Path: name, Err: fs.ErrNotExist})
 	}
-	return err
+	return quota(err)
 }
 
 // Remove removes the target of a link before the link itself. After a crash in between, the link

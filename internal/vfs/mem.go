@@ -27,11 +27,14 @@ import (
 // Direct, follows the same rules as data of WriteAt.
 //
 // A sync that fails gives up its data, as the kernel does: the data stays readable, but no later
-// sync writes it.
+// sync writes it. The sync may have written any of the sectors before it failed. A write with Dsync
+// is a write and then a sync of its sectors. So a hook that fails all operations from some point on
+// can tear every write, as a power cut does.
 type Mem struct {
 	mu       sync.Mutex
 	root     *memNode
 	capacity int64 // 0: no limit
+	inodes   int   // 0: no limit
 	hook     func(op, name string) error
 	locks    map[string]bool
 }
@@ -46,6 +49,7 @@ type memNode struct {
 	durable []byte
 	// given has the bytes that a failed sync has given up. They count as written. nil means none.
 	given   []byte
+	torn    bool // the last sync has failed, and any sector of given may have reached the disk
 	mapped  int
 	changed span      // data and durable may differ there since the last sync
 	stored  bool      // a mapping may have stored bytes anywhere
@@ -101,11 +105,19 @@ func (m *Mem) SetCapacity(bytes int64) {
 	m.capacity = bytes
 }
 
+// SetInodes limits the number of files and folders. The creation of another one fails with
+// ErrNoSpace. 0 means no limit.
+func (m *Mem) SetInodes(n int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.inodes = n
+}
+
 // SetHook installs a function that is called before each operation and can make it fail. With a
 // Short error, a write fails after a part of its bytes. op is one of open, direct, mkdir, remove,
 // rename, readdir, stat, syncdir, syncfs, read, write, truncate, sync, allocate and map. The op
-// direct follows open if the flag Direct is set. The function must not call the Mem. While it
-// waits, all operations wait, as on a slow disk.
+// direct follows open if the flag Direct is set, and dsync follows write if Dsync is set. The
+// function must not call the Mem. While it waits, all operations wait, as on a slow disk.
 func (m *Mem) SetHook(hook func(op, name string) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -130,7 +142,7 @@ func (m *Mem) CrashClone(r *rand.Rand, unsyncedPercent int) *Mem {
 	defer m.mu.Unlock()
 	clones := map[*memNode]*memNode{}
 	c := NewMem()
-	c.capacity = m.capacity
+	c.capacity, c.inodes = m.capacity, m.inodes
 	if unsyncedPercent >= 100 {
 		c.root = m.root.copy(clones)
 	} else {
@@ -144,7 +156,7 @@ func (n *memNode) copy(clones map[*memNode]*memNode) *memNode {
 	if c := clones[n]; c != nil || n == nil {
 		return c
 	}
-	c := &memNode{dir: n.dir, durable: slices.Clone(n.durable), given: slices.Clone(n.given), written: n.written, changed: n.changed, stored: n.stored}
+	c := &memNode{dir: n.dir, durable: slices.Clone(n.durable), given: slices.Clone(n.given), torn: n.torn, written: n.written, changed: n.changed, stored: n.stored}
 	clones[n] = c
 	if !n.dir {
 		c.data = make([]byte, len(n.data))
@@ -209,7 +221,7 @@ func (n *memNode) crashData(keep func() bool) []byte {
 	decided, kept := -1, false
 	for at := 0; at < size && at < len(live); at += memSector {
 		end := min(at+memSector, size, len(live))
-		if sameUnseen(out[at:end], live[at:end]) || end <= len(n.given) && sameUnseen(n.given[at:end], live[at:end]) {
+		if sameUnseen(out[at:end], live[at:end]) || !n.torn && end <= len(n.given) && sameUnseen(n.given[at:end], live[at:end]) {
 			continue
 		}
 		if decided != at/unit {
@@ -266,7 +278,7 @@ func syncData(durable, live []byte) []byte {
 // sync makes the written data durable, except data that a failed sync has given up.
 func (n *memNode) sync() {
 	changed := n.changed
-	n.changed = span{}
+	n.changed, n.torn = span{}, false
 	if n.given == nil && !n.stored && len(n.data) <= cap(n.durable) {
 		// Small appends to a large log must not copy the whole log each time.
 		n.durable = n.durable[:len(n.data)]
@@ -308,6 +320,12 @@ func (m *Mem) GiveUp() {
 	m.root.giveUp()
 }
 
+// failSync gives up the data of a file whose sync has failed.
+func (n *memNode) failSync() {
+	n.giveUp()
+	n.torn = true
+}
+
 func (n *memNode) giveUp() {
 	if !n.dir && !(len(n.data) == len(n.durable) && sameUnseen(n.data, n.durable)) {
 		n.given = make([]byte, len(n.data))
@@ -329,7 +347,7 @@ func split(name string) []string {
 func (m *Mem) ask(op, name string) error {
 	if m.hook != nil {
 		if err := m.hook(op, name); err != nil {
-			return &os.PathError{Op: op, Path: name, Err: err}
+			return quota(&os.PathError{Op: op, Path: name, Err: err})
 		}
 	}
 	return nil
@@ -366,6 +384,19 @@ func (m *Mem) used() int64 {
 	return sum(m.root)
 }
 
+// lacksInode reports whether the limit of SetInodes is reached.
+func (m *Mem) lacksInode() bool {
+	var count func(n *memNode) int
+	count = func(n *memNode) int {
+		total := 1
+		for _, c := range n.live {
+			total += count(c)
+		}
+		return total
+	}
+	return m.inodes > 0 && count(m.root) >= m.inodes
+}
+
 func (m *Mem) OpenFile(name string, flag int, perm os.FileMode) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -385,6 +416,8 @@ func (m *Mem) OpenFile(name string, flag int, perm os.FileMode) (File, error) {
 		return nil, &os.PathError{Op: "open", Path: name, Err: syscall.EISDIR}
 	case n != nil && flag&(os.O_CREATE|os.O_EXCL) == os.O_CREATE|os.O_EXCL:
 		return nil, &os.PathError{Op: "open", Path: name, Err: os.ErrExist}
+	case n == nil && m.lacksInode():
+		return nil, &os.PathError{Op: "open", Path: name, Err: ErrNoSpace}
 	case n == nil:
 		n = &memNode{}
 		parent.change(memOp{name: last, node: n})
@@ -406,6 +439,9 @@ func (m *Mem) MkdirAll(name string, perm os.FileMode) error {
 	for _, elem := range split(name) {
 		c := n.live[elem]
 		if c == nil {
+			if m.lacksInode() {
+				return &os.PathError{Op: "mkdir", Path: name, Err: ErrNoSpace}
+			}
 			c = newMemDir()
 			n.change(memOp{name: elem, node: c})
 		}

@@ -60,13 +60,18 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	n, err := f.writeLocked(p, off)
-	if f.dsync {
-		if err == nil {
-			f.n.syncWritten(int(off), int(off)+n)
-		}
-		err = syncError(err)
+	if !f.dsync {
+		return n, err
 	}
-	return n, err
+	if err != nil {
+		return n, syncError(err)
+	}
+	if err := f.m.ask("dsync", f.name); err != nil {
+		f.n.failSync()
+		return 0, syncError(err)
+	}
+	f.n.syncWritten(int(off), int(off)+n)
+	return n, nil
 }
 
 func (f *memFile) writeLocked(p []byte, off int64) (int, error) {
@@ -130,7 +135,7 @@ func (f *memFile) Sync() error {
 	defer f.m.mu.Unlock()
 	if err := f.begin("sync", false); err != nil {
 		if !f.closed {
-			f.n.giveUp()
+			f.n.failSync()
 		}
 		return syncError(err)
 	}

@@ -12,8 +12,23 @@ import (
 	"time"
 )
 
-// ErrNoSpace is in the chain of every error about a full disk.
+// ErrNoSpace is in the chain of every error about a full disk: no block is free, no inode is free,
+// or a quota is used up.
 const ErrNoSpace = syscall.ENOSPC
+
+// quotaError is an error with EDQUOT. errors.Is finds ErrNoSpace in it.
+type quotaError struct{ error }
+
+func (e quotaError) Unwrap() error        { return e.error }
+func (e quotaError) Is(target error) bool { return target == ErrNoSpace }
+
+// quota makes an error about a quota count as a full disk. It returns other errors unchanged.
+func quota(err error) error {
+	if err != nil && errors.Is(err, syscall.EDQUOT) {
+		return quotaError{err}
+	}
+	return err
+}
 
 // ErrLocked means that another process, or another lock of this process, holds the file.
 var ErrLocked = errors.New("held by another process")
