@@ -36,8 +36,10 @@ import (
 // a recovery ignores entries below it.
 //
 // Groups are ordered by their sequence numbers. Files are reused in the order in which they were
-// written, so a void entry is never overwritten before the entries that it cancels. The layout of a
-// group is drawn in journal_format.go.
+// written, so a void entry outlives the entries in earlier files. A torn write could still destroy a
+// void entry and leave the entries before it in the same file. So a file is overwritten only when
+// the disk says that all its groups are settled (see restate). The layout of a group is drawn in
+// journal_format.go.
 type journal struct {
 	d *Dir
 	// writing is held while a group is written, from the reading of its batches up to the move of
@@ -78,6 +80,8 @@ type journalFile struct {
 	first uint64 // sequence of the first group; 0: none
 	since int64  // time in ms of the first group, as Tick knows it
 	logs  []*Log // logs with entries in this file
+	last  uint64 // sequence of the last group, also of an earlier round; 0: none
+	head  []byte // the first block of the file
 }
 
 // taken is a log in the current group.
@@ -354,14 +358,46 @@ func (o *opened) endLocked(l *Log) position {
 	return position{l.logEnd.Load(), o.active(), o.active().Size()}
 }
 
-// write writes the group to the current file and flushes it. A failed flush is final, because the
-// kernel may have dropped the group.
+// write writes the group to the current file and flushes it.
 func (j *journal) write() error {
 	f := j.current
+	if f.end == 0 && f.last != 0 && j.stated <= f.last {
+		if err := j.restate(f); err != nil {
+			return err
+		}
+	}
 	settled := j.settled.Load()
 	j.buf = endGroup(j.buf, j.sequence, settled, j.d.meta.directoryID)
+	if f.end == 0 {
+		copy(f.head, j.buf)
+	}
+	if err := j.put(f, j.buf, settled); err != nil {
+		return err
+	}
+	for _, t := range j.taken {
+		if t.l.lastGroup.Load() < f.first {
+			f.logs = append(f.logs, t.l)
+		}
+		t.l.lastGroup.Store(f.last)
+	}
+	j.groups.Add(1)
+	j.bytes.Add(uint64(len(j.buf)))
+	return nil
+}
+
+// restate begins a reused file with an empty group, which says that the old groups are settled. The
+// write changes only the first sector. So a power cut leaves either all old groups or none.
+func (j *journal) restate(f *journalFile) error {
+	settled := j.settled.Load()
+	sealGroup(f.head[:groupHeader], j.sequence, settled, j.d.meta.directoryID)
+	return j.put(f, f.head, settled)
+}
+
+// put durably appends a complete group to a file. A failed flush is final, because the kernel may
+// have dropped the group.
+func (j *journal) put(f *journalFile, group []byte, settled uint64) error {
 	j.d.syncs.begun.Add(1)
-	_, err := f.file.WriteAt(j.buf, f.end) // the file is open with vfs.Dsync
+	_, err := f.file.WriteAt(group, f.end) // the file is open with vfs.Dsync
 	j.d.syncs.ended.Add(1)
 	if err != nil {
 		return j.d.fail(fmt.Errorf("journal: %w", err))
@@ -369,17 +405,9 @@ func (j *journal) write() error {
 	if f.first == 0 {
 		f.first, f.since = j.sequence, j.d.now.Load()
 	}
-	f.end += int64(len(j.buf))
-	for _, t := range j.taken {
-		if t.l.lastGroup.Load() < f.first {
-			f.logs = append(f.logs, t.l)
-		}
-		t.l.lastGroup.Store(j.sequence)
-	}
-	j.stated = settled
+	f.end += int64(len(group))
+	f.last, j.stated = j.sequence, settled
 	j.sequence++
-	j.groups.Add(1)
-	j.bytes.Add(uint64(len(j.buf)))
 	return nil
 }
 
@@ -549,7 +577,7 @@ func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile
 	if f, err = j.d.fs.OpenFile(name, os.O_RDWR|direct|vfs.Dsync, 0o644); err != nil {
 		return nil, err
 	}
-	return &journalFile{file: f, size: size}, nil
+	return &journalFile{file: f, size: size, head: vfs.AlignedBuffer(journalBlock)}, nil
 }
 
 // fill durably writes size zeros to an empty file.

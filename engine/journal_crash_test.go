@@ -264,6 +264,11 @@ func (ts *topics) startAgain(t *testing.T, left *vfs.Mem, kept bool) (redone int
 		}
 		ends[i] = l.LogEnd()
 	}
+	for _, p := range w.d.Partitions() { // a stop is clean only if all logs were recovered
+		if err := w.ready(w.d.Log(p.Topic, p.ID, p.Partition, ts.config)); err != nil {
+			return 0, fmt.Errorf("%s: %w", p.Topic, err)
+		}
+	}
 	if err := w.d.Close(true); err != nil {
 		return 0, fmt.Errorf("close: %w", err)
 	}

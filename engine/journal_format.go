@@ -17,7 +17,7 @@ import (
 // multiples of journalBlock. Numbers are big-endian.
 //
 //	group: magic 4 | crc32c 4 | length 4 | zero 4 | sequence 8 | settled 8 | directoryId 16 |
-//	       entries | zeros up to a multiple of journalBlock
+//	       entries | padding up to a multiple of journalBlock
 //	entry: length 4 | kind 1 | length of the topic name 1 | zero 2 | topicId 16 | partition 4 |
 //	       segmentBase 8 | synced 8 | from 8 | to 8 | topic name | record batches
 //
@@ -125,14 +125,19 @@ func endGroup(b []byte, sequence, settled uint64, directory wire.UUID) []byte {
 	length := len(b)
 	b = extend(b, -length&(journalBlock-1))
 	clear(b[length:])
+	sealGroup(b[:length], sequence, settled, directory)
+	return b
+}
+
+// sealGroup writes the header of the group b.
+func sealGroup(b []byte, sequence, settled uint64, directory wire.UUID) {
 	binary.BigEndian.PutUint32(b, journalMagic)
-	binary.BigEndian.PutUint32(b[8:], uint32(length))
+	binary.BigEndian.PutUint32(b[8:], uint32(len(b)))
 	binary.BigEndian.PutUint32(b[12:], 0)
 	binary.BigEndian.PutUint64(b[16:], sequence)
 	binary.BigEndian.PutUint64(b[24:], settled)
 	copy(b[32:], directory[:])
-	binary.BigEndian.PutUint32(b[4:], record.CRC32C(b[8:length]))
-	return b
+	binary.BigEndian.PutUint32(b[4:], record.CRC32C(b[8:]))
 }
 
 // group is a group of the journal as read from a file.

@@ -436,17 +436,27 @@ func (r *redoReader) close() {
 	}
 }
 
-// removeFiles removes all files of the journal. The caller holds writing.
+// removeFiles removes all files of the journal, the oldest first. So no crash leaves entries without
+// the void entry that cancels them. The caller holds writing.
 func (j *journal) removeFiles() error {
 	entries, err := j.d.fs.ReadDir(j.d.o.Path)
 	if err != nil {
 		return err
 	}
+	var runs []journalRun
 	for _, e := range entries {
 		if _, ok := parseJournalName(e.Name()); ok {
-			if err := j.d.fs.Remove(j.d.path(e.Name())); err != nil {
+			first, err := firstSequence(j.d.fs, j.d.path(e.Name()))
+			if err != nil {
 				return err
 			}
+			runs = append(runs, journalRun{name: e.Name(), first: first})
+		}
+	}
+	slices.SortStableFunc(runs, func(a, b journalRun) int { return cmp.Compare(a.first, b.first) })
+	for _, x := range runs {
+		if err := j.d.fs.Remove(j.d.path(x.name)); err != nil {
+			return err
 		}
 	}
 	return j.d.fs.SyncDir(j.d.o.Path)

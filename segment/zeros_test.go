@@ -155,21 +155,18 @@ func TestZerosGiveWayToAnAppendThatWaits(t *testing.T) {
 	}
 	add := func() error { return s.Append(batch(s.NextOffset(), 0, 4000, 1)) }
 	for waiting := false; !waiting; {
+		// The appender waits for each job. If it ran ahead, it would use up the space before any zeros
+		// are written.
+		ready := make(chan struct{})
+		s.WhenReady(func() { close(ready) })
 		select {
 		case <-begun:
 			waiting = true
-		default:
-			if err := add(); errors.Is(err, ErrWait) {
-				ready := make(chan struct{})
-				s.WhenReady(func() { close(ready) })
-				select {
-				case <-ready:
-				case <-begun:
-					waiting = true
-				}
-			} else if err != nil {
+		case <-ready:
+			if _, err := s.Flush(); err != nil {
 				t.Fatal(err)
-			} else if _, err := s.Flush(); err != nil {
+			}
+			if err := add(); err != nil && !errors.Is(err, ErrWait) {
 				t.Fatal(err)
 			}
 		}
