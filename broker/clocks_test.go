@@ -107,3 +107,17 @@ func TestTimestampsFollowTheWallClock(t *testing.T) {
 		}
 	}
 }
+
+func TestRetentionFollowsTheWallClock(t *testing.T) {
+	n, clock := startWithClock(t)
+	createTopic(t, n, "short", 1, "retention.ms", "3600000")
+	c := dial(t, n)
+	wantCode(t, c.produce(produceRequest(9, -1, "short", wire.UUID{}, 0, stamped(t, record.None, clock.now()))).ErrorCode, wire.None)
+	for step, want := range []int64{0, 1} {
+		clock.set(time.Duration(step) * 2 * time.Hour)
+		n.retain()
+		if start := c.list(listRequest(7, "short", 0, -2)).Offset; start != want {
+			t.Errorf("after %d hours the log starts at %d", 2*step, start)
+		}
+	}
+}

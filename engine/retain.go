@@ -78,12 +78,13 @@ func (l *Log) nothingToRetain(now int64) bool {
 		return true
 	}
 	// An earlier version did not store the age of a segment whose records have no timestamps.
-	expired := c.RetentionMs >= 0 && (now-r.oldest > c.RetentionMs || r.oldest < 0) && r.size > 0
+	expired := c.RetentionMs >= 0 && (l.dir.wall(now)-r.oldest > c.RetentionMs || r.oldest < 0) && r.size > 0
 	return !expired && (c.RetentionBytes < 0 || r.size <= c.RetentionBytes)
 }
 
 // countDeletable returns the number of oldest segments that may be deleted, by Kafka's rules.
 func (l *Log) countDeletable(o *opened, now, highWatermark int64) (n int, err error) {
+	now = l.dir.wall(now) // it is compared with timestamps
 	c := l.config.Load()
 	total := (&view{o.segments}).size()
 	for i, s := range o.segments {
@@ -122,7 +123,7 @@ const futureWarned = 24 * 60 * 60 * 1000
 // warnOfFuture logs that retention by time keeps this segment and all later ones for longer than
 // the settings say. The caller holds work.
 func (l *Log) warnOfFuture(base, timestamp, now int64) {
-	if l.warnedAt != 0 && now-l.warnedAt < futureWarned {
+	if l.warnedAt != 0 && l.warnedAt <= now && now-l.warnedAt < futureWarned {
 		return
 	}
 	l.warnedAt = now
