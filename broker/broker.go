@@ -61,6 +61,9 @@ type Options struct {
 	// The node then does not keep Go's processors (GOMAXPROCS) while it waits for requests, and leaves
 	// the limits of the process alone.
 	Shared bool
+	// MemoryLimit is the memory in bytes that the process may use. Below 4 GiB the node lowers its
+	// budgets for requests, groups, transactions and compaction in proportion. 0: no limit.
+	MemoryLimit int64
 	// Intercept is called for each request of a client, before its handler. It must not block.
 	// Tests use it to make requests fail. nil: every request is handled as usual.
 	Intercept func(*Request) Fate
@@ -364,13 +367,11 @@ func (n *Node) listenOptions() netio.Options {
 	o := netio.Options{
 		MaxFrame:    n.config.Int("socket.request.max.bytes"),
 		IdleTimeout: n.config.Duration("connections.max.idle.ms"),
+		Budget:      n.memoryBudgets().requests,
 		Shared:      n.options.Shared,
 		Visitor:     &n.visitor,
 		Log:         n.log,
 		Fatal:       n.options.Fatal,
-	}
-	if budget := n.config.Int64("queued.max.request.bytes"); budget > 0 {
-		o.Budget = budget
 	}
 	o.TLS = n.tlsOf
 	o.Connections = func() int { return int(n.limits.connections.Load()) }

@@ -127,7 +127,7 @@ func (c *cleaner) options() engine.CleanerOptions {
 	threads := max(c.n.config.Int64("log.cleaner.threads"), 1)
 	p := &pacer{throttle: &c.throttle, rate: func() float64 { return c.n.config.Float("log.cleaner.io.max.bytes.per.second") }}
 	return engine.CleanerOptions{
-		KeyBytes:   max(c.n.config.Int64("log.cleaner.dedupe.buffer.size")/threads, 1),
+		KeyBytes:   max(c.n.memoryBudgets().cleanerKeys/threads, 1),
 		LoadFactor: c.n.config.Float("log.cleaner.io.buffer.load.factor"),
 		IOBytes:    max(int(c.n.config.Int64("log.cleaner.io.buffer.size")/threads/2), 1),
 		Pace:       p.pace,

@@ -52,6 +52,8 @@ func (n *Node) groupOptions() coord.GroupOptions {
 			MaxSize:                 c.Int("group.max.size"),
 			MaxMetadataBytes:        int(orNone(c.Int64("offset.metadata.max.bytes"))),
 			OffsetsRetentionMs:      c.Int64("offsets.retention.minutes") * 60_000,
+			Members:                 &group.Memory{Max: n.memoryBudgets().members},
+			Offsets:                 &group.Memory{Max: n.memoryBudgets().offsets},
 			NewID:                   newMemberID,
 		},
 	}

@@ -108,18 +108,19 @@ func (n *Node) sameDir(path string) *engine.Dir {
 func (n *Node) openDir(path string) (d *engine.Dir, err error) {
 	n.workers.files.allowOneMore() // each directory has one job that deletes, and that job sleeps
 	d, err = engine.OpenDir(engine.DirOptions{
-		Wall:      n.wall,
-		FS:        n.options.FS,
-		Path:      path,
-		Go:        n.workers.files.Go,
-		Rest:      n.workers.rest.Go,
-		Each:      each,
-		Pause:     func() { time.Sleep(deletionPause) },
-		Log:       n.log,
-		NodeID:    n.id,
-		BootID:    n.options.BootID,
-		OpenLimit: &n.limits.openLogs,
-		OnOffline: func(err error) { n.offline(path, err) },
+		Wall:         n.wall,
+		FS:           n.options.FS,
+		Path:         path,
+		Go:           n.workers.files.Go,
+		Rest:         n.workers.rest.Go,
+		Each:         each,
+		Pause:        func() { time.Sleep(deletionPause) },
+		Log:          n.log,
+		NodeID:       n.id,
+		BootID:       n.options.BootID,
+		AllProducers: n.memoryBudgets().producers,
+		OpenLimit:    &n.limits.openLogs,
+		OnOffline:    func(err error) { n.offline(path, err) },
 	})
 	if err == nil && d.TailLost() {
 		n.log.Warn("the page cache of the last run is gone: topics that are not in fsync mode may have lost the last records that were acknowledged", "dir", path)

@@ -29,6 +29,7 @@ func (n *Node) newTransactions() *coord.Transactions {
 			MaxTimeoutMs:   int32(c.Int("transaction.max.timeout.ms")),
 			IDExpirationMs: c.Int64("transactional.id.expiration.ms"),
 			Version:        func() int16 { return n.image().Feature(meta.TransactionVersionFeature) },
+			Memory:         &txn.Memory{Max: n.memoryBudgets().transactions},
 			NewProducerID:  n.nextProducerID,
 		},
 		AbortMs:  c.Int64("transaction.abort.timed.out.transaction.cleanup.interval.ms"),

@@ -21,6 +21,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/cgroup"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/sleep"
 	"github.com/millrace/millrace/internal/vfs"
@@ -130,14 +131,17 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 	if err != nil {
 		return err
 	}
+	limits := cgroup.Read(os.DirFS("/"))
+	fitRuntime(limits, log)
 	sleep.Reserve()
 	broken := make(chan error, 1)
 	node, err := broker.Start(broker.Options{
-		Config:  cfg,
-		Log:     log,
-		Version: versionString(),
-		Join:    admitNodes,
-		Cancel:  ctx.Done(),
+		Config:      cfg,
+		Log:         log,
+		Version:     versionString(),
+		MemoryLimit: limits.MemoryBytes,
+		Join:        admitNodes,
+		Cancel:      ctx.Done(),
 		Fatal: func(err error) {
 			select {
 			case broken <- err:

@@ -61,6 +61,7 @@ var packages = []rule{
 	{0, "internal/metric", ""},
 	{0, "internal/invariant", ""},
 	{0, "internal/vfs", ""},
+	{0, "internal/cgroup", ""},
 	{0, "internal/clock", ""},
 	{0, "internal/deadline", ""},
 	{0, "internal/sleep", ""},
