@@ -23,10 +23,11 @@ type quotas struct {
 }
 
 func (q *quotas) configure(c *config.Config) {
-	const second = 1e6
+	// A century of bursts is as good as any more, and sums with it do not overflow.
+	micros := func(seconds int64) int64 { return min(seconds, 100*365*24*3600) * 1e6 }
 	// Kafka averages over complete windows, which are all but the current one.
-	q.burst = int64(max(c.Int("quota.window.num")-1, 1)*c.Int("quota.window.size.seconds")) * second
-	q.mutationsBurst = int64(c.Int("controller.quota.window.num")*c.Int("controller.quota.window.size.seconds")) * second
+	q.burst = micros(max(c.Int64("quota.window.num")-1, 1) * c.Int64("quota.window.size.seconds"))
+	q.mutationsBurst = micros(c.Int64("controller.quota.window.num") * c.Int64("controller.quota.window.size.seconds"))
 }
 
 // longestRequestThrottle is the longest wait for request_percentage in microseconds, as in Kafka.

@@ -37,7 +37,8 @@ type waiter struct {
 	token bool
 }
 
-func (b *budget) init(limit int64) { b.limit = limit }
+// init sets the limit. No machine reaches 1<<60, and twice as much does not overflow.
+func (b *budget) init(limit int64) { b.limit = min(limit, 1<<60) }
 
 func (b *budget) limitFor(big bool) int64 {
 	if big {

@@ -32,7 +32,7 @@ func sweepEvery(o *Options) time.Duration {
 }
 
 // ticks converts a duration to sweeps, rounded up.
-func (s *Server) ticks(d time.Duration) int64 { return int64((d + s.every - 1) / s.every) }
+func (s *Server) ticks(d time.Duration) int64 { return int64(d/s.every + min(d%s.every, 1)) }
 
 func (s *Server) runTicker() {
 	t := time.NewTicker(s.every)
