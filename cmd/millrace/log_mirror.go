@@ -21,7 +21,8 @@ func newLogMirror() *cobra.Command {
 		Short: "Copy a running Kafka cluster into a data directory, and follow it",
 		Long: `The command copies every batch unchanged, with its offsets, timestamps, leader epoch and transaction. It also copies topic ids,
 settings and the committed offsets of groups. It runs until Ctrl-C, or with --exit until it has copied everything that existed
-at its start. After an interruption the next call continues at the end of the copy.
+at its start. After an interruption the next call continues at the end of the copy. If the source has compacted a partition
+beyond that end, the partition may be copied anew. The old copy stays until the new one is complete.
 
 To move a cluster, mirror it while it runs. Then stop its clients, mirror once more with --exit, start the new server with
 millrace server --data-dir DIR, and connect the clients to it. After a server has run in the directory, it cannot follow the

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -47,7 +48,7 @@ func metadataOf(im *meta.Image, node int32, chosen []string, refused func(topic 
 	for _, name := range []string{"", fmt.Sprint(node)} {
 		c.brokers[name] = filter(false, "brokers", im.Config(meta.Resource{Type: meta.BrokerResource, Name: name}))
 	}
-	c.nextProducer = im.NextProducerID()
+	c.nextProducer = firstProducerID(im.NextProducerID(), time.Now())
 	return c, notes, nil
 }
 
@@ -56,10 +57,7 @@ func metadataOf(im *meta.Image, node int32, chosen []string, refused func(topic 
 func (c *clusterMetadata) records(node int32, directory wire.UUID) [][]meta.Record {
 	const enough = 50_000
 	var pieces [][]meta.Record
-	var records []meta.Record
-	if c.nextProducer > 0 {
-		records = append(records, meta.ProducerIDsRecord{Broker: node, BrokerEpoch: -1, Next: c.nextProducer})
-	}
+	records := []meta.Record{meta.ProducerIDsRecord{Broker: node, BrokerEpoch: -1, Next: c.nextProducer}}
 	for _, name := range slices.Sorted(maps.Keys(c.brokers)) {
 		records = appendSettings(records, meta.Resource{Type: meta.BrokerResource, Name: name}, c.brokers[name])
 	}

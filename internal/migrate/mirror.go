@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -58,6 +59,7 @@ type copied struct {
 	topic  *meta.Topic
 	number int32
 	log    *engine.Log
+	config engine.Config
 	leader int32
 	epoch  int32 // leader epoch in our metadata, above all epochs in the log
 
@@ -68,6 +70,13 @@ type copied struct {
 	behind     int64 // part of Mirror.behind for this partition
 	holes      bool  // the log accepts gaps between offsets
 	dirty      int64 // bytes since the last flush
+	counted    int64 // records below this offset are copied again and do not count as progress
+
+	deleteRetentionMs int64 // of the topic in the source
+	// currentAt is the last time at which the copy is known to have had no record that the source
+	// had removed, or to have had all records of the source. It is zero for an earlier call's copy.
+	currentAt time.Time
+	compared  bool // the copy was compared with the source since it last had all records
 }
 
 // done reports whether everything was copied that existed at the first response.
@@ -114,6 +123,9 @@ func OpenMirror(ctx context.Context, o MirrorOptions) (*Mirror, error) {
 	}
 	if im.ClusterID() == "" {
 		err = m.store.decide(meta.Bootstrap(m.store.dir.ClusterID()))
+	}
+	if err == nil {
+		err = m.reserveProducerIDs(0)
 	}
 	if err != nil {
 		m.store.abandon()
@@ -233,6 +245,8 @@ type origin struct {
 	topics   kadm.TopicDetails // all topics
 	chosen   []string          // topics to copy
 	settings map[string]map[string]string
+	// deleteRetentionMs has the value of each topic, also if it is the default of the brokers.
+	deleteRetentionMs map[string]int64
 }
 
 // readSource reads the topics, settings and leaders of the source cluster.
@@ -257,7 +271,7 @@ func (m *Mirror) readSource(ctx context.Context) (*origin, error) {
 		there.chosen = append(there.chosen, name)
 	}
 	slices.Sort(there.chosen)
-	if there.settings, err = m.settings(ctx, there.chosen); err != nil {
+	if err := m.readSettings(ctx, there); err != nil {
 		return nil, err
 	}
 	return there, nil
@@ -266,7 +280,7 @@ func (m *Mirror) readSource(ctx context.Context) (*origin, error) {
 // adopt updates our metadata to that of the source.
 func (m *Mirror) adopt(there *origin) error {
 	for _, name := range there.chosen {
-		if err := m.topic(there.topics[name], there.settings[name]); err != nil {
+		if err := m.topic(there.topics[name], there.settings[name], there.deleteRetentionMs[name]); err != nil {
 			return err
 		}
 	}
@@ -280,21 +294,26 @@ func (m *Mirror) adopt(there *origin) error {
 	return nil
 }
 
-// settings returns the settings that were set on the topics themselves.
-func (m *Mirror) settings(ctx context.Context, names []string) (map[string]map[string]string, error) {
+// readSettings reads the settings that were set on the chosen topics themselves.
+func (m *Mirror) readSettings(ctx context.Context, there *origin) error {
 	all := map[string]map[string]string{}
-	if len(names) == 0 {
-		return all, nil
+	there.settings, there.deleteRetentionMs = all, map[string]int64{}
+	if len(there.chosen) == 0 {
+		return nil
 	}
-	answer, err := m.source.DescribeTopicConfigs(ctx, names...)
+	answer, err := m.source.DescribeTopicConfigs(ctx, there.chosen...)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, t := range answer {
 		if t.Err != nil {
-			return nil, fmt.Errorf("settings of %s: %w", t.Name, t.Err)
+			return fmt.Errorf("settings of %s: %w", t.Name, t.Err)
 		}
 		for _, c := range t.Configs {
+			if c.Key == "delete.retention.ms" {
+				// Without a number the mirror expects that tombstones are removed at once.
+				there.deleteRetentionMs[t.Name], _ = strconv.ParseInt(c.MaybeValue(), 10, 64)
+			}
 			if c.Source != kmsg.ConfigSourceDynamicTopicConfig {
 				continue
 			}
@@ -308,11 +327,11 @@ func (m *Mirror) settings(ctx context.Context, names []string) (map[string]map[s
 			all[t.Name][c.Key] = c.MaybeValue()
 		}
 	}
-	return all, nil
+	return nil
 }
 
 // topic updates the metadata and the copies of one topic.
-func (m *Mirror) topic(t kadm.TopicDetail, settings map[string]string) error {
+func (m *Mirror) topic(t kadm.TopicDetail, settings map[string]string, deleteRetentionMs int64) error {
 	want := &meta.Topic{Name: t.Topic, ID: wire.UUID(t.ID), Config: settings, Partitions: make([]meta.Partition, len(t.Partitions))}
 	if want.ID.IsZero() {
 		return &Error{"too_old", "the topics of this cluster have no ids", "upgrade Kafka to 2.8 or later, with inter.broker.protocol.version above 2.8"}
@@ -340,7 +359,8 @@ func (m *Mirror) topic(t kadm.TopicDetail, settings map[string]string) error {
 		}
 		// The log accepts gaps under every cleanup policy, because older records may have been
 		// compacted.
-		p.log = m.store.dir.Log(t.Topic, here.ID, detail.Partition, engine.Config{SegmentBytes: c.SegmentBytes, SegmentIndexBytes: c.SegmentIndexBytes, RetentionMs: -1, Compacted: true})
+		p.config = engine.Config{SegmentBytes: c.SegmentBytes, SegmentIndexBytes: c.SegmentIndexBytes, RetentionMs: -1, Compacted: true}
+		p.log, p.deleteRetentionMs = m.store.dir.Log(t.Topic, here.ID, detail.Partition, p.config), deleteRetentionMs
 		p.topic, p.leader, p.epoch = here, detail.Leader, here.Partitions[detail.Partition].LeaderEpoch
 		if err := whenReady(p.log, p.log.Ready); err != nil {
 			return fmt.Errorf("%s: %w", p, err)
@@ -404,7 +424,7 @@ func (m *Mirror) Close() error {
 	for _, p := range m.copies {
 		err = errors.Join(err, p.trim())
 		if end := p.log.LogEnd(); p.log.LastStable(end) < end {
-			m.noteOnce("%s has an open transaction: if the copy lacks its end, millrace txn abort --hanging ends it there", p)
+			m.noteOnce("%s has an open transaction: the server ends it if its coordinator knows it; otherwise millrace txn abort --hanging ends it there", p)
 		}
 	}
 	return errors.Join(err, m.store.close())

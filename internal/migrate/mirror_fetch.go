@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -55,10 +54,15 @@ func (m *Mirror) pause(ctx context.Context) {
 	}
 }
 
-// fetch requests the next batches of some partitions from a leader, and appends them.
-func (m *Mirror) fetch(ctx context.Context, leader int32, list []*copied) error {
+func newFetchRequest() *kmsg.FetchRequest {
 	request := kmsg.NewPtrFetchRequest()
 	request.MaxBytes, request.MinBytes, request.MaxWaitMillis = mirrorBytes, 1, int32(mirrorPatience.Milliseconds())
+	return request
+}
+
+// fetch requests the next batches of some partitions from a leader, and appends them.
+func (m *Mirror) fetch(ctx context.Context, leader int32, list []*copied) error {
+	request, sent := newFetchRequest(), time.Now()
 	type place struct {
 		topic     string
 		partition int32
@@ -110,7 +114,7 @@ func (m *Mirror) fetch(ctx context.Context, leader int32, list []*copied) error 
 			if p == nil {
 				return fmt.Errorf("the response of broker %d contains a partition that was not requested", leader)
 			}
-			err := m.take(ctx, p, &t.Partitions[j])
+			err := m.take(ctx, p, &t.Partitions[j], sent)
 			if errors.Is(err, errSourceChanged) {
 				again = true
 			} else if err != nil {
@@ -124,8 +128,8 @@ func (m *Mirror) fetch(ctx context.Context, leader int32, list []*copied) error 
 	return nil
 }
 
-// take appends the response for one partition.
-func (m *Mirror) take(ctx context.Context, p *copied, r *kmsg.FetchResponseTopicPartition) error {
+// take appends the response for one partition. sent is the time of the request.
+func (m *Mirror) take(ctx context.Context, p *copied, r *kmsg.FetchResponseTopicPartition, sent time.Time) error {
 	if at := r.DivergingEpoch; at.EndOffset >= 0 && at.Epoch >= 0 {
 		return m.diverge(p, at.Epoch, at.EndOffset)
 	}
@@ -139,22 +143,51 @@ func (m *Mirror) take(ctx context.Context, p *copied, r *kmsg.FetchResponseTopic
 		return err
 	}
 	p.start = r.LogStartOffset
-	var old record.Upgrader
-	for rest := r.RecordBatches; len(rest) > 0; {
-		b, next, err := old.Next(rest, record.Limits{})
-		if errors.Is(err, record.ErrBatch) || err == nil && b.CheckHeader() != nil {
-			return fmt.Errorf("the cluster has sent a damaged batch after offset %d: %w", p.log.LogEnd(), errors.Join(err, b.CheckHeader()))
+	// The batches of one response are from one moment, so an empty copy can take them all.
+	empty := p.log.LogStart() == p.log.LogEnd()
+	if empty {
+		p.currentAt = sent
+	}
+	err := eachBatch(r.RecordBatches, p.log.LogEnd(), func(b record.Batch) error {
+		if !empty && p.mayMissRemoval(b) {
+			return errMayMiss
 		}
-		if err != nil {
-			break // the last batch is incomplete
-		}
-		if err := m.append(p, b); err != nil {
-			return err
-		}
-		rest = next
+		return m.append(p, b)
+	})
+	if errors.Is(err, errMayMiss) {
+		p.noteEnd(m, r.HighWatermark)
+		err = m.mend(ctx, p, r.HighWatermark)
+	} else if err == nil && p.log.LogEnd() >= r.HighWatermark {
+		p.currentAt, p.compared = sent, false
+	}
+	if err != nil {
+		return err
 	}
 	p.noteEnd(m, r.HighWatermark)
 	p.log.NoteHighWatermark(min(p.end, p.log.LogEnd()))
+	return nil
+}
+
+var errMayMiss = errors.New("the copy may miss a tombstone or a marker")
+
+// eachBatch calls each for the whole batches in the response to a fetch from an offset.
+func eachBatch(batches []byte, from int64, each func(record.Batch) error) error {
+	var old record.Upgrader
+	for len(batches) > 0 {
+		b, rest, err := old.Next(batches, record.Limits{})
+		if err == nil {
+			err = b.CheckHeader()
+		} else if !errors.Is(err, record.ErrBatch) {
+			return nil // the last batch is incomplete
+		}
+		if err != nil {
+			return fmt.Errorf("the cluster has sent a damaged batch after offset %d: %w", from, err)
+		}
+		if err := each(b); err != nil {
+			return err
+		}
+		batches, from = rest, b.NextOffset()
+	}
 	return nil
 }
 
@@ -226,16 +259,16 @@ func (m *Mirror) append(p *copied, b record.Batch) error {
 			return err
 		}
 	}
-	if id := b.ProducerID(); id >= m.store.quorum.Image().NextProducerID() {
-		if err := m.reserveProducerID(id); err != nil {
-			return err
-		}
+	if err := m.reserveProducerIDsOf(p.topic.Name, b); err != nil {
+		return err
 	}
 	if err := whenReady(p.log, func() error { return p.log.AppendFollower(b, time.Now().UnixMilli()) }); err != nil {
 		return err
 	}
-	m.bytes.Add(int64(len(b)))
-	m.records.Add(int64(b.Count()))
+	if b.NextOffset() > p.counted {
+		m.bytes.Add(int64(len(b)))
+		m.records.Add(int64(b.Count()))
+	}
 	if p.dirty += int64(len(b)); p.dirty < mirrorFlush {
 		return nil
 	}
@@ -252,19 +285,6 @@ func (m *Mirror) raiseEpoch(p *copied, epoch int32) error {
 	err := m.updateTopic(&want)
 	p.epoch = epoch + 1
 	return err
-}
-
-// reserveProducerID reserves a producer id in the metadata before the log contains it. Otherwise a
-// server that starts here could assign this id again, and the first records of the new producer
-// would look like duplicates. Ids are reserved in blocks, so this is rare.
-func (m *Mirror) reserveProducerID(id int64) error {
-	const block = 1000
-	m.deciding.Lock()
-	defer m.deciding.Unlock()
-	if id < m.store.quorum.Image().NextProducerID() {
-		return nil
-	}
-	return m.store.decide([]meta.Record{meta.ProducerIDsRecord{Broker: mirrorNode, BrokerEpoch: -1, Next: (id/block + 1) * block}})
 }
 
 // reposition moves the copy to the start of the source, or truncates it to the end of the source.

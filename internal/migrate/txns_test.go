@@ -19,7 +19,8 @@ import (
 // transactions every abortMs.
 func served(t *testing.T, dir string, abortMs int, do func(ctx context.Context, address string)) {
 	t.Helper()
-	c, err := config.Load("", []string{"node.id=1", "listeners=PLAINTEXT://127.0.0.1:0", fmt.Sprint("transaction.abort.timed.out.transaction.cleanup.interval.ms=", abortMs)})
+	c, err := config.Load("", []string{"node.id=1", "listeners=PLAINTEXT://127.0.0.1:0", "log.cleaner.backoff.ms=10",
+		fmt.Sprint("transaction.abort.timed.out.transaction.cleanup.interval.ms=", abortMs)})
 	if err != nil {
 		t.Fatal(err)
 	}

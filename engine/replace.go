@@ -1,0 +1,44 @@
+package engine
+
+import "errors"
+
+// ReplaceFolder exchanges the folder of the log for another complete copy of the partition. It
+// closes the files and calls exchange with the path of the folder. Then it recovers the folder that
+// is at this path, also after an error of exchange. LogStart stays. If exchange is atomic, a start
+// after a crash finds one of the two copies whole. No append may run at the same time. It blocks.
+func (l *Log) ReplaceFolder(exchange func(path string) error) error {
+	l.work.Lock()
+	defer l.work.Unlock()
+	if err := l.open(true); err != nil {
+		return err
+	}
+	if err := l.closeFiles(closeClean); err != nil {
+		return err
+	}
+	if err := l.forgetMarks(); err != nil {
+		return l.dir.fail(err)
+	}
+	err := exchange(l.path(""))
+	if err := l.dir.fs.SyncDir(l.dir.o.Path); err != nil {
+		return l.dir.fail(err)
+	}
+	return errors.Join(err, l.open(true))
+}
+
+// forgetMarks durably removes all that the log directory knows about the files of a closed log. The
+// next open verifies all batches. The caller holds work.
+func (l *Log) forgetMarks() error {
+	if err := l.dir.journal.void(l); err != nil {
+		return err
+	}
+	l.noting.Lock()
+	defer l.noting.Unlock()
+	l.mu.Lock()
+	l.mu.phase = phaseUnknown
+	l.resetLocked(l.logStart.Load())
+	l.mu.Unlock()
+	l.measured.Store(nil)
+	slot := l.slot
+	l.slot, l.record = -1, l.newRecord()
+	return errors.Join(l.dir.lowerCleaned(l.folder, 0), l.dir.table.release(slot), l.dir.table.sync())
+}

@@ -1,0 +1,221 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// Compaction in the source removes a tombstone or a transaction marker delete.retention.ms after
+// the records to which it applies. A copy that has these records and misses the tombstone or the
+// marker would serve deleted or aborted records for ever.
+//
+// The mirror notices the danger when offsets are missing behind the end of the copy, and it does
+// not know that the copy was current within delete.retention.ms. It appends nothing then, so the
+// next call notices it again after an interruption. It compares the copy with the source. If the
+// source still has all its records, nothing was missed. Otherwise the partition is copied again
+// into another folder, which replaces the old one when it is complete.
+
+// maxCopies limits the attempts to copy a partition that the source compacts during each of them.
+const maxCopies = 6
+
+// mayMissRemoval reports whether the source may have removed a tombstone or a marker between the
+// end of the copy and the end of b.
+func (p *copied) mayMissRemoval(b record.Batch) bool {
+	end := p.log.LogEnd()
+	missing := b.BaseOffset() > end || b.NextOffset() > end && int64(b.Count()) < b.NextOffset()-b.BaseOffset()
+	return missing && p.log.LogStart() < end && p.isLate(p.currentAt)
+}
+
+// isLate reports whether a tombstone may be gone whose records the source still had at that time.
+func (p *copied) isLate(since time.Time) bool {
+	// The monotonic clock stands still while the machine is suspended, and the source goes on.
+	passed := max(time.Since(since), time.Since(since.Round(0)))
+	return since.IsZero() || passed.Milliseconds() >= p.deleteRetentionMs
+}
+
+// mend makes sure that the copy has no record whose tombstone or marker it will never get. end is
+// the high watermark of the source.
+func (m *Mirror) mend(ctx context.Context, p *copied, end int64) error {
+	if err := p.trim(); err != nil {
+		return err
+	}
+	began := time.Now()
+	same, err := m.sourceHasAll(ctx, p, p.log)
+	switch {
+	case err != nil:
+		return err
+	case !same:
+		m.noteOnce("%s: the source was compacted beyond the end of the copy, which may lack tombstones or transaction markers; "+
+			"the copy begins anew, and the old one stays until the new one is complete", p)
+	// With a short delete.retention.ms each response would need another comparison.
+	case !p.compared:
+		p.currentAt, p.compared = began, true
+		return nil
+	}
+	for attempt := range maxCopies {
+		for range attempt {
+			m.pause(ctx) // a running compaction may end meanwhile
+		}
+		if current, err := m.copyAgain(ctx, p, end); err != nil || current {
+			return err
+		}
+	}
+	return &Error{"compacted_meanwhile", fmt.Sprintf("the source has compacted %s during each of %d copies, which took longer than its delete.retention.ms of %d", p, maxCopies, p.deleteRetentionMs),
+		"raise delete.retention.ms of the topic in the source, or stop its producers, and call log mirror again"}
+}
+
+// copyAgain copies the partition up to end, and replaces the old copy. It keeps the old copy and
+// returns false if the new one may have missed a removal, too.
+func (m *Mirror) copyAgain(ctx context.Context, p *copied, end int64) (current bool, err error) {
+	// After an interruption, the next mirror or server deletes a folder with such a name.
+	path, err := os.MkdirTemp(m.store.dir.Path(), "mirror-0.*-delete")
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(path)) }()
+	dir, err := engine.OpenDir(engine.DirOptions{Path: path, Go: m.store.jobs.Go, Log: m.options.Log, NodeID: mirrorNode})
+	if err != nil {
+		return false, err
+	}
+	began := time.Now()
+	fresh := *p
+	fresh.counted = p.log.LogEnd()
+	fresh.log, fresh.holes, fresh.dirty = dir.Log(p.topic.Name, p.topic.ID, p.number, p.config), false, 0
+	if err = fresh.log.ResetTo(p.log.LogStart()); err == nil {
+		err = m.scanSource(ctx, p, p.log.LogStart(), end, func(b record.Batch) error { return m.append(&fresh, b) })
+	}
+	p.epoch = fresh.epoch
+	if current = !p.isLate(began); err == nil && !current {
+		began = time.Now()
+		current, err = m.sourceHasAll(ctx, p, fresh.log)
+	}
+	if err = errors.Join(err, dir.Close(err == nil && current)); err != nil || !current {
+		return false, err
+	}
+	err = p.log.ReplaceFolder(func(old string) error { return exchangeFolders(filepath.Join(path, p.String()), old) })
+	if err == nil {
+		p.currentAt, p.holes, p.dirty = began, true, 0
+		err = p.log.ExpectHoles()
+	}
+	return true, err
+}
+
+// exchangeFolders gives a folder the name of an old one, which moves to the parent of the first.
+func exchangeFolders(fresh, old string) error {
+	err := unix.Renameat2(unix.AT_FDCWD, fresh, unix.AT_FDCWD, old, unix.RENAME_EXCHANGE)
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		// The file system needs two steps. After a crash between them the next call copies again.
+		if err = os.Rename(old, fresh+".old"); err == nil {
+			if err = os.Rename(fresh, old); err != nil {
+				err = errors.Join(err, os.Rename(fresh+".old", old))
+			}
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("replace %s: %w", old, err)
+	}
+	return vfs.OS.SyncDir(filepath.Dir(fresh))
+}
+
+var errDiffers = errors.New("the source lacks records of the copy")
+
+// sourceHasAll reports whether the source still has all batches of a log, with all their records.
+func (m *Mirror) sourceHasAll(ctx context.Context, p *copied, l *engine.Log) (bool, error) {
+	here := logReader{log: l, next: l.LogStart()}
+	err := m.scanSource(ctx, p, l.LogStart(), l.LogEnd(), func(there record.Batch) error {
+		b, err := here.read()
+		if err == nil && (b == nil || b.NextOffset() != there.NextOffset() || b.Count() != there.Count()) {
+			return errDiffers
+		}
+		return err
+	})
+	if errors.Is(err, errDiffers) {
+		return false, nil
+	}
+	return here.next >= l.LogEnd(), err
+}
+
+// logReader reads the batches of a log in their order.
+type logReader struct {
+	log  *engine.Log
+	next int64 // end offset of the last batch
+	buf  []byte
+	rest []byte
+}
+
+// read returns the next batch, or nil at the end of the log.
+func (r *logReader) read() (record.Batch, error) {
+	b, rest, err := record.Next(r.rest)
+	if err != nil { // the end of the last read, or an incomplete batch
+		var s vfs.Slice
+		err = whenReady(r.log, func() (err error) {
+			s, err = r.log.Read(r.next, r.log.LogEnd(), mirrorShare, true, true)
+			return err
+		})
+		defer s.Release()
+		if err != nil || s.Length == 0 {
+			return nil, err
+		}
+		if cap(r.buf) < s.Length {
+			r.buf = make([]byte, s.Length)
+		}
+		if _, err := s.ReadAt(r.buf[:s.Length], 0); err != nil && err != io.EOF {
+			return nil, err
+		}
+		if b, rest, err = record.Next(r.buf[:s.Length]); err != nil {
+			return nil, err
+		}
+	}
+	r.next, r.rest = b.NextOffset(), rest
+	return b, nil
+}
+
+// scanSource calls each for the batches that the source has between two offsets.
+func (m *Mirror) scanSource(ctx context.Context, p *copied, from, to int64, each func(record.Batch) error) error {
+	for from < to {
+		one := kmsg.NewFetchRequestTopicPartition()
+		one.Partition, one.FetchOffset, one.PartitionMaxBytes = p.number, from, mirrorShare
+		t := kmsg.NewFetchRequestTopic()
+		t.Topic, t.TopicID, t.Partitions = p.topic.Name, p.topic.ID, []kmsg.FetchRequestTopicPartition{one}
+		request := newFetchRequest()
+		request.Topics = append(request.Topics, t)
+		response, err := request.RequestWith(ctx, m.options.Source.Broker(int(p.leader)))
+		if err != nil || len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
+			return errSourceChanged // the next fetch of all partitions reports a lasting cause
+		}
+		r, before := &response.Topics[0].Partitions[0], from
+		if kerr.ErrorForCode(r.ErrorCode) != nil || r.HighWatermark < to {
+			return errSourceChanged
+		}
+		err = eachBatch(r.RecordBatches, from, func(b record.Batch) error {
+			if b.NextOffset() <= from || from >= to {
+				return nil
+			}
+			if from = b.NextOffset(); b.BaseOffset() >= to {
+				return nil
+			}
+			return each(b)
+		})
+		if err != nil {
+			return err
+		}
+		// A quota of the source has emptied the response. The client waits before the next request.
+		if from == before {
+			m.pause(ctx)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,62 @@
+package migrate
+
+import (
+	"encoding/binary"
+	"math"
+	"time"
+
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// A copy must never give out a producer id of its source. The new producer's batches would look
+// like duplicates, and its markers would end the transactions of the other producer.
+//
+// The copy cannot know all those ids. Their batches may be deleted, no request returns the largest
+// id of a cluster, and the source may give out more ids after the copy was made. So the ids of a
+// copy begin far above the known ones. The source may be a copy itself, so they also begin above a
+// number that grows with the time, faster than a cluster gives out ids.
+const (
+	producerIDDistance = 1 << 32
+	producerIDsPerMs   = 1000 // keeps the ids below 2^53, which JSON tools read exactly
+	// largestCountedID leaves room for the ids of the copy. Only a client that invents its id gets
+	// above it.
+	largestCountedID = math.MaxInt64 - 4*producerIDDistance
+)
+
+// firstProducerID returns the first id that a copy gives out. known is the largest known id of the
+// source.
+func firstProducerID(known int64, now time.Time) int64 {
+	return max(min(known, largestCountedID)+producerIDDistance, now.UnixMilli()*producerIDsPerMs)
+}
+
+// reserveProducerIDs durably moves the first producer id of the copy far above an id of the source.
+func (m *Mirror) reserveProducerIDs(known int64) error {
+	m.deciding.Lock()
+	defer m.deciding.Unlock()
+	next := firstProducerID(known, time.Now())
+	if next <= m.store.quorum.Image().NextProducerID() {
+		return nil
+	}
+	return m.store.decide([]meta.Record{meta.ProducerIDsRecord{Broker: mirrorNode, BrokerEpoch: -1, Next: next}})
+}
+
+// reserveProducerIDsOf reserves the ids that a batch names, before the log contains it.
+func (m *Mirror) reserveProducerIDsOf(topic string, b record.Batch) error {
+	id := b.ProducerID()
+	if topic == meta.TransactionsTopic && !b.Control() {
+		// Each version of the value begins with the version and the producer id. The coordinator
+		// reports records that cannot be read.
+		_ = b.Iterate(record.Limits{}, func(r record.Record) error {
+			if len(r.Value) >= 2+8 {
+				id = max(id, int64(binary.BigEndian.Uint64(r.Value[2:])))
+			}
+			return nil
+		})
+	}
+	// Half of the distance is enough, so that few ids need a decision.
+	if id > largestCountedID || id+producerIDDistance/2 < m.store.quorum.Image().NextProducerID() {
+		return nil
+	}
+	return m.reserveProducerIDs(id)
+}
