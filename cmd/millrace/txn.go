@@ -44,6 +44,7 @@ type txnRow struct {
 	Partitions  []topicPartitions `json:"partitions"`
 	Error       string            `json:"error,omitempty"`
 	err         error
+	starts      []openProducer // of a hanging transaction: its start in each partition
 }
 
 type txnList struct {
@@ -56,7 +57,8 @@ type txnList struct {
 const hanging = "Hanging"
 
 const hangingHelp = `A transaction hangs if it is open in a partition and no coordinator will end it. Consumers with isolation.level=read_committed then
-wait at its first record. The command calls it hanging when its last record is older than transaction.max.timeout.ms.`
+wait at its first record. If ACLs hide transactional ids from the user, a transaction counts as hanging only when its last record is
+older than transaction.max.timeout.ms.`
 
 var txnStates = []string{"empty", "ongoing", "preparecommit", "prepareabort", "completecommit", "completeabort", "hanging"}
 

@@ -227,6 +227,9 @@ func (cl *cluster) writeAborts(ctx context.Context, t *txnRow) error {
 	}
 	var failed []string
 	for p, d := range open {
+		if !slices.Contains(t.starts, p) {
+			continue // the producer has begun another transaction since the plan
+		}
 		one := kadm.TopicsSet{}
 		one.Add(p.Topic, p.Partition)
 		answer, err := cl.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.id, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: max(d.CoordinatorEpoch, 0), Topics: one})

@@ -3,12 +3,15 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -25,7 +28,6 @@ type openProducer struct {
 // will end (KIP-664), one row for each producer. With a partial error it returns those of the
 // brokers that answered.
 func (cl *cluster) hangingTransactions(ctx context.Context) ([]txnRow, error) {
-	limit := cl.maxTransactionTime(ctx)
 	topics, err := cl.ListTopicsWithInternal(ctx)
 	if err != nil {
 		return nil, err
@@ -35,20 +37,21 @@ func (cl *cluster) hangingTransactions(ctx context.Context) ([]txnRow, error) {
 		return nil, nil // the client would ask for all partitions
 	}
 	now := time.Now()
-	suspects, missing := cl.openProducers(ctx, set, func(p kadm.DescribedProducer) bool { return now.UnixMilli()-p.LastTimestamp > limit.Milliseconds() })
+	suspects, missing := cl.openProducers(ctx, set, func(kadm.DescribedProducer) bool { return true })
 	if len(suspects) == 0 || missing != nil && !partial(missing) {
 		return nil, missing
 	}
-	known, err := cl.coordinated(ctx, suspects)
+	if err := cl.dropCoordinated(ctx, suspects); err != nil {
+		return nil, err
+	}
+	undecided, err := cl.confirmRecent(ctx, suspects, now)
 	if err != nil {
 		return nil, err
 	}
 	// A transaction that ended after the first request is open no more.
 	again := kadm.TopicsSet{}
 	for p := range suspects {
-		if !known[p] {
-			again.Add(p.Topic, p.Partition)
-		}
+		again.Add(p.Topic, p.Partition)
 	}
 	if len(again) == 0 {
 		return nil, missing
@@ -57,11 +60,16 @@ func (cl *cluster) hangingTransactions(ctx context.Context) ([]txnRow, error) {
 	if err != nil && !partial(err) {
 		return nil, err
 	}
+	hidden := 0
 	rows := map[int64]*txnRow{}
 	places := map[int64]*kadm.TopicsSet{}
 	for p := range suspects {
 		d, open := still[p]
-		if known[p] || !open {
+		if !open {
+			continue
+		}
+		if undecided[p] {
+			hidden++
 			continue
 		}
 		t := rows[p.id]
@@ -69,9 +77,14 @@ func (cl *cluster) hangingTransactions(ctx context.Context) ([]txnRow, error) {
 			t = &txnRow{State: hanging, ProducerID: p.id, ProducerEpoch: d.ProducerEpoch}
 			rows[p.id], places[p.id] = t, &kadm.TopicsSet{}
 		}
+		t.starts = append(t.starts, p)
 		if places[p.id].Add(p.Topic, p.Partition); t.Since == nil || d.LastTimestamp > t.Since.UnixMilli() {
 			t.since(now, d.LastTimestamp)
 		}
+	}
+	if hidden > 0 {
+		tell("note: this user may not describe every transactional id, so %s without a visible coordinator will count as hanging only after transaction.max.timeout.ms",
+			counted(hidden, "open transaction"))
 	}
 	var all []txnRow
 	for id, t := range rows {
@@ -80,6 +93,62 @@ func (cl *cluster) hangingTransactions(ctx context.Context) ([]txnRow, error) {
 	}
 	slices.SortFunc(all, func(a, b txnRow) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
 	return all, missing
+}
+
+// coordinatorMoveTime is the time between two questions about a recent transaction. While a
+// coordinator moves to another broker, neither broker may list its transactions.
+const coordinatorMoveTime = time.Second
+
+// confirmRecent takes a second look at the suspects whose last record is younger than
+// transaction.max.timeout.ms, because their producers may be alive. It drops those that a
+// coordinator knows. It returns those whose coordinator may be hidden from this user.
+func (cl *cluster) confirmRecent(ctx context.Context, suspects map[openProducer]kadm.DescribedProducer, now time.Time) (undecided map[openProducer]bool, err error) {
+	if len(suspects) == 0 {
+		return nil, nil
+	}
+	limit := cl.maxTransactionTime(ctx)
+	recent := map[openProducer]bool{}
+	for p, d := range suspects {
+		if now.UnixMilli()-d.LastTimestamp <= limit.Milliseconds() {
+			recent[p] = true
+		}
+	}
+	if len(recent) == 0 || !cl.seesAllTransactions(ctx) {
+		return recent, nil
+	}
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-time.After(coordinatorMoveTime):
+	}
+	return nil, cl.dropCoordinated(ctx, suspects)
+}
+
+// seesAllTransactions reports whether the lists of transactions are complete for this user. A broker
+// silently leaves out the transactional ids that the user may not describe.
+func (cl *cluster) seesAllTransactions(ctx context.Context) bool {
+	topics, err := cl.ListTopicsWithInternal(ctx, transactionsTopic)
+	if err == nil && errors.Is(topics[transactionsTopic].Err, kerr.UnknownTopicOrPartition) {
+		return true // there is no coordinator
+	}
+	filter := kmsg.NewPtrDescribeACLsRequest()
+	filter.ResourceType, filter.ResourcePatternType = kmsg.ACLResourceTypeTransactionalId, kmsg.ACLResourcePatternTypeAny
+	filter.Operation, filter.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	acls, err := filter.RequestWith(ctx, cl.raw)
+	if err != nil || acls.ErrorCode != 0 {
+		return err == nil && acls.ErrorCode == kerr.SecurityDisabled.Code
+	}
+	// All ids to which the same ACLs apply get the same decision. So the names in the ACLs, and a
+	// longer one for each prefix, stand for all ids.
+	const other = "millrace-any-other-id"
+	ids := []string{other}
+	for _, r := range acls.Resources {
+		if ids = append(ids, r.ResourceName); r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed {
+			ids = append(ids, r.ResourceName+other)
+		}
+	}
+	described, err := cl.describeTransactions(ctx, distinctNames(ids))
+	return err == nil && !slices.ContainsFunc(described, func(t txnRow) bool { return t.err != nil && !errors.Is(t.err, kerr.TransactionalIDNotFound) })
 }
 
 // maxTransactionTime returns the largest transaction.max.timeout.ms of the brokers.
@@ -114,8 +183,8 @@ func (cl *cluster) openProducers(ctx context.Context, set kadm.TopicsSet, which 
 	return open, err
 }
 
-// coordinated returns the transactions that a coordinator knows, with their partition.
-func (cl *cluster) coordinated(ctx context.Context, suspects map[openProducer]kadm.DescribedProducer) (map[openProducer]bool, error) {
+// dropCoordinated removes the suspects that a coordinator knows, with their partition.
+func (cl *cluster) dropCoordinated(ctx context.Context, suspects map[openProducer]kadm.DescribedProducer) error {
 	var producers []int64
 	for p := range suspects {
 		producers = append(producers, p.id)
@@ -127,28 +196,28 @@ func (cl *cluster) coordinated(ctx context.Context, suspects map[openProducer]ka
 		err = missingCoordinator(topics[transactionsTopic])
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	listed, err := cl.ListTransactions(ctx, slices.Compact(producers), nil)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	described, err := cl.describeTransactions(ctx, listed.TransactionalIDs())
 	if err != nil {
-		return nil, err
+		return err
 	}
-	known := map[openProducer]bool{}
+	byProducer := map[int64][]txnRow{}
 	for _, t := range described {
-		if t.err != nil {
-			return nil, fmt.Errorf("transaction %q: %w", t.ID, t.err)
+		// An id may have expired since the first request.
+		if t.err != nil && !errors.Is(t.err, kerr.TransactionalIDNotFound) {
+			return fmt.Errorf("transaction %q: %w", t.ID, t.err)
 		}
-		for p := range suspects {
-			if p.id == t.ProducerID && t.has(p.partitionName) {
-				known[p] = true
-			}
-		}
+		byProducer[t.ProducerID] = append(byProducer[t.ProducerID], t)
 	}
-	return known, nil
+	maps.DeleteFunc(suspects, func(p openProducer, _ kadm.DescribedProducer) bool {
+		return slices.ContainsFunc(byProducer[p.id], func(t txnRow) bool { return t.has(p.partitionName) })
+	})
+	return nil
 }
 
 // transactionsTopic has the state of all transactions. The leader of each partition coordinates those in
