@@ -379,7 +379,12 @@ func (p *Partition) trim(f *following) {
 		if err := p.onCurrentLog(func() error { return p.Log().DeleteBefore(to) }); err != nil {
 			p.table.o.Log.Error("cannot delete the records that the leader has deleted", "topic", p.Topic.Name, "partition", p.Index, "offset", to, "err", err)
 			p.mu.Lock()
-			f.trimming = false // the next frame tries again
+			// The answer to a new subscription tries again. An idle leader sends no other frame.
+			if f.trimming = false; p.mu.following == f && f.state == streaming {
+				f.state, f.failedTwice = waiting, true
+				f.held, f.heldBytes = nil, 0
+				f.receiver.retry(f)
+			}
 			p.mu.Unlock()
 			return
 		}

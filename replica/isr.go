@@ -73,11 +73,14 @@ func (p *Partition) proposeLocked(isr []meta.Member, wake *woken) {
 }
 
 // tick removes the followers from the ISR that have been behind for longer than LagMax, and repeats
-// a request that got no answer.
+// a request that got no answer. It also repeats a flush that has found the disk full, because
+// perhaps no append follows.
 func (p *Partition) tick(now int64) {
 	c, o := p.Topic.Config(), &p.table.o
 	var wake woken
 	p.mu.Lock()
+	flush := !p.mu.flushing && !p.Log().Failed() && p.unflushedLocked(c)
+	defer p.flushUnlocked(flush)
 	l := p.mu.leading
 	if l == nil || !p.opened.Load() || !p.mu.epochStartSet {
 		p.mu.Unlock()

@@ -774,6 +774,10 @@ func (p *Partition) changeRoleLocked(self int32, m *meta.Partition, im *meta.Ima
 func (p *Partition) reevaluateLocked(wake *woken) (flush bool, done *AckWaiter) {
 	c := p.Topic.Config()
 	flush = p.unflushedLocked(c)
+	// The log may have flushed itself without a report, and the leader now counts flushed records.
+	if f := p.mu.following; f != nil && f.state == streaming && !flush && c.Durability == config.Fsync {
+		p.ackLocked(f)
+	}
 	return flush, p.advanceLocked(c, wake)
 }
 

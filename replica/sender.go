@@ -39,6 +39,9 @@ type SenderOptions struct {
 	// Later asks for a call of Tick after a short delay. A high watermark has moved, and
 	// records that carry it may follow. Without Later it is sent at once. The rules of Wake apply.
 	Later func()
+	// Interleave is for simulations. Next calls it after each read of a log, without its lock, at the
+	// point where a concurrent call of Receive matters most. It may be nil.
+	Interleave func()
 }
 
 // Sender is the leader's end of the stream that one follower has opened. It knows the partitions
@@ -210,6 +213,12 @@ func (s *Sender) trySubscribe(sub *subscription, at *peer.Position, now int64) {
 func (s *Sender) answer(h *peer.Header, sub *subscription) {
 	var wake woken
 	s.mu.Lock()
+	accepted := sub
+	if sub != nil && s.mu.handles[sub.handle] != sub {
+		// The subscription has ended while the partition looked. Nothing would acknowledge its
+		// records, and they would fill the window of the stream for ever.
+		*h, sub = peer.Header{Kind: peer.Refused, Code: wire.NotLeaderOrFollower, Handle: h.Handle, LeaderEpoch: h.LeaderEpoch}, nil
+	}
 	s.mu.out = h.Append(s.mu.out)
 	if sub == nil {
 		delete(s.mu.handles, h.Handle)
@@ -218,10 +227,9 @@ func (s *Sender) answer(h *peer.Header, sub *subscription) {
 		s.queueLocked(sub)
 	}
 	s.wakeLocked(&wake)
-	closed := s.mu.closed
 	s.mu.Unlock()
-	if closed && sub != nil {
-		sub.p.leave(sub) // the stream has ended while the partition looked
+	if accepted != sub {
+		accepted.p.leave(accepted)
 	}
 	wake.fire()
 }
@@ -322,11 +330,11 @@ func (s *Sender) acked(e *peer.Entry, now int64) error {
 func (s *Sender) refused(h *peer.Header, now int64) {
 	s.mu.Lock()
 	sub := s.mu.handles[h.Handle]
-	s.dropLocked(sub)
 	s.mu.Unlock()
 	if sub == nil {
 		return
 	}
+	s.drop(sub)
 	sub.p.leave(sub)
 	if h.Code == wire.KafkaStorageError {
 		sub.p.noteDiskFull(s.o.Follower, now)
@@ -336,7 +344,8 @@ func (s *Sender) refused(h *peer.Header, now int64) {
 	}
 }
 
-// drop ends one subscription, because the partition has a newer one or another role.
+// drop ends one subscription, because the follower has refused its records, or the partition has a
+// newer subscription or another role.
 func (s *Sender) drop(sub *subscription) {
 	var wake woken
 	s.mu.Lock()
@@ -350,9 +359,6 @@ func (s *Sender) drop(sub *subscription) {
 
 // dropLocked removes a subscription and the records on its way.
 func (s *Sender) dropLocked(sub *subscription) {
-	if sub == nil {
-		return
-	}
 	if s.mu.handles[sub.handle] == sub {
 		delete(s.mu.handles, sub.handle)
 	}
@@ -394,6 +400,7 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 		if !wait {
 			room, alone = min(room, smallData), false
 		}
+		inFlight := sub.inFlight
 		s.mu.Unlock()
 		var h peer.Header
 		var slice vfs.Slice
@@ -405,6 +412,9 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 		}
 		if !held {
 			h, slice, records, err = sub.pull(next, room, alone, wait)
+		}
+		if s.o.Interleave != nil {
+			s.o.Interleave()
 		}
 		s.mu.Lock()
 		if !sub.streaming {
@@ -431,8 +441,11 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 			continue
 		}
 		if len(records) == 0 {
-			// The next batch does not fit into the window yet.
-			sub.blocked = next < sub.p.Log().LogEnd()
+			// The next batch does not fit into the window yet. An acknowledgement during the read has
+			// made room, and it may have been the last one.
+			if sub.blocked = next < sub.p.Log().LogEnd(); sub.blocked && sub.inFlight < inFlight {
+				s.queueLocked(sub)
+			}
 			s.markLocked(sub)
 			continue
 		}

@@ -62,9 +62,13 @@ func (c *controller) found() {
 		}
 	}
 	if p.throttled {
+		rate := "20000"
+		if p.idleMove {
+			rate = "2000000"
+		}
 		for _, side := range []string{"leader", "follower"} {
 			c.commit("a throttle", setting(side+".replication.throttled.replicas", "*"),
-				meta.ConfigRecord{Resource: meta.Resource{Type: meta.BrokerResource}, Name: side + ".replication.throttled.rate", Value: "20000"})
+				meta.ConfigRecord{Resource: meta.Resource{Type: meta.BrokerResource}, Name: side + ".replication.throttled.rate", Value: rate})
 		}
 	}
 }

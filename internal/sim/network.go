@@ -118,8 +118,30 @@ func (w *world) deliver() bool {
 		return false
 	}
 	c := w.conns[w.pick(len(w.conns), func(i int) bool { return len(w.conns[i].up)+len(w.conns[i].down) > 0 })]
+	return c.deliver(w.r.IntN(2) == 0 || w.transactions != nil && len(c.up) == 0)
+}
+
+// interleave delivers the acknowledgements of the follower while the leader reads its log. On a real
+// stream one goroutine receives while another one sends.
+func (c *conn) interleave() {
+	w := c.w
+	if !w.policy.idleMove || !w.healing || !c.follower.runs() || w.r.IntN(2) == 0 {
+		return
+	}
+	for c.deliver(true) {
+	}
+	for c.follower.work() {
+	}
+	c.up = c.put(c.up, c.receiver.Next(nil), nil)
+	for len(c.up) > 0 && peer.Kind(c.up[0][1]) == peer.Ack && c.deliver(false) {
+	}
+}
+
+// deliver delivers one frame to the follower or to the leader. It returns false if there is none.
+func (c *conn) deliver(down bool) bool {
+	w := c.w
 	queue, from, to := &c.up, c.follower, c.leader
-	if down := w.r.IntN(2) == 0; down || w.transactions != nil && len(c.up) == 0 {
+	if down {
 		queue, from, to = &c.down, c.leader, c.follower
 	}
 	if len(*queue) == 0 || w.cut[from.id][to.id] || !to.runs() {
@@ -154,7 +176,8 @@ func (w *world) deliver() bool {
 	case hello:
 		var id peer.Identity
 		if id, err = peer.ParseHello(body); err == nil {
-			c.sender = c.leader.table.NewSender(replica.SenderOptions{Follower: id.Follower, BrokerEpoch: id.BrokerEpoch, Wake: func() { c.downAwake = true }})
+			c.sender = c.leader.table.NewSender(replica.SenderOptions{Follower: id.Follower, BrokerEpoch: id.BrokerEpoch, Wake: func() { c.downAwake = true },
+				Interleave: c.interleave})
 		}
 	default:
 		err = c.sender.Receive(&h, body, w.now)

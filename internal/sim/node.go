@@ -102,6 +102,9 @@ func (n *node) start() {
 		Config: func(set map[string]string) (config.TopicConfig, error) {
 			t, err := c.TopicConfig(set)
 			t.SegmentBytes = 2000 // so that logs roll
+			if n.w.policy.idleMove {
+				t.SegmentBytes = 3 * largeBatch
+			}
 			return t, err
 		},
 		Flush:       replica.NewFlusher(replica.FlusherOptions{Go: later, Later: later}),

@@ -4,19 +4,23 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // healedFor limits the events that a cluster without faults may need to settle, for each three
 // brokers.
 const healedFor = 20_000
 
-// heal ends all faults, and breaks the streams on which frames were lost.
+// heal ends all faults, and breaks the streams on which frames were lost. Other streams stay,
+// because a new subscription would hide that one of them stands still.
 func (w *world) heal() {
 	if w.failure != nil {
 		return
 	}
 	w.tell("healing")
+	hostile := w.policy.hostile
 	w.healing, w.policy.hostile = true, false
 	w.cut = [Most + 1][Most + 1]bool{}
 	for _, n := range w.nodes {
@@ -25,7 +29,50 @@ func (w *world) heal() {
 		n.mend()
 	}
 	for _, c := range slices.Clone(w.conns) {
-		c.break_("healed")
+		if hostile {
+			c.break_("healed")
+		}
+	}
+}
+
+// runUntil runs the healed cluster until done is true. Otherwise the invariant is broken.
+func (w *world) runUntil(invariant string, done func() bool) {
+	events := healedFor * len(w.nodes) / Fewest
+	for limit := w.event + events; w.failure == nil && !done(); w.event++ {
+		if w.event == limit {
+			w.fail("%s: healed for %d events, and the replicas are not all in sync: %s", invariant, events, w.state())
+			return
+		}
+		w.step()
+		w.after()
+	}
+}
+
+// largeBatch is more than a leader sends to a throttled replica beside other records.
+const largeBatch = 100 << 10
+
+// moveIdle appends large batches, takes a replica away and adds it again. The new replica has to
+// get all batches, although no further append wakes its leader.
+func (w *world) moveIdle() {
+	const invariant = "progress without new records"
+	for i := 0; i < 4 && w.failure == nil; i++ {
+		var b record.Builder
+		b.Reset(record.BuildOptions{})
+		b.Add(w.now, nil, make([]byte, largeBatch))
+		_, batch, err := b.Build(nil)
+		if err != nil {
+			w.fail("batch: %v", err)
+			return
+		}
+		w.node(w.controller.partition().Leader).append(batch, true, func(engine.Appended) {})
+		w.runUntil(invariant, w.settled)
+	}
+	all := w.controller.partition().Replicas
+	last := w.node(all[len(all)-1])
+	for _, replicas := range [][]int32{all[:len(all)-1], all} {
+		rs, _ := meta.AlterPartitionReassignments(w.controller.newest(), []meta.PartitionReassignment{{Topic: topicName, Replicas: replicas}}, false, &w.controller.rules)
+		w.controller.commit("reassignment of the idle partition", rs...)
+		w.runUntil(invariant, func() bool { return w.settled() && (last.partition() != nil) == slices.Contains(replicas, last.id) })
 	}
 }
 

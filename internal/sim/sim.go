@@ -19,6 +19,11 @@
 //     same offset.
 //   - failed sync: a broker acknowledges nothing after a sync has failed.
 //
+// Then all faults end, and no client sends new records. Two more invariants apply:
+//
+//   - liveness: all replicas get in sync, on the streams that they have.
+//   - progress without new records: a throttled move of a partition with large batches ends.
+//
 // With Options.Transactions the brokers also run the coordinators of transactions and groups, for
 // producers that commit, abort, die and are fenced. Type transactions has their invariants.
 package sim
@@ -125,6 +130,8 @@ type policy struct {
 	deletes   bool
 	calm      bool // fewer faults, so that more work is done between them
 	throttled bool // replication to replicas out of sync is throttled
+	// the run ends with large batches and a move, and frames arrive while a leader reads its log
+	idleMove bool
 	// frames are lost, repeated and reordered within a stream, which TCP does not do
 	hostile bool
 }
@@ -158,6 +165,7 @@ func Run(o Options) (Result, error) {
 	}
 	w.policy = settle(w.r, count)
 	w.policy.throttled = o.Seed%4 == 3 // not drawn at random, so that older seeds keep their events
+	w.policy.idleMove = o.Seed%8 == 7 && !o.Transactions
 	if o.Transactions {
 		w.policy.unclean = false // nothing is promised after an unclean election
 	}
@@ -179,13 +187,9 @@ func Run(o Options) (Result, error) {
 		w.after()
 	}
 	w.heal()
-	for limit := w.event + healedFor*count/Fewest; w.failure == nil && !w.settled(); w.event++ {
-		if w.event == limit {
-			w.fail("liveness: healed for %d events, and the replicas are not all in sync: %s", healedFor*count/Fewest, w.state())
-			break
-		}
-		w.step()
-		w.after()
+	w.runUntil("liveness", w.settled)
+	if w.policy.idleMove && w.failure == nil {
+		w.moveIdle()
 	}
 	w.agreed()
 	if w.transactions != nil {
