@@ -15,6 +15,7 @@ func (l *loader) protection(st *state) {
 	l.openToNodes(st)
 	for _, name := range slices.Sorted(maps.Keys(l.set)) {
 		v := l.set[name]
+		l.checkPlugins(st, name, v.text)
 		s, base := brokerSetting(name)
 		if s == nil || v.source == Default {
 			continue

@@ -112,7 +112,7 @@ func (s Scope) login(mechanism string) (*sasl.JAAS, error) {
 }
 
 func (set *SASL) plain(s Scope, login *sasl.JAAS) error {
-	if s.Prefixed(handler) {
+	if class := s.String(handler); s.Prefixed(handler) && class != "" && class != plainHandler {
 		return wrong(s.key(handler), "Java classes are not supported; list the users in %s=%s", s.key(jaasLine), sasl.Example(sasl.Plain))
 	}
 	if login != nil {
@@ -195,8 +195,14 @@ func (set *SASL) bearer(s Scope, login *sasl.JAAS) error {
 	case set.Tokens.Unsigned && set.KeysURL != "":
 		return wrong(unsigned, "tokens are either unsigned or checked with the keys from %s; remove one of the two settings", keysURL)
 	case set.Tokens.Unsigned:
-		if claim := login.Get("unsecuredValidatorPrincipalClaimName"); login != nil && claim != "" {
+		if login == nil {
+			login = new(sasl.JAAS)
+		}
+		if claim := login.Get("unsecuredValidatorPrincipalClaimName"); claim != "" {
 			set.Tokens.UserClaim = string(claim)
+		}
+		if login.Get("unsecuredValidatorRequiredScope") != "" {
+			return wrong(s.key(jaasLine), "unsecuredValidatorRequiredScope is not supported, because the scopes of tokens are not checked; remove it")
 		}
 		set.Warnings = append(set.Warnings, "everybody can log in as any user, because "+unsigned+"=true accepts tokens without a signature; use it for development only")
 		return nil
