@@ -24,7 +24,8 @@ type admin struct {
 
 // listenAdmin opens the admin listener. A configured address must be free. If the default port is
 // in use, by another process or by a client listener, the broker runs without an admin listener.
-func listenAdmin(cfg *config.Config, log *slog.Logger) (*admin, error) {
+// secured reports that the server runs with --secure.
+func listenAdmin(cfg *config.Config, secured bool, log *slog.Logger) (*admin, error) {
 	at := cfg.Admin()
 	if at.Off {
 		return &admin{}, nil
@@ -42,14 +43,7 @@ func listenAdmin(cfg *config.Config, log *slog.Logger) (*admin, error) {
 			return &admin{note: note}, nil
 		}
 	}
-	s, err := console.Listen(console.Options{
-		Host:     at.Host,
-		Port:     at.Port,
-		Pprof:    at.Pprof,
-		Loopback: at.Loopback(),
-		Series:   cfg.Int("millrace.metrics.cardinality.limit"),
-		Log:      log,
-	})
+	s, err := console.Listen(adminOptions(cfg, secured, log))
 	switch {
 	case err == nil:
 		return &admin{server: s}, nil
@@ -60,6 +54,21 @@ func listenAdmin(cfg *config.Config, log *slog.Logger) (*admin, error) {
 		return nil, &failure{exitFailed, "port_in_use", taken(at.Port, holder(at.Port)), "set millrace.admin.listener to another address, or to off"}
 	}
 	return &admin{taken: at.Listener}, nil
+}
+
+// adminOptions returns the options of the admin listener. A secure server shows its metrics to
+// other machines without a login only if the user has chosen such an address.
+func adminOptions(cfg *config.Config, secured bool, log *slog.Logger) console.Options {
+	at := cfg.Admin()
+	return console.Options{
+		Host:     at.Host,
+		Port:     at.Port,
+		Pprof:    at.Pprof,
+		Loopback: at.Loopback(),
+		Login:    secured && !at.Asked && !at.Loopback(),
+		Series:   cfg.Int("millrace.metrics.cardinality.limit"),
+		Log:      log,
+	}
 }
 
 // findPortUser finds the process that uses the port of the admin listener. It reads the open files

@@ -22,7 +22,7 @@ func TestTakenDefaultPortDoesNotStopTheBroker(t *testing.T) {
 	if l, err := net.Listen("tcp", cfg.Admin().Address()); err == nil {
 		defer l.Close()
 	}
-	a, err := listenAdmin(cfg, slog.New(slog.DiscardHandler))
+	a, err := listenAdmin(cfg, false, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestClientsMayHaveTheDefaultPort(t *testing.T) {
 	if err := cfg.SetPort(cfg.Admin().Port); err != nil {
 		t.Fatal(err)
 	}
-	a, err := listenAdmin(cfg, slog.New(slog.DiscardHandler))
+	a, err := listenAdmin(cfg, false, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestClientsMayHaveTheDefaultPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listenAdmin(cfg, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "the admin listener and PLAINTEXT://127.0.0.1:9092 have the same address") {
+	if _, err := listenAdmin(cfg, false, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "the admin listener and PLAINTEXT://127.0.0.1:9092 have the same address") {
 		t.Errorf("%v", err)
 	}
 }
@@ -68,6 +68,27 @@ func TestAddressesForThisMachine(t *testing.T) {
 	for listener, want := range map[string]string{"[::]:9092": "127.0.0.1:9092", "0.0.0.0:1": "127.0.0.1:1", "10.0.0.1:9092": "10.0.0.1:9092"} {
 		if got := reachable(listener); got != want {
 			t.Errorf("%s: got %s, want %s", listener, got, want)
+		}
+	}
+}
+
+func TestSecureContainerAsksForALoginAtTheAdminListener(t *testing.T) {
+	for _, test := range []struct {
+		f    serverFlags
+		want bool
+	}{
+		{serverFlags{secure: true, container: true}, true},
+		{serverFlags{secure: true, container: true, options: []string{"millrace.admin.listener=:9644"}}, false},
+		{serverFlags{container: true}, false},
+		{serverFlags{secure: true}, false}, // it listens on loopback
+	} {
+		test.f.dataDir = t.TempDir()
+		cfg, secured, err := loadSecureConfig(t.Context(), test.f)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := adminOptions(cfg, secured != "", nil).Login; got != test.want {
+			t.Errorf("%+v: %v", test.f, got)
 		}
 	}
 }

@@ -108,7 +108,7 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 		}
 	}
 	log := slog.New(slog.NewTextHandler(stderr, nil))
-	admin, err := listenAdmin(cfg, log)
+	admin, err := listenAdmin(cfg, secured != "", log)
 	if err != nil {
 		return err
 	}

@@ -31,6 +31,9 @@ type Options struct {
 	// Loopback means that the server listens on loopback only. Requests for other host names than
 	// that of this machine are then refused, against DNS rebinding.
 	Loopback bool
+	// Login leaves only /livez and /readyz open to other machines. For all else they need TLS, on the
+	// same port, and the login of a user that may describe the cluster.
+	Login bool
 	// Series limits the series of topics and partitions in an answer, and also those of groups.
 	Series int
 	Log    *slog.Logger
@@ -55,15 +58,12 @@ type Server struct {
 
 	view     atomic.Pointer[broker.View] // nil while the broker starts
 	stopping atomic.Bool
+	checking chan struct{} // full while a password is checked
 }
 
 // Listen opens the port and serves. Until Show is called, /readyz reports that the broker is
 // starting.
 func Listen(o Options) (*Server, error) {
-	s := &Server{options: o}
-	if s.options.Log == nil {
-		s.options.Log = slog.New(slog.DiscardHandler)
-	}
 	var config net.ListenConfig
 	// Without this the kernel is asked for multipath TCP, which costs time at the start.
 	config.SetMultipathTCP(false)
@@ -71,10 +71,21 @@ func Listen(o Options) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("admin listener: %w", err)
 	}
-	s.listener = newLimited(l, maxConnections)
+	return serve(l, o), nil
+}
+
+func serve(l net.Listener, o Options) *Server {
+	s := &Server{options: o, listener: newLimited(l, maxConnections), checking: make(chan struct{}, 1)}
+	if s.options.Log == nil {
+		s.options.Log = slog.New(slog.DiscardHandler)
+	}
+	if o.Login {
+		s.listener = either{s.listener, s}
+	}
 	s.metrics.server = s
 	s.http = http.Server{
 		Handler:           s.guard(s.routes()),
+		ConnContext:       withConn,
 		ReadHeaderTimeout: headerTime, // no ReadTimeout: it would end a long profile
 		IdleTimeout:       idleTime,
 		MaxHeaderBytes:    maxHeaderBytes,
@@ -85,7 +96,7 @@ func Listen(o Options) (*Server, error) {
 			s.options.Log.Error("the admin listener has stopped unexpectedly", "err", err)
 		}
 	})
-	return s, nil
+	return s
 }
 
 // quiet logs the errors of net/http as debugging, because any client can cause them.
@@ -128,7 +139,7 @@ func (s *Server) routes() *http.ServeMux {
 }
 
 // guard limits the time of each answer and refuses requests with a body. On loopback it also
-// refuses requests for other host names.
+// refuses requests for other host names. It applies Options.Login to all routes.
 func (s *Server) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if s.options.Loopback && !local(r.Host) {
@@ -144,7 +155,9 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		}
 		setWriteTime(w, writeTime)
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		next.ServeHTTP(w, r)
+		if !s.options.Login || s.admitted(w, r) {
+			next.ServeHTTP(w, r)
+		}
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/pprof"
+	"os"
 	"strconv"
 	"time"
 )
@@ -15,7 +16,7 @@ const longestProfile = 5 * time.Minute
 func profiles(mux *http.ServeMux) {
 	for path, handler := range map[string]http.HandlerFunc{
 		"/debug/pprof/":        pprof.Index, // and the named profiles below it
-		"/debug/pprof/cmdline": pprof.Cmdline,
+		"/debug/pprof/cmdline": programName,
 		"/debug/pprof/profile": pprof.Profile,
 		"/debug/pprof/symbol":  pprof.Symbol,
 		"/debug/pprof/trace":   pprof.Trace,
@@ -30,6 +31,12 @@ func profiles(mux *http.ServeMux) {
 			handler(w, r)
 		})
 	}
+}
+
+// programName answers in place of the command line, whose arguments may have passwords and tokens.
+func programName(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	_, _ = w.Write([]byte(os.Args[0])) // the client may have gone
 }
 
 // profileTime returns the longest time that the requested profile can take.
