@@ -31,15 +31,7 @@ func (n *Node) handleAlterConfigs(c *call) {
 		c.fail(errTooManyResources)
 		return
 	}
-	changes := make([]meta.ResourceChange, len(req.Resources))
-	for i := range req.Resources {
-		r := &req.Resources[i]
-		changes[i] = meta.ResourceChange{Resource: resourceOf(r.ResourceType, r.ResourceName), Replace: true, Changes: make([]meta.ConfigChange, len(r.Configs))}
-		for j, s := range r.Configs {
-			changes[i].Changes[j] = meta.ConfigChange{Name: s.Name, Value: s.Value.Value, Null: !s.Value.Valid}
-		}
-	}
-	n.alterConfigs(c, changes, req.ValidateOnly, func(results []meta.ResourceResult) {
+	n.alterConfigs(c, replacementsOf(req), req.ValidateOnly, func(results []meta.ResourceResult) {
 		resp := new(wire.AlterConfigsResponse)
 		resp.Default()
 		for _, r := range results {
@@ -49,6 +41,19 @@ func (n *Node) handleAlterConfigs(c *call) {
 		}
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	})
+}
+
+// replacementsOf returns the changes of a request.
+func replacementsOf(req *wire.AlterConfigsRequest) []meta.ResourceChange {
+	changes := make([]meta.ResourceChange, len(req.Resources))
+	for i := range req.Resources {
+		r := &req.Resources[i]
+		changes[i] = meta.ResourceChange{Resource: resourceOf(r.ResourceType, r.ResourceName), Replace: true, Changes: make([]meta.ConfigChange, len(r.Configs))}
+		for j, s := range r.Configs {
+			changes[i].Changes[j] = meta.ConfigChange{Name: s.Name, Value: s.Value.Value, Null: !s.Value.Valid}
+		}
+	}
+	return changes
 }
 
 func resourceOf(kind int8, name string) meta.Resource {
@@ -66,7 +71,7 @@ func (n *Node) alterConfigs(c *call, changes []meta.ResourceChange, validateOnly
 	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		// Permissions come first: the check of a value may tell about settings that the client may not see.
 		may, denied := c.configurable(changes)
-		rs, results = meta.AlterConfigs(im, may, self, n.member.Rules())
+		rs, results = meta.AlterConfigs(im, may, self, c.refusals.addTo(n.member.Rules()))
 		results = withDenied(results, denied)
 		if validateOnly {
 			rs = nil

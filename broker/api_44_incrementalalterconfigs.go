@@ -44,11 +44,7 @@ func (n *Node) handleIncrementalAlterConfigs(c *call) {
 			}
 			continue
 		}
-		change := meta.ResourceChange{Resource: resourceOf(r.ResourceType, r.ResourceName), Changes: make([]meta.ConfigChange, len(r.Configs))}
-		for j, s := range r.Configs {
-			change.Changes[j] = meta.ConfigChange{Op: meta.ConfigOp(s.ConfigOperation), Name: s.Name, Value: s.Value.Value, Null: !s.Value.Valid}
-		}
-		changes = append(changes, change)
+		changes = append(changes, changeOf(r))
 	}
 	n.alterConfigs(c, changes, req.ValidateOnly, func(decided []meta.ResourceResult) {
 		resp := new(wire.IncrementalAlterConfigsResponse)
@@ -64,6 +60,15 @@ func (n *Node) handleIncrementalAlterConfigs(c *call) {
 		}
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	})
+}
+
+// changeOf returns the change of one resource.
+func changeOf(r *wire.IncrementalAlterConfigsRequestResource) meta.ResourceChange {
+	change := meta.ResourceChange{Resource: resourceOf(r.ResourceType, r.ResourceName), Changes: make([]meta.ConfigChange, len(r.Configs))}
+	for j, s := range r.Configs {
+		change.Changes[j] = meta.ConfigChange{Op: meta.ConfigOp(s.ConfigOperation), Name: s.Name, Value: s.Value.Value, Null: !s.Value.Valid}
+	}
+	return change
 }
 
 // alterLoggers refuses changes of log levels, with Kafka's messages where it has one.

@@ -40,6 +40,9 @@ type call struct {
 	// over is the time at which this node stops looking for a controller that decides the request.
 	// It is zero while no other node has been asked.
 	over time.Time
+	// refusals is the result of checkSettingsFirst, on this node or on the one that has forwarded the
+	// request. nil: it has not run.
+	refusals *settingsRefusals
 }
 
 var calls = sync.Pool{New: func() any { return new(call) }}
@@ -125,6 +128,7 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 	switch {
 	case from != nil:
 		c.caller = acl.Caller{Principal: from.Principal, Host: from.Host}
+		c.refusals = from.Refusals
 	case c.client.node:
 		c.trusted = true
 	case a.decided || n.permissions.rules != nil:
@@ -142,6 +146,9 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 
 // serve calls the handler of the API, or sends the request to the controller.
 func (n *Node) serve(c *call, a *api) {
+	if (a.key == wire.KeyAlterConfigs || a.key == wire.KeyIncrementalAlterConfigs) && n.checkSettingsFirst(c, a) {
+		return
+	}
 	if a.decided && !c.client.node && n.quorum.Leader() != n.id {
 		n.forward(c)
 		return

@@ -46,7 +46,7 @@ func (n *Node) forward(c *call) {
 	frame := bytes.Clone(c.reply.Frame)
 	switch {
 	case n.image().Level() >= accessLevel:
-		frame = (&origin{c.caller.Principal, c.caller.Host}).wrap(frame)
+		frame = (&origin{c.caller.Principal, c.caller.Host, c.refusals}).wrap(frame)
 	case c.checks() && !n.permissions.rules.IsSuper(c.caller.Principal):
 		c.fail(errOldController)
 		return
@@ -72,6 +72,7 @@ var errOldController = errors.New("the cluster has nodes of an older release, wh
 type origin struct {
 	Principal string
 	Host      netip.Addr
+	Refusals  *settingsRefusals `json:",omitempty"` // older nodes ignore it
 }
 
 // maxOrigin is the largest size of an encoded origin in bytes.

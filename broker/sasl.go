@@ -78,7 +78,10 @@ func (n *Node) changeLogins() {
 			n.log.Error("changed settings for logins cannot be used; the old ones stay in use", "listener", name, "err", err)
 			continue
 		}
-		l.change(func(next *listenerSecurity) { next.settings, next.sasl = settings, changed })
+		_ = l.change(func(next *listenerSecurity) error { // it never fails
+			next.settings, next.sasl = settings, changed
+			return nil
+		})
 	}
 }
 

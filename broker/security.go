@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,8 +32,8 @@ type tlsListener struct {
 	config   *tls.Config
 	outgoing *certs.Outgoing // for connections of this node to the same listener of other nodes
 	rules    certs.Rules     // names of clients
-	stores   certs.Stores
-	material *certs.Material
+	loadedStores
+	values [len(tlsSettings)]string // with which it was built
 	// nodes has the principals that may connect to the controller listener. nil: everybody whose
 	// certificate is trusted.
 	nodes []string
@@ -40,7 +41,10 @@ type tlsListener struct {
 
 // securedListener holds the current security of one listener and looks for new certificates.
 type securedListener struct {
-	current atomic.Pointer[listenerSecurity]
+	current  atomic.Pointer[listenerSecurity]
+	changing sync.Mutex // held by the one writer of current
+	// checked has the stores that were read for the last request to change them, or nil.
+	checked atomic.Pointer[loadedStores]
 	// failed is set while the files have changed and the new ones cannot be used.
 	failed atomic.Bool
 
@@ -48,6 +52,7 @@ type securedListener struct {
 	seen   [sha256.Size]byte // content of the files at the last look
 	tried  [sha256.Size]byte // content that could not be used
 	warned int               // index in expiryWarnings of the last warning; counts from 1
+	expiry time.Time         // to which warned belongs
 }
 
 // openSecurity reads the certificates of all listeners.
@@ -89,12 +94,16 @@ func (n *Node) newSecurity(l config.Listener) (*listenerSecurity, error) {
 	if err != nil {
 		return nil, err
 	}
-	material.Sum = s.sum(material.Sum)
-	if s.tls, err = s.newTLS(stores, material, n.log); err != nil {
-		return nil, err
+	return s, n.buildTLS(s, loadedStores{stores, material})
+}
+
+// buildTLS replaces the TLS part of a security that is not in use yet, by the settings in it.
+func (n *Node) buildTLS(s *listenerSecurity, loaded loadedStores) (err error) {
+	if s.tls, err = s.newTLS(loaded, n.log); err != nil {
+		return err
 	}
 	n.admitNewcomers(s)
-	return s, n.restrictNodes(s)
+	return n.restrictNodes(s)
 }
 
 // restrictNodes lets only super users connect to the controller listener if there is an authorizer.
@@ -125,8 +134,8 @@ func (s *listenerSecurity) setting(key string) string {
 	return s.settings.String(key)
 }
 
-func (s *listenerSecurity) newTLS(stores certs.Stores, material *certs.Material, log *slog.Logger) (*tlsListener, error) {
-	t := &tlsListener{stores: stores, material: material}
+func (s *listenerSecurity) newTLS(loaded loadedStores, log *slog.Logger) (*tlsListener, error) {
+	t, material := &tlsListener{loadedStores: loaded, values: s.tlsValues()}, loaded.material
 	var warnings []string
 	var err error
 	if t.config, warnings, err = certs.Server(s.setting, material); err != nil {
@@ -214,16 +223,16 @@ func (n *Node) identify(c *netio.Conn, cl *client) {
 // the other.
 const lookForCertificates = 10 * time.Second
 
-// change replaces the security of a listener by a copy with a change.
-func (l *securedListener) change(f func(next *listenerSecurity)) {
-	for {
-		was := l.current.Load()
-		next := *was
-		f(&next)
-		if l.current.CompareAndSwap(was, &next) {
-			return
-		}
+// change replaces the security of a listener by a copy with a change. After an error it stays.
+func (l *securedListener) change(f func(next *listenerSecurity) error) error {
+	l.changing.Lock()
+	defer l.changing.Unlock()
+	next := *l.current.Load()
+	if err := f(&next); err != nil {
+		return err
 	}
+	l.current.Store(&next)
+	return nil
 }
 
 // renewCertificates looks for changed files of certificates, and takes them over. Connections that
@@ -235,31 +244,17 @@ func (n *Node) renewCertificates() {
 				l.failed.Store(true)
 				n.log.Error("the new certificates cannot be used; the old ones stay in use", "listener", name, "err", err)
 			}
-			l.warnOfExpiry(s, n.wall(), n.log)
+			l.warnOfExpiry(l.current.Load(), n.wall(), n.log)
 		}
 	}
 }
 
-// tlsSettings are the settings for TLS that clients can change at run time, besides the stores.
-var tlsSettings = [...]string{"ssl.client.auth", "ssl.enabled.protocols", "ssl.cipher.suites", "ssl.endpoint.identification.algorithm"}
-
-// sum adds tlsSettings to the sum of the stores, so that a change of either is noticed.
-func (s *listenerSecurity) sum(stores [sha256.Size]byte) [sha256.Size]byte {
-	text := string(stores[:])
-	for _, key := range tlsSettings {
-		text += "\x00" + s.setting(key)
-	}
-	return sha256.Sum256([]byte(text))
-}
-
-// renew replaces the security of one listener if its files or tlsSettings have changed. It returns
+// renew replaces the security of one listener if the content of its stores has changed. It returns
 // an error once for each content that cannot be used.
 func (n *Node) renew(l *securedListener, s *listenerSecurity) error {
-	next := *s
-	next.settings = config.ScopeOf(n.config, s.listener.Name) // clients may have set other stores at run time
+	next := s.under(n.config) // clients may have set other stores at run time
 	stores := certs.StoresOf(next.setting)
 	sum, err := stores.Sum()
-	sum = next.sum(sum)
 	switch {
 	case err != nil && l.failed.Load():
 		return nil
@@ -279,25 +274,13 @@ func (n *Node) renew(l *securedListener, s *listenerSecurity) error {
 	if err != nil {
 		return err
 	}
-	material.Sum = next.sum(material.Sum)
 	if err := next.mayReplace(material); err != nil {
 		return err
 	}
-	if next.tls, err = next.newTLS(stores, material, n.log); err != nil {
+	if err := n.takeOver(l, &loadedStores{stores, material}); err != nil {
 		return err
 	}
-	n.admitNewcomers(&next)
-	if err = n.restrictNodes(&next); err != nil {
-		return err
-	}
-	l.change(func(now *listenerSecurity) {
-		logins := now.sasl // may have changed since
-		*now = next
-		now.sasl = logins
-	})
-	l.failed.Store(false)
-	l.tried, l.warned = [sha256.Size]byte{}, 0
-	n.log.Info("took over new certificates", "listener", s.listener.Name, "subject", certs.Subject(material.Identities[0].Leaf), "expires", material.Expiry())
+	l.tried = [sha256.Size]byte{}
 	return nil
 }
 
@@ -327,6 +310,9 @@ var expiryWarnings = []time.Duration{30 * 24 * time.Hour, 7 * 24 * time.Hour, 24
 
 func (l *securedListener) warnOfExpiry(s *listenerSecurity, now int64, log *slog.Logger) {
 	end := s.tls.material.Expiry()
+	if !end.Equal(l.expiry) {
+		l.expiry, l.warned = end, 0
+	}
 	left, due := end.Sub(time.UnixMilli(now)), l.warned
 	for due < len(expiryWarnings) && left <= expiryWarnings[due] {
 		due++

@@ -131,6 +131,16 @@ func (s *Stores) addText(h hash.Hash) {
 	_, _ = io.WriteString(h, strings.Join([]string{s.Key, s.Chain, s.Trusted, s.KeyPassword, s.KeyStorePassword, s.TrustPassword}, "\x00")) // never fails
 }
 
+// CheckFiles returns an error if a store is a pipe or a device, whose read may never end.
+func (s *Stores) CheckFiles() error {
+	for _, path := range []string{s.KeyFile, s.TrustFile} {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
+			return fmt.Errorf("%s: it is not a regular file", path)
+		}
+	}
+	return nil
+}
+
 // maxStore is the size of the largest store that is read.
 const maxStore = 64 << 20
 
@@ -303,6 +313,19 @@ func identity(key any, chain []*x509.Certificate) (tls.Certificate, error) {
 		return one, errors.New("it has no certificate for the private key")
 	}
 	return one, fmt.Errorf("the private key does not belong to the certificate of %s", Subject(chain[0]))
+}
+
+// Trusts reports whether the trusted certificates vouch for the first identity of other.
+func (m *Material) Trusts(other *Material) bool {
+	one := other.Identities[0]
+	v := x509.VerifyOptions{Roots: pool(m.Trusted), Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	for _, der := range one.Certificate[1:] {
+		if c, err := x509.ParseCertificate(der); err == nil {
+			v.Intermediates.AddCert(c)
+		}
+	}
+	_, err := one.Leaf.Verify(v)
+	return err == nil
 }
 
 // Expiry returns the time at which the first certificate of the material expires. It is zero

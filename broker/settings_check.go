@@ -1,0 +1,151 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// The controller decides on the settings of a broker, but only that broker knows its listeners and
+// can read its key stores. So the broker that gets the request checks it first. The request carries
+// the result to the controller, which refuses the resource after its own checks.
+
+// settingsRefusals has the reasons why the broker that got a request refuses its settings. An empty
+// reason refuses nothing. The nodes exchange it as JSON, so the names of the fields must stay.
+type settingsRefusals struct {
+	OneBroker  string `json:",omitempty"`
+	AllBrokers string `json:",omitempty"`
+}
+
+// maxRefusal is the longest reason in bytes. With its escapes in JSON it must fit into maxOrigin.
+const maxRefusal = 2000
+
+func (r *settingsRefusals) of(oneBroker bool) *string {
+	if oneBroker {
+		return &r.OneBroker
+	}
+	return &r.AllBrokers
+}
+
+// addTo returns rules that also give these refusals. r may be nil.
+func (r *settingsRefusals) addTo(rules *meta.Rules) *meta.Rules {
+	if r == nil {
+		return rules
+	}
+	with := *rules
+	with.CheckBroker = func(set map[string]string, oneBroker bool) error {
+		err := rules.CheckBroker(set, oneBroker)
+		if reason := *r.of(oneBroker); err == nil && reason != "" {
+			return errors.New(reason)
+		}
+		return err
+	}
+	return &with
+}
+
+// checkSettingsFirst checks the settings of brokers in a client's request on a worker, and serves
+// the request afterwards. It returns false if the request has nothing to check. It must be called
+// on the event loop, before Frame returns.
+func (n *Node) checkSettingsFirst(c *call, a *api) bool {
+	if c.client.node || c.refusals != nil || !c.sees(meta.OpAlterConfigs, meta.ACLCluster, meta.ClusterName) {
+		return false
+	}
+	changes := brokerChanges(c)
+	if len(changes) == 0 {
+		return false
+	}
+	c.keep()
+	c.refusals = new(settingsRefusals)
+	conn := c.conn
+	conn.Hold()
+	n.workers.files.Go(func() {
+		for i := range changes {
+			if reason := c.refusals.of(changes[i].Resource.Name != ""); *reason == "" {
+				if err := n.checkSettings(&changes[i]); err != nil {
+					*reason = strings.ToValidUTF8(fmt.Sprintf("%.*s", maxRefusal, err), "?")
+				}
+			}
+		}
+		conn.Post(func() {
+			conn.Unhold()
+			n.serve(c, a)
+		})
+	})
+	return true
+}
+
+// brokerChanges returns the changes of brokers in a request that the controller may accept. The
+// handler reports a request that cannot be decoded.
+func brokerChanges(c *call) (changes []meta.ResourceChange) {
+	if c.header.Key == wire.KeyAlterConfigs {
+		if req := new(wire.AlterConfigsRequest); req.Decode(c.header.Version, c.body) == nil {
+			changes = replacementsOf(req)
+		}
+	} else if req := new(wire.IncrementalAlterConfigsRequest); req.Decode(c.header.Version, c.body) == nil {
+		for i := range req.Resources {
+			changes = append(changes, changeOf(&req.Resources[i]))
+		}
+	}
+	return slices.DeleteFunc(changes, func(one meta.ResourceChange) bool { return one.Resource.Type != meta.BrokerResource })
+}
+
+// checkSettings returns an error if a change would not have its effect on this broker. Settings
+// that the change does not name are not checked, so that an old mistake prevents no other change.
+func (n *Node) checkSettings(change *meta.ResourceChange) error {
+	if id, err := strconv.ParseInt(change.Resource.Name, 10, 32); err == nil && int32(id) != n.id {
+		for _, one := range change.Changes {
+			if one.Op != meta.DeleteConfig && config.OfSecurity(one.Name) {
+				return fmt.Errorf("Unexpected broker id, expected %d, but received %d: only that broker can check %s", n.id, id, one.Name)
+			}
+		}
+		return nil
+	}
+	im := n.image()
+	mine, all := im.BrokerConfig(n.id)
+	before := config.WithDynamic(n.config, mine, all)
+	var refusal error
+	rules := *n.member.Rules()
+	rules.CheckBroker = func(set map[string]string, oneBroker bool) error {
+		was, after := all, config.WithDynamic(n.config, mine, set)
+		if oneBroker {
+			was, after = mine, config.WithDynamic(n.config, set, all)
+		}
+		if refusal = before.CheckDynamic(set, oneBroker); refusal == nil {
+			refusal = n.checkEffects(change, was, set, after)
+		}
+		if refusal == nil && oneBroker {
+			refusal = n.checkTLS(before, after, change.Changes)
+		}
+		return refusal
+	}
+	meta.AlterConfigs(im, []meta.ResourceChange{*change}, n.id, &rules) // the controller finds its other errors, too
+	return refusal
+}
+
+// checkEffects checks the settings that a change gives a new value. was and set are those of the
+// resource before and after the change.
+func (n *Node) checkEffects(change *meta.ResourceChange, was, set map[string]string, after *config.Config) error {
+	const mostWarnings = 10
+	warnings := 0
+	for _, one := range change.Changes {
+		text, has := set[one.Name]
+		if old, had := was[one.Name]; !has || had && old == text && change.Replace {
+			continue
+		}
+		warning, err := config.CheckEffect(after, one.Name, text)
+		if err != nil {
+			return err
+		}
+		if warning != "" && warnings < mostWarnings {
+			warnings++
+			n.log.Warn("a client sets a setting that has no effect", "name", fmt.Sprintf("%.200s", one.Name), "reason", warning)
+		}
+	}
+	return nil
+}
