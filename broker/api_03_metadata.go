@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/meta"
@@ -304,8 +305,7 @@ func (n *Node) damagedAlone(t *meta.Topic, index int32) bool {
 }
 
 // advertised returns the address of a broker for the client of a connection. It is the broker's
-// address on the same listener. If the broker advertises none, it is the address that the client
-// has reached.
+// address on the same listener. Only a node that runs alone registers without a host.
 func (n *Node) advertised(b *meta.Broker, conn *netio.Conn) (host string, port int32, ok bool) {
 	e := b.Endpoint(conn.Listener())
 	if e == nil {
@@ -314,6 +314,5 @@ func (n *Node) advertised(b *meta.Broker, conn *netio.Conn) (host string, port i
 	if e.Host != "" {
 		return e.Host, int32(e.Port), true
 	}
-	reached := conn.LocalAddr()
-	return reached.Addr().Unmap().String(), int32(reached.Port()), true
+	return n.reachedHost(conn), int32(cmp.Or(e.Port, int(conn.LocalAddr().Port()))), true
 }

@@ -16,7 +16,7 @@ const (
 var Broker = []Setting{
 	{Name: "add.partitions.to.txn.retry.backoff.max.ms", Type: Int, Default: "100", Min: 0, Max: maxInt, Doc: "Longest pause between tries to add a partition to a transaction on behalf of the broker."},
 	{Name: "add.partitions.to.txn.retry.backoff.ms", Type: Int, Default: "20", Min: 1, Max: maxInt, Doc: "First pause between tries to add a partition to a transaction on behalf of the broker."},
-	{Name: "advertised.listeners", Type: List, Null: true, Doc: "Addresses that clients are told to connect to; when it is not set, each client is told the address it has reached."},
+	{Name: "advertised.listeners", Type: List, Null: true, Doc: "Addresses that clients are told to connect to; when it is not set, each client is told the host name in listeners, or else the address it has reached."},
 	{Name: "alter.config.policy.class.name", Type: Class, Null: true, Support: Refused, Why: "Java classes cannot be loaded", Doc: "Java class that decides which configuration changes are allowed."},
 	{Name: "alter.log.dirs.replication.quota.window.num", Type: Int, Default: "11", Min: 1, Max: maxInt, Support: NoEffect, Doc: "How many windows the rate of moves between log directories is averaged over."},
 	{Name: "alter.log.dirs.replication.quota.window.size.seconds", Type: Int, Default: "1", Min: 1, Max: maxInt, Support: NoEffect, Doc: "Length of one window for the rate of moves between log directories."},
