@@ -4,12 +4,18 @@
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .
-RUN make build licenses OUT=/out && mv bin/millrace /out/ && mkdir -p /out/data /out/tmp
+RUN make build licenses OUT=/out && mv bin/millrace /out/ && cd /out && \
+    mkdir -p data kafka/data bitnami/kafka/data tmp/kraft-combined-logs tmp/kafka-logs
 
 FROM scratch
 COPY --from=build /out/millrace /millrace
 COPY --from=build /out/licenses.txt /licenses.txt
 COPY --from=build --chown=65532:65532 /out/data /var/lib/millrace
+# Compose files for other images mount their volumes at these paths. A new volume gets the owner of
+# the folder in the image.
+COPY --from=build --chown=65532:65532 /out/kafka /var/lib/kafka
+COPY --from=build --chown=65532:65532 /out/bitnami /bitnami
+COPY --from=build --chown=65532:65532 /out/data /data
 COPY --from=build --chown=65532:65532 /out/tmp /tmp
 ENV MILLRACE_CONTAINER=true
 USER 65532:65532

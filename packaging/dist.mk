@@ -55,7 +55,7 @@ image: $(addprefix image-,$(linux)) | $(filter dist,$(MAKECMDGOALS)) ## images f
 image-%: binary-linux-% licenses
 	@.ci/need buildah
 	@packaging/shell.sh $* dist/image/$*/shell
-	@rm -rf dist/image/$*/files; mkdir -p dist/image/$*/files/out/{data,tmp}; cp dist/linux-$*/millrace dist/licenses.txt dist/image/$*/files/out/
+	@rm -rf dist/image/$*/files; mkdir -p dist/image/$*/files/out/{data,kafka/data,bitnami/kafka/data,tmp/kraft-combined-logs,tmp/kafka-logs}; cp dist/linux-$*/millrace dist/licenses.txt dist/image/$*/files/out/
 	@packaging/image.sh $* millrace dist/millrace-image-$*.tar --build-context build=dist/image/$*/files .
 	@packaging/image.sh $* millrace-testcontainers dist/millrace-testcontainers-$*.tar --build-context shell=dist/image/$*/shell --build-context millrace=dist/image/$*/files packaging/testcontainers
 

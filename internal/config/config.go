@@ -111,10 +111,11 @@ type value struct {
 // goroutines. A reader sees one complete state. The getters look up the name and parse the value at
 // each call, so code that runs per request keeps the result.
 type Config struct {
-	state    atomic.Pointer[state]
-	changing sync.Mutex // held by the one writer
-	file     string
-	warnings []string
+	state      atomic.Pointer[state]
+	changing   sync.Mutex // held by the one writer
+	file       string
+	warnings   []string
+	firstUsers []FirstUser
 }
 
 // state is immutable after it is published.

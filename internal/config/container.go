@@ -1,7 +1,8 @@
 package config
 
 import (
-	"os"
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -16,72 +17,88 @@ const MountedFile = "/mnt/shared/config/server.properties"
 // and its user decides which ports others can reach.
 var inContainer = map[string]string{
 	"listeners":               "PLAINTEXT://:9092",
-	"log.dirs":                "/var/lib/millrace",
+	"log.dirs":                ownVolume,
 	"millrace.admin.listener": ":9644",
 	"millrace.allow.insecure": "true",
 }
 
 // LoadContainer does the same as Load for a broker in a container. The variables KAFKA_* set
-// properties, as in the image of Apache Kafka. They are stronger than the file and weaker than the
-// overrides. Without a name of a file it reads MountedFile, if that exists.
+// properties, as in the images of Apache Kafka, Confluent and Bitnami. They are stronger than the
+// file and weaker than the overrides. Without a name of a file it reads MountedFile or Bitnami's
+// file, if one exists.
 func LoadContainer(file string, environ, overrides []string) (*Config, error) {
 	return LoadContainerWith(nil, file, environ, overrides)
 }
 
 // LoadContainerWith does the same as LoadContainer with other defaults for some settings.
 func LoadContainerWith(defaults map[string]string, file string, environ, overrides []string) (*Config, error) {
-	if file == "" {
-		if _, err := os.Stat(MountedFile); err == nil {
-			file = MountedFile
-		}
+	_, c, err := loadContainer(newEnvironment("", environ), defaults, file, overrides)
+	return c, err
+}
+
+// PeekContainer returns the configuration of a container without checking it, for its health check.
+// The settings may be valid only with the flags of the server, which another process does not know.
+// The listeners are missing if they are invalid.
+func PeekContainer(file string, environ []string) (*Config, error) {
+	l, c, err := loadContainer(newEnvironment("", environ), nil, file, nil)
+	if err == nil || l == nil {
+		return c, err
 	}
+	c = new(Config)
+	c.state.Store(l.preview())
+	return c, nil
+}
+
+// loadContainer returns the loader, too, unless the file cannot be read.
+func loadContainer(e environment, defaults map[string]string, file string, overrides []string) (*loader, *Config, error) {
+	file = cmp.Or(file, firstFile(e.path(MountedFile)), e.bitnamiFile("server.properties"))
 	all := []map[string]string{inContainer, defaults}
 	if file == "" {
 		all = slices.Insert(all, 0, withoutFile)
 	}
 	l := newLoader(all...)
-	l.container, l.variables = true, kafkaVariables(environ)
+	l.container, l.env = true, e
+	l.readBitnamiSecrets()
 	var properties []property
 	if file != "" {
 		text, err := textfile.Read(file)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		properties = l.parse(file, text)
 	}
-	return l.load(file, properties, overrides)
+	c, err := l.load(file, properties, overrides)
+	return l, c, err
 }
 
-// variable is an environment variable that sets a property.
-type variable struct{ name, key, value string }
-
-// notProperties has the variables KAFKA_* that Apache Kafka's image uses for other purposes.
-var notProperties = []string{"KAFKA_VERSION", "KAFKA_HEAP_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS", "KAFKA_JMX_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS",
-	"KAFKA_GC_LOG_OPTS", "KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS", "KAFKA_TOOLS_LOG4J_LOGLEVEL", "KAFKA_JMX_HOSTNAME", "KAFKA_JMX_PORT"}
-
-// kafkaVariables returns the properties in the environment, sorted by variable. The names follow
-// the rules of Apache Kafka's image: KAFKA_AB_C is ab.c, KAFKA_AB__C is ab_c, and KAFKA_AB___C is
-// ab-c.
-func kafkaVariables(environ []string) (list []variable) {
-	for _, v := range environ {
-		name, text, _ := strings.Cut(v, "=")
-		key, ok := strings.CutPrefix(name, "KAFKA_")
-		if !ok || key == "" || slices.Contains(notProperties, name) || ofKubernetes(key, text) {
-			continue
-		}
-		key = strings.ReplaceAll(strings.ToLower(key), "_", ".")
-		key = strings.ReplaceAll(key, "...", "-")
-		key = strings.ReplaceAll(key, "..", "_")
-		list = append(list, variable{name, key, text})
+// completeContainer does what the start scripts of the images do after they have set the properties.
+func (l *loader) completeContainer() {
+	l.chooseDataDir()
+	l.deriveListeners()
+	if l.preview().uses(Listener.TLS) {
+		l.readSecrets()
 	}
-	slices.SortFunc(list, func(a, b variable) int { return strings.Compare(a.name, b.name) })
-	return list
+	jaas := l.env.jaasPath()
+	if l.env.isBitnami() {
+		l.completeBitnami()
+		jaas = cmp.Or(l.env.copiedByBitnami(jaas), l.env.bitnamiFile("kafka_jaas.conf"))
+		l.addBitnamiUsers(jaas != "")
+	}
+	l.readJAASFile(jaas)
+	l.protectReplication()
 }
 
-// ofKubernetes reports whether Kubernetes has set the variable. It sets KAFKA_SERVICE_HOST,
-// KAFKA_PORT=tcp://10.0.0.1:9092 and more in every pod beside a service that is named kafka.
-func ofKubernetes(key, text string) bool {
-	return strings.HasPrefix(key, "SERVICE_") || strings.HasPrefix(text, "tcp://") || strings.HasPrefix(key, "PORT_")
+// preview returns the state that the settings give so far, in spite of mistakes.
+func (l *loader) preview() *state {
+	scratch := loader{set: maps.Clone(l.set)}
+	return scratch.finish()
+}
+
+// setDefault gives a value to a setting that has none. where appears in messages.
+func (l *loader) setDefault(name, text, where string) {
+	if _, set := l.set[name]; !set && text != "" {
+		l.set[name] = value{text, where, Default}
+	}
 }
 
 // deriveListeners opens the ports of advertised.listeners on all addresses, if listeners is not

@@ -13,8 +13,8 @@ func TestVariablesOfContainersSetProperties(t *testing.T) {
 	environ := []string{"PATH=/", "KAFKA_NUM_PARTITIONS=7", "KAFKA_AB_C=1", "KAFKA_AB__C=2", "KAFKA_AB___C=3", "KAFKA_HEAP_OPTS=-Xmx1g", "KAFKA_=x", "MY_KAFKA_X=1",
 		"KAFKA_log_dirs=/a=b", "KAFKA_PORT=tcp://10.0.0.1:9092", "KAFKA_SERVICE_HOST=10.0.0.1", "KAFKA_PORT_9092_TCP_ADDR=10.0.0.1"}
 	var got []string
-	for _, v := range kafkaVariables(environ) {
-		got = append(got, v.key+"="+v.value)
+	for _, v := range newEnvironment("", environ).properties() {
+		got = append(got, v.key+"="+v.text)
 	}
 	if want := []string{"ab.c=1", "ab_c=2", "ab-c=3", "num.partitions=7", "log.dirs=/a=b"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -198,7 +198,7 @@ func (l *loader) listeners(st *state, get func(string) string) {
 		}
 	}
 	st.advertised = slices.DeleteFunc(st.advertised, func(o Listener) bool {
-		if o.Name == st.controller.Name {
+		if o.Name == st.controller.Name && o.Host != "" { // without a host the node finds its address
 			st.advertisedController = o
 		}
 		return slices.Contains(controllers, o.Name)

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -28,14 +29,18 @@ func Load(file string, overrides []string) (*Config, error) { return LoadWith(ni
 
 // LoadWith does the same as Load with other defaults for some settings.
 func LoadWith(defaults map[string]string, file string, overrides []string) (*Config, error) {
+	env := newEnvironment("", os.Environ())
 	if file == "" {
-		return newLoader(withoutFile, defaults).load("", nil, overrides)
+		l := newLoader(withoutFile, defaults)
+		l.env = env
+		return l.load("", nil, overrides)
 	}
 	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
 	}
 	l := newLoader(defaults)
+	l.env = env
 	return l.load(file, l.parse(file, text), overrides)
 }
 
@@ -79,9 +84,8 @@ func (l *loader) parse(name, text string) []property {
 	return properties
 }
 
-func (l *loader) load(file string, properties []property, overrides []string) (*Config, error) {
-	const strictness = "millrace.unknown.config"
-	var list []setText // in the order in which they apply
+// settingsOf returns the properties of a file with their places.
+func (l *loader) settingsOf(file string, properties []property) (list []setText) {
 	seen := map[string]int{}
 	for _, p := range properties {
 		where := fmt.Sprintf("%s:%d", file, p.line)
@@ -91,8 +95,14 @@ func (l *loader) load(file string, properties []property, overrides []string) (*
 		seen[p.key] = p.line
 		list = append(list, setText{key: p.key, text: p.value, where: where})
 	}
-	for _, v := range l.variables {
-		list = append(list, setText{key: v.key, text: v.value, where: v.name, variable: true})
+	return list
+}
+
+func (l *loader) load(file string, properties []property, overrides []string) (*Config, error) {
+	const strictness = "millrace.unknown.config"
+	list := l.settingsOf(file, properties) // in the order in which they apply
+	if l.container {
+		list = l.addVariables(list)
 	}
 	for _, o := range overrides {
 		name, text, ok := strings.Cut(o, "=")
@@ -105,7 +115,7 @@ func (l *loader) load(file string, properties []property, overrides []string) (*
 	// millrace.unknown.config applies to the whole file, so it is read before the other settings.
 	lenient := false
 	for _, v := range list {
-		if v.key == strictness && !v.variable {
+		if v.key == strictness {
 			lenient = strings.TrimSpace(v.text) == "warn"
 		}
 	}
@@ -119,9 +129,15 @@ func (l *loader) load(file string, properties []property, overrides []string) (*
 	}
 	l.lenient = lenient
 	if l.container {
-		l.deriveListeners()
+		l.completeContainer()
+	} else {
+		l.readJAASFile(l.env.jaasPath())
 	}
 	st := l.finish()
+	l.warnOfOuterBlanks(st)
+	if !lenient {
+		l.refuseMissingProtection(st, list)
+	}
 	if err := l.err(); err != nil {
 		return nil, err
 	}
@@ -131,7 +147,7 @@ func (l *loader) load(file string, properties []property, overrides []string) (*
 	for _, i := range l.ignored {
 		l.warnings = append(l.warnings, i.String())
 	}
-	c := &Config{file: file, warnings: l.warnings}
+	c := &Config{file: file, warnings: l.warnings, firstUsers: l.firstUsers}
 	c.state.Store(st)
 	return c, nil
 }
@@ -151,8 +167,9 @@ type loader struct {
 	warnings []string
 	ignored  []ignored
 
-	container bool
-	variables []variable // of the container's environment
+	container  bool
+	env        environment // empty for a program that runs a node by itself
+	firstUsers []FirstUser
 }
 
 func (l *loader) err() error { return errors.Join(l.errs...) }
@@ -166,6 +183,16 @@ func (l *loader) fail(name, format string, args ...any) {
 	// Keeps the message on one line.
 	message := strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", `\n`)
 	l.errs = append(l.errs, fmt.Errorf("%s: %s: %s", where, name, message))
+}
+
+// failAt records a mistake in a variable.
+func (l *loader) failAt(variable, format string, args ...any) {
+	l.errs = append(l.errs, fmt.Errorf("%s: %s", printable(variable), fmt.Sprintf(format, args...)))
+}
+
+// warn records a message for the user.
+func (l *loader) warn(format string, args ...any) {
+	l.warnings = append(l.warnings, fmt.Sprintf(format, args...))
 }
 
 // put checks a value and stores it.

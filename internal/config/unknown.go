@@ -47,6 +47,9 @@ var oldAddressNames = []string{"port", "host.name", "advertised.host.name", "adv
 // timestampDifference was the limit for both directions until Kafka 4.0.
 const timestampDifference = "log.message.timestamp.difference.max.ms"
 
+// noSuchSetting is the reason for a name that is not similar to any setting.
+const noSuchSetting = "Kafka brokers have no such setting"
+
 // explainUnknown returns a message for a name that is not in the table of settings: either a
 // mistake, or the reason why the name has no effect. Both are empty for names that finish handles.
 func explainUnknown(name string) (mistake, why string) {
@@ -72,7 +75,7 @@ func explainUnknown(name string) (mistake, why string) {
 	if names := similarNames(name); names != nil {
 		return fmt.Sprintf("unknown setting; did you mean %s?", strings.Join(names, " or ")), ""
 	}
-	return "", "Kafka brokers have no such setting"
+	return "", noSuchSetting
 }
 
 // similarNames returns the settings that share the most words with a name. They must have at least

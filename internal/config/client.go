@@ -1,0 +1,62 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/textfile"
+)
+
+// clientPrefixes begin the names of the settings that say how a client connects.
+var clientPrefixes = []string{"bootstrap.", "security.", "sasl.", "ssl."}
+
+// ReadClient returns the settings for the connection from a file of a Kafka client. It reads the file
+// as that of a server, with its config providers. No warning contains a value.
+func ReadClient(file string) (set map[string]string, warnings []string, err error) {
+	text, err := textfile.Read(file)
+	if err != nil {
+		return nil, nil, err
+	}
+	l := newLoader()
+	list := l.settingsOf(file, l.parse(file, text))
+	// Other settings may refer to secrets that only the application can read.
+	list = slices.DeleteFunc(list, func(v setText) bool {
+		return !strings.HasPrefix(v.key, "config.providers") && !slices.ContainsFunc(clientPrefixes, func(prefix string) bool { return strings.HasPrefix(v.key, prefix) })
+	})
+	l.resolve(list)
+	set = map[string]string{}
+	for _, v := range list {
+		l.errs = append(l.errs, v.mistake)
+		if reference.MatchString(v.text) {
+			warnings = append(warnings, fmt.Sprintf("%s: %s: it seems to have a placeholder that was not replaced; name its provider in config.providers", v.where, printable(v.key)))
+		}
+		set[v.key] = strings.TrimSpace(v.text)
+	}
+	return set, warnings, errors.Join(l.errs...)
+}
+
+// BootstrapServers returns the addresses in bootstrap.servers. As Kafka's clients do, it drops a
+// prefix such as PLAINTEXT://.
+func BootstrapServers(set map[string]string) []string {
+	addresses := splitList(set["bootstrap.servers"])
+	for i, address := range addresses {
+		if _, rest, ok := strings.Cut(address, "://"); ok {
+			addresses[i] = rest
+		}
+	}
+	return addresses
+}
+
+// ClientLogin returns the login module for a mechanism from the section KafkaClient of the JAAS file
+// that KAFKA_OPTS names. It returns nil if the environment names no file.
+func ClientLogin(mechanism string) (*sasl.JAAS, error) {
+	e := newEnvironment("", os.Environ())
+	if path := e.jaasPath(); path != "" {
+		return e.jaasLogin(path, mechanism, "KafkaClient")
+	}
+	return nil, nil
+}
