@@ -28,7 +28,7 @@ func addTargetFlags(c *cobra.Command) *targetFlags {
 	t := &targetFlags{}
 	f := c.Flags()
 	end := group(c, groupTarget)
-	addBrokers(c, &t.client.brokers, nil, "a running broker, HOST:PORT,HOST:PORT (default: start a temporary broker)")
+	t.client.brokersFlag = addBrokers(c, &t.client.brokers, nil, "a running broker, HOST:PORT,HOST:PORT (default: start a temporary broker)")
 	addSpan(c, &t.client.timeout, "timeout", 15*time.Second, "longest wait for the first answer")
 	f.IntSliceVar(&t.pids, "pid", nil, "processes of the broker, to measure their resource usage (default: found by its port on this machine)")
 	f.StringVar(&t.durability, "durability", "fsync", "millrace.durability of the temporary broker: fsync, replicated or os")
@@ -58,6 +58,9 @@ func (t *targetFlags) with(c *cobra.Command, f func(context.Context, bench.Targe
 	if err != nil {
 		return err
 	}
+	if err := t.client.readBrokers(); err != nil {
+		return err
+	}
 	if len(t.client.brokers) == 0 {
 		return t.withOwn(c, where, f)
 	}
@@ -68,6 +71,8 @@ func (t *targetFlags) with(c *cobra.Command, f func(context.Context, bench.Targe
 	}
 	if fromEnvironment(t.client.brokers) {
 		tell("note: measuring %s, from MILLRACE_BROKERS", strings.Join(t.client.brokers, ","))
+	} else if !t.client.brokersFlag.Changed {
+		tell("note: measuring %s, from %s", strings.Join(t.client.brokers, ","), t.client.security.file)
 	}
 	target := bench.Target{Name: t.client.brokers[0], Brokers: t.client.brokers, Pids: t.pids}
 	if err := t.client.locate(c.Context(), &target); err != nil {

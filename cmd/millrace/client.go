@@ -14,13 +14,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/config"
 )
 
 // clientFlags are the flags of every command that connects to a broker.
 type clientFlags struct {
-	brokers  []string
-	timeout  time.Duration
-	security securityFlags
+	brokers []string
+	// brokersFlag is the flag -b. If the user has not set it, bootstrap.servers of --command-config
+	// applies. It is nil if the command itself has chosen the brokers.
+	brokersFlag *pflag.Flag
+	timeout     time.Duration
+	security    securityFlags
 	// secured is the result of security.read. It is kept, because the user may have typed the
 	// password.
 	secured *security
@@ -28,7 +33,7 @@ type clientFlags struct {
 
 func addClientFlags(c *cobra.Command, timeout time.Duration) *clientFlags {
 	f := &clientFlags{}
-	addBrokers(c, &f.brokers, []string{"127.0.0.1:9092"}, "bootstrap servers, HOST:PORT,HOST:PORT; also --bootstrap-server")
+	f.brokersFlag = addBrokers(c, &f.brokers, []string{"127.0.0.1:9092"}, "bootstrap servers, HOST:PORT,HOST:PORT; also --bootstrap-server")
 	addSecurityFlags(c, &f.security)
 	addSpan(c, &f.timeout, "timeout", timeout, "longest wait for an answer")
 	completeFlag(c, "timeout", nothing)
@@ -36,7 +41,7 @@ func addClientFlags(c *cobra.Command, timeout time.Duration) *clientFlags {
 }
 
 // addBrokers adds the flag -b. Its other name is --bootstrap-server, as in other tools.
-func addBrokers(c *cobra.Command, brokers *[]string, usual []string, help string) {
+func addBrokers(c *cobra.Command, brokers *[]string, usual []string, help string) *pflag.Flag {
 	c.Flags().StringSliceVarP(brokers, "brokers", "b", usual, help)
 	c.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "bootstrap-server" {
@@ -45,6 +50,20 @@ func addBrokers(c *cobra.Command, brokers *[]string, usual []string, help string
 		return pflag.NormalizedName(name)
 	})
 	completeFlag(c, "brokers", nothing)
+	return c.Flags().Lookup("brokers")
+}
+
+// readBrokers takes the brokers from the file of --command-config, unless -b or its variable names
+// them.
+func (f *clientFlags) readBrokers() error {
+	if f.brokersFlag == nil || f.brokersFlag.Changed {
+		return nil
+	}
+	set, err := f.security.readFile()
+	if addresses := config.BootstrapServers(set); len(addresses) > 0 {
+		f.brokers = addresses
+	}
+	return err
 }
 
 // connect returns a client after a broker has answered, so that a wrong address is reported at
@@ -52,6 +71,9 @@ func addBrokers(c *cobra.Command, brokers *[]string, usual []string, help string
 func (f *clientFlags) connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
 	if f.timeout <= 0 {
 		return nil, &failure{exitUsage, "usage", fmt.Sprintf("--timeout %s: must be more than 0", f.timeout), "for example --timeout 15s"}
+	}
+	if err := f.readBrokers(); err != nil {
+		return nil, err
 	}
 	if err := f.checkBrokers(); err != nil {
 		return nil, err
@@ -106,16 +128,20 @@ func (f *clientFlags) checkBrokers() error {
 	if len(f.brokers) == 0 {
 		return wrong("--brokers is empty")
 	}
+	origin := "--brokers"
+	if f.brokersFlag != nil && !f.brokersFlag.Changed {
+		origin = f.security.file + ": bootstrap.servers"
+	}
 	for _, address := range f.brokers {
 		host, text, err := net.SplitHostPort(address)
 		if err != nil { // without a port the client uses port 9092
 			host, text = address, "9092"
 		}
 		if port, err := strconv.Atoi(text); err != nil || port < 1 || port > 65535 {
-			return wrong(fmt.Sprintf("--brokers %s: the port is not a number from 1 to 65535", address))
+			return wrong(fmt.Sprintf("%s %s: the port is not a number from 1 to 65535", origin, address))
 		}
 		if host == "" || strings.ContainsAny(host, " /\t\n") {
-			return wrong(fmt.Sprintf("--brokers %s: the host is missing or not valid", address))
+			return wrong(fmt.Sprintf("%s %s: the host is missing or not valid", origin, address))
 		}
 	}
 	return nil

@@ -104,7 +104,7 @@ func ask(c *cobra.Command, from source, args []string, word string) []string {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	flags := clientFlags{brokers: brokers, timeout: patience, security: securityOf(c)}
+	flags := clientFlags{brokers: brokers, brokersFlag: c.Flags().Lookup("brokers"), timeout: patience, security: securityOf(c)}
 	cl, err := flags.dial(ctx)
 	if err != nil {
 		return nil

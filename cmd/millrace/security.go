@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -35,6 +36,8 @@ type securityFlags struct {
 	tls                           bool
 	ca, cert, key                 string
 	silent                        bool // do not ask for a password
+	// settings has the content of file after the first call of readFile. A pipe can be read only once.
+	settings map[string]string
 }
 
 const (
@@ -45,7 +48,7 @@ const (
 
 func addSecurityFlags(c *cobra.Command, s *securityFlags) {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	flags.StringVar(&s.file, "command-config", "", "`FILE` with the settings of a Kafka client: security.protocol, sasl.*, ssl.*")
+	flags.StringVar(&s.file, "command-config", "", "`FILE` with the settings of a Kafka client: bootstrap.servers, security.protocol, sasl.*, ssl.*")
 	flags.StringVar(&s.user, "sasl-user", "", "`USER` to log in as; the password comes from "+passwordVariable+", --sasl-password-file or the terminal")
 	flags.StringVar(&s.passwordFile, "sasl-password-file", "", "`FILE` with the password")
 	flags.StringVar(&s.mechanism, "sasl-mechanism", "", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER (default: SCRAM, as the broker offers it)")
@@ -82,17 +85,31 @@ type security struct {
 	secret    sasl.Secret // password or token
 }
 
-// read reads the files, the environment and perhaps the terminal.
-func (s *securityFlags) read() (*security, error) {
-	set := map[string]string{}
-	if s.file != "" {
-		text, err := textfile.Read(s.file)
-		if err == nil {
-			set, err = config.Properties(text)
-		}
+// readFile returns a copy of the settings in the file of --command-config.
+func (s *securityFlags) readFile() (map[string]string, error) {
+	if s.file == "" {
+		return map[string]string{}, nil
+	}
+	if s.settings == nil {
+		set, warnings, err := config.ReadClient(s.file)
 		if err != nil {
 			return nil, wrongSecurity("--command-config: %v", err)
 		}
+		for _, warning := range warnings {
+			if !s.silent {
+				tell("warning: %s", warning)
+			}
+		}
+		s.settings = set
+	}
+	return maps.Clone(s.settings), nil
+}
+
+// read reads the files, the environment and perhaps the terminal.
+func (s *securityFlags) read() (*security, error) {
+	set, err := s.readFile()
+	if err != nil {
+		return nil, err
 	}
 	security := &security{}
 	if err := security.fromProperties(set); err != nil {
@@ -108,7 +125,6 @@ func (s *securityFlags) read() (*security, error) {
 			}
 			return "https"
 		}
-		var err error
 		if security.tls, err = certs.ReadOutgoing(get); err != nil {
 			return nil, wrongSecurity("%v", err)
 		}
@@ -178,7 +194,7 @@ func (s *security) fromProperties(set map[string]string) error {
 	case !strings.HasPrefix(protocol, "SASL_"):
 		return nil
 	}
-	s.login, s.mechanism = true, strings.TrimSpace(set["sasl.mechanism"])
+	s.login, s.mechanism = true, strings.ToUpper(set["sasl.mechanism"])
 	if s.mechanism == "" {
 		return errors.New("sasl.mechanism is missing; Kafka's default, GSSAPI, is not supported")
 	}
@@ -204,6 +220,15 @@ func (s *securityFlags) readLogin(to *security) error {
 		to.mechanism = strings.ToUpper(s.mechanism)
 	}
 	to.login = to.login || s.user != "" || s.mechanism != ""
+	if to.login && to.user == "" && to.mechanism != sasl.OAuthBearer && slices.Contains(sasl.Mechanisms, to.mechanism) {
+		login, err := config.ClientLogin(to.mechanism)
+		if err != nil {
+			return wrongSecurity("the JAAS file of KAFKA_OPTS: %v", err)
+		}
+		if login != nil {
+			to.user, to.secret = string(login.Get("username")), login.Get("password")
+		}
+	}
 	switch {
 	case !to.login:
 		return nil
