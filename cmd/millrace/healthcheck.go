@@ -2,16 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"net"
 	"os"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/millrace/millrace/internal/config"
 )
 
 type healthDocument struct {
@@ -28,6 +25,8 @@ func newHealthcheck() *cobra.Command {
 		Short: "Check that a broker answers and knows its controller; for container probes",
 		Long: `Ask a broker as a client does. The exit code is 0 if the broker answers and knows its controller, else 3.
 
+With --container it needs no login: if the listeners demand TLS or SASL, it asks the admin listener of the container.
+
 HTTP probes use the admin listener instead (millrace.admin.listener, default 127.0.0.1:9644). /livez returns 200 while the
 process serves requests. /readyz returns 503 with the reason while the broker starts or stops, and while its log directory is
 offline.`,
@@ -39,57 +38,53 @@ offline.`,
 	container := c.Flags().Bool("container", false, "check the broker of this container, at the port that its variables KAFKA_* set")
 	output := addOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		unhealthy := func(message string) error {
-			return &failure{exitUnhealthy, "unhealthy", "unhealthy: " + message, ""}
-		}
-		var options []kgo.Opt
+		var health *healthDocument
+		var err error
 		if *container && !c.Flags().Changed("brokers") {
-			address, err := addressInContainer()
-			if err != nil {
-				return unhealthy(err.Error())
-			}
-			flags.brokers = []string{address}
-			// The advertised addresses may be those of published ports, which only others can reach.
-			options = append(options, kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
-				return new(net.Dialer).DialContext(ctx, network, address)
-			}))
+			health, err = checkContainer(c.Context(), flags)
+		} else {
+			health, err = askBroker(c.Context(), flags)
 		}
-		cl, err := flags.dial(c.Context(), options...)
 		if err != nil {
-			return unhealthy(err.Error())
+			return &failure{exitUnhealthy, "unhealthy", "unhealthy: " + err.Error(), ""}
 		}
-		defer cl.Close()
-		m, err := cl.BrokerMetadata(c.Context())
+		health.Schema, health.Healthy = "millrace.healthcheck/v1", true
 		switch {
-		case err != nil:
-			return unhealthy(err.Error())
-		case len(m.Brokers) == 0:
-			return unhealthy("the metadata contains no broker")
+		case *output == "json":
+			return printJSON(os.Stdout, health)
+		case health.Brokers == 0:
+			_, err = fmt.Println("healthy: the listener answers; without the admin listener or a login the controller is not checked")
+		default:
+			_, err = fmt.Printf("healthy: cluster %s, %s, controller %d\n", health.ClusterID, counted(health.Brokers, "broker"), health.Controller)
 		}
-		controller, err := cl.controller(c.Context(), m)
-		// A client without permission to see the controller has still reached the broker.
-		if err != nil && explain(err).exit != exitDenied || err == nil && controller < 0 {
-			return unhealthy("no controller answers")
-		}
-		if *output == "json" {
-			return printJSON(os.Stdout, healthDocument{"millrace.healthcheck/v1", true, m.Cluster, controller, len(m.Brokers)})
-		}
-		_, err = fmt.Printf("healthy: cluster %s, %s, controller %d\n", m.Cluster, counted(len(m.Brokers), "broker"), controller)
 		return err
 	}
 	return c
 }
 
-// addressInContainer returns the address of the client listener of a server --container with the
-// same environment.
-func addressInContainer() (string, error) {
-	cfg, err := config.LoadContainer(os.Getenv("MILLRACE_CONFIG"), os.Environ(), nil)
+var errNoController = errors.New("no controller answers")
+
+// connectError says that no broker has accepted the client.
+type connectError struct{ error }
+
+// askBroker checks a broker with the requests of a client.
+func askBroker(ctx context.Context, flags *clientFlags, options ...kgo.Opt) (*healthDocument, error) {
+	cl, err := flags.dial(ctx, options...)
 	if err != nil {
-		return "", err
+		return nil, &connectError{err}
 	}
-	l := cfg.Listeners()[0]
-	if l.Everywhere() {
-		l.Host = "127.0.0.1"
+	defer cl.Close()
+	m, err := cl.BrokerMetadata(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(m.Brokers) == 0:
+		return nil, errors.New("the metadata contains no broker")
 	}
-	return net.JoinHostPort(l.Host, strconv.Itoa(l.Port)), nil
+	controller, err := cl.controller(ctx, m)
+	// A client without permission to see the controller has still reached the broker.
+	if err != nil && explain(err).exit != exitDenied || err == nil && controller < 0 {
+		return nil, errNoController
+	}
+	return &healthDocument{ClusterID: m.Cluster, Controller: controller, Brokers: len(m.Brokers)}, nil
 }
