@@ -57,7 +57,8 @@ var packages = []rule{
 	{0, "internal/certs", ""}, // private keys and certificates, names of clients
 	{1, "internal/join", ""},  // tokens and certificates for new nodes
 	{0, "internal/csvtext", ""},
-	{0, "internal/text", ""}, // numbers in the messages of commands
+	{0, "internal/text", ""},     // numbers in the messages of commands
+	{0, "internal/textfile", ""}, // encodings and line ends of the files that users write
 	{0, "internal/metric", ""},
 	{0, "internal/invariant", ""},
 	{0, "internal/vfs", ""},
