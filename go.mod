@@ -2,6 +2,9 @@ module github.com/millrace/millrace
 
 go 1.26.0
 
+// Java accepts certificates with a negative serial number, and some authorities have them.
+godebug x509negativeserial=1
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/cespare/xxhash/v2 v2.3.0

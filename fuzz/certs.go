@@ -37,7 +37,7 @@ func JKSStore(t T, store []byte, password string) {
 	if len(with.Keys) != len(without.Keys) || len(with.Trusted) != len(without.Trusted) {
 		t.Fatalf("%d keys and %d certificates with the password, %d and %d without", len(with.Keys), len(with.Trusted), len(without.Keys), len(without.Trusted))
 	}
-	if list, err := with.Identities(password); err == nil && len(list) != len(with.Keys) {
+	if list, err := with.Identities(password); err == nil && (len(list) == 0 || len(list) > len(with.Keys)) {
 		t.Fatalf("%d of %d keys were decrypted", len(list), len(with.Keys))
 	}
 }

@@ -2,7 +2,7 @@
 // configurations for TLS of them, and derives the name of a client from its certificate.
 //
 //	stores := certs.StoresOf(get)       // the ssl.keystore.* and ssl.truststore.* settings
-//	material, err := stores.Load()      // reads PEM, PKCS12 and JKS
+//	material, err := stores.Load()      // reads PEM, PKCS12, JKS and JCEKS
 //	config, err := certs.Server(get, material)
 //	name, ok := rules.Name(certs.Subject(certificate))
 //
@@ -21,10 +21,9 @@ import (
 	"hash"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
-
-	"software.sslmate.com/src/go-pkcs12"
 )
 
 // Stores says where the private key, the certificates and the trusted certificates are. The fields
@@ -50,7 +49,10 @@ func StoresOf(get func(key string) string) Stores {
 type Material struct {
 	Identities []tls.Certificate   // private keys with their chains; Leaf is set
 	Trusted    []*x509.Certificate // nil: the certificates that the system trusts
-	Sum        [sha256.Size]byte   // of everything that was read
+	// Skipped has the errors of the certificates in the truststore that cannot be parsed. They are
+	// not trusted.
+	Skipped []error
+	Sum     [sha256.Size]byte // of everything that was read
 }
 
 // HasKey reports whether the settings name a private key.
@@ -92,13 +94,13 @@ func (s *Stores) Load() (*Material, error) {
 	case s.TrustFile != "":
 		var b []byte
 		if b, err = read(s.TrustFile); err == nil {
-			m.Trusted, err = Trusted(b, s.TrustPassword)
+			m.Trusted, m.Skipped, err = readTrusted(b, s.TrustPassword)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("ssl.truststore.location: %s: %w", s.TrustFile, err)
 		}
 	case s.Trusted != "":
-		if m.Trusted, err = pemCertificates([]byte(s.Trusted)); err != nil {
+		if m.Trusted, m.Skipped, err = pemCertificates([]byte(s.Trusted)); err != nil {
 			return nil, fmt.Errorf("ssl.truststore.certificates: %w", err)
 		}
 	}
@@ -169,16 +171,13 @@ const (
 	unknownFormat format = iota
 	pemFormat
 	derFormat // PKCS12, or one certificate
-	jksFormat
-	jceksFormat
+	jksFormat // also JCEKS
 )
 
 func formatOf(b []byte) format {
 	switch {
-	case bytes.HasPrefix(b, []byte{0xfe, 0xed, 0xfe, 0xed}):
+	case bytes.HasPrefix(b, []byte{0xfe, 0xed, 0xfe, 0xed}), bytes.HasPrefix(b, []byte{0xce, 0xce, 0xce, 0xce}):
 		return jksFormat
-	case bytes.HasPrefix(b, []byte{0xce, 0xce, 0xce, 0xce}):
-		return jceksFormat
 	case bytes.Contains(plainText(b), []byte("-----BEGIN ")):
 		return pemFormat
 	case len(b) > 0 && b[0] == 0x30:
@@ -190,11 +189,11 @@ func formatOf(b []byte) format {
 var (
 	errFormat = errors.New("it is neither PEM nor PKCS12 nor JKS")
 	errEmpty  = errors.New("the file is empty")
-	errJCEKS  = errors.New("JCEKS stores are not supported; convert it with keytool -importkeystore -deststoretype PKCS12")
 	errNoKey  = errors.New("it has no private key")
 	errNoPass = errors.New("a PKCS12 store needs its password")
 
 	errNoCertificates = errors.New("it has no trusted certificates; add them with keytool -importcert")
+	errNotMarked      = errors.New("it has certificates that are not marked as trusted, as openssl writes them; Java ignores those, too: add them with keytool -importcert, or use a PEM file")
 )
 
 // Identities reads the private keys of a store with their chains.
@@ -212,67 +211,91 @@ func (s *Stores) Identities(b []byte) ([]tls.Certificate, error) {
 		}
 		return store.Identities(password)
 	case derFormat:
-		if s.KeyStorePassword == "" {
-			return nil, errNoPass
-		}
-		if err := checkStoreCost(b); err != nil {
+		store, err := parsePKCS12(b, s.KeyStorePassword)
+		if err != nil {
 			return nil, err
 		}
-		key, leaf, others, err := pkcs12.DecodeChain(b, s.KeyStorePassword)
-		if err != nil {
-			return nil, explainPKCS12(err)
-		}
-		one, err := identity(key, append([]*x509.Certificate{leaf}, others...))
-		return []tls.Certificate{one}, err
-	case jceksFormat:
-		return nil, errJCEKS
+		return store.identities(s.KeyPassword)
 	}
 	return nil, unreadable(b)
 }
 
+// maxKeys is the largest number of private keys in a store.
+const maxKeys = 1000
+
+// usableIdentities opens the keys of a store. It skips kinds of keys that TLS cannot use if there
+// are others. TLS takes the first key that suits the client, so the keys of authorities come last.
+func usableIdentities(count int, open func(i int) (tls.Certificate, error)) ([]tls.Certificate, error) {
+	if count > maxKeys {
+		return nil, fmt.Errorf("it has %d private keys; the limit is %d", count, maxKeys)
+	}
+	var servers, authorities []tls.Certificate
+	none := errNoKey
+	for i := range count {
+		switch one, err := open(i); {
+		case errors.Is(err, errKeyKind):
+			none = err
+		case err != nil:
+			return nil, err
+		case one.Leaf.IsCA:
+			authorities = append(authorities, one)
+		default:
+			servers = append(servers, one)
+		}
+	}
+	if len(servers)+len(authorities) == 0 {
+		return nil, none
+	}
+	return slices.Concat(servers, authorities), nil
+}
+
 // Trusted reads the certificates of a truststore.
 func Trusted(b []byte, password string) ([]*x509.Certificate, error) {
+	list, _, err := readTrusted(b, password)
+	return list, err
+}
+
+// readTrusted also returns the errors of the certificates that it skips. A bundle of authorities may
+// have old certificates that Java accepts and Go does not.
+func readTrusted(b []byte, password string) (list []*x509.Certificate, skipped []error, err error) {
 	switch formatOf(b) {
 	case pemFormat:
 		return pemCertificates(b)
 	case jksFormat:
 		store, err := ParseJKS(b, password)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		list := store.Trusted
+		list = store.Trusted
 		for _, key := range store.Keys { // Java trusts the certificate of each own key, too
 			list = append(list, key.Chain[:min(len(key.Chain), 1)]...)
 		}
-		if len(list) == 0 {
-			return nil, errNoCertificates
-		}
-		return list, nil
+		return someCertificates(list, store.skipped, errNoCertificates)
 	case derFormat:
 		if one, err := x509.ParseCertificate(b); err == nil {
-			return []*x509.Certificate{one}, nil
+			return []*x509.Certificate{one}, nil, nil
 		}
-		if password == "" {
-			return nil, errNoPass
-		}
-		if err := checkStoreCost(b); err != nil {
-			return nil, err
-		}
-		list, err := pkcs12.DecodeTrustStore(b, password)
+		store, err := parsePKCS12(b, password)
 		if err != nil {
-			if _, own, _, e := pkcs12.DecodeChain(b, password); e == nil { // Java trusts it, too
-				return []*x509.Certificate{own}, nil
-			}
-			return nil, explainPKCS12(err)
+			return nil, nil, err
 		}
-		if len(list) == 0 {
-			return nil, errNoCertificates
+		if list = store.trusted(); len(list) == 0 && len(store.certificates) > 0 {
+			return nil, nil, errNotMarked
 		}
-		return list, nil
-	case jceksFormat:
-		return nil, errJCEKS
+		return someCertificates(list, store.skipped, errNoCertificates)
 	}
-	return nil, unreadable(b)
+	return nil, nil, unreadable(b)
+}
+
+// someCertificates returns its arguments, or an error if the list is empty.
+func someCertificates(list []*x509.Certificate, skipped []error, none error) ([]*x509.Certificate, []error, error) {
+	switch {
+	case len(list) > 0:
+		return list, skipped, nil
+	case len(skipped) > 0:
+		return nil, nil, skipped[0]
+	}
+	return nil, nil, none
 }
 
 func unreadable(b []byte) error {
@@ -280,17 +303,6 @@ func unreadable(b []byte) error {
 		return errEmpty
 	}
 	return errFormat
-}
-
-func explainPKCS12(err error) error {
-	text := strings.TrimPrefix(err.Error(), "pkcs12: ")
-	switch {
-	case errors.Is(err, pkcs12.ErrIncorrectPassword):
-		return errors.New("the password is wrong")
-	case strings.Contains(text, "not marked as trusted"), strings.Contains(text, "only certificate bags"):
-		return errors.New("it has certificates that are not marked as trusted, as openssl writes them; Java ignores those, too: add them with keytool -importcert, or use a PEM file")
-	}
-	return fmt.Errorf("it cannot be read as PKCS12: %s", text)
 }
 
 // identity joins a private key with its chain. The certificate of the key comes first, whatever the

@@ -9,8 +9,9 @@ import (
 // Limits of the work that a store or an encrypted key may ask for before its password can be checked.
 // keytool and openssl write less than a hundredth of them, but a damaged file may have any number.
 const (
-	maxIterations = 10_000_000
-	maxMemory     = 256 << 20 // of scrypt, in bytes
+	maxIterations        = 10_000_000
+	maxIterationsOfStore = 4 * maxIterations // of all its parts together
+	maxMemory            = 256 << 20         // of scrypt, in bytes
 )
 
 var (
@@ -20,38 +21,11 @@ var (
 
 // checkKeyCost checks an encrypted key in PKCS#8. A key that cannot be parsed is left to the decoder.
 func checkKeyCost(der []byte) error {
-	var key struct {
-		Algorithm pkix.AlgorithmIdentifier
-		Data      []byte
-	}
+	var key encryptedKey
 	if _, err := asn1.Unmarshal(der, &key); err != nil {
 		return nil
 	}
 	return checkDerivation(key.Algorithm)
-}
-
-// checkStoreCost checks the sum of a PKCS12 store. Its decoder verifies the sum first, so the numbers
-// inside are those of the program that has written the store.
-func checkStoreCost(der []byte) error {
-	var store struct {
-		Version int
-		Content asn1.RawValue
-		Sum     struct {
-			Mac struct {
-				Algorithm pkix.AlgorithmIdentifier
-				Digest    []byte
-			}
-			Salt       []byte
-			Iterations int `asn1:"optional,default:1"`
-		} `asn1:"optional"`
-	}
-	if _, err := asn1.Unmarshal(der, &store); err != nil {
-		return nil
-	}
-	if store.Sum.Iterations > maxIterations {
-		return tooManyIterations(store.Sum.Iterations)
-	}
-	return checkDerivation(store.Sum.Mac.Algorithm)
 }
 
 func tooManyIterations(n int) error {

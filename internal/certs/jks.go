@@ -2,11 +2,11 @@ package certs
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha1" // the format prescribes SHA-1
 	"crypto/subtle"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/asn1"
 	"encoding/binary"
 	"errors"
@@ -25,10 +25,12 @@ import (
 //	trusted entry      | 2 | alias | date, 8 | certificate |
 //	certificate        | type, version 2 only | size | DER |
 //
-// Numbers are big-endian and have 4 bytes. A text has its length in 2 bytes.
+// Numbers are big-endian and have 4 bytes. A text has its length in 2 bytes. A JCEKS store begins
+// with cececece, and has another encryption of keys.
 type JKS struct {
 	Keys    []JKSKey // sorted by alias
 	Trusted []*x509.Certificate
+	skipped []error // of trusted certificates that cannot be parsed
 }
 
 // JKSKey is a private key, which is still encrypted, with its chain.
@@ -75,11 +77,18 @@ func ParseJKS(b []byte, password string) (*JKS, error) {
 		case kind == 1:
 			key := JKSKey{Alias: alias, sealed: r.take(int(r.number()))}
 			for n := r.number(); n > 0 && r.err == nil; n-- {
-				key.Chain = append(key.Chain, r.certificate(alias))
+				c, err := r.certificate(alias)
+				key.Chain, r.err = append(key.Chain, c), cmp.Or(r.err, err)
 			}
 			store.Keys = append(store.Keys, key)
 		case kind == 2:
-			store.Trusted = append(store.Trusted, r.certificate(alias))
+			if c, err := r.certificate(alias); err != nil {
+				store.skipped = append(store.skipped, err)
+			} else {
+				store.Trusted = append(store.Trusted, c)
+			}
+		case kind == 3:
+			r.err = errors.New("the JCEKS store has a secret key, which is a serialized Java object; convert the store with keytool -importkeystore -deststoretype PKCS12")
 		default:
 			r.err = fmt.Errorf("the JKS store has an entry of the unknown kind %d", kind)
 		}
@@ -124,40 +133,33 @@ func (r *jksReader) text() []byte {
 	return nil
 }
 
-func (r *jksReader) certificate(alias string) *x509.Certificate {
+// certificate reads a certificate. The reader can go on after one that cannot be parsed.
+func (r *jksReader) certificate(alias string) (*x509.Certificate, error) {
 	if r.typed {
 		if kind := r.text(); r.err == nil && !bytes.Equal(kind, []byte("X.509")) {
-			r.err = fmt.Errorf("the certificate of %q is %q, not X.509", alias, kind)
+			r.err = fmt.Errorf("the certificate of %.60q is %.60q, not X.509", alias, kind)
 		}
 	}
-	der := r.take(int(r.number()))
-	if r.err != nil {
-		return nil
-	}
-	c, err := x509.ParseCertificate(der)
+	c, err := x509.ParseCertificate(r.take(int(r.number())))
 	if err != nil {
-		r.err = fmt.Errorf("the certificate of %q: %w", alias, err)
+		return nil, fmt.Errorf("the certificate of %.60q: %w", alias, err)
 	}
-	return c
+	return c, nil
 }
 
-// Identities decrypts all private keys.
-func (s *JKS) Identities(password string) (list []tls.Certificate, err error) {
-	for i := range s.Keys {
-		key, err := s.Keys[i].open(password)
-		if err != nil {
-			return nil, fmt.Errorf("the private key %q: %w", s.Keys[i].Alias, err)
+// Identities decrypts the private keys that TLS can use.
+func (s *JKS) Identities(text string) ([]tls.Certificate, error) {
+	p := newPassword(text)
+	return usableIdentities(len(s.Keys), func(i int) (tls.Certificate, error) {
+		key, err := s.Keys[i].open(p)
+		if err == errPassword {
+			err = errors.New("ssl.key.password is wrong")
 		}
-		one, err := identity(key, s.Keys[i].Chain)
 		if err != nil {
-			return nil, err
+			return tls.Certificate{}, fmt.Errorf("the private key %.60q: %w", s.Keys[i].Alias, err)
 		}
-		list = append(list, one)
-	}
-	if len(list) == 0 {
-		return nil, errNoKey
-	}
-	return list, nil
+		return identity(key, s.Keys[i].Chain)
+	})
 }
 
 // jksCipher is Sun's own encryption of private keys.
@@ -166,21 +168,18 @@ var jksCipher = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 42, 2, 17, 1, 1}
 // open decrypts the key. Its bytes are XORed with a chain of SHA-1 sums, which begins with a salt:
 //
 //	| salt, 20 | key | SHA-1 of password and key |
-func (k *JKSKey) open(password string) (any, error) {
-	var info struct {
-		Algorithm pkix.AlgorithmIdentifier
-		Data      []byte
-	}
+func (k *JKSKey) open(p *password) (any, error) {
+	var info encryptedKey
 	if rest, err := asn1.Unmarshal(k.sealed, &info); err != nil || len(rest) > 0 {
 		return nil, errors.New("it is damaged")
 	}
 	if !info.Algorithm.Algorithm.Equal(jksCipher) {
-		return nil, fmt.Errorf("its encryption %v is not supported", info.Algorithm.Algorithm)
+		return p.openKey(k.sealed) // in a JCEKS store
 	}
 	if len(info.Data) < 2*sha1.Size {
 		return nil, errors.New("it is damaged")
 	}
-	secret := utf16Bytes(password)
+	secret := utf16Bytes(p.text)
 	hash := func(p []byte) []byte {
 		s := sha1.Sum(append(slices.Clip(secret), p...))
 		return s[:]
@@ -192,7 +191,7 @@ func (k *JKSKey) open(password string) (any, error) {
 		subtle.XORBytes(plain[at:], sealed[at:min(at+sha1.Size, len(sealed))], link)
 	}
 	if subtle.ConstantTimeCompare(hash(plain), sum) != 1 {
-		return nil, errors.New("ssl.key.password is wrong")
+		return nil, errPassword
 	}
 	return parseKey(plain)
 }

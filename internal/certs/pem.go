@@ -2,12 +2,14 @@ package certs
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/asn1"
 	"encoding/base64"
 	"encoding/pem"
 	"errors"
@@ -74,26 +76,28 @@ func isCertificate(b *pem.Block) bool {
 	return b.Type == "CERTIFICATE" || b.Type == "X509 CERTIFICATE" || b.Type == "TRUSTED CERTIFICATE"
 }
 
-// pemCertificates returns all certificates of a text.
-func pemCertificates(text []byte) (list []*x509.Certificate, err error) {
+// pemCertificates returns all certificates of a text. skipped has the errors of those that cannot be
+// parsed. It returns an error if no other is left.
+func pemCertificates(text []byte) (list []*x509.Certificate, skipped []error, err error) {
 	all, err := blocks(text)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, b := range all {
 		if !isCertificate(b) {
 			continue
 		}
-		one, err := x509.ParseCertificate(b.Bytes)
-		if err != nil {
-			return nil, fmt.Errorf("certificate %d: %w", len(list)+1, err)
+		var first asn1.RawValue
+		if _, err := asn1.Unmarshal(b.Bytes, &first); err == nil { // openssl may append the uses that it trusts
+			b.Bytes = first.FullBytes
 		}
-		list = append(list, one)
+		if one, err := x509.ParseCertificate(b.Bytes); err != nil {
+			skipped = append(skipped, fmt.Errorf("certificate %d: %w", len(list)+len(skipped)+1, err))
+		} else {
+			list = append(list, one)
+		}
 	}
-	if len(list) == 0 {
-		return nil, errors.New("it has no certificates")
-	}
-	return list, nil
+	return someCertificates(list, skipped, errors.New("it has no certificates"))
 }
 
 // pemIdentity returns the private key of a text with its chain.
@@ -118,7 +122,10 @@ func pemIdentity(text []byte, password string) (tls.Certificate, error) {
 	if key == nil {
 		return none, errNoKey
 	}
-	chain, err := pemCertificates(text)
+	chain, skipped, err := pemCertificates(text)
+	if len(skipped) > 0 { // a chain must be whole
+		err = skipped[0]
+	}
 	if err != nil {
 		return none, err
 	}
@@ -142,22 +149,45 @@ func pemKey(b *pem.Block, password string) (any, error) {
 		if password == "" {
 			return nil, errKeyPassword
 		}
-		if err := checkKeyCost(der); err != nil {
-			return nil, fmt.Errorf("the private key cannot be decrypted: %w", err)
-		}
-		key, _, err := pkcs8.ParsePrivateKey(der, []byte(password))
-		if err != nil {
-			return nil, errWrongKeyPassword
-		}
-		return key, nil
+		return openPKCS8(der, password)
 	}
 	return parseKey(der)
+}
+
+// openPKCS8 decrypts a key. Keys with scrypt or AES-GCM, which Java cannot read, are left to a
+// library.
+func openPKCS8(der []byte, password string) (any, error) {
+	key, err := newPassword(password).openKey(der)
+	if errors.As(err, new(unsupported)) {
+		if err = checkKeyCost(der); err == nil {
+			if key, _, err = pkcs8.ParsePrivateKey(der, []byte(password)); err != nil {
+				err = errPassword
+			}
+		}
+	}
+	if err == errPassword {
+		return nil, errWrongKeyPassword
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the private key cannot be decrypted: %w", err)
+	}
+	return key, nil
 }
 
 var (
 	errKeyPassword      = errors.New("the private key is encrypted; set ssl.key.password")
 	errWrongKeyPassword = errors.New("the private key cannot be decrypted: ssl.key.password is wrong, or its encryption is not supported (openssl pkcs8 -topk8 converts it)")
 )
+
+var errKeyKind = errors.New("the private key must be RSA, Ed25519, or EC on P-256, P-384 or P-521")
+
+// otherKeys has the names of the kinds of keys that Go's TLS cannot use.
+var otherKeys = map[string]string{
+	"1.2.840.10040.4.1":     "DSA, the default of older keytools; use -keyalg RSA",
+	"1.2.840.113549.1.1.10": "RSASSA-PSS",
+	"1.2.840.10045.2.1":     "EC on another curve",
+	"1.3.101.113":           "Ed448",
+}
 
 // parseKey reads a private key in one of its three forms: PKCS#8, PKCS#1 and SEC1.
 func parseKey(der []byte) (any, error) {
@@ -170,6 +200,10 @@ func parseKey(der []byte) (any, error) {
 	}
 	if key, err := x509.ParseECPrivateKey(der); err == nil {
 		return key, nil
+	}
+	var plain plainKey
+	if _, failed := asn1.Unmarshal(der, &plain); failed == nil {
+		return nil, fmt.Errorf("%w (got %.60s)", errKeyKind, cmp.Or(otherKeys[plain.Algorithm.Algorithm.String()], plain.Algorithm.Algorithm.String()))
 	}
 	return nil, fmt.Errorf("the private key cannot be read: %w", err)
 }

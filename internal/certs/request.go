@@ -58,7 +58,7 @@ func (a *Authority) Sign(request []byte, subject pkix.Name, hosts []string, now 
 // Identity joins the private key of the request with the answer of Authority.Sign. The result is PEM
 // text, as that of Authority.Issue. authority is the fingerprint of the authority that is expected.
 func (r *Request) Identity(chain []byte, authority [sha256.Size]byte) (identity, trusted []byte, err error) {
-	list, err := pemCertificates(chain)
+	list, _, err := pemCertificates(chain)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -79,7 +79,7 @@ func Fingerprint(c *x509.Certificate) [sha256.Size]byte { return sha256.Sum256(c
 
 // FingerprintOf returns the fingerprint of the first certificate in a PEM text.
 func FingerprintOf(text []byte) (sum [sha256.Size]byte, err error) {
-	list, err := pemCertificates(text)
+	list, _, err := pemCertificates(text)
 	if err != nil {
 		return sum, err
 	}
