@@ -275,7 +275,7 @@ func TestTokensLogIn(t *testing.T) {
 func TestErrorsOfKeysDoNotShowTheURL(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer s.Close()
-	if _, err := readKeys(t.Context(), s.URL+"/keys?code=c4n4ry"); err == nil || strings.Contains(err.Error(), "c4n4ry") {
+	if _, err := readKeys(t.Context(), s.URL+"/keys?code=c4n4ry", nil); err == nil || strings.Contains(err.Error(), "c4n4ry") {
 		t.Error(err)
 	}
 }

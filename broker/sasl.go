@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,7 +60,7 @@ func (n *Node) newSASLListener(s config.Scope) (*saslListener, error) {
 			l.maxFrame = loginFrame(set.MaxRequest, maxTokenFrame)
 			l.rules = set.Tokens
 			if set.KeysURL != "" {
-				l.keys = n.logins.keysOf(set.KeysURL, set.KeysRefresh, n)
+				l.keys = n.logins.keysOf(set, n)
 			}
 		}
 	}
@@ -144,7 +145,7 @@ type logins struct {
 	ctx     context.Context
 
 	mu       sync.Mutex
-	keys     map[string]*tokenKeys // by URL
+	keys     map[string]*tokenKeys // by URL and the other settings of the provider
 	answered int64                 // time of the last answer to a failed login that is planned, in ms
 	limited  int64                 // last time limit of a login that was given, in ms
 }
@@ -185,13 +186,14 @@ func newLogins() *logins {
 }
 
 // keysOf returns the keys of an OAuth provider. Listeners with the same provider share them.
-func (l *logins) keysOf(url string, refresh time.Duration, n *Node) *tokenKeys {
+func (l *logins) keysOf(set *config.SASL, n *Node) *tokenKeys {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	k := l.keys[url]
-	if k == nil || k.refresh != refresh {
-		k = &tokenKeys{url: url, refresh: refresh, log: n.log, ctx: l.ctx, fetches: &l.fetches}
-		l.keys[url] = k
+	provider := fmt.Sprintf("%q %d %q", set.KeysURL, set.KeysRefresh, set.KeysTLS)
+	k := l.keys[provider]
+	if k == nil {
+		k = &tokenKeys{url: set.KeysURL, refresh: set.KeysRefresh, tls: set.KeysTLS, log: n.log, ctx: l.ctx, fetches: &l.fetches}
+		l.keys[provider] = k
 		k.current(time.Now())
 	}
 	return k

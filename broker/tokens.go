@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/sasl"
 	"github.com/millrace/millrace/internal/textfile"
 )
@@ -26,6 +27,7 @@ import (
 type tokenKeys struct {
 	url     string
 	refresh time.Duration
+	tls     map[string]string // settings ssl.* for the connection to the provider
 	log     *slog.Logger
 	ctx     context.Context // ends with the node
 	fetches *sync.WaitGroup
@@ -76,7 +78,7 @@ func (k *tokenKeys) askLocked(now time.Time, pause time.Duration) {
 }
 
 func (k *tokenKeys) fetch() {
-	b, err := readKeys(k.ctx, k.url)
+	b, err := readKeys(k.ctx, k.url, k.tls)
 	var keys *sasl.Keys
 	if err == nil {
 		keys, err = sasl.ParseKeys(b)
@@ -113,7 +115,25 @@ func plainURL(url string) string {
 	return scheme + "://" + rest
 }
 
-func readKeys(ctx context.Context, url string) ([]byte, error) {
+// clientFor returns the client for a provider. With settings for TLS it trusts their truststore, and
+// shows the certificate of their keystore.
+func clientFor(provider *neturl.URL, settings map[string]string) (*http.Client, error) {
+	if len(settings) == 0 || provider.Scheme != "https" {
+		return http.DefaultClient, nil
+	}
+	out, err := certs.ReadOutgoing(func(key string) string {
+		if value, set := settings[key]; set || key != "ssl.endpoint.identification.algorithm" {
+			return value
+		}
+		return "https"
+	})
+	if err != nil {
+		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
+	}
+	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: out.To(provider.Hostname()), DisableKeepAlives: true}}, nil
+}
+
+func readKeys(ctx context.Context, url string, tls map[string]string) ([]byte, error) {
 	if path, ok := strings.CutPrefix(url, "file:"); ok {
 		if strings.HasPrefix(path, "//") {
 			path = strings.TrimPrefix(path[2:], "localhost")
@@ -131,7 +151,11 @@ func readKeys(ctx context.Context, url string) ([]byte, error) {
 	if err != nil {
 		return nil, errors.New("the URL is not valid")
 	}
-	response, err := http.DefaultClient.Do(request)
+	client, err := clientFor(request.URL, tls)
+	if err != nil {
+		return nil, err
+	}
+	response, err := client.Do(request)
 	if on := (*neturl.Error)(nil); errors.As(err, &on) {
 		err = on.Err // without the URL, whose parameters may be secret
 	}

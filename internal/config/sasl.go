@@ -17,6 +17,8 @@ type SASL struct {
 	// KeysURL is where the keys of the tokens are; empty for unsigned tokens.
 	KeysURL     string
 	KeysRefresh time.Duration
+	// KeysTLS has the options ssl.* of the JAAS line. As in Kafka they apply to an https KeysURL.
+	KeysTLS map[string]string
 	// Lifetimes has the longest session in ms by mechanism; 0: no limit.
 	Lifetimes map[string]int64
 	// FailureDelay is the time in ms before a failed login is answered.
@@ -191,13 +193,19 @@ func (set *SASL) bearer(s Scope, login *sasl.JAAS) error {
 	}
 	set.KeysURL, set.KeysRefresh = s.String(keysURL), s.Duration("sasl.oauthbearer.jwks.endpoint.refresh.ms")
 	set.Tokens.Unsigned = s.Bool(unsigned)
+	if login == nil {
+		login = new(sasl.JAAS)
+	}
+	set.KeysTLS = map[string]string{}
+	for _, o := range login.Options {
+		if strings.HasPrefix(o.Name, "ssl.") {
+			set.KeysTLS[o.Name] = string(o.Value)
+		}
+	}
 	switch scheme, _, _ := strings.Cut(set.KeysURL, ":"); {
 	case set.Tokens.Unsigned && set.KeysURL != "":
 		return wrong(unsigned, "tokens are either unsigned or checked with the keys from %s; remove one of the two settings", keysURL)
 	case set.Tokens.Unsigned:
-		if login == nil {
-			login = new(sasl.JAAS)
-		}
 		if claim := login.Get("unsecuredValidatorPrincipalClaimName"); claim != "" {
 			set.Tokens.UserClaim = string(claim)
 		}
