@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf16"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/certs"
@@ -229,7 +231,10 @@ func clientFiles(cfg *config.Config, address string) (dir string, err error) {
 	if err != nil {
 		return "", err
 	}
-	user, password, _ := strings.Cut(strings.TrimSpace(text), ":")
+	user, password := firstLogin(text)
+	if user == "" {
+		return "", nil // the file has only lines of Kafka's --add-scram
+	}
 	ca, err := os.ReadFile(filepath.Join(dir, trustedFile))
 	if err != nil {
 		return "", err
@@ -245,7 +250,7 @@ sasl.mechanism=SCRAM-SHA-512
 sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="%s" password="%s";
 ssl.truststore.type=PEM
 ssl.truststore.certificates=%s
-`, address, user, password, strings.ReplaceAll(strings.TrimSpace(string(ca)), "\n", "\\n\\\n")),
+`, address, inJAASProperty(user), inJAASProperty(password), strings.ReplaceAll(strings.TrimSpace(string(ca)), "\n", "\\n\\\n")),
 		librdkafkaFile: fmt.Sprintf(`# For librdkafka, such as kcat -F %s
 bootstrap.servers=%s
 security.protocol=SASL_SSL
@@ -265,7 +270,7 @@ export KAFKA_SASL_MECHANISM=SCRAM-SHA-512
 export KAFKA_SASL_USERNAME=%[5]s
 export KAFKA_SASL_PASSWORD=%[6]s
 export KAFKA_SSL_CA_LOCATION=%[7]s
-`, environmentFile, address, shellWord(filepath.Join(dir, propertiesFile)), shellWord(filepath.Join(dir, librdkafkaFile)), user, password, shellWord(trusted)),
+`, environmentFile, address, shellWord(filepath.Join(dir, propertiesFile)), shellWord(filepath.Join(dir, librdkafkaFile)), shellValue(user), shellValue(password), shellWord(trusted)),
 	}
 	for _, name := range []string{propertiesFile, librdkafkaFile, environmentFile} { // the last one marks all as complete
 		if err := certs.WriteSecret(filepath.Join(dir, name), []byte(files[name]), 0o600); err != nil {
@@ -273,6 +278,45 @@ export KAFKA_SSL_CA_LOCATION=%[7]s
 		}
 	}
 	return dir, nil
+}
+
+// firstLogin returns the first line of the form alice:password in a file of first users. The user may
+// have written the file.
+func firstLogin(text string) (user, password string) {
+	for line := range strings.Lines(text) {
+		user, password, ok := strings.Cut(strings.TrimSuffix(line, "\n"), ":")
+		if user = strings.TrimSpace(user); ok && !strings.HasPrefix(user, "#") && !strings.Contains(user, "=[") {
+			return user, password
+		}
+	}
+	return "", ""
+}
+
+// inJAASProperty escapes a text for quotes in a JAAS line, and then for a properties file. Java reads
+// that file as Latin-1.
+func inJAASProperty(text string) string {
+	var b strings.Builder
+	for _, unit := range utf16.Encode([]rune(text)) {
+		switch {
+		case unit == '\\':
+			b.WriteString(`\\\\`)
+		case unit == '"':
+			b.WriteString(`\\"`)
+		case unit > '~':
+			fmt.Fprintf(&b, `\u%04x`, unit)
+		default:
+			b.WriteByte(byte(unit))
+		}
+	}
+	return b.String()
+}
+
+// shellValue quotes a text for a shell, unless it has only letters and digits.
+func shellValue(text string) string {
+	if strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }) {
+		return shellWord(text)
+	}
+	return text
 }
 
 // shellWord quotes a path for a shell.
