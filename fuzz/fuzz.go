@@ -51,7 +51,7 @@ var Targets = []Target{
 	{"GroupRequests", "sends any sequence of requests to a group coordinator; a follower must have the same state, and each request one answer", "key value requests", GroupRequests},
 	{"IndexLookup", "looks up an offset in any index file; the result must equal that of a linear search", "entries base target size", IndexLookup},
 	{"Iterator", "writes records and reads them back with each codec", "codec count data", Iterator},
-	{"JAASLine", "parses any text as a JAAS line; written again, it must have the same options", "text", JAASLine},
+	{"JAASLine", "parses any text as a JAAS line and as a JAAS file; written again, it must have the same options", "text", JAASLine},
 	{"JKSStore", "reads any bytes as a Java keystore; it must have the same entries with and without its password", "store password", JKSStore},
 	{"JoinRequest", "sends any request to join a cluster without a token; it must get no certificate", "request", JoinRequest},
 	{"JoinToken", "parses any text as a join token; written again, it must be the same", "text", JoinToken},

@@ -88,9 +88,15 @@ func SASLToken(t T, token string) {
 }
 
 // JAASLine parses any text as a JAAS line. Written again with every value in quotes, it must have
-// the same options.
+// the same options. The text is also parsed as a JAAS file, whose logins must survive the same.
 func JAASLine(t T, text string) {
 	defer budget(t, len(text), 1<<20)()
+	file, _ := sasl.ParseJAASFile(text) // most texts are no such file
+	if login, err := file.Login(sasl.Plain, "KafkaServer"); err == nil {
+		if again, err := sasl.ParseJAAS(login.Line()); err != nil || !slices.Equal(again.Options, login.Options) {
+			t.Fatalf("the login in %q is read as another one after it was written as %q: %v", text, login.Line(), err)
+		}
+	}
 	l, err := sasl.ParseJAAS(text)
 	if err != nil {
 		return

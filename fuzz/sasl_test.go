@@ -31,6 +31,7 @@ func FuzzJAASLine(f *testing.F) {
 		f.Add(sasl.Example(m))
 	}
 	f.Add("a.B required x='a\\101\\n\"' // c\n y=\"\\\\\" /* d */;")
+	f.Add("KafkaServer { " + sasl.Example(sasl.Plain) + " };\nClient { a optional; }")
 	blind.Fuzz(f, JAASLine)
 }
 

@@ -261,7 +261,10 @@ func (s *securityFlags) readLogin(to *security) error {
 // readPasswordFile returns the text of a file without the line ends that editors add.
 func readPasswordFile(path string) (sasl.Secret, error) {
 	text, err := textfile.Read(path)
-	return sasl.Secret(strings.TrimRight(text, "\n")), err
+	if text = strings.TrimRight(text, "\n"); strings.Contains(text, "\n") {
+		return "", &failure{exitUsage, "usage", "the password must be one line, and " + path + " has more", ""}
+	}
+	return sasl.Secret(text), err
 }
 
 // warnOfOuterBlanks prints a warning for a password that was probably copied with a blank.

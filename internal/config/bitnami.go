@@ -141,7 +141,8 @@ func (l *loader) keepNodeID() {
 	st := l.preview()
 	asked, stored := st.set["node.id"], withoutFile["node.id"]
 	dirs := splitList(l.set["log.dirs"].text)
-	if !isBitnamiName(asked.where) || asked.text == stored || st.voters != nil || len(dirs) == 0 {
+	alone := st.voters == nil || st.controls && len(st.voters) == 1 && st.voters[0].ID == AnyNode
+	if !isBitnamiName(asked.where) || asked.text == stored || !alone || len(dirs) == 0 {
 		return
 	}
 	text, _ := textfile.Read(l.env.path(dirs[0], "meta.properties")) // a new directory has none

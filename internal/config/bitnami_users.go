@@ -90,6 +90,11 @@ func (l *loader) bitnamiClients() (users []FirstUser) {
 		return strings.FieldsFunc(cmp.Or(l.env.variables[old], l.env.variables[name]), func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) })
 	}
 	names, passwords := split("KAFKA_CLIENT_USERS", "KAFKA_BROKER_USER"), split("KAFKA_CLIENT_PASSWORDS", "KAFKA_BROKER_PASSWORD")
+	for _, wrong := range []string{"KAFKA_CLIENT_PASSWORD", "KAFKA_CFG_CLIENT_PASSWORD", "KAFKA_CFG_CLIENT_PASSWORDS"} {
+		if len(passwords) == 0 && l.env.variables[wrong] != "" { // the default password would apply
+			l.failAt(wrong, "unknown variable; did you mean KAFKA_CLIENT_PASSWORDS, with KAFKA_CLIENT_USERS?")
+		}
+	}
 	switch {
 	case len(names) == 0 && len(passwords) > 0:
 		names = []string{"user"}

@@ -24,15 +24,17 @@ var usualVolumes = []struct {
 // chooseDataDir puts the data into a volume that is mounted at the path of another image. Data
 // outside of it would be lost with the container. Data in ownVolume stays in use.
 func (l *loader) chooseDataDir() {
-	if single, set := l.set["log.dir"]; set && l.set["log.dirs"].source == Default {
-		if !hasData(l.env.path(ownVolume)) {
-			l.set["log.dirs"] = single
-		} else if single.text != ownVolume {
-			l.warn("%s: log.dir has no effect, because %s has data", single.where, ownVolume)
-		}
-	}
 	mounts := l.env.writableMounts()
 	volume := l.env.usualVolume(mounts)
+	if single, set := l.set["log.dir"]; set && l.set["log.dirs"].source == Default {
+		// The images of Confluent and Bitnami always set log.dirs, which is stronger. Their users
+		// take KAFKA_LOG_DIR for the folder of the log files.
+		if volume == "" && isBelow(single.text, mounts) && !hasData(l.env.path(ownVolume)) {
+			l.set["log.dirs"] = single
+		} else {
+			l.warn("%s: log.dir has no effect in this container; set log.dirs", single.where)
+		}
+	}
 	asked := l.set["log.dirs"]
 	dirs := splitList(asked.text)
 	switch {

@@ -1,0 +1,276 @@
+package main
+
+import (
+	"bytes"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/internal/brokerproc"
+	"github.com/millrace/millrace/internal/textfile/textfiletest"
+)
+
+// runWith runs the binary with only these variables.
+func runWith(t *testing.T, env []string, stdin string, args ...string) (stdout, stderr string, code int) {
+	t.Helper()
+	c := exec.CommandContext(t.Context(), binary, args...)
+	var out, said bytes.Buffer
+	c.Env, c.Stdin, c.Stdout, c.Stderr = append([]string{}, env...), strings.NewReader(stdin), &out, &said
+	var exit *exec.ExitError
+	if err := c.Run(); err != nil && !errors.As(err, &exit) {
+		t.Fatal(err)
+	}
+	return out.String(), said.String(), c.ProcessState.ExitCode()
+}
+
+// mustRun does the same as runWith, and fails the test unless the exit code is 0.
+func mustRun(t *testing.T, env []string, stdin string, args ...string) (stdout, stderr string) {
+	t.Helper()
+	stdout, stderr, code := runWith(t, env, stdin, args...)
+	if code != 0 {
+		t.Fatalf("%q: exit code %d\n%s%s", args, code, stdout, stderr)
+	}
+	return stdout, stderr
+}
+
+// launchContainer starts a server --container without waiting for it. Its Env is that of its health
+// check, too.
+func launchContainer(t *testing.T, env []string, flags ...string) *brokerproc.Process {
+	t.Helper()
+	dir := t.TempDir()
+	p := brokerproc.Server(dir, append([]string{binary, "server"}, flags...)...)
+	p.Env = append([]string{"MILLRACE_CONTAINER=true", "KAFKA_LOG_DIRS=" + filepath.Join(dir, "data"), "KAFKA_MILLRACE_ADMIN_LISTENER=127.0.0.1:0"}, env...)
+	t.Cleanup(p.Kill)
+	if err := p.Start(); err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// awaitContainer waits for the server, and gives the health check the port of the admin listener.
+func awaitContainer(t *testing.T, p *brokerproc.Process) {
+	t.Helper()
+	if err := p.Await(t.Context(), time.Minute, p.Ready); err != nil {
+		t.Fatal(err)
+	}
+	if p.Admin != "" {
+		p.Env = append(p.Env, "KAFKA_MILLRACE_ADMIN_LISTENER="+p.Admin)
+	}
+}
+
+// awaitRun repeats a command until it succeeds, and returns its output.
+func awaitRun(t *testing.T, p *brokerproc.Process, env []string, args ...string) (stdout string) {
+	t.Helper()
+	var stderr string
+	if err := p.Await(t.Context(), 30*time.Second, func() (ok bool) {
+		var code int
+		stdout, stderr, code = runWith(t, env, "", args...)
+		return code == 0
+	}); err != nil {
+		t.Fatalf("%q: %s%v", args, stderr, err)
+	}
+	return stdout
+}
+
+func freeAddress(t *testing.T) string {
+	t.Helper()
+	free, err := brokerproc.FreeAddresses("127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return free[0]
+}
+
+func TestThreeNodesWithBitnamisVariablesAreAClusterWithLogins(t *testing.T) {
+	t.Parallel()
+	at, err := brokerproc.NewCluster(3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var nodes []*brokerproc.Process
+	for i := range 3 {
+		nodes = append(nodes, launchContainer(t, []string{
+			fmt.Sprint("KAFKA_CFG_NODE_ID=", i),
+			fmt.Sprintf("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@%s,1@%s,2@%s", at.Controllers[0], at.Controllers[1], at.Controllers[2]),
+			fmt.Sprintf("KAFKA_CFG_LISTENERS=APPS://%s,CONTROLLER://%s", at.Clients[i], at.Controllers[i]),
+			"KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=APPS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "KAFKA_CFG_INTER_BROKER_LISTENER_NAME=APPS",
+			"KAFKA_INTER_BROKER_USER=node", "KAFKA_INTER_BROKER_PASSWORD=n-word", "KAFKA_CLIENT_USERS=alice,bob", "KAFKA_CLIENT_PASSWORDS=a-word,b-word",
+		}))
+	}
+	for _, p := range nodes {
+		awaitContainer(t, p)
+	}
+	if _, said, code := runWith(t, nil, "", "topic", "list", "-b", at.Clients[0]); code != exitDenied {
+		t.Errorf("without a login: exit code %d, %s", code, said)
+	}
+	bob := []string{"MILLRACE_BROKERS=" + at.Clients[0], "MILLRACE_SASL_USER=bob", "MILLRACE_SASL_PASSWORD=b-word"}
+	awaitRun(t, nodes[0], bob, "topic", "create", "orders", "-r", "3", "--sasl-mechanism", "PLAIN")
+	mustRun(t, bob, "hello", "produce", "orders", "--sasl-mechanism", "PLAIN")
+	if got := awaitRun(t, nodes[0], bob, "consume", "orders", "-n", "1", "--sasl-mechanism", "SCRAM-SHA-512"); got != "hello\n" {
+		t.Errorf("got %q", got)
+	}
+	if got, _ := mustRun(t, nodes[0].Env, "", "healthcheck", "--timeout", "30s"); !strings.Contains(got, "3 brokers") {
+		t.Errorf("health check: %s", got)
+	}
+	nodes[1].Kill()
+	nodes[2].Kill()
+	if err := nodes[0].Await(t.Context(), 30*time.Second, func() bool {
+		_, said, code := runWith(t, nodes[0].Env, "", "healthcheck")
+		return code == exitUnhealthy && strings.Contains(said, "no controller answers")
+	}); err != nil {
+		t.Errorf("a node without a majority stays healthy: %v", err)
+	}
+}
+
+func TestHealthCheckOfProtectedContainers(t *testing.T) {
+	t.Parallel()
+	ca := newAuthority(t, "ca")
+	trusted := filepath.Join(ca.dir, "ca.pem")
+	key := ca.issue("node", &x509.Certificate{Subject: pkix.Name{CommonName: "node"}, DNSNames: []string{"localhost"}})
+	stores := []string{"KAFKA_SSL_KEYSTORE_LOCATION=" + key, "KAFKA_SSL_TRUSTSTORE_LOCATION=" + trusted, "KAFKA_SSL_CLIENT_AUTH=required"}
+	for name, test := range map[string]struct {
+		protocol          string
+		env, flags, check []string
+		brokers           int
+	}{
+		"TLS":                       {"SSL", stores, nil, nil, 1},
+		"TLS with a certificate":    {"SSL", append(slices.Clip(stores), "KAFKA_MILLRACE_ADMIN_LISTENER=off"), nil, []string{"--tls-ca", trusted, "--tls-cert", key, "--tls-key", key}, 1},
+		"TLS and no admin listener": {"SSL", append(slices.Clip(stores), "KAFKA_MILLRACE_ADMIN_LISTENER=off"), nil, nil, 0},
+		"SASL":                      {"SASL_PLAINTEXT", []string{"KAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-512"}, nil, nil, 1},
+		"secure":                    {"SASL_SSL", nil, []string{"--secure"}, nil, 1},
+		"protected by a flag":       {"PLAINTEXT", nil, []string{"-o", "listener.security.protocol.map=PLAINTEXT:SSL", "-o", "ssl.keystore.location=" + key}, nil, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := launchContainer(t, append(slices.Clip(test.env), "KAFKA_LISTENERS="+test.protocol+"://"+strings.Replace(freeAddress(t), "127.0.0.1", "localhost", 1)), test.flags...)
+			awaitContainer(t, p)
+			out, _ := mustRun(t, p.Env, "", append([]string{"healthcheck", "--timeout", "30s", "-o", "json"}, test.check...)...)
+			var health healthDocument
+			if err := json.Unmarshal([]byte(out), &health); err != nil || !health.Healthy || health.Brokers != test.brokers || (health.ClusterID != "") != (test.brokers > 0) {
+				t.Errorf("got %s, %v", out, err)
+			}
+			if _, err := os.Stat(filepath.Join(strings.TrimPrefix(p.Env[1], "KAFKA_LOG_DIRS="), securedMarker)); (err == nil) != (name == "secure") {
+				t.Errorf("the file that marks a secure server: %v", err)
+			}
+			p.Kill()
+			if out, _, code := runWith(t, p.Env, "", append([]string{"healthcheck"}, test.check...)...); code != exitUnhealthy {
+				t.Errorf("a stopped broker: exit code %d, %s", code, out)
+			}
+		})
+	}
+}
+
+// The rule removes an optional blank. Without the escape it would remove an s.
+func TestAMappingRuleInAVariableHasEscapes(t *testing.T) {
+	t.Parallel()
+	ca := newAuthority(t, "ca")
+	trusted := filepath.Join(ca.dir, "ca.pem")
+	p := launchContainer(t, []string{"KAFKA_LISTENERS=SSL://127.0.0.1:0", "KAFKA_SSL_TRUSTSTORE_LOCATION=" + trusted, "KAFKA_SSL_CLIENT_AUTH=required",
+		"KAFKA_SSL_KEYSTORE_LOCATION=" + ca.issue("node", &x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}),
+		"KAFKA_AUTHORIZER_CLASS_NAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "KAFKA_SUPER_USERS=User:admin",
+		`KAFKA_SSL_PRINCIPAL_MAPPING_RULES=RULE:CN=[\\s]?([a-z]*)/$1/`})
+	awaitContainer(t, p)
+	for user, denied := range map[string]bool{"admin": false, "sadmin": true} {
+		key := ca.issue(user, &x509.Certificate{Subject: pkix.Name{CommonName: user}})
+		if _, said, code := runWith(t, nil, "", "topic", "create", user, "-b", p.Kafka, "--tls-ca", trusted, "--tls-cert", key, "--tls-key", key); (code != 0) != denied || strings.Contains(said, "AUTHORIZATION_FAILED") != denied {
+			t.Errorf("%s: exit code %d: %s", user, code, said)
+		}
+	}
+}
+
+func TestClientsAreToldANameThatTheCertificateHas(t *testing.T) {
+	t.Parallel()
+	ca := newAuthority(t, "ca")
+	key := ca.issue("node", &x509.Certificate{DNSNames: []string{"localhost"}})
+	for _, listener := range []string{"PLAINTEXT://localhost:0", "SSL://localhost:0", "SSL://127.0.0.1:0"} {
+		p := startServer(t, t.TempDir(), "listeners="+listener, "ssl.keystore.location="+key)
+		address := strings.Replace(p.Kafka, "127.0.0.1", "localhost", 1)
+		env := []string{"MILLRACE_BROKERS=" + address}
+		if strings.HasPrefix(listener, "SSL") {
+			env = append(env, "MILLRACE_TLS_CA="+filepath.Join(ca.dir, "ca.pem"))
+		}
+		mustRun(t, env, "hello", "produce", "t")
+		if out, _ := mustRun(t, env, "", "cluster", "info"); !strings.Contains(out, address) {
+			t.Errorf("%s: the broker is not at %s:\n%s", listener, address, out)
+		}
+		p.Kill()
+	}
+}
+
+func TestLoginsFromFilesInAllForms(t *testing.T) {
+	t.Parallel()
+	const password = "wört"
+	users := textfiletest.Files(t, "jürgen:"+password+"\nblank:word \n")["UTF-16LE"]
+	p := startServer(t, t.TempDir(), "listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256", "millrace.first.users.file="+users)
+	env := []string{"MILLRACE_BROKERS=" + p.Kafka, "MILLRACE_SASL_USER=jürgen", "MILLRACE_SASL_PASSWORD=" + password}
+	awaitRun(t, p, env, "topic", "list")
+	if log := p.Log(); !strings.Contains(log, "begins or ends with a blank") || !strings.Contains(log, "user=blank") {
+		t.Errorf("no warning about the password with a blank:\n%s", log)
+	}
+	for _, file := range textfiletest.Files(t, password+"\n") {
+		mustRun(t, env[:2], "", "topic", "list", "--sasl-password-file", file)
+	}
+	mustRun(t, env, textfiletest.Forms("word\n")["UTF-8 with a mark"], "user", "add", "bob", "--password-file", "-")
+	awaitRun(t, p, []string{env[0], "MILLRACE_SASL_PASSWORD=word"}, "topic", "list", "--sasl-user", "bob")
+	if _, said := mustRun(t, env, " word\n", "user", "add", "carol", "--password-file", "-"); !strings.Contains(said, "warning: the password begins or ends with a blank") {
+		t.Errorf("no warning: %q", said)
+	}
+
+	if _, said, code := runWith(t, env, "a\nb\n", "topic", "list", "--sasl-password-file", "/dev/stdin"); code != exitUsage || !strings.Contains(said, "must be one line") {
+		t.Errorf("two lines: exit code %d, %s", code, said)
+	}
+
+	secrets := textfiletest.Files(t, "word="+password+"\n")["UTF-16BE"]
+	const module = "org.apache.kafka.common.security.scram.ScramLoginModule required "
+	connection := "bootstrap.servers=SASL_PLAINTEXT://" + p.Kafka + "\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n"
+	login := "sasl.jaas.config=" + module + "\\\n  username=\"jürgen\" password=\"${file:" + secrets + ":word}\";\n"
+	settings := connection + login + "config.providers=file\nconfig.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider\nregistry.password=${file:/missing:word}\n"
+	for _, file := range textfiletest.Files(t, settings) {
+		mustRun(t, nil, "", "topic", "list", "--command-config", file)
+	}
+	mustRun(t, nil, settings, "topic", "list", "--command-config", "/dev/stdin") // a pipe is read once
+	if _, said, code := runWith(t, nil, settings, "topic", "list", "--command-config", "/dev/stdin", "-b", "127.0.0.1:1"); code == 0 {
+		t.Errorf("-b is weaker than the file: %s", said)
+	}
+	if _, said, code := runWith(t, nil, connection+login, "topic", "list", "--command-config", "/dev/stdin"); code != exitDenied || !strings.Contains(said, "name its provider in config.providers") {
+		t.Errorf("without a provider: exit code %d, %s", code, said)
+	}
+	jaas := textfiletest.Files(t, "KafkaClient {\n"+module+"username=\"jürgen\" password=\""+password+"\";\n};\n")["Latin-1"]
+	mustRun(t, []string{"KAFKA_OPTS=-Djava.security.auth.login.config=" + jaas}, connection, "topic", "list", "--command-config", "/dev/stdin")
+}
+
+func TestClientFilesOfASecureServerFitAUsersFileOfTheUser(t *testing.T) {
+	t.Parallel()
+	const password = `a\b"c $d'ü`
+	dir := t.TempDir()
+	users := textfiletest.Forms("# first: the administrator\nadmin:" + password + "\nbob:word\n")["UTF-16LE"]
+	if err := os.WriteFile(filepath.Join(dir, "millrace-secure-users"), []byte(users), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p := launchContainer(t, []string{"KAFKA_LISTENERS=SASL_SSL://127.0.0.1:0"}, "--secure", "--data-dir", dir)
+	awaitContainer(t, p)
+	awaitRun(t, p, nil, "user", "list", "--command-config", filepath.Join(dir, "client.properties"))
+	got, err := exec.Command("sh", "-c", `. "$0"; printf %s "$KAFKA_SASL_PASSWORD"`, filepath.Join(dir, "client.env")).Output()
+	if string(got) != password || err != nil {
+		t.Errorf("the shell has the password %q, %v", got, err)
+	}
+}
+
+func TestOffsetsInAllForms(t *testing.T) {
+	for _, text := range []string{"t,0,5\nt,1,7\n", `{"partitions":[{"topic":"t","partition":1,"offset":7}]}`} {
+		for form, file := range textfiletest.Files(t, text) {
+			if got, err := readOffsets(file, "g"); err != nil || got["t"][1] != 7 {
+				t.Errorf("%s: got %v, %v", form, got, err)
+			}
+		}
+	}
+}
