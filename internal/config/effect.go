@@ -34,7 +34,8 @@ func OfSecurity(name string) bool {
 // because operators for Kafka set them.
 func CheckEffect(c *Config, name, text string) (warning string, err error) {
 	why := c.state.Load().withoutEffect(name, strings.TrimSpace(text))
-	if why != "" && (OfSecurity(name) || name == "config.providers") {
+	_, base := brokerSetting(name) // Kafka also has num.network.threads for a single listener
+	if why != "" && (OfSecurity(name) && base != "num.network.threads" || name == "config.providers") {
 		return "", fmt.Errorf("Cannot update %s dynamically: %s", printable(name), why)
 	}
 	return why, nil
@@ -62,6 +63,8 @@ func (st *state) withoutEffect(name, text string) (why string) {
 	switch {
 	case text == s.Default:
 		return ""
+	case slices.ContainsFunc(splitList(st.set["config.providers"].text), func(provider string) bool { return strings.Contains(text, "${"+provider+":") }):
+		return "placeholders of config.providers are resolved only at the start"
 	case s.Support == NoEffect:
 		return "Millrace does not use it"
 	case st.unusedProtection(name, text) != "":

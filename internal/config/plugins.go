@@ -3,8 +3,6 @@ package config
 import (
 	"slices"
 	"strings"
-
-	"github.com/millrace/millrace/internal/sasl"
 )
 
 // Kafka loads Java classes that check clients. Millrace replaces Kafka's own classes by its code. A
@@ -14,14 +12,31 @@ const (
 	kafkaSecurity = "org.apache.kafka.common.security."
 	validator     = "sasl.oauthbearer.jwt.validator.class"
 	plainHandler  = kafkaSecurity + "plain.internals.PlainServerCallbackHandler"
+
+	missingChecks = "not supported: Java classes cannot be loaded, so their checks would be missing (got %q, allowed %s)"
 )
+
+// validators are Kafka's classes for the validation of tokens.
+var validators = []string{kafkaSecurity + "oauthbearer.DefaultJwtValidator", kafkaSecurity + "oauthbearer.BrokerJwtValidator",
+	kafkaSecurity + "oauthbearer.ClientJwtValidator"}
+
+// checkValidator refuses another class for the tokens of a listener. OAUTHBEARER may also be enabled
+// at run time.
+func (s Scope) checkValidator() error {
+	name, class := validator, s.String(validator)
+	if s.Prefixed(validator) {
+		name = s.key(validator)
+	}
+	if class != "" && !slices.Contains(validators, class) {
+		return wrong(name, missingChecks, class, validators[0])
+	}
+	return nil
+}
 
 // replaced has, for each setting that chooses code for the security of a listener, the values whose
 // checks Millrace makes, too.
 var replaced = map[string][]string{
 	handler: append([]string{plainHandler, kafkaSecurity + "scram.internals.ScramServerCallbackHandler"}, bearerHandlers...),
-	validator: {kafkaSecurity + "oauthbearer.DefaultJwtValidator", kafkaSecurity + "oauthbearer.BrokerJwtValidator",
-		kafkaSecurity + "oauthbearer.ClientJwtValidator"},
 	// Conscrypt is only faster. Other providers restrict the algorithms, or keep keys in hardware.
 	"ssl.provider":               {"SunJSSE", "IBMJSSE2", "Conscrypt"},
 	"ssl.keymanager.algorithm":   {"SunX509", "NewSunX509", "PKIX", "IbmX509", "NewIbmX509"},
@@ -37,17 +52,10 @@ func (l *loader) checkPlugins(st *state, name, text string) {
 		l.fail(name, "unknown setting that asks for a protection: Java classes cannot be loaded (got %q); remove it", text)
 	case base != name && base == "authorizer.class.name":
 		l.fail(name, "the authorizer applies to all listeners; write %s", base)
-	case !chooses || st.unusedProtection(name, text) != "" || base == validator && !st.checksTokens():
+	case !chooses || st.unusedProtection(name, text) != "":
 	case !slices.ContainsFunc(allowed, func(one string) bool { return strings.EqualFold(one, text) }):
-		l.fail(name, "not supported: Java classes cannot be loaded, so their checks would be missing (got %q, allowed %s)", text, strings.Join(allowed, ", "))
+		l.fail(name, missingChecks, text, strings.Join(allowed, ", "))
 	}
-}
-
-// checksTokens reports whether a listener offers OAUTHBEARER.
-func (st *state) checksTokens() bool {
-	return st.uses(func(o Listener) bool {
-		return o.SASL() && slices.ContainsFunc(st.scope(o.Name).List(mechanisms), func(m string) bool { return strings.EqualFold(m, sasl.OAuthBearer) })
-	})
 }
 
 // asksForPlugin reports whether a name that is not in the table names a class which checks clients

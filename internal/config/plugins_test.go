@@ -35,3 +35,20 @@ func TestClassesThatWouldCheckClientsStopTheStart(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestChangesAtRunTimeDoNotSkipAPlugin(t *testing.T) {
+	c, err := Load("", []string{"listeners=SASL_SSL://127.0.0.1:9092", "sasl.enabled.mechanisms=SCRAM-SHA-512", "millrace.oauthbearer.allow.unsigned=true",
+		validator + "=com.example.Validator", "config.providers=env", "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.CheckDynamic(map[string]string{mechanisms: "OAUTHBEARER"}, true); err == nil || !strings.Contains(err.Error(), validator) {
+		t.Errorf("OAUTHBEARER without its validator: %v", err)
+	}
+	if _, err := CheckEffect(c, "listener.name.sasl_ssl.plain.sasl.jaas.config", `PlainLoginModule required user_a="${env:A}";`); err == nil {
+		t.Error("a placeholder is accepted as a password")
+	}
+	if warning, err := CheckEffect(c, "listener.name.sasl_ssl.num.network.threads", "4"); err != nil || warning == "" {
+		t.Errorf("threads of a listener: %q, %v", warning, err)
+	}
+}

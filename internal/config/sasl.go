@@ -185,6 +185,9 @@ func (set *SASL) bearer(s Scope, login *sasl.JAAS) error {
 	if class := s.String(handler); class != "" && !slices.Contains(bearerHandlers, class) {
 		return wrong(s.key(handler), "the class %s is not supported; tokens are checked with %s, sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience", class, keysURL)
 	}
+	if err := s.checkValidator(); err != nil {
+		return err
+	}
 	set.Tokens = sasl.TokenRules{
 		Issuer:    s.String("sasl.oauthbearer.expected.issuer"),
 		Audience:  s.List("sasl.oauthbearer.expected.audience"),
