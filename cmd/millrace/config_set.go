@@ -228,7 +228,8 @@ func (cl *cluster) alter(ctx context.Context, r resource, changes []alteration, 
 	}
 	for _, a := range changes {
 		c := settingChange{Name: a.name}
-		if _, err := findSetting(r, known, a.name); err != nil {
+		// Brokers list the setting of a single listener only while it is set.
+		if _, err := findSetting(r, known, a.name); err != nil && !strings.HasPrefix(a.name, "listener.name.") {
 			tell("note: %s has no known setting %q; %s", r, a.name, explain(err).hint)
 		}
 		if s, err := findSetting(r, before, a.name); err == nil {
