@@ -114,13 +114,18 @@ func (v *voter) noteFirstCommit() {
 
 // noteCommit stores that all entries which this voter has applied are committed.
 func (v *voter) noteCommit() error {
-	b := v.disk.ballot.ballot
-	switch {
-	case v.dead != nil:
-		return v.dead
-	case v.applied <= b.commit:
+	if v.dead == nil && v.applied <= v.disk.ballot.ballot.commit {
 		return nil
 	}
+	return v.saveCommit()
+}
+
+// saveCommit writes the ballot with the applied entries as committed.
+func (v *voter) saveCommit() error {
+	if v.dead != nil {
+		return v.dead
+	}
+	b := v.disk.ballot.ballot
 	err := v.disk.vote(b.term, b.vote, v.applied)
 	if err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		v.die(fmt.Errorf("ballot: %w", err))

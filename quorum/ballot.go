@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -26,8 +27,12 @@ const ballotName = "millrace-quorum"
 //	0        8        12       16         24     32     40       48       52
 //	| magic  | crc32c | length | sequence | term | vote | commit | voters | id, directory ... |
 //
-// The checksum covers length bytes from the sequence on. The rest of the page is zero. The valid
-// slot with the higher sequence counts. Numbers are big-endian. vote is a Raft id, or 0.
+// The checksum covers length bytes from the sequence on. The valid slot with the higher sequence
+// counts. Numbers are big-endian. vote is a Raft id, or 0.
+//
+// After the voters follow 8 bytes with the identity of the file (fileIdentity), and their own
+// crc32c. So a copy of the file can be told from the original. Older releases ignore these bytes and
+// write zeros. The rest of the page is zero.
 //
 // The voters are the founders, with which the log begins. The directory of a founder is zero if it
 // is unknown. A node that joined later appends itself with the bitwise complement of its node id.
@@ -39,6 +44,7 @@ const (
 	ballotFixed   = 36 // bytes covered by the checksum, without the voters
 	ballotVoter   = 20
 	ballotSlots   = 2
+	ballotOrigin  = 12 // bytes of the identity of the file and of its checksum
 	maxVoters     = (ballotPage - ballotHeader - ballotFixed) / ballotVoter
 	ballotTmpName = ballotName + ".tmp"
 )
@@ -50,7 +56,12 @@ type ballot struct {
 	term, vote, commit uint64
 	// voters is ordered by id, except for the last one if the owner joined later.
 	voters []voterID
+	// origin is the identity of the file to which the ballot was written, or 0, or copyMark.
+	origin uint64
 }
+
+// copyMark is the origin of a ballot in a directory that is known to be a copy.
+const copyMark = math.MaxUint64
 
 type voterID struct {
 	id        int32
@@ -90,6 +101,12 @@ type ballotFile struct {
 	sequence uint64
 	ballot   ballot
 	known    bool // the file exists, so this voter may have voted
+
+	identify func(vfs.File) uint64 // see fileIdentity; nil: files have no identity
+	copied   bool                  // the directory is a copy, and each save keeps that mark
+	// renew makes the next save replace the file. An earlier copy then differs from the file, also if
+	// it is restored by overwriting the file.
+	renew bool
 }
 
 var errBallot = errors.New("both copies of this voter's ballot are damaged: it may have voted, and must not vote again")
@@ -122,17 +139,33 @@ func (f *ballotFile) open() error {
 		return errors.Join(fmt.Errorf("%s: %w", file.Name(), errBallot), file.Close())
 	}
 	f.file = file
+	origin, identity := f.ballot.origin, f.originIn(file)
+	f.copied = origin == copyMark || origin != 0 && identity != 0 && origin != identity
 	return nil
+}
+
+// originIn returns the origin of a ballot that is written to the file.
+func (f *ballotFile) originIn(file vfs.File) uint64 {
+	switch {
+	case f.copied:
+		return copyMark
+	case f.identify == nil:
+		return 0
+	}
+	return f.identify(file)
 }
 
 // save writes a ballot durably. The first call creates the file.
 func (f *ballotFile) save(b ballot) error {
 	sequence := f.sequence + 1
-	page := b.append(nil, sequence)
-	if f.file == nil {
-		return f.create(b, sequence, page)
+	if f.file == nil || f.renew {
+		// On a full disk the old file serves on, because its pages exist.
+		if err := f.create(b, sequence); f.file == nil || !errors.Is(err, vfs.ErrNoSpace) {
+			return err
+		}
 	}
-	if _, err := f.file.WriteAt(page, int64(sequence%ballotSlots)*ballotPage); err != nil {
+	b.origin = f.originIn(f.file)
+	if _, err := f.file.WriteAt(b.append(nil, sequence), int64(sequence%ballotSlots)*ballotPage); err != nil {
 		return err
 	}
 	if err := f.file.Sync(); err != nil {
@@ -144,14 +177,15 @@ func (f *ballotFile) save(b ballot) error {
 
 // create writes the file under a temporary name and renames it. So a file with the final name
 // always has a valid slot.
-func (f *ballotFile) create(b ballot, sequence uint64, page []byte) error {
+func (f *ballotFile) create(b ballot, sequence uint64) error {
 	tmp, name := filepath.Join(f.path, ballotTmpName), filepath.Join(f.path, ballotName)
 	file, err := f.fs.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o644)
 	if err != nil {
 		return err
 	}
 	whole := make([]byte, ballotSlots*ballotPage)
-	copy(whole[int(sequence%ballotSlots)*ballotPage:], page)
+	b.origin = f.originIn(file)
+	copy(whole[int(sequence%ballotSlots)*ballotPage:], b.append(nil, sequence))
 	if _, err = file.WriteAt(whole, 0); err == nil {
 		err = file.Sync()
 	}
@@ -159,12 +193,13 @@ func (f *ballotFile) create(b ballot, sequence uint64, page []byte) error {
 		err = f.fs.Rename(tmp, name)
 	}
 	if err == nil {
+		_ = f.close() // the replaced file has no unsynced data
 		err = f.fs.SyncDir(f.path)
 	}
 	if err != nil {
 		return errors.Join(err, file.Close())
 	}
-	f.file, f.sequence, f.ballot, f.known = file, sequence, b, true
+	f.file, f.sequence, f.ballot, f.known, f.renew = file, sequence, b, true, false
 	return nil
 }
 
@@ -193,6 +228,10 @@ func (b *ballot) append(dst []byte, sequence uint64) []byte {
 	covered := dst[at+ballotHeader:]
 	binary.BigEndian.PutUint32(dst[at+8:], record.CRC32C(covered))
 	binary.BigEndian.PutUint32(dst[at+12:], uint32(len(covered)))
+	if b.origin != 0 && len(dst)+ballotOrigin <= at+ballotPage {
+		dst = binary.BigEndian.AppendUint64(dst, b.origin)
+		dst = binary.BigEndian.AppendUint32(dst, record.CRC32C(dst[len(dst)-8:]))
+	}
 	return append(dst, make([]byte, at+ballotPage-len(dst))...)
 }
 
@@ -216,6 +255,9 @@ func parseBallot(page []byte) (sequence uint64, b ballot, ok bool) {
 	}
 	for ; len(list) > 0; list = list[ballotVoter:] {
 		b.voters = append(b.voters, voterID{int32(binary.BigEndian.Uint32(list)), wire.UUID(list[4:ballotVoter])})
+	}
+	if rest := page[ballotHeader+length:]; len(rest) >= ballotOrigin && record.CRC32C(rest[:8]) == binary.BigEndian.Uint32(rest[8:]) {
+		b.origin = binary.BigEndian.Uint64(rest)
 	}
 	return sequence, b, sequence > 0
 }

@@ -20,6 +20,10 @@ type Introduction struct {
 	// Sees lists the nodes that answered at the configured addresses. It is nil until all have
 	// answered.
 	Sees []meta.Node
+	// Incarnation identifies the process that answers. It is zero in older releases.
+	Incarnation wire.UUID `json:",omitzero"`
+	// Replicates states that the node wants a new cluster to keep three replicas by default.
+	Replicates bool `json:",omitempty"`
 }
 
 // Member returns the entry of a node among the members of the introduced quorum, or nil.

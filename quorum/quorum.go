@@ -75,6 +75,12 @@ type Options struct {
 	// Open calls it if the directory does not belong to a quorum yet, and waits for it. It is
 	// needed only with a Transport.
 	Found func() ([]meta.Node, error)
+	// HasPartitions reports whether the node has partitions on its disks. Without a metadata log it
+	// has then lost one, and may have voted before. nil: it has none.
+	HasPartitions func() bool
+	// TrustCopy states that the directory has the last state of this node, even if it is a copy. The
+	// node then votes without the answers of all other voters.
+	TrustCopy bool
 
 	// Heartbeat is the interval of the leader's heartbeats. An election follows after 6 to 12
 	// missed ones. 0: 75 ms.
@@ -185,7 +191,7 @@ func Open(o Options) (*Quorum, error) {
 	}
 	var background sync.WaitGroup
 	background.Go(prepareMessages)
-	v, err := openVoter(&q.options, environment{await: func(l *engine.Log) { l.Await(nil) }, send: o.send(), takeProposals: q.takeProposals, clock: q.clock})
+	v, err := openVoter(&q.options, environment{await: func(l *engine.Log) { l.Await(nil) }, send: o.send(), takeProposals: q.takeProposals, clock: q.clock, identify: fileIdentity})
 	background.Wait()
 	if err != nil {
 		return nil, err
@@ -262,7 +268,11 @@ func (q *Quorum) Died(node int32) {
 // begins with an image that contains them, before it reaches another node. done runs on the
 // quorum's goroutine. It does not run if the quorum is closed. Any goroutine may call Remember.
 func (q *Quorum) Remember(done func(err error)) {
-	q.call(func(v *voter) { done(v.noteCommit()) })
+	q.call(func(v *voter) {
+		v.remembered = true
+		v.removeCopyMark()
+		done(v.noteCommit())
+	})
 }
 
 // Resign hands the leadership to the voter with the longest log, if this node leads. done runs on

@@ -95,6 +95,34 @@ func (v *voter) oldEnd(newest snapshot) (uint64, error) {
 	return uint64(at), nil
 }
 
+// provenCommit returns the index up to which the log is known to be committed, at least the given
+// one. A leader changes the members only after the previous change is committed. Raft relies on
+// that: a voter that is two changes behind could win an election without a majority of the present
+// voters.
+func (v *voter) provenCommit(committed uint64) (uint64, error) {
+	lastChange := committed
+	for at, end := int64(committed), v.disk.log.LogEnd(); at < end; {
+		p, err := v.disk.read(at, end, readStep)
+		if err != nil {
+			return 0, err
+		}
+		for len(p) > 0 {
+			var b record.Batch
+			if b, p, err = nextBatch(p, at); err != nil {
+				return 0, err
+			}
+			kind, _, err := kindOf(b)
+			if err != nil {
+				return 0, fmt.Errorf("offset %d: %w", at, err)
+			}
+			if at = b.NextOffset(); kind == membersEntry {
+				committed, lastChange = lastChange, uint64(at)
+			}
+		}
+	}
+	return committed, nil
+}
+
 // replay applies the log up to the index committed.
 func (v *voter) replay(committed uint64) error {
 	d := v.disk

@@ -86,6 +86,8 @@ type simNode struct {
 	// again.
 	out  bool
 	seen uint64
+	// copies counts how often the files of the node were replaced by copies of them.
+	copies uint64
 }
 
 type simEvent struct {
@@ -262,7 +264,8 @@ func (n *simNode) start() {
 	if n.s.faults && n.s.rand.IntN(5) == 0 {
 		n.ops = 1 + n.s.rand.IntN(40)
 	}
-	v, err := openVoter(&o, environment{await: n.await, send: n.Send, takeProposals: n.take, clock: func() int64 { return n.s.now }})
+	v, err := openVoter(&o, environment{await: n.await, send: n.Send, takeProposals: n.take, clock: func() int64 { return n.s.now },
+		identify: func(vfs.File) uint64 { return 1 + n.copies }})
 	if n.off {
 		n.crash("while it starts")
 		return

@@ -22,6 +22,8 @@ func (v *voter) start() error {
 	if err := d.ballot.open(); err != nil {
 		return err
 	}
+	d.ballot.renew = !v.sole
+	d.ballot.copied = d.ballot.copied && !v.o.TrustCopy
 	if err := d.retry(d.log.Ready); err != nil {
 		return err
 	}
@@ -53,10 +55,19 @@ func (v *voter) start() error {
 	if v.sole || d.ballot.ballot.term == 0 && len(d.ballot.ballot.founders()) == 1 && d.ballot.ballot.founders()[0].Raft == v.id {
 		committed = d.last() // a voter that has never asked for votes was alone
 	}
+	if committed, err = v.provenCommit(committed); err != nil {
+		return err
+	}
 	if err := v.replay(committed); err != nil {
 		return err
 	}
-	return v.startRaft(committed)
+	if err := v.startRaft(committed); err != nil {
+		return err
+	}
+	if d.ballot.copied && !v.sole {
+		v.beginRecovery(ballotName + " is not the file that this node has written")
+	}
+	return nil
 }
 
 // identify finds the founders and the Raft id of this voter. An empty directory first has to find
@@ -82,6 +93,7 @@ func (v *voter) identify(empty bool) error {
 		if len(b.ballot.voters) > maxVoters {
 			return fmt.Errorf("%d nodes would found the quorum, but at most %d are possible", len(founders), maxVoters-1)
 		}
+		b.copied = v.o.HasPartitions != nil && v.o.HasPartitions() && !v.o.TrustCopy
 		// This node must give the same answer to all later requests, also after a crash.
 		if err := b.save(b.ballot); err != nil {
 			return err

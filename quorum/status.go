@@ -25,6 +25,8 @@ type status struct {
 	leader, epoch atomic.Int32
 	end           atomic.Int64
 	image         atomic.Pointer[meta.Image]
+	restored      atomic.Bool             // see Quorum.Restored
+	awaited       atomic.Pointer[[]int32] // see Quorum.Awaited
 }
 
 func (s *status) set(v *voter) {

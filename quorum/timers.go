@@ -52,9 +52,13 @@ func (t *timers) resetElectionTimer() {
 func (v *voter) tick(now int64) {
 	defer v.recoverRaftPanic()
 	v.now = max(v.now, now)
-	switch {
-	case v.sole || v.dead != nil || v.ready != nil: // on a full disk a voter does not take part
+	if v.sole || v.dead != nil || v.ready != nil { // on a full disk a voter does not take part
 		return
+	}
+	if v.recovery != nil {
+		v.tickRecovery()
+	}
+	switch {
 	case v.leads:
 		v.tickLeader()
 	default:
@@ -63,10 +67,10 @@ func (v *voter) tick(now int64) {
 		}
 		switch {
 		case v.now < v.due:
-		case v.votes():
+		case v.votes() && (v.recovery == nil || v.mayElect(v.lastEntry())):
 			v.campaign()
 		default:
-			v.resetElectionTimer() // an observer continues to wait
+			v.resetElectionTimer() // an observer or a restored voter continues to wait
 		}
 	}
 }
@@ -78,6 +82,8 @@ func (v *voter) next() int64 {
 		return v.now + v.election()
 	case v.leads:
 		return v.ticked + v.heartbeat
+	case v.recovery != nil:
+		return min(v.due, v.recovery.asked+v.heartbeat)
 	case v.leader != raft.None:
 		return min(v.due, v.heard+v.election())
 	}
@@ -135,7 +141,7 @@ func (v *voter) forgetLeader() {
 // step passes a message from another voter to Raft.
 func (v *voter) step(m *raftpb.Message) {
 	defer v.recoverRaftPanic()
-	if v.dead != nil || v.sole || v.ready != nil {
+	if v.dead != nil || v.sole || v.ready != nil || !v.screen(m) {
 		return
 	}
 	before := v.raft.BasicStatus()

@@ -48,6 +48,9 @@ type voter struct {
 	// member. The voter logs each of them once, and ignores their messages.
 	unknownMembers map[uint64]wire.UUID
 
+	recovery   *recovery // nil unless the directory may be an older copy
+	remembered bool      // Quorum.Remember was called
+
 	role
 	timers
 	since         struct{ bytes, records int64 } // applied since the last snapshot
@@ -63,7 +66,8 @@ type environment struct {
 	send          func(to int32, message []byte) // sends a message to another voter; it may be lost
 	takeProposals func() []proposal              // returns the proposals since the last call
 	// clock returns ns since any fixed time. It is used for metrics only, not for decisions.
-	clock func() int64
+	clock    func() int64
+	identify func(vfs.File) uint64 // see fileIdentity; nil: files have no identity
 }
 
 // openVoter opens a voter with the state in its log directory.
@@ -78,7 +82,7 @@ func openVoter(o *Options, env environment) (*voter, error) {
 	v.disk = &disk{
 		log:          o.Dir.Log(Topic, TopicID, 0, engine.Config{SegmentBytes: segmentBytes, RetentionMs: -1, RetentionBytes: -1, Durable: true}),
 		store:        snapshots{fs: o.FS, folder: folder(o.Path)},
-		ballot:       ballotFile{fs: o.FS, path: o.Path},
+		ballot:       ballotFile{fs: o.FS, path: o.Path, identify: env.identify},
 		await:        env.await,
 		makeSnapshot: v.raftSnapshot,
 		state:        func() *raftpb.ConfState { return confState(v.membersOf(v.image)) },
@@ -213,6 +217,12 @@ func (v *voter) finish() {
 	}
 	v.ready = nil
 	v.raft.Advance(*rd)
+	if !v.sole && !v.image.SameNodes(old) {
+		// The next start then knows the present members and their addresses.
+		if _ = v.noteCommit(); v.dead != nil { // on a full disk the start finds the members in the log
+			return
+		}
+	}
 	v.publish(old)
 	v.answer()
 	if !v.leads {
