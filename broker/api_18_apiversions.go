@@ -67,7 +67,7 @@ func (n *Node) fillAPIVersions(resp *wire.ApiVersionsResponse, im *meta.Image, v
 	}
 	resp.FinalizedFeaturesEpoch = im.Index()
 	im.EachFeature(func(name string, level int16) bool {
-		if name == meta.LevelFeature {
+		if name == meta.LevelFeature || name == meta.ReplicationFeature {
 			return true
 		}
 		f := resp.AddFinalizedFeature()

@@ -73,6 +73,9 @@ type Options struct {
 	// listener from anybody who can reach it. An error closes the connection. It may be called on
 	// several goroutines. nil: this node gives no certificates.
 	Join func(request []byte, from netip.Addr) (answer []byte, err error)
+	// ReplicateByDefault applies when a cluster is founded with three or more voters that all set it.
+	// The defaults of that cluster are then three replicas and min.insync.replicas=2, on all its nodes.
+	ReplicateByDefault bool
 
 	skipped func() int64 // ms that a test adds to the monotonic clock
 }
@@ -339,6 +342,8 @@ func (n *Node) memberOptions() member.Options {
 		Visitor:     &n.visitor,
 		TLS:         n.tlsOf,
 		Dialer:      peer.Dialer{TLS: n.tlsToNode, Login: n.loginAtNode, Plain: n.unprotectedNodes, Failed: n.noteNodeFailure},
+
+		ReplicateByDefault: n.options.ReplicateByDefault,
 	}
 }
 

@@ -94,6 +94,7 @@ var observedElsewhere = map[string]string{
 	"connections.max.reauth.ms":                                   "broker/TestSessionsEnd",
 	"millrace.controller.allow.plaintext":                         "test/e2e/TestAPlaintextClusterIsSecuredWithoutAStop",
 	"millrace.first.users.file":                                   "broker/TestFirstUsersAreCreatedOnce",
+	"millrace.quorum.trust.copy":                                  "test/e2e/TestATrustedCopyFormsAMajority",
 	"sasl.enabled.mechanisms":                                     "broker/TestTokensLogIn",
 	"sasl.jaas.config":                                            "broker/TestUsersOfPlainChangeAtRunTime",
 	"sasl.mechanism.controller.protocol":                          "internal/config/TestNodesLogInWithTheirOwnJAASLine",

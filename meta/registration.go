@@ -27,7 +27,13 @@ type Registration struct {
 	// that are not in Broker.Directories may come back with it.
 	Missing bool `json:",omitempty"`
 
+	// Copied states that the directories are copies that were not made after a clean stop. The previous
+	// incarnation may have acknowledged more records since.
+	Copied bool `json:",omitempty"`
+
 	Level int16 `json:",omitempty"` // newest level that the broker knows; 0 in the first release
+	// KnowsDefaults states that the broker follows Image.ReplicatesByDefault.
+	KnowsDefaults bool `json:",omitempty"`
 }
 
 // BrokerRegistration decides on a broker that joins or comes back. A new incarnation gets a new
@@ -46,6 +52,9 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 		return nil, refused(wire.InvalidRegistration, "Broker %d with incarnation %s: the id must not be negative, the incarnation not zero", b.ID, b.Incarnation)
 	}
 	if err := checkLevel(im, r); err != nil {
+		return nil, err
+	}
+	if err := checkDefaults(im, r); err != nil {
 		return nil, err
 	}
 	was := im.Broker(b.ID)
@@ -70,6 +79,15 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 	}
 	b.Epoch, b.Fenced, b.ShutdownOffset = 0, true, 0
 	return append(changesOnReturn(im, was, r, rules), BrokerRegistrationRecord{b}), nil
+}
+
+// CheckNoOtherProcess returns an error if the broker with that id runs in another incarnation. A copy
+// of a node must neither take its address nor its place in the quorum.
+func CheckNoOtherProcess(im *Image, s *Sessions, id int32, incarnation wire.UUID, now int64) error {
+	if b := im.Broker(id); b != nil && b.Incarnation != incarnation && b.ShutdownOffset == 0 && s.live(b, now) {
+		return refused(wire.DuplicateBrokerRegistration, "Another process runs as node %d and sends heartbeats. Stop it, or use another node.id", id)
+	}
+	return nil
 }
 
 func (b *Broker) sameAs(other *Broker) bool {
@@ -113,6 +131,8 @@ func checkDirectories(im *Image, b *Broker) error {
 //   - After a power cut, a replica has them if the topic was durable during the whole previous
 //     incarnation.
 //   - A replica in an older copy of the directory, or in a new directory, does not have them.
+//   - A replica in a copy from the previous incarnation may lack them. It stays eligible only if no
+//     other replica is, so that a cluster whose nodes were all copied after a crash has leaders.
 //
 // If the directory of a replica is unknown, all directories of the broker must still be there.
 func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Record {
@@ -137,7 +157,8 @@ func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Re
 				c.wiped = gone(dir) && !r.Missing
 			}
 		}
-		if c.wiped || !same || !r.Intact && !(c.rules.Fsync && was.Epoch > im.durableSince) {
+		doubted := r.Copied && len(minus(c.was.ISR, b.ID))+len(minus(c.was.ELR, b.ID)) > 0
+		if c.wiped || !same || doubted || !r.Intact && !(c.rules.Fsync && was.Epoch > im.durableSince) {
 			c.lost = b.ID
 		}
 	})

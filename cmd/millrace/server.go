@@ -83,7 +83,7 @@ func loadConfig(f serverFlags, defaults map[string]string) (*config.Config, erro
 const threeNodes = `  V=1@127.0.0.1:19093,2@127.0.0.1:29093,3@127.0.0.1:39093
   for i in 1 2 3; do
     millrace server --port ${i}9092 --data-dir n$i -o node.id=$i \
-      -o controller.quorum.voters=$V -o default.replication.factor=3 \
+      -o controller.quorum.voters=$V \
       -o millrace.admin.listener=127.0.0.1:${i}9644 2> n$i.log &
   done
   export MILLRACE_BROKERS=127.0.0.1:19092,127.0.0.1:29092,127.0.0.1:39092
@@ -148,6 +148,7 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 			default: // the first error stops the broker
 			}
 		},
+		ReplicateByDefault: cfg.File() == "",
 	})
 	if errors.Is(err, broker.ErrCancelled) {
 		// The broker was stopped while it waited for other nodes, and has served no client.

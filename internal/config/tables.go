@@ -204,6 +204,7 @@ var Broker = []Setting{
 	{Name: "millrace.first.users.file", Type: String, Null: true, Doc: "File with the first SCRAM users of the cluster, one alice:password in each line. It has no effect once the cluster has had a user."},
 	{Name: "millrace.metrics.cardinality.limit", Type: Int, Default: "10000", Min: 0, Max: maxInt, Doc: "Most series of topics and partitions, and most series of groups, in one response of /metrics. Above it partitions are summed by topic, and then all together."},
 	{Name: "millrace.oauthbearer.allow.unsigned", Type: Boolean, Default: "false", Doc: "Whether OAUTHBEARER accepts tokens without a signature, which everybody can make. For development only."},
+	{Name: "millrace.quorum.trust.copy", Type: Boolean, Default: "false", Doc: "Whether a node whose directory is a copy votes in the metadata quorum before all other voters have answered. Set it for one start, and only if the copy has the last state of the node."},
 	{Name: "millrace.unknown.config", Type: String, Default: "error", OneOf: []string{"error", "warn"}, Doc: "Whether an unknown setting in the file is an error or a warning."},
 	{Name: "min.insync.replicas", Type: Int, Default: "1", Min: 1, Max: maxInt, Update: ClusterWide, Topic: "min.insync.replicas", Doc: "In-sync replicas that a produce request with acks=all needs. With fewer it is refused."},
 	{Name: "node.id", Type: Int, Default: "1", Min: 0, Max: maxInt, Doc: "Number of this node in its cluster."},

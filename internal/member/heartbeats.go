@@ -22,31 +22,15 @@ const ticksEvery = 5
 const standbyEvery = 3
 
 // joinEvery is the number of heartbeats between two attempts to become a voter.
-const joinEvery = 10
+const joinEvery = 3
+
+// contactEvery is the number of heartbeats between two checks of the contact with the controller.
+const contactEvery = 10
 
 // leaveFor is how long a broker that shuts down waits for the controller to move its leaderships.
 // Each heartbeat moves a batch of them. If too few other brokers run, the time passes without a
 // result.
 const leaveFor = time.Second
-
-// announceAddress sends the address of this node to the other nodes. It is called while this node
-// knows no leader, because it may have moved, or may have been removed from the quorum while it was
-// away.
-func (m *Member) announceAddress() {
-	m.search.ask() // asks for the host that others see
-	self := meta.Node{ID: m.id, Raft: m.quorum.RaftID(), Directory: m.o.Metadata.ID()}
-	var ok bool
-	if self.Host, self.Port, ok = m.address(); !ok {
-		return
-	}
-	message, err := json.Marshal(&controllerRequest{Admit: &self})
-	if err != nil {
-		return // this type can always be encoded
-	}
-	for _, l := range m.search.links {
-		l.Ask(keyed(askKey, message), func([]byte, error) {})
-	}
-}
 
 // heartbeatLoop sends the heartbeats of this broker and checks the in-sync replicas of its
 // partitions. On the leader it also does the periodic work of the controller.
@@ -56,7 +40,7 @@ func (m *Member) heartbeatLoop() {
 	tick := time.NewTicker(heartbeatEvery / 10)
 	defer tick.Stop()
 	entered := false
-	leader, silent := quorum.NoLeader, 0
+	leader := quorum.NoLeader
 	session := deadline.Milliseconds(m.o.Config.Int64("broker.session.timeout.ms"))
 	for count := 1; ; count++ {
 		select {
@@ -73,14 +57,16 @@ func (m *Member) heartbeatLoop() {
 			if l := m.link(leader); l != nil {
 				l.ask.Reset() // requests to the previous leader are repeated to the new one
 			}
-			leader, silent = now, 0
+			leader = now
 			m.elections = elections{}
 		}
-		if count%joinEvery == 0 && m.epoch.Load() >= 0 && m.autoJoins() {
+		if count%joinEvery == 0 && m.epoch.Load() >= 0 {
 			m.requestVote()
 		}
-		if silent++; leader == quorum.NoLeader && silent%10 == 0 {
-			m.announceAddress()
+		if count%contactEvery == 0 {
+			m.keepInTouch(!m.heardLeader.Swap(false))
+		} else if count < contactEvery {
+			m.search.ask() // finds out at which configured address this node answers
 		}
 		if leader == m.id {
 			m.controllerTick()
@@ -101,11 +87,12 @@ func (m *Member) controllerTick() {
 	im := m.image()
 	if im.ClusterID() == "" || im.NodeCount() == 0 {
 		if founders, ok := m.founders(); ok {
-			id := m.o.Metadata.ClusterID()
+			id, defaults := m.o.Metadata.ClusterID(), m.foundingDefaults(founders)
 			m.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 				if im.ClusterID() == "" {
 					// A new cluster has the newest level at once. Nodes of earlier releases cannot join it.
 					rs = append(meta.Bootstrap(id), meta.RaiseLevelAlone(im)...)
+					rs = append(rs, defaults...)
 				}
 				return append(rs, meta.WriteFounders(im, founders)...), nil
 			}, func(*meta.Image, error) {}) // the next heartbeat checks the result
@@ -214,6 +201,9 @@ func (m *Member) sendHeartbeats(to func(voter int32) bool) {
 
 // onHeartbeatReply handles the response to a heartbeat.
 func (m *Member) onHeartbeatReply(b *controllerResponse) {
+	if b.Code == wire.None {
+		m.heardLeader.Store(true)
+	}
 	if b.Code == wire.None && b.Heartbeat != nil && b.Heartbeat.ShutDown && m.leaving.Load() {
 		m.leaveOne.Do(func() { close(m.mayLeave) })
 	}

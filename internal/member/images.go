@@ -1,6 +1,7 @@
 package member
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -50,14 +51,60 @@ func (m *Member) wakeWaiters(im *meta.Image) {
 func (m *Member) wait(what string, ready func(im *meta.Image) bool, over <-chan time.Time) error {
 	done := make(chan struct{})
 	m.whenImage(ready, func() { close(done) })
-	select {
-	case <-done:
-		return nil
-	case <-m.o.Cancel:
-		return ErrCancelled
-	case <-over:
-		return fmt.Errorf("%s did not happen within initial.broker.registration.timeout.ms: a majority of the voters must run and reach each other (%s)", what, m.voters())
+	_, err := await(m, done, over)
+	if err == errTimeout {
+		return m.timeoutError(what)
 	}
+	return err
+}
+
+// timeoutError returns the error of a start that has waited too long for an event.
+func (m *Member) timeoutError(what string) error {
+	why := fmt.Sprintf("a majority of the voters must run and reach each other (%s)", m.voters())
+	if awaited := m.quorum.Awaited(); awaited != nil {
+		why = fmt.Sprintf("%s is a copy, so this node votes only after the voters %v have answered. Start them. "+
+			"If they are lost for good and the copy has the last state of this node, start once with %s=true", m.o.Metadata.Path(), awaited, trustCopy)
+	}
+	if refusal := m.lastRefusal.Load(); refusal != nil {
+		why += ". The controller has refused this node: " + *refusal
+	}
+	return fmt.Errorf("%s did not happen within initial.broker.registration.timeout.ms: %s", what, why)
+}
+
+// errTimeout is returned by await when its time is over.
+var errTimeout = errors.New("the time for the start is over")
+
+// await waits during a start for a result. over may be nil. Every wait of a start goes through here,
+// so that a fatal error ends it at once.
+func await[T any](m *Member, result <-chan T, over <-chan time.Time) (value T, err error) {
+	select {
+	case value = <-result:
+	case <-m.aborted.done:
+	case <-m.o.Cancel:
+		err = ErrCancelled
+	case <-over:
+		err = errTimeout
+	}
+	select {
+	case <-m.aborted.done: // the result may be a consequence of the error
+		err = m.aborted.err
+	default:
+	}
+	return value, err
+}
+
+// abortStart ends a start that still waits, with the first such error.
+func (m *Member) abortStart(err error) {
+	m.aborted.once.Do(func() {
+		m.aborted.err = err
+		close(m.aborted.done)
+	})
+}
+
+// fatal is called when the metadata log or the controller listener has failed.
+func (m *Member) fatal(err error) {
+	m.abortStart(err)
+	m.o.Fatal(err)
 }
 
 // voters returns the voters and their addresses as text, for messages.

@@ -33,13 +33,13 @@ func (l *links) close() {
 }
 
 // connectNodes keeps connections to all members of the quorum. Their addresses come from the
-// configuration, then from the metadata log. While the log has none, they are those at which nodes
-// have answered to the search.
+// configuration, then from the locator, then from the metadata log. While the log has none, they are
+// those at which nodes have answered to the search.
 func (m *Member) connectNodes() {
 	im := m.image()
-	if im.NodeCount() == 0 {
+	if located := m.locator.changed.Swap(false); im.NodeCount() == 0 {
 		m.search.ask()
-	} else if m.linkedImage != nil && im.SameNodes(m.linkedImage) {
+	} else if !located && m.linkedImage != nil && im.SameNodes(m.linkedImage) {
 		return
 	}
 	at := map[int32]config.Voter{}
@@ -47,9 +47,10 @@ func (m *Member) connectNodes() {
 		m.search.addAddresses(at)
 	}
 	im.EachNode(func(n *meta.Node) bool {
-		at[n.ID] = config.Voter{ID: n.ID, Host: n.Host, Port: n.Port}
+		at[n.ID] = addressOf(n)
 		return true
 	})
+	m.locator.addLocations(im, at)
 	for _, v := range m.o.Config.Voters() {
 		if _, there := at[v.ID]; there {
 			at[v.ID] = v

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/quorum"
@@ -79,6 +80,9 @@ func (l controllerListener) decide(a *controllerRequest, c *netio.Conn, done fun
 	case !inside:
 		done(refusedResponse(errNoQuorum))
 	case a.Admit != nil:
+		if known := l.m.image().Node(a.Admit.ID); known != nil && known.Directory == a.Admit.Directory && known.ID != l.m.id {
+			l.m.consider(addressOf(a.Admit)) // an election may need this node
+		}
 		// A node that looks for the quorum does not know its leader yet.
 		l.m.askControllerOnce(a, done)
 	default:
@@ -86,12 +90,23 @@ func (l controllerListener) decide(a *controllerRequest, c *netio.Conn, done fun
 	}
 }
 
-// introduction returns the cluster and the members of the quorum as this node knows them.
+// introduction returns the cluster and the members of the quorum as this node knows them. The
+// addresses may be newer than those in the metadata log.
 func (m *Member) introduction() *quorum.Introduction {
 	im := m.image()
 	me := &quorum.Introduction{Node: m.id, Directory: m.o.Metadata.ID(), ClusterID: im.ClusterID(), Founders: m.quorum.Founders()}
+	me.Incarnation, me.Replicates = m.o.Incarnation, m.wantsReplicas()
+	moved := map[int32]config.Voter{}
+	m.locator.addLocations(im, moved)
+	if self, ok := m.selfAsMember(0); ok {
+		moved[m.id] = addressOf(&self)
+	}
 	im.EachNode(func(other *meta.Node) bool {
-		me.Nodes = append(me.Nodes, *other)
+		n := *other
+		if at, ok := moved[n.ID]; ok {
+			n.Host, n.Port = at.Host, at.Port
+		}
+		me.Nodes = append(me.Nodes, n)
 		return true
 	})
 	return me

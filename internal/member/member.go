@@ -58,6 +58,9 @@ type Options struct {
 	Dirs     engine.Dirs   // directories for partitions
 	Missing  bool          // a configured log directory could not be opened
 
+	// ReplicateByDefault lets a new cluster of three or more voters keep three replicas by default.
+	ReplicateByDefault bool
+
 	// OnImage receives each new cluster image. See quorum.Options.OnImage.
 	OnImage func(old, new *meta.Image)
 	// Clients handles the requests of clients that other nodes forward to this one.
@@ -87,6 +90,7 @@ type Member struct {
 	previousEpoch int64 // epoch of this broker before this start; -1: it was not registered
 
 	search      *search
+	locator     *locator
 	links       atomic.Pointer[map[int32]*links] // replaced by connectNodes only
 	linkedImage *meta.Image                      // image from which links were made
 	server      *netio.Server                    // the controller listener
@@ -104,6 +108,17 @@ type Member struct {
 	leaving  atomic.Bool  // the broker asks for permission to shut down
 	mayLeave chan struct{}
 	leaveOne sync.Once
+
+	// aborted is closed when a start cannot succeed any more.
+	aborted struct {
+		once sync.Once
+		done chan struct{}
+		err  error
+	}
+	lastRefusal   atomic.Pointer[string] // the controller's last reason against this node, for messages
+	heardLeader   atomic.Bool            // the controller has answered a heartbeat since the last look
+	replacesVoter bool                   // this start has taken the place of a voter whose disk is lost
+	hasVoted      bool                   // this start was a voter; it belongs to the heartbeats
 
 	stopped   atomic.Bool // requests to the controller are not repeated any more
 	closeOnce sync.Once
@@ -125,6 +140,7 @@ type Member struct {
 func New(o Options) *Member {
 	m := &Member{o: o, id: int32(o.Config.Int("node.id")), alone: o.Config.Voters() == nil, previousEpoch: -1, mayLeave: make(chan struct{})}
 	m.epoch.Store(-1)
+	m.locator, m.aborted.done = newLocator(), make(chan struct{})
 	m.links.Store(&map[int32]*links{})
 	m.changes.member = m
 	m.sessions.Sessions = m.newSessions()
@@ -183,17 +199,24 @@ func (m *Member) Open(table *replica.Table) (q *quorum.Quorum, err error) {
 		Now:     m.o.Now,
 		Wall:    m.o.Wall,
 		OnImage: m.onImage,
-		Fatal:   m.o.Fatal,
+		Fatal:   m.fatal,
 	}
 	if !m.alone {
 		if err = m.listen(); err != nil {
 			return nil, err
 		}
-		o.Transport, o.Found = transport{m}, m.search.found
+		o.Transport, o.TrustCopy = transport{m}, m.o.Config.Bool(trustCopy)
+		o.Found, o.HasPartitions = m.search.found, m.holdsPartitions
 	}
 	m.quorum, err = quorum.Open(o)
 	return m.quorum, err
 }
+
+// trustCopy is the setting with which a node votes at once although its directory is a copy.
+const trustCopy = "millrace.quorum.trust.copy"
+
+// holdsPartitions reports whether a log directory has the folder of a partition.
+func (m *Member) holdsPartitions() bool { return len(m.o.Dirs.Partitions()) > 0 }
 
 // Applied returns the newest image for which Options.OnImage has returned. The partitions of this
 // node have their roles in it.
@@ -209,6 +232,9 @@ func (m *Member) image() *meta.Image { return m.quorum.Image() }
 
 // onImage passes a new cluster image on. It runs on the quorum's goroutine.
 func (m *Member) onImage(old, new *meta.Image) {
+	if new.ReplicatesByDefault() && !old.ReplicatesByDefault() {
+		m.o.Config.ReplicateByDefault()
+	}
 	m.o.OnImage(old, new)
 	m.applied.Store(new)
 	m.noteUncleanElections(old, new)
@@ -231,7 +257,7 @@ func (m *Member) listen() (err error) {
 		TLS:         m.o.TLS,
 		Unencrypted: func(string) bool { return m.o.Dialer.Plain != nil && m.o.Dialer.Plain() },
 		Log:         m.o.Log,
-		Fatal:       m.o.Fatal,
+		Fatal:       m.fatal,
 	}, controllerListener{m})
 	return err
 }
@@ -263,6 +289,7 @@ func (m *Member) Close() (err error) {
 		if m.server != nil {
 			err = m.server.Close()
 		}
+		m.locator.close()
 		m.replication.close()
 		for _, l := range *m.links.Load() {
 			l.close()

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -24,6 +25,9 @@ func (m *Member) Join() error {
 	}
 	if b := m.image().Broker(m.id); b != nil {
 		m.previousEpoch = b.Epoch
+	}
+	if err := m.checkNotRunning(); err != nil {
+		return err
 	}
 	m.connectNodes()
 	m.quorumOpen.Store(true)
@@ -53,30 +57,15 @@ func (m *Member) register() error {
 	if err := <-synced; err != nil {
 		return err
 	}
-	r, err := m.registration()
-	if err != nil {
+	if err := m.sendRegistration(time.After(wait)); err != nil {
 		return err
 	}
-	for end := time.Now().Add(wait); ; {
-		result := make(chan *controllerResponse, 1)
-		m.askController(&controllerRequest{Register: r}, func(b *controllerResponse) { result <- b })
-		b := <-result
-		if b.Code == wire.None {
-			break
-		}
-		if retry := b.Code == wire.DuplicateBrokerRegistration || b.Code == wire.NotController; !retry || time.Now().After(end) {
-			return fmt.Errorf("the controller refused to register this broker: %w", b.err())
-		}
-		select {
-		case <-time.After(heartbeatEvery):
-		case <-m.o.Cancel:
-			return ErrCancelled
-		}
-	}
 	if found := m.movedReplicas(m.image()); found != nil {
-		result := make(chan *controllerResponse, 1)
-		m.askController(&controllerRequest{Found: found, From: m.id}, func(b *controllerResponse) { result <- b })
-		if err := (<-result).err(); err != nil {
+		b, err := m.askDuringStart(&controllerRequest{Found: found, From: m.id}, nil)
+		if err != nil {
+			return err
+		}
+		if err := b.err(); err != nil {
 			return fmt.Errorf("report the log directories of replicas to the controller: %w", err)
 		}
 	}
@@ -84,14 +73,58 @@ func (m *Member) register() error {
 	// durable before any record can be acknowledged.
 	remembered := make(chan error, 1)
 	m.quorum.Remember(func(err error) { remembered <- err })
-	if err := <-remembered; err != nil {
-		return err
+	if failed, err := await(m, remembered, nil); err != nil || failed != nil {
+		return cmp.Or(err, failed)
 	}
 	if err := m.each((*engine.Dir).MarkLossReported); err != nil {
 		return err
 	}
 	m.epoch.Store(m.image().Broker(m.id).Epoch)
-	return m.wait("the admission of this broker", func(im *meta.Image) bool { b := im.Broker(m.id); return b != nil && !b.Fenced }, over)
+	if err := m.wait("the admission of this broker", func(im *meta.Image) bool { b := im.Broker(m.id); return b != nil && !b.Fenced }, over); err != nil {
+		return err
+	}
+	return m.awaitFounders()
+}
+
+// sendRegistration sends the registration until the controller accepts it, and waits until this node
+// has applied it.
+func (m *Member) sendRegistration(over <-chan time.Time) error {
+	const what = "the registration of this broker"
+	for {
+		// The empty request makes this node catch up. Only then does it know whether it was restored.
+		b, err := m.askDuringStart(&controllerRequest{}, over)
+		if err == nil && b.Code == wire.None {
+			var r *meta.Registration
+			if r, err = m.registration(); err == nil {
+				b, err = m.askDuringStart(&controllerRequest{Register: r}, over)
+			}
+		}
+		switch {
+		case err != nil:
+		case b.Code == wire.None:
+			return nil
+		case b.Code == wire.DuplicateBrokerRegistration:
+			m.lastRefusal.Store(&b.Message)
+			_, err = await(m, time.After(heartbeatEvery), over)
+		case b.Code != wire.NotController:
+			return fmt.Errorf("the controller refused to register this broker: %w", b.err())
+		default:
+			_, err = await(m, time.After(askAgain), over)
+		}
+		if err == errTimeout {
+			return m.timeoutError(what)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// askDuringStart is askController for a start, which waits for the response.
+func (m *Member) askDuringStart(a *controllerRequest, over <-chan time.Time) (*controllerResponse, error) {
+	result := make(chan *controllerResponse, 1)
+	m.askController(a, func(b *controllerResponse) { result <- b })
+	return await(m, result, over)
 }
 
 // registration returns the registration of this broker for the controller.
@@ -106,6 +139,8 @@ func (m *Member) registration() (*meta.Registration, error) {
 		}
 	}
 	r := &meta.Registration{ClusterID: m.o.Metadata.ClusterID(), Broker: b, PreviousEpoch: m.previousEpoch, Intact: !m.tailLost(), Level: meta.NewestLevel}
+	r.KnowsDefaults = true
+	r.Copied = m.quorum.Restored() && slices.ContainsFunc(m.o.All, func(d *engine.Dir) bool { return !d.Clean() })
 	r.Broker.Directories = m.o.Dirs.Working()
 	r.Missing = m.o.Missing || len(m.o.Dirs.Working()) < len(m.o.Dirs)
 	return r, nil

@@ -27,10 +27,15 @@ type controllerRequest struct {
 	From  int32        `json:",omitempty"`
 	// Admit is a node that becomes a member of the quorum, or has a new address.
 	Admit *meta.Node `json:",omitempty"`
+	// Incarnation and Cluster identify the sender of Admit. Older releases leave them empty.
+	Incarnation wire.UUID `json:",omitzero"`
+	Cluster     string    `json:",omitempty"`
 	// Replaces allows Admit to replace a voter with the same node ID, whose directory is lost.
 	Replaces bool `json:",omitempty"`
 	// Join is a member that becomes a voter when its log is complete.
 	Join *meta.Node `json:",omitempty"`
+	// IfNamed limits Join to a node that the settings of the controller name.
+	IfNamed bool `json:",omitempty"`
 	// FirstUsers become the users of a cluster that has never had any. Nodes of the first release do
 	// not know this request. It is sent at level 2 of the cluster.
 	FirstUsers []meta.ScramUpsertion `json:",omitempty"`
@@ -171,15 +176,12 @@ func (m *Member) decideRequest(a *controllerRequest, done func(*controllerRespon
 			return meta.FindReplicas(im, a.From, a.Found), nil
 		}, decided)
 	case a.Admit != nil:
-		m.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.AdmitNode(im, *a.Admit, a.Replaces) }, func(im *meta.Image, err error) {
-			if is := im.Node(a.Admit.ID); err == nil && (is == nil || is.Directory != a.Admit.Directory) {
-				// The old directory is removed now. The node asks again, and is admitted then.
-				err = wire.NotController
-			}
-			decided(im, err)
-		})
+		m.decideAdmission(a, decided)
 	case a.FirstUsers != nil:
 		m.decideFirstUsers(a.FirstUsers, decided)
+	case a.Join != nil && a.IfNamed && !m.alone && !m.search.names(a.Join.ID):
+		m.search.ask() // the node may not have run at the last search
+		decided(m.image(), wire.InvalidRequest)
 	case a.Join != nil:
 		m.AddVoter(a.Join.ID, a.Join.Directory, time.Now(), func(err error) { decided(m.image(), err) })
 	default:

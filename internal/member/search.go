@@ -1,9 +1,11 @@
 package member
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -16,12 +18,17 @@ import (
 )
 
 // search finds the nodes at the configured addresses of the metadata quorum. A node needs it until
-// the metadata log tells it the other nodes: on a new directory, and after a restart that followed
-// soon.
+// the metadata log tells it the other nodes, and whenever they do not answer at the recorded
+// addresses.
 type search struct {
 	member *Member
 	named  []string     // configured addresses
 	links  []*peer.Link // connections to named, in the same order
+
+	// These fields belong to found. keeps is the cluster whose partitions the node still has, or "".
+	// Such a node has lost the directory with its metadata log.
+	keeps   string
+	applied bool // the node has found a quorum and has asked for its admission
 
 	mu struct {
 		sync.Mutex
@@ -36,7 +43,7 @@ const askServersEvery = 20 * time.Millisecond
 
 func newSearch(m *Member) *search {
 	s := &search{member: m}
-	s.mu.me = quorum.Introduction{Node: m.id, Directory: m.o.Metadata.ID()}
+	s.mu.me = quorum.Introduction{Node: m.id, Directory: m.o.Metadata.ID(), Incarnation: m.o.Incarnation, Replicates: m.wantsReplicas()}
 	for _, v := range m.o.Config.Voters() {
 		s.named = append(s.named, v.Address())
 		s.links = append(s.links, peer.Open(peer.LinkOptions{Address: v.Address(), Dialer: m.o.Dialer}))
@@ -56,16 +63,60 @@ func (s *search) ask() {
 	for i, l := range s.links {
 		l.Ask(keyed(askKey, []byte(`{"Who":true}`)), func(reply []byte, err error) {
 			a := new(controllerResponse)
-			if err != nil || json.Unmarshal(reply, a) != nil {
+			if err != nil || json.Unmarshal(reply, a) != nil || a.Who == nil {
 				return
 			}
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			if a.Who != nil {
-				s.mu.answers[i], s.mu.seen = a.Who, a.Seen
+			s.store(i, a.Who, a.Seen)
+			if s.member.quorumOpen.Load() {
+				s.member.noteIntroduction(a.Who, s.named[i])
 			}
 		})
 	}
+}
+
+// store keeps the answer from the configured address with that index. seen may be empty.
+func (s *search) store(i int, who *quorum.Introduction, seen string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.answers[i] = who
+	// This node may see itself at a loopback address, so the view of another node is preferred.
+	if seen != "" && (s.mu.seen == "" || who.Node != s.member.id) {
+		s.mu.seen = seen
+	}
+}
+
+// ownAddress returns the configured address at which this process has answered.
+func (s *search) ownAddress() (at config.Voter, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, a := range s.mu.answers {
+		if a != nil && a.Incarnation == s.member.o.Incarnation {
+			at = s.member.o.Config.Voters()[i]
+			at.ID = s.member.id
+			return at, true
+		}
+	}
+	return at, false
+}
+
+// names reports whether the configuration names a node, by its id or by an address at which it has
+// answered.
+func (s *search) names(id int32) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, v := range s.member.o.Config.Voters() {
+		if a := s.mu.answers[i]; v.ID == id || v.ID == config.AnyNode && a != nil && a.Node == id {
+			return true
+		}
+	}
+	return false
+}
+
+// allWantReplicas reports whether no answer is against three replicas by default.
+func (s *search) allWantReplicas() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !slices.ContainsFunc(s.mu.answers, func(a *quorum.Introduction) bool { return a != nil && !a.Replicates })
 }
 
 // introduction returns the introduction of this node while it looks for its quorum.
@@ -110,18 +161,22 @@ func (s *search) found() ([]meta.Node, error) {
 	defer again.Stop()
 	quiet := time.After(2 * time.Second)
 	m.o.Log.Info("the log directory belongs to no cluster yet; looking for the metadata quorum", "asked", strings.Join(s.named, ","))
+	if m.holdsPartitions() {
+		s.keeps = m.o.Metadata.ClusterID()
+	}
 	for {
 		s.ask()
-		select {
-		case <-again.C:
-		case <-m.o.Cancel:
-			return nil, ErrCancelled
-		case <-over:
+		if _, err := await(m, again.C, over); err == errTimeout {
 			return nil, s.timeoutError()
+		} else if err != nil {
+			return nil, err
+		}
+		select {
 		case <-quiet:
 			if silent := s.silent(); len(silent) > 0 {
 				m.o.Log.Info("waiting for nodes that have not answered; a new cluster begins when all named nodes run", "nodes", strings.Join(silent, ","))
 			}
+		default:
 		}
 		found, via, err := s.look()
 		if err != nil {
@@ -147,6 +202,15 @@ func (s *search) look() (found *quorum.Introduction, via *peer.Link, err error) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found, err = quorum.FindQuorum(&s.mu.me, s.named, s.mu.answers)
+	if s.mustRejoin() && err == nil {
+		s.mu.me.Sees = nil // so no other node founds a cluster with this one
+		if found == nil || found.ClusterID == "" {
+			return nil, nil, nil
+		}
+		if found.ClusterID != s.keeps {
+			return nil, nil, fmt.Errorf("the log directories hold partitions of the cluster %s, but the configured nodes belong to the cluster %s", s.keeps, found.ClusterID)
+		}
+	}
 	for i, a := range s.mu.answers {
 		if a == found && found != nil {
 			via = s.links[i]
@@ -155,8 +219,21 @@ func (s *search) look() (found *quorum.Introduction, via *peer.Link, err error) 
 	return found, via, err
 }
 
+// mustRejoin reports whether one of several disks is new, and the others belong to a cluster. The node
+// then joins only that cluster, because a new one would not know its partitions.
+func (s *search) mustRejoin() bool { return s.keeps != "" && len(s.member.o.All) > 1 }
+
 // timeoutError returns an error that says why no quorum was found in time.
 func (s *search) timeoutError() error {
+	switch refusal := s.member.lastRefusal.Load(); {
+	case refusal != nil:
+		return errors.New("the controller did not admit this node within initial.broker.registration.timeout.ms: " + *refusal)
+	case s.applied:
+		return errors.New("no controller admitted this node within initial.broker.registration.timeout.ms: a majority of the voters must run, without the vote of a lost directory")
+	case s.mustRejoin():
+		return fmt.Errorf("the log directories hold partitions of the cluster %s but no metadata log, and no node at %s had one within initial.broker.registration.timeout.ms: is a disk not mounted?",
+			s.keeps, strings.Join(s.named, ", "))
+	}
 	if silent := s.silent(); len(silent) > 0 {
 		return fmt.Errorf("no answer from %s within initial.broker.registration.timeout.ms: a new cluster is founded when all nodes that are named (%s) answer", strings.Join(silent, ", "),
 			strings.Join(s.named, ", "))
@@ -169,17 +246,28 @@ func (s *search) timeoutError() error {
 func (s *search) enter(found *quorum.Introduction, via *peer.Link) (ok bool, err error) {
 	m := s.member
 	was := found.Member(m.id)
-	switch {
-	case was != nil && was.Directory == m.o.Metadata.ID():
+	if was != nil && was.Directory == m.o.Metadata.ID() {
 		return true, nil
-	case was != nil && was.Votes && !m.autoJoins():
-		return false, errors.New(meta.LostVoter(was, m.o.Metadata.ID()))
 	}
-	self := meta.Node{ID: m.id, Raft: quorum.RaftID(m.id, m.o.Metadata.ID()), Directory: m.o.Metadata.ID()}
-	if self.Host, self.Port, ok = m.address(); !ok {
+	if was != nil && was.Port != 0 && !s.applied {
+		if err := m.checkNotRunningAt(addressOf(was).Address()); err != nil {
+			return false, err
+		}
+	}
+	// The partitions on its other disks show that this node is the voter whose metadata log is lost.
+	replaces := m.autoJoins() || s.keeps != "" && s.keeps == found.ClusterID
+	if was != nil && was.Votes {
+		if !replaces {
+			return false, errors.New(meta.LostVoter(was, m.o.Metadata.ID()))
+		}
+		m.replacesVoter = true
+	}
+	self, ok := m.selfAsMember(quorum.RaftID(m.id, m.o.Metadata.ID()))
+	if !ok {
 		return false, nil
 	}
-	message, err := json.Marshal(&controllerRequest{Admit: &self, Replaces: m.autoJoins()})
+	s.applied = true
+	message, err := json.Marshal(&controllerRequest{Admit: &self, Replaces: replaces, Incarnation: m.o.Incarnation})
 	if err != nil {
 		return false, err
 	}
@@ -191,17 +279,19 @@ func (s *search) enter(found *quorum.Introduction, via *peer.Link) (ok bool, err
 		}
 		result <- a
 	})
-	select {
-	case a := <-result:
-		if a.Code == wire.NotController {
-			return false, nil
-		}
-		return a.Code == wire.None, a.err()
-	case <-m.o.Cancel:
-		return false, ErrCancelled
-	case <-time.After(AskFor):
+	a, err := await(m, result, time.After(AskFor))
+	switch {
+	case err == errTimeout:
+		return false, nil
+	case err != nil:
+		return false, err
+	case a.Code == wire.NotController:
+		return false, nil
+	case a.Code == wire.DuplicateBrokerRegistration:
+		m.lastRefusal.Store(&a.Message) // the session of the previous process may still end
 		return false, nil
 	}
+	return a.Code == wire.None, a.err()
 }
 
 // address returns the address at which the other nodes reach this one. ok is false while it is not
@@ -223,11 +313,15 @@ func (m *Member) address() (host string, port int, ok bool) {
 	m.search.mu.Lock()
 	host = m.search.mu.seen
 	m.search.mu.Unlock()
-	if host == "" && m.quorumOpen.Load() {
-		if self := m.image().Node(m.id); self != nil {
-			host = self.Host
-		}
+	var recorded config.Voter
+	if m.quorumOpen.Load() {
+		recorded = addressOf(m.image().Node(m.id))
 	}
+	// After a restart, a configured name that still leads to this node is better than an IP address.
+	if named, ok := m.search.ownAddress(); ok && (host == "" || named == recorded && m.previousEpoch >= 0) {
+		host = named.Host
+	}
+	host = cmp.Or(host, recorded.Host)
 	return host, port, host != ""
 }
 

@@ -93,13 +93,33 @@ func (m *Member) changeVoters(decide func(im *meta.Image) ([]meta.Record, error)
 
 // autoJoins reports whether this node becomes a voter by itself.
 func (m *Member) autoJoins() bool {
-	return m.o.Config.Bool("controller.quorum.auto.join.enable") && slices.Contains(m.o.Config.List("process.roles"), "controller")
+	return m.o.Config.Bool("controller.quorum.auto.join.enable") && m.mayVote()
 }
 
-// requestVote asks the controller to make this node a voter, unless it is one.
+func (m *Member) mayVote() bool {
+	return slices.Contains(m.o.Config.List("process.roles"), "controller")
+}
+
+// requestVote asks the controller to make this node a voter, if it is due a vote. That is so with
+// automatic joins, after the loss of its metadata disk, and if it is named as a voter but the cluster
+// was founded without it. In the last two cases a vote that an operator removes stays removed until
+// a restart.
 func (m *Member) requestVote() {
-	if self := m.image().Node(m.id); self != nil && !self.Votes {
-		// The next call checks the result.
-		m.askControllerOnce(&controllerRequest{Join: self}, func(*controllerResponse) {})
+	self := m.image().Node(m.id)
+	if self == nil || self.Votes {
+		m.hasVoted = m.hasVoted || self != nil
+		return
 	}
+	request := &controllerRequest{Join: self}
+	switch {
+	case m.autoJoins():
+	case m.hasVoted || !m.mayVote():
+		return
+	case m.replacesVoter:
+	case !m.isFounder() && m.search.names(m.id):
+		request.IfNamed = true
+	default:
+		return
+	}
+	m.askControllerOnce(request, func(*controllerResponse) {}) // the next call checks the result
 }
