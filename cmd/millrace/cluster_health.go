@@ -26,6 +26,9 @@ type clusterHealth struct {
 	UnderMinISR     []partitionName `json:"under_min_isr"`
 	UnderReplicated []partitionName `json:"under_replicated"`
 	Disks           []diskTrouble   `json:"log_directories"`
+	// Quorum: how the voters differ from the settings, or are too few for a cluster of this size
+	Quorum []string `json:"quorum"`
+	Notes  []string `json:"notes"` // weaknesses that do not fail the check
 }
 
 type diskTrouble struct {
@@ -42,6 +45,7 @@ func newClusterHealth() *cobra.Command {
 cases:
 
   controller      no controller answers, or a voter of the metadata quorum is behind
+  voters          they differ from controller.quorum.voters, or fewer than three of three or more nodes vote
   broker          it cannot be reached, or it is fenced: the controller receives no heartbeats from it
   log directory   it has failed, is full, or has a damaged partition
   partition       it is offline: it has no leader
@@ -72,6 +76,9 @@ cases:
 			}{"millrace.cluster.health/v1", h})
 		} else if h.Healthy {
 			_, err = fmt.Printf("healthy: %s; %s, %s\n", h.sentence(), counted(len(state.brokers), "broker"), counted(len(state.partitions), "partition"))
+			for _, note := range h.Notes {
+				tell("note: %s", note)
+			}
 		}
 		return errors.Join(err, h.failure())
 	}
@@ -81,7 +88,7 @@ cases:
 // partitionHealth lists the partitions with problems.
 func partitionHealth(all []partitionState, least map[string]int) clusterHealth {
 	h := clusterHealth{
-		Unreachable: []int32{}, Fenced: []int32{}, Behind: []int32{}, Disks: []diskTrouble{},
+		Unreachable: []int32{}, Fenced: []int32{}, Behind: []int32{}, Disks: []diskTrouble{}, Quorum: []string{}, Notes: []string{},
 		Offline: []partitionName{}, UnderMinISR: []partitionName{}, UnderReplicated: []partitionName{},
 	}
 	for i := range all {
@@ -111,6 +118,13 @@ func (s *clusterState) health() clusterHealth {
 	} else if s.quorum != nil {
 		h.Behind = s.quorum.behind()
 	}
+	for _, p := range s.voters {
+		if p.unavoidable {
+			h.Notes = append(h.Notes, p.what)
+		} else {
+			h.Quorum = append(h.Quorum, p.what)
+		}
+	}
 	h.Healthy = len(h.problems()) == 0
 	return h
 }
@@ -129,6 +143,7 @@ func (h *clusterHealth) problems() []string {
 	add(len(h.Unreachable), "broker", "cannot be reached", numbers(h.Unreachable))
 	add(len(h.Fenced), "broker", "fenced", numbers(h.Fenced))
 	add(len(h.Behind), "voter", "behind in the metadata quorum", numbers(h.Behind))
+	all = append(all, h.Quorum...)
 	for _, d := range h.Disks {
 		all = append(all, fmt.Sprintf("%s of broker %d %s", d.Path, d.Broker, d.What))
 	}

@@ -59,7 +59,7 @@ partition is listed if one of them applies.`,
 		if err != nil {
 			return err
 		}
-		least, err := cl.minISR(c.Context(), topicsOf(all))
+		least, err := cl.minISR(c.Context(), all)
 		if err != nil {
 			return err
 		}

@@ -20,6 +20,7 @@ type clusterState struct {
 	// hidden: the quorum exists, but this client may not ask it, or not through that broker
 	hidden      bool
 	brokers     []brokerState
+	voters      []voterProblem
 	unreachable []int32
 	partitions  []partitionState
 	least       map[string]int // min.insync.replicas of the topics
@@ -54,7 +55,7 @@ func (cl *cluster) state(ctx context.Context) (*clusterState, error) {
 	if s.partitions, err = cl.partitions(ctx); err != nil {
 		return nil, err
 	}
-	if s.least, err = cl.minISR(ctx, topicsOf(s.partitions)); err != nil {
+	if s.least, err = cl.minISR(ctx, s.partitions); err != nil {
 		return nil, err
 	}
 	if err := cl.queryVersions(ctx, s); err != nil {
@@ -62,6 +63,15 @@ func (cl *cluster) state(ctx context.Context) (*clusterState, error) {
 	}
 	if len(s.unreachable)+len(s.fenced()) == len(s.brokers) {
 		s.quorumErr = nil // no broker could be asked, which is reported already
+	}
+	if s.quorum != nil {
+		var all, serving []int32
+		for _, b := range s.brokers {
+			if all = append(all, b.id); !b.fenced && !slices.Contains(s.unreachable, b.id) {
+				serving = append(serving, b.id)
+			}
+		}
+		s.voters = s.quorum.voterProblems(all, cl.configuredVoters(ctx, serving))
 	}
 	sizes, troubles := cl.logDirs(ctx)
 	s.disks = troubles

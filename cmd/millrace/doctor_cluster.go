@@ -28,6 +28,7 @@ func (cl *cluster) examine(ctx context.Context, flags *clientFlags, d *doctor, r
 	}
 	d.add(check{"broker", healthy, fmt.Sprintf("%s answers in %s: cluster %s, %s", strings.Join(flags.brokers, ","), took, m.Cluster, counted(len(m.Brokers), "broker")), ""})
 	d.add(cl.controllerCheck(ctx, m))
+	d.add(cl.votersCheck(ctx, m.Brokers.NodeIDs()))
 	watched, idleErr := cl.idleGroups(ctx) // the groups are checked again after the other checks
 	first := time.Now()
 	d.add(cl.listeners(ctx, flags.brokers, m.Brokers))
@@ -243,7 +244,7 @@ func (cl *cluster) minInSync(ctx context.Context, all []partitionState) check {
 	if len(all) == 0 {
 		return check{name, healthy, "there are no topics", ""}
 	}
-	least, err := cl.minISR(ctx, topicsOf(all))
+	least, err := cl.minISR(ctx, all)
 	if err != nil {
 		return check{name, unknown, explain(err).message, ""}
 	}

@@ -119,11 +119,17 @@ func statesOf(t kadm.TopicDetail) (all []partitionState) {
 	return all
 }
 
-// minISR returns min.insync.replicas of each topic.
-func (cl *cluster) minISR(ctx context.Context, topics []string) (map[string]int, error) {
+// minISR returns min.insync.replicas of the topics of the partitions. A value that nobody has set is
+// limited to the number of replicas, as the brokers do.
+func (cl *cluster) minISR(ctx context.Context, all []partitionState) (map[string]int, error) {
 	const key, atOnce = "min.insync.replicas", 1000
-	least := map[string]int{}
-	for batch := range slices.Chunk(topics, atOnce) {
+	least, replicas := map[string]int{}, map[string]int{}
+	for i := range all {
+		if n, seen := replicas[all[i].Topic]; !seen || len(all[i].replicas) < n {
+			replicas[all[i].Topic] = len(all[i].replicas)
+		}
+	}
+	for batch := range slices.Chunk(topicsOf(all), atOnce) {
 		request := kmsg.NewPtrDescribeConfigsRequest()
 		for _, topic := range batch {
 			one := kmsg.NewDescribeConfigsRequestResource()
@@ -140,6 +146,9 @@ func (cl *cluster) minISR(ctx context.Context, topics []string) (map[string]int,
 					continue
 				}
 				if n, err := strconv.Atoi(*c.Value); err == nil {
+					if c.Source == kmsg.ConfigSourceDefaultConfig {
+						n = min(n, replicas[r.ResourceName])
+					}
 					least[r.ResourceName] = n
 				}
 			}
