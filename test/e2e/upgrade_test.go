@@ -61,12 +61,18 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 	}
 }
 
-// A cluster of the first release is upgraded node by node while a producer runs. When one node
+// A cluster of an earlier release is upgraded node by node while a producer runs. When one node
 // of the old release is left, leadership returns to the preferred replicas, a throttled
 // reassignment moves a partition, and an unclean election takes place. No acknowledged record of
-// the producer is lost.
+// the producer is lost, and the cluster keeps its defaults.
 func TestUpgradeNodeByNode(t *testing.T) {
-	c, old := prepareThree(t), releaseBinary(t, firstRelease)
+	for _, release := range []string{firstRelease, secondRelease} {
+		t.Run(release[:7], func(t *testing.T) { upgradeNodeByNode(t, release) })
+	}
+}
+
+func upgradeNodeByNode(t *testing.T, release string) {
+	c, old := prepareThree(t), releaseBinary(t, release)
 	for _, b := range c.nodes {
 		b.Command[0] = old
 	}
@@ -89,6 +95,14 @@ func TestUpgradeNodeByNode(t *testing.T) {
 		b.set("leader.imbalance.check.interval.seconds=1")
 	}
 	restart(0, millrace)
+	// The upgraded node returns from a backup, so it needs the answers of two nodes of the old release.
+	c.nodes[0].stop()
+	backup := copyOfDir(t, c.dirs[0])
+	c.start(0)
+	c.nodes[0].stop()
+	restoreDir(t, backup, c.dirs[0])
+	c.start(0)
+	c.ready(admin, "t")
 	restart(1, millrace)
 	const stays = 2 // the node that keeps the old release
 	if c.controller(client) == stays {
@@ -139,12 +153,19 @@ func TestUpgradeNodeByNode(t *testing.T) {
 	c.start(stays)
 	c.becomes(admin, "stale", "both replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 2 })
 
-	if err := c.transact("stale"); err == nil {
+	if release == secondRelease {
+		if !poll(20*time.Second, func() bool { return c.transact("stale") == nil }) {
+			t.Errorf("no transaction in a cluster of both releases: %v", c.transact("stale"))
+		}
+	} else if err := c.transact("stale"); err == nil {
 		t.Error("a transaction was committed although a node of the old release cannot take part")
 	}
 	restart(stays, millrace)
 	if !poll(20*time.Second, func() bool { return c.transact("stale") == nil }) {
 		t.Errorf("no transaction after the upgrade of all nodes: %v", c.transact("stale"))
+	}
+	if replicas, least := c.defaults(admin, "later"); replicas != 1 || least != "1" {
+		t.Errorf("after the upgrade a new topic has %d replicas and min.insync.replicas=%s", replicas, least)
 	}
 	s.end()
 	t.Logf("%d records", s.count.Load())

@@ -1,0 +1,323 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/brokerproc"
+)
+
+// copyOfDir copies a directory as the manual advises for backups.
+func copyOfDir(t *testing.T, dir string) string {
+	t.Helper()
+	backup := filepath.Join(t.TempDir(), "copy")
+	if out, err := exec.Command("cp", "-a", dir, backup).CombinedOutput(); err != nil {
+		t.Fatalf("cp: %v: %s", err, out)
+	}
+	return backup
+}
+
+func restoreDir(t *testing.T, backup, dir string) {
+	t.Helper()
+	if err := os.RemoveAll(dir); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(backup, dir); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// defaults creates a topic without settings, and returns its replicas and min.insync.replicas.
+func (c *three) defaults(admin *kadm.Client, topic string) (replicas int, least string) {
+	c.t.Helper()
+	r, err := admin.CreateTopic(within(c.t, 20*time.Second), 1, -1, nil, topic)
+	if err != nil || r.Err != nil {
+		c.t.Fatal(err, r.Err)
+	}
+	setting := r.Configs["min.insync.replicas"]
+	return int(r.ReplicationFactor), setting.MaybeValue()
+}
+
+// write produces records with the given values.
+func (c *three) write(topic string, values ...string) {
+	c.t.Helper()
+	client := c.client()
+	defer client.Close()
+	for _, value := range values {
+		if err := client.ProduceSync(within(c.t, 30*time.Second), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr(); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+// expect checks the first records of a topic with one partition.
+func (c *three) expect(topic string, values ...string) {
+	c.t.Helper()
+	client, err := kgo.NewClient(append(quick(), c.seeds(), kgo.ConsumeTopics(topic))...)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer client.Close()
+	var got []string
+	for ctx := within(c.t, 30*time.Second); len(got) < len(values) && ctx.Err() == nil; {
+		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
+	}
+	if !slices.Equal(got, values) {
+		c.t.Fatalf("%s has %q, not %q", topic, got, values)
+	}
+}
+
+// refused starts a node that must end by itself with these words.
+func refused(b *broker, words ...string) {
+	b.t.Helper()
+	b.launch()
+	select {
+	case <-b.Exited:
+	case <-time.After(30 * time.Second):
+		b.t.Fatalf("the node does not end:\n%s", b.Log())
+	}
+	for _, w := range words {
+		if !strings.Contains(b.Log(), w) {
+			b.t.Errorf("the node does not say %q:\n%s", w, b.Log())
+		}
+	}
+}
+
+// bootstrapped gives the nodes new addresses, at which the first named ones find each other through
+// controller.quorum.bootstrap.servers.
+func (c *three) bootstrapped(named int, settings ...string) {
+	c.at = freeCluster(c.t)
+	for i := range c.nodes {
+		if c.dirs[i] == "" {
+			c.dirs[i] = c.t.TempDir()
+		}
+		c.nodes[i] = c.bootstrappedNode(i, c.dirs[i], c.at, named)
+		c.nodes[i].set(settings...)
+	}
+}
+
+// bootstrappedNode prepares node i with the listeners of own.
+func (c *three) bootstrappedNode(i int, dir string, own brokerproc.Cluster, named int) *broker {
+	b := newBroker(c.t, "--data-dir", dir)
+	b.set(fmt.Sprint("node.id=", i+1), "listeners=PLAINTEXT://"+own.Clients[i]+",CONTROLLER://"+own.Controllers[i], "millrace.admin.listener=off",
+		"controller.quorum.bootstrap.servers="+strings.Join(c.at.Controllers[:named], ","))
+	return b
+}
+
+// A node returns with an older copy of its directory, while the leader of the quorum counts on what
+// it has acknowledged since. It catches up, and then forms the majority with one other node.
+func TestANodeFromABackupCatchesUp(t *testing.T) {
+	c := newThree(t)
+	client := c.client()
+	c.nodes[2].stop()
+	backup := copyOfDir(t, c.dirs[2])
+	c.start(2)
+	c.topic(client, "t", 3, 1, 2)
+	c.write("t", "a", "b")
+	c.nodes[2].stop()
+	restoreDir(t, backup, c.dirs[2])
+	c.start(2)
+	c.until(2, "healthy")
+	c.nodes[0].Kill()
+	c.topic(client, "later", 2, 3)
+	c.write("t", "c")
+	c.expect("t", "a", "b", "c")
+}
+
+// Only node 1 has the last topic and its records, because node 2 was down and node 3 is restored.
+// These two must not form a majority.
+func TestANodeFromABackupWaitsForTheOneThatKnowsMore(t *testing.T) {
+	c := newThree(t)
+	client := c.client()
+	c.nodes[2].stop()
+	backup := copyOfDir(t, c.dirs[2])
+	c.start(2)
+	c.nodes[1].Kill()
+	c.topic(client, "t", 3, 1)
+	c.write("t", "a", "b")
+	c.nodes[0].Kill()
+	c.nodes[2].Kill()
+	restoreDir(t, backup, c.dirs[2])
+	c.nodes[1].launch()
+	patient := slices.Clone(c.nodes[2].Command)
+	c.nodes[2].set("initial.broker.registration.timeout.ms=2500")
+	refused(c.nodes[2], "is a copy", "voters [1]", "millrace.quorum.trust.copy")
+	c.nodes[2].Command = patient
+	c.start(0, 2)
+	c.nodes[1].await()
+	c.expect("t", "a", "b")
+	c.until(2, "healthy")
+}
+
+// One node is lost for good, and another moves to a new disk. The operator vouches for the copy.
+func TestATrustedCopyFormsAMajority(t *testing.T) {
+	c := newThree(t)
+	c.nodes[0].Kill()
+	c.nodes[2].Kill()
+	restoreDir(t, copyOfDir(t, c.dirs[2]), c.dirs[2])
+	c.nodes[2].set("millrace.quorum.trust.copy=true")
+	c.start(2)
+	c.topic(c.client(), "t", 2, 3)
+}
+
+// A node that ran alone gets two others by its settings. All three vote, so the cluster outlives the
+// first one. Until the others run, health and doctor say what is missing.
+func TestANodeThatRanAloneGetsTwoVoters(t *testing.T) {
+	for _, setting := range []string{"voters", "bootstrap.servers"} {
+		t.Run(setting, func(t *testing.T) {
+			c := prepareThree(t)
+			if setting != "voters" {
+				c.bootstrapped(3)
+			}
+			alone := start(t, c.dirs[0], 0)
+			create(t, alone, "kept", 1, nil)
+			alone.stop()
+			c.start(0)
+			if setting == "voters" {
+				const differs = "has 1 voter (1), but controller.quorum.voters of broker 1 names 1,2,3"
+				if said, healthy := c.health(0); healthy || !strings.Contains(said, differs) {
+					t.Errorf("cluster health: %s", said)
+				}
+				if _, said, _ := command(t, "", "doctor", "--only", "cluster", "-b", c.at.Clients[0]); !strings.Contains(said, differs) {
+					t.Errorf("doctor: %s", said)
+				}
+			}
+			c.start(1, 2)
+			c.until(0, "healthy")
+			c.nodes[0].Kill()
+			if replicas, _ := c.defaults(kadm.NewClient(c.client()), "later"); replicas != 1 {
+				t.Errorf("a cluster that was founded by one node has %d replicas by default", replicas)
+			}
+			c.start(0)
+			c.until(0, "healthy", "2 partitions")
+		})
+	}
+}
+
+// Nodes that the settings do not name stay observers, and health reports the weak quorum.
+func TestHealthReportsAQuorumThatSurvivesNoFailure(t *testing.T) {
+	const weak = "survives no failure of a voter: it has 1 (1)"
+	c := &three{t: t}
+	c.bootstrapped(1)
+	c.start(0, 1)
+	c.until(0, "healthy", weak)
+	c.start(2)
+	if said, healthy := c.health(2); healthy || !strings.Contains(said, weak) {
+		t.Errorf("cluster health: %s", said)
+	}
+}
+
+// All nodes start at new addresses, from copies of their directories. In the second case their
+// settings name only the first node.
+func TestAllNodesGetNewAddresses(t *testing.T) {
+	for _, named := range []int{3, 1} {
+		t.Run(fmt.Sprint(named, " named"), func(t *testing.T) {
+			c := &three{t: t}
+			const join = "controller.quorum.auto.join.enable=true"
+			c.bootstrapped(named, join)
+			c.start(0, 1, 2)
+			c.until(0, "healthy")
+			c.topic(c.client(), "t", 1, 2, 3)
+			c.write("t", "a")
+			for i, b := range c.nodes {
+				b.Kill()
+				if named == 3 {
+					c.dirs[i] = copyOfDir(t, c.dirs[i])
+				}
+			}
+			c.bootstrapped(named, join)
+			c.start(0, 1, 2)
+			c.until(1, "healthy")
+			c.nodes[0].Kill()
+			c.write("t", "b")
+			c.expect("t", "a", "b")
+		})
+	}
+}
+
+// A copy of a running node, and an empty node with its id, are refused. The cluster does not notice.
+func TestACopyOfARunningNodeIsRefused(t *testing.T) {
+	c := &three{t: t}
+	c.bootstrapped(3)
+	c.start(0, 1, 2)
+	c.nodes[2].stop()
+	backup := copyOfDir(t, c.dirs[2])
+	c.start(2)
+	c.until(0, "healthy")
+	quorum := func() string {
+		_, said, _ := command(t, "", "cluster", "info", "-o", "json", "-b", c.at.Clients[0])
+		if !strings.Contains(said, "CONTROLLER://"+c.at.Controllers[2]) {
+			t.Fatalf("the quorum does not have the address of the original:\n%s", said)
+		}
+		return said
+	}
+	quorum()
+	refused(c.bootstrappedNode(2, backup, freeCluster(t), 3), "node 3 already runs at "+c.at.Controllers[2], "is a copy")
+	empty := c.bootstrappedNode(2, t.TempDir(), freeCluster(t), 3)
+	empty.set("controller.quorum.auto.join.enable=true")
+	refused(empty, "node 3 already runs at "+c.at.Controllers[2], "its own node.id")
+	quorum()
+	c.until(2, "healthy")
+}
+
+// Three nodes without a file keep three replicas, from the moment at which the first one is ready.
+// Explicit settings win, and a file or fewer replicas at the founding leave Kafka's defaults.
+func TestDefaultsOfANewCluster(t *testing.T) {
+	check := func(c *three, topic string, wantReplicas int, wantLeast string) {
+		c.t.Helper()
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.at.Clients[0]))
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		defer client.Close()
+		if replicas, least := c.defaults(kadm.NewClient(client), topic); replicas != wantReplicas || least != wantLeast {
+			c.t.Errorf("%s has %d replicas and min.insync.replicas=%s, not %d and %s", topic, replicas, least, wantReplicas, wantLeast)
+		}
+	}
+	t.Run("no file", func(t *testing.T) {
+		c := prepareThree(t)
+		for _, b := range c.nodes {
+			b.launch()
+		}
+		c.nodes[0].await()
+		check(c, "first", 3, "2")
+		if code, _, said := command(t, "", "topic", "create", "single", "-r", "1", "-b", c.at.Clients[0]); code != 0 {
+			t.Fatal(said)
+		}
+		c.write("single", "a")
+		c.until(0, "healthy")
+		for _, b := range c.nodes {
+			b.Kill()
+			b.set("min.insync.replicas=1")
+		}
+		c.start(0, 1, 2)
+		check(c, "explicit", 3, "1")
+	})
+	t.Run("a file", func(t *testing.T) {
+		c := prepareThree(t)
+		file := filepath.Join(t.TempDir(), "server.properties")
+		if err := os.WriteFile(file, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c.nodes[1].Command = append(c.nodes[1].Command, "--config", file)
+		c.start(0, 1, 2)
+		check(c, "first", 1, "1")
+	})
+	t.Run("two replicas", func(t *testing.T) {
+		c := prepareThree(t)
+		for _, b := range c.nodes {
+			b.set("default.replication.factor=2")
+		}
+		c.start(0, 1, 2)
+		check(c, "first", 2, "1")
+	})
+}
