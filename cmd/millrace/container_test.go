@@ -225,7 +225,7 @@ func TestLoginsFromFilesInAllForms(t *testing.T) {
 		t.Errorf("no warning: %q", said)
 	}
 
-	if _, said, code := runWith(t, env, "a\nb\n", "topic", "list", "--sasl-password-file", "/dev/stdin"); code != exitUsage || !strings.Contains(said, "must be one line") {
+	if _, said, code := runWith(t, env, "a\nb\n", "topic", "list", "--sasl-password-file", "/dev/stdin"); code != exitDenied || !strings.Contains(said, "has several lines") {
 		t.Errorf("two lines: exit code %d, %s", code, said)
 	}
 

@@ -261,16 +261,17 @@ func (s *securityFlags) readLogin(to *security) error {
 // readPasswordFile returns the text of a file without the line ends that editors add.
 func readPasswordFile(path string) (sasl.Secret, error) {
 	text, err := textfile.Read(path)
-	if text = strings.TrimRight(text, "\n"); strings.Contains(text, "\n") {
-		return "", &failure{exitUsage, "usage", "the password must be one line, and " + path + " has more", ""}
-	}
-	return sasl.Secret(text), err
+	return sasl.Secret(strings.TrimRight(text, "\n")), err
 }
 
-// warnOfOuterBlanks prints a warning for a password that was probably copied with a blank.
+// warnOfOuterBlanks prints a warning for a password that was probably copied with a blank, or
+// with other lines.
 func warnOfOuterBlanks(password sasl.Secret) {
 	if textfile.HasOuterBlanks(string(password)) {
 		tell("warning: the password begins or ends with a blank, which counts as a part of it")
+	}
+	if strings.Contains(string(password), "\n") {
+		tell("warning: the password has several lines, and all count as a part of it")
 	}
 }
 
