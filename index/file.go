@@ -23,6 +23,8 @@ type file struct {
 	base      int64
 	entrySize int
 
+	inMemory bool // there is no file; see memory.go
+
 	mapping vfs.Mapping // nil for an empty file that is only read
 	b       []byte
 	n       atomic.Int32 // published entries
@@ -35,8 +37,11 @@ func (f *file) init(fs vfs.FS, path string, base int64, entrySize int) {
 	f.path.Store(&path)
 }
 
-// with opens the file, calls do, and closes the file.
+// with opens the file, calls do, and closes the file. It does nothing for an index in memory.
 func (f *file) with(flag int, do func(vfs.File) error) error {
+	if f.inMemory {
+		return nil
+	}
 	h, err := f.fs.OpenFile(*f.path.Load(), flag, 0o644)
 	if err != nil {
 		return err
@@ -142,6 +147,10 @@ func (f *file) grow(h vfs.File, entries int) error {
 // Widen makes room for the given number of entries, even above the limit. The mapping may then
 // move, so there must be no readers. After an error while it moves, the index is empty.
 func (f *file) Widen(entries int) error {
+	if f.inMemory {
+		f.widenInMemory(entries)
+		return nil
+	}
 	if entries > f.limit {
 		if err := f.with(os.O_RDWR, func(h vfs.File) error { return f.remap(h, entries) }); err != nil {
 			return err
@@ -182,7 +191,7 @@ func (f *file) entries() []byte {
 // Resident reports whether a look-up in any part of the index needs no disk access.
 func (f *file) Resident() bool {
 	n := f.Len() * f.entrySize
-	return n == 0 || f.mapping.Resident(0, n)
+	return n == 0 || f.inMemory || f.mapping.Resident(0, n)
 }
 
 // Warm reads the index into the page cache with pread. It blocks. If the owner is renaming the

@@ -94,7 +94,7 @@ func (s *Segment) completeLocked() error {
 	if err := f.log.Sync(); err != nil {
 		return s.fail(err)
 	}
-	if err := errors.Join(f.offsets.Sync(), f.times.Sync(), s.syncDirLocked()); err != nil {
+	if err := errors.Join(s.syncIndexFiles(), s.syncDirLocked()); err != nil {
 		return s.fail(err)
 	}
 	s.files.synced = true

@@ -38,6 +38,8 @@ type files struct {
 	offsets *index.OffsetFile
 	times   *index.TimeFile
 
+	// readOnly means that the disk was full when the files were opened. The indexes are in memory.
+	readOnly  bool
 	allocates bool // the file system supports fallocate, and room grows in steps
 	// wroteFrom is the position from which on pages were written since the files were opened. They
 	// are taken to be cached.
@@ -60,6 +62,8 @@ type files struct {
 	syncs   atomic.Int64 // number of syncs since the last allocation step
 	stepped int64        // size of the log at the last allocation step; guarded by Segment.files
 
+	stepFailed bool // the last allocation step has failed; guarded by Segment.files
+
 	held  int64 // bytes reserved from Budget; guarded by Segment.files
 	wrote int64 // writeback was started up to here; owned by the writeback job
 }
@@ -79,9 +83,20 @@ func (s *Segment) indexEntries(bytes int64) int {
 	return int(bytes/int64(max(s.o.IndexInterval, record.HeaderSize))) + 2
 }
 
-// openFiles opens the files of the segment for appending or only for reading. The indexes keep the
-// given numbers of entries. If create is set, it creates the log file. The caller holds s.files.
-func (s *Segment) openFiles(write, create bool, offsets, times int) (_ *files, err error) {
+// openMode tells how the files of a segment are opened.
+type openMode int
+
+const (
+	forReading   openMode = iota // the segment is sealed and trimmed
+	forAppending                 // the log file exists
+	forCreating                  // for appending to a new log file
+	onFullDisk                   // read-only, with a copy of the indexes in memory
+)
+
+// openFiles opens the files of the segment. Unless it is sealed and trimmed, the indexes keep the
+// given numbers of entries. The caller holds s.files.
+func (s *Segment) openFiles(mode openMode, offsets, times int) (_ *files, err error) {
+	write, create := mode == forAppending || mode == forCreating, mode == forCreating
 	flag := os.O_RDONLY
 	if write {
 		flag = os.O_RDWR | vfs.Own
@@ -89,7 +104,7 @@ func (s *Segment) openFiles(write, create bool, offsets, times int) (_ *files, e
 	if create {
 		flag |= os.O_CREATE
 	}
-	f := &files{}
+	f := &files{readOnly: mode == onFullDisk}
 	if f.log, err = s.o.FS.OpenFile(s.path(logSuffix), flag, 0o644); err != nil {
 		return nil, err
 	}
@@ -191,6 +206,13 @@ func (s *Segment) withoutFallocate(f *files) {
 }
 
 func (s *Segment) openIndexes(f *files, write bool, offsets, times int) (err error) {
+	if f.readOnly {
+		x, err := s.readIndexes(offsets, times)
+		if err == nil {
+			f.offsets, f.times = index.OffsetsInMemory(x.offsets), index.TimesInMemory(x.times)
+		}
+		return err
+	}
 	if !write {
 		if f.offsets, err = index.OpenSealedOffsets(s.o.FS, s.path(indexSuffix), s.base); err != nil {
 			return err

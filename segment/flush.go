@@ -1,10 +1,6 @@
 package segment
 
-import (
-	"errors"
-
-	"github.com/millrace/millrace/internal/invariant"
-)
+import "github.com/millrace/millrace/internal/invariant"
 
 // Flush makes all batches durable that were appended before it began. It returns the offset below
 // which everything is durable. For a sealed segment it also trims the files and syncs the indexes.
@@ -27,7 +23,7 @@ func (s *Segment) Flush() (int64, error) {
 		return s.flushedTo.Load(), s.fail(err)
 	}
 	if sealed {
-		if err := s.syncIndexes(f); err != nil {
+		if err := s.syncIndexes(); err != nil {
 			return s.flushedTo.Load(), s.fail(err)
 		}
 	}
@@ -68,13 +64,13 @@ func (s *Segment) beginFlush(next int64, sealed bool) (*files, error) {
 	return f, nil
 }
 
-func (s *Segment) syncIndexes(f *files) error {
+func (s *Segment) syncIndexes() error {
 	s.files.Lock()
 	defer s.files.Unlock()
 	if s.files.closed || s.files.synced {
 		return nil
 	}
-	if err := errors.Join(f.offsets.Sync(), f.times.Sync()); err != nil {
+	if err := s.syncIndexFiles(); err != nil {
 		return err
 	}
 	s.files.synced = true

@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -91,12 +92,14 @@ func (s *Segment) readEnd() (next int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	times, _, _, err := index.LastTime(s.o.FS, s.path(timeSuffix), s.base)
-	if err != nil {
-		return 0, err
+	if s.files.unwritten == nil {
+		times, _, _, err := index.LastTime(s.o.FS, s.path(timeSuffix), s.base)
+		if err != nil {
+			return 0, err
+		}
+		s.idleOffsets.Store(int32(offsets))
+		s.idleTimes.Store(int32(times))
 	}
-	s.idleOffsets.Store(int32(offsets))
-	s.idleTimes.Store(int32(times))
 	s.lastIndexed = position
 	s.stamps.known, s.stamps.max, s.stamps.offset = true, timestamp, offset
 	next = s.base
@@ -142,6 +145,10 @@ func (r *reader) checkWhole(position int64, size int) error {
 // returns the number of offset entries, the largest timestamp with its offset, and the position of
 // the last batch that has an offset entry. After an *index.CheckError the indexes must be rebuilt.
 func (s *Segment) lastEntries() (n int, timestamp, offset, position int64, err error) {
+	if x := s.files.unwritten; x != nil {
+		n, timestamp, offset, position = x.last()
+		return n, timestamp, offset, position, nil
+	}
 	for _, suffix := range []string{indexSuffix, timeSuffix} {
 		if _, err := s.o.FS.Stat(s.path(suffix)); errors.Is(err, os.ErrNotExist) {
 			return 0, 0, 0, 0, &index.CheckError{Reason: s.path(suffix) + " is missing"}
@@ -257,16 +264,42 @@ func (s *Segment) emptyBatchTimestamp() (timestamp, offset int64, err error) {
 type builder struct {
 	s *Segment // a segment that only holds the state of addIndexEntries
 	f *files
+	// owner gets the entries if the disk has no room for them. nil: a full disk is an error.
+	owner    *Segment
+	inMemory bool // f has no files
 }
 
-// newBuilder keeps the given numbers of entries. The last offset entry belongs to the batch at
-// position. The largest timestamp up to there is timestamp, at offset at.
-func (s *Segment) newBuilder(offsets, times int, position, timestamp, at int64) (*builder, error) {
+// newBuilderForReading is newBuilder for indexes that readers wait for. On a full disk the builder
+// continues in memory.
+func (s *Segment) newBuilderForReading(offsets, times int, position, timestamp, at int64) (*builder, error) {
+	s.files.unwritten = nil
+	w, err := s.newBuilder(offsets, times, position, timestamp, at)
+	if errors.Is(err, vfs.ErrNoSpace) {
+		var x indexes
+		if x, err = s.readIndexes(offsets, times); err == nil {
+			w = &builder{s: s.scratch(position, timestamp, at), f: x.inMemory(), inMemory: true}
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	w.owner = s
+	return w, nil
+}
+
+// scratch returns a segment that only holds the state of addIndexEntries.
+func (s *Segment) scratch(position, timestamp, at int64) *Segment {
 	scratch := newSegment(s.dir, s.base, s.o)
 	// 0 means here that each batch gets an entry, and not the default
 	scratch.o.IndexInterval = s.o.IndexInterval
 	scratch.lastIndexed = position
 	scratch.stamps.max, scratch.stamps.offset = timestamp, at
+	return scratch
+}
+
+// newBuilder keeps the given numbers of entries. The last offset entry belongs to the batch at
+// position. The largest timestamp up to there is timestamp, at offset at.
+func (s *Segment) newBuilder(offsets, times int, position, timestamp, at int64) (*builder, error) {
 	limit := s.indexEntries(int64(s.o.MaxBytes))
 	x, err := index.OpenOffsets(s.o.FS, s.path(indexSuffix), s.base, offsets, offsets+limit)
 	if err != nil {
@@ -276,20 +309,42 @@ func (s *Segment) newBuilder(offsets, times int, position, timestamp, at int64) 
 	if err != nil {
 		return nil, errors.Join(err, x.Close())
 	}
-	return &builder{scratch, &files{offsets: x, times: t}}, nil
+	return &builder{s: s.scratch(position, timestamp, at), f: &files{offsets: x, times: t}}, nil
 }
 
 // add adds the index entries for a batch, if any are due.
 func (w *builder) add(b record.Batch, position int64) (err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
-	if err := reserve(w.f.offsets); err != nil {
-		return err
-	}
-	if err := reserve(w.f.times); err != nil {
+	if err := w.makeRoom(); err != nil {
 		return err
 	}
 	w.s.addIndexEntries(w.f, b, position)
 	return nil
+}
+
+// makeRoom makes room for one more entry in both indexes.
+func (w *builder) makeRoom() error {
+	entries := w.f.offsets.Len() + w.f.times.Len()
+	err := reserve(w.f.offsets)
+	if err == nil {
+		err = reserve(w.f.times)
+	}
+	// An index is empty after its mapping has failed to move.
+	if w.owner == nil || !errors.Is(err, vfs.ErrNoSpace) || w.f.offsets.Len()+w.f.times.Len() != entries {
+		return err
+	}
+	if err := w.moveToMemory(); err != nil {
+		return err
+	}
+	return w.makeRoom()
+}
+
+// close closes the indexes. Entries in memory go to the owner.
+func (w *builder) close() error {
+	if w.inMemory {
+		return w.owner.storeIndexes(w.f.indexes())
+	}
+	return errors.Join(w.f.offsets.Close(), w.f.times.Close())
 }
 
 // reserve makes room for one more entry in an index. The size of its mapping follows from the
@@ -315,16 +370,16 @@ func reserve(x interface {
 func (w *builder) end(final bool) (err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
 	if final {
-		if err = reserve(w.f.times); err == nil {
+		if err = w.makeRoom(); err == nil {
 			w.f.times.MaybeAppend(w.s.stamps.max, w.s.stamps.offset)
 		}
 	}
-	return errors.Join(err, w.f.offsets.Trim(), w.f.times.Trim(), w.f.offsets.Close(), w.f.times.Close())
+	return errors.Join(err, w.f.offsets.Trim(), w.f.times.Trim(), w.close())
 }
 
 // rebuild writes both indexes again from the batch headers of the log.
 func (s *Segment) rebuild() error {
-	w, err := s.newBuilder(0, 0, 0, -1, s.base)
+	w, err := s.newBuilderForReading(0, 0, 0, -1, s.base)
 	if err != nil {
 		return err
 	}
@@ -366,10 +421,11 @@ func checkSum(raw []byte) error {
 func Reindex(dir string, base, size int64, o Options) error {
 	s := newSegment(dir, base, o)
 	s.size.Store(size)
-	for _, suffix := range []string{indexSuffix, timeSuffix} {
-		if err := s.o.FS.Remove(s.path(suffix)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("reindex segment: %w", err)
-		}
+	if err := s.removeIndexes(); err != nil {
+		return fmt.Errorf("reindex segment: %w", err)
 	}
-	return s.rebuild()
+	if err := s.rebuild(); err != nil {
+		return err
+	}
+	return s.writeUnwritten()
 }

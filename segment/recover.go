@@ -34,6 +34,9 @@ type RecoverOptions struct {
 	// Rewrite writes all verified batches again. It is set after a failed sync, because the kernel
 	// marks the pages that it could not write as clean.
 	Rewrite bool
+	// CutWithoutCopy allows to cut invalid bytes off although the disk has no room for their copy.
+	// Otherwise that is only done for an incomplete batch at the end of the file.
+	CutWithoutCopy bool
 	// Redo has the batches that were made durable outside of the segment. nil: there are none.
 	Redo Redo
 }
@@ -129,7 +132,7 @@ func (c *recovery) scan(distrust bool) (err error) {
 	defer func() {
 		// The indexes are not trimmed. They are opened again next, and a full disk may not return their
 		// space.
-		err = errors.Join(err, c.w.f.offsets.Close(), c.w.f.times.Close())
+		err = errors.Join(err, c.w.close())
 		c.s.idleOffsets.Store(int32(c.w.f.offsets.Len()))
 		c.s.idleTimes.Store(int32(c.w.f.times.Len()))
 		c.s.lastIndexed = c.w.s.lastIndexed
@@ -191,7 +194,7 @@ func (c *recovery) begin(distrust bool) (offsets index.Offsets, position int64, 
 			timestamp, at = times.At(n - 1)
 		}
 	}
-	c.w, err = s.newBuilder(offsets.Len(), times.Len(), position, timestamp, at)
+	c.w, err = s.newBuilderForReading(offsets.Len(), times.Len(), position, timestamp, at)
 	return offsets, position, err
 }
 
@@ -333,7 +336,14 @@ func (c *recovery) redo(epoch int32) (record.Batch, error) {
 			return nil, err
 		}
 	}
-	if _, err := c.log.WriteAt(b, c.out.Position); err != nil {
+	_, err = c.log.WriteAt(b, c.out.Position)
+	if errors.Is(err, vfs.ErrNoSpace) && !c.w.inMemory {
+		// The indexes may hold the space that the batch needs.
+		if err = errors.Join(c.w.moveToMemory(), c.s.removeIndexes()); err == nil {
+			_, err = c.log.WriteAt(b, c.out.Position)
+		}
+	}
+	if err != nil {
 		return nil, err
 	}
 	c.out.Position += int64(len(b))

@@ -84,6 +84,8 @@ type Segment struct {
 		complete bool // Idle has trimmed and closed the files of an active segment
 		// dirSynced means that the file names are durable. It is written only with flush held, too.
 		dirSynced bool
+		// unwritten holds the indexes while the disk has no room for their files; see full.go.
+		unwritten *indexes
 	}
 	flush sync.Mutex // held by Flush, so that only one runs at a time; taken before files
 }
@@ -113,7 +115,10 @@ func Create(dir string, base int64, o Options) (*Segment, error) {
 // createLocked makes the files and allocates firstStep bytes for the log.
 func (s *Segment) createLocked(firstStep int64) error {
 	s.stamps.known = true
-	f, err := s.openFiles(true, true, 0, 0)
+	f, err := s.openFiles(forCreating, 0, 0)
+	if s.files.spare && errors.Is(err, vfs.ErrNoSpace) {
+		_ = s.unlinkLocked() // the files may hold the last inodes; a start removes them, too
+	}
 	if err != nil {
 		return fmt.Errorf("create segment: %w", err)
 	}

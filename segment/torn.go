@@ -33,7 +33,13 @@ func (c *recovery) cut(reason string) error {
 	}
 	c.out.Cut, c.out.Reason = end-c.out.Position, reason
 	c.out.CutPath, err = c.keep(end)
-	if errors.Is(err, vfs.ErrNoSpace) && c.short {
+	if errors.Is(err, vfs.ErrNoSpace) && c.ro.CutWithoutCopy && end < c.size {
+		// The space that was allocated ahead may be enough for the copy.
+		if err = c.log.Truncate(end); err == nil {
+			c.out.CutPath, err = c.keep(end)
+		}
+	}
+	if errors.Is(err, vfs.ErrNoSpace) && (c.short || c.ro.CutWithoutCopy) {
 		// An incomplete batch was never acknowledged. The log may open without a copy of it if the
 		// disk is full.
 		c.out.CutPath, err = "", nil

@@ -86,7 +86,11 @@ func (s *Segment) copyPrefix(f *files, size int64) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, h.Close()) }()
+	defer func() {
+		if err = errors.Join(err, h.Close()); err != nil {
+			_ = s.o.FS.Remove(path) // it may hold the last free space; a start removes it, too
+		}
+	}()
 	written, werr := s.Written()
 	buf := make([]byte, min(size, 1<<20))
 	for at := int64(0); at < size; at += int64(len(buf)) {
@@ -108,10 +112,8 @@ func (s *Segment) copyPrefix(f *files, size int64) (err error) {
 // replace puts the copy in the place of the log file. It removes the old indexes first: a log
 // without indexes is valid, but the indexes of a longer log would look like damage.
 func (s *Segment) replace(offsets index.Offsets, times index.Times, size, next int64) error {
-	for _, suffix := range []string{indexSuffix, timeSuffix} {
-		if err := s.o.FS.Remove(s.path(suffix)); err != nil {
-			return err
-		}
+	if err := s.removeIndexes(); err != nil {
+		return err
 	}
 	// The old log gets a second name, under which it is removed. Otherwise, if the log is a
 	// symbolic link, the file that it leads to would stay on the disk.

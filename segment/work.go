@@ -140,9 +140,16 @@ func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr 
 	if wants&wantOpen != 0 {
 		_, openErr = s.openLocked()
 	}
-	if f := s.open.Load(); f != nil && wants&wantStep != 0 && !s.sealed.Load() {
-		if err := s.step(f, need, minStep); err != nil {
+	f, steps := s.open.Load(), wants&wantStep != 0 && !s.sealed.Load()
+	if f != nil && steps && f.readOnly {
+		f, stepErr = s.reopenForAppending(f)
+	}
+	if f != nil && steps {
+		err := s.step(f, need, minStep)
+		if err != nil && !f.stepFailed { // each refused append tries again
 			s.o.Log.Warn("allocating ahead failed", "path", s.name(), "room", f.room.Load(), "need", need, "err", err)
+		}
+		if f.stepFailed = err != nil; err != nil {
 			if need > f.room.Load() || f.offsets.Room() < 1 || f.times.Room() < 1 {
 				stepErr = fmt.Errorf("segment %s: %w", s.name(), err)
 			}
@@ -177,8 +184,8 @@ func (s *Segment) endIdle(f *files) {
 	s.files.complete = true
 }
 
-// openLocked returns the open files, and opens them if necessary. Unless the segment is sealed and
-// trimmed, they are opened for appending.
+// openLocked returns the open files, and opens them if necessary. They are opened for appending,
+// unless the segment is sealed and trimmed, or the disk is full.
 func (s *Segment) openLocked() (*files, error) {
 	if f := s.open.Load(); f != nil {
 		return f, nil
@@ -186,12 +193,22 @@ func (s *Segment) openLocked() (*files, error) {
 	if s.files.closed {
 		return nil, ErrClosed
 	}
+	mode := forAppending
 	if s.files.trimmed {
+		mode = forReading
 		if err := s.checkIndexes(); err != nil {
 			return nil, err
 		}
 	}
-	f, err := s.openFiles(!s.files.trimmed, false, int(s.idleOffsets.Load()), int(s.idleTimes.Load()))
+	var f *files
+	offsets, times := int(s.idleOffsets.Load()), int(s.idleTimes.Load())
+	err := s.writeUnwritten()
+	if err == nil {
+		f, err = s.openFiles(mode, offsets, times)
+	}
+	if errors.Is(err, vfs.ErrNoSpace) && (mode == forAppending || s.files.unwritten != nil) {
+		f, err = s.openFiles(onFullDisk, offsets, times)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open segment: %w", err)
 	}
@@ -219,8 +236,10 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 	if f.allocates && want > 0 {
 		var err error
 		grant, err = s.allocate(f, room, want, max(least, min(minStep, want)))
-		if err != nil && least < want && errors.Is(err, vfs.ErrNoSpace) && least > 0 {
-			grant, err = s.allocate(f, room, least, least)
+		for _, less := range [...]int64{max(least, minStep), least} {
+			if errors.Is(err, vfs.ErrNoSpace) && 0 < less && less < want {
+				grant, err = s.allocate(f, room, less, less)
+			}
 		}
 		switch {
 		case err == nil:
@@ -262,6 +281,10 @@ func (s *Segment) allocate(f *files, room, want, least int64) (int64, error) {
 	defer f.allocating.Store(false)
 	if err := f.log.Allocate(room, grant); err != nil {
 		s.o.Budget.give(grant)
+		if errors.Is(err, vfs.ErrNoSpace) {
+			// ext4 keeps what a failed call has allocated, which is all the free space.
+			_ = f.log.Truncate(room)
+		}
 		return 0, err
 	}
 	f.held += grant
@@ -297,6 +320,40 @@ func (s *Segment) writeback(f *files) {
 func (s *Segment) trimLocked(f *files, final bool) (err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
 	size := s.size.Load()
+	f.stepAt.Store(never)
+	f.room.Store(size)
+	// The log comes first, because the last entry may need the space that it frees.
+	err = s.keepTime(func() error {
+		if f.readOnly {
+			return s.cutLog(f, size)
+		}
+		return f.log.Truncate(size)
+	})
+	if err != nil {
+		return err
+	}
+	s.o.Budget.give(f.held)
+	f.held = 0
+	if !f.readOnly {
+		err = s.trimIndexes(f, final)
+	}
+	if f.readOnly || errors.Is(err, vfs.ErrNoSpace) {
+		copied := f.indexes().inMemory()
+		if err = reserve(copied.times); err == nil {
+			err = s.trimIndexes(copied, final)
+		}
+		if err == nil {
+			err = s.storeIndexes(copied.indexes())
+		}
+	}
+	if err == nil && final {
+		s.files.trimmed = s.sealed.Load()
+	}
+	return err
+}
+
+// trimIndexes does the work of trimLocked for the indexes.
+func (s *Segment) trimIndexes(f *files, final bool) error {
 	if final {
 		s.stamps.Lock()
 		timestamp, at := s.stamps.max, s.stamps.offset
@@ -305,20 +362,7 @@ func (s *Segment) trimLocked(f *files, final bool) (err error) {
 			return err
 		}
 		f.times.MaybeAppend(timestamp, at)
-	}
-	f.stepAt.Store(never)
-	f.room.Store(size)
-	if err := s.keepTime(func() error { return f.log.Truncate(size) }); err != nil {
-		return err
-	}
-	s.o.Budget.give(f.held)
-	f.held = 0
-	if err := errors.Join(f.offsets.Trim(), f.times.Trim()); err != nil {
-		return err
-	}
-	if final {
 		s.idleTimes.Store(int32(f.times.Len()))
-		s.files.trimmed = s.sealed.Load()
 	}
-	return nil
+	return errors.Join(f.offsets.Trim(), f.times.Trim())
 }
