@@ -37,6 +37,7 @@ type change struct {
 	number int32
 	was    *Partition
 	rules  TopicRules
+	full   FullDisks
 
 	replicas, isr    []int32
 	adding, removing []int32

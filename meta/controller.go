@@ -23,6 +23,8 @@ type Rules struct {
 	// Topics returns a function that reads the rules of a topic from the settings of the image. If
 	// it is nil, Kafka's defaults apply.
 	Topics func(im *Image) func(*Topic) TopicRules
+	// Full lists the disks that refuse producers. Elections prefer replicas on other disks.
+	Full FullDisks
 
 	// CheckBroker and ListConfig are for AlterConfigs only. CheckBroker checks the resulting
 	// settings of one broker, or the defaults of all brokers. ListConfig returns the default of a

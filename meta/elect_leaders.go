@@ -43,7 +43,7 @@ func ElectLeaders(im *Image, kind ElectionType, topics []TopicPartitions, rules 
 	ruled := rules.topics(im)
 	elect := func(of topicPartition) PartitionResult {
 		result := PartitionResult{Topic: of.topic, Partition: of.partition}
-		rs, result.Code, result.Message = electLeader(im, kind, of, ruled, rs)
+		rs, result.Code, result.Message = electLeader(im, kind, of, ruled, rules.Full, rs)
 		return result
 	}
 	if topics == nil {
@@ -79,7 +79,7 @@ type topicPartition struct {
 	partition int32
 }
 
-func electLeader(im *Image, kind ElectionType, of topicPartition, topics func(*Topic) TopicRules, rs []Record) ([]Record, wire.Code, string) {
+func electLeader(im *Image, kind ElectionType, of topicPartition, topics func(*Topic) TopicRules, full FullDisks, rs []Record) ([]Record, wire.Code, string) {
 	t := im.TopicByName(of.topic)
 	if t == nil {
 		return rs, wire.UnknownTopicOrPartition, fmt.Sprintf("No such topic as %s", of.topic)
@@ -92,7 +92,7 @@ func electLeader(im *Image, kind ElectionType, of topicPartition, topics func(*T
 		return rs, wire.ElectionNotNeeded, wire.ElectionNotNeeded.Message()
 	}
 	c := newChange(im, t, of.partition, topics(t))
-	c.election = preferred
+	c.election, c.full = preferred, full
 	if kind == UncleanElection {
 		c.election = unclean
 	}

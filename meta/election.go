@@ -9,11 +9,12 @@ const (
 	online    election = iota // the leader stays if it can
 	preferred                 // the first replica leads if it can
 	unclean                   // a replica that may lack acknowledged records leads if no other can
+	withRoom                  // the leader stays unless its disk is full and another one has room
 )
 
 // elect chooses the leader in the order of KIP-966. It takes the first replica of the ISR that may
 // lead. If the ISR is empty, it takes an eligible leader replica. None of these lacks an
-// acknowledged record.
+// acknowledged record. Among them, replicas on full disks come last, also in a preferred election.
 //
 // An unclean election may choose others: first the last known leader, then any replica that may
 // lead. Replicas that a reassignment adds come last, because they may be empty. dirty is true for
@@ -23,9 +24,15 @@ const (
 // could have more.
 func (c *change) elect() (leader int32, dirty bool) {
 	switch {
-	case c.election == preferred && c.canLeadCleanly(c.replicas[0]):
+	case c.election == preferred && c.canLeadWithRoom(c.replicas[0]):
 		return c.replicas[0], false
-	case c.canLeadCleanly(c.was.Leader):
+	case c.election != withRoom && c.canLeadCleanly(c.was.Leader):
+		return c.was.Leader, false
+	}
+	if i := slices.IndexFunc(c.replicas, c.canLeadWithRoom); i >= 0 {
+		return c.replicas[i], false
+	}
+	if c.canLeadCleanly(c.was.Leader) {
 		return c.was.Leader, false
 	}
 	if i := slices.IndexFunc(c.replicas, c.canLeadCleanly); i >= 0 {
@@ -54,4 +61,9 @@ func (c *change) canLead(id int32) bool { return c.mayLead(id) && !c.im.Offline(
 // canLeadCleanly reports whether the replica may lead without a loss of acknowledged records.
 func (c *change) canLeadCleanly(id int32) bool {
 	return c.canLead(id) && (slices.Contains(c.isr, id) || len(c.isr) == 0 && slices.Contains(c.elr, id))
+}
+
+// canLeadWithRoom is canLeadCleanly for a replica whose disk accepts the records of producers.
+func (c *change) canLeadWithRoom(id int32) bool {
+	return c.canLeadCleanly(id) && !c.full.holds(c.was, id)
 }

@@ -12,6 +12,9 @@ type Heartbeat struct {
 	Level        int16 `json:",omitempty"` // newest level that the broker knows; 0 in the first release
 	// Failed lists the directories that have failed in this incarnation.
 	Failed []wire.UUID `json:",omitempty"`
+	// Full lists the directories that refuse producers because they are nearly full. A controller of
+	// an earlier release ignores it.
+	Full []wire.UUID `json:",omitempty"`
 	// Damaged lists replicas that lack records which were synced to disk. The broker repeats them
 	// as long as other brokers rely on these replicas.
 	Damaged []Replica `json:",omitempty"`

@@ -1,5 +1,7 @@
 package meta
 
+import "sync/atomic"
+
 // Sessions records which brokers are alive: the time of the last heartbeat of each broker, and the
 // last metadata record that it has applied. None of this is in the metadata log.
 //
@@ -11,6 +13,7 @@ type Sessions struct {
 	began   int64
 	asked   int64 // time of the last call of Expired
 	brokers map[int32]*session
+	full    atomic.Pointer[FullDisks]
 }
 
 type session struct {
@@ -54,20 +57,24 @@ func (s *Sessions) Touch(im *Image, h *Heartbeat, now int64) {
 		x.timeout = max(x.timeout, min(2*x.timeout, flapTimeout))
 	}
 	x.contact, x.offset, x.level, x.expired = now, h.Offset, h.Level, 0
+	s.noteFull(b.ID, h.Full)
 }
 
 // forgetOthers removes brokers that are no longer registered.
 func (s *Sessions) forgetOthers(im *Image) {
 	for id := range s.brokers {
 		if im.Broker(id) == nil {
-			delete(s.brokers, id)
+			s.Forget(id)
 		}
 	}
 }
 
 // Forget ends the session of a broker whose process is known to have ended. Then its next
 // incarnation may register at once.
-func (s *Sessions) Forget(id int32) { delete(s.brokers, id) }
+func (s *Sessions) Forget(id int32) {
+	delete(s.brokers, id)
+	s.noteFull(id, nil)
+}
 
 // Expired returns a broker that should be fenced, because its session has expired. It returns one
 // broker at a time. Call it again when the image contains the fence of the first one.

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/internal/diskspace"
 	"golang.org/x/sys/unix"
 )
 
@@ -229,9 +230,9 @@ func freeSpace(total, free uint64) check {
 	found := fmt.Sprintf("%s of %s (%d %%)", sizeOf(int64(free)), sizeOf(int64(total)), percent)
 	const fix = "free some space, or reduce the retention: millrace config set topic/NAME retention.bytes=..."
 	switch {
-	case free < 1<<30 || percent < 5 && free < 50<<30:
-		return check{"free space", broken, found, fix}
-	case percent < 15 && free < 200<<30:
+	case int64(free) < diskspace.KeptFree(int64(total)):
+		return check{"free space", broken, found + ": a broker refuses producers", fix}
+	case free < 1<<30 || percent < 15 && free < 200<<30:
 		return check{"free space", doubtful, found, fix}
 	}
 	return check{"free space", healthy, found, ""}

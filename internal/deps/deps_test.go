@@ -65,6 +65,7 @@ var packages = []rule{
 	{0, "internal/cgroup", ""},
 	{0, "internal/clock", ""},
 	{0, "internal/deadline", ""},
+	{0, "internal/diskspace", ""},
 	{0, "internal/sleep", ""},
 	{0, "internal/brokerproc", ""}, // brokers as child processes, for the demo, bench and tests
 	{0, "internal/deps", ""},

@@ -11,12 +11,16 @@ import (
 type elections struct {
 	uncleanAt time.Time   // time of the next search for partitions without a leader
 	looked    *meta.Image // image in which the last search found nothing to elect
+	relieveAt time.Time   // time of the next search for leaders on full disks
 	balanceAt time.Time   // time of the next balancing of the leaders; zero: not planned yet
 }
 
 // uncleanEvery is the time between two searches for partitions without a leader whose topic allows
 // an unclean election. Kafka searches every five minutes.
 const uncleanEvery = time.Second
+
+// relieveEvery is the time between two searches for leaders on full disks, while a disk is full.
+const relieveEvery = time.Second
 
 // hold proposes the elections that are due. It first decides on the newest image, so that nothing
 // is proposed when there is nothing to elect.
@@ -32,6 +36,17 @@ func (e *elections) hold(m *Member, im *meta.Image, now time.Time) {
 		}
 		if len(rs) == 0 { // otherwise the decision may fail, and the search is repeated
 			e.looked = im
+		}
+	}
+	if len(m.sessions.FullDisks()) > 0 && !now.Before(e.relieveAt) {
+		rs, more := meta.RelieveFullDisks(im, m.Rules())
+		if len(rs) > 0 {
+			m.elect(meta.RelieveFullDisks, func(moved int) {
+				m.o.Log.Warn("leadership moves from full disks to replicas with room", "partitions", moved)
+			})
+		}
+		if !more { // otherwise the next heartbeat continues
+			e.relieveAt = now.Add(relieveEvery)
 		}
 	}
 	if !m.o.Config.Bool("auto.leader.rebalance.enable") {

@@ -22,6 +22,7 @@ func (m *Member) Rules() *meta.Rules {
 			return err
 		},
 		Topics:      m.topicsUnder,
+		Full:        m.sessions.FullDisks(),
 		CheckBroker: m.o.Config.CheckDynamic,
 		ListConfig: func(kind meta.ResourceType, name string) (def string, list, known bool) {
 			return config.ListSetting(kind == meta.TopicResource, name)
