@@ -15,6 +15,10 @@ import (
 // deletionPause follows each 4 MiB that a deletion frees. That makes about 400 MB in a second.
 const deletionPause = 10 * time.Millisecond
 
+// reserveBytes is the space that each log directory holds for a start and for deletions on a disk
+// that another program has filled.
+const reserveBytes = 2 << 20
+
 // disks are the log directories of a node. When one fails, only the partitions in it are offline.
 // The node ends when the directory of the metadata log fails, or all directories for partitions.
 type disks struct {
@@ -120,6 +124,7 @@ func (n *Node) openDir(path string) (d *engine.Dir, err error) {
 		BootID:       n.options.BootID,
 		AllProducers: n.memoryBudgets().producers,
 		OpenLimit:    &n.limits.openLogs,
+		ReserveBytes: reserveBytes,
 		OnOffline:    func(err error) { n.offline(path, err) },
 	})
 	if err == nil && d.TailLost() {

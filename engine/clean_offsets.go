@@ -78,8 +78,21 @@ func (d *Dir) setCleaned(folder string, offset int64) error {
 	if was, ok := c.offsets[folder]; ok && was == offset {
 		return nil
 	}
+	return c.set(d, folder, offset)
+}
+
+// set durably changes a line. On a full disk nothing changes, so that the next attempt writes it.
+// The caller holds the mutex.
+func (c *cleanOffsets) set(d *Dir, folder string, offset int64) error {
+	was, known := c.offsets[folder]
 	c.offsets[folder] = offset
-	return c.write(d)
+	err := c.write(d)
+	if isFull(err) {
+		if c.offsets[folder] = was; !known {
+			delete(c.offsets, folder)
+		}
+	}
+	return err
 }
 
 // ExpectHoles makes every recovery of this log expect missing offsets, whatever the settings of the
@@ -114,8 +127,7 @@ func (d *Dir) lowerCleaned(folder string, offset int64) error {
 	if was, ok := c.offsets[folder]; !ok || was <= offset {
 		return nil
 	}
-	c.offsets[folder] = offset
-	return c.write(d)
+	return c.set(d, folder, offset)
 }
 
 // forgetCleaned removes the line of a folder that was removed. The file is written before another

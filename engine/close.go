@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"math"
+	"os"
 	"slices"
 	"syscall"
 
@@ -138,15 +139,18 @@ func (l *Log) closeFiles(how closing) error {
 	l.noting.Lock()
 	defer l.noting.Unlock()
 	defer o.producers.clear()
-	err := l.closeSegments(o, how)
-	if err == nil && how != closeAway {
+	complete, err := l.closeSegments(o, how)
+	if err == nil && complete {
 		err = l.writeDown(o, how == closeClean)
-	}
-	if err == nil && how == closeClean {
-		err = l.finishLocked()
-	}
-	if err == nil && how != closeAway {
-		return nil
+		if err == nil && how == closeClean {
+			err = l.finishLocked()
+		}
+		if err == nil {
+			return nil
+		}
+		// The records are synced. On a full disk, a recovery rebuilds what could not be written.
+		l.record.clean = false
+		err = unlessFull(err)
 	}
 	l.mu.Lock()
 	l.mu.phase = phaseUnknown
@@ -157,9 +161,10 @@ func (l *Log) closeFiles(how closing) error {
 	return nil
 }
 
-// closeSegments closes the segments and the transaction indexes. The caller holds work, flushing
-// and noting.
-func (l *Log) closeSegments(o *opened, how closing) (first error) {
+// closeSegments closes the segments and the transaction indexes. complete is false if the next open
+// must recover the log, for example because the disk has no room for a transaction index. The caller
+// holds work, flushing and noting.
+func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error) {
 	keep := func(err error) {
 		if first == nil && err != nil && !errors.Is(err, fs.ErrNotExist) {
 			first = err
@@ -167,7 +172,7 @@ func (l *Log) closeSegments(o *opened, how closing) (first error) {
 	}
 	if how == closeAway {
 		o.abandon()
-		return nil
+		return false, nil
 	}
 	if o.spare != nil {
 		keep(o.spare.Discard())
@@ -182,9 +187,12 @@ func (l *Log) closeSegments(o *opened, how closing) (first error) {
 	if o.rootDirty && how == closeClean {
 		keep(l.dir.syncNames())
 	}
+	complete = true
 	if o.aborts > 0 {
 		for _, t := range txnsOf(o.txns) {
-			keep(t.Flush(how == closeClean))
+			err := t.Flush(how == closeClean)
+			complete = complete && !isFull(err)
+			keep(unlessFull(err))
 		}
 	}
 	for _, s := range o.segments {
@@ -197,7 +205,10 @@ func (l *Log) closeSegments(o *opened, how closing) (first error) {
 			keep(s.Close(true))
 		}
 	}
-	return first
+	if !complete && first == nil && how == closeClean {
+		keep(l.dir.fs.SyncDir(l.path("")))
+	}
+	return complete, first
 }
 
 // writeDown writes the small files that the next open relies on, and completes the record of the
@@ -207,7 +218,11 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 	// The file that note has written is not durable yet. With closeLater a sync of the file system
 	// follows.
 	if o.epochsDirty || o.changed && sync {
-		if err := replaceFile(l.dir.fs, l.path(epochsName), o.epochs.append(nil), sync); err != nil {
+		err := replaceFile(l.dir.fs, l.path(epochsName), o.epochs.append(nil), sync)
+		if isFull(err) {
+			err = l.dropOutdatedEpochs(o)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -215,10 +230,11 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 		list := o.producers.sorted()
 		bases := o.bases()
 		o.capturedAt, o.sinceCapture = end, end
-		if err := l.saveProducers(o, end, list, bases, sync); err != nil {
+		// Without room for these files, the next open replays the batches since the last ones.
+		if err := unlessFull(l.saveProducers(o, end, list, bases, sync)); err != nil {
 			return err
 		}
-		if err := l.writeSnapshot(o, end, list, bases, sync); err != nil {
+		if err := unlessFull(l.writeSnapshot(o, end, list, bases, sync)); err != nil {
 			return err
 		}
 	}
@@ -237,6 +253,22 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 	return nil
 }
 
+// dropOutdatedEpochs is for a disk without room for a new file of leader epochs. It syncs the old
+// file if that is right. Otherwise it removes the file, and the next open rebuilds the epochs.
+func (l *Log) dropOutdatedEpochs(o *opened) error {
+	if o.epochsDirty {
+		return l.unlink(epochsName)
+	}
+	f, err := l.dir.fs.OpenFile(l.path(epochsName), os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
 // finish marks the log as cleanly closed in the table, after all of it is durable.
 func (l *Log) finish() error {
 	l.noting.Lock()
@@ -244,7 +276,13 @@ func (l *Log) finish() error {
 	if !l.record.clean || l.slot < 0 {
 		return nil
 	}
-	return l.finishLocked()
+	err := l.finishLocked()
+	if isFull(err) {
+		l.mu.Lock()
+		l.mu.phase = phaseUnknown // the table lacks the record, so the stop is not marked as clean
+		l.mu.Unlock()
+	}
+	return unlessFull(err)
 }
 
 func (l *Log) finishLocked() error {
@@ -300,6 +338,9 @@ func (l *Log) Remove() error {
 	for _, f := range waiters {
 		f()
 	}
+	if isFull(err) {
+		return l.dir.noRoom()
+	}
 	if err != nil && l.dir.Err() == nil {
 		return l.dir.fail(err)
 	}
@@ -309,7 +350,7 @@ func (l *Log) Remove() error {
 // moveAside renames the folder, frees its slot in the table, and returns the new name. If unlink is
 // not nil, it is called later to delete the folder. The caller holds work.
 func (l *Log) moveAside(suffix string, unlink func(path string) error) (name string, err error) {
-	if err := l.dir.journal.void(l); err != nil {
+	if err := l.dir.journal.forget(l); err != nil {
 		return "", err
 	}
 	if err := l.redone(); err != nil {
@@ -319,7 +360,7 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 	defer l.noting.Unlock()
 	name = asideName(l.topic, l.partition, [2]uint64{l.dir.o.Rand(), l.dir.o.Rand()}, suffix)
 	err = l.dir.fs.Rename(l.path(""), l.dir.path(name))
-	if unlink != nil && (isUnreachable(err) || errors.Is(err, syscall.EROFS)) {
+	if unlink != nil && (isUnreachable(err) || isFull(err) || errors.Is(err, syscall.EROFS)) {
 		l.removeInPlace(err)
 		unlink = nil
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -354,8 +395,9 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 	return name, nil
 }
 
-// removeInPlace removes the files of a deleted partition whose folder cannot be renamed, such as a
-// mount point. What remains is logged: the other partitions of the log directory stay online.
+// removeInPlace removes the files of a deleted partition whose folder cannot be renamed: it is a
+// mount point, or the disk has no room for the new name. What remains is logged: the other
+// partitions of the log directory stay online.
 func (l *Log) removeInPlace(cause error) {
 	path := l.path("")
 	if err := l.dir.removeFiles(path); err != nil {

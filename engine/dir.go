@@ -52,6 +52,9 @@ type DirOptions struct {
 	BudgetPercent int
 	// JournalBytes is the size of each file of the journal. 0: they grow from 1 to 8 MiB.
 	JournalBytes int64
+	// ReserveBytes is the space that the directory holds for a start and for deletions on a full disk.
+	// 0: none.
+	ReserveBytes int64
 	IdleAfter    int64      // ms without use after which a log closes its files; 0: 60,000
 	OpenLimit    *OpenLimit // nil: no limit
 	// OnOffline is called once, when the directory goes offline. The caller may hold any lock, so
@@ -314,6 +317,9 @@ func (d *Dir) start() error {
 	if err != nil {
 		return err
 	}
+	if d.o.ReserveBytes > 0 {
+		d.checkSpace() // the start may need the space of the ballast
+	}
 	d.budget = segment.NewBudget(free / 100 * int64(d.o.BudgetPercent))
 	if err := d.startJournal(entries); err != nil {
 		return err
@@ -480,10 +486,11 @@ func (d *Dir) writeVersion(version int) error {
 // Path returns the path of the directory.
 func (d *Dir) Path() string { return d.o.Path }
 
-// Space returns the size of the volume, and how many bytes are free for this process. It blocks.
+// Space returns the size of the volume, and how many bytes are free for this process. None are free
+// while a quota or a lack of inodes refuses new files. It blocks.
 func (d *Dir) Space() (total, usable int64, err error) {
-	if total, err = d.fs.TotalBytes(d.o.Path); err != nil {
-		return 0, 0, err
+	if total, err = d.fs.TotalBytes(d.o.Path); err != nil || d.space.exhausted.Load() {
+		return total, 0, err
 	}
 	usable, err = d.fs.FreeBytes(d.o.Path)
 	return total, usable, err
@@ -682,7 +689,7 @@ func (d *Dir) Tick(now int64) error {
 	if err := d.Err(); err != nil || d.closed.Load() {
 		return err
 	}
-	d.checkSpace()
+	d.fillReserve(d.checkSpace())
 	closing, open := 0, d.openLogs()
 	d.checkVolumes(open)
 	for _, l := range open {
@@ -705,6 +712,9 @@ func (d *Dir) Tick(now int64) error {
 		if err := d.writeKafkaCheckpoints(); err != nil {
 			if errors.Is(err, vfs.ErrNoSpace) {
 				d.o.Log.Warn("checkpoints not written", "err", err)
+				d.mu.Lock()
+				d.mu.kafkaWrites = math.MaxUint64 // they are due after the next interval
+				d.mu.Unlock()
 				return d.Err()
 			}
 			return d.fail(err)
@@ -832,6 +842,10 @@ func (d *Dir) Close(clean bool) error {
 		if first = d.journal.end(); first == nil {
 			first = d.markClean()
 		}
+		if d.o.ReserveBytes > 0 && !d.space.reserved.Load() {
+			_, free, _ := d.Space() // after an error nothing is free
+			d.fillReserve(free)
+		}
 		d.emptyTrash(math.MaxInt64) // the next process may never open the logs of these files
 	}
 	d.journal.close()
@@ -867,10 +881,14 @@ func (d *Dir) finishAll() error {
 
 // markClean writes the marker of a clean stop as the last step, so that a start that finds it may
 // trust all other files. If a log is damaged or was not recovered, it writes no marker. The records
-// of all other logs are clean in the table anyway.
+// of all other logs are clean in the table anyway. The same is true if the disk has no room for it.
 func (d *Dir) markClean() error {
-	if err := errors.Join(d.writeKafkaCheckpoints(), d.tidyCleaned()); err != nil {
-		return err
+	for _, write := range []func() error{d.writeKafkaCheckpoints, d.tidyCleaned} {
+		if err := write(); isFull(err) {
+			d.o.Log.Warn("checkpoints not written", "err", err)
+		} else if err != nil {
+			return err
+		}
 	}
 	for _, l := range d.allLogs() {
 		if !l.exact() {
@@ -888,11 +906,23 @@ func (d *Dir) markClean() error {
 	d.table.mu.Lock()
 	h := d.table.mu.header
 	d.table.mu.Unlock()
-	h.running = false
-	if err := d.table.writeHeader(h); err != nil {
-		return err
+	// A start does not trust a table that is not running and has no marker. So the marker gets its
+	// space before the header changes.
+	marker := d.path(cleanName)
+	err := d.withReserve(func() error { return writeTemporary(d.fs, marker, appendCleanMarker(nil, h.starts), true) })
+	if err == nil {
+		h.running = false
+		if err := d.table.writeHeader(h); err != nil {
+			return err
+		}
+		err = d.fs.Rename(marker+tmpSuffix, marker)
 	}
-	if err := writeFile(d.fs, d.path(cleanName), appendCleanMarker(nil, h.starts)); err != nil {
+	if isFull(err) {
+		d.o.Log.Warn("the disk has no room for the marker of a clean stop; all records are synced", "path", d.o.Path)
+		h.running = true
+		return d.table.writeHeader(h)
+	}
+	if err != nil {
 		return err
 	}
 	return d.fs.SyncDir(d.o.Path)

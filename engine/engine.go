@@ -51,8 +51,10 @@
 // cache. It is rebuilt from the batches if it is missing, invalid or older than the log.
 //
 // Full disk. While little space is left, Log.NearlyFull is true and the owner refuses producers. An
-// append without space returns ErrDiskFull and changes nothing. A ballast file is removed when the
-// volume is full, so that topics can still be deleted.
+// append without space returns ErrDiskFull and changes nothing. Opening, recovering, reading,
+// closing and removing a log need no free space: caches that cannot be written stay in memory, or
+// are rebuilt later. A reserve and a ballast file hold space for the metadata log (reserve.go,
+// space.go).
 //
 // Failed disk. After the first failed sync the whole directory is offline until the next start,
 // because the kernel may have dropped unsynced data. A log with damaged files goes offline alone.
@@ -94,6 +96,9 @@ var ErrDiskFull = errors.New("engine: disk full")
 // ErrClosed means that the log was removed or its directory closed.
 var ErrClosed = errors.New("engine: log is closed")
 
+// TickMs is the time in ms that is expected between two calls of Dir.Tick.
+const TickMs = 1000
+
 // Config holds the settings of a topic that its logs need. Times are in milliseconds, sizes in
 // bytes. The zero value means Kafka's defaults.
 type Config struct {
@@ -121,6 +126,8 @@ type Config struct {
 	MinCleanableRatio float64
 	Durable           bool // millrace.durability=fsync: a sync follows soon after each append
 	OS                bool // millrace.durability=os: no request waits for a sync
+	// FlushMs is the time after which Tick syncs appended records at the latest. 0: no limit.
+	FlushMs int64
 	// Alone: no other broker has a replica. Then an older copy of the files is served, because
 	// nothing can complete it. It is never set for the metadata log: the leader epochs in an older
 	// one are below those in the logs of the partitions, which would refuse them.

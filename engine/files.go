@@ -66,6 +66,14 @@ func writeFile(fs vfs.FS, name string, content []byte) error {
 // That is for caches that are checked when they are read, and for files that are synced later
 // together with others.
 func replaceFile(fs vfs.FS, name string, content []byte, sync bool) error {
+	if err := writeTemporary(fs, name, content, sync); err != nil {
+		return err
+	}
+	return fs.Rename(name+tmpSuffix, name)
+}
+
+// writeTemporary writes the file that will replace name. On a full disk it leaves no file.
+func writeTemporary(fs vfs.FS, name string, content []byte, sync bool) error {
 	tmp := name + tmpSuffix
 	f, err := fs.OpenFile(tmp, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
@@ -80,8 +88,8 @@ func replaceFile(fs vfs.FS, name string, content []byte, sync bool) error {
 	if cerr := f.Close(); err == nil {
 		err = cerr
 	}
-	if err == nil {
-		err = fs.Rename(tmp, name)
+	if isFull(err) {
+		_ = fs.Remove(tmp) // the next attempt uses the same name
 	}
 	return err
 }

@@ -215,3 +215,18 @@ func (l *Log) note(why noteReason) error {
 	l.notedEnd, l.notedHW = written, hw
 	return nil
 }
+
+// noteStart writes a moved LogStart to the table. On a full disk the rest of the record stays as it
+// is, because the small files that newer marks would rely on cannot be written.
+func (l *Log) noteStart() error {
+	if err := l.note(noteForce); !isFull(err) {
+		return err
+	}
+	l.noting.Lock()
+	defer l.noting.Unlock()
+	l.record.logStart, l.record.startMoved = l.logStart.Load(), l.startMoved.Load()
+	if err := l.dir.withReserve(func() error { return l.dir.table.write(l.slot, &l.record) }); err != nil {
+		return l.fail(err)
+	}
+	return nil
+}

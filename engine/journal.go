@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -63,6 +64,10 @@ type journal struct {
 	// stated is the value of settled in the newest group on the disk. A recovery looks at all groups
 	// from there on.
 	stated uint64
+	// owed holds removed logs, by folder name, whose void entry found no room on a full disk. The
+	// entry is written before the folder is created again. A crash before that may bring back the old
+	// log, as a crash before its removal would.
+	owed map[string]*Log
 
 	settled atomic.Uint64 // the logs of all groups below this sequence are synced
 	wanted  atomic.Bool   // a job will make a file
@@ -443,6 +448,52 @@ func (j *journal) knows(l *Log) bool {
 func (j *journal) void(l *Log) error {
 	j.writing.Lock()
 	defer j.writing.Unlock()
+	return j.voidLocked(l)
+}
+
+// forget is void for a log whose folder is about to be removed. It needs no free space.
+func (j *journal) forget(l *Log) error {
+	j.writing.Lock()
+	defer j.writing.Unlock()
+	err := ErrDiskFull // after one failure, the next logs do not try to make a file
+	if len(j.owed) == 0 || !j.d.space.refused.Load() && !j.d.space.low.Load() {
+		err = j.voidLocked(l)
+	}
+	if !isFull(err) {
+		return err
+	}
+	if j.knows(l) {
+		j.owe(l)
+	}
+	return nil
+}
+
+// owe notes that the void entry of a log is still to be written. The caller holds writing.
+func (j *journal) owe(l *Log) {
+	if j.owed == nil {
+		j.owed = map[string]*Log{}
+	}
+	j.owed[l.folder] = l
+}
+
+// voidOwed writes the void entry for an earlier log in a folder, if that is still to be done.
+func (j *journal) voidOwed(folder string) error {
+	j.writing.Lock()
+	defer j.writing.Unlock()
+	return j.voidOwedLocked(folder)
+}
+
+func (j *journal) voidOwedLocked(folder string) error {
+	if l := j.owed[folder]; l != nil {
+		if err := j.voidLocked(l); err != nil {
+			return err
+		}
+		delete(j.owed, folder)
+	}
+	return nil
+}
+
+func (j *journal) voidLocked(l *Log) error {
 	if !j.knows(l) {
 		return nil
 	}
@@ -512,7 +563,7 @@ func (j *journal) make() (f *journalFile, err error) {
 	if err != nil {
 		j.files--
 		if errors.Is(err, vfs.ErrNoSpace) {
-			return nil, ErrDiskFull
+			return nil, j.d.noRoom()
 		}
 		return nil, j.d.fail(fmt.Errorf("journal: %w", err))
 	}
@@ -792,6 +843,13 @@ func (j *journal) tick(now int64) {
 	if len(j.full) > 0 && now-j.full[0].since >= journalIdle {
 		j.startSettling()
 	}
+	if len(j.owed) > 0 && !j.d.space.low.Load() {
+		for _, folder := range slices.Sorted(maps.Keys(j.owed))[:min(len(j.owed), journalStep)] {
+			if j.voidOwedLocked(folder) != nil {
+				break // the disk is full, or Tick returns the error
+			}
+		}
+	}
 	// The first file is made here, so that it does not slow down the start, and a process that ends
 	// soon needs none.
 	if j.missed && j.files == 0 {
@@ -812,7 +870,12 @@ func (j *journal) end() error {
 		return err
 	}
 	j.marked = false
-	return j.d.writeVersion(versionKafka)
+	err := j.d.withReserve(func() error { return j.d.writeVersion(versionKafka) })
+	if isFull(err) {
+		j.d.o.Log.Warn("the disk has no room for a new "+metaName+": Kafka refuses the directory until the next clean stop", "path", j.d.o.Path)
+		return nil
+	}
+	return err
 }
 
 // close closes the files and leaves their contents.

@@ -38,6 +38,9 @@ type redo struct {
 	number int32
 	last   uint64 // sequence of the last group
 	spans  []span
+	// lacksFolder means that the name of the folder did not get to the disk, and that the disk has had
+	// no room for it since.
+	lacksFolder bool
 }
 
 // span is the place of an entry's batches.
@@ -254,20 +257,34 @@ func (d *Dir) needsRedo(folder string, x *redo) bool {
 	first := x.spans[0]
 	if durable > 0 || first.synced != first.base || first.from != first.base {
 		d.o.Log.Warn("the folder of a partition was removed; its last records in the journal are not used", "topic", x.topic, "partition", x.number)
+		d.journal.owe(&Log{topic: x.topic, folder: folder, id: x.id, partition: x.number})
 		return false
 	}
-	if err := d.fs.MkdirAll(d.path(folder), 0o755); err != nil {
+	x.lacksFolder = true
+	if err := unlessFull(d.restoreFolder(x)); err != nil {
 		_ = d.fail(err) // each call on a log returns the error
 		return false
 	}
-	if !x.id.IsZero() {
-		if err := replaceFile(d.fs, d.path(folder, partitionName), AppendPartitionMetadata(nil, x.id), false); err != nil {
-			_ = d.fail(err)
-			return false
-		}
-	}
 	d.mu.folders[folder] = true
 	return true
+}
+
+// restoreFolder creates the folder of a log that is only in the journal. x may be nil.
+func (d *Dir) restoreFolder(x *redo) error {
+	if x == nil || !x.lacksFolder {
+		return nil
+	}
+	folder := folderName(x.topic, x.number)
+	if err := d.fs.MkdirAll(d.path(folder), 0o755); err != nil {
+		return err
+	}
+	if !x.id.IsZero() {
+		if err := replaceFile(d.fs, d.path(folder, partitionName), AppendPartitionMetadata(nil, x.id), false); err != nil {
+			return err
+		}
+	}
+	x.lacksFolder = false
+	return nil
 }
 
 // takeRedoLocked gives a new Log its batches of the journal. The caller holds dir.mu.

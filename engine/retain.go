@@ -46,6 +46,14 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 	o.rolling = true
 	l.mu.Unlock()
 	r, err := l.roll()
+	if errors.Is(err, ErrDiskFull) && n == 1 && l.dir.releaseReserve(reserveForMetadata) {
+		l.mu.Lock()
+		o.rolling = l.logEnd.Load() == end
+		l.mu.Unlock()
+		if r, err = l.roll(); r == nil && err == nil {
+			return 0, nil // an append came in between
+		}
+	}
 	if errors.Is(err, ErrDiskFull) {
 		// The deletion of the others makes room for a new segment.
 		return n - 1, l.deleteSegments(o, n-1, now)
@@ -159,12 +167,18 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	l.view.Store(&view{o.segments})
 	l.mu.Unlock()
 	l.measured.Store(nil)
-	if err := l.note(noteForce); err != nil && !errors.Is(err, ErrDiskFull) {
+	if err := l.noteStart(); err != nil && !errors.Is(err, ErrDiskFull) {
 		return err
 	}
 	at := deadline.After(now, l.config.Load().FileDeleteDelayMs)
 	for _, s := range gone {
-		if err := s.Retire(deletedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		err := s.Retire(deletedSuffix)
+		if isFull(err) { // a longer name may need another block of the folder
+			if err = s.Delete(); err == nil {
+				continue
+			}
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return l.fail(err)
 		}
 		if err := s.Close(false); err != nil {
@@ -205,7 +219,7 @@ func (l *Log) DeleteBefore(offset int64) error {
 		}
 	} // Otherwise retention has moved LogStart further, but that may not be durable yet.
 	l.mu.Unlock()
-	if err := l.note(noteForce); err != nil {
+	if err := l.noteStart(); err != nil {
 		return err
 	}
 	if err := l.dir.table.sync(); err != nil {

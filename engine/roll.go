@@ -106,6 +106,12 @@ func (l *Log) roll() (*rolled, error) {
 		t.TruncateTo(0)
 	}
 	s, err := l.takeSpare(o, base)
+	if errors.Is(err, ErrDiskFull) {
+		// Retention can delete the old segment only if there is a new one.
+		if s, err = segment.CreateEmpty(l.path(""), base, l.segmentOptions()); err != nil {
+			err = l.fail(err)
+		}
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o.rolling = false

@@ -3,8 +3,11 @@ package engine
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"sync/atomic"
+
+	"github.com/millrace/millrace/internal/diskspace"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire"
 )
 
 // A part of the volume is kept free for operations that make room again: records of the cluster,
@@ -12,16 +15,39 @@ import (
 // Other programs may still fill the volume. Therefore a ballast file is allocated while the volume
 // is nearly full, and removed when it is completely full.
 const (
-	keptShare   = 20      // 1/20 of the volume is kept free,
-	keptMost    = 5 << 30 // but at most 5 GiB
 	ballastMost = 256 << 20
 	ballastPart = 4 // the ballast is 1/4 of the space that is kept free
+	// probeBytes is the size of the file that tests whether a volume accepts data again.
+	probeBytes = 1 << 20
 )
 
 // space is the result of the last check of the volume.
 type space struct {
-	low     atomic.Bool
-	ballast ballast // only used by Tick
+	low atomic.Bool
+	// refused means that an operation has found no space since the last check.
+	refused atomic.Bool
+	// exhausted means that the volume accepts no new file, whatever it reports as free. A quota or a
+	// lack of inodes may be the reason.
+	exhausted atomic.Bool
+	reserved  atomic.Bool // all files of the reserve are there
+	ballast   ballast     // only used by Tick
+}
+
+// isFull reports whether an error comes from a full disk. Such an error takes nothing offline.
+func isFull(err error) bool { return errors.Is(err, ErrDiskFull) || errors.Is(err, vfs.ErrNoSpace) }
+
+// unlessFull returns err, or nil if it comes from a full disk.
+func unlessFull(err error) error {
+	if isFull(err) {
+		return nil
+	}
+	return err
+}
+
+// noRoom returns the error for an operation that has found no space, and lets Tick check the volume.
+func (d *Dir) noRoom() error {
+	d.space.refused.Store(true)
+	return ErrDiskFull
 }
 
 type ballast int
@@ -41,14 +67,38 @@ func (l *Log) NearlyFull() bool {
 	return l.dir.space.low.Load()
 }
 
-// keptFree returns the number of bytes that are kept free on a volume of the given size.
-func keptFree(total int64) int64 { return min(total/keptShare, keptMost) }
+// NearlyFull returns the IDs of the directories whose volumes refuse the records of clients.
+func (ds Dirs) NearlyFull() (ids []wire.UUID) {
+	for _, d := range ds {
+		if d.space.low.Load() {
+			ids = append(ids, d.ID())
+		}
+	}
+	return ids
+}
 
-// checkSpace compares the free space with the limits.
-func (d *Dir) checkSpace() {
+// keptFree returns the number of bytes that are kept free on a volume of the given size.
+func keptFree(total int64) int64 { return diskspace.KeptFree(total) }
+
+// probe finds out whether the volume accepts a new file, if an operation has found no space.
+func (d *Dir) probe() {
+	if !d.space.refused.Swap(false) && !d.space.exhausted.Load() {
+		return
+	}
+	path := d.path(ballastName + tmpSuffix)
+	err := d.allocateFile(path, probeBytes)
+	if err == nil {
+		_ = d.fs.Remove(path) // the next probe uses the same name
+	}
+	d.space.exhausted.Store(isFull(err))
+}
+
+// checkSpace compares the free space with the limits. It returns the free bytes.
+func (d *Dir) checkSpace() (free int64) {
+	d.probe()
 	total, free, err := d.Space()
 	if err != nil {
-		return // a volume with an error fails at the next sync
+		return 0 // a volume with an error fails at the next sync
 	}
 	kept := keptFree(total)
 	size := min(kept/ballastPart, ballastMost)
@@ -56,7 +106,7 @@ func (d *Dir) checkSpace() {
 	if d.space.ballast == ballastHeld {
 		own = size
 	}
-	low := free+own < kept
+	low := free+own < kept || d.space.exhausted.Load()
 	if low != d.space.low.Swap(low) {
 		if low {
 			d.o.Log.Error("the volume is nearly full: producers are refused until there is room", "path", d.o.Path, "free", free, "kept", kept, "size", total)
@@ -71,25 +121,14 @@ func (d *Dir) checkSpace() {
 		d.space.ballast = ballastNone
 	case held == ballastNone && free > 2*size:
 		// Without ballast, the space that is kept free must be enough.
-		if d.takeBallast(size) == nil {
+		if d.allocateFile(d.path(ballastName), size) == nil {
 			d.space.ballast = ballastHeld
 		}
 	case held == ballastHeld && free < size/2:
 		d.o.Log.Error("the volume is full: its ballast file is removed, so that topics can be deleted", "path", d.o.Path, "free", free, "ballast", size)
 		d.dropBallast(ballastGiven)
 	}
-}
-
-func (d *Dir) takeBallast(size int64) error {
-	f, err := d.fs.OpenFile(d.path(ballastName), os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		return err
-	}
-	err = errors.Join(f.Allocate(0, size), f.Close())
-	if err != nil {
-		_ = d.fs.Remove(d.path(ballastName)) // the first error is returned
-	}
-	return err
+	return free
 }
 
 func (d *Dir) dropBallast(next ballast) {

@@ -19,7 +19,7 @@ func TestAVolumeIsNotFilledToTheLastByte(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	const kept = size / keptShare
+	const kept = size / 20
 	for _, x := range []struct {
 		what    string
 		free    int64 // without the ballast

@@ -387,6 +387,9 @@ func (t *table) write(slot int32, r *logRecord) error {
 func (t *table) release(slot int32) error {
 	err := t.write(slot, &logRecord{snapshot: -1, oldest: -1})
 	t.mu.Lock()
+	if isFull(err) && t.mu.sequences[slot] == 0 {
+		err = nil // the disk never had room for this slot
+	}
 	t.mu.free = append(t.mu.free, slot)
 	t.mu.Unlock()
 	return err

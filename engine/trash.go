@@ -31,17 +31,19 @@ func (d *Dir) deleteLater(t trash) {
 	d.mu.Unlock()
 }
 
-// emptyTrash starts a job that deletes everything whose time has come. It leaves that to a later
-// call if such a job runs, unless the directory is closed.
+// emptyTrash starts a job that deletes everything whose time has come. On a nearly full volume
+// nothing waits for its time. It leaves the work to a later call if such a job runs, unless the
+// directory is closed.
 func (d *Dir) emptyTrash(now int64) {
 	var due []trash
 	d.mu.Lock()
 	if !d.mu.deleting || d.closed.Load() {
 		d.mu.trash = slices.DeleteFunc(d.mu.trash, func(t trash) bool {
-			if t.at <= now {
-				due = append(due, t)
+			if t.at > now && !d.space.low.Load() {
+				return false
 			}
-			return t.at <= now
+			due = append(due, t)
+			return true
 		})
 	}
 	d.mu.deleting = d.mu.deleting || len(due) > 0

@@ -39,10 +39,13 @@ type disk struct {
 }
 
 // retry calls f until it no longer returns engine.ErrWait, and waits for the background work in
-// between.
+// between. On a full disk it uses the reserve of the log directory.
 func (d *disk) retry(f func() error) error {
 	for {
 		err := f()
+		if errors.Is(err, engine.ErrDiskFull) && d.log.Dir().ReleaseReserve() {
+			continue
+		}
 		if !errors.Is(err, engine.ErrWait) {
 			return err
 		}
