@@ -2,9 +2,10 @@ package broker
 
 import (
 	"crypto/tls"
-	"fmt"
 	"net"
 	"net/netip"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,18 +21,17 @@ func TestQuotaOfAClientIDOutlivesItsRequest(t *testing.T) {
 	if r := ask[*kmsg.CreateTopicsResponse](dial(t, n), newTopicRequest("first", 1, 1)); r.Topics[0].ErrorCode != 0 {
 		t.Fatalf("%+v", r)
 	}
-	for i := range 16 { // enough for all event loops
+	for range 16 { // enough for all event loops
 		other := dial(t, n)
 		other.id = "web"
 		ask[*kmsg.CreateTopicsResponse](other, newTopicRequest("first", 1, 1))
-		if i < 8 {
-			continue
-		}
-		c := dial(t, n)
-		r := ask[*kmsg.CreateTopicsResponse](c, newTopicRequest(fmt.Sprint("more-", i), 1, 1))
-		if wire.Code(r.Topics[0].ErrorCode) != wire.ThrottlingQuotaExceeded {
-			t.Fatalf("%+v", r)
-		}
+	}
+	second := newTopicRequest("second", 1, 1)
+	second.Topics = append(second.Topics, newTopic(strings.Repeat("x", 2000), 1, 1)) // needs a larger buffer
+	if r := ask[*kmsg.CreateTopicsResponse](dial(t, n), second); !slices.ContainsFunc(r.Topics, func(one kmsg.CreateTopicsResponseTopic) bool {
+		return one.Topic == "second" && wire.Code(one.ErrorCode) == wire.ThrottlingQuotaExceeded
+	}) {
+		t.Error("the client has got a new budget")
 	}
 }
 
