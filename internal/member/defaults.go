@@ -16,6 +16,9 @@ const foundersWithin = 5 * time.Second
 func (m *Member) wantsReplicas() bool {
 	const factor = "default.replication.factor"
 	c := m.o.Config
+	if c.Int("offsets.topic.replication.factor") == 2 || c.Int("transaction.state.log.replication.factor") == 2 {
+		return false
+	}
 	return m.o.ReplicateByDefault && (c.Source(factor) == config.Default || c.Int(factor) >= config.DefaultReplicas)
 }
 

@@ -46,9 +46,11 @@ func (m *Member) register() error {
 	if err := m.wait("the creation of the cluster", func(im *meta.Image) bool { return im.ClusterID() != "" }, over); err != nil {
 		return err
 	}
-	if id := m.image().ClusterID(); id != m.o.Metadata.ClusterID() {
-		if err := m.each(func(d *engine.Dir) error { return d.Join(id) }); err != nil {
-			return err
+	for _, d := range m.o.All {
+		if id := m.image().ClusterID(); id != d.ClusterID() {
+			if err := d.Join(id); err != nil {
+				return err
+			}
 		}
 	}
 	// The next start may have to prove that this directory has every record that was acknowledged

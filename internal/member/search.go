@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
@@ -223,6 +224,13 @@ func (s *search) look() (found *quorum.Introduction, via *peer.Link, err error) 
 // then joins only that cluster, because a new one would not know its partitions.
 func (s *search) mustRejoin() bool { return s.keeps != "" && len(s.member.o.All) > 1 }
 
+// keepsDiskOf reports whether the node still has a log directory of that cluster. It is then the member
+// whose metadata log is lost, and not another node with the same id.
+func (s *search) keepsDiskOf(cluster string) bool {
+	all := s.member.o.All
+	return (s.keeps != "" || len(all) > 1) && slices.ContainsFunc(all, func(d *engine.Dir) bool { return d.ClusterID() == cluster })
+}
+
 // timeoutError returns an error that says why no quorum was found in time.
 func (s *search) timeoutError() error {
 	switch refusal := s.member.lastRefusal.Load(); {
@@ -254,8 +262,7 @@ func (s *search) enter(found *quorum.Introduction, via *peer.Link) (ok bool, err
 			return false, err
 		}
 	}
-	// The partitions on its other disks show that this node is the voter whose metadata log is lost.
-	replaces := m.autoJoins() || s.keeps != "" && s.keeps == found.ClusterID
+	replaces := m.autoJoins() || s.keepsDiskOf(found.ClusterID)
 	if was != nil && was.Votes {
 		if !replaces {
 			return false, errors.New(meta.LostVoter(was, m.o.Metadata.ID()))
