@@ -83,6 +83,9 @@ func (n *Node) openDisks() (err error) {
 		if len(d.Partitions()) > 0 {
 			return fmt.Errorf("log directory %s belongs to cluster.id=%s, %s to cluster.id=%s", d.Path(), d.ClusterID(), n.dir.Path(), n.dir.ClusterID())
 		}
+		if n.config.Voters() != nil && !n.dir.HoldsMetadata() {
+			continue // its ID may show to which cluster the node belongs; the registration changes it
+		}
 		if err := d.Join(n.dir.ClusterID()); err != nil {
 			return err
 		}
@@ -154,6 +157,11 @@ func (n *Node) findMetadata(wanted *engine.Dir, missing error) error {
 	case at >= 0:
 	case missing != nil:
 		return fmt.Errorf("the metadata log lies in none of the log directories that can be opened: %w", missing)
+	case len(n.all) > 1 && len(n.dirs.Partitions()) > 0 && n.config.Voters() != nil:
+		var err error
+		if at, err = n.replaceMetadata(wanted); err != nil {
+			return err
+		}
 	case len(n.all) > 1 && len(n.dirs.Partitions()) > 0:
 		return fmt.Errorf("the log directories hold partitions, but none holds the metadata log (folder __cluster_metadata-0): is a disk not mounted?")
 	default:
