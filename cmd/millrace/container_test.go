@@ -274,3 +274,17 @@ func TestOffsetsInAllForms(t *testing.T) {
 		}
 	}
 }
+
+// Releases that ignored Bitnami's variables have written their data as node 1.
+func TestDataOfNodeOneOpensWithBitnamisNodeID(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	old := startServer(t, dir)
+	mustRun(t, nil, "hello", "produce", "t", "-b", old.Kafka)
+	old.Kill()
+	p := launchContainer(t, []string{"KAFKA_CFG_NODE_ID=0", "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@localhost:9093", "KAFKA_CFG_LISTENERS=PLAINTEXT://127.0.0.1:0"}, "--data-dir", filepath.Join(dir, "data"))
+	awaitContainer(t, p)
+	if got, _ := mustRun(t, nil, "", "consume", "t", "-n", "1", "-b", p.Kafka); got != "hello\n" {
+		t.Errorf("got %q", got)
+	}
+}

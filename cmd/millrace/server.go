@@ -62,7 +62,7 @@ the voters runs. Three nodes on this machine, with three replicas of each topic,
 	c.Flags().Lookup("port").DefValue = "0" // hides the default in the help
 	c.Flags().StringVar(&f.portsFile, "ports-file", "", "file that is written when the broker is ready: {\"kafka\": \"127.0.0.1:PORT\", \"admin\": \"127.0.0.1:PORT\", \"pid\": N}")
 	c.Flags().StringArrayVarP(&f.options, "option", "o", nil, "a setting, key=value; overrides the configuration file; repeatable")
-	c.Flags().BoolVar(&f.container, "container", false, "run as in a container: listen on all addresses, and take settings from the variables KAFKA_*, as Apache Kafka's image does")
+	c.Flags().BoolVar(&f.container, "container", false, "run as in a container: listen on all addresses, and take settings from the variables KAFKA_*, as the images of Apache Kafka, Confluent and Bitnami do")
 	c.Flags().BoolVar(&f.secure, "secure", false, "admit only clients with TLS and a login, on all addresses; the first start makes the certificates and a user, and says how to connect")
 	c.Flags().StringVar(&f.join, "join", "", "`TOKEN` of millrace cluster join-token, with which the first start joins a secure cluster; or a file with it, or - for the standard input. Others can see arguments, but not MILLRACE_JOIN")
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -74,7 +74,11 @@ the voters runs. Three nodes on this machine, with three replicas of each topic,
 // loadConfig loads the configuration. defaults replace those of some settings.
 func loadConfig(f serverFlags, defaults map[string]string) (*config.Config, error) {
 	if f.container {
-		return config.LoadContainerWith(defaults, f.config, os.Environ(), f.options)
+		options := f.options
+		if f.dataDir != "" { // the data in the directory can decide the node id
+			options = append(slices.Clip(options), "log.dirs="+strings.ReplaceAll(f.dataDir, ",", `\,`))
+		}
+		return config.LoadContainerWith(defaults, f.config, os.Environ(), options)
 	}
 	return config.LoadWith(defaults, f.config, f.options)
 }

@@ -261,16 +261,3 @@ func (l *loader) sasl(st *state) {
 			l.set[jaasLine].where, jaasLine, jaasLine, strings.ToLower(all[0].Name), jaasLine))
 	}
 }
-
-// Properties parses the settings of a client, in the format of Kafka's client.properties.
-func Properties(text string) (map[string]string, error) {
-	list, mistakes := parseProperties(text)
-	if len(mistakes) > 0 {
-		return nil, fmt.Errorf("line %d: %s", mistakes[0].line, mistakes[0].message)
-	}
-	set := make(map[string]string, len(list))
-	for _, p := range list {
-		set[p.key] = strings.TrimSpace(p.value)
-	}
-	return set, nil
-}
