@@ -240,6 +240,9 @@ func (m *Member) keepInTouch(lost bool) {
 	self, ok := m.selfAsMember(m.quorum.RaftID())
 	im := m.image()
 	moved := ok && im.Node(m.id) != nil && addressOf(im.Node(m.id)) != addressOf(&self)
+	if named, ok := m.search.ownAddress(); ok && named == addressOf(im.Node(m.id)) {
+		moved = false // the recorded address is a configured one, and leads to this node
+	}
 	if lost || moved {
 		m.search.ask()
 	}

@@ -95,7 +95,7 @@ func TestNodesJoinASecureClusterWithAToken(t *testing.T) {
 		return []string{"listeners=SASL_SSL://" + c.at.Clients[i] + ",CONTROLLER://" + c.at.Controllers[i], "millrace.admin.listener=off"}
 	}
 	c.nodes[0] = newBroker(t, "--secure", "--data-dir", c.dirs[0])
-	c.nodes[0].set("node.id=1", "controller.quorum.voters="+strings.Join(voters, ","), "default.replication.factor=3", "min.insync.replicas=3")
+	c.nodes[0].set("node.id=1", "controller.quorum.voters="+strings.Join(voters, ","), "min.insync.replicas=3")
 	c.nodes[0].set(own(0)...)
 	c.nodes[0].launch()
 
@@ -119,7 +119,7 @@ func TestNodesJoinASecureClusterWithAToken(t *testing.T) {
 			t.Fatalf("not the command of a node: %q", line)
 		}
 		b := newBroker(t, append(words[3:], "--data-dir", c.dirs[node])...)
-		b.set("default.replication.factor=3", "min.insync.replicas=3")
+		b.set("min.insync.replicas=3")
 		b.set(own(node)...)
 		b.Env = append(os.Environ(), words[0])
 		c.nodes[node] = b
@@ -161,7 +161,7 @@ func TestNodesJoinASecureClusterWithAToken(t *testing.T) {
 		r.mu.Unlock()
 	}
 	if passed < 2*len(value) {
-		t.Errorf("only %d bytes passed between the nodes, so the record took another way", passed)
+		t.Errorf("only %d bytes passed between the nodes, so the record has fewer than three replicas or took another way", passed)
 	}
 	strangersGetNoAnswer(t, c.at.Clients[1], c.at.Controllers[0])
 	for i := range c.nodes {
