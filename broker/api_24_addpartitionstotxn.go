@@ -14,6 +14,8 @@ import (
 //     may also ask whether partitions are in a transaction.
 //   - If a partition of a transaction does not exist, none is added. The others get
 //     OPERATION_NOT_ATTEMPTED.
+//   - A client that names an internal topic gets TOPIC_AUTHORIZATION_FAILED, also without an
+//     authorizer. Offsets join a transaction by AddOffsetsToTxn.
 
 func (n *Node) handleAddPartitionsToTxn(c *call) {
 	req, version := new(wire.AddPartitionsToTxnRequest), c.header.Version
@@ -52,7 +54,7 @@ func (n *Node) handleAddPartitionsToTxn(c *call) {
 		return
 	}
 	mayWrite := func(topic string) bool {
-		return !c.checks() || !meta.Internal(topic) && c.allowed(meta.OpWrite, meta.ACLTopic, topic)
+		return !meta.Internal(topic) && (!c.checks() || c.allowed(meta.OpWrite, meta.ACLTopic, topic))
 	}
 	if codes := n.missingPartitions(r.Topics, mayWrite); codes != nil {
 		done(codes)
