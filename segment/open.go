@@ -184,7 +184,7 @@ func (s *Segment) lastEntries() (n int, timestamp, offset, position int64, err e
 	case timestamp < 0, times > 1 && timestamp == 0, s.sealed.Load() && offset >= s.next.Load():
 		return 0, 0, 0, 0, &index.CheckError{Entry: times - 1, Reason: fmt.Sprintf("timestamp %d at offset %d", timestamp, offset)}
 	}
-	return n, timestamp, offset, position, nil
+	return n, timestamp, offset, position, s.checkTimeFile(n, position, timestamp, offset)
 }
 
 // wantsEntry reports whether a batch begins far enough into the log to need an index entry.

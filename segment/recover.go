@@ -193,6 +193,11 @@ func (c *recovery) begin(distrust bool) (offsets index.Offsets, position int64, 
 		if n := times.Len(); n > 0 {
 			timestamp, at = times.At(n - 1)
 		}
+		r := &reader{s: s, f: &files{log: c.log}, limit: c.size, block: true}
+		if offsets.Len() > 0 && r.checkLastTime(offsets, timestamp, at, position+1) != nil {
+			offsets.Entries, times.Entries, position, timestamp, at = nil, nil, 0, -1, s.base
+		}
+		r.done()
 	}
 	c.w, err = s.newBuilderForReading(offsets.Len(), times.Len(), position, timestamp, at)
 	return offsets, position, err

@@ -1,0 +1,67 @@
+package segment
+
+import (
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// A time index that has lost its last entries is still valid. Look-ups by time would then skip
+// records, and retention would delete the segment too early. Only a later batch with a larger
+// timestamp shows the loss. With rising timestamps the last entry lies near the end of the log, so
+// the search for such a batch reads a few headers. Otherwise it covers the last checkedTimeBytes.
+const (
+	checkedTimeBytes   = 32 << 10
+	checkedTimeEntries = 512 // entries of the offset index that cover as much with the smallest batches
+)
+
+// checkLastTime returns an *index.CheckError if a batch that begins below the position end has a
+// larger timestamp than the last time entry. That entry has the given timestamp and offset. offsets
+// are the entries of the offset index, or only its last ones.
+func (r *reader) checkLastTime(offsets index.Offsets, timestamp, offset, end int64) error {
+	at := int64(0)
+	for i := offsets.Len() - 1; i >= 0; i-- {
+		last, position := offsets.At(i)
+		if last <= offset || end-position >= checkedTimeBytes || offsets.Len()-i >= checkedTimeEntries {
+			at = position
+			break
+		}
+	}
+	for at < end {
+		b, err := r.header(at)
+		if err != nil {
+			return nil // readers of the damaged part get the error
+		}
+		if stampOf(b) > max(timestamp, record.NoTimestamp) {
+			return &index.CheckError{Reason: fmt.Sprintf("the time index ends with timestamp %d, but offset %d has %d", timestamp, b.LastOffset(), stampOf(b))}
+		}
+		at += int64(b.Size())
+	}
+	return nil
+}
+
+// checkTimeFile is checkLastTime for the trimmed files. The last of the n offset entries has the
+// given position. The time index of a sealed segment also covers the batches behind it.
+func (s *Segment) checkTimeFile(n int, position, timestamp, offset int64) error {
+	end := s.size.Load()
+	if !s.sealed.Load() {
+		if n == 0 {
+			return nil
+		}
+		end = position + 1
+	}
+	h, err := s.o.FS.OpenFile(s.path(indexSuffix), os.O_RDONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	first := max(0, n-checkedTimeEntries)
+	offsets := index.Offsets{Base: s.base, Entries: make([]byte, (n-first)*index.OffsetEntrySize)}
+	if _, err := h.ReadAt(offsets.Entries, int64(first)*index.OffsetEntrySize); err != nil && err != io.EOF {
+		return err
+	}
+	return s.withLog(func(r *reader) error { return r.checkLastTime(offsets, timestamp, offset, end) })
+}
