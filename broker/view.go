@@ -72,6 +72,9 @@ type NodeStats struct {
 	Flushes             metric.Counts       // flushes of partitions
 	Journal             engine.JournalStats // of all log directories
 	Changes             ReplicaChanges
+	// Producers counts the idempotent producers of the open logs, once for each partition, and the
+	// effects of their limits since the start.
+	Producers struct{ Remembered, Evicted, Refused int64 }
 }
 
 // DirectoryStats has the state of one log directory.
@@ -125,6 +128,10 @@ func (v View) Node() NodeStats {
 		j := dir.JournalStats()
 		s.Journal.Groups += j.Groups
 		s.Journal.Bytes += j.Bytes
+		remembered, evicted, refused := dir.ProducerCounts()
+		s.Producers.Remembered += remembered
+		s.Producers.Evicted += evicted
+		s.Producers.Refused += refused
 		d := DirectoryStats{Path: dir.Path(), Offline: dir.Err() != nil, Total: -1, Free: -1}
 		if total, usable, err := dir.Space(); err == nil {
 			d.Total, d.Free = total, usable

@@ -54,8 +54,15 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 		if err != nil {
 			return a, 0, err
 		}
+		o.producers.setClock(now)
 		if duplicate {
+			o.producers.get(b.ProducerID(), b.ProducerEpoch()) // a producer that retries is not silent
 			return Appended{original.baseOffset(), original.lastOffset, original.timestamp, l.logStart.Load(), true}, 0, nil
+		}
+		if o.producers.full() && !c.Coordinator && o.producers.byID[b.ProducerID()] == nil {
+			if err := o.producers.admit(); err != nil {
+				return a, 0, err
+			}
 		}
 	}
 	if leaderEpoch < o.epochs.latest() {
@@ -156,6 +163,7 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 	}
 	for more := b; len(more) > 0; more = more[more.Size():] {
 		if more.ProducerID() >= 0 {
+			o.producers.setClock(now)
 			l.producedLocked(o, more[:more.Size():more.Size()])
 		}
 	}

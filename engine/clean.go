@@ -91,6 +91,9 @@ func IsCleanerPaused(err error) bool {
 // *segment.CorruptError for records that cannot be read. The last one ends only this cleaning.
 func (c *Cleaner) Clean(l *Log, now, highWatermark int64) (done Cleaned, err error) {
 	defer c.release()
+	if err := c.checkTxns(l); err != nil {
+		return done, err
+	}
 	p, err := c.begin(l, now, highWatermark)
 	if p == nil || err != nil {
 		return done, err
@@ -104,6 +107,20 @@ func (c *Cleaner) Clean(l *Log, now, highWatermark int64) (done Cleaned, err err
 		}
 	}
 	return p.done, p.end()
+}
+
+// checkTxns makes sure that the transaction indexes are complete. Otherwise an aborted record would
+// replace the committed one with its key.
+func (c *Cleaner) checkTxns(l *Log) error {
+	if !l.config.Load().Compacted {
+		return nil
+	}
+	return l.checkAllTxns(func() error {
+		if err := c.o.Pace(0); err != nil {
+			return &paceError{err}
+		}
+		return nil
+	})
 }
 
 // keptOut is the largest output buffer that a cleaner keeps between two logs.
@@ -151,8 +168,11 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	if err != nil || dirt.Dirty == 0 {
 		return nil, err
 	}
-	if err := l.readTxns(0); err != nil {
-		return nil, err
+	l.mu.Lock()
+	unchecked := o.hasUncheckedLocked()
+	l.mu.Unlock()
+	if unchecked {
+		return nil, errChanged // the log was closed or cut since checkTxns
 	}
 	if err := l.noteOffsetGaps(); err != nil {
 		return nil, err

@@ -24,7 +24,10 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 	}
 	l.mu.Lock()
 	o := l.mu.o
+	sumsDue := o != nil && o.sumsDueLocked()
 	if o != nil {
+		o.producers.setClock(now)
+		o.producers.trim()
 		if o.expiredAt == 0 {
 			// The first check comes one interval later, because producers may send records with old
 			// timestamps.
@@ -44,6 +47,9 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 		}
 	}
 	l.mu.Unlock()
+	if sumsDue {
+		l.tickSums(o)
+	}
 	if l.used.Load() {
 		l.used.Store(false)
 		l.lastUsed.Store(now)
@@ -188,6 +194,9 @@ func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error)
 		keep(l.dir.syncNames())
 	}
 	complete = true
+	for i := range o.txns {
+		keep(l.saveRebuilt(o, i))
+	}
 	if o.aborts > 0 {
 		for _, t := range txnsOf(o.txns) {
 			err := t.Flush(how == closeClean)
@@ -237,6 +246,9 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 		if err := unlessFull(l.writeSnapshot(o, end, list, bases, sync)); err != nil {
 			return err
 		}
+	}
+	if err := l.saveSums(o); err != nil {
+		return err
 	}
 	if sync && (o.changed || o.epochsDirty || o.names != o.namesSynced) {
 		if err := l.dir.fs.SyncDir(l.path("")); err != nil {

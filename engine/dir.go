@@ -45,9 +45,13 @@ type DirOptions struct {
 	BootID string
 	// Rand returns random numbers for the IDs of directories and of removed folders. nil:
 	// math/rand/v2.
-	Rand         func() uint64
-	MaxProducers int   // limit of remembered producers in a log; 0: 20,000
-	AllProducers int64 // the same for all logs together; 0: 500,000 (about 80 MB)
+	Rand func() uint64
+	// MaxProducers is the number of producers above which a log evicts those that were silent for
+	// five minutes. 0: 20,000. At ten times that number it refuses new ones.
+	MaxProducers int
+	// AllProducers is the same for all logs together. 0: 500,000 (about 80 MB). At four times that
+	// number new producers are refused.
+	AllProducers int64
 	// BudgetPercent limits the space allocated ahead, in percent of the free space. 0: 5.
 	BudgetPercent int
 	// JournalBytes is the size of each file of the journal. 0: they grow from 1 to 8 MiB.
@@ -137,7 +141,7 @@ type Dir struct {
 	failure        atomic.Pointer[failure]
 	damaged        atomic.Bool // a log went offline since the start because its files are damaged
 	closed         atomic.Bool
-	producers      atomic.Int64 // number of remembered producers in all logs
+	producers      producerCounts
 	producerExpiry atomic.Int64 // in ms
 	cleaned        cleanOffsets
 	space          space
@@ -271,6 +275,9 @@ func (d *Dir) start() error {
 	if err != nil {
 		return err
 	}
+	if err := d.claimFolders(entries); err != nil {
+		return err
+	}
 	marker, markerErr := readFile(d.fs, d.path(cleanName))
 	if markerErr != nil && !errors.Is(markerErr, fs.ErrNotExist) {
 		return markerErr
@@ -378,7 +385,7 @@ func (d *Dir) identify(entries []fs.DirEntry) (fresh bool, err error) {
 		case strings.HasPrefix(name, "."), name == "lost+found":
 			// This file belongs to the file system, a desktop or version control.
 		case strings.HasPrefix(name, SecurePrefix):
-		case name == metaName+tmpSuffix, name == tableName:
+		case name == metaName+tmpSuffix, name == tableName, name == OwnerName:
 			// A crash during this function leaves these files.
 		default:
 			return false, fmt.Errorf("%w: it holds %q and no %s", ErrForeign, name, metaName)

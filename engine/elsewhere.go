@@ -173,7 +173,8 @@ func isPartitionFile(name string) bool {
 		_, ok := parseOffsetName(name[:20]+logSuffix, logSuffix)
 		return ok
 	}
-	return strings.HasPrefix(name, epochsName) || strings.HasPrefix(name, partitionName) || strings.HasPrefix(name, "next.")
+	return strings.HasPrefix(name, epochsName) || strings.HasPrefix(name, partitionName) || strings.HasPrefix(name, "next.") ||
+		strings.HasPrefix(name, AbortSumsName) || strings.HasPrefix(name, OwnerName)
 }
 
 // unsyncedFolders returns the folders of all logs that were not closed cleanly. The files of the

@@ -48,7 +48,8 @@
 //
 // The table of logs is the file millrace-logs. A start reads it instead of all folders. The comment
 // in table.go describes it. All other state (leader epochs, producers, transactions, indexes) is a
-// cache. It is rebuilt from the batches if it is missing, invalid or older than the log.
+// cache. It is rebuilt from the batches if it is missing, invalid or older than the log. The file
+// millrace-aborts tells whether a transaction index is complete (see txn_check.go).
 //
 // Full disk. While little space is left, Log.NearlyFull is true and the owner refuses producers. An
 // append without space returns ErrDiskFull and changes nothing. Opening, recovering, reading,
@@ -62,7 +63,7 @@
 // The package starts no goroutines and reads no clock: DirOptions.Go runs the work that blocks, and
 // the time is an argument. Event loops must not call methods that are documented to block.
 //
-// Locks are taken in this order:
+// Locks are taken in this order, after opened.checker for the check of a transaction index:
 //  1. Log.work, for changes of the list of segments
 //  2. Log.flushing, for one flush at a time
 //  3. Log.noting, for small files and the record in the table

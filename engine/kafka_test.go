@@ -139,7 +139,7 @@ func checkKafkaLog(t *testing.T, w *world, l *Log, want []byte) {
 			t.Errorf("offset for %d: %d at %d, %v; want %d at %d", c.ts, offset, ts, err, c.offset, c.found)
 		}
 	}
-	aborted, err := l.Aborted(nil, 0, 78)
+	aborted, err := w.aborted(l, 0, 78)
 	if err != nil {
 		t.Fatal(err)
 	}

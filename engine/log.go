@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -165,18 +164,21 @@ type opened struct {
 
 	rebuilt []completedTxn // aborted transactions that a replay found, until their indexes are open
 
+	sums savedSums
+	// checker is held while a transaction index is compared with the batches. It keeps the open
+	// transactions at the end of the last replay, so that the next segment needs no snapshot.
+	checker struct {
+		sync.Mutex
+		replayed   *producers
+		replayedTo int64
+	}
+
 	// Offsets in the names of the producer files on disk, ascending. Guarded by noting.
 	snapshots, sidecars []int64
 }
 
 // begun tells when a segment got its first batch.
 type begun struct{ base, at int64 } // at is in ms; 0: unknown, or no batch yet
-
-// txnIndex is the transaction index of a segment. It is read when it is first needed.
-type txnIndex struct {
-	*index.Txn
-	unread bool // there is a file that was not read yet
-}
 
 func (o *opened) active() *segment.Segment { return o.segments[len(o.segments)-1] }
 

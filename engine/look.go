@@ -32,6 +32,9 @@ type Folder struct {
 	// Durable is the offset below which every record was on the disk. If such records are missing,
 	// they are lost. 0: unknown.
 	Durable int64
+	// Unclean means that the log was open when its broker crashed, or is open now. Its transaction
+	// indexes may lag behind the batches from Durable on, and the next start completes them.
+	Unclean bool
 	Holes   bool  // offsets may be missing, because the log was compacted
 	Err     error // why the folder cannot be read, or nil
 	// Swapping means that a crash has interrupted a compaction. The next start of a broker
@@ -121,6 +124,7 @@ func listFolder(path string, entries []fs.DirEntry) Folder {
 // marks holds the marks of a log directory for its logs. Marks that cannot be read are missing.
 type marks struct {
 	ours    bool // the table of logs is as new as the logs
+	unclean bool // the directory has no marker of a clean stop
 	records map[uint64]found
 	boot    uint32
 	kafka   kafkaCheckpoints
@@ -142,6 +146,7 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 		return m
 	}
 	marker, err := readFile(fsys, filepath.Join(path, cleanName))
+	m.unclean = err != nil
 	h, records, _, known := parseTable(read(tableName))
 	how := howItStopped(false, err == nil, marker, h, known && h.directoryID == meta.directoryID)
 	m.ours, m.records = how == stopClean || how == stopCrash, records
@@ -152,7 +157,9 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 func (m marks) tell(f *Folder) {
 	_, cleaned := m.cleaned[f.Name]
 	f.Holes = cleaned || f.Swapping
+	f.Unclean = m.unclean
 	if r, ok := m.records[keyOf(f.Name)]; ok && m.ours {
+		f.Unclean = !r.clean
 		f.ID, f.LogStart, f.Durable, f.Holes = r.id, r.logStart, r.durable, f.Holes || r.hasOffsetGaps
 		if r.boot != 0 && r.boot == m.boot { // the page cache still has the written records
 			f.Durable = r.written

@@ -21,6 +21,7 @@ type listing struct {
 	txns      map[int64]bool // base offsets of the segments with a transaction index
 	snapshots []int64        // offsets of Kafka's producer snapshots
 	sidecars  []int64        // offsets of our producer files
+	sums      abortSums      // contents of millrace-aborts
 }
 
 // list reads the folder of the log. It also completes or removes files that a crash, a deletion or
@@ -58,6 +59,9 @@ func (l *Log) list() (ls listing, err error) {
 			ls.snapshots = append(ls.snapshots, offset)
 		} else if offset, ok := parseOffsetName(name, producersSuffix); ok {
 			ls.sidecars = append(ls.sidecars, offset)
+		} else if name == AbortSumsName {
+			b, _ := readFile(l.dir.fs, l.path(name)) // without the sums, the batches are read
+			ls.sums = parseAbortSums(b)
 		}
 	}
 	slices.Sort(ls.bases)
@@ -273,6 +277,7 @@ func (l *Log) create() (*opened, error) {
 	}
 	o := l.newOpened()
 	o.add(s, txnIndex{})
+	o.sums.list = ls.sums
 	o.rootDirty = true // the first flush of the segment also syncs the name of the folder
 	return o, nil
 }
@@ -334,11 +339,11 @@ func (l *Log) install(o *opened) error {
 // prepare completes the state of an open log and writes its record to the table.
 func (l *Log) prepare(o *opened) (err error) {
 	if last := len(o.txns) - 1; o.txns[last].Txn == nil {
-		t, err := l.readTxn(o, last)
+		t, rebuilt, err := l.readTxn(o, last)
 		if err != nil {
 			return err
 		}
-		o.txns[last] = txnIndex{Txn: t}
+		o.txns[last] = txnIndex{Txn: t, inMemory: rebuilt}
 	}
 	if err = l.ageOf(o); err != nil {
 		return err
@@ -355,6 +360,9 @@ func (l *Log) prepare(o *opened) (err error) {
 		l.slot = l.dir.table.allocate()
 	}
 	end := o.active().NextOffset()
+	if err := l.dropSumsAbove(o, end); err != nil {
+		return err
+	}
 	r := &l.record
 	l.checkMissingStart(o.segments[0].Base())
 	r.logStart = min(max(l.logStart.Load(), o.segments[0].Base()), end)
@@ -426,8 +434,8 @@ func (l *Log) openClean(exact bool) (*opened, error) {
 	if err != nil {
 		return nil, doubt("%v", err)
 	}
-	o.add(s, txnIndex{unread: ls.txns[ls.bases[n-1]]})
 	end := s.NextOffset()
+	o.add(s, ls.txnIndex(s.Base(), end))
 	if exact && (end != r.written || s.Size() != r.activeSize) {
 		o.abandon()
 		return nil, doubt("the last segment ends at offset %d, position %d, not %d, %d", end, s.Size(), r.written, r.activeSize)
@@ -460,7 +468,7 @@ func (l *Log) addSealed(o *opened, ls listing, n int) error {
 		if err != nil {
 			return err
 		}
-		o.add(s, txnIndex{unread: ls.txns[base]})
+		o.add(s, ls.txnIndex(base, ls.bases[i+1]))
 	}
 	return nil
 }
@@ -486,9 +494,12 @@ func (l *Log) recordCopy() logRecord {
 // end. It returns the offset from which batches must be replayed to get the state at end. If
 // through >= 0, the table says that the file snapshot has the state of the producers at through.
 func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (from int64, err error) {
-	o.snapshots, o.sidecars = ls.snapshots, ls.sidecars
+	o.snapshots, o.sidecars, o.sums.list = ls.snapshots, ls.sidecars, ls.sums
 	if b, err := readFile(l.dir.fs, l.path(epochsName)); err == nil {
-		if o.epochs, err = parseEpochs(b); err != nil {
+		if o.epochs, err = parseEpochs(b); err == nil && len(b) > 0 && b[len(b)-1] != '\n' {
+			o.epochs, err = epochs{}, errors.New("the last line has no end, so its offset may be cut short")
+		}
+		if err != nil {
 			l.dir.o.Log.Warn("leader epochs rebuilt", "topic", l.topic, "partition", l.partition, "err", err)
 		}
 	} else if !errors.Is(err, fs.ErrNotExist) {
@@ -555,7 +566,7 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 		if next <= from && i+1 < len(o.segments) {
 			continue // the last index may have entries of records that were cut
 		}
-		t, err := l.readTxn(o, i)
+		t, rebuilt, err := l.readTxn(o, i)
 		if err != nil {
 			return err
 		}
@@ -565,7 +576,16 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 				t.Append(abortedEntry(done))
 			}
 		}
-		o.txns[i] = txnIndex{Txn: t}
+		// The replay has covered the offsets from from on. The entries before it come from the file.
+		below := min(from, next)
+		sum := o.txns[i].knownSum(s.Base(), below)
+		if sum.to > next {
+			sum = abortSums{sum}.of(s.Base(), next)
+		}
+		o.txns[i] = txnIndex{unchecked: true, sum: sum, checkTo: below}.withFile(t, rebuilt)
+		if err := l.saveRebuilt(o, i); err != nil {
+			return err
+		}
 	}
 	o.rebuilt = nil
 	o.aborts++ // the indexes may differ from their files now

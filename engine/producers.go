@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"sync/atomic"
 
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -40,6 +39,7 @@ type producer struct {
 	batches          uint8 // number of batches in window; all have the current epoch
 	coordinatorEpoch int32 // epoch of the coordinator in the last marker; -1: none
 	lastTimestamp    int64
+	appendedAt       int64 // time in ms of the last append; 0: before the log was opened
 	txnFirst         int64 // first offset of the open transaction; -1: none
 	txnGuard         Guard // with which offsets have begun that transaction; 0: unknown
 	window           [windowSize]pastBatch
@@ -95,10 +95,18 @@ type producers struct {
 	// done holds finished transactions whose markers may not be below the high watermark yet,
 	// ordered by marker.
 	done []completedTxn
-	// max is the largest number of producers in this log; 0: no limit.
-	max    int
-	shared *atomic.Int64 // number of remembered producers in all logs of the directory
-	bound  int64         // limit of shared
+
+	// The following fields limit the number of producers; see producer_limits.go.
+	max    int             // lower limit for this log; 0: no limit
+	shared *producerCounts // of all logs of the directory
+	bound  int64           // lower limit for the directory
+	// now is the time in ms of the last append or tick, and loadedAt that of the first one. They are
+	// 0 while the state is loaded and replayed.
+	now, loadedAt int64
+	// A search that found too few producers to evict is repeated at the time nextTrim, or when their
+	// number is twice trimmedTo.
+	nextTrim  int64
+	trimmedTo int
 }
 
 // openTxn is a transaction without a marker.
@@ -253,12 +261,14 @@ func (ps *producers) applyMarker(b record.Batch) (completedTxn, bool) {
 	return c, true
 }
 
+// get returns the producer of a batch, and notes that it has written now.
 func (ps *producers) get(id int64, epoch int16) *producer {
 	p := ps.byID[id]
 	if p == nil {
 		p = newProducer(id, epoch)
 		ps.add(p)
 	}
+	p.appendedAt = ps.now
 	return p
 }
 
@@ -266,40 +276,11 @@ func (ps *producers) add(p *producer) {
 	if ps.byID == nil {
 		ps.byID = make(map[int64]*producer)
 	}
+	ps.trim()
 	if ps.byID[p.id] == nil && ps.shared != nil {
-		ps.shared.Add(1)
+		ps.shared.remembered.Add(1)
 	}
 	ps.byID[p.id] = p
-	if ps.max > 0 && len(ps.byID) > ps.max || ps.shared != nil && ps.shared.Load() > ps.bound && len(ps.byID) > windowSize {
-		ps.evict(p)
-	}
-}
-
-// evict removes the producers that were silent for the longest time. It removes one eighth of them,
-// so that it runs rarely. Producers with an open transaction stay, and also keep, which was just
-// added.
-func (ps *producers) evict(keep *producer) {
-	old := make([]*producer, 0, len(ps.byID))
-	for _, p := range ps.byID {
-		if p.txnFirst < 0 && p != keep {
-			old = append(old, p)
-		}
-	}
-	slices.SortFunc(old, func(a, b *producer) int {
-		return cmp.Or(cmp.Compare(a.lastTimestamp, b.lastTimestamp), cmp.Compare(a.id, b.id))
-	})
-	ps.forget(old[:(len(old)+7)/8])
-}
-
-// expire removes the producers that were silent for at least the given number of ms.
-func (ps *producers) expire(now, after int64) {
-	var old []*producer
-	for _, p := range ps.byID {
-		if p.txnFirst < 0 && now-p.lastTimestamp >= after {
-			old = append(old, p)
-		}
-	}
-	ps.forget(old)
 }
 
 func (ps *producers) forget(old []*producer) {
@@ -307,14 +288,14 @@ func (ps *producers) forget(old []*producer) {
 		delete(ps.byID, p.id)
 	}
 	if ps.shared != nil {
-		ps.shared.Add(int64(-len(old)))
+		ps.shared.remembered.Add(int64(-len(old)))
 	}
 }
 
 // uncount removes these producers from the shared number, because a new state replaces them.
 func (ps *producers) uncount() {
 	if ps.shared != nil {
-		ps.shared.Add(int64(-len(ps.byID)))
+		ps.shared.remembered.Add(int64(-len(ps.byID)))
 		ps.shared = nil
 	}
 }
@@ -322,7 +303,7 @@ func (ps *producers) uncount() {
 // clear removes all producers and transactions.
 func (ps *producers) clear() {
 	if ps.shared != nil {
-		ps.shared.Add(int64(-len(ps.byID)))
+		ps.shared.remembered.Add(int64(-len(ps.byID)))
 	}
 	ps.byID, ps.open, ps.done = nil, nil, nil
 }

@@ -119,8 +119,13 @@ func (l *Log) syncRecovered(o *opened, names bool) error {
 			return l.dir.fail(err)
 		}
 	}
-	for _, t := range txnsOf(o.txns) {
-		if err := t.Flush(true); err != nil {
+	for i := range o.txns {
+		t := &o.txns[i]
+		if t.Txn == nil {
+			continue
+		}
+		err := t.Flush(true)
+		if t.inMemory = isFull(err); err != nil && !t.inMemory {
 			return l.dir.fail(err)
 		}
 	}
@@ -155,9 +160,10 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 	// folder that was put into this directory, that part is unknown, and the log may have been
 	// compacted. Then each segment may end early.
 	whole := max(mark, cleanedTo)
+	unmarked := !l.slotTrusted()
 	if l.dir.how == stopKafka || l.dir.how == stopUnknown {
 		whole = math.MaxInt64
-	} else if !l.slotTrusted() && !l.dir.tailLost {
+	} else if unmarked && !l.dir.tailLost {
 		whole, gaps = math.MaxInt64, true
 		l.noting.Lock()
 		l.record.hasOffsetGaps = true
@@ -172,10 +178,12 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		}
 		verified := min(max(mark, base), next)
 		ro := segment.RecoverOptions{
-			From:          verified,
-			Durable:       l.syncedTo.Load(),
-			MinEpoch:      o.epochs.latest(),
-			Holes:         gaps,
+			From:     verified,
+			Durable:  l.syncedTo.Load(),
+			MinEpoch: o.epochs.latest(),
+			// Without the table and the checkpoint of the cleaner, only the batches show that a topic
+			// was compacted once. Compaction leaves the last segment alone.
+			Holes:         gaps || unmarked && i+1 < len(ls.bases),
 			Replay:        min(max(from, base), verified),
 			DistrustIndex: !cached,
 			// In fsync mode recovered records count as durable. The previous process may have died
@@ -185,7 +193,15 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		if l.redo != nil {
 			ro.Redo = segmentRedo{&redo, next}
 		}
+		expected := ro.Replay
 		s, rec, err := segment.Recover(l.path(""), base, l.segmentOptions(), ro, func(b record.Batch, _ int64) error {
+			if !gaps && b.Magic() == 2 && b.BaseOffset() > expected {
+				gaps = true
+				l.noting.Lock()
+				l.record.hasOffsetGaps = true
+				l.noting.Unlock()
+			}
+			expected = b.NextOffset()
 			if b.BaseOffset() >= from {
 				o.replay(b)
 			}
@@ -197,13 +213,14 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		total.Scanned += rec.Scanned
 		total.Cut += rec.Cut
 		total.Position = rec.Position
-		o.add(s, txnIndex{unread: ls.txns[base]})
+		o.add(s, ls.txnIndex(base, s.NextOffset()))
 		if i+1 == len(ls.bases) {
 			break
 		}
 		if rec.Cut > 0 || s.NextOffset() < next && (!gaps || next > whole) {
 			return total, l.dropSegments(o, ls.bases[i+1:], mark)
 		}
+		o.txns[len(o.txns)-1] = ls.txnIndex(base, next)
 		s.Seal()
 		o.unflushed = append(o.unflushed, s)
 	}

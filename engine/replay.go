@@ -30,7 +30,7 @@ const (
 func (r *Replay) Apply(b record.Batch) (aborted index.Aborted, ended bool) {
 	if !r.any {
 		r.any, r.from = true, b.BaseOffset()
-		r.o.producers.max = replayedProducers
+		r.o.producers.max = replayedProducers / logProducersFactor
 	}
 	r.o.epochs.assign(b.LeaderEpoch(), b.BaseOffset())
 	if r.lost {

@@ -62,6 +62,7 @@ func (l *Log) reset(o *opened, offset int64) error {
 	}
 	l.noting.Lock()
 	_, err = l.dropState(o, math.MaxInt64, math.MaxInt64)
+	err = errors.Join(err, l.dropSumsAbove(o, 0))
 	l.noting.Unlock()
 	if err != nil {
 		return err

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"errors"
-	"sync/atomic"
 	"testing"
 
 	"github.com/millrace/millrace/wire"
@@ -110,33 +109,4 @@ func TestRefusedAppendsLeaveNothing(t *testing.T) {
 		t.Errorf("epoch %d, %v, log end %d, %d producers", epoch, err, l.LogEnd(), len(l.mu.o.producers.byID))
 	}
 	w.close()
-}
-
-// The number of remembered producers is limited for each log and for the directory. Those that were
-// silent for the longest time are removed, except with open transactions.
-func TestProducersAreBounded(t *testing.T) {
-	var shared atomic.Int64
-	ps := producers{max: 100, shared: &shared, bound: 1000}
-	ps.apply(transactional(5000, 0, 0, 1, 1))
-	for i := range int64(500) {
-		ps.apply(produced(i, 0, 0, 1, 1000+i))
-	}
-	if n := len(ps.byID); n > 100 || n < 80 || shared.Load() != int64(n) {
-		t.Errorf("%d producers, %d shared", n, shared.Load())
-	}
-	if ps.byID[5000] == nil || ps.byID[499] == nil || ps.byID[0] != nil {
-		t.Error("the wrong ones were forgotten")
-	}
-	shared.Store(2000)
-	before := len(ps.byID)
-	ps.apply(produced(9999, 0, 0, 1, 5000))
-	if len(ps.byID) >= before {
-		t.Errorf("%d producers while the directory has too many", len(ps.byID))
-	}
-	n := int64(len(ps.byID))
-	shared.Store(n)
-	ps.clear()
-	if shared.Load() != 0 {
-		t.Errorf("%d shared after a close", shared.Load())
-	}
 }

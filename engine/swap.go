@@ -55,6 +55,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 	l.mu.Lock()
 	o.segments = slices.Concat(o.segments[:at], []*segment.Segment{s}, o.segments[at+len(group):])
 	o.txns = slices.Concat(o.txns[:at], []txnIndex{{Txn: t}}, o.txns[at+len(group):])
+	o.sums.changed = true
 	l.view.Store(&view{o.segments})
 	l.mu.Unlock()
 	l.measured.Store(nil)

@@ -91,7 +91,12 @@ func (l *Log) truncate(o *opened, offset int64) error {
 		}
 	}
 	kept := slices.Clone(o.segments[:keep])
+	l.mu.Lock()
 	txns := slices.Clone(o.txns[:keep])
+	l.mu.Unlock()
+	for i := range txns {
+		txns[i].reach, txns[i].wantReach = 0, false // transactions may be open again
+	}
 	last := kept[keep-1]
 	var cut *segment.Segment // the last segment, if it was cut and another one follows
 	var err error
@@ -122,7 +127,8 @@ func (l *Log) truncate(o *opened, offset int64) error {
 
 	l.noting.Lock()
 	_, err = l.dropState(o, 0, offset)
-	ls := listing{txns: map[int64]bool{}, snapshots: o.snapshots, sidecars: o.sidecars}
+	err = errors.Join(err, l.dropSumsAbove(o, offset))
+	ls := listing{txns: map[int64]bool{}, snapshots: o.snapshots, sidecars: o.sidecars, sums: o.sums.list}
 	l.noting.Unlock()
 	if err != nil {
 		return err
@@ -153,7 +159,7 @@ func (l *Log) truncate(o *opened, offset int64) error {
 	}
 	l.mu.Lock()
 	n.changed, n.names, n.epochsDirty, n.rootDirty = true, 1, true, o.rootDirty
-	n.spare = o.spare
+	n.spare, n.sums.changed = o.spare, true
 	for _, s := range o.unflushed {
 		if slices.Contains(kept, s) {
 			n.unflushed = append(n.unflushed, s)

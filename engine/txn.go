@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/vfs"
-	"github.com/millrace/millrace/wire/record"
+	"github.com/millrace/millrace/segment"
 )
 
 func abortedEntry(c completedTxn) index.Aborted {
@@ -62,7 +62,9 @@ func (l *Log) HasLateTransaction(now, after int64) bool {
 }
 
 // Aborted appends to dst the aborted transactions that overlap the range from from to to,
-// exclusive, ordered by first offset. A reader of that range must leave out their records.
+// exclusive, ordered by first offset. A reader of that range must leave out their records. A
+// transaction without a batch in the range may be missing. It returns ErrWait while an index is
+// read or checked.
 func (l *Log) Aborted(dst []AbortedTxn, from, to int64) ([]AbortedTxn, error) {
 	if err := l.offline(); err != nil {
 		return dst, err
@@ -75,10 +77,18 @@ func (l *Log) Aborted(dst []AbortedTxn, from, to int64) ([]AbortedTxn, error) {
 	}
 	before := len(dst)
 	i := max(0, (&view{o.segments}).find(from))
-	for _, t := range o.txns[i:] {
-		if t.unread {
+	for j := i; j < len(o.txns); j++ {
+		t := &o.txns[j]
+		if t.unchecked {
+			if !t.unread && !o.wantChecksLocked(i, j, to) {
+				break
+			}
+			err := l.takeErrLocked()
 			l.mu.Unlock()
-			return dst, l.request(jobTxns)
+			if err == nil {
+				err = l.request(jobTxns)
+			}
+			return dst[:before], err
 		}
 		if t.Txn == nil {
 			continue
@@ -126,74 +136,55 @@ func appendOverlapping(dst []AbortedTxn, t *index.Txn, from, to int64) ([]Aborte
 	return dst, false
 }
 
-// txnsJob reads the transaction indexes of old segments.
-func (l *Log) txnsJob() {
-	l.work.Lock()
-	err := l.readTxns(0)
-	l.work.Unlock()
-	l.end(jobTxns, err)
-}
-
-// readTxns reads the indexes of the segments from position on, unless they are in memory. The
-// caller holds work.
-func (l *Log) readTxns(position int) error {
+// readTxns reads the indexes of all segments, unless they are in memory. The caller holds work.
+func (l *Log) readTxns() error {
 	l.mu.Lock()
 	o := l.mu.o
 	l.mu.Unlock()
 	if o == nil {
 		return nil
 	}
-	for i := position; i < len(o.segments); i++ { // the list changes only under work
+	for i := range o.segments { // the list changes only under work
 		if !o.txns[i].unread {
 			continue
 		}
-		t, err := l.readTxn(o, i)
+		t, rebuilt, err := l.readTxn(o, i)
 		if err != nil {
 			return l.fail(err)
 		}
 		l.mu.Lock()
-		o.txns[i] = txnIndex{Txn: t}
+		o.txns[i] = o.txns[i].withFile(t, rebuilt)
 		l.mu.Unlock()
+		if err := l.saveRebuilt(o, i); err != nil {
+			return l.fail(err)
+		}
 	}
 	return nil
 }
 
-// readTxn reads one index. If the index is damaged, it is rebuilt from the batches.
-func (l *Log) readTxn(o *opened, i int) (*index.Txn, error) {
+// readTxn reads the file of one index. If the file is invalid, the index is rebuilt from the
+// batches, in memory.
+func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) {
 	base := o.segments[i].Base()
-	t, err := index.OpenTxn(l.dir.fs, l.path(offsetName(base, txnIndexSuffix)))
+	t, err = index.OpenTxn(l.dir.fs, l.path(offsetName(base, txnIndexSuffix)))
 	if err == nil {
 		err = checkAborted(t.All(), base)
 	}
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		return t, nil
+		return t, false, nil
 	}
 	l.dir.o.Log.Warn("transaction index rebuilt", "topic", l.topic, "partition", l.partition, "baseOffset", base, "err", err)
+	// The check gets a state of its own, because the caller holds work and cannot wait for o.checker.
 	l.noting.Lock()
-	ls := listing{snapshots: slices.Clone(o.snapshots), sidecars: slices.Clone(o.sidecars)}
+	own := &opened{snapshots: slices.Clone(o.snapshots), sidecars: slices.Clone(o.sidecars)}
 	l.noting.Unlock()
-	var ps producers
-	from := l.loadNewest(&ps, ls, base, o.segments[0].Base())
-	t.TruncateTo(0)
-	end := o.segments[i].NextOffset()
-	for _, s := range o.segments[:i+1] {
-		if s.NextOffset() <= from {
-			continue
-		}
-		err := s.Scan(max(from, s.Base()), func(b record.Batch, _ int64) error {
-			if b.BaseOffset() < from || b.BaseOffset() >= end {
-				return nil
-			}
-			if done, ended := ps.apply(b); ended && done.aborted && done.lastOffset >= base {
-				t.Append(abortedEntry(done))
-			}
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
+	c := txnCheck{l: l, o: own, segments: o.segments, at: i}
+	entries, err := c.replay(o.segments[i].NextOffset())
+	if err == nil && c.damaged {
+		err = &segment.CorruptError{Path: l.path(offsetName(base, txnIndexSuffix)), Err: errors.New("the file is invalid, and damaged batches prevent its rebuilding")}
 	}
-	return t, t.Flush(true)
+	t.ReplaceBelow(math.MaxInt64, entries)
+	return t, true, err
 }
 
 // checkAborted rejects impossible entries, such as the zeros that may follow the last synced entry
@@ -207,11 +198,12 @@ func checkAborted(list []index.Aborted, base int64) error {
 	return nil
 }
 
-// txnsOf returns the indexes that are in memory.
+// txnsOf returns the indexes that were read and that a flush writes. It leaves out a rebuilt index
+// that found no space, so that a full disk does not stop flushes.
 func txnsOf(list []txnIndex) []*index.Txn {
 	var read []*index.Txn
 	for _, t := range slices.Clip(list) {
-		if t.Txn != nil {
+		if t.Txn != nil && !t.inMemory {
 			read = append(read, t.Txn)
 		}
 	}

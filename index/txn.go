@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 
 	"github.com/millrace/millrace/internal/vfs"
@@ -51,10 +52,14 @@ type Txn struct {
 	flushing sync.Mutex // held during file access; taken before mu
 }
 
-// OpenTxn reads a transaction index. A missing file is an empty index. An impossible entry is an
-// error, after which the owner rebuilds the index from the log with TruncateTo(0) and Append.
+// NewTxn returns an empty transaction index for a segment that has no such file.
+func NewTxn(fs vfs.FS, path string) *Txn { return &Txn{fs: vfs.OrOS(fs), path: path} }
+
+// OpenTxn reads a transaction index. A missing file is an empty index, so the owner must find out
+// whether it is complete. An impossible entry is an error, after which the owner rebuilds the index
+// from the log.
 func OpenTxn(fs vfs.FS, path string) (*Txn, error) {
-	t := &Txn{fs: vfs.OrOS(fs), path: path}
+	t := NewTxn(fs, path)
 	b, err := readWhole(fs, path)
 	if err != nil {
 		return t, err
@@ -106,6 +111,21 @@ func (t *Txn) TruncateTo(offset int64) {
 	if t.mu.written > n {
 		t.mu.written, t.mu.synced, t.mu.rewrite = n, -1, true // the shorter file is not durable either
 	}
+}
+
+// ReplaceBelow puts other entries in the place of those whose marker is below offset. The next
+// Flush writes the whole file again. It waits for a running Flush.
+func (t *Txn) ReplaceBelow(offset int64, entries []Aborted) {
+	t.flushing.Lock()
+	defer t.flushing.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	later := t.mu.entries
+	for len(later) > 0 && later[0].LastOffset < offset {
+		later = later[1:]
+	}
+	t.mu.entries = slices.Concat(entries, later)
+	t.mu.written, t.mu.synced, t.mu.rewrite = 0, -1, true
 }
 
 // All returns the entries. The caller must not change them.

@@ -73,6 +73,9 @@ records then stop before it. The command lists partitions with such transactions
 			return err
 		}
 		defer unlock()
+		if err := checkLinks(list); err != nil {
+			return err
+		}
 		plan, err := planRepair(c.Context(), list)
 		if err != nil {
 			return err
@@ -80,6 +83,22 @@ records then stop before it. The command lists partitions with such transactions
 		return plan.run(c.Context(), *output, agreed)
 	}
 	return c
+}
+
+// checkLinks refuses a copy of a data directory whose links lead to the files of the original.
+func checkLinks(list []engine.Folder) error {
+	seen := map[string]bool{}
+	for i := range list {
+		dir := filepath.Dir(list[i].Path)
+		if seen[dir] {
+			continue
+		}
+		seen[dir] = true
+		if err := engine.CheckLinks(vfs.OS, dir); errors.As(err, new(*engine.SharedFilesError)) {
+			return &failure{exitFailed, "shared_files", err.Error(), ""}
+		}
+	}
+	return nil
 }
 
 // losesMetadata reports whether records of the metadata log are lost. No node starts with such a

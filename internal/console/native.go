@@ -47,6 +47,9 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	const waiting = "Requests that wait: fetches for bytes or a timeout, produce requests for the high watermark."
 	out.gauge("millrace_purgatory_size", waiting, float64(n.ParkedFetches), "api", "Fetch")
 	out.gauge("millrace_purgatory_size", waiting, float64(n.WaitingProduces), "api", "Produce")
+	out.gauge("millrace_producers", "Idempotent producers that the open partitions remember, counted once for each partition.", float64(n.Producers.Remembered))
+	out.counter("millrace_producers_evicted_total", "Producers that a partition has forgotten before their expiry, because there were too many. A later retry of such a producer is written twice.", float64(n.Producers.Evicted))
+	out.counter("millrace_producers_refused_total", "Batches of new producers that were refused, because too many producers had written within five minutes.", float64(n.Producers.Refused))
 	out.gauge("millrace_transactional_ids", "Transactional ids that this broker coordinates.", float64(n.TransactionalIDs))
 }
 

@@ -4,16 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/kraft"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -175,11 +179,14 @@ func (e *kafkaExport) metadata(ctx context.Context) (*meta.Image, error) {
 
 // make writes the files that Kafka needs to start: the identity, the marker of a clean shutdown,
 // and the first metadata records, which create the topics.
-func (e *kafkaExport) make(_ context.Context, s *stage) error {
+func (e *kafkaExport) make(ctx context.Context, s *stage) error {
 	if err := e.joinCheckpoints(s.path); err != nil {
 		return err
 	}
 	id := wire.NewUUID(rand.Uint64)
+	if err := e.completeLogs(ctx, s.path, id); err != nil {
+		return err
+	}
 	var records []meta.Record
 	for _, piece := range e.clusterMetadata.records(e.NodeID, id) {
 		records = append(records, piece...)
@@ -189,6 +196,43 @@ func (e *kafkaExport) make(_ context.Context, s *stage) error {
 		return err
 	}
 	return errors.Join(identify(s.path, e.ClusterID, e.NodeID, id, true), os.WriteFile(filepath.Join(s.path, kraft.BootstrapName), first, 0o644))
+}
+
+// completeLogs opens the copied logs, so that they rebuild missing transaction indexes. Kafka would
+// take such an index for empty, and serve aborted records. Our own files are removed afterwards.
+func (e *kafkaExport) completeLogs(ctx context.Context, path string, id wire.UUID) error {
+	if err := identify(path, e.ClusterID, e.NodeID, id, true); err != nil {
+		return err
+	}
+	var jobs sync.WaitGroup
+	d, err := engine.OpenDir(engine.DirOptions{Path: path, Go: jobs.Go, Log: e.options.Log, NodeID: e.NodeID})
+	if err != nil {
+		return err
+	}
+	for _, t := range e.clusterMetadata.topics {
+		for number := 0; number < len(t.Partitions) && err == nil; number++ {
+			failed := completeIndexes(d.Log(t.Name, t.ID, int32(number), logConfig(t)))
+			if errors.As(failed, new(*segment.CorruptError)) {
+				e.Notes = append(e.Notes, fmt.Sprintf("%s-%d is damaged, see millrace log verify: %v", t.Name, number, failed))
+				failed = nil
+			}
+			err = errors.Join(failed, ctx.Err())
+		}
+	}
+	err = errors.Join(err, d.Close(false)) // a clean close would write the checkpoints again
+	jobs.Wait()
+	if err != nil {
+		return err
+	}
+	return filepath.WalkDir(path, func(file string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		if name := entry.Name(); strings.HasPrefix(name, "millrace-") || name == ".lock" || isLeftOut(name) {
+			return os.Remove(file)
+		}
+		return nil
+	})
 }
 
 func isFile(path string) bool {

@@ -283,8 +283,11 @@ func (i *kafkaImport) found(ctx context.Context, s *store) error {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			l := s.dir.Log(t.Name, t.ID, int32(number), engine.Config{RetentionMs: -1})
+			l := s.dir.Log(t.Name, t.ID, int32(number), logConfig(t))
 			err := whenReady(l, l.Ready)
+			if err == nil {
+				err = completeIndexes(l)
+			}
 			if i.unclean && errors.As(err, new(*segment.CorruptError)) {
 				return damaged(i.source(t.Name, number), err)
 			}
@@ -298,6 +301,18 @@ func (i *kafkaImport) found(ctx context.Context, s *store) error {
 	}
 	// The new leader epochs tell the consumers that the logs may have lost records.
 	return s.dir.MarkLossReported()
+}
+
+// logConfig returns the settings with which a copied log is opened.
+func logConfig(t *meta.Topic) engine.Config {
+	return engine.Config{RetentionMs: -1, Compacted: strings.Contains(t.Config["cleanup.policy"], "compact")}
+}
+
+// completeIndexes rebuilds the transaction indexes that the source lacks, and closes the files.
+func completeIndexes(l *engine.Log) error {
+	err := l.CheckTransactions()
+	l.Idle(0, 0)
+	return err
 }
 
 // outcome tells what happens to an open transaction in the copy.

@@ -1,0 +1,421 @@
+package engine
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"math"
+	"slices"
+
+	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// Neither a reader nor the cleaner uses a transaction index before it is known to be complete. It
+// is complete where this process has appended or replayed the batches, and where it matches its sum
+// in millrace-aborts. All other offsets are checked when they are first needed: each abort marker
+// must have an entry. If one has none, the batches are replayed from the nearest producer snapshot.
+//
+// A check reads without the locks of the log, so appends and rolls continue. It needs no free
+// space: an index that cannot be written stays in memory.
+
+// txnIndex is the transaction index of a segment. The zero value is a complete, empty index.
+type txnIndex struct {
+	*index.Txn
+	unread bool // the file was not read yet
+	// unchecked means that entries below checkTo may be missing. If the index matches sum, only
+	// those from sum.to on may be missing.
+	unchecked bool
+	mismatch  bool // the index does not match sum, so its entries below checkTo may be wrong
+	inMemory  bool // the index was rebuilt, and its file could not be written yet
+	// wantCheck and wantReach are requests of readers to txnsJob.
+	wantCheck, wantReach bool
+
+	sum     abortSum
+	checkTo int64
+	// reach is an offset below which all transactions with a batch in this segment have ended. 0:
+	// unknown; MaxInt64: one was still open.
+	reach int64
+}
+
+// txnIndex returns the state of the index of the segment from base to next, before its file is read.
+func (ls listing) txnIndex(base, next int64) txnIndex {
+	sum := ls.sums.of(base, next)
+	unread := ls.txns[base] || sum.hash != 0
+	return txnIndex{unread: unread, unchecked: unread || sum.to < next, sum: sum, checkTo: next}
+}
+
+func (t txnIndex) entries() []index.Aborted {
+	if t.Txn == nil {
+		return nil
+	}
+	return t.All()
+}
+
+// knownSum returns the sum for the largest first part of the segment whose aborted transactions are
+// known.
+func (t txnIndex) knownSum(base, next int64) abortSum {
+	if t.unchecked {
+		return t.sum
+	}
+	return sumAborted(t.entries(), base, next)
+}
+
+// withFile returns the state of the index after its file was read.
+func (t txnIndex) withFile(file *index.Txn, rebuilt bool) txnIndex {
+	t.Txn, t.unread, t.inMemory = file, false, rebuilt
+	t.mismatch = sumAborted(file.All(), t.sum.from, t.sum.to) != t.sum
+	t.unchecked = t.unchecked && !rebuilt && t.checkTo > t.sum.from && (t.mismatch || t.sum.to < t.checkTo)
+	return t
+}
+
+// checkAhead is the number of bytes in later segments that a check reads without asking whether the
+// reader needs them.
+const checkAhead = 8 << 20
+
+// wantChecksLocked is called for a reader of the offsets below to, which begin in segment i. It
+// requests the work that the unchecked index j needs. It returns false if the reader needs neither
+// this index nor a later one. So a reader of old records does not wait for a check of the whole log.
+func (o *opened) wantChecksLocked(i, j int, to int64) bool {
+	end, bytes := j, int64(0)
+	for ; end < len(o.txns) && bytes <= checkAhead; end++ {
+		if t := &o.txns[end]; t.unchecked && (t.mismatch || t.sum.to == t.sum.from) {
+			bytes += o.segments[end].Size()
+		}
+	}
+	if bytes > checkAhead {
+		end = max(j+1, end-1)
+		reach := to
+		for k := i; o.segments[j].Base() >= to && o.segments[k].Base() < to; k++ {
+			if o.txns[k].reach == 0 {
+				o.txns[k].wantReach = true
+				return true
+			}
+			reach = max(reach, o.txns[k].reach)
+		}
+		if o.segments[j].Base() >= reach {
+			return false
+		}
+	}
+	for k := j; k < end; k++ {
+		o.txns[k].wantCheck = o.txns[k].unchecked
+	}
+	return true
+}
+
+// txnsJob reads the transaction indexes of old segments, and does the checks that readers wait for.
+func (l *Log) txnsJob() { l.end(jobTxns, l.checkTxns(false, nil)) }
+
+// CheckTransactions compares all transaction indexes with the batches, unless they are known to be
+// complete, and rebuilds those that are not. A log does this itself for the part that a reader
+// needs. It blocks.
+func (l *Log) CheckTransactions() error { return l.checkAllTxns(nil) }
+
+func (l *Log) checkAllTxns(step func() error) error {
+	for {
+		l.work.Lock()
+		err := l.open(false)
+		l.mu.Lock()
+		done := l.mu.o == nil || !l.mu.o.hasUncheckedLocked()
+		l.mu.Unlock()
+		l.work.Unlock()
+		if err != nil || done {
+			return err
+		}
+		if err := l.checkTxns(true, step); err != nil {
+			return err
+		}
+	}
+}
+
+func (o *opened) hasUncheckedLocked() bool {
+	return slices.ContainsFunc(o.txns, func(t txnIndex) bool { return t.unchecked })
+}
+
+// checkTxns reads the files of all indexes. Then it checks all of them, or those that readers wait
+// for. It calls step, if it is not nil, before it reads a segment. It ends early and without an
+// error if the log is closed or cut meanwhile.
+func (l *Log) checkTxns(all bool, step func() error) error {
+	l.work.Lock()
+	err := l.readTxns()
+	l.mu.Lock()
+	o := l.mu.o
+	l.mu.Unlock()
+	l.work.Unlock()
+	if o == nil || err != nil {
+		return err
+	}
+	for next := int64(0); ; {
+		c := l.nextCheck(o, next, all)
+		if c == nil {
+			return nil
+		}
+		if step != nil {
+			if err := step(); err != nil {
+				return err
+			}
+		}
+		o.checker.Lock()
+		err := c.run()
+		o.checker.Unlock()
+		if errors.Is(err, errChanged) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		next = c.segments[c.at].Base() + 1
+	}
+}
+
+// txnCheck is the work on the index of one segment.
+type txnCheck struct {
+	l        *Log
+	o        *opened
+	segments []*segment.Segment // of the log when the check began
+	at       int                // index in segments
+	t        txnIndex
+	scanner  segment.Scanner
+	damaged  bool // some batches could not be read
+}
+
+// nextCheck returns the first work for a segment that begins at or above an offset, or nil.
+func (l *Log) nextCheck(o *opened, offset int64, all bool) *txnCheck {
+	l.work.Lock() // waits for a truncation
+	defer l.work.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.o != o {
+		return nil
+	}
+	for i := (&view{o.segments}).find(offset-1) + 1; i < len(o.txns); i++ {
+		t := o.txns[i]
+		if t.wantCheck = t.unchecked && (all || t.wantCheck); t.wantCheck || t.wantReach {
+			return &txnCheck{l: l, o: o, segments: o.segments, at: i, t: t}
+		}
+	}
+	return nil
+}
+
+// run does the work and publishes the result. The caller holds o.checker.
+func (c *txnCheck) run() (err error) {
+	l, o := c.l, c.o
+	entries := c.t.entries()
+	entries = entries[:searchAborted(entries, c.t.checkTo)]
+	right := entries
+	if c.t.wantCheck {
+		right, err = c.complete(entries)
+	}
+	if err == nil && c.t.wantReach && c.t.reach == 0 {
+		c.t.reach, err = c.findReach()
+	}
+	l.work.Lock()
+	defer l.work.Unlock()
+	l.mu.Lock()
+	i := slices.Index(o.segments, c.segments[c.at])
+	// A segment that was deleted meanwhile explains an error.
+	changed := l.mu.o != o || i < 0 || err != nil && slices.ContainsFunc(c.segments, func(s *segment.Segment) bool {
+		return o.segments[max(0, (&view{o.segments}).find(s.Base()))] != s
+	})
+	l.mu.Unlock()
+	switch {
+	case l.dir.closed.Load():
+		return ErrClosed
+	case changed:
+		return errChanged
+	case err != nil:
+		return l.fail(err)
+	}
+	file := o.txns[i].Txn
+	rebuilt := c.t.wantCheck && o.txns[i].unchecked && !slices.Equal(right, entries)
+	if rebuilt {
+		l.dir.o.Log.Warn("transaction index rebuilt", "topic", l.topic, "partition", l.partition, "baseOffset", c.t.sum.from,
+			"entries", len(right), "entriesBefore", len(entries))
+		if file == nil {
+			file = index.NewTxn(l.dir.fs, l.path(offsetName(c.t.sum.from, txnIndexSuffix)))
+		}
+		l.mu.Lock()
+		o.txns[i].Txn, o.txns[i].inMemory = file, true
+		l.mu.Unlock()
+		file.ReplaceBelow(c.t.checkTo, right)
+	}
+	l.mu.Lock()
+	t := &o.txns[i]
+	if c.t.wantCheck {
+		t.unchecked, t.wantCheck, o.sums.changed = false, false, true
+	}
+	t.reach = max(t.reach, c.t.reach)
+	t.wantReach = t.wantReach && t.reach == 0
+	l.mu.Unlock()
+	if !rebuilt {
+		return nil
+	}
+	if err := l.saveRebuilt(o, i); err != nil {
+		return l.fail(err)
+	}
+	return nil
+}
+
+// searchAborted returns the index of the first entry whose marker is at or above offset.
+func searchAborted(entries []index.Aborted, offset int64) int {
+	i, _ := slices.BinarySearchFunc(entries, offset, func(a index.Aborted, offset int64) int { return cmp.Compare(a.LastOffset, offset) })
+	return i
+}
+
+// complete returns the right entries below checkTo. It keeps the given ones unless they are known
+// to be wrong, because they may know records that are deleted or damaged by now.
+func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
+	wrong, missing, transactional := c.t.mismatch, false, false
+	if !wrong {
+		err := c.scan(c.segments[c.at:c.at+1], c.t.sum.to, c.t.checkTo, func(b record.Batch) bool {
+			transactional = true
+			if !b.Control() {
+				return true
+			}
+			if m, err := record.ParseControl(b); err == nil && !m.Commit {
+				i := searchAborted(entries, b.LastOffset())
+				found := i < len(entries) && entries[i].LastOffset == b.LastOffset()
+				// The marker of a transaction without records has no entry. A replay tells the two apart.
+				missing, wrong = missing || !found, found && entries[i].ProducerID != b.ProducerID()
+			}
+			return !wrong
+		})
+		if err != nil {
+			return nil, err
+		}
+		if next := c.at + 1; !transactional && !c.damaged && c.t.sum.to == c.t.sum.from && next < len(c.segments) && c.t.checkTo == c.segments[next].Base() {
+			c.t.reach = c.t.checkTo
+		}
+	}
+	if !wrong && !missing {
+		return entries, nil
+	}
+	replayed, err := c.replay(c.t.checkTo)
+	if err != nil || wrong && !c.damaged {
+		return replayed, err
+	}
+	both := slices.Concat(entries, replayed)
+	slices.SortStableFunc(both, func(a, b index.Aborted) int { return cmp.Compare(a.LastOffset, b.LastOffset) })
+	return slices.CompactFunc(both, func(a, b index.Aborted) bool { return a.LastOffset == b.LastOffset }), nil
+}
+
+// replay returns the transactions that the batches of the segment abort below an offset.
+func (c *txnCheck) replay(to int64) (list []index.Aborted, err error) {
+	l, base := c.l, c.segments[c.at].Base()
+	l.noting.Lock()
+	ls := listing{snapshots: slices.Clone(c.o.snapshots), sidecars: slices.Clone(c.o.sidecars)}
+	l.noting.Unlock()
+	ps := new(producers)
+	from := l.loadNewest(ps, ls, base, c.segments[0].Base())
+	if last := &c.o.checker; last.replayed != nil && from < last.replayedTo && last.replayedTo <= base {
+		ps, from = last.replayed, last.replayedTo
+	}
+	c.o.checker.replayed = nil
+	err = c.scan(c.segments[:c.at+1], from, to, func(b record.Batch) bool {
+		done, ended := ps.apply(b)
+		if p := ps.byID[b.ProducerID()]; p != nil && p.txnFirst < 0 {
+			delete(ps.byID, p.id) // only open transactions matter here
+		}
+		ps.done = ps.done[:0]
+		if ended && done.aborted && done.lastOffset >= base {
+			list = append(list, abortedEntry(done))
+		}
+		return true
+	})
+	if err == nil {
+		c.o.checker.replayed, c.o.checker.replayedTo = ps, to
+	}
+	return list, err
+}
+
+// findReach reads the segment, and the following batches until its transactions have ended.
+func (c *txnCheck) findReach() (int64, error) {
+	open := map[int64]bool{}
+	next, end := c.segments[c.at+1].Base(), c.segments[len(c.segments)-1].NextOffset()
+	reach := next
+	see := func(b record.Batch) bool {
+		if !b.Control() && b.BaseOffset() < next {
+			open[b.ProducerID()] = true
+		} else if b.Control() && b.Count() > 0 {
+			delete(open, b.ProducerID())
+		}
+		reach = max(next, b.NextOffset())
+		return len(open) > 0 || b.BaseOffset() < next
+	}
+	err := c.scan(c.segments[c.at:c.at+1], 0, next, see)
+	if err == nil && len(open) > 0 {
+		err = c.scan(c.segments[c.at+1:], next, end, see)
+	}
+	if len(open) > 0 || c.damaged {
+		reach = math.MaxInt64
+	}
+	return reach, err
+}
+
+var errScanned = errors.New("the scan has reached its end")
+
+// scan calls see for the transactional batches and the markers from one offset to another, until it
+// returns false. After damage it continues with the next segment.
+func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(record.Batch) bool) error {
+	l := c.l
+	for _, s := range segments {
+		if s.NextOffset() <= from || from >= to {
+			continue
+		}
+		opened, next := s.Opened(), max(from, s.Base())
+		err := c.scanner.Scan(s, next, func(b record.Batch, _ int64) error {
+			if !l.used.Load() {
+				l.used.Store(true)
+			}
+			switch {
+			case l.dir.closed.Load():
+				return ErrClosed
+			case b.BaseOffset() >= to:
+				return errScanned
+			case b.BaseOffset() < next || !b.Transactional():
+				return nil
+			}
+			if next = b.BaseOffset() + 1; !see(b) {
+				return errScanned
+			}
+			return nil
+		})
+		if !opened && s.Sealed() { // a log may have thousands of segments
+			l.mu.Lock()
+			s.Idle()
+			l.mu.Unlock()
+		}
+		switch {
+		case errors.Is(err, errScanned):
+			return nil
+		case errors.As(err, new(*segment.CorruptError)):
+			c.damaged = true
+			_ = l.readFailed(err) // readers of the damaged part get the error
+		case err != nil:
+			return err
+		}
+	}
+	return nil
+}
+
+// saveRebuilt writes the file of an index that is only in memory. On a full disk the index stays
+// there, and the log tries again when it closes its files. The caller holds work.
+func (l *Log) saveRebuilt(o *opened, i int) error {
+	if !o.txns[i].inMemory {
+		return nil
+	}
+	err := o.txns[i].Flush(true)
+	if isFull(err) || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	o.txns[i].inMemory = false
+	o.aborts++ // a flush may have left out an entry that was appended meanwhile
+	o.names++
+	return nil
+}

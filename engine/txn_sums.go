@@ -1,0 +1,190 @@
+package engine
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"slices"
+	"sort"
+
+	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// A transaction index does not show whether it is complete. A segment without aborted transactions
+// has no such file, and a file that was cut is still valid. The file millrace-aborts therefore has
+// a hash of the aborted transactions for each range of offsets whose index was complete:
+//
+//	0       4        8
+//	| magic | crc32c | ranges ...          the checksum covers 8 to the end
+//
+//	range: from 8 | to 8 | hash 8          ascending; the hash is 0 without aborted transactions
+//
+// A range is a segment, its first part, or several segments without aborted transactions. The file
+// is a cache, too, and is never synced. Offsets that it does not cover are compared with the
+// batches when a reader needs them (see txn_check.go).
+const (
+	// AbortSumsName is the name of that file in the folder of a partition. A tool that changes
+	// segments or transaction indexes removes it.
+	AbortSumsName = "millrace-aborts"
+
+	abortSumsMagic  = 0x4d52_6162 // "MRab"
+	abortSumsHeader = 8
+	abortSumSize    = 24
+
+	// smallLog is the size below which a log of one segment gets no such file. Reading all its
+	// batches costs about as much as writing the file.
+	smallLog = 256 << 10
+)
+
+// abortSum is the hash of the aborted transactions whose markers lie in a range of offsets.
+type abortSum struct {
+	from, to int64
+	hash     uint64
+}
+
+// sumAborted returns the sum of the entries of a segment's index that lie below to.
+func sumAborted(entries []index.Aborted, base, to int64) abortSum {
+	sum := abortSum{from: base, to: max(base, to)}
+	for _, a := range entries {
+		if a.LastOffset >= to {
+			break
+		}
+		for _, v := range [...]int64{a.ProducerID, a.FirstOffset, a.LastOffset, a.LastStable} {
+			sum.hash = (bits.RotateLeft64(sum.hash, 29) + uint64(v) + 1) * 0x9e37_79b9_7f4a_7c15
+		}
+	}
+	return sum
+}
+
+type abortSums []abortSum
+
+// of returns the sum for the segment from base to next, or for its first part. The range is empty
+// if nothing is known.
+func (list abortSums) of(base, next int64) abortSum {
+	i := sort.Search(len(list), func(i int) bool { return list[i].to > base })
+	switch {
+	case i == len(list) || list[i].from > base:
+	case list[i].hash == 0:
+		return abortSum{from: base, to: min(list[i].to, next)}
+	case list[i].from == base && list[i].to <= next:
+		return list[i]
+	}
+	return abortSum{from: base, to: base}
+}
+
+// add appends a range, and joins neighbours without aborted transactions.
+func (list abortSums) add(sum abortSum) abortSums {
+	last := len(list) - 1
+	switch {
+	case sum.from == sum.to:
+	case last >= 0 && list[last].to == sum.from && list[last].hash == 0 && sum.hash == 0:
+		list[last].to = sum.to
+	default:
+		list = append(list, sum)
+	}
+	return list
+}
+
+// end returns the first offset above all ranges.
+func (list abortSums) end() int64 {
+	if len(list) == 0 {
+		return 0
+	}
+	return list[len(list)-1].to
+}
+
+func (list abortSums) encode() []byte {
+	b := make([]byte, abortSumsHeader, abortSumsHeader+len(list)*abortSumSize)
+	for _, sum := range list {
+		b = binary.BigEndian.AppendUint64(b, uint64(sum.from))
+		b = binary.BigEndian.AppendUint64(b, uint64(sum.to))
+		b = binary.BigEndian.AppendUint64(b, sum.hash)
+	}
+	binary.BigEndian.PutUint32(b, abortSumsMagic)
+	binary.BigEndian.PutUint32(b[4:], record.CRC32C(b[abortSumsHeader:]))
+	return b
+}
+
+// parseAbortSums returns no ranges for an invalid file.
+func parseAbortSums(b []byte) (list abortSums) {
+	if len(b) < abortSumsHeader || (len(b)-abortSumsHeader)%abortSumSize != 0 || binary.BigEndian.Uint32(b) != abortSumsMagic ||
+		binary.BigEndian.Uint32(b[4:]) != record.CRC32C(b[abortSumsHeader:]) {
+		return nil
+	}
+	for e := range slices.Chunk(b[abortSumsHeader:], abortSumSize) {
+		sum := abortSum{int64(binary.BigEndian.Uint64(e)), int64(binary.BigEndian.Uint64(e[8:])), binary.BigEndian.Uint64(e[16:])}
+		if sum.from < list.end() || sum.to <= sum.from {
+			return nil
+		}
+		list = append(list, sum)
+	}
+	return list
+}
+
+// savedSums tells what millrace-aborts holds, and when it is written again.
+type savedSums struct {
+	list abortSums // the contents of the file; guarded by Log.noting
+	// activeBase and activeSize describe the last segment at the last call of saveSums.
+	activeBase, activeSize int64
+	changed                bool // an index was checked or replaced since that call
+}
+
+// sumsDueLocked reports whether millrace-aborts is so old that Tick writes it again. A check after
+// a crash then reads little more than noteBytes.
+func (o *opened) sumsDueLocked() bool {
+	s := o.active()
+	return o.sums.changed || s.Base() != o.sums.activeBase || s.Size()-o.sums.activeSize >= noteBytes
+}
+
+// tickSums writes millrace-aborts for an open log.
+func (l *Log) tickSums(o *opened) {
+	l.noting.Lock()
+	defer l.noting.Unlock()
+	l.mu.Lock()
+	current := l.mu.o == o && l.view.Load() != nil // a log has no view while it is cut
+	l.mu.Unlock()
+	if !current || l.offline() != nil {
+		return
+	}
+	if err := l.saveSums(o); err != nil {
+		_ = l.fail(err) // the next call on the log returns the error
+	}
+}
+
+// saveSums writes millrace-aborts if its contents have changed. On a full disk the old file stays.
+// The caller holds noting.
+func (l *Log) saveSums(o *opened) error {
+	l.mu.Lock()
+	segments, txns, end := o.segments, slices.Clone(o.txns), l.logEnd.Load()
+	o.sums.activeBase, o.sums.activeSize, o.sums.changed = o.active().Base(), o.active().Size(), false
+	l.mu.Unlock()
+	if l.topic == metadataTopic || len(segments) == 1 && segments[0].Size() < smallLog {
+		return nil
+	}
+	var list abortSums
+	for i, t := range txns {
+		next := end
+		if i+1 < len(segments) {
+			next = segments[i+1].Base()
+		}
+		list = list.add(t.knownSum(segments[i].Base(), next))
+	}
+	if slices.Equal(list, o.sums.list) {
+		return nil
+	}
+	err := replaceFile(l.dir.fs, l.path(AbortSumsName), list.encode(), false)
+	if err == nil {
+		o.sums.list = list
+	}
+	return unlessFull(err)
+}
+
+// dropSumsAbove removes millrace-aborts if it covers offsets at or above end. Other records will
+// get these offsets. The caller holds noting.
+func (l *Log) dropSumsAbove(o *opened, end int64) error {
+	if o.sums.list.end() <= end {
+		return nil
+	}
+	o.sums.list = nil
+	return l.unlink(AbortSumsName)
+}
