@@ -141,6 +141,7 @@ func (v *verifier) openCursors() error {
 	}
 	path := segment.Path(v.out.Folder.Path, v.base, ".txnindex")
 	if info, err := v.fs.Stat(path); err != nil || info.Size() > maxSmall {
+		v.txns.skipped = true
 		return err
 	}
 	t, err := index.OpenTxn(v.fs, path)
@@ -276,14 +277,28 @@ func (c *timeCursor) end(v *verifier) error {
 
 // txnCursor compares a transaction index with the aborted transactions in the log.
 type txnCursor struct {
-	list   []index.Aborted
-	at     int
-	failed bool // the damage was reported when the file was opened
-	wrong  error
+	list    []index.Aborted
+	at      int
+	failed  bool // the damage was reported when the file was opened
+	skipped bool // the file is too large to be compared
+	wrong   error
+}
+
+// recovers reports whether the next start of a broker writes the entry for a marker at this offset.
+func (v *verifier) recovers(offset int64) bool {
+	return v.out.Folder.Unclean && offset >= v.out.Folder.Durable
 }
 
 func (c *txnCursor) see(v *verifier, a index.Aborted) {
-	if c.failed || c.wrong != nil || v.lacksHistory() {
+	if c.failed || c.skipped || c.wrong != nil || v.recovers(a.LastOffset) {
+		return
+	}
+	if v.lacksHistory() {
+		// The index may know more than the remaining batches, but not less.
+		_, found := slices.BinarySearchFunc(c.list, a, func(x, y index.Aborted) int { return cmp.Compare(x.LastOffset, y.LastOffset) })
+		if !found {
+			c.lacks(v, a)
+		}
 		return
 	}
 	for c.at < len(c.list) && c.list[c.at].LastOffset < a.LastOffset && c.list[c.at].FirstOffset < v.out.Folder.Bases[0] {
@@ -291,10 +306,15 @@ func (c *txnCursor) see(v *verifier, a index.Aborted) {
 	}
 	if c.at == len(c.list) || c.list[c.at].LastOffset != a.LastOffset || c.list[c.at].ProducerID != a.ProducerID ||
 		c.list[c.at].FirstOffset != a.FirstOffset && c.list[c.at].FirstOffset >= v.out.Folder.Bases[0] {
-		c.wrong = fmt.Errorf("the log has a transaction of producer %d that began at offset %d and was aborted at %d, but the index does not", a.ProducerID, a.FirstOffset, a.LastOffset)
+		c.lacks(v, a)
 		return
 	}
 	c.at++
+}
+
+func (c *txnCursor) lacks(v *verifier, a index.Aborted) {
+	v.endsMissing = true
+	c.wrong = fmt.Errorf("the log has a transaction of producer %d that began at offset %d and was aborted at %d, but the index does not", a.ProducerID, a.FirstOffset, a.LastOffset)
 }
 
 func (c *txnCursor) end(v *verifier) error {
@@ -303,7 +323,7 @@ func (c *txnCursor) end(v *verifier) error {
 	}
 	for _, a := range c.list[min(c.at, len(c.list)):] {
 		// The markers of later transactions were lost with the end of the log.
-		if a.FirstOffset >= v.out.Folder.Bases[0] && a.LastOffset < v.next {
+		if a.FirstOffset >= v.out.Folder.Bases[0] && a.LastOffset < v.next && !v.recovers(a.LastOffset) {
 			return fmt.Errorf("the index has a transaction of producer %d that was aborted at offset %d, but the log does not", a.ProducerID, a.LastOffset)
 		}
 	}

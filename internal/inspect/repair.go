@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -48,6 +49,10 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 		return fmt.Errorf("%s: %w", c.Folder.Path, vfs.ErrNoTarget)
 	}
 	r := &repair{ctx, fsys, c.Folder.Path}
+	// Without this file a broker compares the transaction indexes with the repaired batches.
+	if err := r.small(smallFile{name: engine.AbortSumsName}); err != nil {
+		return err
+	}
 	for i := range c.segments {
 		s := &c.segments[i]
 		size := s.size
