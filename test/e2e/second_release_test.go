@@ -1,0 +1,220 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+)
+
+// A data directory of the second release opens whole after a clean stop and after kill -9: records
+// in the journal, committed, aborted and open transactions, offsets of groups, users, ACLs and
+// quotas. That holds also without the index files, which that release took for empty.
+func TestDataOfTheSecondRelease(t *testing.T) {
+	old := releaseBinary(t, secondRelease)
+	for _, c := range []struct {
+		name    string
+		end     func(*broker)
+		removed string
+	}{
+		{"stop", (*broker).stop, ""},
+		{"kill", (*broker).Kill, ""},
+		{"stop, no indexes", (*broker).stop, "*index"},
+		{"kill, no transaction indexes", (*broker).Kill, "*.txnindex"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			dir := t.TempDir()
+			b := newBroker(t, "--port", "0", "--data-dir", dir)
+			b.Command[0] = old
+			b.set("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
+			b.launch()
+			b.await()
+			want := fillEverything(t, b, dir)
+			settings := securitySettings(t, b)
+			c.end(b)
+			if c.removed != "" {
+				removeAll(t, filepath.Join(dir, "t-0", c.removed))
+			} else if out, err := exec.Command(millrace, "log", "verify", dir).CombinedOutput(); err != nil {
+				t.Errorf("log verify: %v\n%s", err, out)
+			}
+
+			b.Command[0] = millrace
+			b.launch()
+			b.await()
+			if got := committedValues(t, b, "t"); !slices.Equal(got, want) {
+				t.Errorf("committed records: %v, want %v", got, want)
+			}
+			admin := kadm.NewClient(b.client())
+			for group, want := range map[string]int64{"plain": 3, "in-transaction": 1} {
+				offsets, err := admin.FetchOffsets(within(t, 30*time.Second), group)
+				if at, _ := offsets.Lookup("t", 0); err != nil || at.At != want {
+					t.Errorf("group %s is at %+v, want %d: %v", group, at, want, err)
+				}
+			}
+			if got := securitySettings(t, b); got != settings {
+				t.Errorf("users, ACLs and quotas:\n%s\nwant\n%s", got, settings)
+			}
+			// The open transaction hides the last record until a new producer with its id aborts it.
+			endTransaction(t, b.client(kgo.TransactionalID("open")), "after", kgo.TryCommit)
+			want = append(want, "behind the open transaction", "after")
+			if !poll(30*time.Second, func() bool { return slices.Equal(committedValues(t, b, "t"), want) }) {
+				t.Errorf("after the open transaction: %v, want %v", committedValues(t, b, "t"), want)
+			}
+			b.stop()
+
+			b = newBroker(t, "--data-dir", dir)
+			b.set("listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512",
+				"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+			b.launch()
+			b.await()
+			alice := b.client(kgo.SASL(scram.Auth{User: "alice", Pass: "a long secret"}.AsSha512Mechanism()))
+			for topic, allowed := range map[string]bool{"t": true, "wide": false} {
+				if err := alice.ProduceSync(within(t, 30*time.Second), &kgo.Record{Topic: topic}).FirstErr(); (err == nil) != allowed {
+					t.Errorf("alice writes to %s: %v", topic, err)
+				}
+			}
+			b.stop()
+		})
+	}
+}
+
+// fillEverything stores one of each kind of data, and returns the committed values of topic t.
+func fillEverything(t *testing.T, b *broker, dir string) (values []string) {
+	t.Helper()
+	create(t, b, "t", 1, map[string]string{"segment.bytes": "1048576"})
+	create(t, b, "wide", 8, nil)
+	for _, args := range [][]string{
+		{"user", "add", "alice", "--password-file", "/dev/stdin"},
+		{"acl", "add", "--allow", "alice", "--operation", "write", "--topic", "t"},
+		{"quota", "set", "--user", "alice", "producer_byte_rate=1048576"},
+	} {
+		if _, said, code := tool(t, b.Kafka, "a long secret\n", args...); code != 0 {
+			t.Fatalf("%v: %s", args, said)
+		}
+	}
+	plain := b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	produce := func(records ...*kgo.Record) {
+		t.Helper()
+		if err := plain.ProduceSync(within(t, 30*time.Second), records...).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// Appends to many partitions at once go through the journal.
+	wide := func(more ...*kgo.Record) {
+		for p := range int32(8) {
+			more = append(more, &kgo.Record{Topic: "wide", Partition: p})
+		}
+		produce(more...)
+	}
+	for range 10 {
+		wide()
+	}
+	awaitJournal(t, dir)
+	producer := b.client(kgo.TransactionalID("ended"))
+	for i := range 3 { // the keys fill the segments
+		endTransaction(t, producer, fmt.Sprint("aborted ", i), kgo.TryAbort)
+		endTransaction(t, producer, fmt.Sprint("committed ", i), kgo.TryCommit)
+		produce(&kgo.Record{Topic: "t", Key: make([]byte, 600_000), Value: fmt.Append(nil, "plain ", i)})
+		values = append(values, fmt.Sprint("committed ", i), fmt.Sprint("plain ", i))
+	}
+	var offsets kadm.Offsets
+	offsets.Add(kadm.Offset{Topic: "t", At: 3, LeaderEpoch: -1})
+	if r, err := kadm.NewClient(plain).CommitOffsets(within(t, 30*time.Second), "plain", offsets); err != nil || r.Error() != nil {
+		t.Fatal(err, r.Error())
+	}
+	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(b.Kafka), kgo.TransactionalID("session"), kgo.ConsumerGroup("in-transaction"), kgo.ConsumeTopics("t"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer session.Close()
+	if err := session.PollRecords(within(t, 30*time.Second), 1).Err(); err != nil {
+		t.Fatal(err)
+	}
+	if err := session.Begin(); err != nil {
+		t.Fatal(err)
+	}
+	if done, err := session.End(within(t, 30*time.Second), kgo.TryCommit); !done || err != nil {
+		t.Fatal(done, err)
+	}
+	beginTransaction(t, b.client(kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute)), "open")
+	wide(&kgo.Record{Topic: "t", Value: []byte("behind the open transaction")})
+	return values
+}
+
+// securitySettings returns the users, ACLs and quotas as the commands list them.
+func securitySettings(t *testing.T, b *broker) (all string) {
+	t.Helper()
+	for _, kind := range []string{"user", "acl", "quota"} {
+		out, said, code := tool(t, b.Kafka, "", kind, "list", "-o", "json")
+		if code != 0 || !strings.Contains(out, "alice") {
+			t.Fatalf("%s list: %s%s", kind, out, said)
+		}
+		all += out
+	}
+	return all
+}
+
+// beginTransaction begins a transaction with one record of the key k in topic t.
+func beginTransaction(t *testing.T, producer *kgo.Client, value string) {
+	t.Helper()
+	if err := producer.BeginTransaction(); err != nil {
+		t.Fatal(err)
+	}
+	if err := producer.ProduceSync(within(t, 30*time.Second), &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte(value)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// endTransaction runs such a transaction to its end.
+func endTransaction(t *testing.T, producer *kgo.Client, value string, end kgo.TransactionEndTry) {
+	t.Helper()
+	beginTransaction(t, producer, value)
+	if err := producer.EndTransaction(within(t, 30*time.Second), end); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// committedValues returns the values that a consumer of committed records gets.
+func committedValues(t *testing.T, b *broker, topic string) (values []string) {
+	t.Helper()
+	consumer := b.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(100*time.Millisecond))
+	defer consumer.Close()
+	ends, err := kadm.NewClient(consumer).ListCommittedOffsets(within(t, 30*time.Second), topic)
+	if err != nil || ends.Error() != nil {
+		t.Fatal(err, ends.Error())
+	}
+	end, _ := ends.Lookup(topic, 0)
+	for next, ctx := int64(0), within(t, 30*time.Second); next < end.Offset; {
+		fetches := consumer.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			t.Fatalf("at offset %d of %d: %v", next, end.Offset, err)
+		}
+		fetches.EachRecord(func(r *kgo.Record) {
+			if next = r.Offset + 1; !r.Attrs.IsControl() {
+				values = append(values, string(r.Value))
+			}
+		})
+	}
+	return values
+}
+
+func removeAll(t *testing.T, pattern string) {
+	t.Helper()
+	names, err := filepath.Glob(pattern)
+	if err != nil || len(names) == 0 {
+		t.Fatalf("%s: no files, %v", pattern, err)
+	}
+	for _, name := range names {
+		if err := os.Remove(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
