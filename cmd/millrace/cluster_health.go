@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/diskspace"
 )
 
 // clusterHealth lists the problems of a cluster.
@@ -199,8 +201,8 @@ func (cl *cluster) logDirs(ctx context.Context) (sizes map[int32]int64, troubles
 			switch err := kerr.ErrorForCode(d.ErrorCode); {
 			case err != nil:
 				troubles = append(troubles, diskTrouble{id, d.Dir, "has failed: " + kafkaError(err, "")})
-			case d.TotalBytes > 0 && d.UsableBytes >= 0 && d.UsableBytes < d.TotalBytes/100:
-				troubles = append(troubles, diskTrouble{id, d.Dir, fmt.Sprintf("is full: %s left of %s", sizeOf(d.UsableBytes), sizeOf(d.TotalBytes))})
+			case d.TotalBytes > 0 && d.UsableBytes >= 0 && d.UsableBytes < diskspace.KeptFree(d.TotalBytes):
+				troubles = append(troubles, diskTrouble{id, d.Dir, fmt.Sprintf("is full: %s left of %s, so it refuses producers", sizeOf(d.UsableBytes), sizeOf(d.TotalBytes))})
 			}
 		}
 	}

@@ -210,7 +210,7 @@ func (cl *cluster) partitionChecks(ctx context.Context, brokers int) []check {
 	} else {
 		checks = append(checks, check{"replicas in sync", healthy, "all", ""})
 	}
-	checks = append(checks, cl.minInSync(ctx, all))
+	checks = append(checks, cl.minInSync(ctx, all), cl.logDirCheck(ctx))
 	var single []string
 	for i := range all {
 		if p := &all[i]; brokers > 1 && len(p.replicas) == 1 && p.Partition == 0 {
@@ -226,6 +226,23 @@ func (cl *cluster) partitionChecks(ctx context.Context, brokers int) []check {
 		checks = append(checks, check{"replication", healthy, "every topic has more than one replica", ""})
 	}
 	return checks
+}
+
+// logDirCheck reports the log directories that `cluster health` reports.
+func (cl *cluster) logDirCheck(ctx context.Context) check {
+	const name = "log directories"
+	sizes, troubles := cl.logDirs(ctx)
+	if len(sizes) == 0 {
+		return check{name, unknown, "no broker has described its log directories", ""}
+	}
+	if len(troubles) == 0 {
+		return check{name, healthy, "none is full or has failed", ""}
+	}
+	found := make([]string, len(troubles))
+	for i, d := range troubles {
+		found[i] = fmt.Sprintf("%s of broker %d %s", d.Path, d.Broker, d.What)
+	}
+	return check{name, broken, firstOf(found), "free some space on a full disk, or reduce the retention; the log of the broker tells about other problems"}
 }
 
 func firstOf(names []string) string {

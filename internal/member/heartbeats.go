@@ -180,7 +180,7 @@ func (m *Member) sendHeartbeats(to func(voter int32) bool) {
 		return // without heartbeats, the broker loses its leaderships
 	}
 	h := &meta.Heartbeat{Broker: m.id, Epoch: m.epoch.Load(), Offset: m.image().Index(), WantShutdown: m.leaving.Load(), Failed: m.o.Dirs.Failed(), Damaged: m.table.Damaged(),
-		Level: meta.NewestLevel}
+		Full: m.o.Dirs.NearlyFull(), Level: meta.NewestLevel}
 	m.decideRequest(&controllerRequest{Heartbeat: h}, m.onHeartbeatReply)
 	message, err := json.Marshal(&controllerRequest{Heartbeat: h})
 	if err != nil {
