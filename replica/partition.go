@@ -414,14 +414,15 @@ func (p *Partition) bytesBetween(from, to int64) int64 {
 	return n
 }
 
-// dirtyLocked decides after an append whether the durability mode asks for a flush now or later.
+// dirtyLocked decides after an append whether the durability mode, flush.messages or flush.ms ask
+// for a flush now or later. Package engine sees to a flush.ms of a second or more.
 func (p *Partition) dirtyLocked(c *config.TopicConfig) (now, later bool) {
 	switch {
-	case c.Durability == config.Fsync, p.mu.unflushed >= osFlushBytes:
+	case c.Durability == config.Fsync, p.mu.unflushed >= osFlushBytes, p.Log().LogEnd()-p.Log().FlushedTo() >= c.FlushMessages:
 		p.mu.again = p.mu.flushing
 		return p.startFlushLocked(), false
 	// The running flush may have begun before this append.
-	case c.Durability == config.Replicated && !p.mu.lazy:
+	case (c.Durability == config.Replicated || c.FlushMs < engine.TickMs) && !p.mu.lazy:
 		p.mu.lazy = true
 		return false, true
 	}

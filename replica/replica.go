@@ -379,6 +379,10 @@ func (t *Table) configure(tp *Topic, set map[string]string) bool {
 		// Offsets and transactions are flushed whatever the settings say.
 		c.Durability = config.Fsync
 	}
+	if c.FlushMessages == 1 || c.FlushMs <= 0 {
+		// Users of Kafka ask for fsync in this way.
+		c.Durability = config.Fsync
+	}
 	if was := tp.Config(); was != nil && *was == c {
 		return false
 	}
@@ -493,6 +497,7 @@ func engineConfig(c *config.TopicConfig) engine.Config {
 		KeepAll:           !c.CleanupDelete,
 		Compacted:         c.CleanupCompact,
 		Durable:           c.Durability == config.Fsync,
+		FlushMs:           c.FlushMs,
 		DeleteRetentionMs: c.DeleteRetentionMs,
 		MinCompactionLag:  c.MinCompactionLagMs,
 		MaxCompactionLag:  c.MaxCompactionLagMs,
