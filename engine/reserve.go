@@ -11,14 +11,16 @@ import (
 
 // Another program may take the last block or the last inode of a volume at any moment. Some work
 // that makes room again needs a little of both: a start and the deletion of a topic append to the
-// metadata log, and retention needs a new segment to delete the last one. So a directory holds a
-// reserve of a few small files, millrace-reserve-<number>. Such work removes them one at a time,
-// when it finds the disk full. Tick makes them again when there is room.
+// metadata log, and retention needs a new segment to delete the last one. Consumers cannot join a
+// group without an append either. So a directory holds a reserve of a few small files,
+// millrace-reserve-<number>. Such work removes them one at a time, when it finds the disk full. Tick
+// makes them again when there is room.
 const (
 	reservePrefix = "millrace-reserve-"
 	reserveFiles  = 8
 	// reserveForMetadata is the number of files that only the metadata log may use.
 	reserveForMetadata = 4
+	offsetsTopic       = "__consumer_offsets"
 )
 
 func (d *Dir) reservePath(number int) string { return d.path(reservePrefix + strconv.Itoa(number)) }
@@ -76,6 +78,15 @@ func (d *Dir) releaseReserve(keep int) bool {
 		}
 	}
 	return false
+}
+
+// noRoom is Dir.noRoom for a log. An append must not wait for the disk, so the next Tick releases
+// space for the records of groups.
+func (l *Log) noRoom() error {
+	if l.topic == offsetsTopic {
+		l.dir.space.groupsWait.Store(true)
+	}
+	return l.dir.noRoom()
 }
 
 // withReserve calls do, and repeats that with space of the reserve while the disk is full.

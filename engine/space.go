@@ -28,9 +28,10 @@ type space struct {
 	refused atomic.Bool
 	// exhausted means that the volume accepts no new file, whatever it reports as free. A quota or a
 	// lack of inodes may be the reason.
-	exhausted atomic.Bool
-	reserved  atomic.Bool // all files of the reserve are there
-	ballast   ballast     // only used by Tick
+	exhausted  atomic.Bool
+	groupsWait atomic.Bool // a record of a group has found no space since the last check
+	reserved   atomic.Bool // all files of the reserve are there
+	ballast    ballast     // only used by Tick
 }
 
 // isFull reports whether an error comes from a full disk. Such an error takes nothing offline.
@@ -96,6 +97,9 @@ func (d *Dir) probe() {
 // checkSpace compares the free space with the limits. It returns the free bytes.
 func (d *Dir) checkSpace() (free int64) {
 	d.probe()
+	if d.space.groupsWait.Swap(false) && d.space.exhausted.Load() {
+		d.releaseReserve(reserveForMetadata)
+	}
 	total, free, err := d.Space()
 	if err != nil {
 		return 0 // a volume with an error fails at the next sync

@@ -195,6 +195,8 @@ func (s *snapshots) write(of snapshot) (size int64, oldest snapshotName, err err
 	b := of.append(nil)
 	name := snapshotName{of.next, of.term}.String()
 	if err := s.writePart(name+partSuffix, b); err != nil {
+		// On a full disk the part holds the space that the log needs. A start removes it, too.
+		_ = s.fs.Remove(filepath.Join(s.folder, name+partSuffix))
 		return 0, oldest, err
 	}
 	back, err := s.read(name + partSuffix)
