@@ -195,6 +195,7 @@ func (m *Member) registerAlone() error {
 			mine, err = meta.RegisterDirectories(im, mine, m.id, m.movedReplicas(im), m.Rules())
 		}
 		mine = append(mine, meta.RaiseLevelAlone(im)...)
+		mine = append(mine, meta.SkipProducerIDsOfSource(im)...)
 		if m.tailLost() {
 			mine = append(mine, meta.LoseTail(im, m.id)...)
 		}

@@ -361,6 +361,9 @@ func (m *Mirror) topic(t kadm.TopicDetail, settings map[string]string, deleteRet
 		// compacted.
 		p.config = engine.Config{SegmentBytes: c.SegmentBytes, SegmentIndexBytes: c.SegmentIndexBytes, RetentionMs: -1, Compacted: true}
 		p.log, p.deleteRetentionMs = m.store.dir.Log(t.Topic, here.ID, detail.Partition, p.config), deleteRetentionMs
+		if p.leader != detail.Leader && p.behind > 0 {
+			p.currentAt, p.compared = time.Time{}, false // each replica compacts by itself
+		}
 		p.topic, p.leader, p.epoch = here, detail.Leader, here.Partitions[detail.Partition].LeaderEpoch
 		if err := whenReady(p.log, p.log.Ready); err != nil {
 			return fmt.Errorf("%s: %w", p, err)

@@ -16,6 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
 )
 
 func must(t *testing.T, err error) {
@@ -78,6 +81,21 @@ func TestACopyGivesOutNoProducerIDOfItsSource(t *testing.T) {
 		})
 		source = copied
 	}
+}
+
+// A mirror of an earlier release has reserved no id that its batches do not name.
+func TestACopyOfAnEarlierReleaseSkipsProducerIDs(t *testing.T) {
+	dir := t.TempDir()
+	s, err := openStore(dir, mirrorNode, "a-cluster", slog.New(slog.DiscardHandler))
+	must(t, err)
+	topic := &meta.Topic{Name: "t", ID: wire.UUID{1}, Partitions: make([]meta.Partition, 1)}
+	must(t, s.decide(append(meta.Bootstrap("a-cluster"), topicRecords(topic, mirrorNode, wire.UUID{})...)))
+	must(t, s.close())
+	served(t, dir, 60_000, func(ctx context.Context, address string) {
+		if id := newProducerID(ctx, t, address); id < producerIDDistance {
+			t.Errorf("the copy gives out producer id %d", id)
+		}
+	})
 }
 
 func apply(t *testing.T, plan func(context.Context, Options) (*Plan, error), o Options) error {

@@ -17,7 +17,7 @@ import (
 // copy begin far above the known ones. The source may be a copy itself, so they also begin above a
 // number that grows with the time, faster than a cluster gives out ids.
 const (
-	producerIDDistance = 1 << 32
+	producerIDDistance = meta.ProducerIDDistance
 	producerIDsPerMs   = 1000 // keeps the ids below 2^53, which JSON tools read exactly
 	// largestCountedID leaves room for the ids of the copy. Only a client that invents its id gets
 	// above it.
