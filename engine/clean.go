@@ -90,6 +90,12 @@ func IsCleanerPaused(err error) bool {
 // Possible errors are errors of Pace, errors for which IsCleanerPaused is true, ErrOffline, and a
 // *segment.CorruptError for records that cannot be read. The last one ends only this cleaning.
 func (c *Cleaner) Clean(l *Log, now, highWatermark int64) (done Cleaned, err error) {
+	return c.CleanKeeping(l, now, highWatermark, highWatermark)
+}
+
+// CleanKeeping is Clean, but it keeps the tombstones and transaction markers from the offset
+// keepFrom on, because a follower still needs them.
+func (c *Cleaner) CleanKeeping(l *Log, now, highWatermark, keepFrom int64) (done Cleaned, err error) {
 	defer c.release()
 	if err := c.checkTxns(l); err != nil {
 		return done, err
@@ -98,6 +104,7 @@ func (c *Cleaner) Clean(l *Log, now, highWatermark int64) (done Cleaned, err err
 	if p == nil || err != nil {
 		return done, err
 	}
+	p.keepFrom = keepFrom
 	if err := p.learn(); err != nil {
 		return p.done, l.cleanFailed(err)
 	}
@@ -143,6 +150,8 @@ type pass struct {
 	dirt Dirt
 
 	highWatermark int64
+	keepFrom      int64              // tombstones and markers from this offset on stay
+	removedTo     int64              // end of the last tombstone or marker removed from the current group; 0: none
 	retention     int64              // ms for which tombstones are kept
 	segments      []*segment.Segment // all segments below dirt.bound
 	groups        [][]*segment.Segment
@@ -426,6 +435,13 @@ func (p *pass) end() error {
 	if !same {
 		return errChanged
 	}
+	state := l.compactionState()
+	state.CompactedTo = max(state.CompactedTo, p.done.To)
+	// A swap may have raised CompactedTo only in memory, so the file is always written.
+	if err := l.writeMarks(state.CompactionMarks); err != nil {
+		return err
+	}
+	l.publishCompaction(state)
 	if err := l.dir.setCleaned(l.folder, p.done.To); err != nil {
 		return l.cleanFailed(err)
 	}

@@ -54,7 +54,7 @@ func (p *pass) clean(group []*segment.Segment) error {
 		return err
 	}
 	k := &sink{p: p, to: to, unchanged: len(group) == 1, marker: -1}
-	p.entries = nil
+	p.entries, p.removedTo = nil, 0
 	for _, s := range group {
 		if s.Size() > 0 {
 			k.final = s
@@ -114,7 +114,7 @@ func (k *sink) batch(b record.Batch, last bool) error {
 	p, c := k.p, k.p.c
 	discardable := p.txns.read(b)
 	horizon := b.DeleteHorizonMs()
-	discard := discardable && (!b.Control() || horizon != record.NoHorizon && horizon <= p.wall)
+	discard := discardable && (!b.Control() || p.hasExpired(b.LastOffset(), horizon))
 	keepEmpty := last || b.NextOffset() == p.highWatermark || k.lastOfProducer(b)
 	var n record.Retained
 	var err error
@@ -136,7 +136,7 @@ func (k *sink) batch(b record.Batch, last bool) error {
 	p.done.RecordsAfter += int64(n.Kept)
 	k.unchanged = k.unchanged && bytes.Equal(c.out, b)
 	if b.Control() && n.Kept < int(b.Count()) {
-		k.marker = b.LastOffset()
+		k.marker, p.removedTo = b.LastOffset(), b.NextOffset()
 	}
 	return k.write(c.out)
 }
@@ -193,10 +193,18 @@ func (p *pass) stays(offset int64, key []byte, hasValue bool, horizon int64) boo
 	case key == nil:
 		p.done.NoKey++
 		return false
-	case !hasValue && horizon != record.NoHorizon && horizon <= p.wall:
+	case offset < p.c.keys.get(key):
+		return false
+	case !hasValue && p.hasExpired(offset, horizon):
+		p.removedTo = max(p.removedTo, offset+1)
 		return false
 	}
-	return offset >= p.c.keys.get(key)
+	return true
+}
+
+// hasExpired reports whether a tombstone or a marker with this delete horizon may be removed.
+func (p *pass) hasExpired(offset, horizon int64) bool {
+	return horizon != record.NoHorizon && horizon <= p.wall && offset < p.keepFrom
 }
 
 // replace puts the new segment in the place of the group, unless nothing has changed.
@@ -217,7 +225,8 @@ func (k *sink) replace(group []*segment.Segment) error {
 	if err := k.to.Finish(); err != nil {
 		return err
 	}
-	if err := p.l.swap(p.o, group, k.to, k.marker, p.now); err != nil {
+	removed := CompactionMarks{RemovedTo: p.removedTo, CompactedTo: min(p.removedTo, p.done.To)}
+	if err := p.l.swap(p.o, group, k.to, k.marker, removed, p.now); err != nil {
 		return err
 	}
 	p.done.Segments += len(group)

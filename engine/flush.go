@@ -155,7 +155,7 @@ func (l *Log) note(why noteReason) error {
 		return nil
 	}
 	written, syncedTo, hw := l.logEnd.Load(), l.syncedTo.Load(), l.HighWatermark()
-	moved := written != l.notedEnd || syncedTo != l.record.durable || hw != l.notedHW
+	moved := written != l.notedEnd || syncedTo != l.record.durable || hw != l.record.highWatermark
 	if why == noteFlush && syncedTo == l.record.durable || why == noteTick && !moved {
 		l.mu.Unlock()
 		return nil
@@ -212,7 +212,7 @@ func (l *Log) note(why noteReason) error {
 	if err := l.dir.table.write(l.slot, r); err != nil {
 		return l.fail(err)
 	}
-	l.notedEnd, l.notedHW = written, hw
+	l.notedEnd = written
 	return nil
 }
 

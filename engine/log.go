@@ -50,9 +50,11 @@ type Log struct {
 	// waitOn is the segment whose background work made a call return ErrWait.
 	waitOn   atomic.Pointer[segment.Segment]
 	measured atomic.Pointer[measurement] // result of the last look by Cleanable
-	damaged  atomic.Bool                 // durable records are missing or changed
-	used     atomic.Bool                 // set by each use, and reset by Tick
-	leaving  atomic.Bool                 // Leave was called
+	// compaction has the marks of compaction, once the log has been open. nil: all are zero.
+	compaction atomic.Pointer[compactionState]
+	damaged    atomic.Bool // durable records are missing or changed
+	used       atomic.Bool // set by each use, and reset by Tick
+	leaving    atomic.Bool // Leave was called
 	// startMoved means that a request has moved LogStart, so whole segments may lie below it.
 	startMoved atomic.Bool
 	// hasOffsetGaps means that compaction may have removed offsets from this log.
@@ -95,7 +97,6 @@ type Log struct {
 	// notedEnd is the log end in the last written record. -1: unknown, so the record is written
 	// again.
 	notedEnd int64
-	notedHW  int64
 
 	mu struct {
 		sync.Mutex

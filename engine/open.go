@@ -349,7 +349,10 @@ func (l *Log) prepare(o *opened) (err error) {
 		return err
 	}
 	o.jitter = l.jitter()
-	gaps, _, err := l.expectsOffsetGaps()
+	gaps, cleanedTo, err := l.expectsOffsetGaps()
+	if err == nil && gaps {
+		err = l.loadMarks(cleanedTo, o.active().NextOffset())
+	}
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,11 @@ func (l *Log) ResetTo(offset int64) error {
 	if err := l.lowerMarks(0); err != nil {
 		return err
 	}
+	if err := l.storeMarks(CompactionMarks{}); err != nil {
+		return err
+	}
 	l.view.Store(nil) // readers wait, because their job to open the log waits for work
+	l.noteReset()
 	if err := l.reset(o, offset); err != nil {
 		return l.invalidate(o, err)
 	}
@@ -112,6 +116,7 @@ func (l *Log) Renew() error {
 	l.mu.Unlock()
 	l.startMoved.Store(false)
 	l.measured.Store(nil)
+	l.noteReset()
 	l.damaged.Store(false)
 	l.failed.Store(nil)
 	return nil

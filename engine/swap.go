@@ -23,8 +23,8 @@ var errChanged = errors.New("the log changed while it was cleaned")
 // resumeSwaps).
 //
 // marker is the offset of the last transaction marker that the new segment does not contain any
-// more; -1: none.
-func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, marker, now int64) error {
+// more; -1: none. removed describes the removed tombstones and markers; zero: none.
+func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, marker int64, removed CompactionMarks, now int64) error {
 	l.work.Lock()
 	defer l.work.Unlock()
 	at, err := l.findGroup(o, group)
@@ -38,6 +38,13 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 		_, err := l.dropState(o, marker+1, math.MaxInt64)
 		l.noting.Unlock()
 		if err != nil {
+			return err
+		}
+	}
+	state := l.compactionState()
+	if removed.RemovedTo > state.RemovedTo {
+		state.RemovedTo = removed.RemovedTo
+		if err := l.writeMarks(state.CompactionMarks); err != nil {
 			return err
 		}
 	}
@@ -56,6 +63,12 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 	o.segments = slices.Concat(o.segments[:at], []*segment.Segment{s}, o.segments[at+len(group):])
 	o.txns = slices.Concat(o.txns[:at], []txnIndex{{Txn: t}}, o.txns[at+len(group):])
 	o.sums.changed = true
+	if removed.RemovedTo > 0 {
+		// A reader that gets the new segment must see the removal.
+		state.CompactedTo = max(state.CompactedTo, removed.CompactedTo)
+		state.removals++
+		l.publishCompaction(state)
+	}
 	l.view.Store(&view{o.segments})
 	l.mu.Unlock()
 	l.measured.Store(nil)

@@ -38,6 +38,9 @@ func (l *Log) TruncateTo(offset int64) error {
 	if err := l.lowerMarks(offset); err != nil {
 		return err
 	}
+	if err := l.lowerCompactedTo(offset); err != nil {
+		return err
+	}
 	l.view.Store(nil) // readers wait, because their job to open the log waits for work
 	if err := l.truncate(o, offset); err != nil {
 		return l.invalidate(o, err)

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"errors"
+
 	"github.com/millrace/millrace/internal/peer"
 )
 
@@ -71,15 +73,20 @@ func (p *Partition) restart(f *following, h *peer.Header) {
 		if h.BaseOffset < p.Log().LogEnd() && p.Log().LogStart() < p.Log().LogEnd() {
 			return nil // the log has changed since the follower subscribed
 		}
-		if err := p.Log().ResetTo(h.BaseOffset); err != nil {
-			return err
-		}
-		p.mu.Lock()
-		p.highWatermark.Store(h.BaseOffset)
-		p.Log().NoteHighWatermark(h.BaseOffset)
-		p.mu.Unlock()
-		return nil
+		return p.resetTo(h.BaseOffset)
 	}, asked)
+}
+
+// resetTo empties the log of a follower, which then begins at offset. It blocks.
+func (p *Partition) resetTo(offset int64) error {
+	if err := p.Log().ResetTo(offset); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	p.highWatermark.Store(offset)
+	p.Log().NoteHighWatermark(offset)
+	p.mu.Unlock()
+	return nil
 }
 
 // replaceDamaged replaces a damaged log by an empty one, which then gets all records from the
@@ -142,13 +149,14 @@ func (p *Partition) changeLog(f *following, h *peer.Header, change func(h *peer.
 
 // logChanged continues in the role that the partition has now.
 func (p *Partition) logChanged(f *following, err error) {
-	if err != nil {
+	failed := err != nil && !errors.Is(err, errNotYet)
+	if failed {
 		p.table.o.Log.Error("cannot cut a log", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 	}
 	var wake woken
 	p.mu.Lock()
 	p.mu.cutting = false
-	if err != nil {
+	if failed {
 		p.opened.Store(false) // the end of the log is unknown until it has been read again
 	}
 	if f.state == cutting {

@@ -19,7 +19,8 @@ import (
 //
 //  1. ask sends a Subscribe with the end of this log and its last leader epoch.
 //  2. If the leader answers Diverge, the log is cut to where both logs may agree (cut.go). If it
-//     answers OutOfRange, the log begins anew where the leader's log starts. Then step 1 follows.
+//     answers OutOfRange, the log begins anew where the leader's log starts. After Compacted it
+//     stores marks or begins anew (compacted.go). Then step 1 follows.
 //  3. After Subscribed, this log is a prefix of the leader's, and the state is streaming. receive
 //     appends the records that arrive, and ackLocked reports the progress.
 //  4. After a gap, an error or the end of the stream, the state is waiting, and step 1 follows:
@@ -37,6 +38,8 @@ type following struct {
 	unacked             int64 // bytes appended since the last acknowledgement
 	trimming            bool  // trim is deleting the records that the leader has deleted
 	known               bool  // it has subscribed: the leader knows the end of this log
+	incomplete          bool  // the log ends below the CompactedTo that it has from a leader
+	outdated            bool  // the log has to begin anew, but may not yet
 	leaderHighWatermark int64 // may be above the end of this log
 	leaderLogStart      int64
 	// lastFailure says why the last records were not appended. It is empty if they were.
@@ -92,6 +95,10 @@ func (p *Partition) ask(f *following) {
 			at.LastFetchedEpoch, err = p.Log().LatestEpoch()
 		}
 	}
+	if err == nil {
+		err = p.reportCompactionLocked(&at)
+		f.incomplete = at.Compaction.CompactedTo > at.LogEnd
+	}
 	switch {
 	case err == nil && f.receiver.subscribe(f, &at):
 		f.state, f.known = asked, true
@@ -125,8 +132,14 @@ func (p *Partition) isCurrentLocked(f *following, h *peer.Header, states ...foll
 func (p *Partition) subscribed(f *following, h *peer.Header) {
 	var wake woken
 	p.mu.Lock()
+	// A leader of an earlier release does not tell how far its log is compacted.
+	if f.incomplete && h.Detail != peer.CompactionChecked {
+		p.mu.Unlock()
+		p.changeLog(f, h, func(*peer.Header) error { return p.forgetSourceMarks() }, asked)
+		return
+	}
 	if p.isCurrentLocked(f, h, asked) {
-		f.state = streaming
+		f.state, f.outdated = streaming, false
 		p.followLocked(f, h.HighWatermark, h.LogStart, &wake)
 		p.ackLocked(f)
 	}

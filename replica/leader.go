@@ -56,6 +56,7 @@ type follower struct {
 	lagAt   int64
 	lagEnd  int64
 	refused bool // the controller has refused it as a member of the ISR since the last Tick
+	copying bool // it has asked for records in this leader epoch: see keepFrom
 	// damagedAt is the offset of the last batch from this broker that it found damaged, or -1.
 	damagedAt int64
 }
@@ -304,6 +305,9 @@ func (p *Partition) compareLocked(sub *subscription, at *peer.Position, start, f
 	}
 	if found < at.LastFetchedEpoch || end < at.LogEnd {
 		answer.Kind, answer.BaseOffset, answer.Detail = peer.Diverge, end, max(found, 0)
+		return answer, false, nil
+	}
+	if !p.answerCompactionLocked(f, &sub.compaction, &answer) {
 		return answer, false, nil
 	}
 	answer.Kind, answer.BaseOffset = peer.Subscribed, p.mu.epochStart

@@ -163,7 +163,7 @@ func (p *Partition) Cleanable(now int64) (engine.Dirt, error) {
 
 // Clean compacts the partition. It may block. Only one cleaner runs at a time.
 func (p *Partition) Clean(c *engine.Cleaner, now int64) (engine.Cleaned, error) {
-	return c.Clean(p.Log(), now, p.highWatermark.Load())
+	return c.CleanKeeping(p.Log(), now, p.highWatermark.Load(), p.keepFrom())
 }
 
 // Removed reports whether the topic was deleted, or the replica was taken from this broker.

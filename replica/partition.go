@@ -718,6 +718,7 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 	left, entered := p.changeRoleLocked(self, m, im, r, changed, &wake)
 	if changed {
 		p.mu.epochStartSet = false
+		p.afterUncleanElectionLocked(m)
 		p.enterEpochLocked()
 		if !p.leads() {
 			done = p.mu.acks.takeAll(wire.NotLeaderOrFollower)

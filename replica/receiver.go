@@ -236,7 +236,7 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 		if h.Handle == 0 {
 			return fmt.Errorf("broker %d refuses this broker: %w", r.Leader, h.Code)
 		}
-	case peer.Subscribed, peer.Diverge, peer.OutOfRange, peer.Data:
+	case peer.Subscribed, peer.Diverge, peer.OutOfRange, peer.Compacted, peer.Data:
 	default:
 		return fmt.Errorf("%w: %s from a leader", peer.ErrFrame, h.Kind)
 	}
@@ -253,6 +253,8 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 		f.p.diverge(f, h)
 	case peer.OutOfRange:
 		f.p.restart(f, h)
+	case peer.Compacted:
+		f.p.compacted(f, h)
 	case peer.Data:
 		f.p.receive(f, h, body, now)
 	}

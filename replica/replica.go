@@ -347,7 +347,8 @@ func (t *Table) Tick(now int64) {
 	var damaged []meta.Replica
 	for _, p := range all {
 		p.tick(now)
-		if (p.Log().Damaged() || p.Log().Unreachable()) && p.replaceDamaged(t.o.NodeID) && len(damaged) < maxDamaged {
+		counted := (p.Log().Damaged() || p.Log().Unreachable()) && p.replaceDamaged(t.o.NodeID) || p.isOutdatedAndCounted(t.o.NodeID)
+		if counted && len(damaged) < maxDamaged {
 			damaged = append(damaged, meta.Replica{TopicID: p.Topic.ID, Partition: p.Index, LeaderEpoch: p.LeaderEpoch()})
 		}
 	}

@@ -75,7 +75,8 @@ type subscription struct {
 	sender      *Sender
 	handle      uint32
 	leaderEpoch int32
-	held        bool // under throttle.mu: it waits for the next refill
+	held        bool            // under throttle.mu: it waits for the next refill
+	compaction  compactionCheck // written before the subscription is answered
 
 	// Guarded by Sender.mu.
 	streaming bool
@@ -145,6 +146,7 @@ func (s *Sender) Receive(h *peer.Header, body []byte, now int64) error {
 		if err != nil {
 			return err
 		}
+		at.Compaction = peer.CompactionOf(h)
 		s.subscribe(h, &at, now)
 	case peer.Ack:
 		var err error
@@ -187,6 +189,9 @@ func (s *Sender) trySubscribe(sub *subscription, at *peer.Position, now int64) {
 	start, first, err := sub.p.firstBatch(at)
 	var answer peer.Header
 	var ok bool
+	if err == nil {
+		sub.compaction, err = sub.p.checkCompaction(at)
+	}
 	if err == nil {
 		answer, ok, err = sub.p.subscribe(sub, at, start, first, now)
 	}
@@ -543,6 +548,9 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 			slice.Length = len(records)
 		}
 		if err == nil && len(records) > 0 && from < start && base > from {
+			err = wire.OffsetOutOfRange
+		}
+		if c := &sub.compaction; err == nil && c.reported && p.Log().RemovedSince(c.version, from) {
 			err = wire.OffsetOutOfRange
 		}
 		if err != nil || len(records) == 0 {

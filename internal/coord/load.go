@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -25,6 +26,8 @@ type loader struct {
 	leads bool
 	next  int64 // offset of the next record to replay
 	last  int32 // leader epoch of the last replayed batch, or -1
+	// version is that of the log before the last read.
+	version engine.Version
 
 	began    time.Time // when this broker began to lead
 	late     *time.Timer
@@ -83,6 +86,7 @@ func (l *loader) restart() {
 	l.forget()
 	l.state = l.s.runner.kind.newState(l.s)
 	l.next, l.last, l.records = l.s.partition.Log().LogStart(), -1, 0
+	l.version = l.s.partition.Log().Version()
 }
 
 func (l *loader) forget() {
@@ -217,7 +221,15 @@ func (l *loader) replay() error {
 		}
 		var r replica.ReadResult
 		o.Offset, o.LastFetchedEpoch, o.Now = l.next, l.last, l.s.runner.o.Now()
+		version := p.Log().Version()
 		err := p.Read(&o, &r)
+		// The state may have records whose tombstones or markers the log does not have any more.
+		if log := p.Log(); log.ResetSince(l.version) || log.RemovedSince(l.version, l.next) {
+			r.Slice.Release()
+			l.restart()
+			continue
+		}
+		l.version = version
 		switch {
 		case errors.Is(err, replica.ErrWait):
 			l.work()

@@ -67,6 +67,29 @@ type Position struct {
 	LastFetchedEpoch int32 // of the last record; -1 for an empty log
 	LogEnd           int64
 	FlushedTo        int64 // at most LogEnd
+	Compaction       Compaction
+}
+
+// Compaction tells the leader whether the follower can have missed a tombstone or a transaction
+// marker. It is in fields of the header that earlier releases leave zero and ignore:
+//
+//	baseOffset: OpenFrom   highWatermark: CompactedTo   logStart: RemovedTo   detail: 1 + OpenTxns
+type Compaction struct {
+	Reported               bool
+	RemovedTo, CompactedTo int64 // the marks of the follower's log
+	OpenTxns               int32 // open transactions at its end, if CompactedTo is above the end
+	OpenFrom               int64 // first offset of one of them
+}
+
+// CompactionChecked is the Detail of a Subscribed whose leader has read the follower's Compaction.
+const CompactionChecked = 1
+
+// CompactionOf returns the report in the header of a Subscribe.
+func CompactionOf(h *Header) Compaction {
+	if h.Detail == 0 {
+		return Compaction{}
+	}
+	return Compaction{Reported: true, RemovedTo: h.LogStart, CompactedTo: h.HighWatermark, OpenTxns: h.Detail - 1, OpenFrom: h.BaseOffset}
 }
 
 const positionSize = 40
@@ -74,6 +97,9 @@ const positionSize = 40
 // AppendSubscribe appends a Subscribe frame.
 func AppendSubscribe(dst []byte, handle uint32, leaderEpoch int32, p *Position) []byte {
 	h := Header{Kind: Subscribe, Handle: handle, LeaderEpoch: leaderEpoch, Length: positionSize + sumSize}
+	if c := &p.Compaction; c.Reported {
+		h.BaseOffset, h.HighWatermark, h.LogStart, h.Detail = c.OpenFrom, c.CompactedTo, c.RemovedTo, 1+c.OpenTxns
+	}
 	dst = h.Append(dst)
 	at := len(dst)
 	dst = append(dst, p.TopicID[:]...)

@@ -4,9 +4,9 @@
 // The follower opens a stream and identifies itself (Hello). It subscribes to each partition with
 // the end of its log and the epoch of its last record (Subscribe). The leader compares them with
 // its own log. It answers Subscribed, or tells the follower how to change its log first (Diverge,
-// OutOfRange), or Refused. After Subscribed the leader sends batches from its log (Data), several
-// ahead of the follower's cumulative acknowledgements (Ack). Each Data frame has the high
-// watermark. Marks carry it when there is no data.
+// OutOfRange, Compacted), or Refused. After Subscribed the leader sends batches from its log
+// (Data), several ahead of the follower's cumulative acknowledgements (Ack). Each Data frame has
+// the high watermark. Marks carry it when there is no data.
 //
 // A handle names one subscription. The follower chooses a larger one each time. So frames of an
 // earlier subscription, which may belong to an old leader epoch or to a log that was truncated
@@ -19,7 +19,8 @@ type Kind uint8
 const (
 	Hello     Kind = iota + 1 // follower: its identity and the expected leader; the first frame
 	Subscribe                 // follower: the end of its log
-	// Leader: Data follows. BaseOffset is the end of its log when its epoch began.
+	// Leader: Data follows. BaseOffset is the end of its log when its epoch began. Detail is
+	// CompactionChecked or 0.
 	Subscribed
 	// Leader: Detail is its largest epoch up to the follower's last one, and BaseOffset the end of
 	// that epoch.
@@ -36,11 +37,16 @@ const (
 	// is full.
 	Nack
 	Heartbeat // both: nothing else was sent for a while
-	lastKind  = Heartbeat
+	// Leader, only to a follower that has reported its Compaction. Without a Code, the follower
+	// stores LogStart as its RemovedTo and HighWatermark as its CompactedTo. With a Code it may have
+	// missed a tombstone or a marker: after OffsetOutOfRange it begins anew at BaseOffset, and after
+	// ReplicaNotAvailable it asks again later.
+	Compacted
+	lastKind = Compacted
 )
 
 func (k Kind) String() string {
-	names := [...]string{"none", "hello", "subscribe", "subscribed", "diverge", "out of range", "refused", "data", "ack", "marks", "nack", "heartbeat"}
+	names := [...]string{"none", "hello", "subscribe", "subscribed", "diverge", "out of range", "refused", "data", "ack", "marks", "nack", "heartbeat", "compacted"}
 	if int(k) < len(names) {
 		return names[k]
 	}

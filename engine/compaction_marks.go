@@ -1,0 +1,184 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+)
+
+// CompactionMarks tell which copies of a log can still be continued from it. Compaction removes a
+// tombstone or a transaction marker some time after the records to which it applies. A copy that has
+// those records and ends before the tombstone or the marker would keep them for ever.
+type CompactionMarks struct {
+	// RemovedTo is an offset above all tombstones and markers that compaction has removed, here or
+	// in the logs from which this one was copied.
+	RemovedTo int64
+	// CompactedTo is an offset below which the log has no aborted record, and no record that another
+	// one below this offset replaces.
+	//
+	// Both marks may be above the end of a log that is still being copied from a compacted one.
+	CompactedTo int64
+}
+
+// The file with the marks is in the folder of the partition, so that it moves with the records. A
+// log that compaction has never changed has none.
+//
+//	version: 0
+//	removed_to: 4711
+//	compacted_to: 9000
+const (
+	marksName   = "millrace-compaction"
+	marksFormat = "version: 0\nremoved_to: %d\ncompacted_to: %d\n"
+)
+
+func parseCompactionMarks(b []byte) (m CompactionMarks, ok bool) {
+	words := strings.Join(strings.Fields(string(b)), " ")
+	_, err := fmt.Sscanf(words, strings.Join(strings.Fields(marksFormat), " "), &m.RemovedTo, &m.CompactedTo)
+	return m, err == nil && m.RemovedTo >= 0 && m.CompactedTo >= 0
+}
+
+// compactionState is immutable. It is replaced under Log.work.
+type compactionState struct {
+	CompactionMarks
+	removals uint32 // times that tombstones or markers were removed since the start
+	resets   uint32 // times that all records were removed since the start
+}
+
+func (l *Log) compactionState() compactionState {
+	if s := l.compaction.Load(); s != nil {
+		return *s
+	}
+	return compactionState{}
+}
+
+// publishCompaction replaces the state in memory. The caller holds work.
+func (l *Log) publishCompaction(s compactionState) {
+	if s != l.compactionState() {
+		l.compaction.Store(&s)
+	}
+}
+
+// CompactionMarks returns the marks of the log. The error is ErrWait, or the reason why the log is
+// offline.
+func (l *Log) CompactionMarks() (m CompactionMarks, err error) {
+	err = l.withOpened(func(*opened) { m = l.compactionState().CompactionMarks })
+	return m, err
+}
+
+// SetCompactionMarks durably stores the marks of a copy, before it gets records from a log with
+// other marks. It blocks.
+func (l *Log) SetCompactionMarks(m CompactionMarks) error {
+	l.work.Lock()
+	defer l.work.Unlock()
+	if err := l.open(true); err != nil {
+		return err
+	}
+	// The file is read only for a log with missing offsets.
+	if err := l.noteOffsetGaps(); err != nil {
+		return err
+	}
+	// The cleaner of this log may have gone on since the caller has read the marks.
+	own, end := l.compactionState(), l.logEnd.Load()
+	m.RemovedTo, m.CompactedTo = max(m.RemovedTo, min(own.RemovedTo, end)), max(m.CompactedTo, min(own.CompactedTo, end))
+	return l.storeMarks(m)
+}
+
+// storeMarks makes the marks durable, and then visible. The caller holds work.
+func (l *Log) storeMarks(m CompactionMarks) error {
+	s := l.compactionState()
+	if m == s.CompactionMarks {
+		return nil
+	}
+	if err := l.writeMarks(m); err != nil {
+		return err
+	}
+	s.CompactionMarks = m
+	l.publishCompaction(s)
+	return nil
+}
+
+// writeMarks makes the marks durable. The caller holds work.
+func (l *Log) writeMarks(m CompactionMarks) (err error) {
+	if m == (CompactionMarks{}) {
+		if err = l.dir.fs.Remove(l.path(marksName)); errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
+	} else {
+		err = writeFile(l.dir.fs, l.path(marksName), fmt.Appendf(nil, marksFormat, m.RemovedTo, m.CompactedTo))
+	}
+	if err != nil {
+		return l.fail(err)
+	}
+	if err := l.dir.fs.SyncDir(l.path("")); err != nil {
+		return l.dir.fail(err)
+	}
+	return nil
+}
+
+// loadMarks reads the marks of a log with missing offsets that ends at end. cleanedTo is its offset
+// in the cleaner's checkpoint. The caller holds work.
+func (l *Log) loadMarks(cleanedTo, end int64) error {
+	b, err := readFile(l.dir.fs, l.path(marksName))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	m, ok := parseCompactionMarks(b)
+	if err == nil && !ok {
+		l.dir.o.Log.Warn("a file is damaged; replicas that are behind will copy the partition anew", "topic", l.topic, "partition", l.partition, "file", marksName)
+		m = CompactionMarks{RemovedTo: min(l.highWatermark.Load(), end)}
+	}
+	// A cleaning writes the file before the checkpoint. So the file was deleted, or Kafka or an
+	// earlier release has compacted the log, and any tombstone below the checkpoint may be gone.
+	if cleanedTo > m.CompactedTo {
+		m.RemovedTo = max(m.RemovedTo, min(cleanedTo, end))
+		if cleanedTo <= end {
+			m.CompactedTo = cleanedTo
+		}
+	}
+	s := l.compactionState()
+	s.CompactionMarks = m
+	l.publishCompaction(s)
+	return nil
+}
+
+// lowerCompactedTo runs before the log is cut at offset, because other records will follow. The
+// caller holds work.
+func (l *Log) lowerCompactedTo(offset int64) error {
+	m := l.compactionState().CompactionMarks
+	m.CompactedTo = min(m.CompactedTo, offset)
+	return l.storeMarks(m)
+}
+
+// noteReset tells readers that all records were removed. The caller holds work.
+func (l *Log) noteReset() {
+	s := l.compactionState()
+	l.publishCompaction(compactionState{removals: s.removals, resets: s.resets + 1})
+}
+
+// Version identifies the contents of a log for a reader that takes its records in order, and that
+// must get each tombstone and marker for the records that it has read. The reader takes a Version
+// before a read, and asks RemovedSince and ResetSince after later reads.
+type Version struct {
+	log              *Log
+	removals, resets uint32
+}
+
+// Version returns the current version. It takes no lock.
+func (l *Log) Version() Version {
+	s := l.compactionState()
+	return Version{l, s.removals, s.resets}
+}
+
+// RemovedSince reports whether compaction may have removed a tombstone or a marker at or above an
+// offset since v. It takes no lock.
+func (l *Log) RemovedSince(v Version, offset int64) bool {
+	s := l.compaction.Load()
+	return s != nil && offset < s.RemovedTo && (v.log != l || v.removals != s.removals)
+}
+
+// ResetSince reports whether the log has begun anew since v, or v is of another log. It takes no
+// lock.
+func (l *Log) ResetSince(v Version) bool {
+	return v.log != l || v.resets != l.compactionState().resets
+}

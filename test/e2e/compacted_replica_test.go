@@ -1,0 +1,87 @@
+package e2e
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// A replica is away while its leader removes a tombstone and an abort marker. When it leads later,
+// it serves neither the deleted record nor the aborted one.
+func TestReplicaThatWasAwayServesNoDeletedRecord(t *testing.T) {
+	c := prepareThree(t)
+	for _, n := range c.nodes {
+		n.set("log.cleaner.backoff.ms=10", "log.cleanup.policy=compact", "log.cleaner.delete.retention.ms=1", "log.cleaner.min.cleanable.ratio=0",
+			"log.segment.bytes=1048576", "transaction.state.log.num.partitions=1")
+	}
+	c.start(0, 1, 2)
+	ctx := within(t, 2*time.Minute)
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	connect := func(options ...kgo.Opt) *kgo.Client {
+		client, err := kgo.NewClient(append(append(quick(), options...), c.seeds(), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+		check(err)
+		t.Cleanup(client.Close)
+		return client
+	}
+	plain, txn := connect(), connect(kgo.TransactionalID("x"))
+	put := func(client *kgo.Client, key string, value []byte) {
+		check(client.ProduceSync(ctx, &kgo.Record{Key: []byte(key), Value: value}).FirstErr())
+	}
+	c.topic(plain, "t", 1, 2, 3)
+	c.ready(kadm.NewClient(plain), "t")
+	put(plain, "kept", []byte("v"))
+	put(plain, "deleted key", []byte("v"))
+	check(txn.BeginTransaction())
+	put(txn, "aborted", []byte("v"))
+	c.nodes[2].stop()
+
+	check(txn.EndTransaction(ctx, kgo.TryAbort))
+	check(txn.BeginTransaction())
+	put(txn, "committed", []byte("v"))
+	check(txn.EndTransaction(ctx, kgo.TryCommit))
+	compactUntilGone := func(key string) {
+		for there := true; there; {
+			put(plain, "filler", make([]byte, 600_000))
+			first, err := os.ReadFile(filepath.Join(c.dirs[0], "t-0", "00000000000000000000.log"))
+			there = err != nil || bytes.Contains(first, []byte(key))
+		}
+	}
+	// From here on the marker needs as many cleanings as the tombstone.
+	compactUntilGone("aborted")
+	put(plain, "deleted key", nil)
+	compactUntilGone("deleted key")
+	put(plain, "end", []byte("v"))
+
+	c.start(2)
+	c.ready(kadm.NewClient(plain), "t")
+	if out, err := exec.CommandContext(ctx, millrace, "cluster", "move", "t", "--to", "3", "-b", c.at.Clients[0]).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	var keys []string
+	for consumer := connect(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted())); !slices.Contains(keys, "end"); {
+		fetches := consumer.PollFetches(ctx)
+		check(ctx.Err())
+		fetches.EachRecord(func(r *kgo.Record) { keys = append(keys, string(r.Key)) })
+	}
+	if keys = slices.DeleteFunc(keys, func(key string) bool { return key == "filler" }); !slices.Equal(keys, []string{"kept", "committed", "end"}) {
+		t.Errorf("node 3 serves %q", keys)
+	}
+	for i, want := range []int{0, 0, 1} {
+		if n := strings.Count(c.nodes[i].Log(), "a replica begins anew"); n != want {
+			t.Errorf("node %d has begun anew %d times, want %d", i+1, n, want)
+		}
+	}
+}
