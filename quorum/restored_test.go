@@ -25,7 +25,7 @@ func (n *simNode) backup() *vfs.Mem { return n.fs.CrashClone(n.s.rand, 100) }
 // snapshot of the volume cannot.
 func (n *simNode) restore(backup *vfs.Mem, asFiles bool) {
 	n.s.note("node %d is restored", n.id)
-	n.fs, n.seen = backup, 0
+	n.fs, n.seen, n.restored = backup, 0, true
 	if asFiles {
 		n.copies++
 	}
@@ -234,10 +234,11 @@ func TestTheFirstVoterRemembersThatOthersVote(t *testing.T) {
 		n.halt()
 	}
 	s.run(100)
+	terms := len(s.leaders)
 	first.start()
 	s.run(3000)
-	if s.leader() != nil {
-		t.Error("one voter of three leads alone")
+	if len(s.leaders) > terms {
+		t.Error("one voter of three has elected itself")
 	}
 }
 

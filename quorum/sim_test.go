@@ -87,7 +87,8 @@ type simNode struct {
 	out  bool
 	seen uint64
 	// copies counts how often the files of the node were replaced by copies of them.
-	copies uint64
+	copies   uint64
+	restored bool // its disk was replaced by a backup
 }
 
 type simEvent struct {
@@ -444,6 +445,9 @@ func (n *simNode) check() {
 	n.ops = 0 // the file operations of this check cause no crash
 	defer func() { n.ops = ops }()
 	s.note("node %d term %d leader %d applied %d last %d", n.id, v.term, nodeID(v.leader), v.applied, v.disk.last())
+	if v.recovery != nil && !n.restored {
+		s.violation("node %d takes its directory for a copy", n.id)
+	}
 	if v.leads {
 		if before, ok := s.leaders[v.term]; ok && before != n.id {
 			s.violation("nodes %d and %d both lead in term %d", before, n.id, v.term)
