@@ -1,0 +1,118 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// An aborted record neither returns nor replaces the committed one with its key when an operator
+// removes files that are caches.
+func TestAbortedRecordsStayHiddenWithoutIndexes(t *testing.T) {
+	for name, c := range map[string]struct {
+		end     func(*broker)
+		removed []string
+	}{
+		"stop":             {(*broker).stop, []string{"t-0/*index"}},
+		"kill, all caches": {(*broker).Kill, []string{"*/*index", "*/leader-epoch-checkpoint", "millrace-logs"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			b := start(t, dir, 0)
+			create(t, b, "t", 1, map[string]string{"segment.bytes": "1048576"})
+			producer := b.client(kgo.TransactionalID("x"))
+			endTransaction(t, producer, "good", kgo.TryCommit)
+			endTransaction(t, producer, "aborted", kgo.TryAbort)
+			awaitStable(t, b, 4)
+			c.end(b)
+			if out, err := exec.Command(millrace, "log", "verify", dir).CombinedOutput(); err != nil {
+				t.Errorf("log verify: %v\n%s", err, out)
+			}
+			for _, pattern := range c.removed {
+				removeAll(t, filepath.Join(dir, pattern))
+			}
+
+			// The cleaner is the first to need the index.
+			b = start(t, dir, 0, "log.cleaner.backoff.ms=20")
+			compact, ratio := "compact", "0"
+			set := []kadm.AlterConfig{{Name: "cleanup.policy", Value: &compact}, {Name: "min.cleanable.dirty.ratio", Value: &ratio}}
+			if r, err := kadm.NewClient(b.client()).AlterTopicConfigs(within(t, 30*time.Second), set, "t"); err != nil || r[0].Err != nil {
+				t.Fatal(err, r)
+			}
+			plain := b.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+			for range 2 { // the second record begins a new segment
+				r := &kgo.Record{Topic: "t", Key: make([]byte, 600_000), Value: []byte("large")}
+				if err := plain.ProduceSync(within(t, 30*time.Second), r).FirstErr(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if !poll(time.Minute, func() bool { return strings.Contains(b.Log(), "log compacted") }) {
+				t.Fatalf("no compaction:\n%s", b.Log())
+			}
+			if got, want := committedValues(t, b, "t"), []string{"good", "large", "large"}; !slices.Equal(got, want) {
+				t.Errorf("committed records: %v, want %v", got, want)
+			}
+			b.stop()
+		})
+	}
+}
+
+// awaitStable waits until the markers of all transactions below an offset are in topic t.
+func awaitStable(t *testing.T, b *broker, offset int64) {
+	t.Helper()
+	admin := kadm.NewClient(b.client())
+	if !poll(30*time.Second, func() bool {
+		ends, _ := admin.ListCommittedOffsets(within(t, 30*time.Second), "t")
+		end, _ := ends.Lookup("t", 0)
+		return end.Offset >= offset
+	}) {
+		t.Fatalf("offset %d does not become stable", offset)
+	}
+}
+
+// A backup with the link of a moved partition does not start. A backup as the manual advises does.
+func TestBackupOfAMovedPartition(t *testing.T) {
+	root := t.TempDir()
+	dir, moved := filepath.Join(root, "data"), filepath.Join(root, "moved")
+	b := start(t, dir, 0)
+	create(t, b, "t", 1, nil)
+	endTransaction(t, b.client(kgo.TransactionalID("x")), "good", kgo.TryCommit)
+	awaitStable(t, b, 2)
+	b.stop()
+	if err := os.Rename(filepath.Join(dir, "t-0"), moved); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Symlink(moved, filepath.Join(dir, "t-0")); err != nil {
+		t.Fatal(err)
+	}
+	backup := func(flags string) string {
+		to := filepath.Join(root, "backup"+flags)
+		if out, err := exec.Command("cp", flags, dir, to).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return to
+	}
+	linked := backup("-a")
+	refused := newBroker(t, "--port", "0", "--data-dir", linked)
+	refused.launch()
+	if err := refused.Await(t.Context(), 30*time.Second, refused.Ready); err == nil || !strings.Contains(refused.Log(), "cp -aL") {
+		t.Errorf("a broker starts on the links: %v\n%s", err, refused.Log())
+	}
+	if out, err := exec.Command(millrace, "log", "repair", linked, "--yes").CombinedOutput(); err == nil || !strings.Contains(string(out), "cp -aL") {
+		t.Errorf("log repair works on the links: %v\n%s", err, out)
+	}
+	for _, dir := range []string{backup("-aL"), dir} {
+		b = start(t, dir, 0)
+		if got := committedValues(t, b, "t"); !slices.Equal(got, []string{"good"}) {
+			t.Errorf("%s has %v", dir, got)
+		}
+		b.stop()
+	}
+}
