@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math"
 
-	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -193,8 +192,6 @@ func (l *Log) refusedLocked(o *opened, s *segment.Segment, err error) (job, erro
 		}
 		o.rolling = true
 		return jobRoll, nil
-	case errors.Is(err, vfs.ErrNoSpace):
-		return 0, ErrDiskFull
 	}
 	return 0, l.fail(err)
 }

@@ -216,7 +216,8 @@ func (l *Log) noteOffsetGaps() error {
 	if !l.record.hasOffsetGaps {
 		l.record.hasOffsetGaps = true
 		if err := l.dir.table.write(l.slot, &l.record); err != nil {
-			return l.dir.fail(err)
+			l.record.hasOffsetGaps = false // the next call writes it
+			return l.dir.failUnlessFull(err)
 		}
 		if err := l.dir.table.sync(); err != nil {
 			return l.dir.fail(err)

@@ -19,6 +19,7 @@ const producersCheck = 600_000
 // tick does the work of an open log that depends on time. idle reports whether it requested to
 // close the log.
 func (l *Log) tick(now int64, mayClose bool) (idle bool) {
+	l.flushIfDue(now)
 	if err := l.note(noteTick); err != nil {
 		return false // note has handled the error
 	}
@@ -350,11 +351,8 @@ func (l *Log) Remove() error {
 	for _, f := range waiters {
 		f()
 	}
-	if isFull(err) {
-		return l.dir.noRoom()
-	}
 	if err != nil && l.dir.Err() == nil {
-		return l.dir.fail(err)
+		return l.dir.failUnlessFull(err)
 	}
 	return err
 }

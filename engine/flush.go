@@ -230,3 +230,26 @@ func (l *Log) noteStart() error {
 	}
 	return nil
 }
+
+// flushIfDue requests a flush if a record would be older than Config.FlushMs at the next tick.
+func (l *Log) flushIfDue(now int64) {
+	c := l.config.Load()
+	if c.FlushMs <= 0 || c.Durable {
+		return
+	}
+	l.mu.Lock()
+	due := false
+	if o := l.mu.o; o != nil {
+		waiting := l.flushedTo.Load() < l.logEnd.Load()
+		if o.flushedAt == 0 {
+			o.flushedAt = now - TickMs // the log was opened since the last tick
+		}
+		if due = waiting && now+TickMs-o.flushedAt > c.FlushMs; due || !waiting {
+			o.flushedAt = now
+		}
+	}
+	l.mu.Unlock()
+	if due {
+		l.dir.rest(func() { _, _ = l.Flush() }) // after an error the next append finds the log offline
+	}
+}

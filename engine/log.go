@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
@@ -140,6 +139,8 @@ type opened struct {
 	// expiredAt and sealedIdleAt are the times in ms at which Tick last expired producers and
 	// closed old segments.
 	expiredAt, sealedIdleAt int64
+	// flushedAt is the time in ms at which Tick last found no records to flush, or requested a flush.
+	flushedAt int64
 
 	names         int      // number of changes of file names in the folder
 	namesSynced   int      // how many of these changes are durable
@@ -414,8 +415,8 @@ func (l *Log) fail(err error) error {
 				"remedy", "a replica on another broker restores it automatically; without one, stop the broker and see millrace log repair "+l.path(""))
 		}
 		return l.failed.Load().err
-	case errors.Is(err, vfs.ErrNoSpace):
-		return ErrDiskFull
+	case isFull(err):
+		return l.noRoom()
 	case isUnreachable(err), l.readOnlyElsewhere(err):
 		return l.unreachable(err)
 	}

@@ -136,6 +136,9 @@ func (l *Log) open(create bool) error {
 	phase := l.mu.phase
 	l.mu.Unlock()
 	if phase == phaseClosed || phase == phaseUnknown {
+		if err := l.dir.withReserve(func() error { return l.dir.restoreFolder(l.redo) }); err != nil {
+			return l.fail(err)
+		}
 		otherTopic, err := l.checkMetadata()
 		if err != nil {
 			return l.fail(err)
@@ -173,8 +176,22 @@ func (l *Log) open(create bool) error {
 			o, err = l.openClean(true)
 		}
 		if errors.Is(err, errDoubt) {
-			o, err = l.recover()
+			// Batches that are only in the journal may need space.
+			err = l.dir.withReserve(func() (err error) {
+				o, err = l.recover()
+				return err
+			})
 		}
+	}
+	if errors.Is(err, errNoSegment) {
+		l.mu.Lock()
+		l.mu.phase = phaseNone // the first append makes the segment
+		l.unstable.Store(math.MaxInt64)
+		l.mu.Unlock()
+		if create {
+			return l.dir.noRoom()
+		}
+		return nil
 	}
 	if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
 		older, aerr := l.adoptOlderCopy()
@@ -204,7 +221,8 @@ func doubt(format string, a ...any) error {
 }
 
 // checkMetadata compares partition.metadata with the topic ID. The folder of another topic with the
-// same name is renamed and not deleted.
+// same name is renamed and not deleted. If the disk has no room for a missing file, the next open
+// writes it.
 func (l *Log) checkMetadata() (otherTopic bool, err error) {
 	b, err := readFile(l.dir.fs, l.path(partitionName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -218,10 +236,10 @@ func (l *Log) checkMetadata() (otherTopic bool, err error) {
 	switch {
 	case err != nil && l.foreign: // a power failure may have emptied the file
 	case missing:
-		return false, l.writeMetadata()
+		return false, unlessFull(l.writeMetadata())
 	case err != nil:
 		l.dir.o.Log.Warn("partition.metadata rewritten", "topic", l.topic, "partition", l.partition, "err", err)
-		return false, l.writeMetadata()
+		return false, unlessFull(l.writeMetadata())
 	case l.id.IsZero() || id == l.id:
 		return false, nil
 	}
@@ -254,6 +272,9 @@ func (l *Log) writeMetadata() error {
 
 // create makes the folder and the first segment. They are durable after the first flush.
 func (l *Log) create() (*opened, error) {
+	if err := l.dir.journal.voidOwed(l.folder); err != nil {
+		return nil, err
+	}
 	if err := l.dir.beginUncleaned(l.folder); err != nil {
 		return nil, err
 	}
@@ -371,7 +392,9 @@ func (l *Log) prepare(o *opened) (err error) {
 	r.logStart = min(max(l.logStart.Load(), o.segments[0].Base()), end)
 	r.durable, r.written = min(l.syncedTo.Load(), end), end
 	l.noteStateLocked(o)
-	if err := l.dir.table.write(l.slot, r); err != nil {
+	if err := l.dir.table.write(l.slot, r); isFull(err) && l.logStart.Load() <= end {
+		l.notedEnd = -1 // Tick tries again; until then a start recovers more than necessary
+	} else if err != nil {
 		return err
 	}
 	// A power failure has removed records above LogStart. After another one, the old LogStart would

@@ -15,6 +15,9 @@ import (
 
 var errGone = errors.New("synced records are missing")
 
+// errNoSegment means that an empty log has no segment, and that the disk has no room for one.
+var errNoSegment = errors.New("no room for the first segment")
+
 // recover opens a log after a crash. It verifies the batches above the mark, truncates the log
 // behind the last valid one, and updates epochs, producers and transactions. If the log ends below
 // the mark, synced records are missing. That is damage: it is reported, and nothing is cut.
@@ -42,7 +45,11 @@ func (l *Log) recover() (*opened, error) {
 		if mark > l.logStart.Load() {
 			return nil, &segment.CorruptError{Path: l.path(""), Err: fmt.Errorf("%w: no segment, synced up to offset %d", errGone, mark)}
 		}
-		return l.create()
+		o, err := l.create()
+		if isFull(err) && l.redo == nil {
+			err = errNoSegment
+		}
+		return o, err
 	}
 	o := l.newOpened()
 	// A sealed segment that was not flushed may still have space that was allocated ahead.
@@ -183,9 +190,10 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 			MinEpoch: o.epochs.latest(),
 			// Without the table and the checkpoint of the cleaner, only the batches show that a topic
 			// was compacted once. Compaction leaves the last segment alone.
-			Holes:         gaps || unmarked && i+1 < len(ls.bases),
-			Replay:        min(max(from, base), verified),
-			DistrustIndex: !cached,
+			Holes:          gaps || unmarked && i+1 < len(ls.bases),
+			Replay:         min(max(from, base), verified),
+			DistrustIndex:  !cached,
+			CutWithoutCopy: true,
 			// In fsync mode recovered records count as durable. The previous process may have died
 			// after a failed sync, before it could note that.
 			Rewrite: l.dir.tailLost || l.config.Load().Durable,

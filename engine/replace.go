@@ -16,7 +16,7 @@ func (l *Log) ReplaceFolder(exchange func(path string) error) error {
 		return err
 	}
 	if err := l.forgetMarks(); err != nil {
-		return l.dir.fail(err)
+		return l.dir.failUnlessFull(err)
 	}
 	err := exchange(l.path(""))
 	if err := l.dir.fs.SyncDir(l.dir.o.Path); err != nil {
@@ -33,6 +33,9 @@ func (l *Log) forgetMarks() error {
 	}
 	l.noting.Lock()
 	defer l.noting.Unlock()
+	if err := l.dir.lowerCleaned(l.folder, 0); err != nil {
+		return err // nothing has changed, if the disk is full
+	}
 	l.mu.Lock()
 	l.mu.phase = phaseUnknown
 	l.resetLocked(l.logStart.Load())
@@ -40,5 +43,8 @@ func (l *Log) forgetMarks() error {
 	l.measured.Store(nil)
 	slot := l.slot
 	l.slot, l.record = -1, l.newRecord()
-	return errors.Join(l.dir.lowerCleaned(l.folder, 0), l.dir.table.release(slot), l.dir.table.sync())
+	if err := errors.Join(l.dir.table.release(slot), l.dir.table.sync()); err != nil {
+		return l.dir.fail(err)
+	}
+	return nil
 }

@@ -106,7 +106,7 @@ func (l *Log) Renew() error {
 	}
 	kept, err := l.moveAside(strayFolderSuffix, nil)
 	if err != nil {
-		return l.dir.fail(err)
+		return l.dir.failUnlessFull(err)
 	}
 	l.dir.o.Log.Warn("a damaged replica starts again from its leader; its old folder is kept until you delete it", "topic", l.topic, "partition", l.partition,
 		"kept", l.dir.path(kept))

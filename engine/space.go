@@ -59,6 +59,15 @@ const (
 	ballastGiven // removed, and not allocated again before there is room
 )
 
+// failUnlessFull takes the directory offline, unless the error comes from a full disk. The caller
+// must be able to repeat its work then.
+func (d *Dir) failUnlessFull(err error) error {
+	if isFull(err) {
+		return d.noRoom()
+	}
+	return d.fail(err)
+}
+
 // NearlyFull reports that the volume has only the space left that is kept free. The records of
 // clients must then be refused.
 func (l *Log) NearlyFull() bool {

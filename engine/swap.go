@@ -51,7 +51,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 	if err := c.Commit(); errors.Is(err, fs.ErrNotExist) {
 		return errChanged // the new files were removed, and the log is unchanged
 	} else if err != nil {
-		return l.dir.fail(err)
+		return l.dir.failUnlessFull(err) // a rename that finds no room changes nothing
 	}
 	// The new segment is valid now. After an error from here on, the next start completes the swap.
 	next := o.segments[at+len(group)].Base()

@@ -61,7 +61,7 @@ func (l *Log) lowerMarks(offset int64) error {
 	l.noting.Lock()
 	defer l.noting.Unlock()
 	if err := l.dir.lowerCleaned(l.folder, offset); err != nil {
-		return l.dir.fail(err)
+		return l.dir.failUnlessFull(err)
 	}
 	r := &l.record
 	r.durable, r.written = min(r.durable, offset), min(r.written, offset)
@@ -74,7 +74,7 @@ func (l *Log) lowerMarks(offset int64) error {
 	l.flushedTo.Store(min(l.flushedTo.Load(), offset))
 	l.mu.Unlock()
 	if err := l.dir.table.write(l.slot, r); err != nil {
-		return l.dir.fail(err)
+		return l.dir.failUnlessFull(err)
 	}
 	if err := l.dir.table.sync(); err != nil {
 		return l.dir.fail(err)
@@ -183,5 +183,5 @@ func (l *Log) truncate(o *opened, offset int64) error {
 	l.view.Store(&view{n.segments})
 	l.mu.Unlock()
 	l.measured.Store(nil)
-	return l.note(noteForce)
+	return unlessFull(l.note(noteForce)) // the marks were lowered before
 }

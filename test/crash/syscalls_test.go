@@ -181,7 +181,7 @@ func filled(t *testing.T, r *rand.Rand, kind string, most int, first bool) (n in
 // fill fills a disk completely.
 func fill(t *testing.T, path string) {
 	t.Helper()
-	f, err := os.Create(path)
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
 		t.Fatal(err)
 	}
