@@ -34,6 +34,7 @@ const (
 	KeyDeleteAcls                   int16 = 31
 	KeyDescribeConfigs              int16 = 32
 	KeyAlterConfigs                 int16 = 33
+	KeyAlterReplicaLogDirs          int16 = 34
 	KeyDescribeLogDirs              int16 = 35
 	KeySaslAuthenticate             int16 = 36
 	KeyCreatePartitions             int16 = 37
@@ -55,6 +56,7 @@ const (
 	KeyDescribeTransactions         int16 = 65
 	KeyListTransactions             int16 = 66
 	KeyConsumerGroupDescribe        int16 = 69
+	KeyListConfigResources          int16 = 74
 	KeyDescribeTopicPartitions      int16 = 75
 	KeyAddRaftVoter                 int16 = 80
 	KeyRemoveRaftVoter              int16 = 81
@@ -92,6 +94,7 @@ var APIs = []API{
 	{Key: 31, Name: "DeleteAcls", Min: 1, Max: 3, Served: 1, Flexible: 2},
 	{Key: 32, Name: "DescribeConfigs", Min: 1, Max: 4, Served: 1, Flexible: 4},
 	{Key: 33, Name: "AlterConfigs", Min: 0, Max: 2, Served: 0, Flexible: 2},
+	{Key: 34, Name: "AlterReplicaLogDirs", Min: 1, Max: 2, Served: 1, Flexible: 2},
 	{Key: 35, Name: "DescribeLogDirs", Min: 1, Max: 5, Served: 1, Flexible: 2},
 	{Key: 36, Name: "SaslAuthenticate", Min: 0, Max: 2, Served: 0, Flexible: 2},
 	{Key: 37, Name: "CreatePartitions", Min: 0, Max: 3, Served: 0, Flexible: 2},
@@ -113,6 +116,7 @@ var APIs = []API{
 	{Key: 65, Name: "DescribeTransactions", Min: 0, Max: 0, Served: 0, Flexible: 0},
 	{Key: 66, Name: "ListTransactions", Min: 0, Max: 2, Served: 0, Flexible: 0},
 	{Key: 69, Name: "ConsumerGroupDescribe", Min: 0, Max: 1, Served: 0, Flexible: 0},
+	{Key: 74, Name: "ListConfigResources", Min: 0, Max: 1, Served: 0, Flexible: 0},
 	{Key: 75, Name: "DescribeTopicPartitions", Min: 0, Max: 0, Served: 0, Flexible: 0},
 	{Key: 80, Name: "AddRaftVoter", Min: 0, Max: 1, Served: 0, Flexible: 0},
 	{Key: 81, Name: "RemoveRaftVoter", Min: 0, Max: 0, Served: 0, Flexible: 0},

@@ -247,6 +247,14 @@ var Messages = []Message{
 		},
 	},
 	{
+		Key: 34, Name: "AlterReplicaLogDirs", Min: 1, Max: 2, Views: false,
+		Request:  func() Request { return new(wire.AlterReplicaLogDirsRequest) },
+		Response: func() any { return new(wire.AlterReplicaLogDirsResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.AlterReplicaLogDirsResponse).Append(version, dst), nil
+		},
+	},
+	{
 		Key: 35, Name: "DescribeLogDirs", Min: 1, Max: 5, Views: false,
 		Request:  func() Request { return new(wire.DescribeLogDirsRequest) },
 		Response: func() any { return new(wire.DescribeLogDirsResponse) },
@@ -412,6 +420,14 @@ var Messages = []Message{
 		Response: func() any { return new(wire.ConsumerGroupDescribeResponse) },
 		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
 			return r.(*wire.ConsumerGroupDescribeResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 74, Name: "ListConfigResources", Min: 0, Max: 1, Views: false,
+		Request:  func() Request { return new(wire.ListConfigResourcesRequest) },
+		Response: func() any { return new(wire.ListConfigResourcesResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.ListConfigResourcesResponse).Append(version, dst), nil
 		},
 	},
 	{
