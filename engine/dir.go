@@ -146,6 +146,7 @@ type Dir struct {
 	cleaned        cleanOffsets
 	space          space
 	journal        journal
+	moveFolders    []string                             // names that the start has found; see Dirs.FinishMoves
 	syncs          struct{ begun, ended atomic.Uint64 } // number of syncs of logs
 
 	names struct {
@@ -438,6 +439,9 @@ func (d *Dir) addEntry(e fs.DirEntry) {
 	if strings.HasSuffix(name, deleteFolderSuffix) && (e.IsDir() || link) {
 		d.mu.trash = append(d.mu.trash, trash{name: name, unlink: func() error { return d.removeFolder(d.path(name)) }})
 		return
+	}
+	if isMoveFolder(name) && (e.IsDir() || link) {
+		d.moveFolders = append(d.moveFolders, name)
 	}
 	_, _, ok := parseFolderName(name)
 	if _, known := d.mu.records[keyOf(name)]; ok && (e.IsDir() || link || known) {

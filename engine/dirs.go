@@ -93,8 +93,14 @@ func (l *Log) Absent() bool {
 }
 
 // Replaced reports whether a log with a missing directory was since assigned to another directory,
-// which exists.
-func (ds Dirs) Replaced(l *Log, in wire.UUID) bool { return l.Absent() && ds.with(in) != nil }
+// which exists. It also reports the reverse for a log without a folder: its records are then in the
+// missing directory. A start meets that case while it reads older images.
+func (ds Dirs) Replaced(l *Log, in wire.UUID) bool {
+	if ds.with(in) != nil {
+		return l.Absent()
+	}
+	return !in.IsZero() && !l.Absent() && !l.onDisk()
+}
 
 // Dir returns the directory that stores the log.
 func (l *Log) Dir() *Dir { return l.dir }

@@ -54,6 +54,7 @@ type Log struct {
 	damaged    atomic.Bool // durable records are missing or changed
 	used       atomic.Bool // set by each use, and reset by Tick
 	leaving    atomic.Bool // Leave was called
+	moved      atomic.Bool // a Log in another directory has replaced this one
 	// startMoved means that a request has moved LogStart, so whole segments may lie below it.
 	startMoved atomic.Bool
 	// hasOffsetGaps means that compaction may have removed offsets from this log.

@@ -114,7 +114,7 @@ func (l *Log) readClosed(offset, bound int64) error {
 	l.mu.Unlock()
 	switch {
 	case phase == phaseGone || l.dir.closed.Load():
-		return ErrClosed
+		return l.goneError()
 	case err != nil:
 		return err
 	case phase == phaseUnknown:
@@ -276,12 +276,12 @@ func (l *Log) withOpened(f func(*opened)) error {
 	err := l.takeErrLocked()
 	l.mu.Unlock()
 	switch {
+	case phase == phaseGone:
+		return l.goneError()
 	case err != nil:
 		return err
 	case phase == phaseNone:
 		return nil
-	case phase == phaseGone:
-		return ErrClosed
 	}
 	return l.request(jobOpen)
 }

@@ -1,0 +1,395 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/wire"
+)
+
+// Move moves a log to another log directory while the log is in use.
+//
+// Copy writes the segments to <folder>.<ID of the source>-future in the target directory. Appends,
+// reads, truncation, retention and compaction continue meanwhile. Switch then closes the log, so
+// that appends and reads return ErrWait. Each of its steps is durable before the next:
+//  1. The future folder gets the remaining files. The table of the target gets the record of the
+//     log. The journal of the source forgets the log.
+//  2. The old folder is renamed to <folder>.<ID of the target>-moved. This commits the move, and a
+//     start after a crash continues here (Dirs.FinishMoves).
+//  3. The future folder gets the name of the partition, and a new Log replaces the old one.
+//
+// So at most one folder has the name of the partition at any time. The old folder stays until the
+// cluster knows the new directory (see Departure).
+//
+// Any goroutine may call the methods. All of them block, except Progress and Target.
+type Move struct {
+	from   *Log
+	future *Future
+
+	size, copiedTo atomic.Int64 // see Progress
+
+	// mu is held during file work, and locked before all locks of the logs.
+	mu    sync.Mutex
+	ended bool // the move is committed or cancelled
+	copier
+}
+
+// ErrNameTooLong means that the name of a topic leaves no room for the suffix of a future folder.
+var ErrNameTooLong = errors.New("engine: the name of the topic is too long for a move")
+
+// switchMost is the largest number of bytes that Switch copies while appends wait.
+const switchMost = 16 << 20
+
+// BeginMove creates the future folder of a log in another directory, or empties the one that an
+// interrupted move has left. A log must have at most one move. BeginMove blocks.
+func BeginMove(l *Log, to *Dir) (*Move, error) {
+	if !Movable(l.topic, l.partition) {
+		return nil, ErrNameTooLong
+	}
+	if err := errors.Join(l.offline(), to.Err()); err != nil {
+		return nil, err
+	}
+	to.mu.Lock()
+	_, taken := to.mu.folders[l.folder]
+	to.mu.Unlock()
+	if taken {
+		return nil, errFolderTaken(to, l.folder)
+	}
+	f := &Future{PartitionDir{l.topic, l.partition, l.id}, to, moveFolderName(l.folder, l.dir.ID(), futureFolderSuffix)}
+	if err := to.fs.MkdirAll(f.path(""), 0o755); err != nil {
+		return nil, err
+	}
+	err := to.removeFiles(f.path("")) // of an interrupted move
+	if err == nil {
+		err = checkRoom(to, l.Size())
+	}
+	if err == nil {
+		err = writeFile(to.fs, f.path(partitionName), AppendPartitionMetadata(nil, l.id))
+	}
+	if err == nil {
+		err = to.syncNames()
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Discard())
+	}
+	m := &Move{from: l, future: f}
+	m.copiedTo.Store(l.LogStart())
+	return m, nil
+}
+
+// Movable reports whether the name of a future folder has room for the whole name of the topic.
+// Kafka has the same limit (KAFKA-4893).
+func Movable(topic string, partition int32) bool {
+	const longestName = 255
+	return len(moveFolderName(folderName(topic, partition), wire.UUID{}, futureFolderSuffix)) <= longestName
+}
+
+func errFolderTaken(d *Dir, folder string) error {
+	return fmt.Errorf("%s exists and belongs to no replica of this broker: move it out of the log directory", d.path(folder))
+}
+
+// checkRoom returns ErrDiskFull if more bytes would take the space that a volume keeps free. So a
+// move never makes the target refuse its producers.
+func checkRoom(d *Dir, bytes int64) error {
+	total, free, err := d.Space()
+	if kept := keptFree(total); err == nil && free-bytes < kept {
+		err = fmt.Errorf("%w: %s has %d bytes free and keeps %d of them free, but the move needs %d more", ErrDiskFull, d.o.Path, free, kept, bytes)
+	}
+	return err
+}
+
+// Target returns the directory to which the log moves.
+func (m *Move) Target() *Dir { return m.future.dir }
+
+// Progress returns the size of the copied segments, and an estimate of the number of offsets that
+// are not copied yet.
+func (m *Move) Progress() (size, offsetLag int64) {
+	return m.size.Load(), max(0, m.from.LogEnd()-max(m.copiedTo.Load(), m.from.LogStart()))
+}
+
+// Cancel deletes the future folder. It does nothing if Switch has committed the move.
+func (m *Move) Cancel() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.ended {
+		return nil
+	}
+	m.ended = true
+	m.closeCurrent()
+	return m.future.Discard()
+}
+
+// Close ends the move and leaves the future folder, which the next start finds.
+func (m *Move) Close() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.ended = true
+	m.closeCurrent()
+}
+
+// Switch ends the move. It is called when Copy has reached the end of the log.
+//
+// Switch calls replace while the old log is closed. replace must stop all appends to the old log,
+// call handOver, and use the returned log from then on. Reads of the old log then return ErrWait,
+// and other calls ErrClosed. copied is the number of bytes that Switch has written.
+//
+// ErrWait means that Copy must run again first. After any other error the caller calls Cancel. The
+// old log then stays in use, unless its directory has failed.
+func (m *Move) Switch(replace func(handOver func() *Log)) (gone *Departure, copied int64, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.ended {
+		return nil, 0, ErrClosed
+	}
+	l, before := m.from, m.written
+	// These two syncs shorten the time in which appends wait.
+	if err := m.syncCurrent(); err != nil {
+		return nil, 0, err
+	}
+	if _, err := l.Flush(); unlessFull(err) != nil {
+		return nil, 0, err
+	}
+	l.work.Lock()
+	defer l.work.Unlock()
+	if err := m.follow(); err != nil {
+		return nil, 0, err
+	}
+	if m.view.size()-m.size.Load() > switchMost {
+		return nil, 0, ErrWait
+	}
+	next, err := m.reserve()
+	if err != nil {
+		return nil, 0, err
+	}
+	defer next.work.Unlock()
+	unsettled, err := m.closeSource()
+	if err == nil {
+		err = m.copyRest()
+	}
+	if err == nil {
+		err = m.register(next)
+	}
+	if err == nil {
+		gone, err = m.commit()
+	}
+	if err != nil {
+		m.release(next)
+		return nil, m.written - before, err
+	}
+	m.openTarget(next, unsettled)
+	replace(func() *Log { return m.handOver(next) })
+	m.retireSource()
+	return gone, m.written - before, nil
+}
+
+// reserve takes the name of the partition in the target for a new log, and locks work of that log.
+// The log counts as leaving until handOver, so that Dir.Log does not return it.
+func (m *Move) reserve() (*Log, error) {
+	l, to := m.from, m.future.dir
+	next := &Log{dir: to, topic: l.topic, folder: l.folder, partition: l.partition, id: l.id, slot: -1, ours: true}
+	next.record = next.newRecord()
+	next.config.Store(l.config.Load())
+	next.leaving.Store(true)
+	next.work.Lock()
+	to.mu.Lock()
+	defer to.mu.Unlock()
+	other := to.mu.logs[l.folder]
+	if _, taken := to.mu.folders[l.folder]; taken || other != nil {
+		next.work.Unlock()
+		return nil, errFolderTaken(to, l.folder)
+	}
+	to.mu.logs[l.folder] = next
+	return next, nil
+}
+
+// release undoes reserve and register. If it is unknown whether the move is committed, the record
+// stays in the table for the next start.
+func (m *Move) release(next *Log) {
+	to := next.dir
+	if next.slot >= 0 && !m.ended {
+		if err := to.table.release(next.slot); err != nil {
+			_ = to.fail(err) // Switch returns the first error
+		}
+	}
+	forget(next)
+}
+
+// forget ends a closed log without touching its files. The caller holds work.
+func forget(l *Log) {
+	l.mu.Lock()
+	l.mu.phase = phaseGone
+	l.mu.Unlock()
+	l.dir.mu.Lock()
+	defer l.dir.mu.Unlock()
+	if l.dir.mu.logs[l.folder] == l {
+		delete(l.dir.mu.logs, l.folder)
+	}
+	l.dir.mu.kafkaChanged = true
+}
+
+// closeSource closes the old log as a clean stop does. It returns the finished transactions whose
+// markers may be above the high watermark, because no file keeps that state.
+func (m *Move) closeSource() (unsettled []completedTxn, err error) {
+	l := m.from
+	l.mu.Lock()
+	l.mu.o.rolling = true // appends wait from here on
+	unsettled = slices.Clone(l.mu.o.producers.done)
+	unstable := l.unstable.Load()
+	l.mu.Unlock()
+	if err := l.closeFiles(closeClean); err != nil {
+		return nil, err
+	}
+	if err := l.offline(); err != nil {
+		return nil, err
+	}
+	l.unstable.Store(unstable)
+	return unsettled, l.leaveJournal()
+}
+
+// register durably writes the state that the target directory keeps outside the folder of a log.
+func (m *Move) register(next *Log) error {
+	l, to := m.from, next.dir
+	// The journal of the target may still have batches of an earlier replica of this partition.
+	if err := to.journal.voidOwed(l.folder); err != nil {
+		return err
+	}
+	cleanedTo, cleaned, err := l.dir.cleanedTo(l.folder)
+	if err != nil {
+		return err
+	}
+	if cleaned {
+		err = to.setCleaned(l.folder, cleanedTo)
+	} else {
+		err = to.beginUncleaned(l.folder)
+	}
+	if err != nil {
+		return err
+	}
+	if err := to.dropRecord(l.folder); err != nil {
+		return err
+	}
+	r := l.recordCopy()
+	// A full source may have had no room for a clean record. The target then recovers the log.
+	r.boot, r.logStart, r.highWatermark = to.boot, l.LogStart(), l.HighWatermark()
+	next.noting.Lock()
+	defer next.noting.Unlock()
+	next.record, next.slot, next.notedEnd = r, to.table.allocate(), -1
+	if err := to.table.write(next.slot, &next.record); err != nil {
+		return err
+	}
+	if err := to.table.sync(); err != nil {
+		return to.fail(err)
+	}
+	return to.Err()
+}
+
+// commit renames the old folder, and then the future one. If the target fails in between, the move
+// is committed and the new log is offline until the next start.
+func (m *Move) commit() (*Departure, error) {
+	l, from, to := m.from, m.from.dir, m.future.dir
+	gone := &Departure{PartitionDir: m.future.PartitionDir, To: to.ID(), dir: from, delay: l.config.Load().FileDeleteDelayMs}
+	gone.name = moveFolderName(l.folder, gone.To, movedFolderSuffix)
+	if err := from.withReserve(func() error { return from.fs.Rename(l.path(""), from.path(gone.name)) }); err != nil {
+		if isUnreachable(err) || isFull(err) {
+			return nil, err
+		}
+		m.ended = true // after an error of the disk the rename may still become durable
+		return nil, from.fail(err)
+	}
+	m.ended = true
+	if err := from.syncNames(); err != nil {
+		return nil, err
+	}
+	err := to.fs.Rename(m.future.path(""), to.path(l.folder))
+	if isFull(err) {
+		if err := from.fs.Rename(from.path(gone.name), l.path("")); err != nil {
+			return nil, from.fail(err)
+		}
+		if err := from.syncNames(); err != nil {
+			return nil, err
+		}
+		m.ended = false
+		return nil, err
+	}
+	if err == nil {
+		err = to.syncNames()
+	}
+	if err != nil {
+		_ = to.fail(err) // each call on the new log returns the error
+	}
+	return gone, nil
+}
+
+// openTarget opens the new log. After an error it is offline, or its first use opens it.
+func (m *Move) openTarget(next *Log, unsettled []completedTxn) {
+	l, r := m.from, next.recordCopy()
+	next.begun = l.begun
+	next.startMoved.Store(l.startMoved.Load())
+	next.mu.Lock()
+	if next.mu.phase = phaseClosed; !r.clean {
+		next.mu.phase = phaseUnknown
+	}
+	next.logStart.Store(r.logStart)
+	next.logEnd.Store(l.LogEnd())
+	next.setDurable(r.durable)
+	next.highWatermark.Store(r.highWatermark)
+	next.unstable.Store(r.unstable)
+	next.mu.Unlock()
+	if err := next.open(false); err != nil {
+		return
+	}
+	next.mu.Lock()
+	defer next.mu.Unlock()
+	if o := next.mu.o; o != nil {
+		o.producers.done = unsettled
+		next.unstable.Store(o.producers.unstable(r.highWatermark))
+	}
+}
+
+// handOver gives the new log the state that the owner may have changed while the old one was closed.
+func (m *Move) handOver(next *Log) *Log {
+	l := m.from
+	next.config.Store(l.config.Load())
+	next.highWatermark.Store(l.highWatermark.Load())
+	next.leaving.Store(l.leaving.Load())
+	if l.damaged.Swap(false) {
+		next.damaged.Store(true)
+	}
+	l.mu.Lock()
+	txns := l.mu.txns
+	l.mu.txns = nil
+	l.mu.Unlock()
+	next.mu.Lock()
+	next.mu.txns = txns
+	next.mu.Unlock()
+	l.moved.Store(true)
+	return next
+}
+
+// retireSource ends the old log and removes it from the small files of its directory.
+func (m *Move) retireSource() {
+	l, from, to := m.from, m.from.dir, m.future.dir
+	l.noting.Lock()
+	err := from.table.release(l.slot)
+	l.slot, l.record = -1, l.newRecord()
+	l.noting.Unlock()
+	if err = errors.Join(err, from.forgetCleaned(l.folder), from.table.sync()); err != nil {
+		_ = from.fail(err) // the new log does not depend on this directory
+	}
+	forget(l)
+	to.mu.Lock()
+	to.mu.kafkaChanged = true
+	to.mu.Unlock()
+}
+
+// goneError returns the error of a read in phaseGone. After a move the reader tries again, and its
+// owner then gives it the new log.
+func (l *Log) goneError() error {
+	if l.moved.Load() {
+		return ErrWait
+	}
+	return ErrClosed
+}
