@@ -18,8 +18,8 @@ import (
 //     "" stands for the defaults of all brokers that were set at run time.
 //   - A response has at most about 32 MiB. Resources beyond that are refused, and the client can
 //     ask for them again.
-//   - Groups and client metrics have no settings here and are refused. The loggers of a broker
-//     have none, so their list is empty.
+//   - Groups and client metrics have no settings here and are refused.
+//   - A broker has one logger, root (loggers.go).
 
 const (
 	topicResource        = 2
@@ -168,7 +168,7 @@ func (d *configsAnswer) entries(kind int8, name string) ([]config.Entry, *refusa
 		case int32(id) != n.id:
 			return nil, &refusal{wire.InvalidRequest, fmt.Sprintf("Unexpected broker id, expected %d but received %d", n.id, id)}
 		}
-		return nil, nil
+		return n.loggerEntries(), nil
 	}
 	return nil, &refusal{wire.InvalidRequest, wire.InvalidRequest.Message()}
 }

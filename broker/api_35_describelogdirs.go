@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"path/filepath"
-
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -14,7 +12,8 @@ import (
 //
 //   - A directory that has failed, or was not found by the start, has KAFKA_STORAGE_ERROR and no
 //     partitions.
-//   - No partition moves between directories (is_future_key), and no directory is cordoned.
+//   - A partition that moves between directories is also listed in its target, with is_future_key.
+//     Its offset lag there is an estimate. No directory is cordoned.
 //   - Null means every topic. An empty list means none, so the response has only the sizes of the
 //     volumes. Partitions that this broker lacks are ignored.
 //   - The offset lag of a damaged partition is -1, which Kafka uses for an unknown lag. `millrace
@@ -50,10 +49,7 @@ func (n *Node) handleDescribeLogDirs(c *call) {
 		resp.Default()
 		add := func(path string) *wire.DescribeLogDirsResponseResult {
 			d := resp.AddResult()
-			d.LogDir = path
-			if absolute, err := filepath.Abs(path); err == nil {
-				d.LogDir = absolute
-			}
+			d.LogDir = absolutePath(path)
 			return d
 		}
 		for _, dir := range n.dirs {
@@ -79,7 +75,7 @@ func (n *Node) listSizes(d *wire.DescribeLogDirsResponseResult, dir *engine.Dir,
 			if tp := n.table.TopicByID(t.ID); tp != nil {
 				var rt *wire.DescribeLogDirsResponseTopic
 				for i := range t.Partitions {
-					rt = addSize(d, rt, dir, tp, int32(i))
+					rt = n.addSize(d, rt, dir, tp, int32(i))
 				}
 			}
 			return true
@@ -105,18 +101,23 @@ func (n *Node) listSizes(d *wire.DescribeLogDirsResponseResult, dir *engine.Dir,
 		var rt *wire.DescribeLogDirsResponseTopic
 		for index := range tp.Partitions() {
 			if wanted[tp][index] {
-				rt = addSize(d, rt, dir, tp, index)
+				rt = n.addSize(d, rt, dir, tp, index)
 			}
 		}
 	}
 }
 
-// addSize adds a partition if it lies in the directory. Before the first partition it adds the
-// topic.
-func addSize(d *wire.DescribeLogDirsResponseResult, rt *wire.DescribeLogDirsResponseTopic, dir *engine.Dir, tp *replica.Topic,
+// addSize adds a partition if it lies in the directory or moves there. Before the first partition
+// it adds the topic.
+func (n *Node) addSize(d *wire.DescribeLogDirsResponseResult, rt *wire.DescribeLogDirsResponseTopic, dir *engine.Dir, tp *replica.Topic,
 	index int32) *wire.DescribeLogDirsResponseTopic {
 	p, _ := tp.Partition(index)
-	if p == nil || p.Log().Absent() || p.Log().Directory() != dir.ID() {
+	if p == nil {
+		return rt
+	}
+	log, move := p.Log(), n.mover.Future(p)
+	current := !log.Absent() && log.Dir() == dir
+	if !current && (move == nil || move.Target() != dir) {
 		return rt
 	}
 	if rt == nil {
@@ -124,8 +125,12 @@ func addSize(d *wire.DescribeLogDirsResponseResult, rt *wire.DescribeLogDirsResp
 		rt.Name = tp.Name
 	}
 	rp := rt.AddPartition()
-	rp.Index, rp.PartitionSize = index, p.Size()
-	if p.Log().Damaged() {
+	rp.Index, rp.PartitionSize = index, log.Size()
+	switch {
+	case !current:
+		rp.IsFutureKey = true
+		rp.PartitionSize, rp.OffsetLag = move.Progress()
+	case log.Damaged():
 		rp.OffsetLag = -1
 	}
 	return rt

@@ -132,7 +132,7 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 		{ofBroker, "1", "log.retention.ms+=5", 40, "Config value append is not allowed for config key: log.retention.ms"},
 		{ofBroker, "1", "nope+=5", 40, "Unknown config name: nope"},
 		{ofBroker, "", "sasl.enabled.mechanisms=PLAIN", 42, "Cannot update these configs at default cluster level, broker id must be specified: [sasl.enabled.mechanisms]"},
-		{8, "1", "root=INFO", 40, "Logger root does not exist!"},
+		{8, "1", "kafka=INFO", 40, "Logger kafka does not exist!"},
 		{8, "1", "root+=INFO", 42, "APPEND operation is not allowed for the BROKER_LOGGER resource"},
 		{8, "2", "root=INFO", 42, "Unexpected node id. Expected 1, but received 2"},
 		{8, "x", "root=INFO", 42, "Node id must be an integer, but it is: x"},

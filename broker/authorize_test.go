@@ -256,6 +256,8 @@ func guardedRequests(t *testing.T) map[int16][]guarded {
 		}), []right{onCluster(meta.OpAlterConfigs)}}, {"of loggers", request(kmsg.NewPtrIncrementalAlterConfigsRequest(), 1, func(r *kmsg.IncrementalAlterConfigsRequest) {
 			r.Resources = append(r.Resources, changeConfig(8, "1"))
 		}), []right{onCluster(meta.OpAlterConfigs)}}},
+		34: {{"", moveRequest("/nowhere", testTopic, 0), []right{onCluster(meta.OpAlter)}}},
+		74: {{"", request(kmsg.NewPtrListConfigResourcesRequest(), 1, func(*kmsg.ListConfigResourcesRequest) {}), []right{onCluster(meta.OpDescribeConfigs)}}},
 		35: {{"", request(kmsg.NewPtrDescribeLogDirsRequest(), 4, func(*kmsg.DescribeLogDirsRequest) {}), []right{onCluster(meta.OpDescribe)}}},
 		37: {{"", request(kmsg.NewPtrCreatePartitionsRequest(), 3, func(r *kmsg.CreatePartitionsRequest) {
 			rt := kmsg.NewCreatePartitionsRequestTopic()

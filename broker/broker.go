@@ -31,7 +31,9 @@ import (
 	"github.com/millrace/millrace/internal/clock"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/coord"
+	"github.com/millrace/millrace/internal/loglevel"
 	"github.com/millrace/millrace/internal/member"
+	"github.com/millrace/millrace/internal/mover"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -50,7 +52,7 @@ type Options struct {
 
 	DataDir string       // the only log directory; default: log.dirs of the configuration
 	FS      FS           // default: the file system of the operating system
-	Log     *slog.Logger // default: no log
+	Log     *slog.Logger // default: no log; clients may change its level (broker-loggers)
 	Version string       // version of the binary
 	// Fatal is called when the node cannot continue, because its listeners, its metadata log or its
 	// last log directory have failed. Default: panic.
@@ -118,10 +120,11 @@ func (o Options) withDefaults() Options {
 // that. Only the first call of either has an effect.
 type Node struct {
 	clocks
-	options Options
-	config  *config.Config
-	log     *slog.Logger
-	id      int32 // node.id
+	options  Options
+	config   *config.Config
+	log      *slog.Logger
+	logLevel *slog.LevelVar // the level of log, which clients may change
+	id       int32          // node.id
 
 	incarnation wire.UUID // random ID of this start
 
@@ -131,6 +134,7 @@ type Node struct {
 	member      *member.Member
 	table       *replica.Table
 	flusher     *replica.Flusher
+	mover       *mover.Mover  // moves replicas between the log directories
 	visitor     netio.Visitor // lets the goroutines of the flusher send replies
 	groups      *coord.Groups
 	findGroups  sync.Once   // runs loadGroups once
@@ -196,7 +200,10 @@ func Start(o Options) (*Node, error) {
 			return nil, err
 		}
 	}
+	var logLevel *slog.LevelVar
+	o.Log, logLevel = loglevel.Adjustable(o.Log)
 	n := &Node{
+		logLevel:      logLevel,
 		options:       o,
 		config:        o.Config,
 		log:           o.Log,
@@ -271,7 +278,9 @@ func (n *Node) open() (err error) {
 		Begin: n.visitor.Begin,
 		End:   n.visitor.End,
 	})
+	n.mover = n.newMover()
 	partitions := replica.Options{
+		Place:  n.mover.Place,
 		Dirs:   n.dirs,
 		NodeID: n.id,
 		Config: n.config.TopicConfig,
@@ -311,6 +320,7 @@ func (n *Node) open() (err error) {
 	for range 2 { // applies the settings for TLS that were set at run time, which are known now
 		n.renewCertificates()
 	}
+	n.mover.Start(n.table)
 	n.server.Accept()
 	n.serving.Store(true)
 	// These may have to read many folders, so the start does not wait for them.
@@ -478,6 +488,7 @@ func (n *Node) redirectClients(timeout time.Duration) {
 
 func (n *Node) end(clean bool) error {
 	err := n.server.Close()
+	n.mover.Stop()
 	n.cleaner.end()
 	n.scrubber.end()
 	close(n.background.stop)

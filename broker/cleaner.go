@@ -99,7 +99,7 @@ func (c *cleaner) next() bool {
 			return false
 		default:
 		}
-		if !p.Topic.Config().CleanupCompact || c.busy[folderOf(p)] || c.uncleanable[p] {
+		if !p.Topic.Config().CleanupCompact || c.busy[folderOf(p)] || c.uncleanable[p] || c.n.mover.Copying(p) {
 			return true
 		}
 		dirt, err := p.Cleanable(c.n.now())

@@ -98,6 +98,7 @@ func (n *Node) loadGroups() {
 // on them. It runs on the quorum's goroutine.
 func (n *Node) onImage(old, new *meta.Image) {
 	n.apply(old, new)
+	n.mover.Apply(new)
 	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
 		if was != nil && is != nil {
 			n.metrics.countChanges(was, is, n.id)

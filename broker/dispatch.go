@@ -149,7 +149,7 @@ func (n *Node) serve(c *call, a *api) {
 	if (a.key == wire.KeyAlterConfigs || a.key == wire.KeyIncrementalAlterConfigs) && n.checkSettingsFirst(c, a) {
 		return
 	}
-	if a.decided && !c.client.node && n.quorum.Leader() != n.id {
+	if a.decided && !c.client.node && n.quorum.Leader() != n.id && !c.changesOnlyLoggers() {
 		n.forward(c)
 		return
 	}

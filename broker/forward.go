@@ -58,7 +58,7 @@ func (n *Node) forward(c *call) {
 		}
 		r := c.reply
 		n.repeatThrottle(c, response)
-		r.Buf = append(r.Buf, response...)
+		r.Buf = append(r.Buf, n.withOwnLoggers(c, response)...)
 		c.finish()
 		r.Send()
 	})

@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cgroup"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/loglevel"
 	"github.com/millrace/millrace/internal/sleep"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/quorum"
@@ -111,7 +112,7 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 			return &failure{exitUsage, "usage", "--port: " + err.Error(), ""}
 		}
 	}
-	log := slog.New(slog.NewTextHandler(stderr, nil))
+	log, _ := loglevel.Adjustable(slog.New(slog.NewTextHandler(stderr, nil))) // the broker finds the level
 	admin, err := listenAdmin(cfg, secured != "", log)
 	if err != nil {
 		return err

@@ -38,7 +38,20 @@ var perListener = []string{"ssl.key.password", "ssl.keystore.certificate.chain",
 var quotas = []Setting{
 	{Name: "follower.replication.throttled.rate", Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide, Doc: "Most bytes a second that this broker receives for replicas that are out of sync and listed in follower.replication.throttled.replicas."},
 	{Name: "leader.replication.throttled.rate", Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide, Doc: "Most bytes a second that this broker sends to replicas that are out of sync, of partitions that leader.replication.throttled.replicas lists."},
-	{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide, Support: NoEffect, Doc: "Most bytes a second that move between log directories."},
+	{Name: moveRate, Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide, Doc: "Most bytes a second that this broker copies between its log directories."},
+}
+
+const moveRate = "replica.alter.log.dirs.io.max.bytes.per.second"
+
+// MoveRate returns the most bytes a second that the broker may copy between its log directories.
+func (c *Config) MoveRate() int64 {
+	s, st := lookup(quotas, moveRate), c.state.Load()
+	for i := range st.dynamic {
+		if text, set := st.dynamic[i].of(s); set {
+			return parseWhole(text)
+		}
+	}
+	return parseWhole(s.Default)
 }
 
 // SetDynamic replaces all settings that were set at run time, for this broker and for all brokers.

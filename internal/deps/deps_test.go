@@ -36,6 +36,7 @@ var packages = []rule{
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
 	{6, "broker", "*"},
 	{5, "internal/member", "replica quorum engine meta netio internal/peer"},
+	{5, "internal/mover", "replica engine meta"},
 	{5, "internal/coord", "replica group txn engine meta"},
 	{4, "replica", "engine segment meta internal/peer"},
 	{4, "quorum", "meta engine internal/peer"},
@@ -59,6 +60,7 @@ var packages = []rule{
 	{0, "internal/csvtext", ""},
 	{0, "internal/text", ""},     // numbers in the messages of commands
 	{0, "internal/textfile", ""}, // encodings and line ends of the files that users write
+	{0, "internal/loglevel", ""},
 	{0, "internal/metric", ""},
 	{0, "internal/invariant", ""},
 	{0, "internal/vfs", ""},

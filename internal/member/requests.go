@@ -173,7 +173,7 @@ func (m *Member) decideRequest(a *controllerRequest, done func(*controllerRespon
 		}, decided)
 	case a.Found != nil:
 		m.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-			return meta.FindReplicas(im, a.From, a.Found), nil
+			return meta.MoveReplicas(im, a.From, a.Found, m.Rules())
 		}, decided)
 	case a.Admit != nil:
 		m.decideAdmission(a, decided)

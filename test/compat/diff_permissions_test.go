@@ -354,6 +354,10 @@ func requestsOf(topic, group string, open *writer) (all []guardedRequest) {
 	add("", 1, 0, false, change)
 
 	add("", 4, meta.ACLCluster, true, kmsg.NewPtrDescribeLogDirsRequest())
+	add("", 2, meta.ACLCluster, false, replicaMove("/nowhere", topic, 0))
+	resources := kmsg.NewPtrListConfigResourcesRequest()
+	resources.ResourceTypes = []int8{4}
+	add("", 1, meta.ACLCluster, false, resources)
 	elect := kmsg.NewPtrElectLeadersRequest()
 	elect.TimeoutMillis, elect.Topics = 10_000, []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: []int32{0}}}
 	add("", 2, meta.ACLCluster, false, elect)

@@ -19,7 +19,7 @@ var (
 	onlySpeak     = flag.String("diff.only", "", "hold only the conversations whose names match")
 	storedAnswers = flag.String("diff.stored", "", "take Kafka's answers from this file; a run without Kafka's answers in it writes them there")
 	showAnswers   = flag.Bool("diff.answers", false, "print every answer of Kafka, normalised")
-	conversations = slices.Concat(apiConversations, topicConversations, replicaConversations, configConversations, recordConversations, groupConversations, rebalanceConversations, offsetConversations, missingConversations, txnConversations)
+	conversations = slices.Concat(apiConversations, topicConversations, replicaConversations, configConversations, recordConversations, groupConversations, rebalanceConversations, offsetConversations, missingConversations, dirConversations, txnConversations)
 )
 
 // talking is a conversation. Its script sends requests in an order that gives deterministic

@@ -33,6 +33,7 @@ final class Steps {
         "consumers", Consumers::run,
         "admins", Admins::run,
         "tools", Tools::run,
+        "disks", Disks::run,
         "rights", Rights::run,
         "words", Words::run,
         "pipes", Pipes::run);

@@ -56,6 +56,8 @@ final class Tools {
         steps.step("kafka-groups", t::groups);
         steps.step("kafka-configs of topics", t::topicConfigs);
         steps.step("kafka-configs of brokers", t::brokerConfigs);
+        steps.step("kafka-configs of loggers", t::loggers);
+        steps.step("kafka-client-metrics", t::clientMetrics);
         steps.step("kafka-get-offsets", t::offsets);
         steps.step("kafka-delete-records", t::deleteRecords);
         steps.step("kafka-log-dirs", t::logDirs);
@@ -310,6 +312,19 @@ final class Tools {
         Files.delete(plan);
     }
 
+    private void loggers() throws Exception {
+        String[] one = {"--entity-type", "broker-loggers", "--entity-name", "1"};
+        config(one, "--describe").says("  root=INFO sensitive=false .*");
+        config(one, "--alter", "--add-config", "root=WARN").says("Completed updating config for broker-logger 1.");
+        config(one, "--describe").says("  root=WARN sensitive=false .*");
+        failsConfig(one, "--alter", "--add-config", "root=LOUD").tells("not a supported log level");
+        config(one, "--alter", "--add-config", "root=INFO");
+    }
+
+    private void clientMetrics() throws Exception {
+        tool("ClientMetricsCommand", "--list").saysOnly(List.of());
+    }
+
     private void logDirs() throws Exception {
         String topic = Producers.create(bootstrap, Steps.name("tool-dirs"), 1, Map.of());
         try (var p = Producers.producer(bootstrap)) {
@@ -348,10 +363,11 @@ final class Tools {
                 "OffsetFetch(9): 1 to 10", "FindCoordinator(10): 0 to 6", "JoinGroup(11): 0 to 9", "Heartbeat(12): 0 to 4", "LeaveGroup(13): 0 to 5",
                 "SyncGroup(14): 0 to 5", "DescribeGroups(15): 0 to 6", "ListGroups(16): 0 to 5", "ApiVersions(18): 0 to 5", "CreateTopics(19): 2 to 7",
                 "DeleteTopics(20): 1 to 6", "DeleteRecords(21): 0 to 2", "InitProducerId(22): 0 to 5", "OffsetForLeaderEpoch(23): 2 to 4",
-                "DescribeConfigs(32): 1 to 4", "AlterConfigs(33): 0 to 2", "DescribeLogDirs(35): 1 to 5", "CreatePartitions(37): 0 to 3",
+                "DescribeConfigs(32): 1 to 4", "AlterConfigs(33): 0 to 2", "AlterReplicaLogDirs(34): 1 to 2",
+                "DescribeLogDirs(35): 1 to 5", "CreatePartitions(37): 0 to 3",
                 "DeleteGroups(42): 0 to 3", "ElectLeaders(43): 0 to 2", "IncrementalAlterConfigs(44): 0 to 1", "AlterPartitionReassignments(45): 0 to 1",
                 "ListPartitionReassignments(46): 0", "OffsetDelete(47): 0", "DescribeCluster(60): 0 to 2", "UnregisterBroker(64): 0",
-                "ConsumerGroupDescribe(69): 0 to 1", "DescribeTopicPartitions(75): 0")) {
+                "ConsumerGroupDescribe(69): 0 to 1", "ListConfigResources(74): 0 to 1", "DescribeTopicPartitions(75): 0")) {
             t.says("\t" + Pattern.quote(line) + " \\[usable: \\d+\\],?");
         }
     }
@@ -379,14 +395,19 @@ final class Tools {
         Path plan = Files.createTempFile("reassign", ".json");
         Files.writeString(plan, "{\"version\":1,\"partitions\":[{\"topic\":\"" + topic + "\",\"partition\":0,\"replicas\":[1]},{\"topic\":\"" + topic
             + "\",\"partition\":1,\"replicas\":[1]}]}");
-        tool(main, "--execute", "--reassignment-json-file", plan.toString())
-            .says("Successfully started partition reassignments for " + topic + "-0," + topic + "-1");
+        List<String> printed = tool(main, "--execute", "--reassignment-json-file", plan.toString())
+            .says("Successfully started partition reassignments for " + topic + "-0," + topic + "-1").lines();
         eventually("they are moved", 20,
             () -> tool(main, "--verify", "--reassignment-json-file", plan.toString()).lines().stream().filter(l -> l.endsWith(" is completed.")).count() == 2);
         Files.writeString(plan, "{\"version\":1,\"topics\":[{\"topic\":\"" + topic + "\"}]}");
         tool(main, "--generate", "--topics-to-move-json-file", plan.toString(), "--broker-list", "1").says("Proposed partition reassignment configuration")
             .tells("\"topic\":\"" + topic + "\",\"partition\":1,\"replicas\":[1]");
         tool(main, "--list").says("No partition reassignments found.");
+        // The printed rollback file names the log directory of each replica.
+        Files.writeString(plan, printed.stream().filter(l -> l.startsWith("{\"version\"")).findFirst().orElseThrow());
+        tool(main, "--execute", "--reassignment-json-file", plan.toString());
+        eventually("they are moved back", 20,
+            () -> tool(main, "--verify", "--reassignment-json-file", plan.toString()).lines().stream().filter(l -> l.endsWith(" is completed.")).count() == 2);
         Files.delete(plan);
         tool("GetOffsetShell", "--topic", topic).saysOnly(List.of(topic + ":0:50", topic + ":1:50"));
     }

@@ -1,0 +1,124 @@
+package broker
+
+import (
+	"path/filepath"
+	"slices"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/mover"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// AlterReplicaLogDirs, versions 1-2: moves replicas of this broker to other log directories.
+//
+//   - The response is sent when the moves have begun. DescribeLogDirs shows their progress.
+//   - The present directory of a replica cancels its move.
+//   - A replica that this broker lacks gets REPLICA_NOT_AVAILABLE, or UNKNOWN_TOPIC_OR_PARTITION if
+//     the cluster lacks the partition. The replica is created in that directory if it comes before
+//     the next start.
+//   - A directory without room for the replica gets KAFKA_STORAGE_ERROR. Kafka begins such a move.
+//   - Of several directories for one partition the last one counts.
+
+func (n *Node) handleAlterReplicaLogDirs(c *call) {
+	req := new(wire.AlterReplicaLogDirsRequest)
+	if err := req.Decode(c.header.Version, c.body); err != nil {
+		c.fail(err)
+		return
+	}
+	count := len(req.Dirs)
+	for i := range req.Dirs {
+		for j := range req.Dirs[i].Topics {
+			count += 1 + len(req.Dirs[i].Topics[j].Partitions)
+		}
+	}
+	if count > maxPartitions {
+		c.fail(errTooManyPartitions)
+		return
+	}
+	allowed := c.cluster(meta.OpAlter)
+	// A move begins with file work, so the request is not processed on the event loop.
+	c.keep()
+	n.workers.cold.Go(func() {
+		resp := new(wire.AlterReplicaLogDirsResponse)
+		resp.Default()
+		for _, t := range requestedDirs(req) {
+			rt := resp.AddResult()
+			rt.TopicName = t.name
+			for _, index := range t.partitions {
+				rp := rt.AddPartition()
+				rp.Index, rp.ErrorCode = index, wire.ClusterAuthorizationFailed
+				if allowed {
+					rp.ErrorCode = codeOf(n.moveReplica(t.name, index, t.paths[index]))
+				}
+			}
+		}
+		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+	})
+}
+
+// topicDirs has the directories that a request names for the partitions of a topic.
+type topicDirs struct {
+	name       string
+	partitions []int32 // each once, in the order of the request
+	paths      map[int32]string
+}
+
+func requestedDirs(req *wire.AlterReplicaLogDirsRequest) (topics []*topicDirs) {
+	byName := map[string]*topicDirs{}
+	for _, dir := range req.Dirs {
+		for _, asked := range dir.Topics {
+			for _, index := range asked.Partitions {
+				t := byName[asked.Name]
+				if t == nil {
+					t = &topicDirs{name: asked.Name, paths: map[int32]string{}}
+					byName[t.name], topics = t, append(topics, t)
+				}
+				if _, twice := t.paths[index]; !twice {
+					t.partitions = append(t.partitions, index)
+				}
+				t.paths[index] = dir.LogDir
+			}
+		}
+	}
+	return topics
+}
+
+// moveReplica begins the move of one replica. It blocks.
+func (n *Node) moveReplica(topic string, partition int32, path string) error {
+	if !engine.Movable(topic, partition) {
+		return wire.InvalidTopicException
+	}
+	isPath := func(configured string) bool { return absolutePath(configured) == filepath.Clean(path) }
+	i := slices.IndexFunc(n.dirs, func(d *engine.Dir) bool { return isPath(d.Path()) })
+	switch {
+	case i < 0 && slices.ContainsFunc(n.notFound, isPath):
+		return wire.KafkaStorageError
+	case i < 0:
+		return wire.LogDirNotFound
+	}
+	err := n.mover.Alter(topic, partition, n.dirs[i])
+	if t := n.image().TopicByName(topic); codeOf(err) == wire.ReplicaNotAvailable && (t == nil || t.Partition(partition) == nil) {
+		return wire.UnknownTopicOrPartition
+	}
+	return err
+}
+
+// absolutePath returns the name by which clients know a log directory.
+func absolutePath(path string) string {
+	if absolute, err := filepath.Abs(path); err == nil {
+		return absolute
+	}
+	return path
+}
+
+// newMover completes the moves that a crash has interrupted. It is called before any log is used.
+func (n *Node) newMover() *mover.Mover {
+	return mover.New(mover.Options{
+		Dirs:   n.dirs,
+		NodeID: n.id,
+		Log:    n.log,
+		Rate:   n.config.MoveRate,
+		Report: func(found []meta.Found, done func()) { n.member.ReportDirectories(found, done) },
+	})
+}

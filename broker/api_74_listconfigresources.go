@@ -1,0 +1,65 @@
+package broker
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// ListConfigResources, versions 0-1: the names of the resources that have settings (KIP-1142).
+//
+//   - Version 0 lists only the subscriptions to client metrics. In version 1 an empty list of types
+//     means all types.
+//   - Groups and client metrics have no settings here, so none is listed.
+//   - As in Kafka, the right to describe the settings of the cluster shows all topics.
+
+const clientMetricsResource = 16
+
+var resourceTypes = []int8{topicResource, brokerResource, brokerLoggerResource, clientMetricsResource, groupResource}
+
+func (n *Node) handleListConfigResources(c *call) {
+	req := new(wire.ListConfigResourcesRequest)
+	if err := req.Decode(c.header.Version, c.body); err != nil {
+		c.fail(err)
+		return
+	}
+	resp := new(wire.ListConfigResourcesResponse)
+	resp.Default()
+	types := req.ResourceTypes
+	switch {
+	case !c.cluster(meta.OpDescribeConfigs):
+		types, resp.ErrorCode = nil, wire.ClusterAuthorizationFailed
+	case slices.ContainsFunc(types, func(kind int8) bool { return !slices.Contains(resourceTypes, kind) }):
+		types, resp.ErrorCode = nil, wire.UnsupportedVersion
+	case len(types) == 0 && c.header.Version > 0:
+		types = resourceTypes
+	}
+	add := func(kind int8, name string) {
+		r := resp.AddResource()
+		r.ResourceType, r.ResourceName = kind, name
+	}
+	im := n.image()
+	for _, kind := range []int8{brokerLoggerResource, brokerResource} {
+		if !slices.Contains(types, kind) {
+			continue
+		}
+		im.EachBroker(func(b *meta.Broker) bool {
+			if _, _, reachable := n.advertised(b, c.conn); reachable {
+				add(kind, strconv.Itoa(int(b.ID)))
+			}
+			return true
+		})
+	}
+	// There may be very many topics, so they are not listed on the event loop.
+	n.workers.check.Go(func() {
+		if slices.Contains(types, topicResource) {
+			im.EachTopic(func(t *meta.Topic) bool {
+				add(topicResource, t.Name)
+				return true
+			})
+		}
+		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+	})
+}

@@ -1,0 +1,134 @@
+package broker
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/loglevel"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// A node has one logger, root. Its level is in the memory of the node until the next start, as in
+// Kafka. So the node that a client asks changes it, and the controller has no part in that.
+
+// loggerSource is DYNAMIC_BROKER_LOGGER_CONFIG.
+const loggerSource config.Source = 6
+
+// loggerEntries returns the loggers for DescribeConfigs.
+func (n *Node) loggerEntries() []config.Entry {
+	return []config.Entry{{Name: loglevel.Root, Value: loglevel.Name(n.logLevel.Level()), Source: loggerSource}}
+}
+
+// alterLoggers applies the changes of loggers in a request. It returns their results by the index of
+// the resource.
+func (n *Node) alterLoggers(c *call, req *wire.IncrementalAlterConfigsRequest) map[int]meta.ResourceResult {
+	times := map[string]int{}
+	for i := range req.Resources {
+		if r := &req.Resources[i]; r.ResourceType == brokerLoggerResource {
+			times[r.ResourceName]++
+		}
+	}
+	results := map[int]meta.ResourceResult{}
+	for i := range req.Resources {
+		r := &req.Resources[i]
+		if r.ResourceType != brokerLoggerResource {
+			continue
+		}
+		result := meta.ResourceResult{Resource: resourceOf(r.ResourceType, r.ResourceName)}
+		if code := c.mayConfigure(meta.OpAlterConfigs, r.ResourceType, r.ResourceName); code != wire.None {
+			result.Code = code
+		} else if times[r.ResourceName] > 1 {
+			result.Code, result.Message = wire.InvalidRequest, "Each resource must appear at most once."
+		} else if level, err := n.requestedLevel(r); err != nil {
+			result.Code, result.Message = err.code, err.text
+		} else if c.client.node && !c.trusted {
+			result.Code, result.Message = wire.InvalidRequest, "The request was sent to another node than "+r.ResourceName+"."
+		} else if !req.ValidateOnly {
+			n.setLogLevel(level, c.caller.Principal)
+		}
+		results[i] = result
+	}
+	return results
+}
+
+// requestedLevel returns the level after the changes of a resource. The messages are Kafka's.
+func (n *Node) requestedLevel(r *wire.IncrementalAlterConfigsRequestResource) (slog.Level, *refusal) {
+	id, err := strconv.ParseInt(r.ResourceName, 10, 32)
+	switch {
+	case err != nil:
+		return 0, &refusal{wire.InvalidRequest, "Node id must be an integer, but it is: " + r.ResourceName}
+	case int32(id) != n.id:
+		return 0, &refusal{wire.InvalidRequest, fmt.Sprintf("Unexpected node id. Expected %d, but received %d", n.id, id)}
+	}
+	level, named := n.logLevel.Level(), map[string]bool{}
+	for _, s := range r.Configs {
+		if named[s.Name] {
+			return 0, &refusal{wire.InvalidRequest, "Error due to duplicate config keys"}
+		}
+		named[s.Name] = true
+	}
+	for _, s := range r.Configs {
+		var known bool
+		level, known = loglevel.Parse(s.Value.Value)
+		switch op := meta.ConfigOp(s.ConfigOperation); {
+		case op == meta.AppendConfig:
+			return 0, &refusal{wire.InvalidRequest, "APPEND operation is not allowed for the BROKER_LOGGER resource"}
+		case op == meta.SubtractConfig:
+			return 0, &refusal{wire.InvalidRequest, "SUBTRACT operation is not allowed for the BROKER_LOGGER resource"}
+		case op != meta.SetConfig && op != meta.DeleteConfig:
+			return 0, &refusal{wire.InvalidRequest, fmt.Sprintf("Unknown operation type %d is not allowed for the BROKER_LOGGER resource", s.ConfigOperation)}
+		case op == meta.SetConfig && !s.Value.Valid:
+			return 0, &refusal{wire.InvalidRequest, "Null value not supported for : " + s.Name}
+		case s.Name != loglevel.Root:
+			return 0, &refusal{wire.InvalidConfig, fmt.Sprintf("Logger %s does not exist!", s.Name)}
+		case op == meta.DeleteConfig:
+			return 0, &refusal{wire.InvalidRequest, "Removing the log level of the root logger is not allowed"}
+		case !known:
+			return 0, &refusal{wire.InvalidConfig, fmt.Sprintf("Cannot set the log level of root to %s as it is not a supported log level. Valid log levels are %s", s.Value.Value, loglevel.Names)}
+		}
+	}
+	return level, nil
+}
+
+// setLogLevel changes the level. It logs the change under the lower one of the two levels.
+func (n *Node) setLogLevel(level slog.Level, principal string) {
+	was := n.logLevel.Level()
+	if level == was {
+		return
+	}
+	n.logLevel.Set(min(was, level))
+	n.log.Warn("the log level is changed until the next start", "from", loglevel.Name(was), "to", loglevel.Name(level), "principal", principal)
+	n.logLevel.Set(level)
+}
+
+// changesOnlyLoggers reports whether a request needs no controller, although its API may.
+func (c *call) changesOnlyLoggers() bool {
+	var req wire.IncrementalAlterConfigsRequest
+	return c.header.Key == wire.KeyIncrementalAlterConfigs && req.Decode(c.header.Version, c.body) == nil && onlyLoggers(&req)
+}
+
+func onlyLoggers(req *wire.IncrementalAlterConfigsRequest) bool {
+	return !slices.ContainsFunc(req.Resources, func(r wire.IncrementalAlterConfigsRequestResource) bool { return r.ResourceType != brokerLoggerResource })
+}
+
+// withOwnLoggers applies the changes of loggers in a request that the controller has answered. It
+// returns the response with their results.
+func (n *Node) withOwnLoggers(c *call, response []byte) []byte {
+	if c.header.Key != wire.KeyIncrementalAlterConfigs {
+		return response
+	}
+	var req wire.IncrementalAlterConfigsRequest
+	var resp wire.IncrementalAlterConfigsResponse
+	body := len(wire.AppendResponseHeader(nil, c.header.Key, c.header.Version, 0))
+	if len(response) < body || req.Decode(c.header.Version, c.body) != nil || resp.Decode(c.header.Version, response[body:]) != nil || len(resp.Responses) != len(req.Resources) {
+		return response // the controller has refused the whole request
+	}
+	for i, r := range n.alterLoggers(c, &req) {
+		resp.Responses[i].ErrorCode, resp.Responses[i].ErrorMessage = r.Code, wire.StrOrNull(r.Message)
+	}
+	return resp.Append(c.header.Version, response[:body:body])
+}

@@ -1,0 +1,98 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// Partitions move between two log directories without a pause while the broker is killed. Each
+// record of an idempotent producer is there once.
+func TestKillWhilePartitionsMove(t *testing.T) {
+	const partitions = 3
+	dirs := []string{t.TempDir(), t.TempDir()}
+	launch := func(port int) *broker {
+		b := newBroker(t, "--port", strconv.Itoa(port))
+		b.set("log.dirs="+strings.Join(dirs, ","), "log.segment.bytes=1048576", "log.segment.delete.delay.ms=0")
+		b.launch()
+		b.await()
+		return b
+	}
+	b := launch(0)
+	patient := []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }), kgo.MetadataMinAge(20 * time.Millisecond),
+		kgo.UnknownTopicRetries(-1), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0)}
+	producer, admin := b.client(patient...), kadm.NewClient(b.client(patient...))
+	if _, err := admin.CreateTopics(within(t, 20*time.Second), partitions, 1, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+	running, stop := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	defer func() { stop(); all.Wait() }()
+	var acked, rounds atomic.Int64
+	sent := make([]uint64, partitions)
+	for p := range int32(partitions) {
+		all.Go(func() {
+			for ; running.Err() == nil; sent[p]++ {
+				if err := producer.ProduceSync(within(t, time.Minute), &kgo.Record{Topic: "t", Partition: p, Value: sealed(nil, sent[p])}).FirstErr(); err != nil {
+					t.Errorf("produce: %v", err)
+					return
+				}
+				acked.Add(1)
+			}
+		})
+	}
+	all.Go(func() {
+		for running.Err() == nil { // requests that fail during a restart are repeated
+			to := dirs[rounds.Load()%2]
+			_, _ = admin.AlterBrokerReplicaLogDirs(running, 1, kadm.AlterReplicaLogDirsReq{to: {"t": {0: {}, 1: {}, 2: {}}}})
+			described, _ := admin.DescribeBrokerLogDirs(running, 1, nil)
+			arrived := 0
+			for _, p := range described[to].Topics["t"] {
+				if !p.IsFuture {
+					arrived++
+				}
+			}
+			if arrived == partitions {
+				rounds.Add(1)
+			}
+		}
+	})
+	for kill := range max(*kills/5, 2) {
+		records, round := acked.Load()+int64(50+37*kill%200), rounds.Load()+1
+		if !poll(time.Minute, func() bool { return rounds.Load() >= round }) || !poll(time.Minute, func() bool { return acked.Load() >= records }) {
+			t.Fatalf("after kill %d: %d records, %d rounds of moves\n%s", kill, acked.Load(), rounds.Load(), b.Log())
+		}
+		b.Kill()
+		b = launch(b.port)
+	}
+	stop()
+	all.Wait()
+	t.Logf("%d records, %d rounds of moves", acked.Load(), rounds.Load())
+	verify(t, b, "t", sent, true)
+}
+
+func TestConfigCommandSetsTheLogLevel(t *testing.T) {
+	b := start(t, t.TempDir(), 0)
+	config := func(args ...string) string {
+		out, err := exec.CommandContext(within(t, time.Minute), millrace, append([]string{"config", "-b", b.Kafka}, args...)...).CombinedOutput()
+		return fmt.Sprint(string(out), err)
+	}
+	if said := config("set", "broker-logger/1", "root=DEBUG"); !strings.Contains(said, "INFO") || !strings.HasSuffix(said, "<nil>") {
+		t.Errorf("config set: %s", said)
+	}
+	if said := config("get", "broker-logger/1"); !strings.Contains(said, "DEBUG") {
+		t.Errorf("config get: %s", said)
+	}
+	if !strings.Contains(b.Log(), "the log level is changed") {
+		t.Errorf("the log:\n%s", b.Log())
+	}
+}
