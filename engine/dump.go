@@ -26,6 +26,15 @@ func Dump(dst []byte, name string, content []byte) ([]byte, error) {
 	case name == recoveryPointsName || name == logStartsName || name == highWatermarksName:
 		c, err := parseOffsetCheckpoint(content)
 		return c.append(dst), err
+	case name == AbortSumsName:
+		list := parseAbortSums(content)
+		if len(list) == 0 {
+			return dst, fmt.Errorf("%s: no valid range", name)
+		}
+		for _, sum := range list {
+			dst = fmt.Appendf(dst, "offsets %d to %d: hash of aborted transactions %016x\n", sum.from, sum.to-1, sum.hash)
+		}
+		return dst, nil
 	case name == cleanName:
 		starts, ours := parseCleanMarker(content)
 		return fmt.Appendf(dst, "clean stop, ours %v, start %d\n", ours, starts), nil

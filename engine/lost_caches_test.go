@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -337,4 +338,23 @@ func TestSumsEndWithATruncation(t *testing.T) {
 	must(t, w.fs.Remove("/data/t-0/"+offsetName(0, txnIndexSuffix)))
 	w.wantAborted(w.open().d.Log("t", testID, 0, Config{}), 0, 4, AbortedTxn{7, 2})
 	w.close()
+}
+
+// The layout and the hash of millrace-aborts are fixed, and each changed bit makes the file invalid.
+func TestLayoutOfAbortSums(t *testing.T) {
+	list := abortSums{}.add(abortSum{0, 5, 0}).add(abortSum{5, 7, 0}).add(sumAborted([]index.Aborted{{ProducerID: 1, FirstOffset: 7, LastOffset: 8, LastStable: 9}}, 7, 10))
+	b := list.encode()
+	const want = "4d526162222a3bfb" +
+		"000000000000000000000000000000070000000000000000" +
+		"0000000000000007000000000000000a6c3d4949b2690120"
+	if got := fmt.Sprintf("%x", b); got != want || !slices.Equal(parseAbortSums(b), list) {
+		t.Errorf("%s, want %s; parsed: %v", got, want, parseAbortSums(b))
+	}
+	for bit := range 8 * len(b) {
+		b[bit/8] ^= 1 << (bit % 8)
+		if _, err := Dump(nil, AbortSumsName, b); err == nil {
+			t.Errorf("bit %d is not noticed", bit)
+		}
+		b[bit/8] ^= 1 << (bit % 8)
+	}
 }

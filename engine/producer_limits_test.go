@@ -76,6 +76,28 @@ func TestProducersExpireByTheirLastAppend(t *testing.T) {
 	w.close()
 }
 
+// The marker of a long transaction counts as a write of its producer, also after a restart.
+func TestAMarkerKeepsItsProducer(t *testing.T) {
+	w, config := memWorld(t).open(), Config{SegmentMs: 100 * producerExpiry}
+	l := w.d.Log("t", testID, 0, config)
+	w.mustAppend(l, transactional(1, 0, 0, 1, w.now), 0)
+	w.now += producerExpiry
+	w.mustAppend(l, marker(1, 0, true, w.now), 0)
+	for life := range 2 {
+		for range 2 {
+			w.now += producersCheck
+			w.mustAppend(l, batch(1, 1, w.now), 0) // keeps the log open
+			must(t, w.d.Tick(w.now))
+		}
+		if remembered, _, _ := w.d.ProducerCounts(); remembered != 1 {
+			t.Errorf("after %d restarts the producer is forgotten", life)
+		}
+		w.close()
+		l = w.open().d.Log("t", testID, 0, config)
+	}
+	w.close()
+}
+
 // At the upper limit of a log or of its directory new producers are refused, until others have been
 // silent long enough. Producers with an open transaction always stay.
 func TestProducersAreBounded(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 // engineFileNames are the small files of a log directory. The name selects the decoder.
 var engineFileNames = []string{
 	"millrace-logs", "meta.properties", "partition.metadata", "leader-epoch-checkpoint", "recovery-point-offset-checkpoint",
-	".kafka_cleanshutdown", "00000000000000000007.snapshot", "00000000000000000007.producers",
+	".kafka_cleanshutdown", "00000000000000000007.snapshot", "00000000000000000007.producers", engine.AbortSumsName,
 }
 
 // EngineFiles decodes any content of a small file. The decoder must not panic or use too much

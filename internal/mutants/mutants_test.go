@@ -408,7 +408,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"a repeated EndTxn of the older protocol gets its answer again", "txn TestTraces", "txn/end.go",
 		"	case t.state != complete(r.Commit):\n",
 		"	case true:\n"},
-	{"a marker keeps its producer for another day", "engine TestTraces", "engine/producers.go",
+	{"a marker keeps its producer for another day", "engine TestAMarkerKeepsItsProducer", "engine/producers.go",
 		"	p.lastTimestamp = b.MaxTimestamp()\n	if p.txnFirst < 0 {\n",
 		"	if p.txnFirst < 0 {\n"},
 	{"a producer with an open transaction is not forgotten", "engine TestTraces", "engine/producer_limits.go",
