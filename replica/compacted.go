@@ -58,6 +58,8 @@ type compactionCheck struct {
 	outdated bool
 	change   bool // the follower has to store marks first
 	marks    engine.CompactionMarks
+
+	compactedTo int64 // of the leader's log
 }
 
 // checkCompaction compares the marks of a follower with those of this log. It may wait for the disk,
@@ -73,6 +75,7 @@ func (p *Partition) checkCompaction(at *peer.Position) (c compactionCheck, err e
 		return c, err
 	}
 	ours = limitMarks(ours, log.LogEnd())
+	c.compactedTo = ours.CompactedTo
 	empty := at.LastFetchedEpoch < 0
 	if !empty && end < ours.RemovedTo && end > log.LogStart() {
 		if c.outdated = theirs.CompactedTo < ours.RemovedTo || theirs.OpenTxns > 1; !c.outdated && theirs.OpenTxns == 1 {

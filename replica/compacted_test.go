@@ -164,8 +164,10 @@ const everything = 1 << 20
 // elect makes a follower the leader when it has caught up.
 func (x *trio) elect(id int32) {
 	x.t.Helper()
-	x.copy(id, everything)
-	x.compare(id)
+	if id != x.leader {
+		x.copy(id, everything)
+		x.compare(id)
+	}
 	for id := range int32(3) {
 		x.disconnect(id + 1)
 	}
@@ -181,6 +183,7 @@ func (x *trio) write(b record.Batch) {
 		b.Stamp(p.Log().LogEnd(), p.LeaderEpoch())
 		return p.Log().AppendFollower(b, x.now)
 	})
+	x.whenReady(p.ensureOpen)
 	p.reconfigure() // flushes, and raises the high watermark
 	var wake woken
 	p.mu.leading.notifyRecords(&wake)
@@ -396,6 +399,22 @@ func TestIncompleteCopyThatMissedACommitMarker(t *testing.T) {
 	x.put(0, "k", "v")
 	x.compact()
 	x.expectBegunAnew(3, 1)
+}
+
+// Compaction has removed all records of the follower's last epoch, and the leader is a later copy.
+// The follower must not halt, as it does behind a leader that has lost acknowledged records.
+func TestFollowerWhoseLastEpochWasCompactedAway(t *testing.T) {
+	x := newTrio(t)
+	x.put(0, "kept", "v")
+	x.elect(1)
+	x.put(0, "k", "replaced")
+	x.copy(3, everything)
+	x.away(3)
+	x.elect(1)
+	x.put(0, "k", "v")
+	x.compact()
+	x.elect(2)
+	x.expectBegunAnew(3, 0)
 }
 
 // A removal that the leader could not hold back ends the subscription of a follower below it.

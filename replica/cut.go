@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/wire"
 )
 
 // diverge cuts the log back to the offset below which both logs may be the same, as far as this
@@ -31,7 +32,8 @@ func (p *Partition) diverge(f *following, h *peer.Header) {
 // It refuses to remove records below the high watermark. After a clean election that is never
 // necessary; otherwise acknowledged records would disappear silently. The exception is an unclean
 // election since the last record of this log: the operator or the settings of the topic have
-// allowed the loss.
+// allowed the loss. Another exception is a leader that was copied from a compacted log. It does not
+// know the epochs whose records were all removed, and it has the records that replace them.
 func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error) {
 	_, end, err := p.Log().EpochEnd(h.Detail)
 	if err != nil {
@@ -52,6 +54,9 @@ func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error)
 		p.table.o.Log.Error("replica halted: its leader reports different records, but only beyond the end of this log", "topic", p.Topic.Name, "partition", p.Index,
 			"leaderEpoch", f.leaderEpoch, "agreement", to, "highWatermark", highWatermark, "logEnd", logEnd)
 		return -1, nil
+	case to < highWatermark && h.Code == wire.OffsetOutOfRange && h.BaseOffset >= highWatermark:
+		p.highWatermark.Store(to)
+		p.Log().NoteHighWatermark(to)
 	case to < highWatermark && p.mu.state.LastUncleanEpoch <= latest:
 		f.state = halted
 		p.table.o.Log.Error("replica halted: its leader lacks records that were acknowledged", "topic", p.Topic.Name, "partition", p.Index,

@@ -305,6 +305,9 @@ func (p *Partition) compareLocked(sub *subscription, at *peer.Position, start, f
 	}
 	if found < at.LastFetchedEpoch || end < at.LogEnd {
 		answer.Kind, answer.BaseOffset, answer.Detail = peer.Diverge, end, max(found, 0)
+		if found < at.LastFetchedEpoch && end <= sub.compaction.compactedTo {
+			answer.Code = wire.OffsetOutOfRange
+		}
 		return answer, false, nil
 	}
 	if !p.answerCompactionLocked(f, &sub.compaction, &answer) {

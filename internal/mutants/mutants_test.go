@@ -293,7 +293,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"err != nil && c.reported && p.Log().RemovedSince("},
 	{"compaction: a leader keeps tombstones for a live follower", "replica TestSlowNewReplicaDoesNotBeginAnew", "replica/compacted.go",
 		"case !f.copying || b == nil || b.Fenced:",
-		"case f.copying || b == nil || b.Fenced:"},
+		"case f.id > 0 || b == nil:"},
 	{"compaction: a copy needs the marker of its open transaction", "replica TestIncompleteCopyThatMissedACommitMarker", "replica/compacted.go",
 		"c.outdated = !has",
 		"c.outdated = !has && has"},

@@ -23,7 +23,7 @@ const (
 	// CompactionChecked or 0.
 	Subscribed
 	// Leader: Detail is its largest epoch up to the follower's last one, and BaseOffset the end of
-	// that epoch.
+	// that epoch. The Code OffsetOutOfRange means that compaction may have removed later epochs there.
 	Diverge
 	// Leader: the records behind the follower's end were deleted. BaseOffset is the first batch
 	// that is left.
