@@ -112,7 +112,9 @@ func (c *call) changesOnlyLoggers() bool {
 }
 
 func onlyLoggers(req *wire.IncrementalAlterConfigsRequest) bool {
-	return !slices.ContainsFunc(req.Resources, func(r wire.IncrementalAlterConfigsRequestResource) bool { return r.ResourceType != brokerLoggerResource })
+	return !slices.ContainsFunc(req.Resources, func(r wire.IncrementalAlterConfigsRequestResource) bool {
+		return r.ResourceType != brokerLoggerResource
+	})
 }
 
 // withOwnLoggers applies the changes of loggers in a request that the controller has answered. It

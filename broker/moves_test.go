@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -273,4 +274,31 @@ func TestReplicaInAFailedDirectoryLosesItsLeadership(t *testing.T) {
 	if p := n.image().TopicByName("t").Partitions[0]; p.Leader != meta.NoLeader {
 		t.Errorf("the partition is %+v", p)
 	}
+}
+
+func TestOffsetsOfGroupsMove(t *testing.T) {
+	d := newTwoDisks(t)
+	start := func() *Node {
+		return tryStart(t, Options{}, "log.dirs="+d.a+","+d.b, "offsets.topic.num.partitions=1")
+	}
+	n := start()
+	createTopic(t, n, "t", 1)
+	c := coordinated(t, n)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(n.testAddr()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	for i, dir := range []string{d.a, d.b, d.a, d.b} {
+		moveTo(t, c, dir, meta.OffsetsTopic, wire.None)
+		var offsets kadm.Offsets
+		offsets.AddOffset("t", 0, int64(i), -1)
+		if err := kadm.NewClient(cl).CommitAllOffsets(testContext(t), "g", offsets); err != nil {
+			t.Fatal(err)
+		}
+		awaitMoved(t, n, meta.OffsetsTopic, dir)
+	}
+	n.Kill()
+	c = coordinated(t, start())
+	await(t, "the last offset", func() bool { offset, _ := committedOffset(c, "g", "t", false); return offset == 3 })
 }

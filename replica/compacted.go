@@ -174,7 +174,7 @@ func (p *Partition) isOutdatedAndCounted(self int32) bool {
 // forgetSourceMarks lowers the marks of an incomplete copy to its end. They describe the records of
 // an earlier leader, and other records will follow. It blocks.
 func (p *Partition) forgetSourceMarks() error {
-	return p.Log().SetCompactionMarks(engine.CompactionMarks{})
+	return p.onCurrentLog(func() error { return p.Log().SetCompactionMarks(engine.CompactionMarks{}) })
 }
 
 // afterUncleanElectionLocked prepares a log that may be an incomplete copy for records of its own.
