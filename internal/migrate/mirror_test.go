@@ -137,7 +137,7 @@ func compactUntil(ctx context.Context, t *testing.T, c *kgo.Client, offsets ...i
 	topics, err := kadm.NewClient(c).ListTopics(ctx, "t")
 	must(t, err)
 	for gone := false; !gone; {
-		must(t, c.ProduceSync(ctx, kgo.KeyStringRecord("filler", strings.Repeat("x", 600_000))).FirstErr())
+		must(t, c.ProduceSync(ctx, kgo.KeyStringRecord("filler", "v")).FirstErr())
 		gone = true
 		for _, offset := range offsets {
 			one := kmsg.NewFetchRequestTopicPartition()
@@ -160,7 +160,7 @@ func TestMirrorAfterTombstonesAndMarkersWereRemoved(t *testing.T) {
 	source, copied := filepath.Join(t.TempDir(), "source"), filepath.Join(t.TempDir(), "copy")
 	served(t, source, 60_000, func(ctx context.Context, address string) {
 		c, txn := connect(t, address, kgo.DisableIdempotentWrite()), connect(t, address, kgo.TransactionalID("x"))
-		_, err := kadm.NewClient(c).CreateTopic(ctx, 1, 1, map[string]*string{"cleanup.policy": new("compact"), "segment.bytes": new("1048576"),
+		_, err := kadm.NewClient(c).CreateTopic(ctx, 1, 1, map[string]*string{"cleanup.policy": new("compact"), "segment.ms": new("5"),
 			"delete.retention.ms": new("0"), "min.cleanable.dirty.ratio": new("0")}, "t")
 		must(t, err)
 		put := func(c *kgo.Client, r *kgo.Record) int64 {
