@@ -1,6 +1,7 @@
 package fuzz
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"testing"
@@ -32,6 +33,16 @@ func FuzzKeyStore(f *testing.F) {
 			f.Fatal(err)
 		}
 		f.Add(b, "secret")
+		// Without a password a wrong MAC does not end the reading, so changed bytes reach the bags.
+		if filepath.Ext(name) == ".p12" {
+			f.Add(b, "")
+		}
+		// Only the first key of a text is decrypted, so each encryption needs a text of its own.
+		if filepath.Base(name) == "keys-encrypted.pem" {
+			for _, key := range bytes.Split(b, []byte("# "))[1:] {
+				f.Add(key, "secret")
+			}
+		}
 	}
 	blind.Fuzz(f, KeyStore)
 }

@@ -25,6 +25,8 @@ const (
 	berConstructed = 0x20
 	berIndefinite  = 0x80 // in place of a length: the content ends with two zeros
 	maxNesting     = 16
+	// maxElements limits a list, because encoding/asn1 allocates all elements before it reads one.
+	maxElements = 1 << 17
 )
 
 // toDER appends the first value of ber with definite lengths, and with each octet string in one
@@ -47,10 +49,13 @@ func toDER(dst, ber []byte, depth int) (der, rest []byte, err error) {
 		return appendValue(dst, tag, content), rest, nil
 	}
 	var inner []byte
-	for indefinite || len(content) > 0 {
+	for count := 0; indefinite || len(content) > 0; count++ {
 		if indefinite && len(content) >= 2 && content[0] == 0 && content[1] == 0 {
 			rest = content[2:]
 			break
+		}
+		if count == maxElements {
+			return nil, nil, errDamaged
 		}
 		if inner, content, err = toDER(inner, content, depth+1); err != nil {
 			return nil, nil, err

@@ -156,7 +156,15 @@ func readStore(path string) ([]byte, error) {
 	case info.Size() > maxStore:
 		return nil, fmt.Errorf("the file has %d bytes, and at most %d are read", info.Size(), maxStore)
 	}
-	b, err := os.ReadFile(path)
+	var b []byte
+	f, err := os.Open(path)
+	if err == nil {
+		defer f.Close()
+		b, err = io.ReadAll(io.LimitReader(f, maxStore+1)) // a pipe or a device has no size
+	}
+	if len(b) > maxStore {
+		return nil, fmt.Errorf("it has more than %d MiB, the limit for a store", maxStore>>20)
+	}
 	var on *os.PathError
 	if errors.As(err, &on) {
 		err = on.Err

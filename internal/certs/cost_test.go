@@ -30,14 +30,16 @@ func TestCostlyPasswordsAreRefused(t *testing.T) {
 		Cost, Block, Parallel int
 	}
 	aes := algorithm(asn1.ObjectIdentifier{2, 16, 840, 1, 101, 3, 4, 1, 42}, make([]byte, 16))
-	key := func(derivation pkix.AlgorithmIdentifier) []byte {
+	damagedKey := func(derivation, aes pkix.AlgorithmIdentifier, size int) []byte {
 		scheme := algorithm(asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 5, 13}, struct{ A, B pkix.AlgorithmIdentifier }{derivation, aes})
 		sealed := der(struct {
 			A pkix.AlgorithmIdentifier
 			B []byte
-		}{scheme, make([]byte, 64)})
+		}{scheme, make([]byte, size)})
 		return pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: sealed})
 	}
+	key := func(derivation pkix.AlgorithmIdentifier) []byte { return damagedKey(derivation, aes, 64) }
+	cheap := algorithm(oidScrypt, scrypt{[]byte("salt"), 2, 1, 1})
 	type sum struct {
 		Mac struct {
 			Algorithm pkix.AlgorithmIdentifier
@@ -66,6 +68,10 @@ func TestCostlyPasswordsAreRefused(t *testing.T) {
 		"PKCS12": {der(store), "2147483648 iterations"},
 		"PBKDF2": {key(algorithm(oidPBKDF2, pbkdf2{[]byte("salt"), 1 << 31})), "2147483648 iterations"},
 		"scrypt": {key(algorithm(oidScrypt, scrypt{[]byte("salt"), 1 << 24, 8, 1})), "more than 256 MiB"},
+
+		"scrypt with large blocks":      {key(algorithm(oidScrypt, scrypt{[]byte("salt"), 2, 1 << 18, 16})), "more than 256 MiB"},
+		"scrypt with a short IV":        {damagedKey(cheap, algorithm(aes.Algorithm, make([]byte, 15)), 64), "damaged"},
+		"scrypt with a part of a block": {damagedKey(cheap, aes, 63), "damaged"},
 	} {
 		s := Stores{KeyStorePassword: "secret"}
 		if _, err := s.Identities(test.store); err == nil || !strings.Contains(err.Error(), test.want) {

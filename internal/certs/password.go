@@ -90,6 +90,10 @@ var ciphers = map[string]scheme{
 	"2.16.840.1.101.3.4.1.22": {keySize: 24, block: aes.NewCipher},
 	"2.16.840.1.101.3.4.1.42": {keySize: 32, block: aes.NewCipher},
 	"1.2.840.113549.3.7":      {keySize: 24, block: des.NewTripleDESCipher},
+	// These name AES-GCM. The Go library youmark/pkcs8 writes keys in CBC mode under these names.
+	"2.16.840.1.101.3.4.1.6":  {keySize: 16, block: aes.NewCipher},
+	"2.16.840.1.101.3.4.1.26": {keySize: 24, block: aes.NewCipher},
+	"2.16.840.1.101.3.4.1.46": {keySize: 32, block: aes.NewCipher},
 }
 
 // hmacs has the hashes by the names of their HMACs. The name is optional in PBKDF2.
@@ -144,7 +148,11 @@ func (p *password) keyFor(a pkix.AlgorithmIdentifier) (s scheme, key, iv []byte,
 		if s = ciphers[both.Cipher.Algorithm.String()]; s.block == nil {
 			return s, nil, nil, unsupported(both.Cipher.Algorithm)
 		}
-		key, err = p.pbkdf2(both.Derivation, s.keySize)
+		derive := p.pbkdf2
+		if both.Derivation.Algorithm.Equal(oidScrypt) {
+			derive = p.scrypt
+		}
+		key, err = derive(both.Derivation, s.keySize)
 		return s, key, both.Cipher.Parameters.Bytes, err
 	}
 	if s = schemes[a.Algorithm.String()]; s.derive == nil {

@@ -16,8 +16,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/youmark/pkcs8"
-
 	"github.com/millrace/millrace/internal/textfile"
 )
 
@@ -154,17 +152,9 @@ func pemKey(b *pem.Block, password string) (any, error) {
 	return parseKey(der)
 }
 
-// openPKCS8 decrypts a key. Keys with scrypt or AES-GCM, which Java cannot read, are left to a
-// library.
+// openPKCS8 decrypts a key. Its errors name the setting.
 func openPKCS8(der []byte, password string) (any, error) {
 	key, err := newPassword(password).openKey(der)
-	if errors.As(err, new(unsupported)) {
-		if err = checkKeyCost(der); err == nil {
-			if key, _, err = pkcs8.ParsePrivateKey(der, []byte(password)); err != nil {
-				err = errPassword
-			}
-		}
-	}
 	if err == errPassword {
 		return nil, errWrongKeyPassword
 	}

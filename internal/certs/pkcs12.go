@@ -82,6 +82,7 @@ type pkcs12Store struct {
 
 type bagCertificate struct {
 	*x509.Certificate
+	subject string // as text, because the search for issuers compares it often
 	keyID   []byte // empty unless it is the certificate of a key
 	trusted bool
 }
@@ -196,7 +197,9 @@ func (s *pkcs12Store) readSafe(safe *typed) error {
 	for _, bag := range bags {
 		switch bag.Type.String() {
 		case oidKeyBag, oidPlainKeyBag:
-			s.keys = append(s.keys, bag)
+			if s.keys = append(s.keys, bag); len(s.keys) > maxKeys {
+				return fmt.Errorf("it has more than %d private keys, which is the limit", maxKeys)
+			}
 		case oidCertBag:
 			var inner typed
 			var der []byte
@@ -208,6 +211,7 @@ func (s *pkcs12Store) readSafe(safe *typed) error {
 				s.skipped = append(s.skipped, fmt.Errorf("certificate %d: %w", len(s.certificates)+len(s.skipped)+1, err))
 				continue
 			}
+			c.subject = c.Subject.String()
 			c.keyID, _ = bag.attribute(oidLocalKeyID)
 			_, c.trusted = bag.attribute(oidJavaTrusts)
 			s.certificates = append(s.certificates, c)
@@ -281,7 +285,7 @@ func (s *pkcs12Store) chain(at int) (chain []*x509.Certificate) {
 		issuer := last.Issuer.String() // as in Java, the encoding of a name does not count
 		at = slices.IndexFunc(s.certificates, func(c bagCertificate) bool {
 			sameKey := len(last.AuthorityKeyId) == 0 || len(c.SubjectKeyId) == 0 || bytes.Equal(last.AuthorityKeyId, c.SubjectKeyId)
-			return sameKey && strings.EqualFold(c.Subject.String(), issuer) && !slices.ContainsFunc(chain, c.Equal)
+			return sameKey && strings.EqualFold(c.subject, issuer) && !slices.ContainsFunc(chain, c.Equal)
 		})
 	}
 	return chain
