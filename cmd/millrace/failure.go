@@ -9,6 +9,8 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -47,7 +49,22 @@ func allFailures(failed []string) error {
 	if len(failed) == 0 {
 		return nil
 	}
-	return &failure{exitFailed, "failed", strings.Join(failed, "\n          "), ""}
+	f := &failure{exitFailed, "failed", strings.Join(failed, "\n          "), ""}
+	return f.deniedIfAll(failed)
+}
+
+// denialLine matches a line such as "orders: TOPIC_AUTHORIZATION_FAILED: ...". The rows of a result
+// keep their errors as text.
+var denialLine = regexp.MustCompile(`(^|: )[A-Z_]+_AUTHORIZATION_FAILED: `)
+
+const permissionHint = "the log of the broker names the missing permission; millrace acl add adds it"
+
+// deniedIfAll gives the failure the exit code and the hint of a denial, if each line reports one.
+func (f *failure) deniedIfAll(lines []string) *failure {
+	if !slices.ContainsFunc(lines, func(line string) bool { return !denialLine.MatchString(line) }) {
+		f.exit, f.hint = exitDenied, permissionHint
+	}
+	return f
 }
 
 func usage(c *cobra.Command, err error) *failure {
@@ -89,7 +106,7 @@ func explain(err error) *failure {
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
 		return &failure{exitTimeout, "timeout", "timed out: " + err.Error(), ""}
 	case errors.As(err, &kafka) && denied(kafka):
-		hint := "the log of the broker names the missing permission; millrace acl add adds it"
+		hint := permissionHint
 		if kafka == kerr.SaslAuthenticationFailed {
 			hint = "check the user and the password"
 		}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func newGroupDescribe() *cobra.Command {
@@ -143,7 +145,8 @@ func incomplete(groups []groupDescription, missing error) error {
 	if len(unknown) == 0 {
 		return nil
 	}
-	return &failure{exitFailed, "incomplete", "the result is incomplete: " + strings.Join(unknown, "\n          "), "millrace cluster health shows the problems of brokers and partitions"}
+	f := &failure{exitFailed, "incomplete", "the result is incomplete: " + strings.Join(unknown, "\n          "), "millrace cluster health shows the problems of brokers and partitions"}
+	return f.deniedIfAll(unknown)
 }
 
 // describeGroups returns the named groups, or all groups with offsets, without their partitions.
@@ -171,6 +174,8 @@ func (cl *cluster) describeGroups(ctx context.Context, names ...string) (groups 
 		switch {
 		case !ok && missing != nil:
 			return nil, nil, missing // the group may be on that broker
+		case !ok && cl.hidesGroup(ctx, name):
+			return nil, nil, fmt.Errorf("group %q: %w", name, kerr.GroupAuthorizationFailed)
 		case !ok:
 			return nil, nil, noSuchGroup(name, slices.Collect(maps.Keys(known)))
 		case !g.keepsOffsets():
@@ -199,6 +204,20 @@ func (cl *cluster) describeGroups(ctx context.Context, names ...string) (groups 
 }
 
 func (g groupRow) keepsOffsets() bool { return g.Type != "share" && g.Type != "streams" }
+
+// hidesGroup reports whether the user may not describe a group, which is then missing in the list.
+// Each broker checks the permission first. The search for the coordinator would create
+// __consumer_offsets.
+func (cl *cluster) hidesGroup(ctx context.Context, name string) bool {
+	request := kmsg.NewPtrDescribeGroupsRequest()
+	request.Groups = []string{name}
+	for _, b := range cl.raw.DiscoveredBrokers() {
+		if answer, err := request.RequestWith(ctx, b); err == nil {
+			return len(answer.Groups) == 1 && answer.Groups[0].ErrorCode == kerr.GroupAuthorizationFailed.Code
+		}
+	}
+	return false
+}
 
 func noSuchGroup(name string, groups []string) *failure {
 	slices.Sort(groups)
