@@ -106,7 +106,11 @@ func (l *loader) setDefault(name, text, where string) {
 func (l *loader) deriveListeners() {
 	advertised := l.set["advertised.listeners"].text
 	if advertised == "" {
-		l.warnings = append(l.warnings, "clients are told the address of this container; for clients outside of its network publish port 9092 and set KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092")
+		first := Listener{Name: "PLAINTEXT", Port: 9092}
+		if listeners := l.preview().listeners; len(listeners) > 0 {
+			first = listeners[0]
+		}
+		l.warn("clients are told the address of this container; for clients outside of its network publish port %d and set KAFKA_ADVERTISED_LISTENERS=%s://localhost:%[1]d", cmp.Or(first.Port, 9092), first.Name)
 		return
 	}
 	if l.set["listeners"].source != Default {
