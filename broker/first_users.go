@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -24,9 +25,7 @@ func (n *Node) createFirstUsers() error {
 		if path != "" {
 			n.log.Info("the setting has no effect, because the cluster has users", "setting", firstUsersFile)
 		}
-		if named != nil {
-			n.log.Info("the variable has no effect on SCRAM, because the cluster has users; millrace user changes them", "variable", "KAFKA_CLIENT_USERS")
-		}
+		n.warnOfStoredPasswords(named)
 		return nil
 	}
 	users, err := n.readFirstUsers(path)
@@ -54,6 +53,36 @@ func (n *Node) createFirstUsers() error {
 		log.Info("the cluster has its first users")
 	})
 	return nil
+}
+
+// warnOfStoredPasswords names the users for whom SCRAM differs from the variables of a container. The
+// operator who changes the variables expects that the old password no longer works.
+func (n *Node) warnOfStoredPasswords(named []config.FirstUser) {
+	const remedy = "millrace user add NAME --replace, or millrace user delete NAME"
+	for _, u := range named {
+		if _, differs := n.compareScramPassword(u.Name, u.Password); differs {
+			n.log.Warn("SCRAM accepts another password than that of the variables, which apply only at the first start", "user", u.Name, "remedy", remedy)
+		} else if len(n.image().ScramCredentials(u.Name)) == 0 {
+			n.log.Warn("SCRAM does not know a user of the variables, which apply only at the first start", "user", u.Name, "remedy", "millrace user add NAME")
+		}
+	}
+	if named == nil || slices.ContainsFunc(named, func(u config.FirstUser) bool { return u.Name == config.BitnamiUser }) {
+		return
+	}
+	if matches, _ := n.compareScramPassword(config.BitnamiUser, config.BitnamiPassword); matches {
+		n.log.Warn("everybody can still log in with SCRAM and the default password of Bitnami's image", "user", config.BitnamiUser, "remedy", remedy)
+	}
+}
+
+// compareScramPassword reports whether a credential of the user matches the password, and whether one
+// differs from it.
+func (n *Node) compareScramPassword(user string, password sasl.Secret) (matches, differs bool) {
+	for _, stored := range n.image().ScramCredentials(user) {
+		m, iterations := sasl.Scram(stored.Mechanism), int(stored.Iterations)
+		same := bytes.Equal(m.Credential(m.Salted(password, stored.Salt, iterations), stored.Salt, iterations).StoredKey, stored.StoredKey)
+		matches, differs = matches || same, differs || !same
+	}
+	return matches, differs
 }
 
 // readFirstUsers returns the users in a file, or none if the path is empty.

@@ -28,8 +28,12 @@ func (u FirstUser) option() sasl.Option {
 	return sasl.Option{Name: "user_" + u.Name, Value: u.Password}
 }
 
-// bitnamiPassword is the default of all passwords in Bitnami's image.
-const bitnamiPassword = "bitnami"
+// BitnamiPassword is the default of all passwords in Bitnami's image, and BitnamiUser is the default
+// name of its user for clients.
+const (
+	BitnamiPassword = "bitnami"
+	BitnamiUser     = "user"
+)
 
 // addBitnamiUsers admits the users of KAFKA_CLIENT_USERS on all listeners with SASL, and gives the
 // nodes their login. The user for Kafka's replication exists only if it has a password of its own,
@@ -51,7 +55,7 @@ func (l *loader) addBitnamiUsers(hasJAASFile bool) {
 		replicator = []FirstUser{{cmp.Or(l.env.variables["KAFKA_INTER_BROKER_USER"], "user"), sasl.Secret(password)}}
 	}
 	if users == nil && replicator == nil && !hasJAASFile && l.hasBitnamiListeners() && slices.ContainsFunc(st.listeners, Listener.SASL) && !l.namesUsers() {
-		users = []FirstUser{{"user", bitnamiPassword}}
+		users = []FirstUser{{BitnamiUser, BitnamiPassword}}
 		l.warn("everybody can log in as user with the default password of Bitnami's image; set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS")
 	}
 	brokers, _ := st.interBrokerListener()
@@ -97,9 +101,9 @@ func (l *loader) bitnamiClients() (users []FirstUser) {
 	}
 	switch {
 	case len(names) == 0 && len(passwords) > 0:
-		names = []string{"user"}
+		names = []string{BitnamiUser}
 	case len(names) == 1 && len(passwords) == 0:
-		passwords = []string{bitnamiPassword}
+		passwords = []string{BitnamiPassword}
 		l.warn("everybody can log in as %s with the default password of Bitnami's image; set KAFKA_CLIENT_PASSWORDS", printable(names[0]))
 	}
 	if len(names) != len(passwords) {
@@ -117,7 +121,7 @@ func (l *loader) bitnamiClients() (users []FirstUser) {
 func (l *loader) bitnamiNodeUser(prefix, defaultName string) FirstUser {
 	u := FirstUser{cmp.Or(l.env.variables[prefix+"_USER"], defaultName), sasl.Secret(l.env.variables[prefix+"_PASSWORD"])}
 	if u.Password == "" {
-		u.Password = bitnamiPassword
+		u.Password = BitnamiPassword
 		l.warn("everybody who reaches the controller listener can log in with the default password of Bitnami's image; set %s_PASSWORD on all nodes", prefix)
 	}
 	return u
