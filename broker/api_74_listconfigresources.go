@@ -38,7 +38,7 @@ func (n *Node) handleListConfigResources(c *call) {
 	}
 	add := func(kind int8, name string) {
 		r := resp.AddResource()
-		r.ResourceType, r.ResourceName = kind, name
+		r.Type, r.Name = kind, name
 	}
 	im := n.image()
 	for _, kind := range []int8{brokerLoggerResource, brokerResource} {

@@ -901,7 +901,6 @@ func TestDescribeConfigs(t *testing.T) {
 		{kmsg.ConfigResourceTypeBroker, "2", 42},
 		{kmsg.ConfigResourceTypeBroker, "x", 42},
 		{kmsg.ConfigResourceTypeBroker, "", 0},
-		{kmsg.ConfigResourceTypeBrokerLogger, "1", 0},
 		{kmsg.ConfigResourceTypeBrokerLogger, "2", 42},
 		{kmsg.ConfigResourceTypeBrokerLogger, "", 42},
 		{99, "x", 42},

@@ -23,8 +23,8 @@ func (n *Node) loggerEntries() []config.Entry {
 	return []config.Entry{{Name: loglevel.Root, Value: loglevel.Name(n.logLevel.Level()), Source: loggerSource}}
 }
 
-// alterLoggers applies the changes of loggers in a request. It returns their results by the index of
-// the resource.
+// alterLoggers applies the changes of loggers in a request. It returns their results by the index
+// of the resource.
 func (n *Node) alterLoggers(c *call, req *wire.IncrementalAlterConfigsRequest) map[int]meta.ResourceResult {
 	times := map[string]int{}
 	for i := range req.Resources {

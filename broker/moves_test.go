@@ -35,7 +35,7 @@ func moveTo(t *testing.T, c *rawClient, dir, topic string, want wire.Code) {
 	wantCode(t, ask[*kmsg.AlterReplicaLogDirsResponse](c, moveRequest(dir, topic, 0)).Topics[0].Partitions[0].ErrorCode, want)
 }
 
-// copiesOf returns the directories that DescribeLogDirs lists for partition 0, such as "a b(future)".
+// copiesOf returns the directories that DescribeLogDirs lists for partition 0: "a b(future)".
 func copiesOf(c *rawClient, topic string) string {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.Version, req.Topics = 4, []kmsg.DescribeLogDirsRequestTopic{{Topic: topic, Partitions: []int32{0}}}

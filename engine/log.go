@@ -54,7 +54,6 @@ type Log struct {
 	damaged    atomic.Bool // durable records are missing or changed
 	used       atomic.Bool // set by each use, and reset by Tick
 	leaving    atomic.Bool // Leave was called
-	moved      atomic.Bool // a Log in another directory has replaced this one
 	// startMoved means that a request has moved LogStart, so whole segments may lie below it.
 	startMoved atomic.Bool
 	// hasOffsetGaps means that compaction may have removed offsets from this log.
@@ -106,6 +105,7 @@ type Log struct {
 		trusted bool
 		jobs    job // jobs that were given to Go and have not ended
 		create  bool
+		moved   bool  // a Log in another directory has replaced this one
 		err     error // error of the last job, returned once by the next call that needs the job
 		waiters []func()
 		o       *opened // nil unless the phase is phaseOpen

@@ -349,7 +349,7 @@ func (m *Move) openTarget(next *Log, unsettled []completedTxn) {
 	}
 }
 
-// handOver gives the new log the state that the owner may have changed while the old one was closed.
+// handOver gives the new log the state that may have changed while the old one was closed.
 func (m *Move) handOver(next *Log) *Log {
 	l := m.from
 	next.config.Store(l.config.Load())
@@ -360,12 +360,11 @@ func (m *Move) handOver(next *Log) *Log {
 	}
 	l.mu.Lock()
 	txns := l.mu.txns
-	l.mu.txns = nil
+	l.mu.txns, l.mu.moved = nil, true
 	l.mu.Unlock()
 	next.mu.Lock()
 	next.mu.txns = txns
 	next.mu.Unlock()
-	l.moved.Store(true)
 	return next
 }
 
@@ -388,7 +387,9 @@ func (m *Move) retireSource() {
 // goneError returns the error of a read in phaseGone. After a move the reader tries again, and its
 // owner then gives it the new log.
 func (l *Log) goneError() error {
-	if l.moved.Load() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.moved {
 		return ErrWait
 	}
 	return ErrClosed

@@ -55,9 +55,9 @@ func (f *Future) Resume(l *Log) (*Move, error) {
 	return BeginMove(l, f.dir)
 }
 
-// Departure is the old folder of a log that has moved. It stays until the cluster has stored the new
-// directory. If that directory is missing at a start, the departure tells where the log is, so that
-// the log does not begin again empty. A log must not move again while it has a departure.
+// Departure is the old folder of a log that has moved. It stays until the cluster has stored the
+// new directory. If that directory is missing at a start, the departure tells where the log is, so
+// that the log does not begin again empty. A log must not move again while it has a departure.
 type Departure struct {
 	PartitionDir
 	To    wire.UUID // ID of the new directory
@@ -115,7 +115,7 @@ func isMoveFolder(name string) bool {
 	return strings.HasSuffix(name, futureFolderSuffix) || strings.HasSuffix(name, movedFolderSuffix)
 }
 
-// moveFolderName returns a name in Kafka's pattern, such as orders-0.<32 hexadecimal digits>-future.
+// moveFolderName returns a name in Kafka's pattern: orders-0.<32 hexadecimal digits>-future.
 func moveFolderName(folder string, directory wire.UUID, suffix string) string {
 	return folder + "." + hex.EncodeToString(directory[:]) + suffix
 }

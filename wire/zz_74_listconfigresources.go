@@ -97,21 +97,21 @@ func (x *ListConfigResourcesResponse) encode(dst []byte, version int16) []byte {
 
 // ListConfigResourcesResponseResource is part of ListConfigResourcesResponse.
 type ListConfigResourcesResponseResource struct {
-	ResourceName string
+	Name string
 	// version 0 lists only client metrics
-	ResourceType int8 // versions 1+; default 16
+	Type int8 // versions 1+; default 16
 }
 
 // Default sets each field to its default. Slices keep their capacity.
 func (x *ListConfigResourcesResponseResource) Default() {
-	x.ResourceName = ""
-	x.ResourceType = 16
+	x.Name = ""
+	x.Type = 16
 }
 
 func (x *ListConfigResourcesResponseResource) encode(dst []byte, version int16) []byte {
-	dst = appendString(dst, x.ResourceName, true)
+	dst = appendString(dst, x.Name, true)
 	if version >= 1 {
-		dst = appendInt8(dst, x.ResourceType)
+		dst = appendInt8(dst, x.Type)
 	}
 	dst = append(dst, 0)
 	return dst

@@ -116,8 +116,8 @@ func (m *Mover) step(x *move, most int64) int64 {
 	return copied
 }
 
-// throttle spreads the copied bytes over time. It keeps bytes and not a time, so that a changed rate
-// also applies to the bytes that are not paid yet.
+// throttle spreads the copied bytes over time. It keeps bytes and not a time, so that a changed
+// rate also applies to the bytes that are not paid yet.
 type throttle struct {
 	debt float64 // bytes that were copied ahead of the rate
 	at   time.Time

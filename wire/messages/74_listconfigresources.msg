@@ -11,5 +11,5 @@ response
   ThrottleTimeMs   int32
   ErrorCode        code
   ConfigResources  []Resource
-    ResourceName   string
-    ResourceType   int8         1+ = 16           # version 0 lists only client metrics
+    Name           string
+    Type           int8         1+ = 16           # version 0 lists only client metrics
