@@ -317,9 +317,7 @@ func (n *Node) open() (err error) {
 			n.offline(d.Path(), err)
 		}
 	}
-	for range 2 { // applies the settings for TLS that were set at run time, which are known now
-		n.renewCertificates()
-	}
+	n.applyStoredTLS()
 	n.mover.Start(n.table)
 	n.server.Accept()
 	n.serving.Store(true)

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
@@ -137,6 +138,45 @@ func (n *Node) changeTLS() {
 			_ = l.change(n.requireCertificates) // it never fails
 		}
 	}
+}
+
+// applyStoredTLS reads the stores that were set at run time. It is called at the start, when the node
+// has its metadata and does not accept clients yet.
+func (n *Node) applyStoredTLS() {
+	for range 2 { // a content counts at the second look
+		n.renewCertificates()
+	}
+	for name, l := range n.listeners {
+		if l.current.Load().tls != nil && name != n.config.ControllerListener().Name {
+			_ = l.change(n.applyStoredTrust) // it never fails
+		}
+	}
+}
+
+// applyStoredTrust applies a truststore of run time alone, if the stores together cannot be used. The
+// truststore of the configuration file, or that of the system, may admit other clients. So the listener
+// trusts no client certificate while the truststore cannot be read.
+func (n *Node) applyStoredTrust(next *listenerSecurity) error {
+	set, t := certs.StoresOf(next.under(n.config).setting), *next.tls
+	t.stores.TrustFile, t.stores.TrustPassword, t.stores.Trusted = set.TrustFile, set.TrustPassword, set.Trusted
+	if t.stores == next.tls.stores {
+		return nil
+	}
+	// The sum stays zero, so renewCertificates takes the stores over as soon as they can be used.
+	t.material = &certs.Material{Identities: t.material.Identities, Trusted: []*x509.Certificate{}}
+	trust := certs.Stores{TrustFile: set.TrustFile, TrustPassword: set.TrustPassword, Trusted: set.Trusted}
+	if read, err := trust.Load(); err != nil {
+		n.log.Error("no client certificate is accepted until the truststore that was set at run time can be read", "listener", next.listener.Name, "err", err)
+	} else {
+		t.material.Trusted = append(t.material.Trusted, read.Trusted...)
+	}
+	t.config = t.config.Clone()
+	t.config.ClientCAs = x509.NewCertPool()
+	for _, c := range t.material.Trusted {
+		t.config.ClientCAs.AddCert(c)
+	}
+	next.tls = &t
+	return nil
 }
 
 // applyTLSValues applies changed values of tlsSettings with the stores that are in use.

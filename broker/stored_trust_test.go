@@ -1,0 +1,40 @@
+package broker
+
+import (
+	"os"
+	"testing"
+)
+
+// The operator has replaced the truststore at run time, and a file is missing at the next start.
+func TestAReplacedTruststoreDoesNotReturnAtAStart(t *testing.T) {
+	for _, missing := range []string{"keystore", "truststore"} {
+		old, fresh, dir := newAuthority(t), newAuthority(t), t.TempDir()
+		oldClient, freshClient := old.client(old.issue("client.pem", "app")), old.client(fresh.issue("client.pem", "app"))
+		files := map[string]string{"keystore": old.issue("other.pem", "node"), "truststore": fresh.file}
+		n := startWithTLS(t, old, dir, "ssl.client.auth=required")
+		changes := []string{"listener.name.ssl.ssl.keystore.location=" + files["keystore"], "listener.name.ssl.ssl.truststore.location=" + files["truststore"]}
+		if refusal := alterBroker(t, n, "1", changes...); refusal != "" {
+			t.Fatal(refusal)
+		}
+		stopNode(t, n)
+		if err := os.Rename(files[missing], files[missing]+".away"); err != nil {
+			t.Fatal(err)
+		}
+		n = startWithTLS(t, old, dir, "ssl.client.auth=required")
+		if _, err := ping(n, oldClient); err == nil {
+			t.Errorf("without the %s a client of the replaced authority is served", missing)
+		}
+		if _, err := ping(n, freshClient); (err == nil) != (missing == "keystore") {
+			t.Errorf("without the %s a client of the new authority gets %v", missing, err)
+		}
+		if err := os.Rename(files[missing]+".away", files[missing]); err != nil {
+			t.Fatal(err)
+		}
+		if refusal := alterBroker(t, n, "1", changes...); refusal != "" {
+			t.Fatal(refusal)
+		}
+		if _, err := ping(n, freshClient); err != nil {
+			t.Errorf("the %s is back: %v", missing, err)
+		}
+	}
+}
