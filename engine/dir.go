@@ -253,6 +253,9 @@ func OpenDir(o DirOptions) (*Dir, error) {
 		return nil, fmt.Errorf("log directory %s: %w", o.Path, err)
 	}
 	d := &Dir{o: o, fs: o.FS, lock: lock}
+	if o.ReserveBytes > 0 {
+		d.fs = renamingFS{o.FS, d}
+	}
 	d.SetProducerExpiry(producerExpiry)
 	if err := d.start(); err != nil {
 		if d.table != nil {

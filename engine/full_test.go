@@ -388,3 +388,27 @@ func TestChangesThatNeedSpaceTakeNothingOffline(t *testing.T) {
 		}
 	}
 }
+
+// The folder has no room for the new name of an old segment, after the compacted one became valid.
+func TestACompactionFinishesItsRenamesOnAFullDisk(t *testing.T) {
+	w := reserveWorld(t, vfs.NewMem(), "boot-1")
+	defer w.close()
+	must(t, w.d.Tick(w.now))
+	l := w.d.Log("t", testID, 0, Config{Compacted: true, MinCleanableRatio: -1})
+	for range 3 {
+		w.mustAppend(l, oneKey(), 1)
+	}
+	must(t, l.Roll())
+	full := true
+	w.mem().SetHook(func(op, name string) error {
+		full = full && !(op == "remove" && strings.Contains(name, reservePrefix))
+		if full && op == "rename" && strings.HasSuffix(name, logSuffix) {
+			return vfs.ErrNoSpace
+		}
+		return nil
+	})
+	_, err := NewCleaner(CleanerOptions{KeyBytes: 1 << 16}).Clean(l, w.now, l.LogEnd())
+	if err != nil || full || w.dump(l) != "2-2/1" {
+		t.Errorf("%q, full: %v, %v", w.dump(l), full, err)
+	}
+}

@@ -97,3 +97,14 @@ func (d *Dir) withReserve(do func() error) error {
 		}
 	}
 }
+
+// renamingFS uses the reserve if a folder needs another block for a new name. A series of renames,
+// such as that of a compaction, cannot stop in the middle without taking the directory offline.
+type renamingFS struct {
+	vfs.FS
+	d *Dir
+}
+
+func (f renamingFS) Rename(oldName, newName string) error {
+	return f.d.withReserve(func() error { return f.FS.Rename(oldName, newName) })
+}
