@@ -40,7 +40,10 @@ func FuzzKeyStore(f *testing.F) {
 		// Only the first key of a text is decrypted, so each encryption needs a text of its own.
 		if filepath.Base(name) == "keys-encrypted.pem" {
 			for _, key := range bytes.Split(b, []byte("# "))[1:] {
-				f.Add(key, "secret")
+				// The default of scrypt needs 16 MiB, so key-scrypt-cheap.pem takes its place.
+				if !bytes.Contains(key, []byte("-scrypt")) {
+					f.Add(key, "secret")
+				}
 			}
 		}
 	}
