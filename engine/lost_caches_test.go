@@ -3,6 +3,7 @@ package engine
 import (
 	"flag"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -123,9 +124,12 @@ func runWithLostCaches(t *testing.T, seed uint64) {
 		case 1:
 			clean()
 		}
+		if life%2 == 1 {
+			check("aborted, from the end", m.checkAbortedOfEachBatch(w, l, slices.Backward(m.batches)))
+		}
 		check("read", m.check(w, l))
 		check("epochs", checkEpochs(w, l, epochs))
-		check("aborted", m.checkAbortedOfEachBatch(w, l))
+		check("aborted", m.checkAbortedOfEachBatch(w, l, slices.All(m.batches)))
 		check("timestamps", checkLargestTimestamps(w, l))
 	}
 	w.close()
@@ -154,8 +158,8 @@ func checkEpochs(w *world, l *Log, before map[int64]int32) error {
 }
 
 // checkAbortedOfEachBatch begins a read of committed records at each transactional batch.
-func (m *keyed) checkAbortedOfEachBatch(w *world, l *Log) error {
-	for _, b := range m.batches {
+func (m *keyed) checkAbortedOfEachBatch(w *world, l *Log, batches iter.Seq2[int, *keyedBatch]) error {
+	for _, b := range batches {
 		if !b.txn || b.control || len(b.records) == 0 {
 			continue
 		}
@@ -269,6 +273,57 @@ func TestAReaderWaitsOnlyForItsTransactions(t *testing.T) {
 	if list := reads(); len(list) > 0 {
 		t.Errorf("after a check and a kill, %v were read again", list)
 	}
+	w.close()
+}
+
+// After an upgrade no log has millrace-aborts. Consumers near the end of a large segment do not wait
+// until all of it is read.
+func TestAReaderAtTheEndChecksOnlyItsOffsets(t *testing.T) {
+	const batches = 64
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	w.mustAppend(l, transactional(7, 0, 0, 1, w.now), 0)
+	w.mustAppend(l, marker(7, 0, false, w.now), 0)
+	for range batches {
+		w.mustAppend(l, batch(1, 256<<10, w.now), 0)
+	}
+	w.mustAppend(l, transactional(8, 0, 0, 1, w.now), 0)
+	w.mustAppend(l, marker(8, 0, false, w.now), 0)
+	end, reads := l.LogEnd(), 0
+	w.close()
+	reopen := func(lost ...string) {
+		for _, name := range lost {
+			must(t, w.fs.Remove("/data/t-0/"+name))
+		}
+		l = w.open().d.Log("t", testID, 0, Config{})
+		must(t, w.eventually(func() error { _, err := l.LatestEpoch(); return err }))
+		w.mem().SetHook(func(op, name string) error {
+			if op == "read" && strings.HasSuffix(name, logSuffix) {
+				reads++
+			}
+			return nil
+		})
+	}
+
+	reopen(AbortSumsName)
+	w.mustAppend(l, transactional(9, 0, 0, 1, w.now), 0)
+	w.mustAppend(l, marker(9, 0, false, w.now), 0)
+	reads = 0
+	w.wantAborted(l, end, end+2, AbortedTxn{9, end})
+	if reads > 0 {
+		t.Errorf("%d reads of the log for records that this process has appended", reads)
+	}
+	w.wantAborted(l, end-2, end, AbortedTxn{8, end - 2})
+	atEnd := reads
+	w.wantAborted(l, 0, 2, AbortedTxn{7, 0})
+	if atEnd == 0 || 2*atEnd > reads {
+		t.Errorf("%d of %d reads were for the last two offsets", atEnd, reads)
+	}
+	w.close()
+
+	reopen(AbortSumsName, offsetName(0, txnIndexSuffix))
+	w.wantAborted(l, end, end+2, AbortedTxn{9, end})
+	w.wantAborted(l, 0, end, AbortedTxn{7, 0}, AbortedTxn{8, end - 2})
 	w.close()
 }
 

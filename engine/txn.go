@@ -79,8 +79,9 @@ func (l *Log) Aborted(dst []AbortedTxn, from, to int64) ([]AbortedTxn, error) {
 	i := max(0, (&view{o.segments}).find(from))
 	for j := i; j < len(o.txns); j++ {
 		t := &o.txns[j]
-		if t.unchecked {
-			if !t.unread && !o.wantChecksLocked(i, j, to) {
+		// Entries whose markers lie below from do not concern this reader.
+		if t.unchecked && (t.unread || from < t.checkTo) {
+			if !t.unread && !o.wantChecksLocked(i, j, from, to) {
 				break
 			}
 			err := l.takeErrLocked()

@@ -16,6 +16,7 @@ import (
 // is complete where this process has appended or replayed the batches, and where it matches its sum
 // in millrace-aborts. All other offsets are checked when they are first needed: each abort marker
 // must have an entry. If one has none, the batches are replayed from the nearest producer snapshot.
+// A reader that begins inside a segment needs only the markers from its first offset on.
 //
 // A check reads without the locks of the log, so appends and rolls continue. It needs no free
 // space: an index that cannot be written stays in memory.
@@ -31,6 +32,7 @@ type txnIndex struct {
 	inMemory  bool // the index was rebuilt, and its file could not be written yet
 	// wantCheck and wantReach are requests of readers to txnsJob.
 	wantCheck, wantReach bool
+	wantFrom             int64 // with wantCheck: the lowest offset that those readers need
 
 	sum     abortSum
 	checkTo int64
@@ -74,10 +76,10 @@ func (t txnIndex) withFile(file *index.Txn, rebuilt bool) txnIndex {
 // reader needs them.
 const checkAhead = 8 << 20
 
-// wantChecksLocked is called for a reader of the offsets below to, which begin in segment i. It
+// wantChecksLocked is called for a reader of a range of offsets that begins in segment i. It
 // requests the work that the unchecked index j needs. It returns false if the reader needs neither
 // this index nor a later one. So a reader of old records does not wait for a check of the whole log.
-func (o *opened) wantChecksLocked(i, j int, to int64) bool {
+func (o *opened) wantChecksLocked(i, j int, from, to int64) bool {
 	end, bytes := j, int64(0)
 	for ; end < len(o.txns) && bytes <= checkAhead; end++ {
 		if t := &o.txns[end]; t.unchecked && (t.mismatch || t.sum.to == t.sum.from) {
@@ -99,7 +101,11 @@ func (o *opened) wantChecksLocked(i, j int, to int64) bool {
 		}
 	}
 	for k := j; k < end; k++ {
-		o.txns[k].wantCheck = o.txns[k].unchecked
+		t := &o.txns[k]
+		if !t.wantCheck || from < t.wantFrom {
+			t.wantFrom = from
+		}
+		t.wantCheck = t.unchecked
 	}
 	return true
 }
@@ -191,6 +197,9 @@ func (l *Log) nextCheck(o *opened, offset int64, all bool) *txnCheck {
 	}
 	for i := (&view{o.segments}).find(offset-1) + 1; i < len(o.txns); i++ {
 		t := o.txns[i]
+		if all {
+			t.wantFrom = 0
+		}
 		if t.wantCheck = t.unchecked && (all || t.wantCheck); t.wantCheck || t.wantReach {
 			return &txnCheck{l: l, o: o, segments: o.segments, at: i, t: t}
 		}
@@ -203,8 +212,13 @@ func (c *txnCheck) run() (err error) {
 	l, o := c.l, c.o
 	entries := c.t.entries()
 	entries = entries[:searchAborted(entries, c.t.checkTo)]
-	right := entries
-	if c.t.wantCheck {
+	right, onlyEnd := entries, false
+	if c.t.wantCheck && !c.t.mismatch && c.t.wantFrom > c.t.sum.to {
+		var found comparison
+		found, err = c.compare(entries, c.t.wantFrom)
+		onlyEnd = !found.wrong && !found.missing && !c.damaged
+	}
+	if err == nil && c.t.wantCheck && !onlyEnd {
 		right, err = c.complete(entries)
 	}
 	if err == nil && c.t.wantReach && c.t.reach == 0 {
@@ -242,7 +256,9 @@ func (c *txnCheck) run() (err error) {
 	}
 	l.mu.Lock()
 	t := &o.txns[i]
-	if c.t.wantCheck {
+	if onlyEnd {
+		t.checkTo, t.wantCheck = min(t.checkTo, c.t.wantFrom), false // other readers ask again
+	} else if c.t.wantCheck {
 		t.unchecked, t.wantCheck, o.sums.changed = false, false, true
 	}
 	t.reach = max(t.reach, c.t.reach)
@@ -263,36 +279,49 @@ func searchAborted(entries []index.Aborted, offset int64) int {
 	return i
 }
 
+// comparison tells how the entries of an index agree with the batches.
+type comparison struct {
+	wrong         bool // an entry names another producer than its marker
+	missing       bool // an abort marker has no entry
+	transactional bool // there is a transactional batch or a marker
+}
+
+// compare looks for the entry of each abort marker from an offset up to checkTo.
+func (c *txnCheck) compare(entries []index.Aborted, from int64) (found comparison, err error) {
+	err = c.scan(c.segments[c.at:c.at+1], from, c.t.checkTo, func(b record.Batch) bool {
+		found.transactional = true
+		if !b.Control() {
+			return true
+		}
+		if m, err := record.ParseControl(b); err == nil && !m.Commit {
+			i := searchAborted(entries, b.LastOffset())
+			listed := i < len(entries) && entries[i].LastOffset == b.LastOffset()
+			// The marker of a transaction without records has no entry. A replay tells the two apart.
+			found.missing, found.wrong = found.missing || !listed, listed && entries[i].ProducerID != b.ProducerID()
+		}
+		return !found.wrong
+	})
+	return found, err
+}
+
 // complete returns the right entries below checkTo. It keeps the given ones unless they are known
 // to be wrong, because they may know records that are deleted or damaged by now.
 func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
-	wrong, missing, transactional := c.t.mismatch, false, false
-	if !wrong {
-		err := c.scan(c.segments[c.at:c.at+1], c.t.sum.to, c.t.checkTo, func(b record.Batch) bool {
-			transactional = true
-			if !b.Control() {
-				return true
-			}
-			if m, err := record.ParseControl(b); err == nil && !m.Commit {
-				i := searchAborted(entries, b.LastOffset())
-				found := i < len(entries) && entries[i].LastOffset == b.LastOffset()
-				// The marker of a transaction without records has no entry. A replay tells the two apart.
-				missing, wrong = missing || !found, found && entries[i].ProducerID != b.ProducerID()
-			}
-			return !wrong
-		})
-		if err != nil {
+	found := comparison{wrong: c.t.mismatch}
+	if !found.wrong {
+		var err error
+		if found, err = c.compare(entries, c.t.sum.to); err != nil {
 			return nil, err
 		}
-		if next := c.at + 1; !transactional && !c.damaged && c.t.sum.to == c.t.sum.from && next < len(c.segments) && c.t.checkTo == c.segments[next].Base() {
+		if next := c.at + 1; !found.transactional && !c.damaged && c.t.sum.to == c.t.sum.from && next < len(c.segments) && c.t.checkTo == c.segments[next].Base() {
 			c.t.reach = c.t.checkTo
 		}
 	}
-	if !wrong && !missing {
+	if !found.wrong && !found.missing {
 		return entries, nil
 	}
 	replayed, err := c.replay(c.t.checkTo)
-	if err != nil || wrong && !c.damaged {
+	if err != nil || found.wrong && !c.damaged {
 		return replayed, err
 	}
 	both := slices.Concat(entries, replayed)
