@@ -204,7 +204,30 @@ func (m *Member) registerAlone() error {
 	if err := <-result; err != nil {
 		return err
 	}
+	if len(b.Directories) > 0 {
+		m.logAbsentReplicas(m.image())
+	}
 	return m.each((*engine.Dir).MarkLossReported)
+}
+
+// logAbsentReplicas tells the operator of a single node which partitions were in a log directory
+// that is missing or was replaced.
+func (m *Member) logAbsentReplicas(im *meta.Image) {
+	count, example := 0, ""
+	im.EachTopic(func(t *meta.Topic) bool {
+		for i := range t.Partitions {
+			if p := m.table.Lookup(t.Name, int32(i)); p != nil && p.Log().Absent() {
+				if count++; count == 1 {
+					example = fmt.Sprintf("%s-%d", t.Name, i)
+				}
+			}
+		}
+		return true
+	})
+	if count > 0 {
+		m.o.Log.Error("partitions are offline, because their log directory is missing or was replaced", "partitions", count, "example", example,
+			"remedy", "mount the disk and restart; if it is lost, delete the topics or accept the loss with an unclean election")
+	}
 }
 
 // self returns the registration of this broker, with the ID of this start.

@@ -57,8 +57,10 @@ type Mover struct {
 		preferred  map[name]*engine.Dir // for replicas that do not exist yet
 		placed     map[name]placement   // replicas that were created in their preferred directory
 		departures map[name][]*engine.Departure
-		changed    bool // the image or the departures have changed since the last comparison
-		reporting  bool // a call of Options.Report is not done
+		// stranded holds the folders of moves that cannot continue, because their replica is offline.
+		stranded  []*engine.Future
+		changed   bool // the image or the departures have changed since the last comparison
+		reporting bool // a call of Options.Report is not done
 	}
 }
 
@@ -239,6 +241,11 @@ func (m *Mover) resume() {
 			err = f.Discard()
 		case p.Log().Failed():
 			// The folder stays: the move may be committed in a directory that this start has not found.
+			m.o.Log.Warn("the move of an offline partition does not continue; its copy is kept and may be incomplete",
+				"topic", f.Topic, "partition", f.Partition, "to", f.Dir().Path())
+			m.mu.Lock()
+			m.mu.stranded = append(m.mu.stranded, f)
+			m.mu.Unlock()
 		default:
 			var begun *engine.Move
 			if begun, err = f.Resume(p.Log()); begun != nil {
@@ -250,4 +257,28 @@ func (m *Mover) resume() {
 		}
 	}
 	m.futures = nil
+}
+
+// discardStranded deletes the copies of offline replicas that this node does not have any more.
+func (m *Mover) discardStranded() {
+	var gone []*engine.Future
+	m.mu.Lock()
+	m.mu.stranded = slices.DeleteFunc(m.mu.stranded, func(f *engine.Future) bool {
+		if id, _, ok := m.assignedLocked(name{f.Topic, f.Partition}); ok && f.Of(f.Topic, id, f.Partition) {
+			return false
+		}
+		gone = append(gone, f)
+		return true
+	})
+	m.mu.Unlock()
+	for _, f := range gone {
+		m.changing.Lock()
+		// A move of a new replica may use the same folder.
+		if p := m.table.Lookup(f.Topic, f.Partition); p == nil || m.moveOf(p) == nil {
+			if err := f.Discard(); err != nil && !errors.Is(err, engine.ErrOffline) {
+				m.o.Log.Warn("the copy of a partition cannot be deleted", "topic", f.Topic, "partition", f.Partition, "dir", f.Dir().Path(), "err", err)
+			}
+		}
+		m.changing.Unlock()
+	}
 }

@@ -65,7 +65,7 @@ func (m *Mover) Apply(im *meta.Image) {
 		p.applied = true
 		m.mu.placed[key] = p
 	}
-	if len(m.mu.departures)+len(m.mu.placed) > 0 {
+	if len(m.mu.departures)+len(m.mu.placed)+len(m.mu.stranded) > 0 {
 		m.mu.changed = true
 		m.signal()
 	}

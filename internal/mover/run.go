@@ -29,6 +29,7 @@ func (m *Mover) run() {
 		}
 		if m.takeChanged() || late {
 			m.reconcile()
+			m.discardStranded()
 		}
 		x, idle := m.next()
 		if x != nil {
