@@ -120,6 +120,8 @@ type (
 		To    []int32 `json:"to"`
 		Done  bool    `json:"done"`
 		Error string  `json:"error,omitempty"`
+
+		endedAt time.Time // when the controller first reported that the move is over
 	}
 	moveDocument struct {
 		Schema     string    `json:"schema"`
@@ -139,11 +141,6 @@ func replicasFor(to []int32, count, i int) []int32 {
 
 // move starts the reassignment and waits for it.
 func (f *moveFlags) move(ctx context.Context, cl *cluster, topics chosen, to []int32) error {
-	for _, id := range to {
-		if err := cl.brokerThere(ctx, resource{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))}); err != nil {
-			return err
-		}
-	}
 	all, err := cl.chosenPartitions(ctx, topics)
 	if err != nil {
 		return err
@@ -160,6 +157,11 @@ func (f *moveFlags) move(ctx context.Context, cl *cluster, topics chosen, to []i
 			request.Assign(row.Topic, row.Partition, row.To)
 		}
 		d.Partitions = append(d.Partitions, row)
+	}
+	for _, id := range to {
+		if err := d.checkTarget(ctx, cl, id); err != nil {
+			return err
+		}
 	}
 	if f.dryRun || len(request) == 0 {
 		return d.finish(f.output, f.dryRun)
@@ -181,6 +183,22 @@ func (f *moveFlags) move(ctx context.Context, cl *cluster, topics chosen, to []i
 		}
 	}
 	return d.finish(f.output, false)
+}
+
+// checkTarget returns an error if a broker does not exist, or is down and would get a new replica. A
+// broker that is down may keep the replicas that it has.
+func (d *moveDocument) checkTarget(ctx context.Context, cl *cluster, id int32) error {
+	err := cl.brokerThere(ctx, resource{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))})
+	if away := (*failure)(nil); !errors.As(err, &away) || away.code != "broker_away" {
+		return err
+	}
+	for _, row := range d.Partitions {
+		if slices.Contains(row.To, id) && !slices.Contains(row.From, id) {
+			return &failure{exitFailed, "broker_away", fmt.Sprintf("broker %d does not run, so it cannot get a replica of %s", id, row.partitionName),
+				"start the broker, or leave it out of --to"}
+		}
+	}
+	return nil
 }
 
 // finish prints the moves, and returns an error if one of them failed.
@@ -254,11 +272,14 @@ func (d *moveDocument) await(ctx context.Context, cl *cluster, limit time.Durati
 		if len(over) == 0 {
 			continue
 		}
-		pause = 10 * time.Millisecond
+		before := len(waiting)
 		if waiting, err = cl.collectFinished(ctx, waiting, over); err != nil {
 			return err
 		}
-		tell("%d of %s moved after %.1f s", total-len(waiting), counted(total, "partition"), time.Since(begin).Seconds())
+		if len(waiting) < before {
+			pause = 10 * time.Millisecond
+			tell("%d of %s moved after %.1f s", total-len(waiting), counted(total, "partition"), time.Since(begin).Seconds())
+		}
 	}
 	return nil
 }
@@ -282,18 +303,34 @@ func (cl *cluster) collectFinished(ctx context.Context, waiting []*moveRow, over
 		now[states[i].partitionName] = states[i].replicas
 	}
 	for _, row := range waiting {
-		switch {
-		case !over[row.partitionName]:
+		if !over[row.partitionName] || !row.settle(now[row.partitionName], time.Now()) {
 			rest = append(rest, row)
-		case slices.Equal(now[row.partitionName], row.To):
-			row.Done = true
-		case slices.Equal(now[row.partitionName], row.From):
-			row.Error = "another client cancelled the move"
-		default:
-			row.Error = "another client has moved it to " + idsOrDash(now[row.partitionName])
 		}
 	}
 	return rest, nil
+}
+
+// metadataLag is the time for which a broker may still report the replicas from before the end of
+// a move. The controller reports the end, and any broker reports the replicas.
+const metadataLag = 2 * time.Second
+
+// settle records the result of a move that is over. It returns false if the replicas are not the
+// target and may be outdated.
+func (row *moveRow) settle(replicas []int32, now time.Time) bool {
+	if row.endedAt.IsZero() {
+		row.endedAt = now
+	}
+	switch {
+	case slices.Equal(replicas, row.To):
+		row.Done = true
+	case now.Sub(row.endedAt) < metadataLag:
+		return false
+	case slices.Equal(replicas, row.From):
+		row.Error = "another client cancelled the move"
+	default:
+		row.Error = "another client has moved it to " + idsOrDash(replicas)
+	}
+	return true
 }
 
 func stillMoving(exit int, code string, waiting []*moveRow) error {

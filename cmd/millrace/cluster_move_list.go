@@ -187,7 +187,7 @@ func (f *moveFlags) electPreferred(ctx context.Context, cl *cluster, topics chos
 // electionRefusal returns the reason why a preferred replica was not elected.
 func electionRefusal(r kadm.ElectLeadersResult) string {
 	if errors.Is(r.Err, kerr.PreferredLeaderNotAvailable) {
-		return "PREFERRED_LEADER_NOT_AVAILABLE: the broker of the preferred replica is down, or the replica is not in sync"
+		return "PREFERRED_LEADER_NOT_AVAILABLE: the broker of the preferred replica is down, its disk is full, or the replica is not in sync"
 	}
 	return kafkaError(r.Err, r.ErrMessage)
 }

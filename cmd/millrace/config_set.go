@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/config"
 )
 
 // alteration is one change of a setting.
@@ -228,8 +230,9 @@ func (cl *cluster) alter(ctx context.Context, r resource, changes []alteration, 
 	}
 	for _, a := range changes {
 		c := settingChange{Name: a.name}
-		// Brokers list the setting of a single listener only while it is set.
-		if _, err := findSetting(r, known, a.name); err != nil && !strings.HasPrefix(a.name, "listener.name.") {
+		// Brokers list a throttle, or the setting of a single listener, only while it is set.
+		unlisted := strings.HasPrefix(a.name, "listener.name.") || config.IsThrottle(a.name)
+		if _, err := findSetting(r, known, a.name); err != nil && !unlisted {
 			tell("note: %s has no known setting %q; %s", r, a.name, explain(err).hint)
 		}
 		if s, err := findSetting(r, before, a.name); err == nil {

@@ -201,7 +201,7 @@ func (cl *cluster) partitionChecks(ctx context.Context, brokers int) []check {
 	h := partitionHealth(all, nil)
 	var checks []check
 	if n := len(h.Offline); n > 0 {
-		checks = append(checks, check{"offline partitions", broken, fmt.Sprintf("%s: %s", counted(n, "partition"), named(h.Offline)), "start the brokers of these partitions; millrace cluster partitions --offline lists them"})
+		checks = append(checks, check{"offline partitions", broken, fmt.Sprintf("%s: %s", counted(n, "partition"), named(h.Offline)), "start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run, no replica is known to be complete, and only an unclean election helps"})
 	} else {
 		checks = append(checks, check{"offline partitions", healthy, "none of " + thousands(int64(len(all))), ""})
 	}

@@ -69,6 +69,7 @@ func newGroupList() *cobra.Command {
 		if missing != nil && !partial(missing) {
 			return missing
 		}
+		cl.noteOfflineGroups(c.Context())
 		document := groupList{"millrace.group.list/v1", []groupRow{}}
 		for _, g := range groups {
 			if among(*states, g.State) && among(*types, g.Type) {

@@ -162,6 +162,7 @@ func (cl *cluster) describeGroups(ctx context.Context, names ...string) (groups 
 		known[g.Name] = g
 	}
 	if len(names) == 0 {
+		cl.noteOfflineGroups(ctx)
 		for _, g := range listed {
 			if g.keepsOffsets() {
 				names = append(names, g.Name)
@@ -176,6 +177,8 @@ func (cl *cluster) describeGroups(ctx context.Context, names ...string) (groups 
 			return nil, nil, missing // the group may be on that broker
 		case !ok && cl.hidesGroup(ctx, name):
 			return nil, nil, fmt.Errorf("group %q: %w", name, kerr.GroupAuthorizationFailed)
+		case !ok && cl.lacksCoordinator(ctx, name):
+			return nil, nil, fmt.Errorf("group %q: %w", name, kerr.CoordinatorNotAvailable)
 		case !ok:
 			return nil, nil, noSuchGroup(name, slices.Collect(maps.Keys(known)))
 		case !g.keepsOffsets():

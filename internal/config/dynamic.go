@@ -41,6 +41,9 @@ var quotas = []Setting{
 	{Name: moveRate, Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide, Doc: "Most bytes a second that this broker copies between its log directories."},
 }
 
+// IsThrottle reports whether a name is one of the rates that a broker accepts only at run time.
+func IsThrottle(name string) bool { return lookup(quotas, name) != nil }
+
 const moveRate = "replica.alter.log.dirs.io.max.bytes.per.second"
 
 // MoveRate returns the most bytes a second that the broker may copy between its log directories.
