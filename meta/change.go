@@ -49,7 +49,9 @@ type change struct {
 	// lost is a replica that may lack records that it has acknowledged, or NoLeader.
 	lost int32
 	// wiped is true if the lost replica has no records at all, because its directory is new.
-	wiped     bool
+	wiped bool
+	// restored is true if the lost replica is a copy from before the last start of its broker.
+	restored  bool
 	recovered bool
 }
 
@@ -151,7 +153,8 @@ func (c *change) eligible() []int32 {
 }
 
 // lastKnown returns the last leader while the partition has none, as Kafka does. A replica that has
-// lost its directory is left out.
+// lost its directory is left out. So is an older copy, unless it is the only replica: an unclean
+// election of it would remove the newer records of the others.
 func (c *change) lastKnown(leader int32) []int32 {
 	last := c.was.LastKnownELR
 	switch {
@@ -160,7 +163,8 @@ func (c *change) lastKnown(leader int32) []int32 {
 	case c.was.Leader != NoLeader:
 		last = []int32{c.was.Leader}
 	}
-	return pick(last, func(id int32) bool { return slices.Contains(c.replicas, id) && !(c.wiped && id == c.lost) })
+	outdated := c.wiped || c.restored && len(c.replicas) > 1
+	return pick(last, func(id int32) bool { return slices.Contains(c.replicas, id) && !(outdated && id == c.lost) })
 }
 
 // dirs returns the directories of the replicas, or nil if they do not change. New and wiped

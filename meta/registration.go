@@ -151,7 +151,7 @@ func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Re
 			c.election = online
 		}
 		c.directory = directory
-		c.wiped = someGone
+		c.wiped, c.restored = someGone, was != nil && !same
 		if len(c.was.Dirs) > 0 {
 			if dir := c.was.Dirs[slices.Index(c.was.Replicas, b.ID)]; !dir.IsZero() {
 				c.wiped = gone(dir) && !r.Missing

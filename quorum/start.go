@@ -157,7 +157,8 @@ func (v *voter) startRaft(committed uint64) error {
 	case only && (d.ballot.known || v.image.ClusterID() != "" && v.image.BrokerCount() <= 1):
 		b.term, b.vote = lastTerm, v.id
 	default:
-		return fmt.Errorf("the log has term %d, but %s ends at term %d: this voter has lost its latest votes", lastTerm, ballotName, b.term)
+		return fmt.Errorf("the log has term %d, but %s ends at term %d: this voter has lost its latest votes. "+
+			"Restore %s from a backup, or start with an empty directory in its place; records that only this directory had are then lost", lastTerm, ballotName, b.term, v.o.Path)
 	}
 	v.term = b.term
 	d.hard = &raftpb.HardState{Term: new(b.term), Vote: new(b.vote), Commit: new(committed)}
