@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -56,12 +55,13 @@ type ballot struct {
 	term, vote, commit uint64
 	// voters is ordered by id, except for the last one if the owner joined later.
 	voters []voterID
-	// origin is the identity of the file to which the ballot was written, or 0, or copyMark.
+	// origin is the identity of the file to which the ballot was written, or 0. See copyMark.
 	origin uint64
 }
 
-// copyMark is the origin of a ballot in a directory that is known to be a copy.
-const copyMark = math.MaxUint64
+// copyMark is set in the origin of a ballot whose directory is known to be a copy. The other bits
+// then hold ballotFile.ownEnd.
+const copyMark = 1 << 63
 
 type voterID struct {
 	id        int32
@@ -104,6 +104,9 @@ type ballotFile struct {
 
 	identify func(vfs.File) uint64 // see fileIdentity; nil: files have no identity
 	copied   bool                  // the directory is a copy, and each save keeps that mark
+	// ownEnd is the offset from which the log may have records about later runs of the original. It
+	// is stored with the mark of a copy, so that it outlasts a start that ends early.
+	ownEnd int64
 	// renew makes the next save replace the file. An earlier copy then differs from the file, also if
 	// it is restored by overwriting the file.
 	renew bool
@@ -140,7 +143,7 @@ func (f *ballotFile) open() error {
 	}
 	f.file = file
 	origin, identity := f.ballot.origin, f.originIn(file)
-	f.copied = origin == copyMark || origin != 0 && identity != 0 && origin != identity
+	f.copied = origin&copyMark != 0 || origin != 0 && identity != 0 && origin != identity
 	return nil
 }
 
@@ -148,11 +151,11 @@ func (f *ballotFile) open() error {
 func (f *ballotFile) originIn(file vfs.File) uint64 {
 	switch {
 	case f.copied:
-		return copyMark
+		return copyMark | uint64(f.ownEnd)
 	case f.identify == nil:
 		return 0
 	}
-	return f.identify(file)
+	return f.identify(file) &^ copyMark
 }
 
 // save writes a ballot durably. The first call creates the file.

@@ -268,11 +268,7 @@ func (q *Quorum) Died(node int32) {
 // begins with an image that contains them, before it reaches another node. done runs on the
 // quorum's goroutine. It does not run if the quorum is closed. Any goroutine may call Remember.
 func (q *Quorum) Remember(done func(err error)) {
-	q.call(func(v *voter) {
-		v.remembered = true
-		v.removeCopyMark()
-		done(v.noteCommit())
-	})
+	q.call(func(v *voter) { done(v.remember()) })
 }
 
 // Resign hands the leadership to the voter with the longest log, if this node leads. done runs on

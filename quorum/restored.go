@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -51,6 +52,24 @@ func (v *voter) lastEntry() entryID {
 		panic(&storageError{err})
 	}
 	return entryID{term, v.disk.known}
+}
+
+// startAsCopy notes which part of the log is from the runs of this directory. In a copy it then stores
+// the mark, before any entry of the leader arrives, and begins the recovery.
+func (v *voter) startAsCopy() error {
+	b := &v.disk.ballot
+	b.ownEnd = v.image.Index() + 1
+	if v.sole {
+		b.ownEnd = math.MaxInt64 // no other node adds entries
+	} else if origin := b.ballot.origin; origin&copyMark != 0 {
+		b.ownEnd = min(b.ownEnd, int64(origin&^copyMark))
+	}
+	v.status.ownEnd = b.ownEnd
+	if !b.copied || v.sole {
+		return nil
+	}
+	v.beginRecovery(ballotName + " is not the file that this node has written")
+	return b.save(b.ballot)
 }
 
 // beginRecovery starts a recovery. The ballot keeps a mark, so that a restart repeats it.
@@ -150,6 +169,16 @@ func (v *voter) leaveTerm(term uint64) {
 	v.resetElectionTimer()
 }
 
+// remember implements Quorum.Remember.
+func (v *voter) remember() error {
+	v.remembered = true
+	v.disk.ballot.ownEnd = v.image.Index() + 1
+	if v.removeCopyMark(); v.disk.ballot.copied {
+		return v.saveCommit()
+	}
+	return v.noteCommit()
+}
+
 // removeCopyMark removes the mark from the ballot after the recovery and after Quorum.Remember. So a
 // start that ends before the broker has registered leaves the mark for the next one.
 func (v *voter) removeCopyMark() {
@@ -228,6 +257,11 @@ func (v *voter) contradictsApplied(m *raftpb.Message) bool {
 // log. The records of its partitions may then be older than the cluster thinks. Any goroutine may
 // call it.
 func (q *Quorum) Restored() bool { return q.voter.status.restored.Load() }
+
+// OwnsEpoch reports whether a broker epoch in the first image may belong to a run of this directory.
+// A copy may have fetched a later registration of its original, in a start that ended before Remember.
+// The copy lacks the records of that run.
+func (q *Quorum) OwnsEpoch(epoch int64) bool { return epoch < q.voter.status.ownEnd }
 
 // Awaited returns the voters without whose answers this node does not vote, because it is Restored.
 // Any goroutine may call it.

@@ -68,6 +68,40 @@ func TestARestoredVoterCatchesUp(t *testing.T) {
 	}
 }
 
+// A copy catches up and stops before its broker has registered. The next start must not take the
+// fetched registrations for its own.
+func TestACopyOwnsNoEpochThatItHasFetched(t *testing.T) {
+	for _, decisions := range []int{3, 200} { // with 200 it needs a snapshot
+		s := calm(t, 3)
+		_, n, _ := s.roles()
+		backup := n.backup()
+		for range decisions {
+			s.decided()
+		}
+		fetched := s.leader().v.image.Index()
+		n.halt()
+		n.restore(backup, true)
+		n.start()
+		s.recovered(n)
+		for _, step := range []struct {
+			store func(*voter) error
+			owns  bool
+		}{{(*voter).noteCommit, false}, {(*voter).remember, true}} {
+			if err := step.store(n.v); err != nil {
+				t.Fatal(err)
+			}
+			n.halt()
+			n.start()
+			if n.v.image.Index() < fetched {
+				t.Fatal("the start does not have the fetched records")
+			}
+			if owns := (&Quorum{voter: n.v}).OwnsEpoch(fetched); owns != step.owns {
+				t.Errorf("%d decisions: OwnsEpoch is %t, want %t", decisions, owns, step.owns)
+			}
+		}
+	}
+}
+
 // Only the stopped leader has the last decision. The restored voter had acknowledged it, and must
 // not elect the third voter, also after its own restart.
 func TestARestoredVoterElectsNoLeaderThatLacksCommittedEntries(t *testing.T) {

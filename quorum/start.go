@@ -64,10 +64,7 @@ func (v *voter) start() error {
 	if err := v.startRaft(committed); err != nil {
 		return err
 	}
-	if d.ballot.copied && !v.sole {
-		v.beginRecovery(ballotName + " is not the file that this node has written")
-	}
-	return nil
+	return v.startAsCopy()
 }
 
 // identify finds the founders and the Raft id of this voter. An empty directory first has to find

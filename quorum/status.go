@@ -27,6 +27,7 @@ type status struct {
 	image         atomic.Pointer[meta.Image]
 	restored      atomic.Bool             // see Quorum.Restored
 	awaited       atomic.Pointer[[]int32] // see Quorum.Awaited
+	ownEnd        int64                   // see Quorum.OwnsEpoch; it is set once, by the start
 }
 
 func (s *status) set(v *voter) {

@@ -23,7 +23,7 @@ func (m *Member) Join() error {
 	if m.alone {
 		return m.registerAlone()
 	}
-	if b := m.image().Broker(m.id); b != nil {
+	if b := m.image().Broker(m.id); b != nil && m.quorum.OwnsEpoch(b.Epoch) {
 		m.previousEpoch = b.Epoch
 	}
 	if err := m.checkNotRunning(); err != nil {
