@@ -78,6 +78,10 @@ type Options struct {
 	// HasPartitions reports whether the node has partitions on its disks. Without a metadata log it
 	// has then lost one, and may have voted before. nil: it has none.
 	HasPartitions func() bool
+	// OthersVote reports whether a running node knows another voter of that cluster than this one. Open
+	// calls it if this node is the only voter in its own log, which may be a backup from before the
+	// others joined. nil: no node does.
+	OthersVote func(cluster string) bool
 	// TrustCopy states that the directory has the last state of this node, even if it is a copy. The
 	// node then votes without the answers of all other voters.
 	TrustCopy bool

@@ -65,11 +65,24 @@ func (v *voter) startAsCopy() error {
 		b.ownEnd = min(b.ownEnd, int64(origin&^copyMark))
 	}
 	v.status.ownEnd = b.ownEnd
-	if !b.copied || v.sole {
+	switch {
+	case v.sole:
+		return nil
+	case b.copied:
+		v.beginRecovery(ballotName + " is not the file that this node has written")
+	case v.missedVoters():
+		v.beginRecovery("another node knows voters that this log lacks")
+	default:
 		return nil
 	}
-	v.beginRecovery(ballotName + " is not the file that this node has written")
 	return b.save(b.ballot)
+}
+
+// missedVoters reports whether this voter is the only one in its log, although others vote by now. It
+// would elect itself at once, in a term that it may have used before, and write a second history.
+func (v *voter) missedVoters() bool {
+	cluster := v.image.ClusterID()
+	return len(v.voterIDs()) == 1 && v.votes() && cluster != "" && v.o.OthersVote != nil && v.o.OthersVote(cluster)
 }
 
 // beginRecovery starts a recovery. The ballot keeps a mark, so that a restart repeats it.

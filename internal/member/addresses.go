@@ -206,6 +206,26 @@ func (m *Member) checkNotRunning() error {
 	return nil
 }
 
+// othersVote asks the configured nodes whether the cluster has other voters than this node. It is
+// quorum.Options.OthersVote. A configuration with a single address names no other voter.
+func (m *Member) othersVote(cluster string) bool {
+	if len(m.search.named) < 2 {
+		return false
+	}
+	var found atomic.Bool
+	var all sync.WaitGroup
+	for _, address := range m.search.named {
+		all.Go(func() {
+			who := m.probe(address)
+			if who != nil && who.ClusterID == cluster && slices.ContainsFunc(who.Nodes, func(n meta.Node) bool { return n.Votes && n.ID != m.id }) {
+				found.Store(true)
+			}
+		})
+	}
+	all.Wait()
+	return found.Load()
+}
+
 // mayHaveMoved reports whether the settings contradict the recorded address of this node.
 func (m *Member) mayHaveMoved(self *meta.Node) bool {
 	if slices.Contains(m.search.named, addressOf(self).Address()) {

@@ -206,7 +206,7 @@ func (m *Member) Open(table *replica.Table) (q *quorum.Quorum, err error) {
 			return nil, err
 		}
 		o.Transport, o.TrustCopy = transport{m}, m.o.Config.Bool(trustCopy)
-		o.Found, o.HasPartitions = m.search.found, m.holdsPartitions
+		o.Found, o.HasPartitions, o.OthersVote = m.search.found, m.holdsPartitions, m.othersVote
 	}
 	m.quorum, err = quorum.Open(o)
 	return m.quorum, err
