@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -177,9 +178,35 @@ func (v *verifier) finishCursors() {
 		if !v.txns.failed {
 			v.reportSmall(name, BadTxnIndex, err)
 		}
-		v.replace(name, v.txns.mended(v))
+		v.txnIndexes[v.base] = v.txns.mended(v)
 	}
 }
+
+// indexRestored adds the entry of a restored marker to the transaction index of a segment whose
+// batches have been read. The entry may come from the index of a segment that is lost.
+func (v *verifier) indexRestored(base int64, a index.Aborted) {
+	list, mended := v.txnIndexes[base]
+	if !mended {
+		// An unreadable index is mended already, and a missing one is empty.
+		list, _ = openTxns(v.fs, segment.Path(v.out.Folder.Path, base, ".txnindex"))
+	}
+	if at, found := slices.BinarySearchFunc(list, a, byLastOffset); !found {
+		v.txnIndexes[base] = slices.Insert(list, at, a)
+	}
+}
+
+// replaceTxnIndexes hands the mended transaction indexes to the repair.
+func (v *verifier) replaceTxnIndexes() {
+	for _, base := range slices.Sorted(maps.Keys(v.txnIndexes)) {
+		var content []byte
+		for _, a := range v.txnIndexes[base] {
+			content = a.Append(content)
+		}
+		v.replace(filepath.Base(segment.Path("", base, ".txnindex")), content)
+	}
+}
+
+func byLastOffset(a, b index.Aborted) int { return cmp.Compare(a.LastOffset, b.LastOffset) }
 
 // offsetCursor compares an offset index with the batches. An entry has the position of a batch and
 // the last offset of that batch, or of a later one: followers of older Kafka releases wrote one
@@ -295,7 +322,7 @@ func (c *txnCursor) see(v *verifier, a index.Aborted) {
 	}
 	if v.lacksHistory() {
 		// The index may know more than the remaining batches, but not less.
-		_, found := slices.BinarySearchFunc(c.list, a, func(x, y index.Aborted) int { return cmp.Compare(x.LastOffset, y.LastOffset) })
+		_, found := slices.BinarySearchFunc(c.list, a, byLastOffset)
 		if !found {
 			c.lacks(v, a)
 		}
@@ -332,7 +359,7 @@ func (c *txnCursor) end(v *verifier) error {
 
 // mended returns the correct index. It has the aborted transactions in the segment, and those that
 // began before the start of the log.
-func (c *txnCursor) mended(v *verifier) (content []byte) {
+func (c *txnCursor) mended(v *verifier) []index.Aborted {
 	list := slices.Clone(v.aborted)
 	for _, a := range c.list {
 		if a.FirstOffset < v.out.Folder.Bases[0] && a.LastOffset >= v.base && a.LastOffset < v.next &&
@@ -340,9 +367,6 @@ func (c *txnCursor) mended(v *verifier) (content []byte) {
 			list = append(list, a)
 		}
 	}
-	slices.SortFunc(list, func(a, b index.Aborted) int { return cmp.Compare(a.LastOffset, b.LastOffset) })
-	for _, a := range list {
-		content = a.Append(content)
-	}
-	return content
+	slices.SortFunc(list, byLastOffset)
+	return list
 }

@@ -100,7 +100,8 @@ func (c *Checked) Lost() (list []Span) {
 // bytes that it has read since the last call. An error means that Verify could not read the files.
 // Damage is not an error.
 func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int64)) (*Checked, error) {
-	v := &verifier{ctx: ctx, fs: fsys, read: read, out: &Checked{Folder: *f, Counts: map[Class]int{}}, pending: -1, epoch: -1, wrongEnds: map[int64]bool{}}
+	v := &verifier{ctx: ctx, fs: fsys, read: read, out: &Checked{Folder: *f, Counts: map[Class]int{}}, pending: -1, epoch: -1, wrongEnds: map[int64]bool{},
+		txnIndexes: map[int64][]index.Aborted{}}
 	v.compacted = f.Holes || strings.HasPrefix(f.Topic, "__")
 	if errors.Is(f.Err, vfs.ErrNoTarget) {
 		v.report(Damage{File: f.Path, Class: BrokenLink, Detail: f.Err.Error(), From: f.LogStart, To: -1})
@@ -131,6 +132,7 @@ func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int6
 	if !v.out.Unlinked() { // otherwise the content of the log is unknown
 		v.end()
 	}
+	v.replaceTxnIndexes()
 	return v.out, nil
 }
 
@@ -158,6 +160,8 @@ type verifier struct {
 	snapshots []named         // not compared yet, by offset
 	ends      []index.Aborted // the ends of aborted transactions in the transaction indexes
 	starts    []index.Aborted // the same by first offset, without those that began before next
+	// txnIndexes has the entries of each transaction index that Repair writes, by base offset.
+	txnIndexes map[int64][]index.Aborted
 	// wrongEnds has the last offsets of the ends that the batches contradict: another producer has
 	// written the first record.
 	wrongEnds map[int64]bool
@@ -247,7 +251,9 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		v.commitBefore(a)
 		marker, _ := v.replay.Abort(a)
 		marker.Stamp(a.LastOffset, epoch(a.LastOffset))
-		if _, ended := v.replay.Apply(marker); ended && a.LastOffset >= v.base {
+		if _, ended := v.replay.Apply(marker); pieces != &v.pieces { // an earlier segment
+			v.indexRestored(base, a)
+		} else if ended {
 			v.aborted = append(v.aborted, a) // the index knows the begin, the batches may not
 		}
 		*pieces = append(*pieces, piece{from: -1, to: -1, marker: marker})
