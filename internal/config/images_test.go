@@ -159,6 +159,7 @@ func TestVariablesOfBitnami(t *testing.T) {
 			want: "node.id=0\nusers OUTER=alice:a-word bob@x:b\"\\-word\nusers INNER=alice:a-word bob@x:b\"\\-word\nfirst=alice:a-word bob@x:b\"\\-word"},
 		{name: "the user between brokers needs a password of its own", variables: bitnamiLogins + bitnamiAlice + "KAFKA_INTER_BROKER_PASSWORD=i-word",
 			want: "users OUTER=alice:a-word\nusers INNER=alice:a-word user:i-word\nfirst=alice:a-word"},
+		{name: "an empty number", variables: "KAFKA_CFG_NUM_PARTITIONS=", want: "num.partitions=1", warned: "KAFKA_CFG_NUM_PARTITIONS is empty"},
 		{name: "only PLAIN", variables: bitnamiLogins + bitnamiAlice + "KAFKA_CFG_SASL_ENABLED_MECHANISMS=PLAIN", want: "first="},
 		{name: "the default user", variables: bitnamiLogins, want: "users OUTER=user:bitnami", warned: "everybody can log in as user"},
 		{name: "a stray variable brings no default user", variables: "ALLOW_PLAINTEXT_LISTENER=yes\nKAFKA_LISTENERS=SASL_PLAINTEXT://:9092\nKAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256", want: "first="},

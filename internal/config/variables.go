@@ -116,6 +116,12 @@ func ofKubernetes(name, text string) bool {
 func (l *loader) addVariables(list []setText) []setText {
 	seen := map[string]setText{}
 	for _, v := range l.env.properties() {
+		if s, _ := brokerSetting(v.key); s != nil && s.Type != String && s.Type != List && s.Type != Class && s.Type != Password &&
+			v.text == "" && v.mistake == nil && strings.HasPrefix(v.where, bitnamiPrefix) {
+			// Compose turns a variable that is not defined into an empty one.
+			l.warn("%s is empty, so %s keeps its value", printable(v.where), v.key)
+			continue
+		}
 		if before, twice := seen[v.key]; twice && before.text != v.text {
 			l.warn("%s and %s both set %s; %[2]s applies", printable(before.where), printable(v.where), printable(v.key))
 		}
