@@ -34,6 +34,15 @@ func TestCommandsWhileABrokerIsDown(t *testing.T) {
 	expect(0, "", "cluster move audit --to 1")
 	expect(0, "", "cluster move __consumer_offsets --to 3")
 	k.Kill(3)
+	for limit := time.Now().Add(time.Minute); ; {
+		out, err := exec.Command(binary, "cluster", "health", "-b", k.Addrs()[0]).CombinedOutput()
+		if strings.Contains(string(out), "1 broker fenced (3)") {
+			break
+		}
+		if time.Now().After(limit) {
+			t.Fatalf("broker 3 is not fenced: %v\n%s", err, out)
+		}
+	}
 
 	expect(0, "moved orders/0: 1,3 -> 2,3", "cluster move orders --to 2,3")
 	expect(1, "broker 3 does not run, so it cannot get a replica of audit/0", "cluster move audit --to 3")
