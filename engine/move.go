@@ -177,6 +177,9 @@ func (m *Move) Switch(replace func(handOver func() *Log)) (gone *Departure, copi
 	}
 	if err != nil {
 		m.release(next)
+		if !m.ended {
+			openWithUnsettled(l, unsettled, l.HighWatermark())
+		}
 		return nil, m.written - before, err
 	}
 	m.openTarget(next, unsettled)
@@ -338,14 +341,20 @@ func (m *Move) openTarget(next *Log, unsettled []completedTxn) {
 	next.highWatermark.Store(r.highWatermark)
 	next.unstable.Store(r.unstable)
 	next.mu.Unlock()
-	if err := next.open(false); err != nil {
+	openWithUnsettled(next, unsettled, r.highWatermark)
+}
+
+// openWithUnsettled opens a closed log and gives it the transactions that closeSource has returned.
+// The caller holds work.
+func openWithUnsettled(l *Log, unsettled []completedTxn, highWatermark int64) {
+	if err := l.open(false); err != nil {
 		return
 	}
-	next.mu.Lock()
-	defer next.mu.Unlock()
-	if o := next.mu.o; o != nil {
-		o.producers.done = unsettled
-		next.unstable.Store(o.producers.unstable(r.highWatermark))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if o := l.mu.o; o != nil {
+		o.producers.done = append(unsettled, o.producers.done...)
+		l.unstable.Store(o.producers.unstable(highWatermark))
 	}
 }
 

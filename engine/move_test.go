@@ -383,3 +383,32 @@ func TestMoveFromAFullDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailedSwitchKeepsTheLastStableOffset(t *testing.T) {
+	x := filledTwoDirs(t)
+	aborted := x.mustAppend(x.l, transactional(8, 0, 0, 1, x.now), 2)
+	end := x.mustAppend(x.l, marker(8, 0, false, x.now), 2)
+	x.l.NoteHighWatermark(end.BaseOffset)
+	m, err := BeginMove(x.l, x.dirs[1])
+	if err == nil {
+		err = x.copyAll(m)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	x.mem().SetHook(func(op, name string) error {
+		if op == "rename" && strings.Count(name, "/") == 2 && strings.Contains(name, "/t-0") {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	if _, err := x.switchTo(m); !isFull(err) {
+		t.Fatalf("the switch returns %v", err)
+	}
+	x.mem().SetHook(nil)
+	m.Cancel()
+	x.mustAppend(x.l, produced(7, 0, 0, 1, x.now), 2)
+	if got := x.l.LastStable(end.BaseOffset); got != aborted.BaseOffset {
+		t.Errorf("last stable offset %d, although the marker for offset %d is not committed", got, aborted.BaseOffset)
+	}
+}
