@@ -64,7 +64,7 @@ func (n *Node) checkTLS(before, after *config.Config, changes []meta.ConfigChang
 			err = n.buildTLS(next, now.tls.loadedStores)
 		}
 		if err != nil {
-			return fmt.Errorf("Invalid value for the TLS settings of listener %s: %w", name, err)
+			return fmt.Errorf("invalid value for the TLS settings of listener %s: %w", name, err)
 		}
 	}
 	return nil

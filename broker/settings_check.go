@@ -101,6 +101,7 @@ func (n *Node) checkSettings(change *meta.ResourceChange) error {
 	if id, err := strconv.ParseInt(change.Resource.Name, 10, 32); err == nil && int32(id) != n.id {
 		for _, one := range change.Changes {
 			if one.Op != meta.DeleteConfig && config.OfSecurity(one.Name) {
+				//lint:ignore ST1005 Kafka's wording
 				return fmt.Errorf("Unexpected broker id, expected %d, but received %d: only that broker can check %s", n.id, id, one.Name)
 			}
 		}

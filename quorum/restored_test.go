@@ -301,7 +301,7 @@ func TestCopiesOfABallotAreRecognised(t *testing.T) {
 		}
 		return copied
 	}
-	if run() || run() {
+	if first, second := run(), run(); first || second {
 		t.Error("the original counts as a copy")
 	}
 	backup, err := os.ReadFile(name)
