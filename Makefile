@@ -136,7 +136,7 @@ lint: ## gofmt, go vet, staticcheck, govulncheck
 	$(STATICCHECK) ./...
 	@.ci/vulncheck $(GOVULNCHECK)
 
-api: ## compare the exported names of the public packages with the first release; none may be missing
+api: ## compare the exported names of the public packages with each release; none may be missing
 	@dir=$$(mktemp -d); trap 'rm -rf $$dir' EXIT; GOBIN=$$dir $(GO) install $(APIDIFF) && .ci/api $$dir/apidiff
 
 generate: ## generate the wire codec from its definitions
