@@ -92,6 +92,10 @@ func TestOneOfTwoDirectoriesFails(t *testing.T) {
 	d.fs.failSync.Store(true)
 	wantCode(t, c.produce(produceRequest(9, -1, "t", id, onB[0], batchOf(t, record.None, "lost"))).ErrorCode, wire.KafkaStorageError)
 	await(t, "the controller knows", func() bool { return n.image().TopicByName("t").Partitions[onB[1]].Leader == meta.NoLeader })
+	// The partitions get an image after it is visible, and before the next decision.
+	if err := n.decide(func(*meta.Image, int64) ([]meta.Record, error) { return nil, nil }); err != nil {
+		t.Fatal(err)
+	}
 	for _, i := range onB {
 		if got := wire.Code(c.produce(produceRequest(9, -1, "t", id, i, batchOf(t, record.None, "lost"))).ErrorCode); got != wire.NotLeaderOrFollower {
 			t.Errorf("partition %d answers %v", i, got)
