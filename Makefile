@@ -87,7 +87,7 @@ sim: ## simulate clusters for HOURS of simulated time (default 2) and check the 
 	$(GO) test ./internal/sim -count=1 -v -run 'TestSeeds|TestTransactions|TestSameSeedSameStory' -timeout 60m -sim.hours $(HOURS) $(if $(SEED),-sim.seed $(SEED))
 
 crash: build ## random power cuts, torn writes, disk errors and kills; FULL=1: 1,000 cuts and 2,000 kills for a release
-	$(GO) test ./engine -count=1 -v -timeout 120m -run 'TestCrash$(if $(FULL),,At)|TestEveryOperationFails|TestTorn|TestFlipped' -crash.bits 1 $(if $(FULL),-crash.tail 262144 -crash.seeds 60,-crash.tail 32768 -crash.seeds 20)
+	$(GO) test ./engine -count=1 -v -timeout 120m -run 'TestCrash$(if $(FULL),|TestJournalCrash,At)|TestEveryOperationFails|TestTorn|TestFlipped' -crash.bits 1 $(if $(FULL),-crash.tail 262144 -crash.seeds 60,-crash.tail 32768 -crash.seeds 20)
 	@.ci/need strace mkfs.xfs=xfsprogs
 	$(GO) test ./test/crash -count=1 -v -timeout 120m -millrace $(CURDIR)/$(BIN) $(if $(FULL),-cuts 250 -kills 2000 -faults 20 -fills 100,-cuts 10 -kills 50 -faults 1 -fills 4) $(if $(SEED),-seed $(SEED))
 
