@@ -438,3 +438,26 @@ func TestDeletedSegmentsGoWithAStop(t *testing.T) {
 		}
 	}
 }
+
+// A power cut may keep records that were appended after a cut and never synced. A producer file from
+// before the cut must not return beside them.
+func TestProducerFilesOfCutRecordsStayDeleted(t *testing.T) {
+	for name, cut := range map[string]func(*Log, int64) error{"truncate": (*Log).TruncateTo, "reset": (*Log).ResetTo} {
+		w := memWorld(t).open()
+		l := w.d.Log("t", testID, 0, Config{})
+		for sequence := range int32(3) {
+			w.mustAppend(l, produced(1, 0, sequence, 1, w.now), 0)
+		}
+		w.close()
+		l = w.open().d.Log("t", testID, 0, Config{})
+		file := l.path(offsetName(3, producersSuffix))
+		if _, err := w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0).Stat(file); err != nil {
+			t.Fatal(err)
+		}
+		must(t, cut(l, 1))
+		if _, err := w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0).Stat(file); err == nil {
+			t.Errorf("%s: a power cut brings %s back", name, file)
+		}
+		w.close()
+	}
+}

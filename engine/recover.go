@@ -88,6 +88,9 @@ func (l *Log) recover() (*opened, error) {
 	l.noting.Lock()
 	dropped, err := l.dropState(o, 0, end)
 	l.noting.Unlock()
+	if err == nil && dropped { // the files must not return when the log has grown again
+		err = l.dir.fs.SyncDir(l.path(""))
+	}
 	if err != nil {
 		o.abandon()
 		return nil, err

@@ -61,14 +61,15 @@ func (l *Log) reset(o *opened, offset int64) error {
 	if err != nil {
 		return err
 	}
-	if err := l.dir.fs.SyncDir(l.path("")); err != nil {
-		return err
-	}
 	l.noting.Lock()
 	_, err = l.dropState(o, math.MaxInt64, math.MaxInt64)
 	err = errors.Join(err, l.dropSumsAbove(o, 0))
 	l.noting.Unlock()
 	if err != nil {
+		return err
+	}
+	// The old segments and producer files must not return beside new records.
+	if err := l.dir.fs.SyncDir(l.path("")); err != nil {
 		return err
 	}
 	n := l.newOpened()

@@ -120,10 +120,6 @@ func (l *Log) truncate(o *opened, offset int64) error {
 			kept, txns = append(kept, s), append(txns, txnIndex{})
 		}
 	}
-	if err == nil {
-		// The old segments must not return among the records that are appended from now on.
-		err = l.dir.fs.SyncDir(l.path(""))
-	}
 	if err != nil {
 		return err
 	}
@@ -133,6 +129,11 @@ func (l *Log) truncate(o *opened, offset int64) error {
 	err = errors.Join(err, l.dropSumsAbove(o, offset))
 	ls := listing{txns: map[int64]bool{}, snapshots: o.snapshots, sidecars: o.sidecars, sums: o.sums.list}
 	l.noting.Unlock()
+	if err == nil {
+		// The old segments and producer files must not return among the records that are appended
+		// from now on. A power cut may keep these records although they were never synced.
+		err = l.dir.fs.SyncDir(l.path(""))
+	}
 	if err != nil {
 		return err
 	}
@@ -176,8 +177,7 @@ func (l *Log) truncate(o *opened, offset int64) error {
 	l.logStart.Store(min(l.logStart.Load(), offset))
 	l.syncedTo.Store(min(l.syncedTo.Load(), offset))
 	l.flushedTo.Store(min(l.flushedTo.Load(), offset))
-	// n.journaled stays unknown, so the next records are not durable before a sync of the names in the
-	// folder. Otherwise deleted producer files could return beside them after a power cut.
+	// n.journaled stays unknown, so the next records are made durable by a sync of the log's own files.
 	l.highWatermark.Store(min(l.highWatermark.Load(), offset))
 	l.unstable.Store(n.producers.unstable(l.highWatermark.Load()))
 	l.view.Store(&view{n.segments})
