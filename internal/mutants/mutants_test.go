@@ -120,7 +120,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"meta.properties tells of the journal before its first group", "engine TestToolsReadTheJournal", "engine/journal.go",
 		"	if err := j.d.writeVersion(versionJournal); err != nil {\n",
 		"	if err := error(nil); err != nil {\n"},
-	{"the version of the directory falls only after the journal is gone", "engine TestJournalCrashAtEveryOperation", "engine/journal.go",
+	{"the version of the directory falls only after the journal is gone", "engine TestCrashWhileTheJournalIsRemoved", "engine/journal.go",
 		"	if err := j.removeFiles(); err != nil {\n		return err\n	}\n	j.marked = false\n",
 		"	j.marked = false\n"},
 	{"records of the journal are in the files before a log is cut", "engine TestJournalAfterChangesOfALog", "engine/journal.go",
