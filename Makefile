@@ -78,13 +78,13 @@ test: ## unit and integration tests against the real binary (needs no other clie
 # Long tests with a single goroutine, which cannot have data races.
 ALONE = TestSimulatedQuorums|TestCleaningMeetsEverything|TestCompactionAgainstModel|TestCrashDuringCompaction|TestRepairInterrupted|TestRandomHistoriesLoseNothing|TestIntervalCoversWhatItPromises|TestTenPerCentAreFound|TestABuildAgainstItselfDoesNotDiffer
 # Packages without goroutines, and tests of the binary, which is built without the race detector.
-SINGLE = test/(e2e|crash)|cmd/.*|wire|wire/.*|meta|group|index|fuzz|fuzz/.*|internal/(kraft|inspect|deps|mutants|sim)|bench/report.*
+SINGLE = test/(e2e|crash)|cmd/.*|wire|wire/.*|meta|group|index|fuzz|fuzz/.*|internal/(storage/(kraft|inspect)|testing/.*|tools/sim)|bench/report.*
 
 race: ## test the concurrent packages with the race detector (needs a C compiler)
 	CGO_ENABLED=1 $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -race -short -vet=off -skip '^($(ALONE))$$' -timeout 25m $(TESTFLAGS) $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
 
 sim: ## simulate clusters for HOURS of simulated time (default 2) and check the invariants after every event
-	$(GO) test ./internal/sim -count=1 -v -run 'TestSeeds|TestTransactions|TestSameSeedSameStory' -timeout 60m -sim.hours $(HOURS) $(if $(SEED),-sim.seed $(SEED))
+	$(GO) test ./internal/tools/sim -count=1 -v -run 'TestSeeds|TestTransactions|TestSameSeedSameStory' -timeout 60m -sim.hours $(HOURS) $(if $(SEED),-sim.seed $(SEED))
 
 crash: build ## random power cuts, torn writes, disk errors and kills; FULL=1: 1,000 cuts and 2,000 kills for a release
 	$(GO) test ./engine -count=1 -v -timeout 120m -run 'TestCrash$(if $(FULL),|TestJournalCrash,At)|TestEveryOperationFails|TestTorn|TestFlipped' -crash.bits 1 $(if $(FULL),-crash.tail 262144 -crash.seeds 60,-crash.tail 32768 -crash.seeds 20)
@@ -92,7 +92,7 @@ crash: build ## random power cuts, torn writes, disk errors and kills; FULL=1: 1
 	$(GO) test ./test/crash -count=1 -v -timeout 120m -millrace $(CURDIR)/$(BIN) $(if $(FULL),-cuts 250 -kills 2000 -faults 20 -fills 100,-cuts 10 -kills 50 -faults 1 -fills 4) $(if $(SEED),-seed $(SEED))
 
 mutants: ## remove each guard from the code and expect a failing test, some minutes; N=6: six at random; GUARD=regexp: by name
-	$(GO) test ./internal/mutants -count=1 -v -timeout 120m -mutants $(or $(N),1000) $(if $(GUARD),-guard '$(GUARD)')
+	$(GO) test ./internal/testing/mutants -count=1 -v -timeout 120m -mutants $(or $(N),1000) $(if $(GUARD),-guard '$(GUARD)')
 
 fuzz: ## run every fuzz target for T (default 60s each); N=1000000: on so many inputs, blindly, which is some ten times as many a second
 	@set -eo pipefail; seen=$$($(GO) env GOCACHE)/fuzz; mkdir -p $$seen; \

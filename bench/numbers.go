@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/textfile"
 )
 
 // Limits of a file with numbers.

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/quota"
+	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"

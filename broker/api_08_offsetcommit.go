@@ -2,7 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/group"
-	"github.com/millrace/millrace/internal/coord"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -10,7 +10,7 @@ import (
 // OffsetCommit, versions 2-10: a group stores its offsets.
 //
 //   - The response is sent when the offsets are durable. Commits that come during an append share
-//     the next one (internal/coord).
+//     the next one (internal/cluster/coord).
 //   - Partitions of unknown topics are refused one by one, the others are stored. From version 10
 //     on, topics are named by ID.
 //   - The empty group ID is a group, as in Kafka.

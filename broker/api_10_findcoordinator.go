@@ -3,7 +3,7 @@ package broker
 import (
 	"slices"
 
-	"github.com/millrace/millrace/internal/coord"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

@@ -2,7 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/group"
-	"github.com/millrace/millrace/internal/coord"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

@@ -3,8 +3,8 @@ package broker
 import (
 	"slices"
 
+	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/member"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/group"
-	"github.com/millrace/millrace/internal/coord"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"

@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"github.com/millrace/millrace/internal/member"
+	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

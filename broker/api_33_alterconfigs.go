@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strconv"
 
-	"github.com/millrace/millrace/internal/member"
+	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/mover"
+	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

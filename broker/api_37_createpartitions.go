@@ -3,7 +3,7 @@ package broker
 import (
 	"slices"
 
-	"github.com/millrace/millrace/internal/member"
+	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

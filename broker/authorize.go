@@ -4,8 +4,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/millrace/millrace/internal/acl"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 )

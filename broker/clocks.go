@@ -3,7 +3,7 @@ package broker
 import (
 	"time"
 
-	"github.com/millrace/millrace/internal/clock"
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/netio"
 )
 

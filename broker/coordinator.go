@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/group"
-	"github.com/millrace/millrace/internal/coord"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/internal/acl"
-	"github.com/millrace/millrace/internal/quota"
+	"github.com/millrace/millrace/internal/security/acl"
+	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )

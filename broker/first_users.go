@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/sasl"
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/security/sasl"
 	"github.com/millrace/millrace/meta"
 )
 

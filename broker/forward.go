@@ -8,8 +8,8 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/millrace/millrace/internal/join"
-	"github.com/millrace/millrace/internal/member"
+	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/security/join"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"

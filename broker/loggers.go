@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/millrace/millrace/internal/base/loglevel"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/loglevel"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/deadline"
-	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/security/sasl"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/peer"
-	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/security/sasl"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )

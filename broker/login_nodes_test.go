@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
-	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // With an authorizer only super users log in at the controller listener, because they may do

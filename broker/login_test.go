@@ -25,7 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/security/sasl"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

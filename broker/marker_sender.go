@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/coord"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"

@@ -4,8 +4,8 @@ import (
 	"crypto/tls"
 	"slices"
 
-	"github.com/millrace/millrace/internal/certs"
-	"github.com/millrace/millrace/internal/join"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/join"
 	"github.com/millrace/millrace/netio"
 )
 

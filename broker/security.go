@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/security/certs"
 	"github.com/millrace/millrace/netio"
 )
 

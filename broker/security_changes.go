@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/security/certs"
 	"github.com/millrace/millrace/meta"
 )
 

@@ -51,9 +51,9 @@ var observedElsewhere = map[string]string{
 	"controller.quota.window.size.seconds":                        "broker/TestClientThatCreatesManyPartitionsIsRefused",
 	"quota.window.num":                                            "broker/TestProducerOverItsQuotaIsNotReadForAWhile",
 	"quota.window.size.seconds":                                   "broker/TestProducerOverItsQuotaIsNotReadForAWhile",
-	"auto.leader.rebalance.enable":                                "internal/member/TestLeadershipReturns",
+	"auto.leader.rebalance.enable":                                "internal/cluster/member/TestLeadershipReturns",
 	"broker.rack":                                                 "broker/TestMetadataAdvertisedAddress",
-	"broker.session.timeout.ms":                                   "internal/member/TestABrokerWithoutHeartbeatsIsFenced",
+	"broker.session.timeout.ms":                                   "internal/cluster/member/TestABrokerWithoutHeartbeatsIsFenced",
 	"controller.listener.names":                                   "internal/config/TestVoters",
 	"controller.quorum.auto.join.enable":                          "broker/TestNodesJoinTheVoters",
 	"controller.quorum.bootstrap.servers":                         "broker/TestNodesComeAndGo",
@@ -102,11 +102,11 @@ var observedElsewhere = map[string]string{
 	"sasl.oauthbearer.expected.issuer":                            "broker/TestTokensLogIn",
 	"sasl.oauthbearer.jwks.endpoint.url":                          "broker/TestTokensLogIn",
 	"sasl.server.callback.handler.class":                          "broker/TestLoginSettingsThatAreRefused",
-	"ssl.cipher.suites":                                           "internal/certs/TestSettingsDecideTheHandshake",
+	"ssl.cipher.suites":                                           "internal/security/certs/TestSettingsDecideTheHandshake",
 	"ssl.client.auth":                                             "broker/TestAClientCertificateNamesThePrincipal",
-	"ssl.enabled.protocols":                                       "internal/certs/TestSettingsDecideTheHandshake",
-	"ssl.endpoint.identification.algorithm":                       "internal/certs/TestSettingsDecideTheHandshake",
-	"ssl.key.password":                                            "internal/certs/TestPrivateKeysAreReadFromEveryKindOfStore",
+	"ssl.enabled.protocols":                                       "internal/security/certs/TestSettingsDecideTheHandshake",
+	"ssl.endpoint.identification.algorithm":                       "internal/security/certs/TestSettingsDecideTheHandshake",
+	"ssl.key.password":                                            "internal/security/certs/TestPrivateKeysAreReadFromEveryKindOfStore",
 	"ssl.keystore.location":                                       "broker/TestNewCertificatesNeedNoRestart",
 	"ssl.principal.mapping.rules":                                 "broker/TestAClientCertificateNamesThePrincipal",
 	"ssl.truststore.location":                                     "broker/TestOnlySuperUsersConnectAsNodes",
@@ -204,7 +204,7 @@ func TestSettingsThatAreShownAreInForce(t *testing.T) {
 // allTests returns the text of the test files, by the folder of their package.
 func allTests(t *testing.T) map[string][]byte {
 	all := map[string][]byte{}
-	for _, dir := range []string{"broker", "internal/config", "internal/certs", "internal/member", "test/e2e", "test/compat"} {
+	for _, dir := range []string{"broker", "internal/config", "internal/security/certs", "internal/cluster/member", "test/e2e", "test/compat"} {
 		files, err := filepath.Glob(filepath.Join("..", dir, "*_test.go"))
 		if err != nil {
 			t.Fatal(err)

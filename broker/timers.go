@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/internal/deadline"
+	"github.com/millrace/millrace/internal/base/deadline"
 )
 
 // timer is one deadline, of a parked fetch or of a produce request that waits for acknowledgements.

@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/internal/certs"
-	"github.com/millrace/millrace/internal/sasl"
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/textfile"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // tokenKeys has the public keys of an OAuth provider, which sign the tokens of OAUTHBEARER. They come

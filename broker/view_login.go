@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/millrace/millrace/internal/acl"
-	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/security/acl"
+	"github.com/millrace/millrace/internal/security/sasl"
 	"github.com/millrace/millrace/meta"
 )
 

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/internal/sleep"
+	"github.com/millrace/millrace/internal/base/sleep"
 )
 
 // workers are pools of goroutines for work that must not run on an event loop. Each pool has a

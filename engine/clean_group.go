@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/index"
-	"github.com/millrace/millrace/internal/deadline"
+	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/millrace/millrace/internal/deadline"
+	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/segment"
 )
 

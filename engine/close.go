@@ -8,7 +8,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/millrace/millrace/internal/deadline"
+	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/segment"
 )
 

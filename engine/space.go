@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/internal/diskspace"
+	"github.com/millrace/millrace/internal/base/diskspace"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 )

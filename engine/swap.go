@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/index"
-	"github.com/millrace/millrace/internal/deadline"
+	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/segment"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"unicode/utf16"
 
-	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/security/certs"
 )
 
 // JKSStore reads any bytes as a Java keystore. The sum at the end is made right, because the fuzzer

@@ -11,7 +11,7 @@ import (
 
 func FuzzJKSStore(f *testing.F) {
 	for _, name := range []string{"keytool.jks", "trust.jks"} {
-		b, err := os.ReadFile("../internal/certs/testdata/" + name)
+		b, err := os.ReadFile("../internal/security/certs/testdata/" + name)
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -23,7 +23,7 @@ func FuzzJKSStore(f *testing.F) {
 }
 
 func FuzzKeyStore(f *testing.F) {
-	files, err := filepath.Glob("../internal/certs/testdata/*")
+	files, err := filepath.Glob("../internal/security/certs/testdata/*")
 	if err != nil || len(files) == 0 {
 		f.Fatal(files, err)
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/internal/join"
+	"github.com/millrace/millrace/internal/security/join"
 )
 
 // JoinToken parses any text as a join token. Written again, it must be the same token.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/fuzz/blind"
-	"github.com/millrace/millrace/internal/join"
+	"github.com/millrace/millrace/internal/security/join"
 )
 
 func FuzzJoinToken(f *testing.F) {

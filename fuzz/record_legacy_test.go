@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/fuzz/blind"
-	"github.com/millrace/millrace/internal/legacytest"
+	"github.com/millrace/millrace/internal/testing/legacytest"
 )
 
 func FuzzLegacyDecode(f *testing.F) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/fuzz/blind"
-	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 func FuzzSASLMessages(f *testing.F) {

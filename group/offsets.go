@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode/utf16"
 
-	"github.com/millrace/millrace/internal/deadline"
+	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/security/sasl"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -3,7 +3,7 @@ package netio
 import (
 	"math/bits"
 
-	"github.com/millrace/millrace/internal/invariant"
+	"github.com/millrace/millrace/internal/base/invariant"
 )
 
 // buffers holds the free frame buffers of a loop by size. Sizes are powers of two from 1 KiB to 1

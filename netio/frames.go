@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace/millrace/internal/invariant"
+	"github.com/millrace/millrace/internal/base/invariant"
 )
 
 // inbound holds the bytes of a connection that have arrived and are not yet handled.

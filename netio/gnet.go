@@ -14,7 +14,7 @@ import (
 	"github.com/panjf2000/gnet/v2"
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace/millrace/internal/sleep"
+	"github.com/millrace/millrace/internal/base/sleep"
 )
 
 // engine is gnet's event loops. Only this file names gnet.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace/millrace/internal/sleep"
+	"github.com/millrace/millrace/internal/base/sleep"
 )
 
 // handshakes runs the TLS handshakes of new connections, each on a goroutine of its own. An event

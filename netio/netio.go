@@ -39,7 +39,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/sleep"
+	"github.com/millrace/millrace/internal/base/sleep"
 )
 
 // Handler gets the events of all connections. Each call for a connection runs on its event loop and

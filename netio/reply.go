@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/internal/invariant"
+	"github.com/millrace/millrace/internal/base/invariant"
 	"github.com/millrace/millrace/internal/metric"
 	"github.com/millrace/millrace/internal/vfs"
 )

@@ -30,8 +30,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/clock"
-	"github.com/millrace/millrace/internal/deadline"
+	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"

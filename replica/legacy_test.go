@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/legacytest"
+	"github.com/millrace/millrace/internal/testing/legacytest"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )

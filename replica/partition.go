@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/invariant"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/invariant"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/segment"

@@ -1,6 +1,6 @@
 package segment
 
-import "github.com/millrace/millrace/internal/invariant"
+import "github.com/millrace/millrace/internal/base/invariant"
 
 // Flush makes all batches durable that were appended before it began. It returns the offset below
 // which everything is durable. For a sealed segment it also trims the files and syncs the indexes.

@@ -6,7 +6,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/millrace/millrace/internal/legacytest"
+	"github.com/millrace/millrace/internal/testing/legacytest"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )

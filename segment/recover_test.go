@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/index"
-	"github.com/millrace/millrace/internal/invariant"
+	"github.com/millrace/millrace/internal/base/invariant"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )

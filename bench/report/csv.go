@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench"
-	"github.com/millrace/millrace/internal/csvtext"
+	"github.com/millrace/millrace/internal/base/csvtext"
 )
 
 // table collects rows. The first row defines the column names.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/textfile"
 )
 
 // Read reads files written by the bench: results, comparisons, sweeps and suites. For a directory

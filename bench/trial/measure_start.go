@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/bench"
-	"github.com/millrace/millrace/internal/brokerproc"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/bench"
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/textfile"
 )
 
 // ResultsSchema is the version of a document with several results.

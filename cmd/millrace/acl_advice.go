@@ -3,7 +3,7 @@ package main
 import (
 	"errors"
 
-	"github.com/millrace/millrace/internal/acl"
+	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
 )
 

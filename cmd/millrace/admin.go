@@ -9,13 +9,13 @@ import (
 	"syscall"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/admin"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/console"
 )
 
-// admin is the admin listener of the server, which may be off.
-type admin struct {
-	server *console.Server // nil if it is off
+// adminListener is the admin listener of the server, which may be off.
+type adminListener struct {
+	server *admin.Server // nil if it is off
 	// note: reason for the user, if it is off although the configuration does not say so
 	note string
 	// taken: the address in use by another process, until findPortUser has found that process
@@ -25,10 +25,10 @@ type admin struct {
 // listenAdmin opens the admin listener. A configured address must be free. If the default port is
 // in use, by another process or by a client listener, the broker runs without an admin listener.
 // secured reports that the server runs with --secure.
-func listenAdmin(cfg *config.Config, secured bool, log *slog.Logger) (*admin, error) {
+func listenAdmin(cfg *config.Config, secured bool, log *slog.Logger) (*adminListener, error) {
 	at := cfg.Admin()
 	if at.Off {
-		return &admin{}, nil
+		return &adminListener{}, nil
 	}
 	for _, l := range cfg.Listeners() {
 		if l.Port != at.Port || at.Port == 0 {
@@ -40,27 +40,27 @@ func listenAdmin(cfg *config.Config, secured bool, log *slog.Logger) (*admin, er
 		if !at.Asked {
 			note := fmt.Sprintf("metrics are off: listener %[2]s has port %[1]d of the admin listener; set millrace.admin.listener to another address", at.Port, l.Name)
 			log.Warn("metrics and health checks are off, because a client listener has the port of the admin listener", "address", at.Address(), "listener", l.String())
-			return &admin{note: note}, nil
+			return &adminListener{note: note}, nil
 		}
 	}
-	s, err := console.Listen(adminOptions(cfg, secured, log))
+	s, err := admin.Listen(adminOptions(cfg, secured, log))
 	switch {
 	case err == nil:
-		return &admin{server: s}, nil
+		return &adminListener{server: s}, nil
 	case !errors.Is(err, syscall.EADDRINUSE):
 		return nil, &failure{exitFailed, "start", err.Error(), "set millrace.admin.listener to another address, or to off"}
 	}
 	if at.Asked {
 		return nil, &failure{exitFailed, "port_in_use", taken(at.Port, holder(at.Port)), "set millrace.admin.listener to another address, or to off"}
 	}
-	return &admin{taken: at.Listener}, nil
+	return &adminListener{taken: at.Listener}, nil
 }
 
 // adminOptions returns the options of the admin listener. A secure server shows its metrics to
 // other machines without a login only if the user has chosen such an address.
-func adminOptions(cfg *config.Config, secured bool, log *slog.Logger) console.Options {
+func adminOptions(cfg *config.Config, secured bool, log *slog.Logger) admin.Options {
 	at := cfg.Admin()
-	return console.Options{
+	return admin.Options{
 		Host:     at.Host,
 		Port:     at.Port,
 		Pprof:    at.Pprof,
@@ -73,7 +73,7 @@ func adminOptions(cfg *config.Config, secured bool, log *slog.Logger) console.Op
 
 // findPortUser finds the process that uses the port of the admin listener. It reads the open files
 // of all processes, which can take tens of milliseconds, so it is called after the broker is ready.
-func (a *admin) findPortUser(log *slog.Logger) {
+func (a *adminListener) findPortUser(log *slog.Logger) {
 	if a.taken.Port == 0 {
 		return
 	}
@@ -94,26 +94,26 @@ func taken(port int, by string) string {
 	return fmt.Sprintf("port %d of the admin listener is in use by %s", port, by)
 }
 
-func (a *admin) address() string {
+func (a *adminListener) address() string {
 	if a.server == nil {
 		return ""
 	}
 	return a.server.Addr().String()
 }
 
-func (a *admin) show(node *broker.Node) {
+func (a *adminListener) show(node *broker.Node) {
 	if a.server != nil {
 		a.server.Show(node.View())
 	}
 }
 
-func (a *admin) stopping() {
+func (a *adminListener) stopping() {
 	if a.server != nil {
 		a.server.Stopping()
 	}
 }
 
-func (a *admin) close() {
+func (a *adminListener) close() {
 	if a.server != nil {
 		_ = a.server.Close() // there is nothing to save
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench"
-	"github.com/millrace/millrace/internal/brokerproc"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // child is a temporary broker, or another server of this binary.

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/diskspace"
+	"github.com/millrace/millrace/internal/base/diskspace"
 )
 
 // clusterHealth lists the problems of a cluster.

@@ -21,12 +21,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/base/textfile"
+	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/join"
-	"github.com/millrace/millrace/internal/member"
 	"github.com/millrace/millrace/internal/peer"
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/join"
 	"github.com/millrace/millrace/quorum"
 )
 

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/internal/brokerproc"
-	"github.com/millrace/millrace/internal/textfile/textfiletest"
+	"github.com/millrace/millrace/internal/base/textfile/textfiletest"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // runWith runs the binary with only these variables.

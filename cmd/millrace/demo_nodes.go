@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/millrace/millrace/internal/brokerproc"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // ownCluster is a cluster of three child brokers. Broker i+1 has index i.

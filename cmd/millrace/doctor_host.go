@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace/millrace/internal/diskspace"
+	"github.com/millrace/millrace/internal/base/diskspace"
 	"golang.org/x/sys/unix"
 )
 

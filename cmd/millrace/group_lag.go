@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/millrace/millrace/internal/csvtext"
+	"github.com/millrace/millrace/internal/base/csvtext"
 )
 
 // partitionLag is the lag of a group in one partition. Unknown values are null.

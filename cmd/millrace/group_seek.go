@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/millrace/millrace/internal/csvtext"
+	"github.com/millrace/millrace/internal/base/csvtext"
 )
 
 type (

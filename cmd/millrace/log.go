@@ -17,7 +17,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/migrate"
+	"github.com/millrace/millrace/internal/tools/migrate"
 	"github.com/millrace/millrace/internal/vfs"
 )
 

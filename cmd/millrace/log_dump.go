@@ -22,7 +22,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	coordinator "github.com/millrace/millrace/group"
-	"github.com/millrace/millrace/internal/inspect"
+	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"

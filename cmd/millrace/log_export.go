@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/internal/migrate"
+	"github.com/millrace/millrace/internal/tools/migrate"
 )
 
 func newLogExport() *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/migrate"
+	"github.com/millrace/millrace/internal/tools/migrate"
 )
 
 // addMovedTopics adds the flag --topic to a command without a broker.

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/inspect"
+	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/quorum"
 )

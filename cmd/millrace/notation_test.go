@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/internal/csvtext"
+	"github.com/millrace/millrace/internal/base/csvtext"
 )
 
 func TestNearest(t *testing.T) {

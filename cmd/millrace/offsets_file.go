@@ -12,8 +12,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace/millrace/internal/csvtext"
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/csvtext"
+	"github.com/millrace/millrace/internal/base/textfile"
 )
 
 // readOffsets reads the offsets of a group from a CSV or JSON file. JSON begins with a brace.

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/millrace/millrace/internal/text"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // addOutput adds the flag -o. The first choice is the default.

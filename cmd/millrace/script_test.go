@@ -20,8 +20,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/millrace/millrace/internal/brokerproc"
-	"github.com/millrace/millrace/internal/legacytest"
+	"github.com/millrace/millrace/internal/testing/legacytest"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -160,7 +160,7 @@ func TestScripts(t *testing.T) {
 				ts.Check(os.WriteFile(ts.MkAbs(args[0]), log, 0o644))
 			},
 			"kafkadir": func(ts *testscript.TestScript, _ bool, args []string) {
-				files, err := zip.OpenReader(filepath.Join("..", "..", "internal", "kraft", "testdata", "kafka.zip"))
+				files, err := zip.OpenReader(filepath.Join("..", "..", "internal", "storage", "kraft", "testdata", "kafka.zip"))
 				ts.Check(err)
 				defer files.Close()
 				ts.Check(os.CopyFS(ts.MkAbs(args[0]), files))

@@ -20,10 +20,10 @@ import (
 	"unicode/utf16"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/join"
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/join"
 )
 
 // Files in the first data directory of a server that runs with --secure. Kafka ignores such names.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/internal/join"
+	"github.com/millrace/millrace/internal/security/join"
 )
 
 // Permissions in the cluster are worth little if other users of the machine can read the files.

@@ -22,10 +22,10 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"golang.org/x/term"
 
-	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/sasl"
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // securityFlags say how a command connects to brokers: with TLS, and as which user. A password is

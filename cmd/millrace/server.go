@@ -21,10 +21,10 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/cgroup"
+	"github.com/millrace/millrace/internal/base/cgroup"
+	"github.com/millrace/millrace/internal/base/loglevel"
+	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/loglevel"
-	"github.com/millrace/millrace/internal/sleep"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/quorum"
 )
@@ -273,7 +273,7 @@ const bannerNotes = 3
 
 // banner prints at most eight lines about the running broker.
 // secured is the folder of new files for clients, or "".
-func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *admin, at ports, fresh bool, secured string) {
+func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminListener, at ports, fresh bool, secured string) {
 	dirs := slices.Clone(cfg.DataDirs())
 	for i, dir := range dirs {
 		if absolute, err := filepath.Abs(dir); err == nil {

@@ -9,7 +9,7 @@ import (
 	"runtime"
 	"runtime/debug"
 
-	"github.com/millrace/millrace/internal/cgroup"
+	"github.com/millrace/millrace/internal/base/cgroup"
 )
 
 // fitRuntime makes Go's runtime keep to the limits of the control group. The variables GOMAXPROCS

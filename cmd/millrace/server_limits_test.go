@@ -9,7 +9,7 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"github.com/millrace/millrace/internal/cgroup"
+	"github.com/millrace/millrace/internal/base/cgroup"
 )
 
 func TestTheRuntimeKeepsToTheControlGroup(t *testing.T) {

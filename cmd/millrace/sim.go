@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/internal/sim"
+	"github.com/millrace/millrace/internal/tools/sim"
 )
 
 func newSim() *cobra.Command {

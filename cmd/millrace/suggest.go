@@ -3,7 +3,7 @@ package main
 import (
 	"strings"
 
-	"github.com/millrace/millrace/internal/text"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // nearest returns the most similar candidate, or "".

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/textfile"
 )
 
 // Bitnami's image takes Kafka's settings from variables KAFKA_CFG_*. It has variables of its own for

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // FirstUser is a user that the variables of a container name.

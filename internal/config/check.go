@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace/millrace/internal/text"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // maxValue is the longest value of a setting, in bytes, as in Kafka. Secrets may be longer, because

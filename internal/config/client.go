@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/sasl"
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/textfile"
+	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // clientPrefixes begin the names of the settings that say how a client connects.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/textfile"
 )
 
 // MountedFile is the place of the configuration file that a user mounts into a container. It is the

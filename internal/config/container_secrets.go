@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/textfile"
 )
 
 // secretsDir is the place of stores and passwords in the images of Apache Kafka and Confluent.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/internal/sasl"
-	"github.com/millrace/millrace/internal/textfile/textfiletest"
+	"github.com/millrace/millrace/internal/base/textfile/textfiletest"
+	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // containerCase is a container with the expected result. Lists have one element in each line.

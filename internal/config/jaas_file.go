@@ -5,8 +5,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/millrace/millrace/internal/sasl"
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/textfile"
+	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // Kafka's scripts pass a JAAS file to Java as a system property:

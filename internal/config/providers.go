@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/textfile"
+	"github.com/millrace/millrace/internal/base/textfile"
 )
 
 // A value in the file may refer to a config provider (KIP-297), which keeps passwords and keys out

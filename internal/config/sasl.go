@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // SASL says how clients log in at one listener, or the nodes at the controller listener.

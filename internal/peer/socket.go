@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace/millrace/internal/sleep"
+	"github.com/millrace/millrace/internal/base/sleep"
 )
 
 // socket is the connection of a stream without TLS. It is outside of Go's poller, so that a frame

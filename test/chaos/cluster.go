@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/brokerproc"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 const nodes = 3

@@ -21,9 +21,9 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/brokerproc"
-	"github.com/millrace/millrace/internal/certs"
-	"github.com/millrace/millrace/internal/sasl"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/sasl"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // issuers are what makes the tokens and certificates of the conversations about logins.

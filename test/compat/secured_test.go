@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/internal/brokerproc"
-	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"

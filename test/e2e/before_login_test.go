@@ -17,8 +17,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/brokerproc"
-	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 var newcomers = flag.Int("newcomers", 0, "connections without a login in TestAConnectionBeforeItsLoginCostsLittle; 0: 1,000, and 300 with TLS")

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/brokerproc"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // copyOfDir copies a directory as the manual advises for backups.

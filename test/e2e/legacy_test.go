@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/legacytest"
+	"github.com/millrace/millrace/internal/testing/legacytest"
 )
 
 // The directory of a partition from an old version of Kafka replaces that of a new topic. Clients

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
-	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/security/certs"
 )
 
 // jaas is the line of a node that logs in at the others with a password. All nodes have the same

@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/millrace/millrace/internal/brokerproc"
-	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // documentedSteps returns the settings and commands of a section of docs/security.md, which tells

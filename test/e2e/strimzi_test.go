@@ -17,8 +17,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/brokerproc"
-	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // operator has the form of the files that the operator Strimzi writes for a broker with metrics, rack

@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/security/certs"
 )
 
 // stores writes the certificate of a node with its key, and the certificate of the authority.

@@ -6,7 +6,7 @@ import (
 	"io"
 	"math"
 
-	"github.com/millrace/millrace/internal/deadline"
+	"github.com/millrace/millrace/internal/base/deadline"
 )
 
 // Kafka's error codes for batches. Package wire names all codes, but this package does not import

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/internal/legacytest"
+	"github.com/millrace/millrace/internal/testing/legacytest"
 )
 
 // listLegacy returns a line for each record: offset, timestamp, key, value.

@@ -1,0 +1,191 @@
+// Package admin is the admin listener of a broker. It serves metrics for Prometheus, the checks
+// /livez and /readyz, and Go's profiles over HTTP. It reads a broker.View and changes nothing.
+//
+// It listens before the broker starts, so that /livez answers during the recovery of a log. Without
+// requests it costs one goroutine that waits for connections. The cost of requests is bounded: the
+// number of connections, their headers and times are limited here. Options.Series limits the size
+// of a metrics answer, and one such answer is gathered at a time.
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+)
+
+// Options of a Server.
+type Options struct {
+	Host  string // a name or an address; empty means all interfaces
+	Port  int    // 0 means any free port
+	Pprof bool   // serve Go's profiles
+	// Loopback means that the server listens on loopback only. Requests for other host names than
+	// that of this machine are then refused, against DNS rebinding.
+	Loopback bool
+	// Login leaves only /livez and /readyz open to other machines. For all else they need TLS, on the
+	// same port, and the login of a user that may describe the cluster.
+	Login bool
+	// Series limits the series of topics and partitions in an answer, and also those of groups.
+	Series int
+	Log    *slog.Logger
+}
+
+const (
+	maxConnections = 32
+	maxHeaderBytes = 16 << 10
+	headerTime     = 5 * time.Second  // time for the headers of a request to arrive
+	writeTime      = 20 * time.Second // time for an answer to be sent
+	// time between two requests; longer than the usual minute between two scrapes
+	idleTime = 90 * time.Second
+)
+
+// Server is the admin listener.
+type Server struct {
+	options  Options
+	listener net.Listener
+	http     http.Server
+	metrics  metrics
+	ended    sync.WaitGroup
+
+	view     atomic.Pointer[broker.View] // nil while the broker starts
+	stopping atomic.Bool
+	checking chan struct{} // full while a password is checked
+}
+
+// Listen opens the port and serves. Until Show is called, /readyz reports that the broker is
+// starting.
+func Listen(o Options) (*Server, error) {
+	var config net.ListenConfig
+	// Without this the kernel is asked for multipath TCP, which costs time at the start.
+	config.SetMultipathTCP(false)
+	l, err := config.Listen(context.Background(), "tcp", net.JoinHostPort(o.Host, strconv.Itoa(o.Port)))
+	if err != nil {
+		return nil, fmt.Errorf("admin listener: %w", err)
+	}
+	return serve(l, o), nil
+}
+
+func serve(l net.Listener, o Options) *Server {
+	s := &Server{options: o, listener: newLimited(l, maxConnections), checking: make(chan struct{}, 1)}
+	if s.options.Log == nil {
+		s.options.Log = slog.New(slog.DiscardHandler)
+	}
+	if o.Login {
+		s.listener = either{s.listener, s}
+	}
+	s.metrics.server = s
+	s.http = http.Server{
+		Handler:           s.guard(s.routes()),
+		ConnContext:       withConn,
+		ReadHeaderTimeout: headerTime, // no ReadTimeout: it would end a long profile
+		IdleTimeout:       idleTime,
+		MaxHeaderBytes:    maxHeaderBytes,
+		ErrorLog:          slog.NewLogLogger(quiet{s.options.Log.Handler()}, slog.LevelDebug),
+	}
+	s.ended.Go(func() {
+		if err := s.http.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
+			s.options.Log.Error("the admin listener has stopped unexpectedly", "err", err)
+		}
+	})
+	return s
+}
+
+// quiet logs the errors of net/http as debugging, because any client can cause them.
+type quiet struct{ slog.Handler }
+
+func (q quiet) Enabled(ctx context.Context, level slog.Level) bool {
+	return q.Handler.Enabled(ctx, slog.LevelDebug)
+}
+
+// Addr returns the address of the listener.
+func (s *Server) Addr() netip.AddrPort {
+	a := s.listener.Addr().(*net.TCPAddr).AddrPort()
+	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
+}
+
+// Show makes the server show a broker that serves now.
+func (s *Server) Show(v broker.View) { s.view.Store(&v) }
+
+// Stopping makes /readyz report that the broker is stopping.
+func (s *Server) Stopping() { s.stopping.Store(true) }
+
+// Close ends the listener and all answers in progress.
+func (s *Server) Close() error {
+	err := s.http.Close()
+	s.ended.Wait()
+	return err
+}
+
+func (s *Server) routes() *http.ServeMux {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /livez", s.livez)
+	mux.HandleFunc("GET /readyz", s.readyz)
+	mux.HandleFunc("GET /metrics", s.metrics.serve)
+	mux.HandleFunc("GET /metrics/detail", s.metrics.serveDetail)
+	mux.HandleFunc("GET /{$}", s.index)
+	if s.options.Pprof {
+		profiles(mux)
+	}
+	return mux
+}
+
+// guard limits the time of each answer and refuses requests with a body. On loopback it also
+// refuses requests for other host names. It applies Options.Login to all routes.
+func (s *Server) guard(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.options.Loopback && !local(r.Host) {
+			http.Error(w, "this listener only answers requests for localhost", http.StatusMisdirectedRequest)
+			return
+		}
+		if r.ContentLength != 0 {
+			// Do not wait for the body.
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now())
+			w.Header().Set("Connection", "close")
+			http.Error(w, "requests to this listener must not have a body", http.StatusBadRequest)
+			return
+		}
+		setWriteTime(w, writeTime)
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		if !s.options.Login || s.admitted(w, r) {
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+// setWriteTime sets the time that an answer has from now on.
+func setWriteTime(w http.ResponseWriter, d time.Duration) {
+	// Fails only when the connection is closed.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(d))
+}
+
+// local reports whether a Host header names this machine.
+func local(host string) bool {
+	name, _, err := net.SplitHostPort(host)
+	if err != nil {
+		name = host
+	}
+	if name == "localhost" || name == "" {
+		return true
+	}
+	ip, err := netip.ParseAddr(name)
+	return err == nil && ip.Unmap().IsLoopback()
+}
+
+func (s *Server) index(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	text := "/metrics         for Prometheus, by topic\n/metrics/detail  the same by partition\n/livez           200 while the process runs\n" +
+		"/readyz          200 when clients are served, else 503 with the reason\n"
+	if s.options.Pprof {
+		text += "/debug/pprof/    Go's profiles\n"
+	}
+	_, _ = w.Write([]byte(text)) // the client may have gone
+}

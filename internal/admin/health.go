@@ -1,0 +1,61 @@
+package admin
+
+import (
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/netip"
+)
+
+// livez tells a supervisor whether to restart the process. A long recovery or a failed disk does
+// not make it fail, because a restart would not help.
+func (s *Server) livez(w http.ResponseWriter, _ *http.Request) { respond(w, http.StatusOK, "ok") }
+
+// readyz tells a load balancer whether to send clients to this broker. With the parameter cluster
+// a ready broker describes its cluster to callers on this machine. The health check of a container
+// asks for that, because it has no login for the client listeners.
+func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
+	if why := s.unready(); why != "" {
+		respond(w, http.StatusServiceUnavailable, why)
+		return
+	}
+	if !r.URL.Query().Has("cluster") || !fromThisMachine(r) {
+		respond(w, http.StatusOK, "ok")
+		return
+	}
+	node, brokers := s.view.Load().Node(), 0
+	for _, b := range node.Brokers {
+		if !b.Fenced {
+			brokers++
+		}
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	// The client may have gone.
+	_ = json.NewEncoder(w).Encode(map[string]any{"node": node.ID, "cluster_id": node.ClusterID, "controller": node.Controller, "brokers": brokers})
+}
+
+// fromThisMachine reports whether a request comes from loopback, or from the address that it went to.
+func fromThisMachine(r *http.Request) bool {
+	remote, err := netip.ParseAddrPort(r.RemoteAddr)
+	own, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	return err == nil && (remote.Addr().Unmap().IsLoopback() || ok && own.AddrPort().Addr().Unmap() == remote.Addr().Unmap())
+}
+
+func (s *Server) unready() string {
+	v := s.view.Load()
+	switch {
+	case s.stopping.Load():
+		return "stopping"
+	case v == nil:
+		return "starting: the log directory is being opened"
+	}
+	return v.Unready()
+}
+
+func respond(w http.ResponseWriter, status int, text string) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(status)
+	_, _ = w.Write([]byte(text + "\n")) // the client may have gone
+}

@@ -1,0 +1,67 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+)
+
+// loginPause follows each failed login. One password is checked at a time, so clients can try ten
+// in a second, and the checks take a small part of one processor.
+const loginPause = 100 * time.Millisecond
+
+// connKey is the key of the connection in the context of a request.
+type connKey struct{}
+
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// admitted reports whether a server with Options.Login serves the request. If not, it has answered.
+func (s *Server) admitted(w http.ResponseWriter, r *http.Request) bool {
+	peer, _ := netip.ParseAddrPort(r.RemoteAddr) // an invalid address is not on loopback
+	from := peer.Addr().Unmap()
+	// A browser on this machine may have been sent here under another name, by DNS rebinding.
+	if r.URL.Path == "/livez" || r.URL.Path == "/readyz" || from.IsLoopback() && local(r.Host) {
+		return true
+	}
+	if c, ok := r.Context().Value(connKey{}).(*eitherConn); !ok || !c.encrypted {
+		respond(w, http.StatusForbidden, "other machines need https on this port, with the user and the password of a client; only /livez and /readyz are open")
+		return false
+	}
+	user, password, given := r.BasicAuth()
+	err := broker.ErrLogin
+	if given {
+		err = s.checkLogin(r.Context(), user, password, from)
+	}
+	switch {
+	case err == nil:
+		return true
+	case errors.Is(err, broker.ErrDenied):
+		respond(w, http.StatusForbidden, err.Error())
+	default:
+		w.Header().Set("WWW-Authenticate", `Basic realm="millrace", charset="UTF-8"`)
+		respond(w, http.StatusUnauthorized, broker.ErrLogin.Error())
+	}
+	return false
+}
+
+// checkLogin asks the broker, which has started, because the connection has its certificate.
+func (s *Server) checkLogin(ctx context.Context, user, password string, from netip.Addr) error {
+	select {
+	case s.checking <- struct{}{}:
+		defer func() { <-s.checking }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	err := s.view.Load().Admit(user, password, from)
+	if errors.Is(err, broker.ErrLogin) {
+		time.Sleep(loginPause)
+	}
+	return err
+}

@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/broker"
+)
+
+const uncleanElections = "Leaders elected that may lack acknowledged records, while this node was the active controller."
+
+// native writes the state and the counters of the node under Millrace's own names.
+func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
+	out.gauge("millrace_build_info", "1, with the version of the binary.", 1, "version", n.Version)
+	out.gauge("millrace_durability_info", "1, with the durability mode of topics that do not set their own.", 1, "mode", n.Durability)
+	out.gauge("millrace_cluster_brokers", "Brokers of the cluster that are registered.", float64(len(n.Brokers)))
+	out.gauge("millrace_controller_active", "1 when this node is the controller, else 0.", truth(n.Controller == n.ID))
+
+	const partitions = "Partitions that this broker leads, by state; one may have several. The active controller reports those of the cluster without a leader as offline."
+	out.gauge("millrace_partitions", partitions, float64(all.Led), "state", "leader")
+	out.gauge("millrace_partitions", partitions, float64(all.UnderReplicated), "state", "under_replicated")
+	out.gauge("millrace_partitions", partitions, float64(all.UnderMinISR), "state", "under_min_isr")
+	out.gauge("millrace_partitions", partitions, float64(all.AtMinISR), "state", "at_min_isr")
+	out.gauge("millrace_partitions", partitions, float64(all.Leaderless), "state", "offline")
+	out.counter("millrace_isr_shrinks_total", "Times a replica has left the ISR of a partition that this broker leads.", float64(n.Changes.Left))
+	out.counter("millrace_isr_expands_total", "Times a replica has joined the ISR of a partition that this broker leads.", float64(n.Changes.Joined))
+	out.counter("millrace_unclean_elections_total", uncleanElections, float64(n.UncleanElections))
+
+	out.gauge("millrace_raft_leader", "Node that leads the metadata quorum.", float64(n.Metadata.Leader))
+	out.gauge("millrace_raft_epoch", "Term of the metadata quorum.", float64(n.Metadata.Epoch))
+	out.gauge("millrace_raft_log_end_offset", "End of the metadata log; all below it is durable and applied.", float64(n.Metadata.LogEnd))
+	out.histogram("millrace_raft_commit_seconds", "Time from a decision of the controller until it is durable.", &n.Metadata.Commits)
+
+	out.gauge("millrace_log_tail_lost", "1 when this start followed a power cut, which may have taken records that were not synced; else 0. In fsync mode no acknowledged record is lost.", truth(n.TailLost))
+	for _, d := range n.Directories {
+		out.gauge("millrace_log_directory_offline", "1 when the log directory is offline after an I/O error, else 0.", truth(d.Offline), "directory", d.Path)
+		if d.Total >= 0 {
+			out.gauge("millrace_disk_size_bytes", "Size of the volume that holds the log directory.", float64(d.Total), "directory", d.Path)
+			out.gauge("millrace_disk_free_bytes", "Bytes of that volume that are free for the broker.", float64(d.Free), "directory", d.Path)
+		}
+	}
+	out.histogram("millrace_fsync_seconds", "Duration of the flushes of partitions; one flush covers everything appended before it, often of many partitions.", &n.Flushes)
+	out.counter("millrace_journal_flushes_total", "Flushes of the journal, which makes appends to many partitions durable together.", float64(n.Journal.Groups))
+	out.counter("millrace_journal_written_bytes_total", "Bytes written to the journal.", float64(n.Journal.Bytes))
+	if _, written, ok := diskBytes(); ok {
+		out.counter("millrace_disk_written_bytes_total", "Bytes that the process has written to disks, the journal included. Divided by the bytes that came in, they are the write amplification.", float64(written))
+	}
+	const waiting = "Requests that wait: fetches for bytes or a timeout, produce requests for the high watermark."
+	out.gauge("millrace_purgatory_size", waiting, float64(n.ParkedFetches), "api", "Fetch")
+	out.gauge("millrace_purgatory_size", waiting, float64(n.WaitingProduces), "api", "Produce")
+	out.gauge("millrace_producers", "Idempotent producers that the open partitions remember, counted once for each partition.", float64(n.Producers.Remembered))
+	out.counter("millrace_producers_evicted_total", "Producers that a partition has forgotten before their expiry, because there were too many. A later retry of such a producer is written twice.", float64(n.Producers.Evicted))
+	out.counter("millrace_producers_refused_total", "Batches of new producers that were refused, because too many producers had written within five minutes.", float64(n.Producers.Refused))
+	out.gauge("millrace_transactional_ids", "Transactional ids that this broker coordinates.", float64(n.TransactionalIDs))
+}
+
+// network writes the counters of the connections and of the event loops.
+func network(out *sink, n *broker.NodeStats, from, now *moment) {
+	for _, l := range n.Listeners {
+		out.gauge("millrace_connections", "Connections that are open.", float64(l.Connections), "listener", l.Name)
+	}
+	for _, c := range n.Certificates {
+		out.gauge("millrace_tls_certificate_expiry_seconds", "Time until the certificate of the listener expires.", time.Until(c.Expires).Seconds(), "listener", c.Listener)
+		out.gauge("millrace_tls_reload_failed", "1 when the files of the certificates have changed and the new ones cannot be used, else 0.", truth(c.Failed), "listener", c.Listener)
+	}
+	s := &n.Net
+	out.counter("millrace_connections_accepted_total", "Connections accepted.", float64(s.Accepted))
+	out.counter("millrace_connections_refused_total", "Connections refused because of a limit or a lack of file descriptors.", float64(s.Refused))
+	out.counter("millrace_tls_handshakes_failed_total", "TLS handshakes of clients that have failed.", float64(s.Handshakes))
+	const bytes = "Bytes on connections of clients."
+	out.counter("millrace_network_bytes_total", bytes, float64(s.BytesIn), "dir", "in")
+	out.counter("millrace_network_bytes_total", bytes, float64(s.BytesOut), "dir", "out")
+	out.counter("millrace_sendfile_bytes_total", "Bytes of log files that the kernel has sent by itself.", float64(s.Sendfile.Bytes))
+	const path = "Ranges of log files sent to clients: by the kernel itself, or from memory together with the bytes around them."
+	out.counter("millrace_fetch_path_total", path, float64(s.Sendfile.Slices), "path", "sendfile")
+	out.counter("millrace_fetch_path_total", path, float64(s.Copied.Slices), "path", "copy")
+	out.counter("millrace_socket_stalls_total", "Times a client's socket was full.", float64(s.Stalls))
+	out.gauge("millrace_request_memory_bytes", "Memory of requests and of answers that have not been sent, as counted against queued.max.request.bytes.", float64(s.Reserved))
+	out.gauge("millrace_request_memory_waiters", "Connections that are not read because that memory is used up.", float64(s.BudgetWaiters))
+	out.counter("millrace_loop_wakeups_total", "Times event loops were woken.", float64(s.Passes))
+	for i, busy := range n.Busy {
+		out.counter("millrace_loop_busy_seconds_total", "Time an event loop has worked.", busy.Seconds(), "loop", number(i))
+		out.gauge("millrace_loop_busy_ratio", "Share of the last minutes that an event loop has worked.", 1-from.idle(now, i), "loop", number(i))
+	}
+}

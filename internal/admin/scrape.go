@@ -1,0 +1,138 @@
+package admin
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/millrace/millrace/broker"
+)
+
+// scrape makes the series of one answer at a time.
+type scrape struct {
+	view   broker.View
+	log    *slog.Logger
+	series int // Options.Series
+	descs  map[string]*prometheus.Desc
+	window window
+	warned map[string]extent // how far the last answer was reduced
+	none   map[string]int64  // requests without an error, by API
+	sum    steady            // the counters of all topics
+}
+
+func (s *scrape) begin(o Options) {
+	s.log, s.series = o.Log, o.Series
+	s.descs, s.warned, s.none = map[string]*prometheus.Desc{}, map[string]extent{}, map[string]int64{}
+}
+
+// collect writes all series. A metric has series either by partition or by topic, never both, so
+// that sums over it are right.
+func (s *scrape) collect(to chan<- prometheus.Metric, detail bool) {
+	out := &sink{to: to, descs: s.descs}
+	node, apis := s.view.Node(), s.view.APIs()
+	now := momentOf(&node, apis)
+	from := s.window.since(now)
+	all := s.topics(out, &node, detail)
+	native(out, &node, &all)
+	network(out, &node, &from, &now)
+	s.requests(out, apis, &from, &now)
+	mbeans(out, &node, &all, &from, &now)
+	cluster(out, &node)
+	s.groups(out, detail)
+}
+
+// extent says how detailed an answer is.
+type extent int
+
+const (
+	byPartition extent = iota
+	byTopic
+	together // only the sum of all
+)
+
+// topics writes the series of topics, as far as the limit allows, and returns the sum of all
+// topics.
+func (s *scrape) topics(out *sink, node *broker.NodeStats, detail bool) broker.PartitionStats {
+	show := byTopic
+	if detail {
+		show = byPartition
+	}
+	if show == byPartition && node.Partitions*seriesOfPartition+node.Topics*seriesOfTopic > s.series {
+		show = byTopic
+	}
+	if node.Topics*(seriesOfTopic+seriesOfPartition) > s.series {
+		show = together
+	}
+	var all broker.PartitionStats
+	// This comes first, so that a topic that is deleted in between is not counted twice.
+	unknown := s.view.UnknownPartitionCounts()
+	s.view.Topics(show == byPartition, func(t *broker.TopicStats) {
+		all.Add(&t.Sum)
+		if show == together {
+			return
+		}
+		topic(out, t)
+		if show == byTopic {
+			sum := t.Sum
+			partition(out, t.Name, "", &sum)
+			return
+		}
+		for i := range t.Partitions {
+			partition(out, t.Name, number(t.Partitions[i].Index), &t.Partitions[i])
+		}
+	})
+	all.Counts.Add(&unknown)
+	s.sum.hold(&all.Counts)
+	compatible(out, "", &all.Counts)
+	if show == together {
+		traffic(out, "", &all.Counts)
+	}
+	s.leftOut(out, "topics", detail, show, "topics", node.Topics, "partitions", node.Partitions)
+	return all
+}
+
+// groups writes the series of groups, as far as the limit allows.
+func (s *scrape) groups(out *sink, detail bool) {
+	show := byTopic
+	if detail {
+		show = byPartition
+	}
+	var list broker.GroupList
+	var age time.Duration
+	for ; show < together; show++ {
+		per := seriesOfGroupTopic
+		if show == byPartition {
+			per = seriesOfGroupPartition
+		}
+		if list = s.view.ListGroups(show == byPartition, s.series/per); !list.Exceeded {
+			break
+		}
+		list.Groups = nil
+	}
+	for i := range list.Groups {
+		consumers(out, &list.Groups[i], show == byPartition)
+		age = max(age, list.Groups[i].LagAge)
+	}
+	out.gauge("millrace_groups_left_out", "Groups that are not shown because of the length of their names or the number of their offsets.", float64(list.LeftOut))
+	out.gauge("millrace_groups_silent_partitions", "Partitions of __consumer_offsets whose coordinator has not responded in time. Their groups are not shown.", float64(list.Silent))
+	out.gauge("millrace_groups_lag_age_seconds", "Age of the oldest partition end that a lag was computed with; 0 while all leaders answer.", age.Seconds())
+	s.leftOut(out, "groups", detail, show, "groups", len(list.Groups))
+}
+
+// leftOut reports that an answer has less detail than requested. The answer itself has a metric for
+// that. The log gets a line when the detail has become less.
+func (s *scrape) leftOut(out *sink, of string, detail bool, show extent, args ...any) {
+	asked, path := byTopic, "/metrics"
+	if detail {
+		asked, path = byPartition, "/metrics/detail"
+	}
+	out.gauge("millrace_metrics_reduced", "By how many steps millrace.metrics.cardinality.limit has reduced this answer: from partitions to topics, from topics to all together.",
+		float64(show-asked), "of", of)
+	if was := s.warned[of+path]; show-asked > was {
+		by := map[extent]string{byTopic: "topic", together: "nothing"}[show]
+		s.log.Warn("an answer has less detail than requested, because of millrace.metrics.cardinality.limit",
+			append([]any{"path", path, "of", of, "limit", s.series, "shown by", by}, args...)...)
+	}
+	s.warned[of+path] = show - asked
+}

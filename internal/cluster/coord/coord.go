@@ -1,0 +1,310 @@
+// Package coord runs the coordinators of groups and transactions on their internal topics. It loads
+// a partition of such a topic into the state machine of the coordinator (group.Shard, txn.Shard),
+// lets it decide requests, appends the records that it emits, and answers.
+//
+// Each partition in use has a goroutine and a bounded inbox. One goroutine at a time uses the state
+// machine. It works in rounds:
+//
+//	inbox --> Decide, each with the same now --> records of all --> one batch --> Partition.Append
+//	--> durable --> Answer, all
+//
+// While a batch is being committed, the next round is decided and its records are collected. So one
+// flush carries all commits that have arrived since the last one. An answer leaves only when all
+// records that were emitted before it are durable. That also holds for heartbeats, and for the
+// markers of transactions. If nothing has to be appended, answers leave at once.
+//
+// Nothing is rolled back. If an append fails or waits too long for its replicas, the state is
+// dropped, its clients are told to repeat their requests, and the log is replayed into a new state.
+// The same happens when this broker stops leading the partition. A follower replays the log as its
+// high watermark moves, so a new coordinator has at most 64 KiB left to read.
+package coord
+
+import (
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf16"
+
+	"github.com/millrace/millrace/internal/base/sleep"
+	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// Limits of memory that clients can make the broker use.
+const (
+	maxQueued      = 16 << 10 // tasks in one inbox
+	maxQueuedBytes = 64 << 20 // of undecided tasks in all shards of a coordinator
+)
+
+// Options are the settings that all coordinators have.
+type Options struct {
+	Table *replica.Table // finds the partitions
+	Now   func() int64   // ms on a monotonic clock
+	Wall  func() int64   // ms since 1970, for the records; nil: Now
+	Log   *slog.Logger
+
+	// CommitMs is how long records wait for their replicas before clients are told to repeat their
+	// requests. 0: 5,000.
+	CommitMs  int64
+	LoadBytes int // bytes of one read from a log; 0: 1 MiB
+	// BatchBytes limits the records of one round. 0: 1,000,000. A larger record gets its own batch.
+	BatchBytes int
+	Codec      record.Codec // codec of the batches
+	Simulation *Simulation  // nil: shards have goroutines
+
+	// Limits that tests change. loadPatience is how long tasks wait for a load, before clients are
+	// told that it is in progress. Most loads end sooner.
+	loadPatience time.Duration
+	turnFor      time.Duration // how long a batch in progress keeps its turn
+}
+
+func (o Options) withDefaults() Options {
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	if o.Wall == nil {
+		o.Wall = o.Now
+	}
+	if o.CommitMs == 0 {
+		o.CommitMs = 5_000
+	}
+	if o.LoadBytes == 0 {
+		o.LoadBytes = 1 << 20
+	}
+	if o.BatchBytes == 0 {
+		o.BatchBytes = 1_000_000
+	}
+	if o.loadPatience == 0 {
+		o.loadPatience = time.Second
+	}
+	if o.turnFor == 0 {
+		o.turnFor = 100 * time.Millisecond
+	}
+	if o.Simulation != nil { // these limits count real time
+		o.loadPatience, o.turnFor = time.Hour, time.Hour
+	}
+	return o
+}
+
+// runner is this broker's part of a coordinator. It has the shards of the partitions that this
+// broker leads, and copies of those that it follows.
+type runner struct {
+	o     Options
+	topic string // the internal topic of the coordinator
+	kind  kind
+	// loading has one element for each log that may be replayed now. Half of the processors remain
+	// for the other shards.
+	loading chan struct{}
+	// copying is the same for partitions that other brokers lead. One is replayed at a time,
+	// because no client waits for it.
+	copying chan struct{}
+	running sync.WaitGroup
+	turns   turns
+	queued  atomic.Int64 // bytes of the undecided tasks
+
+	mu     sync.Mutex
+	shards map[int32]*shard // by partition
+	closed bool
+}
+
+// kind is the part of a runner that differs between coordinators.
+type kind interface {
+	newState(s *shard) state
+	// taken reports whether the states, including copies, use more than 1/part of their memory.
+	taken(part int) bool
+	copies() int // bytes of the copies
+}
+
+// state is the state machine of one partition. It is replayed, then loaded, and used until Release.
+type state interface {
+	// replay applies a record of the log. producerID is that of its transaction, or -1.
+	replay(producerID int64, key, value []byte) error
+	// endTransaction applies a marker of the log.
+	endTransaction(producerID int64, commit bool)
+	Loaded(now int64)
+	Deadline() int64 // in ms: when Advance has work; -1: never
+	Advance(now int64)
+	Release()
+
+	decide(t *Task, now int64)
+	// emit moves the records that the state has emitted to r. It is called after each other method.
+	emit(r *round)
+}
+
+// init prepares a runner without shards. A shard starts when it is first used, or by Load.
+func (r *runner) init(topic string, k kind, o Options) {
+	r.o, r.topic, r.kind, r.shards = o.withDefaults(), topic, k, map[int32]*shard{}
+	loads := max(1, sleep.Cores()/2)
+	if r.o.Simulation != nil {
+		loads = 1 // on every machine
+	}
+	r.loading, r.copying = newTurns(loads), newTurns(1)
+}
+
+func newTurns(n int) chan struct{} {
+	c := make(chan struct{}, n)
+	for range n {
+		c <- struct{}{}
+	}
+	return c
+}
+
+// Partition returns the partition of a group or of a transactional id, as Kafka does. Tools that
+// read the topic rely on it.
+func Partition(id string, partitions int32) int32 {
+	var hash int32 // Java's String.hashCode, over UTF-16
+	for _, c := range id {
+		if c < 1<<16 {
+			hash = 31*hash + c
+			continue
+		}
+		high, low := utf16.EncodeRune(c)
+		hash = 31*(31*hash+high) + low
+	}
+	if hash == -1<<31 {
+		return 0 // as Kafka's Utils.abs
+	}
+	return max(hash, -hash) % partitions
+}
+
+// Submit gives a task to the shard of a group or of a transactional id. It never blocks. Answer may
+// be called before it returns.
+func (r *runner) Submit(id string, t *Task) {
+	topic := r.o.Table.Topic(r.topic)
+	if topic == nil || topic.Partitions() == 0 {
+		t.answer(wire.NotCoordinator)
+		return
+	}
+	r.SubmitTo(Partition(id, topic.Partitions()), t)
+}
+
+// SubmitTo gives a task to the shard of a partition, like Submit.
+func (r *runner) SubmitTo(partition int32, t *Task) {
+	s, code := r.shard(partition)
+	if s == nil {
+		t.answer(code)
+		return
+	}
+	s.put(t)
+}
+
+// shard returns the shard of a partition that this broker leads, and starts it if necessary. If
+// there is none, code is the reason.
+func (r *runner) shard(partition int32) (s *shard, code wire.Code) {
+	p := r.o.Table.Lookup(r.topic, partition)
+	if p == nil {
+		return nil, wire.NotCoordinator
+	}
+	if _, leads := p.Leads(); !leads {
+		return nil, wire.NotCoordinator
+	}
+	return r.start(p)
+}
+
+// start returns the shard of a partition, and starts it if necessary.
+func (r *runner) start(p *replica.Partition) (s *shard, code wire.Code) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed {
+		return nil, wire.CoordinatorNotAvailable
+	}
+	s = r.shards[p.Index]
+	if s != nil && s.partition == p {
+		return s, wire.None
+	}
+	if s != nil {
+		s.resign() // the shard of a deleted topic with the same name
+	}
+	s = newShard(r, p)
+	r.shards[p.Index] = s
+	r.running.Add(1)
+	if sim := r.o.Simulation; sim != nil {
+		sim.Go(s.run)
+	} else {
+		go s.run()
+	}
+	return s, wire.None
+}
+
+// ended removes a shard whose goroutine is about to end.
+func (r *runner) ended(s *shard) {
+	r.mu.Lock()
+	if r.shards[s.partition.Index] == s {
+		delete(r.shards, s.partition.Index)
+	}
+	r.mu.Unlock()
+}
+
+// Load starts the shard of a partition that is not empty, so that its timers run as soon as this broker
+// leads it. It does not block.
+func (r *runner) Load(partition int32) {
+	if p := r.o.Table.Lookup(r.topic, partition); p != nil {
+		r.start(p)
+	}
+}
+
+// Running returns the partitions with a shard, in no order. Other partitions are empty.
+func (r *runner) Running() []int32 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := make([]int32, 0, len(r.shards))
+	for i := range r.shards {
+		all = append(all, i)
+	}
+	return all
+}
+
+// Changed makes all shards check whether this broker still leads their partition, and starts those
+// that this broker follows. It does not block.
+func (r *runner) Changed() {
+	for _, s := range r.all() {
+		s.signal()
+	}
+	topic := r.o.Table.Topic(r.topic)
+	if topic == nil {
+		return
+	}
+	for i := range topic.Partitions() {
+		if p, _ := topic.Partition(i); p != nil && p.Follows() {
+			r.start(p)
+		}
+	}
+}
+
+// giveRoom drops copies when the active shards need their memory.
+func (r *runner) giveRoom() {
+	if !r.kind.taken(1) || r.kind.copies() == 0 {
+		return
+	}
+	for _, s := range r.all() {
+		if s.partition.Follows() {
+			s.signal()
+		}
+	}
+}
+
+func (r *runner) all() []*shard {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := make([]*shard, 0, len(r.shards))
+	for _, s := range r.shards {
+		all = append(all, s)
+	}
+	return all
+}
+
+// Stop ends all shards and waits for them, except in a simulation. Requests whose records were
+// appended are still answered. The others are told to repeat. Later tasks are refused.
+func (r *runner) Stop() {
+	r.mu.Lock()
+	r.closed = true
+	for _, s := range r.shards {
+		s.resign()
+	}
+	r.mu.Unlock()
+	if r.o.Simulation == nil {
+		r.running.Wait()
+	}
+}

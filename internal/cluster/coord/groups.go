@@ -1,0 +1,132 @@
+package coord
+
+import (
+	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// Limits of memory that clients can make the broker use for groups.
+const (
+	maxExpireMs    = 1 << 40   // between two searches for expired offsets: 35 years
+	maxMemberBytes = 256 << 20 // groups and their members in all shards
+	// maxOffsetBytes limits the committed offsets in all shards. Copies of partitions that other
+	// brokers lead may use the rest of both limits.
+	maxOffsetBytes = 1 << 30
+)
+
+// GroupOptions are the settings of the group coordinator.
+type GroupOptions struct {
+	Options
+	Group group.Options
+
+	// Exists reports whether a topic exists, with this id unless it is zero. A newly loaded shard
+	// removes the offsets of other topics, because it may have missed their deletion. nil: all
+	// exist.
+	Exists   func(topic string, id wire.UUID) bool
+	ExpireMs int64 // time between two searches for expired offsets; 0: 600,000
+}
+
+// Groups is this broker's part of the group coordinator, which keeps groups and their offsets in
+// __consumer_offsets.
+type Groups struct {
+	runner
+	options GroupOptions
+}
+
+// NewGroups returns Groups without shards. A shard starts when it is first used, or by Load.
+func NewGroups(o GroupOptions) *Groups {
+	if o.ExpireMs == 0 {
+		o.ExpireMs = 600_000
+	}
+	o.ExpireMs = min(o.ExpireMs, maxExpireMs)
+	if o.Group.Members == nil {
+		o.Group.Members = &group.Memory{Max: maxMemberBytes}
+	}
+	if o.Group.Offsets == nil {
+		o.Group.Offsets = &group.Memory{Max: maxOffsetBytes}
+	}
+	o.Group.Wall = o.Wall
+	g := &Groups{options: o}
+	g.init(meta.OffsetsTopic, g, o.Options)
+	return g
+}
+
+// TopicRemoved tells all active shards that a topic was deleted. Copies find out when they become
+// active. It does not block.
+func (g *Groups) TopicRemoved(topic string, id wire.UUID) {
+	for _, s := range g.all() {
+		if _, leads := s.partition.Leads(); !leads {
+			continue
+		}
+		t := &Task{Answer: func(wire.Code) {}}
+		t.Decide = func(s *group.Shard, now int64) {
+			s.TopicRemoved(now, topic, id)
+			t.Ready()
+		}
+		s.putOwn(t)
+	}
+}
+
+func (g *Groups) taken(part int) bool {
+	m, o := g.options.Group.Members, g.options.Group.Offsets
+	return m.Taken() > m.Max/part || o.Taken() > o.Max/part
+}
+
+func (g *Groups) copies() int {
+	return g.options.Group.Members.Copies() + g.options.Group.Offsets.Copies()
+}
+
+func (g *Groups) newState(*shard) state {
+	return &groupState{Shard: group.New(g.options.Group), options: &g.options}
+}
+
+// groupState is a group.Shard that searches for expired offsets from time to time.
+type groupState struct {
+	*group.Shard
+	options  *GroupOptions
+	expireAt int64
+}
+
+func (s *groupState) Loaded(now int64) {
+	s.expireAt = deadline.After(now, s.options.ExpireMs)
+	s.Shard.Loaded(now)
+	if exists := s.options.Exists; exists != nil {
+		s.RemoveGoneTopics(exists)
+	}
+}
+
+func (s *groupState) Deadline() int64 {
+	if at := s.Shard.Deadline(); at >= 0 {
+		return min(at, s.expireAt)
+	}
+	return s.expireAt
+}
+
+func (s *groupState) Advance(now int64) {
+	s.Shard.Advance(now)
+	if s.expireAt <= now {
+		s.expireAt = deadline.After(now, s.options.ExpireMs)
+		s.Expire(now)
+	}
+}
+
+func (s *groupState) replay(producerID int64, key, value []byte) error {
+	if producerID >= 0 {
+		return s.ReplayTransactional(producerID, key, value)
+	}
+	return s.Replay(key, value)
+}
+
+func (s *groupState) endTransaction(producerID int64, commit bool) {
+	s.EndTransaction(producerID, commit)
+}
+
+func (s *groupState) decide(t *Task, now int64) { t.Decide(s.Shard, now) }
+
+func (s *groupState) emit(r *round) {
+	for _, x := range s.TakeRecords() {
+		r.add(keyValue{Key: x.Key, Value: x.Value, producer: x.Producer})
+	}
+}

@@ -1,0 +1,608 @@
+package coord
+
+import (
+	"errors"
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// Times for a shard that has failed.
+const (
+	// firstPause is the wait before the log is replayed again. It doubles with each failure, until
+	// a batch succeeds.
+	firstPause = 50 * time.Millisecond
+	maxPause   = 5 * time.Second
+	lastWait   = 5 * time.Second // for the batch in progress when the shard has to end
+)
+
+var (
+	errResigned = errors.New("coord: the shard was told to end")
+	errForeign  = errors.New("coord: somebody else has written to the partition")
+	errLate     = errors.New("coord: a batch has waited for its replicas for too long")
+)
+
+// shard is one partition of the topic. While another broker leads it, the shard replays the log, so
+// that little is left to load when this broker takes over.
+//
+// One goroutine at a time runs the shard. Its own goroutine loads the log, waits for timers and
+// handles failures. Any other goroutine may run one round when it brings a quick task or the result
+// of a batch and finds the shard idle. So an event loop answers heartbeats itself, and a commit
+// changes the goroutine once, to the flush and back.
+type shard struct {
+	runner    *runner
+	partition *replica.Partition
+	log       *slog.Logger
+
+	wake     chan struct{} // has one element when there is work
+	resigned atomic.Bool
+
+	inbox struct {
+		sync.Mutex
+		tasks   taskList
+		count   int
+		loading bool
+		// refuse is the code with which new tasks are answered at once. None: they are accepted.
+		refuse    wire.Code
+		batchDone bool // the batch in progress is durable, or has failed with err
+		err       error
+	}
+
+	// The holder of mu runs the shard. It guards the fields below.
+	mu      sync.Mutex
+	serving bool  // the log is loaded, so rounds may run
+	failed  error // error of a round that another goroutine has run; for the shard's goroutine
+
+	state state
+	epoch int32 // leader epoch in which the log was loaded
+	end   int64 // end of the log
+	now   int64 // time of the round
+	pause time.Duration
+
+	queue    taskList // accepted, not decided
+	waiting  taskList // decided, answer not known yet: joins and syncs
+	pending  round    // decided, not appended
+	inFlight round    // appended (in part while phase is appending), not durable
+	phase    phase
+	lateAt   int64 // in ms: when the batch in progress is given up
+	turn     turn
+	until    time.Time   // end of the turn
+	over     *time.Timer // fires at that time
+	ack      replica.AckWaiter
+
+	builder record.Builder
+	scratch []byte
+
+	timer *time.Timer
+	armed int64 // when the timer fires; 0: it has fired
+}
+
+// round is the result of tasks that were decided together.
+type round struct {
+	records []keyValue
+	bytes   int
+	next    int // earlier records have been appended
+	answers taskList
+	// writers are the producers of transactional records and markers that are not appended yet
+	writers map[int64]struct{}
+}
+
+// keyValue is a record, or a marker without key and value.
+type keyValue struct {
+	Key, Value []byte
+	// producer is set for a record of a transaction. Neighbours with the same one are one batch.
+	producer *group.Producer
+	marker   *engine.Marker
+}
+
+// bytes returns the approximate size of the record in a batch.
+func (r *keyValue) bytes() int { return len(r.Key) + len(r.Value) + 24 }
+
+func (r *round) add(x keyValue) {
+	r.records = append(r.records, x)
+	r.bytes += x.bytes()
+	switch {
+	case x.producer != nil:
+		r.writes(x.producer.ID)
+	case x.marker != nil:
+		r.writes(x.marker.ProducerID)
+	}
+}
+
+func (r *round) writes(producerID int64) {
+	if r.writers == nil {
+		r.writers = map[int64]struct{}{}
+	}
+	r.writers[producerID] = struct{}{}
+}
+
+func (r *round) clear() {
+	clear(r.records)
+	if r.records = r.records[:0]; cap(r.records) > 4096 {
+		r.records = nil
+	}
+	r.bytes, r.next = 0, 0
+	clear(r.writers)
+}
+
+// phase is the state of the batch in progress.
+type phase uint8
+
+const (
+	idle       phase = iota // no batch is in progress
+	appending               // the next batch of the round waits for the log
+	committing              // the last batch of the round waits until it is durable
+)
+
+func newShard(r *runner, p *replica.Partition) *shard {
+	s := &shard{runner: r, partition: p, log: r.o.Log.With("partition", p.Index), wake: make(chan struct{}, 1)}
+	s.ack.Done = s.batchEnded
+	s.over = time.AfterFunc(time.Hour, func() { r.turns.expire(s) })
+	s.over.Stop()
+	return s
+}
+
+// putOwn queues a task of the broker itself. It is never refused, and waits until the shard is
+// active. A quick task is decided at once if the shard is idle.
+func (s *shard) putOwn(t *Task) {
+	s.inbox.Lock()
+	t.shard, t.own = s, true
+	s.inbox.tasks.push(t)
+	s.inbox.Unlock()
+	if t.Quick {
+		s.step()
+	} else {
+		s.signal()
+	}
+}
+
+// put queues a task. It answers the task at once if there is no room or if the shard is not active.
+func (s *shard) put(t *Task) {
+	s.inbox.Lock()
+	code := s.inbox.refuse
+	if code == wire.None && (s.inbox.count >= maxQueued || !s.runner.makeRoom(t)) {
+		code = wire.CoordinatorNotAvailable
+	}
+	first := s.inbox.count == 0
+	if code == wire.None {
+		t.shard = s
+		s.inbox.tasks.push(t)
+		s.inbox.count++
+	}
+	s.inbox.Unlock()
+	switch {
+	case code != wire.None:
+		t.answer(code)
+	case first && t.Quick:
+		s.step()
+	case first:
+		s.signal()
+	}
+}
+
+// refuse answers the queued tasks and all later ones with code. With None it accepts tasks again.
+func (s *shard) refuse(code wire.Code) {
+	var queued taskList
+	s.inbox.Lock()
+	s.inbox.refuse = code
+	if code != wire.None {
+		queued = s.takeClientsLocked()
+	}
+	s.inbox.Unlock()
+	s.runner.refuseTasks(&queued, code)
+}
+
+func (s *shard) takeLocked() (l taskList) {
+	l, s.inbox.tasks = s.inbox.tasks, taskList{}
+	s.inbox.count = 0
+	return l
+}
+
+// takeClientsLocked removes the tasks of clients from the queue, and leaves those of the broker.
+func (s *shard) takeClientsLocked() (l taskList) {
+	all := s.takeLocked()
+	for t := all.pop(); t != nil; t = all.pop() {
+		if t.own {
+			s.inbox.tasks.push(t)
+		} else {
+			l.push(t)
+		}
+	}
+	return l
+}
+
+// refuseClients answers clients that asked while this broker led the partition. It drops the
+// broker's own tasks, which the next leader does, and forgets earlier failures.
+func (s *shard) refuseClients() {
+	s.inbox.Lock()
+	s.inbox.refuse = wire.None
+	queued := s.takeLocked()
+	s.inbox.Unlock()
+	s.runner.refuseTasks(&queued, wire.NotCoordinator)
+}
+
+// makeRoom counts an undecided task. It returns false if there is no room.
+func (r *runner) makeRoom(t *Task) bool {
+	if r.queued.Add(int64(t.Bytes)) > maxQueuedBytes {
+		r.queued.Add(int64(-t.Bytes))
+		return false
+	}
+	return true
+}
+
+// refuseTasks answers undecided tasks with an error.
+func (r *runner) refuseTasks(l *taskList, code wire.Code) {
+	for t := l.pop(); t != nil; t = l.pop() {
+		r.queued.Add(int64(-t.Bytes))
+		t.answer(code)
+	}
+}
+
+func (s *shard) signal() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (s *shard) resign() {
+	s.resigned.Store(true)
+	s.signal()
+}
+
+// batchEnded gets the result of the batch in progress.
+func (s *shard) batchEnded(_ *replica.AckWaiter, err error) {
+	s.inbox.Lock()
+	s.inbox.batchDone, s.inbox.err = true, err
+	s.inbox.Unlock()
+	s.step()
+}
+
+// run is the shard's goroutine.
+func (s *shard) run() {
+	defer s.runner.running.Done()
+	s.timer = time.NewTimer(time.Hour)
+	defer s.timer.Stop()
+	for {
+		err := s.load()
+		if err == nil {
+			s.refuse(wire.None)
+			err = s.serve()
+		}
+		over := s.resigned.Load() || errors.Is(err, wire.UnknownTopicOrPartition)
+		if over {
+			s.runner.ended(s)
+		}
+		s.drop(err)
+		if over {
+			return
+		}
+		if errors.Is(err, wire.NotLeaderOrFollower) {
+			s.refuse(wire.None)
+			continue
+		}
+		s.pause = min(max(2*s.pause, firstPause), maxPause)
+		s.log.Warn("the coordinator of a partition has failed, and is loaded again", "pause", s.pause, "err", err)
+		s.rest()
+	}
+}
+
+// serve runs rounds until one fails.
+func (s *shard) serve() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.serving = true
+	for {
+		err := s.failed
+		if err == nil {
+			err = s.round()
+		}
+		if err != nil {
+			s.serving, s.failed = false, nil
+			return err
+		}
+		if s.queue.empty() || s.full() || s.mustWait(s.queue.first) {
+			s.sleep()
+		}
+	}
+}
+
+// step runs a round on the calling goroutine, if the shard is idle and no long work is due.
+// Otherwise the shard's goroutine runs it.
+func (s *shard) step() {
+	if !s.mu.TryLock() {
+		s.signal()
+		return
+	}
+	rest := true
+	if s.serving && s.failed == nil && s.due() > s.runner.o.Now() {
+		s.failed = s.round()
+		rest = s.failed != nil || !s.queue.empty() || s.due() < s.armed
+	}
+	s.mu.Unlock()
+	if rest {
+		s.signal()
+	}
+}
+
+// round accepts new tasks, decides them, and appends their records if possible.
+func (s *shard) round() error {
+	if err := s.takeInbox(); err != nil {
+		return err
+	}
+	if s.resigned.Load() {
+		return errResigned
+	}
+	if epoch, leads := s.partition.Leads(); !leads || epoch != s.epoch {
+		return wire.NotLeaderOrFollower
+	}
+	s.now = max(s.now, s.runner.o.Now())
+	if s.late() {
+		return errLate
+	}
+	s.advance()
+	s.decide()
+	s.runner.giveRoom()
+	return s.dispatch()
+}
+
+// due returns the time of the next work that needs no new task.
+func (s *shard) due() int64 {
+	at := int64(math.MaxInt64)
+	if s.phase != idle {
+		at = s.lateAt
+	}
+	if deadline := s.state.Deadline(); deadline >= 0 {
+		at = min(at, deadline)
+	}
+	return at
+}
+
+// late gives up a batch that has waited too long. Its replicas may never answer.
+func (s *shard) late() bool {
+	// Cancel returns false when the batch has just finished.
+	if s.phase == idle || s.now < s.lateAt || s.phase == committing && !s.partition.Cancel(&s.ack) {
+		return false
+	}
+	s.phase = idle
+	return true
+}
+
+// takeInbox accepts new tasks, and answers those of a finished batch.
+func (s *shard) takeInbox() error {
+	s.inbox.Lock()
+	if s.queue.empty() {
+		s.queue = s.takeLocked()
+	}
+	down, err := s.inbox.batchDone, s.inbox.err
+	s.inbox.batchDone, s.inbox.err = false, nil
+	s.inbox.Unlock()
+	if !down {
+		return nil
+	}
+	return s.finishBatch(err)
+}
+
+func (s *shard) finishBatch(err error) error {
+	s.phase = idle
+	s.runner.turns.end(s)
+	if err != nil {
+		return err
+	}
+	s.pause = 0
+	s.inFlight.clear()
+	s.inFlight.answers.answer(wire.None)
+	return nil
+}
+
+// full reports whether the shard must wait for the batch in progress before it decides more.
+func (s *shard) full() bool { return s.pending.bytes >= s.runner.o.BatchBytes }
+
+// advance handles timers that are due.
+func (s *shard) advance() {
+	if at := s.state.Deadline(); at >= 0 && at <= s.now {
+		s.state.Advance(s.now)
+		s.state.emit(&s.pending)
+	}
+}
+
+// decide lets the shard decide the queued tasks.
+func (s *shard) decide() {
+	for !s.queue.empty() && !s.full() && !s.mustWait(s.queue.first) {
+		t := s.queue.pop()
+		bytes := int64(t.Bytes)
+		s.state.decide(t, s.now)
+		s.runner.queued.Add(-bytes)
+		if !t.ready {
+			t.waits = true
+			s.waiting.push(t)
+		}
+		s.state.emit(&s.pending)
+	}
+}
+
+// dispatch appends the collected records if no batch is in progress. It answers tasks that need no
+// batch.
+func (s *shard) dispatch() error {
+	if s.phase == appending {
+		if err := s.append(); err != nil {
+			return err
+		}
+	}
+	switch {
+	case s.phase == idle && len(s.pending.records) > 0:
+		if !s.runner.turns.take(s) {
+			return nil // it keeps collecting
+		}
+		s.inFlight, s.pending = s.pending, s.inFlight
+		s.lateAt = deadline.After(s.now, s.runner.o.CommitMs)
+		return s.append()
+	case s.phase == idle:
+		s.pending.answers.answer(wire.None)
+	case len(s.pending.records) == 0:
+		s.inFlight.answers.join(&s.pending.answers)
+	}
+	return nil
+}
+
+// append appends the remaining records of the batch in progress.
+func (s *shard) append() error {
+	r := &s.inFlight
+	pending := false
+	for r.next < len(r.records) {
+		appendNext := s.appendBatch
+		if r.records[r.next].marker != nil {
+			appendNext = s.appendMarkers
+		}
+		next, waits, err := appendNext()
+		if errors.Is(err, replica.ErrWait) {
+			s.phase = appending
+			s.partition.WhenReady(s.signal)
+			return nil
+		}
+		if err != nil {
+			if waits && !s.partition.Cancel(&s.ack) {
+				s.phase = committing // Done will be called
+			}
+			return err
+		}
+		r.next, pending = next, waits
+	}
+	clear(r.writers)
+	if !pending {
+		return s.finishBatch(nil)
+	}
+	s.phase = committing
+	return nil
+}
+
+// appendBatch appends the next records of the batch in progress. next is the first record that is
+// not appended. If pending is set, they are the last ones, and s.ack waits until they are durable.
+func (s *shard) appendBatch() (next int, pending bool, err error) {
+	b, next, err := s.build()
+	if err != nil {
+		return next, false, err
+	}
+	o := replica.AppendOptions{All: next == len(s.inFlight.records), Now: s.now}
+	if p := s.inFlight.records[s.inFlight.next].producer; p != nil {
+		o.Coordinator, o.Guard = true, engine.Guard(p.Guard)
+	}
+	a, pending, err := s.partition.Append(b, o, &s.ack)
+	if err != nil {
+		return next, false, err
+	}
+	if a.BaseOffset != s.end {
+		return next, pending, errForeign
+	}
+	s.end = a.LastOffset + 1
+	return next, pending, nil
+}
+
+// build makes a batch of the next records. next is the first record that is not in it. The offsets
+// that a producer commits together are one batch, because a marker must not come between them.
+func (s *shard) build() (b record.Batch, next int, err error) {
+	r := &s.inFlight
+	next = r.next
+	producer := r.records[next].producer
+	o := record.BuildOptions{Codec: s.runner.o.Codec}
+	if producer != nil {
+		o.Transactional, o.Idempotent, o.ProducerID, o.ProducerEpoch = true, true, producer.ID, producer.Epoch
+	}
+	s.builder.Reset(o)
+	timestamp := s.runner.o.Wall()
+	for next < len(r.records) {
+		x := &r.records[next]
+		if x.producer != producer || x.marker != nil || producer == nil && next > r.next && s.builder.Size()+x.bytes() > s.runner.o.BatchBytes {
+			break
+		}
+		s.builder.Add(timestamp, x.Key, x.Value)
+		next++
+	}
+	if cap(s.scratch) > 2*s.runner.o.BatchBytes {
+		s.scratch = nil
+	}
+	s.scratch, b, err = s.builder.Build(s.scratch[:0])
+	return b, next, err
+}
+
+// sleep waits for work. Other goroutines may run the shard meanwhile.
+func (s *shard) sleep() {
+	if at := s.due(); s.armed == 0 || at < s.armed {
+		s.armed = at
+		s.timer.Reset(deadline.Milliseconds(max(at-s.now, 1)))
+	}
+	at := s.armed
+	s.mu.Unlock()
+	late := s.await(nil, s.timer, at) == isLate
+	s.mu.Lock()
+	if late {
+		s.armed = 0
+	}
+}
+
+// drop removes the state of the shard, and answers all waiting clients with an error.
+func (s *shard) drop(err error) {
+	s.awaitInFlight()
+	s.runner.turns.end(s)
+	code := codeOf(err)
+	s.refuse(code)
+	s.runner.refuseTasks(&s.queue, code)
+	s.inFlight.answers.answer(code)
+	s.pending.answers.answer(code)
+	s.waiting.answer(code)
+	s.inFlight.clear()
+	s.pending.clear()
+	if s.state != nil { // nil after a failed load
+		s.state.Release()
+	}
+	s.state, s.scratch, s.armed = nil, nil, 0
+}
+
+// awaitInFlight waits for the batch in progress, which may still become durable and be answered.
+// Afterwards no batch is in progress.
+func (s *shard) awaitInFlight() {
+	patience, at := time.NewTimer(lastWait), s.after(lastWait)
+	defer patience.Stop()
+	for s.phase == committing {
+		s.inbox.Lock()
+		down, err := s.inbox.batchDone, s.inbox.err
+		s.inbox.batchDone, s.inbox.err = false, nil
+		s.inbox.Unlock()
+		if down {
+			_ = s.finishBatch(err) // drop answers the clients
+			break
+		}
+		if s.await(nil, patience, at) == isLate && s.partition.Cancel(&s.ack) {
+			s.phase = idle
+		}
+	}
+	s.phase = idle
+}
+
+// rest waits for the end of the pause.
+func (s *shard) rest() {
+	over, at := time.NewTimer(s.pause), s.after(s.pause)
+	defer over.Stop()
+	for !s.resigned.Load() && s.await(nil, over, at) == isWoken {
+		continue
+	}
+}
+
+// codeOf returns the code for clients after a failure. Each of these codes makes them look for the
+// coordinator and repeat the request.
+func codeOf(err error) wire.Code {
+	switch {
+	case errors.Is(err, errResigned), errors.Is(err, wire.NotLeaderOrFollower), errors.Is(err, wire.UnknownTopicOrPartition):
+		return wire.NotCoordinator
+	}
+	return wire.CoordinatorNotAvailable
+}

@@ -1,0 +1,160 @@
+// Package deps checks the structure of this module: which folder may import which other folder, and
+// which packages may use clocks, random numbers and goroutines. It has only tests.
+package deps
+
+import (
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const module = "github.com/millrace/millrace/"
+
+// rule says which other folders the packages in a folder may import. It also applies to the folders
+// below that have no rule of their own. Imports go from higher layers to lower ones, never up or
+// sideways. All packages may import layer 0.
+type rule struct {
+	layer   int
+	folder  string
+	imports string // separated by spaces; "*" stands for all lower layers
+}
+
+var packages = []rule{
+	{9, "test/e2e", ""},                 // tests of the real binary over TCP
+	{9, "test/compat", ""},              // the real binary with clients of other projects
+	{9, "test/chaos", ""},               // three nodes and clients of other projects, under faults
+	{9, "test/crash", ""},               // kills of the real binary
+	{9, "test/dist", ""},                // packages and images, installed and run
+	{9, "internal/testing/mutants", ""}, // removes checks from the code and expects a test to fail
+	{7, "fuzz", "*"},                    // targets for every decoder; `millrace fuzz repro` runs them
+	{7, "internal/tools/sim", "*"},
+	{8, "cmd/millrace", "* bench"},
+	{7, "internal/admin", "broker"},
+	{7, "internal/tools/migrate", "broker quorum engine segment meta internal/storage/inspect internal/storage/kraft"},
+	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
+	{6, "broker", "*"},
+	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer"},
+	{5, "internal/node/mover", "replica engine meta"},
+	{5, "internal/cluster/coord", "replica group txn engine meta"},
+	{4, "replica", "engine segment meta internal/peer"},
+	{4, "quorum", "meta engine internal/peer"},
+	{4, "internal/storage/inspect", "engine segment index"},
+	{3, "engine", "segment index"},
+	{3, "internal/peer", "netio"},
+	{2, "segment", "index"},
+	{2, "group", "meta"},
+	{2, "internal/security/acl", "meta"},
+	{2, "internal/security/quota", "meta"},
+	{2, "txn", "meta"},
+	{2, "internal/storage/kraft", "meta"},
+	{1, "index", ""},
+	{1, "meta", ""},
+	{1, "netio", ""},
+	{0, "wire", ""},
+	{0, "internal/config", ""},
+	{0, "internal/security/sasl", ""},  // the mechanisms with which clients log in, pure
+	{0, "internal/security/certs", ""}, // private keys and certificates, names of clients
+	{1, "internal/security/join", ""},  // tokens and certificates for new nodes
+	{0, "internal/base/csvtext", ""},
+	{0, "internal/base/text", ""},     // numbers in the messages of commands
+	{0, "internal/base/textfile", ""}, // encodings and line ends of the files that users write
+	{0, "internal/base/loglevel", ""},
+	{0, "internal/metric", ""},
+	{0, "internal/base/invariant", ""},
+	{0, "internal/vfs", ""},
+	{0, "internal/base/cgroup", ""},
+	{0, "internal/base/clock", ""},
+	{0, "internal/base/deadline", ""},
+	{0, "internal/base/diskspace", ""},
+	{0, "internal/base/sleep", ""},
+	{0, "internal/tools/brokerproc", ""}, // brokers as child processes, for the demo, bench and tests
+	{0, "internal/testing/deps", ""},
+	{0, "internal/testing/legacytest", ""}, // message sets of formats 0 and 1 for the tests of all packages
+	{0, "internal/testing/effort", ""},
+	{0, "internal/testing/wait", ""},
+	{8, "bench", ""}, // uses a broker only over TCP; may use wire for encoded batches
+}
+
+func ruleOf(pkg string) *rule {
+	var best *rule
+	for i, r := range packages {
+		if (pkg == r.folder || strings.HasPrefix(pkg, r.folder+"/")) && (best == nil || len(r.folder) > len(best.folder)) {
+			best = &packages[i]
+		}
+	}
+	return best
+}
+
+func (r *rule) may(to *rule) bool {
+	if r == to || to.layer == 0 {
+		return true
+	}
+	allowed := strings.Fields(r.imports)
+	if slices.Contains(allowed, to.folder) {
+		return true
+	}
+	return slices.Contains(allowed, "*") && to.layer < r.layer && to.folder != "bench"
+}
+
+func TestImportsPointDown(t *testing.T) {
+	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}}:{{join .Imports " "}}`, module+"...").Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
+	if len(lines) < 5 {
+		t.Fatalf("go list named only %d packages", len(lines))
+	}
+	for _, line := range lines {
+		path, imports, _ := strings.Cut(line, ":")
+		from := ruleOf(strings.TrimPrefix(path, module))
+		if from == nil {
+			t.Errorf("%s has no rule: add one here and in ARCHITECTURE.md", path)
+			continue
+		}
+		for imp := range strings.FieldsSeq(imports) {
+			name, ours := strings.CutPrefix(imp, module)
+			if !ours {
+				continue
+			}
+			if to := ruleOf(name); to == nil || !from.may(to) {
+				t.Errorf("%s (layer %d) must not import %s", from.folder, from.layer, name)
+			}
+		}
+	}
+}
+
+// gnet must stay at this version, because netio reads fields of gnet's types by reflection.
+func TestGnetIsPinned(t *testing.T) {
+	out, err := exec.Command("go", "list", "-m", "-f", "{{.Version}}", "github.com/panjf2000/gnet/v2").Output()
+	if err != nil {
+		t.Fatalf("go list -m: %v", err)
+	}
+	if got := strings.TrimSpace(string(out)); got != "v2.9.8" {
+		t.Errorf("gnet is %s, must stay at v2.9.8", got)
+	}
+}
+
+// Packages that make decisions are deterministic: time, random numbers and files come as arguments.
+func TestDecisionsArePure(t *testing.T) {
+	forbidden := []string{"time.Now(", "time.Since(", "time.After(", "time.NewTimer(", "time.NewTicker(", "time.Sleep(", "rand.Int", "\tgo func", "\tgo "}
+	// the goroutine and the clock around the deterministic voter
+	driver := filepath.Join("quorum", "quorum.go")
+	for _, folder := range []string{"meta", "group", "txn", "internal/security/acl", "internal/security/quota", "quorum", "engine", "segment", "replica"} {
+		for name, src := range sources(t, folder) {
+			if name == driver {
+				continue
+			}
+			for i, line := range strings.Split(src, "\n") {
+				code, _, _ := strings.Cut(line, "//")
+				for _, bad := range forbidden {
+					if strings.Contains(code, bad) {
+						t.Errorf("%s:%d: %q: this package must get it as an argument", name, i+1, strings.TrimSpace(bad))
+					}
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,249 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/storage/kraft"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire"
+)
+
+// kafkaExport plans an export.
+type kafkaExport struct {
+	Plan
+	dirs []*kraft.Dir
+}
+
+// PlanExport plans the copy of a stopped node of Millrace to a new log directory, on which Apache
+// Kafka can start.
+func PlanExport(ctx context.Context, o Options) (*Plan, error) {
+	e := kafkaExport{Plan: newPlan("millrace.log.export/v1", o)}
+	e.complete = e.make
+	if err := e.plan(ctx); err != nil {
+		e.Close()
+		return nil, err
+	}
+	return &e.Plan, nil
+}
+
+func (e *kafkaExport) plan(ctx context.Context) (err error) {
+	if e.To, err = checkTarget("log export", e.options.To); err != nil {
+		return err
+	}
+	if err := checkApart(e.To, e.From); err != nil {
+		return err
+	}
+	for _, path := range e.From {
+		if err := e.open(path); err != nil {
+			return err
+		}
+	}
+	im, err := e.metadata(ctx)
+	if err != nil {
+		return err
+	}
+	refused := func(_ bool, name, _ string) string {
+		if strings.HasPrefix(name, "millrace.") {
+			return "Kafka has no such setting"
+		}
+		return ""
+	}
+	if e.clusterMetadata, e.Notes, err = metadataOf(im, e.NodeID, e.options.Topics, refused); err != nil {
+		return err
+	}
+	for _, t := range e.clusterMetadata.topics {
+		var folders []string
+		for number := range t.Partitions {
+			folder, err := e.find(t, number)
+			if err != nil {
+				return err
+			}
+			if folder != "" {
+				folders = append(folders, folder)
+			}
+		}
+		if err := e.add(t.Name, t.ID, folders); err != nil {
+			return err
+		}
+		e.Topics[len(e.Topics)-1].Partitions = len(t.Partitions)
+	}
+	return nil
+}
+
+// open locks a source directory, and checks that Millrace has shut down cleanly there.
+func (e *kafkaExport) open(path string) error {
+	d, err := kraft.Identify(path)
+	if err != nil {
+		return &Error{"no_data_dir", err.Error(), ""}
+	}
+	e.dirs = append(e.dirs, d)
+	e.ClusterID, e.NodeID = d.ClusterID, d.NodeID
+	if first := e.dirs[0]; d.ClusterID != first.ClusterID || d.NodeID != first.NodeID {
+		return &Error{"data_dir", fmt.Sprintf("%s and %s belong to different nodes", first.Path, path), "use the log.dirs of a single node"}
+	}
+	// Creates no lock file in a foreign directory.
+	if path := filepath.Join(path, ".lock"); isFile(path) {
+		lock, err := vfs.OS.Lock(path)
+		if errors.Is(err, vfs.ErrLocked) {
+			return &Error{"data_dir_in_use", d.Path + " is in use", "stop the server first"}
+		}
+		if err != nil {
+			return err
+		}
+		e.locks = append(e.locks, lock)
+	}
+	marker, err := os.ReadFile(filepath.Join(path, kraft.CleanName))
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return &Error{"not_clean", path + " has no clean shutdown", "start the server again, and stop it with SIGTERM"}
+	case err != nil:
+		return err
+	case !strings.Contains(string(marker), `"millrace"`):
+		return &Error{"not_ours", path + " was last used by Kafka", "start Kafka on this directory; it needs no export"}
+	}
+	return nil
+}
+
+// find returns the directory of a partition, or "" if the partition never had a record.
+func (e *kafkaExport) find(t *meta.Topic, number int) (folder string, err error) {
+	p := &t.Partitions[number]
+	at := slices.Index(p.Replicas, e.NodeID)
+	elsewhere := at < 0 || at < len(p.Dirs) && !p.Dirs[at].IsZero()
+	for _, d := range e.dirs {
+		folder, ok, err := d.Partition(t.Name, t.ID, int32(number))
+		if ok || err != nil {
+			return folder, err
+		}
+		if elsewhere && at >= 0 && p.Dirs[at] == d.ID {
+			elsewhere = false
+		}
+	}
+	if elsewhere {
+		return "", &Error{"not_here", fmt.Sprintf("%s-%d is not in %s", t.Name, number, strings.Join(e.From, ", ")), "use one --data-dir for each of the node's log.dirs"}
+	}
+	return "", nil
+}
+
+// metadata reads the metadata from a copy, because opening a directory changes it.
+func (e *kafkaExport) metadata(ctx context.Context) (*meta.Image, error) {
+	path := ""
+	for _, d := range e.dirs {
+		if _, err := os.Stat(filepath.Join(d.Path, kraft.Folder)); err == nil {
+			path = d.Path
+		}
+	}
+	if path == "" {
+		return nil, &Error{"no_metadata", strings.Join(e.From, ", ") + ": there is no " + kraft.Folder + ", which has the list of topics", "it is in the first of log.dirs; add this directory"}
+	}
+	scratch, err := os.MkdirTemp("", "millrace-export-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(scratch)
+	entries, err := os.ReadDir(path)
+	for _, entry := range entries {
+		if name := entry.Name(); name != ".lock" && isFile(filepath.Join(path, name)) {
+			err = errors.Join(err, copyFile(filepath.Join(path, name), filepath.Join(scratch, name)))
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	log, _, err := contents(filepath.Join(path, kraft.Folder), false)
+	if err != nil {
+		return nil, err
+	}
+	if err := new(Plan).take(ctx, &log, filepath.Join(scratch, kraft.Folder), func(int64) {}); err != nil {
+		return nil, err
+	}
+	s, err := openStore(scratch, e.NodeID, e.ClusterID, e.options.Log)
+	if err != nil {
+		return nil, &Error{"no_metadata", path + ": " + err.Error(), "log export only supports the directory of a single node, not of a cluster"}
+	}
+	defer s.abandon()
+	return s.quorum.Image(), nil
+}
+
+// make writes the files that Kafka needs to start: the identity, the marker of a clean shutdown,
+// and the first metadata records, which create the topics.
+func (e *kafkaExport) make(ctx context.Context, s *stage) error {
+	if err := e.joinCheckpoints(s.path); err != nil {
+		return err
+	}
+	id := wire.NewUUID(rand.Uint64)
+	if err := e.completeLogs(ctx, s.path, id); err != nil {
+		return err
+	}
+	var records []meta.Record
+	for _, piece := range e.clusterMetadata.records(e.NodeID, id) {
+		records = append(records, piece...)
+	}
+	first, err := kraft.Bootstrap(records, time.Now().UnixMilli())
+	if err != nil {
+		return err
+	}
+	return errors.Join(identify(s.path, e.ClusterID, e.NodeID, id, true), os.WriteFile(filepath.Join(s.path, kraft.BootstrapName), first, 0o644))
+}
+
+// completeLogs opens the copied logs, so that they rebuild missing transaction indexes. Kafka would
+// take such an index for empty, and serve aborted records. Our own files are removed afterwards.
+func (e *kafkaExport) completeLogs(ctx context.Context, path string, id wire.UUID) error {
+	if err := identify(path, e.ClusterID, e.NodeID, id, true); err != nil {
+		return err
+	}
+	var jobs sync.WaitGroup
+	d, err := engine.OpenDir(engine.DirOptions{Path: path, Go: jobs.Go, Log: e.options.Log, NodeID: e.NodeID})
+	if err != nil {
+		return err
+	}
+	for _, t := range e.clusterMetadata.topics {
+		for number := 0; number < len(t.Partitions) && err == nil; number++ {
+			failed := completeIndexes(d.Log(t.Name, t.ID, int32(number), logConfig(t)))
+			if errors.As(failed, new(*segment.CorruptError)) {
+				e.Notes = append(e.Notes, fmt.Sprintf("%s-%d is damaged, see millrace log verify: %v", t.Name, number, failed))
+				failed = nil
+			}
+			err = errors.Join(failed, ctx.Err())
+		}
+	}
+	err = errors.Join(err, d.Close(false)) // a clean close would write the checkpoints again
+	jobs.Wait()
+	if err != nil {
+		return err
+	}
+	return filepath.WalkDir(path, func(file string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		if name := entry.Name(); strings.HasPrefix(name, "millrace-") || name == ".lock" || isLeftOut(name) {
+			return os.Remove(file)
+		}
+		return nil
+	})
+}
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
+}
+
+func copyFile(from, to string) error {
+	b, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(to, b, 0o644)
+}
