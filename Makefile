@@ -12,6 +12,17 @@ LDFLAGS     := -s -w -X main.version=$(VERSION)
 export CGO_ENABLED ?= 0
 export GOFLAGS := $(filter-out -trimpath,$(GOFLAGS)) -trimpath# also for tests, so that they reuse the packages compiled for the binary
 
+# FULL=1 gives the tests their full sizes, and SEED=N chooses their random numbers (internal/testing/effort).
+override FULL := $(filter-out 0,$(FULL))
+ifneq ($(FULL),)
+export MILLRACE_TEST_FULL := 1
+endif
+ifneq ($(SEED),)
+export MILLRACE_TEST_SEED := $(SEED)
+endif
+# A target that depends on `build` passes the binary to its tests, so that no test links it again.
+WITH_BINARY := MILLRACE_TEST_BINARY=$(CURDIR)/$(BIN)
+
 GOTESTSUM   := $(GO) run gotest.tools/gotestsum@v1.13.0 --format pkgname --hide-summary skipped
 STATICCHECK := $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOVULNCHECK := $(GO) run golang.org/x/vuln/cmd/govulncheck@v1.9.0
@@ -71,17 +82,18 @@ bench-sustained: build ## 50 MB/s for ten minutes in each durability mode; memor
 growth: ## measure CPU and start by partitions, connections and bytes, and draw docs/growth.svg
 	$(GO) test ./test/e2e -count=1 -v -run TestGrowth -timeout 30m -growth $(CURDIR)/docs/growth.svg
 
-test: ## unit and integration tests against the real binary (needs no other clients)
+# -count=1 turns off Go's cache of results, which does not know that a test depends on the binary.
+test: build ## unit and integration tests against the real binary; FULL=1: with their full sizes; SEED=N: with other random choices
 	@.ci/need strace
-	$(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -timeout 20m $(TESTFLAGS) ./...
+	$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -vet=off -count=1 -timeout $(if $(FULL),60m,20m) $(TESTFLAGS) ./...
 
 # Long tests with a single goroutine, which cannot have data races.
 ALONE = TestSimulatedQuorums|TestCleaningMeetsEverything|TestCompactionAgainstModel|TestCrashDuringCompaction|TestRepairInterrupted|TestRandomHistoriesLoseNothing|TestIntervalCoversWhatItPromises|TestTenPerCentAreFound|TestABuildAgainstItselfDoesNotDiffer
 # Packages without goroutines, and tests of the binary, which is built without the race detector.
 SINGLE = test/(e2e|crash)|cmd/.*|wire|wire/.*|meta|group|index|fuzz|fuzz/.*|internal/(storage/(kraft|inspect)|testing/.*|tools/sim)|bench/report.*
 
-race: ## test the concurrent packages with the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -race -short -vet=off -skip '^($(ALONE))$$' -timeout 25m $(TESTFLAGS) $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
+race: build ## test the concurrent packages with the race detector (needs a C compiler)
+	$(WITH_BINARY) CGO_ENABLED=1 $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -race -short -vet=off -skip '^($(ALONE))$$' -timeout 25m $(TESTFLAGS) $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
 
 sim: ## simulate clusters for HOURS of simulated time (default 2) and check the invariants after every event
 	$(GO) test ./internal/tools/sim -count=1 -v -run 'TestSeeds|TestTransactions|TestSameSeedSameStory' -timeout 60m -sim.hours $(HOURS) $(if $(SEED),-sim.seed $(SEED))
