@@ -72,6 +72,7 @@ var packages = []rule{
 	{0, "internal/tools/brokerproc", ""}, // brokers as child processes, for the demo, bench and tests
 	{0, "internal/testing/deps", ""},
 	{0, "internal/testing/legacytest", ""}, // message sets of formats 0 and 1 for the tests of all packages
+	{0, "internal/testing/binary", ""},
 	{0, "internal/testing/effort", ""},
 	{0, "internal/testing/wait", ""},
 	{8, "bench", ""}, // uses a broker only over TCP; may use wire for encoded batches
