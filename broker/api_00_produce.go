@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -74,7 +75,7 @@ type produce struct {
 
 	refs     atomic.Int32 // waiting batches, the timer and the handler
 	waiting  atomic.Int32 // waiting batches and the handler
-	timer    timer
+	timer    work.Timer
 	timerSet bool
 }
 
@@ -100,7 +101,7 @@ var produces statePool[produce]
 
 // bind sets the funcs of a new produce. They stay when it returns to the pool.
 func (s *produce) bind() {
-	s.timer.fire = s.expire
+	s.timer.Fire = s.expire
 }
 
 var errTooManyPartitions = errors.New("the request names too many partitions")
@@ -137,7 +138,7 @@ func (n *Node) handleProduce(c *call) {
 // checkLater checks batches on a worker. Then it calls ready, on any goroutine.
 func (s *produce) checkLater(ready func()) {
 	check := func() {
-		s.n.workers.check.Go(func() {
+		s.n.workers.Check.Go(func() {
 			s.check(false)
 			ready()
 		})
@@ -146,7 +147,7 @@ func (s *produce) checkLater(ready func()) {
 		check()
 		return
 	}
-	s.n.recompressions.acquire(func() {
+	s.n.recompressions.Acquire(func() {
 		s.recompressing = true
 		check()
 	})
@@ -417,7 +418,7 @@ func (s *produce) append() progress {
 	if s.waiting.Load() > 1 {
 		s.refs.Add(1)
 		s.timerSet = true
-		s.n.produceTimers.add(&s.timer, int64(s.req.TimeoutMs))
+		s.n.produceTimers.Add(&s.timer, int64(s.req.TimeoutMs))
 	}
 	s.completeOne()
 	return appended
@@ -435,7 +436,7 @@ func (s *produce) endRecompression() {
 			it.batch = nil
 		}
 	}
-	s.n.recompressions.release()
+	s.n.recompressions.Release()
 }
 
 // hold stops the connection from reading further requests until every batch is appended. when
@@ -506,7 +507,7 @@ func (w *produceItem) done(_ *replica.AckWaiter, err error) {
 // completeOne ends the wait for one batch, or for the handler. The last call cancels the timer and
 // sends the response.
 func (s *produce) completeOne() {
-	if s.waiting.Add(-1) == 0 && s.timerSet && s.n.produceTimers.cancel(&s.timer) {
+	if s.waiting.Add(-1) == 0 && s.timerSet && s.n.produceTimers.Cancel(&s.timer) {
 		s.refs.Add(-1) // this is never the last reference, because the caller still holds one
 	}
 	if s.refs.Add(-1) == 0 {

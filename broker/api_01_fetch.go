@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -65,7 +66,7 @@ type fetch struct {
 	create  bool     // the response starts a new session with these partitions
 
 	parked   replica.Parked
-	timer    timer
+	timer    work.Timer
 	timedOut bool
 	warm     bool // a worker has read the pages into memory, so the response can be sent
 	waits    atomic.Int32
@@ -100,7 +101,7 @@ var fetches statePool[fetch]
 func (s *fetch) bind() {
 	s.resumeOnLoop, s.warmOffLoop, s.oneReady = s.resume, s.readOffLoop, s.countReady
 	s.parked.Wake = s.post
-	s.timer.fire = s.expire
+	s.timer.Fire = s.expire
 }
 
 func (n *Node) handleFetch(c *call) {
@@ -116,7 +117,7 @@ func (n *Node) handleFetch(c *call) {
 	s.quota = c.fetchQuota()
 	s.maxBytes = fetchLimit(s.quota, int(min(s.req.MaxBytes, n.limits.fetchMaxBytes)))
 	s.minBytes = min(int(s.req.MinBytes), s.maxBytes)
-	s.deadline = n.fetchTimers.now() + int64(s.req.MaxWaitMs)
+	s.deadline = n.fetchTimers.Now() + int64(s.req.MaxWaitMs)
 	code, err := s.open()
 	if err != nil {
 		s.abort(err)
@@ -355,7 +356,7 @@ func (s *fetch) step() {
 			s.awaitLogs(wait)
 			return
 		case cold:
-			s.n.workers.cold.Go(s.warmOffLoop)
+			s.n.workers.Cold.Go(s.warmOffLoop)
 			return
 		case ready || s.timedOut || s.n.stopping.Load() || s.n.parkedParts.Load()+int64(len(s.parts)) > maxParkedParts:
 			s.answer()

@@ -116,9 +116,7 @@ func TestFetchWaitsForMinBytes(t *testing.T) {
 func waitParked(t testing.TB, n *Node, want int) {
 	t.Helper()
 	await(t, fmt.Sprint(want, " parked fetches"), func() bool {
-		n.fetchTimers.mu.Lock()
-		defer n.fetchTimers.mu.Unlock()
-		return len(n.fetchTimers.heap) == want
+		return n.fetchTimers.Len() == want
 	})
 }
 
@@ -528,10 +526,8 @@ func TestLateTimerDoesNotEndAnotherFetch(t *testing.T) {
 	req.MaxWaitMillis = 60_000
 	correlation := c.send(req)
 	waitParked(t, n, 1)
-	n.fetchTimers.mu.Lock()
-	late := n.fetchTimers.heap[0].fire
-	n.fetchTimers.mu.Unlock()
-	late()
+	late, _ := n.fetchTimers.Next()
+	late.Fire()
 	fill(writer, "t", 0, "b")
 	resp := kmsg.NewPtrFetchResponse()
 	c.receive(resp, 12, correlation)

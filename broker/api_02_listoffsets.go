@@ -23,7 +23,7 @@ func (n *Node) handleListOffsets(c *call) {
 		count += len(s.req.Topics[i].Partitions)
 	}
 	if count > lookOnLoop {
-		n.workers.cold.Go(func() { s.find(true) })
+		n.workers.Cold.Go(func() { s.find(true) })
 		return
 	}
 	s.find(false)
@@ -81,7 +81,7 @@ func (s *listOffsets) find(block bool) {
 			}
 			at, err := s.one(t.Name, p, block)
 			if err != nil && (isCold(err) || isWait(err)) && !block {
-				s.n.workers.cold.Go(func() { s.find(true) })
+				s.n.workers.Cold.Go(func() { s.find(true) })
 				return
 			}
 			rp.Offset, rp.Timestamp, rp.LeaderEpoch = at.Offset, at.Timestamp, at.LeaderEpoch

@@ -203,9 +203,7 @@ func TestManyPartitionsAreLookedUpByAWorker(t *testing.T) {
 	}
 	list.Topics, epochs.Topics = append(list.Topics, lt), append(epochs.Topics, et)
 	workers := func() int {
-		n.workers.cold.mu.Lock()
-		defer n.workers.cold.mu.Unlock()
-		return n.workers.cold.started
+		return n.workers.Cold.Load().Started
 	}
 	for i, p := range ask[*kmsg.ListOffsetsResponse](c, list).Topics[0].Partitions {
 		if p.Partition != int32(i) || p.ErrorCode != 0 || p.Offset != 0 {

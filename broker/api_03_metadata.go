@@ -40,7 +40,7 @@ func (n *Node) handleMetadata(c *call) {
 	missing := n.missingTopics(c, req)
 	if len(missing) == 0 {
 		if req.Topics == nil && c.checks() && n.image().TopicCount() > checkOnLoopTopics {
-			n.workers.check.Go(func() { n.answerMetadata(c, req, nil) })
+			n.workers.Check.Go(func() { n.answerMetadata(c, req, nil) })
 			return
 		}
 		n.answerMetadata(c, req, nil)

@@ -27,7 +27,7 @@ func (n *Node) handleListGroups(c *call) {
 		n.listGroups(c, req)
 		return
 	}
-	n.workers.cold.Go(func() {
+	n.workers.Cold.Go(func() {
 		n.loadGroups()
 		n.listGroups(c, req)
 	})
@@ -50,7 +50,7 @@ func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
 			if codes[i] = code; left.Add(-1) == 0 {
 				// There may be thousands of groups, so the response is not built on a shard's
 				// goroutine.
-				n.workers.check.Go(func() { answerListGroups(c, lists, codes) })
+				n.workers.Check.Go(func() { answerListGroups(c, lists, codes) })
 			}
 		}))
 	}

@@ -58,7 +58,7 @@ func (n *Node) handleCreateTopics(c *call) {
 		}
 		// A response may have the settings of thousands of topics, so it is not encoded on the
 		// quorum's goroutine.
-		n.workers.check.Go(func() {
+		n.workers.Check.Go(func() {
 			resp := n.createTopicsResponse(c, results)
 			c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		})

@@ -51,7 +51,7 @@ func (n *Node) handleDeleteRecords(c *call) {
 	}
 	d.left.Store(int64(len(d.parts)))
 	for range min(len(d.parts), deletionsAtOnce) {
-		n.workers.cold.Go(d.one)
+		n.workers.Cold.Go(d.one)
 	}
 }
 
@@ -90,7 +90,7 @@ func (d *recordsDeletion) one() {
 	case left == 0:
 		d.answer()
 	case left >= deletionsAtOnce: // the running ones continue with the rest
-		d.n.workers.cold.Go(d.one)
+		d.n.workers.Cold.Go(d.one)
 	}
 }
 

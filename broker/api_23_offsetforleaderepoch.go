@@ -19,7 +19,7 @@ func (n *Node) handleOffsetForLeaderEpoch(c *call) {
 		count += len(s.req.Topics[i].Partitions)
 	}
 	if count > lookOnLoop {
-		n.workers.cold.Go(func() { s.find(true) })
+		n.workers.Cold.Go(func() { s.find(true) })
 		return
 	}
 	s.find(false)
@@ -51,7 +51,7 @@ func (s *epochEnds) find(wait bool) {
 			}
 			epoch, end, err := s.one(t.Name, p, wait)
 			if isWait(err) && !wait {
-				s.n.workers.cold.Go(func() { s.find(true) })
+				s.n.workers.Cold.Go(func() { s.find(true) })
 				return
 			}
 			rp.LeaderEpoch, rp.EndOffset, rp.ErrorCode = epoch, end, codeOf(err)

@@ -42,7 +42,7 @@ func (n *Node) handleDescribeACLs(c *call) {
 		answer(err)
 		return
 	}
-	n.workers.check.Go(func() { // there may be very many ACLs
+	n.workers.Check.Go(func() { // there may be very many ACLs
 		var last *wire.DescribeAclsResponseResource
 		count := 0
 		n.image().EachMatchingACL(&filter, func(a *meta.ACL) bool {

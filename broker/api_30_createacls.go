@@ -49,6 +49,6 @@ func (n *Node) handleCreateACLs(c *call) {
 		rs, results, err = meta.CreateACLs(im, acls)
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		n.workers.check.Go(func() { answer(results, err) }) // a long response is not encoded on the quorum's goroutine
+		n.workers.Check.Go(func() { answer(results, err) }) // a long response is not encoded on the quorum's goroutine
 	})
 }

@@ -52,6 +52,6 @@ func (n *Node) handleDeleteACLs(c *call) {
 		rs, results, err = meta.DeleteACLs(im, filters)
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		n.workers.check.Go(func() { answer(results, err) }) // a long response is not encoded on the quorum's goroutine
+		n.workers.Check.Go(func() { answer(results, err) }) // a long response is not encoded on the quorum's goroutine
 	})
 }

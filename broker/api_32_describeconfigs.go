@@ -40,7 +40,7 @@ func (n *Node) handleDescribeConfigs(c *call) {
 	}
 	// A request may name thousands of resources with 350 settings each, so it is not processed on
 	// the event loop.
-	n.workers.check.Go(func() {
+	n.workers.Check.Go(func() {
 		d := configsAnswer{node: n, call: c, synonyms: req.IncludeSynonyms, docs: req.IncludeDocumentation}
 		d.resp.Default()
 		for i := range req.Resources {

@@ -91,7 +91,7 @@ func (n *Node) alterConfigs(c *call, changes []meta.ResourceChange, validateOnly
 			}
 		}
 		// A long response is not encoded on the quorum's goroutine.
-		n.workers.check.Go(func() { done(results) })
+		n.workers.Check.Go(func() { done(results) })
 	})
 }
 

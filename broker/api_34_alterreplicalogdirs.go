@@ -39,7 +39,7 @@ func (n *Node) handleAlterReplicaLogDirs(c *call) {
 	allowed := c.cluster(meta.OpAlter)
 	// A move begins with file work, so the request is not processed on the event loop.
 	c.keep()
-	n.workers.cold.Go(func() {
+	n.workers.Cold.Go(func() {
 		resp := new(wire.AlterReplicaLogDirsResponse)
 		resp.Default()
 		for _, t := range requestedDirs(req) {

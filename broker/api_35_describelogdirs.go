@@ -44,7 +44,7 @@ func (n *Node) handleDescribeLogDirs(c *call) {
 	}
 	// The request reads the file system and may list very many partitions, so it is not processed
 	// on the event loop.
-	n.workers.cold.Go(func() {
+	n.workers.Cold.Go(func() {
 		resp := new(wire.DescribeLogDirsResponse)
 		resp.Default()
 		add := func(path string) *wire.DescribeLogDirsResponseResult {

@@ -59,7 +59,7 @@ func (n *Node) handleCreatePartitions(c *call) {
 				results = append(results, meta.TopicResult{Name: topics[i].Name})
 			}
 		}
-		n.workers.check.Go(func() { // a long response is not encoded on the quorum's goroutine
+		n.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
 			resp := new(wire.CreatePartitionsResponse)
 			resp.Default()
 			for i := range results {

@@ -41,7 +41,7 @@ func (n *Node) handleElectLeaders(c *call) {
 		rs, results, err = meta.ElectLeaders(im, meta.ElectionType(req.ElectionType), topics, n.member.Rules())
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		n.workers.check.Go(func() { // a long response is not encoded on the quorum's goroutine
+		n.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
 			resp := new(wire.ElectLeadersResponse)
 			resp.Default()
 			if err != nil {

@@ -40,7 +40,7 @@ func (n *Node) handleAlterPartitionReassignments(c *call) {
 		rs, results = meta.AlterPartitionReassignments(im, asked, !req.AllowReplicationFactorChange, n.member.Rules())
 		return rs, nil
 	}, func(_ *meta.Image, err error) {
-		n.workers.check.Go(func() { // a long response is not encoded on the quorum's goroutine
+		n.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
 			resp := new(wire.AlterPartitionReassignmentsResponse)
 			resp.Default()
 			resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange

@@ -34,7 +34,7 @@ func (n *Node) handleListPartitionReassignments(c *call) {
 		return
 	}
 	// A cluster may have very many partitions, so they are not listed on the event loop.
-	n.workers.check.Go(func() {
+	n.workers.Check.Go(func() {
 		resp := new(wire.ListPartitionReassignmentsResponse)
 		resp.Default()
 		var topic *wire.ListPartitionReassignmentsResponseTopic

@@ -44,7 +44,7 @@ func (n *Node) handleDescribeClientQuotas(c *call) {
 	}
 	resp.ErrorMessage = wire.Str("") // as in Kafka
 	resp.Entries = []wire.DescribeClientQuotasResponseEntry{}
-	n.workers.check.Go(func() { // there may be very many quotas
+	n.workers.Check.Go(func() { // there may be very many quotas
 		n.image().EachQuota(func(e *meta.QuotaEntity, values map[string]float64) bool {
 			if !filter.matches(e) {
 				return true

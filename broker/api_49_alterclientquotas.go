@@ -62,7 +62,7 @@ func (n *Node) handleAlterClientQuotas(c *call) {
 		}
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		n.workers.check.Go(func() { answer(decided, err) }) // a long response is not encoded on the quorum's goroutine
+		n.workers.Check.Go(func() { answer(decided, err) }) // a long response is not encoded on the quorum's goroutine
 	})
 }
 

@@ -39,7 +39,7 @@ func (n *Node) handleDescribeUserScramCredentials(c *call) {
 	}
 	resp.ErrorMessage = wire.Str("") // not null, as in Kafka
 
-	n.workers.check.Go(func() { // there may be very many users
+	n.workers.Check.Go(func() { // there may be very many users
 		describeScramUsers(n.image(), req, resp)
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	})

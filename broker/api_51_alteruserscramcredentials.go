@@ -42,7 +42,7 @@ func (n *Node) handleAlterUserScramCredentials(c *call) {
 		rs, results = meta.AlterScramCredentials(im, deletions, upsertions, secret)
 		return rs, nil
 	}, func(_ *meta.Image, err error) {
-		n.workers.check.Go(func() { // a long response is not encoded on the quorum's goroutine
+		n.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
 			if err != nil {
 				code, message := member.Refusal(err)
 				results = refusedUsers(req, code, message)

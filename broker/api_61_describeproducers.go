@@ -16,7 +16,7 @@ func (n *Node) handleDescribeProducers(c *call) {
 		c.fail(err)
 		return
 	}
-	n.workers.cold.Go(func() { // logs may have to be opened
+	n.workers.Cold.Go(func() { // logs may have to be opened
 		resp := new(wire.DescribeProducersResponse)
 		for i := range req.Topics {
 			t := &req.Topics[i]

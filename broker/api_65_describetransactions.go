@@ -59,7 +59,7 @@ func (n *Node) handleDescribeTransactions(c *call) {
 	left.Store(int32(len(places)) + 1)
 	one := func() {
 		if left.Add(-1) == 0 {
-			n.workers.check.Go(finish) // the response may be long
+			n.workers.Check.Go(finish) // the response may be long
 		}
 	}
 	for p, places := range places {

@@ -22,7 +22,7 @@ func (n *Node) handleListTransactions(c *call) {
 		c.fail(err)
 		return
 	}
-	n.workers.cold.Go(func() { // after a start, the shards have to be found first
+	n.workers.Cold.Go(func() { // after a start, the shards have to be found first
 		n.loadTransactions()
 		n.listTransactions(c, req)
 	})
@@ -63,7 +63,7 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 	left.Store(int32(len(partitions)) + 1)
 	one := func() {
 		if left.Add(-1) == 0 {
-			n.workers.check.Go(finish) // there may be many thousands
+			n.workers.Check.Go(finish) // there may be many thousands
 		}
 	}
 	for i, p := range partitions {

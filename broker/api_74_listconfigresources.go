@@ -53,7 +53,7 @@ func (n *Node) handleListConfigResources(c *call) {
 		})
 	}
 	// There may be very many topics, so they are not listed on the event loop.
-	n.workers.check.Go(func() {
+	n.workers.Check.Go(func() {
 		if slices.Contains(types, topicResource) {
 			im.EachTopic(func(t *meta.Topic) bool {
 				add(topicResource, t.Name)

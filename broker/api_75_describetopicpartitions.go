@@ -28,7 +28,7 @@ func (n *Node) handleDescribeTopicPartitions(c *call) {
 		return
 	}
 	// A request may name very many topics, so it is not processed on the event loop.
-	n.workers.check.Go(func() {
+	n.workers.Check.Go(func() {
 		d := topicsPage{
 			metadata: metadataAnswer{node: n, call: c, conn: c.conn, version: apiFor(wire.KeyMetadata).max, image: n.image()},
 			left:     max(1, min(int(req.ResponsePartitionLimit), n.config.Int("max.request.partition.size.limit"))),

@@ -376,9 +376,9 @@ func TestDeleteRecords(t *testing.T) {
 func TestDeleteRecordsLeavesRoomForOthers(t *testing.T) {
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("d", 100, 1))
-	cold := &a.workers.cold
+	cold := &a.workers.Cold
 	hold := make(chan struct{})
-	for range cold.max {
+	for range cold.Load().Limit {
 		cold.Go(func() { <-hold })
 	}
 	partitions := map[int32]int64{}
@@ -389,17 +389,13 @@ func TestDeleteRecordsLeavesRoomForOthers(t *testing.T) {
 	go func() { answer <- a.deleteRecords(2, partitions, "d") }()
 	queued := 0
 	await(t, "the request", func() bool {
-		cold.mu.Lock()
-		defer cold.mu.Unlock()
-		queued = cold.n
+		queued = cold.Load().Queued
 		return queued > 0
 	})
 	for range 2 * runtime.GOMAXPROCS(0) { // its loop has come to others since: no more of it comes
 		ask[*kmsg.ApiVersionsResponse](dial(t, a.Node), kmsg.NewPtrApiVersionsRequest())
 	}
-	cold.mu.Lock()
-	queued = cold.n
-	cold.mu.Unlock()
+	queued = cold.Load().Queued
 	if queued > 16 {
 		t.Errorf("%d partitions are queued at once", queued)
 	}

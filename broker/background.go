@@ -52,7 +52,7 @@ func (n *Node) runBackgroundTasks() {
 		}
 		if now := time.Now(); now.Sub(look) >= lookForCertificates && !n.renewing.Swap(true) {
 			look = now
-			n.workers.rest.Go(func() { // the files may be on a slow disk
+			n.workers.Rest.Go(func() { // the files may be on a slow disk
 				defer n.renewing.Store(false)
 				n.renewCertificates()
 			})

@@ -30,6 +30,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/loglevel"
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/config"
@@ -149,11 +150,11 @@ type Node struct {
 	listeners      map[string]*securedListener // by name; the map does not change after the start
 	renewing       atomic.Bool                 // a job looks for new certificates
 	serving        atomic.Bool                 // server accepts connections
-	workers        *workers
-	fetchTimers    *timers // deadlines of parked fetches
-	produceTimers  *timers // deadlines of produce requests that wait for acknowledgements
+	workers        *work.Pools
+	fetchTimers    *work.Timers // deadlines of parked fetches
+	produceTimers  *work.Timers // deadlines of produce requests that wait for acknowledgements
 	sessions       *sessions
-	recompressions limiter      // produce requests that recompress batches
+	recompressions work.Limiter // produce requests that recompress batches
 	parkedParts    atomic.Int64 // partitions on which parked fetches wait
 	producerIDs    producerIDs  // IDs that the controller has granted to this start
 	permissions    permissions
@@ -208,15 +209,15 @@ func Start(o Options) (*Node, error) {
 		config:        o.Config,
 		log:           o.Log,
 		id:            int32(o.Config.Int("node.id")),
-		workers:       newWorkers(),
-		fetchTimers:   newTimers(),
-		produceTimers: newTimers(),
+		workers:       work.NewPools(),
+		fetchTimers:   work.NewTimers(),
+		produceTimers: work.NewTimers(),
 	}
 	_, _ = rand.Read(n.incarnation[:]) // never fails (crypto/rand)
 	n.clocks = clocks{clock.Start(), o.Now, o.skipped}
 	n.metrics = newMetrics()
 	n.logins = newLogins()
-	n.recompressions.most = maxRecompressions
+	n.recompressions.Max = maxRecompressions
 	n.limits.fetchMaxBytes = int32(o.Config.Int("fetch.max.bytes"))
 	n.limits.openLogs.Most = mostOpenLogs()
 	n.limits.rackAware = o.Config.String("replica.selector.class") != ""
@@ -230,7 +231,7 @@ func Start(o Options) (*Node, error) {
 	}
 	if err != nil {
 		n.logins.end()
-		n.workers.stop()
+		n.workers.Stop()
 		return nil, err
 	}
 	go n.runBackgroundTasks()
@@ -263,16 +264,16 @@ func (n *Node) open() (err error) {
 	}
 	defer func() {
 		if err != nil {
-			n.workers.rest.wait()
-			n.workers.files.wait()
+			n.workers.Rest.Wait()
+			n.workers.Files.Wait()
 			_ = n.disks.close(false) // the first error is reported
 		}
 	}()
 	n.copySettings()
 	n.flusher = replica.NewFlusher(replica.FlusherOptions{
-		Go:    n.workers.flush.Go,
-		Next:  n.workers.flush.Next,
-		Rest:  n.workers.rest.Go,
+		Go:    n.workers.Flush.Go,
+		Next:  n.workers.Flush.Next,
+		Rest:  n.workers.Rest.Go,
 		Later: n.later,
 		Clock: n.metrics.now,
 		Begin: n.visitor.Begin,
@@ -285,7 +286,7 @@ func (n *Node) open() (err error) {
 		NodeID: n.id,
 		Config: n.config.TopicConfig,
 		Flush:  n.flusher,
-		Go:     n.workers.files.Go,
+		Go:     n.workers.Files.Go,
 		Log:    o.Log,
 	}
 	n.member = member.New(n.memberOptions())
@@ -322,9 +323,9 @@ func (n *Node) open() (err error) {
 	n.server.Accept()
 	n.serving.Store(true)
 	// These may have to read many folders, so the start does not wait for them.
-	n.workers.files.Go(n.loadGroups)
-	n.workers.files.Go(n.loadTransactions)
-	n.workers.files.Go(n.reportStrays)
+	n.workers.Files.Go(n.loadGroups)
+	n.workers.Files.Go(n.loadTransactions)
+	n.workers.Files.Go(n.reportStrays)
 	return nil
 }
 
@@ -434,7 +435,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 			n.redirectClients(min(timeout/2, redirectFor))
 		}
 		n.stop()
-		n.fetchTimers.fireAll()
+		n.fetchTimers.FireAll()
 		n.transactions.Stop()
 		n.groups.Stop() // requests that wait for a rebalance are answered
 		errDrain := n.server.Drain(timeout)
@@ -494,10 +495,10 @@ func (n *Node) end(clean bool) error {
 	n.transactions.Stop()
 	n.groups.Stop()
 	err = errors.Join(err, n.member.Close())
-	n.fetchTimers.stop()
-	n.produceTimers.stop()
+	n.fetchTimers.Stop()
+	n.produceTimers.Stop()
 	n.logins.end()
-	n.workers.stop()
+	n.workers.Stop()
 	return errors.Join(err, n.disks.close(clean))
 }
 

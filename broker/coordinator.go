@@ -178,7 +178,7 @@ func (n *Node) askGroups(ids []string, bytes int, decide func(s *group.Shard, no
 				done(codes)
 			default:
 				// The response may be long, so it is not encoded on a shard's goroutine.
-				n.workers.check.Go(func() { done(codes) })
+				n.workers.Check.Go(func() { done(codes) })
 			}
 		}))
 	}

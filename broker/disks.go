@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -113,14 +114,14 @@ func (n *Node) sameDir(path string) *engine.Dir {
 }
 
 func (n *Node) openDir(path string) (d *engine.Dir, err error) {
-	n.workers.files.allowOneMore() // each directory has one job that deletes, and that job sleeps
+	n.workers.Files.AllowOneMore() // each directory has one job that deletes, and that job sleeps
 	d, err = engine.OpenDir(engine.DirOptions{
 		Wall:         n.wall,
 		FS:           n.options.FS,
 		Path:         path,
-		Go:           n.workers.files.Go,
-		Rest:         n.workers.rest.Go,
-		Each:         each,
+		Go:           n.workers.Files.Go,
+		Rest:         n.workers.Rest.Go,
+		Each:         work.Each,
 		Pause:        func() { time.Sleep(deletionPause) },
 		Log:          n.log,
 		NodeID:       n.id,

@@ -214,7 +214,7 @@ func TestAFlushThatFailsBeforeTheAppendReturns(t *testing.T) {
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
 	fill(c, "t", 0, "good")
-	n.workers.flush.stop() // from now on a flush runs within the append
+	n.workers.Flush.Stop() // from now on a flush runs within the append
 	fs.failSync.Store(true)
 	got := c.produce(produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "lost")))
 	wantCode(t, got.ErrorCode, wire.KafkaStorageError)
@@ -239,7 +239,7 @@ func TestTopicDeletedInTheMiddleOfAFetch(t *testing.T) {
 	wantValues(t, c.fetch(fetchRequest(12, "u", wire.UUID{}, 0, 0)), "of u")
 	deleted := func() {
 		deleteTopic(t, n, "t")
-		n.workers.files.wait()
+		n.workers.Files.Wait()
 	}
 	fs.asked.Store(&deleted)
 	req := fetchRequest(12, "t", wire.UUID{}, 0, 0)

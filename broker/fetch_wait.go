@@ -37,7 +37,7 @@ func (s *fetch) park() bool {
 	}
 	s.c.client.parked.push(s)
 	n.parkedParts.Add(int64(len(s.parts)))
-	n.fetchTimers.add(&s.timer, s.deadline-n.fetchTimers.now())
+	n.fetchTimers.Add(&s.timer, s.deadline-n.fetchTimers.Now())
 	return true
 }
 
@@ -49,7 +49,7 @@ func (s *fetch) unpark() {
 	}
 	s.c.client.parked.remove(s)
 	s.n.parkedParts.Add(-int64(len(s.parts)))
-	s.n.fetchTimers.cancel(&s.timer)
+	s.n.fetchTimers.Cancel(&s.timer)
 	s.leave()
 }
 
@@ -65,7 +65,7 @@ func (s *fetch) leave() {
 // may be parked again with another deadline. In that case the fetch only reads again.
 func (s *fetch) expire() {
 	if s.parked.Disarm() {
-		s.timedOut = s.n.fetchTimers.now() >= s.deadline
+		s.timedOut = s.n.fetchTimers.Now() >= s.deadline
 		s.post()
 	}
 }

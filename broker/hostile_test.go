@@ -329,9 +329,7 @@ func TestHostileManyCheapBatchesAreCheckedByAWorker(t *testing.T) {
 					}
 					next++
 				}
-				n.workers.check.mu.Lock()
-				defer n.workers.check.mu.Unlock()
-				return n.workers.check.started
+				return n.workers.Check.Load().Started
 			}
 			if checkersAfter(most) != 0 {
 				t.Errorf("%d small batches were given to a worker", most)
@@ -404,9 +402,8 @@ func TestIdleLongPollsCostNothing(t *testing.T) {
 	if more := runtime.NumGoroutine() - before; more > 20 {
 		t.Errorf("%d goroutines for 100 parked fetches", more)
 	}
-	n.fetchTimers.mu.Lock()
-	armed := n.fetchTimers.armed - n.fetchTimers.now()
-	n.fetchTimers.mu.Unlock()
+	_, wakeAt := n.fetchTimers.Next()
+	armed := wakeAt - n.fetchTimers.Now()
 	if armed < 500_000 {
 		t.Errorf("the clock is set to ring in %d ms", armed)
 	}

@@ -20,12 +20,12 @@ func TestLogsDoNotWaitForAddressesOfHosts(t *testing.T) {
 		return nil, errors.New("the name server does not respond")
 	}}
 	n := startNode(t, "max.connections.per.ip.overrides=client.test:7")
-	for range n.workers.files.max {
+	for range n.workers.Files.Load().Limit {
 		n.copySettings()
 	}
 	<-asked
 	done := make(chan struct{})
-	n.workers.files.Go(func() { close(done) })
+	n.workers.Files.Go(func() { close(done) })
 	select {
 	case <-done:
 	case <-time.After(2 * time.Second):

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/netio"
 )
 
@@ -42,7 +43,7 @@ func (n *Node) intercept(c *call, a *api) bool {
 	c.keep()
 	conn := c.conn
 	conn.Hold()
-	late := &timer{fire: func() {
+	late := &work.Timer{Fire: func() {
 		conn.Post(func() {
 			conn.Unhold() // before the handler, which may hold the connection again
 			switch {
@@ -56,6 +57,6 @@ func (n *Node) intercept(c *call, a *api) bool {
 		})
 	}}
 	// Shutdown fires these timers, so it does not wait for the delay.
-	n.fetchTimers.add(late, f.Delay.Milliseconds())
+	n.fetchTimers.Add(late, f.Delay.Milliseconds())
 	return true
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/security/sasl"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -48,7 +49,7 @@ type login struct {
 
 	// clock closes the connection if the client does not log in, and later delays the answer to a
 	// failed login.
-	clock timer
+	clock work.Timer
 	late  func() // what clock does on the event loop
 }
 
@@ -79,7 +80,7 @@ var (
 // newLogin returns the state of a new connection, and starts the time limit.
 func (n *Node) newLogin(conn *netio.Conn, s *saslListener) *login {
 	l := &login{listener: s}
-	l.clock.fire = func() {
+	l.clock.Fire = func() {
 		conn.Post(func() {
 			if l.late != nil {
 				l.late()
@@ -87,7 +88,7 @@ func (n *Node) newLogin(conn *netio.Conn, s *saslListener) *login {
 		})
 	}
 	l.late = func() { conn.Close(errLoginSlow) }
-	n.logins.timers.add(&l.clock, n.logins.timeLimit(n.logins.timers.now()))
+	n.logins.timers.Add(&l.clock, n.logins.timeLimit(n.logins.timers.Now()))
 	conn.LimitFrame(s.maxFrame)
 	return l
 }
@@ -253,7 +254,7 @@ func (n *Node) step(conn *netio.Conn, cl *client, q *loginRequest, message []byt
 	}
 	message = bytes.Clone(message)
 	conn.Hold()
-	n.workers.check.Go(func() {
+	n.workers.Check.Go(func() {
 		answer, done, err := l.server.Step(message)
 		conn.Post(func() {
 			conn.Unhold()
@@ -296,7 +297,7 @@ func (n *Node) stepped(conn *netio.Conn, cl *client, q *loginRequest, answer []b
 		}
 		cl.principal = principal{Type: userType, Name: session.User}
 		if !l.again {
-			n.logins.timers.cancel(&l.clock)
+			n.logins.timers.Cancel(&l.clock)
 			l.late = nil
 			conn.LimitFrame(0)
 			n.logins.succeeded.Add(1)
@@ -372,7 +373,7 @@ func (n *Node) failLogin(conn *netio.Conn, cl *client, q *loginRequest, err erro
 	l.state, l.server = failed, nil
 	conn.Hold()
 	if !l.again { // the time limit of the login uses the same timer
-		n.logins.timers.cancel(&l.clock)
+		n.logins.timers.Cancel(&l.clock)
 	}
 	l.late = func() {
 		l.late = nil
@@ -383,7 +384,7 @@ func (n *Node) failLogin(conn *netio.Conn, cl *client, q *loginRequest, err erro
 		q.reply.Send()
 		conn.Post(func() { conn.Close(err) }) // the reply leaves before
 	}
-	n.logins.timers.add(&l.clock, n.logins.failureDelay(n.logins.timers.now(), l.listener.delay))
+	n.logins.timers.Add(&l.clock, n.logins.failureDelay(n.logins.timers.Now(), l.listener.delay))
 }
 
 // netioSize is the number of bytes at the start of a reply that netio fills.
@@ -392,7 +393,7 @@ const netioSize = 4
 // endLogin stops the timer of a connection that has closed.
 func (n *Node) endLogin(l *login) {
 	if late := l.late; late != nil {
-		n.logins.timers.cancel(&l.clock)
+		n.logins.timers.Cancel(&l.clock)
 		l.late = nil
 		if l.state == failed {
 			late()

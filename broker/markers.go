@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -37,8 +38,8 @@ func (n *Node) writeMarkers(topic string, partition int32, ms []engine.Marker, d
 		w.finish()
 		return
 	}
-	w.Done, w.timer.fire = w.written, w.expire
-	n.produceTimers.add(&w.timer, markerTimeout)
+	w.Done, w.timer.Fire = w.written, w.expire
+	n.produceTimers.Add(&w.timer, markerTimeout)
 	w.append()
 }
 
@@ -51,7 +52,7 @@ type markerWrite struct {
 	errs    []error
 	next    int // first marker that is not appended yet
 	end     int // end of those that wait for the replicas
-	timer   timer
+	timer   work.Timer
 	expired atomic.Bool
 	done    func(codes []wire.Code)
 }
@@ -79,7 +80,7 @@ func (w *markerWrite) append() {
 		}
 		w.next = w.end
 	}
-	w.n.produceTimers.cancel(&w.timer)
+	w.n.produceTimers.Cancel(&w.timer)
 	w.finish()
 }
 

@@ -44,7 +44,7 @@ func (n *Node) answerNewcomer(reply *netio.Reply) {
 	reply.Conn().Hold()
 	reply.Keep()
 	request, from := reply.Frame, reply.Conn().RemoteAddr().Addr()
-	n.workers.files.Go(func() {
+	n.workers.Files.Go(func() {
 		answer, err := n.options.Join(request, from)
 		if err != nil {
 			reply.Abort(err)

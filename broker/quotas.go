@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/meta"
@@ -132,12 +133,12 @@ func (n *Node) mute(conn *netio.Conn, cl *client, wait int64) int32 {
 	if ms <= 0 {
 		return 0
 	}
-	until := n.fetchTimers.now() + ms
+	until := n.fetchTimers.Now() + ms
 	if until > cl.budgets.until {
 		cl.budgets.until = until
 		conn.Mute()
 		// Shutdown fires these timers, so that requests which have arrived are answered.
-		n.fetchTimers.add(&timer{fire: func() {
+		n.fetchTimers.Add(&work.Timer{Fire: func() {
 			conn.Post(func() {
 				if cl.budgets.until == until { // otherwise a longer wait has begun since
 					conn.Unmute()

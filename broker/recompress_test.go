@@ -241,10 +241,8 @@ func TestCompressionTypeManyPartitions(t *testing.T) {
 			t.Errorf("partition %d: other records", i)
 		}
 	}
-	n.recompressions.mu.Lock()
-	defer n.recompressions.mu.Unlock()
-	if n.recompressions.taken != 0 || len(n.recompressions.queue) != 0 {
-		t.Errorf("%d turns are taken, %d wait", n.recompressions.taken, len(n.recompressions.queue))
+	if left := n.recompressions.Len(); left != 0 {
+		t.Errorf("%d requests have a turn or wait for one", left)
 	}
 }
 
@@ -281,7 +279,7 @@ func TestCompressionTypeClosedConnection(t *testing.T) {
 	wantCode(t, c.produce(produceRequest(9, -1, "t", id, 0, batchOf(t, record.Gzip, "last"))).ErrorCode, wire.None)
 	turns := make(chan struct{})
 	for range maxRecompressions { // all at once: none is lost
-		n.recompressions.acquire(func() { go func() { turns <- struct{}{} }() })
+		n.recompressions.Acquire(func() { go func() { turns <- struct{}{} }() })
 	}
 	for range maxRecompressions {
 		select {

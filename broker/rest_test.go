@@ -72,15 +72,13 @@ func TestWhatNobodyWaitsForComesOneAtATime(t *testing.T) {
 			wantCode(t, c.produce(produceRequest(9, 1, "lazy", lazy, partition, large)).ErrorCode, 0)
 		}
 	}
-	rest := &n.workers.rest
+	rest := &n.workers.Rest
 	await(t, "a writeback and a flush of each partition, one begun and the others behind it", func() bool {
-		rest.mu.Lock()
-		defer rest.mu.Unlock()
-		return fs.running.Load() == 1 && rest.n == 2*partitions-1
+		return fs.running.Load() == 1 && rest.Load().Queued == 2*partitions-1
 	})
 	wantCode(t, c.produce(produceRequest(9, -1, "safe", safe, 0, batchOf(t, record.None, "waited for"))).ErrorCode, 0)
 	release()
-	rest.wait()
+	rest.Wait()
 	if syncs, writebacks := fs.syncs.Load(), fs.writebacks.Load(); syncs != partitions || writebacks < partitions {
 		t.Errorf("%d syncs and %d writebacks of %d partitions", syncs, writebacks, partitions)
 	}

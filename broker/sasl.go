@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
@@ -137,7 +138,7 @@ func (s *saslListener) verify(token sasl.Secret) (sasl.Session, error) {
 
 // logins has what all listeners with SASL share.
 type logins struct {
-	timers            *timers // time limits of logins, and delayed answers
+	timers            *work.Timers // time limits of logins, and delayed answers
 	succeeded, failed atomic.Int64
 
 	fetches sync.WaitGroup
@@ -180,7 +181,7 @@ func (l *logins) timeLimit(now int64) int64 {
 }
 
 func newLogins() *logins {
-	l := &logins{timers: newTimers(), keys: map[string]*tokenKeys{}}
+	l := &logins{timers: work.NewTimers(), keys: map[string]*tokenKeys{}}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	return l
 }
@@ -210,7 +211,7 @@ func (l *logins) refresh(now time.Time) {
 
 // end stops all timers and requests.
 func (l *logins) end() {
-	l.timers.stop()
+	l.timers.Stop()
 	l.stop()
 	l.fetches.Wait()
 }

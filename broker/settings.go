@@ -43,7 +43,7 @@ func (n *Node) copySettings() {
 	n.limits.perAddress.Store(limit)
 	if len(names) > 0 {
 		// No request waits for this pool, and a name server may take seconds.
-		n.workers.rest.Go(func() {
+		n.workers.Rest.Go(func() {
 			if n.limits.perAddress.Load() == limit { // otherwise the settings have changed since
 				n.limits.perAddress.CompareAndSwap(limit, limit.with(names, n.log))
 			}

@@ -64,7 +64,7 @@ func (n *Node) checkSettingsFirst(c *call, a *api) bool {
 	c.refusals = new(settingsRefusals)
 	conn := c.conn
 	conn.Hold()
-	n.workers.files.Go(func() {
+	n.workers.Files.Go(func() {
 		for i := range changes {
 			if reason := c.refusals.of(changes[i].Resource.Name != ""); *reason == "" {
 				if err := n.checkSettings(&changes[i]); err != nil {

@@ -116,7 +116,7 @@ func (v View) Node() NodeStats {
 		Controller: n.quorum.Leader(), Metadata: n.quorum.Status(), Topics: im.TopicCount(), Partitions: im.PartitionCount(),
 		Net:              n.server.Stats(),
 		UncleanElections: n.member.UncleanElections(),
-		ParkedFetches:    n.fetchTimers.count(), WaitingProduces: n.produceTimers.count(),
+		ParkedFetches:    n.fetchTimers.Len(), WaitingProduces: n.produceTimers.Len(),
 		TransactionalIDs: n.transactions.Len(), FailedVerifications: n.verifier.failed.Load(),
 	}
 	s.Votes = slices.ContainsFunc(n.member.Voters(), func(m meta.Node) bool { return m.ID == n.id })

@@ -27,8 +27,8 @@ func TestLogEndsDoNotWaitForTheDiskOfTheirLeader(t *testing.T) {
 	untilImage(t, c.nodes[0], "the topic", func(im *meta.Image) bool { return im.TopicByName("t") != nil })
 	leader, release := c.nodes[1], make(chan struct{})
 	defer close(release)
-	for range leader.workers.cold.max {
-		leader.workers.cold.Go(func() { <-release })
+	for range leader.workers.Cold.Load().Limit {
+		leader.workers.Cold.Go(func() { <-release })
 	}
 	names := make([]partitionName, partitions)
 	for i := range names {

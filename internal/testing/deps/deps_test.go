@@ -69,6 +69,7 @@ var packages = []rule{
 	{0, "internal/base/deadline", ""},
 	{0, "internal/base/diskspace", ""},
 	{0, "internal/base/sleep", ""},
+	{0, "internal/base/work", ""},
 	{0, "internal/tools/brokerproc", ""}, // brokers as child processes, for the demo, bench and tests
 	{0, "internal/testing/deps", ""},
 	{0, "internal/testing/legacytest", ""}, // message sets of formats 0 and 1 for the tests of all packages

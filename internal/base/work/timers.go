@@ -1,4 +1,4 @@
-package broker
+package work
 
 import (
 	"sync"
@@ -7,44 +7,45 @@ import (
 	"github.com/millrace/millrace/internal/base/deadline"
 )
 
-// timer is one deadline, of a parked fetch or of a produce request that waits for acknowledgements.
-// Its owner embeds it.
-type timer struct {
-	fire func() // set once; runs on the goroutine of timers and must not block
+// A Timer is one deadline. Its owner embeds it, so setting it allocates nothing.
+type Timer struct {
+	Fire func() // set once; runs on the goroutine of Timers and must not block
 
-	at    int64 // ms on the clock of timers
+	at    int64 // ms on the clock of Timers
 	place int   // index in the heap plus one; 0: not in the heap
 }
 
-// timers is a heap of deadlines with one runtime timer. The runtime timer is reset only when an
-// earlier deadline comes first, so parked fetches cause no wake-ups before one of them is due.
+// Timers is a heap of deadlines with one runtime timer. The runtime timer is reset only when an
+// earlier deadline comes first, so waiting requests cause no wake-ups before one of them is due.
 // Deadlines are whole milliseconds, and those of the same millisecond fire together.
-type timers struct {
+type Timers struct {
 	start time.Time
 
 	mu      sync.Mutex
-	heap    []*timer
-	due     []*timer // removed from the heap by run
+	heap    []*Timer
+	due     []*Timer // removed from the heap by run
 	clock   *time.Timer
 	armed   int64 // deadline for which clock is set; 0: none
 	all     bool  // every timer is due at once, also new ones
 	stopped bool
 }
 
-func newTimers() *timers { return &timers{start: time.Now()} }
+// NewTimers returns an empty heap.
+func NewTimers() *Timers { return &Timers{start: time.Now()} }
 
-func (t *timers) now() int64 { return int64(time.Since(t.start)/time.Millisecond) + 1 }
+// Now returns the time in ms on the clock of the deadlines. It is at least 1.
+func (t *Timers) Now() int64 { return int64(time.Since(t.start)/time.Millisecond) + 1 }
 
-// add sets x to fire in ms milliseconds.
-func (t *timers) add(x *timer, ms int64) {
+// Add sets x to fire in ms milliseconds.
+func (t *Timers) Add(x *Timer, ms int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if x.place != 0 {
-		panic("broker: timer set twice")
+		panic("work: timer set twice")
 	}
-	x.at = deadline.After(t.now(), max(ms, 0))
+	x.at = deadline.After(t.Now(), max(ms, 0))
 	if t.all {
-		x.at = t.now()
+		x.at = t.Now()
 	}
 	t.heap = append(t.heap, x)
 	x.place = len(t.heap)
@@ -52,8 +53,8 @@ func (t *timers) add(x *timer, ms int64) {
 	t.armLocked()
 }
 
-// cancel removes x. It returns false if x has fired or is about to fire.
-func (t *timers) cancel(x *timer) bool {
+// Cancel removes x. It returns false if x has fired or is about to fire.
+func (t *Timers) Cancel(x *Timer) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if x.place == 0 {
@@ -63,7 +64,7 @@ func (t *timers) cancel(x *timer) bool {
 	return true
 }
 
-func (t *timers) armLocked() {
+func (t *Timers) armLocked() {
 	if len(t.heap) == 0 || t.stopped {
 		return
 	}
@@ -72,7 +73,7 @@ func (t *timers) armLocked() {
 		return
 	}
 	t.armed = first
-	wait := deadline.Milliseconds(first - t.now() + 1)
+	wait := deadline.Milliseconds(first - t.Now() + 1)
 	if t.clock == nil {
 		t.clock = time.AfterFunc(wait, t.run)
 	} else {
@@ -80,10 +81,10 @@ func (t *timers) armLocked() {
 	}
 }
 
-func (t *timers) run() {
+func (t *Timers) run() {
 	t.mu.Lock()
 	t.armed = 0
-	now := t.now()
+	now := t.Now()
 	due := t.due[:0]
 	t.due = nil
 	for len(t.heap) > 0 && (t.all || t.heap[0].at <= now) && !t.stopped {
@@ -95,7 +96,7 @@ func (t *timers) run() {
 	t.mu.Unlock()
 	for i, x := range due {
 		due[i] = nil
-		x.fire()
+		x.Fire()
 	}
 	t.mu.Lock()
 	if t.due == nil {
@@ -104,23 +105,33 @@ func (t *timers) run() {
 	t.mu.Unlock()
 }
 
-// fireAll fires every timer, and from now on every new one at once.
-func (t *timers) fireAll() {
+// FireAll fires every timer, and from now on every new one at once.
+func (t *Timers) FireAll() {
 	t.mu.Lock()
 	t.all = true
 	t.mu.Unlock()
 	t.run()
 }
 
-// count returns the number of timers that are set.
-func (t *timers) count() int {
+// Len returns the number of timers that are set.
+func (t *Timers) Len() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.heap)
 }
 
-// stop stops the clock. No timer fires afterwards.
-func (t *timers) stop() {
+// Next returns the timer that is due first, or nil, and the time for which the runtime timer is set.
+func (t *Timers) Next() (first *Timer, wakeAt int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.heap) > 0 {
+		first = t.heap[0]
+	}
+	return first, t.armed
+}
+
+// Stop stops the clock. No timer fires afterwards.
+func (t *Timers) Stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.stopped = true
@@ -129,7 +140,7 @@ func (t *timers) stop() {
 	}
 }
 
-func (t *timers) removeLocked(x *timer) {
+func (t *Timers) removeLocked(x *Timer) {
 	i, last := x.place, len(t.heap)
 	y := t.heap[last-1]
 	t.heap[last-1] = nil
@@ -144,14 +155,14 @@ func (t *timers) removeLocked(x *timer) {
 }
 
 // up and down take heap places, which are indexes plus one.
-func (t *timers) up(i int) {
+func (t *Timers) up(i int) {
 	for i > 1 && t.heap[i-1].at < t.heap[i/2-1].at {
 		t.swap(i, i/2)
 		i /= 2
 	}
 }
 
-func (t *timers) down(i int) {
+func (t *Timers) down(i int) {
 	for {
 		least := i
 		for _, child := range [2]int{2 * i, 2*i + 1} {
@@ -167,7 +178,7 @@ func (t *timers) down(i int) {
 	}
 }
 
-func (t *timers) swap(i, j int) {
+func (t *Timers) swap(i, j int) {
 	t.heap[i-1], t.heap[j-1] = t.heap[j-1], t.heap[i-1]
 	t.heap[i-1].place, t.heap[j-1].place = i, j
 }

@@ -1,4 +1,4 @@
-package broker
+package work
 
 import (
 	"math/rand/v2"
@@ -12,11 +12,11 @@ import (
 func TestTimersFireWhenDue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 2))
-		ts := newTimers()
+		ts := NewTimers()
 		type shot struct {
 			due, fired time.Duration
 			cancelled  bool
-			timer      timer
+			timer      Timer
 		}
 		start := time.Now()
 		shots := make([]*shot, 500)
@@ -24,17 +24,17 @@ func TestTimersFireWhenDue(t *testing.T) {
 			s := &shot{fired: -1}
 			ms := r.Int64N(2000)
 			s.due = time.Duration(ms) * time.Millisecond
-			s.timer.fire = func() {
+			s.timer.Fire = func() {
 				if s.fired >= 0 {
 					t.Error("fired twice")
 				}
 				s.fired = time.Since(start)
 			}
 			shots[i] = s
-			ts.add(&s.timer, ms)
+			ts.Add(&s.timer, ms)
 			if i%7 == 3 {
 				victim := shots[r.IntN(i+1)]
-				victim.cancelled = ts.cancel(&victim.timer) || victim.cancelled
+				victim.cancelled = ts.Cancel(&victim.timer) || victim.cancelled
 			}
 		}
 		time.Sleep(3 * time.Second)
@@ -47,18 +47,18 @@ func TestTimersFireWhenDue(t *testing.T) {
 				t.Errorf("timer %d due after %v fired after %v", i, s.due, s.fired)
 			}
 		}
-		ts.stop()
+		ts.Stop()
 	})
 }
 
 // Deadlines in the same millisecond fire together.
 func TestTimersOfOneMillisecondFireTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ts := newTimers()
+		ts := NewTimers()
 		var fired atomic.Int32
 		for range 100 {
-			x := &timer{fire: func() { fired.Add(1) }}
-			ts.add(x, 500)
+			x := &Timer{Fire: func() { fired.Add(1) }}
+			ts.Add(x, 500)
 		}
 		time.Sleep(400 * time.Millisecond)
 		synctest.Wait()
@@ -70,35 +70,35 @@ func TestTimersOfOneMillisecondFireTogether(t *testing.T) {
 		if fired.Load() != 100 {
 			t.Fatalf("%d of 100 fired", fired.Load())
 		}
-		ts.stop()
+		ts.Stop()
 	})
 }
 
 func TestTimersFireAllAtShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ts := newTimers()
+		ts := NewTimers()
 		var fired atomic.Int32
-		a, b := &timer{fire: func() { fired.Add(1) }}, &timer{fire: func() { fired.Add(1) }}
-		ts.add(a, 30_000)
-		ts.fireAll()
-		ts.add(b, 30_000) // set by a fetch that parked at that moment
+		a, b := &Timer{Fire: func() { fired.Add(1) }}, &Timer{Fire: func() { fired.Add(1) }}
+		ts.Add(a, 30_000)
+		ts.FireAll()
+		ts.Add(b, 30_000) // set by a fetch that parked at that moment
 		time.Sleep(10 * time.Millisecond)
 		synctest.Wait()
 		if fired.Load() != 2 {
 			t.Fatalf("%d of 2 fired", fired.Load())
 		}
-		ts.stop()
+		ts.Stop()
 	})
 }
 
 // Setting and cancelling a deadline allocates nothing.
 func TestTimersAllocateNothing(t *testing.T) {
-	ts := newTimers()
-	defer ts.stop()
-	x := &timer{fire: func() {}}
+	ts := NewTimers()
+	defer ts.Stop()
+	x := &Timer{Fire: func() {}}
 	if n := testing.AllocsPerRun(1000, func() {
-		ts.add(x, 30_000)
-		ts.cancel(x)
+		ts.Add(x, 30_000)
+		ts.Cancel(x)
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
 	}

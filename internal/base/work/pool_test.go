@@ -1,14 +1,16 @@
-package broker
+package work
 
 import (
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 func TestPoolRunsEveryJobAndNeverMoreThanItsBound(t *testing.T) {
-	p := pool{max: 3}
+	p := Pool{max: 3}
 	var running, most, done atomic.Int32
 	var all sync.WaitGroup
 	for range 1000 {
@@ -27,7 +29,7 @@ func TestPoolRunsEveryJobAndNeverMoreThanItsBound(t *testing.T) {
 		})
 	}
 	all.Wait()
-	p.stop()
+	p.Stop()
 	if done.Load() != 1000 || most.Load() > 3 {
 		t.Fatalf("%d of 1000 jobs done, %d at once", done.Load(), most.Load())
 	}
@@ -35,7 +37,7 @@ func TestPoolRunsEveryJobAndNeverMoreThanItsBound(t *testing.T) {
 
 // Jobs may add jobs, also while the pool stops. All of them run.
 func TestPoolStopsAfterTheJobsOfItsJobs(t *testing.T) {
-	p := pool{max: 2}
+	p := Pool{max: 2}
 	var done atomic.Int32
 	var job func(depth int) func()
 	job = func(depth int) func() {
@@ -48,7 +50,7 @@ func TestPoolStopsAfterTheJobsOfItsJobs(t *testing.T) {
 		}
 	}
 	p.Go(job(7))
-	p.stop()
+	p.Stop()
 	if done.Load() != 1<<8-1 {
 		t.Fatalf("%d jobs ran, not %d", done.Load(), 1<<8-1)
 	}
@@ -60,7 +62,7 @@ func TestPoolStopsAfterTheJobsOfItsJobs(t *testing.T) {
 }
 
 func TestPoolGoAllocatesNothing(t *testing.T) {
-	p := pool{max: 1}
+	p := Pool{max: 1}
 	done := make(chan struct{}, 1)
 	job := func() { done <- struct{}{} }
 	if n := testing.AllocsPerRun(100, func() {
@@ -69,13 +71,13 @@ func TestPoolGoAllocatesNothing(t *testing.T) {
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
-	p.stop()
+	p.Stop()
 }
 
 // A job may hold a lock while it gives a job that needs this lock to another pool. That must also
 // be safe while the node stops.
 func TestJobsOfAStoppingNodeRunOnAnotherGoroutine(t *testing.T) {
-	w := newWorkers()
+	w := NewPools()
 	var held sync.Mutex
 	left := 2000
 	var hop func()
@@ -83,22 +85,22 @@ func TestJobsOfAStoppingNodeRunOnAnotherGoroutine(t *testing.T) {
 		held.Lock()
 		defer held.Unlock()
 		if left--; left > 0 {
-			next := &w.files
+			next := &w.Files
 			if left%2 == 0 {
-				next = &w.rest
+				next = &w.Rest
 			}
 			next.Go(hop)
 		}
 	}
-	w.files.Go(hop)
+	w.Files.Go(hop)
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		w.stop()
+		w.Stop()
 	}()
 	select {
 	case <-stopped:
-	case <-time.After(10 * time.Second):
+	case <-time.After(wait.Limit):
 		t.Fatal("a job waits for the job that gave it")
 	}
 	if left != 0 {
@@ -110,7 +112,7 @@ func TestEachRunsSeveralCallsAtATime(t *testing.T) {
 	var together sync.WaitGroup
 	together.Add(filesAtOnce)
 	var done atomic.Int32
-	each(100, func(i int) {
+	Each(100, func(i int) {
 		if i < filesAtOnce {
 			together.Done()
 			together.Wait() // returns only if all of these calls run at the same time

@@ -1,0 +1,71 @@
+// Package work knows how to run work off the event loops: on pools of goroutines, at a deadline, or
+// a limited number at a time. An idle pool or timer heap has no goroutine before its first use.
+package work
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/internal/base/sleep"
+)
+
+// Pools are the pools of one node. Each kind of work has its own, so that a slow kind does not
+// delay the others.
+type Pools struct {
+	Files Pool // file work of engine and segment: open, recover, create, allocate, trim, unlink
+	Flush Pool // fdatasync; files that are synced at the same time share a journal commit
+	// Rest does work that no request waits for: early writeback, flushes of topics with the
+	// durability `os`, and look-ups of host names. It has one goroutine, so that it never takes all
+	// processors.
+	Rest  Pool
+	Check Pool // checks and recompression of batches, and long responses
+	Cold  Pool // reads of pages that are not in memory
+}
+
+// filesAtOnce is the number of goroutines that work with files at the same time.
+const filesAtOnce = 8
+
+// NewPools returns the pools with their limits.
+func NewPools() *Pools {
+	w := &Pools{}
+	w.Files.max = filesAtOnce
+	w.Flush.max = 8
+	w.Rest.max = 1
+	w.Check.max = sleep.Cores()
+	w.Cold.max = 16
+	return w
+}
+
+// Stop waits until every queued job has finished. Later jobs run on the goroutine of their caller.
+// Jobs give jobs to other pools, and may hold locks that these jobs need. So no pool ends before
+// all of them are idle.
+func (w *Pools) Stop() {
+	pools := [...]*Pool{&w.Check, &w.Cold, &w.Flush, &w.Rest, &w.Files}
+	for given := uint64(0); ; {
+		now := uint64(0)
+		for _, p := range pools {
+			now += p.Wait()
+		}
+		if now == given {
+			break // no job came since the pools were idle
+		}
+		given = now
+	}
+	for _, p := range pools {
+		p.Stop()
+	}
+}
+
+// Each calls do for 0 to n-1, several at a time, and returns when all calls have returned.
+func Each(n int, do func(i int)) {
+	var next atomic.Int64
+	var all sync.WaitGroup
+	for range min(n, filesAtOnce) {
+		all.Go(func() {
+			for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
+				do(i)
+			}
+		})
+	}
+	all.Wait()
+}
