@@ -305,8 +305,8 @@ func (s *fetch) find(part *fetchPart) {
 // mayRead reports whether the client may read a topic. Brokers of Apache Kafka need the right to
 // act for the cluster.
 func (s *fetch) mayRead(part *fetchPart) bool {
-	if s.c.checks() && s.replicaID() >= 0 {
-		return s.c.cluster(meta.OpClusterAction)
+	if s.c.hasAuthorizer() && s.replicaID() >= 0 {
+		return s.c.allowedOnCluster(meta.OpClusterAction)
 	}
 	return s.c.mayUse(part.topic, part.key.name, mayRead)
 }

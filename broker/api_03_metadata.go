@@ -39,7 +39,7 @@ func (n *Node) handleMetadata(c *call) {
 	}
 	missing := n.missingTopics(c, req)
 	if len(missing) == 0 {
-		if req.Topics == nil && c.checks() && n.image().TopicCount() > checkOnLoopTopics {
+		if req.Topics == nil && c.hasAuthorizer() && n.image().TopicCount() > checkOnLoopTopics {
 			n.workers.Check.Go(func() { n.answerMetadata(c, req, nil) })
 			return
 		}
@@ -78,7 +78,7 @@ const checkOnLoopTopics = 500
 
 // mayCreate reports whether the client may create a topic.
 func (c *call) mayCreate(topic string) bool {
-	return c.sees(meta.OpCreate, meta.ACLCluster, meta.ClusterName) || c.allowed(meta.OpCreate, meta.ACLTopic, topic)
+	return c.allowedSilently(meta.OpCreate, meta.ACLCluster, meta.ClusterName) || c.allowed(meta.OpCreate, meta.ACLTopic, topic)
 }
 
 // missingTopics returns the requested topics that do not exist and may be created.
@@ -93,7 +93,7 @@ func (n *Node) missingTopics(c *call, req *wire.MetadataRequest) []string {
 		if !t.TopicID.IsZero() || im.TopicByName(t.Name.Value) != nil || meta.CheckName(t.Name.Value) != "" || meta.Internal(t.Name.Value) {
 			continue
 		}
-		if !c.sees(meta.OpDescribe, meta.ACLTopic, t.Name.Value) || !c.mayCreate(t.Name.Value) {
+		if !c.allowedSilently(meta.OpDescribe, meta.ACLTopic, t.Name.Value) || !c.mayCreate(t.Name.Value) {
 			continue
 		}
 		names = append(names, t.Name.Value)
@@ -117,13 +117,13 @@ func (n *Node) answerMetadata(c *call, req *wire.MetadataRequest, codes map[stri
 	}
 	if req.Topics == nil {
 		b.image.EachTopic(func(t *meta.Topic) bool {
-			if c.sees(meta.OpDescribe, meta.ACLTopic, t.Name) {
+			if c.allowedSilently(meta.OpDescribe, meta.ACLTopic, t.Name) {
 				b.topic(t)
 			}
 			return true
 		})
 	}
-	creates := req.AllowAutoTopicCreation && c.checks() && n.config.Bool("auto.create.topics.enable")
+	creates := req.AllowAutoTopicCreation && c.hasAuthorizer() && n.config.Bool("auto.create.topics.enable")
 	seen := make(map[*meta.Topic]bool, len(req.Topics))
 	absent := map[string]bool{}
 	for i := range req.Topics {

@@ -186,7 +186,7 @@ func (s *offsetFetch) fill(rg *wire.OffsetFetchResponseGroup, i int) {
 		}
 		g := &got[0]
 		got = got[1:]
-		if asked == nil && !s.c.sees(meta.OpDescribe, meta.ACLTopic, g.Name) {
+		if asked == nil && !s.c.allowedSilently(meta.OpDescribe, meta.ACLTopic, g.Name) {
 			continue
 		}
 		if s.version >= 10 && g.ID.IsZero() {

@@ -103,7 +103,7 @@ func (c *call) mayFind(keyType int8, key string) wire.Code {
 		return wire.GroupAuthorizationFailed
 	case keyType == transactionCoordinator && !c.allowed(meta.OpDescribe, meta.ACLTransactionalID, key):
 		return wire.TransactionalIDAuthorizationFailed
-	case keyType == shareCoordinator && !c.cluster(meta.OpClusterAction):
+	case keyType == shareCoordinator && !c.allowedOnCluster(meta.OpClusterAction):
 		return wire.ClusterAuthorizationFailed
 	}
 	return wire.None

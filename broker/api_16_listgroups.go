@@ -59,7 +59,7 @@ func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
 func answerListGroups(c *call, lists [][]group.Listing, codes []wire.Code) {
 	resp := new(wire.ListGroupsResponse)
 	resp.Default()
-	all := c.sees(meta.OpDescribe, meta.ACLCluster, meta.ClusterName)
+	all := c.allowedSilently(meta.OpDescribe, meta.ACLCluster, meta.ClusterName)
 	for i := range lists {
 		switch codes[i] {
 		case wire.None:
@@ -69,7 +69,7 @@ func answerListGroups(c *call, lists [][]group.Listing, codes []wire.Code) {
 			resp.ErrorCode = codes[i]
 		}
 		for _, l := range lists[i] {
-			if !all && !c.sees(meta.OpDescribe, meta.ACLGroup, l.Group) {
+			if !all && !c.allowedSilently(meta.OpDescribe, meta.ACLGroup, l.Group) {
 				continue
 			}
 			g := resp.AddGroup()

@@ -68,7 +68,7 @@ func (n *Node) handleCreateTopics(c *call) {
 // creatable separates the topics that the client may create from the others. A name that the request
 // has twice is refused for that reason, as in Kafka.
 func (c *call) creatable(topics []meta.NewTopic) (may []meta.NewTopic, denied []meta.TopicResult) {
-	if !c.checks() || c.sees(meta.OpCreate, meta.ACLCluster, meta.ClusterName) {
+	if !c.hasAuthorizer() || c.allowedSilently(meta.OpCreate, meta.ACLCluster, meta.ClusterName) {
 		return topics, nil
 	}
 	times := map[string]int{}
@@ -110,7 +110,7 @@ func (n *Node) createTopicsResponse(c *call, results []meta.TopicResult) *wire.C
 		if r.Code != wire.None {
 			continue
 		}
-		if !c.sees(meta.OpDescribeConfigs, meta.ACLTopic, r.Name) {
+		if !c.allowedSilently(meta.OpDescribeConfigs, meta.ACLTopic, r.Name) {
 			t.TopicID, t.TopicConfigErrorCode = r.ID, wire.TopicAuthorizationFailed
 			continue
 		}

@@ -68,7 +68,7 @@ func (c *call) withinQuota(im *meta.Image, now int64, rs []meta.Record, results 
 // deletable separates the topics that the client may delete from the others. The results of the
 // others tell whether a topic exists only if the client may describe it.
 func (c *call) deletable(im *meta.Image, refs []meta.TopicRef) (may []meta.TopicRef, denied []meta.TopicResult) {
-	if !c.checks() || c.sees(meta.OpDelete, meta.ACLCluster, meta.ClusterName) {
+	if !c.hasAuthorizer() || c.allowedSilently(meta.OpDelete, meta.ACLCluster, meta.ClusterName) {
 		return refs, nil
 	}
 	times := map[meta.TopicRef]int{}
@@ -90,7 +90,7 @@ func (c *call) deletable(im *meta.Image, refs []meta.TopicRef) (may []meta.Topic
 			continue
 		}
 		r := meta.TopicResult{Name: ref.Name, Named: ref.Named, ID: ref.ID, Code: wire.TopicAuthorizationFailed}
-		if c.sees(meta.OpDescribe, meta.ACLTopic, name) {
+		if c.allowedSilently(meta.OpDescribe, meta.ACLTopic, name) {
 			if r.Name, r.Named = name, true; t == nil {
 				r.Code = wire.UnknownTopicOrPartition
 			}

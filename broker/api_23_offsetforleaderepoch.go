@@ -35,7 +35,7 @@ type epochEnds struct {
 // find sends the response, unless it would have to wait for a log and wait is not set.
 func (s *epochEnds) find(wait bool) {
 	s.resp.Default()
-	all := s.c.sees(meta.OpClusterAction, meta.ACLCluster, meta.ClusterName)
+	all := s.c.allowedSilently(meta.OpClusterAction, meta.ACLCluster, meta.ClusterName)
 	for i := range s.req.Topics {
 		t := &s.req.Topics[i]
 		rt := s.resp.AddTopic()

@@ -54,13 +54,13 @@ func (n *Node) handleAddPartitionsToTxn(c *call) {
 		return
 	}
 	mayWrite := func(topic string) bool {
-		return !meta.Internal(topic) && (!c.checks() || c.allowed(meta.OpWrite, meta.ACLTopic, topic))
+		return !meta.Internal(topic) && (!c.hasAuthorizer() || c.allowed(meta.OpWrite, meta.ACLTopic, topic))
 	}
 	if codes := n.missingPartitions(r.Topics, mayWrite); codes != nil {
 		done(codes)
 		return
 	}
-	n.askPatiently(r.TransactionalID, len(c.body), n.verifier.patience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, func(code wire.Code) {
+	n.submitAfterPendingTxn(r.TransactionalID, len(c.body), n.verifier.patience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, func(code wire.Code) {
 		done(sameCode(r.Topics, code))
 	})
 }
@@ -69,7 +69,7 @@ func (n *Node) handleAddPartitionsToTxn(c *call) {
 func (n *Node) addPartitionsOfMany(c *call, req *wire.AddPartitionsToTxnRequest) {
 	resp := new(wire.AddPartitionsToTxnResponse)
 	resp.Default()
-	if !c.cluster(meta.OpClusterAction) {
+	if !c.allowedOnCluster(meta.OpClusterAction) {
 		resp.ErrorCode = wire.ClusterAuthorizationFailed
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		return

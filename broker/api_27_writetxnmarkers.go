@@ -22,7 +22,7 @@ func (n *Node) handleWriteTxnMarkers(c *call) {
 		c.fail(err)
 		return
 	}
-	if !c.sees(meta.OpAlter, meta.ACLCluster, meta.ClusterName) && !c.cluster(meta.OpClusterAction) {
+	if !c.allowedSilently(meta.OpAlter, meta.ACLCluster, meta.ClusterName) && !c.allowedOnCluster(meta.OpClusterAction) {
 		resp := refusedMarkers(req, wire.ClusterAuthorizationFailed)
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		return

@@ -74,7 +74,7 @@ var (
 // needs authorizer.class.name.
 func (c *call) mayManageACLs(op meta.ACLOperation) error {
 	switch {
-	case !c.cluster(op):
+	case !c.allowedOnCluster(op):
 		return errClusterDenied
 	case c.node.permissions.rules == nil:
 		return errNoAuthorizer

@@ -58,7 +58,7 @@ func (c *call) mayConfigure(op meta.ACLOperation, kind int8, name string) wire.C
 		return wire.TopicAuthorizationFailed
 	case kind == groupResource && !c.allowed(op, meta.ACLGroup, name):
 		return wire.GroupAuthorizationFailed
-	case kind != topicResource && kind != groupResource && !c.cluster(op):
+	case kind != topicResource && kind != groupResource && !c.allowedOnCluster(op):
 		return wire.ClusterAuthorizationFailed
 	}
 	return wire.None

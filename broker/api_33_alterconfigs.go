@@ -98,7 +98,7 @@ func (n *Node) alterConfigs(c *call, changes []meta.ResourceChange, validateOnly
 // configurable returns the changes that the client may make, and an error for each of the others by
 // its index in changes.
 func (c *call) configurable(changes []meta.ResourceChange) (may []meta.ResourceChange, denied map[int]meta.ResourceResult) {
-	if !c.checks() {
+	if !c.hasAuthorizer() {
 		return changes, nil
 	}
 	denied = map[int]meta.ResourceResult{}

@@ -36,7 +36,7 @@ func (n *Node) handleAlterReplicaLogDirs(c *call) {
 		c.fail(errTooManyPartitions)
 		return
 	}
-	allowed := c.cluster(meta.OpAlter)
+	allowed := c.allowedOnCluster(meta.OpAlter)
 	// A move begins with file work, so the request is not processed on the event loop.
 	c.keep()
 	n.workers.Cold.Go(func() {

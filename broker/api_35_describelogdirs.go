@@ -35,7 +35,7 @@ func (n *Node) handleDescribeLogDirs(c *call) {
 		c.fail(errTooManyPartitions)
 		return
 	}
-	if !c.cluster(meta.OpDescribe) {
+	if !c.allowedOnCluster(meta.OpDescribe) {
 		resp := new(wire.DescribeLogDirsResponse)
 		resp.Default()
 		resp.ErrorCode = wire.ClusterAuthorizationFailed

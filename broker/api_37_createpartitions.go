@@ -77,7 +77,7 @@ func (n *Node) handleCreatePartitions(c *call) {
 // extendable separates the topics to which the client may add partitions from the others. A name
 // that the request has twice is refused for that reason, as in Kafka.
 func (c *call) extendable(topics []meta.MorePartitions) (may []meta.MorePartitions, denied []meta.TopicResult) {
-	if !c.checks() {
+	if !c.hasAuthorizer() {
 		return topics, nil
 	}
 	times := map[string]int{}

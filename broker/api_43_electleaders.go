@@ -35,7 +35,7 @@ func (n *Node) handleElectLeaders(c *call) {
 	}
 	var results []meta.PartitionResult
 	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
-		if !c.cluster(meta.OpAlter) {
+		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
 		rs, results, err = meta.ElectLeaders(im, meta.ElectionType(req.ElectionType), topics, n.member.Rules())

@@ -34,7 +34,7 @@ func (n *Node) handleAlterPartitionReassignments(c *call) {
 	}
 	var results []meta.PartitionResult
 	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
-		if !c.cluster(meta.OpAlter) {
+		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
 		rs, results = meta.AlterPartitionReassignments(im, asked, !req.AllowReplicationFactorChange, n.member.Rules())

@@ -29,7 +29,7 @@ func (n *Node) handleListPartitionReassignments(c *call) {
 		c.fail(errTooManyPartitions)
 		return
 	}
-	if !c.cluster(meta.OpDescribe) {
+	if !c.allowedOnCluster(meta.OpDescribe) {
 		answerReassignmentsDenied(c, req)
 		return
 	}

@@ -32,7 +32,7 @@ func (n *Node) handleDescribeClientQuotas(c *call) {
 		resp.ErrorCode, resp.ErrorMessage = codeOf(err), wire.Str(messageOr(err))
 		answer()
 	}
-	if !c.cluster(meta.OpDescribeConfigs) {
+	if !c.allowedOnCluster(meta.OpDescribeConfigs) {
 		resp.ErrorCode = wire.ClusterAuthorizationFailed
 		answer()
 		return

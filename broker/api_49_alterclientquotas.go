@@ -49,7 +49,7 @@ func (n *Node) handleAlterClientQuotas(c *call) {
 		}
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
-	if !c.cluster(meta.OpAlterConfigs) {
+	if !c.allowedOnCluster(meta.OpAlterConfigs) {
 		clear(results)
 		answer(nil, errClusterDenied)
 		return

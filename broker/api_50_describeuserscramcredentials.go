@@ -29,7 +29,7 @@ func (n *Node) handleDescribeUserScramCredentials(c *call) {
 	}
 	resp := new(wire.DescribeUserScramCredentialsResponse)
 	resp.Default()
-	if !c.cluster(meta.OpDescribe) { // without a message, as in Kafka
+	if !c.allowedOnCluster(meta.OpDescribe) { // without a message, as in Kafka
 		resp.ErrorCode = wire.ClusterAuthorizationFailed
 		for range req.Users {
 			resp.AddResult().ErrorCode = resp.ErrorCode

@@ -36,7 +36,7 @@ func (n *Node) handleAlterUserScramCredentials(c *call) {
 	_, _ = rand.Read(secret) // never fails (crypto/rand)
 	var results []meta.ScramResult
 	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, _ error) {
-		if !c.cluster(meta.OpAlter) {
+		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
 		rs, results = meta.AlterScramCredentials(im, deletions, upsertions, secret)

@@ -24,7 +24,7 @@ func (n *Node) handleDescribeQuorum(c *call) {
 	resp := new(wire.DescribeQuorumResponse)
 	resp.Default()
 	answer := func() { c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) }) }
-	if !c.cluster(meta.OpDescribe) {
+	if !c.allowedOnCluster(meta.OpDescribe) {
 		resp.ErrorCode, resp.ErrorMessage = wire.ClusterAuthorizationFailed, wire.Str(wire.ClusterAuthorizationFailed.Message())
 		answer()
 		return

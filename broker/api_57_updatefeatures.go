@@ -26,7 +26,7 @@ func (n *Node) handleUpdateFeatures(c *call) {
 		}
 	}
 	c.propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		if !c.cluster(meta.OpAlter) {
+		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
 		rs, err := meta.UpdateFeatures(im, updates, n.id)

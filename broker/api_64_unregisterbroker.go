@@ -19,7 +19,7 @@ func (n *Node) handleUnregisterBroker(c *call) {
 		return
 	}
 	c.propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		if !c.cluster(meta.OpAlter) {
+		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
 		return meta.UnregisterBroker(im, req.BrokerID, n.member.Rules())

@@ -32,7 +32,7 @@ func (n *Node) handleDescribeTransactions(c *call) {
 		resp.Default()
 		size := 0
 		for i := range got {
-			got[i].Topics = slices.DeleteFunc(slices.Clone(got[i].Topics), func(t txn.TopicPartitions) bool { return !c.sees(meta.OpDescribe, meta.ACLTopic, t.Topic) })
+			got[i].Topics = slices.DeleteFunc(slices.Clone(got[i].Topics), func(t txn.TopicPartitions) bool { return !c.allowedSilently(meta.OpDescribe, meta.ACLTopic, t.Topic) })
 			if size += describeTransaction(resp.AddState(), &got[i]); size > maxGroupAnswer {
 				c.fail(errAnswerTooLarge)
 				return

@@ -44,7 +44,7 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 				resp.ErrorCode = codes[i]
 			}
 			for _, l := range list {
-				if !c.sees(meta.OpDescribe, meta.ACLTransactionalID, l.TransactionalID) {
+				if !c.allowedSilently(meta.OpDescribe, meta.ACLTransactionalID, l.TransactionalID) {
 					continue
 				}
 				s := resp.AddState()

@@ -29,7 +29,7 @@ func (n *Node) handleListConfigResources(c *call) {
 	resp.Default()
 	types := req.ResourceTypes
 	switch {
-	case !c.cluster(meta.OpDescribeConfigs):
+	case !c.allowedOnCluster(meta.OpDescribeConfigs):
 		types, resp.ErrorCode = nil, wire.ClusterAuthorizationFailed
 	case slices.ContainsFunc(types, func(kind int8) bool { return !slices.Contains(resourceTypes, kind) }):
 		types, resp.ErrorCode = nil, wire.UnsupportedVersion

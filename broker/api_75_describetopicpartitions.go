@@ -70,7 +70,7 @@ func (d *topicsPage) describe(req *wire.DescribeTopicPartitionsRequest) {
 	}
 	if len(req.Topics) == 0 {
 		d.metadata.image.EachTopic(func(t *meta.Topic) bool {
-			return !d.metadata.call.sees(meta.OpDescribe, meta.ACLTopic, t.Name) || more(t.Name, t)
+			return !d.metadata.call.allowedSilently(meta.OpDescribe, meta.ACLTopic, t.Name) || more(t.Name, t)
 		})
 		return
 	}

@@ -32,7 +32,7 @@ func (n *Node) handleAddRaftVoter(c *call) {
 		resp.ErrorCode, resp.ErrorMessage = voterAnswer(err)
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
-	if !c.cluster(meta.OpAlter) {
+	if !c.allowedOnCluster(meta.OpAlter) {
 		answer(errClusterDenied)
 		return
 	}

@@ -69,9 +69,9 @@ func (c *call) allowed(op meta.ACLOperation, on meta.ACLResource, name string) b
 	return ok
 }
 
-// sees does the same as allowed, and logs nothing. It is for lists that leave out what the client
-// may not see.
-func (c *call) sees(op meta.ACLOperation, on meta.ACLResource, name string) bool {
+// allowedSilently does the same as allowed, and logs nothing. It is for lists that leave out the
+// resources that the client may not see.
+func (c *call) allowedSilently(op meta.ACLOperation, on meta.ACLResource, name string) bool {
 	p := &c.node.permissions
 	if p.rules == nil || c.trusted {
 		return true
@@ -80,17 +80,18 @@ func (c *call) sees(op meta.ACLOperation, on meta.ACLResource, name string) bool
 	return ok
 }
 
-// cluster reports whether the client may do an operation on the cluster. It logs a denial.
-func (c *call) cluster(op meta.ACLOperation) bool {
+// allowedOnCluster reports whether the client may do an operation on the cluster. It logs a denial.
+func (c *call) allowedOnCluster(op meta.ACLOperation) bool {
 	return c.allowed(op, meta.ACLCluster, meta.ClusterName)
 }
 
-// checks reports whether the permissions of this client are checked at all.
-func (c *call) checks() bool { return c.node.permissions.rules != nil && !c.trusted }
+// hasAuthorizer reports whether an authorizer checks this request. Requests that another node sends
+// for itself are not checked.
+func (c *call) hasAuthorizer() bool { return c.node.permissions.rules != nil && !c.trusted }
 
 // operations returns the bit set of the operations that the client may do on a resource.
 func (c *call) operations(on meta.ACLResource, name string) int32 {
-	if !c.checks() {
+	if !c.hasAuthorizer() {
 		return acl.AllOperations(on)
 	}
 	return c.node.permissions.rules.Operations(c.node.image(), &c.caller, on, name)
@@ -100,7 +101,7 @@ func (c *call) operations(on meta.ACLResource, name string) int32 {
 // exist. A connection remembers the topics that it may use until the ACLs change, so Produce and
 // Fetch need one look-up. It must be called on the event loop of the connection.
 func (c *call) mayUse(t *replica.Topic, name string, want topicRights) bool {
-	if !c.checks() {
+	if !c.hasAuthorizer() {
 		return true
 	}
 	op := meta.OpRead
@@ -178,7 +179,7 @@ func (c *call) logDenial(op meta.ACLOperation, on meta.ACLResource, name string,
 // mayProduce reports whether the client may get a producer ID: it may write to any topic, or has the
 // older right to write idempotently.
 func (c *call) mayProduce() bool {
-	if c.sees(meta.OpIdempotentWrite, meta.ACLCluster, meta.ClusterName) {
+	if c.allowedSilently(meta.OpIdempotentWrite, meta.ACLCluster, meta.ClusterName) {
 		return true
 	}
 	if c.node.permissions.rules.AllowedOnAny(c.node.image(), &c.caller, meta.OpWrite, meta.ACLTopic) {
@@ -194,7 +195,7 @@ func (c *call) mayProduce() bool {
 // clusterOperations returns the bit set of the operations that the client may do on the cluster. It
 // is 0 if the client may not describe the cluster.
 func (c *call) clusterOperations() int32 {
-	if !c.cluster(meta.OpDescribe) {
+	if !c.allowedOnCluster(meta.OpDescribe) {
 		return 0
 	}
 	return c.operations(meta.ACLCluster, meta.ClusterName)

@@ -350,7 +350,7 @@ func (n *Node) memberOptions() member.Options {
 		Soon:        func(f func()) bool { return n.serving.Load() && n.server.Soon(f) },
 		Visitor:     &n.visitor,
 		TLS:         n.tlsOf,
-		Dialer:      peer.Dialer{TLS: n.tlsToNode, Login: n.loginAtNode, Plain: n.unprotectedNodes, Failed: n.noteNodeFailure},
+		Dialer:      peer.Dialer{TLS: n.tlsToNode, Login: n.peerSASLClient, Plain: n.unprotectedNodes, Failed: n.noteNodeFailure},
 
 		ReplicateByDefault: n.options.ReplicateByDefault,
 	}

@@ -47,7 +47,7 @@ func (n *Node) forward(c *call) {
 	switch {
 	case n.image().Level() >= accessLevel:
 		frame = (&origin{c.caller.Principal, c.caller.Host, c.refusals}).wrap(frame)
-	case c.checks() && !n.permissions.rules.IsSuper(c.caller.Principal):
+	case c.hasAuthorizer() && !n.permissions.rules.IsSuper(c.caller.Principal):
 		c.fail(errOldController)
 		return
 	}

@@ -37,8 +37,8 @@ func (n *Node) admitNode(conn *netio.Conn, reply *netio.Reply) bool {
 	return n.admit(conn, cl, reply)
 }
 
-// loginAtNode returns the login of this node at another one, or nil without SASL.
-func (n *Node) loginAtNode() sasl.Client {
+// peerSASLClient returns the login of this node at another one, or nil without SASL.
+func (n *Node) peerSASLClient() sasl.Client {
 	if s := n.securityOf(n.config.ControllerListener().Name); s != nil && s.sasl != nil {
 		return &sasl.PlainClient{User: s.sasl.user, Password: s.sasl.password}
 	}

@@ -32,7 +32,7 @@ func txnRulesOf(version int16) txnRules {
 // transactional id. As in Kafka the error applies to the whole request, whatever the client may do
 // with the topics.
 func (s *produce) deniedTxn() error {
-	if !s.req.TransactionalID.Valid || !s.c.checks() {
+	if !s.req.TransactionalID.Valid || !s.c.hasAuthorizer() {
 		return nil
 	}
 	for i := range s.req.Topics {

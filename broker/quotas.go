@@ -105,7 +105,7 @@ func (c *call) chargeFetch(b *quota.Bucket, size int) (wait int32, empty bool) {
 		return 0, false
 	}
 	now := c.node.micros(c.conn)
-	if late := b.Would(now, float64(size)); late > 0 && !b.Unused(now) {
+	if late := b.DelayFor(now, float64(size)); late > 0 && !b.Unused(now) {
 		return c.mute(late), true
 	}
 	return c.mute(b.Use(now, float64(size))), false
@@ -176,7 +176,7 @@ const never = 1<<15 - 1
 // tellThrottled writes the throttle time into an encoded response, whose body begins at c.bodyAt.
 func (c *call) tellThrottled() {
 	if c.began != (time.Time{}) && c.reply.Framing() {
-		wait := min(c.budget.Would(c.beganAt, percent(time.Since(c.began))), longestRequestThrottle)
+		wait := min(c.budget.DelayFor(c.beganAt, percent(time.Since(c.began))), longestRequestThrottle)
 		c.throttled = max(c.throttled, int32((wait+999)/1000))
 	}
 	if c.throttled > 0 && c.header.Version >= throttleFirst[c.header.Key] && len(c.reply.Buf) >= c.bodyAt+4 {
@@ -197,7 +197,7 @@ func (n *Node) limitConnection(from netip.Addr) time.Duration {
 	if b == nil {
 		return 0
 	}
-	wait := b.Would(now, 1)
+	wait := b.DelayFor(now, 1)
 	if wait <= 0 {
 		b.Use(now, 1)
 	}
@@ -263,5 +263,5 @@ func (m *mutationQuota) wait() int64 {
 	if m.bucket == nil {
 		return 0
 	}
-	return m.bucket.Would(m.now, 0)
+	return m.bucket.DelayFor(m.now, 0)
 }

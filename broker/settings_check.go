@@ -53,7 +53,7 @@ func (r *settingsRefusals) addTo(rules *meta.Rules) *meta.Rules {
 // the request afterwards. It returns false if the request has nothing to check. It must be called
 // on the event loop, before Frame returns.
 func (n *Node) checkSettingsFirst(c *call, a *api) bool {
-	if c.client.node || c.refusals != nil || !c.sees(meta.OpAlterConfigs, meta.ACLCluster, meta.ClusterName) {
+	if c.client.node || c.refusals != nil || !c.allowedSilently(meta.OpAlterConfigs, meta.ACLCluster, meta.ClusterName) {
 		return false
 	}
 	changes := brokerChanges(c)

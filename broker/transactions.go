@@ -66,10 +66,10 @@ func txnTask(bytes int, decide func(s *txn.Shard, now int64), answer func(code w
 	return t
 }
 
-// askPatiently is askTransactions for a request of a producer that may come before the end of its
-// last transaction is complete. It then waits for that for at most the given time. Otherwise the
+// submitAfterPendingTxn is askTransactions for a request that may arrive while the producer's last
+// transaction is still ending. The request waits for that end for at most patience. Otherwise the
 // client would have to repeat the request after each transaction.
-func (n *Node) askPatiently(id string, bytes int, patience time.Duration, decide func(s *txn.Shard, now int64) wire.Code, answer func(code wire.Code)) {
+func (n *Node) submitAfterPendingTxn(id string, bytes int, patience time.Duration, decide func(s *txn.Shard, now int64) wire.Code, answer func(code wire.Code)) {
 	result := wire.None
 	t := txnTask(bytes, nil, func(code wire.Code) {
 		if code == wire.None {

@@ -120,7 +120,7 @@ func (v *verifier) ask(q *txnQuestion) {
 func (n *Node) decideQuestion(q *txnQuestion, done func(codes []wire.Code)) {
 	r := &txn.PartitionsRequest{Version: 5, TransactionalID: q.TransactionalID, ProducerID: q.ProducerID, ProducerEpoch: q.ProducerEpoch, Topics: q.Topics}
 	if q.Rules == txnAdds {
-		n.askPatiently(q.TransactionalID, q.bytes(), n.verifier.patience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, func(code wire.Code) {
+		n.submitAfterPendingTxn(q.TransactionalID, q.bytes(), n.verifier.patience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, func(code wire.Code) {
 			done(sameCode(q.Topics, code))
 		})
 		return

@@ -102,7 +102,7 @@ func (m *Member) decideInternal(t meta.NewTopic, done func(*meta.Image, error)) 
 	c, configured := m.o.Config, t.Configs
 	factor := t.ReplicationFactor
 	m.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
-		// The configured number of voters counts, because some of them may not have started yet. A
+		// Count the configured voters, too: some of them may not have started yet. A
 		// topic keeps its replication factor.
 		t.ReplicationFactor = min(factor, int16(max(len(c.Voters()), im.BrokerCount(), 1)))
 		t.Configs = slices.Clone(configured)

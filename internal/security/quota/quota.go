@@ -55,8 +55,8 @@ func (b *Bucket) Use(now int64, amount float64) (wait int64) {
 	}
 }
 
-// Would returns the wait after an amount, without charging it.
-func (b *Bucket) Would(now int64, amount float64) (wait int64) {
+// DelayFor returns the delay that Use would return for an amount, without charging it.
+func (b *Bucket) DelayFor(now int64, amount float64) (wait int64) {
 	return max(max(b.paid.Load(), now)+b.price(amount)-now-b.burst, 0)
 }
 

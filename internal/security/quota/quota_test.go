@@ -29,7 +29,7 @@ func TestWaitIsThatOfKafka(t *testing.T) {
 	if wait := b.Use(0, 5000); wait != 5*second {
 		t.Errorf("half as much again costs a wait of %d µs", wait)
 	}
-	if wait := b.Would(5*second, 0); wait != 0 {
+	if wait := b.DelayFor(5*second, 0); wait != 0 {
 		t.Errorf("%d µs are left after the wait", wait)
 	}
 	if !b.Spent(4*second) || b.Spent(5*second) || b.Unused(14*second) || !b.Unused(15*second) {
@@ -58,7 +58,7 @@ func TestConcurrentUseCountsEverything(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if wait := b.Would(0, 0); wait != 8*second {
+	if wait := b.DelayFor(0, 0); wait != 8*second {
 		t.Errorf("a wait of %d µs", wait)
 	}
 }

@@ -167,7 +167,7 @@ type ScramServer struct {
 	header     string // GS2 header of the first message
 	bare       string // the first message without it
 	first      string // our first message
-	own        string // the part of the client in the nonce
+	own        string // the client's nonce
 	nonce      string
 	state      int
 	more       string // our part of the nonce; random unless a test has set it
