@@ -83,8 +83,10 @@ func serve(l net.Listener, o Options) *Server {
 		s.listener = either{s.listener, s}
 	}
 	s.metrics.server = s
+	routes := sync.OnceValue(s.routes) // made at the first request, so that the start does not pay for them
+	route := func(w http.ResponseWriter, r *http.Request) { routes().ServeHTTP(w, r) }
 	s.http = http.Server{
-		Handler:           s.guard(s.routes()),
+		Handler:           s.guard(http.HandlerFunc(route)),
 		ConnContext:       withConn,
 		ReadHeaderTimeout: headerTime, // no ReadTimeout: it would end a long profile
 		IdleTimeout:       idleTime,

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/millrace/millrace/internal/base/textfile"
 )
@@ -30,7 +31,9 @@ var bitnamiVariables = []string{
 }
 
 // bitnamiClientAuth matches the variable with ssl.client.auth of one listener.
-var bitnamiClientAuth = regexp.MustCompile(`^KAFKA_TLS_(.+)_CLIENT_AUTH$`)
+var bitnamiClientAuth = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^KAFKA_TLS_(.+)_CLIENT_AUTH$`)
+})
 
 // bitnamiAliases has the settings for which KAFKA_X is stronger than KAFKA_CFG_X in Bitnami's image.
 var bitnamiAliases = []string{"advertised.listeners", "auto.create.topics.enable", "broker.id", "controller.quorum.voters", "default.replication.factor",
@@ -47,7 +50,7 @@ var bitnamiOldNames = map[string]string{"KAFKA_LOGS_DIRS": "log.dirs", "KAFKA_SE
 var bitnamiListenerNames = strings.NewReplacer("name.sasl.ssl.", "name.sasl_ssl.", "name.sasl.plaintext.", "name.sasl_plaintext.")
 
 func isBitnamiVariable(name string) bool {
-	return slices.Contains(bitnamiVariables, name) || slices.Contains(bitnamiVariables, strings.TrimSuffix(name, "_FILE")) || bitnamiClientAuth.MatchString(name)
+	return slices.Contains(bitnamiVariables, name) || slices.Contains(bitnamiVariables, strings.TrimSuffix(name, "_FILE")) || bitnamiClientAuth().MatchString(name)
 }
 
 // isBitnamiName reports whether only Bitnami's image takes a setting from this variable.
@@ -209,7 +212,7 @@ func (l *loader) setBitnamiClientAuth(st *state) {
 		l.warn("%s has no effect on SASL_SSL listeners, as in Kafka; set KAFKA_TLS_NAME_CLIENT_AUTH with the name of the listener", variable)
 	}
 	for name, text := range l.env.variables {
-		if part := bitnamiClientAuth.FindStringSubmatch(name); part != nil && text != "" {
+		if part := bitnamiClientAuth().FindStringSubmatch(name); part != nil && text != "" {
 			if key := listenerPrefix(part[1]) + auth; l.set[key].where != "-o" {
 				l.put(key, text, name)
 			}

@@ -31,7 +31,7 @@ func ReadClient(file string) (set map[string]string, warnings []string, err erro
 	set = map[string]string{}
 	for _, v := range list {
 		l.errs = append(l.errs, v.mistake)
-		if reference.MatchString(v.text) {
+		if reference().MatchString(v.text) {
 			warnings = append(warnings, fmt.Sprintf("%s: %s: it seems to have a placeholder that was not replaced; name its provider in config.providers", v.where, printable(v.key)))
 		}
 		set[v.key] = strings.TrimSpace(v.text)

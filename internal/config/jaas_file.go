@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/security/sasl"
@@ -43,7 +44,9 @@ func (e environment) jaasPath() string {
 }
 
 // systemProperty is a reference such as ${name} in a value of a JAAS file.
-var systemProperty = regexp.MustCompile(`\$\{[^}]+\}`)
+var systemProperty = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\$\{[^}]+\}`)
+})
 
 // jaasLogin returns the login module for a mechanism from a JAAS file. Errors name the file.
 func (e environment) jaasLogin(path, mechanism string, sections ...string) (*sasl.JAAS, error) {
@@ -61,7 +64,7 @@ func (e environment) jaasLogin(path, mechanism string, sections ...string) (*sas
 	}
 	properties := e.javaProperties()
 	for i, o := range login.Options {
-		login.Options[i].Value = sasl.Secret(systemProperty.ReplaceAllStringFunc(string(o.Value), func(reference string) string {
+		login.Options[i].Value = sasl.Secret(systemProperty().ReplaceAllStringFunc(string(o.Value), func(reference string) string {
 			text, ok := properties[reference[2:len(reference)-1]]
 			if !ok {
 				err = fmt.Errorf("%s: a value refers to a system property with ${...}, but KAFKA_OPTS does not set it with -D", path)

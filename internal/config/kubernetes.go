@@ -16,6 +16,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -83,11 +84,13 @@ const (
 )
 
 // resourceName is the name of a secret, perhaps with its namespace.
-var resourceName = regexp.MustCompile(`^(?:([a-z0-9.-]+)/)?([a-z0-9.-]+)$`)
+var resourceName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(?:([a-z0-9.-]+)/)?([a-z0-9.-]+)$`)
+})
 
 // readResource reads a secret or a config map from the API server. No error has a value of it.
 func readResource(resource, name string) (map[string]string, error) {
-	part := resourceName.FindStringSubmatch(name)
+	part := resourceName().FindStringSubmatch(name)
 	if part == nil {
 		return nil, errors.New("expected NAMESPACE/NAME:KEY")
 	}

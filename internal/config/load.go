@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/millrace/millrace/internal/base/textfile"
 )
@@ -226,7 +227,7 @@ func (l *loader) warnSuspicious(s *Setting, text, where string) {
 	warn := func(format string, args ...any) {
 		l.warnings = append(l.warnings, fmt.Sprintf("%s: %s: %s", where, s.Name, fmt.Sprintf(format, args...)))
 	}
-	switch left := leftover.FindString(text); {
+	switch left := findLeftover(text); {
 	case left == "":
 	case s.Sensitive: // the placeholder may be a part of the secret
 		warn("it seems to have a placeholder that was not replaced")
@@ -260,7 +261,18 @@ func (l *loader) warnSuspicious(s *Setting, text, where string) {
 }
 
 // leftover matches placeholders of templates and shells that should have been replaced.
-var leftover = regexp.MustCompile(`\$\{[^}]*\}|\{\{.*?\}\}|\$\([^)]*\)|<%.*?%>`)
+var leftover = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\$\{[^}]*\}|\{\{.*?\}\}|\$\([^)]*\)|<%.*?%>`)
+})
+
+// findLeftover returns the first placeholder in the text, or "". A usual start does not compile the
+// pattern.
+func findLeftover(text string) string {
+	if !strings.ContainsAny(text, "{(%") {
+		return ""
+	}
+	return leftover().FindString(text)
+}
 
 // putUnknown handles a name that is not in the table. Files for Kafka contain many names that have
 // no effect.

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/millrace/millrace/internal/base/textfile"
 )
@@ -41,7 +42,9 @@ var providerClasses = map[string]func(params map[string]string) (func(path, key 
 }
 
 // reference is a variable such as ${file:/path:key} or ${env:KEY}.
-var reference = regexp.MustCompile(`\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}`)
+var reference = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}`)
+})
 
 // resolve replaces the variables in the values.
 func (l *loader) resolve(list []setText) {
@@ -65,8 +68,8 @@ func (l *loader) resolve(list []setText) {
 		if len(providers) == 0 || strings.HasPrefix(v.key, providerPrefix) {
 			continue
 		}
-		v.text = reference.ReplaceAllStringFunc(v.text, func(variable string) string {
-			part := reference.FindStringSubmatch(variable)
+		v.text = reference().ReplaceAllStringFunc(v.text, func(variable string) string {
+			part := reference().FindStringSubmatch(variable)
 			at := slices.IndexFunc(providers, func(p provider) bool { return p.name == part[1] })
 			if at < 0 {
 				return variable

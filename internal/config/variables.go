@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // environment has the variables of the process, and the files of its container.
@@ -105,11 +106,13 @@ func variableValue(name, raw string) (string, error) {
 
 // serviceLink matches the variables that Kubernetes sets in every pod for each service whose name
 // begins with kafka, such as KAFKA_SERVICE_HOST and KAFKA_UI_PORT_8080_TCP_ADDR.
-var serviceLink = regexp.MustCompile(`^(SERVICE_|PORT_)|_SERVICE_(HOST$|PORT)|_PORT_[0-9]+_(TCP|UDP)`)
+var serviceLink = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(SERVICE_|PORT_)|_SERVICE_(HOST$|PORT)|_PORT_[0-9]+_(TCP|UDP)`)
+})
 
 // ofKubernetes reports whether Kubernetes has set the variable. The name is without KAFKA_.
 func ofKubernetes(name, text string) bool {
-	return serviceLink.MatchString(name) || strings.HasPrefix(text, "tcp://")
+	return serviceLink().MatchString(name) || strings.HasPrefix(text, "tcp://")
 }
 
 // addVariables appends the settings in the variables of a container.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // Errors for clients have Kafka's wording and report one mistake at a time, because tools compare
@@ -89,7 +90,9 @@ func (s *Setting) outside(n int64) string {
 	return fmt.Sprintf("Value must be no more than %d", s.Max)
 }
 
-var throttled = regexp.MustCompile(`^[0-9]+:[0-9]+$`)
+var throttled = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[0-9]+:[0-9]+$`)
+})
 
 // badItem returns Kafka's message for an invalid list, or "".
 func (s *Setting) badItem(text string) string {
@@ -107,7 +110,7 @@ func (s *Setting) badItem(text string) string {
 	}
 	if strings.HasSuffix(s.Name, ".replication.throttled.replicas") && text != "*" {
 		for _, item := range items {
-			if !throttled.MatchString(item) {
+			if !throttled().MatchString(item) {
 				return fmt.Sprintf("Invalid value [%s] for configuration %s: %s must be the literal '*' or a list of replicas in the following format: "+
 					"[partitionId]:[brokerId],[partitionId]:[brokerId],...", strings.Join(items, ", "), s.Name, s.Name)
 			}

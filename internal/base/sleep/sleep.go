@@ -31,6 +31,9 @@ const (
 	// A node of three reads four streams.
 	forStreams = 4
 	forWorkers = 3
+	// reserveDelay keeps the new processors out of the start of the program. They stop all goroutines
+	// once, and each takes its own pages of memory, which cost a start of 12 ms about 2 ms.
+	reserveDelay = 100 * time.Millisecond
 )
 
 var (
@@ -41,14 +44,16 @@ var (
 	began = time.Now()
 )
 
-// Reserve raises GOMAXPROCS by one processor for each event loop, and by a few more. Only a program
-// that owns its process may call it. Further calls do nothing.
+// Reserve raises GOMAXPROCS shortly after the call, by one processor for each event loop and by a few
+// more. Only a program that owns its process may call it. Further calls do nothing.
 func Reserve() {
 	n := runtime.GOMAXPROCS(0)
 	if cores.CompareAndSwap(0, int32(n)) {
-		runtime.GOMAXPROCS(2*n + forStreams + forWorkers)
-		spareInputs.Add(int32(n + forStreams))
-		spareSignals.Add(forWorkers)
+		time.AfterFunc(reserveDelay, func() {
+			runtime.GOMAXPROCS(2*n + forStreams + forWorkers)
+			spareInputs.Add(int32(n + forStreams))
+			spareSignals.Add(forWorkers)
+		})
 	}
 }
 

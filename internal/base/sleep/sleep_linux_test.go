@@ -8,12 +8,20 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
+
+// reserve returns when Reserve has added its processors.
+func reserve(t *testing.T) {
+	Reserve()
+	wait.For(t, "the reserved processors", func() bool { return spareSignals.Load() == forWorkers })
+}
 
 // bothWays runs a test for waits that park, and for waits in a system call. The test calls choose
 // before each wait.
 func bothWays(t *testing.T, test func(t *testing.T, choose func(*history))) {
-	Reserve()
+	reserve(t)
 	for name, short := range map[string]int{"rare": 0, "frequent": shortRun} {
 		t.Run(name, func(t *testing.T) {
 			before := spareInputs.Load() + spareSignals.Load()
@@ -48,7 +56,7 @@ func TestNoSignalIsLost(t *testing.T) {
 }
 
 func TestAWorkerWithoutWorkReturnsItsProcessor(t *testing.T) {
-	Reserve()
+	reserve(t)
 	s, done := NewSignal(), make(chan struct{})
 	s.short = shortRun
 	go func() { s.Wait(); close(done) }()
@@ -103,8 +111,8 @@ func TestInput(t *testing.T) {
 
 func TestReservedProcessorsDoNotCountAsCores(t *testing.T) {
 	cores := Cores()
-	Reserve()
-	Reserve()
+	reserve(t)
+	reserve(t)
 	if all := runtime.GOMAXPROCS(0); Cores() != cores || all != 2*cores+forStreams+forWorkers {
 		t.Errorf("%d cores became %d, with %d processors", cores, Cores(), all)
 	}

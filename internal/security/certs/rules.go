@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 )
 
 // Rules make the name of a principal from the subject of a certificate, as
@@ -31,7 +32,9 @@ type piece struct {
 }
 
 // ruleText finds the next rule. A backslash escapes a slash in the pattern.
-var ruleText = regexp.MustCompile(`^\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,\s*|$)`)
+var ruleText = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,\s*|$)`)
+})
 
 // ParseRules parses the value of the setting. As in Kafka an empty text has no rule, so it accepts no
 // name.
@@ -41,7 +44,7 @@ func ParseRules(text string) (list Rules, err error) {
 			rest = strings.TrimSpace(rest[1:])
 			continue
 		}
-		m := ruleText.FindStringSubmatch(rest)
+		m := ruleText().FindStringSubmatch(rest)
 		if m == nil {
 			return nil, fmt.Errorf("%q is not DEFAULT or RULE:pattern/replacement/, with L or U at the end", rest)
 		}
