@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"math"
@@ -16,77 +15,28 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
+	"github.com/millrace/millrace/internal/testing/trace"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the traces' output into testdata")
-
 // A trace is a script of commands, each followed by its output. The scripts are in testdata.
 func TestTraces(t *testing.T) {
-	files, err := filepath.Glob("testdata/*.trace")
-	if err != nil || len(files) < 3 {
-		t.Fatal(files, err)
-	}
-	for _, file := range files {
-		t.Run(strings.TrimSuffix(filepath.Base(file), ".trace"), func(t *testing.T) {
-			script, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
+	trace.Run(t, func(t *testing.T) trace.Block {
+		tr := &tracer{world: memWorld(t), topic: "t"}
+		tr.log = slog.New(&traceLog{tr: tr})
+		return func(lines []string) string {
+			tr.out.Reset()
+			for _, line := range lines {
+				tr.command(line)
 			}
-			got := runTrace(t, string(script))
-			if *rewrite {
-				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-					t.Fatal(err)
-				}
-				return
-			}
-			if diff := cmp.Diff(string(script), got); diff != "" {
-				t.Errorf("%s: -want +got (go test -run Traces -rewrite, then review)\n%s", file, diff)
-			}
-		})
-	}
+			return tr.out.String()
+		}
+	})
 }
 
-// runTrace runs the commands of a script and returns the script with their current output.
-func runTrace(t *testing.T, script string) string {
-	tr := &trace{world: memWorld(t), topic: "t"}
-	tr.log = slog.New(&traceLog{tr: tr})
-	var out strings.Builder
-	for block := range strings.SplitSeq(strings.TrimSpace(script), "\n\n") {
-		var comments, commands []string
-		for line := range strings.Lines(block) {
-			line = strings.TrimRight(line, "\n")
-			switch {
-			case line == "----":
-				goto run
-			case strings.HasPrefix(line, "#"):
-				comments = append(comments, line)
-			default:
-				commands = append(commands, line)
-			}
-		}
-	run:
-		for _, c := range comments {
-			out.WriteString(c + "\n")
-		}
-		tr.out.Reset()
-		for _, c := range commands {
-			tr.command(c)
-			out.WriteString(c + "\n")
-		}
-		if len(commands) > 0 {
-			out.WriteString("----\n" + tr.out.String())
-		}
-		out.WriteString("\n")
-	}
-	return strings.TrimRight(out.String(), "\n") + "\n"
-}
-
-type trace struct {
+type tracer struct {
 	*world
 	topic string
 	l     *Log
@@ -96,7 +46,7 @@ type trace struct {
 
 // traceLog prints log messages of level Warn and above.
 type traceLog struct {
-	tr    *trace
+	tr    *tracer
 	attrs []slog.Attr
 }
 
@@ -143,9 +93,9 @@ func (a arguments) int(name string, otherwise int64) int64 {
 	return n
 }
 
-func (tr *trace) printf(format string, a ...any) { fmt.Fprintf(&tr.out, format+"\n", a...) }
+func (tr *tracer) printf(format string, a ...any) { fmt.Fprintf(&tr.out, format+"\n", a...) }
 
-func (tr *trace) command(line string) {
+func (tr *tracer) command(line string) {
 	fields := strings.Fields(line)
 	args := arguments{}
 	for _, f := range fields[1:] {
@@ -325,13 +275,13 @@ func cmpOr(a, b string) string {
 	return b
 }
 
-func (tr *trace) report(err error) {
+func (tr *tracer) report(err error) {
 	if err != nil {
 		tr.printf("error: %s", shortError(err))
 	}
 }
 
-func (tr *trace) change(file string, f func([]byte) []byte) {
+func (tr *tracer) change(file string, f func([]byte) []byte) {
 	path := join(tr.path, file)
 	b, err := readFile(tr.fs, path)
 	if err == nil {
@@ -344,7 +294,7 @@ func (tr *trace) change(file string, f func([]byte) []byte) {
 }
 
 // commitTopics commits several logs together, and prints how the records of each became durable.
-func (tr *trace) commitTopics(names []string) {
+func (tr *tracer) commitTopics(names []string) {
 	logs, done := make([]*Log, len(names)), make([]bool, len(names))
 	for i, name := range names {
 		logs[i] = tr.d.Log(name, testID, 0, tr.c)
@@ -362,7 +312,7 @@ func (tr *trace) commitTopics(names []string) {
 }
 
 // journal prints the groups on the disk.
-func (tr *trace) journal() {
+func (tr *tracer) journal() {
 	entries, err := tr.fs.ReadDir(tr.path)
 	tr.report(err)
 	for _, e := range entries {
@@ -388,7 +338,7 @@ func (tr *trace) journal() {
 }
 
 // markers ends several transactions together.
-func (tr *trace) markers(list []string) {
+func (tr *tracer) markers(list []string) {
 	ms, errs := make([]Marker, len(list)), make([]error, len(list))
 	for i, text := range list {
 		m := &ms[i]
@@ -416,7 +366,7 @@ func (tr *trace) markers(list []string) {
 }
 
 // state prints the state of the log.
-func (tr *trace) state() {
+func (tr *tracer) state() {
 	l := tr.l
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -457,7 +407,7 @@ func printProducer(p *producer) string {
 }
 
 // files prints the names and sizes of the files in a folder.
-func (tr *trace) files(dir string) {
+func (tr *tracer) files(dir string) {
 	entries, err := tr.fs.ReadDir(join(tr.path, dir))
 	if err != nil {
 		tr.printf("error: %v", err)

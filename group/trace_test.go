@@ -2,18 +2,14 @@ package group
 
 import (
 	"encoding/binary"
-	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/trace"
 	"github.com/millrace/millrace/wire"
 )
-
-var rewrite = flag.Bool("rewrite", false, "write what the traces print into their files")
 
 // A trace is a script of a coordinator with what it prints: records with a +, answers with the
 // number of their request. Time stands still but for advance, which calls Advance whenever it is
@@ -36,58 +32,18 @@ var rewrite = flag.Bool("rewrite", false, "write what the traces print into thei
 //	reload maxsize=                        all records so far into a new shard, and Loaded
 //	show
 func TestTraces(t *testing.T) {
-	files, err := filepath.Glob("testdata/*.trace")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no traces: %v", err)
-	}
-	for _, file := range files {
-		t.Run(filepath.Base(file), func(t *testing.T) {
-			want, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
+	trace.Run(t, func(t *testing.T) trace.Block {
+		tr := &tracer{t: t}
+		tr.fresh(nil)
+		return func(lines []string) string {
+			tr.out.Reset()
+			for _, line := range lines {
+				tr.line(parseWords(line))
+				tr.flush()
 			}
-			got := runTrace(t, string(want))
-			if *rewrite {
-				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-					t.Fatal(err)
-				}
-				return
-			}
-			if got != string(want) {
-				t.Errorf("%s prints something else; look at the difference after go test -rewrite\n%s", file, firstDifference(string(want), got))
-			}
-		})
-	}
-}
-
-func firstDifference(want, got string) string {
-	w, g := strings.Split(want, "\n"), strings.Split(got, "\n")
-	for i := range min(len(w), len(g)) {
-		if w[i] != g[i] {
-			return fmt.Sprintf("line %d\n-%s\n+%s", i+1, w[i], g[i])
+			return tr.out.String()
 		}
-	}
-	return fmt.Sprintf("%d lines, want %d", len(g), len(w))
-}
-
-func runTrace(t *testing.T, script string) string {
-	tr := &tracer{t: t}
-	tr.fresh(nil)
-	var out strings.Builder
-	for block := range strings.SplitSeq(strings.TrimSpace(script), "\n\n") {
-		input, _, _ := strings.Cut(block, "\n----")
-		if strings.HasPrefix(input, "#") {
-			fmt.Fprintf(&out, "%s\n\n", input)
-			continue
-		}
-		tr.out.Reset()
-		for line := range strings.SplitSeq(input, "\n") {
-			tr.line(parseWords(line))
-			tr.flush()
-		}
-		fmt.Fprintf(&out, "%s\n----\n%s\n", input, tr.out.String())
-	}
-	return strings.TrimRight(out.String(), "\n") + "\n"
+	})
 }
 
 func memory(bytes int64) *Memory {

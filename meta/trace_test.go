@@ -3,21 +3,17 @@ package meta
 import (
 	"bytes"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/trace"
 	"github.com/millrace/millrace/wire"
 )
-
-var rewrite = flag.Bool("rewrite", false, "write what the traces print into their files")
 
 // A trace is a script of requests to the controller with its output. The lines of one block are one
 // request:
@@ -37,59 +33,18 @@ var rewrite = flag.Bool("rewrite", false, "write what the traces print into thei
 //
 // trace_cluster_test.go has the commands for several brokers.
 func TestTraces(t *testing.T) {
-	files, err := filepath.Glob("testdata/*.trace")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no traces: %v", err)
-	}
-	for _, file := range files {
-		t.Run(filepath.Base(file), func(t *testing.T) {
-			want, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got := runTrace(t, string(want))
-			if *rewrite {
-				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-					t.Fatal(err)
-				}
-				return
-			}
-			if got != string(want) {
-				t.Errorf("%s prints something else; look at the difference after go test -rewrite\n%s", file, firstDifference(string(want), got))
-			}
-		})
-	}
-}
-
-func firstDifference(want, got string) string {
-	w, g := strings.Split(want, "\n"), strings.Split(got, "\n")
-	for i := range min(len(w), len(g)) {
-		if w[i] != g[i] {
-			return fmt.Sprintf("line %d\n-%s\n+%s", i+1, w[i], g[i])
+	trace.Run(t, func(t *testing.T) trace.Block {
+		image, err := Empty().Apply(Bootstrap("trace"), 0)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	return fmt.Sprintf("%d lines, want %d", len(g), len(w))
-}
-
-func runTrace(t *testing.T, script string) string {
-	tr := &tracer{t: t, image: Empty(), rand: rand.New(rand.NewPCG(4, 2)).Uint64, sessions: NewSessions(sessionTimeout, 0)}
-	if im, err := tr.image.Apply(Bootstrap("trace"), 0); err != nil {
-		t.Fatal(err)
-	} else {
-		tr.image = im
-	}
-	var out strings.Builder
-	for block := range strings.SplitSeq(strings.TrimSpace(script), "\n\n") {
-		input, _, _ := strings.Cut(block, "\n----")
-		if strings.HasPrefix(input, "#") {
-			fmt.Fprintf(&out, "%s\n\n", input)
-			continue
+		tr := &tracer{t: t, image: image, rand: rand.New(rand.NewPCG(4, 2)).Uint64, sessions: NewSessions(sessionTimeout, 0)}
+		return func(lines []string) string {
+			tr.out.Reset()
+			tr.block(lines)
+			return short.Replace(tr.out.String())
 		}
-		tr.out.Reset()
-		tr.block(strings.Split(input, "\n"))
-		fmt.Fprintf(&out, "%s\n----\n%s\n", input, short.Replace(tr.out.String()))
-	}
-	return strings.TrimRight(out.String(), "\n") + "\n"
+	})
 }
 
 type tracer struct {

@@ -1,24 +1,20 @@
 package replica
 
 import (
-	"flag"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/testing/trace"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
-
-var rewrite = flag.Bool("rewrite", false, "write what the traces print into their files")
 
 // A trace is a script of commands for the partitions of one broker, with the output of each.
 // Nothing runs by itself: a job of the flusher waits until a command runs it, so that the trace
@@ -47,28 +43,16 @@ var rewrite = flag.Bool("rewrite", false, "write what the traces print into thei
 //	retain NAME
 //	reopen                                        a new table for the same logs, like a restart
 func TestTraces(t *testing.T) {
-	files, err := filepath.Glob("testdata/*.trace")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no traces: %v", err)
-	}
-	for _, file := range files {
-		t.Run(filepath.Base(file), func(t *testing.T) {
-			want, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
+	trace.Run(t, func(t *testing.T) trace.Block {
+		tr := newTracer(t)
+		return func(lines []string) string {
+			tr.out.Reset()
+			for _, line := range lines {
+				tr.do(strings.Fields(line))
 			}
-			got := runTrace(t, string(want))
-			if *rewrite {
-				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-					t.Fatal(err)
-				}
-				return
-			}
-			if got != string(want) {
-				t.Errorf("%s prints something else; look at the difference after go test -rewrite\n%s", file, got)
-			}
-		})
-	}
+			return tr.out.String()
+		}
+	})
 }
 
 type tracer struct {
@@ -86,24 +70,6 @@ type tracer struct {
 	out     strings.Builder
 	now     int64
 	nextID  byte
-}
-
-func runTrace(t *testing.T, script string) string {
-	tr := newTracer(t)
-	for block := range strings.SplitSeq(strings.TrimSpace(script), "\n\n") {
-		input, _, _ := strings.Cut(block, "\n----")
-		fmt.Fprintf(&tr.out, "%s\n", input)
-		if strings.HasPrefix(input, "#") {
-			tr.out.WriteString("\n")
-			continue
-		}
-		tr.out.WriteString("----\n")
-		for line := range strings.SplitSeq(input, "\n") {
-			tr.do(strings.Fields(line))
-		}
-		tr.out.WriteString("\n")
-	}
-	return strings.TrimRight(tr.out.String(), "\n") + "\n"
 }
 
 func newTracer(t *testing.T) *tracer {

@@ -1,19 +1,15 @@
 package txn
 
 import (
-	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/trace"
 	"github.com/millrace/millrace/wire"
 )
-
-var rewrite = flag.Bool("rewrite", false, "write what the traces print into their files")
 
 // A trace is a script of a coordinator with what it prints: records with a +, markers with a >, and
 // answers with the number of their request. PID and EPOCH are numbers. vN is the version of the
@@ -32,59 +28,19 @@ var rewrite = flag.Bool("rewrite", false, "write what the traces print into thei
 //	put ID STATE PID EPOCH version= started= TOPIC-0 ...     replays a record
 //	reload drop=1                          all records but the last one into a new shard, and Loaded
 func TestTraces(t *testing.T) {
-	files, err := filepath.Glob("testdata/*.trace")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no traces: %v", err)
-	}
-	for _, file := range files {
-		t.Run(filepath.Base(file), func(t *testing.T) {
-			want, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
+	trace.Run(t, func(t *testing.T) trace.Block {
+		tr := &tracer{t: t}
+		tr.fresh(&words{})
+		return func(lines []string) string {
+			tr.out.Reset()
+			for _, line := range lines {
+				tr.requests++
+				tr.line(parseWords(line))
+				tr.flush()
 			}
-			got := runTrace(t, string(want))
-			if *rewrite {
-				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-					t.Fatal(err)
-				}
-				return
-			}
-			if got != string(want) {
-				t.Errorf("%s prints something else; look at the difference after go test -rewrite\n%s", file, firstDifference(string(want), got))
-			}
-		})
-	}
-}
-
-func firstDifference(want, got string) string {
-	w, g := strings.Split(want, "\n"), strings.Split(got, "\n")
-	for i := range min(len(w), len(g)) {
-		if w[i] != g[i] {
-			return fmt.Sprintf("line %d\n-%s\n+%s", i+1, w[i], g[i])
+			return tr.out.String()
 		}
-	}
-	return fmt.Sprintf("%d lines, want %d", len(g), len(w))
-}
-
-func runTrace(t *testing.T, script string) string {
-	tr := &tracer{t: t}
-	tr.fresh(&words{})
-	var out strings.Builder
-	for block := range strings.SplitSeq(strings.TrimSpace(script), "\n\n") {
-		input, _, _ := strings.Cut(block, "\n----")
-		if strings.HasPrefix(input, "#") {
-			fmt.Fprintf(&out, "%s\n\n", input)
-			continue
-		}
-		tr.out.Reset()
-		for line := range strings.SplitSeq(input, "\n") {
-			tr.requests++
-			tr.line(parseWords(line))
-			tr.flush()
-		}
-		fmt.Fprintf(&out, "%s\n----\n%s\n", input, tr.out.String())
-	}
-	return strings.TrimRight(out.String(), "\n") + "\n"
+	})
 }
 
 type tracer struct {

@@ -76,6 +76,7 @@ var packages = []rule{
 	{0, "internal/testing/binary", ""},
 	{0, "internal/testing/effort", ""},
 	{0, "internal/testing/wait", ""},
+	{0, "internal/testing/trace", ""},
 	{8, "bench", ""}, // uses a broker only over TCP; may use wire for encoded batches
 }
 
