@@ -10,7 +10,8 @@ const maxCombinations = 200_000
 
 // mannWhitney returns the two-sided probability that two samples from the same distribution differ
 // at least as much in their ranks. It tests all combinations, which is exact for equal values, too.
-// For large samples it uses the normal approximation.
+// For large samples it uses the normal approximation. stats.MannWhitneyUTest is no replacement:
+// with equal values, its two-sided result changes when x and y are swapped.
 func mannWhitney(x, y []float64) float64 {
 	ranks, ties := midranks(append(slices.Clone(x), y...))
 	n, m := len(x), len(y)

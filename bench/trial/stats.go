@@ -4,6 +4,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+
+	"github.com/aclements/go-moremath/stats"
 )
 
 const (
@@ -89,6 +91,11 @@ func bca(x []float64, level float64, seed uint64) (low, high float64) {
 		return means[min(max(int(q*resamples), 0), resamples-1)]
 	}
 	return at((1 - level) / 2), at(1 - (1-level)/2)
+}
+
+// studentQuantile returns the quantile p of Student's t distribution.
+func studentQuantile(p float64, freedom int) float64 {
+	return stats.InvCDF(stats.TDist{V: float64(freedom)})(p)
 }
 
 func normalBelow(z float64) float64    { return (1 + math.Erf(z/math.Sqrt2)) / 2 }
