@@ -1,0 +1,68 @@
+package engine
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+)
+
+// checkpointInterval is the interval in ms between two writes of Kafka's checkpoints. They are for
+// Kafka's tools, and for a return to Kafka. Millrace itself reads the table.
+const checkpointInterval = 60_000
+
+// kafkaCheckpoints are the three offset checkpoints of Kafka.
+type kafkaCheckpoints struct {
+	recoveryPoints, logStarts, highWatermarks offsetCheckpoint
+}
+
+type kafkaCheckpoint struct {
+	name string
+	c    *offsetCheckpoint
+}
+
+func (k *kafkaCheckpoints) files() [3]kafkaCheckpoint {
+	return [3]kafkaCheckpoint{{recoveryPointsName, &k.recoveryPoints}, {logStartsName, &k.logStarts}, {highWatermarksName, &k.highWatermarks}}
+}
+
+func (d *Dir) readKafkaCheckpoints(k *kafkaCheckpoints) {
+	for _, f := range k.files() {
+		b, err := readFile(d.fs, d.path(f.name))
+		if err == nil {
+			*f.c, err = parseOffsetCheckpoint(b)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			d.o.Log.Warn("checkpoint ignored", "file", f.name, "err", err)
+		}
+	}
+}
+
+// writeKafkaCheckpoints writes Kafka's three checkpoints for all folders, even for those without a
+// Log.
+func (d *Dir) writeKafkaCheckpoints() error {
+	var k kafkaCheckpoints
+	d.readKafkaCheckpoints(&k) // this keeps the lines of folders without a Log
+	d.mu.Lock()
+	for _, f := range k.files() {
+		if *f.c == nil {
+			*f.c = offsetCheckpoint{}
+		}
+		maps.DeleteFunc(*f.c, func(folder string, _ int64) bool { _, found := d.mu.folders[folder]; return !found })
+	}
+	d.mu.Unlock()
+	for _, l := range d.allLogs() {
+		if !l.onDisk() || l.topic == metadataTopic {
+			continue
+		}
+		k.recoveryPoints[l.folder] = l.syncedTo.Load()
+		k.highWatermarks[l.folder] = l.HighWatermark()
+		if start := l.logStart.Load(); start > 0 {
+			k.logStarts[l.folder] = start
+		}
+	}
+	for _, f := range k.files() {
+		if err := writeFile(d.fs, d.path(f.name), f.c.append(nil)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,124 @@
+package engine
+
+import (
+	"fmt"
+	"math"
+	"slices"
+)
+
+// Close closes all logs. A clean close flushes and trims them, and the next start scans nothing.
+// Otherwise the directory stays as after a crash. No other method may run at the same time. Jobs
+// that were given to Go return soon, and the owner waits for them.
+func (d *Dir) Close(clean bool) error {
+	if clean && d.Err() == nil {
+		d.finishReplay()
+	}
+	if d.closed.Swap(true) {
+		return nil
+	}
+	how := closeAway
+	if clean = clean && d.Err() == nil; clean {
+		how = closeClean
+		if len(d.openLogs()) > syncEach {
+			how = closeLater
+		}
+	}
+	logs := d.allLogs()
+	failed := make([]error, len(logs))
+	d.o.Each(len(logs), func(i int) { failed[i] = logs[i].shut(how) })
+	var first error
+	if i := slices.IndexFunc(failed, func(err error) bool { return err != nil }); i >= 0 {
+		first = fmt.Errorf("%s: %w", logs[i].folder, failed[i])
+	}
+	if how == closeLater && first == nil {
+		first = d.finishAll()
+	}
+	if clean && first == nil && d.Err() == nil {
+		if first = d.journal.end(); first == nil {
+			first = d.markClean()
+		}
+		if d.o.ReserveBytes > 0 && !d.space.reserved.Load() {
+			_, free, _ := d.Space() // after an error nothing is free
+			d.fillReserve(free)
+		}
+		d.emptyTrash(math.MaxInt64) // the next process may never open the logs of these files
+	}
+	d.journal.close()
+	if err := d.table.file.Close(); first == nil {
+		first = err
+	}
+	if err := d.lock.Close(); first == nil {
+		first = err
+	}
+	if first == nil {
+		first = d.Err()
+	}
+	return first
+}
+
+// syncEach is the largest number of open logs that a clean stop syncs file by file. For more logs,
+// one sync of the file system is faster, but it may also write the data of other programs.
+const syncEach = 64
+
+// finishAll syncs the file system for all logs that were closed with closeLater, and then marks
+// them as clean in the table.
+func (d *Dir) finishAll() error {
+	if err := d.fs.SyncFS(d.o.Path); err != nil {
+		return d.fail(err)
+	}
+	for _, l := range d.allLogs() {
+		if err := l.finish(); err != nil {
+			return d.fail(err)
+		}
+	}
+	return nil
+}
+
+// markClean writes the marker of a clean stop as the last step, so that a start that finds it may
+// trust all other files. If a log is damaged or was not recovered, it writes no marker. The records
+// of all other logs are clean in the table anyway. The same is true if the disk has no room for it.
+func (d *Dir) markClean() error {
+	for _, write := range []func() error{d.writeKafkaCheckpoints, d.tidyCleaned} {
+		if err := write(); isFull(err) {
+			d.o.Log.Warn("checkpoints not written", "err", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	for _, l := range d.allLogs() {
+		if !l.exact() {
+			return d.table.file.Sync()
+		}
+	}
+	for folder := range d.mu.folders {
+		if r, ok := d.mu.records[keyOf(folder)]; ok && !r.clean {
+			return d.table.file.Sync()
+		}
+	}
+	if err := d.fs.SyncDir(d.o.Path); err != nil {
+		return err
+	}
+	d.table.mu.Lock()
+	h := d.table.mu.header
+	d.table.mu.Unlock()
+	// A start does not trust a table that is not running and has no marker. So the marker gets its
+	// space before the header changes.
+	marker := d.path(cleanName)
+	err := d.withReserve(func() error { return writeTemporary(d.fs, marker, appendCleanMarker(nil, h.starts), true) })
+	if err == nil {
+		h.running = false
+		if err := d.table.writeHeader(h); err != nil {
+			return err
+		}
+		err = d.fs.Rename(marker+tmpSuffix, marker)
+	}
+	if isFull(err) {
+		d.o.Log.Warn("the disk has no room for the marker of a clean stop; all records are synced", "path", d.o.Path)
+		h.running = true
+		return d.table.writeHeader(h)
+	}
+	if err != nil {
+		return err
+	}
+	return d.fs.SyncDir(d.o.Path)
+}

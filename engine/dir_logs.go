@@ -1,0 +1,144 @@
+package engine
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/wire"
+)
+
+// Partitions lists the partitions on disk, in the order of their folder names. It leaves out the
+// metadata log.
+func (d *Dir) Partitions() []PartitionDir {
+	d.mu.Lock()
+	names := slices.Collect(maps.Keys(d.mu.folders))
+	ids := make(map[string]wire.UUID, len(names))
+	for _, name := range names {
+		ids[name] = d.mu.records[keyOf(name)].id
+	}
+	for name, l := range d.mu.logs {
+		if l.onDisk() {
+			names = append(names, name)
+			ids[name] = l.id
+		}
+	}
+	d.mu.Unlock()
+	slices.Sort(names)
+	list := make([]PartitionDir, 0, len(names))
+	for _, name := range names {
+		topic, partition, _ := parseFolderName(name)
+		if topic == metadataTopic {
+			continue
+		}
+		p := PartitionDir{Topic: topic, Partition: partition, ID: ids[name]}
+		if p.ID.IsZero() {
+			p.ID = d.folderID(name)
+		}
+		list = append(list, p)
+	}
+	return list
+}
+
+// Log returns the log of a partition. It opens and creates no files. For the same topic ID it
+// returns the same log again. If the ID is new, or the old log was left (see Leave), it returns a
+// new log. The old one is then removed before the first append to the new one, unless the owner has
+// removed it already.
+func (d *Dir) Log(topic string, id wire.UUID, partition int32, c Config) *Log {
+	folder := folderName(topic, partition)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	config := d.internLocked(c)
+	l := d.mu.logs[folder]
+	if l != nil && l.id == id && !l.leaving.Load() && !l.gone() {
+		l.setConfig(config)
+		return l
+	}
+	l = &Log{dir: d, topic: topic, folder: folder, partition: partition, id: id, previous: l}
+	l.config.Store(config)
+	l.initialize(d)
+	d.mu.logs[folder] = l
+	return l
+}
+
+// internLocked returns the shared value for equal settings.
+func (d *Dir) internLocked(c Config) *Config {
+	c = c.withDefaults()
+	shared := d.mu.configs[c]
+	if shared == nil {
+		if len(d.mu.configs) > 1024 {
+			clear(d.mu.configs) // settings in use stay in their logs
+		}
+		shared = &c
+		d.mu.configs[c] = shared
+	}
+	return shared
+}
+
+// enqueueLocked adds a log with unknown ends to those that are recovered in the background.
+func (d *Dir) enqueueLocked(l *Log) {
+	d.mu.dirty = append(d.mu.dirty, l)
+	if !d.mu.busy {
+		d.mu.busy = true
+		d.o.Go(d.recoverNext)
+	}
+}
+
+// recoverNext recovers one log and then requests the next job. So a log that a client waits for
+// need not wait for all others.
+func (d *Dir) recoverNext() {
+	d.mu.Lock()
+	if len(d.mu.dirty) == 0 || d.closed.Load() {
+		d.mu.busy, d.mu.dirty = false, nil
+		d.mu.Unlock()
+		return
+	}
+	l := d.mu.dirty[0]
+	d.mu.dirty = d.mu.dirty[1:]
+	d.mu.Unlock()
+	if l.begin(jobOpen) {
+		wasClean := d.how == stopKafka || l.recordCopy().clean
+		l.openJob()
+		if wasClean {
+			l.Idle(d.now.Load(), 0) // the log was opened only to find its ends
+		}
+	}
+	d.o.Go(d.recoverNext)
+}
+
+func (d *Dir) openLogs() []*Log {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.mu.open)
+}
+
+// addOpen and removeOpen maintain the list of logs with open files.
+func (d *Dir) addOpen(l *Log) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	l.openAt = int32(len(d.mu.open))
+	d.mu.open = append(d.mu.open, l)
+	d.o.OpenLimit.open.Add(1)
+}
+
+func (d *Dir) removeOpen(l *Log) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	last := int32(len(d.mu.open) - 1)
+	if l.openAt > last || d.mu.open[l.openAt] != l {
+		return
+	}
+	moved := d.mu.open[last]
+	d.mu.open[l.openAt], moved.openAt = moved, l.openAt
+	d.mu.open[last] = nil
+	d.mu.open = d.mu.open[:last]
+	d.o.OpenLimit.open.Add(-1)
+}
+
+func (d *Dir) allLogs() []*Log {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	list := slices.Collect(maps.Values(d.mu.logs))
+	slices.SortFunc(list, func(a, b *Log) int { return strings.Compare(a.folder, b.folder) })
+	return list
+}

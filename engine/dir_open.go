@@ -1,0 +1,202 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
+)
+
+// previousStop tells how the previous process left the directory.
+type previousStop int
+
+const (
+	stopFresh previousStop = iota // there was no previous process
+	stopClean                     // a clean stop of Millrace: the table is exact
+	stopCrash                     // a crash of Millrace: the table has lower bounds
+	// stopKafka is a clean stop of Kafka: the logs are clean, and the table is old.
+	stopKafka
+	// stopUnknown means that there is no marker, and the table may be old. Every log must be
+	// verified.
+	stopUnknown
+)
+
+func (s previousStop) String() string {
+	return [...]string{"fresh", "clean", "crash", "kafka", "unknown"}[s]
+}
+
+// OpenDir locks and opens a log directory. It formats an empty directory, and refuses one with
+// other files. It reads the data that all logs need, and scans no partition.
+func OpenDir(o DirOptions) (*Dir, error) {
+	o = o.withDefaults()
+	if o.Go == nil || o.Path == "" {
+		return nil, errors.New("engine: DirOptions.Go and Path are required")
+	}
+	if err := makeFolder(o.FS, o.Path); err != nil {
+		return nil, fmt.Errorf("log directory: %w", err)
+	}
+	lock, err := o.FS.Lock(join(o.Path, lockName))
+	if err != nil {
+		return nil, fmt.Errorf("log directory %s: %w", o.Path, err)
+	}
+	d := &Dir{o: o, fs: o.FS, lock: lock}
+	if o.ReserveBytes > 0 {
+		d.fs = renamingFS{o.FS, d}
+	}
+	d.SetProducerExpiry(producerExpiry)
+	if err := d.start(); err != nil {
+		if d.table != nil {
+			_ = d.table.file.Close()
+		}
+		_ = lock.Close()
+		return nil, fmt.Errorf("log directory %s: %w", o.Path, err)
+	}
+	return d, nil
+}
+
+// start finds out how the previous process stopped, and marks the directory as in use.
+func (d *Dir) start() error {
+	entries, err := d.fs.ReadDir(d.o.Path)
+	if err != nil {
+		return err
+	}
+	fresh, err := d.identify(entries)
+	if err != nil {
+		return err
+	}
+	if err := d.claimFolders(entries); err != nil {
+		return err
+	}
+	marker, markerErr := readFile(d.fs, d.path(cleanName))
+	if markerErr != nil && !errors.Is(markerErr, fs.ErrNotExist) {
+		return markerErr
+	}
+	t, h, records, known, err := openTable(d.fs, d.path(tableName))
+	if err != nil {
+		return err
+	}
+	d.table = t
+	d.how = howItStopped(fresh, markerErr == nil, marker, h, known && h.directoryID == d.meta.directoryID)
+	d.boot = bootTag(d.o.BootID)
+	d.tailLost = h.lost && d.how != stopFresh || d.how == stopUnknown || d.how == stopCrash && (d.o.BootID == "" || bootTag(h.bootID) != d.boot)
+	d.mu.logs = map[string]*Log{}
+	d.mu.configs = map[Config]*Config{}
+	d.mu.folders = map[string]bool{}
+	if d.how == stopKafka || d.how == stopUnknown {
+		records = nil
+		if err := t.reset(); err != nil {
+			return err
+		}
+		d.readKafkaCheckpoints(&d.mu.kafka)
+	}
+	d.mu.records = records
+	if info, err := d.fs.Stat(d.o.Path); err == nil {
+		d.device = vfs.Device(info)
+	}
+	if err := t.writeHeader(tableHeader{starts: h.starts + 1, directoryID: d.meta.directoryID, running: true, lost: d.tailLost, bootID: d.o.BootID}); err != nil {
+		return err
+	}
+	if markerErr == nil {
+		if err := d.fs.Remove(d.path(cleanName)); err != nil {
+			return err
+		}
+	}
+	if markerErr == nil || fresh {
+		if err := d.fs.SyncDir(d.o.Path); err != nil {
+			return err
+		}
+	}
+	for _, e := range entries {
+		d.addEntry(e)
+	}
+	free, err := d.fs.FreeBytes(d.o.Path)
+	if err != nil {
+		return err
+	}
+	if d.o.ReserveBytes > 0 {
+		d.checkSpace() // the start may need the space of the ballast
+	}
+	d.budget = segment.NewBudget(free / 100 * int64(d.o.BudgetPercent))
+	if err := d.startJournal(entries); err != nil {
+		return err
+	}
+	d.o.Log.Info("log directory opened", "path", d.o.Path, "previousStop", d.how.String(), "partitions", len(d.mu.folders))
+	return nil
+}
+
+// howItStopped derives from the marker and the table how the previous process stopped.
+func howItStopped(fresh, marked bool, marker []byte, h tableHeader, known bool) previousStop {
+	starts, ours := parseCleanMarker(marker)
+	switch {
+	case fresh:
+		return stopFresh
+	case marked && ours && known && !h.running && h.starts == starts:
+		return stopClean
+	case marked && !ours:
+		return stopKafka
+	case !marked && known && h.running:
+		return stopCrash
+	}
+	return stopUnknown
+}
+
+// addEntry registers a file or folder that was found in the directory.
+func (d *Dir) addEntry(e fs.DirEntry) {
+	name := e.Name()
+	if name == ballastName {
+		d.space.ballast = ballastHeld
+	}
+	link := vfs.IsLink(e)
+	if strings.HasSuffix(name, deleteFolderSuffix) && (e.IsDir() || link) {
+		d.mu.trash = append(d.mu.trash, trash{name: name, unlink: func() error { return d.removeFolder(d.path(name)) }})
+		return
+	}
+	if isMoveFolder(name) && (e.IsDir() || link) {
+		d.moveFolders = append(d.moveFolders, name)
+	}
+	_, _, ok := parseFolderName(name)
+	if _, known := d.mu.records[keyOf(name)]; ok && (e.IsDir() || link || known) {
+		d.mu.folders[name] = e.IsDir()
+	}
+}
+
+// Clean reports whether the previous stop was clean, or the directory was new. Then no log needs
+// recovery.
+func (d *Dir) Clean() bool { return d.how == stopFresh || d.how == stopClean || d.how == stopKafka }
+
+// TailLost reports whether unsynced records may be lost. That is so after a crash if the page cache
+// did not survive, and after a failed sync.
+func (d *Dir) TailLost() bool { return d.tailLost }
+
+// SyncTail makes the records durable that a crashed process has left in the page cache. It blocks,
+// and may wait for other files on the volume.
+func (d *Dir) SyncTail() error {
+	if d.how != stopCrash || d.tailLost {
+		return nil // these records are durable already, or lost
+	}
+	if err := d.syncVolumes(); err != nil {
+		return d.fail(err)
+	}
+	return nil
+}
+
+// MarkLossReported notes durably that the cluster knows about the lost records (see TailLost).
+// Until then every start reports the loss again, because a process may end before it has reported
+// it. It blocks.
+func (d *Dir) MarkLossReported() error {
+	if !d.tailLost {
+		return nil
+	}
+	if err := d.table.noteLost(false); err != nil {
+		return d.fail(err)
+	}
+	return nil
+}
+
+// LossTold is the old name of MarkLossReported.
+//
+// Deprecated: Use MarkLossReported instead.
+func (d *Dir) LossTold() error { return d.MarkLossReported() }

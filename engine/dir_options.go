@@ -1,0 +1,102 @@
+package engine
+
+import (
+	"log/slog"
+	"math"
+
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+// DirOptions configure a log directory.
+type DirOptions struct {
+	FS   vfs.FS // nil: the file system of the operating system
+	Path string // created if it is missing
+	// Go runs a job on another goroutine. It must run several jobs at a time, and must drop none.
+	// Required.
+	Go func(job func())
+	// Rest runs jobs of low priority, one after the other, and must drop none. No request waits for
+	// them. nil: Go.
+	Rest func(job func())
+	// Pause sleeps for some milliseconds. A deletion calls it after each few MiB that it has freed,
+	// so that flushes get their turn at the disk. nil: files are freed at once.
+	Pause func()
+	// Each calls do for 0 to n-1, several at a time, and returns when all calls have returned. Close
+	// uses it: the file system may take milliseconds to free the space that was allocated ahead.
+	// nil: one call after the other.
+	Each   func(n int, do func(i int))
+	Log    *slog.Logger // nil: no log
+	NodeID int32
+	// ClusterID is the expected cluster ID. "": the one in meta.properties, or a random one for a
+	// new directory.
+	ClusterID string
+	// BootID identifies the run of the operating system. "": unknown; then the page cache is not
+	// trusted after a restart.
+	BootID string
+	// Rand returns random numbers for the IDs of directories and of removed folders. nil:
+	// math/rand/v2.
+	Rand func() uint64
+	// MaxProducers is the number of producers above which a log evicts those that were silent for
+	// five minutes. 0: 20,000. At ten times that number it refuses new ones.
+	MaxProducers int
+	// AllProducers is the same for all logs together. 0: 500,000 (about 80 MB). At four times that
+	// number new producers are refused.
+	AllProducers int64
+	// BudgetPercent limits the space allocated ahead, in percent of the free space. 0: 5.
+	BudgetPercent int
+	// JournalBytes is the size of each file of the journal. 0: they grow from 1 to 8 MiB.
+	JournalBytes int64
+	// ReserveBytes is the space that the directory holds for a start and for deletions on a full disk.
+	// 0: none.
+	ReserveBytes int64
+	IdleAfter    int64      // ms without use after which a log closes its files; 0: 60,000
+	OpenLimit    *OpenLimit // nil: no limit
+	// OnOffline is called once, when the directory goes offline. The caller may hold any lock, so
+	// OnOffline must neither block nor call methods of this package.
+	OnOffline func(error)
+	// Wall returns ms since 1970, for timestamps, retention and compaction. Time-outs use the
+	// arguments called now, which should come from a monotonic clock. nil: now is used for both.
+	Wall func() int64
+}
+
+func (o DirOptions) withDefaults() DirOptions {
+	if o.FS == nil {
+		o.FS = vfs.OS
+	}
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	if o.Each == nil {
+		o.Each = func(n int, do func(i int)) {
+			for i := range n {
+				do(i)
+			}
+		}
+	}
+	if o.Rand == nil {
+		o.Rand = defaultRandom
+	}
+	if o.MaxProducers == 0 {
+		o.MaxProducers = 20_000
+	}
+	if o.AllProducers == 0 {
+		o.AllProducers = 500_000
+	}
+	if o.BudgetPercent == 0 {
+		o.BudgetPercent = 5
+	}
+	if o.OpenLimit == nil {
+		o.OpenLimit = &OpenLimit{Most: math.MaxInt64}
+	}
+	if o.IdleAfter == 0 {
+		o.IdleAfter = 60_000
+	}
+	return o
+}
+
+// wall returns the time since 1970 at the moment now.
+func (d *Dir) wall(now int64) int64 {
+	if d.o.Wall == nil {
+		return now
+	}
+	return d.o.Wall()
+}

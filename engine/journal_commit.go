@@ -1,0 +1,229 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/segment"
+)
+
+// taken is a log in the current group.
+type taken struct {
+	l   *Log
+	o   *opened
+	end position
+	at  int // index in the arguments of Commit
+}
+
+// position is the end of a batch: its offset, and its place in a segment. Without a segment it is
+// unknown.
+type position struct {
+	offset  int64
+	segment *segment.Segment
+	at      int64
+}
+
+// Commit makes everything durable that was appended to the logs before the call, with one flush for
+// many logs. committed[i] tells whether that is true for logs[i]. The caller calls Sync for the
+// other logs: they have too many new bytes, or the journal has no room. After an error the
+// directory is offline. Commit blocks, and may run at the same time as Append.
+func (d *Dir) Commit(logs []*Log, committed []bool) error {
+	j := &d.journal
+	clear(committed)
+	j.writing.Lock()
+	defer j.writing.Unlock()
+	for next := 0; next < len(logs); next++ {
+		if err := d.Err(); err != nil {
+			return err
+		}
+		room := j.room()
+		if room == 0 {
+			return nil
+		}
+		j.begin()
+		for ; next < len(logs); next++ {
+			fits, done := j.take(logs[next], next, min(room, journalGroup), len(logs) == 1)
+			if !fits {
+				break
+			}
+			committed[next] = done
+		}
+		if len(j.taken) == 0 {
+			continue // the files of the log that does not fit are synced
+		}
+		next-- // this log begins the next group
+		if err := j.write(); err != nil {
+			return err
+		}
+		for _, t := range j.taken {
+			committed[t.at] = t.l.committed(t)
+		}
+	}
+	return nil
+}
+
+// Commit makes everything durable that was appended before the call, with the journal if possible.
+// Otherwise it is the same as Sync.
+func (l *Log) Commit() (flushedTo int64, err error) {
+	if l.config.Load().Durable {
+		var done [1]bool
+		if err := l.dir.Commit([]*Log{l}, done[:]); err != nil || done[0] {
+			return l.flushedTo.Load(), err
+		}
+	}
+	return l.Sync()
+}
+
+// begin starts an empty group.
+func (j *journal) begin() {
+	j.buf = extend(j.buf[:0], groupHeader)
+	for i := range j.taken {
+		j.taken[i] = taken{}
+	}
+	j.taken = j.taken[:0]
+}
+
+// take adds the new batches of a log to the group. fits is false if the group would get larger than
+// most bytes. done means that the log has nothing new. alone means that the commit has one log.
+func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
+	l.mu.Lock()
+	o, end := l.mu.o, l.logEnd.Load()
+	if l.flushedTo.Load() >= end {
+		l.mu.Unlock()
+		return true, true
+	}
+	if o == nil || o.journaled.segment == nil || l.offline() != nil {
+		l.mu.Unlock()
+		return true, false
+	}
+	from, synced, segments := o.journaled, l.syncedTo.Load(), o.segments
+	to := position{end, o.active(), o.active().Size()}
+	l.mu.Unlock()
+
+	first := len(segments) - 1
+	for first >= 0 && segments[first] != from.segment {
+		first--
+	}
+	if first < 0 {
+		return true, false
+	}
+	bytes := -from.at
+	for _, s := range segments[first:] {
+		bytes += s.Size()
+	}
+	if bytes > journalEach {
+		l.bypass = journalBypass
+		return true, false
+	}
+	if alone && l.bypass > 0 {
+		l.bypass--
+		return true, false
+	}
+	start := len(j.buf)
+	if start+int(bytes)+(len(segments)-first)*(entryHeader+len(l.topic)) > most {
+		return false, false
+	}
+	for _, s := range segments[first:] {
+		size, next := s.Size(), s.NextOffset()
+		if s == to.segment {
+			size, next = to.at, to.offset
+		}
+		if size > from.at {
+			e := entry{kind: entryRecords, topic: l.topic, id: l.id, partition: l.partition, base: s.Base(), synced: synced, from: from.offset, to: next}
+			begin := len(j.buf)
+			j.buf = e.append(j.buf, int(size-from.at))
+			if err := s.ReadRaw(j.buf[len(j.buf)-int(size-from.at):], from.at); err != nil {
+				if !errors.Is(err, segment.ErrCold) {
+					_ = l.fail(err) // the sync of the files returns it
+				}
+				j.buf = j.buf[:start]
+				return true, false
+			}
+			if begin == start {
+				j.taken = append(j.taken, taken{l, o, to, at})
+			}
+		}
+		from.offset, from.at = next, 0
+	}
+	return true, false
+}
+
+// committed moves the mark of a log after its group is durable. It returns false if the log needs a
+// sync of its files, too.
+func (l *Log) committed(t taken) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.o == t.o && t.o.journaled.segment != nil && t.end.offset >= l.flushedTo.Load() {
+		l.flushedTo.Store(t.end.offset)
+		t.o.journaled = t.end
+		if t.o.written.segment != t.end.segment {
+			t.o.written = position{segment: t.end.segment}
+		}
+		if t.end.at-t.o.written.at >= journalEarly {
+			t.o.written = t.end
+			l.dir.rest(t.end.segment.StartWriteback)
+		}
+	}
+	return l.flushedTo.Load() >= t.end.offset
+}
+
+// endLocked returns the end of the log if all of it is durable. The next group begins there.
+func (o *opened) endLocked(l *Log) position {
+	if l.flushedTo.Load() != l.logEnd.Load() {
+		return position{}
+	}
+	return position{l.logEnd.Load(), o.active(), o.active().Size()}
+}
+
+// write writes the group to the current file and flushes it.
+func (j *journal) write() error {
+	f := j.current
+	if f.end == 0 && f.last != 0 && j.stated <= f.last {
+		if err := j.restate(f); err != nil {
+			return err
+		}
+	}
+	settled := j.settled.Load()
+	j.buf = endGroup(j.buf, j.sequence, settled, j.d.meta.directoryID)
+	if f.end == 0 {
+		copy(f.head, j.buf)
+	}
+	if err := j.put(f, j.buf, settled); err != nil {
+		return err
+	}
+	for _, t := range j.taken {
+		if t.l.lastGroup.Load() < f.first {
+			f.logs = append(f.logs, t.l)
+		}
+		t.l.lastGroup.Store(f.last)
+	}
+	j.groups.Add(1)
+	j.bytes.Add(uint64(len(j.buf)))
+	return nil
+}
+
+// restate begins a reused file with an empty group, which says that the old groups are settled. The
+// write changes only the first sector. So a power cut leaves either all old groups or none.
+func (j *journal) restate(f *journalFile) error {
+	settled := j.settled.Load()
+	sealGroup(f.head[:groupHeader], j.sequence, settled, j.d.meta.directoryID)
+	return j.put(f, f.head, settled)
+}
+
+// put durably appends a complete group to a file. A failed flush is final, because the kernel may
+// have dropped the group.
+func (j *journal) put(f *journalFile, group []byte, settled uint64) error {
+	j.d.syncs.begun.Add(1)
+	_, err := f.file.WriteAt(group, f.end) // the file is open with vfs.Dsync
+	j.d.syncs.ended.Add(1)
+	if err != nil {
+		return j.d.fail(fmt.Errorf("journal: %w", err))
+	}
+	if f.first == 0 {
+		f.first, f.since = j.sequence, j.d.now.Load()
+	}
+	f.end += int64(len(group))
+	f.last, j.stated = j.sequence, settled
+	j.sequence++
+	return nil
+}

@@ -1,0 +1,208 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+// journalFile is an open file of the journal.
+type journalFile struct {
+	file  vfs.File
+	size  int64
+	end   int64  // position of the next group
+	first uint64 // sequence of the first group; 0: none
+	since int64  // time in ms of the first group, as Tick knows it
+	logs  []*Log // logs with entries in this file
+	last  uint64 // sequence of the last group, also of an earlier round; 0: none
+	head  []byte // the first block of the file
+}
+
+// room returns the number of bytes that a group may have, or 0 if no file has room.
+func (j *journal) room() int {
+	for {
+		f := j.current
+		if f != nil {
+			// The end of each file is kept for void entries.
+			if room := f.size - max(f.size/16, journalBlock) - f.end; room >= journalEach+journalBlock {
+				if len(j.free) == 0 && f.end > f.size/2 {
+					j.want()
+				}
+				return int(room)
+			}
+		}
+		if j.next() {
+			continue
+		}
+		if j.files == 0 {
+			j.missed = true
+			return 0
+		}
+		j.retire()
+		j.want()
+		j.startSettling()
+		return 0
+	}
+}
+
+// next continues in the file that has been free for the longest time. It returns false if there is
+// none.
+func (j *journal) next() bool {
+	if len(j.free) == 0 {
+		return false
+	}
+	j.retire()
+	j.current = j.free[0]
+	j.free = slices.Delete(j.free, 0, 1)
+	if j.settlingIsDue() {
+		j.startSettling()
+	}
+	return true
+}
+
+// retire ends the use of the current file until its logs are synced.
+func (j *journal) retire() {
+	if j.current != nil {
+		j.full = append(j.full, j.current)
+		j.current = nil
+	}
+}
+
+// want requests a job that makes another file, if there may be one more.
+func (j *journal) want() {
+	if j.files >= journalFiles || j.d.closed.Load() || j.failed.Load() != 0 || j.wanted.Swap(true) {
+		return
+	}
+	j.d.o.Go(func() {
+		defer j.wanted.Store(false)
+		j.making.Lock()
+		defer j.making.Unlock()
+		if j.d.closed.Load() {
+			return
+		}
+		j.writing.Lock()
+		err := j.mark()
+		size, number := j.claim()
+		j.writing.Unlock()
+		var f *journalFile
+		if err == nil {
+			f, err = j.create(size, number, false)
+		}
+		j.writing.Lock()
+		defer j.writing.Unlock()
+		if err != nil {
+			j.files--
+			j.unable(err)
+			return
+		}
+		j.free = append(j.free, f)
+	})
+}
+
+// make makes a file for a void entry, which must be written even if little space is left. The
+// caller holds writing.
+func (j *journal) make() (f *journalFile, err error) {
+	size, number := j.claim()
+	if err = j.mark(); err == nil {
+		f, err = j.create(size, number, true)
+	}
+	if err != nil {
+		j.files--
+		if errors.Is(err, vfs.ErrNoSpace) {
+			return nil, j.d.noRoom()
+		}
+		return nil, j.d.fail(fmt.Errorf("journal: %w", err))
+	}
+	return f, nil
+}
+
+// unable notes that a file could not be made. Until the next attempt, the files of the logs are
+// synced instead.
+func (j *journal) unable(err error) {
+	j.failed.Store(max(1, j.d.now.Load()))
+	switch {
+	case errors.Is(err, errNoBudget):
+	case !errors.Is(err, vfs.ErrNoSpace) && !errors.Is(err, fs.ErrPermission):
+		_ = j.d.fail(fmt.Errorf("journal: %w", err)) // the next call returns it
+	default:
+		j.d.o.Log.Warn("no journal file for now: each partition is synced alone", "path", j.d.o.Path, "err", err)
+	}
+}
+
+// claim returns the size and the number of the next file.
+func (j *journal) claim() (size int64, number uint64) {
+	size = j.d.o.JournalBytes
+	if size == 0 {
+		size = min(journalFirst<<(2*max(0, min(j.files, 8)-1)), journalMost)
+	}
+	j.files++
+	j.number++
+	return size, j.number
+}
+
+var errNoBudget = errors.New("too little free space")
+
+// create makes a file of zeros. They are written, because the first write to space that is only
+// allocated makes the file system write metadata, too. With needed the file may exceed the budget.
+func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile, err error) {
+	if !j.d.budget.Reserve(size, needed) {
+		return nil, errNoBudget
+	}
+	name := j.d.path(journalName(number))
+	defer func() {
+		if err != nil {
+			_ = j.d.fs.Remove(name) // the first error is returned
+			j.d.budget.Release(size)
+		}
+	}()
+	direct, step := vfs.Direct, 64<<10
+	f, err := j.d.fs.OpenFile(name, os.O_RDWR|os.O_CREATE|direct, 0o644)
+	if errors.Is(err, vfs.ErrNotSupported) {
+		// Each sync writes whole folios, so a file in the page cache must consist of small ones.
+		direct, step = 0, journalBlock
+		f, err = j.d.fs.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(fill(f, size, vfs.AlignedBuffer(step)), f.Close()); err != nil {
+		return nil, err
+	}
+	if err := j.d.fs.SyncDir(j.d.o.Path); err != nil {
+		return nil, err
+	}
+	if f, err = j.d.fs.OpenFile(name, os.O_RDWR|direct|vfs.Dsync, 0o644); err != nil {
+		return nil, err
+	}
+	return &journalFile{file: f, size: size, head: vfs.AlignedBuffer(journalBlock)}, nil
+}
+
+// fill durably writes size zeros to an empty file.
+func fill(f vfs.File, size int64, zeros []byte) error {
+	if err := f.Allocate(0, size); err != nil && !errors.Is(err, vfs.ErrNotSupported) {
+		return err
+	}
+	for at := int64(0); at < size; at += int64(len(zeros)) {
+		if _, err := f.WriteAt(zeros[:min(int64(len(zeros)), size-at)], at); err != nil {
+			return err
+		}
+	}
+	return f.Sync()
+}
+
+// mark writes the version to meta.properties that other programs refuse. They would not find the
+// records that are only in the journal. The caller holds writing.
+func (j *journal) mark() error {
+	if j.marked {
+		return nil
+	}
+	if err := j.d.writeVersion(versionJournal); err != nil {
+		return err
+	}
+	j.marked = true
+	return nil
+}

@@ -1,0 +1,197 @@
+package engine
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/segment"
+)
+
+// settlingIsDue reports whether the logs of the full files should be synced now. Waiting saves syncs
+// if there are many logs, but needs more files, which a start after a crash has to read.
+func (j *journal) settlingIsDue() bool {
+	var full, free int64
+	logs := 0
+	for _, f := range j.full {
+		full, logs = full+f.size, max(logs, len(f.logs))
+	}
+	for _, f := range j.free {
+		free += f.size
+	}
+	// The free files take the groups that come during the syncs.
+	last := (j.files >= journalFiles || j.failed.Load() != 0) && 2*free < full
+	return last || full >= max(journalMost, int64(logs)*journalEarly)
+}
+
+// startSettling requests a job that syncs the logs of the full files. The caller holds writing.
+func (j *journal) startSettling() {
+	// No file is used again before the files of a crash are gone, because it may have void entries for
+	// them.
+	if j.settling || len(j.full) == 0 || len(j.old.files) > 0 {
+		return
+	}
+	j.settling = true
+	j.d.rest(j.settle)
+}
+
+// rest runs a job of low priority.
+func (d *Dir) rest(job func()) {
+	if d.o.Rest == nil {
+		d.o.Go(job)
+		return
+	}
+	d.o.Rest(job)
+}
+
+// settle syncs the logs of the full files, and makes the files free. Each log is synced once for
+// all of these files. Other jobs of low priority run between the steps.
+func (j *journal) settle() {
+	j.writing.Lock()
+	full := slices.Clone(j.full)
+	j.writing.Unlock()
+	var logs []*Log
+	known := map[*Log]bool{}
+	for _, f := range full {
+		for _, l := range f.logs {
+			if !known[l] {
+				known[l] = true
+				logs = append(logs, l)
+			}
+		}
+	}
+	var step func()
+	step = func() {
+		n := min(len(logs), journalStep)
+		err := j.syncLogs(logs[:n])
+		if logs = logs[n:]; err == nil && len(logs) > 0 {
+			j.d.rest(step)
+			return
+		}
+		if err == nil {
+			err = j.d.table.sync()
+		}
+		j.reuse(full, err)
+	}
+	step()
+}
+
+// reuse makes files free whose logs are synced. err is the error of the syncs.
+func (j *journal) reuse(full []*journalFile, err error) {
+	if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) {
+		_ = j.d.fail(err) // the next commit returns it
+	}
+	j.writing.Lock()
+	defer j.writing.Unlock()
+	j.settling = false
+	if err != nil || j.d.closed.Load() {
+		return // if a small file could not be written, Tick tries again
+	}
+	for _, f := range full {
+		clear(f.logs)
+		f.logs, f.end, f.first = f.logs[:0], 0, 0
+	}
+	j.full = slices.Delete(j.full, 0, len(full))
+	j.free = append(j.free, full...)
+	j.noteSettled()
+}
+
+// noteSettled finds the oldest group that a recovery may need. The caller holds writing.
+func (j *journal) noteSettled() {
+	switch {
+	case j.old.left > 0:
+	case len(j.full) > 0:
+		j.settled.Store(j.full[0].first)
+	case j.current != nil && j.current.first != 0:
+		j.settled.Store(j.current.first)
+	default:
+		j.settled.Store(j.sequence)
+	}
+}
+
+// syncLogs syncs the files of the logs. The kernel writes them all at the same time, so that each
+// sync finds little left to wait for.
+func (j *journal) syncLogs(logs []*Log) error {
+	for _, l := range logs {
+		l.startWriteback()
+	}
+	for _, l := range logs {
+		if j.d.closed.Load() {
+			return ErrClosed
+		}
+		if err := l.settle(); err != nil {
+			return err
+		}
+		j.synced.Add(1)
+	}
+	return nil
+}
+
+// startWriteback asks the kernel to write what was not synced.
+func (l *Log) startWriteback() {
+	if l.gone() || l.syncedTo.Load() >= l.flushedTo.Load() {
+		return
+	}
+	for _, s := range l.unsynced() {
+		s.StartWriteback()
+	}
+}
+
+// unsynced returns the segments that may have records which were not synced.
+func (l *Log) unsynced() []*segment.Segment {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if o := l.mu.o; o != nil {
+		return append(slices.Clone(o.unflushed), o.active())
+	}
+	return nil
+}
+
+// settle syncs the files of a log, so that nothing of it is only in the journal.
+func (l *Log) settle() error {
+	if l.gone() || l.syncedTo.Load() >= l.flushedTo.Load() && l.names() {
+		return nil
+	}
+	if _, err := l.Sync(); err != nil && l.dir.Err() == nil && l.offline() != nil {
+		l.syncOffline()
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if l.syncedTo.Load() < l.flushedTo.Load() {
+		// The files were closed after an error, such as a full disk. A recovery syncs them.
+		l.work.Lock()
+		err := l.open(false)
+		l.work.Unlock()
+		if err == nil {
+			_, err = l.Sync()
+		}
+		if err != nil && l.dir.Err() == nil && l.offline() != nil || errors.Is(err, ErrClosed) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return l.NoteSync()
+}
+
+// syncOffline syncs the segments of a log that is offline alone, so that the next start finds what
+// was appended before. If they cannot be reached, nothing more can be done for them.
+func (l *Log) syncOffline() {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	for _, s := range l.unsynced() {
+		if _, err := s.Flush(); err != nil {
+			l.dir.o.Log.Error("the last records of an offline log may be lost", "topic", l.topic, "partition", l.partition, "err", err)
+			return
+		}
+	}
+}
+
+// names reports whether the names of all files of the log are durable.
+func (l *Log) names() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	o := l.mu.o
+	return o == nil || o.names == o.namesSynced && !o.rootDirty && len(o.unflushed) == 0
+}
