@@ -35,6 +35,7 @@ import (
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/mover"
+	"github.com/millrace/millrace/internal/node/upkeep"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -170,8 +171,8 @@ type Node struct {
 		done chan struct{}
 		now  chan chan struct{} // requests of Tick
 	}
-	cleaner  *cleaner
-	scrubber *scrubber
+	cleaner  *upkeep.Cleaner
+	scrubber *upkeep.Scrubber
 	stopping atomic.Bool // fetches do not park any more
 	ended    sync.Once
 }
@@ -235,10 +236,15 @@ func Start(o Options) (*Node, error) {
 		return nil, err
 	}
 	go n.runBackgroundTasks()
-	n.cleaner = newCleaner(n)
-	go n.cleaner.run()
-	n.scrubber = newScrubber(n)
-	go n.scrubber.run()
+	n.cleaner = upkeep.StartCleaner(upkeep.CleanerOptions{
+		Table:    n.table,
+		Config:   n.config,
+		Now:      n.now,
+		Log:      n.log,
+		KeyBytes: func() int64 { return n.memoryBudgets().cleanerKeys },
+		Copying:  n.mover.Copying,
+	})
+	n.scrubber = upkeep.StartScrubber(n.table)
 	return n, nil
 }
 
@@ -488,8 +494,8 @@ func (n *Node) redirectClients(timeout time.Duration) {
 func (n *Node) end(clean bool) error {
 	err := n.server.Close()
 	n.mover.Stop()
-	n.cleaner.end()
-	n.scrubber.end()
+	n.cleaner.Stop()
+	n.scrubber.Stop()
 	close(n.background.stop)
 	<-n.background.done
 	n.transactions.Stop()

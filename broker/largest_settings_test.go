@@ -111,7 +111,7 @@ func TestBudgetsFitTheMemoryLimit(t *testing.T) {
 	for _, limit := range []int64{128 << 20, 512 << 20, 3 << 30} {
 		n := tryStart(t, Options{DataDir: t.TempDir(), MemoryLimit: limit})
 		b := n.memoryBudgets()
-		if all := 2*n.listenOptions().Budget + int64(b.members+b.offsets+b.transactions) + n.cleaner.options().KeyBytes; all > limit/4*3 {
+		if all := 2*n.listenOptions().Budget + int64(b.members+b.offsets+b.transactions) + n.cleaner.NextCleaning().KeyBytes; all > limit/4*3 {
 			t.Errorf("clients may use %d bytes of %d", all, limit)
 		}
 	}

@@ -23,13 +23,13 @@ var observed = []struct {
 	{"node.id", "7", "", func(n *Node) any { return n.image().Broker(n.id).ID }},
 	{"connections.max.idle.ms", "70000", "", func(n *Node) any { return n.listenOptions().IdleTimeout.Milliseconds() }},
 	{"fetch.max.bytes", "2048", "", func(n *Node) any { return n.limits.fetchMaxBytes }},
-	{"log.cleaner.backoff.ms", "70", "80", func(n *Node) any { return n.cleaner.backoff().Milliseconds() }},
+	{"log.cleaner.backoff.ms", "70", "80", func(n *Node) any { return n.cleaner.Backoff().Milliseconds() }},
 	{"log.cleaner.threads", "2", "3", func(n *Node) any {
-		return n.config.Int64("log.cleaner.dedupe.buffer.size") / n.cleaner.options().KeyBytes
+		return n.config.Int64("log.cleaner.dedupe.buffer.size") / n.cleaner.NextCleaning().KeyBytes
 	}},
-	{"log.cleaner.dedupe.buffer.size", "12582912", "25165824", func(n *Node) any { return n.cleaner.options().KeyBytes * n.config.Int64("log.cleaner.threads") }},
-	{"log.cleaner.io.buffer.size", "120000", "240000", func(n *Node) any { return 2 * n.cleaner.options().IOBytes * n.config.Int("log.cleaner.threads") }},
-	{"log.cleaner.io.buffer.load.factor", "0.5", "0.6", func(n *Node) any { return n.cleaner.options().LoadFactor }},
+	{"log.cleaner.dedupe.buffer.size", "12582912", "25165824", func(n *Node) any { return n.cleaner.NextCleaning().KeyBytes * n.config.Int64("log.cleaner.threads") }},
+	{"log.cleaner.io.buffer.size", "120000", "240000", func(n *Node) any { return 2 * n.cleaner.NextCleaning().IOBytes * n.config.Int("log.cleaner.threads") }},
+	{"log.cleaner.io.buffer.load.factor", "0.5", "0.6", func(n *Node) any { return n.cleaner.NextCleaning().LoadFactor }},
 	{"offsets.commit.timeout.ms", "1234", "", func(n *Node) any { return n.groupOptions().CommitMs }},
 	{"offsets.load.buffer.size", "123456", "", func(n *Node) any { return n.groupOptions().LoadBytes }},
 	{"offsets.retention.check.interval.ms", "12345", "", func(n *Node) any { return n.groupOptions().ExpireMs }},
@@ -68,7 +68,7 @@ var observedElsewhere = map[string]string{
 	"leader.imbalance.check.interval.seconds":                     "test/e2e/TestLeadershipReturnsAfterRestarts",
 	"listener.security.protocol.map":                              "internal/config/TestListeners",
 	"listeners":                                                   "internal/config/TestListeners",
-	"log.cleaner.enable":                                          "broker/TestOneCleaningPerFolder",
+	"log.cleaner.enable":                                          "internal/node/upkeep/TestADisabledCleanerLooksAtNoLog",
 	"log.cleaner.io.max.bytes.per.second":                         "broker/TestThrottledCleaningEndsWithTheNode",
 	"log.dir":                                                     "broker/TestDirectoriesAreThoseOfTheSettings",
 	"log.dirs":                                                    "broker/TestDirectoriesAreThoseOfTheSettings",

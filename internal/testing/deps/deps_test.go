@@ -37,6 +37,7 @@ var packages = []rule{
 	{6, "broker", "*"},
 	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer"},
 	{5, "internal/node/mover", "replica engine meta"},
+	{5, "internal/node/upkeep", "replica engine"},
 	{5, "internal/cluster/coord", "replica group txn engine meta"},
 	{4, "replica", "engine segment meta internal/peer"},
 	{4, "quorum", "meta engine internal/peer"},

@@ -1,4 +1,4 @@
-package broker
+package upkeep
 
 import (
 	"errors"
@@ -12,13 +12,13 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// scrubber reads all records on the disks once a week and checks their checksums. So a flipped bit
-// in a record that nobody reads is found while another replica still has the correct data. Each
-// pass begins at a random partition, so that all are checked even if the node restarts often.
-type scrubber struct {
-	n    *Node
-	stop chan struct{}
-	done chan struct{}
+// A Scrubber reads all records on the disks once a week and checks their checksums. So a flipped
+// bit in a record that no client reads is found while another replica still has the correct data.
+// Each pass begins at a random partition, so that all are checked even if the node restarts often.
+type Scrubber struct {
+	table *replica.Table
+	stop  chan struct{}
+	done  chan struct{}
 }
 
 const (
@@ -27,27 +27,31 @@ const (
 	scrubRate  = 20 << 20  // upper limit in bytes per second
 )
 
-func newScrubber(n *Node) *scrubber {
-	return &scrubber{n: n, stop: make(chan struct{}), done: make(chan struct{})}
+// StartScrubber starts the goroutine of a scrubber. Its first pass begins after an hour.
+func StartScrubber(table *replica.Table) *Scrubber {
+	s := &Scrubber{table: table, stop: make(chan struct{}), done: make(chan struct{})}
+	go s.run()
+	return s
 }
 
-// end stops the scrubber and waits for its goroutine.
-func (s *scrubber) end() {
+// Stop stops the scrubber and waits for its goroutine.
+func (s *Scrubber) Stop() {
 	close(s.stop)
 	<-s.done
 }
 
-func (s *scrubber) run() {
+func (s *Scrubber) run() {
 	defer close(s.done)
-	for s.sleep(time.Hour) && s.pass(scrubEvery) {
+	for s.sleep(time.Hour) && s.Pass(scrubEvery) {
 	}
 }
 
-// pass checks all partitions once, in about the given time. It returns false when the node stops.
-func (s *scrubber) pass(within time.Duration) bool {
+// Pass checks all partitions once, in about the given time. With 0 it makes no pauses. It returns
+// false after Stop.
+func (s *Scrubber) Pass(within time.Duration) bool {
 	var all []*replica.Partition
 	reads := int64(1)
-	s.n.table.Each(func(p *replica.Partition) bool {
+	s.table.Each(func(p *replica.Partition) bool {
 		if size := p.Log().Size(); size > 0 {
 			all = append(all, p)
 			reads += size/scrubBytes + 1
@@ -69,7 +73,7 @@ func (s *scrubber) pass(within time.Duration) bool {
 
 // scrub checks the records of a partition up to the first damage. `millrace log verify` lists all
 // damage. It returns false when the node stops.
-func (s *scrubber) scrub(p *replica.Partition, pause time.Duration) bool {
+func (s *Scrubber) scrub(p *replica.Partition, pause time.Duration) bool {
 	l := p.Log()
 	for at := int64(0); ; {
 		if !s.sleep(pause) {
@@ -77,7 +81,7 @@ func (s *scrubber) scrub(p *replica.Partition, pause time.Duration) bool {
 		}
 		next, err := s.check(l, max(at, l.LogStart()))
 		switch {
-		case isWait(err):
+		case errors.Is(err, engine.ErrWait):
 			if !l.Await(s.stop) {
 				return false
 			}
@@ -93,7 +97,7 @@ func (s *scrubber) scrub(p *replica.Partition, pause time.Duration) bool {
 
 // check checks some batches from offset at on. It returns the offset that follows them, which is at
 // itself at the end of the log.
-func (s *scrubber) check(l *engine.Log, at int64) (next int64, err error) {
+func (s *Scrubber) check(l *engine.Log, at int64) (next int64, err error) {
 	slice, err := l.Read(at, l.FlushedTo(), scrubBytes, true, true)
 	if err != nil {
 		return at, err
@@ -138,7 +142,7 @@ func checkFirst(b []byte) (next int64, rest []byte, err error) {
 }
 
 // sleep returns false when the node stops.
-func (s *scrubber) sleep(d time.Duration) bool {
+func (s *Scrubber) sleep(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

@@ -1,0 +1,177 @@
+// Package upkeep knows when and how fast a node rereads its logs in the background. The cleaner
+// compacts them, and the scrubber verifies their checksums. Each has one goroutine of its own.
+package upkeep
+
+import (
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/replica"
+)
+
+// CleanerOptions has the parts of a node that the cleaner uses. All fields are required.
+type CleanerOptions struct {
+	Table  *replica.Table
+	Config *config.Config // the settings log.cleaner.* are read at each use
+	Now    func() int64   // monotonic time in ms
+	Log    *slog.Logger
+	// KeyBytes returns the memory for the keys of all cleanings together.
+	KeyBytes func() int64
+	// Copying reports whether a partition is being copied to another log directory. Such a
+	// partition is not cleaned.
+	Copying func(*replica.Partition) bool
+}
+
+// A Cleaner compacts the logs of compacted topics, the dirtiest first. Its goroutine looks for work
+// and runs up to log.cleaner.threads cleanings. When there is no work, it sleeps for
+// log.cleaner.backoff.ms. Memory is allocated for each cleaning, so an idle cleaner takes none.
+type Cleaner struct {
+	o     CleanerOptions
+	stop  chan struct{}
+	done  chan struct{}
+	ended chan cleaning // receives each cleaning when it has finished
+
+	busy        map[folder]bool
+	uncleanable map[*replica.Partition]bool // partitions with an error that remains until a restart
+	throttle    throttle
+}
+
+type cleaning struct {
+	p   *replica.Partition
+	err error
+}
+
+// folder identifies the directory of a partition. When a topic is deleted during a cleaning,
+// another topic with the same name may be created before the cleaning ends. Its logs must wait,
+// because the new files would have the same names.
+type folder struct {
+	topic string
+	index int32
+}
+
+func folderOf(p *replica.Partition) folder { return folder{p.Topic.Name, p.Index} }
+
+// StartCleaner starts the goroutine of a cleaner.
+func StartCleaner(o CleanerOptions) *Cleaner {
+	c := newCleaner(o)
+	go c.run()
+	return c
+}
+
+func newCleaner(o CleanerOptions) *Cleaner {
+	c := &Cleaner{o: o, stop: make(chan struct{}), done: make(chan struct{}), ended: make(chan cleaning)}
+	c.busy, c.uncleanable = map[folder]bool{}, map[*replica.Partition]bool{}
+	c.throttle.stop = c.stop
+	return c
+}
+
+// Stop stops the cleaner and waits for the running cleanings.
+func (c *Cleaner) Stop() {
+	close(c.stop)
+	<-c.done
+}
+
+func (c *Cleaner) run() {
+	defer close(c.done)
+	if !c.o.Config.Bool("log.cleaner.enable") {
+		<-c.stop
+		return
+	}
+	pause := time.NewTimer(c.Backoff())
+	defer pause.Stop()
+	for {
+		select {
+		case <-c.stop:
+			for len(c.busy) > 0 {
+				c.finished(<-c.ended)
+			}
+			return
+		case e := <-c.ended:
+			if c.finished(e); e.err != nil {
+				continue // the next cleaning waits for the pause
+			}
+		case <-pause.C:
+		}
+		for len(c.busy) < c.o.Config.Int("log.cleaner.threads") && c.next() {
+		}
+		pause.Reset(c.Backoff())
+	}
+}
+
+// Backoff returns the pause between two searches for a log to clean.
+func (c *Cleaner) Backoff() time.Duration {
+	return max(c.o.Config.Duration("log.cleaner.backoff.ms"), time.Millisecond)
+}
+
+// next starts a cleaning of the dirtiest log that is due. It returns false if there is none.
+func (c *Cleaner) next() bool {
+	var dirtiest *replica.Partition
+	var most float64
+	for p := range c.uncleanable {
+		if p.Removed() {
+			delete(c.uncleanable, p)
+		}
+	}
+	c.o.Table.Each(func(p *replica.Partition) bool {
+		select {
+		case <-c.stop:
+			return false
+		default:
+		}
+		if !p.Topic.Config().CleanupCompact || c.busy[folderOf(p)] || c.uncleanable[p] || c.o.Copying(p) {
+			return true
+		}
+		dirt, err := p.Cleanable(c.o.Now())
+		if err != nil {
+			c.failed(p, err)
+		} else if dirt.Due && dirt.Ratio() > most {
+			dirtiest, most = p, dirt.Ratio()
+		}
+		return true
+	})
+	if dirtiest == nil {
+		return false
+	}
+	c.busy[folderOf(dirtiest)] = true
+	engineCleaner := engine.NewCleaner(c.NextCleaning())
+	go func() {
+		_, err := dirtiest.Clean(engineCleaner, c.o.Now())
+		c.ended <- cleaning{dirtiest, err}
+	}()
+	return true
+}
+
+// NextCleaning returns the settings for a cleaning that begins now. The cleanings share the
+// configured memory.
+func (c *Cleaner) NextCleaning() engine.CleanerOptions {
+	threads := max(c.o.Config.Int64("log.cleaner.threads"), 1)
+	p := &pacer{throttle: &c.throttle, rate: func() float64 { return c.o.Config.Float("log.cleaner.io.max.bytes.per.second") }}
+	return engine.CleanerOptions{
+		KeyBytes:   max(c.o.KeyBytes()/threads, 1),
+		LoadFactor: c.o.Config.Float("log.cleaner.io.buffer.load.factor"),
+		IOBytes:    max(int(c.o.Config.Int64("log.cleaner.io.buffer.size")/threads/2), 1),
+		Pace:       p.pace,
+	}
+}
+
+// finished handles a cleaning that has finished.
+func (c *Cleaner) finished(e cleaning) {
+	delete(c.busy, folderOf(e.p))
+	if e.err != nil {
+		c.failed(e.p, e.err)
+	}
+}
+
+func (c *Cleaner) failed(p *replica.Partition, err error) {
+	switch {
+	case errors.Is(err, errStopping) || errors.Is(err, engine.ErrOffline) || errors.Is(err, engine.ErrWait) || p.Removed():
+	case engine.IsCleanerPaused(err):
+		c.o.Log.Info("compaction will be tried again later", "topic", p.Topic.Name, "partition", p.Index, "err", err)
+	default:
+		c.uncleanable[p] = true
+		c.o.Log.Error("compaction has failed; the partition is not compacted until a restart", "topic", p.Topic.Name, "partition", p.Index, "err", err)
+	}
+}

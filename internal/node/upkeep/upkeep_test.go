@@ -1,0 +1,149 @@
+package upkeep
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// node has the partition t-0 of a compacted topic. Each of its three batches has a segment of its
+// own and the same key.
+type node struct {
+	CleanerOptions
+	dir string
+	p   *replica.Partition
+}
+
+func newNode(t *testing.T, settings string) *node {
+	t.Helper()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	c, err := config.Text("log.cleanup.policy=compact\nlog.roll.ms=1\nlog.cleaner.min.cleanable.ratio=0.01\n" + settings)
+	must(err)
+	n := &node{dir: t.TempDir()}
+	var jobs sync.WaitGroup
+	run := func(job func()) { jobs.Go(job) }
+	dir, err := engine.OpenDir(engine.DirOptions{Path: n.dir, Go: run})
+	must(err)
+	t.Cleanup(func() {
+		jobs.Wait()
+		_ = dir.Close(false) // a test may have damaged the log
+		jobs.Wait()
+	})
+	n.CleanerOptions = CleanerOptions{
+		Table: replica.NewTable(replica.Options{Dirs: engine.Dirs{dir}, NodeID: 1, Config: c.TopicConfig, Go: run,
+			Flush: replica.NewFlusher(replica.FlusherOptions{Go: run, Later: run})}),
+		Config:   c,
+		Now:      func() int64 { return 1_800_000_000_000 },
+		Log:      slog.New(slog.DiscardHandler),
+		KeyBytes: func() int64 { return 1 << 20 },
+		Copying:  func(*replica.Partition) bool { return false },
+	}
+	im := meta.Empty()
+	apply := func(records []meta.Record, err error) {
+		must(err)
+		im, err = im.Apply(records, im.Index()+1)
+		must(err)
+	}
+	apply(meta.Bootstrap("cluster"), nil)
+	apply(meta.RegisterBroker(im, meta.Broker{ID: 1}))
+	records, _ := meta.CreateTopics(im, []meta.NewTopic{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, &meta.Rules{}, func() uint64 { return 7 })
+	apply(records, nil)
+	n.Table.Apply(meta.Empty(), im)
+	n.p = n.Table.Lookup("t", 0)
+	for i := range int64(3) {
+		var b record.Builder
+		b.Add(1_700_000_000_000+1000*i, []byte("key"), []byte("value"))
+		batch, _, err := b.Build(nil)
+		must(err)
+		committed := make(chan error, 1)
+		w := &replica.AckWaiter{Done: func(_ *replica.AckWaiter, err error) { committed <- err }}
+		_, pending, err := n.p.Append(batch, replica.AppendOptions{All: true}, w)
+		for errors.Is(err, engine.ErrWait) {
+			n.p.Log().Await(nil)
+			_, pending, err = n.p.Append(batch, replica.AppendOptions{All: true}, w)
+		}
+		if pending {
+			err = <-committed
+		}
+		must(err)
+	}
+	jobs.Wait()
+	return n
+}
+
+// No log is cleaned while a cleaning of a deleted topic with the same name may still write to the
+// folder.
+func TestOneCleaningPerFolder(t *testing.T) {
+	n := newNode(t, "")
+	c, before := newCleaner(n.CleanerOptions), n.p.Log().Size()
+	c.busy[folder{"t", 0}] = true
+	if c.next() {
+		t.Fatal("two cleanings in one folder")
+	}
+	c.finished(cleaning{p: n.p})
+	if !c.next() {
+		t.Fatal("no cleaning was begun")
+	}
+	if e := <-c.ended; e.err != nil || n.p.Log().Size() >= before {
+		t.Errorf("%d bytes of %d are left, %v", n.p.Log().Size(), before, e.err)
+	}
+}
+
+func TestAPartitionIsNotCleanedWhileItIsCopied(t *testing.T) {
+	n := newNode(t, "")
+	n.Copying = func(*replica.Partition) bool { return true }
+	if c := newCleaner(n.CleanerOptions); c.next() {
+		t.Errorf("a cleaning was begun, and ended with %v", (<-c.ended).err)
+	}
+}
+
+func TestADisabledCleanerLooksAtNoLog(t *testing.T) {
+	for enabled, want := range map[string]int{"true": 3, "false": 0} {
+		n, looks := newNode(t, "log.cleaner.backoff.ms=1000\nlog.cleaner.enable="+enabled), 0
+		n.Copying = func(*replica.Partition) bool { looks++; return true }
+		synctest.Test(t, func(*testing.T) {
+			c := StartCleaner(n.CleanerOptions)
+			time.Sleep(3500 * time.Millisecond)
+			c.Stop()
+		})
+		if looks != want {
+			t.Errorf("log.cleaner.enable=%s: %d looks, want %d", enabled, looks, want)
+		}
+	}
+}
+
+func TestTheScrubberFindsAFlippedBit(t *testing.T) {
+	n := newNode(t, "")
+	s := StartScrubber(n.Table)
+	defer s.Stop()
+	if next, err := s.check(n.p.Log(), 0); next == 0 || err != nil {
+		t.Fatalf("an intact log: next offset %d, %v", next, err)
+	}
+	f, err := os.OpenFile(filepath.Join(n.dir, "t-0", "00000000000000000000.log"), os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteAt([]byte("K"), record.HeaderSize+5); err != nil { // the key begins with k
+		t.Fatal(err)
+	}
+	if next, err := s.check(n.p.Log(), 0); next != 0 || err == nil {
+		t.Errorf("a damaged log: next offset %d, %v", next, err)
+	}
+}
