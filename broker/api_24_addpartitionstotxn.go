@@ -3,6 +3,7 @@ package broker
 import (
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/cluster/txnlink"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -50,7 +51,7 @@ func (n *Node) handleAddPartitionsToTxn(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(version, dst) })
 	}
 	if !c.allowed(meta.OpWrite, meta.ACLTransactionalID, r.TransactionalID) {
-		done(sameCode(r.Topics, wire.TransactionalIDAuthorizationFailed))
+		done(txnlink.SameCode(r.Topics, wire.TransactionalIDAuthorizationFailed))
 		return
 	}
 	mayWrite := func(topic string) bool {
@@ -60,8 +61,8 @@ func (n *Node) handleAddPartitionsToTxn(c *call) {
 		done(codes)
 		return
 	}
-	n.submitAfterPendingTxn(r.TransactionalID, len(c.body), n.verifier.patience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, func(code wire.Code) {
-		done(sameCode(r.Topics, code))
+	n.submitAfterPendingTxn(r.TransactionalID, len(c.body), n.limits.txnPatience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, func(code wire.Code) {
+		done(txnlink.SameCode(r.Topics, code))
 	})
 }
 
@@ -95,9 +96,9 @@ func (n *Node) addPartitionsOfMany(c *call, req *wire.AddPartitionsToTxnRequest)
 	for i := range req.Transactions {
 		t, rt := &req.Transactions[i], &resp.Transactions[i]
 		rt.TransactionalID = t.TransactionalID
-		q := &txnQuestion{TransactionalID: t.TransactionalID, ProducerID: t.ProducerID, ProducerEpoch: t.ProducerEpoch}
+		q := &txnlink.Question{TransactionalID: t.TransactionalID, ProducerID: t.ProducerID, ProducerEpoch: t.ProducerEpoch}
 		if t.VerifyOnly {
-			q.Rules = txnVerifies
+			q.Rules = txnlink.Verifies
 		}
 		for j := range t.Topics {
 			q.Topics = append(q.Topics, txn.TopicPartitions{Topic: t.Topics[j].Name, Partitions: t.Topics[j].Partitions})
@@ -135,7 +136,7 @@ func countPartitions(topics []txn.TopicPartitions) int {
 // otherwise a code for each. mayWrite is nil for requests of brokers.
 func (n *Node) missingPartitions(topics []txn.TopicPartitions, mayWrite func(topic string) bool) []wire.Code {
 	im := n.image()
-	codes, missing := sameCode(topics, wire.OperationNotAttempted), false
+	codes, missing := txnlink.SameCode(topics, wire.OperationNotAttempted), false
 	i := 0
 	for _, t := range topics {
 		is, denied := im.TopicByName(t.Topic), mayWrite != nil && !mayWrite(t.Topic)
@@ -151,19 +152,6 @@ func (n *Node) missingPartitions(topics []txn.TopicPartitions, mayWrite func(top
 	}
 	if !missing {
 		return nil
-	}
-	return codes
-}
-
-// sameCode returns a code for each partition.
-func sameCode(topics []txn.TopicPartitions, code wire.Code) []wire.Code {
-	n := 0
-	for i := range topics {
-		n += len(topics[i].Partitions)
-	}
-	codes := make([]wire.Code, n)
-	for i := range codes {
-		codes[i] = code
 	}
 	return codes
 }

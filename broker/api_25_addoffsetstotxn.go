@@ -58,5 +58,5 @@ func (n *Node) addOffsetsToTxn(c *call, req *wire.AddOffsetsToTxnRequest) {
 		Version: min(c.header.Version, 3), TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch,
 		Topics: []txn.TopicPartitions{{Topic: meta.OffsetsTopic, Partitions: []int32{partition}}},
 	}
-	n.submitAfterPendingTxn(r.TransactionalID, len(req.TransactionalID), n.verifier.patience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, answer)
+	n.submitAfterPendingTxn(r.TransactionalID, len(req.TransactionalID), n.limits.txnPatience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, answer)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/cluster/txnlink"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -113,18 +114,18 @@ func (t *txnCommitTask) verify() {
 		return
 	}
 	t.producer.Guard = uint64(guard)
-	rules := txnVerifiesOld
+	rules := txnlink.VerifiesOld
 	switch {
 	case version >= 5:
-		rules = txnAdds
+		rules = txnlink.Adds
 	case version == 4:
-		rules = txnVerifies
+		rules = txnlink.Verifies
 	}
-	if !needed || rules != txnAdds && !n.config.Bool("transaction.partition.verification.enable") {
+	if !needed || rules != txnlink.Adds && !n.config.Bool("transaction.partition.verification.enable") {
 		n.groups.CommitTransactional(index, &t.Task, &t.producer)
 		return
 	}
-	n.askTxn(&txnQuestion{TransactionalID: t.txn.TransactionalID, ProducerID: t.producer.ID, ProducerEpoch: t.producer.Epoch, Rules: rules,
+	n.txnLink.Verify(&txnlink.Question{TransactionalID: t.txn.TransactionalID, ProducerID: t.producer.ID, ProducerEpoch: t.producer.Epoch, Rules: rules,
 		Topics: []txn.TopicPartitions{{Topic: meta.OffsetsTopic, Partitions: []int32{index}}},
 		Done: func(codes []wire.Code) {
 			if codes[0] != wire.None {

@@ -33,6 +33,7 @@ import (
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/cluster/txnlink"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/internal/node/upkeep"
@@ -144,8 +145,7 @@ type Node struct {
 
 	transactions     *coord.Transactions
 	findTransactions sync.Once // runs loadTransactions once
-	markerSender     *markerSender
-	verifier         *verifier
+	txnLink          *txnlink.Link
 
 	server         *netio.Server
 	listeners      map[string]*securedListener // by name; the map does not change after the start
@@ -188,6 +188,10 @@ type limits struct {
 	// unverified is set if transaction.partition.verification.enable is false.
 	unverified atomic.Bool
 	perAddress atomic.Pointer[perAddress]
+	// A request may arrive while the last transaction of its producer is ending. The coordinator
+	// holds it for at most txnPatience, because requests of other producers may wait behind it. The
+	// broker asks again for txnRetryFor, and then the client gets CONCURRENT_TRANSACTIONS.
+	txnPatience, txnRetryFor time.Duration
 }
 
 // image returns the newest cluster image that this node has applied.
@@ -222,6 +226,8 @@ func Start(o Options) (*Node, error) {
 	n.limits.fetchMaxBytes = int32(o.Config.Int("fetch.max.bytes"))
 	n.limits.openLogs.Most = mostOpenLogs()
 	n.limits.rackAware = o.Config.String("replica.selector.class") != ""
+	n.limits.txnPatience = o.Config.Duration("add.partitions.to.txn.retry.backoff.ms")
+	n.limits.txnRetryFor = o.Config.Duration("add.partitions.to.txn.retry.backoff.max.ms")
 	n.permissions.configure(o.Config)
 	n.quotas.configure(o.Config)
 	n.sessions = newSessions(o.Config.Int("max.incremental.fetch.session.cache.slots"))
@@ -299,7 +305,7 @@ func (n *Node) open() (err error) {
 	n.member.Connect(&partitions)
 	n.table = replica.NewTable(partitions)
 	n.groups = n.newGroups()
-	n.markerSender, n.verifier = newMarkerSender(n), newVerifier(n)
+	n.txnLink = n.newTxnLink()
 	n.transactions = n.newTransactions()
 	if n.quorum, err = n.member.Open(n.table); err != nil {
 		return err

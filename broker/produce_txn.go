@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/millrace/millrace/internal/cluster/txnlink"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -14,18 +15,18 @@ type produceTxn struct {
 	producerEpoch int16
 	refused       error // applies to every partition of the request
 	asked         []int // the items in question
-	question      txnQuestion
+	question      txnlink.Question
 }
 
 // txnRulesOf returns the rules by which the coordinator answers to a version of Produce.
-func txnRulesOf(version int16) txnRules {
+func txnRulesOf(version int16) txnlink.Rules {
 	switch {
 	case version >= 12:
-		return txnAdds
+		return txnlink.Adds
 	case version == 11:
-		return txnVerifies
+		return txnlink.Verifies
 	}
-	return txnVerifiesOld
+	return txnlink.VerifiesOld
 }
 
 // deniedTxn returns an error if the request has a transactional batch and the client may not use the
@@ -75,7 +76,7 @@ func (s *produce) verify(ready func()) {
 		if it.err != nil || it.verified || !it.batch.Transactional() {
 			continue
 		}
-		guard, needed, err := it.p.BeginVerification(s.txn.producerID, s.txn.producerEpoch, it.batch.BaseSequence(), rules == txnAdds, s.now)
+		guard, needed, err := it.p.BeginVerification(s.txn.producerID, s.txn.producerEpoch, it.batch.BaseSequence(), rules == txnlink.Adds, s.now)
 		if isWait(err) {
 			it.p.WhenReady(func() { s.verify(ready) })
 			return
@@ -93,7 +94,7 @@ func (s *produce) verify(ready func()) {
 		return
 	}
 	q := &s.txn.question
-	*q = txnQuestion{TransactionalID: s.req.TransactionalID.Value, ProducerID: s.txn.producerID, ProducerEpoch: s.txn.producerEpoch, Rules: rules}
+	*q = txnlink.Question{TransactionalID: s.req.TransactionalID.Value, ProducerID: s.txn.producerID, ProducerEpoch: s.txn.producerEpoch, Rules: rules}
 	for _, i := range s.txn.asked {
 		it := &s.items[i]
 		if n := len(q.Topics); n == 0 || q.Topics[n-1].Topic != it.topic.Name {
@@ -111,5 +112,5 @@ func (s *produce) verify(ready func()) {
 		s.txn.asked = s.txn.asked[:0]
 		ready()
 	}
-	s.n.askTxn(q)
+	s.n.txnLink.Verify(q)
 }

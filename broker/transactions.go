@@ -1,10 +1,10 @@
 package broker
 
 import (
-	"encoding/binary"
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/cluster/txnlink"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -34,7 +34,21 @@ func (n *Node) newTransactions() *coord.Transactions {
 		},
 		AbortMs:  c.Int64("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
 		ExpireMs: c.Int64("transaction.remove.expired.transaction.cleanup.interval.ms"),
-		Write:    n.markerSender.write,
+		Write:    n.txnLink.WriteMarkers,
+	})
+}
+
+// newTxnLink connects the partitions and the coordinator of this node with those of the cluster.
+func (n *Node) newTxnLink() *txnlink.Link {
+	return txnlink.New(txnlink.Options{
+		NodeID:        n.id,
+		Image:         n.image,
+		Decide:        n.decideQuestion,
+		Append:        n.writeMarkers,
+		SendQuestions: n.member.AskCoordinator,
+		SendMarkers:   n.member.SendMarkers,
+		Unverified:    n.limits.unverified.Load,
+		RetryFor:      n.limits.txnRetryFor,
 	})
 }
 
@@ -90,21 +104,20 @@ func (n *Node) submitAfterPendingTxn(id string, bytes int, patience time.Duratio
 	n.transactions.Submit(id, t)
 }
 
-// Requests to other nodes are those of Kafka's brokers. A link matches responses by their order, so
-// the correlation ID is always 0.
-
-// nodeRequest returns the header of a request to another node, in a flexible version.
-func nodeRequest(key, version int16) []byte {
-	b := binary.BigEndian.AppendUint16(nil, uint16(key))
-	b = binary.BigEndian.AppendUint16(b, uint16(version))
-	return append(b, 0, 0, 0, 0, 255, 255, 0) // correlation ID, no client ID, no tags
-}
-
-// nodeResponse returns the body of such a response, or nil if there is none.
-func nodeResponse(response []byte) []byte {
-	const header = 4 + 1 // correlation ID, no tags
-	if len(response) <= header {
-		return nil
+// decideQuestion lets the coordinator on this node answer a question.
+func (n *Node) decideQuestion(q *txnlink.Question, done func(codes []wire.Code)) {
+	r := &txn.PartitionsRequest{Version: 5, TransactionalID: q.TransactionalID, ProducerID: q.ProducerID, ProducerEpoch: q.ProducerEpoch, Topics: q.Topics}
+	if q.Rules == txnlink.Adds {
+		n.submitAfterPendingTxn(q.TransactionalID, q.Bytes(), n.limits.txnPatience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, func(code wire.Code) {
+			done(txnlink.SameCode(q.Topics, code))
+		})
+		return
 	}
-	return response[header:]
+	var codes []wire.Code
+	n.askTransactions(q.TransactionalID, q.Bytes(), func(s *txn.Shard, _ int64) { codes = s.Verify(r) }, func(code wire.Code) {
+		if code != wire.None {
+			codes = txnlink.SameCode(q.Topics, code)
+		}
+		done(codes)
+	})
 }

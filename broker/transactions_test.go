@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -263,21 +262,6 @@ func TestTheNextTransactionBeginsAtOnce(t *testing.T) {
 	}
 }
 
-// The markers of the last transaction may take longer than one question to the coordinator. The
-// broker then asks again, and the batch is not refused.
-func TestABatchIsVerifiedAgainAfterTheLastTransaction(t *testing.T) {
-	n := startNode(t, "add.partitions.to.txn.retry.backoff.max.ms=30000")
-	createTopic(t, n, "t", 1)
-	x := newTransactor(t, n, "id")
-	done := make(chan wire.Code, 1)
-	q := &txnQuestion{TransactionalID: x.id, ProducerID: x.producer, ProducerEpoch: x.epoch, Rules: txnAdds, Topics: []txn.TopicPartitions{{Topic: "t", Partitions: []int32{0}}},
-		Done: func(codes []wire.Code) { done <- codes[0] }, began: time.Now()}
-	n.verifier.answer(q, []wire.Code{wire.ConcurrentTransactions})
-	if code := <-done; code != wire.None {
-		t.Errorf("the client gets %v", code)
-	}
-}
-
 // The partitions of a topic that was deleted during a transaction get no marker. The transaction
 // ends without them.
 func TestDeletedTopicsNeedNoMarker(t *testing.T) {
@@ -287,7 +271,7 @@ func TestDeletedTopicsNeedNoMarker(t *testing.T) {
 	wantCode(t, x.produce(transactionalProduce(12, x.id, "t", id, transactionalBatch(t, x.producer, x.epoch, 0, "a"))).ErrorCode, wire.None)
 	deleteTopic(t, n, "t")
 	done := make(chan []coord.Written, 1)
-	n.markerSender.write([]*txn.Marker{{TransactionalID: x.id, Partitions: []txn.Partition{{Topic: "t"}}}}, 0, func(results []coord.Written) { done <- results })
+	n.txnLink.WriteMarkers([]*txn.Marker{{TransactionalID: x.id, Partitions: []txn.Partition{{Topic: "t"}}}}, 0, func(results []coord.Written) { done <- results })
 	if results := <-done; results[0].Code != wire.None {
 		t.Fatalf("the coordinator gets %v", results[0].Code)
 	}

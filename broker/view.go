@@ -117,7 +117,7 @@ func (v View) Node() NodeStats {
 		Net:              n.server.Stats(),
 		UncleanElections: n.member.UncleanElections(),
 		ParkedFetches:    n.fetchTimers.Len(), WaitingProduces: n.produceTimers.Len(),
-		TransactionalIDs: n.transactions.Len(), FailedVerifications: n.verifier.failed.Load(),
+		TransactionalIDs: n.transactions.Len(), FailedVerifications: n.txnLink.FailedVerifications(),
 	}
 	s.Votes = slices.ContainsFunc(n.member.Voters(), func(m meta.Node) bool { return m.ID == n.id })
 	s.Busy, s.Uptime = n.server.Busy()

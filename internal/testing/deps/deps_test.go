@@ -35,6 +35,7 @@ var packages = []rule{
 	{7, "internal/tools/migrate", "broker quorum engine segment meta internal/storage/inspect internal/storage/kraft"},
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
 	{6, "broker", "*"},
+	{5, "internal/cluster/txnlink", "internal/cluster/coord txn engine meta"},
 	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer"},
 	{5, "internal/node/mover", "replica engine meta"},
 	{5, "internal/node/upkeep", "replica engine"},

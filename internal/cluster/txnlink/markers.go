@@ -1,8 +1,6 @@
-package broker
+package txnlink
 
 import (
-	"sync"
-
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
@@ -11,21 +9,8 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// Limits of one request with markers to another node.
-const (
-	markersAtOnce     = 10_000
-	markerBytesAtOnce = 1 << 20
-)
-
-// markerSender writes the markers of this node's transaction coordinator through the leaders of the
-// partitions. Partitions are looked up by name at the moment of writing, because a topic may have
-// been deleted and created again since the transaction began. The coordinator repeats markers that
-// could not be written.
-type markerSender struct {
-	n     *Node
-	mu    sync.Mutex
-	nodes map[int32]*nodeMarkers
-}
+// markersAtOnce is the largest number of markers in one request.
+const markersAtOnce = 10_000
 
 // pendingMarker is a marker for one partition.
 type pendingMarker struct {
@@ -35,22 +20,17 @@ type pendingMarker struct {
 	written func([]coord.Written)
 }
 
-func (p *pendingMarker) partition() txn.Partition { return p.marker.Partitions[p.index] }
+func (p pendingMarker) partition() txn.Partition { return p.marker.Partitions[p.index] }
 
-// nodeMarkers are the markers for the partitions that another node leads. One request at a time is
-// under way. The next one has all markers that came meanwhile.
-type nodeMarkers struct {
-	waiting []pendingMarker
-	asked   bool
-}
+// bytes returns the approximate size of the marker in a request.
+func (p pendingMarker) bytes() int { return 40 + len(p.partition().Topic) }
 
-func newMarkerSender(n *Node) *markerSender {
-	return &markerSender{n: n, nodes: map[int32]*nodeMarkers{}}
-}
-
-// write is coord.TransactionOptions.Write.
-func (s *markerSender) write(ms []*txn.Marker, epoch int32, written func([]coord.Written)) {
-	im := s.n.image()
+// WriteMarkers writes the markers of this node's coordinator through the leaders of the partitions.
+// It is coord.TransactionOptions.Write. Partitions are looked up by name now, because a topic may
+// have been deleted and created again since the transaction began. The coordinator repeats markers
+// that could not be written.
+func (l *Link) WriteMarkers(ms []*txn.Marker, epoch int32, written func([]coord.Written)) {
+	im := l.o.Image()
 	here, elsewhere := map[txn.Partition][]pendingMarker{}, map[int32][]pendingMarker{}
 	var order []txn.Partition
 	var known []coord.Written
@@ -63,7 +43,7 @@ func (s *markerSender) write(ms []*txn.Marker, epoch int32, written func([]coord
 				known = append(known, coord.Written{Marker: m, Index: i})
 			case leader == meta.NoLeader:
 				known = append(known, coord.Written{Marker: m, Index: i, Code: wire.LeaderNotAvailable})
-			case leader == s.n.id:
+			case leader == l.o.NodeID:
 				if here[p] == nil {
 					order = append(order, p)
 				}
@@ -77,10 +57,10 @@ func (s *markerSender) write(ms []*txn.Marker, epoch int32, written func([]coord
 		written(known)
 	}
 	for _, p := range order {
-		s.writeHere(p, here[p])
+		l.writeHere(p, here[p])
 	}
 	for node, list := range elsewhere {
-		s.queue(node, list)
+		l.markers.add(node, list...)
 	}
 }
 
@@ -97,14 +77,14 @@ func leaderIn(im *meta.Image, p txn.Partition) (leader int32, exists bool) {
 }
 
 // writeHere writes the markers for one partition that this broker leads. They come from one shard.
-func (s *markerSender) writeHere(p txn.Partition, list []pendingMarker) {
+func (l *Link) writeHere(p txn.Partition, list []pendingMarker) {
 	ms := make([]engine.Marker, len(list))
 	for i, x := range list {
 		ms[i] = engine.Marker{Version: x.marker.Version, Marker: record.Marker{
 			Commit: x.marker.Commit, ProducerID: x.marker.ProducerID, ProducerEpoch: x.marker.ProducerEpoch, CoordinatorEpoch: x.epoch,
 		}}
 	}
-	s.n.writeMarkers(p.Topic, p.Partition, ms, func(codes []wire.Code) { report(list, codes) })
+	l.o.Append(p.Topic, p.Partition, ms, func(codes []wire.Code) { report(list, codes) })
 }
 
 // report tells the coordinator the results of markers.
@@ -123,46 +103,9 @@ func report(list []pendingMarker, codes []wire.Code) {
 	}
 }
 
-func (s *markerSender) queue(node int32, list []pendingMarker) {
-	s.mu.Lock()
-	on := s.nodes[node]
-	if on == nil {
-		on = &nodeMarkers{}
-		s.nodes[node] = on
-	}
-	on.waiting = append(on.waiting, list...)
-	first := !on.asked
-	on.asked = true
-	s.mu.Unlock()
-	if first {
-		s.send(node, on)
-	}
-}
-
-// send sends the waiting markers to another node.
-func (s *markerSender) send(node int32, on *nodeMarkers) {
-	s.mu.Lock()
-	count, bytes := 0, 0
-	for count < min(len(on.waiting), markersAtOnce) && bytes < markerBytesAtOnce {
-		bytes += 40 + len(on.waiting[count].partition().Topic)
-		count++
-	}
-	some := on.waiting[:count:count]
-	if on.waiting = on.waiting[count:]; len(on.waiting) == 0 {
-		on.waiting = nil
-	}
-	on.asked = count > 0
-	s.mu.Unlock()
-	if count == 0 {
-		return
-	}
-	answered := func(response []byte) {
-		report(some, readMarkerCodes(response, some))
-		s.send(node, on)
-	}
-	if !s.n.member.SendMarkers(node, markerFrame(some), answered) {
-		answered(nil)
-	}
+// markersAnswered passes the response of another node to the coordinator.
+func markersAnswered(list []pendingMarker, response []byte) {
+	report(list, readMarkerCodes(response, list))
 }
 
 // markerFrame returns the request with the markers. Partitions of one marker are neighbours, and so

@@ -1,0 +1,168 @@
+package txnlink
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/txn"
+	"github.com/millrace/millrace/wire"
+)
+
+// A partition accepts the first batch of a transaction only after the transaction coordinator has
+// confirmed that the partition belongs to the transaction (KIP-890). Otherwise a late request could
+// begin a transaction that never ends. Newer clients do not add partitions themselves, so the same
+// question adds them.
+
+// Rules say what a transactional request means for the transaction of its producer. They depend
+// on the version of the request.
+type Rules uint8
+
+const (
+	// Adds adds the partitions to the transaction: Produce 12 and TxnOffsetCommit 5, and later.
+	Adds Rules = iota
+	// Verifies expects the partitions in the transaction: Produce 11, TxnOffsetCommit 4.
+	Verifies
+	// VerifiesOld is Verifies for clients that do not know TRANSACTION_ABORTABLE.
+	VerifiesOld
+)
+
+// A Question asks the coordinator of a transactional id whether partitions belong to the open
+// transaction of a producer, or adds them.
+type Question struct {
+	TransactionalID string // the strings must stay valid until Done
+	ProducerID      int64
+	ProducerEpoch   int16
+	Rules           Rules
+	Topics          []txn.TopicPartitions
+	// Done gets an error code for each partition, in the order of Topics. They are those for the
+	// client of a Produce request. It is called once, on any goroutine, and must not block.
+	Done func(codes []wire.Code)
+
+	began time.Time // time of the first question
+}
+
+// questionsAtOnce is the largest number of questions in one request.
+const questionsAtOnce = 1000
+
+// Verify sends a question to the coordinator of its transactional id, on this node or on another
+// one. It never blocks.
+func (l *Link) Verify(q *Question) {
+	if q.Rules != Adds && l.o.Unverified() {
+		q.Done(SameCode(q.Topics, wire.None))
+		return
+	}
+	if q.began.IsZero() {
+		q.began = time.Now()
+	}
+	im := l.o.Image()
+	leader := meta.NoLeader
+	if t := im.TopicByName(meta.TransactionsTopic); t != nil {
+		leader = t.Partition(coord.Partition(q.TransactionalID, int32(len(t.Partitions)))).Leader
+	}
+	switch leader {
+	case meta.NoLeader:
+		l.answer(q, SameCode(q.Topics, wire.CoordinatorNotAvailable))
+	case l.o.NodeID:
+		l.o.Decide(q, func(codes []wire.Code) { l.answer(q, codes) })
+	default:
+		l.questions.add(leader, q)
+	}
+}
+
+// Bytes returns the approximate size of the question in a request.
+func (q *Question) Bytes() int {
+	n := 32 + len(q.TransactionalID)
+	for i := range q.Topics {
+		n += 8 + len(q.Topics[i].Topic) + 4*len(q.Topics[i].Partitions)
+	}
+	return n
+}
+
+// questionsAnswered passes the response of another node to the questions of its request.
+func (l *Link) questionsAnswered(qs []*Question, response []byte) {
+	resp := new(wire.AddPartitionsToTxnResponse)
+	body := nodeResponse(response)
+	valid := body != nil && resp.Decode(5, body) == nil && resp.ErrorCode == wire.None && len(resp.Transactions) == len(qs)
+	for i, q := range qs {
+		codes := SameCode(q.Topics, wire.NetworkException)
+		if valid {
+			readAnswer(&resp.Transactions[i], q, codes)
+		}
+		l.answer(q, codes)
+	}
+}
+
+// questionFrame returns the request with the questions.
+func questionFrame(qs []*Question) []byte {
+	req := &wire.AddPartitionsToTxnRequest{Transactions: make([]wire.AddPartitionsToTxnRequestTransaction, len(qs))}
+	for i, q := range qs {
+		t := &req.Transactions[i]
+		t.TransactionalID, t.ProducerID, t.ProducerEpoch, t.VerifyOnly = q.TransactionalID, q.ProducerID, q.ProducerEpoch, q.Rules != Adds
+		for _, topic := range q.Topics {
+			t.Topics = append(t.Topics, wire.AddPartitionsToTxnRequestTopic{Name: topic.Topic, Partitions: topic.Partitions})
+		}
+	}
+	return req.Append(5, nodeRequest(wire.KeyAddPartitionsToTxn, 5))
+}
+
+// readAnswer sets the codes of a question. The response has the order of the request.
+func readAnswer(t *wire.AddPartitionsToTxnResponseTransaction, q *Question, codes []wire.Code) {
+	i := 0
+	for _, topic := range t.Topics {
+		for _, p := range topic.Partitions {
+			if i < len(codes) {
+				codes[i] = p.ErrorCode
+			}
+			i++
+		}
+	}
+}
+
+// answer gives the client's codes to the request, or asks again. While the last transaction of a
+// producer ends, its next one has to wait, and these clients do not expect an error.
+func (l *Link) answer(q *Question, codes []wire.Code) {
+	if q.Rules == Adds && len(codes) > 0 && codes[0] == wire.ConcurrentTransactions && time.Since(q.began) < l.o.RetryFor {
+		l.Verify(q)
+		return
+	}
+	for i, code := range codes {
+		if code != wire.None {
+			l.failed.Add(1)
+		}
+		codes[i] = q.Rules.forClient(code)
+	}
+	q.Done(codes)
+}
+
+// forClient returns the code that the client of a Produce request gets.
+func (r Rules) forClient(code wire.Code) wire.Code {
+	switch code {
+	case wire.ProducerFenced:
+		return wire.InvalidProducerEpoch // after which clients abort their transaction
+	case wire.TransactionAbortable:
+		if r == VerifiesOld {
+			return wire.InvalidTxnState
+		}
+	case wire.ConcurrentTransactions:
+		if r != Adds {
+			return wire.NotEnoughReplicas
+		}
+	case wire.CoordinatorLoadInProgress, wire.CoordinatorNotAvailable, wire.NotCoordinator, wire.NetworkException, wire.OperationNotAttempted:
+		return wire.NotEnoughReplicas // the client repeats the request
+	}
+	return code
+}
+
+// SameCode returns the same code for each partition.
+func SameCode(topics []txn.TopicPartitions, code wire.Code) []wire.Code {
+	n := 0
+	for i := range topics {
+		n += len(topics[i].Partitions)
+	}
+	codes := make([]wire.Code, n)
+	for i := range codes {
+		codes[i] = code
+	}
+	return codes
+}
