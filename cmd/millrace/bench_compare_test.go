@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/host"
+	"github.com/millrace/millrace/internal/cli"
 )
 
 // made writes results of one workload with the given CPU times of the broker, and returns their
@@ -55,15 +56,15 @@ func TestBenchCompareFailsOnWhatBecameWorse(t *testing.T) {
 		exit     int
 		out, err string
 	}{
-		{"nothing demanded", []string{before, after}, exitOK, "+19.9%", ""},
-		{"worse", []string{before, after, "--fail-on", "cpu_per_gb>+5%"}, exitUnhealthy, "failed    p1: cpu_per_gb>+5%, +19.9 %", "1 of 1 demand failed"},
-		{"better", []string{after, before, "--fail-on", "cpu_per_gb>+5%"}, exitOK, "passed    p1: cpu_per_gb>+5%, -16.6 %", ""},
-		{"too few", []string{filepath.Join(before, "0.json"), after, "--fail-on", "cpu_per_gb>+5%"}, exitUnsound, "undecided p1", "the results are not sufficient"},
-		{"as JSON", []string{before, after, "-o", "json", "--fail-on", "cpu_per_gb>+5%"}, exitUnhealthy, `"schema": "millrace.bench.compare/v1"`, `{"error":{"code":"not_met"`},
-		{"a slip", []string{before, after, "--fail-on", "throughput>+5%"}, exitUsage, "", "throughput is better when it is higher"},
-		{"no such figure", []string{before, after, "--fail-on", "speed>+5%"}, exitUsage, "", "speed"},
-		{"no results", []string{before, t.TempDir()}, exitFailed, "", "holds no results"},
-		{"nothing there", []string{before, "nowhere"}, exitFailed, "", "hint: use files of `millrace bench run --json FILE`"},
+		{"nothing demanded", []string{before, after}, cli.ExitOK, "+19.9%", ""},
+		{"worse", []string{before, after, "--fail-on", "cpu_per_gb>+5%"}, cli.ExitUnhealthy, "failed    p1: cpu_per_gb>+5%, +19.9 %", "1 of 1 demand failed"},
+		{"better", []string{after, before, "--fail-on", "cpu_per_gb>+5%"}, cli.ExitOK, "passed    p1: cpu_per_gb>+5%, -16.6 %", ""},
+		{"too few", []string{filepath.Join(before, "0.json"), after, "--fail-on", "cpu_per_gb>+5%"}, cli.ExitUnsound, "undecided p1", "the results are not sufficient"},
+		{"as JSON", []string{before, after, "-o", "json", "--fail-on", "cpu_per_gb>+5%"}, cli.ExitUnhealthy, `"schema": "millrace.bench.compare/v1"`, `{"error":{"code":"not_met"`},
+		{"a slip", []string{before, after, "--fail-on", "throughput>+5%"}, cli.ExitUsage, "", "throughput is better when it is higher"},
+		{"no such figure", []string{before, after, "--fail-on", "speed>+5%"}, cli.ExitUsage, "", "speed"},
+		{"no results", []string{before, t.TempDir()}, cli.ExitFailed, "", "holds no results"},
+		{"nothing there", []string{before, "nowhere"}, cli.ExitFailed, "", "hint: use files of `millrace bench run --json FILE`"},
 	} {
 		out, err, exit := millrace(t, append([]string{"bench", "compare"}, c.args...)...)
 		if exit != c.exit || !strings.Contains(out, c.out) || !strings.Contains(err, c.err) {
@@ -75,44 +76,15 @@ func TestBenchCompareFailsOnWhatBecameWorse(t *testing.T) {
 func TestBenchReportReadsWhatWasWritten(t *testing.T) {
 	dir := made(t, time.Second, 2*time.Second)
 	all := filepath.Join(t.TempDir(), "all.json")
-	if out, err, exit := millrace(t, "bench", "report", dir, "--json", all); exit != exitOK || strings.Count(out, "millrace") < 2 {
+	if out, err, exit := millrace(t, "bench", "report", dir, "--json", all); exit != cli.ExitOK || strings.Count(out, "millrace") < 2 {
 		t.Errorf("exit code %d\n%s%s", exit, out, err)
 	}
 	out, err, exit := millrace(t, "bench", "report", all, "-o", "csv")
-	if exit != exitOK || strings.Count(out, "\n") != 3 {
+	if exit != cli.ExitOK || strings.Count(out, "\n") != 3 {
 		t.Errorf("several results in one file: exit code %d\n%s%s", exit, out, err)
 	}
 	out, err, exit = millrace(t, "bench", "report", filepath.Join(dir, "0.json"), "-o", "json")
-	if exit != exitOK || !strings.Contains(out, `"schema": "millrace.bench/v1"`) {
+	if exit != cli.ExitOK || !strings.Contains(out, `"schema": "millrace.bench/v1"`) {
 		t.Errorf("one result: exit code %d\n%s%s", exit, out, err)
-	}
-}
-
-// Problems of the broker have precedence over problems of the measurement in the exit code.
-func TestExitCodesOfResults(t *testing.T) {
-	sound := bench.Verdict{Sent: 1, Consumed: 1}
-	for _, c := range []struct {
-		name           string
-		allowDisturbed bool
-		result         bench.Result
-		want           int
-	}{
-		{"sound", false, bench.Result{Verdict: sound}, exitOK},
-		{"lost and invalid", false, bench.Result{Verdict: bench.Verdict{Sent: 1, Lost: 1}, Invalid: []string{"slip"}}, exitUnhealthy},
-		{"invalid", true, bench.Result{Verdict: sound, Invalid: []string{"slip"}}, exitUnsound},
-		{"disturbed", false, bench.Result{Verdict: sound, Disturbed: []string{"steal"}}, exitUnsound},
-		{"disturbed, which was allowed", true, bench.Result{Verdict: sound, Disturbed: []string{"steal"}}, exitOK},
-		{"late on a disturbed machine", false, bench.Result{Verdict: sound, Invalid: []string{"slip"}, Disturbed: []string{"steal"}}, exitUnsound},
-		{"late on a disturbed machine, which was allowed", true, bench.Result{Verdict: sound, Invalid: []string{"slip"}, Disturbed: []string{"steal"}}, exitOK},
-		{"saturated", false, bench.Result{Verdict: sound, Saturated: true}, exitOK},
-	} {
-		flags := resultFlags{allowDisturbed: c.allowDisturbed}
-		got := exitOK
-		if err := flags.judge([]*bench.Result{&c.result}); err != nil {
-			got = explain(err).exit
-		}
-		if got != c.want {
-			t.Errorf("%s: exit code %d, want %d", c.name, got, c.want)
-		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/cli"
 )
 
 func TestBenchReportShowsWhatWasWritten(t *testing.T) {
@@ -12,7 +14,7 @@ func TestBenchReportShowsWhatWasWritten(t *testing.T) {
 	canned := filepath.Join("..", "..", "bench", "report", "testdata")
 	page, charts, series := filepath.Join(dir, "report.html"), filepath.Join(dir, "charts"), filepath.Join(dir, "series.csv")
 	out, stderr, exit := millrace(t, "bench", "report", canned, "--html", page, "--svg", charts, "--series", series)
-	if exit != exitOK {
+	if exit != cli.ExitOK {
 		t.Fatalf("exit code %d\n%s", exit, stderr)
 	}
 	for _, want := range []string{"millrace uses 8.4x less CPU per GB", "millrace holds e2e.p50=60ms up to 48000 records/s", "L1, kafka: 2,000 records/s asked", "SATURATED"} {
@@ -25,10 +27,10 @@ func TestBenchReportShowsWhatWasWritten(t *testing.T) {
 			t.Errorf("%s: %v, or %q is not in it", path, err, want)
 		}
 	}
-	if _, stderr, exit := millrace(t, "bench", "report", dir); exit != exitFailed || !strings.Contains(stderr, "bench run --json") {
+	if _, stderr, exit := millrace(t, "bench", "report", dir); exit != cli.ExitFailed || !strings.Contains(stderr, "bench run --json") {
 		t.Errorf("a directory without results: exit code %d\n%s", exit, stderr)
 	}
-	if _, stderr, exit := millrace(t, "bench", "report", canned, "--series", filepath.Join(dir, "none", "s.csv")); exit != exitUsage || !strings.Contains(stderr, "does not exist") {
+	if _, stderr, exit := millrace(t, "bench", "report", canned, "--series", filepath.Join(dir, "none", "s.csv")); exit != cli.ExitUsage || !strings.Contains(stderr, "does not exist") {
 		t.Errorf("a file in no directory: exit code %d\n%s", exit, stderr)
 	}
 }

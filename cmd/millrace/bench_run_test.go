@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/cli"
 )
 
 // countsOrSaysWhy checks an exit code that depends on other load on the machine. It must be 0, or 4
@@ -18,7 +19,7 @@ func countsOrSaysWhy(t *testing.T, exit int, stderr string, results ...*bench.Re
 	for _, r := range results {
 		invalid = invalid || len(r.Invalid) > 0 && len(r.Disturbed) == 0
 	}
-	if want := map[bool]int{false: exitOK, true: exitUnsound}[invalid]; exit != want {
+	if want := map[bool]int{false: cli.ExitOK, true: cli.ExitUnsound}[invalid]; exit != want {
 		t.Errorf("exit code %d, want %d\n%s", exit, want, stderr)
 	}
 }
@@ -65,7 +66,7 @@ func TestBenchRunOnARunningBroker(t *testing.T) {
 	if !r.Verdict.Intact() || r.Load.Records == 0 || len(r.Target.Pids) != 1 {
 		t.Errorf("%v, %+v, %+v", r.Verdict, r.Load, r.Target)
 	}
-	if exit == exitOK && stderr != "" {
+	if exit == cli.ExitOK && stderr != "" {
 		t.Errorf("with --live=off it says\n%s", stderr)
 	}
 	if after, _, _ := millrace(t, "topic", "list", "-b", kafka, "-o", "name"); after != before {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/cli"
 )
 
 // decode parses the output of -o json.
@@ -30,7 +31,7 @@ func other(t *testing.T) string {
 func TestBenchABWantsThePromiseToBeTheSame(t *testing.T) {
 	args := []string{"bench", "ab", "a=" + kafka, "b=" + other(t), "--rate", "200", "--duration", "200ms", "--warmup", "50ms", "--blocks", "1", "--allow-disturbed", "--settle", "1ms", "--live", "off", "-o", "json"}
 	out, stderr, exit := millrace(t, args...)
-	if exit != exitUsage || out != "" || !strings.Contains(stderr, `"code":"unequal_durability"`) || !strings.Contains(stderr, "--unequal-durability") {
+	if exit != cli.ExitUsage || out != "" || !strings.Contains(stderr, `"code":"unequal_durability"`) || !strings.Contains(stderr, "--unequal-durability") {
 		t.Errorf("exit code %d\n%s%s", exit, out, stderr)
 	}
 	for _, c := range []struct{ more, a, b, headline string }{
@@ -42,7 +43,7 @@ func TestBenchABWantsThePromiseToBeTheSame(t *testing.T) {
 		var d trial.Comparison
 		decode(t, out, stderr, &d)
 		// One block has two pairs, which are not enough for a verdict.
-		if exit != exitUnsound || d.Schema != trial.ComparisonSchema || d.Durability != [2]string{c.a, c.b} || len(d.Segments) == 0 || !strings.HasPrefix(d.Headline, c.headline) {
+		if exit != cli.ExitUnsound || d.Schema != trial.ComparisonSchema || d.Durability != [2]string{c.a, c.b} || len(d.Segments) == 0 || !strings.HasPrefix(d.Headline, c.headline) {
 			t.Errorf("%s: exit code %d, %s, durability %v, %d segments, %q\n%s", c.more, exit, d.Schema, d.Durability, len(d.Segments), d.Headline, stderr)
 		}
 		if page, err := os.ReadFile(html); err != nil || !strings.HasPrefix(string(page), "<!doctype html>") {
@@ -56,7 +57,7 @@ func TestBenchSweepSaysWhatEndedIt(t *testing.T) {
 		"-b", kafka, "--live", "off", "-o", "json")
 	var d trial.Swept
 	decode(t, out, stderr, &d)
-	want := map[string]int{"range": exitOK, "disturbance": exitUnsound, "generator": exitUnsound, "broker": exitUnhealthy}[d.Bounded]
+	want := map[string]int{"range": cli.ExitOK, "disturbance": cli.ExitUnsound, "generator": cli.ExitUnsound, "broker": cli.ExitUnhealthy}[d.Bounded]
 	if d.Schema != trial.SweepSchema || len(d.Points) < 2 || exit != want || d.Bounded == "range" && d.Highest != 200 {
 		t.Errorf("exit code %d, want %d: %s by %s, %s", exit, want, d.Schema, d.Bounded, d.Words)
 	}
@@ -70,13 +71,13 @@ func TestBenchSuiteAndItsGate(t *testing.T) {
 	out, stderr, exit := millrace(t, append(suite, "-o", "json")...)
 	var d trial.SuiteResult
 	decode(t, out, stderr, &d)
-	if exit != exitOK || d.Schema != trial.SuiteSchema || len(d.Cells) != 1 || d.Cells[0].Figures["millrace"]["first_ack"] <= 0 {
+	if exit != cli.ExitOK || d.Schema != trial.SuiteSchema || len(d.Cells) != 1 || d.Cells[0].Figures["millrace"]["first_ack"] <= 0 {
 		t.Fatalf("exit code %d, %+v\n%s", exit, d, stderr)
 	}
-	if _, stderr, exit := millrace(t, suite...); exit == exitOK || !strings.Contains(stderr, "--resume") {
+	if _, stderr, exit := millrace(t, suite...); exit == cli.ExitOK || !strings.Contains(stderr, "--resume") {
 		t.Errorf("the same directory again: exit code %d\n%s", exit, stderr)
 	}
-	if out, stderr, exit := millrace(t, append(suite, "--resume")...); exit != exitOK || !strings.Contains(out, "first_ack") {
+	if out, stderr, exit := millrace(t, append(suite, "--resume")...); exit != cli.ExitOK || !strings.Contains(out, "first_ack") {
 		t.Errorf("resumed: exit code %d\n%s%s", exit, out, stderr)
 	}
 	for _, c := range []struct {
@@ -84,10 +85,10 @@ func TestBenchSuiteAndItsGate(t *testing.T) {
 		exit int
 		out  string
 	}{
-		{"{cell: S1, metric: first_ack, limit: <= 60s, reason: it starts}", exitOK, "passed    S1: first_ack <= 60s"},
-		{"{cell: S1, metric: first_ack, limit: <= 1us, reason: a wonder}", exitUnhealthy, "failed    S1: first_ack <= 1us"},
-		{"{cell: S2, metric: create, limit: <= 60s, reason: nobody ran it}", exitUnsound, "undecided S2: create <= 60s, was not run; nobody ran it"},
-		{"{cell: S1, metric: speed, limit: <= 1, reason: no such thing}", exitUsage, ""},
+		{"{cell: S1, metric: first_ack, limit: <= 60s, reason: it starts}", cli.ExitOK, "passed    S1: first_ack <= 60s"},
+		{"{cell: S1, metric: first_ack, limit: <= 1us, reason: a wonder}", cli.ExitUnhealthy, "failed    S1: first_ack <= 1us"},
+		{"{cell: S2, metric: create, limit: <= 60s, reason: nobody ran it}", cli.ExitUnsound, "undecided S2: create <= 60s, was not run; nobody ran it"},
+		{"{cell: S1, metric: speed, limit: <= 1, reason: no such thing}", cli.ExitUsage, ""},
 	} {
 		goals := filepath.Join(t.TempDir(), "goals.yaml")
 		if err := os.WriteFile(goals, []byte("- "+c.goal+"\n"), 0o600); err != nil {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
 )
 
 // Compaction removes records from a batch and keeps the last offset of the batch. If these were the
@@ -84,7 +86,7 @@ func TestConsumeEndsAtDamage(t *testing.T) {
 	}
 	for _, group := range [][]string{nil, {"-g", "damaged"}} {
 		out, said, exit := millrace(t, append([]string{"consume", "damaged", "-e", "-b", address}, group...)...)
-		if exit != exitFailed || out != "1\n" || !strings.Contains(said, "damaged partition 0 cannot be read from offset 1 on") {
+		if exit != cli.ExitFailed || out != "1\n" || !strings.Contains(said, "damaged partition 0 cannot be read from offset 1 on") {
 			t.Errorf("%v: exit code %d, %q\n%s", group, exit, out, said)
 		}
 	}
@@ -92,7 +94,7 @@ func TestConsumeEndsAtDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, said, exit := millrace(t, "consume", "damaged", "-o", "1", "-e", "--timeout", "1s", "-b", address)
-	if exit != exitFailed || out != "" || !strings.Contains(said, "damaged partition 0: broker 1 could not read from offset 1 on") {
+	if exit != cli.ExitFailed || out != "" || !strings.Contains(said, "damaged partition 0: broker 1 could not read from offset 1 on") {
 		t.Errorf("exit code %d, %q\n%s", exit, out, said)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/textfile/textfiletest"
+	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -110,7 +111,7 @@ func TestThreeNodesWithBitnamisVariablesAreAClusterWithLogins(t *testing.T) {
 	for _, p := range nodes {
 		awaitContainer(t, p)
 	}
-	if _, said, code := runWith(t, nil, "", "topic", "list", "-b", at.Clients[0]); code != exitDenied {
+	if _, said, code := runWith(t, nil, "", "topic", "list", "-b", at.Clients[0]); code != cli.ExitDenied {
 		t.Errorf("without a login: exit code %d, %s", code, said)
 	}
 	bob := []string{"MILLRACE_BROKERS=" + at.Clients[0], "MILLRACE_SASL_USER=bob", "MILLRACE_SASL_PASSWORD=b-word"}
@@ -126,7 +127,7 @@ func TestThreeNodesWithBitnamisVariablesAreAClusterWithLogins(t *testing.T) {
 	nodes[2].Kill()
 	if err := nodes[0].Await(t.Context(), 30*time.Second, func() bool {
 		_, said, code := runWith(t, nodes[0].Env, "", "healthcheck")
-		return code == exitUnhealthy && strings.Contains(said, "no controller answers")
+		return code == cli.ExitUnhealthy && strings.Contains(said, "no controller answers")
 	}); err != nil {
 		t.Errorf("a node without a majority stays healthy: %v", err)
 	}
@@ -154,15 +155,19 @@ func TestHealthCheckOfProtectedContainers(t *testing.T) {
 			p := launchContainer(t, append(slices.Clip(test.env), "KAFKA_LISTENERS="+test.protocol+"://"+strings.Replace(freeAddress(t), "127.0.0.1", "localhost", 1)), test.flags...)
 			awaitContainer(t, p)
 			out, _ := mustRun(t, p.Env, "", append([]string{"healthcheck", "--timeout", "30s", "-o", "json"}, test.check...)...)
-			var health healthDocument
+			var health struct {
+				Healthy   bool   `json:"healthy"`
+				ClusterID string `json:"cluster_id"`
+				Brokers   int    `json:"brokers"`
+			}
 			if err := json.Unmarshal([]byte(out), &health); err != nil || !health.Healthy || health.Brokers != test.brokers || (health.ClusterID != "") != (test.brokers > 0) {
 				t.Errorf("got %s, %v", out, err)
 			}
-			if _, err := os.Stat(filepath.Join(strings.TrimPrefix(p.Env[1], "KAFKA_LOG_DIRS="), securedMarker)); (err == nil) != (name == "secure") {
+			if _, err := os.Stat(filepath.Join(strings.TrimPrefix(p.Env[1], "KAFKA_LOG_DIRS="), "millrace-secure-node.pem")); (err == nil) != (name == "secure") {
 				t.Errorf("the file that marks a secure server: %v", err)
 			}
 			p.Kill()
-			if out, _, code := runWith(t, p.Env, "", append([]string{"healthcheck"}, test.check...)...); code != exitUnhealthy {
+			if out, _, code := runWith(t, p.Env, "", append([]string{"healthcheck"}, test.check...)...); code != cli.ExitUnhealthy {
 				t.Errorf("a stopped broker: exit code %d, %s", code, out)
 			}
 		})
@@ -225,7 +230,7 @@ func TestLoginsFromFilesInAllForms(t *testing.T) {
 		t.Errorf("no warning: %q", said)
 	}
 
-	if _, said, code := runWith(t, env, "a\nb\n", "topic", "list", "--sasl-password-file", "/dev/stdin"); code != exitDenied || !strings.Contains(said, "has several lines") {
+	if _, said, code := runWith(t, env, "a\nb\n", "topic", "list", "--sasl-password-file", "/dev/stdin"); code != cli.ExitDenied || !strings.Contains(said, "has several lines") {
 		t.Errorf("two lines: exit code %d, %s", code, said)
 	}
 
@@ -241,7 +246,7 @@ func TestLoginsFromFilesInAllForms(t *testing.T) {
 	if _, said, code := runWith(t, nil, settings, "topic", "list", "--command-config", "/dev/stdin", "-b", "127.0.0.1:1"); code == 0 {
 		t.Errorf("-b is weaker than the file: %s", said)
 	}
-	if _, said, code := runWith(t, nil, connection+login, "topic", "list", "--command-config", "/dev/stdin"); code != exitDenied || !strings.Contains(said, "name its provider in config.providers") {
+	if _, said, code := runWith(t, nil, connection+login, "topic", "list", "--command-config", "/dev/stdin"); code != cli.ExitDenied || !strings.Contains(said, "name its provider in config.providers") {
 		t.Errorf("without a provider: exit code %d, %s", code, said)
 	}
 	jaas := textfiletest.Files(t, "KafkaClient {\n"+module+"username=\"jürgen\" password=\""+password+"\";\n};\n")["Latin-1"]
@@ -262,16 +267,6 @@ func TestClientFilesOfASecureServerFitAUsersFileOfTheUser(t *testing.T) {
 	got, err := exec.Command("sh", "-c", `. "$0"; printf %s "$KAFKA_SASL_PASSWORD"`, filepath.Join(dir, "client.env")).Output()
 	if string(got) != password || err != nil {
 		t.Errorf("the shell has the password %q, %v", got, err)
-	}
-}
-
-func TestOffsetsInAllForms(t *testing.T) {
-	for _, text := range []string{"t,0,5\nt,1,7\n", `{"partitions":[{"topic":"t","partition":1,"offset":7}]}`} {
-		for form, file := range textfiletest.Files(t, text) {
-			if got, err := readOffsets(file, "g"); err != nil || got["t"][1] != 7 {
-				t.Errorf("%s: got %v, %v", form, got, err)
-			}
-		}
 	}
 }
 

@@ -9,8 +9,11 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/millrace/millrace/internal/cli"
 )
 
 // every calls f for each visible command.
@@ -53,7 +56,7 @@ func TestConventionsOfCommands(t *testing.T) {
 		if b := c.Flags().Lookup("brokers"); b != nil && b.Value.Type() != "int" && c.Flags().Lookup("timeout") == nil {
 			t.Errorf("%s has no --timeout", path)
 		}
-		has := c.Flags().Lookup("yes") != nil && c.Flags().Lookup("dry-run") != nil && strings.Contains(c.Long, consentHelp)
+		has := c.Flags().Lookup("yes") != nil && c.Flags().Lookup("dry-run") != nil && strings.Contains(c.Long, cli.ConsentHelp)
 		if has != slices.Contains(destructive, path) {
 			t.Errorf("%s: asks for consent %v", path, has)
 		}
@@ -62,7 +65,7 @@ func TestConventionsOfCommands(t *testing.T) {
 
 // A new user looks for a command in the group of its purpose.
 func TestTheHelpGroupsTheCommands(t *testing.T) {
-	_, others, _ := strings.Cut(helpText(newRoot(), 0), "Other commands:\n")
+	_, others, _ := strings.Cut(cli.HelpText(newRoot(), 0), "Other commands:\n")
 	others, _, _ = strings.Cut(others, "\n\n")
 	for line := range strings.Lines(others) {
 		if name := strings.Fields(line)[0]; name != "completion" && name != "version" {
@@ -92,14 +95,14 @@ func TestRefusalsOfBrokers(t *testing.T) {
 		exit int
 		code string
 	}{
-		{&kadm.AuthError{Err: kerr.TopicAuthorizationFailed}, exitDenied, "topic_authorization_failed"},
-		{&kadm.ShardErrors{Errs: []kadm.ShardError{{Err: kerr.GroupAuthorizationFailed}}}, exitDenied, "group_authorization_failed"},
-		{kerr.SaslAuthenticationFailed, exitDenied, "sasl_authentication_failed"},
-		{kerr.CoordinatorNotAvailable, exitFailed, "coordinator_not_available"},
-		{kerr.UnsupportedVersion, exitFailed, "unsupported_version"},
-		{context.DeadlineExceeded, exitTimeout, "timeout"},
+		{&kadm.AuthError{Err: kerr.TopicAuthorizationFailed}, cli.ExitDenied, "topic_authorization_failed"},
+		{&kadm.ShardErrors{Errs: []kadm.ShardError{{Err: kerr.GroupAuthorizationFailed}}}, cli.ExitDenied, "group_authorization_failed"},
+		{kerr.SaslAuthenticationFailed, cli.ExitDenied, "sasl_authentication_failed"},
+		{kerr.CoordinatorNotAvailable, cli.ExitFailed, "coordinator_not_available"},
+		{kerr.UnsupportedVersion, cli.ExitFailed, "unsupported_version"},
+		{context.DeadlineExceeded, cli.ExitTimeout, "timeout"},
 	} {
-		if f := explain(fmt.Errorf("asking: %w", c.err)); f.exit != c.exit || f.code != c.code || f.hint == "" && c.exit != exitTimeout {
+		if f := cli.Explain(fmt.Errorf("asking: %w", c.err)); f.Exit != c.exit || f.Code != c.code || f.Hint == "" && c.exit != cli.ExitTimeout {
 			t.Errorf("%v: %+v, want exit code %d, %s, and a hint", c.err, *f, c.exit, c.code)
 		}
 	}
@@ -107,14 +110,14 @@ func TestRefusalsOfBrokers(t *testing.T) {
 
 // The names of Kafka's programs give a hint for a command that exists.
 func TestProgramsOfKafkaHaveHints(t *testing.T) {
-	for program, command := range kafkaPrograms {
+	for program, command := range cli.KafkaPrograms {
 		if c, rest, err := newRoot().Find(strings.Fields(command)); err != nil || len(rest) > 0 || !c.HasParent() {
 			t.Errorf("%s: %q is no command", program, command)
 		}
 		root := newRoot()
 		root.SetArgs([]string{"kafka-" + program + ".sh", "--list"})
-		var f *failure
-		if err := root.Execute(); !errors.As(err, &f) || f.hint != "write millrace "+command {
+		var f *cli.Failure
+		if err := root.Execute(); !errors.As(err, &f) || f.Hint != "write millrace "+command {
 			t.Errorf("kafka-%s.sh: %v", program, err)
 		}
 	}
@@ -123,7 +126,7 @@ func TestProgramsOfKafkaHaveHints(t *testing.T) {
 // A flag of Kafka's tools gives a hint for the equivalent here. None of these flags may exist in
 // Millrace.
 func TestFlagsOfKafkasToolsHaveHints(t *testing.T) {
-	for text, hint := range kafkaFlags {
+	for text, hint := range cli.KafkaFlags {
 		args := strings.Fields(text)
 		c, _, err := newRoot().Find(args[:len(args)-1])
 		if err != nil || c.Flags().Lookup(strings.TrimPrefix(args[len(args)-1], "--")) != nil {
@@ -132,9 +135,43 @@ func TestFlagsOfKafkasToolsHaveHints(t *testing.T) {
 		}
 		root := newRoot()
 		root.SetArgs(append(args, "x"))
-		var f *failure
-		if err := root.Execute(); !errors.As(err, &f) || f.exit != exitUsage || f.hint != hint {
+		var f *cli.Failure
+		if err := root.Execute(); !errors.As(err, &f) || f.Exit != cli.ExitUsage || f.Hint != hint {
 			t.Errorf("%s: %v, want the hint %q", text, err, hint)
 		}
 	}
+}
+
+// Help texts fit a terminal with 80 columns, and no word is lost.
+func TestHelpFitsTheTerminal(t *testing.T) {
+	words := func(text string) string {
+		all := slices.DeleteFunc(strings.Fields(text), func(w string) bool { return w == `\` })
+		slices.Sort(all) // the comment of an example may be before it
+		return strings.Join(all, " ")
+	}
+	every(newRoot(), func(c *cobra.Command) {
+		folded := cli.HelpText(c, 80)
+		if words(folded) != words(cli.HelpText(c, 0)) {
+			t.Errorf("%s: words were lost:\n%s", c.CommandPath(), folded)
+		}
+		for line := range strings.Lines(folded) {
+			if n := len([]rune(strings.TrimRight(line, "\n"))); n > 80 {
+				t.Errorf("%s: %d columns: %s", c.CommandPath(), n, line)
+			}
+		}
+	})
+}
+
+// All flags for a duration have the same notation.
+func TestFlagsOfLengthsTakeDays(t *testing.T) {
+	every(newRoot(), func(c *cobra.Command) {
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() != "duration" || c.Name() == "server" {
+				return
+			}
+			if err := f.Value.Set("1 day"); err != nil || f.Value.String() != "24h0m0s" {
+				t.Errorf("%s --%s: %v, %v", c.CommandPath(), f.Name, f.Value, err)
+			}
+		})
+	})
 }

@@ -17,6 +17,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/cli/client"
 )
 
 // authority signs certificates for a test.
@@ -111,7 +113,7 @@ func TestFailedHandshakesAreExplained(t *testing.T) {
 	}
 
 	login := []string{"--tls-ca", ca, "--sasl-user", "alice"}
-	client := own.issue("client", &x509.Certificate{Subject: pkix.Name{CommonName: "client"}})
+	certificate := own.issue("client", &x509.Certificate{Subject: pkix.Name{CommonName: "client"}})
 	for _, c := range []struct {
 		listener string
 		flags    []string
@@ -119,7 +121,7 @@ func TestFailedHandshakesAreExplained(t *testing.T) {
 		hint     string
 	}{
 		{"LOGIN", login, "", ""},
-		{"MUTUAL", []string{"--tls-ca", ca, "--tls-cert", client, "--tls-key", client}, "", ""},
+		{"MUTUAL", []string{"--tls-ca", ca, "--tls-cert", certificate, "--tls-key", certificate}, "", ""},
 		{"EXPIRED", []string{"--tls-ca", ca}, "expired on", "new certificate"},
 		{"ELSEWHERE", []string{"--tls-ca", ca}, "the certificate is for kafka.example.com, not for 127.0.0.1", "these names"},
 		{"LOGIN", []string{"--tls-ca", filepath.Join(other.dir, "other.pem"), "--sasl-user", "alice"}, `issued by "CN=own", which this command does not trust`, "--tls-ca"},
@@ -131,7 +133,7 @@ func TestFailedHandshakesAreExplained(t *testing.T) {
 		{"EXPIRED", login, "expired on", "new certificate"},
 	} {
 		command := exec.Command(binary, append([]string{"topic", "list", "-b", at[c.listener]}, c.flags...)...)
-		command.Env = append(os.Environ(), passwordVariable+"=secret")
+		command.Env = append(os.Environ(), client.PasswordVariable+"=secret")
 		var text bytes.Buffer
 		command.Stderr = &text
 		err := command.Run()
@@ -143,7 +145,7 @@ func TestFailedHandshakesAreExplained(t *testing.T) {
 
 	// The load generator has a client of its own.
 	bench := exec.Command(binary, append([]string{"bench", "run", "-b", at["LOGIN"], "--rate", "100", "--duration", "1s", "--warmup", "0s", "--idle-connections", "3", "--churn", "5", "--live", "off"}, login...)...)
-	bench.Env = append(os.Environ(), passwordVariable+"=secret")
+	bench.Env = append(os.Environ(), client.PasswordVariable+"=secret")
 	out, err := bench.Output() // the exit code depends on the load of this machine
 	if !strings.Contains(string(out), "100 attempted = 100 acked + 0 failed; 100 consumed") {
 		t.Errorf("bench run: %v\n%s", err, out)

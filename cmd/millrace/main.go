@@ -1,28 +1,36 @@
-// Command millrace is a Kafka broker with its tools in one binary. Each sub-command has a file of
-// its own. Results go to stdout, everything else to stderr. The exit codes are in failure.go.
+// Command millrace is a Kafka broker with its tools in one binary. This package has the signals,
+// the version and the list of commands. The commands are in the packages below internal/cli.
 package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os"
 	"os/signal"
-	"regexp"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/accesscmd"
+	"github.com/millrace/millrace/internal/cli/benchcmd"
+	"github.com/millrace/millrace/internal/cli/clustercmd"
+	"github.com/millrace/millrace/internal/cli/configcmd"
+	"github.com/millrace/millrace/internal/cli/doctorcmd"
+	"github.com/millrace/millrace/internal/cli/groupcmd"
+	"github.com/millrace/millrace/internal/cli/recordcmd"
+	"github.com/millrace/millrace/internal/cli/servercmd"
+	"github.com/millrace/millrace/internal/cli/topiccmd"
+	"github.com/millrace/millrace/internal/cli/txncmd"
 )
 
 func main() {
+	cli.Version = versionString()
 	ctx, interrupted, stop := interruptible()
 	code := run(ctx, os.Args[1:])
 	stop()
-	if s := interrupted.Load(); s != 0 && code != exitOK {
+	if s := interrupted.Load(); s != 0 && code != cli.ExitOK {
 		code = 128 + int(s)
 	}
 	os.Exit(code)
@@ -39,7 +47,7 @@ func interruptible() (ctx context.Context, interrupted *atomic.Int32, stop func(
 		interrupted.Store(int32(s))
 		cancel()
 	}, func(s syscall.Signal) {
-		atSecondSignal()
+		cli.AtSecondSignal()
 		os.Exit(128 + int(s))
 	})
 	return ctx, interrupted, func() { signal.Stop(signals); cancel() }
@@ -63,15 +71,12 @@ func handleSignals(signals <-chan os.Signal, stop, cut func(syscall.Signal)) {
 	}
 }
 
-// atSecondSignal does the clean-up that is needed even if a second signal ends the command at once.
-var atSecondSignal = func() {}
-
 // run parses and runs a command line, and returns the exit code.
 func run(ctx context.Context, args []string) int {
 	root := newRoot(args...)
 	root.SetArgs(args)
 	command, err := root.ExecuteContextC(ctx)
-	return reportError(command, args, err)
+	return cli.ReportError(command, args, err)
 }
 
 // newRoot returns the tree of commands. For `server` it leaves out all other commands: without
@@ -91,16 +96,16 @@ valid; 5 no answer in time; 6 not authorized; 130 after Ctrl-C.`,
   millrace consume greetings -n 1`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
-		Args:              subcommandsOnly,
-		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return environment(c) },
-		// Replaced by newCompletion.
+		Args:              cli.SubcommandsOnly,
+		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return cli.FlagsFromEnvironment(c) },
+		// Replaced by cli.NewCompletion.
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.SetFlagErrorFunc(flagError)
+	root.SetFlagErrorFunc(cli.FlagError)
 	root.SetOut(os.Stdout)
 	root.SetErr(os.Stderr)
-	root.SetHelpFunc(printHelp)
-	root.SetHelpCommand(newHelp())
+	root.SetHelpFunc(cli.PrintHelp)
+	root.SetHelpCommand(cli.NewHelp())
 	version := root.Flags().Bool("version", false, "print the version")
 	root.RunE = func(c *cobra.Command, _ []string) error {
 		if *version {
@@ -110,98 +115,17 @@ valid; 5 no answer in time; 6 not authorized; 130 after Ctrl-C.`,
 	}
 	root.AddCommand(newServer())
 	if len(args) == 0 || args[0] != "server" {
-		root.AddCommand(newBench(), newProduce(), newConsume(), newTopic(), newGroup(), newTxn(), newUser(), newACL(), newQuota(), newConfig(), newCluster(), newDoctor(), newHealthcheck(), newCompletion(), newMan(), newVersion())
+		root.AddCommand(
+			recordcmd.NewProduce(), recordcmd.NewConsume(),
+			topiccmd.New(configcmd.NewTopicAlter()), groupcmd.New(), txncmd.New(), configcmd.New(),
+			accesscmd.NewUser(), accesscmd.NewACL(), accesscmd.NewQuota(),
+			clustercmd.New(clusterOfDirectory()...), doctorcmd.New(), servercmd.NewHealthcheck(), benchcmd.New(),
+			cli.NewCompletion(), cli.NewMan(func() *cobra.Command { return newRoot() }), newVersion(),
+		)
 		root.AddCommand(brokerCommands()...)
 	}
 	for _, c := range root.Commands() {
-		requireArgs(c)
+		cli.RequireArgs(c)
 	}
 	return root
-}
-
-// requireArgs turns errors about arguments into usage errors, in a command and all its
-// sub-commands.
-func requireArgs(c *cobra.Command) {
-	if check := c.Args; check != nil {
-		c.Args = func(c *cobra.Command, args []string) error {
-			if err := check(c, args); err != nil {
-				return usage(c, err)
-			}
-			return nil
-		}
-	}
-	c.DisableFlagsInUseLine = true
-	for _, sub := range c.Commands() {
-		requireArgs(sub)
-	}
-}
-
-// parsing matches the part of an error from strconv that does not help a user.
-var parsing = regexp.MustCompile(`strconv\.\w+: parsing ".*": `)
-
-// flagError turns an error about a flag into a usage error, with the most similar flag as a hint.
-func flagError(c *cobra.Command, err error) error {
-	if c.HasSubCommands() {
-		if err := subcommandsOnly(c, c.Flags().Args()); err != nil {
-			return err // an unknown command also has unknown flags
-		}
-	}
-	f := usage(c, err)
-	f.message = parsing.ReplaceAllString(f.message, "")
-	var unknown *pflag.NotExistError
-	if errors.As(err, &unknown) && len(unknown.GetSpecifiedName()) > 1 {
-		var names []string
-		c.Flags().VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })
-		if hint := kafkaHint(c.CommandPath(), unknown.GetSpecifiedName()); hint != "" {
-			f.hint = hint
-		} else if near := nearest(unknown.GetSpecifiedName(), names); near != "" {
-			f.hint = "did you mean --" + near + "? see " + c.CommandPath() + " --help"
-		}
-	}
-	return f
-}
-
-// subcommandsOnly is the Args of a command that only has sub-commands.
-func subcommandsOnly(c *cobra.Command, args []string) error {
-	if len(args) == 0 || args[0] == "help" {
-		return nil
-	}
-	f := usage(c, fmt.Errorf("unknown command %q", strings.TrimSpace(strings.TrimPrefix(c.CommandPath(), "millrace")+" "+args[0])))
-	var names []string
-	for _, sub := range c.Commands() {
-		if sub.IsAvailableCommand() {
-			names = append(names, sub.Name())
-		}
-	}
-	f.hint = didYouMean(args[0], names, f.hint)
-	if command, ok := kafkaProgram(args[0]); ok && !c.HasParent() {
-		f.hint = "write millrace " + command
-	}
-	return f
-}
-
-// environment sets every flag without a value from the environment variable MILLRACE_<FLAG>.
-func environment(c *cobra.Command) error {
-	var errs []error
-	c.Flags().VisitAll(func(f *pflag.Flag) {
-		name := "MILLRACE_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		value := os.Getenv(name)
-		if value == "" || f.Changed || f.Name == "help" || f.Name == "version" {
-			return
-		}
-		if f.Name == "port" && strings.HasPrefix(value, "tcp://") {
-			// Kubernetes sets this variable in every pod if there is a service named millrace
-			return
-		}
-		if f.Name == "brokers" && f.Value.Type() == "int" {
-			return // the flag of demo is a number, and MILLRACE_BROKERS has addresses
-		}
-		if err := c.Flags().Set(f.Name, value); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", name, err))
-		}
-	})
-	if err := errors.Join(errs...); err != nil {
-		return usage(c, err)
-	}
-	return nil
 }

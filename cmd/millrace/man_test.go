@@ -5,13 +5,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/cli"
 )
 
 // The packages contain a manual page for each command, made from its help.
 func TestEveryCommandHasAManualPage(t *testing.T) {
 	dir := t.TempDir()
-	if err := writePages(dir, newRoot()); err != nil {
-		t.Fatal(err)
+	if code := run(t.Context(), []string{"man", dir}); code != cli.ExitOK {
+		t.Fatalf("exit code %d", code)
 	}
 	text, err := os.ReadFile(filepath.Join(dir, "millrace-group-seek.1"))
 	if err != nil {
@@ -21,12 +23,5 @@ func TestEveryCommandHasAManualPage(t *testing.T) {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the page of millrace group seek has no %q", want)
 		}
-	}
-}
-
-// A line of a help text must not become a command of the page, and examples stay as they are.
-func TestTextsOfManualPagesAreEscaped(t *testing.T) {
-	if got, want := roff(".hidden\n'quoted' a\\b ~/x --flag"), "\\&.hidden\n\\(aqquoted\\(aq a\\eb \\(ti/x \\-\\-flag"; got != want {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -34,11 +34,11 @@ func terminal(t *testing.T) (near, far *os.File) {
 
 // The first Ctrl-C at the confirmation prompt ends the command without a change.
 func TestInterruptedQuestionIsNo(t *testing.T) {
-	create := launch(t, nil, "topic", "create", "sig-asked")
+	create := startCommand(t, nil, "topic", "create", "sig-asked")
 	create.run(t)
 	create.ends(t, 0)
 	_, far := terminal(t)
-	c := launch(t, nil, "topic", "delete", "sig-asked")
+	c := startCommand(t, nil, "topic", "delete", "sig-asked")
 	c.Stdin = far
 	c.run(t)
 	c.stderr.wait(t, "type yes to continue: ")

@@ -20,6 +20,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/millrace/millrace/internal/cli/launch"
 	"github.com/millrace/millrace/internal/testing/legacytest"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 	"github.com/millrace/millrace/wire/record"
@@ -125,7 +126,7 @@ func TestScripts(t *testing.T) {
 			"until":    until,
 			"waitfile": func(ts *testscript.TestScript, _ bool, args []string) { ts.Check(waitForFile(ts.MkAbs(args[0]))) },
 			"ports": func(ts *testscript.TestScript, _ bool, args []string) {
-				var p ports
+				var p launch.Ports
 				ts.Check(json.Unmarshal([]byte(ts.ReadFile(args[0])), &p))
 				ts.Setenv(args[1], p.Kafka)
 			},

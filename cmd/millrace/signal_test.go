@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/millrace/millrace/internal/cli"
 )
 
 // launched is a running process of the binary under test, with its output.
@@ -49,7 +51,7 @@ func (w *watched) wait(t *testing.T, part string) {
 	}
 }
 
-func launch(t *testing.T, env []string, args ...string) *launched {
+func startCommand(t *testing.T, env []string, args ...string) *launched {
 	t.Helper()
 	l := &launched{Cmd: exec.Command(binary, args...)}
 	l.stdout.text, l.stderr.text = make(chan string, 1000), make(chan string, 1000)
@@ -86,11 +88,11 @@ func (l *launched) signal(t *testing.T, s syscall.Signal) {
 }
 
 func TestInterruptedConsumeExitsWith130AndHasPrintedWhatCame(t *testing.T) {
-	produce := launch(t, nil, "produce", "sig-consume")
+	produce := startCommand(t, nil, "produce", "sig-consume")
 	produce.Stdin = strings.NewReader("one\ntwo\n")
 	produce.run(t)
 	produce.ends(t, 0)
-	c := launch(t, nil, "consume", "sig-consume")
+	c := startCommand(t, nil, "consume", "sig-consume")
 	c.run(t)
 	c.stdout.wait(t, "two\n")
 	c.signal(t, syscall.SIGINT)
@@ -107,7 +109,7 @@ func TestInterruptedProduceSendsWhatItHasRead(t *testing.T) {
 	}
 	defer out.Close()
 	defer in.Close()
-	p := launch(t, nil, "produce", "sig-produce")
+	p := startCommand(t, nil, "produce", "sig-produce")
 	p.Stdin = in
 	p.run(t)
 	if _, err := out.WriteString("read\n"); err != nil {
@@ -115,7 +117,7 @@ func TestInterruptedProduceSendsWhatItHasRead(t *testing.T) {
 	}
 	// The record is printed while the producer still waits for more input.
 	for deadline := time.Now().Add(20 * time.Second); ; {
-		c := launch(t, nil, "consume", "sig-produce", "-n", "1")
+		c := startCommand(t, nil, "consume", "sig-produce", "-n", "1")
 		c.run(t)
 		_ = c.Wait()
 		if c.stdout.all.String() == "read\n" {
@@ -157,15 +159,15 @@ func TestSignalThatComesTwiceAtOnceCountsOnce(t *testing.T) {
 func TestConsumeGivesUpOnABrokerThatIsGone(t *testing.T) {
 	broker := startServer(t, t.TempDir())
 	address := broker.Kafka
-	p := launch(t, nil, "produce", "gone", "-b", address)
+	p := startCommand(t, nil, "produce", "gone", "-b", address)
 	p.Stdin = strings.NewReader("one\n")
 	p.run(t)
 	p.ends(t, 0)
-	c := launch(t, nil, "consume", "gone", "-b", address, "--timeout", "1s")
+	c := startCommand(t, nil, "consume", "gone", "-b", address, "--timeout", "1s")
 	c.run(t)
 	c.stdout.wait(t, "one\n")
 	broker.Kill()
-	c.ends(t, exitTimeout)
+	c.ends(t, cli.ExitTimeout)
 	if got := c.stderr.all.String(); !strings.HasPrefix(got, "millrace: no answer from "+address+" for 1s\n") {
 		t.Errorf("stderr:\n%s", got)
 	}
@@ -180,19 +182,19 @@ func TestSecondInterruptEndsAtOnce(t *testing.T) {
 	}
 	defer out.Close()
 	defer in.Close()
-	p := launch(t, nil, "produce", "sig-twice", "-b", address, "--timeout", "10m")
+	p := startCommand(t, nil, "produce", "sig-twice", "-b", address, "--timeout", "10m")
 	p.Stdin = in
 	p.run(t)
 	if _, err := out.WriteString("first\n"); err != nil {
 		t.Fatal(err)
 	}
-	consume := launch(t, nil, "consume", "sig-twice", "-b", address, "-n", "1")
+	consume := startCommand(t, nil, "consume", "sig-twice", "-b", address, "-n", "1")
 	for consume.run(t); ; consume.run(t) { // repeats until the topic exists
 		_ = consume.Wait()
 		if consume.ProcessState.ExitCode() == 0 {
 			break
 		}
-		consume = launch(t, nil, "consume", "sig-twice", "-b", address, "-n", "1")
+		consume = startCommand(t, nil, "consume", "sig-twice", "-b", address, "-n", "1")
 	}
 	// The broker does not answer any more. The first Ctrl-C waits for the acknowledgement, and the
 	// second one does not.
@@ -250,7 +252,7 @@ func startDemo(t *testing.T, tmp string) *launched {
 	if err := os.WriteFile(text, []byte(strings.Repeat("a line\n", 1000)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d := launch(t, []string{"TMPDIR=" + tmp}, "demo", "--input", text, "--duration", "10m", "--progress", "plain")
+	d := startCommand(t, []string{"TMPDIR=" + tmp}, "demo", "--input", text, "--duration", "10m", "--progress", "plain")
 	d.run(t)
 	if err := waitForFile(filepath.Join(tmp, "millrace-demo-*", "data", "millrace-bench-*")); err != nil {
 		t.Fatal(err)
@@ -294,7 +296,7 @@ func TestDemoWhoseBrokerDiesSaysSoAndLeavesNothingBehind(t *testing.T) {
 			}
 		}
 	}
-	d.ends(t, exitFailed)
+	d.ends(t, cli.ExitFailed)
 	if got := d.stderr.all.String(); !strings.Contains(got, "the broker process ended (signal: killed)") || strings.Count(got, "end of its log") != 1 {
 		t.Errorf("stderr:\n%s", got)
 	}
@@ -321,7 +323,7 @@ func TestKilledDemoTakesItsBrokerWithIt(t *testing.T) {
 // An interrupted benchmark removes its broker and the directory of the broker.
 func TestInterruptedBenchPutsItsBrokerAway(t *testing.T) {
 	dir := t.TempDir()
-	b := launch(t, nil, "bench", "run", "--rate", "100", "--duration", "1m", "--live", "plain")
+	b := startCommand(t, nil, "bench", "run", "--rate", "100", "--duration", "1m", "--live", "plain")
 	b.Env = append(os.Environ(), "TMPDIR="+dir)
 	b.run(t)
 	if err := waitForFile(filepath.Join(dir, "millrace-bench-*", "data", "millrace-bench-*")); err != nil {
@@ -351,16 +353,16 @@ func TestProduceSaysThatNoBrokerAnswers(t *testing.T) {
 	}
 	defer in.Close()
 	defer out.Close()
-	p := launch(t, address, "produce", "silent")
+	p := startCommand(t, address, "produce", "silent")
 	p.Stdin = in
 	p.run(t)
 	if _, err := out.WriteString("one\n"); err != nil {
 		t.Fatal(err)
 	}
-	topic := launch(t, address, "topic", "create", "silent", "--if-not-exists")
+	topic := startCommand(t, address, "topic", "create", "silent", "--if-not-exists")
 	topic.run(t)
 	topic.ends(t, 0)
-	read := launch(t, address, "consume", "silent", "-n", "1")
+	read := startCommand(t, address, "consume", "silent", "-n", "1")
 	read.run(t)
 	read.ends(t, 0)
 	if err := server.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {

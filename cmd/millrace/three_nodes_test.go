@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/cli/servercmd"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -25,7 +26,8 @@ func TestThreeNodesInOnePaste(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	script := threeNodes
+	help := strings.TrimSpace(servercmd.New().Long)
+	script := help[strings.LastIndex(help, "\n\n")+2:] // the last paragraph
 	for i, port := range ports {
 		_, own, _ := net.SplitHostPort(free[i])
 		script = "P" + port + "=" + own + "\n" + strings.ReplaceAll(script, port, own)

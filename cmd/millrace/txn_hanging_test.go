@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client/txninfo"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -37,7 +39,7 @@ func TestHangingTransaction(t *testing.T) {
 			}
 		}
 	}
-	run(exitOK, "topic", "create", "orders", "-p", "2")
+	run(cli.ExitOK, "topic", "create", "orders", "-p", "2")
 	client, err := kgo.NewClient(kgo.SeedBrokers(server.Kafka))
 	if err != nil {
 		t.Fatal(err)
@@ -79,19 +81,19 @@ func TestHangingTransaction(t *testing.T) {
 		t.Fatalf("readers get %d records of an open transaction", n)
 	}
 
-	has(run(exitOK, "txn", "list"), "Hanging  4711/3", "orders:1")
-	has(run(exitOK, "txn", "list", "--state", "hanging", "-o", "json"), `"state": "Hanging"`, `"producer_id": 4711`, `"coordinator": null`)
-	has(run(exitUnhealthy, "doctor", "--only", "cluster"), "1 hanging transaction", "producer 4711/3", "millrace txn abort --hanging")
-	has(run(exitUsage, "txn", "abort", "--hanging"), "would abort the hanging transaction of producer 4711/3", "nothing was aborted")
-	has(run(exitOK, "txn", "abort", "--hanging", "--topic", "orders:0", "--yes"), "no transaction hangs")
+	has(run(cli.ExitOK, "txn", "list"), "Hanging  4711/3", "orders:1")
+	has(run(cli.ExitOK, "txn", "list", "--state", "hanging", "-o", "json"), `"state": "Hanging"`, `"producer_id": 4711`, `"coordinator": null`)
+	has(run(cli.ExitUnhealthy, "doctor", "--only", "cluster"), "1 hanging transaction", "producer 4711/3", "millrace txn abort --hanging")
+	has(run(cli.ExitUsage, "txn", "abort", "--hanging"), "would abort the hanging transaction of producer 4711/3", "nothing was aborted")
+	has(run(cli.ExitOK, "txn", "abort", "--hanging", "--topic", "orders:0", "--yes"), "no transaction hangs")
 	if n := stable(); n != 0 {
 		t.Fatalf("readers get %d records, and nothing was aborted", n)
 	}
-	has(run(exitOK, "txn", "abort", "--hanging", "--yes"), "aborted the hanging transaction of producer 4711/3")
+	has(run(cli.ExitOK, "txn", "abort", "--hanging", "--yes"), "aborted the hanging transaction of producer 4711/3")
 	if n := stable(); n != 2 {
 		t.Errorf("readers get up to offset %d, want 2, the end with the marker", n)
 	}
-	if out := run(exitOK, "txn", "list", "--state", "hanging"); strings.Contains(out, "4711") {
+	if out := run(cli.ExitOK, "txn", "list", "--state", "hanging"); strings.Contains(out, "4711") {
 		t.Errorf("it still hangs:\n%s", out)
 	}
 }
@@ -102,11 +104,11 @@ func TestNoTransactionHangsWithoutItsCoordinator(t *testing.T) {
 		0: {Partition: 0, Leader: 1, Replicas: []int32{1}},
 		1: {Partition: 1, Leader: -1, Replicas: []int32{2}},
 	}}
-	if err := missingCoordinator(topic); err == nil || !strings.Contains(err.Error(), "__transaction_state:1: it has no leader, because broker 2") {
+	if err := txninfo.MissingCoordinator(topic); err == nil || !strings.Contains(err.Error(), "__transaction_state:1: it has no leader, because broker 2") {
 		t.Errorf("%v", err)
 	}
 	delete(topic.Partitions, 1)
-	if err := missingCoordinator(topic); err != nil {
+	if err := txninfo.MissingCoordinator(topic); err != nil {
 		t.Error(err)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/cli"
 )
 
 // The commands show an open transaction and abort it, and its producer cannot commit any more. The
@@ -29,7 +31,7 @@ func TestOpenTransactionIsAborted(t *testing.T) {
 		}
 	}
 	ask := func(args ...string) []string { return append(args, "-b", server.Kafka) }
-	run(exitOK, ask("topic", "create", "orders"))
+	run(cli.ExitOK, ask("topic", "create", "orders"))
 	producer, err := kgo.NewClient(kgo.SeedBrokers(server.Kafka), kgo.TransactionalID("payment"), kgo.DefaultProduceTopic("orders"))
 	if err != nil {
 		t.Fatal(err)
@@ -41,10 +43,10 @@ func TestOpenTransactionIsAborted(t *testing.T) {
 	if err := producer.ProduceSync(t.Context(), kgo.StringRecord("x")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	run(exitOK, ask("txn", "list", "--state", "ongoing"), "payment", "Ongoing", "orders:0")
-	run(exitOK, ask("txn", "describe", "payment", "-o", "json"), `"state": "Ongoing"`, `"first_offset": 0`)
-	run(exitUsage, ask("txn", "abort", "payment"), "would abort payment", "nothing was aborted")
-	run(exitOK, ask("txn", "abort", "payment", "--yes"), "aborted payment")
+	run(cli.ExitOK, ask("txn", "list", "--state", "ongoing"), "payment", "Ongoing", "orders:0")
+	run(cli.ExitOK, ask("txn", "describe", "payment", "-o", "json"), `"state": "Ongoing"`, `"first_offset": 0`)
+	run(cli.ExitUsage, ask("txn", "abort", "payment"), "would abort payment", "nothing was aborted")
+	run(cli.ExitOK, ask("txn", "abort", "payment", "--yes"), "aborted payment")
 	if err := producer.EndTransaction(t.Context(), kgo.TryCommit); err == nil {
 		t.Error("the producer commits its aborted transaction")
 	}
@@ -52,6 +54,6 @@ func TestOpenTransactionIsAborted(t *testing.T) {
 		t.Fatal(err)
 	}
 	log := filepath.Join(dir, "data", "__transaction_state-0")
-	run(exitOK, []string{"log", "dump", "--records", log}, "payment: Ongoing", "orders-0", "payment: PrepareAbort", "payment: CompleteAbort")
-	run(exitOK, []string{"log", "verify", filepath.Join(dir, "data")})
+	run(cli.ExitOK, []string{"log", "dump", "--records", log}, "payment: Ongoing", "orders-0", "payment: PrepareAbort", "payment: CompleteAbort")
+	run(cli.ExitOK, []string{"log", "verify", filepath.Join(dir, "data")})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -92,9 +93,9 @@ func newVersion() *cobra.Command {
 		Use:     "version",
 		Short:   "Print the version; with -o json also the supported APIs",
 		Example: "  millrace version\n  millrace version -o json | jq '.apis'",
-		Args:    needs(),
+		Args:    cli.Needs(),
 	}
-	output := addOutput(c, "text", "json")
+	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(*cobra.Command, []string) error {
 		d := versionDocument{
 			Schema: "millrace.version/v1", Version: versionString(), Commit: commitString(), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
@@ -104,7 +105,7 @@ func newVersion() *cobra.Command {
 			d.APIs = append(d.APIs, apiVersion{api.Key, api.Name, api.Min, api.Max})
 		}
 		if *output == "json" {
-			return printJSON(os.Stdout, d)
+			return cli.PrintJSON(os.Stdout, d)
 		}
 		return printVersion()
 	}

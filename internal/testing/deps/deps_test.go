@@ -21,6 +21,9 @@ type rule struct {
 	imports string // separated by spaces; "*" stands for all lower layers
 }
 
+// commandImports is the rule of a family of commands. It names no other family.
+const commandImports = "* bench internal/cli internal/cli/client internal/cli/client/groupinfo internal/cli/client/txninfo internal/cli/launch internal/cli/benchrun"
+
 var packages = []rule{
 	{9, "test/e2e", ""},                 // tests of the real binary over TCP
 	{9, "test/compat", ""},              // the real binary with clients of other projects
@@ -30,7 +33,26 @@ var packages = []rule{
 	{9, "internal/testing/mutants", ""}, // removes checks from the code and expects a test to fail
 	{7, "fuzz", "*"},                    // targets for every decoder; `millrace fuzz repro` runs them
 	{7, "internal/tools/sim", "*"},
-	{8, "cmd/millrace", "* bench"},
+	{9, "cmd/millrace", "*"},
+	{8, "internal/cli/accesscmd", commandImports},
+	{8, "internal/cli/benchcmd", commandImports},
+	{8, "internal/cli/clustercmd", commandImports},
+	{8, "internal/cli/configcmd", commandImports},
+	{8, "internal/cli/democmd", commandImports},
+	{8, "internal/cli/devcmd", commandImports},
+	{8, "internal/cli/doctorcmd", commandImports},
+	{8, "internal/cli/groupcmd", commandImports},
+	{8, "internal/cli/logcmd", commandImports},
+	{8, "internal/cli/recordcmd", commandImports},
+	{8, "internal/cli/servercmd", commandImports},
+	{8, "internal/cli/topiccmd", commandImports},
+	{8, "internal/cli/txncmd", commandImports},
+	{8, "internal/cli/benchrun", "bench internal/cli internal/cli/client"},
+	{8, "internal/cli/launch", "bench internal/cli"},
+	{8, "internal/cli/client/groupinfo", "internal/cli internal/cli/client"},
+	{8, "internal/cli/client/txninfo", "internal/cli internal/cli/client"},
+	{8, "internal/cli/client", "internal/cli meta internal/security/acl"},
+	{8, "internal/cli", ""},
 	{7, "internal/admin", "broker"},
 	{7, "internal/tools/migrate", "broker quorum engine segment meta internal/storage/inspect internal/storage/kraft"},
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules

@@ -1,0 +1,108 @@
+package benchcmd
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/bench/report"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchrun"
+)
+
+func newReport() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "report FILE|DIR... [--html FILE] [-o FORMAT]",
+		Short: "Show stored results as a table, a report, charts or benchmark lines",
+		Long: `Read result files of bench run, bench ab, bench sweep and bench suite, and such files in directories. -o benchstat prints Go's
+benchmark format, without invalid runs. -o markdown prints the table of a suite for a document.`,
+		Example: `  millrace bench report run.json
+  millrace bench report results/ --html report.html
+  millrace bench report results/ --svg docs/charts
+  millrace bench report before/ -o benchstat > before.txt`,
+		Args: cli.Needs("FILE..."),
+	}
+	end := cli.BeginFlagGroup(c, groupResult)
+	out := addResultFlags(c, "markdown")
+	var series, svg string
+	c.Flags().StringVar(&series, "series", "", "write one row for each second of each run to this CSV file")
+	c.Flags().StringVar(&svg, "svg", "", "write the charts as SVG files to this directory")
+	end()
+	c.RunE = func(c *cobra.Command, paths []string) error {
+		if err := out.check(c); err != nil {
+			return err
+		}
+		if err := benchrun.CheckFiles(c, map[string]string{"series": series}); err != nil {
+			return err
+		}
+		d, err := report.Read(paths...)
+		if err != nil {
+			return cli.NewFailure(cli.ExitFailed, "no_result", err.Error(), "use files of `millrace bench run --json FILE` or `millrace bench suite --dir DIR`")
+		}
+		results := d.All()
+		switch *out.output {
+		case "markdown":
+			err = report.Markdown(os.Stdout, d)
+		case "text":
+			err = printDocument(os.Stdout, d)
+			fallthrough
+		default:
+			if err == nil {
+				err = out.print(os.Stdout, results)
+			}
+		}
+		if err == nil && out.json != "" {
+			err = benchrun.WriteFile(out.json, func(w io.Writer) error { return printResults(w, results) })
+		}
+		if err == nil && series != "" {
+			err = benchrun.WriteFile(series, func(w io.Writer) error { return report.SeriesCSV(w, results) })
+		}
+		if err == nil && out.html != "" {
+			err = benchrun.WriteReport(out.html, d)
+		}
+		if err == nil && svg != "" {
+			err = writeDrawings(svg, d)
+		}
+		return err
+	}
+	return c
+}
+
+// printDocument prints comparisons and sweeps, but not single runs.
+func printDocument(w io.Writer, d report.Document) error {
+	for _, c := range d.Comparisons {
+		if err := printComparison(w, c); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
+	}
+	for _, s := range d.Sweeps {
+		if err := printSwept(w, s); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
+	}
+	return nil
+}
+
+// writeDrawings writes the charts and prints their paths.
+func writeDrawings(dir string, d report.Document) error {
+	all, err := report.Drawings(d)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	for _, f := range all {
+		path := filepath.Join(dir, f.Name)
+		if err := benchrun.WriteFile(path, func(w io.Writer) error { _, err := io.WriteString(w, f.SVG); return err }); err != nil {
+			return err
+		}
+		cli.Tell("chart: %s", path)
+	}
+	return nil
+}

@@ -1,0 +1,139 @@
+package benchcmd
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/report"
+	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchrun"
+)
+
+// resultFlags are the flags for the output format and for result files.
+type resultFlags struct {
+	output         *string
+	json, html     string
+	allowDisturbed bool
+}
+
+// addResultFlags adds the flags. more has the output formats that only this command supports.
+func addResultFlags(c *cobra.Command, more ...string) *resultFlags {
+	r := &resultFlags{}
+	f := c.Flags()
+	r.output = cli.AddOutput(c, append([]string{"text", "json", "csv", "benchstat"}, more...)...)
+	f.StringVar(&r.json, "json", "", "write the result to this JSON file")
+	f.StringVar(&r.html, "html", "", "write a self-contained HTML report to this file")
+	f.BoolVar(&r.allowDisturbed, "allow-disturbed", false, "exit 0 if the machine was disturbed; the result stays marked")
+	return r
+}
+
+// check returns an error for a file that cannot be written. It is called before the run, which may
+// take long.
+func (r *resultFlags) check(c *cobra.Command) error {
+	return benchrun.CheckFiles(c, map[string]string{"json": r.json, "html": r.html})
+}
+
+// write prints and stores results, and returns an error if one of them is not valid.
+func (r *resultFlags) write(results ...*bench.Result) error {
+	if err := r.store(results); err != nil {
+		return err
+	}
+	return r.judge(results)
+}
+
+// store prints results and writes the result files.
+func (r *resultFlags) store(results []*bench.Result) error {
+	if err := r.print(os.Stdout, results); err != nil {
+		return err
+	}
+	return r.files(results)
+}
+
+// files writes the result files.
+func (r *resultFlags) files(results []*bench.Result) error {
+	if r.json != "" {
+		if err := benchrun.WriteFile(r.json, func(w io.Writer) error { return printResults(w, results) }); err != nil {
+			return err
+		}
+	}
+	if r.html == "" {
+		return nil
+	}
+	return benchrun.WriteReport(r.html, report.Document{Results: results})
+}
+
+// printResults prints one result, or a document with several results.
+func printResults(w io.Writer, results []*bench.Result) error {
+	if len(results) == 1 {
+		return cli.PrintJSON(w, results[0])
+	}
+	return cli.PrintJSON(w, trial.Results{Schema: trial.ResultsSchema, Results: results})
+}
+
+func (r *resultFlags) print(w io.Writer, results []*bench.Result) error {
+	switch *r.output {
+	case "json":
+		return printResults(w, results)
+	case "csv":
+		return report.CSV(w, results)
+	case "benchstat":
+		return report.Benchstat(w, results)
+	}
+	for i, result := range results {
+		if i > 0 {
+			fmt.Fprintln(w)
+		}
+		var text strings.Builder
+		if err := report.Text(&text, result); err != nil {
+			return err
+		}
+		if _, err := io.WriteString(w, cli.Fit(text.String(), cli.TerminalWidth(os.Stdout), 12)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// judge returns the failure for the results. Problems of the broker have precedence over problems
+// of the measurement.
+func (r *resultFlags) judge(results []*bench.Result) error {
+	var lost, unsound []string
+	for _, result := range results {
+		name := ""
+		if result.Spec.Name != "" {
+			name = result.Spec.Name + ": "
+		}
+		switch {
+		case result.GoneAfter > 0:
+			lost = append(lost, name+result.Verdict.Examples[0]+"; "+result.Verdict.String())
+		case !result.Verdict.Intact():
+			lost = append(lost, name+result.Verdict.String())
+		case result.Errors > 0:
+			lost = append(lost, name+cli.Counted(int(result.Errors), "request")+" failed: "+strings.Join(result.Verdict.Examples, "; "))
+		// The generator may have been late for the same reason.
+		case r.allowDisturbed && len(result.Disturbed) > 0:
+		case len(result.Invalid) > 0:
+			unsound = append(unsound, name+"the generator was the bottleneck: "+strings.Join(result.Invalid, "; "))
+		case len(result.Disturbed) > 0:
+			unsound = append(unsound, name+"the machine was disturbed: "+strings.Join(result.Disturbed, "; "))
+		}
+	}
+	switch {
+	case len(lost) > 0:
+		return cli.NewFailure(cli.ExitUnhealthy, "verification", "the verification failed: "+strings.Join(lost, "\n  "), "")
+	case len(unsound) > 0:
+		return unsoundFailure(unsound)
+	}
+	return nil
+}
+
+func unsoundFailure(why []string) *cli.Failure {
+	return cli.NewFailure(cli.ExitUnsound, "unsound", "the result is not valid: "+strings.Join(why, "\n  "),
+		"use a machine without other load, more processors for the generator, or a lower --rate; --allow-disturbed accepts a disturbed machine")
+}

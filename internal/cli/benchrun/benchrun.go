@@ -1,0 +1,118 @@
+// Package benchrun runs one workload with a live view and writes its report, for bench and demo.
+package benchrun
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// Step prints the progress of a trial on stderr.
+func (r *Runner) Step(s trial.Step) {
+	if r.Live == "off" {
+		return
+	}
+	where := s.Target
+	if s.Blocks > 0 {
+		where = fmt.Sprintf("block %d of %d, run %d of %d: %s", s.Block, s.Blocks, s.Place, s.Places, s.Target)
+	}
+	if s.Cell != "" {
+		where = s.Cell + ": " + where
+	}
+	switch {
+	case s.Result != nil:
+		cli.Tell("%s: %s", where, brief(s.Result))
+	case s.Why != "":
+		cli.Tell("%s: %s", where, s.Why)
+	}
+}
+
+// brief describes a result on one line.
+func brief(r *bench.Result) string {
+	var text []string
+	if r.Load.Achieved > 0 {
+		text = append(text, fmt.Sprintf("%s records/s, %.1f MB/s", cli.Thousands(int64(r.Load.Achieved+0.5)), r.Load.MegabytesASecond))
+	}
+	for _, name := range []string{bench.LatencyProduce, bench.LatencyEndToEnd} {
+		if d := r.Latency[name]; d != nil && d.Count > 0 {
+			text = append(text, fmt.Sprintf("%s p50 %s p99 %s ms", name, Milliseconds(d.P50), Milliseconds(d.P99)))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Figures)) {
+		if m, err := trial.MetricNamed(name); err == nil {
+			text = append(text, name+" "+m.Format(r.Figures[name]))
+		}
+	}
+	state, why := StateOf(r)
+	if len(why) > 0 {
+		state += ": " + why[0]
+	}
+	return strings.Join(append(text, state), ", ")
+}
+
+// StateOf returns the state of a result in a word, with the reasons.
+func StateOf(r *bench.Result) (state string, why []string) {
+	switch {
+	case !r.Verdict.Intact():
+		return "NOT VERIFIED", append([]string{r.Verdict.String()}, r.Verdict.Examples...)
+	case r.Errors > 0:
+		return "ERRORS", append([]string{cli.Counted(int(r.Errors), "request") + " failed"}, r.Verdict.Examples...)
+	case len(r.Invalid) > 0:
+		return "INVALID", append(slices.Clone(r.Invalid), r.Disturbed...)
+	case len(r.Disturbed) > 0:
+		return "disturbed", r.Disturbed
+	case r.Saturated:
+		return "saturated", nil
+	}
+	return "verified", nil
+}
+
+// Runner runs workloads and shows their progress.
+type Runner struct {
+	Live    string
+	Command []string // command line that repeats the run
+	Keep    bool     // keeps the topics of the run
+	// Secured says how to connect to a running broker. It is set when the broker has answered.
+	Secured **client.Security
+}
+
+func (r *Runner) Run(ctx context.Context, t bench.Target, spec bench.Spec) (*bench.Result, error) {
+	s := newScreen(r.Live, title(t.Name, spec), spec.Rate > 0 || strings.HasPrefix(spec.Arrivals, "trace:"), os.Stderr)
+	defer s.close()
+	setup := bench.Setup{Target: t, Pids: t.Pids, Command: r.Command, Version: cli.Version, Live: s.show, Keep: r.Keep}
+	if r.Secured != nil && *r.Secured != nil {
+		setup.Client, setup.Connect = (*r.Secured).Options(), (*r.Secured).Connect
+	}
+	result, err := bench.Run(ctx, setup, spec)
+	if err != nil && ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	return result, err
+}
+
+// title describes the workload on one line.
+func title(target string, s bench.Spec) string {
+	text := s.Name
+	if text == "" {
+		text = "workload"
+	}
+	if target != "" {
+		text = target + " " + text
+	}
+	load := "closed loop"
+	if s.Rate > 0 {
+		load = cli.ShortNumber(s.Rate) + "/s " + s.Arrivals
+	}
+	return fmt.Sprintf("%s (%s, %s bytes, %s, acks=%s)", text, load, s.Size, cli.Counted(s.Partitions, "partition"), s.Acks)
+}
+
+// TemporaryBrokerName is the name of a temporary broker in tables and files.
+const TemporaryBrokerName = "millrace"

@@ -1,0 +1,87 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/config"
+)
+
+// patience is the time limit of a completion. The user waits for it after pressing Tab.
+const patience = time.Second
+
+// WordSource returns the words for a completion from a cluster. args are the arguments before the word.
+type WordSource func(ctx context.Context, cl *Cluster, args []string, word string) []string
+
+// Complete completes words that are not among the arguments yet.
+func Complete(from WordSource) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+		words := ask(c, from, args, word)
+		words = slices.DeleteFunc(words, func(w string) bool { return slices.Contains(args, w) })
+		directive := cobra.ShellCompDirectiveNoFileComp
+		if len(words) > 0 && !slices.ContainsFunc(words, func(w string) bool { return !strings.HasSuffix(w, "=") && !strings.HasSuffix(w, "/") }) {
+			directive |= cobra.ShellCompDirectiveNoSpace
+		}
+		return words, directive
+	}
+}
+
+// CompleteFirst completes only the first argument.
+func CompleteFirst(from WordSource) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return Complete(from)(c, args, word)
+	}
+}
+
+// ask returns the completions from the cluster. It returns none after an error, because a
+// completion cannot print messages.
+func ask(c *cobra.Command, from WordSource, args []string, word string) []string {
+	if cli.FlagsFromEnvironment(c) != nil {
+		return nil
+	}
+	brokers, err := c.Flags().GetStringSlice("brokers")
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	flags := Flags{Brokers: brokers, BrokersFlag: c.Flags().Lookup("brokers"), Timeout: patience, Security: securityOf(c)}
+	cl, err := flags.Dial(ctx)
+	if err != nil {
+		return nil
+	}
+	defer cl.Close()
+	return slices.DeleteFunc(from(ctx, cl, args, word), func(w string) bool { return !strings.HasPrefix(w, word) })
+}
+
+func EveryTopic(ctx context.Context, cl *Cluster, _ []string, _ string) []string {
+	topics, err := cl.ListTopics(ctx)
+	if err != nil {
+		return nil
+	}
+	return topics.Names()
+}
+
+// TopicSettings completes the names of topic settings with a suffix. It uses the settings that
+// Millrace knows, because the topic may not exist yet.
+func TopicSettings(suffix string) cobra.CompletionFunc {
+	return func(_ *cobra.Command, _ []string, word string) (words []string, _ cobra.ShellCompDirective) {
+		for _, s := range config.Topic {
+			if strings.HasPrefix(s.Name, word) {
+				words = append(words, s.Name+suffix+"\t"+s.Doc)
+			}
+		}
+		if suffix == "" {
+			return words, cobra.ShellCompDirectiveNoFileComp
+		}
+		return words, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+	}
+}

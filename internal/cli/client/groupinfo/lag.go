@@ -1,0 +1,148 @@
+package groupinfo
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// PartitionLag is the lag of a group in one partition. Unknown values are null.
+type PartitionLag struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Committed *int64 `json:"committed_offset"`
+	Start     *int64 `json:"start_offset"`
+	End       *int64 `json:"end_offset"`
+	Lag       *int64 `json:"lag"`
+	MemberID  string `json:"member_id,omitempty"`
+	Metadata  string `json:"metadata,omitempty"`
+	Note      string `json:"note,omitempty"`
+	Member    string `json:"-"`
+}
+
+// Lags returns groups with the lag of each partition that has a committed offset or a member.
+func Lags(ctx context.Context, cl *client.Cluster, names ...string) (groups []Description, missing, err error) {
+	groups, missing, err = Describe(ctx, cl, names...)
+	if err != nil || len(groups) == 0 {
+		return groups, missing, err
+	}
+	names = names[:0:0]
+	for _, g := range groups {
+		names = append(names, g.Name)
+	}
+	fetched, _ := client.RetryUntilReady(ctx, cl, func() (kadm.FetchOffsetsResponses, error) {
+		fetched := cl.FetchManyOffsets(ctx, names...)
+		return fetched, groupsError(fetched, func(r kadm.FetchOffsetsResponse) (string, error) { return r.Group, r.Err })
+	})
+	for i := range groups {
+		if err := fetched[groups[i].Name].Err; err != nil {
+			groups[i].fail(err)
+		}
+	}
+	if groups[0].Err != nil && len(groups) == 1 {
+		return nil, nil, fmt.Errorf("group %q: %w", groups[0].Name, groups[0].Err)
+	}
+	topics := fetched.CommittedPartitions()
+	for _, g := range groups {
+		for _, m := range g.Members {
+			for _, t := range m.Assignment {
+				topics.Add(t.Topic)
+			}
+		}
+	}
+	all, err := cl.Bounds(ctx, topics.Topics()...)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i := range groups {
+		groups[i].Partitions = partitionLags(groups[i].Members, fetched[groups[i].Name].Fetched, all)
+		groups[i].Lag, _ = SumLag(groups[i].Partitions)
+	}
+	return groups, missing, nil
+}
+
+// partitionLags computes the lags from the committed offsets and the bounds of the partitions.
+func partitionLags(members []Member, committed kadm.OffsetResponses, all client.Partitions[client.Bounds]) []PartitionLag {
+	lags := client.Partitions[*PartitionLag]{}
+	at := func(topic string, partition int32) *PartitionLag {
+		if lags[topic][partition] == nil {
+			lags.Set(topic, partition, &PartitionLag{Topic: topic, Partition: partition})
+		}
+		return lags[topic][partition]
+	}
+	for _, m := range members {
+		for _, t := range m.Assignment {
+			for _, partition := range t.Partitions {
+				p := at(t.Topic, partition)
+				p.MemberID, p.Member = m.ID, m.DisplayName()
+			}
+		}
+	}
+	committed.Each(func(o kadm.OffsetResponse) {
+		p := at(o.Topic, o.Partition)
+		if o.Err != nil {
+			p.Note = o.Err.Error()
+		} else if o.At >= 0 {
+			p.Committed, p.Metadata = &o.At, o.Metadata
+		}
+	})
+	sorted := []PartitionLag{}
+	for topic, ofTopic := range lags {
+		for partition, p := range ofTopic {
+			b, ok := all[topic][partition]
+			switch {
+			case !ok && all[topic] == nil:
+				p.Note = "the topic does not exist any more"
+			case !ok:
+				p.Note = "the partition does not exist any more"
+			case b.Err != nil:
+				p.Note = b.Err.Error()
+			default:
+				p.compare(b)
+			}
+			sorted = append(sorted, *p)
+		}
+	}
+	slices.SortFunc(sorted, func(a, b PartitionLag) int {
+		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return sorted
+}
+
+func (p *PartitionLag) compare(b client.Bounds) {
+	p.Start, p.End = &b.Start, &b.End
+	if p.Committed == nil {
+		return
+	}
+	lag := max(0, b.End-*p.Committed)
+	p.Lag = &lag
+	switch {
+	case *p.Committed < b.Start:
+		p.Note = fmt.Sprintf("deleted without being read: %s", cli.Counted(int(b.Start-*p.Committed), "offset"))
+	case *p.Committed > b.End:
+		p.Note = "the committed offset is after the end"
+	}
+}
+
+// SumLag returns the sum and the largest value of the lags, or nil if no partition has a committed
+// offset.
+func SumLag(partitions []PartitionLag) (sum, furthest *int64) {
+	for _, p := range partitions {
+		if p.Lag == nil {
+			continue
+		}
+		if sum == nil {
+			sum, furthest = new(int64), new(int64)
+		}
+		*sum += *p.Lag
+		*furthest = max(*furthest, *p.Lag)
+	}
+	return sum, furthest
+}

@@ -1,0 +1,193 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+)
+
+// PartitionState is the state of a partition in the metadata of the cluster.
+type PartitionState struct {
+	PartitionName
+	Leader, LeaderEpoch int32
+	Replicas, Isr       []int32
+	Elr, LastKnownELR   []int32 // eligible leader replicas; nil if the brokers do not return them
+	Err                 error
+}
+
+type PartitionName struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+}
+
+func (n PartitionName) String() string {
+	return fmt.Sprintf("%s/%d", cli.Printable(n.Topic), n.Partition)
+}
+
+func (p *PartitionState) Offline() bool {
+	return p.Leader < 0 || errors.Is(p.Err, kerr.LeaderNotAvailable)
+}
+func (p *PartitionState) UnderReplicated() bool      { return len(p.Isr) < len(p.Replicas) }
+func (p *PartitionState) UnderMinISR(least int) bool { return len(p.Isr) < least }
+
+// Partitions returns the partitions of the topics in order, or those of all topics. Unknown topics
+// are left out.
+func (cl *Cluster) Partitions(ctx context.Context, topics ...string) ([]PartitionState, error) {
+	request := kmsg.NewPtrDescribeTopicPartitionsRequest()
+	for _, name := range slices.Sorted(slices.Values(topics)) {
+		one := kmsg.NewDescribeTopicPartitionsRequestTopic()
+		one.Topic = name
+		request.Topics = append(request.Topics, one)
+	}
+	var all []PartitionState
+	for {
+		response, err := request.RequestWith(ctx, cl.Raw)
+		if cli.IsUnsupported(err) {
+			return cl.partitionsOfMetadata(ctx, topics...)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range response.Topics {
+			if err := kerr.ErrorForCode(t.ErrorCode); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+				return nil, fmt.Errorf("%s: %w", *t.Topic, err)
+			}
+			for _, p := range t.Partitions {
+				all = append(all, PartitionState{
+					PartitionName: PartitionName{*t.Topic, p.Partition},
+					Leader:        p.LeaderID, LeaderEpoch: p.LeaderEpoch,
+					Replicas: p.Replicas, Isr: p.ISR, Elr: EmptyIfNil(p.EligibleLeaderReplicas), LastKnownELR: EmptyIfNil(p.LastKnownELR),
+					Err: kerr.ErrorForCode(p.ErrorCode),
+				})
+			}
+		}
+		next := response.NextCursor
+		if next == nil {
+			break
+		}
+		if at := request.Cursor; at != nil && at.Topic == next.Topic && at.Partition == next.Partition {
+			return nil, fmt.Errorf("the broker repeats the list of partitions at %s/%d", next.Topic, next.Partition)
+		}
+		request.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: next.Topic, Partition: next.Partition}
+	}
+	slices.SortFunc(all, func(a, b PartitionState) int { return a.Compare(b.PartitionName) })
+	return all, nil
+}
+
+func (n PartitionName) Compare(other PartitionName) int {
+	if c := strings.Compare(n.Topic, other.Topic); c != 0 {
+		return c
+	}
+	return int(n.Partition - other.Partition)
+}
+
+// EmptyIfNil converts nil to an empty list. In the results nil means that the brokers do not return the
+// list.
+func EmptyIfNil(list []int32) []int32 {
+	if list == nil {
+		return []int32{}
+	}
+	return list
+}
+
+// partitionsOfMetadata is used for brokers before Kafka 3.7, which do not have
+// DescribeTopicPartitions.
+func (cl *Cluster) partitionsOfMetadata(ctx context.Context, topics ...string) ([]PartitionState, error) {
+	details, err := cl.ListTopicsWithInternal(ctx, topics...)
+	if err != nil {
+		return nil, err
+	}
+	var all []PartitionState
+	for _, t := range details.Sorted() {
+		if t.Err != nil && !errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
+			return nil, fmt.Errorf("%s: %w", t.Topic, t.Err)
+		}
+		all = append(all, statesOf(t)...)
+	}
+	return all, nil
+}
+
+func statesOf(t kadm.TopicDetail) (all []PartitionState) {
+	for _, p := range t.Partitions.Sorted() {
+		all = append(all, PartitionState{PartitionName: PartitionName{t.Topic, p.Partition}, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, Isr: p.ISR, Err: p.Err})
+	}
+	return all
+}
+
+// MinISR returns min.insync.replicas of the topics of the partitions. A value that nobody has set is
+// limited to the number of replicas, as the brokers do.
+func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (map[string]int, error) {
+	const key, atOnce = "min.insync.replicas", 1000
+	least, replicas := map[string]int{}, map[string]int{}
+	for i := range all {
+		if n, seen := replicas[all[i].Topic]; !seen || len(all[i].Replicas) < n {
+			replicas[all[i].Topic] = len(all[i].Replicas)
+		}
+	}
+	for batch := range slices.Chunk(topicsOf(all), atOnce) {
+		request := kmsg.NewPtrDescribeConfigsRequest()
+		for _, topic := range batch {
+			one := kmsg.NewDescribeConfigsRequestResource()
+			one.ResourceType, one.ResourceName, one.ConfigNames = kmsg.ConfigResourceTypeTopic, topic, []string{key}
+			request.Resources = append(request.Resources, one)
+		}
+		response, err := request.RequestWith(ctx, cl.Raw)
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range response.Resources {
+			for _, c := range r.Configs {
+				if c.Name != key || c.Value == nil {
+					continue
+				}
+				if n, err := strconv.Atoi(*c.Value); err == nil {
+					if c.Source == kmsg.ConfigSourceDefaultConfig {
+						n = min(n, replicas[r.ResourceName])
+					}
+					least[r.ResourceName] = n
+				}
+			}
+		}
+	}
+	return least, nil
+}
+
+// topicsOf returns the topics of the partitions in alphabetical order.
+func topicsOf(all []PartitionState) []string {
+	var names []string
+	for i := range all {
+		names = append(names, all[i].Topic)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// FormatPartitions formats the first few partitions of a list.
+func FormatPartitions(list []PartitionName) string {
+	const shown = 5
+	var names []string
+	for i, p := range list {
+		if i == shown && len(list) > shown+1 {
+			names = append(names, fmt.Sprintf("and %d more", len(list)-shown))
+			break
+		}
+		names = append(names, p.String())
+	}
+	return strings.Join(names, ", ")
+}
+
+func LeaderText(id int32) string {
+	if id < 0 {
+		return "none"
+	}
+	return fmt.Sprint(id)
+}

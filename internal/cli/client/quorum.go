@@ -1,0 +1,151 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/meta"
+)
+
+// QuorumState is the state of the metadata quorum.
+type QuorumState struct {
+	Leader    int32      `json:"leader"`
+	Epoch     int32      `json:"epoch"`
+	LogEnd    int64      `json:"log_end_offset"`
+	Voters    []VoterRow `json:"voters"`
+	Observers []VoterRow `json:"observers"`
+}
+
+type VoterRow struct {
+	ID        int32    `json:"id"`
+	LogEnd    int64    `json:"log_end_offset"`
+	Lag       int64    `json:"lag"`
+	CaughtUp  *int64   `json:"caught_up_ms_ago"` // by the clock of the leader; null if unknown
+	Endpoints []string `json:"endpoints"`
+}
+
+// DescribeQuorum returns the state of the metadata quorum from its leader.
+func (cl *Cluster) DescribeQuorum(ctx context.Context) (*kmsg.DescribeQuorumResponse, *kmsg.DescribeQuorumResponseTopicPartition, error) {
+	request := kmsg.NewPtrDescribeQuorumRequest()
+	topic := kmsg.NewDescribeQuorumRequestTopic()
+	topic.Topic = meta.MetadataTopic
+	topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
+	request.Topics = append(request.Topics, topic)
+	response, err := request.RequestWith(ctx, cl.Raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	message := ""
+	if response.ErrorMessage != nil {
+		message = *response.ErrorMessage
+	}
+	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
+		return nil, nil, fmt.Errorf("%w: %s", err, message)
+	}
+	if len(response.Topics) == 0 || len(response.Topics[0].Partitions) == 0 {
+		return nil, nil, errors.New("the response about the metadata quorum is empty")
+	}
+	p := &response.Topics[0].Partitions[0]
+	if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+		return nil, nil, err
+	}
+	return response, p, nil
+}
+
+// Quorum returns the state of the metadata quorum, or nil if the brokers do not have this API.
+func (cl *Cluster) Quorum(ctx context.Context) (*QuorumState, error) {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	response, p, err := cl.DescribeQuorum(ctx)
+	if cli.IsUnsupported(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	q := &QuorumState{Leader: p.LeaderID, Epoch: p.LeaderEpoch, Voters: []VoterRow{}, Observers: []VoterRow{}}
+	now := int64(-1)
+	for _, v := range p.CurrentVoters {
+		q.LogEnd = max(q.LogEnd, v.LogEndOffset)
+		if v.ReplicaID == p.LeaderID {
+			now = v.LastCaughtUpTimestamp // the time of the leader itself is its current time
+		}
+	}
+	row := func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) VoterRow {
+		r := VoterRow{ID: v.ReplicaID, LogEnd: v.LogEndOffset, Lag: q.LogEnd - max(v.LogEndOffset, 0), Endpoints: []string{}}
+		if now > 0 && v.LastCaughtUpTimestamp > 0 {
+			ago := max(0, now-v.LastCaughtUpTimestamp)
+			r.CaughtUp = &ago
+		}
+		for _, node := range response.Nodes {
+			for _, l := range node.Listeners {
+				if node.NodeID == v.ReplicaID {
+					r.Endpoints = append(r.Endpoints, l.Name+"://"+net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port))))
+				}
+			}
+		}
+		return r
+	}
+	for _, v := range p.CurrentVoters {
+		q.Voters = append(q.Voters, row(v))
+	}
+	for _, v := range p.Observers {
+		q.Observers = append(q.Observers, row(v))
+	}
+	byID := func(a, b VoterRow) int { return int(a.ID - b.ID) }
+	slices.SortFunc(q.Voters, byID)
+	slices.SortFunc(q.Observers, byID)
+	return q, nil
+}
+
+// Controller returns the leader of the metadata quorum. With KRaft the metadata response can
+// contain any broker as controller, so it is used only without such a quorum.
+func (cl *Cluster) Controller(ctx context.Context, m kadm.Metadata) (int32, error) {
+	q, err := cl.Quorum(ctx)
+	switch {
+	case err != nil:
+		return -1, err
+	case q == nil:
+		return m.Controller, nil
+	}
+	return q.Leader, nil
+}
+
+// behind returns the voters that have not been caught up for 10 seconds.
+func (q *QuorumState) behind() []int32 {
+	const patience = 10 * time.Second
+	ids := []int32{}
+	for _, v := range q.Voters {
+		if v.ID != q.Leader && (v.LogEnd < 0 || v.CaughtUp != nil && *v.CaughtUp > patience.Milliseconds()) {
+			ids = append(ids, v.ID)
+		}
+	}
+	return ids
+}
+
+// Sentence describes the quorum on one line.
+func (q *QuorumState) Sentence() string {
+	var voters []int32
+	var lag int64
+	for _, v := range q.Voters {
+		voters, lag = append(voters, v.ID), max(lag, v.Lag)
+	}
+	s := fmt.Sprintf("%d, epoch %d; voters %s", q.Leader, q.Epoch, cli.JoinNumbers(voters))
+	if len(q.Voters) > 1 {
+		s += ", largest lag " + cli.Counted(int(lag), "record")
+	}
+	if n := len(q.Observers); n > 0 {
+		s += ", and " + cli.Counted(n, "observer")
+	}
+	return s
+}

@@ -1,0 +1,222 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/config"
+)
+
+// Resource is an entity with settings, such as a topic or a broker.
+type Resource struct {
+	Kind kmsg.ConfigResourceType
+	Name string
+}
+
+// ResourceHelp describes the notation of a resource.
+const ResourceHelp = `RESOURCE is topic/NAME, broker/ID, brokers (the defaults for all brokers), group/NAME, client-metrics/NAME or broker-logger/ID.`
+
+var resourceKinds = []struct {
+	word string
+	kind kmsg.ConfigResourceType
+}{
+	{"topic", kmsg.ConfigResourceTypeTopic},
+	{"broker", kmsg.ConfigResourceTypeBroker},
+	{"group", kmsg.ConfigResourceTypeGroupConfig},
+	{"client-metrics", kmsg.ConfigResourceTypeClientMetrics},
+	{"broker-logger", kmsg.ConfigResourceTypeBrokerLogger},
+}
+
+func ParseResource(text string) (Resource, error) {
+	if text == "brokers" {
+		return Resource{kmsg.ConfigResourceTypeBroker, ""}, nil
+	}
+	word, name, ok := strings.Cut(text, "/")
+	if ok && name != "" {
+		for _, k := range resourceKinds {
+			if k.word != word {
+				continue
+			}
+			if _, err := strconv.ParseInt(name, 10, 32); err != nil && strings.HasPrefix(word, "broker") {
+				return Resource{}, fmt.Errorf("%s: use the id of the broker, as in %s/1", text, word)
+			}
+			return Resource{k.kind, name}, nil
+		}
+	}
+	err := fmt.Errorf("%q is not a resource: expected topic/NAME, broker/ID, brokers, group/NAME, client-metrics/NAME or broker-logger/ID", text)
+	if !ok && text != "" {
+		return Resource{}, cli.NewFailure(cli.ExitUsage, "usage", err.Error(), fmt.Sprintf("did you mean topic/%s?", text))
+	}
+	return Resource{}, err
+}
+
+func (r Resource) String() string {
+	if r.Kind == kmsg.ConfigResourceTypeBroker && r.Name == "" {
+		return "brokers"
+	}
+	for _, k := range resourceKinds {
+		if k.kind == r.Kind {
+			return k.word + "/" + r.Name
+		}
+	}
+	return r.Name
+}
+
+// OwnSource returns the source of the values that are set on the resource itself.
+func (r Resource) OwnSource() string {
+	switch r.Kind {
+	case kmsg.ConfigResourceTypeTopic:
+		return kmsg.ConfigSourceDynamicTopicConfig.String()
+	case kmsg.ConfigResourceTypeBrokerLogger:
+		return kmsg.ConfigSourceDynamicBrokerLoggerConfig.String()
+	case kmsg.ConfigResourceTypeGroupConfig:
+		return kmsg.ConfigSourceGroupConfig.String()
+	case kmsg.ConfigResourceTypeClientMetrics:
+		return kmsg.ConfigSourceClientMetricsConfig.String()
+	}
+	if r.Name == "" {
+		return kmsg.ConfigSourceDynamicDefaultBrokerConfig.String()
+	}
+	return kmsg.ConfigSourceDynamicBrokerConfig.String()
+}
+
+// Setting is one setting of a resource, as the broker returns it.
+type Setting struct {
+	Name      string  `json:"name"`
+	Value     *string `json:"value"` // null if there is no value or it is secret
+	Source    string  `json:"source"`
+	Default   *string `json:"default"`
+	Type      string  `json:"type"`
+	ReadOnly  bool    `json:"read_only"`
+	Sensitive bool    `json:"sensitive"`
+}
+
+// Own reports whether the value is not the default of Kafka.
+func (s Setting) Own() bool { return s.Source != "DEFAULT_CONFIG" }
+
+func (s Setting) Shown() string { return ShownValue(s.Value, s.Sensitive) }
+
+func ShownValue(value *string, sensitive bool) string {
+	switch {
+	case sensitive:
+		return "(hidden)"
+	case value == nil:
+		return "(none)"
+	}
+	return *value
+}
+
+// From returns a short name of the source.
+func (s Setting) From() string {
+	return strings.ToLower(strings.TrimSuffix(s.Source, "_CONFIG"))
+}
+
+// Settings returns the settings of a resource, sorted by name.
+func (cl *Cluster) Settings(ctx context.Context, r Resource) ([]Setting, error) {
+	request := kmsg.NewPtrDescribeConfigsRequest()
+	request.IncludeSynonyms = true
+	one := kmsg.NewDescribeConfigsRequestResource()
+	one.ResourceType, one.ResourceName = r.Kind, r.Name
+	request.Resources = append(request.Resources, one)
+	if err := cl.CheckBrokerExists(ctx, r); err != nil {
+		return nil, err
+	}
+	response, err := request.RequestWith(ctx, cl.Raw)
+	if err != nil {
+		return nil, err
+	}
+	if len(response.Resources) != 1 {
+		return nil, fmt.Errorf("%s: the response of the broker does not contain it", r)
+	}
+	answer := response.Resources[0]
+	if err := kerr.ErrorForCode(answer.ErrorCode); err != nil {
+		return nil, cl.ResourceError(ctx, r, err, answer.ErrorMessage)
+	}
+	settings := []Setting{}
+	for _, c := range answer.Configs {
+		s := Setting{c.Name, c.Value, c.Source.String(), nil, strings.ToLower(c.ConfigType.String()), c.ReadOnly, c.IsSensitive}
+		if c.Source == kmsg.ConfigSourceDefaultConfig {
+			s.Default = c.Value
+		}
+		for _, synonym := range c.ConfigSynonyms {
+			if synonym.Source == kmsg.ConfigSourceDefaultConfig && synonym.Value != nil && s.Default == nil {
+				s.Default = InUnitOf(c.Name, synonym.Name, *synonym.Value)
+			}
+		}
+		if s.Default == nil && r.Kind == kmsg.ConfigResourceTypeTopic {
+			s.Default = topicDefault(c.Name)
+		}
+		settings = append(settings, s)
+	}
+	slices.SortFunc(settings, func(a, b Setting) int { return strings.Compare(a.Name, b.Name) })
+	return settings, nil
+}
+
+// topicDefault returns Kafka's default of a topic setting. Brokers do not return it if the default
+// comes from a broker setting with another unit.
+func topicDefault(name string) *string {
+	for _, s := range config.Topic {
+		if s.Name == name && !s.Null {
+			return &s.Default
+		}
+	}
+	return nil
+}
+
+// InUnitOf converts the default of a broker setting to the unit of the topic setting, for example
+// from log.retention.hours to retention.ms.
+func InUnitOf(name, synonym, value string) *string {
+	if !strings.HasSuffix(name, ".ms") {
+		return &value
+	}
+	for unit, factor := range map[string]int64{".minutes": 60_000, ".hours": 3_600_000} {
+		if n, err := strconv.ParseInt(value, 10, 64); err == nil && strings.HasSuffix(synonym, unit) {
+			value = strconv.FormatInt(n*factor, 10)
+			break
+		}
+	}
+	return &value
+}
+
+// CheckBrokerExists returns an error if the broker of the resource is not in the cluster, because the
+// client would wait for it.
+func (cl *Cluster) CheckBrokerExists(ctx context.Context, r Resource) error {
+	if r.Kind != kmsg.ConfigResourceTypeBroker && r.Kind != kmsg.ConfigResourceTypeBrokerLogger || r.Name == "" {
+		return nil
+	}
+	brokers, err := cl.ListBrokers(ctx)
+	if err != nil {
+		return err
+	}
+	var ids []string
+	for _, id := range brokers.NodeIDs() {
+		ids = append(ids, fmt.Sprint(id))
+	}
+	if slices.Contains(ids, r.Name) {
+		return nil
+	}
+	if _, all, err := cl.allBrokers(ctx); err == nil && slices.ContainsFunc(all, func(b BrokerState) bool { return fmt.Sprint(b.Id) == r.Name }) {
+		return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("broker %s does not run, and only this broker can return its settings (running: %s)", r.Name, strings.Join(ids, ", ")), "millrace cluster health shows the problems")
+	}
+	return cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("broker %s does not exist (the cluster has %s)", r.Name, strings.Join(ids, ", ")), "millrace cluster info shows all brokers")
+}
+
+// ResourceError returns the error of the broker about a resource, with its name.
+func (cl *Cluster) ResourceError(ctx context.Context, r Resource, err error, message *string) error {
+	if err == kerr.UnknownTopicOrPartition && r.Kind == kmsg.ConfigResourceTypeTopic {
+		return cl.NoSuchTopic(ctx, r.Name)
+	}
+	text := ""
+	if message != nil {
+		text = *message
+	}
+	f := cli.Explain(err)
+	return cli.NewFailure(f.Exit, f.Code, r.String()+": "+KafkaError(err, text), f.Hint)
+}

@@ -1,0 +1,95 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+)
+
+// voterProblem is a weakness of the set of voters of the metadata quorum.
+type voterProblem struct {
+	Text, Fix string
+	// unavoidable: the cluster has too few nodes for a better quorum
+	unavoidable bool
+}
+
+// ConfiguredVoters returns the node ids in controller.quorum.voters, by broker. Brokers that do not
+// set it, or do not answer, are left out.
+func (cl *Cluster) ConfiguredVoters(ctx context.Context, brokers []int32) map[int32][]int32 {
+	const key = "controller.quorum.voters"
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	request := kmsg.NewPtrDescribeConfigsRequest()
+	for _, id := range brokers {
+		one := kmsg.NewDescribeConfigsRequestResource()
+		one.ResourceType, one.ResourceName, one.ConfigNames = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), []string{key}
+		request.Resources = append(request.Resources, one)
+	}
+	all := map[int32][]int32{}
+	if len(brokers) == 0 {
+		return all
+	}
+	for _, shard := range cl.Raw.RequestSharded(ctx, request) {
+		response, ok := shard.Resp.(*kmsg.DescribeConfigsResponse)
+		if shard.Err != nil || !ok {
+			continue
+		}
+		for _, r := range response.Resources {
+			for _, c := range r.Configs {
+				if c.Name == key && c.Value != nil && strings.Contains(*c.Value, "@") {
+					all[shard.Meta.NodeID] = idsOfVoters(*c.Value)
+				}
+			}
+		}
+	}
+	return all
+}
+
+// idsOfVoters returns the sorted ids in a list of id@host:port.
+func idsOfVoters(list string) (ids []int32) {
+	for item := range strings.SplitSeq(list, ",") {
+		text, _, _ := strings.Cut(item, "@")
+		if id, err := strconv.ParseInt(strings.TrimSpace(text), 10, 32); err == nil {
+			ids = append(ids, int32(id))
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// VoterProblems compares the voters with the settings of the brokers and with the size of the cluster.
+func (q *QuorumState) VoterProblems(brokers []int32, configured map[int32][]int32) (problems []voterProblem) {
+	var voters, differ []int32
+	for _, v := range q.Voters {
+		voters = append(voters, v.ID)
+	}
+	for _, id := range brokers {
+		if named, ok := configured[id]; ok && !slices.Equal(named, voters) {
+			differ = append(differ, id)
+		}
+	}
+	const add = "give the vote to running nodes with kafka-metadata-quorum.sh add-controller"
+	if differ != nil {
+		problems = append(problems, voterProblem{
+			Text: fmt.Sprintf("the metadata quorum has %s (%s), but controller.quorum.voters of broker %d names %s",
+				cli.Counted(len(voters), "voter"), cli.JoinNumbers(voters), differ[0], cli.JoinNumbers(configured[differ[0]])),
+			Fix: "start the missing nodes, " + add + ", or correct the setting",
+		})
+	}
+	nodes := slices.Concat(brokers, voters)
+	slices.Sort(nodes)
+	if count := len(slices.Compact(nodes)); len(voters) < 3 && count > 1 {
+		p := voterProblem{Text: fmt.Sprintf("the metadata quorum survives no failure of a voter: it has %d (%s), and needs 3", len(voters), cli.JoinNumbers(voters)), Fix: add}
+		if p.unavoidable = count < 3; p.unavoidable {
+			p.Fix = "add a third node, and " + add
+		}
+		problems = append(problems, p)
+	}
+	return problems
+}

@@ -1,0 +1,61 @@
+package clustercmd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+func newHealth() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "health",
+		Short: "Check the controller, brokers, disks and replicas of a cluster",
+		Long: `The exit code is 3 if a check fails. The message lists each problem with the brokers or partitions. The checks fail in these
+cases:
+
+  controller      no controller answers, or a voter of the metadata quorum is behind
+  voters          they differ from controller.quorum.voters, or fewer than three of three or more nodes vote
+  broker          it cannot be reached, or it is fenced: the controller receives no heartbeats from it
+  log directory   it has failed, is full, or has a damaged partition
+  partition       it is offline: it has no leader
+                  it is under min ISR: it has too few in-sync replicas for acks=all
+                  it is under-replicated: a replica is not in sync`,
+		Example: `  millrace cluster health
+  millrace cluster health -b kafka-1:9092,kafka-2:9092 || send-alert
+  millrace cluster health -o json | jq .under_replicated`,
+		Args: cli.Needs(),
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	output := cli.AddOutput(c, "text", "json")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		state, err := cl.State(c.Context())
+		if err != nil {
+			return err
+		}
+		h := state.Health()
+		if *output == "json" {
+			err = cli.PrintJSON(os.Stdout, struct {
+				Schema string `json:"schema"`
+				client.Health
+			}{"millrace.cluster.health/v1", h})
+		} else if h.Healthy {
+			_, err = fmt.Printf("healthy: %s; %s, %s\n", h.Sentence(), cli.Counted(len(state.Brokers), "broker"), cli.Counted(len(state.Partitions), "partition"))
+			for _, note := range h.Notes {
+				cli.Tell("note: %s", note)
+			}
+		}
+		return errors.Join(err, h.Failure())
+	}
+	return c
+}

@@ -1,0 +1,234 @@
+package clustercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// chosenPartitions returns the partitions of arguments such as TOPIC:0,2-5, or all partitions
+// without arguments. It returns an error if a topic or partition does not exist.
+func chosenPartitions(ctx context.Context, cl *client.Cluster, topics client.Selection) ([]client.PartitionState, error) {
+	all, err := cl.Partitions(ctx, topics.Names()...)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range topics.Names() {
+		count := 0
+		for i := range all {
+			if all[i].Topic == name {
+				count++
+			}
+		}
+		if count == 0 {
+			return nil, cl.NoSuchTopic(ctx, name)
+		}
+		for _, p := range topics[name] {
+			if int(p) >= count {
+				return nil, client.NoSuchPartition(name, p, count)
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(p client.PartitionState) bool { return !topics.Has(p.Topic, p.Partition) }), nil
+}
+
+type reassignmentRow struct {
+	client.PartitionName
+	Replicas []int32 `json:"replicas"`
+	Adding   []int32 `json:"adding"`
+	Removing []int32 `json:"removing"`
+	InSync   []int32 `json:"isr"`
+}
+
+// listMoves returns the reassignments in progress.
+func listMoves(ctx context.Context, cl *client.Cluster, topics client.Selection) ([]reassignmentRow, error) {
+	// A request without topics returns all reassignments.
+	request := kmsg.NewPtrListPartitionReassignmentsRequest()
+	request.TimeoutMillis = int32(cl.Timeout.Milliseconds())
+	response, err := request.RequestWith(ctx, cl.Raw)
+	if err != nil {
+		return nil, err
+	}
+	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
+		return nil, err
+	}
+	list := []reassignmentRow{}
+	var names []string
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if topics.Has(t.Topic, p.Partition) {
+				list = append(list, reassignmentRow{client.PartitionName{Topic: t.Topic, Partition: p.Partition}, client.EmptyIfNil(p.Replicas), client.EmptyIfNil(p.AddingReplicas), client.EmptyIfNil(p.RemovingReplicas), []int32{}})
+				names = append(names, t.Topic)
+			}
+		}
+	}
+	if len(list) == 0 {
+		return list, nil
+	}
+	states, err := cl.Partitions(ctx, slices.Compact(slices.Sorted(slices.Values(names)))...)
+	if err != nil {
+		return nil, err
+	}
+	for i := range list {
+		at, ok := slices.BinarySearchFunc(states, list[i].PartitionName, func(s client.PartitionState, n client.PartitionName) int { return s.Compare(n) })
+		if ok {
+			list[i].InSync = client.EmptyIfNil(states[at].Isr)
+		}
+	}
+	slices.SortFunc(list, func(a, b reassignmentRow) int { return a.Compare(b.PartitionName) })
+	return list, nil
+}
+
+func (f *moveFlags) showMoves(ctx context.Context, cl *client.Cluster, topics client.Selection) error {
+	list, err := listMoves(ctx, cl, topics)
+	if err != nil {
+		return err
+	}
+	if f.output == "json" {
+		return cli.PrintJSON(os.Stdout, struct {
+			Schema     string            `json:"schema"`
+			Partitions []reassignmentRow `json:"partitions"`
+		}{"millrace.cluster.move.list/v1", list})
+	}
+	if len(list) == 0 {
+		cli.Tell("no partition is being moved")
+		return nil
+	}
+	rows := [][]string{{"TOPIC", "PARTITION", "REPLICAS", "ADDING", "REMOVING", "ISR"}}
+	for _, p := range list {
+		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), cli.JoinNumbers(p.Replicas), cli.NumbersOrDash(p.Adding), cli.NumbersOrDash(p.Removing), cli.NumbersOrDash(p.InSync)})
+	}
+	return cli.PrintTable(os.Stdout, rows)
+}
+
+func (f *moveFlags) cancelMoves(ctx context.Context, cl *client.Cluster, topics client.Selection) error {
+	list, err := listMoves(ctx, cl, topics)
+	if err != nil {
+		return err
+	}
+	d := moveDocument{Schema: "millrace.cluster.move.cancel/v1", Partitions: []moveRow{}}
+	request := kadm.AlterPartitionAssignmentsReq{}
+	for _, m := range list {
+		back := slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool { return slices.Contains(m.Adding, id) })
+		d.Partitions = append(d.Partitions, moveRow{PartitionName: m.PartitionName, From: m.Replicas, To: back})
+		request.CancelAssign(m.Topic, m.Partition)
+	}
+	if len(list) > 0 && !f.dryRun {
+		answers, err := cl.AlterPartitionAssignments(ctx, request)
+		if err != nil {
+			return err
+		}
+		d.Applied = true
+		for i := range d.Partitions {
+			row := &d.Partitions[i]
+			answer := answers[row.Topic][row.Partition]
+			// The reassignment may have ended meanwhile.
+			if row.Done = answer.Err == nil; !row.Done && !errors.Is(answer.Err, kerr.NoReassignmentInProgress) {
+				row.Error = client.KafkaError(answer.Err, answer.ErrMessage)
+			}
+		}
+	}
+	if len(list) == 0 && f.output != "json" {
+		cli.Tell("no partition is being moved")
+	}
+	return d.finish(f.output, f.dryRun)
+}
+
+type (
+	leaderRow struct {
+		client.PartitionName
+		From  int32  `json:"from"`
+		To    int32  `json:"to"`
+		Error string `json:"error,omitempty"`
+	}
+	leaderDocument struct {
+		Schema  string `json:"schema"`
+		Applied bool   `json:"applied"`
+		// Partitions: partitions whose leader is not the preferred replica
+		Partitions []leaderRow `json:"partitions"`
+	}
+)
+
+// electPreferred elects the preferred replica of each partition that has another leader.
+func (f *moveFlags) electPreferred(ctx context.Context, cl *client.Cluster, topics client.Selection) error {
+	all, err := chosenPartitions(ctx, cl, topics)
+	if err != nil {
+		return err
+	}
+	d := leaderDocument{Schema: "millrace.cluster.move.leaders/v1", Applied: !f.dryRun, Partitions: []leaderRow{}}
+	set := kadm.TopicsSet{}
+	for i := range all {
+		if p := &all[i]; len(p.Replicas) > 0 && p.Leader != p.Replicas[0] {
+			d.Partitions = append(d.Partitions, leaderRow{PartitionName: p.PartitionName, From: p.Leader, To: p.Replicas[0]})
+			set.Add(p.Topic, p.Partition)
+		}
+	}
+	if len(d.Partitions) > 0 && !f.dryRun {
+		results, err := cl.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
+		if err != nil {
+			return err
+		}
+		for i := range d.Partitions {
+			row := &d.Partitions[i]
+			if r := results[row.Topic][row.Partition]; r.Err != nil && !errors.Is(r.Err, kerr.ElectionNotNeeded) {
+				row.Error = electionRefusal(r)
+			}
+		}
+	}
+	return d.finish(f.output)
+}
+
+// electionRefusal returns the reason why a preferred replica was not elected.
+func electionRefusal(r kadm.ElectLeadersResult) string {
+	if errors.Is(r.Err, kerr.PreferredLeaderNotAvailable) {
+		return "PREFERRED_LEADER_NOT_AVAILABLE: the broker of the preferred replica is down, its disk is full, or the replica is not in sync"
+	}
+	return client.KafkaError(r.Err, r.ErrMessage)
+}
+
+func (d *leaderDocument) finish(output string) error {
+	if output == "json" {
+		if err := cli.PrintJSON(os.Stdout, d); err != nil {
+			return err
+		}
+	} else if len(d.Partitions) == 0 {
+		cli.Tell("all partitions have their preferred leader")
+	}
+	would := ""
+	if !d.Applied {
+		would = "would elect: "
+	}
+	var failed []string
+	for _, row := range d.Partitions {
+		if row.Error != "" {
+			failed = append(failed, row.String()+": "+row.Error)
+		} else if output != "json" {
+			if _, err := fmt.Printf("%sleader of %s: %s -> %d\n", would, row.PartitionName, client.LeaderText(row.From), row.To); err != nil {
+				return err
+			}
+		}
+	}
+	return cli.AllFailures(failed)
+}
+
+// everyBroker completes the ids of brokers.
+func everyBroker(ctx context.Context, cl *client.Cluster, _ []string, _ string) []string {
+	brokers, err := cl.ListBrokers(ctx)
+	if err != nil {
+		return nil
+	}
+	var ids []string
+	for _, id := range brokers.NodeIDs() {
+		ids = append(ids, fmt.Sprint(id))
+	}
+	return ids
+}

@@ -1,0 +1,117 @@
+package clustercmd
+
+import (
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+type partitionDetail struct {
+	client.PartitionName
+	Leader       int32    `json:"leader"`
+	LeaderEpoch  int32    `json:"leader_epoch"`
+	Replicas     []int32  `json:"replicas"`
+	ISR          []int32  `json:"isr"`
+	ELR          []int32  `json:"elr"` // null if the brokers do not return it
+	LastKnownELR []int32  `json:"last_known_elr"`
+	State        []string `json:"state"` // offline, under-min-isr, under-replicated
+}
+
+func newPartitions() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "partitions [--offline] [--under-min-isr] [--under-replicated] [--leader ID] [-t TOPIC]...",
+		Short: "List partitions with leader, replicas, ISR and ELR",
+		Long: `ISR are the in-sync replicas. ELR are the eligible leader replicas: they are not in sync any more, but they have every
+acknowledged record, so they can become leader. With several of the flags --offline, --under-min-isr and --under-replicated, a
+partition is listed if one of them applies.`,
+		Example: `  millrace cluster partitions --under-replicated
+  millrace cluster partitions --leader 2 -t orders
+  millrace cluster partitions --offline -o json | jq '.partitions[].topic'`,
+		Args: cli.Needs(),
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	output := cli.AddOutput(c, "table", "json")
+	wanted := map[string]*bool{
+		"offline":          c.Flags().Bool("offline", false, "only partitions without a leader"),
+		"under-min-isr":    c.Flags().Bool("under-min-isr", false, "only partitions with too few in-sync replicas for acks=all"),
+		"under-replicated": c.Flags().Bool("under-replicated", false, "only partitions with a replica that is not in sync"),
+	}
+	leader := c.Flags().Int32("leader", -1, "only partitions that this broker leads")
+	filter := client.AddTopicFilter(c)
+	cli.CompleteFlag(c, "leader", client.Complete(everyBroker))
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		topics, err := filter.Parse(c)
+		if err != nil {
+			return err
+		}
+		byLeader := c.Flags().Changed("leader")
+		if byLeader && *leader < 0 {
+			return cli.Usage(c, fmt.Errorf("--leader %d: expected the id of a broker", *leader))
+		}
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		all, err := chosenPartitions(c.Context(), cl, topics)
+		if err != nil {
+			return err
+		}
+		least, err := cl.MinISR(c.Context(), all)
+		if err != nil {
+			return err
+		}
+		list := []partitionDetail{}
+		for i := range all {
+			d := detailOf(all[i], least)
+			some, applies := false, false
+			for _, state := range d.State {
+				applies = applies || *wanted[state]
+			}
+			for _, on := range wanted {
+				some = some || *on
+			}
+			if (applies || !some) && (!byLeader || d.Leader == *leader) {
+				list = append(list, d)
+			}
+		}
+		return printPartitions(list, *output)
+	}
+	return c
+}
+
+func detailOf(p client.PartitionState, least map[string]int) partitionDetail {
+	d := partitionDetail{PartitionName: p.PartitionName, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: client.EmptyIfNil(p.Replicas), ISR: client.EmptyIfNil(p.Isr), ELR: p.Elr, LastKnownELR: p.LastKnownELR, State: []string{}}
+	for _, state := range []struct {
+		name string
+		is   bool
+	}{{"offline", p.Offline()}, {"under-min-isr", p.UnderMinISR(least[p.Topic])}, {"under-replicated", p.UnderReplicated()}} {
+		if state.is {
+			d.State = append(d.State, state.name)
+		}
+	}
+	return d
+}
+
+func printPartitions(list []partitionDetail, output string) error {
+	if output == "json" {
+		return cli.PrintJSON(os.Stdout, struct {
+			Schema     string            `json:"schema"`
+			Partitions []partitionDetail `json:"partitions"`
+		}{"millrace.cluster.partitions/v1", list})
+	}
+	rows := [][]string{{"TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "ELR", "STATE"}}
+	for _, p := range list {
+		state := ""
+		if len(p.State) > 0 {
+			state = p.State[0] // the states are in the order of severity
+		}
+		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), client.LeaderText(p.Leader), cli.JoinNumbers(p.Replicas), cli.NumbersOrDash(p.ISR), cli.NumbersOrDash(p.ELR), state})
+	}
+	return cli.PrintTable(os.Stdout, rows)
+}

@@ -1,0 +1,243 @@
+// Package doctorcmd has the command doctor, which checks a host and a cluster and names remedies.
+package doctorcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/launch"
+)
+
+// check is the result of one check.
+type check struct {
+	Name   string `json:"name"`
+	Status status `json:"status"`
+	Found  string `json:"found"`
+	Fix    string `json:"fix,omitempty"` // the remedy, if the status is not ok
+}
+
+type status string
+
+const (
+	healthy  status = "ok"
+	doubtful status = "warn" // works, but not well or not for long
+	broken   status = "fail"
+	unknown  status = "skip" // the check was not possible
+)
+
+type diagnosis struct {
+	Schema  string  `json:"schema"`
+	Healthy bool    `json:"healthy"`
+	Checks  []check `json:"checks"`
+}
+
+type doctorFlags struct {
+	dataDir, only string
+	roundTrip     bool
+}
+
+// New returns the command doctor.
+func New() *cobra.Command {
+	var f doctorFlags
+	c := &cobra.Command{
+		Use:   "doctor [--only host|cluster] [--data-dir DIR] [--round-trip]",
+		Short: "Find problems of this machine and of the cluster, with remedies",
+		Long: `Check this machine as a host for a broker, and the cluster of -b. Each check prints one line: its status, the result, and a
+remedy if one is needed. The status is ok, warn, fail, or skip if the check was not possible. The exit code is 3 if a check
+failed.
+
+The command changes nothing, except with --round-trip. Then it creates a temporary topic, writes and reads records there,
+measures the difference between the clocks, and deletes the topic.`,
+		Example: `  millrace doctor
+  millrace doctor --only host --data-dir /var/lib/millrace
+  millrace doctor --only cluster -b kafka-1:9092 -o json | jq '.checks[] | select(.status != "ok")'`,
+		Args:              cli.Needs(),
+		ValidArgsFunction: cli.CompleteNothing,
+	}
+	flags := client.AddFlags(c, 5*time.Second)
+	output := cli.AddOutput(c, "text", "json")
+	c.Flags().StringVar(&f.dataDir, "data-dir", "", "data directory to check (default: that of the running broker, else ./millrace-data)")
+	c.Flags().StringVar(&f.only, "only", "", "check only host or cluster")
+	c.Flags().BoolVar(&f.roundTrip, "round-trip", false, "write and read a record in a temporary topic")
+	cli.CompleteFlag(c, "only", cli.CompleteOneOf("host", "cluster"))
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if f.only != "" && f.only != "host" && f.only != "cluster" {
+			return cli.Usage(c, fmt.Errorf("--only %s: expected host or cluster", f.only))
+		}
+		d := &doctor{document: diagnosis{Schema: "millrace.doctor/v1", Healthy: true, Checks: []check{}}, quiet: *output == "json"}
+		f.examine(c.Context(), flags, d)
+		if err := c.Context().Err(); err != nil {
+			return err
+		}
+		if d.err != nil {
+			return d.err
+		}
+		return d.conclude()
+	}
+	return c
+}
+
+// doctor collects the checks and prints each one when it is done.
+type doctor struct {
+	document diagnosis
+	quiet    bool
+	err      error // first error of the output
+}
+
+func (d *doctor) add(c check) {
+	d.document.Checks = append(d.document.Checks, c)
+	if c.Status == broken {
+		d.document.Healthy = false
+	}
+	if d.quiet || d.err != nil {
+		return
+	}
+	colour, plain := "", ""
+	if cli.UseColours(os.Stdout) {
+		colour, plain = map[status]string{healthy: "\x1b[32m", doubtful: "\x1b[33m", broken: "\x1b[31m", unknown: "\x1b[2m"}[c.Status], "\x1b[0m"
+	}
+	_, d.err = fmt.Println(colour + c.line(cli.TerminalWidth(os.Stdout), plain))
+}
+
+// line formats a check. On a narrow terminal the remedy is on lines of its own. after is written
+// behind the status.
+func (c check) line(width int, after string) string {
+	const found = 29 // column of the result
+	text, fix := fmt.Sprintf("%-22s %s", c.Name, cli.Printable(c.Found)), ""
+	if c.Fix != "" {
+		fix = " -> " + cli.Printable(c.Fix)
+	}
+	if n := utf8.RuneCountInString(text + fix); width > 2*found && 6+n > width {
+		text = strings.TrimLeft(cli.Wrap(strings.Repeat(" ", 6)+text, found, width), " ")
+		if fix != "" {
+			fix = "\n" + cli.Wrap(strings.Repeat(" ", found-1)+fix, found+3, width)
+		}
+	}
+	return fmt.Sprintf("%-4s%s  %s%s", c.Status, after, text, fix)
+}
+
+func (d *doctor) conclude() error {
+	count := map[status]int{}
+	var failed []string
+	for _, c := range d.document.Checks {
+		count[c.Status]++
+		if c.Status == broken {
+			failed = append(failed, c.Name)
+		}
+	}
+	if d.quiet {
+		if err := cli.PrintJSON(os.Stdout, d.document); err != nil {
+			return err
+		}
+	} else if _, err := fmt.Printf("\n%d ok, %s, %d failed, %d skipped\n", count[healthy], cli.Counted(count[doubtful], "warning"), count[broken], count[unknown]); err != nil {
+		return err
+	}
+	if len(failed) > 0 {
+		return cli.NewFailure(cli.ExitUnhealthy, "unhealthy", fmt.Sprintf("%s failed: %s", cli.Counted(len(failed), "check"), strings.Join(failed, ", ")), "")
+	}
+	return nil
+}
+
+// examine checks the host and the cluster. A broker that runs on this host provides its data
+// directories and its limits.
+func (f *doctorFlags) examine(ctx context.Context, flags *client.Flags, d *doctor) {
+	var cl *client.Cluster
+	var unreachable error
+	dirs := []string{f.dataDir}
+	if f.only != "host" {
+		if cl, unreachable = flags.Dial(ctx); cl != nil {
+			defer cl.Close()
+		}
+	}
+	pid := brokerHere(flags.Brokers)
+	if f.dataDir == "" {
+		dirs = nil
+		if pid != 0 && cl != nil {
+			dirs = dataDirsHere(ctx, cl, pid)
+		}
+		if len(dirs) == 0 {
+			dirs = []string{"millrace-data"}
+		}
+	}
+	if f.only != "cluster" {
+		for _, c := range examineHost(pid, dirs) {
+			d.add(c)
+		}
+	}
+	if f.only == "host" {
+		return
+	}
+	if unreachable != nil {
+		e := cli.Explain(unreachable)
+		d.add(check{"broker", broken, e.Message, cmp.Or(e.Hint, "check that the broker runs and that -b has its address")})
+		return
+	}
+	examineCluster(ctx, cl, flags, d, f.roundTrip)
+}
+
+// brokerHere returns the process on this machine that listens on one of the addresses, or 0 if it
+// is not visible.
+func brokerHere(brokers []string) int {
+	for _, address := range brokers {
+		host, text, err := net.SplitHostPort(address)
+		if err != nil {
+			host, text = address, "9092"
+		}
+		port, err := strconv.Atoi(text)
+		if ip := net.ParseIP(host); err != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+			continue
+		}
+		if pid, _, ok := launch.PortHolder(port); ok {
+			return pid
+		}
+	}
+	return 0
+}
+
+// dataDirsHere returns the data directories of the broker with this process id.
+func dataDirsHere(ctx context.Context, cl *client.Cluster, pid int) (dirs []string) {
+	cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	brokers, err := cl.ListBrokers(ctx)
+	if err != nil || len(brokers) != 1 {
+		return nil // it is unknown which broker has this process id
+	}
+	settings, err := cl.Settings(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(brokers.NodeIDs()[0])})
+	if err != nil {
+		return nil
+	}
+	for _, name := range []string{"log.dirs", "log.dir"} {
+		for _, s := range settings {
+			if s.Name != name || s.Value == nil {
+				continue
+			}
+			for _, dir := range strings.Split(*s.Value, ",") {
+				if dir = strings.TrimSpace(dir); dir != "" && !filepath.IsAbs(dir) {
+					dir = filepath.Join(cwd, dir)
+				}
+				if _, err := os.Stat(dir); err == nil {
+					dirs = append(dirs, dir)
+				}
+			}
+			return dirs
+		}
+	}
+	return nil
+}

@@ -1,0 +1,47 @@
+package doctorcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/txninfo"
+)
+
+// transactionCheck finds transactions that hold back readers of committed records: hanging ones,
+// and those that are open for longer than their time-out allows.
+func transactionCheck(ctx context.Context, cl *client.Cluster) check {
+	const name = "transactions"
+	all, missing, err := txninfo.List(ctx, cl, func(state string) bool {
+		return slices.Contains([]string{"Ongoing", "PrepareCommit", "PrepareAbort", txninfo.StateHanging}, state)
+	})
+	switch {
+	case cli.IsUnsupported(err):
+		return check{name, unknown, "the brokers have no transactions", ""}
+	case err != nil:
+		return check{name, unknown, cli.Explain(err).Message, ""}
+	}
+	var lost, late []string
+	for _, t := range all {
+		switch {
+		case t.State == txninfo.StateHanging:
+			lost = append(lost, fmt.Sprintf("producer %s for %s in %s", t.Producer(), t.Age(), t.Where()))
+		// The coordinator looks for transactions to abort every 10 s. The rest is for the markers.
+		case t.AgeMs != nil && *t.AgeMs > int64(*t.TimeoutMs)+60_000:
+			late = append(late, fmt.Sprintf("%s (%s for %s)", cli.Printable(t.ID), t.State, t.Age()))
+		}
+	}
+	switch {
+	case len(lost) > 0:
+		return check{name, broken, fmt.Sprintf("%s, so consumers of committed records wait: %s", cli.Counted(len(lost), "hanging transaction"), firstOf(lost)),
+			"abort them: millrace txn abort --hanging"}
+	case len(late) > 0:
+		return check{name, broken, fmt.Sprintf("%s longer than the time-out: %s", cli.Counted(len(late), "transaction")+" open", firstOf(late)),
+			"their markers wait for partitions without a leader; millrace cluster partitions --offline lists them"}
+	case missing != nil:
+		return check{name, unknown, cli.Explain(missing).Message, ""}
+	}
+	return check{name, healthy, fmt.Sprintf("%d open, none too long", len(all)), ""}
+}

@@ -1,0 +1,30 @@
+package launch
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+)
+
+// Ports is the content of the ports file.
+type Ports struct {
+	Kafka string `json:"kafka"`
+	Admin string `json:"admin,omitempty"` // "" if it is off
+	PID   int    `json:"pid"`
+}
+
+// Write creates the file atomically, so that a reader sees the whole content.
+func (p Ports) Write(file string) error {
+	text, err := json.Marshal(p)
+	if err != nil {
+		return err
+	}
+	partial := fmt.Sprintf("%s.%d.tmp", file, os.Getpid())
+	if err := os.WriteFile(partial, append(text, '\n'), 0o644); err != nil {
+		return fmt.Errorf("ports file: %w", err)
+	}
+	if err := os.Rename(partial, file); err != nil {
+		return fmt.Errorf("ports file: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,394 @@
+//go:build linux && !386 && !arm
+
+package logcmd
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/engine"
+	coordinator "github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/storage/inspect"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/txn"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// dumping is one run of log dump.
+type dumping struct {
+	ctx      context.Context
+	source   vfs.FS
+	out      *bufio.Writer
+	output   string
+	from, to int64                     // range of offsets; to is exclusive
+	write    func(r *kgo.Record) error // prints a record; nil if batches are printed
+	missed   unread
+	damaged  error  // first damage
+	headed   string // kind of rows of the last heading
+}
+
+func newDump() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "dump PATH... [--records | -f FORMAT] [--offset A..B] [--compat]",
+		Short: "Print the content of partition files: batches, records, indexes, producers",
+		Long: `PATH is any file of a log directory, the directory of a partition, or a log directory. Of a directory the command prints the
+logs. --records prints the records of the batches, and the content of the records in __consumer_offsets and __transaction_state.
+-f prints records in a format, as millrace consume does.
+
+--compat prints the same lines as Apache Kafka's kafka-dump-log.sh with --deep-iteration and --print-data-log, for the files
+that this tool supports. The exit code is 4 if a log ends with bytes that are not a batch. millrace log verify then shows the
+damage.`,
+		Example: `  millrace log dump ./millrace-data/orders-0
+  millrace log dump ./millrace-data/orders-0 --offset 4000..4010 -f '%o %k=%v\n'
+  millrace log dump --compat /var/lib/kafka/data/orders-0/*`,
+		Args: cli.Needs("PATH..."),
+	}
+	records := c.Flags().Bool("records", false, "print records instead of batches")
+	format := c.Flags().StringP("format", "f", "", "format of a record, as in millrace consume; implies --records")
+	offsets := c.Flags().String("offset", "", "only these offsets: N, A..B, A.. or ..B")
+	compat := c.Flags().Bool("compat", false, "print the same lines as kafka-dump-log.sh")
+	cli.CompleteFlag(c, "format", cli.CompleteNothing)
+	cli.CompleteFlag(c, "offset", cli.CompleteNothing)
+	output := cli.AddOutput(c, "table", "jsonl")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		d := &dumping{ctx: c.Context(), out: bufio.NewWriterSize(os.Stdout, 64<<10), output: *output}
+		var err error
+		if d.from, d.to, err = parseOffsets(*offsets); err != nil {
+			return cli.Usage(c, fmt.Errorf("--offset %s: %w", *offsets, err))
+		}
+		if *compat && (*records || *format != "" || *offsets != "" || *output != "table") {
+			return cli.Usage(c, errors.New("--compat cannot be used with other flags"))
+		}
+		if *format != "" && *output == "jsonl" {
+			return cli.Usage(c, errors.New("-f and -o jsonl cannot be used together"))
+		}
+		if *records || *format != "" {
+			f := client.RecordFormat{Format: *format, Json: *output == "jsonl"}
+			if !f.Json && f.Format == "" {
+				f.Format = `%o %d{strftime[%Y-%m-%dT%H:%M:%SZ]} %k %v\n`
+			}
+			if d.write, err = f.Writer(d.out); err != nil {
+				return cli.Usage(c, err)
+			}
+		}
+		if err := d.run(args, *compat); err != nil {
+			return errors.Join(err, d.out.Flush())
+		}
+		if err := d.out.Flush(); err != nil || d.damaged == nil {
+			return cmpOr(err, d.missed.failure())
+		}
+		return cli.NewFailure(cli.ExitDamaged, "damaged", d.damaged.Error(), "millrace log verify shows the damage and the lost offsets")
+	}
+	return c
+}
+
+// parseOffsets parses N, A..B, A.. or ..B, where B is inclusive. The result to is exclusive.
+func parseOffsets(text string) (from, to int64, err error) {
+	if text == "" {
+		return 0, math.MaxInt64, nil
+	}
+	a, b, isRange := strings.Cut(text, "..")
+	from, to = 0, math.MaxInt64-1
+	if a != "" {
+		from, err = strconv.ParseInt(a, 10, 64)
+	}
+	if !isRange {
+		to = from
+	} else if b != "" && err == nil {
+		to, err = strconv.ParseInt(b, 10, 64)
+	}
+	if err != nil || from < 0 || to < from || text == ".." {
+		return 0, 0, errors.New("expected N, A..B, A.. or ..B")
+	}
+	return from, min(to, math.MaxInt64-1) + 1, nil
+}
+
+func (d *dumping) run(paths []string, compat bool) error {
+	for _, path := range paths {
+		files, err := d.files(path, compat)
+		if err != nil {
+			return err
+		}
+		for _, file := range files {
+			if compat {
+				err = inspect.Compat(d.ctx, d.out, d.source, file)
+			} else {
+				err = d.file(file)
+			}
+			if errors.Is(err, inspect.ErrUnknownFile) {
+				err = d.out.Flush() // keeps the order of stdout and stderr on a terminal
+				fmt.Fprintln(os.Stderr, "Ignoring unknown file "+file)
+			}
+			if errors.Is(err, inspect.ErrInvalid) || errors.Is(err, vfs.ErrNoTarget) {
+				d.damaged = cmpOr(d.damaged, err)
+			} else if errors.Is(err, fs.ErrPermission) {
+				d.missed.list = append(d.missed.list, err.Error())
+			} else if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func cmpOr(a, b error) error {
+	if a != nil {
+		return a
+	}
+	return b
+}
+
+// files returns the file itself, or the logs of the partitions in a directory. With compat it
+// returns all files that Kafka's tool supports.
+func (d *dumping) files(path string, compat bool) ([]string, error) {
+	info, err := os.Stat(path)
+	if err == nil && !info.IsDir() {
+		return d.single(path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	list, source, err := folders([]string{path})
+	if err != nil {
+		return nil, err
+	}
+	d.source = source
+	var files []string
+	for i := range list {
+		if list[i].Err != nil {
+			d.missed.add(&list[i], list[i].Err)
+			continue
+		}
+		if compat {
+			entries, err := source.ReadDir(list[i].Path)
+			if err != nil {
+				return nil, err
+			}
+			for _, e := range entries {
+				if slices.Contains([]string{".log", ".index", ".timeindex", ".txnindex", ".snapshot", ".checkpoint"}, filepath.Ext(e.Name())) {
+					files = append(files, filepath.Join(list[i].Path, e.Name()))
+				}
+			}
+			continue
+		}
+		files = append(files, d.logs(&list[i])...)
+	}
+	return files, nil
+}
+
+// single returns a file that the user has named, with its records in the journal.
+func (d *dumping) single(path string) (files []string, err error) {
+	whole, err := filepath.Abs(path)
+	if err != nil {
+		return nil, err
+	}
+	if d.source, err = withJournal(vfs.OS, filepath.Dir(filepath.Dir(whole))); d.source != vfs.OS {
+		path = whole // the journal knows the segments by this path
+	}
+	return []string{path}, err
+}
+
+// logs returns the segments that can contain the requested offsets.
+func (d *dumping) logs(f *engine.Folder) (files []string) {
+	for i, base := range f.Bases {
+		if base < d.to && (i+1 == len(f.Bases) || f.Bases[i+1] > d.from) {
+			files = append(files, filepath.Join(f.Path, fmt.Sprintf("%020d.log", base)))
+		}
+	}
+	return files
+}
+
+func (d *dumping) file(path string) error {
+	switch filepath.Ext(path) {
+	case ".log", ".checkpoint":
+		return d.log(path)
+	case ".index", ".timeindex":
+		return d.index(path)
+	}
+	b, err := inspect.Small(d.source, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err != nil {
+		return cli.NewFailure(cli.ExitFailed, "unreadable", fmt.Sprintf("%s: %v", path, err), "")
+	}
+	if d.output == "jsonl" {
+		return json.NewEncoder(d.out).Encode(struct {
+			File    string `json:"file"`
+			Content string `json:"content"`
+		}{path, string(b)})
+	}
+	_, err = d.out.Write(b)
+	return err
+}
+
+func (d *dumping) index(path string) error {
+	name := "position"
+	if filepath.Ext(path) == ".timeindex" {
+		name = "timestamp"
+	}
+	if d.output == "table" {
+		d.heading(name, "%20s  %s\n", "OFFSET", strings.ToUpper(name))
+	}
+	return inspect.Indexed(d.source, path, func(offset, value int64) (err error) {
+		switch {
+		case offset < d.from || offset >= d.to:
+		case d.output == "jsonl":
+			_, err = fmt.Fprintf(d.out, "{\"offset\":%d,%q:%d}\n", offset, name, value)
+		case name == "timestamp":
+			_, err = fmt.Fprintf(d.out, "%20d  %s\n", offset, millis(value))
+		default:
+			_, err = fmt.Fprintf(d.out, "%20d  %d\n", offset, value)
+		}
+		return err
+	})
+}
+
+// heading prints a heading if the kind of rows has changed.
+func (d *dumping) heading(kind, format string, a ...any) {
+	if d.headed != kind {
+		d.headed = kind
+		fmt.Fprintf(d.out, format, a...)
+	}
+}
+
+func millis(ms int64) string {
+	if ms < 0 {
+		return "-"
+	}
+	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")
+}
+
+// batchRow is the JSON form of a batch.
+type batchRow struct {
+	Partition     string `json:"partition"`
+	Magic         int8   `json:"magic"` // message format
+	BaseOffset    int64  `json:"base_offset"`
+	LastOffset    int64  `json:"last_offset"`
+	Position      int64  `json:"position"`
+	Size          int    `json:"size"`
+	Records       int32  `json:"records"`
+	Codec         string `json:"codec"`
+	LeaderEpoch   int32  `json:"leader_epoch"`
+	MaxTimestamp  int64  `json:"max_timestamp_ms"`
+	LogAppendTime bool   `json:"log_append_time,omitempty"`
+	ProducerID    int64  `json:"producer_id"`
+	ProducerEpoch int16  `json:"producer_epoch"`
+	BaseSequence  int32  `json:"base_sequence"`
+	Transactional bool   `json:"transactional,omitempty"`
+	Marker        string `json:"marker,omitempty"` // commit, abort or control
+	DeleteHorizon int64  `json:"delete_horizon_ms,omitempty"`
+	Sound         bool   `json:"checksum_ok"`
+}
+
+func (d *dumping) log(path string) error {
+	folder := filepath.Base(filepath.Dir(path))
+	rest, err := inspect.Batches(d.ctx, d.source, path, d.from, d.to, func(e *inspect.Entry) error {
+		if d.write != nil {
+			return d.records(e, folder)
+		}
+		b := e.Header
+		return d.batch(&batchRow{
+			folder, b.Magic(), b.BaseOffset(), b.LastOffset(), e.Position, b.Size(), b.Count(), b.Codec().String(), b.LeaderEpoch(), b.MaxTimestamp(), b.LogAppendTime(),
+			b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), b.Transactional(), markerOf(b), max(0, b.DeleteHorizonMs()), e.Sound(),
+		})
+	})
+	if err == nil && rest > 0 {
+		err = fmt.Errorf("%s: %d %w at its end", path, rest, inspect.ErrInvalid)
+	}
+	return err
+}
+
+func markerOf(b record.Batch) string {
+	if !b.Control() {
+		return ""
+	}
+	m, err := record.ParseControl(b)
+	switch {
+	case err != nil:
+		return "control"
+	case m.Commit:
+		return "commit"
+	}
+	return "abort"
+}
+
+func (d *dumping) batch(r *batchRow) error {
+	if d.output == "jsonl" {
+		return json.NewEncoder(d.out).Encode(r)
+	}
+	const layout = "%-24s %-23s %10v %9v %7v %-6s %5v  %-24s  %s\n"
+	d.heading("batch", layout, "PARTITION", "OFFSETS", "POSITION", "SIZE", "RECORDS", "CODEC", "EPOCH", "LARGEST TIMESTAMP", "PRODUCER")
+	producer := ""
+	if r.ProducerID >= 0 {
+		producer = fmt.Sprintf("%d/%d", r.ProducerID, r.ProducerEpoch)
+	}
+	if r.BaseSequence >= 0 {
+		producer += fmt.Sprintf(" sequence %d", r.BaseSequence)
+	}
+	switch {
+	case r.Marker != "":
+		producer += " " + r.Marker
+	case r.Transactional:
+		producer += " in a transaction"
+	}
+	if !r.Sound {
+		producer += " WRONG CHECKSUM"
+	}
+	_, err := fmt.Fprintf(d.out, layout, r.Partition, fmt.Sprintf("%d-%d", r.BaseOffset, r.LastOffset), r.Position, r.Size, r.Records, r.Codec, r.LeaderEpoch,
+		millis(r.MaxTimestamp), strings.TrimSpace(producer))
+	return err
+}
+
+// records prints the records of a batch. Those of coordinators are decoded.
+func (d *dumping) records(e *inspect.Entry, folder string) error {
+	b := e.Header
+	if b.Control() {
+		return nil
+	}
+	topic, partition := folder, int64(0)
+	if i := strings.LastIndexByte(folder, '-'); i > 0 {
+		topic = folder[:i]
+		// Other directories have no partition number.
+		partition, _ = strconv.ParseInt(folder[i+1:], 10, 32)
+	}
+	err := e.Records(func(r record.Record) error {
+		if r.Offset < d.from || r.Offset >= d.to {
+			return nil
+		}
+		one := &kgo.Record{Topic: topic, Partition: int32(partition), Offset: r.Offset, Timestamp: time.UnixMilli(r.Timestamp), Key: r.Key, Value: r.Value,
+			LeaderEpoch: b.LeaderEpoch(), ProducerID: b.ProducerID(), ProducerEpoch: b.ProducerEpoch()}
+		for _, h := range r.Headers {
+			one.Headers = append(one.Headers, kgo.RecordHeader{Key: h.Key, Value: h.Value})
+		}
+		switch topic {
+		case meta.OffsetsTopic:
+			one.Key, one.Value = nil, []byte(coordinator.Record{Key: r.Key, Value: r.Value}.String())
+		case meta.TransactionsTopic:
+			one.Key, one.Value = nil, []byte(txn.Record{Key: r.Key, Value: r.Value}.String())
+		}
+		return d.write(one)
+	})
+	if e := new(record.CheckError); errors.As(err, &e) {
+		d.damaged = cmpOr(d.damaged, fmt.Errorf("%s: the batch at offset %d cannot be read: %w", folder, b.BaseOffset(), err))
+		return nil // the next batch may be readable
+	}
+	return err
+}

@@ -1,0 +1,188 @@
+//go:build linux && !386 && !arm
+
+// Package logcmd has the command log, which inspects, repairs and copies the files of partitions.
+package logcmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/schollz/progressbar/v3"
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/tools/migrate"
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+// New returns the command log.
+func New() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "log",
+		Short: "Inspect, repair and copy the files of partitions",
+		Long: `These commands read and repair the files of partitions, those of Millrace and of Apache Kafka. They need no broker. DIR is a log
+directory (log.dirs) or the directory of one partition in it.`,
+		Example: `  millrace log verify /var/lib/kafka/data
+  millrace log stat ./millrace-data/orders-0`,
+		Args: cli.SubcommandsOnly,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	c.AddCommand(newDump(), newVerify(), newRepair(), newIndex(), newStat(), newSynth())
+	c.AddCommand(newImport(), newExport(), newMirror())
+	for _, sub := range c.Commands() {
+		run := sub.RunE
+		sub.RunE = func(c *cobra.Command, args []string) error { return fileFailure(run(c, args)) }
+	}
+	return c
+}
+
+// fileFailure adds an exit code and a hint to an error of a migration or of the file system.
+func fileFailure(err error) error {
+	var known *cli.Failure
+	var problem *migrate.Error
+	switch {
+	case errors.As(err, &known):
+	case errors.As(err, &problem):
+		exit := cli.ExitFailed
+		switch problem.Code {
+		case "damaged":
+			exit = cli.ExitDamaged
+		case "no_leader":
+			exit = cli.ExitTimeout
+		}
+		return cli.NewFailure(exit, problem.Code, problem.Message, problem.Hint)
+	case errors.Is(err, fs.ErrPermission):
+		return cli.NewFailure(cli.ExitFailed, "permission_denied", err.Error(), "run the command as the owner of the files, or as root")
+	case errors.Is(err, vfs.ErrNoTarget):
+		return cli.NewFailure(cli.ExitDamaged, "broken_link", err.Error(), "mount the disk or restore the target of the link, and try again")
+	case errors.Is(err, vfs.ErrNoSpace):
+		return cli.NewFailure(cli.ExitFailed, "no_space", err.Error(), "free some space, or use a directory on a larger volume")
+	}
+	return err
+}
+
+// unread collects the partitions that a command could not read. The command continues with the
+// others.
+type unread struct{ list []string }
+
+func (u *unread) add(f *engine.Folder, err error) {
+	u.list = append(u.list, fmt.Sprintf("%s: %v", f.Name, err))
+}
+
+// failure returns an error that lists these partitions, or nil.
+func (u *unread) failure() error {
+	if len(u.list) == 0 {
+		return nil
+	}
+	return cli.NewFailure(cli.ExitFailed, "unreadable", cli.Counted(len(u.list), "partition")+" cannot be read: "+strings.Join(u.list, "; "),
+		"the other partitions were read; run the command as the owner of the files, or as root, and with all disks mounted")
+}
+
+// folders returns the partitions in the directories of the arguments, and the file system that
+// shows them with the records that a crash has left in the journal.
+func folders(paths []string) ([]engine.Folder, vfs.FS, error) {
+	var list []engine.Folder
+	files := vfs.OS
+	named, opened := map[string]bool{}, map[string]bool{}
+	for _, path := range paths {
+		// The name of the directory tells the partition, and its parent has the lock of the broker.
+		path, err := engine.Resolve(vfs.OS, path)
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, dir := range []string{path, filepath.Dir(path)} {
+			if opened[dir] {
+				continue
+			}
+			opened[dir] = true
+			if files, err = withJournal(files, dir); err != nil {
+				return nil, nil, err
+			}
+		}
+		found, err := engine.Look(files, path, broker.BootID())
+		switch {
+		case errors.Is(err, engine.ErrNoLogs):
+			return nil, nil, cli.NewFailure(cli.ExitFailed, "no_log", path+" has no partitions", "use a log directory (log.dirs), or the directory of a partition in it, such as orders-0")
+		case err != nil:
+			return nil, nil, err
+		}
+		for i := range found {
+			if !named[found[i].Path] {
+				named[found[i].Path] = true
+				list = append(list, found[i])
+			}
+		}
+	}
+	return list, files, nil
+}
+
+// withJournal adds the journal of a log directory to a file system. A running broker has written
+// all its records to the segments, too, so its journal is not read.
+func withJournal(files vfs.FS, dir string) (vfs.FS, error) {
+	if vfs.Locked(filepath.Join(dir, ".lock")) {
+		return files, nil
+	}
+	return engine.WithJournal(files, dir)
+}
+
+// lockFolders locks the log directories of the partitions until unlock, so that no broker can start
+// there. It returns an error if a broker uses one.
+func lockFolders(list []engine.Folder) (unlock func(), err error) {
+	var held []io.Closer
+	unlock = func() {
+		for _, c := range held {
+			_ = c.Close()
+		}
+	}
+	seen := map[string]bool{}
+	for i := range list {
+		dir := filepath.Dir(list[i].Path)
+		if seen[dir] {
+			continue
+		}
+		seen[dir] = true
+		lock := filepath.Join(dir, ".lock")
+		if _, err := os.Stat(lock); errors.Is(err, fs.ErrNotExist) {
+			continue // a copy that no broker has used
+		}
+		c, err := vfs.OS.Lock(lock)
+		if err != nil {
+			unlock()
+			if errors.Is(err, vfs.ErrLocked) {
+				err = cli.NewFailure(cli.ExitFailed, "in_use", "a broker is using "+dir, "stop the broker first; millrace log verify also works while it runs")
+			}
+			return nil, err
+		}
+		held = append(held, c)
+	}
+	return unlock, nil
+}
+
+// readingBar shows the progress of reading on a terminal.
+func readingBar(what string, list []engine.Folder) (read func(n int64), end func()) {
+	if !cli.Interactive(os.Stderr) {
+		return func(int64) {}, func() {}
+	}
+	var total int64
+	for i := range list {
+		total += list[i].Bytes
+	}
+	bar := progressbar.NewOptions64(max(total, 1),
+		progressbar.OptionSetWriter(os.Stderr),
+		progressbar.OptionSetDescription(what),
+		progressbar.OptionSetWidth(30),
+		progressbar.OptionShowBytes(true),
+		progressbar.OptionThrottle(100*time.Millisecond),
+		progressbar.OptionEnableColorCodes(cli.UseColours(os.Stderr)),
+		progressbar.OptionClearOnFinish(),
+	)
+	return func(n int64) { _ = bar.Add64(n) }, func() { _ = bar.Finish() }
+}

@@ -1,0 +1,116 @@
+//go:build linux && !386 && !arm
+
+package logcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/tools/migrate"
+)
+
+func newMirror() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "mirror --data-dir DIR [-b HOST:PORT] [--topic TOPIC]... [--exit]",
+		Short: "Copy a running Kafka cluster into a data directory, and follow it",
+		Long: `The command copies every batch unchanged, with its offsets, timestamps, leader epoch and transaction. It also copies topic ids,
+settings and the committed offsets of groups. It runs until Ctrl-C, or with --exit until it has copied everything that existed
+at its start. After an interruption the next call continues at the end of the copy. If the source has compacted a partition
+beyond that end, the partition may be copied anew. The old copy stays until the new one is complete.
+
+To move a cluster, mirror it while it runs. Then stop its clients, mirror once more with --exit, start the new server with
+millrace server --data-dir DIR, and connect the clients to it. After a server has run in the directory, it cannot follow the
+old cluster any more.`,
+		Example: `  millrace log mirror -b kafka1:9092 --data-dir ./millrace-data
+  millrace log mirror -b kafka1:9092 --data-dir ./millrace-data --exit
+  millrace log mirror -b kafka1:9092 --data-dir ./orders --topic orders -o json`,
+		Args: cli.Needs(),
+	}
+	flags := client.AddFlags(c, 30*time.Second)
+	dir := c.Flags().String("data-dir", "", "directory of the copy: a new one, or the one of an earlier call")
+	exit := c.Flags().BoolP("exit", "e", false, "stop after everything was copied that existed at the start")
+	chosen := c.Flags().StringArrayP("topic", "t", nil, "only this topic; repeatable (default: all topics and the offsets of groups)")
+	cli.CompleteFlag(c, "topic", client.Complete(client.EveryTopic))
+	output := cli.AddOutput(c, "text", "json")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if *dir == "" {
+			return cli.Usage(c, errors.New("--data-dir is missing: set the directory of the copy"))
+		}
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		note := func(text string) { printNotes([]string{text}) }
+		m, err := migrate.OpenMirror(c.Context(), migrate.MirrorOptions{Source: cl.Raw, Timeout: flags.Timeout, Dir: filepath.Clean(*dir), Topics: *chosen, Log: warnings(), Note: note})
+		if err != nil {
+			return err
+		}
+		stop := showMirror(m)
+		err = m.Run(c.Context(), *exit)
+		stop()
+		var unknown migrate.UnknownTopicError
+		switch {
+		case errors.Is(err, context.Canceled):
+			err = nil // Ctrl-C is the normal end
+		case errors.As(err, &unknown):
+			err = cl.NoSuchTopic(c.Context(), string(unknown))
+		}
+		if err = errors.Join(err, m.Close()); err != nil {
+			return err
+		}
+		return printMirror(m.Result(), *output)
+	}
+	return c
+}
+
+// showMirror prints the progress of a mirror until stop.
+func showMirror(m *migrate.Mirror) (stop func()) {
+	every := 5 * time.Second
+	person := cli.Interactive(os.Stderr)
+	if person {
+		every = time.Second
+	}
+	end, ended := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(ended)
+		clock := time.NewTicker(every)
+		defer clock.Stop()
+		shown, before := time.Now(), int64(0)
+		for {
+			select {
+			case <-end:
+				if person {
+					fmt.Fprint(os.Stderr, "\r\033[K")
+				}
+				return
+			case now := <-clock.C:
+				records, bytes, behind := m.Progress()
+				line := fmt.Sprintf("copied %s records, %s, %s/s; lag %s", cli.Thousands(records), cli.SizeOf(bytes), cli.SizeOf(int64(float64(bytes-before)/now.Sub(shown).Seconds())), cli.Thousands(behind))
+				if person {
+					fmt.Fprint(os.Stderr, "\r\033[K"+line)
+				} else {
+					fmt.Fprintln(os.Stderr, line)
+				}
+				shown, before = now, bytes
+			}
+		}
+	}()
+	return func() { close(end); <-ended }
+}
+
+func printMirror(r *migrate.MirrorResult, output string) error {
+	if output == "json" {
+		return cli.PrintJSON(os.Stdout, r)
+	}
+	_, err := fmt.Printf("copied %s records, %s, to %s: %s, lag %s\n", cli.Thousands(r.Records), cli.SizeOf(r.Bytes), r.To, cli.Counted(len(r.Partitions), "partition"), cli.Counted(int(r.Behind), "record"))
+	return err
+}

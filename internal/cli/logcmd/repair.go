@@ -1,0 +1,264 @@
+//go:build linux && !386 && !arm
+
+package logcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/storage/inspect"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/quorum"
+)
+
+type (
+	repairRow struct {
+		Partition string                `json:"partition"`
+		Damage    map[inspect.Class]int `json:"damage"`
+		Lost      []inspect.Span        `json:"lost"` // lost offsets
+		Logs      []string              `json:"logs"`
+		Caches    []string              `json:"caches"`
+		// Open: first offset of each open transaction
+		Open []int64 `json:"open_transactions"`
+
+		checked *inspect.Checked
+	}
+	repairPlan struct {
+		Schema     string      `json:"schema"`
+		Applied    bool        `json:"applied"`
+		Partitions []repairRow `json:"partitions"`
+	}
+)
+
+func newRepair() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "repair DIR... [--yes]",
+		Short: "Repair damaged partitions, and show the lost offsets",
+		Long: `Do not use this command if other Millrace brokers have replicas of the partition. Start the broker instead: it detects the
+damage and copies the partition again. A repaired replica counts as complete, so as a leader it would pass its losses on.
+
+The command keeps all valid batches with their offsets, and corrects batches with a known error. Lost offsets stay empty, and
+consumers skip them. A loss such as 984- is an incomplete write at the end. The number of its records is unknown, and the log
+continues at 984. The damaged logs are kept beside the new ones, as *` + inspect.DamagedSuffix + `. The command writes indexes and other
+derived files again.
+
+If the end of a transaction is lost, the transaction stays open, unless another file has its result. Consumers of committed
+records then stop before it. The command lists partitions with such transactions.
+
+` + cli.ConsentHelp,
+		Example: `  millrace log repair /var/lib/kafka/data --dry-run
+  millrace log repair ./millrace-data/orders-0 --yes`,
+		Args: cli.Needs("DIR..."),
+	}
+	output := cli.AddOutput(c, "table", "json")
+	agreed := cli.AddConsent(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		list, _, err := folders(args)
+		if err != nil {
+			return err
+		}
+		unlock, err := lockFolders(list)
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		if err := checkLinks(list); err != nil {
+			return err
+		}
+		plan, err := planRepair(c.Context(), list)
+		if err != nil {
+			return err
+		}
+		return plan.run(c.Context(), *output, agreed)
+	}
+	return c
+}
+
+// checkLinks refuses a copy of a data directory whose links lead to the files of the original.
+func checkLinks(list []engine.Folder) error {
+	seen := map[string]bool{}
+	for i := range list {
+		dir := filepath.Dir(list[i].Path)
+		if seen[dir] {
+			continue
+		}
+		seen[dir] = true
+		if err := engine.CheckLinks(vfs.OS, dir); errors.As(err, new(*engine.SharedFilesError)) {
+			return cli.NewFailure(cli.ExitFailed, "shared_files", err.Error(), "")
+		}
+	}
+	return nil
+}
+
+// losesMetadata reports whether records of the metadata log are lost. No node starts with such a
+// gap.
+func (r *repairRow) losesMetadata() bool {
+	return r.checked.Folder.Topic == quorum.Topic && slices.ContainsFunc(r.Lost, func(s inspect.Span) bool { return s.To >= 0 })
+}
+
+func planRepair(ctx context.Context, list []engine.Folder) (*repairPlan, error) {
+	plan := &repairPlan{Schema: "millrace.log.repair/v1", Partitions: []repairRow{}}
+	read, end := readingBar("verifying", list)
+	defer end()
+	for i := range list {
+		if dir := filepath.Dir(list[i].Path); engine.HasJournal(vfs.OS, dir) {
+			return nil, cli.NewFailure(cli.ExitFailed, "journal", dir+": a crash has left records in the journal that are not in the files of the partitions yet", "start the broker once, and stop it with SIGTERM")
+		}
+		if list[i].Swapping {
+			return nil, cli.NewFailure(cli.ExitFailed, "compaction", list[i].Path+": a compaction was interrupted, and some segments are not in place yet", "start the broker once to complete it")
+		}
+		c, err := inspect.Verify(ctx, vfs.OS, &list[i], read)
+		if err != nil {
+			return nil, err
+		}
+		if len(c.Damages) > 0 {
+			plan.Partitions = append(plan.Partitions, repairRow{c.Folder.Name, c.Counts, emptyNotNull(c.Lost()), emptyNotNull(c.Logs()), emptyNotNull(c.Caches()), emptyNotNull(c.Open), c})
+		}
+	}
+	return plan, nil
+}
+
+// emptyNotNull returns an empty list for nil, so that JSON has [] instead of null.
+func emptyNotNull[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}
+
+func (p *repairPlan) run(ctx context.Context, output string, agreed *cli.Consent) error {
+	if len(p.Partitions) == 0 {
+		if output == "json" {
+			return cli.PrintJSON(os.Stdout, p)
+		}
+		_, err := fmt.Println("no damage")
+		return err
+	}
+	if output != "json" {
+		if err := p.print(); err != nil {
+			return err
+		}
+	}
+	proceed, refused := agreed.Given(output, "changed")
+	var left []string
+	hint := ""
+	for i := 0; proceed && i < len(p.Partitions); i++ {
+		c := p.Partitions[i].checked
+		if p.Partitions[i].losesMetadata() {
+			left = append(left, c.Folder.Name+": metadata records of the cluster are lost, so the partition was not changed")
+			hint = "restore the metadata directory from a backup; a node of a cluster can also start again with an empty directory"
+			continue
+		}
+		if c.Unlinked() {
+			left = append(left, c.Folder.Name+": a symbolic link has no target, so the partition was not changed")
+			hint = "mount the disk or restore the target of the link, and try again"
+			continue
+		}
+		if err := repairFolder(ctx, c); err != nil {
+			return fmt.Errorf("%s: %w", c.Folder.Path, err)
+		}
+		still, err := damageLeft(ctx, &c.Folder)
+		if err != nil {
+			return err
+		}
+		if still != "" {
+			left = append(left, c.Folder.Name+": "+still)
+		}
+	}
+	p.Applied = proceed
+	if output == "json" {
+		if err := cli.PrintJSON(os.Stdout, p); err != nil {
+			return err
+		}
+	}
+	if !proceed {
+		return refused
+	}
+	if len(left) > 0 {
+		return cli.NewFailure(cli.ExitDamaged, "damaged", "still damaged: "+strings.Join(left, "; "), hint)
+	}
+	fmt.Fprintf(os.Stderr, "repaired %s; the damaged logs are kept as *%s\n", cli.Counted(len(p.Partitions), "partition"), inspect.DamagedSuffix)
+	return nil
+}
+
+// repairFolder repairs a partition. If root runs the command, the new files get the owner of the
+// directory, because the broker has to open them.
+func repairFolder(ctx context.Context, c *inspect.Checked) error {
+	err := c.Repair(ctx, vfs.OS)
+	var folder unix.Stat_t
+	if os.Geteuid() != 0 || unix.Stat(c.Folder.Path, &folder) != nil || folder.Uid == 0 {
+		return err
+	}
+	for _, name := range slices.Concat(c.Logs(), c.Caches()) {
+		// The repair may have deleted the file.
+		if cerr := os.Lchown(filepath.Join(c.Folder.Path, name), int(folder.Uid), int(folder.Gid)); !errors.Is(cerr, fs.ErrNotExist) {
+			err = errors.Join(err, cerr)
+		}
+	}
+	return err
+}
+
+// damageLeft checks a partition again and describes the first remaining damage, or returns "".
+func damageLeft(ctx context.Context, f *engine.Folder) (string, error) {
+	list, _, err := folders([]string{f.Path})
+	if err != nil {
+		return "", err
+	}
+	c, err := inspect.Verify(ctx, vfs.OS, &list[0], func(int64) {})
+	if err != nil || len(c.Damages) == 0 {
+		return "", err
+	}
+	d := &c.Damages[0]
+	return fmt.Sprintf("%s: %s: %s", filepath.Base(d.File), d.Class, d.Detail), nil
+}
+
+func (p *repairPlan) print() error {
+	rows := [][]string{{"PARTITION", "DAMAGE", "LOST OFFSETS", "LOGS TO REWRITE"}}
+	for i := range p.Partitions {
+		r := &p.Partitions[i]
+		var damage, lost []string
+		for _, class := range slices.Sorted(maps.Keys(r.Damage)) {
+			damage = append(damage, fmt.Sprintf("%d %s", r.Damage[class], class))
+		}
+		for _, s := range r.Lost {
+			d := damageRow{From: &s.From}
+			if s.To >= 0 {
+				d.To = &s.To
+			}
+			lost = append(lost, d.lost())
+		}
+		const shown = 8
+		if n := len(lost); n > shown {
+			lost = append(lost[:shown], fmt.Sprintf("and %s more", cli.Counted(n-shown, "range")))
+		}
+		if len(lost) == 0 {
+			lost = []string{"none"}
+		}
+		rewrite := len(r.Logs)
+		if r.losesMetadata() {
+			rewrite = 0
+		}
+		rows = append(rows, []string{r.Partition, strings.Join(damage, ", "), strings.Join(lost, ", "), fmt.Sprint(rewrite)})
+	}
+	if err := cli.PrintTable(os.Stdout, rows); err != nil {
+		return err
+	}
+	for _, r := range p.Partitions {
+		if n := len(r.Open); n > 0 {
+			fmt.Fprintf(os.Stderr, "note: %s has %s without an end, the first one from offset %d on; consumers of committed records stop there\n", r.Partition, cli.Counted(n, "transaction"), r.Open[0])
+		}
+	}
+	return nil
+}

@@ -1,0 +1,189 @@
+//go:build linux && !386 && !arm
+
+package logcmd
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/storage/inspect"
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+type (
+	damageRow struct {
+		File     string        `json:"file"`
+		Position int64         `json:"position"`
+		Class    inspect.Class `json:"class"`
+		Detail   string        `json:"detail"`
+		// From: offsets that cannot be read because of this damage
+		From     *int64 `json:"lost_from,omitempty"`
+		To       *int64 `json:"lost_to,omitempty"` // exclusive; absent if unknown
+		Mendable bool   `json:"mendable"`
+	}
+	verifyDocument struct {
+		Schema     string `json:"schema"`
+		Partitions int    `json:"partitions"`
+		Batches    int64  `json:"batches"`
+		Bytes      int64  `json:"bytes"`
+		// Allocated: allocated after the last batch, which is not damage
+		Allocated int64                 `json:"allocated_bytes"`
+		Classes   map[inspect.Class]int `json:"classes"`
+		Damages   []damageRow           `json:"damages"`
+		// Unread: partitions that could not be read, with the error
+		Unread []string `json:"unread"`
+	}
+)
+
+func newVerify() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "verify DIR...",
+		Short: "Check the files of partitions for damage",
+		Long: `The command checks checksums, records, and the order of offsets and leader epochs. It also compares indexes, producer snapshots,
+the leader-epoch-checkpoint and the end of the log with the batches. LOST are the offsets whose records cannot be read. "none"
+means that millrace log repair can repair the damage without a loss. Space that a broker has allocated after the last batch is
+not damage.
+
+The exit code is 4 if there is damage. Classes of damage:
+` + classHelp() + fmt.Sprintf("  %-16s %s\n", inspect.BrokenLink, "a symbolic link without a target"),
+		Example: `  millrace log verify /var/lib/kafka/data
+  millrace log verify ./millrace-data/orders-0 -o json | jq -r '.damages[] | [.file, .position, .class] | @tsv'`,
+		Args: cli.Needs("DIR..."),
+	}
+	output := cli.AddOutput(c, "table", "json")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		list, files, err := folders(args)
+		if err != nil {
+			return err
+		}
+		document := verifyDocument{Schema: "millrace.log.verify/v1", Partitions: len(list), Classes: map[inspect.Class]int{}, Damages: []damageRow{}}
+		noteUse(list)
+		read, end := readingBar("verifying", list)
+		var missed unread
+		for i := range list {
+			checked, err := inspect.Verify(c.Context(), files, &list[i], read)
+			if c.Context().Err() != nil {
+				end()
+				return err
+			}
+			if err != nil {
+				missed.add(&list[i], err)
+				continue
+			}
+			document.add(checked)
+		}
+		end()
+		document.Unread = emptyNotNull(missed.list)
+		if err := document.print(*output); err != nil || len(document.Damages) == 0 {
+			return cmpOr(err, missed.failure())
+		}
+		for _, one := range missed.list {
+			fmt.Fprintln(os.Stderr, "note: not checked: "+one)
+		}
+		return cli.NewFailure(cli.ExitDamaged, "damaged", document.summary(), "to see which records can be saved, run millrace log repair; it changes nothing until you confirm")
+	}
+	return c
+}
+
+// classHelp lists the faults of synth, which are the damages that verify detects.
+func classHelp() string {
+	var b strings.Builder
+	classes, what := inspect.Faults()
+	for i, class := range classes {
+		fmt.Fprintf(&b, "  %-16s %s\n", class, what[i])
+	}
+	return b.String()
+}
+
+// noteUse prints a note if a broker writes to the files.
+func noteUse(list []engine.Folder) {
+	seen := map[string]bool{}
+	for i := range list {
+		dir := filepath.Dir(list[i].Path)
+		if !seen[dir] && vfs.Locked(filepath.Join(dir, ".lock")) {
+			fmt.Fprintf(os.Stderr, "note: a broker is using %s, so its latest writes may look incomplete\n", dir)
+		}
+		seen[dir] = true
+	}
+}
+
+func (d *verifyDocument) add(c *inspect.Checked) {
+	d.Batches += c.Batches
+	d.Bytes += c.Bytes
+	d.Allocated += c.Allocated
+	for class, n := range c.Counts {
+		d.Classes[class] += n
+	}
+	for _, one := range c.Damages {
+		row := damageRow{File: one.File, Position: one.Position, Class: one.Class, Detail: one.Detail, Mendable: one.Mendable}
+		if one.Lost() {
+			row.From = &one.From
+			if one.To >= 0 {
+				row.To = &one.To
+			}
+		}
+		d.Damages = append(d.Damages, row)
+	}
+}
+
+func (d *verifyDocument) summary() string {
+	var parts []string
+	for _, class := range slices.Sorted(maps.Keys(d.Classes)) {
+		parts = append(parts, fmt.Sprintf("%d %s", d.Classes[class], class))
+	}
+	return "damaged: " + strings.Join(parts, ", ")
+}
+
+// lost formats the lost offsets.
+func (r *damageRow) lost() string {
+	switch {
+	case r.From == nil:
+		return "none"
+	case r.To == nil:
+		return fmt.Sprintf("%d-", *r.From)
+	case *r.To == *r.From+1:
+		return fmt.Sprint(*r.From)
+	}
+	return fmt.Sprintf("%d-%d", *r.From, *r.To-1)
+}
+
+func (d *verifyDocument) print(output string) error {
+	if output == "json" {
+		return cli.PrintJSON(os.Stdout, d)
+	}
+	if len(d.Damages) > 0 {
+		rows := [][]string{{"FILE", "POSITION", "CLASS", "LOST", "DETAIL"}}
+		for _, r := range d.Damages {
+			rows = append(rows, []string{shortPath(r.File), fmt.Sprint(r.Position), string(r.Class), r.lost(), r.Detail})
+		}
+		if err := cli.PrintTable(os.Stdout, rows); err != nil {
+			return err
+		}
+	}
+	_, err := fmt.Printf("%s, %s of valid batches: %s\n", cli.Counted(d.Partitions-len(d.Unread), "partition"), cli.SizeOf(d.Bytes), d.verdict())
+	return err
+}
+
+func (d *verifyDocument) verdict() string {
+	n := 0
+	for _, count := range d.Classes {
+		n += count
+	}
+	if n == 0 {
+		return "no damage"
+	}
+	return cli.Counted(n, "damage")
+}
+
+// shortPath returns the name of the file with the directory of its partition.
+func shortPath(path string) string {
+	return filepath.Join(filepath.Base(filepath.Dir(path)), filepath.Base(path))
+}

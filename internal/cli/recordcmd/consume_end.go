@@ -1,0 +1,115 @@
+package recordcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// skipEmptyEnds stops waiting for partitions without further records before their end. Compaction
+// can remove the last records, and the client skips such gaps silently. So this function asks the
+// leaders for the next records.
+//
+// A leader that does not answer is asked again after the next wait. If a leader cannot read its
+// disk for the whole timeout, the command ends with an error, because the client would retry
+// without a limit.
+func (r *reading) skipEmptyEnds(ctx context.Context) error {
+	ends := r.pending()
+	if len(ends) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(r.timeout, 2*time.Second))
+	defer cancel()
+	topics, err := r.cluster.ListTopicsWithInternal(ctx, r.topics...)
+	if err != nil {
+		return nil
+	}
+	unreadable := false
+	for number, end := range ends {
+		t := topics[number.topic]
+		p, ok := t.Partitions[number.number]
+		if !ok {
+			continue
+		}
+		if p.Leader < 0 {
+			if since := r.leaderless[number]; since.IsZero() {
+				r.leaderless[number] = time.Now()
+			} else if time.Since(since) >= r.timeout {
+				r.giveUp(number, client.NoLeader(p))
+			}
+			continue
+		}
+		delete(r.leaderless, number)
+		next := r.nextOf(number)
+		empty, err := r.nothingBetween(ctx, t.ID, number, p.Leader, next, end)
+		switch {
+		case empty:
+			r.reached(number)
+		case errors.Is(err, kerr.KafkaStorageError), errors.Is(err, kerr.CorruptMessage):
+			unreadable = true
+			if r.unreadable.IsZero() {
+				r.unreadable = time.Now()
+			}
+			if time.Since(r.unreadable) >= r.timeout {
+				return cli.NewFailure(cli.ExitFailed, "storage_error", fmt.Sprintf("%s: broker %d could not read from offset %d on for %s: %v", number, p.Leader, next, r.timeout, err),
+					"millrace cluster health shows the damage; to read the records after the damage, use -o with a later offset")
+			}
+		}
+	}
+	if !unreadable {
+		r.unreadable = time.Time{}
+	}
+	return nil
+}
+
+// giveUp stops waiting for a partition whose end was not reached, and records the reason.
+func (r *reading) giveUp(partition part, why error) {
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	delete(r.ends, partition)
+	r.unread = append(r.unread, fmt.Errorf("%s was not read from offset %d on: %w", partition, r.next[partition], why))
+}
+
+// nothingBetween reports whether a partition has no record from next to end. If the leader cannot
+// tell now, it returns false and the error of the leader.
+func (r *reading) nothingBetween(ctx context.Context, topicID [16]byte, partition part, leader int32, next, end int64) (empty bool, err error) {
+	const enough = 1 << 20 // bytes; larger than a sequence of batches without records
+	for next < end {
+		request := kmsg.NewPtrFetchRequest()
+		request.MaxBytes, request.MinBytes = enough, 0
+		topic := kmsg.NewFetchRequestTopic()
+		topic.Topic, topic.TopicID = partition.topic, topicID
+		one := kmsg.NewFetchRequestTopicPartition()
+		one.Partition, one.FetchOffset, one.PartitionMaxBytes = partition.number, next, enough
+		topic.Partitions = append(topic.Partitions, one)
+		request.Topics = append(request.Topics, topic)
+		response, err := request.RequestWith(ctx, r.client.Broker(int(leader)))
+		if err != nil || response.ErrorCode != 0 || len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
+			return false, err
+		}
+		answer := &response.Topics[0].Partitions[0]
+		if err := kerr.ErrorForCode(answer.ErrorCode); err != nil || answer.HighWatermark < end {
+			return false, err
+		}
+		if len(answer.RecordBatches) == 0 {
+			return true, nil
+		}
+		fetched, after := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Offset: next, Topic: partition.topic, Partition: partition.number}, answer, kgo.DefaultDecompressor(), nil)
+		if fetched.Err != nil || after <= next {
+			return false, fetched.Err
+		}
+		if len(fetched.Records) > 0 {
+			return fetched.Records[0].Offset >= end, nil
+		}
+		next = after
+	}
+	return true, nil
+}

@@ -1,0 +1,201 @@
+package recordcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/groupinfo"
+)
+
+// membership is the state of a group member. The client calls its callbacks in other goroutines.
+type membership struct {
+	mu       sync.Mutex
+	assigned bool                     // the first assignment has arrived
+	err      error                    // first error of a callback
+	wake     func()                   // cancels the current poll
+	printed  map[part]kgo.EpochOffset // offsets to commit
+}
+
+// note records that a record was printed, and whether it was the last one of its partition.
+func (r *reading) note(one *kgo.Record, end int64) {
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	p := part{one.Topic, one.Partition}
+	r.next[p] = one.Offset + 1
+	if _, limited := r.ends[p]; limited && one.Offset == end-1 {
+		delete(r.ends, p)
+	}
+	if r.flags.group == "" {
+		return
+	}
+	if r.member.printed == nil {
+		r.member.printed = map[part]kgo.EpochOffset{}
+	}
+	r.member.printed[p] = kgo.EpochOffset{Epoch: one.LeaderEpoch, Offset: one.Offset + 1}
+}
+
+// membership returns the options of the client for a group member. The balancers are those of other
+// clients. A group uses the first one that all members support, so the cooperative one comes last.
+func (r *reading) membership() []kgo.Opt {
+	return []kgo.Opt{
+		kgo.ConsumerGroup(r.flags.group),
+		kgo.ConsumeTopics(r.topics...),
+		kgo.ConsumeStartOffset(r.from.Offset()),
+		kgo.ConsumeResetOffset(r.from.Offset()),
+		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.CooperativeStickyBalancer()),
+		kgo.DisableAutoCommit(),
+		kgo.BlockRebalanceOnPoll(), // prevents a rebalance between printing and committing
+		kgo.OnPartitionsAssigned(func(ctx context.Context, _ *kgo.Client, got map[string][]int32) {
+			r.partitionsAssigned(ctx, parts(got))
+		}),
+		kgo.OnPartitionsRevoked(func(_ context.Context, _ *kgo.Client, gone map[string][]int32) { r.partitionsRevoked(parts(gone)) }),
+		kgo.OnPartitionsLost(func(_ context.Context, _ *kgo.Client, gone map[string][]int32) { r.partitionsRevoked(parts(gone)) }),
+	}
+}
+
+// parts returns the partitions of a callback.
+func parts(topics map[string][]int32) (all []part) {
+	for topic, numbers := range topics {
+		for _, n := range numbers {
+			all = append(all, part{topic, n})
+		}
+	}
+	return all
+}
+
+// partitionsAssigned records the end offsets of new partitions.
+func (r *reading) partitionsAssigned(ctx context.Context, assigned []part) {
+	if !r.flags.exit {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	committed, err := groupinfo.Committed(ctx, r.cluster, r.flags.group)
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	if err == nil {
+		err = r.findEnds(ctx, assigned, committed)
+	}
+	if err != nil && r.member.err == nil {
+		r.member.err = err
+	}
+	r.member.assigned = true
+	if r.member.wake != nil && (len(r.ends) == 0 || r.member.err != nil) {
+		r.member.wake()
+	}
+}
+
+// wakeWith sets the function that cancels a poll. It is used when there are no more records to wait
+// for.
+func (r *reading) wakeWith(wake func()) {
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	if r.member.wake = wake; r.flags.exit && r.member.assigned && len(r.ends) == 0 {
+		wake()
+	}
+}
+
+// partitionsRevoked forgets partitions that another member reads now.
+func (r *reading) partitionsRevoked(revoked []part) {
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	for _, p := range revoked {
+		delete(r.ends, p)
+		delete(r.member.printed, p)
+	}
+}
+
+// finished reports whether there is nothing more to print.
+func (r *reading) finished() bool {
+	if r.flags.count > 0 && r.printed >= r.flags.count {
+		return true
+	}
+	if !r.flags.exit {
+		return false
+	}
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	return len(r.ends) == 0 && (r.flags.group == "" || r.member.assigned) || r.member.err != nil
+}
+
+// pending returns the partitions that have not been read to their end, with their end offsets.
+func (r *reading) pending() map[part]int64 {
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	return maps.Clone(r.ends)
+}
+
+func (r *reading) nextOf(partition part) int64 {
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	return r.next[partition]
+}
+
+func (r *reading) callbackError() error {
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	return r.member.err
+}
+
+func (r *reading) end(partition part) (end int64, limited bool) {
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	end, limited = r.ends[partition]
+	return end, limited
+}
+
+// reached records that a partition was read to its end.
+func (r *reading) reached(partition part) {
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	delete(r.ends, partition)
+}
+
+// commit commits the offsets of the printed records. It also works after the user has interrupted
+// the command.
+func (r *reading) commit(ctx context.Context) (err error) {
+	r.member.mu.Lock()
+	printed := r.member.printed
+	r.member.printed = nil
+	r.member.mu.Unlock()
+	if len(printed) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(r.timeout, 10*time.Second))
+	defer cancel()
+	offsets := client.Partitions[kgo.EpochOffset]{}
+	for p, at := range printed {
+		offsets.Set(p.topic, p.number, at)
+	}
+	r.client.CommitOffsetsSync(ctx, offsets,
+		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, response *kmsg.OffsetCommitResponse, failed error) {
+			if err = failed; err != nil {
+				return
+			}
+			for _, t := range response.Topics {
+				for _, p := range t.Partitions {
+					if code := kerr.ErrorForCode(p.ErrorCode); code != nil {
+						err = code
+					}
+				}
+			}
+		})
+	switch {
+	case errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration), errors.Is(err, kerr.UnknownMemberID):
+		cli.Tell("note: the group changed before the last offsets were committed, so these records may be read again (%s)", client.KafkaError(err, ""))
+		return nil
+	case err != nil:
+		return fmt.Errorf("commit of group %q: %w", r.flags.group, err)
+	}
+	return nil
+}

@@ -1,0 +1,352 @@
+// Package recordcmd has the commands produce and consume, which write and read records.
+package recordcmd
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/term"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/meta"
+)
+
+type produceFlags struct {
+	key, delimiter, codec, acks string
+	headers                     []string
+	partition                   int32
+}
+
+type produceDocument struct {
+	Schema  string `json:"schema"`
+	Topic   string `json:"topic"`
+	Records int64  `json:"records"` // number of acknowledged records
+	Bytes   int64  `json:"bytes"`
+	Failed  int64  `json:"failed"`
+}
+
+// NewProduce returns the command produce.
+func NewProduce() *cobra.Command {
+	var f produceFlags
+	c := &cobra.Command{
+		Use:   "produce TOPIC [FILE...] [-k KEY | -K DELIMITER] [-H key=value]... [-p PARTITION] [-z CODEC]",
+		Short: "Send each line of stdin, or whole files, as records",
+		Long: `Send each line of stdin as a record, or each FILE as one record. The key decides the partition, as in the Java client. Without a key the client fills a
+batch for one partition, and then goes on to another partition. The exit code is 1 if a record was not acknowledged.`,
+		Example: `  echo hello | millrace produce greetings
+  millrace produce orders -K : < orders.txt          # key:value
+  tail -f app.log | millrace produce logs -k web-1 -H env=prod -z zstd`,
+		Args: cli.Needs("TOPIC", "[FILE...]"),
+		ValidArgsFunction: func(c *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return nil, cobra.ShellCompDirectiveDefault // files
+			}
+			return client.Complete(client.EveryTopic)(c, args, word)
+		},
+	}
+	flags := client.AddFlags(c, 30*time.Second)
+	output := cli.AddOutput(c, "text", "json")
+	c.Flags().StringVarP(&f.key, "key", "k", "", "key of every record")
+	c.Flags().StringVarP(&f.delimiter, "key-delimiter", "K", "", "separator between key and value on a line; \\t is a tab")
+	c.Flags().StringArrayVarP(&f.headers, "header", "H", nil, "header of every record, key=value; repeatable")
+	c.Flags().Int32VarP(&f.partition, "partition", "p", -1, "partition of every record; -1 chooses it by the key")
+	c.Flags().StringVarP(&f.codec, "compression", "z", "none", "none, gzip, snappy, lz4 or zstd")
+	c.Flags().StringVar(&f.acks, "acks", "all", "all, 1 or 0")
+	cli.CompleteFlag(c, "compression", cli.CompleteOneOf("none", "gzip", "snappy", "lz4", "zstd"))
+	cli.CompleteFlag(c, "acks", cli.CompleteOneOf("all", "1", "0"))
+	for _, flag := range []string{"key", "key-delimiter", "header", "partition"} {
+		cli.CompleteFlag(c, flag, cli.CompleteNothing)
+	}
+	c.RunE = func(c *cobra.Command, args []string) error {
+		options, headers, err := f.options(c)
+		if err != nil {
+			return err
+		}
+		files := args[1:]
+		if f.delimiter != "" && len(files) > 0 {
+			return cli.Usage(c, errors.New("-K applies to the lines of stdin and cannot be used with FILE"))
+		}
+		largest := int32(usualBatch)
+		kc, err := flags.Connect(c.Context(), append(options, kgo.DefaultProduceTopic(args[0]), kgo.RecordDeliveryTimeout(flags.Timeout), kgo.ProducerBatchMaxBytesFn(func(string) int32 { return largest }))...)
+		if err != nil {
+			return err
+		}
+		defer kc.Close()
+		// The client reads this limit when the first record is sent.
+		cl := &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: flags.Timeout}
+		largest = largestBatch(c.Context(), cl, args[0])
+		if len(files) == 0 && term.IsTerminal(int(os.Stdin.Fd())) {
+			cli.Tell("each line is a record; end with Ctrl-D")
+		}
+		document := produceDocument{Schema: "millrace.produce/v1", Topic: args[0]}
+		lines, readErr := readFiles(files)
+		if len(files) == 0 {
+			lines, readErr = readLines(os.Stdin)
+		}
+		err = flags.AdviseACL(f.send(c, kc, lines, readErr, headers, &document, flags.Timeout), meta.OpWrite, args[0])
+		if *output == "json" {
+			if err := cli.PrintJSON(os.Stdout, document); err != nil {
+				return err
+			}
+		}
+		return err
+	}
+	return c
+}
+
+// options converts the flags to options of the client.
+func (f *produceFlags) options(c *cobra.Command) ([]kgo.Opt, []kgo.RecordHeader, error) {
+	options := []kgo.Opt{
+		kgo.AllowAutoTopicCreation(),
+		// A topic that is created on first use becomes available shortly afterwards.
+		kgo.UnknownTopicRetries(10),
+		kgo.ProducerLinger(5 * time.Millisecond),
+		kgo.MaxBufferedBytes(64 << 20),
+	}
+	if f.partition >= 0 {
+		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	} else {
+		// Nil means murmur2, as in the Java client.
+		options = append(options, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
+	}
+	if f.delimiter != "" && c.Flags().Changed("key") {
+		return nil, nil, cli.Usage(c, errors.New("-k and -K cannot be used together"))
+	}
+	codecs := map[string]kgo.CompressionCodec{
+		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+	}
+	codec, ok := codecs[f.codec]
+	if !ok {
+		return nil, nil, cli.Usage(c, fmt.Errorf("-z %s: unknown codec (allowed none, gzip, snappy, lz4, zstd)", f.codec))
+	}
+	options = append(options, kgo.ProducerBatchCompression(codec))
+	switch f.acks {
+	case "all", "-1":
+		options = append(options, kgo.RequiredAcks(kgo.AllISRAcks()))
+	case "1":
+		options = append(options, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+	case "0":
+		options = append(options, kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite())
+	default:
+		return nil, nil, cli.Usage(c, fmt.Errorf("--acks %s: expected all, 1 or 0", f.acks))
+	}
+	var headers []kgo.RecordHeader
+	for _, h := range f.headers {
+		key, value, ok := strings.Cut(h, "=")
+		if !ok {
+			return nil, nil, cli.Usage(c, fmt.Errorf("-H %s: expected key=value", h))
+		}
+		headers = append(headers, kgo.RecordHeader{Key: key, Value: []byte(value)})
+	}
+	f.delimiter = strings.ReplaceAll(f.delimiter, `\t`, "\t")
+	return options, headers, nil
+}
+
+// usualBatch is the size of the largest batch if the limit of the topic is unknown.
+const usualBatch = 1_000_000
+
+// largestBatch returns the size of the largest batch that a topic accepts. The client does not ask
+// for it, and would send larger batches or refuse records that the topic accepts.
+func largestBatch(ctx context.Context, cl *client.Cluster, topic string) int32 {
+	const least, most = 512, 64 << 20 // least is a limit of the client, most limits the memory
+	settings, err := cl.Settings(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeTopic, Name: topic})
+	if err != nil {
+		return usualBatch // the topic does not exist yet, or the user may not see its settings
+	}
+	for _, s := range settings {
+		if s.Name == "max.message.bytes" && s.Value != nil {
+			if n, err := strconv.ParseInt(*s.Value, 10, 64); err == nil {
+				return int32(min(max(n, least), most))
+			}
+		}
+	}
+	return usualBatch
+}
+
+// send sends each line as a record until the end of the input, an interrupt or a failed record. In
+// each case it sends all lines that were read.
+func (f *produceFlags) send(c *cobra.Command, kc *kgo.Client, lines <-chan []byte, readErr <-chan error, headers []kgo.RecordHeader, d *produceDocument, timeout time.Duration) error {
+	ctx := c.Context()
+	var firstErr atomic.Pointer[error]
+	failed := make(chan struct{})
+	var records, sent, lost atomic.Int64
+	promise := func(r *kgo.Record, err error) {
+		if err != nil {
+			lost.Add(1)
+			if firstErr.CompareAndSwap(nil, &err) {
+				close(failed)
+			}
+			return
+		}
+		records.Add(1)
+		sent.Add(int64(len(r.Key) + len(r.Value)))
+	}
+	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	go tellWhyWaiting(watching, kc, d.Topic, &records, timeout)
+	var err error
+reading:
+	for number := 1; ; number++ {
+		select {
+		case line, ok := <-lines:
+			if !ok {
+				err = <-readErr
+				break reading
+			}
+			if number == 1 && len(line) > 0 && line[len(line)-1] == '\r' {
+				cli.Tell("note: the lines end with CR LF, as on Windows, and the CR becomes part of the records; tr -d '\\r' removes it")
+			}
+			r := &kgo.Record{Value: line, Headers: headers, Partition: f.partition}
+			if c.Flags().Changed("key") {
+				r.Key = []byte(f.key)
+			}
+			if f.delimiter != "" {
+				key, value, ok := bytes.Cut(line, []byte(f.delimiter))
+				if !ok {
+					err = cli.NewFailure(cli.ExitFailed, "no_key", fmt.Sprintf("line %d has no separator %q between key and value", number, f.delimiter), "")
+					break reading
+				}
+				r.Key, r.Value = key, value
+			}
+			kc.Produce(context.WithoutCancel(ctx), r, promise)
+		case <-failed:
+			break reading
+		case <-ctx.Done():
+			err = ctx.Err()
+			break reading
+		}
+	}
+	// Each record has its own timeout with a more specific error, so this one is longer.
+	flushing, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout+5*time.Second)
+	defer cancel()
+	if flushErr := kc.Flush(flushing); flushErr != nil && err == nil {
+		err = flushErr
+	}
+	d.Records, d.Bytes, d.Failed = records.Load(), sent.Load(), lost.Load()
+	var badLine *cli.Failure
+	if errors.As(err, &badLine) && badLine.Code == "no_key" && d.Records > 0 {
+		badLine.Message += "; " + "sent before it: " + cli.Counted(int(d.Records), "record")
+	}
+	if first := firstErr.Load(); first != nil {
+		return deliveryFailure(*first, d)
+	}
+	return err
+}
+
+// tellWhyWaiting prints one note if records wait because a partition has no leader, or because no
+// broker answers. The client waits silently.
+func tellWhyWaiting(ctx context.Context, kc *kgo.Client, topic string, acked *atomic.Int64, timeout time.Duration) {
+	tick := time.NewTicker(client.ElectionTime / 4)
+	defer tick.Stop()
+	for last, since := int64(0), time.Now(); ; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if n := acked.Load(); n != last || kc.BufferedProduceRecords() == 0 {
+			last, since = n, time.Now()
+			continue
+		}
+		if time.Since(since) < client.ElectionTime {
+			continue
+		}
+		left := func() time.Duration { return max(timeout-time.Since(since), 0).Round(time.Second) }
+		asking, cancel := context.WithTimeout(ctx, client.ElectionTime)
+		details, err := kadm.NewClient(kc).ListTopics(asking, topic)
+		cancel()
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			cli.Tell("note: no broker answers; waiting for up to %s more", left())
+			return
+		}
+		for _, p := range details[topic].Partitions.Sorted() {
+			if p.Leader < 0 {
+				cli.Tell("note: %s partition %d: %v; waiting for up to %s more", cli.Printable(topic), p.Partition, client.NoLeader(p), left())
+				return
+			}
+		}
+	}
+}
+
+func deliveryFailure(err error, d *produceDocument) error {
+	f := *cli.Explain(err)
+	if errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kgo.ErrRecordRetries) {
+		f.Exit, f.Code, f.Hint = cli.ExitTimeout, "timeout", "run millrace doctor --only cluster to find the cause"
+	}
+	if errors.Is(err, kerr.LeaderNotAvailable) {
+		// Kafka's text speaks of an election, but there may be none.
+		err = errors.New("LEADER_NOT_AVAILABLE: the partition has no leader")
+		f.Hint = "millrace topic describe " + cli.Printable(d.Topic) + " shows the partitions without a leader"
+	}
+	if errors.Is(err, kerr.MessageTooLarge) {
+		f.Hint = "for a higher limit: millrace topic alter " + cli.Printable(d.Topic) + " -c max.message.bytes=BYTES"
+	}
+	var wanted int32
+	var there int
+	if n, _ := fmt.Sscanf(err.Error(), "invalid record partitioning choice of %d from %d available", &wanted, &there); n == 2 {
+		f = *cli.Explain(client.NoSuchPartition(d.Topic, wanted, there))
+		err = &f
+	}
+	f.Message = fmt.Sprintf("%s not acknowledged, %s acknowledged: %v", cli.Counted(int(d.Failed), "record"), cli.Thousands(d.Records), err)
+	return &f
+}
+
+// readFiles reads whole files in the background.
+func readFiles(files []string) (<-chan []byte, <-chan error) {
+	texts, done := make(chan []byte), make(chan error, 1)
+	go func() {
+		defer close(texts)
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				done <- err
+				return
+			}
+			texts <- text
+		}
+		done <- nil
+	}()
+	return texts, done
+}
+
+// readLines reads lines in the background, because reading from a terminal cannot be interrupted.
+// The last line may have no line end.
+func readLines(in io.Reader) (<-chan []byte, <-chan error) {
+	lines, done := make(chan []byte, 256), make(chan error, 1)
+	go func() {
+		reader := bufio.NewReaderSize(in, 256<<10)
+		for {
+			line, err := reader.ReadBytes('\n')
+			if len(line) > 0 {
+				lines <- bytes.TrimSuffix(line, []byte("\n"))
+			}
+			if err != nil {
+				if errors.Is(err, io.EOF) {
+					err = nil
+				}
+				done <- err
+				close(lines)
+				return
+			}
+		}
+	}()
+	return lines, done
+}

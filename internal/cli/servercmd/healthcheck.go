@@ -1,0 +1,94 @@
+package servercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+type healthDocument struct {
+	Schema     string `json:"schema"`
+	Healthy    bool   `json:"healthy"`
+	ClusterID  string `json:"cluster_id"`
+	Controller int32  `json:"controller"`
+	Brokers    int    `json:"brokers"`
+}
+
+// NewHealthcheck returns the command healthcheck.
+func NewHealthcheck() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "healthcheck",
+		Short: "Check that a broker answers and knows its controller; for container probes",
+		Long: `Ask a broker as a client does. The exit code is 0 if the broker answers and knows its controller, else 3.
+
+With --container it needs no login: if the listeners demand TLS or SASL, it asks the admin listener of the container.
+
+HTTP probes use the admin listener instead (millrace.admin.listener, default 127.0.0.1:9644). /livez returns 200 while the
+process serves requests. /readyz returns 503 with the reason while the broker starts or stops, and while its log directory is
+offline.`,
+		Example: `  millrace healthcheck
+  millrace healthcheck -b 127.0.0.1:9092 --timeout 1s || restart-broker`,
+		Args: cli.Needs(),
+	}
+	flags := client.AddFlags(c, 3*time.Second)
+	container := c.Flags().Bool("container", false, "check the broker of this container, at the port that its variables KAFKA_* set")
+	output := cli.AddOutput(c, "text", "json")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		var health *healthDocument
+		var err error
+		if *container && !c.Flags().Changed("brokers") {
+			health, err = checkContainer(c.Context(), flags)
+		} else {
+			health, err = askBroker(c.Context(), flags)
+		}
+		if err != nil {
+			return cli.NewFailure(cli.ExitUnhealthy, "unhealthy", "unhealthy: "+err.Error(), "")
+		}
+		health.Schema, health.Healthy = "millrace.healthcheck/v1", true
+		switch {
+		case *output == "json":
+			return cli.PrintJSON(os.Stdout, health)
+		case health.Brokers == 0:
+			_, err = fmt.Println("healthy: the listener answers; without the admin listener or a login the controller is not checked")
+		default:
+			_, err = fmt.Printf("healthy: cluster %s, %s, controller %d\n", health.ClusterID, cli.Counted(health.Brokers, "broker"), health.Controller)
+		}
+		return err
+	}
+	return c
+}
+
+var errNoController = errors.New("no controller answers")
+
+// connectError says that no broker has accepted the client.
+type connectError struct{ error }
+
+// askBroker checks a broker with the requests of a client.
+func askBroker(ctx context.Context, flags *client.Flags, options ...kgo.Opt) (*healthDocument, error) {
+	cl, err := flags.Dial(ctx, options...)
+	if err != nil {
+		return nil, &connectError{err}
+	}
+	defer cl.Close()
+	m, err := cl.BrokerMetadata(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(m.Brokers) == 0:
+		return nil, errors.New("the metadata contains no broker")
+	}
+	controller, err := cl.Controller(ctx, m)
+	// A client without permission to see the controller has still reached the broker.
+	if err != nil && cli.Explain(err).Exit != cli.ExitDenied || err == nil && controller < 0 {
+		return nil, errNoController
+	}
+	return &healthDocument{ClusterID: m.Cluster, Controller: controller, Brokers: len(m.Brokers)}, nil
+}

@@ -1,0 +1,329 @@
+//go:build linux && !386 && !arm
+
+package servercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/cgroup"
+	"github.com/millrace/millrace/internal/base/loglevel"
+	"github.com/millrace/millrace/internal/base/sleep"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/launch"
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/quorum"
+)
+
+type serverFlags struct {
+	config, dataDir, portsFile string
+	port                       int
+	options                    []string
+	container, secure          bool
+	join                       string
+}
+
+// New returns the command server.
+func New() *cobra.Command {
+	var f serverFlags
+	c := &cobra.Command{
+		Use:   "server [--config FILE] [--data-dir DIR] [--port N] [--ports-file FILE] [--container] [--secure] [--join TOKEN] [-o key=value]...",
+		Short: "Run a broker",
+		Long: `Run a broker in the foreground. Without a configuration file it is a single node on 127.0.0.1:9092. It creates topics on first
+use and stores its data in ./millrace-data. SIGTERM or Ctrl-C shuts it down and exits 0. A second signal stops it at once; the
+next start then has to recover the logs.
+
+For a cluster, give every node its own node.id, and all nodes the same controller.quorum.voters, a list of id@host:port. Unless
+listeners is set, a node opens its controller listener at its own address in that list. The cluster is ready when a majority of
+the voters runs. Three nodes on this machine, with three replicas of each topic, to paste into a shell:
+
+` + threeNodes,
+		Example: `  millrace server
+  millrace server --config /etc/millrace/server.properties
+  millrace server -o listeners=PLAINTEXT://:9092 -o millrace.allow.insecure=true   # for other machines, too
+  millrace server --port 0 --ports-file ports.json -o num.partitions=6`,
+		Args: cli.Needs(),
+	}
+	c.Flags().StringVarP(&f.config, "config", "c", "", "configuration file in the format of Kafka's server.properties")
+	c.Flags().StringVar(&f.dataDir, "data-dir", "", "data directory (default: log.dirs of the configuration, else ./millrace-data)")
+	c.Flags().IntVar(&f.port, "port", -1, "port of the client listener; 0 gives all listeners free ports (default: as configured, else 9092)")
+	c.Flags().Lookup("port").DefValue = "0" // hides the default in the help
+	c.Flags().StringVar(&f.portsFile, "ports-file", "", "file that is written when the broker is ready: {\"kafka\": \"127.0.0.1:PORT\", \"admin\": \"127.0.0.1:PORT\", \"pid\": N}")
+	c.Flags().StringArrayVarP(&f.options, "option", "o", nil, "a setting, key=value; overrides the configuration file; repeatable")
+	c.Flags().BoolVar(&f.container, "container", false, "run as in a container: listen on all addresses, and take settings from the variables KAFKA_*, as the images of Apache Kafka, Confluent and Bitnami do")
+	c.Flags().BoolVar(&f.secure, "secure", false, "admit only clients with TLS and a login, on all addresses; the first start makes the certificates and a user, and says how to connect")
+	c.Flags().StringVar(&f.join, "join", "", "`TOKEN` of millrace cluster join-token, with which the first start joins a secure cluster; or a file with it, or - for the standard input. Others can see arguments, but not MILLRACE_JOIN")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		return serve(c.Context(), f, c.Flags().Changed("port"), os.Stderr)
+	}
+	return c
+}
+
+// loadConfig loads the configuration. defaults replace those of some settings.
+func loadConfig(f serverFlags, defaults map[string]string) (*config.Config, error) {
+	if f.container {
+		options := f.options
+		if f.dataDir != "" { // the data in the directory can decide the node id
+			options = append(slices.Clip(options), "log.dirs="+strings.ReplaceAll(f.dataDir, ",", `\,`))
+		}
+		return config.LoadContainerWith(defaults, f.config, os.Environ(), options)
+	}
+	return config.LoadWith(defaults, f.config, f.options)
+}
+
+// threeNodes are shell commands that start a cluster of three nodes on one machine.
+const threeNodes = `  V=1@127.0.0.1:19093,2@127.0.0.1:29093,3@127.0.0.1:39093
+  for i in 1 2 3; do
+    millrace server --port ${i}9092 --data-dir n$i -o node.id=$i \
+      -o controller.quorum.voters=$V \
+      -o millrace.admin.listener=127.0.0.1:${i}9644 2> n$i.log &
+  done
+  export MILLRACE_BROKERS=127.0.0.1:19092,127.0.0.1:29092,127.0.0.1:39092
+  until millrace cluster health; do sleep 1; done
+`
+
+// serve runs the broker until the context ends.
+func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) error {
+	cfg, secured, err := loadSecureConfig(ctx, f)
+	if refused := (*cli.Failure)(nil); errors.As(err, &refused) {
+		return refused
+	}
+	if err != nil {
+		return cli.NewFailure(cli.ExitUsage, "config", "the configuration is not valid:\n  "+strings.ReplaceAll(err.Error(), "\n", "\n  "), "")
+	}
+	if f.dataDir != "" {
+		cfg.SetDataDir(f.dataDir)
+	}
+	if portSet {
+		if err := cfg.SetPort(f.port); err != nil {
+			return cli.NewFailure(cli.ExitUsage, "usage", "--port: "+err.Error(), "")
+		}
+	}
+	log, _ := loglevel.Adjustable(slog.New(slog.NewTextHandler(stderr, nil))) // the broker finds the level
+	admin, err := listenAdmin(cfg, secured != "", log)
+	if err != nil {
+		return err
+	}
+	defer admin.close()
+	if notes := cfg.Warnings(); cfg.Voters() != nil || len(notes) > bannerNotes {
+		// The banner shows only some notes, and only after a majority of the voters runs. A note
+		// may be the reason why there is no majority.
+		for _, note := range notes {
+			log.Warn("configuration", "note", note)
+		}
+	}
+	fresh := isNew(cfg.DataDirs())
+	if fresh {
+		// Without this check, a start that fails would leave a data directory behind.
+		if err := checkPorts(cfg); err != nil {
+			return startFailure(cfg, err)
+		}
+	}
+	admitNodes, err := admitsNodes(secured, cfg, log, fresh)
+	if err != nil {
+		return err
+	}
+	limits := cgroup.Read(os.DirFS("/"))
+	fitRuntime(limits, log)
+	sleep.Reserve()
+	broken := make(chan error, 1)
+	node, err := broker.Start(broker.Options{
+		Config:      cfg,
+		Log:         log,
+		Version:     cli.Version,
+		MemoryLimit: limits.MemoryBytes,
+		Join:        admitNodes,
+		Cancel:      ctx.Done(),
+		Fatal: func(err error) {
+			select {
+			case broken <- err:
+			default: // the first error stops the broker
+			}
+		},
+		ReplicateByDefault: cfg.File() == "",
+	})
+	if errors.Is(err, broker.ErrCancelled) {
+		// The broker was stopped while it waited for other nodes, and has served no client.
+		return nil
+	}
+	if err != nil {
+		return startFailure(cfg, err)
+	}
+	admin.show(node)
+	at := launch.Ports{Kafka: node.Addrs()[cfg.Listeners()[0].Name].String(), Admin: admin.address(), PID: os.Getpid()}
+	files, err := clientFiles(cfg, at.Kafka)
+	if err != nil {
+		return errors.Join(err, shutdown(node, cfg))
+	}
+	if f.portsFile != "" {
+		if err := at.Write(f.portsFile); err != nil {
+			return errors.Join(err, shutdown(node, cfg))
+		}
+	}
+	admin.findPortUser(log)
+	banner(stderr, cfg, node, admin, at, fresh, files)
+
+	select {
+	case err = <-broken:
+		log.Error("the broker stops after a fatal error", "err", err)
+	case <-ctx.Done():
+		log.Info("shutting down; send the signal again to stop at once")
+	}
+	admin.stopping()
+	if f.portsFile != "" {
+		// The file is only a hint for other programs, and may be deleted already.
+		_ = os.Remove(f.portsFile)
+	}
+	return errors.Join(err, shutdown(node, cfg))
+}
+
+// isNew reports whether no broker has used one of the data directories.
+func isNew(dirs []string) bool {
+	return !slices.ContainsFunc(dirs, func(dir string) bool {
+		_, err := os.Stat(filepath.Join(dir, "meta.properties"))
+		return err == nil
+	})
+}
+
+// checkPorts returns an error if the port of a client listener is in use.
+func checkPorts(cfg *config.Config) error {
+	for _, l := range cfg.Listeners() {
+		if l.Port == 0 {
+			continue
+		}
+		probe, err := net.Listen("tcp", l.Address())
+		if errors.Is(err, syscall.EADDRINUSE) {
+			return err
+		}
+		if err == nil {
+			_ = probe.Close() // nothing was accepted
+		}
+	}
+	return nil
+}
+
+func shutdown(node *broker.Node, cfg *config.Config) error {
+	ctx, cancel := context.WithTimeout(context.Background(), cfg.Duration("millrace.drain.timeout.ms"))
+	defer cancel()
+	return node.Shutdown(ctx)
+}
+
+// startFailure converts an error at the start to a failure with a hint.
+func startFailure(cfg *config.Config, err error) error {
+	if errors.Is(err, syscall.EADDRINUSE) {
+		listeners := cfg.Listeners()
+		if cfg.Voters() != nil {
+			listeners = append(listeners[:len(listeners):len(listeners)], cfg.ControllerListener())
+		}
+		for _, l := range listeners {
+			pid, command, ok := launch.PortHolder(l.Port)
+			if !ok {
+				continue
+			}
+			return cli.NewFailure(cli.ExitFailed, "port_in_use", fmt.Sprintf("port %d is in use by process %d (%s)", l.Port, pid, command),
+				"stop that process, or use another port with --port N; --port 0 chooses a free port")
+		}
+		var taken []string
+		for _, l := range listeners {
+			taken = append(taken, l.Address())
+		}
+		return cli.NewFailure(cli.ExitFailed, "port_in_use", strings.Join(taken, ", ")+": the port is in use by a process of another user or container",
+			"use another port with --port N; --port 0 chooses a free port")
+	}
+	var lost *engine.LostIdentityError
+	var path *fs.PathError
+	switch {
+	case errors.As(err, &path) && errors.Is(err, fs.ErrPermission):
+		// Usual for directories that are mounted into a container, and for the service
+		return cli.NewFailure(cli.ExitFailed, "data_dir_permission", err.Error(), fmt.Sprintf("user %d must be able to write there: chown -R %[1]d:%d DIRECTORY", os.Geteuid(), os.Getegid()))
+	case errors.As(err, &lost):
+		return cli.NewFailure(cli.ExitFailed, "data_dir_incomplete", err.Error(), "")
+	case errors.Is(err, vfs.ErrLocked):
+		return cli.NewFailure(cli.ExitFailed, "data_dir_in_use", err.Error(), "another server uses this directory: stop it, or use another directory with --data-dir")
+	case errors.Is(err, engine.ErrForeign), errors.Is(err, quorum.ErrKafka):
+		return cli.NewFailure(cli.ExitFailed, "data_dir_foreign", err.Error(), "use an empty or new directory with --data-dir")
+	}
+	return cli.NewFailure(cli.ExitFailed, "start", err.Error(), "")
+}
+
+// reachable returns the address of a listener for programs on this machine.
+func reachable(listener string) string {
+	if at, err := netip.ParseAddrPort(listener); err == nil && at.Addr().IsUnspecified() {
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), at.Port()).String()
+	}
+	return listener
+}
+
+// bannerNotes is the largest number of notes in the banner. If there are more, the log has all of
+// them.
+const bannerNotes = 3
+
+// banner prints at most eight lines about the running broker.
+// secured is the folder of new files for clients, or "".
+func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminListener, at launch.Ports, fresh bool, secured string) {
+	dirs := slices.Clone(cfg.DataDirs())
+	for i, dir := range dirs {
+		if absolute, err := filepath.Abs(dir); err == nil {
+			dirs[i] = absolute
+		}
+	}
+	var listeners []string
+	for _, l := range cfg.Listeners() {
+		listeners = append(listeners, l.Name+"://"+node.Addrs()[l.Name].String())
+	}
+	if at.Admin != "" {
+		listeners = append(listeners, "http://"+at.Admin+"/metrics")
+	}
+	durability := node.Durability()
+	var b strings.Builder
+	fmt.Fprintf(&b, "millrace %s, node %d, pid %d\n", cli.Version, cfg.Int("node.id"), os.Getpid())
+	// Someone who starts the server in another folder by mistake looks for the topics.
+	content := "new"
+	if !fresh {
+		content = cli.Counted(node.View().Node().Topics, "topic")
+	}
+	fmt.Fprintf(&b, "  data        %s (%s)\n", strings.Join(dirs, ", "), content)
+	fmt.Fprintf(&b, "  listeners   %s\n", strings.Join(listeners, ", "))
+	fmt.Fprintf(&b, "  durability  %s: %s\n", durability, durability.Sentence())
+	notes := cfg.Warnings()
+	if admin.note != "" {
+		notes = append([]string{admin.note}, notes...)
+	}
+	if names := cfg.Ineffective(); len(names) > 0 {
+		notes = append(notes, "settings without effect: "+strings.Join(names, ", "))
+	}
+	if len(notes) > bannerNotes {
+		notes = append(notes[:2:2], fmt.Sprintf("%s (and %d more notes)", notes[2], len(notes)-bannerNotes))
+	}
+	for _, note := range notes {
+		fmt.Fprintf(&b, "  note        %s\n", note)
+	}
+	where := ""
+	if address := reachable(at.Kafka); address != "127.0.0.1:9092" {
+		where = " -b " + address
+	}
+	if secured != "" {
+		fmt.Fprintf(&b, "  clients     log in as %s with %s\n", firstUser, filepath.Join(secured, propertiesFile))
+		fmt.Fprintf(&b, "  next        . %s; echo hello | millrace produce greetings\n", shellWord(filepath.Join(secured, environmentFile)))
+		_, _ = io.WriteString(w, cli.Fit(b.String(), cli.TerminalWidth(os.Stderr), 12)) // the broker runs even if stderr is closed
+		return
+	}
+	fmt.Fprintf(&b, "  next        echo hello | millrace produce greetings%s\n", where)
+	_, _ = io.WriteString(w, cli.Fit(b.String(), cli.TerminalWidth(os.Stderr), 12)) // the broker runs even if stderr is closed
+}

@@ -1,0 +1,445 @@
+// Package topiccmd has the command topic, which creates, shows, trims and deletes topics.
+package topiccmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/wire"
+)
+
+// New returns the command topic. alter is its sub-command that changes settings.
+func New(alter *cobra.Command) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "topic",
+		Short: "Create, list, describe, alter, trim and delete topics",
+		Example: `  millrace topic create orders -p 6 -c retention.ms=3600000
+  millrace topic list
+  millrace topic describe orders`,
+		Args: cli.SubcommandsOnly,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	c.AddCommand(newCreate(), newList(), newDescribe(), alter, newAddPartitions(), newTrim(), newDelete())
+	return c
+}
+
+// The documents of -o json.
+type (
+	topicResult struct {
+		Name  string `json:"name"`
+		ID    string `json:"id,omitempty"`
+		Error string `json:"error,omitempty"`
+	}
+	topicResults struct {
+		Schema string        `json:"schema"`
+		Topics []topicResult `json:"topics"`
+	}
+	topicRow struct {
+		Name       string `json:"name"`
+		ID         string `json:"id"`
+		Partitions int    `json:"partitions"`
+		Replicas   int    `json:"replicas"`
+		Internal   bool   `json:"internal"`
+	}
+	topicList struct {
+		Schema string     `json:"schema"`
+		Topics []topicRow `json:"topics"`
+	}
+	partitionRow struct {
+		Partition   int32   `json:"partition"`
+		Leader      int32   `json:"leader"`
+		LeaderEpoch int32   `json:"leader_epoch"`
+		Replicas    []int32 `json:"replicas"`
+		ISR         []int32 `json:"isr"`
+		// ELR: eligible leader replicas; null if the brokers do not return them
+		ELR     []int32 `json:"elr"`
+		LastELR []int32 `json:"last_known_elr"`
+		Start   int64   `json:"start_offset"`
+		End     int64   `json:"end_offset"`
+		Error   string  `json:"error,omitempty"`
+	}
+	configRow struct {
+		Name   string  `json:"name"`
+		Value  *string `json:"value"`
+		Source string  `json:"source"`
+	}
+	topicDescription struct {
+		Schema     string         `json:"schema"`
+		Name       string         `json:"name"`
+		ID         string         `json:"id"`
+		Internal   bool           `json:"internal"`
+		Partitions []partitionRow `json:"partitions"`
+		Configs    []configRow    `json:"configs"`
+	}
+)
+
+// finish prints the result of each topic, and returns an error if one of them failed.
+func (r topicResults) finish(output, did string) error {
+	if output == "json" {
+		if err := cli.PrintJSON(os.Stdout, r); err != nil {
+			return err
+		}
+	}
+	var failed []string
+	for _, t := range r.Topics {
+		if t.Error != "" {
+			failed = append(failed, t.Name+": "+t.Error)
+		} else if output != "json" {
+			if _, err := fmt.Printf("%s %s\n", did, t.Name); err != nil {
+				return err
+			}
+		}
+	}
+	return cli.AllFailures(failed)
+}
+
+func newCreate() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "create NAME... [-p PARTITIONS] [-r REPLICAS] [-c key=value]...",
+		Short: "Create topics",
+		Example: `  millrace topic create orders
+  millrace topic create orders payments -p 6
+  millrace topic create audit -c cleanup.policy=compact -c millrace.durability=replicated`,
+		Args:              cli.Needs("NAME..."),
+		ValidArgsFunction: cli.CompleteNothing,
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	output := cli.AddOutput(c, "text", "json")
+	partitions := c.Flags().Int32P("partitions", "p", -1, "partitions of each topic; -1 uses num.partitions of the broker")
+	replicas := c.Flags().Int16P("replicas", "r", -1, "replicas of each partition; -1 uses default.replication.factor of the broker")
+	settings := c.Flags().StringArrayP("config", "c", nil, "topic setting, key=value; repeatable")
+	lenient := c.Flags().Bool("if-not-exists", false, "do not fail if a topic exists")
+	cli.CompleteFlag(c, "partitions", cli.CompleteNothing)
+	cli.CompleteFlag(c, "replicas", cli.CompleteNothing)
+	cli.CompleteFlag(c, "config", client.TopicSettings("="))
+	c.RunE = func(c *cobra.Command, names []string) error {
+		configs := map[string]*string{}
+		for _, s := range *settings {
+			key, value, ok := strings.Cut(s, "=")
+			if !ok || key == "" {
+				return cli.Usage(c, fmt.Errorf("-c %s: expected key=value", s))
+			}
+			configs[key] = &value
+		}
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		created, err := cl.CreateTopics(c.Context(), *partitions, *replicas, configs, names...)
+		if err != nil {
+			return err
+		}
+		results := topicResults{Schema: "millrace.topic.create/v1"}
+		for _, name := range names {
+			t := created[name]
+			r := topicResult{Name: name, Error: client.KafkaError(t.Err, t.ErrMessage)}
+			if t.Err == nil {
+				r.ID = wire.UUID(t.ID).String()
+			} else if *lenient && errors.Is(t.Err, kerr.TopicAlreadyExists) {
+				r.Error = ""
+			}
+			results.Topics = append(results.Topics, r)
+		}
+		return results.finish(*output, "created")
+	}
+	return c
+}
+
+func newList() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "list",
+		Short: "List topics",
+		Example: `  millrace topic list
+  millrace topic list -o json | jq -r '.topics[].name'`,
+		Args: cli.Needs(),
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	output := cli.AddOutput(c, "table", "json", "name")
+	internal := c.Flags().BoolP("internal", "i", false, "include internal topics")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		list := cl.ListTopics
+		if *internal {
+			list = cl.ListTopicsWithInternal
+		}
+		topics, err := list(c.Context())
+		if err != nil {
+			return err
+		}
+		document := topicList{Schema: "millrace.topic.list/v1", Topics: []topicRow{}}
+		for _, t := range topics.Sorted() {
+			document.Topics = append(document.Topics, topicRow{t.Topic, wire.UUID(t.ID).String(), len(t.Partitions), t.Partitions.NumReplicas(), t.IsInternal})
+		}
+		rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICAS"}}
+		switch *output {
+		case "json":
+			return cli.PrintJSON(os.Stdout, document)
+		case "name":
+			for _, t := range document.Topics {
+				if err := cli.PrintLine(t.Name); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		for _, t := range document.Topics {
+			rows = append(rows, []string{t.Name, strconv.Itoa(t.Partitions), strconv.Itoa(t.Replicas)})
+		}
+		return cli.PrintTable(os.Stdout, rows)
+	}
+	return c
+}
+
+func newDescribe() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "describe NAME",
+		Short: "Show a topic's partitions, their leaders and replicas, offsets and settings",
+		Long: `ISR are the in-sync replicas. ELR are the eligible leader replicas: they are not in sync any more, but they have every
+acknowledged record, so they can become leader.`,
+		Example: `  millrace topic describe orders
+  millrace topic describe orders --all
+  millrace topic describe orders -o json | jq '.partitions[].end_offset'`,
+		Args:              cli.Needs("NAME"),
+		ValidArgsFunction: client.CompleteFirst(client.EveryTopic),
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	output := cli.AddOutput(c, "table", "json")
+	all := c.Flags().Bool("all", false, "show all settings, not only those that differ from the default")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		d, err := describeTopic(c.Context(), cl, args[0])
+		if err != nil {
+			return err
+		}
+		if *output == "json" {
+			return cli.PrintJSON(os.Stdout, d)
+		}
+		if _, err := fmt.Printf("%s  id %s\n\n", d.Name, d.ID); err != nil {
+			return err
+		}
+		rows := [][]string{{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "ELR", "START", "END"}}
+		for _, p := range d.Partitions {
+			row := []string{fmt.Sprint(p.Partition), client.LeaderText(p.Leader), fmt.Sprint(p.LeaderEpoch), cli.JoinNumbers(p.Replicas), cli.NumbersOrDash(p.ISR), cli.NumbersOrDash(p.ELR), fmt.Sprint(p.Start), fmt.Sprint(p.End)}
+			if p.Error != "" {
+				row = append(row[:len(row)-2], "-", "-", p.Error)
+			}
+			rows = append(rows, row)
+		}
+		if err := cli.PrintTable(os.Stdout, rows); err != nil {
+			return err
+		}
+		rows = [][]string{{"SETTING", "VALUE", "FROM"}}
+		for _, setting := range d.Configs {
+			if *all || setting.Source != "DEFAULT_CONFIG" || setting.Name == "millrace.durability" {
+				value := "(hidden)"
+				if setting.Value != nil {
+					value = *setting.Value
+				}
+				rows = append(rows, []string{setting.Name, value, strings.ToLower(strings.TrimSuffix(setting.Source, "_CONFIG"))})
+			}
+		}
+		if len(rows) == 1 {
+			return nil
+		}
+		fmt.Println()
+		return cli.PrintTable(os.Stdout, rows)
+	}
+	return c
+}
+
+func describeTopic(ctx context.Context, cl *client.Cluster, name string) (*topicDescription, error) {
+	t, err := cl.FindTopic(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	all, err := cl.Bounds(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	states, err := cl.Partitions(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := cl.Settings(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeTopic, Name: name})
+	if err != nil {
+		return nil, err
+	}
+	d := &topicDescription{Schema: "millrace.topic.describe/v1", Name: name, ID: wire.UUID(t.ID).String(), Internal: t.IsInternal}
+	for _, p := range states {
+		row := partitionRow{Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: client.EmptyIfNil(p.Isr), ELR: p.Elr, LastELR: p.LastKnownELR, Start: -1, End: -1}
+		b, ok := all[name][p.Partition]
+		if !ok {
+			b.Err = errors.New("the response has no offsets for it")
+		}
+		if err := cmp.Or(b.Err, p.Err); err != nil {
+			row.Error = err.Error()
+		} else {
+			row.Start, row.End = b.Start, b.End
+		}
+		d.Partitions = append(d.Partitions, row)
+	}
+	for _, s := range settings {
+		d.Configs = append(d.Configs, configRow{s.Name, s.Value, s.Source})
+	}
+	return d, nil
+}
+
+type (
+	topicDeletion struct {
+		Name       string `json:"name"`
+		Found      bool   `json:"found"`
+		Partitions int    `json:"partitions"`
+		// Records: upper limit: the number of offsets between start and end
+		Records int64 `json:"records"`
+		// Unknown: partitions without a leader, whose number of records is unknown
+		Unknown int    `json:"unknown_partitions,omitempty"`
+		Error   string `json:"error,omitempty"`
+	}
+	topicDeletions struct {
+		Schema  string          `json:"schema"`
+		Applied bool            `json:"applied"`
+		Topics  []topicDeletion `json:"topics"`
+	}
+)
+
+func newDelete() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "delete NAME... [--yes]",
+		Short: "Delete topics with all their records",
+		Long:  cli.ConsentHelp,
+		Example: `  millrace topic delete orders
+  millrace topic delete orders payments --yes`,
+		Args:              cli.Needs("NAME..."),
+		ValidArgsFunction: client.Complete(client.EveryTopic),
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	output := cli.AddOutput(c, "text", "json")
+	agreed := cli.AddConsent(c)
+	lenient := c.Flags().Bool("if-exists", false, "do not fail if a topic does not exist")
+	c.RunE = func(c *cobra.Command, names []string) error {
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		plan, err := planTopicDeletions(c.Context(), cl, names, *lenient)
+		if err != nil {
+			return err
+		}
+		return plan.carryOut(c.Context(), cl, *output, agreed, *lenient)
+	}
+	return c
+}
+
+// planTopicDeletions returns the topics to delete, with the size of each.
+func planTopicDeletions(ctx context.Context, cl *client.Cluster, names []string, lenient bool) (*topicDeletions, error) {
+	topics, err := cl.ListTopicsWithInternal(ctx, names...)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(topics, func(_ string, t kadm.TopicDetail) bool { return errors.Is(t.Err, kerr.UnknownTopicOrPartition) })
+	all, err := cl.Bounds(ctx, topics.Names()...)
+	if err != nil {
+		return nil, err
+	}
+	plan := &topicDeletions{Schema: "millrace.topic.delete/v1", Topics: []topicDeletion{}}
+	for _, name := range names {
+		d := topicDeletion{Name: name, Found: topics.Has(name), Partitions: len(topics[name].Partitions)}
+		if !d.Found && !lenient {
+			return nil, cl.NoSuchTopic(ctx, name)
+		}
+		for _, b := range all[name] {
+			if b.Err != nil {
+				d.Unknown++
+				continue
+			}
+			d.Records += max(b.End-b.Start, 0)
+		}
+		plan.Topics = append(plan.Topics, d)
+	}
+	return plan, nil
+}
+
+// carryOut prints the plan, asks for confirmation and deletes the topics.
+func (p *topicDeletions) carryOut(ctx context.Context, cl *client.Cluster, output string, agreed *cli.Consent, lenient bool) error {
+	var found []string
+	for _, t := range p.Topics {
+		if !t.Found {
+			continue
+		}
+		found = append(found, t.Name)
+		if output == "json" || agreed.Yes && !agreed.DryRun {
+			continue
+		}
+		more := ""
+		if t.Unknown > 0 {
+			more = " and those of " + cli.Counted(t.Unknown, "partition") + " without a leader"
+		}
+		if _, err := fmt.Printf("would delete %s: %s, up to %s%s\n", cli.Printable(t.Name), cli.Counted(t.Partitions, "partition"), cli.Counted(int(t.Records), "record"), more); err != nil {
+			return err
+		}
+	}
+	var err error
+	if len(found) > 0 {
+		var proceed bool
+		if proceed, err = agreed.Given(output, "deleted"); proceed {
+			err = p.apply(ctx, cl, found, lenient)
+		}
+	}
+	if output == "json" {
+		if err := cli.PrintJSON(os.Stdout, p); err != nil {
+			return err
+		}
+	}
+	if p.Applied && output != "json" {
+		for _, t := range p.Topics {
+			if t.Found && t.Error == "" {
+				if _, err := fmt.Printf("deleted %s\n", cli.Printable(t.Name)); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return err
+}
+
+func (p *topicDeletions) apply(ctx context.Context, cl *client.Cluster, found []string, lenient bool) error {
+	deleted, err := cl.DeleteTopics(ctx, found...)
+	if err != nil {
+		return err
+	}
+	p.Applied = true
+	var failed []string
+	for i, t := range p.Topics {
+		one := deleted[t.Name]
+		if one.Err == nil || lenient && errors.Is(one.Err, kerr.UnknownTopicOrPartition) {
+			continue
+		}
+		p.Topics[i].Error = client.KafkaError(one.Err, one.ErrMessage)
+		failed = append(failed, cli.Printable(t.Name)+": "+p.Topics[i].Error)
+	}
+	return cli.AllFailures(failed)
+}

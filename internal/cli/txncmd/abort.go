@@ -1,0 +1,238 @@
+package txncmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/txninfo"
+)
+
+type txnAborts struct {
+	Schema       string                `json:"schema"`
+	Applied      bool                  `json:"applied"`
+	Transactions []txninfo.Transaction `json:"transactions"`
+}
+
+func newAbort() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "abort TRANSACTION... | --hanging [--topic TOPIC[:PARTITION,...]]... [--yes]",
+		Short: "Abort open transactions, or hanging ones",
+		Long: `TRANSACTION is a transactional id. The coordinator aborts its open transaction. The producer is fenced: it gets an error and has to
+start again.
+
+With --hanging the command writes an abort marker for each hanging transaction into its partitions. ` + hangingHelp + `
+
+` + cli.ConsentHelp,
+		Example: `  millrace txn abort payment-1
+  millrace txn abort --hanging --dry-run
+  millrace txn abort --hanging --topic orders:3 --yes`,
+		ValidArgsFunction: client.Complete(everyTransaction),
+	}
+	flags := client.AddFlags(c, 30*time.Second)
+	output := cli.AddOutput(c, "text", "json")
+	all := c.Flags().Bool("hanging", false, "abort hanging transactions instead")
+	topics := client.AddTopicFilter(c)
+	agreed := cli.AddConsent(c)
+	c.RunE = func(c *cobra.Command, ids []string) error {
+		chosen, err := topics.Parse(c)
+		switch {
+		case err != nil:
+			return err
+		case *all == (len(ids) > 0):
+			return cli.Usage(c, errors.New("expected either TRANSACTION... or --hanging"))
+		case chosen != nil && !*all:
+			return cli.Usage(c, errors.New("--topic needs --hanging: a transaction is aborted in all its partitions"))
+		}
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		plan := &txnAborts{Schema: "millrace.txn.abort/v1", Transactions: []txninfo.Transaction{}}
+		if *all {
+			err = plan.findHanging(c.Context(), cl, chosen)
+		} else {
+			err = plan.findOpen(c.Context(), cl, cli.DistinctNames(ids))
+		}
+		if err != nil {
+			return err
+		}
+		return plan.carryOut(c.Context(), cl, *output, agreed)
+	}
+	return c
+}
+
+// findHanging plans to abort the hanging transactions in the chosen partitions.
+func (p *txnAborts) findHanging(ctx context.Context, cl *client.Cluster, chosen client.Selection) error {
+	found, err := txninfo.FindHanging(ctx, cl)
+	if err != nil {
+		return err
+	}
+	for _, t := range found {
+		set := kadm.TopicsSet{}
+		for _, of := range t.Partitions {
+			for _, number := range of.Partitions {
+				if chosen.Has(of.Topic, number) {
+					set.Add(of.Topic, number)
+				}
+			}
+		}
+		if t.Partitions = txninfo.PartitionsByTopic(set); len(set) > 0 {
+			p.Transactions = append(p.Transactions, t)
+		}
+	}
+	return nil
+}
+
+// findOpen plans to abort the open transactions of transactional ids.
+func (p *txnAborts) findOpen(ctx context.Context, cl *client.Cluster, ids []string) error {
+	found, err := knownTransactions(ctx, cl, ids)
+	if err != nil {
+		return err
+	}
+	for _, t := range found {
+		switch t.State {
+		case "Ongoing":
+			p.Transactions = append(p.Transactions, t)
+		case "PrepareCommit", "PrepareAbort":
+			return cli.NewFailure(cli.ExitFailed, "transaction_ends", fmt.Sprintf("the transaction of %q is in state %s: its outcome is decided, and its markers are being written", t.ID, t.State),
+				"millrace cluster health shows partitions without a leader, for which the markers wait")
+		default:
+			return cli.NewFailure(cli.ExitFailed, "no_open_transaction", fmt.Sprintf("%q has no open transaction: its state is %s", t.ID, t.State), "millrace txn list --state ongoing shows the open ones")
+		}
+	}
+	return nil
+}
+
+// carryOut prints the plan, asks for confirmation, and aborts the transactions.
+func (p *txnAborts) carryOut(ctx context.Context, cl *client.Cluster, output string, agreed *cli.Consent) error {
+	say := func(format string, args ...any) error {
+		if output == "json" {
+			return nil
+		}
+		_, err := fmt.Printf(format+"\n", args...)
+		return err
+	}
+	if len(p.Transactions) == 0 {
+		if err := say("no transaction hangs"); err != nil {
+			return err
+		}
+	}
+	for _, t := range p.Transactions {
+		if agreed.Yes && !agreed.DryRun {
+			break
+		}
+		if err := say("would abort %s: open for %s in %s", t.Title(), t.Age(), t.Where()); err != nil {
+			return err
+		}
+	}
+	var err error
+	if len(p.Transactions) > 0 {
+		if p.Applied, err = agreed.Given(output, "aborted"); p.Applied {
+			err = p.apply(ctx, cl)
+		}
+	}
+	if output == "json" {
+		if err := cli.PrintJSON(os.Stdout, p); err != nil {
+			return err
+		}
+	}
+	for _, t := range p.Transactions {
+		if p.Applied && t.Error == "" {
+			if err := say("aborted %s", t.Title()); err != nil {
+				return err
+			}
+		}
+	}
+	return err
+}
+
+func (p *txnAborts) apply(ctx context.Context, cl *client.Cluster) error {
+	var failed []string
+	for i := range p.Transactions {
+		t := &p.Transactions[i]
+		var err error
+		if t.ID != "" {
+			err = fence(ctx, cl, t)
+		} else {
+			err = writeAborts(ctx, cl, t)
+		}
+		if err != nil {
+			t.Error = client.KafkaError(err, "")
+			failed = append(failed, t.Title()+": "+t.Error)
+		}
+	}
+	return cli.AllFailures(failed)
+}
+
+// fence takes a new epoch for a transactional id, as a new producer does. The coordinator then
+// aborts the open transaction of the old one.
+func fence(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction) error {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	request := kmsg.NewPtrInitProducerIDRequest()
+	request.TransactionalID, request.TransactionTimeoutMillis = &t.ID, *t.TimeoutMs
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+		response, err := request.RequestWith(ctx, cl.Raw)
+		if err == nil {
+			err = kerr.ErrorForCode(response.ErrorCode)
+		}
+		// The coordinator answers this until the abort is complete.
+		if !errors.Is(err, kerr.ConcurrentTransactions) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return errors.New("the coordinator has begun to abort it, and has not finished in time")
+		case <-time.After(pause):
+		}
+	}
+}
+
+// writeAborts writes an abort marker into each partition of a hanging transaction. A partition
+// accepts it from the coordinator epoch of its last marker.
+func writeAborts(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction) error {
+	set := kadm.TopicsSet{}
+	for _, of := range t.Partitions {
+		set.Add(of.Topic, of.Partitions...)
+	}
+	open, err := txninfo.OpenProducers(ctx, cl, set, func(p kadm.DescribedProducer) bool { return p.ProducerID == t.ProducerID })
+	if err != nil {
+		return err
+	}
+	var failed []string
+	for p, d := range open {
+		if !slices.Contains(t.Starts, p) {
+			continue // the producer has begun another transaction since the plan
+		}
+		one := kadm.TopicsSet{}
+		one.Add(p.Topic, p.Partition)
+		answer, err := cl.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.Id, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: max(d.CoordinatorEpoch, 0), Topics: one})
+		if err == nil {
+			err = errors.New("the response of the broker does not contain it")
+			if r, ok := answer[p.Id].Topics[p.Topic].Partitions[p.Partition]; ok {
+				err = r.Err
+			}
+		}
+		if err != nil {
+			failed = append(failed, fmt.Sprintf("%s: %s", p.PartitionName, client.KafkaError(err, "")))
+		}
+	}
+	slices.Sort(failed)
+	if len(failed) > 0 {
+		return errors.New(strings.Join(failed, "; "))
+	}
+	return nil
+}
