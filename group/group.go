@@ -225,12 +225,12 @@ func (s *Shard) emitGroup(id string, v *groupValue) {
 
 // value returns the group in the form of its record.
 func (g *group) value() *groupValue {
-	v := &groupValue{protocolType: g.protocolType.Value, generation: g.generation, protocol: g.protocol,
-		leader: wire.NullString{Value: g.leader, Valid: g.leader != ""}, stateSince: g.stateSince}
+	v := &groupValue{ProtocolType: g.protocolType.Value, Generation: g.generation, Protocol: g.protocol,
+		Leader: wire.NullString{Value: g.leader, Valid: g.leader != ""}, StateSince: g.stateSince}
 	for _, m := range g.members {
-		v.members = append(v.members, memberValue{id: m.id, instance: m.instance, clientID: m.clientID, clientHost: m.clientHost,
-			rebalanceTimeoutMs: m.rebalanceTimeoutMs, sessionTimeoutMs: m.sessionTimeoutMs,
-			subscription: m.metadata(g.protocol.Value), assignment: m.assignment})
+		v.Members = append(v.Members, memberValue{ID: m.id, Instance: m.instance, ClientID: m.clientID, ClientHost: m.clientHost,
+			RebalanceTimeoutMs: m.rebalanceTimeoutMs, SessionTimeoutMs: m.sessionTimeoutMs,
+			Subscription: m.metadata(g.protocol.Value), Assignment: m.assignment})
 	}
 	return v
 }

@@ -486,7 +486,7 @@ func (m *model) check() {
 		}
 		if g.state == Stable || g.state == Empty {
 			a, b := g.value(), f.value()
-			a.stateSince, b.stateSince = 0, 0
+			a.StateSince, b.StateSince = 0, 0
 			if !bytes.Equal(appendGroupValue(nil, a), appendGroupValue(nil, b)) || g.state != f.state || !reflect.DeepEqual(g.subscribed, f.subscribed) {
 				m.t.Errorf("a follower has another %s:\n%s\n%s", id, m.shard, m.follower)
 			}

@@ -15,9 +15,9 @@ import (
 
 // The encoded records are compared byte by byte.
 func TestGoldenRecords(t *testing.T) {
-	group := &groupValue{protocolType: "consumer", generation: 7, protocol: wire.Str("range"), leader: wire.Str("a-1"), stateSince: 0x0102030405060708,
-		members: []memberValue{{id: "a-1", instance: wire.Str("i"), clientID: "a", clientHost: "/127.0.0.1", rebalanceTimeoutMs: 60000, sessionTimeoutMs: 10000,
-			subscription: []byte{1, 2}, assignment: []byte{3}}}}
+	group := &groupValue{ProtocolType: "consumer", Generation: 7, Protocol: wire.Str("range"), Leader: wire.Str("a-1"), StateSince: 0x0102030405060708,
+		Members: []memberValue{{ID: "a-1", Instance: wire.Str("i"), ClientID: "a", ClientHost: "/127.0.0.1", RebalanceTimeoutMs: 60000, SessionTimeoutMs: 10000,
+			Subscription: []byte{1, 2}, Assignment: []byte{3}}}}
 	for _, c := range []struct {
 		name string
 		got  []byte
@@ -33,7 +33,7 @@ func TestGoldenRecords(t *testing.T) {
 		{"group key", appendGroupKey(nil, "g"), "0002 0001 67"},
 		{"group", appendGroupValue(nil, group), "0003 0008 636f6e73756d6572 00000007 0005 72616e6765 0003 612d31 0102030405060708 00000001" +
 			"0003 612d31 0001 69 0001 61 000a 2f3132372e302e302e31 0000ea60 00002710 00000002 0102 00000001 03"},
-		{"new group", appendGroupValue(nil, &groupValue{stateSince: 1000}), "0003 0000 00000000 ffff ffff 00000000000003e8 00000000"},
+		{"new group", appendGroupValue(nil, &groupValue{StateSince: 1000}), "0003 0000 00000000 ffff ffff 00000000000003e8 00000000"},
 	} {
 		want, err := hex.DecodeString(strings.ReplaceAll(c.want, " ", ""))
 		if err != nil {
@@ -108,17 +108,17 @@ func randomGroup(r *rand.Rand) groupValue {
 	null := func() wire.NullString {
 		return wire.NullString{Value: pick(r, "", "x"), Valid: true}
 	}
-	v := groupValue{protocolType: pick(r, "", "consumer", "connect"), generation: r.Int32(), stateSince: r.Int64N(1<<42) - 1}
+	v := groupValue{ProtocolType: pick(r, "", "consumer", "connect"), Generation: r.Int32(), StateSince: r.Int64N(1<<42) - 1}
 	if r.IntN(2) == 0 {
-		v.protocol, v.leader = null(), null()
+		v.Protocol, v.Leader = null(), null()
 	}
 	for range r.IntN(4) {
-		m := memberValue{id: pick(r, "m", "n"), clientID: pick(r, "", "c"), clientHost: "/10.0.0.1", rebalanceTimeoutMs: r.Int32N(9) - 1,
-			sessionTimeoutMs: r.Int32(), subscription: []byte(pick(r, "", "s")), assignment: []byte(pick(r, "", "a"))}
+		m := memberValue{ID: pick(r, "m", "n"), ClientID: pick(r, "", "c"), ClientHost: "/10.0.0.1", RebalanceTimeoutMs: r.Int32N(9) - 1,
+			SessionTimeoutMs: r.Int32(), Subscription: []byte(pick(r, "", "s")), Assignment: []byte(pick(r, "", "a"))}
 		if r.IntN(2) == 0 {
-			m.instance = null()
+			m.Instance = null()
 		}
-		v.members = append(v.members, m)
+		v.Members = append(v.Members, m)
 	}
 	return v
 }
@@ -155,27 +155,27 @@ func TestRecordsAgainstKmsg(t *testing.T) {
 
 		v := randomGroup(r)
 		for version := int16(0); version <= maxGroupVersion; version++ {
-			theirs, want := kmsg.GroupMetadataValue{Version: version, ProtocolType: v.protocolType, Generation: v.generation, CurrentStateTimestamp: v.stateSince}, v
-			if v.protocol.Valid {
-				theirs.Protocol, theirs.Leader = &v.protocol.Value, &v.leader.Value
+			theirs, want := kmsg.GroupMetadataValue{Version: version, ProtocolType: v.ProtocolType, Generation: v.Generation, CurrentStateTimestamp: v.StateSince}, v
+			if v.Protocol.Valid {
+				theirs.Protocol, theirs.Leader = &v.Protocol.Value, &v.Leader.Value
 			}
 			if version < 2 {
-				want.stateSince = -1
+				want.StateSince = -1
 			}
-			want.members = append([]memberValue(nil), v.members...)
-			for i := range v.members {
-				m := &v.members[i]
-				their := kmsg.GroupMetadataValueMember{MemberID: m.id, ClientID: m.clientID, ClientHost: m.clientHost, RebalanceTimeoutMillis: m.rebalanceTimeoutMs,
-					SessionTimeoutMillis: m.sessionTimeoutMs, Subscription: m.subscription, Assignment: m.assignment}
-				if m.instance.Valid {
-					their.InstanceID = &m.instance.Value
+			want.Members = append([]memberValue(nil), v.Members...)
+			for i := range v.Members {
+				m := &v.Members[i]
+				their := kmsg.GroupMetadataValueMember{MemberID: m.ID, ClientID: m.ClientID, ClientHost: m.ClientHost, RebalanceTimeoutMillis: m.RebalanceTimeoutMs,
+					SessionTimeoutMillis: m.SessionTimeoutMs, Subscription: m.Subscription, Assignment: m.Assignment}
+				if m.Instance.Valid {
+					their.InstanceID = &m.Instance.Value
 				}
 				theirs.Members = append(theirs.Members, their)
 				if version < 3 {
-					want.members[i].instance = wire.NullString{}
+					want.Members[i].Instance = wire.NullString{}
 				}
 				if version < 1 {
-					want.members[i].rebalanceTimeoutMs = -1
+					want.Members[i].RebalanceTimeoutMs = -1
 				}
 			}
 			got, err := decodeGroup(theirs.AppendTo(nil))
@@ -233,8 +233,8 @@ func TestCutRecords(t *testing.T) {
 	}
 	refused(appendGroupKey(nil, "g"), []byte{0, 5})
 	refused(appendOffsetKey(nil, "g", "t", 0), []byte{0xff, 0xff})
-	for _, members := range [][]memberValue{{{}}, {{id: "a"}, {id: "a"}}, {{id: "a", instance: wire.Str("")}, {id: "b", instance: wire.Str("")}}} {
-		refused(appendGroupKey(nil, "g"), appendGroupValue(nil, &groupValue{members: members}))
+	for _, members := range [][]memberValue{{{}}, {{ID: "a"}, {ID: "a"}}, {{ID: "a", Instance: wire.Str("")}, {ID: "b", Instance: wire.Str("")}}} {
+		refused(appendGroupKey(nil, "g"), appendGroupValue(nil, &groupValue{Members: members}))
 	}
 }
 

@@ -79,18 +79,18 @@ func (s *Shard) replayGroup(k *recordKey, value []byte) error {
 		offsets, unstable, g.offsets, g.unstable = g.offsets, g.unstable, nil, nil
 		s.drop(g)
 	}
-	g = s.create(v.stateSince, k.group)
+	g = s.create(v.StateSince, k.group)
 	g.offsets, g.unstable = offsets, unstable
-	g.generation, g.protocol, g.leader = v.generation, v.protocol, v.leader.Value
-	g.protocolType = wire.StrOrNull(v.protocolType)
-	for i := range v.members {
-		mv := &v.members[i]
-		m := &member{id: mv.id, instance: mv.instance, clientID: mv.clientID, clientHost: mv.clientHost,
-			sessionTimeoutMs: mv.sessionTimeoutMs, rebalanceTimeoutMs: mv.rebalanceTimeoutMs,
-			protocols:  []Protocol{{v.protocol.Value, bytes.Clone(mv.subscription)}},
-			assignment: bytes.Clone(mv.assignment)}
-		if mv.rebalanceTimeoutMs == -1 { // version 0 has none
-			m.rebalanceTimeoutMs = mv.sessionTimeoutMs
+	g.generation, g.protocol, g.leader = v.Generation, v.Protocol, v.Leader.Value
+	g.protocolType = wire.StrOrNull(v.ProtocolType)
+	for i := range v.Members {
+		mv := &v.Members[i]
+		m := &member{id: mv.ID, instance: mv.Instance, clientID: mv.ClientID, clientHost: mv.ClientHost,
+			sessionTimeoutMs: mv.SessionTimeoutMs, rebalanceTimeoutMs: mv.RebalanceTimeoutMs,
+			protocols:  []Protocol{{v.Protocol.Value, bytes.Clone(mv.Subscription)}},
+			assignment: bytes.Clone(mv.Assignment)}
+		if mv.RebalanceTimeoutMs == -1 { // version 0 has none
+			m.rebalanceTimeoutMs = mv.SessionTimeoutMs
 		}
 		m.session.owner = m
 		g.add(m)
@@ -105,19 +105,19 @@ func (s *Shard) replayGroup(k *recordKey, value []byte) error {
 // check returns an error for impossible values.
 func (v *groupValue) check() error {
 	ids, instances := map[string]bool{}, map[string]bool{}
-	for i := range v.members {
-		m := &v.members[i]
+	for i := range v.Members {
+		m := &v.Members[i]
 		switch {
-		case m.id == "":
+		case m.ID == "":
 			return fmt.Errorf("group: member %d of a group's record has no id", i)
-		case ids[m.id]:
-			return fmt.Errorf("group: a group's record has member %s twice", m.id)
-		case m.instance.Valid && instances[m.instance.Value]:
-			return fmt.Errorf("group: a group's record has instance %s twice", m.instance.Value)
+		case ids[m.ID]:
+			return fmt.Errorf("group: a group's record has member %s twice", m.ID)
+		case m.Instance.Valid && instances[m.Instance.Value]:
+			return fmt.Errorf("group: a group's record has instance %s twice", m.Instance.Value)
 		}
-		ids[m.id] = true
-		if m.instance.Valid {
-			instances[m.instance.Value] = true
+		ids[m.ID] = true
+		if m.Instance.Valid {
+			instances[m.Instance.Value] = true
 		}
 	}
 	return nil

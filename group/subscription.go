@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/millrace/millrace/internal/storage/schema"
 )
 
 // consumerProtocol is the protocol type of consumers. A broker can read only their metadata.
@@ -17,20 +19,28 @@ const consumerProtocol = "consumer"
 //	| version 2 | topics: count 4 | topic: length 2, bytes | ...
 //	| user data: length 4 (-1: null), bytes |
 func addSubscription(topics map[string]struct{}, metadata []byte) bool {
-	d := recordDecoder{b: metadata}
-	d.int16()
-	for n := d.count(); n > 0 && d.err == nil; n-- {
-		if name := d.take(int(d.int16())); d.err == nil {
-			if _, ok := topics[string(name)]; !ok {
-				topics[string(name)] = struct{}{}
-			}
+	if len(metadata) < 6 {
+		return false
+	}
+	count, b := int(int32(binary.BigEndian.Uint32(metadata[2:]))), metadata[6:]
+	if count < 0 || count > len(b) {
+		return false
+	}
+	for range count {
+		size, rest, err := schema.CutInt16(b)
+		if err != nil || size < 0 || int(size) > len(rest) {
+			return false
 		}
+		if _, ok := topics[string(rest[:size])]; !ok { // the look-up allocates no string
+			topics[string(rest[:size])] = struct{}{}
+		}
+		b = rest[size:]
 	}
-	if len(d.b) >= 4 && binary.BigEndian.Uint32(d.b) == 1<<32-1 {
-		return d.err == nil
+	if len(b) < 4 {
+		return false
 	}
-	d.bytes()
-	return d.err == nil
+	userData := int(int32(binary.BigEndian.Uint32(b)))
+	return -1 <= userData && userData <= len(b)-4
 }
 
 // subscriptionText returns the metadata of a member as text: the topics of a consumer, or the

@@ -165,7 +165,7 @@ func (tr *tracer) flush() {
 func subscription(topics ...string) []byte {
 	b := binary.BigEndian.AppendUint32([]byte{0, 0}, uint32(len(topics)))
 	for _, topic := range topics {
-		b = appendString(b, topic)
+		b = append(binary.BigEndian.AppendUint16(b, uint16(len(topic))), topic...)
 	}
 	return append(b, 0xff, 0xff, 0xff, 0xff)
 }

@@ -41,14 +41,14 @@ func (s *Shard) emitDeparture(g *group) {
 // join is not answered, because their clients may not know their ids.
 func (g *group) unfinishedValue() *groupValue {
 	v := g.value()
-	v.members = slices.DeleteFunc(v.members, func(m memberValue) bool { return g.byID[m.id].isNew })
-	marker := memberValue{id: markerID, sessionTimeoutMs: markerSessionMs, rebalanceTimeoutMs: markerSessionMs}
-	if len(v.members) > 0 {
-		marker.subscription = v.members[0].subscription // tools decode that of each member
+	v.Members = slices.DeleteFunc(v.Members, func(m memberValue) bool { return g.byID[m.ID].isNew })
+	marker := memberValue{ID: markerID, SessionTimeoutMs: markerSessionMs, RebalanceTimeoutMs: markerSessionMs}
+	if len(v.Members) > 0 {
+		marker.Subscription = v.Members[0].Subscription // tools decode that of each member
 	}
-	v.members = append(v.members, marker)
+	v.Members = append(v.Members, marker)
 	if leader := g.byID[g.leader]; leader == nil || leader.isNew {
-		v.leader.Value, v.leader.Valid = v.members[0].id, true
+		v.Leader.Value, v.Leader.Valid = v.Members[0].ID, true
 	}
 	return v
 }

@@ -258,10 +258,12 @@ func (t *typ) goType() string {
 }
 
 func (e *emitter) declare(st *structure) {
-	switch st {
-	case e.api.request:
+	switch {
+	case st == e.api.request && e.api.stored:
+		e.comment("%s", st.doc)
+	case st == e.api.request:
 		e.comment("%s is the request of %s, versions %v. %s", st.name, e.api.name, e.api.served, st.doc)
-	case e.api.response:
+	case st == e.api.response:
 		e.comment("%s is the response of %s, versions %v.", st.name, e.api.name, e.api.served)
 	default:
 		e.comment("%s is part of %s.", st.name, e.root(st).name)
@@ -305,7 +307,10 @@ func (e *emitter) root(st *structure) *structure {
 }
 
 func (e *emitter) kind(st *structure) string {
-	if st.response {
+	switch {
+	case e.api.stored:
+		return "fields"
+	case st.response:
 		return "response"
 	}
 	return "request"
@@ -378,7 +383,9 @@ func (e *emitter) setDefaults(st *structure) {
 		e.p("%s", e.reset(st, f))
 	}
 	e.p("}\n")
-	e.held(st)
+	if !e.api.stored {
+		e.held(st)
+	}
 }
 
 // keeps reports whether st contains slices, whose capacity is used again.

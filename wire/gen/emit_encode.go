@@ -98,7 +98,7 @@ func (e *emitter) set(st *structure, f *field) string {
 	case f.typ.kind == "string":
 		return x + ".Valid"
 	case f.typ.kind == "uuid":
-		return x + " != UUID{}"
+		return x + " != (UUID{})"
 	case f.typ.kind == "bool":
 		if f.def == "true" {
 			return "!" + x

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 func TestGeneratedFilesAreCurrent(t *testing.T) {
@@ -21,9 +23,9 @@ func TestGeneratedFilesAreCurrent(t *testing.T) {
 			t.Errorf("%s does not match its definition: run go generate in wire (%v)", name, err)
 		}
 	}
-	there, _ := filepath.Glob("../zz_*.go")
+	there, _ := generated("..")
 	for _, name := range there {
-		if files[filepath.Base(name)] == nil {
+		if files[name] == nil {
 			t.Errorf("%s has no definition", name)
 		}
 	}
@@ -32,16 +34,14 @@ func TestGeneratedFilesAreCurrent(t *testing.T) {
 // The notation has words that no definition in use needs yet. This test adds APIs that need them to
 // package wire, and compares their codecs with kmsg.
 func TestDefinitionsToCome(t *testing.T) {
-	if testing.Short() {
-		t.Skip("compiles package wire a second time")
-	}
+	effort.OnlyFull(t, "it compiles package wire a second time")
 	dir := t.TempDir()
 	for _, from := range []string{"../messages", "testdata/messages"} {
 		if err := os.CopyFS(filepath.Join(dir, "messages"), os.DirFS(from)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	files, err := generate(dir)
+	files, err := generateAPIs(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,6 +119,22 @@ func TestDefinitionsThatAreRefused(t *testing.T) {
 		{"rubbish behind a field", head + "request\n  A int32 3+ hello\n", "hello"},
 	} {
 		if _, err := parse("x.msg", c.src); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want an error with %q", c.name, err, c.want)
+		}
+	}
+}
+
+func TestRecordDefinitionsThatAreRefused(t *testing.T) {
+	const head = "record X versions 0-5 flexible 2+\n"
+	for _, c := range []struct{ name, src, want string }{
+		{"no record", "  A int32\n", "x.msg:1: a field outside"},
+		{"no versions", "record X\n", "want: record NAME"},
+		{"no last version", "record X versions 0+ flexible none\n", "closed range"},
+		{"no flexible versions", "record X versions 0 flexible no\n", "or none"},
+		{"wrong field in the second record", head + "  A int32\n\n# Y\n" + head + "  A int31\n", "x.msg:6: \"int31\""},
+		{"tagged struct", head + "  A T 2+ tag 0\n    B int32\n", "tagged struct"},
+	} {
+		if _, err := parseRecords("x.msg", c.src); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want an error with %q", c.name, err, c.want)
 		}
 	}

@@ -1,7 +1,8 @@
 // Gen writes the codecs of package wire from the definitions in wire/messages. The package comment
 // of wire explains the notation. Run it with go generate in the folder wire. From
 // messages/00_produce.msg it writes zz_00_produce.go. From all definitions together it writes
-// zz_apis.go, and the table for the tests in wiretest/zz_messages.go.
+// zz_apis.go, and the table for the tests in wiretest/zz_messages.go. It also writes the codecs of
+// stored records in internal/storage/schema.
 package main
 
 import (
@@ -19,19 +20,19 @@ func main() {
 	}
 }
 
-// run writes the zz_ files of the wire folder, and removes those without a definition.
+// run writes the zz_ files, and removes those without a definition.
 func run(dir string) error {
 	files, err := generate(dir)
 	if err != nil {
 		return err
 	}
-	old, err := filepath.Glob(filepath.Join(dir, "zz_*.go"))
+	old, err := generated(dir)
 	if err != nil {
 		return err
 	}
 	for _, name := range old { // files whose definition was removed
-		if _, keep := files[filepath.Base(name)]; !keep {
-			if err := os.Remove(name); err != nil {
+		if _, keep := files[name]; !keep {
+			if err := os.Remove(filepath.Join(dir, name)); err != nil {
 				return err
 			}
 		}
@@ -44,8 +45,53 @@ func run(dir string) error {
 	return nil
 }
 
-// generate returns the generated files of the wire folder by name.
+// generated returns the paths of the existing zz_ files, relative to the wire folder.
+func generated(dir string) (names []string, err error) {
+	for _, folder := range []string{".", schemaFolder} {
+		found, err := filepath.Glob(filepath.Join(dir, folder, "zz_*.go"))
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range found {
+			names = append(names, filepath.Join(folder, filepath.Base(name)))
+		}
+	}
+	return names, nil
+}
+
+// generate returns the content of all generated files by their path from the wire folder.
 func generate(dir string) (map[string][]byte, error) {
+	files, err := generateAPIs(dir)
+	if err != nil {
+		return nil, err
+	}
+	names, err := filepath.Glob(filepath.Join(dir, schemaFolder, "records", "*.msg"))
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		src, err := os.ReadFile(name)
+		if err != nil {
+			return nil, err
+		}
+		records, err := parseRecords(filepath.Base(name), string(src))
+		if err != nil {
+			return nil, err
+		}
+		if files[filepath.Join(schemaFolder, outputName(name))], err = emitRecords(filepath.Base(name), records); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return files, nil
+}
+
+// outputName returns the name of the file that is generated from a file of definitions.
+func outputName(path string) string {
+	return "zz_" + strings.TrimSuffix(filepath.Base(path), ".msg") + ".go"
+}
+
+// generateAPIs returns the generated files of the wire folder itself.
+func generateAPIs(dir string) (map[string][]byte, error) {
 	names, err := filepath.Glob(filepath.Join(dir, "messages", "*.msg"))
 	if err != nil {
 		return nil, err
@@ -65,8 +111,7 @@ func generate(dir string) (map[string][]byte, error) {
 			return nil, err
 		}
 		apis = append(apis, a)
-		file := "zz_" + strings.TrimSuffix(filepath.Base(name), ".msg") + ".go"
-		if files[file], err = emitAPI(a); err != nil {
+		if files[outputName(name)], err = emitAPI(a); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// api is the content of one definition file.
+// api is the definition of an API, or of a stored record.
 type api struct {
 	file, name, doc   string
 	key               int
@@ -15,6 +15,7 @@ type api struct {
 	flexible          int // the first flexible version, or never
 	views             bool
 	nodes             bool // brokers also send it to each other
+	stored            bool // a record of a log; request has its fields
 	request, response *structure
 }
 
@@ -83,6 +84,15 @@ func parseSpan(s string, within span) (span, bool) {
 	default:
 		return span{number(5), number(5)}, true
 	}
+}
+
+// parseFlexible returns the first flexible version of a range such as 3+, or never for "none".
+func parseFlexible(s string) (int, bool) {
+	if s == "none" {
+		return never, true
+	}
+	versions, ok := parseSpan(s, span{0, never})
+	return versions.lo, ok
 }
 
 // parser reads a file line by line.
@@ -154,13 +164,8 @@ func (p *parser) file() error {
 				a.advertise, ok = parseSpan(words[1], span{0, never})
 			}
 		case "flexible":
-			switch {
-			case ok && words[1] == "none":
-				a.flexible = never
-			case ok:
-				var s span
-				s, ok = parseSpan(words[1], span{0, never})
-				a.flexible = s.lo
+			if ok {
+				a.flexible, ok = parseFlexible(words[1])
 			}
 		case "views":
 			a.views, ok = true, len(words) == 1
@@ -277,6 +282,8 @@ func (p *parser) check(st *structure, depth int) error {
 			return fmt.Errorf("%s.%s: tags must ascend", st.name, f.name)
 		case f.tag >= 0 && f.in.lo < p.api.flexible:
 			return fmt.Errorf("%s.%s: tagged fields need a flexible version", st.name, f.name)
+		case f.tag >= 0 && f.typ.kind == "struct" && p.api.stored:
+			return fmt.Errorf("%s.%s: the generator has no codec for a tagged struct in a record", st.name, f.name)
 		}
 		tag = f.tag
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace/millrace/internal/storage/schema"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -13,9 +14,7 @@ import (
 //
 //	| frame version varint 1 | kind varint | version varint | fields |
 //
-// The fields are those of a flexible message. Numbers are big-endian. Strings and lists begin with
-// a varint of their length plus one (0: null). Tagged fields follow at the end: their number, and
-// for each its tag, size and bytes.
+// Package schema has the layouts of the fields.
 const (
 	topicRecord           = 2
 	partitionRecord       = 3
@@ -32,7 +31,15 @@ const (
 )
 
 // newest has the latest version of each kind that this package reads, which is that of Kafka 4.4.
-var newest = map[uint64]uint64{topicRecord: 0, partitionRecord: 2, configRecord: 0, partitionChangeRecord: 2, removeTopicRecord: 0, featureLevelRecord: 0, producerIDsRecord: 0}
+var newest = map[uint64]uint64{
+	topicRecord:           schema.MaxTopicRecordVersion,
+	partitionRecord:       schema.MaxPartitionRecordVersion,
+	configRecord:          schema.MaxConfigRecordVersion,
+	partitionChangeRecord: schema.MaxPartitionChangeRecordVersion,
+	removeTopicRecord:     schema.MaxRemoveTopicRecordVersion,
+	featureLevelRecord:    schema.MaxFeatureLevelRecordVersion,
+	producerIDsRecord:     schema.MaxProducerIDsRecordVersion,
+}
 
 // skipped has the kinds that a user would miss, and how each changes the number of such things.
 var skipped = map[uint64]struct {
@@ -52,191 +59,104 @@ var skipped = map[uint64]struct {
 // own.
 var ofBrokers = map[uint64]bool{0: true, 1: true, 7: true, 8: true, 17: true, 20: true, 21: true, 27: true, 28: true, 29: true}
 
+var errShort = errors.New("the bytes end inside a record")
+
 // decode reads a record. It returns nil for a kind that it does not know.
 func decode(value []byte) (m meta.Record, kind uint64, err error) {
-	r := reader{b: value}
-	frame := r.uvarint()
-	kind = r.uvarint()
-	version := r.uvarint()
-	if r.err == nil && frame != frameVersion {
+	var header [3]uint64
+	for i := range header {
+		n, size := binary.Uvarint(value)
+		if size <= 0 {
+			return nil, header[1], errShort
+		}
+		header[i], value = n, value[size:]
+	}
+	frame, kind, version := header[0], header[1], header[2]
+	if frame != frameVersion {
 		return nil, kind, fmt.Errorf("a record of frame version %d, only %d is known", frame, frameVersion)
 	}
 	most, known := newest[kind]
 	if !known {
-		return nil, kind, r.err
+		return nil, kind, nil
 	}
 	if version > most {
 		return nil, kind, fmt.Errorf("a record of kind %d and version %d, up to %d is known: a later Kafka than 4.4 has written it", kind, version, most)
 	}
+	m, rest, err := decodeFields(kind, int16(version), value)
+	switch {
+	case err != nil:
+		return nil, kind, errShort
+	case len(rest) > 0:
+		return nil, kind, fmt.Errorf("%d bytes are left of a record of kind %d", len(rest), kind)
+	}
+	return m, kind, nil
+}
+
+// decodeFields converts the fields of a known kind to a record of package meta.
+func decodeFields(kind uint64, version int16, b []byte) (m meta.Record, rest []byte, err error) {
 	switch kind {
 	case topicRecord:
-		m = meta.TopicRecord{Name: r.string(), ID: r.uuid()}
+		var r schema.TopicRecord
+		rest, err = r.Decode(version, b)
+		m = meta.TopicRecord{Name: r.Name, ID: r.TopicID}
 	case partitionRecord:
-		m = r.partition(version)
+		var r schema.PartitionRecord
+		rest, err = r.Decode(version, b)
+		// The ids of directories are dropped, because the new cluster has its own.
+		p := meta.Partition{Replicas: r.Replicas, ISR: r.ISR, ELR: r.ELR, LastKnownELR: r.LastKnownELR, Leader: r.Leader,
+			LeaderEpoch: r.LeaderEpoch, PartitionEpoch: r.PartitionEpoch, Recovering: r.RecoveryState != 0}
+		if len(r.Adding) > 0 || len(r.Removing) > 0 {
+			p.Reassignment = &meta.Reassignment{Removing: r.Removing, Adding: r.Adding}
+		}
+		m = meta.PartitionRecord{Number: r.Partition, TopicID: r.TopicID, Partition: p}
 	case configRecord:
-		c := meta.ConfigRecord{Resource: meta.Resource{Type: meta.ResourceType(r.int8()), Name: r.string()}, Name: r.string()}
-		c.Value, c.Remove = r.nullable()
-		m = c
+		var r schema.ConfigRecord
+		rest, err = r.Decode(version, b)
+		m = meta.ConfigRecord{Resource: meta.Resource{Type: meta.ResourceType(r.ResourceType), Name: r.ResourceName},
+			Name: r.Name, Value: r.Value.Value, Remove: !r.Value.Valid}
 	case partitionChangeRecord:
-		m = r.partitionChange()
+		var r schema.PartitionChangeRecord
+		rest, err = r.Decode(version, b)
+		m = meta.PartitionChangeRecord{Number: r.Partition, TopicID: r.TopicID, Leader: r.Leader, Replicas: r.Replicas,
+			ISR: r.ISR, ELR: r.ELR, LastKnownELR: r.LastKnownELR, Removing: r.Removing, Adding: r.Adding,
+			Unclean: r.RecoveryState == 1, Recovered: r.RecoveryState == 0}
 	case removeTopicRecord:
-		m = meta.RemoveTopicRecord{ID: r.uuid()}
+		var r schema.RemoveTopicRecord
+		rest, err = r.Decode(version, b)
+		m = meta.RemoveTopicRecord{ID: r.TopicID}
 	case featureLevelRecord:
-		m = meta.FeatureLevelRecord{Name: r.string(), Level: int16(r.number(2))}
+		var r schema.FeatureLevelRecord
+		rest, err = r.Decode(version, b)
+		m = meta.FeatureLevelRecord{Name: r.Name, Level: r.Level}
 	case producerIDsRecord:
-		m = meta.ProducerIDsRecord{Broker: r.int32(), BrokerEpoch: int64(r.number(8)), Next: int64(r.number(8))}
+		var r schema.ProducerIDsRecord
+		rest, err = r.Decode(version, b)
+		m = meta.ProducerIDsRecord{Broker: r.Broker, BrokerEpoch: r.BrokerEpoch, Next: r.Next}
 	}
-	if kind != partitionRecord && kind != partitionChangeRecord {
-		r.tags(func(uint64, *reader) {})
-	}
-	if r.err == nil && len(r.b) > 0 {
-		r.err = fmt.Errorf("%d bytes are left of a record of kind %d", len(r.b), kind)
-	}
-	return m, kind, r.err
+	return m, rest, err
 }
 
-func (r *reader) partition(version uint64) meta.Record {
-	p := meta.PartitionRecord{Number: r.int32(), TopicID: r.uuid()}
-	p.Partition.Replicas, p.Partition.ISR = r.ids(), r.ids()
-	moving := meta.Reassignment{Removing: r.ids(), Adding: r.ids()}
-	if len(moving.Adding) > 0 || len(moving.Removing) > 0 {
-		p.Partition.Reassignment = &moving
+// encode writes a record in the form that decode reads.
+func encode(m meta.Record) ([]byte, error) {
+	switch m := m.(type) {
+	case meta.TopicRecord:
+		return withHeader(topicRecord, 0, &schema.TopicRecord{Name: m.Name, TopicID: m.ID}), nil
+	case meta.ConfigRecord:
+		return withHeader(configRecord, 0, &schema.ConfigRecord{ResourceType: int8(m.Resource.Type), ResourceName: m.Resource.Name,
+			Name: m.Name, Value: wire.Str(m.Value)}), nil
+	case meta.FeatureLevelRecord:
+		return withHeader(featureLevelRecord, 0, &schema.FeatureLevelRecord{Name: m.Name, Level: m.Level}), nil
+	case meta.ProducerIDsRecord:
+		return withHeader(producerIDsRecord, 0, &schema.ProducerIDsRecord{Broker: m.Broker, BrokerEpoch: m.BrokerEpoch, Next: m.Next}), nil
+	case meta.PartitionRecord:
+		p := &m.Partition
+		return withHeader(partitionRecord, 1, &schema.PartitionRecord{Partition: m.Number, TopicID: m.TopicID, Replicas: p.Replicas,
+			ISR: p.ISR, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Directories: p.Dirs}), nil
 	}
-	p.Partition.Leader, p.Partition.LeaderEpoch, p.Partition.PartitionEpoch = r.int32(), r.int32(), r.int32()
-	if version >= 1 {
-		r.take(uint64(max(r.count(16), 0)) * 16) // the ids of directories are replaced
-	}
-	r.tags(func(tag uint64, t *reader) {
-		switch tag {
-		case 0:
-			p.Partition.Recovering = t.int8() != 0
-		case 1:
-			p.Partition.ELR = t.ids()
-		case 2:
-			p.Partition.LastKnownELR = t.ids()
-		}
-	})
-	return p
+	return nil, fmt.Errorf("kraft: %T is no record of Kafka's", m)
 }
 
-func (r *reader) partitionChange() meta.Record {
-	c := meta.PartitionChangeRecord{Number: r.int32(), TopicID: r.uuid(), Leader: meta.LeaderUnchanged}
-	r.tags(func(tag uint64, t *reader) {
-		switch tag {
-		case 0:
-			c.ISR = t.ids()
-		case 1:
-			c.Leader = t.int32()
-		case 2:
-			c.Replicas = t.ids()
-		case 3:
-			c.Removing = t.ids()
-		case 4:
-			c.Adding = t.ids()
-		case 5:
-			state := t.int8()
-			c.Unclean, c.Recovered = state == 1, state == 0
-		case 6:
-			c.ELR = t.ids()
-		case 7:
-			c.LastKnownELR = t.ids()
-		}
-	})
-	return c
-}
-
-// reader reads fields. It keeps its first error, and returns zeros after it.
-type reader struct {
-	b   []byte
-	err error
-}
-
-var errShort = errors.New("the bytes end inside a record")
-
-func (r *reader) fail() {
-	if r.err == nil {
-		r.err = errShort
-	}
-	r.b = nil
-}
-
-func (r *reader) take(n uint64) []byte {
-	if r.err != nil || n > uint64(len(r.b)) {
-		r.fail()
-		return nil
-	}
-	p := r.b[:n]
-	r.b = r.b[n:]
-	return p
-}
-
-func (r *reader) uvarint() uint64 {
-	n, size := binary.Uvarint(r.b)
-	if size <= 0 {
-		r.fail()
-		return 0
-	}
-	r.take(uint64(size))
-	return n
-}
-
-// number reads a big-endian integer of the given size.
-func (r *reader) number(bytes uint64) (n uint64) {
-	for _, b := range r.take(bytes) {
-		n = n<<8 | uint64(b)
-	}
-	return n
-}
-
-func (r *reader) int8() int8   { return int8(r.number(1)) }
-func (r *reader) int32() int32 { return int32(r.number(4)) }
-
-func (r *reader) uuid() (id wire.UUID) {
-	copy(id[:], r.take(uint64(len(id))))
-	return id
-}
-
-func (r *reader) string() string {
-	s, _ := r.nullable()
-	return s
-}
-
-func (r *reader) nullable() (s string, null bool) {
-	n := r.uvarint()
-	if n == 0 {
-		return "", true
-	}
-	return string(r.take(n - 1)), false
-}
-
-// count reads the length of a list. Each item takes the given number of bytes. null is -1.
-func (r *reader) count(size uint64) int {
-	n := r.uvarint()
-	if n > uint64(len(r.b))/size+1 {
-		r.fail()
-		return -1
-	}
-	return int(n) - 1
-}
-
-func (r *reader) ids() []int32 {
-	n := r.count(4)
-	if n < 0 {
-		return nil
-	}
-	ids := make([]int32, n)
-	for i := range ids {
-		ids[i] = r.int32()
-	}
-	return ids
-}
-
-// tags calls f for each tagged field, with a reader for its bytes.
-func (r *reader) tags(f func(tag uint64, field *reader)) {
-	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
-		tag := r.uvarint()
-		field := reader{b: r.take(r.uvarint()), err: r.err}
-		f(tag, &field)
-		r.err = field.err
-	}
+// withHeader returns the value of a record. Each number of its header is a varint of one byte.
+func withHeader(kind, version byte, fields interface{ Append(int16, []byte) []byte }) []byte {
+	return fields.Append(int16(version), []byte{frameVersion, kind, version})
 }

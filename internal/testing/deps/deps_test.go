@@ -77,6 +77,7 @@ var packages = []rule{
 	{1, "meta", ""},
 	{1, "netio", ""},
 	{0, "wire", ""},
+	{0, "internal/storage/schema", ""},
 	{0, "internal/config", ""},
 	{0, "internal/security/sasl", ""},  // the mechanisms with which clients log in, pure
 	{0, "internal/security/certs", ""}, // private keys and certificates, names of clients
