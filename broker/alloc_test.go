@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -46,6 +47,8 @@ func (x *exchange) round() []byte {
 	return x.reply[4 : 4+size]
 }
 
+func measuredRounds() int { return effort.Pick(250, 1000) }
+
 // allocations returns the allocations of the whole process per round. The client allocates nothing.
 // Background work may allocate now and then, so the least of several measurements counts.
 func (x *exchange) allocations(most float64) float64 {
@@ -53,15 +56,15 @@ func (x *exchange) allocations(most float64) float64 {
 		x.round() // fill the pools
 	}
 	least := 1e9
-	for range 5 {
-		const rounds = 1000
+	rounds := measuredRounds()
+	for range 5000 / rounds {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		for range rounds {
 			x.round()
 		}
 		runtime.ReadMemStats(&after)
-		if least = min(least, float64(after.Mallocs-before.Mallocs)/rounds); least <= most {
+		if least = min(least, float64(after.Mallocs-before.Mallocs)/float64(rounds)); least <= most {
 			break
 		}
 	}
@@ -124,7 +127,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 		if got := x.allocations(0.05); got > 0.05 {
 			t.Errorf("%.2f allocations per request", got)
 		}
-		if end := open.fetch(fetchRequest(12, "t", id, 0, 0)); end.HighWatermark < 1000 || end.LastStableOffset != 0 {
+		if end := open.fetch(fetchRequest(12, "t", id, 0, 0)); end.HighWatermark < int64(measuredRounds()) || end.LastStableOffset != 0 {
 			t.Errorf("the log ends at %d, and committed records at %d", end.HighWatermark, end.LastStableOffset)
 		}
 	})
@@ -184,6 +187,9 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 			}
 			runtime.ReadMemStats(&after)
 			least = min(least, float64(after.Mallocs-before.Mallocs)/rounds)
+			if least <= 2.05 {
+				break
+			}
 		}
 		close(ready)
 		<-done

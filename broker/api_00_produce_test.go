@@ -34,6 +34,7 @@ func wantCode(t testing.TB, got int16, want wire.Code) {
 
 // Every supported version appends with each acks and returns the offset.
 func TestProduceInEveryVersion(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -59,6 +60,7 @@ func TestProduceInEveryVersion(t *testing.T) {
 // Produce 0-2 is advertised, but a request closes the connection, as in Kafka 4. So does every
 // unsupported key or version.
 func TestUnservedVersionsCloseTheConnection(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	for _, c := range []struct{ key, version int16 }{{0, 0}, {0, 2}, {0, 14}, {1, 3}, {1, 19}, {4, 0}, {999, 0}, {-1, 0}, {math.MinInt16, 0}, {math.MaxInt16, math.MaxInt16}} {
 		raw := dial(t, n)
@@ -74,6 +76,7 @@ func TestUnservedVersionsCloseTheConnection(t *testing.T) {
 
 // The batch on disk is the batch of the request, except for base offset and leader epoch.
 func TestProducedBatchIsStoredUnchanged(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -91,6 +94,7 @@ func TestProducedBatchIsStoredUnchanged(t *testing.T) {
 // LogAppendTime is in the response and in the batch. Clients take it as the timestamp of every
 // record.
 func TestProduceWithLogAppendTime(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "message.timestamp.type", "LogAppendTime")
 	c := dial(t, n)
@@ -111,6 +115,7 @@ func TestProduceWithLogAppendTime(t *testing.T) {
 
 // Each partition with an invalid batch gets its own error code, and nothing of it is appended.
 func TestProduceRefusals(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	plain := createTopic(t, n, "plain", 1)
 	compacted := createTopic(t, n, "compacted", 1, "cleanup.policy", "compact")
@@ -183,6 +188,7 @@ func TestProduceRefusals(t *testing.T) {
 // The response names every bad record and has the log start. The texts are those of Apache Kafka
 // 4.4.0.
 func TestProduceNamesEveryBadRecord(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	compacted := createTopic(t, n, "compacted", 1, "cleanup.policy", "compact")
 	dated := createTopic(t, n, "dated", 1, "message.timestamp.before.max.ms", "1000")
@@ -224,6 +230,7 @@ func TestProduceNamesEveryBadRecord(t *testing.T) {
 // Batches of every codec are checked, on the event loop or by a worker, and the requests of a
 // connection keep their order.
 func TestProduceWithEveryCodecKeepsTheOrder(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "millrace.durability", "os")
 	c := dial(t, n)
@@ -256,6 +263,7 @@ func TestProduceWithEveryCodecKeepsTheOrder(t *testing.T) {
 
 // acks=0 has no response, and an error closes the connection. Unknown values of acks are refused.
 func TestProduceAcks(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -278,6 +286,7 @@ func TestProduceAcks(t *testing.T) {
 // consumers do not see the record yet. The limit does not apply to a topic with one replica, which
 // cannot have two in sync.
 func TestProduceWithTooFewReplicas(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "min.insync.replicas", "2")
 	c := dial(t, n)
@@ -314,6 +323,7 @@ func idempotent(t testing.TB, producer int64, epoch int16, sequence int32, value
 // A duplicate of one of the last five batches gets the original offset. Gaps and old epochs are
 // refused.
 func TestProduceIdempotence(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -342,6 +352,7 @@ func TestProduceIdempotence(t *testing.T) {
 
 // The state of producers survives a restart after a clean stop and after a kill.
 func TestIdempotenceSurvivesRestart(t *testing.T) {
+	t.Parallel()
 	for _, clean := range []bool{true, false} {
 		t.Run(fmt.Sprint("clean=", clean), func(t *testing.T) {
 			dir := t.TempDir()
@@ -374,6 +385,7 @@ func TestIdempotenceSurvivesRestart(t *testing.T) {
 
 // Unknown names, IDs and partitions are refused.
 func TestProduceToUnknownPartitions(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -390,6 +402,7 @@ func TestProduceToUnknownPartitions(t *testing.T) {
 
 // Only coordinators and the client __admin_client may write to internal topics.
 func TestProduceToInternalTopics(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "__consumer_offsets", 1)
 	c := dial(t, n)
@@ -401,6 +414,7 @@ func TestProduceToInternalTopics(t *testing.T) {
 // Each partition of a request has its own result, in the order of the request, and acks=all waits
 // for all of them.
 func TestProduceToSeveralPartitions(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "a", 3)
 	createTopic(t, n, "b", 1)
@@ -437,6 +451,7 @@ func TestProduceToSeveralPartitions(t *testing.T) {
 // The first request of a connection meets a log without a folder. The pipelined requests behind it
 // keep their order, and no batch is appended twice.
 func TestProduceToANewPartitionKeepsTheOrder(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	for round := range 10 {
 		name := fmt.Sprint("t", round)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -47,6 +48,7 @@ func wantValues(t testing.TB, p kmsg.FetchResponseTopicPartition, want ...string
 }
 
 func TestFetchInEveryVersion(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -69,6 +71,7 @@ func TestFetchInEveryVersion(t *testing.T) {
 
 // On a durable topic, consumers see every acknowledged record and none that is not flushed.
 func TestFetchReturnsAcknowledgedRecords(t *testing.T) {
+	t.Parallel()
 	for _, durability := range []string{"fsync", "os"} {
 		n := startNode(t)
 		id := createTopic(t, n, "t", 1, "millrace.durability", durability)
@@ -86,6 +89,7 @@ func TestFetchReturnsAcknowledgedRecords(t *testing.T) {
 
 // A fetch is parked until enough bytes are readable, and no longer.
 func TestFetchWaitsForMinBytes(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 2)
 	reader, writer := dial(t, n), dial(t, n)
@@ -94,9 +98,8 @@ func TestFetchWaitsForMinBytes(t *testing.T) {
 	req := fetchRequest(12, "t", id, 0, 1)
 	req.Topics[0].Partitions = append(req.Topics[0].Partitions, fetchPartition(1, 0))
 	one := len(batchOf(t, record.None, "0123456789"))
-	req.MaxWaitMillis, req.MinBytes = 15_000, int32(3*one)
+	req.MaxWaitMillis, req.MinBytes = 3_600_000, int32(3*one)
 	correlation := reader.send(req)
-	begin := time.Now()
 	waitParked(t, n, 1)
 	fill(writer, "t", 0, "0123456789")
 	fill(writer, "t", 1, "0123456789")
@@ -105,9 +108,6 @@ func TestFetchWaitsForMinBytes(t *testing.T) {
 	fill(writer, "t", 1, "0123456789")
 	resp := kmsg.NewPtrFetchResponse()
 	reader.receive(resp, 12, correlation)
-	if d := time.Since(begin); d > 10*time.Second {
-		t.Errorf("woken after %v", d)
-	}
 	wantValues(t, resp.Topics[0].Partitions[0], "0123456789")
 	wantValues(t, resp.Topics[0].Partitions[1], "0123456789", "0123456789")
 }
@@ -115,13 +115,14 @@ func TestFetchWaitsForMinBytes(t *testing.T) {
 // waitParked waits until so many fetches are parked on the node.
 func waitParked(t testing.TB, n *Node, want int) {
 	t.Helper()
-	await(t, fmt.Sprint(want, " parked fetches"), func() bool {
+	wait.For(t, fmt.Sprint(want, " parked fetches"), func() bool {
 		return n.fetchTimers.Len() == want
 	})
 }
 
 // After max wait, and not before, the response has the records that there are.
 func TestFetchMaxWait(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -138,6 +139,7 @@ func TestFetchMaxWait(t *testing.T) {
 
 // Errors, diverging epochs and deleted topics are reported at once.
 func TestFetchReturnsErrorsAtOnce(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -182,6 +184,7 @@ func bumpEpoch(t testing.TB, n *Node, topic string, id wire.UUID) {
 // The first partition with records returns at least one whole batch. The later ones stay within the
 // remaining bytes.
 func TestFetchReturnsFirstBatchWhole(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 3)
 	c := dial(t, n)
@@ -215,6 +218,7 @@ func TestFetchReturnsFirstBatchWhole(t *testing.T) {
 
 // A fetch from the middle of a batch returns the whole batch.
 func TestFetchFromTheMiddleOfABatch(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -229,6 +233,7 @@ func TestFetchFromTheMiddleOfABatch(t *testing.T) {
 
 // Offsets out of range and other leader epochs get an error.
 func TestFetchOutOfRangeAndFencing(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -252,6 +257,7 @@ func TestFetchOutOfRangeAndFencing(t *testing.T) {
 
 // If another broker is the leader, the responses of Produce and Fetch have its address (KIP-951).
 func TestProduceAndFetchNameTheLeader(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	if err := n.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
@@ -315,6 +321,7 @@ func shape(t testing.TB, resp *kmsg.FetchResponse) string {
 
 // A session from its start to its end.
 func TestFetchSessions(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "t", 3)
 	c := dial(t, n)
@@ -375,6 +382,7 @@ func TestFetchSessions(t *testing.T) {
 // If all slots are taken, the response has session ID 0, and the client continues without a
 // session.
 func TestFetchWithoutAFreeSessionSlot(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "max.incremental.fetch.session.cache.slots=1")
 	createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -390,6 +398,10 @@ func TestFetchWithoutAFreeSessionSlot(t *testing.T) {
 // Sessions that grow from request to request are bounded, too. Names that no topic can have are not
 // stored.
 func TestFetchSessionsAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it checks a limit with large inputs")
+	}
+	t.Parallel()
 	n := startNode(t)
 	c := dial(t, n)
 	many := make([]kmsg.FetchRequestTopicPartition, maxSessionPartitions)
@@ -448,6 +460,7 @@ func transaction(t testing.TB, p *replica.Partition, producer int64, sequence in
 
 // read_committed ends at the last stable offset, and the response lists aborted transactions.
 func TestFetchReadCommitted(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "millrace.durability", "os")
 	c := dial(t, n)
@@ -487,6 +500,7 @@ func TestFetchReadCommitted(t *testing.T) {
 
 // Small fetches read from one segment to the next without losing a record.
 func TestFetchAcrossSegments(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "segment.bytes", "1048576", "millrace.durability", "os")
 	c := dial(t, n)
@@ -518,6 +532,7 @@ func TestFetchAcrossSegments(t *testing.T) {
 // The timer of a fetch that new data has resumed may fire late, when its state is used by another
 // parked request. That request continues to wait.
 func TestLateTimerDoesNotEndAnotherFetch(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c, writer := dial(t, n), dial(t, n)
@@ -537,6 +552,7 @@ func TestLateTimerDoesNotEndAnotherFetch(t *testing.T) {
 // The number of partitions on which parked fetches wait is limited. Beyond it, fetches get their
 // response at once.
 func TestTooManyParkedPartitions(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -552,11 +568,12 @@ func TestTooManyParkedPartitions(t *testing.T) {
 	wantValues(t, c.fetch(req)) // at once
 	n.parkedParts.Add(1 - maxParkedParts)
 	fill(c, "t", 0, "b")
-	await(t, "the parked fetch to end", func() bool { return n.parkedParts.Load() == 0 })
+	wait.For(t, "the parked fetch to end", func() bool { return n.parkedParts.Load() == 0 })
 }
 
 // A parked fetch ends with its connection and releases everything.
 func TestParkedFetchEndsWithItsConnection(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -577,6 +594,7 @@ func TestParkedFetchEndsWithItsConnection(t *testing.T) {
 
 // Shutdown responds to parked fetches instead of waiting for them.
 func TestShutdownAnswersParkedFetches(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)

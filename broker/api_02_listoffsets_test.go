@@ -44,6 +44,7 @@ func stamped(t testing.TB, codec record.Codec, timestamps ...int64) []byte {
 
 // Covers every special timestamp, look-ups by time, and the epoch of the returned offset.
 func TestListOffsets(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 2)
 	c := dial(t, n)
@@ -94,6 +95,7 @@ func TestListOffsets(t *testing.T) {
 }
 
 func TestListOffsetsInEveryVersion(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -117,6 +119,7 @@ func TestListOffsetsInEveryVersion(t *testing.T) {
 // Covers fencing, unknown partitions, partitions that are named twice, and the last stable offset
 // under read_committed.
 func TestListOffsetsErrors(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "millrace.durability", "os")
 	c := dial(t, n)
@@ -154,6 +157,7 @@ func TestListOffsetsErrors(t *testing.T) {
 // The response has the largest epoch up to the requested one, and its end. Both are -1 if there is
 // none.
 func TestOffsetForLeaderEpoch(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -189,6 +193,7 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 // A worker processes a request for very many partitions. The response has each partition in its
 // place.
 func TestManyPartitionsAreLookedUpByAWorker(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "t", lookOnLoop+1)
 	c := dial(t, n)

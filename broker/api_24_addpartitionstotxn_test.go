@@ -10,6 +10,7 @@ import (
 
 // As in Kafka, no client adds an internal topic to its transaction, whether the topic exists or not.
 func TestInternalTopicsJoinNoTransaction(t *testing.T) {
+	t.Parallel()
 	x := newTransactor(t, startNode(t), "id")
 	for _, topic := range []string{meta.TransactionsTopic, meta.OffsetsTopic, "__share_group_state"} {
 		if codes := x.add(topic, 0); !slices.Equal(codes, []wire.Code{wire.TopicAuthorizationFailed}) {

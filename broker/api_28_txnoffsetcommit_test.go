@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -65,20 +66,20 @@ func committedOffset(c *rawClient, groupID, topic string, stable bool) (offset i
 
 func awaitStable(c *rawClient, groupID, topic string, want int64) {
 	c.t.Helper()
-	for deadline := time.Now().Add(patience); ; <-time.After(5 * time.Millisecond) {
+	wait.For(c.t, "a stable offset of group "+groupID, func() bool {
 		offset, code := committedOffset(c, groupID, topic, true)
-		if code == wire.None && offset == want {
-			return
-		}
-		if code != wire.UnstableOffsetCommit || time.Now().After(deadline) {
+		stable := code == wire.None && offset == want
+		if !stable && code != wire.UnstableOffsetCommit {
 			c.t.Fatalf("group %s is at %d, %v; want %d", groupID, offset, code, want)
 		}
-	}
+		return stable
+	})
 }
 
 // Each version stores offsets that become valid with the commit. Apache Kafka 4.4.0 gives the same
 // answers.
 func TestTxnOffsetCommit(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "orders", 1)
 	x := newTransactor(t, n, "payment")
@@ -139,6 +140,7 @@ func TestTxnOffsetCommit(t *testing.T) {
 // A producer that ends between TxnOffsetCommit and EndTxn holds its group back until the transaction
 // has timed out. An application that takes a new transactional id at each start then goes on.
 func TestAProducerThatEndsBeforeItsTransaction(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	id := createTopic(t, n, "orders", 1)
@@ -169,6 +171,7 @@ func TestAProducerThatEndsBeforeItsTransaction(t *testing.T) {
 // A client library copies a topic exactly once, while its processes end in the middle of
 // transactions and it aborts some of them.
 func TestATopicIsCopiedExactlyOnce(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "transaction.abort.timed.out.transaction.cleanup.interval.ms=50")
 	createTopic(t, n, "in", 3)
 	createTopic(t, n, "out", 2)

@@ -73,6 +73,7 @@ func describeScram(c *rawClient, users ...string) string {
 // The codes and messages are those of Apache Kafka 4.4. Its answers have the order of a hash table. Here
 // they have the order of the request: removed users first, then changed ones.
 func TestScramUsersAreChangedByRequests(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, loginSettings()...)
 	c := dial(t, n)
 	for _, x := range []struct{ changes, want string }{

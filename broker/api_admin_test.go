@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -58,7 +59,7 @@ func (a *adminNode) start() {
 }
 
 func (a *adminNode) stop() {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	if err := a.Shutdown(ctx); err != nil {
 		a.t.Errorf("shutdown: %v", err)
@@ -72,7 +73,7 @@ func (a *adminNode) dial() net.Conn {
 		a.t.Fatal(err)
 	}
 	a.t.Cleanup(func() { conn.Close() })
-	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(wait.Limit)); err != nil {
 		a.t.Fatal(err)
 	}
 	return conn
@@ -138,7 +139,7 @@ func metadataRequest(version int16, autoCreate bool, names ...string) *kmsg.Meta
 func createRequest(version int16, topics ...kmsg.CreateTopicsRequestTopic) *kmsg.CreateTopicsRequest {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.SetVersion(version)
-	req.TimeoutMillis = 5000
+	req.TimeoutMillis = 60_000
 	req.Topics = topics
 	return req
 }
@@ -184,6 +185,7 @@ func topicNames(resp *kmsg.MetadataResponse) []string {
 // Null means every topic, and an empty list means none. In version 0 an empty list means every
 // topic.
 func TestMetadataTopicSelection(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("one", 1, 1), newTopic("two", 3, 1))
 	for v := int16(0); v <= 13; v++ {
@@ -231,6 +233,7 @@ func (a *adminNode) dirClusterID() string { return a.Node.dir.ClusterID() }
 // A broker without an advertised address has the address that the client has reached. Otherwise it
 // has the advertised address of that listener.
 func TestMetadataAdvertisedAddress(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t, "broker.rack=r1")
 	resp := askAdmin[*kmsg.MetadataResponse](a, metadataRequest(12, false))
 	if len(resp.Brokers) != 1 {
@@ -255,6 +258,7 @@ func TestMetadataAdvertisedAddress(t *testing.T) {
 // A partition without a leader is listed with its replicas and LEADER_NOT_AVAILABLE. Only live
 // brokers are listed. Version 0 lists only replicas on live brokers.
 func TestMetadataWithoutLeaderAndWithDeadBrokers(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	if err := a.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		return meta.RegisterBroker(im, meta.Broker{ID: 2, Fenced: true, Endpoints: []meta.Endpoint{{Name: "PLAINTEXT", Host: "dead", Port: 1}}})
@@ -300,6 +304,7 @@ func TestMetadataWithoutLeaderAndWithDeadBrokers(t *testing.T) {
 
 // A missing topic is created if the request and the broker allow it, and the response has it.
 func TestAutoCreate(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t, "num.partitions=3")
 	for _, v := range []int16{4, 13} {
 		resp := askAdmin[*kmsg.MetadataResponse](a, metadataRequest(v, false, "unwanted"))
@@ -340,6 +345,7 @@ func TestAutoCreate(t *testing.T) {
 
 // Simultaneous requests for the same missing topic create it once.
 func TestAutoCreateOnce(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	ids := make([][16]byte, 40)
 	var wg sync.WaitGroup
@@ -370,6 +376,7 @@ func TestAutoCreateOnce(t *testing.T) {
 // Topic IDs are stable. A topic that is created again gets a new one. A response to a request by ID
 // repeats the ID.
 func TestMetadataTopicIDs(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("x", 1, 1))
 	byID := func(v int16, id [16]byte) kmsg.MetadataResponseTopic {
@@ -416,6 +423,7 @@ func TestMetadataTopicIDs(t *testing.T) {
 
 // Authorized operations are in the response only if the request asks for them.
 func TestMetadataAuthorizedOperations(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("x", 1, 1))
 	for v := int16(8); v <= 13; v++ {
@@ -437,6 +445,7 @@ func TestMetadataAuthorizedOperations(t *testing.T) {
 
 // Covers the versions of ApiVersions, and unknown future ones.
 func TestApiVersionsHandshake(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	request := func(v int16, name, version string) *kmsg.ApiVersionsRequest {
 		req := kmsg.NewPtrApiVersionsRequest()
@@ -534,6 +543,7 @@ func (f futureApiVersions) ResponseKind() kmsg.Response { return f.ApiVersionsRe
 // Covers every version, defaults, validate_only and Kafka's error codes. The configs in a response
 // are never null.
 func TestCreateTopics(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t, "num.partitions=4", "default.replication.factor=3")
 	for v := int16(2); v <= 7; v++ {
 		name := fmt.Sprintf("v%d", v)
@@ -621,6 +631,7 @@ func TestCreateTopics(t *testing.T) {
 
 // The settings of a new topic are in force at once, and after a restart.
 func TestCreateTopicsSettingsTakeEffect(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("small", 1, 1, "max.message.bytes=200"), newTopic("usual", 1, 1))
 	for round := range 2 {
@@ -628,7 +639,7 @@ func TestCreateTopicsSettingsTakeEffect(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 		value := make([]byte, 1000)
 		if err := client.ProduceSync(ctx, &kgo.Record{Topic: "small", Value: value}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
 			t.Errorf("round %d: 1,000 bytes of the 200 allowed: %v", round, err)
@@ -646,6 +657,7 @@ func TestCreateTopicsSettingsTakeEffect(t *testing.T) {
 }
 
 func TestDeleteTopics(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	request := func(v int16, names ...string) *kmsg.DeleteTopicsRequest {
 		req := kmsg.NewPtrDeleteTopicsRequest()
@@ -717,6 +729,7 @@ func TestDeleteTopics(t *testing.T) {
 
 // Producer IDs are unique across versions, blocks, simultaneous clients and restarts, clean or not.
 func TestInitProducerIDIsUnique(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	seen := map[int64]bool{}
 	var mu sync.Mutex
@@ -765,6 +778,7 @@ func TestInitProducerIDIsUnique(t *testing.T) {
 // Before a client has looked for the coordinator, no broker is it. ID and epoch must come together or
 // not at all.
 func TestInitProducerIDRefusals(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	for v := int16(0); v <= 5; v++ {
 		for name, c := range map[string]struct {
@@ -808,6 +822,7 @@ func describeRequest(v int16, kind kmsg.ConfigResourceType, name string, keys ..
 
 // The response has all settings with source, type, read-only flag, synonyms and documentation.
 func TestDescribeConfigs(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t, "log.retention.hours=5", "num.partitions=2")
 	a.mustCreate(newTopic("set", 1, 1, "segment.bytes=1048576", "millrace.durability=replicated"))
 	for v := int16(1); v <= 4; v++ {
@@ -915,6 +930,7 @@ func TestDescribeConfigs(t *testing.T) {
 // Settings that the request filters out count towards the limit, too, because reading them costs
 // work.
 func TestDescribeConfigsOfNothingIsBounded(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	req := describeRequest(4, kmsg.ConfigResourceTypeBroker, "1")
 	req.Resources[0].ConfigNames = []string{"nosuch"}
@@ -936,6 +952,10 @@ func TestDescribeConfigsOfNothingIsBounded(t *testing.T) {
 // A small request must not cause a response of gigabytes. Resources beyond the limit are refused
 // one by one.
 func TestDescribeConfigsIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it checks a limit with large inputs")
+	}
+	t.Parallel()
 	a := startAdminNode(t)
 	req := describeRequest(4, kmsg.ConfigResourceTypeBroker, "1")
 	req.IncludeSynonyms, req.IncludeDocumentation = true, true
@@ -979,6 +999,7 @@ func TestDescribeConfigsIsBounded(t *testing.T) {
 }
 
 func TestDescribeCluster(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	if err := a.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		return meta.RegisterBroker(im, meta.Broker{ID: 2, Fenced: true, Endpoints: []meta.Endpoint{{Name: "PLAINTEXT", Host: "dead", Port: 1}}})
@@ -1014,6 +1035,7 @@ func TestDescribeCluster(t *testing.T) {
 
 // An invalid frame closes its own connection and no other.
 func TestAdminAPIsCloseOnGarbage(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	for _, req := range []kmsg.Request{metadataRequest(12, false, "x"), createRequest(7, newTopic("x", 1, 1)), describeRequest(4, 2, "x"), kmsg.NewPtrInitProducerIDRequest()} {
 		frame := kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)
@@ -1037,6 +1059,7 @@ func TestAdminAPIsCloseOnGarbage(t *testing.T) {
 
 // The admin client of franz-go creates, changes and deletes a topic.
 func TestAdminClient(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()))
 	if err != nil {
@@ -1044,7 +1067,7 @@ func TestAdminClient(t *testing.T) {
 	}
 	defer client.Close()
 	admin := kadm.NewClient(client)
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	defer cancel()
 	if created, err := admin.CreateTopic(ctx, 3, 1, map[string]*string{"retention.ms": kadm.StringPtr("7")}, "life"); err != nil || created.Err != nil {
 		t.Fatal(created, err)
@@ -1073,6 +1096,7 @@ func TestAdminClient(t *testing.T) {
 // 10,000 partitions are created in one request, with one decision, one record batch and one flush.
 // All have a leader when the response comes.
 func TestCreateTopicsWithTenThousandPartitions(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	begin := time.Now()
 	a.mustCreate(newTopic("big", 10_000, 1))

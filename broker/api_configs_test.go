@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -97,6 +99,7 @@ func (a *adminNode) restart() {
 
 // The codes and texts are those of Apache Kafka 4.4.0.
 func TestIncrementalAlterConfigs(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("t", 1, 1))
 	const unknownType, twice = "Unknown resource type %d", "Each resource must appear at most once."
@@ -176,6 +179,7 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 
 // Lists grow and shrink, and validate_only changes nothing.
 func TestIncrementalAlterConfigsOperations(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("t", 1, 1))
 	for _, c := range []struct{ change, want string }{
@@ -205,6 +209,7 @@ func TestIncrementalAlterConfigsOperations(t *testing.T) {
 
 // AlterConfigs replaces all settings of a resource.
 func TestAlterConfigs(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("t", 1, 1, "segment.ms=7"))
 	a.mustAlter(ofBroker, "1", "message.max.bytes=2000")
@@ -264,6 +269,7 @@ func TestAlterConfigs(t *testing.T) {
 // The value for this broker has precedence over that for all brokers, then come the file and the
 // default. This holds also after kill -9.
 func TestDynamicBrokerSettings(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t, "log.retention.hours=5")
 	a.mustCreate(newTopic("t", 1, 1), newTopic("own", 1, 1, "retention.ms=1"))
 	check := func(broker, all, topic string) {
@@ -303,6 +309,7 @@ func TestDynamicBrokerSettings(t *testing.T) {
 
 // Changed settings of brokers and topics are in force when the response comes, and after kill -9.
 func TestAlterConfigsTakesEffect(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("t", 1, 1), newTopic("u", 1, 1))
 	produce := func(topic string, r *kgo.Record) error {
@@ -365,6 +372,7 @@ func TestAlterConfigsTakesEffect(t *testing.T) {
 // An acks=all produce waits for a flush. When its topic becomes `os` meanwhile, the response is
 // sent.
 func TestAlterConfigsReleasesWaitingProduce(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("t", 1, 1, "millrace.durability=os"))
 	client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()))
@@ -387,6 +395,7 @@ func TestAlterConfigsReleasesWaitingProduce(t *testing.T) {
 // After producer.id.expiration.ms an idle producer is forgotten. It may then begin with any
 // sequence.
 func TestAlterConfigsProducerExpiry(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("t", 1, 1))
 	produce := func(sequence int32) wire.Code {
@@ -421,6 +430,7 @@ func TestAlterConfigsProducerExpiry(t *testing.T) {
 
 // The limits of connections apply from the next new connection on.
 func TestAlterConfigsMaxConnections(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ set, takenBack string }{
 		{"max.connections=1", "-max.connections"},
 		{"max.connections.per.ip=1", "-max.connections.per.ip"},
@@ -452,12 +462,9 @@ func TestAlterConfigsMaxConnections(t *testing.T) {
 
 // Names of hosts are resolved while the node serves.
 func TestMaxConnectionsOfAHost(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "max.connections.per.ip=9", "max.connections.per.ip.overrides=localhost:7,[::1]:3")
-	for begin := time.Now(); n.connectionsFrom(netip.MustParseAddr("127.0.0.1")) != 7; time.Sleep(time.Millisecond) {
-		if time.Since(begin) > patience {
-			t.Fatalf("127.0.0.1 may have %d connections, want the 7 of localhost", n.connectionsFrom(netip.MustParseAddr("127.0.0.1")))
-		}
-	}
+	wait.For(t, "127.0.0.1 to get the limit of localhost", func() bool { return n.connectionsFrom(netip.MustParseAddr("127.0.0.1")) == 7 })
 	if got := n.connectionsFrom(netip.MustParseAddr("::1")); got != 3 {
 		t.Errorf("::1 may have %d connections, want the 3 of its address", got)
 	}
@@ -465,6 +472,10 @@ func TestMaxConnectionsOfAHost(t *testing.T) {
 
 // A changed broker setting applies to 10,000 partitions at once.
 func TestAlterConfigsOfTenThousandPartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it checks a limit with large inputs")
+	}
+	t.Parallel()
 	a := startAdminNode(t, "millrace.durability=os")
 	a.mustCreate(newTopic("wide", 9000, 1))
 	var many []kmsg.CreateTopicsRequestTopic
@@ -480,7 +491,7 @@ func TestAlterConfigsOfTenThousandPartitions(t *testing.T) {
 			t.Errorf("%s: %d", name, got)
 		}
 	}
-	if took > 5*time.Second { // it is milliseconds; this is for what would be done once a partition
+	if effort.Full() && took > 5*time.Second { // it takes milliseconds unless work is done for each partition
 		t.Errorf("it took %v", took)
 	}
 	if one, other := a.table.Topic("narrow-1").Config(), a.table.Topic("narrow-2").Config(); one != other {
@@ -490,6 +501,7 @@ func TestAlterConfigsOfTenThousandPartitions(t *testing.T) {
 
 // The settings that clients can store in the cluster image are limited for each resource.
 func TestAlterConfigsIsBounded(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("t", 1, 1))
 	long := strings.Repeat("1:1,", 8191) + "1:1"
@@ -515,6 +527,7 @@ func TestAlterConfigsIsBounded(t *testing.T) {
 
 // Invalid frames close their connection and change nothing.
 func TestAlterConfigsClosesOnGarbage(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	incrementalRequest := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	incrementalRequest.SetVersion(1)
@@ -546,6 +559,7 @@ func TestAlterConfigsClosesOnGarbage(t *testing.T) {
 
 // The admin client of franz-go sets, reads and removes settings.
 func TestAlterConfigsClient(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()))
 	if err != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -50,6 +52,7 @@ func produceValues(t testing.TB, n *Node, topic string, from, to int) {
 // A client library consumes, commits and leaves. It returns to its committed offsets, also after
 // the broker was killed.
 func TestGroupConsumesCommitsAndGoesOn(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	createTopic(t, n, "orders", 3)
@@ -116,6 +119,7 @@ func becomeMember(t testing.TB, c *rawClient, group string) (member string, gene
 }
 
 func TestFindCoordinator(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "offsets.topic.num.partitions=7", "offsets.topic.segment.bytes=2000000")
 	c := dial(t, n)
 	if got := ask[*kmsg.ListGroupsResponse](c, kmsg.NewPtrListGroupsRequest()); got.ErrorCode != 0 || len(got.Groups) != 0 {
@@ -157,6 +161,7 @@ func TestFindCoordinator(t *testing.T) {
 
 // A request for a group fails if no client has asked for a coordinator before.
 func TestNoCoordinatorYet(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "orders", 1)
 	c := dial(t, n)
@@ -172,6 +177,7 @@ func TestNoCoordinatorYet(t *testing.T) {
 // Committed offsets are returned with all their fields, in every version. Partitions without an
 // offset are reported one by one.
 func TestCommitAndFetchOffsets(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "orders", 3)
 	unknown := [16]byte{9, 9}
@@ -263,6 +269,7 @@ func groupTopics(r *kmsg.OffsetFetchResponse) (topics []kmsg.OffsetFetchResponse
 
 // Covers the errors of each API for an empty group ID, an unknown group and a group with members.
 func TestGroupErrors(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "orders", 3)
 	c := coordinated(t, n)
@@ -358,6 +365,7 @@ func TestGroupErrors(t *testing.T) {
 // A waiting join delays only the later responses of its own connection. It ends with the
 // connection.
 func TestAJoinThatWaits(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "orders", 3)
 	first, second, third := coordinated(t, n), dial(t, n), dial(t, n)
@@ -369,7 +377,7 @@ func TestAJoinThatWaits(t *testing.T) {
 	waits := join(second)
 	behind := second.send(kmsg.NewPtrListGroupsRequest())
 	join(third)
-	await(t, "a rebalance", func() bool {
+	wait.For(t, "a rebalance", func() bool {
 		return wire.Code(ask[*kmsg.HeartbeatResponse](first, heartbeatRequest("g", member, generation)).ErrorCode) == wire.RebalanceInProgress
 	})
 	third.conn.Close()
@@ -389,13 +397,14 @@ func TestAJoinThatWaits(t *testing.T) {
 
 // Shutdown does not wait for joins. Their members are told to look for another coordinator.
 func TestShutdownAnswersJoinsThatWait(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "orders", 3)
 	first, second := coordinated(t, n), dial(t, n)
 	becomeMember(t, first, "g")
 	id := ask[*kmsg.JoinGroupResponse](second, joinRequest("g", "")).MemberID
 	waits := second.send(joinRequest("g", id))
-	await(t, "the join", func() bool {
+	wait.For(t, "the join", func() bool {
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Groups = []string{"g"}
 		return len(ask[*kmsg.DescribeGroupsResponse](first, describe).Groups[0].Members) == 2
@@ -407,6 +416,7 @@ func TestShutdownAnswersJoinsThatWait(t *testing.T) {
 }
 
 func TestListGroupsFilters(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "orders", 3)
 	c := coordinated(t, n)
@@ -440,6 +450,7 @@ func TestListGroupsFilters(t *testing.T) {
 
 // The first list after a start is complete, because it waits until all groups are found.
 func TestTheFirstListIsWhole(t *testing.T) {
+	t.Parallel()
 	if invariant.Enabled {
 		t.Skip("it takes the node apart")
 	}
@@ -449,7 +460,7 @@ func TestTheFirstListIsWhole(t *testing.T) {
 	for i := range 20 {
 		ask[*kmsg.OffsetCommitResponse](c, commitRequest(8, fmt.Sprint("group-", i), "orders", 0))
 	}
-	await(t, "the search of the start", n.groupsFound.Load)
+	wait.For(t, "the search of the start", n.groupsFound.Load)
 	n.groups.Stop()
 	n.groups, n.findGroups = n.newGroups(), sync.Once{} // as it is when the start begins to look
 	n.groupsFound.Store(false)
@@ -462,6 +473,7 @@ func TestTheFirstListIsWhole(t *testing.T) {
 
 // Each partition of a commit gets its own error, independent of the other topics in the request.
 func TestCommitOfPartitionsThatDoNotExist(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "one", 1)
 	createTopic(t, n, "six", 6)
@@ -480,7 +492,9 @@ func TestCommitOfPartitionsThatDoNotExist(t *testing.T) {
 
 // 10,000 groups commit, are listed, and are there again after the broker was killed.
 func TestTenThousandGroups(t *testing.T) {
-	const groups, connections = 10_000, 8
+	t.Parallel()
+	const connections = 8
+	groups := effort.Pick(2500, 10_000)
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	createTopic(t, n, "orders", 1)
@@ -506,7 +520,7 @@ func TestTenThousandGroups(t *testing.T) {
 	for range 2 {
 		c := dial(t, n)
 		var got *kmsg.ListGroupsResponse
-		await(t, "all groups to be loaded", func() bool {
+		wait.For(t, "all groups to be loaded", func() bool {
 			got = ask[*kmsg.ListGroupsResponse](c, kmsg.NewPtrListGroupsRequest())
 			// A list without an error is complete, also right after the start.
 			return got.ErrorCode == 0
@@ -547,6 +561,7 @@ func TestHeartbeatsAllocateLittle(t *testing.T) {
 // Requests with an excessive response or excessive work close their connection. The broker
 // continues.
 func TestGroupRequestsAreBounded(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "offset.metadata.max.bytes=1000000")
 	createTopic(t, n, "orders", 1)
 	coordinated(t, n)
@@ -587,6 +602,7 @@ func TestGroupRequestsAreBounded(t *testing.T) {
 
 // The settings for groups have their effect.
 func TestGroupSettings(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "group.min.session.timeout.ms=1000", "group.max.session.timeout.ms=20000", "group.max.size=1", "offset.metadata.max.bytes=5",
 		"offsets.topic.compression.codec=3", "group.initial.rebalance.delay.ms=0")
 	createTopic(t, n, "orders", 3)

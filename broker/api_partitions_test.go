@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -36,12 +37,13 @@ func (a *adminNode) createPartitions(v int16, validate bool, topics ...kmsg.Crea
 	a.t.Helper()
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.SetVersion(v)
-	req.TimeoutMillis, req.ValidateOnly, req.Topics = 5000, validate, topics
+	req.TimeoutMillis, req.ValidateOnly, req.Topics = 60_000, validate, topics
 	return askAdmin[*kmsg.CreatePartitionsResponse](a, req).Topics
 }
 
 // The codes and texts are those of Apache Kafka 4.4.0.
 func TestCreatePartitions(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("p", 2, 1))
 	for i, c := range []struct {
@@ -91,6 +93,7 @@ func TestCreatePartitions(t *testing.T) {
 // New partitions accept records when the response comes, and exist after kill -9. The old
 // partitions keep their records.
 func TestCreatePartitionsServed(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("p", 1, 1))
 	produce := func(partition int32) {
@@ -167,6 +170,7 @@ func describePages(a *adminNode, limit int32, cursor string, partition int32, na
 
 // The pages are those of Apache Kafka 4.4.0.
 func TestDescribeTopicPartitions(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("a", 1, 1), newTopic("b", 2, 1), newTopic("p", 7, 1), newTopic("q", 2, 1))
 	for _, c := range []struct {
@@ -210,6 +214,7 @@ func TestDescribeTopicPartitions(t *testing.T) {
 
 // A partition without a leader is listed with its replicas.
 func TestDescribeTopicPartitionsWithoutLeader(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("p", 1, 1))
 	if err := a.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
@@ -244,6 +249,7 @@ func fillTopic(t *testing.T, a *adminNode, topic string, partition int32, count 
 }
 
 func TestDescribeLogDirs(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("empty", 1, 1), newTopic("full", 2, 1))
 	fillTopic(t, a, "full", 1, 3)
@@ -299,7 +305,7 @@ func (a *adminNode) deleteRecords(v int16, partitions map[int32]int64, topic str
 	a.t.Helper()
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.SetVersion(v)
-	req.TimeoutMillis = 5000
+	req.TimeoutMillis = 60_000
 	rt := kmsg.NewDeleteRecordsRequestTopic()
 	rt.Topic = topic
 	for index, offset := range partitions {
@@ -320,6 +326,7 @@ func (a *adminNode) deleteRecords(v int16, partitions map[int32]int64, topic str
 // Unknown topics have entries in the response that are larger than their names, so their number is
 // limited.
 func TestDescribeTopicPartitionsIsBounded(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	for i := range maxPartitions + 1 {
@@ -333,6 +340,7 @@ func TestDescribeTopicPartitionsIsBounded(t *testing.T) {
 // The log start moves up and stays there after a restart. The codes are those of Apache Kafka
 // 4.4.0.
 func TestDeleteRecords(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("d", 2, 1), newTopic("compacted", 1, 1, "cleanup.policy=compact"))
 	fillTopic(t, a, "d", 0, 10)
@@ -374,6 +382,7 @@ func TestDeleteRecords(t *testing.T) {
 
 // A request with very many partitions does not fill the queue of the workers.
 func TestDeleteRecordsLeavesRoomForOthers(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("d", 100, 1))
 	cold := &a.workers.Cold
@@ -388,7 +397,7 @@ func TestDeleteRecordsLeavesRoomForOthers(t *testing.T) {
 	answer := make(chan map[int32]kmsg.DeleteRecordsResponseTopicPartition)
 	go func() { answer <- a.deleteRecords(2, partitions, "d") }()
 	queued := 0
-	await(t, "the request", func() bool {
+	wait.For(t, "the request", func() bool {
 		queued = cold.Load().Queued
 		return queued > 0
 	})
@@ -434,6 +443,7 @@ func bounds(t *testing.T, a *adminNode, topic string, partition int32) (start, e
 
 // Clients cannot delete the records of coordinators.
 func TestDeleteRecordsOfInternalTopics(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	createTopic(t, a.Node, "__transaction_state", 1)
 	if p := a.deleteRecords(2, map[int32]int64{0: 0}, "__transaction_state")[0]; p.ErrorCode != kerr.InvalidTopicException.Code || p.LowWatermark != -1 {
@@ -443,6 +453,7 @@ func TestDeleteRecordsOfInternalTopics(t *testing.T) {
 
 // The admin client of franz-go uses all APIs for partitions.
 func TestPartitionsAdminClient(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("life", 1, 1))
 	fillTopic(t, a, "life", 0, 3)
@@ -483,6 +494,7 @@ func TestPartitionsAdminClient(t *testing.T) {
 
 // Invalid frames close their connection and change nothing.
 func TestPartitionsAPIsCloseOnGarbage(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("p", 1, 1))
 	parts := kmsg.NewPtrCreatePartitionsRequest()

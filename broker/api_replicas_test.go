@@ -57,6 +57,7 @@ func text(s *string) string {
 // The codes and texts are those of Apache Kafka 4.4.0, with which test/compat/diff_replicas_test.go
 // compares them.
 func TestElectLeaders(t *testing.T) {
+	t.Parallel()
 	elect := func(a *adminNode, v int16, kind int8, topics ...kmsg.ElectLeadersRequestTopic) *kmsg.ElectLeadersResponse {
 		t.Helper()
 		req := kmsg.NewPtrElectLeadersRequest()
@@ -116,6 +117,7 @@ func TestElectLeaders(t *testing.T) {
 }
 
 func TestPartitionReassignments(t *testing.T) {
+	t.Parallel()
 	a := startBesideFenced(t, []int32{1}, []int32{1})
 	ask := func(v int16, sizeToo bool, topic string, partition int32, replicas []int32) (int16, string) {
 		t.Helper()
@@ -204,6 +206,7 @@ func TestPartitionReassignments(t *testing.T) {
 }
 
 func TestUnregisterBroker(t *testing.T) {
+	t.Parallel()
 	a := startBesideFenced(t, []int32{1, 2})
 	a.change(meta.PartitionChangeRecord{Leader: meta.LeaderUnchanged, ELR: []int32{2}})
 	describe := func() kmsg.DescribeTopicPartitionsResponseTopicPartition {

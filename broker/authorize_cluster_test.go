@@ -16,6 +16,7 @@ import (
 
 // The controller decides with the rights of the client, whichever broker the client has asked.
 func TestForwardedRequestsHaveTheRightsOfTheirClient(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	for i := range c.more {
 		c.more[i] = withAuthorizer
@@ -43,6 +44,7 @@ func TestForwardedRequestsHaveTheRightsOfTheirClient(t *testing.T) {
 
 // The connection between two nodes stays open, and the request is not repeated.
 func TestBrokenRequestClosesTheConnectionOfItsClient(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	client := dial(t, c.nodes[c.other(c.leader())])
@@ -52,13 +54,14 @@ func TestBrokenRequestClosesTheConnectionOfItsClient(t *testing.T) {
 	began := time.Now()
 	client.write(frame)
 	client.mustClose()
-	if took := time.Since(began); took > member.AskFor/2 {
+	if took := time.Since(began); took > member.AskFor*9/10 { // repeated requests end after AskFor
 		t.Errorf("the connection was closed after %v", took)
 	}
 }
 
 // Nodes of the first release close the connection after a forwarded request that they do not know.
 func TestOldNodesGetNoRequestsThatTheyDoNotKnow(t *testing.T) {
+	t.Parallel()
 	known := []int16{19, 20, 33, 37, 43, 44, 45, 55, 64, 80, 81}
 	for i := range apis {
 		if a := &apis[i]; a.decided && a.level < 2 && !slices.Contains(known, a.key) {
@@ -68,6 +71,7 @@ func TestOldNodesGetNoRequestsThatTheyDoNotKnow(t *testing.T) {
 }
 
 func TestForwardedFrameKeepsItsOrigin(t *testing.T) {
+	t.Parallel()
 	o := origin{Principal: "User:CN=a,OU=\"b\"", Host: netip.MustParseAddr("192.0.2.7")}
 	b := o.wrap([]byte("request"))
 	got, frame, err := unwrap(b)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -319,6 +320,7 @@ func guardedRequests(t *testing.T) map[int16][]guarded {
 // Each API refuses a client that lacks any of the rights it needs, and serves one that has all. A
 // new API needs a row.
 func TestEachRequestNeedsItsRights(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, withAuthorizer...)
 	rows := guardedRequests(t)
 	for _, a := range advertised[meta.NewestLevel] {
@@ -333,11 +335,9 @@ func TestEachRequestNeedsItsRights(t *testing.T) {
 	permit(t, n, everything...)
 	first := dial(t, n)
 	ask[kmsg.Response](first, rows[10][0].request) // creates the coordinators
-	if !within(func() bool {
+	wait.For(t, "a coordinator", func() bool {
 		return !slices.Contains(allCodes(ask[kmsg.Response](first, rows[8][0].request)), wire.NotCoordinator)
-	}) {
-		t.Fatal("no coordinator")
-	}
+	})
 	denied := func(resp kmsg.Response, r right) bool {
 		if r.code == wire.None {
 			return !strings.Contains(fmt.Sprintf("%+v", resp), map[bool]string{true: testTxn, false: testGroup}[r.on == meta.ACLTransactionalID])

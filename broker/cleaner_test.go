@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire/record"
@@ -71,18 +73,19 @@ var quickCleaner = []string{"log.cleaner.backoff.ms=20", "log.cleaner.dedupe.buf
 // A compacted topic is compacted while records are written, and other topics keep all records. The
 // latest record of each key stays readable. A node that was killed continues the compaction.
 func TestCompactedTopicsAreCompacted(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir, quickCleaner...)
 	settings := []string{"segment.ms", "1", "min.cleanable.dirty.ratio", "0.01"}
 	createTopic(t, n, "compacted", 1, append(settings, "cleanup.policy", "compact")...)
 	createTopic(t, n, "whole", 1, settings...)
-	for round := range 3 {
+	for round := range effort.Pick(2, 3) {
 		cl := newClient(t, n)
 		produceKeyed(t, cl, "compacted", 40*round, 40, 5)
 		produceKeyed(t, cl, "whole", 40*round, 40, 5)
 		cl.Close()
 		p := n.table.Lookup("compacted", 0)
-		await(t, "most records of the compacted topic are gone", func() bool {
+		wait.For(t, "most records of the compacted topic are gone", func() bool {
 			records, latest := contentOf(t, p)
 			if len(latest) != 5 || latest["key-3"] != value(40*round+39) {
 				t.Fatalf("round %d: %v", round, latest)
@@ -103,6 +106,7 @@ func TestCompactedTopicsAreCompacted(t *testing.T) {
 
 // Changes of cleanup.policy take effect at run time, in both directions.
 func TestCleanupPolicyChangesAtRunTime(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, quickCleaner...)
 	createTopic(t, n, "t", 1, "segment.ms", "1", "min.cleanable.dirty.ratio", "0.01")
 	cl := newClient(t, n)
@@ -110,7 +114,7 @@ func TestCleanupPolicyChangesAtRunTime(t *testing.T) {
 	set := func(policy string) { setTopic(t, n, "t", "cleanup.policy", policy) }
 	p := n.table.Lookup("t", 0)
 	set("compact")
-	await(t, "compaction begins", func() bool { records, _ := contentOf(t, p); return records < 20 })
+	wait.For(t, "compaction begins", func() bool { records, _ := contentOf(t, p); return records < 20 })
 	set("delete")
 	before, _ := contentOf(t, p)
 	produceKeyed(t, cl, "t", 20, 10, 3)
@@ -121,6 +125,7 @@ func TestCleanupPolicyChangesAtRunTime(t *testing.T) {
 
 // A damaged partition is not compacted, and the others are.
 func TestDamagedPartitionIsLeftAlone(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	settings := []string{"segment.ms", "1", "min.cleanable.dirty.ratio", "0.01", "cleanup.policy", "compact"}
@@ -145,7 +150,7 @@ func TestDamagedPartitionIsLeftAlone(t *testing.T) {
 	}
 	n = startNodeIn(t, dir, quickCleaner...)
 	p := n.table.Lookup("good", 0)
-	await(t, "the good partition is compacted", func() bool {
+	wait.For(t, "the good partition is compacted", func() bool {
 		if err := p.Log().Ready(); err != nil {
 			return false
 		}
@@ -170,6 +175,7 @@ func countFiles(t *testing.T, dir, folder string) int {
 
 // A throttled cleaning ends at once when the node stops. It leaves the log unchanged.
 func TestThrottledCleaningEndsWithTheNode(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir, append(quickCleaner, "log.cleaner.io.max.bytes.per.second=1000")...)
 	createTopic(t, n, "t", 1, "segment.ms", "1", "min.cleanable.dirty.ratio", "0.01", "cleanup.policy", "compact")
@@ -183,7 +189,7 @@ func TestThrottledCleaningEndsWithTheNode(t *testing.T) {
 	cl.Close()
 	began := time.Now()
 	stopNode(t, n)
-	if took := time.Since(began); took > patience/2 {
+	if took := time.Since(began); took > wait.Limit { // the cleaning would take minutes
 		t.Errorf("the stop took %v", took)
 	}
 	n = startNodeIn(t, dir, "log.cleaner.enable=false")

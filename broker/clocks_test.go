@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -45,6 +46,7 @@ func beginShort(t *testing.T, n *Node, id string) *transactor {
 }
 
 func TestTimeOutsRunAfterTheClockWasSetBack(t *testing.T) {
+	t.Parallel()
 	n, clock := startWithClock(t)
 	c := coordinated(t, n)
 	join := joinRequest("g", "")
@@ -52,11 +54,12 @@ func TestTimeOutsRunAfterTheClockWasSetBack(t *testing.T) {
 	wantCode(t, ask[*kmsg.JoinGroupResponse](c, join).ErrorCode, wire.None)
 	x := beginShort(t, n, "id")
 	clock.set(-time.Hour)
-	await(t, "the end of the session", func() bool { return stateOfGroup(c, "g") == "Empty" })
-	await(t, "the abort", func() bool { return x.describe().State == "CompleteAbort" })
+	wait.For(t, "the end of the session", func() bool { return stateOfGroup(c, "g") == "Empty" })
+	wait.For(t, "the abort", func() bool { return x.describe().State == "CompleteAbort" })
 }
 
 func TestNothingTimesOutWhenTheClockIsSetForward(t *testing.T) {
+	t.Parallel()
 	n, clock := startWithClock(t)
 	c := coordinated(t, n)
 	member, generation := becomeMember(t, c, "g")
@@ -66,11 +69,12 @@ func TestNothingTimesOutWhenTheClockIsSetForward(t *testing.T) {
 	wantCode(t, ask[*kmsg.HeartbeatResponse](c, heartbeatRequest("g", member, generation)).ErrorCode, wire.None)
 	// "Aa" and "BB" have the same hash, so this abort shows that the shard of x has searched.
 	short := beginShort(t, n, "BB")
-	await(t, "the abort", func() bool { return short.describe().State == "CompleteAbort" })
+	wait.For(t, "the abort", func() bool { return short.describe().State == "CompleteAbort" })
 	wantCode(t, int16(x.end(3, true)), wire.None)
 }
 
 func TestQuotasIgnoreTheWallClock(t *testing.T) {
+	t.Parallel()
 	n, clock := startWithClock(t)
 	c := dial(t, n)
 	alter := kmsg.NewPtrAlterClientQuotasRequest()
@@ -90,6 +94,7 @@ func TestQuotasIgnoreTheWallClock(t *testing.T) {
 
 // Stored times follow the wall clock at once, also back.
 func TestTimestampsFollowTheWallClock(t *testing.T) {
+	t.Parallel()
 	n, clock := startWithClock(t)
 	createTopic(t, n, "stamped", 1, "message.timestamp.type", "LogAppendTime")
 	x := newTransactor(t, n, "id")
@@ -99,7 +104,7 @@ func TestTimestampsFollowTheWallClock(t *testing.T) {
 	wantCode(t, int16(x.add("t", 0)[0]), wire.None)
 	started := x.describe().StartTimestamp
 	wantCode(t, int16(x.end(3, true)), wire.None)
-	await(t, "the commit", func() bool { return x.describe().State == "CompleteCommit" })
+	wait.For(t, "the commit", func() bool { return x.describe().State == "CompleteCommit" })
 	marker := x.list(listRequest(7, "t", 0, 0)).Timestamp
 	for name, at := range map[string]int64{"record": stamp, "transaction": started, "marker": marker} {
 		if at < before || at > clock.now() {
@@ -109,6 +114,7 @@ func TestTimestampsFollowTheWallClock(t *testing.T) {
 }
 
 func TestRetentionFollowsTheWallClock(t *testing.T) {
+	t.Parallel()
 	n, clock := startWithClock(t)
 	createTopic(t, n, "short", 1, "retention.ms", "3600000")
 	c := dial(t, n)

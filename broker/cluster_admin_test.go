@@ -13,6 +13,7 @@ import (
 // The controller stops while the other nodes get requests to create topics. The next controller
 // decides them, and no client sees NOT_CONTROLLER.
 func TestRequestsOutliveTheirController(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	for round := range 3 {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire/record"
@@ -74,20 +75,16 @@ func (c *three) sameCopies(name string) {
 			ps = append(ps, n.table.Lookup(name, int32(index)))
 		}
 		what := fmt.Sprintf("all have the same of partition %d", index)
-		if !within(func() bool {
+		wait.ForNoError(c.t, what, func() error {
 			end := ps[0].Log().LogEnd()
-			for _, p := range ps {
+			for i, p := range ps {
 				if p.Log().LogEnd() != end || p.HighWatermark() != end {
-					return false
+					return fmt.Errorf("node 1 ends at %d; node %d: log %d to %d, high watermark %d, leader epoch %d",
+						end, i+1, p.Log().LogStart(), p.Log().LogEnd(), p.HighWatermark(), p.LeaderEpoch())
 				}
 			}
-			return true
-		}) {
-			for i, p := range ps {
-				c.t.Logf("node %d: log %d to %d, high watermark %d, leader epoch %d", i+1, p.Log().LogStart(), p.Log().LogEnd(), p.HighWatermark(), p.LeaderEpoch())
-			}
-			c.t.Fatalf("still not: %s\n%s", what, c.nodes[0].image())
-		}
+			return nil
+		})
 		want := contentsOf(c.t, ps[0])
 		for i, p := range ps[1:] {
 			if !bytes.Equal(contentsOf(c.t, p), want) {
@@ -95,16 +92,6 @@ func (c *three) sameCopies(name string) {
 			}
 		}
 	}
-}
-
-// within reports whether f becomes true in time.
-func within(f func() bool) bool {
-	for end := time.Now().Add(patience); !f(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			return false
-		}
-	}
-	return true
 }
 
 func inSyncEverywhere(name string) func(im *meta.Image) bool {
@@ -122,6 +109,7 @@ func quick() []kgo.Opt {
 // Records that are acknowledged with acks=all are in three identical logs, although nodes die and
 // return while they are written.
 func TestThreeCopies(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 3))
@@ -168,7 +156,7 @@ func TestThreeCopies(t *testing.T) {
 func (c *three) readBack(topic string, sent []int) {
 	c.t.Helper()
 	r := newClient(c.t, c.nodes[0], kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	defer cancel()
 	got, left := make([]int, len(sent)), 0
 	for _, n := range sent {

@@ -33,6 +33,7 @@ func (c *three) overwrite(i int, partition string, at int64) {
 // A replica with damaged records on its disk is copied again from another broker. The damage may be
 // found at a start or by the scrubber of the leader. The damaged files are kept.
 func TestADamagedReplicaIsFetchedAgain(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 1))

@@ -14,6 +14,7 @@ import (
 // of partitions to which it cannot write. The acknowledged records are still there, and acks=all
 // continues.
 func TestANodeWithAFailedDiskGivesUp(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	disk := &faultyFS{FS: vfs.OS, word: "t-0"}
 	gaveUp := make(chan error, 1)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -61,6 +62,7 @@ const uncleanSetting = "unclean.leader.election.enable"
 // The controller takes unclean.leader.election.enable from the topic, then from its own broker
 // settings, those of all brokers, and last its file.
 func TestWhereUncleanElectionsAreAllowed(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, uncleanSetting+"=true")
 	createTopic(t, n, "t", 1)
 	yes, no := "true", "false"
@@ -85,6 +87,7 @@ func TestWhereUncleanElectionsAreAllowed(t *testing.T) {
 // Three partitions have lost their only replica in sync. If an unclean election is allowed or
 // requested, the stale replica becomes the leader, and the log reports it.
 func TestUncleanElectionsOfLeaderlessPartitions(t *testing.T) {
+	t.Parallel()
 	c, log := newThree(t), new(logText)
 	c.log = slog.New(slog.NewTextHandler(log, nil))
 	c.start(0, 1, 2)
@@ -130,15 +133,11 @@ func TestUncleanElectionsOfLeaderlessPartitions(t *testing.T) {
 		t.Errorf("asked for: code %d", r.Topics[0].Partitions[0].ErrorCode)
 	}
 	for _, name := range topics {
-		if !within(func() bool {
+		wait.For(t, "one warning about "+name, func() bool {
 			return len(log.lines("level=WARN", "acknowledged records may be lost", "topic="+name+" ", "previousLeader=3", " leader=2")) == 1
-		}) {
-			t.Errorf("the log does not tell once of %s: %q", name, log.lines("unclean"))
-		}
+		})
 	}
-	if !within(func() bool {
+	wait.For(t, "three unclean elections to be counted", func() bool {
 		return c.nodes[0].View().Node().UncleanElections+c.nodes[1].View().Node().UncleanElections == 3
-	}) {
-		t.Errorf("%d and %d unclean elections are counted", c.nodes[0].View().Node().UncleanElections, c.nodes[1].View().Node().UncleanElections)
-	}
+	})
 }

@@ -7,17 +7,22 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // A client library copies a topic exactly once while each node of the cluster dies in the middle of
 // a transaction, with the coordinators of the group and of the transaction.
 func TestATopicIsCopiedExactlyOnceWhileNodesDie(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[0], copies("in", 3))
 	mustCreateCopies(t, c.nodes[0], copies("out", 3))
-	const total = 600
-	ctx, stop := context.WithTimeout(context.Background(), 3*patience)
+	between := effort.Pick(5, 15) // transactions between two deaths
+	total := 40 * between
+	ctx, stop := context.WithTimeout(context.Background(), 2*wait.Limit)
 	defer stop()
 	p := newClient(t, c.nodes[0], append(quick(), kgo.SeedBrokers(c.clients[:]...), kgo.DefaultProduceTopic("in"))...)
 	for i := range total {
@@ -51,7 +56,7 @@ func TestATopicIsCopiedExactlyOnceWhileNodesDie(t *testing.T) {
 		for _, r := range records {
 			s.Produce(ctx, &kgo.Record{Topic: "out", Key: r.Key, Value: r.Value}, nil)
 		}
-		dies := killed < 3 && transaction == 15*killed+7
+		dies := killed < 3 && transaction == between*killed+between/2
 		if dies {
 			c.kill(killed)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -30,6 +31,7 @@ func (f *fillingFS) FreeBytes(string) (int64, error) {
 // A node that refuses producers hands its leaderships to in-sync replicas with room. It gets them
 // back only when it has room again.
 func TestANodeWithAFullDiskHandsItsLeadershipsOver(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	disk := &fillingFS{FS: vfs.OS}
 	c.fs[0] = disk
@@ -60,8 +62,6 @@ func TestANodeWithAFullDiskHandsItsLeadershipsOver(t *testing.T) {
 
 	disk.full.Store(false)
 	c.nodes[0].Tick()
-	if !within(func() bool { return electPreferred() == wire.None }) {
-		t.Fatal("the node is not elected although it has room")
-	}
+	wait.For(t, "the election of the node that has room", func() bool { return electPreferred() == wire.None })
 	untilImage(t, c.nodes[1], "the preferred node leads", func(im *meta.Image) bool { return leader(im) == 1 })
 }

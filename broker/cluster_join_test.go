@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,12 +35,16 @@ transaction.state.log.min.isr=1
 log.retention.hours=168
 `
 
-// addresses returns free addresses other than 127.0.0.1, so that no outgoing connection takes their
-// ports.
+// clusters counts the calls of addresses.
+var clusters atomic.Int32
+
+// addresses returns free loopback addresses that belong to this call alone. So neither an outgoing
+// connection nor a node of another test takes the port of a stopped node.
 func addresses(t *testing.T, count int) (list []string) {
 	t.Helper()
+	subnet := fmt.Sprintf("127.%d.%d", 1+os.Getpid()%250, clusters.Add(1)%250)
 	for i := range count {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:0", 2+i))
+		l, err := net.Listen("tcp", fmt.Sprintf("%s.%d:0", subnet, 2+i))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,6 +78,7 @@ func voters(im *meta.Image) (list []int32) {
 // joins it and leads partitions. A voter that has lost its disk gets an error with the remedy. It
 // is removed, returns and votes again.
 func TestNodesComeAndGo(t *testing.T) {
+	t.Parallel()
 	clients, controllers := addresses(t, 4), addresses(t, 4)
 	named := strings.Join(controllers[:3], ",")
 	var dirs [4]string
@@ -207,6 +213,7 @@ func TestNodesComeAndGo(t *testing.T) {
 // A node with Kafka's file forms a cluster by itself, and others join it. It had run alone before
 // and keeps its data.
 func TestANodeThatWasAloneIsTheFirstOfSeveral(t *testing.T) {
+	t.Parallel()
 	clients, controllers := addresses(t, 2), addresses(t, 2)
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
@@ -233,6 +240,7 @@ func TestANodeThatWasAloneIsTheFirstOfSeveral(t *testing.T) {
 // With controller.quorum.auto.join.enable nodes become voters by themselves. A node that has lost
 // its disk replaces its old vote.
 func TestNodesJoinTheVoters(t *testing.T) {
+	t.Parallel()
 	clients, controllers := addresses(t, 3), addresses(t, 3)
 	var dirs [3]string
 	var nodes [3]*Node

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -51,6 +52,7 @@ func (c *three) folders(topic string) (at []string) {
 // A partition moves from one broker to the two others while records are written, and back to all
 // three. No record is lost, and a broker without a replica deletes its folder.
 func TestReassignment(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	mustCreate(t, c.nodes[0], "t", 1)
@@ -97,15 +99,14 @@ func TestReassignment(t *testing.T) {
 		<-done
 		c.produce(p, sent, 10)
 		c.readBack("t", sent)
-		if !within(func() bool { return len(c.folders("t")) == len(replicas) }) {
-			t.Errorf("replicas %v, folders %v", replicas, c.folders("t"))
-		}
+		wait.For(t, fmt.Sprint("folders on the replicas ", replicas, " only"), func() bool { return len(c.folders("t")) == len(replicas) })
 	}
 }
 
 // Changes by an administrator reach every replica: deleted records move the log start, another
 // leader is elected, and the deletion of the topic removes all folders.
 func TestAdministrationOfCopies(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 3))
@@ -120,9 +121,7 @@ func TestAdministrationOfCopies(t *testing.T) {
 	}
 	for _, n := range c.nodes {
 		x := n.table.Lookup("t", 1)
-		if !within(func() bool { return x.Log().LogStart() == 20 }) {
-			t.Errorf("node %d: the log starts at %d", n.id, x.Log().LogStart())
-		}
+		wait.For(t, fmt.Sprint("the log of node ", n.id, " to start at 20"), func() bool { return x.Log().LogStart() == 20 })
 	}
 
 	// A follower that was away meanwhile learns of it, too.
@@ -136,13 +135,11 @@ func TestAdministrationOfCopies(t *testing.T) {
 	}
 	c.start(away)
 	untilImage(t, c.nodes[0], "all in sync", inSyncEverywhere("t"))
-	if x := c.nodes[away].table.Lookup("t", 1); !within(func() bool { return x.Log().LogStart() == 40 }) {
-		t.Errorf("after a restart the log starts at %d", x.Log().LogStart())
-	}
+	restarted := c.nodes[away].table.Lookup("t", 1)
+	wait.For(t, "the log to start at 40 after a restart", func() bool { return restarted.Log().LogStart() == 40 })
 	for _, n := range c.nodes {
-		if x := n.table.Lookup("t", 1); !within(func() bool { return x.Log().LogEnd() == 60 && x.HighWatermark() == 60 }) {
-			t.Errorf("node %d: the log ends at %d", n.id, x.Log().LogEnd())
-		}
+		x := n.table.Lookup("t", 1)
+		wait.For(t, fmt.Sprint("the log of node ", n.id, " to end at 60"), func() bool { return x.Log().LogEnd() == 60 && x.HighWatermark() == 60 })
 	}
 
 	// The one that was away leads nothing until it is asked to.
@@ -159,7 +156,5 @@ func TestAdministrationOfCopies(t *testing.T) {
 	if _, err := admin.DeleteTopic(ctx, "t"); err != nil {
 		t.Fatal(err)
 	}
-	if !within(func() bool { return len(c.folders("t")) == 0 }) {
-		t.Errorf("folders of a topic that is gone: %v", c.folders("t"))
-	}
+	wait.For(t, "the removal of the folders of a deleted topic", func() bool { return len(c.folders("t")) == 0 })
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -36,13 +37,12 @@ func rackOf(n *Node) string { return fmt.Sprint("r", n.id) }
 // The leader sends a consumer to the replica in its rack. That replica returns only committed
 // records (KIP-392).
 func TestFollowersServeTheirRack(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	leader, follower, third, id := c.inRacks("t")
 	atLeader, atFollower := dial(t, leader), dial(t, follower)
 	fill(atLeader, "t", 0, "a", "b")
-	if !within(func() bool { return follower.table.Lookup("t", 0).HighWatermark() == 2 }) {
-		t.Fatal("the follower does not learn the high watermark")
-	}
+	wait.For(t, "the follower to learn the high watermark", func() bool { return follower.table.Lookup("t", 0).HighWatermark() == 2 })
 
 	from := func(rack string, offset int64) *kmsg.FetchRequest {
 		r := fetchRequest(16, "", id, 0, offset)
@@ -109,6 +109,7 @@ func (r *readers) of(n *Node) int {
 // A consumer with a rack reads from the replica there. When that replica is dead, the client asks
 // the leader again after a second, and is not sent there any more.
 func TestAConsumerReadsBesideIt(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	leader, follower, _, _ := c.inRacks("t")
 	ctx := testContext(t)
@@ -148,6 +149,7 @@ func TestAConsumerReadsBesideIt(t *testing.T) {
 // After an election, every broker that knows the new epoch refuses the old one. The brokers that
 // are not the leader name it (KIP-320, KIP-951).
 func TestLeaderEpochsAndHintsOfThree(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	old, _, _, id := c.inRacks("t")
 	fill(dial(t, old), "t", 0, "a")

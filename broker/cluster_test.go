@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 )
@@ -36,21 +36,8 @@ type three struct {
 
 func newThree(t *testing.T) *three {
 	c := &three{t: t}
-	var voters, held []string
-	var listeners []net.Listener
-	// All ports are reserved at the same time, so that they differ. No outgoing connection uses
-	// these addresses, so none can take the port of a stopped node.
-	for i := range 6 {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:0", 2+i%3))
-		if err != nil {
-			t.Fatal(err)
-		}
-		listeners = append(listeners, l)
-		held = append(held, l.Addr().String())
-	}
-	for _, l := range listeners {
-		_ = l.Close()
-	}
+	var voters []string
+	held := addresses(t, 6)
 	for i := range 3 {
 		c.clients[i], c.dirs[i] = held[i], t.TempDir()
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, held[3+i]))
@@ -107,10 +94,21 @@ func (c *three) kill(i int) {
 // untilImage waits for a certain image of a node.
 func untilImage(t *testing.T, n *Node, what string, ready func(im *meta.Image) bool) {
 	t.Helper()
-	if !within(func() bool { return ready(n.image()) }) {
-		t.Fatalf("node %d: still not: %s\n%s", n.id, what, n.image())
-	}
+	wait.ForNoError(t, what, func() error {
+		if im := n.image(); !ready(im) {
+			return imageError{n.id, im}
+		}
+		return nil
+	})
 }
+
+// imageError prints an image only when a wait has failed.
+type imageError struct {
+	node  int32
+	image *meta.Image
+}
+
+func (e imageError) Error() string { return fmt.Sprintf("node %d has\n%s", e.node, e.image) }
 
 func unfenced(im *meta.Image) (count int) {
 	im.EachBroker(func(b *meta.Broker) bool {
@@ -123,9 +121,9 @@ func unfenced(im *meta.Image) (count int) {
 }
 
 // leader returns the node that all running nodes regard as the leader.
-func (c *three) leader() int {
+func (c *three) leader() (index int) {
 	c.t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); {
+	wait.For(c.t, "a leader", func() bool {
 		votes := map[int32]int{}
 		up := 0
 		for _, n := range c.nodes {
@@ -136,20 +134,20 @@ func (c *three) leader() int {
 		}
 		for id, count := range votes {
 			if id > 0 && count == up && c.nodes[id-1] != nil {
-				return int(id - 1)
+				index = int(id - 1)
+				return true
 			}
 		}
-		runtime.Gosched()
-	}
-	c.t.Fatal("no leader")
-	return 0
+		return false
+	})
+	return index
 }
 
 func (c *three) other(than int) int { return (than + 1) % 3 }
 
 func newTopicRequest(name string, partitions int32, factor int16) *kmsg.CreateTopicsRequest {
 	r := kmsg.NewPtrCreateTopicsRequest()
-	r.Version, r.TimeoutMillis = 7, 10_000
+	r.Version, r.TimeoutMillis = 7, 60_000
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, factor
 	r.Topics = append(r.Topics, t)
@@ -179,6 +177,7 @@ func mustCreateCopies(t *testing.T, n *Node, q *kmsg.CreateTopicsRequest) {
 
 // Three nodes form one cluster. Each accepts requests that only the leader can decide.
 func TestThreeNodesAreOneCluster(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	for _, n := range c.nodes {
@@ -253,6 +252,7 @@ func TestThreeNodesAreOneCluster(t *testing.T) {
 // The leader of the quorum dies. Another node becomes leader, and the dead broker is fenced. After
 // its return its partitions have leaders and all their records.
 func TestTheLeaderDies(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	untilImage(t, c.nodes[0], "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 })
@@ -307,6 +307,7 @@ func TestTheLeaderDies(t *testing.T) {
 // coordinator. A connection that ended before the first response would be an error to the
 // application.
 func TestAStoppingBrokerSaysWhereToGo(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	for _, n := range c.nodes {
@@ -353,6 +354,7 @@ func TestAStoppingBrokerSaysWhereToGo(t *testing.T) {
 
 // All nodes stop cleanly and start again.
 func TestThreeNodesStopAndStart(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	mustCreate(t, c.nodes[1], "t", 3)
@@ -387,6 +389,7 @@ func TestThreeNodesStopAndStart(t *testing.T) {
 
 // One node of three cannot work alone. Its start fails with an error that says so.
 func TestAMinorityGivesUp(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	_, at, _ := strings.Cut(strings.Split(c.voters, ",")[0], "@")
 	o, err := config.Load("", []string{"node.id=1", "controller.quorum.voters=" + c.voters, "listeners=PLAINTEXT://" + c.clients[0] + ",CONTROLLER://" + at,

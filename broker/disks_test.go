@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -78,6 +79,7 @@ func partitionAsTold(c *rawClient, topic string, partition int32) map[string]str
 // partitions offline, and gets no new ones. After the next start all partitions are back with their
 // acknowledged records.
 func TestOneOfTwoDirectoriesFails(t *testing.T) {
+	t.Parallel()
 	d := newTwoDisks(t)
 	n := d.start(t, d.a, d.b)
 	id := createTopic(t, n, "t", 6)
@@ -91,7 +93,7 @@ func TestOneOfTwoDirectoriesFails(t *testing.T) {
 	}
 	d.fs.failSync.Store(true)
 	wantCode(t, c.produce(produceRequest(9, -1, "t", id, onB[0], batchOf(t, record.None, "lost"))).ErrorCode, wire.KafkaStorageError)
-	await(t, "the controller knows", func() bool { return n.image().TopicByName("t").Partitions[onB[1]].Leader == meta.NoLeader })
+	wait.For(t, "the controller knows", func() bool { return n.image().TopicByName("t").Partitions[onB[1]].Leader == meta.NoLeader })
 	// The partitions get an image after it is visible, and before the next decision.
 	if err := n.decide(func(*meta.Image, int64) ([]meta.Record, error) { return nil, nil }); err != nil {
 		t.Fatal(err)
@@ -142,6 +144,7 @@ func TestOneOfTwoDirectoriesFails(t *testing.T) {
 // If a directory is missing at a start, only its partitions are offline. They are not created anew
 // in another directory.
 func TestStartWithoutOneOfTwoDirectories(t *testing.T) {
+	t.Parallel()
 	d := newTwoDisks(t)
 	n := d.start(t, d.a, d.b)
 	id := createTopic(t, n, "t", 4)
@@ -189,6 +192,7 @@ func TestStartWithoutOneOfTwoDirectories(t *testing.T) {
 // A node can get a second directory, and an administrator can move folders there by hand. Copied
 // folders are refused.
 func TestFoldersMovedByHand(t *testing.T) {
+	t.Parallel()
 	d := newTwoDisks(t)
 	n := d.start(t, d.a)
 	id := createTopic(t, n, "t", 3)
@@ -231,6 +235,7 @@ func TestFoldersMovedByHand(t *testing.T) {
 // In a cluster, other brokers become leaders of the partitions in a failed directory. The node
 // continues with the others.
 func TestLeadershipLeavesAFailedDirectory(t *testing.T) {
+	t.Parallel()
 	c, d := newThree(t), newTwoDisks(t)
 	c.dirs[0], c.fs[0], c.more[0] = "", d.fs, []string{"log.dirs=" + d.a + "," + d.b}
 	c.start(0, 1, 2)
@@ -278,23 +283,25 @@ func TestLeadershipLeavesAFailedDirectory(t *testing.T) {
 // A nearly full volume refuses only new records. Fetches and the deletion of topics continue to
 // work.
 func TestANearlyFullVolumeRefusesRecordsAlone(t *testing.T) {
+	t.Parallel()
 	disk := &faultyFS{FS: vfs.OS}
 	n := tryStart(t, Options{DataDir: t.TempDir(), FS: disk})
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
 	fill(c, "t", 0, "first")
 	disk.free.Store(1 << 20)
-	await(t, "the node sees it", n.table.Lookup("t", 0).Log().NearlyFull)
+	wait.For(t, "the node sees it", n.table.Lookup("t", 0).Log().NearlyFull)
 	wantCode(t, c.produce(produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "second"))).ErrorCode, wire.KafkaStorageError)
 	wantValues(t, c.fetch(fetchRequest(12, "t", id, 0, 0)), "first")
 	createTopic(t, n, "u", 1)
 	disk.free.Store(0)
-	await(t, "there is room again", func() bool { return !n.table.Lookup("t", 0).Log().NearlyFull() })
+	wait.For(t, "there is room again", func() bool { return !n.table.Lookup("t", 0).Log().NearlyFull() })
 	fill(c, "t", 0, "second")
 }
 
 // A disk is stalled if a sync waits and no other one ends. A slow disk is not.
 func TestAStalledDisk(t *testing.T) {
+	t.Parallel()
 	var s stall
 	for _, x := range []struct {
 		at      int64
@@ -322,6 +329,7 @@ func TestAStalledDisk(t *testing.T) {
 // The log directory of a follower on another broker has failed. Every broker reports that replica
 // as offline. A partition in a working directory has all replicas.
 func TestAReplicaInAFailedDirectoryOfAnotherBroker(t *testing.T) {
+	t.Parallel()
 	a := startBesideFenced(t, []int32{1, 2}, []int32{1, 2})
 	works, failed := wire.UUID{15: 200}, wire.UUID{15: 201}
 	a.mustDecide(func(im *meta.Image) ([]meta.Record, error) {

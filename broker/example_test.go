@@ -31,7 +31,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 
 	client, err := kgo.NewClient(kgo.SeedBrokers(n.Addrs()["PLAINTEXT"].String()), kgo.AllowAutoTopicCreation())

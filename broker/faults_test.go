@@ -13,13 +13,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
 
 // faultyFS is a file system whose syncs can fail, wait, or run out of space, for files whose path
-// contains a given word.
+// contains a given word. It refuses journal files, which a node creates after a second. With a
+// journal, the segments of a partition would no longer be synced for each request.
 type faultyFS struct {
 	vfs.FS
 	word      string
@@ -50,6 +52,9 @@ type faultyFile struct {
 }
 
 func (f *faultyFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
+	if strings.Contains(name, "/millrace-journal-") {
+		return nil, &os.PathError{Op: "open", Path: name, Err: syscall.EACCES}
+	}
 	file, err := f.FS.OpenFile(name, flag, perm)
 	if err != nil || !strings.Contains(name, f.word) {
 		return file, err
@@ -120,17 +125,6 @@ func (f *faultyFile) WriteAhead(p []byte, off, end int64) error {
 	return f.File.WriteAhead(p, off, end)
 }
 
-func await(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain: %s", what)
-		}
-		<-time.After(time.Millisecond)
-	}
-}
-
 // gaveUp returns a func for Options.Fatal, and a channel that receives its error.
 func gaveUp() (fatal func(error), told chan error) {
 	told = make(chan error, 1)
@@ -140,6 +134,7 @@ func gaveUp() (fatal func(error), told chan error) {
 // A failed read takes the directory offline, like a failed write. The fetch gets an error. The node
 // ends, because this is its only directory.
 func TestAnUnreadableRecordTakesTheDirectoryOffline(t *testing.T) {
+	t.Parallel()
 	fs := &faultyFS{FS: vfs.OS, word: "/t-"}
 	dir := t.TempDir()
 	n := tryStart(t, Options{DataDir: dir, FS: fs})
@@ -163,6 +158,7 @@ func TestAnUnreadableRecordTakesTheDirectoryOffline(t *testing.T) {
 // After one failed sync, nothing in the directory is acknowledged any more. Waiting and later
 // requests get an error. The node ends, because this is its only directory.
 func TestAFailedFlushIsToldToAllWhoWait(t *testing.T) {
+	t.Parallel()
 	fs := &faultyFS{FS: vfs.OS, word: "/t-"}
 	fatal, told := gaveUp()
 	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs, Fatal: fatal})
@@ -179,7 +175,7 @@ func TestAFailedFlushIsToldToAllWhoWait(t *testing.T) {
 	for range waiting {
 		correlations = append(correlations, c.send(produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "lost"))))
 	}
-	await(t, "all appended", func() bool { return n.table.Lookup("t", 0).Log().LogEnd() == 1+waiting })
+	wait.For(t, "all appended", func() bool { return n.table.Lookup("t", 0).Log().LogEnd() == 1+waiting })
 	if got := n.table.Lookup("t", 0).HighWatermark(); got != 1 {
 		t.Fatalf("high watermark %d before the flush", got)
 	}
@@ -208,6 +204,7 @@ func TestAFailedFlushIsToldToAllWhoWait(t *testing.T) {
 // A flush may fail before the append that has requested it returns. The request still gets the
 // error.
 func TestAFlushThatFailsBeforeTheAppendReturns(t *testing.T) {
+	t.Parallel()
 	fs := &faultyFS{FS: vfs.OS, word: "/t-"}
 	fatal, _ := gaveUp()
 	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs, Fatal: fatal})
@@ -225,6 +222,7 @@ func TestAFlushThatFailsBeforeTheAppendReturns(t *testing.T) {
 // The partition gets an error and no records, and the records of the other partitions stay in their
 // places.
 func TestTopicDeletedInTheMiddleOfAFetch(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	createTopic(t, n, "t", 1)
@@ -259,6 +257,7 @@ func TestTopicDeletedInTheMiddleOfAFetch(t *testing.T) {
 // On a full disk, produce is refused with a clear error and fetch continues. Produce works again
 // when there is space.
 func TestDiskFullRefusesAndRecovers(t *testing.T) {
+	t.Parallel()
 	for _, durability := range []string{"fsync", "os"} {
 		t.Run(durability, func(t *testing.T) {
 			fs := &faultyFS{FS: vfs.OS, word: "/t-"}
@@ -313,6 +312,7 @@ func fits(values []string) int {
 // A consumer of damaged records gets an error that its client reports. After KAFKA_STORAGE_ERROR
 // the client would retry for ever.
 func TestFetchOfDamagedRecords(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	id := createTopic(t, n, "t", 1)
@@ -342,6 +342,7 @@ func TestFetchOfDamagedRecords(t *testing.T) {
 // A damaged partition without another replica refuses records, with an error that is not retriable
 // and names the cause.
 func TestProduceToADamagedPartition(t *testing.T) {
+	t.Parallel()
 	for _, clean := range []bool{false, true} {
 		dir := t.TempDir()
 		n := startNodeIn(t, dir)
@@ -380,6 +381,7 @@ func TestProduceToADamagedPartition(t *testing.T) {
 // The flush of a batch fails without taking the directory offline. When the producer repeats the
 // batch, it is flushed again, without another append.
 func TestRepeatedBatchIsFlushed(t *testing.T) {
+	t.Parallel()
 	fs := &faultyFS{FS: vfs.OS, word: "/t-"}
 	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs})
 	id := createTopic(t, n, "t", 1)
@@ -401,6 +403,7 @@ func TestRepeatedBatchIsFlushed(t *testing.T) {
 
 // A batch that is not acknowledged in time gets REQUEST_TIMED_OUT. Its records stay in the log.
 func TestProduceTimeout(t *testing.T) {
+	t.Parallel()
 	fs := &faultyFS{FS: vfs.OS, word: "/t-"}
 	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs})
 	id := createTopic(t, n, "t", 1)
@@ -424,6 +427,7 @@ func TestProduceTimeout(t *testing.T) {
 
 // Group commit: all batches that are appended during a flush share the next one.
 func TestGroupCommit(t *testing.T) {
+	t.Parallel()
 	fs := &faultyFS{FS: vfs.OS, word: "/t-"}
 	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs})
 	id := createTopic(t, n, "t", 1)
@@ -433,7 +437,7 @@ func TestGroupCommit(t *testing.T) {
 	gate := make(chan struct{})
 	fs.gate.Store(&gate)
 	correlation := first.send(produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "x")))
-	await(t, "the flush", func() bool { return fs.heldSyncs.Load() == 1 })
+	wait.For(t, "the flush", func() bool { return fs.heldSyncs.Load() == 1 })
 	const others = 20
 	clients := make([]*rawClient, others)
 	correlations := make([]int32, others)
@@ -442,7 +446,7 @@ func TestGroupCommit(t *testing.T) {
 		correlations[i] = clients[i].send(produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "y")))
 	}
 	log := n.table.Lookup("t", 0).Log()
-	await(t, "all appended", func() bool { return log.LogEnd() == 2+others })
+	wait.For(t, "all appended", func() bool { return log.LogEnd() == 2+others })
 	if held := fs.heldSyncs.Load(); held != 1 {
 		t.Errorf("%d syncs of one partition at once", held)
 	}
@@ -462,13 +466,14 @@ func TestGroupCommit(t *testing.T) {
 // A `replicated` topic is flushed in the background within 50 ms. An `os` topic is not flushed for
 // a few records.
 func TestBackgroundFlushOfTheOtherModes(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "replicated", 1, "millrace.durability", "replicated")
 	createTopic(t, n, "os", 1, "millrace.durability", "os")
 	c := dial(t, n)
 	fill(c, "os", 0, "a")
 	fill(c, "replicated", 0, "a")
-	await(t, "the background flush", func() bool { return n.table.Lookup("replicated", 0).Log().FlushedTo() == 1 })
+	wait.For(t, "the background flush", func() bool { return n.table.Lookup("replicated", 0).Log().FlushedTo() == 1 })
 	if got := n.table.Lookup("os", 0).Log().FlushedTo(); got != 0 {
 		t.Errorf("os: flushed to %d", got)
 	}
@@ -477,6 +482,7 @@ func TestBackgroundFlushOfTheOtherModes(t *testing.T) {
 // A worker reads pages that are not in memory before the kernel sends them. Records that were
 // appended just now count as in memory.
 func TestColdRangesAreWarmedOffTheLoop(t *testing.T) {
+	t.Parallel()
 	var clock atomic.Int64
 	fs := &faultyFS{FS: vfs.OS, word: "/t-"}
 	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs, skipped: clock.Load})
@@ -511,6 +517,7 @@ func TestColdRangesAreWarmedOffTheLoop(t *testing.T) {
 // The kernel is asked only once for each slice whether its pages are in memory. That takes 20 µs
 // for each MiB.
 func TestResidencyIsAskedOnce(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	id := createTopic(t, n, "t", 1, "millrace.durability", "os")

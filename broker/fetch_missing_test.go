@@ -33,6 +33,7 @@ func codesOf(resp *kmsg.FetchResponse) (codes []wire.Code) {
 // A consumer names a deleted topic in every fetch. The fetch still has to wait for its other
 // partitions.
 func TestAFetchWaitsBesideAPartitionThatDoesNotExist(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name    string
 		version int16
@@ -64,6 +65,7 @@ func TestAFetchWaitsBesideAPartitionThatDoesNotExist(t *testing.T) {
 
 // Other errors end the wait at once, because the client has to react.
 func TestAFetchDoesNotWaitBesideAnErrorOfAPartitionThatExists(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	idle, other := createTopic(t, n, "idle", 1), createTopic(t, n, "other", 1)
 	c := dial(t, n)
@@ -77,6 +79,7 @@ func TestAFetchDoesNotWaitBesideAnErrorOfAPartitionThatExists(t *testing.T) {
 // A session stores the name of a topic that it fetches by ID. So it can tell whether the topic was
 // deleted or created again (KIP-516).
 func TestASessionTellsADeletedTopicFromOneThatWasCreatedAgain(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	other := createTopic(t, n, "other", 1)
 	id := createTopic(t, n, "t", 2)

@@ -16,6 +16,7 @@ func sessionOf(partitions int, created int64) *session {
 // If all slots are taken, a new session replaces a stale one, or an old one that is smaller.
 // Otherwise it gets no slot.
 func TestSessionSlots(t *testing.T) {
+	t.Parallel()
 	const old, now = 0, evictAfter + 1
 	for _, c := range []struct {
 		name    string
@@ -56,6 +57,7 @@ func TestSessionSlots(t *testing.T) {
 
 // A session with too many partitions is not cached.
 func TestSessionOfTooManyPartitionsIsNotKept(t *testing.T) {
+	t.Parallel()
 	cache := newSessions(10)
 	if cache.add(sessionOf(maxSessionPartitions+1, 0), 0) {
 		t.Error("kept")
@@ -68,6 +70,7 @@ func TestSessionOfTooManyPartitionsIsNotKept(t *testing.T) {
 // The cache cannot grow beyond its limit, with one session or many. The session that would exceed
 // it is removed with all its partitions.
 func TestSessionsThatGrowTooLargeAreForgotten(t *testing.T) {
+	t.Parallel()
 	cache := newSessions(10)
 	first, second := sessionOf(10, 0), sessionOf(10, 0)
 	if !cache.add(first, 0) || !cache.add(second, 0) {
@@ -91,6 +94,7 @@ func TestSessionsThatGrowTooLargeAreForgotten(t *testing.T) {
 }
 
 func TestSessionEpochsWrapToOne(t *testing.T) {
+	t.Parallel()
 	if got := nextSessionEpoch(math.MaxInt32); got != 1 {
 		t.Errorf("after the largest epoch comes %d", got)
 	}
@@ -101,6 +105,7 @@ func TestSessionEpochsWrapToOne(t *testing.T) {
 
 // A partition that had records goes to the end of the list.
 func TestSessionRotation(t *testing.T) {
+	t.Parallel()
 	s := sessionOf(3, 0)
 	s.rotate(s.parts[partKey{name: "t", index: 0}])
 	s.rotate(s.parts[partKey{name: "t", index: 2}])

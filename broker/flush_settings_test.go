@@ -6,12 +6,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
 
 // Kafka's settings for flushes, of a topic or of the broker, apply beside millrace.durability=os.
 func TestFlushSettingsApplyBesideDurabilityOS(t *testing.T) {
+	t.Parallel()
 	const never, beforeTheAnswer, later = "never", "before the answer", "later"
 	for _, test := range []struct {
 		broker, topic string
@@ -50,7 +52,7 @@ func TestFlushSettingsApplyBesideDurabilityOS(t *testing.T) {
 			flushed := func() bool { return log.FlushedTo() == 2 }
 			switch test.flushed {
 			case later:
-				within(flushed)
+				wait.For(t, "the flush", flushed)
 			case never:
 				n.Tick()
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 )
@@ -14,6 +15,7 @@ import (
 // On a full disk, commits get an error code that clients retry, and members stay in their group.
 // Commits work again when there is space.
 func TestDiskFullDuringCommits(t *testing.T) {
+	t.Parallel()
 	fs := &faultyFS{FS: vfs.OS, word: "/__consumer_offsets-"}
 	dir := t.TempDir()
 	n := tryStart(t, Options{DataDir: dir, FS: fs}, "offsets.topic.num.partitions=1")
@@ -26,7 +28,7 @@ func TestDiskFullDuringCommits(t *testing.T) {
 		return wire.Code(ask[*kmsg.OffsetCommitResponse](c, r).Topics[0].Partitions[0].ErrorCode)
 	}
 	committed := func() (offset int64) {
-		await(t, "an answer", func() bool {
+		wait.For(t, "an answer", func() bool {
 			got := ask[*kmsg.OffsetFetchResponse](c, fetchOffsets(8, "g", "orders", [16]byte{}, 0))
 			if code := wire.Code(got.Groups[0].ErrorCode); code != wire.None {
 				if code == wire.CoordinatorNotAvailable {
@@ -55,14 +57,14 @@ func TestDiskFullDuringCommits(t *testing.T) {
 		t.Errorf("%d is stored, %d was the last that was", got, stored)
 	}
 	fs.noSpace.Store(false)
-	await(t, "a commit by the same member of the same generation", func() bool { return commit(2_000_000) == wire.None })
+	wait.For(t, "a commit by the same member of the same generation", func() bool { return commit(2_000_000) == wire.None })
 	n.Kill()
 	n = startNodeIn(t, dir)
 	c = dial(t, n)
 	if got := committed(); got != 2_000_000 {
 		t.Errorf("%d is stored after a restart", got)
 	}
-	await(t, "the member to be known", func() bool {
+	wait.For(t, "the member to be known", func() bool {
 		return wire.Code(ask[*kmsg.HeartbeatResponse](c, heartbeatRequest("g", member, generation)).ErrorCode) == wire.None
 	})
 	if code := commit(2_000_001); code != wire.None {
@@ -87,6 +89,7 @@ func (f slowFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, err
 // While a group is loading, its members get codes that make them wait or join again. The codes
 // depend on the request.
 func TestGroupThatIsBeingLoaded(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir, "offsets.topic.num.partitions=1")
 	createTopic(t, n, "orders", 1)
@@ -102,6 +105,7 @@ func TestGroupThatIsBeingLoaded(t *testing.T) {
 
 // A producer that gets no ID, because there is no controller, asks again.
 func TestNoProducerIDForNow(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	if err := n.quorum.Close(); err != nil {
 		t.Fatal(err)
@@ -114,6 +118,7 @@ func TestNoProducerIDForNow(t *testing.T) {
 
 // The committed offsets of a topic are deleted with the topic.
 func TestDeletedTopicLosesItsOffsets(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	createTopic(t, n, "orders", 3)
@@ -127,7 +132,7 @@ func TestDeletedTopicLosesItsOffsets(t *testing.T) {
 	deleteTopic(t, n, "orders")
 	for restart := range 2 {
 		for _, group := range []string{"a", "b"} {
-			await(t, "the offsets to go", func() bool {
+			wait.For(t, "the offsets to go", func() bool {
 				topics := ask[*kmsg.OffsetFetchResponse](c, fetchOffsets(8, group, "", [16]byte{})).Groups[0].Topics
 				return len(topics) == 1 && topics[0].Topic == "kept"
 			})
@@ -143,6 +148,7 @@ func TestDeletedTopicLosesItsOffsets(t *testing.T) {
 // When the topic __consumer_offsets is deleted, its groups are deleted, too. New groups can then be
 // created.
 func TestDeletedOffsetsTopic(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "orders", 3)
 	c := coordinated(t, n)

@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,13 +15,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
 
-// patience limits every wait of these tests. It passes only in tests that fail.
+// patience limits the wait for one response or one stop. It is shorter than the time-outs of the
+// broker that would end such a wait for another reason. Longer sequences have wait.Limit.
 const patience = 20 * time.Second
+
+// Most tests wait for disks and timers, so more of them run at a time than there are processors. A
+// test without t.Parallel measures or changes the whole process, or says why it runs alone.
+func TestMain(m *testing.M) {
+	effort.DefaultParallel(8)
+	m.Run()
+}
 
 // startNode starts a node on a free port with its own directory. Settings have the form key=value.
 func startNode(t testing.TB, settings ...string) *Node {
@@ -70,6 +82,9 @@ func (n *Node) decide(decide func(im *meta.Image, now int64) ([]meta.Record, err
 	return <-result
 }
 
+// topicsCreated seeds the IDs of topics, so that a topic never gets the ID of a deleted one.
+var topicsCreated atomic.Uint64
+
 // createTopic creates a topic through the controller. The settings are key, value, key, value.
 func createTopic(t testing.TB, n *Node, name string, partitions int32, settings ...string) wire.UUID {
 	t.Helper()
@@ -77,11 +92,7 @@ func createTopic(t testing.TB, n *Node, name string, partitions int32, settings 
 	for i := 0; i < len(settings); i += 2 {
 		nt.Configs = append(nt.Configs, meta.ConfigValue{Name: settings[i], Value: settings[i+1]})
 	}
-	seed := uint64(time.Now().UnixNano())
-	random := func() uint64 {
-		seed = seed*6364136223846793005 + 1442695040888963407
-		return seed ^ seed>>29
-	}
+	random := rand.New(rand.NewPCG(1, topicsCreated.Add(1))).Uint64
 	var results []meta.TopicResult
 	err := n.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		var rs []meta.Record
@@ -219,7 +230,7 @@ func batchOf(t testing.TB, codec record.Codec, values ...string) []byte {
 
 func produceRequest(version, acks int16, topic string, id wire.UUID, partition int32, records []byte) *kmsg.ProduceRequest {
 	r := kmsg.NewPtrProduceRequest()
-	r.Version, r.Acks, r.TimeoutMillis = version, acks, 5000
+	r.Version, r.Acks, r.TimeoutMillis = version, acks, 60_000
 	rt := kmsg.NewProduceRequestTopic()
 	rt.Topic, rt.TopicID = topic, id
 	rp := kmsg.NewProduceRequestTopicPartition()
@@ -282,7 +293,7 @@ func newClient(t testing.TB, n *Node, opts ...kgo.Opt) *kgo.Client {
 }
 
 func testContext(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -14,7 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -55,6 +56,7 @@ func startNeighbour(t *testing.T, n *Node) *neighbour {
 			}
 			nb.count++
 			nb.worst = max(nb.worst, time.Since(begin))
+			time.Sleep(effort.Pick(2*time.Millisecond, 0)) // without a pause the client takes a processor
 		}
 	}()
 	return nb
@@ -141,7 +143,7 @@ func requestsOfEveryAPI(id wire.UUID, records []byte) []kmsg.Request {
 }
 
 // Every request is cut off at each byte. Also each group of four bytes is replaced by a huge, a
-// negative and a random length.
+// negative and a random length. The quick level sends a random sixth of these frames.
 func TestHostileTruncationsAndLengths(t *testing.T) {
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
@@ -160,22 +162,27 @@ func TestHostileTruncationsAndLengths(t *testing.T) {
 			}
 		}()
 	}
+	random, oneIn := rand.New(rand.NewPCG(effort.Seed(t), 0)), effort.Pick(6, 1)
+	if testing.Short() {
+		oneIn = 40
+	}
+	try := func(p []byte) {
+		if random.IntN(oneIn) == 0 {
+			attacks <- p
+		}
+	}
 	for _, req := range requestsOfEveryAPI(id, batchOf(t, record.None, "a")) {
 		frame := c.frame(req)
 		for cut := 4; cut < len(frame); cut++ {
 			p := append([]byte(nil), frame[:cut]...)
 			binary.BigEndian.PutUint32(p, uint32(cut-4)) // a frame that ends too early
-			attacks <- p
+			try(p)
 		}
-		step := 2
-		if invariant.Enabled {
-			step = 7 // the race detector makes all of this ten times slower
-		}
-		for at := 4; at+4 <= len(frame); at += step {
+		for at := 4; at+4 <= len(frame); at += 2 {
 			for _, v := range []uint32{0x7fffffff, 0xffffffff, 0x80000000, 0x00ffffff} {
 				p := append([]byte(nil), frame...)
 				binary.BigEndian.PutUint32(p[at:], v)
-				attacks <- p
+				try(p)
 			}
 		}
 	}
@@ -192,11 +199,12 @@ func TestHostileTruncationsAndLengths(t *testing.T) {
 
 // Random bytes are sent in frames with the right size and with wrong ones.
 func TestHostileRandomFrames(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "t", 1)
 	nb := startNeighbour(t, n)
-	r := rand.New(rand.NewPCG(3, 4))
-	for range 1500 {
+	r := rand.New(rand.NewPCG(effort.Seed(t), 4))
+	for range effort.Pick(500, 1500) {
 		p := make([]byte, 4+r.IntN(300))
 		for i := range p {
 			p[i] = byte(r.Uint32())
@@ -220,11 +228,15 @@ func TestHostileRandomFrames(t *testing.T) {
 
 // A worker refuses a small batch that decompresses to a huge one. Other clients continue.
 func TestHostileCompressionBombs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it checks a limit with large inputs")
+	}
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "max.message.bytes", "10485760")
 	nb := startNeighbour(t, n)
 	zeros := make([]byte, 100<<20)
-	for _, codec := range []record.Codec{record.Gzip, record.Snappy, record.LZ4, record.Zstd} {
+	for _, codec := range effort.Pick([]record.Codec{record.LZ4}, []record.Codec{record.Gzip, record.Snappy, record.LZ4, record.Zstd}) {
 		var w record.Builder
 		w.Reset(record.BuildOptions{Codec: codec})
 		w.Add(time.Now().UnixMilli(), nil, zeros)
@@ -244,6 +256,10 @@ func TestHostileCompressionBombs(t *testing.T) {
 
 // A request with very many partitions takes a small multiple of its size in memory, and is refused.
 func TestHostileManyPartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it checks a limit with large inputs")
+	}
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	nb := startNeighbour(t, n)
@@ -265,7 +281,7 @@ func TestHostileManyPartitions(t *testing.T) {
 		fetch.Topics[0].Partitions[i] = fetchPartition(int32(i), 0)
 	}
 	fetch.SessionEpoch = 0
-	for range 15 {
+	for range maxCachedPartitions/maxSessionPartitions + effort.Pick(1, 5) {
 		ask[*kmsg.FetchResponse](dial(t, n), fetch)
 	}
 	n.sessions.mu.Lock()
@@ -279,6 +295,10 @@ func TestHostileManyPartitions(t *testing.T) {
 
 // APIs without records refuse requests that are as large as produce requests may be.
 func TestHostileLargeColdRequests(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it checks a limit with large inputs")
+	}
+	t.Parallel()
 	n := startNode(t)
 	for _, a := range apis {
 		frame := binary.BigEndian.AppendUint32(nil, 0)
@@ -312,6 +332,7 @@ func TestHostileLargeColdRequests(t *testing.T) {
 
 // Each batch is small enough to be checked on the event loop, but all together are not.
 func TestHostileManyCheapBatchesAreCheckedByAWorker(t *testing.T) {
+	t.Parallel()
 	for codec, most := range map[record.Codec]int{record.LZ4: checkOnLoop/cheapBatchIs - 1, record.Zstd: checkOnLoop/zstdBatchIs - 1} {
 		t.Run(codec.String(), func(t *testing.T) {
 			n := startNode(t)
@@ -343,6 +364,7 @@ func TestHostileManyCheapBatchesAreCheckedByAWorker(t *testing.T) {
 
 // Frames may arrive byte by byte.
 func TestSlowWriter(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -359,6 +381,7 @@ func TestSlowWriter(t *testing.T) {
 // A client that does not read its responses disturbs neither the broker nor other clients. It gets
 // the responses when it reads.
 func TestSlowReader(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "millrace.durability", "os")
 	c := dial(t, n)
@@ -375,7 +398,7 @@ func TestSlowReader(t *testing.T) {
 		frames = append(frames, slow.frame(fetchRequest(12, "t", id, 0, int64(i%10)))...)
 	}
 	go slow.conn.Write(frames)
-	await(t, "the neighbour to get on", func() bool { return n.table.Lookup("neighbour", 0).Log().LogEnd() > 50 })
+	wait.For(t, "the neighbour to get on", func() bool { return n.table.Lookup("neighbour", 0).Log().LogEnd() > 50 })
 	for i := range requests {
 		resp := kmsg.NewPtrFetchResponse()
 		slow.receive(resp, 12, first+int32(i))

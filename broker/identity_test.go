@@ -14,6 +14,7 @@ import (
 // The error about a missing meta.properties contains the lines of the file. With them the node
 // serves the same topics again.
 func TestLostMetaPropertiesComeBackFromTheMessage(t *testing.T) {
+	t.Parallel()
 	first, second := t.TempDir(), t.TempDir()
 	dirs := "log.dirs=" + first + "," + second
 	n := tryStart(t, Options{}, dirs, "node.id=7")

@@ -90,6 +90,7 @@ func useEverything(t *testing.T, n *Node, replicas int16, opts ...kgo.Opt) {
 }
 
 func TestEverySettingAtItsLargestValue(t *testing.T) {
+	t.Parallel()
 	settings := largestSettings(t)
 	t.Run("alone, with logins", func(t *testing.T) {
 		n := startNode(t, append(slices.Clip(settings), "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
@@ -108,6 +109,7 @@ func TestEverySettingAtItsLargestValue(t *testing.T) {
 }
 
 func TestBudgetsFitTheMemoryLimit(t *testing.T) {
+	t.Parallel()
 	for _, limit := range []int64{128 << 20, 512 << 20, 3 << 30} {
 		n := tryStart(t, Options{DataDir: t.TempDir(), MemoryLimit: limit})
 		b := n.memoryBudgets()

@@ -13,6 +13,7 @@ import (
 
 // If log.dirs names a directory twice, through a link, it is used once.
 func TestOneLogDirectoryUnderTwoNames(t *testing.T) {
+	t.Parallel()
 	d := newTwoDisks(t)
 	if err := errors.Join(os.Mkdir(d.a, 0o755), os.Symlink(d.a, d.b)); err != nil {
 		t.Fatal(err)
@@ -33,6 +34,7 @@ func TestOneLogDirectoryUnderTwoNames(t *testing.T) {
 // A replica on a disk that is not mounted neither leads nor starts with an empty log. When the disk
 // is back, it continues with its records.
 func TestAReplicaOnAMissingDisk(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 1))
@@ -73,6 +75,7 @@ func TestAReplicaOnAMissingDisk(t *testing.T) {
 // A log directory in use by another broker is not a failed disk. The start ends with an error, as
 // with a single directory.
 func TestALogDirectoryInUseEndsTheStart(t *testing.T) {
+	t.Parallel()
 	d := newTwoDisks(t)
 	stopNode(t, d.start(t, d.a, d.b))
 	lock, err := vfs.OS.Lock(filepath.Join(d.b, ".lock"))

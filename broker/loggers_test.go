@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -31,6 +32,7 @@ func changeConfigs(c *rawClient, version int16, validateOnly bool, rs ...kmsg.In
 }
 
 func TestLogLevelIsSeenAndSet(t *testing.T) {
+	t.Parallel()
 	var text logText
 	n := tryStart(t, Options{DataDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(&text, nil))})
 	c := dial(t, n)
@@ -55,7 +57,7 @@ func TestLogLevelIsSeenAndSet(t *testing.T) {
 		}
 	}
 	becomeMember(t, coordinated(t, n), "g")
-	await(t, "a message for debugging", func() bool { return len(text.lines("level=DEBUG", "coordinator loaded")) > 0 })
+	wait.For(t, "a message for debugging", func() bool { return len(text.lines("level=DEBUG", "coordinator loaded")) > 0 })
 	if got := text.lines("the log level is changed"); len(got) != 2 {
 		t.Errorf("the log tells of these changes: %q", got)
 	}
@@ -64,6 +66,7 @@ func TestLogLevelIsSeenAndSet(t *testing.T) {
 // The node that gets the request changes its own level, also beside changes for the controller, and
 // also without a controller.
 func TestLogLevelOfANodeThatIsNotTheController(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	leader := c.leader()
@@ -88,6 +91,7 @@ func TestLogLevelOfANodeThatIsNotTheController(t *testing.T) {
 }
 
 func TestListConfigResources(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "t", 1)
 	c := dial(t, n)

@@ -18,6 +18,7 @@ import (
 // With an authorizer only super users log in at the controller listener, because they may do
 // everything there. Without a login nothing is answered.
 func TestOnlySuperUsersLogInAsNodes(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	for i := range c.more {
 		c.more[i] = []string{"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "sasl.mechanism.controller.protocol=PLAIN",

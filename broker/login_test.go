@@ -2,7 +2,6 @@ package broker
 
 import (
 	"bytes"
-	"context"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -16,7 +15,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -26,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/millrace/millrace/internal/security/sasl"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -70,6 +69,7 @@ func alterUsers(t testing.TB, n *Node, deletions []meta.ScramDeletion, upsertion
 }
 
 func TestClientsLogIn(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, loginSettings()...)
 	addUser(t, n, "carol", "other")
 	both := scram.Auth{User: "carol", Pass: "other"}
@@ -240,6 +240,7 @@ func (c *rawClient) loginStep(words []string) string {
 }
 
 func TestLoginsAreAnsweredAsByKafka(t *testing.T) {
+	t.Parallel()
 	addr := *loginPeer
 	if addr == "" {
 		addr = startNode(t, loginSettings("connection.failed.authentication.delay.ms=0")...).loginAddr()
@@ -276,6 +277,7 @@ func (l *lockedLog) String() string {
 // Nothing that the broker writes contains a password: not the log, not the data directory, and no
 // answer to a request for settings.
 func TestPasswordsAreNotWritten(t *testing.T) {
+	t.Parallel()
 	const canary = "c4n4ry-w0rd"
 	dir, log := t.TempDir(), new(lockedLog)
 	first := filepath.Join(t.TempDir(), "users")
@@ -342,13 +344,5 @@ func TestPasswordsAreNotWritten(t *testing.T) {
 
 func waitUser(t testing.TB, n *Node, user string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	for n.image().ScramCredentials(user) == nil {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("user %s does not appear", user)
-		case <-time.After(time.Millisecond):
-		}
-	}
+	wait.For(t, "user "+user, func() bool { return n.image().ScramCredentials(user) != nil })
 }

@@ -9,16 +9,18 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 )
 
 // The source disk of a move is lost. The start names the offline partition, and the copy stays until
 // its topic is deleted.
 func TestCopyOfALostReplicaEndsWithItsTopic(t *testing.T) {
+	t.Parallel()
 	d, n, c, _ := startWithRecords(t)
 	moveTo(t, c, d.b, "t", wire.None)
 	awaitMoved(t, n, "t", d.b)
-	await(t, "the old folder is retired", func() bool { return foldersLike(d.a, "*-moved") == nil })
+	wait.For(t, "the old folder is retired", func() bool { return foldersLike(d.a, "*-moved") == nil })
 	one := "1"
 	set(t, n, kmsg.ConfigResourceTypeBroker, "1", moveRate, &one)
 	moveTo(t, c, d.a, "t", wire.None)
@@ -39,12 +41,12 @@ func TestCopyOfALostReplicaEndsWithItsTopic(t *testing.T) {
 	if !logged("partitions=1 example=t-0") {
 		t.Error("the start has not named the offline partition")
 	}
-	await(t, "the warning about the copy", func() bool { return logged("its copy is kept") })
+	wait.For(t, "the warning about the copy", func() bool { return logged("its copy is kept") })
 	if foldersLike(d.a, "*-future") == nil {
 		t.Fatal("the copy is gone")
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version, req.TopicNames, req.TimeoutMillis = 5, []string{"t"}, 10_000
 	wantCode(t, ask[*kmsg.DeleteTopicsResponse](dial(t, n), req).Topics[0].ErrorCode, wire.None)
-	await(t, "the copy is deleted", func() bool { return foldersLike(d.a, "*-future") == nil })
+	wait.For(t, "the copy is deleted", func() bool { return foldersLike(d.a, "*-future") == nil })
 }

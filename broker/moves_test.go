@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -51,7 +52,7 @@ func copiesOf(c *rawClient, topic string) string {
 // awaitMoved waits until partition 0 is in a directory, and the image says so.
 func awaitMoved(t *testing.T, n *Node, topic, dir string) {
 	t.Helper()
-	await(t, "the move to "+dir, func() bool {
+	wait.For(t, "the move to "+dir, func() bool {
 		p := n.table.Lookup(topic, 0)
 		return p.Log().Dir().Path() == dir && n.mover.Future(p) == nil && n.image().TopicByName(topic).Partitions[0].Directory(n.id) == p.Log().Directory()
 	})
@@ -108,14 +109,15 @@ func moveUnderLoad(t *testing.T, seed string, move func(progress func())) {
 	defer func() { stop.Store(true); cancel(); producer.Wait(); consumer.Wait() }()
 	move(func() {
 		from := read.Load()
-		await(t, "more records", func() bool { return read.Load() >= from+30 })
+		wait.For(t, "more records", func() bool { return read.Load() >= from+30 })
 	})
 	stop.Store(true)
 	producer.Wait()
-	await(t, "all records", func() bool { return read.Load() == sent.Load() })
+	wait.For(t, "all records", func() bool { return read.Load() == sent.Load() })
 }
 
 func TestReplicaMovesWhileClientsWork(t *testing.T) {
+	t.Parallel()
 	d := newTwoDisks(t)
 	n := d.start(t, d.a, d.b)
 	id := createTopic(t, n, "t", 1, "segment.bytes", "1048576", "file.delete.delay.ms", "0")
@@ -128,7 +130,7 @@ func TestReplicaMovesWhileClientsWork(t *testing.T) {
 		}
 		progress()
 	})
-	await(t, "the deletion of the old folders", func() bool { n.Tick(); return foldersLike(d.a, "t-0*") == nil && len(foldersLike(d.b, "t-0*")) == 1 })
+	wait.For(t, "the deletion of the old folders", func() bool { n.Tick(); return foldersLike(d.a, "t-0*") == nil && len(foldersLike(d.b, "t-0*")) == 1 })
 	end := n.table.Lookup("t", 0).HighWatermark()
 	n.Kill()
 	n = d.start(t, d.a, d.b)
@@ -138,6 +140,7 @@ func TestReplicaMovesWhileClientsWork(t *testing.T) {
 }
 
 func TestLeaderAndFollowersMoveWhileClientsWork(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	var dirs [3][2]string
 	for i := range dirs {
@@ -165,11 +168,12 @@ func TestLeaderAndFollowersMoveWhileClientsWork(t *testing.T) {
 }
 
 func TestThrottledMoveIsShownCancelledAndResumed(t *testing.T) {
+	t.Parallel()
 	d, n, c, id := startWithRecords(t)
 	one := "1"
 	set(t, n, kmsg.ConfigResourceTypeBroker, "1", moveRate, &one)
 	moveTo(t, c, d.b, "t", wire.None)
-	await(t, "the first byte", func() bool { size, _ := n.mover.Future(n.table.Lookup("t", 0)).Progress(); return size > 0 })
+	wait.For(t, "the first byte", func() bool { size, _ := n.mover.Future(n.table.Lookup("t", 0)).Progress(); return size > 0 })
 	if got := copiesOf(c, "t"); got != "a b(future)" {
 		t.Errorf("during the move: %s", got)
 	}
@@ -177,28 +181,30 @@ func TestThrottledMoveIsShownCancelledAndResumed(t *testing.T) {
 	if got := copiesOf(c, "t"); got != "a" {
 		t.Errorf("after the cancellation: %s", got)
 	}
-	await(t, "the deletion of the copy", func() bool { n.Tick(); return foldersLike(d.b, "t-0*") == nil })
+	wait.For(t, "the deletion of the copy", func() bool { n.Tick(); return foldersLike(d.b, "t-0*") == nil })
 
 	moveTo(t, c, d.b, "t", wire.None)
 	n.Kill()
 	n = d.start(t, d.a, d.b)
 	c = dial(t, n)
-	await(t, "the move begins again", func() bool { return copiesOf(c, "t") == "a b(future)" })
+	wait.For(t, "the move begins again", func() bool { return copiesOf(c, "t") == "a b(future)" })
 	set(t, n, kmsg.ConfigResourceTypeBroker, "1", moveRate, nil)
 	awaitMoved(t, n, "t", d.b)
 	wantValues(t, c.fetch(fetchRequest(12, "t", id, 0, 0)), "one", "two")
 }
 
 func TestDeletionOfATopicEndsItsMove(t *testing.T) {
+	t.Parallel()
 	d, n, c, _ := startWithRecords(t)
 	one := "1"
 	set(t, n, kmsg.ConfigResourceTypeBroker, "1", moveRate, &one)
 	moveTo(t, c, d.b, "t", wire.None)
 	deleteTopic(t, n, "t")
-	await(t, "the deletion of both folders", func() bool { n.Tick(); return foldersLike(filepath.Dir(d.a), "*/t-0*") == nil })
+	wait.For(t, "the deletion of both folders", func() bool { n.Tick(); return foldersLike(filepath.Dir(d.a), "*/t-0*") == nil })
 }
 
 func TestPreferredDirectoryOfAReplicaToCome(t *testing.T) {
+	t.Parallel()
 	d := newTwoDisks(t)
 	n := d.start(t, d.a, d.b)
 	c := dial(t, n)
@@ -207,12 +213,13 @@ func TestPreferredDirectoryOfAReplicaToCome(t *testing.T) {
 	if got := in(n, "t", d.b); len(got) != 4 {
 		t.Errorf("only the partitions %v are in the preferred directory", got)
 	}
-	await(t, "the controller knows", func() bool {
+	wait.For(t, "the controller knows", func() bool {
 		return !slices.ContainsFunc(n.image().TopicByName("t").Partitions, func(p meta.Partition) bool { return p.Directory(1) != n.dirs[1].ID() })
 	})
 }
 
 func TestMovesThatAreRefused(t *testing.T) {
+	t.Parallel()
 	d, n, c, _ := startWithRecords(t)
 	moveTo(t, c, d.b+"x", "t", wire.LogDirNotFound)
 	moveTo(t, c, "", "t", wire.LogDirNotFound)
@@ -230,12 +237,13 @@ func TestMovesThatAreRefused(t *testing.T) {
 // A partition must not begin again empty in its old directory while the new one is missing, whether
 // the controller has heard of the move or not.
 func TestStartWithoutTheTargetOfAMove(t *testing.T) {
+	t.Parallel()
 	for _, reported := range []bool{true, false} {
 		d, n, c, id := startWithRecords(t)
 		a, b := n.dirs[0].ID(), n.dirs[1].ID()
 		moveTo(t, c, d.b, "t", wire.None)
 		awaitMoved(t, n, "t", d.b)
-		await(t, "the old folder is retired", func() bool { return foldersLike(d.a, "*-moved") == nil })
+		wait.For(t, "the old folder is retired", func() bool { return foldersLike(d.a, "*-moved") == nil })
 		if !reported {
 			if err := n.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 				return meta.FindReplicas(im, 1, []meta.Found{{TopicID: id, Directory: a}}), nil
@@ -253,7 +261,7 @@ func TestStartWithoutTheTargetOfAMove(t *testing.T) {
 		if got := dial(t, n).produce(produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "lost"))); got.ErrorCode == 0 {
 			t.Errorf("reported %v: a record is accepted at offset %d", reported, got.BaseOffset)
 		}
-		await(t, "the old folder is retired", func() bool { return foldersLike(d.a, "*-moved") == nil })
+		wait.For(t, "the old folder is retired", func() bool { return foldersLike(d.a, "*-moved") == nil })
 		stopNode(t, n)
 		n = d.start(t, d.a, d.b)
 		wantValues(t, dial(t, n).fetch(fetchRequest(12, "t", id, 0, 0)), "one", "two")
@@ -262,6 +270,7 @@ func TestStartWithoutTheTargetOfAMove(t *testing.T) {
 
 // The new directory of a replica may fail before the controller hears of the move.
 func TestReplicaInAFailedDirectoryLosesItsLeadership(t *testing.T) {
+	t.Parallel()
 	_, n, _, id := startWithRecords(t)
 	if err := n.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		return meta.FailDirectories(im, im.Broker(1), []wire.UUID{n.dirs[1].ID()}, n.member.Rules()), nil
@@ -277,6 +286,7 @@ func TestReplicaInAFailedDirectoryLosesItsLeadership(t *testing.T) {
 }
 
 func TestOffsetsOfGroupsMove(t *testing.T) {
+	t.Parallel()
 	d := newTwoDisks(t)
 	start := func() *Node {
 		return tryStart(t, Options{}, "log.dirs="+d.a+","+d.b, "offsets.topic.num.partitions=1")
@@ -300,5 +310,5 @@ func TestOffsetsOfGroupsMove(t *testing.T) {
 	}
 	n.Kill()
 	c = coordinated(t, start())
-	await(t, "the last offset", func() bool { offset, _ := committedOffset(c, "g", "t", false); return offset == 3 })
+	wait.For(t, "the last offset", func() bool { offset, _ := committedOffset(c, "g", "t", false); return offset == 3 })
 }

@@ -8,6 +8,7 @@ import (
 
 // A real producer sends records, and a real consumer reads each of them once.
 func TestRecordsGoFromProducerToConsumer(t *testing.T) {
+	t.Parallel()
 	for _, durability := range []string{"fsync", "replicated", "os"} {
 		t.Run(durability, func(t *testing.T) {
 			n := startNode(t)

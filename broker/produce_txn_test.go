@@ -50,6 +50,7 @@ func endTxn(t testing.TB, n *Node, topic string, producer int64, epoch int16, co
 
 // Without verification a batch begins a transaction at once. A marker ends it.
 func TestProduceInATransactionWithoutVerification(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "transaction.partition.verification.enable=false")
 	id := createTopic(t, n, "t", 1)
 	c := dial(t, n)
@@ -86,6 +87,7 @@ func TestProduceInATransactionWithoutVerification(t *testing.T) {
 // A request has at most one transactional producer, and names its transactional id. Otherwise no
 // batch of the request is appended.
 func TestProduceRefusesMixedTransactions(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "transaction.partition.verification.enable=false")
 	id := createTopic(t, n, "t", 2)
 	c := dial(t, n)

@@ -16,6 +16,7 @@ import (
 
 // The requests of other clients reuse the buffer that had the client ID of the first one.
 func TestQuotaOfAClientIDOutlivesItsRequest(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "controller.quota.window.num=1")
 	setQuota(t, n, "client-id", "raw", meta.ControllerMutationRate, 0.001)
 	if r := ask[*kmsg.CreateTopicsResponse](dial(t, n), newTopicRequest("first", 1, 1)); r.Topics[0].ErrorCode != 0 {
@@ -36,6 +37,7 @@ func TestQuotaOfAClientIDOutlivesItsRequest(t *testing.T) {
 }
 
 func TestQuotaOfAnAddressAppliesToEachOfItsTexts(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	rate := func(from string) float64 {
 		if b := n.quotas.table.FindAddress(n.image(), 0, netip.MustParseAddr(from), n.quotas.burst); b != nil {
@@ -65,6 +67,7 @@ func TestQuotaOfAnAddressAppliesToEachOfItsTexts(t *testing.T) {
 }
 
 func TestAddressOverItsQuotaGetsNoHandshake(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	n := startNode(t, "listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "ssl.keystore.location="+a.issue("node.pem", "node"), "quota.window.num=2")
 	setQuota(t, n, "ip", "::ffff:127.0.0.1", meta.ConnectionCreationRate, 1)
@@ -76,6 +79,7 @@ func TestAddressOverItsQuotaGetsNoHandshake(t *testing.T) {
 }
 
 func TestLimitOfAnAddressAppliesToEachOfItsTexts(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "max.connections.per.ip.overrides=::ffff:10.0.0.1:1,[0:0:0:0:0:0:0:1]:2,fe80::1:3")
 	for from, want := range map[string]int{"10.0.0.1": 1, "::1": 2, "fe80::1%eth0": 3} {
 		if got := n.connectionsFrom(netip.MustParseAddr(from)); got != want {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -30,6 +31,7 @@ func setQuota(t testing.TB, n *Node, kind, name, key string, value float64) {
 // A producer over its quota gets its response at once. Its next request is read when the wait has
 // passed, and other clients are not delayed.
 func TestProducerOverItsQuotaIsNotReadForAWhile(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "quota.window.num=2") // the budget of one second may be used at once
 	createTopic(t, n, "orders", 1)
 	setQuota(t, n, "client-id", "noisy", meta.ProducerByteRate, 1000)
@@ -64,6 +66,7 @@ func TestProducerOverItsQuotaIsNotReadForAWhile(t *testing.T) {
 // A consumer over its quota gets empty responses. One batch that exceeds the whole quota still
 // arrives.
 func TestConsumerOverItsQuotaGetsEmptyResponses(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "quota.window.num=2")
 	createTopic(t, n, "orders", 1)
 	c := dial(t, n)
@@ -100,6 +103,7 @@ func TestConsumerOverItsQuotaGetsEmptyResponses(t *testing.T) {
 // A fetch that has waited for records is charged, too. The frame with the client ID is gone by
 // then.
 func TestFetchThatHasWaitedIsCharged(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "quota.window.num=2")
 	createTopic(t, n, "orders", 1)
 	setQuota(t, n, "client-id", "raw", meta.ConsumerByteRate, 1000)
@@ -107,14 +111,14 @@ func TestFetchThatHasWaitedIsCharged(t *testing.T) {
 	fetch := fetchRequest(12, "orders", wire.UUID{}, 0, 0)
 	fetch.MaxWaitMillis = int32(patience / time.Millisecond)
 	correlation := c.send(fetch)
-	await(t, "the fetch to wait", func() bool { return n.parkedParts.Load() == 1 })
+	wait.For(t, "the fetch to wait", func() bool { return n.parkedParts.Load() == 1 })
 	c.id = "xyz" // this frame takes the place of the first one
 	c.send(request(kmsg.NewPtrMetadataRequest(), 12, func(r *kmsg.MetadataRequest) {
 		rt := kmsg.NewMetadataRequestTopic()
 		rt.Topic, r.AllowAutoTopicCreation = kmsg.StringPtr("seen"), true
 		r.Topics = append(r.Topics, rt)
 	}))
-	await(t, "the next request to be handled", func() bool { return n.image().TopicByName("seen") != nil })
+	wait.For(t, "the next request to be handled", func() bool { return n.image().TopicByName("seen") != nil })
 	ask[*kmsg.ProduceResponse](dial(t, n), produceRequest(9, -1, "orders", wire.UUID{}, 0, batchOf(t, record.None, string(make([]byte, 1500)))))
 	var r kmsg.FetchResponse
 	c.receive(&r, 12, correlation)
@@ -124,6 +128,7 @@ func TestFetchThatHasWaitedIsCharged(t *testing.T) {
 }
 
 func TestClientThatCreatesManyPartitionsIsRefused(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "controller.quota.window.num=1")
 	setQuota(t, n, "client-id", "raw", meta.ControllerMutationRate, 1)
 	c := dial(t, n)
@@ -144,6 +149,7 @@ func TestClientThatCreatesManyPartitionsIsRefused(t *testing.T) {
 }
 
 func TestTimeOfRequestsIsLimited(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "quota.window.num=2")
 	setQuota(t, n, "client-id", "raw", meta.RequestPercentage, 1e-6) // any request takes longer
 	c := dial(t, n)
@@ -158,6 +164,7 @@ func TestTimeOfRequestsIsLimited(t *testing.T) {
 }
 
 func TestAddressWithManyConnectionsIsTurnedAway(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "quota.window.num=2")
 	setQuota(t, n, "ip", "127.0.0.1", meta.ConnectionCreationRate, 2)
 	began, served, last := time.Now(), 0, time.Duration(0)
@@ -178,23 +185,23 @@ func TestAddressWithManyConnectionsIsTurnedAway(t *testing.T) {
 }
 
 func TestAddressThatGoesOnTryingIsAdmittedAgain(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "quota.window.num=2")
 	setQuota(t, n, "ip", "127.0.0.1", meta.ConnectionCreationRate, 2)
 	for range 100 { // the quota of 50 seconds
 		dial(t, n)
 	}
-	if !within(func() bool {
+	wait.For(t, "a further connection to be served", func() bool {
 		c := dial(t, n)
 		c.send(request(kmsg.NewPtrMetadataRequest(), 12, func(*kmsg.MetadataRequest) {}))
 		_, err := c.readFrame(patience)
 		return err == nil
-	}) {
-		t.Error("no further connection is served")
-	}
+	})
 }
 
 // The throttle time is written into encoded responses, so its place must be right for every API.
 func TestThrottleTimeHasItsPlaceInEachResponse(t *testing.T) {
+	t.Parallel()
 	for _, m := range wiretest.Messages {
 		if throttleFirst[m.Key] == never {
 			continue

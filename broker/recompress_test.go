@@ -50,6 +50,7 @@ func stored(c *rawClient, topic string, id wire.UUID, partition int32) (batches 
 // The codec of the topic is stored for every codec of a producer, with the same records. A batch
 // that has the codec already is stored unchanged.
 func TestCompressionTypeEveryPair(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	c := dial(t, n)
 	var values []string
@@ -96,6 +97,7 @@ func TestCompressionTypeEveryPair(t *testing.T) {
 // The default for all topics is the broker's compression.type, which may change at run time. A
 // topic's own setting has precedence.
 func TestCompressionTypeChangesAtRunTime(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("t", 1, 1), newTopic("own", 1, 1, "compression.type=producer"))
 	c := dial(t, a.Node)
@@ -133,6 +135,7 @@ func TestCompressionTypeChangesAtRunTime(t *testing.T) {
 // For a recompressed batch, the response and the batch header have the time of the append. The
 // records keep their own timestamps.
 func TestCompressionTypeLogAppendTime(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "compression.type", "lz4", "message.timestamp.type", "LogAppendTime")
 	c := dial(t, n)
@@ -148,6 +151,7 @@ func TestCompressionTypeLogAppendTime(t *testing.T) {
 // Recompression changes nothing for idempotent producers: order, duplicates and gaps are detected
 // as before.
 func TestCompressionTypeIdempotence(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "compression.type", "zstd")
 	c := dial(t, n)
@@ -199,6 +203,10 @@ func TestCompressionTypeIdempotence(t *testing.T) {
 // A request may have more batches than are recompressed at a time, and partitions that need no
 // recompression. It is processed in parts, and each partition gets its result.
 func TestCompressionTypeManyPartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it checks a limit with large inputs")
+	}
+	t.Parallel()
 	n := startNode(t)
 	const partitions = 40
 	id := createTopic(t, n, "t", partitions, "compression.type", "uncompressed")
@@ -249,6 +257,7 @@ func TestCompressionTypeManyPartitions(t *testing.T) {
 // A batch that is too large after recompression gets the same error code as one that was sent too
 // large. A damaged batch gets another one.
 func TestCompressionTypeRefusals(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "compression.type", "uncompressed", "max.message.bytes", "10000", "millrace.batch.validation", "header")
 	c := dial(t, n)
@@ -267,6 +276,7 @@ func TestCompressionTypeRefusals(t *testing.T) {
 // If a connection closes during recompression, other requests can recompress afterwards, and none
 // loses a batch.
 func TestCompressionTypeClosedConnection(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "compression.type", "zstd", "max.message.bytes", "20000000")
 	payload := batchOf(t, record.Gzip, strings.Repeat("abcdefgh", 1<<17))
@@ -292,6 +302,7 @@ func TestCompressionTypeClosedConnection(t *testing.T) {
 
 // franz-go produces with each codec to a topic of each codec, and reads the same records.
 func TestCompressionTypeClient(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	for i, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
 		for _, target := range everyCodec {

@@ -35,6 +35,7 @@ func countedBatch(producer int64, deltas ...int32) []byte {
 // Some producers write wrong offset deltas. Every record gets its own offset in the order of the
 // batch. With the original deltas consumers would skip records.
 func TestRecordsAreCountedAnew(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	c := dial(t, n)
 	forms := [][]int32{{0, 0, 0}, {2, 1, 0}, {0, 5, 9}, {-1, -1, 7}, {1 << 30, 0, 1}}
@@ -84,6 +85,7 @@ func TestRecordsAreCountedAnew(t *testing.T) {
 
 // A batch whose offset deltas are corrected keeps its place among the other batches of the request.
 func TestOneOfSeveralBatchesIsCountedAnew(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 3)
 	c := dial(t, n)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -58,6 +59,7 @@ func (f *restFile) StartWriteback(off, n int64) {
 // waits for that, so they are processed one after the other. The flushes of `fsync` topics do not
 // wait for them.
 func TestWhatNobodyWaitsForComesOneAtATime(t *testing.T) {
+	t.Parallel()
 	fs := &restFS{FS: vfs.OS, gate: make(chan struct{})}
 	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs})
 	release := sync.OnceFunc(func() { close(fs.gate) })
@@ -73,7 +75,7 @@ func TestWhatNobodyWaitsForComesOneAtATime(t *testing.T) {
 		}
 	}
 	rest := &n.workers.Rest
-	await(t, "a writeback and a flush of each partition, one begun and the others behind it", func() bool {
+	wait.For(t, "a writeback and a flush of each partition, one begun and the others behind it", func() bool {
 		return fs.running.Load() == 1 && rest.Load().Queued == 2*partitions-1
 	})
 	wantCode(t, c.produce(produceRequest(9, -1, "safe", safe, 0, batchOf(t, record.None, "waited for"))).ErrorCode, 0)

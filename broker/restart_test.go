@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -15,6 +16,7 @@ import (
 // After a clean stop or a kill, a node has all acknowledged records, epochs, offsets and IDs, in
 // every durability mode. The operating system and its page cache survive in this test.
 func TestRestart(t *testing.T) {
+	t.Parallel()
 	for _, durability := range []string{"fsync", "replicated", "os"} {
 		for _, clean := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s clean=%v", durability, clean), func(t *testing.T) {
@@ -56,6 +58,7 @@ func TestRestart(t *testing.T) {
 // A start opens no partition. The first request for a partition opens it, whether it is a fetch, a
 // produce or a look-up.
 func TestFirstRequestOpensTheLog(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	createTopic(t, n, "t", 30)
@@ -79,6 +82,7 @@ func TestFirstRequestOpensTheLog(t *testing.T) {
 // When a topic is deleted, its folder is deleted, too. A new topic with the same name begins at
 // offset 0.
 func TestTopicComesAndGoes(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	c := dial(t, n)
@@ -119,6 +123,7 @@ func BenchmarkRestart(b *testing.B) {
 // A recovered log may have records that are not flushed. On a durable topic they are flushed when
 // the log is opened, and become visible without another append.
 func TestRecoveredRecordsBecomeVisibleByThemselves(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	createTopic(t, n, "t", 1, "millrace.durability", "os")
@@ -131,7 +136,7 @@ func TestRecoveredRecordsBecomeVisibleByThemselves(t *testing.T) {
 	n.Kill()
 	n = startNodeIn(t, dir)
 	c := dial(t, n)
-	await(t, "the recovered records", func() bool {
+	wait.For(t, "the recovered records", func() bool {
 		got := c.list(listRequest(7, "t", 0, -1))
 		return wire.Code(got.ErrorCode) == wire.None && got.Offset == 2
 	})

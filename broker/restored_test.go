@@ -12,6 +12,7 @@ import (
 
 // A partition folder from a backup is served at once, independent of the folder that it replaces.
 func TestAFolderFromABackupIsServedAtOnce(t *testing.T) {
+	t.Parallel()
 	const saved = 10
 	for _, durability := range []string{"fsync", "replicated"} {
 		for _, had := range []int{0, 4, saved, saved + 5} { // records, when the backup replaces it
@@ -54,6 +55,7 @@ func TestAFolderFromABackupIsServedAtOnce(t *testing.T) {
 // In a cluster, a replica whose folder comes from an older backup copies the missing records from
 // the others, even if it was the leader before.
 func TestAReplicaFromABackupCatchesUp(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 1))

@@ -91,6 +91,7 @@ func ping(n *Node, config *tls.Config) (*x509.Certificate, error) {
 }
 
 func TestAClientCertificateNamesThePrincipal(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	n := startNode(t, "listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "ssl.keystore.location="+a.issue("node.pem", "node"), "ssl.truststore.location="+a.file,
 		"ssl.client.auth=requested", "ssl.principal.mapping.rules=RULE:^CN=app-(.*?),.*$/$1/U,RULE:^CN=web.*$/web/")
@@ -123,6 +124,7 @@ func TestAClientCertificateNamesThePrincipal(t *testing.T) {
 // New certificates are taken over while a connection stays open. Files that cannot be used leave the
 // old ones in place.
 func TestNewCertificatesNeedNoRestart(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	n := startNode(t, "listeners=SSL://127.0.0.1:0", "ssl.keystore.location="+a.issue("node.pem", "node", "localhost"), "ssl.truststore.location="+a.file)
 	config := a.client("")
@@ -183,6 +185,7 @@ func TestNewCertificatesNeedNoRestart(t *testing.T) {
 
 // ssl.client.auth can be set at run time. After a restart it applies from the first connection on.
 func TestClientsNeedACertificateFromNowOn(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	dir, settings := t.TempDir(), []string{"listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "ssl.keystore.location=" + a.issue("node.pem", "node"), "ssl.truststore.location=" + a.file}
 	n := startNodeIn(t, dir, settings...)
@@ -211,6 +214,7 @@ func TestClientsNeedACertificateFromNowOn(t *testing.T) {
 // With an authorizer only super users may connect as nodes, because clients often have certificates
 // of the same authority.
 func TestOnlySuperUsersConnectAsNodes(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	open := func(settings ...string) (*Node, error) {
 		c, err := config.Load("", append([]string{"node.id=1", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:1", "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2",

@@ -34,6 +34,7 @@ func startWithTLS(t *testing.T, a *authority, dir string, more ...string) *Node 
 }
 
 func TestSettingsThatWouldHaveNoEffectAreRefused(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	n := startWithTLS(t, a, t.TempDir(), "listener.name.ssl.ssl.enabled.protocols=TLSv1.3")
 	pipe := filepath.Join(t.TempDir(), "pipe")
@@ -88,6 +89,7 @@ func TestSettingsThatWouldHaveNoEffectAreRefused(t *testing.T) {
 }
 
 func TestSettingsForTLSAreInForceWithTheResponse(t *testing.T) {
+	t.Parallel()
 	a, b := newAuthority(t), newAuthority(t)
 	n := startWithTLS(t, a, t.TempDir())
 	alter := func(changes ...string) {
@@ -128,6 +130,7 @@ func TestSettingsForTLSAreInForceWithTheResponse(t *testing.T) {
 
 // An older release has accepted values that cannot be used, and they are still in the metadata log.
 func TestStoredMistakeDoesNotAdmitClientsWithoutCertificates(t *testing.T) {
+	t.Parallel()
 	for name, value := range map[string]string{"listener.name.ssl.ssl.keystore.location": "/no/such.pem", "ssl.cipher.suites": "TLS_TYPING_ERROR"} {
 		a, dir := newAuthority(t), t.TempDir()
 		n := startWithTLS(t, a, dir)
@@ -158,6 +161,7 @@ func TestStoredMistakeDoesNotAdmitClientsWithoutCertificates(t *testing.T) {
 
 // Only the broker itself can read its files, also if another node is the controller.
 func TestBrokerChecksItsStoresBeforeTheControllerDecides(t *testing.T) {
+	t.Parallel()
 	a, c := newAuthority(t), newThree(t)
 	for i := range c.more {
 		c.more[i] = []string{"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL", "ssl.endpoint.identification.algorithm=",

@@ -11,6 +11,7 @@ import (
 // Settings change while an idempotent producer and a consumer work. Every record arrives once and
 // in order, with every codec, durability, segment size and timestamp type, and after kill -9.
 func TestSettingsChangeUnderLoad(t *testing.T) {
+	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("t", 1, 1))
 	const records, changes = 3000, 60

@@ -153,6 +153,7 @@ var notObserved = map[string]string{
 // time. A new setting needs an entry in one of the lists. Settings that are only the default of a
 // topic setting are tested in package config.
 func TestSettingsThatAreShownAreInForce(t *testing.T) {
+	t.Parallel()
 	listed := map[string]bool{}
 	var start []string
 	for _, o := range observed {
@@ -221,6 +222,7 @@ func allTests(t *testing.T) map[string][]byte {
 }
 
 func TestDirectoriesAreThoseOfTheSettings(t *testing.T) {
+	t.Parallel()
 	for _, setting := range []string{"log.dir", "log.dirs"} {
 		data, metadata := t.TempDir(), t.TempDir()
 		n := tryStart(t, Options{}, "log.dirs=", setting+"="+data, "metadata.log.dir="+metadata)
@@ -238,6 +240,7 @@ func TestDirectoriesAreThoseOfTheSettings(t *testing.T) {
 
 // Checks the limits of requests and connections from the side of a client.
 func TestRequestsAndConnectionsKeepToTheSettings(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "socket.request.max.bytes=5000", "connections.max.idle.ms=100")
 	c := dial(t, n)
 	c.write(binary.BigEndian.AppendUint32(nil, 5001))

@@ -10,6 +10,7 @@ import (
 
 // A limit of 0 bytes refuses every batch.
 func TestMaxMessageBytesOfZeroRefusesEverything(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1, "max.message.bytes", "0")
 	c := dial(t, n)
@@ -19,6 +20,7 @@ func TestMaxMessageBytesOfZeroRefusesEverything(t *testing.T) {
 // As in Kafka, max.decompressed.message.bytes limits each record of a compressed batch. It does not
 // limit the batch or uncompressed records.
 func TestMaxDecompressedMessageBytes(t *testing.T) {
+	t.Parallel()
 	for _, validation := range []string{"full", "header"} {
 		n := startNode(t)
 		id := createTopic(t, n, "t", 1, "max.decompressed.message.bytes", "1000", "millrace.batch.validation", validation)

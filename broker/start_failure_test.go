@@ -14,6 +14,7 @@ import (
 // The metadata log fails while the start waits for the cluster. Start returns that error, and does not
 // wait for its time limit.
 func TestAFatalErrorEndsTheStart(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	disk := vfs.NewMem()
 	c.fs[2] = disk

@@ -7,6 +7,7 @@ import (
 
 // The operator has replaced the truststore at run time, and a file is missing at the next start.
 func TestAReplacedTruststoreDoesNotReturnAtAStart(t *testing.T) {
+	t.Parallel()
 	for _, missing := range []string{"keystore", "truststore"} {
 		old, fresh, dir := newAuthority(t), newAuthority(t), t.TempDir()
 		oldClient, freshClient := old.client(old.issue("client.pem", "app")), old.client(fresh.issue("client.pem", "app"))

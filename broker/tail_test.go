@@ -7,6 +7,7 @@ import (
 // The broker and the operating system have crashed, so records that were not synced may be lost.
 // Their offsets are used again only in a new leader epoch.
 func TestLeaderEpochRisesWhenTheTailMayBeLost(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	start := func(boot string, epoch int32) *Node {
 		t.Helper()

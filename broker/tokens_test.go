@@ -21,6 +21,7 @@ import (
 )
 
 func TestProviderWithdrawsItsOnlyKey(t *testing.T) {
+	t.Parallel()
 	public, _, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -54,6 +55,7 @@ func TestProviderWithdrawsItsOnlyKey(t *testing.T) {
 }
 
 func TestTruststoreInTheJAASLineAppliesToTheProvider(t *testing.T) {
+	t.Parallel()
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, `{"keys":[]}`) }))
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
 	s.StartTLS()

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -41,7 +42,7 @@ func (x *transactor) init() {
 	r := kmsg.NewPtrInitProducerIDRequest()
 	r.Version, r.TransactionalID, r.TransactionTimeoutMillis = 5, &x.id, 60_000
 	var got *kmsg.InitProducerIDResponse
-	await(x.t, "a producer id", func() bool {
+	wait.For(x.t, "a producer id", func() bool {
 		got = ask[*kmsg.InitProducerIDResponse](x.rawClient, r)
 		return wire.Code(got.ErrorCode) != wire.ConcurrentTransactions && wire.Code(got.ErrorCode) != wire.CoordinatorLoadInProgress
 	})
@@ -82,6 +83,7 @@ func (x *transactor) describe() kmsg.DescribeTransactionsResponseTransactionStat
 }
 
 func TestTransactionsOverTheWire(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "t", 2)
 	x := newTransactor(t, n, "id")
@@ -114,12 +116,12 @@ func TestTransactionsOverTheWire(t *testing.T) {
 	if code := x.end(4, true); code != wire.None {
 		t.Fatal(code)
 	}
-	await(t, "the end of the transaction", func() bool { return x.describe().State == "CompleteCommit" })
+	wait.For(t, "the end of the transaction", func() bool { return x.describe().State == "CompleteCommit" })
 	if code := x.end(4, false); code != wire.InvalidTxnState {
 		t.Errorf("abort after the commit: %v", code)
 	}
 	for _, commit := range []bool{true, false} {
-		await(t, "the next transaction", func() bool { return x.add("t", 1)[0] == wire.None })
+		wait.For(t, "the next transaction", func() bool { return x.add("t", 1)[0] == wire.None })
 		if epoch := x.epoch; x.end(5, commit) != wire.None || x.epoch != epoch+1 {
 			t.Errorf("epoch %d after %d", x.epoch, epoch)
 		}
@@ -128,6 +130,7 @@ func TestTransactionsOverTheWire(t *testing.T) {
 
 // A small cluster has fewer replicas of the topic than the settings ask for.
 func TestTopicOfTransactions(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "transaction.state.log.num.partitions=7", "transaction.state.log.segment.bytes=1000")
 	newTransactor(t, n, "id")
 	topic := n.image().TopicByName(meta.TransactionsTopic)
@@ -140,6 +143,7 @@ func TestTopicOfTransactions(t *testing.T) {
 
 // A cluster can have nodes of the release before transactions. Then this node answers as they do.
 func TestTransactionsWaitForTheLevelOfTheCluster(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	level := func(level int16) {
 		if err := n.decide(func(*meta.Image, int64) ([]meta.Record, error) {
@@ -180,6 +184,7 @@ func TestTransactionsWaitForTheLevelOfTheCluster(t *testing.T) {
 }
 
 func TestUpdateFeatures(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	c := dial(t, n)
 	update := func(version int16, feature string, level int16, kind int8) (code wire.Code, message string) {
@@ -225,6 +230,7 @@ func TestUpdateFeatures(t *testing.T) {
 // A topic may be deleted and created again while a transaction has records in it. The marker is
 // written to the new topic, or to none, and the transaction ends.
 func TestATopicIsCreatedAgainInATransaction(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	x := newTransactor(t, n, "id")
@@ -235,12 +241,12 @@ func TestATopicIsCreatedAgainInATransaction(t *testing.T) {
 	if code := x.end(5, true); code != wire.None {
 		t.Fatal(code)
 	}
-	await(t, "the end of the transaction", func() bool { return x.describe().State == "CompleteCommit" })
+	wait.For(t, "the end of the transaction", func() bool { return x.describe().State == "CompleteCommit" })
 	wantCode(t, x.produce(transactionalProduce(12, x.id, "t", id, transactionalBatch(t, x.producer, x.epoch, 0, "next"))).ErrorCode, wire.None)
 	if code := x.end(5, true); code != wire.None {
 		t.Fatal(code)
 	}
-	await(t, "the end of the next transaction", func() bool { return x.describe().State == "CompleteCommit" })
+	wait.For(t, "the end of the next transaction", func() bool { return x.describe().State == "CompleteCommit" })
 	req := fetchRequest(12, "t", id, 0, 0)
 	req.IsolationLevel = 1
 	marker := "\x00\x00\x00\x00\x00\x00"
@@ -251,6 +257,7 @@ func TestATopicIsCreatedAgainInATransaction(t *testing.T) {
 // last one may not be written yet. The batch then waits, because its client does not expect an
 // error.
 func TestTheNextTransactionBeginsAtOnce(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "add.partitions.to.txn.retry.backoff.max.ms=30000")
 	id := createTopic(t, n, "t", 1)
 	x := newTransactor(t, n, "id")
@@ -265,6 +272,7 @@ func TestTheNextTransactionBeginsAtOnce(t *testing.T) {
 // The partitions of a topic that was deleted during a transaction get no marker. The transaction
 // ends without them.
 func TestDeletedTopicsNeedNoMarker(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	x := newTransactor(t, n, "id")
@@ -278,5 +286,5 @@ func TestDeletedTopicsNeedNoMarker(t *testing.T) {
 	if code := x.end(5, true); code != wire.None {
 		t.Fatal(code)
 	}
-	await(t, "the end of the transaction", func() bool { return x.describe().State == "CompleteCommit" })
+	wait.For(t, "the end of the transaction", func() bool { return x.describe().State == "CompleteCommit" })
 }

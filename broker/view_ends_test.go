@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -12,6 +13,7 @@ import (
 // A leader answers for the ends of its partitions while its workers read a slow disk. The requests
 // of the metrics share a link with those of the replicas in sync, and responses keep their order.
 func TestLogEndsDoNotWaitForTheDiskOfTheirLeader(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
 	untilImage(t, c.nodes[0], "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 })
@@ -35,11 +37,9 @@ func TestLogEndsDoNotWaitForTheDiskOfTheirLeader(t *testing.T) {
 		names[i] = partitionName{"t", int32(i)}
 	}
 	found := 0
-	if !within(func() bool { // the leader may not have applied the new topic yet
+	wait.For(t, "the ends of all partitions", func() bool { // the leader may not have applied the new topic yet
 		found = 0
 		c.nodes[0].askEnds(map[int32][]partitionName{2: names}, func(partitionName, int64) { found++ })
 		return found == partitions
-	}) {
-		t.Errorf("the ends of %d partitions are known, want %d", found, partitions)
-	}
+	})
 }

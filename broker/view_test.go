@@ -39,6 +39,7 @@ func (v View) topic(name string) (found TopicStats) {
 
 // A request is counted once, and once for each partition that it names.
 func TestViewCountsWhatRequestsComeTo(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "millrace.durability=os")
 	id := createTopic(t, n, "t", 2)
 	c, v := dial(t, n), n.View()
@@ -98,6 +99,7 @@ func TestViewCountsWhatRequestsComeTo(t *testing.T) {
 // A view opens no log. For a log that was not used since the start, it shows the state of the last
 // run.
 func TestViewOfALogThatIsClosed(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	id := createTopic(t, n, "t", 1)
@@ -114,6 +116,7 @@ func TestViewOfALogThatIsClosed(t *testing.T) {
 }
 
 func TestUnreadyWhenOfflineOrStopping(t *testing.T) {
+	t.Parallel()
 	fs := &faultyFS{FS: vfs.OS, word: "/t-"}
 	fatal, _ := gaveUp()
 	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs, Fatal: fatal})
@@ -137,6 +140,7 @@ func TestUnreadyWhenOfflineOrStopping(t *testing.T) {
 // While one coordinator does not respond, the view has the groups of the others, and reports that
 // some are missing.
 func TestGroupsOfASilentCoordinatorAreMissed(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "offsets.topic.num.partitions=2")
 	createTopic(t, n, "t", 1)
 	c := coordinated(t, n)
@@ -167,6 +171,7 @@ func TestGroupsOfASilentCoordinatorAreMissed(t *testing.T) {
 
 // A lag is never negative. It is unknown for a partition that does not exist.
 func TestLag(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "t", 1)
 	ask[*kmsg.ProduceResponse](dial(t, n), produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "one", "two")))
@@ -185,6 +190,7 @@ func TestLag(t *testing.T) {
 }
 
 func TestCodesAreCounted(t *testing.T) {
+	t.Parallel()
 	var c codeCounts
 	for _, code := range []wire.Code{wire.None, wire.UnknownServerError, wire.OffsetOutOfRange, wire.OffsetOutOfRange, 12345} {
 		c.add(code)
@@ -197,6 +203,7 @@ func TestCodesAreCounted(t *testing.T) {
 
 // Only the leader counts a change of an ISR.
 func TestChangesOfISRsAreCountedOnce(t *testing.T) {
+	t.Parallel()
 	state := func(epoch, leader int32, isr ...int32) *meta.Topic {
 		return &meta.Topic{Partitions: []meta.Partition{{Replicas: []int32{1, 2, 3}, ISR: isr, Leader: leader, PartitionEpoch: epoch}}}
 	}

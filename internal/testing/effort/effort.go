@@ -7,6 +7,7 @@
 package effort
 
 import (
+	"flag"
 	"os"
 	"strconv"
 	"testing"
@@ -36,6 +37,14 @@ func OnlyFull(t testing.TB, reason string) {
 	t.Helper()
 	if !Full() {
 		t.Skipf("%s: `make test FULL=1` runs it", reason)
+	}
+}
+
+// DefaultParallel sets how many parallel tests run at a time, unless the flag -parallel is given.
+// TestMain calls it before m.Run in a package whose tests wait more than they compute.
+func DefaultParallel(tests int) {
+	if err := flag.Set("test.parallel", strconv.Itoa(tests)); err != nil {
+		panic(err)
 	}
 }
 
