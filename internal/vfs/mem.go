@@ -2,10 +2,10 @@ package vfs
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"io/fs"
+	"iter"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -235,37 +235,6 @@ func (n *memNode) crashData(keep func() bool) []byte {
 }
 
 //go:norace
-func sameUnseen(a, b []byte) bool {
-	i := 0
-	for ; i+8 <= len(a); i += 8 {
-		if binary.NativeEndian.Uint64(a[i:i+8]) != binary.NativeEndian.Uint64(b[i:i+8]) {
-			return false
-		}
-	}
-	for ; i < len(a); i++ {
-		if a[i] != b[i] {
-			return false
-		}
-	}
-	return true
-}
-
-// copyUnseen copies without the race detector. The built-in copy reports races in a norace
-// function, too.
-//
-//go:norace
-func copyUnseen(dst, src []byte) {
-	n := min(len(dst), len(src))
-	i := 0
-	for ; i+8 <= n; i += 8 {
-		binary.NativeEndian.PutUint64(dst[i:i+8], binary.NativeEndian.Uint64(src[i:i+8]))
-	}
-	for ; i < n; i++ {
-		dst[i] = src[i]
-	}
-}
-
-//go:norace
 func syncData(durable, live []byte) []byte {
 	if cap(durable) < len(live) {
 		durable = make([]byte, len(live), max(len(live), 2*cap(durable)))
@@ -336,12 +305,20 @@ func (n *memNode) giveUp() {
 	}
 }
 
-func split(name string) []string {
-	name = strings.Trim(filepath.ToSlash(filepath.Clean(name)), "/")
-	if name == "." || name == "" {
-		return nil
+// elements returns the elements of a path.
+func elements(name string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		if strings.Contains(name, "..") {
+			name = filepath.Clean(name)
+		}
+		for rest := name; rest != ""; {
+			var elem string
+			elem, rest, _ = strings.Cut(rest, "/")
+			if elem != "" && elem != "." && !yield(elem) {
+				return
+			}
+		}
 	}
-	return strings.Split(name, "/")
 }
 
 func (m *Mem) ask(op, name string) error {
@@ -357,7 +334,7 @@ func (m *Mem) ask(op, name string) error {
 // if they do not exist.
 func (m *Mem) find(name string) (n, parent *memNode, last string) {
 	n = m.root
-	for _, elem := range split(name) {
+	for elem := range elements(name) {
 		if n == nil || !n.dir {
 			return nil, nil, ""
 		}
@@ -436,7 +413,7 @@ func (m *Mem) MkdirAll(name string, perm os.FileMode) error {
 		return err
 	}
 	n := m.root
-	for _, elem := range split(name) {
+	for elem := range elements(name) {
 		c := n.live[elem]
 		if c == nil {
 			if m.lacksInode() {
@@ -637,7 +614,7 @@ func (m *Mem) Lock(name string) (io.Closer, error) {
 	_ = f.Close()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	key := strings.Join(split(name), "/")
+	key := strings.Join(slices.Collect(elements(name)), "/")
 	if m.locks[key] {
 		return nil, &os.PathError{Op: "lock", Path: name, Err: ErrLocked}
 	}

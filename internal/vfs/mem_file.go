@@ -2,9 +2,9 @@ package vfs
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"syscall"
 )
 
@@ -50,6 +50,7 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 		return 0, io.EOF
 	}
 	n := copy(p, f.n.data[off:])
+	runtime.KeepAlive(f.n) // see sparseBuffer
 	if n < len(p) {
 		return n, io.EOF
 	}
@@ -95,7 +96,9 @@ func (f *memFile) writeLocked(p []byte, off int64) (int, error) {
 		f.n.given[at] = ^f.n.data[at] // the byte is to be written again, even if it is the same
 	}
 	f.n.changed.add(int(off), int(off)+len(p))
-	return copy(f.n.data[off:], p), failed
+	n := copy(f.n.data[off:], p)
+	runtime.KeepAlive(f.n) // see sparseBuffer
+	return n, failed
 }
 
 // WriteAhead writes zeros up to end.
@@ -140,6 +143,7 @@ func (f *memFile) Sync() error {
 		return syncError(err)
 	}
 	f.n.sync()
+	runtime.KeepAlive(f.n) // see sparseBuffer
 	return nil
 }
 
@@ -155,7 +159,7 @@ func (f *memFile) Allocate(off, n int64) error {
 	return f.m.resize(f.n, f.name, off+n)
 }
 
-// it makes nothing durable, so it has no effect here
+// StartWriteback makes nothing durable, so it has no effect here.
 func (f *memFile) StartWriteback(off, n int64) {}
 
 func (f *memFile) Close() error {
@@ -165,58 +169,5 @@ func (f *memFile) Close() error {
 		return &os.PathError{Op: "close", Path: f.name, Err: os.ErrClosed}
 	}
 	f.closed = true
-	return nil
-}
-
-// memPage is the unit of mappings. A mapped file can grow up to the end of its last page.
-const memPage = 4096
-
-// Map gives the file a buffer of n bytes that does not move before the last Unmap.
-func (f *memFile) Map(n int64, o MapOptions) (Mapping, error) {
-	f.m.mu.Lock()
-	defer f.m.mu.Unlock()
-	if err := f.begin("map", o.Write); err != nil {
-		return nil, err
-	}
-	if n <= 0 {
-		return nil, &os.PathError{Op: "map", Path: f.name, Err: syscall.EINVAL}
-	}
-	if o.Private {
-		f.n.mapped++
-		b := make([]byte, n)
-		copy(b, f.n.data)
-		return &memMapping{m: f.m, n: f.n, b: b}, nil
-	}
-	whole := (n + memPage - 1) / memPage * memPage
-	switch size := int64(cap(f.n.data)); {
-	case size < whole && f.n.mapped == 0:
-		moved := make([]byte, len(f.n.data), whole)
-		copy(moved, f.n.data)
-		f.n.data = moved
-	case size < n:
-		return nil, &os.PathError{Op: "map", Path: f.name, Err: fmt.Errorf("vfs: %d bytes while %d are mapped", n, size)}
-	}
-	f.n.mapped++
-	f.n.stored = f.n.stored || o.Write
-	return &memMapping{m: f.m, n: f.n, b: f.n.data[:n:n]}, nil
-}
-
-type memMapping struct {
-	m *Mem
-	n *memNode
-	b []byte
-}
-
-func (p *memMapping) Bytes() []byte            { return p.b }
-func (p *memMapping) Resident(off, n int) bool { return true }
-
-func (p *memMapping) Unmap() error {
-	p.m.mu.Lock()
-	defer p.m.mu.Unlock()
-	if p.b == nil {
-		return os.ErrClosed
-	}
-	p.b = nil
-	p.n.mapped--
 	return nil
 }
