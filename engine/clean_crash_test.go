@@ -2,18 +2,17 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/millrace/millrace/wire/record"
 )
-
-var crashEvery = flag.Int("crash.every", 19, "of how many operations one is where a compaction is crashed")
 
 // compacting is a compacted log and its history. After a crash the log may be cleaned, not cleaned,
 // or cleaned in part. In each case a reader that builds a table must get the same table as from all
@@ -23,6 +22,7 @@ type compacting struct {
 	promised  int64
 	next      map[int64]int32
 	cleanings int
+	builder   *record.Builder // keeps the tables of its compressor
 }
 
 func (h *compacting) end() int64 {
@@ -38,7 +38,10 @@ func (h *compacting) someBatch(r *rand.Rand, now int64) record.Batch {
 		pid := r.Int64N(3)
 		o.Idempotent, o.ProducerID, o.BaseSequence = true, pid, h.next[pid]
 	}
-	var w record.Builder
+	if h.builder == nil {
+		h.builder = new(record.Builder)
+	}
+	w := h.builder
 	w.Reset(o)
 	for range 1 + r.IntN(3) {
 		value := fmt.Appendf(nil, "%d", r.Uint64())
@@ -191,38 +194,37 @@ func TestCrashDuringCompaction(t *testing.T) {
 	if *crashOne != "" {
 		t.Skip("one crash of the other test is wanted")
 	}
-	seeds, every := uint64(*crashSeeds), *crashEvery
-	if testing.Short() {
-		seeds, every = 1, 29
-	}
+	every := cmp.Or(*crashEvery, crashSized(401, 53, 19))
+	var mu sync.Mutex
 	states, cleanings := 0, 0
-	for seed := *crashSeed; seed < *crashSeed+seeds; seed++ {
-		for op := int(seed) % every; ; op += every {
-			ended := false
+	forCrashSeeds(t, 4, func(seed uint64) error {
+		for op := int(seed % uint64(every)); ; op += every {
+			c, replaced := crashCompaction(t, seed, op, nil)
 			for mode, keep := range []int{0, 30, 70, 100, 100} {
-				var err error
-				var n int
-				ended, n, err = crashCompaction(t, seed, op, keep, mode == 4, nil)
-				if err != nil {
+				if err := c.restart(keep, mode == 4); err != nil {
 					var log bytes.Buffer
-					_, _, _ = crashCompaction(t, seed, op, keep, mode == 4, &log)
-					t.Fatalf("seed %d, crash at operation %d, %d %% of the unsynced data kept, same boot %v: %v\n%s", seed, op, keep, mode == 4, err, log.String())
+					again, _ := crashCompaction(t, seed, op, &log)
+					_ = again.restart(keep, mode == 4)
+					return fmt.Errorf("seed %d, crash at operation %d, %d %% of the unsynced data kept, same boot %v: %w\n%s", seed, op, keep, mode == 4, err, log.String())
 				}
-				states++
-				cleanings = max(cleanings, n)
+				mu.Lock()
+				states, cleanings = states+1, max(cleanings, replaced)
+				mu.Unlock()
 			}
-			if ended {
-				break
+			if c.ended {
+				return nil
 			}
 		}
-	}
+	})
 	if cleanings < 5 {
 		t.Errorf("at most %d segments were replaced", cleanings)
 	}
 	t.Logf("%d crashes, up to %d segments replaced before one", states, cleanings)
 }
 
-func crashCompaction(t *testing.T, seed uint64, op, keep int, kept bool, log *bytes.Buffer) (ended bool, cleanings int, err error) {
+// crashCompaction runs until operation op fails, and all later ones with it. It also returns the
+// number of segments that were replaced before.
+func crashCompaction(t *testing.T, seed uint64, op int, log *bytes.Buffer) (_ crashed, replaced int) {
 	w := memWorld(t)
 	fs := w.mem()
 	n := 0
@@ -250,34 +252,41 @@ func crashCompaction(t *testing.T, seed uint64, op, keep int, kept bool, log *by
 			w.pump()
 		}
 	}
-	ended = n <= op
 	w.jobs = nil
 	fs.SetHook(nil)
-	clone := fs.CrashClone(rand.New(rand.NewPCG(seed, uint64(op))), keep)
-	now := w.now
-	w = newWorld(t, clone, "/data")
-	if log != nil {
-		w.log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	}
-	w.now = now
-	if !kept {
-		w.boot = "boot-2"
-	}
-	c := NewCleaner(CleanerOptions{})
+	// The buffers of this cleaner hold the whole log and all its keys.
+	c := NewCleaner(CleanerOptions{IOBytes: 16 << 10, KeyBytes: 256 * keySlotSize})
+	return crashed{n <= op, func(keep int, kept bool) error {
+		next := newWorld(t, fs.CrashClone(rand.New(rand.NewPCG(seed, uint64(op))), keep), "/data")
+		if log != nil {
+			next.log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		}
+		next.now = w.now
+		if !kept {
+			next.boot = "boot-2"
+		}
+		own := *h
+		return own.startAgain(next, c, config, kept)
+	}}, h.cleanings
+}
+
+// startAgain starts three times after a crash. Each time it checks the log, appends, compacts,
+// checks again and stops cleanly.
+func (h *compacting) startAgain(w *world, c *Cleaner, config Config, kept bool) error {
 	for again := range 3 { // all delete horizons have passed before the second cleaning
 		d, err := OpenDir(w.options())
 		if err != nil {
-			return ended, h.cleanings, fmt.Errorf("open %d: %w", again, err)
+			return fmt.Errorf("open %d: %w", again, err)
 		}
 		w.d = d
 		l := d.Log("t", testID, 0, config)
 		if err := h.check(w, l, kept); err != nil {
-			return ended, h.cleanings, fmt.Errorf("start %d (%v): %w", again, d.how, err)
+			return fmt.Errorf("start %d (%v): %w", again, d.how, err)
 		}
 		if again == 0 {
 			h.batches = h.batches[:0:0]
 			if h.batches, err = w.read(l, 0, l.LogEnd()); err != nil {
-				return ended, h.cleanings, err
+				return err
 			}
 			for i := range h.batches {
 				h.batches[i] = bytes.Clone(h.batches[i])
@@ -285,27 +294,27 @@ func crashCompaction(t *testing.T, seed uint64, op, keep int, kept bool, log *by
 		}
 		b := batchOf("key-0", fmt.Sprint("after ", again), w.now)
 		if _, err := w.append(l, b, 1); err != nil {
-			return ended, h.cleanings, err
+			return err
 		}
 		h.batches = append(h.batches, b)
 		if err := errors.Join(l.Roll(), flushed(l)); err != nil {
-			return ended, h.cleanings, err
+			return err
 		}
 		h.promised = h.end()
 		w.now += 1000
 		if _, err := c.Clean(l, w.now, h.end()); err != nil {
-			return ended, h.cleanings, fmt.Errorf("clean %d: %w", again, err)
+			return fmt.Errorf("clean %d: %w", again, err)
 		}
 		w.pump()
 		if err := h.check(w, l, kept); err != nil {
-			return ended, h.cleanings, fmt.Errorf("cleaned %d: %w", again, err)
+			return fmt.Errorf("cleaned %d: %w", again, err)
 		}
 		if err := d.Close(true); err != nil {
-			return ended, h.cleanings, fmt.Errorf("close: %w", err)
+			return fmt.Errorf("close: %w", err)
 		}
 		w.pump()
 	}
-	return ended, h.cleanings, nil
+	return nil
 }
 
 // The power fails in the middle of a swap, and again at each operation of the start that completes
@@ -315,19 +324,20 @@ func TestCrashWhileASwapIsFinished(t *testing.T) {
 		t.Skip("one crash of the other test is wanted")
 	}
 	config := Config{SegmentBytes: 500, IndexInterval: 100, Compacted: true, KeepAll: true, DeleteRetentionMs: 100, MinCleanableRatio: -1}
+	skipIfShort(t)
 	swaps, again := 0, 0
 	for seed := uint64(1); swaps < 12; seed++ {
 		w := memWorld(t)
 		fs := w.mem()
-		renamed, crashed := 0, false
+		renamed, stopped := 0, false
 		at := 1 + int(seed%8) // number of operations after a log file got the suffix .swap
 		fs.SetHook(func(kind, name string) error {
 			switch {
-			case crashed:
+			case stopped:
 				return errCrashed
 			case renamed > 0 && kind != "read" && kind != "stat" && kind != "readdir":
 				if renamed++; renamed > at {
-					crashed = true
+					stopped = true
 					return errCrashed
 				}
 			case kind == "rename" && strings.HasSuffix(name, logSuffix+cleanedSuffix):
@@ -340,7 +350,7 @@ func TestCrashWhileASwapIsFinished(t *testing.T) {
 		h.live(w, w.d.Log("t", testID, 0, config), rand.New(rand.NewPCG(seed, 79)), 60)
 		w.jobs = nil
 		fs.SetHook(nil)
-		if !crashed {
+		if !stopped {
 			continue
 		}
 		swaps++

@@ -3,20 +3,14 @@ package engine
 import (
 	"bytes"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"sync/atomic"
 	"testing"
 
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
-)
-
-var (
-	crashSeed  = flag.Uint64("crash.seed", 0, "first seed of the crash tests")
-	crashSeeds = flag.Int("crash.seeds", 4, "number of seeds of the crash tests")
-	crashOne   = flag.String("crash.one", "", "seed,operation,percent kept,same boot: this crash only, with everything printed")
 )
 
 var errCrashed = errors.New("the power is off")
@@ -320,37 +314,38 @@ func TestCrashAtEveryOperation(t *testing.T) {
 		if _, err := fmt.Sscanf(*crashOne, "%d,%d,%d,%t", &seed, &op, &keep, &kept); err != nil {
 			t.Fatal(err)
 		}
-		_, err := crashOnce(t, seed, op, keep, kept)
-		t.Fatal("this one crash:", err)
+		t.Fatal("this one crash:", crashOnce(t, seed, op).restart(keep, kept))
 	}
-	first, seeds, every := *crashSeed, uint64(*crashSeeds), 2
-	if testing.Short() {
-		seeds, every = 1, 7
-	}
-	states := 0
-	for seed := first; seed < first+seeds; seed++ {
+	every := crashSized(29, 2, 2)
+	var states atomic.Int64
+	forCrashSeeds(t, 4, func(seed uint64) error {
 		for op := 0; ; op += every {
-			ended := false
+			c := crashOnce(t, seed, op)
 			for mode, keep := range []int{0, 30, 70, 100, 100} {
 				kept := mode == 4 // the process was killed, and the operating system still runs
-				var err error
-				ended, err = crashOnce(t, seed, op, keep, kept)
-				if err != nil {
-					t.Fatalf("seed %d, crash at operation %d, %d %% of the unsynced data kept, same boot %v: %v", seed, op, keep, kept, err)
+				if err := c.restart(keep, kept); err != nil {
+					return fmt.Errorf("-crash.one=%d,%d,%d,%v: %w", seed, op, keep, kept, err)
 				}
-				states++
+				states.Add(1)
 			}
-			if ended {
-				break
+			if c.ended {
+				return nil
 			}
 		}
-	}
-	t.Logf("%d crashes", states)
+	})
+	t.Logf("%d crashes", states.Load())
 }
 
-// crashOnce runs until operation op fails, and all later ones with it. Then it starts again with
-// the remaining files.
-func crashOnce(t *testing.T, seed uint64, op, keep int, kept bool) (ended bool, err error) {
+// crashed is a run that has stopped at an operation of the file system.
+type crashed struct {
+	ended bool // the run was complete before that operation
+	// restart starts and checks a copy of the files, with keep percent of the unsynced data. With kept
+	// the operating system still runs.
+	restart func(keep int, kept bool) error
+}
+
+// crashOnce runs until operation op fails, and all later ones with it.
+func crashOnce(t *testing.T, seed uint64, op int) crashed {
 	w := memWorld(t)
 	fs := w.mem()
 	n := 0
@@ -378,10 +373,11 @@ func crashOnce(t *testing.T, seed uint64, op, keep int, kept bool) (ended bool, 
 			w.pump()
 		}
 	}
-	ended = n <= op
 	w.jobs = nil
 	fs.SetHook(nil)
-	return ended, startAgain(t, fs.CrashClone(rand.New(rand.NewPCG(seed, uint64(op))), keep), config, h, kept)
+	return crashed{n <= op, func(keep int, kept bool) error {
+		return startAgain(t, fs.CrashClone(rand.New(rand.NewPCG(seed, uint64(op))), keep), config, h, kept)
+	}}
 }
 
 // startAgain opens the remaining files after a crash and checks them against the history. Then it

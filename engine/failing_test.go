@@ -4,48 +4,52 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// failures are the errors that an operation of the file system may return.
-var failures = []error{
-	syscall.EIO, vfs.ErrNoSpace,
-	&vfs.Short{Written: 1, Err: syscall.EIO}, &vfs.Short{Written: 60, Err: vfs.ErrNoSpace},
-}
+// failures are the errors that an operation of the file system may return. Each has a variant for
+// a write that fails after some bytes.
+var failures = []*vfs.Short{{Written: 1, Err: syscall.EIO}, {Written: 60, Err: vfs.ErrNoSpace}}
 
 // An operation of the file system fails, alone or with all later ones, and the log is used until it
 // refuses. Then the power fails. All flushed records are there, although the kernel drops the data
 // of a failed sync and reports the error only once.
 func TestEveryOperationFails(t *testing.T) {
-	seeds, every := uint64(*crashSeeds), 1
-	if testing.Short() {
-		seeds, every = 1, 11
-	}
-	runs := 0
-	for seed := *crashSeed; seed < *crashSeed+seeds; seed++ {
-		for op := 0; ; op += every {
-			ended := false
-			for kind, failure := range failures {
+	every := crashSized(23, 2, 1)
+	var runs atomic.Int64
+	forCrashSeeds(t, 2, func(seed uint64) error {
+		for op, ended := int(seed%uint64(every)), false; !ended; op += every {
+			for _, short := range failures {
 				for _, all := range []bool{false, true} {
-					var err error
-					if ended, err = failOnce(t, seed, op, failure, all); err != nil {
-						t.Fatalf("seed %d, operation %d fails with %v (%d), all after it too: %v: %v", seed, op, failure, kind, all, err)
+					for _, failure := range []error{short.Err, short} {
+						run, err := failOnce(t, seed, op, failure, all)
+						if err != nil {
+							return fmt.Errorf("seed %d, operation %d fails with %#v, all after it too: %v: %w", seed, op, failure, all, err)
+						}
+						runs.Add(1)
+						if ended = run.ended; !run.failedWrite {
+							break // the variant for writes would repeat this run exactly
+						}
 					}
-					runs++
 				}
 			}
-			if ended {
-				break
-			}
 		}
-	}
-	t.Logf("%d runs", runs)
+		return nil
+	})
+	t.Logf("%d runs", runs.Load())
 }
 
-func failOnce(t *testing.T, seed uint64, op int, failure error, all bool) (ended bool, err error) {
+// failedRun tells how a run of failOnce went.
+type failedRun struct {
+	ended       bool // the run was complete before the operation that should fail
+	failedWrite bool
+}
+
+func failOnce(t *testing.T, seed uint64, op int, failure error, all bool) (run failedRun, err error) {
 	w := memWorld(t)
 	disk := w.mem()
 	n := 0
@@ -57,6 +61,7 @@ func failOnce(t *testing.T, seed uint64, op int, failure error, all bool) (ended
 		if n-1 != op && !(all && n > op) {
 			return nil
 		}
+		run.failedWrite = run.failedWrite || kind == "write"
 		if short := (*vfs.Short)(nil); errors.As(failure, &short) && kind != "write" {
 			return short.Err
 		}
@@ -84,13 +89,14 @@ func failOnce(t *testing.T, seed uint64, op int, failure error, all bool) (ended
 	w.jobs = nil
 	disk.SetHook(nil)
 	if err := startAgain(t, disk.CrashClone(r, r.IntN(100)), config, h, false); err != nil {
-		return false, fmt.Errorf("after the power cut: %w", err)
+		return run, fmt.Errorf("after the power cut: %w", err)
 	}
-	return n <= op, nil
+	run.ended = n <= op
+	return run, nil
 }
 
 // In this history a truncation cannot open the newest file of producers.
 func TestProducersKeepTheirBatchesAfterAFailedOpen(t *testing.T) {
-	_, err := failOnce(t, 37, 126, failures[0], false)
+	_, err := failOnce(t, 37, 126, syscall.EIO, false)
 	must(t, err)
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/millrace/millrace/internal/vfs"
@@ -86,40 +87,34 @@ func TestJournalCrashAtEveryOperation(t *testing.T) {
 		if _, err := fmt.Sscanf(*crashOne, "%d,%d,%d,%t", &seed, &op, &keep, &kept); err != nil {
 			t.Fatal(err)
 		}
-		_, _, err := journalCrash(t, seed, op, keep, kept)
-		t.Fatal("this one crash:", err)
+		t.Fatal("this one crash:", journalCrash(t, seed, op, new(atomic.Int64)).restart(keep, kept))
 	}
-	seeds, every := uint64(*crashSeeds), 11
-	if testing.Short() {
-		seeds, every = 2, 41
-	}
-	states, redone := 0, 0
-	for seed := *crashSeed; seed < *crashSeed+seeds; seed++ {
-		for op := int(seed) % every; ; op += every {
-			ended := false
+	every := crashSized(401, 37, 11)
+	var states, redone atomic.Int64
+	forCrashSeeds(t, 4, func(seed uint64) error {
+		for op := int(seed % uint64(every)); ; op += every {
+			c := journalCrash(t, seed, op, &redone)
 			for mode, keep := range []int{0, 50, 100, 100} {
 				kept := mode == 3 // the process was killed, and the operating system still runs
-				var err error
-				var n int
-				ended, n, err = journalCrash(t, seed, op, keep, kept)
-				if err != nil {
-					t.Fatalf("-crash.one=%d,%d,%d,%v: %v", seed, op, keep, kept, err)
+				if err := c.restart(keep, kept); err != nil {
+					return fmt.Errorf("-crash.one=%d,%d,%d,%v: %w", seed, op, keep, kept, err)
 				}
-				states++
-				redone += n
+				states.Add(1)
 			}
-			if ended {
-				break
+			if c.ended {
+				return nil
 			}
 		}
+	})
+	if redone.Load() < states.Load()/2 {
+		t.Errorf("%d logs took batches from the journal in %d crashes", redone.Load(), states.Load())
 	}
-	if redone < states/2 {
-		t.Errorf("%d logs took batches from the journal in %d crashes", redone, states)
-	}
-	t.Logf("%d crashes, %d logs took batches from the journal", states, redone)
+	t.Logf("%d crashes, %d logs took batches from the journal", states.Load(), redone.Load())
 }
 
-func journalCrash(t *testing.T, seed uint64, op, keep int, kept bool) (ended bool, redone int, err error) {
+// journalCrash runs until operation op fails, and all later ones with it. Each restart adds the
+// number of logs that took batches from the journal to redone.
+func journalCrash(t *testing.T, seed uint64, op int, redone *atomic.Int64) crashed {
 	w := memWorld(t)
 	n := 0
 	w.mem().SetHook(func(kind, name string) error {
@@ -143,19 +138,22 @@ func journalCrash(t *testing.T, seed uint64, op, keep int, kept bool) (ended boo
 		ts.open(w)
 		ts.live(w, rand.New(rand.NewPCG(seed, 78)), 40)
 	}
-	ended = n <= op
 	w.jobs = nil
 	w.mem().SetHook(nil)
-	r := rand.New(rand.NewPCG(seed, uint64(op)))
-	left := w.mem().CrashClone(r, keep)
-	for life := range 2 { // each begins with what the last crash has left of the journal
-		if left, err = ts.liveOn(t, left, r, fmt.Sprint("boot ", life), kept); err != nil {
-			return ended, 0, fmt.Errorf("life %d: %w", life, err)
+	return crashed{n <= op, func(keep int, kept bool) (err error) {
+		ts := *ts // a life replaces the histories, and does not change the old ones
+		r := rand.New(rand.NewPCG(seed, uint64(op)))
+		left := w.mem().CrashClone(r, keep)
+		for life := range 2 { // each begins with what the last crash has left of the journal
+			if left, err = ts.liveOn(t, left, r, fmt.Sprint("boot ", life), kept); err != nil {
+				return fmt.Errorf("life %d: %w", life, err)
+			}
+			kept = false
 		}
-		kept = false
-	}
-	redone, err = ts.startAgain(t, left, kept)
-	return ended, redone, err
+		logs, err := ts.startAgain(t, left, kept)
+		redone.Add(int64(logs))
+		return err
+	}}
 }
 
 // liveOn starts after a crash, checks some of the logs, and works with them until the next power

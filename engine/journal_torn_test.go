@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -108,28 +109,25 @@ func TestCrashWhileTheJournalIsRemoved(t *testing.T) {
 	}
 }
 
-// The power fails during each write to the journal, and tears it. Groups have up to nine blocks, and
-// the files are reused soon. After the start each log has what was promised, and nothing that was
-// cut.
+// The power fails during each write to the journal, and tears it. Writes have up to nine blocks,
+// and the files are reused soon. After the start each log has what was promised, and nothing that
+// was cut.
 func TestCrashAtEveryWriteToTheJournal(t *testing.T) {
-	seeds := uint64(*crashSeeds)
-	if testing.Short() {
-		seeds = 1
-	}
-	for seed := *crashSeed; seed < *crashSeed+seeds; seed++ {
-		for write := 0; ; write++ {
+	every := crashSized(16, 1, 1)
+	forCrashSeeds(t, 2, func(seed uint64) error {
+		for write := 0; ; write += every {
 			disk, ts := tearJournal(t, seed, write)
 			if disk == nil {
-				break
+				return nil
 			}
 			r := rand.New(rand.NewPCG(seed, uint64(write)))
 			for _, keep := range []int{20, 50} {
 				if _, err := ts.startAgain(t, disk.CrashClone(r, keep), false); err != nil {
-					t.Fatalf("seed %d, write %d, %d %% kept: %v", seed, write, keep, err)
+					return fmt.Errorf("seed %d, write %d, %d %% kept: %w", seed, write, keep, err)
 				}
 			}
 		}
-	}
+	})
 }
 
 // tearJournal works until the power fails during a write to the journal. It returns nil if there

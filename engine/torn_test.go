@@ -2,26 +2,23 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
-	"flag"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
-)
-
-var (
-	crashTail = flag.Int64("crash.tail", 4<<10, "length of the tail that is cut at every byte")
-	crashBits = flag.Int("crash.bits", 29, "one in so many bits is flipped")
 )
 
 // tail is a log whose last batches were not flushed before a power failure.
 type tail struct {
 	left   *vfs.Mem
+	head   *vfs.Mem // as left, but the file has only its flushed part
 	config Config
 	h      *history
 	ends   []int64 // end positions of the batches in the file
@@ -61,6 +58,10 @@ func newTail(t *testing.T, size int64) *tail {
 		t.Fatal(err)
 	}
 	c.bytes = c.bytes[:l.Size()]
+	c.head = c.left.CrashClone(nil, 100)
+	f, err := c.head.OpenFile(tornLog, 2, 0)
+	must(t, err)
+	must(t, errors.Join(f.Truncate(c.synced), f.Sync(), f.Close()))
 	return c
 }
 
@@ -78,7 +79,7 @@ func (c *tail) recover(t *testing.T, b []byte) error {
 	for want < len(c.ends) && c.ends[want] <= int64(same) {
 		want++
 	}
-	w := newWorld(t, c.left.CrashClone(nil, 100), "/data")
+	w := newWorld(t, c.head.CrashClone(nil, 100), "/data")
 	w.boot = "boot-2"
 	f, err := w.fs.OpenFile(tornLog, 2, 0)
 	if err == nil {
@@ -91,7 +92,9 @@ func (c *tail) recover(t *testing.T, b []byte) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	w.open()
+	if w.d, err = OpenDir(w.options()); err != nil {
+		return err
+	}
 	l := w.d.Log("t", testID, 0, c.config)
 	if err := w.ready(l); err != nil {
 		return err
@@ -104,18 +107,23 @@ func (c *tail) recover(t *testing.T, b []byte) error {
 
 // The file ends at any byte behind the flushed part. Exactly the whole batches stay.
 func TestTornTailOfALog(t *testing.T) {
-	c := newTail(t, *crashTail)
-	for size := c.synced; size <= int64(len(c.bytes)); size++ {
+	skipIfShort(t)
+	c := newTail(t, cmp.Or(*crashTail, effort.Pick[int64](1200, 4<<10)))
+	cuts := len(c.bytes) - int(c.synced) + 1
+	forCases(t, cuts, func(i int) error {
+		size := int(c.synced) + i
 		if err := c.recover(t, c.bytes[:size]); err != nil {
-			t.Fatalf("cut at %d: %v", size, err)
+			return fmt.Errorf("cut at %d: %w", size, err)
 		}
-	}
-	t.Logf("%d recoveries", int64(len(c.bytes))-c.synced+1)
+		return nil
+	})
+	t.Logf("%d recoveries", cuts)
 }
 
 // Any of the last eight pages may not have reached the disk. It then contains zeros, its contents
 // from when it was half full, or random bytes.
 func TestTornPagesOfALog(t *testing.T) {
+	skipIfShort(t)
 	const page = 4096
 	c := newTail(t, 12*page)
 	r := rand.New(rand.NewPCG(3, 4))
@@ -148,6 +156,8 @@ func TestTornPagesOfALog(t *testing.T) {
 // power failure. A start may fail with a reason, but the log never returns other records than those
 // that were appended.
 func TestFlippedBits(t *testing.T) {
+	skipIfShort(t)
+	oneIn := cmp.Or(*crashBits, 29)
 	c := newTail(t, 2000)
 	clean := newWorld(t, c.left.CrashClone(nil, 100), "/data")
 	clean.open()
@@ -184,7 +194,7 @@ func TestFlippedBits(t *testing.T) {
 				from = int(c.ends[len(c.ends)-5])
 			}
 			for bit := 8 * from; bit < 8*len(content); bit++ {
-				if r.IntN(*crashBits) != 0 || name == tornLog && c.outsideChecksum(int64(bit/8)) {
+				if r.IntN(oneIn) != 0 || name == tornLog && c.outsideChecksum(int64(bit/8)) {
 					continue
 				}
 				runs++
