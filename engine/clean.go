@@ -211,8 +211,8 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 // noteOffsetGaps notes durably in the table that a recovery must expect missing offsets from now
 // on. The caller holds work.
 func (l *Log) noteOffsetGaps() error {
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	if !l.record.hasOffsetGaps {
 		l.record.hasOffsetGaps = true
 		if err := l.dir.table.write(l.slot, &l.record); err != nil {

@@ -143,8 +143,8 @@ func (l *Log) closeFiles(how closing) error {
 		return nil
 	}
 	l.dir.removeOpen(l)
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	defer o.producers.clear()
 	complete, err := l.closeSegments(o, how)
 	if err == nil && complete {
@@ -170,7 +170,7 @@ func (l *Log) closeFiles(how closing) error {
 
 // closeSegments closes the segments and the transaction indexes. complete is false if the next open
 // must recover the log, for example because the disk has no room for a transaction index. The caller
-// holds work, flushing and noting.
+// holds work, flushing and tableMu.
 func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error) {
 	keep := func(err error) {
 		if first == nil && err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -222,7 +222,7 @@ func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error)
 }
 
 // writeDown writes the small files that the next open relies on, and completes the record of the
-// table. The caller holds noting.
+// table. The caller holds tableMu.
 func (l *Log) writeDown(o *opened, sync bool) error {
 	end := l.logEnd.Load()
 	// The file that note has written is not durable yet. With closeLater a sync of the file system
@@ -284,8 +284,8 @@ func (l *Log) dropOutdatedEpochs(o *opened) error {
 
 // finish marks the log as cleanly closed in the table, after all of it is durable.
 func (l *Log) finish() error {
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	if !l.record.clean || l.slot < 0 {
 		return nil
 	}
@@ -366,8 +366,8 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 	if err := l.redone(); err != nil {
 		return "", err
 	}
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	name = asideName(l.topic, l.partition, [2]uint64{l.dir.o.Rand(), l.dir.o.Rand()}, suffix)
 	err = l.dir.fs.Rename(l.path(""), l.dir.path(name))
 	if unlink != nil && (isUnreachable(err) || isFull(err) || errors.Is(err, syscall.EROFS)) {

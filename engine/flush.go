@@ -143,8 +143,8 @@ func (l *Log) noteJob() { l.end(jobNote, l.note(noteTick)) }
 // batches, their index entries, the epochs, the aborted transactions, and the producers up to
 // through. That costs one small write and no sync, unless epochs or producers have changed.
 func (l *Log) note(why noteReason) error {
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	if err := l.dir.Err(); err != nil {
 		return err
 	}
@@ -222,8 +222,8 @@ func (l *Log) noteStart() error {
 	if err := l.note(noteForce); !isFull(err) {
 		return err
 	}
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	l.record.logStart, l.record.startMoved = l.logStart.Load(), l.startMoved.Load()
 	if err := l.dir.withReserve(func() error { return l.dir.table.write(l.slot, &l.record) }); err != nil {
 		return l.fail(err)

@@ -18,7 +18,7 @@ func TestRollBesideANoteLosesNoProducers(t *testing.T) {
 	w.mustAppend(l, produced(1, 0, 0, 1, w.now), 0)
 	o := l.mu.o
 
-	l.noting.Lock() // note, up to its copy of the producers
+	l.tableMu.Lock() // note, up to its copy of the producers
 	l.mu.Lock()
 	at := l.logEnd.Load()
 	list, bases := o.captureLocked(at), o.bases()
@@ -35,7 +35,7 @@ func TestRollBesideANoteLosesNoProducers(t *testing.T) {
 	if err := l.saveProducers(o, at, list, bases, true); err != nil {
 		t.Fatal(err)
 	}
-	l.noting.Unlock()
+	l.tableMu.Unlock()
 
 	w.mustAppend(l, batch(1, 10, w.now), 0)
 	w.flush(l) // this updates the table

@@ -12,10 +12,10 @@ import (
 // The journal makes appends to many logs durable with one write and one flush.
 //
 // A batch of a topic with the durability fsync is written to its segment, and is then only in the
-// page cache. Commit reads the new batches of several logs back and writes them as one group to a
-// journal file. From then on they are durable, and FlushedTo of each log covers them. The segments
-// are synced later, in the background (settle), and syncedTo follows. A journal file is reused once
-// all its logs are synced, and then the table of logs.
+// page cache. Commit reads the new batches of several logs back and puts them into a journal file
+// with one journal write. From then on they are durable, and FlushedTo of each log covers them. The
+// segments are synced later, in the background (settle), and syncedTo follows. A journal file is
+// reused once all its logs are synced, and then the table of logs.
 //
 // Commit never waits for room in the journal. If there is none, or if a log has many new bytes, the
 // caller syncs the files of the log.
@@ -31,14 +31,14 @@ import (
 // before it changes a part of a log, the table of logs durably has a syncedTo above that part, and
 // a recovery ignores entries below it.
 //
-// Groups are ordered by their sequence numbers. Files are reused in the order in which they were
-// written, so a void entry outlives the entries in earlier files. A torn write could still destroy a
-// void entry and leave the entries before it in the same file. So a file is overwritten only when
-// the disk says that all its groups are settled (see restate). The layout of a group is drawn in
-// journal_format.go.
+// Journal writes are ordered by their sequence numbers. Files are reused in the order in which they
+// were written, so a void entry outlives the entries in earlier files. A torn write could still
+// destroy a void entry and leave the entries before it in the same file. So a file is overwritten
+// only when the disk says that all its writes are settled (see restate). The layout of a write is
+// drawn in journal_format.go.
 type journal struct {
 	d *Dir
-	// writing is held while a group is written, from the reading of its batches up to the move of
+	// writing is held during a journal write, from the reading of its batches up to the move of
 	// the marks. Log.mu may be locked meanwhile, but none of the other locks of a Log.
 	writing sync.Mutex
 	making  sync.Mutex // held while a job makes a file; locked before writing
@@ -50,38 +50,39 @@ type journal struct {
 	free     []*journalFile // in the order in which they became free
 	files    int
 	number   uint64 // number in the name of the next file
-	sequence uint64 // sequence of the next group
+	sequence uint64 // sequence of the next write
 	missed   bool   // there were commits before the first file; Tick makes it
 	settling bool   // jobs sync the logs of full files
 	marked   bool   // meta.properties says that there may be a journal
 	buf      []byte
 	taken    []taken
-	// stated is the value of settled in the newest group on the disk. A recovery looks at all groups
-	// from there on.
-	stated uint64
+	// settledOnDisk is the value of settled in the newest write on the disk. A recovery looks at
+	// all writes from there on.
+	settledOnDisk uint64
 	// owed holds removed logs, by folder name, whose void entry found no room on a full disk. The
-	// entry is written before the folder is created again. A crash before that may bring back the old
-	// log, as a crash before its removal would.
+	// entry is written before the folder is created again. A crash before that may bring back the
+	// old log, as a crash before its removal would.
 	owed map[string]*Log
 
-	settled atomic.Uint64 // the logs of all groups below this sequence are synced
+	settled atomic.Uint64 // the logs of all writes below this sequence are synced
 	wanted  atomic.Bool   // a job will make a file
 	failed  atomic.Int64  // time in ms of the last failed attempt to make a file
 	old     replay        // what a crash has left
 
-	groups, bytes, voids, synced atomic.Uint64 // see JournalStats
+	writes, bytes, voids, synced atomic.Uint64 // see JournalStats
 }
 
 // Sizes in bytes.
 const (
-	journalBlock = vfs.Block      // groups begin at a multiple of this
-	journalEach  = 12 << 10       // most new bytes of a log that a group takes
-	journalGroup = 1 << 20        // largest group
-	journalFirst = int64(1 << 20) // size of the first two files; each following one is four times as large,
-	journalMost  = 8 << 20        // up to this size
-	journalFiles = 9              // most files
-	// journalEarly is the number of new bytes of a log after which the kernel is asked to write them
-	// to the segment. If megabytes are written at once, the flushes of the journal wait for them.
+	journalBlock      = vfs.Block      // writes begin at a multiple of this
+	journalEach       = 12 << 10       // most new bytes of a log that a write takes
+	journalWriteLimit = 1 << 20        // largest write
+	journalFirst      = int64(1 << 20) // size of the first two files; each following one is four times as large,
+	journalMost       = 8 << 20        // up to this size
+	journalFiles      = 9              // most files
+	// journalEarly is the number of new bytes of a log after which the kernel is asked to write
+	// them to the segment. If megabytes are written at once, the flushes of the journal wait for
+	// them.
 	journalEarly = 128 << 10
 	// journalBypass is the number of small commits of a single log that sync its files after a
 	// large one. Under such a load the next large commit would soon write their bytes again.
@@ -100,16 +101,16 @@ const (
 
 // JournalStats counts the work of the journal since the start.
 type JournalStats struct {
-	Groups uint64 // written groups, each with one flush
-	Bytes  uint64 // bytes of these groups
-	Voids  uint64 // groups with a void entry
+	Groups uint64 // writes to the journal, each with one flush
+	Bytes  uint64 // bytes of these writes
+	Voids  uint64 // writes with a void entry
 	Synced uint64 // syncs of logs in the background
 }
 
 // JournalStats returns the counters of the journal.
 func (d *Dir) JournalStats() JournalStats {
 	j := &d.journal
-	return JournalStats{j.groups.Load(), j.bytes.Load(), j.voids.Load(), j.synced.Load()}
+	return JournalStats{j.writes.Load(), j.bytes.Load(), j.voids.Load(), j.synced.Load()}
 }
 
 // tick syncs the logs of a file that is in use for long, and repeats work that has failed.

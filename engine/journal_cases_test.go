@@ -274,30 +274,30 @@ func TestJournalOfADamagedLogIsKept(t *testing.T) {
 	}
 }
 
-// The last group may be incomplete. Damage before a complete group is reported, and the tail counts
+// The last write may be incomplete. Damage before a complete write is reported, and the tail counts
 // as lost.
 func TestDamagedJournalIsReported(t *testing.T) {
 	w := journalWorld(t)
 	l := w.d.Log("t", testID, 0, Config{Durable: true})
-	const groups = 4
-	for range groups {
+	const writes = 4
+	for range writes {
 		w.mustAppend(l, batch(1, 30, w.now), 1)
 		w.journalled(l)
 	}
 	f := w.d.journal.current
 	left := w.mem().CrashClone(rand.New(rand.NewPCG(1, 2)), 0)
-	for damaged := range groups {
+	for damaged := range writes {
 		w := newWorld(t, left.CrashClone(rand.New(rand.NewPCG(1, 2)), 100), w.path)
 		file, err := w.fs.OpenFile(join(w.path, journalName(1)), 2, 0)
 		must(t, err)
-		if _, err := file.WriteAt([]byte{1, 2, 3}, f.end-int64(groups-damaged)*journalBlock+100); err != nil {
+		if _, err := file.WriteAt([]byte{1, 2, 3}, f.end-int64(writes-damaged)*journalBlock+100); err != nil {
 			t.Fatal(err)
 		}
 		w.open()
 		l := w.d.Log("t", testID, 0, Config{Durable: true})
 		must(t, w.ready(l))
-		if l.LogEnd() != int64(damaged) || w.d.TailLost() != (damaged < groups-1) {
-			t.Errorf("group %d of %d is damaged: the log ends at %d, tail lost: %v", damaged, groups, l.LogEnd(), w.d.TailLost())
+		if l.LogEnd() != int64(damaged) || w.d.TailLost() != (damaged < writes-1) {
+			t.Errorf("write %d of %d is damaged: the log ends at %d, tail lost: %v", damaged, writes, l.LogEnd(), w.d.TailLost())
 		}
 	}
 }
@@ -318,7 +318,7 @@ func TestJournalFilesAreUsedAgain(t *testing.T) {
 			for _, old := range []*Log{l, quiet} {
 				l := next.d.Log(old.topic, testID, 0, Config{Durable: true})
 				if err := next.ready(l); err != nil || l.LogEnd() != old.LogEnd() {
-					t.Fatalf("after %d groups %s ends at %d, not %d: %v", i, l.topic, l.LogEnd(), old.LogEnd(), err)
+					t.Fatalf("after %d writes %s ends at %d, not %d: %v", i, l.topic, l.LogEnd(), old.LogEnd(), err)
 				}
 			}
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/segment"
 )
 
-// taken is a log in the current group.
+// taken is a log in the current write.
 type taken struct {
 	l   *Log
 	o   *opened
@@ -42,7 +42,7 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 		}
 		j.begin()
 		for ; next < len(logs); next++ {
-			fits, done := j.take(logs[next], next, min(room, journalGroup), len(logs) == 1)
+			fits, done := j.take(logs[next], next, min(room, journalWriteLimit), len(logs) == 1)
 			if !fits {
 				break
 			}
@@ -51,7 +51,7 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 		if len(j.taken) == 0 {
 			continue // the files of the log that does not fit are synced
 		}
-		next-- // this log begins the next group
+		next-- // this log begins the next write
 		if err := j.write(); err != nil {
 			return err
 		}
@@ -74,16 +74,16 @@ func (l *Log) Commit() (flushedTo int64, err error) {
 	return l.Sync()
 }
 
-// begin starts an empty group.
+// begin starts an empty write.
 func (j *journal) begin() {
-	j.buf = extend(j.buf[:0], groupHeader)
+	j.buf = extend(j.buf[:0], writeHeaderSize)
 	for i := range j.taken {
 		j.taken[i] = taken{}
 	}
 	j.taken = j.taken[:0]
 }
 
-// take adds the new batches of a log to the group. fits is false if the group would get larger than
+// take adds the new batches of a log to the write. fits is false if the write would get larger than
 // most bytes. done means that the log has nothing new. alone means that the commit has one log.
 func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 	l.mu.Lock()
@@ -148,7 +148,7 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 	return true, false
 }
 
-// committed moves the mark of a log after its group is durable. It returns false if the log needs a
+// committed moves the mark of a log after its write is durable. It returns false if the log needs a
 // sync of its files, too.
 func (l *Log) committed(t taken) bool {
 	l.mu.Lock()
@@ -167,7 +167,7 @@ func (l *Log) committed(t taken) bool {
 	return l.flushedTo.Load() >= t.end.offset
 }
 
-// endLocked returns the end of the log if all of it is durable. The next group begins there.
+// endLocked returns the end of the log if all of it is durable. The next write begins there.
 func (o *opened) endLocked(l *Log) position {
 	if l.flushedTo.Load() != l.logEnd.Load() {
 		return position{}
@@ -175,16 +175,16 @@ func (o *opened) endLocked(l *Log) position {
 	return position{l.logEnd.Load(), o.active(), o.active().Size()}
 }
 
-// write writes the group to the current file and flushes it.
+// write puts the collected entries into the current file and flushes it.
 func (j *journal) write() error {
 	f := j.current
-	if f.end == 0 && f.last != 0 && j.stated <= f.last {
+	if f.end == 0 && f.last != 0 && j.settledOnDisk <= f.last {
 		if err := j.restate(f); err != nil {
 			return err
 		}
 	}
 	settled := j.settled.Load()
-	j.buf = endGroup(j.buf, j.sequence, settled, j.d.meta.directoryID)
+	j.buf = endWrite(j.buf, j.sequence, settled, j.d.meta.directoryID)
 	if f.end == 0 {
 		copy(f.head, j.buf)
 	}
@@ -192,29 +192,29 @@ func (j *journal) write() error {
 		return err
 	}
 	for _, t := range j.taken {
-		if t.l.lastGroup.Load() < f.first {
+		if t.l.lastWrite.Load() < f.first {
 			f.logs = append(f.logs, t.l)
 		}
-		t.l.lastGroup.Store(f.last)
+		t.l.lastWrite.Store(f.last)
 	}
-	j.groups.Add(1)
+	j.writes.Add(1)
 	j.bytes.Add(uint64(len(j.buf)))
 	return nil
 }
 
-// restate begins a reused file with an empty group, which says that the old groups are settled. The
-// write changes only the first sector. So a power cut leaves either all old groups or none.
+// restate begins a reused file with an empty write, which says that the old writes are settled. It
+// changes only the first sector. So a power cut leaves either all old writes or none.
 func (j *journal) restate(f *journalFile) error {
 	settled := j.settled.Load()
-	sealGroup(f.head[:groupHeader], j.sequence, settled, j.d.meta.directoryID)
+	sealWrite(f.head[:writeHeaderSize], j.sequence, settled, j.d.meta.directoryID)
 	return j.put(f, f.head, settled)
 }
 
-// put durably appends a complete group to a file. A failed flush is final, because the kernel may
-// have dropped the group.
-func (j *journal) put(f *journalFile, group []byte, settled uint64) error {
+// put durably appends a complete write to a file. A failed flush is final, because the kernel may
+// have dropped the write.
+func (j *journal) put(f *journalFile, b []byte, settled uint64) error {
 	j.d.syncs.begun.Add(1)
-	_, err := f.file.WriteAt(group, f.end) // the file is open with vfs.Dsync
+	_, err := f.file.WriteAt(b, f.end) // the file is open with vfs.Dsync
 	j.d.syncs.ended.Add(1)
 	if err != nil {
 		return j.d.fail(fmt.Errorf("journal: %w", err))
@@ -222,8 +222,8 @@ func (j *journal) put(f *journalFile, group []byte, settled uint64) error {
 	if f.first == 0 {
 		f.first, f.since = j.sequence, j.d.now.Load()
 	}
-	f.end += int64(len(group))
-	f.last, j.stated = j.sequence, settled
+	f.end += int64(len(b))
+	f.last, j.settledOnDisk = j.sequence, settled
 	j.sequence++
 	return nil
 }

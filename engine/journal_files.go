@@ -14,15 +14,15 @@ import (
 type journalFile struct {
 	file  vfs.File
 	size  int64
-	end   int64  // position of the next group
-	first uint64 // sequence of the first group; 0: none
-	since int64  // time in ms of the first group, as Tick knows it
+	end   int64  // position of the next write
+	first uint64 // sequence of the first write; 0: none
+	since int64  // time in ms of the first write, as Tick knows it
 	logs  []*Log // logs with entries in this file
-	last  uint64 // sequence of the last group, also of an earlier round; 0: none
+	last  uint64 // sequence of the last write, also of an earlier round; 0: none
 	head  []byte // the first block of the file
 }
 
-// room returns the number of bytes that a group may have, or 0 if no file has room.
+// room returns the number of bytes that a write may have, or 0 if no file has room.
 func (j *journal) room() int {
 	for {
 		f := j.current

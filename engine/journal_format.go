@@ -13,27 +13,27 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// The files of the journal are named millrace-journal-<number>. Each holds groups, which begin at
+// The files of the journal are named millrace-journal-<number>. Each holds writes, which begin at
 // multiples of journalBlock. Numbers are big-endian.
 //
-//	group: magic 4 | crc32c 4 | length 4 | zero 4 | sequence 8 | settled 8 | directoryId 16 |
+//	write: magic 4 | crc32c 4 | length 4 | zero 4 | sequence 8 | settled 8 | directoryId 16 |
 //	       entries | padding up to a multiple of journalBlock
 //	entry: length 4 | kind 1 | length of the topic name 1 | zero 2 | topicId 16 | partition 4 |
 //	       segmentBase 8 | synced 8 | from 8 | to 8 | topic name | record batches
 //
 // The checksum covers the bytes behind it, up to length. A length includes its own header.
 //
-// The sequence grows by one with each group, and at each start to the next multiple of runStep. It
-// never goes down. settled is the sequence below which all groups are in synced segments.
+// The sequence grows by one with each write, and at each start to the next multiple of runStep. It
+// never goes down. settled is the sequence below which all writes are in synced segments.
 //
-// A file ends before the first group that is damaged, or whose sequence is not the previous one
-// plus one: groups of an earlier round have smaller ones.
+// A file ends before the first write that is damaged, or whose sequence is not the previous one
+// plus one: writes of an earlier round have smaller ones.
 const (
-	journalPrefix = "millrace-journal-"
-	journalMagic  = 0x4d52_6a67 // "MRjg"
-	groupHeader   = 48
-	entryHeader   = 60
-	runStep       = 1 << 32
+	journalPrefix   = "millrace-journal-"
+	journalMagic    = 0x4d52_6a67 // "MRjg"
+	writeHeaderSize = 48
+	entryHeader     = 60
+	runStep         = 1 << 32
 )
 
 func journalName(number uint64) string { return fmt.Sprintf("%s%016x", journalPrefix, number) }
@@ -55,7 +55,7 @@ const (
 	entryVoid
 )
 
-// entry is the part of a group that belongs to one log.
+// entry is the part of a write that belongs to one log.
 type entry struct {
 	kind      entryKind
 	topic     string
@@ -119,18 +119,18 @@ func (e *entry) next(b []byte) (rest []byte, err error) {
 	return b[length:], nil
 }
 
-// endGroup completes a group that begins with room for its header, and fills the last block with
+// endWrite completes a write that begins with room for its header, and fills the last block with
 // zeros.
-func endGroup(b []byte, sequence, settled uint64, directory wire.UUID) []byte {
+func endWrite(b []byte, sequence, settled uint64, directory wire.UUID) []byte {
 	length := len(b)
 	b = extend(b, -length&(journalBlock-1))
 	clear(b[length:])
-	sealGroup(b[:length], sequence, settled, directory)
+	sealWrite(b[:length], sequence, settled, directory)
 	return b
 }
 
-// sealGroup writes the header of the group b.
-func sealGroup(b []byte, sequence, settled uint64, directory wire.UUID) {
+// sealWrite fills in the header of the journal write b.
+func sealWrite(b []byte, sequence, settled uint64, directory wire.UUID) {
 	binary.BigEndian.PutUint32(b, journalMagic)
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)))
 	binary.BigEndian.PutUint32(b[12:], 0)
@@ -140,32 +140,32 @@ func sealGroup(b []byte, sequence, settled uint64, directory wire.UUID) {
 	binary.BigEndian.PutUint32(b[4:], record.CRC32C(b[8:]))
 }
 
-// group is a group of the journal as read from a file.
-type group struct {
+// journalWrite is a write to the journal as read from a file.
+type journalWrite struct {
 	sequence, settled uint64
 	at                int64 // position in the file
 	size              int   // with the zeros at the end
 	entries           []byte
 }
 
-// parseGroup reads the group at the start of b. ok is false if there is no complete group of this
+// parseWrite reads the write at the start of b. ok is false if there is no complete write of this
 // directory.
-func parseGroup(b []byte, directory wire.UUID) (g group, ok bool) {
-	if len(b) < groupHeader || binary.BigEndian.Uint32(b) != journalMagic || wire.UUID(b[32:48]) != directory {
+func parseWrite(b []byte, directory wire.UUID) (g journalWrite, ok bool) {
+	if len(b) < writeHeaderSize || binary.BigEndian.Uint32(b) != journalMagic || wire.UUID(b[32:48]) != directory {
 		return g, false
 	}
 	length := binary.BigEndian.Uint32(b[8:])
-	if int64(length) > int64(len(b)) || length < groupHeader || binary.BigEndian.Uint32(b[4:]) != record.CRC32C(b[8:length]) {
+	if int64(length) > int64(len(b)) || length < writeHeaderSize || binary.BigEndian.Uint32(b[4:]) != record.CRC32C(b[8:length]) {
 		return g, false
 	}
 	g.sequence, g.settled = binary.BigEndian.Uint64(b[16:]), binary.BigEndian.Uint64(b[24:])
 	g.size = min((int(length)+journalBlock-1)/journalBlock*journalBlock, len(b))
-	g.entries = b[groupHeader:length]
+	g.entries = b[writeHeaderSize:length]
 	return g, g.sequence > 0
 }
 
-// groupScanner reads the groups of a journal file.
-type groupScanner struct {
+// writeScanner reads the writes of a journal file.
+type writeScanner struct {
 	file      io.ReaderAt
 	directory wire.UUID
 	size      int64
@@ -173,15 +173,15 @@ type groupScanner struct {
 	from      int64
 }
 
-// largestGroup is the limit for the size of a group.
-const largestGroup = journalGroup + 2*journalEach
+// largestWrite is the limit for the size of a write.
+const largestWrite = journalWriteLimit + 2*journalEach
 
-// bytes returns the part of the file from at on that is needed to parse a group there.
-func (s *groupScanner) bytes(at int64) ([]byte, error) {
-	need := min(largestGroup, s.size-at)
+// bytes returns the part of the file from at on that is needed to parse a write there.
+func (s *writeScanner) bytes(at int64) ([]byte, error) {
+	need := min(largestWrite, s.size-at)
 	if at < s.from || at+need > s.from+int64(len(s.buf)) {
 		if s.buf == nil {
-			s.buf = make([]byte, min(2*largestGroup, s.size))
+			s.buf = make([]byte, min(2*largestWrite, s.size))
 		}
 		n, err := s.file.ReadAt(s.buf[:min(int64(cap(s.buf)), s.size-at)], at)
 		if err != nil && err != io.EOF {
@@ -192,18 +192,18 @@ func (s *groupScanner) bytes(at int64) ([]byte, error) {
 	return s.buf[at-s.from:], nil
 }
 
-// each calls fn for the groups at the start of the file, and returns the sequence of the last one.
-// behind is the largest sequence of the complete groups that follow closely after the end; 0: none.
-// They are of an earlier round, or a group before them is damaged. The entries are valid during the
+// each calls fn for the writes at the start of the file, and returns the sequence of the last one.
+// behind is the largest sequence of the complete writes that follow closely after the end; 0: none.
+// They are of an earlier round, or a write before them is damaged. The entries are valid during the
 // call.
-func (s *groupScanner) each(fn func(g group) error) (last, behind uint64, err error) {
+func (s *writeScanner) each(fn func(g journalWrite) error) (last, behind uint64, err error) {
 	at := int64(0)
 	for at < s.size {
 		b, err := s.bytes(at)
 		if err != nil {
 			return last, 0, err
 		}
-		g, ok := parseGroup(b, s.directory)
+		g, ok := parseWrite(b, s.directory)
 		if !ok || last != 0 && g.sequence != last+1 {
 			break
 		}
@@ -214,12 +214,12 @@ func (s *groupScanner) each(fn func(g group) error) (last, behind uint64, err er
 		last = g.sequence
 		at += int64(g.size)
 	}
-	for end := min(at+largestGroup+journalBlock, s.size); at < end; at += journalBlock {
+	for end := min(at+largestWrite+journalBlock, s.size); at < end; at += journalBlock {
 		b, err := s.bytes(at)
 		if err != nil {
 			return last, 0, err
 		}
-		if g, ok := parseGroup(b, s.directory); ok {
+		if g, ok := parseWrite(b, s.directory); ok {
 			behind = max(behind, g.sequence)
 		}
 	}

@@ -15,12 +15,12 @@ import (
 // sealed returns b with valid checksums and lengths, so that the fuzzer gets behind them.
 func sealed(b []byte) []byte {
 	b = bytes.Clone(b)
-	for at := 0; at+groupHeader <= len(b); at += journalBlock {
+	for at := 0; at+writeHeaderSize <= len(b); at += journalBlock {
 		g := b[at:]
 		if binary.BigEndian.Uint32(g) != journalMagic {
 			continue
 		}
-		length := min(max(binary.BigEndian.Uint32(g[8:]), groupHeader), uint32(len(g)))
+		length := min(max(binary.BigEndian.Uint32(g[8:]), writeHeaderSize), uint32(len(g)))
 		binary.BigEndian.PutUint32(g[8:], length)
 		copy(g[32:48], testID[:])
 		binary.BigEndian.PutUint32(g[4:], record.CRC32C(g[8:length]))
@@ -30,15 +30,15 @@ func sealed(b []byte) []byte {
 
 // FuzzJournalGroups reads any contents of a journal file.
 func FuzzJournalGroups(f *testing.F) {
-	b := extend(nil, groupHeader)
+	b := extend(nil, writeHeaderSize)
 	e := entry{kind: entryRecords, topic: "t", id: testID, to: 1}
 	raw := batch(1, 10, 1)
 	b = e.append(b, len(raw))
 	copy(b[len(b)-len(raw):], raw)
-	one := endGroup(b, 7, 3, testID)
+	one := endWrite(b, 7, 3, testID)
 	f.Add(one)
-	f.Add(append(bytes.Clone(one), endGroup(extend(nil, groupHeader), 8, 3, testID)...))
-	f.Add(append(bytes.Clone(one), endGroup(extend(nil, groupHeader), 2, 1, testID)...))
+	f.Add(append(bytes.Clone(one), endWrite(extend(nil, writeHeaderSize), 8, 3, testID)...))
+	f.Add(append(bytes.Clone(one), endWrite(extend(nil, writeHeaderSize), 2, 1, testID)...))
 	blind.Fuzz(f, func(t testing.TB, b []byte) {
 		b = sealed(b)
 		fs := vfs.NewMem()
@@ -50,8 +50,8 @@ func FuzzJournalGroups(f *testing.F) {
 			t.Fatal(err)
 		}
 		for _, e := range x.entries {
-			if e.at < groupHeader || e.at+int64(e.size) > int64(len(b)) || e.sequence < x.first || e.sequence > x.last && x.last != 0 {
-				t.Fatalf("entry %+v in %d bytes with the groups %d to %d", e, len(b), x.first, x.last)
+			if e.at < writeHeaderSize || e.at+int64(e.size) > int64(len(b)) || e.sequence < x.first || e.sequence > x.last && x.last != 0 {
+				t.Fatalf("entry %+v in %d bytes with the writes %d to %d", e, len(b), x.first, x.last)
 			}
 			if e.kind == entryRecords && (e.to <= e.from || e.from < e.base || e.size == 0) {
 				t.Fatalf("entry %+v", e)
@@ -84,8 +84,8 @@ func FuzzJournalReplay(f *testing.F) {
 	blind.Fuzz(f, func(t testing.TB, program []byte) {
 		w := newWorld(t, left.CrashClone(rand.New(rand.NewPCG(1, 2)), 100), "/data")
 		w.boot = "boot-2"
-		b := extend(nil, groupHeader)
-		for ; len(program) >= 3 && len(b) < journalGroup/4; program = program[3:] {
+		b := extend(nil, writeHeaderSize)
+		for ; len(program) >= 3 && len(b) < journalWriteLimit/4; program = program[3:] {
 			first, n := int(program[1])%len(all), 1+int(program[2])%4
 			last := min(first+n, len(all)) - 1
 			e := entry{kind: entryRecords, topic: "t", id: testID, from: all[first].BaseOffset(), to: all[last].NextOffset(), synced: synced}
@@ -106,7 +106,7 @@ func FuzzJournalReplay(f *testing.F) {
 			copy(b[len(b)-len(raw):], raw)
 		}
 		name := join(w.path, journalName(1))
-		if err := writeFile(w.fs, name, endGroup(b, 1, 1, directory)); err != nil {
+		if err := writeFile(w.fs, name, endWrite(b, 1, 1, directory)); err != nil {
 			t.Fatal(err)
 		}
 		var end int64

@@ -13,7 +13,7 @@ import (
 )
 
 // After a failed write to the journal nothing is acknowledged any more, although the next write
-// would succeed: the group may be lost.
+// would succeed: the write may be lost.
 func TestFailedFlushOfTheJournalIsFinal(t *testing.T) {
 	w := journalWorld(t)
 	l := w.d.Log("t", testID, 0, Config{Durable: true})
@@ -143,8 +143,8 @@ func TestTheJournalLeavesNoLargeWrites(t *testing.T) {
 	w.close()
 }
 
-// A topic becomes durable after its log was closed and opened. Its older records were never flushed.
-// The journal must not make the new ones durable without them.
+// A topic becomes durable after its log was closed and opened. Its older records were never
+// flushed. The journal must not make the new ones durable without them.
 func TestJournalLeavesNoGapBeforeItsFirstRecord(t *testing.T) {
 	w := journalWorld(t)
 	l := w.d.Log("t", testID, 0, Config{})

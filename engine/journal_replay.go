@@ -26,7 +26,7 @@ import (
 
 // replay is the part of the journal that a crash has left.
 type replay struct {
-	files []string         // names, in the order of their groups
+	files []string         // names, in the order of their writes
 	logs  map[string]*redo // by folder name; a Log takes its value when it is created. Guarded by Dir.mu
 	left  int              // number of logs that were not recovered yet; guarded by journal.writing
 }
@@ -36,10 +36,10 @@ type redo struct {
 	id     wire.UUID
 	topic  string
 	number int32
-	last   uint64 // sequence of the last group
+	last   uint64 // sequence of the last write
 	spans  []span
-	// lacksFolder means that the name of the folder did not get to the disk, and that the disk has had
-	// no room for it since.
+	// lacksFolder means that the name of the folder did not get to the disk, and that the disk has
+	// had no room for it since.
 	lacksFolder bool
 }
 
@@ -55,9 +55,9 @@ type span struct {
 // journalRun is what a file of the journal holds.
 type journalRun struct {
 	name        string
-	first, last uint64 // sequences; 0: no group
-	behind      uint64 // see groupScanner.each
-	settled     uint64 // the largest value in its groups
+	first, last uint64 // sequences; 0: no write
+	behind      uint64 // see writeScanner.each
+	settled     uint64 // the largest value in its writes
 	entries     []foundEntry
 }
 
@@ -69,7 +69,7 @@ type foundEntry struct {
 	size     int
 }
 
-// readJournalFile reads a file of the journal. A damaged entry ends it, as a damaged group does.
+// readJournalFile reads a file of the journal. A damaged entry ends it, as a damaged write does.
 func readJournalFile(fs vfs.FS, path string, directory wire.UUID) (x journalRun, err error) {
 	x.name = filepath.Base(path)
 	f, err := fs.OpenFile(path, os.O_RDONLY, 0)
@@ -81,8 +81,8 @@ func readJournalFile(fs vfs.FS, path string, directory wire.UUID) (x journalRun,
 	if err != nil {
 		return x, err
 	}
-	s := groupScanner{file: f, directory: directory, size: size}
-	x.last, x.behind, err = s.each(func(g group) error {
+	s := writeScanner{file: f, directory: directory, size: size}
+	x.last, x.behind, err = s.each(func(g journalWrite) error {
 		if x.first == 0 {
 			x.first = g.sequence
 		}
@@ -93,7 +93,7 @@ func readJournalFile(fs vfs.FS, path string, directory wire.UUID) (x journalRun,
 			if rest, err = e.next(rest); err != nil {
 				return err
 			}
-			e.at, e.size = g.at+groupHeader+int64(len(g.entries)-len(rest)-len(e.batches)), len(e.batches)
+			e.at, e.size = g.at+writeHeaderSize+int64(len(g.entries)-len(rest)-len(e.batches)), len(e.batches)
 			e.batches = nil
 			x.entries = append(x.entries, e)
 		}
@@ -113,7 +113,7 @@ func firstSequence(fs vfs.FS, path string) (uint64, error) {
 		return 0, err
 	}
 	defer f.Close()
-	b := make([]byte, groupHeader)
+	b := make([]byte, writeHeaderSize)
 	if _, err := f.ReadAt(b, 0); err != nil && err != io.EOF {
 		return 0, err
 	}
@@ -123,7 +123,7 @@ func firstSequence(fs vfs.FS, path string) (uint64, error) {
 	return binary.BigEndian.Uint64(b[16:]), nil
 }
 
-// readJournal finds the entries that a recovery needs. damaged means that a group is damaged, and a
+// readJournal finds the entries that a recovery needs. damaged means that a write is damaged, and a
 // complete one follows.
 func (d *Dir) readJournal(names []string) (r replay, last, settled uint64, damaged bool, err error) {
 	runs := make([]journalRun, 0, len(names))
@@ -134,7 +134,7 @@ func (d *Dir) readJournal(names []string) (r replay, last, settled uint64, damag
 		}
 		runs = append(runs, journalRun{name: name, first: first})
 	}
-	// The newest file comes first, because it tells which groups a recovery needs. Older files that
+	// The newest file comes first, because it tells which writes a recovery needs. Older files that
 	// have only others are not read.
 	slices.SortStableFunc(runs, func(a, b journalRun) int { return cmp.Compare(b.first, a.first) })
 	newer := uint64(math.MaxUint64)
@@ -223,8 +223,8 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 		d.o.Log.Error("the journal is damaged: the last records that were acknowledged may be lost", "path", d.o.Path)
 	}
 	j.sequence = (last/runStep + 1) * runStep
-	j.stated = max(settled, 1)
-	j.settled.Store(j.stated)
+	j.settledOnDisk = max(settled, 1)
+	j.settled.Store(j.settledOnDisk)
 	for folder, x := range r.logs {
 		if !d.needsRedo(folder, x) {
 			delete(r.logs, folder)
@@ -294,7 +294,7 @@ func (l *Log) takeRedoLocked() {
 		return
 	}
 	l.redo = x
-	l.lastGroup.Store(x.last)
+	l.lastWrite.Store(x.last)
 	if x.id != l.id && !x.id.IsZero() && !l.id.IsZero() {
 		x.spans = nil // a topic that was deleted
 		return
@@ -453,8 +453,8 @@ func (r *redoReader) close() {
 	}
 }
 
-// removeFiles removes all files of the journal, the oldest first. So no crash leaves entries without
-// the void entry that cancels them. The caller holds writing.
+// removeFiles removes all files of the journal, the oldest first. So no crash leaves entries
+// without the void entry that cancels them. The caller holds writing.
 func (j *journal) removeFiles() error {
 	entries, err := j.d.fs.ReadDir(j.d.o.Path)
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/millrace/millrace/segment"
 )
 
-// settlingIsDue reports whether the logs of the full files should be synced now. Waiting saves syncs
-// if there are many logs, but needs more files, which a start after a crash has to read.
+// settlingIsDue reports whether the logs of the full files should be synced now. Waiting saves
+// syncs if there are many logs, but needs more files, which a start after a crash has to read.
 func (j *journal) settlingIsDue() bool {
 	var full, free int64
 	logs := 0
@@ -18,15 +18,15 @@ func (j *journal) settlingIsDue() bool {
 	for _, f := range j.free {
 		free += f.size
 	}
-	// The free files take the groups that come during the syncs.
+	// The free files take the writes that come during the syncs.
 	last := (j.files >= journalFiles || j.failed.Load() != 0) && 2*free < full
 	return last || full >= max(journalMost, int64(logs)*journalEarly)
 }
 
 // startSettling requests a job that syncs the logs of the full files. The caller holds writing.
 func (j *journal) startSettling() {
-	// No file is used again before the files of a crash are gone, because it may have void entries for
-	// them.
+	// No file is used again before the files of a crash are gone, because it may have void entries
+	// for them.
 	if j.settling || len(j.full) == 0 || len(j.old.files) > 0 {
 		return
 	}
@@ -95,7 +95,7 @@ func (j *journal) reuse(full []*journalFile, err error) {
 	j.noteSettled()
 }
 
-// noteSettled finds the oldest group that a recovery may need. The caller holds writing.
+// noteSettled finds the oldest write that a recovery may need. The caller holds writing.
 func (j *journal) noteSettled() {
 	switch {
 	case j.old.left > 0:

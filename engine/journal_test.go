@@ -75,13 +75,13 @@ func containsLine(b []byte, line string) bool {
 	return slices.Contains(strings.Split(string(b), "\n"), line)
 }
 
-// After a commit that is too large for the journal, the next small ones of the same log alone sync its
-// files, too. Together with another log it uses the journal at once.
+// After a commit that is too large for the journal, the next small ones of the same log alone sync
+// its files, too. Together with another log it uses the journal at once.
 func TestABusyLogAloneBypassesTheJournal(t *testing.T) {
 	w := memWorld(t).open()
 	defer w.close()
 	busy, other := w.d.Log("busy", testID, 0, Config{Durable: true}), w.d.Log("other", testID, 0, Config{Durable: true})
-	groups := func(size int, logs ...*Log) uint64 {
+	writes := func(size int, logs ...*Log) uint64 {
 		before := w.d.JournalStats().Groups
 		w.mustAppend(busy, batch(1, size, w.now), 1)
 		w.commit(logs...)
@@ -90,16 +90,16 @@ func TestABusyLogAloneBypassesTheJournal(t *testing.T) {
 		}
 		return w.d.JournalStats().Groups - before
 	}
-	groups(10, busy)
+	writes(10, busy)
 	if err := w.d.Tick(w.now); err != nil { // makes the journal
 		t.Fatal(err)
 	}
 	w.pump()
-	got := []uint64{groups(10, busy), groups(journalEach, busy), groups(10, busy, other)}
+	got := []uint64{writes(10, busy), writes(journalEach, busy), writes(10, busy, other)}
 	for range journalBypass + 1 {
-		got = append(got, groups(10, busy))
+		got = append(got, writes(10, busy))
 	}
 	if want := []uint64{1, 0, 1, 0, 0, 0, 0, 1}; !slices.Equal(got, want) {
-		t.Errorf("groups of the journal: %v, want %v", got, want)
+		t.Errorf("writes to the journal: %v, want %v", got, want)
 	}
 }

@@ -6,7 +6,7 @@ package engine
 func (l *Log) leaveJournal() error {
 	l.mu.Lock()
 	if o := l.mu.o; o != nil {
-		o.journaled = position{} // no later group takes records that are about to be removed
+		o.journaled = position{} // no later write takes records that are about to be removed
 	}
 	l.mu.Unlock()
 	j := &l.dir.journal
@@ -25,7 +25,7 @@ func (l *Log) leaveJournal() error {
 // knows reports whether the journal may have a valid entry of a log that a recovery would use. The
 // files that a crash has left may have entries of any log. The caller holds writing.
 func (j *journal) knows(l *Log) bool {
-	return len(j.old.files) > 0 || l.lastGroup.Load() >= max(j.stated, 1)
+	return len(j.old.files) > 0 || l.lastWrite.Load() >= max(j.settledOnDisk, 1)
 }
 
 // void writes a void entry, unless the journal has no valid entry of the log.
@@ -101,7 +101,7 @@ func (j *journal) voidLocked(l *Log) error {
 	if err := j.write(); err != nil {
 		return err
 	}
-	l.lastGroup.Store(0)
+	l.lastWrite.Store(0)
 	j.voids.Add(1)
 	return nil
 }

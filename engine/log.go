@@ -62,13 +62,13 @@ type Log struct {
 	elsewhere atomic.Bool
 	low       atomic.Bool // that other volume is nearly full
 
-	// slot is the index in the table of logs; -1: none. It is guarded by noting. Here it needs no
+	// slot is the index in the table of logs; -1: none. It is guarded by tableMu. Here it needs no
 	// padding, which matters for many partitions.
 	slot int32
 
 	work     sync.Mutex
 	flushing sync.Mutex
-	noting   sync.Mutex
+	tableMu  sync.Mutex
 
 	lastUsed atomic.Int64 // time in ms at which Tick last found the log in use
 
@@ -86,11 +86,11 @@ type Log struct {
 	begun    begun // the first append to the active segment, kept while the files are closed
 	redo     *redo // batches in the journal that the recovery needs; nil: none
 
-	// lastGroup is the sequence of the newest group with an entry of this log that is not void. 0:
-	// none. It is written under journal.writing.
-	lastGroup atomic.Uint64
+	// lastWrite is the sequence of the newest journal write with an entry of this log that is not
+	// void. 0: none. It is written under journal.writing.
+	lastWrite atomic.Uint64
 
-	// The following fields are guarded by noting.
+	// The following fields are guarded by tableMu.
 
 	record logRecord
 	// notedEnd is the log end in the last written record. -1: unknown, so the record is written
@@ -140,7 +140,8 @@ type opened struct {
 	// expiredAt and sealedIdleAt are the times in ms at which Tick last expired producers and
 	// closed old segments.
 	expiredAt, sealedIdleAt int64
-	// flushedAt is the time in ms at which Tick last found no records to flush, or requested a flush.
+	// flushedAt is the time in ms at which Tick last found no records to flush, or requested a
+	// flush.
 	flushedAt int64
 
 	names         int      // number of changes of file names in the folder
@@ -148,14 +149,14 @@ type opened struct {
 	rootDirty     bool     // the name of the folder itself is not durable
 	hasOffsetGaps bool     // the table says that offsets may be missing
 	changed       bool     // something was appended since the log was opened
-	journaled     position // end of the batches that are durable; the next group begins here
+	journaled     position // end of the batches that are durable; the next journal write begins here
 	written       position // end of the batches whose writeback was requested; see journalEarly
 	// unflushed are the sealed segments that were not synced yet.
 	unflushed    []*segment.Segment
 	unnoted      int64 // bytes appended since the record in the table was last written
 	unsaved      int64 // bytes appended since the producers were last written
 	aborts       int   // aborted transactions appended since the log was opened
-	abortsNoted  int   // how many of them are written to their index files; guarded by noting
+	abortsNoted  int   // how many of them are written to their index files; guarded by tableMu
 	abortsSynced int   // how many of them are durable; guarded by flushing
 
 	firstTimestamp int64 // timestamp of the first batch in the active segment; -1: none
@@ -176,7 +177,7 @@ type opened struct {
 		replayedTo int64
 	}
 
-	// Offsets in the names of the producer files on disk, ascending. Guarded by noting.
+	// Offsets in the names of the producer files on disk, ascending. Guarded by tableMu.
 	snapshots, sidecars []int64
 }
 
@@ -329,8 +330,8 @@ func (l *Log) Size() int64 {
 	if v := l.view.Load(); v != nil {
 		return v.size()
 	}
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	return l.record.size
 }
 

@@ -277,8 +277,8 @@ func (m *Move) register(next *Log) error {
 	r := l.recordCopy()
 	// A full source may have had no room for a clean record. The target then recovers the log.
 	r.boot, r.logStart, r.highWatermark = to.boot, l.LogStart(), l.HighWatermark()
-	next.noting.Lock()
-	defer next.noting.Unlock()
+	next.tableMu.Lock()
+	defer next.tableMu.Unlock()
 	next.record, next.slot, next.notedEnd = r, to.table.allocate(), -1
 	if err := to.table.write(next.slot, &next.record); err != nil {
 		return err
@@ -380,10 +380,10 @@ func (m *Move) handOver(next *Log) *Log {
 // retireSource ends the old log and removes it from the small files of its directory.
 func (m *Move) retireSource() {
 	l, from, to := m.from, m.from.dir, m.future.dir
-	l.noting.Lock()
+	l.tableMu.Lock()
 	err := from.table.release(l.slot)
 	l.slot, l.record = -1, l.newRecord()
-	l.noting.Unlock()
+	l.tableMu.Unlock()
 	if err = errors.Join(err, from.forgetCleaned(l.folder), from.table.sync()); err != nil {
 		_ = from.fail(err) // the new log does not depend on this directory
 	}

@@ -378,8 +378,8 @@ func (l *Log) prepare(o *opened) (err error) {
 		return err
 	}
 	l.hasOffsetGaps.Store(gaps)
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	if l.slot < 0 {
 		l.slot = l.dir.table.allocate()
 	}
@@ -410,7 +410,7 @@ func (l *Log) prepare(o *opened) (err error) {
 // checkMissingStart reports first segments that were deleted by hand. As in Kafka, the remaining
 // records can still be read. In a cluster, the log is replaced by a copy of a complete replica.
 // After a power failure the table may not know about the last retention, so nothing is reported.
-// The caller holds noting.
+// The caller holds tableMu.
 func (l *Log) checkMissingStart(base int64) {
 	r := &l.record
 	exact := l.dir.how == stopClean || l.dir.how == stopCrash && r.boot != 0 && r.boot == l.dir.boot
@@ -422,7 +422,7 @@ func (l *Log) checkMissingStart(base int64) {
 }
 
 // noteStateLocked copies the state of an open log, except for its ends, into the record of the
-// table. The caller holds noting.
+// table. The caller holds tableMu.
 func (l *Log) noteStateLocked(o *opened) {
 	r := &l.record
 	r.through, r.snapshot = min(r.written, o.producersNew), o.snapshotAt
@@ -511,8 +511,8 @@ func (o *opened) abandon() {
 }
 
 func (l *Log) recordCopy() logRecord {
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	return l.record
 }
 

@@ -85,7 +85,7 @@ func (o *opened) captureLocked(end int64) []producer {
 	return o.producers.sorted()
 }
 
-// saveProducers writes our producers file for an offset. The caller holds noting.
+// saveProducers writes our producers file for an offset. The caller holds tableMu.
 func (l *Log) saveProducers(o *opened, offset int64, list []producer, bases []int64, sync bool) error {
 	if o.snapshotAt >= offset {
 		return nil // a newer copy was written first
@@ -124,7 +124,7 @@ func (l *Log) saveProducers(o *opened, offset int64, list []producer, bases []in
 }
 
 // writeSnapshot writes Kafka's snapshot for an offset. As Kafka does, it keeps the snapshots at the
-// base offsets of segments and the newest one. The caller holds noting.
+// base offsets of segments and the newest one. The caller holds tableMu.
 func (l *Log) writeSnapshot(o *opened, offset int64, list []producer, bases []int64, sync bool) error {
 	if len(list) == 0 && len(o.snapshots) == 0 {
 		return nil // Kafka creates a snapshot itself if there is none
@@ -145,7 +145,7 @@ func (l *Log) writeSnapshot(o *opened, offset int64, list []producer, bases []in
 
 // dropState deletes the producer files for offsets outside the range from from to to, inclusive,
 // and reports whether there were any. A file above the end of the log that could not be deleted
-// would count again when the log has grown, with other producers. The caller holds noting.
+// would count again when the log has grown, with other producers. The caller holds tableMu.
 func (l *Log) dropState(o *opened, from, to int64) (dropped bool, err error) {
 	outside := func(suffix string) func(int64) bool {
 		return func(at int64) bool {

@@ -85,9 +85,9 @@ func (l *Log) recover() (*opened, error) {
 		return nil, err
 	}
 	end := o.active().NextOffset()
-	l.noting.Lock()
+	l.tableMu.Lock()
 	dropped, err := l.dropState(o, 0, end)
-	l.noting.Unlock()
+	l.tableMu.Unlock()
 	if err == nil && dropped { // the files must not return when the log has grown again
 		err = l.dir.fs.SyncDir(l.path(""))
 	}
@@ -153,8 +153,8 @@ func (l *Log) syncRecovered(o *opened, names bool) error {
 
 // slotTrusted reports whether the table has a valid record of this log.
 func (l *Log) slotTrusted() bool {
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	return l.slot >= 0 && l.dir.how != stopKafka && l.dir.how != stopUnknown
 }
 
@@ -175,9 +175,9 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		whole = math.MaxInt64
 	} else if unmarked && !l.dir.tailLost {
 		whole, gaps = math.MaxInt64, true
-		l.noting.Lock()
+		l.tableMu.Lock()
 		l.record.hasOffsetGaps = true
-		l.noting.Unlock()
+		l.tableMu.Unlock()
 	}
 	redo := redoReader{l: l}
 	defer redo.close()
@@ -208,9 +208,9 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		s, rec, err := segment.Recover(l.path(""), base, l.segmentOptions(), ro, func(b record.Batch, _ int64) error {
 			if !gaps && b.Magic() == 2 && b.BaseOffset() > expected {
 				gaps = true
-				l.noting.Lock()
+				l.tableMu.Lock()
 				l.record.hasOffsetGaps = true
-				l.noting.Unlock()
+				l.tableMu.Unlock()
 			}
 			expected = b.NextOffset()
 			if b.BaseOffset() >= from {

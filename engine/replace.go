@@ -31,8 +31,8 @@ func (l *Log) forgetMarks() error {
 	if err := l.dir.journal.void(l); err != nil {
 		return err
 	}
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	if err := l.dir.lowerCleaned(l.folder, 0); err != nil {
 		return err // nothing has changed, if the disk is full
 	}

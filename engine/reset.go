@@ -61,10 +61,10 @@ func (l *Log) reset(o *opened, offset int64) error {
 	if err != nil {
 		return err
 	}
-	l.noting.Lock()
+	l.tableMu.Lock()
 	_, err = l.dropState(o, math.MaxInt64, math.MaxInt64)
 	err = errors.Join(err, l.dropSumsAbove(o, 0))
-	l.noting.Unlock()
+	l.tableMu.Unlock()
 	if err != nil {
 		return err
 	}

@@ -54,9 +54,9 @@ func (l *Log) adoptOlderCopy() (bool, error) {
 	}
 	if l.logStart.Load() >= end { // all of the copy was deleted from the log that it replaces
 		l.logStart.Store(first)
-		l.noting.Lock()
+		l.tableMu.Lock()
 		l.record.logStart = first
-		l.noting.Unlock()
+		l.tableMu.Unlock()
 	}
 	l.highWatermark.Store(min(l.highWatermark.Load(), end))
 	if err := l.lowerMarks(end); err != nil {

@@ -186,9 +186,9 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 		}
 		l.dir.deleteLater(trash{at: at, name: l.folder + "/" + offsetName(s.Base(), logSuffix) + deletedSuffix, unlink: s.Delete})
 	}
-	l.noting.Lock()
+	l.tableMu.Lock()
 	_, _ = l.dropState(o, start, l.logEnd.Load()) // files below the start of the log are not used
-	l.noting.Unlock()
+	l.tableMu.Unlock()
 	l.dir.o.Log.Info("segments deleted", "topic", l.topic, "partition", l.partition, "count", n, "logStart", l.logStart.Load())
 	return nil
 }

@@ -182,7 +182,7 @@ func (l *Log) takeSpare(o *opened, base int64) (*segment.Segment, error) {
 // afterRoll writes the producers at the time of the roll to files. It also makes the finished
 // segment durable, in every durability mode.
 func (l *Log) afterRoll(r *rolled) {
-	l.noting.Lock()
+	l.tableMu.Lock()
 	l.mu.Lock()
 	current := l.mu.o == r.o // the log was not closed or removed meanwhile
 	txns := txnsOf(r.o.txns)
@@ -193,7 +193,7 @@ func (l *Log) afterRoll(r *rolled) {
 			err = l.fail(err)
 		}
 	}
-	l.noting.Unlock()
+	l.tableMu.Unlock()
 	if err == nil || errors.Is(err, ErrDiskFull) {
 		_, err = l.Flush()
 	}
@@ -203,7 +203,7 @@ func (l *Log) afterRoll(r *rolled) {
 }
 
 // saveAfterRoll writes the aborted transactions before the producers, because a start does not
-// replay batches that the producers file covers. The caller holds noting.
+// replay batches that the producers file covers. The caller holds tableMu.
 func (l *Log) saveAfterRoll(r *rolled, txns []*index.Txn) error {
 	for _, t := range txns {
 		if err := t.Flush(false); err != nil {

@@ -34,9 +34,9 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 	if marker >= 0 {
 		// Producer files from before this marker may contain a transaction as open. Without the
 		// marker, nothing in the log would ever end it.
-		l.noting.Lock()
+		l.tableMu.Lock()
 		_, err := l.dropState(o, marker+1, math.MaxInt64)
-		l.noting.Unlock()
+		l.tableMu.Unlock()
 		if err != nil {
 			return err
 		}

@@ -58,8 +58,8 @@ func (l *Log) lowerMarks(offset int64) error {
 	if l.redo != nil {
 		l.redo.spans = nil
 	}
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	if err := l.dir.lowerCleaned(l.folder, offset); err != nil {
 		return l.dir.failUnlessFull(err)
 	}
@@ -124,11 +124,11 @@ func (l *Log) truncate(o *opened, offset int64) error {
 		return err
 	}
 
-	l.noting.Lock()
+	l.tableMu.Lock()
 	_, err = l.dropState(o, 0, offset)
 	err = errors.Join(err, l.dropSumsAbove(o, offset))
 	ls := listing{txns: map[int64]bool{}, snapshots: o.snapshots, sidecars: o.sidecars, sums: o.sums.list}
-	l.noting.Unlock()
+	l.tableMu.Unlock()
 	if err == nil {
 		// The old segments and producer files must not return among the records that are appended
 		// from now on. A power cut may keep these records although they were never synced.

@@ -176,9 +176,9 @@ func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) 
 	}
 	l.dir.o.Log.Warn("transaction index rebuilt", "topic", l.topic, "partition", l.partition, "baseOffset", base, "err", err)
 	// The check gets a state of its own, because the caller holds work and cannot wait for o.checker.
-	l.noting.Lock()
+	l.tableMu.Lock()
 	own := &opened{snapshots: slices.Clone(o.snapshots), sidecars: slices.Clone(o.sidecars)}
-	l.noting.Unlock()
+	l.tableMu.Unlock()
 	c := txnCheck{l: l, o: own, segments: o.segments, at: i}
 	entries, err := c.replay(o.segments[i].NextOffset())
 	if err == nil && c.damaged {

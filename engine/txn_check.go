@@ -332,9 +332,9 @@ func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
 // replay returns the transactions that the batches of the segment abort below an offset.
 func (c *txnCheck) replay(to int64) (list []index.Aborted, err error) {
 	l, base := c.l, c.segments[c.at].Base()
-	l.noting.Lock()
+	l.tableMu.Lock()
 	ls := listing{snapshots: slices.Clone(c.o.snapshots), sidecars: slices.Clone(c.o.sidecars)}
-	l.noting.Unlock()
+	l.tableMu.Unlock()
 	ps := new(producers)
 	from := l.loadNewest(ps, ls, base, c.segments[0].Base())
 	if last := &c.o.checker; last.replayed != nil && from < last.replayedTo && last.replayedTo <= base {

@@ -123,7 +123,7 @@ func parseAbortSums(b []byte) (list abortSums) {
 
 // savedSums tells what millrace-aborts holds, and when it is written again.
 type savedSums struct {
-	list abortSums // the contents of the file; guarded by Log.noting
+	list abortSums // the contents of the file; guarded by Log.tableMu
 	// activeBase and activeSize describe the last segment at the last call of saveSums.
 	activeBase, activeSize int64
 	changed                bool // an index was checked or replaced since that call
@@ -138,8 +138,8 @@ func (o *opened) sumsDueLocked() bool {
 
 // tickSums writes millrace-aborts for an open log.
 func (l *Log) tickSums(o *opened) {
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
 	l.mu.Lock()
 	current := l.mu.o == o && l.view.Load() != nil // a log has no view while it is cut
 	l.mu.Unlock()
@@ -152,7 +152,7 @@ func (l *Log) tickSums(o *opened) {
 }
 
 // saveSums writes millrace-aborts if its contents have changed. On a full disk the old file stays.
-// The caller holds noting.
+// The caller holds tableMu.
 func (l *Log) saveSums(o *opened) error {
 	l.mu.Lock()
 	segments, txns, end := o.segments, slices.Clone(o.txns), l.logEnd.Load()
@@ -180,7 +180,7 @@ func (l *Log) saveSums(o *opened) error {
 }
 
 // dropSumsAbove removes millrace-aborts if it covers offsets at or above end. Other records will
-// get these offsets. The caller holds noting.
+// get these offsets. The caller holds tableMu.
 func (l *Log) dropSumsAbove(o *opened, end int64) error {
 	if o.sums.list.end() <= end {
 		return nil

@@ -34,14 +34,14 @@ const (
 )
 
 // osFlushBytes is how much a partition of an `os` topic appends before a background flush. It keeps
-// the part of the log that a recovery scans short. It also keeps each flush of the disk's cache short:
-// allocations and rolls wait behind it.
+// the part of the log that a recovery scans short. It also keeps each flush of the disk's cache
+// short: allocations and rolls wait behind it.
 const osFlushBytes = 4 << 20
 
 // Flusher groups the flushes of partitions. Each partition has at most one running flush, which
 // covers everything that was appended before it began. Durable partitions of the same log directory
-// share the flushes of its journal (see group). The others sync their files, several at a time.
-// The flusher starts no goroutine: Go, Rest and Later run its jobs.
+// share the flushes of its journal (see flushBatch). The others sync their files, several at a
+// time. The flusher starts no goroutine: Go, Rest and Later run its jobs.
 type Flusher struct {
 	o    FlusherOptions
 	took metric.Histogram
@@ -50,8 +50,8 @@ type Flusher struct {
 		sync.Mutex
 		lazy  []*Partition // partitions that wait for the next call of Later
 		spare []*Partition // the previous list, to be filled next
-		// groups has one value for each log directory.
-		groups []*group
+		// batches has one value for each log directory.
+		batches []*flushBatch
 	}
 	flushLazy func()
 }

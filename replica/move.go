@@ -15,7 +15,7 @@ func (p *Partition) ReplaceLog(handOver func() *engine.Log) {
 	p.mu.Lock()
 	log := handOver()
 	p.log.Store(log)
-	p.group.Store(p.table.o.Flush.groupOf(log.Dir()))
+	p.flushBatch.Store(p.table.o.Flush.batchOf(log.Dir()))
 	flush, done := p.reevaluateLocked(&wake) // the move has made all records durable
 	p.mu.Unlock()
 	p.table.mu.Unlock()

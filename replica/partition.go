@@ -38,17 +38,19 @@ var ErrDamaged = errors.New("the log is damaged, and no other replica is in sync
 // high watermark comes from the leader, and is never above the end of the log here. The type
 // following tells how a follower finds its place in the leader's log.
 //
-// mu is held only for work in memory. Everything that may block or call back happens after unlock:
-// flushes, the Done of produce requests (a list of AckWaiters), and all that a woken has collected.
+// mu is held for work in memory and for the pwrite of an append, which goes to the page cache. It
+// is never held for a sync. Flushes and callbacks run after unlock: the Done of produce requests (a
+// list of AckWaiters), and the notifications that a value of type woken has collected.
 // Table.mu is locked before Partition.mu, and Partition.mu before the locks of Sender and Receiver.
 type Partition struct {
 	Topic *Topic
 	Index int32
 
-	// log and group are written under mu. They change when the replica moves to another directory.
-	log   atomic.Pointer[engine.Log]
-	group atomic.Pointer[group] // flushes the records, together with those of other partitions
-	table *Table
+	// log and flushBatch are written under mu. They change when the replica moves to another
+	// directory.
+	log        atomic.Pointer[engine.Log]
+	flushBatch atomic.Pointer[flushBatch] // flushes the records, together with those of other partitions
+	table      *Table
 
 	highWatermark atomic.Int64 // written under mu; never above the end of the log
 	role          atomic.Int64 // written under mu: the leader epoch and flags such as roleLeads
@@ -87,7 +89,7 @@ type Partition struct {
 func newPartition(table *Table, t *Topic, index int32, log *engine.Log) *Partition {
 	p := &Partition{Topic: t, Index: index, table: table}
 	p.log.Store(log)
-	p.group.Store(table.o.Flush.groupOf(log.Dir()))
+	p.flushBatch.Store(table.o.Flush.batchOf(log.Dir()))
 	p.mu.state = &unplaced
 	return p
 }
@@ -285,7 +287,7 @@ func (p *Partition) queueFlush() {
 	case config.OS:
 		p.table.o.Flush.o.Rest(p.flushJob)
 	case config.Fsync:
-		p.group.Load().add(p)
+		p.flushBatch.Load().add(p)
 	default:
 		p.table.o.Flush.o.Go(p.flushJob)
 	}
