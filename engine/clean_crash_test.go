@@ -22,7 +22,6 @@ type compacting struct {
 	promised  int64
 	next      map[int64]int32
 	cleanings int
-	builder   *record.Builder // keeps the tables of its compressor
 }
 
 func (h *compacting) end() int64 {
@@ -38,10 +37,8 @@ func (h *compacting) someBatch(r *rand.Rand, now int64) record.Batch {
 		pid := r.Int64N(3)
 		o.Idempotent, o.ProducerID, o.BaseSequence = true, pid, h.next[pid]
 	}
-	if h.builder == nil {
-		h.builder = new(record.Builder)
-	}
-	w := h.builder
+	w := builders.Get().(*record.Builder)
+	defer builders.Put(w)
 	w.Reset(o)
 	for range 1 + r.IntN(3) {
 		value := fmt.Appendf(nil, "%d", r.Uint64())

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -57,6 +58,8 @@ func appendKeyed(w *world, l *Log, m *keyed, r *rand.Rand, batches int) {
 // The cleaning ends, no remaining record is lost, no removed record returns, and no file is left
 // over.
 func TestCleaningMeetsEverything(t *testing.T) {
+	skipIfShort(t)
+	every := effort.Pick(23, 3)
 	errPause := errors.New("the node stops")
 	events := map[string]func(w *world, l *Log, m *keyed) error{
 		"nothing": func(*world, *Log, *keyed) error { return nil },
@@ -95,7 +98,7 @@ func TestCleaningMeetsEverything(t *testing.T) {
 	}
 	for name, event := range events {
 		aborted, whole := 0, 0
-		for at := 0; ; at += 3 {
+		for at := 0; ; at += every {
 			w, l, m := keyedWorld(t, compactedConfig, 40)
 			before := len(m.batches)
 			calls := 0

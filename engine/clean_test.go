@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -12,7 +13,7 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-var cleanSeeds = flag.Int("clean.seeds", 60, "number of seeds of the compaction tests")
+var cleanSeeds = flag.Int("clean.seeds", 0, "number of seeds of the compaction tests; 0: by the level of effort")
 
 // kept is a record that a compacted log should contain.
 type kept struct {
@@ -70,7 +71,8 @@ func (m *keyed) someKeyed(r *rand.Rand, now int64, keys int) record.Batch {
 	if r.IntN(6) == 0 {
 		o.LogAppendTime = now
 	}
-	var w record.Builder
+	w := builders.Get().(*record.Builder)
+	defer builders.Put(w)
 	w.Reset(o)
 	for i := range 1 + r.IntN(6) {
 		key, value := fmt.Appendf(nil, "key-%d", r.IntN(keys)), bytes.Repeat([]byte{byte('a' + i)}, r.IntN(60))
@@ -319,7 +321,9 @@ func (m *keyed) clean(c *Cleaner, l *Log, now, highWatermark int64) (Cleaned, er
 // same result.
 func TestCompactionAgainstModel(t *testing.T) {
 	moreThanOnce := 0
-	for seed := range uint64(*cleanSeeds) {
+	seeds := cmp.Or(*cleanSeeds, sized(3, 12, 60))
+	first := firstSeed(t, seeds)
+	for seed := first; seed < first+uint64(seeds); seed++ {
 		r := rand.New(rand.NewPCG(seed, 21))
 		w := memWorld(t).open()
 		config := Config{SegmentBytes: 600 + r.Int32N(3000), IndexInterval: 100, Compacted: true, KeepAll: true, DeleteRetentionMs: 500, MinCleanableRatio: -1}

@@ -59,14 +59,27 @@ func skipIfShort(t *testing.T) {
 // level.
 func forCrashSeeds(t *testing.T, quick int, check func(seed uint64) error) {
 	t.Helper()
-	seeds := cmp.Or(*crashSeeds, sized(1, quick, 4))
-	first := (effort.Seed(t) - 1) * uint64(seeds)
+	forSeeds(t, cmp.Or(*crashSeeds, sized(1, quick, 4)), check)
+}
+
+// forSeeds calls check for n seeds. They begin at 0 unless -crash.seed or MILLRACE_TEST_SEED is
+// set.
+func forSeeds(t *testing.T, n int, check func(seed uint64) error) {
+	t.Helper()
+	first := firstSeed(t, n)
+	forCases(t, n, func(i int) error { return check(first + uint64(i)) })
+}
+
+// firstSeed returns the first of n seeds that no other value of MILLRACE_TEST_SEED shares.
+func firstSeed(t *testing.T, n int) uint64 {
+	t.Helper()
+	first := (effort.Seed(t) - 1) % (1 << 40) * uint64(n)
 	flag.Visit(func(f *flag.Flag) {
 		if f.Name == "crash.seed" {
 			first = *crashSeed
 		}
 	})
-	forCases(t, seeds, func(i int) error { return check(first + uint64(i)) })
+	return first
 }
 
 // forCases calls check for 0 to n-1 on all processors. It fails the test with the error of the

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -77,11 +78,12 @@ func TestAFullDiskRefusesOnlyAppends(t *testing.T) {
 	for filling, fill := range fillings {
 		for how, stop := range stops {
 			t.Run(filling+", "+how, func(t *testing.T) {
-				for seed := *crashSeed; seed < *crashSeed+uint64(*crashSeeds)*3; seed++ {
+				forSeeds(t, cmp.Or(3**crashSeeds, sized(1, 6, 12)), func(seed uint64) error {
 					if err := liveOnAFullDisk(t, seed, fill, stop); err != nil {
-						t.Fatalf("seed %d: %v", seed, err)
+						return fmt.Errorf("seed %d: %w", seed, err)
 					}
-				}
+					return nil
+				})
 			})
 		}
 	}

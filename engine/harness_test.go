@@ -186,6 +186,9 @@ func (w *world) dump(l *Log) string {
 
 func (w *world) mem() *vfs.Mem { return w.fs.(*vfs.Mem) }
 
+// builders keeps the compressors of batches, whose tables take up to a megabyte.
+var builders = sync.Pool{New: func() any { return new(record.Builder) }}
+
 // batch makes a batch of n records with values of the given size.
 func batch(n, size int, timestamp int64) record.Batch {
 	return build(record.BuildOptions{}, n, size, timestamp)
@@ -196,8 +199,11 @@ func build(o record.BuildOptions, n, size int, timestamp int64) record.Batch {
 	w.Reset(o)
 	value := make([]byte, size)
 	for i := range n {
-		for j := range value {
+		for j := range min(size, 256) {
 			value[j] = byte(i + j + int(timestamp))
+		}
+		for done := 256; done < size; done *= 2 {
+			copy(value[done:], value[:done])
 		}
 		w.Add(timestamp, nil, value)
 	}

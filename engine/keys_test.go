@@ -9,6 +9,7 @@ import (
 // The table returns the last offset of each key at any size. When it is full, put returns false and
 // no entry is lost.
 func TestKeyTable(t *testing.T) {
+	skipIfShort(t)
 	for _, memory := range []int64{1, 100, 5_000, 200_000, 1 << 20, 8 << 20} {
 		for _, load := range []float64{0.5, 0.9, 1} {
 			table := keyTable{seed: 12345}

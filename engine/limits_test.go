@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 )
@@ -96,10 +97,7 @@ func TestTenThousandPartitions(t *testing.T) {
 // The same for partitions that were used once. The start reads one table, and the first use of a
 // partition reads only its own small files.
 func TestStartWithTenThousandUsedPartitions(t *testing.T) {
-	n := 10_000
-	if testing.Short() {
-		n = 500
-	}
+	n := sized(200, 1000, 10_000)
 	w := memWorld(t).open()
 	for i := range n {
 		l := w.d.Log("many", testID, int32(i), Config{})
@@ -138,8 +136,8 @@ func TestStartWithTenThousandUsedPartitions(t *testing.T) {
 		t.Errorf("%d file accesses: %v", total, reads)
 	}
 	t.Logf("%d partitions known after %v", n, took)
-	if took > 5*time.Second {
-		// The goal is 200 ms; this limit only notices a scan of the partitions.
+	if effort.Full() && took > 5*time.Second {
+		// The goal is 200 ms. At the quick level the number of accesses alone notices a scan.
 		t.Errorf("took %v", took)
 	}
 	w.mem().SetHook(nil)
@@ -451,7 +449,7 @@ func TestHiddenFilesAreNobodys(t *testing.T) {
 // 10,000 open logs close in seconds, because one sync of the file system makes all their files
 // durable.
 func TestCloseWithTenThousandOpenLogs(t *testing.T) {
-	n := 1000
+	n := sized(syncEach+10, 200, 1000)
 	if *crashSeeds > 100 { // the long run
 		n = 10_000
 	}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"iter"
@@ -16,7 +17,7 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-var cacheSeeds = flag.Int("cache-seeds", 30, "number of histories in TestAnyCachesMayBeLost")
+var cacheSeeds = flag.Int("cache-seeds", 0, "number of histories in TestAnyCachesMayBeLost; 0: by the level of effort")
 
 // cacheKinds are the endings of the files that a log can do without.
 var cacheKinds = []string{indexSuffix, timeIndexSuffix, txnIndexSuffix, snapshotSuffix, producersSuffix, AbortSumsName, epochsName,
@@ -55,7 +56,9 @@ func loseCaches(t *testing.T, fs vfs.FS, r *rand.Rand) (done []string) {
 // A log gives the same answers whichever of its caches are removed, emptied or cut, after a stop and
 // after a kill. That includes old and compacted segments, and the next compaction.
 func TestAnyCachesMayBeLost(t *testing.T) {
-	for seed := range uint64(*cacheSeeds) {
+	seeds := cmp.Or(*cacheSeeds, sized(1, 30, 30))
+	first := firstSeed(t, seeds)
+	for seed := first; seed < first+uint64(seeds); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runWithLostCaches(t, seed) })
 	}
 }

@@ -18,10 +18,8 @@ import (
 // the wrong order, late markers, verifications that a marker overtakes, truncations, restarts and
 // power failures.
 func TestTransactionsFollowTheModel(t *testing.T) {
+	skipIfShort(t)
 	seeds, steps := 15, 1200
-	if testing.Short() {
-		seeds = 5
-	}
 	count := map[string]int{}
 	for seed := range seeds {
 		m := &txnModel{t: t, r: rand.New(rand.NewPCG(uint64(seed), 23)), count: count, world: newWorld(t, vfs.NewMem(), "/data"), guards: map[int64]txnGuard{}}

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"testing"
-	"time"
 )
 
 // After any writes, cuts and extensions, a sync makes exactly the content durable.
@@ -52,27 +51,29 @@ func TestSyncOfMemKeepsTheWholeContent(t *testing.T) {
 	}
 }
 
-// The time of a sync depends on what was written, not on the size of the file.
+// The time of a sync depends on what was written, not on the size of the file. The test changes a
+// byte without a write, which only a copy of the whole file would make durable.
 func TestSyncOfMemIsFastInALargeFile(t *testing.T) {
 	f, err := NewMem().OpenFile("/f", os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
 		t.Fatal(err)
 	}
-	const size = 64 << 20
-	if err := f.Truncate(size); err != nil {
+	const size, step = 1 << 20, 4096
+	if err := errors.Join(f.Truncate(size), f.Sync()); err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
-	for i := range int64(5000) { // would copy 320 GB
-		if _, err := f.WriteAt([]byte{1}, i*size/5000); err != nil {
+	n := f.(*memFile).n
+	for at := 0; at < size; at += step {
+		n.data[at+step/2] = 1
+		if _, err := f.WriteAt([]byte{1}, int64(at)); err != nil {
 			t.Fatal(err)
 		}
 		if err := f.Sync(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("5,000 syncs took %v", took)
+	if copied := bytes.Count(n.durable, []byte{1}); copied != size/step {
+		t.Errorf("the syncs of %d written bytes have copied %d changed ones", size/step, copied)
 	}
 }
 
