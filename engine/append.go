@@ -49,22 +49,22 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 		return a, want, err
 	}
 	if b.ProducerID() >= 0 {
-		original, duplicate, err := o.producers.check(b, c, l.mu.txns, leaderEpoch)
+		original, duplicate, err := checkBatch(&o.producers, b, c, l.mu.txns, leaderEpoch)
 		if err != nil {
 			return a, 0, err
 		}
-		o.producers.setClock(now)
+		o.producers.SetClock(now)
 		if duplicate {
-			o.producers.get(b.ProducerID(), b.ProducerEpoch()) // a producer that retries is not silent
-			return Appended{original.baseOffset(), original.lastOffset, original.timestamp, l.logStart.Load(), true}, 0, nil
+			o.producers.Touch(b.ProducerID(), b.ProducerEpoch()) // a producer that retries is not silent
+			return Appended{original.BaseOffset(), original.LastOffset, original.Timestamp, l.logStart.Load(), true}, 0, nil
 		}
-		if o.producers.full() && !c.Coordinator && o.producers.byID[b.ProducerID()] == nil {
-			if err := o.producers.admit(); err != nil {
-				return a, 0, err
+		if o.producers.Full() && !c.Coordinator && o.producers.Find(b.ProducerID()) == nil {
+			if !o.producers.Admit() {
+				return a, 0, ErrTooManyProducers
 			}
 		}
 	}
-	if leaderEpoch < o.epochs.latest() {
+	if leaderEpoch < o.epochs.Latest() {
 		return a, 0, wire.FencedLeaderEpoch
 	}
 	base := l.logEnd.Load()
@@ -72,8 +72,8 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 		return a, want, err
 	}
 	if c.Coordinator {
-		if p := o.producers.byID[b.ProducerID()]; p != nil && p.txnFirst == base {
-			p.txnGuard = c.Guard
+		if p := o.producers.Find(b.ProducerID()); p != nil && p.TxnFirst == base {
+			p.TxnGuard = uint64(c.Guard)
 		}
 	}
 	a = Appended{BaseOffset: base, LastOffset: b.LastOffset(), LogAppendTime: record.NoTimestamp, LogStart: l.logStart.Load()}
@@ -98,7 +98,7 @@ func (l *Log) AppendFollower(b record.Batch, now int64) error {
 		// damage.
 		case base > end && !o.hasOffsetGaps:
 			want = jobOffsetGaps
-		case b.LeaderEpoch() < o.epochs.latest():
+		case b.LeaderEpoch() < o.epochs.Latest():
 			err = wire.FencedLeaderEpoch
 		default:
 			want, err = l.stampAndAppendLocked(o, b, base, b.LeaderEpoch(), now)
@@ -157,12 +157,12 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 	if first {
 		o.firstTimestamp = b.MaxTimestamp()
 	}
-	if leaderEpoch > o.epochs.latest() && o.epochs.assign(leaderEpoch, base) {
+	if leaderEpoch > o.epochs.Latest() && o.epochs.Assign(leaderEpoch, base) {
 		o.epochsDirty = true
 	}
 	for more := b; len(more) > 0; more = more[more.Size():] {
 		if more.ProducerID() >= 0 {
-			o.producers.setClock(now)
+			o.producers.SetClock(now)
 			l.producedLocked(o, more[:more.Size():more.Size()])
 		}
 	}
@@ -198,20 +198,20 @@ func (l *Log) refusedLocked(o *opened, s *segment.Segment, err error) (job, erro
 
 // producedLocked updates the state of producers and transactions after an appended batch.
 func (l *Log) producedLocked(o *opened, b record.Batch) {
-	wasOpen, wasDone := len(o.producers.open), len(o.producers.done)
+	wasOpen, wasDone := len(o.producers.Open), len(o.producers.Done)
 	if b.Transactional() {
 		l.mu.txns.end(b)
 	}
-	done, ended := o.producers.apply(b)
+	done, ended := o.producers.Apply(b)
 	o.noteProducer(b.BaseOffset())
-	if ended && done.aborted {
+	if ended && done.Aborted {
 		o.txns[len(o.txns)-1].Append(abortedEntry(done))
 		o.aborts++
 		o.names++ // the transaction index may get its file now
 	}
-	if len(o.producers.open) != wasOpen || len(o.producers.done) != wasDone {
+	if len(o.producers.Open) != wasOpen || len(o.producers.Done) != wasDone {
 		// The high watermark also removes finished transactions that no reader needs any more.
-		l.unstable.Store(o.producers.unstable(l.highWatermark.Load()))
+		l.unstable.Store(o.producers.Unstable(l.highWatermark.Load()))
 	}
 }
 

@@ -36,11 +36,11 @@ type lastBatch struct {
 
 // lastBatches returns the last batches of all active producers.
 func (o *opened) lastBatches() map[int64]lastBatch {
-	list := make(map[int64]lastBatch, len(o.producers.byID))
-	for id, p := range o.producers.byID {
-		b := lastBatch{-1, p.epoch}
-		if last, ok := p.last(); ok {
-			b.offset = last.lastOffset
+	list := make(map[int64]lastBatch, o.producers.Len())
+	for id, p := range o.producers.All() {
+		b := lastBatch{-1, p.Epoch}
+		if last, ok := p.Last(); ok {
+			b.offset = last.LastOffset
 		}
 		list[id] = b
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io/fs"
 	"sync"
+
+	"github.com/millrace/millrace/internal/storage/logstate"
 )
 
 // cleanerOffsetsName is Kafka's checkpoint of the cleaned offsets.
@@ -16,8 +18,8 @@ const cleanerOffsetsName = "cleaner-offset-checkpoint"
 type cleanOffsets struct {
 	sync.Mutex // held during file work
 	loaded     bool
-	offsets    offsetCheckpoint // by folder name
-	gone       map[string]bool  // removed folders that may still have a line in the file
+	offsets    logstate.OffsetCheckpoint // by folder name
+	gone       map[string]bool           // removed folders that may still have a line in the file
 }
 
 // load reads the file when it is first needed. The caller holds the mutex.
@@ -27,7 +29,7 @@ func (c *cleanOffsets) load(d *Dir) error {
 	}
 	b, err := readFile(d.fs, d.path(cleanerOffsetsName))
 	if err == nil {
-		c.offsets, err = parseOffsetCheckpoint(b)
+		c.offsets, err = logstate.ParseOffsetCheckpoint(b)
 		if err != nil {
 			d.o.Log.Warn("checkpoint ignored", "file", cleanerOffsetsName, "err", err)
 			err = nil
@@ -37,7 +39,7 @@ func (c *cleanOffsets) load(d *Dir) error {
 		return err
 	}
 	if c.offsets == nil {
-		c.offsets = offsetCheckpoint{}
+		c.offsets = logstate.OffsetCheckpoint{}
 	}
 	c.loaded = true
 	return nil
@@ -45,7 +47,7 @@ func (c *cleanOffsets) load(d *Dir) error {
 
 // write makes the file durable. The caller holds the mutex.
 func (c *cleanOffsets) write(d *Dir) error {
-	if err := writeFile(d.fs, d.path(cleanerOffsetsName), c.offsets.append(nil)); err != nil {
+	if err := writeFile(d.fs, d.path(cleanerOffsetsName), c.offsets.Append(nil)); err != nil {
 		return err
 	}
 	if err := d.fs.SyncDir(d.o.Path); err != nil {

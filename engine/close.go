@@ -27,8 +27,8 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 	o := l.mu.o
 	sumsDue := o != nil && o.sumsDueLocked()
 	if o != nil {
-		o.producers.setClock(now)
-		o.producers.trim()
+		o.producers.SetClock(now)
+		o.producers.Trim()
 		if o.expiredAt == 0 {
 			// The first check comes one interval later, because producers may send records with old
 			// timestamps.
@@ -36,7 +36,7 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 		}
 		if now-o.expiredAt >= producersCheck {
 			o.expiredAt = now
-			o.producers.expire(l.dir.wall(now), l.dir.producerExpiry.Load())
+			o.producers.Expire(l.dir.wall(now), l.dir.producerExpiry.Load())
 			l.mu.txns.expire(now, l.dir.producerExpiry.Load())
 		}
 		if now-o.sealedIdleAt >= l.dir.o.IdleAfter {
@@ -75,7 +75,7 @@ func (l *Log) Idle(now, idleAfter int64) {
 		return
 	}
 	l.mu.Lock()
-	waiting := l.mu.o != nil && !l.mu.o.producers.settled(l.highWatermark.Load())
+	waiting := l.mu.o != nil && !l.mu.o.producers.Settled(l.highWatermark.Load())
 	l.mu.Unlock()
 	if waiting && idleAfter > 0 {
 		// The end of a transaction is not below the high watermark yet, and a closed log does not
@@ -123,7 +123,7 @@ func (l *Log) takeOpen(next phase) *opened {
 		l.low.Store(false) // Tick checks the volume again when the log is open
 		// LastStable computes this lazily, and cannot do so without the open log. Otherwise readers of
 		// committed records would wait for a transaction that has ended.
-		l.unstable.Store(o.producers.unstable(math.MaxInt64))
+		l.unstable.Store(o.producers.Unstable(math.MaxInt64))
 	}
 	if o != nil || next == phaseGone {
 		l.mu.phase = next
@@ -145,7 +145,7 @@ func (l *Log) closeFiles(how closing) error {
 	l.dir.removeOpen(l)
 	l.tableMu.Lock()
 	defer l.tableMu.Unlock()
-	defer o.producers.clear()
+	defer o.producers.Clear()
 	complete, err := l.closeSegments(o, how)
 	if err == nil && complete {
 		err = l.writeDown(o, how == closeClean)
@@ -228,7 +228,7 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 	// The file that note has written is not durable yet. With closeLater a sync of the file system
 	// follows.
 	if o.epochsDirty || o.changed && sync {
-		err := replaceFile(l.dir.fs, l.path(epochsName), o.epochs.append(nil), sync)
+		err := replaceFile(l.dir.fs, l.path(epochsName), o.epochs.Append(nil), sync)
 		if isFull(err) {
 			err = l.dropOutdatedEpochs(o)
 		}
@@ -237,7 +237,7 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 		}
 	}
 	if o.changed && o.producersNew < end {
-		list := o.producers.sorted()
+		list := o.producers.Sorted()
 		bases := o.bases()
 		o.capturedAt, o.sinceCapture = end, end
 		// Without room for these files, the next open replays the batches since the last ones.
@@ -261,7 +261,7 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 	r.durable, r.written = end, end
 	l.noteStateLocked(o)
 	r.activeSize, r.size = o.active().Size(), (&view{o.segments}).size()
-	r.unstable = o.producers.unstable(math.MaxInt64)
+	r.unstable = o.producers.Unstable(math.MaxInt64)
 	r.clean = true
 	return nil
 }
@@ -333,7 +333,7 @@ func (l *Log) Remove() error {
 		if o.spare != nil {
 			_ = o.spare.Discard()
 		}
-		o.producers.clear()
+		o.producers.Clear()
 	}
 	l.mu.Lock()
 	waiters := l.mu.waiters

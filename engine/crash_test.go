@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -226,7 +227,7 @@ func (h *history) checkDerived(w *world, l *Log, got []record.Batch) error {
 		}
 	}
 	// Each of the last five batches of a producer is recognised when it is sent again.
-	seen, window := map[int64]int{}, windowSize
+	seen, window := map[int64]int{}, logstate.WindowSize
 	if h.oneBatch {
 		window = 1
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -41,7 +42,7 @@ type Dir struct {
 	failure        atomic.Pointer[failure]
 	damaged        atomic.Bool // a log went offline since the start because its files are damaged
 	closed         atomic.Bool
-	producers      producerCounts
+	producers      logstate.ProducerCounts
 	producerExpiry atomic.Int64 // in ms
 	cleaned        cleanOffsets
 	space          space

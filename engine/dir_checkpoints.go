@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
+
+	"github.com/millrace/millrace/internal/storage/logstate"
 )
 
 // checkpointInterval is the interval in ms between two writes of Kafka's checkpoints. They are for
@@ -12,12 +14,12 @@ const checkpointInterval = 60_000
 
 // kafkaCheckpoints are the three offset checkpoints of Kafka.
 type kafkaCheckpoints struct {
-	recoveryPoints, logStarts, highWatermarks offsetCheckpoint
+	recoveryPoints, logStarts, highWatermarks logstate.OffsetCheckpoint
 }
 
 type kafkaCheckpoint struct {
 	name string
-	c    *offsetCheckpoint
+	c    *logstate.OffsetCheckpoint
 }
 
 func (k *kafkaCheckpoints) files() [3]kafkaCheckpoint {
@@ -28,7 +30,7 @@ func (d *Dir) readKafkaCheckpoints(k *kafkaCheckpoints) {
 	for _, f := range k.files() {
 		b, err := readFile(d.fs, d.path(f.name))
 		if err == nil {
-			*f.c, err = parseOffsetCheckpoint(b)
+			*f.c, err = logstate.ParseOffsetCheckpoint(b)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			d.o.Log.Warn("checkpoint ignored", "file", f.name, "err", err)
@@ -44,7 +46,7 @@ func (d *Dir) writeKafkaCheckpoints() error {
 	d.mu.Lock()
 	for _, f := range k.files() {
 		if *f.c == nil {
-			*f.c = offsetCheckpoint{}
+			*f.c = logstate.OffsetCheckpoint{}
 		}
 		maps.DeleteFunc(*f.c, func(folder string, _ int64) bool { _, found := d.mu.folders[folder]; return !found })
 	}
@@ -60,7 +62,7 @@ func (d *Dir) writeKafkaCheckpoints() error {
 		}
 	}
 	for _, f := range k.files() {
-		if err := writeFile(d.fs, d.path(f.name), f.c.append(nil)); err != nil {
+		if err := writeFile(d.fs, d.path(f.name), f.c.Append(nil)); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -84,7 +85,7 @@ func (d *Dir) lostIdentity(entries []fs.DirEntry) error {
 	var topics []string
 	ours := false
 	for _, e := range entries {
-		topic, _, ok := parseFolderName(e.Name())
+		topic, _, ok := logstate.ParseFolderName(e.Name())
 		if !ok || !e.IsDir() {
 			continue
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -27,7 +28,7 @@ func (d *Dir) Partitions() []PartitionDir {
 	slices.Sort(names)
 	list := make([]PartitionDir, 0, len(names))
 	for _, name := range names {
-		topic, partition, _ := parseFolderName(name)
+		topic, partition, _ := logstate.ParseFolderName(name)
 		if topic == metadataTopic {
 			continue
 		}
@@ -45,7 +46,7 @@ func (d *Dir) Partitions() []PartitionDir {
 // new log. The old one is then removed before the first append to the new one, unless the owner has
 // removed it already.
 func (d *Dir) Log(topic string, id wire.UUID, partition int32, c Config) *Log {
-	folder := folderName(topic, partition)
+	folder := logstate.FolderName(topic, partition)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	config := d.internLocked(c)

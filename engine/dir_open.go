@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"strings"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -157,7 +158,7 @@ func (d *Dir) addEntry(e fs.DirEntry) {
 	if isMoveFolder(name) && (e.IsDir() || link) {
 		d.moveFolders = append(d.moveFolders, name)
 	}
-	_, _, ok := parseFolderName(name)
+	_, _, ok := logstate.ParseFolderName(name)
 	if _, known := d.mu.records[keyOf(name)]; ok && (e.IsDir() || link || known) {
 		d.mu.folders[name] = e.IsDir()
 	}

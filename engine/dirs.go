@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -22,7 +23,7 @@ func (ds Dirs) Log(topic string, id wire.UUID, partition int32, c Config, in wir
 	if len(ds) == 1 && (in.IsZero() || in == ds[0].ID()) {
 		return ds[0].Log(topic, id, partition, c)
 	}
-	folder := folderName(topic, partition)
+	folder := logstate.FolderName(topic, partition)
 	var least *Dir
 	fewest := 0
 	for _, d := range ds {
@@ -143,7 +144,7 @@ func (d *Dir) count() int {
 func (d *Dir) HoldsMetadata() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	folder := folderName(metadataTopic, 0)
+	folder := logstate.FolderName(metadataTopic, 0)
 	_, onDisk := d.mu.folders[folder]
 	return onDisk || d.mu.logs[folder] != nil
 }
@@ -161,7 +162,7 @@ func (ds Dirs) Check() error {
 	all := map[string]place{}
 	for _, d := range ds {
 		for _, p := range d.Partitions() {
-			name := folderName(p.Topic, p.Partition)
+			name := logstate.FolderName(p.Topic, p.Partition)
 			other, twice := all[name]
 			if twice && (other.id == p.ID || other.id.IsZero() || p.ID.IsZero()) {
 				return fmt.Errorf("%s lies in %s and in %s: move one of the two folders out of the log directories; of a topic with one replica keep the one with the newer records",

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+
+	"github.com/millrace/millrace/internal/storage/logstate"
 )
 
 // Dump prints a small file of a log directory or of a partition's folder as text. It recognises the
@@ -21,11 +23,11 @@ func Dump(dst []byte, name string, content []byte) ([]byte, error) {
 		id, err := parsePartitionMetadata(content)
 		return fmt.Appendf(dst, "topic id %s\n", id), err
 	case name == epochsName:
-		e, err := parseEpochs(content)
+		e, err := logstate.ParseEpochs(content)
 		return fmt.Appendf(dst, "epochs %v\n", &e), err
 	case name == recoveryPointsName || name == logStartsName || name == highWatermarksName:
-		c, err := parseOffsetCheckpoint(content)
-		return c.append(dst), err
+		c, err := logstate.ParseOffsetCheckpoint(content)
+		return c.Append(dst), err
 	case name == AbortSumsName:
 		list := parseAbortSums(content)
 		if len(list) == 0 {
@@ -39,24 +41,24 @@ func Dump(dst []byte, name string, content []byte) ([]byte, error) {
 		starts, ours := parseCleanMarker(content)
 		return fmt.Appendf(dst, "clean stop, ours %v, start %d\n", ours, starts), nil
 	case strings.HasSuffix(name, snapshotSuffix):
-		list, err := parseSnapshot(content)
+		list, err := logstate.ParseSnapshot(content)
 		return dumpProducers(dst, list), err
 	case strings.HasSuffix(name, producersSuffix):
-		offset, list, err := parseProducers(content)
+		offset, list, err := logstate.ParseProducers(content)
 		return dumpProducers(fmt.Appendf(dst, "as of offset %d\n", offset), list), err
 	}
 	return dst, fmt.Errorf("%q is not the name of a file in a log directory", name)
 }
 
-func dumpProducers(dst []byte, list []producer) []byte {
+func dumpProducers(dst []byte, list []logstate.Producer) []byte {
 	for i := range list {
 		p := &list[i]
-		dst = fmt.Appendf(dst, "producer %d epoch %d, last at %d, coordinator epoch %d:", p.id, p.epoch, p.lastTimestamp, p.coordinatorEpoch)
-		for _, b := range p.window[:p.batches] {
-			dst = fmt.Appendf(dst, " %d-%d@%d", b.firstSequence(), b.lastSequence, b.baseOffset())
+		dst = fmt.Appendf(dst, "producer %d epoch %d, last at %d, coordinator epoch %d:", p.ID, p.Epoch, p.LastTimestamp, p.CoordinatorEpoch)
+		for _, b := range p.Window() {
+			dst = fmt.Appendf(dst, " %d-%d@%d", b.FirstSequence(), b.LastSequence, b.BaseOffset())
 		}
-		if p.txnFirst >= 0 {
-			dst = fmt.Appendf(dst, ", transaction from %d", p.txnFirst)
+		if p.TxnFirst >= 0 {
+			dst = fmt.Appendf(dst, ", transaction from %d", p.TxnFirst)
 		}
 		dst = append(dst, '\n')
 	}

@@ -135,29 +135,6 @@ func parseOffsetName(name, suffix string) (offset int64, ok bool) {
 	return offset, err == nil && offset >= 0 && digits[0] != '+'
 }
 
-// folderName returns Kafka's name for the folder of a partition.
-func folderName(topic string, partition int32) string {
-	return topic + "-" + strconv.Itoa(int(partition))
-}
-
-// parseFolderName is the inverse of folderName. ok is false for names that Kafka does not use.
-func parseFolderName(name string) (topic string, partition int32, ok bool) {
-	i := strings.LastIndexByte(name, '-')
-	if i <= 0 || i == len(name)-1 {
-		return "", 0, false
-	}
-	for _, suffix := range []string{deleteFolderSuffix, strayFolderSuffix, futureFolderSuffix} {
-		if strings.HasSuffix(name, suffix) {
-			return "", 0, false
-		}
-	}
-	p, err := strconv.ParseInt(name[i+1:], 10, 32)
-	if err != nil || p < 0 || name[i+1] == '+' || (name[i+1] == '0' && len(name)-i > 2) {
-		return "", 0, false
-	}
-	return name[:i], int32(p), true
-}
-
 // asideName returns the new name of a folder that is removed. It follows Kafka's pattern, and a
 // long topic name is shortened to keep the name valid.
 func asideName(topic string, partition int32, id [2]uint64, suffix string) string {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -162,12 +163,12 @@ func (l *Log) note(why noteReason) error {
 	}
 	var epochsFile []byte
 	if o.epochsDirty {
-		epochsFile = o.epochs.append(nil)
+		epochsFile = o.epochs.Append(nil)
 		o.epochsDirty = false
 	}
 	// A recovery replays the batches that are newer than the producers file. The file is written
 	// again when there are many of them, or when retention deletes the segment in which they begin.
-	var list []producer
+	var list []logstate.Producer
 	save := o.producersNew < o.segments[0].Base() || o.producersNew != math.MaxInt64 && o.unsaved >= int64(max(noteBytes, 8*o.snapshotSize))
 	if save {
 		list = o.captureLocked(written)

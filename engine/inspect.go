@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 )
@@ -55,14 +56,14 @@ func Look(fsys vfs.FS, path, bootID string) ([]Folder, error) {
 		return nil, err
 	}
 	if f := listFolder(path, entries); len(f.Bases) > 0 {
-		f.Topic, f.Partition, _ = parseFolderName(f.Name)
+		f.Topic, f.Partition, _ = logstate.ParseFolderName(f.Name)
 		readMarks(fsys, filepath.Dir(path), bootID).tell(&f)
 		return []Folder{f}, nil
 	}
 	var list []Folder
 	m := readMarks(fsys, path, bootID)
 	for _, e := range entries {
-		topic, partition, ok := parseFolderName(e.Name())
+		topic, partition, ok := logstate.ParseFolderName(e.Name())
 		if _, known := m.records[keyOf(e.Name())]; !ok || !e.IsDir() && !vfs.IsLink(e) && !known {
 			continue // only the name of this file looks like a partition
 		}
@@ -92,7 +93,7 @@ func Resolve(fsys vfs.FS, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if _, _, ok := parseFolderName(filepath.Base(path)); ok {
+	if _, _, ok := logstate.ParseFolderName(filepath.Base(path)); ok {
 		if _, err := vfs.OrOS(fsys).Stat(filepath.Join(above, metaName)); err == nil {
 			return filepath.Join(above, filepath.Base(path)), nil
 		}
@@ -128,7 +129,7 @@ type marks struct {
 	records map[uint64]found
 	boot    uint32
 	kafka   kafkaCheckpoints
-	cleaned offsetCheckpoint
+	cleaned logstate.OffsetCheckpoint
 }
 
 func readMarks(fsys vfs.FS, path, bootID string) marks {
@@ -138,9 +139,9 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 		return b
 	}
 	for _, f := range m.kafka.files() {
-		*f.c, _ = parseOffsetCheckpoint(read(f.name))
+		*f.c, _ = logstate.ParseOffsetCheckpoint(read(f.name))
 	}
-	m.cleaned, _ = parseOffsetCheckpoint(read(cleanerOffsetsName))
+	m.cleaned, _ = logstate.ParseOffsetCheckpoint(read(cleanerOffsetsName))
 	meta, err := parseMetaProperties(read(metaName))
 	if err != nil {
 		return m

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -176,7 +177,7 @@ func (d *Dir) readJournal(names []string) (r replay, last, settled uint64, damag
 
 // add notes an entry.
 func (r *replay) add(name string, e *foundEntry) {
-	folder := folderName(e.topic, e.partition)
+	folder := logstate.FolderName(e.topic, e.partition)
 	x := r.logs[folder]
 	if x != nil && (e.kind == entryVoid || x.id != e.id) {
 		delete(r.logs, folder)
@@ -274,7 +275,7 @@ func (d *Dir) restoreFolder(x *redo) error {
 	if x == nil || !x.lacksFolder {
 		return nil
 	}
-	folder := folderName(x.topic, x.number)
+	folder := logstate.FolderName(x.topic, x.number)
 	if err := d.fs.MkdirAll(d.path(folder), 0o755); err != nil {
 		return err
 	}
@@ -522,11 +523,11 @@ func (d *Dir) finishReplay() {
 	left := slices.Collect(maps.Values(d.journal.old.logs))
 	d.mu.Unlock()
 	slices.SortFunc(left, func(a, b *redo) int {
-		return strings.Compare(folderName(a.topic, a.number), folderName(b.topic, b.number))
+		return strings.Compare(logstate.FolderName(a.topic, a.number), logstate.FolderName(b.topic, b.number))
 	})
 	for _, x := range left {
 		d.mu.Lock()
-		l := d.mu.logs[folderName(x.topic, x.number)]
+		l := d.mu.logs[logstate.FolderName(x.topic, x.number)]
 		d.mu.Unlock()
 		if l == nil {
 			l = d.Log(x.topic, x.id, x.number, Config{Durable: true})

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -177,31 +177,31 @@ func TestKafkaFilesAreByteExact(t *testing.T) {
 	}
 	for _, name := range []string{"orders-0/00000000000000000035.snapshot", "orders-0/00000000000000000062.snapshot", "orders-0/00000000000000000078.snapshot"} {
 		b := read(name)
-		list, err := parseSnapshot(b)
+		list, err := logstate.ParseSnapshot(b)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if got := appendSnapshot(nil, list); !bytes.Equal(got, b) {
+		if got := logstate.AppendSnapshot(nil, list); !bytes.Equal(got, b) {
 			// Kafka's order is that of its hash map.
 			if len(got) != len(b) {
 				t.Errorf("%s:\n got %x\nwant %x", name, got, b)
 			}
-			again, err := parseSnapshot(got)
+			again, err := logstate.ParseSnapshot(got)
 			if err != nil || len(again) != len(list) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
 	}
-	e, err := parseEpochs(read("orders-0/leader-epoch-checkpoint"))
-	if err != nil || !bytes.Equal(e.append(nil), read("orders-0/leader-epoch-checkpoint")) {
-		t.Errorf("epochs %v: %q, %v", &e, e.append(nil), err)
+	e, err := logstate.ParseEpochs(read("orders-0/leader-epoch-checkpoint"))
+	if err != nil || !bytes.Equal(e.Append(nil), read("orders-0/leader-epoch-checkpoint")) {
+		t.Errorf("epochs %v: %q, %v", &e, e.Append(nil), err)
 	}
 	if got := AppendPartitionMetadata(nil, kafkaID); !bytes.Equal(got, read("orders-0/partition.metadata")) {
 		t.Errorf("partition.metadata %q", got)
 	}
-	c, err := parseOffsetCheckpoint(read("recovery-point-offset-checkpoint"))
-	if err != nil || !bytes.Equal(c.append(nil), read("recovery-point-offset-checkpoint")) {
-		t.Errorf("checkpoint %v: %q, %v", c, c.append(nil), err)
+	c, err := logstate.ParseOffsetCheckpoint(read("recovery-point-offset-checkpoint"))
+	if err != nil || !bytes.Equal(c.Append(nil), read("recovery-point-offset-checkpoint")) {
+		t.Errorf("checkpoint %v: %q, %v", c, c.Append(nil), err)
 	}
 	m, err := parseMetaProperties(read("meta.properties"))
 	if err != nil || m.nodeID != 1 || m.clusterID == "" || m.directoryID.IsZero() {
@@ -227,22 +227,22 @@ func TestReplayAgreesWithKafkasSnapshots(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var ps producers
+	var ps logstate.Producers
 	next := 0
 	for _, at := range []int64{35, 62, 78} {
 		for ; next < len(list) && list[next].BaseOffset() < at; next++ {
-			ps.apply(list[next])
+			ps.Apply(list[next])
 		}
 		b, err := os.ReadFile("testdata/kafka/orders-0/" + offsetName(at, snapshotSuffix))
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, err := parseSnapshot(b)
+		want, err := logstate.ParseSnapshot(b)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := appendSnapshot(nil, ps.sorted()); !bytes.Equal(got, b) {
-			reread, _ := parseSnapshot(got)
+		if got := logstate.AppendSnapshot(nil, ps.Sorted()); !bytes.Equal(got, b) {
+			reread, _ := logstate.ParseSnapshot(got)
 			t.Errorf("at %d:\n got %+v\nwant %+v", at, reread, want)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
@@ -123,9 +124,9 @@ type view struct {
 type opened struct {
 	segments []*segment.Segment // the segments of the view; the last one is active
 	txns     []txnIndex         // one for each segment
-	epochs   epochs
+	epochs   logstate.Epochs
 
-	producers producers
+	producers logstate.Producers
 	// snapshotAt is the offset in the name of the newest producers file. -1: there were no
 	// producers; noSnapshot: there is no usable file.
 	snapshotAt int64
@@ -166,14 +167,14 @@ type opened struct {
 	spare          *segment.Spare
 	pace           pace
 
-	rebuilt []completedTxn // aborted transactions that a replay found, until their indexes are open
+	rebuilt []logstate.CompletedTxn // aborted transactions that a replay found, until their indexes are open
 
 	sums savedSums
 	// checker is held while a transaction index is compared with the batches. It keeps the open
 	// transactions at the end of the last replay, so that the next segment needs no snapshot.
 	checker struct {
 		sync.Mutex
-		replayed   *producers
+		replayed   *logstate.Producers
 		replayedTo int64
 	}
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -84,7 +85,7 @@ func BeginMove(l *Log, to *Dir) (*Move, error) {
 // Kafka has the same limit (KAFKA-4893).
 func Movable(topic string, partition int32) bool {
 	const longestName = 255
-	return len(moveFolderName(folderName(topic, partition), wire.UUID{}, futureFolderSuffix)) <= longestName
+	return len(moveFolderName(logstate.FolderName(topic, partition), wire.UUID{}, futureFolderSuffix)) <= longestName
 }
 
 func errFolderTaken(d *Dir, folder string) error {
@@ -235,11 +236,11 @@ func forget(l *Log) {
 
 // closeSource closes the old log as a clean stop does. It returns the finished transactions whose
 // markers may be above the high watermark, because no file keeps that state.
-func (m *Move) closeSource() (unsettled []completedTxn, err error) {
+func (m *Move) closeSource() (unsettled []logstate.CompletedTxn, err error) {
 	l := m.from
 	l.mu.Lock()
 	l.mu.o.rolling = true // appends wait from here on
-	unsettled = slices.Clone(l.mu.o.producers.done)
+	unsettled = slices.Clone(l.mu.o.producers.Done)
 	unstable := l.unstable.Load()
 	l.mu.Unlock()
 	if err := l.closeFiles(closeClean); err != nil {
@@ -327,7 +328,7 @@ func (m *Move) commit() (*Departure, error) {
 }
 
 // openTarget opens the new log. After an error it is offline, or its first use opens it.
-func (m *Move) openTarget(next *Log, unsettled []completedTxn) {
+func (m *Move) openTarget(next *Log, unsettled []logstate.CompletedTxn) {
 	l, r := m.from, next.recordCopy()
 	next.begun = l.begun
 	next.startMoved.Store(l.startMoved.Load())
@@ -346,15 +347,15 @@ func (m *Move) openTarget(next *Log, unsettled []completedTxn) {
 
 // openWithUnsettled opens a closed log and gives it the transactions that closeSource has returned.
 // The caller holds work.
-func openWithUnsettled(l *Log, unsettled []completedTxn, highWatermark int64) {
+func openWithUnsettled(l *Log, unsettled []logstate.CompletedTxn, highWatermark int64) {
 	if err := l.open(false); err != nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if o := l.mu.o; o != nil {
-		o.producers.done = append(unsettled, o.producers.done...)
-		l.unstable.Store(o.producers.unstable(highWatermark))
+		o.producers.Done = append(unsettled, o.producers.Done...)
+		l.unstable.Store(o.producers.Unstable(highWatermark))
 	}
 }
 

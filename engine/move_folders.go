@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -91,7 +92,7 @@ func (d *Dir) retireFolder(old string, p PartitionDir, suffix string) (name stri
 	if err := d.syncNames(); err != nil {
 		return "", err
 	}
-	return name, d.dropRecord(folderName(p.Topic, p.Partition))
+	return name, d.dropRecord(logstate.FolderName(p.Topic, p.Partition))
 }
 
 func (d *Dir) deleteFolderAt(at int64, name string) {
@@ -128,7 +129,7 @@ func (d *Dir) parseMoveFolder(name, suffix string) (p PartitionDir, id wire.UUID
 	if !ok || dot < 0 || err != nil || len(digits) != len(id) {
 		return p, id, false
 	}
-	p.Topic, p.Partition, ok = parseFolderName(rest[:dot])
+	p.Topic, p.Partition, ok = logstate.ParseFolderName(rest[:dot])
 	p.ID = d.folderID(name)
 	return p, wire.UUID(digits), ok
 }
@@ -161,7 +162,7 @@ func (ds Dirs) FinishMoves() (futures []*Future, departures []*Departure) {
 		_ = d.syncNames()
 	}
 	for _, x := range departures {
-		folder := folderName(x.Topic, x.Partition)
+		folder := logstate.FolderName(x.Topic, x.Partition)
 		name := moveFolderName(folder, x.dir.ID(), futureFolderSuffix)
 		i := slices.IndexFunc(futures, func(f *Future) bool { return f.dir.ID() == x.To && f.name == name && f.Of(x.Topic, x.ID, x.Partition) })
 		if i < 0 {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
@@ -323,8 +324,7 @@ func (l *Log) adopt() (*opened, error) {
 
 func (l *Log) newOpened() *opened {
 	o := &opened{snapshotAt: -1, producersNew: math.MaxInt64, sinceCapture: math.MaxInt64, firstTimestamp: -1}
-	o.producers.max = l.dir.o.MaxProducers
-	o.producers.shared, o.producers.bound = &l.dir.producers, l.dir.o.AllProducers
+	o.producers.SetLimits(l.dir.o.MaxProducers, &l.dir.producers, l.dir.o.AllProducers)
 	return o
 }
 
@@ -346,7 +346,7 @@ func (l *Log) install(o *opened) error {
 	l.logEnd.Store(l.record.written)
 	l.setDurable(l.record.durable)
 	o.journaled = o.endLocked(l)
-	l.unstable.Store(o.producers.unstable(l.highWatermark.Load()))
+	l.unstable.Store(o.producers.Unstable(l.highWatermark.Load()))
 	l.mu.o = o
 	l.mu.phase, l.mu.trusted = phaseOpen, false
 	l.mu.Unlock()
@@ -430,7 +430,7 @@ func (l *Log) noteStateLocked(o *opened) {
 		r.through, r.snapshot = -1, -1 // a start must look for the newest usable file
 	}
 	r.activeBase, r.boot, r.clean = o.active().Base(), l.dir.boot, false
-	r.unstable = o.producers.unstable(0)
+	r.unstable = o.producers.Unstable(0)
 	r.startMoved = l.startMoved.Load()
 }
 
@@ -507,7 +507,7 @@ func (o *opened) abandon() {
 	for _, s := range o.segments {
 		_ = s.Close(false) // nothing was written
 	}
-	o.producers.clear()
+	o.producers.Clear()
 }
 
 func (l *Log) recordCopy() logRecord {
@@ -522,8 +522,8 @@ func (l *Log) recordCopy() logRecord {
 func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (from int64, err error) {
 	o.snapshots, o.sidecars, o.sums.list = ls.snapshots, ls.sidecars, ls.sums
 	if b, err := readFile(l.dir.fs, l.path(epochsName)); err == nil {
-		if o.epochs, err = parseEpochs(b); err == nil && len(b) > 0 && b[len(b)-1] != '\n' {
-			o.epochs, err = epochs{}, errors.New("the last line has no end, so its offset may be cut short")
+		if o.epochs, err = logstate.ParseEpochs(b); err == nil && len(b) > 0 && b[len(b)-1] != '\n' {
+			o.epochs, err = logstate.Epochs{}, errors.New("the last line has no end, so its offset may be cut short")
 		}
 		if err != nil {
 			l.dir.o.Log.Warn("leader epochs rebuilt", "topic", l.topic, "partition", l.partition, "err", err)
@@ -531,7 +531,7 @@ func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (fr
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return 0, err
 	}
-	if o.epochs.truncateEnd(end + 1) { // the last epoch may begin at the end of an emptied log
+	if o.epochs.TruncateEnd(end + 1) { // the last epoch may begin at the end of an emptied log
 		o.epochsDirty = true
 	}
 	from, ok := l.loadNamed(o, end, through, snapshot)
@@ -540,7 +540,7 @@ func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (fr
 		switch {
 		case slices.Contains(ls.sidecars, from):
 			o.snapshotAt = from
-		case len(o.producers.byID) > 0:
+		case o.producers.Len() > 0:
 			o.snapshotAt = noSnapshot // the producers come from Kafka's file
 		}
 	}
@@ -569,14 +569,14 @@ func (l *Log) replaySegments(o *opened, from, end int64) error {
 
 // replay updates the state with a batch of the log itself.
 func (o *opened) replay(b record.Batch) {
-	if b.LeaderEpoch() > o.epochs.latest() && o.epochs.assign(b.LeaderEpoch(), b.BaseOffset()) {
+	if b.LeaderEpoch() > o.epochs.Latest() && o.epochs.Assign(b.LeaderEpoch(), b.BaseOffset()) {
 		o.epochsDirty = true
 	}
 	if b.ProducerID() < 0 {
 		return
 	}
 	o.noteProducer(b.BaseOffset())
-	if done, ended := o.producers.apply(b); ended && done.aborted {
+	if done, ended := o.producers.Apply(b); ended && done.Aborted {
 		o.rebuilt = append(o.rebuilt, done)
 	}
 }
@@ -598,7 +598,7 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 		}
 		t.TruncateTo(from)
 		for _, done := range o.rebuilt {
-			if done.lastOffset >= s.Base() && done.lastOffset < next {
+			if done.LastOffset >= s.Base() && done.LastOffset < next {
 				t.Append(abortedEntry(done))
 			}
 		}
@@ -617,8 +617,8 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 	o.aborts++ // the indexes may differ from their files now
 	looks := []int64{from, o.active().NextOffset()}
 	if !cached {
-		for _, e := range o.epochs.list {
-			looks = append(looks, e.start, e.start+1)
+		for _, start := range o.epochs.Starts() {
+			looks = append(looks, start, start+1)
 		}
 	}
 	var corrupt *segment.CorruptError
@@ -636,7 +636,7 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 		}
 		// The checkpoint may lack epochs at its end, because it is older than the log, and at its
 		// start, if LogStart has moved back.
-		if h.LeaderEpoch() >= 0 && (o.epochs.at(max(offset-1, h.BaseOffset())) != h.LeaderEpoch() || o.epochs.at(first) < 0 && hasEpoch(o.segments, first)) {
+		if h.LeaderEpoch() >= 0 && (o.epochs.At(max(offset-1, h.BaseOffset())) != h.LeaderEpoch() || o.epochs.At(first) < 0 && hasEpoch(o.segments, first)) {
 			l.dir.o.Log.Warn("leader epochs rebuilt", "topic", l.topic, "partition", l.partition, "offset", offset-1,
 				"leaderEpoch", h.LeaderEpoch(), "checkpoint", o.epochs.String())
 			return l.rebuildEpochs(o)
@@ -664,7 +664,7 @@ func (l *Log) nextBase(o *opened, i int) int64 {
 // reads only a few dozen headers.
 func (l *Log) rebuildEpochs(o *opened) error {
 	first, end := o.segments[0].Base(), o.active().NextOffset()
-	o.epochs, o.epochsDirty = epochs{}, true
+	o.epochs, o.epochsDirty = logstate.Epochs{}, true
 	if first >= end {
 		return nil
 	}
@@ -683,7 +683,7 @@ func (l *Log) rebuildEpochs(o *opened) error {
 			return err
 		}
 		epoch := h.LeaderEpoch()
-		o.epochs.assign(epoch, max(at, h.BaseOffset()))
+		o.epochs.Assign(epoch, max(at, h.BaseOffset()))
 		if epoch >= newest {
 			return nil
 		}

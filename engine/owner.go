@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -81,7 +82,7 @@ func checkOwners(fsys vfs.FS, path string, entries []fs.DirEntry) (unclaimed []s
 	}
 	original := otherOwner(path)
 	for _, e := range entries {
-		if _, _, ok := parseFolderName(e.Name()); !e.IsDir() || !ok && !strings.HasSuffix(e.Name(), deleteFolderSuffix) {
+		if _, _, ok := logstate.ParseFolderName(e.Name()); !e.IsDir() || !ok && !strings.HasSuffix(e.Name(), deleteFolderSuffix) {
 			continue
 		}
 		owners := []string{original, ""}

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"math"
 	"slices"
+
+	"github.com/millrace/millrace/internal/storage/logstate"
 )
 
 // loadNamed loads the producers file that the record in the table names. ok is false if the record
@@ -23,19 +25,19 @@ func (l *Log) loadNamed(o *opened, end, through, snapshot int64) (from int64, ok
 		l.dir.o.Log.Warn("producer state rebuilt", "topic", l.topic, "partition", l.partition, "offset", snapshot, "err", err)
 		return 0, false
 	}
-	o.producers.load(list)
+	o.producers.Load(list)
 	o.snapshotAt, o.snapshotSize = snapshot, size
 	return through, true
 }
 
-func (l *Log) readSidecar(offset int64) ([]producer, int, error) {
+func (l *Log) readSidecar(offset int64) ([]logstate.Producer, int, error) {
 	b, err := readFile(l.dir.fs, l.path(offsetName(offset, producersSuffix)))
 	if err != nil {
 		return nil, 0, err
 	}
-	at, list, err := parseProducers(b)
+	at, list, err := logstate.ParseProducers(b)
 	if err == nil && at != offset {
-		err = errSnapshot
+		err = logstate.ErrSnapshot
 	}
 	return list, len(b), err
 }
@@ -43,8 +45,8 @@ func (l *Log) readSidecar(offset int64) ([]producer, int, error) {
 // loadNewest loads the newest usable producers file that covers no offset above limit. It prefers
 // our files to Kafka's. Without any file, the state is empty and the batches must be replayed from
 // first.
-func (l *Log) loadNewest(ps *producers, ls listing, limit, first int64) (from int64) {
-	ps.clear()
+func (l *Log) loadNewest(ps *logstate.Producers, ls listing, limit, first int64) (from int64) {
+	ps.Clear()
 	offsets := slices.Concat(ls.sidecars, ls.snapshots)
 	slices.Sort(offsets)
 	offsets = slices.Compact(offsets)
@@ -56,14 +58,14 @@ func (l *Log) loadNewest(ps *producers, ls listing, limit, first int64) (from in
 		list, _, err := l.readSidecar(offset)
 		// Kafka's file has only the last batch of each producer. After an error of the disk, an
 		// earlier file and a replay are better.
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errSnapshot) || err != nil && offset == first {
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, logstate.ErrSnapshot) || err != nil && offset == first {
 			var b []byte
 			if b, err = readFile(l.dir.fs, l.path(offsetName(offset, snapshotSuffix))); err == nil {
-				list, err = parseSnapshot(b)
+				list, err = logstate.ParseSnapshot(b)
 			}
 		}
 		if err == nil {
-			ps.load(list)
+			ps.Load(list)
 			return offset
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -80,19 +82,19 @@ func (o *opened) noteProducer(offset int64) {
 }
 
 // captureLocked copies the producers at the end of the log, to write them to a file.
-func (o *opened) captureLocked(end int64) []producer {
+func (o *opened) captureLocked(end int64) []logstate.Producer {
 	o.capturedAt, o.sinceCapture, o.unsaved = end, math.MaxInt64, 0
-	return o.producers.sorted()
+	return o.producers.Sorted()
 }
 
 // saveProducers writes our producers file for an offset. The caller holds tableMu.
-func (l *Log) saveProducers(o *opened, offset int64, list []producer, bases []int64, sync bool) error {
+func (l *Log) saveProducers(o *opened, offset int64, list []logstate.Producer, bases []int64, sync bool) error {
 	if o.snapshotAt >= offset {
 		return nil // a newer copy was written first
 	}
 	size := 0
 	if len(list) > 0 {
-		b := appendProducers(nil, offset, list)
+		b := logstate.AppendProducers(nil, offset, list)
 		size = len(b)
 		if err := replaceFile(l.dir.fs, l.path(offsetName(offset, producersSuffix)), b, sync); err != nil {
 			l.mu.Lock()
@@ -125,11 +127,11 @@ func (l *Log) saveProducers(o *opened, offset int64, list []producer, bases []in
 
 // writeSnapshot writes Kafka's snapshot for an offset. As Kafka does, it keeps the snapshots at the
 // base offsets of segments and the newest one. The caller holds tableMu.
-func (l *Log) writeSnapshot(o *opened, offset int64, list []producer, bases []int64, sync bool) error {
+func (l *Log) writeSnapshot(o *opened, offset int64, list []logstate.Producer, bases []int64, sync bool) error {
 	if len(list) == 0 && len(o.snapshots) == 0 {
 		return nil // Kafka creates a snapshot itself if there is none
 	}
-	if err := replaceFile(l.dir.fs, l.path(offsetName(offset, snapshotSuffix)), appendSnapshot(nil, list), sync); err != nil {
+	if err := replaceFile(l.dir.fs, l.path(offsetName(offset, snapshotSuffix)), logstate.AppendSnapshot(nil, list), sync); err != nil {
 		return err
 	}
 	o.snapshots = insertOffset(o.snapshots, offset)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -46,9 +47,9 @@ func TestALiveProducerIsNotEvicted(t *testing.T) {
 	flood(100)
 	w.wantDuplicate(l, 1, 0)
 
-	w.now += recentProducer - 1
+	w.now += logstate.RecentProducer - 1
 	w.mustAppend(l, produced(1, 0, 1, 1, 1), 0)
-	w.now += evictEvery
+	w.now += logstate.EvictEvery
 	must(t, w.d.Tick(w.now))
 	w.wantDuplicate(l, 1, 1)
 	if remembered, evicted, refused := w.d.ProducerCounts(); remembered > 20_000 || remembered+evicted != 21_101 || refused != 0 {
@@ -119,10 +120,10 @@ func TestProducersAreBounded(t *testing.T) {
 		other := w.d.Log("t", testID, 1, Config{})
 		w.mustAppend(other, produced(1, 0, 0, 1, 1), 0)
 
-		w.now += recentProducer
+		w.now += logstate.RecentProducer
 		w.mustAppend(l, produced(c.most, 0, 0, 1, 1), 0)
 		for range 20 {
-			w.now += evictEvery
+			w.now += logstate.EvictEvery
 			must(t, w.d.Tick(w.now))
 			w.mustAppend(l, batch(1, 1, 1), 0) // keeps the log open
 		}

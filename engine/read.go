@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -237,7 +238,7 @@ func (l *Log) Changed(offset int64, err error) {
 // EpochAt returns the leader epoch of the record at offset, or -1 if it is unknown.
 func (l *Log) EpochAt(offset int64) (epoch int32, err error) {
 	epoch = -1
-	err = l.withEpochs(func(e *epochs) { epoch = e.at(offset) })
+	err = l.withEpochs(func(e *logstate.Epochs) { epoch = e.At(offset) })
 	return epoch, err
 }
 
@@ -245,18 +246,18 @@ func (l *Log) EpochAt(offset int64) (epoch int32, err error) {
 // end offset, or (-1, -1) if it is unknown.
 func (l *Log) EpochEnd(epoch int32) (foundEpoch int32, endOffset int64, err error) {
 	foundEpoch, endOffset = -1, -1
-	err = l.withEpochs(func(e *epochs) { foundEpoch, endOffset = e.end(epoch, l.logEnd.Load()) })
+	err = l.withEpochs(func(e *logstate.Epochs) { foundEpoch, endOffset = e.End(epoch, l.logEnd.Load()) })
 	return foundEpoch, endOffset, err
 }
 
 // LatestEpoch returns the leader epoch of the last batch, or -1 in an empty log.
 func (l *Log) LatestEpoch() (epoch int32, err error) {
 	epoch = -1
-	err = l.withEpochs(func(e *epochs) { epoch = e.latest() })
+	err = l.withEpochs(func(e *logstate.Epochs) { epoch = e.Latest() })
 	return epoch, err
 }
 
-func (l *Log) withEpochs(f func(*epochs)) error {
+func (l *Log) withEpochs(f func(*logstate.Epochs)) error {
 	return l.withOpened(func(o *opened) { f(&o.epochs) })
 }
 

@@ -67,7 +67,7 @@ func (l *Log) recover() (*opened, error) {
 		return nil, err
 	}
 	// epochs that began above the mark are learnt from the batches again
-	o.epochs.truncateEnd(max(mark, ls.bases[0]))
+	o.epochs.TruncateEnd(max(mark, ls.bases[0]))
 	if err := l.replaySegments(o, from, ls.bases[i]); err != nil {
 		o.abandon()
 		return nil, err
@@ -190,7 +190,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		ro := segment.RecoverOptions{
 			From:     verified,
 			Durable:  l.syncedTo.Load(),
-			MinEpoch: o.epochs.latest(),
+			MinEpoch: o.epochs.Latest(),
 			// Without the table and the checkpoint of the cleaner, only the batches show that a topic
 			// was compacted once. Compaction leaves the last segment alone.
 			Holes:          gaps || unmarked && i+1 < len(ls.bases),

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -30,20 +31,20 @@ const (
 func (r *Replay) Apply(b record.Batch) (aborted index.Aborted, ended bool) {
 	if !r.any {
 		r.any, r.from = true, b.BaseOffset()
-		r.o.producers.max = replayedProducers / logProducersFactor
+		r.o.producers.SetLimits(replayedProducers/logstate.LogProducersFactor, nil, 0)
 	}
-	r.o.epochs.assign(b.LeaderEpoch(), b.BaseOffset())
+	r.o.epochs.Assign(b.LeaderEpoch(), b.BaseOffset())
 	if r.lost {
 		return index.Aborted{}, false
 	}
-	done, ended := r.o.producers.apply(b)
+	done, ended := r.o.producers.Apply(b)
 	// Finished transactions wait for a high watermark, and a Replay has none.
-	r.o.producers.done = r.o.producers.done[:0]
-	if len(r.o.producers.open) > replayedTxns {
-		r.o.producers.clear()
+	r.o.producers.Done = r.o.producers.Done[:0]
+	if len(r.o.producers.Open) > replayedTxns {
+		r.o.producers.Clear()
 		r.lost = true
 	}
-	return abortedEntry(done), ended && done.aborted
+	return abortedEntry(done), ended && done.Aborted
 }
 
 // Abort returns the marker of an aborted transaction that is only in the transaction index. Without
@@ -59,21 +60,21 @@ func (r *Replay) Abort(a index.Aborted) (b record.Batch, ok bool) {
 // was committed, because the transaction index has all aborted ones, but its marker is lost. after
 // is the offset of its last record. ok is false if there is no such transaction.
 func (r *Replay) Commit(a index.Aborted) (b record.Batch, after int64, ok bool) {
-	p := r.o.producers.byID[a.ProducerID]
-	if p == nil || p.txnFirst < 0 || p.txnFirst >= a.FirstOffset {
+	p := r.o.producers.Find(a.ProducerID)
+	if p == nil || p.TxnFirst < 0 || p.TxnFirst >= a.FirstOffset {
 		return nil, 0, false
 	}
-	after = p.txnFirst
-	if last, ok := p.last(); ok {
-		after = last.lastOffset
+	after = p.TxnFirst
+	if last, ok := p.Last(); ok {
+		after = last.LastOffset
 	}
 	return r.marker(a.ProducerID, true), after, true
 }
 
 func (r *Replay) marker(producer int64, commit bool) record.Batch {
 	m := record.Marker{Commit: commit, ProducerID: producer, Timestamp: record.NoTimestamp}
-	if p := r.o.producers.byID[producer]; p != nil {
-		m.ProducerEpoch, m.CoordinatorEpoch, m.Timestamp = p.epoch, max(0, p.coordinatorEpoch), p.lastTimestamp
+	if p := r.o.producers.Find(producer); p != nil {
+		m.ProducerEpoch, m.CoordinatorEpoch, m.Timestamp = p.Epoch, max(0, p.CoordinatorEpoch), p.LastTimestamp
 	}
 	_, b := record.AppendControl(nil, m)
 	return b
@@ -85,23 +86,23 @@ func (r *Replay) Lost() bool { return r.lost }
 
 // Open returns the first offsets of the unfinished transactions, in ascending order.
 func (r *Replay) Open() (list []int64) {
-	for _, t := range r.o.producers.open {
-		list = append(list, t.firstOffset)
+	for _, t := range r.o.producers.Open {
+		list = append(list, t.FirstOffset)
 	}
 	return list
 }
 
 // Epochs returns the contents of leader-epoch-checkpoint.
-func (r *Replay) Epochs() []byte { return r.o.epochs.append(nil) }
+func (r *Replay) Epochs() []byte { return r.o.epochs.Append(nil) }
 
 // Snapshot returns the contents of Kafka's producer snapshot at this point, or nil if there are no
 // producers.
 func (r *Replay) Snapshot() []byte {
-	list := r.o.producers.sorted()
+	list := r.o.producers.Sorted()
 	if len(list) == 0 {
 		return nil
 	}
-	return appendSnapshot(nil, list)
+	return logstate.AppendSnapshot(nil, list)
 }
 
 // CheckSnapshot compares a file of producers with the state at this point. The name tells whether
@@ -114,14 +115,14 @@ func (r *Replay) CheckSnapshot(name string, content []byte, shallow bool) error 
 	}
 	for i := range list {
 		p := &list[i]
-		mine := r.o.producers.byID[p.id]
-		theirs, ok := p.last()
-		if mine == nil || !ok || theirs.lastOffset < r.from {
+		mine := r.o.producers.Find(p.ID)
+		theirs, ok := p.Last()
+		if mine == nil || !ok || theirs.LastOffset < r.from {
 			continue
 		}
-		if last, ok := mine.last(); !ok || last.lastOffset != theirs.lastOffset || last.lastSequence != theirs.lastSequence || mine.epoch != p.epoch {
-			return fmt.Errorf("producer %d is at epoch %d, sequence %d, offset %d there; in the log at epoch %d, sequence %d, offset %d", p.id,
-				p.epoch, theirs.lastSequence, theirs.lastOffset, mine.epoch, last.lastSequence, last.lastOffset)
+		if last, ok := mine.Last(); !ok || last.LastOffset != theirs.LastOffset || last.LastSequence != theirs.LastSequence || mine.Epoch != p.Epoch {
+			return fmt.Errorf("producer %d is at epoch %d, sequence %d, offset %d there; in the log at epoch %d, sequence %d, offset %d", p.ID,
+				p.Epoch, theirs.LastSequence, theirs.LastOffset, mine.Epoch, last.LastSequence, last.LastOffset)
 		}
 	}
 	return nil
@@ -131,33 +132,33 @@ func (r *Replay) CheckSnapshot(name string, content []byte, shallow bool) error 
 // are lost, the file may know more than the remaining ones.
 func (r *Replay) Load(name string, content []byte) {
 	if list, err := parseNamed(name, content); err == nil && !r.lost {
-		r.o.producers.load(list)
+		r.o.producers.Load(list)
 	}
 }
 
-func parseNamed(name string, content []byte) (list []producer, err error) {
+func parseNamed(name string, content []byte) (list []logstate.Producer, err error) {
 	if strings.HasSuffix(name, producersSuffix) {
-		_, list, err = parseProducers(content)
+		_, list, err = logstate.ParseProducers(content)
 		return list, err
 	}
-	return parseSnapshot(content)
+	return logstate.ParseSnapshot(content)
 }
 
 // Epochs is the contents of a leader-epoch-checkpoint.
-type Epochs struct{ e epochs }
+type Epochs struct{ e logstate.Epochs }
 
 // ParseEpochs reads a leader-epoch-checkpoint.
 func ParseEpochs(content []byte) (Epochs, error) {
-	e, err := parseEpochs(content)
+	e, err := logstate.ParseEpochs(content)
 	return Epochs{e}, err
 }
 
 // At returns the leader epoch of the record at offset, or -1 below the first line of the
 // checkpoint.
-func (e Epochs) At(offset int64) int32 { return e.e.at(offset) }
+func (e Epochs) At(offset int64) int32 { return e.e.At(offset) }
 
 // Latest returns the newest epoch, or -1 for an empty checkpoint.
-func (e Epochs) Latest() int32 { return e.e.latest() }
+func (e Epochs) Latest() int32 { return e.e.Latest() }
 
 // Producer is the state of a producer in a log or in a snapshot.
 type Producer struct {
@@ -176,16 +177,16 @@ type Producer struct {
 
 // ParseSnapshot reads Kafka's producer snapshot.
 func ParseSnapshot(content []byte) ([]Producer, error) {
-	list, err := parseSnapshot(content)
+	list, err := logstate.ParseSnapshot(content)
 	return exportProducers(list), err
 }
 
-func exportProducers(list []producer) []Producer {
+func exportProducers(list []logstate.Producer) []Producer {
 	out := make([]Producer, 0, len(list))
 	for i := range list {
 		p := &list[i]
-		b, ok := p.last()
-		out = append(out, Producer{p.id, p.epoch, p.coordinatorEpoch, p.lastTimestamp, p.txnFirst, ok, b.firstSequence(), b.lastSequence, b.lastOffset, b.offsetDelta, b.timestamp})
+		b, ok := p.Last()
+		out = append(out, Producer{p.ID, p.Epoch, p.CoordinatorEpoch, p.LastTimestamp, p.TxnFirst, ok, b.FirstSequence(), b.LastSequence, b.LastOffset, b.OffsetDelta, b.Timestamp})
 	}
 	return out
 }

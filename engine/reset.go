@@ -76,7 +76,7 @@ func (l *Log) reset(o *opened, offset int64) error {
 	n.add(s, txnIndex{Txn: t})
 	n.changed, n.names, n.epochsDirty, n.rootDirty, n.spare = true, 1, true, o.rootDirty, o.spare
 	l.mu.Lock()
-	o.producers.uncount()
+	o.producers.Uncount()
 	l.mu.o = n
 	l.logEnd.Store(offset)
 	l.logStart.Store(offset)

@@ -161,7 +161,7 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	o.unflushed = slices.DeleteFunc(o.unflushed, func(s *segment.Segment) bool { return slices.Contains(gone, s) })
 	start := o.segments[0].Base()
 	l.logStart.Store(max(l.logStart.Load(), start))
-	if o.epochs.truncateStart(l.logStart.Load()) {
+	if o.epochs.TruncateStart(l.logStart.Load()) {
 		o.epochsDirty = true
 	}
 	l.view.Store(&view{o.segments})
@@ -214,7 +214,7 @@ func (l *Log) DeleteBefore(offset int64) error {
 	if offset > l.logStart.Load() {
 		l.logStart.Store(offset)
 		l.startMoved.Store(true)
-		if o.epochs.truncateStart(offset) {
+		if o.epochs.TruncateStart(offset) {
 			o.epochsDirty = true
 		}
 	} // Otherwise retention has moved LogStart further, but that may not be durable yet.

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/segment"
 )
 
@@ -85,7 +86,7 @@ func (l *Log) Roll() error {
 type rolled struct {
 	o     *opened
 	base  int64
-	list  []producer
+	list  []logstate.Producer
 	bases []int64
 }
 

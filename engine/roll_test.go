@@ -105,8 +105,8 @@ func TestRefusedAppendsLeaveNothing(t *testing.T) {
 		// The active segment is not empty, so it rolls first. The new one refuses the batch.
 		t.Errorf("larger than a segment: %v", err)
 	}
-	if epoch, err := l.LatestEpoch(); epoch != 7 || err != nil || l.LogEnd() != 1 || len(l.mu.o.producers.byID) != 1 {
-		t.Errorf("epoch %d, %v, log end %d, %d producers", epoch, err, l.LogEnd(), len(l.mu.o.producers.byID))
+	if epoch, err := l.LatestEpoch(); epoch != 7 || err != nil || l.LogEnd() != 1 || l.mu.o.producers.Len() != 1 {
+		t.Errorf("epoch %d, %v, log end %d, %d producers", epoch, err, l.LogEnd(), l.mu.o.producers.Len())
 	}
 	w.close()
 }

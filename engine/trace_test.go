@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/testing/trace"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
@@ -379,7 +380,7 @@ func (tr *tracer) state() {
 		tr.printf("  segment %d-%d, %d bytes, %d aborted", s.Base(), s.NextOffset(), s.Size(), countAborted(o.txns[i]))
 	}
 	tr.printf("  epochs %v", &o.epochs)
-	for _, p := range o.producers.sorted() {
+	for _, p := range o.producers.Sorted() {
 		tr.printf("  %s", printProducer(&p))
 	}
 	if u := l.unstable.Load(); u != math.MaxInt64 {
@@ -394,14 +395,14 @@ func countAborted(t txnIndex) int {
 	return len(t.All())
 }
 
-func printProducer(p *producer) string {
+func printProducer(p *logstate.Producer) string {
 	var sb strings.Builder
-	fmt.Fprintf(&sb, "producer %d epoch %d:", p.id, p.epoch)
-	for _, b := range p.window[:p.batches] {
-		fmt.Fprintf(&sb, " %d-%d@%d", b.firstSequence(), b.lastSequence, b.baseOffset())
+	fmt.Fprintf(&sb, "producer %d epoch %d:", p.ID, p.Epoch)
+	for _, b := range p.Window() {
+		fmt.Fprintf(&sb, " %d-%d@%d", b.FirstSequence(), b.LastSequence, b.BaseOffset())
 	}
-	if p.txnFirst >= 0 {
-		fmt.Fprintf(&sb, ", transaction from %d", p.txnFirst)
+	if p.TxnFirst >= 0 {
+		fmt.Fprintf(&sb, ", transaction from %d", p.TxnFirst)
 	}
 	return sb.String()
 }

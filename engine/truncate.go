@@ -143,11 +143,11 @@ func (l *Log) truncate(o *opened, offset int64) error {
 		ls.bases = append(ls.bases, s.Base())
 	}
 	l.mu.Lock()
-	o.producers.uncount() // readers still use the old producers until the new ones are ready
+	o.producers.Uncount() // readers still use the old producers until the new ones are ready
 	l.mu.Unlock()
 	from, err := l.loadState(n, ls, offset, -1, -1)
 	// The following batches may have an earlier epoch than those that were cut.
-	n.epochs.truncateEnd(offset)
+	n.epochs.TruncateEnd(offset)
 	if err == nil {
 		err = l.replaySegments(n, from, offset)
 	}
@@ -179,7 +179,7 @@ func (l *Log) truncate(o *opened, offset int64) error {
 	l.flushedTo.Store(min(l.flushedTo.Load(), offset))
 	// n.journaled stays unknown, so the next records are made durable by a sync of the log's own files.
 	l.highWatermark.Store(min(l.highWatermark.Load(), offset))
-	l.unstable.Store(n.producers.unstable(l.highWatermark.Load()))
+	l.unstable.Store(n.producers.Unstable(l.highWatermark.Load()))
 	l.view.Store(&view{n.segments})
 	l.mu.Unlock()
 	l.measured.Store(nil)

@@ -10,12 +10,13 @@ import (
 	"sort"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
 
-func abortedEntry(c completedTxn) index.Aborted {
-	return index.Aborted{ProducerID: c.producerID, FirstOffset: c.firstOffset, LastOffset: c.lastOffset, LastStable: c.lastStable}
+func abortedEntry(c logstate.CompletedTxn) index.Aborted {
+	return index.Aborted{ProducerID: c.ProducerID, FirstOffset: c.FirstOffset, LastOffset: c.LastOffset, LastStable: c.LastStable}
 }
 
 // LastStable returns the first offset that a reader of committed records must not see. This is the
@@ -29,14 +30,14 @@ func (l *Log) LastStable(highWatermark int64) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if o := l.mu.o; o != nil {
-		l.unstable.Store(o.producers.unstable(highWatermark))
+		l.unstable.Store(o.producers.Unstable(highWatermark))
 	}
 	return min(highWatermark, max(l.unstable.Load(), l.logStart.Load()))
 }
 
 // Producers returns the producers that the log remembers, ordered by ID.
 func (l *Log) Producers() (list []Producer, err error) {
-	err = l.withOpened(func(o *opened) { list = exportProducers(o.producers.sorted()) })
+	err = l.withOpened(func(o *opened) { list = exportProducers(o.producers.Sorted()) })
 	return list, err
 }
 
@@ -51,10 +52,10 @@ func (l *Log) HasLateTransaction(now, after int64) bool {
 	defer l.mu.Unlock()
 	txns := l.txnsLocked()
 	if o := l.mu.o; o != nil {
-		if len(o.producers.open) == 0 {
+		if len(o.producers.Open) == 0 {
 			return false
 		}
-		txns.oldestAt = o.producers.byID[o.producers.open[0].producerID].lastTimestamp
+		txns.oldestAt = o.producers.Find(o.producers.Open[0].ProducerID).LastTimestamp
 	} else if txns.oldestAt == 0 {
 		txns.oldestAt = now
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -335,19 +336,19 @@ func (c *txnCheck) replay(to int64) (list []index.Aborted, err error) {
 	l.tableMu.Lock()
 	ls := listing{snapshots: slices.Clone(c.o.snapshots), sidecars: slices.Clone(c.o.sidecars)}
 	l.tableMu.Unlock()
-	ps := new(producers)
+	ps := new(logstate.Producers)
 	from := l.loadNewest(ps, ls, base, c.segments[0].Base())
 	if last := &c.o.checker; last.replayed != nil && from < last.replayedTo && last.replayedTo <= base {
 		ps, from = last.replayed, last.replayedTo
 	}
 	c.o.checker.replayed = nil
 	err = c.scan(c.segments[:c.at+1], from, to, func(b record.Batch) bool {
-		done, ended := ps.apply(b)
-		if p := ps.byID[b.ProducerID()]; p != nil && p.txnFirst < 0 {
-			delete(ps.byID, p.id) // only open transactions matter here
+		done, ended := ps.Apply(b)
+		if p := ps.Find(b.ProducerID()); p != nil && p.TxnFirst < 0 {
+			ps.Forget(p) // only open transactions matter here
 		}
-		ps.done = ps.done[:0]
-		if ended && done.aborted && done.lastOffset >= base {
+		ps.Done = ps.Done[:0]
+		if ended && done.Aborted && done.LastOffset >= base {
 			list = append(list, abortedEntry(done))
 		}
 		return true

@@ -464,8 +464,8 @@ func (m *txnModel) check() {
 		want := m.producer(pid)
 		m.l.mu.Lock()
 		if o := m.l.mu.o; o != nil {
-			if p := o.producers.byID[pid]; (p != nil) != want.known ||
-				p != nil && (p.epoch != want.epoch || p.txnFirst != want.open || p.coordinatorEpoch != want.coordinator || int(p.batches) != len(want.batches)) {
+			if p := o.producers.Find(pid); (p != nil) != want.known ||
+				p != nil && (p.Epoch != want.epoch || p.TxnFirst != want.open || p.CoordinatorEpoch != want.coordinator || len(p.Window()) != len(want.batches)) {
 				m.t.Errorf("producer %d: %+v, want %+v", pid, p, want)
 			}
 		}

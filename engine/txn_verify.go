@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -58,12 +59,12 @@ type verification struct {
 //
 // The error is wire.InvalidProducerEpoch, or one of Append.
 func (l *Log) BeginVerification(producerID int64, epoch int16, sequence int32, epochBump bool, leaderEpoch int32, now int64) (g Guard, needed bool, err error) {
-	err = l.withProducers(func(ps *producers) error {
-		switch p := ps.byID[producerID]; {
-		case p != nil && epoch < p.epoch:
+	err = l.withProducers(func(ps *logstate.Producers) error {
+		switch p := ps.Find(producerID); {
+		case p != nil && epoch < p.Epoch:
 			return wire.InvalidProducerEpoch
-		case p != nil && p.txnFirst >= 0 && epoch == p.epoch:
-			g = p.txnGuard
+		case p != nil && p.TxnFirst >= 0 && epoch == p.Epoch:
+			g = Guard(p.TxnGuard)
 			return nil
 		}
 		g, needed = l.txnsLocked().begin(producerID, verification{leaderEpoch: leaderEpoch, epoch: epoch, epochBump: epochBump, lowest: sequence, since: now}), true
@@ -74,7 +75,7 @@ func (l *Log) BeginVerification(producerID int64, epoch int16, sequence int32, e
 
 // withProducers calls f with the producers of the log, under mu. It opens the log if necessary, and
 // works while the log rolls.
-func (l *Log) withProducers(f func(ps *producers) error) error {
+func (l *Log) withProducers(f func(ps *logstate.Producers) error) error {
 	if !l.used.Load() {
 		l.used.Store(true)
 	}
@@ -84,7 +85,7 @@ func (l *Log) withProducers(f func(ps *producers) error) error {
 	if err == nil && !called { // nothing was ever written
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return f(new(producers))
+		return f(new(logstate.Producers))
 	}
 	return cmp.Or(err, result)
 }
@@ -177,9 +178,10 @@ func (vs *txnState) check(producerID int64, epoch int16, g Guard, leaderEpoch in
 }
 
 // checkSequence refuses the first batch of a producer if it was sent after one whose verification
-// has failed. The client sends the earlier batch again. For a known producer follows finds the gap.
-// A late repetition of an old batch may have begun a verification, which then must not count.
-func (vs *txnState) checkSequence(p *producer, b record.Batch, leaderEpoch int32) error {
+// has failed. The client sends the earlier batch again. For a known producer hasNextSequence finds
+// the gap. A late repetition of an old batch may have begun a verification, which then must not
+// count.
+func (vs *txnState) checkSequence(p *logstate.Producer, b record.Batch, leaderEpoch int32) error {
 	if vs == nil || p != nil {
 		return nil
 	}
@@ -220,17 +222,17 @@ func (l *Log) appendMarkersLocked(ms []Marker, leaderEpoch int32, now int64, err
 	if o == nil {
 		return a, 0, want, err
 	}
-	if leaderEpoch < o.epochs.latest() {
+	if leaderEpoch < o.epochs.Latest() {
 		return a, 0, 0, wire.FencedLeaderEpoch
 	}
-	o.producers.checkMarkers(ms, errs)
+	checkMarkers(&o.producers, ms, errs)
 	var b []byte
 	var kept map[int64]*verification // repeated markers end no verification
 	for i := range ms {
 		if errs[i] == nil {
 			m := ms[i].Marker
 			if v := l.mu.txns.of(m.ProducerID); v != nil {
-				if !ms[i].repeated(o.producers.byID[m.ProducerID]) {
+				if !ms[i].repeated(o.producers.Find(m.ProducerID)) {
 					v = nil
 				}
 				if kept == nil {
@@ -259,8 +261,8 @@ func (l *Log) appendMarkersLocked(ms []Marker, leaderEpoch int32, now int64, err
 
 // CheckMarkers sets errs as AppendMarkers would, and appends nothing.
 func (l *Log) CheckMarkers(ms []Marker, errs []error) error {
-	return l.withProducers(func(ps *producers) error {
-		ps.checkMarkers(ms, errs)
+	return l.withProducers(func(ps *logstate.Producers) error {
+		checkMarkers(ps, ms, errs)
 		return nil
 	})
 }
@@ -268,26 +270,26 @@ func (l *Log) CheckMarkers(ms []Marker, errs []error) error {
 // CheckTransactional returns the error with which AppendChecked would refuse the offsets of a
 // transaction, and appends nothing.
 func (l *Log) CheckTransactional(producerID int64, epoch int16, c Checks, leaderEpoch int32) error {
-	return l.withProducers(func(ps *producers) error {
-		return ps.checkTxn(ps.byID[producerID], producerID, epoch, c, l.mu.txns, leaderEpoch)
+	return l.withProducers(func(ps *logstate.Producers) error {
+		return checkTxn(ps.Find(producerID), producerID, epoch, c, l.mu.txns, leaderEpoch)
 	})
 }
 
 // checkMarkers checks each marker as if those before it were appended.
-func (ps *producers) checkMarkers(ms []Marker, errs []error) {
+func checkMarkers(ps *logstate.Producers, ms []Marker, errs []error) {
 	if len(ms) > MaxMarkers {
 		panic("engine: too many markers for one append")
 	}
 	for i := range ms {
 		m := &ms[i]
-		p := ps.byID[m.ProducerID]
+		p := ps.Find(m.ProducerID)
 		for j := i - 1; j >= 0; j-- {
 			if before := &ms[j]; errs[j] == nil && before.ProducerID == m.ProducerID {
-				p = newProducer(m.ProducerID, before.ProducerEpoch)
-				p.coordinatorEpoch = before.CoordinatorEpoch
+				p = logstate.NewProducer(m.ProducerID, before.ProducerEpoch)
+				p.CoordinatorEpoch = before.CoordinatorEpoch
 				break
 			}
 		}
-		errs[i] = p.checkMarker(m)
+		errs[i] = checkMarker(p, m)
 	}
 }

@@ -65,7 +65,7 @@ var packages = []rule{
 	{4, "replica", "engine segment meta internal/peer"},
 	{4, "quorum", "meta engine internal/peer"},
 	{4, "internal/storage/inspect", "engine segment index"},
-	{3, "engine", "segment index"},
+	{3, "engine", "segment index internal/storage/logstate"},
 	{3, "internal/peer", "netio"},
 	{2, "segment", "index"},
 	{2, "group", "meta"},
@@ -74,6 +74,7 @@ var packages = []rule{
 	{2, "txn", "meta"},
 	{2, "internal/storage/kraft", "meta"},
 	{1, "index", ""},
+	{1, "internal/storage/logstate", ""},
 	{1, "meta", ""},
 	{1, "netio", ""},
 	{0, "wire", ""},
@@ -170,7 +171,7 @@ func TestDecisionsArePure(t *testing.T) {
 	forbidden := []string{"time.Now(", "time.Since(", "time.After(", "time.NewTimer(", "time.NewTicker(", "time.Sleep(", "rand.Int", "\tgo func", "\tgo "}
 	// the goroutine and the clock around the deterministic voter
 	driver := filepath.Join("quorum", "quorum.go")
-	for _, folder := range []string{"meta", "group", "txn", "internal/security/acl", "internal/security/quota", "quorum", "engine", "segment", "replica"} {
+	for _, folder := range []string{"meta", "group", "txn", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "segment", "replica"} {
 		for name, src := range sources(t, folder) {
 			if name == driver {
 				continue

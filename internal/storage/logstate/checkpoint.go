@@ -1,4 +1,4 @@
-package engine
+package logstate
 
 import (
 	"bytes"
@@ -17,8 +17,8 @@ import (
 //	orders 0 4711
 //	orders 1 42
 
-// offsetCheckpoint maps folder names to offsets.
-type offsetCheckpoint map[string]int64
+// OffsetCheckpoint maps folder names to offsets.
+type OffsetCheckpoint map[string]int64
 
 var errCheckpoint = errors.New("not a checkpoint of version 0")
 
@@ -40,12 +40,13 @@ func checkpointLines(b []byte) ([][]byte, error) {
 	return lines[2:], nil
 }
 
-func parseOffsetCheckpoint(b []byte) (offsetCheckpoint, error) {
+// ParseOffsetCheckpoint reads an offset checkpoint.
+func ParseOffsetCheckpoint(b []byte) (OffsetCheckpoint, error) {
 	lines, err := checkpointLines(b)
 	if err != nil {
 		return nil, err
 	}
-	c := make(offsetCheckpoint, len(lines))
+	c := make(OffsetCheckpoint, len(lines))
 	for _, line := range lines {
 		f := strings.Fields(string(line))
 		if len(f) != 3 {
@@ -56,24 +57,24 @@ func parseOffsetCheckpoint(b []byte) (offsetCheckpoint, error) {
 		if err1 != nil || err2 != nil || partition < 0 {
 			return nil, fmt.Errorf("%w: line %q", errCheckpoint, line)
 		}
-		c[folderName(f[0], int32(partition))] = offset
+		c[FolderName(f[0], int32(partition))] = offset
 	}
 	return c, nil
 }
 
-// append writes the checkpoint, sorted by folder name. It leaves out names that are not names of
+// Append writes the checkpoint, sorted by folder name. It leaves out names that are not names of
 // partition folders.
-func (c offsetCheckpoint) append(dst []byte) []byte {
+func (c OffsetCheckpoint) Append(dst []byte) []byte {
 	names := make([]string, 0, len(c))
 	for name := range c {
-		if _, _, ok := parseFolderName(name); ok {
+		if _, _, ok := ParseFolderName(name); ok {
 			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
 	dst = fmt.Appendf(dst, "0\n%d\n", len(names))
 	for _, name := range names {
-		topic, partition, _ := parseFolderName(name)
+		topic, partition, _ := ParseFolderName(name)
 		dst = fmt.Appendf(dst, "%s %d %d\n", topic, partition, c[name])
 	}
 	return dst

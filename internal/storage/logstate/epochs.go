@@ -1,4 +1,4 @@
-package engine
+package logstate
 
 import (
 	"fmt"
@@ -14,25 +14,34 @@ type epochStart struct {
 	start int64
 }
 
-// epochs is the history of the leader epochs of a log. Both fields of its entries strictly
+// Epochs is the history of the leader epochs of a log. Both fields of its entries strictly
 // increase. It is a cache of the batch headers, and leader-epoch-checkpoint is a copy of it that
 // may be old.
-type epochs struct {
+type Epochs struct {
 	list []epochStart
 }
 
-// latest returns the newest epoch, or -1 if none is known.
-func (e *epochs) latest() int32 {
+// Latest returns the newest epoch, or -1 if none is known.
+func (e *Epochs) Latest() int32 {
 	if len(e.list) == 0 {
 		return -1
 	}
 	return e.list[len(e.list)-1].epoch
 }
 
-// assign stores that epoch begins at start, and reports whether that changed the history. The
+// Starts returns the first offsets of the epochs.
+func (e *Epochs) Starts() []int64 {
+	starts := make([]int64, len(e.list))
+	for i, s := range e.list {
+		starts[i] = s.start
+	}
+	return starts
+}
+
+// Assign stores that epoch begins at start, and reports whether that changed the history. The
 // caller has checked that neither value decreases.
-func (e *epochs) assign(epoch int32, start int64) bool {
-	if epoch < 0 || epoch <= e.latest() {
+func (e *Epochs) Assign(epoch int32, start int64) bool {
+	if epoch < 0 || epoch <= e.Latest() {
 		return false
 	}
 	// An epoch without records is removed.
@@ -43,8 +52,8 @@ func (e *epochs) assign(epoch int32, start int64) bool {
 	return true
 }
 
-// at returns the epoch of the record at offset, or -1 for offsets below the history.
-func (e *epochs) at(offset int64) int32 {
+// At returns the epoch of the record at offset, or -1 for offsets below the history.
+func (e *Epochs) At(offset int64) int32 {
 	i := sort.Search(len(e.list), func(i int) bool { return e.list[i].start > offset })
 	if i == 0 {
 		return -1
@@ -52,10 +61,10 @@ func (e *epochs) at(offset int64) int32 {
 	return e.list[i-1].epoch
 }
 
-// end returns the result of OffsetForLeaderEpoch, as Kafka does: the largest epoch that is not
+// End returns the result of OffsetForLeaderEpoch, as Kafka does: the largest epoch that is not
 // above the given one, and its end offset. For an epoch below all known ones it returns the start
 // of the first known one. For an epoch above all known ones it returns (-1, -1).
-func (e *epochs) end(epoch int32, logEnd int64) (int32, int64) {
+func (e *Epochs) End(epoch int32, logEnd int64) (int32, int64) {
 	i := sort.Search(len(e.list), func(i int) bool { return e.list[i].epoch > epoch })
 	switch {
 	case epoch == -1 || len(e.list) == 0:
@@ -70,9 +79,9 @@ func (e *epochs) end(epoch int32, logEnd int64) (int32, int64) {
 	return -1, -1
 }
 
-// truncateEnd removes the epochs that began at or above offset, and reports whether anything
+// TruncateEnd removes the epochs that began at or above offset, and reports whether anything
 // changed.
-func (e *epochs) truncateEnd(offset int64) bool {
+func (e *Epochs) TruncateEnd(offset int64) bool {
 	n := len(e.list)
 	for n > 0 && e.list[n-1].start >= offset {
 		n--
@@ -82,9 +91,9 @@ func (e *epochs) truncateEnd(offset int64) bool {
 	return changed
 }
 
-// truncateStart removes the epochs that ended at or below offset. The epoch that contains offset
+// TruncateStart removes the epochs that ended at or below offset. The epoch that contains offset
 // then begins there.
-func (e *epochs) truncateStart(offset int64) bool {
+func (e *Epochs) TruncateStart(offset int64) bool {
 	i := sort.Search(len(e.list), func(i int) bool { return e.list[i].start > offset })
 	if i == 0 || (i == 1 && e.list[0].start == offset) {
 		return false
@@ -94,8 +103,8 @@ func (e *epochs) truncateStart(offset int64) bool {
 	return true
 }
 
-// append writes the contents of Kafka's leader-epoch-checkpoint.
-func (e *epochs) append(dst []byte) []byte {
+// Append writes the contents of Kafka's leader-epoch-checkpoint.
+func (e *Epochs) Append(dst []byte) []byte {
 	dst = fmt.Appendf(dst, "0\n%d\n", len(e.list))
 	for _, s := range e.list {
 		dst = fmt.Appendf(dst, "%d %d\n", s.epoch, s.start)
@@ -103,7 +112,8 @@ func (e *epochs) append(dst []byte) []byte {
 	return dst
 }
 
-func parseEpochs(b []byte) (e epochs, err error) {
+// ParseEpochs reads a leader-epoch-checkpoint.
+func ParseEpochs(b []byte) (e Epochs, err error) {
 	lines, err := checkpointLines(b)
 	if err != nil {
 		return e, err
@@ -111,22 +121,23 @@ func parseEpochs(b []byte) (e epochs, err error) {
 	for _, line := range lines {
 		f := strings.Fields(string(line))
 		if len(f) != 2 {
-			return epochs{}, fmt.Errorf("%w: line %q", errCheckpoint, line)
+			return Epochs{}, fmt.Errorf("%w: line %q", errCheckpoint, line)
 		}
 		epoch, err1 := strconv.ParseInt(f[0], 10, 32)
 		start, err2 := strconv.ParseInt(f[1], 10, 64)
 		if err1 != nil || err2 != nil || epoch < 0 || start < 0 {
-			return epochs{}, fmt.Errorf("%w: line %q", errCheckpoint, line)
+			return Epochs{}, fmt.Errorf("%w: line %q", errCheckpoint, line)
 		}
 		if n := len(e.list); n > 0 && (int32(epoch) <= e.list[n-1].epoch || start <= e.list[n-1].start) {
-			return epochs{}, fmt.Errorf("%w: line %q goes back", errCheckpoint, line)
+			return Epochs{}, fmt.Errorf("%w: line %q goes back", errCheckpoint, line)
 		}
 		e.list = append(e.list, epochStart{int32(epoch), start})
 	}
 	return e, nil
 }
 
-func (e *epochs) String() string {
+// String returns the history as epoch@start, for log messages.
+func (e *Epochs) String() string {
 	var sb strings.Builder
 	for i, s := range e.list {
 		if i > 0 {
