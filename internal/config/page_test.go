@@ -1,0 +1,192 @@
+package config
+
+import (
+	"flag"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/internal/testing/page"
+)
+
+var rewrite = flag.Bool("rewrite", false, "write the settings into docs/settings.md")
+
+// reasons says why settings have no effect. A setting belongs to the first row that matches its name.
+var reasons = []struct{ title, names, why string }{
+	{"The newer group protocol", `^group\.(consumer\.|coordinator\.rebalance\.protocols)`,
+		"The group protocol of KIP-848 is not built. All groups use the classic protocol."},
+	{"Share groups", `^(group\.share|share|errors\.deadletterqueue)\.`, "Share groups (KIP-932) are not built."},
+	{"Streams groups", `^group\.streams\.`, "Streams groups (KIP-1071) are not built. Kafka Streams works with the classic protocol."},
+	{"Tiered storage", `^(log\.)?(remote|local)\.|\.tiered\.`, "Tiered storage (KIP-405) is not built."},
+	{"Kerberos and delegation tokens", `^(sasl\.kerberos|delegation\.token)\.`, "Kerberos and delegation tokens are not built."},
+	{"Two-phase commit", `^transaction\.two\.phase\.`, "Two-phase commit (KIP-939) is not built."},
+	{"Reporters and client telemetry", `^(kafka\.metrics|metrics?|telemetry)\.`,
+		"Millrace serves its [metrics](metrics.md) over HTTP and loads no reporters. Client telemetry (KIP-714) is not built."},
+	{"Threads and queues", `^(background\.threads|num\..*threads|group\.coordinator\.|queued\.max\.requests)|\.purgatory\.`,
+		"These settings size parts of Kafka that Millrace does not have. It runs one event loop for each processor and sizes its workers itself."},
+	{"Checkpoints and allocation of files", `checkpoint\.interval\.ms$|preallocate$`,
+		"Millrace decides itself when it writes checkpoints. It always allocates a segment in steps, ahead of the last record."},
+	{"Metadata quorum", `^(controller\.|metadata\.|broker\.heartbeat\.|log\.dir\.failure\.)`,
+		"Millrace has its own implementation of the metadata quorum, with its own time-outs, snapshots and sizes. " +
+			"`broker.session.timeout.ms` sets how soon a silent broker is fenced."},
+	{"Replication", `^(replica\.|num\.replica\.fetchers|request\.timeout\.ms|socket\.connection\.)|replication\.quota\.`,
+		"Millrace replicates with its own protocol, which has no fetchers. Its time-outs and the windows of its throttles are not configurable."},
+	{"Listener between brokers", `inter\.broker\.`,
+		"The nodes use the controller listener for all their traffic. The start fails if these settings ask for a protection that this listener lacks. " +
+			"In a container they [give it that protection](containers.md#protection-between-nodes)."},
+	{"Sockets", `^socket\.`, "Millrace leaves the buffers and the backlog of sockets to the operating system."},
+	{"Start and stop", `^(controlled\.shutdown\.enable|early\.start\.listeners)$`,
+		"A broker serves clients only when it is ready. It always hands its leaderships over before it stops."},
+	{"Validation of OAuth tokens", `^sasl\.oauthbearer\.(jwks\.endpoint\.retry\.|jwt\.validator\.|scope\.claim\.)`,
+		"Millrace validates tokens with its own code, which chooses its retries and ignores scopes. A validator class that is not Kafka's stops the start."},
+	{"The broker as a SASL client", `^sasl\.(client\.|login\.|oauthbearer\.(assertion\.|client\.|jwt\.retriever\.|scope$|token\.))`,
+		"Kafka uses these settings when a broker authenticates to another one. The nodes of Millrace use [certificates or PLAIN](security.md#between-nodes)."},
+	{"Formats of stores", `^ssl\.(key|trust)store\.type$`, "Millrace recognizes PEM, PKCS12, JKS and JCEKS by the content of a store, so every value works."},
+	{"Java's TLS", `^ssl\.(protocol|provider|secure\.random\.implementation|(key|trust)manager\.algorithm)$`,
+		"Millrace uses the TLS of Go, and `ssl.enabled.protocols` chooses the versions. A provider or an algorithm with checks of its own stops the start."},
+}
+
+// authorizerSettings describes the settings of authorizerNames, which the table Broker does not have.
+var authorizerSettings = map[string]Setting{
+	superUsers:    {Type: String, Doc: "Principals that may do everything, as User:admin;User:node. It needs authorizer.class.name."},
+	allowEveryone: {Type: Boolean, Default: "false", Doc: "Whether everyone may use a resource that no ACL covers. It needs authorizer.class.name."},
+}
+
+// row is a setting on the page.
+type row struct {
+	Setting
+	ofTopic bool
+}
+
+func (r row) withoutEffect() bool { return r.Support == NoEffect || slices.Contains(detected, r.Name) }
+
+// change says when the setting can change.
+func (r row) change() string {
+	switch {
+	case r.ofTopic:
+		return "dynamic"
+	case IsThrottle(r.Name):
+		return "only dynamic"
+	case r.Update == ReadOnly, fixed[r.Name], r.Name == "config.providers", r.Support == Refused, r.Support == NoEffect && OfSecurity(r.Name):
+		return "static"
+	case slices.Contains(perListener, r.Name):
+		return "dynamic per listener"
+	case r.Update == PerBroker:
+		return "dynamic per broker"
+	}
+	return "dynamic"
+}
+
+// item returns the entry of the setting in a list.
+func (r row) item() string {
+	kind := [...]string{1: "boolean", "string", "int", "short", "long", "double", "list", "class", "password"}[r.Type]
+	if r.ofTopic {
+		kind = "topic, " + kind
+	}
+	value := "default `" + r.Default + "`"
+	if r.Null || r.Default == "" {
+		value = "no default"
+	}
+	head := fmt.Sprintf("**`%s`** (%s, %s, %s):", r.Name, kind, value, r.change())
+	switch {
+	case r.withoutEffect():
+		return page.Item(head + " no effect.")
+	case r.Support == Refused:
+		return page.Item(head + " refused, because " + r.Why + ".")
+	}
+	return page.Item(head + " " + strings.Join(append([]string{r.Doc}, r.details()...), " "))
+}
+
+// details returns sentences about the values and the other defaults of a setting with an effect.
+func (r row) details() (sentences []string) {
+	add := func(format string, args ...any) { sentences = append(sentences, fmt.Sprintf(format, args...)) }
+	if r.OneOf != nil {
+		add("Values: `%s`.", strings.Join(r.OneOf, "`, `"))
+	}
+	if r.Least != 0 {
+		add("Values below %d count as %[1]d.", r.Least)
+	}
+	if r.Most != 0 {
+		add("Values above %d count as %[1]d.", r.Most)
+	}
+	if r.Topic != "" {
+		add("Topics override it with `%s`.", r.Topic)
+	}
+	if len(r.Synonyms) > 0 {
+		add("The broker's `%s` sets the default.", r.Synonyms[0].Name)
+	}
+	if text, differs := withoutFile[r.Name]; differs && !r.ofTopic {
+		add("Without a configuration file the default is `%s`.", text)
+	}
+	if text, differs := replicated[r.Name]; differs {
+		add("A cluster that [replicates by default](cluster.md#default-replication) has `%s`.", text)
+	}
+	return sentences
+}
+
+func allRows(t *testing.T) (rows []row) {
+	for _, s := range slices.Concat(Broker, quotas) {
+		rows = append(rows, row{s, false})
+	}
+	for _, name := range authorizerNames {
+		s, described := authorizerSettings[name]
+		if !described {
+			t.Errorf("%s is missing in authorizerSettings", name)
+		}
+		s.Name = name
+		rows = append(rows, row{s, false})
+	}
+	for _, s := range Topic {
+		rows = append(rows, row{s, true})
+	}
+	slices.SortStableFunc(rows, func(a, b row) int { return strings.Compare(a.Name, b.Name) })
+	return rows
+}
+
+func TestPageOfSettingsIsCurrent(t *testing.T) {
+	rows := allRows(t)
+	var b strings.Builder
+	// take writes the remaining rows that match, and removes them.
+	take := func(heading, text string, matches func(row) bool) {
+		b.WriteString("\n" + heading + "\n")
+		if text != "" {
+			b.WriteString(page.Paragraph(text) + "\n")
+		}
+		before := len(rows)
+		for _, r := range rows {
+			if matches(r) {
+				b.WriteString(r.item())
+			}
+		}
+		if rows = slices.DeleteFunc(rows, matches); len(rows) == before {
+			t.Errorf("no setting belongs to %q", heading)
+		}
+	}
+	works := func(r row) bool { return r.Support == Honoured && !r.withoutEffect() }
+	take("## Settings of Millrace", "", func(r row) bool { return works(r) && strings.HasPrefix(r.Name, "millrace.") })
+	take("## Topic settings", "", func(r row) bool { return works(r) && r.ofTopic })
+	take("## Broker settings", "", works)
+	take("## Refused settings", "Only the default is accepted, because it would be unsafe to ignore another value.", func(r row) bool { return r.Support == Refused })
+	b.WriteString("\n## Settings without effect\nThese settings are accepted, so that a file for Kafka loads unchanged.\n")
+	for _, reason := range reasons {
+		names := regexp.MustCompile(reason.names)
+		take("### "+reason.title, reason.why, func(r row) bool { return names.MatchString(r.Name) })
+	}
+	for _, r := range rows {
+		t.Errorf("%s has no effect, and no row of reasons says why", r.Name)
+	}
+	b.WriteString("\n## Other names without effect\n")
+	b.WriteString(page.Paragraph("These names are no public settings of a Kafka 4.4 broker. A file may contain them. `*` stands for any ending.") + "\n")
+	for _, group := range ignoredNames {
+		names := make([]string, len(group.names))
+		for i, name := range group.names {
+			if names[i] = name; strings.HasSuffix(name, ".") || name == "log4j" {
+				names[i] += "*"
+			}
+		}
+		b.WriteString(page.Item("`" + strings.Join(names, "`, `") + "`: " + group.why + "."))
+	}
+	page.Check(t, "../../docs/settings.md", b.String(), *rewrite)
+}
