@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/page"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -88,12 +89,12 @@ var withoutIdentity = []int16{17, 18, 36}
 
 // TestDifferencesOfSecurityAreDocumented looks for the reasons in docs/security.md.
 func TestDifferencesOfSecurityAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/security.md")
+	text, err := os.ReadFile("../../docs/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, e := range permissionExplanations() {
-		if !strings.Contains(string(page), "\n- "+e.why+"\n") {
+		if !strings.Contains(string(text), "\n"+page.Item(e.why)) {
 			t.Errorf("docs/security.md lacks a difference from Kafka: %s", e.why)
 		}
 	}
