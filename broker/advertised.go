@@ -21,7 +21,7 @@ func (n *Node) reachedHost(conn *netio.Conn) string {
 		}
 	}
 	address := conn.LocalAddr().Addr().Unmap().String()
-	name, own := conn.ServerName(), n.tlsOf(conn.Listener())
+	name, own := conn.ServerName(), n.listeners.TLS(conn.Listener())
 	if name == "" || len(name) > maxHostName || own == nil {
 		return address
 	}

@@ -2,11 +2,11 @@ package broker
 
 import "github.com/millrace/millrace/wire"
 
-// SaslHandshake, versions 0-1: chooses the mechanism of a login.
+// SaslHandshake, versions 0-1: chooses the mechanism of an authentication.
 //
-//   - login.go handles the request on a listener with SASL, also when a client logs in again.
-//   - This handler gets the others: on a listener without SASL, on a connection whose login does not
-//     end, and within a second after the last login. They are refused as in Kafka.
+//   - The package login handles the request on a listener with SASL, also for a re-authentication.
+//   - This handler gets the others: on a listener without SASL, on a connection whose session does
+//     not end, and within a second after the last authentication. They are refused as in Kafka.
 
 func (n *Node) handleSASLHandshake(c *call) {
 	req := new(wire.SaslHandshakeRequest)

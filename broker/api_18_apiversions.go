@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -18,6 +19,13 @@ import (
 //     Features that Millrace lacks are neither supported nor finalized.
 
 func (n *Node) handleAPIVersions(c *call) { n.answerAPIVersions(c) }
+
+// answerVersionsBeforeSASL is login.Options.AnswerVersions.
+func (n *Node) answerVersionsBeforeSASL(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) bool {
+	c := calls.Get().(*call)
+	c.node, c.conn, c.client, c.reply, c.header, c.body = n, conn, conn.Context.(*client), reply, header, body
+	return n.answerAPIVersions(c)
+}
 
 // answerAPIVersions reports whether the client gets the versions.
 func (n *Node) answerAPIVersions(c *call) bool {

@@ -2,9 +2,10 @@ package broker
 
 import "github.com/millrace/millrace/wire"
 
-// SaslAuthenticate, versions 0-2: carries one message of a login.
+// SaslAuthenticate, versions 0-2: carries one message of an authentication.
 //
-//   - login.go handles the request during a login. Outside of one it is refused as in Kafka.
+//   - The package login handles the request during an authentication. Outside of one it is refused
+//     as in Kafka.
 
 func (n *Node) handleSASLAuthenticate(c *call) {
 	req := new(wire.SaslAuthenticateRequest)

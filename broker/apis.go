@@ -123,3 +123,11 @@ func apiFor(key int16) *api {
 	}
 	return apiByKey[key]
 }
+
+// describeAPI is login.Options.API.
+func describeAPI(key int16) (name string, minVersion, maxVersion int16) {
+	if a := apiFor(key); a != nil {
+		return a.name, a.min, a.max
+	}
+	return "", 0, -1
+}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -28,7 +29,7 @@ func (p *permissions) configure(c *config.Config) {
 
 // rights holds what the authorizer needs of a connection. The event loop of the connection owns it.
 type rights struct {
-	of     principal
+	of     login.Principal
 	caller acl.Caller
 	// topics remembers allowed operations on topics, so that Produce and Fetch need one look-up.
 	topics  map[string]topicRights
@@ -49,8 +50,8 @@ const maxRemembered = 4096
 // loop of the connection.
 func (cl *client) callerOf(c *call) acl.Caller {
 	r := &cl.rights
-	if r.caller.Principal == "" || r.of != cl.principal {
-		*r = rights{of: cl.principal, caller: acl.Caller{Principal: cl.principal.String(), Host: c.conn.RemoteAddr().Addr().Unmap()}}
+	if r.caller.Principal == "" || r.of != cl.auth.Principal {
+		*r = rights{of: cl.auth.Principal, caller: acl.Caller{Principal: cl.auth.Principal.String(), Host: c.conn.RemoteAddr().Addr().Unmap()}}
 	}
 	return r.caller
 }

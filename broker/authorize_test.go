@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -28,7 +29,7 @@ type right struct {
 }
 
 func (r right) acl() meta.ACL {
-	return meta.ACL{Resource: r.on, Pattern: meta.LiteralPattern, Name: r.name, Principal: anonymous.String(), Host: "*", Operation: r.op, Permission: meta.Allow}
+	return meta.ACL{Resource: r.on, Pattern: meta.LiteralPattern, Name: r.name, Principal: login.Anonymous.String(), Host: "*", Operation: r.op, Permission: meta.Allow}
 }
 
 // permit replaces all ACLs of the cluster.

@@ -23,7 +23,7 @@ func (n *Node) runBackgroundTasks() {
 	if retention <= 0 {
 		retention = 5 * time.Minute
 	}
-	due, look := time.Now().Add(firstRetention), time.Now()
+	due := time.Now().Add(firstRetention)
 	stalls := make([]stall, len(n.all))
 	ticking := make([]atomic.Bool, len(n.all))
 	var ticks sync.WaitGroup
@@ -50,15 +50,8 @@ func (n *Node) runBackgroundTasks() {
 			ticks.Wait()
 			close(asked)
 		}
-		if now := time.Now(); now.Sub(look) >= lookForCertificates && !n.renewing.Swap(true) {
-			look = now
-			n.workers.Rest.Go(func() { // the files may be on a slow disk
-				defer n.renewing.Store(false)
-				n.renewCertificates()
-			})
-		}
 		n.lookForStalls(stalls)
-		n.logins.refresh(time.Now())
+		n.listeners.Tick(time.Now())
 		if now := time.Now(); now.After(due) {
 			due = now.Add(retention)
 			n.retain()

@@ -35,9 +35,9 @@ import (
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/cluster/txnlink"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/internal/node/upkeep"
-	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
@@ -148,9 +148,8 @@ type Node struct {
 	txnLink          *txnlink.Link
 
 	server         *netio.Server
-	listeners      map[string]*securedListener // by name; the map does not change after the start
-	renewing       atomic.Bool                 // a job looks for new certificates
-	serving        atomic.Bool                 // server accepts connections
+	listeners      *login.Listeners // certificates and SASL of each listener
+	serving        atomic.Bool      // server accepts connections
 	workers        *work.Pools
 	fetchTimers    *work.Timers // deadlines of parked fetches
 	produceTimers  *work.Timers // deadlines of produce requests that wait for acknowledgements
@@ -161,8 +160,6 @@ type Node struct {
 	permissions    permissions
 	quotas         quotas
 	limits         limits
-	logins         *logins
-	nodeFailures   nodeFailures
 	metrics        *metrics
 	ends           logEnds // ends of partitions of other brokers, for the lag of groups
 
@@ -221,7 +218,6 @@ func Start(o Options) (*Node, error) {
 	_, _ = rand.Read(n.incarnation[:]) // never fails (crypto/rand)
 	n.clocks = clocks{clock.Start(), o.Now, o.skipped}
 	n.metrics = newMetrics()
-	n.logins = newLogins()
 	n.recompressions.Max = maxRecompressions
 	n.limits.fetchMaxBytes = int32(o.Config.Int("fetch.max.bytes"))
 	n.limits.openLogs.Most = mostOpenLogs()
@@ -232,12 +228,12 @@ func Start(o Options) (*Node, error) {
 	n.quotas.configure(o.Config)
 	n.sessions = newSessions(o.Config.Int("max.incremental.fetch.session.cache.slots"))
 	n.background.stop, n.background.done, n.background.now = make(chan struct{}), make(chan struct{}), make(chan chan struct{})
-	err := n.openSecurity()
-	if err == nil {
-		err = n.open()
+	var err error
+	if n.listeners, err = login.Open(n.loginOptions()); err != nil {
+		return nil, err
 	}
-	if err != nil {
-		n.logins.end()
+	if err = n.open(); err != nil {
+		n.listeners.Close()
 		n.workers.Stop()
 		return nil, err
 	}
@@ -318,7 +314,7 @@ func (n *Node) open() (err error) {
 	if err = n.member.Join(); err != nil {
 		return err
 	}
-	if err = n.createFirstUsers(); err != nil {
+	if err = login.CreateFirstUsers(n.config, n.image(), n.log, n.member.CreateFirstUsers); err != nil {
 		return err
 	}
 	if <-prepared; notPrepared != nil {
@@ -330,7 +326,7 @@ func (n *Node) open() (err error) {
 			n.offline(d.Path(), err)
 		}
 	}
-	n.applyStoredTLS()
+	n.listeners.ApplyStoredTLS()
 	n.mover.Start(n.table)
 	n.server.Accept()
 	n.serving.Store(true)
@@ -339,6 +335,22 @@ func (n *Node) open() (err error) {
 	n.workers.Files.Go(n.loadTransactions)
 	n.workers.Files.Go(n.reportStrays)
 	return nil
+}
+
+// loginOptions returns the parts of this node that authentication uses.
+func (n *Node) loginOptions() login.Options {
+	return login.Options{
+		Config:         n.config,
+		Log:            n.log,
+		Image:          n.image,
+		Workers:        n.workers,
+		Now:            n.now,
+		NowOn:          n.nowOn,
+		Wall:           n.wall,
+		API:            describeAPI,
+		AnswerVersions: n.answerVersionsBeforeSASL,
+		Join:           n.options.Join,
+	}
 }
 
 // memberOptions returns the parts of this node that its membership in the cluster uses.
@@ -358,11 +370,11 @@ func (n *Node) memberOptions() member.Options {
 		Missing:     len(n.notFound) > 0,
 		OnImage:     n.onImage,
 		Clients:     forwarded{n},
-		Admit:       n.admitNode,
+		Admit:       forwarded{n}.admit,
 		Soon:        func(f func()) bool { return n.serving.Load() && n.server.Soon(f) },
 		Visitor:     &n.visitor,
-		TLS:         n.tlsOf,
-		Dialer:      peer.Dialer{TLS: n.tlsToNode, Login: n.peerSASLClient, Plain: n.unprotectedNodes, Failed: n.noteNodeFailure},
+		TLS:         n.listeners.TLS,
+		Dialer:      n.listeners.Dialer(),
 
 		ReplicateByDefault: n.options.ReplicateByDefault,
 	}
@@ -399,7 +411,7 @@ func (n *Node) listenOptions() netio.Options {
 		Log:         n.log,
 		Fatal:       n.options.Fatal,
 	}
-	o.TLS = n.tlsOf
+	o.TLS = n.listeners.TLS
 	o.Connections = func() int { return int(n.limits.connections.Load()) }
 	o.PerAddress, o.Throttle = n.connectionsFrom, n.limitConnection
 	o.PerListener = func(listener string) int { return n.config.ListenerLimit(listener, "max.connections") }
@@ -509,7 +521,7 @@ func (n *Node) end(clean bool) error {
 	err = errors.Join(err, n.member.Close())
 	n.fetchTimers.Stop()
 	n.produceTimers.Stop()
-	n.logins.end()
+	n.listeners.Close()
 	n.workers.Stop()
 	return errors.Join(err, n.disks.close(clean))
 }

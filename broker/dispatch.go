@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/netio"
@@ -68,26 +69,19 @@ type client struct {
 	// node reports that the other end is another node, which forwards requests to the controller.
 	node    bool
 	metrics *loopMetrics // of the connection's loop
-	// principal is the identity of the other end. Before a login it is anonymous.
-	principal principal
-	login     *login            // nil on a listener without SASL
-	security  *listenerSecurity // of the connection's listener, as it was when the connection was opened
-	rights    rights
-	budgets   budgets
+	auth    login.State
+	rights  rights
+	budgets budgets
 }
 
 var errUnsupported = errors.New("the broker does not serve this API key or version")
 
 // Opened is called by netio for a new connection.
-func (n *Node) Opened(c *netio.Conn) { n.newClient(c) }
+func (n *Node) Opened(c *netio.Conn) { n.listeners.Opened(c, &n.newClient(c).auth) }
 
 // newClient creates the state of a connection.
 func (n *Node) newClient(c *netio.Conn) *client {
-	cl := &client{metrics: n.metrics.of(c.Loop()), principal: anonymous}
-	n.identify(c, cl)
-	if s := cl.security; s != nil && s.sasl != nil {
-		cl.login = n.newLogin(c, s.sasl)
-	}
+	cl := &client{metrics: n.metrics.of(c.Loop())}
 	c.Context = cl
 	return cl
 }
@@ -96,14 +90,14 @@ func (n *Node) newClient(c *netio.Conn) *client {
 // connection on an unknown API key or version. Only ApiVersions gets a response in every version,
 // because clients use it to learn the versions.
 func (n *Node) Frame(conn *netio.Conn, reply *netio.Reply) {
-	if cl := conn.Context.(*client); cl.login != nil && !n.admit(conn, cl, reply) {
+	if !n.listeners.Admit(conn, &conn.Context.(*client).auth, reply) {
 		return
 	}
 	n.frame(conn, reply, nil)
 }
 
-// frame does the work of Frame after the login. from is the client of a request that another node has
-// forwarded, or nil.
+// frame does the work of Frame after authentication. from is the client of a request that another
+// node has forwarded, or nil.
 func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 	header, body, err := wire.DecodeHeader(reply.Frame)
 	if err != nil {
@@ -164,9 +158,7 @@ func (n *Node) serve(c *call, a *api) {
 func (n *Node) Closed(conn *netio.Conn, err error) {
 	if cl, ok := conn.Context.(*client); ok {
 		n.dropParked(cl)
-		if cl.login != nil {
-			n.endLogin(cl.login)
-		}
+		n.listeners.Closed(&cl.auth)
 	}
 }
 
@@ -243,3 +235,6 @@ func (c *call) finish() {
 	*c = call{}
 	calls.Put(c)
 }
+
+// netioSize is the number of bytes at the start of a reply that netio fills.
+const netioSize = 4

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/member"
-	"github.com/millrace/millrace/internal/security/join"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -120,15 +119,12 @@ type forwarded struct{ *Node }
 func (f forwarded) Opened(c *netio.Conn) {
 	cl := f.newClient(c)
 	cl.node = true
-	if c.Protocol() == join.Protocol {
-		f.limitNewcomer(c, cl)
-		return
-	}
-	if cl.login != nil && f.unprotectedNodes() {
-		// The other node may not log in yet, so the limits before a login do not apply.
-		f.endLogin(cl.login)
-		c.LimitFrame(0)
-	}
+	f.listeners.NodeOpened(c, &cl.auth)
+}
+
+// admit is member.Options.Admit.
+func (f forwarded) admit(conn *netio.Conn, reply *netio.Reply) bool {
+	return f.listeners.AdmitNode(conn, &conn.Context.(*client).auth, reply)
 }
 
 // Frame handles a request of another node, or one of a client that it has forwarded.

@@ -10,8 +10,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,6 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -171,41 +170,6 @@ func TestFailedLoginsAreDelayed(t *testing.T) {
 	}
 }
 
-// The more logins fail at the same time, the longer their clients wait, up to a limit. One failed login
-// costs no more than the delay in the settings.
-func TestManyFailedLoginsAreAnsweredSlowly(t *testing.T) {
-	t.Parallel()
-	l := newLogins()
-	const least = 100
-	now := int64(1000)
-	for i := range int64(2 * maxFailurePause / failurePause) {
-		if got, want := l.failureDelay(now, least), min(least+i*failurePause, maxFailurePause); got != want {
-			t.Fatalf("after %d others: %d ms, want %d", i, got, want)
-		}
-	}
-	now += maxFailurePause
-	if got := l.failureDelay(now, least); got != least {
-		t.Errorf("later: %d ms", got)
-	}
-	if got := l.failureDelay(now, 2*maxFailurePause); got != 2*maxFailurePause {
-		t.Errorf("with a long delay in the settings: %d ms", got)
-	}
-}
-
-// The time limits of many new connections do not end in the same moment.
-func TestTheTimeLimitsOfLoginsAreSpread(t *testing.T) {
-	t.Parallel()
-	l := newLogins()
-	for i := range int64(2 * maxLogin) {
-		if got, want := l.timeLimit(1000), min(maxLogin+i, 2*maxLogin); got != want {
-			t.Fatalf("after %d others: %d ms, want %d", i, got, want)
-		}
-	}
-	if got := l.timeLimit(1001 + maxLogin); got != maxLogin {
-		t.Errorf("later: %d ms", got)
-	}
-}
-
 // Before the login a client can make the broker keep only a small request.
 func TestLargeFramesNeedALogin(t *testing.T) {
 	t.Parallel()
@@ -266,35 +230,11 @@ func TestTokensLogIn(t *testing.T) {
 	if err := os.WriteFile(file, set, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.logins.readKeysNow(t)
-	if err := loginClient(t, n, token("kafka").AsMechanism()).Ping(testContext(t)); err != nil {
-		t.Errorf("a valid token: %v", err)
-	}
+	wait.ForNoError(t, "a valid token to be accepted", func() error { // the file is read each second
+		return loginClient(t, n, token("kafka").AsMechanism()).Ping(testContext(t))
+	})
 	if err := loginClient(t, n, token("web").AsMechanism()).Ping(testContext(t)); err == nil {
 		t.Error("a token for another audience is accepted")
-	}
-}
-
-// The parameters of the URL may contain a key, and the error is logged.
-func TestErrorsOfKeysDoNotShowTheURL(t *testing.T) {
-	t.Parallel()
-	s := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
-	defer s.Close()
-	if _, err := readKeys(t.Context(), s.URL+"/keys?code=c4n4ry", nil); err == nil || strings.Contains(err.Error(), "c4n4ry") {
-		t.Error(err)
-	}
-}
-
-// readKeysNow reads the keys of all providers again, without the pause after a failure.
-func (l *logins) readKeysNow(t *testing.T) {
-	t.Helper()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, k := range l.keys {
-		k.fetch()
-		if k.keys == nil {
-			t.Fatal("the keys cannot be read")
-		}
 	}
 }
 
@@ -376,7 +316,7 @@ func TestFirstUsersAreCreatedOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Start(Options{DataDir: t.TempDir(), Config: c, Fatal: func(error) {}}); err == nil || !strings.Contains(err.Error(), firstUsersFile) {
+	if _, err := Start(Options{DataDir: t.TempDir(), Config: c, Fatal: func(error) {}}); err == nil || !strings.Contains(err.Error(), "millrace.first.users.file") {
 		t.Errorf("a new cluster without the file: %v", err)
 	}
 }

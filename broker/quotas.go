@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
@@ -38,7 +39,7 @@ const longestRequestThrottle = 1e6
 type budgets struct {
 	changed  int64 // meta.Image.QuotasChangedAt of the quotas to which the buckets belong
 	removals int64 // quota.Table.Removals before the buckets were looked up
-	of       principal
+	of       login.Principal
 	clientID string
 	produce  *quota.Bucket // nil: no quota
 	fetch    *quota.Bucket
@@ -56,8 +57,8 @@ func (c *call) budgets() *budgets {
 		return nil
 	}
 	b, removals := &cl.budgets, n.quotas.table.Removals()
-	if b.changed != changed || b.removals != removals || b.clientID != c.header.ClientID || b.of != cl.principal {
-		b.changed, b.removals, b.of, b.clientID = changed, removals, cl.principal, string(append([]byte(nil), c.header.ClientID...))
+	if b.changed != changed || b.removals != removals || b.clientID != c.header.ClientID || b.of != cl.auth.Principal {
+		b.changed, b.removals, b.of, b.clientID = changed, removals, cl.auth.Principal, string(append([]byte(nil), c.header.ClientID...))
 		find := func(key string) *quota.Bucket {
 			return n.quotas.table.Find(im, n.micros(c.conn), key, b.of.Name, b.clientID, n.quotas.burst)
 		}

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/certs"
 	"github.com/millrace/millrace/meta"
 )
@@ -95,22 +93,12 @@ func TestAClientCertificateNamesThePrincipal(t *testing.T) {
 	a := newAuthority(t)
 	n := startNode(t, "listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "ssl.keystore.location="+a.issue("node.pem", "node"), "ssl.truststore.location="+a.file,
 		"ssl.client.auth=requested", "ssl.principal.mapping.rules=RULE:^CN=app-(.*?),.*$/$1/U,RULE:^CN=web.*$/web/")
-	s := n.securityOf("SSL")
-	for _, test := range []struct{ name, want string }{{"app-orders", "User:ORDERS"}, {"web7", "User:web"}} {
-		file := a.issue("client.pem", test.name)
-		if _, err := ping(n, a.client(file)); err != nil {
-			t.Errorf("%s: %v", test.name, err)
-		}
-		stores := certs.Stores{KeyFile: file}
-		m, err := stores.Load()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := s.principalOf(m.Identities[0].Leaf).String(); got != test.want {
-			t.Errorf("%s is %s, want %s", test.name, got, test.want)
+	for _, name := range []string{"app-orders", "web7"} {
+		if _, err := ping(n, a.client(a.issue("client.pem", name))); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := ping(n, a.client("")); err != nil || s.principalOf(nil) != anonymous {
+	if _, err := ping(n, a.client("")); err != nil {
 		t.Errorf("a client without a certificate: %v", err)
 	}
 	if _, err := ping(n, a.client(a.issue("client.pem", "other"))); err == nil {
@@ -159,11 +147,11 @@ func TestNewCertificatesNeedNoRestart(t *testing.T) {
 		}, true, false},
 	} {
 		step.change()
-		n.renewCertificates()
+		n.listeners.RenewCertificates()
 		if got := serial(); got != first {
 			t.Errorf("%s: taken over at the first look", step.what)
 		}
-		n.renewCertificates()
+		n.listeners.RenewCertificates()
 		got := serial()
 		if got != first != step.takes {
 			t.Errorf("%s: taken over: %v", step.what, !step.takes)
@@ -197,8 +185,8 @@ func TestClientsNeedACertificateFromNowOn(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	n.renewCertificates()
-	n.renewCertificates()
+	n.listeners.RenewCertificates()
+	n.listeners.RenewCertificates()
 	for _, when := range []string{"after the change", "after a restart"} {
 		if _, err := ping(n, a.client("")); err == nil {
 			t.Error(when + " a client without a certificate is admitted")
@@ -208,42 +196,5 @@ func TestClientsNeedACertificateFromNowOn(t *testing.T) {
 		}
 		stopNode(t, n)
 		n = startNodeIn(t, dir, settings...)
-	}
-}
-
-// With an authorizer only super users may connect as nodes, because clients often have certificates
-// of the same authority.
-func TestOnlySuperUsersConnectAsNodes(t *testing.T) {
-	t.Parallel()
-	a := newAuthority(t)
-	open := func(settings ...string) (*Node, error) {
-		c, err := config.Load("", append([]string{"node.id=1", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:1", "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2",
-			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL", "ssl.keystore.location=" + a.issue("node.pem", "node"), "ssl.truststore.location=" + a.file,
-			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"}, settings...))
-		if err != nil {
-			t.Fatal(err)
-		}
-		n := &Node{config: c, log: slog.New(slog.DiscardHandler)}
-		return n, n.openSecurity()
-	}
-	const auth, super = "listener.name.controller.ssl.client.auth=required", "super.users=User:CN=node,O=Test; User:admin"
-	for _, test := range []struct{ settings, want string }{{super, "ssl.client.auth=required"}, {auth, "its certificate names User:CN=node,O=Test; add it to super.users"}} {
-		if _, err := open(test.settings); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s: got %v, want %s", test.settings, err, test.want)
-		}
-	}
-	n, err := open(auth, super)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, admitted := range map[string]bool{"node": true, "client": false} {
-		stores := certs.Stores{KeyFile: a.issue("other.pem", name)}
-		m, err := stores.Load()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := n.tlsOf("CONTROLLER").VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{m.Identities[0].Leaf}}); (err == nil) != admitted {
-			t.Errorf("%s: %v", name, err)
-		}
 	}
 }

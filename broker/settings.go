@@ -29,8 +29,7 @@ func (n *Node) applySettings(old, new *meta.Image) bool {
 	}
 	n.config.SetDynamic(mine, all)
 	n.copySettings()
-	n.changeLogins()
-	n.changeTLS()
+	n.listeners.Reconfigure()
 	return true
 }
 

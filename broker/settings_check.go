@@ -121,7 +121,7 @@ func (n *Node) checkSettings(change *meta.ResourceChange) error {
 			refusal = n.checkEffects(change, was, set, after)
 		}
 		if refusal == nil && oneBroker {
-			refusal = n.checkTLS(before, after, change.Changes)
+			refusal = n.listeners.CheckTLS(before, after, change.Changes)
 		}
 		return refusal
 	}

@@ -109,7 +109,7 @@ var observedElsewhere = map[string]string{
 	"ssl.key.password":                                            "internal/security/certs/TestPrivateKeysAreReadFromEveryKindOfStore",
 	"ssl.keystore.location":                                       "broker/TestNewCertificatesNeedNoRestart",
 	"ssl.principal.mapping.rules":                                 "broker/TestAClientCertificateNamesThePrincipal",
-	"ssl.truststore.location":                                     "broker/TestOnlySuperUsersConnectAsNodes",
+	"ssl.truststore.location":                                     "internal/node/login/TestOnlySuperUsersConnectAsNodes",
 	"transaction.abort.timed.out.transaction.cleanup.interval.ms": "broker/TestAProducerThatEndsBeforeItsTransaction",
 	"transaction.partition.verification.enable":                   "broker/TestProduceInATransactionWithoutVerification",
 	"transaction.state.log.min.isr":                               "test/e2e/TestTransactionCoordinatorKilledBeforeTheMarkers",

@@ -201,3 +201,19 @@ func (v View) APIs() []APIStats {
 	}
 	return append(all, APIStats{Closed: m.unknown.Load()})
 }
+
+// ListenerCertificate describes the certificate of a listener with TLS.
+type ListenerCertificate struct {
+	Listener string
+	Expires  time.Time
+	// Failed reports that the files have changed and the new certificates cannot be used.
+	Failed bool
+}
+
+// certificates describes the certificates of all listeners with TLS, sorted by listener.
+func (n *Node) certificates() (list []ListenerCertificate) {
+	for _, c := range n.listeners.Certificates() {
+		list = append(list, ListenerCertificate(c))
+	}
+	return list
+}

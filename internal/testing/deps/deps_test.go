@@ -60,6 +60,7 @@ var packages = []rule{
 	{5, "internal/cluster/txnlink", "internal/cluster/coord txn engine meta"},
 	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer"},
 	{5, "internal/node/mover", "replica engine meta"},
+	{5, "internal/node/login", "meta netio internal/peer internal/security/join"},
 	{5, "internal/node/upkeep", "replica engine"},
 	{5, "internal/cluster/coord", "replica group txn engine meta"},
 	{4, "replica", "engine segment meta internal/peer"},

@@ -1,4 +1,4 @@
-package broker
+package login
 
 import (
 	"context"
@@ -14,16 +14,63 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/textfile"
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/certs"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
-// tokenKeys has the public keys of an OAuth provider, which sign the tokens of OAUTHBEARER. They come
-// from a file or from the provider over HTTP.
+// providers has the keys of all OAuth providers that the listeners use.
+type providers struct {
+	log     *slog.Logger
+	ctx     context.Context // ends with close
+	stop    context.CancelFunc
+	fetches sync.WaitGroup
+
+	mu   sync.Mutex
+	keys map[string]*tokenKeys // by URL and the other settings of the provider
+}
+
+func newProviders(log *slog.Logger) *providers {
+	p := &providers{log: log, keys: map[string]*tokenKeys{}}
+	p.ctx, p.stop = context.WithCancel(context.Background())
+	return p
+}
+
+// keysOf returns the keys of an OAuth provider. Listeners with the same provider share them.
+func (p *providers) keysOf(set *config.SASL) *tokenKeys {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	provider := fmt.Sprintf("%q %d %q", set.KeysURL, set.KeysRefresh, set.KeysTLS)
+	k := p.keys[provider]
+	if k == nil {
+		k = &tokenKeys{url: set.KeysURL, refresh: set.KeysRefresh, tls: set.KeysTLS, log: p.log, ctx: p.ctx, fetches: &p.fetches}
+		p.keys[provider] = k
+		k.current(time.Now())
+	}
+	return k
+}
+
+// refresh asks for the keys that are due.
+func (p *providers) refresh(now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, k := range p.keys {
+		k.current(now)
+	}
+}
+
+// close cancels the requests and waits for them.
+func (p *providers) close() {
+	p.stop()
+	p.fetches.Wait()
+}
+
+// tokenKeys has the public keys of an OAuth provider, which sign the tokens of OAUTHBEARER. They
+// come from a file or from the provider over HTTP.
 //
 // A broker starts without the keys, for example after a power cut that also stopped the provider.
-// Until they arrive, logins with tokens fail. Logins and a task in the background ask for new keys. One
-// request at a time is made.
+// Until the keys arrive, authentication with a token fails. Each token and Listeners.Tick may start
+// a request for new keys. One request is in flight at a time.
 type tokenKeys struct {
 	url     string
 	refresh time.Duration
@@ -115,8 +162,8 @@ func plainURL(url string) string {
 	return scheme + "://" + rest
 }
 
-// clientFor returns the client for a provider. With settings for TLS it trusts their truststore, and
-// shows the certificate of their keystore.
+// clientFor returns the client for a provider. With settings for TLS it trusts their truststore,
+// and shows the certificate of their keystore.
 func clientFor(provider *neturl.URL, settings map[string]string) (*http.Client, error) {
 	if len(settings) == 0 || provider.Scheme != "https" {
 		return http.DefaultClient, nil

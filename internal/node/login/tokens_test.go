@@ -1,4 +1,4 @@
-package broker
+package login
 
 import (
 	"crypto/ed25519"
@@ -11,13 +11,12 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
-
-	"github.com/millrace/millrace/internal/config"
 )
 
 func TestProviderWithdrawsItsOnlyKey(t *testing.T) {
@@ -63,21 +62,24 @@ func TestTruststoreInTheJAASLineAppliesToTheProvider(t *testing.T) {
 	other := newAuthority(t)
 	own := other.write("provider.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}))
 	for file, trusted := range map[string]bool{own: true, other.file: false} {
-		c, err := config.Load("", loginSettings("sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url="+s.URL,
-			"sasl.oauthbearer.expected.issuer=id", "sasl.oauthbearer.expected.audience=kafka", "listener.name.login.oauthbearer.sasl.jaas.config="+
-				`org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.location="`+file+`";`))
+		ls, err := open(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url="+s.URL,
+			"sasl.oauthbearer.expected.issuer=id", "sasl.oauthbearer.expected.audience=kafka", "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config="+
+				`org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.location="`+file+`";`)
 		if err != nil {
 			t.Fatal(err)
 		}
-		n := &Node{log: slog.New(slog.DiscardHandler), logins: newLogins()}
-		l, err := n.newSASLListener(config.ScopeOf(c, "LOGIN"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		n.logins.fetches.Wait()
-		n.logins.end()
-		if read := l.keys.keys != nil; read != trusted {
+		ls.providers.fetches.Wait()
+		if read := ls.securityOf("SASL_PLAINTEXT").sasl.keys.keys != nil; read != trusted {
 			t.Errorf("with %s the keys are read: %v", file, read)
 		}
+	}
+}
+
+// The parameters of the URL may contain a key, and the error is logged.
+func TestErrorsOfKeysDoNotShowTheURL(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer s.Close()
+	if _, err := readKeys(t.Context(), s.URL+"/keys?code=c4n4ry", nil); err == nil || strings.Contains(err.Error(), "c4n4ry") {
+		t.Error(err)
 	}
 }

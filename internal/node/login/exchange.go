@@ -1,4 +1,4 @@
-package broker
+package login
 
 import (
 	"bytes"
@@ -14,7 +14,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// A login is the state of one connection to a listener with SASL. It begins with these requests:
+// A saslConn is the state of one connection to a listener with SASL. The connection begins with
+// these requests:
 //
 //	ApiVersions        optional, once if the client gets the versions
 //	SaslHandshake      names the mechanism
@@ -22,90 +23,92 @@ import (
 //
 // After version 0 of SaslHandshake the messages have no header, only their size. Any other request
 // closes the connection without a response, as in Kafka. So nothing but these three APIs can be
-// reached without a login.
+// reached without authentication.
 //
-// A failed login is answered after a delay, and the connection closes then. Until then it is not
-// read.
+// A failed authentication is answered after a delay, and the connection closes then. Until then it
+// is not read.
 //
-// A session may have an end, see sasl.Session and connections.max.reauth.ms. The client then logs in
-// again on the live connection (KIP-368), with the same mechanism and user. After the end any other
-// request closes the connection.
+// A session may have an end, see sasl.Session and connections.max.reauth.ms. The client then
+// authenticates again on the live connection (KIP-368), with the same mechanism and user. After the
+// end any other request closes the connection.
 //
-// The event loop of the connection owns a login.
-type login struct {
+// The event loop of the connection owns its saslConn.
+type saslConn struct {
 	listener  *saslListener
-	state     loginState
-	again     bool        // the client has logged in before, on this connection
+	state     saslState
+	repeated  bool        // the client has authenticated before, on this connection
 	headers   bool        // messages come as SaslAuthenticate requests
-	mechanism string      // of the current login
-	server    sasl.Server // nil unless a login is in progress
-	// session, in and expires describe the last successful login.
-	session sasl.Session
-	in      string // its mechanism
-	expires int64  // end in ms since 1970; 0: none
-	began   int64  // start of the last repeated login, in ms since 1970
+	mechanism string      // of the current authentication
+	server    sasl.Server // nil unless an authentication is in progress
+	// session, sessionMechanism and expires describe the last successful authentication.
+	session          sasl.Session
+	sessionMechanism string
+	expires          int64 // end on the monotonic clock, in ms; 0: none
+	began            int64 // start of the last repeated authentication, on the same clock
 	// checked is the index of the image in which the credential was last seen.
 	checked int64
 
-	// clock closes the connection if the client does not log in, and later delays the answer to a
-	// failed login.
-	clock work.Timer
-	late  func() // what clock does on the event loop
+	// timer closes the connection if the client does not authenticate, and later delays the answer
+	// to a failed authentication.
+	timer   work.Timer
+	onTimer func() // runs on the event loop when the timer fires
 }
 
-type loginState uint8
+type saslState uint8
 
 const (
-	awaitsAny       loginState = iota // ApiVersions or SaslHandshake
-	awaitsHandshake                   // SaslHandshake; the client has got the versions
-	awaitsMessage                     // a message of the mechanism
-	refusesMessage                    // a message that fails, because the client changed the mechanism
-	loggedIn
+	awaitsAny       saslState = iota // ApiVersions or SaslHandshake
+	awaitsHandshake                  // SaslHandshake; the client has got the versions
+	awaitsMessage                    // a message of the mechanism
+	refusesMessage                   // a message that fails, because the client changed the mechanism
+	authenticated
 	failed
 )
 
-// maxLogin is the time in ms that a client has for its first login. Some clients fetch a token
-// meanwhile.
-const maxLogin = 30_000
+// authenticationTimeout is the time in ms that a client has for its first authentication. Some
+// clients fetch a token meanwhile.
+const authenticationTimeout = 30_000
 
-// minRepeat is the shortest time in ms between two logins on a connection, as in Kafka.
-const minRepeat = 1000
+// minReauthentication is the shortest time in ms between two authentications on a connection, as in
+// Kafka.
+const minReauthentication = 1000
 
 var (
-	errLoginSlow    = fmt.Errorf("the client did not log in within %d seconds", maxLogin/1000)
-	errLoginExpired = errors.New("the session has expired, and the client did not log in again")
-	errUserRemoved  = errors.New("the user does not exist any more")
+	errUnsupported        = errors.New("the broker does not serve this API key or version")
+	errAuthenticationSlow = fmt.Errorf("the client did not log in within %d seconds", authenticationTimeout/1000)
+	errSessionExpired     = errors.New("the session has expired, and the client did not log in again")
+	errUserRemoved        = errors.New("the user does not exist any more")
 )
 
-// newLogin returns the state of a new connection, and starts the time limit.
-func (n *Node) newLogin(conn *netio.Conn, s *saslListener) *login {
-	l := &login{listener: s}
-	l.clock.Fire = func() {
+// newSASLConn returns the state of a new connection, and starts the time limit.
+func (ls *Listeners) newSASLConn(conn *netio.Conn, s *saslListener) *saslConn {
+	l := &saslConn{listener: s}
+	l.timer.Fire = func() {
 		conn.Post(func() {
-			if l.late != nil {
-				l.late()
+			if l.onTimer != nil {
+				l.onTimer()
 			}
 		})
 	}
-	l.late = func() { conn.Close(errLoginSlow) }
-	n.logins.timers.Add(&l.clock, n.logins.timeLimit(n.logins.timers.Now()))
+	l.onTimer = func() { conn.Close(errAuthenticationSlow) }
+	ls.timers.Add(&l.timer, ls.delays.timeLimit(ls.timers.Now()))
 	conn.LimitFrame(s.maxFrame)
 	return l
 }
 
 // admit handles a frame on a connection to a listener with SASL. It returns true if the frame is a
-// request that the client may send after its login.
-func (n *Node) admit(conn *netio.Conn, cl *client, reply *netio.Reply) bool {
-	l := cl.login
-	if l.state == loggedIn {
-		key, now := keyOf(reply.Frame), n.nowOn(conn)
+// request that the client may send after authentication.
+func (ls *Listeners) admit(conn *netio.Conn, st *State, reply *netio.Reply) bool {
+	l := st.sasl
+	if l.state == authenticated {
+		key, now := keyOf(reply.Frame), ls.o.NowOn(conn)
 		switch {
-		case key == wire.KeySaslHandshake && l.expires != 0 && now-l.began >= minRepeat:
-			l.began, l.state, l.again, l.headers = now, awaitsHandshake, true, false
+		case key == wire.KeySaslHandshake && l.expires != 0 && now-l.began >= minReauthentication:
+			l.began, l.state, l.repeated, l.headers = now, awaitsHandshake, true, false
 		case l.expires != 0 && now >= l.expires:
-			reply.Abort(errLoginExpired)
+			reply.Abort(errSessionExpired)
 			return false
-		case !n.stillExists(l):
+		case !ls.stillExists(l):
 			reply.Abort(errUserRemoved)
 			return false
 		default:
@@ -113,7 +116,7 @@ func (n *Node) admit(conn *netio.Conn, cl *client, reply *netio.Reply) bool {
 		}
 	}
 	if l.state == awaitsMessage && !l.headers || l.state == refusesMessage {
-		n.step(conn, cl, &loginRequest{reply: reply}, reply.Frame)
+		ls.step(conn, st, &saslRequest{reply: reply}, reply.Frame)
 		return false
 	}
 	header, body, err := wire.DecodeHeader(reply.Frame)
@@ -121,16 +124,18 @@ func (n *Node) admit(conn *netio.Conn, cl *client, reply *netio.Reply) bool {
 		reply.Abort(fmt.Errorf("%w: the client may lack security.protocol=SASL_PLAINTEXT or SASL_SSL", err))
 		return false
 	}
-	q := &loginRequest{reply: reply, header: header, headers: true}
+	q := &saslRequest{reply: reply, header: header, headers: true}
 	switch {
 	case header.Key == wire.KeyApiVersions && l.state == awaitsAny:
-		n.showVersions(conn, cl, q, body)
+		if ls.o.AnswerVersions(conn, reply, header, body) {
+			l.state = awaitsHandshake
+		}
 	case header.Key == wire.KeySaslHandshake && l.state != awaitsMessage:
-		n.handshake(conn, cl, q, body)
+		ls.handshake(conn, st, q, body)
 	case header.Key == wire.KeySaslAuthenticate && l.state == awaitsMessage:
-		n.authenticate(conn, cl, q, body)
+		ls.authenticate(conn, st, q, body)
 	default:
-		n.refuseOrder(conn, cl, q)
+		ls.refuseOrder(conn, st, q)
 	}
 	return false
 }
@@ -145,12 +150,12 @@ func keyOf(frame []byte) int16 {
 
 // stillExists reports whether a SCRAM user still has a credential. Kafka lets removed users go on
 // until they disconnect.
-func (n *Node) stillExists(l *login) bool {
-	m, scram := sasl.ScramOf(l.in)
+func (ls *Listeners) stillExists(l *saslConn) bool {
+	m, scram := sasl.ScramOf(l.sessionMechanism)
 	if !scram {
-		return true // a node logs in at the controller listener before there is an image
+		return true // a node authenticates at the controller listener before there is an image
 	}
-	im := n.image()
+	im := ls.o.Image()
 	if l.checked == im.Index() {
 		return true
 	}
@@ -159,33 +164,31 @@ func (n *Node) stillExists(l *login) bool {
 	return ok
 }
 
-// loginRequest is one request of a login.
-type loginRequest struct {
+// saslRequest is one request of an authentication.
+type saslRequest struct {
 	reply   *netio.Reply
 	header  wire.Header
 	headers bool // false for a message without a header
 }
 
 // respond appends the response to the reply.
-func (q *loginRequest) respond(body func(version int16, dst []byte) []byte) {
+func (q *saslRequest) respond(body func(version int16, dst []byte) []byte) {
 	r := q.reply
 	r.Buf = wire.AppendResponseHeader(r.Buf, q.header.Key, q.header.Version, q.header.CorrelationID)
 	r.Buf = body(q.header.Version, r.Buf)
 }
 
-func (n *Node) showVersions(conn *netio.Conn, cl *client, q *loginRequest, body []byte) {
-	c := calls.Get().(*call)
-	c.node, c.conn, c.client, c.reply, c.header, c.body = n, conn, cl, q.reply, q.header, body
-	if n.answerAPIVersions(c) {
-		cl.login.state = awaitsHandshake
-	}
+// serves reports whether the node has the version of a request.
+func (ls *Listeners) serves(h wire.Header) bool {
+	_, lowest, highest := ls.o.API(h.Key)
+	return lowest <= h.Version && h.Version <= highest
 }
 
 // handshake chooses the mechanism.
-func (n *Node) handshake(conn *netio.Conn, cl *client, q *loginRequest, body []byte) {
-	l, own := cl.login, apiFor(wire.KeySaslHandshake)
+func (ls *Listeners) handshake(conn *netio.Conn, st *State, q *saslRequest, body []byte) {
+	l := st.sasl
 	req := new(wire.SaslHandshakeRequest)
-	if v := q.header.Version; v < own.min || v > own.max {
+	if v := q.header.Version; !ls.serves(q.header) {
 		q.reply.Abort(fmt.Errorf("%w: SaslHandshake version %d", errUnsupported, v))
 		return
 	}
@@ -201,14 +204,14 @@ func (n *Node) handshake(conn *netio.Conn, cl *client, q *loginRequest, body []b
 	}
 	q.respond(func(version int16, dst []byte) []byte { return resp.Append(version, dst) })
 	if resp.ErrorCode != wire.None {
-		n.failLogin(conn, cl, q, unsupportedMechanism(req.Mechanism, l.listener.mechanisms))
+		ls.failAuthentication(conn, st, q, unsupportedMechanism(req.Mechanism, l.listener.mechanisms))
 		return
 	}
 	l.headers, l.mechanism, l.state = q.header.Version >= 1, req.Mechanism, awaitsMessage
-	if l.again && req.Mechanism != l.in {
+	if l.repeated && req.Mechanism != l.sessionMechanism {
 		l.state = refusesMessage
 	} else {
-		l.server = n.newSASLServer(l.listener, req.Mechanism)
+		l.server = ls.newSASLServer(l.listener, req.Mechanism)
 	}
 	q.reply.Send()
 }
@@ -225,9 +228,8 @@ func unsupportedMechanism(name string, enabled []string) error {
 }
 
 // authenticate takes the next message out of a SaslAuthenticate request.
-func (n *Node) authenticate(conn *netio.Conn, cl *client, q *loginRequest, body []byte) {
-	own := apiFor(wire.KeySaslAuthenticate)
-	if v := q.header.Version; v < own.min || v > own.max {
+func (ls *Listeners) authenticate(conn *netio.Conn, st *State, q *saslRequest, body []byte) {
+	if v := q.header.Version; !ls.serves(q.header) {
 		q.reply.Abort(fmt.Errorf("%w: SaslAuthenticate version %d", errUnsupported, v))
 		return
 	}
@@ -236,46 +238,46 @@ func (n *Node) authenticate(conn *netio.Conn, cl *client, q *loginRequest, body 
 		q.reply.Abort(err)
 		return
 	}
-	n.step(conn, cl, q, req.AuthBytes)
+	ls.step(conn, st, q, req.AuthBytes)
 }
 
 // step gives a message to the mechanism. A token is verified on a worker, because a signature takes
 // too long for the event loop.
-func (n *Node) step(conn *netio.Conn, cl *client, q *loginRequest, message []byte) {
-	l := cl.login
+func (ls *Listeners) step(conn *netio.Conn, st *State, q *saslRequest, message []byte) {
+	l := st.sasl
 	if l.state == refusesMessage {
-		n.failLogin(conn, cl, q, fmt.Errorf("login failed: the client logged in with %s before and cannot change to %s", l.in, l.mechanism))
+		ls.failAuthentication(conn, st, q, fmt.Errorf("login failed: the client logged in with %s before and cannot change to %s", l.sessionMechanism, l.mechanism))
 		return
 	}
 	if l.mechanism != sasl.OAuthBearer {
 		answer, done, err := l.server.Step(message)
-		n.stepped(conn, cl, q, answer, done, err)
+		ls.stepped(conn, st, q, answer, done, err)
 		return
 	}
 	message = bytes.Clone(message)
 	conn.Hold()
-	n.workers.Check.Go(func() {
+	ls.o.Workers.Check.Go(func() {
 		answer, done, err := l.server.Step(message)
 		conn.Post(func() {
 			conn.Unhold()
-			n.stepped(conn, cl, q, answer, done, err)
+			ls.stepped(conn, st, q, answer, done, err)
 		})
 	})
 }
 
 // stepped sends the answer of the mechanism.
-func (n *Node) stepped(conn *netio.Conn, cl *client, q *loginRequest, answer []byte, done bool, err error) {
-	l := cl.login
-	now := n.nowOn(conn)
+func (ls *Listeners) stepped(conn *netio.Conn, st *State, q *saslRequest, answer []byte, done bool, err error) {
+	l := st.sasl
+	now := ls.o.NowOn(conn)
 	var session sasl.Session
 	if err == nil && done {
 		session = l.server.Session()
-		who := principal{Type: userType, Name: session.User}.String()
+		principal := User(session.User).String()
 		switch {
-		case l.listener.allowed != nil && !slices.Contains(l.listener.allowed, who):
-			text := who + " is not one of super.users, so it may not connect as a node"
+		case l.listener.allowed != nil && !slices.Contains(l.listener.allowed, principal):
+			text := principal + " is not one of super.users, so it may not connect as a node"
 			err = &sasl.Refusal{Reason: text, Client: text}
-		case l.again && session.User != l.session.User:
+		case l.repeated && session.User != l.session.User:
 			err = &sasl.Refusal{
 				Reason: fmt.Sprintf("the client logged in as %q before and cannot change to %q", l.session.User, session.User),
 				Client: fmt.Sprintf("Cannot change principals during re-authentication from %s.%s: %s.%s", userType, l.session.User, userType, session.User)}
@@ -283,24 +285,23 @@ func (n *Node) stepped(conn *netio.Conn, cl *client, q *loginRequest, answer []b
 	}
 	if err != nil {
 		q.refuse(l, err)
-		n.failLogin(conn, cl, q, fmt.Errorf("login failed: %s: %w", l.mechanism, err))
+		ls.failAuthentication(conn, st, q, fmt.Errorf("login failed: %s: %w", l.mechanism, err))
 		return
 	}
 	var lifetime int64
 	if done {
-		l.session, l.in, l.server, l.state = session, l.mechanism, nil, loggedIn
+		l.session, l.sessionMechanism, l.server, l.state = session, l.mechanism, nil, authenticated
 		l.checked = -1
 		var limited bool
 		lifetime, limited = l.listener.lifetime(l.mechanism, session, conn.Now())
 		if l.expires = 0; limited {
 			l.expires = deadline.After(now, lifetime)
 		}
-		cl.principal = principal{Type: userType, Name: session.User}
-		if !l.again {
-			n.logins.timers.Cancel(&l.clock)
-			l.late = nil
+		st.Principal = User(session.User)
+		if !l.repeated {
+			ls.timers.Cancel(&l.timer)
+			l.onTimer = nil
 			conn.LimitFrame(0)
-			n.logins.succeeded.Add(1)
 		}
 	}
 	if !q.headers {
@@ -316,12 +317,12 @@ func (n *Node) stepped(conn *netio.Conn, cl *client, q *loginRequest, answer []b
 }
 
 // refuse appends the response to a failed message. It tells the client no more than Kafka does.
-func (q *loginRequest) refuse(l *login, err error) {
+func (q *saslRequest) refuse(l *saslConn, err error) {
 	if !q.headers {
 		return
 	}
 	verb := "authentication"
-	if l.again {
+	if l.repeated {
 		verb = "re-authentication"
 	}
 	text := fmt.Sprintf("Authentication failed during %s due to invalid credentials with SASL mechanism %s", verb, l.mechanism)
@@ -335,13 +336,13 @@ func (q *loginRequest) refuse(l *login, err error) {
 }
 
 // refuseOrder closes the connection after a request that is not allowed now. During the exchange of
-// messages Kafka answers with ILLEGAL_SASL_STATE before. Here only the APIs of a login get that
-// answer, because no other request is decoded before the login.
-func (n *Node) refuseOrder(conn *netio.Conn, cl *client, q *loginRequest) {
-	l := cl.login
-	name := fmt.Sprintf("API key %d", q.header.Key)
-	if a := apiFor(q.header.Key); a != nil {
-		name = a.name
+// messages Kafka first answers with ILLEGAL_SASL_STATE. Here only the APIs of an authentication get
+// that answer, because no other request is decoded before authentication.
+func (ls *Listeners) refuseOrder(conn *netio.Conn, st *State, q *saslRequest) {
+	l := st.sasl
+	name, _, _ := ls.o.API(q.header.Key)
+	if name == "" {
+		name = fmt.Sprintf("API key %d", q.header.Key)
 	}
 	err := fmt.Errorf("login failed: %s came before the end of the login; the client may lack security.protocol=SASL_PLAINTEXT or SASL_SSL", name)
 	if l.state != awaitsMessage {
@@ -360,43 +361,43 @@ func (n *Node) refuseOrder(conn *netio.Conn, cl *client, q *loginRequest) {
 		resp.ErrorCode = wire.IllegalSASLState
 		q.respond(func(version int16, dst []byte) []byte { return resp.Append(version, dst) })
 	}
-	n.failLogin(conn, cl, q, err)
+	ls.failAuthentication(conn, st, q, err)
 }
 
-// failLogin sends the response that the reply contains, if any, and closes the connection, both
-// after connection.failed.authentication.delay.ms or later, see failurePause. This slows down clients
-// that try passwords, or that repeat a wrong one without a pause.
-func (n *Node) failLogin(conn *netio.Conn, cl *client, q *loginRequest, err error) {
-	l := cl.login
-	n.logins.failed.Add(1)
+// failAuthentication sends the response that the reply contains, if any, and closes the connection,
+// both after connection.failed.authentication.delay.ms or later, see failurePause. This slows down
+// clients that try passwords, or that repeat a wrong one without a pause.
+func (ls *Listeners) failAuthentication(conn *netio.Conn, st *State, q *saslRequest, err error) {
+	l := st.sasl
 	conn.LoginFailed()
 	l.state, l.server = failed, nil
 	conn.Hold()
-	if !l.again { // the time limit of the login uses the same timer
-		n.logins.timers.Cancel(&l.clock)
+	if !l.repeated { // the time limit of the authentication uses the same timer
+		ls.timers.Cancel(&l.timer)
 	}
-	l.late = func() {
-		l.late = nil
+	l.onTimer = func() {
+		l.onTimer = nil
 		if len(q.reply.Buf) == netioSize {
 			q.reply.Abort(err)
 			return
 		}
 		q.reply.Send()
-		conn.Post(func() { conn.Close(err) }) // the reply leaves before
+		conn.Post(func() { conn.Close(err) }) // the reply is sent first
 	}
-	n.logins.timers.Add(&l.clock, n.logins.failureDelay(n.logins.timers.Now(), l.listener.delay))
+	ls.timers.Add(&l.timer, ls.delays.failureDelay(ls.timers.Now(), l.listener.delay))
 }
 
 // netioSize is the number of bytes at the start of a reply that netio fills.
 const netioSize = 4
 
-// endLogin stops the timer of a connection that has closed.
-func (n *Node) endLogin(l *login) {
-	if late := l.late; late != nil {
-		n.logins.timers.Cancel(&l.clock)
-		l.late = nil
+// stopTimer cancels the timer of a connection. If the answer to a failed authentication waits for
+// the timer, it is sent now, so that its reply is released.
+func (ls *Listeners) stopTimer(l *saslConn) {
+	if onTimer := l.onTimer; onTimer != nil {
+		ls.timers.Cancel(&l.timer)
+		l.onTimer = nil
 		if l.state == failed {
-			late()
+			onTimer()
 		}
 	}
 }

@@ -1,0 +1,109 @@
+package login
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/internal/security/join"
+	"github.com/millrace/millrace/internal/security/sasl"
+	"github.com/millrace/millrace/netio"
+	"github.com/millrace/millrace/wire"
+)
+
+// errNodeUnauthenticated closes the connection of a node that does not authenticate.
+var errNodeUnauthenticated = errors.New("login failed: the other node does not log in; its controller listener needs the same protocol in listener.security.protocol.map")
+
+// NodeOpened is Opened for a connection to the controller listener.
+func (ls *Listeners) NodeOpened(conn *netio.Conn, st *State) {
+	ls.Opened(conn, st)
+	if conn.Protocol() == join.Protocol {
+		ls.limitNewcomer(conn, st)
+		return
+	}
+	if st.sasl != nil && ls.unprotectedNodes() {
+		// The other node may not use SASL yet, so the limits of time and size do not apply.
+		ls.stopTimer(st.sasl)
+		conn.LimitFrame(0)
+	}
+}
+
+// AdmitNode is Admit for a connection to the controller listener.
+func (ls *Listeners) AdmitNode(conn *netio.Conn, st *State, reply *netio.Reply) bool {
+	if st.sasl == nil {
+		return true
+	}
+	if st.sasl.listener == newcomers {
+		ls.answerNewcomer(reply)
+		return false
+	}
+	if key := keyOf(reply.Frame); st.sasl.state == awaitsAny && key != wire.KeySaslHandshake && key != wire.KeyApiVersions {
+		if !ls.unprotectedNodes() {
+			reply.Abort(errNodeUnauthenticated)
+			return false
+		}
+		st.sasl = nil
+		return true
+	}
+	return ls.admit(conn, st, reply)
+}
+
+// Dialer returns the dialer for connections to other nodes. It uses the certificates and the
+// password that are current at each attempt.
+func (ls *Listeners) Dialer() peer.Dialer {
+	return peer.Dialer{TLS: ls.tlsToNode, Login: ls.peerSASLClient, Plain: ls.unprotectedNodes, Failed: ls.noteNodeFailure}
+}
+
+// peerSASLClient returns the client that authenticates this node to another, or nil without SASL.
+func (ls *Listeners) peerSASLClient() sasl.Client {
+	if s := ls.securityOf(ls.o.Config.ControllerListener().Name); s != nil && s.sasl != nil {
+		return &sasl.PlainClient{User: s.sasl.user, Password: s.sasl.password}
+	}
+	return nil
+}
+
+// nodeFailures limits the log of failed connections to other nodes, which are retried
+// continuously.
+type nodeFailures struct {
+	mu     sync.Mutex
+	logged map[string]int64 // monotonic time in ms, by address and kind of error
+}
+
+// noteNodeFailure logs a failed handshake or authentication at another node, each kind once in a
+// minute.
+func (ls *Listeners) noteNodeFailure(err *peer.SetupError) {
+	f, now, kind := &ls.nodeFailures, ls.o.Now(), fmt.Sprintf("%s %T", err.Address, err.Unwrap())
+	f.mu.Lock()
+	last, again := f.logged[kind]
+	if again && now-last < 60_000 {
+		f.mu.Unlock()
+		return
+	}
+	if f.logged == nil {
+		f.logged = map[string]int64{}
+	}
+	f.logged[kind] = now
+	f.mu.Unlock()
+	args := []any{"err", err}
+	if refused := (*sasl.LoginError)(nil); errors.As(err, &refused) && wire.Code(refused.Code) == wire.SASLAuthenticationFailed {
+		args = append(args, "remedy", fmt.Sprintf("compare listener.name.%s.plain.sasl.jaas.config of both nodes", strings.ToLower(ls.o.Config.ControllerListener().Name)))
+	}
+	ls.o.Log.Warn("the connection to another node has failed", args...)
+}
+
+// tlsToNode returns the configuration for a connection to the controller listener of another node.
+func (ls *Listeners) tlsToNode(host string) *tls.Config {
+	if s := ls.securityOf(ls.o.Config.ControllerListener().Name); s != nil && s.tls != nil {
+		return s.tls.outgoing.To(host)
+	}
+	return nil
+}
+
+// unprotectedNodes reports whether the nodes also accept connections without TLS and SASL. That is
+// the case while a cluster migrates to them.
+func (ls *Listeners) unprotectedNodes() bool {
+	return ls.o.Config.Bool("millrace.controller.allow.plaintext")
+}

@@ -1,0 +1,153 @@
+package login
+
+import (
+	"crypto/subtle"
+	"errors"
+	"time"
+
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/security/sasl"
+)
+
+// saslListener says how clients authenticate at one listener. It is immutable.
+type saslListener struct {
+	mechanisms []string        // the enabled ones, as clients see them
+	passwords  *sasl.Passwords // users of PLAIN
+	rules      sasl.TokenRules // of OAUTHBEARER
+	keys       *tokenKeys      // nil without OAUTHBEARER, and for unsigned tokens
+	lifetimes  map[string]int64
+	delay      int64 // of the answer to a failed authentication, in ms
+	maxFrame   int   // largest request before authentication, in bytes
+
+	allowed []string // principals that may authenticate; nil: all users
+	// user and password authenticate this node to the other nodes. Listeners for clients have none.
+	user     string
+	password sasl.Secret
+}
+
+// Largest requests before authentication, in bytes. Tokens are longer than passwords.
+const (
+	maxPasswordFrame = 16 << 10
+	maxTokenFrame    = 64 << 10
+)
+
+// frameLimit returns the size of the largest request before authentication. asked is the value of
+// sasl.server.max.receive.size, where Kafka's -1 means no limit.
+func frameLimit(asked, most int) int {
+	if asked <= 0 {
+		return most
+	}
+	return min(asked, most)
+}
+
+// newSASLListener builds the SASL part of a listener from its settings.
+func (ls *Listeners) newSASLListener(s config.Scope) (*saslListener, error) {
+	set, err := s.SASL()
+	if err != nil {
+		return nil, err
+	}
+	l := &saslListener{mechanisms: set.Mechanisms, lifetimes: map[string]int64{}, delay: set.FailureDelay, maxFrame: frameLimit(set.MaxRequest, maxPasswordFrame),
+		allowed: set.Allowed, user: set.User, password: set.Password}
+	for _, m := range set.Mechanisms {
+		l.lifetimes[m] = set.Lifetimes[m]
+		switch m {
+		case sasl.Plain:
+			l.passwords = sasl.NewPasswords(set.Users)
+		case sasl.OAuthBearer:
+			l.maxFrame = frameLimit(set.MaxRequest, maxTokenFrame)
+			l.rules = set.Tokens
+			if set.KeysURL != "" {
+				l.keys = ls.providers.keysOf(set)
+			}
+		}
+	}
+	return l, nil
+}
+
+// changeSASL applies SASL settings that were changed at run time. Sessions go on.
+func (ls *Listeners) changeSASL() {
+	for name, l := range ls.byName {
+		if l.current.Load().sasl == nil {
+			continue
+		}
+		settings := config.ScopeOf(ls.o.Config, name)
+		changed, err := ls.newSASLListener(settings)
+		if err != nil {
+			ls.o.Log.Error("changed settings for logins cannot be used; the old ones stay in use", "listener", name, "err", err)
+			continue
+		}
+		_ = l.change(func(next *listenerSecurity) error { // it never fails
+			next.settings, next.sasl = settings, changed
+			return nil
+		})
+	}
+}
+
+// lifetime returns the time in ms for which a session lasts. limited is false if it has no end.
+func (s *saslListener) lifetime(mechanism string, session sasl.Session, now int64) (ms int64, limited bool) {
+	most := s.lifetimes[mechanism]
+	switch {
+	case session.Expires == 0:
+		return max(most, 0), most > 0
+	case most <= 0:
+		return max(session.Expires-now, 0), true
+	}
+	return max(min(session.Expires-now, most), 0), true
+}
+
+// newSASLServer returns the broker's side of a mechanism, for one authentication.
+func (ls *Listeners) newSASLServer(s *saslListener, mechanism string) sasl.Server {
+	if m, ok := sasl.ScramOf(mechanism); ok {
+		return &sasl.ScramServer{Mechanism: m, Lookup: func(user string) (sasl.Credential, bool) { return ls.scramCredential(m, user) }}
+	}
+	if mechanism == sasl.Plain {
+		return &sasl.PlainServer{Passwords: s.passwords}
+	}
+	return &sasl.OAuthServer{Verify: s.verify}
+}
+
+// scramCredential returns the credential of a user. A user that does not exist gets one that looks
+// like that of another user.
+func (ls *Listeners) scramCredential(m sasl.Scram, user string) (sasl.Credential, bool) {
+	im := ls.o.Image()
+	if c, ok := im.ScramCredential(user, int8(m)); ok {
+		return sasl.Credential{Salt: c.Salt, StoredKey: c.StoredKey, ServerKey: c.ServerKey, Iterations: int(c.Iterations)}, true
+	}
+	return m.Unknown(im.ScramSecret(), user, im.UsualIterations(int8(m), sasl.DefaultIterations)), false
+}
+
+// verify checks a token. Any goroutine may call it.
+func (s *saslListener) verify(token sasl.Secret) (sasl.Session, error) {
+	now := time.Now()
+	var keys *sasl.Keys
+	if s.keys != nil {
+		if keys = s.keys.current(now); keys == nil {
+			return sasl.Session{}, errors.New("the keys from sasl.oauthbearer.jwks.endpoint.url have not been read yet")
+		}
+	}
+	session, err := s.rules.Verify(keys, token, now)
+	if unknown := (*sasl.UnknownKeyError)(nil); errors.As(err, &unknown) {
+		s.keys.unknown(now)
+	}
+	return session, err
+}
+
+// AcceptsPassword reports whether one of the SASL mechanisms of a listener accepts the password.
+// With SCRAM it computes for some milliseconds, for unknown users as well.
+func (ls *Listeners) AcceptsPassword(listener, user, password string) (accepted bool) {
+	s := ls.securityOf(listener).sasl
+	if s == nil {
+		return false
+	}
+	for _, mechanism := range s.mechanisms {
+		if m, ok := sasl.ScramOf(mechanism); ok {
+			want, known := ls.scramCredential(m, user)
+			got := m.Credential(m.Salted(sasl.Secret(password), want.Salt, want.Iterations), want.Salt, want.Iterations)
+			accepted = subtle.ConstantTimeCompare(got.StoredKey, want.StoredKey) == 1 && known || accepted
+		} else if mechanism == sasl.Plain {
+			_, done, _ := (&sasl.PlainServer{Passwords: s.passwords}).Step([]byte("\x00" + user + "\x00" + password))
+			accepted = done || accepted
+		}
+	}
+	return accepted
+}
