@@ -91,7 +91,7 @@ func Compare(old, now []*bench.Result, demands []FailOn) (*Changes, error) {
 		if err := comparable(name, append(slices.Clone(o), n...)); err != nil {
 			return nil, err
 		}
-		for _, m := range metrics {
+		for _, m := range metrics() {
 			if change, ok := changeOf(name, m, o, n); ok {
 				c.Changes = append(c.Changes, change)
 			}

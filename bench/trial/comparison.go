@@ -67,7 +67,7 @@ func (c *Comparison) compare(headline Metric) {
 	var others []Ratio
 	head := c.ratio(headline)
 	head.Headline = true
-	for _, m := range metrics {
+	for _, m := range metrics() {
 		if m.Name == headline.Name {
 			continue
 		}

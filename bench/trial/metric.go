@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/millrace/millrace/bench"
 )
@@ -37,12 +38,12 @@ func (m Metric) FromDue() bool {
 }
 
 // Metrics returns all metrics, beginning with the most important ones.
-func Metrics() []Metric { return slices.Clone(metrics) }
+func Metrics() []Metric { return slices.Clone(metrics()) }
 
 // MetricNamed returns the metric with the given name.
 func MetricNamed(name string) (Metric, error) {
 	var names []string
-	for _, m := range metrics {
+	for _, m := range metrics() {
 		if m.Name == name {
 			return m, nil
 		}
@@ -51,7 +52,7 @@ func MetricNamed(name string) (Metric, error) {
 	return Metric{}, fmt.Errorf("no metric %q: there are %s", name, strings.Join(names, ", "))
 }
 
-var metrics = func() []Metric {
+var metrics = sync.OnceValue(func() []Metric {
 	per := func(what func(bench.Load) int64, unit float64) func(*bench.Result) (float64, bool) {
 		return func(r *bench.Result) (float64, bool) {
 			v, ok := r.CPUPer(what(r.Load))
@@ -142,7 +143,7 @@ var metrics = func() []Metric {
 		ms = append(ms, m)
 	}
 	return ms
-}()
+})
 
 // minBeyond is the number of records that must be slower than a percentile. With fewer records,
 // single slow ones determine it.

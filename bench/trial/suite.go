@@ -406,7 +406,7 @@ func (s Suite) summarize(c Cell, r *CellResult, in []Subject) {
 // medians returns the median of each metric that the results have.
 func medians(of []*bench.Result) map[string]float64 {
 	all := map[string]float64{}
-	for _, m := range metrics {
+	for _, m := range metrics() {
 		if v := figures(m, of); len(v) > 0 {
 			all[m.Name] = median(v)
 		}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -32,7 +33,9 @@ func RequireArgs(c *cobra.Command) {
 }
 
 // parsing matches the part of an error from strconv that does not help a user.
-var parsing = regexp.MustCompile(`strconv\.\w+: parsing ".*": `)
+var parsing = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`strconv\.\w+: parsing ".*": `)
+})
 
 // FlagError turns an error about a flag into a usage error, with the most similar flag as a hint.
 func FlagError(c *cobra.Command, err error) error {
@@ -42,7 +45,7 @@ func FlagError(c *cobra.Command, err error) error {
 		}
 	}
 	f := Usage(c, err)
-	f.Message = parsing.ReplaceAllString(f.Message, "")
+	f.Message = parsing().ReplaceAllString(f.Message, "")
 	var unknown *pflag.NotExistError
 	if errors.As(err, &unknown) && len(unknown.GetSpecifiedName()) > 1 {
 		var names []string

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -60,13 +61,15 @@ func AllFailures(failed []string) error {
 
 // denialLine matches a line such as "orders: TOPIC_AUTHORIZATION_FAILED: ...". The rows of a result
 // keep their errors as text.
-var denialLine = regexp.MustCompile(`(^|: )[A-Z_]+_AUTHORIZATION_FAILED: `)
+var denialLine = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(^|: )[A-Z_]+_AUTHORIZATION_FAILED: `)
+})
 
 const permissionHint = "the log of the broker names the missing permission; millrace acl add adds it"
 
 // DeniedIfAll gives the failure the exit code and the hint of a denial, if each line reports one.
 func (f *Failure) DeniedIfAll(lines []string) *Failure {
-	if !slices.ContainsFunc(lines, func(line string) bool { return !denialLine.MatchString(line) }) {
+	if !slices.ContainsFunc(lines, func(line string) bool { return !denialLine().MatchString(line) }) {
 		f.Exit, f.Hint = ExitDenied, permissionHint
 	}
 	return f

@@ -4,6 +4,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"golang.org/x/term"
@@ -19,7 +20,9 @@ func TerminalWidth(f *os.File) int {
 }
 
 // secondColumn matches a line like " name text" up to the beginning of the text.
-var secondColumn = regexp.MustCompile(`^ *\S.*?\S? {2,}\S`)
+var secondColumn = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^ *\S.*?\S? {2,}\S`)
+})
 
 // NarrowestTerminal is the smallest width at which texts are wrapped.
 const NarrowestTerminal = 40
@@ -48,7 +51,7 @@ func fold(text string, width int) string {
 			b.WriteString(line)
 			continue
 		}
-		if at := secondColumn.FindString(line); indent > 0 && at != "" {
+		if at := secondColumn().FindString(line); indent > 0 && at != "" {
 			indent = len(at) - 1
 		}
 		if indent > width/2 { // the name is too long for text beside it
