@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/base/budget"
+	"github.com/millrace/millrace/internal/base/schedule"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -110,11 +112,11 @@ func (o Options) withDefaults() Options {
 type Shard struct {
 	options  Options
 	groups   map[string]*group
-	timers   timers
+	timers   schedule.Queue[timerOwner]
 	records  []Record
-	position int64   // number of records that were replayed or emitted
-	members  account // groups and members
-	offsets  account
+	position int64          // number of records that were replayed or emitted
+	members  budget.Account // groups and members
+	offsets  budget.Account
 	// transactions has, by producer id, the partitions with an offset in its open transaction.
 	transactions map[int64]map[offsetID]struct{}
 }
@@ -176,23 +178,23 @@ type group struct {
 
 func (s *Shard) create(since int64, id string) *group {
 	g := &group{shard: s, id: strings.Clone(id), previous: Dead, stateSince: since}
-	g.rebalance.owner = g
+	g.rebalance.Owner = g
 	s.groups[g.id] = g
-	s.members.charge(groupBytes(g.id))
+	s.members.Charge(groupBytes(g.id))
 	return g
 }
 
 // drop removes the group from the shard. No answer may be waiting.
 func (s *Shard) drop(g *group) {
-	s.timers.cancel(&g.rebalance)
+	s.timers.Cancel(&g.rebalance)
 	for _, m := range g.members {
-		s.timers.cancel(&m.session)
+		s.timers.Cancel(&m.session)
 	}
 	for _, p := range g.pending {
-		s.timers.cancel(&p.session)
+		s.timers.Cancel(&p.session)
 	}
 	g.charge(-g.bytes)
-	s.members.charge(-groupBytes(g.id))
+	s.members.Charge(-groupBytes(g.id))
 	for topic, offsets := range g.offsets {
 		for p := range offsets {
 			g.removeOffset(topic, p)
@@ -210,7 +212,7 @@ func (s *Shard) drop(g *group) {
 // charge counts memory of members. bytes is negative when it is released.
 func (g *group) charge(bytes int) {
 	g.bytes += bytes
-	g.shard.members.charge(bytes)
+	g.shard.members.Charge(bytes)
 }
 
 func (s *Shard) emit(key, value []byte) {
@@ -275,7 +277,7 @@ func (s *Shard) remove(g *group, m *member) {
 	m.answerJoin(refusedJoin("", wire.UnknownMemberID))
 	m.answerSync(&SyncResponse{Code: wire.UnknownMemberID})
 	s.synced(m)
-	s.timers.cancel(&m.session)
+	s.timers.Cancel(&m.session)
 	g.charge(-m.size())
 	g.vote(m.protocols, -1)
 	at := slices.Index(g.members, m)
@@ -293,7 +295,7 @@ func (s *Shard) remove(g *group, m *member) {
 }
 
 func (s *Shard) removePending(g *group, p *pendingMember) {
-	s.timers.cancel(&p.session)
+	s.timers.Cancel(&p.session)
 	g.charge(-p.size())
 	delete(g.pending, p.id)
 }

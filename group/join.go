@@ -41,7 +41,7 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 		case r.Member != "":
 			done(refusedJoin(r.Member, wire.UnknownMemberID))
 			return
-		case !s.members.room(groupBytes(r.Group) + r.size(protocols)):
+		case !s.members.FitsNew(groupBytes(r.Group) + r.size(protocols)):
 			done(refusedJoin("", wire.CoordinatorNotAvailable)) // clients repeat the request
 			return
 		}
@@ -49,9 +49,9 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 		s.emitGroup(g.id, g.value())
 	}
 	more := r.size(protocols)
-	room := s.members.room
+	room := s.members.FitsNew
 	if m := g.byID[r.Member]; m != nil {
-		more, room = protocolBytes(protocols)-protocolBytes(m.protocols), s.members.reserve
+		more, room = protocolBytes(protocols)-protocolBytes(m.protocols), s.members.FitsGrowth
 	}
 	switch {
 	case !room(more):
@@ -122,13 +122,13 @@ func (s *Shard) joinNew(now int64, g *group, r *JoinRequest, protocols []Protoco
 		return
 	}
 	p := &pendingMember{group: g, id: id}
-	p.session.owner = p
+	p.session.Owner = p
 	if g.pending == nil {
 		g.pending = map[string]*pendingMember{}
 	}
 	g.pending[id] = p
 	g.charge(p.size())
-	s.timers.plan(&p.session, now+int64(r.SessionTimeoutMs))
+	s.timers.Plan(&p.session, now+int64(r.SessionTimeoutMs))
 	done(refusedJoin(id, wire.MemberIDRequired))
 }
 
@@ -175,7 +175,7 @@ func (s *Shard) joinKnown(now int64, g *group, r *JoinRequest, protocols []Proto
 func (s *Shard) addMember(now int64, g *group, id string, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
 	m := &member{id: id, instance: cloneNull(r.Instance), clientID: strings.Clone(r.ClientID), clientHost: strings.Clone(r.ClientHost),
 		sessionTimeoutMs: r.SessionTimeoutMs, rebalanceTimeoutMs: r.RebalanceTimeoutMs, protocols: copyProtocols(protocols), isNew: true}
-	m.session.owner = m
+	m.session.Owner = m
 	if g.state == PreparingRebalance && g.previous == Empty {
 		g.grown = true
 	}
@@ -184,7 +184,7 @@ func (s *Shard) addMember(now int64, g *group, id string, r *JoinRequest, protoc
 	}
 	g.add(m)
 	m.waitToJoin(done)
-	s.timers.plan(&m.session, now+newMemberJoinMs)
+	s.timers.Plan(&m.session, now+newMemberJoinMs)
 	s.prepareOrComplete(now, g)
 }
 
@@ -220,7 +220,7 @@ func (s *Shard) replace(now int64, g *group, m *member, id string, r *JoinReques
 	s.synced(m)
 	g.byID[id] = m
 	s.update(g, m, r, protocols)
-	s.timers.plan(&m.session, now+int64(m.sessionTimeoutMs))
+	s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
 
 	switch g.state {
 	case Stable:
@@ -279,11 +279,11 @@ func (s *Shard) prepare(now int64, g *group) {
 		g.grown = false
 		g.delay = s.options.InitialRebalanceDelayMs
 		g.remaining = max(g.rebalanceTimeoutMs()-g.delay, 0)
-		s.timers.plan(&g.rebalance, now+g.delay)
+		s.timers.Plan(&g.rebalance, now+g.delay)
 	} else if g.allJoined() {
 		s.complete(now, g)
 	} else {
-		s.timers.plan(&g.rebalance, now+g.rebalanceTimeoutMs())
+		s.timers.Plan(&g.rebalance, now+g.rebalanceTimeoutMs())
 	}
 }
 
@@ -305,7 +305,7 @@ func (g *group) expire(s *Shard, now int64) {
 		delay := min(s.options.InitialRebalanceDelayMs, g.remaining)
 		g.remaining = max(g.remaining-g.delay, 0)
 		g.delay = delay
-		s.timers.plan(&g.rebalance, now+delay)
+		s.timers.Plan(&g.rebalance, now+delay)
 	default:
 		s.complete(now, g)
 	}
@@ -314,7 +314,7 @@ func (g *group) expire(s *Shard, now int64) {
 // complete ends the wait for joins and starts the next generation. Dynamic members that have not
 // joined are removed. A static member stays until its session ends.
 func (s *Shard) complete(now int64, g *group) {
-	s.timers.cancel(&g.rebalance)
+	s.timers.Cancel(&g.rebalance)
 	g.initial = false
 	for _, m := range append([]*member(nil), g.members...) {
 		if m.join == nil && !m.instance.Valid {
@@ -322,7 +322,7 @@ func (s *Shard) complete(now int64, g *group) {
 		}
 	}
 	if !g.electLeader() && len(g.members) > 0 {
-		s.timers.plan(&g.rebalance, now+max(g.rebalanceTimeoutMs(), minRetryMs))
+		s.timers.Plan(&g.rebalance, now+max(g.rebalanceTimeoutMs(), minRetryMs))
 		return
 	}
 	g.generation++
@@ -343,12 +343,12 @@ func (s *Shard) complete(now int64, g *group) {
 	s.emitUnfinished(g)
 	for _, m := range g.members {
 		m.mustSync()
-		s.timers.plan(&m.session, now+int64(m.sessionTimeoutMs))
+		s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
 		if m.join != nil {
 			m.answerJoin(g.joined(m))
 		}
 	}
-	s.timers.plan(&g.rebalance, now+g.rebalanceTimeoutMs())
+	s.timers.Plan(&g.rebalance, now+g.rebalanceTimeoutMs())
 }
 
 // electLeader keeps the leader if it has joined, or else takes the first member that has. It

@@ -104,7 +104,7 @@ func (s *Shard) synced(m *member) {
 	}
 	m.unsynced = false
 	if m.group.unsynced--; m.group.unsynced == 0 && m.group.state != PreparingRebalance {
-		s.timers.cancel(&m.group.rebalance)
+		s.timers.Cancel(&m.group.rebalance)
 	}
 }
 

@@ -526,16 +526,11 @@ func (m *model) check() {
 	if held != len(m.acked) || len(m.follower.groups) != len(m.shard.groups) {
 		m.t.Errorf("%d offsets of %d that were acknowledged; a follower has %d groups of %d", held, len(m.acked), len(m.follower.groups), len(m.shard.groups))
 	}
-	if n := m.options.Members.Used(); size != n || size != m.shard.members.bytes {
-		m.t.Errorf("the groups take %d bytes, counted %d and %d", size, n, m.shard.members.bytes)
+	if n := m.options.Members.Used(); size != n || size != m.shard.members.Bytes() {
+		m.t.Errorf("the groups take %d bytes, counted %d and %d", size, n, m.shard.members.Bytes())
 	}
-	if n := m.options.Offsets.Used(); stored != n || stored != m.shard.offsets.bytes {
-		m.t.Errorf("the offsets take %d bytes, counted %d and %d", stored, n, m.shard.offsets.bytes)
-	}
-	for i, x := range m.shard.timers.heap {
-		if x.index != i+1 || x.due < x.at {
-			m.t.Errorf("timer %d says it is %d, due %d at %d", i, x.index-1, x.due, x.at)
-		}
+	if n := m.options.Offsets.Used(); stored != n || stored != m.shard.offsets.Bytes() {
+		m.t.Errorf("the offsets take %d bytes, counted %d and %d", stored, n, m.shard.offsets.Bytes())
 	}
 }
 
@@ -552,7 +547,7 @@ func verify(t *testing.T, s *Shard, g *group) {
 			t.Errorf("%s waits to join in %s", m.id, g.state)
 		case m.sync != nil && g.state != CompletingRebalance:
 			t.Errorf("%s waits to sync in %s", m.id, g.state)
-		case m.session.index == 0 && (!waits || m.isNew):
+		case !m.session.Planned() && (!waits || m.isNew):
 			t.Errorf("%s has no session", m.id)
 		case m.unsynced && g.state != CompletingRebalance && g.state != Stable:
 			t.Errorf("%s must sync in %s", m.id, g.state)
@@ -588,14 +583,14 @@ func verify(t *testing.T, s *Shard, g *group) {
 	if len(g.members) > 0 && g.byID[g.leader] == nil {
 		t.Errorf("the leader is %q, nobody", g.leader)
 	}
-	if waits := g.state == PreparingRebalance || (g.state == CompletingRebalance || g.state == Stable) && g.unsynced > 0; waits != (g.rebalance.index != 0) {
-		t.Errorf("%s, %d must sync, planned %t", g.state, g.unsynced, g.rebalance.index != 0)
+	if waits := g.state == PreparingRebalance || (g.state == CompletingRebalance || g.state == Stable) && g.unsynced > 0; waits != g.rebalance.Planned() {
+		t.Errorf("%s, %d must sync, planned %t", g.state, g.unsynced, g.rebalance.Planned())
 	}
 	if g.state == CompletingRebalance && !g.byID[g.leader].unsynced {
 		t.Errorf("the leader has synced in %s", g.state)
 	}
 	for id, p := range g.pending {
-		if p.session.index == 0 || p.id != id || g.byID[id] != nil {
+		if !p.session.Planned() || p.id != id || g.byID[id] != nil {
 			t.Errorf("pending %s is not in order", id)
 		}
 	}

@@ -44,7 +44,7 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 	}
 	isNew := g == nil
 	if isNew {
-		if !s.members.room(groupBytes(r.Group)) {
+		if !s.members.FitsNew(groupBytes(r.Group)) {
 			return r.refuse(wire.CoordinatorNotAvailable) // clients repeat the request
 		}
 		g = s.create(wall, r.Group)
@@ -64,17 +64,17 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 			}
 			c := offsets[p.Partition]
 			if c == nil {
-				if !s.offsets.room(offsetOverhead + len(p.Metadata.Value)) {
+				if !s.offsets.FitsNew(offsetOverhead + len(p.Metadata.Value)) {
 					p.Code = wire.CoordinatorNotAvailable // clients repeat the request
 					continue
 				}
 				c = &committed{}
 				offsets[p.Partition] = c
-				s.offsets.charge(offsetOverhead)
+				s.offsets.Charge(offsetOverhead)
 			}
 			metadata := c.metadata
 			if metadata != p.Metadata.Value {
-				s.offsets.charge(len(p.Metadata.Value) - len(metadata))
+				s.offsets.Charge(len(p.Metadata.Value) - len(metadata))
 				metadata = strings.Clone(p.Metadata.Value)
 			}
 			*c = committed{offset: p.Offset, leaderEpoch: p.LeaderEpoch, metadata: metadata, topicID: t.ID, committedAt: wall, expiresAt: expiresAt}
@@ -168,7 +168,7 @@ func (g *group) topicOffsets(topic string) map[int32]*committed {
 		}
 		offsets = map[int32]*committed{}
 		g.offsets[strings.Clone(topic)] = offsets
-		g.shard.offsets.charge(topicOverhead + len(topic))
+		g.shard.offsets.Charge(topicOverhead + len(topic))
 	}
 	return offsets
 }
@@ -177,13 +177,13 @@ func (g *group) topicOffsets(topic string) map[int32]*committed {
 func (g *group) setOffset(topic string, partition int32, c *committed) {
 	g.removeOffset(topic, partition)
 	g.topicOffsets(topic)[partition] = c
-	g.shard.offsets.charge(offsetOverhead + len(c.metadata))
+	g.shard.offsets.Charge(offsetOverhead + len(c.metadata))
 }
 
 // removeOffset removes an offset if it exists.
 func (g *group) removeOffset(topic string, partition int32) {
 	if c := g.offsets[topic][partition]; c != nil {
-		g.shard.offsets.charge(-offsetOverhead - len(c.metadata))
+		g.shard.offsets.Charge(-offsetOverhead - len(c.metadata))
 		delete(g.offsets[topic], partition)
 	}
 }
@@ -191,7 +191,7 @@ func (g *group) removeOffset(topic string, partition int32) {
 // tidy removes a topic without offsets.
 func (g *group) tidy(topic string) {
 	if offsets := g.offsets[topic]; offsets != nil && len(offsets) == 0 {
-		g.shard.offsets.charge(-topicOverhead - len(topic))
+		g.shard.offsets.Charge(-topicOverhead - len(topic))
 		delete(g.offsets, topic)
 	}
 }

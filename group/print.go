@@ -21,8 +21,8 @@ func (g *group) print(b *strings.Builder) {
 	if g.leader != "" {
 		fmt.Fprintf(b, " leader=%s", g.leader)
 	}
-	if g.rebalance.index != 0 {
-		fmt.Fprintf(b, " until=%d", g.rebalance.due)
+	if g.rebalance.Planned() {
+		fmt.Fprintf(b, " until=%d", g.rebalance.Due())
 	}
 	if g.subscribed != nil {
 		fmt.Fprintf(b, " topics=%s", strings.Join(slices.Sorted(maps.Keys(g.subscribed)), ","))
@@ -32,7 +32,7 @@ func (g *group) print(b *strings.Builder) {
 		m.print(b)
 	}
 	for _, id := range slices.Sorted(maps.Keys(g.pending)) {
-		fmt.Fprintf(b, "  pending %s until=%d\n", id, g.pending[id].session.due)
+		fmt.Fprintf(b, "  pending %s until=%d\n", id, g.pending[id].session.Due())
 	}
 	for _, topic := range slices.Sorted(maps.Keys(g.offsets)) {
 		for _, p := range slices.Sorted(maps.Keys(g.offsets[topic])) {
@@ -56,8 +56,8 @@ func (m *member) print(b *strings.Builder) {
 	for i, p := range m.protocols {
 		fmt.Fprintf(b, "%s%s", []string{" ", ","}[min(i, 1)], p.Name)
 	}
-	if m.session.index != 0 {
-		fmt.Fprintf(b, " until=%d", m.session.due)
+	if m.session.Planned() {
+		fmt.Fprintf(b, " until=%d", m.session.Due())
 	}
 	if m.isNew {
 		b.WriteString(" new")

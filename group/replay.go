@@ -92,7 +92,7 @@ func (s *Shard) replayGroup(k *recordKey, value []byte) error {
 		if mv.RebalanceTimeoutMs == -1 { // version 0 has none
 			m.rebalanceTimeoutMs = mv.SessionTimeoutMs
 		}
-		m.session.owner = m
+		m.session.Owner = m
 		g.add(m)
 	}
 	if len(g.members) > 0 {
@@ -127,8 +127,8 @@ func (v *groupValue) check() error {
 // rebalance begins again. A group above the size limit rebalances after its members had time to
 // commit.
 func (s *Shard) Loaded(now int64) {
-	s.members.serve()
-	s.offsets.serve()
+	s.members.Activate()
+	s.offsets.Activate()
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[groupID]
 		marker := g.byID[markerID]

@@ -26,7 +26,7 @@ func (s *Shard) Heartbeat(now int64, r *HeartbeatRequest) wire.Code {
 }
 
 func (s *Shard) prolong(now int64, m *member) {
-	s.timers.plan(&m.session, now+int64(m.sessionTimeoutMs))
+	s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
 }
 
 // expire ends the session of a member. A member that waits for an answer cannot send heartbeats, so

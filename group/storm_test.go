@@ -180,8 +180,8 @@ func (st *storm) sync(c *stormClient, a *JoinResponse) {
 
 // later runs f at the next look around, before anybody else.
 func (st *storm) later(f func()) {
-	x := &timer{owner: laterFunc(f)}
-	st.s.timers.plan(x, st.now)
+	x := &timer{Owner: laterFunc(f)}
+	st.s.timers.Plan(x, st.now)
 }
 
 type laterFunc func()

@@ -68,7 +68,7 @@ func (s *Shard) assign(now int64, g *group, assignments []Assignment) {
 			m.assign(a.Data) // a view until the group is stored
 		}
 	}
-	if !s.fits(g, g.value()) || !s.members.reserve(1) {
+	if !s.fits(g, g.value()) || !s.members.FitsGrowth(1) {
 		s.refuseSyncs(now, g, wire.UnknownServerError)
 		s.prepare(now, g)
 		return
@@ -81,7 +81,7 @@ func (s *Shard) assign(now int64, g *group, assignments []Assignment) {
 	for _, m := range g.members {
 		if m.sync != nil {
 			m.answerSync(g.assigned(m))
-			s.timers.plan(&m.session, now+int64(m.sessionTimeoutMs))
+			s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
 		}
 	}
 }
@@ -92,7 +92,7 @@ func (s *Shard) refuseSyncs(now int64, g *group, code wire.Code) {
 	for _, m := range g.members {
 		m.assign(nil)
 		if m.answerSync(&SyncResponse{Code: code}) {
-			s.timers.plan(&m.session, now+int64(m.sessionTimeoutMs))
+			s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
 		}
 	}
 }

@@ -34,7 +34,7 @@ func (s *Shard) commitUnstable(wall int64, g *group, of *Producer, t *CommitTopi
 			continue
 		}
 		c := &committed{offset: p.Offset, leaderEpoch: p.LeaderEpoch, metadata: p.Metadata.Value, topicID: t.ID, committedAt: wall, expiresAt: -1}
-		if !s.offsets.room(unstableBytes(topic, c)) {
+		if !s.offsets.FitsNew(unstableBytes(topic, c)) {
 			p.Code = wire.CoordinatorNotAvailable // clients repeat the request
 			continue
 		}
@@ -65,10 +65,10 @@ func (g *group) addUnstable(producerID int64, topic string, partition int32, c *
 		partitions[partition] = map[int64]*committed{}
 	}
 	if old := partitions[partition][producerID]; old != nil {
-		s.offsets.charge(-unstableBytes(topic, old))
+		s.offsets.Charge(-unstableBytes(topic, old))
 	}
 	partitions[partition][producerID] = c
-	s.offsets.charge(unstableBytes(topic, c))
+	s.offsets.Charge(unstableBytes(topic, c))
 	if s.transactions[producerID] == nil {
 		s.transactions[producerID] = map[offsetID]struct{}{}
 	}
@@ -86,7 +86,7 @@ func (g *group) removeUnstable(topic string, partition int32) {
 func (g *group) takeUnstable(producerID int64, topic string, partition int32) *committed {
 	s, partitions := g.shard, g.unstable[topic]
 	c := partitions[partition][producerID]
-	s.offsets.charge(-unstableBytes(topic, c))
+	s.offsets.Charge(-unstableBytes(topic, c))
 	if delete(partitions[partition], producerID); len(partitions[partition]) == 0 {
 		delete(partitions, partition)
 	}

@@ -50,7 +50,7 @@ func (s *Shard) checkInit(t *transaction, r *InitRequest) wire.Code {
 
 // newProducer creates a transactional id.
 func (s *Shard) newProducer(id string) (*transaction, wire.Code) {
-	if !s.memory.room(idBytes(id)) {
+	if !s.memory.FitsNew(idBytes(id)) {
 		return nil, wire.CoordinatorNotAvailable
 	}
 	producerID, ok := s.options.NewProducerID()

@@ -1,8 +1,7 @@
 package txn
 
 import (
-	"container/heap"
-
+	"github.com/millrace/millrace/internal/base/schedule"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -39,16 +38,15 @@ const (
 type writing struct {
 	of      *transaction
 	missing int         // partitions without a marker
-	failed  []Partition // the part of them to try again at retryAt
+	failed  []Partition // the part of them to try again when retry is due
 	pause   int64       // ms until then
-	retryAt int64
-	order   uint64 // order of attempts with the same time
-	index   int    // in retries, plus 1; 0: not planned
+	retry   schedule.Timer[*writing]
 }
 
 // writeMarkers begins to write the markers of a transaction.
 func (s *Shard) writeMarkers(now int64, t *transaction) {
 	t.writing = &writing{of: t, missing: t.partitions.count(), pause: firstRetryMs}
+	t.writing.retry.Owner = t.writing
 	if t.writing.missing == 0 {
 		s.finish(now, t)
 		return
@@ -97,21 +95,15 @@ func (s *Shard) MarkerWritten(now int64, m *Marker, i int, code wire.Code) {
 	// Every other error may pass, even TRANSACTION_COORDINATOR_FENCED. If another broker is the
 	// coordinator now, the caller drops this shard.
 	w.failed = append(w.failed, m.Partitions[i])
-	if w.index == 0 {
-		w.retryAt = now + w.pause
+	if !w.retry.Planned() {
+		s.retries.Plan(&w.retry, now+w.pause)
 		w.pause = min(2*w.pause, lastRetryMs)
-		s.retries.last++
-		w.order = s.retries.last
-		heap.Push(&s.retries, w)
 	}
 }
 
 // Deadline returns the time at which Advance has work, or -1.
 func (s *Shard) Deadline() int64 {
-	at := int64(-1)
-	if len(s.retries.heap) > 0 {
-		at = s.retries.heap[0].retryAt
-	}
+	at := s.retries.Deadline()
 	if len(s.waiters) > 0 && (at < 0 || s.waiters[0].until < at) {
 		at = s.waiters[0].until
 	}
@@ -122,41 +114,10 @@ func (s *Shard) Deadline() int64 {
 // funcs of WhenComplete whose time is over.
 func (s *Shard) Advance(now int64) {
 	s.giveUp(now)
-	for len(s.retries.heap) > 0 && s.retries.heap[0].retryAt <= now {
-		w := heap.Pop(&s.retries).(*writing)
+	for x := s.retries.Next(now); x != nil; x = s.retries.Next(now) {
+		w := x.Owner
 		ps := w.failed
 		w.failed = nil
 		s.offer(w, ps)
 	}
-}
-
-// retries is a heap of failed markers by time and order.
-type retries struct {
-	heap []*writing
-	last uint64 // last value of order
-}
-
-func (r *retries) Len() int { return len(r.heap) }
-
-func (r *retries) Less(i, j int) bool {
-	a, b := r.heap[i], r.heap[j]
-	return a.retryAt < b.retryAt || a.retryAt == b.retryAt && a.order < b.order
-}
-
-func (r *retries) Swap(i, j int) {
-	r.heap[i], r.heap[j] = r.heap[j], r.heap[i]
-	r.heap[i].index, r.heap[j].index = i+1, j+1
-}
-
-func (r *retries) Push(x any) {
-	r.heap = append(r.heap, x.(*writing))
-	r.heap[len(r.heap)-1].index = len(r.heap)
-}
-
-func (r *retries) Pop() any {
-	last := r.heap[len(r.heap)-1]
-	r.heap[len(r.heap)-1] = nil
-	r.heap = r.heap[:len(r.heap)-1]
-	last.index = 0
-	return last
 }

@@ -194,8 +194,8 @@ func (m *model) flush(n int) {
 		if live, copied := states(m.shard), states(m.follower); live != copied {
 			m.t.Errorf("the coordinator has\n%sits follower\n%s", live, copied)
 		}
-		if m.shard.memory.bytes != m.follower.memory.bytes {
-			m.t.Errorf("%d bytes here, %d on the follower", m.shard.memory.bytes, m.follower.memory.bytes)
+		if m.shard.memory.Bytes() != m.follower.memory.Bytes() {
+			m.t.Errorf("%d bytes here, %d on the follower", m.shard.memory.Bytes(), m.follower.memory.Bytes())
 		}
 	}
 }

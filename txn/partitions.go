@@ -29,7 +29,7 @@ func (s *Shard) AddPartitions(now int64, r *PartitionsRequest) wire.Code {
 	if all.recordSize()+len(t.id)+valueOverhead > s.options.MaxRecordBytes {
 		return wire.UnknownServerError // as in Kafka, where the append fails
 	}
-	if !s.memory.reserve(all.memory() - t.partitions.memory()) {
+	if !s.memory.FitsGrowth(all.memory() - t.partitions.memory()) {
 		return wire.CoordinatorNotAvailable
 	}
 	if t.state != Ongoing {

@@ -15,8 +15,8 @@ func (s *Shard) String() string {
 		}
 		if t.writing != nil {
 			fmt.Fprintf(&b, " missing=%d", t.writing.missing)
-			if t.writing.index != 0 {
-				fmt.Fprintf(&b, " retry=%d", t.writing.retryAt)
+			if t.writing.retry.Planned() {
+				fmt.Fprintf(&b, " retry=%d", t.writing.retry.Due())
 			}
 		}
 		b.WriteByte('\n')

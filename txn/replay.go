@@ -60,7 +60,7 @@ func (v *value) lastEpoch() int16 {
 // Loaded makes the shard active. The markers of all decided transactions are written again, because
 // the last coordinator may not have written them.
 func (s *Shard) Loaded(now int64) {
-	s.memory.serve()
+	s.memory.Activate()
 	// A start in the future was written by a clock that was ahead. Its time-out counts from now.
 	wall := s.wall(now)
 	for _, t := range s.ids {

@@ -24,6 +24,8 @@ import (
 	"math"
 	"strings"
 
+	"github.com/millrace/millrace/internal/base/budget"
+	"github.com/millrace/millrace/internal/base/schedule"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -85,9 +87,9 @@ type Shard struct {
 	ids     map[string]*transaction
 	records []Record
 	markers []*Marker
-	retries retries
-	waiters []*waiter // by time
-	memory  account
+	retries schedule.Queue[*writing] // of failed markers
+	waiters []*waiter                // by time
+	memory  budget.Account
 }
 
 // New returns an empty shard. Replay feeds it the records of its partition, and Loaded makes it
@@ -138,14 +140,14 @@ func (s *Shard) create(id string) *transaction {
 }
 
 func (s *Shard) drop(t *transaction) {
-	s.memory.charge(-t.bytes)
+	s.memory.Charge(-t.bytes)
 	delete(s.ids, t.id)
 }
 
 // charge updates the memory of a transaction that has changed.
 func (s *Shard) charge(t *transaction) {
 	bytes := idBytes(t.id) + t.partitions.memory()
-	s.memory.charge(bytes - t.bytes)
+	s.memory.Charge(bytes - t.bytes)
 	t.bytes = bytes
 }
 

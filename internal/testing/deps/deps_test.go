@@ -96,6 +96,9 @@ var packages = []rule{
 	{0, "internal/base/deadline", ""},
 	{0, "internal/base/diskspace", ""},
 	{0, "internal/base/sleep", ""},
+	{0, "internal/base/budget", ""},
+	{0, "internal/base/list", ""},
+	{0, "internal/base/schedule", ""},
 	{0, "internal/base/work", ""},
 	{0, "internal/tools/brokerproc", ""}, // brokers as child processes, for the demo, bench and tests
 	{0, "internal/testing/deps", ""},
@@ -173,7 +176,7 @@ func TestDecisionsArePure(t *testing.T) {
 	forbidden := []string{"time.Now(", "time.Since(", "time.After(", "time.NewTimer(", "time.NewTicker(", "time.Sleep(", "rand.Int", "\tgo func", "\tgo "}
 	// the goroutine and the clock around the deterministic voter
 	driver := filepath.Join("quorum", "quorum.go")
-	for _, folder := range []string{"meta", "group", "txn", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "segment", "replica"} {
+	for _, folder := range []string{"meta", "group", "txn", "internal/base/schedule", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "segment", "replica"} {
 		for name, src := range sources(t, folder) {
 			if name == driver {
 				continue
