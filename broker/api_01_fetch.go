@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/internal/vfs"
@@ -70,10 +71,7 @@ type fetch struct {
 	timedOut bool
 	warm     bool // a worker has read the pages into memory, so the response can be sent
 	waits    atomic.Int32
-	// prev and next link the parked fetches of a client.
-	prev   *fetch
-	next   *fetch
-	onList bool
+	link     list.Link[fetch] // in the parked fetches of its client
 
 	// These funcs are created once for each fetch in the pool, so that a request allocates none.
 	resumeOnLoop func()
@@ -227,7 +225,7 @@ func (s *fetch) update(sn *session) (change int, code wire.Code) {
 	sn.lastUsed = s.n.now()
 	s.session = sn
 	s.reserve(len(sn.parts))
-	for sp := sn.first; sp != nil; sp = sp.next {
+	for sp := sn.order.First(); sp != nil; sp = sp.link.Next() {
 		s.add(sp.partKey, sp.want, sp)
 	}
 	return change, wire.None

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/internal/security/quota"
@@ -65,7 +66,7 @@ func (p *statePool[T]) put(s *T) { p.pool.Put(s) }
 
 // client is the node's state of one connection. The event loop of the connection owns it.
 type client struct {
-	parked fetchList // fetches that wait for bytes; dropped when the connection closes
+	parked list.List[fetch] // fetches that wait for bytes; dropped when the connection closes
 	// node reports that the other end is another node, which forwards requests to the controller.
 	node    bool
 	metrics *loopMetrics // of the connection's loop

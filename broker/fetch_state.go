@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -65,9 +66,7 @@ type session struct {
 	epoch    int32 // epoch that the next fetch must have
 	lastUsed int64
 	parts    map[partKey]*sessionPart
-	// first and last are the ends of the list of parts, in the order in which they are read.
-	first *sessionPart
-	last  *sessionPart
+	order    list.List[sessionPart] // the parts in the order in which they are read
 }
 
 // partKey identifies a partition as the client does, by topic name or by topic ID.
@@ -83,11 +82,11 @@ type sessionPart struct {
 	partKey
 	// topicName is the name of a topic that is identified by ID. It is kept when the topic is
 	// deleted.
-	topicName  string
-	want       fetchWant
-	reported   reported
-	next, prev *sessionPart
-	gone       bool
+	topicName string
+	want      fetchWant
+	reported  reported
+	link      list.Link[sessionPart]
+	gone      bool
 }
 
 // fetchWant has the fields of a fetch request for one partition.
@@ -217,14 +216,14 @@ func (s *session) put(key partKey, want fetchWant) *sessionPart {
 		sp.want = want
 		return sp
 	}
-	if s.last != nil && s.last.name == key.name {
-		key.name = s.last.name // partitions of a topic share one copy
+	if last := s.order.Last(); last != nil && last.name == key.name {
+		key.name = last.name // partitions of a topic share one copy
 	} else {
 		key.name = strings.Clone(key.name)
 	}
 	sp := &sessionPart{partKey: key, want: want, reported: reported{-1, -1}}
 	s.parts[key] = sp
-	s.append(sp)
+	s.order.PushBack(sp, &sp.link)
 	return sp
 }
 
@@ -234,39 +233,15 @@ func (s *session) remove(key partKey) {
 		return
 	}
 	delete(s.parts, key)
-	s.unlink(sp)
+	s.order.Remove(&sp.link)
 	sp.gone = true
-}
-
-func (s *session) append(sp *sessionPart) {
-	sp.prev, sp.next = s.last, nil
-	if s.last == nil {
-		s.first = sp
-	} else {
-		s.last.next = sp
-	}
-	s.last = sp
-}
-
-func (s *session) unlink(sp *sessionPart) {
-	if sp.prev == nil {
-		s.first = sp.next
-	} else {
-		sp.prev.next = sp.next
-	}
-	if sp.next == nil {
-		s.last = sp.prev
-	} else {
-		sp.next.prev = sp.prev
-	}
-	sp.next, sp.prev = nil, nil
 }
 
 // rotate moves a partition to the end of the list after it has had data. Otherwise one busy
 // partition could use up every response.
 func (s *session) rotate(sp *sessionPart) {
-	if !sp.gone && s.last != sp {
-		s.unlink(sp)
-		s.append(sp)
+	if !sp.gone && s.order.Last() != sp {
+		s.order.Remove(&sp.link)
+		s.order.PushBack(sp, &sp.link)
 	}
 }

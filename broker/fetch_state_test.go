@@ -112,7 +112,7 @@ func TestSessionRotation(t *testing.T) {
 	s.remove(partKey{name: "t", index: 1})
 	s.put(partKey{name: "t", index: 7}, fetchWant{})
 	var order []int32
-	for sp := s.first; sp != nil; sp = sp.next {
+	for sp := s.order.First(); sp != nil; sp = sp.link.Next() {
 		order = append(order, sp.index)
 	}
 	if len(order) != 3 || order[0] != 0 || order[1] != 2 || order[2] != 7 {

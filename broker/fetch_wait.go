@@ -10,9 +10,6 @@ package broker
 // its entry in the request, and netio's budget for frames does not include it.
 const maxParkedParts = 1 << 20
 
-// fetchList is the list of parked fetches of one connection.
-type fetchList struct{ first *fetch }
-
 // park waits for more bytes. It returns false if a partition has changed since the last pass, so
 // that the caller reads again. It runs on the event loop.
 func (s *fetch) park() bool {
@@ -35,7 +32,7 @@ func (s *fetch) park() bool {
 		s.leave()
 		return false
 	}
-	s.c.client.parked.push(s)
+	s.c.client.parked.PushFront(s, &s.link)
 	n.parkedParts.Add(int64(len(s.parts)))
 	n.fetchTimers.Add(&s.timer, s.deadline-n.fetchTimers.Now())
 	return true
@@ -44,10 +41,10 @@ func (s *fetch) park() bool {
 // unpark removes the fetch from its partitions, the timer and the client's list. It runs on the
 // event loop, after parked was disarmed.
 func (s *fetch) unpark() {
-	if !s.onList {
+	if !s.link.Linked() {
 		return
 	}
-	s.c.client.parked.remove(s)
+	s.c.client.parked.Remove(&s.link)
 	s.n.parkedParts.Add(-int64(len(s.parts)))
 	s.n.fetchTimers.Cancel(&s.timer)
 	s.leave()
@@ -73,32 +70,12 @@ func (s *fetch) expire() {
 // dropParked ends the fetches of a connection that is closed. A fetch that is already resumed ends
 // in resume.
 func (n *Node) dropParked(cl *client) {
-	for s := cl.parked.first; s != nil; {
-		next := s.next
+	for s := cl.parked.First(); s != nil; {
+		next := s.link.Next()
 		if s.parked.Disarm() {
 			s.unpark()
 			s.drop()
 		}
 		s = next
 	}
-}
-
-func (l *fetchList) push(s *fetch) {
-	s.prev, s.next, s.onList = nil, l.first, true
-	if l.first != nil {
-		l.first.prev = s
-	}
-	l.first = s
-}
-
-func (l *fetchList) remove(s *fetch) {
-	if s.prev == nil {
-		l.first = s.next
-	} else {
-		s.prev.next = s.next
-	}
-	if s.next != nil {
-		s.next.prev = s.prev
-	}
-	s.prev, s.next, s.onList = nil, nil, false
 }

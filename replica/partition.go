@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -71,7 +72,7 @@ type Partition struct {
 		epochStart    int64
 		epochStartSet bool
 		acks          ackQueue
-		reads         readList
+		reads         list.List[ReadWaiter]
 		unflushed     int64 // bytes appended since the last flush began
 		flushing      bool  // a flush is queued or running
 		lazy          bool  // on the list of Flusher.later
@@ -341,7 +342,7 @@ func (p *Partition) publishHighWatermarkLocked(to int64, wake *woken) bool {
 	if !p.setHighWatermarkLocked(to) {
 		return false
 	}
-	if p.mu.reads.first != nil {
+	if !p.mu.reads.Empty() {
 		p.wakeReadersLocked(wake)
 	}
 	return true
@@ -371,8 +372,8 @@ func (p *Partition) wakeReadersLocked(wake *woken) {
 	lastStable := p.Log().LastStable(highWatermark)
 	// The range measured last: most fetches wait at the same offset.
 	var from, to, bytes int64 = -1, -1, 0
-	for w := p.mu.reads.first; w != nil; {
-		next := w.next
+	for w := p.mu.reads.First(); w != nil; {
+		next := w.link.Next()
 		bound := highWatermark
 		if w.Committed {
 			bound = lastStable
@@ -389,7 +390,7 @@ func (p *Partition) wakeReadersLocked(wake *woken) {
 				need = 0
 			}
 			if need <= 0 {
-				p.mu.reads.remove(w)
+				p.mu.reads.Remove(&w.link)
 				wake.add(w.Parked)
 			}
 		}
@@ -550,8 +551,8 @@ func (p *Partition) endFlush(err error) {
 }
 
 func (p *Partition) wakeAllLocked(wake *woken) {
-	for w := p.mu.reads.first; w != nil; w = p.mu.reads.first {
-		p.mu.reads.remove(w)
+	for w := p.mu.reads.First(); w != nil; w = p.mu.reads.First() {
+		p.mu.reads.Remove(&w.link)
 		wake.add(w.Parked)
 	}
 }
@@ -679,14 +680,14 @@ func (p *Partition) Wait(w *ReadWaiter, r *ReadResult) bool {
 		return false
 	}
 	w.seen = bound
-	p.mu.reads.push(w)
+	p.mu.reads.PushFront(w, &w.link)
 	return true
 }
 
 // Leave removes a waiter. It may have been removed already.
 func (p *Partition) Leave(w *ReadWaiter) {
 	p.mu.Lock()
-	p.mu.reads.remove(w)
+	p.mu.reads.Remove(&w.link)
 	p.mu.Unlock()
 }
 

@@ -1,6 +1,10 @@
 package replica
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/millrace/millrace/internal/base/list"
+)
 
 // An AckWaiter waits until the high watermark has passed a batch. It stands for one partition of a
 // produce request with acks=all. Its owner embeds it, and must not touch it between Append and the
@@ -124,35 +128,8 @@ type ReadWaiter struct {
 	Parked    *Parked
 	Committed bool // count the bytes below the last stable offset, not the high watermark
 
-	seen       int64 // the bytes below this offset are counted
-	linked     bool
-	next, prev *ReadWaiter
-}
-
-// readList is a doubly linked list, because a fetch that wakes leaves the middle of many lists.
-type readList struct{ first *ReadWaiter }
-
-func (l *readList) push(w *ReadWaiter) {
-	w.prev, w.next, w.linked = nil, l.first, true
-	if l.first != nil {
-		l.first.prev = w
-	}
-	l.first = w
-}
-
-func (l *readList) remove(w *ReadWaiter) {
-	if !w.linked {
-		return
-	}
-	if w.prev == nil {
-		l.first = w.next
-	} else {
-		w.prev.next = w.next
-	}
-	if w.next != nil {
-		w.next.prev = w.prev
-	}
-	w.next, w.prev, w.linked = nil, nil, false
+	seen int64 // the bytes below this offset are counted
+	link list.Link[ReadWaiter]
 }
 
 // woken collects the calls to make after unlock: fetches and streams to wake, and a change of the

@@ -210,7 +210,7 @@ func (s *shard) takeLocked() (l taskList) {
 // takeClientsLocked removes the tasks of clients from the queue, and leaves those of the broker.
 func (s *shard) takeClientsLocked() (l taskList) {
 	all := s.takeLocked()
-	for t := all.pop(); t != nil; t = all.pop() {
+	for t := all.Pop(); t != nil; t = all.Pop() {
 		if t.own {
 			s.inbox.tasks.push(t)
 		} else {
@@ -241,7 +241,7 @@ func (r *runner) makeRoom(t *Task) bool {
 
 // refuseTasks answers undecided tasks with an error.
 func (r *runner) refuseTasks(l *taskList, code wire.Code) {
-	for t := l.pop(); t != nil; t = l.pop() {
+	for t := l.Pop(); t != nil; t = l.Pop() {
 		r.queued.Add(int64(-t.Bytes))
 		t.answer(code)
 	}
@@ -310,7 +310,7 @@ func (s *shard) serve() error {
 			s.serving, s.failed = false, nil
 			return err
 		}
-		if s.queue.empty() || s.full() || s.mustWait(s.queue.first) {
+		if s.queue.Empty() || s.full() || s.mustWait(s.queue.First()) {
 			s.sleep()
 		}
 	}
@@ -326,7 +326,7 @@ func (s *shard) step() {
 	rest := true
 	if s.serving && s.failed == nil && s.due() > s.runner.o.Now() {
 		s.failed = s.round()
-		rest = s.failed != nil || !s.queue.empty() || s.due() < s.armed
+		rest = s.failed != nil || !s.queue.Empty() || s.due() < s.armed
 	}
 	s.mu.Unlock()
 	if rest {
@@ -380,7 +380,7 @@ func (s *shard) late() bool {
 // takeInbox accepts new tasks, and answers those of a finished batch.
 func (s *shard) takeInbox() error {
 	s.inbox.Lock()
-	if s.queue.empty() {
+	if s.queue.Empty() {
 		s.queue = s.takeLocked()
 	}
 	down, err := s.inbox.batchDone, s.inbox.err
@@ -417,8 +417,8 @@ func (s *shard) advance() {
 
 // decide lets the shard decide the queued tasks.
 func (s *shard) decide() {
-	for !s.queue.empty() && !s.full() && !s.mustWait(s.queue.first) {
-		t := s.queue.pop()
+	for !s.queue.Empty() && !s.full() && !s.mustWait(s.queue.First()) {
+		t := s.queue.Pop()
 		bytes := int64(t.Bytes)
 		s.state.decide(t, s.now)
 		s.runner.queued.Add(-bytes)
@@ -449,7 +449,7 @@ func (s *shard) dispatch() error {
 	case s.phase == idle:
 		s.pending.answers.answer(wire.None)
 	case len(s.pending.records) == 0:
-		s.inFlight.answers.join(&s.pending.answers)
+		s.inFlight.answers.Join(&s.pending.answers.List)
 	}
 	return nil
 }

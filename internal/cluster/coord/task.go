@@ -2,6 +2,7 @@ package coord
 
 import (
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
 )
@@ -29,9 +30,9 @@ type Task struct {
 	waits bool // on the shard's list of undecided answers
 	ready bool
 	// producers are those whose state in the partition the task depends on
-	producers  []int64
-	refused    wire.Code // reason why the partition does not accept the task
-	next, prev *Task
+	producers []int64
+	refused   wire.Code // reason why the partition does not accept the task
+	link      list.Link[Task]
 }
 
 // Ready reports that the result is known. Call it only from inside Decide, of this or another task,
@@ -43,68 +44,19 @@ func (t *Task) Ready() {
 	t.ready = true
 	if t.waits {
 		t.waits = false
-		t.shard.waiting.remove(t)
+		t.shard.waiting.Remove(&t.link)
 	}
 	t.shard.pending.answers.push(t)
 }
 
-// taskList is a doubly linked list in the order of arrival.
-type taskList struct {
-	first, last *Task
-}
+// taskList has tasks in the order of their arrival.
+type taskList struct{ list.List[Task] }
 
-func (l *taskList) empty() bool { return l.first == nil }
-
-func (l *taskList) push(t *Task) {
-	t.prev, t.next = l.last, nil
-	if l.last == nil {
-		l.first = t
-	} else {
-		l.last.next = t
-	}
-	l.last = t
-}
-
-func (l *taskList) remove(t *Task) {
-	if t.prev == nil {
-		l.first = t.next
-	} else {
-		t.prev.next = t.next
-	}
-	if t.next == nil {
-		l.last = t.prev
-	} else {
-		t.next.prev = t.prev
-	}
-	t.next, t.prev = nil, nil
-}
-
-// pop removes and returns the first task, or nil.
-func (l *taskList) pop() *Task {
-	t := l.first
-	if t != nil {
-		l.remove(t)
-	}
-	return t
-}
-
-// join appends all tasks of m, which is empty afterwards.
-func (l *taskList) join(m *taskList) {
-	switch {
-	case m.first == nil:
-		return
-	case l.first == nil:
-		*l = *m
-	default:
-		l.last.next, m.first.prev = m.first, l.last
-		l.last = m.last
-	}
-	*m = taskList{}
-}
+func (l *taskList) push(t *Task) { l.PushBack(t, &t.link) }
 
 // answer answers all tasks of the list, which is empty afterwards.
 func (l *taskList) answer(code wire.Code) {
-	for t := l.pop(); t != nil; t = l.pop() {
+	for t := l.Pop(); t != nil; t = l.Pop() {
 		t.answer(code)
 	}
 }
