@@ -69,30 +69,42 @@ func (v *voter) findTerm(begin int64) error {
 // oldEnd finds the end of the batches from before Millrace had clusters, at or after the snapshot.
 // The entries begin there.
 func (v *voter) oldEnd(newest snapshot) (uint64, error) {
-	d := v.disk
-	at, end := newest.next, d.log.LogEnd()
-	for at < end {
+	d, end := v.disk, uint64(newest.next)
+	err := d.scanKinds(newest.next, func(b record.Batch, kind entryKind) bool {
+		if kind != noKey {
+			return false
+		}
+		end = uint64(b.NextOffset())
+		d.first, d.firstTerm = end, uint64(b.LeaderEpoch())
+		return true
+	})
+	return end, err
+}
+
+// scanKinds calls visit for each batch from the offset at to the end of the log, until visit returns
+// false.
+func (d *disk) scanKinds(at int64, visit func(b record.Batch, kind entryKind) bool) error {
+	for end := d.log.LogEnd(); at < end; {
 		p, err := d.read(at, end, readStep)
 		if err != nil {
-			return 0, err
+			return err
 		}
 		for len(p) > 0 {
 			var b record.Batch
 			if b, p, err = nextBatch(p, at); err != nil {
-				return 0, err
+				return err
 			}
 			kind, _, err := kindOf(b)
 			if err != nil {
-				return 0, fmt.Errorf("offset %d: %w", at, err)
+				return fmt.Errorf("offset %d: %w", at, err)
 			}
-			if kind != noKey {
-				return uint64(at), nil
+			if !visit(b, kind) {
+				return nil
 			}
 			at = b.NextOffset()
-			d.first, d.firstTerm = uint64(at), uint64(b.LeaderEpoch())
 		}
 	}
-	return uint64(at), nil
+	return nil
 }
 
 // provenCommit returns the index up to which the log is known to be committed, at least the given
@@ -101,26 +113,13 @@ func (v *voter) oldEnd(newest snapshot) (uint64, error) {
 // voters.
 func (v *voter) provenCommit(committed uint64) (uint64, error) {
 	lastChange := committed
-	for at, end := int64(committed), v.disk.log.LogEnd(); at < end; {
-		p, err := v.disk.read(at, end, readStep)
-		if err != nil {
-			return 0, err
+	err := v.disk.scanKinds(int64(committed), func(b record.Batch, kind entryKind) bool {
+		if kind == membersEntry {
+			committed, lastChange = lastChange, uint64(b.NextOffset())
 		}
-		for len(p) > 0 {
-			var b record.Batch
-			if b, p, err = nextBatch(p, at); err != nil {
-				return 0, err
-			}
-			kind, _, err := kindOf(b)
-			if err != nil {
-				return 0, fmt.Errorf("offset %d: %w", at, err)
-			}
-			if at = b.NextOffset(); kind == membersEntry {
-				committed, lastChange = lastChange, uint64(at)
-			}
-		}
-	}
-	return committed, nil
+		return true
+	})
+	return committed, err
 }
 
 // replay applies the log up to the index committed.
