@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // burn uses the given processor time on the calling thread.
@@ -128,9 +130,7 @@ func TestThreadsThatEndKeepTheirTime(t *testing.T) {
 		gone <- unix.Gettid()
 	})
 	tid := <-gone
-	for unix.Tgkill(os.Getpid(), tid, 0) == nil {
-		runtime.Gosched()
-	}
+	wait.For(t, "the end of the thread", func() bool { return unix.Tgkill(os.Getpid(), tid, 0) != nil })
 	u := s.Stop()[0]
 	if u.CPU() < work || u.Threads[ended] < work-tick {
 		t.Errorf("the process used %v, threads that ended %v: want %v of both", u.CPU(), u.Threads[ended], work)
@@ -160,9 +160,7 @@ func TestThreadsAreSeenBeforeTheyEnd(t *testing.T) {
 		s.mu.Unlock()
 	}
 	close(leave)
-	for unix.Tgkill(os.Getpid(), tid, 0) == nil {
-		runtime.Gosched()
-	}
+	wait.For(t, "the end of the thread", func() bool { return unix.Tgkill(os.Getpid(), tid, 0) != nil })
 	if u := s.Stop()[0]; u.Threads["short-lived"] < work || u.Busiest < work {
 		t.Errorf("%v, the busiest %v; want %v of the thread that was seen", u.Threads, u.Busiest, work)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/host"
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 // rig generates results. Each target has a cost in processor seconds per GB and a p99. The noise is
@@ -72,7 +73,7 @@ func (c *Comparison) metric(name string) *Ratio {
 // For identical builds, the headline metric shows a difference in at most one of twenty
 // comparisons, and so do all other metrics together.
 func TestABuildAgainstItselfDoesNotDiffer(t *testing.T) {
-	const trials = 100
+	trials := effort.Pick(33, 100)
 	head, others := 0, 0
 	for seed := range uint64(trials) {
 		c, err := do(t, newRig(seed, 0.05).ab())
@@ -98,7 +99,7 @@ func TestABuildAgainstItselfDoesNotDiffer(t *testing.T) {
 // With the default number of blocks, a difference of 10 % is found at the noise level of a shared
 // machine.
 func TestTenPerCentAreFound(t *testing.T) {
-	const trials = 60
+	trials := effort.Pick(20, 60)
 	found := 0
 	for seed := range uint64(trials) {
 		g := newRig(seed, 0.06)

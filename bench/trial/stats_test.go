@@ -4,6 +4,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 func TestStudentQuantileIsThatOfTheTables(t *testing.T) {
@@ -33,7 +35,7 @@ func TestNormalQuantile(t *testing.T) {
 // where a bootstrap alone misses too often, with normal noise and with noise that is skewed like
 // latencies.
 func TestIntervalCoversWhatItPromises(t *testing.T) {
-	const trials = 400
+	trials := effort.Pick(125, 400)
 	truth := math.Log(1.3)
 	for _, c := range []struct {
 		name  string
@@ -56,7 +58,7 @@ func TestIntervalCoversWhatItPromises(t *testing.T) {
 				held++
 			}
 		}
-		if share := float64(held) / trials; share < c.least {
+		if share := float64(held) / float64(trials); share < c.least {
 			t.Errorf("%s, %d pairs: the interval of 95 %% held the truth in %.1f %% of %d trials", c.name, c.n, 100*share, trials)
 		}
 	}
