@@ -188,5 +188,9 @@ func TestPageOfSettingsIsCurrent(t *testing.T) {
 		}
 		b.WriteString(page.Item("`" + strings.Join(names, "`, `") + "`: " + group.why + "."))
 	}
+	b.WriteString(page.Item("`" + strings.Join(oldAddressNames, "`, `") + "`: `listeners` and `advertised.listeners` have the addresses. " +
+		"Without these settings, an old one that names another address stops the start."))
+	b.WriteString("\n" + page.Paragraph("The old name `"+timestampDifference+"` does have an effect. "+
+		"It sets both `log.message.timestamp.before.max.ms` and `log.message.timestamp.after.max.ms`."))
 	page.Check(t, "../../docs/settings.md", b.String(), *rewrite)
 }
