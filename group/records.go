@@ -10,9 +10,9 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// The records have Kafka's format, so that tools can read __consumer_offsets. Package schema has their
-// layouts. Like Kafka 4.4, this package writes version 4 of offsets and version 3 of groups. It writes
-// version 1 of an offset if the client chose a retention.
+// The records have Kafka's format, so that tools can read __consumer_offsets. Package schema has
+// their layouts. Like Kafka 4.4, this package writes version 4 of offsets and version 3 of groups.
+// It writes version 1 of an offset if the client chose a retention.
 const (
 	legacyOffsetKey = 0
 	offsetKey       = 1

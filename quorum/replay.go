@@ -81,8 +81,8 @@ func (v *voter) oldEnd(newest snapshot) (uint64, error) {
 	return end, err
 }
 
-// scanKinds calls visit for each batch from the offset at to the end of the log, until visit returns
-// false.
+// scanKinds calls visit for each batch from the offset at to the end of the log, until visit
+// returns false.
 func (d *disk) scanKinds(at int64, visit func(b record.Batch, kind entryKind) bool) error {
 	for end := d.log.LogEnd(); at < end; {
 		p, err := d.read(at, end, readStep)

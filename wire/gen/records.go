@@ -10,8 +10,8 @@ import (
 // comment explains their notation.
 const schemaFolder = "../internal/storage/schema"
 
-// parseRecords reads a file with definitions of stored records. Each becomes an api whose request is
-// the record.
+// parseRecords reads a file with definitions of stored records. Each becomes an api whose request
+// is the record.
 func parseRecords(file, src string) ([]*api, error) {
 	p := &parser{lines: strings.Split(src, "\n")}
 	var records []*api

@@ -5,8 +5,8 @@ import (
 	"math"
 )
 
-// decoder reads fields for the generated code. It keeps its first error, and returns zeros after it.
-// It has a method for each type that the definitions use.
+// decoder reads fields for the generated code. It keeps its first error, and returns zeros after
+// it. It has a method for each type that the definitions use.
 type decoder struct {
 	b   []byte // the unread bytes of the record, or of the current tagged field
 	err error

@@ -1,5 +1,5 @@
-// Package schema knows the byte layouts of the records in Kafka's internal logs: __consumer_offsets,
-// __transaction_state and the metadata log.
+// Package schema knows the byte layouts of the records in Kafka's internal logs:
+// __consumer_offsets, __transaction_state and the metadata log.
 //
 // The layouts are defined in records/*.msg, and `make generate` writes one zz_ file from each. A
 // definition is one line, followed by fields in the notation of package wire:
@@ -10,8 +10,8 @@
 //	  LeaderEpoch   int32   3+ = -1
 //
 // Each record gets a struct with the methods Append, Decode and Default, and a constant such as
-// MaxOffsetCommitValueVersion. The methods handle only the fields. The type and the version in front
-// of them differ between the logs, so the caller reads and writes those.
+// MaxOffsetCommitValueVersion. The methods handle only the fields. The type and the version in
+// front of them differ between the logs, so the caller reads and writes those.
 //
 // Decode copies strings, and returns bytes as views of its input. It compares each length with the
 // remaining bytes, so its memory grows only with the input. Unlike package wire, it accepts strings
