@@ -16,12 +16,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/millrace/millrace/internal/cli/launch"
 	"github.com/millrace/millrace/internal/testing/legacytest"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -29,11 +29,17 @@ import (
 var rewrite = flag.Bool("rewrite", false, "write what the scripts' cmp finds into the scripts")
 
 var (
-	binary string // path of the millrace binary, which is built once
+	binary string // path of the test binary under the name millrace
 	kafka  string // address of the broker for all scripts; each script uses its own topics
 )
 
+// The test binary contains the whole program, and runs main if its name is millrace. This saves a
+// second link of the same code.
 func TestMain(m *testing.M) {
+	if filepath.Base(os.Args[0]) == "millrace" {
+		version = "test"
+		main()
+	}
 	flag.Parse()
 	os.Exit(func() int {
 		dir, err := os.MkdirTemp("", "millrace-cmd-test-")
@@ -43,21 +49,36 @@ func TestMain(m *testing.M) {
 		}
 		defer os.RemoveAll(dir)
 		binary = filepath.Join(dir, "bin", "millrace")
-		build := exec.Command("go", "build", "-ldflags", "-X main.version=test", "-o", binary, ".")
-		build.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := build.CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "building the binary under test: %v\n%s", err, out)
+		if err := installSelf(binary); err != nil {
+			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
 		server := newServerProcess(dir)
 		defer server.Kill()
-		if err := errors.Join(server.Start(), server.Await(context.Background(), time.Minute, server.Ready)); err != nil {
+		if err := errors.Join(server.Start(), server.Await(context.Background(), wait.Limit, server.Ready)); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
 		kafka = server.Kafka
 		return m.Run()
 	}())
+}
+
+// installSelf makes the test binary available at path. A symbolic link would not do: the demo starts
+// its brokers with os.Executable, which resolves it.
+func installSelf(path string) error {
+	self, err := os.Executable()
+	if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o755)); err != nil {
+		return err
+	}
+	if os.Link(self, path) == nil {
+		return nil
+	}
+	program, err := os.ReadFile(self) // path is on another file system
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, program, 0o755)
 }
 
 // newServerProcess prepares the binary under test as a broker. dir has its data and its log.
@@ -71,25 +92,28 @@ func startServer(t *testing.T, dir string, settings ...string) *brokerproc.Proce
 	t.Helper()
 	p := newServerProcess(dir, settings...)
 	t.Cleanup(p.Kill)
-	if err := errors.Join(p.Start(), p.Await(t.Context(), time.Minute, p.Ready)); err != nil {
+	if err := errors.Join(p.Start(), p.Await(t.Context(), wait.Limit, p.Ready)); err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
 // waitForFile waits until a file matches a pattern.
-func waitForFile(pattern string) error {
-	for tick, limit := time.NewTicker(2*time.Millisecond), time.After(30*time.Second); ; {
-		if files, err := filepath.Glob(pattern); err != nil || len(files) > 0 {
-			return err
+func waitForFile(t testing.TB, pattern string) {
+	t.Helper()
+	wait.For(t, pattern, func() bool {
+		files, err := filepath.Glob(pattern)
+		if err != nil {
+			t.Fatal(err)
 		}
-		select {
-		case <-tick.C:
-		case <-limit:
-			return errors.New(pattern + " did not appear")
-		}
-	}
+		return len(files) > 0
+	})
 }
+
+// testKey is the key of the subtest among the values of a script.
+type testKey struct{}
+
+func testOf(ts *testscript.TestScript) testing.TB { return ts.Value(testKey{}).(testing.TB) }
 
 // The scripts compare stdout, stderr and exit codes of the real binary. In addition to testscript's
 // own commands there are
@@ -103,12 +127,14 @@ func waitForFile(pattern string) error {
 //	kafkadir DIR                 create a log directory that Apache Kafka 4.4.0 has written
 //	oldlog FILE                  write the log of a partition with message formats 2, 1, 0 and 2
 func TestScripts(t *testing.T) {
+	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir:                 filepath.Join("testdata", "script"),
 		UpdateScripts:       *rewrite,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(e *testscript.Env) error {
+			e.Values[testKey{}] = e.T()
 			e.Setenv("PATH", filepath.Dir(binary)+string(filepath.ListSeparator)+os.Getenv("PATH"))
 			e.Setenv("MILLRACE_BROKERS", kafka)
 			e.Setenv("KAFKA", kafka)
@@ -124,7 +150,7 @@ func TestScripts(t *testing.T) {
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
 			"exits":    exits,
 			"until":    until,
-			"waitfile": func(ts *testscript.TestScript, _ bool, args []string) { ts.Check(waitForFile(ts.MkAbs(args[0]))) },
+			"waitfile": func(ts *testscript.TestScript, _ bool, args []string) { waitForFile(testOf(ts), ts.MkAbs(args[0])) },
 			"ports": func(ts *testscript.TestScript, _ bool, args []string) {
 				var p launch.Ports
 				ts.Check(json.Unmarshal([]byte(ts.ReadFile(args[0])), &p))
@@ -189,16 +215,11 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 func until(ts *testscript.TestScript, _ bool, args []string) {
 	pattern, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
-	for tick, limit := time.NewTicker(20*time.Millisecond), time.After(30*time.Second); ; {
+	wait.ForNoError(testOf(ts), strings.Join(args[1:], " ")+" to print "+args[0], func() error {
 		err := ts.Exec(args[1], args[2:]...)
-		out := ts.ReadFile("stdout")
-		if err == nil && pattern.MatchString(out) {
-			return
+		if out := ts.ReadFile("stdout"); err != nil || !pattern.MatchString(out) {
+			return errors.Join(fmt.Errorf("it printed %q", out), err)
 		}
-		select {
-		case <-tick.C:
-		case <-limit:
-			ts.Fatalf("%s never printed %q; at last %q (%v)", strings.Join(args[1:], " "), args[0], out, err)
-		}
-	}
+		return nil
+	})
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // launched is a running process of the binary under test, with its output.
@@ -39,7 +41,7 @@ func (w *watched) Write(p []byte) (int, error) {
 
 func (w *watched) wait(t *testing.T, part string) {
 	t.Helper()
-	for limit := time.After(30 * time.Second); ; {
+	for limit := time.After(wait.Limit); ; {
 		select {
 		case text := <-w.text:
 			if strings.Contains(text, part) {
@@ -72,7 +74,7 @@ func (l *launched) run(t *testing.T) {
 // ends waits for the process and checks its exit code.
 func (l *launched) ends(t *testing.T, want int) {
 	t.Helper()
-	over := time.AfterFunc(30*time.Second, func() { _ = l.Process.Kill() })
+	over := time.AfterFunc(wait.Limit, func() { _ = l.Process.Kill() })
 	_ = l.Wait() // the exit code is checked below
 	over.Stop()
 	if got := l.ProcessState.ExitCode(); got != want {
@@ -85,6 +87,17 @@ func (l *launched) signal(t *testing.T, s syscall.Signal) {
 	if err := l.Process.Signal(s); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// waitForRecord waits until a topic exists and begins with a record with this value.
+func waitForRecord(t *testing.T, address, topic, value string) {
+	t.Helper()
+	wait.ForNoError(t, "the first record of "+topic, func() error {
+		if out, stderr, exit := millrace(t, "consume", topic, "-b", address, "-n", "1"); exit != 0 || out != value+"\n" {
+			return fmt.Errorf("exit code %d: %s%s", exit, out, stderr)
+		}
+		return nil
+	})
 }
 
 func TestInterruptedConsumeExitsWith130AndHasPrintedWhatCame(t *testing.T) {
@@ -116,17 +129,7 @@ func TestInterruptedProduceSendsWhatItHasRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The record is printed while the producer still waits for more input.
-	for deadline := time.Now().Add(20 * time.Second); ; {
-		c := startCommand(t, nil, "consume", "sig-produce", "-n", "1")
-		c.run(t)
-		_ = c.Wait()
-		if c.stdout.all.String() == "read\n" {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the record did not come: %s", c.stderr.all.String())
-		}
-	}
+	waitForRecord(t, kafka, "sig-produce", "read")
 	p.signal(t, syscall.SIGTERM)
 	p.ends(t, 128+15)
 }
@@ -188,14 +191,7 @@ func TestSecondInterruptEndsAtOnce(t *testing.T) {
 	if _, err := out.WriteString("first\n"); err != nil {
 		t.Fatal(err)
 	}
-	consume := startCommand(t, nil, "consume", "sig-twice", "-b", address, "-n", "1")
-	for consume.run(t); ; consume.run(t) { // repeats until the topic exists
-		_ = consume.Wait()
-		if consume.ProcessState.ExitCode() == 0 {
-			break
-		}
-		consume = startCommand(t, nil, "consume", "sig-twice", "-b", address, "-n", "1")
-	}
+	waitForRecord(t, address, "sig-twice", "first")
 	// The broker does not answer any more. The first Ctrl-C waits for the acknowledgement, and the
 	// second one does not.
 	if err := broker.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
@@ -207,17 +203,15 @@ func TestSecondInterruptEndsAtOnce(t *testing.T) {
 	p.signal(t, syscall.SIGINT)
 	gone := make(chan struct{})
 	go func() { p.ends(t, 130); close(gone) }()
-	for tick := time.NewTicker(20 * time.Millisecond); ; {
+	wait.For(t, "the end of produce", func() bool {
 		select {
-		case <-tick.C:
-			// The process may not have seen the first signal yet.
-			_ = p.Process.Signal(syscall.SIGINT)
-			continue
 		case <-gone:
-			tick.Stop()
+			return true
+		default:
+			_ = p.Process.Signal(syscall.SIGINT) // ignored until the duplicateWindow has passed
+			return false
 		}
-		break
-	}
+	})
 }
 
 // demoLeftovers lists the files that a demo has left in its directory, and the brokers that still
@@ -254,9 +248,7 @@ func startDemo(t *testing.T, tmp string) *launched {
 	}
 	d := startCommand(t, []string{"TMPDIR=" + tmp}, "demo", "--input", text, "--duration", "10m", "--progress", "plain")
 	d.run(t)
-	if err := waitForFile(filepath.Join(tmp, "millrace-demo-*", "data", "millrace-bench-*")); err != nil {
-		t.Fatal(err)
-	}
+	waitForFile(t, filepath.Join(tmp, "millrace-demo-*", "data", "millrace-bench-*"))
 	return d
 }
 
@@ -311,13 +303,7 @@ func TestKilledDemoTakesItsBrokerWithIt(t *testing.T) {
 	d.signal(t, syscall.SIGKILL)
 	d.ends(t, -1)
 	// The directory itself remains.
-	for tick, limit := time.NewTicker(5*time.Millisecond), time.After(20*time.Second); len(demoLeftovers(t, tmp)) > 1; {
-		select {
-		case <-tick.C:
-		case <-limit:
-			t.Fatalf("still there: %v", demoLeftovers(t, tmp))
-		}
-	}
+	wait.For(t, "the end of the broker", func() bool { return len(demoLeftovers(t, tmp)) <= 1 })
 }
 
 // An interrupted benchmark removes its broker and the directory of the broker.
@@ -326,9 +312,7 @@ func TestInterruptedBenchPutsItsBrokerAway(t *testing.T) {
 	b := startCommand(t, nil, "bench", "run", "--rate", "100", "--duration", "1m", "--live", "plain")
 	b.Env = append(os.Environ(), "TMPDIR="+dir)
 	b.run(t)
-	if err := waitForFile(filepath.Join(dir, "millrace-bench-*", "data", "millrace-bench-*")); err != nil {
-		t.Fatal(err)
-	}
+	waitForFile(t, filepath.Join(dir, "millrace-bench-*", "data", "millrace-bench-*"))
 	running, _ := filepath.Glob(filepath.Join(dir, "millrace-bench-*", "ports.json"))
 	if len(running) != 1 {
 		t.Errorf("brokers: %v", running)
