@@ -64,8 +64,8 @@ func TestMain(m *testing.M) {
 	}())
 }
 
-// installSelf makes the test binary available at path. A symbolic link would not do: the demo starts
-// its brokers with os.Executable, which resolves it.
+// installSelf makes the test binary available at path. A symbolic link would not do: the demo
+// starts its brokers with os.Executable, which resolves it.
 func installSelf(path string) error {
 	self, err := os.Executable()
 	if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o755)); err != nil {

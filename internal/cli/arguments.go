@@ -35,6 +35,7 @@ func EmptyOrContains(list []string, word string) bool {
 	return len(list) == 0 || slices.ContainsFunc(list, func(one string) bool { return strings.EqualFold(one, word) })
 }
 
+// DistinctNames returns the names in their order, without repetitions.
 func DistinctNames(names []string) []string {
 	var all []string
 	for _, name := range names {

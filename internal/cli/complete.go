@@ -47,8 +47,8 @@ func CompleteFlag(c *cobra.Command, flag string, words cobra.CompletionFunc) {
 	}
 }
 
-// CompleteNothing is the completion of values that only the user knows. It prevents the shell from offering
-// files.
+// CompleteNothing is the completion of values that only the user knows. It prevents the shell from
+// offering files.
 func CompleteNothing(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	return nil, cobra.ShellCompDirectiveNoFileComp
 }

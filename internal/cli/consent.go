@@ -21,6 +21,7 @@ type Consent struct {
 const ConsentHelp = `The command prints a plan first, and changes nothing until you confirm. On a terminal it asks. Elsewhere it ends with exit code 2,
 so that a script notices. --yes confirms in advance. --dry-run only prints the plan and exits 0.`
 
+// AddConsent adds the flags of a Consent to a command.
 func AddConsent(c *cobra.Command) *Consent {
 	k := &Consent{command: c}
 	c.Flags().BoolVarP(&k.Yes, "yes", "y", false, "confirm in advance; do not ask")

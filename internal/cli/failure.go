@@ -75,6 +75,7 @@ func (f *Failure) DeniedIfAll(lines []string) *Failure {
 	return f
 }
 
+// Usage converts an error to a failure with ExitUsage. A Failure is returned unchanged.
 func Usage(c *cobra.Command, err error) *Failure {
 	var f *Failure
 	if errors.As(err, &f) {

@@ -103,8 +103,8 @@ func writeCommands(b *strings.Builder, c *cobra.Command) {
 
 const FlagGroupAnnotation = "group" // annotation of a flag: the name of its group
 
-// BeginFlagGroup begins a group of flags in the help of a command. end adds all flags to it that were
-// defined since.
+// BeginFlagGroup begins a group of flags in the help of a command. end adds all flags to it that
+// were defined since.
 func BeginFlagGroup(c *cobra.Command, name string) (end func()) {
 	c.Flags().SortFlags = false // keeps the order of definition, with the most used flags first
 	before := map[string]bool{}

@@ -131,7 +131,7 @@ func Truncate(text string, width int) string {
 	return string([]rune(text)[:max(0, width-1)]) + "…"
 }
 
-// ShortNumber formats a number in the notation of rate.
+// ShortNumber formats a number with a suffix such as k, as the flag --rate takes it.
 func ShortNumber(n float64) string {
 	switch {
 	case n >= 1e6 && math.Mod(n, 1e5) == 0:
@@ -159,6 +159,7 @@ func NumbersOrDash(list []int32) string {
 	return JoinNumbers(list)
 }
 
+// JoinNumbers formats numbers with commas between them.
 func JoinNumbers(list []int32) string {
 	var s []string
 	for _, n := range list {

@@ -538,8 +538,8 @@ func (f *aclFlags) filters() (requests []*kmsg.DescribeACLsRequest, err error) {
 	return requests, nil
 }
 
-// removedAtOnce is the number of ACLs that one request removes. Brokers allow 10,000, and make no other
-// decision meanwhile.
+// removedAtOnce is the number of ACLs that one request removes. Brokers allow 10,000, and make no
+// other decision meanwhile.
 const removedAtOnce = 1000
 
 // deleteACLs removes exactly these ACLs. some reports whether any were removed.

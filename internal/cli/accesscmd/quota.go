@@ -144,8 +144,8 @@ func nameOrDash(name *string) string {
 
 func quotaText(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 
-// listQuotas returns the quotas of the entities that have all these parts. If exact is set, they have no
-// further ones.
+// listQuotas returns the quotas of the entities that have all these parts. If exact is set, they
+// have no further ones.
 func listQuotas(ctx context.Context, cl *client.Cluster, entity map[string]*string, exact bool) ([]quotaRow, error) {
 	request := kmsg.NewPtrDescribeClientQuotasRequest()
 	request.Strict = exact

@@ -97,8 +97,8 @@ func (d userList) print(output string) error {
 	return cli.PrintTable(os.Stdout, rows)
 }
 
-// listUsers returns those of the named users that have SCRAM credentials, sorted by name. Without names
-// it returns all of them. A name must not occur twice.
+// listUsers returns those of the named users that have SCRAM credentials, sorted by name. Without
+// names it returns all of them. A name must not occur twice.
 func listUsers(ctx context.Context, cl *client.Cluster, names ...string) ([]userRow, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()

@@ -182,7 +182,7 @@ func printFloor(w io.Writer, results []*bench.Result) error {
 
 // floorChild returns the options of a child that serves a variant.
 func floorChild(variant, dataDir string, where place) launch.Options {
-	return launch.Options{Name: "floor", Parent: dataDir, Cpus: where.server, Args: []string{"bench", "floor-server", "--variant", variant}}
+	return launch.Options{Name: "floor", Parent: dataDir, CPUs: where.server, Args: []string{"bench", "floor-server", "--variant", variant}}
 }
 
 // newFloorServer is the command that bench floor starts as a child.

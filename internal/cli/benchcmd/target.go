@@ -99,7 +99,7 @@ func (t *targetFlags) withOwn(c *cobra.Command, where place, f func(context.Cont
 	if t.three {
 		return t.withThree(c, where, f)
 	}
-	o := launch.Options{Name: "bench", Parent: t.dataDir, Cpus: where.server, Args: []string{"server", "-o", "millrace.durability=" + t.durability, "-o", "log.segment.delete.delay.ms=500",
+	o := launch.Options{Name: "bench", Parent: t.dataDir, CPUs: where.server, Args: []string{"server", "-o", "millrace.durability=" + t.durability, "-o", "log.segment.delete.delay.ms=500",
 		"-o", "log.retention.check.interval.ms=5000"}}
 	return launch.WithBroker(c.Context(), o, func(ctx context.Context, own *launch.Broker) error {
 		return f(ctx, own.Target(benchrun.TemporaryBrokerName))
@@ -110,7 +110,7 @@ func (t *targetFlags) withOwn(c *cobra.Command, where place, f func(context.Cont
 func (t *targetFlags) withThree(c *cobra.Command, where place, f func(context.Context, bench.Target) error) (err error) {
 	// If the reader of the output ends, this process must still stop the brokers.
 	signal.Ignore(syscall.SIGPIPE)
-	own, err := launch.StartCluster(c.Context(), launch.Options{Name: "bench", Parent: t.dataDir, Cpus: where.server, Args: []string{"millrace.durability=" + t.durability, "log.segment.delete.delay.ms=500"}}, false)
+	own, err := launch.StartCluster(c.Context(), launch.Options{Name: "bench", Parent: t.dataDir, CPUs: where.server, Args: []string{"millrace.durability=" + t.durability, "log.segment.delete.delay.ms=500"}}, false)
 	if own != nil {
 		before := cli.AtSecondSignal
 		cli.AtSecondSignal = func() { own.KillAndRemove(); before() }

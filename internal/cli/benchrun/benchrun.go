@@ -84,6 +84,7 @@ type Runner struct {
 	Secured **client.Security
 }
 
+// Run runs one workload against a target. If the context ends, the error is its cause.
 func (r *Runner) Run(ctx context.Context, t bench.Target, spec bench.Spec) (*bench.Result, error) {
 	s := newScreen(r.Live, title(t.Name, spec), spec.Rate > 0 || strings.HasPrefix(spec.Arrivals, "trace:"), os.Stderr)
 	defer s.close()

@@ -25,12 +25,14 @@ type screen struct {
 
 const plainEvery = 5 * time.Second
 
+// AddLive adds the flag --live, whose value belongs in Runner.Live.
 func AddLive(c *cobra.Command) *string {
 	mode := c.Flags().String("live", "auto", "progress of the run; auto: a live view on a terminal, else plain; plain: one line every five seconds; off: none, which saves CPU time")
 	cli.CompleteFlag(c, "live", cli.CompleteOneOf("auto", "plain", "off"))
 	return mode
 }
 
+// CheckLive returns a usage error for an unknown value of --live.
 func CheckLive(c *cobra.Command, mode string) error {
 	if mode != "auto" && mode != "plain" && mode != "off" {
 		return cli.Usage(c, fmt.Errorf("--live %s: expected auto, plain or off", mode))

@@ -18,7 +18,7 @@ func (f *Flags) AdviseACL(err error, op meta.ACLOperation, topic string) error {
 	}
 	user := "NAME" // only the broker knows the name for a certificate or a token
 	switch s := f.Secured; {
-	case s == nil || !s.Login && s.Tls == nil:
+	case s == nil || !s.Login && s.TLS == nil:
 		user = "ANONYMOUS"
 	case s.user != "":
 		user = s.user

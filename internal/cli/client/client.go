@@ -28,12 +28,14 @@ type Flags struct {
 	// applies. It is nil if the command itself has chosen the brokers.
 	BrokersFlag *pflag.Flag
 	Timeout     time.Duration
-	Security    securityFlags
+	Security    SecurityFlags
 	// Secured is the result of security.read. It is kept, because the user may have typed the
 	// password.
 	Secured *Security
 }
 
+// AddFlags adds the flags for brokers, TLS and SASL to a command. timeout is the default of
+// --timeout.
 func AddFlags(c *cobra.Command, timeout time.Duration) *Flags {
 	f := &Flags{}
 	f.BrokersFlag = AddBrokers(c, &f.Brokers, []string{"127.0.0.1:9092"}, "bootstrap servers, HOST:PORT,HOST:PORT; also --bootstrap-server")

@@ -16,13 +16,13 @@ import (
 
 // ClusterState is the state of a cluster, for the commands that show or check a whole cluster.
 type ClusterState struct {
-	Id        string
+	ID        string
 	Quorum    *QuorumState // nil if the brokers do not have this API
 	QuorumErr error
 	// Hidden: the quorum exists, but this client may not ask it, or not through that broker
 	Hidden      bool
 	Brokers     []BrokerState
-	voters      []voterProblem
+	voters      []VoterProblem
 	Unreachable []int32
 	Partitions  []PartitionState
 	MinISR      map[string]int // min.insync.replicas of the topics
@@ -30,14 +30,15 @@ type ClusterState struct {
 	Features    map[string]int16 // finalized features with their levels
 }
 
+// BrokerState is one broker of a ClusterState.
 type BrokerState struct {
-	Id      int32
+	ID      int32
 	Host    string
 	Port    int32
 	Rack    *string
 	Fenced  bool
 	Release *string // the Kafka release with the same APIs, or nil
-	Apis    int
+	APIs    int
 	Size    *int64
 }
 
@@ -45,7 +46,7 @@ type BrokerState struct {
 func (cl *Cluster) State(ctx context.Context) (*ClusterState, error) {
 	s := &ClusterState{Features: map[string]int16{}}
 	var err error
-	if s.Id, s.Brokers, err = cl.allBrokers(ctx); err != nil {
+	if s.ID, s.Brokers, err = cl.allBrokers(ctx); err != nil {
 		return nil, err
 	}
 	if s.Quorum, s.QuorumErr = cl.Quorum(ctx); s.QuorumErr != nil {
@@ -69,8 +70,8 @@ func (cl *Cluster) State(ctx context.Context) (*ClusterState, error) {
 	if s.Quorum != nil {
 		var all, serving []int32
 		for _, b := range s.Brokers {
-			if all = append(all, b.Id); !b.Fenced && !slices.Contains(s.Unreachable, b.Id) {
-				serving = append(serving, b.Id)
+			if all = append(all, b.ID); !b.Fenced && !slices.Contains(s.Unreachable, b.ID) {
+				serving = append(serving, b.ID)
 			}
 		}
 		s.voters = s.Quorum.VoterProblems(all, cl.ConfiguredVoters(ctx, serving))
@@ -78,7 +79,7 @@ func (cl *Cluster) State(ctx context.Context) (*ClusterState, error) {
 	sizes, troubles := cl.LogDirs(ctx)
 	s.Disks = troubles
 	for i := range s.Brokers {
-		if size, ok := sizes[s.Brokers[i].Id]; ok {
+		if size, ok := sizes[s.Brokers[i].ID]; ok {
 			s.Brokers[i].Size = &size
 		}
 	}
@@ -92,7 +93,7 @@ func (cl *Cluster) allBrokers(ctx context.Context) (id string, all []BrokerState
 	request.IncludeFencedBrokers = true
 	if response, err := request.RequestWith(ctx, cl.Raw); err == nil && response.ErrorCode == 0 && len(response.Brokers) > 0 {
 		for _, b := range response.Brokers {
-			all = append(all, BrokerState{Id: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Fenced: b.IsFenced})
+			all = append(all, BrokerState{ID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Fenced: b.IsFenced})
 		}
 		id = response.ClusterID
 	} else if ctx.Err() != nil {
@@ -103,11 +104,11 @@ func (cl *Cluster) allBrokers(ctx context.Context) (id string, all []BrokerState
 			return "", nil, err
 		}
 		for _, b := range m.Brokers {
-			all = append(all, BrokerState{Id: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
+			all = append(all, BrokerState{ID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
 		}
 		id = m.Cluster
 	}
-	slices.SortFunc(all, func(a, b BrokerState) int { return cmp.Compare(a.Id, b.Id) })
+	slices.SortFunc(all, func(a, b BrokerState) int { return cmp.Compare(a.ID, b.ID) })
 	return id, all, nil
 }
 
@@ -121,14 +122,14 @@ func (cl *Cluster) queryVersions(ctx context.Context, s *ClusterState) error {
 		return err
 	}
 	for _, one := range answers.Sorted() {
-		at := slices.IndexFunc(s.Brokers, func(b BrokerState) bool { return b.Id == one.NodeID })
+		at := slices.IndexFunc(s.Brokers, func(b BrokerState) bool { return b.ID == one.NodeID })
 		switch {
 		case one.Err != nil:
 			if at < 0 || !s.Brokers[at].Fenced {
 				s.Unreachable = append(s.Unreachable, one.NodeID)
 			}
 		case at >= 0:
-			s.Brokers[at].Release, s.Brokers[at].Apis = KafkaRelease(one.Raw()), len(one.Raw().ApiKeys)
+			s.Brokers[at].Release, s.Brokers[at].APIs = KafkaRelease(one.Raw()), len(one.Raw().ApiKeys)
 		}
 		if one.Err == nil {
 			for _, f := range one.Raw().FinalizedFeatures {
@@ -152,7 +153,7 @@ func (s *ClusterState) fenced() []int32 {
 	var ids []int32
 	for _, b := range s.Brokers {
 		if b.Fenced {
-			ids = append(ids, b.Id)
+			ids = append(ids, b.ID)
 		}
 	}
 	return ids

@@ -15,7 +15,8 @@ import (
 // patience is the time limit of a completion. The user waits for it after pressing Tab.
 const patience = time.Second
 
-// WordSource returns the words for a completion from a cluster. args are the arguments before the word.
+// WordSource returns the words for a completion from a cluster. args are the arguments before the
+// word.
 type WordSource func(ctx context.Context, cl *Cluster, args []string, word string) []string
 
 // Complete completes words that are not among the arguments yet.
@@ -62,6 +63,7 @@ func ask(c *cobra.Command, from WordSource, args []string, word string) []string
 	return slices.DeleteFunc(from(ctx, cl, args, word), func(w string) bool { return !strings.HasPrefix(w, word) })
 }
 
+// EveryTopic is the WordSource for the names of topics.
 func EveryTopic(ctx context.Context, cl *Cluster, _ []string, _ string) []string {
 	topics, err := cl.ListTopics(ctx)
 	if err != nil {

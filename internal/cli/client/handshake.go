@@ -20,15 +20,15 @@ import (
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
-// offer is what a listener expects of its clients.
-type offer struct {
-	Tls        bool
+// Offer is what a listener expects of its clients.
+type Offer struct {
+	TLS        bool
 	Mechanisms []string // of SASL; nil: no login
 }
 
-func (o *offer) protocol() string {
+func (o *Offer) protocol() string {
 	name := "PLAINTEXT"
-	if o.Tls {
+	if o.TLS {
 		name = "SSL"
 	}
 	if o.Mechanisms != nil {
@@ -39,7 +39,7 @@ func (o *offer) protocol() string {
 
 // Probe connects to a listener and finds out what it expects. It sends no secret. A listener that
 // demands a client certificate may hide its mechanisms.
-func (s *Security) Probe(ctx context.Context, address string) (*offer, error) {
+func (s *Security) Probe(ctx context.Context, address string) (*Offer, error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (s *Security) Probe(ctx context.Context, address string) (*offer, error) {
 	secure := tls.Client(conn, s.unchecked())
 	if secure.HandshakeContext(ctx) == nil {
 		mechanisms, _ := sasl.Offered(secure) // without an answer there is no login
-		return &offer{true, mechanisms}, nil
+		return &Offer{true, mechanisms}, nil
 	}
 	plain, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -61,15 +61,15 @@ func (s *Security) Probe(ctx context.Context, address string) (*offer, error) {
 	if refused := (*sasl.LoginError)(nil); err != nil && !errors.As(err, &refused) {
 		return nil, err
 	}
-	return &offer{false, mechanisms}, nil
+	return &Offer{false, mechanisms}, nil
 }
 
 // unchecked returns a configuration that accepts every certificate. It is for a look at a listener
 // only.
 func (s *Security) unchecked() *tls.Config {
 	c := &tls.Config{InsecureSkipVerify: true} // no secret is sent
-	if s.Tls != nil {
-		c.Certificates = s.Tls.To("").Certificates
+	if s.TLS != nil {
+		c.Certificates = s.TLS.To("").Certificates
 	}
 	return c
 }
@@ -80,8 +80,8 @@ func limitTime(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// explainHandshake returns the failure for an error of TLS or of a login, or nil for other errors. It
-// names the cause and the remedy. brokers are the addresses of the command.
+// explainHandshake returns the failure for an error of TLS or of a login, or nil for other errors.
+// It names the cause and the remedy. brokers are the addresses of the command.
 func (s *Security) explainHandshake(ctx context.Context, brokers []string, err error) *cli.Failure {
 	at := strings.Join(brokers, ",")
 	if f := explainCertificate(at, err); f != nil {
@@ -112,8 +112,8 @@ func (s *Security) explainHandshake(ctx context.Context, brokers []string, err e
 }
 
 // chooseMechanism is called after a client has failed. It returns true if the broker does not offer
-// SCRAM-SHA-512, the first choice, and the client should try again with another mechanism. It chooses
-// PLAIN, which sends the password itself, only with TLS or on this machine.
+// SCRAM-SHA-512, the first choice, and the client should try again with another mechanism. It
+// chooses PLAIN, which sends the password itself, only with TLS or on this machine.
 func (s *Security) chooseMechanism(ctx context.Context, brokers []string, err error) bool {
 	if !s.Login || s.mechanism != "" || !errors.Is(err, kerr.UnsupportedSaslMechanism) {
 		return false
@@ -125,7 +125,7 @@ func (s *Security) chooseMechanism(ctx context.Context, brokers []string, err er
 			continue
 		}
 		for _, m := range []string{sasl.ScramSHA256, sasl.Plain} {
-			if slices.Contains(o.Mechanisms, m) && (m != sasl.Plain || s.Tls != nil || IsLoopback(address)) {
+			if slices.Contains(o.Mechanisms, m) && (m != sasl.Plain || s.TLS != nil || IsLoopback(address)) {
 				s.mechanism = m
 				return true
 			}
@@ -144,16 +144,16 @@ func withPort(address string) string {
 }
 
 // compare explains the difference between what a listener expects and what this command does.
-func (s *Security) compare(address string, o *offer) *cli.Failure {
+func (s *Security) compare(address string, o *Offer) *cli.Failure {
 	f := &cli.Failure{Exit: cli.ExitDenied, Code: "security_protocol", Message: fmt.Sprintf("the listener %s is %s", address, o.protocol())}
 	switch {
-	case o.Tls && s.Tls == nil:
+	case o.TLS && s.TLS == nil:
 		f.Message += ", and this command connects without TLS"
 		f.Hint = "add --tls-ca FILE with the certificate authority of the brokers, or --tls if the system trusts it"
 		if o.Mechanisms != nil && !s.Login {
 			f.Hint += "; and --sasl-user USER"
 		}
-	case !o.Tls && s.Tls != nil:
+	case !o.TLS && s.TLS != nil:
 		f.Message += ", and this command connects with TLS"
 		f.Hint = "use the port of a listener with TLS, or leave out the --tls flags"
 	case o.Mechanisms != nil && !s.Login:
@@ -206,6 +206,7 @@ func explainCertificate(at string, err error) *cli.Failure {
 	return f
 }
 
+// IsLoopback reports whether the host of an address is a loopback host.
 func IsLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

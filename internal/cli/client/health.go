@@ -30,6 +30,7 @@ type Health struct {
 	Notes  []string `json:"notes"` // weaknesses that do not fail the check
 }
 
+// DiskTrouble is a problem of one log directory.
 type DiskTrouble struct {
 	Broker int32  `json:"broker"`
 	Path   string `json:"path"`
@@ -58,6 +59,7 @@ func PartitionHealth(all []PartitionState, least map[string]int) Health {
 	return h
 }
 
+// Health lists the problems of brokers, quorum, disks and partitions.
 func (s *ClusterState) Health() Health {
 	h := PartitionHealth(s.Partitions, s.MinISR)
 	h.Unreachable, h.Fenced, h.Disks = append(h.Unreachable, s.Unreachable...), append(h.Fenced, s.fenced()...), append(h.Disks, s.Disks...)
@@ -104,6 +106,7 @@ func (h *Health) problems() []string {
 	return all
 }
 
+// Sentence describes the health on one line.
 func (h *Health) Sentence() string {
 	if all := h.problems(); len(all) > 0 {
 		return strings.Join(all, ", ")
@@ -111,6 +114,7 @@ func (h *Health) Sentence() string {
 	return "all partitions have a leader, and all replicas are in sync"
 }
 
+// Failure returns nil for a healthy cluster, and otherwise an error with its problems.
 func (h *Health) Failure() error {
 	if h.Healthy {
 		return nil

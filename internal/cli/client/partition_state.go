@@ -19,11 +19,12 @@ import (
 type PartitionState struct {
 	PartitionName
 	Leader, LeaderEpoch int32
-	Replicas, Isr       []int32
-	Elr, LastKnownELR   []int32 // eligible leader replicas; nil if the brokers do not return them
+	Replicas, ISR       []int32
+	ELR, LastKnownELR   []int32 // eligible leader replicas; nil if the brokers do not return them
 	Err                 error
 }
 
+// PartitionName identifies a partition.
 type PartitionName struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -33,11 +34,16 @@ func (n PartitionName) String() string {
 	return fmt.Sprintf("%s/%d", cli.Printable(n.Topic), n.Partition)
 }
 
+// Offline reports whether the partition has no leader.
 func (p *PartitionState) Offline() bool {
 	return p.Leader < 0 || errors.Is(p.Err, kerr.LeaderNotAvailable)
 }
-func (p *PartitionState) UnderReplicated() bool      { return len(p.Isr) < len(p.Replicas) }
-func (p *PartitionState) UnderMinISR(least int) bool { return len(p.Isr) < least }
+
+// UnderReplicated reports whether a replica is not in sync.
+func (p *PartitionState) UnderReplicated() bool { return len(p.ISR) < len(p.Replicas) }
+
+// UnderMinISR reports whether fewer than least replicas are in sync.
+func (p *PartitionState) UnderMinISR(least int) bool { return len(p.ISR) < least }
 
 // Partitions returns the partitions of the topics in order, or those of all topics. Unknown topics
 // are left out.
@@ -65,7 +71,7 @@ func (cl *Cluster) Partitions(ctx context.Context, topics ...string) ([]Partitio
 				all = append(all, PartitionState{
 					PartitionName: PartitionName{*t.Topic, p.Partition},
 					Leader:        p.LeaderID, LeaderEpoch: p.LeaderEpoch,
-					Replicas: p.Replicas, Isr: p.ISR, Elr: EmptyIfNil(p.EligibleLeaderReplicas), LastKnownELR: EmptyIfNil(p.LastKnownELR),
+					Replicas: p.Replicas, ISR: p.ISR, ELR: EmptyIfNil(p.EligibleLeaderReplicas), LastKnownELR: EmptyIfNil(p.LastKnownELR),
 					Err: kerr.ErrorForCode(p.ErrorCode),
 				})
 			}
@@ -83,6 +89,7 @@ func (cl *Cluster) Partitions(ctx context.Context, topics ...string) ([]Partitio
 	return all, nil
 }
 
+// Compare orders partitions by topic, and then by number.
 func (n PartitionName) Compare(other PartitionName) int {
 	if c := strings.Compare(n.Topic, other.Topic); c != 0 {
 		return c
@@ -90,8 +97,8 @@ func (n PartitionName) Compare(other PartitionName) int {
 	return int(n.Partition - other.Partition)
 }
 
-// EmptyIfNil converts nil to an empty list. In the results nil means that the brokers do not return the
-// list.
+// EmptyIfNil converts nil to an empty list. In the results nil means that the brokers do not return
+// the list.
 func EmptyIfNil(list []int32) []int32 {
 	if list == nil {
 		return []int32{}
@@ -118,13 +125,13 @@ func (cl *Cluster) partitionsOfMetadata(ctx context.Context, topics ...string) (
 
 func statesOf(t kadm.TopicDetail) (all []PartitionState) {
 	for _, p := range t.Partitions.Sorted() {
-		all = append(all, PartitionState{PartitionName: PartitionName{t.Topic, p.Partition}, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, Isr: p.ISR, Err: p.Err})
+		all = append(all, PartitionState{PartitionName: PartitionName{t.Topic, p.Partition}, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, Err: p.Err})
 	}
 	return all
 }
 
-// MinISR returns min.insync.replicas of the topics of the partitions. A value that nobody has set is
-// limited to the number of replicas, as the brokers do.
+// MinISR returns min.insync.replicas of the topics of the partitions. A value that nobody has set
+// is limited to the number of replicas, as the brokers do.
 func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (map[string]int, error) {
 	const key, atOnce = "min.insync.replicas", 1000
 	least, replicas := map[string]int{}, map[string]int{}
@@ -185,6 +192,7 @@ func FormatPartitions(list []PartitionName) string {
 	return strings.Join(names, ", ")
 }
 
+// LeaderText formats the id of a leader, or "none".
 func LeaderText(id int32) string {
 	if id < 0 {
 		return "none"

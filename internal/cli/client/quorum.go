@@ -19,14 +19,15 @@ import (
 
 // QuorumState is the state of the metadata quorum.
 type QuorumState struct {
-	Leader    int32      `json:"leader"`
-	Epoch     int32      `json:"epoch"`
-	LogEnd    int64      `json:"log_end_offset"`
-	Voters    []VoterRow `json:"voters"`
-	Observers []VoterRow `json:"observers"`
+	Leader    int32   `json:"leader"`
+	Epoch     int32   `json:"epoch"`
+	LogEnd    int64   `json:"log_end_offset"`
+	Voters    []Voter `json:"voters"`
+	Observers []Voter `json:"observers"`
 }
 
-type VoterRow struct {
+// Voter is the state of one replica of the metadata log.
+type Voter struct {
 	ID        int32    `json:"id"`
 	LogEnd    int64    `json:"log_end_offset"`
 	Lag       int64    `json:"lag"`
@@ -73,7 +74,7 @@ func (cl *Cluster) Quorum(ctx context.Context) (*QuorumState, error) {
 	if err != nil {
 		return nil, err
 	}
-	q := &QuorumState{Leader: p.LeaderID, Epoch: p.LeaderEpoch, Voters: []VoterRow{}, Observers: []VoterRow{}}
+	q := &QuorumState{Leader: p.LeaderID, Epoch: p.LeaderEpoch, Voters: []Voter{}, Observers: []Voter{}}
 	now := int64(-1)
 	for _, v := range p.CurrentVoters {
 		q.LogEnd = max(q.LogEnd, v.LogEndOffset)
@@ -81,8 +82,8 @@ func (cl *Cluster) Quorum(ctx context.Context) (*QuorumState, error) {
 			now = v.LastCaughtUpTimestamp // the time of the leader itself is its current time
 		}
 	}
-	row := func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) VoterRow {
-		r := VoterRow{ID: v.ReplicaID, LogEnd: v.LogEndOffset, Lag: q.LogEnd - max(v.LogEndOffset, 0), Endpoints: []string{}}
+	row := func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) Voter {
+		r := Voter{ID: v.ReplicaID, LogEnd: v.LogEndOffset, Lag: q.LogEnd - max(v.LogEndOffset, 0), Endpoints: []string{}}
 		if now > 0 && v.LastCaughtUpTimestamp > 0 {
 			ago := max(0, now-v.LastCaughtUpTimestamp)
 			r.CaughtUp = &ago
@@ -102,7 +103,7 @@ func (cl *Cluster) Quorum(ctx context.Context) (*QuorumState, error) {
 	for _, v := range p.Observers {
 		q.Observers = append(q.Observers, row(v))
 	}
-	byID := func(a, b VoterRow) int { return int(a.ID - b.ID) }
+	byID := func(a, b Voter) int { return int(a.ID - b.ID) }
 	slices.SortFunc(q.Voters, byID)
 	slices.SortFunc(q.Observers, byID)
 	return q, nil

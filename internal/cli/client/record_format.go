@@ -41,7 +41,7 @@ func (f *RecordFormat) layout(out io.Writer) (func(*kgo.Record) error, error) {
 		return err
 	}
 	switch {
-	case f.Json:
+	case f.JSON:
 		return func(r *kgo.Record) error {
 			var document bytes.Buffer
 			return cmp.Or(writeEnvelope(&document, r), flush(document.Bytes()))
@@ -145,6 +145,6 @@ func writeEnvelope(out io.Writer, r *kgo.Record) error {
 // RecordFormat says how consume and log dump print records.
 type RecordFormat struct {
 	Format  string // the value of -f
-	Json    bool
+	JSON    bool
 	Several bool // there are several topics
 }

@@ -13,7 +13,7 @@ func TestConsumeShowsAMissingTimestampAsKafkaDoes(t *testing.T) {
 		want  string
 	}{
 		{RecordFormat{Format: "%d %v\n"}, "-1 old\n"},
-		{RecordFormat{Json: true}, `{"topic":"t","partition":0,"offset":7,"tstype":"create","ts":-1,"key":null,"payload":"old"}` + "\n"},
+		{RecordFormat{JSON: true}, `{"topic":"t","partition":0,"offset":7,"tstype":"create","ts":-1,"key":null,"payload":"old"}` + "\n"},
 	} {
 		var out bytes.Buffer
 		write, err := c.flags.Writer(&out)

@@ -34,6 +34,7 @@ var resourceKinds = []struct {
 	{"broker-logger", kmsg.ConfigResourceTypeBrokerLogger},
 }
 
+// ParseResource parses the notation that ResourceHelp describes.
 func ParseResource(text string) (Resource, error) {
 	if text == "brokers" {
 		return Resource{kmsg.ConfigResourceTypeBroker, ""}, nil
@@ -101,9 +102,11 @@ type Setting struct {
 // Own reports whether the value is not the default of Kafka.
 func (s Setting) Own() bool { return s.Source != "DEFAULT_CONFIG" }
 
-func (s Setting) Shown() string { return ShownValue(s.Value, s.Sensitive) }
+// Display returns the value as DisplayValue formats it.
+func (s Setting) Display() string { return DisplayValue(s.Value, s.Sensitive) }
 
-func ShownValue(value *string, sensitive bool) string {
+// DisplayValue formats the value of a setting. It hides a sensitive one.
+func DisplayValue(value *string, sensitive bool) string {
 	switch {
 	case sensitive:
 		return "(hidden)"
@@ -185,8 +188,8 @@ func InUnitOf(name, synonym, value string) *string {
 	return &value
 }
 
-// CheckBrokerExists returns an error if the broker of the resource is not in the cluster, because the
-// client would wait for it.
+// CheckBrokerExists returns an error if the broker of the resource is not in the cluster, because
+// the client would wait for it.
 func (cl *Cluster) CheckBrokerExists(ctx context.Context, r Resource) error {
 	if r.Kind != kmsg.ConfigResourceTypeBroker && r.Kind != kmsg.ConfigResourceTypeBrokerLogger || r.Name == "" {
 		return nil
@@ -202,7 +205,7 @@ func (cl *Cluster) CheckBrokerExists(ctx context.Context, r Resource) error {
 	if slices.Contains(ids, r.Name) {
 		return nil
 	}
-	if _, all, err := cl.allBrokers(ctx); err == nil && slices.ContainsFunc(all, func(b BrokerState) bool { return fmt.Sprint(b.Id) == r.Name }) {
+	if _, all, err := cl.allBrokers(ctx); err == nil && slices.ContainsFunc(all, func(b BrokerState) bool { return fmt.Sprint(b.ID) == r.Name }) {
 		return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("broker %s does not run, and only this broker can return its settings (running: %s)", r.Name, strings.Join(ids, ", ")), "millrace cluster health shows the problems")
 	}
 	return cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("broker %s does not exist (the cluster has %s)", r.Name, strings.Join(ids, ", ")), "millrace cluster info shows all brokers")

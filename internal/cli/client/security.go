@@ -29,9 +29,9 @@ import (
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
-// securityFlags say how a command connects to brokers: with TLS, and as which user. A password is
+// SecurityFlags say how a command connects to brokers: with TLS, and as which user. A password is
 // never the value of a flag, because other users of the machine can see the arguments.
-type securityFlags struct {
+type SecurityFlags struct {
 	File                          string // in the format of Kafka's clients
 	user, passwordFile, mechanism string
 	tls                           bool
@@ -44,7 +44,9 @@ type securityFlags struct {
 // PasswordVariable is the environment variable with the password.
 const PasswordVariable = "MILLRACE_SASL_PASSWORD"
 
-func AddSecurityFlags(c *cobra.Command, s *securityFlags) {
+// AddSecurityFlags adds the flags for TLS and SASL to a command, as a group of their own in its
+// help.
+func AddSecurityFlags(c *cobra.Command, s *SecurityFlags) {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.StringVar(&s.File, "command-config", "", "`FILE` with the settings of a Kafka client: bootstrap.servers, security.protocol, sasl.*, ssl.*")
 	flags.StringVar(&s.user, "sasl-user", "", "`USER` to log in as; the password comes from "+PasswordVariable+", --sasl-password-file or the terminal")
@@ -63,20 +65,20 @@ func AddSecurityFlags(c *cobra.Command, s *securityFlags) {
 }
 
 // securityOf returns the flags of a command for a completion, which cannot ask for a password.
-func securityOf(c *cobra.Command) securityFlags {
+func securityOf(c *cobra.Command) SecurityFlags {
 	text := func(name string) string {
 		if f := c.Flags().Lookup(name); f != nil {
 			return f.Value.String()
 		}
 		return ""
 	}
-	return securityFlags{File: text("command-config"), user: text("sasl-user"), passwordFile: text("sasl-password-file"), mechanism: text("sasl-mechanism"),
+	return SecurityFlags{File: text("command-config"), user: text("sasl-user"), passwordFile: text("sasl-password-file"), mechanism: text("sasl-mechanism"),
 		tls: text("tls") == "true", ca: text("tls-ca"), cert: text("tls-cert"), key: text("tls-key"), silent: true}
 }
 
 // Security says how to connect. The zero value connects without TLS and without a login.
 type Security struct {
-	Tls       *certs.Outgoing // nil: no TLS
+	TLS       *certs.Outgoing // nil: no TLS
 	Login     bool
 	mechanism string // "": the best one that the broker offers
 	user      string
@@ -84,7 +86,7 @@ type Security struct {
 }
 
 // readFile returns a copy of the settings in the file of --command-config.
-func (s *securityFlags) readFile() (map[string]string, error) {
+func (s *SecurityFlags) readFile() (map[string]string, error) {
 	if s.File == "" {
 		return map[string]string{}, nil
 	}
@@ -104,7 +106,7 @@ func (s *securityFlags) readFile() (map[string]string, error) {
 }
 
 // Read reads the files, the environment and perhaps the terminal.
-func (s *securityFlags) Read() (*Security, error) {
+func (s *SecurityFlags) Read() (*Security, error) {
 	set, err := s.readFile()
 	if err != nil {
 		return nil, err
@@ -123,7 +125,7 @@ func (s *securityFlags) Read() (*Security, error) {
 			}
 			return "https"
 		}
-		if security.Tls, err = certs.ReadOutgoing(get); err != nil {
+		if security.TLS, err = certs.ReadOutgoing(get); err != nil {
 			return nil, wrongSecurity("%v", err)
 		}
 	}
@@ -135,7 +137,7 @@ func wrongSecurity(format string, args ...any) error {
 }
 
 // readTLS puts the values of the --tls flags into the settings.
-func (s *securityFlags) readTLS(set map[string]string) error {
+func (s *SecurityFlags) readTLS(set map[string]string) error {
 	if (s.cert == "") != (s.key == "") {
 		return wrongSecurity("--tls-cert and --tls-key are needed together")
 	}
@@ -210,7 +212,7 @@ func (s *Security) fromProperties(set map[string]string) error {
 }
 
 // readLogin takes user and password from the flags, the environment and the terminal.
-func (s *securityFlags) readLogin(to *Security) error {
+func (s *SecurityFlags) readLogin(to *Security) error {
 	if s.user != "" && s.user != to.user {
 		to.user, to.secret = s.user, ""
 	}
@@ -287,7 +289,7 @@ func AskPassword(prompt string) (sasl.Secret, error) {
 // Options returns the options of a client for this mechanism.
 func (s *Security) Options() []kgo.Opt {
 	var options []kgo.Opt
-	if s.Tls != nil {
+	if s.TLS != nil {
 		options = append(options, kgo.Dialer(s.dial))
 	}
 	if s.Login {
@@ -302,12 +304,12 @@ func (s *Security) dial(ctx context.Context, network, address string) (net.Conn,
 	if err != nil {
 		return nil, err
 	}
-	return (&tls.Dialer{Config: s.Tls.To(host)}).DialContext(ctx, network, address)
+	return (&tls.Dialer{Config: s.TLS.To(host)}).DialContext(ctx, network, address)
 }
 
 // Connect opens a connection that is ready for requests. bench uses it for its own client.
 func (s *Security) Connect(ctx context.Context, address string) (conn net.Conn, err error) {
-	if s.Tls != nil {
+	if s.TLS != nil {
 		conn, err = s.dial(ctx, "tcp", address)
 	} else {
 		conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)

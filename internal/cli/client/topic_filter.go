@@ -18,6 +18,7 @@ type TopicFilter struct{ Texts []string }
 // map all topics.
 type Selection map[string][]int32
 
+// AddTopicFilter adds the flag --topic.
 func AddTopicFilter(c *cobra.Command) *TopicFilter {
 	f := &TopicFilter{}
 	c.Flags().StringArrayVarP(&f.Texts, "topic", "t", nil, "only this topic, or these partitions of it, for example orders or orders:0,2-5; repeatable")
@@ -25,6 +26,7 @@ func AddTopicFilter(c *cobra.Command) *TopicFilter {
 	return f
 }
 
+// Parse returns the selected partitions, or a usage error.
 func (f *TopicFilter) Parse(c *cobra.Command) (Selection, error) {
 	var all Selection
 	for _, text := range f.Texts {

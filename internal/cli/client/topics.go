@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 )
 
-// The documents of a group. group lag prints it without the members.
+// TopicPartitions names some partitions of one topic.
 type TopicPartitions struct {
 	Topic      string  `json:"topic"`
 	Partitions []int32 `json:"partitions"`
@@ -81,6 +81,7 @@ func (cl *Cluster) NoSuchTopic(ctx context.Context, name string) error {
 	return cli.NewFailure(cli.ExitFailed, "unknown_topic_or_partition", fmt.Sprintf("topic %q does not exist", name), cli.DidYouMean(name, names, "millrace topic list shows all topics"))
 }
 
-func NoSuchPartition(topic string, partition int32, there int) error {
-	return cli.NewFailure(cli.ExitFailed, "unknown_topic_or_partition", fmt.Sprintf("partition %[2]d of %[1]s does not exist (%[1]s has %[3]d)", topic, partition, there), "the numbers begin at 0")
+// NoSuchPartition returns the error for an unknown partition of a topic that has count partitions.
+func NoSuchPartition(topic string, partition int32, count int) error {
+	return cli.NewFailure(cli.ExitFailed, "unknown_topic_or_partition", fmt.Sprintf("partition %[2]d of %[1]s does not exist (%[1]s has %[3]d)", topic, partition, count), "the numbers begin at 0")
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 )
 
-// voterProblem is a weakness of the set of voters of the metadata quorum.
-type voterProblem struct {
+// VoterProblem is a weakness of the set of voters of the metadata quorum.
+type VoterProblem struct {
 	Text, Fix string
 	// unavoidable: the cluster has too few nodes for a better quorum
 	unavoidable bool
@@ -63,8 +63,9 @@ func idsOfVoters(list string) (ids []int32) {
 	return ids
 }
 
-// VoterProblems compares the voters with the settings of the brokers and with the size of the cluster.
-func (q *QuorumState) VoterProblems(brokers []int32, configured map[int32][]int32) (problems []voterProblem) {
+// VoterProblems compares the voters with the settings of the brokers and with the size of the
+// cluster.
+func (q *QuorumState) VoterProblems(brokers []int32, configured map[int32][]int32) (problems []VoterProblem) {
 	var voters, differ []int32
 	for _, v := range q.Voters {
 		voters = append(voters, v.ID)
@@ -76,7 +77,7 @@ func (q *QuorumState) VoterProblems(brokers []int32, configured map[int32][]int3
 	}
 	const add = "give the vote to running nodes with kafka-metadata-quorum.sh add-controller"
 	if differ != nil {
-		problems = append(problems, voterProblem{
+		problems = append(problems, VoterProblem{
 			Text: fmt.Sprintf("the metadata quorum has %s (%s), but controller.quorum.voters of broker %d names %s",
 				cli.Counted(len(voters), "voter"), cli.JoinNumbers(voters), differ[0], cli.JoinNumbers(configured[differ[0]])),
 			Fix: "start the missing nodes, " + add + ", or correct the setting",
@@ -85,7 +86,7 @@ func (q *QuorumState) VoterProblems(brokers []int32, configured map[int32][]int3
 	nodes := slices.Concat(brokers, voters)
 	slices.Sort(nodes)
 	if count := len(slices.Compact(nodes)); len(voters) < 3 && count > 1 {
-		p := voterProblem{Text: fmt.Sprintf("the metadata quorum survives no failure of a voter: it has %d (%s), and needs 3", len(voters), cli.JoinNumbers(voters)), Fix: add}
+		p := VoterProblem{Text: fmt.Sprintf("the metadata quorum survives no failure of a voter: it has %d (%s), and needs 3", len(voters), cli.JoinNumbers(voters)), Fix: add}
 		if p.unavoidable = count < 3; p.unavoidable {
 			p.Fix = "add a third node, and " + add
 		}

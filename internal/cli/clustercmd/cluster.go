@@ -105,7 +105,7 @@ func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, err
 	if err != nil {
 		return nil, err
 	}
-	info := &clusterInfo{Schema: "millrace.cluster.info/v1", ClusterID: s.Id, Controller: m.Controller, Quorum: s.Quorum, Features: s.Features, Brokers: []brokerRow{},
+	info := &clusterInfo{Schema: "millrace.cluster.info/v1", ClusterID: s.ID, Controller: m.Controller, Quorum: s.Quorum, Features: s.Features, Brokers: []brokerRow{},
 		Partitions: len(s.Partitions), Health: s.Health()}
 	switch {
 	case s.QuorumErr != nil, s.Hidden && len(s.Brokers) > 1:
@@ -130,11 +130,11 @@ func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, err
 	}
 	for _, b := range s.Brokers {
 		info.Brokers = append(info.Brokers, brokerRow{
-			ID: b.Id, Host: b.Host, Port: b.Port, Rack: b.Rack, Controller: b.Id == info.Controller, Fenced: b.Fenced, Leads: leads[b.Id], Replicas: replicas[b.Id], Size: b.Size,
-			Reachable: b.Apis > 0, Speaks: b.Release,
+			ID: b.ID, Host: b.Host, Port: b.Port, Rack: b.Rack, Controller: b.ID == info.Controller, Fenced: b.Fenced, Leads: leads[b.ID], Replicas: replicas[b.ID], Size: b.Size,
+			Reachable: b.APIs > 0, Speaks: b.Release,
 		})
-		if b.Apis > 0 {
-			info.Speaks, info.APIs = b.Release, b.Apis
+		if b.APIs > 0 {
+			info.Speaks, info.APIs = b.Release, b.APIs
 		}
 	}
 	if groups, err := groupinfo.List(ctx, cl); err == nil {

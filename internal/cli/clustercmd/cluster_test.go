@@ -17,15 +17,15 @@ import (
 
 // partition returns a partition of topic t with the replicas 1, 2 and 3.
 func partition(n, leader int32, isr ...int32) client.PartitionState {
-	return client.PartitionState{PartitionName: client.PartitionName{Topic: "t", Partition: n}, Leader: leader, Replicas: []int32{1, 2, 3}, Isr: isr}
+	return client.PartitionState{PartitionName: client.PartitionName{Topic: "t", Partition: n}, Leader: leader, Replicas: []int32{1, 2, 3}, ISR: isr}
 }
 
 func TestHealthNamesWhatIsWrong(t *testing.T) {
 	caughtUp := func(ago int64) *int64 { return &ago }
 	s := &client.ClusterState{
-		Brokers:     []client.BrokerState{{Id: 1}, {Id: 2}, {Id: 3, Fenced: true}},
+		Brokers:     []client.BrokerState{{ID: 1}, {ID: 2}, {ID: 3, Fenced: true}},
 		Unreachable: []int32{2},
-		Quorum:      &client.QuorumState{Leader: 1, Voters: []client.VoterRow{{ID: 1}, {ID: 2, CaughtUp: caughtUp(200)}, {ID: 3, CaughtUp: caughtUp(60_000)}}},
+		Quorum:      &client.QuorumState{Leader: 1, Voters: []client.Voter{{ID: 1}, {ID: 2, CaughtUp: caughtUp(200)}, {ID: 3, CaughtUp: caughtUp(60_000)}}},
 		Partitions:  []client.PartitionState{partition(0, 1, 1, 2, 3), partition(1, 1, 1, 3), partition(2, -1), partition(3, 2, 2)},
 		MinISR:      map[string]int{"t": 2},
 		Disks:       []client.DiskTrouble{{Broker: 2, Path: "/data", What: "is full: 1 B left of 1.0 GiB"}},

@@ -188,8 +188,8 @@ func (f *moveFlags) move(ctx context.Context, cl *client.Cluster, topics client.
 	return d.finish(f.output, false)
 }
 
-// checkTarget returns an error if a broker does not exist, or is down and would get a new replica. A
-// broker that is down may keep the replicas that it has.
+// checkTarget returns an error if a broker does not exist, or is down and would get a new replica.
+// A broker that is down may keep the replicas that it has.
 func (d *moveDocument) checkTarget(ctx context.Context, cl *client.Cluster, id int32) error {
 	err := cl.CheckBrokerExists(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: strconv.Itoa(int(id))})
 	if away := (*cli.Failure)(nil); !errors.As(err, &away) || away.Code != "broker_away" {

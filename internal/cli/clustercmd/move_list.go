@@ -81,7 +81,7 @@ func listMoves(ctx context.Context, cl *client.Cluster, topics client.Selection)
 	for i := range list {
 		at, ok := slices.BinarySearchFunc(states, list[i].PartitionName, func(s client.PartitionState, n client.PartitionName) int { return s.Compare(n) })
 		if ok {
-			list[i].InSync = client.EmptyIfNil(states[at].Isr)
+			list[i].InSync = client.EmptyIfNil(states[at].ISR)
 		}
 	}
 	slices.SortFunc(list, func(a, b reassignmentRow) int { return a.Compare(b.PartitionName) })

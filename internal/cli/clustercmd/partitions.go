@@ -86,7 +86,7 @@ partition is listed if one of them applies.`,
 }
 
 func detailOf(p client.PartitionState, least map[string]int) partitionDetail {
-	d := partitionDetail{PartitionName: p.PartitionName, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: client.EmptyIfNil(p.Replicas), ISR: client.EmptyIfNil(p.Isr), ELR: p.Elr, LastKnownELR: p.LastKnownELR, State: []string{}}
+	d := partitionDetail{PartitionName: p.PartitionName, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: client.EmptyIfNil(p.Replicas), ISR: client.EmptyIfNil(p.ISR), ELR: p.ELR, LastKnownELR: p.LastKnownELR, State: []string{}}
 	for _, state := range []struct {
 		name string
 		is   bool

@@ -110,7 +110,7 @@ func (d settingsDocument) print(output string) error {
 		if s.ReadOnly {
 			readOnly = "yes"
 		}
-		rows = append(rows, []string{s.Name, s.Shown(), s.From(), readOnly})
+		rows = append(rows, []string{s.Name, s.Display(), s.From(), readOnly})
 	}
 	if len(rows) == 1 {
 		cli.Tell("all settings of %s have their defaults; --all shows them", cli.Printable(d.Resource))

@@ -81,7 +81,7 @@ func newDiff() *cobra.Command {
 			rows[0] = []string{"SETTING", document.A, document.B}
 		}
 		for _, d := range document.Differences {
-			row := []string{d.Name, client.ShownValue(d.A, false), client.ShownValue(d.B, false)}
+			row := []string{d.Name, client.DisplayValue(d.A, false), client.DisplayValue(d.B, false)}
 			if len(resources) == 1 {
 				row = append(row, d.From)
 			}

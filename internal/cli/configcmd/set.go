@@ -173,7 +173,7 @@ func (d resourceChanges) print() error {
 			continue
 		}
 		for _, c := range r.Changes {
-			if _, err := fmt.Printf("%s%s: %s %s -> %s\n", would, r.Resource, c.Name, client.ShownValue(c.Before, c.Sensitive), client.ShownValue(c.After, c.Sensitive)); err != nil {
+			if _, err := fmt.Printf("%s%s: %s %s -> %s\n", would, r.Resource, c.Name, client.DisplayValue(c.Before, c.Sensitive), client.DisplayValue(c.After, c.Sensitive)); err != nil {
 				return err
 			}
 		}

@@ -184,7 +184,7 @@ func (m *clusterDemo) leaders(ctx context.Context) (leaders []int32, whole bool,
 	whole = true
 	for i := range states {
 		leaders = append(leaders, states[i].Leader)
-		whole = whole && states[i].Leader >= 0 && len(states[i].Isr) == 3
+		whole = whole && states[i].Leader >= 0 && len(states[i].ISR) == 3
 	}
 	return leaders, whole, nil
 }

@@ -69,8 +69,8 @@ func controllerCheck(ctx context.Context, cl *client.Cluster, m kadm.Metadata) c
 
 func since(begin time.Time) string { return time.Since(begin).Round(100 * time.Microsecond).String() }
 
-// listenerCheck connects to every broker at its advertised address, because clients do the same after
-// the first connection.
+// listenerCheck connects to every broker at its advertised address, because clients do the same
+// after the first connection.
 func listenerCheck(ctx context.Context, cl *client.Cluster, seeds []string, brokers kadm.BrokerDetails) check {
 	const name = "advertised listeners"
 	var wrong, there []string
@@ -321,8 +321,8 @@ func skew(name string, told, begin time.Time, took time.Duration) check {
 	return check{name, healthy, found, ""}
 }
 
-// roundTripCheck writes and reads a record in a temporary topic. The broker sets the timestamp, which
-// also shows its clock.
+// roundTripCheck writes and reads a record in a temporary topic. The broker sets the timestamp,
+// which also shows its clock.
 func roundTripCheck(ctx context.Context, cl *client.Cluster, flags *client.Flags) []check {
 	const name, clock = "round trip", "broker clock"
 	topic := fmt.Sprintf("millrace-doctor-%d", time.Now().UnixNano())

@@ -27,15 +27,15 @@ type Broker struct {
 	ReadyAfter time.Duration
 }
 
-// Options describe a child that starts alone.
+// Options describe a broker that starts alone.
 type Options struct {
 	Name   string   // part of the name of its directory, millrace-NAME-*
 	Parent string   // parent of that directory; default: the directory for temporary files
-	Cpus   []int    // processors; default: all
+	CPUs   []int    // processors; default: all
 	Args   []string // arguments of this binary; a port, a ports file and a data directory are added
 }
 
-// newBroker prepares this binary as a child. dir must exist.
+// newBroker prepares this binary as a child process. dir must exist.
 func newBroker(dir string, args ...string) (*Broker, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -51,7 +51,7 @@ func newBroker(dir string, args ...string) (*Broker, error) {
 	return c, nil
 }
 
-// Start starts a child and waits until it is ready. After an error the child is returned, too,
+// Start starts a broker and waits until it is ready. After an error the broker is returned, too,
 // and the caller has to stop it.
 func Start(ctx context.Context, o Options) (*Broker, error) {
 	dir, err := os.MkdirTemp(o.Parent, "millrace-"+o.Name+"-")
@@ -62,14 +62,15 @@ func Start(ctx context.Context, o Options) (*Broker, error) {
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	if err := c.startOn(o.Cpus); err != nil {
+	if err := c.startOn(o.CPUs); err != nil {
 		return c, err
 	}
 	return c, c.await(ctx)
 }
 
-// startOn starts the process on some processors, or on all. The kernel kills it when the thread that
-// started it ends, so the calling goroutine keeps its thread. It must live as long as the child.
+// startOn starts the process on some processors, or on all. The kernel kills it when the thread
+// that started it ends, so the calling goroutine keeps its thread. It must live as long as the
+// broker.
 func (c *Broker) startOn(cpus []int) error {
 	runtime.LockOSThread()
 	c.begin = time.Now()
@@ -83,10 +84,10 @@ func (c *Broker) await(ctx context.Context) error {
 	return err
 }
 
-// WithBroker starts a child, runs f and stops the child. If the child ends early, the context of f
-// ends.
+// WithBroker starts a broker, runs f and stops the broker. If the broker ends early, the context of
+// f ends.
 func WithBroker(ctx context.Context, o Options, f func(context.Context, *Broker) error) (err error) {
-	// If the reader of the output ends, this process must still stop the child.
+	// If the reader of the output ends, this process must still stop the broker.
 	signal.Ignore(syscall.SIGPIPE)
 	c, err := Start(ctx, o)
 	if c != nil {
@@ -102,7 +103,7 @@ func WithBroker(ctx context.Context, o Options, f func(context.Context, *Broker)
 	}
 	within, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// Ends when the child is stopped, at the latest.
+	// Ends when the broker is stopped, at the latest.
 	go func() { <-c.Exited; cancel(bench.ErrBrokerEnded) }()
 	if err := f(within, c); err != nil {
 		if ctx.Err() != nil {
@@ -124,7 +125,7 @@ func CauseOr(ctx context.Context, err error) error {
 	}
 }
 
-// Target returns the child as a target of a benchmark.
+// Target returns the broker as a target of a benchmark.
 func (c *Broker) Target(name string) bench.Target {
 	return bench.Target{Name: name, Brokers: []string{c.Kafka}, Pids: []int{c.Cmd.Process.Pid}}
 }

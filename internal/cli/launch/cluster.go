@@ -43,7 +43,7 @@ func StartCluster(ctx context.Context, o Options, keep bool) (*Cluster, error) {
 		d.Nodes = append(d.Nodes, c)
 	}
 	for _, c := range d.Nodes {
-		if err := c.startOn(o.Cpus); err != nil {
+		if err := c.startOn(o.CPUs); err != nil {
 			return d, err
 		}
 	}
@@ -55,6 +55,7 @@ func StartCluster(ctx context.Context, o Options, keep bool) (*Cluster, error) {
 	return d, nil
 }
 
+// Addresses returns the client addresses of all brokers but the one with the id except.
 func (d *Cluster) Addresses(except int32) (list []string) {
 	for i, c := range d.Nodes {
 		if int32(i+1) != except {

@@ -80,8 +80,8 @@ damage.`,
 			return cli.Usage(c, errors.New("-f and -o jsonl cannot be used together"))
 		}
 		if *records || *format != "" {
-			f := client.RecordFormat{Format: *format, Json: *output == "jsonl"}
-			if !f.Json && f.Format == "" {
+			f := client.RecordFormat{Format: *format, JSON: *output == "jsonl"}
+			if !f.JSON && f.Format == "" {
 				f.Format = `%o %d{strftime[%Y-%m-%dT%H:%M:%SZ]} %k %v\n`
 			}
 			if d.write, err = f.Writer(d.out); err != nil {

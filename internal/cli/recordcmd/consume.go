@@ -64,7 +64,7 @@ are not UTF-8.`,
 	c.Flags().Int64VarP(&f.count, "count", "n", 0, "stop after this number of records; 0 means no limit")
 	c.Flags().Int32SliceVarP(&f.partitions, "partitions", "p", nil, "only these partitions")
 	c.Flags().StringVarP(&f.Format, "format", "f", "", "format of a record")
-	c.Flags().BoolVarP(&f.Json, "json", "J", false, "print the JSON of kcat, one document on a line")
+	c.Flags().BoolVarP(&f.JSON, "json", "J", false, "print the JSON of kcat, one document on a line")
 	cli.CompleteFlag(c, "offset", cli.CompleteOneOf("start", "end", "-10", "@-1h"))
 	cli.CompleteFlag(c, "group", client.Complete(groupinfo.EveryGroup))
 	cli.CompleteFlag(c, "count", cli.CompleteNothing)
@@ -81,7 +81,7 @@ are not UTF-8.`,
 			return wrong
 		}
 		from.Announce(time.Now(), false)
-		if f.Json && f.Format != "" {
+		if f.JSON && f.Format != "" {
 			return cli.Usage(c, errors.New("-f and -J cannot be used together"))
 		}
 		if f.group != "" && len(f.partitions) > 0 {

@@ -25,9 +25,10 @@ import (
 // securedMarker exists in the data directory of a server that runs with --secure.
 const securedMarker = "millrace-secure-node.pem"
 
-// checkContainer checks a server --container with the same environment. The check of an image has no
-// login and does not know the flags of the server. So it uses the first of these ways that is open:
-// a request of a client, /readyz of the admin listener, or the first answer of a protected listener.
+// checkContainer checks a server --container with the same environment. The check of an image has
+// no login and does not know the flags of the server. So it uses the first of these ways that is
+// open: a request of a client, /readyz of the admin listener, or the first answer of a protected
+// listener.
 func checkContainer(ctx context.Context, flags *client.Flags) (*healthDocument, error) {
 	cfg, err := config.PeekContainer(os.Getenv("MILLRACE_CONFIG"), os.Environ())
 	if err != nil {
@@ -43,7 +44,7 @@ func checkContainer(ctx context.Context, flags *client.Flags) (*healthDocument, 
 		health, err := askOwnListener(ctx, flags, cfg, l)
 		// Flags of the server may have moved the listener or protected it.
 		var unanswered *connectError
-		if !errors.As(err, &unanswered) || ctx.Err() != nil || flags.Secured.Login || flags.Secured.Tls != nil {
+		if !errors.As(err, &unanswered) || ctx.Err() != nil || flags.Secured.Login || flags.Secured.TLS != nil {
 			return health, err
 		}
 		failed = err
@@ -61,7 +62,7 @@ func checkContainer(ctx context.Context, flags *client.Flags) (*healthDocument, 
 	switch {
 	case err != nil:
 		return nil, cmp.Or(failed, error(cli.Unreachable([]string{address}, err)))
-	case failed != nil && !o.Tls && o.Mechanisms == nil:
+	case failed != nil && !o.TLS && o.Mechanisms == nil:
 		return nil, failed
 	}
 	return &healthDocument{Controller: -1}, nil
@@ -70,8 +71,8 @@ func checkContainer(ctx context.Context, flags *client.Flags) (*healthDocument, 
 // listenerFor returns the listener that a client with this security can use.
 func listenerFor(cfg *config.Config, s *client.Security) (config.Listener, bool) {
 	all := cfg.Listeners()
-	at := slices.IndexFunc(all, func(l config.Listener) bool { return l.TLS() == (s.Tls != nil) && l.SASL() == s.Login })
-	if s.Tls != nil || s.Login {
+	at := slices.IndexFunc(all, func(l config.Listener) bool { return l.TLS() == (s.TLS != nil) && l.SASL() == s.Login })
+	if s.TLS != nil || s.Login {
 		if len(all) == 0 {
 			return config.Listener{}, false
 		}
@@ -108,8 +109,8 @@ func askOwnListener(ctx context.Context, flags *client.Flags, cfg *config.Config
 	}
 	flags.Brokers, flags.BrokersFlag = []string{address}, nil
 	return askBroker(ctx, flags, kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
-		if flags.Secured.Tls != nil {
-			return (&tls.Dialer{Config: flags.Secured.Tls.To(name)}).DialContext(ctx, network, address)
+		if flags.Secured.TLS != nil {
+			return (&tls.Dialer{Config: flags.Secured.TLS.To(name)}).DialContext(ctx, network, address)
 		}
 		return new(net.Dialer).DialContext(ctx, network, address)
 	}))

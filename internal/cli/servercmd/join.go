@@ -75,9 +75,9 @@ func (s *clusterSettings) options() []string {
 	return []string{"controller.quorum.bootstrap.servers=" + list, "controller.quorum.auto.join.enable=true"}
 }
 
-// newcomers returns the ids and places of the nodes that may join next. known are the members of the
-// cluster. It is nil before the cluster exists. invited are the nodes with other tokens, whose ids are
-// not given to a second node: it would take the place of the first one.
+// newcomers returns the ids and places of the nodes that may join next. known are the members of
+// the cluster. It is nil before the cluster exists. invited are the nodes with other tokens, whose
+// ids are not given to a second node: it would take the place of the first one.
 func (s *clusterSettings) newcomers(known, invited []int32) (list []newcomer) {
 	known = append(slices.Clip(known), s.Node)
 	if s.fixed() {
@@ -101,8 +101,8 @@ func (s *clusterSettings) newcomers(known, invited []int32) (list []newcomer) {
 	return list
 }
 
-// admitsNodes returns broker.Options.Join for a secure server that has the key of the authority, and
-// nil for others. dir is the directory with the files of --secure.
+// admitsNodes returns broker.Options.Join for a secure server that has the key of the authority,
+// and nil for others. dir is the directory with the files of --secure.
 func admitsNodes(dir string, cfg *config.Config, log *slog.Logger, fresh bool) (func([]byte, netip.Addr) ([]byte, error), error) {
 	if dir == "" {
 		return nil, nil
@@ -204,8 +204,8 @@ func joinCluster(ctx context.Context, text, dir string, dirs []string, cfg *conf
 // maxToken is the size of the largest file with a token in bytes.
 const maxToken = 64 << 10
 
-// readToken returns the token in the value of --join, or in the file that it names. No error contains
-// a part of a token. The standard input is not read if skipInput is set.
+// readToken returns the token in the value of --join, or in the file that it names. No error
+// contains a part of a token. The standard input is not read if skipInput is set.
 func readToken(text string, skipInput bool) (*join.Token, error) {
 	in := os.Stdin
 	if text != "-" {

@@ -281,8 +281,8 @@ export KAFKA_SSL_CA_LOCATION=%[7]s
 	return dir, nil
 }
 
-// firstLogin returns the first line of the form alice:password in a file of first users. The user may
-// have written the file.
+// firstLogin returns the first line of the form alice:password in a file of first users. The user
+// may have written the file.
 func firstLogin(text string) (user, password string) {
 	for line := range strings.Lines(text) {
 		user, password, ok := strings.Cut(strings.TrimSuffix(line, "\n"), ":")
@@ -293,8 +293,8 @@ func firstLogin(text string) (user, password string) {
 	return "", ""
 }
 
-// inJAASProperty escapes a text for quotes in a JAAS line, and then for a properties file. Java reads
-// that file as Latin-1.
+// inJAASProperty escapes a text for quotes in a JAAS line, and then for a properties file. Java
+// reads that file as Latin-1.
 func inJAASProperty(text string) string {
 	var b strings.Builder
 	for _, unit := range utf16.Encode([]rune(text)) {

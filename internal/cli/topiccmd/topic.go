@@ -289,7 +289,7 @@ func describeTopic(ctx context.Context, cl *client.Cluster, name string) (*topic
 	}
 	d := &topicDescription{Schema: "millrace.topic.describe/v1", Name: name, ID: wire.UUID(t.ID).String(), Internal: t.IsInternal}
 	for _, p := range states {
-		row := partitionRow{Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: client.EmptyIfNil(p.Isr), ELR: p.Elr, LastELR: p.LastKnownELR, Start: -1, End: -1}
+		row := partitionRow{Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: client.EmptyIfNil(p.ISR), ELR: p.ELR, LastELR: p.LastKnownELR, Start: -1, End: -1}
 		b, ok := all[name][p.Partition]
 		if !ok {
 			b.Err = errors.New("the response has no offsets for it")

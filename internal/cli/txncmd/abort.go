@@ -219,10 +219,10 @@ func writeAborts(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction
 		}
 		one := kadm.TopicsSet{}
 		one.Add(p.Topic, p.Partition)
-		answer, err := cl.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.Id, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: max(d.CoordinatorEpoch, 0), Topics: one})
+		answer, err := cl.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ID, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: max(d.CoordinatorEpoch, 0), Topics: one})
 		if err == nil {
 			err = errors.New("the response of the broker does not contain it")
-			if r, ok := answer[p.Id].Topics[p.Topic].Partitions[p.Partition]; ok {
+			if r, ok := answer[p.ID].Topics[p.Topic].Partitions[p.Partition]; ok {
 				err = r.Err
 			}
 		}

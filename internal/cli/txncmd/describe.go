@@ -113,7 +113,7 @@ func withProducers(ctx context.Context, cl *client.Cluster, rows []txninfo.Trans
 	}
 	at := map[place]kadm.DescribedProducer{}
 	for p, d := range open {
-		at[place{p.PartitionName, p.Id}] = d
+		at[place{p.PartitionName, p.ID}] = d
 	}
 	for _, t := range rows {
 		one := txnDescription{t, []txnPartition{}}

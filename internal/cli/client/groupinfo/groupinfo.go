@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/client"
 )
 
+// EveryGroup is the client.WordSource for the names of groups.
 func EveryGroup(ctx context.Context, cl *client.Cluster, _ []string, _ string) []string {
 	groups, err := List(ctx, cl)
 	if err != nil {
@@ -30,6 +31,7 @@ func EveryGroup(ctx context.Context, cl *client.Cluster, _ []string, _ string) [
 	return names
 }
 
+// Summary is a group as the list of all groups shows it.
 type Summary struct {
 	Name  string `json:"name"`
 	State string `json:"state"`
@@ -71,6 +73,7 @@ func List(ctx context.Context, cl *client.Cluster) ([]Summary, error) {
 	})
 }
 
+// Member is a member of a group with its assignment.
 type Member struct {
 	ID         string                   `json:"id"`
 	InstanceID *string                  `json:"instance_id,omitempty"`
@@ -79,6 +82,8 @@ type Member struct {
 	Assignment []client.TopicPartitions `json:"assignment"`
 }
 
+// Description is a group with its members and offsets. The command group lag prints it without the
+// members.
 type Description struct {
 	Summary
 	// Error: the reason why members or offsets are missing

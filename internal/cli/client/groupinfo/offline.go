@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/internal/cli/client"
 )
 
-// offlineGroupPartitions returns the number of partitions of __consumer_offsets without a leader. No
-// broker lists their groups. The number is 0 if the user may not describe the topic.
+// offlineGroupPartitions returns the number of partitions of __consumer_offsets without a leader.
+// No broker lists their groups. The number is 0 if the user may not describe the topic.
 func offlineGroupPartitions(ctx context.Context, cl *client.Cluster) (offline int) {
 	all, _ := cl.Partitions(ctx, "__consumer_offsets") // after an error the list is empty
 	for i := range all {

@@ -24,7 +24,7 @@ const maxTransactionTime = 15 * time.Minute
 // OpenProducer is a transaction that is open in a partition.
 type OpenProducer struct {
 	client.PartitionName
-	Id, first int64
+	ID, first int64
 }
 
 // FindHanging returns the transactions that are open in partitions and that no coordinator
@@ -75,13 +75,13 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 			hidden++
 			continue
 		}
-		t := rows[p.Id]
+		t := rows[p.ID]
 		if t == nil {
-			t = &Transaction{State: StateHanging, ProducerID: p.Id, ProducerEpoch: d.ProducerEpoch}
-			rows[p.Id], places[p.Id] = t, &kadm.TopicsSet{}
+			t = &Transaction{State: StateHanging, ProducerID: p.ID, ProducerEpoch: d.ProducerEpoch}
+			rows[p.ID], places[p.ID] = t, &kadm.TopicsSet{}
 		}
 		t.Starts = append(t.Starts, p)
-		if places[p.Id].Add(p.Topic, p.Partition); t.Since == nil || d.LastTimestamp > t.Since.UnixMilli() {
+		if places[p.ID].Add(p.Topic, p.Partition); t.Since == nil || d.LastTimestamp > t.Since.UnixMilli() {
 			t.since(now, d.LastTimestamp)
 		}
 	}
@@ -127,8 +127,8 @@ func confirmRecent(ctx context.Context, cl *client.Cluster, suspects map[OpenPro
 	return nil, dropCoordinated(ctx, cl, suspects)
 }
 
-// seesAllTransactions reports whether the lists of transactions are complete for this user. A broker
-// silently leaves out the transactional ids that the user may not describe.
+// seesAllTransactions reports whether the lists of transactions are complete for this user. A
+// broker silently leaves out the transactional ids that the user may not describe.
 func seesAllTransactions(ctx context.Context, cl *client.Cluster) bool {
 	topics, err := cl.ListTopicsWithInternal(ctx, transactionsTopic)
 	if err == nil && errors.Is(topics[transactionsTopic].Err, kerr.UnknownTopicOrPartition) {
@@ -190,7 +190,7 @@ func OpenProducers(ctx context.Context, cl *client.Cluster, set kadm.TopicsSet, 
 func dropCoordinated(ctx context.Context, cl *client.Cluster, suspects map[OpenProducer]kadm.DescribedProducer) error {
 	var producers []int64
 	for p := range suspects {
-		producers = append(producers, p.Id)
+		producers = append(producers, p.ID)
 	}
 	slices.Sort(producers)
 	// Without the answer of a coordinator nobody can say that it does not know a transaction.
@@ -218,17 +218,18 @@ func dropCoordinated(ctx context.Context, cl *client.Cluster, suspects map[OpenP
 		byProducer[t.ProducerID] = append(byProducer[t.ProducerID], t)
 	}
 	maps.DeleteFunc(suspects, func(p OpenProducer, _ kadm.DescribedProducer) bool {
-		return slices.ContainsFunc(byProducer[p.Id], func(t Transaction) bool { return t.has(p.PartitionName) })
+		return slices.ContainsFunc(byProducer[p.ID], func(t Transaction) bool { return t.has(p.PartitionName) })
 	})
 	return nil
 }
 
-// transactionsTopic has the state of all transactions. The leader of each partition coordinates those in
-// it.
+// transactionsTopic has the state of all transactions. The leader of each partition coordinates
+// those in it.
 const transactionsTopic = "__transaction_state"
 
-// MissingCoordinator returns an error if a partition of that topic has no leader. Its transactions are in
-// no list of a broker, and some of them may be committed already. An abort marker would tear them.
+// MissingCoordinator returns an error if a partition of that topic has no leader. Its transactions
+// are in no list of a broker, and some of them may be committed already. An abort marker would tear
+// them.
 func MissingCoordinator(topic kadm.TopicDetail) error {
 	for _, p := range topic.Partitions.Sorted() {
 		if p.Leader < 0 {

@@ -35,12 +35,14 @@ type Transaction struct {
 	Starts      []OpenProducer           `json:"-"` // of a hanging transaction: its start in each partition
 }
 
-// StateHanging is the state of a transaction that is open in a partition, while its coordinator does not
-// know of it.
+// StateHanging is the state of a transaction that is open in a partition, while its coordinator
+// does not know of it.
 const StateHanging = "Hanging"
 
+// Producer formats the producer as ID/EPOCH.
 func (t *Transaction) Producer() string { return fmt.Sprintf("%d/%d", t.ProducerID, t.ProducerEpoch) }
 
+// CoordinatorText formats the id of the coordinator, or "-" if there is none.
 func (t *Transaction) CoordinatorText() string {
 	if t.Coordinator == nil {
 		return "-"
@@ -48,6 +50,7 @@ func (t *Transaction) CoordinatorText() string {
 	return fmt.Sprint(*t.Coordinator)
 }
 
+// Age formats the time since the transaction began, or "-" if it is unknown.
 func (t *Transaction) Age() string {
 	if t.AgeMs == nil {
 		return "-"
@@ -77,6 +80,7 @@ func ShortSpan(d time.Duration) string {
 	return text
 }
 
+// Where formats the partitions of the transaction, such as orders:0-2.
 func (t *Transaction) Where() string {
 	var all []string
 	for _, p := range t.Partitions {
@@ -171,6 +175,7 @@ func (t *Transaction) since(now time.Time, ms int64) {
 	t.Since, t.AgeMs = &at, &age
 }
 
+// PartitionsByTopic converts a set of partitions to a list that is sorted by topic.
 func PartitionsByTopic(set kadm.TopicsSet) []client.TopicPartitions {
 	list := []client.TopicPartitions{}
 	for _, t := range set.Sorted() {
@@ -179,6 +184,7 @@ func PartitionsByTopic(set kadm.TopicsSet) []client.TopicPartitions {
 	return list
 }
 
+// Title names the transaction in a message.
 func (t *Transaction) Title() string {
 	if t.ID != "" {
 		return fmt.Sprintf("%s (producer %s)", cli.Printable(t.ID), t.Producer())
