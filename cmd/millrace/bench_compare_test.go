@@ -47,6 +47,7 @@ func millrace(t *testing.T, args ...string) (stdout, stderr string, exit int) {
 }
 
 func TestBenchCompareFailsOnWhatBecameWorse(t *testing.T) {
+	t.Parallel()
 	const ms = time.Millisecond
 	before := made(t, 500*ms, 501*ms, 502*ms, 503*ms, 504*ms)
 	after := made(t, 600*ms, 601*ms, 602*ms, 603*ms, 604*ms)
@@ -74,6 +75,7 @@ func TestBenchCompareFailsOnWhatBecameWorse(t *testing.T) {
 }
 
 func TestBenchReportReadsWhatWasWritten(t *testing.T) {
+	t.Parallel()
 	dir := made(t, time.Second, 2*time.Second)
 	all := filepath.Join(t.TempDir(), "all.json")
 	if out, err, exit := millrace(t, "bench", "report", dir, "--json", all); exit != cli.ExitOK || strings.Count(out, "millrace") < 2 {

@@ -10,6 +10,7 @@ import (
 )
 
 func TestBenchReportShowsWhatWasWritten(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	canned := filepath.Join("..", "..", "bench", "report", "testdata")
 	page, charts, series := filepath.Join(dir, "report.html"), filepath.Join(dir, "charts"), filepath.Join(dir, "series.csv")

@@ -6,9 +6,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // countsOrSaysWhy checks an exit code that depends on other load on the machine. It must be 0, or 4
@@ -24,11 +26,27 @@ func countsOrSaysWhy(t *testing.T, exit int, stderr string, results ...*bench.Re
 	}
 }
 
+// closedLoop runs a benchmark without a rate. A busy machine may send no record in a short run, so
+// the duration doubles until the run has one.
+func closedLoop(t *testing.T, args ...string) (r bench.Result, stderr string, exit int) {
+	t.Helper()
+	for length := 200 * time.Millisecond; ; length *= 2 {
+		var out string
+		out, stderr, exit = millrace(t, append(args, "--duration", length.String(), "--allow-disturbed", "--live", "off", "-o", "json")...)
+		r = bench.Result{}
+		decode(t, out, stderr, &r)
+		if r.Load.Records > 0 || !r.Verdict.Intact() || length > wait.Limit/4 {
+			return r, stderr, exit
+		}
+		t.Logf("no record was sent in %v", length)
+	}
+}
+
 func TestBenchRunOnABrokerOfItsOwn(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
-	t.Setenv("TMPDIR", dir)
 	file := filepath.Join(t.TempDir(), "result.json")
-	out, stderr, exit := millrace(t, "bench", "run", "--name", "thin", "--rate", "500", "--duration", "1s", "--warmup", "200ms", "--size", "100", "-c", "retention.ms=3600000",
+	out, stderr, exit := runWith(t, []string{"TMPDIR=" + dir}, "", "bench", "run", "--name", "thin", "--rate", "500", "--duration", "1s", "--warmup", "200ms", "--size", "100", "-c", "retention.ms=3600000",
 		"--durability", "os", "-o", "json", "--json", file, "--allow-disturbed", "--live", "plain")
 	var r, again bench.Result
 	if err := json.Unmarshal([]byte(out), &r); err != nil {
@@ -55,13 +73,11 @@ func TestBenchRunOnABrokerOfItsOwn(t *testing.T) {
 
 // The command finds the process of a running broker, and leaves its topics unchanged.
 func TestBenchRunOnARunningBroker(t *testing.T) {
-	before, _, _ := millrace(t, "topic", "list", "-b", kafka, "-o", "name")
-	out, stderr, exit := millrace(t, "bench", "run", "-b", kafka, "--duration", "500ms", "--warmup", "100ms", "-P", "2", "-p", "2", "--batch-records", "8", "--consume", "after",
-		"-o", "json", "--allow-disturbed", "--live", "off")
-	var r bench.Result
-	if err := json.Unmarshal([]byte(out), &r); err != nil {
-		t.Fatalf("%v\n%s%s", err, out, stderr)
-	}
+	t.Parallel()
+	address := startServer(t, t.TempDir()).Kafka
+	mustRun(t, nil, "", "topic", "create", "existing", "-b", address)
+	before, _, _ := millrace(t, "topic", "list", "-b", address, "-o", "name")
+	r, stderr, exit := closedLoop(t, "bench", "run", "-b", address, "--warmup", "100ms", "-P", "2", "-p", "2", "--batch-records", "8", "--consume", "after")
 	countsOrSaysWhy(t, exit, stderr, &r)
 	if !r.Verdict.Intact() || r.Load.Records == 0 || len(r.Target.Pids) != 1 {
 		t.Errorf("%v, %+v, %+v", r.Verdict, r.Load, r.Target)
@@ -69,7 +85,7 @@ func TestBenchRunOnARunningBroker(t *testing.T) {
 	if exit == cli.ExitOK && stderr != "" {
 		t.Errorf("with --live=off it says\n%s", stderr)
 	}
-	if after, _, _ := millrace(t, "topic", "list", "-b", kafka, "-o", "name"); after != before {
+	if after, _, _ := millrace(t, "topic", "list", "-b", address, "-o", "name"); after != before {
 		t.Errorf("topics before\n%safter\n%s", before, after)
 	}
 }

@@ -14,6 +14,7 @@ import (
 // The generator runs in the test process, so that the race detector covers it, against a real
 // broker process.
 func TestBenchMovesAndVerifiesEveryRecord(t *testing.T) {
+	t.Parallel()
 	text := filepath.Join(t.TempDir(), "text")
 	for _, name := range strings.Fields("a b c d e f g h") {
 		if err := os.MkdirAll(text, 0o755); err != nil {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
 )
@@ -29,7 +28,8 @@ func other(t *testing.T) string {
 }
 
 func TestBenchABWantsThePromiseToBeTheSame(t *testing.T) {
-	args := []string{"bench", "ab", "a=" + kafka, "b=" + other(t), "--rate", "200", "--duration", "200ms", "--warmup", "50ms", "--blocks", "1", "--allow-disturbed", "--settle", "1ms", "--live", "off", "-o", "json"}
+	t.Parallel()
+	args := []string{"bench", "ab", "a=" + startServer(t, t.TempDir()).Kafka, "b=" + other(t), "--rate", "200", "--duration", "200ms", "--warmup", "50ms", "--blocks", "1", "--allow-disturbed", "--settle", "1ms", "--live", "off", "-o", "json"}
 	out, stderr, exit := millrace(t, args...)
 	if exit != cli.ExitUsage || out != "" || !strings.Contains(stderr, `"code":"unequal_durability"`) || !strings.Contains(stderr, "--unequal-durability") {
 		t.Errorf("exit code %d\n%s%s", exit, out, stderr)
@@ -53,8 +53,9 @@ func TestBenchABWantsThePromiseToBeTheSame(t *testing.T) {
 }
 
 func TestBenchSweepSaysWhatEndedIt(t *testing.T) {
+	t.Parallel()
 	out, stderr, exit := millrace(t, "bench", "sweep", "--slo", "produce.p50=60s", "--rate", "200", "--highest", "200", "--duration", "200ms", "--warmup", "50ms", "--settle", "1ms",
-		"-b", kafka, "--live", "off", "-o", "json")
+		"-b", startServer(t, t.TempDir()).Kafka, "--live", "off", "-o", "json")
 	var d trial.Swept
 	decode(t, out, stderr, &d)
 	want := map[string]int{"range": cli.ExitOK, "disturbance": cli.ExitUnsound, "generator": cli.ExitUnsound, "broker": cli.ExitUnhealthy}[d.Bounded]
@@ -66,6 +67,7 @@ func TestBenchSweepSaysWhatEndedIt(t *testing.T) {
 // A suite stores its results and continues after an interruption. The gate checks the results
 // against goals.
 func TestBenchSuiteAndItsGate(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "results")
 	suite := []string{"bench", "suite", "short", "--cell", "S1", "--settle", "1ms", "--dir", dir, "--live", "off"}
 	out, stderr, exit := millrace(t, append(suite, "-o", "json")...)
@@ -102,6 +104,7 @@ func TestBenchSuiteAndItsGate(t *testing.T) {
 
 // An interrupted suite prints the workloads that were finished.
 func TestInterruptedSuiteShowsWhatItHas(t *testing.T) {
+	t.Parallel()
 	c := exec.CommandContext(t.Context(), binary, "bench", "suite", "short", "--cell", "S1", "--cell", "L1-10k", "--settle", "1ms", "--live", "plain")
 	var out strings.Builder
 	c.Stdout = &out
@@ -125,9 +128,8 @@ func TestInterruptedSuiteShowsWhatItHas(t *testing.T) {
 }
 
 func TestBenchFloorIsVerifiedToo(t *testing.T) {
-	out, stderr, exit := millrace(t, "bench", "floor", "--cell", "P1-64k", "--variant", "pwrite+sendfile", "--duration", "200ms", "--allow-disturbed", "--live", "off", "-o", "json")
-	var r bench.Result
-	decode(t, out, stderr, &r)
+	t.Parallel()
+	r, stderr, exit := closedLoop(t, "bench", "floor", "--cell", "P1-64k", "--variant", "pwrite+sendfile")
 	countsOrSaysWhy(t, exit, stderr, &r)
 	if !r.Verdict.Intact() || r.Load.Records == 0 || r.Target.Name != "pwrite+sendfile" || r.Spec.Name != "P1-64k" {
 		t.Errorf("%v, %+v, %+v", r.Verdict, r.Load, r.Target)

@@ -3,15 +3,17 @@
 package main
 
 import (
+	"errors"
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/kafkatest"
 )
 
 func TestCommandsWhileABrokerIsDown(t *testing.T) {
+	t.Parallel()
 	k := kafkatest.Start(t, kafkatest.Brokers(3), kafkatest.Properties("offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1"))
 	expect := func(exit int, want, command string) string {
 		t.Helper()
@@ -33,15 +35,12 @@ func TestCommandsWhileABrokerIsDown(t *testing.T) {
 	expect(0, "", "cluster move audit --to 1")
 	expect(0, "", "cluster move __consumer_offsets --to 3")
 	k.Kill(3)
-	for limit := time.Now().Add(time.Minute); ; {
-		out, err := exec.Command(binary, "cluster", "health", "-b", k.Addrs()[0]).CombinedOutput()
-		if strings.Contains(string(out), "1 broker fenced (3)") {
-			break
+	wait.ForNoError(t, "broker 3 to be fenced", func() error {
+		if out, stderr, _ := millrace(t, "cluster", "health", "-b", k.Addrs()[0]); !strings.Contains(out+stderr, "1 broker fenced (3)") {
+			return errors.New(out + stderr)
 		}
-		if time.Now().After(limit) {
-			t.Fatalf("broker 3 is not fenced: %v\n%s", err, out)
-		}
-	}
+		return nil
+	})
 
 	expect(0, "moved orders/0: 1,3 -> 2,3", "cluster move orders --to 2,3")
 	expect(1, "broker 3 does not run, so it cannot get a replica of audit/0", "cluster move audit --to 3")

@@ -5,13 +5,41 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/effort"
 )
+
+// The program for other systems has the commands for a running broker, and no package of the broker.
+func TestClientHalfImportsNoBroker(t *testing.T) {
+	t.Parallel()
+	const module = "github.com/millrace/millrace/"
+	for _, platform := range []string{"darwin/arm64", "windows/amd64", "linux/arm"} {
+		system, architecture, _ := strings.Cut(platform, "/")
+		list := exec.Command("go", "list", "-deps", ".")
+		list.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+architecture)
+		out, err := list.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", platform, err, out)
+		}
+		packages := strings.Fields(string(out))
+		if !slices.Contains(packages, module+"internal/cli/recordcmd") {
+			t.Errorf("%s has no commands for records", platform)
+		}
+		for _, name := range []string{"broker", "engine", "segment", "netio", "internal/vfs", "bench/floor"} {
+			if slices.Contains(packages, module+name) {
+				t.Errorf("%s imports %s, which needs 64-bit Linux", platform, name)
+			}
+		}
+	}
+}
 
 // The commands for a running broker work in a 32-bit program. The server says in one sentence where
 // it runs.
 func TestClientHalfWorksElsewhere(t *testing.T) {
+	effort.OnlyFull(t, "compiles the whole program for 386")
 	if runtime.GOARCH != "amd64" || testing.Short() {
 		t.Skip("builds a program for 386, which only amd64 can run")
 	}

@@ -9,19 +9,20 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // Compaction removes records from a batch and keeps the last offset of the batch. If these were the
 // last records of the partition, consume -e must not wait for their offsets.
 func TestConsumeEndsAtAHole(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	run := func(address, stdin string, args ...string) string {
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 		defer cancel()
 		c := exec.CommandContext(ctx, binary, append(args, "-b", address)...)
 		c.Stdin = strings.NewReader(stdin)
@@ -35,7 +36,7 @@ func TestConsumeEndsAtAHole(t *testing.T) {
 	address := server.Kafka
 	run(address, "", "topic", "create", "holes")
 	run(address, "1\n2\n3\n", "produce", "holes")
-	if err := server.Stop(time.Minute); err != nil {
+	if err := server.Stop(wait.Limit); err != nil {
 		t.Fatal(err)
 	}
 	log := filepath.Join(dir, "data", "holes-0", "00000000000000000000.log")
@@ -61,6 +62,7 @@ func TestConsumeEndsAtAHole(t *testing.T) {
 // If a broker cannot read a record, consume ends after the timeout. If the client cannot decode a
 // record, the records before it are still printed.
 func TestConsumeEndsAtDamage(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	address := startServer(t, dir).Kafka
 	for _, batch := range []string{"1\n", "2\n", "3\n"} {

@@ -14,10 +14,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/internal/base/textfile/textfiletest"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -61,7 +61,7 @@ func launchContainer(t *testing.T, env []string, flags ...string) *brokerproc.Pr
 // awaitContainer waits for the server, and gives the health check the port of the admin listener.
 func awaitContainer(t *testing.T, p *brokerproc.Process) {
 	t.Helper()
-	if err := p.Await(t.Context(), time.Minute, p.Ready); err != nil {
+	if err := p.Await(t.Context(), wait.Limit, p.Ready); err != nil {
 		t.Fatal(err)
 	}
 	if p.Admin != "" {
@@ -73,7 +73,7 @@ func awaitContainer(t *testing.T, p *brokerproc.Process) {
 func awaitRun(t *testing.T, p *brokerproc.Process, env []string, args ...string) (stdout string) {
 	t.Helper()
 	var stderr string
-	if err := p.Await(t.Context(), 30*time.Second, func() (ok bool) {
+	if err := p.Await(t.Context(), wait.Limit, func() (ok bool) {
 		var code int
 		stdout, stderr, code = runWith(t, env, "", args...)
 		return code == 0
@@ -125,7 +125,7 @@ func TestThreeNodesWithBitnamisVariablesAreAClusterWithLogins(t *testing.T) {
 	}
 	nodes[1].Kill()
 	nodes[2].Kill()
-	if err := nodes[0].Await(t.Context(), 30*time.Second, func() bool {
+	if err := nodes[0].Await(t.Context(), wait.Limit, func() bool {
 		_, said, code := runWith(t, nodes[0].Env, "", "healthcheck")
 		return code == cli.ExitUnhealthy && strings.Contains(said, "no controller answers")
 	}); err != nil {

@@ -126,9 +126,10 @@ func TestProgramsOfKafkaHaveHints(t *testing.T) {
 // A flag of Kafka's tools gives a hint for the equivalent here. None of these flags may exist in
 // Millrace.
 func TestFlagsOfKafkasToolsHaveHints(t *testing.T) {
+	tree := newRoot()
 	for text, hint := range cli.KafkaFlags {
 		args := strings.Fields(text)
-		c, _, err := newRoot().Find(args[:len(args)-1])
+		c, _, err := tree.Find(args[:len(args)-1])
 		if err != nil || c.Flags().Lookup(strings.TrimPrefix(args[len(args)-1], "--")) != nil {
 			t.Errorf("%s: %v, or the flag is there", text, err)
 			continue

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // authority signs certificates for a test.
@@ -76,6 +77,7 @@ func (a *authority) issue(name string, c *x509.Certificate) string {
 
 // Each failed handshake has a sentence with its cause, and a remedy.
 func TestFailedHandshakesAreExplained(t *testing.T) {
+	t.Parallel()
 	own, other := newAuthority(t, "own"), newAuthority(t, "other")
 	here := func() *x509.Certificate {
 		return &x509.Certificate{Subject: pkix.Name{CommonName: "broker"}, DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
@@ -101,16 +103,15 @@ func TestFailedHandshakesAreExplained(t *testing.T) {
 		settings = append(settings, "listener.name."+l.name+".ssl.keystore.location="+l.store)
 	}
 	settings = append(settings, "listeners="+strings.Join(addresses, ","), "listener.security.protocol.map="+strings.Join(protocols, ","))
-	dir := t.TempDir()
-	startServer(t, dir, settings...)
-	log, err := os.ReadFile(filepath.Join(dir, "server.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	at := map[string]string{} // from the banner
-	for _, m := range regexp.MustCompile(`([A-Z]+)://(127\.0\.0\.1:\d+)`).FindAllStringSubmatch(string(log), -1) {
-		at[m[1]] = m[2]
-	}
+	server := startServer(t, t.TempDir(), settings...)
+	at := map[string]string{}
+	address := regexp.MustCompile(`([A-Z]+)://(127\.0\.0\.1:[1-9]\d*)`)
+	wait.For(t, "the addresses in the banner, which follows the ports file", func() bool {
+		for _, m := range address.FindAllStringSubmatch(server.Log(), -1) {
+			at[m[1]] = m[2]
+		}
+		return len(at) >= len(listeners)
+	})
 
 	login := []string{"--tls-ca", ca, "--sasl-user", "alice"}
 	certificate := own.issue("client", &x509.Certificate{Subject: pkix.Name{CommonName: "client"}})

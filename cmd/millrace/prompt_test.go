@@ -34,6 +34,7 @@ func terminal(t *testing.T) (near, far *os.File) {
 
 // The first Ctrl-C at the confirmation prompt ends the command without a change.
 func TestInterruptedQuestionIsNo(t *testing.T) {
+	t.Parallel()
 	create := startCommand(t, nil, "topic", "create", "sig-asked")
 	create.run(t)
 	create.ends(t, 0)

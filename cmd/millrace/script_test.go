@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -39,6 +40,10 @@ func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "millrace" {
 		version = "test"
 		main()
+	}
+	// Most tests wait for other processes, so more of them run at once than there are processors.
+	if err := flag.Set("test.parallel", strconv.Itoa(max(6, runtime.GOMAXPROCS(0)))); err != nil {
+		panic(err)
 	}
 	flag.Parse()
 	os.Exit(func() int {

@@ -89,6 +89,22 @@ func (l *launched) signal(t *testing.T, s syscall.Signal) {
 	}
 }
 
+// suspend stops a process, and waits until all its threads have stopped. Until then a thread may
+// still answer a request.
+func suspend(t *testing.T, p *os.Process) {
+	t.Helper()
+	if err := p.Signal(syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	wait.For(t, "the threads to stop", func() bool {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", p.Pid))
+		return len(threads) > 0 && !slices.ContainsFunc(threads, func(file string) bool {
+			status, err := os.ReadFile(file)
+			return err == nil && !bytes.Contains(status, []byte("State:\tT"))
+		})
+	})
+}
+
 // waitForRecord waits until a topic exists and begins with a record with this value.
 func waitForRecord(t *testing.T, address, topic, value string) {
 	t.Helper()
@@ -101,6 +117,7 @@ func waitForRecord(t *testing.T, address, topic, value string) {
 }
 
 func TestInterruptedConsumeExitsWith130AndHasPrintedWhatCame(t *testing.T) {
+	t.Parallel()
 	produce := startCommand(t, nil, "produce", "sig-consume")
 	produce.Stdin = strings.NewReader("one\ntwo\n")
 	produce.run(t)
@@ -116,6 +133,7 @@ func TestInterruptedConsumeExitsWith130AndHasPrintedWhatCame(t *testing.T) {
 }
 
 func TestInterruptedProduceSendsWhatItHasRead(t *testing.T) {
+	t.Parallel()
 	in, out, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -160,6 +178,7 @@ func TestSignalThatComesTwiceAtOnceCountsOnce(t *testing.T) {
 }
 
 func TestConsumeGivesUpOnABrokerThatIsGone(t *testing.T) {
+	t.Parallel()
 	broker := startServer(t, t.TempDir())
 	address := broker.Kafka
 	p := startCommand(t, nil, "produce", "gone", "-b", address)
@@ -177,6 +196,7 @@ func TestConsumeGivesUpOnABrokerThatIsGone(t *testing.T) {
 }
 
 func TestSecondInterruptEndsAtOnce(t *testing.T) {
+	t.Parallel()
 	broker := startServer(t, t.TempDir())
 	address := broker.Kafka
 	in, out, err := os.Pipe()
@@ -194,9 +214,7 @@ func TestSecondInterruptEndsAtOnce(t *testing.T) {
 	waitForRecord(t, address, "sig-twice", "first")
 	// The broker does not answer any more. The first Ctrl-C waits for the acknowledgement, and the
 	// second one does not.
-	if err := broker.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	suspend(t, broker.Cmd.Process)
 	if _, err := out.WriteString("second\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -253,6 +271,7 @@ func startDemo(t *testing.T, tmp string) *launched {
 }
 
 func TestInterruptedDemoLeavesNothingBehind(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name   string
 		signal syscall.Signal
@@ -275,6 +294,7 @@ func TestInterruptedDemoLeavesNothingBehind(t *testing.T) {
 }
 
 func TestDemoWhoseBrokerDiesSaysSoAndLeavesNothingBehind(t *testing.T) {
+	t.Parallel()
 	tmp := t.TempDir()
 	d := startDemo(t, tmp)
 	for _, left := range demoLeftovers(t, tmp) {
@@ -298,6 +318,7 @@ func TestDemoWhoseBrokerDiesSaysSoAndLeavesNothingBehind(t *testing.T) {
 }
 
 func TestKilledDemoTakesItsBrokerWithIt(t *testing.T) {
+	t.Parallel()
 	tmp := t.TempDir()
 	d := startDemo(t, tmp)
 	d.signal(t, syscall.SIGKILL)
@@ -308,6 +329,7 @@ func TestKilledDemoTakesItsBrokerWithIt(t *testing.T) {
 
 // An interrupted benchmark removes its broker and the directory of the broker.
 func TestInterruptedBenchPutsItsBrokerAway(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	b := startCommand(t, nil, "bench", "run", "--rate", "100", "--duration", "1m", "--live", "plain")
 	b.Env = append(os.Environ(), "TMPDIR="+dir)
@@ -329,6 +351,7 @@ func TestInterruptedBenchPutsItsBrokerAway(t *testing.T) {
 
 // If the broker stops answering, produce says that it waits, and sends the records later.
 func TestProduceSaysThatNoBrokerAnswers(t *testing.T) {
+	t.Parallel()
 	server := startServer(t, t.TempDir())
 	address := []string{"MILLRACE_BROKERS=" + server.Kafka}
 	in, out, err := os.Pipe()
@@ -337,21 +360,19 @@ func TestProduceSaysThatNoBrokerAnswers(t *testing.T) {
 	}
 	defer in.Close()
 	defer out.Close()
-	p := startCommand(t, address, "produce", "silent")
+	topic := startCommand(t, address, "topic", "create", "silent")
+	topic.run(t)
+	topic.ends(t, 0)
+	p := startCommand(t, address, "produce", "silent", "--timeout", "1h")
 	p.Stdin = in
 	p.run(t)
 	if _, err := out.WriteString("one\n"); err != nil {
 		t.Fatal(err)
 	}
-	topic := startCommand(t, address, "topic", "create", "silent", "--if-not-exists")
-	topic.run(t)
-	topic.ends(t, 0)
 	read := startCommand(t, address, "consume", "silent", "-n", "1")
 	read.run(t)
 	read.ends(t, 0)
-	if err := server.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	suspend(t, server.Cmd.Process)
 	if _, err := out.WriteString("two\n"); err != nil {
 		t.Fatal(err)
 	}

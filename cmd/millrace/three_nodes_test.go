@@ -21,6 +21,7 @@ import (
 // The commands in the help of server start three nodes with replicated topics, and a record
 // survives the end of the node that leads its partition. The test only replaces the ports.
 func TestThreeNodesInOnePaste(t *testing.T) {
+	t.Parallel()
 	ports := []string{"19092", "29092", "39092", "19093", "29093", "39093", "19644", "29644", "39644"}
 	free, err := brokerproc.FreeAddresses(slices.Repeat([]string{"127.0.0.1"}, len(ports))...)
 	if err != nil {

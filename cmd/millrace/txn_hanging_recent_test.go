@@ -15,6 +15,7 @@ import (
 // A transaction that is open in a copy without its coordinator hangs at once, whatever its age. A
 // live transaction does not, also if ACLs hide its transactional id from the user.
 func TestRecentTransactionsHangOnlyWithoutACoordinator(t *testing.T) {
+	t.Parallel()
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

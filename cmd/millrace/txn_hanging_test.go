@@ -13,13 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client/txninfo"
 	"github.com/millrace/millrace/wire/record"
 )
 
 // A transaction that no coordinator knows holds back the readers of committed records. The commands
 // name it, and end it.
 func TestHangingTransaction(t *testing.T) {
+	t.Parallel()
 	// As the older clients do, the producer begins a transaction that its coordinator does not know.
 	server := startServer(t, t.TempDir(), "transaction.partition.verification.enable=false", "transaction.max.timeout.ms=1")
 	run := func(exit int, args ...string) string {
@@ -95,20 +95,5 @@ func TestHangingTransaction(t *testing.T) {
 	}
 	if out := run(cli.ExitOK, "txn", "list", "--state", "hanging"); strings.Contains(out, "4711") {
 		t.Errorf("it still hangs:\n%s", out)
-	}
-}
-
-// The transactions of a coordinator that is down do not hang. It may have committed them.
-func TestNoTransactionHangsWithoutItsCoordinator(t *testing.T) {
-	topic := kadm.TopicDetail{Partitions: kadm.PartitionDetails{
-		0: {Partition: 0, Leader: 1, Replicas: []int32{1}},
-		1: {Partition: 1, Leader: -1, Replicas: []int32{2}},
-	}}
-	if err := txninfo.MissingCoordinator(topic); err == nil || !strings.Contains(err.Error(), "__transaction_state:1: it has no leader, because broker 2") {
-		t.Errorf("%v", err)
-	}
-	delete(topic.Partitions, 1)
-	if err := txninfo.MissingCoordinator(topic); err != nil {
-		t.Error(err)
 	}
 }

@@ -5,16 +5,17 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // The commands show an open transaction and abort it, and its producer cannot commit any more. The
 // files of the coordinator tell the same afterwards.
 func TestOpenTransactionIsAborted(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	server := startServer(t, dir, "transaction.state.log.num.partitions=1")
 	run := func(exit int, args []string, parts ...string) {
@@ -50,7 +51,7 @@ func TestOpenTransactionIsAborted(t *testing.T) {
 	if err := producer.EndTransaction(t.Context(), kgo.TryCommit); err == nil {
 		t.Error("the producer commits its aborted transaction")
 	}
-	if err := server.Stop(time.Minute); err != nil {
+	if err := server.Stop(wait.Limit); err != nil {
 		t.Fatal(err)
 	}
 	log := filepath.Join(dir, "data", "__transaction_state-0")

@@ -196,7 +196,7 @@ func dropCoordinated(ctx context.Context, cl *client.Cluster, suspects map[OpenP
 	// Without the answer of a coordinator nobody can say that it does not know a transaction.
 	topics, err := cl.WithLeaders(ctx, transactionsTopic)
 	if err == nil {
-		err = MissingCoordinator(topics[transactionsTopic])
+		err = missingCoordinator(topics[transactionsTopic])
 	}
 	if err != nil {
 		return err
@@ -227,10 +227,10 @@ func dropCoordinated(ctx context.Context, cl *client.Cluster, suspects map[OpenP
 // those in it.
 const transactionsTopic = "__transaction_state"
 
-// MissingCoordinator returns an error if a partition of that topic has no leader. Its transactions
+// missingCoordinator returns an error if a partition of that topic has no leader. Its transactions
 // are in no list of a broker, and some of them may be committed already. An abort marker would tear
 // them.
-func MissingCoordinator(topic kadm.TopicDetail) error {
+func missingCoordinator(topic kadm.TopicDetail) error {
 	for _, p := range topic.Partitions.Sorted() {
 		if p.Leader < 0 {
 			return cli.NewFailure(cli.ExitFailed, "no_coordinator", fmt.Sprintf("nobody knows which transactions hang: %s:%d: %v", transactionsTopic, p.Partition, client.NoLeader(p)),
