@@ -112,8 +112,8 @@ func (f *Flags) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error
 		kgo.WithDecompressor(newDecompressor()),
 		kgo.DialTimeout(f.Timeout),
 		kgo.RetryTimeout(f.Timeout),
-		// Is added to the time limit of the request itself.
-		kgo.RequestTimeoutOverhead(max(f.Timeout, 100*time.Millisecond)),
+		// Is added to the time limit of the request itself. The library accepts only this range.
+		kgo.RequestTimeoutOverhead(min(max(f.Timeout, 100*time.Millisecond), 15*time.Minute)),
 	}, f.Secured.Options()...)
 	client, err := kgo.NewClient(append(all, options...)...)
 	if err != nil {
