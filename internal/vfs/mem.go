@@ -52,6 +52,7 @@ type memNode struct {
 	torn    bool // the last sync has failed, and any sector of given may have reached the disk
 	mapped  int
 	changed span      // data and durable may differ there since the last sync
+	zerosAt int       // data has only zeros from here on, unless stored is set
 	stored  bool      // a mapping may have stored bytes anywhere
 	written time.Time // set by SetModTime, because there is no clock
 
@@ -156,7 +157,7 @@ func (n *memNode) copy(clones map[*memNode]*memNode) *memNode {
 	if c := clones[n]; c != nil || n == nil {
 		return c
 	}
-	c := &memNode{dir: n.dir, durable: slices.Clone(n.durable), given: slices.Clone(n.given), torn: n.torn, written: n.written, changed: n.changed, stored: n.stored}
+	c := &memNode{dir: n.dir, durable: slices.Clone(n.durable), given: slices.Clone(n.given), torn: n.torn, written: n.written, changed: n.changed, zerosAt: n.zerosAt, stored: n.stored}
 	clones[n] = c
 	if !n.dir {
 		c.data = make([]byte, len(n.data))
@@ -183,7 +184,7 @@ func (n *memNode) crash(keep func() bool, clones map[*memNode]*memNode) *memNode
 	}
 	if !n.dir {
 		c := &memNode{data: n.crashData(keep), written: n.written}
-		c.durable = slices.Clone(c.data)
+		c.durable, c.zerosAt = slices.Clone(c.data), len(c.data)
 		clones[n] = c
 		return c
 	}
@@ -635,7 +636,13 @@ func (m *Mem) resize(n *memNode, name string, size int64) error {
 	old := int64(len(n.data))
 	switch {
 	case size <= old:
-		clear(n.data[size:])
+		// Allocated space is large, and most of it was never written.
+		end := n.zerosAt
+		if n.stored {
+			end = len(n.data)
+		}
+		clear(n.data[size:max(int(size), end)])
+		n.zerosAt = min(n.zerosAt, int(size))
 		n.data = n.data[:size]
 		return nil
 	case m.capacity > 0 && m.used()+size-old > m.capacity:

@@ -96,6 +96,7 @@ func (f *memFile) writeLocked(p []byte, off int64) (int, error) {
 		f.n.given[at] = ^f.n.data[at] // the byte is to be written again, even if it is the same
 	}
 	f.n.changed.add(int(off), int(off)+len(p))
+	f.n.zerosAt = max(f.n.zerosAt, int(off)+len(p))
 	n := copy(f.n.data[off:], p)
 	runtime.KeepAlive(f.n) // see sparseBuffer
 	return n, failed
