@@ -72,7 +72,8 @@
 //  6. Log.mu
 //  7. Dir.mu
 //
-// The first five are held during file work, the last two only for work in memory.
+// The first five are held during file work. The last two are held for work in memory, and Log.mu
+// also for the pwrite of an append.
 package engine
 
 import (

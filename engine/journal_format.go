@@ -151,18 +151,18 @@ type journalWrite struct {
 
 // parseWrite reads the write at the start of b. ok is false if there is no complete write of this
 // directory.
-func parseWrite(b []byte, directory wire.UUID) (g journalWrite, ok bool) {
+func parseWrite(b []byte, directory wire.UUID) (w journalWrite, ok bool) {
 	if len(b) < writeHeaderSize || binary.BigEndian.Uint32(b) != journalMagic || wire.UUID(b[32:48]) != directory {
-		return g, false
+		return w, false
 	}
 	length := binary.BigEndian.Uint32(b[8:])
 	if int64(length) > int64(len(b)) || length < writeHeaderSize || binary.BigEndian.Uint32(b[4:]) != record.CRC32C(b[8:length]) {
-		return g, false
+		return w, false
 	}
-	g.sequence, g.settled = binary.BigEndian.Uint64(b[16:]), binary.BigEndian.Uint64(b[24:])
-	g.size = min((int(length)+journalBlock-1)/journalBlock*journalBlock, len(b))
-	g.entries = b[writeHeaderSize:length]
-	return g, g.sequence > 0
+	w.sequence, w.settled = binary.BigEndian.Uint64(b[16:]), binary.BigEndian.Uint64(b[24:])
+	w.size = min((int(length)+journalBlock-1)/journalBlock*journalBlock, len(b))
+	w.entries = b[writeHeaderSize:length]
+	return w, w.sequence > 0
 }
 
 // writeScanner reads the writes of a journal file.
@@ -197,31 +197,31 @@ func (s *writeScanner) bytes(at int64) ([]byte, error) {
 // behind is the largest sequence of the complete writes that follow closely after the end; 0: none.
 // They are of an earlier round, or a write before them is damaged. The entries are valid during the
 // call.
-func (s *writeScanner) each(fn func(g journalWrite) error) (last, behind uint64, err error) {
+func (s *writeScanner) each(fn func(w journalWrite) error) (last, behind uint64, err error) {
 	at := int64(0)
 	for at < s.size {
 		b, err := s.bytes(at)
 		if err != nil {
 			return last, 0, err
 		}
-		g, ok := parseWrite(b, s.directory)
-		if !ok || last != 0 && g.sequence != last+1 {
+		w, ok := parseWrite(b, s.directory)
+		if !ok || last != 0 && w.sequence != last+1 {
 			break
 		}
-		g.at = at
-		if err := fn(g); err != nil {
+		w.at = at
+		if err := fn(w); err != nil {
 			return last, 0, err
 		}
-		last = g.sequence
-		at += int64(g.size)
+		last = w.sequence
+		at += int64(w.size)
 	}
 	for end := min(at+largestWrite+journalBlock, s.size); at < end; at += journalBlock {
 		b, err := s.bytes(at)
 		if err != nil {
 			return last, 0, err
 		}
-		if g, ok := parseWrite(b, s.directory); ok {
-			behind = max(behind, g.sequence)
+		if w, ok := parseWrite(b, s.directory); ok {
+			behind = max(behind, w.sequence)
 		}
 	}
 	return last, behind, nil

@@ -83,18 +83,18 @@ func readJournalFile(fs vfs.FS, path string, directory wire.UUID) (x journalRun,
 		return x, err
 	}
 	s := writeScanner{file: f, directory: directory, size: size}
-	x.last, x.behind, err = s.each(func(g journalWrite) error {
+	x.last, x.behind, err = s.each(func(w journalWrite) error {
 		if x.first == 0 {
-			x.first = g.sequence
+			x.first = w.sequence
 		}
-		x.settled = max(x.settled, g.settled)
-		for rest := g.entries; len(rest) > 0; {
-			e := foundEntry{sequence: g.sequence}
+		x.settled = max(x.settled, w.settled)
+		for rest := w.entries; len(rest) > 0; {
+			e := foundEntry{sequence: w.sequence}
 			var err error
 			if rest, err = e.next(rest); err != nil {
 				return err
 			}
-			e.at, e.size = g.at+writeHeaderSize+int64(len(g.entries)-len(rest)-len(e.batches)), len(e.batches)
+			e.at, e.size = w.at+writeHeaderSize+int64(len(w.entries)-len(rest)-len(e.batches)), len(e.batches)
 			e.batches = nil
 			x.entries = append(x.entries, e)
 		}
