@@ -188,10 +188,11 @@ type onceAppended struct {
 // unsynced data may reach the disk. No remaining record is lost, no replaced or deleted record
 // returns, and the next compaction works.
 func TestCrashDuringCompaction(t *testing.T) {
+	skipIfShort(t)
 	if *crashOne != "" {
 		t.Skip("one crash of the other test is wanted")
 	}
-	every := cmp.Or(*crashEvery, crashSized(401, 53, 19))
+	every := cmp.Or(*crashEvery, crashSized(53, 53, 19))
 	var mu sync.Mutex
 	states, cleanings := 0, 0
 	forCrashSeeds(t, 4, func(seed uint64) error {

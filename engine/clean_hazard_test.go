@@ -446,6 +446,7 @@ func TestCleaningHoldsFewFilesOpen(t *testing.T) {
 // A truncation to an offset that compaction has removed: the log ends exactly there, even after a
 // crash.
 func TestTruncationIntoAHole(t *testing.T) {
+	skipIfShort(t)
 	for to := int64(1); to < 20; to++ {
 		w := memWorld(t).open()
 		config := Config{Compacted: true, KeepAll: true, MinCleanableRatio: -1}
@@ -588,6 +589,7 @@ func TestCleaningStopsAtDamagedOffsets(t *testing.T) {
 // A segment that is larger than the current setting of the topic is recovered, truncated and
 // cleaned like any other.
 func TestLoweredSegmentBytes(t *testing.T) {
+	skipIfShort(t)
 	t.Run("files", func(t *testing.T) { lowerSegmentBytes(t, newWorld(t, vfs.OS, t.TempDir())) })
 	t.Run("memory", func(t *testing.T) { lowerSegmentBytes(t, memWorld(t)) })
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -320,8 +321,9 @@ func (m *keyed) clean(c *Cleaner, l *Log, now, highWatermark int64) (Cleaned, er
 // without a key are removed. With a table of keys that is too small, several cleanings give the
 // same result.
 func TestCompactionAgainstModel(t *testing.T) {
+	skipIfShort(t)
 	moreThanOnce := 0
-	seeds := cmp.Or(*cleanSeeds, sized(3, 12, 60))
+	seeds := cmp.Or(*cleanSeeds, effort.Pick(12, 60))
 	first := firstSeed(t, seeds)
 	for seed := first; seed < first+uint64(seeds); seed++ {
 		r := rand.New(rand.NewPCG(seed, 21))

@@ -12,6 +12,7 @@ import (
 // At whichever file operation a power cut ends a compaction: if the tombstone is gone afterwards,
 // the marks say so.
 func TestRemovedTombstoneIsMarkedAfterAPowerCut(t *testing.T) {
+	skipIfShort(t)
 	config := Config{SegmentBytes: 100, Compacted: true, KeepAll: true, DeleteRetentionMs: -1}
 	const tombstone = 1
 	for allowed, complete := 0, false; !complete; allowed++ {

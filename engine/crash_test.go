@@ -438,6 +438,7 @@ func exists(w *world, name string) bool {
 // The last segment is cut at each byte above the mark in the table. Exactly the whole batches stay,
 // the rest is kept in a file, and the log continues.
 func TestLastSegmentCutAtEveryByte(t *testing.T) {
+	skipIfShort(t)
 	w := memWorld(t).open()
 	l := w.d.Log("t", testID, 0, Config{IndexInterval: 1, SegmentBytes: 4096})
 	w.mustAppend(l, batch(1, 20, w.now), 1)

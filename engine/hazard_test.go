@@ -52,6 +52,7 @@ func TestRollBesideANoteLosesNoProducers(t *testing.T) {
 // them before the deletion is durable. After a power failure the files may be there again, and
 // their missing end would look like damage.
 func TestPowerCutBringsBackDeletedRecordsThatWereNotFlushed(t *testing.T) {
+	skipIfShort(t)
 	for seed := range uint64(20) {
 		w := memWorld(t).open()
 		config := Config{RetentionMs: 1000, OS: true}

@@ -35,6 +35,7 @@ func cutAndReplace(t *testing.T, w *world, l *Log, beforeCut func()) (want strin
 // The first write to a reused file may destroy a void entry and leave the entries that it cancels.
 // The records that were cut must not return, and the torn write is no damage.
 func TestTornWriteToAReusedJournalFile(t *testing.T) {
+	skipIfShort(t)
 	config := Config{Durable: true}
 	for flushes := range 2 { // the number of writes to the journal that are complete
 		w := journalWorld(t)

@@ -175,6 +175,7 @@ func TestTruncationInsideALegacyEntry(t *testing.T) {
 // Compaction keeps the last record of each key. The remaining records of an entry become a batch of
 // format 2, as in Kafka.
 func TestLegacyEntriesAreCompacted(t *testing.T) {
+	skipIfShort(t)
 	for codec := int8(legacytest.None); codec <= legacytest.LZ4; codec++ {
 		t.Run(record.Codec(codec).String(), func(t *testing.T) {
 			w := memWorld(t)

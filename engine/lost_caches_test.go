@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"cmp"
 	"flag"
 	"fmt"
 	"iter"
@@ -17,7 +16,7 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-var cacheSeeds = flag.Int("cache-seeds", 0, "number of histories in TestAnyCachesMayBeLost; 0: by the level of effort")
+var cacheSeeds = flag.Int("cache-seeds", 30, "number of histories in TestAnyCachesMayBeLost")
 
 // cacheKinds are the endings of the files that a log can do without.
 var cacheKinds = []string{indexSuffix, timeIndexSuffix, txnIndexSuffix, snapshotSuffix, producersSuffix, AbortSumsName, epochsName,
@@ -56,7 +55,8 @@ func loseCaches(t *testing.T, fs vfs.FS, r *rand.Rand) (done []string) {
 // A log gives the same answers whichever of its caches are removed, emptied or cut, after a stop and
 // after a kill. That includes old and compacted segments, and the next compaction.
 func TestAnyCachesMayBeLost(t *testing.T) {
-	seeds := cmp.Or(*cacheSeeds, sized(1, 30, 30))
+	skipIfShort(t)
+	seeds := *cacheSeeds
 	first := firstSeed(t, seeds)
 	for seed := first; seed < first+uint64(seeds); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runWithLostCaches(t, seed) })

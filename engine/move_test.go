@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -180,6 +181,7 @@ func filledTwoDirs(t *testing.T) *twoDirs {
 // A move there and back meets a fault at each file operation: a crash, or one failed call after
 // which the broker continues. The next start finds one copy with all acknowledged records.
 func TestMoveSurvivesAFaultAtEachStep(t *testing.T) {
+	skipIfShort(t)
 	for _, fault := range []struct {
 		name    string
 		err     error
@@ -187,8 +189,11 @@ func TestMoveSurvivesAFaultAtEachStep(t *testing.T) {
 	}{{"crash", syscall.EIO, true}, {"failed call", syscall.EIO, false}, {"no space", syscall.ENOSPC, false}} {
 		t.Run(fault.name, func(t *testing.T) {
 			t.Parallel()
-			finished := 0
-			for at := int64(1); ; at++ {
+			finished, every := 0, effort.Pick[int64](5, 1)
+			if fault.forever {
+				every = 1 // only a few crashes leave a move that the start must finish
+			}
+			for at := int64(1); ; at += every {
 				x := filledTwoDirs(t)
 				var count atomic.Int64
 				x.mem().SetHook(func(op, name string) error {

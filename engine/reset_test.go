@@ -46,6 +46,7 @@ func TestResetTo(t *testing.T) {
 // After a power failure during ResetTo, the log has a first part of its old records, or none. It
 // always opens.
 func TestResetSurvivesCrashes(t *testing.T) {
+	skipIfShort(t)
 	power := errors.New("the power is gone")
 	for step := 1; step < 100; step++ {
 		w := memWorld(t).open()

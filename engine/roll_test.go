@@ -57,6 +57,7 @@ func TestRollByAge(t *testing.T) {
 
 // With a jitter, segments roll earlier, each at its own age.
 func TestRollJitter(t *testing.T) {
+	skipIfShort(t)
 	w := memWorld(t).open()
 	l := w.d.Log("t", testID, 0, Config{SegmentMs: 1000, SegmentJitterMs: 600})
 	ages := map[int64]bool{}

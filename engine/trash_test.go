@@ -27,6 +27,7 @@ func pausedWorld(t *testing.T, pause func(*world)) (*world, *Log) {
 }
 
 func TestSpaceIsFreedInSteps(t *testing.T) {
+	skipIfShort(t)
 	retain := func(w *world, l *Log) {
 		must(t, l.DeleteBefore(3))
 		_, err := l.Retain(w.now, 3)

@@ -113,7 +113,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"os.O_RDWR|direct, 0o644)"},
 	{"a failed flush of the journal is final", "engine TestFailedFlushOfTheJournalIsFinal", "engine/journal_commit.go",
 		"		return j.d.fail(fmt.Errorf(\"journal: %w\", err))\n	}\n	if f.first == 0 {\n",
-		"		return err\n	}\n	if f.first == 0 {\n"},
+		"		return fmt.Errorf(\"journal: %w\", err)\n	}\n	if f.first == 0 {\n"},
 	{"the name of a journal file is durable before its writes count", "engine TestJournalCrashAtEveryOperation", "engine/journal_files.go",
 		"	if err := j.d.fs.SyncDir(j.d.o.Path); err != nil {\n		return nil, err\n	}\n	if f, err =",
 		"	if f, err ="},
