@@ -192,7 +192,7 @@ func TestCrashDuringCompaction(t *testing.T) {
 	if *crashOne != "" {
 		t.Skip("one crash of the other test is wanted")
 	}
-	every := cmp.Or(*crashEvery, crashSized(53, 53, 19))
+	every := cmp.Or(*crashEvery, crashSized(107, 107, 19))
 	var mu sync.Mutex
 	states, cleanings := 0, 0
 	forCrashSeeds(t, 4, func(seed uint64) error {

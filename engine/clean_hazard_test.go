@@ -239,7 +239,7 @@ func TestReadersDuringCleaning(t *testing.T) {
 		}
 		want := map[string]string{}
 		r := rand.New(rand.NewPCG(5, 5))
-		for i := 0; i < 3000 || cleanings.Load() < least && i < 300_000 && !t.Failed(); i++ {
+		for i := 0; i < effort.Pick(600, 3000) || cleanings.Load() < least && i < 300_000 && !t.Failed(); i++ {
 			key, value := fmt.Sprint("key-", r.IntN(50)), fmt.Sprint("value-", i, strings.Repeat("x", r.IntN(200)))
 			b := batchOf(key, value, int64(i))
 			if err := waitFor(l, func() error { _, err := l.Append(b, 1, int64(i)); return err }); err != nil {

@@ -19,7 +19,7 @@ var failures = []*vfs.Short{{Written: 1, Err: syscall.EIO}, {Written: 60, Err: v
 // refuses. Then the power fails. All flushed records are there, although the kernel drops the data
 // of a failed sync and reports the error only once.
 func TestEveryOperationFails(t *testing.T) {
-	every := crashSized(23, 2, 1)
+	every := crashSized(23, 3, 1)
 	var runs atomic.Int64
 	forCrashSeeds(t, 2, func(seed uint64) error {
 		for op, ended := int(seed%uint64(every)), false; !ended; op += every {

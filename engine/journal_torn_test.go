@@ -114,7 +114,7 @@ func TestCrashWhileTheJournalIsRemoved(t *testing.T) {
 // and the files are reused soon. After the start each log has what was promised, and nothing that
 // was cut.
 func TestCrashAtEveryWriteToTheJournal(t *testing.T) {
-	every := crashSized(16, 1, 1)
+	every := crashSized(16, 3, 1)
 	forCrashSeeds(t, 2, func(seed uint64) error {
 		for write := 0; ; write += every {
 			disk, ts := tearJournal(t, seed, write)

@@ -191,7 +191,7 @@ func TestMoveSurvivesAFaultAtEachStep(t *testing.T) {
 			t.Parallel()
 			finished, every := 0, effort.Pick[int64](5, 1)
 			if fault.forever {
-				every = 1 // only a few crashes leave a move that the start must finish
+				every = effort.Pick[int64](2, 1) // only a few crashes leave a move that the start must finish
 			}
 			for at := int64(1); ; at += every {
 				x := filledTwoDirs(t)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -84,7 +85,7 @@ func (f filled) below(size int64) filled {
 func TestTornTailIsCutAtEveryByte(t *testing.T) {
 	o := small()
 	f, log, offsets, times := sample(t, 3_000, o)
-	step := 1
+	step := effort.Pick(3, 1)
 	if invariant.Enabled {
 		step = 7 // the race detector makes this slow, and there is only one goroutine
 	}
