@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // greeter is a broker that answers only ApiVersions.
@@ -69,7 +71,8 @@ func (g *greeter) answer(conn net.Conn, code uint16) {
 	}
 }
 
-// end closes n of the connections and returns their client addresses.
+// end closes n of the connections and returns their client addresses. A connection to another
+// greeter may have the same client address.
 func (g *greeter) end(n int) map[string]bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -96,8 +99,8 @@ func TestClosedIdleConnectionsAreCounted(t *testing.T) {
 	}
 	ended := a.end(7)
 	for _, conn := range idle.conns {
-		if ended[conn.LocalAddr().String()] {
-			_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+		if conn.RemoteAddr().String() == a.address && ended[conn.LocalAddr().String()] {
+			_ = conn.SetReadDeadline(time.Now().Add(wait.Limit))
 			if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 				t.Fatalf("a connection that was closed says %v", err)
 			}

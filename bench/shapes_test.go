@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 func seeded(n uint64) *rand.Rand { return rand.New(rand.NewPCG(n, 1)) }
@@ -124,7 +126,11 @@ func TestSizesAreOfTheirDistribution(t *testing.T) {
 }
 
 func TestKeysAreOfTheirDistribution(t *testing.T) {
-	const n, draws = 50, 400_000
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
+	const n = 50
+	draws := effort.Pick(100_000, 400_000)
 	for text, s := range map[string]float64{"uniform:50": 0, "zipf:50:0.2": 0.2, "zipf:50:0.99": 0.99, "zipf:50:1": 1, "zipf:50:1.00000001": 1, "zipf:50:1.5": 1.5, "zipf:50:4": 4} {
 		keys, r := must(parseKeys(text))(t), seeded(11)
 		seen := map[string]float64{}
@@ -138,7 +144,7 @@ func TestKeysAreOfTheirDistribution(t *testing.T) {
 		squares, cells := 0.0, 0.0
 		for k := 1; k <= n; k++ {
 			name := "key00000000000" + string([]byte{'0' + byte((k-1)/10), '0' + byte((k-1)%10)})
-			want := draws * math.Pow(float64(k), -s) / total
+			want := float64(draws) * math.Pow(float64(k), -s) / total
 			got := seen[name]
 			delete(seen, name)
 			if want < 5 { // too few for the test

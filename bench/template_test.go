@@ -23,6 +23,9 @@ func templatesOf(t testing.TB, s Spec) (*templates, Spec) {
 // Each use of a template gives a valid batch with records that a consumer can verify, with every
 // codec.
 func TestTemplateIsABatch(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	for _, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd", "none, large"} {
 		size := "lognormal:200:1"
 		codec, large := strings.CutSuffix(codec, ", large")

@@ -60,6 +60,7 @@ func expect(t testing.TB, k *kafkatest.Cluster, want string) {
 }
 
 func TestRecordsComeBackAsTheyWere(t *testing.T) {
+	t.Parallel()
 	k := kafkatest.Start(t)
 	if got := k.Records("orders"); got != nil {
 		t.Errorf("a topic that does not exist holds %v", got)
@@ -85,6 +86,7 @@ func TestRecordsComeBackAsTheyWere(t *testing.T) {
 
 // A client repeats a request after an error that passes, and its caller gets an error that stays.
 func TestProduceFails(t *testing.T) {
+	t.Parallel()
 	k := kafkatest.Start(t)
 	cl := client(t, k)
 	produce(t, cl, "a")
@@ -120,6 +122,7 @@ func TestProduceFails(t *testing.T) {
 // The broker has stored the records of a lost response. A producer without idempotence repeats
 // them.
 func TestLostResponse(t *testing.T) {
+	t.Parallel()
 	k := kafkatest.Start(t)
 	careless := client(t, k, kgo.DisableIdempotentWrite())
 	produce(t, careless, "a")
@@ -135,6 +138,7 @@ func TestLostResponse(t *testing.T) {
 }
 
 func TestDelay(t *testing.T) {
+	t.Parallel()
 	k := kafkatest.Start(t)
 	cl := client(t, k)
 	produce(t, cl, "a")
@@ -158,6 +162,7 @@ func TestDelay(t *testing.T) {
 
 // A consumer has fetch sessions, groups and metadata. Each request fails once, and it goes on.
 func TestConsumerSurvivesEachFault(t *testing.T) {
+	t.Parallel()
 	for api, code := range map[kafkatest.API]string{
 		kafkatest.Fetch: "NOT_LEADER_OR_FOLLOWER", kafkatest.ListOffsets: "LEADER_NOT_AVAILABLE", kafkatest.Metadata: "LEADER_NOT_AVAILABLE",
 		kafkatest.OffsetCommit: "COORDINATOR_LOAD_IN_PROGRESS", kafkatest.OffsetFetch: "COORDINATOR_LOAD_IN_PROGRESS",
@@ -198,6 +203,7 @@ func TestConsumerSurvivesEachFault(t *testing.T) {
 
 // After a kill everything is there. After a power cut exactly what was synced is there.
 func TestKillAndPowerCut(t *testing.T) {
+	t.Parallel()
 	k := kafkatest.Start(t)
 	k.CreateTopic("synced", 1)
 	k.CreateTopic("cached", 1, "millrace.durability=os")
@@ -236,6 +242,7 @@ func TestKillAndPowerCut(t *testing.T) {
 }
 
 func TestDiskFull(t *testing.T) {
+	t.Parallel()
 	k := kafkatest.Start(t)
 	cl := client(t, k, kgo.RecordRetries(0))
 	produce(t, cl, "a")
@@ -250,6 +257,7 @@ func TestDiskFull(t *testing.T) {
 }
 
 func TestThreeBrokers(t *testing.T) {
+	t.Parallel()
 	k := kafkatest.Start(t, kafkatest.Brokers(3), kafkatest.Properties("log.retention.ms=5000000000"))
 	k.CreateTopic("orders", 3)
 	cl := client(t, k)
@@ -275,6 +283,7 @@ func TestThreeBrokers(t *testing.T) {
 }
 
 func TestRebalance(t *testing.T) {
+	t.Parallel()
 	k := kafkatest.Start(t)
 	k.CreateTopic("orders", 2)
 	assigned := make(chan []int32, 10)
@@ -294,6 +303,7 @@ func TestRebalance(t *testing.T) {
 
 // A mistake ends the test with a message that names the remedy.
 func TestMistakesAreExplained(t *testing.T) {
+	t.Parallel()
 	one := func(use func(k *kafkatest.Cluster)) func(testing.TB) {
 		return func(t testing.TB) { use(kafkatest.Start(t)) }
 	}

@@ -2,6 +2,7 @@ package kafkatest_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"runtime"
@@ -15,20 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/kafkatest"
 )
-
-// await fails the test unless the condition becomes true soon.
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !done(); runtime.Gosched() {
-		if time.Now().After(end) {
-			var all strings.Builder
-			_ = pprof.Lookup("goroutine").WriteTo(&all, 1)
-			t.Fatalf("waited in vain for %s\n%s", what, all.String())
-		}
-	}
-}
 
 func descriptors(t *testing.T) int {
 	t.Helper()
@@ -55,14 +46,21 @@ func TestNothingIsLeftBehind(t *testing.T) {
 		k.Restart()
 		late := k.Fail(kafkatest.Produce, "").Delay(time.Hour)
 		cl.Produce(context.Background(), &kgo.Record{Topic: "orders", Value: []byte("milk")}, nil)
-		await(t, "the request that is delayed", func() bool { return late.Hits() > 0 })
+		wait.For(t, "the request that is delayed", func() bool { return late.Hits() > 0 })
 		cl.Close()
 	}
 	t.Run("warm up", func(t *testing.T) { use(t, 1) }) // starts what belongs to Go and stays
 	goroutines, files := runtime.NumGoroutine(), descriptors(t)
 	t.Run("one", func(t *testing.T) { use(t, 1) })
 	t.Run("three", func(t *testing.T) { use(t, 3) })
-	await(t, "the goroutines to end", func() bool { return runtime.NumGoroutine() <= goroutines })
+	wait.ForNoError(t, "the goroutines to end", func() error {
+		if runtime.NumGoroutine() <= goroutines {
+			return nil
+		}
+		var all strings.Builder
+		_ = pprof.Lookup("goroutine").WriteTo(&all, 1)
+		return errors.New(all.String())
+	})
 	if left := descriptors(t); left > files {
 		t.Errorf("%d descriptors are open, %d were", left, files)
 	}
@@ -89,7 +87,7 @@ func TestTheProcessKeepsItsLimitOfOpenFiles(t *testing.T) {
 func TestAnIdleClusterLeavesGoItsProcessors(t *testing.T) {
 	k := kafkatest.Start(t, kafkatest.Brokers(3))
 	k.Produce("orders", kafkatest.Record{Value: "tea"})
-	await(t, "the brokers to sleep without a system call", func() bool {
+	wait.For(t, "the brokers to sleep without a system call", func() bool {
 		s := []metrics.Sample{{Name: "/sched/goroutines/not-in-go:goroutines"}}
 		metrics.Read(s)
 		return s[0].Value.Uint64() == 0
@@ -97,8 +95,8 @@ func TestAnIdleClusterLeavesGoItsProcessors(t *testing.T) {
 }
 
 // Many tests may have a broker at the same time.
-func TestTwoHundredBrokersAtOnce(t *testing.T) {
-	const n = 200
+func TestManyBrokersAtOnce(t *testing.T) {
+	n := effort.Pick(25, 200)
 	var up, all sync.WaitGroup
 	up.Add(n)
 	for i := range n {

@@ -4,7 +4,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -86,31 +85,28 @@ func TestEngine(t *testing.T) {
 `
 
 func TestAnotherModuleUsesThePublicNames(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("it compiles another module")
+	}
 	root, err := filepath.Abs("..")
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	ours, err := os.ReadFile(filepath.Join(root, "go.mod"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	// The other module needs the same versions, because tests download nothing.
-	_, requirements, _ := strings.Cut(string(ours), "\nrequire")
-	mod := "module example.com/shop\n\ngo 1.26.0\n\nrequire github.com/millrace/millrace v0.0.0\n\nreplace github.com/millrace/millrace => " + root + "\n\nrequire" + requirements
-	sum, err := os.ReadFile(filepath.Join(root, "go.sum"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, text := range map[string]string{"go.mod": mod, "go.sum": string(sum), "shop_test.go": outside} {
+	// In a workspace the other module has the same dependencies, and uses the packages that are
+	// already compiled.
+	for name, text := range map[string]string{"go.mod": "module example.com/shop\n\ngo 1.26.0\n", "shop_test.go": outside} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	cmd := exec.Command("go", "test", "-mod=mod", "-count=1", ".")
-	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOWORK=off", "GOPROXY=off")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
+	for _, args := range [][]string{{"work", "init", ".", root}, {"test", "-vet=off", "-count=1", "."}} {
+		cmd := exec.Command("go", args...)
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"), "GOPROXY=off")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("go %s: %v\n%s", args[0], err, out)
+		}
 	}
 }

@@ -123,6 +123,9 @@ func TestFilterSelectsLikeKafka(t *testing.T) {
 }
 
 func TestTooManyACLsAreNotDeletedAtOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	im := accessImage(t)
 	for part := range 2 {
 		acls := make([]ACL, maxACLsPerRequest-1)
@@ -141,6 +144,9 @@ func TestTooManyACLsAreNotDeletedAtOnce(t *testing.T) {
 // Filters that read all ACLs would keep the controller busy for minutes. Those for one resource read
 // only its ACLs.
 func TestManyBroadFiltersAreRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	im := accessImage(t)
 	acls := make([]ACL, maxACLsPerRequest)
 	for i := range acls {

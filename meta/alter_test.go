@@ -116,7 +116,7 @@ func TestSettingsOfNewTopicsAreBounded(t *testing.T) {
 		return NewTopic{Name: name, Partitions: 1, ReplicationFactor: 1, Configs: configs}
 	}
 	large := ConfigValue{Name: "a", Value: strings.Repeat("x", 100)}
-	_, results := CreateTopics(im, []NewTopic{topic("fits", large), topic("large", large), topic("plain"), topic("small", ConfigValue{Name: "a", Value: "x"})}, &Rules{}, rand.Uint64)
+	_, results := CreateTopics(im, []NewTopic{topic("fits", large), topic("large", large), topic("plain"), topic("small", ConfigValue{Name: "a", Value: "x"})}, &Rules{}, rand.New(rand.NewPCG(1, 2)).Uint64)
 	for i, want := range []wire.Code{wire.None, wire.PolicyViolation, wire.None, wire.None} {
 		if results[i].Code != want {
 			t.Errorf("topic %s: %v (%s), want %v", results[i].Name, results[i].Code, results[i].Message, want)

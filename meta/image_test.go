@@ -72,6 +72,9 @@ func history(t testing.TB, seed uint64, steps int) []*Image {
 
 // A snapshot and the records after it give the same image as all records.
 func TestSnapshotAndReplayAgree(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	for seed := range uint64(5) {
 		versions := history(t, seed, 300)
 		last := versions[len(versions)-1]
@@ -237,6 +240,9 @@ func TestTopicChangesAreComplete(t *testing.T) {
 // Two images that differ in one of 10,000 topics share nearly all chunks. So the cost of a change
 // does not grow with the number of topics.
 func TestOneChangeSharesTheRest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	r := rand.New(rand.NewPCG(5, 5))
 	im := cluster(t, 1)
 	for i := range 10_000 {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 // The test runs long random histories of a cluster. After every step it checks the image, the
@@ -19,8 +21,11 @@ import (
 //
 // The encoded records must give the same image, also after snapshots.
 func TestRandomHistoriesLoseNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	happened := map[string]int{}
-	for seed := range uint64(60) {
+	for seed := range effort.Pick[uint64](15, 60) {
 		l := newLife(t, seed)
 		for range 5000 {
 			l.step()

@@ -21,7 +21,7 @@ func TestATaskIsNotLostBesideTraffic(t *testing.T) {
 		g.loop.post(func() { done <- struct{}{} })
 		select {
 		case <-done:
-		case <-time.After(20 * time.Second):
+		case <-time.After(patience):
 			t.Fatalf("task %d has not run", i)
 		}
 	}
@@ -40,7 +40,7 @@ func TestManyTasksInARow(t *testing.T) {
 	})
 	select {
 	case <-done:
-	case <-time.After(20 * time.Second):
+	case <-time.After(patience):
 		_ = g.sentinel.Close()
 		t.Fatal("the loop hangs")
 	}

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -105,6 +106,7 @@ func TestMain(m *testing.M) {
 		benchChild()
 		return
 	}
+	effort.DefaultParallel(8)
 	os.Exit(m.Run())
 }
 

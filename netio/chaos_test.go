@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -332,7 +333,10 @@ func TestRepliesKeepOrderAndBytesInChaos(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			rnd := random(t)
 			before := openFiles(t)
-			const clients = 24
+			clients, rounds := effort.Pick(8, 24), effort.Pick(2, 6)
+			if testing.Short() && !effort.Full() {
+				clients, rounds = 4, 1
+			}
 			total := 0
 			var received int64
 			t.Run("run", func(t *testing.T) {
@@ -343,15 +347,15 @@ func TestRepliesKeepOrderAndBytesInChaos(t *testing.T) {
 				h := &chaosServer{file: newFile(t, tc.fs, dir, 4<<20, tc.mapped)}
 				h.start(rnd, 4)
 				s, _ := serve(t, h, tc.change)
-				var wait sync.WaitGroup
+				var group sync.WaitGroup
 				errs := make(chan error, clients)
 				all := make([]*chaosClient, clients)
 				for i := range all {
-					c := &chaosClient{addr: s.Addr("test").String(), rnd: rand.New(rand.NewPCG(rnd.Uint64(), uint64(i))), file: h.file.bytes, rounds: 6}
+					c := &chaosClient{addr: s.Addr("test").String(), rnd: rand.New(rand.NewPCG(rnd.Uint64(), uint64(i))), file: h.file.bytes, rounds: rounds}
 					all[i] = c
-					wait.Go(func() { errs <- c.run() })
+					group.Go(func() { errs <- c.run() })
 				}
-				wait.Wait()
+				group.Wait()
 				close(errs)
 				for err := range errs {
 					if err != nil {

@@ -15,6 +15,8 @@ import (
 	"github.com/panjf2000/gnet/v2"
 	gneterrors "github.com/panjf2000/gnet/v2/pkg/errors"
 
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -27,7 +29,7 @@ func TestHalfCloseStillGetsAllReplies(t *testing.T) {
 		closed: func(_ *Conn, err error) { closed <- err },
 	}, nil)
 	c := dial(t, s)
-	requests := numbered(20)
+	requests := numbered(effort.Pick(3, 20))
 	c.send(requests...)
 	if _, err := c.Write([]byte{0, 0}); err != nil { // the start of one more that never comes
 		t.Fatal(err)
@@ -64,7 +66,7 @@ func TestHalfCloseStillGetsAllReplies(t *testing.T) {
 // awaitHalf waits until the loop has seen the end of what the client sends.
 func awaitHalf(t *testing.T, c *Conn) {
 	t.Helper()
-	await(t, "the half-close", func() bool {
+	wait.For(t, "the half-close", func() bool {
 		half := make(chan bool, 1)
 		c.Post(func() { half <- c.half })
 		return <-half
@@ -133,6 +135,7 @@ func TestAClientThatClosesWithARequestInWork(t *testing.T) {
 }
 
 func TestDrainLetsRepliesLeaveAndReadsNoMore(t *testing.T) {
+	t.Parallel()
 	f := newFile(t, vfs.OS, t.TempDir(), 8<<20, true)
 	got := make(chan *Reply, 100)
 	s, _ := serve(t, funcs{frame: func(_ *Conn, r *Reply) { r.Keep(); got <- r }}, nil)
@@ -147,7 +150,7 @@ func TestDrainLetsRepliesLeaveAndReadsNoMore(t *testing.T) {
 		_ = c.Close()
 		t.Error("a connection was accepted while draining")
 	}
-	await(t, "the loop of the busy connection to drain", func() bool { // the other's may have been first
+	wait.For(t, "the loop of the busy connection to drain", func() bool { // the other's may have been first
 		draining := make(chan bool, 1)
 		conn.Post(func() { draining <- conn.draining })
 		return <-draining
@@ -203,6 +206,7 @@ func TestDrainIsBounded(t *testing.T) {
 }
 
 func TestDrainDoesNotWaitForAClientThatDoesNotRead(t *testing.T) {
+	t.Parallel()
 	f := newFile(t, vfs.OS, t.TempDir(), 16<<20, true)
 	closed := make(chan error, 2)
 	s, _ := serve(t, funcs{
@@ -215,7 +219,7 @@ func TestDrainDoesNotWaitForAClientThatDoesNotRead(t *testing.T) {
 	stuck, reading := dial(t, s), dial(t, s)
 	stuck.send(nil, nil)
 	reading.send(nil, nil)
-	await(t, "both sockets to fill", func() bool { return s.Stats().Stalls >= 2 && s.Stats().Frames == 4 })
+	wait.For(t, "both sockets to fill", func() bool { return s.Stats().Stalls >= 2 && s.Stats().Frames == 4 })
 	if _, err := stuck.Write([]byte{0, 0, 1, 0, 1}); err != nil { // the start of a frame is nothing to wait for
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/fuzz/blind"
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 // nowhere is a transport, a waker and a peer that does not exist: frames are fed by hand.
@@ -128,8 +129,11 @@ func checkFeed(t testing.TB, stream []byte, piece func() int, maxFrame int) {
 }
 
 func TestFramesAreTheSameHoweverTheStreamIsCut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	rnd := random(t)
-	for range 100 {
+	for range effort.Pick(25, 100) {
 		var stream []byte
 		for range rnd.IntN(20) {
 			size := rnd.IntN(1 << rnd.IntN(20))

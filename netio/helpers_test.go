@@ -20,6 +20,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -108,7 +110,7 @@ func serve(t testing.TB, h Handler, change func(*Options)) (*Server, *logBuffer)
 }
 
 // patience bounds everything that a test waits for.
-const patience = 60 * time.Second
+const patience = wait.Limit
 
 type client struct {
 	t testing.TB
@@ -272,7 +274,5 @@ func (f *file) slice(position int64, length int) vfs.Slice {
 }
 
 func random(t testing.TB) *rand.Rand {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	return rand.New(rand.NewPCG(seed, 1))
+	return rand.New(rand.NewPCG(effort.Seed(t), 1))
 }

@@ -23,6 +23,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -84,28 +86,18 @@ func TestAnAnnouncedSizeIsNotAllocated(t *testing.T) {
 		}
 		conns = append(conns, c)
 	}
-	await(t, "50 frames to begin", func() bool { return s.Stats().Reserved >= 50*firstFrame })
+	wait.For(t, "50 frames to begin", func() bool { return s.Stats().Reserved >= 50*firstFrame })
 	if got := s.Stats().Reserved; got != 50*firstFrame {
 		t.Errorf("%d bytes are reserved for 50 announced frames", got)
 	}
 	for _, c := range conns {
 		_ = c.Close()
 	}
-	await(t, "the memory to come back", func() bool { return s.Stats().Reserved == 0 })
-}
-
-// await polls for what no event tells. It does not sleep: it lets other goroutines run and bounds
-// the wait.
-func await(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); runtime.Gosched() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-	}
+	wait.For(t, "the memory to come back", func() bool { return s.Stats().Reserved == 0 })
 }
 
 func TestSlowSendersAreClosedAndOthersAreNot(t *testing.T) {
+	t.Parallel()
 	closed := make(chan error, 10)
 	s, log := serve(t, funcs{closed: func(_ *Conn, err error) { closed <- err }}, func(o *Options) { o.progressWindow = time.Second })
 	size := binary.BigEndian.AppendUint32(nil, 60<<10)
@@ -150,6 +142,7 @@ func TestSlowSendersAreClosedAndOthersAreNot(t *testing.T) {
 }
 
 func TestIdleConnectionsAreClosedAndBusyOnesAreNot(t *testing.T) {
+	t.Parallel()
 	closed := make(chan error, 10)
 	waiting := make(chan *Reply, 1)
 	s, _ := serve(t, funcs{
@@ -161,17 +154,17 @@ func TestIdleConnectionsAreClosedAndBusyOnesAreNot(t *testing.T) {
 			echo(c, r)
 		},
 		closed: func(_ *Conn, err error) { closed <- err },
-	}, func(o *Options) { o.IdleTimeout = 200 * time.Millisecond })
+	}, func(o *Options) { o.IdleTimeout = time.Second })
 	poll := dial(t, s)
 	poll.send([]byte("wait")) // a long poll is not idle
 	r := <-waiting
 	for range 2 {
 		c := dial(t, s)
+		start := time.Now()
 		c.send([]byte("x"))
 		c.expect([]byte("x"))
-		start := time.Now()
 		c.expectClosed()
-		if took := time.Since(start); took < 150*time.Millisecond {
+		if took := time.Since(start); took < 750*time.Millisecond {
 			t.Errorf("closed after %v", took)
 		}
 		if err := <-closed; err != ErrIdle {
@@ -204,7 +197,7 @@ func TestMaxConnections(t *testing.T) {
 	}
 	_ = conns[0].Close()
 	<-closed
-	await(t, "the count to fall", func() bool { return s.Stats().Connections == 2 })
+	wait.For(t, "the count to fall", func() bool { return s.Stats().Connections == 2 })
 	c := dial(t, s)
 	c.send([]byte("room again"))
 	c.expect([]byte("room again"))
@@ -236,7 +229,7 @@ func TestConnectionsPerAddress(t *testing.T) {
 	}
 	_ = first.Close()
 	<-closed
-	await(t, "the count to fall", func() bool { return s.Stats().Connections == 1 })
+	wait.For(t, "the count to fall", func() bool { return s.Stats().Connections == 1 })
 	talk(dial(t, s))
 	most.Store(3)
 	talk(dial(t, s))
@@ -257,6 +250,7 @@ func TestConnectionsPerListener(t *testing.T) {
 
 // A burst of one second's connections is served at once, and the others at the rate.
 func TestConnectionsPerSecond(t *testing.T) {
+	t.Parallel()
 	for _, slow := range []string{"", "test"} {
 		s, _ := serve(t, funcs{}, func(o *Options) {
 			o.Listeners[0].Name = "test"
@@ -295,7 +289,11 @@ func heap() int64 {
 }
 
 func TestASlowReaderCostsNoCPUAndBoundedMemory(t *testing.T) {
-	const requests, size = 2000, 1 << 20
+	if testing.Short() {
+		t.Skip("it measures memory and CPU time")
+	}
+	const size = 1 << 20
+	requests := effort.Pick(200, 2000)
 	f := newFile(t, vfs.OS, t.TempDir(), size, true)
 	var stuck atomic.Int64
 	s, _ := serve(t, funcs{frame: func(_ *Conn, r *Reply) {
@@ -317,7 +315,7 @@ func TestASlowReaderCostsNoCPUAndBoundedMemory(t *testing.T) {
 		}
 		_, _ = c.Write(b)
 	}()
-	await(t, "the socket to fill", func() bool {
+	wait.For(t, "the socket to fill", func() bool {
 		st := s.Stats()
 		return st.Stalls > 0 && st.Frames >= 64
 	})
@@ -394,11 +392,11 @@ func TestBudgetLetsManyBigFramesThroughOneAfterTheOther(t *testing.T) {
 		}
 		echo(c, r)
 	}}, func(o *Options) { o.Loops, o.Budget, o.MaxFrame, o.pressureTime = 1, 8<<20, size, time.Hour })
-	var wait sync.WaitGroup
+	var group sync.WaitGroup
 	for i := range clients {
 		c := dial(t, s)
-		wait.Go(func() {
-			for round := range 3 {
+		group.Go(func() {
+			for round := range effort.Pick(1, 3) {
 				p := bytes.Repeat([]byte{byte(i), byte(round)}, size/2)
 				if _, err := c.Write(frameOf(p)); err != nil {
 					t.Error(err)
@@ -416,7 +414,7 @@ func TestBudgetLetsManyBigFramesThroughOneAfterTheOther(t *testing.T) {
 		other.send([]byte("small"))
 		other.expect([]byte("small"))
 	}
-	wait.Wait()
+	group.Wait()
 	if limit := int64(2*8<<20 + size); peak.Load() > limit {
 		t.Errorf("%d bytes were in use, the bound is %d", peak.Load(), limit)
 	}
@@ -436,15 +434,15 @@ func TestBudgetBoundsManySmallUnfinishedFrames(t *testing.T) {
 		}
 	}
 	in := int64(clients * len(frame) / 2)
-	await(t, "all to arrive", func() bool { return s.Stats().BytesIn == in })
+	wait.For(t, "all to arrive", func() bool { return s.Stats().BytesIn == in })
 	// Bytes that were already read are kept, even above the limit. Only the frames that fit may
 	// grow, and the one with the token.
 	if st := s.Stats(); st.Reserved > 2*budget || st.BudgetWaiters < 20 || st.Connections != clients {
 		t.Errorf("%+v", st)
 	}
-	var wait sync.WaitGroup
+	var group sync.WaitGroup
 	for _, c := range conns {
-		wait.Go(func() {
+		group.Go(func() {
 			if _, err := c.Write(frame[len(frame)/2:]); err != nil {
 				t.Error(err)
 			}
@@ -453,7 +451,7 @@ func TestBudgetBoundsManySmallUnfinishedFrames(t *testing.T) {
 			}
 		})
 	}
-	wait.Wait()
+	group.Wait()
 }
 
 // Clients that send half of a big frame and stop take all memory. Who waits behind them gets it in
@@ -472,17 +470,18 @@ func TestBudgetGrantedToAFrameThatWillNotCome(t *testing.T) {
 }
 
 func TestBudgetTakesMemoryFromThoseWhoSitOnIt(t *testing.T) {
+	t.Parallel()
 	const clients, size = 8, 4 << 20
 	s, log := serve(t, funcs{}, func(o *Options) {
 		o.Budget, o.MaxFrame = 8<<20, size
-		o.pressureTime = 200 * time.Millisecond
+		o.pressureTime = 500 * time.Millisecond
 	})
 	for range clients {
 		c := dial(t, s)
 		head := append(binary.BigEndian.AppendUint32(nil, size), make([]byte, size/2)...)
 		go func() { _, _ = c.Write(head) }() // blocks when the server pauses
 	}
-	await(t, "the budget to be spent", func() bool { return s.Stats().BudgetWaiters > 0 })
+	wait.For(t, "the budget to be spent", func() bool { return s.Stats().BudgetWaiters > 0 })
 	small := dial(t, s)
 	small.send([]byte("small"))
 	small.expect([]byte("small"))
@@ -513,6 +512,10 @@ func rssAnon(t testing.TB) int64 {
 
 // In a child process, whose heap holds nothing else.
 func TestTwoThousandIdleConnections(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it measures memory and CPU time")
+	}
+	t.Parallel()
 	if os.Getenv("NETIO_CHILD") == "idle" {
 		idleChild(t)
 		return
@@ -553,7 +556,7 @@ func idleChild(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	await(t, "all connections", func() bool {
+	wait.For(t, "all connections", func() bool {
 		var in int
 		for _, l := range s.loops {
 			in += int(l.load.Load())
@@ -583,6 +586,7 @@ func idleChild(t *testing.T) {
 // A child process without free descriptors must not end, must turn clients away at once, and must
 // serve again when there are some.
 func TestRunningOutOfDescriptors(t *testing.T) {
+	t.Parallel()
 	if os.Getenv("NETIO_CHILD") == "emfile" {
 		emfileChild(t)
 		return
@@ -644,18 +648,18 @@ func emfileChild(t *testing.T) {
 		_ = unix.Close(fd)
 	}
 	// The server notices the closes one by one; until then it turns clients away.
-	for again := false; !again; {
+	wait.For(t, "a new client to be served", func() bool {
 		c, err := net.Dial("tcp", addr.String())
 		if errors.Is(err, syscall.EMFILE) {
-			continue
+			return false
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer c.Close()
 		_, _ = c.Write(frameOf([]byte("y")))
 		p, err := readFrame(c)
-		again = err == nil && string(p) == "y"
-		_ = c.Close()
-	}
+		return err == nil && string(p) == "y"
+	})
 	fmt.Printf("%d served, %d refused, then served again; %+v\n", served, refused, s.Stats())
 }

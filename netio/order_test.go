@@ -231,14 +231,16 @@ func TestZeroLengthSlicesDelayNothing(t *testing.T) {
 		r.Send()
 	}}, nil)
 	c := dial(t, s)
-	start := time.Now()
+	fastest := time.Hour
 	for range 100 {
+		start := time.Now()
 		c.send(nil)
 		c.expect([]byte("abc"))
+		fastest = min(fastest, time.Since(start))
 	}
-	// Announcing more bytes than follow (MSG_MORE) costs 200 ms each: 20 s.
-	if took := time.Since(start); took > 10*time.Second {
-		t.Errorf("100 round trips took %v", took)
+	// Announcing more bytes than follow (MSG_MORE) delays every reply by 200 ms.
+	if fastest > 100*time.Millisecond {
+		t.Errorf("the fastest of 100 round trips took %v", fastest)
 	}
 }
 

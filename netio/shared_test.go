@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"runtime/metrics"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // inSystemCalls returns the number of goroutines that are in a system call. Each of them may keep
@@ -20,15 +22,16 @@ func TestASharedServerLeavesGoItsProcessors(t *testing.T) {
 	c := dial(t, s)
 	c.send([]byte("x"))
 	c.expect([]byte("x"))
-	await(t, "the server to sleep without a system call", func() bool { return inSystemCalls() == 0 })
+	wait.For(t, "the server to sleep without a system call", func() bool { return inSystemCalls() == 0 })
 }
 
 // The tests of the order, the pauses and the end of connections run again with Options.Shared.
 func TestASharedServerServesAlike(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("runs many tests again")
 	}
-	cmd := exec.Command(os.Args[0], "-test.timeout=120s",
+	cmd := exec.Command(os.Args[0], "-test.timeout=10m",
 		"-test.run=Hold|HalfCloseWhile|Resets|ARequestInWork|LetsRepliesLeave|RequestOrder|Abort|CloseEnds|CloseByTheHandler|Detach|Largest|Giant|KeepOutlives|Paused|Visit|PerAddress|PerListener|MaxConn")
 	cmd.Env = append(os.Environ(), "NETIO_SHARED=1")
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/metric"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -27,8 +28,8 @@ func TestTookIsFromArrivalToDeparture(t *testing.T) {
 	least := time.Since(taken)
 	r.Send()
 	c.receive()
+	wait.For(t, "the request to be counted", func() bool { return s.Stats().BytesOut == 8 })
 	most := time.Since(before)
-	await(t, "the request to be counted", func() bool { return s.Stats().BytesOut == 8 })
 	var got metric.Counts
 	took.AddTo(&got)
 	if sum := time.Duration(got.Sum); got.Count() != 1 || sum < least || sum > most+time.Second {
@@ -64,7 +65,7 @@ func TestSlicesAreCountedByPath(t *testing.T) {
 		c.send([]byte(name))
 		c.receive()
 	}
-	await(t, "the replies to be counted", func() bool { return s.Stats().Copied.Bytes == small }) // published last
+	wait.For(t, "the replies to be counted", func() bool { return s.Stats().Copied.Bytes == small }) // published last
 	if st := s.Stats(); st.BytesOut != int64(4+large+4+small) || st.Sendfile != (Sliced{1, int64(large)}) || st.Copied != (Sliced{1, small}) {
 		t.Errorf("%d bytes, by sendfile %+v, from memory %+v", st.BytesOut, st.Sendfile, st.Copied)
 	}

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 var loopback = netip.MustParseAddr("127.0.0.1")
@@ -29,16 +31,17 @@ func holdSuspects(s *Server) (release func()) {
 
 func awaitSuspects(t *testing.T, s *Server, score, waiting int) {
 	t.Helper()
-	await(t, "the score and the queue", func() bool {
+	wait.For(t, "the score and the queue", func() bool {
 		is, n := s.accept.suspects.look(loopback)
 		return is == score && n == waiting
 	})
 }
 
 func TestFailuresRaiseTheScoreOfAnAddress(t *testing.T) {
+	t.Parallel()
 	s, _ := serve(t, funcs{}, encrypted)
 	_ = dial(t, s).TCPConn.Close() // a health check
-	await(t, "the end of the health check", func() bool { return s.Stats().Refused == 1 })
+	wait.For(t, "the end of the health check", func() bool { return s.Stats().Refused == 1 })
 	awaitSuspects(t, s, 0, 0)
 
 	if tls.Client(dial(t, s).TCPConn, &tls.Config{ServerName: "other"}).Handshake() == nil {
@@ -112,10 +115,10 @@ func TestSuspectsLeaveTheQueue(t *testing.T) {
 		}
 	}
 	closed(clients[0], "the queue has half of the connections")
-	await(t, "the reason in the log", func() bool { return log.has("wait for a handshake") })
+	wait.For(t, "the reason in the log", func() bool { return log.has("wait for a handshake") })
 
 	_ = clients[1].TCPConn.Close()
-	await(t, "a closed connection to leave", func() bool {
+	wait.For(t, "a closed connection to leave", func() bool {
 		queue.expire()
 		_, waiting := queue.look(loopback)
 		return waiting == 3

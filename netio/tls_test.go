@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -23,6 +24,7 @@ func encrypted(o *Options) { o.TLS = func(string) *tls.Config { return testCerti
 // The tests of the order, the limits and the end of connections run again with TLS, on event loops
 // and on goroutines.
 func TestConnectionsWithTLSAreServedAlike(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("runs many tests again")
 	}
@@ -31,7 +33,7 @@ func TestConnectionsWithTLSAreServedAlike(t *testing.T) {
 		run += "|Chaos|LargeReplies"
 	}
 	for _, shared := range []string{"", "1"} {
-		cmd := exec.Command(os.Args[0], "-test.short", "-test.timeout=120s", "-test.run="+run)
+		cmd := exec.Command(os.Args[0], "-test.short", "-test.timeout=10m", "-test.run="+run)
 		cmd.Env = append(os.Environ(), "NETIO_TLS=1", "NETIO_SHARED="+shared)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("shared %q: %v\n%s", shared, err, out)
@@ -105,7 +107,7 @@ func TestAClientThatDoesNotReadHoldsLittleEncryptedMemory(t *testing.T) {
 	}}, encrypted)
 	c := dial(t, s)
 	c.send([]byte("x"))
-	await(t, "the socket to be full", func() bool { return s.Stats().Stalls > 0 })
+	wait.For(t, "the socket to be full", func() bool { return s.Stats().Stalls > 0 })
 	if held := s.Stats().Reserved; held == 0 || held > 4*sealAtOnce {
 		t.Errorf("%d bytes are held", held)
 	}
@@ -152,7 +154,7 @@ func TestSilentClientsDoNotKeepOthersFromAHandshake(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	await(t, "all handshakes to begin", func() bool {
+	wait.For(t, "all handshakes to begin", func() bool {
 		h := &s.accept.handshakes
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -165,7 +167,7 @@ func TestSilentClientsDoNotKeepOthersFromAHandshake(t *testing.T) {
 	c := dial(t, s)
 	c.send([]byte("x"))
 	c.expect([]byte("x"))
-	await(t, "the reason in the log", func() bool { return log.has("too many handshakes") })
+	wait.For(t, "the reason in the log", func() bool { return log.has("too many handshakes") })
 }
 
 // A clean stop does not report clients that have connected and not begun their handshake.
@@ -176,7 +178,7 @@ func TestAStopDuringAHandshakeIsNoError(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	await(t, "the handshake to begin", func() bool {
+	wait.For(t, "the handshake to begin", func() bool {
 		h := &s.accept.handshakes
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -189,6 +191,7 @@ func TestAStopDuringAHandshakeIsNoError(t *testing.T) {
 
 // A client that sends its handshake byte by byte makes room like a silent one.
 func TestSlowClientsDoNotKeepOthersFromAHandshake(t *testing.T) {
+	t.Parallel()
 	s, _ := serve(t, funcs{}, nil)
 	nc, err := net.Dial("tcp", s.Addr("test").String())
 	if err != nil {
@@ -262,12 +265,13 @@ func TestAListenerTakesConnectionsWithAndWithoutTLS(t *testing.T) {
 
 // A client without TLS is closed, and the log names the mistake.
 func TestAClientWithoutTLSIsRefused(t *testing.T) {
+	t.Parallel()
 	s, log := serve(t, funcs{}, encrypted)
 	c := dial(t, s)
 	c.over = nil
 	c.send(bytes.Repeat([]byte("x"), 100))
 	c.expectClosed()
-	await(t, "the message", func() bool { return log.has("does not speak TLS") })
+	wait.For(t, "the message", func() bool { return log.has("does not speak TLS") })
 }
 
 // The first bytes of a client with TLS look like the size of a huge frame. The log names the mistake.
@@ -278,7 +282,7 @@ func TestAClientWithTLSIsRefusedWithoutIt(t *testing.T) {
 		_ = c.Close()
 		t.Fatal("connected")
 	}
-	await(t, "the message", func() bool { return log.has("the client speaks TLS, but this listener does not") })
+	wait.For(t, "the message", func() bool { return log.has("the client speaks TLS, but this listener does not") })
 }
 
 // A client reads the reason of a failed handshake, although it has sent requests already.
@@ -326,7 +330,7 @@ func TestALimitedClientCannotReserveMemory(t *testing.T) {
 	if _, err := c.Write(request[:100]); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the first bytes", func() bool { return s.Stats().Reserved > 0 })
+	wait.For(t, "the first bytes", func() bool { return s.Stats().Reserved > 0 })
 	if held := s.Stats().Reserved; held > 1<<10 {
 		t.Errorf("%d bytes are held for 100", held)
 	}

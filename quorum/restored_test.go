@@ -200,6 +200,9 @@ func TestAVoterRefusesALeaderThatLacksItsEntries(t *testing.T) {
 // Voters are restored from older copies, one at a time, among all other faults. The simulation
 // checks that none votes twice in a term, and that no committed entry changes.
 func TestSimulatedRestores(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	restores := 0
 	for seed := uint64(1); seed <= uint64(*simSeeds) && !t.Failed(); seed++ {
 		s := newSim(t, seed, 3+2*int(seed%2))

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -757,7 +758,7 @@ func (s *sim) settleDown() {
 	}
 }
 
-var simSeeds = flag.Int("seeds", 12, "how many quorums are simulated")
+var simSeeds = flag.Int("seeds", effort.Pick(3, 12), "how many quorums are simulated")
 
 // TestSimulatedQuorums runs quorums of three and five voters on many seeds. Messages are lost,
 // repeated, delayed and reordered. Links fail in one or both directions, processes stop, disks are
@@ -767,6 +768,9 @@ var simSeeds = flag.Int("seeds", 12, "how many quorums are simulated")
 // No voter votes twice in a term, and no term has two leaders. Committed entries never change, and
 // equal indexes have equal images. In the end all acknowledged decisions are there.
 func TestSimulatedQuorums(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	seeds, ms := uint64(*simSeeds), int64(20_000)
 	began := time.Now()
 	var acked, deaths, snapshots, terms, joined, promoted, demoted, lost int
@@ -784,6 +788,9 @@ func TestSimulatedQuorums(t *testing.T) {
 
 // The same seed gives exactly the same events.
 func TestSimulationRepeatsItself(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	a, b := simulate(t, 77, 3, 5_000), simulate(t, 77, 3, 5_000)
 	if a.trace.Sum64() != b.trace.Sum64() {
 		t.Errorf("traces %016x and %016x of one seed", a.trace.Sum64(), b.trace.Sum64())

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 )
@@ -34,13 +35,14 @@ func (w *wire3) set(id int32, q *Quorum) {
 	w.nodes[id] = q
 }
 
-// decideOn proposes on the leader named in the last answer, until a node decides. It returns that
+// decideOn proposes on the nodes in turn, until a node decides. It returns that
 // node.
-func (w *wire3) decideOn(t *testing.T, ids []int32, name string) int32 {
+func (w *wire3) decideOn(t *testing.T, ids []int32, name string) (id int32) {
 	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for i := 0; time.Now().Before(deadline); i++ {
-		id := ids[i%len(ids)]
+	attempts := 0
+	wait.ForNoError(t, "a decision", func() error {
+		id = ids[attempts%len(ids)]
+		attempts++
 		w.mu.Lock()
 		q := w.nodes[id]
 		w.mu.Unlock()
@@ -50,15 +52,12 @@ func (w *wire3) decideOn(t *testing.T, ids []int32, name string) int32 {
 		}, func(_ *meta.Image, err error) { answer <- err })
 		err := <-answer
 		var elsewhere *NotLeaderError
-		switch {
-		case err == nil:
-			return id
-		case !errors.As(err, &elsewhere) && !errors.Is(err, ErrLeadershipLost):
+		if err != nil && !errors.As(err, &elsewhere) && !errors.Is(err, ErrLeadershipLost) {
 			t.Fatal(err)
 		}
-	}
-	t.Fatal("nobody decides")
-	return 0
+		return err
+	})
+	return id
 }
 
 // Three quorums with real goroutines and clocks agree, and continue after their leader has stopped.
@@ -96,7 +95,7 @@ func TestThreeQuorums(t *testing.T) {
 	all := w.nodes
 	agree := func(ids []int32, name string) {
 		t.Helper()
-		deadline := time.After(20 * time.Second)
+		deadline := time.After(wait.Limit)
 		for {
 			agreed := true
 			first := all[ids[0]].Image()

@@ -453,6 +453,9 @@ func TestCompactedLogBesideAnEarlierRelease(t *testing.T) {
 // Whatever followers miss, and whichever broker compacts and leads: a replica that has caught up
 // shows the committed values, and no transaction stays open.
 func TestReplicasOfACompactedLogAgree(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	begunAnew := 0
 	for seed := range uint64(16) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

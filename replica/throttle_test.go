@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -86,10 +87,22 @@ func TestThrottledReplicas(t *testing.T) {
 	}
 }
 
+// cpuTime returns the CPU time of the process so far. Other processes do not add to it.
+func cpuTime(t *testing.T) time.Duration {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		t.Fatal(err)
+	}
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
 // The quorum's goroutine plans the throttle of every image, so long lists of throttled replicas
 // must not delay it. Here broker 2 lacks all partitions, and the lists name replicas of broker 3
 // only. Searching the lists for each partition would take seconds.
 func TestLongListsOfThrottledReplicasArePlannedQuickly(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	const topics, partitions = 20, 3000
 	list := make([]string, partitions)
 	for i := range list {
@@ -111,10 +124,10 @@ func TestLongListsOfThrottledReplicasArePlannedQuickly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	begin := time.Now()
+	before := cpuTime(t)
 	plan := planThrottle(im, 1, nil)
-	if took := time.Since(begin); took > time.Second {
-		t.Errorf("the plan takes %v", took)
+	if took := cpuTime(t) - before; took > time.Second {
+		t.Errorf("the plan takes %v of CPU time", took)
 	}
 	if l := plan.follows[wire.UUID{1}]; !l.has(2999, 3) || l.has(2999, 2) || l.has(3000, 3) {
 		t.Error("the plan has other replicas than the list")

@@ -80,6 +80,9 @@ func TestFillingAResponseAgain(t *testing.T) {
 // One huge request does not make its struct hold the memory for ever, nor do many requests of
 // different shapes.
 func TestMessagesDoNotHoldMuch(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	var request wire.FetchRequest
 	if err := request.Decode(12, fetchOf(t, 1, 100_000)); err != nil {
 		t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/wiretest"
 )
@@ -93,11 +95,15 @@ var lengths = func() (all [][]byte) {
 // Every length, at every place, followed by what stood there, and by enough bytes of one kind for
 // large counts to be believed.
 func TestHostileLengthsEverywhere(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	flexible := map[int16]int16{}
 	for _, a := range wire.APIs {
 		flexible[a.Key] = a.Flexible
 	}
 	fills := [][]byte{make([]byte, 16<<10), []byte(strings.Repeat("\x01", 16<<10))}
+	random, oneIn := rand.New(rand.NewPCG(effort.Seed(t), 0)), effort.Pick(16, 1) // of the positions
 	refused, accepted := 0, 0
 	count := func(err error) {
 		if err != nil {
@@ -113,7 +119,7 @@ func TestHostileLengthsEverywhere(t *testing.T) {
 		r := s.message.Request()
 		var body []byte
 		for at := range len(s.body) {
-			if testing.Short() && at%5 != 0 {
+			if random.IntN(oneIn) != 0 {
 				continue
 			}
 			for i, length := range lengths {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -69,7 +70,11 @@ func inside(t *testing.T, h variant) (l *loop, c *conn, peer int) {
 // A request with a large batch, one with two partitions and a small one are cut at every relevant
 // position.
 func TestDirectReadsRequestsCutAnywhere(t *testing.T) {
-	for version := int16(3); version <= 13; version++ {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
+	// The layout of a request changes with versions 9 and 13.
+	for _, version := range effort.Pick([]int16{3, 9, 13}, []int16{3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13}) {
 		l, c, peer := inside(t, variant{mapped: true, direct: true, files: 1 << 20})
 		top, err := l.newTopic("t", 1)
 		if err != nil {

@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 // start serves a variant until the test ends.
@@ -91,7 +93,7 @@ func TestEveryVariantGivesBackWhatItTook(t *testing.T) {
 					produce(p, 100)
 				}
 			}
-			for range 30 {
+			for range effort.Pick(10, 30) {
 				produce(partitions-1, 100)
 				produce(partitions-1, 500_000)
 				produce(partitions-2, 40_000)

@@ -2,23 +2,28 @@ package floor_test
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"testing"
 	"time"
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/floor"
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 // A benchmark can run against each variant and verifies every record.
 func TestABenchmarkRuns(t *testing.T) {
-	for _, variant := range floor.Variants {
-		for name, spec := range map[string]bench.Spec{
-			"large": {Mode: "raw", BatchRecords: 64, Consume: "after"},
-			"live":  {Mode: "raw", Rate: 2000, Idempotent: true, Partitions: 3, Producers: 2, Groups: 2},
-			"kgo":   {Mode: "kgo", Rate: 2000, Idempotent: true, Partitions: 3},
+	for i, variant := range floor.Variants {
+		for j, spec := range []bench.Spec{
+			{Mode: "raw", Rate: 2000, Idempotent: true, Partitions: 3, Producers: 2, Groups: 2},
+			{Mode: "kgo", Rate: 2000, Idempotent: true, Partitions: 3},
+			{Mode: "raw", BatchRecords: 64, Consume: "after"},
 		} {
-			t.Run(variant+"/"+name, func(t *testing.T) {
+			if !effort.Full() && i != j || testing.Short() && spec.Rate == 0 {
+				continue // the quick level runs each load on one variant
+			}
+			t.Run(fmt.Sprintf("%s/%s at rate %v", variant, spec.Mode, spec.Rate), func(t *testing.T) {
 				listener, err := net.Listen("tcp", "127.0.0.1:0")
 				if err != nil {
 					t.Fatal(err)

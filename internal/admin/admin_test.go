@@ -36,6 +36,7 @@ func TestHealth(t *testing.T) {
 }
 
 func TestProfilesOnlyWhenTold(t *testing.T) {
+	t.Parallel()
 	var log logBuffer
 	s := listen(t, &log, Options{Pprof: true})
 	for path, want := range map[string]int{

@@ -20,6 +20,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -158,22 +159,19 @@ func (c *trio) sums(path string) map[string]float64 {
 // await scrapes until the sums have the expected values.
 func (c *trio) await(what string, want map[string]float64) {
 	c.t.Helper()
-	var wrong []string
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(patience); time.Now().Before(end); <-tick.C {
+	wait.ForNoError(c.t, what, func() error {
 		got := c.sums("/metrics")
-		wrong = wrong[:0]
+		var wrong []string
 		for series, v := range want {
 			if got[series] != v {
 				wrong = append(wrong, fmt.Sprintf("%s is %v, not %v", series, got[series], v))
 			}
 		}
 		if wrong = append(wrong, c.compare()...); len(wrong) == 0 {
-			return
+			return nil
 		}
-	}
-	c.t.Fatalf("%s:\n%s", what, strings.Join(wrong, "\n"))
+		return errors.New(strings.Join(wrong, "\n"))
+	})
 }
 
 var ofPartition = regexp.MustCompile(`^(kafka_topic_partition_[a-z_]+)\{partition="(\d+)",topic="([^"]+)"\}$`)
@@ -219,6 +217,7 @@ func (c *trio) compare() (wrong []string) {
 
 // Dashboards add up the nodes. Each sum is right while nodes, partitions and disks fail and return.
 func TestSumsOverThreeNodes(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	two := "2"
 	c.create("safe", 6, 3, nil)
@@ -314,12 +313,9 @@ func TestLagsOverThreeNodes(t *testing.T) {
 	}
 	check := func(what string) {
 		t.Helper()
-		var wrong []string
-		tick := time.NewTicker(50 * time.Millisecond)
-		defer tick.Stop()
-		for end := time.Now().Add(patience); time.Now().Before(end); <-tick.C {
+		wait.ForNoError(t, what, func() error {
 			got := c.sums("/metrics/detail")
-			wrong = wrong[:0]
+			var wrong []string
 			for series, v := range want {
 				if g, ok := got[series]; !ok {
 					wrong = append(wrong, series+" is missing")
@@ -328,10 +324,10 @@ func TestLagsOverThreeNodes(t *testing.T) {
 				}
 			}
 			if len(wrong) == 0 {
-				return
+				return nil
 			}
-		}
-		t.Fatalf("%s:\n%s", what, strings.Join(wrong, "\n"))
+			return errors.New(strings.Join(wrong, "\n"))
+		})
 	}
 	check("healthy")
 	for i := range c.nodes {

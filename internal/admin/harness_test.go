@@ -11,17 +11,17 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // patience limits every wait of these tests. No test needs it unless something is wrong.
-const patience = 30 * time.Second
+const patience = wait.Limit
 
 // logBuffer keeps the log lines of a test.
 type logBuffer struct {

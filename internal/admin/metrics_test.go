@@ -122,6 +122,10 @@ func TestWhateverClientsCommit(t *testing.T) {
 // The number of series of topics, partitions and groups is limited. An answer that leaves out
 // detail says so.
 func TestCardinalityIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it checks a limit with large inputs")
+	}
+	t.Parallel()
 	const limit = 400
 	s := show(t, Options{Series: limit})
 	s.create("wide", 40)

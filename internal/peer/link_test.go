@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // other is the node at a link's end.
@@ -234,7 +236,7 @@ func TestAFrozenNodeLosesItsRequests(t *testing.T) {
 		if !errors.Is(r.err, ErrLost) {
 			t.Errorf("%q, %v", r.answer, r.err)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(wait.Limit):
 		t.Error("the request waits forever")
 	}
 }

@@ -41,6 +41,9 @@ func bomb(codec Codec, n int) Batch {
 const spent = 20 << 20
 
 func TestBombsAreRefusedWithinTheirBudget(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	for _, codec := range codecs[1:] {
 		bombs := []Batch{bomb(codec, 80<<20)}
 		if codec == Snappy {

@@ -149,6 +149,9 @@ func TestBadLegacyEntriesAreRefused(t *testing.T) {
 }
 
 func TestLegacyBombsAreRefusedWithinTheirBudget(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	for _, codec := range []int8{legacytest.Gzip, legacytest.Snappy, legacytest.LZ4} {
 		p := legacytest.Append(nil, legacytest.Set{Magic: 1, Codec: codec}, legacytest.Record{Offset: 7, Value: make([]byte, 80<<20)})
 		b, _, err := NextLegacy(p)

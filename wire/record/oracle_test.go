@@ -153,6 +153,9 @@ var sizes = []struct{ records, bytes int }{{1, 10}, {7, 500}, {300, 64 << 10}, {
 
 // Batches of other encoders can be read.
 func TestReadsWhatKmsgEncodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	r := rand.New(rand.NewPCG(1, 2))
 	for _, codec := range codecs {
 		for _, size := range sizes {

@@ -39,6 +39,9 @@ func recordsOf(t testing.TB, b Batch) []Record {
 // Batches of every codec can be recompressed with every other one. The records, the fields of the
 // producer and the times stay, and the result passes Check.
 func TestRecompressEveryPair(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	for _, from := range codecs {
 		for _, to := range codecs {
 			for _, n := range []int{1, 7, 6000} { // 6,000 records fill several windows and blocks

@@ -3,6 +3,7 @@ package coord
 import (
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -12,7 +13,7 @@ func TestALogThatBeginsAnewUndoesTheCopy(t *testing.T) {
 	x := newPair(t, 1, 0)
 	fill(x.leader, "deleted", 0, 3000, 0)
 	p, memory := x.follower.table.Lookup(meta.OffsetsTopic, 0), x.follower.groups.options.Group.Offsets
-	x.follower.await("a copy", func() bool { return memory.Copies() > 1000*100 && p.HighWatermark() == 3000 })
+	wait.For(x.follower.t, "a copy", func() bool { return memory.Copies() > 1000*100 && p.HighWatermark() == 3000 })
 	x.cut()
 	x.leader.close(false)
 	x.leader.begin(1) // with an empty disk
@@ -22,7 +23,7 @@ func TestALogThatBeginsAnewUndoesTheCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	x.connect()
-	x.follower.await("the new log", func() bool { return p.HighWatermark() == 4000 })
+	wait.For(x.follower.t, "the new log", func() bool { return p.HighWatermark() == 4000 })
 	x.fail(1)
 	if deleted, kept := offsets(x.follower, "deleted"), offsets(x.follower, "kept"); deleted != 0 || kept != 4000 {
 		t.Errorf("%d deleted offsets are there, and %d of 4000 others", deleted, kept)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -43,7 +44,7 @@ func TestCommitsShareBatches(t *testing.T) {
 	release := w.holdFlushes()
 	end := w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd()
 	results := []*result{w.commit("a", 1)}
-	w.await("an append", func() bool { return w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd() > end })
+	wait.For(w.t, "an append", func() bool { return w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd() > end })
 	for i := range 1000 {
 		results = append(results, w.commit(fmt.Sprint("g", i%100), int64(i)))
 	}
@@ -139,7 +140,7 @@ func TestAFullDisk(t *testing.T) {
 		t.Errorf("the group is at %d after %d was refused", got, refused)
 	}
 	w.full.Store(false)
-	w.await("a commit after there is room", func() bool { return w.commit("g", 1000).wait(t) == wire.None })
+	wait.For(w.t, "a commit after there is room", func() bool { return w.commit("g", 1000).wait(t) == wire.None })
 	if got := w.committed("g"); got != 1000 {
 		t.Errorf("the group is at %d", got)
 	}
@@ -166,7 +167,7 @@ func TestAFlushThatFails(t *testing.T) {
 	if got := w.committed("g"); got != 1 && got != 2 {
 		t.Errorf("the group is at %d", got)
 	}
-	w.await("a commit", func() bool { return w.commit("g", 3).wait(t) == wire.None })
+	wait.For(w.t, "a commit", func() bool { return w.commit("g", 3).wait(t) == wire.None })
 }
 
 // Members that wait for their group are told to come again when the coordinator ends, and nothing
@@ -222,7 +223,7 @@ func TestLeadershipGoesUnderABatch(t *testing.T) {
 	release := w.holdFlushes()
 	end := w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd()
 	lost := w.commit("g", 6)
-	w.await("an append", func() bool { return w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd() > end })
+	wait.For(w.t, "an append", func() bool { return w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd() > end })
 	w.apply(meta.PartitionChangeRecord{TopicID: offsetsTopicID, Leader: meta.NoLeader})
 	if code := lost.wait(t); code != wire.NotCoordinator {
 		t.Errorf("told %v", code)
@@ -238,7 +239,7 @@ func TestALoadWaitsForTheTail(t *testing.T) {
 	release := w.holdFlushes()
 	end := w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd()
 	w.commit("g", 6)
-	w.await("an append", func() bool { return w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd() > end })
+	wait.For(w.t, "an append", func() bool { return w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd() > end })
 	w.apply(meta.PartitionChangeRecord{TopicID: offsetsTopicID, Leader: meta.NoLeader})
 	w.apply(meta.PartitionChangeRecord{TopicID: offsetsTopicID, Leader: 1})
 	w.groups.Changed()
@@ -266,7 +267,7 @@ func TestForeignRecordsAreLoaded(t *testing.T) {
 	if _, _, err := p.Append(copied, replica.AppendOptions{Now: w.now.Load()}, nil); err != nil {
 		t.Fatal(err)
 	}
-	w.await("a commit of another group", func() bool { return w.commit("h", 1).wait(t) == wire.None })
+	wait.For(w.t, "a commit of another group", func() bool { return w.commit("h", 1).wait(t) == wire.None })
 	if got := w.committed("g"); got != 5 {
 		t.Errorf("the group is at %d", got)
 	}
@@ -315,7 +316,7 @@ func TestRequestsDoNotOutliveTheirLeaderEpoch(t *testing.T) {
 	w.reads.Store(&gate)
 	old := w.commit("g", 2)
 	s := w.groups.all()[0]
-	w.await("the load", func() bool {
+	wait.For(w.t, "the load", func() bool {
 		s.inbox.Lock()
 		defer s.inbox.Unlock()
 		return s.inbox.loading
@@ -366,7 +367,7 @@ func TestQuickTasksAreDecidedWhereTheyComeIn(t *testing.T) {
 	w := newWorld(t, 1)
 	w.commit("g", 1).wait(t)
 	idle := func() {
-		w.await("an idle shard", func() bool {
+		wait.For(w.t, "an idle shard", func() bool {
 			s := w.groups.shards[0]
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -420,7 +421,7 @@ func TestShardsTakeTurns(t *testing.T) {
 		}
 		return n
 	}
-	w.await("the first batches", func() bool { return appended() >= maxFlights })
+	wait.For(w.t, "the first batches", func() bool { return appended() >= maxFlights })
 	if n := appended(); n != maxFlights {
 		t.Errorf("%d shards have appended", n)
 	}
@@ -475,7 +476,7 @@ func TestTopicRemoved(t *testing.T) {
 		w.groups.Load(i)
 	}
 	w.groups.TopicRemoved("t", wire.UUID{})
-	w.await("a load that takes long", func() bool { return w.commit("g0", 1).wait(t) == wire.CoordinatorLoadInProgress })
+	wait.For(w.t, "a load that takes long", func() bool { return w.commit("g0", 1).wait(t) == wire.CoordinatorLoadInProgress })
 	w.reads.Store(nil)
 	close(gate)
 	for i := range 40 {
@@ -518,7 +519,7 @@ func TestOffsetsOfGoneTopicsAreNotLoaded(t *testing.T) {
 	if got := w.committed("g"); got != -1 {
 		t.Errorf("the group is at %d of a topic that is gone", got)
 	}
-	w.await("the removal", func() bool { return w.commit("h", 1).wait(t) == wire.None })
+	wait.For(w.t, "the removal", func() bool { return w.commit("h", 1).wait(t) == wire.None })
 	w.restart(1, false)
 	if got := w.committed("g"); got != -1 {
 		t.Errorf("the group is at %d after a restart", got)
@@ -582,7 +583,7 @@ func TestOffsetsExpire(t *testing.T) {
 	w.commit("new", 1).wait(t)
 	w.now.Add(2 * 24 * 3600 * 1000)
 	w.groups.shards[0].signal() // the shard's timer counts real time
-	w.await("the old offset to go", func() bool { return w.committed("old") == -1 })
+	wait.For(w.t, "the old offset to go", func() bool { return w.committed("old") == -1 })
 	w.restart(1, false)
 	if w.committed("old") != -1 || w.committed("new") != 1 {
 		t.Errorf("after a restart the old offset is %d, the new one %d", w.committed("old"), w.committed("new"))
@@ -653,5 +654,5 @@ func TestTheTimerRuns(t *testing.T) {
 	}
 	w.now.Add(31_000)
 	w.groups.shards[0].signal() // the shard's timer counts real time
-	w.await("the member's session to end", func() bool { s := state(); return s == group.Empty || s == group.Dead })
+	wait.For(w.t, "the member's session to end", func() bool { s := state(); return s == group.Empty || s == group.Dead })
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -158,7 +159,7 @@ func fill(w *world, groupID string, from, to, metadata int) (refused int) {
 // offsets is how many offsets of topic t a group has.
 func offsets(w *world, groupID string) (count int) {
 	w.t.Helper()
-	w.await("the offsets of "+groupID, func() bool {
+	wait.For(w.t, "the offsets of "+groupID, func() bool {
 		return w.ask(groupID, func(s *group.Shard, now int64) {
 			count = 0
 			for _, t := range s.FetchOffsets(now, &group.FetchRequest{Group: groupID, All: true}).Topics {
@@ -188,7 +189,7 @@ func TestAFollowerTakesOverWithoutLoading(t *testing.T) {
 	)
 	fill(x.leader, "g", 0, all, 0)
 	copies := &x.follower.groups.options.Group.Offsets
-	x.follower.await("a copy", func() bool { return (*copies).Copies() > x.leader.groups.options.Group.Offsets.Used()/all*(all-rest) })
+	wait.For(x.follower.t, "a copy", func() bool { return (*copies).Copies() > x.leader.groups.options.Group.Offsets.Used()/all*(all-rest) })
 	if code := x.follower.commit("g", 1).wait(t); code != wire.NotCoordinator {
 		t.Errorf("a commit at the follower: %v", code)
 	}
@@ -227,11 +228,11 @@ func TestCopiesGiveRoom(t *testing.T) {
 	x.apply(meta.PartitionChangeRecord{TopicID: offsetsTopicID, Number: 1, Leader: 2, ISR: []int32{2}}) // the follower leads it
 	fill(x.leader, groups[0], 0, 800, 100)
 	memory := x.follower.groups.options.Group.Offsets
-	x.follower.await("a copy", func() bool { return memory.Copies() > 400*each })
+	wait.For(x.follower.t, "a copy", func() bool { return memory.Copies() > 400*each })
 	if n := fill(x.follower, groups[1], 0, 800, 100); n != 0 {
 		t.Errorf("%d commits are refused for want of memory that a copy has", n)
 	}
-	x.follower.await("the end of the copy", func() bool { return memory.Copies() == 0 })
+	wait.For(x.follower.t, "the end of the copy", func() bool { return memory.Copies() == 0 })
 	x.fail(1)
 	if n := offsets(x.follower, groups[0]); n != 800 {
 		t.Errorf("%d offsets are there after a load, not 800", n)
@@ -243,7 +244,7 @@ func TestAnUncleanElectionUndoesTheCopy(t *testing.T) {
 	x := newPair(t, 1, 0)
 	fill(x.leader, "lost", 0, 3000, 0)
 	memory := x.follower.groups.options.Group.Offsets
-	x.follower.await("a copy", func() bool { return memory.Copies() > 1000*100 })
+	wait.For(x.follower.t, "a copy", func() bool { return memory.Copies() > 1000*100 })
 	x.cut()
 	x.leader.close(false)
 	x.leader.begin(1) // with an empty disk
@@ -251,7 +252,7 @@ func TestAnUncleanElectionUndoesTheCopy(t *testing.T) {
 	x.connect()
 	fill(x.leader, "kept", 0, 4000, 0) // more than before, so that the high watermark below is that of the new log
 	p := x.follower.table.Lookup(meta.OffsetsTopic, 0)
-	x.follower.await("the new log", func() bool {
+	wait.For(x.follower.t, "the new log", func() bool {
 		return p.HighWatermark() > 3000 && p.HighWatermark() == x.leader.table.Lookup(meta.OffsetsTopic, 0).HighWatermark()
 	})
 	x.fail(1)
@@ -265,11 +266,11 @@ func TestACopyEndsWithItsTopic(t *testing.T) {
 	x := newPair(t, 1, 0)
 	fill(x.leader, "g", 0, 3000, 0)
 	memory := x.follower.groups.options.Group.Offsets
-	x.follower.await("a copy", func() bool { return memory.Copies() > 1000*100 })
+	wait.For(x.follower.t, "a copy", func() bool { return memory.Copies() > 1000*100 })
 	again := wire.UUID{6: 0x40, 8: 0x80, 15: 9}
 	x.apply(meta.RemoveTopicRecord{ID: offsetsTopicID})
 	x.apply(meta.TopicRecord{Name: meta.OffsetsTopic, ID: again}, meta.PartitionRecord{TopicID: again, Partition: meta.Partition{Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1}})
-	x.follower.await("the end of the copy", func() bool { return memory.Copies() == 0 })
+	wait.For(x.follower.t, "the end of the copy", func() bool { return memory.Copies() == 0 })
 	x.apply(meta.PartitionChangeRecord{TopicID: again, Leader: 2, ISR: []int32{2}})
 	if n := offsets(x.follower, "g"); n != 0 {
 		t.Errorf("%d offsets of the topic before are there", n)
@@ -290,7 +291,7 @@ func TestBatchesThatWaitForReplicas(t *testing.T) {
 	var waiting []*result
 	for i := range int32(maxFlights) {
 		waiting = append(waiting, w.commit(groups[i], 1))
-		w.await("the batch", func() bool { return w.table.Lookup(meta.OffsetsTopic, i).Log().LogEnd() == 1 })
+		wait.For(w.t, "the batch", func() bool { return w.table.Lookup(meta.OffsetsTopic, i).Log().LogEnd() == 1 })
 	}
 	if code := w.commit(groups[maxFlights], 1).wait(t); code != wire.None {
 		t.Errorf("of a partition that needs no other replica: %v", code)
@@ -329,7 +330,7 @@ func TestLoadThatWaitsForReplicas(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := w.table.Lookup(meta.OffsetsTopic, int32(i))
-		w.await("an append", func() bool {
+		wait.For(w.t, "an append", func() bool {
 			_, _, err := p.Append(batch, replica.AppendOptions{Now: w.now.Load()}, nil)
 			return err == nil
 		})
@@ -357,7 +358,7 @@ func TestReplicasThatDoNotCome(t *testing.T) {
 	x.cut()
 	end := w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd()
 	late := w.commit("g", 2)
-	w.await("an append", func() bool { return w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd() > end })
+	wait.For(w.t, "an append", func() bool { return w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd() > end })
 	var joined *group.JoinResponse
 	member := w.join("g", "", &joined)
 	w.now.Add(4_999)
@@ -371,7 +372,7 @@ func TestReplicasThatDoNotCome(t *testing.T) {
 	if a, b := late.wait(t), member.wait(t); a != wire.CoordinatorNotAvailable || b != wire.CoordinatorNotAvailable {
 		t.Errorf("the commit is told %v, the member %v", a, b)
 	}
-	w.await("a load", func() bool {
+	wait.For(w.t, "a load", func() bool {
 		s.inbox.Lock()
 		defer s.inbox.Unlock()
 		return s.inbox.loading
@@ -397,7 +398,7 @@ func TestAFailureEndsWithTheLeadership(t *testing.T) {
 	}
 	s := w.groups.all()[0]
 	loading := func(is bool) {
-		w.await(fmt.Sprint("loading: ", is), func() bool {
+		wait.For(w.t, fmt.Sprint("loading: ", is), func() bool {
 			s.inbox.Lock()
 			defer s.inbox.Unlock()
 			return s.inbox.loading == is
@@ -406,7 +407,7 @@ func TestAFailureEndsWithTheLeadership(t *testing.T) {
 	x.cut()
 	end := w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd()
 	late := w.commit("g", 2)
-	w.await("an append", func() bool { return w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd() > end })
+	wait.For(w.t, "an append", func() bool { return w.table.Lookup(meta.OffsetsTopic, 0).Log().LogEnd() > end })
 	w.now.Add(5_000)
 	s.signal() // the shard's timer counts real time
 	if code := late.wait(t); code != wire.CoordinatorNotAvailable {

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -24,7 +25,7 @@ import (
 )
 
 // patience bounds every wait of these tests; nothing waits for it when all is well.
-const patience = 20 * time.Second
+const patience = wait.Limit
 
 // world is one broker's offsets topic on a disk in memory, and the groups on it. Flushes run at
 // once, or when they are told to.
@@ -220,15 +221,6 @@ func (w *world) restart(partitions int, clean bool) {
 	w.open(partitions)
 }
 
-func (w *world) await(what string, ok func() bool) {
-	w.t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); <-time.After(time.Millisecond) {
-		if time.Now().After(deadline) {
-			w.t.Fatalf("waited in vain: %s", what)
-		}
-	}
-}
-
 // result is what became of a task.
 type result struct {
 	done chan struct{}
@@ -281,7 +273,7 @@ func (w *world) commit(groupID string, offset int64) *result {
 // committed is the offset a group has stored, asking until its shard answers.
 func (w *world) committed(groupID string) (offset int64) {
 	w.t.Helper()
-	w.await("the offset of "+groupID, func() bool {
+	wait.For(w.t, "the offset of "+groupID, func() bool {
 		r := w.ask(groupID, func(s *group.Shard, now int64) {
 			got := s.FetchOffsets(now, &group.FetchRequest{Group: groupID, Topics: []group.FetchTopic{{Name: "t", Partitions: []int32{0}}}})
 			offset = got.Topics[0].Partitions[0].Offset

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -52,7 +53,7 @@ func (w *world) end(partition int32, id int64, epoch int16, commit bool) *result
 // shown returns the state of a partition as text.
 func (w *world) shown(groupID string) (text string) {
 	w.t.Helper()
-	w.await("the state of "+groupID, func() bool {
+	wait.For(w.t, "the state of "+groupID, func() bool {
 		return w.ask(groupID, func(s *group.Shard, _ int64) { text = s.String() }).wait(w.t) == wire.None
 	})
 	return sinceWhen.ReplaceAllString(text, "")
@@ -319,7 +320,7 @@ func TestAFollowerKnowsOpenTransactions(t *testing.T) {
 	x := newPair(t, 1, 0)
 	answers(t, wire.None, x.leader.commit("g", 1), x.leader.commitIn(7, 0, "g", 2), x.leader.commitIn(8, 0, "g", 3), x.leader.end(0, 8, 1, true))
 	fill(x.leader, "other", 0, 10_000, 0) // enough for the follower to replay what it has
-	x.follower.await("a copy", func() bool { return x.follower.groups.options.Group.Offsets.Copies() > 0 })
+	wait.For(x.follower.t, "a copy", func() bool { return x.follower.groups.options.Group.Offsets.Copies() > 0 })
 	x.fail(1)
 	if got := x.follower.committed("g"); got != 3 {
 		t.Errorf("the group is at %d", got)

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -77,7 +78,7 @@ func (r *registrar) decide(decide func(s *txn.Shard, now int64)) *result {
 func (r *registrar) begin() (producer txn.ProducerResponse) {
 	r.t.Helper()
 	var code wire.Code
-	r.await("a producer id", func() bool {
+	wait.For(r.t, "a producer id", func() bool {
 		return r.decide(func(s *txn.Shard, now int64) {
 			producer = s.InitProducerID(now, &txn.InitRequest{Version: 5, TransactionalID: "id", TimeoutMs: 60_000, ProducerID: -1, ProducerEpoch: -1})
 			code = s.AddPartitions(now, &txn.PartitionsRequest{Version: 5, TransactionalID: "id", ProducerID: producer.ProducerID,
@@ -99,7 +100,7 @@ func (r *registrar) commit(p txn.ProducerResponse) (got *txn.ProducerResponse, d
 
 func (r *registrar) state() (state txn.State) {
 	r.t.Helper()
-	r.await("the state", func() bool {
+	wait.For(r.t, "the state", func() bool {
 		return r.decide(func(s *txn.Shard, _ int64) { state = s.Describe("id").State }).wait(r.t) == wire.None
 	})
 	return state
@@ -108,7 +109,7 @@ func (r *registrar) state() (state txn.State) {
 // takeMarkers waits for markers and returns them.
 func (r *registrar) takeMarkers() (ms []sent) {
 	r.t.Helper()
-	r.await("markers", func() bool {
+	wait.For(r.t, "markers", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		ms, r.markers = r.markers, nil
@@ -124,7 +125,7 @@ func TestMarkersWaitForTheDecision(t *testing.T) {
 	p := r.begin()
 	release := r.holdFlushes()
 	got, done := r.commit(p)
-	r.await("the decision", func() bool { return r.table.Lookup(meta.TransactionsTopic, 0).Log().LogEnd() == 3 })
+	wait.For(r.t, "the decision", func() bool { return r.table.Lookup(meta.TransactionsTopic, 0).Log().LogEnd() == 3 })
 	if r.mu.Lock(); len(r.markers) > 0 || done.answered() {
 		t.Errorf("%d markers and an answer (%v) before the decision is durable", len(r.markers), done.answered())
 	}
@@ -142,7 +143,7 @@ func TestMarkersWaitForTheDecision(t *testing.T) {
 	}
 	ms[0].written([]Written{{Marker: ms[0].Marker, Index: 0}})
 	ms[0].written([]Written{{Marker: ms[0].Marker, Index: 1}})
-	r.await("the end of the transaction", func() bool { return r.state() == txn.CompleteCommit })
+	wait.For(r.t, "the end of the transaction", func() bool { return r.state() == txn.CompleteCommit })
 }
 
 // A coordinator that takes over writes the markers of decided transactions again, with its own
@@ -176,7 +177,7 @@ func TestMarkersAfterAChangeOfTheCoordinator(t *testing.T) {
 		t.Fatalf("%+v after a crash", again)
 	}
 	again[0].written([]Written{{Marker: again[0].Marker, Index: 0}, {Marker: again[0].Marker, Index: 1}})
-	r.await("the end of the transaction", func() bool { return r.state() == txn.CompleteCommit })
+	wait.For(r.t, "the end of the transaction", func() bool { return r.state() == txn.CompleteCommit })
 }
 
 // A partition may have no leader while the broker starts. When this broker becomes the leader later, it
@@ -217,13 +218,13 @@ func TestTransactionsGrowOld(t *testing.T) {
 		t.Fatalf("%+v is repeated", ms[0].Partitions)
 	}
 	ms[0].written([]Written{{Marker: ms[0].Marker, Index: 0}})
-	r.await("the abort", func() bool { return r.state() == txn.CompleteAbort })
+	wait.For(r.t, "the abort", func() bool { return r.state() == txn.CompleteAbort })
 	if n := r.transactions.Len(); n != 1 {
 		t.Errorf("%d transactional ids", n)
 	}
 	r.now.Add(8 * 24 * 60 * 60 * 1000)
 	r.transactions.all()[0].signal()
-	r.await("the expiry", func() bool {
+	wait.For(r.t, "the expiry", func() bool {
 		var code wire.Code
 		r.decide(func(s *txn.Shard, _ int64) { code = s.Describe("id").Code }).wait(t)
 		return code == wire.TransactionalIDNotFound

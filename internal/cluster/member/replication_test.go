@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -228,21 +229,11 @@ func (x *replicas) contents(id int32) []byte {
 	return all
 }
 
-// until waits until f returns true.
-func until(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !f(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within 20 s", what)
-		}
-	}
-}
-
 func (x *replicas) same(t *testing.T) {
 	t.Helper()
 	end := x.partition(1).Log().LogEnd()
 	for id := int32(1); id <= 3; id++ {
-		until(t, fmt.Sprintf("broker %d has everything and knows that it is committed", id), func() bool {
+		wait.For(t, fmt.Sprintf("broker %d has everything and knows that it is committed", id), func() bool {
 			return x.partition(id).Log().LogEnd() == end && x.partition(id).HighWatermark() == end
 		})
 	}
@@ -303,7 +294,7 @@ func TestReplicationWhenStreamsBreak(t *testing.T) {
 		}
 		if round%7 == 6 {
 			// The streams need a moment to be connected again.
-			until(t, "something is acknowledged", func() bool {
+			wait.For(t, "something is acknowledged", func() bool {
 				mu.Lock()
 				defer mu.Unlock()
 				return slices.Contains(slices.Collect(maps.Values(acked)), true)
@@ -313,14 +304,14 @@ func TestReplicationWhenStreamsBreak(t *testing.T) {
 		}
 	}
 	// The leader refuses batches until a truncation has ended that it began as a follower.
-	until(t, "the new leader takes a batch", func() bool {
+	wait.For(t, "the new leader takes a batch", func() bool {
 		_, err := x.append(leader, oneRecord(t, []byte("the last")), func(error) {})
 		if err != nil && !errors.Is(err, wire.NotLeaderOrFollower) {
 			t.Fatal(err)
 		}
 		return err == nil
 	})
-	until(t, "the last batch is committed", func() bool { return x.partition(leader).HighWatermark() == x.partition(leader).Log().LogEnd() })
+	wait.For(t, "the last batch is committed", func() bool { return x.partition(leader).HighWatermark() == x.partition(leader).Log().LogEnd() })
 	x.same(t)
 	mu.Lock()
 	defer mu.Unlock()

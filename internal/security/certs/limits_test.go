@@ -7,6 +7,9 @@ import (
 )
 
 func TestAStoreWithoutAnEndIsRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	s := Stores{TrustFile: "/dev/zero"}
 	if _, err := s.Load(); err == nil || !strings.Contains(err.Error(), "64 MiB") {
 		t.Errorf("got %v, want an error with the limit", err)

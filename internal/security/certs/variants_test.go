@@ -35,6 +35,9 @@ func mustServe(t *testing.T, name string, s Stores) {
 }
 
 func TestKeysWithEveryEncryptionOfOpenSSL(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	keys := strings.Split(read(t, "keys-encrypted.pem"), "# ")[1:]
 	if len(keys) != 16 {
 		t.Fatalf("%d keys", len(keys))
@@ -71,6 +74,9 @@ func indefinite(t *testing.T, der []byte) (ber []byte) {
 }
 
 func TestKeystoresWithWhichKafkaServes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	for _, name := range []string{"both.p12", "both-legacy.p12", "both.jceks", "many.p12", "many.jks", "openssl-plain.p12", "openssl-sha384.p12"} {
 		mustServe(t, name, Stores{KeyFile: "testdata/" + name, KeyStorePassword: "secret"})
 	}
@@ -152,6 +158,9 @@ func TestOneStoreIsKeystoreAndTruststore(t *testing.T) {
 
 // Without a MAC every damaged byte reaches the decoders.
 func TestDamagedStoresGiveErrors(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	s := Stores{KeyStorePassword: "secret"}
 	whole := []byte(read(t, "openssl-plain.p12"))
 	for i := range whole {

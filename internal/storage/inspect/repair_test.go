@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -127,7 +128,7 @@ func TestRepair(t *testing.T) {
 func opens(t *testing.T, m *vfs.Mem) {
 	t.Helper()
 	s := &synth{}
-	d, err := engine.OpenDir(engine.DirOptions{FS: m, Path: "/logs", Go: s.later, NodeID: 1, Rand: rand.Uint64})
+	d, err := engine.OpenDir(engine.DirOptions{FS: m, Path: "/logs", Go: s.later, NodeID: 1, Rand: rand.New(rand.NewPCG(1, 2)).Uint64})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -400,11 +401,14 @@ func TestTransactionWithoutItsEnd(t *testing.T) {
 
 // A repair that was interrupted at any step can be repeated with the same result.
 func TestRepairInterrupted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	class := []Class{Checksum, BadTxnIndex}
 	stop := errors.New("stopped")
 	for _, class := range class {
 		var want map[int64]bool
-		for step, done := 0, false; !done; step++ {
+		for step, done := 0, false; !done; step += effort.Pick(3, 1) {
 			m := vfs.NewMem()
 			if err := Synth(m, "/logs", 4, []Class{class}); err != nil {
 				t.Fatal(err)
@@ -445,10 +449,10 @@ func TestRepairInterrupted(t *testing.T) {
 // finds nothing. A broker can read the rest. Every offset stays that Verify has not reported as
 // lost.
 func TestRepairOfAnything(t *testing.T) {
-	rounds := 250
 	if testing.Short() {
-		rounds = 10
+		t.Skip("it has a single goroutine")
 	}
+	rounds := effort.Pick(40, 250)
 	whole := vfs.NewMem()
 	if err := Synth(whole, "/logs", 9, nil); err != nil {
 		t.Fatal(err)

@@ -19,6 +19,9 @@ func nobody(int64) {}
 // Verify finds every fault of Synth, reports nothing else, and uses its name. Partitions without a
 // fault have no damage.
 func TestVerifyFindsEachFault(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	classes, _ := Faults()
 	for seed := range uint64(3) {
 		m := vfs.NewMem()
@@ -50,6 +53,9 @@ func TestVerifyFindsEachFault(t *testing.T) {
 
 // The same seed writes the same files, whatever else the machine does.
 func TestSynthIsDeterministic(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	classes, _ := Faults()
 	var before map[string]string
 	for range 2 {

@@ -33,6 +33,9 @@ func isInternal(path string) bool {
 // types that it gets there. Another module cannot import an internal package, so it could not
 // declare a variable or a func with such a type.
 func TestInternalTypesHavePublicNames(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it compiles all packages")
+	}
 	cmd := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}", module+"...")
 	var problems bytes.Buffer
 	cmd.Stderr = &problems

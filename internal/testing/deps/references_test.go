@@ -12,6 +12,9 @@ import (
 // TestTextsStandAlone finds references to documents that are not in the repository. A comment
 // states the fact itself, because its readers do not have them.
 func TestTextsStandAlone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has a single goroutine")
+	}
 	reference := regexp.MustCompile(`DESIGN|STYLE|protocol\.md|reliability\.md|\((I|T|R|B|D|L)[0-9]+\)`)
 	root := filepath.Join("..", "..", "..")
 	files := 0

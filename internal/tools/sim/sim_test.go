@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 var (
@@ -16,6 +18,9 @@ var (
 )
 
 func TestSeeds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the simulation runs one goroutine at a time")
+	}
 	if *story {
 		if _, err := Run(Options{Seed: *seed, Trace: os.Stdout}); err != nil {
 			t.Fatal(err)
@@ -43,6 +48,9 @@ func TestSeeds(t *testing.T) {
 
 // Seeds that something was found with. A change of the code may tell them another story.
 func TestSeedsOfBugs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the simulation runs one goroutine at a time")
+	}
 	for _, o := range []Options{
 		{Seed: 7000099, Nodes: 6},    // an empty log that began inside the leader's first batch
 		{Seed: 9103424, Nodes: 5},    // two disks that failed in one event took what was not synced
@@ -59,6 +67,9 @@ func TestSeedsOfBugs(t *testing.T) {
 
 // A failing seed is worth something only if it fails again, on any machine.
 func TestSameSeedSameStory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the simulation runs one goroutine at a time")
+	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	play := func(seed uint64, processors int) Result {
 		runtime.GOMAXPROCS(processors)
@@ -69,7 +80,7 @@ func TestSameSeedSameStory(t *testing.T) {
 		return r
 	}
 	other := uint64(0)
-	for seed := uint64(1); seed <= 8; seed++ {
+	for seed := uint64(1); seed <= effort.Pick[uint64](2, 8); seed++ {
 		a, b := play(seed, 1), play(seed, 4)
 		if a != b {
 			t.Errorf("seed %d: %+v, then %+v", seed, a, b)
@@ -83,6 +94,9 @@ func TestSameSeedSameStory(t *testing.T) {
 
 // Transactions need more events in the same time, so they get an eighth of it.
 func TestTransactions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the simulation runs one goroutine at a time")
+	}
 	if *story {
 		if _, err := Run(Options{Seed: *seed, Transactions: true, Trace: os.Stdout}); err != nil {
 			t.Fatal(err)
