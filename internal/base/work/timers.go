@@ -120,7 +120,7 @@ func (t *Timers) Len() int {
 	return len(t.heap)
 }
 
-// Next returns the timer that is due first, or nil, and the time for which the runtime timer is set.
+// Next returns the timer that is due first, or nil. wakeAt is the deadline of the runtime timer.
 func (t *Timers) Next() (first *Timer, wakeAt int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
