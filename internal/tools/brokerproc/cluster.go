@@ -3,7 +3,9 @@ package brokerproc
 import (
 	"fmt"
 	"net"
+	"os"
 	"strings"
+	"sync/atomic"
 )
 
 // Cluster has the addresses of the nodes of a cluster. The node with the id i+1 has index i.
@@ -14,15 +16,34 @@ type Cluster struct {
 // NewCluster finds free addresses for n nodes. Every node has its own loopback address. No
 // connection starts there, so none can take the port of a stopped node.
 func NewCluster(n int) (Cluster, error) {
+	return newCluster(n, func(i int) string { return fmt.Sprint("127.0.0.", 2+i) })
+}
+
+// NewIsolatedCluster is like NewCluster for clusters that run at the same time. Each node has an
+// address of IsolatedHost, so another cluster cannot take its ports either.
+func NewIsolatedCluster(n int) (Cluster, error) {
+	return newCluster(n, func(int) string { return IsolatedHost() })
+}
+
+func newCluster(n int, host func(i int) string) (Cluster, error) {
 	var hosts []string
-	for i := range 2 * n {
-		hosts = append(hosts, fmt.Sprint("127.0.0.", 2+i%n))
+	for i := range n {
+		hosts = append(hosts, host(i))
 	}
-	all, err := FreeAddresses(hosts...)
+	all, err := FreeAddresses(append(hosts, hosts...)...)
 	if err != nil {
 		return Cluster{}, err
 	}
 	return Cluster{Clients: all[:n], Controllers: all[n:]}, nil
+}
+
+var isolatedHosts atomic.Uint32
+
+// IsolatedHost returns a loopback address that is made of the process id and a counter. A port that
+// was found there stays free until its server starts. The addresses repeat after 254 calls.
+func IsolatedHost() string {
+	pid := os.Getpid()
+	return fmt.Sprintf("127.%d.%d.%d", 1+pid/256%254, pid%256, 1+isolatedHosts.Add(1)%254)
 }
 
 // Settings returns the settings that make a broker node i of the cluster. A single node needs no

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // shell prepares a server that is a shell script. $1 is its ports file.
@@ -22,7 +24,7 @@ func shell(t *testing.T, script string) *Process {
 // begin starts a process and waits until it is ready.
 func begin(t *testing.T, p *Process) {
 	t.Helper()
-	if err := errors.Join(p.Start(), p.Await(t.Context(), 20*time.Second, p.Ready)); err != nil {
+	if err := errors.Join(p.Start(), p.Await(t.Context(), wait.Limit, p.Ready)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -58,7 +60,7 @@ func TestRestartKeepsTheLog(t *testing.T) {
 		t.Errorf("stop after a kill: %v", err)
 	}
 	begin(t, p)
-	if err := p.Stop(20 * time.Second); err != nil {
+	if err := p.Stop(wait.Limit); err != nil {
 		t.Error(err)
 	}
 	if got, want := p.Log(), "starting\nstarting\nstopping\n"; got != want {
@@ -74,21 +76,21 @@ func TestOldPortsFileDoesNotCount(t *testing.T) {
 	p := shell(t, `[ -e $1.old ] && exit 7; touch $1.old; `+ready+serve)
 	begin(t, p)
 	p.Kill()
-	mustContain(t, errors.Join(p.Start(), p.Await(t.Context(), 20*time.Second, p.Ready)), "did not start", "exit status 7")
+	mustContain(t, errors.Join(p.Start(), p.Await(t.Context(), wait.Limit, p.Ready)), "did not start", "exit status 7")
 }
 
 func TestAwaitExplainsFailures(t *testing.T) {
 	p := shell(t, `echo no space left; exit 3`)
-	mustContain(t, errors.Join(p.Start(), p.Await(t.Context(), 20*time.Second, p.Ready)), "did not start", "exit status 3", "no space left")
+	mustContain(t, errors.Join(p.Start(), p.Await(t.Context(), wait.Limit, p.Ready)), "did not start", "exit status 3", "no space left")
 
 	slow := shell(t, `echo recovering; `+serve)
-	if err := errors.Join(slow.Start(), slow.Await(t.Context(), 20*time.Second, func() bool { return slow.Log() != "" })); err != nil {
+	if err := errors.Join(slow.Start(), slow.Await(t.Context(), wait.Limit, func() bool { return slow.Log() != "" })); err != nil {
 		t.Fatal(err)
 	}
 	mustContain(t, slow.Await(t.Context(), 10*time.Millisecond, slow.Ready), "not ready within 10ms", "recovering")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := slow.Await(ctx, 20*time.Second, slow.Ready); !errors.Is(err, context.Canceled) {
+	if err := slow.Await(ctx, wait.Limit, slow.Ready); !errors.Is(err, context.Canceled) {
 		t.Errorf("after Ctrl-C: %v", err)
 	}
 	if err := New(t.TempDir(), "/does/not/exist").Start(); !errors.Is(err, os.ErrNotExist) {
@@ -107,7 +109,7 @@ func TestStopReportsBadEnds(t *testing.T) {
 			t.Parallel()
 			p := shell(t, c.script)
 			begin(t, p)
-			limit := 20 * time.Second
+			limit := wait.Limit
 			if c.name == "hangs" {
 				limit = 300 * time.Millisecond
 			}
@@ -157,20 +159,14 @@ func TestKillEndsTheGroup(t *testing.T) {
 	p := shell(t, ready+`sleep 1000 & echo $!; wait`)
 	begin(t, p)
 	var pid int
-	if err := p.Await(t.Context(), 20*time.Second, func() bool { _, err := fmt.Sscanf(p.Log(), "starting\n%d\n", &pid); return err == nil }); err != nil {
+	if err := p.Await(t.Context(), wait.Limit, func() bool { _, err := fmt.Sscanf(p.Log(), "starting\n%d\n", &pid); return err == nil }); err != nil {
 		t.Fatal(err)
 	}
 	p.Kill()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for range 20_000 {
+	wait.For(t, "the end of the child of the shell", func() bool {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil || strings.Contains(string(stat), ") Z") { // a zombie, if nobody waits for orphans
-			return
-		}
-		<-tick.C
-	}
-	t.Errorf("process %d still runs", pid)
+		return err != nil || strings.Contains(string(stat), ") Z") // a zombie, if nobody waits for orphans
+	})
 }
 
 func TestClusterSettings(t *testing.T) {
@@ -196,5 +192,22 @@ func TestClusterSettings(t *testing.T) {
 			t.Errorf("%s is used twice, or can be taken by a client", address)
 		}
 		seen[address] = true
+	}
+}
+
+func TestIsolatedClustersShareNoHost(t *testing.T) {
+	seen := map[string]bool{"127.0.0.1": true, "127.0.0.2": true}
+	for range 2 {
+		c, err := NewIsolatedCluster(3)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, address := range c.Clients {
+			host, _, _ := strings.Cut(address, ":")
+			if seen[host] || !strings.HasPrefix(c.Controllers[i], host+":") || c.Controllers[i] == address {
+				t.Errorf("node %d has %s and %s, and these hosts are in use: %v", i+1, address, c.Controllers[i], seen)
+			}
+			seen[host] = true
+		}
 	}
 }
