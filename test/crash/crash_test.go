@@ -8,6 +8,9 @@
 // unless -cuts is given. If something is missing, the tests are skipped with a message. strace
 // injects the errors of system calls. `make crash` runs a part of the tests, and `make crash
 // FULL=1` all of them.
+//
+// A test mostly waits, for a start or for the journal. So its faults are divided into rounds with a
+// broker each, and the rounds of all tests run in parallel.
 package crash
 
 import (
@@ -17,11 +20,17 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 var (
@@ -29,13 +38,13 @@ var (
 	kills  = flag.Int("kills", 5, "kills -9")
 	faults = flag.Int("faults", 1, "moments at which each kind of system call fails")
 	fills  = flag.Int("fills", 1, "how often each disk is filled and emptied")
-	named  = flag.String("millrace", "", "the binary under test; it is built if none is named")
-	seed   = flag.Uint64("seed", 0, "of all that is random here; 0: another one each time, which is printed")
+	named  = flag.String("millrace", "", "the binary under test; default: MILLRACE_TEST_BINARY, or else it is built")
+	seed   = flag.Uint64("seed", 0, "of all that is random here; 0: MILLRACE_TEST_SEED, or else 1")
 )
 
-// alone is set when the test binary runs in its own mount namespace. Its mounts and loop devices
-// disappear with the process.
-const alone = "MILLRACE_CRASH_ALONE"
+// inNamespace is set when the test binary runs one round in its own mount namespace. Its mounts and
+// loop devices disappear with the process.
+const inNamespace = "MILLRACE_CRASH_ALONE"
 
 var (
 	millrace string // the binary under test
@@ -45,56 +54,99 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	// Rounds mostly wait, so more of them run than there are processors. -parallel overrides this.
+	_ = flag.Set("test.parallel", strconv.Itoa(3*runtime.GOMAXPROCS(0))) // the flag exists
 	flag.Parse()
-	if *seed == 0 {
-		*seed = uint64(time.Now().UnixNano())
-	}
-	if *cuts == 0 {
-		missing = "file systems of their own are mounted only for -cuts, as `make crash` runs it"
-	} else if os.Getenv(alone) == "" && os.Getuid() == 0 {
-		again := exec.Command("/proc/self/exe", os.Args[1:]...)
-		again.Env = append(os.Environ(), alone+"=1")
-		again.Stdin, again.Stdout, again.Stderr = os.Stdin, os.Stdout, os.Stderr
-		again.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
-		if err := again.Start(); err == nil {
-			_ = again.Wait() // the exit code contains the result
-			os.Exit(again.ProcessState.ExitCode())
-		}
-		missing = "no mount namespace to be had"
-	}
+	binary.Use(*named)
 	os.Exit(run(m))
 }
 
 func run(m *testing.M) int {
 	var err error
-	if base, err = os.MkdirTemp("", "millrace-crash-"); err == nil {
-		defer os.RemoveAll(base)
-		if missing == "" {
-			missing = prepare()
-			defer func() { _ = unix.Unmount(base, unix.MNT_DETACH) }()
-		}
-		if millrace = *named; millrace == "" {
-			millrace = filepath.Join(base, "millrace")
-			build := exec.Command("go", "build", "-o", millrace, "github.com/millrace/millrace/cmd/millrace")
-			build.Env = append(os.Environ(), "CGO_ENABLED=0")
-			if out, failed := build.CombinedOutput(); failed != nil {
-				err = fmt.Errorf("building the binary under test: %w\n%s", failed, out)
-			}
-		}
+	if millrace, err = binary.Find(); err == nil {
+		base, err = os.MkdirTemp("", "millrace-crash-")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+	defer os.RemoveAll(base)
+	switch {
+	case *cuts == 0:
+		missing = "file systems of their own are mounted only for -cuts, as `make crash` runs it"
+	case os.Getuid() != 0:
+		missing = "only root can mount file systems"
+	case os.Getenv(inNamespace) != "":
+		missing = prepare()
+		defer func() { _ = unix.Unmount(base, unix.MNT_DETACH) }()
+	case selfInNamespace("-test.list=^$").Run() != nil:
+		missing = "a mount namespace cannot be created"
+	}
 	return m.Run()
+}
+
+// selfInNamespace returns a command that runs this test binary in a new mount namespace, with the
+// same sizes and seed.
+func selfInNamespace(args ...string) *exec.Cmd {
+	flag.Visit(func(f *flag.Flag) {
+		if !strings.HasPrefix(f.Name, "test.") {
+			args = append(args, "-"+f.Name+"="+f.Value.String())
+		}
+	})
+	self := exec.Command("/proc/self/exe", append(args, "-millrace="+millrace)...)
+	self.Env = append(os.Environ(), inNamespace+"=1")
+	self.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
+	return self
+}
+
+// onOwnMachine runs the body of a test. If disks are possible, it does so in a new process with its
+// own mount namespace. The boot id belongs to the namespace, so a power cut in one test does not
+// look like a reboot to the brokers of another.
+func onOwnMachine(t *testing.T, body func(t *testing.T)) {
+	t.Helper()
+	binary.Path(t)
+	if missing != "" || os.Getenv(inNamespace) != "" {
+		body(t)
+		return
+	}
+	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
+	out, err := selfInNamespace("-test.v", "-test.run="+pattern).CombinedOutput()
+	var report strings.Builder
+	for line := range strings.Lines(string(out)) {
+		if !frameLine.MatchString(line) {
+			report.WriteString(line)
+		}
+	}
+	switch text := "\n" + strings.TrimRight(report.String(), "\n"); {
+	case err == nil && strings.Contains(string(out), "--- SKIP: "+t.Name()):
+		t.Skip(text)
+	case err == nil && strings.Contains(string(out), "--- PASS: "+t.Name()+" "):
+		t.Log(text)
+	default:
+		t.Fatalf("the process of the test has not passed (%v):%s", err, text)
+	}
+}
+
+// frameLine matches the lines with which `go test -v` reports the progress of a test.
+var frameLine = regexp.MustCompile(`^\s*(=== |--- |PASS\n|FAIL\n)`)
+
+// perRound limits the number of faults for one topic, so that it can be read quickly at the end.
+const perRound = 50
+
+// rounds divides total faults into parallel subtests of at most size faults. round gets the number
+// of its first fault and its count.
+func rounds(t *testing.T, total, size int, round func(t *testing.T, first, n int)) {
+	for first := 0; first < total; first += size {
+		t.Run(strconv.Itoa(first), func(t *testing.T) {
+			t.Parallel()
+			onOwnMachine(t, func(t *testing.T) { round(t, first, min(size, total-first)) })
+		})
+	}
 }
 
 // prepare creates a file system in memory for the disk images, and a boot id that can change. It
 // returns the reason if that is not possible.
 func prepare() string {
-	if os.Getuid() != 0 {
-		return "only root can mount file systems"
-	}
 	if err := unix.Mount("tmpfs", base, "tmpfs", 0, "size=8g"); err != nil {
 		return "mounting is forbidden here: " + err.Error()
 	}
@@ -123,24 +175,14 @@ func reboot(r *rand.Rand) {
 
 // random returns the random source of a test.
 func random(t *testing.T) *rand.Rand {
-	t.Logf("again: -run '%s' -seed %d", t.Name(), *seed)
+	seed := *seed
+	if seed == 0 {
+		seed = effort.Seed(t)
+	}
+	t.Logf("again: -run '%s' -seed %d", t.Name(), seed)
 	sum := uint64(0)
 	for _, c := range t.Name() {
 		sum = sum*31 + uint64(c)
 	}
-	return rand.New(rand.NewPCG(*seed, sum))
-}
-
-// poll calls ok until it returns true or the limit has passed. It counts ticks, so time in which
-// the machine was stopped does not count.
-func poll(limit time.Duration, ok func() bool) bool {
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for range limit / time.Millisecond {
-		if ok() {
-			return true
-		}
-		<-tick.C
-	}
-	return false
+	return rand.New(rand.NewPCG(seed, sum))
 }

@@ -8,10 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // kinds maps file systems to the commands that create them.
@@ -136,7 +137,8 @@ func (d *disk) powerCut(r *rand.Rand, b *node, torn bool) {
 
 func (d *disk) unmount() {
 	var err error
-	if !poll(10*time.Second, func() bool { err = unix.Unmount(d.at, 0); return err != unix.EBUSY }) || err != nil && err != unix.EINVAL {
+	wait.For(d.t, "the last user of "+d.at, func() bool { err = unix.Unmount(d.at, 0); return err != unix.EBUSY })
+	if err != nil && err != unix.EINVAL {
 		d.t.Errorf("unmount %s: %v", d.at, err)
 	}
 }

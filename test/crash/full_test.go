@@ -6,20 +6,24 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // Another program takes the last block, or also the last inode, before each step. The broker starts,
 // serves readers, deletes records and topics, and stops cleanly. The space of a deleted topic
 // returns.
 func TestNothingButAppendsNeedsFreeSpace(t *testing.T) {
+	needDisks(t)
+	t.Parallel()
 	for _, inodes := range []bool{false, true} {
 		for _, killed := range []bool{false, true} {
 			t.Run(fmt.Sprintf("inodes=%v,killed=%v", inodes, killed), func(t *testing.T) {
-				withoutFreeSpace(t, inodes, killed)
+				t.Parallel()
+				onOwnMachine(t, func(t *testing.T) { withoutFreeSpace(t, inodes, killed) })
 			})
 		}
 	}
@@ -59,26 +63,24 @@ func withoutFreeSpace(t *testing.T, inodes, killed bool) {
 	p.more(1000)
 	p.end()
 	admin := kadm.NewClient(newClient(t, nodes))
-	if r, err := admin.CreateTopic(within(t, 20), 1, 1, nil, "few"); err != nil || r.Err != nil {
+	if r, err := admin.CreateTopic(bounded(t), 1, 1, nil, "few"); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
 	few := newClient(t, nodes, kgo.DefaultProduceTopic("few"))
-	sent, ctx := 0, within(t, 60)
-	if !poll(20*time.Second, func() bool {
+	sent, ctx := 0, bounded(t)
+	wait.For(t, "the journal", func() bool {
 		if err := few.ProduceSync(ctx, kgo.StringRecord("v")).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 		sent++
 		return sent >= 10 && b.usesJournal()
-	}) {
-		t.Fatal("there is no journal")
-	}
+	})
 
 	restart(killed)
 	verify(t, nodes, p.sent)
 	var before kadm.Offsets
 	before.Add(kadm.Offset{Topic: "few", At: int64(sent - 6)})
-	if r, err := admin.DeleteRecords(within(t, 20), before); err != nil || r.Error() != nil {
+	if r, err := admin.DeleteRecords(bounded(t), before); err != nil || r.Error() != nil {
 		t.Fatal("DeleteRecords: ", err, r.Error())
 	}
 	restart(false)
@@ -87,21 +89,19 @@ func withoutFreeSpace(t *testing.T, inodes, killed bool) {
 		options = append(options, kgo.ConsumerGroup("first"))
 	}
 	reader := newClient(t, nodes, options...)
-	if got := reader.PollFetches(within(t, 30)); got.NumRecords() != 6 {
+	if got := reader.PollFetches(bounded(t)); got.NumRecords() != 6 {
 		t.Fatalf("%d records of 6: %v", got.NumRecords(), got.Err())
 	}
 	reader.Close()
 
 	restart(killed)
-	if r, err := admin.DeleteTopic(within(t, 20), topic); err != nil || r.Err != nil {
+	if r, err := admin.DeleteTopic(bounded(t), topic); err != nil || r.Err != nil {
 		t.Fatal("delete the topic: ", err, r.Err)
 	}
-	if !poll(20*time.Second, func() bool {
+	wait.For(t, "the removal of the files of the deleted topic", func() bool {
 		left, _ := filepath.Glob(filepath.Join(b.dir, topic+"-*"))
 		return len(left) == 0
-	}) {
-		t.Error("the files of the deleted topic stay")
-	}
+	})
 	b.stop()
 	if strings.Contains(b.Log(), "offline") {
 		t.Error("a full disk took something offline")

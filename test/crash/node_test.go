@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -16,14 +17,15 @@ import (
 type node struct {
 	*brokerproc.Process
 	t       *testing.T
-	dir     string    // its data directory
-	started time.Time // the last start
+	dir     string        // its data directory
+	started time.Time     // the last start
+	startup time.Duration // from the last complete start until the broker was ready
 }
 
 // newNodes prepares brokers on some directories. Several brokers form a cluster.
 func newNodes(t *testing.T, dirs []string, options ...string) (nodes []*node) {
 	t.Helper()
-	cluster, err := brokerproc.NewCluster(len(dirs))
+	cluster, err := brokerproc.NewIsolatedCluster(len(dirs))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,9 +55,10 @@ func (n *node) launch() {
 // await waits until the broker is ready.
 func (n *node) await() {
 	n.t.Helper()
-	if err := n.Await(n.t.Context(), time.Minute, n.Ready); err != nil {
+	if err := n.Await(n.t.Context(), wait.Limit, n.Ready); err != nil {
 		n.t.Fatal(err)
 	}
+	n.startup = time.Since(n.started)
 }
 
 func (n *node) start() {
@@ -71,7 +74,7 @@ func (n *node) freeze() {
 	n.t.Helper()
 	process := n.Cmd.Process
 	_ = process.Signal(syscall.SIGSTOP) // the process may have ended
-	if !poll(10*time.Second, func() bool {
+	wait.For(n.t, "the stop of all threads", func() bool {
 		tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", process.Pid))
 		for _, task := range tasks {
 			b, _ := os.ReadFile(task)
@@ -80,15 +83,13 @@ func (n *node) freeze() {
 			}
 		}
 		return true
-	}) {
-		n.t.Fatalf("process %d does not stop where it is", process.Pid)
-	}
+	})
 }
 
 // stop ends the process with SIGTERM.
 func (n *node) stop() {
 	n.t.Helper()
-	if err := n.Stop(time.Minute); err != nil {
+	if err := n.Stop(wait.Limit); err != nil {
 		n.t.Fatal(err)
 	}
 }

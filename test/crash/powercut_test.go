@@ -10,10 +10,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-)
 
-// perRound limits the number of faults for one topic, so that it can be read quickly at the end.
-const perRound = 50
+	"github.com/millrace/millrace/internal/testing/effort"
+)
 
 var small = "1048576"
 
@@ -38,7 +37,7 @@ func survive(t *testing.T, r *rand.Rand, nodes []*node, n int, strike func(i int
 	for i := range n {
 		p.more(1 + r.Int64N(200))
 		if r.IntN(3) == 0 { // most lives are too short for the journal
-			awaitJournals(t, nodes)
+			p.awaitJournals(nodes)
 			p.more(1 + r.Int64N(200))
 		}
 		// any moment between two acknowledgements
@@ -57,38 +56,28 @@ func survive(t *testing.T, r *rand.Rand, nodes []*node, n int, strike func(i int
 		took[n/2].Round(time.Millisecond), took[n-1].Round(time.Millisecond))
 }
 
-func awaitJournals(t *testing.T, nodes []*node) {
-	t.Helper()
-	for _, b := range nodes {
-		if !poll(time.Minute, b.usesJournal) {
-			t.Fatalf("%s has no journal", b.dir)
-		}
-	}
-}
-
-// midRecovery waits for a random time in which a node starts and recovers its logs.
-func midRecovery(r *rand.Rand) { time.Sleep(time.Duration(r.IntN(50_000)) * time.Microsecond) }
-
-// rounds calls f until n faults are done.
-func rounds(n int, f func(n int)) {
-	for ; n > 0; n -= perRound {
-		f(min(n, perRound))
-	}
+// midRecovery waits for a random time in which a node starts and recovers its logs. On a busy
+// machine the start takes longer, and so does the wait.
+func midRecovery(r *rand.Rand, b *node) {
+	length := min(max(b.startup, 50*time.Millisecond), 250*time.Millisecond)
+	time.Sleep(time.Duration(r.Float64() * float64(length)))
 }
 
 func TestPowerCuts(t *testing.T) {
 	needDisks(t)
+	t.Parallel()
 	for kind := range kinds {
 		t.Run(kind, func(t *testing.T) {
-			r := random(t)
-			rounds(*cuts, func(n int) {
+			t.Parallel()
+			rounds(t, *cuts, perRound, func(t *testing.T, _, n int) {
+				r := random(t)
 				d := newDisk(t, kind, 512)
 				nodes := newNodes(t, []string{filepath.Join(d.at, "data")})
 				survive(t, r, nodes, n, func(i int) {
 					d.powerCut(r, nodes[0], i%2 == 1)
 					if i%4 >= 2 { // the second cut hits the recovery from the first one
 						nodes[0].launch()
-						midRecovery(r)
+						midRecovery(r, nodes[0])
 						d.powerCut(r, nodes[0], i%2 == 1)
 					}
 					nodes[0].start()
@@ -101,8 +90,9 @@ func TestPowerCuts(t *testing.T) {
 // One, two or all three machines of a cluster lose their power at the same time.
 func TestPowerCutsOfThree(t *testing.T) {
 	needDisks(t)
-	r := random(t)
-	rounds(*cuts, func(n int) {
+	t.Parallel()
+	rounds(t, *cuts, perRound, func(t *testing.T, _, n int) {
+		r := random(t)
 		var disks []*disk
 		var dirs []string
 		for _, kind := range []string{"ext4", "xfs", "ext4 without journal"} {
@@ -137,11 +127,12 @@ func TestPowerCutsOfThree(t *testing.T) {
 const flushedWithin = 50 * time.Millisecond
 
 // In replicated mode a power cut on a single node may lose the last acknowledged records. The
-// broker then reports a possible loss.
+// broker then reports a possible loss. The size of the loss depends on the speed of the machine, so
+// only the full level limits it, and no other test runs at the same time.
 func TestPowerCutsReplicated(t *testing.T) {
 	needDisks(t)
-	r := random(t)
-	rounds(*cuts, func(n int) {
+	rounds(t, *cuts, perRound, func(t *testing.T, _, n int) {
+		r := random(t)
 		d := newDisk(t, "ext4", 512)
 		nodes := newNodes(t, []string{filepath.Join(d.at, "data")})
 		nodes[0].start()
@@ -163,7 +154,7 @@ func TestPowerCutsReplicated(t *testing.T) {
 			if told := nodes[0].said("page cache of the last run is gone"); told != i+1 {
 				t.Fatalf("after %d power cuts the broker has told of %d", i+1, told)
 			}
-			ends, err := admin.ListEndOffsets(within(t, 20), topic)
+			ends, err := admin.ListEndOffsets(bounded(t), topic)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -186,7 +177,7 @@ func TestPowerCutsReplicated(t *testing.T) {
 		slices.Sort(ages)
 		t.Logf("%d power cuts, half of them torn; %d of %d acknowledged records lost, told of each time; they had been acknowledged within: median %s, longest %s; the first of them before the cut: median %s, longest %s",
 			n, lost, records, spans[n/2].Round(time.Millisecond), spans[n-1].Round(time.Millisecond), ages[n/2].Round(time.Millisecond), ages[n-1].Round(time.Millisecond))
-		if spans[n/2] > flushedWithin {
+		if effort.Full() && spans[n/2] > flushedWithin {
 			t.Errorf("half of the cuts took what was acknowledged in more than %s", flushedWithin)
 		}
 	})
@@ -194,20 +185,24 @@ func TestPowerCutsReplicated(t *testing.T) {
 
 // kill -9 does not clear the page cache, so no record may be lost in any mode.
 func TestKills(t *testing.T) {
-	r := random(t)
-	rounds(*kills, func(n int) { killed(t, r, 1, n) })
+	t.Parallel()
+	rounds(t, *kills, perRound, func(t *testing.T, _, n int) { killed(t, 1, n) })
 }
 
 // One, two or all three nodes of a cluster are killed at the same time.
 func TestKillsOfThree(t *testing.T) {
-	r := random(t)
-	rounds((*kills+3)/4, func(n int) { killed(t, r, 3, n) })
+	t.Parallel()
+	rounds(t, (*kills+3)/4, perRound, func(t *testing.T, _, n int) { killed(t, 3, n) })
 }
 
 // killed runs a cluster of the given size and kills some of its nodes n times.
-func killed(t *testing.T, r *rand.Rand, size, n int) {
+func killed(t *testing.T, size, n int) {
 	t.Helper()
-	dir := filepath.Join(base, "kills")
+	r := random(t)
+	dir, err := os.MkdirTemp(base, "kills-")
+	if err != nil {
+		t.Fatal(err)
+	}
 	var dirs []string
 	for i := range size {
 		dirs = append(dirs, filepath.Join(dir, strconv.Itoa(i)))
@@ -222,7 +217,7 @@ func killed(t *testing.T, r *rand.Rand, size, n int) {
 			for _, i := range hit {
 				nodes[i].launch()
 			}
-			midRecovery(r)
+			midRecovery(r, nodes[hit[0]])
 			for _, i := range hit {
 				nodes[i].Kill()
 			}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 const (
@@ -31,13 +33,13 @@ func quick(nodes []*node, more ...kgo.Opt) []kgo.Opt {
 		kgo.RequestTimeoutOverhead(2 * time.Second), kgo.AlwaysRetryEOF()}, more...)
 }
 
-// within returns a context that ends after the given number of seconds. Time in which the machine
-// was stopped does not count, see poll.
-func within(t *testing.T, seconds int) context.Context {
+// bounded returns a context that ends after two minutes. It counts the seconds one by one, so time in
+// which the machine was stopped does not count.
+func bounded(t *testing.T) context.Context {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	t.Cleanup(func() { cancel(nil) })
 	go func() {
-		for range seconds {
+		for range 120 {
 			select {
 			case <-ctx.Done():
 				return
@@ -62,7 +64,7 @@ func newClient(t *testing.T, nodes []*node, more ...kgo.Opt) *kgo.Client {
 // createTopic creates the topic with a replica on each node.
 func createTopic(t *testing.T, nodes []*node, settings map[string]*string) {
 	t.Helper()
-	r, err := kadm.NewClient(newClient(t, nodes)).CreateTopic(within(t, 20), partitions, int16(len(nodes)), settings, topic)
+	r, err := kadm.NewClient(newClient(t, nodes)).CreateTopic(bounded(t), partitions, int16(len(nodes)), settings, topic)
 	if err != nil || r.Err != nil {
 		t.Fatal("create topic: ", err, r.Err)
 	}
@@ -97,6 +99,7 @@ type producer struct {
 	count  atomic.Int64      // number of acknowledged records
 	wrong  atomic.Pointer[string]
 	over   atomic.Bool
+	slow   atomic.Bool // the generator sends a small part of its rate
 
 	mu    sync.Mutex
 	acked [partitions][]time.Time // times of the acknowledgements by offset
@@ -111,7 +114,14 @@ func newProducer(t *testing.T, nodes []*node, ends [partitions]int64) *producer 
 	p.done.Go(func() {
 		tick := time.NewTicker(time.Millisecond)
 		defer tick.Stop()
-		for i := 0; ; i++ {
+		for i, slow := 0, false; ; i++ {
+			if slow != p.slow.Load() {
+				if slow = !slow; slow {
+					tick.Reset(25 * time.Millisecond)
+				} else {
+					tick.Reset(time.Millisecond)
+				}
+			}
 			select {
 			case <-p.stop:
 				return
@@ -152,12 +162,25 @@ func (p *producer) say(format string, a ...any) {
 func (p *producer) more(n int64) {
 	p.t.Helper()
 	was := p.count.Load()
-	ok := poll(2*time.Minute, func() bool { return p.wrong.Load() != nil || p.count.Load() >= was+n })
+	wait.ForNoError(p.t, "acknowledgements", func() error {
+		if got := p.count.Load() - was; got < n && p.wrong.Load() == nil {
+			return fmt.Errorf("only %d of %d records were acknowledged", got, n)
+		}
+		return nil
+	})
 	if w := p.wrong.Load(); w != nil {
 		p.t.Fatal(*w)
 	}
-	if !ok {
-		p.t.Fatalf("only %d of %d records were acknowledged within two minutes", p.count.Load()-was, n)
+}
+
+// awaitJournals waits until all nodes write to their journal, which takes a second. The producer
+// is slow meanwhile, because the full rate would only cost processor time.
+func (p *producer) awaitJournals(nodes []*node) {
+	p.t.Helper()
+	p.slow.Store(true)
+	defer p.slow.Store(false)
+	for _, b := range nodes {
+		wait.For(p.t, "a journal in "+b.dir, b.usesJournal)
 	}
 }
 
@@ -174,7 +197,7 @@ func (p *producer) end() {
 	p.t.Helper()
 	close(p.stop)
 	p.done.Wait()
-	if err := p.client.Flush(within(p.t, 120)); err != nil {
+	if err := p.client.Flush(bounded(p.t)); err != nil {
 		p.t.Fatalf("%d records are not acknowledged within two minutes: %v", p.client.BufferedProduceRecords(), err)
 	}
 	p.more(0)
@@ -186,7 +209,7 @@ func endOffsets(t *testing.T, nodes []*node) (ends [partitions]int64) {
 	t.Helper()
 	c := newClient(t, nodes)
 	defer c.Close()
-	list, err := kadm.NewClient(c).ListEndOffsets(within(t, 20), topic)
+	list, err := kadm.NewClient(c).ListEndOffsets(bounded(t), topic)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,11 +229,11 @@ func verify(t *testing.T, nodes []*node, sent [partitions]int64) (records int64)
 	t.Helper()
 	c := newClient(t, nodes, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	defer c.Close()
-	ends, err := kadm.NewClient(c).ListEndOffsets(within(t, 20), topic)
+	ends, err := kadm.NewClient(c).ListEndOffsets(bounded(t), topic)
 	if err != nil {
 		t.Fatal(err)
 	}
-	starts, err := kadm.NewClient(c).ListStartOffsets(within(t, 20), topic)
+	starts, err := kadm.NewClient(c).ListStartOffsets(bounded(t), topic)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -223,7 +246,7 @@ func verify(t *testing.T, nodes []*node, sent [partitions]int64) (records int64)
 			t.Fatalf("partition %d ends at %d (%v), %d records were acknowledged", p, end.Offset, end.Err, n)
 		}
 	}
-	ctx := within(t, 120)
+	ctx := bounded(t)
 	for left := records; left > 0; {
 		fetches := c.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {

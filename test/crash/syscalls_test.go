@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -36,8 +38,9 @@ func TestFailingSystemCalls(t *testing.T) {
 	if _, err := exec.LookPath("strace"); err != nil {
 		t.Skip("SKIPPED: strace is not installed")
 	}
-	r := random(t)
-	rounds(*faults*len(injections), func(n int) {
+	t.Parallel()
+	rounds(t, *faults*len(injections), effort.Pick(6, perRound), func(t *testing.T, first, n int) {
+		r := random(t)
 		at, strike := t.TempDir(), (*node).Kill
 		if missing == "" {
 			d := newDisk(t, "ext4", 512)
@@ -51,9 +54,12 @@ func TestFailingSystemCalls(t *testing.T) {
 		trace := filepath.Join(t.TempDir(), "trace")
 		hit, ended, offline := 0, 0, 0
 		for i := range n {
-			what := injections[i%len(injections)]
+			what := injections[(first+i)%len(injections)]
 			call, _, _ := strings.Cut(what, ":")
 			b.Kill()
+			if err := os.WriteFile(trace, nil, 0o644); err != nil { // strace may be slow to create it
+				t.Fatal(err)
+			}
 			plain := b.Command
 			b.Command = append([]string{"strace", "-D", "-f", "-qq", "--seccomp-bpf", "-o", trace, "-e", "trace=" + call,
 				// counted for each thread; +: also all later calls
@@ -62,8 +68,8 @@ func TestFailingSystemCalls(t *testing.T) {
 			b.launch()
 			b.Command = plain
 			// if nothing happens the broker hangs, and the checks below decide
-			poll(3*time.Second, func() bool {
-				return b.Ended() || b.said("offline until restart") > before || p.count.Load() > was+300
+			wait.For(t, "the effect of the fault", func() bool {
+				return b.Ended() || b.said("offline until restart") > before || p.count.Load() > was+300 || time.Since(b.started) > 3*time.Second
 			})
 			if calls, err := os.ReadFile(trace); err != nil {
 				t.Fatal(err)
@@ -91,15 +97,20 @@ func TestFailingSystemCalls(t *testing.T) {
 // program or a shorter retention frees space. Acknowledged records stay readable all the time, and
 // the producer continues without help.
 func TestFullDisk(t *testing.T) {
+	needDisks(t)
+	t.Parallel()
 	for _, kind := range []string{"ext4", "tmpfs"} {
 		t.Run(kind, func(t *testing.T) {
-			r := random(t)
-			for done := 0; done < *fills; {
-				before := done
-				if !t.Run(strconv.Itoa(done), func(t *testing.T) { done += filled(t, r, kind, *fills-done, done == 0) }) || done == before {
-					return // failed or skipped
+			t.Parallel()
+			rounds(t, *fills, perRound, func(t *testing.T, first, n int) {
+				r := random(t)
+				for done := 0; done < n; {
+					before := done
+					if !t.Run(strconv.Itoa(done), func(t *testing.T) { done += filled(t, r, kind, n-done, first+done == 0) }) || done == before {
+						return // failed or skipped
+					}
 				}
-			}
+			})
 		})
 	}
 }
@@ -137,12 +148,13 @@ func filled(t *testing.T, r *rand.Rand, kind string, most int, first bool) (n in
 		p.more(100)
 		ballast := filepath.Join(at, "ballast")
 		fill(t, ballast)
-		if !poll(time.Minute, func() bool {
-			was := p.count.Load()
-			return !poll(300*time.Millisecond, func() bool { return p.count.Load() > was })
-		}) {
-			t.Fatal("the producer goes on although the disk is full")
-		}
+		count, since := p.count.Load(), time.Now()
+		wait.For(t, "the full disk to stop the producer", func() bool {
+			if now := p.count.Load(); now > count {
+				count, since = now, time.Now()
+			}
+			return time.Since(since) > 300*time.Millisecond
+		})
 		if r.IntN(2) == 0 {
 			b.Kill()
 			b.start()
@@ -154,7 +166,7 @@ func filled(t *testing.T, r *rand.Rand, kind string, most int, first bool) (n in
 			}
 		} else {
 			retain := func(bytes string) {
-				if _, err := admin.AlterTopicConfigs(within(t, 20), []kadm.AlterConfig{{Name: "retention.bytes", Value: &bytes}}, topic); err != nil {
+				if _, err := admin.AlterTopicConfigs(bounded(t), []kadm.AlterConfig{{Name: "retention.bytes", Value: &bytes}}, topic); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -203,7 +215,7 @@ func readable(t *testing.T, nodes []*node) {
 	c := newClient(t, nodes, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	defer c.Close()
 	seen := map[int32]bool{}
-	for ctx := within(t, 30); len(seen) < partitions; {
+	for ctx := bounded(t); len(seen) < partitions; {
 		fetches := c.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
 			t.Fatalf("nothing can be read from a full disk: %v", err)
