@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -38,7 +39,8 @@ func startGuarded(t testing.TB, settings ...string) *guarded {
 	if err != nil {
 		t.Fatal(err)
 	}
-	node, err := a.Issue(pkix.Name{CommonName: "node"}, []string{"127.0.0.1"}, time.Now())
+	host := brokerproc.IsolatedHost()
+	node, err := a.Issue(pkix.Name{CommonName: "node"}, []string{host}, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +52,7 @@ func startGuarded(t testing.TB, settings ...string) *guarded {
 		}
 		return path
 	}
-	at, err := brokerproc.FreeAddresses("127.0.0.1", "127.0.0.1", "127.0.0.1")
+	at, err := brokerproc.FreeAddresses(host, host, host)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,6 +61,7 @@ func startGuarded(t testing.TB, settings ...string) *guarded {
 	g.broker = newBroker(t, "--data-dir", t.TempDir())
 	g.set(append([]string{
 		fmt.Sprintf("listeners=PLAINTEXT://%s,SASL_PLAINTEXT://%s,SASL_SSL://%s", g.open, g.login, g.sealed),
+		"millrace.admin.listener=127.0.0.1:0",
 		"sasl.enabled.mechanisms=SCRAM-SHA-512",
 		"ssl.keystore.location=" + file("node.pem", node),
 		"millrace.first.users.file=" + file("users", []byte("alice:secret\n")),
@@ -70,7 +73,7 @@ func startGuarded(t testing.TB, settings ...string) *guarded {
 
 // dialSealed connects with TLS.
 func (g *guarded) dialSealed() (net.Conn, error) {
-	return tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", g.sealed, &tls.Config{RootCAs: g.roots})
+	return tls.DialWithDialer(&net.Dialer{Timeout: wait.Limit}, "tcp", g.sealed, &tls.Config{RootCAs: g.roots})
 }
 
 // ask sends a request and returns the response without its size field.
@@ -130,6 +133,7 @@ func sendPart(c net.Conn) error {
 // A connection without a login takes little memory of the broker, wherever its client stops.
 // -newcomers chooses the number of connections.
 func TestAConnectionBeforeItsLoginCostsLittle(t *testing.T) {
+	t.Parallel()
 	nothing := func(net.Conn) error { return nil }
 	for _, tc := range []struct {
 		name   string
@@ -159,10 +163,11 @@ func TestAConnectionBeforeItsLoginCostsLittle(t *testing.T) {
 				if tc.most > 0 {
 					address = g.sealed
 				}
-				c, err := net.Dial("tcp", address)
+				dial := func() (net.Conn, error) { return net.Dial("tcp", address) }
 				if tc.sealed {
-					c, err = g.dialSealed()
+					dial = g.dialSealed
 				}
+				c, err := dial()
 				if err != nil {
 					return nil, err
 				}
@@ -210,13 +215,15 @@ func TestAConnectionBeforeItsLoginCostsLittle(t *testing.T) {
 				})
 			}
 			opening.Wait()
-			more := func(series string) int { return int(g.scrape("/metrics")[series] - before[series]) }
-			for deadline := time.Now().Add(time.Minute); more(`millrace_connections_accepted_total`) < n || more(`millrace_network_bytes_total{dir="in"}`) < n*tc.bytes; {
-				if time.Now().After(deadline) {
-					t.Fatal("not all connections have reached the broker")
+			wait.For(t, "all connections to reach the broker", func() bool {
+				now := g.scrape("/metrics")
+				more := func(series string) int { return int(now[series] - before[series]) }
+				if more(`millrace_connections_accepted_total`) >= n && more(`millrace_network_bytes_total{dir="in"}`) >= n*tc.bytes {
+					return true
 				}
-				<-time.After(100 * time.Millisecond) // a look costs memory, too
-			}
+				time.Sleep(100 * time.Millisecond) // each scrape costs the broker memory, too
+				return false
+			})
 			grown := status(t, g.pid(), "RssAnon") - was
 			after, _ := g.scheduled()
 			t.Logf("%d connections: %.1f KiB and %v of the processors each", n, float64(grown)/float64(n), (after-ran)/time.Duration(n))

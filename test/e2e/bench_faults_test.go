@@ -2,18 +2,19 @@ package e2e
 
 import (
 	"bytes"
-	"fmt"
 	"os/exec"
 	"testing"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/wire"
 )
 
 // A proxy changes a single Produce request. The run must detect the change and fail.
 func TestBenchFindsWhatAProxyDoes(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
-		t.Skip("twelve runs of 2 s and more")
+		t.Skip("twelve runs of a second and more")
 	}
 	for _, c := range []struct {
 		name  string
@@ -35,12 +36,10 @@ func TestBenchFindsWhatAProxyDoes(t *testing.T) {
 		for _, mode := range []string{"raw", "kgo"} {
 			t.Run(mode+"/"+c.name, func(t *testing.T) {
 				t.Parallel()
-				m := newMeddler(t, c.fault)
-				b := start(t, t.TempDir(), 0, fmt.Sprintf("advertised.listeners=PLAINTEXT://127.0.0.1:%d", m.port))
-				m.broker = b.Kafka
-				result, code, said := generate(t, exec.Command(millrace, "bench", "run", "-b", fmt.Sprintf("127.0.0.1:%d", m.port), "--mode", mode,
-					"--rate", "2k/s", "--arrivals", "bursty:10", "--warmup", "0s", "--duration", "2s", "--size", "200", "--keys", "uniform:100",
-					"--batch-records", "10", "--linger", "1ms", "-o", "json"), begin)
+				m := newMeddler(t, c.fault, effort.Pick[int64](5, 50))
+				result, code, said := generate(t, exec.Command(millrace, "bench", "run", "-b", m.address, "--mode", mode,
+					"--rate", "2k/s", "--arrivals", "bursty:10", "--warmup", "0s", "--duration", effort.Pick("1s", "2s"), "--size", "200", "--keys", "uniform:100",
+					"--batch-records", "10", "--linger", "1ms", "-c", "millrace.durability="+effort.Pick("os", "fsync"), "-o", "json"), begin)
 				t.Log(result.Verdict)
 				if c.fault == nil {
 					if !result.Verdict.Intact() || code != 0 && code != exitUnsound {

@@ -5,22 +5,24 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 // Mode kgo fulfils the same requirements as mode raw: every record is acknowledged, read back and
 // timed.
 func TestBenchRunOfARealClient(t *testing.T) {
-	b := start(t, t.TempDir(), 0)
+	t.Parallel()
+	b := startForBench(t)
 	const second = time.Second
 	for _, spec := range []bench.Spec{
-		{Name: "open loop", Rate: 2000, Warmup: second, Duration: 2 * second, Size: "1000"},
-		{Name: "batches, partitions, producers, groups", Rate: 5000, Duration: second, BatchRecords: 10, Linger: 2 * time.Millisecond, Partitions: 6, Producers: 4, Groups: 2, Consumers: 3},
-		{Name: "group protocol", Rate: 2000, Duration: second, Partitions: 6, Groups: 2, Consumers: 3, GroupProtocol: true},
-		{Name: "closed loop", Duration: second, Size: "1000", BatchRecords: 16, Partitions: 3, Idempotent: true},
-		{Name: "keys", Rate: 3000, Duration: second, Partitions: 6, Keys: "zipf:1000:0.99", Size: "lognormal:200:1", Arrivals: "bursty:30"},
+		{Name: "open loop", Rate: 2000 * rateShare, Warmup: second, Duration: effort.Pick(second, 2*second), Size: "1000"},
+		{Name: "batches, partitions, producers, groups", Rate: 5000 * rateShare, Duration: second, BatchRecords: 10, Linger: 2 * time.Millisecond, Partitions: 6, Producers: 4, Groups: 2, Consumers: 3},
+		{Name: "group protocol", Rate: 2000 * rateShare, Duration: second, Partitions: 6, Groups: 2, Consumers: 3, GroupProtocol: true},
+		{Name: "closed loop", Duration: closedLoopLength, Size: "1000", BatchRecords: 16, Partitions: 3, Idempotent: true},
+		{Name: "keys", Rate: 3000 * rateShare, Duration: second, Partitions: 6, Keys: "zipf:1000:0.99", Size: "lognormal:200:1", Arrivals: "bursty:30"},
 		{Name: "acks 1, lz4, half random", Rate: 2000, Duration: second, Acks: "1", Codec: "lz4", Entropy: 0.5, BatchRecords: 100, Linger: 20 * time.Millisecond, Consume: "after"},
 		{Name: "backlog", Rate: 500, Warmup: second / 2, Duration: second, Partitions: 2, Backlog: 1_000_000},
-		{Name: "acks 0", Rate: 500, Duration: second, Acks: "0"},
+		{Name: "acks 0", Rate: 500 * rateShare, Duration: second, Acks: "0"},
 	} {
 		t.Run(spec.Name, func(t *testing.T) {
 			spec.Mode = "kgo"
@@ -39,7 +41,9 @@ func TestBenchRunOfARealClient(t *testing.T) {
 			if l.Attempted == 0 || l.Attempted != l.Acked || r.Verdict.Consumed != l.Acked*int64(r.Spec.Groups) {
 				t.Errorf("attempted %d, acknowledged %d, verified %d of %d groups", l.Attempted, l.Acked, r.Verdict.Consumed, r.Spec.Groups)
 			}
-			if l.Requests == 0 || l.Fetches == 0 && spec.Consume != "after" {
+			// Only the window counts, and a busy machine may get no answer before its end.
+			answered := effort.Full() || l.Records > 0 && l.Fetched > 0 || spec.Consume == "after" && l.Records > 0
+			if answered && (l.Requests == 0 || l.Fetches == 0 && spec.Consume != "after") {
 				t.Errorf("%d requests, %d fetches", l.Requests, l.Fetches)
 			}
 			if spec.Codec == "lz4" && (l.Ratio < 1.3 || l.Ratio > 2) {

@@ -15,10 +15,10 @@ import (
 // meddler is a proxy in front of a broker, which advertises the address of the proxy. It changes
 // one Produce request and forwards everything else unchanged.
 type meddler struct {
-	port   int
-	broker string // set before the first client connects
-	fault  fault  // nil: none
-	after  int64  // number of Produce requests to forward first
+	address string // for clients
+	broker  string
+	fault   fault // nil: none
+	after   int64 // number of Produce requests to forward first
 
 	produced atomic.Int64
 	mu       sync.Mutex
@@ -44,18 +44,20 @@ type answer struct {
 	drop bool   // do not forward the broker's response
 }
 
-func newMeddler(t *testing.T, f fault) *meddler {
+// newMeddler starts a proxy and its broker.
+func newMeddler(t *testing.T, f fault, after int64) *meddler {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &meddler{port: listener.Addr().(*net.TCPAddr).Port, fault: f, after: 50}
+	m := &meddler{address: listener.Addr().String(), fault: f, after: after}
 	var serving sync.WaitGroup
 	t.Cleanup(func() {
 		listener.Close()
 		serving.Wait()
 	})
+	m.broker = start(t, t.TempDir(), 0, "advertised.listeners=PLAINTEXT://"+m.address).Kafka
 	serving.Go(func() {
 		for {
 			client, err := listener.Accept()

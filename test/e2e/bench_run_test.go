@@ -1,18 +1,37 @@
 package e2e
 
 import (
+	"math"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/testing/effort"
 )
+
+// closedLoopLength is the duration of a run that sends as fast as it can, and so uses all processors.
+var closedLoopLength = effort.Pick(time.Second/2, time.Second)
+
+// A generator drops the records that are 5 s late. At the quick level a busy machine must never get
+// so far behind, so the rates are lower and the broker does not wait for its disk.
+var rateShare = effort.Pick(0.2, 1)
+
+func startForBench(t *testing.T) *broker {
+	t.Helper()
+	return start(t, t.TempDir(), 0, "millrace.durability="+effort.Pick("os", "fsync"))
+}
 
 func runBench(t *testing.T, addr string, spec bench.Spec) *bench.Result {
 	t.Helper()
-	r, err := bench.Run(within(t, time.Minute), bench.Setup{Target: bench.Target{Brokers: []string{addr}}}, spec)
+	r, err := bench.Run(bounded(t), bench.Setup{Target: bench.Target{Brokers: []string{addr}}}, spec)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if spec.Rate == 0 && r.Load.Attempted == 0 && spec.Duration < 10*time.Second {
+		t.Logf("the generator got no processor in %v; running it for twice as long", spec.Duration)
+		spec.Duration *= 2
+		return runBench(t, addr, spec)
 	}
 	t.Logf("%s: %+v; %s; invalid %q, saturated %v, busy %.2f", spec.Name, r.Load, r.Verdict, r.Invalid, r.Saturated, r.Busy)
 	for name, d := range r.Latency {
@@ -23,6 +42,7 @@ func runBench(t *testing.T, addr string, spec bench.Spec) *bench.Result {
 
 // A run with a topic that does not exist fails at once.
 func TestBenchOfNoTopic(t *testing.T) {
+	t.Parallel()
 	b := start(t, t.TempDir(), 0)
 	ctx := within(t, 20*time.Second) // less than the time to wait for a new topic
 	_, err := bench.Run(ctx, bench.Setup{Target: bench.Target{Brokers: []string{b.Kafka}}}, bench.Spec{Topic: "nowhere", Duration: time.Second})
@@ -34,23 +54,24 @@ func TestBenchOfNoTopic(t *testing.T) {
 // The generator runs against the real broker with each way of sending. Every record is
 // acknowledged, read back and timed.
 func TestBenchRun(t *testing.T) {
-	b := start(t, t.TempDir(), 0)
+	t.Parallel()
+	b := startForBench(t)
 	const second = time.Second
 	for _, spec := range []bench.Spec{
-		{Name: "open loop", Rate: 2000, Warmup: second, Duration: 2 * second, Size: "1000"},
-		{Name: "open loop, batches, partitions, producers, groups", Rate: 5000, Duration: second, BatchRecords: 10, Partitions: 6, Producers: 20, Groups: 2, Consumers: 3},
-		{Name: "closed loop", Duration: second, Size: "1000", BatchRecords: 16, Partitions: 3, Idempotent: true},
-		{Name: "large", Duration: second, Size: "65000", TopicConfigs: map[string]string{"millrace.durability": "os"}},
-		{Name: "keys", Rate: 5000, Duration: second, BatchRecords: 10, Partitions: 6, Keys: "zipf:1000:0.99", Size: "lognormal:200:1"},
-		{Name: "keys one by one", Rate: 2000, Duration: second, Partitions: 6, Keys: "uniform:100000", Arrivals: "poisson"},
-		{Name: "backlog", Rate: 500, Warmup: second, Duration: second, Backlog: 20 << 20, Idempotent: true, BatchRecords: 50, Partitions: 3, Producers: 2},
-		{Name: "company", Rate: 500, Duration: second, Idle: 200, Churn: 100},
-		{Name: "acks 1", Rate: 500, Duration: second, Acks: "1", Consume: "after"},
-		{Name: "acks 0", Rate: 500, Duration: second, Acks: "0"},
-		{Name: "gzip", Rate: 500, Duration: second, Codec: "gzip", BatchRecords: 5},
-		{Name: "lz4", Rate: 500, Duration: second, Codec: "lz4", BatchRecords: 5},
-		{Name: "zstd", Rate: 500, Duration: second, Codec: "zstd", BatchRecords: 5, Idempotent: true},
-		{Name: "snappy", Rate: 500, Duration: second, Codec: "snappy", BatchRecords: 5},
+		{Name: "open loop", Rate: 2000 * rateShare, Warmup: second, Duration: effort.Pick(second, 2*second), Size: "1000"},
+		{Name: "open loop, batches, partitions, producers, groups", Rate: 5000 * rateShare, Duration: second, BatchRecords: 10, Partitions: 6, Producers: 20, Groups: 2, Consumers: 3},
+		{Name: "closed loop", Duration: closedLoopLength, Size: "1000", BatchRecords: 16, Partitions: 3, Idempotent: true},
+		{Name: "large", Duration: closedLoopLength, InFlight: effort.Pick(1, 0), Size: "65000", TopicConfigs: map[string]string{"millrace.durability": "os"}},
+		{Name: "keys", Rate: 5000 * rateShare, Duration: second, BatchRecords: 10, Partitions: 6, Keys: "zipf:1000:0.99", Size: "lognormal:200:1"},
+		{Name: "keys one by one", Rate: 2000 * rateShare, Duration: second, Partitions: 6, Keys: "uniform:100000", Arrivals: "poisson"},
+		{Name: "backlog", Rate: 500, Warmup: second, Duration: second, Backlog: effort.Pick[int64](5, 20) << 20, Idempotent: true, BatchRecords: 50, Partitions: 3, Producers: 2},
+		{Name: "company", Rate: 500 * rateShare, Duration: second, Idle: 200, Churn: 100},
+		{Name: "acks 1", Rate: 500 * rateShare, Duration: second, Acks: "1", Consume: "after"},
+		{Name: "acks 0", Rate: 500 * rateShare, Duration: second, Acks: "0"},
+		{Name: "gzip", Rate: 500 * rateShare, Duration: second, Codec: "gzip", BatchRecords: 5},
+		{Name: "lz4", Rate: 500 * rateShare, Duration: second, Codec: "lz4", BatchRecords: 5},
+		{Name: "zstd", Rate: 500 * rateShare, Duration: second, Codec: "zstd", BatchRecords: 5, Idempotent: true},
+		{Name: "snappy", Rate: 500 * rateShare, Duration: second, Codec: "snappy", BatchRecords: 5},
 	} {
 		t.Run(spec.Name, func(t *testing.T) {
 			r := runBench(t, b.Kafka, spec)
@@ -75,7 +96,7 @@ func TestBenchRun(t *testing.T) {
 			if l.Attempted == 0 || l.Attempted != l.Acked || r.Verdict.Consumed != l.Acked*int64(r.Spec.Groups) {
 				t.Errorf("attempted %d, acknowledged %d, verified %d of %d groups", l.Attempted, l.Acked, r.Verdict.Consumed, r.Spec.Groups)
 			}
-			seconds := int((spec.Warmup + spec.Duration) / second)
+			seconds := int(math.Ceil((spec.Warmup + r.Spec.Duration).Seconds()))
 			if len(r.Series) != seconds || r.Series[0].Second != -int(spec.Warmup/second) {
 				t.Errorf("%d seconds from %d, want %d", len(r.Series), r.Series[0].Second, seconds)
 			}
@@ -106,8 +127,9 @@ func TestBenchRun(t *testing.T) {
 // If the broker dies, the run ends and the verdict reports it. Acknowledged records are on its disk
 // and do not count as lost.
 func TestBenchBrokerDies(t *testing.T) {
+	t.Parallel()
 	b := start(t, t.TempDir(), 0)
-	r, err := bench.Run(within(t, time.Minute), bench.Setup{
+	r, err := bench.Run(bounded(t), bench.Setup{
 		Target: bench.Target{Brokers: []string{b.Kafka}},
 		Live: func(l bench.Live) {
 			if l.Phase == "measure" {

@@ -10,6 +10,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/wire"
 )
 
 // The broker is stopped for S in every period T while records arrive at a fixed rate. Each record
@@ -17,9 +19,7 @@ import (
 // latency is S, and a share of S/2T of all records is slower than S/2. A generator that waits for
 // the broker before it continues would only report a few slow records.
 func TestBenchSeesStallsOfTheBroker(t *testing.T) {
-	if testing.Short() {
-		t.Skip("two runs of 20 s")
-	}
+	effort.OnlyFull(t, "two runs of 20 s on a quiet machine")
 	for _, mode := range []string{"raw", "kgo"} {
 		t.Run(mode, func(t *testing.T) {
 			const attempts = 3
@@ -40,6 +40,36 @@ func TestBenchSeesStallsOfTheBroker(t *testing.T) {
 				t.Logf("again: %s; %q", more, result.Disturbed)
 			}
 			t.Skipf("the machine was disturbed in each of %d runs: no stall was missed, whether any was exaggerated cannot be told", attempts)
+		})
+	}
+}
+
+// A proxy holds one request for the time of a stall. All records that are due in the first half of
+// that time wait for more than half of it. A busy machine only makes them slower, so the test has no
+// upper limit.
+func TestBenchTimesRecordsThatWaitBehindAStall(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"raw", "kgo"} {
+		t.Run(mode, func(t *testing.T) {
+			m := newMeddler(t, func(*wire.ProduceRequest) fate {
+				time.Sleep(stall + batch*time.Second/rate)
+				return passed
+			}, 5)
+			r := runBench(t, m.address, bench.Spec{Mode: mode, Rate: rate, Duration: time.Second, BatchRecords: batch,
+				TopicConfigs: map[string]string{"millrace.durability": "os"}})
+			if !r.Verdict.Intact() || !m.meddled() {
+				t.Fatalf("%v %v, after %d requests", r.Verdict, r.Verdict.Examples, m.produced.Load())
+			}
+			want := stall.Seconds() / 2 // share of the one second of the run
+			for _, name := range []string{bench.LatencyProduce, bench.LatencyEndToEnd} {
+				d := r.Latency[name]
+				if d == nil || d.Count != rate {
+					t.Fatalf("%s: %v, want %d records", name, d, rate)
+				}
+				if share := slower(t, d, stall/2); d.Max < float64(stall.Milliseconds()) || share < 0.8*want {
+					t.Errorf("%s: max %.0f ms after a stall of %v; slower than half of it: %.2f %%, want %.2f %%", name, d.Max, stall, 100*share, 100*want)
+				}
+			}
 		})
 	}
 }
@@ -97,7 +127,7 @@ func halt(ctx context.Context, pid, n int) (longest time.Duration) {
 	next := time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	wait := func(until time.Time) bool {
+	sleep := func(until time.Time) bool {
 		timer.Reset(time.Until(until))
 		select {
 		case <-timer.C:
@@ -107,13 +137,13 @@ func halt(ctx context.Context, pid, n int) (longest time.Duration) {
 		}
 	}
 	for range n {
-		if !wait(next) {
+		if !sleep(next) {
 			break
 		}
 		before := time.Now()
 		_ = syscall.Kill(pid, syscall.SIGSTOP)
 		// the first record that is due then waits for a whole stall
-		again := wait(time.Now().Add(stall + batch*time.Second/rate))
+		again := sleep(time.Now().Add(stall + batch*time.Second/rate))
 		_ = syscall.Kill(pid, syscall.SIGCONT)
 		longest = max(longest, time.Since(before))
 		if !again {

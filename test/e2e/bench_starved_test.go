@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -13,6 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/wire"
 )
 
 // Exit codes of an unusable result and of a failed verification.
@@ -24,9 +28,7 @@ const (
 // A generator that does not get enough processor time reports its result as invalid, because the
 // figures do not describe the broker.
 func TestBenchCallsAStarvedGeneratorInvalid(t *testing.T) {
-	if testing.Short() {
-		t.Skip("three runs of a generator that is held up")
-	}
+	effort.OnlyFull(t, "three runs that compare the generator with a quick broker")
 	for _, c := range []struct {
 		name   string
 		args   []string
@@ -56,6 +58,35 @@ func TestBenchCallsAStarvedGeneratorInvalid(t *testing.T) {
 	}
 }
 
+// The generator is suspended at its first request, for half of its schedule.
+// Its window of requests is never full, so the delay cannot count as the broker's.
+func TestBenchCallsASuspendedGeneratorInvalid(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"raw", "kgo"} {
+		t.Run(mode, func(t *testing.T) {
+			started := make(chan *os.Process, 1)
+			m := newMeddler(t, func(*wire.ProduceRequest) fate {
+				p := <-started
+				_ = p.Signal(syscall.SIGSTOP) // the result shows a failure
+				time.AfterFunc(time.Second, func() { _ = p.Signal(syscall.SIGCONT) })
+				return passed
+			}, 0)
+			generator := exec.Command(millrace, "bench", "run", "-b", m.address, "--mode", mode, "--rate", "100", "--in-flight", "200", "--batch-records", "2",
+				"--warmup", "0s", "--duration", "2s", "-c", "millrace.durability=os", "-o", "json")
+			result, code, said := generate(t, generator, func(t *testing.T, generator *exec.Cmd) {
+				begin(t, generator)
+				started <- generator.Process
+			})
+			if !result.Verdict.Intact() {
+				t.Errorf("%v %q", result.Verdict, result.Verdict.Examples)
+			}
+			if code != exitUnsound || result.Sound() || !strings.Contains(strings.Join(result.Invalid, "\n"), "the generator was late") {
+				t.Errorf("exit code %d, invalid %q; want code %d and a late generator\n%s", code, result.Invalid, exitUnsound, said)
+			}
+		})
+	}
+}
+
 // generate runs a generator and decodes its JSON result.
 func generate(t *testing.T, generator *exec.Cmd, begin func(*testing.T, *exec.Cmd)) (result *bench.Result, code int, said string) {
 	t.Helper()
@@ -65,7 +96,7 @@ func generate(t *testing.T, generator *exec.Cmd, begin func(*testing.T, *exec.Cm
 	runtime.LockOSThread() // the child is killed when this thread ends
 	defer runtime.UnlockOSThread()
 	begin(t, generator)
-	giveUp := time.AfterFunc(time.Minute, func() { _ = generator.Process.Kill() })
+	giveUp := time.AfterFunc(wait.Limit, func() { _ = generator.Process.Kill() })
 	defer giveUp.Stop()
 	_ = generator.Wait() // the exit code is checked below
 	if err := json.Unmarshal(out.Bytes(), &result); err != nil {

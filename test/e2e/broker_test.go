@@ -1,5 +1,8 @@
 // Package e2e tests the real binary over TCP, with crashes, traced system calls and hostile
 // clients.
+//
+// Tests run in parallel, except those that measure a speed. These run first and alone, and only at
+// the full level of internal/testing/effort.
 package e2e
 
 import (
@@ -7,8 +10,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,37 +18,28 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
-var (
-	millrace string // the binary under test
-	scratch  string // directory for files of all tests; removed at the end
-)
+var millrace string // the binary under test
 
-var named = flag.String("millrace", "", "the binary under test; if none is named, it is built")
+var named = flag.String("millrace", "", "the binary under test; default: MILLRACE_TEST_BINARY, or else it is built")
 
 func TestMain(m *testing.M) {
+	// Most tests wait for their brokers, so more of them run than there are processors. The loads of
+	// the full level use a processor each. -parallel overrides this.
+	_ = flag.Set("test.parallel", strconv.Itoa(effort.Pick(2, 1)*runtime.GOMAXPROCS(0))) // the flag exists
 	flag.Parse()
-	os.Exit(func() int {
-		var err error
-		if scratch, err = os.MkdirTemp("", "millrace-e2e-"); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		defer os.RemoveAll(scratch)
-		if millrace = *named; millrace != "" {
-			return m.Run()
-		}
-		millrace = filepath.Join(scratch, "millrace")
-		build := exec.Command("go", "build", "-o", millrace, "github.com/millrace/millrace/cmd/millrace")
-		build.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := build.CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "building the binary under test: %v\n%s", err, out)
-			return 1
-		}
-		return m.Run()
-	}())
+	binary.Use(*named)
+	var err error
+	if millrace, err = binary.Find(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	os.Exit(m.Run())
 }
 
 // broker is one running process of the binary under test.
@@ -73,11 +66,39 @@ func startWith(t testing.TB, wrapper []string, dir string, port int, options ...
 	return b
 }
 
+// startAtFixedAddress starts a server whose address stays the same after restart. No other test can
+// take its port while it is down.
+func startAtFixedAddress(t testing.TB, settings ...string) *broker {
+	t.Helper()
+	at, err := brokerproc.NewIsolatedCluster(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := newBroker(t)
+	b.set(append(append(at.Settings(0), "millrace.admin.listener=off"), settings...)...)
+	b.launch()
+	b.await()
+	return b
+}
+
+// killAndRestart ends the process with SIGKILL, starts it again and waits until it is ready.
+func (b *broker) killAndRestart() {
+	b.t.Helper()
+	b.Kill()
+	b.launch()
+	b.await()
+}
+
 // newBroker prepares a server with any flags.
 func newBroker(t testing.TB, flags ...string) *broker {
 	t.Helper()
-	b := &broker{t: t, Process: brokerproc.Server(t.TempDir(), append([]string{millrace, "server"}, flags...)...)}
-	t.Cleanup(b.Kill)
+	b := &broker{t: t, Process: brokerproc.Server(t.TempDir(), append([]string{binary.Path(t), "server"}, flags...)...)}
+	t.Cleanup(func() {
+		b.Kill()
+		if t.Failed() && b.Cmd != nil {
+			t.Logf("end of the log of the broker at %s:\n%s", b.Kafka, b.Tail(30))
+		}
+	})
 	return b
 }
 
@@ -97,29 +118,17 @@ func (b *broker) launch() {
 // await waits until the broker is ready.
 func (b *broker) await() {
 	b.t.Helper()
-	if err := b.Await(b.t.Context(), 30*time.Second, b.Ready); err != nil {
+	if err := b.Await(b.t.Context(), wait.Limit, b.Ready); err != nil {
 		b.t.Fatal(err)
 	}
 	_, port, _ := strings.Cut(b.Kafka, ":")
 	b.port, _ = strconv.Atoi(port)
 }
 
-// poll calls ok until it returns true or the limit has passed.
-func poll(limit time.Duration, ok func() bool) bool {
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(limit); time.Now().Before(deadline); <-tick.C {
-		if ok() {
-			return true
-		}
-	}
-	return false
-}
-
 // stop ends the process with SIGTERM and fails the test unless its exit code is 0.
 func (b *broker) stop() {
 	b.t.Helper()
-	if err := b.Stop(time.Minute); err != nil {
+	if err := b.Stop(wait.Limit); err != nil {
 		b.t.Fatal(err)
 	}
 }
@@ -145,8 +154,20 @@ func (b *broker) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
+// bounded returns a context for a request that must succeed. Its limit only ends a test that hangs.
+func bounded(t testing.TB) context.Context { return within(t, wait.Limit) }
+
+// within returns a context for long work, or for one attempt in a loop that tries again.
 func within(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
 	return ctx
+}
+
+// errorUnless returns nil if ok is true, and else an error with the message.
+func errorUnless(ok bool, format string, args ...any) error {
+	if ok {
+		return nil
+	}
+	return fmt.Errorf(format, args...)
 }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,8 +12,10 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -39,10 +42,15 @@ func restoreDir(t *testing.T, backup, dir string) {
 // defaults creates a topic without settings, and returns its replicas and min.insync.replicas.
 func (c *three) defaults(admin *kadm.Client, topic string) (replicas int, least string) {
 	c.t.Helper()
-	r, err := admin.CreateTopic(within(c.t, 20*time.Second), 1, -1, nil, topic)
-	if err != nil || r.Err != nil {
-		c.t.Fatal(err, r.Err)
-	}
+	var r kadm.CreateTopicResponse
+	askController(c.t, "the creation of "+topic, nil, func() (err error) {
+		// Only the answer to the first attempt has the settings, so a repetition needs a new name.
+		for r, err = admin.CreateTopic(bounded(c.t), 1, -1, nil, topic); errors.Is(err, kerr.TopicAlreadyExists); {
+			topic += "-again"
+			r, err = admin.CreateTopic(bounded(c.t), 1, -1, nil, topic)
+		}
+		return err
+	})
 	setting := r.Configs["min.insync.replicas"]
 	return int(r.ReplicationFactor), setting.MaybeValue()
 }
@@ -53,7 +61,7 @@ func (c *three) write(topic string, values ...string) {
 	client := c.client()
 	defer client.Close()
 	for _, value := range values {
-		if err := client.ProduceSync(within(c.t, 30*time.Second), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr(); err != nil {
+		if err := client.ProduceSync(bounded(c.t), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr(); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -68,7 +76,7 @@ func (c *three) expect(topic string, values ...string) {
 	}
 	defer client.Close()
 	var got []string
-	for ctx := within(c.t, 30*time.Second); len(got) < len(values) && ctx.Err() == nil; {
+	for ctx := bounded(c.t); len(got) < len(values) && ctx.Err() == nil; {
 		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 	}
 	if !slices.Equal(got, values) {
@@ -82,7 +90,7 @@ func refused(b *broker, words ...string) {
 	b.launch()
 	select {
 	case <-b.Exited:
-	case <-time.After(30 * time.Second):
+	case <-time.After(wait.Limit):
 		b.t.Fatalf("the node does not end:\n%s", b.Log())
 	}
 	for _, w := range words {
@@ -116,6 +124,7 @@ func (c *three) bootstrappedNode(i int, dir string, own brokerproc.Cluster, name
 // A node returns with an older copy of its directory, while the leader of the quorum counts on what
 // it has acknowledged since. It catches up, and then forms the majority with one other node.
 func TestANodeFromABackupCatchesUp(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	client := c.client()
 	c.nodes[2].stop()
@@ -136,6 +145,7 @@ func TestANodeFromABackupCatchesUp(t *testing.T) {
 // Only node 1 has the last topic and its records, because node 2 was down and node 3 is restored.
 // These two must not form a majority.
 func TestANodeFromABackupWaitsForTheOneThatKnowsMore(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	client := c.client()
 	c.nodes[2].stop()
@@ -148,6 +158,7 @@ func TestANodeFromABackupWaitsForTheOneThatKnowsMore(t *testing.T) {
 	c.nodes[2].Kill()
 	restoreDir(t, backup, c.dirs[2])
 	c.nodes[1].launch()
+	wait.For(t, "the controller listener of node 2", brokerproc.Accepts(c.at.Controllers[1]))
 	patient := slices.Clone(c.nodes[2].Command)
 	c.nodes[2].set("initial.broker.registration.timeout.ms=2500")
 	refused(c.nodes[2], "is a copy", "voters [1]", "millrace.quorum.trust.copy")
@@ -160,6 +171,7 @@ func TestANodeFromABackupWaitsForTheOneThatKnowsMore(t *testing.T) {
 
 // One node is lost for good, and another moves to a new disk. The operator vouches for the copy.
 func TestATrustedCopyFormsAMajority(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	c.nodes[0].Kill()
 	c.nodes[2].Kill()
@@ -172,6 +184,7 @@ func TestATrustedCopyFormsAMajority(t *testing.T) {
 // A node that ran alone gets two others by its settings. All three vote, so the cluster outlives the
 // first one. Until the others run, health and doctor say what is missing.
 func TestANodeThatRanAloneGetsTwoVoters(t *testing.T) {
+	t.Parallel()
 	for _, setting := range []string{"voters", "bootstrap.servers"} {
 		t.Run(setting, func(t *testing.T) {
 			c := prepareThree(t)
@@ -184,8 +197,8 @@ func TestANodeThatRanAloneGetsTwoVoters(t *testing.T) {
 			c.start(0)
 			if setting == "voters" {
 				const differs = "has 1 voter (1), but controller.quorum.voters of broker 1 names 1,2,3"
-				if said, healthy := c.health(0); healthy || !strings.Contains(said, differs) {
-					t.Errorf("cluster health: %s", said)
+				if c.until(0, differs) {
+					t.Error("cluster health reports a healthy cluster")
 				}
 				if _, said, _ := command(t, "", "doctor", "--only", "cluster", "-b", c.at.Clients[0]); !strings.Contains(said, differs) {
 					t.Errorf("doctor: %s", said)
@@ -205,20 +218,22 @@ func TestANodeThatRanAloneGetsTwoVoters(t *testing.T) {
 
 // Nodes that the settings do not name stay observers, and health reports the weak quorum.
 func TestHealthReportsAQuorumThatSurvivesNoFailure(t *testing.T) {
+	t.Parallel()
 	const weak = "survives no failure of a voter: it has 1 (1)"
 	c := &three{t: t}
 	c.bootstrapped(1)
 	c.start(0, 1)
 	c.until(0, "healthy", weak)
 	c.start(2)
-	if said, healthy := c.health(2); healthy || !strings.Contains(said, weak) {
-		t.Errorf("cluster health: %s", said)
+	if c.until(2, weak) {
+		t.Error("cluster health reports a healthy cluster")
 	}
 }
 
 // All nodes start at new addresses, from copies of their directories. In the second case their
 // settings name only the first node.
 func TestAllNodesGetNewAddresses(t *testing.T) {
+	t.Parallel()
 	for _, named := range []int{3, 1} {
 		t.Run(fmt.Sprint(named, " named"), func(t *testing.T) {
 			c := &three{t: t}
@@ -246,6 +261,7 @@ func TestAllNodesGetNewAddresses(t *testing.T) {
 
 // A copy of a running node, and an empty node with its id, are refused. The cluster does not notice.
 func TestACopyOfARunningNodeIsRefused(t *testing.T) {
+	t.Parallel()
 	c := &three{t: t}
 	c.bootstrapped(3)
 	c.start(0, 1, 2)
@@ -272,6 +288,7 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 // Three nodes without a file keep three replicas, from the moment at which the first one is ready.
 // Explicit settings win, and a file or fewer replicas at the founding leave Kafka's defaults.
 func TestDefaultsOfANewCluster(t *testing.T) {
+	t.Parallel()
 	check := func(c *three, topic string, wantReplicas int, wantLeast string) {
 		c.t.Helper()
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.at.Clients[0]))

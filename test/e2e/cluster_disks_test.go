@@ -11,9 +11,12 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // health returns the output of `cluster health` on node i, and whether it reports a healthy
@@ -27,22 +30,22 @@ func (c *three) health(i int) (said string, healthy bool) {
 	return string(out), err == nil
 }
 
-// until waits until `cluster health` prints all of the words.
-func (c *three) until(i int, words ...string) {
+// until waits until `cluster health` prints all of the words. It returns whether that output reports
+// a healthy cluster.
+func (c *three) until(i int, words ...string) (healthy bool) {
 	c.t.Helper()
 	var said string
-	if !poll(time.Minute, func() bool {
-		said, _ = c.health(i)
+	wait.ForNoError(c.t, fmt.Sprintf("cluster health of node %d to say %q", i+1, words), func() error {
+		said, healthy = c.health(i)
 		for _, w := range words {
 			if !strings.Contains(said, w) {
-				return false
+				return errors.New(said)
 			}
 		}
-		return true
-	}) {
-		c.t.Fatalf("cluster health of node %d does not come to say %q, but: %s", i+1, words, said)
-	}
+		return nil
+	})
 	c.t.Logf("cluster health: %s", strings.TrimSpace(said))
+	return healthy
 }
 
 // topic creates a topic with one partition and replicas on all three nodes. The first replica is
@@ -56,9 +59,13 @@ func (c *three) topic(client *kgo.Client, name string, replicas ...int32) {
 	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}
 	topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: &two}}
 	request.Topics = append(request.Topics, topic)
-	if r, err := request.RequestWith(within(c.t, 20*time.Second), client); err != nil || r.Topics[0].ErrorCode != 0 {
-		c.t.Fatalf("create %s: %v, %+v", name, err, r)
-	}
+	askController(c.t, "the creation of "+name, kerr.TopicAlreadyExists, func() error {
+		r, err := request.RequestWith(bounded(c.t), client)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(r.Topics[0].ErrorCode)
+	})
 }
 
 func (c *three) client() *kgo.Client {
@@ -74,6 +81,7 @@ func (c *three) client() *kgo.Client {
 // The disk of a follower is full. The others continue at once, `cluster health` shows the reason,
 // and the follower catches up when there is space again.
 func TestFullDiskOfAFollower(t *testing.T) {
+	t.Parallel()
 	// one per cent of the size is more than any batch, so a disk without room for a batch counts as
 	// full
 	const size, other = 128 << 20, 120 << 20
@@ -96,7 +104,7 @@ func TestFullDiskOfAFollower(t *testing.T) {
 	c.ready(kadm.NewClient(client), "t")
 	s := newStream(t, c.seeds(), "t", 1, 4000)
 	c.until(0, "of broker 3 is full", "1 partition under-replicated (t/0)")
-	longest := s.quietest(0, time.Now())
+	longest := s.quietest(0, func() {})
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
@@ -109,11 +117,12 @@ func TestFullDiskOfAFollower(t *testing.T) {
 // Two of three nodes fail. Nothing is acknowledged any more, and `cluster health` shows the reason.
 // After their return every acknowledged record exists.
 func TestMajorityLostAndBack(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	client := c.client()
 	c.topic(client, "t", 1, 2, 3)
 	c.ready(kadm.NewClient(client), "t")
-	s := newStream(t, c.seeds(), "t", 1, 1500)
+	s := newStream(t, c.seeds(), "t", 1, streamRate)
 	s.since(0, time.Now())
 	c.nodes[1].Kill()
 	c.nodes[2].Kill()

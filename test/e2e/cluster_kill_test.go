@@ -14,6 +14,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // stream is an idempotent producer with acks=all. Each partition gets the numbers from 0.
@@ -38,6 +41,9 @@ func quick() []kgo.Opt {
 		kgo.RetryTimeout(10 * time.Minute), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(20 * time.Millisecond)}
 }
 
+// streamRate is the usual number of records a second. Each one costs three brokers a flush.
+var streamRate = effort.Pick(100, 1500)
+
 // newStream starts to produce to an existing topic. perSecond is the total rate.
 func newStream(t *testing.T, seeds kgo.Opt, topic string, partitions, perSecond int, more ...kgo.Opt) *stream {
 	return resumeStream(t, make([]uint64, partitions), seeds, topic, perSecond, more...)
@@ -56,15 +62,18 @@ func resumeStream(t *testing.T, sent []uint64, seeds kgo.Opt, topic string, perS
 	}
 	t.Cleanup(s.client.Close)
 	s.done.Go(func() {
-		tick := time.NewTicker(2 * time.Millisecond)
+		ticks := effort.Pick(50, 500) // per second
+		tick := time.NewTicker(time.Second / time.Duration(ticks))
 		defer tick.Stop()
 		for i := 0; ; {
 			select {
 			case <-s.stop:
 				return
+			case <-t.Context().Done(): // the test has failed
+				return
 			case <-tick.C:
 			}
-			for range max(perSecond/500, 1) {
+			for range max(perSecond/ticks, 1) {
 				s.produce(int32(i % partitions))
 				i++
 			}
@@ -91,12 +100,13 @@ func (s *stream) produce(p int32) {
 	})
 }
 
-// quietest returns the longest time without an acknowledgement on a partition, in the two seconds
-// after a moment and until the next acknowledgement.
-func (s *stream) quietest(p int32, moment time.Time) time.Duration {
+// quietest returns the longest time without an acknowledgement on a partition during an event and
+// shortly after it. It waits for the acknowledgement of a record that was created after that time.
+func (s *stream) quietest(p int32, event func()) time.Duration {
 	s.t.Helper()
 	s.forget(p)
-	s.since(p, moment.Add(2*time.Second))
+	event()
+	s.since(p, time.Now().Add(effort.Pick(200*time.Millisecond, 2*time.Second)))
 	return s.forget(p)
 }
 
@@ -114,15 +124,21 @@ func (s *stream) forget(p int32) (longest time.Duration) {
 func (s *stream) since(p int32, moment time.Time) time.Time {
 	s.t.Helper()
 	var at time.Time
-	if !poll(60*time.Second, func() bool {
+	wait.ForNoError(s.t, "an acknowledgement", func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		at = s.last[p]
-		return s.acked[p].After(moment)
-	}) {
-		s.t.Fatalf("nothing was acknowledged on partition %d within a minute", p)
-	}
+		return errorUnless(s.acked[p].After(moment), "partition %d has none, failure: %v", p, s.failure())
+	})
 	return at
+}
+
+// failure returns the error of the first record that failed, or nil.
+func (s *stream) failure() error {
+	if err := s.failed.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // end stops producing and waits until every record is acknowledged.
@@ -133,32 +149,29 @@ func (s *stream) end() {
 	if err := s.client.Flush(within(s.t, 2*time.Minute)); err != nil {
 		s.t.Fatalf("flush: %v", err)
 	}
-	if err := s.failed.Load(); err != nil {
-		s.t.Fatalf("a record failed: %v", *err)
+	if err := s.failure(); err != nil {
+		s.t.Fatalf("a record failed: %v", err)
 	}
 }
 
 // ready waits until all replicas of a topic are in sync, and returns the leader of each partition.
 func (c *three) ready(admin *kadm.Client, topic string) (leaders []int32) {
 	c.t.Helper()
-	var said string
-	if !poll(60*time.Second, func() bool {
+	wait.ForNoError(c.t, "all replicas in sync", func() error {
 		topics, err := admin.ListTopics(within(c.t, 10*time.Second), topic)
 		if err != nil {
-			said = err.Error()
-			return false
+			return err
 		}
-		said, leaders = "", nil
+		said := ""
+		leaders = nil
 		for _, p := range topics[topic].Partitions.Sorted() {
 			if len(p.ISR) != 3 || p.Leader < 0 {
 				said += fmt.Sprintf("partition %d: leader %d, in sync %v; ", p.Partition, p.Leader, p.ISR)
 			}
 			leaders = append(leaders, p.Leader)
 		}
-		return said == "" && len(leaders) > 0
-	}) {
-		c.t.Fatalf("not all replicas come back: %s", said)
-	}
+		return errorUnless(said == "" && len(leaders) > 0, "%d partitions; %s", len(leaders), said)
+	})
 	return leaders
 }
 
@@ -184,6 +197,7 @@ func logs(t *testing.T, dir, topic string, partition int) []byte {
 // The leaders of a topic with three replicas are killed one after the other under an idempotent
 // producer. Every acknowledged record exists once and in order, and the three logs are identical.
 func TestKilledLeadersLoseNoRecord(t *testing.T) {
+	t.Parallel()
 	n := *kills
 	if testing.Short() {
 		n = min(n, 3)
@@ -199,10 +213,8 @@ func TestKilledLeadersLoseNoRecord(t *testing.T) {
 			defer client.Close()
 			admin := kadm.NewClient(client)
 			two := "2"
-			if r, err := admin.CreateTopic(within(t, 20*time.Second), partitions, 3, map[string]*string{"min.insync.replicas": &two, "millrace.durability": &durability}, "t"); err != nil || r.Err != nil {
-				t.Fatal(err, r.Err)
-			}
-			s := newStream(t, c.seeds(), "t", partitions, 1500)
+			createTopic(t, admin, partitions, 3, map[string]*string{"min.insync.replicas": &two, "millrace.durability": &durability}, "t")
+			s := newStream(t, c.seeds(), "t", partitions, streamRate)
 			var gaps []time.Duration
 			for kill := range n {
 				leaders := c.ready(admin, "t")
@@ -238,10 +250,8 @@ func TestKilledLeadersLoseNoRecord(t *testing.T) {
 // Nodes are shut down and paused one after the other under an idempotent producer. No record is
 // lost, and the cluster does not wait for a paused node.
 func TestStoppedNodesLoseNoRecord(t *testing.T) {
-	n := max(*kills/4, 3)
-	if testing.Short() {
-		n = 3
-	}
+	t.Parallel()
+	n := max(*kills/4, effort.Pick(2, 3))
 	const partitions = 3
 	how := map[string]func(c *three, i int) (back func()){
 		"stopped": func(c *three, i int) func() {
@@ -251,7 +261,7 @@ func TestStoppedNodesLoseNoRecord(t *testing.T) {
 		"suspended": func(c *three, i int) func() {
 			signal := func(s syscall.Signal) {
 				if err := c.nodes[i].Cmd.Process.Signal(s); err != nil {
-					t.Fatal(err)
+					c.t.Fatal(err)
 				}
 			}
 			signal(syscall.SIGSTOP)
@@ -268,20 +278,16 @@ func TestStoppedNodesLoseNoRecord(t *testing.T) {
 			defer client.Close()
 			admin := kadm.NewClient(client)
 			two := "2"
-			if r, err := admin.CreateTopic(within(t, 20*time.Second), partitions, 3, map[string]*string{"min.insync.replicas": &two}, "t"); err != nil || r.Err != nil {
-				t.Fatal(err, r.Err)
-			}
-			s := newStream(t, c.seeds(), "t", partitions, 1500, kgo.RequestTimeoutOverhead(time.Second), kgo.ProduceRequestTimeout(time.Second))
+			createTopic(t, admin, partitions, 3, map[string]*string{"min.insync.replicas": &two}, "t")
+			s := newStream(t, c.seeds(), "t", partitions, streamRate, kgo.RequestTimeoutOverhead(time.Second), kgo.ProduceRequestTimeout(time.Second))
 			var gaps []time.Duration
 			for round := range n {
 				leaders := c.ready(admin, "t")
 				p := int32(round % partitions)
 				s.since(p, time.Now())
-				at := time.Now()
-				back := make(chan func(), 1)
-				go func() { back <- leave(c, int(leaders[p]-1)) }()
-				gaps = append(gaps, s.quietest(p, at))
-				(<-back)()
+				var back func()
+				gaps = append(gaps, s.quietest(p, func() { back = leave(c, int(leaders[p]-1)) }))
+				back()
 			}
 			c.ready(admin, "t")
 			s.end()

@@ -10,14 +10,20 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // Nodes are restarted one after the other, and the controller returns their leadership. Producers
 // wait no longer for the return than for the stop.
 func TestLeadershipReturnsAfterRestarts(t *testing.T) {
+	if !effort.Full() { // the full level compares two delays
+		t.Parallel()
+	}
 	c := prepareThree(t)
 	for _, b := range c.nodes {
-		b.set("leader.imbalance.check.interval.seconds=3")
+		b.set("leader.imbalance.check.interval.seconds=" + effort.Pick("1", "3"))
 	}
 	c.start(0, 1, 2)
 	client := c.client()
@@ -25,7 +31,7 @@ func TestLeadershipReturnsAfterRestarts(t *testing.T) {
 	c.topic(client, "t", 1, 2, 3)
 	preferred := func(p kadm.PartitionDetail) bool { return p.Leader == p.Replicas[0] && len(p.ISR) == 3 }
 	c.becomes(admin, "t", "its preferred leader", preferred)
-	s := newStream(t, c.seeds(), "t", 1, 1000)
+	s := newStream(t, c.seeds(), "t", 1, streamRate)
 	s.since(0, time.Now())
 
 	// All three nodes coordinate groups. Members keep their partitions when the coordinator stops
@@ -51,10 +57,10 @@ func TestLeadershipReturnsAfterRestarts(t *testing.T) {
 			member.CloseAllowingRebalance()
 		})
 	}
-	if !poll(60*time.Second, func() bool { return joined.Load() == int64(len(reading)) }) {
-		t.Fatalf("%d of %d groups have a member", joined.Load(), len(reading))
-	}
-	for round := range 3 {
+	wait.ForNoError(t, "the members", func() error {
+		return errorUnless(joined.Load() == int64(len(reading)), "%d of %d groups have a member", joined.Load(), len(reading))
+	})
+	for round := range effort.Pick(1, 3) {
 		s.forget(0)
 		c.nodes[0].stop()
 		s.since(0, time.Now())
@@ -67,7 +73,7 @@ func TestLeadershipReturnsAfterRestarts(t *testing.T) {
 		back := s.forget(0)
 		t.Logf("round %d: at most %s without an acknowledgement when the leader stops, %s when it starts, %s when it leads again", round, stop.Round(time.Millisecond),
 			start.Round(time.Millisecond), back.Round(time.Millisecond))
-		if back > stop+time.Second { // a busy machine can make both times long
+		if effort.Full() && back > stop+time.Second {
 			t.Errorf("%s without an acknowledgement when leadership returns, %s at the stop", back, stop)
 		}
 	}
@@ -75,9 +81,10 @@ func TestLeadershipReturnsAfterRestarts(t *testing.T) {
 		t.Errorf("members of groups have lost their partitions %d times", n)
 	}
 	for i := range reading {
-		if before := reading[i].Load(); !poll(60*time.Second, func() bool { return reading[i].Load() > before }) {
-			t.Errorf("group %d does not go on", i)
-		}
+		before := reading[i].Load()
+		wait.ForNoError(t, "more records", func() error {
+			return errorUnless(reading[i].Load() > before, "group %d reads none", i)
+		})
 	}
 	cancel()
 	groups.Wait()

@@ -10,9 +10,12 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -49,6 +52,7 @@ log.retention.check.interval.ms=300000
 // necessary steps. It is removed, restarted and added again. Then it forms the majority with one of
 // the others, and no acknowledged record is lost.
 func TestAWipedVoterIsReplaced(t *testing.T) {
+	t.Parallel()
 	c := &three{t: t, at: freeCluster(t)}
 	for i := range c.nodes {
 		c.dirs[i] = filepath.Join(t.TempDir(), "kraft-combined-logs")
@@ -67,10 +71,8 @@ func TestAWipedVoterIsReplaced(t *testing.T) {
 	defer client.Close()
 	admin := kadm.NewClient(client)
 	two := "2"
-	if r, err := admin.CreateTopic(within(t, 20*time.Second), 3, 3, map[string]*string{"min.insync.replicas": &two}, "orders"); err != nil || r.Err != nil {
-		t.Fatal(err, r.Err)
-	}
-	s := newStream(t, c.seeds(), "orders", 3, 500)
+	createTopic(t, admin, 3, 3, map[string]*string{"min.insync.replicas": &two}, "orders")
+	s := newStream(t, c.seeds(), "orders", 3, effort.Pick(100, 500))
 	flowing := func() {
 		now := time.Now()
 		for p := range int32(3) {
@@ -87,7 +89,7 @@ func TestAWipedVoterIsReplaced(t *testing.T) {
 	c.nodes[2].launch()
 	select {
 	case <-c.nodes[2].Exited:
-	case <-time.After(30 * time.Second):
+	case <-time.After(wait.Limit):
 		t.Fatal("a voter without its disk does not end")
 	}
 	said := regexp.MustCompile(`remove-controller --controller-id 3 --controller-directory-id ([\w-]{22})\)`).FindStringSubmatch(c.nodes[2].Log())
@@ -104,9 +106,13 @@ func TestAWipedVoterIsReplaced(t *testing.T) {
 	}
 	remove := kmsg.NewPtrRemoveRaftVoterRequest()
 	remove.VoterID, remove.VoterDirectoryID = 3, directory(said[1])
-	if r, err := remove.RequestWith(within(t, 20*time.Second), client); err != nil || r.ErrorCode != 0 {
-		t.Fatal("remove: ", err, r)
-	}
+	askController(t, "the removal of the voter", kerr.VoterNotFound, func() error {
+		r, err := remove.RequestWith(bounded(t), client)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(r.ErrorCode)
+	})
 	c.start(2)
 	properties, err := os.ReadFile(filepath.Join(c.dirs[2], "meta.properties"))
 	if err != nil {
@@ -115,16 +121,18 @@ func TestAWipedVoterIsReplaced(t *testing.T) {
 	add := kmsg.NewPtrAddRaftVoterRequest()
 	add.VoterID, add.TimeoutMillis = 3, 20_000
 	add.VoterDirectoryID = directory(regexp.MustCompile(`directory\.id=(\S+)`).FindStringSubmatch(string(properties))[1])
-	if r, err := add.RequestWith(within(t, 30*time.Second), client); err != nil || r.ErrorCode != 0 {
-		t.Fatal("add: ", err, r)
-	}
+	askController(t, "the addition of the voter", kerr.DuplicateVoter, func() error {
+		r, err := add.RequestWith(bounded(t), client)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(r.ErrorCode)
+	})
 
 	c.until(0, "healthy")
 	c.nodes[0].Kill()
 	flowing()
-	if r, err := admin.CreateTopic(within(t, 20*time.Second), 1, 2, nil, "later"); err != nil || r.Err != nil {
-		t.Error("without the first node: ", err, r.Err)
-	}
+	createTopic(t, admin, 1, 2, nil, "later")
 	c.start(0)
 	c.ready(admin, "orders")
 	s.end()

@@ -10,6 +10,7 @@ import (
 // The first node returns with a backup from the time when it ran alone. In its own log it is the only
 // voter, but it must not elect itself.
 func TestANodeFromABackupBeforeItsClusterGrew(t *testing.T) {
+	t.Parallel()
 	c := prepareThree(t)
 	alone := start(t, c.dirs[0], 0)
 	create(t, alone, "kept", 1, nil)

@@ -1,15 +1,20 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -46,7 +51,7 @@ func prepareThree(t *testing.T, dirs ...string) *three {
 
 func freeCluster(t *testing.T) brokerproc.Cluster {
 	t.Helper()
-	at, err := brokerproc.NewCluster(3)
+	at, err := brokerproc.NewIsolatedCluster(3)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,6 +74,7 @@ func (c *three) seeds() kgo.Opt { return kgo.SeedBrokers(c.at.Clients...) }
 // Nodes of a cluster are killed one after the other while topics are created and deleted. No
 // created topic is lost, and no deleted one returns.
 func TestKilledNodesLoseNoTopic(t *testing.T) {
+	t.Parallel()
 	n := max(*kills/2, 2)
 	if testing.Short() {
 		n = 2
@@ -84,6 +90,7 @@ func TestKilledNodesLoseNoTopic(t *testing.T) {
 	stop := make(chan struct{})
 	present, gone := map[string]bool{}, map[string]bool{}
 	var longest time.Duration
+	var created atomic.Int64 // topics that stay
 	var done sync.WaitGroup
 	done.Go(func() {
 		last := time.Now()
@@ -105,27 +112,35 @@ func TestKilledNodesLoseNoTopic(t *testing.T) {
 				if r, err := admin.DeleteTopic(ctx, name); err == nil && r.Err == nil {
 					gone[name] = true
 				}
+			} else {
+				created.Add(1)
 			}
 		}
 	})
+	end := sync.OnceFunc(func() {
+		close(stop)
+		done.Wait()
+	})
+	defer end()
+	random := rand.New(rand.NewPCG(effort.Seed(t), 1))
 	for range n {
-		i := rand.IntN(3)
-		time.Sleep(time.Duration(rand.IntN(300)) * time.Millisecond) // kill at a random moment
+		before := created.Load()
+		wait.For(t, "another topic", func() bool { return created.Load() > before })
+		i := random.IntN(3)
+		time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond) // kill at a random moment
 		c.nodes[i].Kill()
-		time.Sleep(time.Duration(rand.IntN(500)) * time.Millisecond)
+		time.Sleep(time.Duration(random.IntN(500)) * time.Millisecond)
 		c.start(i)
 	}
-	close(stop)
-	done.Wait()
+	end()
 	for i := range 3 {
 		one, err := kgo.NewClient(kgo.SeedBrokers(c.at.Clients[i]))
 		if err != nil {
 			t.Fatal(err)
 		}
-		missing, back := "", ""
-		if !poll(20*time.Second, func() bool {
+		wait.ForNoError(t, "the topics", func() error {
 			topics, err := kadm.NewClient(one).ListTopics(within(t, 5*time.Second))
-			missing, back = "", ""
+			missing, back := "", ""
 			for name := range present {
 				if !topics.Has(name) {
 					missing = name
@@ -136,10 +151,8 @@ func TestKilledNodesLoseNoTopic(t *testing.T) {
 					back = name
 				}
 			}
-			return err == nil && missing == "" && back == ""
-		}) {
-			t.Errorf("node %d: missing %q, back %q", i+1, missing, back)
-		}
+			return errorUnless(err == nil && missing == "" && back == "", "node %d: missing %q, back %q, %v", i+1, missing, back, err)
+		})
 		one.Close()
 	}
 	t.Logf("%d kills, %d topics there, %d gone, at most %s without an acknowledgement", n, len(present), len(gone), longest.Round(time.Millisecond))
@@ -149,4 +162,31 @@ func TestKilledNodesLoseNoTopic(t *testing.T) {
 	for _, b := range c.nodes {
 		b.stop()
 	}
+}
+
+// askController sends a change of the metadata until it has taken effect. A busy machine can cause
+// an election or fence a broker at any time. The test logs each repetition. The error done means
+// that an earlier attempt has succeeded, which may also be one that the client made by itself.
+func askController(t *testing.T, what string, done error, request func() error) {
+	t.Helper()
+	wait.ForNoError(t, what, func() error {
+		err := request()
+		if err == nil || errors.Is(err, done) {
+			return nil
+		}
+		if !kerr.IsRetriable(err) && !errors.Is(err, kerr.InvalidReplicationFactor) {
+			t.Fatalf("%s: %v", what, err)
+		}
+		t.Logf("%s: trying again after %v", what, err)
+		return err
+	})
+}
+
+// createTopic creates a topic in a cluster. Its name must be new.
+func createTopic(t *testing.T, admin *kadm.Client, partitions int32, replicas int16, settings map[string]*string, name string) {
+	t.Helper()
+	askController(t, "the creation of "+name, kerr.TopicAlreadyExists, func() error {
+		_, err := admin.CreateTopic(bounded(t), partitions, replicas, settings, name)
+		return err
+	})
 }

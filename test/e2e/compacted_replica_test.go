@@ -17,6 +17,7 @@ import (
 // A replica is away while its leader removes a tombstone and an abort marker. When it leads later,
 // it serves neither the deleted record nor the aborted one.
 func TestReplicaThatWasAwayServesNoDeletedRecord(t *testing.T) {
+	t.Parallel()
 	c := prepareThree(t)
 	for _, n := range c.nodes {
 		n.set("log.cleaner.backoff.ms=10", "log.cleanup.policy=compact", "log.cleaner.delete.retention.ms=1", "log.cleaner.min.cleanable.ratio=0",

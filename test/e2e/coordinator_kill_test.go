@@ -3,15 +3,17 @@ package e2e
 import (
 	"net"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // The coordinator of a group is killed. The next one knows the member and every committed offset.
 func TestCoordinatorFailsOver(t *testing.T) {
+	t.Parallel()
 	const partitions = 100
 	c := newThree(t)
 	client, err := kgo.NewClient(append(quick(), c.seeds())...)
@@ -20,15 +22,13 @@ func TestCoordinatorFailsOver(t *testing.T) {
 	}
 	defer client.Close()
 	admin := kadm.NewClient(client)
-	if r, err := admin.CreateTopic(within(t, 20*time.Second), partitions, 3, nil, "group-load"); err != nil || r.Err != nil {
-		t.Fatal(err, r.Err)
-	}
+	createTopic(t, admin, partitions, 3, nil, "group-load")
 	at := func(i int) *groupLoad { return &groupLoad{t: t, addr: c.at.Clients[i]} }
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.Version, find.CoordinatorKey = 3, "live"
 	at(0).again(at(0).dial(), find, func(r kmsg.Response) int16 { return r.(*kmsg.FindCoordinatorResponse).ErrorCode })
 	c.ready(admin, "__consumer_offsets")
-	coordinator := admin.FindGroupCoordinators(within(t, 20*time.Second), "live")["live"]
+	coordinator := admin.FindGroupCoordinators(bounded(t), "live")["live"]
 	if coordinator.Err != nil {
 		t.Fatal(coordinator.Err)
 	}
@@ -51,16 +51,14 @@ func TestCoordinatorFailsOver(t *testing.T) {
 	others := []net.Conn{at((dead + 1) % 3).dial(), at((dead + 2) % 3).dial()}
 	c.nodes[dead].Kill()
 	var next net.Conn
-	if !poll(60*time.Second, func() bool {
+	wait.For(t, "another node to know the member", func() bool {
 		for _, conn := range others {
 			if l.ask(conn, beat).(*kmsg.HeartbeatResponse).ErrorCode == 0 {
 				next = conn
 			}
 		}
 		return next != nil
-	}) {
-		t.Fatal("no other node knows the member")
-	}
+	})
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	fetch.Version, fetch.Group = 7, beat.Group
 	r := l.ask(next, fetch).(*kmsg.OffsetFetchResponse)

@@ -7,11 +7,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // A core dump has all keys and passwords. A server that ends by a signal writes none, even where the
 // system allows it, unless GOTRACEBACK=crash asks for one.
 func TestASecureServerLeavesNoCoreDump(t *testing.T) {
+	t.Parallel()
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_CORE, &limit); err != nil {
 		t.Fatal(err)
@@ -19,12 +22,12 @@ func TestASecureServerLeavesNoCoreDump(t *testing.T) {
 	if limit.Max == 0 {
 		t.Skip("core dumps are not allowed here")
 	}
-	t.Setenv("GOTRACEBACK", "")
 	for _, signal := range []syscall.Signal{syscall.SIGABRT, syscall.SIGSEGV} {
 		dir, where := t.TempDir(), t.TempDir()
 		allowed := []string{"sh", "-c", `cd "$0" && ulimit -c "$(ulimit -H -c)" && exec "$@"`, where}
 		b := newBroker(t, "--secure", "--port", "0", "--data-dir", dir)
 		b.Command = append(allowed, b.Command...)
+		b.Env = append(os.Environ(), "GOTRACEBACK=")
 		b.launch()
 		b.await()
 		if err := b.Cmd.Process.Signal(signal); err != nil {
@@ -32,7 +35,7 @@ func TestASecureServerLeavesNoCoreDump(t *testing.T) {
 		}
 		select {
 		case <-b.Exited:
-		case <-time.After(30 * time.Second):
+		case <-time.After(wait.Limit):
 			t.Fatalf("the server goes on after %v", signal)
 		}
 		if state := b.Cmd.ProcessState.Sys().(syscall.WaitStatus); state.CoreDump() {

@@ -84,6 +84,7 @@ func failLogin(c net.Conn) error {
 // After many failed logins an address gets 20 handshakes a second. A busy machine only makes this
 // test slower.
 func TestFailedLoginsSlowDownTheHandshakesOfAnAddress(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t, "connection.failed.authentication.delay.ms=0")
 	fail := func(times int) time.Duration {
 		began := time.Now()

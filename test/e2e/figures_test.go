@@ -124,7 +124,7 @@ func figurePartitions(t *testing.T) {
 	rss := status(t, b.pid(), "RssAnon")
 	adm := kadm.NewClient(b.client())
 	began := time.Now()
-	if _, err := adm.CreateTopic(within(t, time.Minute), 10_000, 1, nil, "many"); err != nil {
+	if _, err := adm.CreateTopic(bounded(t), 10_000, 1, nil, "many"); err != nil {
 		t.Fatal(err)
 	}
 	created := time.Since(began)
@@ -225,7 +225,7 @@ func oneToEach(t *testing.T, b *broker, topic string, partitions int32) {
 			}
 		})
 	}
-	if err := cl.Flush(within(t, time.Minute)); err != nil {
+	if err := cl.Flush(bounded(t)); err != nil {
 		t.Error(err)
 	}
 	cl.Close()

@@ -11,6 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // groupsUnderFire is a broker that is killed repeatedly, with its clients.
@@ -28,7 +31,6 @@ type groupsUnderFire struct {
 const (
 	firePartitions = 6
 	committers     = 20
-	patient        = 60 * time.Second
 )
 
 var fireGroups = [2]string{"steady", "churning"}
@@ -37,58 +39,62 @@ var fireGroups = [2]string{"steady", "churning"}
 // Committed offsets never decrease. Groups continue without help, even after a kill in the middle
 // of a rebalance, and reach the end.
 func TestKillUnderGroups(t *testing.T) {
+	t.Parallel()
 	n := *kills
 	if testing.Short() {
 		n = min(n, 3)
 	}
-	dir := t.TempDir()
-	b := start(t, dir, 0)
-	if _, err := kadm.NewClient(b.client()).CreateTopics(within(t, 20*time.Second), firePartitions, 1, nil, "orders"); err != nil {
+	b := startAtFixedAddress(t, "log.dirs="+t.TempDir())
+	if _, err := kadm.NewClient(b.client()).CreateTopics(bounded(t), firePartitions, 1, nil, "orders"); err != nil {
 		t.Fatal(err)
 	}
 	f := &groupsUnderFire{t: t, addr: b.Kafka, stop: make(chan struct{})}
+	seed := effort.Seed(t)
 	var producing sync.WaitGroup
 	stopProducing := make(chan struct{})
 	producing.Go(func() { f.produce(stopProducing) })
-	for i := range committers {
+	endProducing := sync.OnceFunc(func() {
+		close(stopProducing)
+		producing.Wait()
+	})
+	defer endProducing()
+	endGroups := sync.OnceFunc(func() {
+		close(f.stop)
+		f.all.Wait()
+	})
+	defer endGroups()
+	for i := range effort.Pick(3, committers) { // each one commits as fast as it can
 		f.all.Go(func() { f.commit(i) })
 	}
 	for range 3 {
 		f.all.Go(func() { f.consume(0, func() time.Duration { return 0 }) })
 	}
 	for i := range uint64(4) {
-		life := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), i))
+		life := rand.New(rand.NewPCG(seed, 2+i))
 		f.all.Go(func() {
 			f.consume(1, func() time.Duration { return 200*time.Millisecond + time.Duration(life.Int64N(int64(time.Second))) })
 		})
 	}
 	f.all.Go(f.watch)
-	seed := uint64(time.Now().UnixNano())
 	random := rand.New(rand.NewPCG(seed, 1))
-	t.Logf("seed %d", seed)
 	for kill := range n {
 		before := [2]int64{f.consumed[0].Load(), f.consumed[1].Load()}
 		stored := f.acked[0].Load()
-		if !poll(patient, func() bool {
-			return f.consumed[0].Load() > before[0] && f.consumed[1].Load() > before[1] && f.acked[0].Load() > stored
-		}) {
-			t.Fatalf("kill %d: the groups do not go on: %d and %d records, %d commits", kill, f.consumed[0].Load()-before[0], f.consumed[1].Load()-before[1],
-				f.acked[0].Load()-stored)
-		}
+		wait.ForNoError(t, "the groups to continue", func() error {
+			return errorUnless(f.consumed[0].Load() > before[0] && f.consumed[1].Load() > before[1] && f.acked[0].Load() > stored, "kill %d: %d and %d records, %d commits", kill, f.consumed[0].Load()-before[0], f.consumed[1].Load()-before[1], f.acked[0].Load()-stored)
+		})
 		<-time.After(time.Duration(random.Int64N(int64(300 * time.Millisecond)))) // a random moment
-		b.Kill()
-		b = start(t, dir, b.port)
+		b.killAndRestart()
 		if t.Failed() {
 			break
 		}
 	}
-	close(stopProducing)
-	producing.Wait()
-	if !t.Failed() && !poll(patient, func() bool { return f.lag(0) == 0 && f.lag(1) == 0 }) {
-		t.Errorf("the groups do not reach the end: %d and %d records are left", f.lag(0), f.lag(1))
-	}
-	close(f.stop)
-	f.all.Wait()
+	endProducing()
+	wait.ForNoError(t, "the groups to reach the end", func() error {
+		steady, churning := f.lag(0), f.lag(1)
+		return errorUnless(t.Failed() || steady == 0 && churning == 0, "%d and %d records are left", steady, churning)
+	})
+	endGroups()
 	t.Logf("%d kills, %d records, %d and %d committed by members, %d commits without", n, f.produced.Load(), f.consumed[0].Load(), f.consumed[1].Load(), f.acked[0].Load())
 }
 
@@ -119,7 +125,7 @@ func (f *groupsUnderFire) produce(stop chan struct{}) {
 	for i := 0; ; i++ {
 		select {
 		case <-stop:
-			if err := cl.Flush(within(f.t, patient)); err != nil {
+			if err := cl.Flush(bounded(f.t)); err != nil {
 				f.t.Errorf("flush: %v", err)
 			}
 			return

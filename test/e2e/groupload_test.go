@@ -19,6 +19,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 var (
@@ -122,7 +124,7 @@ func (l *groupLoad) dial() net.Conn {
 // ask sends a request and returns the response.
 func (l *groupLoad) ask(c net.Conn, req kmsg.Request) kmsg.Response {
 	l.t.Helper()
-	c.SetDeadline(time.Now().Add(30 * time.Second))
+	c.SetDeadline(time.Now().Add(wait.Limit))
 	defer c.SetDeadline(time.Time{})
 	if _, err := c.Write(frame(1, req)); err != nil {
 		l.t.Fatal(err)
@@ -145,7 +147,7 @@ func (l *groupLoad) ask(c net.Conn, req kmsg.Request) kmsg.Response {
 // again repeats a request until the coordinator is available.
 func (l *groupLoad) again(c net.Conn, req kmsg.Request, code func(kmsg.Response) int16) (resp kmsg.Response) {
 	l.t.Helper()
-	if !poll(30*time.Second, func() bool {
+	wait.For(l.t, "the coordinator", func() bool {
 		resp = l.ask(c, req)
 		switch err := kerr.ErrorForCode(code(resp)); err {
 		case kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable, kerr.NotCoordinator, kerr.RebalanceInProgress:
@@ -156,9 +158,7 @@ func (l *groupLoad) again(c net.Conn, req kmsg.Request, code func(kmsg.Response)
 			l.t.Fatalf("%T: %v", req, err)
 			return false
 		}
-	}) {
-		l.t.Fatalf("%T: no coordinator", req)
-	}
+	})
 	return resp
 }
 

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"compress/flate"
 	"compress/gzip"
 	"encoding/binary"
 	"errors"
@@ -20,6 +21,9 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // dial opens a plain connection to the broker. It is closed at the end of the test.
@@ -97,11 +101,11 @@ func (b *broker) neighbour(topic string) *neighbour {
 			default:
 			}
 			want := fmt.Sprintf("record %d", i)
-			if err := producer.ProduceSync(within(b.t, 20*time.Second), kgo.StringRecord(want)).FirstErr(); err != nil {
+			if err := producer.ProduceSync(bounded(b.t), kgo.StringRecord(want)).FirstErr(); err != nil {
 				b.t.Errorf("the neighbour's produce %d: %v", i, err)
 				return
 			}
-			fetches := consumer.PollFetches(within(b.t, 20*time.Second))
+			fetches := consumer.PollFetches(bounded(b.t))
 			if err := fetches.Err(); err != nil {
 				b.t.Errorf("the neighbour's fetch %d: %v", i, err)
 				return
@@ -119,11 +123,9 @@ func (b *broker) neighbour(topic string) *neighbour {
 // end stops the neighbour and checks that it has made progress.
 func (n *neighbour) end(t *testing.T) {
 	t.Helper()
-	close(n.stop)
-	n.done.Wait()
-	if n.rounds.Load() == 0 && !t.Failed() {
-		t.Error("the neighbour completed no round")
-	}
+	defer n.done.Wait()
+	defer close(n.stop)
+	wait.For(t, "a round of the neighbour", func() bool { return n.rounds.Load() > 0 || t.Failed() })
 	t.Logf("the neighbour completed %d rounds", n.rounds.Load())
 }
 
@@ -136,9 +138,26 @@ func ended(c *net.TCPConn) error {
 	return nil
 }
 
+// gzipRepeated returns a gzip stream of n copies of part. It compresses part once and repeats the
+// deflate blocks, which end at a byte after a flush.
+func gzipRepeated(part []byte, n int) []byte {
+	var blocks bytes.Buffer
+	w, _ := flate.NewWriter(&blocks, flate.BestCompression) // the level is valid, and a buffer takes everything
+	_, _ = w.Write(part)
+	_ = w.Flush()
+	out := append([]byte{0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff}, bytes.Repeat(blocks.Bytes(), n)...)
+	out = append(out, 1, 0, 0, 0xff, 0xff) // an empty last block
+	var sum uint32
+	for range n {
+		sum = crc32.Update(sum, crc32.IEEETable, part)
+	}
+	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(out, sum), uint32(n*len(part)))
+}
+
 // The broker closes or refuses connections with garbage, wrong lengths, truncated frames and
 // decompression bombs. It keeps running with little memory, and other clients are not affected.
 func TestHostileFrames(t *testing.T) {
+	t.Parallel()
 	b := start(t, t.TempDir(), 0)
 	create(t, b, "good", 1, nil)
 	create(t, b, "bad", 1, nil)
@@ -199,19 +218,21 @@ func TestHostileFrames(t *testing.T) {
 	t.Run("bombs", func(t *testing.T) {
 		const raw = 512 << 20
 		zeros := make([]byte, 1<<20)
-		var zipped bytes.Buffer
-		w, _ := gzip.NewWriterLevel(&zipped, gzip.BestCompression)
 		var zst bytes.Buffer
 		z, err := zstd.NewWriter(&zst)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for range raw >> 20 {
-			_, _ = w.Write(zeros)
 			_, _ = z.Write(zeros)
 		}
-		_, _ = w.Close(), z.Close()
-		for codec, bomb := range map[int16][]byte{1: zipped.Bytes(), 4: zst.Bytes()} {
+		_ = z.Close()
+		if r, err := gzip.NewReader(bytes.NewReader(gzipRepeated(zeros, 3))); err != nil {
+			t.Fatal(err)
+		} else if n, err := io.Copy(io.Discard, r); err != nil || n != 3<<20 {
+			t.Fatalf("the gzip stream of the test is not valid: %d bytes, %v", n, err)
+		}
+		for codec, bomb := range map[int16][]byte{1: gzipRepeated(zeros, raw>>20), 4: zst.Bytes()} {
 			c := b.dial()
 			body := roundTrip(t, c, produceFrame("bad", codec, 1, bomb))
 			resp := kmsg.NewPtrProduceResponse()
@@ -238,6 +259,7 @@ func TestHostileFrames(t *testing.T) {
 // Some clients send single bytes, some never read, and 2,000 are idle. The memory stays within the
 // budget for all connections, and other clients are served.
 func TestSlowAndIdleClients(t *testing.T) {
+	t.Parallel()
 	raiseFiles(t)
 	b := start(t, t.TempDir(), 0)
 	create(t, b, "good", 1, nil)
@@ -248,9 +270,7 @@ func TestSlowAndIdleClients(t *testing.T) {
 	for i := range idle {
 		idle[i] = b.dial()
 	}
-	if !poll(30*time.Second, func() bool { return established(t, b.port, false) >= len(idle) }) {
-		t.Fatal("not all connections were accepted")
-	}
+	wait.For(t, "all connections to be accepted", func() bool { return established(t, b.port, false) >= len(idle) })
 	grown := status(t, b.pid(), "RssAnon") - before
 	t.Logf("2,000 idle connections: RssAnon +%d kB", grown)
 	if grown > 16<<10 {
@@ -287,10 +307,8 @@ func TestSlowAndIdleClients(t *testing.T) {
 		})
 	}
 	slow.Wait()
-	target := good.rounds.Load() + 200
-	if !poll(60*time.Second, func() bool { return good.rounds.Load() >= target || t.Failed() }) {
-		t.Errorf("the neighbour made no progress beside slow clients")
-	}
+	target := good.rounds.Load() + effort.Pick[int64](50, 200)
+	wait.For(t, "progress of the neighbour beside slow clients", func() bool { return good.rounds.Load() >= target || t.Failed() })
 	good.end(t)
 	anon := status(t, b.pid(), "RssAnon")
 	t.Logf("RssAnon %d kB beside slow clients", anon)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -73,7 +74,7 @@ func newRecorder(t *testing.T, target string) *recorder {
 func command(t *testing.T, stdin string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, failed strings.Builder
-	c := exec.CommandContext(within(t, 20*time.Second), millrace, args...)
+	c := exec.CommandContext(bounded(t), millrace, args...)
 	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(stdin), &out, &failed
 	_ = c.Run() // the exit code says the same
 	return c.ProcessState.ExitCode(), out.String(), failed.String()
@@ -83,6 +84,7 @@ func command(t *testing.T, stdin string, args ...string) (code int, stdout, stde
 // others. No record can be read between the nodes. Without a login or a certificate, nothing but the
 // APIs of a login answers. A joined node starts again without the token.
 func TestNodesJoinASecureClusterWithAToken(t *testing.T) {
+	t.Parallel()
 	c := &three{t: t, at: freeCluster(t)}
 	var voters []string
 	var between [3]*recorder
@@ -102,12 +104,10 @@ func TestNodesJoinASecureClusterWithAToken(t *testing.T) {
 	// The first node waits for the others, and admits them meanwhile.
 	var code int
 	var text, said string
-	if !poll(20*time.Second, func() bool {
+	wait.ForNoError(t, "a token", func() error {
 		code, text, said = command(t, "", "cluster", "join-token", "--data-dir", c.dirs[0])
-		return code == 0 && said == ""
-	}) {
-		t.Fatalf("no token: exit code %d, %s", code, said)
-	}
+		return errorUnless(code == 0 && said == "", "exit code %d, %s", code, said)
+	})
 	token, node := "", 1
 	for line := range strings.Lines(text) {
 		words := strings.Fields(line)
@@ -197,7 +197,7 @@ func strangersGetNoAnswer(t *testing.T, clients, nodes string) {
 			return false
 		}
 		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 		_, _ = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))
 		_ = conn.CloseWrite()
 		b, _ := io.ReadAll(conn)
@@ -222,6 +222,7 @@ func strangersGetNoAnswer(t *testing.T, clients, nodes string) {
 
 // Each mistake with a token gets its cause and the remedy, and leaves no directory behind.
 func TestMistakesWithJoinTokens(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	alone := newBroker(t, "--secure", "--port", "0", "--data-dir", dir)
 	alone.launch()
@@ -235,7 +236,7 @@ func TestMistakesWithJoinTokens(t *testing.T) {
 	// It starts again as the first node of a cluster, and keeps its data.
 	at := freeCluster(t)
 	alone = newBroker(t, "--data-dir", dir)
-	alone.set("controller.quorum.bootstrap.servers="+at.Controllers[0], "listeners=SASL_SSL://"+at.Clients[0]+",CONTROLLER://"+at.Controllers[0])
+	alone.set("controller.quorum.bootstrap.servers="+at.Controllers[0], "listeners=SASL_SSL://"+at.Clients[0]+",CONTROLLER://"+at.Controllers[0], "millrace.admin.listener=off")
 	alone.launch()
 	alone.await()
 	code, token, said := command(t, "", "cluster", "join-token", "--data-dir", dir, "-o", "token")

@@ -12,9 +12,12 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-var kills = flag.Int("kills", 20, "how many times TestKillUnderLoad kills the broker")
+var kills = flag.Int("kills", effort.Pick(3, 20), "how many times TestKillUnderLoad kills the broker; other tests derive their counts from it")
 
 // sealed returns the value of a record: a sequence number, filler bytes derived from it, and a hash
 // of both.
@@ -40,6 +43,7 @@ func open(value []byte) (sequence uint64, ok bool) {
 //
 // kill -9 loses no records in the other modes either. They are tested with small batches.
 func TestKillUnderLoad(t *testing.T) {
+	t.Parallel()
 	n := *kills
 	if testing.Short() {
 		n = min(n, 3)
@@ -53,9 +57,10 @@ func TestKillUnderLoad(t *testing.T) {
 }
 
 func killUnderLoad(t *testing.T, dir string, n int, batch int32, settings ...string) {
-	const partitions, rate = 4, 50e6
-	b := start(t, dir, 0, settings...)
-	if _, err := kadm.NewClient(b.client()).CreateTopics(within(t, 20*time.Second), partitions, 1, nil, "once", "atleast"); err != nil {
+	const partitions = 4
+	rate := effort.Pick(10e6, 50e6) // bytes per second
+	b := startAtFixedAddress(t, append(settings, "log.dirs="+dir)...)
+	if _, err := kadm.NewClient(b.client()).CreateTopics(bounded(t), partitions, 1, nil, "once", "atleast"); err != nil {
 		t.Fatal(err)
 	}
 	var (
@@ -80,6 +85,8 @@ func killUnderLoad(t *testing.T, dir string, n int, batch int32, settings ...str
 		for i := uint64(0); ; i++ {
 			select {
 			case <-stop:
+				return
+			case <-t.Context().Done(): // the test has failed
 				return
 			default:
 			}
@@ -116,17 +123,14 @@ func killUnderLoad(t *testing.T, dir string, n int, batch int32, settings ...str
 		}
 		return sum
 	}
-	seed := uint64(time.Now().UnixNano())
-	random := rand.New(rand.NewPCG(seed, 1))
-	t.Logf("seed %d", seed)
+	random := rand.New(rand.NewPCG(effort.Seed(t), 1))
 	for kill := range n {
 		before := ackedInAll()
-		more := before + 2000 + random.Uint64N(40_000)
-		if !poll(60*time.Second, func() bool { return ackedInAll() >= more }) {
-			t.Fatalf("after kill %d the producers got no further than %d of %d records", kill, ackedInAll()-before, more-before)
-		}
-		b.Kill()
-		b = start(t, dir, b.port, settings...)
+		more := before + 2000 + random.Uint64N(effort.Pick[uint64](4000, 40_000))
+		wait.ForNoError(t, "acknowledgements", func() error {
+			return errorUnless(ackedInAll() >= more, "after kill %d the producers got no further than %d of %d records", kill, ackedInAll()-before, more-before)
+		})
+		b.killAndRestart()
 	}
 	close(stop)
 	<-done
@@ -148,7 +152,7 @@ func killUnderLoad(t *testing.T, dir string, n int, batch int32, settings ...str
 // in order. With once, records may not be repeated.
 func verify(t *testing.T, b *broker, topic string, sent []uint64, once bool, opts ...kgo.Opt) {
 	t.Helper()
-	ends, err := kadm.NewClient(b.client(opts...)).ListEndOffsets(within(t, 20*time.Second), topic)
+	ends, err := kadm.NewClient(b.client(opts...)).ListEndOffsets(bounded(t), topic)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 // The directory of a partition from an old version of Kafka replaces that of a new topic. Clients
 // can read every record from any offset and time, also after kill -9, and can append new records.
 func TestPartitionOfAnOldKafka(t *testing.T) {
+	t.Parallel()
 	const topic, count = "old", 60
 	dir := t.TempDir()
 	b := start(t, dir, 0)
@@ -54,7 +55,7 @@ func TestPartitionOfAnOldKafka(t *testing.T) {
 		} {
 			cl := b.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: c.at}}))
 			next := c.from
-			for ctx := within(t, 20*time.Second); next < int64(count+life); {
+			for ctx := bounded(t); next < int64(count+life); {
 				fetches := cl.PollFetches(ctx)
 				if err := fetches.Err(); err != nil {
 					t.Fatalf("life %d, from %d, at %d: %v", life, c.from, next, err)
@@ -70,7 +71,7 @@ func TestPartitionOfAnOldKafka(t *testing.T) {
 		}
 		next := int64(count + life)
 		r := &kgo.Record{Topic: topic, Key: fmt.Append(nil, "k", next), Value: fmt.Append(nil, "v", next), Timestamp: time.UnixMilli(1000 + next)}
-		if err := b.client().ProduceSync(within(t, 20*time.Second), r).FirstErr(); err != nil || r.Offset != next {
+		if err := b.client().ProduceSync(bounded(t), r).FirstErr(); err != nil || r.Offset != next {
 			t.Fatalf("produced at %d, want %d: %v", r.Offset, next, err)
 		}
 		end(b)

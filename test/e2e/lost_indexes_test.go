@@ -7,15 +7,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // An aborted record neither returns nor replaces the committed one with its key when an operator
 // removes files that are caches.
 func TestAbortedRecordsStayHiddenWithoutIndexes(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		end     func(*broker)
 		removed []string
@@ -43,19 +45,17 @@ func TestAbortedRecordsStayHiddenWithoutIndexes(t *testing.T) {
 			b = start(t, dir, 0, "log.cleaner.backoff.ms=20")
 			compact, ratio := "compact", "0"
 			set := []kadm.AlterConfig{{Name: "cleanup.policy", Value: &compact}, {Name: "min.cleanable.dirty.ratio", Value: &ratio}}
-			if r, err := kadm.NewClient(b.client()).AlterTopicConfigs(within(t, 30*time.Second), set, "t"); err != nil || r[0].Err != nil {
+			if r, err := kadm.NewClient(b.client()).AlterTopicConfigs(bounded(t), set, "t"); err != nil || r[0].Err != nil {
 				t.Fatal(err, r)
 			}
 			plain := b.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
 			for range 2 { // the second record begins a new segment
 				r := &kgo.Record{Topic: "t", Key: make([]byte, 600_000), Value: []byte("large")}
-				if err := plain.ProduceSync(within(t, 30*time.Second), r).FirstErr(); err != nil {
+				if err := plain.ProduceSync(bounded(t), r).FirstErr(); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if !poll(time.Minute, func() bool { return strings.Contains(b.Log(), "log compacted") }) {
-				t.Fatalf("no compaction:\n%s", b.Log())
-			}
+			wait.For(t, "a compaction", func() bool { return strings.Contains(b.Log(), "log compacted") })
 			if got, want := committedValues(t, b, "t"), []string{"good", "large", "large"}; !slices.Equal(got, want) {
 				t.Errorf("committed records: %v, want %v", got, want)
 			}
@@ -68,17 +68,16 @@ func TestAbortedRecordsStayHiddenWithoutIndexes(t *testing.T) {
 func awaitStable(t *testing.T, b *broker, offset int64) {
 	t.Helper()
 	admin := kadm.NewClient(b.client())
-	if !poll(30*time.Second, func() bool {
-		ends, _ := admin.ListCommittedOffsets(within(t, 30*time.Second), "t")
+	wait.For(t, "the last stable offset", func() bool {
+		ends, _ := admin.ListCommittedOffsets(bounded(t), "t")
 		end, _ := ends.Lookup("t", 0)
 		return end.Offset >= offset
-	}) {
-		t.Fatalf("offset %d does not become stable", offset)
-	}
+	})
 }
 
 // A backup with the link of a moved partition does not start. A backup as the manual advises does.
 func TestBackupOfAMovedPartition(t *testing.T) {
+	t.Parallel()
 	root := t.TempDir()
 	dir, moved := filepath.Join(root, "data"), filepath.Join(root, "moved")
 	b := start(t, dir, 0)
@@ -102,7 +101,7 @@ func TestBackupOfAMovedPartition(t *testing.T) {
 	linked := backup("-a")
 	refused := newBroker(t, "--port", "0", "--data-dir", linked)
 	refused.launch()
-	if err := refused.Await(t.Context(), 30*time.Second, refused.Ready); err == nil || !strings.Contains(refused.Log(), "cp -aL") {
+	if err := refused.Await(t.Context(), wait.Limit, refused.Ready); err == nil || !strings.Contains(refused.Log(), "cp -aL") {
 		t.Errorf("a broker starts on the links: %v\n%s", err, refused.Log())
 	}
 	if out, err := exec.Command(millrace, "log", "repair", linked, "--yes").CombinedOutput(); err == nil || !strings.Contains(string(out), "cp -aL") {

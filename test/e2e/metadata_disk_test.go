@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 )
@@ -14,6 +13,7 @@ import (
 // The disk with the metadata log is replaced. The node keeps the partitions of its other disk, also of
 // a topic whose name was used before, and votes again.
 func TestTheDiskWithTheMetadataLogIsReplaced(t *testing.T) {
+	t.Parallel()
 	c := prepareThree(t)
 	lost, kept := t.TempDir(), t.TempDir()
 	c.nodes[2] = newBroker(t)
@@ -24,7 +24,7 @@ func TestTheDiskWithTheMetadataLogIsReplaced(t *testing.T) {
 	topics := []string{"a", "b"}
 	for round := range 2 {
 		if round > 0 {
-			if r, err := admin.DeleteTopics(within(t, 20*time.Second), topics...); err != nil || r.Error() != nil {
+			if r, err := admin.DeleteTopics(bounded(t), topics...); err != nil || r.Error() != nil {
 				t.Fatal(err, r.Error())
 			}
 		}
@@ -48,7 +48,7 @@ func TestTheDiskWithTheMetadataLogIsReplaced(t *testing.T) {
 	}
 	c.start(2)
 	c.expect(topics[at], topics[at]+"1")
-	if _, err := admin.DeleteTopics(within(t, 20*time.Second), topics[1-at]); err != nil { // its only replica is lost
+	if _, err := admin.DeleteTopics(bounded(t), topics[1-at]); err != nil { // its only replica is lost
 		t.Fatal(err)
 	}
 	c.until(2, "healthy")
@@ -60,6 +60,7 @@ func TestTheDiskWithTheMetadataLogIsReplaced(t *testing.T) {
 
 // The same holds if the other disk has no partition yet, and the metadata log had a disk of its own.
 func TestTheMetadataDiskOfAnEmptyNodeIsReplaced(t *testing.T) {
+	t.Parallel()
 	c := prepareThree(t)
 	lost := t.TempDir()
 	c.nodes[2].set("metadata.log.dir=" + lost)

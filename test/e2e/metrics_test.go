@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // scrape returns the values of a metrics page by series.
@@ -41,7 +43,7 @@ func (b *broker) scrape(path string) map[string]float64 {
 
 func (b *broker) get(path string) (status int, body string) {
 	b.t.Helper()
-	r, err := http.NewRequestWithContext(within(b.t, 30*time.Second), http.MethodGet, "http://"+b.Admin+path, nil)
+	r, err := http.NewRequestWithContext(bounded(b.t), http.MethodGet, "http://"+b.Admin+path, nil)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -79,6 +81,7 @@ func (a *answers) of(key int16) float64 {
 
 // /metrics of a running broker reflects the requests of real clients.
 func TestMetricsTellWhatWasDone(t *testing.T) {
+	t.Parallel()
 	b := start(t, t.TempDir(), 0, "offsets.topic.num.partitions=1", "num.partitions=3")
 	seen := &answers{key: map[int16]float64{}}
 	producer := b.client(kgo.DefaultProduceTopic("t"), kgo.WithHooks(seen), kgo.AllowAutoTopicCreation(),
@@ -89,26 +92,26 @@ func TestMetricsTellWhatWasDone(t *testing.T) {
 		r := kgo.StringRecord(fmt.Sprintf("value-%05d", i))
 		r.Partition = int32(i % 3)
 		bytes += len(r.Value)
-		producer.Produce(within(t, time.Minute), r, func(_ *kgo.Record, err error) {
+		producer.Produce(t.Context(), r, func(_ *kgo.Record, err error) {
 			if err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	if err := producer.Flush(within(t, time.Minute)); err != nil {
+	if err := producer.Flush(bounded(t)); err != nil {
 		t.Fatal(err)
 	}
 	consumer := b.client(kgo.ConsumeTopics("t"), kgo.ConsumerGroup("g"), kgo.DisableAutoCommit(), kgo.WithHooks(seen),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	for got := 0; got < records; {
-		f := consumer.PollFetches(within(t, time.Minute))
+		f := consumer.PollFetches(bounded(t))
 		if err := f.Err(); err != nil {
 			t.Fatal(err)
 		}
 		got += f.NumRecords()
 	}
 	var committed error
-	consumer.CommitOffsetsSync(within(t, time.Minute), map[string]map[int32]kgo.EpochOffset{"t": {0: {Epoch: -1, Offset: 100}, 1: {Epoch: -1, Offset: 100}, 2: {Epoch: -1, Offset: 100}}},
+	consumer.CommitOffsetsSync(bounded(t), map[string]map[int32]kgo.EpochOffset{"t": {0: {Epoch: -1, Offset: 100}, 1: {Epoch: -1, Offset: 100}, 2: {Epoch: -1, Offset: 100}}},
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *kmsg.OffsetCommitResponse, err error) {
 			committed = err
 		})
@@ -167,23 +170,22 @@ func TestMetricsTellWhatWasDone(t *testing.T) {
 // The write amplification can be computed from the metrics: bytes that the journal and all files
 // took, and bytes that came in.
 func TestMetricsOfWrittenBytes(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	b := start(t, dir, 0)
 	client := b.client(kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(0))
 	produce := func() {
 		t.Helper()
-		if err := client.ProduceSync(within(t, time.Minute), kgo.StringRecord("x")).FirstErr(); err != nil {
+		if err := client.ProduceSync(bounded(t), kgo.StringRecord("x")).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	// The first journal file is made in the background. Until it can be used, each partition is synced
 	// alone.
-	if !poll(30*time.Second, func() bool {
+	wait.For(t, "the journal", func() bool {
 		produce()
 		return b.scrape("/metrics")["millrace_journal_flushes_total"] > 0
-	}) {
-		t.Fatal("no journal after 30 s")
-	}
+	})
 	before := b.scrape("/metrics")
 	produce()
 	m := b.scrape("/metrics")
@@ -220,13 +222,14 @@ kafka_server_replicamanager_isrshrinks_total kafka_server_replicamanager_isrexpa
 `)
 
 func TestNamesThatDashboardsUse(t *testing.T) {
+	t.Parallel()
 	b := start(t, t.TempDir(), 0)
-	if err := b.client(kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation()).ProduceSync(within(t, time.Minute), kgo.StringRecord("x")).FirstErr(); err != nil {
+	if err := b.client(kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation()).ProduceSync(bounded(t), kgo.StringRecord("x")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 	var offsets kadm.Offsets
 	offsets.Add(kadm.Offset{Topic: "t", At: 0, LeaderEpoch: -1})
-	if _, err := kadm.NewClient(b.client()).CommitOffsets(within(t, time.Minute), "g", offsets); err != nil {
+	if _, err := kadm.NewClient(b.client()).CommitOffsets(bounded(t), "g", offsets); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{"/metrics", "/metrics/detail"} {
@@ -245,8 +248,9 @@ func TestNamesThatDashboardsUse(t *testing.T) {
 // Clients of the admin listener send garbage, send nothing or do not read. The broker and the
 // listener continue to serve others.
 func TestStrangersOnTheAdminListener(t *testing.T) {
+	t.Parallel()
 	b := start(t, t.TempDir(), 0)
-	if _, err := kadm.NewClient(b.client()).CreateTopic(within(t, time.Minute), 500, 1, nil, "many"); err != nil {
+	if _, err := kadm.NewClient(b.client()).CreateTopic(bounded(t), 500, 1, nil, "many"); err != nil {
 		t.Fatal(err)
 	}
 	var open []net.Conn
@@ -274,14 +278,14 @@ func TestStrangersOnTheAdminListener(t *testing.T) {
 	}
 	cl := b.client(kgo.DefaultProduceTopic("many"))
 	for range 100 {
-		if err := cl.ProduceSync(within(t, time.Minute), kgo.StringRecord("x")).FirstErr(); err != nil {
+		if err := cl.ProduceSync(bounded(t), kgo.StringRecord("x")).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, c := range open {
 		c.Close()
 	}
-	ok := poll(30*time.Second, func() bool {
+	wait.For(t, "an answer of the admin listener", func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		r, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.Admin+"/readyz", nil)
@@ -292,9 +296,6 @@ func TestStrangersOnTheAdminListener(t *testing.T) {
 		resp.Body.Close()
 		return resp.StatusCode == 200
 	})
-	if !ok {
-		t.Fatal("the admin listener does not come back")
-	}
 	if got := b.scrape("/metrics")[`millrace_topic_records_total{dir="in",topic="many"}`]; got != 100 {
 		t.Errorf("%v records", got)
 	}

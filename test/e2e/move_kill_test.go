@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,25 +12,21 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // Partitions move between two log directories without a pause while the broker is killed. Each
 // record of an idempotent producer is there once.
 func TestKillWhilePartitionsMove(t *testing.T) {
+	t.Parallel()
 	const partitions = 3
 	dirs := []string{t.TempDir(), t.TempDir()}
-	launch := func(port int) *broker {
-		b := newBroker(t, "--port", strconv.Itoa(port))
-		b.set("log.dirs="+strings.Join(dirs, ","), "log.segment.bytes=1048576", "log.segment.delete.delay.ms=0")
-		b.launch()
-		b.await()
-		return b
-	}
-	b := launch(0)
+	b := startAtFixedAddress(t, "log.dirs="+strings.Join(dirs, ","), "log.segment.bytes=1048576", "log.segment.delete.delay.ms=0")
 	patient := []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }), kgo.MetadataMinAge(20 * time.Millisecond),
 		kgo.UnknownTopicRetries(-1), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0)}
 	producer, admin := b.client(patient...), kadm.NewClient(b.client(patient...))
-	if _, err := admin.CreateTopics(within(t, 20*time.Second), partitions, 1, nil, "t"); err != nil {
+	if _, err := admin.CreateTopics(bounded(t), partitions, 1, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
 	running, stop := context.WithCancel(t.Context())
@@ -42,7 +37,7 @@ func TestKillWhilePartitionsMove(t *testing.T) {
 	for p := range int32(partitions) {
 		all.Go(func() {
 			for ; running.Err() == nil; sent[p]++ {
-				if err := producer.ProduceSync(within(t, time.Minute), &kgo.Record{Topic: "t", Partition: p, Value: sealed(nil, sent[p])}).FirstErr(); err != nil {
+				if err := producer.ProduceSync(bounded(t), &kgo.Record{Topic: "t", Partition: p, Value: sealed(nil, sent[p])}).FirstErr(); err != nil {
 					t.Errorf("produce: %v", err)
 					return
 				}
@@ -68,11 +63,10 @@ func TestKillWhilePartitionsMove(t *testing.T) {
 	})
 	for kill := range max(*kills/5, 2) {
 		records, round := acked.Load()+int64(50+37*kill%200), rounds.Load()+1
-		if !poll(time.Minute, func() bool { return rounds.Load() >= round }) || !poll(time.Minute, func() bool { return acked.Load() >= records }) {
-			t.Fatalf("after kill %d: %d records, %d rounds of moves\n%s", kill, acked.Load(), rounds.Load(), b.Log())
-		}
-		b.Kill()
-		b = launch(b.port)
+		wait.ForNoError(t, "moves and records", func() error {
+			return errorUnless(rounds.Load() >= round && acked.Load() >= records, "after kill %d: %d records, %d rounds of moves", kill, acked.Load(), rounds.Load())
+		})
+		b.killAndRestart()
 	}
 	stop()
 	all.Wait()
@@ -81,9 +75,10 @@ func TestKillWhilePartitionsMove(t *testing.T) {
 }
 
 func TestConfigCommandSetsTheLogLevel(t *testing.T) {
+	t.Parallel()
 	b := start(t, t.TempDir(), 0)
 	config := func(args ...string) string {
-		out, err := exec.CommandContext(within(t, time.Minute), millrace, append([]string{"config", "-b", b.Kafka}, args...)...).CombinedOutput()
+		out, err := exec.CommandContext(bounded(t), millrace, append([]string{"config", "-b", b.Kafka}, args...)...).CombinedOutput()
 		return fmt.Sprint(string(out), err)
 	}
 	if said := config("set", "broker-logger/1", "root=DEBUG"); !strings.Contains(said, "INFO") || !strings.HasSuffix(said, "<nil>") {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // jaas is the line of a node that logs in at the others with a password. All nodes have the same
@@ -60,6 +61,7 @@ super.users=User:admin
 // Three nodes with the files of a playbook log in at each other over TLS. They replicate, and survive
 // the death of one. With a wrong password it does not come back, and the logs of both sides say why.
 func TestNodesOfAPlaybookLogInAtEachOther(t *testing.T) {
+	t.Parallel()
 	a, err := certs.NewAuthority("authority", time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +100,7 @@ func TestNodesOfAPlaybookLogInAtEachOther(t *testing.T) {
 	produce := func() {
 		t.Helper()
 		for range 50 {
-			if err := client.ProduceSync(within(t, time.Minute), kgo.StringRecord(fmt.Sprint(sent))).FirstErr(); err != nil {
+			if err := client.ProduceSync(bounded(t), kgo.StringRecord(fmt.Sprint(sent))).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
 			sent++
@@ -111,16 +113,16 @@ func TestNodesOfAPlaybookLogInAtEachOther(t *testing.T) {
 	write(0, "wrong")
 	c.nodes[0].launch()
 	for i, want := range []string{"Authentication failed: Invalid username or password", "unknown user or wrong password"} {
-		if !poll(30*time.Second, func() bool { return strings.Contains(c.nodes[i].Log(), want) }) {
-			t.Errorf("node %d does not log %q:\n%s", i+1, want, c.nodes[i].Tail(20))
-		}
+		wait.ForNoError(t, "the failed authentication", func() error {
+			return errorUnless(strings.Contains(c.nodes[i].Log(), want), "node %d does not log %q", i+1, want)
+		})
 	}
 	c.nodes[0].Kill()
 	write(0, "admin-secret")
 	c.start(0)
 	produce()
 	for next := 0; next < sent; {
-		fetches := client.PollFetches(within(t, time.Minute))
+		fetches := client.PollFetches(bounded(t))
 		if err := fetches.Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -142,6 +144,7 @@ func TestNodesOfAPlaybookLogInAtEachOther(t *testing.T) {
 // Nodes with certificates talk to nobody without one. Their running cluster changes to logins instead,
 // and in the end a node without a login gets no answer.
 func TestAClusterChangesToLoginsNodeByNode(t *testing.T) {
+	t.Parallel()
 	a, err := certs.NewAuthority("authority", time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -164,7 +167,7 @@ func TestAClusterChangesToLoginsNodeByNode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 		who := `{"Who":true}` // a question that every node answers
 		_, _ = fmt.Fprintf(conn, "\x00\x00\x00%c\x72\x62%s", len(who)+2, who)
 		if answer, _ := io.ReadAll(conn); len(answer) > 0 {

@@ -7,24 +7,27 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // A data directory moves between the first release and this one, after clean stops and after
 // kill -9. Every acknowledged record and committed offset is there. Only after a kill of this
 // release does the first one refuse the directory, because some records may be in the journal.
 func TestDirectoryOfThePreviousRelease(t *testing.T) {
-	const partitions, limit = 8, 30 * time.Second
-	dir, old := t.TempDir(), releaseBinary(t, firstRelease)
+	t.Parallel()
+	const partitions = 8
+	dir, old := t.TempDir(), releaseBinary(t, binary.FirstRelease)
 	kill, stop := func(b *broker) { b.Kill() }, (*broker).stop
 	var sent [partitions]int64
-	run := func(binary string, end func(*broker)) {
+	run := func(path string, end func(*broker)) {
 		t.Helper()
 		b := newBroker(t, "--port", "0", "--data-dir", dir)
-		b.Command[0] = binary
+		b.Command[0] = path
 		b.launch()
 		b.await()
 		client := b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
@@ -34,7 +37,7 @@ func TestDirectoryOfThePreviousRelease(t *testing.T) {
 		}
 		reader := b.client(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		var next [partitions]int64
-		for ctx := within(t, limit); next != sent; {
+		for ctx := bounded(t); next != sent; {
 			fetches := reader.PollFetches(ctx)
 			if err := fetches.Err(); err != nil {
 				t.Fatalf("read up to %v of %v: %v", next, sent, err)
@@ -46,13 +49,13 @@ func TestDirectoryOfThePreviousRelease(t *testing.T) {
 				next[r.Partition]++
 			})
 		}
-		if committed, err := admin.FetchOffsets(within(t, limit), "g"); err != nil {
+		if committed, err := admin.FetchOffsets(bounded(t), "g"); err != nil {
 			t.Fatal(err)
 		} else if at, ok := committed.Lookup("t", 0); sent[0] > 0 && (!ok || at.At != sent[0]) {
 			t.Errorf("the group has committed %v, want %d", at, sent[0])
 		}
 		for i := range 20 {
-			if i == 10 && binary == millrace {
+			if i == 10 && path == millrace {
 				awaitJournal(t, dir)
 			}
 			var records []*kgo.Record
@@ -60,13 +63,13 @@ func TestDirectoryOfThePreviousRelease(t *testing.T) {
 				records = append(records, &kgo.Record{Topic: "t", Partition: int32(p), Value: fmt.Append(nil, p, "/", sent[p])})
 				sent[p]++
 			}
-			if err := client.ProduceSync(within(t, limit), records...).FirstErr(); err != nil {
+			if err := client.ProduceSync(bounded(t), records...).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
 		}
 		var offsets kadm.Offsets
 		offsets.Add(kadm.Offset{Topic: "t", At: sent[0], LeaderEpoch: -1})
-		if r, err := admin.CommitOffsets(within(t, limit), "g", offsets); err != nil || r.Error() != nil {
+		if r, err := admin.CommitOffsets(bounded(t), "g", offsets); err != nil || r.Error() != nil {
 			t.Fatal(err, r.Error())
 		}
 		end(b)
@@ -79,7 +82,7 @@ func TestDirectoryOfThePreviousRelease(t *testing.T) {
 	refused := newBroker(t, "--port", "0", "--data-dir", dir)
 	refused.Command[0] = old
 	refused.launch()
-	if err := refused.Await(t.Context(), limit, refused.Ready); err == nil || !strings.Contains(err.Error(), `meta.properties: version "2"`) {
+	if err := refused.Await(t.Context(), wait.Limit, refused.Ready); err == nil || !strings.Contains(err.Error(), `meta.properties: version "2"`) {
 		t.Errorf("the first release starts in a directory with a journal: %v", err)
 	}
 
@@ -95,10 +98,8 @@ func TestDirectoryOfThePreviousRelease(t *testing.T) {
 // makes the journal in the background.
 func awaitJournal(t *testing.T, dir string) {
 	t.Helper()
-	if !poll(30*time.Second, func() bool {
+	wait.For(t, "the journal", func() bool {
 		b, err := os.ReadFile(filepath.Join(dir, "meta.properties"))
 		return err == nil && strings.Contains(string(b), "version=2")
-	}) {
-		t.Fatal("no journal after 30 s")
-	}
+	})
 }

@@ -22,6 +22,7 @@ func produceTo(t *testing.T, c *net.TCPConn, topic string, partition int32) kmsg
 
 // A broker that lacks the descriptors for further partitions refuses them, and serves the others.
 func TestMorePartitionsThanOpenFiles(t *testing.T) {
+	t.Parallel()
 	const files = 800
 	b := startWith(t, []string{"sh", "-c", `ulimit -n 800 && GOMAXPROCS=2 exec "$@"`, "sh"}, t.TempDir(), 0)
 	create(t, b, "many", files, map[string]string{"millrace.durability": "os"})

@@ -9,6 +9,7 @@ import (
 // A client may do what the commands allow it, and the log of a denied request has the command that
 // allows it.
 func TestCommandsGivePermissionsAndQuotas(t *testing.T) {
+	t.Parallel()
 	// Every client without a login is User:ANONYMOUS, so the test can take the rights of a super user
 	// from it with a restart.
 	const checks = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"

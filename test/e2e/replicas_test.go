@@ -3,7 +3,6 @@ package e2e
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,9 +14,10 @@ import (
 // replicas, remove a broker. The broker answers them, and serves the same records afterwards, also
 // after a kill.
 func TestReplicasOfOneBroker(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	b := start(t, dir, 0)
-	ctx := within(t, 60*time.Second)
+	ctx := bounded(t)
 	produce := func(b *broker, value string) {
 		t.Helper()
 		cl := b.client(kgo.DefaultProduceTopic("orders"), kgo.RecordPartitioner(kgo.ManualPartitioner()))

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -14,25 +13,25 @@ import (
 // A folder that is put back from an older backup while the broker is stopped is served: a
 // partition's, and that of committed offsets.
 func TestOlderBackups(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		folder         string
 		end, committed int64 // after the backup is back
 	}{{"t-0", 100, 40}, {"__consumer_offsets-0", 150, 30}} {
 		t.Run(c.folder, func(t *testing.T) {
-			const limit = 20 * time.Second
 			dir := t.TempDir()
 			options := []string{"offsets.topic.num.partitions=1"}
 			life := func(records int, commit int64) {
 				b := start(t, dir, 0, options...)
 				client := b.client(kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation())
 				for range records {
-					if err := client.ProduceSync(within(t, limit), kgo.StringRecord("x")).FirstErr(); err != nil {
+					if err := client.ProduceSync(bounded(t), kgo.StringRecord("x")).FirstErr(); err != nil {
 						t.Fatal(err)
 					}
 				}
 				offsets := kadm.Offsets{}
 				offsets.AddOffset("t", 0, commit, -1)
-				if err := kadm.NewClient(client).CommitAllOffsets(within(t, limit), "g", offsets); err != nil {
+				if err := kadm.NewClient(client).CommitAllOffsets(bounded(t), "g", offsets); err != nil {
 					t.Fatal(err)
 				}
 				client.Close()
@@ -52,15 +51,15 @@ func TestOlderBackups(t *testing.T) {
 			b := start(t, dir, 0, options...)
 			client := b.client(kgo.DefaultProduceTopic("t"))
 			admin := kadm.NewClient(client)
-			ends, err := admin.ListEndOffsets(within(t, limit), "t")
+			ends, err := admin.ListEndOffsets(bounded(t), "t")
 			if at, _ := ends.Lookup("t", 0); err != nil || at.Err != nil || at.Offset != c.end {
 				t.Errorf("the log ends at %d, not %d: %v, %v", at.Offset, c.end, err, at.Err)
 			}
-			offsets, err := admin.FetchOffsets(within(t, limit), "g")
+			offsets, err := admin.FetchOffsets(bounded(t), "g")
 			if at, ok := offsets.Lookup("t", 0); err != nil || !ok || at.At != c.committed {
 				t.Errorf("the group is at %d, not %d: %v, %v", at.At, c.committed, err, at.Err)
 			}
-			r, err := client.ProduceSync(within(t, limit), kgo.StringRecord("x")).First()
+			r, err := client.ProduceSync(bounded(t), kgo.StringRecord("x")).First()
 			if err != nil || r.Offset != c.end {
 				t.Errorf("a record gets offset %d: %v", r.Offset, err)
 			}

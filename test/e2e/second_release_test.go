@@ -13,13 +13,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // A data directory of the second release opens whole after a clean stop and after kill -9: records
 // in the journal, committed, aborted and open transactions, offsets of groups, users, ACLs and
 // quotas. That holds also without the index files, which that release took for empty.
 func TestDataOfTheSecondRelease(t *testing.T) {
-	old := releaseBinary(t, secondRelease)
+	t.Parallel()
+	old := releaseBinary(t, binary.SecondRelease)
 	for _, c := range []struct {
 		name    string
 		end     func(*broker)
@@ -54,7 +58,7 @@ func TestDataOfTheSecondRelease(t *testing.T) {
 			}
 			admin := kadm.NewClient(b.client())
 			for group, want := range map[string]int64{"plain": 3, "in-transaction": 1} {
-				offsets, err := admin.FetchOffsets(within(t, 30*time.Second), group)
+				offsets, err := admin.FetchOffsets(bounded(t), group)
 				if at, _ := offsets.Lookup("t", 0); err != nil || at.At != want {
 					t.Errorf("group %s is at %+v, want %d: %v", group, at, want, err)
 				}
@@ -65,19 +69,20 @@ func TestDataOfTheSecondRelease(t *testing.T) {
 			// The open transaction hides the last record until a new producer with its id aborts it.
 			endTransaction(t, b.client(kgo.TransactionalID("open")), "after", kgo.TryCommit)
 			want = append(want, "behind the open transaction", "after")
-			if !poll(30*time.Second, func() bool { return slices.Equal(committedValues(t, b, "t"), want) }) {
-				t.Errorf("after the open transaction: %v, want %v", committedValues(t, b, "t"), want)
-			}
+			wait.ForNoError(t, "the end of the open transaction", func() error {
+				got := committedValues(t, b, "t")
+				return errorUnless(slices.Equal(got, want), "committed records: %v, want %v", got, want)
+			})
 			b.stop()
 
 			b = newBroker(t, "--data-dir", dir)
-			b.set("listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512",
+			b.set("listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512", "millrace.admin.listener=off",
 				"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 			b.launch()
 			b.await()
 			alice := b.client(kgo.SASL(scram.Auth{User: "alice", Pass: "a long secret"}.AsSha512Mechanism()))
 			for topic, allowed := range map[string]bool{"t": true, "wide": false} {
-				if err := alice.ProduceSync(within(t, 30*time.Second), &kgo.Record{Topic: topic}).FirstErr(); (err == nil) != allowed {
+				if err := alice.ProduceSync(bounded(t), &kgo.Record{Topic: topic}).FirstErr(); (err == nil) != allowed {
 					t.Errorf("alice writes to %s: %v", topic, err)
 				}
 			}
@@ -103,7 +108,7 @@ func fillEverything(t *testing.T, b *broker, dir string) (values []string) {
 	plain := b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	produce := func(records ...*kgo.Record) {
 		t.Helper()
-		if err := plain.ProduceSync(within(t, 30*time.Second), records...).FirstErr(); err != nil {
+		if err := plain.ProduceSync(bounded(t), records...).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -127,7 +132,7 @@ func fillEverything(t *testing.T, b *broker, dir string) (values []string) {
 	}
 	var offsets kadm.Offsets
 	offsets.Add(kadm.Offset{Topic: "t", At: 3, LeaderEpoch: -1})
-	if r, err := kadm.NewClient(plain).CommitOffsets(within(t, 30*time.Second), "plain", offsets); err != nil || r.Error() != nil {
+	if r, err := kadm.NewClient(plain).CommitOffsets(bounded(t), "plain", offsets); err != nil || r.Error() != nil {
 		t.Fatal(err, r.Error())
 	}
 	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(b.Kafka), kgo.TransactionalID("session"), kgo.ConsumerGroup("in-transaction"), kgo.ConsumeTopics("t"))
@@ -135,13 +140,13 @@ func fillEverything(t *testing.T, b *broker, dir string) (values []string) {
 		t.Fatal(err)
 	}
 	defer session.Close()
-	if err := session.PollRecords(within(t, 30*time.Second), 1).Err(); err != nil {
+	if err := session.PollRecords(bounded(t), 1).Err(); err != nil {
 		t.Fatal(err)
 	}
 	if err := session.Begin(); err != nil {
 		t.Fatal(err)
 	}
-	if done, err := session.End(within(t, 30*time.Second), kgo.TryCommit); !done || err != nil {
+	if done, err := session.End(bounded(t), kgo.TryCommit); !done || err != nil {
 		t.Fatal(done, err)
 	}
 	beginTransaction(t, b.client(kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute)), "open")
@@ -168,7 +173,7 @@ func beginTransaction(t *testing.T, producer *kgo.Client, value string) {
 	if err := producer.BeginTransaction(); err != nil {
 		t.Fatal(err)
 	}
-	if err := producer.ProduceSync(within(t, 30*time.Second), &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte(value)}).FirstErr(); err != nil {
+	if err := producer.ProduceSync(bounded(t), &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte(value)}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -177,7 +182,7 @@ func beginTransaction(t *testing.T, producer *kgo.Client, value string) {
 func endTransaction(t *testing.T, producer *kgo.Client, value string, end kgo.TransactionEndTry) {
 	t.Helper()
 	beginTransaction(t, producer, value)
-	if err := producer.EndTransaction(within(t, 30*time.Second), end); err != nil {
+	if err := producer.EndTransaction(bounded(t), end); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -187,12 +192,12 @@ func committedValues(t *testing.T, b *broker, topic string) (values []string) {
 	t.Helper()
 	consumer := b.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(100*time.Millisecond))
 	defer consumer.Close()
-	ends, err := kadm.NewClient(consumer).ListCommittedOffsets(within(t, 30*time.Second), topic)
+	ends, err := kadm.NewClient(consumer).ListCommittedOffsets(bounded(t), topic)
 	if err != nil || ends.Error() != nil {
 		t.Fatal(err, ends.Error())
 	}
 	end, _ := ends.Lookup(topic, 0)
-	for next, ctx := int64(0), within(t, 30*time.Second); next < end.Offset; {
+	for next, ctx := int64(0), bounded(t); next < end.Offset; {
 		fetches := consumer.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
 			t.Fatalf("at offset %d of %d: %v", next, end.Offset, err)

@@ -15,11 +15,13 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // The first start with --secure makes everything that a client needs. Without it a client gets no
 // answer, also after a later start that does not name the flag.
 func TestASecureServerIsReadyToUse(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	b := newBroker(t, "--secure", "--port", "0", "--data-dir", dir)
 	b.launch()
@@ -74,7 +76,7 @@ func TestASecureServerIsReadyToUse(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 		_, _ = conn.Write([]byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255}) // ApiVersions, version 0
 		if n, _ := conn.Read(make([]byte, 100)); n > 0 {
 			t.Error("a client without TLS gets an answer")
@@ -103,12 +105,12 @@ func TestASecureServerIsReadyToUse(t *testing.T) {
 // secureProduce logs in and produces one record, without compression.
 func secureProduce(t *testing.T, roots *x509.CertPool, user, password string, r *kgo.Record, seeds ...string) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()),
-		kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RetryTimeout(5*time.Second), kgo.RecordDeliveryTimeout(20*time.Second))
+		kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RetryTimeout(5*time.Second), kgo.RecordDeliveryTimeout(wait.Limit))
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	if err := client.Ping(ctx); err != nil {
 		return err
@@ -118,6 +120,7 @@ func secureProduce(t *testing.T, roots *x509.CertPool, user, password string, r 
 
 // Nodes that have the authority and the first user of another one form a secure cluster.
 func TestSecureServersFormACluster(t *testing.T) {
+	t.Parallel()
 	authority, err := certs.NewAuthority("authority", time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -139,12 +142,9 @@ func TestSecureServersFormACluster(t *testing.T) {
 	c.start(0, 1, 2)
 	roots := x509.NewCertPool()
 	roots.AddCert(authority.Certificate)
-	if !poll(30*time.Second, func() bool {
-		err = secureProduce(t, roots, "admin", "the password of the test", &kgo.Record{Topic: "t", Value: []byte("x")}, c.at.Clients...)
-		return err == nil
-	}) {
-		t.Errorf("no record reaches all three nodes: %v", err)
-	}
+	wait.ForNoError(t, "a record on all three nodes", func() error {
+		return secureProduce(t, roots, "admin", "the password of the test", &kgo.Record{Topic: "t", Value: []byte("x")}, c.at.Clients...)
+	})
 	for _, b := range c.nodes {
 		b.stop()
 	}

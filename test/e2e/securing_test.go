@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +19,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -103,30 +107,29 @@ func follow(t *testing.T, topic, group string, next map[int32]int64, opts ...kgo
 // end waits until the group has read all records, and leaves it.
 func (f *follower) end(sent []uint64) {
 	f.t.Helper()
-	if !poll(time.Minute, func() bool {
+	wait.ForNoError(f.t, "the group to read all records", func() error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for p, n := range sent {
 			if f.next[int32(p)] < int64(n) {
-				return false
+				return fmt.Errorf("it has read up to %v of %v", f.next, sent)
 			}
 		}
-		return true
-	}) {
-		f.t.Fatalf("the group has read up to %v of %v", f.next, sent)
-	}
-	if err := f.client.CommitUncommittedOffsets(within(f.t, time.Minute)); err != nil {
+		return nil
+	})
+	if err := f.client.CommitUncommittedOffsets(bounded(f.t)); err != nil {
 		f.t.Fatal(err)
 	}
 	f.client.Close()
 	f.done.Wait()
 }
 
-// A cluster of the first release is upgraded node by node, still in plaintext. Then it gets TLS,
+// A cluster of an earlier release is upgraded node by node, still in plaintext. Then it gets TLS,
 // logins and permissions by the steps in docs/security.md. A producer and a group work all the time,
 // and no record is lost.
 func TestAPlaintextClusterIsSecuredWithoutAStop(t *testing.T) {
-	old := releaseBinary(t, firstRelease)
+	t.Parallel()
+	old := releaseBinary(t, effort.Pick(binary.SecondRelease, binary.FirstRelease))
 	steps := documentedSteps(t, "Securing a running cluster")
 	if len(steps) != 3 {
 		t.Fatalf("the section has %d steps with settings or commands", len(steps))
@@ -173,10 +176,8 @@ func TestAPlaintextClusterIsSecuredWithoutAStop(t *testing.T) {
 
 	client := c.client()
 	admin := kadm.NewClient(client)
-	if r, err := admin.CreateTopic(within(t, 20*time.Second), 3, 3, nil, "orders"); err != nil || r.Err != nil {
-		t.Fatal(err, r.Err)
-	}
-	s := newStream(t, c.seeds(), "orders", 3, 1000)
+	createTopic(t, admin, 3, 3, nil, "orders")
+	s := newStream(t, c.seeds(), "orders", 3, streamRate)
 	f := follow(t, "orders", "billing", map[int32]int64{}, c.seeds())
 	round := func(change func(i int)) {
 		t.Helper()
@@ -208,7 +209,7 @@ func TestAPlaintextClusterIsSecuredWithoutAStop(t *testing.T) {
 	shop := as("shop", "shop-secret")
 	s.end()
 	f.end(s.sent)
-	s = resumeStream(t, s.sent, shop[0], "orders", 1000, shop[1:]...)
+	s = resumeStream(t, s.sent, shop[0], "orders", streamRate, shop[1:]...)
 	f = follow(t, "orders", "billing", f.next, shop...)
 	if client, err = kgo.NewClient(append(quick(), as("admin", "...")...)...); err != nil {
 		t.Fatal(err)
@@ -227,7 +228,7 @@ func TestAPlaintextClusterIsSecuredWithoutAStop(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stranger.Close()
-	if err := stranger.Ping(within(t, 20*time.Second)); err == nil {
+	if err := stranger.Ping(bounded(t)); err == nil {
 		t.Error("a wrong password is accepted")
 	}
 	for _, b := range c.nodes {

@@ -14,6 +14,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // clientStorm is a group of franz-go clients that are killed ten at a time. It records the
@@ -194,8 +197,9 @@ func (m *clientMember) kill() {
 // The test uses real clients in eager and cooperative groups. In each round ten of a hundred
 // members die at the same time and return. Every third one is static. Between the rounds each of
 // the 200 partitions has one owner, which reads and commits the new records. Committed offsets
-// never decrease.
+// never decrease. The quick level has a fifth of the members and partitions.
 func TestRebalanceStormOfClients(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []struct {
 		name     string
 		balancer func() kgo.GroupBalancer
@@ -206,15 +210,15 @@ func TestRebalanceStormOfClients(t *testing.T) {
 
 func clientsStorm(t *testing.T, rounds int, balancer func() kgo.GroupBalancer) {
 	members, partitions, dying := 100, 200, 10
-	if testing.Short() {
-		members, partitions, dying, rounds = 20, 40, 4, 1
+	if !effort.Full() {
+		members, partitions, dying = 20, 40, 4
 	}
 	b := start(t, t.TempDir(), 0, "group.min.session.timeout.ms=1000")
 	cl := b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
 	admin := kadm.NewClient(cl)
 	s := &clientStorm{t: t, topic: "storm", group: "storm", owner: map[int32]*clientMember{}, overlap: map[int32]*clientMember{},
 		consumed: make([]int64, partitions), committed: make([]int64, partitions)}
-	if _, err := admin.CreateTopics(within(t, 20*time.Second), int32(partitions), 1, nil, s.topic); err != nil {
+	if _, err := admin.CreateTopics(bounded(t), int32(partitions), 1, nil, s.topic); err != nil {
 		t.Fatal(err)
 	}
 	var live []*clientMember
@@ -225,7 +229,7 @@ func clientsStorm(t *testing.T, rounds int, balancer func() kgo.GroupBalancer) {
 		for _, m := range live {
 			select {
 			case <-m.done:
-			case <-time.After(30 * time.Second):
+			case <-time.After(wait.Limit):
 				t.Errorf("%s did not end", m.name)
 			}
 		}
@@ -278,31 +282,26 @@ func clientsStorm(t *testing.T, rounds int, balancer func() kgo.GroupBalancer) {
 		for p := range int32(partitions) {
 			records = append(records, &kgo.Record{Topic: s.topic, Partition: p, Value: fmt.Appendf(nil, "%d", produced)})
 		}
-		if err := cl.ProduceSync(within(t, 60*time.Second), records...).FirstErr(); err != nil {
+		if err := cl.ProduceSync(bounded(t), records...).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 		produced++
-		settled := func() bool {
+		wait.ForNoError(t, fmt.Sprint("the end of round ", round), func() error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if s.failure != nil {
 				t.Fatalf("round %d: %v", round, s.failure)
 			}
-			return len(s.owner) == partitions && len(s.overlap) == 0 && slices.Min(s.committed) == produced
-		}
-		if !poll(120*time.Second, settled) {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			t.Fatalf("round %d: %d of %d partitions have an owner, %d have two; partition %d is committed to %d of %d", round, len(s.owner), partitions,
-				len(s.overlap), slices.Index(s.committed, slices.Min(s.committed)), slices.Min(s.committed), produced)
-		}
+			least := slices.Min(s.committed)
+			return errorUnless(len(s.owner) == partitions && len(s.overlap) == 0 && least == produced,
+				"%d of %d partitions have an owner, %d have two; partition %d is committed to %d of %d",
+				len(s.owner), partitions, len(s.overlap), slices.Index(s.committed, least), least, produced)
+		})
 	}
 	began := time.Now()
 	settle(0)
 	t.Logf("%d members have joined and read after %v", members, time.Since(began).Round(time.Millisecond))
-	seed := uint64(time.Now().UnixNano())
-	random := rand.New(rand.NewPCG(seed, 2))
-	t.Logf("seed %d", seed)
+	random := rand.New(rand.NewPCG(effort.Seed(t), 2))
 	began = time.Now()
 	for round := range rounds {
 		random.Shuffle(len(live), func(i, j int) { live[i], live[j] = live[j], live[i] })

@@ -12,9 +12,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-var stormRounds = flag.Int("storm-rounds", 20, "how many times TestRebalanceStorm kills members and has others come")
+var stormRounds = flag.Int("storm-rounds", effort.Pick(3, 20), "how many times TestRebalanceStorm kills members and has others come")
 
 const (
 	stormMembers    = 100
@@ -40,6 +43,7 @@ type storm struct {
 // older than the last acknowledged one. Commits of a former owner are rejected once the next one
 // has started.
 func TestRebalanceStorm(t *testing.T) {
+	t.Parallel()
 	rounds := *stormRounds
 	if testing.Short() {
 		rounds = min(rounds, 3)
@@ -58,7 +62,7 @@ func TestRebalanceStorm(t *testing.T) {
 	for range stormMembers {
 		enter()
 	}
-	random := rand.New(rand.NewPCG(1, uint64(time.Now().UnixNano())))
+	random := rand.New(rand.NewPCG(effort.Seed(t), 1))
 	last := s.whole(0)
 	for range rounds {
 		for range stormKilled {
@@ -83,8 +87,7 @@ func TestRebalanceStorm(t *testing.T) {
 // partition has one owner. The members must also have committed in it.
 func (s *storm) whole(last int32) (generation int32) {
 	s.t.Helper()
-	distinct := 0
-	if !poll(60*time.Second, func() bool {
+	wait.ForNoError(s.t, "a generation with all members", func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		generation = s.generation
@@ -92,14 +95,9 @@ func (s *storm) whole(last int32) (generation int32) {
 		for _, owner := range s.owners[generation] {
 			names[owner] = true
 		}
-		distinct = len(names)
-		return s.t.Failed() || generation > last && len(s.owners[generation]) == stormPartitions && distinct == stormMembers
-	}) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.t.Fatalf("after generation %d: in generation %d, %d of %d partitions have an owner, %d members one of them", last, generation,
-			len(s.owners[generation]), stormPartitions, distinct)
-	}
+		distinct := len(names)
+		return errorUnless(s.t.Failed() || generation > last && len(s.owners[generation]) == stormPartitions && distinct == stormMembers, "after generation %d: in generation %d, %d of %d partitions have an owner, %d members one of them", last, generation, len(s.owners[generation]), stormPartitions, distinct)
+	})
 	return generation
 }
 
@@ -141,7 +139,7 @@ func (m *stormMember) connect() bool {
 // killed.
 func (m *stormMember) ask(req kmsg.Request, resp kmsg.Response) bool {
 	m.next++
-	m.conn.SetDeadline(time.Now().Add(60 * time.Second))
+	m.conn.SetDeadline(time.Now().Add(wait.Limit))
 	_, err := m.conn.Write(frame(m.next, req))
 	var body []byte
 	if err == nil {
@@ -269,7 +267,7 @@ func (m *stormMember) generation(joined *kmsg.JoinGroupResponse) bool {
 		if m.over("heartbeat", beat.ErrorCode) {
 			return true
 		}
-		<-time.After(20 * time.Millisecond) // time between two commits of a member
+		<-time.After(effort.Pick[time.Duration](50, 20) * time.Millisecond) // time between two commits of a member
 	}
 	return true
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -18,6 +19,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // call is a system call in the output of strace -y.
@@ -117,7 +121,7 @@ func create(t *testing.T, b *broker, topic string, partitions int32, config map[
 	for k, v := range config {
 		values[k] = &v
 	}
-	if _, err := kadm.NewClient(b.client()).CreateTopic(within(t, 20*time.Second), partitions, 1, values, topic); err != nil {
+	if _, err := kadm.NewClient(b.client()).CreateTopic(bounded(t), partitions, 1, values, topic); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -157,9 +161,9 @@ type fetcher struct {
 	cl *kgo.Client
 }
 
-func (f fetcher) fetch(topic string, offset int64, minBytes, maxBytes int32, wait time.Duration) (*kmsg.FetchResponse, error) {
+func (f fetcher) fetch(topic string, offset int64, minBytes, maxBytes int32, maxWait time.Duration) (*kmsg.FetchResponse, error) {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.SessionEpoch, req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 12, -1, minBytes, maxBytes, int32(wait.Milliseconds())
+	req.Version, req.SessionEpoch, req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 12, -1, minBytes, maxBytes, int32(maxWait.Milliseconds())
 	part := kmsg.NewFetchRequestTopicPartition()
 	part.FetchOffset, part.PartitionMaxBytes, part.CurrentLeaderEpoch = offset, maxBytes, -1
 	rt := kmsg.NewFetchRequestTopic()
@@ -182,6 +186,7 @@ func v12() kgo.Opt {
 // A fetch of 1 MiB transfers its records only with sendfile. The process neither reads nor writes
 // the bytes of the log.
 func TestFetchMovesPayloadOnlyBySendfile(t *testing.T) {
+	t.Parallel()
 	needStrace(t)
 	b := start(t, t.TempDir(), 0)
 	create(t, b, "big", 1, nil)
@@ -198,6 +203,10 @@ func TestFetchMovesPayloadOnlyBySendfile(t *testing.T) {
 			t.Fatal(err)
 		}
 		got = len(resp.Topics[0].Partitions[0].RecordBatches)
+		// The response to an empty fetch proves that the trace contains all earlier calls.
+		if _, err := f.fetch("big", 4096, 0, 1<<20, 0); err != nil {
+			t.Fatal(err)
+		}
 	})
 	if got < 900_000 {
 		t.Fatalf("the fetch returned only %d bytes", got)
@@ -232,13 +241,17 @@ var network = map[string]bool{"epoll_pwait": true, "epoll_wait": true, "epoll_ct
 // In os mode an append needs one pwrite, besides the calls that receive the request and send the
 // response.
 func TestAppendInOSModeIsOnePwrite(t *testing.T) {
+	if !effort.Full() { // alone, the trace ends before the first periodic work
+		t.Parallel()
+	}
 	needStrace(t)
+	launched := time.Now()
 	b := start(t, t.TempDir(), 0)
 	create(t, b, "quick", 1, map[string]string{"millrace.durability": "os"})
 	fill(t, b, "quick", 1000, 1000, 100_000) // skips the first allocations, and causes no flush
 	cl := b.client(kgo.DefaultProduceTopic("quick"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	one := func() {
-		if err := cl.ProduceSync(within(t, 10*time.Second), &kgo.Record{Value: make([]byte, 1000)}).FirstErr(); err != nil {
+		if err := cl.ProduceSync(bounded(t), &kgo.Record{Value: make([]byte, 1000)}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -250,8 +263,12 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 			one()
 		}
 	})
+	// The broker also does periodic work each second. A quiet machine ends the trace before the first
+	// time, so no append may be disturbed. A call that belongs to the append would disturb them all.
+	mayBeDisturbed := min(20*int(time.Since(launched)/time.Second), requests*9/10)
 	touched := map[string]int{}
 	writes, replies := 0, 0
+	disturbed := map[int]bool{} // by the number of the append
 	for _, c := range calls {
 		switch file := c.file(); {
 		case (c.name == "pwrite64" || c.name == "pwritev") && strings.HasSuffix(file, ".log"):
@@ -259,6 +276,7 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 		case c.name == "mmap" && strings.Contains(c.args, "MAP_ANONYMOUS"): // memory of the runtime
 		case !network[c.name] || strings.HasPrefix(file, "/") && c.name != "epoll_ctl":
 			touched[c.name+" "+filepath.Base(file)]++
+			disturbed[replies] = true
 		}
 		if c.result > 0 && (strings.HasPrefix(c.name, "send") || strings.HasPrefix(c.name, "write")) && strings.HasPrefix(c.file(), "socket:") {
 			replies++
@@ -267,7 +285,7 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 	if replies < requests {
 		t.Fatalf("the trace shows only %d replies to %d requests", replies, requests)
 	}
-	if writes < requests || writes > requests+1 || len(touched) > 0 {
+	if writes < requests || writes > requests+1 || len(disturbed) > mayBeDisturbed {
 		t.Errorf("%d appends wrote %d times, and made other system calls on files: %v", requests+1, writes, touched)
 	}
 	t.Logf("%d requests: system calls %v", requests, byName(calls))
@@ -275,35 +293,44 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 
 // Waiting fetches cost nothing. There is no polling and no timer, and no thread wakes up for them.
 func TestIdleLongPollsWakeNothing(t *testing.T) {
+	t.Parallel()
 	needStrace(t)
 	b := start(t, t.TempDir(), 0)
-	create(t, b, "quiet", 1, nil)
+	create(t, b, "quiet", 1, map[string]string{"millrace.durability": "os"}) // no journal is made in the background
 	fill(t, b, "quiet", 1, 10, 1000)
 	const polls = 100
+	length := effort.Pick(time.Second, 3*time.Second)
 	var parked sync.WaitGroup
+	var written fetchCounter
 	clients := make([]*kgo.Client, polls)
 	for i := range clients {
-		clients[i] = b.client(v12())
+		clients[i] = b.client(v12(), kgo.WithHooks(&written))
 		if _, err := (fetcher{t, clients[i]}).fetch("quiet", 0, 1, 1000, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
-	baseline := traced(t, b, func() { <-time.After(3 * time.Second) })
+	baseline := traced(t, b, func() { <-time.After(length) })
 	for _, cl := range clients {
-		parked.Go(func() { _, _ = (fetcher{t, cl}).fetch("quiet", 1, 1, 1000, 30*time.Second) })
+		parked.Go(func() { _, _ = (fetcher{t, cl}).fetch("quiet", 1, 1, 1000, 10*time.Minute) })
 	}
-	arrived := poll(10*time.Second, func() bool { return established(t, b.port, true) == 0 })
-	if !arrived {
-		t.Fatal("the broker did not read the requests")
-	}
-	waiting := traced(t, b, func() { <-time.After(3 * time.Second) })
+	wait.For(t, "the broker to read the requests", func() bool { return written.Load() == 2*polls && established(t, b.port, true) == 0 })
+	waiting := traced(t, b, func() { <-time.After(length) })
 	for _, cl := range clients {
 		cl.Close()
 	}
 	parked.Wait()
-	t.Logf("system calls in 3 s: idle %v, with %d parked fetches %v", byName(baseline), polls, byName(waiting))
+	t.Logf("system calls in %v: idle %v, with %d parked fetches %v", length, byName(baseline), polls, byName(waiting))
 	if idle, parked := wakes(baseline), wakes(waiting); parked > idle+polls/2 {
-		t.Errorf("%d parked fetches cost %d system calls in 3 s, an idle broker %d", polls, parked, idle)
+		t.Errorf("%d parked fetches cost %d system calls in %v, an idle broker %d", polls, parked, length, idle)
+	}
+}
+
+// fetchCounter counts the fetch requests that clients have written.
+type fetchCounter struct{ atomic.Int64 }
+
+func (c *fetchCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == int16(kmsg.Fetch) {
+		c.Add(1)
 	}
 }
 
@@ -357,20 +384,29 @@ func logBytes(calls []call, dir string) (sum int64, byFile map[string]int64) {
 	return sum, byFile
 }
 
-// The test uses a log of 1 GiB. A start after a clean stop reads at most 64 KiB for each opened
-// partition, and a look-up by timestamp reads at most 64 KiB of the log. The pages are removed from
-// the cache first, so that reads through a mapping cause page faults.
+// A start after a clean stop reads at most 64 KiB for each opened partition, and a look-up by
+// timestamp reads at most 64 KiB of the log. The pages are removed from the cache first, so that
+// reads through a mapping cause page faults. The log has 64 MB, and 1 GiB at the full level.
 func TestBigLogIsOpenedAndSearchedWithoutReadingIt(t *testing.T) {
+	t.Parallel()
 	needStrace(t)
-	if testing.Short() {
-		t.Skip("short: writes 1 GiB")
-	}
+	records := effort.Pick[int64](4000, 66_000)
 	dir := t.TempDir()
 	b := start(t, dir, 0)
 	create(t, b, "old", 1, map[string]string{"millrace.durability": "os", "segment.bytes": "1073741824"})
-	fill(t, b, "old", 66_000, 16_000, 900_000)
-	middle := time.Now().UnixMilli()
-	fill(t, b, "old", 1000, 1000, 10_000)
+	fill(t, b, "old", int(records), 16_000, 900_000)
+	middle := time.Now().UnixMilli() + 1
+	// The bytes that are read depend on the sizes and timestamps of the last batches, so the speed of
+	// the producer must not choose them.
+	producer := b.client(kgo.DefaultProduceTopic("old"), kgo.ManualFlushing(), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	for batch := range int64(110) {
+		for range 9 {
+			producer.Produce(t.Context(), &kgo.Record{Value: make([]byte, 1000), Timestamp: time.UnixMilli(middle + batch)}, nil)
+		}
+		if err := producer.Flush(bounded(t)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	b.stop()
 	logs, _ := filepath.Glob(filepath.Join(dir, "old-0", "*.log"))
 	for _, name := range logs {
@@ -380,13 +416,13 @@ func TestBigLogIsOpenedAndSearchedWithoutReadingIt(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "trace")
 	b = startWith(t, []string{"strace", "-f", "-y", "-s", "0", "-o", out}, dir, 0)
 	before := faults(t, b.pid())
-	resp, err := kadm.NewClient(b.client()).ListOffsetsAfterMilli(within(t, 20*time.Second), middle, "old")
+	resp, err := kadm.NewClient(b.client()).ListOffsetsAfterMilli(bounded(t), middle, "old")
 	if err != nil {
 		t.Fatal(err)
 	}
 	after := faults(t, b.pid())
-	if o, ok := resp.Lookup("old", 0); !ok || o.Err != nil || o.Offset < 66_000 || o.Offset > 66_500 {
-		t.Fatalf("the look-up found %+v, want an offset at or just above 66000", o)
+	if o, ok := resp.Lookup("old", 0); !ok || o.Err != nil || o.Offset < records || o.Offset > records+500 {
+		t.Fatalf("the look-up found %+v, want an offset at or just above %d", o, records)
 	}
 	if err := syscall.Kill(b.pid(), syscall.SIGTERM); err != nil {
 		t.Fatal(err)

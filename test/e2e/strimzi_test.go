@@ -115,13 +115,15 @@ transaction.state.log.replication.factor=1
 // A broker starts with the file that an operator of Kubernetes has written, and gets its keys from
 // the API server. Without the right to read them it says what is missing.
 func TestABrokerStartsWithTheFileOfAnOperator(t *testing.T) {
+	t.Parallel()
 	a, err := certs.NewAuthority("cluster-ca", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
+	own := brokerproc.IsolatedHost()
 	issue := func(name string) (key, chain []byte) {
 		t.Helper()
-		text, err := a.Issue(pkix.Name{CommonName: name, Organization: []string{"io.strimzi"}}, []string{"127.0.0.1"}, time.Now())
+		text, err := a.Issue(pkix.Name{CommonName: name, Organization: []string{"io.strimzi"}}, []string{own}, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -154,7 +156,7 @@ func TestABrokerStartsWithTheFileOfAnOperator(t *testing.T) {
 		}
 		return path
 	}
-	at, err := brokerproc.FreeAddresses("127.0.0.1", "127.0.0.1", "127.0.0.1", "127.0.0.1")
+	at, err := brokerproc.FreeAddresses(own, own, own, own)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +164,7 @@ func TestABrokerStartsWithTheFileOfAnOperator(t *testing.T) {
 	env := append(os.Environ(), "OPERATOR_RACK=zone-a", "KUBERNETES_SERVICE_HOST="+host, "KUBERNETES_SERVICE_PORT="+port, "KUBENAMESPACE="+write("namespace", "other"),
 		"KUBERNETES_CERTS_CA_FILE="+write("ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw}))))
 
-	b := newBroker(t, "--config", file)
+	b := newBroker(t, "--config", file, "-o", "millrace.admin.listener=off")
 	b.Env = append(env, "KUBERNETES_AUTH_SERVICEACCOUNT_TOKEN="+write("wrong", "another-token"))
 	b.launch()
 	<-b.Exited
@@ -170,7 +172,7 @@ func TestABrokerStartsWithTheFileOfAnOperator(t *testing.T) {
 		t.Errorf("without the right to read the secrets:\n%s", log)
 	}
 
-	b = newBroker(t, "--config", file)
+	b = newBroker(t, "--config", file, "-o", "millrace.admin.listener=off")
 	b.Env = append(env, "KUBERNETES_AUTH_SERVICEACCOUNT_TOKEN="+write("token", "the-token"))
 	b.launch()
 	b.await()
@@ -186,7 +188,7 @@ func TestABrokerStartsWithTheFileOfAnOperator(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	if err := client.ProduceSync(within(t, 20*time.Second), &kgo.Record{Topic: "t", Value: []byte("x")}).FirstErr(); err != nil {
+	if err := client.ProduceSync(bounded(t), &kgo.Record{Topic: "t", Value: []byte("x")}).FirstErr(); err != nil {
 		t.Error(err)
 	}
 	if log := b.Log(); strings.Contains(log, "the-token") || strings.Contains(log, "PRIVATE KEY") {

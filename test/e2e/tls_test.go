@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // stores writes the certificate of a node with its key, and the certificate of the authority.
@@ -54,7 +55,7 @@ func (c *three) changeNodeByNode(settings [3][]string) {
 	admin := kadm.NewClient(client)
 	c.topic(client, "t", 1, 2, 3)
 	c.ready(admin, "t")
-	s := newStream(c.t, c.seeds(), "t", 1, 1000)
+	s := newStream(c.t, c.seeds(), "t", 1, streamRate)
 	for _, both := range []string{"true", "false"} {
 		for i, b := range c.nodes {
 			b.stop()
@@ -77,7 +78,7 @@ func (c *three) checkNodeCertificates() {
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 		who := `{"Who":true}` // a question that every node answers
 		_, _ = fmt.Fprintf(conn, "\x00\x00\x00%c\x72\x62%s", len(who)+2, who)
 		if answer, _ := io.ReadAll(conn); len(answer) > 0 {

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
-	"time"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // tool runs a command of the binary against a cluster.
@@ -26,6 +28,7 @@ func tool(t *testing.T, brokers, stdin string, args ...string) (out, said string
 // The tools show the leader of the metadata quorum as the controller, whichever node they ask. If a
 // node is missing, they show the data of the others and name the missing part.
 func TestToolsShowWhatIsThere(t *testing.T) {
+	t.Parallel()
 	c := newThree(t)
 	const topic = "parts"
 	if _, said, code := tool(t, c.nodes[0].Kafka, "", "topic", "create", topic, "-p", "3", "-r", "1"); code != 0 {
@@ -39,20 +42,28 @@ func TestToolsShowWhatIsThere(t *testing.T) {
 	if _, said, code := tool(t, c.nodes[0].Kafka, "", "consume", topic, "-e", "-g", "readers"); code != 0 {
 		t.Fatal(said)
 	}
-	controllers := map[string]bool{}
-	for _, b := range c.nodes {
-		out, _, _ := tool(t, b.Kafka, "", "doctor", "--only", "cluster")
-		for line := range strings.Lines(out) {
-			if f := strings.Fields(line); len(f) == 4 && f[1] == "controller" {
-				controllers[f[3]] = true
+	// A busy machine may cause an election. The answers count if there was none between them.
+	var controllers map[string]bool
+	client := c.client()
+	wait.For(t, "answers without an election between them", func() bool {
+		_, before := c.controller(client)
+		controllers = map[string]bool{}
+		for _, b := range c.nodes {
+			out, _, _ := tool(t, b.Kafka, "", "doctor", "--only", "cluster")
+			for line := range strings.Lines(out) {
+				if f := strings.Fields(line); len(f) == 4 && f[1] == "controller" {
+					controllers[f[3]] = true
+				}
+			}
+			if out, said, code := tool(t, b.Kafka, "", "healthcheck"); code != 0 {
+				t.Errorf("%d: %s", code, said)
+			} else {
+				controllers[strings.TrimSpace(out[strings.LastIndex(out, " "):])] = true
 			}
 		}
-		if out, said, code := tool(t, b.Kafka, "", "healthcheck"); code != 0 {
-			t.Errorf("%d: %s", code, said)
-		} else {
-			controllers[strings.TrimSpace(out[strings.LastIndex(out, " "):])] = true
-		}
-	}
+		_, after := c.controller(client)
+		return after == before
+	})
 	if len(controllers) != 1 {
 		t.Errorf("the controller is said to be %v", controllers)
 	}
@@ -74,36 +85,33 @@ func TestToolsShowWhatIsThere(t *testing.T) {
 	}
 	c.nodes[away].Kill()
 	why := fmt.Sprintf("it has no leader, because broker %d has the only replica and is down", away+1)
-	for deadline := time.Now().Add(30 * time.Second); !strings.Contains(out, why); { // until the node is fenced
-		if time.Now().After(deadline) {
-			t.Fatalf("the partition keeps its leader:\n%s", out)
-		}
-		out, _, _ = tool(t, rest, "", "topic", "describe", topic)
-	}
+	wait.ForNoError(t, "the node to be fenced", func() error {
+		out, _, _ := tool(t, rest, "", "topic", "describe", topic)
+		return errorUnless(strings.Contains(out, why), "the partition keeps its leader:\n%s", out)
+	})
 	// The commands run at the same time, because each waits for the missing node.
-	t.Run("produce", func(t *testing.T) {
-		t.Parallel()
+	var commands sync.WaitGroup
+	defer commands.Wait()
+	run := func(name string, f func(*testing.T)) { commands.Go(func() { t.Run(name, f) }) }
+	run("produce", func(t *testing.T) {
 		_, said, code := tool(t, rest, "x\n", "produce", topic, "-p", partition, "--timeout", "4s")
 		if code != 1 || !strings.Contains(said, "note: parts partition "+partition+": "+why) || !strings.Contains(said, "; waiting for up to ") {
 			t.Errorf("exit code %d\n%s", code, said)
 		}
 	})
-	t.Run("topic describe", func(t *testing.T) {
-		t.Parallel()
+	run("topic describe", func(t *testing.T) {
 		out, said, code := tool(t, rest, "", "topic", "describe", topic)
 		if code != 0 || strings.Count(out, "\n"+partition+" ") != 1 || strings.Count(out, why) != 1 || strings.Count(out, "  0      1\n") != 2 {
 			t.Errorf("exit code %d\n%s%s", code, out, said)
 		}
 	})
-	t.Run("consume", func(t *testing.T) {
-		t.Parallel()
+	run("consume", func(t *testing.T) {
 		out, said, code := tool(t, rest, "", "consume", topic, "-e")
 		if code != 1 || strings.Count(out, "of ") != 2 || strings.Contains(out, "of "+partition) || !strings.Contains(said, "parts partition "+partition+" was not read: "+why) {
 			t.Errorf("exit code %d, %q\n%s", code, out, said)
 		}
 	})
-	t.Run("group lag", func(t *testing.T) {
-		t.Parallel()
+	run("group lag", func(t *testing.T) {
 		out, said, code := tool(t, rest, "", "group", "lag", "readers")
 		if code != 0 || strings.Count(out, why) != 1 || !strings.Contains(out, "lag 0") {
 			t.Errorf("exit code %d\n%s%s", code, out, said)

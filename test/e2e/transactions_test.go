@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"strconv"
 	"syscall"
 	"testing"
@@ -10,6 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // The transaction coordinator is killed right after the end of a transaction, at any moment between
@@ -17,6 +21,7 @@ import (
 // its only broker is suspended. The next coordinator ends the transaction, and the producer
 // continues. Readers of committed records see each transaction whole or not at all.
 func TestTransactionCoordinatorKilledBeforeTheMarkers(t *testing.T) {
+	t.Parallel()
 	c := prepareThree(t)
 	for _, b := range c.nodes {
 		b.set("transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=2", "transaction.state.log.min.isr=1")
@@ -36,18 +41,18 @@ func TestTransactionCoordinatorKilledBeforeTheMarkers(t *testing.T) {
 	}
 	defer producer.Close()
 	want := 0
-	for round := range 8 {
+	for round := range effort.Pick(4, 8) {
 		commit, suspend := round%4 != 3, round%2 == 1
 		if err := producer.BeginTransaction(); err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range names {
-			if err := producer.ProduceSync(within(t, time.Minute), &kgo.Record{Topic: name, Value: []byte(strconv.Itoa(round))}).FirstErr(); err != nil {
+			if err := producer.ProduceSync(bounded(t), &kgo.Record{Topic: name, Value: []byte(strconv.Itoa(round))}).FirstErr(); err != nil {
 				t.Fatalf("round %d: %v", round, err)
 			}
 		}
 		_, coordinator := c.transaction(client, id, 0)
-		topics, err := admin.ListTopics(within(t, 20*time.Second), "__transaction_state")
+		topics, err := admin.ListTopics(bounded(t), "__transaction_state")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +65,7 @@ func TestTransactionCoordinatorKilledBeforeTheMarkers(t *testing.T) {
 		if suspend {
 			signal(syscall.SIGSTOP)
 		}
-		if err := producer.EndTransaction(within(t, time.Minute), kgo.TransactionEndTry(commit)); err != nil {
+		if err := producer.EndTransaction(bounded(t), kgo.TransactionEndTry(commit)); err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
 		decided := map[bool]string{true: "Commit", false: "Abort"}[commit]
@@ -74,10 +79,10 @@ func TestTransactionCoordinatorKilledBeforeTheMarkers(t *testing.T) {
 			signal(syscall.SIGCONT)
 		}
 		c.start(int(coordinator - 1)) // its own partition needs a marker, too
-		var is string
-		if !poll(60*time.Second, func() bool { is, _ = c.transaction(client, id, 0); return is == "Complete"+decided }) {
-			t.Fatalf("round %d: the next coordinator does not end the transaction, which is in state %s", round, is)
-		}
+		wait.ForNoError(t, "the next coordinator to end the transaction", func() error {
+			is, _ := c.transaction(client, id, 0)
+			return errorUnless(is == "Complete"+decided, "round %d: it is in state %s", round, is)
+		})
 		c.becomes(admin, "__transaction_state", "both replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 2 && p.Leader > 0 })
 		if commit {
 			want++
@@ -96,9 +101,8 @@ func (c *three) transaction(client *kgo.Client, id string, suspended int32) (sta
 	c.t.Helper()
 	r := kmsg.NewPtrDescribeTransactionsRequest()
 	r.TransactionalIDs = []string{id}
-	var last string
-	if !poll(60*time.Second, func() bool {
-		last = ""
+	wait.ForNoError(c.t, "a coordinator to describe the transaction", func() error {
+		last := ""
 		for node := int32(1); node <= 3; node++ {
 			if node == suspended {
 				continue
@@ -111,21 +115,19 @@ func (c *three) transaction(client *kgo.Client, id string, suspended int32) (sta
 			s := got.(*kmsg.DescribeTransactionsResponse).TransactionStates[0]
 			if s.ErrorCode == 0 {
 				state, coordinator = s.State, node
-				return true
+				return nil
 			}
 			last += kerr.ErrorForCode(s.ErrorCode).Error() + "; "
 		}
-		return false
-	}) {
-		c.t.Fatalf("no coordinator describes the transaction: %s", last)
-	}
+		return errors.New(last)
+	})
 	return state, coordinator
 }
 
 // committed returns the number of committed records in a topic with one partition.
 func committed(t *testing.T, seeds kgo.Opt, admin *kadm.Client, topic string) (count int) {
 	t.Helper()
-	ends, err := admin.ListCommittedOffsets(within(t, 20*time.Second), topic)
+	ends, err := admin.ListCommittedOffsets(bounded(t), topic)
 	if err != nil || ends.Error() != nil {
 		t.Fatal(err, ends.Error())
 	}
@@ -137,7 +139,7 @@ func committed(t *testing.T, seeds kgo.Opt, admin *kadm.Client, topic string) (c
 	}
 	defer consumer.Close()
 	for next := int64(0); next < end.Offset; {
-		fetches := consumer.PollFetches(within(t, 20*time.Second))
+		fetches := consumer.PollFetches(bounded(t))
 		if err := fetches.Err0(); err != nil && !kerr.IsRetriable(err) {
 			t.Fatalf("%s at offset %d of %d: %v", topic, next, end.Offset, err)
 		}

@@ -7,17 +7,21 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 // Cells without a load, and one that counts system calls, run against the real binary. The test
 // only checks that the figures exist and are plausible.
 func TestCellsThatAreNoLoad(t *testing.T) {
+	t.Parallel()
 	b := start(t, t.TempDir(), 0)
 	subject := trial.Subject{
 		Target: bench.Target{Name: "millrace", Brokers: []string{b.Kafka}, Pids: []int{b.pid()}},
 		Start:  []string{"true", "{dir}", "--", millrace, "server", "--data-dir", "{dir}", "--port", "{port}"},
 	}
-	counted := trial.Cell{Name: "P1", What: "single records", Headline: "cpu_per_request", Calls: true, Spec: bench.Spec{Warmup: time.Second / 10, Duration: time.Second, Consume: "after"}}
+	counted := trial.Cell{Name: "P1", What: "single records", Headline: "cpu_per_request", Calls: true, Spec: bench.Spec{Rate: effort.Pick[float64](500, 0), // a fixed number of requests
+		Warmup: time.Second / 10, Duration: time.Second, Consume: "after",
+		TopicConfigs: map[string]string{"millrace.durability": effort.Pick("os", "fsync")}}}
 	s := trial.Suite{Name: "own", Targets: []trial.Subject{subject}, Allow: true, Settle: time.Millisecond, Cells: []trial.Cell{
 		{Name: "S1", What: "start", Kind: trial.StartKind, Headline: "first_ack"},
 		{Name: "S2", What: "partitions, more than one request may ask for", Kind: trial.PartitionsKind, Headline: "create", Spec: bench.Spec{Partitions: 6000}},
@@ -60,9 +64,10 @@ func TestCellsThatAreNoLoad(t *testing.T) {
 
 // If the start command fails, the result contains its last output.
 func TestABrokerThatDoesNotStartIsToldSo(t *testing.T) {
+	t.Parallel()
 	s := trial.Suite{Targets: []trial.Subject{{Target: bench.Target{Name: "none"}, Start: []string{millrace, "server", "--port", "{port}", "--data-dir", "/dev/null/{dir}"}}},
 		Cells: []trial.Cell{{Name: "S1", Kind: trial.StartKind, Headline: "first_ack"}}}
-	found, err := s.Do(within(t, time.Minute))
+	found, err := s.Do(bounded(t))
 	if err != nil || found.Sound() || len(found.Cells[0].Error) < 50 {
 		t.Errorf("%v: %+v", err, found.Cells)
 	}

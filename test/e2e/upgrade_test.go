@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"crypto/rand"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -10,39 +9,37 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-// controller returns the leader of the metadata quorum.
-func (c *three) controller(client *kgo.Client) int {
+// controller returns the index of the node that leads the metadata quorum, and its epoch.
+func (c *three) controller(client *kgo.Client) (node int, epoch int32) {
 	c.t.Helper()
 	q := kmsg.NewPtrDescribeQuorumRequest()
 	topic := kmsg.NewDescribeQuorumRequestTopic()
 	topic.Topic, topic.Partitions = "__cluster_metadata", []kmsg.DescribeQuorumRequestTopicPartition{{}}
 	q.Topics = append(q.Topics, topic)
 	leader := int32(-1)
-	if !poll(30*time.Second, func() bool {
+	wait.For(c.t, "a leader of the metadata quorum", func() bool {
 		r, err := q.RequestWith(within(c.t, 5*time.Second), client)
 		if err == nil && r.ErrorCode == 0 {
-			leader = r.Topics[0].Partitions[0].LeaderID
+			leader, epoch = r.Topics[0].Partitions[0].LeaderID, r.Topics[0].Partitions[0].LeaderEpoch
 		}
 		return leader > 0
-	}) {
-		c.t.Fatal("no node leads the metadata quorum")
-	}
-	return int(leader - 1)
+	})
+	return int(leader - 1), epoch
 }
 
 // becomes waits until all partitions of a topic fulfil a condition.
 func (c *three) becomes(admin *kadm.Client, topic, what string, is func(p kadm.PartitionDetail) bool) {
 	c.t.Helper()
-	var last string
-	if !poll(60*time.Second, func() bool {
+	wait.ForNoError(c.t, topic+" to have "+what, func() error {
 		topics, err := admin.ListTopics(within(c.t, 10*time.Second), topic)
-		last = fmt.Sprint(topics[topic].Partitions, err)
-		return err == nil && len(topics[topic].Partitions) > 0 && !slices.ContainsFunc(topics[topic].Partitions.Sorted(), func(p kadm.PartitionDetail) bool { return !is(p) })
-	}) {
-		c.t.Fatalf("%s does not come to have %s: %s", topic, what, last)
-	}
+		all := topics[topic].Partitions.Sorted()
+		return errorUnless(err == nil && len(all) > 0 && !slices.ContainsFunc(all, func(p kadm.PartitionDetail) bool { return !is(p) }), "%v, %v", all, err)
+	})
 }
 
 // configure changes a setting of a topic or, if broker is set, of a broker.
@@ -52,9 +49,9 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 	var r kadm.AlterConfigsResponses
 	var err error
 	if topic != "" {
-		r, err = admin.AlterTopicConfigs(within(c.t, 20*time.Second), set, topic)
+		r, err = admin.AlterTopicConfigs(bounded(c.t), set, topic)
 	} else {
-		r, err = admin.AlterBrokerConfigs(within(c.t, 20*time.Second), set, broker)
+		r, err = admin.AlterBrokerConfigs(bounded(c.t), set, broker)
 	}
 	if err != nil || r[0].Err != nil {
 		c.t.Fatalf("%s=%s: %v, %+v", name, value, err, r)
@@ -66,13 +63,15 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 // reassignment moves a partition, and an unclean election takes place. No acknowledged record of
 // the producer is lost, and the cluster keeps its defaults.
 func TestUpgradeNodeByNode(t *testing.T) {
-	for _, release := range []string{firstRelease, secondRelease} {
+	t.Parallel()
+	for _, release := range []string{binary.FirstRelease, binary.SecondRelease} {
 		t.Run(release[:7], func(t *testing.T) { upgradeNodeByNode(t, release) })
 	}
 }
 
 func upgradeNodeByNode(t *testing.T, release string) {
-	c, old := prepareThree(t), releaseBinary(t, release)
+	old := releaseBinary(t, release)
+	c := prepareThree(t)
 	for _, b := range c.nodes {
 		b.Command[0] = old
 	}
@@ -80,14 +79,12 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	client := c.client()
 	admin := kadm.NewClient(client)
 	two := "2"
-	if r, err := admin.CreateTopic(within(t, 20*time.Second), 3, 3, map[string]*string{"min.insync.replicas": &two}, "t"); err != nil || r.Err != nil {
-		t.Fatal(err, r.Err)
-	}
+	createTopic(t, admin, 3, 3, map[string]*string{"min.insync.replicas": &two}, "t")
 	c.ready(admin, "t")
-	s := newStream(t, c.seeds(), "t", 3, 1000)
-	restart := func(i int, binary string) {
+	s := newStream(t, c.seeds(), "t", 3, streamRate)
+	restart := func(i int, path string) {
 		c.nodes[i].stop()
-		c.nodes[i].Command[0] = binary
+		c.nodes[i].Command[0] = path
 		c.start(i)
 		c.ready(admin, "t")
 	}
@@ -105,19 +102,20 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	c.ready(admin, "t")
 	restart(1, millrace)
 	const stays = 2 // the node that keeps the old release
-	if c.controller(client) == stays {
-		restart(stays, old) // passes the controller role to another node
-	}
-	if at := c.controller(client); at == stays {
-		t.Fatal("the old node is still the controller")
-	}
+	wait.For(t, "an upgraded node to be the controller", func() bool {
+		at, _ := c.controller(client)
+		if at == stays {
+			restart(stays, old) // passes the controller role to another node
+		}
+		return at != stays
+	})
 	c.becomes(admin, "t", "its preferred leaders", func(p kadm.PartitionDetail) bool { return p.Leader == p.Replicas[0] })
 
 	c.topic(client, "moves", 1)
 	value := make([]byte, 100_000)
 	_, _ = rand.Read(value) // cannot fail; the bytes are incompressible
 	for range 30 {
-		if err := client.ProduceSync(within(t, 20*time.Second), &kgo.Record{Topic: "moves", Value: value}).FirstErr(); err != nil {
+		if err := client.ProduceSync(bounded(t), &kgo.Record{Topic: "moves", Value: value}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -126,7 +124,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	began := time.Now()
 	var plan kadm.AlterPartitionAssignmentsReq
 	plan.Assign("moves", 0, []int32{stays + 1})
-	if r, err := admin.AlterPartitionAssignments(within(t, 20*time.Second), plan); err != nil || r.Error() != nil {
+	if r, err := admin.AlterPartitionAssignments(bounded(t), plan); err != nil || r.Error() != nil {
 		t.Fatal(err, r.Error())
 	}
 	c.becomes(admin, "moves", "its new replica", func(p kadm.PartitionDetail) bool {
@@ -142,7 +140,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	c.configure(admin, "stale", 0, "min.insync.replicas", "1")
 	c.nodes[1].Kill()
 	c.becomes(admin, "stale", "one replica in sync", func(p kadm.PartitionDetail) bool { return slices.Equal(p.ISR, []int32{stays + 1}) })
-	if err := client.ProduceSync(within(t, 20*time.Second), &kgo.Record{Topic: "stale", Value: value}).FirstErr(); err != nil {
+	if err := client.ProduceSync(bounded(t), &kgo.Record{Topic: "stale", Value: value}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 	c.nodes[stays].Kill()
@@ -153,17 +151,13 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	c.start(stays)
 	c.becomes(admin, "stale", "both replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 2 })
 
-	if release == secondRelease {
-		if !poll(20*time.Second, func() bool { return c.transact("stale") == nil }) {
-			t.Errorf("no transaction in a cluster of both releases: %v", c.transact("stale"))
-		}
+	if release == binary.SecondRelease {
+		wait.ForNoError(t, "a transaction in a cluster of both releases", func() error { return c.transact("stale") })
 	} else if err := c.transact("stale"); err == nil {
 		t.Error("a transaction was committed although a node of the old release cannot take part")
 	}
 	restart(stays, millrace)
-	if !poll(20*time.Second, func() bool { return c.transact("stale") == nil }) {
-		t.Errorf("no transaction after the upgrade of all nodes: %v", c.transact("stale"))
-	}
+	wait.ForNoError(t, "a transaction after the upgrade of all nodes", func() error { return c.transact("stale") })
 	if replicas, least := c.defaults(admin, "later"); replicas != 1 || least != "1" {
 		t.Errorf("after the upgrade a new topic has %d replicas and min.insync.replicas=%s", replicas, least)
 	}
