@@ -114,7 +114,7 @@ fuzz: ## run every fuzz target for T (default 60s each); N=1000000: on so many i
 	  $(GO) test $$dir -run '^$$' -fuzz "^$$f$$" -fuzztime $(T) -fuzzminimizetime 100x </dev/null); done
 
 soak: ## the full figures, 35 minutes: KILLS (200) kills -9 under load and under groups, ROUNDS rebalance storms, 2 GiB compacted beside Kafka, every client's 200,000 records
-	$(GO) test ./test/e2e -count=1 -v -run 'TestKill|TestRebalanceStorm' -timeout 60m -kills $(or $(KILLS),200) -storm-rounds $(ROUNDS)
+	MILLRACE_TEST_FULL=1 $(GO) test ./test/e2e -count=1 -v -run 'TestKill|TestRebalanceStorm' -timeout 60m -kills $(or $(KILLS),200) -storm-rounds $(ROUNDS)
 	@test/compat/setup.sh
 	$(GO) test ./test/compat -tags compat -count=1 -v -run 'TestCompaction|TestProduceDuring|TestPrograms' -timeout 60m -records 200000 -compaction.mib 2048 -compaction.keys 1000000 -compaction.kills 10 -compaction.quiet 28s
 

@@ -33,8 +33,8 @@ func quick(nodes []*node, more ...kgo.Opt) []kgo.Opt {
 		kgo.RequestTimeoutOverhead(2 * time.Second), kgo.AlwaysRetryEOF()}, more...)
 }
 
-// bounded returns a context that ends after two minutes. It counts the seconds one by one, so time in
-// which the machine was stopped does not count.
+// bounded returns a context that ends after two minutes. It counts the seconds one by one, so time
+// in which the machine was stopped does not count.
 func bounded(t *testing.T) context.Context {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	t.Cleanup(func() { cancel(nil) })

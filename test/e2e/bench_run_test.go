@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/testing/effort"
 )
 
-// closedLoopLength is the duration of a run that sends as fast as it can, and so uses all processors.
+// closedLoopLength is the duration of a run that sends as fast as it can.
 var closedLoopLength = effort.Pick(time.Second/2, time.Second)
 
 // A generator drops the records that are 5 s late. At the quick level a busy machine must never get

@@ -45,8 +45,8 @@ func TestBenchSeesStallsOfTheBroker(t *testing.T) {
 }
 
 // A proxy holds one request for the time of a stall. All records that are due in the first half of
-// that time wait for more than half of it. A busy machine only makes them slower, so the test has no
-// upper limit.
+// that time wait for more than half of it. A busy machine only makes them slower, so the test has
+// no upper limit.
 func TestBenchTimesRecordsThatWaitBehindAStall(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"raw", "kgo"} {

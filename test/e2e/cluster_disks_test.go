@@ -30,8 +30,8 @@ func (c *three) health(i int) (said string, healthy bool) {
 	return string(out), err == nil
 }
 
-// until waits until `cluster health` prints all of the words. It returns whether that output reports
-// a healthy cluster.
+// until waits until `cluster health` prints all of the words. It returns whether that output
+// reports a healthy cluster.
 func (c *three) until(i int, words ...string) (healthy bool) {
 	c.t.Helper()
 	var said string

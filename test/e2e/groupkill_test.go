@@ -81,7 +81,8 @@ func TestKillUnderGroups(t *testing.T) {
 		before := [2]int64{f.consumed[0].Load(), f.consumed[1].Load()}
 		stored := f.acked[0].Load()
 		wait.ForNoError(t, "the groups to continue", func() error {
-			return errorUnless(f.consumed[0].Load() > before[0] && f.consumed[1].Load() > before[1] && f.acked[0].Load() > stored, "kill %d: %d and %d records, %d commits", kill, f.consumed[0].Load()-before[0], f.consumed[1].Load()-before[1], f.acked[0].Load()-stored)
+			steady, churning, commits := f.consumed[0].Load()-before[0], f.consumed[1].Load()-before[1], f.acked[0].Load()-stored
+			return errorUnless(steady > 0 && churning > 0 && commits > 0, "kill %d: %d and %d records, %d commits", kill, steady, churning, commits)
 		})
 		<-time.After(time.Duration(random.Int64N(int64(300 * time.Millisecond)))) // a random moment
 		b.killAndRestart()

@@ -24,8 +24,8 @@ func Use(path string) { named = path }
 
 var named string
 
-// Path returns the absolute path of the binary under test, whose name is usually millrace. It is the
-// argument of Use, or else MILLRACE_TEST_BINARY, or else bin/test/millrace, which Path builds.
+// Path returns the absolute path of the binary under test, whose name is usually millrace. It is
+// the argument of Use, or else MILLRACE_TEST_BINARY, or else bin/test/millrace, which Path builds.
 //
 // Path also tells `go test` that the result of the package depends on the binary and its sources.
 // Go ignores files outside the module, so a binary from elsewhere needs -count=1.
