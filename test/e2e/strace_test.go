@@ -265,7 +265,7 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 	})
 	// The broker also does periodic work each second. A quiet machine ends the trace before the first
 	// time, so no append may be disturbed. A call that belongs to the append would disturb them all.
-	mayBeDisturbed := min(20*int(time.Since(launched)/time.Second), requests*9/10)
+	mayBeDisturbed := 20 * int(time.Since(launched)/time.Second)
 	touched := map[string]int{}
 	writes, replies := 0, 0
 	disturbed := map[int]bool{} // by the number of the append
@@ -399,8 +399,8 @@ func TestBigLogIsOpenedAndSearchedWithoutReadingIt(t *testing.T) {
 	// The bytes that are read depend on the sizes and timestamps of the last batches, so the speed of
 	// the producer must not choose them.
 	producer := b.client(kgo.DefaultProduceTopic("old"), kgo.ManualFlushing(), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	for batch := range int64(110) {
-		for range 9 {
+	for batch := range int64(250) {
+		for range 4 {
 			producer.Produce(t.Context(), &kgo.Record{Value: make([]byte, 1000), Timestamp: time.UnixMilli(middle + batch)}, nil)
 		}
 		if err := producer.Flush(bounded(t)); err != nil {

@@ -19,7 +19,7 @@ func TestCellsThatAreNoLoad(t *testing.T) {
 		Target: bench.Target{Name: "millrace", Brokers: []string{b.Kafka}, Pids: []int{b.pid()}},
 		Start:  []string{"true", "{dir}", "--", millrace, "server", "--data-dir", "{dir}", "--port", "{port}"},
 	}
-	counted := trial.Cell{Name: "P1", What: "single records", Headline: "cpu_per_request", Calls: true, Spec: bench.Spec{Rate: effort.Pick[float64](500, 0), // a fixed number of requests
+	counted := trial.Cell{Name: "P1", What: "single records", Headline: "cpu_per_request", Calls: true, Spec: bench.Spec{Rate: effort.Pick[float64](500, 0), InFlight: effort.Pick(100, 0), // enough requests at any speed
 		Warmup: time.Second / 10, Duration: time.Second, Consume: "after",
 		TopicConfigs: map[string]string{"millrace.durability": effort.Pick("os", "fsync")}}}
 	s := trial.Suite{Name: "own", Targets: []trial.Subject{subject}, Allow: true, Settle: time.Millisecond, Cells: []trial.Cell{
