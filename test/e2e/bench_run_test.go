@@ -74,6 +74,9 @@ func TestBenchRun(t *testing.T) {
 		{Name: "snappy", Rate: 500 * rateShare, Duration: second, Codec: "snappy", BatchRecords: 5},
 	} {
 		t.Run(spec.Name, func(t *testing.T) {
+			if !effort.Full() && spec.Rate > 0 && !spec.Idempotent {
+				spec.InFlight = 1000 // slow answers do not hold the schedule back
+			}
 			r := runBench(t, b.Kafka, spec)
 			if !r.Verdict.Intact() {
 				t.Errorf("not intact: %s %q", r.Verdict, r.Verdict.Examples)
