@@ -1,8 +1,8 @@
 // Package mutants removes checks from the code, the guards, and expects a test to fail each time.
 //
 // The compiler gets a changed copy of the guard's file (go test -overlay), so that the shipped code
-// has no switch for it. `make mutants` removes all guards, one after the other. GUARD='a cut is'
-// selects guards by name, and N=6 selects six at random, as CI does.
+// has no switch for it. `make mutants` removes all guards, each in a build of its own.
+// GUARD='a cut is' selects guards by name, and N=6 selects six, chosen by SEED.
 package mutants
 
 import (
@@ -17,12 +17,19 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 var (
 	mutate = flag.Int("mutants", 0, "number of guards to remove, chosen at random; 0 only checks that the code still has them")
 	named  = flag.String("guard", "", "regular expression for the names of the guards")
+	kind   = flag.String("killers", "", "deterministic or timed: only the guards with a test of this kind")
 )
+
+// deterministic matches the killers that use no real clock. Any other test could fail on an
+// overloaded machine although it has not noticed the mutant.
+var deterministic = regexp.MustCompile(`^(engine|segment|group|txn|wire/record|internal/storage/logstate|internal/tools/sim) `)
 
 // simulator finds errors in the work of several brokers. It runs seeds of up to eight hours.
 const simulator = "internal/tools/sim TestSeeds -sim.hours 8"
@@ -503,10 +510,13 @@ func TestGuards(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if *kind != "" && *kind != "deterministic" && *kind != "timed" {
+		t.Fatalf("-killers is %q, want deterministic or timed", *kind)
+	}
 	left := *mutate
-	for _, i := range rand.Perm(len(guards)) {
+	for _, i := range rand.New(rand.NewPCG(effort.Seed(t), 0)).Perm(len(guards)) {
 		g := guards[i]
-		if !names.MatchString(g.name) {
+		if !names.MatchString(g.name) || *kind != "" && deterministic.MatchString(g.killer) != (*kind == "deterministic") {
 			continue
 		}
 		path := filepath.Join(root, g.file)
@@ -521,6 +531,7 @@ func TestGuards(t *testing.T) {
 		if left > 0 {
 			left--
 			t.Run(g.name, func(t *testing.T) {
+				t.Parallel() // most of a build uses one core
 				began := time.Now()
 				t.Logf("%s: %s, after %s", g.file, kill(t, root, path, strings.Replace(string(src), g.with, g.without, 1), g.killer), time.Since(began).Round(time.Second))
 			})
@@ -546,7 +557,11 @@ func kill(t *testing.T, root, path, mutant, killer string) string {
 		}
 	}
 	how := strings.Fields(killer)
-	c := exec.Command("go", append([]string{"test", "-overlay", overlay, "./" + how[0], "-count=1", "-run", "^" + how[1] + "$"}, how[2:]...)...)
+	// The build takes most of the time, so it leaves out vet and debug information, and collects
+	// less garbage. The killer runs at the quick level with the fixed seed.
+	c := exec.Command("go", append([]string{"test", "-overlay", overlay, "-vet=off", "-gcflags=-dwarf=false", "-exec", "env -u GOGC",
+		"./" + how[0], "-count=1", "-failfast", "-run", "^" + how[1] + "$"}, how[2:]...)...)
+	c.Env = append(os.Environ(), "GOGC=400", "MILLRACE_TEST_FULL=", "MILLRACE_TEST_SEED=")
 	c.Dir = root
 	out, err := c.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "--- FAIL: "+how[1]) {
