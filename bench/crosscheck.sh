@@ -65,10 +65,10 @@ java_perf() { # RECORDS RATE BATCH_BYTES
   tail -n 1 "$work/java.txt" | sed -E 's/.* ([0-9.]+) records\/sec.* ([0-9]+) ms 50th.*/\1 \2/'
 }
 rdkafka_perf() { # RECORDS RATE BATCH_RECORDS
-  local topic=crosscheck-rdkafka-$RANDOM$RANDOM pace=()
+  local topic=crosscheck-rdkafka-$RANDOM$RANDOM pace_flag=()
   topic $topic
-  [ "$2" = -1 ] || pace=(-r "$2")
-  timeout 600 "$rdkafka/perf" -P -t $topic -p 0 -b "$broker" -s $size -c "$1" -a -1 "${pace[@]}" -l -A "$work/latencies" -X linger.ms=0 \
+  [ "$2" = -1 ] || pace_flag=(-r "$2")
+  timeout 600 "$rdkafka/perf" -P -t $topic -p 0 -b "$broker" -s $size -c "$1" -a -1 "${pace_flag[@]}" -l -A "$work/latencies" -X linger.ms=0 \
     -X batch.num.messages="$3" -X max.in.flight.requests.per.connection=5 -X enable.idempotence=false >"$work/rdkafka.txt" 2>&1 || { tail -n 5 "$work/rdkafka.txt" >&2; exit 1; }
   drop $topic
   local sent
@@ -85,6 +85,7 @@ holds() { # NAME LIMIT EXPRESSION: compares the value of an awk expression with 
 }
 mean() { awk "BEGIN { print ($1 + $2) / 2 }"; }
 
+# shellcheck disable=SC2207 # each tool prints numbers with blanks between them
 compare() { # CELL: runs the three tools and the first one again; uses the variables set below
   local a j r b
   a=($(bench "${bench_arguments[@]}")); line "$1" "millrace bench" "${a[@]}"
@@ -99,12 +100,12 @@ compare() { # CELL: runs the three tools and the first one again; uses the varia
     holds "$1: p50 of kafka-producer-perf-test, ms" 1 "${j[1]} - $p50"
     holds "$1: p50 of rdkafka_performance, ms" 1 "${r[1]} - $p50"
   fi
-  last=$ours
 }
 
 bench_arguments=(--rate "$rate" --batch-records 1) records=$((rate * (warmup + seconds))) pace=$rate bytes=0 of_batch=1
 compare steady
-bench_arguments=(--batch-records $batch)
+bench_arguments=(--batch-records "$batch")
+# shellcheck disable=SC2207
 a=($(bench "${bench_arguments[@]}")) # the number of records for the same duration
 records=$(awk "BEGIN { print int(${a[0]} * ($warmup + $seconds)) }") pace=-1 bytes=$((batch * (size + 24))) of_batch=$batch
 compare full

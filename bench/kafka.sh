@@ -82,8 +82,7 @@ ports() { # prints a free port; the next port is free, too; below the kernel's e
   echo "$port"
 }
 up() { # NAME PORT PID: waits until the broker answers
-  local n
-  for n in $(seq 1 240); do
+  for _ in $(seq 1 240); do
     "$millrace" topic list -b "127.0.0.1:$2" >/dev/null 2>&1 && return
     kill -0 "$3" 2>/dev/null || break
     sleep 0.5

@@ -49,7 +49,7 @@ if [ "$who" != millrace ]; then
     sed -i "s/^cluster.id=.*/$(grep '^cluster.id=' "$work/kafka-0/data/meta.properties")/" "$work/kafka-$i/data/meta.properties"
   done
   for i in 0 1 2; do bench/kafka.sh start "$work/kafka-$i" $((port + 2 * i)) >"$work/kafka-$i.log" 2>&1 & pids+=($!); done
-  for n in $(seq 120); do
+  for _ in $(seq 120); do
     "$millrace" cluster health -b "127.0.0.1:$port" 2>/dev/null | grep -q "3 brokers" && break
     sleep 0.5
   done

@@ -39,8 +39,8 @@ start() { # NODE SETTING...
   pids[i]=$!
 }
 ready() { # NODE
-  local i=$1 n
-  for n in $(seq 600); do [ ! -s "$dir/$i.ports" ] || return 0; kill -0 "${pids[i]}" 2>/dev/null || break; sleep 0.05; done
+  local i=$1
+  for _ in $(seq 600); do [ ! -s "$dir/$i.ports" ] || return 0; kill -0 "${pids[i]}" 2>/dev/null || break; sleep 0.05; done
   tail -n 30 "$dir/$i.log" >&2
   return 1
 }
@@ -48,13 +48,13 @@ end() { kill "${pids[@]:1}" 2>/dev/null || true; wait "${pids[@]:1}" 2>/dev/null
 trap end TERM INT
 start 1 "$@"
 if [ -n "${SECURE:-}" ]; then # the other nodes need the authority and the first user of this one
-  for n in $(seq 600); do [ ! -s "$dir/1/millrace-secure-node.pem" ] || break; sleep 0.05; done
+  for _ in $(seq 600); do [ ! -s "$dir/1/millrace-secure-node.pem" ] || break; sleep 0.05; done
   for i in 2 3; do mkdir -p "$dir/$i"; cp "$dir"/1/millrace-secure-{authority.pem,users} "$dir/$i/"; done
 fi
 for i in 2 3; do start $i "$@"; done
 for i in 1 2 3; do ready $i; done
 if [ -n "${SECURE:-}" ]; then
-  for n in $(seq 600); do [ ! -s "$dir/1/client.env" ] || break; sleep 0.05; done
+  for _ in $(seq 600); do [ ! -s "$dir/1/client.env" ] || break; sleep 0.05; done
   ( . "$dir/1/client.env"
     echo app-secret | "$bin" user add app --password-file -
     "$bin" acl add --allow app --operation all --topic '*' --group '*' --transactional-id '*' --cluster

@@ -70,11 +70,14 @@ def consume(group):
             if m.error():
                 say(who, "trouble", plain(m.error()))
                 continue
-            say(who, "read", m.partition(), m.offset(), m.value().decode())
-            ends[m.partition()] = m.offset() + 1
+            partition, offset, value = m.partition(), m.offset(), m.value()
+            assert partition is not None and offset is not None and value is not None
+            say(who, "read", partition, offset, value.decode())
+            ends[partition] = offset + 1
         if ends:
             try:
-                for p in c.commit(offsets=[ck.TopicPartition(topic, p, o) for p, o in ends.items()], asynchronous=False):
+                offsets = [ck.TopicPartition(topic, p, o) for p, o in ends.items()]
+                for p in c.commit(offsets=offsets, asynchronous=False):
                     if p.error:
                         say(who, "trouble", plain(p.error))
                     else:

@@ -23,7 +23,7 @@ CompressionCodecs[CompressionTypes.ZSTD] = () => ({
 })
 const codecs = { none: CompressionTypes.None, gzip: CompressionTypes.GZIP, snappy: CompressionTypes.Snappy, lz4: CompressionTypes.LZ4, zstd: CompressionTypes.ZSTD }
 
-const security = login ? { ssl: { ca: [login.ca] }, sasl: { mechanism: login.mechanism.toLowerCase(), username: login.username, password: login.password } } : {}
+const security = login ? { ssl: { ca: [login.ca] }, sasl: { mechanism: /** @type {any} */ (login.mechanism.toLowerCase()), username: login.username, password: login.password } } : {}
 const dial = flags => new Kafka({ ...security, clientId: 'kafkajs', brokers: flags.bootstrap.split(','), logLevel: logLevel.ERROR, retry: { retries: 8, initialRetryTime: 100 } })
 
 async function produce(flags) {

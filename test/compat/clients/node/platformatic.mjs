@@ -10,7 +10,7 @@ if (!zlib.zstdCompressSync) {
 }
 const { Admin, Consumer, Producer } = await import('@platformatic/kafka')
 
-const security = login ? { tls: { ca: login.ca }, sasl: { mechanism: login.mechanism, username: login.username, password: login.password } } : {}
+const security = login ? { tls: { ca: login.ca }, sasl: { mechanism: /** @type {any} */ (login.mechanism), username: login.username, password: login.password } } : {}
 const base = flags => ({ ...security, clientId: 'platformatic', bootstrapBrokers: [flags.bootstrap], timeout: 20_000, metadataMaxAge: 1000 })
 
 async function produce(flags) {
@@ -19,7 +19,7 @@ async function produce(flags) {
   for (let i = 0; i < records.length; i += 500) {
     const messages = records.slice(i, i + 500).map(r => ({
       topic: flags.topic, timestamp: BigInt(r.timestamp), key: r.key ?? undefined, value: r.value ?? undefined,
-      headers: new Map(r.headers.map(([name, v]) => [Buffer.from(name), v]))
+      headers: new Map(r.headers.map(([name, v]) => [Buffer.from(name), /** @type {Buffer} */ (v)]))
     }))
     await p.send({ messages })
   }

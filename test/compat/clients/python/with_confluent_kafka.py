@@ -55,7 +55,8 @@ def consume(flags):
     more = {"partition_assignment_strategy": "cooperative-sticky" if flags["assignor"] in ("", "cooperative") else flags["assignor"]}
     if flags["instance"]:
         more["group_instance_id"] = flags["instance"]
-    c, topic, reading, owned, stopped = new_consumer(flags, **more), flags["topic"], Reading(flags), set(), []
+    c, topic, reading, stopped = new_consumer(flags, **more), flags["topic"], Reading(flags), []
+    owned: set[tuple[str, int]] = set()
 
     def commit_pending(strict=False):
         if not reading.pending:
@@ -195,7 +196,7 @@ def deliver(p, records):
     """Sends records and waits until all are acknowledged."""
     errors = []
     for topic, partition, fields in records:
-        p.produce(topic, partition=partition, on_delivery=lambda err, _: err and errors.append(err), **fields)
+        p.produce(topic, partition=partition, on_delivery=lambda err, _: errors.append(err) if err else None, **fields)
     p.flush(PATIENCE)
     if errors:
         raise ck.KafkaException(errors[0])
