@@ -15,6 +15,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
@@ -155,13 +157,17 @@ func create(t *testing.T, addr, topic string, config map[string]string) {
 		t.Fatalf("create %s: %v", topic, err)
 	}
 	// Kafka answers before all its brokers know the topic.
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for ; ; <-tick.C {
-		if ends, err := admin.ListEndOffsets(ctx, topic); err == nil && ends.Error() == nil {
-			return
-		} else if ctx.Err() != nil {
-			t.Fatalf("%s does not appear: %v, %v", topic, err, ends.Error())
+	awaitTopic(t, admin, topic)
+}
+
+// awaitTopic waits until the leaders of all partitions of a topic answer.
+func awaitTopic(t testing.TB, admin *kadm.Client, topic string) {
+	t.Helper()
+	wait.ForNoError(t, "the topic "+topic, func() error {
+		ends, err := admin.ListEndOffsets(t.Context(), topic)
+		if err != nil {
+			return err
 		}
-	}
+		return ends.Error()
+	})
 }

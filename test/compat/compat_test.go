@@ -3,7 +3,7 @@
 // Package compat tests the real binary with third-party clients, and its files with Kafka's own
 // programs. The clients are kcat (librdkafka), franz-go, Kafka's Java clients and tools, and the
 // clients in Go, JavaScript and Python in clients/. `make compat` installs them with setup.sh and
-// runs the tests.
+// runs the tests. `make compat-quick` runs a share that needs no Kafka broker.
 //
 // Every test starts its own broker with the binary built from ./cmd/millrace.
 // MILLRACE_COMPAT_BOOTSTRAP=host:port runs the client matrix and the programs against an existing
@@ -11,13 +11,13 @@
 package compat
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/binary"
 )
 
 var (
@@ -26,6 +26,8 @@ var (
 )
 
 var millrace string // the binary under test
+
+var scratchDir string // a temporary directory that all tests share
 
 var kafkaJars string // the class path of Kafka's server, tools, clients, Streams and Connect; see setup.sh
 
@@ -60,11 +62,9 @@ func TestMain(m *testing.M) {
 			return 1
 		}
 		defer os.RemoveAll(dir)
-		millrace = filepath.Join(dir, "millrace")
-		build := exec.CommandContext(context.Background(), "go", "build", "-o", millrace, "github.com/millrace/millrace/cmd/millrace")
-		build.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := build.CombinedOutput(); err != nil && bootstrap == "" {
-			fmt.Fprintf(os.Stderr, "building the binary under test: %v\n%s", err, out)
+		scratchDir = dir
+		if millrace, err = binary.Find(); err != nil && bootstrap == "" {
+			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
 		if programs, err = findPrograms(filepath.Join(cache, "millrace-compat"), dir); err != nil {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,6 +21,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 var dailyUse = flag.Duration("daily-use", 210*time.Second, "how long TestDifferentialCluster keeps its clusters in normal use between the faults")
@@ -30,20 +33,32 @@ var dailyUse = flag.Duration("daily-use", 210*time.Second, "how long TestDiffere
 // the observations of clients, the time until each change, and the MBeans that both report, which
 // must also agree with the metadata. clusterExplanations lists the allowed differences.
 func TestDifferentialCluster(t *testing.T) {
+	const name = "three-nodes"
+	stored := answersOf("cluster", clusterExplanations())
+	stored.checkSettings(t, soonChecks)
+	if *useStored {
+		// The cluster is idle for a minute, until it notices the lost directory. So it starts now
+		// and runs beside the next tests.
+		other := newTrio(t, false)
+		var running sync.WaitGroup
+		running.Go(other.live)
+		t.Parallel()
+		running.Wait()
+		stored.check(t, name, nil, other.talk)
+		return
+	}
 	t.Parallel() // it waits most of the time
-	budget(t, "differential: three nodes", 5*time.Minute)
 	kafka, other := newTrio(t, true), newTrio(t, false)
 	both(kafka.live, other.live)
-	differences := compare(kafka.talk, other.talk)
+	if t.Failed() {
+		return // the observations are not complete, so they are neither compared nor stored
+	}
+	stored.check(t, name, kafka.talk, other.talk)
+	// Times are compared only with a Kafka that runs on the same machine at the same time.
 	for what, took := range kafka.took {
 		t.Logf("%-50s kafka %6.2f s, millrace %6.2f s", what, took.Seconds(), other.took[what].Seconds())
-		if other.took[what] > 2*took+5*time.Second {
-			differences = append(differences, difference{"how soon, " + what, took.String(), other.took[what].String()})
-		}
-	}
-	explained := clusterExplanations()
-	for _, d := range differences {
-		if !explained.cover("three nodes", d) {
+		d := difference{"how soon, " + what, took.String(), other.took[what].String()}
+		if other.took[what] > 2*took+5*time.Second && !stored.explained.cover(name, d) {
 			t.Errorf("%s\n  kafka:    %s\n  millrace: %s", d.at, d.kafka, d.other)
 		}
 	}
@@ -68,16 +83,12 @@ func (c *trio) note(step, what string, value any) {
 	e.lines = append(e.lines, line{what, fmt.Sprint(value)})
 }
 
-// soon waits for a change. It records whether it happened in time.
-func (c *trio) soon(step, what string, within time.Duration, ready func() bool) {
-	begun, ok := time.Now(), false
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for ; !ok && time.Since(begun) < within; <-tick.C {
-		ok = ready()
-	}
+// soon waits for a change, and records that it has happened. Otherwise it ends the step.
+func (c *trio) soon(step, what string, ready func() bool) {
+	begun := time.Now()
+	wait.For(stopOnFailure{}, step+": "+what, ready)
 	c.took[step+": "+what] = time.Since(begun)
-	c.note(step, what, ok)
+	c.note(step, what, true)
 }
 
 // live runs all steps.
@@ -88,7 +99,6 @@ func (c *trio) live() {
 	if c.t.Failed() {
 		return
 	}
-	c.soon("start", "three brokers", time.Minute, func() bool { return len(c.partitions(ctx).brokers) == 3 })
 	var r *reading
 	c.try(func() { r = c.fill(ctx) })
 	if r == nil {
@@ -106,15 +116,16 @@ func (c *trio) live() {
 		func() { c.expired(ctx) },
 		func() { c.lostDirectory(ctx) },
 		func() { c.metrics(ctx, "a lost directory") },
+		func() { c.soon("end", "all records are read", func() bool { return r.count.Load() == c.sent.Load() }) },
 	} {
 		c.try(step)
 	}
-	c.soon("end", "all records are read", 30*time.Second, func() bool { return r.count.Load() == c.sent.Load() })
 }
 
 // fill creates topics. One group starts to read two of them, and another group stays at the
 // beginning.
 func (c *trio) fill(ctx context.Context) *reading {
+	c.soon("start", "three brokers", func() bool { return len(c.partitions(ctx).brokers) == 3 })
 	c.create(ctx, "orders", nil, []int32{1, 2, 3}, []int32{2, 3, 1}, []int32{3, 1, 2})
 	c.create(ctx, "strict", map[string]string{"min.insync.replicas": "2"}, []int32{2, 3}, []int32{3, 1})
 	c.create(ctx, "alone", nil, []int32{1}, []int32{2}, []int32{3})
@@ -129,15 +140,15 @@ func (c *trio) fill(ctx context.Context) *reading {
 	_, err := c.admin.CommitOffsets(ctx, "behind", offsets)
 	must(err)
 	r := c.read(ctx, "orders", "doomed")
-	c.soon("start", "all records are read", 30*time.Second, func() bool { return r.count.Load() == 330 })
+	c.soon("start", "all records are read", func() bool { return r.count.Load() == 330 })
 	return r
 }
 
-// try runs a step. It records an error that ends the step.
+// try runs a step. An error ends the step and fails the test.
 func (c *trio) try(step func()) {
 	defer func() {
 		if r := recover(); r != nil {
-			c.note("a step ended", fmt.Sprint(len(c.exchanges)), r)
+			c.t.Errorf("%s: a step has ended early: %v", c.name, r)
 		}
 	}()
 	step()
@@ -257,7 +268,7 @@ func (c *trio) deleted(ctx context.Context, r *reading) {
 	c.note(step, "deleted", nameOf(err))
 	cl := c.client()
 	defer cl.Close()
-	c.soon(step, "no metadata", 10*time.Second, func() bool { return len(c.partitions(ctx).topics["doomed"].Partitions) == 0 })
+	c.soon(step, "no metadata", func() bool { return len(c.partitions(ctx).topics["doomed"].Partitions) == 0 })
 	for _, version := range []int16{12, 13} {
 		f := kmsg.NewPtrFetchRequest()
 		f.MaxWaitMillis, f.MinBytes, f.MaxBytes, f.SessionEpoch = 100, 1, 1<<20, -1
@@ -279,8 +290,8 @@ func (c *trio) deleted(ctx context.Context, r *reading) {
 	l.Topics = append(l.Topics, lt)
 	c.note(step, "ListOffsets", c.codeOf(ctx, 7, l, func(r kmsg.Response) int16 { return r.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode }))
 	c.send(ctx, "orders", 3, 300, time.Now())
-	c.soon(step, "the consumer goes on", 30*time.Second, func() bool { return r.count.Load() == 630 })
-	c.soon(step, "its offsets are gone", 30*time.Second, func() bool {
+	c.soon(step, "the consumer goes on", func() bool { return r.count.Load() == 630 })
+	c.soon(step, "its offsets are gone", func() bool {
 		offsets, err := c.admin.FetchOffsets(ctx, "readers")
 		_, there := offsets.Lookup("doomed", 0)
 		return err == nil && !there
@@ -326,7 +337,7 @@ func (c *trio) expired(ctx context.Context) {
 		return o.Offset
 	}
 	for _, topic := range []string{"of-the-past", "untimed-due"} {
-		c.soon(step, topic+" is empty", time.Minute, func() bool { return first(topic) == 50 })
+		c.soon(step, topic+" is empty", func() bool { return first(topic) == 50 })
 		c.took[step+": "+topic+" is empty"] = time.Since(c.started)
 	}
 	for _, topic := range []string{"of-now", "untimed"} {
@@ -361,12 +372,12 @@ func (c *trio) restarts(ctx context.Context) {
 		if i == 0 { // it leads the topics of the step "old records"
 			c.started = time.Now()
 		}
-		c.soon(step, fmt.Sprintf("node %d is in sync again", i+1), time.Minute, func() bool {
+		c.soon(step, fmt.Sprintf("node %d is in sync again", i+1), func() bool {
 			s := c.partitions(ctx)
 			return len(s.brokers) == 3 && s.all(inSync, "orders", "strict", "alone", "damaged", "__consumer_offsets")
 		})
 	}
-	c.soon(step, "leadership has returned", time.Minute, func() bool {
+	c.soon(step, "leadership has returned", func() bool {
 		return c.partitions(ctx).all(func(p kadm.PartitionDetail) bool { return p.Leader == p.Replicas[0] }, "orders", "strict", "alone", "__consumer_offsets")
 	})
 	done()
@@ -374,7 +385,7 @@ func (c *trio) restarts(ctx context.Context) {
 	c.sent.Add(int64(acknowledged["none"]))
 	delete(acknowledged, "none")
 	c.note(step, "errors of the producer", acknowledged)
-	c.soon(step, "records are as many as acknowledged", 30*time.Second, func() bool { return c.ends(ctx, "orders") == c.sent.Load()-30 }) // 30 were in the deleted topic
+	c.soon(step, "records are as many as acknowledged", func() bool { return c.ends(ctx, "orders") == c.sent.Load()-30 }) // 30 were in the deleted topic
 }
 
 // ends returns the sum of the end offsets of a topic's partitions, or -1 if one is unknown.
@@ -415,7 +426,7 @@ func (c *trio) damage(ctx context.Context) {
 	cl := c.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"damaged": {0: kgo.NewOffset().AtStart()}}))
 	defer cl.Close()
 	records, result := 0, ""
-	for end := time.Now().Add(10 * time.Second); result == "" && time.Now().Before(end); {
+	wait.For(stopOnFailure{}, "an error for the damaged batch", func() bool {
 		some, cancel := context.WithTimeout(ctx, time.Second)
 		f := cl.PollFetches(some)
 		cancel()
@@ -425,7 +436,8 @@ func (c *trio) damage(ctx context.Context) {
 				result = nameOf(err)
 			}
 		})
-	}
+		return result != ""
+	})
 	c.note(step, "records before the error", records)
 	c.note(step, "the error", result)
 	c.note(step, "the partition is led", c.partitions(ctx).all(led, "damaged"))
@@ -444,14 +456,14 @@ func (c *trio) lostDirectory(ctx context.Context) {
 	before[lost].Topics.Each(func(p kadm.DescribedLogDirPartition) { there[fmt.Sprint(p.Topic, "-", p.Partition)] = true })
 	must(os.Rename(lost, lost+"-away"))
 	must(os.WriteFile(lost, nil, 0o644))
-	c.soon(step, "the broker says so", time.Minute, func() bool {
+	c.soon(step, "the broker says so", func() bool {
 		after, err := c.admin.DescribeBrokerLogDirs(ctx, 3, nil)
 		return err == nil && after[lost].Err != nil
 	})
 	after, err := c.admin.DescribeBrokerLogDirs(ctx, 3, nil)
 	must(err)
 	c.note(step, "its error", nameOf(after[lost].Err))
-	c.soon(step, "the others lead what lay there", 30*time.Second, func() bool {
+	c.soon(step, "the others lead what lay there", func() bool {
 		s := c.partitions(ctx)
 		for _, t := range s.topics {
 			for _, p := range t.Partitions {
@@ -481,33 +493,24 @@ func (c *trio) daily(ctx context.Context) {
 	}
 }
 
-// metrics compares the metrics of the nodes with the metadata.
+// metrics waits until the metrics of the nodes agree with the metadata.
 func (c *trio) metrics(ctx context.Context, step string) {
-	var got, want map[string]float64
-	c.soon(step, "the metrics agree with the metadata", 30*time.Second, func() bool {
-		var err error
-		if got, err = c.values(); err != nil {
-			got = map[string]float64{"error: " + err.Error(): 1}
-			return false
+	wait.ForNoError(stopOnFailure{}, step+": metrics that agree with the metadata", func() error {
+		got, err := c.values()
+		if err != nil {
+			return err
 		}
-		want = c.partitions(ctx).beans()
+		want := c.partitions(ctx).beans()
 		if !c.kafka {
 			want[lagBehind] = float64(c.ends(ctx, "orders"))
 		}
 		for name, v := range want {
 			if got[name] != v {
-				return false
+				return fmt.Errorf("%s is %v, by the metadata %v", name, got[name], v)
 			}
 		}
-		return true
+		return nil
 	})
-	// reading Kafka's metrics starts a JVM, so the time has no meaning
-	delete(c.took, step+": the metrics agree with the metadata")
-	for name, v := range want {
-		if got[name] != v {
-			c.t.Errorf("%s, %s: %s is %v, by the metadata %v", c.name, step, name, got[name], v)
-		}
-	}
 }
 
 // beans returns the expected metrics according to the metadata.

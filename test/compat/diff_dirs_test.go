@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -19,7 +18,7 @@ var dirConversations = []talking{
 // TestKafkaToolsMoveBetweenLogDirs runs kafka-reassign-partitions against two log directories.
 func TestKafkaToolsMoveBetweenLogDirs(t *testing.T) {
 	config := kafkaProperties(t, t.TempDir(), "log.dirs="+t.TempDir()+","+t.TempDir())
-	javaSteps(t, 15*time.Second, "disks", launchMillrace(t, "--config", config).Kafka)
+	javaSteps(t, "disks", launchMillrace(t, "--config", config).Kafka)
 }
 
 func replicaMove(dir, topic string, partitions ...int32) *kmsg.AlterReplicaLogDirsRequest {

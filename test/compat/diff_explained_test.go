@@ -2,7 +2,12 @@
 
 package compat
 
-import "regexp"
+import (
+	"regexp"
+	"slices"
+	"sync"
+	"testing"
+)
 
 // explanation is an intended difference between Kafka and Millrace.
 type explanation struct {
@@ -77,6 +82,31 @@ func (all explanationTable) cover(conversation string, d difference) bool {
 	return false
 }
 
+// coverField reports whether an explanation names the field, with any values.
+func (all explanationTable) coverField(conversation, at string) bool {
+	return slices.ContainsFunc(all, func(e *explanation) bool { return whole(e.in, conversation) && whole(e.at, at) })
+}
+
+// checkUsed fails for each explanation that has matched no difference.
+func (all explanationTable) checkUsed(t *testing.T) {
+	t.Helper()
+	for _, e := range all {
+		if e.matched == 0 {
+			t.Errorf("an explanation that explains nothing: %s %s (%s)", e.in, e.at, e.why)
+		}
+	}
+}
+
+var compiledForms sync.Map // *regexp.Regexp by its text; thousands of differences use each
+
 func whole(form, s string) bool {
-	return form == "" || regexp.MustCompile(`(?s)^(?:`+form+`)$`).MatchString(s)
+	if form == "" {
+		return true
+	}
+	compiled, ok := compiledForms.Load(form)
+	if !ok {
+		compiled = regexp.MustCompile(`(?s)^(?:` + form + `)$`)
+		compiledForms.Store(form, compiled)
+	}
+	return compiled.(*regexp.Regexp).MatchString(s)
 }

@@ -13,21 +13,25 @@ var missingConversations = []talking{
 	{name: "recreated", speak: recreatedTopics},
 }
 
-// fetchWait is the max wait of a fetch whose duration is compared.
-const fetchWait = 600 * time.Millisecond
-
-// waiting sends a fetch that may wait, and records whether it did.
-func (c *talk) waiting(label string, v int16, r *kmsg.FetchRequest) *kmsg.FetchResponse {
-	r.MaxWaitMillis, r.MinBytes = int32(fetchWait/time.Millisecond), 1
+// waiting sends a fetch that the broker should hold until its max wait, and records whether it did.
+func (c *talk) waiting(label string, v int16, r *kmsg.FetchRequest) {
+	const maxWait = 600 * time.Millisecond
+	r.MaxWaitMillis, r.MinBytes = int32(maxWait.Milliseconds()), 1
 	begin := time.Now()
-	resp := answered[*kmsg.FetchResponse](c.speaker, label, v, r)
-	took := "at once"
-	if time.Since(begin) > fetchWait*3/4 {
+	c.ask(label, v, r)
+	took := "too early"
+	if time.Since(begin) > maxWait*3/4 {
 		took = "after max wait"
 	}
 	e := c.exchanges[len(c.exchanges)-1]
 	e.lines = append(e.lines, line{"answered", took})
-	return resp
+}
+
+// notWaiting sends a fetch that the broker should answer at once. If the broker holds it, the
+// recorded answer is "none".
+func (c *talk) notWaiting(label string, v int16, r *kmsg.FetchRequest) {
+	r.MaxWaitMillis, r.MinBytes = int32(time.Hour.Milliseconds()), 1
+	c.ask(label, v, r)
 }
 
 // wanted is a partition to fetch, with the id of its topic.
@@ -68,11 +72,15 @@ func missingPartitions(c *talk) {
 	for _, v := range []int16{4, 12, 17} {
 		c.waiting("an unknown topic, and one that is idle", v, fetchAll(v, unknown, idle))
 		c.waiting("an unknown partition, and one that is idle", v, fetchAll(v, noPartition, idle))
-		c.waiting("nothing but unknown ones", v, fetchAll(v, unknown, noPartition))
-		c.waiting("too far, and an unknown one", v, fetchAll(v, tooFar, unknown))
+		c.notWaiting("nothing but unknown ones", v, fetchAll(v, unknown, noPartition))
+		c.notWaiting("too far, and an unknown one", v, fetchAll(v, tooFar, unknown))
 		epoch := fetchAll(v, idle, unknown)
 		epoch.Topics[0].Partitions[0].CurrentLeaderEpoch = 9
-		c.waiting("in an epoch to come, and an unknown one", v, epoch)
+		fetch := c.notWaiting
+		if v < 9 { // the request has no leader epoch, so the idle partition has no error
+			fetch = c.waiting
+		}
+		fetch("in an epoch to come, and an unknown one", v, epoch)
 	}
 }
 
@@ -93,19 +101,23 @@ func recreatedTopics(c *talk) {
 			epoch++
 			c.ask(label, v, inSession(id, epoch, fetchAll(v, all...)))
 		}
-		wait := func(label string) {
+		unchanged := func(label string, fetch func(string, int16, *kmsg.FetchRequest)) {
 			epoch++
-			c.waiting(label, v, inSession(id, epoch, fetchAll(v)))
+			fetch(label, v, inSession(id, epoch, fetchAll(v)))
 		}
 		c.quiet(5, deletion(gone.topic, shrunk.topic))
 		c.awaitTopic(gone.topic, 0)
 		c.awaitTopic(shrunk.topic, 0)
-		wait("after the deletion")
+		unchanged("after the deletion", c.waiting)
 		next("and again")
 		next("asked for once more", gone)
 		again := of("gone", 1)
 		of("shrunk", 1)
-		wait("created again")
+		if v <= lastWithNames {
+			unchanged("created again", c.waiting)
+		} else { // the session has the old id, which is an error now
+			unchanged("created again", c.notWaiting)
+		}
 		next("still")
 		next("the new one, too", again)
 		forget := inSession(id, epoch+1, fetchAll(v))

@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"encoding/base64"
 	"fmt"
+	"os"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -47,7 +49,7 @@ var ordered = map[string]bool{"ConfigSynonyms": true}
 
 var (
 	addressForm = regexp.MustCompile(`127\.0\.0\.1:\d+`)
-	folderForm  = regexp.MustCompile(`/tmp/Test[A-Za-z0-9/.]*`)
+	folderForm  = regexp.MustCompile(regexp.QuoteMeta(filepath.Join(os.TempDir(), "Test")) + `[A-Za-z0-9/.]*`)
 	// the current time, and the smallest possible timestamps
 	timeForm = regexp.MustCompile(`\b1[78]\d{11}\b|-92233702\d{11}\b`)
 	uuidForm = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)

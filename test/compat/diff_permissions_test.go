@@ -35,52 +35,41 @@ var secured = []string{
 // to the binary under test, and compares the responses. Then it logs in with right and wrong
 // passwords, tokens and certificates.
 func TestDifferentialPermissions(t *testing.T) {
-	budget(t, "differential: permissions", 100*time.Second)
+	stored := answersOf("permissions", permissionExplanations())
+	stored.checkSettings(t, secured)
 	s, more := newIssuers(t)
-	settings, dir := append(more, secured...), t.TempDir()
-	configs := [2]string{kafkaProperties(t, dir, settings...), kafkaProperties(t, t.TempDir(), settings...)}
-	var listeners [2]map[string]string
-	for i, config := range configs {
-		listeners[i] = openListeners(t, config, "LOGIN", "CERTIFICATE")
+	settings := append(more, secured...)
+	var kafka *side // nil if its answers are stored
+	if !*useStored {
+		dir := t.TempDir()
+		config := kafkaProperties(t, dir, settings...)
+		listeners := openListeners(t, config, "LOGIN", "CERTIFICATE")
+		formatKafka(t, config, "--feature", "eligible.leader.replicas.version=0")
+		kafka = newSide(t, "kafka", startKafka(t, dir), "main", "poor")
+		kafka.listeners = listeners
 	}
-	formatKafka(t, configs[0], "--feature", "eligible.leader.replicas.version=0")
-	kafka := newSide(t, "kafka", startKafka(t, dir), "main", "poor")
-	other := newSide(t, "millrace", launchMillrace(t, "--config", configs[1]), "main", "poor")
-	kafka.listeners, other.listeners = listeners[0], listeners[1]
+	config := kafkaProperties(t, t.TempDir(), settings...)
+	listeners := openListeners(t, config, "LOGIN", "CERTIFICATE")
+	other := newSide(t, "millrace", launchMillrace(t, "--config", config), "main", "poor")
+	other.listeners = listeners
 	for key := range other.versions {
 		if !slices.Contains(withoutIdentity, key) && !slices.ContainsFunc(requestsOf("t", "g", new(writer)), func(r guardedRequest) bool { return r.req.Key() == key }) {
 			t.Errorf("%s is not compared: requestsOf needs a request", kmsg.NameForKey(key))
 		}
 	}
-	other.versions = kafka.versions
-	explained := permissionExplanations()
+	other.versions = stored.versions(t, kafka)
 	only := regexp.MustCompile(*onlySpeak)
 	for _, said := range append(permissionConversations,
 		talking{name: "logins", speak: func(c *talk) { logins(c, s) }}, talking{name: "certificates", speak: func(c *talk) { clientCertificates(c, s) }}) {
 		if !only.MatchString(said.name) {
 			continue
 		}
-		var results [2]*talk
-		both(func() { results[0] = hold(said, kafka) }, func() { results[1] = hold(said, other) })
-		t.Run(said.name, func(t *testing.T) {
-			t.Logf("%d answers", len(results[0].exchanges))
-			if *showAnswers {
-				t.Log("\n" + results[0].String())
-			}
-			if last := results[0].exchanges[len(results[0].exchanges)-1]; last.label == "the end" {
-				t.Errorf("the conversation with Kafka %v", last.lines)
-			}
-			for _, d := range compare(results[0], results[1]) {
-				if !explained.cover(said.name, d) {
-					t.Errorf("%s\n  kafka:    %s\n  millrace: %s", d.at, d.kafka, d.other)
-				}
-			}
-		})
+		results := holdWithBoth(said, kafka, other)
+		t.Logf("%s: %d answers in %v", said.name, len(results[1].exchanges), results[1].took.Round(time.Millisecond))
+		t.Run(said.name, func(t *testing.T) { stored.check(t, said.name, results[0], results[1]) })
 	}
-	for _, e := range explained {
-		if e.matched == 0 && *onlySpeak == "" {
-			t.Errorf("an explanation that explains nothing: %s %s (%s)", e.in, e.at, e.why)
-		}
+	if *onlySpeak == "" {
+		stored.explained.checkUsed(t)
 	}
 }
 

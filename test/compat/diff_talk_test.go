@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // side is one of the two brokers.
@@ -64,8 +66,9 @@ type talk struct {
 
 // exchange is a recorded response.
 type exchange struct {
-	label string
-	lines []line
+	label   string
+	request string // checksum of the request; may be empty
+	lines   []line
 }
 
 type line struct{ path, value string }
@@ -77,6 +80,9 @@ func (e *exchange) byPath() map[string]string {
 	}
 	return m
 }
+
+// lastExchange is the label of the entry that says why a conversation has ended early.
+const lastExchange = "the end"
 
 // stop is the panic value that ends a conversation that cannot continue.
 type stop string
@@ -121,7 +127,8 @@ func (c *talk) some(key kmsg.Key) []int16 {
 	return []int16{r[0], (r[0] + r[1]) / 2, r[1]}
 }
 
-const answerLimit = 20 * time.Second
+// answerLimit ends the wait for a response that never comes.
+const answerLimit = wait.Limit
 
 // pending is a request that waits for its response.
 type pending struct {
@@ -136,6 +143,7 @@ type pending struct {
 func (cl *speaker) begin(label string, version int16, req kmsg.Request) *pending {
 	p := cl.send(version, req)
 	p.exchange = &exchange{label: fmt.Sprintf("%03d %s v%d, %s", len(cl.talk.exchanges)+1, kmsg.NameForKey(req.Key()), version, label)}
+	p.exchange.request = requestChecksum(cl.talk.side, req)
 	cl.talk.exchanges = append(cl.talk.exchanges, p.exchange)
 	return p
 }
@@ -248,17 +256,23 @@ func answered[R kmsg.Response](cl *speaker, label string, version int16, req kms
 // until repeats a request without recording it until ready returns true. It is for changes that a
 // broker completes after its response.
 func until[R kmsg.Response](cl *speaker, what string, version int16, req kmsg.Request, ready func(R) bool) R {
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	var last kmsg.Response
-	for deadline := time.Now().Add(answerLimit); time.Now().Before(deadline); <-tick.C {
-		last = cl.quiet(version, req)
-		if r := last.(R); ready(r) {
-			return r
+	var last R
+	wait.ForNoError(stopOnFailure{}, what, func() error {
+		if last = cl.quiet(version, req).(R); !ready(last) {
+			return fmt.Errorf("the last answer is %+v", reflect.ValueOf(last).Elem())
 		}
-	}
-	panic(stop(fmt.Sprintf("%s did not come to be: %+v", what, reflect.ValueOf(last).Elem())))
+		return nil
+	})
+	return last
 }
+
+// stopOnFailure lets a failed wait end the conversation instead of the test. A conversation does
+// not run on the goroutine of its test.
+type stopOnFailure struct{ testing.TB }
+
+func (stopOnFailure) Helper() {}
+
+func (stopOnFailure) Fatalf(format string, args ...any) { panic(stop(fmt.Sprintf(format, args...))) }
 
 // own returns a name that belongs to this conversation.
 func (c *talk) own(name string) string { return c.name + "." + name }

@@ -17,7 +17,6 @@ import (
 var (
 	withItself    = flag.Bool("diff.self", false, "compare Kafka with Kafka: shows that the normalisation hides what differs by chance, and nothing is left")
 	onlySpeak     = flag.String("diff.only", "", "hold only the conversations whose names match")
-	storedAnswers = flag.String("diff.stored", "", "take Kafka's answers from this file; a run without Kafka's answers in it writes them there")
 	showAnswers   = flag.Bool("diff.answers", false, "print every answer of Kafka, normalised")
 	conversations = slices.Concat(apiConversations, topicConversations, replicaConversations, configConversations, recordConversations, groupConversations, rebalanceConversations, offsetConversations, missingConversations, dirConversations, txnConversations)
 )
@@ -47,8 +46,9 @@ var alike = []string{
 // test, and compares the responses field by field. diff_explained_test.go lists the allowed
 // differences.
 func TestDifferential(t *testing.T) {
-	budget(t, "differential", 100*time.Second)
 	only := regexp.MustCompile(*onlySpeak)
+	stored := answersOf("node", explanations())
+	stored.checkSettings(t, alike)
 	// Kafka is formatted without eligible leader replicas, which would set min.insync.replicas for
 	// the whole cluster.
 	startAlike := func() *server {
@@ -56,27 +56,17 @@ func TestDifferential(t *testing.T) {
 		formatKafka(t, kafkaProperties(t, dir, alike...), "--feature", "eligible.leader.replicas.version=0")
 		return startKafka(t, dir)
 	}
-	stored := loadAnswers(t)
-	var kafka, other *side
-	if stored == nil {
+	var kafka, other *side // kafka is nil if its answers are stored
+	if !*useStored {
 		kafka = newSide(t, "kafka", startAlike())
-	} else {
-		kafka = &side{name: "kafka", versions: stored.Versions}
 	}
 	if *withItself {
 		other = newSide(t, "kafka", startAlike())
 	} else {
 		other = newSide(t, "millrace", launchMillrace(t, "--config", kafkaProperties(t, t.TempDir(), alike...)))
 	}
-	other.versions = kafka.versions
-	warmUp := func(s *side) {
-		hold(talking{name: "warm up", speak: func(c *talk) { c.awaitCoordinators(); c.awaitTxnCoordinator() }}, s)
-	}
-	both(func() {
-		if stored == nil {
-			warmUp(kafka)
-		}
-	}, func() { warmUp(other) })
+	other.versions = stored.versions(t, kafka)
+	holdWithBoth(talking{name: "warm up", speak: func(c *talk) { c.awaitCoordinators(); c.awaitTxnCoordinator() }}, kafka, other)
 
 	results := make([][2]*talk, len(conversations))
 	var together sync.WaitGroup
@@ -86,13 +76,7 @@ func TestDifferential(t *testing.T) {
 			if said.alone != alone || !only.MatchString(said.name) {
 				continue
 			}
-			one := func() {
-				both(func() {
-					if results[i][0] = stored.talk(said.name); stored == nil {
-						results[i][0] = hold(said, kafka)
-					}
-				}, func() { results[i][1] = hold(said, other) })
-			}
+			one := func() { results[i] = holdWithBoth(said, kafka, other) }
 			if alone {
 				one()
 				continue
@@ -107,38 +91,34 @@ func TestDifferential(t *testing.T) {
 	}
 
 	said := slices.Clone(conversations)
-	if only.MatchString("restart") && stored == nil {
+	if only.MatchString("restart") {
 		said, results = append(said, talking{name: "restart"}), append(results, acrossARestart(kafka, other))
 	}
 
-	storeAnswers(t, kafka, results)
-	explained := explanations()
 	answers := 0
 	for i, said := range said {
-		if results[i][0] == nil {
+		live, ours := results[i][0], results[i][1]
+		if ours == nil {
 			continue
 		}
-		answers += len(results[i][0].exchanges)
-		t.Logf("%s: %d answers, %v and %v", said.name, len(results[i][0].exchanges), results[i][0].took.Round(time.Millisecond), results[i][1].took.Round(time.Millisecond))
-		t.Run(said.name, func(t *testing.T) {
-			if *showAnswers {
-				t.Log("\n" + results[i][0].String())
-			}
-			for _, d := range compare(results[i][0], results[i][1]) {
-				if !explained.cover(said.name, d) {
-					t.Errorf("%s\n  kafka:    %s\n  %-9s %s", d.at, d.kafka, other.name+":", d.other)
-				}
-			}
-		})
+		answers += len(ours.exchanges)
+		t.Logf("%s: %d answers in %v", said.name, len(ours.exchanges), ours.took.Round(time.Millisecond))
+		t.Run(said.name, func(t *testing.T) { stored.check(t, said.name, live, ours) })
 	}
 	t.Logf("%d answers compared", answers)
 	if *onlySpeak == "" && !*withItself {
-		for _, e := range explained {
-			if e.matched == 0 {
-				t.Errorf("an explanation that explains nothing: %s %s (%s)", e.in, e.at, e.why)
-			}
-		}
+		stored.explained.checkUsed(t)
 	}
+}
+
+// holdWithBoth runs a conversation with both sides at the same time. kafka may be nil.
+func holdWithBoth(said talking, kafka, other *side) (c [2]*talk) {
+	both(func() {
+		if kafka != nil {
+			c[0] = hold(said, kafka)
+		}
+	}, func() { c[1] = hold(said, other) })
+	return c
 }
 
 func both(a, b func()) {
@@ -148,14 +128,18 @@ func both(a, b func()) {
 	wg.Wait()
 }
 
-// acrossARestart runs a conversation that continues after both brokers were restarted.
+// acrossARestart runs a conversation that continues after a restart of the broker. kafka may be nil.
 func acrossARestart(kafka, other *side) (c [2]*talk) {
-	var s [2]stopped
-	c = [2]*talk{newTalk("restart", kafka), newTalk("restart", other)}
-	both(func() { c[0].hold(s[0].before) }, func() { c[1].hold(s[1].before) })
-	kafka.server.restart()
-	other.server.restart()
-	both(func() { c[0].hold(s[0].after) }, func() { c[1].hold(s[1].after) })
+	for i, s := range []*side{kafka, other} {
+		if s == nil {
+			continue
+		}
+		var state stopped
+		c[i] = newTalk("restart", s)
+		c[i].hold(state.before)
+		s.server.restart()
+		c[i].hold(state.after)
+	}
 	return c
 }
 
@@ -180,7 +164,7 @@ func (c *talk) hold(speak func(*talk)) {
 			cl.close()
 		}
 		if r := recover(); r != nil {
-			e := &exchange{label: "the end"}
+			e := &exchange{label: lastExchange}
 			if stopped, ok := r.(stop); ok {
 				e.lines = []line{{"ended", string(stopped)}}
 			} else {

@@ -17,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // Kafka and Millrace use the same files for partitions. A directory that one broker wrote before a
@@ -125,24 +127,21 @@ func look(t *testing.T, addr string, s shelf, times []int64) contents {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	admin := kadm.NewClient(connect(t, addr))
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
 	offset := func(what string, list func(context.Context, ...string) (kadm.ListedOffsets, error)) int64 {
 		t.Helper()
-		for begin := time.Now(); ; <-tick.C {
-			o, err := list(ctx, s.topic)
-			if err == nil {
-				err = o.Error()
-			}
-			if err == nil {
-				listed, _ := o.Lookup(s.topic, 0)
-				return listed.Offset
+		var offsets kadm.ListedOffsets
+		wait.ForNoError(t, what+" offset of "+s.topic, func() (err error) {
+			if offsets, err = list(ctx, s.topic); err == nil {
+				err = offsets.Error()
 			}
 			// A broker returns retriable errors shortly after its start, which clients handle.
-			if !kerr.IsRetriable(err) || time.Since(begin) > 10*time.Second {
+			if err != nil && !kerr.IsRetriable(err) {
 				t.Fatalf("%s offset of %s: %v", what, s.topic, err)
 			}
-		}
+			return err
+		})
+		listed, _ := offsets.Lookup(s.topic, 0)
+		return listed.Offset
 	}
 	c := contents{ByTime: map[int64]int64{}}
 	c.Start = offset("start", admin.ListStartOffsets)

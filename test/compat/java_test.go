@@ -25,7 +25,7 @@ var javaClasses = sync.OnceValues(func() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	dir := filepath.Join(filepath.Dir(millrace), "classes")
+	dir := filepath.Join(scratchDir, "classes")
 	argv := append([]string{"-nowarn", "-d", dir, "-cp", kafkaJars}, sources...)
 	out, err := exec.CommandContext(context.Background(), "javac", argv...).CombinedOutput()
 	if err != nil {
@@ -46,16 +46,15 @@ func compatJava(t testing.TB, class string, args ...string) []string {
 
 // javaSuite runs a suite of the Java programs against a broker with the given settings. Each step
 // is a subtest.
-func javaSuite(t *testing.T, allowed time.Duration, suite string, settings ...string) {
+func javaSuite(t *testing.T, suite string, settings ...string) {
 	t.Helper()
-	javaSteps(t, allowed, suite, startBroker(t, settings...))
+	javaSteps(t, suite, startBroker(t, settings...))
 }
 
 // javaSteps is like javaSuite for a running broker. environment has more variables of the process.
-func javaSteps(t *testing.T, allowed time.Duration, suite, addr string, environment ...string) {
+func javaSteps(t *testing.T, suite, addr string, environment ...string) {
 	t.Helper()
 	argv := compatJava(t, "Steps", suite, addr)
-	budget(t, "java: "+suite, allowed)
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
@@ -94,13 +93,13 @@ func javaSteps(t *testing.T, allowed time.Duration, suite, addr string, environm
 	}
 }
 
-func TestJavaProducer(t *testing.T) { javaSuite(t, 30*time.Second, "producers") }
-func TestJavaConsumer(t *testing.T) { javaSuite(t, 40*time.Second, "consumers") }
-func TestJavaAdmin(t *testing.T)    { javaSuite(t, 20*time.Second, "admins") }
-func TestKafkaTools(t *testing.T)   { javaSuite(t, 40*time.Second, "tools") }
+func TestJavaProducer(t *testing.T) { javaSuite(t, "producers") }
+func TestJavaConsumer(t *testing.T) { javaSuite(t, "consumers") }
+func TestJavaAdmin(t *testing.T)    { javaSuite(t, "admins") }
+func TestKafkaTools(t *testing.T)   { javaSuite(t, "tools") }
 
 // busyCleaner makes compacted topics roll and compact within a second instead of within hours.
 var busyCleaner = []string{"log.cleaner.backoff.ms=100", "log.cleaner.min.cleanable.ratio=0.01", "log.roll.ms=700"}
 
-func TestKafkaConnect(t *testing.T) { javaSuite(t, 40*time.Second, "pipes", busyCleaner...) }
-func TestKafkaStreams(t *testing.T) { javaSuite(t, 40*time.Second, "words", busyCleaner...) }
+func TestKafkaConnect(t *testing.T) { javaSuite(t, "pipes", busyCleaner...) }
+func TestKafkaStreams(t *testing.T) { javaSuite(t, "words", busyCleaner...) }

@@ -23,7 +23,6 @@ import (
 // commands that the first one prints. Four clients then connect with nothing but the files that the
 // servers have written: Java, librdkafka, franz-go and the command line.
 func TestClientsUseTheFilesOfASecureCluster(t *testing.T) {
-	budget(t, "files of a secure cluster", 20*time.Second)
 	begin := time.Now()
 	at, err := brokerproc.NewCluster(3)
 	if err != nil {

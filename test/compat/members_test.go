@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // member starts a program that reads as a member of a group until it is stopped.
@@ -42,9 +44,7 @@ func (r *process) untilOwning(partitions int) {
 // first process must not end before.
 func untilRead(want int, rs ...*process) {
 	rs[0].t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience()); ; <-tick.C {
+	wait.ForNoError(rs[0].t, rs[0].what+" and the members beside it", func() error {
 		seen := map[string]bool{}
 		for _, r := range rs {
 			events, _ := r.events()
@@ -55,17 +55,15 @@ func untilRead(want int, rs ...*process) {
 			}
 		}
 		if len(seen) >= want {
-			return
+			return nil
 		}
 		select {
 		case <-rs[0].ended:
 			rs[0].fail("ended when %d of %d records were read", len(seen), want)
 		default:
 		}
-		if time.Now().After(deadline) {
-			rs[0].fail("and those beside it have read %d records of %d within %v", len(seen), want, patience())
-		}
-	}
+		return fmt.Errorf("%d of %d records are read", len(seen), want)
+	})
 }
 
 // TestProgramsSharePartitions starts a member that reads four partitions. A second one takes two of
@@ -73,7 +71,6 @@ func untilRead(want int, rs ...*process) {
 // and a cooperative one if the client has it. No record may be skipped, and no committed record may
 // be repeated.
 func TestProgramsSharePartitions(t *testing.T) {
-	budget(t, "programs: shared partitions", 60*time.Second)
 	addr := startBroker(t)
 	together(t, func(t *testing.T, p program) {
 		assignors := []string{p.eager()}
@@ -130,7 +127,6 @@ func sharePartitions(t *testing.T, addr string, p program, assignor string) {
 // its name within the session. It gets the same partitions at once, without a rebalance for the
 // other one. A second process with the same name fences the first.
 func TestProgramsKeepTheirSeats(t *testing.T) {
-	budget(t, "programs: static members", 60*time.Second)
 	addr := startBroker(t)
 	together(t, func(t *testing.T, p program) {
 		if !p.static {
@@ -190,7 +186,6 @@ func seatOf(r *process) string {
 // TestProgramsWaitForATopic subscribes a member to a topic that does not exist. It must read the
 // topic when it is created.
 func TestProgramsWaitForATopic(t *testing.T) {
-	budget(t, "programs: a topic to come", 40*time.Second)
 	addr := startBroker(t)
 	admin := kadm.NewClient(connect(t, addr))
 	together(t, func(t *testing.T, p program) {
@@ -199,14 +194,12 @@ func TestProgramsWaitForATopic(t *testing.T) {
 		}
 		topic, group := fresh(t, addr, p.name+"-to-come", 0), fresh(t, addr, p.name+"-waits", 0)
 		m := p.member(t, addr, group, topic, "--assignor", p.eager())
-		tick := time.NewTicker(50 * time.Millisecond)
-		defer tick.Stop()
-		// some clients join at once, others when the topic exists
-		for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline); <-tick.C {
-			if g, err := admin.DescribeGroups(t.Context(), group); err == nil && len(g[group].Members) > 0 {
-				break
-			}
-		}
+		// Some clients join at once. Others join when the topic exists, so this wait may end without a member.
+		started := time.Now()
+		wait.For(t, "the first member of "+group, func() bool {
+			g, err := admin.DescribeGroups(t.Context(), group)
+			return err == nil && len(g[group].Members) > 0 || time.Since(started) > 5*time.Second
+		})
 		// the subscription may have created it
 		if _, err := admin.CreateTopic(t.Context(), 2, 1, nil, topic); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 			t.Fatal(err)

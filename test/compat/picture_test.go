@@ -16,6 +16,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // This is the typical use of Kafka on a single node. A topic with three partitions contains the
@@ -87,7 +89,7 @@ func (p *picture) sell(t *testing.T, each int) {
 func (p *picture) all(t *testing.T, part string) {
 	t.Helper()
 	for _, g := range p.groups {
-		eventually(t, 60*time.Second, g.name+" has read all", func() bool { return g.count() == p.sold })
+		wait.For(t, g.name+" has read all", func() bool { return g.count() == p.sold })
 	}
 	t.Logf("%s: done at %.1f s", part, time.Since(p.start).Seconds())
 }
@@ -115,7 +117,6 @@ func (p *picture) check(t *testing.T, lost map[*readers][]reread) {
 func TestPicture(t *testing.T) {
 	t.Parallel()
 	p := newPicture(t, startBroker(t), "java", "kcat", "kgo")
-	budget(t, "picture", 60*time.Second)
 	payment, inventory := p.group("payment", javaWay, javaWay, javaWay), p.group("inventory", kcatWay, kcatWay, kcatWay)
 	email := p.group("email", kgoWay, kgoWay, kgoWay)
 	// three libraries in one group, and one member more than partitions
@@ -164,7 +165,7 @@ func TestPicture(t *testing.T) {
 	}
 	p.sell(t, 1_000)
 	stops.Wait()
-	eventually(t, 60*time.Second, inventory.name+" has read all", func() bool { return inventory.count() == p.sold })
+	wait.For(t, inventory.name+" has read all", func() bool { return inventory.count() == p.sold })
 	inventory.stop(t)
 	for _, g := range []*readers{payment, inventory, email} {
 		g.begin(t, "later")
@@ -192,7 +193,6 @@ func TestPictureBrokerIsKilled(t *testing.T) {
 	t.Parallel()
 	broker := startMillrace(t, t.TempDir())
 	p := newPicture(t, broker.Kafka, "java", "kgo")
-	budget(t, "picture: killed broker", 60*time.Second)
 	p.group("payment", javaWay, javaWay, javaWay)
 	p.group("email", kgoWay, kgoWay, kgoWay)
 	for _, g := range p.groups {

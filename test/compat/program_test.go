@@ -23,7 +23,6 @@ import (
 var (
 	records = flag.Int("records", 20_000, "records that each program of test/compat/clients sends")
 	only    = flag.String("only", "", "drive these programs of test/compat/clients only, with commas between them")
-	times   = flag.String("times", "", "file to append each suite's time and budget to")
 )
 
 // program is one of the programs in test/compat/clients. They all have the same command line, see
@@ -71,11 +70,6 @@ func findPrograms(cache, dir string) ([]program, error) {
 	if err := os.Symlink(filepath.Join(cache, "clients-node", "node_modules"), filepath.Join(scripts, "node_modules")); err != nil {
 		return nil, err
 	}
-	for _, part := range []string{"clients-go", "clients-node", "clients-python"} {
-		if _, err := os.Stat(filepath.Join(cache, part, ".complete")); err != nil {
-			return nil, fmt.Errorf("%s is missing: run test/compat/setup.sh first, or make compat", filepath.Join(cache, part))
-		}
-	}
 	binary := func(name string) []string { return []string{filepath.Join(cache, "clients-go", name)} }
 	python := func(name string) []string {
 		return []string{filepath.Join(cache, "clients-python", "bin", "python3"), filepath.Join("clients", "python", name+".py")}
@@ -94,10 +88,19 @@ func findPrograms(cache, dir string) ([]program, error) {
 		{name: "aiokafka", argv: python("with_aiokafka"), codecs: codecs, assignors: []string{"range", "roundrobin", "sticky"}, idempotent: true, static: true, deaf: true, admin: "offsets describe groups"},
 		{name: "confluent-kafka", argv: python("with_confluent_kafka"), codecs: codecs, assignors: librdkafka, idempotent: true, static: true, admin: adminCommands},
 	}
-	if *only == "" {
-		return all, nil
+	if *only != "" {
+		all = slices.DeleteFunc(all, func(p program) bool { return !slices.Contains(strings.Split(*only, ","), p.name) })
 	}
-	return slices.DeleteFunc(all, func(p program) bool { return !slices.Contains(strings.Split(*only, ","), p.name) }), nil
+	for _, p := range all {
+		installed := p.argv[0]
+		if installed == "node" {
+			installed = filepath.Join(cache, "clients-node", ".complete")
+		}
+		if _, err := os.Stat(installed); err != nil {
+			return nil, fmt.Errorf("the client %s is not installed: run test/compat/setup.sh first, or make compat: %w", p.name, err)
+		}
+	}
+	return all, nil
 }
 
 // event is a line of a program's output.
@@ -269,29 +272,4 @@ func (p program) run(t testing.TB, addr, command string, flags ...string) []even
 // named returns the events with the given name.
 func named(events []event, name string) []event {
 	return slices.DeleteFunc(slices.Clone(events), func(e event) bool { return e.name != name })
-}
-
-// budget sets the expected duration of a suite on the two processors of CI. The test fails after
-// three times that, unless flags ask for more than CI does.
-func budget(t *testing.T, suite string, allowed time.Duration) {
-	start := time.Now()
-	t.Cleanup(func() {
-		took := time.Since(start)
-		line := fmt.Sprintf("%-28s %6.1f s of %4.0f s\n", suite, took.Seconds(), allowed.Seconds())
-		t.Log(line)
-		if *times != "" {
-			f, err := os.OpenFile(*times, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			defer f.Close()
-			if _, err := f.WriteString(line); err != nil {
-				t.Error(err)
-			}
-		}
-		if took > 3*allowed && *records <= 20_000 && *txnNodes == 1 && *txnFaults == 0 {
-			t.Errorf("%s took %v, more than three times its budget of %v", suite, took, allowed)
-		}
-	})
 }

@@ -41,7 +41,6 @@ var notEmpty = regexp.MustCompile(`(?i)(non|not)[_ ]?-?\s?empty|68`)
 // the state, the members, the list of groups and the committed offsets. It cannot delete the group
 // while there is a member, and succeeds afterwards.
 func TestProgramsAdministerGroups(t *testing.T) {
-	budget(t, "programs: groups by admin", 40*time.Second)
 	addr := startBroker(t)
 	together(t, func(t *testing.T, p program) {
 		if p.admin == "" {
@@ -102,7 +101,6 @@ func TestProgramsAdministerGroups(t *testing.T) {
 // TestProgramsReadAPartition lets each client read an assigned partition, commit and continue
 // there, and look up offsets by time.
 func TestProgramsReadAPartition(t *testing.T) {
-	budget(t, "programs: assign and seek", 40*time.Second)
 	addr := startBroker(t)
 	topic := fresh(t, addr, "a-partition", 3)
 	c := connect(t, addr, kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -169,7 +167,6 @@ func TestProgramsReadAPartition(t *testing.T) {
 // TestProgramsCommit lets each client commit a transaction in its simplest form. That includes
 // clients which cannot do more.
 func TestProgramsCommit(t *testing.T) {
-	budget(t, "programs: commit", 20*time.Second)
 	addr := startBroker(t)
 	topic := fresh(t, addr, "transactions", 1)
 	var want atomic.Int64 // flags may leave out some clients

@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // startBroker starts the binary under test, unless MILLRACE_COMPAT_BOOTSTRAP names a running
@@ -29,14 +31,10 @@ func startBroker(t *testing.T, settings ...string) string {
 func warmUp(t *testing.T, addr string) {
 	t.Helper()
 	admin := kadm.NewClient(connect(t, addr))
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	for ctx.Err() == nil {
-		if got, err := admin.FetchOffsets(ctx, "warm-up"); err == nil && got.Error() == nil {
-			return
-		}
-	}
-	t.Fatal("the broker's group coordinator does not come up")
+	wait.For(t, "the group coordinator", func() bool {
+		got, err := admin.FetchOffsets(t.Context(), "warm-up")
+		return err == nil && got.Error() == nil
+	})
 }
 
 // fresh creates a topic with a new name, because an existing broker may contain those of earlier
@@ -50,7 +48,7 @@ func fresh(t *testing.T, addr, what string, partitions int) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	admin := kadm.NewClient(connect(t, addr))
-	eventually(t, 30*time.Second, "creating "+name, func() bool {
+	wait.For(t, "creating "+name, func() bool {
 		_, err := admin.CreateTopic(ctx, int32(partitions), -1, nil, name)
 		if errors.Is(err, kerr.InvalidReplicationFactor) {
 			return false // a broker is stopping
@@ -66,15 +64,8 @@ func fresh(t *testing.T, addr, what string, partitions int) string {
 		}
 	})
 	// Kafka answers before all its brokers know the topic
-	for deadline := time.Now().Add(30 * time.Second); ; {
-		ends, err := admin.ListEndOffsets(ctx, name)
-		if err == nil && ends.Error() == nil {
-			return name
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s does not appear: %v, %v", name, err, ends.Error())
-		}
-	}
+	awaitTopic(t, admin, name)
+	return name
 }
 
 // together runs a subtest for each program. Several run concurrently.
@@ -114,7 +105,6 @@ func fillTopic(t *testing.T, addr string, p program, topic string, seed uint64, 
 // one reads, commits, continues to read and is killed. The third one reads the rest from the last
 // commit. Then two other clients read the topic in groups, too.
 func TestProgramsMoveEveryRecord(t *testing.T) {
-	budget(t, "programs: every record", 150*time.Second)
 	addr := startBroker(t)
 	topics := make([]filled, len(programs))
 	for i, p := range programs {
@@ -128,7 +118,7 @@ func TestProgramsMoveEveryRecord(t *testing.T) {
 	together(t, func(t *testing.T, p program) {
 		i := slices.IndexFunc(programs, func(q program) bool { return q.name == p.name })
 		for j := 1; j <= 2; j++ {
-			from := topics[(i+j*3)%len(topics)]
+			from := topics[(i+j*max(1, len(topics)/3))%len(topics)]
 			if from.by.name == p.name || from.sent == nil {
 				continue
 			}

@@ -17,6 +17,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 var txnKills = flag.Int("txn.kills", 1, "kills of each program in the middle of its transactions")
@@ -71,7 +73,7 @@ func awaitTxn(t *testing.T, addr, id, state string) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	eventually(t, patience(), id+" in "+state, func() bool {
+	wait.For(t, id+" in "+state, func() bool {
 		all, err := kadm.NewClient(c).DescribeTransactions(t.Context(), id)
 		return err == nil && all[id].State == state
 	})
@@ -81,7 +83,6 @@ func awaitTxn(t *testing.T, addr, id, state string) {
 // producer, take too long, and die in the middle. Each reads back what is committed, and what was
 // written at all.
 func TestProgramsTransact(t *testing.T) {
-	budget(t, "programs: transactions", 20*time.Second)
 	addr := startTransactional(t).addr
 	t.Run("all", func(t *testing.T) {
 		for _, p := range transactors(t) {
@@ -143,7 +144,6 @@ func transact(t *testing.T, addr string, p program) {
 // TestTransactionsSurviveRestarts restarts the brokers while each client has an open transaction,
 // which the client then commits, aborts, or loses to another producer.
 func TestTransactionsSurviveRestarts(t *testing.T) {
-	budget(t, "programs: restart", 15*time.Second)
 	b := startTransactional(t)
 	topic := fresh(t, b.addr, "restart", 1)
 	all := map[string]*stepper{}
@@ -233,7 +233,6 @@ func committedRecords(t testing.TB, addr, topic string) (all []*kgo.Record) {
 // TestExactlyOnce runs applications that must process each record once, although they are killed in
 // the middle of their transactions and started again.
 func TestExactlyOnce(t *testing.T) {
-	budget(t, "exactly once", 40*time.Second)
 	b := startTransactional(t)
 	addr := b.addr
 	t.Run("all", func(t *testing.T) {
@@ -301,7 +300,7 @@ func pipe(t *testing.T, addr string, p, source program, from string, sent lines)
 // endsOf returns the ends of a topic, also if a broker stops at this moment.
 func endsOf(t testing.TB, admin *kadm.Client, topic string) (ends kadm.ListedOffsets) {
 	t.Helper()
-	eventually(t, patience(), "the ends of "+topic, func() bool {
+	wait.For(t, "the ends of "+topic, func() bool {
 		var err error
 		ends, err = admin.ListEndOffsets(t.Context(), topic)
 		return err == nil && ends.Error() == nil
@@ -320,7 +319,7 @@ func awaitCommitted(t *testing.T, addr, group, topic string, meanwhile func()) {
 	defer c.Close()
 	admin := kadm.NewClient(c)
 	ends := endsOf(t, admin, topic)
-	eventually(t, patience(), group+" at the ends of "+topic, func() bool {
+	wait.For(t, group+" at the ends of "+topic, func() bool {
 		meanwhile()
 		committed, err := admin.FetchOffsets(t.Context(), group)
 		behind := false
@@ -381,7 +380,7 @@ func sum(t *testing.T, addr string) {
 		}
 		return sum
 	}
-	eventually(t, patience(), "all sums", func() bool { return total(totals()) >= total(want) })
+	wait.For(t, "all sums", func() bool { return total(totals()) >= total(want) })
 	last.stop()
 	if got := totals(); !maps.Equal(got, want) {
 		t.Errorf("the sums are %v, want %v", got, want)
@@ -398,7 +397,7 @@ func feed(t *testing.T, addr string) {
 	}
 	come := func(n int) {
 		t.Helper()
-		eventually(t, patience(), itoa(n)+" records", func() bool { return len(committedRecords(t, addr, topic)) >= n })
+		wait.For(t, itoa(n)+" records", func() bool { return len(committedRecords(t, addr, topic)) >= n })
 	}
 	for i := range *txnKills {
 		worker := start()

@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report"
@@ -78,7 +77,6 @@ func TestReportIsWholeWithoutScripts(t *testing.T) {
 // with light and dark colours. The page must not log messages, throw exceptions, request anything
 // or be wider than the window, and must show every chart once.
 func TestReportInABrowser(t *testing.T) {
-	budget(t, "benchmark report in Chromium", 90*time.Second)
 	address := cannedReport(t)
 	b := openBrowser(t)
 	for _, width := range []int{400, 1400} {

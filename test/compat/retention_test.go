@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // TestPictureRetention checks that retention deletes the expired segments and no others.
@@ -22,7 +24,6 @@ func TestPictureRetention(t *testing.T) {
 		t.Skip("the broker is not ours; if it has log.retention.check.interval.ms=200, set MILLRACE_COMPAT_RETENTION")
 	}
 	t.Parallel() // most of the time it waits for the first run of retention
-	budget(t, "picture: retention", 50*time.Second)
 	admin := kadm.NewClient(connect(t, addr))
 	old, fresh := time.Now().Add(-2*time.Hour), time.Now()
 	hour := "3600000"
@@ -64,10 +65,10 @@ func TestPictureRetention(t *testing.T) {
 		// all segments with only old records: at least two, each with a size of 1 MiB minus less
 		// than one batch of 50,000 bytes
 		case "receipts-by-time":
-			eventually(t, 90*time.Second, topic+" is cut", func() bool { from = first(); return from >= 2*(1_048_576-50_000)/1_020 })
+			wait.For(t, topic+" is cut", func() bool { from = first(); return from >= 2*(1_048_576-50_000)/1_020 })
 			atMost = 3_000
 		case "receipts-by-size": // whole segments above 2 MiB; three remain
-			eventually(t, 90*time.Second, topic+" is cut", func() bool { from = first(); return from > 2_500 })
+			wait.For(t, topic+" is cut", func() bool { from = first(); return from > 2_500 })
 			atMost = 6_000 - 2*1_048_576/1_100
 		}
 		if from > atMost {

@@ -186,11 +186,9 @@ func (c *securedCluster) restart(t *testing.T, i int, admin *kadm.Client) {
 // that the programs need, and none on another topic.
 func TestSecuredPrograms(t *testing.T) {
 	t.Run("one node", func(t *testing.T) {
-		budget(t, "programs over SASL_SSL", 30*time.Second)
 		securedPrograms(t, startSecured(t, 1), 0)
 	})
 	t.Run("three nodes", func(t *testing.T) {
-		budget(t, "the same on three nodes", 50*time.Second)
 		securedPrograms(t, startSecured(t, 3), 1, 2)
 	})
 }
@@ -274,5 +272,5 @@ func securedPrograms(t *testing.T, c *securedCluster, restarted ...int) {
 // Sessions are short, so that a client logs in again on its connection.
 func TestSecuredTools(t *testing.T) {
 	c := startSecured(t, 1, "connections.max.reauth.ms=3000")
-	javaSteps(t, 40*time.Second, "rights", c.addr, c.as("admin", "admin-secret", "PLAIN")...)
+	javaSteps(t, "rights", c.addr, c.as("admin", "admin-secret", "PLAIN")...)
 }

@@ -5,8 +5,14 @@
 #
 # The jars come from Maven and are stored in $XDG_CACHE_HOME/millrace-compat (default ~/.cache), in
 # one directory for each release of Kafka. The server, the command line tools, Streams and Connect
-# share one class path. `setup.sh kafka` installs only the jars, and `setup.sh chaos` the jars and
-# the Python clients.
+# share one class path.
+#
+# An argument selects a part:
+#   kafka      only the jars
+#   chaos      the jars and the Python clients
+#   quick      the clients of `make compat-quick`
+#   checkers   the type checkers of `make lint`, and the libraries whose types they read
+#   downloads  all downloads of quick and checkers; it compiles nothing
 set -euo pipefail
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/millrace-compat
 
@@ -29,7 +35,6 @@ jars() { # VERSION ARTIFACT...
   shift
   [ "$(cat "$dir/.complete" 2>/dev/null)" != "$*" ] || return 0
   package mvn maven
-  echo "compat: fetching $* of org.apache.kafka $version and what they need" >&2
   rm -rf "$dir"; mkdir -p "$dir"
   for artifact; do
     wanted+="<dependency><groupId>org.apache.kafka</groupId><artifactId>$artifact</artifactId><version>$version</version></dependency>"
@@ -41,47 +46,57 @@ $wanted
 <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
 </dependencies></project>
 POM
-  local try
-  for try in 1 2 3; do
-    timeout 600 mvn -q -B -f "$dir/pom.xml" dependency:copy-dependencies -DoutputDirectory="$dir/lib" >"$dir/maven.log" 2>&1 && break
-    [ "$try" != 3 ] || { tail -n 5 "$dir/maven.log" >&2; echo "compat: Maven could not fetch $* of org.apache.kafka $version" >&2; exit 1; }
-  done
+  download "fetching $* of org.apache.kafka $version" \
+    timeout 600 env MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1" mvn -q -B -f "$dir/pom.xml" dependency:copy-dependencies -DoutputDirectory="$dir/lib"
   echo "$*" > "$dir/.complete"
 }
 
 here=$(cd "$(dirname "$0")" && pwd)
-tries() { # NAME COMMAND...: tries a command three times, and prints its output if it fails
+download() { # NAME COMMAND...: tries a command three times, and prints each retry
   local what=$1 try log; shift; log=$(mktemp)
   echo "compat: $what" >&2
-  for try in 1 2 3; do "$@" >"$log" 2>&1 && { rm -f "$log"; return; }; done
-  tail -n 8 "$log" >&2; rm -f "$log"; echo "compat: failed: $what" >&2; exit 1
+  for try in 1 2 3; do
+    [ "$try" = 1 ] || echo "retry: $what" >&2
+    "$@" >"$log" 2>&1 && { rm -f "$log"; return; }
+    tail -n 8 "$log" >&2
+  done
+  rm -f "$log"; echo "compat: failed: $what" >&2; exit 1
 }
 stamp() { cat "$@" | sha256sum | cut -c1-32; } # checksum of the files that define an installation
 same() { [ "$(cat "$cache/$1/.complete" 2>/dev/null)" = "$2" ]; }
 
-clients_go() { # one client compiles a C library from its module, which takes minutes the first time
-  package gcc gcc; [ -e /usr/include/stdlib.h ] || package no-c-headers libc6-dev
-  mkdir -p "$cache/clients-go"; rm -f "$cache/clients-go/.complete"
-  (cd "$here/clients/go" && CGO_ENABLED=1 GOFLAGS=-mod=readonly tries "building the Go clients" timeout 900 go build -o "$cache/clients-go/" ./...)
-  touch "$cache/clients-go/.complete"
+go_modules() { download "fetching the modules of the Go clients" timeout 600 go -C "$here/clients/go" mod download; }
+
+# The flags are those of the Makefile, so that the packages compiled for the broker are used again.
+build_go() { # CGO_ENABLED PACKAGE...
+  mkdir -p "$cache/clients-go"
+  CGO_ENABLED=$1 go -C "$here/clients/go" build -trimpath -buildvcs=false -ldflags='-s -w' -o "$cache/clients-go/" "${@:2}"
 }
 
-clients_node() {
+npm_packages() { # NAME PACKAGE.JSON
   local want; package node nodejs; package npm npm
   case $(node --version) in v1?.* | v[0-9].*) echo "compat: Node $(node --version) is too old: the clients need 20.19 or later" >&2; exit 1 ;; esac
-  want=$(stamp "$here/clients/node/package.json"; node --version); same clients-node "$want" && return
-  rm -rf "$cache/clients-node"; mkdir -p "$cache/clients-node"; cp "$here/clients/node/package.json" "$cache/clients-node/"
-  tries "installing the Node clients" timeout 300 npm --prefix "$cache/clients-node" install --no-audit --no-fund --no-package-lock --ignore-scripts
-  echo "$want" > "$cache/clients-node/.complete"
+  want=$(stamp "$2"; node --version); same "$1" "$want" && return
+  rm -rf "${cache:?}/$1"; mkdir -p "$cache/$1"; cp "$2" "$cache/$1/package.json"
+  download "installing $1" timeout 300 npm --prefix "$cache/$1" install --no-audit --no-fund --no-package-lock --ignore-scripts
+  echo "$want" > "$cache/$1/.complete"
 }
 
-clients_python() {
+pip_packages() { # NAME REQUIREMENTS.TXT
   local want; package python3 python3
   python3 -c 'import ensurepip, venv' 2>/dev/null || package no-ensurepip python3-venv
-  want=$(stamp "$here/clients/python/requirements.txt"; python3 --version); same clients-python "$want" && return
-  rm -rf "$cache/clients-python"; python3 -m venv "$cache/clients-python"
-  tries "installing the Python clients" timeout 300 "$cache/clients-python/bin/pip" install -q --only-binary :all: -r "$here/clients/python/requirements.txt"
-  echo "$want" > "$cache/clients-python/.complete"
+  want=$(stamp "$2"; python3 --version); same "$1" "$want" && return
+  rm -rf "${cache:?}/$1"; python3 -m venv "$cache/$1"
+  download "installing $1" timeout 300 "$cache/$1/bin/pip" install -q --no-compile --only-binary :all: -r "$2"
+  echo "$want" > "$cache/$1/.complete"
+}
+
+clients_node() { npm_packages clients-node "$here/clients/node/package.json"; }
+clients_python() { pip_packages clients-python "$here/clients/python/requirements.txt"; }
+
+checkers() {
+  clients_node; npm_packages checkers-node "$here/checkers/package.json"
+  clients_python; pip_packages checkers-python "$here/checkers/requirements.txt"
 }
 
 kafka() {
@@ -89,11 +104,16 @@ kafka() {
   jars 4.4.0 kafka_2.13 kafka-tools kafka-streams connect-runtime
 }
 
-if [ "${1:-}" = kafka ]; then kafka; exit; fi # only Kafka and its tools
-if [ "${1:-}" = chaos ]; then kafka; clients_python; exit; fi # the clients of test/chaos/
-package kcat kcat
-package chromium chromium
-kafka
-clients_go
-clients_node
-clients_python
+case ${1:-all} in
+  kafka) kafka ;;
+  chaos) kafka; clients_python ;;
+  checkers) checkers ;;
+  downloads) package kcat kcat; go_modules; kafka; checkers ;;
+  quick) package kcat kcat; kafka; clients_python; go_modules; build_go 0 ./franz-go ./kcat ;;
+  all)
+    package kcat kcat; package chromium chromium; kafka; clients_node; clients_python; go_modules
+    build_go 0 ./franz-go ./kcat ./sarama ./kafka-go
+    package gcc gcc; [ -e /usr/include/stdlib.h ] || package no-c-headers libc6-dev
+    build_go 1 ./confluent-kafka-go ;;
+  *) echo "compat: there is no part $1; the parts are kafka, chaos, quick, checkers and downloads" >&2; exit 2 ;;
+esac
