@@ -26,13 +26,14 @@ WITH_BINARY := MILLRACE_TEST_BINARY=$(CURDIR)/$(BIN)
 GOTESTSUM   := $(GO) run gotest.tools/gotestsum@v1.13.0 --format pkgname --hide-summary skipped
 STATICCHECK := $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOVULNCHECK := $(GO) run golang.org/x/vuln/cmd/govulncheck@v1.9.0
+ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist arm64 demo bench test race sim crash mutants fuzz soak gate bench-kafka bench-sustained growth compat compat-three chaos lint api generate figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz soak gate bench-kafka bench-sustained growth compat compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
 
 help: ## list the targets
-	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-15s %s\n", $$1, $$2}'
 
 build: ## build the static binary bin/millrace
 	@echo "building $(BIN) (the first build fetches and compiles its modules: a minute or two on two cores)" >&2
@@ -64,7 +65,7 @@ bench: build ## the short suite in 90 s, with a table and a report (BENCHFLAGS="
 	@mkdir -p dist
 	@env -u MILLRACE_BROKERS $(BIN) bench suite short --again -1 --allow-disturbed --html dist/bench.html $(BENCHFLAGS)
 
-gate: build ## nine workloads against the limits in bench/goals*.yaml, which suit any machine; part of CI
+gate: build ## nine workloads against the limits in bench/goals*.yaml, which suit any machine
 	@rm -rf dist/gate; mkdir -p dist
 	@env -u MILLRACE_BROKERS $(BIN) bench suite smoke --allow-disturbed --dir dist/gate || [ $$? = 4 ] # 4: a generator was the limit; the gate reports it
 	@$(BIN) bench gate --allow-disturbed bench/goals.yaml dist/gate
@@ -92,38 +93,68 @@ ALONE = TestSimulatedQuorums|TestCleaningMeetsEverything|TestCompactionAgainstMo
 # Packages without goroutines, and tests of the binary, which is built without the race detector.
 SINGLE = test/(e2e|crash)|cmd/.*|internal/cli|internal/cli/.*|wire|wire/.*|meta|group|index|fuzz|fuzz/.*|internal/(storage/(kraft|inspect)|testing/.*|tools/sim)|bench/report.*
 
+CONCURRENT = $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
+
+# Only the test binaries are built with cgo. gotestsum and the go commands that tests start use the packages that are already compiled.
 race: build ## test the concurrent packages with the race detector (needs a C compiler)
-	$(WITH_BINARY) CGO_ENABLED=1 $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -race -short -vet=off -skip '^($(ALONE))$$' -timeout 25m $(TESTFLAGS) $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
+	$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) --raw-command -- env CGO_ENABLED=1 $(GO) test -json -race -exec 'env CGO_ENABLED=$(CGO_ENABLED)' \
+	  -short -vet=off -count=1 -skip '^($(ALONE))$$' -timeout 25m $(TESTFLAGS) $(CONCURRENT)
+
+# compile-race and compile-clients fill the build cache for race and compat-quick, so that no compiler runs beside their tests.
+compile-race:
+	@CGO_ENABLED=1 $(GO) list -race -export -test $(CONCURRENT) >/dev/null
+
+compile-clients:
+	@test/compat/setup.sh quick
+	@$(GOTESTSUM) --version
 
 sim: ## simulate clusters for HOURS of simulated time (default 2) and check the invariants after every event
-	$(GO) test ./internal/tools/sim -count=1 -v -run 'TestSeeds|TestTransactions|TestSameSeedSameStory' -timeout 60m -sim.hours $(HOURS) $(if $(SEED),-sim.seed $(SEED))
+	$(GO) test ./internal/tools/sim -vet=off -count=1 -v -run 'TestSeeds|TestTransactions|TestSameSeedSameStory' -timeout 60m -sim.hours $(HOURS) $(if $(SEED),-sim.seed $(SEED))
 
-crash: build ## random power cuts, torn writes, disk errors and kills; FULL=1: 1,000 cuts and 2,000 kills for a release
-	$(GO) test ./engine -count=1 -v -timeout 120m -run 'TestCrash$(if $(FULL),|TestJournalCrash,At)|TestEveryOperationFails|TestTorn|TestFlipped' -crash.bits 1 $(if $(FULL),-crash.tail 262144 -crash.seeds 60,-crash.tail 32768 -crash.seeds 20)
+crash: crash-memory crash-disks ## random power cuts, torn writes, disk errors and kills; FULL=1: 1,000 cuts and 2,000 kills for a release
+
+crash-memory: ## the half of crash with a disk in memory; it only computes
+	$(GO) test ./engine -vet=off -count=1 -v -timeout 180m -run 'TestCrash$(if $(FULL),|TestJournalCrash,At)|TestEveryOperationFails|TestTorn|TestFlipped' -crash.bits 1 $(if $(FULL),-crash.tail 262144 -crash.seeds 60,-crash.tail 32768 -crash.seeds 20) $(if $(SEED),-crash.seed $(SEED))
+
+crash-disks: build ## the half of crash with the real binary and real file systems; it mostly waits
 	@.ci/need strace mkfs.xfs=xfsprogs
-	$(GO) test ./test/crash -count=1 -v -timeout 120m -millrace $(CURDIR)/$(BIN) $(if $(FULL),-cuts 250 -kills 2000 -faults 20 -fills 100,-cuts 10 -kills 50 -faults 1 -fills 4) $(if $(SEED),-seed $(SEED))
+	@[ "$$(id -u)" = 0 ] || echo "skipped: power cuts and full disks, because only root can mount file systems"
+	$(GO) test ./test/crash -vet=off -count=1 -v -timeout 120m -millrace $(CURDIR)/$(BIN) $(if $(FULL),-cuts 250 -kills 2000 -faults 20 -fills 100,-cuts 10 -kills 50 -faults 1 -fills 4) $(if $(SEED),-seed $(SEED))
 
-mutants: ## remove each guard from the code and expect a failing test, some minutes; N=6: six at random; GUARD=regexp: by name
-	$(GO) test ./internal/testing/mutants -count=1 -v -timeout 120m -mutants $(or $(N),1000) $(if $(GUARD),-guard '$(GUARD)')
+mutants: ## remove each guard from the code and expect a failing test; N=6: six, chosen by SEED; GUARD=regexp: by name; KILLERS=deterministic or timed: by kind of test
+	$(GO) test ./internal/testing/mutants -vet=off -count=1 -v -timeout 180m -mutants $(or $(N),1000) $(if $(GUARD),-guard '$(GUARD)') $(if $(KILLERS),-killers $(KILLERS))
 
 fuzz: ## run every fuzz target for T (default 60s each); N=1000000: on so many inputs, blindly, which is some ten times as many a second
 	@set -eo pipefail; seen=$$($(GO) env GOCACHE)/fuzz; mkdir -p $$seen; \
-	grep -rHo --include='*_test.go' '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort -u | while read -r dir f; do \
+	grep -rHo --include='*_test.go' --exclude-dir=bin --exclude-dir=dist '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort -u | while read -r dir f; do \
 	  echo "== $$f"; $(if $(N),\
-	  $(GO) test $$dir -run "^$$f$$" -v -timeout 0 -executions $(N) -corpus $$seen </dev/null | grep -v -e '^===' -e '^    --- PASS',\
-	  $(GO) test $$dir -run '^$$' -fuzz "^$$f$$" -fuzztime $(T) -fuzzminimizetime 100x </dev/null); done
+	  $(GO) test $$dir -vet=off -run "^$$f$$" -v -timeout 0 -executions $(N) -corpus $$seen </dev/null | grep -v -e '^===' -e '^    --- PASS',\
+	  $(GO) test $$dir -vet=off -run '^$$' -fuzz "^$$f$$" -fuzztime $(T) -fuzzminimizetime 100x </dev/null); done
 
 soak: ## the full figures, 35 minutes: KILLS (200) kills -9 under load and under groups, ROUNDS rebalance storms, 2 GiB compacted beside Kafka, every client's 200,000 records
 	MILLRACE_TEST_FULL=1 $(GO) test ./test/e2e -count=1 -v -run 'TestKill|TestRebalanceStorm' -timeout 60m -kills $(or $(KILLS),200) -storm-rounds $(ROUNDS)
 	@test/compat/setup.sh
 	$(GO) test ./test/compat -tags compat -count=1 -v -run 'TestCompaction|TestProduceDuring|TestPrograms' -timeout 60m -records 200000 -compaction.mib 2048 -compaction.keys 1000000 -compaction.kills 10 -compaction.quiet 28s
 
-compat: ## third-party clients and tools against the real binary, compared with Apache Kafka (installs them first)
-	@test/compat/setup.sh
-	@times=$$(mktemp); $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat/... -times $$times $(COMPATFLAGS); rc=$$?; \
-	  echo "suite                          took      budget"; cat $$times; rm -f $$times; exit $$rc
+COMPAT = $(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat
 
-# Some clients do not retry a call to a broker that is shutting down, so a failed test runs twice. platformatic is skipped: it keeps using a coordinator that
+compat: build ## third-party clients and tools against the real binary, compared with Apache Kafka (installs them first)
+	@test/compat/setup.sh
+	$(COMPAT) $(COMPATFLAGS)
+
+QUICK_TESTS := TestJava(Producer|Consumer|Admin)|TestKafkaTools|TestSecured(Tools|Programs)|TestPrograms(MoveEveryRecord|SharePartitions|Commit|Transact)
+QUICK_TESTS := $(QUICK_TESTS)|TestDifferen.*|TestStoredAnswers|TestTheLedgerSeesWhatIsWrong
+
+compat-quick: build ## a share of compat without a Kafka broker: Java, librdkafka, franz-go, Kafka's tools, and the stored answers of Kafka
+	@test/compat/setup.sh quick
+	$(COMPAT) -run '^($(QUICK_TESTS))$$' -parallel 4 -only kcat,franz-go,confluent-kafka -diff.stored -daily-use 0 $(COMPATFLAGS)
+
+compat-answers: build ## ask a live Kafka, and renew its stored answers in test/compat/testdata/kafka
+	@test/compat/setup.sh quick
+	$(COMPAT) -run '^TestDifferential' -only franz-go -diff.record -daily-use 0 $(COMPATFLAGS)
+
+# Some clients do not retry a call to a broker that is shutting down, so a failed test runs once more and counts as a retry.
+# platformatic is skipped: it keeps using a coordinator that
 # has stopped, and fails with a TypeError when that broker is no longer in the metadata.
 compat-three: build ## the clients of compat against three brokers that are restarted one after the other; transactions also while brokers and clients are killed; SECURE=1: with TLS, logins and ACLs
 	@test/compat/setup.sh
@@ -131,22 +162,34 @@ compat-three: build ## the clients of compat against three brokers that are rest
 	  while [ ! -s $$dir/ports.json ] && kill -0 $$three 2>/dev/null; do sleep 0.1; done; \
 	  [ ! -f $$dir/login ] || . $$dir/login; \
 	  MILLRACE_COMPAT_BOOTSTRAP=$$(sed -n 's/.*"kafka": *"\([^"]*\)".*/\1/p' $$dir/ports.json) \
-	  $(GOTESTSUM) --rerun-fails=1 --packages ./test/compat -- -tags compat -count=1 -timeout 20m -run 'TestJava|TestKafkaTools|TestPrograms' -skip 'TestProgramsTransact|TestPrograms/all/platformatic' $(COMPATFLAGS)
-	$(if $(SECURE),,$(GOTESTSUM) -- -tags compat -count=1 -timeout 40m ./test/compat -run 'TestProgramsTransact|TestTransactionsSurviveRestarts|TestExactlyOnce' -txn.nodes 3 -txn.faults 5s -txn.kills 5 $(COMPATFLAGS))
+	  $(WITH_BINARY) $(GOTESTSUM) --rerun-fails=1 --rerun-fails-report $$dir/retries --packages ./test/compat -- -tags compat -vet=off -count=1 -timeout 20m -run 'TestJava|TestKafkaTools|TestPrograms' -skip 'TestProgramsTransact|TestPrograms/all/platformatic' $(COMPATFLAGS); rc=$$?; \
+	  touch $$dir/retries; awk -F: 'NR > 1 && index($$1, last "/") != 1 { print "retry: " last; n++ } { last = $$1 } \
+	    END { if (NR) { print "retry: " last; n++ } print "compat-three: " n + 0 " retries" }' $$dir/retries; exit $$rc
+	$(if $(SECURE),,$(WITH_BINARY) $(GOTESTSUM) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat -run 'TestProgramsTransact|TestTransactionsSurviveRestarts|TestExactlyOnce' -txn.nodes 3 -txn.faults 5s -txn.kills 5 $(COMPATFLAGS))
 
 chaos: build ## an order system on three nodes with KILLS kills and other faults (15; 200 before a release); TRANSACTIONS under kills (as many as 6 s allow; 1000000); SEED repeats the faults
 	@test/compat/setup.sh chaos
 	@$(GO) run ./test/chaos -kills $(or $(KILLS),15) $(if $(SEED),-seed $(SEED))
 	@$(GO) run ./test/chaos transactions -count $(if $(TRANSACTIONS),$(TRANSACTIONS) -writers 100,1000000 -limit 6s) $(if $(SEED),-seed $(SEED))
 
-lint: ## gofmt, go vet, staticcheck, govulncheck
+lint: lint-go lint-scripts ## gofmt, go vet, staticcheck, actionlint, ShellCheck, and the types of the Python and JavaScript clients
+
+lint-go:
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "gofmt would change:"; echo "$$out"; exit 1; }
-	$(GO) vet ./...
-	$(GO) vet -tags compat ./test/compat/...
-	$(GO) vet -tags dist ./test/dist
-	cd test/compat/clients/go && CGO_ENABLED=1 $(GO) vet ./...
-	$(STATICCHECK) ./...
+	$(GO) vet -tags compat,dist ./...
+	$(STATICCHECK) -tags compat,dist ./...
+	$(GO) -C test/compat/clients/go vet ./contract ./franz-go ./kafka-go ./kcat ./sarama
+	CGO_ENABLED=1 $(GO) -C test/compat/clients/go vet ./confluent-kafka-go
+	$(ACTIONLINT) -shellcheck= -pyflakes= .github/workflows/*.yml
+
+lint-scripts:
+	@.ci/lint-scripts
+
+vulncheck: ## look for known vulnerabilities in the modules; the result changes with Go's database, not with a change
 	@.ci/vulncheck $(GOVULNCHECK)
+
+release-check: ## all checks that .ci/run leaves out, with a new seed; SEED=N repeats or continues a run; STEPS="a b" selects steps
+	@.ci/release-check
 
 api: ## compare the exported names of the public packages with each release; none may be missing
 	@dir=$$(mktemp -d); trap 'rm -rf $$dir' EXIT; GOBIN=$$dir $(GO) install $(APIDIFF) && .ci/api $$dir/apidiff

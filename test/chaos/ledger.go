@@ -47,7 +47,7 @@ func libraries(dir string, say func(string, ...any)) (all []library, err error) 
 		return nil, err
 	}
 	build := exec.CommandContext(context.Background(), "go", "build", "-o", franz, "./franz-go")
-	build.Dir, build.Env = filepath.Join(clients, "go"), append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-mod=readonly")
+	build.Dir, build.Env = filepath.Join(clients, "go"), append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-mod=readonly -trimpath")
 	if out, err := build.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("build the client of franz-go: %w\n%s", err, out)
 	}
