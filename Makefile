@@ -194,8 +194,9 @@ release-check: ## all checks that .ci/run leaves out, with a new seed; SEED=N re
 api: ## compare the exported names of the public packages with each release; none may be missing
 	@dir=$$(mktemp -d); trap 'rm -rf $$dir' EXIT; GOBIN=$$dir $(GO) install $(APIDIFF) && .ci/api $$dir/apidiff
 
-generate: ## generate the wire codec from its definitions
+generate: ## generate the wire codec, and the pages of settings, metrics and commands and the output in docs/concepts.md
 	$(GO) generate ./wire/...
+	$(GO) test ./internal/config ./internal/admin ./cmd/millrace -count=1 -run ^TestPageOf -rewrite
 
 figures: build ## measure start, idle costs, 10,000 partitions and the restart after kill -9
 	$(GO) test ./test/e2e -count=1 -v -run 'TestFigures' -timeout 30m -figures
