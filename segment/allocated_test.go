@@ -72,6 +72,7 @@ func TestNoWriteDuringALargeAllocation(t *testing.T) {
 
 // A recovery does not read the space that was allocated ahead, but finds a byte in it.
 func TestRecoverySkipsUnwrittenSpace(t *testing.T) {
+	skipIfShort(t)
 	const size = 128 << 20
 	b := batch(0, 0, 100, 1)
 	for _, cut := range []int64{0, 100 << 20} {

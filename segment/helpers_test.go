@@ -244,3 +244,11 @@ func (m *manual) run() (ran int) {
 type threads struct{ wg sync.WaitGroup }
 
 func (g *threads) Go(job func()) { g.wg.Go(job) }
+
+// skipIfShort skips a costly test in which the race detector can find nothing.
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("the test uses each segment from one goroutine")
+	}
+}

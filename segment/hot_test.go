@@ -333,6 +333,7 @@ func TestOffsetForTime(t *testing.T) {
 // A look-up by timestamp reads at most 64 KiB of the log, even in a segment of 1 GiB and with many
 // equal timestamps.
 func TestOffsetForTimeReadsLittle(t *testing.T) {
+	skipIfShort(t)
 	for _, bursts := range []int{1, 3000} { // batches with the same timestamp
 		t.Run(fmt.Sprint(bursts, " batches a millisecond"), func(t *testing.T) {
 			m := vfs.NewMem()

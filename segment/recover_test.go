@@ -83,6 +83,7 @@ func (f filled) below(size int64) filled {
 }
 
 func TestTornTailIsCutAtEveryByte(t *testing.T) {
+	skipIfShort(t)
 	o := small()
 	f, log, offsets, times := sample(t, 3_000, o)
 	step := effort.Pick(3, 1)
@@ -142,6 +143,7 @@ func TestTornTailIsCutAtEveryByte(t *testing.T) {
 func allZero(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
 
 func TestNoFlippedBitSurvivesRecovery(t *testing.T) {
+	skipIfShort(t)
 	o := small()
 	f, log, offsets, times := sample(t, 1_200, o)
 	for i := range log {
@@ -448,6 +450,7 @@ func TestCleanOpenReadsAFewPages(t *testing.T) {
 // After a power failure everything below FlushedTo is there. The rest is a prefix of the appended
 // batches.
 func TestPowerCutKeepsWhatWasFlushed(t *testing.T) {
+	skipIfShort(t)
 	for seed := range uint64(150) {
 		r := rand.New(rand.NewPCG(seed, 15))
 		m := vfs.NewMem()

@@ -52,6 +52,7 @@ func (f *zeroFile) Sync() error {
 // With small appends between syncs, the space ahead was filled with zeros and synced before it is
 // needed. With large appends or without syncs, no zeros are written.
 func TestSpaceIsWrittenAheadOfSmallSyncs(t *testing.T) {
+	skipIfShort(t)
 	for _, c := range []struct {
 		name         string
 		durable      bool
