@@ -99,10 +99,10 @@ func TestFailingSystemCalls(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	needDisks(t)
 	t.Parallel()
-	for _, kind := range []string{"ext4", "tmpfs"} {
+	for kind, total := range map[string]int{"ext4": 2 * *fills, "tmpfs": *fills} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			rounds(t, *fills, perRound, func(t *testing.T, first, n int) {
+			rounds(t, total, perRound, func(t *testing.T, first, n int) {
 				r := random(t)
 				for done := 0; done < n; {
 					before := done
