@@ -23,7 +23,8 @@ func (r *refusal) Unwrap() error { return r.code }
 // message.
 var errTransactional error = &refusal{wire.InvalidRequest, "This broker does not support transactions yet."}
 
-// codeOf converts any error to the error code for the client. No other func does that.
+// codeOf converts an error of a partition or its log to the error code for the client. Errors of
+// the controller go through member.Refusal, and the coordinators choose their own codes.
 func codeOf(err error) wire.Code {
 	if err == nil {
 		return wire.None
