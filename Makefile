@@ -199,7 +199,7 @@ generate: ## generate the wire codec, and the pages of settings, metrics and com
 	$(GO) test ./internal/config ./internal/admin ./cmd/millrace -count=1 -run ^TestPageOf -rewrite
 
 figures: build ## measure start, idle costs, 10,000 partitions and the restart after kill -9
-	$(GO) test ./test/e2e -count=1 -v -run 'TestFigures' -timeout 30m -figures
+	MILLRACE_TEST_FULL=1 $(WITH_BINARY) $(GO) test ./test/e2e -count=1 -v -run 'TestFigures' -timeout 30m -figures
 
 clean: ## remove the build output
 	rm -rf bin dist

@@ -29,6 +29,7 @@ func TestFigures(t *testing.T) {
 		t.Skip("not asked for: make figures")
 	}
 	t.Run("start", figureStart)
+	t.Run("start in turns", figureStartInTurns)
 	t.Run("idle", figureIdle)
 	t.Run("partitions", figurePartitions)
 	t.Run("killed", figureKilled)

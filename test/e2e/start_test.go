@@ -1,0 +1,74 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/internal/testing/binary"
+)
+
+// Each start runs the initialisation of all packages, also of those that only a command uses. Its
+// time goes into page faults, so the test counts the bytes that it allocates.
+func TestPackagesAllocateLittleBeforeMain(t *testing.T) {
+	const ourLimit, totalLimit = 48 << 10, 480 << 10
+	cmd := exec.Command(binary.Path(t), "version")
+	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	var ours, total int
+	for _, line := range regexp.MustCompile(`(?m)^init (\S+) .* (\d+) bytes`).FindAllStringSubmatch(string(out), -1) {
+		n, _ := strconv.Atoi(line[2]) // the pattern allows only digits
+		if total += n; line[1] == "main" || strings.HasPrefix(line[1], "github.com/millrace/") {
+			ours += n
+		}
+	}
+	if ours == 0 || ours > ourLimit || total > totalLimit {
+		t.Errorf("our packages allocate %d bytes (limit %d), and all packages %d (limit %d): "+
+			"make tables and patterns with sync.OnceValue\n%s", ours, ourLimit, total, totalLimit, out)
+	}
+}
+
+// figureStartInTurns compares the time to the first acknowledged record with that of the first
+// release. The two binaries take turns, so that both meet the same state of the machine.
+func figureStartInTurns(t *testing.T) {
+	programs := [2]string{releaseBinary(t, binary.FirstRelease), binary.Path(t)}
+	var fresh, existing [2][]float64
+	for round := range 101 {
+		for turn := range programs {
+			i, dir := (round+turn)%2, t.TempDir()
+			fresh[i] = append(fresh[i], millisToFirstRecord(t, programs[i], dir))
+			existing[i] = append(existing[i], millisToFirstRecord(t, programs[i], dir))
+		}
+	}
+	median := func(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
+	report := func(directory string, times [2][]float64) {
+		var ratios []float64
+		for i := range times[0] {
+			ratios = append(ratios, times[1][i]/times[0][i])
+		}
+		t.Logf("%s directory: 4aeec87 %.1f ms, this build %.1f ms, median ratio of %d pairs %.3f",
+			directory, median(times[0]), median(times[1]), len(ratios), median(ratios))
+	}
+	report("new", fresh)
+	report("existing", existing)
+}
+
+func millisToFirstRecord(t *testing.T, program, dir string) float64 {
+	b := newBroker(t, "--port", "0", "--data-dir", dir)
+	b.Command[0] = program
+	began := time.Now()
+	b.launch()
+	b.await()
+	firstProduce(t, b, "start")
+	took := time.Since(began)
+	b.stop()
+	return took.Seconds() * 1000
+}
