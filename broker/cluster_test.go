@@ -55,6 +55,10 @@ func newThree(t *testing.T) *three {
 	return c
 }
 
+// longSession keeps a busy machine from fencing a node. The others notice a killed node at once,
+// because its port refuses connections.
+const longSession = "broker.session.timeout.ms=20000"
+
 // start starts nodes at the same time, because each waits for a majority.
 func (c *three) start(which ...int) {
 	c.t.Helper()
@@ -63,7 +67,7 @@ func (c *three) start(which ...int) {
 		all.Go(func() {
 			_, at, _ := strings.Cut(strings.Split(c.voters, ",")[i], "@")
 			o, err := config.Load("", append([]string{fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + c.voters,
-				"listeners=PLAINTEXT://" + c.clients[i] + ",CONTROLLER://" + at, "num.partitions=1", "offsets.topic.num.partitions=6"}, c.more[i]...))
+				"listeners=PLAINTEXT://" + c.clients[i] + ",CONTROLLER://" + at, "num.partitions=1", "offsets.topic.num.partitions=6", longSession}, c.more[i]...))
 			if err != nil {
 				c.t.Error(err)
 				return

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -30,6 +32,11 @@ const patience = 20 * time.Second
 // test without t.Parallel measures or changes the whole process, or says why it runs alone.
 func TestMain(m *testing.M) {
 	effort.DefaultParallel(8)
+	// The nodes get the spare processors of a server. Otherwise tests that compute keep the heartbeats
+	// of a cluster in Go's run queue for longer than an election timeout.
+	for sleep.Reserve(); runtime.GOMAXPROCS(0) == sleep.Cores(); {
+		runtime.Gosched()
+	}
 	m.Run()
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
@@ -66,7 +68,8 @@ func useEverything(t *testing.T, n *Node, replicas int16, opts ...kgo.Opt) {
 	if err != nil || quotas[0].Err != nil {
 		t.Fatal(err, quotas)
 	}
-	if _, err := admin.CreateTopic(ctx, 2, replicas, nil, "t"); err != nil {
+	// A request that meets an election is decided twice.
+	if _, err := admin.CreateTopic(ctx, 2, replicas, nil, "t"); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		t.Fatal(err)
 	}
 	producer := newClient(t, n, append(opts, kgo.TransactionalID("id"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
