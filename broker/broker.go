@@ -15,6 +15,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -83,6 +84,8 @@ type Options struct {
 	ReplicateByDefault bool
 
 	skipped func() int64 // ms that a test adds to the monotonic clock
+	// Tests make these two times longer, so that a busy machine does not miss them. 0: the default.
+	raftHeartbeat, redirectFor time.Duration
 }
 
 // ErrCancelled is returned by Start when Options.Cancel has ended its wait for other nodes.
@@ -377,6 +380,7 @@ func (n *Node) memberOptions() member.Options {
 		Dialer:      n.listeners.Dialer(),
 
 		ReplicateByDefault: n.options.ReplicateByDefault,
+		RaftHeartbeat:      n.options.raftHeartbeat,
 	}
 }
 
@@ -456,7 +460,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 			timeout = max(time.Until(at), 0)
 		}
 		if n.member.Leave(timeout / 2) {
-			n.redirectClients(min(timeout/2, redirectFor))
+			n.redirectClients(min(timeout/2, cmp.Or(n.options.redirectFor, redirectFor)))
 		}
 		n.stop()
 		n.fetchTimers.FireAll()

@@ -32,6 +32,8 @@ type three struct {
 	gaveUp  [3]func(err error) // Options.Fatal; nil: that is an error
 	more    [3][]string        // settings
 	log     *slog.Logger       // of all nodes; nil: silent
+
+	redirectFor time.Duration // Options.redirectFor
 }
 
 func newThree(t *testing.T) *three {
@@ -55,9 +57,12 @@ func newThree(t *testing.T) *three {
 	return c
 }
 
-// longSession keeps a busy machine from fencing a node. The others notice a killed node at once,
-// because its port refuses connections.
-const longSession = "broker.session.timeout.ms=20000"
+// With these times a busy machine causes no election and fences no node. The others notice a killed
+// node at once, because its port refuses connections. The tests in test/e2e have the default times.
+const (
+	longSession       = "broker.session.timeout.ms=20000"
+	slowRaftHeartbeat = 300 * time.Millisecond // an election needs six to twelve of them
+)
 
 // start starts nodes at the same time, because each waits for a majority.
 func (c *three) start(which ...int) {
@@ -76,7 +81,8 @@ func (c *three) start(which ...int) {
 			if fatal == nil {
 				fatal = func(err error) { c.t.Errorf("node %d gave up: %v", i+1, err) }
 			}
-			n, err := Start(Options{Config: o, DataDir: c.dirs[i], FS: c.fs[i], Fatal: fatal, Log: c.log})
+			n, err := Start(Options{Config: o, DataDir: c.dirs[i], FS: c.fs[i], Fatal: fatal, Log: c.log,
+				raftHeartbeat: slowRaftHeartbeat, redirectFor: c.redirectFor})
 			if err != nil {
 				c.t.Errorf("node %d: %v", i+1, err)
 				return
@@ -313,6 +319,7 @@ func TestTheLeaderDies(t *testing.T) {
 func TestAStoppingBrokerSaysWhereToGo(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
+	c.redirectFor = patience / 4
 	c.start(0, 1, 2)
 	for _, n := range c.nodes {
 		untilImage(t, n, "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 })

@@ -28,6 +28,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
@@ -60,6 +61,8 @@ type Options struct {
 
 	// ReplicateByDefault lets a new cluster of three or more voters keep three replicas by default.
 	ReplicateByDefault bool
+	// RaftHeartbeat is quorum.Options.Heartbeat.
+	RaftHeartbeat time.Duration
 
 	// OnImage receives each new cluster image. See quorum.Options.OnImage.
 	OnImage func(old, new *meta.Image)
@@ -200,6 +203,8 @@ func (m *Member) Open(table *replica.Table) (q *quorum.Quorum, err error) {
 		Wall:    m.o.Wall,
 		OnImage: m.onImage,
 		Fatal:   m.fatal,
+
+		Heartbeat: m.o.RaftHeartbeat,
 	}
 	if !m.alone {
 		if err = m.listen(); err != nil {
