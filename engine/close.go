@@ -241,10 +241,12 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 		bases := o.bases()
 		o.capturedAt, o.sinceCapture = end, end
 		// Without room for these files, the next open replays the batches since the last ones.
-		if err := unlessFull(l.saveProducers(o, end, list, bases, sync)); err != nil {
-			return err
+		// Kafka's snapshot is not written without our file, because it has fewer batches.
+		err := l.saveProducers(o, end, list, bases, sync)
+		if err == nil {
+			err = l.writeSnapshot(o, end, list, bases, sync)
 		}
-		if err := unlessFull(l.writeSnapshot(o, end, list, bases, sync)); err != nil {
+		if err := unlessFull(err); err != nil {
 			return err
 		}
 	}

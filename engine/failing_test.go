@@ -100,3 +100,9 @@ func TestProducersKeepTheirBatchesAfterAFailedOpen(t *testing.T) {
 	_, err := failOnce(t, 37, 126, syscall.EIO, false)
 	must(t, err)
 }
+
+// In this history a log closes without room for its file of producers, and is truncated later.
+func TestProducersKeepTheirBatchesAfterACloseOnAFullDisk(t *testing.T) {
+	_, err := failOnce(t, 20261236, 67, syscall.ENOSPC, false)
+	must(t, err)
+}

@@ -462,3 +462,25 @@ func TestProducerFilesOfCutRecordsStayDeleted(t *testing.T) {
 		w.close()
 	}
 }
+
+// Kafka's snapshot has only the last batch of each producer. A truncation must not find it without
+// our file of the same offset, also after newer files were written.
+func TestATruncationToAnOldSnapshotKeepsAllBatches(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	w.mustAppend(l, produced(1, 0, 0, 1, w.now), 0)
+	w.mustAppend(l, produced(1, 0, 1, 1, w.now), 0)
+	w.close() // writes both files for offset 2
+	w.open()
+	l = w.d.Log("t", testID, 0, Config{})
+	for sequence := int32(2); sequence < 5; sequence++ {
+		w.mustAppend(l, produced(1, 0, sequence, 1, w.now), 0)
+		o, end := l.mu.o, l.LogEnd()
+		must(t, l.saveProducers(o, end, o.captureLocked(end), o.bases(), true))
+	}
+	must(t, l.TruncateTo(2))
+	if a := w.mustAppend(l, produced(1, 0, 0, 1, w.now), 0); !a.Duplicate || a.BaseOffset != 0 {
+		t.Errorf("the first batch, sent again: %+v", a)
+	}
+	w.close()
+}

@@ -104,9 +104,10 @@ func (l *Log) saveProducers(o *opened, offset int64, list []logstate.Producer, b
 		}
 		o.sidecars = insertOffset(o.sidecars, offset)
 		// As Kafka does with its snapshots, keep the files at the base offsets of segments, for a
-		// truncation. Also keep the last two, for a start.
+		// truncation. Also keep the last two, for a start, and each one beside a snapshot of Kafka,
+		// which would otherwise be loaded in its place.
 		for i := len(o.sidecars) - 3; i >= 0; i-- {
-			if at := o.sidecars[i]; !slices.Contains(bases, at) {
+			if at := o.sidecars[i]; !slices.Contains(bases, at) && !slices.Contains(o.snapshots, at) {
 				_ = l.unlink(offsetName(at, producersSuffix)) // its contents stay true
 				o.sidecars = slices.Delete(o.sidecars, i, i+1)
 			}
