@@ -112,6 +112,11 @@ func TestJournalCrashAtEveryOperation(t *testing.T) {
 	t.Logf("%d crashes, %d logs took batches from the journal", states.Load(), redone.Load())
 }
 
+// In this history a truncation cuts an abort marker, the log rolls, and the power fails.
+func TestAnAbortThatWasCutDoesNotReturn(t *testing.T) {
+	must(t, journalCrash(t, 20261276, 387, new(atomic.Int64)).restart(100, false))
+}
+
 // journalCrash runs until operation op fails, and all later ones with it. Each restart adds the
 // number of logs that took batches from the journal to redone.
 func journalCrash(t *testing.T, seed uint64, op int, redone *atomic.Int64) crashed {

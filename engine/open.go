@@ -596,6 +596,7 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 		if err != nil {
 			return err
 		}
+		hadCutEntries := searchAborted(t.All(), s.NextOffset()) < len(t.All())
 		t.TruncateTo(from)
 		for _, done := range o.rebuilt {
 			if done.LastOffset >= s.Base() && done.LastOffset < next {
@@ -611,6 +612,13 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 		o.txns[i] = txnIndex{unchecked: true, sum: sum, checkTo: below}.withFile(t, rebuilt)
 		if err := l.saveRebuilt(o, i); err != nil {
 			return err
+		}
+		// The entries of cut records must not return after a power cut. A start that finds a newer
+		// producers file does not replay their offsets, and readers would drop committed records.
+		if hadCutEntries {
+			if err := unlessFull(t.Flush(true)); err != nil {
+				return err
+			}
 		}
 	}
 	o.rebuilt = nil
