@@ -101,11 +101,11 @@ func (c *three) kill(i int) {
 	c.nodes[i] = nil
 }
 
-// untilImage waits for a certain image of a node.
+// untilImage waits until a node and its partitions have a certain image.
 func untilImage(t *testing.T, n *Node, what string, ready func(im *meta.Image) bool) {
 	t.Helper()
 	wait.ForNoError(t, what, func() error {
-		if im := n.image(); !ready(im) {
+		if im := n.member.Applied(); !ready(im) {
 			return imageError{n.id, im}
 		}
 		return nil
