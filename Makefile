@@ -91,7 +91,7 @@ test: build ## unit and integration tests against the real binary; FULL=1: with 
 # Long tests with a single goroutine, which cannot have data races.
 ALONE = TestSimulatedQuorums|TestCleaningMeetsEverything|TestCompactionAgainstModel|TestCrashDuringCompaction|TestRepairInterrupted|TestRandomHistoriesLoseNothing|TestIntervalCoversWhatItPromises|TestTenPerCentAreFound|TestABuildAgainstItselfDoesNotDiffer
 # Packages without goroutines, and tests of the binary, which is built without the race detector.
-SINGLE = test/(e2e|crash)|cmd/.*|internal/cli|internal/cli/.*|wire|wire/.*|meta|group|index|fuzz|fuzz/.*|internal/(storage/(kraft|inspect)|testing/.*|tools/sim)|bench/report.*
+SINGLE = test/(e2e|crash)|cmd/.*|internal/cli|internal/cli/.*|wire|wire/.*|meta|group|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|testing/.*|tools/sim)|bench/report.*
 
 CONCURRENT = $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
 
