@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/millrace/millrace/internal/testing/binary"
 )
 
@@ -66,6 +68,10 @@ func millisToFirstRecord(t *testing.T, program, dir string) float64 {
 	b.Command[0] = program
 	began := time.Now()
 	b.launch()
+	// await and time.Sleep have steps of a millisecond, which is a tenth of the result.
+	for !b.Ready() && time.Since(began) < time.Second {
+		_ = unix.Nanosleep(&unix.Timespec{Nsec: 200_000}, nil) // a signal only shortens the pause
+	}
 	b.await()
 	firstProduce(t, b, "start")
 	took := time.Since(began)
