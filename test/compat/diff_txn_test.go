@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -154,6 +155,8 @@ func (w *writer) settled(label string) {
 
 // finish ends a transaction with the given version, and takes over the epoch of the answer.
 func (w *writer) finish(v int16, commit bool) {
+	// Each marker gets a timestamp of its own. Otherwise chance decides which one has the largest.
+	time.Sleep(2 * time.Millisecond)
 	r := w.c.quiet(v, w.end(commit)).(*kmsg.EndTxnResponse)
 	if r.ErrorCode != 0 {
 		panic(stop(fmt.Sprintf("the transaction of %s does not end: %d", w.id, r.ErrorCode)))
