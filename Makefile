@@ -154,7 +154,7 @@ compat-answers: build ## ask a live Kafka, and renew its stored answers in test/
 	$(COMPAT) -run '^TestDifferential' -only franz-go -diff.record -daily-use 0 $(COMPATFLAGS)
 
 # Some clients do not retry a call to a broker that is shutting down, so a failed test runs once more and counts as a retry.
-# platformatic is skipped: it keeps using a coordinator that
+# TestKafkaToolsMoveBetweenLogDirs starts a broker of its own. platformatic is skipped: it keeps using a coordinator that
 # has stopped, and fails with a TypeError when that broker is no longer in the metadata.
 compat-three: build ## the clients of compat against three brokers that are restarted one after the other; transactions also while brokers and clients are killed; SECURE=1: with TLS, logins and ACLs
 	@test/compat/setup.sh
@@ -162,7 +162,7 @@ compat-three: build ## the clients of compat against three brokers that are rest
 	  while [ ! -s $$dir/ports.json ] && kill -0 $$three 2>/dev/null; do sleep 0.1; done; \
 	  [ ! -f $$dir/login ] || . $$dir/login; \
 	  MILLRACE_COMPAT_BOOTSTRAP=$$(sed -n 's/.*"kafka": *"\([^"]*\)".*/\1/p' $$dir/ports.json) \
-	  $(WITH_BINARY) $(GOTESTSUM) --rerun-fails=1 --rerun-fails-report $$dir/retries --packages ./test/compat -- -tags compat -vet=off -count=1 -timeout 20m -run 'TestJava|TestKafkaTools|TestPrograms' -skip 'TestProgramsTransact|TestPrograms/all/platformatic' $(COMPATFLAGS); rc=$$?; \
+	  $(WITH_BINARY) $(GOTESTSUM) --rerun-fails=1 --rerun-fails-report $$dir/retries --packages ./test/compat -- -tags compat -vet=off -count=1 -timeout 20m -run 'TestJava|TestKafkaTools|TestPrograms' -skip 'TestProgramsTransact|TestKafkaToolsMoveBetweenLogDirs|TestPrograms/all/platformatic' $(COMPATFLAGS); rc=$$?; \
 	  touch $$dir/retries; awk -F: 'NR > 1 && index($$1, last "/") != 1 { print "retry: " last; n++ } { last = $$1 } \
 	    END { if (NR) { print "retry: " last; n++ } print "compat-three: " n + 0 " retries" }' $$dir/retries; exit $$rc
 	$(if $(SECURE),,$(WITH_BINARY) $(GOTESTSUM) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat -run 'TestProgramsTransact|TestTransactionsSurviveRestarts|TestExactlyOnce' -txn.nodes 3 -txn.faults 5s -txn.kills 5 $(COMPATFLAGS))
