@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/millrace/millrace/fuzz/blind"
 	"github.com/millrace/millrace/internal/storage/schema"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -28,7 +29,7 @@ func FuzzKraftRecord(f *testing.F) {
 	}
 	f.Add(withHeader(removeTopicRecord, 0, &schema.RemoveTopicRecord{TopicID: id}))
 	f.Add(withHeader(partitionChangeRecord, 2, &schema.PartitionChangeRecord{TopicID: id, Leader: 2, ISR: []int32{2}, ELR: []int32{1}}))
-	f.Fuzz(func(t *testing.T, b []byte) {
+	blind.Fuzz(f, func(t testing.TB, b []byte) {
 		r, _, err := decode(b)
 		if r == nil || err != nil {
 			return
