@@ -168,6 +168,8 @@ func (c *call) throttle(wait int64) {
 var throttleFirst = map[int16]int16{
 	wire.KeyProduce: never, wire.KeyFetch: never, // they write it themselves
 	wire.KeyApiVersions: never, wire.KeyOffsetDelete: never, wire.KeyDescribeQuorum: never, wire.KeyWriteTxnMarkers: never, wire.KeySaslHandshake: never, wire.KeySaslAuthenticate: never,
+	wire.KeyInitializeShareGroupState: never, wire.KeyReadShareGroupState: never, wire.KeyWriteShareGroupState: never,
+	wire.KeyDeleteShareGroupState: never, wire.KeyReadShareGroupStateSummary: never,
 	wire.KeyListOffsets: 2, wire.KeyMetadata: 3, wire.KeyOffsetCommit: 3, wire.KeyOffsetFetch: 3, wire.KeyFindCoordinator: 1, wire.KeyJoinGroup: 2,
 	wire.KeyHeartbeat: 1, wire.KeyLeaveGroup: 1, wire.KeySyncGroup: 1, wire.KeyDescribeGroups: 1, wire.KeyListGroups: 1,
 }

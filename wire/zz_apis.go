@@ -4,62 +4,78 @@ package wire
 
 // The keys of the APIs that have a definition.
 const (
-	KeyProduce                      int16 = 0
-	KeyFetch                        int16 = 1
-	KeyListOffsets                  int16 = 2
-	KeyMetadata                     int16 = 3
-	KeyOffsetCommit                 int16 = 8
-	KeyOffsetFetch                  int16 = 9
-	KeyFindCoordinator              int16 = 10
-	KeyJoinGroup                    int16 = 11
-	KeyHeartbeat                    int16 = 12
-	KeyLeaveGroup                   int16 = 13
-	KeySyncGroup                    int16 = 14
-	KeyDescribeGroups               int16 = 15
-	KeyListGroups                   int16 = 16
-	KeySaslHandshake                int16 = 17
-	KeyApiVersions                  int16 = 18
-	KeyCreateTopics                 int16 = 19
-	KeyDeleteTopics                 int16 = 20
-	KeyDeleteRecords                int16 = 21
-	KeyInitProducerID               int16 = 22
-	KeyOffsetForLeaderEpoch         int16 = 23
-	KeyAddPartitionsToTxn           int16 = 24
-	KeyAddOffsetsToTxn              int16 = 25
-	KeyEndTxn                       int16 = 26
-	KeyWriteTxnMarkers              int16 = 27
-	KeyTxnOffsetCommit              int16 = 28
-	KeyDescribeAcls                 int16 = 29
-	KeyCreateAcls                   int16 = 30
-	KeyDeleteAcls                   int16 = 31
-	KeyDescribeConfigs              int16 = 32
-	KeyAlterConfigs                 int16 = 33
-	KeyAlterReplicaLogDirs          int16 = 34
-	KeyDescribeLogDirs              int16 = 35
-	KeySaslAuthenticate             int16 = 36
-	KeyCreatePartitions             int16 = 37
-	KeyDeleteGroups                 int16 = 42
-	KeyElectLeaders                 int16 = 43
-	KeyIncrementalAlterConfigs      int16 = 44
-	KeyAlterPartitionReassignments  int16 = 45
-	KeyListPartitionReassignments   int16 = 46
-	KeyOffsetDelete                 int16 = 47
-	KeyDescribeClientQuotas         int16 = 48
-	KeyAlterClientQuotas            int16 = 49
-	KeyDescribeUserScramCredentials int16 = 50
-	KeyAlterUserScramCredentials    int16 = 51
-	KeyDescribeQuorum               int16 = 55
-	KeyUpdateFeatures               int16 = 57
-	KeyDescribeCluster              int16 = 60
-	KeyDescribeProducers            int16 = 61
-	KeyUnregisterBroker             int16 = 64
-	KeyDescribeTransactions         int16 = 65
-	KeyListTransactions             int16 = 66
-	KeyConsumerGroupDescribe        int16 = 69
-	KeyListConfigResources          int16 = 74
-	KeyDescribeTopicPartitions      int16 = 75
-	KeyAddRaftVoter                 int16 = 80
-	KeyRemoveRaftVoter              int16 = 81
+	KeyProduce                               int16 = 0
+	KeyFetch                                 int16 = 1
+	KeyListOffsets                           int16 = 2
+	KeyMetadata                              int16 = 3
+	KeyOffsetCommit                          int16 = 8
+	KeyOffsetFetch                           int16 = 9
+	KeyFindCoordinator                       int16 = 10
+	KeyJoinGroup                             int16 = 11
+	KeyHeartbeat                             int16 = 12
+	KeyLeaveGroup                            int16 = 13
+	KeySyncGroup                             int16 = 14
+	KeyDescribeGroups                        int16 = 15
+	KeyListGroups                            int16 = 16
+	KeySaslHandshake                         int16 = 17
+	KeyApiVersions                           int16 = 18
+	KeyCreateTopics                          int16 = 19
+	KeyDeleteTopics                          int16 = 20
+	KeyDeleteRecords                         int16 = 21
+	KeyInitProducerID                        int16 = 22
+	KeyOffsetForLeaderEpoch                  int16 = 23
+	KeyAddPartitionsToTxn                    int16 = 24
+	KeyAddOffsetsToTxn                       int16 = 25
+	KeyEndTxn                                int16 = 26
+	KeyWriteTxnMarkers                       int16 = 27
+	KeyTxnOffsetCommit                       int16 = 28
+	KeyDescribeAcls                          int16 = 29
+	KeyCreateAcls                            int16 = 30
+	KeyDeleteAcls                            int16 = 31
+	KeyDescribeConfigs                       int16 = 32
+	KeyAlterConfigs                          int16 = 33
+	KeyAlterReplicaLogDirs                   int16 = 34
+	KeyDescribeLogDirs                       int16 = 35
+	KeySaslAuthenticate                      int16 = 36
+	KeyCreatePartitions                      int16 = 37
+	KeyDeleteGroups                          int16 = 42
+	KeyElectLeaders                          int16 = 43
+	KeyIncrementalAlterConfigs               int16 = 44
+	KeyAlterPartitionReassignments           int16 = 45
+	KeyListPartitionReassignments            int16 = 46
+	KeyOffsetDelete                          int16 = 47
+	KeyDescribeClientQuotas                  int16 = 48
+	KeyAlterClientQuotas                     int16 = 49
+	KeyDescribeUserScramCredentials          int16 = 50
+	KeyAlterUserScramCredentials             int16 = 51
+	KeyDescribeQuorum                        int16 = 55
+	KeyUpdateFeatures                        int16 = 57
+	KeyDescribeCluster                       int16 = 60
+	KeyDescribeProducers                     int16 = 61
+	KeyUnregisterBroker                      int16 = 64
+	KeyDescribeTransactions                  int16 = 65
+	KeyListTransactions                      int16 = 66
+	KeyConsumerGroupHeartbeat                int16 = 68
+	KeyConsumerGroupDescribe                 int16 = 69
+	KeyListConfigResources                   int16 = 74
+	KeyDescribeTopicPartitions               int16 = 75
+	KeyShareGroupHeartbeat                   int16 = 76
+	KeyShareGroupDescribe                    int16 = 77
+	KeyShareFetch                            int16 = 78
+	KeyShareAcknowledge                      int16 = 79
+	KeyAddRaftVoter                          int16 = 80
+	KeyRemoveRaftVoter                       int16 = 81
+	KeyInitializeShareGroupState             int16 = 83
+	KeyReadShareGroupState                   int16 = 84
+	KeyWriteShareGroupState                  int16 = 85
+	KeyDeleteShareGroupState                 int16 = 86
+	KeyReadShareGroupStateSummary            int16 = 87
+	KeyStreamsGroupHeartbeat                 int16 = 88
+	KeyStreamsGroupDescribe                  int16 = 89
+	KeyDescribeShareGroupOffsets             int16 = 90
+	KeyAlterShareGroupOffsets                int16 = 91
+	KeyDeleteShareGroupOffsets               int16 = 92
+	KeyStreamsGroupTopologyDescriptionUpdate int16 = 93
 )
 
 // APIs lists the APIs that have a definition, by ascending key.
@@ -115,9 +131,25 @@ var APIs = []API{
 	{Key: 64, Name: "UnregisterBroker", Min: 0, Max: 0, Served: 0, Flexible: 0},
 	{Key: 65, Name: "DescribeTransactions", Min: 0, Max: 0, Served: 0, Flexible: 0},
 	{Key: 66, Name: "ListTransactions", Min: 0, Max: 2, Served: 0, Flexible: 0},
+	{Key: 68, Name: "ConsumerGroupHeartbeat", Min: 0, Max: 1, Served: 0, Flexible: 0},
 	{Key: 69, Name: "ConsumerGroupDescribe", Min: 0, Max: 1, Served: 0, Flexible: 0},
 	{Key: 74, Name: "ListConfigResources", Min: 0, Max: 1, Served: 0, Flexible: 0},
 	{Key: 75, Name: "DescribeTopicPartitions", Min: 0, Max: 0, Served: 0, Flexible: 0},
+	{Key: 76, Name: "ShareGroupHeartbeat", Min: 1, Max: 1, Served: 1, Flexible: 0},
+	{Key: 77, Name: "ShareGroupDescribe", Min: 1, Max: 1, Served: 1, Flexible: 0},
+	{Key: 78, Name: "ShareFetch", Min: 1, Max: 2, Served: 1, Flexible: 0},
+	{Key: 79, Name: "ShareAcknowledge", Min: 1, Max: 2, Served: 1, Flexible: 0},
 	{Key: 80, Name: "AddRaftVoter", Min: 0, Max: 1, Served: 0, Flexible: 0},
 	{Key: 81, Name: "RemoveRaftVoter", Min: 0, Max: 0, Served: 0, Flexible: 0},
+	{Key: 83, Name: "InitializeShareGroupState", Min: 0, Max: 0, Served: 0, Flexible: 0},
+	{Key: 84, Name: "ReadShareGroupState", Min: 0, Max: 0, Served: 0, Flexible: 0},
+	{Key: 85, Name: "WriteShareGroupState", Min: 0, Max: 1, Served: 0, Flexible: 0},
+	{Key: 86, Name: "DeleteShareGroupState", Min: 0, Max: 0, Served: 0, Flexible: 0},
+	{Key: 87, Name: "ReadShareGroupStateSummary", Min: 0, Max: 1, Served: 0, Flexible: 0},
+	{Key: 88, Name: "StreamsGroupHeartbeat", Min: 0, Max: 1, Served: 0, Flexible: 0},
+	{Key: 89, Name: "StreamsGroupDescribe", Min: 0, Max: 1, Served: 0, Flexible: 0},
+	{Key: 90, Name: "DescribeShareGroupOffsets", Min: 0, Max: 1, Served: 0, Flexible: 0},
+	{Key: 91, Name: "AlterShareGroupOffsets", Min: 0, Max: 0, Served: 0, Flexible: 0},
+	{Key: 92, Name: "DeleteShareGroupOffsets", Min: 0, Max: 0, Served: 0, Flexible: 0},
+	{Key: 93, Name: "StreamsGroupTopologyDescriptionUpdate", Min: 0, Max: 0, Served: 0, Flexible: 0},
 }

@@ -71,7 +71,7 @@ func (e *emitter) writeTags(st *structure, tagged []*field) {
 	for _, f := range tagged {
 		e.p("if %s {", worth(f))
 		e.p("dst, mark = openTag(dst, %d)", f.tag)
-		if f.pointer(st) { // a tagged struct has no byte for null in front
+		if f.pointer(st) && f.null.empty() { // only a nullable struct has a byte for null in front
 			e.writeValue("x."+f.name, f.typ, f.in)
 		} else {
 			e.write(st, f)

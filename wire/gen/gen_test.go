@@ -2,14 +2,10 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 func TestGeneratedFilesAreCurrent(t *testing.T) {
@@ -27,65 +23,6 @@ func TestGeneratedFilesAreCurrent(t *testing.T) {
 	for _, name := range there {
 		if files[name] == nil {
 			t.Errorf("%s has no definition", name)
-		}
-	}
-}
-
-// The notation has words that no definition in use needs yet. This test adds APIs that need them to
-// package wire, and compares their codecs with kmsg.
-func TestDefinitionsToCome(t *testing.T) {
-	effort.OnlyFull(t, "it compiles package wire a second time")
-	dir := t.TempDir()
-	for _, from := range []string{"../messages", "testdata/messages"} {
-		if err := os.CopyFS(filepath.Join(dir, "messages"), os.DirFS(from)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	files, err := generateAPIs(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	wire, err := filepath.Abs("..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var overlay struct{ Replace map[string]string }
-	overlay.Replace = map[string]string{}
-	for name, src := range files {
-		path := filepath.Join(dir, filepath.Base(name))
-		if err := os.WriteFile(path, src, 0o644); err != nil {
-			t.Fatal(err)
-		}
-		overlay.Replace[filepath.Join(wire, name)] = path
-	}
-	list, err := json.Marshal(overlay)
-	if err != nil {
-		t.Fatal(err)
-	}
-	overlayFile := filepath.Join(dir, "overlay.json")
-	if err := os.WriteFile(overlayFile, list, 0o644); err != nil {
-		t.Fatal(err)
-	}
-	tests := "^(TestTableAndDefinitionsAgree|TestRequestsDecodeAsKmsgEncodesThem|TestResponsesEncodeAsKmsgDoes|TestVersionsWithoutACodec)$"
-	cmd := exec.Command("go", "test", "-count=1", "-v", "-overlay", overlayFile, "-run", tests, ".")
-	cmd.Dir = wire
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		for line := range strings.Lines(string(out)) {
-			if !strings.HasPrefix(line, "=== ") && !strings.Contains(line, "--- PASS") {
-				t.Logf("%.500s", line)
-			}
-		}
-		t.Fatal(err)
-	}
-	for _, want := range []string{
-		"PASS: TestRequestsDecodeAsKmsgEncodesThem/StreamsGroupHeartbeat/v1 ", "PASS: TestResponsesEncodeAsKmsgDoes/ShareFetch/v2 ",
-		"PASS: TestRequestsDecodeAsKmsgEncodesThem/AlterClientQuotas/v0 ",
-		"PASS: TestRequestsDecodeAsKmsgEncodesThem/SaslHandshake/v1 ", "PASS: TestResponsesEncodeAsKmsgDoes/SaslAuthenticate/v2 ",
-		"PASS: TestRequestsDecodeAsKmsgEncodesThem/AddRaftVoter/v1 ",
-	} {
-		if !strings.Contains(string(out), want) {
-			t.Errorf("did not run: %s", want)
 		}
 	}
 }

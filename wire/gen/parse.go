@@ -282,8 +282,10 @@ func (p *parser) check(st *structure, depth int) error {
 			return fmt.Errorf("%s.%s: tags must ascend", st.name, f.name)
 		case f.tag >= 0 && f.in.lo < p.api.flexible:
 			return fmt.Errorf("%s.%s: tagged fields need a flexible version", st.name, f.name)
-		case f.tag >= 0 && f.typ.kind == "struct" && p.api.stored:
-			return fmt.Errorf("%s.%s: the generator has no codec for a tagged struct in a record", st.name, f.name)
+		case f.tag >= 0 && f.typ.kind == "struct" && p.api.stored && f.null.empty():
+			return fmt.Errorf("%s.%s: a tagged struct in a record must be nullable", st.name, f.name)
+		case f.tag >= 0 && f.typ.kind == "struct" && !p.api.stored && !f.null.empty():
+			return fmt.Errorf("%s.%s: a tagged struct in a message is never null, as in Kafka", st.name, f.name)
 		}
 		tag = f.tag
 	}
@@ -366,7 +368,7 @@ func (f *field) check() error {
 	if f.typ.kind == "struct" && !f.null.empty() && f.null != f.in {
 		return fmt.Errorf("%s: a struct may be null in all versions or in none", f.name)
 	}
-	if f.tag >= 0 && (f.typ.kind == "records" || f.typ.kind == "struct" && !f.null.empty()) {
+	if f.tag >= 0 && f.typ.kind == "records" {
 		return fmt.Errorf("%s: this type cannot be tagged, as in Kafka", f.name)
 	}
 	return nil

@@ -14,6 +14,7 @@ import org.apache.kafka.common.protocol.types.Schema;
 import org.apache.kafka.common.protocol.types.Struct;
 import org.apache.kafka.common.protocol.types.TaggedFields;
 import org.apache.kafka.common.protocol.types.Type;
+import org.apache.kafka.common.record.internal.MemoryRecords;
 
 class KafkaBodies {
     final boolean full;
@@ -81,6 +82,9 @@ class KafkaBodies {
         }
         if (kind.endsWith("BYTES")) {
             return ByteBuffer.wrap((name + n).getBytes());
+        }
+        if (kind.endsWith("RECORDS")) {
+            return MemoryRecords.readableRecords(ByteBuffer.wrap((name + n).getBytes()));
         }
         return switch (kind) {
             case "BOOLEAN" -> n % 2 == 0;

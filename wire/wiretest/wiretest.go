@@ -138,6 +138,7 @@ var names = sync.OnceValue(func() map[string][]string {
 		"PrincipalFilter":             {"Principal"},
 		"HostFilter":                  {"Host"},
 		"FilterResults":               {"Results"},
+		"AssignorName":                {"Assignor"},
 	}
 })
 

@@ -415,6 +415,14 @@ var Messages = []Message{
 		},
 	},
 	{
+		Key: 68, Name: "ConsumerGroupHeartbeat", Min: 0, Max: 1, Views: false,
+		Request:  func() Request { return new(wire.ConsumerGroupHeartbeatRequest) },
+		Response: func() any { return new(wire.ConsumerGroupHeartbeatResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.ConsumerGroupHeartbeatResponse).Append(version, dst), nil
+		},
+	},
+	{
 		Key: 69, Name: "ConsumerGroupDescribe", Min: 0, Max: 1, Views: false,
 		Request:  func() Request { return new(wire.ConsumerGroupDescribeRequest) },
 		Response: func() any { return new(wire.ConsumerGroupDescribeResponse) },
@@ -439,6 +447,38 @@ var Messages = []Message{
 		},
 	},
 	{
+		Key: 76, Name: "ShareGroupHeartbeat", Min: 1, Max: 1, Views: false,
+		Request:  func() Request { return new(wire.ShareGroupHeartbeatRequest) },
+		Response: func() any { return new(wire.ShareGroupHeartbeatResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.ShareGroupHeartbeatResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 77, Name: "ShareGroupDescribe", Min: 1, Max: 1, Views: false,
+		Request:  func() Request { return new(wire.ShareGroupDescribeRequest) },
+		Response: func() any { return new(wire.ShareGroupDescribeResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.ShareGroupDescribeResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 78, Name: "ShareFetch", Min: 1, Max: 2, Views: true,
+		Request:  func() Request { return new(wire.ShareFetchRequest) },
+		Response: func() any { return new(wire.ShareFetchResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.ShareFetchResponse).Append(version, dst, nil)
+		},
+	},
+	{
+		Key: 79, Name: "ShareAcknowledge", Min: 1, Max: 2, Views: true,
+		Request:  func() Request { return new(wire.ShareAcknowledgeRequest) },
+		Response: func() any { return new(wire.ShareAcknowledgeResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.ShareAcknowledgeResponse).Append(version, dst), nil
+		},
+	},
+	{
 		Key: 80, Name: "AddRaftVoter", Min: 0, Max: 1, Views: false,
 		Request:  func() Request { return new(wire.AddRaftVoterRequest) },
 		Response: func() any { return new(wire.AddRaftVoterResponse) },
@@ -452,6 +492,94 @@ var Messages = []Message{
 		Response: func() any { return new(wire.RemoveRaftVoterResponse) },
 		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
 			return r.(*wire.RemoveRaftVoterResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 83, Name: "InitializeShareGroupState", Min: 0, Max: 0, Views: false,
+		Request:  func() Request { return new(wire.InitializeShareGroupStateRequest) },
+		Response: func() any { return new(wire.InitializeShareGroupStateResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.InitializeShareGroupStateResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 84, Name: "ReadShareGroupState", Min: 0, Max: 0, Views: false,
+		Request:  func() Request { return new(wire.ReadShareGroupStateRequest) },
+		Response: func() any { return new(wire.ReadShareGroupStateResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.ReadShareGroupStateResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 85, Name: "WriteShareGroupState", Min: 0, Max: 1, Views: false,
+		Request:  func() Request { return new(wire.WriteShareGroupStateRequest) },
+		Response: func() any { return new(wire.WriteShareGroupStateResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.WriteShareGroupStateResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 86, Name: "DeleteShareGroupState", Min: 0, Max: 0, Views: false,
+		Request:  func() Request { return new(wire.DeleteShareGroupStateRequest) },
+		Response: func() any { return new(wire.DeleteShareGroupStateResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.DeleteShareGroupStateResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 87, Name: "ReadShareGroupStateSummary", Min: 0, Max: 1, Views: false,
+		Request:  func() Request { return new(wire.ReadShareGroupStateSummaryRequest) },
+		Response: func() any { return new(wire.ReadShareGroupStateSummaryResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.ReadShareGroupStateSummaryResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 88, Name: "StreamsGroupHeartbeat", Min: 0, Max: 1, Views: false,
+		Request:  func() Request { return new(wire.StreamsGroupHeartbeatRequest) },
+		Response: func() any { return new(wire.StreamsGroupHeartbeatResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.StreamsGroupHeartbeatResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 89, Name: "StreamsGroupDescribe", Min: 0, Max: 1, Views: false,
+		Request:  func() Request { return new(wire.StreamsGroupDescribeRequest) },
+		Response: func() any { return new(wire.StreamsGroupDescribeResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.StreamsGroupDescribeResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 90, Name: "DescribeShareGroupOffsets", Min: 0, Max: 1, Views: false,
+		Request:  func() Request { return new(wire.DescribeShareGroupOffsetsRequest) },
+		Response: func() any { return new(wire.DescribeShareGroupOffsetsResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.DescribeShareGroupOffsetsResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 91, Name: "AlterShareGroupOffsets", Min: 0, Max: 0, Views: false,
+		Request:  func() Request { return new(wire.AlterShareGroupOffsetsRequest) },
+		Response: func() any { return new(wire.AlterShareGroupOffsetsResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.AlterShareGroupOffsetsResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 92, Name: "DeleteShareGroupOffsets", Min: 0, Max: 0, Views: false,
+		Request:  func() Request { return new(wire.DeleteShareGroupOffsetsRequest) },
+		Response: func() any { return new(wire.DeleteShareGroupOffsetsResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.DeleteShareGroupOffsetsResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 93, Name: "StreamsGroupTopologyDescriptionUpdate", Min: 0, Max: 0, Views: false,
+		Request:  func() Request { return new(wire.StreamsGroupTopologyDescriptionUpdateRequest) },
+		Response: func() any { return new(wire.StreamsGroupTopologyDescriptionUpdateResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.StreamsGroupTopologyDescriptionUpdateResponse).Append(version, dst), nil
 		},
 	},
 }
@@ -469,4 +597,14 @@ var nullable = map[string]bool{
 	"AlterPartitionReassignmentsRequestPartition.Replicas": true,
 	"ListPartitionReassignmentsRequest.Topics":             true,
 	"DescribeUserScramCredentialsRequest.Users":            true,
+	"ConsumerGroupHeartbeatRequest.SubscribedTopicNames":   true,
+	"ConsumerGroupHeartbeatRequest.TopicPartitions":        true,
+	"ShareGroupHeartbeatRequest.SubscribedTopicNames":      true,
+	"StreamsGroupHeartbeatRequest.ActiveTasks":             true,
+	"StreamsGroupHeartbeatRequest.StandbyTasks":            true,
+	"StreamsGroupHeartbeatRequest.WarmupTasks":             true,
+	"StreamsGroupHeartbeatRequest.ClientTags":              true,
+	"StreamsGroupHeartbeatRequest.TaskOffsets":             true,
+	"StreamsGroupHeartbeatRequest.TaskEndOffsets":          true,
+	"DescribeShareGroupOffsetsRequestGroup.Topics":         true,
 }

@@ -42,6 +42,12 @@ func (d *decoder) int32() int32 { return int32(binary.BigEndian.Uint32(d.fixed(4
 func (d *decoder) int64() int64 { return int64(binary.BigEndian.Uint64(d.fixed(8))) }
 func (d *decoder) uuid() UUID   { return UUID(d.fixed(16)) }
 
+func (d *decoder) uint16() uint16 { return uint16(d.int16()) }
+
+// present reads whether a struct that may be null follows. Kafka writes 1 in front of a struct. It
+// writes null as -1, or as 0 inside a tagged field.
+func (d *decoder) present() bool { return d.int8() > 0 }
+
 // uvarint reads an unsigned varint of at most 32 bits.
 func (d *decoder) uvarint() int64 {
 	v, n := binary.Uvarint(d.b)

@@ -11,6 +11,8 @@ func appendInt32(dst []byte, v int32) []byte { return binary.BigEndian.AppendUin
 func appendInt64(dst []byte, v int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(v)) }
 func appendUUID(dst []byte, v UUID) []byte   { return append(dst, v[:]...) }
 
+func appendUint16(dst []byte, v uint16) []byte { return binary.BigEndian.AppendUint16(dst, v) }
+
 // appendCount writes the length of an array or of bytes. null is -1.
 func appendCount(dst []byte, n int, flex bool) []byte {
 	if flex {

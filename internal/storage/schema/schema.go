@@ -1,5 +1,5 @@
 // Package schema knows the byte layouts of the records in Kafka's internal logs:
-// __consumer_offsets, __transaction_state and the metadata log.
+// __consumer_offsets, __transaction_state, __share_group_state and the metadata log.
 //
 // The layouts are defined in records/*.msg, and `make generate` writes one zz_ file from each. A
 // definition is one line, followed by fields in the notation of package wire:

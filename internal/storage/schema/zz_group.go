@@ -141,7 +141,7 @@ func (x *OffsetCommitValue) decode(d *decoder, version int16) {
 	}
 }
 
-// GroupMetadataKey is the key of a classic group. Its type is 2.
+// GroupMetadataKey is the key of a record about a whole group, of any type of group.
 type GroupMetadataKey struct {
 	Group string
 }

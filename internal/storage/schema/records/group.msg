@@ -16,7 +16,7 @@ record OffsetCommitValue versions 0-4 flexible 4+
   ExpiresAt           int64     1 = -1      # -1: after the retention of the broker
   TopicID             uuid      4+ tag 0    # zero: unknown
 
-# GroupMetadataKey is the key of a classic group. Its type is 2.
+# GroupMetadataKey is the key of a record about a whole group, of any type of group.
 record GroupMetadataKey versions 0 flexible none
   Group               string
 

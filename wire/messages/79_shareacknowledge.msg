@@ -1,5 +1,5 @@
-# ShareFetch has records among other fields of its response, and a struct that is not tagged.
-api        78 ShareFetch
+# ShareAcknowledge acknowledges records of a share group without fetching.
+api        79 ShareAcknowledge
 versions   1-2
 flexible   0+
 views
@@ -7,13 +7,7 @@ views
 request
   GroupID          string       null
   MemberID         string       null
-  ShareSessionEpoch int32
-  MaxWaitMs        int32
-  MinBytes         int32
-  MaxBytes         int32        = 2147483647
-  MaxRecords       int32
-  BatchSize        int32
-  ShareAcquireMode int8         2+
+  ShareSessionEpoch int32                         # -1: close the session
   IsRenewAck       bool         2+
   Topics           []Topic
     TopicID        uuid
@@ -21,33 +15,25 @@ request
       Index        int32
       AcknowledgementBatches []AcknowledgementBatch
         FirstOffset int64
-        LastOffset int64
+        LastOffset int64                          # inclusive
+        # One type for the batch, or one for each offset. 0: gap, 1: accept, 2: release, 3: reject,
+        # 4: renew.
         AcknowledgeTypes []int8
-  ForgottenTopics  []ForgottenTopic
-    TopicID        uuid
-    Partitions     []int32
 
 response
   ThrottleTimeMs   int32
   ErrorCode        code
   ErrorMessage     string       null
-  AcquisitionLockTimeoutMs int32
+  AcquisitionLockTimeoutMs int32 2+
   Topics           []Topic
     TopicID        uuid
     Partitions     []Partition
       Index        int32
       ErrorCode    code
       ErrorMessage string       null
-      AcknowledgeErrorCode code
-      AcknowledgeErrorMessage string null
       CurrentLeader Leader
         LeaderID   int32
         LeaderEpoch int32
-      Records      records      null
-      AcquiredRecords []AcquiredRecord
-        FirstOffset int64
-        LastOffset int64
-        DeliveryCount int16
   NodeEndpoints    []NodeEndpoint
     NodeID         int32
     Host           string

@@ -1,4 +1,5 @@
-# StreamsGroupHeartbeat has structs that are used more than once, and nearly everything in it may be null.
+# StreamsGroupHeartbeat joins, stays in or leaves a streams group (KIP-1071). A null field is
+# unchanged since the last heartbeat.
 api        88 StreamsGroupHeartbeat
 versions   0-1
 flexible   0+
@@ -6,12 +7,13 @@ flexible   0+
 request
   GroupID          string
   MemberID         string
+  # 0: join, -1: leave, -2: a static member leaves and will return
   MemberEpoch      int32
   EndpointInformationEpoch int32
   InstanceID       string       null
   RackID           string       null
-  RebalanceTimeoutMs int32      = -1
-  Topology         Topology     null
+  RebalanceTimeoutMs int32      = -1              # -1: unchanged
+  Topology         Topology     null              # only in a join
     Epoch          int32
     Subtopologies  []Subtopology
       SubtopologyID string
@@ -19,14 +21,14 @@ request
       SourceTopicRegex []string
       StateChangelogTopics []TopicInfo
         Name       string
-        NumPartitions int32
-        ReplicationFactor int16
+        NumPartitions int32                       # 0: derived from the topology
+        ReplicationFactor int16                   # 0: the default of the broker
         TopicConfigs []KeyValue
           Key      string
           Value    string
       RepartitionSinkTopics []string
       RepartitionSourceTopics []TopicInfo
-      CopartitionGroups []CopartitionGroup
+      CopartitionGroups []CopartitionGroup        # indexes into the lists of the subtopology
         SourceTopics []int16
         SourceTopicRegex []int16
         RepartitionSourceTopics []int16
@@ -36,11 +38,11 @@ request
   StandbyTasks     []TaskIDs    null
   WarmupTasks      []TaskIDs    null
   ProcessID        string       null
-  UserEndpoint     Endpoint     null
+  UserEndpoint     Endpoint     null              # for interactive queries
     Host           string
     Port           uint16
   ClientTags       []KeyValue   null
-  TaskOffsets      []TaskOffset null
+  TaskOffsets      []TaskOffset null              # sums over the changelogs of a task
     SubtopologyID  string
     Partition      int32
     Offset         int64
