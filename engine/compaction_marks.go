@@ -22,11 +22,7 @@ type CompactionMarks struct {
 }
 
 // The file with the marks is in the folder of the partition, so that it moves with the records. A
-// log that compaction has never changed has none.
-//
-//	version: 0
-//	removed_to: 4711
-//	compacted_to: 9000
+// log that compaction has never changed has none. See "Marks of compaction" in docs/format.md.
 const (
 	marksName   = "millrace-compaction"
 	marksFormat = "version: 0\nremoved_to: %d\ncompacted_to: %d\n"

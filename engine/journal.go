@@ -35,7 +35,7 @@ import (
 // were written, so a void entry outlives the entries in earlier files. A torn write could still
 // destroy a void entry and leave the entries before it in the same file. So a file is overwritten
 // only when the disk says that all its writes are settled (see restate). The layout of a write is
-// drawn in journal_format.go.
+// in docs/format.md.
 type journal struct {
 	d *Dir
 	// writing is held during a journal write, from the reading of its batches up to the move of

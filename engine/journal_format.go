@@ -14,21 +14,8 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// The files of the journal are named millrace-journal-<number>. Each holds writes, which begin at
-// multiples of journalBlock. Numbers are big-endian.
-//
-//	write: magic 4 | crc32c 4 | length 4 | zero 4 | sequence 8 | settled 8 | directoryId 16 |
-//	       entries | padding up to a multiple of journalBlock
-//	entry: length 4 | kind 1 | length of the topic name 1 | zero 2 | topicId 16 | partition 4 |
-//	       segmentBase 8 | synced 8 | from 8 | to 8 | topic name | record batches
-//
-// The checksum covers the bytes behind it, up to length. A length includes its own header.
-//
-// The sequence grows by one with each write, and at each start to the next multiple of runStep. It
-// never goes down. settled is the sequence below which all writes are in synced segments.
-//
-// A file ends before the first write that is damaged, or whose sequence is not the previous one
-// plus one: writes of an earlier round have smaller ones.
+// The files of the journal hold writes, and each write holds entries. docs/format.md has their
+// layouts under "The journal".
 const (
 	journalPrefix   = "millrace-journal-"
 	journalMagic    = 0x4d52_6a67 // "MRjg"

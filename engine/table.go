@@ -26,16 +26,7 @@ import (
 // both marks are lower bounds. A recovery then verifies more than necessary. Only truncation and
 // removal lower the marks, and they sync the table before they change the log.
 //
-//	0            512          1024
-//	| header A   | header B   | slot 0: copy A 128, copy B 128 | slot 1 ...
-//
-//	header: magic 4 | crc32c 4 | sequence 8 | starts 8 | directoryId 16 | version 2 | flags 1 |
-//	        bootId length 1 | bootId
-//	copy:   crc32c 4 | sequence 4 | key 8 | topicId 16 | logStart 8 | highWatermark 8 |
-//	        durable 8 | written 8 | through 8 | snapshot 8 | activeBase 8 | activeSize 8 |
-//	        size 8 | oldest 8 | flags 4 | boot 4 | unstable 8
-//
-// A checksum covers the bytes behind it, up to the end of the header or of the copy.
+// docs/format.md has the layout under "The table of logs".
 const (
 	tableMagic      = 0x4d52_6c74 // "MRlt"
 	tableVersion    = 1

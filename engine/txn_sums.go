@@ -12,12 +12,8 @@ import (
 
 // A transaction index does not show whether it is complete. A segment without aborted transactions
 // has no such file, and a file that was cut is still valid. The file millrace-aborts therefore has
-// a hash of the aborted transactions for each range of offsets whose index was complete:
-//
-//	0       4        8
-//	| magic | crc32c | ranges ...          the checksum covers 8 to the end
-//
-//	range: from 8 | to 8 | hash 8          ascending; the hash is 0 without aborted transactions
+// a hash of the aborted transactions for each range of offsets whose index was complete.
+// docs/format.md has the layout under "Hashes of transaction indexes".
 //
 // A range is a segment, its first part, or several segments without aborted transactions. The file
 // is a cache, too, and is never synced. Offsets that it does not cover are compared with the

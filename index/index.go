@@ -1,20 +1,5 @@
-// Package index reads and writes the sparse indexes of one log segment in Kafka's format. All
-// integers are big-endian, and entries ascend. The files have neither a header nor a checksum.
-// Offsets are relative to the base offset of the segment.
-//
-//	.index      0                 4                 8
-//	            | relative offset | position        |      offset: the LAST one of the batch
-//	                                                       that begins at position
-//
-//	.timeindex  0                 8                 12
-//	            | timestamp       | relative offset |      timestamp: the largest so far; offset:
-//	                                                       the last one of the first batch with it
-//	.txnindex   0         2            10            18           26           34
-//	            | version | producerId | firstOffset | lastOffset | lastStable |
-//
-// .index and .timeindex get an entry for a batch when more than the interval (4 KiB) was appended
-// since the last entry. .timeindex gets one only if the timestamp grew. Space is allocated ahead
-// while a segment is written, so zeros may follow the last entry.
+// Package index reads and writes the sparse indexes of one log segment in Kafka's format: .index,
+// .timeindex and .txnindex. docs/format.md has their layouts under "Files of a partition".
 //
 // The files are caches. Use [OffsetFile] and [TimeFile] for the mapped index of a segment, and
 // [ReadOffsets] and Check for a file that may be damaged.

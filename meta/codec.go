@@ -8,16 +8,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// kind is the first byte of an encoded record:
-//
-//	| kind 1 byte | version 1 byte | fields |
-//
-// The fields follow in the order of the struct. Numbers are zigzag varints. A string is its length
-// as an unsigned varint, and its bytes. A list is its length plus one as an unsigned varint, and
-// its items; 0 stands for nil. A flag is one byte.
-//
-// A decoder reads all fields of the record's version. Further bytes are an error, and so is a
-// version that it does not know. Version 1 adds fields behind those of version 0.
+// kind is the first byte of an encoded record. docs/format.md has the fields of each kind and
+// version under "The metadata log".
 type kind byte
 
 const (

@@ -11,12 +11,8 @@ import (
 	"slices"
 )
 
-// A snapshot consists of the records that create the image from an empty one:
-//
-//	| magic 8 | index 8 | records 4 | length, record ... | CRC-32C 4 |
-//
-// The index is that of the image. Lengths are unsigned varints, and numbers of fixed size are
-// big-endian. The checksum covers all bytes before it. Equal images have equal snapshots.
+// A snapshot consists of the records that create the image from an empty one. Equal images have
+// equal snapshots. docs/format.md has the layout under "Snapshots of the metadata".
 const snapshotMagic = "MRMETA\x00\x01" // the last byte is the version
 
 const (

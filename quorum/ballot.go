@@ -21,21 +21,8 @@ import (
 const ballotName = "millrace-quorum"
 
 // A ballot file has two slots of one page each. They are written in turn, so a torn write leaves
-// the other slot intact:
-//
-//	0        8        12       16         24     32     40       48       52
-//	| magic  | crc32c | length | sequence | term | vote | commit | voters | id, directory ... |
-//
-// The checksum covers length bytes from the sequence on. The valid slot with the higher sequence
-// counts. Numbers are big-endian. vote is a Raft id, or 0.
-//
-// After the voters follow 8 bytes with the identity of the file (fileIdentity), and their own
-// crc32c. So a copy of the file can be told from the original. Older releases ignore these bytes and
-// write zeros. The rest of the page is zero.
-//
-// The voters are the founders, with which the log begins. The directory of a founder is zero if it
-// is unknown. A node that joined later appends itself with the bitwise complement of its node id.
-// So the file always names its owner.
+// the other slot intact. The list of voters always names the owner of the file. Older releases
+// ignore the origin and write zeros there. docs/format.md has the layout under "The ballot".
 const (
 	ballotMagic   = "MRQUORM\x01" // the last byte is the version
 	ballotPage    = 4096

@@ -15,12 +15,7 @@ import (
 // So the name of a snapshot file, with its next offset and its last term, holds the index and term
 // that Raft needs.
 //
-// The batch has one record. The key of the record is one byte, the kind, and the value is:
-//
-//	decision  | length, record of meta | ...   the records in order; lengths are unsigned varints
-//	term      null                             the first entry of a leader's term
-//	hash      | index 8 | hash 8 |             the hash of the image after that index; big-endian
-//	members   raftpb.ConfChange                a change of the members, with the records
+// The kind is the key of the only record. docs/format.md has the values under "The metadata log".
 //
 // Batches without a key were written before Millrace had clusters. Each of their records is one
 // record of meta with its own offset. They lie before all entries, and are replayed, but Raft does

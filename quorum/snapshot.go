@@ -17,18 +17,9 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// Snapshots lie beside the segments of the log. Their names are like Kafka's: the next offset after
-// the snapshot, and the term of the last entry in it.
-//
-//	00000000000000012345-0000000007.checkpoint
-//
-// A snapshot is written to a file with the further suffix ".part". It is synced, read back,
-// compared, and then renamed. Its content is also sent to voters that are too far behind:
-//
-//	| magic 8 | next 8 | term 8 | CRC-32C 4 of the bytes before | snapshot of the image |
-//
-// The snapshot of the image has its own checksum. Old files, from before Millrace had clusters,
-// hold the snapshot of the image alone, and their term is firstTerm.
+// Snapshots lie beside the segments of the log. A snapshot is written to a file with the further
+// suffix ".part". It is synced, read back, compared, and then renamed. Its content is also sent to
+// voters that are too far behind. docs/format.md has the layout under "Snapshots of the metadata".
 const (
 	snapshotSuffix = ".checkpoint"
 	partSuffix     = ".part"

@@ -5,10 +5,8 @@ import (
 	"errors"
 )
 
-// Marker ends a transaction in a partition. It is the one record of a control batch:
-//
-//	key   | version int16 0 | type int16: 0 abort, 1 commit |
-//	value | version int16 0 | coordinatorEpoch int32 |
+// Marker ends a transaction in a partition. It is the one record of a control batch.
+// docs/format.md has its layout under "Segments".
 type Marker struct {
 	Commit           bool // otherwise the transaction is aborted
 	ProducerID       int64

@@ -12,12 +12,7 @@ import (
 // LegacyBatch is a whole entry of a message set in format 0, or in format 1, which added
 // timestamps. Kafka wrote these formats before 0.11, and still serves them from old logs.
 //
-//	0        8      12      16      17           18                 18 or 26
-//	| offset | size | crc32 | magic | attributes | timestamp int64 | key | value |
-//
-// The timestamp exists only in format 1. Key and value have an int32 length in front, and a length
-// of -1 means null. size counts the bytes behind it. The checksum (IEEE) covers the bytes from the
-// magic to the end. The bits of the attributes are: 0-2 codec, 3 LogAppendTime.
+// docs/format.md has the layout under "Message formats 0 and 1".
 //
 // Without a codec, an entry is one record. With a codec, its value is a compressed message set, and
 // its offset is that of the last record. The inner offsets are absolute in format 0. In format 1

@@ -5,25 +5,7 @@
 // Iterator reads the records of a batch, and Builder makes new batches. LegacyBatch reads the
 // entries of formats 0 and 1, which Kafka wrote before 0.11.
 //
-// The header of a batch has big-endian integers at these positions:
-//
-//	0            8             12            16      17       21
-//	| baseOffset | batchLength | leaderEpoch | magic | crc32c | ...
-//	21           23                27              35             43
-//	| attributes | lastOffsetDelta | baseTimestamp | maxTimestamp | ...
-//	43           51              53             57      61
-//	| producerId | producerEpoch | baseSequence | count | records ...
-//
-// batchLength counts the bytes behind it. The checksum covers the bytes from 21 to the end. With a
-// codec the records are one compressed block. The bits of the attributes are: 0-2 codec, 3
-// LogAppendTime, 4 transactional, 5 control, 6 delete horizon. A record has these fields:
-//
-//	length varint | attributes int8 | timestampDelta varint | offsetDelta varint |
-//	keyLength varint, key | valueLength varint, value |
-//	headerCount varint, { keyLength varint, key, valueLength varint, value } ...
-//
-// Varints have the zigzag encoding. length counts the bytes behind it. A length of -1 means null
-// for a key, a value and the value of a header.
+// docs/format.md has the layouts of a batch and of a record under "Segments".
 //
 // The bytes come from the network, so this package does not trust a length, a count or a checksum.
 package record

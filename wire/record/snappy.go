@@ -8,10 +8,8 @@ import (
 )
 
 // Snappy batches have two forms. librdkafka and most other clients send one raw block: the raw
-// length as uvarint, then literals and copies. Java uses the framing of its snappy-java library:
-//
-//	0                          8             12            16
-//	| 0x82 S N A P P Y 0x00 | version int32 | compatible int32 | { length int32, raw block } ...
+// length as uvarint, then literals and copies. Java uses the framing of its snappy-java library,
+// which docs/format.md has under "Segments".
 const (
 	xerialMagic      = "\x82SNAPPY\x00"
 	xerialHeaderSize = 16

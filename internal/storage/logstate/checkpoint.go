@@ -9,15 +9,8 @@ import (
 	"strings"
 )
 
-// Kafka's offset checkpoints are text files: a version, the number of entries, then one line for
-// each entry.
-//
-//	0
-//	2
-//	orders 0 4711
-//	orders 1 42
-
-// OffsetCheckpoint maps folder names to offsets.
+// OffsetCheckpoint maps folder names to offsets. docs/format.md has the layout of its file under
+// "Offset checkpoints".
 type OffsetCheckpoint map[string]int64
 
 var errCheckpoint = errors.New("not a checkpoint of version 0")

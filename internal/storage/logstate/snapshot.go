@@ -8,27 +8,8 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// Kafka's producer snapshot is %020d.snapshot. The number is the first offset that it does not
-// cover. All fields are big-endian:
-//
-//	0         2        6       10
-//	| version | crc32c | count | entries ...          version 1; the checksum covers 6 to the end
-//
-//	0            8       10        14           22            26          34            38
-//	| producerId | epoch | lastSeq | lastOffset | offsetDelta | timestamp | coordinator | txnFirst |
-//
-// It has one batch for each producer. Our own file, %020d.producers, has all five, and is preferred
-// if both exist:
-//
-//	0       4         6          8        12       20      24
-//	| magic | version | reserved | crc32c | offset | count | entries ...
-//
-//	0            8       10        11     12            16              24         32
-//	| producerId | epoch | batches | zero | coordinator | lastTimestamp | txnFirst | batches ...
-//
-//	batch: lastSeq 4 | offsetDelta 4 | lastOffset 8 | timestamp 8
-//
-// Its checksum covers 12 to the end.
+// Kafka's producer snapshot, %020d.snapshot, has one batch for each producer. Our own file,
+// %020d.producers, has all five. docs/format.md has both layouts under "Producer files".
 const (
 	snapshotVersion = 1
 	snapshotHeader  = 10
