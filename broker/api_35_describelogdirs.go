@@ -13,7 +13,8 @@ import (
 //   - A directory that has failed, or was not found by the start, has KAFKA_STORAGE_ERROR and no
 //     partitions.
 //   - A partition that moves between directories is also listed in its target, with is_future_key.
-//     Its offset lag there is an estimate. No directory is cordoned.
+//     Its offset lag there is an estimate.
+//   - All directories of a cordoned broker are cordoned.
 //   - Null means every topic. An empty list means none, so the response has only the sizes of the
 //     volumes. Partitions that this broker lacks are ignored.
 //   - The offset lag of a damaged partition is -1, which Kafka uses for an unknown lag. `millrace
@@ -49,7 +50,7 @@ func (n *Node) handleDescribeLogDirs(c *call) {
 		resp.Default()
 		add := func(path string) *wire.DescribeLogDirsResponseResult {
 			d := resp.AddResult()
-			d.LogDir = absolutePath(path)
+			d.LogDir, d.IsCordoned = absolutePath(path), n.image().Cordoned(n.id)
 			return d
 		}
 		for _, dir := range n.dirs {

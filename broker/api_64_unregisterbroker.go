@@ -8,8 +8,9 @@ import (
 
 // UnregisterBroker, version 0: removes a broker that will not return.
 //
-//   - meta.UnregisterBroker decides. A running broker is refused with a message. Kafka unregisters
-//     it, and its partitions are then unavailable until it is restarted.
+//   - meta.UnregisterBroker decides. A running broker is refused with a message, unless it is
+//     cordoned and has neither replicas nor a vote. Kafka unregisters any running broker, and its
+//     partitions are then unavailable until it is restarted.
 //   - The message of a successful response is empty, not null, as in Kafka.
 
 func (n *Node) handleUnregisterBroker(c *call) {

@@ -60,9 +60,12 @@ type Options struct {
 	Version string       // version of the binary
 	// Fatal is called when the node cannot continue, because its listeners, its metadata log or its
 	// last log directory have failed. Default: panic.
-	Fatal  func(error)
-	Now    func() int64 // milliseconds since 1970, for records and retention; default: the clock
-	BootID string       // identifies the current run of the operating system; default: BootID()
+	Fatal func(error)
+	// Removed is called once if the cluster unregisters this node while it runs. It must not block.
+	// The node gets no more metadata from then on, so the program should shut it down.
+	Removed func()
+	Now     func() int64 // milliseconds since 1970, for records and retention; default: the clock
+	BootID  string       // identifies the current run of the operating system; default: BootID()
 	// Shared means that the process does other work than this node, such as a Go test with clients.
 	// The node then does not keep Go's processors (GOMAXPROCS) while it waits for requests, and leaves
 	// the limits of the process alone.
@@ -366,6 +369,7 @@ func (n *Node) memberOptions() member.Options {
 		Now:         n.now,
 		Wall:        n.wall,
 		Fatal:       n.options.Fatal,
+		Removed:     n.options.Removed,
 		Cancel:      n.options.Cancel,
 		Metadata:    n.dir,
 		All:         n.all,

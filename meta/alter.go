@@ -91,7 +91,7 @@ func alterResource(im *Image, c *ResourceChange, self int32, rules *Rules, room 
 		switch {
 		case err != nil:
 			return nil, refuseResource(c.Resource, wire.InvalidRequest, "Node id must be an integer, but it is: %s", resource.Name)
-		case int32(id) != self:
+		case int32(id) != self && !(c.onlyCordons() && im.Broker(int32(id)) != nil):
 			return nil, refuseResource(c.Resource, wire.InvalidRequest, "Unexpected broker id, expected %d, but received %s", self, resource.Name)
 		}
 		resource.Name = strconv.Itoa(int(id)) // "01" means broker 1

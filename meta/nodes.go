@@ -101,8 +101,8 @@ func AdmitNode(im *Image, n Node, replaces bool) ([]Record, error) {
 // LostVoter returns the message for a voter that comes back with another directory.
 func LostVoter(was *Node, directory wire.UUID) string {
 	return fmt.Sprintf("Node %d votes in the metadata quorum with directory %s, but now has directory %s. Its votes were in the old one, so it cannot continue as a voter. "+
-		"If the disk is lost for good, remove that voter (kafka-metadata-quorum.sh remove-controller --controller-id %d --controller-directory-id %s), "+
-		"start this node again, and add it (add-controller)", was.ID, was.Directory, directory, was.ID, was.Directory)
+		"If the disk is lost for good, run `millrace cluster voter remove %[1]d`, start this node again, and run `millrace cluster voter add %[1]d` "+
+		"(with Kafka's tools: kafka-metadata-quorum.sh remove-controller --controller-id %[1]d --controller-directory-id %[2]s)", was.ID, was.Directory, directory)
 }
 
 // AddVoter turns an observer into a voter.

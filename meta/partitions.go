@@ -94,7 +94,7 @@ func createPartitions(im *Image, t *MorePartitions, pool *listPool, rand Rand) (
 func placeMore(im *Image, assignments [][]int32, first, factor int, pool *listPool) ([]Partition, TopicResult) {
 	placed := make([]Partition, len(assignments))
 	for i, replicas := range assignments {
-		if result := checkReplicas(im, replicas); result.Code != wire.None {
+		if result := checkReplicas(im, replicas, nil); result.Code != wire.None {
 			return nil, result
 		}
 		if len(replicas) != factor {

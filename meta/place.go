@@ -27,10 +27,14 @@ func place(im *Image, t *NewTopic, rules *Rules, pool *listPool, rand Rand) ([]P
 	return placeSpread(im, partitions, factor, pool, rand)
 }
 
-// placeSpread spreads partitions with factor replicas each over the brokers. Stopping brokers get
-// none.
+// placeSpread spreads partitions with factor replicas each over the brokers. Stopping and cordoned
+// brokers get none.
 func placeSpread(im *Image, partitions, factor int, pool *listPool, rand Rand) ([]Partition, TopicResult) {
 	s := newStripes(im)
+	if s.active == 0 && s.cordoned {
+		return nil, refuse(wire.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): All brokers are currently fenced, "+
+			"or have all their log directories cordoned.", factor)
+	}
 	if s.active == 0 {
 		return nil, refuse(wire.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): All brokers are currently fenced.", factor)
 	}
@@ -61,7 +65,7 @@ func placeByHand(im *Image, t *NewTopic, pool *listPool) ([]Partition, TopicResu
 			return nil, refuse(wire.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
 		}
 		seen[a.Partition] = true
-		if result := checkReplicas(im, a.Replicas); result.Code != wire.None {
+		if result := checkReplicas(im, a.Replicas, nil); result.Code != wire.None {
 			return nil, result
 		}
 		if factor := len(t.Assignments[0].Replicas); i > 0 && len(a.Replicas) != factor {
@@ -82,7 +86,8 @@ func placeByHand(im *Image, t *NewTopic, pool *listPool) ([]Partition, TopicResu
 	return placed, TopicResult{}
 }
 
-func checkReplicas(im *Image, replicas []int32) TopicResult {
+// checkReplicas checks replicas that a client has chosen. present are those that the partition has.
+func checkReplicas(im *Image, replicas, present []int32) TopicResult {
 	if len(replicas) == 0 {
 		return refuse(wire.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
 	}
@@ -95,7 +100,7 @@ func checkReplicas(im *Image, replicas []int32) TopicResult {
 			return refuse(wire.InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)
 		}
 	}
-	return TopicResult{}
+	return checkUncordoned(im, minus(replicas, present...))
 }
 
 // newPartition returns a partition without records. All replicas on active brokers are in sync, and

@@ -80,7 +80,7 @@ func reassign(im *Image, ask *PartitionReassignment, sameFactor bool, topics fun
 // sync. They count as added and as removed, so a cancellation returns to the replicas before both
 // reassignments.
 func (c *change) reassign(im *Image, target []int32, sameFactor bool) *Refusal {
-	if result := checkReplicas(im, target); result.Code != wire.None {
+	if result := checkReplicas(im, target, c.replicas); result.Code != wire.None {
 		return &Refusal{result.Code, result.Message}
 	}
 	if now := len(minus(c.replicas, c.removing...)); sameFactor && now != len(target) {

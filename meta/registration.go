@@ -2,6 +2,7 @@ package meta
 
 import (
 	"slices"
+	"strconv"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -167,20 +168,29 @@ func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Re
 // UnregisterBroker removes a broker that will not come back. If it does come back, it joins as a
 // new broker. Its replicas stay assigned, but lead nothing.
 //
-// A broker that is not fenced is running, and the request is refused. Kafka removes such a broker,
-// and records that only this broker has are then unavailable until it restarts.
+// A broker that is not fenced is running. The request is then refused, unless the broker is cordoned
+// and has neither a replica nor a vote. Kafka removes any running broker, and records that only this
+// broker has are then unavailable until it restarts.
+//
+// The cordon ends with the registration, so that a new broker with the same id gets replicas.
 func UnregisterBroker(im *Image, id int32, rules *Rules) ([]Record, error) {
 	b := im.Broker(id)
+	if n := im.Node(id); b == nil && n != nil && !n.Votes { // it was unregistered while it had a vote
+		return []Record{RemoveNodeRecord{id}}, nil
+	}
 	if b == nil {
 		return nil, refused(wire.BrokerIDNotRegistered, "Broker ID %d is not currently registered", id)
 	}
-	if !b.Fenced {
+	if !b.Fenced && !im.drained(id) {
 		return nil, refused(wire.InvalidRequest, "Broker %d is running: it can be unregistered when it has been stopped, and is fenced", id)
 	}
 	eligible := func(p *Partition) bool { return contains(p.ELR, id) }
 	rs := im.sweep(rules, noLimit, eligible, func(c *change) { c.lost = id })
 	if n := im.Node(id); n != nil && !n.Votes { // a voter is removed by RemoveVoter
 		rs = append(rs, RemoveNodeRecord{id})
+	}
+	if im.Cordoned(id) {
+		rs = append(rs, ConfigRecord{Resource: Resource{BrokerResource, strconv.Itoa(int(id))}, Name: cordonSetting, Remove: true})
 	}
 	return append(rs, UnregisterBrokerRecord{id, b.Epoch}), nil
 }

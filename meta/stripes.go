@@ -25,8 +25,9 @@ type stripes struct {
 	start int // index of the rack of the first leader
 	round int // number of partitions placed so far
 	// active and usable count brokers. Usable brokers may be fenced, also because they have stopped,
-	// but are not stopping.
+	// but are neither stopping nor cordoned.
 	active, usable int
+	cordoned       bool // a broker is left out because it is cordoned
 	random         splitmix
 }
 
@@ -48,6 +49,10 @@ func newStripes(im *Image) *stripes {
 	im.EachBroker(func(b *Broker) bool {
 		if b.ShutdownOffset > 0 && !b.Fenced {
 			return true // it is stopping
+		}
+		if im.Cordoned(b.ID) {
+			s.cordoned = true
+			return true
 		}
 		at, found := slices.BinarySearchFunc(s.racks, b.Rack, func(r *rack, name string) int { return compare(r.name, name) })
 		if !found {

@@ -67,7 +67,7 @@ func (r row) change() string {
 	switch {
 	case r.ofTopic:
 		return "dynamic"
-	case IsThrottle(r.Name):
+	case IsThrottle(r.Name), r.Name == cordon:
 		return "only dynamic"
 	case r.Update == ReadOnly, fixed[r.Name], r.Name == "config.providers", r.Support == Refused, r.Support == NoEffect && OfSecurity(r.Name):
 		return "static"

@@ -94,10 +94,17 @@ var throttled = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^[0-9]+:[0-9]+$`)
 })
 
+// cordon is the setting of a broker that gets no new replicas. The controller reads it from the
+// metadata log, so a value in a file would have no effect.
+const cordon = "cordoned.log.dirs"
+
 // badItem returns Kafka's message for an invalid list, or "".
 func (s *Setting) badItem(text string) string {
 	if text == "" {
 		return ""
+	}
+	if s.Name == cordon && text != "*" {
+		return fmt.Sprintf("Invalid value %s for configuration %s: only * is supported, which cordons all log directories of the broker", text, s.Name)
 	}
 	items := strings.Split(text, ",")
 	for i := range items {

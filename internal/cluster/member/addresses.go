@@ -269,7 +269,7 @@ func (m *Member) keepInTouch(lost bool) {
 	if !ok || !moved && m.quorum.Leader() != quorum.NoLeader {
 		return
 	}
-	request := &controllerRequest{Admit: &self, Incarnation: m.o.Incarnation, Cluster: im.ClusterID()}
+	request := &controllerRequest{Admit: &self, Incarnation: m.o.Incarnation, Cluster: im.ClusterID(), Epoch: max(m.epoch.Load(), 0)}
 	message, err := json.Marshal(request)
 	if err != nil {
 		return // this type can always be encoded
@@ -289,6 +289,8 @@ func (m *Member) onAnnounced(b *controllerResponse) {
 	switch b.Code {
 	case wire.InvalidVoterKey:
 		m.abortStart(b.err())
+	case wire.BrokerIDNotRegistered:
+		m.onRemoved()
 	case wire.DuplicateBrokerRegistration:
 		m.lastRefusal.Store(&b.Message) // the session of the previous process may still end
 	}
@@ -299,6 +301,9 @@ func (m *Member) decideAdmission(a *controllerRequest, done func(*meta.Image, er
 	m.quorum.Propose(func(im *meta.Image, now int64) ([]meta.Record, error) {
 		if a.Cluster != "" && a.Cluster != im.ClusterID() {
 			return nil, wire.InconsistentClusterID
+		}
+		if err := meta.CheckNotRemoved(im, a.Admit.ID, a.Epoch); err != nil {
+			return nil, err
 		}
 		rs, err := meta.AdmitNode(im, *a.Admit, a.Replaces)
 		if len(rs) == 0 {

@@ -201,11 +201,27 @@ func (m *Member) sendHeartbeats(to func(voter int32) bool) {
 
 // onHeartbeatReply handles the response to a heartbeat.
 func (m *Member) onHeartbeatReply(b *controllerResponse) {
+	if b.Code == wire.BrokerIDNotRegistered {
+		m.onRemoved()
+	}
 	if b.Code == wire.None {
 		m.heardLeader.Store(true)
 	}
 	if b.Code == wire.None && b.Heartbeat != nil && b.Heartbeat.ShutDown && m.leaving.Load() {
 		m.leaveOne.Do(func() { close(m.mayLeave) })
+	}
+}
+
+// onRemoved is called when the controller reports that this running broker has been unregistered.
+// The node gets no more metadata, so it must not serve clients any longer.
+func (m *Member) onRemoved() {
+	if m.removed.Swap(true) {
+		return
+	}
+	m.o.Log.Warn("this node has been removed from the cluster; a new start joins it as a new broker")
+	m.leaveOne.Do(func() { close(m.mayLeave) })
+	if m.o.Removed != nil {
+		m.o.Removed()
 	}
 }
 
@@ -222,6 +238,9 @@ func (m *Member) decideHeartbeat(h *meta.Heartbeat, b *controllerResponse, done 
 	m.quorum.Propose(func(im *meta.Image, now int64) ([]meta.Record, error) {
 		m.sessions.Lock()
 		defer m.sessions.Unlock()
+		if err := meta.CheckNotRemoved(im, h.Broker, h.Epoch); err != nil {
+			return nil, err
+		}
 		rs, answer, err := meta.BrokerHeartbeat(im, m.sessions.Sessions, h, m.Rules())
 		b.Heartbeat = &answer
 		return rs, err

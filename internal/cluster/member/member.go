@@ -50,6 +50,7 @@ type Options struct {
 	Now         func() int64 // ms on a monotonic clock
 	Wall        func() int64 // ms since 1970
 	Fatal       func(error)  // called when the metadata log or the controller listener has failed
+	Removed     func()       // called when the running broker has been unregistered; may be nil
 	// Cancel ends a start that waits for other nodes, when it is closed. nil: such a start ends only
 	// with its time limit.
 	Cancel <-chan struct{}
@@ -109,6 +110,7 @@ type Member struct {
 	epoch    atomic.Int64 // broker epoch of this start; -1: not registered yet
 	paused   atomic.Bool  // no heartbeats are sent
 	leaving  atomic.Bool  // the broker asks for permission to shut down
+	removed  atomic.Bool  // the controller has unregistered this running broker
 	mayLeave chan struct{}
 	leaveOne sync.Once
 

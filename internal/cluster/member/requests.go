@@ -30,6 +30,8 @@ type controllerRequest struct {
 	// Incarnation and Cluster identify the sender of Admit. Older releases leave them empty.
 	Incarnation wire.UUID `json:",omitzero"`
 	Cluster     string    `json:",omitempty"`
+	// Epoch is the broker epoch of the sender of Admit, if it has registered since its start.
+	Epoch int64 `json:",omitempty"`
 	// Replaces allows Admit to replace a voter with the same node ID, whose directory is lost.
 	Replaces bool `json:",omitempty"`
 	// Join is a member that becomes a voter when its log is complete.
@@ -179,6 +181,8 @@ func (m *Member) decideRequest(a *controllerRequest, done func(*controllerRespon
 		m.decideAdmission(a, decided)
 	case a.FirstUsers != nil:
 		m.decideFirstUsers(a.FirstUsers, decided)
+	case a.Join != nil && m.image().Cordoned(a.Join.ID): // the node is leaving the cluster
+		decided(m.image(), wire.InvalidRequest)
 	case a.Join != nil && a.IfNamed && !m.alone && !m.search.names(a.Join.ID):
 		m.search.ask() // the node may not have run at the last search
 		decided(m.image(), wire.InvalidRequest)
