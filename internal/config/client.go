@@ -21,11 +21,23 @@ func ReadClient(file string) (set map[string]string, warnings []string, err erro
 	if err != nil {
 		return nil, nil, err
 	}
+	set, _, warnings, err = ParseClient(file, text)
+	return set, warnings, err
+}
+
+// ParseClient is like ReadClient for a text. The name appears in messages. others has the settings
+// that are not about the connection, with their placeholders unchanged.
+func ParseClient(name, text string) (set, others map[string]string, warnings []string, err error) {
 	l := newLoader()
-	list := l.settingsOf(file, l.parse(file, text))
+	list := l.settingsOf(name, l.parse(name, text))
 	// Other settings may refer to secrets that only the application can read.
+	others = map[string]string{}
 	list = slices.DeleteFunc(list, func(v setText) bool {
-		return !strings.HasPrefix(v.key, "config.providers") && !slices.ContainsFunc(clientPrefixes, func(prefix string) bool { return strings.HasPrefix(v.key, prefix) })
+		if strings.HasPrefix(v.key, "config.providers") || slices.ContainsFunc(clientPrefixes, func(prefix string) bool { return strings.HasPrefix(v.key, prefix) }) {
+			return false
+		}
+		others[v.key] = strings.TrimSpace(v.text)
+		return true
 	})
 	l.resolve(list)
 	set = map[string]string{}
@@ -36,7 +48,7 @@ func ReadClient(file string) (set map[string]string, warnings []string, err erro
 		}
 		set[v.key] = strings.TrimSpace(v.text)
 	}
-	return set, warnings, errors.Join(l.errs...)
+	return set, others, warnings, errors.Join(l.errs...)
 }
 
 // BootstrapServers returns the addresses in bootstrap.servers. As Kafka's clients do, it drops a

@@ -39,6 +39,9 @@ type SecurityFlags struct {
 	silent                        bool // do not ask for a password
 	// settings has the content of file after the first call of readFile. A pipe can be read only once.
 	settings map[string]string
+	others   map[string]string // the settings of the file that are not about the connection
+	// Defaults are settings for the connection that apply unless the file has them.
+	Defaults map[string]string
 }
 
 // PasswordVariable is the environment variable with the password.
@@ -87,11 +90,12 @@ type Security struct {
 
 // readFile returns a copy of the settings in the file of --command-config.
 func (s *SecurityFlags) readFile() (map[string]string, error) {
-	if s.File == "" {
-		return map[string]string{}, nil
-	}
-	if s.settings == nil {
-		set, warnings, err := config.ReadClient(s.File)
+	if s.File != "" && s.settings == nil {
+		text, err := textfile.Read(s.File)
+		if err != nil {
+			return nil, wrongSecurity("--command-config: %v", err)
+		}
+		set, others, warnings, err := config.ParseClient(s.File, text)
 		if err != nil {
 			return nil, wrongSecurity("--command-config: %v", err)
 		}
@@ -100,9 +104,19 @@ func (s *SecurityFlags) readFile() (map[string]string, error) {
 				cli.Tell("warning: %s", warning)
 			}
 		}
-		s.settings = set
+		s.settings, s.others = set, others
 	}
-	return maps.Clone(s.settings), nil
+	all := map[string]string{}
+	maps.Copy(all, s.Defaults)
+	maps.Copy(all, s.settings)
+	return all, nil
+}
+
+// OtherSettings returns the settings in the file of --command-config that are not about the
+// connection, such as those of a producer.
+func (s *SecurityFlags) OtherSettings() (map[string]string, error) {
+	_, err := s.readFile()
+	return s.others, err
 }
 
 // Read reads the files, the environment and perhaps the terminal.
