@@ -34,6 +34,8 @@ func (k *Cluster) CreateTopic(name string, partitions int, settings ...string) {
 func (k *Cluster) Produce(topic string, records ...Record)                     {}
 func (k *Cluster) Records(topic string) []Record                               { return nil }
 func (k *Cluster) WaitForRecords(topic string, n int) []Record                 { return nil }
+func (k *Cluster) CommittedRecords(topic string) []Record                      { return nil }
+func (k *Cluster) WaitForCommittedRecords(topic string, n int) []Record        { return nil }
 func (k *Cluster) WaitForGroup(group, topic string)                            {}
 func (k *Cluster) Fail(api API, code string) *Fault                            { return nil }
 func (k *Cluster) Kill(brokers ...int)                                         {}

@@ -6,10 +6,12 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -98,36 +100,86 @@ func encode(records []Record) ([]byte, error) {
 }
 
 // Records returns the records of a topic that consumers can read now, ordered by partition and
-// offset. There are none if the topic does not exist.
+// offset. There are none if the topic does not exist. As for a consumer with Kafka's default
+// settings, they include the records of open and aborted transactions. See CommittedRecords.
 func (k *Cluster) Records(topic string) []Record {
 	k.t.Helper()
-	var all []Record
-	k.until("read "+topic, func() (err error) {
-		all, err = k.records(topic)
-		return err
-	})
-	return all
+	return k.waitForRecords("read "+topic, topic, 0, readUncommitted)
+}
+
+// CommittedRecords is Records for a consumer with isolation.level=read_committed. It leaves out
+// aborted transactions, and all records from the first open transaction of a partition on.
+//
+// A commit returns before its markers are written, so use WaitForCommittedRecords after one.
+func (k *Cluster) CommittedRecords(topic string) []Record {
+	k.t.Helper()
+	return k.waitForRecords("read "+topic, topic, 0, readCommitted)
 }
 
 // WaitForRecords waits until consumers can read n records of a topic, and returns them all, as
 // Records does.
 func (k *Cluster) WaitForRecords(topic string, n int) []Record {
 	k.t.Helper()
-	var all []Record
-	k.until(fmt.Sprintf("wait for %d records in %s", n, topic), func() (err error) {
-		if all, err = k.records(topic); err == nil && len(all) < n {
-			err = fmt.Errorf("there are only %d", len(all))
+	return k.waitForRecords(fmt.Sprintf("wait for %d records in %s", n, topic), topic, n, readUncommitted)
+}
+
+// WaitForCommittedRecords waits until CommittedRecords has n records, and returns them all.
+func (k *Cluster) WaitForCommittedRecords(topic string, n int) []Record {
+	k.t.Helper()
+	return k.waitForRecords(fmt.Sprintf("wait for %d committed records in %s", n, topic), topic, n, readCommitted)
+}
+
+// Isolation levels of a fetch.
+const (
+	readUncommitted int8 = 0
+	readCommitted   int8 = 1
+)
+
+func (k *Cluster) waitForRecords(what, topic string, n int, isolation int8) (all []Record) {
+	k.t.Helper()
+	k.until(what, func() (err error) {
+		all, err = k.records(topic, isolation)
+		switch {
+		case err == wire.UnknownTopicOrPartition && n <= 0:
+			return nil
+		case err == wire.UnknownTopicOrPartition:
+			return k.missingTopic(topic) // the code under test may still create it
+		case err == nil && len(all) < n:
+			return fmt.Errorf("there are only %d", len(all))
 		}
 		return err
 	})
 	return all
 }
 
-func (k *Cluster) records(topic string) (all []Record, err error) {
-	t, err := k.describe(topic, false)
-	if err == wire.UnknownTopicOrPartition {
-		return nil, nil
+// missingTopic returns an error that names the existing topics, the most similar one first.
+func (k *Cluster) missingTopic(topic string) error {
+	r, err := ask[*kmsg.MetadataResponse](k.up(), newest(kmsg.NewPtrMetadataRequest()))
+	if err != nil {
+		return err
 	}
+	var names []string
+	for _, t := range r.Topics {
+		if !t.IsInternal && t.Topic != nil {
+			names = append(names, *t.Topic)
+		}
+	}
+	if len(names) == 0 {
+		return fmt.Errorf("there is no topic %s, and no other one", topic)
+	}
+	const near, listed = 4, 5
+	slices.SortFunc(names, func(a, b string) int {
+		return cmp.Or(cmp.Compare(text.Distance(topic, a, near), text.Distance(topic, b, near)), cmp.Compare(a, b))
+	})
+	if len(names) > listed {
+		names = append(names[:listed], fmt.Sprintf("and %d more", len(names)-listed))
+	}
+	return fmt.Errorf("there is no topic %s; the cluster has %s", topic, strings.Join(names, ", "))
+}
+
+// records reads a topic. The error is wire.UnknownTopicOrPartition only if the topic does not exist.
+func (k *Cluster) records(topic string, isolation int8) (all []Record, err error) {
+	t, err := k.describe(topic, false)
 	if err != nil {
 		return nil, final(err)
 	}
@@ -140,10 +192,10 @@ func (k *Cluster) records(topic string) (all []Record, err error) {
 		}
 		offset, err := offsetAt(leader, topic, p.Partition, earliest)
 		for end := int64(-1); err == nil && (end < 0 || offset < end); {
-			all, offset, end, err = fetch(leader, topic, p.Partition, offset, all)
+			all, offset, end, err = fetch(leader, topic, p.Partition, offset, isolation, all)
 		}
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("partition %d: %w", p.Partition, err)
 		}
 	}
 	return all, nil
@@ -170,11 +222,11 @@ func offsetAt(leader *node, topic string, partition int32, timestamp int64) (int
 }
 
 // fetch appends the records from offset on to all. It returns the offset behind them and the end of
-// the partition.
-func fetch(leader *node, topic string, partition int32, offset int64, all []Record) (_ []Record, next, end int64, err error) {
+// the partition for this isolation level.
+func fetch(leader *node, topic string, partition int32, offset int64, isolation int8, all []Record) (_ []Record, next, end int64, err error) {
 	q := kmsg.NewPtrFetchRequest()
 	q.Version = 12 // 13 would need the ID of the topic
-	q.MaxBytes, q.SessionEpoch = 50<<20, -1
+	q.MaxBytes, q.SessionEpoch, q.IsolationLevel = 50<<20, -1, isolation
 	qt, qp := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
 	qt.Topic, qp.Partition, qp.FetchOffset, qp.PartitionMaxBytes = topic, partition, offset, 50<<20
 	qt.Partitions = append(qt.Partitions, qp)
@@ -187,14 +239,28 @@ func fetch(leader *node, topic string, partition int32, offset int64, all []Reco
 	if p.ErrorCode != 0 {
 		return all, offset, 0, refused(p.ErrorCode, nil)
 	}
-	next = offset
+	next, end = offset, p.HighWatermark
+	if isolation == readCommitted {
+		end = p.LastStableOffset
+	}
+	// A producer is aborted from the first offset of such a transaction up to its marker.
+	pending, aborted := p.AbortedTransactions, map[int64]bool{}
 	for rest := p.RecordBatches; len(rest) > 0; {
 		b, more, err := record.Next(rest)
 		if err != nil {
 			break // the response may end within a batch
 		}
 		rest, next = more, b.NextOffset()
+		for ; len(pending) > 0 && pending[0].FirstOffset < next; pending = pending[1:] {
+			aborted[pending[0].ProducerID] = true
+		}
 		if b.Control() {
+			if m, err := record.ParseControl(b); err == nil && !m.Commit {
+				delete(aborted, m.ProducerID)
+			}
+			continue
+		}
+		if b.Transactional() && aborted[b.ProducerID()] {
 			continue
 		}
 		if err := b.Iterate(record.Limits{}, func(r record.Record) error {
@@ -207,9 +273,9 @@ func fetch(leader *node, topic string, partition int32, offset int64, all []Reco
 		}
 	}
 	if next == offset { // compaction has removed the last records
-		next = p.HighWatermark
+		next = end
 	}
-	return all, next, p.HighWatermark, nil
+	return all, next, end, nil
 }
 
 func decode(r record.Record, partition int) Record {

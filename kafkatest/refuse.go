@@ -95,6 +95,31 @@ func (s *faults) refuse(r *broker.Request, code int16) (body []byte, reaches boo
 			}
 			a.Topics = append(a.Topics, at)
 		}
+	case *kmsg.TxnOffsetCommitRequest:
+		a := resp.(*kmsg.TxnOffsetCommitResponse)
+		for _, t := range q.Topics {
+			at := kmsg.NewTxnOffsetCommitResponseTopic()
+			at.Topic = t.Topic
+			for _, p := range t.Partitions {
+				ap := kmsg.NewTxnOffsetCommitResponseTopicPartition()
+				ap.Partition, ap.ErrorCode = p.Partition, code
+				at.Partitions = append(at.Partitions, ap)
+			}
+			a.Topics = append(a.Topics, at)
+		}
+	case *kmsg.AddPartitionsToTxnRequest:
+		a := resp.(*kmsg.AddPartitionsToTxnResponse)
+		a.ErrorCode = code // from version 4, which only brokers send
+		for _, t := range q.Topics {
+			at := kmsg.NewAddPartitionsToTxnResponseTopic()
+			at.Topic = t.Topic
+			for _, p := range t.Partitions {
+				ap := kmsg.NewAddPartitionsToTxnResponseTopicPartition()
+				ap.Partition, ap.ErrorCode = p, code
+				at.Partitions = append(at.Partitions, ap)
+			}
+			a.Topics = append(a.Topics, at)
+		}
 	case *kmsg.OffsetFetchRequest:
 		a := resp.(*kmsg.OffsetFetchResponse)
 		a.ErrorCode = code // up to version 7

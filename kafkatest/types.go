@@ -60,4 +60,9 @@ const (
 	SyncGroup       = API(wire.KeySyncGroup)
 	CreateTopics    = API(wire.KeyCreateTopics)
 	InitProducerID  = API(wire.KeyInitProducerID) // the first request of an idempotent producer
+
+	AddPartitionsToTxn = API(wire.KeyAddPartitionsToTxn) // clients with transaction version 2 do not send it
+	AddOffsetsToTxn    = API(wire.KeyAddOffsetsToTxn)    // clients with transaction version 2 do not send it
+	TxnOffsetCommit    = API(wire.KeyTxnOffsetCommit)
+	EndTxn             = API(wire.KeyEndTxn) // commits or aborts a transaction
 )
