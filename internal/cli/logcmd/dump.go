@@ -24,6 +24,7 @@ import (
 	coordinator "github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/storage/fields"
 	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -42,21 +43,33 @@ type dumping struct {
 	missed   unread
 	damaged  error  // first damage
 	headed   string // kind of rows of the last heading
+
+	all, hex      bool  // the flags
+	skipped       error // first file that could not be opened, or whose format is unknown
+	damageInField bool  // damaged describes a field
 }
 
 func newDump() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "dump PATH... [--records | -f FORMAT] [--offset A..B] [--compat]",
-		Short: "Print the content of partition files: batches, records, indexes, producers",
+		Use:   "dump PATH... [--records | -f FORMAT] [--offset A..B] [--all] [--hex] [--compat]",
+		Short: "Print the files of a log directory: batches, records, indexes, producers, the journal",
 		Long: `PATH is any file of a log directory, the directory of a partition, or a log directory. Of a directory the command prints the
-logs. --records prints the records of the batches, and the content of the records in __consumer_offsets and __transaction_state.
+logs, with the batches that a crash has left in the journal. --all prints every file of a directory as it is on the disk, also
+the journal, millrace-logs and millrace-quorum. Files with keys or passwords are only named.
+
+--records prints the records of the batches, and the content of the records in __consumer_offsets and __transaction_state.
 -f prints records in a format, as millrace consume does.
+
+--hex prints each byte with the name of its field, as docs/format.md specifies it, and implies --all. It marks invalid fields,
+and continues behind damage at the next valid batch. The exit code is 4 if a field is invalid.
 
 --compat prints the same lines as Apache Kafka's kafka-dump-log.sh with --deep-iteration and --print-data-log, for the files
 that this tool supports. The exit code is 4 if a log ends with bytes that are not a batch. millrace log verify then shows the
 damage.`,
 		Example: `  millrace log dump ./millrace-data/orders-0
   millrace log dump ./millrace-data/orders-0 --offset 4000..4010 -f '%o %k=%v\n'
+  millrace log dump --all ./millrace-data
+  millrace log dump --hex --offset 7 ./millrace-data/orders-0/00000000000000000000.log
   millrace log dump --compat /var/lib/kafka/data/orders-0/*`,
 		Args: cli.Needs("PATH..."),
 	}
@@ -64,17 +77,22 @@ damage.`,
 	format := c.Flags().StringP("format", "f", "", "format of a record, as in millrace consume; implies --records")
 	offsets := c.Flags().String("offset", "", "only these offsets: N, A..B, A.. or ..B")
 	compat := c.Flags().Bool("compat", false, "print the same lines as kafka-dump-log.sh")
+	all := c.Flags().Bool("all", false, "print every file of a directory, not only the logs")
+	hex := c.Flags().Bool("hex", false, "print each byte with the name of its field; implies --all")
 	cli.CompleteFlag(c, "format", cli.CompleteNothing)
 	cli.CompleteFlag(c, "offset", cli.CompleteNothing)
 	output := cli.AddOutput(c, "table", "jsonl")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		d := &dumping{ctx: c.Context(), out: bufio.NewWriterSize(os.Stdout, 64<<10), output: *output}
+		d := &dumping{ctx: c.Context(), out: bufio.NewWriterSize(os.Stdout, 64<<10), output: *output, all: *all || *hex, hex: *hex}
 		var err error
 		if d.from, d.to, err = parseOffsets(*offsets); err != nil {
 			return cli.Usage(c, fmt.Errorf("--offset %s: %w", *offsets, err))
 		}
-		if *compat && (*records || *format != "" || *offsets != "" || *output != "table") {
+		if *compat && (d.all || *records || *format != "" || *offsets != "" || *output != "table") {
 			return cli.Usage(c, errors.New("--compat cannot be used with other flags"))
+		}
+		if *hex && (*records || *format != "") {
+			return cli.Usage(c, errors.New("--hex cannot be used with --records or -f"))
 		}
 		if *format != "" && *output == "jsonl" {
 			return cli.Usage(c, errors.New("-f and -o jsonl cannot be used together"))
@@ -92,7 +110,10 @@ damage.`,
 			return errors.Join(err, d.out.Flush())
 		}
 		if err := d.out.Flush(); err != nil || d.damaged == nil {
-			return cmpOr(err, d.missed.failure())
+			return cmpOr(err, cmpOr(d.missed.failure(), d.skipped))
+		}
+		if d.damageInField {
+			return cli.NewFailure(cli.ExitDamaged, "damaged", d.damaged.Error(), "a crash may leave one incomplete write; docs/format.md says what a start does with this file")
 		}
 		return cli.NewFailure(cli.ExitDamaged, "damaged", d.damaged.Error(), "millrace log verify shows the damage and the lost offsets")
 	}
@@ -122,6 +143,25 @@ func parseOffsets(text string) (from, to int64, err error) {
 
 func (d *dumping) run(paths []string, compat bool) error {
 	for _, path := range paths {
+		if d.all {
+			info, err := os.Stat(path)
+			if err != nil {
+				return err
+			}
+			if info.IsDir() {
+				err = d.everyFile(path, true)
+			} else {
+				err = d.titledFile(path, info)
+				if fields.KindOf(path) == fields.Unknown {
+					d.skipped = cmpOr(d.skipped, cli.NewFailure(cli.ExitFailed, "unreadable", cli.Printable(path)+" does not have the name of a file in a log directory",
+						"the name tells the format: give the file a name such as 00000000000000000000.log"))
+				}
+			}
+			if err := d.continueAfter(err); err != nil {
+				return err
+			}
+			continue
+		}
 		files, err := d.files(path, compat)
 		if err != nil {
 			return err
@@ -147,6 +187,9 @@ func (d *dumping) run(paths []string, compat bool) error {
 	}
 	return nil
 }
+
+// allOffsets reports whether the dump has no range of offsets. Then it includes negative ones.
+func (d *dumping) allOffsets() bool { return d.from == 0 && d.to == math.MaxInt64 }
 
 func cmpOr(a, b error) error {
 	if a != nil {
@@ -216,27 +259,20 @@ func (d *dumping) logs(f *engine.Folder) (files []string) {
 }
 
 func (d *dumping) file(path string) error {
-	switch filepath.Ext(path) {
-	case ".log", ".checkpoint":
-		return d.log(path)
-	case ".index", ".timeindex":
+	if done, err := d.byFields(path); done {
+		return err
+	}
+	if ext := filepath.Ext(path); ext == ".index" || ext == ".timeindex" {
 		return d.index(path)
 	}
 	b, err := inspect.Small(d.source, path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || d.all && errors.Is(err, fs.ErrPermission) {
 		return err
 	}
 	if err != nil {
 		return cli.NewFailure(cli.ExitFailed, "unreadable", fmt.Sprintf("%s: %v", path, err), "")
 	}
-	if d.output == "jsonl" {
-		return json.NewEncoder(d.out).Encode(struct {
-			File    string `json:"file"`
-			Content string `json:"content"`
-		}{path, string(b)})
-	}
-	_, err = d.out.Write(b)
-	return err
+	return d.printText(path, b)
 }
 
 func (d *dumping) index(path string) error {
@@ -352,7 +388,7 @@ func (d *dumping) batch(r *batchRow) error {
 	if !r.Sound {
 		producer += " WRONG CHECKSUM"
 	}
-	_, err := fmt.Fprintf(d.out, layout, r.Partition, fmt.Sprintf("%d-%d", r.BaseOffset, r.LastOffset), r.Position, r.Size, r.Records, r.Codec, r.LeaderEpoch,
+	_, err := fmt.Fprintf(d.out, layout, cli.Printable(r.Partition), fmt.Sprintf("%d-%d", r.BaseOffset, r.LastOffset), r.Position, r.Size, r.Records, r.Codec, r.LeaderEpoch,
 		millis(r.MaxTimestamp), strings.TrimSpace(producer))
 	return err
 }

@@ -50,6 +50,16 @@ func Batches(ctx context.Context, fs vfs.FS, path string, from, to int64, fn fun
 	return rest, err
 }
 
+// Content calls fn with the bytes of a file, which are valid only during the call.
+func Content(fs vfs.FS, path string, fn func(b []byte) error) error {
+	m, err := openMapped(fs, path)
+	if err != nil {
+		return err
+	}
+	defer m.close()
+	return guarded(path, func() error { return fn(m.b) })
+}
+
 // Indexed calls fn for the entries of an offset index or a time index. value is a position or a
 // timestamp.
 func Indexed(fs vfs.FS, path string, fn func(offset, value int64) error) error {

@@ -74,6 +74,7 @@ var packages = []rule{
 	{2, "internal/security/quota", "meta"},
 	{2, "txn", "meta"},
 	{2, "internal/storage/kraft", "meta"},
+	{2, "internal/storage/fields", "meta"},
 	{1, "index", ""},
 	{1, "internal/storage/logstate", ""},
 	{1, "meta", ""},
