@@ -177,7 +177,7 @@ func (k *Cluster) missingTopic(topic string) error {
 	return fmt.Errorf("there is no topic %s; the cluster has %s", topic, strings.Join(names, ", "))
 }
 
-// records reads a topic. The error is wire.UnknownTopicOrPartition only if the topic does not exist.
+// records reads a topic. The error is wire.UnknownTopicOrPartition only for a missing topic.
 func (k *Cluster) records(topic string, isolation int8) (all []Record, err error) {
 	t, err := k.describe(topic, false)
 	if err != nil {

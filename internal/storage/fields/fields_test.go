@@ -28,7 +28,7 @@ const (
 	image   = "00000000000000000001-0000000001.checkpoint"
 )
 
-// samples returns intact files of each kind by their names. The files in testdata come from brokers.
+// samples returns intact files of each kind by their names. Brokers wrote those in testdata.
 func samples(t *testing.T) map[string][]byte {
 	dir := filepath.Join(t.TempDir(), "logs")
 	if err := inspect.Synth(vfs.OS, dir, 1, nil); err != nil {

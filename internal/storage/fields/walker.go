@@ -24,7 +24,7 @@ type walker struct {
 	batch    record.Batch // see Part
 	folder   string       // see Part
 	metadata bool         // the batches belong to the metadata log
-	// searchBudget is the number of bytes that checksums may still cover while the walker looks for a
+	// searchBudget is the number of bytes that checksums may still cover in the search for a
 	// valid structure. It keeps the time linear for any content.
 	searchBudget int
 }
@@ -157,8 +157,8 @@ func withBits(value string, bits uint64, names []string, set ...string) string {
 	return value + " (" + strings.Join(set, ", ") + ")"
 }
 
-// read reads fields, and returns the last one as an unsigned number. It returns 0 if that field does
-// not fit.
+// read reads fields, and returns the last one as an unsigned number. It returns 0 if that field
+// does not fit.
 func (w *walker) read(specs ...spec) (last uint64) {
 	for _, s := range specs {
 		last = number(w.take(s.size, s.name, s.format))
@@ -233,7 +233,7 @@ func (w *walker) uvarint(name string) int64 {
 	return int64(v)
 }
 
-// variable adds a number of n bytes, as package binary has read it, and reports whether it is valid.
+// variable adds a number of n bytes, with n from package binary, and reports whether it is valid.
 func (w *walker) variable(name, value string, n int, fits bool) bool {
 	switch {
 	case w.stopped:
