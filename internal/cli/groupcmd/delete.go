@@ -1,6 +1,7 @@
 package groupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ type (
 		State   string                   `json:"state,omitempty"`
 		Offsets []client.TopicPartitions `json:"offsets"` // partitions whose committed offsets are deleted
 		Error   string                   `json:"error,omitempty"`
+		share   bool
 	}
 	groupDeletions struct {
 		Schema  string          `json:"schema"`
@@ -37,7 +39,8 @@ func newDelete() *cobra.Command {
 		Use:   "delete GROUP... [--topic TOPIC[:PARTITION,...]]... [--yes]",
 		Short: "Delete groups with their committed offsets, or only the offsets of some topics",
 		Long: `A group can be deleted when it has no members. With --topic the command deletes only the committed offsets of those topics, and
-keeps the group. The broker allows that if no member is subscribed to the topics.
+keeps the group. The broker allows that if no member is subscribed to the topics. A share group must have no members for that,
+and loses its state of whole topics. The internal topics of a streams group are not deleted.
 
 ` + cli.ConsentHelp,
 		Example: `  millrace group delete payment
@@ -82,16 +85,20 @@ func planGroupDeletions(ctx context.Context, cl *client.Cluster, names []string,
 		if err != nil {
 			return nil, err
 		}
+		share := groups[0].Type == groupinfo.Share
 		if chosen == nil {
-			if err := checkIdle(groups[0], "deleted"); err != nil {
-				return nil, err
-			}
+			err = checkIdle(groups[0], "deleted")
+		} else if share {
+			err = cmp.Or(checkWholeTopics(name, chosen), checkIdle(groups[0], "changed"))
 		}
-		committed, err := groupinfo.Committed(ctx, cl, name)
 		if err != nil {
 			return nil, err
 		}
-		deletion := groupDeletion{Name: name, Found: true, State: groups[0].State, Offsets: []client.TopicPartitions{}}
+		committed, err := groupinfo.Positions(ctx, cl, groups[0].Summary)
+		if err != nil {
+			return nil, err
+		}
+		deletion := groupDeletion{Name: name, Found: true, State: groups[0].State, Offsets: []client.TopicPartitions{}, share: share}
 		goes := kadm.TopicsSet{}
 		for topic, ofTopic := range committed {
 			for partition := range ofTopic {
@@ -109,6 +116,17 @@ func planGroupDeletions(ctx context.Context, cl *client.Cluster, names []string,
 		plan.Groups = append(plan.Groups, deletion)
 	}
 	return plan, nil
+}
+
+// checkWholeTopics refuses single partitions, because the request for share groups names topics.
+func checkWholeTopics(group string, chosen client.Selection) error {
+	for _, topic := range chosen.Names() {
+		if chosen[topic] != nil {
+			return cli.NewFailure(cli.ExitFailed, "wrong_group_type", fmt.Sprintf("%q is a share group, which can only lose the offsets of whole topics", group),
+				"use --topic "+cli.Printable(topic)+" without partitions, or move the partitions with millrace group seek")
+		}
+	}
+	return nil
 }
 
 // carryOut prints the plan, asks for confirmation, and deletes the groups or only their offsets.
@@ -172,23 +190,28 @@ func (g *groupDeletion) offsets() string {
 	return fmt.Sprintf("the offsets of %s (%s)", cli.Counted(n, "partition"), strings.Join(topics, ", "))
 }
 
+func (g *groupDeletion) deleteOffsets(ctx context.Context, cl *client.Cluster) error {
+	set := kadm.TopicsSet{}
+	for _, t := range g.Offsets {
+		set.Add(t.Topic, t.Partitions...)
+	}
+	if len(set) == 0 {
+		return nil
+	}
+	if g.share {
+		answer, err := cl.DeleteShareGroupOffsets(ctx, g.Name, set.Topics()...)
+		return cmp.Or(err, answer.Error())
+	}
+	answer, err := cl.DeleteOffsets(ctx, g.Name, set)
+	return cmp.Or(err, answer.Error())
+}
+
 func (p *groupDeletions) apply(ctx context.Context, cl *client.Cluster, found []string, onlyOffsets bool) error {
 	p.Applied = true
 	errs := map[string]error{}
 	if onlyOffsets {
 		for _, g := range p.Groups {
-			set := kadm.TopicsSet{}
-			for _, t := range g.Offsets {
-				set.Add(t.Topic, t.Partitions...)
-			}
-			if len(set) == 0 {
-				continue
-			}
-			answer, err := cl.DeleteOffsets(ctx, g.Name, set)
-			if err == nil {
-				err = answer.Error()
-			}
-			errs[g.Name] = err
+			errs[g.Name] = g.deleteOffsets(ctx, cl)
 		}
 	} else {
 		answer, err := cl.DeleteGroups(ctx, found...)

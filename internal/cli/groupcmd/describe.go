@@ -62,37 +62,87 @@ func printDescription(d groupinfo.Description) error {
 	if d.Assignor != "" {
 		about = append(about, "assignor "+cli.Printable(d.Assignor))
 	}
-	if d.ProtocolType != "" && d.ProtocolType != "consumer" {
+	if d.ProtocolType != "" && d.ProtocolType != "consumer" && d.ProtocolType != d.Type {
 		about = append(about, "protocol "+cli.Printable(d.ProtocolType))
+	}
+	if d.GroupEpoch != nil {
+		about = append(about, fmt.Sprintf("epoch %d", *d.GroupEpoch))
 	}
 	about = append(about, fmt.Sprintf("coordinator %d", d.Coordinator), cli.Counted(len(d.Members), "member"), "lag "+cli.OrDash(d.Lag))
 	if _, err := fmt.Printf("%s  %s\n", cli.Printable(d.Name), strings.Join(about, ", ")); err != nil {
 		return err
 	}
-	if len(d.Members) > 0 {
-		rows := [][]string{{"MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS"}}
-		for _, m := range d.Members {
-			var assigned []string
-			for _, t := range m.Assignment {
-				assigned = append(assigned, t.Topic+":"+cli.Ranges(t.Partitions))
-			}
-			instance := "-"
-			if m.InstanceID != nil {
-				instance = *m.InstanceID
-			}
-			rows = append(rows, []string{m.ID, instance, cmp.Or(m.ClientID, "-"), strings.TrimPrefix(m.Host, "/"), cmp.Or(strings.Join(assigned, " "), "-")})
+	for _, rows := range [][][]string{subtopologyRows(d.Subtopologies), memberRows(d), lagRows(d.Partitions)} {
+		if len(rows) == 1 {
+			continue // only the heading
 		}
 		fmt.Println()
 		if err := cli.PrintTable(os.Stdout, rows); err != nil {
 			return err
 		}
 	}
-	if len(d.Partitions) == 0 {
-		return nil
-	}
-	fmt.Println()
-	return cli.PrintTable(os.Stdout, lagRows(d.Partitions))
+	return nil
 }
+
+func subtopologyRows(subtopologies []groupinfo.Subtopology) [][]string {
+	rows := [][]string{{"SUBTOPOLOGY", "READS", "REPARTITIONS-TO", "CHANGELOGS"}}
+	for _, s := range subtopologies {
+		rows = append(rows, []string{s.ID, words(s.Sources), words(s.Sinks), words(s.Changelogs)})
+	}
+	return rows
+}
+
+// memberRows returns the table of members, whose columns depend on the type of the group.
+func memberRows(d groupinfo.Description) [][]string {
+	rows := [][]string{{"MEMBER", "INSTANCE", "CLIENT", "HOST"}}
+	switch d.Type {
+	case groupinfo.Consumer:
+		rows[0] = append(rows[0], "EPOCH", "PARTITIONS", "NOTE")
+	case groupinfo.Streams:
+		rows[0] = append(rows[0], "EPOCH", "PROCESS", "ACTIVE", "STANDBY")
+	default:
+		rows[0] = append(rows[0], "PARTITIONS")
+	}
+	for _, m := range d.Members {
+		row := []string{m.ID, *cmp.Or(m.InstanceID, new("-")), cmp.Or(m.ClientID, "-"), strings.TrimPrefix(m.Host, "/")}
+		switch d.Type {
+		case groupinfo.Consumer:
+			var notes []string
+			if m.Classic {
+				notes = append(notes, "classic protocol")
+			}
+			if m.Target != nil {
+				notes = append(notes, "target "+partitionsText(*m.Target))
+			}
+			row = append(row, fmt.Sprint(*m.Epoch), partitionsText(m.Assignment), strings.Join(notes, ", "))
+		case groupinfo.Streams:
+			row = append(row, fmt.Sprint(*m.Epoch), cmp.Or(m.Thread.Process, "-"), tasksText(m.Thread.Active), tasksText(m.Thread.Standby))
+		default:
+			row = append(row, partitionsText(m.Assignment))
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func partitionsText(topics []client.TopicPartitions) string {
+	var list []string
+	for _, t := range topics {
+		list = append(list, t.Topic+":"+cli.Ranges(t.Partitions))
+	}
+	return words(list)
+}
+
+// tasksText writes the tasks 0_1 and 0_2 of Kafka Streams as 0_1-2.
+func tasksText(tasks []groupinfo.Tasks) string {
+	var list []string
+	for _, t := range tasks {
+		list = append(list, t.Subtopology+"_"+cli.Ranges(t.Partitions))
+	}
+	return words(list)
+}
+
+func words(list []string) string { return cmp.Or(strings.Join(list, " "), "-") }
 
 // incomplete returns an error that lists the missing results, or nil. It is called after the other
 // results were printed. missing is the error of brokers that did not answer.

@@ -18,7 +18,7 @@ import (
 func New() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "group",
-		Short: "List, describe and delete consumer groups; show lag; change offsets",
+		Short: "List, describe and delete groups; show lag; change offsets",
 		Example: `  millrace group list
   millrace group lag payment
   millrace group seek payment --to earliest --topic orders`,
@@ -37,7 +37,7 @@ type groupList struct {
 func newList() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list [--state STATE] [--type TYPE]",
-		Short: "List consumer groups",
+		Short: "List classic, consumer, share and streams groups",
 		Example: `  millrace group list
   millrace group list --state empty
   millrace group list -o json | jq -r '.groups[].name'`,
@@ -45,9 +45,9 @@ func newList() *cobra.Command {
 	}
 	flags := client.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "name")
-	states := c.Flags().StringSlice("state", nil, "only groups in these states: stable, empty, preparingrebalance, completingrebalance, dead ...")
+	states := c.Flags().StringSlice("state", nil, "only groups in these states: stable, empty, preparingrebalance, completingrebalance, assigning, reconciling, notready, dead")
 	types := c.Flags().StringSlice("type", nil, "only groups of these types: classic, consumer, share, streams")
-	cli.CompleteFlag(c, "state", cli.CompleteOneOf("stable", "empty", "preparingrebalance", "completingrebalance", "dead"))
+	cli.CompleteFlag(c, "state", cli.CompleteOneOf("stable", "empty", "preparingrebalance", "completingrebalance", "assigning", "reconciling", "notready", "dead"))
 	cli.CompleteFlag(c, "type", cli.CompleteOneOf("classic", "consumer", "share", "streams"))
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		cl, err := flags.Dial(c.Context())

@@ -19,7 +19,9 @@ import (
 
 // lagHelp describes the column LAG.
 const lagHelp = `LAG is the end offset of the partition minus the committed offset, as in Kafka's tools. In a compacted topic it can be larger than the
-number of records. "-" means that the group has no committed offset there.`
+number of records. "-" means that the group has no committed offset there.
+
+For a share group, COMMITTED is its start offset: all records before it are done. Its LAG leaves out later records that are done.`
 
 func lagRows(partitions []groupinfo.PartitionLag) [][]string {
 	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "START", "END", "LAG", "MEMBER", "NOTE"}}

@@ -35,6 +35,7 @@ type (
 		Group      string    `json:"group"`
 		Applied    bool      `json:"applied"`
 		Partitions []seekRow `json:"partitions"`
+		share      bool
 	}
 )
 
@@ -42,6 +43,7 @@ type seekFlags struct {
 	to, file string
 	by       int64
 	create   bool
+	share    bool
 }
 
 func newSeek() *cobra.Command {
@@ -55,6 +57,8 @@ one inside.
 
 Without --topic the command moves every partition that has a committed offset. --from-file reads the CSV or JSON output of this
 command, of group lag and of group describe, and the file that kafka-consumer-groups --export writes; - is stdin.
+
+For a share group the command sets the start offsets. The group then delivers all later records again.
 
 ` + cli.ConsentHelp,
 		Example: `  millrace group seek payment --to earliest --topic orders
@@ -71,6 +75,7 @@ command, of group lag and of group describe, and the file that kafka-consumer-gr
 	c.Flags().Int64Var(&f.by, "by", 0, "move forward by N offsets, or back if N is negative")
 	c.Flags().StringVar(&f.file, "from-file", "", "read the new offsets from a CSV or JSON file; - is stdin")
 	c.Flags().BoolVar(&f.create, "create", false, "create the group if it does not exist")
+	c.Flags().BoolVar(&f.share, "share", false, "with --create: create a share group")
 	cli.CompleteFlag(c, "to", cli.CompleteOneOf("earliest", "latest", "current", "@-1h"))
 	cli.CompleteFlag(c, "by", cli.CompleteNothing)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -126,7 +131,7 @@ func (f *seekFlags) target(group string) (t target, err error) {
 
 // plan computes the new offset of every selected partition.
 func (f *seekFlags) plan(ctx context.Context, cl *client.Cluster, group string, chosen client.Selection, to target) (*seekPlan, error) {
-	committed, err := f.committed(ctx, cl, group)
+	committed, share, err := f.committed(ctx, cl, group)
 	if err != nil {
 		return nil, err
 	}
@@ -178,7 +183,7 @@ func (f *seekFlags) plan(ctx context.Context, cl *client.Cluster, group string, 
 	if err != nil {
 		return nil, err
 	}
-	plan := &seekPlan{Schema: "millrace.group.seek/v1", Group: group, Partitions: []seekRow{}}
+	plan := &seekPlan{Schema: "millrace.group.seek/v1", Group: group, Partitions: []seekRow{}, share: share}
 	for topic, ofTopic := range meant {
 		for partition := range ofTopic {
 			row := seekRow{Topic: topic, Partition: partition}
@@ -231,27 +236,30 @@ func plus(a, b int64) int64 {
 	return a + b // a is an offset and never negative
 }
 
-// committed returns the committed offsets of the group. It returns an error if the group does not
-// exist or has members.
-func (f *seekFlags) committed(ctx context.Context, cl *client.Cluster, group string) (client.Partitions[int64], error) {
+// committed returns the positions of the group, and whether it is a share group. It returns an
+// error if the group does not exist or has members.
+func (f *seekFlags) committed(ctx context.Context, cl *client.Cluster, group string) (_ client.Partitions[int64], share bool, err error) {
 	groups, _, err := groupinfo.Describe(ctx, cl, group)
 	var unknown *cli.Failure
 	switch {
 	case errors.As(err, &unknown) && unknown.Code == "group_id_not_found":
 		if f.create {
-			return nil, nil
+			return nil, f.share, nil
 		}
 		unknown.Hint += "; --create creates the group"
-		return nil, unknown
+		return nil, false, unknown
 	case err != nil:
-		return nil, err
+		return nil, false, err
+	case f.share && groups[0].Type != groupinfo.Share:
+		return nil, false, cli.NewFailure(cli.ExitFailed, "wrong_group_type", fmt.Sprintf("%q is a %s group and not a share group", group, groups[0].Type), "leave out --share, or use another name")
 	case f.to == "current": // changes nothing, so members are allowed
 	default:
 		if err := checkIdle(groups[0], "moved"); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 	}
-	return groupinfo.Committed(ctx, cl, group)
+	positions, err := groupinfo.Positions(ctx, cl, groups[0].Summary)
+	return positions, groups[0].Type == groupinfo.Share, err
 }
 
 func nothingToSeek(group string, chosen client.Selection, to target) error {
@@ -287,13 +295,31 @@ func (p *seekPlan) carryOut(ctx context.Context, cl *client.Cluster, output stri
 	return err
 }
 
-func (p *seekPlan) apply(ctx context.Context, cl *client.Cluster) error {
+// store sends the new offsets, and returns the result for each partition.
+func (p *seekPlan) store(ctx context.Context, cl *client.Cluster) (kadm.OffsetResponses, error) {
 	var offsets kadm.Offsets
 	for _, row := range p.Partitions {
 		offsets.AddOffset(row.Topic, row.Partition, row.New, -1)
 	}
-	answer, err := cl.CommitOffsets(ctx, p.Group, offsets)
-	if err != nil {
+	if !p.share {
+		return cl.CommitOffsets(ctx, p.Group, offsets)
+	}
+	answer, err := groupinfo.SetStartOffsets(ctx, cl, p.Group, offsets)
+	results := kadm.OffsetResponses{}
+	offsets.Each(func(o kadm.Offset) {
+		if failed, ok := answer.Lookup(o.Topic, o.Partition); ok {
+			results.Add(kadm.OffsetResponse{Offset: o, Err: failed})
+		}
+	})
+	return results, err
+}
+
+func (p *seekPlan) apply(ctx context.Context, cl *client.Cluster) error {
+	joined := cli.NewFailure(cli.ExitFailed, "non_empty_group", fmt.Sprintf("a member has joined group %q meanwhile", p.Group), "stop its consumers and try again")
+	answer, err := p.store(ctx, cl)
+	if errors.Is(err, kerr.NonEmptyGroup) {
+		return joined
+	} else if err != nil {
 		return err
 	}
 	var failed []string
@@ -303,7 +329,7 @@ func (p *seekPlan) apply(ctx context.Context, cl *client.Cluster) error {
 			one.Err = errors.New("the response of the broker does not contain it")
 		}
 		if errors.Is(one.Err, kerr.UnknownMemberID) || errors.Is(one.Err, kerr.RebalanceInProgress) || errors.Is(one.Err, kerr.IllegalGeneration) {
-			return cli.NewFailure(cli.ExitFailed, "non_empty_group", fmt.Sprintf("a member has joined group %q meanwhile", p.Group), "stop its consumers and try again")
+			return joined
 		}
 		if one.Err != nil {
 			p.Partitions[i].Error = client.KafkaError(one.Err, "")

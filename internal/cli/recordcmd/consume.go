@@ -27,6 +27,8 @@ import (
 type consumeFlags struct {
 	client.RecordFormat
 	offset, group string
+	protocol      string // of the group: classic, consumer or share
+	offsetGiven   bool
 	exit          bool
 	count         int64
 	partitions    []int32
@@ -36,7 +38,7 @@ type consumeFlags struct {
 func NewConsume() *cobra.Command {
 	var f consumeFlags
 	c := &cobra.Command{
-		Use:   "consume TOPIC... [-g GROUP] [-o OFFSET] [-e] [-n COUNT] [-p PARTITIONS] [-f FORMAT | -J]",
+		Use:   "consume TOPIC... [-g GROUP [--protocol PROTOCOL]] [-o OFFSET] [-e] [-n COUNT] [-p PARTITIONS] [-f FORMAT | -J]",
 		Short: "Print records",
 		Long: `Print the value of each record on a line, or use another format with -f or -J. A terminal also shows time, partition, offset and key of
 each record, and control characters as escapes such as \x1b. A file or a program gets the bytes unchanged.
@@ -47,19 +49,25 @@ With -g the command joins a consumer group. The members share the partitions, an
 group. OFFSET applies only to partitions without a committed offset. Offsets are committed after the records were printed. With -e the
 command stops at the current end of its partitions. At the end it leaves the group.
 
+PROTOCOL is classic, consumer (the broker assigns the partitions) or share (a queue). Without it an existing group keeps its protocol, and a
+new one is classic. In a share group each record goes to one member, and is acknowledged after it was printed. There -e stops when the
+whole group has reached the current end. Records that were fetched beyond -n are released, which counts as a delivery.
+
 FORMAT is that of franz-go and rpk: %t topic, %p partition, %o offset, %k key, %v value, %d timestamp, %h{%k=%v } headers, \n newline. With
 the prefix kcat:, as in "kcat:%s", it is that of kcat. -J prints the JSON of kcat, one document on a line. There U+FFFD replaces bytes that
 are not UTF-8.`,
 		Example: `  millrace consume greetings -n 1
   millrace consume orders -e -f '%p %o %k=%v\n'
   millrace consume orders -o @-1h -J | jq .payload
-  millrace consume orders payments -g audit`,
+  millrace consume orders payments -g audit
+  millrace consume jobs -g workers --protocol share -n 10`,
 		Args:              cli.Needs("TOPIC..."),
 		ValidArgsFunction: client.Complete(client.EveryTopic),
 	}
 	flags := client.AddFlags(c, 15*time.Second)
 	c.Flags().StringVarP(&f.offset, "offset", "o", "start", "first position: start, end, N, -N, @TIME")
-	c.Flags().StringVarP(&f.group, "group", "g", "", "join this consumer group")
+	c.Flags().StringVarP(&f.group, "group", "g", "", "join this group")
+	c.Flags().StringVar(&f.protocol, "protocol", "", "with -g: classic, consumer or share")
 	c.Flags().BoolVarP(&f.exit, "exit", "e", false, "stop at the current end of the topic")
 	c.Flags().Int64VarP(&f.count, "count", "n", 0, "stop after this number of records; 0 means no limit")
 	c.Flags().Int32SliceVarP(&f.partitions, "partitions", "p", nil, "only these partitions")
@@ -67,6 +75,7 @@ are not UTF-8.`,
 	c.Flags().BoolVarP(&f.JSON, "json", "J", false, "print the JSON of kcat, one document on a line")
 	cli.CompleteFlag(c, "offset", cli.CompleteOneOf("start", "end", "-10", "@-1h"))
 	cli.CompleteFlag(c, "group", client.Complete(groupinfo.EveryGroup))
+	cli.CompleteFlag(c, "protocol", cli.CompleteOneOf(protocols...))
 	cli.CompleteFlag(c, "count", cli.CompleteNothing)
 	cli.CompleteFlag(c, "partitions", cli.CompleteNothing)
 	cli.CompleteFlag(c, "format", cli.CompleteNothing)
@@ -87,6 +96,13 @@ are not UTF-8.`,
 		if f.group != "" && len(f.partitions) > 0 {
 			return cli.Usage(c, errors.New("-g and -p cannot be used together, because the group assigns the partitions"))
 		}
+		if f.protocol = strings.ToLower(f.protocol); f.protocol != "" && !slices.Contains(protocols, f.protocol) {
+			return cli.Usage(c, fmt.Errorf("--protocol %s: expected classic, consumer or share", f.protocol))
+		}
+		if f.protocol != "" && f.group == "" {
+			return cli.Usage(c, errors.New("--protocol needs -g"))
+		}
+		f.offsetGiven = c.Flags().Changed("offset")
 		if len(topics) > 1 && len(f.partitions) > 0 {
 			return cli.Usage(c, errors.New("-p needs one topic"))
 		}
@@ -107,19 +123,28 @@ are not UTF-8.`,
 // consume prints records until the user stops it, or --count or the end of the topic is reached.
 func (f *consumeFlags) consume(ctx context.Context, flags *client.Flags, topics []string, from client.Position, write func(*kgo.Record) error, out *bufio.Writer) (err error) {
 	r := &reading{flags: f, topics: topics, from: from, timeout: flags.Timeout, brokers: flags.Brokers, write: write, out: out, ends: map[part]int64{}, next: map[part]int64{}, leaderless: map[part]time.Time{}}
+	r.watched = cli.Interactive(os.Stdout) && cli.Interactive(os.Stderr)
 	options := []kgo.Opt{
 		kgo.WithHooks(&r.pulse),
 		// The broker answers each fetch within this time. So an idle topic does not look like a
 		// dead broker, and an idle partition does not delay the others.
 		kgo.FetchMaxWait(min(500*time.Millisecond, flags.Timeout/2+time.Millisecond)),
-		kgo.KeepControlRecords(), // a control record can be the last record of a partition
 	}
+	if f.group != "" {
+		// If the reader of the output ends, this process must still leave the group.
+		signal.Ignore(syscall.SIGPIPE)
+		if err := r.prepareGroup(ctx, flags); err != nil {
+			return err
+		}
+	}
+	if f.protocol == groupinfo.Share {
+		return r.consumeShare(ctx, flags, options)
+	}
+	options = append(options, kgo.KeepControlRecords()) // a control record can be the last record of a partition
 	if f.group == "" {
 		// An offset out of range is an error, and the client must not continue at another offset.
 		options = append(options, kgo.ConsumeResetOffset(kgo.NoResetOffset()))
 	} else {
-		// If the reader of the output ends, this process must still leave the group.
-		signal.Ignore(syscall.SIGPIPE)
 		options = append(options, r.membership()...)
 	}
 	kc, err := flags.Connect(ctx, options...)
@@ -170,6 +195,8 @@ type reading struct {
 	out     *bufio.Writer
 	pulse   pulse
 	printed int64
+	watched bool   // a user at a terminal reads the output
+	told    string // the last result of waitsFor that the user has seen
 	// ends: with -e: the end offset of each partition that has not been read to its end
 	ends map[part]int64
 	// next offset to read in each partition; set after the first record, or when the end is known
@@ -262,36 +289,20 @@ func (r *reading) missing() error {
 }
 
 func (r *reading) read(ctx context.Context) error {
-	watched, told := cli.Interactive(os.Stdout) && cli.Interactive(os.Stderr), ""
 	for {
 		if r.finished() {
 			return r.callbackError()
 		}
-		wait := r.timeout
-		if r.flags.exit {
-			wait = min(wait, 300*time.Millisecond)
-		} else if watched {
-			wait = min(wait, 2*time.Second)
-		}
-		poll, cancel := context.WithTimeout(ctx, wait)
-		r.wakeWith(cancel)
-		fetches := r.client.PollFetches(poll)
-		cancel()
-		if err := ctx.Err(); err != nil {
+		fetches, idle, err := r.poll(ctx)
+		if err != nil {
 			return err
 		}
-		if errors.Is(fetches.Err0(), context.DeadlineExceeded) || errors.Is(fetches.Err0(), context.Canceled) {
-			if r.pulse.silence() >= r.timeout {
-				return cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("no answer from %s for %s", strings.Join(r.brokers, ","), r.timeout), "use a longer --timeout")
-			}
+		if idle {
 			if r.flags.exit {
+				r.checkAssigned(ctx)
 				if err := r.skipEmptyEnds(ctx); err != nil {
 					return err
 				}
-			}
-			if waits := r.waitsFor(); watched && waits != told {
-				told = waits
-				cli.Tell("%s", waits)
 			}
 			r.client.AllowRebalance()
 			continue
@@ -300,8 +311,37 @@ func (r *reading) read(ctx context.Context) error {
 		if err := errors.Join(err, r.flushAndCommit(ctx)); err != nil || done {
 			return err
 		}
+		r.checkAssigned(ctx)
 		r.client.AllowRebalance()
 	}
+}
+
+// poll waits for records. idle is true if none came in time, although the brokers answer.
+func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err error) {
+	wait := r.timeout
+	if r.flags.exit {
+		wait = min(wait, 300*time.Millisecond)
+	} else if r.watched {
+		wait = min(wait, 2*time.Second)
+	}
+	poll, cancel := context.WithTimeout(ctx, wait)
+	r.wakeWith(cancel)
+	fetches = r.client.PollFetches(poll)
+	cancel()
+	if err := ctx.Err(); err != nil {
+		return nil, false, err
+	}
+	if !errors.Is(fetches.Err0(), context.DeadlineExceeded) && !errors.Is(fetches.Err0(), context.Canceled) {
+		return fetches, false, nil
+	}
+	if r.pulse.silence() >= r.timeout {
+		return nil, false, cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("no answer from %s for %s", strings.Join(r.brokers, ","), r.timeout), "use a longer --timeout")
+	}
+	if waits := r.waitsFor(); r.watched && waits != r.told {
+		r.told = waits
+		cli.Tell("%s", waits)
+	}
+	return nil, true, nil
 }
 
 // waitsFor returns a message for a user at a terminal that explains why there is no output.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,7 +21,8 @@ import (
 // membership is the state of a group member. The client calls its callbacks in other goroutines.
 type membership struct {
 	mu       sync.Mutex
-	assigned bool                     // the first assignment has arrived
+	assigned bool                     // with -e: the first whole assignment has arrived
+	owned    map[part]bool            // with -e: the partitions of this member; nil before the first assignment
 	err      error                    // first error of a callback
 	wake     func()                   // cancels the current poll
 	printed  map[part]kgo.EpochOffset // offsets to commit
@@ -44,15 +46,72 @@ func (r *reading) note(one *kgo.Record, end int64) {
 	r.member.printed[p] = kgo.EpochOffset{Epoch: one.LeaderEpoch, Offset: one.Offset + 1}
 }
 
+// protocols are the values of --protocol.
+var protocols = []string{groupinfo.Classic, groupinfo.Consumer, groupinfo.Share}
+
+// prepareGroup chooses the protocol before the client joins the group.
+func (r *reading) prepareGroup(ctx context.Context, flags *client.Flags) error {
+	cl, err := flags.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	for _, topic := range r.topics {
+		if _, err := cl.FindTopic(ctx, topic); err != nil {
+			return err
+		}
+	}
+	f := r.flags
+	kind := groupinfo.TypeOf(ctx, cl, f.group)
+	if f.protocol == "" {
+		if f.protocol = groupinfo.Classic; slices.Contains(protocols, kind) {
+			f.protocol = kind
+		}
+	}
+	// A classic member may take an empty streams group over. No other change of the type is possible.
+	if kind != "" && (kind == groupinfo.Share) != (f.protocol == groupinfo.Share) || kind == groupinfo.Streams && f.protocol == groupinfo.Consumer {
+		return cli.NewFailure(cli.ExitFailed, "wrong_group_type", fmt.Sprintf("%q is a %s group, which cannot be joined with --protocol %s", f.group, kind, f.protocol), "use another name for the group")
+	}
+	if err := checkProtocol(ctx, cl, f.protocol); err != nil || f.protocol != groupinfo.Share {
+		return err
+	}
+	return r.setFirstOffsets(ctx, cl, kind == groupinfo.Share)
+}
+
+// checkProtocol returns an error if the cluster does not offer a protocol. The client would fall
+// back to the classic protocol in silence.
+func checkProtocol(ctx context.Context, cl *client.Cluster, protocol string) error {
+	feature := map[string]string{groupinfo.Consumer: "group.version", groupinfo.Share: "share.version"}[protocol]
+	if feature == "" {
+		return nil
+	}
+	request := kmsg.NewPtrApiVersionsRequest()
+	request.ClientSoftwareName, request.ClientSoftwareVersion = "millrace", "1"
+	answer, err := request.RequestWith(ctx, cl.Raw)
+	if err != nil {
+		return err
+	}
+	for _, f := range answer.FinalizedFeatures {
+		if f.Name == feature && f.MaxVersionLevel > 0 {
+			return nil
+		}
+	}
+	return cli.NewFailure(cli.ExitFailed, "unsupported_version", fmt.Sprintf("the cluster has no %s groups, because its feature %s is off", protocol, feature),
+		"upgrade all brokers, or turn the feature on with kafka-features; --protocol classic always works")
+}
+
 // membership returns the options of the client for a group member. The balancers are those of other
 // clients. A group uses the first one that all members support, so the cooperative one comes last.
 func (r *reading) membership() []kgo.Opt {
-	return []kgo.Opt{
+	protocol := []kgo.Opt{kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.CooperativeStickyBalancer())}
+	if r.flags.protocol == groupinfo.Consumer {
+		protocol = []kgo.Opt{kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer())} // the assignor uniform
+	}
+	return append(protocol,
 		kgo.ConsumerGroup(r.flags.group),
 		kgo.ConsumeTopics(r.topics...),
 		kgo.ConsumeStartOffset(r.from.Offset()),
 		kgo.ConsumeResetOffset(r.from.Offset()),
-		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.CooperativeStickyBalancer()),
 		kgo.DisableAutoCommit(),
 		kgo.BlockRebalanceOnPoll(), // prevents a rebalance between printing and committing
 		kgo.OnPartitionsAssigned(func(ctx context.Context, _ *kgo.Client, got map[string][]int32) {
@@ -60,7 +119,7 @@ func (r *reading) membership() []kgo.Opt {
 		}),
 		kgo.OnPartitionsRevoked(func(_ context.Context, _ *kgo.Client, gone map[string][]int32) { r.partitionsRevoked(parts(gone)) }),
 		kgo.OnPartitionsLost(func(_ context.Context, _ *kgo.Client, gone map[string][]int32) { r.partitionsRevoked(parts(gone)) }),
-	}
+	)
 }
 
 // parts returns the partitions of a callback.
@@ -89,10 +148,40 @@ func (r *reading) partitionsAssigned(ctx context.Context, assigned []part) {
 	if err != nil && r.member.err == nil {
 		r.member.err = err
 	}
-	r.member.assigned = true
+	if r.member.owned == nil {
+		r.member.owned = map[part]bool{}
+	}
+	for _, p := range assigned {
+		r.member.owned[p] = true
+	}
+	r.member.assigned = r.member.assigned || r.flags.protocol == groupinfo.Classic
 	if r.member.wake != nil && (len(r.ends) == 0 || r.member.err != nil) {
 		r.member.wake()
 	}
+}
+
+// checkAssigned finds out whether a member of a consumer group has got all partitions of its
+// target. There the partitions arrive in steps, as their former owners release them.
+func (r *reading) checkAssigned(ctx context.Context) {
+	r.member.mu.Lock()
+	open := !r.member.assigned && r.member.owned != nil && len(r.ends) == 0
+	r.member.mu.Unlock()
+	if !open {
+		return
+	}
+	// Without an answer the partitions so far must do.
+	groups, _ := r.cluster.DescribeConsumerGroups(ctx, r.flags.group)
+	g := groups[r.flags.group]
+	id, _ := r.client.GroupMetadata()
+	r.member.mu.Lock()
+	defer r.member.mu.Unlock()
+	whole := g.AssignmentEpoch >= g.Epoch
+	for _, m := range g.Members {
+		if m.MemberID == id {
+			m.TargetAssignment.Each(func(topic string, n int32) { whole = whole && r.member.owned[part{topic, n}] })
+		}
+	}
+	r.member.assigned = whole
 }
 
 // wakeWith sets the function that cancels a poll. It is used when there are no more records to wait
@@ -112,6 +201,7 @@ func (r *reading) partitionsRevoked(revoked []part) {
 	for _, p := range revoked {
 		delete(r.ends, p)
 		delete(r.member.printed, p)
+		delete(r.member.owned, p)
 	}
 }
 
@@ -191,7 +281,8 @@ func (r *reading) commit(ctx context.Context) (err error) {
 			}
 		})
 	switch {
-	case errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration), errors.Is(err, kerr.UnknownMemberID):
+	case errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration), errors.Is(err, kerr.UnknownMemberID),
+		errors.Is(err, kerr.StaleMemberEpoch), errors.Is(err, kerr.FencedMemberEpoch):
 		cli.Tell("note: the group changed before the last offsets were committed, so these records may be read again (%s)", client.KafkaError(err, ""))
 		return nil
 	case err != nil:

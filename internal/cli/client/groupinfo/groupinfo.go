@@ -31,6 +31,14 @@ func EveryGroup(ctx context.Context, cl *client.Cluster, _ []string, _ string) [
 	return names
 }
 
+// The types of groups.
+const (
+	Classic  = "classic"  // a member assigns the partitions
+	Consumer = "consumer" // the broker assigns the partitions (KIP-848)
+	Share    = "share"    // the members take single records from the partitions (KIP-932)
+	Streams  = "streams"  // the broker assigns the tasks of Kafka Streams (KIP-1071)
+)
+
 // Summary is a group as the list of all groups shows it.
 type Summary struct {
 	Name  string `json:"name"`
@@ -54,7 +62,7 @@ func List(ctx context.Context, cl *client.Cluster) ([]Summary, error) {
 				response := shard.Resp.(*kmsg.ListGroupsResponse)
 				err = kerr.ErrorForCode(response.ErrorCode)
 				for _, g := range response.Groups {
-					groups = append(groups, Summary{g.Group, cmp.Or(g.GroupState, "Unknown"), cmp.Or(strings.ToLower(g.GroupType), "classic"), g.ProtocolType, shard.Meta.NodeID})
+					groups = append(groups, Summary{g.Group, cmp.Or(g.GroupState, "Unknown"), cmp.Or(strings.ToLower(g.GroupType), Classic), g.ProtocolType, shard.Meta.NodeID})
 				}
 			}
 			if err != nil {
@@ -73,13 +81,49 @@ func List(ctx context.Context, cl *client.Cluster) ([]Summary, error) {
 	})
 }
 
+// askCoordinator sends a request that the client library does not route to the coordinator of a
+// group. It also returns the id of the coordinator.
+func askCoordinator(ctx context.Context, cl *client.Cluster, group string, request kmsg.Request) (kmsg.Response, int32, error) {
+	found := cl.FindGroupCoordinators(ctx, group)[group]
+	if found.Err != nil {
+		return nil, -1, found.Err
+	}
+	response, err := cl.Raw.Broker(int(found.NodeID)).RetriableRequest(ctx, request)
+	return response, found.NodeID, err
+}
+
+// TypeOf returns the type of a group, or "" if the group does not exist or its coordinator does not
+// tell. It needs no other broker than the coordinator.
+func TypeOf(ctx context.Context, cl *client.Cluster, group string) string {
+	kind, _ := client.RetryUntilReady(ctx, cl, func() (string, error) {
+		response, _, err := askCoordinator(ctx, cl, group, kmsg.NewPtrListGroupsRequest())
+		if err != nil {
+			return "", err
+		}
+		list := response.(*kmsg.ListGroupsResponse)
+		for _, g := range list.Groups {
+			if g.Group == group {
+				return cmp.Or(strings.ToLower(g.GroupType), Classic), nil
+			}
+		}
+		return "", kerr.ErrorForCode(list.ErrorCode)
+	})
+	return kind
+}
+
 // Member is a member of a group with its assignment.
 type Member struct {
-	ID         string                   `json:"id"`
-	InstanceID *string                  `json:"instance_id,omitempty"`
-	ClientID   string                   `json:"client_id"`
-	Host       string                   `json:"host"`
+	ID         string  `json:"id"`
+	InstanceID *string `json:"instance_id,omitempty"`
+	ClientID   string  `json:"client_id"`
+	Host       string  `json:"host"`
+	// Assignment: of a member of a streams group, the source partitions of its active tasks
 	Assignment []client.TopicPartitions `json:"assignment"`
+	Epoch      *int32                   `json:"epoch,omitempty"` // not in a classic group
+	// Target: the assignment that the member will get, if it differs from the current one
+	Target  *[]client.TopicPartitions `json:"target_assignment,omitempty"`
+	Classic bool                      `json:"classic_protocol,omitempty"` // of a member of a consumer group
+	Thread  *Thread                   `json:"streams,omitempty"`
 }
 
 // Description is a group with its members and offsets. The command group lag prints it without the
@@ -87,9 +131,13 @@ type Member struct {
 type Description struct {
 	Summary
 	// Error: the reason why members or offsets are missing
-	Error    string   `json:"error,omitempty"`
-	Assignor string   `json:"assignor"`
-	Members  []Member `json:"members"`
+	Error    string `json:"error,omitempty"`
+	Assignor string `json:"assignor"`
+	// The epochs are missing for a classic group.
+	GroupEpoch      *int32        `json:"group_epoch,omitempty"`
+	AssignmentEpoch *int32        `json:"assignment_epoch,omitempty"`
+	Subtopologies   []Subtopology `json:"subtopologies,omitempty"` // of a streams group
+	Members         []Member      `json:"members"`
 	// Lag: sum over all partitions with a committed offset; null if there is none
 	Lag        *int64         `json:"lag"`
 	Partitions []PartitionLag `json:"partitions"`
@@ -103,7 +151,7 @@ func (d *Description) fail(err error) {
 	}
 }
 
-// Describe returns the named groups, or all groups with offsets, without their partitions.
+// Describe returns the named groups, or all groups, without their partitions.
 // missing is the error of brokers that did not return their groups. An error about one group is in
 // its description, unless it is the only group.
 func Describe(ctx context.Context, cl *client.Cluster, names ...string) (groups []Description, missing, err error) {
@@ -118,12 +166,10 @@ func Describe(ctx context.Context, cl *client.Cluster, names ...string) (groups 
 	if len(names) == 0 {
 		NoteOffline(ctx, cl)
 		for _, g := range listed {
-			if g.keepsOffsets() {
-				names = append(names, g.Name)
-			}
+			names = append(names, g.Name)
 		}
 	}
-	var classic, consumer []string
+	byType := map[string][]string{}
 	for _, name := range names {
 		g, ok := known[name]
 		switch {
@@ -135,16 +181,14 @@ func Describe(ctx context.Context, cl *client.Cluster, names ...string) (groups 
 			return nil, nil, fmt.Errorf("group %q: %w", name, kerr.CoordinatorNotAvailable)
 		case !ok:
 			return nil, nil, noSuchGroup(name, slices.Collect(maps.Keys(known)))
-		case !g.keepsOffsets():
-			return nil, nil, cli.NewFailure(cli.ExitFailed, "wrong_group_type", fmt.Sprintf("%q is a %s group, which has no committed offsets for partitions", name, g.Type), "")
-		case g.Type == "consumer":
-			consumer = append(consumer, name)
-		default:
-			classic = append(classic, name)
 		}
+		byType[g.Type] = append(byType[g.Type], name)
 	}
 	described := map[string]Description{}
-	reasons := cmp.Or(describeClassic(ctx, cl, classic, described), describeConsumer(ctx, cl, consumer, described))
+	var reasons error
+	for _, kind := range slices.Sorted(maps.Keys(byType)) {
+		reasons = cmp.Or(reasons, describerOf(kind)(ctx, cl, byType[kind], described))
+	}
 	for _, name := range names {
 		d, ok := described[name]
 		if !ok {
@@ -159,8 +203,6 @@ func Describe(ctx context.Context, cl *client.Cluster, names ...string) (groups 
 	}
 	return groups, missing, nil
 }
-
-func (g Summary) keepsOffsets() bool { return g.Type != "share" && g.Type != "streams" }
 
 // hidesGroup reports whether the user may not describe a group, which is then missing in the list.
 // Each broker checks the permission first. The search for the coordinator would create
@@ -181,62 +223,6 @@ func noSuchGroup(name string, groups []string) *cli.Failure {
 	return cli.NewFailure(cli.ExitFailed, "group_id_not_found", fmt.Sprintf("group %q does not exist", name), cli.DidYouMean(name, groups, "millrace group list shows all groups"))
 }
 
-// describeClassic describes groups with the classic protocol, in which a member assigns the
-// partitions.
-func describeClassic(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) error {
-	if len(names) == 0 {
-		return nil // the client would describe every group
-	}
-	answer, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedGroups, error) {
-		answer, err := cl.DescribeGroups(ctx, names...)
-		return answer, errors.Join(err, groupsError(answer, func(g kadm.DescribedGroup) (string, error) { return g.Group, g.Err }))
-	})
-	for _, g := range answer {
-		d := Description{Summary: Summary{g.Group, g.State, "", g.ProtocolType, g.Coordinator.NodeID}, Assignor: g.Protocol, Members: []Member{}}
-		for _, m := range g.Members {
-			one := Member{ID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost, Assignment: []client.TopicPartitions{}}
-			if a, ok := m.Assigned.AsConsumer(); ok {
-				for _, t := range a.Topics {
-					one.Assignment = append(one.Assignment, client.TopicPartitions{Topic: t.Topic, Partitions: t.Partitions})
-				}
-			}
-			d.Members = append(d.Members, one.sorted())
-		}
-		if g.Err != nil {
-			d.fail(g.Err)
-		}
-		into[g.Group] = d
-	}
-	return err
-}
-
-// describeConsumer describes groups with the protocol of KIP-848, in which the broker assigns the
-// partitions.
-func describeConsumer(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) error {
-	if len(names) == 0 {
-		return nil
-	}
-	answer, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedConsumerGroups, error) {
-		answer, err := cl.DescribeConsumerGroups(ctx, names...)
-		return answer, errors.Join(err, groupsError(answer, func(g kadm.DescribedConsumerGroup) (string, error) { return g.Group, g.Err }))
-	})
-	for _, g := range answer {
-		d := Description{Summary: Summary{g.Group, g.State, "", "consumer", g.Coordinator.NodeID}, Assignor: g.AssignorName, Members: []Member{}}
-		for _, m := range g.Members {
-			one := Member{ID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost, Assignment: []client.TopicPartitions{}}
-			for topic, numbers := range m.Assignment {
-				one.Assignment = append(one.Assignment, client.TopicPartitions{Topic: topic, Partitions: slices.Collect(maps.Keys(numbers))})
-			}
-			d.Members = append(d.Members, one.sorted())
-		}
-		if g.Err != nil {
-			d.fail(g.Err)
-		}
-		into[g.Group] = d
-	}
-	return err
-}
-
 // groupsError returns the first error of a group in a response, with the name of the group.
 func groupsError[G any](groups map[string]G, of func(G) (string, error)) error {
 	for _, name := range slices.Sorted(maps.Keys(groups)) {
@@ -247,14 +233,6 @@ func groupsError[G any](groups map[string]G, of func(G) (string, error)) error {
 	return nil
 }
 
-func (m Member) sorted() Member {
-	slices.SortFunc(m.Assignment, func(a, b client.TopicPartitions) int { return strings.Compare(a.Topic, b.Topic) })
-	for _, t := range m.Assignment {
-		slices.Sort(t.Partitions)
-	}
-	return m
-}
-
 // DisplayName returns the instance id, client id or member id, with the host.
 func (m Member) DisplayName() string {
 	name := m.ClientID
@@ -262,6 +240,15 @@ func (m Member) DisplayName() string {
 		name = *m.InstanceID
 	}
 	return fmt.Sprintf("%s at %s", cli.Printable(cmp.Or(name, m.ID)), strings.TrimPrefix(m.Host, "/"))
+}
+
+// Positions returns the offsets at which a group continues. These are the start offsets of a share
+// group, and the committed offsets of other groups.
+func Positions(ctx context.Context, cl *client.Cluster, g Summary) (client.Partitions[int64], error) {
+	if g.Type == Share {
+		return StartOffsets(ctx, cl, g.Name)
+	}
+	return Committed(ctx, cl, g.Name)
 }
 
 // Committed returns the committed offsets of a group.

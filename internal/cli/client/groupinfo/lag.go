@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -17,7 +18,7 @@ import (
 type PartitionLag struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Committed *int64 `json:"committed_offset"`
+	Committed *int64 `json:"committed_offset"` // of a share group: its start offset
 	Start     *int64 `json:"start_offset"`
 	End       *int64 `json:"end_offset"`
 	Lag       *int64 `json:"lag"`
@@ -25,6 +26,7 @@ type PartitionLag struct {
 	Metadata  string `json:"metadata,omitempty"`
 	Note      string `json:"note,omitempty"`
 	Member    string `json:"-"`
+	readers   int    // members with the partition; only a share group has several
 }
 
 // Lags returns groups with the lag of each partition that has a committed offset or a member.
@@ -33,14 +35,7 @@ func Lags(ctx context.Context, cl *client.Cluster, names ...string) (groups []De
 	if err != nil || len(groups) == 0 {
 		return groups, missing, err
 	}
-	names = names[:0:0]
-	for _, g := range groups {
-		names = append(names, g.Name)
-	}
-	fetched, _ := client.RetryUntilReady(ctx, cl, func() (kadm.FetchOffsetsResponses, error) {
-		fetched := cl.FetchManyOffsets(ctx, names...)
-		return fetched, groupsError(fetched, func(r kadm.FetchOffsetsResponse) (string, error) { return r.Group, r.Err })
-	})
+	fetched, shareLags := fetchPositions(ctx, cl, groups)
 	for i := range groups {
 		if err := fetched[groups[i].Name].Err; err != nil {
 			groups[i].fail(err)
@@ -63,9 +58,37 @@ func Lags(ctx context.Context, cl *client.Cluster, names ...string) (groups []De
 	}
 	for i := range groups {
 		groups[i].Partitions = partitionLags(groups[i].Members, fetched[groups[i].Name].Fetched, all)
+		for j := range groups[i].Partitions {
+			p := &groups[i].Partitions[j]
+			if lag, ok := shareLags[groups[i].Name][p.Topic][p.Partition]; ok {
+				p.Lag = &lag
+			}
+		}
 		groups[i].Lag, _ = SumLag(groups[i].Partitions)
 	}
 	return groups, missing, nil
+}
+
+// fetchPositions returns the offsets at which groups continue. For share groups it also returns the
+// lags, because only the broker knows which records behind the start offset are done.
+func fetchPositions(ctx context.Context, cl *client.Cluster, groups []Description) (kadm.FetchOffsetsResponses, map[string]client.Partitions[int64]) {
+	positions, shareLags := kadm.FetchOffsetsResponses{}, map[string]client.Partitions[int64]{}
+	var names []string
+	for _, g := range groups {
+		if g.Type == Share {
+			positions[g.Name], shareLags[g.Name] = sharePositions(ctx, cl, g.Name)
+		} else {
+			names = append(names, g.Name)
+		}
+	}
+	if len(names) > 0 {
+		fetched, _ := client.RetryUntilReady(ctx, cl, func() (kadm.FetchOffsetsResponses, error) {
+			fetched := cl.FetchManyOffsets(ctx, names...)
+			return fetched, groupsError(fetched, func(r kadm.FetchOffsetsResponse) (string, error) { return r.Group, r.Err })
+		})
+		maps.Copy(positions, fetched)
+	}
+	return positions, shareLags
 }
 
 // partitionLags computes the lags from the committed offsets and the bounds of the partitions.
@@ -81,7 +104,11 @@ func partitionLags(members []Member, committed kadm.OffsetResponses, all client.
 		for _, t := range m.Assignment {
 			for _, partition := range t.Partitions {
 				p := at(t.Topic, partition)
-				p.MemberID, p.Member = m.ID, m.DisplayName()
+				if p.readers++; p.readers == 1 {
+					p.MemberID, p.Member = m.ID, m.DisplayName()
+				} else {
+					p.MemberID, p.Member = "", cli.Counted(p.readers, "member")
+				}
 			}
 		}
 	}

@@ -1,0 +1,185 @@
+package recordcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/groupinfo"
+)
+
+// sharedBatch is the number of records that a member of a share group asks for at once.
+const sharedBatch = 500
+
+// setFirstOffsets applies -o to the partitions for which a share group has no start offset yet. A
+// share consumer cannot choose its position, so the group is moved before this member joins it.
+func (r *reading) setFirstOffsets(ctx context.Context, cl *client.Cluster, exists bool) (err error) {
+	if !r.flags.offsetGiven && hasOwnReset(ctx, cl, r.flags.group) {
+		return nil
+	}
+	var starts client.Partitions[int64]
+	if exists {
+		if starts, err = groupinfo.StartOffsets(ctx, cl, r.flags.group); err != nil {
+			return fmt.Errorf("group %q: %w", r.flags.group, err)
+		}
+	}
+	bounds, err := cl.Bounds(ctx, r.topics...)
+	if err != nil {
+		return err
+	}
+	wanted, err := cl.Resolve(ctx, r.from, bounds)
+	if err != nil {
+		return err
+	}
+	var first kadm.Offsets
+	for topic, ofTopic := range wanted {
+		for partition, at := range ofTopic {
+			if _, known := starts[topic][partition]; !known {
+				at, _ = bounds[topic][partition].Clamp(at)
+				first.AddOffset(topic, partition, at, -1)
+			}
+		}
+	}
+	answer, err := groupinfo.SetStartOffsets(ctx, cl, r.flags.group, first)
+	if errors.Is(err, kerr.NonEmptyGroup) {
+		cli.Tell("note: the group has members, so its setting share.auto.offset.reset decides where it starts in new partitions")
+		return nil
+	}
+	if err = errors.Join(err, answer.Error()); err != nil {
+		return fmt.Errorf("first offsets of group %q: %w", r.flags.group, err)
+	}
+	return nil
+}
+
+// hasOwnReset reports whether a share group has its own setting for its first offsets.
+func hasOwnReset(ctx context.Context, cl *client.Cluster, group string) bool {
+	settings, _ := cl.Settings(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeGroupConfig, Name: group}) // reading may be forbidden
+	for _, s := range settings {
+		if s.Name == "share.auto.offset.reset" {
+			return s.Own()
+		}
+	}
+	return false
+}
+
+// consumeShare prints records as a member of a share group.
+func (r *reading) consumeShare(ctx context.Context, flags *client.Flags, options []kgo.Opt) error {
+	options = append(options, kgo.ShareGroup(r.flags.group), kgo.ConsumeTopics(r.topics...), kgo.ShareAckCallback(noteLostAcks))
+	if r.flags.count > 0 {
+		// A released record has used one of its deliveries, so the member takes no more than it needs.
+		options = append(options, kgo.ShareMaxRecordsStrict(), kgo.ShareMaxRecords(int32(min(r.flags.count, sharedBatch))))
+	}
+	kc, err := flags.Connect(ctx, options...)
+	if err != nil {
+		return err
+	}
+	r.client, r.cluster = kc, &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: flags.Timeout}
+	defer kc.Close() // leaves the group, and releases the records that were not acknowledged
+	var ends client.Partitions[client.Bounds]
+	if r.flags.exit {
+		if ends, err = r.cluster.Bounds(ctx, r.topics...); err != nil {
+			return err
+		}
+	}
+	for nearEnd := true; r.flags.count == 0 || r.printed < r.flags.count; {
+		if r.flags.exit && nearEnd {
+			if done, err := r.groupReached(ctx, ends); err != nil || done {
+				return errors.Join(err, r.missing())
+			}
+		}
+		fetches, idle, err := r.poll(ctx)
+		if err != nil {
+			return err
+		}
+		if nearEnd = idle; idle {
+			continue
+		}
+		records := fetches.Records()
+		if r.flags.count > 0 {
+			records = records[:min(int64(len(records)), r.flags.count-r.printed)]
+		}
+		if err := r.printAndAccept(ctx, records); err != nil {
+			return err
+		}
+		for _, one := range records {
+			nearEnd = nearEnd || one.Offset >= ends[one.Topic][one.Partition].End-1
+		}
+		if err := shareFetchError(fetches); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// printAndAccept acknowledges records after they have reached the output. It releases the other
+// records of the last poll.
+func (r *reading) printAndAccept(ctx context.Context, records []*kgo.Record) (err error) {
+	for i := 0; i < len(records) && err == nil; i++ {
+		err = r.write(records[i])
+	}
+	if err == nil {
+		err = r.out.Flush()
+	}
+	if err == nil && len(records) > 0 {
+		r.printed += int64(len(records))
+		r.client.MarkAcks(kgo.AckAccept, records...)
+	}
+	r.client.MarkAcks(kgo.AckRelease)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(r.timeout, 10*time.Second))
+	defer cancel()
+	if failed := r.client.FlushAcks(ctx); failed != nil && err == nil {
+		err = fmt.Errorf("acknowledgement in group %q: %w", r.flags.group, failed)
+	}
+	return err
+}
+
+func noteLostAcks(_ *kgo.Client, results kgo.ShareAckResults) {
+	if err := results.Error(); err != nil {
+		cli.Tell("note: the broker has not taken an acknowledgement, so these records may be delivered again (%s)", client.KafkaError(err, ""))
+	}
+}
+
+// shareFetchError returns the first error of a poll that the client does not get over by itself.
+func shareFetchError(fetches kgo.Fetches) error {
+	for _, e := range fetches.Errors() {
+		switch {
+		case errors.Is(e.Err, context.DeadlineExceeded), kerr.IsRetriable(e.Err):
+		case e.Topic == "":
+			return e.Err
+		default:
+			return fmt.Errorf("%s: %w", part{e.Topic, e.Partition}, e.Err)
+		}
+	}
+	return nil
+}
+
+// groupReached reports whether the share group is done with all records before the ends. It records
+// the errors of partitions whose end is unknown.
+func (r *reading) groupReached(ctx context.Context, ends client.Partitions[client.Bounds]) (bool, error) {
+	offsets, err := groupinfo.ShareOffsets(ctx, r.cluster, r.flags.group)
+	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) { // this member may not have created it yet
+		return false, fmt.Errorf("group %q: %w", r.flags.group, err)
+	}
+	var unread []error
+	for topic, ofTopic := range ends {
+		for partition, b := range ofTopic {
+			o, known := offsets.Lookup(topic, partition)
+			switch {
+			case b.Err != nil:
+				unread = append(unread, fmt.Errorf("%s was not read: %w", part{topic, partition}, b.Err))
+			case b.Start < b.End && (!known || o.StartOffset < b.End):
+				return false, nil
+			}
+		}
+	}
+	r.unread = unread
+	return true, nil
+}
