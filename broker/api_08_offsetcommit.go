@@ -21,7 +21,7 @@ const quickCommit = 4 << 10
 
 // commitTask is the state of one request. It is pooled, because commits are as frequent as fetches.
 type commitTask struct {
-	coord.Task
+	coord.Task[group.Shard]
 	c      *call
 	req    wire.OffsetCommitRequest
 	commit group.CommitRequest // of the topics that exist

@@ -18,7 +18,7 @@ import (
 //   - The metadata of members is opaque, because Kafka Connect uses another format than consumers.
 
 type joinTask struct {
-	coord.Task
+	coord.Task[group.Shard]
 	n       *Node
 	c       *call
 	version int16

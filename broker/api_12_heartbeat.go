@@ -16,7 +16,7 @@ import (
 // heartbeatTask is the state of one request. It is pooled, because most requests to a coordinator
 // are heartbeats.
 type heartbeatTask struct {
-	coord.Task
+	coord.Task[group.Shard]
 	c    *call
 	req  wire.HeartbeatRequest
 	beat group.HeartbeatRequest

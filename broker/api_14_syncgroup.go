@@ -16,7 +16,7 @@ import (
 //     rebalance is lost, and consumers in Java accept no other code for that.
 
 type syncTask struct {
-	coord.Task
+	coord.Task[group.Shard]
 	c       *call
 	version int16
 	req     wire.SyncGroupRequest

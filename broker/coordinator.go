@@ -134,8 +134,8 @@ func (n *Node) askGroup(groupID string, bytes int, decide func(s *group.Shard, n
 	n.groups.Submit(groupID, groupTask(bytes, decide, answer))
 }
 
-func groupTask(bytes int, decide func(s *group.Shard, now int64), answer func(code wire.Code)) *coord.Task {
-	t := &coord.Task{Bytes: bytes, Answer: answer}
+func groupTask(bytes int, decide func(s *group.Shard, now int64), answer func(code wire.Code)) *coord.Task[group.Shard] {
+	t := &coord.Task[group.Shard]{Bytes: bytes, Answer: answer}
 	t.Decide = func(s *group.Shard, now int64) {
 		decide(s, now)
 		t.Ready()

@@ -71,9 +71,9 @@ func (n *Node) askTransactions(id string, bytes int, decide func(s *txn.Shard, n
 	n.transactions.Submit(id, txnTask(bytes, decide, answer))
 }
 
-func txnTask(bytes int, decide func(s *txn.Shard, now int64), answer func(code wire.Code)) *coord.Task {
-	t := &coord.Task{Bytes: bytes, Answer: answer, Quick: bytes <= quickCommit}
-	t.DecideTxn = func(s *txn.Shard, now int64) {
+func txnTask(bytes int, decide func(s *txn.Shard, now int64), answer func(code wire.Code)) *coord.Task[txn.Shard] {
+	t := &coord.Task[txn.Shard]{Bytes: bytes, Answer: answer, Quick: bytes <= quickCommit}
+	t.Decide = func(s *txn.Shard, now int64) {
 		decide(s, now)
 		t.Ready()
 	}
@@ -91,7 +91,7 @@ func (n *Node) submitAfterPendingTxn(id string, bytes int, patience time.Duratio
 		}
 		answer(code)
 	})
-	t.DecideTxn = func(s *txn.Shard, now int64) {
+	t.Decide = func(s *txn.Shard, now int64) {
 		if result = decide(s, now); result != wire.ConcurrentTransactions {
 			t.Ready()
 			return

@@ -128,7 +128,8 @@ type state interface {
 	Advance(now int64)
 	Release()
 
-	decide(t *Task, now int64)
+	// machine returns the argument of Task.Decide.
+	machine() any
 	// emit moves the records that the state has emitted to r. It is called after each other method.
 	emit(r *round)
 }
@@ -167,27 +168,6 @@ func Partition(id string, partitions int32) int32 {
 		return 0 // as Kafka's Utils.abs
 	}
 	return max(hash, -hash) % partitions
-}
-
-// Submit gives a task to the shard of a group or of a transactional id. It never blocks. Answer may
-// be called before it returns.
-func (r *runner) Submit(id string, t *Task) {
-	topic := r.o.Table.Topic(r.topic)
-	if topic == nil || topic.Partitions() == 0 {
-		t.answer(wire.NotCoordinator)
-		return
-	}
-	r.SubmitTo(Partition(id, topic.Partitions()), t)
-}
-
-// SubmitTo gives a task to the shard of a partition, like Submit.
-func (r *runner) SubmitTo(partition int32, t *Task) {
-	s, code := r.shard(partition)
-	if s == nil {
-		t.answer(code)
-		return
-	}
-	s.put(t)
 }
 
 // shard returns the shard of a partition that this broker leads, and starts it if necessary. If

@@ -31,7 +31,7 @@ type GroupOptions struct {
 // Groups is this broker's part of the group coordinator, which keeps groups and their offsets in
 // __consumer_offsets.
 type Groups struct {
-	runner
+	coordinator[group.Shard]
 	options GroupOptions
 }
 
@@ -60,12 +60,12 @@ func (g *Groups) TopicRemoved(topic string, id wire.UUID) {
 		if _, leads := s.partition.Leads(); !leads {
 			continue
 		}
-		t := &Task{Answer: func(wire.Code) {}}
+		t := &Task[group.Shard]{Answer: func(wire.Code) {}}
 		t.Decide = func(s *group.Shard, now int64) {
 			s.TopicRemoved(now, topic, id)
 			t.Ready()
 		}
-		s.putOwn(t)
+		s.putOwn(t.asJob())
 	}
 }
 
@@ -123,7 +123,7 @@ func (s *groupState) endTransaction(producerID int64, commit bool) {
 	s.EndTransaction(producerID, commit)
 }
 
-func (s *groupState) decide(t *Task, now int64) { t.Decide(s.Shard, now) }
+func (s *groupState) machine() any { return s.Shard }
 
 func (s *groupState) emit(r *round) {
 	for _, x := range s.TakeRecords() {

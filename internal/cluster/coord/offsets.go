@@ -23,7 +23,7 @@ var errRefused = errors.New("coord: the partition has refused a transactional ba
 
 // CommitTransactional gives a task with a transactional commit to the shard of a partition. The
 // producer is that of its group.CommitRequest, with the guard of the partition.
-func (g *Groups) CommitTransactional(partition int32, t *Task, p *group.Producer) {
+func (g *Groups) CommitTransactional(partition int32, t *Task[group.Shard], p *group.Producer) {
 	decide := t.Decide
 	t.producers = []int64{p.ID}
 	t.Decide = func(s *group.Shard, now int64) {
@@ -56,7 +56,8 @@ func (g *Groups) WriteMarkers(partition int32, ms []engine.Marker, done func(cod
 
 // writeMarkers is WriteMarkers for at most engine.MaxMarkers, which the partition can check together.
 func (g *Groups) writeMarkers(partition int32, ms []engine.Marker, codes []wire.Code, done func()) {
-	t := &Task{Bytes: len(ms) * markerBytes, producers: make([]int64, len(ms))}
+	t := &Task[group.Shard]{Bytes: len(ms) * markerBytes}
+	t.producers = make([]int64, len(ms))
 	for i := range ms {
 		t.producers[i] = ms[i].ProducerID
 	}
@@ -104,13 +105,13 @@ func refusal(err error, other wire.Code) wire.Code {
 }
 
 // refuse ends a task inside Decide without a result. Answer gets the code.
-func (t *Task) refuse(code wire.Code) {
+func (t *job) refuse(code wire.Code) {
 	t.refused = code
 	t.Ready()
 }
 
 // mustWait reports whether a producer of the task has records that are not appended yet.
-func (s *shard) mustWait(t *Task) bool {
+func (s *shard) mustWait(t *job) bool {
 	for _, id := range t.producers {
 		_, decided := s.pending.writers[id]
 		if _, appending := s.inFlight.writers[id]; decided || appending {

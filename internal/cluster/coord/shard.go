@@ -118,6 +118,9 @@ func (r *round) add(x keyValue) {
 	}
 }
 
+// afterDurable calls f when the records so far are durable, or with an error code if they are lost.
+func (r *round) afterDurable(f func(code wire.Code)) { r.answers.push(&job{done: f}) }
+
 func (r *round) writes(producerID int64) {
 	if r.writers == nil {
 		r.writers = map[int64]struct{}{}
@@ -153,12 +156,12 @@ func newShard(r *runner, p *replica.Partition) *shard {
 
 // putOwn queues a task of the broker itself. It is never refused, and waits until the shard is
 // active. A quick task is decided at once if the shard is idle.
-func (s *shard) putOwn(t *Task) {
+func (s *shard) putOwn(t *job) {
 	s.inbox.Lock()
 	t.shard, t.own = s, true
 	s.inbox.tasks.push(t)
 	s.inbox.Unlock()
-	if t.Quick {
+	if t.quick {
 		s.step()
 	} else {
 		s.signal()
@@ -166,7 +169,7 @@ func (s *shard) putOwn(t *Task) {
 }
 
 // put queues a task. It answers the task at once if there is no room or if the shard is not active.
-func (s *shard) put(t *Task) {
+func (s *shard) put(t *job) {
 	s.inbox.Lock()
 	code := s.inbox.refuse
 	if code == wire.None && (s.inbox.count >= maxQueued || !s.runner.makeRoom(t)) {
@@ -182,7 +185,7 @@ func (s *shard) put(t *Task) {
 	switch {
 	case code != wire.None:
 		t.answer(code)
-	case first && t.Quick:
+	case first && t.quick:
 		s.step()
 	case first:
 		s.signal()
@@ -231,9 +234,9 @@ func (s *shard) refuseClients() {
 }
 
 // makeRoom counts an undecided task. It returns false if there is no room.
-func (r *runner) makeRoom(t *Task) bool {
-	if r.queued.Add(int64(t.Bytes)) > maxQueuedBytes {
-		r.queued.Add(int64(-t.Bytes))
+func (r *runner) makeRoom(t *job) bool {
+	if r.queued.Add(int64(t.bytes)) > maxQueuedBytes {
+		r.queued.Add(int64(-t.bytes))
 		return false
 	}
 	return true
@@ -242,7 +245,7 @@ func (r *runner) makeRoom(t *Task) bool {
 // refuseTasks answers undecided tasks with an error.
 func (r *runner) refuseTasks(l *taskList, code wire.Code) {
 	for t := l.Pop(); t != nil; t = l.Pop() {
-		r.queued.Add(int64(-t.Bytes))
+		r.queued.Add(int64(-t.bytes))
 		t.answer(code)
 	}
 }
@@ -419,8 +422,8 @@ func (s *shard) advance() {
 func (s *shard) decide() {
 	for !s.queue.Empty() && !s.full() && !s.mustWait(s.queue.First()) {
 		t := s.queue.Pop()
-		bytes := int64(t.Bytes)
-		s.state.decide(t, s.now)
+		bytes := int64(t.bytes)
+		t.task.decideOn(s.state.machine(), s.now)
 		s.runner.queued.Add(-bytes)
 		if !t.ready {
 			t.waits = true

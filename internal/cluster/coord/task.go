@@ -1,20 +1,16 @@
 package coord
 
 import (
-	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/base/list"
-	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
 )
 
-// Task is one request to a coordinator. Its owner embeds it and sets Answer and either Decide or
-// DecideTxn. Between Submit and Answer, only Decide may use it.
-type Task struct {
+// Task is one request to a coordinator whose state machine has the type S, such as group.Shard. Its
+// owner embeds it and sets Decide and Answer. Between Submit and Answer, only Decide may use it.
+type Task[S any] struct {
 	// Decide runs on the goroutine that runs the shard. It passes the request to the shard, keeps
 	// the result, and calls Ready. Or it leaves a func with the shard that calls Ready later.
-	Decide func(s *group.Shard, now int64)
-	// DecideTxn is Decide for a task of Transactions.
-	DecideTxn func(s *txn.Shard, now int64)
+	Decide func(s *S, now int64)
 	// Answer is called once, on any goroutine, and must not block. With None the result that Decide
 	// kept may be sent. With another code the request was not decided, or its result is lost.
 	// Decide may have run or not.
@@ -25,6 +21,24 @@ type Task struct {
 	// Bytes is the memory that the request holds until it is decided.
 	Bytes int
 
+	job
+}
+
+// asJob returns the task in the form in which a shard queues it.
+func (t *Task[S]) asJob() *job {
+	t.task, t.done, t.quick, t.bytes = t, t.Answer, t.Quick, t.Bytes
+	return &t.job
+}
+
+func (t *Task[S]) decideOn(machine any, now int64) { t.Decide(machine.(*S), now) }
+
+// job is the part of a task that is the same for all state machines.
+type job struct {
+	task  interface{ decideOn(machine any, now int64) }
+	done  func(code wire.Code)
+	quick bool
+	bytes int
+
 	shard *shard
 	own   bool // a task of the broker itself, which is never refused
 	waits bool // on the shard's list of undecided answers
@@ -32,12 +46,12 @@ type Task struct {
 	// producers are those whose state in the partition the task depends on
 	producers []int64
 	refused   wire.Code // reason why the partition does not accept the task
-	link      list.Link[Task]
+	link      list.Link[job]
 }
 
 // Ready reports that the result is known. Call it only from inside Decide, of this or another task,
 // or from another method of the shard.
-func (t *Task) Ready() {
+func (t *job) Ready() {
 	if t.ready {
 		panic("coord: a task was ready twice")
 	}
@@ -50,9 +64,9 @@ func (t *Task) Ready() {
 }
 
 // taskList has tasks in the order of their arrival.
-type taskList struct{ list.List[Task] }
+type taskList struct{ list.List[job] }
 
-func (l *taskList) push(t *Task) { l.PushBack(t, &t.link) }
+func (l *taskList) push(t *job) { l.PushBack(t, &t.link) }
 
 // answer answers all tasks of the list, which is empty afterwards.
 func (l *taskList) answer(code wire.Code) {
@@ -61,11 +75,35 @@ func (l *taskList) answer(code wire.Code) {
 	}
 }
 
-func (t *Task) answer(code wire.Code) {
+func (t *job) answer(code wire.Code) {
 	if code == wire.None {
 		code = t.refused
 	}
 	// the owner may reuse the task inside Answer
 	t.shard, t.ready, t.waits, t.refused = nil, false, false, wire.None
-	t.Answer(code)
+	t.done(code)
+}
+
+// coordinator is a runner whose state machines have the type S.
+type coordinator[S any] struct{ runner }
+
+// Submit gives a task to the shard of a key, such as a group or a transactional id. It never
+// blocks. Answer may be called before it returns.
+func (c *coordinator[S]) Submit(id string, t *Task[S]) {
+	topic := c.o.Table.Topic(c.topic)
+	if topic == nil || topic.Partitions() == 0 {
+		t.asJob().answer(wire.NotCoordinator)
+		return
+	}
+	c.SubmitTo(Partition(id, topic.Partitions()), t)
+}
+
+// SubmitTo gives a task to the shard of a partition, like Submit.
+func (c *coordinator[S]) SubmitTo(partition int32, t *Task[S]) {
+	s, code := c.shard(partition)
+	if s == nil {
+		t.asJob().answer(code)
+		return
+	}
+	s.put(t.asJob())
 }

@@ -38,7 +38,7 @@ type Written struct {
 // Transactions is this broker's part of the transaction coordinator, which keeps transactional ids
 // in __transaction_state.
 type Transactions struct {
-	runner
+	coordinator[txn.Shard]
 	options TransactionOptions
 	ids     atomic.Int64 // of all active shards
 }
@@ -130,7 +130,7 @@ func (s *txnState) replay(_ int64, key, value []byte) error { return s.Replay(ke
 // endTransaction does nothing, because nobody writes markers into __transaction_state.
 func (s *txnState) endTransaction(int64, bool) {}
 
-func (s *txnState) decide(t *Task, now int64) { t.DecideTxn(s.Shard, now) }
+func (s *txnState) machine() any { return s.Shard }
 
 // emit sends markers like answers: when the records that were emitted before are durable. If they
 // are lost, the next coordinator decides about the transaction.
@@ -144,11 +144,11 @@ func (s *txnState) emit(r *round) {
 	}
 	if ms := s.TakeMarkers(); len(ms) > 0 {
 		epoch := s.shard.epoch
-		r.answers.push(&Task{Answer: func(code wire.Code) {
+		r.afterDurable(func(code wire.Code) {
 			if code == wire.None {
 				s.options.Write(ms, epoch, s.markersWritten)
 			}
-		}})
+		})
 	}
 }
 
@@ -162,8 +162,8 @@ func (s *txnState) markersWritten(results []Written) {
 	if !first {
 		return
 	}
-	t := &Task{Answer: func(wire.Code) {}, Quick: true}
-	t.DecideTxn = func(now *txn.Shard, at int64) {
+	t := &Task[txn.Shard]{Answer: func(wire.Code) {}, Quick: true}
+	t.Decide = func(now *txn.Shard, at int64) {
 		s.written.Lock()
 		list := s.written.list
 		s.written.list = nil
@@ -175,5 +175,5 @@ func (s *txnState) markersWritten(results []Written) {
 		}
 		t.Ready()
 	}
-	s.shard.putOwn(t)
+	s.shard.putOwn(t.asJob())
 }

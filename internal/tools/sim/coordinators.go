@@ -102,14 +102,14 @@ func statePartition(id string) int32 { return coord.Partition(id, statePartition
 // transaction of the producer.
 func (c *coordinators) decide(id string, patience int64, decide func(s *txn.Shard, now int64) wire.Code, done func(code wire.Code)) {
 	result := wire.None
-	t := &coord.Task{Quick: c.n.w.r.IntN(2) == 0}
+	t := &coord.Task[txn.Shard]{Quick: c.n.w.r.IntN(2) == 0}
 	t.Answer = func(code wire.Code) {
 		if code == wire.None {
 			code = result
 		}
 		done(code)
 	}
-	t.DecideTxn = func(s *txn.Shard, now int64) {
+	t.Decide = func(s *txn.Shard, now int64) {
 		if result = decide(s, now); result != wire.ConcurrentTransactions || patience == 0 {
 			t.Ready()
 			return
@@ -251,7 +251,7 @@ func (c *coordinators) commitOffset(s *step, done func(code wire.Code)) {
 		r := &group.CommitRequest{Group: s.id, Generation: -1, RetentionMs: -1, Producer: producer,
 			Topics: []group.CommitTopic{{Name: dataTopic, Partitions: []group.CommitPartition{{Offset: int64(s.of.number), LeaderEpoch: -1}}}}}
 		var result wire.Code
-		t := &coord.Task{Quick: w.r.IntN(2) == 0}
+		t := &coord.Task[group.Shard]{Quick: w.r.IntN(2) == 0}
 		t.Decide = func(s *group.Shard, now int64) {
 			if result = s.Commit(now, r); result == wire.None {
 				result = r.Topics[0].Partitions[0].Code

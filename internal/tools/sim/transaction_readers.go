@@ -125,7 +125,7 @@ func (t *transactions) lookAtOffset(o *owner) {
 	}
 	n, committed := w.node(w.controller.newest().TopicByName(meta.OffsetsTopic).Partition(0).Leader), o.committed
 	var got *group.FetchResponse
-	x := &coord.Task{Quick: true}
+	x := &coord.Task[group.Shard]{Quick: true}
 	x.Decide = func(s *group.Shard, at int64) {
 		got = s.FetchOffsets(at, &group.FetchRequest{Group: o.id, RequireStable: true, Topics: []group.FetchTopic{{Name: dataTopic, Partitions: []int32{0}}}})
 		x.Ready()
@@ -154,10 +154,10 @@ func (t *transactions) describe(o *owner) {
 	if leader == meta.NoLeader || !t.w.node(leader).runs() || o.asking {
 		return
 	}
-	x := &coord.Task{}
+	x := &coord.Task[txn.Shard]{}
 	o.asking = true
 	state := txn.Empty
-	x.DecideTxn = func(s *txn.Shard, _ int64) {
+	x.Decide = func(s *txn.Shard, _ int64) {
 		state = s.Describe(o.id).State
 		x.Ready()
 	}
