@@ -19,7 +19,8 @@ func stableShard(t testing.TB, groups, members int) *Shard {
 		}
 	}
 	s.Advance(0)
-	for _, g := range s.groups {
+	for id := range s.groups {
+		g := s.classic(id)
 		for _, m := range append([]*member{}, g.members...) {
 			s.Sync(0, &SyncRequest{Group: g.id, Member: m.id, Generation: 1}, func(*SyncResponse) {})
 		}
@@ -32,7 +33,8 @@ func stableShard(t testing.TB, groups, members int) *Shard {
 }
 
 func heartbeats(s *Shard) (rs []*HeartbeatRequest) {
-	for _, g := range s.groups {
+	for id := range s.groups {
+		g := s.classic(id)
 		for _, m := range g.members {
 			rs = append(rs, &HeartbeatRequest{Group: g.id, Member: m.id, Generation: 1})
 		}
@@ -41,7 +43,8 @@ func heartbeats(s *Shard) (rs []*HeartbeatRequest) {
 }
 
 func commits(s *Shard, partitions int) (rs []*CommitRequest) {
-	for _, g := range s.groups {
+	for id := range s.groups {
+		g := s.classic(id)
 		for _, m := range g.members {
 			r := &CommitRequest{Group: g.id, Member: m.id, Generation: 1, RetentionMs: -1, Topics: []CommitTopic{{Name: "orders", ID: wire.UUID{1}}}}
 			for p := range partitions {
@@ -127,7 +130,7 @@ func BenchmarkRebalance(b *testing.B) {
 	for _, members := range []int{10, 100, 1000} {
 		b.Run(fmt.Sprintf("members=%d", members), func(b *testing.B) {
 			s := stableShard(b, 1, members)
-			g := s.groups["group-0"]
+			g := s.classic("group-0")
 			metadata := subscription("orders")
 			b.ReportAllocs()
 			for b.Loop() {

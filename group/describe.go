@@ -8,9 +8,9 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Describe returns the description of a group.
+// Describe returns the description of a classic group.
 func (s *Shard) Describe(groupID string) *Description {
-	g := s.groups[groupID]
+	g := s.classic(groupID)
 	if g == nil {
 		return &Description{Code: wire.GroupIDNotFound, Group: groupID, State: Dead}
 	}
@@ -28,10 +28,18 @@ func (s *Shard) Describe(groupID string) *Description {
 	return d
 }
 
+// Lookup returns a group as List does. It returns false for an unknown group.
+func (s *Shard) Lookup(groupID string) (Listing, bool) {
+	if g := s.groups[groupID]; g != nil {
+		return g.membership.listing(), true
+	}
+	return Listing{}, false
+}
+
 // Members returns the number of members of a group.
 func (s *Shard) Members(groupID string) int {
 	if g := s.groups[groupID]; g != nil {
-		return len(g.members)
+		return g.membership.count()
 	}
 	return 0
 }
@@ -53,15 +61,16 @@ func (s *Shard) EachOffset(groupID string, f func(topic string, partition int32,
 
 // Filter selects groups for List. The zero value selects none.
 type Filter struct {
-	states [Dead + 1]bool
+	states [len(stateNames)]bool
+	kinds  [len(kindNames)]bool
 }
 
 // NewFilter selects groups by state and type. An empty list selects all. Case is ignored. Unknown
 // names match nothing.
 func NewFilter(states, types []string) *Filter {
 	f := &Filter{}
-	if len(types) > 0 && !slices.ContainsFunc(types, func(t string) bool { return strings.EqualFold(t, "classic") }) {
-		return f
+	for kind, name := range kindNames {
+		f.kinds[kind] = len(types) == 0 || slices.ContainsFunc(types, func(t string) bool { return strings.EqualFold(t, name) })
 	}
 	for state := range f.states {
 		f.states[state] = len(states) == 0 || slices.ContainsFunc(states, func(name string) bool {
@@ -75,8 +84,8 @@ func NewFilter(states, types []string) *Filter {
 func (s *Shard) List(f *Filter) []Listing {
 	var out []Listing
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
-		if g := s.groups[groupID]; f.states[g.state] {
-			out = append(out, Listing{g.id, g.protocolType.Value, g.state})
+		if l := s.groups[groupID].membership.listing(); f.states[l.State] && f.kinds[l.Kind] {
+			out = append(out, l)
 		}
 	}
 	return out

@@ -11,12 +11,10 @@
 package group
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/internal/base/budget"
 	"github.com/millrace/millrace/internal/base/schedule"
-	"github.com/millrace/millrace/wire"
 )
 
 // Options are the settings of a shard. The zero value has Kafka's defaults.
@@ -137,63 +135,38 @@ func (s *Shard) TakeRecords() []Record {
 	return rs
 }
 
-// group is one group with its offsets. A group without members may have only offsets. Then it has
-// no protocol type.
+// group is one group: its offsets, and members of one kind. The kind can change while the offsets
+// stay. A group that has only offsets is a classic one without a protocol type.
 type group struct {
 	shard      *Shard
 	id         string
-	state      State
-	previous   State
-	stateSince int64 // wall time; -1: unknown
-	generation int32
-
-	protocolType wire.NullString // kept when the last member has left
-	protocol     wire.NullString // of this generation
-	leader       string          // member id, or empty
-	members      []*member       // in the order of joining
-	byID         map[string]*member
-	byInstance   map[string]*member
-	pending      map[string]*pendingMember
-	votes        map[string]int // number of members that support a protocol
-	joining      int            // members with a waiting join
-	unsynced     int            // members that have not synced in this generation
-	bytes        int            // approximate memory of members and pending members
-
-	// subscribed has the topics of this generation's consumers, or nil if they are unknown.
-	subscribed map[string]struct{}
+	membership membership
+	bytes      int // approximate memory of the membership
 
 	offsets  map[string]map[int32]*committed // by topic and partition
 	unstable unstableOffsets                 // of open transactions
-
-	// rebalance ends the wait for joins in PreparingRebalance, and the wait for syncs in
-	// CompletingRebalance and Stable.
-	rebalance timer
-	initial   bool  // the wait for joins began with an empty group
-	delay     int64 // last step of an initial wait in ms
-	remaining int64 // how much longer the initial wait may get
-	grown     bool  // a member came during an initial wait
-
-	unfinished int // records of an unfinished rebalance in this generation
 }
 
-func (s *Shard) create(since int64, id string) *group {
-	g := &group{shard: s, id: strings.Clone(id), previous: Dead, stateSince: since}
-	g.rebalance.Owner = g
+// create adds a classic group without members.
+func (s *Shard) create(since int64, id string) *classicGroup {
+	g := &group{shard: s, id: strings.Clone(id)}
 	s.groups[g.id] = g
 	s.members.Charge(groupBytes(g.id))
-	return g
+	return g.becomeClassic(since)
+}
+
+// become replaces the membership of the group. No answer may be waiting.
+func (g *group) become(m membership) {
+	if g.membership != nil {
+		g.membership.release()
+	}
+	g.charge(-g.bytes)
+	g.membership = m
 }
 
 // drop removes the group from the shard. No answer may be waiting.
 func (s *Shard) drop(g *group) {
-	s.timers.Cancel(&g.rebalance)
-	for _, m := range g.members {
-		s.timers.Cancel(&m.session)
-	}
-	for _, p := range g.pending {
-		s.timers.Cancel(&p.session)
-	}
-	g.charge(-g.bytes)
+	g.become(nil)
 	s.members.Charge(-groupBytes(g.id))
 	for topic, offsets := range g.offsets {
 		for p := range offsets {
@@ -219,174 +192,3 @@ func (s *Shard) emit(key, value []byte) {
 	s.records = append(s.records, Record{Key: key, Value: value})
 	s.position++
 }
-
-func (s *Shard) emitGroup(id string, v *groupValue) {
-	key := appendGroupKey(make([]byte, 0, 4+len(id)), id)
-	s.emit(key, appendGroupValue(make([]byte, 0, v.size()), v))
-}
-
-// value returns the group in the form of its record.
-func (g *group) value() *groupValue {
-	v := &groupValue{ProtocolType: g.protocolType.Value, Generation: g.generation, Protocol: g.protocol,
-		Leader: wire.NullString{Value: g.leader, Valid: g.leader != ""}, StateSince: g.stateSince}
-	for _, m := range g.members {
-		v.Members = append(v.Members, memberValue{ID: m.id, Instance: m.instance, ClientID: m.clientID, ClientHost: m.clientHost,
-			RebalanceTimeoutMs: m.rebalanceTimeoutMs, SessionTimeoutMs: m.sessionTimeoutMs,
-			Subscription: m.metadata(g.protocol.Value), Assignment: m.assignment})
-	}
-	return v
-}
-
-func (g *group) turn(now int64, to State) {
-	g.previous, g.state, g.stateSince = g.state, to, g.shard.wall(now)
-}
-
-// add adds a member.
-func (g *group) add(m *member) {
-	m.group = g
-	if g.byID == nil {
-		g.byID, g.byInstance, g.votes = map[string]*member{}, map[string]*member{}, map[string]int{}
-	}
-	if len(g.members) == 0 {
-		g.protocolType.Valid = true
-	}
-	if g.leader == "" {
-		g.leader = m.id
-	}
-	g.members = append(g.members, m)
-	g.byID[m.id] = m
-	if m.instance.Valid {
-		g.byInstance[m.instance.Value] = m
-	}
-	g.vote(m.protocols, 1)
-	g.charge(m.size())
-}
-
-// vote adds (by is 1) or subtracts (by is -1) the protocols of a member.
-func (g *group) vote(protocols []Protocol, by int) {
-	for i := range protocols {
-		name := protocols[i].Name
-		if g.votes[name] += by; g.votes[name] == 0 {
-			delete(g.votes, name)
-		}
-	}
-}
-
-// remove removes a member, and answers its waiting requests with UNKNOWN_MEMBER_ID.
-func (s *Shard) remove(g *group, m *member) {
-	m.answerJoin(refusedJoin("", wire.UnknownMemberID))
-	m.answerSync(&SyncResponse{Code: wire.UnknownMemberID})
-	s.synced(m)
-	s.timers.Cancel(&m.session)
-	g.charge(-m.size())
-	g.vote(m.protocols, -1)
-	at := slices.Index(g.members, m)
-	g.members = slices.Delete(g.members, at, at+1)
-	delete(g.byID, m.id)
-	if m.instance.Valid {
-		delete(g.byInstance, m.instance.Value)
-	}
-	if g.leader == m.id {
-		g.leader = ""
-		if len(g.members) > 0 {
-			g.leader = g.members[0].id
-		}
-	}
-}
-
-func (s *Shard) removePending(g *group, p *pendingMember) {
-	s.timers.Cancel(&p.session)
-	g.charge(-p.size())
-	delete(g.pending, p.id)
-}
-
-// check verifies that a request comes from a member, and from the current member of a static
-// instance (KIP-345).
-func (g *group) check(id string, instance wire.NullString) wire.Code {
-	if instance.Valid {
-		m := g.byInstance[instance.Value]
-		if m == nil {
-			return wire.UnknownMemberID
-		}
-		if m.id != id {
-			return wire.FencedInstanceID
-		}
-	}
-	if g.byID[id] == nil {
-		return wire.UnknownMemberID
-	}
-	return wire.None
-}
-
-// supports reports whether a client with these protocols can join: all members must have one of
-// them in common.
-func (g *group) supports(protocolType string, protocols []Protocol) bool {
-	if g.state == Empty {
-		return protocolType != "" && len(protocols) > 0
-	}
-	if !g.protocolType.Valid || g.protocolType.Value != protocolType {
-		return false
-	}
-	return slices.ContainsFunc(protocols, func(p Protocol) bool { return g.votes[p.Name] == len(g.members) })
-}
-
-// selectProtocol lets each member vote for its first protocol that all members support. The most
-// votes win. Among equals the first vote wins.
-func (g *group) selectProtocol() string {
-	votes := map[string]int{}
-	var order []string
-	for _, m := range g.members {
-		for i := range m.protocols {
-			if name := m.protocols[i].Name; g.votes[name] == len(g.members) {
-				if votes[name]++; votes[name] == 1 {
-					order = append(order, name)
-				}
-				break
-			}
-		}
-	}
-	best := ""
-	for _, name := range order {
-		if votes[name] > votes[best] {
-			best = name
-		}
-	}
-	return best
-}
-
-// subscribe reads the topics of this generation's consumers. They remain unknown for other protocol
-// types and for unreadable metadata.
-func (g *group) subscribe() {
-	g.subscribed = nil
-	if g.protocolType.Value != consumerProtocol || len(g.members) > 0 && !g.protocol.Valid {
-		return
-	}
-	topics := map[string]struct{}{}
-	for _, m := range g.members {
-		if !addSubscription(topics, m.metadata(g.protocol.Value)) {
-			return
-		}
-	}
-	g.subscribed = topics
-}
-
-// wants reports whether members may use the offsets of a topic. While the topics of consumers are
-// unknown, it returns true.
-func (g *group) wants(topic string) bool {
-	if g.subscribed == nil {
-		return g.protocolType.Value == consumerProtocol
-	}
-	_, ok := g.subscribed[topic]
-	return ok
-}
-
-// rebalanceTimeoutMs returns the longest rebalance time-out of the members.
-func (g *group) rebalanceTimeoutMs() int64 {
-	longest := int32(0)
-	for _, m := range g.members {
-		longest = max(longest, m.rebalanceTimeoutMs)
-	}
-	return int64(longest)
-}
-
-func (g *group) allJoined() bool { return g.joining == len(g.members) && len(g.pending) == 0 }

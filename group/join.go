@@ -12,7 +12,7 @@ func refusedJoin(member string, code wire.Code) *JoinResponse {
 }
 
 // joined returns the answer that describes the generation to a member.
-func (g *group) joined(m *member) *JoinResponse {
+func (g *classicGroup) joined(m *member) *JoinResponse {
 	r := &JoinResponse{Generation: g.generation, ProtocolType: g.protocolType, ProtocolName: g.protocol, Leader: g.leader, Member: m.id}
 	if m.id == g.leader {
 		r.Members = make([]JoinedMember, len(g.members))
@@ -34,10 +34,14 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 		done(refusedJoin(r.Member, wire.InvalidSessionTimeout))
 		return
 	}
-	g := s.groups[r.Group]
+	g := s.classic(r.Group)
 	protocols := distinct(r.Protocols)
 	if g == nil {
+		other := s.groups[r.Group]
 		switch {
+		case other != nil && (!other.membership.isEmpty() || other.membership.kind() == Share):
+			done(refusedJoin("", wire.InconsistentGroupProtocol))
+			return
 		case r.Member != "":
 			done(refusedJoin(r.Member, wire.UnknownMemberID))
 			return
@@ -45,7 +49,12 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 			done(refusedJoin("", wire.CoordinatorNotAvailable)) // clients repeat the request
 			return
 		}
-		g = s.create(s.wall(now), r.Group)
+		if other == nil {
+			g = s.create(s.wall(now), r.Group)
+		} else {
+			other.membership.emitTombstones()
+			g = other.becomeClassic(s.wall(now))
+		}
 		s.emitGroup(g.id, g.value())
 	}
 	more := r.size(protocols)
@@ -76,7 +85,7 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 // accepts reports whether the group has room for the member. While a group prepares a rebalance,
 // the members with a waiting join count. So after the limit was lowered, the last ones to come are
 // refused.
-func (s *Shard) accepts(g *group, id string, more int) bool {
+func (s *Shard) accepts(g *classicGroup, id string, more int) bool {
 	if more > 0 && g.bytes+more > s.options.MaxGroupBytes {
 		return false
 	}
@@ -91,7 +100,7 @@ func (s *Shard) accepts(g *group, id string, more int) bool {
 }
 
 // joinNew handles the first join of a client, also of a new client of a static instance.
-func (s *Shard) joinNew(now int64, g *group, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
+func (s *Shard) joinNew(now int64, g *classicGroup, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
 	if !g.supports(r.ProtocolType, protocols) {
 		done(refusedJoin("", wire.InconsistentGroupProtocol))
 		return
@@ -133,7 +142,7 @@ func (s *Shard) joinNew(now int64, g *group, r *JoinRequest, protocols []Protoco
 }
 
 // joinKnown handles the join of a client that has a member id.
-func (s *Shard) joinKnown(now int64, g *group, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
+func (s *Shard) joinKnown(now int64, g *classicGroup, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
 	if !g.supports(r.ProtocolType, protocols) {
 		done(refusedJoin(r.Member, wire.InconsistentGroupProtocol))
 		return
@@ -172,7 +181,7 @@ func (s *Shard) joinKnown(now int64, g *group, r *JoinRequest, protocols []Proto
 	s.prepareOrComplete(now, g)
 }
 
-func (s *Shard) addMember(now int64, g *group, id string, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
+func (s *Shard) addMember(now int64, g *classicGroup, id string, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
 	m := &member{id: id, instance: cloneNull(r.Instance), clientID: strings.Clone(r.ClientID), clientHost: strings.Clone(r.ClientHost),
 		sessionTimeoutMs: r.SessionTimeoutMs, rebalanceTimeoutMs: r.RebalanceTimeoutMs, protocols: copyProtocols(protocols), isNew: true}
 	m.session.Owner = m
@@ -193,7 +202,7 @@ func cloneNull(n wire.NullString) wire.NullString {
 }
 
 // update stores the data that a member sends with its join.
-func (s *Shard) update(g *group, m *member, r *JoinRequest, protocols []Protocol) {
+func (s *Shard) update(g *classicGroup, m *member, r *JoinRequest, protocols []Protocol) {
 	if !m.matches(protocols) {
 		g.charge(-m.size())
 		g.vote(m.protocols, -1)
@@ -206,7 +215,7 @@ func (s *Shard) update(g *group, m *member, r *JoinRequest, protocols []Protocol
 
 // replace gives a static member the id of its new client. If its protocols are the same, the
 // generation and its assignment stay.
-func (s *Shard) replace(now int64, g *group, m *member, id string, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
+func (s *Shard) replace(now int64, g *classicGroup, m *member, id string, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
 	leader := g.leader
 	m.answerJoin(refusedJoin(m.id, wire.FencedInstanceID))
 	m.answerSync(&SyncResponse{Code: wire.FencedInstanceID})
@@ -250,13 +259,13 @@ func (s *Shard) replace(now int64, g *group, m *member, id string, r *JoinReques
 }
 
 // fits reports whether a record of the group is small enough for the partition.
-func (s *Shard) fits(g *group, v *groupValue) bool {
+func (s *Shard) fits(g *classicGroup, v *groupValue) bool {
 	return 4+len(g.id)+v.size() <= s.options.MaxRecordBytes
 }
 
 // prepareOrComplete starts a rebalance. If one is in progress, it checks whether all members have
 // joined.
-func (s *Shard) prepareOrComplete(now int64, g *group) {
+func (s *Shard) prepareOrComplete(now int64, g *classicGroup) {
 	if g.state == PreparingRebalance {
 		s.maybeComplete(now, g)
 	} else {
@@ -266,7 +275,7 @@ func (s *Shard) prepareOrComplete(now int64, g *group) {
 
 // prepare starts a rebalance. Members with a waiting sync are told to join again at once, the
 // others by their next heartbeat.
-func (s *Shard) prepare(now int64, g *group) {
+func (s *Shard) prepare(now int64, g *classicGroup) {
 	if g.state == CompletingRebalance {
 		s.refuseSyncs(now, g, wire.RebalanceInProgress)
 	}
@@ -289,14 +298,14 @@ func (s *Shard) prepare(now int64, g *group) {
 
 // maybeComplete ends the wait for joins when all members have joined. A group that was empty keeps
 // waiting for new members.
-func (s *Shard) maybeComplete(now int64, g *group) {
+func (s *Shard) maybeComplete(now int64, g *classicGroup) {
 	if g.state == PreparingRebalance && g.previous != Empty && g.allJoined() {
 		s.complete(now, g)
 	}
 }
 
 // expire handles the end of a wait.
-func (g *group) expire(s *Shard, now int64) {
+func (g *classicGroup) expire(s *Shard, now int64) {
 	switch {
 	case g.state == CompletingRebalance || g.state == Stable:
 		s.expireSyncs(now, g)
@@ -313,7 +322,7 @@ func (g *group) expire(s *Shard, now int64) {
 
 // complete ends the wait for joins and starts the next generation. Dynamic members that have not
 // joined are removed. A static member stays until its session ends.
-func (s *Shard) complete(now int64, g *group) {
+func (s *Shard) complete(now int64, g *classicGroup) {
 	s.timers.Cancel(&g.rebalance)
 	g.initial = false
 	for _, m := range append([]*member(nil), g.members...) {
@@ -353,7 +362,7 @@ func (s *Shard) complete(now int64, g *group) {
 
 // electLeader keeps the leader if it has joined, or else takes the first member that has. It
 // returns false if there is none.
-func (g *group) electLeader() bool {
+func (g *classicGroup) electLeader() bool {
 	if m := g.byID[g.leader]; m != nil && m.join != nil {
 		return true
 	}

@@ -22,7 +22,7 @@ func TestPendingIsBounded(t *testing.T) {
 		t.Errorf("ids are given out so: %v", codes)
 	}
 	s.Advance(10000)
-	if n := len(s.groups["g"].pending); n != 0 || s.Deadline() != -1 {
+	if n := len(s.classic("g").pending); n != 0 || s.Deadline() != -1 {
 		t.Errorf("%d ids and a timer for %d are left after their sessions", n, s.Deadline())
 	}
 	s.Join(10000, r, func(a *JoinResponse) {

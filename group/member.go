@@ -10,7 +10,7 @@ import (
 // member is a member of a group. It owns its bytes and never changes them, because answers refer to
 // them.
 type member struct {
-	group                *group
+	group                *classicGroup
 	id                   string
 	instance             wire.NullString
 	clientID, clientHost string
@@ -30,7 +30,7 @@ type member struct {
 
 // pendingMember is an id that was given to a client and not yet used (KIP-394).
 type pendingMember struct {
-	group   *group
+	group   *classicGroup
 	id      string
 	session timer
 }

@@ -246,7 +246,7 @@ func (m *model) sync(c *modelClient) {
 		switch a.Code {
 		case wire.None:
 			m.tell(c.group, generation, a.ProtocolName.Value)
-			if g := m.shard.groups[c.group]; g.state != Stable || g.generation != generation {
+			if g := m.shard.classic(c.group); g.state != Stable || g.generation != generation {
 				m.t.Errorf("%s gets its assignment of generation %d from\n%s", id, generation, m.shard)
 			}
 		case wire.UnknownMemberID, wire.FencedInstanceID:
@@ -283,7 +283,7 @@ func (m *model) commit(c *modelClient) {
 			Partitions: []CommitPartition{{Partition: m.r.Int32N(3), Offset: m.next, LeaderEpoch: -1, Metadata: wire.Str("md")}}})
 	}
 	code := m.shard.Commit(m.now, r)
-	if g := m.shard.groups[c.group]; code == wire.None && g != nil && g.state != Empty && (r.Generation != g.generation || g.byID[r.Member] == nil) {
+	if g := m.shard.classic(c.group); code == wire.None && g != nil && g.state != Empty && (r.Generation != g.generation || g.byID[r.Member] == nil) {
 		m.t.Errorf("%s of generation %d commits to\n%s", r.Member, r.Generation, m.shard)
 	}
 	for _, topic := range r.Topics {
@@ -314,7 +314,7 @@ func (m *model) commitTransactional(c *modelClient) {
 		r.Topics = append(r.Topics, CommitTopic{Name: []string{"t", "u", "v"}[m.r.IntN(3)], Partitions: []CommitPartition{{Partition: m.r.Int32N(3), Offset: m.next}}})
 	}
 	code := m.shard.Commit(m.now, r)
-	if g := m.shard.groups[c.group]; code == wire.None && known && (r.Generation != g.generation || g.byID[r.Member] == nil) {
+	if g := m.shard.classic(c.group); code == wire.None && known && (r.Generation != g.generation || g.byID[r.Member] == nil) {
 		m.t.Errorf("%s of generation %d commits to\n%s", r.Member, r.Generation, m.shard)
 	}
 	for _, topic := range r.Topics {
@@ -362,7 +362,7 @@ func (m *model) leave(c *modelClient) {
 		l.Member = ""
 	}
 	a := m.shard.Leave(m.now, &LeaveRequest{c.group, []LeavingMember{l}})
-	if a.Members[0].Code == wire.None && m.shard.groups[c.group].byID[c.id] != nil && l.Member != "" {
+	if a.Members[0].Code == wire.None && m.shard.classic(c.group).byID[c.id] != nil && l.Member != "" {
 		m.t.Errorf("%s has left and is in\n%s", c.id, m.shard)
 	}
 	c.id, c.joined, c.last = "", nil, c.id
@@ -372,18 +372,18 @@ func (m *model) leave(c *modelClient) {
 func (m *model) expire() {
 	wanted := map[modelKey]bool{}
 	for k := range m.acked {
-		if g := m.shard.groups[k.group]; g.state == Stable && g.wants(k.topic) || g.unstable[k.topic][k.partition] != nil {
+		if g := m.shard.classic(k.group); g.state == Stable && g.wants(k.topic) || g.unstable[k.topic][k.partition] != nil {
 			wanted[k] = true
 		}
 	}
 	m.shard.Expire(m.now)
 	for id := range m.told {
-		if m.shard.groups[id] == nil { // and begins anew
+		if m.shard.classic(id) == nil { // and begins anew
 			delete(m.told, id)
 		}
 	}
 	for k := range m.acked {
-		if g := m.shard.groups[k.group]; g == nil || g.offsets[k.topic][k.partition] == nil {
+		if g := m.shard.classic(k.group); g == nil || g.offsets[k.topic][k.partition] == nil {
 			if wanted[k] {
 				m.t.Errorf("%v has expired", k)
 			}
@@ -452,7 +452,7 @@ func (m *model) nonsense(c *modelClient) {
 	case 3:
 		m.shard.Leave(m.now, &LeaveRequest{c.group, []LeavingMember{{id, instance}}})
 	case 4:
-		g := m.shard.groups[c.group]
+		g := m.shard.classic(c.group)
 		r := &CommitRequest{Group: c.group, Member: id, Instance: instance, Generation: generation, RetentionMs: -1,
 			Topics: []CommitTopic{{Name: "t", Partitions: []CommitPartition{{Partition: 9, Offset: -7}}}}}
 		if m.shard.Commit(m.now, r) == wire.None && r.Topics[0].Partitions[0].Code == wire.None {
@@ -473,10 +473,11 @@ func (m *model) check() {
 		m.printed = append(m.printed, r.String())
 	}
 	held, size, stored := 0, 0, 0
-	for id, g := range m.shard.groups {
+	for id := range m.shard.groups {
+		g := m.shard.classic(id)
 		verify(m.t, m.shard, g)
 		size += g.bytes + groupBytes(id)
-		f := m.follower.groups[id]
+		f := m.follower.classic(id)
 		if f == nil {
 			m.t.Errorf("a follower does not know %s", id)
 			continue
@@ -512,7 +513,7 @@ func (m *model) check() {
 			m.t.Errorf("%d offsets of %d in the transaction of %d", len(m.shard.transactions[id]), len(offsets), id)
 		}
 		for k, want := range offsets {
-			c := m.shard.groups[k.group].unstable[k.topic][k.partition][id]
+			c := m.shard.classic(k.group).unstable[k.topic][k.partition][id]
 			if c == nil || c.offset != want {
 				m.t.Errorf("%v is %s in the transaction of %d, acknowledged was %d", k, c, id, want)
 				continue
@@ -535,7 +536,7 @@ func (m *model) check() {
 }
 
 // verify checks what holds between any two calls.
-func verify(t *testing.T, s *Shard, g *group) {
+func verify(t *testing.T, s *Shard, g *classicGroup) {
 	joining, unsynced, size := 0, 0, 0
 	votes, instances := map[string]int{}, 0
 	for _, m := range g.members {

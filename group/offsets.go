@@ -14,11 +14,8 @@ import (
 // is refused, it returns that code, else None.
 func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 	g := s.groups[r.Group]
-	if code := g.checkCommit(r); code != wire.None {
+	if code := g.checkCommit(now, r); code != wire.None {
 		return r.refuse(code)
-	}
-	if g != nil && g.state != Empty && r.Producer == nil {
-		s.prolong(now, g.byID[r.Member])
 	}
 	wall, expiresAt := s.wall(now), int64(-1)
 	if r.RetentionMs != -1 {
@@ -47,7 +44,7 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 		if !s.members.FitsNew(groupBytes(r.Group)) {
 			return r.refuse(wire.CoordinatorNotAvailable) // clients repeat the request
 		}
-		g = s.create(wall, r.Group)
+		g = s.create(wall, r.Group).group
 	}
 	buf := make([]byte, 0, size) // the records of a request share one buffer
 	for i := range r.Topics {
@@ -114,37 +111,18 @@ func (r *CommitRequest) refuse(code wire.Code) wire.Code {
 	return code
 }
 
-// checkCommit verifies that a commit comes from a member of this generation, or from a consumer
-// that uses no membership. g is nil for an unknown group. Older producers do not know the member of
-// their consumer. So a commit in a transaction is accepted without a member, also while the group
-// rebalances.
-func (g *group) checkCommit(r *CommitRequest) wire.Code {
-	transactional := r.Producer != nil
+// checkCommit returns the code with which a whole commit is refused. g is nil for an unknown group,
+// which a consumer without membership creates.
+func (g *group) checkCommit(now int64, r *CommitRequest) wire.Code {
 	switch {
-	case g == nil && r.Generation < 0:
+	case g != nil:
+		return g.membership.checkCommit(now, r)
+	case r.Generation < 0:
 		return wire.None
-	case g == nil && r.KnowsGroupIDs:
+	case r.KnowsGroupIDs:
 		return wire.GroupIDNotFound
-	case g == nil:
-		return wire.IllegalGeneration
-	case r.Generation < 0 && g.state == Empty:
-		return wire.None
-	case r.Generation < 0 && r.Member == "" && !r.Instance.Valid:
-		if transactional {
-			return wire.None
-		}
-		return wire.UnknownMemberID // the partitions belong to the members
 	}
-	if code := g.check(r.Member, r.Instance); code != wire.None {
-		return code
-	}
-	if r.Generation != g.generation {
-		return wire.IllegalGeneration
-	}
-	if g.state == CompletingRebalance && !transactional { // its partitions may already belong to another member
-		return wire.RebalanceInProgress
-	}
-	return wire.None
+	return wire.IllegalGeneration
 }
 
 // tooLong counts UTF-16 characters, as Kafka does.
@@ -201,6 +179,9 @@ func (s *Shard) FetchOffsets(now int64, r *FetchRequest) *FetchResponse {
 	var offsets map[string]map[int32]*committed
 	var unstable unstableOffsets
 	if g := s.groups[r.Group]; g != nil {
+		if code := g.membership.checkFetch(r); code != wire.None {
+			return &FetchResponse{Code: code}
+		}
 		offsets = g.offsets
 		if r.RequireStable {
 			unstable = g.unstable
@@ -248,7 +229,7 @@ func (s *Shard) Delete(now int64, groupID string) wire.Code {
 	switch {
 	case g == nil:
 		return wire.GroupIDNotFound
-	case g.state != Empty:
+	case !g.membership.isEmpty():
 		return wire.NonEmptyGroup
 	}
 	for _, topic := range g.topics() {
@@ -258,9 +239,9 @@ func (s *Shard) Delete(now int64, groupID string) wire.Code {
 	return wire.None
 }
 
-// removeForGood removes a group for good, with a tombstone.
+// removeForGood removes a group for good, with tombstones.
 func (s *Shard) removeForGood(g *group) {
-	s.emit(appendGroupKey(nil, g.id), nil)
+	g.membership.emitTombstones()
 	s.drop(g)
 }
 
@@ -317,13 +298,13 @@ func (s *Shard) DeleteOffsets(now int64, r *DeleteOffsetsRequest) *DeleteOffsets
 		return &DeleteOffsetsResponse{Code: wire.InvalidGroupID}
 	case g == nil:
 		return &DeleteOffsetsResponse{Code: wire.GroupIDNotFound}
-	case g.state != Empty && g.protocolType.Value != consumerProtocol:
-		// the topics of the members are unknown
-		return &DeleteOffsetsResponse{Code: wire.NonEmptyGroup}
+	}
+	if code := g.membership.checkDeleteOffsets(); code != wire.None {
+		return &DeleteOffsetsResponse{Code: code}
 	}
 	answer := &DeleteOffsetsResponse{Topics: make([]wire.Code, len(r.Topics))}
 	for i, t := range r.Topics {
-		if g.wants(t.Name) {
+		if g.membership.wants(t.Name) {
 			answer.Topics[i] = wire.GroupSubscribedToTopic
 			continue
 		}
@@ -363,37 +344,31 @@ func (s *Shard) Expire(now int64) {
 	now = s.wall(now) // it is compared with times in the records
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[groupID]
-		left := len(g.offsets)+len(g.unstable) > 0 && !g.expires()
+		retention := g.membership.retention()
+		left := len(g.offsets)+len(g.unstable) > 0 && !retention.ofOffsets
 		if !left {
 			for _, topic := range g.topics() {
-				if g.wants(topic) || s.forget(g, topic, func(p int32, c *committed) bool {
-					return g.unstable[topic][p] == nil && s.expired(now, g, c)
+				if g.membership.wants(topic) || s.forget(g, topic, func(p int32, c *committed) bool {
+					return g.unstable[topic][p] == nil && s.expired(now, retention, c)
 				}) {
 					left = true
 				}
 			}
 		}
-		if !left && g.state == Empty {
+		if !left && retention.ofGroup && g.membership.isEmpty() {
 			s.removeForGood(g)
 		}
 	}
 }
 
-// expires reports whether offsets of the group can expire. They do not during a rebalance, nor
-// while the topics of its members are unknown.
-func (g *group) expires() bool {
-	return !g.protocolType.Valid || g.state == Empty || g.state == Stable && g.protocolType.Value == consumerProtocol && g.subscribed != nil
-}
-
-// expired measures the retention from the time at which the last member left. In a group that has
-// members or never had one, it measures from the commit.
-func (s *Shard) expired(now int64, g *group, c *committed) bool {
+// expired reports whether the retention of an offset is over.
+func (s *Shard) expired(now int64, r retention, c *committed) bool {
 	if c.expiresAt != -1 {
 		return now >= c.expiresAt
 	}
-	since := c.committedAt
-	if g.protocolType.Valid && g.state == Empty && g.stateSince != -1 {
-		since = g.stateSince
+	since := max(c.committedAt, r.notBefore)
+	if r.from != -1 {
+		since = r.from
 	}
 	return now-since >= s.options.OffsetsRetentionMs
 }

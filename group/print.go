@@ -11,12 +11,13 @@ import (
 func (s *Shard) String() string {
 	var b strings.Builder
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
-		s.groups[groupID].print(&b)
+		s.groups[groupID].membership.print(&b)
+		s.groups[groupID].printOffsets(&b)
 	}
 	return b.String()
 }
 
-func (g *group) print(b *strings.Builder) {
+func (g *classicGroup) print(b *strings.Builder) {
 	fmt.Fprintf(b, "%s: %s since=%d generation=%d type=%s protocol=%s", g.id, g.state, g.stateSince, g.generation, nullText(g.protocolType), nullText(g.protocol))
 	if g.leader != "" {
 		fmt.Fprintf(b, " leader=%s", g.leader)
@@ -34,6 +35,9 @@ func (g *group) print(b *strings.Builder) {
 	for _, id := range slices.Sorted(maps.Keys(g.pending)) {
 		fmt.Fprintf(b, "  pending %s until=%d\n", id, g.pending[id].session.Due())
 	}
+}
+
+func (g *group) printOffsets(b *strings.Builder) {
 	for _, topic := range slices.Sorted(maps.Keys(g.offsets)) {
 		for _, p := range slices.Sorted(maps.Keys(g.offsets[topic])) {
 			fmt.Fprintf(b, "  offset %s-%d %s\n", topic, p, g.offsets[topic][p])

@@ -47,7 +47,7 @@ func (s *Shard) replayOffset(producerID int64, k *recordKey, value []byte) error
 		return fmt.Errorf("%w (group %s, %s-%d)", err, k.group, k.topic, k.partition)
 	}
 	if g == nil {
-		g = s.create(c.committedAt, k.group)
+		g = s.create(c.committedAt, k.group).group
 	}
 	c.position = s.position
 	if producerID >= 0 {
@@ -59,10 +59,9 @@ func (s *Shard) replayOffset(producerID int64, k *recordKey, value []byte) error
 }
 
 func (s *Shard) replayGroup(k *recordKey, value []byte) error {
-	g := s.groups[k.group]
 	if value == nil {
-		if g != nil {
-			s.drop(g)
+		if g := s.classic(k.group); g != nil {
+			s.dissolve(g.group)
 		}
 		return nil
 	}
@@ -73,14 +72,26 @@ func (s *Shard) replayGroup(k *recordKey, value []byte) error {
 	if err != nil {
 		return fmt.Errorf("%w (group %s)", err, k.group)
 	}
-	var offsets map[string]map[int32]*committed
-	var unstable unstableOffsets
-	if g != nil {
-		offsets, unstable, g.offsets, g.unstable = g.offsets, g.unstable, nil, nil
-		s.drop(g)
+	if s.groups[k.group] == nil {
+		s.create(v.StateSince, k.group)
 	}
-	g = s.create(v.StateSince, k.group)
-	g.offsets, g.unstable = offsets, unstable
+	restoreClassic(s.groups[k.group], &v)
+	return nil
+}
+
+// dissolve applies the tombstone of a membership. Offsets stay, because the group is about to get
+// members of another kind. A deleted group has lost its offsets before.
+func (s *Shard) dissolve(g *group) {
+	if len(g.offsets)+len(g.unstable) == 0 {
+		s.drop(g)
+	} else {
+		g.becomeClassic(-1)
+	}
+}
+
+// restoreClassic makes the group a classic one with the members of a record.
+func restoreClassic(of *group, v *groupValue) *classicGroup {
+	g := of.becomeClassic(v.StateSince)
 	g.generation, g.protocol, g.leader = v.Generation, v.Protocol, v.Leader.Value
 	g.protocolType = wire.StrOrNull(v.ProtocolType)
 	for i := range v.Members {
@@ -99,7 +110,7 @@ func (s *Shard) replayGroup(k *recordKey, value []byte) error {
 		g.state = Stable
 	}
 	g.subscribe()
-	return nil
+	return g
 }
 
 // check returns an error for impossible values.
@@ -123,24 +134,28 @@ func (v *groupValue) check() error {
 	return nil
 }
 
-// Loaded makes the shard active and starts the sessions of the restored members. An unfinished
-// rebalance begins again. A group above the size limit rebalances after its members had time to
-// commit.
+// Loaded makes the shard active and starts the sessions of the restored members.
 func (s *Shard) Loaded(now int64) {
 	s.members.Activate()
 	s.offsets.Activate()
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
-		g := s.groups[groupID]
-		marker := g.byID[markerID]
-		if marker != nil {
-			s.remove(g, marker)
-			g.subscribe()
-		}
-		for _, m := range g.members {
-			s.prolong(now, m)
-		}
-		if marker != nil || len(g.members) > s.options.MaxSize {
-			s.prepare(now, g)
-		}
+		s.groups[groupID].membership.loaded(now)
+	}
+}
+
+// loaded begins an unfinished rebalance again. A group above the size limit rebalances after its
+// members had time to commit.
+func (g *classicGroup) loaded(now int64) {
+	s := g.shard
+	marker := g.byID[markerID]
+	if marker != nil {
+		s.remove(g, marker)
+		g.subscribe()
+	}
+	for _, m := range g.members {
+		s.prolong(now, m)
+	}
+	if marker != nil || len(g.members) > s.options.MaxSize {
+		s.prepare(now, g)
 	}
 }

@@ -153,8 +153,7 @@ type CommitPartition struct {
 	Code        wire.Code
 }
 
-// FetchRequest asks for committed offsets of one group. The member fields of versions 9 and later
-// are for KIP-848 groups.
+// FetchRequest asks for committed offsets of one group.
 type FetchRequest struct {
 	Group  string
 	All    bool // all topics; Topics is ignored
@@ -162,6 +161,10 @@ type FetchRequest struct {
 	// RequireStable refuses partitions that have an offset in an open transaction, with
 	// UNSTABLE_OFFSET_COMMIT. Clients repeat the request.
 	RequireStable bool
+	// Member and MemberEpoch are set by members of consumer and streams groups, in versions 9 and
+	// later.
+	Member      wire.NullString
+	MemberEpoch int32
 }
 
 // FetchTopic names a topic. An offset that was committed with another id does not belong to it,
@@ -176,6 +179,7 @@ type FetchTopic struct {
 // partition.
 type FetchResponse struct {
 	Topics []FetchedTopic
+	Code   wire.Code // if it is not None, Topics is nil
 }
 
 // FetchedTopic is one topic of a FetchResponse.
@@ -213,8 +217,8 @@ type DeleteOffsetsResponse struct {
 	Topics []wire.Code // nil unless Code is None
 }
 
-// Description is a group as in DescribeGroups. An unknown group is Dead with the code
-// GroupIDNotFound. Versions before 6 show only the state.
+// Description is a classic group as in DescribeGroups. An unknown group, or one of another kind, is
+// Dead with the code GroupIDNotFound. Versions before 6 show only the state.
 type Description struct {
 	Code         wire.Code
 	Group        string
@@ -233,9 +237,10 @@ type MemberDescription struct {
 	Assignment           []byte
 }
 
-// Listing is one group in ListGroups. The type of all groups here is "classic".
+// Listing is one group in ListGroups.
 type Listing struct {
 	Group        string
 	ProtocolType string
 	State        State
+	Kind         Kind
 }

@@ -8,7 +8,7 @@ func (s *Shard) Heartbeat(now int64, r *HeartbeatRequest) wire.Code {
 	if r.Group == "" {
 		return wire.InvalidGroupID
 	}
-	g := s.groups[r.Group]
+	g := s.classic(r.Group)
 	if g == nil {
 		return wire.UnknownMemberID
 	}
@@ -53,7 +53,7 @@ func (p *pendingMember) expire(s *Shard, now int64) {
 
 // completeIfJoined ends the wait for joins when no member is missing, also the initial wait of an
 // empty group.
-func (s *Shard) completeIfJoined(now int64, g *group) {
+func (s *Shard) completeIfJoined(now int64, g *classicGroup) {
 	if g.state == PreparingRebalance && g.allJoined() {
 		s.complete(now, g)
 	}
@@ -64,7 +64,7 @@ func (s *Shard) Leave(now int64, r *LeaveRequest) *LeaveResponse {
 	if r.Group == "" {
 		return &LeaveResponse{Code: wire.InvalidGroupID}
 	}
-	g := s.groups[r.Group]
+	g := s.classic(r.Group)
 	answer := &LeaveResponse{Members: make([]LeftMember, len(r.Members))}
 	left := false
 	for i, l := range r.Members {
@@ -82,7 +82,7 @@ func (s *Shard) Leave(now int64, r *LeaveRequest) *LeaveResponse {
 	return answer
 }
 
-func (s *Shard) leave(g *group, l LeavingMember) wire.Code {
+func (s *Shard) leave(g *classicGroup, l LeavingMember) wire.Code {
 	if l.Member == "" { // an operator names the instance
 		m := g.byInstance[l.Instance.Value]
 		if !l.Instance.Valid || m == nil {

@@ -1,13 +1,15 @@
 package group
 
-// State is the state of a group in its rebalance.
+// State is the state of a group in its rebalance. A classic group has these states:
 //
 //	Empty --join--> PreparingRebalance --all joined, or time-out--> CompletingRebalance
 //	PreparingRebalance --no member left--> Empty
 //	CompletingRebalance --sync of the leader--> Stable
 //	CompletingRebalance, Stable --join, leave, or time-out--> PreparingRebalance
 //
-// Dead is the state of an unknown group.
+// A group with epochs is Assigning while its target assignment is older than its epoch. It is then
+// Reconciling until all members have reached their targets. NotReady is the state of a streams group
+// whose topics are missing. Dead is the state of an unknown group.
 type State byte
 
 const (
@@ -16,10 +18,13 @@ const (
 	CompletingRebalance
 	Stable
 	Dead
+	Assigning
+	Reconciling
+	NotReady
 )
 
 var stateNames = [...]string{Empty: "Empty", PreparingRebalance: "PreparingRebalance", CompletingRebalance: "CompletingRebalance",
-	Stable: "Stable", Dead: "Dead"}
+	Stable: "Stable", Dead: "Dead", Assigning: "Assigning", Reconciling: "Reconciling", NotReady: "NotReady"}
 
 // String returns the name that Kafka's tools show.
 func (s State) String() string { return stateNames[s] }

@@ -54,7 +54,7 @@ func TestRebalanceStorm(t *testing.T) {
 	st.run(20_000)
 	for round := range rounds {
 		onlyStatic := round%3 == 2
-		before := st.s.groups["storm"].generation
+		before := st.s.classic("storm").generation
 		var away []*stormClient
 		for range 10 {
 			c := st.clients[st.r.IntN(len(st.clients))]
@@ -72,7 +72,7 @@ func TestRebalanceStorm(t *testing.T) {
 		}
 		st.run(25_000)
 		st.settled(round)
-		if after := st.s.groups["storm"].generation; onlyStatic && after != before {
+		if after := st.s.classic("storm").generation; onlyStatic && after != before {
 			t.Errorf("static members that came back have made generation %d of %d", after, before)
 		}
 		if t.Failed() {
@@ -207,7 +207,7 @@ func (st *storm) commit(c *stormClient) {
 		return
 	}
 	st.commits++
-	g := st.s.groups["storm"]
+	g := st.s.classic("storm")
 	if c.generation != g.generation {
 		st.t.Errorf("%s of generation %d has committed to generation %d", c.name, c.generation, g.generation)
 	}
@@ -218,7 +218,7 @@ func (st *storm) commit(c *stormClient) {
 
 // settled checks a group that has come to rest.
 func (st *storm) settled(round int) {
-	g := st.s.groups["storm"]
+	g := st.s.classic("storm")
 	if g.state != Stable || len(g.members) != len(st.clients) {
 		st.t.Errorf("round %d ends with %d members in %s", round, len(g.members), g.state)
 	}

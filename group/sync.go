@@ -13,7 +13,7 @@ func (s *Shard) Sync(now int64, r *SyncRequest, done func(*SyncResponse)) {
 		done(&SyncResponse{Code: code})
 		return
 	}
-	g := s.groups[r.Group]
+	g := s.classic(r.Group)
 	m := g.byID[r.Member]
 	s.synced(m)
 	if g.state == Stable {
@@ -33,7 +33,7 @@ func (s *Shard) checkSync(r *SyncRequest) wire.Code {
 	if r.Group == "" {
 		return wire.InvalidGroupID
 	}
-	g := s.groups[r.Group]
+	g := s.classic(r.Group)
 	if g == nil || g.state == Empty {
 		return wire.UnknownMemberID
 	}
@@ -53,13 +53,13 @@ func (s *Shard) checkSync(r *SyncRequest) wire.Code {
 
 func differ(a, b wire.NullString) bool { return a.Valid && b.Valid && a.Value != b.Value }
 
-func (g *group) assigned(m *member) *SyncResponse {
+func (g *classicGroup) assigned(m *member) *SyncResponse {
 	return &SyncResponse{ProtocolType: g.protocolType, ProtocolName: g.protocol, Assignment: m.assignment}
 }
 
 // assign stores the assignments of the leader and ends the rebalance. Members without an assignment
 // get an empty one. Unknown member ids are ignored.
-func (s *Shard) assign(now int64, g *group, assignments []Assignment) {
+func (s *Shard) assign(now int64, g *classicGroup, assignments []Assignment) {
 	for _, m := range g.members {
 		m.assign(nil)
 	}
@@ -88,7 +88,7 @@ func (s *Shard) assign(now int64, g *group, assignments []Assignment) {
 
 // refuseSyncs answers all waiting syncs with an error. The sessions of their members start again,
 // because they were not checked meanwhile.
-func (s *Shard) refuseSyncs(now int64, g *group, code wire.Code) {
+func (s *Shard) refuseSyncs(now int64, g *classicGroup, code wire.Code) {
 	for _, m := range g.members {
 		m.assign(nil)
 		if m.answerSync(&SyncResponse{Code: code}) {
@@ -99,7 +99,7 @@ func (s *Shard) refuseSyncs(now int64, g *group, code wire.Code) {
 
 // expireSyncs removes the members that have joined the generation but have not synced. The others
 // rebalance.
-func (s *Shard) expireSyncs(now int64, g *group) {
+func (s *Shard) expireSyncs(now int64, g *classicGroup) {
 	if g.unsynced == 0 {
 		return
 	}

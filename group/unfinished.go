@@ -19,7 +19,7 @@ const (
 )
 
 // emitUnfinished stores a rebalance in progress.
-func (s *Shard) emitUnfinished(g *group) {
+func (s *Shard) emitUnfinished(g *classicGroup) {
 	if g.unfinished == maxUnfinished {
 		return
 	}
@@ -31,7 +31,7 @@ func (s *Shard) emitUnfinished(g *group) {
 
 // emitDeparture stores that members are gone, if the group still waits for the joins of others. A
 // group that was empty has no stored members.
-func (s *Shard) emitDeparture(g *group) {
+func (s *Shard) emitDeparture(g *classicGroup) {
 	if g.state == PreparingRebalance && g.previous != Empty {
 		s.emitUnfinished(g)
 	}
@@ -39,7 +39,7 @@ func (s *Shard) emitDeparture(g *group) {
 
 // unfinishedValue returns the record of a group that rebalances. It leaves out members whose first
 // join is not answered, because their clients may not know their ids.
-func (g *group) unfinishedValue() *groupValue {
+func (g *classicGroup) unfinishedValue() *groupValue {
 	v := g.value()
 	v.Members = slices.DeleteFunc(v.Members, func(m memberValue) bool { return g.byID[m.ID].isNew })
 	marker := memberValue{ID: markerID, SessionTimeoutMs: markerSessionMs, RebalanceTimeoutMs: markerSessionMs}
