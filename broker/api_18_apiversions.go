@@ -67,7 +67,7 @@ func (n *Node) fillAPIVersions(resp *wire.ApiVersionsResponse, im *meta.Image, v
 		return
 	}
 	for _, f := range meta.SupportedFeatures {
-		if f.Min == 0 && version < 4 || f.Name == meta.TransactionVersionFeature && im.Level() < transactionLevel {
+		if f.Min == 0 && version < 4 || im.Level() < meta.FeatureNeedsLevel(f.Name) {
 			continue
 		}
 		s := resp.AddSupportedFeature()

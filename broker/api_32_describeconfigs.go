@@ -9,8 +9,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// DescribeConfigs, versions 1-4: the current settings of topics and brokers, with the source of
-// each value.
+// DescribeConfigs, versions 1-4: the current settings of topics, brokers and groups, with the source
+// of each value.
 //
 //   - Without names, null or an empty list, the response has all settings. Unknown names are
 //     ignored.
@@ -18,7 +18,7 @@ import (
 //     "" stands for the defaults of all brokers that were set at run time.
 //   - A response has at most about 32 MiB. Resources beyond that are refused, and the client can
 //     ask for them again.
-//   - Groups and client metrics have no settings here and are refused.
+//   - Client metrics have no settings here and are refused.
 //   - A broker has one logger, root (loggers.go).
 
 const (
@@ -142,6 +142,11 @@ func (d *configsAnswer) entries(kind int8, name string) ([]config.Entry, *refusa
 			return nil, &refusal{wire.UnknownTopicOrPartition, ""}
 		}
 		return n.config.DescribeTopic(t.Config), nil
+	case groupResource:
+		if name == "" {
+			return nil, &refusal{wire.InvalidRequest, "Group name must not be empty"}
+		}
+		return n.groupConfig(n.image(), name).Describe(), nil
 	case brokerResource:
 		if name == "" {
 			return n.config.DescribeDefault(), nil

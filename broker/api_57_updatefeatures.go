@@ -8,7 +8,8 @@ import (
 
 // UpdateFeatures, versions 0-2: changes the finalized levels of features.
 //
-//   - transaction.version can have the levels 0 to 2. metadata.version cannot be changed.
+//   - transaction.version, group.version, share.version and streams.version can be raised and
+//     lowered. The other features cannot be changed.
 //   - Up to version 1, the response has a result for each feature.
 
 func (n *Node) handleUpdateFeatures(c *call) {

@@ -12,7 +12,7 @@ import (
 //
 //   - Version 0 lists only the subscriptions to client metrics. In version 1 an empty list of types
 //     means all types.
-//   - Groups and client metrics have no settings here, so none is listed.
+//   - A group is listed if it has settings of its own. Client metrics have no settings here.
 //   - As in Kafka, the right to describe the settings of the cluster shows all topics.
 
 const clientMetricsResource = 16
@@ -54,6 +54,9 @@ func (n *Node) handleListConfigResources(c *call) {
 	}
 	// There may be very many topics, so they are not listed on the event loop.
 	n.workers.Check.Go(func() {
+		if slices.Contains(types, groupResource) {
+			im.EachConfiguredGroup(func(id string) { add(groupResource, id) })
+		}
 		if slices.Contains(types, topicResource) {
 			im.EachTopic(func(t *meta.Topic) bool {
 				add(topicResource, t.Name)

@@ -138,15 +138,21 @@ func (c *ResourceChange) check() ResourceResult {
 	if len(nulls) > 0 {
 		return refuseResource(c.Resource, wire.InvalidRequest, "Null value not supported for : %s", strings.Join(nulls, ","))
 	}
-	if c.Resource.Type != TopicResource && c.Resource.Type != BrokerResource {
+	if c.Resource.Type != TopicResource && c.Resource.Type != BrokerResource && c.Resource.Type != GroupResource {
 		return refuseResource(c.Resource, wire.InvalidRequest, "Unknown resource type %d", c.Resource.Type)
 	}
 	return ResourceResult{Resource: c.Resource}
 }
 
-// existing refuses topics that do not exist.
+// existing refuses topics that do not exist, and groups that cannot have settings. A group may get
+// its settings before its first member joins.
 func existing(im *Image, r Resource) ResourceResult {
-	if r.Type != TopicResource {
+	switch {
+	case r.Type == GroupResource && r.Name == "":
+		return refuseResource(r, wire.InvalidRequest, "Default group resources are not allowed.")
+	case r.Type == GroupResource && im.Level() < GroupLevel:
+		return refuseResource(r, wire.UnsupportedVersion, "Groups can have settings when all brokers of the cluster are upgraded.")
+	case r.Type != TopicResource:
 		return ResourceResult{Resource: r}
 	}
 	if r.Name == "" {
@@ -308,6 +314,8 @@ func (r *Rules) check(resource Resource, set map[string]string) error {
 		return r.CheckConfig(set)
 	case resource.Type == BrokerResource && r.CheckBroker != nil:
 		return r.CheckBroker(set, resource.Name != "")
+	case resource.Type == GroupResource && r.CheckGroup != nil:
+		return r.CheckGroup(set)
 	}
 	return nil
 }

@@ -45,12 +45,15 @@ type edit struct {
 func (e *edit) apply(r Record, offset int64, rest []Record) error {
 	switch r := r.(type) {
 	case TopicRecord:
+		e.topicsChanged = offset
 		return e.createTopic(r, rest)
 	case PartitionRecord:
+		e.topicsChanged = offset
 		return e.createPartition(r)
 	case PartitionChangeRecord:
 		return e.changePartition(r)
 	case RemoveTopicRecord:
+		e.topicsChanged = offset
 		return e.removeTopic(r)
 	case ConfigRecord:
 		return e.setConfig(r)

@@ -31,6 +31,8 @@ type Rules struct {
 	// setting, whether it is a list, and whether it exists.
 	CheckBroker func(set map[string]string, oneBroker bool) error
 	ListConfig  func(kind ResourceType, name string) (def string, list, known bool)
+	// CheckGroup checks the resulting settings of a group. If it is nil, all settings are allowed.
+	CheckGroup func(set map[string]string) error
 }
 
 // MaxPartitionsPerRequest is the maximum number of partitions that one request may create. It is

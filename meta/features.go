@@ -13,6 +13,20 @@ const (
 	TransactionVersion int16 = 2
 )
 
+// The features of groups. With level 0 the requests of such groups get UNSUPPORTED_VERSION.
+const (
+	GroupVersionFeature   = "group.version"   // 1: consumer groups (KIP-848)
+	ShareVersionFeature   = "share.version"   // 1: share groups (KIP-932); 2: dead letters (KIP-1191)
+	StreamsVersionFeature = "streams.version" // 1: streams groups (KIP-1071)
+)
+
+// Millrace always behaves as Kafka does with level 1 of these features. They exist because
+// `kafka-features upgrade --release-version` names them.
+const (
+	quorumVersionFeature = "kraft.version"                    // voters can be added and removed
+	elrVersionFeature    = "eligible.leader.replicas.version" // KIP-966
+)
+
 // MinMetadataVersion is the lowest level of metadata.version to which Kafka 4.4 can be downgraded,
 // 3.3-IV3.
 const MinMetadataVersion int16 = 7
@@ -27,6 +41,22 @@ type FeatureRange struct {
 var SupportedFeatures = []FeatureRange{
 	{MetadataVersionFeature, MinMetadataVersion, MetadataVersion},
 	{TransactionVersionFeature, 0, TransactionVersion},
+	{GroupVersionFeature, 0, 1},
+	{ShareVersionFeature, 0, 2},
+	{StreamsVersionFeature, 0, 1},
+	{quorumVersionFeature, 0, 1},
+	{elrVersionFeature, 0, 1},
+}
+
+// FeatureNeedsLevel returns the level from which a cluster has a feature of SupportedFeatures.
+func FeatureNeedsLevel(name string) int16 {
+	switch name {
+	case MetadataVersionFeature:
+		return 1
+	case TransactionVersionFeature:
+		return 2
+	}
+	return GroupLevel
 }
 
 // UpgradeType says which changes of a feature a request allows.
@@ -78,6 +108,8 @@ func checkFeature(im *Image, u *FeatureUpdate, controller int32) error {
 		return invalid("A feature version cannot be less than 0.")
 	case f == nil:
 		return invalid("Local controller %d does not support this feature.", controller)
+	case im.Level() < FeatureNeedsLevel(u.Name):
+		return invalid("The feature is available when all brokers of the cluster are upgraded.")
 	case u.Level < f.Min || u.Level > f.Max:
 		return invalid("Local controller %d only supports versions %d-%d", controller, f.Min, f.Max)
 	case u.Level < current && u.Type == Upgrade:
@@ -86,6 +118,8 @@ func checkFeature(im *Image, u *FeatureUpdate, controller int32) error {
 		return invalid("Can't downgrade to a newer version.")
 	case u.Level != current && u.Name == MetadataVersionFeature:
 		return invalid("Millrace has one format of its metadata, so the version is always %d.", MetadataVersion)
+	case u.Level < current && (u.Name == quorumVersionFeature || u.Name == elrVersionFeature):
+		return invalid("Millrace cannot turn this feature off.")
 	}
 	return nil
 }

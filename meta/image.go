@@ -48,6 +48,8 @@ type Image struct {
 	accessBytes  int // approximate size of the ACLs and quotas in memory
 	// Offsets of the last records that have changed the ACLs and the quotas.
 	aclsChanged, quotasChanged int64
+	// topicsChanged is the offset of the last record that has added or removed a topic or a partition.
+	topicsChanged int64
 }
 
 // Topic is one topic. It is immutable.
@@ -123,10 +125,11 @@ type ResourceType int8
 const (
 	TopicResource  ResourceType = 2
 	BrokerResource ResourceType = 4
+	GroupResource  ResourceType = 32
 )
 
-// Resource is a topic or broker that has settings. For a broker Name is its id in decimal. An empty
-// Name stands for the defaults of all brokers.
+// Resource is a topic, broker or group that has settings. For a broker Name is its id in decimal. An
+// empty Name stands for the defaults of all brokers.
 type Resource struct {
 	Type ResourceType
 	Name string
@@ -171,6 +174,10 @@ func (im *Image) EachTopic(f func(*Topic) bool) {
 	im.topics.each(func(_ string, t *Topic) bool { return f(t) })
 }
 
+// TopicsChangedAt returns a number that changes when a topic is created or removed, or gets more
+// partitions.
+func (im *Image) TopicsChangedAt() int64 { return im.topicsChanged }
+
 // TopicCount returns the number of topics.
 func (im *Image) TopicCount() int { return im.topics.count }
 
@@ -205,6 +212,16 @@ func (im *Image) Config(r Resource) map[string]string {
 	}
 	m, _ := im.settings.get(r)
 	return m
+}
+
+// EachConfiguredGroup calls f for every group with settings, ordered by id.
+func (im *Image) EachConfiguredGroup(f func(groupID string)) {
+	im.settings.each(func(r Resource, _ map[string]string) bool {
+		if r.Type == GroupResource {
+			f(r.Name)
+		}
+		return true
+	})
 }
 
 // BrokerConfig returns the dynamic settings of a broker, and those of all brokers.

@@ -9,9 +9,12 @@ import "github.com/millrace/millrace/wire"
 //
 //	1  the first release
 //	2  transactions, users, ACLs and quotas
+//	3  consumer, share and streams groups, and the settings of groups
 const (
 	// NewestLevel is the level of this release.
-	NewestLevel int16 = 2
+	NewestLevel int16 = 3
+	// GroupLevel is the level from which a cluster has the groups of Kafka 4.
+	GroupLevel int16 = 3
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )
@@ -19,41 +22,48 @@ const (
 // Level returns the level of the cluster.
 func (im *Image) Level() int16 { return max(1, im.Feature(LevelFeature)) }
 
-// RaiseLevel returns the records that raise the level of the cluster to the newest one. It returns
-// none while a node may run an older release: each registered broker and each member of the quorum
-// must have reported its level since it started. From then on BrokerRegistration refuses older
-// releases.
+// RaiseLevel returns the records that raise the level of the cluster to that of its oldest release.
+// It returns none while the release of a node is unknown: each registered broker and each member of
+// the quorum must have reported its level since it started. From then on BrokerRegistration refuses
+// older releases.
 func RaiseLevel(im *Image, s *Sessions) []Record {
 	if im.Level() >= NewestLevel || im.brokers.count == 0 {
 		return nil
 	}
-	ready := true
+	level := NewestLevel
 	im.EachBroker(func(b *Broker) bool {
-		x := s.brokers[b.ID]
-		ready = x != nil && x.epoch == b.Epoch && x.level >= NewestLevel
-		return ready
+		if x := s.brokers[b.ID]; x != nil && x.epoch == b.Epoch {
+			level = min(level, x.level)
+		} else {
+			level = 0
+		}
+		return level > im.Level()
 	})
 	im.EachNode(func(n *Node) bool {
-		ready = ready && im.Broker(n.ID) != nil
-		return ready
+		if im.Broker(n.ID) == nil {
+			level = 0
+		}
+		return level > im.Level()
 	})
-	if !ready {
-		return nil
-	}
-	return newestLevel()
+	return raiseTo(im, level)
 }
 
 // RaiseLevelAlone returns the same records for a node that runs alone.
-func RaiseLevelAlone(im *Image) []Record {
-	if im.Level() >= NewestLevel {
+func RaiseLevelAlone(im *Image) []Record { return raiseTo(im, NewestLevel) }
+
+// raiseTo returns the records that a cluster gets with a higher level. They turn on the features of
+// the new levels. The features of earlier levels stay as an operator has set them.
+func raiseTo(im *Image, level int16) []Record {
+	if level <= im.Level() {
 		return nil
 	}
-	return newestLevel()
-}
-
-// newestLevel returns the records that a cluster gets with the newest level.
-func newestLevel() []Record {
-	return []Record{FeatureLevelRecord{LevelFeature, NewestLevel}, FeatureLevelRecord{TransactionVersionFeature, TransactionVersion}}
+	rs := []Record{FeatureLevelRecord{LevelFeature, level}}
+	for _, f := range SupportedFeatures {
+		if needs := FeatureNeedsLevel(f.Name); im.Level() < needs && needs <= level {
+			rs = append(rs, FeatureLevelRecord{f.Name, f.Max})
+		}
+	}
+	return rs
 }
 
 // checkLevel refuses a broker whose release cannot read all records of the cluster.

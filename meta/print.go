@@ -219,6 +219,8 @@ func (r Resource) String() string {
 		return "brokers (default)"
 	case r.Type == BrokerResource:
 		return "broker " + r.Name
+	case r.Type == GroupResource:
+		return "group " + r.Name
 	}
 	return fmt.Sprintf("resource type %d %s", r.Type, r.Name)
 }

@@ -367,6 +367,7 @@ func (l *loader) finish() *state {
 	l.checkCombinations(st, get)
 	l.applyOldNames(st)
 	l.admin(st, get)
+	l.warnOfGroups(st)
 	if len(l.errs) == 0 {
 		st.topic = st.topicDefaults()
 	}

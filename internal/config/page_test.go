@@ -15,8 +15,6 @@ var rewrite = flag.Bool("rewrite", false, "write the settings into docs/settings
 
 // reasons says why settings have no effect. A setting belongs to the first row that matches its name.
 var reasons = []struct{ title, names, why string }{
-	{"The newer group protocol", `^group\.(consumer\.|coordinator\.rebalance\.protocols)`,
-		"The group protocol of KIP-848 is not built. All groups use the classic protocol."},
 	{"Share groups", `^(group\.share|share|errors\.deadletterqueue)\.`, "Share groups (KIP-932) are not built."},
 	{"Streams groups", `^group\.streams\.`, "Streams groups (KIP-1071) are not built. Kafka Streams works with the classic protocol."},
 	{"Tiered storage", `^(log\.)?(remote|local)\.|\.tiered\.`, "Tiered storage (KIP-405) is not built."},
@@ -57,7 +55,7 @@ var authorizerSettings = map[string]Setting{
 // row is a setting on the page.
 type row struct {
 	Setting
-	ofTopic bool
+	ofTopic, ofGroup bool
 }
 
 func (r row) withoutEffect() bool { return r.Support == NoEffect || slices.Contains(detected, r.Name) }
@@ -65,7 +63,7 @@ func (r row) withoutEffect() bool { return r.Support == NoEffect || slices.Conta
 // change says when the setting can change.
 func (r row) change() string {
 	switch {
-	case r.ofTopic:
+	case r.ofTopic, r.ofGroup && r.Support != Refused:
 		return "dynamic"
 	case IsThrottle(r.Name), r.Name == cordon:
 		return "only dynamic"
@@ -84,6 +82,8 @@ func (r row) item() string {
 	kind := [...]string{1: "boolean", "string", "int", "short", "long", "double", "list", "class", "password"}[r.Type]
 	if r.ofTopic {
 		kind = "topic, " + kind
+	} else if r.ofGroup {
+		kind = "group, " + kind
 	}
 	value := "default `" + r.Default + "`"
 	if r.Null || r.Default == "" {
@@ -128,7 +128,7 @@ func (r row) details() (sentences []string) {
 
 func allRows(t *testing.T) (rows []row) {
 	for _, s := range slices.Concat(Broker, quotas) {
-		rows = append(rows, row{s, false})
+		rows = append(rows, row{Setting: s})
 	}
 	for _, name := range authorizerNames {
 		s, described := authorizerSettings[name]
@@ -136,10 +136,21 @@ func allRows(t *testing.T) (rows []row) {
 			t.Errorf("%s is missing in authorizerSettings", name)
 		}
 		s.Name = name
-		rows = append(rows, row{s, false})
+		rows = append(rows, row{Setting: s})
 	}
 	for _, s := range Topic {
-		rows = append(rows, row{s, true})
+		rows = append(rows, row{Setting: s, ofTopic: true})
+	}
+	for _, s := range groupSettings {
+		if s.broker != "" {
+			s.Synonyms = []Synonym{{Name: s.broker}}
+		}
+		if s.least != "" {
+			s.Doc += fmt.Sprintf(" The broker's `%s` and `%s` limit it.", s.least, s.most)
+		} else if s.most != "" {
+			s.Doc += fmt.Sprintf(" The broker's `%s` limits it.", s.most)
+		}
+		rows = append(rows, row{Setting: s.Setting, ofGroup: true})
 	}
 	slices.SortStableFunc(rows, func(a, b row) int { return strings.Compare(a.Name, b.Name) })
 	return rows
@@ -167,6 +178,7 @@ func TestPageOfSettingsIsCurrent(t *testing.T) {
 	works := func(r row) bool { return r.Support == Honoured && !r.withoutEffect() }
 	take("## Settings of Millrace", "", func(r row) bool { return works(r) && strings.HasPrefix(r.Name, "millrace.") })
 	take("## Topic settings", "", func(r row) bool { return works(r) && r.ofTopic })
+	take("## Group settings", "", func(r row) bool { return works(r) && r.ofGroup })
 	take("## Broker settings", "", works)
 	take("## Refused settings", "Only the default is accepted, because it would be unsafe to ignore another value.", func(r row) bool { return r.Support == Refused })
 	b.WriteString("\n## Settings without effect\nThese settings are accepted, so that a file for Kafka loads unchanged.\n")

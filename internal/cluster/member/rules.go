@@ -25,8 +25,12 @@ func (m *Member) Rules() *meta.Rules {
 		Full:        m.sessions.FullDisks(),
 		CheckBroker: m.o.Config.CheckDynamic,
 		ListConfig: func(kind meta.ResourceType, name string) (def string, list, known bool) {
+			if kind == meta.GroupResource {
+				return config.ListGroupSetting(name)
+			}
 			return config.ListSetting(kind == meta.TopicResource, name)
 		},
+		CheckGroup: func(set map[string]string) error { return config.GroupOf(m.o.Config, set).Check() },
 	}
 }
 
