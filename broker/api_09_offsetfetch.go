@@ -117,7 +117,7 @@ func (s *offsetFetch) dropRepeated() {
 }
 
 func (s *offsetFetch) ask(g *wire.OffsetFetchRequestGroup) {
-	ask := group.FetchRequest{Group: g.GroupID, All: g.Topics == nil, RequireStable: s.req.RequireStable}
+	ask := group.FetchRequest{Group: g.GroupID, All: g.Topics == nil, RequireStable: s.req.RequireStable, Member: g.MemberID, MemberEpoch: g.MemberEpoch}
 	denied := !s.c.allowed(meta.OpDescribe, meta.ACLGroup, g.GroupID)
 	var refused []refusedTopic
 	for i := range g.Topics {
@@ -154,6 +154,8 @@ func (s *offsetFetch) answer(codes []wire.Code) {
 		rg := resp.AddGroup()
 		if s.denied[i] {
 			codes[i] = wire.GroupAuthorizationFailed
+		} else if codes[i] == wire.None {
+			codes[i] = s.got[i].Code
 		}
 		rg.GroupID, rg.ErrorCode = s.groups[i], codes[i]
 		switch codes[i] {

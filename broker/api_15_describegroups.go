@@ -10,8 +10,8 @@ import (
 
 // DescribeGroups, versions 0-6: classic groups with their members.
 //
-//   - From version 6 on, an unknown group gets GROUP_ID_NOT_FOUND with a message. Earlier versions
-//     show it as a dead group without an error.
+//   - From version 6 on, an unknown group or one of another kind gets GROUP_ID_NOT_FOUND with a
+//     message. Earlier versions show it as a dead group without an error.
 //   - A group that the request names twice has one entry in the response, because that may be
 //     long.
 
@@ -27,7 +27,11 @@ func (n *Node) handleDescribeGroups(c *call) {
 	}
 	ids := distinct(req.Groups)
 	got := make([]*group.Description, len(ids))
-	n.askGroups(ids, len(c.body), func(s *group.Shard, _ int64, i int) { got[i] = s.Describe(ids[i]) }, func(codes []wire.Code) {
+	exists := make([]bool, len(ids))
+	n.askGroups(ids, len(c.body), func(s *group.Shard, _ int64, i int) {
+		got[i] = s.Describe(ids[i])
+		_, exists[i] = s.Lookup(ids[i])
+	}, func(codes []wire.Code) {
 		resp := new(wire.DescribeGroupsResponse)
 		resp.Default()
 		size := 0
@@ -43,6 +47,9 @@ func (n *Node) handleDescribeGroups(c *call) {
 			if size += describeGroup(g, got[i], version); size > maxGroupAnswer {
 				c.fail(errAnswerTooLarge)
 				return
+			}
+			if g.ErrorCode != wire.None && exists[i] {
+				g.ErrorMessage = wire.Str(fmt.Sprintf("Group %s is not a classic group.", id))
 			}
 			if req.IncludeAuthorizedOperations && g.ErrorCode == wire.None {
 				g.AuthorizedOperations = c.operations(meta.ACLGroup, id)

@@ -73,7 +73,7 @@ func answerListGroups(c *call, lists [][]group.Listing, codes []wire.Code) {
 				continue
 			}
 			g := resp.AddGroup()
-			g.GroupID, g.ProtocolType, g.GroupState, g.GroupType = l.Group, l.ProtocolType, l.State.String(), "classic"
+			g.GroupID, g.ProtocolType, g.GroupState, g.GroupType = l.Group, l.ProtocolType, l.State.String(), l.Kind.String()
 		}
 	}
 	if resp.ErrorCode != wire.None {

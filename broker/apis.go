@@ -92,6 +92,7 @@ func init() {
 		{key: 64, decided: true, handle: (*Node).handleUnregisterBroker},
 		{key: 65, level: transactionLevel, handle: (*Node).handleDescribeTransactions},
 		{key: 66, level: transactionLevel, handle: (*Node).handleListTransactions},
+		{key: 68, handle: (*Node).handleConsumerGroupHeartbeat},
 		{key: 69, handle: (*Node).handleConsumerGroupDescribe},
 		{key: 74, handle: (*Node).handleListConfigResources},
 		{key: 75, handle: (*Node).handleDescribeTopicPartitions},

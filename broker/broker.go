@@ -148,6 +148,8 @@ type Node struct {
 	groups      *coord.Groups
 	findGroups  sync.Once   // runs loadGroups once
 	groupsFound atomic.Bool // loadGroups has finished
+	protocols   groupProtocols
+	applied     atomic.Pointer[meta.Image] // see appliedImage
 
 	transactions     *coord.Transactions
 	findTransactions sync.Once // runs loadTransactions once

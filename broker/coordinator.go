@@ -26,7 +26,11 @@ var (
 )
 
 // newGroups creates the group coordinator. It starts no goroutine before its first use.
-func (n *Node) newGroups() *coord.Groups { return coord.NewGroups(n.groupOptions()) }
+func (n *Node) newGroups() *coord.Groups {
+	o := n.groupOptions()
+	n.protocols.configure(n.config, &o.Group)
+	return coord.NewGroups(o)
+}
 
 func (n *Node) groupOptions() coord.GroupOptions {
 	c := n.config
@@ -45,6 +49,7 @@ func (n *Node) groupOptions() coord.GroupOptions {
 			return t != nil && (id.IsZero() || t.ID == id)
 		},
 		ExpireMs: c.Int64("offsets.retention.check.interval.ms"),
+		Go:       n.workers.Check.Go,
 		Group: group.Options{
 			InitialRebalanceDelayMs: orNone(c.Int64("group.initial.rebalance.delay.ms")),
 			MinSessionMs:            orNone(c.Int64("group.min.session.timeout.ms")),
@@ -54,6 +59,8 @@ func (n *Node) groupOptions() coord.GroupOptions {
 			OffsetsRetentionMs:      c.Int64("offsets.retention.minutes") * 60_000,
 			Members:                 &group.Memory{Max: n.memoryBudgets().members},
 			Offsets:                 &group.Memory{Max: n.memoryBudgets().offsets},
+			Image:                   n.appliedImage,
+			Settings:                n.groupSettings,
 			NewID:                   newMemberID,
 		},
 	}
@@ -98,6 +105,7 @@ func (n *Node) loadGroups() {
 // on them. It runs on the quorum's goroutine.
 func (n *Node) onImage(old, new *meta.Image) {
 	n.apply(old, new)
+	n.applied.Store(new)
 	n.mover.Apply(new)
 	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
 		if was != nil && is != nil {
@@ -116,6 +124,15 @@ func (n *Node) onImage(old, new *meta.Image) {
 		n.groups.Changed() // this broker follows partitions only since its registration
 		n.transactions.Changed()
 	}
+}
+
+// appliedImage returns the newest image whose partitions and settings are in force on this node.
+// It may be older than that of the method image.
+func (n *Node) appliedImage() *meta.Image {
+	if im := n.applied.Load(); im != nil {
+		return im
+	}
+	return meta.Empty()
 }
 
 // registered reports whether an image has the registration of this start.

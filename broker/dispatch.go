@@ -73,6 +73,7 @@ type client struct {
 	auth    login.State
 	rights  rights
 	budgets budgets
+	host    string // the address as groups store it; empty before its first use
 }
 
 var errUnsupported = errors.New("the broker does not serve this API key or version")

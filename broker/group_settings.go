@@ -1,11 +1,89 @@
 package broker
 
 import (
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
 )
 
 // groupConfig returns the settings of a group in an image.
 func (n *Node) groupConfig(im *meta.Image, groupID string) config.GroupScope {
 	return config.GroupOf(n.config, im.Config(meta.Resource{Type: meta.GroupResource, Name: groupID}))
+}
+
+// groupKinds has the feature and the broker's limit of members for each kind of group with epochs.
+var groupKinds = [...]struct{ feature, maxSize string }{
+	group.Consumer: {meta.GroupVersionFeature, "group.consumer.max.size"},
+	group.Share:    {meta.ShareVersionFeature, "group.share.max.size"},
+	group.Streams:  {meta.StreamsVersionFeature, "group.streams.max.size"},
+}
+
+// groupSettings is group.Options.Settings. The coordinator chooses the intervals that nobody has set.
+func (n *Node) groupSettings(kind group.Kind, groupID string) group.Settings {
+	c, prefix := n.groupConfig(n.appliedImage(), groupID), kind.String()
+	s := group.Settings{SessionTimeoutMs: c.Int64(prefix + ".session.timeout.ms"), MaxSize: n.config.Int(groupKinds[kind].maxSize)}
+	if name := prefix + ".heartbeat.interval.ms"; c.IsSet(name) {
+		s.HeartbeatIntervalMs = c.Int64(name)
+	}
+	if name := prefix + ".assignment.interval.ms"; c.IsSet(name) {
+		s.AssignmentIntervalMs = orNone(c.Int64(name))
+	}
+	return s
+}
+
+// groupProtocols has the settings of the group protocols that cannot change at run time.
+type groupProtocols struct {
+	offered   [len(groupKinds)]bool
+	assignors []string
+	counters  group.Counters
+}
+
+// configure reads the settings, and copies those that the shards need.
+func (p *groupProtocols) configure(c *config.Config, o *group.Options) {
+	o.Assignors, o.Counters = config.ConsumerAssignors(c), &p.counters
+	policy := strings.ToLower(c.String("group.consumer.migration.policy"))
+	o.NoUpgrade, o.NoDowngrade = policy == "disabled" || policy == "downgrade", policy == "disabled" || policy == "upgrade"
+	names := c.List("group.coordinator.rebalance.protocols")
+	for kind := range p.offered {
+		// As in Kafka, only the feature turns share groups off.
+		p.offered[kind] = group.Kind(kind) == group.Share || slices.Contains(names, group.Kind(kind).String())
+	}
+	p.assignors = o.Assignors
+}
+
+// checkOffered returns UNSUPPORTED_VERSION with its reason if clients cannot use a kind of group.
+func (n *Node) checkOffered(kind group.Kind) group.Refusal {
+	why := ""
+	switch im, feature := n.image(), groupKinds[kind].feature; {
+	case im.Feature(feature) > 0 && n.protocols.offered[kind]:
+		return group.Refusal{}
+	case im.Level() < meta.GroupLevel:
+		why = "not all of its brokers are upgraded"
+	case im.Feature(feature) == 0:
+		why = "its feature " + feature + " is 0"
+	default:
+		why = "group.coordinator.rebalance.protocols does not name them"
+	}
+	return group.Refusal{Code: wire.UnsupportedVersion, Message: "The cluster offers no " + kind.String() + " groups, because " + why + "."}
+}
+
+// groupClient returns the sender of a heartbeat. It must be called on the event loop of the
+// connection. The id is a view of the request.
+func (c *call) groupClient() group.Client {
+	if c.client.host == "" {
+		c.client.host = "/" + c.conn.RemoteAddr().Addr().Unmap().String()
+	}
+	who := group.Client{ID: c.header.ClientID, Host: c.client.host}
+	if c.hasAuthorizer() {
+		n, caller := c.node, c.caller
+		who.MayDescribe = func(topic string) bool {
+			ok, _ := n.permissions.rules.Allowed(n.image(), &caller, meta.OpDescribe, meta.ACLTopic, topic)
+			return ok
+		}
+	}
+	return who
 }

@@ -1,6 +1,9 @@
-// Package group decides for the coordinator of classic consumer groups: membership, generations,
-// assignments and committed offsets. It behaves like the group coordinator of Kafka 4.4, with the
-// same error codes in the same order. Unlike Kafka, it also stores a rebalance in progress.
+// Package group decides for the coordinator of groups: membership, assignments and committed
+// offsets. It behaves like the group coordinator of Kafka 4.4, with the same error codes in the same
+// order. Unlike Kafka, it also stores a classic rebalance in progress.
+//
+// A group has offsets and a membership of one [Kind]. Classic groups have generations (classic.go).
+// The other kinds share one machine of epochs (epochs.go).
 //
 // A [Shard] holds all groups of one partition of __consumer_offsets. It is pure. It gets the time
 // and random ids as arguments. After each call, TakeRecords returns the records to append to the
@@ -15,6 +18,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/budget"
 	"github.com/millrace/millrace/internal/base/schedule"
+	"github.com/millrace/millrace/meta"
 )
 
 // Options are the settings of a shard. The zero value has Kafka's defaults.
@@ -38,6 +42,23 @@ type Options struct {
 	// Shards may share them. nil: 256 MiB and 1 GiB. Above the limit, new groups, members and
 	// offsets are refused. Existing ones continue, and members may grow by another quarter.
 	Members, Offsets *Memory
+
+	// Image returns the topics and ACLs of the cluster. nil: there are none.
+	Image func() *meta.Image
+	// Settings returns the settings of a group that is not classic. It is called again when the index
+	// of the image has changed. nil: the defaults.
+	Settings func(kind Kind, groupID string) Settings
+	// Assignors are those that consumer groups may use, of "uniform" and "range". The first one is the
+	// default. Empty: both.
+	Assignors []string
+	// NoUpgrade and NoDowngrade forbid that a group with members changes from the classic protocol to
+	// that of consumer groups, and back.
+	NoUpgrade, NoDowngrade bool
+	// Background runs work on another goroutine, and later calls done in place of a method of the
+	// shard. It is for large assignments and for regular expressions. nil: both run at once.
+	Background func(work func(), done func(now int64))
+	// Counters counts members and assignments. Shards may share it. nil: the shard has its own.
+	Counters *Counters
 
 	// NewID returns a random UUID as text of 36 characters, for member ids. It is required.
 	NewID func() string
@@ -98,6 +119,17 @@ func (o Options) withDefaults() Options {
 	if o.Offsets == nil {
 		o.Offsets = &Memory{Max: 1 << 30}
 	}
+	if o.Image == nil {
+		none := meta.Empty()
+		o.Image = func() *meta.Image { return none }
+	}
+	if o.Settings == nil {
+		o.Settings = func(Kind, string) Settings { return Settings{} }
+	}
+	if o.Counters == nil {
+		o.Counters = new(Counters)
+	}
+	o.Assignors = orDefaultAssignors(o.Assignors)
 	if o.OffsetsRetentionMs == 0 {
 		o.OffsetsRetentionMs = 7 * 24 * 60 * 60 * 1000
 	}
@@ -115,6 +147,8 @@ type Shard struct {
 	position int64          // number of records that were replayed or emitted
 	members  budget.Account // groups and members
 	offsets  budget.Account
+	// population counts the members of the groups with epochs, by kind.
+	population [len(kindNames)]budget.Account
 	// transactions has, by producer id, the partitions with an offset in its open transaction.
 	transactions map[int64]map[offsetID]struct{}
 }
@@ -123,8 +157,12 @@ type Shard struct {
 // active.
 func New(o Options) *Shard {
 	o = o.withDefaults()
-	return &Shard{options: o, groups: map[string]*group{}, transactions: map[int64]map[offsetID]struct{}{}, members: newAccount(o.Members),
+	s := &Shard{options: o, groups: map[string]*group{}, transactions: map[int64]map[offsetID]struct{}{}, members: newAccount(o.Members),
 		offsets: newAccount(o.Offsets)}
+	for kind := range s.population {
+		s.population[kind] = budget.NewAccount(&o.Counters.kinds[kind].members, nil)
+	}
+	return s
 }
 
 // TakeRecords returns the records that were emitted since the last call, in order. The caller owns

@@ -34,6 +34,10 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 		done(refusedJoin(r.Member, wire.InvalidSessionTimeout))
 		return
 	}
+	if g := find[*consumerGroup](s, r.Group); g != nil && !g.isEmpty() {
+		done(g.joinClassic(now, r))
+		return
+	}
 	g := s.classic(r.Group)
 	protocols := distinct(r.Protocols)
 	if g == nil {

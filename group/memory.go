@@ -24,6 +24,9 @@ func newAccount(m *Memory) budget.Account { return budget.NewAccount(&m.usage, &
 func (s *Shard) Release() {
 	s.members.Release()
 	s.offsets.Release()
+	for kind := range s.population {
+		s.population[kind].Release()
+	}
 }
 
 // Estimated sizes of structs and map entries, without the bytes of their strings.
@@ -37,6 +40,13 @@ const (
 	// unstableOverhead is at least that of an offset and of its topic, so that a commit marker needs
 	// no more memory.
 	unstableOverhead = 512
+
+	epochGroupOverhead  = 512
+	epochMemberOverhead = 512
+	topicListOverhead   = 128
+	topicNameOverhead   = 64
+	targetSlotBytes     = 32
+	heldSlotBytes       = 128 // with its entry among the holders
 )
 
 func groupBytes(id string) int { return groupOverhead + len(id) }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 
 	"github.com/millrace/millrace/internal/storage/schema"
@@ -35,10 +36,12 @@ type Record struct {
 
 // recordKey is the key of a record with a known type.
 type recordKey struct {
-	group     string
-	topic     string
-	partition int32
-	offset    bool // true for a committed offset, false for a group
+	group      string
+	topic      string
+	partition  int32
+	offset     bool // true for a committed offset, false for a group
+	recordType int16
+	name       string // the member or the regular expression in a record of a group with epochs
 }
 
 // committed is a committed offset.
@@ -98,9 +101,10 @@ func (v *groupValue) size() int {
 	return n
 }
 
-// decodeKey reads a key. ok is false for record types of other kinds of groups.
+// decodeKey reads a key. ok is false for an unknown type of record.
 func decodeKey(b []byte) (k recordKey, ok bool, err error) {
 	kind, fields, err := schema.CutInt16(b)
+	l, known := layoutOf(kind)
 	switch {
 	case err != nil || kind < 0:
 		return k, false, errors.New("group: a record's key has no type")
@@ -108,13 +112,18 @@ func decodeKey(b []byte) (k recordKey, ok bool, err error) {
 		var key schema.OffsetCommitKey
 		_, err = key.Decode(0, fields)
 		k = recordKey{group: key.Group, topic: key.Topic, partition: key.Partition, offset: true}
-	case kind == groupKey:
+	case kind == groupKey, known && !l.named:
 		var key schema.GroupMetadataKey
 		_, err = key.Decode(0, fields)
 		k = recordKey{group: key.Group}
-	default:
+	case !known:
 		return k, false, nil
+	default:
+		var key schema.GroupMemberKey
+		_, err = key.Decode(0, fields)
+		k = recordKey{group: key.Group, name: key.Member}
 	}
+	k.recordType = kind
 	if err != nil {
 		return k, false, fmt.Errorf("group: a record's key: %w", err)
 	}
@@ -163,6 +172,8 @@ func (r Record) String() string {
 		return err.Error()
 	case !ok:
 		return fmt.Sprintf("a record of type %d", binary.BigEndian.Uint16(r.Key))
+	case !k.offset && k.recordType != groupKey:
+		return epochRecordText(&k, r.Value)
 	case k.offset && r.Value == nil:
 		return fmt.Sprintf("offset %s %s-%d: tombstone", k.group, k.topic, k.partition)
 	case r.Value == nil:
@@ -182,6 +193,50 @@ func (r Record) String() string {
 		return err.Error()
 	}
 	return fmt.Sprintf("group %s: %s", k.group, &v)
+}
+
+// epochRecordText returns a record of a consumer, share or streams group as text.
+func epochRecordText(k *recordKey, value []byte) string {
+	l, _ := layoutOf(k.recordType)
+	head := strings.TrimSuffix(fmt.Sprintf("%s group %s %s %s", l.kind, k.group, l.name, k.name), " ")
+	if value == nil {
+		return head + ": tombstone"
+	}
+	v := l.value()
+	if err := decodeValue(value, v); err != nil {
+		return err.Error()
+	}
+	return head + ": " + fieldsText(reflect.ValueOf(v).Elem())
+}
+
+// fieldsText returns a value of package schema as text. It leaves out empty fields.
+func fieldsText(v reflect.Value) string {
+	var parts []string
+	switch x := v.Interface().(type) {
+	case wire.NullString:
+		return fmt.Sprintf("%q", x.Value)
+	case wire.UUID:
+		return x.String()
+	case string, []byte:
+		return fmt.Sprintf("%q", x)
+	}
+	switch v.Kind() {
+	case reflect.Pointer:
+		return "{" + fieldsText(v.Elem()) + "}"
+	case reflect.Slice:
+		for i := range v.Len() {
+			parts = append(parts, fieldsText(v.Index(i)))
+		}
+		return "[" + strings.Join(parts, ", ") + "]"
+	case reflect.Struct:
+		for i := range v.NumField() {
+			if f := v.Field(i); f.CanInt() || !f.IsZero() && (f.Kind() != reflect.Slice || f.Len() > 0) {
+				parts = append(parts, v.Type().Field(i).Name+"="+fieldsText(f))
+			}
+		}
+		return strings.Join(parts, " ")
+	}
+	return fmt.Sprint(v.Interface())
 }
 
 func (c *committed) String() string {

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Replay applies a record of the partition, in the order of the log. It skips record types of other
-// kinds of groups. An impossible record is an error and changes nothing.
+// Replay applies a record of the partition, in the order of the log. It skips unknown types of
+// records. An impossible record is an error and changes nothing.
 func (s *Shard) Replay(key, value []byte) error { return s.replay(-1, key, value) }
 
 // ReplayTransactional applies a record of a transactional batch, like Replay. An offset becomes
@@ -28,6 +28,9 @@ func (s *Shard) replay(producerID int64, key, value []byte) error {
 	}
 	if k.offset {
 		return s.replayOffset(producerID, &k, value)
+	}
+	if k.recordType != groupKey {
+		return s.replayEpochRecord(&k, value)
 	}
 	return s.replayGroup(&k, value)
 }
@@ -138,6 +141,9 @@ func (v *groupValue) check() error {
 func (s *Shard) Loaded(now int64) {
 	s.members.Activate()
 	s.offsets.Activate()
+	for kind := range s.population {
+		s.population[kind].Activate()
+	}
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
 		s.groups[groupID].membership.loaded(now)
 	}

@@ -10,6 +10,9 @@ func (s *Shard) Heartbeat(now int64, r *HeartbeatRequest) wire.Code {
 	}
 	g := s.classic(r.Group)
 	if g == nil {
+		if g := find[*consumerGroup](s, r.Group); g != nil {
+			return g.heartbeatClassic(now, r)
+		}
 		return wire.UnknownMemberID
 	}
 	if code := g.check(r.Member, r.Instance); code != wire.None {
@@ -63,6 +66,9 @@ func (s *Shard) completeIfJoined(now int64, g *classicGroup) {
 func (s *Shard) Leave(now int64, r *LeaveRequest) *LeaveResponse {
 	if r.Group == "" {
 		return &LeaveResponse{Code: wire.InvalidGroupID}
+	}
+	if g := find[*consumerGroup](s, r.Group); g != nil {
+		return g.leaveClassic(now, r)
 	}
 	g := s.classic(r.Group)
 	answer := &LeaveResponse{Members: make([]LeftMember, len(r.Members))}

@@ -9,6 +9,10 @@ import (
 // Sync asks for the assignment of a member. done is called once, at once or from a later method
 // call.
 func (s *Shard) Sync(now int64, r *SyncRequest, done func(*SyncResponse)) {
+	if g := find[*consumerGroup](s, r.Group); g != nil {
+		done(g.syncClassic(now, r))
+		return
+	}
 	if code := s.checkSync(r); code != wire.None {
 		done(&SyncResponse{Code: code})
 		return

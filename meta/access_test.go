@@ -14,7 +14,7 @@ import (
 // accessImage returns an image of a cluster in which all nodes can read ACLs and quotas.
 func accessImage(t testing.TB) *Image {
 	t.Helper()
-	im, err := Empty().Apply(append(Bootstrap("access"), newestLevel()...), 0)
+	im, err := Empty().Apply(append(Bootstrap("access"), RaiseLevelAlone(Empty())...), 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ func upsertion(user string, mechanism int8, iterations int32) ScramUpsertion {
 }
 
 func TestAlterScramCredentials(t *testing.T) {
-	im := mustApply(t, cluster(t, 1), newestLevel())
+	im := mustApply(t, cluster(t, 1), RaiseLevelAlone(Empty()))
 	alter := func(deletions []ScramDeletion, upsertions ...ScramUpsertion) string {
 		t.Helper()
 		rs, results := AlterScramCredentials(im, deletions, upsertions, []byte("secret"))
@@ -75,7 +75,7 @@ func TestScramUsersWaitForTheLevel(t *testing.T) {
 }
 
 func TestFirstScramUsersComeOnce(t *testing.T) {
-	im := mustApply(t, cluster(t, 1), newestLevel())
+	im := mustApply(t, cluster(t, 1), RaiseLevelAlone(Empty()))
 	first := []ScramUpsertion{upsertion("alice", 1, 4096), upsertion("alice", 2, 4096)}
 	rs, err := FirstScramUsers(im, first, []byte("secret"))
 	if err != nil {
@@ -89,7 +89,7 @@ func TestFirstScramUsersComeOnce(t *testing.T) {
 	if rs, err := FirstScramUsers(im, first, []byte("secret")); rs != nil || err != nil {
 		t.Errorf("a removed user comes back: %v %v", rs, err)
 	}
-	if _, err := FirstScramUsers(mustApply(t, cluster(t, 1), newestLevel()), []ScramUpsertion{{User: "a", Mechanism: 1}}, nil); err == nil {
+	if _, err := FirstScramUsers(mustApply(t, cluster(t, 1), RaiseLevelAlone(Empty())), []ScramUpsertion{{User: "a", Mechanism: 1}}, nil); err == nil {
 		t.Error("an invalid user is accepted")
 	}
 }
@@ -113,7 +113,7 @@ func TestScramKeysAreNotPrinted(t *testing.T) {
 
 // The login of an unknown user costs little, however many users there are.
 func TestUsualIterationsReadFewUsers(t *testing.T) {
-	im := mustApply(t, cluster(t, 1), newestLevel())
+	im := mustApply(t, cluster(t, 1), RaiseLevelAlone(Empty()))
 	var users []ScramUpsertion
 	for i := range usersToCompare {
 		users = append(users, upsertion(fmt.Sprintf("user-%03d", i), 2, 8192))

@@ -26,6 +26,9 @@ type GroupOptions struct {
 	// exist.
 	Exists   func(topic string, id wire.UUID) bool
 	ExpireMs int64 // time between two searches for expired offsets; 0: 600,000
+	// Go runs long computations of the shards, such as large assignments. It must not block. nil: they
+	// run inside the decision that needs them.
+	Go func(work func())
 }
 
 // Groups is this broker's part of the group coordinator, which keeps groups and their offsets in
@@ -78,8 +81,30 @@ func (g *Groups) copies() int {
 	return g.options.Group.Members.Copies() + g.options.Group.Offsets.Copies()
 }
 
-func (g *Groups) newState(*shard) state {
-	return &groupState{Shard: group.New(g.options.Group), options: &g.options}
+func (g *Groups) newState(s *shard) state {
+	state, o := &groupState{options: &g.options}, g.options.Group
+	if g.options.Go != nil {
+		o.Background = func(work func(), done func(now int64)) {
+			g.options.Go(func() {
+				work()
+				state.resume(s, done)
+			})
+		}
+	}
+	state.Shard = group.New(o)
+	return state
+}
+
+// resume calls f in a round of the shard, unless the shard has dropped this state meanwhile.
+func (s *groupState) resume(in *shard, f func(now int64)) {
+	t := &Task[group.Shard]{Answer: func(wire.Code) {}}
+	t.Decide = func(current *group.Shard, now int64) {
+		if current == s.Shard {
+			f(now)
+		}
+		t.Ready()
+	}
+	in.putOwn(t.asJob())
 }
 
 // groupState is a group.Shard that searches for expired offsets from time to time.
