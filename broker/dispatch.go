@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/list"
+	"github.com/millrace/millrace/internal/node/export"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/internal/security/quota"
@@ -108,6 +109,10 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 		return
 	}
 	a := apiFor(header.Key)
+	if a == nil && header.Key == export.Key && header.Version == 0 && !conn.Context.(*client).node {
+		n.handleExport(conn, reply, header, body)
+		return
+	}
 	if a == nil || (a.key != apiVersionsKey && (header.Version < a.min || header.Version > a.max)) || a.level > 0 && n.image().Level() < a.level {
 		n.metrics.unknown.Add(1)
 		reply.Abort(fmt.Errorf("%w: key %d version %d", errUnsupported, header.Key, header.Version))

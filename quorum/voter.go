@@ -80,7 +80,7 @@ func openVoter(o *Options, env environment) (*voter, error) {
 		timers:         timers{heartbeat: o.Heartbeat.Milliseconds(), random: o.Rand, sentAt: map[uint64]int64{}},
 	}
 	v.disk = &disk{
-		log:          o.Dir.Log(Topic, TopicID, 0, engine.Config{SegmentBytes: segmentBytes, RetentionMs: -1, RetentionBytes: -1, Durable: true}),
+		log:          metadataLog(o.Dir),
 		store:        snapshots{fs: o.FS, folder: folder(o.Path)},
 		ballot:       ballotFile{fs: o.FS, path: o.Path, identify: env.identify},
 		await:        env.await,

@@ -195,13 +195,13 @@ func (e *kafkaExport) make(ctx context.Context, s *stage) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(identify(s.path, e.ClusterID, e.NodeID, id, true), os.WriteFile(filepath.Join(s.path, kraft.BootstrapName), first, 0o644))
+	return errors.Join(Identify(s.path, e.ClusterID, e.NodeID, id, true), os.WriteFile(filepath.Join(s.path, kraft.BootstrapName), first, 0o644))
 }
 
 // completeLogs opens the copied logs, so that they rebuild missing transaction indexes. Kafka would
 // take such an index for empty, and serve aborted records. Our own files are removed afterwards.
 func (e *kafkaExport) completeLogs(ctx context.Context, path string, id wire.UUID) error {
-	if err := identify(path, e.ClusterID, e.NodeID, id, true); err != nil {
+	if err := Identify(path, e.ClusterID, e.NodeID, id, true); err != nil {
 		return err
 	}
 	var jobs sync.WaitGroup

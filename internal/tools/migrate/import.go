@@ -255,7 +255,7 @@ func (i *kafkaImport) make(ctx context.Context, s *stage) error {
 	if err := i.joinCheckpoints(s.path); err != nil {
 		return err
 	}
-	if err := identify(s.path, i.ClusterID, i.NodeID, wire.NewUUID(rand.Uint64), !i.unclean); err != nil {
+	if err := Identify(s.path, i.ClusterID, i.NodeID, wire.NewUUID(rand.Uint64), !i.unclean); err != nil {
 		return err
 	}
 	store, err := openStore(s.path, i.NodeID, i.ClusterID, i.options.Log)
@@ -284,7 +284,7 @@ func (i *kafkaImport) found(ctx context.Context, s *store) error {
 				return ctx.Err()
 			}
 			l := s.dir.Log(t.Name, t.ID, int32(number), logConfig(t))
-			err := whenReady(l, l.Ready)
+			err := WhenReady(l, l.Ready)
 			if err == nil {
 				err = completeIndexes(l)
 			}

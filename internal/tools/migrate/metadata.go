@@ -48,7 +48,7 @@ func metadataOf(im *meta.Image, node int32, chosen []string, refused func(topic 
 	for _, name := range []string{"", fmt.Sprint(node)} {
 		c.brokers[name] = filter(false, "brokers", im.Config(meta.Resource{Type: meta.BrokerResource, Name: name}))
 	}
-	c.nextProducer = firstProducerID(im.NextProducerID(), time.Now())
+	c.nextProducer = FirstProducerID(im.NextProducerID(), time.Now())
 	return c, notes, nil
 }
 

@@ -365,7 +365,7 @@ func (m *Mirror) topic(t kadm.TopicDetail, settings map[string]string, deleteRet
 			p.currentAt, p.compared = time.Time{}, false // each replica compacts by itself
 		}
 		p.topic, p.leader, p.epoch = here, detail.Leader, here.Partitions[detail.Partition].LeaderEpoch
-		if err := whenReady(p.log, p.log.Ready); err != nil {
+		if err := WhenReady(p.log, p.log.Ready); err != nil {
 			return fmt.Errorf("%s: %w", p, err)
 		}
 		if err := p.trim(); err != nil {

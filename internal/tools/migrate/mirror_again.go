@@ -161,7 +161,7 @@ func (r *logReader) read() (record.Batch, error) {
 	b, rest, err := record.Next(r.rest)
 	if err != nil { // the end of the last read, or an incomplete batch
 		var s vfs.Slice
-		err = whenReady(r.log, func() (err error) {
+		err = WhenReady(r.log, func() (err error) {
 			s, err = r.log.Read(r.next, r.log.LogEnd(), mirrorShare, true, true)
 			return err
 		})
@@ -200,7 +200,7 @@ func (m *Mirror) scanSource(ctx context.Context, p *copied, from, to int64, each
 		if kerr.ErrorForCode(r.ErrorCode) != nil || r.HighWatermark < to {
 			return errSourceChanged
 		}
-		err = eachBatch(r.RecordBatches, from, func(b record.Batch) error {
+		err = EachBatch(r.RecordBatches, from, func(b record.Batch) error {
 			if b.NextOffset() <= from || from >= to {
 				return nil
 			}

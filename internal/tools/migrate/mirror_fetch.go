@@ -72,7 +72,7 @@ func (m *Mirror) fetch(ctx context.Context, leader int32, list []*copied) error 
 		one := kmsg.NewFetchRequestTopicPartition()
 		one.Partition, one.FetchOffset, one.PartitionMaxBytes = p.number, p.log.LogEnd(), mirrorShare
 		if one.FetchOffset > max(p.start, p.log.LogStart()) {
-			err := whenReady(p.log, func() (err error) {
+			err := WhenReady(p.log, func() (err error) {
 				// Lets the leader detect that its log has diverged.
 				one.LastFetchedEpoch, err = p.log.EpochAt(one.FetchOffset - 1)
 				return err
@@ -148,7 +148,7 @@ func (m *Mirror) take(ctx context.Context, p *copied, r *kmsg.FetchResponseTopic
 	if empty {
 		p.currentAt = sent
 	}
-	err := eachBatch(r.RecordBatches, p.log.LogEnd(), func(b record.Batch) error {
+	err := EachBatch(r.RecordBatches, p.log.LogEnd(), func(b record.Batch) error {
 		if !empty && p.mayMissRemoval(b) {
 			return errMayMiss
 		}
@@ -170,8 +170,8 @@ func (m *Mirror) take(ctx context.Context, p *copied, r *kmsg.FetchResponseTopic
 
 var errMayMiss = errors.New("the copy may miss a tombstone or a marker")
 
-// eachBatch calls each for the whole batches in the response to a fetch from an offset.
-func eachBatch(batches []byte, from int64, each func(record.Batch) error) error {
+// EachBatch calls each for the whole batches in the response to a fetch from an offset.
+func EachBatch(batches []byte, from int64, each func(record.Batch) error) error {
 	var old record.Upgrader
 	for len(batches) > 0 {
 		b, rest, err := old.Next(batches, record.Limits{})
@@ -206,7 +206,7 @@ func (p *copied) noteEnd(m *Mirror, highWatermark int64) {
 // epoch that both logs can have in common, and its end offset (KIP-279).
 func (m *Mirror) diverge(p *copied, epoch int32, end int64) error {
 	here := int64(-1)
-	err := whenReady(p.log, func() (err error) {
+	err := WhenReady(p.log, func() (err error) {
 		_, here, err = p.log.EpochEnd(epoch)
 		return err
 	})
@@ -231,7 +231,7 @@ func (m *Mirror) diverge(p *copied, epoch int32, end int64) error {
 func (m *Mirror) append(p *copied, b record.Batch) error {
 	end := p.log.LogEnd()
 	if b.LeaderEpoch() < 0 {
-		err := whenReady(p.log, func() error {
+		err := WhenReady(p.log, func() error {
 			epoch, err := p.log.LatestEpoch()
 			b.Stamp(b.BaseOffset(), epoch)
 			return err
@@ -262,7 +262,7 @@ func (m *Mirror) append(p *copied, b record.Batch) error {
 	if err := m.reserveProducerIDsOf(p.topic.Name, b); err != nil {
 		return err
 	}
-	if err := whenReady(p.log, func() error { return p.log.AppendFollower(b, time.Now().UnixMilli()) }); err != nil {
+	if err := WhenReady(p.log, func() error { return p.log.AppendFollower(b, time.Now().UnixMilli()) }); err != nil {
 		return err
 	}
 	if b.NextOffset() > p.counted {

@@ -109,11 +109,11 @@ func apply(t *testing.T, plan func(context.Context, Options) (*Plan, error), o O
 
 func TestFirstProducerID(t *testing.T) {
 	for _, known := range []int64{0, 1 << 40, 1 << 62} {
-		if first := firstProducerID(known, time.Unix(0, 0)); first-known < producerIDDistance {
+		if first := FirstProducerID(known, time.Unix(0, 0)); first-known < producerIDDistance {
 			t.Errorf("without a clock, the ids after %d begin at %d", known, first)
 		}
 	}
-	if first := firstProducerID(math.MaxInt64, time.Now()); first <= 0 || math.MaxInt64-first < producerIDDistance {
+	if first := FirstProducerID(math.MaxInt64, time.Now()); first <= 0 || math.MaxInt64-first < producerIDDistance {
 		t.Errorf("after the largest id, the ids begin at %d", first)
 	}
 }

@@ -47,7 +47,7 @@ func exported(t *testing.T) string {
 			t.Fatal(err)
 		}
 		batch.Stamp(int64(i), 0)
-		if err := whenReady(l, func() error { return l.AppendFollower(batch, 1000) }); err != nil {
+		if err := WhenReady(l, func() error { return l.AppendFollower(batch, 1000) }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -89,7 +89,7 @@ func imported(t *testing.T, from string) (p *Plan, end int64, err error) {
 		t.Errorf("the copy has %d topics: %+v", im.TopicCount(), im.TopicByName("full"))
 	}
 	l := s.dir.Log("full", im.TopicByName("full").ID, 0, engine.Config{RetentionMs: -1})
-	if err := whenReady(l, l.Ready); err != nil {
+	if err := WhenReady(l, l.Ready); err != nil {
 		t.Fatal(err)
 	}
 	return p, l.LogEnd(), nil

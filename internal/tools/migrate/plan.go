@@ -93,9 +93,9 @@ func (p *Plan) Apply(ctx context.Context) error {
 	return err
 }
 
-// identify writes Kafka's identity of a log directory and, if its logs are complete, the marker of
+// Identify writes Kafka's identity of a log directory and, if its logs are complete, the marker of
 // a clean stop.
-func identify(dir, clusterID string, node int32, id wire.UUID, clean bool) error {
+func Identify(dir, clusterID string, node int32, id wire.UUID, clean bool) error {
 	properties := fmt.Sprintf("version=1\ncluster.id=%s\nnode.id=%d\ndirectory.id=%s\n", clusterID, node, id)
 	if err := os.WriteFile(filepath.Join(dir, "meta.properties"), []byte(properties), 0o644); err != nil || !clean {
 		return err

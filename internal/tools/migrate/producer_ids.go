@@ -24,9 +24,9 @@ const (
 	largestCountedID = math.MaxInt64 - 4*producerIDDistance
 )
 
-// firstProducerID returns the first id that a copy gives out. known is the largest known id of the
+// FirstProducerID returns the first id that a copy gives out. known is the largest known id of the
 // source.
-func firstProducerID(known int64, now time.Time) int64 {
+func FirstProducerID(known int64, now time.Time) int64 {
 	return max(min(known, largestCountedID)+producerIDDistance, now.UnixMilli()*producerIDsPerMs)
 }
 
@@ -34,7 +34,7 @@ func firstProducerID(known int64, now time.Time) int64 {
 func (m *Mirror) reserveProducerIDs(known int64) error {
 	m.deciding.Lock()
 	defer m.deciding.Unlock()
-	next := firstProducerID(known, time.Now())
+	next := FirstProducerID(known, time.Now())
 	if next <= m.store.quorum.Image().NextProducerID() {
 		return nil
 	}

@@ -54,9 +54,9 @@ func (s *store) decide(records []meta.Record) error {
 	return <-result
 }
 
-// whenReady repeats do while the log returns ErrWait, after waiting for the background work of the
+// WhenReady repeats do while the log returns ErrWait, after waiting for the background work of the
 // log.
-func whenReady(l *engine.Log, do func() error) error {
+func WhenReady(l *engine.Log, do func() error) error {
 	for {
 		err := do()
 		if !errors.Is(err, engine.ErrWait) {

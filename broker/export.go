@@ -1,0 +1,40 @@
+package broker
+
+import (
+	"github.com/millrace/millrace/internal/node/export"
+	"github.com/millrace/millrace/netio"
+	"github.com/millrace/millrace/wire"
+)
+
+// The request of millrace backup for the complete metadata (package export), version 0.
+//
+//   - With an authorizer, only super users get the metadata. No ACL allows the request.
+//   - Without an authorizer there are no super users. Every client gets the metadata, but without
+//     credentials and passwords.
+//   - The request is not served on the controller listener, and is never forwarded.
+
+func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) {
+	known, err := export.DecodeRequest(body)
+	if err != nil {
+		n.metrics.unknown.Add(1)
+		reply.Abort(err)
+		return
+	}
+	reply.Buf = wire.AppendResponseHeader(reply.Buf, header.Key, header.Version, header.CorrelationID)
+	rules, principal := n.permissions.rules, conn.Context.(*client).auth.Principal.String()
+	if rules != nil && !rules.IsSuper(principal) {
+		if n.permissions.denials.first(n.now(), denial{principal: principal}) {
+			n.log.Info("a backup was denied", "principal", principal, "remedy", "add the principal to super.users")
+		}
+		reply.Buf = export.AppendRefusal(reply.Buf)
+		reply.Send()
+		return
+	}
+	if rules != nil && known < 0 {
+		n.log.Info("a backup reads the metadata with the credentials of all users", "principal", principal, "client", conn.RemoteAddr())
+	}
+	n.workers.Check.Go(func() { // the image may be very large
+		reply.Buf = export.AppendResponse(reply.Buf, n.image(), known, rules != nil)
+		reply.Send()
+	})
+}

@@ -1,0 +1,94 @@
+//go:build linux && !386 && !arm
+
+package backupcmd
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/tools/backup"
+)
+
+// NewRestore returns the command restore.
+func NewRestore() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "restore DIR [--data-dir DIR] [--node ID] [--authority FILE]",
+		Short: "Create the data directory of a node from a backup",
+		Long: `Without --node the data directory is that of a single node with all partitions. With --node it is that of one node of the saved
+cluster. Restore each node from the same backup, and then start all of them. Their addresses may be new.
+
+The data directory must be new or empty. Transactions that were open at the moment of the backup are aborted. The restored
+cluster has a new id, so its backups need a new directory.`,
+		Example: `  millrace restore /backups/prod                                         # then: millrace server
+  millrace restore /backups/prod --data-dir /var/lib/millrace --node 2   # on the machine of node 2`,
+		Args: cli.Needs("DIR"),
+	}
+	dir := c.Flags().String("data-dir", "./millrace-data", "data directory to create")
+	node := c.Flags().Int32("node", 0, "`ID` of the node of the saved cluster (default: a single node with all partitions)")
+	cli.CompleteFlag(c, "node", cli.CompleteNothing)
+	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure (default: the one in the backup)")
+	output := cli.AddOutput(c, "text", "json")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+		if c.Flags().Changed("node") {
+			o.Node = *node
+		}
+		switch {
+		case *node < 0:
+			return cli.Usage(c, fmt.Errorf("--node %d: the id of a node is not negative", *node))
+		case *dir == "":
+			return cli.Usage(c, errors.New("--data-dir is empty"))
+		}
+		var err error
+		if o.Authority, err = authority(); err != nil {
+			return err
+		}
+		bar := newProgress("restored")
+		o.Progress = bar.begin
+		r, err := backup.Restore(c.Context(), o)
+		bar.clear()
+		if err != nil {
+			return explain(err)
+		}
+		if *output == "json" {
+			return cli.PrintJSON(os.Stdout, r)
+		}
+		headline := fmt.Sprintf("restored node %d to %s: %s, %s; new cluster id %s", r.NodeID, r.DataDir, cli.Counted(r.Partitions, "partition"), cli.SizeOf(r.Bytes), r.ClusterID)
+		return printLines(append(append([]string{headline}, describe(r.Backup)...), nextSteps(r)...))
+	}
+	return c
+}
+
+// nextSteps returns the lines that tell how to start a restored node.
+func nextSteps(r *backup.Restored) (lines []string) {
+	if days := int(time.Since(r.Backup.Moment).Hours() / 24); days > 0 {
+		lines = append(lines, fmt.Sprintf("  note      the backup is %s old; retention deletes expired records 30 s after the start", cli.Counted(days, "day")))
+	}
+	command := "millrace server --data-dir '" + strings.ReplaceAll(r.DataDir, "'", `'\''`) + "'"
+	if r.Backup.Secure {
+		command += " --secure"
+	}
+	if r.NodeID != 1 || len(r.Nodes) > 1 {
+		command += fmt.Sprintf(" -o node.id=%d", r.NodeID)
+	}
+	if len(r.Nodes) > 1 {
+		var voters []string
+		for _, id := range r.Voters {
+			voters = append(voters, fmt.Sprintf("%d@HOST%[1]d:9093", id))
+		}
+		command += " -o controller.quorum.voters=" + strings.Join(voters, ",")
+		lines = append(lines, fmt.Sprintf("  next      restore each of the nodes %s from this backup, and start all of them", text.Ranges(r.Nodes)))
+		if r.Backup.Secure && !r.Backup.Authority {
+			lines = append(lines, "  next      start one node first, and copy its new millrace-secure-authority.pem to the data directories of the others")
+		}
+	}
+	return append(lines, "  next      "+command)
+}

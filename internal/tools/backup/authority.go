@@ -1,0 +1,58 @@
+package backup
+
+import (
+	"crypto/x509"
+	"os"
+	"path/filepath"
+
+	"github.com/millrace/millrace/internal/security/certs"
+)
+
+// The key of the certificate authority of millrace server --secure never leaves its node over the
+// network. The user gives it to Save or to Restore as a file.
+
+// authorityCommonName is the name of the authority that millrace server --secure creates.
+const authorityCommonName = "Millrace authority"
+
+const authorityHint = "use the file millrace-secure-authority.pem in the data directory of the cluster's first node"
+
+// ownCertificate returns the certificate of a broker if such an authority has issued it, or nil.
+func ownCertificate(chain []*x509.Certificate) []byte {
+	if len(chain) == 0 || chain[0].Issuer.CommonName != authorityCommonName {
+		return nil
+	}
+	return chain[0].Raw
+}
+
+// checkAuthority returns an error unless the text is the key of the authority that has issued a
+// certificate.
+func checkAuthority(text, certificate []byte) error {
+	a, err := certs.ParseAuthority(text)
+	if err != nil {
+		return problem("authority", authorityHint, "the file of the certificate authority is not valid: %v", err)
+	}
+	if certificate == nil {
+		return problem("authority", "leave out --authority, and keep your own keys with the configuration", "the cluster has no certificates of millrace server --secure")
+	}
+	c, err := x509.ParseCertificate(certificate)
+	if err == nil {
+		err = c.CheckSignatureFrom(a.Certificate)
+	}
+	if err != nil {
+		return problem("authority", authorityHint, "the certificate authority has not issued the certificates of this cluster")
+	}
+	return nil
+}
+
+// readAuthority returns the key in a backup. The error is fs.ErrNotExist if the backup has none.
+func (f *folder) readAuthority(m *manifest) ([]byte, error) {
+	path := filepath.Join(f.path, authorityName)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkAuthority(text, m.Certificate); err != nil {
+		return nil, problem("damaged", "delete it, or name the right file with --authority", "%s: %v", path, err)
+	}
+	return text, nil
+}

@@ -1,0 +1,358 @@
+// Package backup saves a running cluster in a directory, and creates data directories from it.
+//
+//   - Save copies the metadata and the batches that the directory does not have yet.
+//   - Verify reads the whole backup and compares it with its checksums.
+//   - Restore creates the data directory of one node.
+//
+// A backup is not a data directory like the copy of migrate.Mirror, which deletes and truncates in
+// place. Save only adds bytes, and then replaces the manifest in one step. So the last backup stays
+// valid until the next one is complete. folder.go describes the files.
+//
+// Save works in passes. Each pass takes a cut, which is the end offset of every partition, and
+// copies up to it. The first pass copies nearly everything. The backup is the last cut, so its
+// moment is close to the end of the call. A cut reads the end offsets in this order:
+//
+//  1. __transaction_state. The transactions that are decided here count as committed, and all their
+//     records lie below the later ends. Restore aborts all others (transactions.go).
+//  2. __consumer_offsets, and then the other internal topics. So no group is ahead of the records.
+//  3. All other topics.
+//
+// Compaction may remove a record below the cut in favour of one above it. The copy then has neither.
+// That cannot have happened if no offset was missing in the last pass, so Save repeats the pass
+// until that is the case.
+//
+// The package prints nothing. Errors with a remedy are of the type *migrate.Error.
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/tools/migrate"
+	"github.com/millrace/millrace/meta"
+)
+
+// Options say which cluster to save, and in which directory.
+type Options struct {
+	Source *kgo.Client
+	// Connect opens another connection to a broker, with the same login as Source.
+	Connect func(ctx context.Context, address string) (net.Conn, error)
+	Timeout time.Duration // longest wait for a broker, and for a partition without a leader
+	Dir     string        // a new or empty directory, or an earlier backup of the same cluster
+	// Authority is the key of the cluster's certificate authority, as PEM text. nil: the key of an
+	// earlier call stays.
+	Authority []byte
+	Note      func(text string)
+	// Copied is called with the size of each piece that was stored, on several goroutines.
+	Copied func(bytes int64)
+}
+
+const (
+	// maxPasses limits the passes that are made to get a cut without doubts.
+	maxPasses = 8
+	// minFailedPasses is the number of passes in a row in which partitions must fail, before the
+	// backup goes on without them.
+	minFailedPasses = 3
+	// checkpointEvery is the interval in which the progress is saved for the call after a crash.
+	checkpointEvery = 10 * time.Second
+)
+
+// saver is the state of one call of Save.
+type saver struct {
+	options  Options
+	folder   *folder
+	source   *source
+	previous *manifest // the last complete backup, which is empty in a new directory
+	replicas map[partitionID]*replica
+	passes   int       // passes that have begun
+	moment   time.Time // beginning of the last cut
+	// undecided has the transactional ids whose last transaction the last cut may divide.
+	undecided []string
+	savedAt   time.Time // time of the last checkpoint
+	copied    atomic.Int64
+	noted     sync.Map // notes that were given
+}
+
+// Save creates a backup, or brings an earlier one up to date. After an error the earlier backup is
+// unchanged, and the next call continues with the records that were copied.
+func Save(ctx context.Context, o Options) (*Summary, error) {
+	s := &saver{options: o, source: newSource(o), replicas: map[partitionID]*replica{}, savedAt: time.Now()}
+	defer s.source.close()
+	if err := s.source.refreshPatiently(ctx); err != nil {
+		return nil, err
+	}
+	if o.Authority != nil {
+		if err := checkAuthority(o.Authority, s.source.certificate); err != nil {
+			return nil, err
+		}
+	}
+	var err error
+	if s.folder, err = createFolder(o.Dir); err != nil {
+		return nil, err
+	}
+	defer s.folder.close()
+	if err := s.resume(); err != nil {
+		return nil, err
+	}
+	s.renewOversized(ctx)
+	if err = s.copyAll(ctx); err == nil {
+		var m *manifest
+		if m, err = s.commit(); err == nil {
+			summary := s.folder.summarize(m, "millrace.backup/v1")
+			summary.Copied = s.copied.Load()
+			return summary, nil
+		}
+	}
+	_ = s.checkpoint()  // without it the next call copies more
+	_ = s.folder.tidy() // the first error is reported
+	return nil, err
+}
+
+func (s *saver) note(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if _, said := s.noted.LoadOrStore(text, true); !said {
+		s.options.Note(text)
+	}
+}
+
+// resume reads the state of the earlier calls.
+func (s *saver) resume() (err error) {
+	if s.previous, err = s.folder.read(manifestName); errors.Is(err, errAbsent) {
+		s.previous = &manifest{}
+	} else if err != nil {
+		return err
+	}
+	last := s.previous
+	if progress, err := s.folder.read(progressName); err == nil {
+		last = progress
+	}
+	for _, m := range []*manifest{s.previous, last} {
+		if id := s.source.image.ClusterID(); m.ClusterID != "" && m.ClusterID != id {
+			return problem("other_cluster", "use a new directory; a restored cluster has a new id, too",
+				"%s has a backup of the cluster %s, but the brokers belong to the cluster %s", s.folder.path, m.ClusterID, id)
+		}
+	}
+	for _, p := range last.Partitions {
+		r := &replica{partition: *p, goal: noCut}
+		r.Files = slices.Clone(p.Files)
+		for i := range p.Files {
+			if err := s.folder.checkSize(p, &p.Files[i]); err != nil {
+				s.note("%v; the partition is copied again", err)
+				r.renew()
+				break
+			}
+		}
+		s.replicas[p.id()] = r
+	}
+	s.adopt()
+	return s.folder.tidy()
+}
+
+// adopt updates the list of partitions and their leaders from the newest image.
+func (s *saver) adopt() {
+	im := s.source.image
+	for id, r := range s.replicas {
+		if t := im.TopicByID(id.topic); t == nil || t.Partition(id.number) == nil {
+			delete(s.replicas, id)
+			if im.TopicByName(r.Topic) == nil {
+				s.note("topic %s was deleted in the cluster, so the new backup does not have it", r.Topic)
+			} else {
+				s.note("topic %s was deleted and created again in the cluster, so the new backup has only the new one", r.Topic)
+			}
+		}
+	}
+	im.EachTopic(func(t *meta.Topic) bool {
+		for i := range t.Partitions {
+			id, p := partitionID{t.ID, int32(i)}, &t.Partitions[i]
+			r := s.replicas[id]
+			if r == nil {
+				r = &replica{partition: partition{Topic: t.Name, TopicID: t.ID, Number: id.number}, failure: errNoEnd}
+				if s.passes <= 1 {
+					r.goal = noCut
+				}
+				s.replicas[id] = r
+			}
+			r.compared = r.compared && r.leaderEpoch == p.LeaderEpoch
+			r.leader, r.leaderEpoch = p.Leader, p.LeaderEpoch
+		}
+		return true
+	})
+}
+
+// sorted returns the selected partitions by name and number.
+func (s *saver) sorted(selects func(*replica) bool) []*replica {
+	list := slices.DeleteFunc(slices.Collect(maps.Values(s.replicas)), func(r *replica) bool { return !selects(r) })
+	slices.SortFunc(list, func(a, b *replica) int {
+		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Number, b.Number))
+	})
+	return list
+}
+
+func all(*replica) bool { return true }
+
+// copyAll makes passes until the last cut can be the backup.
+func (s *saver) copyAll(ctx context.Context) error {
+	failures, failingSince := 0, time.Time{}
+	for tried := 0; ; {
+		if err := s.pass(ctx); err != nil {
+			return err
+		}
+		failed := s.sorted(func(r *replica) bool { return r.failure != nil })
+		if len(failed) == 0 {
+			failures = 0
+		} else if failures++; failures == 1 {
+			failingSince = time.Now()
+		}
+		if len(failed) > 0 && (failures < minFailedPasses || time.Since(failingSince) < s.options.Timeout) {
+			if failures == minFailedPasses {
+				s.note("%s: %v; trying again", failed[0], failed[0].failure)
+			}
+			pause(ctx)
+			continue
+		}
+		doubtful := s.sorted(func(r *replica) bool { return r.failure == nil && (r.holes || r.Suspect || r.Settled == noCut) })
+		if tried++; tried == maxPasses || len(doubtful) == 0 && len(s.undecided) == 0 {
+			return nil
+		}
+	}
+}
+
+// pass takes a cut and copies all partitions up to it. A partition that cannot be copied now has its
+// failure afterwards. An error ends the backup.
+func (s *saver) pass(ctx context.Context) error {
+	s.passes++
+	if err := s.cut(ctx); err != nil {
+		return err
+	}
+	for {
+		pending := s.sorted((*replica).pending)
+		if len(pending) == 0 {
+			break
+		}
+		if time.Since(s.savedAt) >= checkpointEvery {
+			if err := s.checkpoint(); err != nil {
+				return err
+			}
+		}
+		until := s.savedAt.Add(checkpointEvery)
+		if err := eachLeader(ctx, pending, func(ctx context.Context, list []*replica) error { return s.follow(ctx, list, until) }); err != nil {
+			return err
+		}
+	}
+	for _, r := range s.sorted(func(r *replica) bool { return r.failure == nil }) {
+		if r.Suspect {
+			s.clearSuspicion(ctx, r)
+		}
+		r.currentAt = s.moment
+	}
+	return ctx.Err()
+}
+
+// cut reads the first and the end offset of all partitions, in the order of the package comment.
+func (s *saver) cut(ctx context.Context) error {
+	if err := s.source.refreshPatiently(ctx); err != nil {
+		return err
+	}
+	s.adopt()
+	for _, r := range s.replicas {
+		r.failure, r.holes = errNoEnd, false
+	}
+	// A partition without an answer here gets none for its end either, or fails in its fetch.
+	s.source.listOffsets(ctx, s.sorted(all), earliest, func(r *replica, offset int64, err error) {
+		if err == nil {
+			r.sourceStart = offset
+		}
+	})
+	readEnds := func(selects func(*replica) bool) {
+		s.source.listOffsets(ctx, s.sorted(selects), latest, s.setGoal)
+	}
+	s.moment = time.Now()
+	readEnds((*replica).holdsTransactions)
+	// The decided transactions may have records in topics that are new.
+	if err := s.source.refreshPatiently(ctx); err != nil {
+		return err
+	}
+	s.adopt()
+	readEnds(func(r *replica) bool { return r.Topic == meta.OffsetsTopic })
+	readEnds(func(r *replica) bool {
+		return meta.Internal(r.Topic) && r.Topic != meta.OffsetsTopic && !r.holdsTransactions()
+	})
+	readEnds(func(r *replica) bool { return !meta.Internal(r.Topic) })
+	s.findUndecided(ctx)
+	return ctx.Err()
+}
+
+// state returns the partitions as they are now.
+func (s *saver) state() *manifest {
+	m := &manifest{ClusterID: s.source.image.ClusterID()}
+	for _, r := range s.sorted(all) {
+		p := r.partition
+		m.Partitions = append(m.Partitions, &p)
+	}
+	return m
+}
+
+// checkpoint saves the progress for the next call.
+func (s *saver) checkpoint() error {
+	err := s.folder.write(progressName, s.state())
+	s.savedAt = time.Now()
+	return err
+}
+
+// commit makes the last cut the backup.
+func (s *saver) commit() (*manifest, error) {
+	m := s.state()
+	m.Moment, m.Metadata, m.Redacted, m.Certificate = s.moment.UTC().Truncate(time.Millisecond), s.source.snapshot, s.source.redacted, s.source.certificate
+	m.Undecided, m.image = s.undecided, s.source.image
+	earlier := map[partitionID]*partition{}
+	for _, p := range s.previous.Partitions {
+		earlier[p.id()] = p
+	}
+	// Without all decisions, a restore must not abort a transaction that has its marker.
+	decisionsKnown := len(s.sorted(func(r *replica) bool { return r.holdsTransactions() && r.failure != nil })) == 0
+	for _, p := range m.Partitions {
+		r := s.replicas[p.id()]
+		if old := earlier[p.id()]; r.failure != nil && old != nil && old.End > p.End && s.folder.hasFiles(old) {
+			*p = *old
+		}
+		if r.failure != nil || !decisionsKnown || p.Settled == noCut {
+			p.Settled = p.End
+		}
+		switch {
+		case r.failure != nil:
+			m.Gaps = append(m.Gaps, fmt.Sprintf("the records of %s from offset %d on: %v", p, p.End, r.failure))
+		case r.Suspect:
+			m.Gaps = append(m.Gaps, fmt.Sprintf("possibly tombstones or transaction markers of %s: its copy took longer than its delete.retention.ms; raise that setting", p))
+		case r.holes:
+			m.Gaps = append(m.Gaps, fmt.Sprintf("possibly the last value of some keys of %s: it was compacted during each pass; set its min.compaction.lag.ms to 60000", p))
+		}
+	}
+	if s.options.Authority != nil {
+		if err := s.folder.replace(authorityName, s.options.Authority); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.folder.write(manifestName, m); err != nil {
+		return nil, err
+	}
+	if err := s.folder.tidy(); err != nil {
+		s.note("files of the earlier backup could not be removed: %v", err)
+	}
+	return m, nil
+}
+
+// problem returns an error with a remedy.
+func problem(code, hint, format string, args ...any) error {
+	return &migrate.Error{Code: code, Message: fmt.Sprintf(format, args...), Hint: hint}
+}

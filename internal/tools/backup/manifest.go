@@ -1,0 +1,184 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/internal/base/textfile"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// manifest describes one backup. The progress of an unfinished one has only the cluster id and the
+// partitions.
+type manifest struct {
+	ClusterID string    `json:"cluster_id"`
+	Moment    time.Time `json:"moment"` // the backup has everything that was acknowledged before
+	// Gaps has the exceptions to that, as texts for the user.
+	Gaps []string `json:"gaps,omitempty"`
+	// Undecided has transactional ids with a transaction that may be committed in only some partitions.
+	Undecided []string `json:"undecided,omitempty"`
+	Metadata  []byte   `json:"metadata,omitempty"` // snapshot of the cluster image
+	Redacted  bool     `json:"redacted,omitempty"` // the snapshot lacks credentials and passwords
+	// Certificate is that of a broker of millrace server --secure, in DER.
+	Certificate []byte       `json:"certificate,omitempty"`
+	Partitions  []*partition `json:"partitions"`
+
+	image *meta.Image // decoded Metadata
+	sum   string      // checksum in the file
+}
+
+// partition is the copy of a partition.
+type partition struct {
+	Topic   string    `json:"topic"`
+	TopicID wire.UUID `json:"topic_id"`
+	Number  int32     `json:"partition"`
+	Start   int64     `json:"start_offset"`
+	End     int64     `json:"end_offset"`
+	// Settled is the end offset in the cut before the last. Markers below it belong to transactions
+	// that were decided before the last cut began.
+	Settled int64   `json:"settled_offset"`
+	Suspect bool    `json:"suspect,omitempty"` // the copy may lack a tombstone or a marker
+	Last    batchID `json:"last_batch,omitzero"`
+	Files   []file  `json:"files,omitempty"`
+}
+
+// file is a sequence of batches. Bytes after its size in the manifest belong to a later call.
+type file struct {
+	Name    string `json:"name"`
+	Base    int64  `json:"base_offset"`
+	End     int64  `json:"end_offset"`
+	Records int64  `json:"records"`
+	Bytes   int64  `json:"bytes"`
+	CRC     uint32 `json:"crc32c"` // also covers offsets and epochs, which the checksum of a batch leaves out
+}
+
+// batchID tells a batch from another one that has replaced it after a loss of records.
+type batchID struct {
+	Base        int64  `json:"base_offset"`
+	LeaderEpoch int32  `json:"leader_epoch"`
+	CRC         uint32 `json:"crc32c"`
+}
+
+func identify(b record.Batch) batchID { return batchID{b.BaseOffset(), b.LeaderEpoch(), b.CRC()} }
+
+type partitionID struct {
+	topic  wire.UUID
+	number int32
+}
+
+func (p *partition) id() partitionID { return partitionID{p.TopicID, p.Number} }
+
+func (p *partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Number) }
+
+// liveBytes returns the size of the files that have no record below the start.
+func (p *partition) liveBytes() (n int64) {
+	for _, f := range p.Files {
+		if f.Base >= p.Start {
+			n += f.Bytes
+		}
+	}
+	return n
+}
+
+const manifestSchema = "millrace.backup.manifest/v1"
+
+// envelope is the content of a manifest's file. The checksum covers the manifest without the blanks
+// and line ends between its tokens.
+type envelope struct {
+	Schema   string          `json:"schema"`
+	SHA256   string          `json:"sha256"`
+	Manifest json.RawMessage `json:"backup"`
+}
+
+func checksum(compact []byte) string {
+	sum := sha256.Sum256(compact)
+	return hex.EncodeToString(sum[:])
+}
+
+func (m *manifest) encode() ([]byte, error) {
+	body, err := json.Marshal(m)
+	if err != nil {
+		return nil, err
+	}
+	text, err := json.MarshalIndent(envelope{manifestSchema, checksum(body), body}, "", "\t")
+	return append(text, '\n'), err
+}
+
+// errNewer means that a later release has written the data.
+var errNewer = errors.New("it belongs to a later release of Millrace")
+
+func decodeManifest(text []byte) (*manifest, error) {
+	var e envelope
+	if err := json.Unmarshal([]byte(textfile.Decode(string(text))), &e); err != nil {
+		return nil, err
+	}
+	var body bytes.Buffer
+	if err := json.Compact(&body, e.Manifest); err != nil || checksum(body.Bytes()) != e.SHA256 {
+		return nil, errors.New("its checksum does not match")
+	}
+	if e.Schema != manifestSchema {
+		return nil, fmt.Errorf("%w (schema %q)", errNewer, e.Schema)
+	}
+	m := &manifest{sum: e.SHA256}
+	if err := json.Unmarshal(body.Bytes(), m); err != nil {
+		return nil, err
+	}
+	for _, p := range m.Partitions {
+		if err := p.check(); err != nil {
+			return nil, err
+		}
+	}
+	return m, nil
+}
+
+// fileName matches the names of the files with batches.
+var fileName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^\d{20}-[0-9a-f]{16}\.log$`) })
+
+// check refuses names that lead out of the backup, and impossible numbers.
+func (p *partition) check() error {
+	if p == nil || meta.CheckName(p.Topic) != "" || p.Number < 0 || p.Start < 0 || p.End < p.Start {
+		return errors.New("it has a partition that is not valid")
+	}
+	for _, f := range p.Files {
+		if !fileName().MatchString(f.Name) || f.Bytes <= 0 {
+			return fmt.Errorf("it has a file of %s that is not valid", p)
+		}
+	}
+	return nil
+}
+
+// decodeMetadata sets the image, and checks that the manifest has exactly its partitions.
+func (m *manifest) decodeMetadata() (err error) {
+	if m.image, err = decodeImage(m.Metadata); err != nil {
+		return fmt.Errorf("%w (%v)", errNewer, err) // the checksum has excluded damage
+	}
+	listed := map[partitionID]bool{}
+	for _, p := range m.Partitions {
+		t := m.image.TopicByID(p.TopicID)
+		if t == nil || t.Name != p.Topic || t.Partition(p.Number) == nil || listed[p.id()] {
+			return fmt.Errorf("its partition %s does not match its metadata", p)
+		}
+		listed[p.id()] = true
+	}
+	if len(listed) != m.image.PartitionCount() {
+		return fmt.Errorf("it has %d of the %d partitions in its metadata", len(listed), m.image.PartitionCount())
+	}
+	return nil
+}
+
+func decodeImage(snapshot []byte) (*meta.Image, error) {
+	im, err := meta.DecodeSnapshot(snapshot)
+	if err == nil && im.Level() > meta.NewestLevel {
+		err = fmt.Errorf("the cluster has level %d, and this release knows the levels up to %d", im.Level(), meta.NewestLevel)
+	}
+	return im, err
+}

@@ -1,0 +1,214 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/millrace/millrace/internal/tools/migrate"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// noCut is the goal of a partition whose end offset was not read yet in this call.
+const noCut = -1
+
+// replica is the copy of one partition during a call of Save. While several goroutines run, it
+// belongs to that of its leader.
+//
+// Compaction removes a tombstone or a transaction marker delete.retention.ms after the records to
+// which it applies. A copy with these records must not miss it. So if offsets are missing after the
+// end of an earlier call's copy, the partition is copied again. If they are missing in this call after
+// more than delete.retention.ms, the copy is Suspect until the cluster has shown all its records again.
+type replica struct {
+	partition
+	leader, leaderEpoch int32
+	sourceStart         int64 // first offset in the cluster
+	goal                int64 // end offset in the last cut
+	// compared means that the present leader has the last batch of the copy, too.
+	compared bool
+	holes    bool  // offsets were missing in this pass
+	failure  error // the reason why this pass cannot reach the goal
+	// currentAt is the last time at which the copy was empty or had all records of the partition. It
+	// is zero for the copy of an earlier call.
+	currentAt time.Time
+}
+
+func (r *replica) holdsTransactions() bool { return r.Topic == meta.TransactionsTopic }
+
+// mustCompare reports whether the next fetch has to begin with the last batch of the copy.
+func (r *replica) mustCompare() bool { return len(r.Files) > 0 && !r.compared }
+
+// pending reports whether this pass has to fetch more of the partition.
+func (r *replica) pending() bool { return r.failure == nil && (r.End < r.goal || r.mustCompare()) }
+
+// renew begins a new copy. The files of the old one stay until a backup without them is complete.
+func (r *replica) renew() {
+	r.Start, r.End, r.Files, r.Last, r.Suspect = r.sourceStart, r.sourceStart, nil, batchID{}, false
+}
+
+// dropBefore moves the start of the copy up to an offset below its end.
+func (r *replica) dropBefore(offset int64) {
+	r.Start = max(r.Start, offset)
+	r.Files = slices.DeleteFunc(r.Files, func(f file) bool { return f.End <= r.Start })
+}
+
+// setGoal takes the end offset of a cut, and drops the records that the cluster no longer has.
+func (s *saver) setGoal(r *replica, end int64, err error) {
+	if r.failure = err; err != nil {
+		return
+	}
+	r.Settled, r.goal = r.goal, end
+	switch {
+	case end < r.End:
+		s.note("%s: the cluster has lost the records from offset %d on, so the new backup does not have them", r, end)
+		r.renew()
+	case r.Suspect, r.sourceStart >= r.End:
+		r.renew()
+	default:
+		r.dropBefore(r.sourceStart)
+	}
+}
+
+// follow fetches from one leader until its partitions have reached their goals, or until a time.
+func (s *saver) follow(ctx context.Context, list []*replica, until time.Time) error {
+	for movedAt := time.Now(); len(list) > 0; {
+		sent, moved := time.Now(), false
+		results := s.source.fetch(ctx, list, func(r *replica) int64 {
+			if r.mustCompare() {
+				return r.End - 1
+			}
+			return r.End
+		})
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		for i, r := range list {
+			if r.failure = results[i].err; r.failure != nil {
+				continue
+			}
+			end, compares := r.End, r.mustCompare()
+			if err := s.take(ctx, r, results[i].batches, sent); err != nil {
+				return err
+			}
+			moved = moved || r.End != end || compares != r.mustCompare()
+		}
+		list = slices.DeleteFunc(list, func(r *replica) bool { return !r.pending() })
+		switch {
+		case moved && time.Now().After(until):
+			return nil
+		case moved:
+			movedAt = time.Now()
+		case time.Since(movedAt) > s.options.Timeout:
+			for _, r := range list {
+				r.failure = errStalled
+			}
+			return nil
+		case len(list) > 0:
+			pause(ctx)
+		}
+	}
+	return nil
+}
+
+var errRenew = errors.New("the copy cannot be continued")
+
+// take stores the batches of a response up to the goal. sent is the time of the request. The error
+// is one of the disk.
+func (s *saver) take(ctx context.Context, r *replica, batches []byte, sent time.Time) error {
+	// The batches of one response are from one moment, so an empty copy can take them all.
+	empty := len(r.Files) == 0
+	if empty {
+		r.currentAt, r.compared = sent, true
+	}
+	added := piece{end: r.End}
+	err := migrate.EachBatch(batches, r.End, func(b record.Batch) error {
+		if !r.compared {
+			if identify(b) != r.Last {
+				return errRenew
+			}
+			r.compared = true
+		}
+		if b.NextOffset() <= added.end || added.end >= r.goal {
+			return nil
+		}
+		if b.BaseOffset() > added.end || int64(b.Count()) < b.NextOffset()-b.BaseOffset() {
+			switch r.holes = true; {
+			case empty:
+			case r.currentAt.IsZero():
+				return errRenew
+			case elapsed(r.currentAt).Milliseconds() >= s.source.deleteRetention(ctx, r):
+				r.Suspect = true
+			}
+		}
+		if added.data == nil {
+			added.data = make([]byte, 0, len(batches))
+		}
+		added.add(b)
+		return nil
+	})
+	if errors.Is(err, errRenew) {
+		s.note("%s: the cluster has compacted or replaced records at the end of the earlier copy, so the partition is copied again", r)
+		r.renew()
+		return nil
+	}
+	if r.failure = err; len(added.data) == 0 {
+		return nil
+	}
+	if err := s.folder.add(&r.partition, &added); err != nil {
+		return err
+	}
+	s.copied.Add(int64(len(added.data)))
+	s.options.Copied(int64(len(added.data)))
+	return nil
+}
+
+// elapsed returns the time since a moment. The monotonic clock stands still while the machine is
+// suspended, and the cluster goes on.
+func elapsed(since time.Time) time.Duration {
+	return max(time.Since(since), time.Since(since.Round(0)))
+}
+
+// clearSuspicion reads a partition again. If the cluster still has all records of the copy, the copy
+// has missed no tombstone or marker. Records only disappear, so equal numbers prove that.
+func (s *saver) clearSuspicion(ctx context.Context, r *replica) {
+	var here, there int64
+	for _, f := range r.Files {
+		here += f.Records
+	}
+	err := s.source.scan(ctx, r, r.Start, r.End, func(b record.Batch) error {
+		there += int64(b.Count())
+		return nil
+	})
+	r.Suspect = err != nil || here != there
+}
+
+// slack is the size by which a copy may exceed twice the size of its partition, in bytes.
+const slack = 1 << 20
+
+// renewOversized begins a new copy of the partitions that compaction has made much smaller than
+// their copies. Otherwise frequent backups would keep every record of a compacted topic for ever.
+func (s *saver) renewOversized(ctx context.Context) {
+	// The sizes can be compared after the records that retention has deleted are dropped.
+	large := s.sorted(func(r *replica) bool { return r.liveBytes() > slack })
+	s.source.listOffsets(ctx, large, earliest, func(r *replica, offset int64, err error) {
+		if err == nil && offset < r.End {
+			r.dropBefore(offset)
+		}
+	})
+	if len(large) == 0 {
+		return
+	}
+	// The sizes of a broker that does not answer are missing, and its partitions stay as they are.
+	brokers, _ := kadm.NewClient(s.source.client).DescribeAllLogDirs(ctx, nil)
+	for _, r := range large {
+		p, ok := brokers[r.leader].LookupPartition(r.Topic, r.Number)
+		if ok && !p.IsFuture && p.Size > 0 && r.liveBytes() > 2*p.Size+slack {
+			s.note("%s: the partition is less than half as large as its copy, so it is copied again", r)
+			r.renew()
+		}
+	}
+}

@@ -1,0 +1,258 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/tools/migrate"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/quorum"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// Alone as the Node of RestoreOptions restores a single node with all partitions.
+const Alone = -1
+
+// RestoreOptions say which data directory to create from a backup.
+type RestoreOptions struct {
+	Backup  string
+	DataDir string // a new or empty directory
+	Node    int32  // id of a node of the saved cluster, or Alone
+	// Authority is the key of the certificate authority, as PEM text. nil: that of the backup, if any.
+	Authority []byte
+	Log       *slog.Logger // warnings about the files
+	Progress  Progress
+}
+
+// Restored describes a restored data directory. Its JSON fields are the output of the command.
+type Restored struct {
+	Schema     string   `json:"schema"`
+	DataDir    string   `json:"data_dir"`
+	NodeID     int32    `json:"node_id"`
+	ClusterID  string   `json:"cluster_id"` // the new id
+	Nodes      []int32  `json:"nodes"`
+	Voters     []int32  `json:"voters"`
+	Partitions int      `json:"partitions"`
+	Bytes      int64    `json:"bytes"`
+	Backup     *Summary `json:"backup"`
+}
+
+// restorer is the state of one call of Restore.
+type restorer struct {
+	folder    *folder
+	shape     *shape
+	node      int32
+	image     *meta.Image // of the restored cluster
+	defaults  *config.Config
+	decisions *decisions
+	buf       []byte
+	done      func(bytes int64)
+}
+
+// Restore creates the data directory of one node. It checks each file that it reads. After an error
+// the directory is empty.
+func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
+	f, m, err := openFolder(o.Backup)
+	if err != nil {
+		return nil, err
+	}
+	defer f.close()
+	r := &restorer{folder: f, shape: newShape(m, o.Node == Alone), node: o.Node, decisions: newDecisions()}
+	if o.Node == Alone {
+		r.node = r.shape.nodes[0]
+	} else if !slices.Contains(r.shape.nodes, o.Node) {
+		return nil, problem("unknown_node", "name one of these nodes, or leave out --node to restore a single node with all partitions",
+			"the backup has no node %d; its nodes are %s", o.Node, text.Ranges(r.shape.nodes))
+	}
+	if r.image, err = r.shape.image(); err != nil {
+		return nil, err
+	}
+	if r.defaults, err = config.Load("", nil); err != nil {
+		return nil, err
+	}
+	authority := o.Authority
+	if authority != nil {
+		err = checkAuthority(authority, m.Certificate)
+	} else if authority, err = f.readAuthority(m); errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	result := &Restored{Schema: "millrace.restore/v1", DataDir: filepath.Clean(o.DataDir), NodeID: r.node, ClusterID: r.image.ClusterID(),
+		Nodes: r.shape.nodes, Voters: r.shape.voters, Backup: f.summarize(m, "millrace.backup/v1")}
+	if authority != nil && !result.Backup.Authority {
+		result.Backup.Authority, result.Backup.Lacks = true, slices.DeleteFunc(result.Backup.Lacks, func(lack string) bool { return lack == lacksAuthority })
+	}
+	var own []*partition
+	for _, p := range m.Partitions {
+		if !slices.Contains(r.stateOf(p).Replicas, r.node) {
+			continue
+		}
+		// The transactional ids begin anew, because the restore ends their transactions.
+		if result.Partitions++; p.Topic != meta.TransactionsTopic {
+			own, result.Bytes = append(own, p), result.Bytes+p.bytes()
+		}
+	}
+	t, err := openTarget(result.DataDir, f.path)
+	if err != nil {
+		return nil, err
+	}
+	defer t.close()
+	if err := checkSpace(t.stage, result.Bytes); err != nil {
+		return nil, err
+	}
+	r.done = o.Progress(result.Bytes)
+	if err := r.fill(ctx, t.stage, own, o.Log); err != nil {
+		return nil, err
+	}
+	if result.Backup.Secure {
+		if err := writeSecureFiles(t.stage, authority); err != nil {
+			return nil, err
+		}
+	}
+	return result, t.finish()
+}
+
+func (r *restorer) stateOf(p *partition) *meta.Partition {
+	return r.image.TopicByID(p.TopicID).Partition(p.Number)
+}
+
+func checkSpace(dir string, size int64) error {
+	free, err := vfs.OS.FreeBytes(dir)
+	if err != nil || size <= free {
+		return err
+	}
+	return problem("no_space", "free some space, or use a directory on a larger volume", "%s has %s of free space, but the records need %s", filepath.Dir(dir), text.Size(free), text.Size(size))
+}
+
+// fill writes the metadata log and the partitions to a new directory.
+func (r *restorer) fill(ctx context.Context, path string, own []*partition, log *slog.Logger) (err error) {
+	for _, p := range r.shape.backup.Partitions {
+		if p.Topic == meta.TransactionsTopic {
+			if err := r.folder.eachBatch(p, &r.buf, func(b record.Batch) error { return eachState(b, r.decisions.add) }); err != nil {
+				return fmt.Errorf("%s: %w", p, err)
+			}
+		}
+	}
+	if err := migrate.Identify(path, r.image.ClusterID(), r.node, r.shape.directory(r.node), true); err != nil {
+		return err
+	}
+	var jobs sync.WaitGroup
+	defer jobs.Wait()
+	dir, err := engine.OpenDir(engine.DirOptions{Path: path, Go: jobs.Go, Log: log, NodeID: r.node})
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if closed := dir.Close(err == nil); err == nil {
+			err = closed
+		}
+	}()
+	for _, p := range own {
+		if err := r.restorePartition(ctx, dir, p); err != nil {
+			return fmt.Errorf("%s: %w", p, err)
+		}
+	}
+	return quorum.Seed(dir, r.node, r.image, r.shape.founders())
+}
+
+// restorePartition writes the log of a partition. All replicas get the same bytes.
+func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *partition) error {
+	if p.End == 0 {
+		return nil // the first append creates the folder
+	}
+	c, err := r.defaults.TopicConfig(r.image.TopicByID(p.TopicID).Config)
+	if err != nil {
+		return err
+	}
+	// The log accepts gaps under every cleanup policy, because older records may have been compacted.
+	settings := engine.Config{SegmentBytes: c.SegmentBytes, SegmentMs: c.SegmentMs, SegmentIndexBytes: c.SegmentIndexBytes, RetentionMs: -1, Compacted: true}
+	l := dir.Log(p.Topic, p.TopicID, p.Number, settings)
+	now, leaderEpoch, holes := r.shape.backup.Moment.UnixMilli(), int32(0), false
+	add := func(b record.Batch) error {
+		// A batch of message format 0 or 1 has no leader epoch.
+		leaderEpoch = max(leaderEpoch, b.LeaderEpoch())
+		b.Stamp(b.BaseOffset(), leaderEpoch)
+		var err error
+		switch end := l.LogEnd(); {
+		case b.BaseOffset() < end && l.LogStart() == end: // the partition begins within this batch
+			err = l.ResetTo(b.BaseOffset())
+		case b.BaseOffset() > end && !holes:
+			err, holes = l.ExpectHoles(), true
+		}
+		if len(b) > int(settings.SegmentBytes) { // segment.bytes was lowered after the batch was written
+			settings.SegmentBytes = int32(len(b))
+			l.SetConfig(settings)
+		}
+		if err != nil {
+			return err
+		}
+		return migrate.WhenReady(l, func() error { return l.AppendFollower(b, now) })
+	}
+	if p.Start > 0 {
+		if err := l.ResetTo(p.Start); err != nil {
+			return err
+		}
+	}
+	err = r.folder.eachBatch(p, &r.buf, func(b record.Batch) error {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		r.done(int64(len(b)))
+		return add(r.decisions.settle(p, b))
+	})
+	if err != nil {
+		return err
+	}
+	if l.LogEnd() != p.End {
+		return problem("damaged", "make a backup in a new directory", "the records of %s end at offset %d, but the manifest has %d", p, l.LogEnd(), p.End)
+	}
+	var producers []engine.Producer
+	if err := migrate.WhenReady(l, func() (err error) { producers, err = l.Producers(); return err }); err != nil {
+		return err
+	}
+	for i := range producers {
+		open := &producers[i]
+		if open.TxnFirst < 0 {
+			continue
+		}
+		_, b := record.AppendControl(nil, record.Marker{Commit: r.decisions.commits(open), ProducerID: open.ID, ProducerEpoch: open.Epoch, CoordinatorEpoch: max(open.CoordinatorEpoch, 0), Timestamp: now})
+		// The old cluster may have had other records at this offset, so the marker has a new epoch.
+		b.Stamp(l.LogEnd(), r.stateOf(p).LeaderEpoch-1)
+		if err := add(b); err != nil {
+			return err
+		}
+	}
+	if l.LogStart() < p.Start {
+		if err := l.DeleteBefore(p.Start); err != nil {
+			return err
+		}
+	}
+	l.NoteHighWatermark(l.LogEnd())
+	_, err = l.Flush()
+	l.Idle(0, 0)
+	return err
+}
+
+// writeSecureFiles writes the files from which millrace server --secure creates the certificate of
+// the node. Without a file of first users, the server would invent a password that is not valid.
+func writeSecureFiles(dir string, authority []byte) error {
+	const users = "# This cluster was restored from a backup. Its users have the passwords that they had then.\n"
+	err := certs.WriteSecret(filepath.Join(dir, engine.SecurePrefix+"users"), []byte(users), 0o600)
+	if err != nil || authority == nil {
+		return err
+	}
+	return certs.WriteSecret(filepath.Join(dir, engine.SecurePrefix+"authority.pem"), authority, 0o600)
+}

@@ -1,0 +1,164 @@
+package backup
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+
+	"github.com/millrace/millrace/internal/tools/migrate"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// epochDistance is added to the leader epochs of a backup. The cluster has gone on after the backup,
+// and clients that still run ignore metadata with a lower epoch than they have seen.
+const epochDistance = 100_000
+
+// nodesOf returns the ids of the nodes and of the voters of a cluster. A node that has only replicas
+// counts, too.
+func nodesOf(im *meta.Image) (nodes, voters []int32) {
+	set := map[int32]bool{}
+	im.EachBroker(func(b *meta.Broker) bool {
+		set[b.ID] = true
+		return true
+	})
+	im.EachNode(func(n *meta.Node) bool {
+		if set[n.ID] = true; n.Votes {
+			voters = append(voters, n.ID)
+		}
+		return true
+	})
+	im.EachTopic(func(t *meta.Topic) bool {
+		for i := range t.Partitions {
+			for _, id := range t.Partitions[i].Replicas {
+				set[id] = true
+			}
+		}
+		return true
+	})
+	nodes = slices.Sorted(maps.Keys(set))
+	if voters == nil {
+		voters = nodes
+	}
+	return nodes, voters
+}
+
+// shape is the cluster that is restored from a backup. It depends only on the backup, so the restores
+// of all nodes agree on it without contact.
+//
+// The cluster and its directories get new ids. So a node of the old cluster that returns cannot take
+// part in it, and neither can a node from another backup.
+type shape struct {
+	backup        *manifest
+	alone         bool // one node has all partitions
+	nodes, voters []int32
+}
+
+// aloneID is the id of a single node that is restored from several. It is the default of node.id.
+const aloneID = 1
+
+func newShape(m *manifest, alone bool) *shape {
+	s := &shape{backup: m}
+	s.nodes, s.voters = nodesOf(m.image)
+	if alone && len(s.nodes) != 1 {
+		s.nodes, s.voters = []int32{aloneID}, []int32{aloneID}
+	}
+	s.alone = len(s.nodes) == 1
+	return s
+}
+
+// random returns the same random numbers for the same purpose in the restore of each node.
+func (s *shape) random(purpose string) func() uint64 {
+	return rand.NewChaCha8(sha256.Sum256(fmt.Append(nil, s.backup.sum, s.nodes, purpose))).Uint64
+}
+
+func (s *shape) clusterID() string { return wire.NewUUID(s.random("cluster")).String() }
+
+func (s *shape) directory(node int32) wire.UUID {
+	return wire.NewUUID(s.random(fmt.Sprint("directory ", node)))
+}
+
+// founders returns the voters for quorum.Seed.
+func (s *shape) founders() (list []meta.Node) {
+	if s.alone {
+		return nil
+	}
+	for _, id := range s.voters {
+		list = append(list, meta.Node{ID: id, Directory: s.directory(id)})
+	}
+	return list
+}
+
+// image returns the first image of the restored cluster. It is that of a cluster whose nodes were all
+// stopped cleanly. Records of kinds that are not named here stay as they are.
+func (s *shape) image() (*meta.Image, error) {
+	old := s.backup.image
+	records := []meta.Record{
+		meta.ClusterRecord{ID: s.clusterID()},
+		meta.ProducerIDsRecord{Broker: -1, BrokerEpoch: -1, Next: migrate.FirstProducerID(old.NextProducerID(), s.backup.Moment)},
+	}
+	directories := map[int32]wire.UUID{}
+	for _, id := range s.nodes {
+		directories[id] = s.directory(id)
+		if s.alone {
+			continue
+		}
+		b := meta.Broker{ID: id, Incarnation: directories[id], Fenced: true, Directories: []wire.UUID{directories[id]}}
+		if was := old.Broker(id); was != nil {
+			b.Rack = was.Rack
+		}
+		records = append(records, meta.BrokerRegistrationRecord{Broker: b})
+	}
+	for _, r := range old.Records() {
+		switch r := r.(type) {
+		case meta.ClusterRecord, meta.ProducerIDsRecord, meta.BrokerRegistrationRecord, meta.NodeRecord, meta.DurableRecord:
+		case meta.FeatureLevelRecord:
+			if !s.alone || r.Name != meta.ReplicationFeature {
+				records = append(records, r)
+			}
+		case meta.ConfigRecord:
+			if s.keeps(&r) {
+				records = append(records, r)
+			}
+		case meta.PartitionRecord:
+			if r.Partition.LeaderEpoch > math.MaxInt32-2*epochDistance {
+				return nil, fmt.Errorf("a partition of topic %s has the leader epoch %d, which leaves no room for a restore", old.TopicByID(r.TopicID).Name, r.Partition.LeaderEpoch)
+			}
+			r.Partition = s.place(&r.Partition, directories)
+			records = append(records, r)
+		default:
+			records = append(records, r)
+		}
+	}
+	return meta.Empty().Apply(records, 0)
+}
+
+// keeps reports whether a dynamic setting applies to the restored cluster.
+func (s *shape) keeps(r *meta.ConfigRecord) bool {
+	if r.Resource.Type != meta.BrokerResource || r.Resource.Name == "" {
+		return true
+	}
+	// The cordoned directories are those of the old node.
+	return r.Name != "cordoned.log.dirs" && slices.ContainsFunc(s.nodes, func(id int32) bool { return strconv.Itoa(int(id)) == r.Resource.Name })
+}
+
+// place returns the first state of a partition. A reassignment in progress is cancelled.
+func (s *shape) place(was *meta.Partition, directories map[int32]wire.UUID) meta.Partition {
+	p := meta.Partition{LeaderEpoch: was.LeaderEpoch + epochDistance}
+	if s.alone {
+		p.Replicas, p.ISR, p.Leader = s.nodes, s.nodes, s.nodes[0]
+	} else {
+		p.Replicas = slices.DeleteFunc(slices.Clone(was.Replicas), func(id int32) bool {
+			return was.Reassignment != nil && slices.Contains(was.Reassignment.Adding, id)
+		})
+		p.ELR, p.Leader = p.Replicas, meta.NoLeader
+	}
+	for _, id := range p.Replicas {
+		p.Dirs = append(p.Dirs, directories[id])
+	}
+	return p
+}

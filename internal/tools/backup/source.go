@@ -1,0 +1,335 @@
+package backup
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/node/export"
+	"github.com/millrace/millrace/internal/tools/migrate"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
+)
+
+const (
+	responseBytes  = 32 << 20 // largest response to a fetch
+	partitionBytes = 4 << 20  // largest part of one partition in it
+	retryAfter     = 200 * time.Millisecond
+
+	// Timestamps of ListOffsets.
+	latest   = -1
+	earliest = -2
+)
+
+var (
+	errNoLeader = errors.New("the partition has no leader")
+	errNoEnd    = errors.New("the end offset of the partition is not known")
+	errNoAnswer = errors.New("the response of the leader lacks the partition")
+)
+
+// source has the requests to the cluster.
+type source struct {
+	client  *kgo.Client
+	connect func(ctx context.Context, address string) (net.Conn, error)
+	timeout time.Duration
+	conns   map[string]net.Conn // for the export of the metadata, by address
+
+	// These fields have the newest metadata that a broker has sent.
+	index    int64
+	image    *meta.Image
+	snapshot []byte
+	redacted bool
+	// certificate is that of a broker, if the authority of millrace server --secure has issued it.
+	certificate []byte
+
+	deleteRetentions sync.Map // delete.retention.ms by topic id
+}
+
+func newSource(o Options) *source {
+	return &source{client: o.Source, connect: o.Connect, timeout: o.Timeout, conns: map[string]net.Conn{}, index: -1}
+}
+
+func (s *source) close() {
+	for _, conn := range s.conns {
+		_ = conn.Close() // all responses were read
+	}
+}
+
+// pause limits the rate of requests to a cluster that is not ready.
+func pause(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(retryAfter):
+	}
+}
+
+// refreshPatiently repeats refresh while the cluster does not answer, at most for the time-out.
+func (s *source) refreshPatiently(ctx context.Context) error {
+	for began := time.Now(); ; pause(ctx) {
+		err := s.refresh(ctx)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err == nil || errors.As(err, new(*migrate.Error)) || time.Since(began) > s.timeout {
+			return err
+		}
+	}
+}
+
+// refresh reads the metadata. It asks all brokers, because one of them may lag behind.
+func (s *source) refresh(ctx context.Context) error {
+	cluster, err := kadm.NewClient(s.client).BrokerMetadata(ctx)
+	if err != nil {
+		return err
+	}
+	type answer struct {
+		address string
+		conn    net.Conn
+		fresh   bool
+		*export.Response
+		err error
+	}
+	answers := make([]answer, len(cluster.Brokers))
+	var asking sync.WaitGroup
+	for i, b := range cluster.Brokers {
+		a := &answers[i]
+		a.address = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+		a.conn = s.conns[a.address]
+		a.fresh = a.conn == nil
+		asking.Go(func() { a.conn, a.Response, a.err = s.export(ctx, a.address, a.conn) })
+	}
+	asking.Wait()
+	var newest *answer
+	closed, denied := 0, false
+	err = errors.New("the cluster has no running broker")
+	for i := range answers {
+		a := &answers[i]
+		if a.err != nil {
+			delete(s.conns, a.address)
+			err, denied = fmt.Errorf("read the metadata from %s: %w", a.address, a.err), denied || a.err == wire.ClusterAuthorizationFailed
+			if a.fresh && a.err == io.EOF {
+				closed++
+			}
+			continue
+		}
+		if s.conns[a.address] = a.conn; newest == nil || a.Index > newest.Index {
+			newest = a
+		}
+	}
+	switch {
+	case denied:
+		return problem("not_super_user", "log in as a user in super.users of all brokers, such as admin of millrace server --secure",
+			"only a super user may back up the cluster, because the backup has the credentials of all users")
+	case closed > 0 && closed == len(answers):
+		return problem("unsupported", "upgrade the cluster; millrace log mirror copies the records of Kafka and of earlier releases",
+			"the brokers do not know the request for a backup, so they run Kafka or an earlier release of Millrace")
+	case newest == nil:
+		return err
+	case s.image != nil && cluster.Cluster != s.image.ClusterID():
+		return problem("other_cluster", "call the command again", "the brokers now belong to the cluster %s instead of %s", cluster.Cluster, s.image.ClusterID())
+	case newest.Index <= s.index:
+		return nil
+	}
+	im, err := decodeImage(newest.Snapshot)
+	if err != nil {
+		return problem("newer_release", "use the release that the brokers run", "the metadata of the cluster cannot be read: %v", err)
+	}
+	s.index, s.image, s.snapshot, s.redacted = newest.Index, im, newest.Snapshot, newest.Redacted
+	if secure, ok := newest.conn.(*tls.Conn); ok {
+		s.certificate = ownCertificate(secure.ConnectionState().PeerCertificates)
+	}
+	return nil
+}
+
+// export asks one broker for its metadata. conn is an open connection to it, or nil. After an error
+// the connection is closed.
+func (s *source) export(ctx context.Context, address string, conn net.Conn) (_ net.Conn, r *export.Response, err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	if conn == nil {
+		if conn, err = s.connect(ctx, address); err != nil {
+			return nil, nil, fmt.Errorf("connect: %w", err)
+		}
+	}
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // ends the wait for the response
+	r, err = export.Ask(conn, s.index)
+	if !stop() {
+		err = ctx.Err()
+	}
+	if err != nil {
+		_ = conn.Close() // the first error is reported
+	}
+	return conn, r, err
+}
+
+// eachLeader calls do for the partitions of each leader, all at the same time. The first error
+// cancels the other calls.
+func eachLeader(ctx context.Context, list []*replica, do func(context.Context, []*replica) error) error {
+	byLeader := map[int32][]*replica{}
+	for _, r := range list {
+		byLeader[r.leader] = append(byLeader[r.leader], r)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var leaders sync.WaitGroup
+	for _, list := range byLeader {
+		leaders.Go(func() {
+			if err := do(ctx, list); err != nil {
+				cancel(err)
+			}
+		})
+	}
+	leaders.Wait()
+	return context.Cause(ctx)
+}
+
+// request sends a request to the leader of a partition.
+func (s *source) request(ctx context.Context, r *replica, request kmsg.Request) (kmsg.Response, error) {
+	if r.leader == meta.NoLeader {
+		return nil, errNoLeader
+	}
+	response, err := s.client.Broker(int(r.leader)).Request(ctx, request)
+	if err != nil {
+		return nil, fmt.Errorf("broker %d does not answer: %w", r.leader, err)
+	}
+	return response, nil
+}
+
+// listOffsets asks the leaders for an offset of each partition, and calls found once for each. The
+// list is sorted by topic. The calls for different leaders run at the same time.
+func (s *source) listOffsets(ctx context.Context, list []*replica, timestamp int64, found func(r *replica, offset int64, err error)) {
+	type place struct {
+		topic  string
+		number int32
+	}
+	// The caller checks the context.
+	_ = eachLeader(ctx, list, func(ctx context.Context, list []*replica) error {
+		request, asked := kmsg.NewPtrListOffsetsRequest(), map[place]*replica{}
+		for i, r := range list {
+			if i == 0 || r.Topic != list[i-1].Topic {
+				request.Topics = append(request.Topics, kmsg.ListOffsetsRequestTopic{Topic: r.Topic})
+			}
+			t := &request.Topics[len(request.Topics)-1]
+			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, Timestamp: timestamp})
+			asked[place{r.Topic, r.Number}] = r
+		}
+		response, err := s.request(ctx, list[0], request)
+		if err == nil {
+			err = errNoAnswer
+			for _, t := range response.(*kmsg.ListOffsetsResponse).Topics {
+				for _, p := range t.Partitions {
+					if r := asked[place{t.Topic, p.Partition}]; r != nil {
+						delete(asked, place{t.Topic, p.Partition})
+						found(r, p.Offset, kerr.ErrorForCode(p.ErrorCode))
+					}
+				}
+			}
+		}
+		for _, r := range asked {
+			found(r, -1, err)
+		}
+		return nil
+	})
+}
+
+// fetched is the response to a fetch for one partition.
+type fetched struct {
+	batches []byte
+	err     error
+}
+
+// fetch reads from partitions with the same leader. The results have the order of the list.
+// A quota or a full response leaves a result without batches.
+func (s *source) fetch(ctx context.Context, list []*replica, from func(*replica) int64) []fetched {
+	request, asked := kmsg.NewPtrFetchRequest(), map[partitionID]int{}
+	request.MaxBytes = responseBytes
+	for i, r := range list {
+		if i == 0 || r.TopicID != list[i-1].TopicID {
+			request.Topics = append(request.Topics, kmsg.FetchRequestTopic{Topic: r.Topic, TopicID: r.TopicID})
+		}
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.Partition, p.CurrentLeaderEpoch, p.FetchOffset, p.PartitionMaxBytes = r.Number, r.leaderEpoch, from(r), partitionBytes
+		t := &request.Topics[len(request.Topics)-1]
+		t.Partitions, asked[r.id()] = append(t.Partitions, p), i
+	}
+	var topics []kmsg.FetchResponseTopic
+	response, err := s.request(ctx, list[0], request)
+	if err == nil {
+		topics = response.(*kmsg.FetchResponse).Topics
+		err = kerr.ErrorForCode(response.(*kmsg.FetchResponse).ErrorCode)
+	}
+	results := make([]fetched, len(list))
+	for i := range results {
+		results[i].err = err
+	}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			if i, ok := asked[partitionID{t.TopicID, p.Partition}]; ok {
+				results[i] = fetched{p.RecordBatches, kerr.ErrorForCode(p.ErrorCode)}
+			}
+		}
+	}
+	return results
+}
+
+var errStalled = errors.New("the leader sends no records below its end offset")
+
+// scan calls each for the batches that the cluster has between two offsets of a partition.
+func (s *source) scan(ctx context.Context, r *replica, from, to int64, each func(record.Batch) error) error {
+	for movedAt := time.Now(); from < to; {
+		before := from
+		f := s.fetch(ctx, []*replica{r}, func(*replica) int64 { return from })[0]
+		if f.err != nil {
+			return f.err
+		}
+		err := migrate.EachBatch(f.batches, from, func(b record.Batch) error {
+			if b.NextOffset() <= from || from >= to {
+				return nil
+			}
+			if from = b.NextOffset(); b.BaseOffset() >= to {
+				return nil
+			}
+			return each(b)
+		})
+		switch {
+		case err != nil:
+			return err
+		case from > before:
+			movedAt = time.Now()
+		case time.Since(movedAt) > s.timeout:
+			return errStalled
+		default:
+			pause(ctx)
+		}
+	}
+	return nil
+}
+
+// deleteRetention returns the delete.retention.ms of a partition's topic, or 0 if it is not known.
+func (s *source) deleteRetention(ctx context.Context, r *replica) int64 {
+	if ms, ok := s.deleteRetentions.Load(r.TopicID); ok {
+		return ms.(int64)
+	}
+	topics, _ := kadm.NewClient(s.client).DescribeTopicConfigs(ctx, r.Topic) // the list is empty after an error
+	for _, t := range topics {
+		for _, c := range t.Configs {
+			if ms, err := strconv.ParseInt(c.MaybeValue(), 10, 64); err == nil && c.Key == "delete.retention.ms" {
+				s.deleteRetentions.Store(r.TopicID, ms)
+				return ms
+			}
+		}
+	}
+	return 0
+}

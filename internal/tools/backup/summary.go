@@ -1,0 +1,113 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/internal/tools/migrate"
+	"github.com/millrace/millrace/meta"
+)
+
+// Summary describes a backup. Its JSON fields are the output of the commands.
+type Summary struct {
+	Schema    string `json:"schema"`
+	Dir       string `json:"dir"`
+	ClusterID string `json:"cluster_id"`
+	// Moment is the time before which all acknowledged records, offsets and changes are in the backup,
+	// unless Complete is false.
+	Moment     time.Time `json:"moment"`
+	Complete   bool      `json:"complete"`
+	Nodes      []int32   `json:"nodes"`
+	Voters     []int32   `json:"voters"`
+	Topics     int       `json:"topics"`
+	Partitions int       `json:"partitions"`
+	Bytes      int64     `json:"bytes"`
+	Copied     int64     `json:"copied_bytes"` // written by this call
+	Users      int       `json:"users"`
+	ACLs       int       `json:"acls"`
+	Quotas     int       `json:"quotas"`
+	Secure     bool      `json:"secure"`    // the nodes ran with --secure
+	Authority  bool      `json:"authority"` // the key of their certificate authority is in the backup
+	Lacks      []string  `json:"lacks"`
+	Damaged    []string  `json:"damaged"` // the files that Verify has found damaged
+}
+
+const lacksAuthority = "the key of the certificate authority, so clients would need a new CA certificate; add it with --authority"
+
+func (f *folder) summarize(m *manifest, schema string) *Summary {
+	im := m.image
+	s := &Summary{Schema: schema, Dir: f.path, ClusterID: m.ClusterID, Moment: m.Moment, Complete: len(m.Gaps) == 0,
+		Topics: im.TopicCount(), Partitions: im.PartitionCount(), Secure: m.Certificate != nil, Lacks: []string{}, Damaged: []string{}}
+	s.Nodes, s.Voters = nodesOf(im)
+	for _, p := range m.Partitions {
+		s.Bytes += p.bytes()
+	}
+	im.EachScramUser(func(string, []meta.ScramCredential) bool { s.Users++; return true })
+	im.EachACL(func(*meta.ACL) bool { s.ACLs++; return true })
+	im.EachQuota(func(*meta.QuotaEntity, map[string]float64) bool { s.Quotas++; return true })
+	_, err := f.readAuthority(m)
+	if s.Authority = err == nil; s.Secure && !s.Authority {
+		s.Lacks = append(s.Lacks, lacksAuthority)
+	}
+	if m.Redacted {
+		s.Lacks = append(s.Lacks, "the SCRAM users and the passwords in broker settings: only super users get them, and the cluster has no authorizer")
+	}
+	if len(m.Undecided) > 0 {
+		s.Lacks = append(s.Lacks, fmt.Sprintf("the outcome of the last transaction of %s, which may be committed in only some partitions", strings.Join(m.Undecided, ", ")))
+	}
+	s.Lacks = append(s.Lacks, m.Gaps...)
+	return s
+}
+
+func (p *partition) bytes() (n int64) {
+	for _, f := range p.Files {
+		n += f.Bytes
+	}
+	return n
+}
+
+// Progress is called before work that may take long, with its number of bytes. The work calls done
+// for each part.
+type Progress func(total int64) (done func(bytes int64))
+
+// Verify reads all files of a backup and compares them with the manifest. Damaged files with records
+// are in the summary, and are not an error.
+func Verify(ctx context.Context, dir string, progress Progress) (*Summary, error) {
+	f, m, err := openFolder(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer f.close()
+	if _, err := newShape(m, false).image(); err != nil {
+		return nil, err
+	}
+	s := f.summarize(m, "millrace.backup.verify/v1")
+	note := func(err error) error {
+		if errors.As(err, new(*migrate.Error)) {
+			s.Damaged = append(s.Damaged, err.Error())
+			return nil
+		}
+		return err
+	}
+	if _, err := f.readAuthority(m); !errors.Is(err, fs.ErrNotExist) && note(err) != nil {
+		return nil, err
+	}
+	done := progress(s.Bytes)
+	var buf []byte
+	for _, p := range m.Partitions {
+		for i := range p.Files {
+			if ctx.Err() != nil {
+				return nil, ctx.Err()
+			}
+			if buf, err = f.load(p, &p.Files[i], buf); note(err) != nil {
+				return nil, err
+			}
+			done(p.Files[i].Bytes)
+		}
+	}
+	return s, nil
+}
