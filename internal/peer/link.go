@@ -30,6 +30,9 @@ const (
 	// refusedPause is the time until the next login after a refused one. Somebody has to change a
 	// setting first.
 	refusedPause = time.Second
+	// lookupPause is the time until a name is looked up again after a failure. Kubernetes removes the
+	// name of a pod while it is down, and each attempt asks for it in every search domain.
+	lookupPause = 500 * time.Millisecond
 
 	// After a network has dropped all packets for a minute, an old connection may try its next
 	// packet only a minute later. So a connection is replaced when nothing was acknowledged for
@@ -151,6 +154,7 @@ func (l *Link) run() {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	var refused *sasl.LoginError
+	var lookup *net.DNSError
 	for {
 		select {
 		case <-l.ctx.Done():
@@ -167,6 +171,8 @@ func (l *Link) run() {
 			l.o.Refused()
 		case errors.As(err, &refused):
 			pause.Reset(refusedPause)
+		case errors.As(err, &lookup):
+			pause.Reset(lookupPause)
 		}
 	}
 }
