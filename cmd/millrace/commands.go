@@ -20,4 +20,6 @@ func brokerCommands() []*cobra.Command {
 }
 
 // clusterOfDirectory returns the commands for clusters that work with the directory of a server.
-func clusterOfDirectory() []*cobra.Command { return []*cobra.Command{servercmd.NewJoinToken()} }
+func clusterOfDirectory() []*cobra.Command {
+	return []*cobra.Command{servercmd.NewJoinToken(), servercmd.NewSecrets()}
+}

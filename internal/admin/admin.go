@@ -34,6 +34,9 @@ type Options struct {
 	// Login leaves only /livez and /readyz open to other machines. For all else they need TLS, on the
 	// same port, and the login of a user that may describe the cluster.
 	Login bool
+	// MetricsPassword returns the password of MetricsUser. It is called for each login, so a new
+	// password needs no restart. nil, or an error: only the users of the cluster can log in.
+	MetricsPassword func() (string, error)
 	// Series limits the series of topics and partitions in an answer, and also those of groups.
 	Series int
 	Log    *slog.Logger
@@ -58,6 +61,7 @@ type Server struct {
 
 	view     atomic.Pointer[broker.View] // nil while the broker starts
 	stopping atomic.Bool
+	caughtUp atomic.Bool   // see catchingUp
 	checking chan struct{} // full while a password is checked
 }
 

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
@@ -13,9 +14,14 @@ func (s *Server) livez(w http.ResponseWriter, _ *http.Request) { respond(w, http
 
 // readyz tells a load balancer whether to send clients to this broker. With the parameter cluster
 // a ready broker describes its cluster to callers on this machine. The health check of a container
-// asks for that, because it has no login for the client listeners.
+// asks for that, because it has no login for the client listeners. With the parameter in-sync
+// the broker must also have caught up since its start.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
-	if why := s.unready(); why != "" {
+	why := s.unready()
+	if why == "" && r.URL.Query().Has("in-sync") {
+		why = s.catchingUp()
+	}
+	if why != "" {
 		respond(w, http.StatusServiceUnavailable, why)
 		return
 	}
@@ -48,9 +54,27 @@ func (s *Server) unready() string {
 	case s.stopping.Load():
 		return "stopping"
 	case v == nil:
-		return "starting: the log directory is being opened"
+		return "starting: the log directory is being opened, or the node waits for its cluster"
 	}
 	return v.Unready()
+}
+
+// catchingUp returns what a broker that serves still lacks after its start, or "". A rolling restart
+// must not stop the next node before then. After the first "" the result stays so. Otherwise an
+// overload could take all brokers out of their load balancer.
+func (s *Server) catchingUp() string {
+	if s.caughtUp.Load() {
+		return ""
+	}
+	v := s.view.Load()
+	if n := v.ReplicasOutOfSync(); n > 0 {
+		return fmt.Sprintf("catching up: replicas that are not in sync yet: %d", n)
+	}
+	if v.AwaitsVote() {
+		return "catching up: the node has no vote in the metadata quorum yet"
+	}
+	s.caughtUp.Store(true)
+	return ""
 }
 
 func respond(w http.ResponseWriter, status int, text string) {

@@ -3,18 +3,25 @@ package admin
 import (
 	"net"
 	"sync"
-	"sync/atomic"
 )
 
 // limited is a listener with a limit on its connections. It closes a connection above the limit as
 // soon as it has accepted it, so that the client notices at once.
+//
+// An address without a connection may exceed the limit, up to twice its value. Otherwise one client
+// with idle connections would make the probes of a supervisor fail, which then restarts the broker.
 type limited struct {
 	net.Listener
-	most int64
-	open atomic.Int64
+	most int
+
+	mu     sync.Mutex
+	open   int
+	byHost map[string]int
 }
 
-func newLimited(l net.Listener, most int64) *limited { return &limited{Listener: l, most: most} }
+func newLimited(l net.Listener, most int) *limited {
+	return &limited{Listener: l, most: most, byHost: map[string]int{}}
+}
 
 func (l *limited) Accept() (net.Conn, error) {
 	for {
@@ -22,22 +29,41 @@ func (l *limited) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if l.open.Add(1) <= l.most {
-			return &counted{Conn: c, limited: l}, nil
+		host, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // each TCP address has a port
+		if l.admit(host) {
+			return &counted{Conn: c, release: sync.OnceFunc(func() { l.release(host) })}, nil
 		}
-		l.open.Add(-1)
 		_ = c.Close() // nothing was sent on it
+	}
+}
+
+func (l *limited) admit(host string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.open >= 2*l.most || l.open >= l.most && l.byHost[host] > 0 {
+		return false
+	}
+	l.open++
+	l.byHost[host]++
+	return true
+}
+
+func (l *limited) release(host string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.open--
+	if l.byHost[host]--; l.byHost[host] == 0 {
+		delete(l.byHost, host)
 	}
 }
 
 // counted is a connection of a limited listener.
 type counted struct {
 	net.Conn
-	limited *limited
-	once    sync.Once
+	release func()
 }
 
 func (c *counted) Close() error {
-	c.once.Do(func() { c.limited.open.Add(-1) })
+	c.release()
 	return c.Conn.Close()
 }

@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"crypto/sha256"
+	"crypto/subtle"
 	"errors"
 	"net"
 	"net/http"
@@ -14,6 +16,10 @@ import (
 // loginPause follows each failed login. One password is checked at a time, so clients can try ten
 // in a second, and the checks take a small part of one processor.
 const loginPause = 100 * time.Millisecond
+
+// MetricsUser may read the metrics with Options.MetricsPassword. It is not a user of the cluster, so
+// Prometheus can scrape a new cluster before anybody has created a user and an ACL.
+const MetricsUser = "metrics"
 
 // connKey is the key of the connection in the context of a request.
 type connKey struct{}
@@ -37,7 +43,7 @@ func (s *Server) admitted(w http.ResponseWriter, r *http.Request) bool {
 	user, password, given := r.BasicAuth()
 	err := broker.ErrLogin
 	if given {
-		err = s.checkLogin(r.Context(), user, password, from)
+		err = s.checkLogin(r, user, password, from)
 	}
 	switch {
 	case err == nil:
@@ -52,16 +58,28 @@ func (s *Server) admitted(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // checkLogin asks the broker, which has started, because the connection has its certificate.
-func (s *Server) checkLogin(ctx context.Context, user, password string, from netip.Addr) error {
+func (s *Server) checkLogin(r *http.Request, user, password string, from netip.Addr) error {
 	select {
 	case s.checking <- struct{}{}:
 		defer func() { <-s.checking }()
-	case <-ctx.Done():
-		return ctx.Err()
+	case <-r.Context().Done():
+		return r.Context().Err()
+	}
+	if (r.URL.Path == "/metrics" || r.URL.Path == "/metrics/detail") && s.isMetricsLogin(user, password) {
+		return nil
 	}
 	err := s.view.Load().Admit(user, password, from)
 	if errors.Is(err, broker.ErrLogin) {
 		time.Sleep(loginPause)
 	}
 	return err
+}
+
+func (s *Server) isMetricsLogin(user, password string) bool {
+	if user != MetricsUser || s.options.MetricsPassword == nil {
+		return false
+	}
+	want, err := s.options.MetricsPassword()
+	a, b := sha256.Sum256([]byte(want)), sha256.Sum256([]byte(password)) // the time must not show the length
+	return err == nil && subtle.ConstantTimeCompare(a[:], b[:]) == 1
 }

@@ -65,7 +65,7 @@ func TestOtherMachinesNeedTLSAndALogin(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := serve(wrap(l), Options{Login: true, Pprof: true, Series: 100})
+		s := serve(wrap(l), Options{Login: true, Pprof: true, Series: 100, MetricsPassword: func() (string, error) { return "three", nil }})
 		t.Cleanup(func() { _ = s.Close() })
 		s.Show(node.View())
 		return l.Addr().String()
@@ -91,6 +91,11 @@ func TestOtherMachinesNeedTLSAndALogin(t *testing.T) {
 		{"https://nobody:@" + far + "/metrics", "", 401, "password"},
 		{"https://alice:two@" + far + "/metrics", "", 403, "acl add --allow User:alice --operation describe --cluster"},
 		{"https://admin:one@" + far + "/metrics", "", 200, "millrace_"},
+		{"https://metrics:three@" + far + "/metrics", "", 200, "millrace_"},
+		{"https://metrics:two@" + far + "/metrics", "", 401, "password"},
+		{"https://admin:three@" + far + "/metrics", "", 401, "password"},
+		{"https://metrics:three@" + far + "/debug/pprof/", "", 401, "password"},
+		{"http://metrics:three@" + far + "/metrics", "", 403, "need https"},
 		{"http://" + near + "/metrics", "", 200, "millrace_"},
 		{"http://" + near + "/metrics", "rebound.example", 403, "need https"},
 	} {

@@ -13,6 +13,9 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.gauge("millrace_build_info", "1, with the version of the binary.", 1, "version", n.Version)
 	out.gauge("millrace_durability_info", "1, with the durability mode of topics that do not set their own.", 1, "mode", n.Durability)
 	out.gauge("millrace_cluster_brokers", "Brokers of the cluster that are registered.", float64(len(n.Brokers)))
+	for _, b := range n.Brokers {
+		out.gauge("millrace_broker_fenced", "1 when this registered broker of the cluster is stopped or cannot reach the controller, else 0.", truth(b.Fenced), "id", number(b.ID))
+	}
 	out.gauge("millrace_controller_active", "1 when this node is the controller, else 0.", truth(n.Controller == n.ID))
 
 	const partitions = "Partitions that this broker leads, by state; one may have several. The active controller reports those of the cluster without a leader as offline."

@@ -35,6 +35,7 @@ func (s *scrape) collect(to chan<- prometheus.Metric, detail bool) {
 	from := s.window.since(now)
 	all := s.topics(out, &node, detail)
 	native(out, &node, &all)
+	out.gauge("millrace_replicas_out_of_sync", "Replicas on this broker that are not in the ISR, without those that a reassignment adds and those without a leader.", float64(s.view.ReplicasOutOfSync()))
 	network(out, &node, &from, &now)
 	s.requests(out, apis, &from, &now)
 	mbeans(out, &node, &all, &from, &now)

@@ -26,8 +26,8 @@ type adminListener struct {
 
 // listenAdmin opens the admin listener. A configured address must be free. If the default port is
 // in use, by another process or by a client listener, the broker runs without an admin listener.
-// secured reports that the server runs with --secure.
-func listenAdmin(cfg *config.Config, secured bool, log *slog.Logger) (*adminListener, error) {
+// secured reports that the server runs with --secure. secrets is the folder of --secrets, or "".
+func listenAdmin(cfg *config.Config, secured bool, secrets string, log *slog.Logger) (*adminListener, error) {
 	at := cfg.Admin()
 	if at.Off {
 		return &adminListener{}, nil
@@ -45,7 +45,9 @@ func listenAdmin(cfg *config.Config, secured bool, log *slog.Logger) (*adminList
 			return &adminListener{note: note}, nil
 		}
 	}
-	s, err := admin.Listen(adminOptions(cfg, secured, log))
+	options := adminOptions(cfg, secured, log)
+	options.MetricsPassword = metricsPassword(secrets)
+	s, err := admin.Listen(options)
 	switch {
 	case err == nil:
 		return &adminListener{server: s}, nil

@@ -22,7 +22,7 @@ func TestTakenDefaultPortDoesNotStopTheBroker(t *testing.T) {
 	if l, err := net.Listen("tcp", cfg.Admin().Address()); err == nil {
 		defer l.Close()
 	}
-	a, err := listenAdmin(cfg, false, slog.New(slog.DiscardHandler))
+	a, err := listenAdmin(cfg, false, "", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestClientsMayHaveTheDefaultPort(t *testing.T) {
 	if err := cfg.SetPort(cfg.Admin().Port); err != nil {
 		t.Fatal(err)
 	}
-	a, err := listenAdmin(cfg, false, slog.New(slog.DiscardHandler))
+	a, err := listenAdmin(cfg, false, "", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestClientsMayHaveTheDefaultPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listenAdmin(cfg, false, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "the admin listener and PLAINTEXT://127.0.0.1:9092 have the same address") {
+	if _, err := listenAdmin(cfg, false, "", slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "the admin listener and PLAINTEXT://127.0.0.1:9092 have the same address") {
 		t.Errorf("%v", err)
 	}
 }

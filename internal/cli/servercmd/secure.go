@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -67,9 +68,16 @@ func secureSettings(dir string) map[string]string {
 // loadSecureConfig loads the configuration for --secure. The first start creates the authority, the
 // certificate of this node and the first user. A directory that was secured stays so without the
 // flag, unless there is a configuration file. A server with a join token gets its certificate from
-// another node instead. dir is the directory with these files, or "" without --secure.
+// another node instead, and one with --secrets issues it. dir is the directory with these files, or
+// "" without --secure.
 func loadSecureConfig(ctx context.Context, f serverFlags) (cfg *config.Config, dir string, err error) {
-	f.secure = f.secure || f.join != ""
+	switch {
+	case f.secrets != "" && f.join != "":
+		return nil, "", cli.NewFailure(cli.ExitUsage, "usage", "--secrets and --join cannot be combined", "a node with the secrets of its cluster needs no token")
+	case f.secrets == "" && f.certificateNames != nil:
+		return nil, "", cli.NewFailure(cli.ExitUsage, "usage", "--certificate-name needs --secrets", "without it the certificate has the names in listeners and advertised.listeners")
+	}
+	f.secure = f.secure || f.join != "" || f.secrets != ""
 	cfg, wrong := loadConfig(f, nil) // the configuration may be valid only with the defaults of --secure
 	if wrong != nil && !f.secure && f.config != "" {
 		return nil, "", wrong
@@ -108,6 +116,9 @@ func loadSecureConfig(ctx context.Context, f serverFlags) (cfg *config.Config, d
 	dirs := cfg.DataDirs()
 	if f.dataDir != "" {
 		dirs = []string{dir}
+	}
+	if f.secrets != "" {
+		return cfg, dir, issueFromSecrets(f, dir, dirs, cfg, slog.New(slog.NewTextHandler(os.Stderr, nil)))
 	}
 	if f.join != "" {
 		if err := joinCluster(ctx, f.join, dir, dirs, cfg); err != nil {

@@ -36,14 +36,15 @@ type serverFlags struct {
 	port                       int
 	options                    []string
 	container, secure          bool
-	join                       string
+	join, secrets              string
+	certificateNames           []string
 }
 
 // New returns the command server.
 func New() *cobra.Command {
 	var f serverFlags
 	c := &cobra.Command{
-		Use:   "server [--config FILE] [--data-dir DIR] [--port N] [--ports-file FILE] [--container] [--secure] [--join TOKEN] [-o key=value]...",
+		Use:   "server [--config FILE] [--data-dir DIR] [--port N] [--ports-file FILE] [--container] [--secure] [--join TOKEN] [--secrets DIR] [-o key=value]...",
 		Short: "Run a broker",
 		Long: `Run a broker in the foreground. Without a configuration file it is a single node on 127.0.0.1:9092. It creates topics on first
 use and stores its data in ./millrace-data. SIGTERM or Ctrl-C shuts it down and exits 0. A second signal stops it at once; the
@@ -69,6 +70,8 @@ the voters runs. Three nodes on this machine, with three replicas of each topic,
 	c.Flags().BoolVar(&f.container, "container", false, "run as in a container: listen on all addresses, and take settings from the variables KAFKA_*, as the images of Apache Kafka, Confluent and Bitnami do")
 	c.Flags().BoolVar(&f.secure, "secure", false, "admit only clients with TLS and a login, on all addresses; the first start makes the certificates and a user, and says how to connect")
 	c.Flags().StringVar(&f.join, "join", "", "`TOKEN` of millrace cluster join-token, with which the first start joins a secure cluster; or a file with it, or - for the standard input. Others can see arguments, but not MILLRACE_JOIN")
+	c.Flags().StringVar(&f.secrets, "secrets", "", "`DIR` of millrace cluster secrets, which all nodes share; implies --secure, needs no join token, and issues the certificate of this node at each start")
+	c.Flags().StringSliceVar(&f.certificateNames, "certificate-name", nil, "further `NAME` or address for the certificate that --secrets issues, such as that of a load balancer; repeatable")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return serve(c.Context(), f, c.Flags().Changed("port"), os.Stderr)
 	}
@@ -116,7 +119,7 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 		}
 	}
 	log, _ := loglevel.Adjustable(slog.New(slog.NewTextHandler(stderr, nil))) // the broker finds the level
-	admin, err := listenAdmin(cfg, secured != "", log)
+	admin, err := listenAdmin(cfg, secured != "", f.secrets, log)
 	if err != nil {
 		return err
 	}

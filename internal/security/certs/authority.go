@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -11,13 +12,14 @@ import (
 	"errors"
 	"math/big"
 	"net"
+	"slices"
 	"time"
 )
 
 // Authority is a small certificate authority, for clusters whose users have none.
 type Authority struct {
 	Certificate *x509.Certificate
-	key         *ecdsa.PrivateKey
+	key         crypto.Signer
 }
 
 // Years for which new certificates are valid. Nobody renews the authority of a small cluster, and
@@ -50,12 +52,39 @@ func ParseAuthority(text []byte) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	key, ok := one.PrivateKey.(*ecdsa.PrivateKey)
+	key, ok := one.PrivateKey.(crypto.Signer)
 	if !ok || !one.Leaf.IsCA {
 		return nil, errors.New("it is not a certificate authority")
 	}
 	return &Authority{Certificate: one.Leaf, key: key}, nil
 }
+
+// FindAuthority returns the authority that a private key belongs to. Both arguments are PEM text.
+// There are several certificates while a cluster changes to a new authority. trusted has all of
+// them, without any other text.
+func FindAuthority(key, certificates []byte) (a *Authority, trusted []byte, err error) {
+	list, skipped, err := pemCertificates(certificates)
+	if err != nil || len(skipped) > 0 {
+		return nil, nil, errors.Join(append(skipped, err)...)
+	}
+	err = errors.New("there is no certificate")
+	for _, c := range list {
+		trusted = append(trusted, certificateText(c)...)
+		var one *Authority
+		// After a renewal two certificates have the same key.
+		if one, err = ParseAuthority(slices.Concat(certificateText(c), key)); err == nil && one.Certificate.Equal(c) &&
+			(a == nil || c.NotAfter.After(a.Certificate.NotAfter)) {
+			a = one
+		}
+	}
+	if a == nil {
+		return nil, nil, cmp.Or(err, errors.New("the key belongs to none of the certificates"))
+	}
+	return a, trusted, nil
+}
+
+// Key returns the private key as PEM text.
+func (a *Authority) Key() ([]byte, error) { return keyText(a.key) }
 
 // Public returns the certificate of the authority as PEM text. Clients trust it.
 func (a *Authority) Public() []byte { return certificateText(a.Certificate) }
@@ -87,6 +116,9 @@ func (a *Authority) certify(key crypto.PublicKey, subject pkix.Name, hosts []str
 	c := &x509.Certificate{
 		Subject: subject, NotBefore: now.Add(-clockSkew), NotAfter: now.AddDate(nodeYears, 0, 0),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	}
+	if end := a.Certificate.NotAfter; end.Before(c.NotAfter) {
+		c.NotAfter = end // clients refuse it from then on, and the warnings of its expiry must say so
 	}
 	c.DNSNames, c.IPAddresses = split(hosts)
 	signed, err := a.sign(c, key)
@@ -129,7 +161,7 @@ func certificateText(c *x509.Certificate) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})
 }
 
-func keyText(key *ecdsa.PrivateKey) ([]byte, error) {
+func keyText(key crypto.Signer) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), err
 }

@@ -1,0 +1,69 @@
+package admin
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
+)
+
+// A rolling restart that only waits for /readyz would stop the second of three replicas too early.
+func TestARestartedNodeIsInSyncOnlyAfterItHasCaughtUp(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t)
+	all := "*"
+	c.create("orders", 1, 3, map[string]*string{"leader.replication.throttled.replicas": &all})
+	throttle := func(op kadm.IncrementalOp) {
+		t.Helper()
+		rate := []kadm.AlterConfig{{Op: op, Name: "leader.replication.throttled.rate", Value: kadm.StringPtr("1")}}
+		if _, err := c.admin.AlterBrokerConfigs(within(t), rate, 1, 2); err != nil {
+			t.Fatal(err)
+		}
+	}
+	throttle(kadm.SetConfig)
+	c.kill(2)
+	c.await("the node is down", map[string]float64{`millrace_broker_fenced{id="3"}`: 2, `millrace_broker_fenced{id="1"}`: 0})
+	producer, err := kgo.NewClient(kgo.SeedBrokers(c.clients[:2]...), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close()
+	for range 8 {
+		if err := producer.ProduceSync(within(t), &kgo.Record{Topic: "orders", Value: make([]byte, 500_000)}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	c.start(2)
+	if status, text := get(t, c.servers[2], "/readyz"); status != http.StatusOK {
+		t.Errorf("/readyz: %d %s", status, text)
+	}
+	if status, text := get(t, c.servers[2], "/readyz?in-sync"); status != http.StatusServiceUnavailable || !strings.Contains(text, "not in sync yet: 1") {
+		t.Errorf("/readyz?in-sync: %d %s", status, text)
+	}
+	c.await("the replica is behind", map[string]float64{"millrace_replicas_out_of_sync": 1})
+	throttle(kadm.DeleteConfig)
+	wait.For(t, "the replica", func() bool {
+		status, _ := get(t, c.servers[2], "/readyz?in-sync")
+		return status == http.StatusOK
+	})
+}
+
+func TestOneClientCannotKeepProbesOut(t *testing.T) {
+	l := newLimited(nil, 2)
+	for i, step := range []struct {
+		host string
+		want bool
+	}{{"client", true}, {"client", true}, {"client", false}, {"kubelet", true}, {"kubelet", false}, {"third", true}, {"fourth", false}} {
+		if got := l.admit(step.host); got != step.want {
+			t.Errorf("connection %d, from %s: admitted is %v", i, step.host, got)
+		}
+	}
+	if l.release("kubelet"); !l.admit("kubelet") {
+		t.Error("the next probe is refused")
+	}
+}
