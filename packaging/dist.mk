@@ -61,7 +61,13 @@ image-%: binary-linux-% licenses
 
 check-dist: ## install, run and remove what `make dist image` has built, in folders and networks of their own
 	@.ci/need mmdebstrap rpm systemd-analyze=systemd ip=iproute2 curl qemu-aarch64-static=qemu-user-static
-	$(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags dist -vet=off -count=1 -parallel 4 -timeout 15m ./test/dist
+	$(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags dist -vet=off -count=1 -parallel 4 -timeout 15m ./test/dist -skip '^TestDeploy'
+
+check-deploy: build ## run the chart, the Compose file, the alerts and the dashboard of deploy/ with Kubernetes' control plane and Prometheus
+	@.ci/need ip=iproute2
+	@command -v micromamba >/dev/null || { echo "skipped: the checks of deploy/, which need micromamba to install Kubernetes and Helm"; exit 0; }; \
+	  tools=$$(test/dist/tools.sh) && MILLRACE_TEST_TOOLS=$$tools $(WITH_BINARY) \
+	  $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags dist -vet=off -count=1 -parallel 3 -timeout 20m ./test/dist -run '^TestDeploy'
 
 # Kills, hostile clients, groups and old data on one node. The elections of a cluster are too quick for an emulated processor.
 ARM64_TESTS := TestKillUnderLoad|TestHostileFrames|TestSlowAndIdleClients|TestMetricsTellWhatWasDone|TestReplicasOfOneBroker|TestPartitionOfAnOldKafka|TestRebalanceStorm

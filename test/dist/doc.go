@@ -1,3 +1,4 @@
-// Package dist tests the packages and images that `make dist image` builds. The tests run in
-// folders and network namespaces of their own. They need root on Linux, and the build tag dist.
+// Package dist tests the packages and images that `make dist image` builds, and the files in
+// deploy/. The tests run in folders and network namespaces of their own. They need root on Linux,
+// and the build tag dist.
 package dist

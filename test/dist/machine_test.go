@@ -46,6 +46,14 @@ func run(t testing.TB, cmd *exec.Cmd) string {
 	return string(out)
 }
 
+// try runs a command to its end. An error has its output.
+func try(cmd *exec.Cmd) error {
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
+}
+
 // machine is a network namespace with its own loopback interface and ports.
 type machine struct{ pid string }
 
@@ -89,6 +97,7 @@ func network(t testing.TB, host *machine, containers ...*machine) {
 // image is an unpacked container image.
 type image struct {
 	root   string
+	mounts string // further mount commands for a shell, each followed by &&
 	Config struct {
 		User, WorkingDir     string
 		Env, Entrypoint, Cmd []string
@@ -145,7 +154,7 @@ func (i *image) write(t testing.TB, path, text string) {
 // command returns a command in the container, as `docker run` and `docker exec` do: with its files,
 // network, user, environment and working directory.
 func (i *image) command(m *machine, env []string, args ...string) *exec.Cmd {
-	enter := fmt.Sprintf("mount --bind /proc %s/proc && mount --bind /dev %s/dev && exec \"$@\"", i.root, i.root)
+	enter := i.mounts + fmt.Sprintf("mount --bind /proc %s/proc && mount --bind /dev %s/dev && exec \"$@\"", i.root, i.root)
 	all := []string{"unshare", "--mount", "sh", "-c", enter, "sh", "env", "-i"}
 	if !strings.Contains(strings.Join(i.Config.Env, " "), "PATH=") {
 		all = append(all, "PATH=/bin")

@@ -1,0 +1,123 @@
+# Alerts for Prometheus. Each cluster needs a job of its own, with "millrace" in its name.
+# A rolling restart fires none of them, if topics have three replicas and each node is back within five minutes.
+groups:
+  - name: millrace
+    rules:
+      - alert: MillraceNoController
+        # The first line remembers a cluster whose targets have all disappeared.
+        expr: |
+          group by (job) (last_over_time(millrace_controller_active[60m]))
+          unless max by (job) (millrace_controller_active) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has no controller, so no partition can get a new leader."
+          description: Start the voters that are down, or repair the network between them, until a majority runs.
+
+      - alert: MillracePartitionsOffline
+        expr: sum by (job) (millrace_partitions{state="offline"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have no leader and serve no client."
+          description: Run `millrace cluster health`, and start the brokers that it names.
+
+      - alert: MillraceUnderMinISR
+        expr: sum by (job) (millrace_partitions{state="under_min_isr"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} refuse producers with acks=all."
+          description: Run `millrace cluster health`, and start or repair the brokers whose replicas are not in sync.
+
+      - alert: MillraceLogDirectoryOffline
+        expr: millrace_log_directory_offline == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The log directory {{ $labels.directory }} of {{ $labels.instance }} has failed."
+          description: Read the error in the log of the node, repair or replace the disk, and restart the node.
+
+      - alert: MillraceUncleanElection
+        # A node may hold the election before its first scrape, so that no increase is seen.
+        expr: |
+          group by (job) (
+            increase(millrace_unclean_elections_total[30m]) > 0
+            or millrace_unclean_elections_total > 0 and on (job, instance) time() - process_start_time_seconds < 1800
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "An election in {{ $labels.job }} may have lost acknowledged records."
+          description: Find the partitions in the log of the controller, and tell the owners of their topics.
+
+      - alert: MillraceBrokerDown
+        # Only the controller counts, because a node that is cut off has an old view.
+        expr: |
+          max by (job, id) (millrace_broker_fenced and on (job, instance) millrace_controller_active == 1) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.id }} of {{ $labels.job }} is down, or cannot reach the controller."
+          description: Start the node, or take it out with `millrace cluster decommission` if it is lost for good.
+
+      - alert: MillraceScrapeFailing
+        expr: up{job=~".*millrace.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus gets no metrics from {{ $labels.instance }}, so other alerts may be missing."
+          description: If the node runs, read the error on Prometheus' page of targets, and check certificate and password.
+
+      - alert: MillraceNodeRestarting
+        expr: changes(process_start_time_seconds{job=~".*millrace.*"}[30m]) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has restarted {{ $value }} times in half an hour."
+          description: Read the end of the log of its previous process, and check whether it ran out of memory.
+
+      - alert: MillraceUnderReplicated
+        # A rolling restart of many nodes has such partitions all the time, so each start resets the alert.
+        expr: |
+          sum by (job) (millrace_partitions{state="under_replicated"}) > 0
+          unless on (job) changes(process_start_time_seconds{job=~".*millrace.*"}[10m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have a replica that is not in sync."
+          description: Run `millrace cluster health`, and check the disk and the network of the brokers that it names.
+
+      - alert: MillraceDiskFilling
+        expr: millrace_disk_free_bytes / millrace_disk_size_bytes < 0.15
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.directory }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its space left."
+          description: Enlarge the volume or shorten the retention of large topics, because a full disk refuses producers.
+
+      - alert: MillraceCertificateExpiring
+        expr: min by (job, instance) (millrace_tls_certificate_expiry_seconds) < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: Renew the certificate or its authority, and check `millrace_tls_reload_failed` afterwards.
+
+      - alert: MillraceTransactionHanging
+        expr: sum by (job) (kafka_server_replicamanager_partitionswithlatetransactionscount{job=~".*millrace.*"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "An old open transaction blocks readers of committed records in {{ $value }} partitions of {{ $labels.job }}."
+          description: Find it with `millrace txn list`, and end it with `millrace txn abort`.
+
+      - alert: MillraceConsumerGroupStalled
+        # The series of a group move with its coordinator, so the label instance is dropped first.
+        expr: |
+          max by (job, consumergroup, topic) (kafka_consumergroup_lag_sum{job=~".*millrace.*"}) > 0
+          and
+            max by (job, consumergroup, topic) (kafka_consumergroup_current_offset_sum)
+            == max by (job, consumergroup, topic) (kafka_consumergroup_current_offset_sum offset 5m)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} commits nothing, and {{ $value }} records of {{ $labels.topic }} wait."
+          description: Check its consumers with `millrace group lag`, or delete the group if it is no longer used.

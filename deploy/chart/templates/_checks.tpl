@@ -1,0 +1,28 @@
+{{/* Refuses values that would give a broken cluster, or would break the one that runs. */}}
+{{- define "millrace.checks" -}}
+{{- $replicas := int .Values.replicas -}}
+{{- with .Values.external -}}
+  {{- if and .enabled (or .hosts (eq .type "LoadBalancer")) (lt (len .hosts) $replicas) -}}
+    {{- fail (printf "external.hosts has %d entries, and each of the %d pods needs one" (len .hosts) $replicas) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $key, $_ := include "millrace.selector" . | fromYaml -}}
+  {{- if hasKey $.Values.podLabels $key }}{{ fail (printf "podLabels: the chart sets %s itself" $key) }}{{ end -}}
+{{- end -}}
+
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "millrace.name" .) -}}
+  {{- $secure := dig "metadata" "annotations" "millrace/secure" "" . -}}
+  {{- if and $secure (ne $secure (toString $.Values.security.enabled)) -}}
+    {{- fail (printf "security.enabled must stay %s: restarted pods could not talk to the others" $secure) -}}
+  {{- end -}}
+  {{- $voters := dig "metadata" "annotations" "millrace/voters" "0" . | int -}}
+  {{- if lt (include "millrace.voters" $ | int) $voters -}}
+    {{- fail (printf "the cluster has %d voters, so neither replicas nor voters can be lower" $voters) -}}
+  {{- end -}}
+  {{- range untilStep $replicas (int .spec.replicas) 1 -}}
+    {{- if not (has (toString .) (toStrings $.Values.decommissioned)) -}}
+      {{- fail (printf "pod %d may hold replicas: run `millrace cluster decommission %d`, and then add %d to the list `decommissioned`" . . .) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,71 @@
+{{/* One value as in a properties file. Helm reads numbers as floats, and would print 1e+06. */}}
+{{- define "millrace.value" -}}
+{{- if kindIs "slice" . -}}
+  {{- range $i, $item := . }}{{ if $i }},{{ end }}{{ include "millrace.value" $item }}{{ end -}}
+{{- else if kindIs "float64" . -}}
+  {{- if gt . 9007199254740991.0 }}{{ fail (printf "config: Helm rounds the number %v; put it in quotes" .) }}{{ end -}}
+  {{- toJson . -}}
+{{- else -}}
+  {{- toString . | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Copies the map `from` into `into`. `--set config.num.partitions=6` gives nested maps. */}}
+{{- define "millrace.flatten" -}}
+{{- range $key, $value := .from -}}
+  {{- $name := print $.prefix $key -}}
+  {{- if not (regexMatch "^[A-Za-z0-9._-]+$" $name) -}}
+    {{- fail (printf "config: %q is not the name of a setting" $name) -}}
+  {{- else if kindIs "map" $value -}}
+    {{- include "millrace.flatten" (dict "from" $value "into" $.into "prefix" (print $name ".")) -}}
+  {{- else if not (kindIs "invalid" $value) -}}
+    {{- $_ := set $.into $name (include "millrace.value" $value) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The settings that all pods share. Pods beyond the voters do not change them. */}}
+{{- define "millrace.settings" -}}
+{{- $set := dict -}}
+{{- include "millrace.flatten" (dict "from" .Values.config "into" $set "prefix" "") -}}
+{{- range list "node.id" "broker.id" "broker.rack" "process.roles" "log.dir" "log.dirs" "listeners" "advertised.listeners"
+  "listener.security.protocol.map" "controller.listener.names" "controller.quorum.voters"
+  "controller.quorum.bootstrap.servers" "controller.quorum.auto.join.enable" "millrace.admin.listener" -}}
+  {{- if hasKey $set . }}{{ fail (printf "config: the chart sets %s itself; see values.yaml for its options" .) }}{{ end -}}
+{{- end -}}
+
+{{- $voters := include "millrace.voters" . | int -}}
+{{- $servers := list -}}
+{{- range until $voters -}}
+  {{- $servers = append $servers (printf "%s-%d.%s:9093" (include "millrace.name" $) . (include "millrace.domain" $)) -}}
+{{- end -}}
+{{- $_ := set $set "controller.quorum.bootstrap.servers" (join "," $servers) -}}
+{{- $_ = set $set "log.dirs" "/var/lib/millrace/data" -}}
+
+{{- $protocol := ternary "SASL_SSL" "PLAINTEXT" .Values.security.enabled -}}
+{{- $_ = set $set "listeners" (print "CLIENTS://:9092,CONTROLLER://:9093" (ternary ",EXTERNAL://:9094" "" .Values.external.enabled)) -}}
+{{- $_ = set $set "listener.security.protocol.map"
+  (printf "CLIENTS:%s,EXTERNAL:%s,CONTROLLER:%s" $protocol $protocol (ternary "SSL" "PLAINTEXT" .Values.security.enabled)) -}}
+{{- if and .Values.security.enabled (hasKey $set "super.users") -}}
+  {{- /* Without the principal of the nodes, the cluster would fall apart. */ -}}
+  {{- if kindIs "slice" (get .Values.config "super.users") }}{{ fail "config: write super.users as one text, such as User:a;User:b" }}{{ end -}}
+  {{- $_ = set $set "super.users" (print "User:admin;User:CN=millrace-node;" (get $set "super.users")) -}}
+{{- end -}}
+
+{{- $_ = set $set "config.providers" (list "pod" (get $set "config.providers") | compact | join ",") -}}
+{{- $_ = set $set "config.providers.pod.class" "org.apache.kafka.common.config.provider.EnvVarConfigProvider" -}}
+{{- $_ = set $set "broker.rack" "${pod:RACK}" -}}
+
+{{- /* An acknowledged record survives the loss of one pod. A pod waits for others that are pending. */ -}}
+{{- $copies := min 3 .Values.replicas | toString -}}
+{{- $factor := get $set "default.replication.factor" | default $copies -}}
+{{- range $key, $value := dict "default.replication.factor" $copies "min.insync.replicas" (ternary "2" "1" (ge (int $factor) 3))
+  "offsets.topic.replication.factor" $copies "transaction.state.log.replication.factor" $copies
+  "transaction.state.log.min.isr" (ternary "2" "1" (eq $copies "3")) "initial.broker.registration.timeout.ms" "3600000" -}}
+  {{- if not (hasKey $set $key) }}{{ $_ := set $set $key $value }}{{ end -}}
+{{- end -}}
+
+{{- range $key, $value := $set }}
+{{ $key }}={{ $value }}
+{{- end -}}
+{{- end -}}

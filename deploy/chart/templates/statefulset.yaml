@@ -1,0 +1,166 @@
+{{- include "millrace.checks" . }}
+{{- $name := include "millrace.name" . }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "millrace.labels" . | nindent 4 }}
+  annotations:
+    millrace/secure: {{ .Values.security.enabled | quote }}
+    millrace/voters: {{ include "millrace.voters" . | quote }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ $name }}-pods
+  # No pod is ready without a majority of the voters, so they must start together.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "millrace.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "millrace.selector" . | nindent 8 }}
+        {{- range $key, $value := .Values.podLabels }}
+        {{ $key | quote }}: {{ $value | quote }}
+        {{- end }}
+      annotations:
+        {{- $external := ternary (pick .Values.external "type" "firstNodePort" "port" "hosts") dict .Values.external.enabled }}
+        millrace/settings: {{ print (include "millrace.settings" .) (toJson $external) | sha256sum | quote }}
+        {{- range $key, $value := .Values.podAnnotations }}
+        {{ $key | quote }}: {{ $value | quote }}
+        {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      # The broker reads variables KAFKA_* and MILLRACE_*, which Services of such names would set.
+      enableServiceLinks: false
+      # It is longer than millrace.drain.timeout.ms.
+      terminationGracePeriodSeconds: 90
+      securityContext:
+        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ . | quote }}
+        {{- end }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . | quote }}
+      {{- end }}
+      nodeSelector:
+        {{- merge (dict) .Values.nodeSelector (dict "kubernetes.io/os" "linux") | toYaml | nindent 8 }}
+      {{- with .Values.tolerations }}
+      tolerations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq .Values.spread.zones "required") }}
+          labelSelector:
+            matchLabels:
+              {{- include "millrace.selector" . | nindent 14 }}
+      affinity:
+        {{- with .Values.nodeAffinity }}
+        nodeAffinity:
+          {{- toYaml . | nindent 10 }}
+        {{- end }}
+        {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "millrace.selector" . | fromYaml)) }}
+        podAntiAffinity:
+          {{- if eq .Values.spread.nodes "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            {{- list $term | toYaml | nindent 12 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- list (dict "weight" 100 "podAffinityTerm" $term) | toYaml | nindent 12 }}
+          {{- end }}
+      containers:
+        - name: millrace
+          image: {{ printf "%s:%s" .Values.image.repository (include "millrace.value" .Values.image.tag) | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args:
+            - server
+            - --config=/etc/millrace/config/$(POD_NAME).properties
+            {{- if .Values.security.enabled }}
+            - --secrets=/etc/millrace/secrets
+            {{- $short := printf "%s.%s" $name .Release.Namespace }}
+            {{- range concat (list $name $short (print $short ".svc") (include "millrace.host" .)) .Values.security.certificateNames }}
+            - {{ print "--certificate-name=" . | quote }}
+            {{- end }}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: HOST_IP
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+            - name: RACK
+              {{- with .Values.rackLabel }}
+              valueFrom: {fieldRef: {fieldPath: {{ printf "metadata.labels['%s']" . | quote }}}}
+              {{- end }}
+            {{- if .Values.security.enabled }}
+            # The login of commands that run with kubectl exec.
+            - {name: MILLRACE_TLS_CA, value: /etc/millrace/secrets/ca.crt}
+            - {name: MILLRACE_SASL_USER, value: admin}
+            - {name: MILLRACE_SASL_PASSWORD_FILE, value: /etc/millrace/secrets/admin-password}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - {name: clients, containerPort: 9092}
+            - {name: controller, containerPort: 9093}
+            {{- if .Values.external.enabled }}
+            - {name: external, containerPort: 9094}
+            {{- end }}
+            - {name: admin, containerPort: 9644}
+          # /livez also answers during a long recovery, so there is no startup probe.
+          livenessProbe:
+            httpGet: {path: /livez, port: admin}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # An update stops the next pod only when the replicas of this one are in sync again.
+          readinessProbe:
+            httpGet: {path: "/readyz?in-sync", port: admin}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/millrace}
+            - {name: config, mountPath: /etc/millrace/config, readOnly: true}
+            {{- if .Values.security.enabled }}
+            - {name: secrets, mountPath: /etc/millrace/secrets, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: {name: {{ $name }}}
+        {{- if .Values.security.enabled }}
+        - name: secrets
+          secret: {secretName: {{ include "millrace.secret" . | quote }}, defaultMode: 288} # 0440
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage.size | quote }}

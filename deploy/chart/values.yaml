@@ -1,0 +1,96 @@
+# docs/kubernetes.md explains the chart. A misspelled key is refused.
+
+# The image is not published. Build it with `make image`, and push it to your registry.
+image:
+  repository: millrace
+  tag: latest
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # names of Secrets
+
+# The number of pods. Pod N has the node id N.
+replicas: 3
+# The first pods vote in the metadata quorum, at most so many: 1, 3, 5 or 7. It cannot be lowered.
+voters: 3
+# The ids that `millrace cluster decommission` has taken out. Lowering `replicas` needs them.
+decommissioned: []
+
+# Settings of the brokers, such as `num.partitions: 6`. A change restarts one pod after the other.
+config: {}
+
+security:
+  # TLS, logins and ACLs. It cannot be changed after the installation.
+  enabled: true
+  # A Secret with the files of `millrace cluster secrets`. Without it the chart creates one.
+  # Argo CD and `helm template` need it, because they would generate a new one each time.
+  existingSecret: ""
+  # Further names or addresses for the certificates of the brokers.
+  certificateNames: []
+
+# One volume for each pod. Kubernetes does not let an upgrade change these values.
+storage:
+  size: 20Gi
+  className: "" # the default class
+
+# Memory above the needs of the broker is page cache. A limit for the CPU would add latency.
+resources:
+  requests:
+    cpu: 500m
+    memory: 2Gi
+  limits:
+    memory: 2Gi
+
+# `preferred` also runs on a single machine. `required` leaves a pod pending instead.
+spread:
+  zones: preferred # the same number of pods in each zone
+  nodes: preferred # one pod on each node
+
+# The label of the pod that becomes broker.rack. Kubernetes 1.35 copies this one from the node.
+rackLabel: topology.kubernetes.io/zone
+
+# A Service for each pod, for clients outside of Kubernetes.
+external:
+  enabled: false
+  type: NodePort # or LoadBalancer
+  # NodePort: pod N has the port firstNodePort + N.
+  firstNodePort: 31090
+  # LoadBalancer: the port of each load balancer.
+  port: 9094
+  # The name or address at which clients reach each pod, in the order of the pods.
+  # NodePort without hosts uses the address of the node on which the pod runs.
+  hosts: []
+  # For each Service. `{host}` in a value becomes the host of its pod.
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+# Objects for the Prometheus Operator and for Grafana.
+metrics:
+  serviceMonitor: false
+  interval: 15s
+  # For the ServiceMonitor and the PrometheusRule, such as `release: kube-prometheus-stack`.
+  labels: {}
+  # --set-file metrics.alerts=deploy/alerts.yaml creates a PrometheusRule.
+  alerts: ""
+  # --set-file metrics.dashboard=deploy/dashboard.json creates a ConfigMap for Grafana's sidecar.
+  dashboard: ""
+
+# OpenShift chooses the ids itself: set runAsUser, runAsGroup and fsGroup to null there.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+fullnameOverride: ""
+clusterDomain: cluster.local
+podLabels: {}
+podAnnotations: {}
+priorityClassName: ""
+nodeSelector: {}
+nodeAffinity: {}
+tolerations: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

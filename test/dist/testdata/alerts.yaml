@@ -1,0 +1,95 @@
+# Cases for `promtool test rules`. A series has one value for each minute.
+rule_files: [../../../deploy/alerts.yaml]
+tests:
+  - name: five nodes restart without a pause, and each is down for four minutes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="n0"}', values: 1+0x9 0+0x3 1+0x46}
+      - {series: 'process_start_time_seconds{job="millrace", instance="n0"}', values: 1+0x9 stale _x3 840+0x46}
+      - {series: 'up{job="millrace", instance="n1"}', values: 1+0x13 0+0x3 1+0x42}
+      - {series: 'process_start_time_seconds{job="millrace", instance="n1"}', values: 1+0x13 stale _x3 1080+0x42}
+      - {series: 'up{job="millrace", instance="n2"}', values: 1+0x17 0+0x3 1+0x38}
+      - {series: 'process_start_time_seconds{job="millrace", instance="n2"}', values: 1+0x17 stale _x3 1320+0x38}
+      - {series: 'up{job="millrace", instance="n3"}', values: 1+0x21 0+0x3 1+0x34}
+      - {series: 'process_start_time_seconds{job="millrace", instance="n3"}', values: 1+0x21 stale _x3 1560+0x34}
+      - {series: 'up{job="millrace", instance="n4"}', values: 1+0x25 0+0x3 1+0x30}
+      - {series: 'process_start_time_seconds{job="millrace", instance="n4"}', values: 1+0x25 stale _x3 1800+0x30}
+      - {series: 'millrace_controller_active{job="millrace", instance="n0"}', values: 0+0x9 stale _x3 0+0x11 1+0x34}
+      - {series: 'millrace_partitions{job="millrace", instance="n0", state="under_replicated"}', values: 0+0x9 stale _x3 7+0x15 0+0x30}
+      - {series: 'millrace_broker_fenced{job="millrace", instance="n0", id="0"}', values: 0+0x9 stale _x3 0+0x46}
+      - {series: 'millrace_broker_fenced{job="millrace", instance="n0", id="1"}', values: 0+0x9 stale _x3 1+0x3 0+0x42}
+      - {series: 'millrace_broker_fenced{job="millrace", instance="n0", id="2"}', values: 0+0x9 stale _x3 0+0x3 1+0x3 0+0x38}
+      - {series: 'millrace_broker_fenced{job="millrace", instance="n0", id="3"}', values: 0+0x9 stale _x3 0+0x7 1+0x3 0+0x34}
+      - {series: 'millrace_broker_fenced{job="millrace", instance="n0", id="4"}', values: 0+0x9 stale _x3 0+0x11 1+0x3 0+0x30}
+      - {series: 'millrace_controller_active{job="millrace", instance="n4"}', values: 1+0x25 stale _x3 0+0x30}
+      - {series: 'millrace_partitions{job="millrace", instance="n4", state="under_replicated"}', values: 0+0x9 7+0x15 stale _x3 0+0x30}
+      - {series: 'millrace_broker_fenced{job="millrace", instance="n4", id="0"}', values: 0+0x9 1+0x3 0+0x11 stale _x3 0+0x30}
+      - {series: 'millrace_broker_fenced{job="millrace", instance="n4", id="1"}', values: 0+0x13 1+0x3 0+0x7 stale _x3 0+0x30}
+      - {series: 'millrace_broker_fenced{job="millrace", instance="n4", id="2"}', values: 0+0x17 1+0x3 0+0x3 stale _x3 0+0x30}
+      - {series: 'millrace_broker_fenced{job="millrace", instance="n4", id="3"}', values: 0+0x21 1+0x3 stale _x3 0+0x30}
+      - {series: 'millrace_broker_fenced{job="millrace", instance="n4", id="4"}', values: 0+0x25 stale _x3 0+0x30}
+    promql_expr_test:
+      - expr: last_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 60m
+        exp_samples: []
+
+  - name: a broker stays down, and another cluster is healthy
+    interval: 1m
+    input_series:
+      - {series: 'millrace_controller_active{job="millrace-a", instance="n0"}', values: 1+0x30}
+      - {series: 'millrace_broker_fenced{job="millrace-a", instance="n0", id="2"}', values: 0+0x9 1+0x20}
+      - {series: 'millrace_partitions{job="millrace-a", instance="n0", state="under_replicated"}', values: 0+0x9 7+0x20}
+      - {series: 'millrace_controller_active{job="millrace-b", instance="n0"}', values: 1+0x30}
+      - {series: 'millrace_broker_fenced{job="millrace-b", instance="n0", id="2"}', values: 0+0x30}
+      - {series: 'up{job="other", instance="n0"}', values: 0+0x30}
+    alert_rule_test:
+      - {alertname: MillraceBrokerDown, eval_time: 14m}
+      - {alertname: MillraceScrapeFailing, eval_time: 30m}
+      - alertname: MillraceBrokerDown
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: millrace-a, id: "2", severity: warning}
+            exp_annotations:
+              summary: Broker 2 of millrace-a is down, or cannot reach the controller.
+              description: Start the node, or take it out with `millrace cluster decommission` if it is lost for good.
+      - alertname: MillraceUnderReplicated
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: millrace-a, severity: warning}
+            exp_annotations:
+              summary: 7 partitions of millrace-a have a replica that is not in sync.
+              description: Run `millrace cluster health`, and check the disk and the network of the brokers that it names.
+
+  - name: all targets of a cluster disappear
+    interval: 1m
+    input_series:
+      - {series: 'millrace_controller_active{job="millrace", instance="n0"}', values: 1+0x9 stale}
+    alert_rule_test:
+      - alertname: MillraceNoController
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: millrace, severity: critical}
+            exp_annotations:
+              summary: millrace has no controller, so no partition can get a new leader.
+              description: Start the voters that are down, or repair the network between them, until a majority runs.
+
+  - name: a node holds an unclean election before its first scrape
+    interval: 1m
+    input_series:
+      - {series: 'millrace_unclean_elections_total{job="millrace", instance="n0"}', values: 1+0x40}
+      - {series: 'process_start_time_seconds{job="millrace", instance="n0"}', values: 0+0x40}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="MillraceUncleanElection"})', eval_time: 5m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="MillraceUncleanElection"})', eval_time: 35m, exp_samples: []}
+
+  - name: a group with a constant lag makes progress, and its coordinator moves
+    interval: 1m
+    input_series:
+      - {series: 'kafka_consumergroup_lag_sum{job="millrace", instance="n0", consumergroup="g", topic="t"}', values: 500+0x19 stale}
+      - {series: 'kafka_consumergroup_lag_sum{job="millrace", instance="n1", consumergroup="g", topic="t"}', values: _x20 500+0x20}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="millrace", instance="n0", consumergroup="g", topic="t"}', values: 0+10x19 stale}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="millrace", instance="n1", consumergroup="g", topic="t"}', values: _x20 200+10x20}
+    promql_expr_test:
+      - expr: last_over_time(ALERTS[1h])
+        eval_time: 40m
+        exp_samples: []
