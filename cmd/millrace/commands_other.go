@@ -17,6 +17,8 @@ func brokerCommands() []*cobra.Command {
 	return []*cobra.Command{
 		elsewhere("demo", "Start temporary brokers, send data, verify every record, and print the results"),
 		elsewhere("log", "Inspect, repair and copy the files of partitions"),
+		elsewhere("backup", "Save a running cluster in a directory, or bring that backup up to date"),
+		elsewhere("restore", "Create the data directory of a node from a backup"),
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/tools/backup"
 )
 
 // Files in the folder of --secrets, which all nodes of a cluster share and never write. The Helm
@@ -110,7 +111,7 @@ func issueFromSecrets(f serverFlags, dir string, dirs []string, cfg *config.Conf
 	if trustedBefore != nil && !bytes.Contains(trustedBefore, s.authority.Public()) {
 		log.Warn("the certificate authority has changed since the last start; nodes and clients that do not trust the new one will refuse this node", "secrets", f.secrets)
 	}
-	if usersBefore != nil && !bytes.Equal(usersBefore, users) {
+	if usersBefore != nil && !bytes.Equal(usersBefore, users) && string(usersBefore) != backup.RestoredUsers {
 		log.Warn("the password in the secrets has changed since the last start, but the cluster keeps the one that it has", "user", firstUser, "remedy", "millrace user add "+firstUser+" --replace")
 	}
 	if !bytes.Equal(trustedBefore, s.trusted) || !bytes.Equal(usersBefore, users) {

@@ -26,6 +26,7 @@ import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/certs"
 	"github.com/millrace/millrace/internal/security/join"
+	"github.com/millrace/millrace/internal/tools/backup"
 )
 
 // Files in the first data directory of a server that runs with --secure. Kafka ignores such names.
@@ -99,7 +100,7 @@ func loadSecureConfig(ctx context.Context, f serverFlags) (cfg *config.Config, d
 	if dir, err = filepath.Abs(dir); err != nil {
 		return nil, "", err
 	}
-	if _, missing := os.Stat(filepath.Join(dir, nodeFile)); !f.secure && (missing != nil || f.config != "") {
+	if !f.secure && (f.config != "" || !wasSecured(dir)) {
 		return cfg, "", wrong
 	}
 	if cfg, err = loadConfig(f, secureSettings(dir)); err != nil {
@@ -126,6 +127,16 @@ func loadSecureConfig(ctx context.Context, f serverFlags) (cfg *config.Config, d
 		}
 	}
 	return cfg, dir, createIdentity(dir, dirs, cfg)
+}
+
+// wasSecured reports whether a directory has the certificate of a node, or was restored from the
+// backup of a secure cluster.
+func wasSecured(dir string) bool {
+	if _, err := os.Stat(filepath.Join(dir, nodeFile)); err == nil {
+		return true
+	}
+	users, _ := os.ReadFile(filepath.Join(dir, usersFile)) // other directories have no such file
+	return string(users) == backup.RestoredUsers
 }
 
 // createIdentity creates the files that are missing in dir, the first of the data directories.

@@ -87,10 +87,13 @@ func (n *node) write(topic string, partition int32, texts ...string) {
 	n.t.Helper()
 	var records []*kgo.Record
 	for _, text := range texts {
-		r := &kgo.Record{Topic: topic, Partition: partition, Headers: []kgo.RecordHeader{{Key: "h"}}}
+		r := &kgo.Record{Topic: topic, Partition: partition, Headers: []kgo.RecordHeader{{Key: "null"}, {Key: "empty", Value: []byte{}}}}
 		key, value, ok := strings.Cut(text, "=")
 		if r.Key = []byte(key); ok {
 			r.Value = []byte(value)
+		}
+		if key == "" { // neither a key nor a timestamp
+			r.Key, r.Timestamp = nil, time.UnixMilli(-1)
 		}
 		records = append(records, r)
 	}
@@ -134,7 +137,11 @@ func (n *node) read() string {
 				unread--
 			}
 			if !r.Attrs.IsControl() {
-				lines[fmt.Sprint(r.Topic, "-", r.Partition)] += fmt.Sprintf(" %d:%s=%.8s(%v,%d)", r.Offset, r.Key, r.Value, r.Value == nil, len(r.Headers))
+				text := fmt.Sprintf(" %d:%s=%.8s", r.Offset, r.Key, r.Value)
+				if len(r.Headers) == 2 { // a record of write
+					text += fmt.Sprint("(", r.Timestamp.UnixMilli(), r.Key == nil, r.Value == nil, r.Headers[0].Value == nil, r.Headers[1].Value == nil, ")")
+				}
+				lines[fmt.Sprint(r.Topic, "-", r.Partition)] += text
 			}
 		})
 	}

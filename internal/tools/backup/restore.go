@@ -246,11 +246,14 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 	return err
 }
 
+// RestoredUsers is the file of first users in the restored directory of a secure node. Without such a
+// file, the server would invent a password that is not valid.
+const RestoredUsers = "# This cluster was restored from a backup. Its users have the passwords that they had then.\n"
+
 // writeSecureFiles writes the files from which millrace server --secure creates the certificate of
-// the node. Without a file of first users, the server would invent a password that is not valid.
+// the node.
 func writeSecureFiles(dir string, authority []byte) error {
-	const users = "# This cluster was restored from a backup. Its users have the passwords that they had then.\n"
-	err := certs.WriteSecret(filepath.Join(dir, engine.SecurePrefix+"users"), []byte(users), 0o600)
+	err := certs.WriteSecret(filepath.Join(dir, engine.SecurePrefix+"users"), []byte(RestoredUsers), 0o600)
 	if err != nil || authority == nil {
 		return err
 	}

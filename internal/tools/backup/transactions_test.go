@@ -71,7 +71,7 @@ func TestOnlyTransactionsThatWereDecidedBeforeTheCutAreCommitted(t *testing.T) {
 	_, count := saveWhileCommitting(n, dir)
 	records := ""
 	for i := 1; i < count; i++ {
-		records += fmt.Sprintf(" %d:txn%d=(true,0)", 2*(i-1), i)
+		records += fmt.Sprintf(" %d:txn%d=", 2*(i-1), i)
 	}
 	r := restored(t, dir, "open-0 from 0:\nt-0 from 0:"+records+"\nt-1 from 0:"+records)
 	// The transactional id can be used at once.
