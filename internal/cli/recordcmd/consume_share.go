@@ -175,7 +175,8 @@ func (r *reading) groupReached(ctx context.Context, ends client.Partitions[clien
 			switch {
 			case b.Err != nil:
 				unread = append(unread, fmt.Errorf("%s was not read: %w", part{topic, partition}, b.Err))
-			case b.Start < b.End && (!known || o.StartOffset < b.End):
+			case b.Start == b.End:
+			case !known, o.StartOffset < b.End && o.Lag != 0: // Kafka stores the start offset one write late
 				return false, nil
 			}
 		}
