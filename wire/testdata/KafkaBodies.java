@@ -1,6 +1,8 @@
 // Writes the bodies of kafka-4.4.0.txt with Apache Kafka's own classes. After a definition was added to wire/messages:
 //
 //	java -cp kafka-clients-4.4.0.jar:slf4j-api.jar KafkaBodies.java KEY... >> kafka-4.4.0.txt     (and keep the file sorted by key)
+//
+// With the argument "records" and the jars of the coordinators, it writes internal/storage/schema/testdata/group-records-4.4.0.txt.
 
 import java.nio.ByteBuffer;
 import java.util.HexFormat;
@@ -24,12 +26,37 @@ class KafkaBodies {
         this.full = full;
     }
 
-    public static void main(String[] keys) {
+    public static void main(String[] keys) throws Exception {
+        if (keys[0].equals("records")) {
+            records("group", 3);
+            records("share", 0);
+            return;
+        }
         for (String key : keys) {
             ApiKeys api = ApiKeys.forId(Integer.parseInt(key));
             write(api, "request", api.messageType.requestSchemas());
             write(api, "response", api.messageType.responseSchemas());
         }
+    }
+
+    /** Prints a full and a sparse record of each type of a coordinator, from a first type on. */
+    static void records(String coordinator, int first) throws Exception {
+        Class<?> types = Class.forName("org.apache.kafka.coordinator." + coordinator + ".generated.CoordinatorRecordType");
+        for (Object type : types.getEnumConstants()) {
+            short id = (short) types.getMethod("id").invoke(type);
+            for (int sample = 0; id >= first && sample < 2; sample++) {
+                KafkaBodies values = new KafkaBodies(sample == 0);
+                String key = values.hex(types.getMethod("newRecordKey").invoke(type));
+                System.out.printf("%s %04x%s 0000%s%n", coordinator, id, key, values.hex(types.getMethod("newRecordValue").invoke(type)));
+            }
+        }
+    }
+
+    String hex(Object message) throws Exception {
+        Struct body = struct((Schema) message.getClass().getField("SCHEMA_0").get(null));
+        ByteBuffer out = ByteBuffer.allocate(body.sizeOf());
+        body.writeTo(out);
+        return HexFormat.of().formatHex(out.array());
     }
 
     static void write(ApiKeys api, String direction, Schema[] schemas) {
