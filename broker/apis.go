@@ -98,6 +98,9 @@ func init() {
 		{key: 75, handle: (*Node).handleDescribeTopicPartitions},
 		{key: 80, decided: true, handle: (*Node).handleAddRaftVoter},
 		{key: 81, decided: true, handle: (*Node).handleRemoveRaftVoter},
+		{key: 88, handle: (*Node).handleStreamsGroupHeartbeat},
+		{key: 89, handle: (*Node).handleStreamsGroupDescribe},
+		{key: 93, handle: (*Node).handleStreamsGroupTopologyDescriptionUpdate},
 	}
 	for i := range apis {
 		a := &apis[i]

@@ -149,6 +149,7 @@ type Node struct {
 	findGroups  sync.Once   // runs loadGroups once
 	groupsFound atomic.Bool // loadGroups has finished
 	protocols   groupProtocols
+	creations   topicCreations
 	applied     atomic.Pointer[meta.Image] // see appliedImage
 
 	transactions     *coord.Transactions

@@ -32,6 +32,11 @@ func (n *Node) groupSettings(kind group.Kind, groupID string) group.Settings {
 	if name := prefix + ".assignment.interval.ms"; c.IsSet(name) {
 		s.AssignmentIntervalMs = orNone(c.Int64(name))
 	}
+	if kind == group.Streams {
+		s.Streams = group.StreamsSettings{Standbys: int(c.Int64("streams.num.standby.replicas")), InitialDelayMs: c.Int64("streams.initial.rebalance.delay.ms"),
+			RequiredTags: strings.Join(c.List("streams.rack.aware.assignment.tags"), ","), TaskOffsetIntervalMs: int32(c.Int64("streams.task.offset.interval.ms")),
+			AcceptableRecoveryLag: c.Int64("streams.acceptable.recovery.lag")}
+	}
 	return s
 }
 

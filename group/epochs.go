@@ -109,6 +109,8 @@ func newEpochMembership(kind Kind, g *group) epochMembership {
 	switch kind {
 	case Consumer:
 		return newConsumerGroup(g)
+	case Streams:
+		return newStreamsGroup(g)
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ type Settings struct {
 	// negative: none.
 	AssignmentIntervalMs int64
 	MaxSize              int // members; 0: 2,147,483,647
+	Streams              StreamsSettings
 }
 
 func (s Settings) withDefaults() Settings {

@@ -42,7 +42,7 @@ func (n *names) name(kind, value string) string {
 
 // identifiers are the fields that identify an element of an array, in order of priority.
 var identifiers = []string{"Topic", "TopicID", "Group", "Name", "Op", "Key", "ResourceType", "ResourceName", "ResourcePatternType", "Principal", "Operation", "PermissionType", "MemberID", "InstanceID", "Partition", "NodeID", "User", "Mechanism", "ApiKey", "Dir", "ProducerID",
-	"FirstOffset", "RelativeOffset"}
+	"FirstOffset", "RelativeOffset", "SubtopologyID", "StatusCode"}
 
 // ordered lists the arrays with a meaningful order.
 var ordered = map[string]bool{"ConfigSynonyms": true}

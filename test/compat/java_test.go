@@ -103,3 +103,5 @@ var busyCleaner = []string{"log.cleaner.backoff.ms=100", "log.cleaner.min.cleana
 
 func TestKafkaConnect(t *testing.T) { javaSuite(t, "pipes", busyCleaner...) }
 func TestKafkaStreams(t *testing.T) { javaSuite(t, "words", busyCleaner...) }
+
+func TestJavaStreamsGroup(t *testing.T) { javaSuite(t, "threads") }

@@ -21,6 +21,8 @@ type controllerRequest struct {
 	// Transactions asks for the topic __transaction_state. Nodes know it from level 2 on.
 	Transactions bool   `json:",omitempty"`
 	Alter        *alter `json:",omitempty"` // changes of in-sync replicas
+	// Streams has internal topics of a streams group. Nodes know it from level 3 on.
+	Streams []meta.NewTopic `json:",omitempty"`
 	// Found has the replicas on the broker From that lie in another log directory than the image
 	// says.
 	Found []meta.Found `json:",omitempty"`
@@ -59,6 +61,7 @@ type controllerResponse struct {
 	Heartbeat *meta.HeartbeatAnswer `json:",omitempty"`
 	First     int64                 `json:",omitempty"` // first producer ID of the block
 	Codes     map[string]wire.Code  `json:",omitempty"` // errors by topic name
+	Reasons   map[string]string     `json:",omitempty"` // errors of Streams by topic name
 	Altered   []wire.Code           `json:",omitempty"` // results of Alter.Changes
 	Who       *quorum.Introduction  `json:",omitempty"`
 	Seen      string                `json:",omitempty"` // host from which the request came
@@ -160,6 +163,8 @@ func (m *Member) decideRequest(a *controllerRequest, done func(*controllerRespon
 		}, decided)
 	case a.Create != nil:
 		m.decideTopics(a.Create, b, decided)
+	case a.Streams != nil:
+		m.decideStreamsTopics(a.Streams, b, decided)
 	case a.Offsets:
 		m.decideOffsetsTopic(decided)
 	case a.Transactions:

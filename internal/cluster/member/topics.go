@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 
@@ -34,6 +35,34 @@ func (m *Member) decideTopics(names []string, b *controllerResponse, done func(*
 			// The name collides with that of another topic, so a retry will not help.
 			if r.Code == wire.InvalidTopicException {
 				b.Codes[r.Name] = r.Code
+			}
+		}
+		return rs, nil
+	}, done)
+}
+
+// CreateStreamsTopics asks the controller to create internal topics of a streams group. refused has
+// the reasons for those that were not created. done runs when this node has the others.
+func (m *Member) CreateStreamsTopics(topics []meta.NewTopic, done func(refused map[string]string)) {
+	m.askController(&controllerRequest{Streams: topics}, func(b *controllerResponse) {
+		refused := b.Reasons
+		if b.Code != wire.None {
+			refused = map[string]string{}
+			for i := range topics {
+				refused[topics[i].Name] = cmp.Or(b.Message, b.Code.Message())
+			}
+		}
+		done(refused)
+	})
+}
+
+func (m *Member) decideStreamsTopics(topics []meta.NewTopic, b *controllerResponse, done func(*meta.Image, error)) {
+	b.Reasons = map[string]string{}
+	m.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+		rs, results := meta.CreateTopics(im, topics, m.Rules(), Random64)
+		for _, r := range results {
+			if r.Code != wire.None && r.Code != wire.TopicAlreadyExists {
+				b.Reasons[r.Name] = cmp.Or(r.Message, r.Code.Message())
 			}
 		}
 		return rs, nil

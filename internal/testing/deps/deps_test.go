@@ -72,13 +72,14 @@ var packages = []rule{
 	{3, "engine", "segment index internal/storage/logstate"},
 	{3, "internal/peer", "netio"},
 	{2, "segment", "index"},
-	{2, "group", "meta"},
+	{2, "group", "meta internal/cluster/streams"},
 	{2, "internal/security/acl", "meta"},
 	{2, "internal/security/quota", "meta"},
 	{2, "txn", "meta"},
 	{2, "internal/storage/kraft", "meta"},
 	{2, "internal/storage/fields", "meta"},
 	{1, "index", ""},
+	{1, "internal/cluster/streams", ""},
 	{1, "internal/storage/logstate", ""},
 	{1, "meta", ""},
 	{1, "netio", ""},
@@ -180,7 +181,7 @@ func TestDecisionsArePure(t *testing.T) {
 	forbidden := []string{"time.Now(", "time.Since(", "time.After(", "time.NewTimer(", "time.NewTicker(", "time.Sleep(", "rand.Int", "\tgo func", "\tgo "}
 	// the goroutine and the clock around the deterministic voter
 	driver := filepath.Join("quorum", "quorum.go")
-	for _, folder := range []string{"meta", "group", "txn", "internal/base/schedule", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "segment", "replica"} {
+	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "txn", "internal/base/schedule", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "segment", "replica"} {
 		for name, src := range sources(t, folder) {
 			if name == driver {
 				continue

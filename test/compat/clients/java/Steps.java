@@ -36,6 +36,7 @@ final class Steps {
         "disks", Disks::run,
         "rights", Rights::run,
         "words", Words::run,
+        "threads", Threads::run,
         "pipes", Pipes::run);
 
     private static final String RUN = "-" + Long.toString(System.currentTimeMillis(), 36);
