@@ -1,4 +1,5 @@
-# A configuration of Prometheus for the nodes of compose.yaml. Paths are relative to this file.
+# A configuration of Prometheus for the nodes of compose.yaml, from within their network.
+# Paths are relative to this file. Prometheus must be able to read the two files in secrets/.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

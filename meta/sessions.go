@@ -60,6 +60,9 @@ func (s *Sessions) Touch(im *Image, h *Heartbeat, now int64) {
 	s.noteFull(b.ID, h.Full)
 }
 
+// Has reports whether a heartbeat of the broker has been recorded.
+func (s *Sessions) Has(id int32) bool { return s.brokers[id] != nil }
+
 // forgetOthers removes brokers that are no longer registered.
 func (s *Sessions) forgetOthers(im *Image) {
 	for id := range s.brokers {

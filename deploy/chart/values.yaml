@@ -15,6 +15,7 @@ voters: 3
 decommissioned: []
 
 # Settings of the brokers, such as `num.partitions: 6`. A change restarts one pod after the other.
+# They become arguments of the pods, so take passwords from a Secret with `config.providers`.
 config: {}
 
 security:

@@ -26,20 +26,21 @@ import (
 
 // trio is a cluster of three nodes with their admin listeners.
 type trio struct {
-	t       *testing.T
-	clients [3]string
-	voters  []string
-	dirs    [3]string
-	nodes   [3]*broker.Node // nil while a node is down
-	servers [3]*Server
-	log     logBuffer
-	disk    disk
-	client  *kgo.Client
-	admin   *kadm.Client
+	t        *testing.T
+	clients  [3]string
+	voters   []string
+	settings []string // for all nodes
+	dirs     [3]string
+	nodes    [3]*broker.Node // nil while a node is down
+	servers  [3]*Server
+	log      logBuffer
+	disk     disk
+	client   *kgo.Client
+	admin    *kadm.Client
 }
 
-func startTrio(t *testing.T) *trio {
-	c := &trio{t: t, disk: disk{FS: vfs.OS}}
+func startTrio(t *testing.T, settings ...string) *trio {
+	c := &trio{t: t, settings: settings, disk: disk{FS: vfs.OS}}
 	var held []net.Listener
 	// No connection uses these addresses as its source, so none takes the port of a node that is
 	// down.
@@ -98,9 +99,9 @@ func (c *trio) start(which ...int) {
 	for _, i := range which {
 		all.Go(func() {
 			_, at, _ := strings.Cut(c.voters[i], "@")
-			cfg, err := config.Load("", []string{fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + strings.Join(c.voters, ","),
+			cfg, err := config.Load("", append([]string{fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + strings.Join(c.voters, ","),
 				"listeners=PLAINTEXT://" + c.clients[i] + ",CONTROLLER://" + at, "offsets.topic.num.partitions=6",
-				"log.dirs=" + filepath.Join(c.dirs[i], "a") + "," + filepath.Join(c.dirs[i], "b")})
+				"log.dirs=" + filepath.Join(c.dirs[i], "a") + "," + filepath.Join(c.dirs[i], "b")}, c.settings...))
 			if err != nil {
 				c.t.Error(err)
 				return

@@ -73,6 +73,9 @@ func (s *Server) catchingUp() string {
 	if v.AwaitsVote() {
 		return "catching up: the node has no vote in the metadata quorum yet"
 	}
+	if ids := v.UnheardBrokers(); ids != nil {
+		return fmt.Sprintf("catching up: brokers that have not reached this node yet: %v", ids)
+	}
 	s.caughtUp.Store(true)
 	return ""
 }

@@ -4,17 +4,17 @@ package dist
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/testing/binary"
@@ -28,12 +28,11 @@ func TestDeployChartChecksItsValues(t *testing.T) {
 	l := newLAN(t)
 	run(t, l.tool("helm", "lint", "--strict", chart))
 	for values, want := range map[string]string{
-		`{"config": {"log.retention.ms": 604800000}}`:               "log.retention.ms=604800000\n",
-		`{"config": {"num": {"partitions": 6}}}`:                    "num.partitions=6\n",
-		`{"config": {"log.cleanup.policy": ["compact", "delete"]}}`: "log.cleanup.policy=compact,delete\n",
-		`{"config": {"a": "x\\s\nnode.id=7"}}`:                      `a=x\\s\nnode.id=7` + "\n",
-		`{"config": {"default.replication.factor": 2}}`:             "min.insync.replicas=1\n",
-		`{"config": {"super.users": "User:root"}}`:                  "super.users=User:admin;User:CN=millrace-node;User:root\n",
+		`{"config": {"log.retention.ms": 604800000}}`:               "log.retention.ms=604800000\"",
+		`{"config": {"num": {"partitions": 6}}}`:                    "num.partitions=6\"",
+		`{"config": {"log.cleanup.policy": ["compact", "delete"]}}`: "log.cleanup.policy=compact,delete\"",
+		`{"config": {"a": "$(HOME)\n- b"}}`:                         `a=$$(HOME)\n- b"`,
+		`{"config": {"super.users": "User:root"}}`:                  "super.users=User:admin;User:CN=millrace-node;User:root\"",
 		`{"config": {"log.retention.bytes": 9223372036854775807}}`:  "put it in quotes",
 		`{"config": {"listeners": "PLAINTEXT://:9092"}}`:            "the chart sets listeners itself",
 		`{"replica": 5}`: "'replica' not allowed",
@@ -168,6 +167,9 @@ func lifeOfARelease(t *testing.T, r *release) {
 	inside := r.access(r.name)
 	admin := kadm.NewClient(inside.client())
 	r.millrace("topic create orders -p 6")
+	addUser := r.pod(0).exec("user", "add", "shop", "--password-file", "-")
+	addUser.Stdin = strings.NewReader("password\n")
+	run(t, addUser)
 	orders := startTraffic(t, inside, "orders")
 	must(t, r.probe(r.pod(0), r.pod(0).Spec.Containers[0].LivenessProbe))
 	checkServiceMonitor(t, r)
@@ -181,6 +183,14 @@ func lifeOfARelease(t *testing.T, r *release) {
 	}
 	if len(racks) != 3 {
 		t.Errorf("the racks are %v", racks)
+	}
+
+	// A topic with fewer replicas than the default accepts records, too.
+	r.millrace("topic create scratch -r 1")
+	must(t, inside.client().ProduceSync(t.Context(), &kgo.Record{Topic: "scratch"}).FirstErr())
+	r.millrace("topic delete scratch --yes")
+	if got := r.millrace("config get topic/orders min.insync.replicas -o value"); got != "2\n" {
+		t.Errorf("min.insync.replicas: %s", got)
 	}
 
 	t.Log("nodes are drained")
@@ -221,9 +231,25 @@ func lifeOfARelease(t *testing.T, r *release) {
 	r.awaitPods()
 
 	t.Log("a voter loses its volume")
+	must(t, r.call(http.MethodDelete, "persistentvolumeclaims/data-"+r.name+"-1", "", nil))
 	r.remove(r.name + "-1")
-	must(t, os.RemoveAll(filepath.Join(r.volumes, "data-"+r.name+"-1")))
 	r.awaitPods()
+	r.pod(1).process.await(`data +/var/lib/millrace/data \(new\)`)
+
+	t.Log("a wrong setting stops one pod, and is taken back")
+	before, r.mayCrash = r.addresses(), true
+	run(t, r.helm("--set", "config.num.partitoins=6"))
+	r.until("the end of the last pod", func() error {
+		if p := r.pod(2); p == nil || !p.process.hasEnded() || !strings.Contains(p.process.text(), "num.partitoins") {
+			return errors.New("it has not refused the setting")
+		}
+		return nil
+	})
+	r.set("--reset-values")
+	r.mayCrash = false
+	if r.pod(0).address != before[r.name+"-0"] || r.pod(1).address != before[r.name+"-1"] {
+		t.Errorf("other pods have restarted: %v became %v", before, r.addresses())
+	}
 
 	t.Log("a fourth pod comes and goes")
 	before = r.addresses()
@@ -238,6 +264,12 @@ func lifeOfARelease(t *testing.T, r *release) {
 	if after := r.addresses(); !maps.Equal(before, after) {
 		t.Errorf("scaling has restarted pods: %v became %v", before, after)
 	}
+
+	t.Log("the StatefulSet is replaced for larger volumes")
+	set := "/apis/apps/v1/namespaces/" + namespace + "/statefulsets/" + r.name
+	must(t, r.call(http.MethodDelete, set+"?propagationPolicy=Orphan", "", nil))
+	wait.For(t, "the deletion", func() bool { return r.call(http.MethodGet, set, "", nil) != nil })
+	r.set("--set", "storage.size=100Gi")
 
 	t.Log("a new installation finds the data and the password")
 	r.uninstall()

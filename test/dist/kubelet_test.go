@@ -124,7 +124,7 @@ func (k *kubernetes) syncPods() {
 		case deleted:
 		case p == nil:
 			k.pods[name] = k.startPod(is)
-		case p.process.hasEnded():
+		case p.process.hasEnded() && !k.mayCrash:
 			k.t.Fatalf("%s has ended:\n%s", name, p.process.text())
 		default:
 			p.ready = k.probe(p, p.Spec.Containers[0].ReadinessProbe) == nil
@@ -176,7 +176,9 @@ func (k *kubernetes) startPod(is pod) *livePod {
 				files[name] = []byte(text)
 			}
 		default:
-			dir = filepath.Join(k.volumes, v.PersistentVolumeClaim.ClaimName)
+			var claim struct{ Spec struct{ VolumeName string } }
+			k.get("persistentvolumeclaims/"+v.PersistentVolumeClaim.ClaimName, &claim)
+			dir = filepath.Join(k.volumes, claim.Spec.VolumeName)
 			must(k.t, os.MkdirAll(filepath.Join(dir, "lost+found"), 0o700))
 			must(k.t, os.Chown(dir, 0, ids.FSGroup))
 			must(k.t, os.Chmod(dir, 0o775|os.ModeSetgid))
@@ -195,13 +197,15 @@ func (k *kubernetes) startPod(is pod) *livePod {
 	for key, value := range is.Metadata.Labels {
 		fields["metadata.labels['"+key+"']"] = value
 	}
-	args := slices.Clone(spec.Args)
+	variables := []string{"$$", "$"}
 	for _, e := range spec.Env {
 		value := e.Value + fields[e.ValueFrom.FieldRef.FieldPath]
 		p.env = append(p.env, e.Name+"="+value)
-		for i := range args {
-			args[i] = strings.ReplaceAll(args[i], "$("+e.Name+")", value)
-		}
+		variables = append(variables, "$("+e.Name+")", value)
+	}
+	var args []string
+	for _, arg := range spec.Args {
+		args = append(args, strings.NewReplacer(variables...).Replace(arg))
 	}
 	p.process = serve(k.t, is.Metadata.Name+" at "+p.address, p.exec(args...))
 	return p

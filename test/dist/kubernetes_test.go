@@ -28,8 +28,10 @@ type kubernetes struct {
 	token  string
 	client *http.Client
 
-	volumes string              // has a folder for each claim
+	volumes string              // has a folder for each volume
 	pods    map[string]*livePod // by name
+	// mayCrash lets a container end by itself. Its pod then stays unready.
+	mayCrash bool
 	// beforeStop is called before a deleted pod gets SIGTERM. It may be nil.
 	beforeStop func(name string)
 }
@@ -64,14 +66,14 @@ func startKubernetes(t testing.TB) *kubernetes {
 	wait.ForNoError(t, "the API server", func() error { return k.call(http.MethodGet, "/readyz", "", nil) })
 	common := []string{"--kubeconfig=" + kubeconfig, "--leader-elect=false", "--secure-port=0"}
 	serve(t, "the scheduler", k.lan.tool("kube-scheduler", common...))
-	serve(t, "the controllers", k.lan.tool("kube-controller-manager", append(common, "--controllers=statefulset,disruption,persistentvolume-binder,garbagecollector")...))
+	serve(t, "the controllers", k.lan.tool("kube-controller-manager", append(common, "--controllers=statefulset,disruption,persistentvolume-binder,pvc-protection,garbagecollector")...))
 
 	k.create("/api/v1/namespaces", `{"metadata": {"name": %q, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, namespace)
 	for i := range 6 {
 		k.create("/api/v1/nodes", `{"metadata": {"name": "node-%d", "labels": {"kubernetes.io/os": "linux", "kubernetes.io/hostname": "node-%[1]d",
 			"topology.kubernetes.io/zone": "zone-%d"}}, "status": {"allocatable": {"cpu": "8", "memory": "32Gi", "pods": "20"}}}`, i, i/2)
 	}
-	for i := range 12 {
+	for i := range 16 {
 		k.create("/api/v1/persistentvolumes", `{"metadata": {"name": "volume-%d"}, "spec": {"capacity": {"storage": "20Gi"},
 			"accessModes": ["ReadWriteOnce"], "csi": {"driver": "test", "volumeHandle": "%[1]d"}}}`, i)
 	}

@@ -1,4 +1,4 @@
-{{/* One value as in a properties file. Helm reads numbers as floats, and would print 1e+06. */}}
+{{/* The text of one value. Helm reads numbers as floats, and would print 1e+06. */}}
 {{- define "millrace.value" -}}
 {{- if kindIs "slice" . -}}
   {{- range $i, $item := . }}{{ if $i }},{{ end }}{{ include "millrace.value" $item }}{{ end -}}
@@ -6,7 +6,7 @@
   {{- if gt . 9007199254740991.0 }}{{ fail (printf "config: Helm rounds the number %v; put it in quotes" .) }}{{ end -}}
   {{- toJson . -}}
 {{- else -}}
-  {{- toString . | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" -}}
+  {{- toString . -}}
 {{- end -}}
 {{- end -}}
 
@@ -19,12 +19,15 @@
   {{- else if kindIs "map" $value -}}
     {{- include "millrace.flatten" (dict "from" $value "into" $.into "prefix" (print $name ".")) -}}
   {{- else if not (kindIs "invalid" $value) -}}
-    {{- $_ := set $.into $name (include "millrace.value" $value) -}}
+    {{- $_ := set $.into $name (include "millrace.value" $value | replace "$" "$$") -}}{{/* Kubernetes expands $(NAME). */}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
 
-{{/* The settings that all pods share. Pods beyond the voters do not change them. */}}
+{{/*
+The settings, as arguments of the server. With a configuration file the cluster would have Kafka's
+defaults for replication. Pods beyond the voters do not change the arguments.
+*/}}
 {{- define "millrace.settings" -}}
 {{- $set := dict -}}
 {{- include "millrace.flatten" (dict "from" .Values.config "into" $set "prefix" "") -}}
@@ -52,20 +55,24 @@
   {{- $_ = set $set "super.users" (print "User:admin;User:CN=millrace-node;" (get $set "super.users")) -}}
 {{- end -}}
 
+{{- /* These settings differ between the pods, and come from the ConfigMap. */ -}}
 {{- $_ = set $set "config.providers" (list "pod" (get $set "config.providers") | compact | join ",") -}}
-{{- $_ = set $set "config.providers.pod.class" "org.apache.kafka.common.config.provider.EnvVarConfigProvider" -}}
-{{- $_ = set $set "broker.rack" "${pod:RACK}" -}}
+{{- $_ = set $set "config.providers.pod.class" "org.apache.kafka.common.config.provider.FileConfigProvider" -}}
+{{- range list "node.id" "advertised.listeners" "controller.quorum.auto.join.enable" -}}
+  {{- $_ := set $set . (printf "${pod:/etc/millrace/pods/$(POD_NAME):%s}" .) -}}
+{{- end -}}
+{{- $_ = set $set "broker.rack" "$(RACK)" -}}
+{{- if and .Values.external.enabled (not .Values.external.hosts) -}}
+  {{- $port := "${pod:/etc/millrace/pods/$(POD_NAME):external.port}" -}}
+  {{- $_ = set $set "advertised.listeners" (print (get $set "advertised.listeners") ",EXTERNAL://[$(HOST_IP)]:" $port) -}}
+{{- end -}}
 
-{{- /* An acknowledged record survives the loss of one pod. A pod waits for others that are pending. */ -}}
-{{- $copies := min 3 .Values.replicas | toString -}}
-{{- $factor := get $set "default.replication.factor" | default $copies -}}
-{{- range $key, $value := dict "default.replication.factor" $copies "min.insync.replicas" (ternary "2" "1" (ge (int $factor) 3))
-  "offsets.topic.replication.factor" $copies "transaction.state.log.replication.factor" $copies
-  "transaction.state.log.min.isr" (ternary "2" "1" (eq $copies "3")) "initial.broker.registration.timeout.ms" "3600000" -}}
+{{- /* A pod waits for others that are pending, instead of restarting each minute. */ -}}
+{{- range $key, $value := dict "default.replication.factor" (min 3 .Values.replicas) "initial.broker.registration.timeout.ms" 3600000 -}}
   {{- if not (hasKey $set $key) }}{{ $_ := set $set $key $value }}{{ end -}}
 {{- end -}}
 
 {{- range $key, $value := $set }}
-{{ $key }}={{ $value }}
+- {{ printf "--option=%s=%v" $key $value | toJson }}
 {{- end -}}
 {{- end -}}

@@ -27,7 +27,8 @@ spec:
         {{- end }}
       annotations:
         {{- $external := ternary (pick .Values.external "type" "firstNodePort" "port" "hosts") dict .Values.external.enabled }}
-        millrace/settings: {{ print (include "millrace.settings" .) (toJson $external) | sha256sum | quote }}
+        # A new address in the ConfigMap needs a restart.
+        millrace/external: {{ toJson $external | sha256sum | quote }}
         {{- range $key, $value := .Values.podAnnotations }}
         {{ $key | quote }}: {{ $value | quote }}
         {{- end }}
@@ -81,7 +82,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - server
-            - --config=/etc/millrace/config/$(POD_NAME).properties
+            {{- include "millrace.settings" . | trim | nindent 12 }}
             {{- if .Values.security.enabled }}
             - --secrets=/etc/millrace/secrets
             {{- $short := printf "%s.%s" $name .Release.Namespace }}
@@ -134,7 +135,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             - {name: data, mountPath: /var/lib/millrace}
-            - {name: config, mountPath: /etc/millrace/config, readOnly: true}
+            - {name: pods, mountPath: /etc/millrace/pods, readOnly: true}
             {{- if .Values.security.enabled }}
             - {name: secrets, mountPath: /etc/millrace/secrets, readOnly: true}
             {{- end }}
@@ -142,7 +143,7 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
-        - name: config
+        - name: pods
           configMap: {name: {{ $name }}}
         {{- if .Values.security.enabled }}
         - name: secrets
