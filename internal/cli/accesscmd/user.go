@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/term"
 
+	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/security/sasl"
@@ -209,10 +210,14 @@ password itself never leaves this machine: the broker gets a value that is deriv
 func newPassword(user, file string) (sasl.Secret, error) {
 	var password sasl.Secret
 	switch {
-	case file != "":
-		if file == "-" {
-			file = "/dev/stdin"
+	case file == "-":
+		// Opening /dev/stdin fails if another user has created the pipe, as with sudo -u.
+		text, err := textfile.ReadFrom(os.Stdin, "the standard input")
+		if err != nil {
+			return "", err
 		}
+		password = sasl.Secret(strings.TrimRight(text, "\n"))
+	case file != "":
 		var err error
 		if password, err = client.ReadPasswordFile(file); err != nil {
 			return "", err

@@ -143,7 +143,7 @@ func writeChanged(path string, before, text []byte, mode os.FileMode) error {
 
 // NewSecrets returns the command cluster secrets.
 func NewSecrets() *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use:   "secrets DIR",
 		Short: "Create the authority and the passwords that the nodes of a secure cluster share",
 		Long: `Create the folder for millrace server --secrets DIR. Nodes with this folder form a secure cluster without join tokens, which
@@ -157,17 +157,27 @@ suits containers. Files that exist stay as they are, so the command can run befo
 		Example: `  millrace cluster secrets ./secrets
   millrace cluster secrets ./secrets && kubectl create secret generic millrace-secrets --from-file=./secrets`,
 		Args: cli.Needs("DIR"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			created, err := createSharedSecrets(args[0], time.Now())
-			if err != nil {
-				return err
-			}
-			if created == nil {
-				return cli.PrintLine(args[0] + " has all files already")
-			}
-			return cli.PrintLine("created " + strings.Join(created, ", ") + " in " + args[0])
-		},
 	}
+	output := cli.AddOutput(c, "text", "json")
+	c.RunE = func(_ *cobra.Command, args []string) error {
+		created, err := createSharedSecrets(args[0], time.Now())
+		switch {
+		case err != nil:
+			return err
+		case *output == "json":
+			return cli.PrintJSON(os.Stdout, secretsDocument{"millrace.cluster.secrets/v1", args[0], append([]string{}, created...)})
+		case created == nil:
+			return cli.PrintLine(args[0] + " has all files already")
+		}
+		return cli.PrintLine("created " + strings.Join(created, ", ") + " in " + args[0])
+	}
+	return c
+}
+
+type secretsDocument struct {
+	Schema    string   `json:"schema"`
+	Directory string   `json:"directory"`
+	Created   []string `json:"created"` // names of the new files
 }
 
 // createSharedSecrets creates the missing files of a folder for --secrets, and returns their names.
