@@ -17,6 +17,9 @@ func (r *run) caughtUp() time.Duration {
 	var last time.Duration
 	for _, group := range r.trackers {
 		for _, t := range group {
+			if !r.reads(t) {
+				continue
+			}
 			at := time.Duration(t.caughtUp.Load())
 			if at == 0 {
 				return 0
@@ -25,4 +28,19 @@ func (r *run) caughtUp() time.Duration {
 		}
 	}
 	return max(0, last-r.span.from)
+}
+
+// noteBacklogEnds tells the trackers of a share group where the backlog ends.
+func (r *run) noteBacklogEnds() {
+	if r.spec.Backlog == 0 || r.spec.GroupType != "share" {
+		return
+	}
+	for _, group := range r.trackers {
+		for _, t := range group {
+			t.backlogEnd = t.position.Load()
+			for _, log := range partOf(r.sentLogs, t.topic, r.spec.Producers) {
+				t.backlogEnd += log.partitions[t.partition].next
+			}
+		}
+	}
 }

@@ -121,6 +121,7 @@ func (s *secondCounts) plus(o *secondCounts) {
 	s.fetchedSize += o.fetchedSize
 	s.fetches += o.fetches
 	s.backlog += o.backlog
+	s.early = max(s.early, o.early)
 	s.peak += o.peak // the sum of the workers' peaks is an upper bound of the total peak
 }
 

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/bench/host"
 )
@@ -30,6 +31,7 @@ func (r *run) result(w *watch) *Result {
 	res := &Result{
 		Schema: ResultSchema, Version: r.setup.Version, Started: r.clock.zero.Add(r.span.begin), Command: r.setup.Command, Target: r.topic.target, Spec: r.spec,
 		Latency: map[string]*Distribution{}, Series: c.series, intervals: c.intervals,
+		Notes: r.setup.Notes, NetworkWait: r.network.share(),
 	}
 	res.Target.Pids = r.pids()
 	for k, name := range kindNames {
@@ -43,7 +45,8 @@ func (r *run) result(w *watch) *Result {
 		Acked: c.whole.acked, Failed: c.whole.failed, Consumed: c.whole.consumed, Unsent: r.unsent.Load(),
 		Elapsed: elapsed, Records: in.acked, Bytes: in.bytes, Requests: in.requests,
 		Fetched: in.consumed, FetchedBytes: in.fetchedSize, Fetches: in.fetches,
-		Asked: r.spec.Rate, Achieved: float64(in.acked) / elapsed.Seconds(), MegabytesASecond: float64(in.bytes) / 1e6 / elapsed.Seconds(),
+		Redelivered: r.redelivered.Load(),
+		Asked:       r.spec.Rate, Achieved: float64(in.acked) / elapsed.Seconds(), MegabytesASecond: float64(in.bytes) / 1e6 / elapsed.Seconds(),
 		PeakBacklog: c.peak,
 	}
 	if slip := res.Latency[LatencySlip]; r.spec.Rate > 0 && slip != nil {
@@ -73,8 +76,19 @@ func (r *run) result(w *watch) *Result {
 	res.Verdict = Verdict{Failed: res.Load.Failed, Examples: r.errors.mu.first}
 	for _, group := range r.trackers {
 		for _, t := range group {
-			res.Verdict.Add(t.verdict(r.sentLogs))
+			if r.setup.Shard.Count > 1 {
+				res.Verdict.Add(t.found)
+			} else {
+				res.Verdict.Add(t.verdict(partOf(r.sentLogs, t.topic, r.spec.Producers)))
+			}
 		}
+	}
+	if r.setup.Shard.Count > 1 {
+		res.Part = r.part()
+		res.Load.Asked *= float64(len(res.Part.Sent)) / float64(r.producers())
+	}
+	if early := c.whole.early; early > 0 {
+		res.Invalid = append(res.Invalid, fmt.Sprintf("a record arrived %v before it was due: the clocks of the shards differ, so synchronise them", early.Round(time.Microsecond)))
 	}
 	if away := r.away(); res.Verdict.NotRead > 0 || away {
 		res.GoneAfter = answeredFor(c.series)

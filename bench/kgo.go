@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/wire"
 )
 
 // kgoDriver is the driver of mode kgo. It uses franz-go with its buffers, its linger and its
@@ -22,21 +24,22 @@ type kgoDriver struct {
 func newKgoDriver(r *run) *kgoDriver { return &kgoDriver{run: r} }
 
 func (d *kgoDriver) connect(ctx context.Context) error {
-	for i := range d.spec.Producers {
+	if err := d.prepareGroups(ctx); err != nil {
+		return err
+	}
+	for i := range d.setup.Shard.numbers(d.run.producers()) {
 		p, err := newKgoProducer(ctx, d.run, i)
 		if err != nil {
 			return fmt.Errorf("producer %d: %w", i, err)
 		}
 		d.producers = append(d.producers, p)
 	}
-	for group := range d.spec.Groups {
-		for i := range d.spec.Consumers {
-			c, err := newKgoConsumer(ctx, d.run, group, i)
-			if err != nil {
-				return fmt.Errorf("consumer %d of group %d: %w", i, group, err)
-			}
-			d.consumers = append(d.consumers, c)
+	for id := range d.run.consumers() {
+		c, err := newKgoConsumer(ctx, d.run, id)
+		if err != nil {
+			return fmt.Errorf("consumer %d of group %d: %w", id.member, id.group, err)
 		}
+		d.consumers = append(d.consumers, c)
 	}
 	return d.awaitGroups(ctx)
 }
@@ -64,9 +67,11 @@ func (d *kgoDriver) close() {
 	for _, p := range d.producers {
 		p.client.Close()
 	}
+	var closing sync.WaitGroup
 	for _, c := range d.consumers {
-		c.client.Close() // also leaves its group
+		closing.Go(c.client.Close) // also leaves its group
 	}
+	closing.Wait()
 	d.forgetGroups()
 }
 
@@ -76,6 +81,7 @@ type meter struct {
 	requests  atomic.Int64 // answered requests of the given API
 	raw, sent atomic.Int64 // bytes of batches before and after compression
 	api       int16
+	classic   atomic.Bool // the client has joined a classic group
 	// receives the time from writing a request to reading its response; may be nil
 	answered func(time.Duration)
 }
@@ -87,6 +93,9 @@ var (
 
 // OnBrokerE2E implements kgo.HookBrokerE2E.
 func (m *meter) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e kgo.BrokerE2E) {
+	if key == wire.KeyJoinGroup {
+		m.classic.Store(true)
+	}
 	if key != m.api || e.Err() != nil {
 		return
 	}

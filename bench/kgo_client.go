@@ -18,7 +18,8 @@ const (
 
 // kgoWindow returns the number of records of the given mean size that a client may buffer.
 func kgoWindow(s Spec, mean int) int {
-	bytes, records := min(kgoBufferBytes, kgoBuffersBytes/s.Producers), min(kgoBufferRecords, kgoBuffersRecords/s.Producers)
+	clients := s.topics() * s.Producers
+	bytes, records := min(kgoBufferBytes, kgoBuffersBytes/clients), min(kgoBufferRecords, kgoBuffersRecords/clients)
 	window := min(bytes/mean, records)
 	if s.Rate == 0 { // without a schedule a deep buffer only adds latency
 		window = min(window, s.BatchRecords*(s.InFlight+1)*s.Partitions)
@@ -26,14 +27,27 @@ func kgoWindow(s Spec, mean int) int {
 	return max(window, kgoFewestRecords)
 }
 
-// recordOverhead is the largest number of bytes that a record adds to its value: the key and the
-// lengths.
-func (p *kgoProducer) recordOverhead() int {
-	const lengths = 12
-	if p.draw.keys.None() {
-		return lengths
+// recordOverhead is the largest number of bytes that a record adds to its value: the key, the
+// header and the lengths.
+func (w *workload) recordOverhead() int {
+	n := 12
+	if !w.keys.None() {
+		n += keySize
 	}
-	return keySize + lengths
+	if w.lines != nil {
+		n += stampHeaderSize
+	}
+	return n
+}
+
+// RecordsIn returns the number of records that fit into a batch of the given size before
+// compression, and at least 1. It reads the files that the Spec names.
+func (s Spec) RecordsIn(batchBytes int) (int, error) {
+	w, err := newWorkload(s.WithDefaults(), 0)
+	if err != nil {
+		return 0, err
+	}
+	return max(1, int(float64(batchBytes-kgoBatchOverhead)/(w.sizes.Mean()+float64(w.recordOverhead())))), nil
 }
 
 // Bounds of a client's batches, in bytes. franz-go limits a batch only by its size. With records of
@@ -45,7 +59,7 @@ const (
 )
 
 func (p *kgoProducer) batchBytes() int32 {
-	sizes, overhead := p.draw.sizes, p.recordOverhead()
+	sizes, overhead := p.draw.sizes, p.draw.recordOverhead()
 	n := max(float64(p.spec.BatchRecords)*(sizes.Mean()+float64(overhead)), float64(sizes.Max()+overhead)) + kgoBatchOverhead
 	return int32(min(max(n, kgoSmallestBatch), kgoLargestBatch))
 }

@@ -15,15 +15,16 @@ import (
 // protocol. Fetching is paused until the run begins to consume.
 type kgoConsumer struct {
 	*run
-	client   *kgo.Client
-	trackers []*tracker // of the group, by partition
-	meter    meter
-	rec      *recorder
-	assigned atomic.Int64 // number of partitions assigned by the group protocol
+	client    *kgo.Client
+	topicName string
+	trackers  []*tracker // of the group and the topic, by partition
+	meter     meter
+	rec       *recorder
+	assigned  atomic.Int64 // number of partitions assigned by the group protocol
 }
 
-func newKgoConsumer(ctx context.Context, r *run, group, number int) (*kgoConsumer, error) {
-	c := &kgoConsumer{run: r, trackers: r.trackers[group], rec: r.collect.recorder(endToEndKind, catchUpKind), meter: meter{api: wire.KeyFetch}}
+func newKgoConsumer(ctx context.Context, r *run, id consumer) (*kgoConsumer, error) {
+	c := &kgoConsumer{run: r, topicName: r.topic.names[id.topic], trackers: r.trackersOf(id), rec: r.collect.recorder(endToEndKind, catchUpKind), meter: meter{api: wire.KeyFetch}}
 	opts := []kgo.Opt{
 		kgo.FetchMaxWait(r.spec.FetchMaxWait),
 		kgo.FetchMinBytes(int32(r.spec.FetchMinBytes)),
@@ -36,20 +37,22 @@ func newKgoConsumer(ctx context.Context, r *run, group, number int) (*kgoConsume
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	}
 	if r.spec.GroupProtocol {
-		opts = append(opts, c.join(group)...)
+		opts = append(opts, c.join(id)...)
 	} else {
 		from := map[int32]kgo.Offset{}
-		for partition := number; partition < r.spec.Partitions; partition += r.spec.Consumers {
-			from[int32(partition)] = kgo.NewOffset().At(r.topic.starts[partition])
+		for partition := id.member; partition < r.spec.Partitions; partition += r.spec.Consumers {
+			from[int32(partition)] = kgo.NewOffset().At(c.trackers[partition].position.Load())
 		}
-		opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{r.topic.name: from}))
+		opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{c.topicName: from}))
 	}
 	var err error
 	o := Options{Brokers: r.setup.Target.Brokers, Client: r.setup.Client}
 	if c.client, err = o.client(opts...); err != nil {
 		return nil, err
 	}
-	c.client.PauseFetchTopics(r.topic.name)
+	if r.spec.GroupType != "share" { // see pauseShares
+		c.client.PauseFetchTopics(c.topicName)
+	}
 	if err := c.client.Ping(ctx); err != nil {
 		c.client.Close()
 		return nil, err
@@ -63,7 +66,7 @@ func (c *kgoConsumer) work(ctx context.Context) {
 	defer c.rec.end()
 	for reading := false; ctx.Err() == nil; {
 		if now := c.clock.now(); !reading && now >= c.readFrom() {
-			c.client.ResumeFetchTopics(c.topic.name)
+			c.client.ResumeFetchTopics(c.topicName)
 			reading = true
 		}
 		polling, cancel := context.WithTimeout(ctx, c.pollTime(reading))
@@ -96,11 +99,19 @@ func (c *kgoConsumer) verifyAll(fetches kgo.Fetches, now time.Duration) {
 			return
 		}
 		t := c.trackers[p.Partition]
+		if t.shared {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+		}
 		behind := c.spec.Backlog > 0 && t.caughtUp.Load() == 0
 		for _, r := range p.Records {
 			c.verify(t, r, behind, now)
 		}
-		if p.Err == nil {
+		switch {
+		case p.Err != nil:
+		case t.shared: // the response has no high watermark
+			t.reached(now, t.position.Load(), t.backlogEnd)
+		default:
 			t.reached(now, t.position.Load(), p.HighWatermark)
 		}
 	})
@@ -112,7 +123,15 @@ func (c *kgoConsumer) verify(t *tracker, r *kgo.Record, behind bool, now time.Du
 		t.position.Store(r.Offset + 1)
 		return
 	}
-	due, ok := t.verify(r.Offset, r.Key, r.Value)
+	repeats := t.found.Duplicated
+	examples := len(t.found.Examples)
+	due, ok := c.verifyRecord(t, r)
+	// A share group delivers a record again when its lock has expired, and says so.
+	if t.shared && t.found.Duplicated > repeats && r.DeliveryCount() > 1 {
+		t.found.Duplicated, t.found.Examples = repeats, t.found.Examples[:examples]
+		c.redelivered.Add(1)
+		return
+	}
 	switch {
 	case !ok || c.spec.Consume != "live":
 	case behind:
@@ -121,7 +140,24 @@ func (c *kgoConsumer) verify(t *tracker, r *kgo.Record, behind bool, now time.Du
 		c.rec.consumed(now, due, 1)
 	}
 	t.consumed.Add(1)
-	t.position.Store(r.Offset + 1)
+	if t.shared {
+		t.position.Add(1) // the offsets have no gaps and no order
+	} else {
+		t.position.Store(r.Offset + 1)
+	}
 	c.rec.counts.consumed++
 	c.rec.counts.fetchedSize += int64(len(r.Key) + len(r.Value))
+}
+
+func (c *kgoConsumer) verifyRecord(t *tracker, r *kgo.Record) (due time.Duration, ok bool) {
+	if c.spec.PayloadFile == "" {
+		return t.verify(r.Offset, r.Key, r.Value)
+	}
+	var header []byte
+	for _, h := range r.Headers {
+		if h.Key == stampHeader {
+			header = h.Value
+		}
+	}
+	return t.verifyLine(r.Offset, r.Key, r.Value, header)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,15 +18,16 @@ import (
 // full, the record waits here and keeps its due time, so the wait is part of its latency.
 type kgoProducer struct {
 	*run
-	client  *kgo.Client
-	sentLog *sentLog
-	draw    *workload
-	values  *values
-	seal    sealer
-	meter   meter
-	window  int                 // number of records that the client may buffer
-	made    int                 // number of pendingRecords created, at most window
-	free    chan *pendingRecord // unused pendingRecords
+	client    *kgo.Client
+	topicName string
+	sentLog   *sentLog
+	draw      *workload
+	values    *values
+	seal      sealer
+	meter     meter
+	window    int                 // number of records that the client may buffer
+	made      int                 // number of pendingRecords created, at most window
+	free      chan *pendingRecord // unused pendingRecords
 
 	// Both yield the same times: schedule for sending, ahead for counting the records that are due.
 	schedule, ahead *schedule
@@ -47,6 +49,7 @@ type pendingRecord struct {
 	record   kgo.Record
 	value    []byte
 	key      []byte
+	header   [1]kgo.RecordHeader // holds the stamp of a line of a payload file
 	due      time.Duration
 	sequence int64
 	done     func(*kgo.Record, error)
@@ -54,10 +57,12 @@ type pendingRecord struct {
 
 func newKgoProducer(ctx context.Context, r *run, id int) (*kgoProducer, error) {
 	draw := r.workload.numbered(r.spec.Seed, id)
-	p := &kgoProducer{run: r, sentLog: r.sentLogs[id], turn: id * r.spec.BatchRecords, draw: draw, values: newValues(r.spec.Data, r.spec.Entropy, draw.source), meter: meter{api: wire.KeyProduce}}
+	p := &kgoProducer{run: r, sentLog: r.sentLogs[id], turn: id * r.spec.BatchRecords, draw: draw, values: draw.values(r.spec), meter: meter{api: wire.KeyProduce}}
+	p.topicName = r.topic.names[id/r.spec.Producers]
+	draw.takeLines(id, r.producers())
 	if r.spec.Rate > 0 {
 		schedule := func() *schedule {
-			return draw.arrivals.Schedule(r.spec.Rate, id, r.spec.Producers, 1, rand.New(rand.NewPCG(r.spec.Seed, ^uint64(id))))
+			return draw.arrivals.Schedule(r.spec.Rate, id, r.producers(), 1, rand.New(rand.NewPCG(r.spec.Seed, ^uint64(id))))
 		}
 		p.schedule, p.ahead = schedule(), schedule()
 	}
@@ -73,7 +78,7 @@ func newKgoProducer(ctx context.Context, r *run, id int) (*kgoProducer, error) {
 			p.rec.counts.latency[serviceKind].Record(d)
 		}
 	}
-	p.window = kgoWindow(r.spec, int(draw.sizes.Mean())+p.recordOverhead())
+	p.window = kgoWindow(r.spec, int(draw.sizes.Mean())+draw.recordOverhead())
 	p.free = make(chan *pendingRecord, p.window)
 	var err error
 	if p.client, err = p.connect(); err != nil {
@@ -225,18 +230,13 @@ func (p *kgoProducer) acquire(ctx context.Context, due time.Duration) *pendingRe
 // sendRecord fills a record and passes it to the client.
 func (p *kgoProducer) sendRecord(ctx context.Context, c *pendingRecord, due, now time.Duration) {
 	c.key = p.draw.keys.Draw(c.key[:0], p.draw.random)
-	size := p.draw.sizes.Draw(p.draw.random)
-	if cap(c.value) < size {
-		c.value = make([]byte, size)
-	}
-	c.value = c.value[:size]
-	p.values.Fill(c.value[MinSize:])
-	c.record = kgo.Record{Topic: p.topic.name, Partition: p.choose(c.key), Key: c.key, Value: c.value, Timestamp: p.clock.zero.Add(now)}
+	c.record = kgo.Record{Topic: p.topicName, Partition: p.choose(c.key), Key: c.key, Timestamp: p.clock.zero.Add(now)}
+	stampAt, body := p.fill(c)
 	c.due, c.sequence = due, p.sentLog.reserve(c.record.Partition, 1)
 	if p.spec.Transactions > 0 {
 		p.join(c)
 	}
-	p.seal.seal(c.value, stamp{run: p.id, producer: p.sentLog.producer, sequence: c.sequence, due: due}, xxhash.Sum64(c.value[MinSize:]), c.key)
+	p.seal.seal(stampAt, stamp{run: p.id, producer: p.sentLog.producer, sequence: c.sequence, due: due}, xxhash.Sum64(body), c.key)
 	p.mu.Lock()
 	p.rec.turn(now)
 	if p.schedule == nil {
@@ -246,6 +246,22 @@ func (p *kgoProducer) sendRecord(ctx context.Context, c *pendingRecord, due, now
 	}
 	p.mu.Unlock()
 	p.client.Produce(ctx, &c.record, c.done)
+}
+
+// fill sets the value of a record. It returns the bytes for the stamp, and the body.
+func (p *kgoProducer) fill(c *pendingRecord) (stampAt, body []byte) {
+	if p.draw.lines == nil {
+		size := p.draw.sizes.Draw(p.draw.random)
+		c.value = slices.Grow(c.value[:0], size)[:size]
+		c.record.Value = c.value
+		return c.value, p.values.fillValue(c.value)
+	}
+	if c.header[0].Value == nil {
+		c.header[0] = kgo.RecordHeader{Key: stampHeader, Value: make([]byte, MinSize)}
+	}
+	c.value = append(c.value[:0], p.draw.nextLine()...)
+	c.record.Value, c.record.Headers = c.value, c.header[:]
+	return c.header[0].Value, c.value
 }
 
 // choose returns the partition of a record's key. Records without a key go to the partitions in

@@ -245,3 +245,10 @@ func (k *link) next() ([]byte, bool) {
 	k.taken += size
 	return frame, true
 }
+
+// waitsForNetwork reports whether the socket holds unsent bytes although the receive window of the
+// broker has room for them. Congestion control then delays them.
+func (k *link) waitsForNetwork() bool {
+	info, err := unix.GetsockoptTCPInfo(k.fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	return err == nil && info.Notsent_bytes > 0 && uint64(info.Snd_wnd) > uint64(info.Unacked+1)*uint64(info.Snd_mss)
+}

@@ -29,7 +29,8 @@ const (
 
 // packed reports whether batches are compressed in advance.
 func (s *Spec) packed() bool {
-	return s.Mode == "raw" && s.Codec != "none" && s.Consume == "after" && s.Keys == "none" && !s.Idempotent && s.Producers <= math.MaxInt16
+	return s.Mode == "raw" && s.Codec != "none" && s.Consume == "after" && s.Keys == "none" && !s.Idempotent && s.PayloadFile == "" &&
+		s.topics()*s.Producers <= math.MaxInt16
 }
 
 // packedRecords returns the number of records in all packed batches, or 0 when each batch is built
@@ -70,12 +71,12 @@ func (t *tracker) startBatch(b record.Batch) {
 // the record is not packed or belongs to another batch.
 func (t *tracker) unpacked(st stamp, offset int64) (_ stamp, ok bool) {
 	h := &t.header
-	if st.producer != packedProducer || h.producer < 0 || int(h.producer) >= len(t.producers) {
+	if st.producer != packedProducer || !t.writes(h.producer) {
 		return st, false
 	}
 	// The header has only the lower 32 bits. The number is the matching one that is nearest to the
 	// expected number.
-	next := t.producers[h.producer].next
+	next := t.producers[h.producer-t.firstProducer].next
 	number := next + int64(h.first-int32(next)) + offset - h.baseOffset
 	ok = number >= 0 && st.sequence == number%t.packed
 	st.producer, st.sequence = h.producer, number

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -46,34 +47,34 @@ func (d *rawDriver) connect(ctx context.Context) error {
 }
 
 func (d *rawDriver) connectProducers(ctx context.Context) error {
-	for range threads(d.spec.Producers) {
-		s, err := newSendLoop(d.run, d.collect, len(d.senders))
+	n := threads(d.setup.Shard.share(d.producers()))
+	for i := range n {
+		s, err := newSendLoop(d.run, d.collect, i, n)
 		if err != nil {
 			return err
 		}
 		d.senders = append(d.senders, s)
 	}
-	for i := range d.spec.Producers {
-		if err := d.connectProducer(ctx, int32(i), d.senders[i%len(d.senders)]); err != nil {
-			return fmt.Errorf("producer %d: %w", i, err)
+	for i, id := range slices.Collect(d.setup.Shard.numbers(d.producers())) {
+		if err := d.connectProducer(ctx, int32(id), d.senders[i%n]); err != nil {
+			return fmt.Errorf("producer %d: %w", id, withRemedy(err))
 		}
 	}
 	return nil
 }
 
 func (d *rawDriver) connectConsumers(ctx context.Context) error {
-	consumers := d.spec.Groups * d.spec.Consumers
-	for range threads(consumers) {
+	consumers := slices.Collect(d.consumers())
+	for range min(len(consumers), threads(len(consumers))) {
 		l, err := newReadLoop(d.run)
 		if err != nil {
 			return err
 		}
 		d.readers = append(d.readers, l)
 	}
-	for i := range consumers {
-		group, consumer := i/d.spec.Consumers, i%d.spec.Consumers
-		if err := d.connectConsumer(ctx, group, consumer, d.readers[i%len(d.readers)]); err != nil {
-			return fmt.Errorf("consumer %d of group %d: %w", consumer, group, err)
+	for i, c := range consumers {
+		if err := d.connectConsumer(ctx, c, d.readers[i%len(d.readers)]); err != nil {
+			return fmt.Errorf("consumer %d of group %d: %w", c.member, c.group, withRemedy(err))
 		}
 	}
 	return nil
@@ -88,7 +89,7 @@ func (d *rawDriver) connectProducer(ctx context.Context, id int32, s *sendLoop) 
 		}
 	}
 	byLeader := map[string]*sendLink{}
-	for _, leader := range d.topic.leaders {
+	for _, leader := range d.topic.leadersOf(int(id) / d.spec.Producers) {
 		k := byLeader[leader]
 		if k == nil {
 			l, err := dial(ctx, d.setup.Connect, leader, 16<<10)
@@ -132,24 +133,24 @@ func (d *rawDriver) producerID(ctx context.Context) (int64, int16, error) {
 
 // connectConsumer assigns every n-th partition to a consumer, where n is the number of consumers in
 // the group.
-func (d *rawDriver) connectConsumer(ctx context.Context, group, consumer int, l *readLoop) error {
+func (d *rawDriver) connectConsumer(ctx context.Context, c consumer, l *readLoop) error {
 	byLeader := map[string]*readLink{}
-	for partition := consumer; partition < len(d.topic.leaders); partition += d.spec.Consumers {
-		leader := d.topic.leaders[partition]
+	for partition := c.member; partition < d.spec.Partitions; partition += d.spec.Consumers {
+		leader := d.topic.leadersOf(c.topic)[partition]
 		k := byLeader[leader]
 		if k == nil {
 			socket, err := dial(ctx, d.setup.Connect, leader, 64<<10)
 			if err != nil {
 				return err
 			}
-			k = &readLink{link: socket, readLoop: l}
+			k = &readLink{link: socket, readLoop: l, topicName: d.topic.names[c.topic]}
 			if err := l.loop.add(socket); err != nil {
 				return errors.Join(err, socket.close())
 			}
 			byLeader[leader] = k
 			l.links = append(l.links, k)
 		}
-		k.assign(d.trackers[group][partition])
+		k.assign(d.trackersOf(c)[partition])
 	}
 	return nil
 }
@@ -199,7 +200,7 @@ func (r *run) fill(ctx context.Context) error {
 	if err := d.connectProducers(ctx); err != nil {
 		return err
 	}
-	share := max(1, r.spec.Backlog/int64(r.spec.Producers))
+	share := max(1, r.spec.Backlog/int64(r.producers()))
 	for _, s := range d.senders {
 		for _, p := range s.senders {
 			p.schedule, p.ahead, p.left = nil, nil, share

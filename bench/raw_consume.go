@@ -32,10 +32,11 @@ type readLoop struct {
 type readLink struct {
 	*link
 	*readLoop
-	assigned []*assignment
-	number   map[int32]int // index in assigned, by partition
-	session  fetchSession
-	moved    []*assignment // partitions with a new offset since the last fetch
+	topicName string
+	assigned  []*assignment
+	number    map[int32]int // index in assigned, by partition
+	session   fetchSession
+	moved     []*assignment // partitions with a new offset since the last fetch
 
 	frame       []byte
 	correlation int32
@@ -127,7 +128,7 @@ func (k *readLink) sendFetch(now time.Duration) {
 	if k.session.epoch == 0 {
 		say = k.assigned
 	}
-	p := appendFetch(k.frame[:0], k.topic.name, int32(s.FetchMaxWait.Milliseconds()), int32(s.FetchMinBytes), int32(s.FetchMaxBytes), k.session, len(say))
+	p := appendFetch(k.frame[:0], k.topicName, int32(s.FetchMaxWait.Milliseconds()), int32(s.FetchMinBytes), int32(s.FetchMaxBytes), k.session, len(say))
 	for _, a := range say {
 		p = appendFetchPartition(p, a.partition, a.next, int32(s.FetchMaxBytes))
 	}
@@ -256,7 +257,7 @@ func (k *readLink) verify(c fetchedPartition, now time.Duration) {
 			}
 			records++
 			bytes += int64(len(r.Key) + len(r.Value))
-			d, ok := t.verify(r.Offset, r.Key, r.Value)
+			d, ok := k.verifyRecord(t, &r)
 			if !ok || !k.live {
 				continue
 			}
@@ -277,6 +278,19 @@ func (k *readLink) verify(c fetchedPartition, now time.Duration) {
 	k.rec.fetched(int(records), bytes)
 	t.consumed.Add(records)
 	t.position.Store(c.a.next)
+}
+
+func (l *readLoop) verifyRecord(t *tracker, r *record.Record) (due time.Duration, ok bool) {
+	if l.spec.PayloadFile == "" {
+		return t.verify(r.Offset, r.Key, r.Value)
+	}
+	var header []byte
+	for _, h := range r.Headers {
+		if h.Key == stampHeader {
+			header = h.Value
+		}
+	}
+	return t.verifyLine(r.Offset, r.Key, r.Value, header)
 }
 
 func (l *readLoop) timed(behind bool, now, due time.Duration, n int) {

@@ -24,6 +24,9 @@ type sendLoop struct {
 	links    []*sendLink // by their number in the loop
 	// the link that received the last frame, which may still refer to a template
 	last *link
+	// the time of the next sample of the network, and the number of samples so far
+	sampleAt time.Duration
+	samples  int
 }
 
 // sender is one producer of mode raw. It has a schedule and a connection to every leader.
@@ -77,12 +80,15 @@ type inFlightRequest struct {
 	end         int64 // value of pushed after its frame
 }
 
-func newSendLoop(r *run, c *collector, number int) (*sendLoop, error) {
-	w := r.workload.numbered(r.spec.Seed, number)
+func newSendLoop(r *run, c *collector, thread, threads int) (*sendLoop, error) {
+	shards := max(1, r.setup.Shard.Count)
+	w := r.workload.numbered(r.spec.Seed, thread*shards+r.setup.Shard.Index)
+	w.takeLines(r.setup.Shard.Index, shards)
+	w.takeLines(thread, threads)
 	s := &sendLoop{run: r, rec: c.recorder(produceKind, serviceKind, slipKind), workload: w}
 	s.keys = newKeyStock(r.spec, w)
 	var err error
-	if s.stock, err = newTemplates(r.spec, r.topic.name, r.id, w); err != nil {
+	if s.stock, err = newTemplates(r.spec, r.topic.names[0], r.id, w); err != nil {
 		return nil, err
 	}
 	s.loop, err = newLoop(r.clock)
@@ -94,11 +100,12 @@ func newSender(r *run, id int32, s *sendLoop) *sender {
 	if r.spec.Rate > 0 {
 		schedule := func() *schedule {
 			source := rand.New(rand.NewPCG(^r.spec.Seed, uint64(id)))
-			return s.workload.arrivals.Schedule(r.spec.Rate, int(id), r.spec.Producers, r.spec.BatchRecords, source)
+			return s.workload.arrivals.Schedule(r.spec.Rate, int(id), r.producers(), r.spec.BatchRecords, source)
 		}
 		p.schedule, p.ahead = schedule(), schedule()
 	}
 	p.partition, p.fields.keys = p.partitioner.next(nil)
+	p.fields.topic = r.topic.names[int(id)/r.spec.Producers]
 	return p
 }
 
@@ -133,6 +140,7 @@ func (s *sendLoop) work(ctx context.Context, sp span) error {
 		}
 		now = woken
 		s.rec.turn(now)
+		s.sampleNetwork(now)
 		for _, e := range ready {
 			if e.Fd >= 0 {
 				s.links[e.Fd].handleEvents(e.Events)
@@ -140,6 +148,15 @@ func (s *sendLoop) work(ctx context.Context, sp span) error {
 		}
 	}
 	return nil
+}
+
+// sampleNetwork notes whether a connection waits for the network. The connections take turns.
+func (s *sendLoop) sampleNetwork(now time.Duration) {
+	if now < s.sampleAt || s.spec.Rate > 0 || !s.loop.span.measured(now) {
+		return
+	}
+	s.sampleAt, s.samples = now+networkSampleInterval, s.samples+1
+	s.network.note(s.links[s.samples%len(s.links)].waitsForNetwork())
 }
 
 func (p *sender) start(sp span) {
@@ -302,7 +319,7 @@ func (k *sendLink) sendBatch(partition int32, due, now time.Duration) int64 {
 	t := p.stock.take(first)
 	s := &p.fields
 	*s = batchFields{
-		correlation: k.correlation, partition: partition, now: p.clock.unixMs(now), keys: s.keys,
+		correlation: k.correlation, topic: s.topic, partition: partition, now: p.clock.unixMs(now), keys: s.keys,
 		stamp:      stamp{run: p.id, producer: p.sentLog.producer, sequence: first, due: due},
 		producerID: p.producerID, producerEpoch: p.producerEpoch, sequence: int32((first - p.base[partition]) & 0x7fffffff),
 	}

@@ -17,6 +17,8 @@ type secondCounts struct {
 	fetches               int64
 	// records due and not acknowledged: at the end of the second, and at most
 	backlog, peak int64
+	// longest time by which a record arrived before it was due, which needs the clock of another shard
+	early time.Duration
 
 	latency [kinds]*Latencies // nil for kinds that the worker does not record
 }
@@ -161,6 +163,7 @@ func (c *recorder) failed(n int) {
 
 // consumed notes the arrival of n records with the same due time.
 func (c *recorder) consumed(now, due time.Duration, n int) {
+	c.counts.early = max(c.counts.early, due-now)
 	if c.span.measured(due) {
 		c.counts.latency[endToEndKind].RecordN(now-due, int64(n))
 	}

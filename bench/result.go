@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/bench/host"
@@ -30,6 +31,13 @@ type Result struct {
 	// activity of the machine that exceeded the limits
 	Disturbed []string `json:"disturbed,omitempty"`
 
+	// Notes lists what a reader must know about the workload, such as settings without an effect.
+	Notes []string `json:"notes,omitempty"`
+	// Part is set in the result of a shard, whose Verdict lacks the lost records. See Merge.
+	Part *Part `json:"part,omitempty"`
+	// Shards is the number of shards in a merged result.
+	Shards int `json:"shards,omitempty"`
+
 	// GoneAfter is set when a broker became unavailable: the number of seconds it had answered,
 	// warm-up included.
 	GoneAfter float64 `json:"broker_gone_after_s,omitempty"`
@@ -39,11 +47,14 @@ type Result struct {
 	Errors int64 `json:"errors,omitempty"`
 	// Busy is the share of the window in which the generator's busiest thread did not wait.
 	Busy float64 `json:"generator_busy"`
+	// NetworkWait is the share of the window in which requests waited for the network, although the
+	// broker had room for them. It is measured in mode raw without TLS and without a rate.
+	NetworkWait float64 `json:"network_wait,omitempty"`
 
 	Load    Load                     `json:"load"`
 	Latency map[string]*Distribution `json:"latency"` // by the Latency names below
 	Series  []Second                 `json:"series"`
-	// in the window; empty without process ids
+	// in the window; only the brokers with a known process or metrics
 	Brokers []host.Usage `json:"brokers,omitempty"`
 	Own     host.Usage   `json:"generator"`
 	Machine host.Machine `json:"machine"` // all processes, in the window
@@ -89,6 +100,11 @@ type Target struct {
 	// settings of the brokers that differ from the defaults
 	Configs map[string]string `json:"configs,omitempty"`
 	Pids    []int             `json:"pids,omitempty"`
+	// Metrics has URLs with the Prometheus metrics of the brokers that are not among Pids.
+	Metrics []string `json:"-"`
+	// Addresses has the address of a broker by its process id or its URL, as far as it is known.
+	Addresses map[string]string `json:"-"`
+	Nodes     int               `json:"nodes,omitempty"` // number of brokers in the cluster
 }
 
 // Load holds the requested and the achieved load. The counts cover the window unless stated
@@ -121,6 +137,8 @@ type Load struct {
 	Ratio         float64       `json:"compression_ratio,omitempty"`
 	CaughtUpAfter time.Duration `json:"caught_up_after_ns,omitempty"`
 	Churned       int64         `json:"connections_churned,omitempty"`
+	// Redelivered counts the records that a share group delivered again, in the whole run.
+	Redelivered int64 `json:"redelivered,omitempty"`
 }
 
 // Kept reports whether the records that were due in the window were acknowledged in it.
@@ -163,7 +181,28 @@ func (s *Second) Late() bool { return s.Slip > mayBeLate(s.Produce["p99"]) }
 
 // Sound reports whether the result may be quoted.
 func (r *Result) Sound() bool {
-	return r.Verdict.Intact() && r.Errors == 0 && len(r.Invalid)+len(r.Disturbed) == 0
+	return r.Part == nil && r.Verdict.Intact() && r.Errors == 0 && len(r.Invalid)+len(r.Disturbed) == 0
+}
+
+// coldShare is the share of a broker's processor time from which its JIT compiler distorts a run.
+const coldShare = 0.1
+
+// Compiling returns the share of the brokers' processor time that the JIT compiler of a JVM used.
+// cold is set if the share distorts the figures. Only brokers on this machine are seen.
+func (r *Result) Compiling() (share float64, cold bool) {
+	var compiler time.Duration
+	for _, b := range r.Brokers {
+		for name, d := range b.Threads {
+			if strings.Contains(name, " CompilerThre") { // the kernel cuts the name
+				compiler += d
+			}
+		}
+	}
+	if compiler == 0 {
+		return 0, false
+	}
+	share = float64(compiler) / float64(r.BrokerCPU())
+	return share, share >= coldShare
 }
 
 // BrokerCPU returns the processor time that all broker processes used in the window.

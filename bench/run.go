@@ -27,11 +27,16 @@ type Setup struct {
 	// plain connection.
 	Connect func(ctx context.Context, address string) (net.Conn, error)
 	Keep    bool // do not delete the topic
+	// Shard selects a part of the workload, and needs StartAt. Merge adds the results of all parts.
+	Shard Shard
+	// StartAt is the time of the first record. Zero: when the run is ready.
+	StartAt time.Time
+	Notes   []string // for Result.Notes
 }
 
 // Live is the state of a running run.
 type Live struct {
-	Phase          string // setup, backlog, warm-up, measure, drain, verify
+	Phase          string // setup, backlog, waiting, warm-up, measure, drain, verify
 	Elapsed, Total time.Duration
 	Second         Second // the last complete second
 	Errors         int64
@@ -62,8 +67,8 @@ type run struct {
 	span     span // set before produce and consume begin
 	topic    *testTopic
 
-	sentLogs []*sentLog
-	trackers [][]*tracker // by group and partition
+	sentLogs []*sentLog   // by the number of the producer, also for the producers of other shards
+	trackers [][]*tracker // by group and by the partition's number among those of all topics
 	collect  *collector
 	acked    atomic.Int64
 	// records that were due and never sent, because the broker was too far behind
@@ -73,6 +78,10 @@ type run struct {
 	busiest atomic.Uint64
 	phase   atomic.Value // string; "" while the schedule runs
 	churn   *churn       // may be nil
+	// the time at which the last request was answered, and at which the end offsets were read
+	producedAt, endsAt time.Duration
+	redelivered        atomic.Int64 // records that a share group delivered again
+	network            networkSamples
 }
 
 // ErrBrokerEnded is the cause with which a caller cancels the context of Run when the broker
@@ -115,6 +124,9 @@ func Run(ctx context.Context, s Setup, spec Spec) (res *Result, err error) {
 		spec.Rate = words.arrivals.Rate() // the rate of a trace
 	}
 	r := &run{spec: spec, workload: words, setup: s, id: rand.Uint64(), clock: clock{time.Now()}, collect: newCollector()}
+	if err := r.planStart(); err != nil {
+		return nil, err
+	}
 	r.setPhase("setup")
 	if r.topic, err = openTestTopic(ctx, r); err != nil {
 		return nil, err
@@ -130,29 +142,25 @@ func Run(ctx context.Context, s Setup, spec Spec) (res *Result, err error) {
 		}
 		err = errors.Join(err, left)
 	}()
-	r.spec.Partitions = len(r.topic.leaders)
-	r.sentLogs = newSentLogs(r.spec.Producers, r.spec.Partitions)
-	for g := range r.spec.Groups {
-		var group []*tracker
-		for p, offset := range r.topic.starts {
-			t := newTracker(g, int32(p), r.id, r.spec.Producers, offset)
-			t.packed = r.spec.packedRecords()
-			group = append(group, t)
-		}
-		r.trackers = append(r.trackers, group)
-	}
+	r.spec.Partitions = r.topic.partitions()
+	r.sentLogs = newSentLogs(r.producers(), r.spec.Partitions)
+	r.trackers = newTrackers(r.spec, r.id, r.topic.starts)
 	d := r.driver()
 	defer d.close()
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
-	idle, err := openIdle(ctx, r.setup.Connect, r.topic.target.Brokers, r.spec.Idle)
+	idle, err := openIdle(ctx, r.setup.Connect, r.topic.target.Brokers, r.setup.Shard.share(r.spec.Idle))
 	if err != nil {
 		return nil, err
 	}
 	defer idle.close()
 	if err := r.fill(ctx); err != nil {
 		return nil, wrap("backlog", err)
+	}
+	r.noteBacklogEnds()
+	if err := r.awaitStart(ctx); err != nil {
+		return nil, err
 	}
 	w, err := r.drive(ctx, d)
 	if err != nil {
@@ -164,6 +172,24 @@ func Run(ctx context.Context, s Setup, spec Spec) (res *Result, err error) {
 	r.setPhase("verify")
 	return r.result(w), nil
 }
+
+// newTrackers returns the trackers of a run. starts has the first offset of each partition.
+func newTrackers(s Spec, run uint64, starts []int64) [][]*tracker {
+	all := make([][]*tracker, s.Groups)
+	for group := range all {
+		for i, offset := range starts {
+			t := newTracker(group, int32(i%s.Partitions), run, s.Producers, offset)
+			t.topic, t.topics = i/s.Partitions, s.Topics
+			t.firstProducer, t.packed, t.shared = int32(t.topic*s.Producers), s.packedRecords(), s.GroupType == "share"
+			all[group] = append(all[group], t)
+		}
+	}
+	return all
+}
+
+// producers returns the number of producers of all topics and shards. They are numbered topic after
+// topic.
+func (r *run) producers() int { return r.spec.topics() * r.spec.Producers }
 
 func (r *run) driver() driver {
 	if r.spec.Mode == "raw" {
@@ -183,6 +209,9 @@ func (r *run) setPhase(phase string) {
 // drive produces and consumes, and returns when every record was read or the wait for them ended.
 func (r *run) drive(ctx context.Context, d driver) (*watch, error) {
 	r.span.begin = r.clock.now() + startDelay
+	if !r.setup.StartAt.IsZero() {
+		r.span.begin = startLead
+	}
 	r.span.from = r.span.begin + r.spec.Warmup
 	r.span.to = r.span.from + r.spec.Duration
 	r.phase.Store("")
@@ -199,7 +228,7 @@ func (r *run) drive(ctx context.Context, d driver) (*watch, error) {
 	go func() { r.collect.run(r.span); close(collected) }()
 	var churning sync.WaitGroup
 	if r.spec.Churn > 0 {
-		r.churn = &churn{brokers: r.topic.target.Brokers, connect: r.setup.Connect, rate: r.spec.Churn}
+		r.churn = &churn{brokers: r.topic.target.Brokers, connect: r.setup.Connect, rate: r.spec.Churn / float64(max(1, r.setup.Shard.Count))}
 		churning.Go(func() { r.churn.run(ctx, r.clock.zero.Add(r.span.begin), r.span.to-r.span.begin) })
 	}
 	reading, stop := context.WithCancel(ctx)
@@ -210,6 +239,7 @@ func (r *run) drive(ctx context.Context, d driver) (*watch, error) {
 		go consume()
 	}
 	err := d.produce(ctx)
+	r.producedAt = r.clock.now()
 	r.setPhase("drain")
 	if r.spec.Consume == "after" {
 		go consume()
@@ -272,62 +302,6 @@ func (r *run) consumed() int64 {
 		}
 	}
 	return n
-}
-
-// drainTimeout is how long the drain waits while no record arrives.
-const drainTimeout = 10 * time.Second
-
-// drain waits until every group has read every partition to its end and has received as many
-// records as were acknowledged.
-func (r *run) drain(ctx context.Context) {
-	ends, err := r.topic.ends(ctx)
-	for _, group := range r.trackers {
-		for p, t := range group {
-			t.end = ends[p]
-		}
-	}
-	if err != nil {
-		r.errors.note("end offsets of the partitions: %v", err)
-		if slices.Max(ends) < 0 {
-			return
-		}
-	}
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	last, since := int64(-1), time.Now()
-	for {
-		if r.drained(ends) {
-			return
-		}
-		if n := r.consumed(); n > last {
-			last, since = n, time.Now()
-		}
-		if time.Since(since) > drainTimeout {
-			return // the verdict reports the missing records
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (r *run) drained(ends []int64) bool {
-	acked := r.acked.Load()
-	for _, group := range r.trackers {
-		var n int64
-		for p, t := range group {
-			if t.position.Load() < ends[p] {
-				return false
-			}
-			n += t.consumed.Load()
-		}
-		if n < acked {
-			return false
-		}
-	}
-	return true
 }
 
 // worked notes the share of the window that a thread was busy. The highest share counts.

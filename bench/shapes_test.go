@@ -47,8 +47,8 @@ func TestShapesRefuseWhatTheyCannotDo(t *testing.T) {
 	}{
 		{sizes, "many", "want a number of bytes, lognormal:MEDIAN:SIGMA or file:PATH"},
 		{sizes, "", "want a number of bytes"},
-		{sizes, "35", "less than the 36 that verification needs in every value; give 36 or more"},
-		{sizes, "-1", "36 or more"},
+		{sizes, "19", "less than the 20 that verification needs in every value; give 20 or more"},
+		{sizes, "-1", "20 or more"},
 		{sizes, "99999999999", "more than the limit of 67108864"},
 		{sizes, "lognormal:1000", "want lognormal:MEDIAN:SIGMA, for example"},
 		{sizes, "lognormal:1000:x", "want lognormal:MEDIAN:SIGMA, for example"},
@@ -59,7 +59,7 @@ func TestShapesRefuseWhatTheyCannotDo(t *testing.T) {
 		{sizes, "lognormal:1000:NaN", "sigma must be above 0 and at most 4"},
 		{sizes, "file:/nowhere/at/all", "size file: open /nowhere/at/all"},
 		{sizes, "file:" + writeFile(t, "100\nx\n"), `line 2: "x" is not a number; give one a line`},
-		{sizes, "file:" + writeFile(t, "100\n12\n"), "number 2: 12 bytes are less than the 36"},
+		{sizes, "file:" + writeFile(t, "100\n12\n"), "number 2: 12 bytes are less than the 20"},
 		{sizes, "file:" + writeFile(t, "100.5\n"), "number 1: 100.5 is not a whole number of bytes"},
 		{sizes, "file:" + writeFile(t, "NaN\n"), "NaN is not a whole number of bytes"},
 		{sizes, "file:" + writeFile(t, "# nothing\n\n"), "is empty; give at least one number"},
@@ -116,7 +116,7 @@ func TestSizesAreOfTheirDistribution(t *testing.T) {
 			t.Errorf("lognormal: quantile %v is %.0f bytes, want %.0f", q, got, want)
 		}
 	}
-	if all, _ := draw("lognormal:50:4"); all[0] != smallestValue || all[n-1] != largestDrawn {
+	if all, _ := draw("lognormal:50:4"); all[0] != smallestDrawn || all[n-1] != largestDrawn {
 		t.Errorf("a wide lognormal is cut off at %d and %d", all[0], all[n-1])
 	}
 	all, _ = draw("file:" + writeFile(t, "# a header\n40\n 40\n\n100\n1000"))

@@ -10,8 +10,9 @@ import (
 
 // Limits of the size of a value, in bytes.
 const (
-	smallestValue = MinSize   // the data for verification
-	largestDrawn  = 1_000_000 // limit of random sizes; fits Kafka's default max.message.bytes
+	smallestValue = SmallestSize // the data for verification
+	smallestDrawn = MinSize      // limit of random sizes
+	largestDrawn  = 1_000_000    // limit of random sizes; fits Kafka's default max.message.bytes
 	largestValue  = 64 << 20
 )
 
@@ -63,8 +64,8 @@ func parseLognormal(text, rest string) (*sizes, error) {
 	switch {
 	case !two || err1 != nil || err2 != nil:
 		return nil, fmt.Errorf("size %q: want lognormal:MEDIAN:SIGMA, for example lognormal:1000:0.5", text)
-	case !(median >= smallestValue && median <= largestDrawn):
-		return nil, fmt.Errorf("size %q: the median must be between %d and %d bytes, which are also the limits of the drawn sizes", text, smallestValue, largestDrawn)
+	case !(median >= smallestDrawn && median <= largestDrawn):
+		return nil, fmt.Errorf("size %q: the median must be between %d and %d bytes, which are also the limits of the drawn sizes", text, smallestDrawn, largestDrawn)
 	case !(sigma > 0 && sigma <= 4):
 		return nil, fmt.Errorf("size %q: sigma must be above 0 and at most 4; for a fixed size give only the number", text)
 	}
@@ -86,7 +87,7 @@ func (d *sizes) clippedMean() float64 {
 // at returns the size at a distance from the median, given in standard deviations.
 func (d *sizes) at(deviations float64) int {
 	x := math.Round(d.median * math.Exp(d.sigma*deviations))
-	return int(min(max(x, smallestValue), largestDrawn))
+	return int(min(max(x, smallestDrawn), largestDrawn))
 }
 
 func readSizes(path string) (*sizes, error) {

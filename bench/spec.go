@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -26,7 +27,10 @@ type Spec struct {
 	Duration time.Duration `json:"duration_ns"` // the measured window
 
 	// Topic is an existing, empty topic. Default: a new topic, which is deleted after the run.
-	Topic             string            `json:"topic,omitempty"`
+	Topic string `json:"topic,omitempty"`
+	// Topics is the number of topics; 0 means one. Each topic has its own partitions, producers and
+	// consumers, in the numbers below.
+	Topics            int               `json:"topics,omitempty"`
 	Partitions        int               `json:"partitions"`
 	ReplicationFactor int               `json:"replication_factor"` // -1: the cluster's default
 	TopicConfigs      map[string]string `json:"topic_configs,omitempty"`
@@ -37,9 +41,12 @@ type Spec struct {
 	// one size a line, and sizes are drawn from it at random.
 	Size string `json:"size"`
 	Keys string `json:"keys"` // none, uniform:N, zipf:N:S
-	// Data is random, or the kind of generated text in a value: json, log or source. Text does not use
-	// Entropy.
+	// Data is random, the kind of generated text in a value (json, log or source), or file:PATH for
+	// the bytes of a file. Only random data use Entropy.
 	Data string `json:"data,omitempty"`
+	// PayloadFile is a file whose lines are the values, in turn and unchanged. A header of the record
+	// then holds the data for verification. Size, Data and Entropy do not apply.
+	PayloadFile string `json:"payload_file,omitempty"`
 	// Entropy is the share of random bytes in a value, above 0 and up to 1. 0 means the default, 1.
 	// The rest is repeating text. See Load.Ratio for the resulting compression.
 	Entropy float64 `json:"entropy"`
@@ -63,6 +70,9 @@ type Spec struct {
 	// the group protocol if GroupProtocol is set.
 	Consumers     int  `json:"consumers"`
 	GroupProtocol bool `json:"group_protocol,omitempty"`
+	// GroupType is consumer for the protocol of KIP-848, or share for a share group (KIP-932). Both
+	// need GroupProtocol. "" is a classic group.
+	GroupType string `json:"group_type,omitempty"`
 	// Consume is live or after. live reads while the run produces and measures the end-to-end
 	// latency. after reads when the window is over, only to verify.
 	Consume       string        `json:"consume"`
@@ -100,6 +110,9 @@ func (s Spec) WithDefaults() Spec {
 	}
 	set(&s.Mode, usualMode)
 	set(&s.Arrivals, "constant")
+	if s.PayloadFile != "" {
+		s.Size = "lines"
+	}
 	set(&s.Size, "1000")
 	set(&s.Keys, "none")
 	set(&s.Codec, "none")
@@ -107,6 +120,12 @@ func (s Spec) WithDefaults() Spec {
 	set(&s.Consume, "live")
 	if s.Data == "random" { // earlier results have no such field
 		s.Data = ""
+	}
+	if s.GroupType == "classic" {
+		s.GroupType = ""
+	}
+	if s.Topics == 1 {
+		s.Topics = 0
 	}
 	number(&s.Partitions, 1)
 	number(&s.ReplicationFactor, -1)
@@ -141,9 +160,12 @@ func (s Spec) Validate() error {
 	errs := []error{
 		one("mode", s.Mode, "raw", "kgo"),
 		one("codec", s.Codec, "none", "gzip", "snappy", "lz4", "zstd"),
-		one("data", s.Data, "", "random", "json", "log", "source"),
 		one("acks", s.Acks, "all", "1", "0"),
 		one("consume", s.Consume, "live", "after"),
+		one("group type", cmp.Or(s.GroupType, "classic"), "classic", "consumer", "share"),
+	}
+	if s.Data != "" && !strings.HasPrefix(s.Data, "file:") {
+		errs = append(errs, one("data", s.Data, "random", "json", "log", "source", "file:PATH"))
 	}
 	for _, c := range []struct {
 		bad bool
@@ -152,7 +174,13 @@ func (s Spec) Validate() error {
 		{s.Rate != 0 && !(s.Rate >= slowest && s.Rate <= fastest), fmt.Sprintf("rate must be 0 or between %g and %g records/s", slowest, fastest)},
 		{s.Duration <= 0 || s.Warmup < 0, "duration must be more than 0, warm-up not negative"},
 		{!(s.Entropy >= 0 && s.Entropy <= 1), "entropy must be between 0 and 1"},
-		{shapes[s.Data] != nil && s.Entropy != 1, "an entropy needs random data"},
+		{s.Data != "" && s.Data != "random" && s.Entropy != 1, "an entropy needs random data"},
+		{s.PayloadFile != "" && (s.Data != "" && s.Data != "random" || s.Entropy != 1), "the lines of a payload file are sent unchanged: omit data and entropy"},
+		{s.Topics < 0, "topics must be at least 1"},
+		{s.Topics > 1 && s.Topic != "", "a run with several topics creates them itself: omit the name of the topic"},
+		{float64(s.topics())*float64(s.Producers) > mostProducers, fmt.Sprintf("a run has at most %d producers in all topics together", mostProducers)},
+		{s.GroupType != "" && s.GroupType != "classic" && !s.GroupProtocol, "a group type needs the group protocol"},
+		{s.GroupType == "share" && s.Transactions > 0, "share groups cannot be measured with transactions"},
 		{s.Mode == "raw" && usualMode != "raw", "mode raw needs Linux; use mode kgo"},
 		{s.Backlog > 0 && usualMode != "raw", "a backlog needs Linux"},
 		{s.Idle < 0 || s.Backlog < 0 || s.Linger < 0, "idle connections, backlog and linger must not be negative"},
@@ -165,7 +193,7 @@ func (s Spec) Validate() error {
 		{s.Transactions < 0, "the records of a transaction must not be negative"},
 		{s.Transactions > 0 && (s.Mode != "kgo" || s.Acks != "all" || s.InFlight != 5), "transactions need mode kgo, acks all and 5 requests in flight"},
 		{s.Transactions > 0 && s.Backlog > 0, "a backlog cannot be produced in transactions"},
-		{s.Consumers > s.Partitions, "there are more consumers than partitions: some would be idle"},
+		{s.Consumers > s.Partitions && s.GroupType != "share", "there are more consumers than partitions: some would be idle"},
 		{s.Rate == 0 && s.Arrivals != "constant" && !strings.HasPrefix(s.Arrivals, "trace:"), "arrivals need a rate, except for a trace, which has its own"},
 		{s.Partitions < 1 || s.Producers < 1 || s.BatchRecords < 1 || s.InFlight < 1 || s.Groups < 1 || s.Consumers < 1, "partitions, producers, records of a batch, requests in flight, groups and consumers must be at least 1"},
 	} {
@@ -179,6 +207,21 @@ func (s Spec) Validate() error {
 	}
 	return errors.Join(append(errs, err)...)
 }
+
+// topics returns the number of topics.
+func (s *Spec) topics() int { return max(1, s.Topics) }
+
+// MeanSize returns the mean number of bytes of a value. It reads the files that the Spec names.
+func (s Spec) MeanSize() (float64, error) {
+	w, err := newWorkload(s.WithDefaults(), 0)
+	if err != nil {
+		return 0, err
+	}
+	return w.sizes.Mean(), nil
+}
+
+// mostProducers is the number of producers that a short stamp can tell apart.
+const mostProducers = 1<<23 - 1
 
 // Limits of rates, per second. A lower rate would overflow the due times, and a higher one the
 // number of due records.

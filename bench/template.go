@@ -28,10 +28,11 @@ type template struct {
 
 type templateFields struct{ partition, length, batch int }
 
-// templateRecord holds the positions of a record's key and value in the frame, and the hash of the
-// value after its stamp.
+// templateRecord holds the positions of a record's key, value and stamp in the frame, and the hash
+// of its body.
 type templateRecord struct {
 	key, value, end int
+	stamp, stampEnd int // within the value, or in a header after it
 	body            uint64
 }
 
@@ -59,12 +60,19 @@ func newTemplate(s Spec, topic string, w *workload, values *values, by shifts) *
 	t.at.batch = len(p)
 	p = append(p, make([]byte, record.HeaderSize)...)
 	for i := range s.BatchRecords {
-		size := w.sizes.Draw(w.random)
+		var line string
+		size, header := 0, 0
+		if w.lines != nil {
+			line = w.nextLine()
+			size, header = len(line), stampHeaderSize
+		} else {
+			size = w.sizes.Draw(w.random)
+		}
 		key := -1
 		if !w.keys.None() {
 			key = keySize
 		}
-		length := 1 + 1 + varintSize(int64(i)) + varintSize(int64(key)) + max(key, 0) + varintSize(int64(size)) + size + 1
+		length := 1 + 1 + varintSize(int64(i)) + varintSize(int64(key)) + max(key, 0) + varintSize(int64(size)) + size + 1 + header
 		p = binary.AppendVarint(p, int64(length))
 		p = append(p, 0, 0) // attributes, timestamp delta
 		p = binary.AppendVarint(p, int64(i))
@@ -75,10 +83,15 @@ func newTemplate(s Spec, topic string, w *workload, values *values, by shifts) *
 		at.value = len(p)
 		p = append(p, make([]byte, size)...)
 		at.end = len(p)
-		p = append(p, 0) // number of headers
-		body := p[at.value+MinSize : at.end]
-		values.Fill(body)
-		at.body = xxhash.Sum64(body)
+		if w.lines != nil {
+			copy(p[at.value:], line)
+			p = append(binary.AppendVarint(binary.AppendVarint(p, 1), int64(len(stampHeader))), stampHeader...)
+			p = append(binary.AppendVarint(p, MinSize), make([]byte, MinSize)...)
+			at.stamp, at.stampEnd, at.body = len(p)-MinSize, len(p), xxhash.Sum64String(line)
+		} else {
+			at.stamp, at.stampEnd, at.body = at.value, at.value+stampSize(size), xxhash.Sum64(values.fillValue(p[at.value:]))
+			p = append(p, 0) // number of headers
+		}
 		t.records = append(t.records, at)
 		t.payload += int64(max(key, 0) + size)
 	}
@@ -96,12 +109,15 @@ func newTemplate(s Spec, topic string, w *workload, values *values, by shifts) *
 	if len(b) > patchFrom*(1+len(t.records)) {
 		places := [][2]int{{batchBaseTimestamp - batchAttributes, batchCount - batchAttributes}}
 		for _, r := range t.records {
-			places = append(places, [2]int{r.key - t.at.batch - batchAttributes, r.value + MinSize - t.at.batch - batchAttributes})
+			places = append(places, [2]int{r.key - t.at.batch - batchAttributes, r.stampEnd - t.at.batch - batchAttributes})
 		}
 		t.patched = newPatchSum(b[batchAttributes:], places, by)
 	}
 	return t
 }
+
+// stampHeaderSize is the size of a header with a stamp: key and value, each with its length.
+const stampHeaderSize = 1 + len(stampHeader) + 1 + MinSize
 
 func varintSize(v int64) int {
 	var p [binary.MaxVarintLen64]byte
@@ -111,6 +127,7 @@ func varintSize(v int64) int {
 // batchFields holds the parts of a request that differ between batches.
 type batchFields struct {
 	correlation   int32
+	topic         string // of the same length as the name in the template; "": unchanged
 	partition     int32
 	now           int64 // ms since 1970
 	stamp         stamp // of the first record; the following records count on from it
@@ -124,6 +141,7 @@ type batchFields struct {
 func (t *template) ready(s *batchFields, seal *sealer) ([]byte, error) {
 	p := t.frame
 	be.PutUint32(p[atCorrelation:], uint32(s.correlation))
+	copy(p[t.at.partition-4-len(s.topic):], s.topic) // the number of partitions is between them
 	be.PutUint32(p[t.at.partition:], uint32(s.partition))
 	for i := range t.records {
 		r := &t.records[i]
@@ -132,7 +150,7 @@ func (t *template) ready(s *batchFields, seal *sealer) ([]byte, error) {
 			key = p[r.key : r.key+keySize]
 			copy(key, s.keys[i*keySize:])
 		}
-		seal.seal(p[r.value:r.end], s.stamp, r.body, key)
+		seal.seal(p[r.stamp:r.stampEnd], s.stamp, r.body, key)
 		s.stamp.sequence++
 	}
 	if t.codec != record.None {
@@ -165,7 +183,11 @@ func (t *template) compressed(s *batchFields) ([]byte, error) {
 		if len(s.keys) > 0 {
 			key = t.frame[r.key : r.key+keySize]
 		}
-		t.builder.Add(s.now, key, t.frame[r.value:r.end])
+		if r.stamp > r.end {
+			t.builder.Add(s.now, key, t.frame[r.value:r.end], record.Header{Key: stampHeader, Value: t.frame[r.stamp:r.stampEnd]})
+		} else {
+			t.builder.Add(s.now, key, t.frame[r.value:r.end])
+		}
 	}
 	t.coded = append(t.coded[:0], t.frame[:t.at.batch]...)
 	coded, b, err := t.builder.Build(t.coded)
@@ -205,7 +227,7 @@ const (
 
 func newTemplates(s Spec, topic string, run uint64, w *workload) (*templates, error) {
 	ts := &templates{}
-	values, by := newValues(s.Data, s.Entropy, w.source), shifts{}
+	values, by := w.values(s), shifts{}
 	if s.packed() {
 		ts.records = int64(s.BatchRecords)
 		for i := range packedBatches {
@@ -217,7 +239,12 @@ func newTemplates(s Spec, topic string, run uint64, w *workload) (*templates, er
 		}
 		return ts, nil
 	}
-	for bytes := 0; len(ts.list) < minTemplates || bytes < templateBytes && len(ts.list) < maxTemplates; {
+	// Every line of a payload file is in a template.
+	least := minTemplates
+	if w.lines != nil {
+		least = (len(w.lines) + s.BatchRecords - 1) / s.BatchRecords
+	}
+	for bytes := 0; len(ts.list) < least || w.lines == nil && bytes < templateBytes && len(ts.list) < maxTemplates; {
 		t := newTemplate(s, topic, w, values, by)
 		bytes += len(t.frame)
 		ts.list = append(ts.list, t)

@@ -22,7 +22,7 @@ func TestTopicOfAnEndedBrokerIsNotDeleted(t *testing.T) {
 	}
 	run, cancel := context.WithCancelCause(t.Context())
 	cancel(ErrBrokerEnded)
-	topic := &testTopic{name: "t", made: true, client: client, admin: kadm.NewClient(client)}
+	topic := &testTopic{names: []string{"t"}, made: true, client: client, admin: kadm.NewClient(client)}
 	if err := topic.cleanUp(run); err != nil {
 		t.Error(err)
 	}

@@ -62,8 +62,8 @@ func TestEntropyDeterminesCompression(t *testing.T) {
 // The share is exact for bodies of any length. Short ones reach it together.
 func TestEntropyIsTheShareOfRandomBytes(t *testing.T) {
 	inText := map[byte]bool{}
-	for i := range len(text) {
-		inText[text[i]] = true
+	for i := range len(filler) {
+		inText[filler[i]] = true
 	}
 	for _, size := range []int{1, 5, 63, 64, 65, 1000} {
 		const bytes = 1_000_000

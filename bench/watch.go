@@ -3,6 +3,10 @@ package bench
 import (
 	"context"
 	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/bench/host"
@@ -18,6 +22,8 @@ type watch struct {
 
 	brokersUsed, ownUsed []host.Usage
 	lateness             host.Lateness
+	remoteUsed           []host.Usage // of the brokers with metrics
+	remoteErrors         []string
 }
 
 // watch starts the measurement. The end of ctx ends the window early.
@@ -28,11 +34,26 @@ func (r *run) watch(ctx context.Context) *watch {
 	}
 	go func() {
 		defer close(w.done)
+		var remote sync.WaitGroup
+		defer remote.Wait()
 		wait := func(until time.Duration) {
 			select {
 			case <-time.After(until - r.clock.now()):
 			case <-ctx.Done():
 			}
+		}
+		var mu sync.Mutex // guards the results of the scrapes
+		for _, url := range r.setup.Target.Metrics {
+			remote.Go(func() {
+				u, err := r.scrapeWindow(ctx, url, wait)
+				mu.Lock()
+				defer mu.Unlock()
+				if err != nil {
+					w.remoteErrors = append(w.remoteErrors, "a broker was not measured: "+err.Error())
+				} else {
+					w.remoteUsed = append(w.remoteUsed, u)
+				}
+			})
 		}
 		wait(r.span.from)
 		w.brokers.Mark()
@@ -43,6 +64,23 @@ func (r *run) watch(ctx context.Context) *watch {
 		w.brokersUsed, w.ownUsed = w.brokers.Stop(), w.own.Stop()
 	}()
 	return w
+}
+
+// scrapeWindow reads the metrics of a broker at both ends of the window.
+func (r *run) scrapeWindow(ctx context.Context, url string, wait func(until time.Duration)) (host.Usage, error) {
+	wait(r.span.from)
+	first, err := host.Scrape(ctx, url)
+	if err != nil {
+		return host.Usage{}, err
+	}
+	wait(r.span.to)
+	last, err := host.Scrape(ctx, url)
+	if err != nil {
+		return host.Usage{}, err
+	}
+	u, err := last.Since(first, r.span.to-r.span.from)
+	u.Broker = r.setup.Target.Addresses[url]
+	return u, err
 }
 
 func (r *run) pids() []int {
@@ -64,7 +102,11 @@ func (w *watch) second(s *Second) {
 // fill adds the machine's figures for the window to a result.
 func (w *watch) fill(res *Result) {
 	<-w.done
-	res.Brokers = w.brokersUsed
+	for i := range w.brokersUsed {
+		w.brokersUsed[i].Broker = w.run.setup.Target.Addresses[strconv.Itoa(w.brokersUsed[i].Pid)]
+	}
+	slices.SortFunc(w.remoteUsed, func(a, b host.Usage) int { return strings.Compare(a.Metrics, b.Metrics) })
+	res.Brokers, res.Notes = slices.Concat(w.brokersUsed, w.remoteUsed), slices.Concat(res.Notes, w.remoteErrors)
 	if len(w.ownUsed) > 0 {
 		res.Own = w.ownUsed[0]
 	}

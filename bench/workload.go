@@ -3,6 +3,7 @@ package bench
 import (
 	"errors"
 	"math/rand/v2"
+	"strings"
 )
 
 // workload holds the parsed distributions of a Spec and a source of random numbers. One goroutine
@@ -11,6 +12,9 @@ type workload struct {
 	sizes    *sizes
 	keys     *keys
 	arrivals *arrivals
+	lines    []string // of Spec.PayloadFile
+	line     int      // index of the next line
+	data     []byte   // of the file that Spec.Data names
 	source   *rand.PCG
 	random   *rand.Rand
 }
@@ -19,8 +23,15 @@ type workload struct {
 // give the same workload.
 func newWorkload(s Spec, number int) (*workload, error) {
 	w := &workload{}
-	var errs [3]error
-	w.sizes, errs[0] = parseSizes(s.Size)
+	var errs [4]error
+	if s.PayloadFile != "" {
+		w.lines, w.sizes, errs[0] = readLines(s.PayloadFile)
+	} else {
+		w.sizes, errs[0] = parseSizes(s.Size)
+	}
+	if path, ok := strings.CutPrefix(s.Data, "file:"); ok {
+		w.data, errs[3] = readValueFile("data", path)
+	}
 	w.keys, errs[1] = parseKeys(s.Keys)
 	w.arrivals, errs[2] = parseArrivals(s.Arrivals)
 	return w.numbered(s.Seed, number), errors.Join(errs[:]...)
@@ -32,4 +43,11 @@ func (w *workload) numbered(seed uint64, number int) *workload {
 	n.source = rand.NewPCG(seed, uint64(number))
 	n.random = rand.New(n.source)
 	return &n
+}
+
+// values returns a source of the contents of values.
+func (w *workload) values(s Spec) *values {
+	v := newValues(s.Data, s.Entropy, w.source)
+	v.file = w.data
+	return v
 }

@@ -12,6 +12,7 @@ import (
 
 func kernel() string         { return runtime.GOOS + " " + runtime.GOARCH }
 func deviceOf(string) string { return "" }
+func freeSpace(string) int64 { return 0 }
 func measure(string) Costs   { return Costs{} }
 
 func cpu(int) (time.Duration, error) { return 0, errors.ErrUnsupported }

@@ -4,8 +4,13 @@ import "time"
 
 // Usage holds the resource usage of a process in a window.
 type Usage struct {
-	Pid     int           `json:"pid"`
-	Name    string        `json:"name"`
+	Pid    int    `json:"pid"`
+	Name   string `json:"name"`
+	Broker string `json:"broker,omitempty"` // HOST:PORT, if it is known
+	// Metrics is the URL from which the figures are, for a process on another machine. Only the
+	// processor time and the memory are then known. The time is all in User. Anon is all resident
+	// memory, with the mapped files.
+	Metrics string        `json:"metrics,omitempty"`
 	Elapsed time.Duration `json:"elapsed_ns"`
 
 	// User + System is exact. The kernel estimates how the time divides between them.
