@@ -118,6 +118,9 @@ func unsound(r *bench.Result) string {
 	if r.Errors > 0 {
 		why = append(why, "failed requests: "+thousands(r.Errors)+": "+strings.Join(r.Verdict.Examples, ", "))
 	}
+	if r.Part != nil {
+		why = append(why, "only shard "+r.Part.Shard.String()+" of a run")
+	}
 	if len(r.Invalid) > 0 {
 		why = append(why, "INVALID: "+strings.Join(r.Invalid, ", "))
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/bench"
@@ -16,6 +17,7 @@ type Document struct {
 	Results     []*bench.Result
 	Comparisons []*trial.Comparison
 	Sweeps      []*trial.Swept
+	Peaks       []*trial.Peaks       // their runs are also among Results
 	Suites      []*trial.SuiteResult // shown as tables; their contents are also in the other fields
 }
 
@@ -33,7 +35,11 @@ type target struct {
 	runs   []*bench.Result // usable runs
 	// unusable runs appear in figures and charts only if there are no others.
 	unusable []*bench.Result
+	example  *bench.Result // any run, usable or not
 	merged   map[string]*merged
+	// paired is set if the runs are those of a comparison. Every figure is then the geometric mean of
+	// the runs, because the ratios are from those.
+	paired bool
 }
 
 // first returns a run that represents all others where they do not differ.
@@ -48,7 +54,7 @@ func (d *Document) cells() ([]*cell, error) {
 		work := workload(r.Spec)
 		var in *cell
 		for _, c := range cells {
-			if c.name == cellName && workload(c.targets[0].any().Spec) == work {
+			if c.name == cellName && workload(c.targets[0].example.Spec) == work {
 				in = c
 			}
 		}
@@ -57,11 +63,11 @@ func (d *Document) cells() ([]*cell, error) {
 			cells = append(cells, in)
 		}
 		for _, t := range in.targets {
-			if a := t.any(); t.name == targetName && a.Target.Durability == r.Target.Durability && a.Target.Software == r.Target.Software && a.Version == r.Version {
+			if a := t.example; t.name == targetName && a.Target.Durability == r.Target.Durability && a.Target.Software == r.Target.Software && a.Version == r.Version {
 				return t
 			}
 		}
-		t := &target{name: targetName}
+		t := &target{name: targetName, example: r}
 		in.targets = append(in.targets, t)
 		return t
 	}
@@ -80,9 +86,22 @@ func (d *Document) cells() ([]*cell, error) {
 		}
 	}
 	for _, comparison := range d.Comparisons {
+		for _, s := range comparison.Segments { // keeps the cells and the targets in the order of the runs
+			if s.Result != nil {
+				find(s.Result)
+			}
+		}
+		for _, pair := range comparison.Pairs() {
+			for _, r := range pair {
+				add(r, true)
+				find(r).paired = true
+			}
+		}
+	}
+	for _, comparison := range d.Comparisons {
 		for _, s := range comparison.Segments {
 			if s.Result != nil {
-				add(s.Result, s.Used)
+				add(s.Result, s.Counts() && !find(s.Result).paired)
 			}
 		}
 	}
@@ -96,7 +115,7 @@ func (d *Document) cells() ([]*cell, error) {
 		}
 		cellName, _ := name(of)
 		same := func(c *cell) bool {
-			return c.name == cellName && (len(c.targets) == 0 || workload(c.targets[0].any().Spec) == workload(of.Spec))
+			return c.name == cellName && (len(c.targets) == 0 || workload(c.targets[0].example.Spec) == workload(of.Spec))
 		}
 		i := slices.IndexFunc(cells, same)
 		if i < 0 {
@@ -153,14 +172,6 @@ func (d *Document) targets(cells []*cell) (names []string) {
 	return names
 }
 
-// any returns a run of the target, usable or not.
-func (t *target) any() *bench.Result {
-	if len(t.runs) > 0 {
-		return t.runs[0]
-	}
-	return t.unusable[0]
-}
-
 // workload returns a key for the workload, without the parts that differ between runs.
 func workload(s bench.Spec) string {
 	s = s.WithDefaults()
@@ -169,7 +180,8 @@ func workload(s bench.Spec) string {
 	return string(text)
 }
 
-// of returns the median, the minimum and the maximum of a figure over the runs that have it.
+// of returns the typical value, the minimum and the maximum of a figure over the runs that have it.
+// The typical value is the median, or the geometric mean for the runs of a comparison.
 func (t *target) of(read func(*bench.Result) figure) (median figure, low, high float64) {
 	var all []float64
 	for _, r := range t.runs {
@@ -181,11 +193,22 @@ func (t *target) of(read func(*bench.Result) figure) (median figure, low, high f
 		return figure{}, 0, 0
 	}
 	slices.Sort(all)
+	if t.paired {
+		return figure{geometricMean(all), true}, all[0], all[len(all)-1]
+	}
 	middle := all[len(all)/2]
 	if len(all)%2 == 0 {
 		middle = (middle + all[len(all)/2-1]) / 2
 	}
 	return figure{middle, true}, all[0], all[len(all)-1]
+}
+
+func geometricMean(all []float64) float64 {
+	sum := 0.0
+	for _, v := range all {
+		sum += math.Log(v)
+	}
+	return math.Exp(sum / float64(len(all)))
 }
 
 // saturated returns the number of runs in which the broker could not keep up.

@@ -35,7 +35,7 @@ func Drawings(d Document) (all []Drawing, err error) {
 	for _, c := range cells {
 		for _, of := range c.comparisons {
 			if f, any := forest(of); any {
-				add(c.name, fileName(of.B)+"-by-"+fileName(of.A), f, fmt.Sprintf("%s: %s compared with %s", c.name, of.B, of.A), of.Headline+".")
+				add(c.name, fileName(of.B)+"-by-"+fileName(of.A), f, fmt.Sprintf("%s: %s compared with %s", c.heading(), of.B, of.A), of.Headline+".")
 			}
 		}
 		if len(c.targets) == 0 {
@@ -44,11 +44,11 @@ func Drawings(d Document) (all []Drawing, err error) {
 		under := c.subtitle()
 		for _, of := range []struct{ key, file, title string }{{bench.LatencyEndToEnd, "e2e", "end-to-end latency"}, {bench.LatencyProduce, "produce", "produce latency"}} {
 			if f, any := percentileCurve(c, of.key); any {
-				add(c.name, of.file, f, c.name+": "+of.title+" by percentile", under)
+				add(c.name, of.file, f, c.heading()+": "+of.title+" by percentile", under)
 			}
 		}
 		if f, any := bars(c); any {
-			add(c.name, "used", f, c.name+": resource usage of the brokers", under)
+			add(c.name, "used", f, c.heading()+": resource usage of the brokers", under)
 		}
 	}
 	if f, any := forestOfCells(d.Comparisons); any {
@@ -56,9 +56,17 @@ func Drawings(d Document) (all []Drawing, err error) {
 	}
 	targets := d.targets(cells)
 	for _, k := range d.knees() {
-		add(k.name, "knee", k.chart(placeIn(targets)), k.name+": latency by rate", "Objective: "+strings.Join(k.sweeps[0].SLOs, " and ")+".")
+		add(k.name, "knee", k.chart(placeIn(targets)), k.title(), k.subtitle())
 	}
 	return all, nil
+}
+
+// heading returns the name of a workload in the title of a chart.
+func (c *cell) heading() string {
+	if len(c.targets) == 0 {
+		return c.name
+	}
+	return titleOf(&c.targets[0].first().Spec)
 }
 
 // subtitle describes the load and the durability below a chart's title.
@@ -68,7 +76,7 @@ func (c *cell) subtitle() string {
 	if r.Load.Asked > 0 {
 		s = thousands(int64(r.Load.Asked+0.5)) + " records/s, open loop"
 	}
-	s += fmt.Sprintf(", values of %s B, %s a batch, %s, acks=%s.", r.Spec.Size, counted(r.Spec.BatchRecords, "record"), counted(r.Spec.Partitions, "partition"), r.Spec.Acks)
+	s += fmt.Sprintf(", %s, %s a batch, %s, acks=%s.", valuesOf(&r.Spec), counted(r.Spec.BatchRecords, "record"), counted(r.Spec.Partitions, "partition"), r.Spec.Acks)
 	for _, t := range c.targets {
 		s += fmt.Sprintf(" %s: durability %s, %s.", t.name, orNone(t.first().Target.Durability), counted(len(t.runs), "run"))
 		if t.saturated() > 0 {

@@ -119,11 +119,11 @@ func configurations(p *page, results []*bench.Result) {
 		} else {
 			told[work] = true
 		}
-		cell, _ := name(r)
-		if r.Spec.Rate > 0 {
+		cell := titleOf(&r.Spec)
+		if r.Spec.Name != "" && r.Spec.Rate > 0 {
 			cell += ", " + thousands(int64(r.Spec.Rate+0.5)) + " records/s"
 		}
-		p.put(`<details><summary>Workload %s, every field</summary>`, cell)
+		p.put(`<details><summary>%s: every field of the workload</summary>`, cell)
 		var body [][]any
 		for _, f := range flat(r.Spec) {
 			body = append(body, []any{f[0], f[1]})

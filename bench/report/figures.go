@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -71,7 +72,7 @@ func usage(r *bench.Result) use {
 	if records == 0 {
 		records, bytes, requests, u.unit, u.verb = r.Load.Fetched, r.Load.FetchedBytes, r.Load.Fetches, "fetch", "fetched"
 	}
-	u.cores = per(u.cpu.Seconds(), u.elapsed.Seconds())
+	u.cores = per(u.cpu.Seconds(), cmp.Or(r.Load.Elapsed, u.elapsed).Seconds()) // as the metric cores
 	u.user = per(user.Seconds(), u.cpu.Seconds())
 	u.perGigabyte, u.perRequest, u.perRecord = each(bytes, 1e9), each(requests, 1e6), each(records, 1e6)
 	u.anon, u.file, u.peak = figure{float64(anon), true}, figure{float64(file), true}, figure{float64(peak), true}

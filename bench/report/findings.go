@@ -27,6 +27,9 @@ func (c *cell) figures(p *page) {
 
 // findings shows the results of a comparison as a chart and as a table.
 func findings(p *page, of *trial.Comparison) {
+	if withoutVerdict(of) {
+		return // the top of the page has the reasons
+	}
 	if f, any := forest(of); any {
 		p.figure(of.B+" compared with "+of.A, fmt.Sprintf("Figures of %s divided by those of %s in the same pair of runs, with confidence intervals. An interval that contains 1 shows no significant difference.", of.B, of.A), f, 340, 619)
 	}
@@ -36,26 +39,12 @@ func findings(p *page, of *trial.Comparison) {
 		if m.Headline {
 			name = markup("<b>" + escape(metricWords(m.Metric)) + "</b> (headline)")
 		}
-		body = append(body, []any{name, digits(m.A) + " " + m.Unit, digits(m.B) + " " + m.Unit, m.Words})
+		body = append(body, []any{name, withUnit(m.A, m.Unit), withUnit(m.B, m.Unit), m.Words})
 	}
 	p.put(`<details><summary>All comparisons in words</summary>`)
 	p.grid(of.B+" compared with "+of.A, 1, []string{"metric", of.A, of.B, "finding"}, body)
-	p.put(`</details>`)
 	for _, n := range of.Notes {
 		p.put(`<p class="note">%s</p>`, n)
 	}
-}
-
-// furtherFindings returns the sentences for the metrics that readers usually need next, whatever
-// their result.
-func furtherFindings(c *trial.Comparison) (words []string) {
-	for _, m := range c.Metrics {
-		switch m.Metric {
-		case "throughput", "e2e.p50", "e2e.p99.9", "rss_anon":
-			if !m.Headline {
-				words = append(words, m.Words)
-			}
-		}
-	}
-	return words
+	p.put(`</details>`)
 }

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/millrace/millrace/bench/report/chart"
 	"github.com/millrace/millrace/bench/trial"
@@ -10,7 +11,14 @@ import (
 // forest returns a chart of the metrics of a comparison.
 func forest(c *trial.Comparison) (f chart.Forest, any bool) {
 	f.Left, f.Right = "less at "+c.B, "more at "+c.B
+	cpu := false
 	for _, m := range c.Metrics {
+		// With one rate, all figures of the processor time have the same ratio.
+		if isCPU := strings.HasPrefix(m.Metric, "cpu_per_") || m.Metric == "cores" && c.Spec.Rate > 0; isCPU && cpu || m.Metric == "requests" && !m.Headline {
+			continue
+		} else if isCPU {
+			cpu = true
+		}
 		if r, ok := forestRow(metricWords(m.Metric), m); ok {
 			f.Rows = append(f.Rows, r)
 		}

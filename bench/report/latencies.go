@@ -49,7 +49,9 @@ func (c *cell) latencies(p *page) {
 		return
 	}
 	caption := "Latency in ms"
-	if runs > 1 {
+	if c.targets[0].paired {
+		caption += ", geometric means of the runs; samples of one run"
+	} else if runs > 1 {
 		caption += ", all runs in one histogram"
 	}
 	p.grid(caption, min(2, len(c.targets)), head, body)

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -14,6 +15,8 @@ import (
 // target. Further columns hold the ratios of the last target to each of the others. The headline
 // metric has a confidence interval of 95 %, and its ratio is in parentheses if there is no
 // significant difference. The other ratios have no interval and should not be quoted.
+//
+// Comparisons, sweeps, peaks and single runs outside a suite get tables of their own.
 func Markdown(w io.Writer, d Document) error {
 	var b strings.Builder
 	for i, s := range d.Suites {
@@ -22,10 +25,11 @@ func Markdown(w io.Writer, d Document) error {
 		}
 		markdownSuite(&b, s)
 	}
-	if len(d.Suites) == 0 {
-		return fmt.Errorf("there is no suite among the files: create one with `millrace bench suite --dir DIR`")
+	markdownOthers(&b, d)
+	if b.Len() == 0 {
+		return errors.New("there are no results to report")
 	}
-	_, err := io.WriteString(w, b.String())
+	_, err := io.WriteString(w, strings.TrimPrefix(b.String(), "\n"))
 	return err
 }
 
@@ -104,7 +108,7 @@ func markdownRow(b *strings.Builder, s *trial.SuiteResult, c trial.CellResult, m
 	some, n := false, 0
 	for i, t := range s.Targets {
 		text := "-"
-		if v, ok := c.Figures[t][m.Name]; ok {
+		if v, ok := c.Figure(t, m.Name); ok {
 			text, some = m.Format(v), true
 		}
 		figures = append(figures, text)
@@ -115,6 +119,10 @@ func markdownRow(b *strings.Builder, s *trial.SuiteResult, c trial.CellResult, m
 		if r := ratioTo(c, t, m.Name); r != nil && r.N > 0 {
 			n = max(n, r.N)
 			text = fmt.Sprintf("%.2f", r.Ratio)
+			a, _ := c.Figure(t, m.Name)
+			if b, _ := c.Figure(s.Targets[len(s.Targets)-1], m.Name); a > 0 && b > 0 {
+				text = fmt.Sprintf("%.2f", b/a) // the figures in this row
+			}
 			if m.Name == c.Headline && r.Interval != nil {
 				text = fmt.Sprintf("**%s** %.2f-%.2f", text, r.Interval.Low, r.Interval.High)
 			}

@@ -26,7 +26,7 @@ func TestASuiteIsATableForADocument(t *testing.T) {
 	want := `| workload | figure | floor | kafka | millrace | millrace / floor | millrace / kafka | n |
 |---|---|---|---|---|---|---|---|
 | L1-10k | e2e p99.9 | - | 8.00 ms | 2.00 ms | - | **0.25** 0.20-0.30 | 4 |
-|  | e2e p50 | - | 0.400 ms | 0.390 ms | - | 0.98 | 4 |
+|  | e2e p50 | - | 0.400 ms | 0.390 ms | - | 0.97 | 4 |
 |  | CPU | - | 1.10 cores | - | - | - | 0 |
 | Z1-1mb | e2e p50 | - | - | 1.50 ms | - | - | 0 |
 

@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
@@ -11,11 +12,13 @@ import (
 )
 
 // merged is a latency distribution over all runs of a target. Percentiles come from the merged
-// histogram, not from averages.
+// histogram. In a comparison they are the geometric means of the runs, as its ratios are.
 type merged struct {
 	row
 	histogram *hdrhistogram.Histogram
 	members   []*hdrhistogram.Histogram // histograms of the single runs
+	runs      []*bench.Distribution
+	paired    bool
 }
 
 // merge merges the histograms of the runs.
@@ -36,7 +39,7 @@ func (t *target) merge() error {
 			if dropped := m.histogram.Merge(h); dropped > 0 {
 				return fmt.Errorf("histogram of %s: %d samples are outside the range of the first run", w.name, dropped)
 			}
-			m.members = append(m.members, h)
+			m.members, m.runs = append(m.members, h), append(m.runs, w.of)
 			m.of.Max, m.of.Beyond = max(m.of.Max, w.of.Max), m.of.Beyond+w.of.Beyond
 		}
 	}
@@ -44,18 +47,58 @@ func (t *target) merge() error {
 		at := func(q float64) float64 { return min(float64(m.histogram.ValueAtQuantile(q))/1000, m.of.Max) }
 		m.of.Count, m.of.Mean = m.histogram.TotalCount(), m.histogram.Mean()/1000
 		m.of.P50, m.of.P90, m.of.P99, m.of.P999, m.of.P9999 = at(50), at(90), at(99), at(99.9), at(99.99)
+		if m.paired = t.paired; m.paired {
+			m.average()
+		}
 	}
 	return nil
+}
+
+// average replaces the figures by the means of the runs, and the count by that of the shortest run.
+func (m *merged) average() {
+	mean := func(of func(*bench.Distribution) float64) float64 {
+		var all []float64
+		for _, d := range m.runs {
+			all = append(all, of(d))
+		}
+		return geometricMean(all)
+	}
+	for i, to := range []*float64{&m.of.P50, &m.of.P90, &m.of.P99, &m.of.P999, &m.of.P9999} {
+		*to = mean(percentiles[i].at)
+	}
+	m.of.Max = mean(func(d *bench.Distribution) float64 { return d.Max })
+	for _, d := range m.runs {
+		m.of.Count = min(m.of.Count, d.Count)
+	}
+}
+
+// meanCurve returns the geometric mean of the curves of the runs, up to the end of the shortest one.
+func (m *merged) meanCurve() (mean []chart.CurvePoint) {
+	var curves [][]chart.CurvePoint
+	for i, h := range m.members {
+		curves = append(curves, points(h, m.runs[i].Max))
+	}
+	for i, p := range slices.MinFunc(curves, func(a, b []chart.CurvePoint) int { return len(a) - len(b) }) {
+		var all []float64
+		for _, c := range curves {
+			all = append(all, c[i].Millis)
+		}
+		mean = append(mean, chart.CurvePoint{Nines: p.Nines, Millis: geometricMean(all)})
+	}
+	return mean
 }
 
 // line returns the curve of a distribution. With members, it also contains the curves of the single
 // runs.
 func (m *merged) line(name string, series int, members bool) chart.CurveLine {
 	l := chart.CurveLine{Name: name, Series: series, Points: points(m.histogram, m.of.Max)}
+	if m.paired {
+		l.Points = m.meanCurve()
+	}
 	l.Carried = chart.Nines(1 - minAbove/float64(max(m.of.Count, 2*minAbove)))
 	if members && len(m.members) > 1 {
-		for _, h := range m.members {
-			l.Members = append(l.Members, points(h, m.of.Max))
+		for i, h := range m.members {
+			l.Members = append(l.Members, points(h, m.runs[i].Max))
 		}
 	}
 	for _, p := range percentiles {

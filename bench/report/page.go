@@ -24,24 +24,24 @@ func Page(w io.Writer, d Document) error {
 	p.put(`<link rel="icon" href="data:,"><style>%s%s</style></head><body><header>`, markup(chart.Style(":root")), markup(pageStyle))
 	p.put(`<p class="kind">Benchmark report</p>`)
 	d.lead(cells).put(&p, &d)
+	if knees := d.knees(); len(cells) == 0 {
+		p.leadFigure(knees[0].chart(placeIn(d.targets(cells))), "Latency by rate")
+	}
 	d.soundness(&p, cells)
 	if len(cells) == 1 {
 		for _, of := range cells[0].comparisons {
-			p.put(`<ul class="headlines"><li>%s.</li><li class="also">%s.</li></ul>`, of.Headline, strings.Join(furtherFindings(of), "; "))
+			if !withoutVerdict(of) {
+				p.put(`<p class="verdict">%s.</p>`, withoutCold(of))
+			}
 		}
 	}
-	if len(d.Sweeps) > 0 {
-		p.put(`<ul class="headlines">`)
-		for _, s := range d.Sweeps {
-			p.put(`<li>%s.</li>`, s.Words)
-		}
-		p.put(`</ul>`)
-	}
-	many := len(cells) > 1 || len(cells) == 1 && len(cells[0].targets) != 1
+	many := len(cells) > 1 && len(d.Peaks) == 0
 	if many {
 		summary(&p, cells)
 	}
-	overview(&p, cells, many)
+	if len(cells) > 1 {
+		overview(&p, cells)
+	}
 	p.put(`</header><main>`)
 	if f, any := forestOfCells(d.Comparisons); any {
 		p.put(`<section id="all"><h2>All workloads</h2>`)
@@ -49,7 +49,7 @@ func Page(w io.Writer, d Document) error {
 		p.put(`</section>`)
 	}
 	for i, k := range d.knees() {
-		k.section(&p, i, placeIn(d.targets(cells)))
+		k.section(&p, i, placeIn(d.targets(cells)), i > 0 || len(cells) > 0)
 	}
 	for i, c := range cells {
 		c.section(&p, i)
@@ -73,9 +73,9 @@ func (d *Document) title(cells []*cell) string {
 	knees := d.knees()
 	switch {
 	case len(cells) == 1:
-		return who + ", " + cells[0].name
+		return who + ", " + cells[0].title()
 	case len(cells) == 0 && len(knees) == 1:
-		return who + ", " + knees[0].name
+		return who + ", " + knees[0].title()
 	}
 	return who + ", " + counted(len(cells)+len(knees), "workload")
 }
@@ -104,4 +104,10 @@ func (d *Document) newest() (t time.Time) {
 		}
 	}
 	return t
+}
+
+// withoutCold returns the headline of a comparison without its mark of a cold JVM, which the
+// conditions below the title name.
+func withoutCold(of *trial.Comparison) string {
+	return strings.NewReplacer("COLD JVM ("+of.A+"): ", "", "COLD JVM ("+of.B+"): ", "").Replace(of.Headline)
 }

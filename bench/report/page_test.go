@@ -25,7 +25,7 @@ func rendered(t *testing.T, d Document) string {
 func TestPageSaysTheComparisonInItsOwnWords(t *testing.T) {
 	c := compared(t, "L1", 1000)
 	page := rendered(t, Document{Comparisons: []*trial.Comparison{c}})
-	contains(t, page, "<title>kafka and millrace, L1</title>", "<h1>millrace delivers 99.9 % of 1,000 records/s within ", "<li>"+escape(c.Headline)+".</li>", "records were verified", "Latency in ms, all runs in one histogram",
+	contains(t, page, "<title>kafka and millrace, L1</title>", "<h1>At 1,000 records/s, ", `"verdict">`+escape(c.Headline)+".</p>", "records were verified", "Latency in ms, geometric means of the runs",
 		"End-to-end latency by percentile", "Resource usage of the brokers", "Over time: millrace", "millrace bench ab kafka=127.0.0.1:9092")
 	for _, m := range c.Metrics {
 		contains(t, page, escape(m.Words))
@@ -87,8 +87,8 @@ func TestPageDoesNotQuoteWhatIsNotSound(t *testing.T) {
 		title  string
 		words  []string
 	}{
-		{func(*bench.Result) {}, "kafka delivers 99.9 % of 10,000 records/s within", []string{"All 120,000 records were verified"}},
-		{func(r *bench.Result) { r.Disturbed = []string{"steal 3 %"} }, "kafka delivers 99.9 % of", []string{"The run was disturbed by other work", "DISTURBED: steal 3 %"}},
+		{func(*bench.Result) {}, "At 10,000 records/s, 99\u00a0% arrive within", []string{"All 120,000 records were verified"}},
+		{func(r *bench.Result) { r.Disturbed = []string{"steal 3 %"} }, "At 10,000 records/s", []string{"The run was disturbed by other work", "DISTURBED: steal 3 %"}},
 		{func(r *bench.Result) { r.Invalid = []string{"slip p99 3 ms"} }, "No result to quote", []string{"The run does not describe the broker", "INVALID: slip p99 3 ms"}},
 		{func(r *bench.Result) { r.Verdict.Lost = 3 }, "No result to quote", []string{"Records were lost", "verification failed"}},
 		{func(r *bench.Result) { r.Saturated = true }, "No result to quote", []string{"The run was too fast for the broker"}},

@@ -76,7 +76,21 @@ func (d *Document) read(file string) error {
 			return err
 		}
 		d.Comparisons = append(d.Comparisons, c)
-		return fill(c.Segments, filepath.Dir(file))
+		err = fill(c.Segments, filepath.Dir(file))
+		c.Rejudge()
+		return err
+	case trial.SweepsSchema:
+		var several trial.Sweeps
+		err = json.Unmarshal(text, &several)
+		d.Sweeps = append(d.Sweeps, several.Sweeps...)
+		return err
+	case trial.MaxSchema:
+		peaks := new(trial.Peaks)
+		if err := json.Unmarshal(text, peaks); err != nil || peaks.Bytes.Result == nil || peaks.Records.Result == nil {
+			return errors.Join(errors.New("the document has no peaks"), err)
+		}
+		d.AddPeaks(peaks)
+		return nil
 	case trial.SweepSchema:
 		d.Sweeps = append(d.Sweeps, new(trial.Swept))
 		return json.Unmarshal(text, d.Sweeps[len(d.Sweeps)-1])
@@ -90,6 +104,11 @@ func (d *Document) read(file string) error {
 	return fmt.Errorf("%w (%q)", errOther, head.Schema)
 }
 
+// AddPeaks adds the result of a search for the highest throughput, with its runs.
+func (d *Document) AddPeaks(p *trial.Peaks) {
+	d.Peaks, d.Results = append(d.Peaks, p), append(d.Results, p.Bytes.Result, p.Records.Result)
+}
+
 // suite adds a suite. It assigns the runs to its comparisons.
 func (d *Document) suite(s *trial.SuiteResult, dir string) error {
 	d.Suites = append(d.Suites, s)
@@ -99,6 +118,7 @@ func (d *Document) suite(s *trial.SuiteResult, dir string) error {
 		}
 		for _, c := range cell.Compared {
 			c.Segments = cell.Segments
+			c.Rejudge()
 			if len(c.Command) == 0 {
 				c.Command = s.Command
 			}

@@ -23,10 +23,10 @@ func rows(r *bench.Result) []row {
 		{"produce", bench.LatencyProduce, "due until acknowledged", r.Latency[bench.LatencyProduce]},
 		{"end to end", bench.LatencyEndToEnd, "due until received by a consumer", r.Latency[bench.LatencyEndToEnd]},
 		{"catch-up", bench.LatencyCatchUp, "due until received by a consumer that was still reading the backlog", r.Latency[bench.LatencyCatchUp]},
-		{"service", bench.LatencyService, "request written until acknowledged", r.Latency[bench.LatencyService]},
+		{"request", bench.LatencyService, "request written until acknowledged", r.Latency[bench.LatencyService]},
 		{"commit", bench.LatencyCommit, "last record of a transaction sent until its commit was acknowledged", r.Latency[bench.LatencyCommit]},
-		{"slip", bench.LatencySlip, "due until the generator was ready to send; part of the first two", r.Latency[bench.LatencySlip]},
-		{"hiccups", "hiccups", "lateness of a sleeping thread, caused by the machine", r.Hiccups},
+		{"send delay", bench.LatencySlip, "due until the generator was ready to send; part of the first two", r.Latency[bench.LatencySlip]},
+		{"pauses", "hiccups", "lateness of a sleeping thread, caused by the machine", r.Hiccups},
 	}
 	if r.Spec.Rate == 0 {
 		all[0].what = "request written until acknowledged (closed loop: a stall hides the records that it delayed)"
@@ -92,6 +92,54 @@ func name(r *bench.Result) (cell, target string) {
 		target = strings.Join(r.Target.Brokers, ",")
 	}
 	return cell, target
+}
+
+// titleOf returns the name of a workload for a reader.
+func titleOf(s *bench.Spec) string {
+	switch {
+	case s.Name != "":
+		return s.Name
+	case s.Rate > 0:
+		return thousands(int64(s.Rate+0.5)) + " records/s"
+	}
+	return "Full speed"
+}
+
+// valuesOf describes the values of a workload.
+func valuesOf(s *bench.Spec) string {
+	if s.PayloadFile != "" {
+		return "the lines of " + s.PayloadFile
+	}
+	return "values of " + s.Size + " B"
+}
+
+// records describes the records and their way to the broker in a few words.
+func records(s *bench.Spec) string {
+	text := fmt.Sprintf("%s, %s a batch, %s, %s", valuesOf(s), counted(s.BatchRecords, "record"), counted(s.Producers, "producer"), counted(s.Partitions, "partition"))
+	if s.Topics > 1 {
+		text += " in each of " + counted(s.Topics, "topic")
+	}
+	return text
+}
+
+// measured says of which brokers a result has the resource usage.
+func measured(r *bench.Result) string {
+	var names []string
+	for _, b := range r.Brokers {
+		switch {
+		case b.Metrics != "":
+			names = append(names, b.Metrics)
+		case b.Broker != "":
+			names = append(names, b.Broker)
+		default:
+			names = append(names, fmt.Sprint("process ", b.Pid))
+		}
+	}
+	verb := "were"
+	if len(names) == 1 {
+		verb = "was"
+	}
+	return fmt.Sprintf("%d of %s %s measured (%s)", len(names), counted(max(len(names), r.Target.Nodes), "broker"), verb, strings.Join(names, ", "))
 }
 
 // durabilityText describes when a record was acknowledged in this run.

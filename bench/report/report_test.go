@@ -108,7 +108,7 @@ func TestTextSaysWhatWasAskedPromisedVerifiedAndUsed(t *testing.T) {
 		"requests    1,000 produce requests/s of 10.0 records, 500 fetches/s of 20.0 records; at most 321 records due and not acknowledged",
 		"broker      0.400 cores (user 25.0 %), 40.0 CPU-s/GB acknowledged, 400 us a request, 40.0 us a record",
 		"threads   network 0.300, io 0.090, gc 0.010",
-		"RssAnon 900 MB (peak 950 MB), RssFile 50.0 MB",
+		"private 900 MB (peak 950 MB), mapped files 50.0 MB",
 		"generator   0.300 cores, busiest thread 25.0 % of the window")
 }
 
@@ -139,7 +139,7 @@ func TestPercentilesThatTooFewSamplesCarryAreMarked(t *testing.T) {
 			produce = line
 		case strings.HasPrefix(line, " end to end"):
 			e2e = line
-		case strings.HasPrefix(line, " hiccups"):
+		case strings.HasPrefix(line, " pauses"):
 			hiccups = line
 		}
 	}

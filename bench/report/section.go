@@ -28,7 +28,7 @@ func (p *page) figure(title, explained string, f chart.Chart, widths ...int) {
 // section adds the section of a workload.
 func (c *cell) section(p *page, i int) {
 	p.put(`<section id="c%d"><h2>%s`, i, c.title())
-	if c.title() != c.name {
+	if _, known := trial.CellNamed(c.name); known && c.title() != c.name {
 		p.put(` <span class="code">%s</span>`, c.name)
 	}
 	p.put(`</h2>`)
@@ -69,7 +69,7 @@ func (c *cell) section(p *page, i int) {
 	if len(c.targets) == 1 {
 		c.resources(p)
 	} else if f, any := bars(c); any {
-		p.figure("Resource usage of the brokers", "Medians of the runs. A whisker shows the range of all runs. The kernel can reclaim the memory of mapped files at any time.", f, 340, 620)
+		p.figure("Resource usage of the brokers", "A whisker shows the range of all runs. The kernel can reclaim the memory of mapped files at any time.", f, 340, 620)
 	}
 	if len(c.targets) > 1 {
 		for _, of := range []struct{ key, name string }{{bench.LatencyEndToEnd, "End-to-end latency by percentile"}, {bench.LatencyProduce, "Produce latency by percentile"}} {
@@ -90,11 +90,19 @@ func (c *cell) section(p *page, i int) {
 
 // notes adds remarks about the figures. The reasons are folded.
 func (c *cell) notes(p *page) {
+	if notes := c.targets[0].first().Notes; len(notes) > 0 {
+		p.put(`<details class="note"><summary>%s on the workload</summary><ul>`, counted(len(notes), "note"))
+		for _, note := range notes {
+			p.put(`<li>%s</li>`, note)
+		}
+		p.put(`</ul></details>`)
+	}
 	for _, t := range c.targets {
 		noted := map[string]bool{} // the first run with a remark represents the others
 		for _, r := range t.runs {
 			for _, m := range remarks(r) {
-				if noted[m.word] {
+				// The top of the page counts the disturbed and the invalid runs.
+				if noted[m.word] || m.word == "DISTURBED" || m.word == "INVALID" {
 					continue
 				}
 				noted[m.word] = true
@@ -105,8 +113,13 @@ func (c *cell) notes(p *page) {
 				p.put(`</summary>%s</details>`, strings.Join(m.why, "; "))
 			}
 		}
-		if n := len(t.unusable); n > 0 {
-			p.put(`<p class="note"><b>%s</b>: %s unusable and left out of all figures. The reasons are at the top of the page.</p>`, t.name, counted(n, "run"))
+		if r := t.first(); len(r.Invalid) > 0 {
+			p.put(`<p class="note bad"><b>%s</b> has no valid run. Its figures below describe the load generator.</p>`, t.name)
+		} else if n := len(t.unusable); n > 0 {
+			p.put(`<p class="note"><b>%s</b>: the figures are those of %d of its %d runs.</p>`, t.name, len(t.runs), len(t.runs)+n)
+		}
+		if r := t.first(); len(r.Brokers) > 0 && len(r.Brokers) < r.Target.Nodes {
+			p.put(`<p class="note"><b>%s</b>: %s.</p>`, t.name, measured(r))
 		}
 		if r := t.first(); r.Load.Asked == 0 {
 			p.put(`<p class="note"><b>%s</b>: without a rate, each record waits for the previous ones (closed loop). A stall then hides the records that it delayed, so these latencies are lower than at a fixed rate.</p>`, t.name)

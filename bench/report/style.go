@@ -10,7 +10,7 @@ header{padding-top:28px}
 h1{font-size:28px;line-height:1.25;margin:4px 0 8px;max-width:34em;text-wrap:balance;overflow-wrap:anywhere}
 .sub{color:var(--quiet);max-width:62em}
 .lead{margin:16px 0 8px}.lead .chart{max-width:720px}
-#soundness{border-left:3px solid var(--good);padding-left:12px;margin:14px 0;max-width:70em}#soundness.bad{border-color:var(--bad)}#soundness details{margin:2px 0}
+#soundness{border-left:3px solid var(--good);padding-left:12px;margin:14px 0;max-width:70em}#soundness.doubtful{border-color:var(--s4)}#soundness.bad{border-color:var(--bad)}#soundness details{margin:2px 0}
 #summary td,#summary th{padding:7px 14px 7px 0}#summary a{font-weight:600;text-decoration:none}#summary .what{display:block;max-width:34em;font-size:12.5px}#summary td:not(.left){white-space:nowrap}#summary th[scope=row]{min-width:13em}
 .better{color:var(--good)}.worse{color:var(--bad)}.under{display:block;font-size:12px;color:var(--quiet);font-weight:400}.code{color:var(--quiet);font-weight:400;font-size:14px;margin-left:6px}
 h2{font-size:20px;margin:40px 0 8px;padding-top:14px;border-top:1px solid var(--rule);overflow-wrap:anywhere}
@@ -19,9 +19,7 @@ p{margin:6px 0}
 a{color:var(--s0)}
 .kind,.quiet,figcaption p{color:var(--quiet)}
 .kind{margin:0;font-size:13px;text-transform:uppercase;letter-spacing:.06em}
-.headlines{list-style:none;margin:0;padding:0;font-size:18px;max-width:62em}
-.headlines li{margin:6px 0;padding-left:14px;border-left:3px solid var(--s0)}
-.headlines .also{font-size:15px;border-color:var(--rule);color:var(--quiet)}
+.verdict{padding-left:12px;border-left:3px solid var(--s0);max-width:70em}
 .note{border-left:3px solid var(--quiet);padding-left:12px;max-width:70em}
 .note.bad{border-color:var(--bad)}
 .facts{display:grid;grid-template-columns:max-content 1fr;gap:2px 14px;margin:8px 0}
@@ -57,6 +55,6 @@ button{font:inherit;padding:3px 12px;border:1px solid var(--quiet);border-radius
 .w2-2,.w2-3,.w3-3{display:none}
 @media(min-width:700px){#environment th[scope=row]{white-space:nowrap}.w1-2,.w1-3{display:none}.w2-2,.w2-3{display:block}.w2-2 .chart{max-width:900px}}
 @media(min-width:1200px){.pair{grid-template-columns:1fr 1fr}.w2-3{display:none}.w3-3{display:block}}
-@media(max-width:700px){#summary .what{display:none}#summary th[scope=row]{min-width:9em}#environment th[scope=row]{overflow-wrap:anywhere;min-width:8em}header,main{padding:0 16px}header{padding-top:16px}h1{font-size:22px}.headlines{font-size:16px}.facts{grid-template-columns:1fr}th,td{padding-right:9px;font-size:13px}}
+@media(max-width:700px){#summary .what{display:none}#summary th[scope=row]{min-width:7em}#environment th[scope=row]{overflow-wrap:anywhere;min-width:8em}header,main{padding:0 16px}header{padding-top:16px}h1{font-size:22px}#summary thead th{white-space:normal}#summary td,#summary th{padding-right:8px}.facts{grid-template-columns:1fr}th,td{padding-right:9px;font-size:13px}}
 @media print{.toggle{cursor:auto}details{display:block}}
 `

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,9 +14,12 @@ import (
 // title returns the name of a workload for readers who do not know the suites.
 func (c *cell) title() string {
 	if known, ok := trial.CellNamed(c.name); ok {
-		return known.Title
+		return cmp.Or(known.Title, c.name)
 	}
-	return c.name
+	if len(c.targets) == 0 {
+		return c.name
+	}
+	return titleOf(&c.targets[0].first().Spec)
 }
 
 // what describes the workload in a few words.
@@ -31,16 +35,19 @@ func (c *cell) what() string {
 
 // headline returns the most important metric of the workload, and its value for a target.
 func (c *cell) headline(t *target) (metric, value string) {
-	metric = c.metric()
-	m, err := trial.MetricNamed(metric)
-	if err != nil {
-		return metric, "-"
+	m, _ := trial.MetricNamed(c.metric()) // the figure of an unknown metric is unknown
+	return c.metric(), withUnit(c.headlineFigure(t.name).value, m.Unit)
+}
+
+// headlineFigure returns the figure of the most important metric for a target.
+func (c *cell) headlineFigure(name string) figure {
+	m, err := trial.MetricNamed(c.metric())
+	at := slices.IndexFunc(c.targets, func(t *target) bool { return t.name == name })
+	if err != nil || at < 0 {
+		return figure{}
 	}
-	v, _, _ := t.of(func(r *bench.Result) figure { v, ok := m.Of(r); return figure{v, ok} })
-	if !v.known {
-		return metric, "-"
-	}
-	return metric, strings.Replace(m.Format(v.value), " us", " µs", 1)
+	v, _, _ := c.targets[at].of(func(r *bench.Result) figure { v, ok := m.Of(r); return figure{v, ok} })
+	return v
 }
 
 // plainWords names a metric for readers who do not know percentiles.
@@ -97,7 +104,7 @@ func summary(p *page, cells []*cell) {
 	isFloor := func(name string) bool { return strings.HasPrefix(name, "floor") }
 	slices.SortStableFunc(names, func(a, b string) int { return order(isFloor(a), isFloor(b)) })
 	slices.SortStableFunc(pairs, func(a, b [2]string) int { return order(isFloor(a[0]), isFloor(b[0])) })
-	head := []string{"workload", "figure"}
+	head := []string{"workload"}
 	head = append(head, names...)
 	for _, pair := range pairs {
 		head = append(head, pair[1]+" / "+pair[0])
@@ -108,7 +115,7 @@ func summary(p *page, cells []*cell) {
 		if known, ok := trial.CellNamed(c.name); ok {
 			what = known.What
 		}
-		row := []any{markup(fmt.Sprintf(`<a href="#c%d">%s</a> <span class="quiet what">%s</span>`, i, escape(c.title()), escape(what))), plainWords(c.metricOrNone())}
+		row := []any{markup(fmt.Sprintf(`<a href="#c%d">%s</a> <span class="under">%s</span><span class="quiet what">%s</span>`, i, escape(c.title()), escape(plainWords(c.metricOrNone())), escape(what)))}
 		for _, name := range names {
 			at := slices.IndexFunc(c.targets, func(t *target) bool { return t.name == name })
 			if at < 0 {
@@ -120,6 +127,8 @@ func summary(p *page, cells []*cell) {
 			note := ""
 			if t.saturated() > 0 {
 				note = `<span class="under">did not keep up</span>`
+			} else if len(t.first().Invalid) > 0 {
+				note = `<span class="under">not valid</span>`
 			}
 			row = append(row, markup(escape(value)+note))
 		}
@@ -129,7 +138,7 @@ func summary(p *page, cells []*cell) {
 		body = append(body, row)
 	}
 	p.put(`<section id="summary">`)
-	p.grid("The most important figure of each workload", 2, head, body)
+	p.grid("The most important figure of each workload", 1, head, body)
 	p.put(`</section>`)
 }
 
@@ -154,8 +163,12 @@ func (c *cell) metricOrNone() string {
 // ratioCell returns the ratio of a comparison. Its colour and a word say whether it is significant.
 func ratioCell(c *cell, pair [2]string) any {
 	for _, of := range c.comparisons {
-		if of.A != pair[0] || of.B != pair[1] || len(of.Metrics) == 0 || of.Metrics[0].N == 0 {
+		if of.A != pair[0] || of.B != pair[1] || len(of.Metrics) == 0 || of.Metrics[0].N == 0 || withoutVerdict(of) {
 			continue
+		}
+		ratio := of.Metrics[0].Ratio
+		if a, b := c.headlineFigure(of.A), c.headlineFigure(of.B); a.known && b.known {
+			ratio = b.value / a.value // the figures in this row
 		}
 		class, word := "quiet", "no clear difference"
 		switch m := of.Metrics[0]; m.Difference {
@@ -164,7 +177,7 @@ func ratioCell(c *cell, pair [2]string) any {
 		case trial.Worse:
 			class, word = "worse", "worse"
 		}
-		return markup(fmt.Sprintf(`<span class="%s">%.2f×<span class="under">%s</span></span>`, class, of.Metrics[0].Ratio, word))
+		return markup(fmt.Sprintf(`<span class="%s">%s×<span class="under">%s</span></span>`, class, digits(ratio), word))
 	}
 	return "-"
 }
@@ -174,11 +187,12 @@ func ratioCell(c *cell, pair [2]string) any {
 func (d *Document) soundness(p *page, cells []*cell) {
 	var attempted int64
 	runs, saturated, disturbed, intact := 0, 0, 0, true
+	parts := false // some runs are shards
 	var bad [][2]string
 	count := func(cell, target string, r *bench.Result) {
 		runs++
 		attempted += r.Load.Attempted
-		intact = intact && r.Verdict.Intact()
+		intact, parts = intact && r.Verdict.Intact(), parts || r.Part != nil
 		if r.Saturated {
 			saturated++
 		}
@@ -186,7 +200,7 @@ func (d *Document) soundness(p *page, cells []*cell) {
 		if why == "" {
 			return
 		}
-		if r.Verdict.Intact() && r.Errors == 0 && len(r.Invalid) == 0 {
+		if r.Verdict.Intact() && r.Errors == 0 && len(r.Invalid) == 0 && r.Part == nil {
 			disturbed++
 		}
 		bad = append(bad, [2]string{cell + ", " + target + ", " + r.Started.UTC().Format("15:04:05"), why})
@@ -194,7 +208,7 @@ func (d *Document) soundness(p *page, cells []*cell) {
 	for _, c := range cells {
 		for _, t := range c.targets {
 			for _, r := range slices.Concat(t.runs, t.unusable) {
-				count(c.name, t.name, r)
+				count(c.title(), t.name, r)
 			}
 		}
 	}
@@ -210,6 +224,8 @@ func (d *Document) soundness(p *page, cells []*cell) {
 	class := "good"
 	switch {
 	case attempted == 0: // only starts and the like
+	case intact && parts:
+		words = append(words, "These are shards of a run: millrace bench merge adds them and verifies the records.")
 	case intact:
 		words = append(words, fmt.Sprintf("All %s records were verified: each read once, in order, unchanged.", thousands(attempted)))
 	default:
@@ -217,9 +233,13 @@ func (d *Document) soundness(p *page, cells []*cell) {
 		words = append(words, fmt.Sprintf("Records were lost, reordered or changed (%s sent).", thousands(attempted)))
 	}
 	if disturbed > 0 {
+		if class == "good" {
+			class = "doubtful"
+		}
 		words = append(words, some(disturbed, runs, "was", "were")+" disturbed by other work on this machine: good for a look, not for a quote.")
 	}
 	if n := len(bad) - disturbed; n > 0 {
+		class = "bad"
 		words = append(words, some(n, runs, "does", "do")+" not describe the broker: requests failed, or the load generator was the limit.")
 	}
 	if saturated > 0 {
@@ -250,9 +270,8 @@ func some(n, runs int, one, several string) string {
 	return fmt.Sprintf("%d of %d runs %s", n, runs, several)
 }
 
-// overview shows all main figures of each workload and target. They are folded if there is a
-// summary above.
-func overview(p *page, cells []*cell, folded bool) {
+// overview shows all main figures of each workload and target, folded.
+func overview(p *page, cells []*cell) {
 	var body [][]any
 	for i, c := range cells {
 		for _, t := range c.targets {
@@ -280,10 +299,8 @@ func overview(p *page, cells []*cell, folded bool) {
 	if len(body) == 0 {
 		return
 	}
-	if folded {
-		p.put(`<details><summary>All figures of all workloads</summary>`)
-		defer p.put(`</details>`)
-	}
+	p.put(`<details><summary>All figures of all workloads</summary>`)
+	defer p.put(`</details>`)
 	p.grid("Latency in ms, end to end if it was measured, else produce", 2, []string{"workload", "target", "records/s", "MB/s", "p50", "p99", "p99.9", "processors busy", "CPU s/GB", "CPU µs/request", "memory"}, body)
 }
 

@@ -39,7 +39,10 @@ func (d *Document) knees() (all []*knees) {
 // objective returns the first objective for a latency: its name, its value in a result and its
 // limit in ms.
 func (k *knees) objective() (what string, of func(*bench.Result) float64, limit float64) {
-	which, quantile := bench.LatencyEndToEnd, percentiles[3]
+	which, quantile := bench.LatencyEndToEnd, percentiles[2]
+	if k.sweeps[0].Spec.Consume == "after" {
+		which = bench.LatencyProduce
+	}
 	for _, text := range k.sweeps[0].SLOs {
 		slo, err := trial.ParseSLO(text)
 		if err != nil || slo.Metric.Unit != "ms" {
@@ -51,7 +54,7 @@ func (k *knees) objective() (what string, of func(*bench.Result) float64, limit 
 			break
 		}
 	}
-	return which + " " + quantile.name, func(r *bench.Result) float64 {
+	return plainWords(which + "." + quantile.name), func(r *bench.Result) float64 {
 		d := r.Latency[which]
 		if d == nil {
 			d = r.Latency[bench.LatencyProduce]
@@ -69,15 +72,26 @@ func (k *knees) chart(series func(target string) int) chart.Knee {
 	f := chart.Knee{What: what, Limit: limit}
 	for _, s := range k.sweeps {
 		l := chart.KneeLine{Name: s.Target.Name, Series: series(s.Target.Name), Highest: s.Highest}
+		if len(s.SLOs) == 0 {
+			l.Highest, l.Mark = s.Knee, ": knee at"
+			if s.Bounded != "broker" {
+				l.Mark = ": no knee up to"
+			}
+		}
 		byRate := map[float64][]trial.Point{}
 		for _, p := range s.Points {
 			byRate[p.Rate] = append(byRate[p.Rate], p)
 		}
 		for rate, points := range byRate {
 			slices.SortFunc(points, func(a, b trial.Point) int { return cmp.Compare(of(a.Result), of(b.Result)) })
-			middle := points[len(points)/2]
+			middle, held := points[len(points)/2], rate <= s.Highest
+			if s.Knee > 0 { // a curve repeats only unusable runs
+				curve := s.Curve()
+				middle = curve[slices.IndexFunc(curve, func(p trial.Point) bool { return p.Rate == rate })]
+				held = middle.Held && !middle.Vain
+			}
 			if ms := of(middle.Result); ms > 0 {
-				l.Points = append(l.Points, chart.KneePoint{Rate: rate, Millis: ms, Held: rate <= s.Highest, Told: chart.Millis(ms) + ", " + middle.Why})
+				l.Points = append(l.Points, chart.KneePoint{Rate: rate, Millis: ms, Held: held, Told: strings.TrimSuffix(digits(ms)+" ms, "+middle.Why, ", ")})
 			}
 		}
 		slices.SortFunc(l.Points, func(a, b chart.KneePoint) int { return cmp.Compare(a.Rate, b.Rate) })
@@ -86,10 +100,63 @@ func (k *knees) chart(series func(target string) int) chart.Knee {
 	return f
 }
 
-func (k *knees) section(p *page, i int, series func(string) int) {
-	p.put(`<section id="s%d"><h2>%s: latency by rate</h2><p>%s</p><p>Objective: %s.</p>`, i, k.name, sentenceCase(load(&bench.Result{Spec: k.sweeps[0].Spec})),
-		strings.Join(k.sweeps[0].SLOs, " and "))
-	p.figure("Latency by rate", "The curve is flat while a target keeps up. Hollow points are rates that did not hold.", k.chart(series), 340, 900)
+func (k *knees) title() string {
+	if name := k.sweeps[0].Spec.Name; name != "" {
+		return name + ": latency by rate"
+	}
+	return "Latency by rate"
+}
+
+// subtitle says what the marked rate of each line means.
+func (k *knees) subtitle() string {
+	if objectives := k.sweeps[0].SLOs; len(objectives) > 0 {
+		return "Objective: " + strings.Join(objectives, " and ") + "."
+	}
+	return "The knee is the highest rate whose p99 is within three times that of the low rates, or within 1 ms of it."
+}
+
+// conditions says what was measured, and names the cold JVMs.
+func (k *knees) conditions() string {
+	text := sentenceCase(records(&k.sweeps[0].Spec))
+	for _, s := range k.sweeps {
+		if slices.ContainsFunc(s.Points, func(p trial.Point) bool { _, cold := p.Result.Compiling(); return cold }) {
+			text += coldSentence(s.Target.Name)
+		}
+	}
+	return text
+}
+
+// sentence returns the marked rate of each target, without the reasons.
+func (k *knees) sentence() string {
+	var parts []string
+	for _, s := range k.sweeps {
+		rate, verb, least := s.Knee, "stays fast", ""
+		if len(s.SLOs) > 0 {
+			rate, verb = s.Highest, "meets the objective"
+		}
+		if s.Bounded != "broker" {
+			least = "at least "
+		}
+		if rate == 0 {
+			parts = append(parts, "no rate was found at which "+s.Target.Name+" "+verb)
+		} else {
+			parts = append(parts, fmt.Sprintf("%s %s up to %s%s\u00a0records/s", s.Target.Name, verb, least, thousands(int64(rate+0.5))))
+		}
+	}
+	return strings.Join(parts, "; ")
+}
+
+func (k *knees) section(p *page, i int, series func(string) int, withChart bool) {
+	p.put(`<section id="s%d"><h2>%s</h2><p>%s</p><dl class="facts">`, i, k.title(), sentenceCase(load(&bench.Result{Spec: k.sweeps[0].Spec})))
+	for _, s := range k.sweeps {
+		if len(s.Points) > 0 {
+			p.put(`<dt>%s</dt><dd>durability %s</dd>`, s.Target.Name, durabilityText(s.Points[0].Result))
+		}
+	}
+	p.put(`</dl><p>%s</p>`, k.subtitle())
+	if withChart {
+		p.figure(k.sentence()+".", "", k.chart(series), 340, 900)
+	}
 	for _, s := range k.sweeps {
 		var body [][]any
 		points := slices.Clone(s.Points)
@@ -104,7 +171,7 @@ func (k *knees) section(p *page, i int, series func(string) int) {
 			body = append(body, []any{thousands(int64(point.Rate + 0.5)), thousands(int64(point.Result.Load.Achieved + 0.5)), held, digits(of(point.Result)), u.cores, u.perGigabyte, point.Why})
 		}
 		p.put(`<details><summary>%s: all runs</summary>`, s.Target.Name)
-		p.grid(fmt.Sprintf("%s: %s", s.Target.Name, s.Words), 0, []string{"records/s asked", "achieved", "held", what + ", ms", "cores", "CPU-s/GB", "why"}, body)
+		p.grid(s.Words, 0, []string{"records/s asked", "achieved", "held", what + " (ms)", "cores", "CPU-s/GB", "why"}, body)
 		p.put(`</details>`)
 	}
 	p.put(`</section>`)

@@ -1,11 +1,14 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/host"
 )
 
 // unreliable marks a percentile with too few samples.
@@ -17,8 +20,11 @@ func Text(w io.Writer, r *bench.Result) error {
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-11s %s\n", name, fmt.Sprintf(format, args...))
 	}
-	cell, target := name(r)
-	fmt.Fprintf(&b, "%s, %s: %s\n", cell, target, achieved(r))
+	_, target := name(r)
+	if r.Spec.Name != "" {
+		target = r.Spec.Name + ", " + target
+	}
+	fmt.Fprintf(&b, "%s: %s\n", target, achieved(r))
 	line("load", "%s", load(r))
 	line("durability", "%s", durabilityText(r))
 	line(verified(r))
@@ -27,13 +33,25 @@ func Text(w io.Writer, r *bench.Result) error {
 	b.WriteByte('\n')
 	line("requests", "%s", requests(r))
 	if u := usage(r); u.cores.known {
-		line("broker", "%s cores (user %s), %s CPU-s/GB %s, %s us a %s, %s us a record", u.cores, u.user.percent(), u.perGigabyte, u.verb, u.perRequest, u.unit, u.perRecord)
+		remote := slices.ContainsFunc(r.Brokers, func(b host.Usage) bool { return b.Metrics != "" })
+		user := " (user " + u.user.percent() + ")"
+		if remote { // metrics do not have it
+			user = ""
+		}
+		line("broker", "%s cores%s, %s CPU-s/GB %s, %s us a %s, %s us a record", u.cores, user, u.perGigabyte, u.verb, u.perRequest, u.unit, u.perRecord)
 		if len(u.threads) > 0 {
 			line("  threads", "%s", busiest(u, 6))
 		}
-		line("  memory", "RssAnon %s (peak %s), RssFile %s; %s written to disk", u.anon.size(), u.peak.size(), u.file.size(), u.written.size())
+		if remote {
+			line("  memory", "resident %s", u.anon.size())
+		} else {
+			line("  memory", "private %s (peak %s), mapped files %s; %s written to disk", u.anon.size(), u.peak.size(), u.file.size(), u.written.size())
+		}
+		if remote || r.Target.Nodes > 1 {
+			line("  measured", "%s", measured(r))
+		}
 	} else {
-		line("broker", "resource usage unknown, because no process ids were given")
+		line("broker", "resource usage unknown, because no process ids were given and no metrics were found; see --pid and --metrics")
 	}
 	line("generator", "%s cores, busiest thread %s of the window", ownCores(r.Own), figure{r.Busy, true}.percent())
 	if r.Host.Kernel != "" {
@@ -43,6 +61,9 @@ func Text(w io.Writer, r *bench.Result) error {
 		for _, why := range c.why {
 			line(c.word, "%s", why)
 		}
+	}
+	for _, note := range r.Notes {
+		line("note", "%s", note)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
@@ -69,8 +90,17 @@ func load(r *bench.Result) string {
 	if s.Rate == 0 {
 		parts[1] = "closed loop"
 	}
-	parts = append(parts, "values of "+s.Size+" B", "keys "+s.Keys, "codec "+s.Codec, counted(s.Partitions, "partition"), counted(s.Producers, "producer"),
+	parts = append(parts, valuesOf(s), "keys "+s.Keys, "codec "+s.Codec, counted(s.Partitions, "partition"), counted(s.Producers, "producer"),
 		counted(s.BatchRecords, "record")+" a batch", fmt.Sprintf("%d in flight", s.InFlight), fmt.Sprintf("%s of %s, %s", counted(s.Groups, "group"), counted(s.Consumers, "consumer"), s.Consume))
+	if s.GroupProtocol {
+		parts = append(parts, cmp.Or(s.GroupType, "classic")+" groups")
+	}
+	if s.Topics > 1 {
+		parts = append(parts, "in each of "+counted(s.Topics, "topic"))
+	}
+	if r.Shards > 0 {
+		parts = append(parts, "from "+counted(r.Shards, "generator"))
+	}
 	if s.Idempotent {
 		parts = append(parts, "idempotent")
 	}
@@ -94,6 +124,12 @@ func verified(r *bench.Result) (word, format, sums string) {
 	if !r.Verdict.Intact() {
 		return "verified", "%s", sums + "NO: " + r.Verdict.String() + strings.Join(append([]string{""}, r.Verdict.Examples...), "\n            ")
 	}
+	switch {
+	case r.Part != nil:
+		return "verified", "%s", sums + fmt.Sprintf("not yet, this is shard %v; millrace bench merge verifies all shards together", r.Part.Shard)
+	case r.Spec.GroupType == "share":
+		return "verified", "%s", sums + "each unchanged, " + thousands(l.Redelivered) + " delivered again"
+	}
 	return "verified", "%s", sums + "each once, in order, unchanged"
 }
 
@@ -115,6 +151,11 @@ func latencies(b *strings.Builder, r *bench.Result) {
 		}
 		fmt.Fprintf(b, " %8s %9s\n", digits(w.of.Max), thousands(w.of.Count))
 	}
+	for _, w := range rows(r) {
+		if w.key != bench.LatencyProduce && w.key != bench.LatencyEndToEnd {
+			fmt.Fprintf(b, "  %s: %s\n", w.name, w.what)
+		}
+	}
 	if marked {
 		fmt.Fprintf(b, "  %s fewer than %d samples are above it: do not quote\n", unreliable, minAbove)
 	}
@@ -133,6 +174,9 @@ func requests(r *bench.Result) string {
 	}
 	if l.Asked > 0 {
 		s += fmt.Sprintf("; at most %s due and not acknowledged", counted(l.PeakBacklog, "record"))
+	}
+	if behind := float64(l.Fetched) / float64(l.Records*int64(r.Spec.Groups)); l.Asked == 0 && r.Spec.Consume == "live" && r.Part == nil && behind < 0.95 {
+		s += fmt.Sprintf("; the consumers fell behind and read %s records/s", rate(r, l.Fetched/int64(r.Spec.Groups)).whole())
 	}
 	if l.CaughtUpAfter > 0 {
 		s += "; caught up after " + lasting(l.CaughtUpAfter)
@@ -168,6 +212,7 @@ func remarks(r *bench.Result) []remark {
 		{"INVALID", "the generator was the bottleneck, so the figures do not describe the broker", r.Invalid},
 		{"SATURATED", "the broker could not keep up with the rate, so the latencies are not meaningful", saturated(r)},
 		{"DISTURBED", "other work on the machine exceeded the limits", r.Disturbed},
+		{"COLD", "the broker is a JVM that was still compiling", compiling(r)},
 	}
 	there := all[:0]
 	for _, c := range all {
@@ -176,6 +221,14 @@ func remarks(r *bench.Result) []remark {
 		}
 	}
 	return there
+}
+
+func compiling(r *bench.Result) []string {
+	share, cold := r.Compiling()
+	if !cold {
+		return nil
+	}
+	return []string{fmt.Sprintf("the JIT compiler used %.0f %% of the broker's CPU time; use --warm or a longer --warmup", 100*share)}
 }
 
 func saturated(r *bench.Result) []string {

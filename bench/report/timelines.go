@@ -108,9 +108,9 @@ func timeline(t *target) chart.Timeline {
 	} else {
 		f.Tracks = append(f.Tracks, chart.Track{Name: what, Label: chart.Millis, Log: true, Lines: lines})
 	}
-	hiccup := line("largest hiccup", "quiet-line", func(s *bench.Second) float64 { return max(s.Hiccup, 0.001) })
+	hiccup := line("longest pause", "quiet-line", func(s *bench.Second) float64 { return max(s.Hiccup, 0.001) })
 	hiccup.Area, hiccup.Peak = true, true
-	f.Tracks = append(f.Tracks, chart.Track{Name: "Hiccups of the machine", Label: chart.Millis, Log: true, Lines: []chart.TrackLine{hiccup}})
+	f.Tracks = append(f.Tracks, chart.Track{Name: "Pauses of the machine", Label: chart.Millis, Log: true, Lines: []chart.TrackLine{hiccup}})
 	perSecond := func(v float64) string { return chart.Count(v) + "/s" }
 	throughput := chart.Track{Name: "Records", Label: perSecond, Lines: []chart.TrackLine{
 		line("acknowledged", class, func(s *bench.Second) float64 { return float64(s.Acked) }),
@@ -135,7 +135,7 @@ func timeline(t *target) chart.Timeline {
 	cpu.Lines = append(cpu.Lines, line("generator", "asked", func(s *bench.Second) float64 { return s.OwnCPU }))
 	f.Tracks = append(f.Tracks, cpu)
 	if len(first.Brokers) > 0 {
-		anon := line("RssAnon", class, func(s *bench.Second) float64 { return float64(s.BrokerAnon) })
+		anon := line("private memory", class, func(s *bench.Second) float64 { return float64(s.BrokerAnon) })
 		anon.Area = true
 		f.Tracks = append(f.Tracks, chart.Track{Name: "Broker's private memory", Label: chart.Bytes, Lines: []chart.TrackLine{anon}})
 	}

@@ -37,7 +37,6 @@ func resources(r *bench.Result) []resource {
 	u := usage(r)
 	return []resource{
 		{"CPU time for each GB " + u.verb, func(v float64) string { return digits(v) + " s" }, func(r *bench.Result) figure { return usage(r).perGigabyte }},
-		{"CPU time for each " + u.unit, func(v float64) string { return digits(v) + " µs" }, func(r *bench.Result) figure { return usage(r).perRequest }},
 		{"Processors busy", digits, func(r *bench.Result) figure { return usage(r).cores }},
 		{"Memory at the end", size, func(r *bench.Result) figure { return usage(r).anon }},
 		{"Mapped files at the end", size, func(r *bench.Result) figure { return usage(r).file }},

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/millrace/millrace/bench/trial"
 )
 
 // thousands formats a whole number with separators.
@@ -36,22 +38,7 @@ func counted[N int | int64](n N, noun string) string {
 }
 
 // digits formats a number with three significant digits and all digits before the point.
-func digits(v float64) string {
-	switch a := math.Abs(v); {
-	case math.IsNaN(v) || math.IsInf(v, 0):
-		return "-"
-	case a >= 99.95:
-		return thousands(int64(math.Round(v)))
-	case a >= 9.995:
-		return strconv.FormatFloat(v, 'f', 1, 64)
-	case a >= 0.9995:
-		return strconv.FormatFloat(v, 'f', 2, 64)
-	case a == 0:
-		return "0"
-	default:
-		return strconv.FormatFloat(v, 'f', 3, 64)
-	}
-}
+func digits(v float64) string { return trial.Digits(v) }
 
 func (f figure) String() string {
 	if !f.known {
@@ -97,4 +84,18 @@ func lasting(d time.Duration) string {
 		return fmt.Sprintf("%.3g s", d.Seconds())
 	}
 	return d.Round(time.Second).String()
+}
+
+// withUnit formats the figure of a metric. Each table and sentence uses it, so a quantity looks the
+// same everywhere.
+func withUnit(v float64, unit string) string {
+	switch {
+	case v == 0:
+		return "-"
+	case unit == "bytes":
+		return figure{v, true}.size()
+	case unit == "us":
+		unit = "µs"
+	}
+	return strings.TrimSpace(digits(v) + " " + unit)
 }

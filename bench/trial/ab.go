@@ -28,6 +28,7 @@ type AB struct {
 	Headline          string        // metric; default: see func headline
 	Seed              uint64        // default: 1
 	UnequalDurability bool
+	Warm              bool   // warm up each target before its first run, see Warming
 	Files             *Files // nil: keep results only in memory
 	Run               Run
 	// Configs returns further settings of the topics on a target. May be nil.
@@ -86,9 +87,12 @@ func (ab AB) Do(ctx context.Context) (*Comparison, error) {
 	if err := ab.Files.ready(); err != nil {
 		return nil, err
 	}
-	c := &Comparison{Schema: ComparisonSchema, Started: time.Now().UTC(), Cell: ab.Spec.Name, A: ab.A.Name, B: ab.B.Name, Spec: ab.Spec, Seed: ab.Seed}
+	c := &Comparison{Schema: ComparisonSchema, Started: time.Now().UTC(), Cell: ab.Spec.Name, A: ab.A.Name, B: ab.B.Name, Spec: ab.Spec, Seed: ab.Seed, Warmed: ab.Warm}
 	if err := ab.probe(ctx, c); err != nil {
 		return nil, err
+	}
+	if ab.Warm {
+		ab.Run = Warming(ab.Run, ab.Progress)
 	}
 	b := blocks{cell: ab.Spec.Name, targets: []bench.Target{ab.A, ab.B}, run: ab.Run, n: ab.Blocks, retries: ab.Again, allow: ab.AllowDisturbed, settle: ab.Settle, seed: ab.Seed,
 		files: ab.Files, progress: ab.Progress, spec: ab.spec}

@@ -1,7 +1,9 @@
 package trial
 
 import (
+	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/bench"
@@ -23,7 +25,8 @@ type Comparison struct {
 	Durability [2]string  `json:"durability"` // of A and B
 	Spec       bench.Spec `json:"spec"`       // without the seeds of the runs
 	Seed       uint64     `json:"seed"`
-	Headline   string     `json:"headline"` // a sentence to quote
+	Warmed     bool       `json:"warmed,omitempty"` // the targets were warmed up first
+	Headline   string     `json:"headline"`         // a sentence to quote
 	Notes      []string   `json:"notes,omitempty"`
 	Metrics    []Ratio    `json:"metrics"`            // the headline metric comes first
 	Segments   []Segment  `json:"segments,omitempty"` // in a suite: the runs of the cell
@@ -81,29 +84,70 @@ func (c *Comparison) compare(headline Metric) {
 	}
 	c.Metrics = append([]Ratio{head}, others...)
 	c.Headline = head.Words
+	if invalid, all := c.InvalidRuns(); invalid > 0 && !c.Sound() {
+		c.Headline = fmt.Sprintf("no verdict: the load generator was the limit in %d of %d runs", invalid, all)
+	}
+	for _, target := range []string{c.A, c.B} {
+		if c.compiling(target) > 0 {
+			c.Headline = "COLD JVM (" + target + "): " + c.Headline
+		}
+	}
 	if !sameDurability(c.Durability[0], c.Durability[1]) {
 		c.Headline = "UNEQUAL DURABILITY (" + c.A + " " + c.Durability[0] + ", " + c.B + " " + c.Durability[1] + "): " + c.Headline
 	}
 	c.notes()
 }
 
-// ratio computes the ratio of a metric from the pairs of used runs.
+// Counts reports whether the figures of a run enter a comparison. A run in which the generator was
+// the limit never does, even if it was not repeated because disturbances were allowed.
+func (s *Segment) Counts() bool { return s.Used && s.Result != nil && len(s.Result.Invalid) == 0 }
+
+// Pairs returns the pairs of runs from which the figures are, each with the run of A first.
+func (c *Comparison) Pairs() (pairs [][2]*bench.Result) {
+	for _, a := range c.Segments {
+		for _, b := range c.Segments {
+			if a.Counts() && b.Counts() && a.Target == c.A && b.Target == c.B && a.Pair == b.Pair {
+				pairs = append(pairs, [2]*bench.Result{a.Result, b.Result})
+			}
+		}
+	}
+	return pairs
+}
+
+// InvalidRuns returns the number of runs of A and B in which the generator was the limit, and the
+// number of all their runs.
+func (c *Comparison) InvalidRuns() (invalid, all int) {
+	for _, s := range c.Segments {
+		if s.Result != nil && (s.Target == c.A || s.Target == c.B) {
+			all++
+			if len(s.Result.Invalid) > 0 {
+				invalid++
+			}
+		}
+	}
+	return invalid, all
+}
+
+// Rejudge computes a stored comparison again if it has used invalid runs, as older versions did.
+func (c *Comparison) Rejudge() {
+	if len(c.Metrics) == 0 || !slices.ContainsFunc(c.Segments, func(s Segment) bool { return s.Used && s.Result != nil && !s.Counts() }) {
+		return
+	}
+	if headline, err := MetricNamed(c.Metrics[0].Metric); err == nil {
+		c.Notes = nil
+		c.compare(headline)
+	}
+}
+
+// ratio computes the ratio of a metric from the pairs.
 func (c *Comparison) ratio(m Metric) Ratio {
 	r := Ratio{Metric: m.Name, Unit: m.Unit}
 	var as, bs []float64
-	for _, a := range c.Segments {
-		if !a.Used || a.Target != c.A {
-			continue
-		}
-		for _, b := range c.Segments {
-			if !b.Used || b.Target != c.B || a.Pair != b.Pair {
-				continue
-			}
-			va, okA := m.Of(a.Result)
-			vb, okB := m.Of(b.Result)
-			if okA && okB {
-				as, bs, r.Pairs = append(as, va), append(bs, vb), append(r.Pairs, vb/va)
-			}
+	for _, pair := range c.Pairs() {
+		va, okA := m.Of(pair[0])
+		vb, okB := m.Of(pair[1])
+		if okA && okB {
+			as, bs, r.Pairs = append(as, va), append(bs, vb), append(r.Pairs, vb/va)
 		}
 	}
 	if r.N = len(r.Pairs); r.N > 0 {
@@ -133,4 +177,23 @@ func (c *Comparison) judge(r *Ratio, level float64) {
 		}
 	}
 	r.Words = r.words(m, c.B)
+}
+
+// compiling returns the mean share of the JIT compiler in the processor time of a target, or 0 if
+// most of its runs were warm.
+func (c *Comparison) compiling(target string) float64 {
+	var sum, runs, cold float64
+	for _, s := range c.Segments {
+		if s.Target != target || !s.Counts() {
+			continue
+		}
+		share, isCold := s.Result.Compiling()
+		if sum, runs = sum+share, runs+1; isCold {
+			cold++
+		}
+	}
+	if cold == 0 || 2*cold < runs {
+		return 0
+	}
+	return sum / runs
 }

@@ -65,8 +65,8 @@ func (g *Goal) judge(suite *SuiteResult, allow bool) (Outcome, string) {
 		return g.judgeRatio(cell, target)
 	}
 	v, ok := cell.Figures[target][g.Metric]
-	if !ok && allow && !g.metric.Clock() {
-		v, ok = cell.countedFigure(target, g.metric)
+	if !ok {
+		v, ok = cell.countedFigure(target, g.metric, allow && !g.metric.Clock())
 	}
 	why := ""
 	if allow && g.metric.Clock() {
@@ -87,7 +87,10 @@ func (g *Goal) judge(suite *SuiteResult, allow bool) (Outcome, string) {
 	case why != "":
 		return Skipped, why
 	}
-	return Undecided, "was not measured, or the runs were disturbed"
+	if why := cell.disturbance(target); why != "" {
+		return Undecided, "no run was valid: " + why
+	}
+	return Undecided, "was not measured"
 }
 
 // judgeRatio requires that the whole confidence interval is on one side of the limit.
@@ -160,6 +163,7 @@ func figuresOf(all []*bench.Result) *SuiteResult {
 			found.Cells = append(found.Cells, CellResult{Cell: cell, Figures: map[string]map[string]float64{}})
 		}
 		c := &found.Cells[at]
+		c.Segments = append(c.Segments, Segment{Cell: cell, Target: target, Used: r.Sound(), Why: rejections(r), Result: r})
 		switch {
 		case !r.Verdict.Intact():
 			c.Lost, c.Error = true, (&VerificationError{Target: target, Verdict: r.Verdict}).Error()

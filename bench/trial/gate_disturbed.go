@@ -2,15 +2,15 @@ package trial
 
 import "strings"
 
-// countedFigure returns the median of a metric over all runs with intact records. It includes runs
-// in which the generator was the limit, so it is only valid for metrics of resource usage.
-func (c *CellResult) countedFigure(target string, m Metric) (float64, bool) {
+// countedFigure returns the median of a metric's rough figures over the used runs. With unused it
+// includes runs in which the generator was the limit, which is only valid for resource usage.
+func (c *CellResult) countedFigure(target string, m Metric, unused bool) (float64, bool) {
 	var v []float64
 	for _, s := range c.Segments {
-		if s.Target != target || s.Result == nil || s.Result.Errors > 0 || !s.Result.Verdict.Intact() {
+		if s.Target != target || s.Result == nil || s.Result.Errors > 0 || !s.Result.Verdict.Intact() || s.Result.Part != nil || !s.Used && !unused {
 			continue
 		}
-		if one, ok := m.Of(s.Result); ok {
+		if one, ok := m.Rough(s.Result); ok {
 			v = append(v, one)
 		}
 	}

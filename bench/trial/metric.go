@@ -27,6 +27,25 @@ func (m Metric) Of(r *bench.Result) (float64, bool) {
 	return v, ok && v > 0
 }
 
+// Rough is like Of, but also returns a percentile with few records above it, and the throughput of
+// a run with a rate. Such a figure can be compared with a limit, but not with another run.
+func (m Metric) Rough(r *bench.Result) (float64, bool) {
+	if v, ok := m.Of(r); ok {
+		return v, true
+	}
+	switch which, quantile, _ := strings.Cut(m.Name, "."); {
+	case m.Name == "throughput":
+		return r.Load.MegabytesASecond, r.Load.Elapsed > 0
+	case m.Name == "requests":
+		return float64(r.Load.Requests) / r.Load.Elapsed.Seconds(), r.Load.Elapsed > 0
+	case r.Latency[which] != nil && r.Latency[which].Count > 0 && !r.Saturated:
+		d := r.Latency[which]
+		v, ok := map[string]float64{"p50": d.P50, "p99": d.P99, "p99.9": d.P999, "p99.99": d.P9999}[quantile]
+		return v, ok
+	}
+	return 0, false
+}
+
 // Clock reports whether the figure is a time or a rate. Such a figure is worse when the broker or
 // the generator has to wait for a processor.
 func (m Metric) Clock() bool { return !m.Uses }

@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -74,20 +75,27 @@ const (
 	held       hold = iota
 	borderline      // above the limit by less than the noise
 	broken
+	unmeasured // the run does not have the figure
 )
 
 // of judges one objective. A limit that is exceeded by at most slack (0.05 means 5 %) is
 // borderline.
 func (s SLO) of(r *bench.Result, slack float64) (hold, string) {
-	v, ok := s.Metric.Of(r)
-	if !ok {
-		return broken, s.Metric.Name + " was not measured, or has too few records"
+	v, ok := s.Metric.Rough(r)
+	switch {
+	case !ok && r.Saturated:
+		return broken, "the broker could not keep up with the rate"
+	case !ok:
+		return unmeasured, s.Metric.Name + " was not measured"
 	}
 	by := v / s.Limit
 	if s.Metric.Higher {
 		by = s.Limit / v
 	}
 	words := s.Metric.Name + " " + s.Metric.Format(v)
+	if _, reliable := s.Metric.Of(r); !reliable && !s.Metric.Higher {
+		words += " (few records)"
+	}
 	switch {
 	case by <= 1:
 		return held, words
@@ -95,4 +103,20 @@ func (s SLO) of(r *bench.Result, slack float64) (hold, string) {
 		return borderline, words
 	}
 	return broken, words
+}
+
+// Judge returns the outcome of the objective for one run. A late generator or a disturbed machine
+// can only make a time worse. Such a run can meet an objective for a time, but it cannot fail it.
+func (s SLO) Judge(r *bench.Result) Judged {
+	h, words := s.of(r, 0)
+	j := Judged{Cell: cmp.Or(r.Spec.Name, "run"), Demand: s.Text, Outcome: Failed, Words: words}
+	switch why := rejections(r); {
+	case h == held:
+		j.Outcome = Passed
+	case h == unmeasured:
+		j.Outcome = Undecided
+	case len(why) > 0 && s.Metric.Clock():
+		j.Outcome, j.Words = Undecided, words+", but "+strings.Join(why, "; ")
+	}
+	return j
 }

@@ -108,3 +108,17 @@ func geometricMean(x []float64) float64 {
 	}
 	return math.Exp(sum / float64(len(x)))
 }
+
+// MeanRatio returns the geometric mean of the ratios of pairs, with its confidence interval of 95 %.
+// The interval is nil if there are too few pairs for a verdict.
+func MeanRatio(ratios []float64) (float64, *Interval) {
+	if len(ratios) < minPairs {
+		return geometricMean(ratios), nil
+	}
+	logs := make([]float64, len(ratios))
+	for i, r := range ratios {
+		logs[i] = math.Log(r)
+	}
+	mean, interval := paired(logs, level, 1)
+	return mean, &interval
+}

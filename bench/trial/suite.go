@@ -395,12 +395,29 @@ func (s Suite) summarize(c Cell, r *CellResult, in []Subject) {
 			// a floor never flushes, and neither do the others in these cells
 			r.Durability[t.Name] = r.Durability[judged.Name]
 		}
-		p := &Comparison{Schema: ComparisonSchema, Cell: c.Name, A: t.Name, B: judged.Name, Spec: c.Spec, Seed: s.Seed,
+		p := &Comparison{Schema: ComparisonSchema, Cell: c.Name, A: t.Name, B: judged.Name, Spec: c.Spec, Seed: s.Seed, Warmed: s.Warm,
 			Durability: [2]string{r.Durability[t.Name], r.Durability[judged.Name]}, Segments: r.Segments}
 		p.compare(headline)
 		p.Segments = nil
 		r.Compared = append(r.Compared, p)
 	}
+}
+
+// Figure returns the figure that a table shows beside the ratios: the mean from which the last
+// comparison of the target has its ratio, or else the median of the runs.
+func (c *CellResult) Figure(target, metric string) (float64, bool) {
+	for _, p := range slices.Backward(c.Compared) {
+		at := slices.IndexFunc(p.Metrics, func(r Ratio) bool { return r.Metric == metric && r.A > 0 })
+		switch {
+		case at < 0:
+		case p.A == target:
+			return p.Metrics[at].A, true
+		case p.B == target:
+			return p.Metrics[at].B, true
+		}
+	}
+	v, ok := c.Figures[target][metric]
+	return v, ok
 }
 
 // medians returns the median of each metric that the results have.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -14,8 +15,12 @@ import (
 // SweepSchema is the version of the document.
 const SweepSchema = "millrace.bench.sweep/v1"
 
-// Sweep finds the highest rate at which all objectives hold. It doubles the rate until they fail,
-// and then halves the interval between the highest good and the lowest bad rate until it is narrow.
+// Sweep measures a workload at several rates. Without objectives, or with a list of rates, it
+// measures the curve of the latency and finds its knee.
+//
+// With objectives and without a list it finds the highest rate at which all of them hold. It doubles
+// the rate until they fail, and then halves the interval between the highest good and the lowest bad
+// rate until it is narrow.
 //
 // A rate is judged by two of at most three runs with the same result. A run that exceeds a limit by
 // less than Slack does not count for either side, so noise near the limit does not mislead the
@@ -24,15 +29,20 @@ const SweepSchema = "millrace.bench.sweep/v1"
 // A late generator or a disturbed machine can only increase latencies, because they count from the
 // due time. Therefore such a run can prove that a rate holds, but not that it fails.
 type Sweep struct {
-	Target    bench.Target
-	Spec      bench.Spec // the search begins at its rate; default: 1000 records/s
-	SLOs      []SLO
-	Precision float64       // relative width of the final interval; default: 0.05
-	Slack     float64       // default: 0.05
-	Highest   float64       // highest rate; default: 10 million records/s
-	Settle    time.Duration // between runs; default: 1 s
-	Run       Run
-	Progress  func(Step)
+	Target         bench.Target
+	Spec           bench.Spec // the search begins at its rate; default: 1000 records/s
+	SLOs           []SLO
+	Rates          []float64     // to measure; default: the sweep finds them
+	Precision      float64       // relative width of the final interval; default: 0.05
+	Slack          float64       // default: 0.05
+	Highest        float64       // highest rate; default: 10 million records/s
+	Settle         time.Duration // between runs; default: 1 s
+	AllowDisturbed bool          // judge a rate by disturbed runs, too
+	Files          *Files        // nil: keep results only in memory
+	// Configs returns further settings of the topics on a target. May be nil.
+	Configs  func(target bench.Target) map[string]string
+	Run      Run
+	Progress func(Step)
 }
 
 // Swept is the result of a sweep.
@@ -46,6 +56,8 @@ type Swept struct {
 	SLOs    []string     `json:"slos"`
 	Highest float64      `json:"highest_per_second"`          // highest rate that held; 0: none
 	Broken  float64      `json:"broken_per_second,omitempty"` // lowest rate that failed; 0: none
+	// Knee is the highest rate of a curve at which the latency is still near that of low rates.
+	Knee float64 `json:"knee_per_second,omitempty"`
 	// broker, generator, disturbance or range
 	Bounded string  `json:"bounded_by"`
 	Words   string  `json:"words"`
@@ -92,22 +104,94 @@ func (s Sweep) withDefaults() Sweep {
 	return s
 }
 
-// Do runs the search. Together with an error it returns the results so far.
+// SweepsSchema is the version of a document with the sweeps of several targets.
+const SweepsSchema = "millrace.bench.sweeps/v1"
+
+// Sweeps is a document with the sweeps of several targets.
+type Sweeps struct {
+	Schema string   `json:"schema"`
+	Sweeps []*Swept `json:"sweeps"`
+}
+
+// Do runs the sweep. Together with an error it returns the results so far.
 func (s Sweep) Do(ctx context.Context) (*Swept, error) {
-	s = s.withDefaults()
-	if len(s.SLOs) == 0 {
-		return nil, errors.New("a sweep needs an objective, for example --slo e2e.p99.9=10ms")
+	all, err := s.DoAll(ctx, []bench.Target{s.Target})
+	if len(all) == 0 {
+		return nil, err
 	}
+	return all[0], err
+}
+
+// DoAll is like Do for several targets instead of Target. The targets of a curve take turns at each
+// rate.
+func (s Sweep) DoAll(ctx context.Context, targets []bench.Target) (all []*Swept, err error) {
+	s = s.withDefaults()
 	if s.Spec.Rate < 0 || s.Highest < s.Spec.Rate || s.Precision < 0.001 {
 		return nil, fmt.Errorf("the first rate must be between 0 and %.0f records/s, and the precision at least 0.001", s.Highest)
 	}
-	found := &Swept{Schema: SweepSchema, Started: time.Now().UTC(), Target: s.Target, Spec: s.Spec, Bounded: byBroker}
-	for _, o := range s.SLOs {
-		found.SLOs = append(found.SLOs, o.Text)
+	if slices.ContainsFunc(s.Rates, func(rate float64) bool { return !(rate > 0) }) {
+		return nil, errors.New("each rate of a sweep must be more than 0")
 	}
-	err := s.search(ctx, found)
-	found.words()
-	return found, err
+	if err := s.Files.ready(); err != nil {
+		return nil, err
+	}
+	for _, t := range targets {
+		found := &Swept{Schema: SweepSchema, Started: time.Now().UTC(), Target: t, Spec: s.Spec, Bounded: byBroker}
+		for _, o := range s.SLOs {
+			found.SLOs = append(found.SLOs, o.Text)
+		}
+		all = append(all, found)
+	}
+	if len(s.SLOs) == 0 || len(s.Rates) > 0 {
+		return all, s.curves(ctx, all)
+	}
+	for i, found := range all {
+		err := s.search(ctx, found)
+		found.words()
+		if err != nil {
+			return all[:i+1], err
+		}
+	}
+	return all, nil
+}
+
+// measure runs one rate against the target of a sweep, or reads the stored result of that run.
+func (s Sweep) measure(ctx context.Context, rate float64, found *Swept) (*bench.Result, error) {
+	t, spec := found.Target, s.Spec
+	// Block 0 keeps the runs out of a report of the directory, which has them from the sweep.
+	run := Segment{Cell: fmt.Sprint("rate-", strconv.FormatFloat(rate, 'f', -1, 64)), Try: 1, Place: 1, Target: t.Name}
+	for _, p := range found.Points {
+		if p.Rate == rate {
+			run.Try++
+		}
+	}
+	spec.Rate, spec.Seed = rate, s.Spec.Seed+uint64(rate)+uint64(run.Try)
+	if s.Configs != nil {
+		spec.TopicConfigs = merged(spec.TopicConfigs, s.Configs(t))
+	}
+	s.Progress(Step{Cell: fmt.Sprintf("%.0f records/s", rate), Target: t.Name})
+	r, _, err := s.Files.loadOrRun(run, spec, s.AllowDisturbed, func(spec bench.Spec) (*bench.Result, error) {
+		if err := pause(ctx, s.Settle); err != nil {
+			return nil, err
+		}
+		return s.Run(ctx, t, spec)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("at %.0f records/s: %w", rate, err)
+	}
+	if !r.Verdict.Intact() {
+		return nil, &VerificationError{Target: t.Name, Verdict: r.Verdict}
+	}
+	found.Version, found.Target.Durability = r.Version, r.Target.Durability
+	return r, nil
+}
+
+// objections returns the reasons against judging a rate by a run.
+func (s Sweep) objections(r *bench.Result) []string {
+	if s.AllowDisturbed && r.Errors == 0 && len(r.Invalid) == 0 {
+		return nil
+	}
+	return rejections(r)
 }
 
 // lowest limits the search to lower rates. It is relative to the first rate.
@@ -150,24 +234,17 @@ func (s Sweep) holds(ctx context.Context, rate float64, found *Swept) (bool, err
 	votes := map[hold]int{}
 	vain := 0
 	for votes[held] < 2 && votes[broken] < 2 && votes[held]+votes[borderline]+votes[broken] < 3 {
-		if err := pause(ctx, s.Settle); err != nil {
+		r, err := s.measure(ctx, rate, found)
+		if err != nil {
 			return false, err
 		}
-		spec := s.Spec
-		spec.Rate, spec.Seed = rate, s.Spec.Seed+uint64(len(found.Points))+1
-		s.Progress(Step{Cell: fmt.Sprintf("%.0f records/s", rate), Target: s.Target.Name})
-		r, err := s.Run(ctx, s.Target, spec)
-		if err != nil {
-			return false, fmt.Errorf("at %.0f records/s: %w", rate, err)
-		}
-		if !r.Verdict.Intact() {
-			return false, &VerificationError{Target: s.Target.Name, Verdict: r.Verdict}
-		}
-		found.Version = r.Version
 		p := Point{Rate: rate, Result: r}
 		var h hold
 		h, p.Why = s.judge(r)
-		if why := rejections(r); len(why) > 0 && !(h == held && s.provesRate(r)) {
+		if h == unmeasured {
+			return false, fmt.Errorf("at %.0f records/s: %s, so the objective cannot be judged", rate, p.Why)
+		}
+		if why := s.objections(r); len(why) > 0 && !(h == held && s.provesRate(r)) {
 			p.Vain, p.Why = true, strings.Join(why, "; ")
 			vain++
 		} else {
@@ -175,7 +252,7 @@ func (s Sweep) holds(ctx context.Context, rate float64, found *Swept) (bool, err
 			p.Held = h == held
 		}
 		found.Points = append(found.Points, p)
-		s.Progress(Step{Cell: fmt.Sprintf("%.0f records/s", rate), Target: s.Target.Name, Result: r, Why: p.Why})
+		s.Progress(Step{Cell: fmt.Sprintf("%.0f records/s", rate), Target: found.Target.Name, Result: r, Why: p.Why})
 		if vain == 3 { // three unusable runs
 			found.Bounded = byDisturbance
 			if len(r.Invalid) > 0 {

@@ -1,7 +1,8 @@
 // Package trial draws conclusions from benchmark runs:
 //   - AB decides which of two targets is better, and by how much.
 //   - Compare finds changes between old and new results.
-//   - Sweep finds the highest rate at which objectives hold.
+//   - Sweep measures latency by rate, or finds the highest rate at which objectives hold.
+//   - Max finds the highest throughput and its limit.
 //   - Suite runs a table of workloads.
 //   - Gate checks the results of a suite against a list of goals.
 //

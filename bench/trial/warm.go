@@ -75,3 +75,46 @@ func (w *Warmed) judge() {
 	}
 	w.Steady = w.Slope < warmSlope
 }
+
+const (
+	warmingWindow = 5 * time.Second
+	warmingAtMost = 36 // windows
+	// warmingUnseen is the number of windows for a target whose threads are not visible.
+	warmingUnseen = 12
+	// warmShare is the share of the JIT compiler in the processor time of a warm JVM.
+	warmShare = 0.03
+)
+
+// Warming returns a Run that warms up each target before its first run. The warm-up repeats that
+// workload until the JIT compiler of a JVM has been quiet for ten seconds, for three minutes at
+// most. A JVM on another machine gets one minute.
+func Warming(run Run, progress func(Step)) Run {
+	warm := map[string]bool{}
+	return func(ctx context.Context, t bench.Target, spec bench.Spec) (*bench.Result, error) {
+		window := spec
+		window.Name, window.Warmup, window.Duration = "warm-up", 0, warmingWindow
+		window.Backlog, window.Idle, window.Churn = 0, 0, 0
+		for n, quiet := 1, 0; !warm[t.Name]; n++ {
+			r, err := run(ctx, t, window)
+			if err != nil {
+				return nil, fmt.Errorf("warm-up of %s: %w", t.Name, err)
+			}
+			if !r.Verdict.Intact() {
+				return nil, &VerificationError{Target: t.Name, Verdict: r.Verdict}
+			}
+			progress(Step{Cell: window.Name, Target: t.Name, Result: r})
+			if share, _ := r.Compiling(); share < warmShare {
+				quiet++
+			} else {
+				quiet = 0
+			}
+			warm[t.Name] = n == warmingAtMost || quiet >= 2 && (!mayBeUnseenJVM(r) || n >= warmingUnseen)
+		}
+		return run(ctx, t, spec)
+	}
+}
+
+// mayBeUnseenJVM reports whether the target is not Millrace and has no process on this machine.
+func mayBeUnseenJVM(r *bench.Result) bool {
+	return r.Target.Software != "Millrace" && len(r.Target.Pids) == 0
+}

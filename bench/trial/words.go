@@ -2,7 +2,12 @@ package trial
 
 import (
 	"fmt"
+	"math"
+	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // words describes the result as a sentence about target b that can be quoted. Without a verdict,
@@ -41,14 +46,17 @@ func (c *Comparison) notes() {
 	var why string
 	saturated := map[string]bool{}
 	for _, s := range c.Segments {
-		if s.Used && len(s.Why) > 0 {
+		if s.Target != c.A && s.Target != c.B {
+			continue
+		}
+		if s.Counts() && len(s.Why) > 0 {
 			disturbed++
 		} else if len(s.Why) > 0 {
 			if vain++; vain == 1 {
 				why = strings.Join(s.Why, "; ")
 			}
 		}
-		if s.Used && s.Result.Saturated {
+		if s.Counts() && s.Result.Saturated {
 			saturated[s.Target] = true
 		}
 	}
@@ -59,6 +67,10 @@ func (c *Comparison) notes() {
 		c.Notes = append(c.Notes, fmt.Sprintf("disturbed runs that were used nevertheless: %d", disturbed))
 	}
 	for _, t := range []string{c.A, c.B} {
+		if share := c.compiling(t); share > 0 {
+			c.Notes = append(c.Notes, fmt.Sprintf("%s was cold: its JIT compiler used %.0f %% of its CPU time; --warm waits for the compiler", t, 100*share))
+		}
+		c.noteUnmeasured(t)
 		if saturated[t] {
 			c.Notes = append(c.Notes, t+" could not keep up with the rate: its latencies depend on its queue and are not compared")
 		}
@@ -67,4 +79,39 @@ func (c *Comparison) notes() {
 		c.Notes = append(c.Notes, fmt.Sprintf("%s was chosen in advance, with a confidence level of %.0f %%; the other %d metrics have a level of %.1f %% each",
 			c.Metrics[0].Metric, 100*level, n, 100*(1-(1-level)/float64(n))))
 	}
+}
+
+// noteUnmeasured adds a note if the resource usage of a target lacks brokers, or if its warm-up
+// cannot be seen.
+func (c *Comparison) noteUnmeasured(target string) {
+	at := slices.IndexFunc(c.Segments, func(s Segment) bool { return s.Target == target && s.Result != nil })
+	if at < 0 {
+		return
+	}
+	r := c.Segments[at].Result
+	if n := len(r.Brokers); n > 0 && n < r.Target.Nodes {
+		c.Notes = append(c.Notes, fmt.Sprintf("the CPU time and the memory of %s are those of %d of its %d brokers", target, n, r.Target.Nodes))
+	}
+	if r.Target.Nodes > 0 && mayBeUnseenJVM(r) && !c.Warmed {
+		c.Notes = append(c.Notes, target+" may be a cold JVM, which cannot be seen from this machine; --warm warms it up")
+	}
+}
+
+// Digits formats a figure with three significant digits, and with all digits before the point.
+func Digits(v float64) string {
+	switch a := math.Abs(v); {
+	case math.IsNaN(v) || math.IsInf(v, 0):
+		return "-"
+	case a >= 99.95:
+		return text.Thousands(int64(math.Round(v)))
+	case a >= 9.995:
+		return strconv.FormatFloat(v, 'f', 1, 64)
+	case a >= 0.9995:
+		return strconv.FormatFloat(v, 'f', 2, 64)
+	case a == 0:
+		return "0"
+	case a >= 0.01:
+		return strconv.FormatFloat(v, 'f', 3, 64)
+	}
+	return strconv.FormatFloat(v, 'f', 4, 64)
 }

@@ -45,15 +45,25 @@ func (f Forest) draw(c *canvas) float64 {
 	floor := top + height*float64(len(f.Rows)) + 4
 	x := logarithmic(low, high, left, right, axisTimes)
 	x.thin(44)
+	// On a narrow page the texts are between the intervals, and no line may cross them.
+	vertical := func(at float64, class string) {
+		if label > 0 {
+			c.line(at, top, at, floor, class)
+			return
+		}
+		for i := range f.Rows {
+			c.line(at, top+height*float64(i)+20, at, top+height*float64(i)+38, class)
+		}
+	}
 	for _, t := range x.ticks {
 		class := "grid"
 		if t.label == "" {
 			class = "faint"
 		}
-		c.line(x.at(t.value), top, x.at(t.value), floor, class)
+		vertical(x.at(t.value), class)
 		c.text(x.at(t.value), floor+16, "middle", "quiet", t.label)
 	}
-	c.line(x.at(1), top-4, x.at(1), floor, "mark")
+	vertical(x.at(1), "mark")
 	for i, r := range f.Rows {
 		y := top + height*float64(i)
 		words := fmt.Sprintf("%s [%s, %s]", times(r.Ratio), number(r.Low), number(r.High))

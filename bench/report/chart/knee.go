@@ -1,6 +1,7 @@
 package chart
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 )
@@ -17,7 +18,8 @@ type KneeLine struct {
 	Name    string
 	Series  int
 	Points  []KneePoint // ascending by rate
-	Highest float64     // highest rate that held; 0: none
+	Highest float64     // the rate to mark; 0: none
+	Mark    string      // the words between the name and that rate; default: " held"
 }
 
 // KneePoint is a rate that was tested.
@@ -28,14 +30,14 @@ type KneePoint struct {
 }
 
 func (f Knee) draw(c *canvas) float64 {
-	low, high, most := math.Inf(1), f.Limit, 0.0
+	low, high, least, most := math.Inf(1), f.Limit, math.Inf(1), 0.0
 	if f.Limit > 0 {
 		low = f.Limit
 	}
 	var keys []key
 	for _, l := range f.Lines {
 		for _, p := range l.Points {
-			most = max(most, p.Rate)
+			least, most = min(least, p.Rate), max(most, p.Rate)
 			if !math.IsNaN(p.Millis) {
 				low, high = min(low, p.Millis), max(high, p.Millis)
 			}
@@ -55,18 +57,27 @@ func (f Knee) draw(c *canvas) float64 {
 		ticks = 4
 	}
 	x := linear(most, left, right, ticks, Count)
+	if most > 10*least { // doubled rates would crowd the left end
+		x = logarithmic(least, most, left, right, Count)
+		x.thin(44)
+	}
 	c.text(left, top-6, "start", "quiet", f.What)
 	c.yAxis(y, left, right)
 	for _, t := range x.ticks {
 		c.line(x.at(t.value), top, x.at(t.value), floor, "grid")
 		c.text(x.at(t.value), floor+16, "middle", "quiet", t.label)
 	}
-	c.text(right, floor+32, "end", "quiet", "requested records/s; hollow: did not hold")
+	c.text(right, floor+32, "end", "quiet", "records/s; hollow: not held or not valid")
 	if f.Limit > 0 {
 		c.line(left, y.at(f.Limit), right, y.at(f.Limit), "limit")
 		c.text(left+4, y.at(f.Limit)-4, "start", "limit-text", "objective "+Millis(f.Limit))
 	}
-	for i, l := range f.Lines {
+	for _, l := range f.Lines { // first, so that no line crosses a label
+		if l.Highest > 0 {
+			c.line(x.at(l.Highest), top, x.at(l.Highest), floor, "thin dotted "+series(l.Series))
+		}
+	}
+	for _, l := range f.Lines {
 		var points []point
 		for _, p := range l.Points {
 			points = append(points, point{x.at(p.Rate), y.at(p.Millis)})
@@ -81,15 +92,22 @@ func (f Knee) draw(c *canvas) float64 {
 				c.circle(points[k].x, points[k].y, 4.5, class, fmt.Sprintf("%s, %s records/s: %s", l.Name, Count(p.Rate), p.Told))
 			}
 		}
+	}
+	for i, l := range f.Lines {
 		if l.Highest > 0 {
 			at := x.at(l.Highest)
-			c.line(at, top, at, floor, "member "+series(l.Series))
 			anchor := "start"
 			if at > (left+right)/2 {
 				anchor = "end"
 				at -= 8
 			}
-			c.text(at+4, floor-8-float64(i)*16, anchor, "halo", l.Name+" held "+Count(l.Highest)+"/s")
+			label := l.Name + cmp.Or(l.Mark, " held") + " " + Count(l.Highest) + "/s"
+			if anchor == "end" {
+				at = max(at, left+textWidth(label))
+			} else {
+				at = min(at, right-textWidth(label))
+			}
+			c.text(at+4, top+16+float64(i)*16, anchor, "halo", label)
 		}
 	}
 	return floor + 38
