@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchrun"
+	"github.com/millrace/millrace/internal/cli/client"
 )
 
 func newAB() *cobra.Command {
@@ -23,7 +24,8 @@ func newAB() *cobra.Command {
 		Short: "Compare two brokers with one workload, in alternating runs",
 		Long: `Run the workload in blocks of A B B A, so that slow changes of the machine affect both brokers equally. The comparison uses
 pairs of adjacent runs, and prints ratios with confidence intervals. It gives no verdict if the data are not sufficient. A block
-with a disturbed machine, or with the generator as the bottleneck, is reported and repeated.
+with a disturbed machine, or with the generator as the bottleneck, is reported and repeated. No figure comes from a run in which
+the generator was the bottleneck, also with --allow-disturbed. A JVM that is still compiling is named; --warm waits for it.
 
 Both brokers must give the same durability for an acknowledgement. --durability os (page cache) or fsync sets it for the topics:
 millrace.durability in Millrace, flush.messages in other brokers. With --unequal-durability the brokers keep their own settings,
@@ -37,7 +39,7 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 		ValidArgsFunction: cli.CompleteNothing,
 	}
 	ab := trial.AB{}
-	w := addWorkloadFlags(c)
+	w := addWorkloadFlags(c, usualSpec())
 	end := cli.BeginFlagGroup(c, "Comparison")
 	c.Flags().IntVar(&ab.Blocks, "blocks", 4, "number of blocks A B B A; each has two pairs")
 	c.Flags().IntVar(&ab.Again, "again", 4, "most repeats of disturbed or invalid runs, in total")
@@ -45,8 +47,10 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 	c.Flags().StringVar(&ab.Headline, "headline", "", "figure of the headline: cpu_per_gb, e2e.p99.9, throughput, ... (default: chosen by the workload)")
 	c.Flags().BoolVar(&ab.AllowDisturbed, "allow-disturbed", false, "include runs with a disturbed machine; the comparison says so")
 	c.Flags().BoolVar(&ab.UnequalDurability, "unequal-durability", false, "allow different durability of acknowledgements")
+	addWarm(c, &ab.Warm)
 	targets := addNamedTargets(c)
 	end()
+	client.AddSecurityFlags(c, &targets.client.Security)
 	end = cli.BeginFlagGroup(c, groupResult)
 	output := cli.AddOutput(c, "text", "json")
 	dir := c.Flags().String("dir", "", "store the result of each run in this directory")
@@ -59,10 +63,10 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 		cli.CompleteFlag(c, name, cli.CompleteNothing)
 	}
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
-		if ab.Spec, err = w.workload(c); err != nil {
+		if ab.Spec, err = w.workload(c, &targets.client.Security); err != nil {
 			return err
 		}
-		if err := noTopic(c); err != nil {
+		if err := noTopic(c, ab.Spec); err != nil {
 			return err
 		}
 		if err := benchrun.CheckLive(c, *live); err != nil {
@@ -79,7 +83,10 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 		if ab.Files, err = resultDir(c, *dir, *resume); err != nil {
 			return err
 		}
-		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args)}
+		if run, err := w.begin(ab.Spec, *output); !run {
+			return err
+		}
+		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Secured: &targets.client.Secured, Notes: w.notes}
 		ab.Run, ab.Progress = runner.Run, runner.Step
 		if *live != "off" {
 			runs := 4 * ab.Blocks
@@ -87,6 +94,9 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 		}
 		var result *trial.Comparison
 		err = targets.with(c, args, func(ctx context.Context, t []bench.Target) (err error) {
+			if err := w.checkRoom(ab.Spec, t...); err != nil {
+				return err
+			}
 			ab.A, ab.B = t[0], t[1]
 			ab.Configs = func(t bench.Target) map[string]string { return targets.promise(t, targets.durability) }
 			result, err = ab.Do(ctx)
@@ -112,11 +122,16 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 			err = benchrun.WriteReport(*html, report.Document{Comparisons: []*trial.Comparison{result}})
 		}
 		if err == nil && !result.Sound() {
-			err = cli.NewFailure(cli.ExitUnsound, "unsound", "too few valid blocks for a verdict", "use more --blocks, or a machine without other load")
+			err = cli.NewFailure(cli.ExitUnsound, "unsound", "too few valid blocks for a verdict", "use more --blocks, a lower --rate, or a machine without other load")
 		}
 		return err
 	}
 	return c
+}
+
+// addWarm adds the flag --warm.
+func addWarm(c *cobra.Command, warm *bool) {
+	c.Flags().BoolVar(warm, "warm", false, "first repeat the workload until the JIT compiler of a JVM is quiet, for three minutes at most")
 }
 
 // metricNames completes the name of a figure.

@@ -35,12 +35,13 @@ The generator was the bottleneck in one of these cases:
 The machine was disturbed if the hypervisor took more than 1 % of the CPU time, or other processes more than 5 %. It was also
 disturbed if pauses of 10 ms (100 ms on a machine without idle CPU) took more than 0.2 % of the time.`,
 		Example: `  millrace bench run --rate 10k/s --html report.html
+  millrace bench max
   millrace bench ab kafka=127.0.0.1:9092 millrace=127.0.0.1:9192 --rate 10k/s
   millrace bench suite short`,
 		Args: cli.SubcommandsOnly,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newRun(), newAB(), newCompare(), newSweep(), newReport())
+	c.AddCommand(newRun(), newMax(), newSweep(), newAB(), newMerge(), newCompare(), newReport())
 	c.AddCommand(linuxCommands()...)
 	return c
 }
@@ -55,8 +56,20 @@ func asTyped(c *cobra.Command, args []string) []string {
 			values = list.GetSlice()
 		}
 		for _, value := range values {
+			if f.Name == "metrics" {
+				value = withoutLogin(value)
+			}
 			line = append(line, "--"+f.Name+"="+value)
 		}
 	})
 	return line
+}
+
+// withoutLogin removes user and password from a URL, because results are passed on.
+func withoutLogin(url string) string {
+	scheme, rest, _ := strings.Cut(url, "://")
+	if at := strings.LastIndexByte(rest, '@'); at >= 0 {
+		return scheme + "://" + rest[at+1:]
+	}
+	return url
 }

@@ -16,21 +16,25 @@ func printComparison(w io.Writer, c *trial.Comparison) error {
 	}
 	rows := [][]string{{"FIGURE", "UNIT", c.A, c.B, "RATIO", "INTERVAL", "PAIRS", "VERDICT"}}
 	for _, m := range c.Metrics {
-		row := []string{m.Metric, m.Unit, figure(m.A), figure(m.B), fmt.Sprintf("%.2f", m.Ratio), "", strconv.Itoa(m.N), verdict(m.Difference, c.B)}
+		row := []string{m.Metric, m.Unit, trial.Digits(m.A), trial.Digits(m.B), trial.Digits(m.Ratio), "", strconv.Itoa(m.N), verdict(m.Difference, c.B)}
 		if m.N == 0 {
 			row[2], row[3], row[4] = "-", "-", "-"
 		}
 		if m.Interval != nil {
-			row[5] = fmt.Sprintf("%.2f to %.2f", m.Interval.Low, m.Interval.High)
+			row[5] = trial.Digits(m.Interval.Low) + " to " + trial.Digits(m.Interval.High)
 		} else {
 			row[5] = "-"
 		}
 		rows = append(rows, row)
 	}
-	if err := cli.PrintTable(w, rows); err != nil {
-		return err
+	// The figures of the few valid runs would suggest a verdict.
+	if invalid, _ := c.InvalidRuns(); invalid == 0 || c.Sound() {
+		if err := cli.PrintTable(w, rows); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
 	}
-	_, err := fmt.Fprintf(w, "\n%-11s %s %s, %s %s\n", "durability", c.A, c.Durability[0], c.B, c.Durability[1])
+	_, err := fmt.Fprintf(w, "%-11s %s %s, %s %s\n", "durability", c.A, c.Durability[0], c.B, c.Durability[1])
 	for _, note := range c.Notes {
 		if err == nil {
 			_, err = fmt.Fprintf(w, "%-11s %s\n", "note", note)

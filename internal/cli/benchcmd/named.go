@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,15 +19,18 @@ import (
 
 // namedTargets are running brokers to compare, each given as NAME=HOST:PORT.
 type namedTargets struct {
-	timeout    time.Duration
-	durability string // durability of the topics; default: that of each target
+	client     *client.Flags // the time limit and the security of all targets
+	metrics    []string      // NAME=URL
+	durability string        // durability of the topics; default: that of each target
 	place      *placeFlags
 	ours       map[string]bool // targets that support millrace.durability, by name
 }
 
 func addNamedTargets(c *cobra.Command) *namedTargets {
-	t := &namedTargets{ours: map[string]bool{}}
-	cli.AddDuration(c, &t.timeout, "timeout", 15*time.Second, "longest wait for the first answer")
+	t := &namedTargets{client: &client.Flags{}, ours: map[string]bool{}}
+	c.Flags().StringArrayVar(&t.metrics, "metrics", nil, "`NAME=URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; repeatable")
+	cli.CompleteFlag(c, "metrics", cli.CompleteNothing)
+	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first answer")
 	c.Flags().StringVar(&t.durability, "durability", "", "durability of the topics on every target: os (page cache) or fsync (default: that of each target)")
 	t.place = addPlaceFlags(c)
 	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
@@ -56,9 +60,17 @@ func (t *namedTargets) with(c *cobra.Command, args []string, f func(context.Cont
 		names[target.Name] = true
 		targets = append(targets, target)
 	}
+	for _, text := range t.metrics {
+		name, url, _ := strings.Cut(text, "=")
+		at := slices.IndexFunc(targets, func(t bench.Target) bool { return t.Name == name })
+		if at < 0 {
+			return cli.Usage(c, errors.New("--metrics: expected NAME=URL with the name of a target"))
+		}
+		targets[at].Metrics = append(targets[at].Metrics, url)
+	}
 	for i := range targets {
-		target := &targets[i]
-		flags := &client.Flags{Brokers: target.Brokers, Timeout: t.timeout}
+		target, flags := &targets[i], t.client
+		flags.Brokers, flags.BrokersFlag = target.Brokers, nil
 		if err := locate(c.Context(), flags, target); err != nil {
 			return err
 		}

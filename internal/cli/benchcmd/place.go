@@ -1,19 +1,12 @@
 package benchcmd
 
 import (
-	"context"
 	"fmt"
-	"net"
-	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/millrace/millrace/bench"
-	"github.com/millrace/millrace/bench/host"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/cli/launch"
 )
 
@@ -40,31 +33,6 @@ func (p *placeFlags) read(c *cobra.Command) (r place, err error) {
 		return r, cli.Usage(c, fmt.Errorf("--client-cpus %w", err))
 	}
 	return r, nil
-}
-
-// locate checks that the brokers answer. It finds their processes on this machine, unless the user
-// has set them.
-func locate(ctx context.Context, f *client.Flags, t *bench.Target) error {
-	cl, err := f.Dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-	if len(t.Pids) == 0 {
-		all, err := client.RetryUntilReady(ctx, cl, func() (kadm.BrokerDetails, error) { return cl.ListBrokers(ctx) })
-		if err != nil {
-			return err
-		}
-		for _, b := range all {
-			if pid, ok := host.Listening(net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))); ok && !slices.Contains(t.Pids, pid) {
-				t.Pids = append(t.Pids, pid)
-			}
-		}
-	}
-	if len(t.Pids) == 0 {
-		cli.Tell("note: found no process of %s on this machine, so the resource usage of the broker is not measured", t.Brokers[0])
-	}
-	return nil
 }
 
 // put restricts the processes of a broker to their processors until undo is called. undo must be

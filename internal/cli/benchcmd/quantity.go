@@ -32,6 +32,54 @@ func (r *rate) Set(text string) error {
 	return nil
 }
 
+// load is the value of --rate: records a second, or bytes of values a second such as 5MB/s.
+type load struct {
+	records rate
+	bytes   int64
+}
+
+func (*load) Type() string { return "rate" }
+
+func (l *load) String() string {
+	if l.bytes > 0 {
+		return strconv.FormatInt(l.bytes, 10) + "B/s"
+	}
+	return l.records.String()
+}
+
+func (l *load) Set(text string) (err error) {
+	*l = load{}
+	if size := strings.TrimSuffix(text, "/s"); strings.HasSuffix(size, "B") {
+		l.bytes, err = parseBytes(size)
+		return err
+	}
+	return l.records.Set(text)
+}
+
+// rateList is the value of a flag for several rates with commas between them.
+type rateList []float64
+
+func (*rateList) Type() string { return "rates" }
+
+func (l *rateList) String() string {
+	var all []string
+	for _, r := range *l {
+		all = append(all, strconv.FormatFloat(r, 'f', -1, 64))
+	}
+	return strings.Join(all, ",")
+}
+
+func (l *rateList) Set(text string) error {
+	for one := range strings.SplitSeq(text, ",") {
+		var r rate
+		if one = strings.TrimSpace(one); r.Set(one) != nil || r == 0 {
+			return fmt.Errorf("%q is not a rate above 0; expected a list such as 500,5k,50k", one)
+		}
+		*l = append(*l, float64(r))
+	}
+	return nil
+}
+
 // byteUnits are the units of sizes. The first suffix that matches is used.
 var byteUnits = []struct {
 	suffix string

@@ -5,9 +5,11 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchrun"
@@ -17,8 +19,8 @@ func newReport() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "report FILE|DIR... [--html FILE] [-o FORMAT]",
 		Short: "Show stored results as a table, a report, charts or benchmark lines",
-		Long: `Read result files of bench run, bench ab, bench sweep and bench suite, and such files in directories. -o benchstat prints Go's
-benchmark format, without invalid runs. -o markdown prints the table of a suite for a document.`,
+		Long: `Read result files of bench run, max, sweep, ab, merge and suite, and such files in directories. -o benchstat prints Go's
+benchmark format, without invalid runs. -o markdown prints tables for a document or for the summary of a CI job.`,
 		Example: `  millrace bench report run.json
   millrace bench report results/ --html report.html
   millrace bench report results/ --svg docs/charts
@@ -43,6 +45,9 @@ benchmark format, without invalid runs. -o markdown prints the table of a suite 
 			return cli.NewFailure(cli.ExitFailed, "no_result", err.Error(), "use files of `millrace bench run --json FILE` or `millrace bench suite --dir DIR`")
 		}
 		results := d.All()
+		if slices.ContainsFunc(results, func(r *bench.Result) bool { return r.Part != nil }) {
+			cli.Tell("note: some results are shards of a run; millrace bench merge adds them")
+		}
 		switch *out.output {
 		case "markdown":
 			err = report.Markdown(os.Stdout, d)
@@ -71,10 +76,16 @@ benchmark format, without invalid runs. -o markdown prints the table of a suite 
 	return c
 }
 
-// printDocument prints comparisons and sweeps, but not single runs.
+// printDocument prints comparisons, peaks and sweeps, but not single runs.
 func printDocument(w io.Writer, d report.Document) error {
 	for _, c := range d.Comparisons {
 		if err := printComparison(w, c); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
+	}
+	for _, peaks := range d.Peaks {
+		if err := report.PeaksText(w, peaks); err != nil {
 			return err
 		}
 		fmt.Fprintln(w)

@@ -25,12 +25,33 @@ type resultFlags struct {
 // addResultFlags adds the flags. more has the output formats that only this command supports.
 func addResultFlags(c *cobra.Command, more ...string) *resultFlags {
 	r := &resultFlags{}
-	f := c.Flags()
 	r.output = cli.AddOutput(c, append([]string{"text", "json", "csv", "benchstat"}, more...)...)
+	r.addFileFlags(c)
+	return r
+}
+
+// addFileFlags adds the flags other than the output format.
+func (r *resultFlags) addFileFlags(c *cobra.Command) {
+	f := c.Flags()
 	f.StringVar(&r.json, "json", "", "write the result to this JSON file")
 	f.StringVar(&r.html, "html", "", "write a self-contained HTML report to this file")
 	f.BoolVar(&r.allowDisturbed, "allow-disturbed", false, "exit 0 if the machine was disturbed; the result stays marked")
-	return r
+}
+
+// writeDocument prints a document as JSON or else with text, and writes the result files.
+func (r *resultFlags) writeDocument(document any, d report.Document, text func() error) (err error) {
+	if *r.output == "json" {
+		err = cli.PrintJSON(os.Stdout, document)
+	} else {
+		err = text()
+	}
+	if err == nil && r.json != "" {
+		err = benchrun.WriteFile(r.json, func(w io.Writer) error { return cli.PrintJSON(w, document) })
+	}
+	if err == nil && r.html != "" {
+		err = benchrun.WriteReport(r.html, d)
+	}
+	return err
 }
 
 // check returns an error for a file that cannot be written. It is called before the run, which may
@@ -93,7 +114,7 @@ func (r *resultFlags) print(w io.Writer, results []*bench.Result) error {
 		if err := report.Text(&text, result); err != nil {
 			return err
 		}
-		if _, err := io.WriteString(w, cli.Fit(text.String(), cli.TerminalWidth(os.Stdout), 12)); err != nil {
+		if _, err := io.WriteString(w, cli.Fit(string(cli.Visible([]byte(text.String()))), cli.TerminalWidth(os.Stdout), 12)); err != nil {
 			return err
 		}
 	}
@@ -136,4 +157,42 @@ func (r *resultFlags) judge(results []*bench.Result) error {
 func unsoundFailure(why []string) *cli.Failure {
 	return cli.NewFailure(cli.ExitUnsound, "unsound", "the result is not valid: "+strings.Join(why, "\n  "),
 		"use a machine without other load, more processors for the generator, or a lower --rate; --allow-disturbed accepts a disturbed machine")
+}
+
+// addSLOs adds the flag --slo.
+func addSLOs(c *cobra.Command, help string) *[]string {
+	slos := c.Flags().StringArray("slo", nil, help)
+	cli.CompleteFlag(c, "slo", metricNames)
+	return slos
+}
+
+func parseSLOs(c *cobra.Command, texts []string) (all []trial.SLO, err error) {
+	for _, text := range texts {
+		slo, err := trial.ParseSLO(text)
+		if err != nil {
+			return nil, cli.Usage(c, fmt.Errorf("--slo %w", err))
+		}
+		all = append(all, slo)
+	}
+	return all, nil
+}
+
+// writeJudged is like write, and also judges objectives. A failure of the verification comes first.
+func (r *resultFlags) writeJudged(result *bench.Result, objectives []trial.SLO) error {
+	if err := r.store([]*bench.Result{result}); err != nil {
+		return err
+	}
+	var judged []trial.Judged
+	for _, o := range objectives {
+		judged = append(judged, o.Judge(result))
+	}
+	if *r.output == "text" {
+		if err := printJudged(os.Stdout, judged, nil); err != nil {
+			return err
+		}
+	}
+	if err := outcome(judged); err != nil && result.Verdict.Intact() && result.Errors == 0 {
+		return err
+	}
+	return r.judge([]*bench.Result{result})
 }

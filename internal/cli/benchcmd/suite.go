@@ -26,7 +26,7 @@ func newSuite() *cobra.Command {
 		Use:   "suite [" + strings.Join(trial.Suites(), "|") + "] [-b HOST:PORT | --target NAME=HOST:PORT...] [--dir DIR [--resume]]",
 		Short: "Run a suite of workloads against one or more brokers",
 		Long: `Run the workloads of a suite one after the other. The suite short is the default and takes 90 seconds. smoke runs in CI. matrix
-is the table in BENCHMARKS.md and takes an hour. fsync measures durable appends to 1 to 1,000 partitions and takes four minutes.
+has thirty workloads for one node and takes an hour. fsync measures durable appends to 1 to 1,000 partitions and takes four minutes.
 transactions measures commits and takes a minute.
 replicas measures a cluster of three brokers and takes a minute. sustained writes 50 MB/s for ten minutes in each durability mode.
 Without a target the command starts a temporary broker, or three of them for replicas. With several --target it runs them in turns and compares the last one
@@ -105,7 +105,7 @@ func (f *suiteFlags) run(c *cobra.Command, args []string) (err error) {
 	if s.Files, err = resultDir(c, f.dir, f.resume); err != nil {
 		return err
 	}
-	runner := benchrun.Runner{Live: *f.live, Command: asTyped(c, args)}
+	runner := benchrun.Runner{Live: *f.live, Command: asTyped(c, args), Secured: &f.own.client.Secured}
 	s.Run, s.Progress, s.Allow = runner.Run, runner.Step, f.allowDisturbed
 	var found *trial.SuiteResult
 	do := func(ctx context.Context, targets []bench.Target, n *namedTargets) (err error) {
@@ -173,7 +173,7 @@ func (f *suiteFlags) onNamed(c *cobra.Command, do onTargets) error {
 			return cli.Usage(c, fmt.Errorf("--%s cannot be used with --target", flag))
 		}
 	}
-	n := &namedTargets{timeout: f.own.client.Timeout, place: f.own.place, ours: map[string]bool{}}
+	n := f.own.named()
 	return n.with(c, f.targets, func(ctx context.Context, targets []bench.Target) error { return f.withFloor(ctx, c, targets, n, do) })
 }
 

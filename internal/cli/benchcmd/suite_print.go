@@ -99,7 +99,7 @@ func suiteRow(cell trial.CellResult, target string) []string {
 		if err != nil {
 			return "-"
 		}
-		v, ok := figures[name]
+		v, ok := cell.Figure(target, name)
 		if !ok && figures == nil {
 			v, ok = m.Of(last) // the run is not valid, which its state shows
 		}

@@ -3,9 +3,11 @@ package benchcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -17,96 +19,139 @@ import (
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchrun"
+	"github.com/millrace/millrace/internal/cli/client"
 )
 
 func newSweep() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "sweep --slo FIGURE=LIMIT [-b HOST:PORT] [workload flags]",
-		Short: "Find the highest rate that meets an objective",
-		Long: `Double the rate until an objective fails, and then narrow the gap by bisection. The result of a rate needs the same outcome in
-two of at most three runs. The search begins at --rate.
+		Use:   "sweep [-b HOST:PORT | NAME=HOST:PORT...] [--rates LIST] [--slo FIGURE=LIMIT] [workload flags]",
+		Short: "Measure latency by rate, or find the highest rate that meets an objective",
+		Long: `Measure the latency at each of --rates. Without a list, double the rate from --rate on until the broker falls behind. The knee is
+the highest rate whose p99 is within three times that of the low rates, or within 1 ms of it. Several named brokers take turns,
+and share one chart. With named brokers, --durability os or fsync applies to the topics of each.
+
+With --slo and without --rates, double the rate until an objective fails, and then narrow the gap by bisection. The result of a
+rate then needs the same outcome in two of at most three runs.
 
 The exit code is 0 if a rate was found. It is 3 if no rate meets the objectives or records were lost. It is 4 if the generator
 or a disturbed machine ended the search.`,
-		Example: `  millrace bench sweep --slo e2e.p99.9=10ms
-  millrace bench sweep -b kafka-1:9092 --slo e2e.p99.9=10ms --slo cores=1 --rate 10k/s --duration 20s --html knee.html`,
-		Args:              cli.Needs(),
+		Example: `  millrace bench sweep --html curve.html
+  millrace bench sweep kafka=127.0.0.1:9092 millrace=127.0.0.1:9192 --rates 1k,5k,20k,50k --warm --html curve.html
+  millrace bench sweep -b kafka-1:9092 --slo e2e.p99.9=10ms --slo cores=1 --rate 10k/s --duration 20s`,
+		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: cli.CompleteNothing,
 	}
 	sweep := trial.Sweep{}
 	var highest rate
-	w := addWorkloadFlags(c)
+	var warm bool
+	w := addWorkloadFlags(c, usualSpec())
 	end := cli.BeginFlagGroup(c, "Search")
-	slos := c.Flags().StringArray("slo", nil, "objective, FIGURE=LIMIT: e2e.p99.9=10ms, cores=0.5; repeatable")
+	c.Flags().Var((*rateList)(&sweep.Rates), "rates", "records a second to measure: 500,5k,50k (default: found by doubling)")
+	slos := addSLOs(c, "objective, FIGURE=LIMIT: e2e.p99.9=10ms, cores=0.5; repeatable")
 	c.Flags().Float64Var(&sweep.Precision, "precision", 0.05, "largest relative gap between the highest good rate and the lowest bad rate")
 	c.Flags().Var(&highest, "highest", "highest rate to try (default 10M/s)")
 	cli.AddDuration(c, &sweep.Settle, "settle", time.Second, "pause before each run")
+	addWarm(c, &warm)
 	end()
 	target := addTargetFlags(c)
 	end = cli.BeginFlagGroup(c, groupResult)
-	output := cli.AddOutput(c, "text", "json")
-	html := c.Flags().String("html", "", "write a self-contained HTML report to this file")
+	out := &resultFlags{output: cli.AddOutput(c, "text", "json")}
+	out.addFileFlags(c)
+	name := c.Flags().String("name", "", "name of the workload in tables and files")
+	dir := c.Flags().String("dir", "", "store the result of each run in this directory")
+	resume := c.Flags().Bool("resume", false, "continue with the results in --dir")
 	live := benchrun.AddLive(c)
 	end()
-	cli.CompleteFlag(c, "slo", metricNames)
-	for _, name := range strings.Fields("precision highest settle") {
+	for _, name := range strings.Fields("rates precision highest settle name") {
 		cli.CompleteFlag(c, name, cli.CompleteNothing)
 	}
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
-		if sweep.Spec, err = w.workload(c); err != nil {
+		if sweep.Spec, err = w.sweptWorkload(c, &target.client.Security, sweep.Rates); err != nil {
 			return err
 		}
-		if err := noTopic(c); err != nil {
-			return err
-		}
+		sweep.Spec.Name = cmp.Or(*name, sweep.Spec.Name)
 		if err := benchrun.CheckLive(c, *live); err != nil {
 			return err
 		}
-		if err := benchrun.CheckFiles(c, map[string]string{"html": *html}); err != nil {
+		if err := out.check(c); err != nil {
 			return err
 		}
-		for _, text := range *slos {
-			slo, err := trial.ParseSLO(text)
-			if err != nil {
-				return cli.Usage(c, fmt.Errorf("--slo %w", err))
+		if sweep.SLOs, err = parseSLOs(c, *slos); err != nil {
+			return err
+		}
+		if sweep.Files, err = resultDir(c, *dir, *resume); err != nil {
+			return err
+		}
+		if run, err := w.begin(sweep.Spec, *out.output); !run {
+			return err
+		}
+		sweep.Highest, sweep.AllowDisturbed, target.three = float64(highest), out.allowDisturbed, sweep.Spec.ReplicationFactor > 1
+		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Secured: &target.client.Secured, Notes: w.notes}
+		run := runOf(&runner, warm)
+		sweep.Run, sweep.Progress = func(ctx context.Context, t bench.Target, spec bench.Spec) (*bench.Result, error) {
+			// The disk of the highest rates is not known in advance.
+			if err := w.checkRoom(spec, t); err != nil {
+				return nil, err
 			}
-			sweep.SLOs = append(sweep.SLOs, slo)
-		}
-		if len(sweep.SLOs) == 0 {
-			return cli.Usage(c, fmt.Errorf("--slo is missing: set an objective such as e2e.p99.9=10ms"))
-		}
-		sweep.Highest = float64(highest)
-		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Secured: &target.client.Secured}
-		sweep.Run, sweep.Progress = runner.Run, runner.Step
-		var found *trial.Swept
-		err = target.with(c, func(ctx context.Context, t bench.Target) (err error) {
-			sweep.Target = t
-			found, err = sweep.Do(ctx)
+			return run(ctx, t, spec)
+		}, runner.Step
+		var all []*trial.Swept
+		err = target.withAll(c, args, func(ctx context.Context, t []bench.Target, configs topicConfigs) (err error) {
+			sweep.Configs = configs
+			all, err = sweep.DoAll(ctx, t)
 			return err
 		})
+		// The rates below a failure are still a result.
+		if all = slices.DeleteFunc(all, func(s *trial.Swept) bool { return len(s.Points) == 0 }); len(all) > 0 {
+			err = cmp.Or(err, out.writeSweeps(all, runner.Command, *dir))
+		}
 		if err != nil {
 			return trialFailure(c, err)
 		}
-		found.Command = runner.Command
-		if *output == "json" {
-			err = cli.PrintJSON(os.Stdout, found)
-		} else {
-			err = printSwept(os.Stdout, found)
+		for _, found := range all {
+			err = cmp.Or(err, sweptOutcome(found, len(sweep.Rates) > 0))
 		}
-		if err == nil && *html != "" {
-			err = benchrun.WriteReport(*html, report.Document{Sweeps: []*trial.Swept{found}})
-		}
-		if err != nil {
-			return err
-		}
-		return sweptOutcome(found)
+		return err
 	}
 	return c
 }
 
+// sweptWorkload returns the workload of a sweep. Its rate is the first one of the sweep.
+func (w *workloadFlags) sweptWorkload(c *cobra.Command, security *client.SecurityFlags, rates []float64) (bench.Spec, error) {
+	if c.Flags().Changed("rate") && len(rates) > 0 {
+		return bench.Spec{}, cli.Usage(c, errors.New("--rate and --rates cannot be used together"))
+	}
+	// The rate of a file would be too high to begin with, and arrivals need a rate.
+	if w.firstRate = 1000; len(rates) > 0 {
+		w.firstRate = slices.Min(rates)
+	}
+	s, err := w.workload(c, security)
+	if err == nil && w.fixed["records"] {
+		err = cli.Usage(c, errors.New("--records cannot be used here, because each rate has the same --duration"))
+	}
+	return s, cmp.Or(err, noTopic(c, s))
+}
+
+// writeSweeps prints and stores the sweeps. A directory gets them as sweep.json.
+func (r *resultFlags) writeSweeps(all []*trial.Swept, command []string, dir string) error {
+	for _, found := range all {
+		found.Command = command
+	}
+	var document any = trial.Sweeps{Schema: trial.SweepsSchema, Sweeps: all}
+	if len(all) == 1 {
+		document = all[0]
+	}
+	d := report.Document{Sweeps: all}
+	err := r.writeDocument(document, d, func() error { return printDocument(os.Stdout, d) })
+	if err == nil && dir != "" {
+		err = benchrun.WriteFile(filepath.Join(dir, "sweep.json"), func(w io.Writer) error { return cli.PrintJSON(w, document) })
+	}
+	return err
+}
+
 // printSwept prints the headline, and then the rates in ascending order.
 func printSwept(w io.Writer, s *trial.Swept) error {
-	if _, err := fmt.Fprintf(w, "%s\n\n", s.Words); err != nil {
+	if _, err := fmt.Fprintf(w, "%s\ndurability %s\n\n", s.Words, cmp.Or(s.Target.Durability, "unknown")); err != nil {
 		return err
 	}
 	rows := [][]string{{"RATE", "ACHIEVED", "MB/S", "P50", "P99", "P99.9", "MAX", "CORES", "HELD", "WHY"}}
@@ -121,7 +166,7 @@ func printSwept(w io.Writer, s *trial.Swept) error {
 		}
 		if d != nil {
 			for i, ms := range []float64{d.P50, d.P99, d.P999, d.Max} {
-				row[3+i] = benchrun.Milliseconds(ms)
+				row[3+i] = trial.Digits(ms)
 			}
 		}
 		if len(r.Brokers) > 0 {
@@ -131,21 +176,24 @@ func printSwept(w io.Writer, s *trial.Swept) error {
 			}
 			row[7] = fmt.Sprintf("%.2f", cores)
 		}
-		if p.Held {
-			row[8] = "yes"
-		} else if p.Vain {
+		if p.Vain {
 			row[8] = "unclear"
+		} else if p.Held {
+			row[8] = "yes"
+		}
+		if _, cold := r.Compiling(); cold {
+			row[9] = strings.TrimPrefix(row[9]+"; cold JVM, see --warm", "; ")
 		}
 		rows = append(rows, row)
 	}
 	return cli.PrintTable(w, rows)
 }
 
-// sweptOutcome returns the failure for a sweep, or nil.
-func sweptOutcome(s *trial.Swept) error {
+// sweptOutcome returns the failure for a sweep, or nil. Each rate of a list must be valid.
+func sweptOutcome(s *trial.Swept, listed bool) error {
 	switch {
-	case s.Bounded == "generator" || s.Bounded == "disturbance":
-		return cli.NewFailure(cli.ExitUnsound, "unsound", s.Words, "use fewer or larger requests, more processors for the generator, or a machine without other load")
+	case s.Bounded == "generator" || s.Bounded == "disturbance", listed && slices.ContainsFunc(s.Curve(), func(p trial.Point) bool { return p.Vain }):
+		return cli.NewFailure(cli.ExitUnsound, "unsound", "not every rate has a valid result: "+s.Words, "use fewer or larger requests, more processors for the generator, or a machine without other load")
 	case s.Highest == 0:
 		return cli.NewFailure(cli.ExitUnhealthy, "not_met", s.Words, "begin with a lower --rate, or relax the --slo")
 	}

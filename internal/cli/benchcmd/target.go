@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 type targetFlags struct {
 	client              client.Flags
 	pids                []int
+	metrics             []string
 	durability, dataDir string
 	place               *placeFlags
 	three               bool // the workload needs three brokers
@@ -35,6 +37,8 @@ func addTargetFlags(c *cobra.Command) *targetFlags {
 	t.client.BrokersFlag = client.AddBrokers(c, &t.client.Brokers, nil, "a running broker, HOST:PORT,HOST:PORT (default: start a temporary broker)")
 	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first answer")
 	f.IntSliceVar(&t.pids, "pid", nil, "processes of the broker, to measure their resource usage (default: found by its port on this machine)")
+	f.StringArrayVar(&t.metrics, "metrics", nil, "`URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; one for each broker, as NAME=URL with named brokers")
+	cli.CompleteFlag(c, "metrics", cli.CompleteNothing)
 	f.StringVar(&t.durability, "durability", "fsync", "millrace.durability of the temporary broker: fsync, replicated or os")
 	f.StringVar(&t.dataDir, "data-dir", "", "parent of the temporary broker's data directory (default: the directory for temporary files)")
 	t.place = addPlaceFlags(c)
@@ -66,6 +70,9 @@ func (t *targetFlags) with(c *cobra.Command, f func(context.Context, bench.Targe
 		return err
 	}
 	if len(t.client.Brokers) == 0 {
+		if len(t.metrics) > 0 {
+			return cli.Usage(c, errors.New("--metrics needs a running broker: add -b HOST:PORT"))
+		}
 		return t.withOwn(c, where, f)
 	}
 	for _, flag := range ownOnly {
@@ -76,9 +83,9 @@ func (t *targetFlags) with(c *cobra.Command, f func(context.Context, bench.Targe
 	if fromEnvironment(t.client.Brokers) {
 		cli.Tell("note: measuring %s, from MILLRACE_BROKERS", strings.Join(t.client.Brokers, ","))
 	} else if !t.client.BrokersFlag.Changed {
-		cli.Tell("note: measuring %s, from %s", strings.Join(t.client.Brokers, ","), t.client.Security.File)
+		cli.Tell("note: measuring %s, from %s", strings.Join(t.client.Brokers, ","), cmp.Or(t.client.Security.File, "the driver"))
 	}
-	target := bench.Target{Name: t.client.Brokers[0], Brokers: t.client.Brokers, Pids: t.pids}
+	target := bench.Target{Name: t.client.Brokers[0], Brokers: t.client.Brokers, Pids: t.pids, Metrics: t.metrics}
 	if err := locate(c.Context(), &t.client, &target); err != nil {
 		return err
 	}
@@ -88,6 +95,34 @@ func (t *targetFlags) with(c *cobra.Command, f func(context.Context, bench.Targe
 		return err
 	}
 	return f(c.Context(), target)
+}
+
+// topicConfigs returns further settings of the topics on a target.
+type topicConfigs func(bench.Target) map[string]string
+
+// withAll is like with for the brokers that the arguments name as NAME=HOST:PORT, if there are any.
+func (t *targetFlags) withAll(c *cobra.Command, args []string, f func(context.Context, []bench.Target, topicConfigs) error) error {
+	if len(args) == 0 {
+		return t.with(c, func(ctx context.Context, target bench.Target) error {
+			return f(ctx, []bench.Target{target}, func(bench.Target) map[string]string { return nil })
+		})
+	}
+	for _, flag := range []string{"brokers", "pid", "data-dir"} {
+		if c.Flags().Changed(flag) && !(flag == "brokers" && fromEnvironment(t.client.Brokers)) {
+			return cli.Usage(c, fmt.Errorf("--%s cannot be used with NAME=HOST:PORT", flag))
+		}
+	}
+	n := t.named()
+	if c.Flags().Changed("durability") {
+		n.durability = t.durability
+	}
+	return n.with(c, args, func(ctx context.Context, targets []bench.Target) error {
+		return f(ctx, targets, func(target bench.Target) map[string]string { return n.promise(target, n.durability) })
+	})
+}
+
+func (t *targetFlags) named() *namedTargets {
+	return &namedTargets{client: &t.client, metrics: t.metrics, place: t.place, ours: map[string]bool{}}
 }
 
 func (t *targetFlags) withOwn(c *cobra.Command, where place, f func(context.Context, bench.Target) error) error {

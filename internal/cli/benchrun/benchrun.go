@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
@@ -72,6 +73,9 @@ func StateOf(r *bench.Result) (state string, why []string) {
 	case r.Saturated:
 		return "saturated", nil
 	}
+	if _, cold := r.Compiling(); cold {
+		return "verified, cold JVM", nil
+	}
 	return "verified", nil
 }
 
@@ -80,6 +84,9 @@ type Runner struct {
 	Live    string
 	Command []string // command line that repeats the run
 	Keep    bool     // keeps the topics of the run
+	Notes   []string // for each result
+	Shard   bench.Shard
+	StartAt time.Time // zero: when the run is ready
 	// Secured says how to connect to a running broker. It is set when the broker has answered.
 	Secured **client.Security
 }
@@ -88,7 +95,8 @@ type Runner struct {
 func (r *Runner) Run(ctx context.Context, t bench.Target, spec bench.Spec) (*bench.Result, error) {
 	s := newScreen(r.Live, title(t.Name, spec), spec.Rate > 0 || strings.HasPrefix(spec.Arrivals, "trace:"), os.Stderr)
 	defer s.close()
-	setup := bench.Setup{Target: t, Pids: t.Pids, Command: r.Command, Version: cli.Version, Live: s.show, Keep: r.Keep}
+	setup := bench.Setup{Target: t, Pids: t.Pids, Command: r.Command, Version: cli.Version, Live: s.show, Keep: r.Keep,
+		Notes: r.Notes, Shard: r.Shard, StartAt: r.StartAt}
 	if r.Secured != nil && *r.Secured != nil {
 		setup.Client, setup.Connect = (*r.Secured).Options(), (*r.Secured).Connect
 	}
@@ -112,7 +120,14 @@ func title(target string, s bench.Spec) string {
 	if s.Rate > 0 {
 		load = cli.ShortNumber(s.Rate) + "/s " + s.Arrivals
 	}
-	return fmt.Sprintf("%s (%s, %s bytes, %s, acks=%s)", text, load, s.Size, cli.Counted(s.Partitions, "partition"), s.Acks)
+	values := s.Size + " bytes"
+	if s.PayloadFile != "" {
+		values = "lines of a file"
+	}
+	if s.Topics > 1 {
+		values += ", " + cli.Counted(s.Topics, "topic")
+	}
+	return fmt.Sprintf("%s (%s, %s, %s, acks=%s)", cli.Printable(text), load, values, cli.Counted(s.Partitions, "partition"), s.Acks)
 }
 
 // TemporaryBrokerName is the name of a temporary broker in tables and files.

@@ -1,0 +1,73 @@
+package benchcmd
+
+import (
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/host"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
+)
+
+// checkRoom refuses a workload that this machine cannot hold. The disk counts for the brokers of
+// the targets that run on this machine.
+func (w *workloadFlags) checkRoom(s bench.Spec, targets ...bench.Target) error {
+	needs, err := s.Needs(w.shard)
+	if err != nil {
+		return err
+	}
+	err = needs.Check(host.ReadRoom(""), 0)
+	for _, t := range targets {
+		if dir := host.DataDir(t.Pids); err == nil && dir != "" {
+			err = needs.Check(host.ReadRoom(dir), max(1, s.ReplicationFactor)*len(t.Pids)/max(t.Nodes, len(t.Pids)))
+		}
+	}
+	if err != nil {
+		return cli.NewFailure(cli.ExitUsage, "too_large", err.Error(),
+			"scale it down with --topics, --rate, --duration or --backlog; -c retention.bytes=N limits the disk, and --shard uses more machines")
+	}
+	return nil
+}
+
+// begin prints the workload of a dry run, and then returns false. Otherwise it prints the notes and
+// checks that the generator has room.
+func (w *workloadFlags) begin(s bench.Spec, output string) (run bool, err error) {
+	if w.dryRun {
+		return false, w.printWorkload(os.Stdout, s, output)
+	}
+	if err := w.checkRoom(s); err != nil {
+		return false, err
+	}
+	for _, note := range w.notes {
+		cli.Tell("note: %s", note)
+	}
+	return true, nil
+}
+
+func (w *workloadFlags) printWorkload(out io.Writer, s bench.Spec, output string) error {
+	needs, err := s.Needs(w.shard)
+	if err != nil {
+		return err
+	}
+	notes := w.notes
+	if err := needs.Check(host.ReadRoom(""), 0); err != nil {
+		notes = append(notes, err.Error())
+	}
+	if output == "json" {
+		return cli.PrintJSON(out, struct {
+			Spec  bench.Spec  `json:"spec"`
+			Needs bench.Needs `json:"needs"`
+			Notes []string    `json:"notes,omitempty"`
+		}{s, needs, notes})
+	}
+	estimate := fmt.Sprintf("The generator needs %s and %s of memory.", cli.Counted(int(min(needs.Connections, 1<<31-1)), "connection"), cli.SizeOf(needs.Memory))
+	if needs.Disk > 0 {
+		estimate += fmt.Sprintf(" Each replica needs %s of disk or more.", cli.SizeOf(needs.Disk))
+	}
+	for i, note := range notes {
+		notes[i] = string(cli.Visible([]byte(note)))
+	}
+	return workfile.Write(out, s.Name, flagsOf(s, true), append(notes, estimate))
+}
