@@ -30,7 +30,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz soak gate bench-kafka bench-sustained growth compat compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz soak gate bench-kafka bench-page bench-sustained growth compat compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-15s %s\n", $$1, $$2}'
@@ -72,8 +72,12 @@ gate: build ## nine workloads against the limits in bench/goals*.yaml, which sui
 	@env -u MILLRACE_BROKERS $(BIN) bench suite replicas --cell R3-20mb --cell R3-lone --allow-disturbed --dir dist/gate/replicas || [ $$? = 4 ]
 	@$(BIN) bench gate --allow-disturbed bench/goals-replicas.yaml dist/gate/replicas
 
-bench-kafka: build ## the matrix against Apache Kafka (from Maven, default and tuned) and bench/floor; an hour, resumable
-	@bench/kafka.sh $(if $(DIR),$(DIR),dist/bench-kafka)
+bench-kafka: build ## measure every table of BENCHMARKS.md beside Apache Kafka and write the page; an hour, resumable; SMALL=1 DIR=folder: only try it there
+	@test/compat/setup.sh kafka
+	@$(GO) run ./bench/internal/kafkabench -millrace $(BIN) -commit $(VERSION) -dir $(or $(DIR),dist/bench-kafka$(if $(SMALL),-small)) $(if $(SMALL),-small) -steps '$(STEPS)'
+
+bench-page: ## write BENCHMARKS.md, its charts and the figures of the README from the stored summary
+	@$(GO) run ./bench/internal/kafkabench -page
 
 bench-sustained: build ## 50 MB/s for ten minutes in each durability mode; memory and latency must not grow; needs 20 GB of disk
 	@rm -rf dist/sustained; mkdir -p dist

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # kafka.sh: compares Apache Kafka, Millrace and the floor on this machine, in alternating runs.
 #
-#   kafka.sh [DIR]                            run the matrix; results in DIR (default dist/bench-kafka), resumable
+#   kafka.sh [DIR]                            run the matrix; results in DIR (default dist/bench-matrix), resumable
 #   kafka.sh transactions [DIR]               measure transactions in eight minutes; the table is in DIR/transactions.md
 #   kafka.sh start DIR PORT [PROPERTY=VALUE]  run one broker with data in DIR; its controller uses PORT+1
-#   kafka.sh format DIR PORT [PROPERTY=VALUE] prepare DIR for start
+#   kafka.sh format DIR PORT [PROPERTY=VALUE] prepare DIR for start; the nodes of a cluster need the same CLUSTER_ID
 #
 # Kafka takes part twice: with default settings, and tuned for two processors (socket buffers chosen
 # by the kernel, fewer threads). Each has a heap of 1 GiB and the garbage collector of its own start
@@ -36,7 +36,7 @@ kafka() { # start|format DIR PORT [PROPERTY=VALUE...]
       controller.listener.names=CONTROLLER listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT "log.dirs=$dir/data" \
       offsets.topic.replication.factor=1 transaction.state.log.replication.factor=1 transaction.state.log.min.isr=1 \
       share.coordinator.state.topic.replication.factor=1 share.coordinator.state.topic.min.isr=1 "$@" > "$dir/new.properties"
-    local id; id=k$(head -c 15 /dev/urandom | base64 | tr '+/' 'ab')x # 22 characters, not beginning with a dash
+    local id; id=${CLUSTER_ID:-k$(head -c 15 /dev/urandom | base64 | tr '+/' 'ab')x} # 22 characters, not beginning with a dash
     java "${jvm[@]}" kafka.tools.StorageTool format -t "$id" -c "$dir/new.properties" > "$dir/format.log" 2>&1 || { cat "$dir/format.log" >&2; exit 1; }
     mv "$dir/new.properties" "$dir/server.properties"
   fi
@@ -52,7 +52,7 @@ case ${1:-} in start | format)
   exit ;;
 esac
 
-what=kafka
+what=matrix
 [ "${1:-}" != transactions ] || { what=$1; shift; }
 out=${1:-dist/bench-$what}
 fetch || { echo "bench-kafka: skipped, because Maven, Java or Kafka's jars are missing"; exit 0; }

@@ -1,0 +1,210 @@
+package main
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
+)
+
+// Indexes of the brokers in a pair.
+const (
+	kafka = iota
+	millrace
+)
+
+var names = [2]string{"Kafka", "Millrace"}
+
+// kafkaScript starts Apache Kafka from the jars that test/compat/setup.sh installs.
+const kafkaScript = "bench/kafka.sh"
+
+// startLimit is the longest wait for a broker to start or to stop.
+const startLimit = 5 * time.Minute
+
+// cluster is one or three brokers of one kind.
+type cluster struct {
+	kind      int
+	dir       string
+	nodes     []*brokerproc.Process
+	addresses []string
+	// the listener with TLS of a single broker, and the configuration that trusts it
+	secureAddress string
+	trust         *tls.Config
+}
+
+// needBrokers makes sure that both kinds run with the given number of nodes. 0 stops them.
+func (s *session) needBrokers(ctx context.Context, nodes int) error {
+	if s.brokers[kafka] != nil && len(s.brokers[kafka].nodes) == nodes {
+		return nil
+	}
+	s.stopBrokers()
+	for kind := 0; nodes > 0 && kind < len(s.brokers); kind++ {
+		s.brokers[kind] = &cluster{kind: kind}
+		if err := s.brokers[kind].start(ctx, s.binary, nodes); err != nil {
+			return fmt.Errorf("start %s: %w", names[kind], err)
+		}
+	}
+	return nil
+}
+
+func (s *session) stopBrokers() {
+	for _, c := range s.brokers {
+		if c == nil {
+			continue
+		}
+		for _, node := range c.nodes {
+			node.Kill()
+		}
+		_ = os.RemoveAll(c.dir) // it is in the folder for temporary files
+	}
+	s.brokers, s.warmedUp = [2]*cluster{}, false
+}
+
+func (c *cluster) start(ctx context.Context, binary string, nodes int) (err error) {
+	if c.dir, err = os.MkdirTemp("", "millrace-bench-kafka-"); err != nil {
+		return err
+	}
+	at, err := brokerproc.NewCluster(nodes)
+	if err != nil {
+		return err
+	}
+	c.addresses = at.Clients
+	for i := range nodes {
+		dir := filepath.Join(c.dir, strconv.Itoa(i+1))
+		if err := os.Mkdir(dir, 0o755); err != nil {
+			return err
+		}
+		listeners := "PLAINTEXT://" + at.Clients[i]
+		settings := append(at.Settings(i), "log.segment.delete.delay.ms=500")
+		if nodes == 1 {
+			if err := c.makeCertificate(filepath.Join(dir, "node.pem")); err != nil {
+				return err
+			}
+			listeners += ",SSL://" + c.secureAddress
+			settings = append(settings[:1], settings[2], "ssl.keystore.type=PEM", "ssl.keystore.location="+filepath.Join(dir, "node.pem"))
+		}
+		if c.kind == millrace {
+			if nodes == 1 {
+				settings = append(settings, "listeners="+listeners)
+			}
+			settings = append(settings, "millrace.admin.listener=off") // three nodes cannot share its port
+			c.nodes = append(c.nodes, brokerproc.New(dir, append([]string{binary, "server", "--data-dir", filepath.Join(dir, "data")}, brokerproc.Options(settings...)...)...))
+			continue
+		}
+		// The later of two settings applies, so the port of the script is not used.
+		settings = slices.Concat([]string{kafkaScript, "start", dir, "1", "controller.quorum.voters=1@" + at.Controllers[0]}, settings, []string{
+			"listeners=" + listeners + ",CONTROLLER://" + at.Controllers[i], "advertised.listeners=" + listeners,
+			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL", "replica.socket.receive.buffer.bytes=-1"})
+		node := brokerproc.New(dir, settings...)
+		node.Env = append(os.Environ(), "CLUSTER_ID=bWlsbHJhY2UtYmVuY2ghIQ")
+		c.nodes = append(c.nodes, node)
+	}
+	for _, node := range c.nodes {
+		if err := node.Start(); err != nil {
+			return err
+		}
+	}
+	return c.awaitAll(ctx)
+}
+
+// awaitAll waits until each node knows all brokers.
+func (c *cluster) awaitAll(ctx context.Context) error {
+	for i, node := range c.nodes {
+		if err := node.Await(ctx, startLimit, brokerproc.Accepts(c.addresses[i])); err != nil {
+			return err
+		}
+		err := node.Await(ctx, startLimit, func() bool {
+			client, err := kgo.NewClient(kgo.SeedBrokers(c.addresses[i]))
+			if err != nil {
+				return false
+			}
+			defer client.Close()
+			brokers, err := kadm.NewClient(client).ListBrokers(ctx)
+			return err == nil && len(brokers) == len(c.nodes)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// makeCertificate chooses the address of the listener with TLS, and writes a key and a certificate
+// for it.
+func (c *cluster) makeCertificate(path string) error {
+	free, err := brokerproc.FreeAddresses("127.0.0.1")
+	if err != nil {
+		return err
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return err
+	}
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: "broker"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(48 * time.Hour)}
+	certificate, errCertificate := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	private, errKey := x509.MarshalPKCS8PrivateKey(key)
+	if err := errors.Join(errCertificate, errKey); err != nil {
+		return err
+	}
+	public := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})
+	c.secureAddress, c.trust = free[0], &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS13}
+	c.trust.RootCAs.AppendCertsFromPEM(public)
+	return os.WriteFile(path, append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), public...), 0o600)
+}
+
+func (c *cluster) target() bench.Target {
+	t := bench.Target{Name: names[c.kind], Brokers: c.addresses}
+	for _, node := range c.nodes {
+		t.Pids = append(t.Pids, node.Cmd.Process.Pid)
+	}
+	return t
+}
+
+// run runs a workload, and returns an error unless all its records were verified.
+func (c *cluster) run(ctx context.Context, spec bench.Spec, secure bool) (*bench.Result, error) {
+	setup := bench.Setup{Target: c.target()}
+	if secure {
+		dialer := &tls.Dialer{Config: c.trust}
+		setup.Target.Brokers, setup.Client = []string{c.secureAddress}, []kgo.Opt{kgo.Dialer(dialer.DialContext)}
+		setup.Connect = func(ctx context.Context, address string) (net.Conn, error) {
+			return dialer.DialContext(ctx, "tcp", address)
+		}
+	}
+	r, err := bench.Run(ctx, setup, spec)
+	if err == nil && (!r.Verdict.Intact() || r.Errors > 0) {
+		err = fmt.Errorf("%d requests failed; %v: %q", r.Errors, r.Verdict, r.Verdict.Examples)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", names[c.kind], err)
+	}
+	return r, nil
+}
+
+// durable returns a workload whose topics have the durability os or fsync. "" keeps the default.
+func (c *cluster) durable(spec bench.Spec, durability string) bench.Spec {
+	switch {
+	case durability == "os" && c.kind == millrace:
+		spec.TopicConfigs = map[string]string{"millrace.durability": "os"}
+	case durability == "fsync" && c.kind == kafka:
+		spec.TopicConfigs = map[string]string{"flush.messages": "1"}
+	}
+	return spec
+}

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/bench/internal/summary"
+)
+
+// failover measures the end of a leader, by kill -9 or else by SIGTERM.
+func (s *session) failover(ctx context.Context, label string, kill bool) (t summary.Table, err error) {
+	t.Rows, err = s.inTurns(ctx, []summary.Row{{Label: label, Unit: "ms"}}, func(kind int) (sample, error) {
+		ctx, cancel := context.WithTimeout(ctx, startLimit)
+		defer cancel()
+		longest, err := s.brokers[kind].endLeader(ctx, kill)
+		if err != nil {
+			return sample{}, fmt.Errorf("%s: %w", names[kind], err)
+		}
+		return sample{values: []float64{longest.Seconds() * 1000}}, nil
+	})
+	return t, err
+}
+
+// recordsBefore is the number of records with which the producer settles before a failover.
+const recordsBefore = 100
+
+// endLeader ends the leader of a new partition, and returns the longest wait of a record. It starts
+// the node again afterwards.
+func (c *cluster) endLeader(ctx context.Context, kill bool) (longest time.Duration, err error) {
+	topic := fmt.Sprint("failover-", time.Now().UnixNano())
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.addresses...), kgo.DefaultProduceTopic(topic))
+	if err != nil {
+		return 0, err
+	}
+	defer client.Close()
+	// The admin has a client of its own, so that its requests do not refresh the producer's metadata.
+	admin, err := kadm.NewOptClient(kgo.SeedBrokers(c.addresses...))
+	if err != nil {
+		return 0, err
+	}
+	defer admin.Close()
+	if _, err := admin.CreateTopic(ctx, 1, 3, map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, topic); err != nil {
+		return 0, err
+	}
+	send := func() error {
+		record := kgo.SliceRecord(make([]byte, 100))
+		began, done := time.Now(), make(chan error, 1)
+		client.Produce(ctx, record, func(_ *kgo.Record, err error) { done <- err }) // ProduceSync would skip the linger
+		select {
+		case err := <-done:
+			longest = max(longest, time.Since(began))
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	for range recordsBefore {
+		if err := send(); err != nil {
+			return 0, err
+		}
+	}
+	topics, err := admin.ListTopics(ctx, topic)
+	partition := topics[topic].Partitions[0]
+	if err != nil || partition.Leader < 1 || len(partition.ISR) != len(c.nodes) {
+		return 0, errors.Join(fmt.Errorf("before the failover the leader is %d, and %v are in sync", partition.Leader, partition.ISR), err)
+	}
+	leader, ended := c.nodes[partition.Leader-1], make(chan error, 1)
+	go func() {
+		if kill {
+			leader.Kill()
+			ended <- nil
+		} else {
+			ended <- leader.Stop(startLimit)
+		}
+	}()
+	// The last record is sent after the process has ended, so only a new leader can acknowledge it.
+	longest = 0
+	for last := false; !last && err == nil; {
+		last = len(ended) > 0
+		err = send()
+	}
+	if err := errors.Join(err, <-ended); err != nil {
+		return 0, err
+	}
+	if err := leader.Start(); err != nil {
+		return 0, err
+	}
+	if err := c.awaitAll(ctx); err != nil {
+		return 0, err
+	}
+	_, err = admin.DeleteTopic(ctx, topic)
+	return longest, err
+}

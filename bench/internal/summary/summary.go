@@ -1,0 +1,166 @@
+// Package summary holds the figures of one run beside Apache Kafka, and makes the documents from
+// them: BENCHMARKS.md, the figures in the README, and the charts. page.txt has the text of
+// BENCHMARKS.md.
+package summary
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/millrace/millrace/bench/trial"
+)
+
+// Schema is the version of the file.
+const Schema = "millrace.bench.summary/v1"
+
+// Path is the place of the summary in the repository.
+const Path = "bench/results/summary.json"
+
+// Summary has everything that the documents show.
+type Summary struct {
+	Schema  string `json:"schema"`
+	Commit  string `json:"commit"`
+	Date    string `json:"date"`
+	Machine string `json:"machine"`
+	// Small is set for a run that only tries the machinery. Its figures mean nothing.
+	Small  bool              `json:"small,omitempty"`
+	Tables map[string]*Table `json:"tables"` // by their name in page.txt
+}
+
+// Table has the rows of one table, and remarks below it.
+type Table struct {
+	Rows   []Row    `json:"rows,omitempty"`
+	Notes  []string `json:"notes,omitempty"`
+	Curves []Curve  `json:"curves,omitempty"` // of Kafka and Millrace; they replace the rows
+}
+
+// Row is one figure of both brokers.
+type Row struct {
+	ID     string `json:"id,omitempty"` // set if the README quotes the row
+	Label  string `json:"label"`
+	Unit   string `json:"unit"`
+	Higher bool   `json:"higher_is_better,omitempty"`
+	// Pairs has the figures of Kafka and Millrace in each pair of runs.
+	Pairs [][2]float64 `json:"pairs"`
+	// Disturbed is set if a run stayed disturbed, or if Kafka was still compiling.
+	Disturbed bool `json:"disturbed,omitempty"`
+	// Invalid says for each broker whether the generator was the limit. It is only set if no pair was
+	// valid, because the row otherwise has only the valid pairs.
+	Invalid [2]bool `json:"invalid,omitzero"`
+}
+
+// Curve is the latency of one broker by rate.
+type Curve struct {
+	Knee    float64 `json:"knee_per_second"`
+	Bounded string  `json:"bounded_by"` // see trial.Swept
+	Points  []Point `json:"points"`
+}
+
+// Point is one rate of a curve.
+type Point struct {
+	Rate      float64 `json:"rate"`
+	P99       float64 `json:"p99_ms"`
+	KeptUp    bool    `json:"kept_up"`
+	Disturbed bool    `json:"disturbed,omitempty"`
+	Invalid   bool    `json:"invalid,omitempty"`
+}
+
+// mean returns the geometric mean of a broker's figures, or 0 without any.
+func (r *Row) mean(broker int) float64 {
+	if len(r.Pairs) == 0 {
+		return 0
+	}
+	sum := 0.0
+	for _, pair := range r.Pairs {
+		sum += math.Log(pair[broker])
+	}
+	return math.Exp(sum / float64(len(r.Pairs)))
+}
+
+// ratio returns Millrace's figure divided by Kafka's. ok is false if no pair is valid.
+func (r *Row) ratio() (ratio float64, interval *trial.Interval, ok bool) {
+	if len(r.Pairs) == 0 || r.Invalid != [2]bool{} {
+		return 0, nil, false
+	}
+	var ratios []float64
+	for _, pair := range r.Pairs {
+		ratios = append(ratios, pair[1]/pair[0])
+	}
+	ratio, interval = trial.MeanRatio(ratios)
+	return ratio, interval, true
+}
+
+// Read reads the summary of a repository.
+func Read(root string) (*Summary, error) {
+	text, err := os.ReadFile(filepath.Join(root, Path))
+	if err != nil {
+		return nil, err
+	}
+	s := new(Summary)
+	if err := json.Unmarshal(text, s); err != nil || s.Schema != Schema {
+		return nil, errors.Join(fmt.Errorf("%s is not a summary (%s)", Path, Schema), err)
+	}
+	return s, nil
+}
+
+// files returns the content of each file that is made from the summary, by its path. The README is
+// that of root with new figures.
+func (s *Summary) files(root string) (map[string]string, error) {
+	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
+	if err != nil {
+		return nil, err
+	}
+	stored, err := json.MarshalIndent(s, "", " ")
+	if err != nil {
+		return nil, err
+	}
+	files := map[string]string{Path: string(stored) + "\n"}
+	if files["BENCHMARKS.md"], err = s.page(); err != nil {
+		return nil, err
+	}
+	if files["README.md"], err = s.inReadme(string(readme)); err != nil {
+		return nil, err
+	}
+	files[curveChart], files[defaultsChart] = s.drawCurve(), s.drawDefaults()
+	return files, nil
+}
+
+// Write writes the summary and all files that are made from it below to. It removes everything else
+// from the folder of the summary. The README is read from root.
+func (s *Summary) Write(root, to string) error {
+	files, err := s.files(root)
+	if err != nil {
+		return err
+	}
+	if err := os.RemoveAll(filepath.Join(to, filepath.Dir(Path))); err != nil {
+		return err
+	}
+	for path, content := range files {
+		path = filepath.Join(to, path)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o644)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Stale returns the files of a repository that differ from what its summary makes.
+func Stale(root string) (paths []string, err error) {
+	s, err := Read(root)
+	if err != nil {
+		return nil, err
+	}
+	files, err := s.files(root)
+	for _, path := range slices.Sorted(maps.Keys(files)) {
+		if stored, _ := os.ReadFile(filepath.Join(root, path)); string(stored) != files[path] {
+			paths = append(paths, path)
+		}
+	}
+	return paths, err
+}

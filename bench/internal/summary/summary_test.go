@@ -1,0 +1,100 @@
+package summary
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"unicode/utf8"
+)
+
+const repository = "../../.."
+
+func TestTablesAreThoseOfTheSummary(t *testing.T) {
+	s, err := Read(repository)
+	if errors.Is(err, fs.ErrNotExist) {
+		t.Skip("there is no summary: make bench-kafka writes it")
+	}
+	if err != nil || s.Small {
+		t.Fatalf("the summary is of a small run, or cannot be read: %v", err)
+	}
+	if stale, err := Stale(repository); err != nil || len(stale) > 0 {
+		t.Errorf("%v differ from %s (%v): edit page.txt instead, and run make bench-page", stale, Path, err)
+	}
+}
+
+// invented returns a summary with every table of the page.
+func invented() *Summary {
+	pairs := [][2]float64{{100, 50}, {110, 54}, {90, 46}, {101, 50}}
+	s := &Summary{Schema: Schema, Commit: "abc1234", Date: "2026-01-31", Machine: strings.Repeat("a machine ", 30), Tables: map[string]*Table{}}
+	for _, name := range placeholder.FindAllStringSubmatch(pageText, -1) {
+		if name[1] != "lead" && name[1] != "machine" {
+			s.Tables[name[1]] = &Table{Rows: []Row{{Label: "a time", Unit: "ms", Pairs: pairs}}}
+		}
+	}
+	for _, id := range Quoted {
+		s.Tables["defaults"].Rows = append(s.Tables["defaults"].Rows, Row{ID: id, Label: "the " + id, Unit: "MB/s", Higher: true, Pairs: pairs})
+	}
+	s.Tables["curve"] = &Table{Curves: []Curve{
+		{Knee: 1000, Bounded: "broker", Points: []Point{{Rate: 1000, P99: 2, KeptUp: true}, {Rate: 2000, P99: 900}}},
+		{Knee: 2000, Bounded: "range", Points: []Point{{Rate: 1000, P99: 1, KeptUp: true, Disturbed: true}, {Rate: 2000, P99: 1.5, KeptUp: true}}},
+	}}
+	return s
+}
+
+func TestAnEditedFigureIsFound(t *testing.T) {
+	root := t.TempDir()
+	if err := invented().Write(repository, root); err != nil {
+		t.Fatal(err)
+	}
+	if stale, err := Stale(root); err != nil || len(stale) > 0 {
+		t.Fatalf("new files differ: %v, %v", stale, err)
+	}
+	for _, name := range []string{"BENCHMARKS.md", "README.md", defaultsChart} {
+		path := filepath.Join(root, name)
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for line := range strings.SplitSeq(string(text), "\n") {
+			if strings.HasSuffix(name, ".md") && utf8.RuneCountInString(line) > 120 {
+				t.Errorf("%s has the long line %q", name, line)
+			}
+		}
+		if err := os.WriteFile(path, []byte(strings.Replace(string(text), "49.9 MB/s", "99.9 MB/s", 1)), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if stale, _ := Stale(root); !slices.Contains(stale, name) {
+			t.Errorf("a changed figure in %s is not found: %v", name, stale)
+		}
+	}
+}
+
+func TestRowsNameOnlyAWinnerThatTheRunsShow(t *testing.T) {
+	clear := [][2]float64{{100, 50}, {110, 54}, {90, 46}, {101, 50}}
+	for want, r := range map[string]Row{
+		"| x | 100 ms | 49.9 ms | 0.499 | 0.486 | 0.513 | Millrace |":  {Unit: "ms", Pairs: clear},
+		"| x \\* | 100 /s | 49.9 /s | 0.499 | 0.486 | 0.513 | Kafka |": {Unit: "/s", Pairs: clear, Higher: true, Disturbed: true},
+		"| x | 100 ms | 49.9 ms † | - | - | - | - |":                   {Unit: "ms", Pairs: clear, Invalid: [2]bool{false, true}},
+		"| x | 2.00 s | 50.0 ms | 0.025 | - | - | - |":                 {Unit: "ms", Pairs: [][2]float64{{2000, 50}}},
+		" | neither |":                  {Unit: "ms", Pairs: [][2]float64{{1, 2}, {2, 1}, {1, 2}, {2, 1}}},
+		"| x | - | - | - | - | - | - |": {Unit: "ms"},
+	} {
+		r.Label = "x"
+		if got := (&Table{Rows: []Row{r}}).Markdown(); !strings.HasSuffix(got, want+"\n") {
+			t.Errorf("got\n%swant %s", got, want)
+		}
+	}
+}
+
+func TestEveryTableHasItsPlace(t *testing.T) {
+	s := invented()
+	s.Tables["more"] = s.Tables["tls"]
+	delete(s.Tables, "tls")
+	if _, err := s.page(); err == nil || !strings.Contains(err.Error(), "no table tls") || !strings.Contains(err.Error(), "no place for the table more") {
+		t.Error(err)
+	}
+}
