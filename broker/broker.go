@@ -292,6 +292,7 @@ func (n *Node) open() (err error) {
 		Next:  n.workers.Flush.Next,
 		Rest:  n.workers.Rest.Go,
 		Later: n.later,
+		Soon:  n.soon,
 		Clock: n.metrics.now,
 		Begin: n.visitor.Begin,
 		End:   n.visitor.End,
@@ -381,7 +382,7 @@ func (n *Node) memberOptions() member.Options {
 		OnImage:     n.onImage,
 		Clients:     forwarded{n},
 		Admit:       forwarded{n}.admit,
-		Soon:        func(f func()) bool { return n.serving.Load() && n.server.Soon(f) },
+		Soon:        n.soon,
 		Visitor:     &n.visitor,
 		TLS:         n.listeners.TLS,
 		Dialer:      n.listeners.Dialer(),
@@ -556,3 +557,6 @@ func BootID() string {
 	}
 	return strings.TrimSpace(string(b))
 }
+
+// soon is netio's Server.Soon, also before the node has a server.
+func (n *Node) soon(f func()) bool { return n.serving.Load() && n.server.Soon(f) }

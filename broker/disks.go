@@ -28,7 +28,8 @@ type disks struct {
 	// dirs are the directories for partitions. They include dir, unless metadata.log.dir names a
 	// directory of its own.
 	dirs     engine.Dirs
-	notFound []string // paths that could not be opened
+	cache    *engine.Cache // of all directories; nil if it is switched off
+	notFound []string      // paths that could not be opened
 }
 
 // openDisks opens the log directories. If there are several and one cannot be read, the node runs
@@ -43,6 +44,7 @@ func (n *Node) openDisks() (err error) {
 			_ = n.disks.close(false) // the first error is reported
 		}
 	}()
+	n.cache = newCache(n.config, n.options.MemoryLimit, n.limits.openLogs.Most)
 	opened := map[string]*engine.Dir{}
 	var missing error
 	for _, path := range append(slices.Clone(paths), metadata) {
@@ -129,6 +131,7 @@ func (n *Node) openDir(path string) (d *engine.Dir, err error) {
 		AllProducers: n.memoryBudgets().producers,
 		OpenLimit:    &n.limits.openLogs,
 		ReserveBytes: reserveBytes,
+		Cache:        n.cache,
 		OnOffline:    func(err error) { n.offline(path, err) },
 	})
 	if err == nil && d.TailLost() {
@@ -235,5 +238,6 @@ func (ds *disks) close(clean bool) error {
 	for _, d := range slices.Backward(ds.all) {
 		errs = append(errs, d.Close(clean))
 	}
+	ds.cache.Close()
 	return errors.Join(errs...)
 }

@@ -71,6 +71,7 @@ type NodeStats struct {
 	FailedVerifications int64
 	Flushes             metric.Counts       // flushes of partitions
 	Journal             engine.JournalStats // of all log directories
+	Cache               engine.CacheStats   // zero if the cache is switched off
 	Changes             ReplicaChanges
 	// Producers counts the idempotent producers of the open logs, once for each partition, and the
 	// effects of their limits since the start.
@@ -122,6 +123,7 @@ func (v View) Node() NodeStats {
 	s.Votes = slices.ContainsFunc(n.member.Voters(), func(m meta.Node) bool { return m.ID == n.id })
 	s.Busy, s.Uptime = n.server.Busy()
 	n.flusher.Flushes(&s.Flushes)
+	s.Cache = n.cache.Stats()
 	s.Changes = ReplicaChanges{Left: n.metrics.left.Load(), Joined: n.metrics.joined.Load()}
 	s.Changes.Shrinks, s.Changes.Expands = n.table.ISRChanges()
 	for _, dir := range n.all {

@@ -67,8 +67,9 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 	if leaderEpoch < o.epochs.Latest() {
 		return a, 0, wire.FencedLeaderEpoch
 	}
+	l.share.Load().SetFollower(false)
 	base := l.logEnd.Load()
-	if want, err = l.stampAndAppendLocked(o, b, base, leaderEpoch, now); err != nil || want&awaitedJobs != 0 {
+	if want, err = l.stampAndAppendLocked(o, b, base, leaderEpoch, now, c.AwaitsFlush); err != nil || want&awaitedJobs != 0 {
 		return a, want, err
 	}
 	if c.Coordinator {
@@ -85,7 +86,7 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 
 // AppendFollower appends a batch as the leader has written it. Its base offset is LogEnd, or larger
 // if the log of the leader was compacted. The sequence of the producer is not checked, because the
-// leader has done that. Otherwise it is the same as Append.
+// leader has done that. Otherwise it is the same as AppendChecked with AwaitsFlush.
 func (l *Log) AppendFollower(b record.Batch, now int64) error {
 	l.mu.Lock()
 	o, want, err := l.writableLocked()
@@ -101,7 +102,8 @@ func (l *Log) AppendFollower(b record.Batch, now int64) error {
 		case b.LeaderEpoch() < o.epochs.Latest():
 			err = wire.FencedLeaderEpoch
 		default:
-			want, err = l.stampAndAppendLocked(o, b, base, b.LeaderEpoch(), now)
+			l.share.Load().SetFollower(true)
+			want, err = l.stampAndAppendLocked(o, b, base, b.LeaderEpoch(), now, true)
 		}
 	}
 	l.mu.Unlock()
@@ -131,7 +133,7 @@ func (l *Log) writableLocked() (o *opened, want job, err error) {
 
 // stampAndAppendLocked writes base offset and leader epoch into a checked batch, appends it, and
 // updates the state of the log. More batches may follow in b, with one offset each (AppendMarkers).
-func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leaderEpoch int32, now int64) (want job, err error) {
+func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leaderEpoch int32, now int64, awaitsFlush bool) (want job, err error) {
 	if !l.used.Load() {
 		l.used.Store(true)
 	}
@@ -151,7 +153,12 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 		more.Stamp(next, leaderEpoch)
 		next = more.NextOffset()
 	}
-	if err := s.Append(b); err != nil {
+	if awaitsFlush && config.Durable {
+		err = s.AppendForFlush(b)
+	} else {
+		err = s.Append(b)
+	}
+	if err != nil {
 		return l.refusedLocked(o, s, err)
 	}
 	if first {

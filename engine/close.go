@@ -349,6 +349,7 @@ func (l *Log) Remove() error {
 	if l.dir.mu.logs[l.folder] == l {
 		delete(l.dir.mu.logs, l.folder)
 	}
+	delete(l.dir.mu.warnedAt, l)
 	l.dir.mu.Unlock()
 	for _, f := range waiters {
 		f()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -30,6 +31,10 @@ type history struct {
 	// oneBatch means that only the last batch of each producer is recognised, because Kafka's
 	// snapshot has no more.
 	oneBatch bool
+	// direct makes most appends await their flush, so that they may bypass the page cache. The
+	// records from inFile on may then be lost by a killed process.
+	direct bool
+	inFile int64
 }
 
 func (h *history) end() int64 {
@@ -50,7 +55,12 @@ func (h *history) live(w *world, l *Log, r *rand.Rand, steps int) {
 				h.epoch++
 			}
 			b := h.someBatch(r, w.now)
-			a, err := w.append(l, b, h.epoch)
+			var a Appended
+			checks := Checks{AwaitsFlush: h.direct && r.IntN(12) > 0}
+			err := w.eventually(func() (err error) {
+				a, err = l.AppendChecked(b, h.epoch, w.now, checks)
+				return err
+			})
 			if err != nil || a.Duplicate {
 				if a.Duplicate {
 					continue
@@ -61,6 +71,12 @@ func (h *history) live(w *world, l *Log, r *rand.Rand, steps int) {
 				h.next[pid] = record.AddSequence(b.LastSequence(), 1)
 			}
 			h.batches = append(h.batches, b)
+			if h.inFile = max(h.inFile, l.WrittenTo()); !checks.AwaitsFlush {
+				h.inFile = h.end()
+			}
+			if h.direct && r.IntN(2) == 0 {
+				w.pump()
+			}
 		case k < 14:
 			// Topics with the durability fsync use the journal most of the time.
 			sync := l.Flush
@@ -132,7 +148,7 @@ func (h *history) live(w *world, l *Log, r *rand.Rand, steps int) {
 				} else {
 					h.cutTo = min(h.cutTo, h.batches[0].BaseOffset())
 				}
-				h.promised, h.start = min(h.promised, h.cutTo), min(h.start, h.cutTo)
+				h.promised, h.start, h.inFile = min(h.promised, h.cutTo), min(h.start, h.cutTo), min(h.inFile, h.cutTo)
 				if l.TruncateTo(h.cutTo) != nil {
 					return
 				}
@@ -158,6 +174,9 @@ func (h *history) someBatch(r *rand.Rand, now int64) record.Batch {
 	n, size := 1+r.IntN(3), r.IntN(80)
 	switch r.IntN(4) {
 	case 0:
+		if h.direct {
+			size *= 25 // so that batches cross blocks
+		}
 		return batch(n, size, now)
 	case 1: // a transaction of producer 3 or 4, or its end
 		pid := int64(3 + r.IntN(2))
@@ -182,7 +201,9 @@ func (h *history) check(w *world, l *Log, kept bool) error {
 	}
 	least := h.promised
 	if kept && !h.cut {
-		least = h.end()
+		if least = h.end(); h.direct {
+			least = max(h.promised, h.inFile)
+		}
 	}
 	if end < least || end > h.end() && len(h.batches) > 0 {
 		// An append whose result was lost may be there.
@@ -307,7 +328,13 @@ func (h *history) checkTxns(w *world, l *Log, got []record.Batch) error {
 // The power fails at each operation on the file system. Any part of the unsynced data and names may
 // reach the disk. All flushed records are there, no other records appear, and the derived state
 // matches the batches.
-func TestCrashAtEveryOperation(t *testing.T) {
+func TestCrashAtEveryOperation(t *testing.T) { crashAtEveryOperation(t, false) }
+
+// The same holds while appends change between direct writes and the page cache. A killed process
+// loses only batches that await their flush, even if the topic has left the mode fsync meanwhile.
+func TestCrashAtEveryDirectOperation(t *testing.T) { crashAtEveryOperation(t, true) }
+
+func crashAtEveryOperation(t *testing.T, direct bool) {
 	if *crashOne != "" {
 		var seed uint64
 		var op, keep int
@@ -315,13 +342,13 @@ func TestCrashAtEveryOperation(t *testing.T) {
 		if _, err := fmt.Sscanf(*crashOne, "%d,%d,%d,%t", &seed, &op, &keep, &kept); err != nil {
 			t.Fatal(err)
 		}
-		t.Fatal("this one crash:", crashOnce(t, seed, op).restart(keep, kept))
+		t.Fatal("this one crash:", crashOnce(t, seed, op, direct).restart(keep, kept))
 	}
 	every := crashSized(29, 2, 2)
 	var states atomic.Int64
 	forCrashSeeds(t, 4, func(seed uint64) error {
 		for op := 0; ; op += every {
-			c := crashOnce(t, seed, op)
+			c := crashOnce(t, seed, op, direct)
 			for mode, keep := range []int{0, 30, 70, 100, 100} {
 				kept := mode == 4 // the process was killed, and the operating system still runs
 				if err := c.restart(keep, kept); err != nil {
@@ -335,7 +362,13 @@ func TestCrashAtEveryOperation(t *testing.T) {
 		}
 	})
 	t.Logf("%d crashes", states.Load())
+	if direct && directRuns.Load() == 0 {
+		t.Error("no run has written directly")
+	}
 }
+
+// directRuns counts the complete runs of crashOnce with a direct write.
+var directRuns atomic.Int64
 
 // crashed is a run that has stopped at an operation of the file system.
 type crashed struct {
@@ -346,7 +379,7 @@ type crashed struct {
 }
 
 // crashOnce runs until operation op fails, and all later ones with it.
-func crashOnce(t *testing.T, seed uint64, op int) crashed {
+func crashOnce(t *testing.T, seed uint64, op int, direct bool) crashed {
 	w := memWorld(t)
 	fs := w.mem()
 	n := 0
@@ -363,10 +396,18 @@ func crashOnce(t *testing.T, seed uint64, op int) crashed {
 		return nil
 	})
 	config := Config{SegmentBytes: 700, IndexInterval: 100, RetentionBytes: 1500, Durable: seed%2 == 0, Alone: true}
-	h := &history{next: map[int64]int32{}}
-	if d, err := OpenDir(w.options()); err == nil {
+	h, options := &history{next: map[int64]int32{}, direct: direct}, w.options()
+	if direct {
+		config.SegmentBytes, config.RetentionBytes, config.Durable = 10_000, 20_000, true
+		options.Cache = segment.NewCache(segment.CacheOptions{Bytes: 1 << 20, BufferBytes: 64 << 10, BatchBytes: 1, StreamBytes: 1})
+		defer options.Cache.Close()
+	}
+	if d, err := OpenDir(options); err == nil {
 		w.d = d
 		h.live(w, d.Log("t", testID, 0, config), rand.New(rand.NewPCG(seed, 77)), 40)
+		if direct && n <= op && options.Cache.Stats().Direct > 0 {
+			directRuns.Add(1)
+		}
 		if n <= op && seed >= 2 {
 			if d.Close(true) == nil {
 				h.promised = h.end()
@@ -376,6 +417,9 @@ func crashOnce(t *testing.T, seed uint64, op int) crashed {
 	}
 	w.jobs = nil
 	fs.SetHook(nil)
+	if direct {
+		config.Durable = op%3 > 0
+	}
 	return crashed{n <= op, func(keep int, kept bool) error {
 		return startAgain(t, fs.CrashClone(rand.New(rand.NewPCG(seed, uint64(op))), keep), config, h, kept)
 	}}

@@ -72,6 +72,10 @@ type Dir struct {
 		// deleting means that a job deletes trash.
 		deleting bool
 
+		// warnedAt has the time in ms of the last warning about timestamps in the future. Few logs
+		// need it, so it takes no room in Log.
+		warnedAt map[*Log]int64
+
 		// Kafka's checkpoints at the start, for folders that have no Log yet
 		kafka   kafkaCheckpoints
 		kafkaAt int64 // time in ms at which the checkpoints were last written
@@ -162,6 +166,7 @@ func (d *Dir) Tick(now int64) error {
 		return d.fail(err)
 	}
 	d.journal.tick(now)
+	d.o.Cache.Tick(now)
 	d.mu.Lock()
 	writes := d.table.writes.Load()
 	due := d.mu.kafkaChanged || now-d.mu.kafkaAt >= checkpointInterval && writes != d.mu.kafkaWrites

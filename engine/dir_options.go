@@ -50,6 +50,10 @@ type DirOptions struct {
 	ReserveBytes int64
 	IdleAfter    int64      // ms without use after which a log closes its files; 0: 60,000
 	OpenLimit    *OpenLimit // nil: no limit
+	// Cache is shared by the directories of a node. It does not apply to topics whose names begin
+	// with two underscores. nil: all appends go to the page cache, and the kernel decides how long
+	// they stay.
+	Cache *Cache
 	// OnOffline is called once, when the directory goes offline. The caller may hold any lock, so
 	// OnOffline must neither block nor call methods of this package.
 	OnOffline func(error)

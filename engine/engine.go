@@ -14,7 +14,8 @@
 //	    unknown ──recovery──┘ └─────idle────┘        unknown: after a crash, or left by Kafka
 //
 // Append. Log.Append checks the sequence of the producer, writes base offset and leader epoch into
-// the batch, and writes the batch to the last segment.
+// the batch, and writes the batch to the last segment. With DirOptions.Cache, large batches that
+// await their flush wait in buffers for a direct write; Log.WrittenTo tells where they begin.
 //
 // Flush. Log.FlushedTo is the end of the durable part. Two operations raise it. Log.Sync syncs the
 // segments of one log, and then the folder with the names of new files. Dir.Commit writes the new

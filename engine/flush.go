@@ -41,6 +41,17 @@ func (l *Log) NoteSync() error {
 	return err
 }
 
+// WrittenTo returns the offset below which the records survive kill -9. It is LogEnd, unless batches
+// that await their flush are still in the buffers of DirOptions.Cache.
+func (l *Log) WrittenTo() int64 {
+	// The end is loaded first, so the view has its segment. A roll writes the buffers out.
+	end := l.logEnd.Load()
+	if v := l.view.Load(); v != nil && v.segments[len(v.segments)-1].Waiting() {
+		return min(end, l.flushedTo.Load())
+	}
+	return end
+}
+
 // flush does the work of Sync. The caller holds flushing.
 func (l *Log) flush() error {
 	if err := l.offline(); err != nil {
@@ -183,7 +194,15 @@ func (l *Log) note(why noteReason) error {
 	if save {
 		bases = o.bases()
 	}
+	active, inFile := o.active(), max(l.WrittenTo(), min(o.snapshotAt, written))
 	l.mu.Unlock()
+
+	if save { // a recovery replays from the written mark, which must not lie below the producers file
+		if err := active.WriteOut(); err != nil {
+			return l.fail(err)
+		}
+		inFile = written
+	}
 
 	if epochsFile != nil {
 		if err := replaceFile(l.dir.fs, l.path(epochsName), epochsFile, false); err != nil {
@@ -206,14 +225,14 @@ func (l *Log) note(why noteReason) error {
 	}
 	r := &l.record
 	r.logStart, r.highWatermark = l.logStart.Load(), hw
-	r.durable, r.written = syncedTo, written
+	r.durable, r.written = syncedTo, inFile
 	l.mu.Lock()
 	l.noteStateLocked(o)
 	l.mu.Unlock()
 	if err := l.dir.table.write(l.slot, r); err != nil {
 		return l.fail(err)
 	}
-	l.notedEnd = written
+	l.notedEnd = inFile
 	return nil
 }
 

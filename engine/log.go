@@ -52,9 +52,10 @@ type Log struct {
 	measured atomic.Pointer[measurement] // result of the last look by Cleanable
 	// compaction has the marks of compaction, once the log has been open. nil: all are zero.
 	compaction atomic.Pointer[compactionState]
-	damaged    atomic.Bool // durable records are missing or changed
-	used       atomic.Bool // set by each use, and reset by Tick
-	leaving    atomic.Bool // Leave was called
+	share      atomic.Pointer[segment.CacheShare] // nil before the first segment, and without a cache
+	damaged    atomic.Bool                        // durable records are missing or changed
+	used       atomic.Bool                        // set by each use, and reset by Tick
+	leaving    atomic.Bool                        // Leave was called
 	// startMoved means that a request has moved LogStart, so whole segments may lie below it.
 	startMoved atomic.Bool
 	// hasOffsetGaps means that compaction may have removed offsets from this log.
@@ -83,7 +84,6 @@ type Log struct {
 	wasOpen  bool  // the log has been open since its directory was opened
 	bypass   int8  // see journalBypass; journal.writing guards it, not work; here it fills padding
 	swaps    int32 // number of times that compaction has replaced segments
-	warnedAt int64 // time in ms of the last warning about timestamps in the future
 	begun    begun // the first append to the active segment, kept while the files are closed
 	redo     *redo // batches in the journal that the recovery needs; nil: none
 

@@ -76,7 +76,9 @@ func (m *Move) Copy(most int64) (copied int64, caughtUp bool, err error) {
 	}
 	c, last := m.current, m.first == len(m.view.segments)-1
 	end := c.segment.Size()
-	err = m.copyCurrent(min(end, c.size+min(most, copyChunk)))
+	if err = c.segment.WriteOut(); err == nil {
+		err = m.copyCurrent(min(end, c.size+min(most, copyChunk)))
+	}
 	if err == nil && c.size == end && !last {
 		err = m.completeSealed()
 	}

@@ -1,6 +1,15 @@
 package engine
 
-import "github.com/millrace/millrace/internal/vfs"
+import (
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
+)
+
+// Cache limits the memory in which the records of logs are kept; see DirOptions.Cache.
+type Cache = segment.Cache
+
+// CacheStats describe a Cache.
+type CacheStats = segment.CacheStats
 
 // FS is the file system that holds the files. nil stands for that of the operating system.
 type FS = vfs.FS

@@ -86,7 +86,11 @@ func (l *Log) removeLeftover(name string) error {
 
 func (l *Log) segmentOptions() segment.Options {
 	c := l.config.Load()
+	if l.share.Load() == nil && !strings.HasPrefix(l.topic, "__") { // all replicas read internal topics
+		l.share.CompareAndSwap(nil, l.dir.o.Cache.NewShare())
+	}
 	return segment.Options{
+		Cache:         l.share.Load(),
 		FS:            l.dir.fs,
 		Go:            l.dir.o.Go,
 		Rest:          l.dir.o.Rest,

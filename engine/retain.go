@@ -131,10 +131,19 @@ const futureWarned = 24 * 60 * 60 * 1000
 // warnOfFuture logs that retention by time keeps this segment and all later ones for longer than
 // the settings say. The caller holds work.
 func (l *Log) warnOfFuture(base, timestamp, now int64) {
-	if l.warnedAt != 0 && l.warnedAt <= now && now-l.warnedAt < futureWarned {
+	d := l.dir
+	d.mu.Lock()
+	at, warned := d.mu.warnedAt[l]
+	if warned = warned && at <= now && now-at < futureWarned; !warned {
+		if d.mu.warnedAt == nil {
+			d.mu.warnedAt = map[*Log]int64{}
+		}
+		d.mu.warnedAt[l] = now
+	}
+	d.mu.Unlock()
+	if warned {
 		return
 	}
-	l.warnedAt = now
 	l.dir.o.Log.Warn("a segment has timestamps in the future: retention by time keeps it, and what follows it, until they have passed", "topic", l.topic,
 		"partition", l.partition, "baseOffset", base, "aheadMs", timestamp-now)
 }

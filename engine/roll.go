@@ -99,9 +99,11 @@ func (l *Log) roll() (*rolled, error) {
 		l.mu.Unlock()
 		return nil, nil
 	}
-	base := l.logEnd.Load()
+	base, last := l.logEnd.Load(), o.active()
 	l.mu.Unlock()
 
+	// After kill -9 no segment may follow one that lacks batches. An error takes the log offline.
+	_ = last.WriteOut()
 	t, err := index.OpenTxn(l.dir.fs, l.path(offsetName(base, txnIndexSuffix)))
 	if err == nil {
 		t.TruncateTo(0)
@@ -119,7 +121,6 @@ func (l *Log) roll() (*rolled, error) {
 	if err != nil {
 		return nil, err
 	}
-	last := o.active()
 	last.Seal()
 	o.unflushed = append(o.unflushed, last)
 	o.add(s, txnIndex{Txn: t})

@@ -27,6 +27,9 @@ type Checks struct {
 	// Coordinator means that the batch has offsets of a transaction. All such batches begin with
 	// sequence 0, so sequences are not checked, and equal ones do not make a repetition.
 	Coordinator bool
+	// AwaitsFlush means that the caller acknowledges the batch only when FlushedTo covers it. In a
+	// Durable log it may then wait in a buffer of this process; see Log.WrittenTo.
+	AwaitsFlush bool
 }
 
 // maxVerifications limits the verifications of one log. They are short, so only producers whose
@@ -248,7 +251,7 @@ func (l *Log) appendMarkersLocked(ms []Marker, leaderEpoch int32, now int64, err
 		return a, 0, 0, nil
 	}
 	base := l.logEnd.Load()
-	if want, err = l.stampAndAppendLocked(o, b, base, leaderEpoch, now); err != nil || want&awaitedJobs != 0 {
+	if want, err = l.stampAndAppendLocked(o, b, base, leaderEpoch, now, true); err != nil || want&awaitedJobs != 0 {
 		return a, 0, want, err
 	}
 	for id, v := range kept {

@@ -44,9 +44,11 @@ type Reply struct {
 
 // insert is a slice of a file within a reply.
 type insert struct {
-	at    int // Buf[:at] is sent before it
-	slice vfs.Slice
-	copy  bool // the kernel cannot send this file by itself
+	at       int // Buf[:at] is sent before it
+	slice    vfs.Slice
+	loaded   int // the bytes of the slice below this position were in memory after the stall loadedAt
+	loadedAt uint32
+	copy     bool // the kernel cannot send this file by itself
 }
 
 // position is a place in the sequence Buf[:at0], slice0, Buf[at0:at1], slice1, ..., Buf[atN:].

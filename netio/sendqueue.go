@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/vfs"
 )
 
 // outbound holds the requests of a connection in order, from the oldest whose reply has not left.
@@ -22,15 +23,17 @@ import (
 type outbound struct {
 	head, tail *Reply
 	slots      int
-	queued     int64 // bytes of Buf of finished replies that have not left
-	charged    int64 // part of queued that the budget has been charged for
-	full       bool  // reading pauses until half of the queue has left
-	dirty      bool  // on the loop's list of connections to flush
-	stalled    bool  // waits for poll
-	registered bool  // with poll
-	cut        bool  // nothing more is sent
-	swept      int64 // bytes at the last sweep
-	bytes      int64 // total sent
+	stalls     uint32 // since the queue was last empty; see evicted
+	queued     int64  // bytes of Buf of finished replies that have not left
+	charged    int64  // part of queued that the budget has been charged for
+	full       bool   // reading pauses until half of the queue has left
+	dirty      bool   // on the loop's list of connections to flush
+	stalled    bool   // waits for poll
+	loading    bool   // waits for the disk; see load
+	registered bool   // with poll
+	cut        bool   // nothing more is sent
+	swept      int64  // bytes at the last sweep
+	bytes      int64  // total sent
 }
 
 // inlineSlice is the largest slice that is sent from the mapping together with the bytes around it.
@@ -38,7 +41,7 @@ type outbound struct {
 // costs a page fault for each 64 KiB, and a quarter more CPU for each byte.
 //
 // The pages of a slice are in memory when netio gets it, because the readers in replica load them.
-// If a page has been evicted since, either call blocks.
+// They are checked again if the reply has waited for its client (evicted.go).
 const inlineSlice = 32 << 10
 
 const maxVector = 256
@@ -47,6 +50,7 @@ const maxVector = 256
 type sendScratch struct {
 	msg    unix.Msghdr
 	iov    [maxVector]unix.Iovec
+	loans  []vfs.Loan // buffers that iov points to
 	offset int64
 	file   []byte // bytes of a slice that the kernel cannot send by itself
 }
@@ -67,7 +71,7 @@ func (o *outbound) append(c *Conn, r *Reply) {
 func (o *outbound) pop(c *Conn) {
 	r := o.head
 	if o.head = r.next; o.head == nil {
-		o.tail = nil
+		o.tail, o.stalls = nil, 0
 	}
 	o.slots--
 	o.queued -= int64(len(r.Buf))
@@ -90,7 +94,7 @@ func (c *Conn) flush() {
 	if c.dead || o.cut {
 		return
 	}
-	if !o.stalled {
+	if !o.stalled && !o.loading {
 		before := o.bytes
 		budget, send := c.loop.server.options.flushBudget, (*Conn).sendSome
 		if c.tls != nil {
@@ -180,6 +184,11 @@ func (c *Conn) sendSome(budget int) (n int, again bool, err error) {
 	scratch.msg.SetIovlen(vec)
 	n, err = sendmsg(c.fd, &scratch.msg, flags)
 	clear(scratch.iov[:vec]) // the garbage collector must not see pointers into mappings later
+	for _, loan := range scratch.loans {
+		loan.Return()
+	}
+	clear(scratch.loans)
+	scratch.loans = scratch.loans[:0]
 	if err != nil {
 		return 0, false, c.sendError("sendmsg", err)
 	}
@@ -217,6 +226,18 @@ func (c *Conn) gather(s *sendScratch, budget int) (vec, total int, file *insert)
 				add(b)
 				p.buf += len(b)
 				continue
+			}
+			if loan := in.slice.Borrow(p.within); loan.Bytes != nil {
+				s.loans = append(s.loans, loan)
+				add(loan.Bytes)
+				p.within += len(loan.Bytes)
+				continue
+			}
+			if c.evicted(in, p.within) {
+				if vec == 0 {
+					c.load(in, p.within)
+				}
+				return vec, total, nil
 			}
 			rest := in.slice.Length - p.within
 			fd := in.slice.Fd()
@@ -319,7 +340,7 @@ func (c *Conn) advance(n int, path *sliced) {
 
 // sendFile sends a part of the slice at the head's position.
 func (c *Conn) sendFile(in *insert, budget int) (int, bool, error) {
-	if in == nil { // gather has closed the connection
+	if in == nil { // gather has closed the connection, or it waits for the disk
 		return 0, false, nil
 	}
 	r := c.out.head // in is its next piece, because gather found nothing before it
@@ -329,7 +350,11 @@ func (c *Conn) sendFile(in *insert, budget int) (int, bool, error) {
 	}
 	scratch := &c.loop.send
 	scratch.offset = in.slice.Position + int64(r.pos.within)
-	n, err := unix.Sendfile(c.fd, in.slice.Fd(), &scratch.offset, min(in.slice.Length-r.pos.within, budget))
+	end := in.slice.Length
+	if in.loaded > r.pos.within {
+		end = in.loaded
+	}
+	n, err := unix.Sendfile(c.fd, in.slice.Fd(), &scratch.offset, min(end-r.pos.within, budget))
 	switch {
 	case err == nil && n == 0:
 		// The file is shorter than the slice. Another try would loop forever.
@@ -378,6 +403,7 @@ func sendmsg(fd int, msg *unix.Msghdr, flags int) (int, error) {
 // stall waits until the socket is writable.
 func (c *Conn) stall() {
 	c.out.stalled = true
+	c.out.stalls++
 	c.loop.counters.stalls++
 	if err := c.loop.server.poll.arm(c, unix.EPOLLOUT); err != nil {
 		c.out.cut = true

@@ -326,6 +326,12 @@ func (c *Conn) copyReplies(to []byte) (n int) {
 				n, p.buf = n+m, p.buf+m
 				continue
 			}
+			if c.evicted(in, p.within) {
+				if n == 0 {
+					c.load(in, p.within)
+				}
+				return n
+			}
 			m, err := readSlice(in.slice, to[n:min(len(to), n+in.slice.Length-p.within)], p.within)
 			if m == 0 {
 				c.out.cut = true
@@ -342,7 +348,7 @@ func (c *Conn) copyReplies(to []byte) (n int) {
 // time of a system call, or a third if another client has read the same bytes. But a page fault would
 // keep one of Go's processors while the disk is read, so the pages must be in memory.
 func readSlice(s vfs.Slice, to []byte, off int) (n int, err error) {
-	part := vfs.Slice{Pin: s.Pin, Position: s.Position + int64(off), Length: len(to)}
+	part := s.Part(off, len(to))
 	view := part.Bytes()
 	if view == nil || !part.Resident() {
 		return s.ReadAt(to, off)

@@ -112,8 +112,8 @@ func (p *Partition) hasBatchAt(offset int64) (bool, error) {
 		return false, err
 	}
 	defer s.Release()
-	batches, base, _, err := wholeBatches(s, false, true)
-	return len(batches) > 0 && base == offset, err
+	length, base, _, err := wholeBatches(s, false, true)
+	return length > 0 && base == offset, err
 }
 
 // answerCompactionLocked completes the answer to a follower whose log is a prefix of this one. It

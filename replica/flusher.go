@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/millrace/millrace/internal/metric"
@@ -17,6 +18,9 @@ type FlusherOptions struct {
 	// Later runs job about LazyAfter from now. It is used for the background flushes of
 	// `replicated` topics.
 	Later func(job func())
+	// Soon runs f when the requests that have already arrived are appended, or returns false. f does
+	// not block. nil means that it always returns false.
+	Soon func(f func()) bool
 	// Clock returns nanoseconds, to measure how long flushes take. nil means that nothing is
 	// measured.
 	Clock func() int64
@@ -48,12 +52,13 @@ type Flusher struct {
 
 	mu struct {
 		sync.Mutex
-		lazy  []*Partition // partitions that wait for the next call of Later
-		spare []*Partition // the previous list, to be filled next
+		lazy   []*Partition // partitions that wait for the next call of Later
+		spare  []*Partition // the previous list, to be filled next
+		direct []*Partition // partitions that wait for the next call of Soon
 		// batches has one value for each log directory.
 		batches []*flushBatch
 	}
-	flushLazy func()
+	flushLazy, flushDirect func()
 }
 
 // NewFlusher returns a flusher.
@@ -64,6 +69,9 @@ func NewFlusher(o FlusherOptions) *Flusher {
 	if o.Rest == nil {
 		o.Rest = o.Go
 	}
+	if o.Soon == nil {
+		o.Soon = func(func()) bool { return false }
+	}
 	if o.Clock == nil {
 		o.Clock = func() int64 { return 0 }
 	}
@@ -71,8 +79,35 @@ func NewFlusher(o FlusherOptions) *Flusher {
 		o.Begin, o.End = func() {}, func() {}
 	}
 	f := &Flusher{o: o}
-	f.flushLazy = f.runLazy
+	f.flushLazy, f.flushDirect = f.runLazy, f.runDirect
 	return f
+}
+
+// direct queues the flush of a partition whose batches wait in buffers. The journal takes no such
+// batches. The flush begins when the requests that have arrived together are appended, because it
+// costs more CPU than receiving several batches of 64 KiB.
+func (f *Flusher) direct(p *Partition) {
+	f.mu.Lock()
+	first := len(f.mu.direct) == 0
+	f.mu.direct = append(f.mu.direct, p)
+	f.mu.Unlock()
+	if first && !f.o.Soon(f.flushDirect) {
+		f.runDirect()
+	}
+}
+
+func (f *Flusher) runDirect() {
+	for {
+		f.mu.Lock()
+		if len(f.mu.direct) == 0 {
+			f.mu.Unlock()
+			return
+		}
+		p := f.mu.direct[0]
+		f.mu.direct = slices.Delete(f.mu.direct, 0, 1)
+		f.mu.Unlock()
+		f.o.Go(p.flushJob)
+	}
 }
 
 // later puts a partition on the list that is flushed next. The partition makes sure that it is on

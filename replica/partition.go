@@ -150,7 +150,7 @@ func (p *Partition) Append(b record.Batch, o AppendOptions, w *AckWaiter) (a eng
 	p.mu.Lock()
 	flush, err := p.writableLocked(c, o.All)
 	if err == nil {
-		a, err = p.Log().AppendChecked(b, p.LeaderEpoch(), o.Now, engine.Checks{Verify: true, Guard: o.Guard, Coordinator: o.Coordinator})
+		a, err = p.Log().AppendChecked(b, p.LeaderEpoch(), o.Now, engine.Checks{Verify: true, Guard: o.Guard, Coordinator: o.Coordinator, AwaitsFlush: o.All && c.Durability == config.Fsync})
 	}
 	if err != nil {
 		return a, false, p.refuseAppend(err, flush)
@@ -288,7 +288,11 @@ func (p *Partition) queueFlush() {
 	case config.OS:
 		p.table.o.Flush.o.Rest(p.flushJob)
 	case config.Fsync:
-		p.flushBatch.Load().add(p)
+		if log := p.Log(); log.LogEnd() > log.WrittenTo() {
+			p.table.o.Flush.direct(p)
+		} else {
+			p.flushBatch.Load().add(p)
+		}
 	default:
 		p.table.o.Flush.o.Go(p.flushJob)
 	}
@@ -321,7 +325,7 @@ func (p *Partition) ownLocked(c *config.TopicConfig) int64 {
 	if c.Durability == config.Fsync || c.Durability == config.Replicated && p.mu.behind && len(p.mu.state.ISR) == 1 {
 		return p.Log().FlushedTo()
 	}
-	return p.Log().LogEnd()
+	return p.Log().WrittenTo() // below the end only just after a change from fsync
 }
 
 // setHighWatermarkLocked raises the high watermark. It returns false if the high watermark is there

@@ -409,14 +409,14 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 		s.mu.Unlock()
 		var h peer.Header
 		var slice vfs.Slice
-		var records []byte
+		var converted []byte
 		var err error
 		held, charged := s.table.throttle.holds(sub)
 		if charged {
 			room = min(room, together) // so that a rate is overdrawn by little
 		}
 		if !held {
-			h, slice, records, err = sub.pull(next, room, alone, wait)
+			h, slice, converted, err = sub.pull(next, room, alone, wait)
 		}
 		if s.o.Interleave != nil {
 			s.o.Interleave()
@@ -437,7 +437,7 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 			s.mu.Lock()
 			continue
 		}
-		if !wait && (errors.Is(err, segment.ErrCold) || err == nil && len(records) == 0 && next < sub.p.Log().LogEnd()) {
+		if !wait && (errors.Is(err, segment.ErrCold) || err == nil && h.Length == 0 && next < sub.p.Log().LogEnd()) {
 			s.queueLocked(sub)
 			return dst, vfs.Slice{}, true
 		}
@@ -445,7 +445,7 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 			s.failedLocked(sub, err)
 			continue
 		}
-		if len(records) == 0 {
+		if h.Length == 0 {
 			// The next batch does not fit into the window yet. An acknowledgement during the read has
 			// made room, and it may have been the last one.
 			if sub.blocked = next < sub.p.Log().LogEnd(); sub.blocked && sub.inFlight < inFlight {
@@ -455,18 +455,21 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 			continue
 		}
 		sub.next, sub.sentHighWatermark, sub.sentLogStart = h.BaseOffset+int64(h.Detail), h.HighWatermark, h.LogStart
-		sub.ahead = append(sub.ahead, sent{sub.next, len(records)})
-		sub.inFlight += len(records)
-		s.mu.inFlight += len(records)
+		sub.ahead = append(sub.ahead, sent{sub.next, h.Length})
+		sub.inFlight += h.Length
+		s.mu.inFlight += h.Length
 		if charged {
-			s.table.throttle.charge(sub, len(records))
+			s.table.throttle.charge(sub, h.Length)
 		}
 		s.queueLocked(sub) // behind the others: there may be more
-		dst = h.Append(dst)
 		if slice.Length > smallData {
-			return dst, slice, false
+			return h.Append(dst), slice, false
 		}
-		dst = append(dst, records...)
+		before := len(dst)
+		if dst, err = appendSlice(append(h.Append(dst), converted...), slice); err != nil {
+			dst = dst[:before]
+			s.failedLocked(sub, err)
+		}
 		slice.Release()
 	}
 	dst = peer.AppendEntries(dst, peer.Marks, s.mu.marks)
@@ -524,13 +527,12 @@ func (s *Sender) Close() {
 }
 
 // pull reads the batches from an offset on that fit into room, and makes the header of their frame.
-// With alone, the first batch need not fit. slice holds whole batches in memory, and records are
-// their bytes until slice is released. Without wait, records that are not in memory give
-// segment.ErrCold.
+// With alone, the first batch need not fit. slice holds whole batches in memory. Without wait,
+// records that are not in memory give segment.ErrCold.
 //
 // Entries of formats 0 and 1 are converted to batches of format 2, because followers of every
-// release can append these. They are in records only, and slice is empty.
-func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.Header, slice vfs.Slice, records []byte, err error) {
+// release can append these. They are in converted, and slice is empty.
+func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.Header, slice vfs.Slice, converted []byte, err error) {
 	p := sub.p
 	h = peer.Header{Kind: peer.Data, Handle: sub.handle, LeaderEpoch: sub.leaderEpoch, BaseOffset: from}
 	if end := p.Log().LogEnd(); from < end {
@@ -539,25 +541,26 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 			return h, slice, nil, err
 		}
 		var base, next int64
-		records, base, next, err = wholeBatches(slice, slice.Asked || from >= p.highWatermark.Load(), wait)
-		if err == nil && len(records) == 0 {
-			records, base, next, err = p.legacyBatches(slice, room, wait)
+		var length int
+		length, base, next, err = wholeBatches(slice, slice.Asked || from >= p.highWatermark.Load(), wait)
+		if err == nil && length == 0 {
+			converted, base, next, err = p.legacyBatches(slice, room, wait)
 			slice.Release()
-			slice = vfs.Slice{}
+			slice, length = vfs.Slice{}, len(converted)
 		} else {
-			slice.Length = len(records)
+			slice.Length = length
 		}
-		if err == nil && len(records) > 0 && from < start && base > from {
+		if err == nil && length > 0 && from < start && base > from {
 			err = wire.OffsetOutOfRange
 		}
 		if c := &sub.compaction; err == nil && c.reported && p.Log().RemovedSince(c.version, from) {
 			err = wire.OffsetOutOfRange
 		}
-		if err != nil || len(records) == 0 {
+		if err != nil || length == 0 {
 			slice.Release()
 			return h, vfs.Slice{}, nil, err
 		}
-		h.Length, h.Detail = len(records), int32(next-from)
+		h.Length, h.Detail = length, int32(next-from)
 	}
 	h.HighWatermark = p.highWatermark.Load()
 	h.LogStart = min(p.Log().LogStart(), h.HighWatermark)
@@ -567,38 +570,53 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 		slice.Release()
 		return h, vfs.Slice{}, nil, wire.NotLeaderOrFollower
 	}
-	return h, slice, records, nil
+	return h, slice, converted, nil
 }
 
-// wholeBatches returns the bytes of a slice that are whole batches, perhaps none, and their first
+// wholeBatches returns how many bytes of a slice are whole batches, perhaps none, and their first
 // offset and end. cached means that the slice is known to be in memory, as records are that still wait
 // for a follower.
-func wholeBatches(s vfs.Slice, cached, wait bool) (batches []byte, base, end int64, err error) {
+func wholeBatches(s vfs.Slice, cached, wait bool) (length int, base, end int64, err error) {
 	if !cached && !s.Resident() {
 		if !wait {
-			return nil, 0, 0, segment.ErrCold
+			return 0, 0, 0, segment.ErrCold
 		}
 		if err := s.Warm(); err != nil {
-			return nil, 0, 0, err
+			return 0, 0, 0, err
 		}
 	}
-	bytes, err := bytesOf(s)
-	if err != nil {
-		return nil, 0, 0, err
-	}
-	length := 0
-	for rest := bytes; ; {
-		b, more, err := record.Next(rest)
-		if err != nil {
-			break // the end, or an incomplete batch
+	var rest []byte
+	for len(rest) == 0 && length < s.Length {
+		loan := s.Borrow(length) // a buffer ends with a batch
+		if rest = loan.Bytes; rest == nil {
+			if rest, err = bytesOf(s.Part(length, s.Length-length)); err != nil {
+				return 0, 0, 0, err
+			}
 		}
-		if length == 0 {
-			base = b.BaseOffset()
+		for len(rest) > 0 {
+			b, more, err := record.Next(rest)
+			if err != nil {
+				break // an incomplete batch
+			}
+			if length == 0 {
+				base = b.BaseOffset()
+			}
+			length += len(b)
+			end, rest = b.NextOffset(), more
 		}
-		length += len(b)
-		end, rest = b.NextOffset(), more
+		loan.Return()
 	}
-	return bytes[:length], base, end, nil
+	return length, base, end, nil
+}
+
+// appendSlice appends the bytes of a slice to dst.
+func appendSlice(dst []byte, s vfs.Slice) ([]byte, error) {
+	if b := s.Bytes(); b != nil || s.Length == 0 {
+		return append(dst, b...), nil
+	}
+	dst = slices.Grow(dst, s.Length)
+	n, err := s.ReadAt(dst[len(dst):len(dst)+s.Length], 0)
+	return dst[:len(dst)+n], err
 }
 
 func bytesOf(s vfs.Slice) ([]byte, error) {
@@ -676,8 +694,8 @@ func (p *Partition) firstBatch(at *peer.Position) (start, first int64, err error
 		return -1, -1, err
 	}
 	defer s.Release()
-	records, first, _, err := wholeBatches(s, false, true)
-	if err == nil && len(records) == 0 {
+	length, first, _, err := wholeBatches(s, false, true)
+	if err == nil && length == 0 {
 		_, first, _, err = p.legacyBatches(s, 0, true)
 	}
 	return start, first, err

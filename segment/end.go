@@ -9,16 +9,20 @@ import (
 // Seal ends appending. A background job then trims the files and adds the last entry to the time
 // index. It is a call of the appender.
 func (s *Segment) Seal() {
-	if !s.sealed.Swap(true) {
-		s.work.want(wantSeal)
+	if s.sealed.Swap(true) {
+		return
 	}
+	if f := s.open.Load(); f != nil && s.o.Cache != nil {
+		s.countWritten(f, s.size.Load())
+	}
+	s.work.want(wantSeal)
 }
 
 // Idle closes the files if they are open, and trims them if the segment is not sealed. The next
 // Append or Slice opens them again. It is a call of the appender, but any goroutine may call it for
-// a sealed segment, even while Close runs.
+// a sealed segment, even while Close runs. It does nothing while batches are Waiting.
 func (s *Segment) Idle() {
-	if f := s.open.Load(); f != nil {
+	if f := s.open.Load(); f != nil && !s.Waiting() {
 		s.idleOffsets.Store(int32(f.offsets.Len()))
 		s.idleTimes.Store(int32(f.times.Len()))
 		if s.open.CompareAndSwap(f, nil) {
@@ -50,10 +54,12 @@ func (s *Segment) end(complete func() error) error {
 	if s.files.closed {
 		return nil
 	}
+	_ = s.WriteOut() // Err returns the error
 	err := s.Err()
 	if complete != nil && err == nil {
 		err = complete()
 	}
+	s.syncedSize.Store(s.size.Load()) // no later Flush would raise it
 	s.files.closed = true
 	s.sealed.Store(true)
 	if f := s.open.Swap(nil); f != nil {
@@ -128,6 +134,7 @@ func (s *Segment) Delete() error {
 	if err := s.Close(false); err != nil && s.Err() == nil {
 		return err
 	}
+	s.forgetPages()
 	s.files.Lock()
 	defer s.files.Unlock()
 	return s.unlinkLocked()

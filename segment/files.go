@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/direct"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -33,8 +34,9 @@ func Path(dir string, base int64, suffix string) string {
 type files struct {
 	pin     *vfs.Pin
 	log     vfs.File
-	mapping vfs.Mapping // of the log; nil if the file system has no descriptor to map (vfs.Mem)
-	b       []byte      // the bytes of mapping
+	direct  *direct.File // log, if its appends may bypass the page cache
+	mapping vfs.Mapping  // of the log; nil if the file system has no descriptor to map (vfs.Mem)
+	b       []byte       // the bytes of mapping
 	offsets *index.OffsetFile
 	times   *index.TimeFile
 
@@ -46,6 +48,15 @@ type files struct {
 	wroteFrom  int64
 	wroteSlots int   // the same for the entries of the offset index
 	aheadTo    int64 // end of the zeros written behind the last batch; owned by the appender
+	// coldBelow is the position below which pages were given back or bypassed.
+	coldBelow atomic.Int64
+	counted   int64 // end of the pages that Options.Cache knows; owned by the appender
+
+	path   atomic.Int32 // a writePath
+	credit int64        // see writePath; owned by the appender
+
+	missed       atomic.Bool // a reader had to wait for the disk
+	readingAhead atomic.Bool
 
 	// indexTrust is the number of look-ups before residency of the offset index is checked again.
 	indexTrust atomic.Int32
@@ -108,6 +119,10 @@ func (s *Segment) openFiles(mode openMode, offsets, times int) (_ *files, err er
 	if f.log, err = s.o.FS.OpenFile(s.path(logSuffix), flag, 0o644); err != nil {
 		return nil, err
 	}
+	if write && s.o.Durable && s.o.Cache != nil {
+		f.direct = direct.NewFile(f.log, s.o.Cache.cache.ring)
+		f.log = f.direct
+	}
 	defer func() {
 		if err != nil {
 			_ = f.close()
@@ -167,7 +182,7 @@ func (f *files) close() error {
 // mapLog maps the log for reading. It also sets the sizes at which the appender requests background
 // work.
 func (s *Segment) mapLog(f *files, write bool, size int64) error {
-	f.wroteFrom = size
+	f.wroteFrom, f.counted = size, size
 	f.wrote = size
 	f.stepped = size
 	f.stepAt.Store(never)

@@ -12,7 +12,7 @@ func (s *Segment) Flush() (int64, error) {
 	if err := s.Err(); err != nil {
 		return s.flushedTo.Load(), err
 	}
-	next, sealed := s.next.Load(), s.sealed.Load()
+	size, next, sealed := s.size.Load(), s.next.Load(), s.sealed.Load()
 	f, err := s.beginFlush(next, sealed)
 	if f == nil || err != nil {
 		return s.flushedTo.Load(), err
@@ -29,6 +29,7 @@ func (s *Segment) Flush() (int64, error) {
 	}
 	invariant.Check(next >= s.flushedTo.Load(), "flushed to %d after %d", next, s.flushedTo.Load())
 	s.flushedTo.Store(next)
+	s.syncedSize.Store(size)
 	return next, nil
 }
 

@@ -10,3 +10,6 @@ type Slice = vfs.Slice
 
 // Pin keeps the file of a Slice open.
 type Pin = vfs.Pin
+
+// Loan is a view of bytes of a Slice that are in a buffer of this process.
+type Loan = vfs.Loan

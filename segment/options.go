@@ -50,7 +50,10 @@ type Options struct {
 	MaxBytes      int // limit of the log file; 0: 1 GiB
 	MaxIndexBytes int // limit of each index file; 0: 10 MiB
 	// Budget limits the space that all segments together allocate ahead. nil: no limit.
-	Budget  *Budget
+	Budget *Budget
+	// Cache limits the pages of the log, and has the buffers for direct writes. nil: all appends go
+	// to the page cache, and the kernel decides how long they stay.
+	Cache   *CacheShare
 	Durable bool         // a sync follows soon after each append
 	Log     *slog.Logger // nil: no log
 	// OnError gets the first error after which the log directory must go offline: a failed sync, a

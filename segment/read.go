@@ -55,7 +55,7 @@ func (s *Segment) acquire(block bool) (*files, error) {
 // whole, whatever its size, and without minOne the slice is empty if the batch does not fit. The
 // slice is also empty if no batch lies between offset and bound.
 //
-// All pages of the slice are in the page cache. With block=false, Slice returns ErrWait if the
+// All bytes of the slice are in memory. With block=false, Slice returns ErrWait if the
 // files are closed, and ErrCold if it would have to read from the disk. Event loops must not pass
 // block=true. Slice takes no lock and allocates nothing.
 func (s *Segment) Slice(offset, bound int64, maxBytes int, minOne, block bool) (vfs.Slice, error) {
@@ -78,6 +78,7 @@ func (s *Segment) Slice(offset, bound int64, maxBytes int, minOne, block bool) (
 		cold := slice
 		cold.Length = int(min(end, hot) - start)
 		if !cold.Resident() {
+			f.missed.Store(true)
 			err = ErrCold
 			if block {
 				err = cold.Warm()
@@ -87,6 +88,12 @@ func (s *Segment) Slice(offset, bound int64, maxBytes int, minOne, block bool) (
 				return vfs.Slice{}, err
 			}
 		}
+	}
+	if s.o.Cache != nil {
+		s.noteReader(start, end)
+	}
+	if f.missed.Load() && start < f.hot(size) && slice.Fd() >= 0 {
+		s.readAhead(f, slice, size)
 	}
 	return slice, nil
 }
@@ -104,7 +111,7 @@ func (s *Segment) damage(err error) error {
 }
 
 // hot returns the position from which pages are taken to be in the page cache.
-func (f *files) hot(size int64) int64 { return max(f.wroteFrom, size-hotBytes) }
+func (f *files) hot(size int64) int64 { return max(f.wroteFrom, f.coldBelow.Load(), size-hotBytes) }
 
 // extent finds the start and the end of a slice. The pages between start and warm were found in the
 // page cache.
@@ -222,15 +229,19 @@ func (r *reader) corrupt(position int64, err error) error {
 	return &CorruptError{r.s.name(), position, err}
 }
 
-// bytes returns n bytes from position, from the mapping if its pages are cached, or else by pread.
+// bytes returns n bytes from position, from the mapping if its pages are cached, or else by a copy.
 func (r *reader) bytes(position, n int64) ([]byte, error) {
-	if m := r.f.mapping; m != nil {
+	want := min(window, r.limit-position)
+	if r.buffered(position, n) {
+		want = n
+	} else if m := r.f.mapping; m != nil {
 		if position < r.f.hot(r.limit) && position+n > r.resident {
 			r.probe(m, position)
 		}
 		if position >= r.f.hot(r.limit) || position+n <= r.resident {
 			return r.f.b[position : position+n : position+n], nil
 		}
+		r.f.missed.Store(true)
 		if !r.block {
 			return nil, ErrCold
 		}
@@ -240,7 +251,6 @@ func (r *reader) bytes(position, n int64) ([]byte, error) {
 			r.buf = windows.Get().(*[window]byte)
 		}
 		r.from = position
-		want := min(window, r.limit-position)
 		var err error
 		if r.n, err = r.f.log.ReadAt(r.buf[:want], position); int64(r.n) < want {
 			if err == nil || err == io.EOF {
@@ -252,6 +262,15 @@ func (r *reader) bytes(position, n int64) ([]byte, error) {
 	}
 	at := position - r.from
 	return r.buf[at : at+n : at+n], nil
+}
+
+// buffered reports whether a range has bytes in the buffers, where the mapping may show zeros.
+func (r *reader) buffered(position, n int64) bool {
+	if r.f.direct == nil {
+		return false
+	}
+	end, buffered := r.f.direct.Run(position, position+n)
+	return buffered || end < position+n
 }
 
 // probe checks which pages from position on are in the page cache.
@@ -404,13 +423,16 @@ func (s *Segment) EndOf(slice vfs.Slice) (end int64, ok bool) {
 }
 
 // ReadRaw reads len(p) bytes of the log file from position on. They must lie below Size. It returns
-// ErrCold while the files are closed.
+// ErrCold while the files are closed, and for bytes that have bypassed the page cache or left it.
 func (s *Segment) ReadRaw(p []byte, position int64) (err error) {
 	f := s.open.Load()
 	if f == nil || !f.pin.TryRetain() {
 		return ErrCold
 	}
 	defer f.pin.Release()
+	if position < f.coldBelow.Load() {
+		return ErrCold
+	}
 	size := s.size.Load()
 	if position >= f.hot(size) && position+int64(len(p)) <= min(size, int64(len(f.b))) {
 		defer catchFault(debug.SetPanicOnFault(true), &err)

@@ -7,8 +7,8 @@
 // segment, or takes the Spare that Prepare has made in advance. Retention calls Retire and then
 // Delete.
 //
-// Append never waits for the disk. It is one pwrite into space that was allocated ahead, and
-// sometimes an index entry. Opening, allocating and trimming are background jobs, which the segment
+// Append never waits for the disk. It is one pwrite into space that was allocated ahead, or one copy
+// into a buffer (direct.go), and sometimes an index entry. Opening, allocating and trimming are background jobs, which the segment
 // gives to Options.Go or Options.Rest. If a job must run first, Append returns ErrWait, and
 // WhenReady tells when to try again.
 //
@@ -53,6 +53,8 @@ type Segment struct {
 	// sees a batch at or above its next.
 	next, size  atomic.Int64
 	flushedTo   atomic.Int64
+	syncedSize  atomic.Int64 // the pages below this position need no more writes
+	origin      atomic.Int64 // the number that Options.Cache has for position 0
 	sealed      atomic.Bool
 	open        atomic.Pointer[files] // nil while the files are closed
 	failure     atomic.Pointer[error] // the first error that made the segment fail
@@ -90,10 +92,14 @@ type Segment struct {
 	flush sync.Mutex // held by Flush, so that only one runs at a time; taken before files
 }
 
+// noOrigin is the origin of a segment to which this process has not appended.
+const noOrigin = math.MinInt64
+
 func newSegment(dir string, base int64, o Options) *Segment {
 	s := &Segment{o: o.withDefaults(), dir: dir, base: base}
 	s.next.Store(base)
 	s.flushedTo.Store(base)
+	s.origin.Store(noOrigin)
 	s.stamps.max, s.stamps.offset, s.stamps.first = -1, base, -1
 	s.work.s = s
 	s.work.run = s.work.loop
@@ -190,7 +196,9 @@ func (s *Segment) fail(err error) error {
 // ErrWait, ErrFull, ErrTooLarge and ErrClosed change nothing. The same is true of errors that wrap
 // vfs.ErrNoSpace, and the next Append tries again. After a failed write the segment has failed; see
 // Err.
-func (s *Segment) Append(b record.Batch) error {
+func (s *Segment) Append(b record.Batch) error { return s.append(b, false) }
+
+func (s *Segment) append(b record.Batch, forFlush bool) error {
 	if err := s.failure.Load(); err != nil {
 		return *err
 	}
@@ -223,11 +231,8 @@ func (s *Segment) Append(b record.Batch) error {
 	if end > f.room.Load() || f.offsets.Room() < 1 || f.times.Room() < 1 {
 		return s.work.wait(wantStep, end)
 	}
-	if f.allocating.Load() {
-		return ErrWait
-	}
-	if err := s.put(f, b, position); err != nil {
-		if errors.Is(err, vfs.ErrNoSpace) {
+	if err := s.put(f, b, position, forFlush); err != nil {
+		if err == ErrWait || errors.Is(err, vfs.ErrNoSpace) {
 			return err
 		}
 		return s.fail(err)

@@ -15,9 +15,19 @@ import (
 // also writes whole folios, and those of a written mapping are large. The disadvantage of pwrite is
 // that folios are as small as the writes, and sendfile needs about a quarter more CPU for small
 // ones.
-func (s *Segment) put(f *files, b record.Batch, position int64) (err error) {
-	if err := s.write(f, b, position); err != nil {
+func (s *Segment) put(f *files, b record.Batch, position int64, forFlush bool) (err error) {
+	direct := false
+	if f.direct != nil {
+		direct, err = s.appendDirect(f, b, position, forFlush)
+	}
+	if err == nil && !direct {
+		err = s.write(f, b, position)
+	}
+	if err != nil {
 		return err
+	}
+	if s.o.Cache != nil {
+		s.countAppend(f, position, position+int64(len(b)), direct)
 	}
 	defer catchFault(debug.SetPanicOnFault(true), &err)
 	for size := b.Size(); size < len(b); size = b.Size() {
@@ -43,6 +53,9 @@ func (s *Segment) put(f *files, b record.Batch, position int64) (err error) {
 // also none before a full folio was appended. So the page cache holds at most twice the appended
 // bytes, even with many partitions.
 func (s *Segment) write(f *files, b record.Batch, position int64) error {
+	if f.allocating.Load() {
+		return ErrWait
+	}
 	end := position + int64(len(b))
 	if s.o.Durable || !f.allocates || end <= f.aheadTo || end-f.wroteFrom < folioSize {
 		_, err := f.log.WriteAt(b, position)

@@ -5,6 +5,7 @@ import (
 	"io"
 	"runtime/debug"
 
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -73,10 +74,12 @@ func (r *reader) searchBatch(b record.Batch, position, timestamp, from int64) (f
 	}
 	epoch := b.LeaderEpoch()
 	var whole record.Batch
-	switch {
-	case r.f.mapping != nil && (position >= r.f.hot(r.limit) || r.f.mapping.Resident(int(position), size)):
-		whole = record.Batch(r.f.b[position : position+int64(size) : position+int64(size)])
-	case r.f.mapping != nil && !r.block:
+	slice := vfs.Slice{Pin: r.f.pin, Position: position, Length: size}
+	resident := position >= r.f.hot(r.limit) || slice.Resident()
+	switch view := slice.Bytes(); {
+	case resident && view != nil:
+		whole = view
+	case !resident && !r.block:
 		return Found{}, false, ErrCold
 	default:
 		whole = make(record.Batch, size)

@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"sync"
 
+	"github.com/millrace/millrace/internal/storage/direct"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -20,6 +21,7 @@ const (
 	wantOpen = 1 << iota
 	wantStep
 	wantSeal
+	wantPath
 )
 
 // background runs the work of a segment that may wait for the disk. Only one job runs at a time.
@@ -158,6 +160,9 @@ func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr 
 			}
 		}
 	}
+	if f != nil && wants&wantPath != 0 {
+		s.changePath(f)
+	}
 	if wants&wantSeal != 0 && !s.files.trimmed {
 		f, err := s.openLocked()
 		if err == nil {
@@ -231,7 +236,7 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 	if small {
 		want = min(want, zeroStep)
 	}
-	want = min(max(want, least), int64(s.o.MaxBytes)-room)
+	want = min(max(want, least), s.fileLimit(f)-room)
 	var grant int64
 	if f.allocates && want > 0 {
 		var err error
@@ -272,6 +277,14 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 		f.stepAt.Store(room - min(grant/2, maxStep/2))
 	}
 	return nil
+}
+
+// fileLimit returns the largest size of the log file. A direct write covers the whole last block.
+func (s *Segment) fileLimit(f *files) int64 {
+	if f.direct != nil && f.allocates {
+		return direct.BlockEnd(int64(s.o.MaxBytes))
+	}
+	return int64(s.o.MaxBytes)
 }
 
 // allocate reserves between least and want bytes of the budget, and allocates them behind room.
@@ -319,6 +332,11 @@ func (s *Segment) writeback(f *files) {
 // append runs. The caller holds s.files.
 func (s *Segment) trimLocked(f *files, final bool) (err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
+	if f.direct != nil {
+		if err := f.direct.Finish(); err != nil {
+			return err
+		}
+	}
 	size := s.size.Load()
 	f.stepAt.Store(never)
 	f.room.Store(size)

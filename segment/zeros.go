@@ -25,7 +25,7 @@ var zeros [4 << 10]byte
 // syncsSmall reports whether little was appended for each sync since the last allocation step, and
 // whether there was any sync. The caller holds s.files.
 func (s *Segment) syncsSmall(f *files, size int64) (small, any bool) {
-	if !s.o.Durable {
+	if !s.o.Durable || f.path.Load() != pathCached { // the zeros go through the page cache
 		return false, false
 	}
 	came, syncs := size-f.stepped, f.syncs.Swap(0)

@@ -44,6 +44,11 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.histogram("millrace_fsync_seconds", "Duration of the flushes of partitions; one flush covers everything appended before it, often of many partitions.", &n.Flushes)
 	out.counter("millrace_journal_flushes_total", "Flushes of the journal, which makes appends to many partitions durable together.", float64(n.Journal.Groups))
 	out.counter("millrace_journal_written_bytes_total", "Bytes written to the journal.", float64(n.Journal.Bytes))
+	out.gauge("millrace_page_cache_budget_bytes", "The budget for records in memory, from millrace.page.cache.bytes; 0 if it is switched off.", float64(n.Cache.Budget))
+	out.gauge("millrace_page_cache_bytes", "Bytes of records that the broker has put into the page cache and not given back.", float64(n.Cache.Pages))
+	out.counter("millrace_page_cache_dropped_bytes_total", "Bytes of the page cache that the broker has given back.", float64(n.Cache.Dropped))
+	out.gauge("millrace_direct_buffer_bytes", "Memory of the buffers for appends that bypass the page cache; 0 while they are not in use.", float64(n.Cache.Buffers))
+	out.counter("millrace_direct_written_bytes_total", "Bytes of records that have bypassed the page cache.", float64(n.Cache.Direct))
 	if _, written, ok := diskBytes(); ok {
 		out.counter("millrace_disk_written_bytes_total", "Bytes that the process has written to disks, the journal included. Divided by the bytes that came in, they are the write amplification.", float64(written))
 	}

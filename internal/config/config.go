@@ -356,3 +356,9 @@ func (c *Config) Ineffective() []string {
 	slices.Sort(names)
 	return names
 }
+
+// PageCacheBytes is the name of the setting for the budget of the page cache.
+const PageCacheBytes = "millrace.page.cache.bytes"
+
+// LeastPageCache is the smallest budget in bytes.
+const LeastPageCache = 16 << 20

@@ -320,6 +320,11 @@ func (l *loader) checkCombinations(st *state, get func(string) string) {
 	warn := func(name, format string, args ...any) {
 		l.warnings = append(l.warnings, fmt.Sprintf("%s: %s: %s", l.set[name].where, name, fmt.Sprintf(format, args...)))
 	}
+	if get(PageCacheBytes) != "" {
+		if bytes := st.int64(PageCacheBytes); bytes >= 0 && bytes < LeastPageCache {
+			l.fail(PageCacheBytes, "out of range (got %d, allowed -1 to switch the limit off, or %d and more)", bytes, LeastPageCache)
+		}
+	}
 	if queued := st.int64("queued.max.request.bytes"); queued > 0 && queued < 1<<20 {
 		l.fail("queued.max.request.bytes", "out of range (got %d, allowed -1, or %d and more)", queued, 1<<20)
 	} else if queued > 0 && queued < st.int64("socket.request.max.bytes") {

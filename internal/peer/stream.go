@@ -25,7 +25,7 @@ const (
 const (
 	readBuffer = 256 << 10
 	bodyStep   = 1 << 20  // memory for a body is allocated in such steps, as its bytes arrive
-	bodyPiece  = 64 << 10 // of a body that is encrypted
+	bodyPiece  = 64 << 10 // of a body that is copied or encrypted
 )
 
 // Stream is one connection between two brokers, with or without TLS. One goroutine reads, and one
@@ -36,11 +36,10 @@ type Stream struct {
 	r      *bufio.Reader
 	body   []byte
 
-	turn sync.Mutex // held while sending; guards the fields below
-	out  []byte     // buffer for outgoing frames
-	// sealing is the buffer for bytes that are encrypted next; nil before the first ones
-	sealing []byte
-	rest    []byte // the part of out that a visit could not send
+	turn  sync.Mutex // held while sending; guards the fields below
+	out   []byte     // buffer for outgoing frames
+	piece []byte     // see scratch; nil before its first use
+	rest  []byte     // the part of out that a visit could not send
 	// spoke is set when something was sent since the last tick, and while rest is not empty.
 	spoke bool
 	over  bool // Close was called
@@ -154,29 +153,49 @@ func (s *Stream) Write(frames []byte, file vfs.Slice) error {
 	if err != nil || file.Length == 0 {
 		return err
 	}
-	if file.Fd() < 0 { // files in memory have no descriptor
-		b := make([]byte, file.Length)
-		if _, err := file.ReadAt(b, 0); err != nil && err != io.EOF {
-			return err
-		}
-		return s.Write(b, vfs.Slice{})
-	}
 	return s.socket.push(file.Length, func(fd, from int) (int, error) {
-		offset := file.Position + int64(from)
-		n, err := unix.Sendfile(fd, file.Fd(), &offset, file.Length-from)
-		if n == 0 && err == nil {
-			err = fmt.Errorf("sendfile at %d of %d bytes: %w", offset, file.Length-from, io.ErrUnexpectedEOF)
-		}
-		return n, err
+		return s.sendSome(fd, file.Part(from, file.Length-from))
 	})
+}
+
+// sendSome sends the start of a slice with one system call, and does not wait for the socket.
+func (s *Stream) sendSome(fd int, file vfs.Slice) (int, error) {
+	if loan := file.Borrow(0); loan.Bytes != nil {
+		defer loan.Return()
+		flags := unix.MSG_NOSIGNAL
+		if len(loan.Bytes) < file.Length {
+			flags |= unix.MSG_MORE
+		}
+		return unix.SendmsgN(fd, loan.Bytes, nil, nil, flags)
+	}
+	source := file.Fd()
+	if source < 0 { // the file is in memory, or the end of the slice is in buffers
+		b := s.scratch()
+		n, err := file.ReadAt(b, 0)
+		if n == 0 {
+			return 0, fmt.Errorf("read a slice to send: %w", err)
+		}
+		return unix.SendmsgN(fd, b[:n], nil, nil, unix.MSG_NOSIGNAL)
+	}
+	offset := file.Position
+	n, err := unix.Sendfile(fd, source, &offset, file.Length)
+	if n == 0 && err == nil {
+		err = fmt.Errorf("sendfile at %d of %d bytes: %w", offset, file.Length, io.ErrUnexpectedEOF)
+	}
+	return n, err
+}
+
+// scratch returns the buffer for a part of a body.
+func (s *Stream) scratch() []byte {
+	if s.piece == nil {
+		s.piece = make([]byte, bodyPiece)
+	}
+	return s.piece
 }
 
 // encrypt does the same as Write on a connection with TLS. The body goes through a buffer.
 func (s *Stream) encrypt(frames []byte, file vfs.Slice) error {
-	if s.sealing == nil {
-		s.sealing = make([]byte, 0, bodyPiece)
-	}
-	b := s.sealing[:cap(s.sealing)]
+	b := s.scratch()
 	for at := 0; len(frames) > 0 || at < file.Length; {
 		n := copy(b, frames)
 		if frames = frames[n:]; len(frames) == 0 && at < file.Length && n < len(b) {

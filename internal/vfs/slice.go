@@ -13,6 +13,7 @@ import (
 type Pin struct {
 	file    File
 	mapping Mapping // may be nil
+	buffers Buffers // file, if it has buffers
 	onLast  func()  // nil: the last Release closes the file at once
 	refs    atomic.Int64
 }
@@ -22,6 +23,7 @@ type Pin struct {
 // closed at once.
 func NewPin(f File, m Mapping, onLast func()) *Pin {
 	p := &Pin{file: f, mapping: m, onLast: onLast}
+	p.buffers, _ = f.(Buffers)
 	p.refs.Store(1)
 	return p
 }
@@ -83,19 +85,44 @@ func (s Slice) Release() {
 	}
 }
 
-// Fd returns the descriptor of the file, for use with Position, or -1 if there is none.
+// Part returns n bytes from position off in the range. It has no reference of its own.
+func (s Slice) Part(off, n int) Slice {
+	return Slice{Pin: s.Pin, Position: s.Position + int64(off), Length: n}
+}
+
+// buffered reports whether a part of the range is in buffers of this process.
+func (s Slice) buffered() bool {
+	if s.Pin.buffers == nil || s.Length == 0 {
+		return false
+	}
+	limit := s.Position + int64(s.Length)
+	end, buffered := s.Pin.buffers.Run(s.Position, limit)
+	return buffered || end < limit
+}
+
+// Borrow returns bytes from position off in the range, if they are in a buffer of this process.
+// That is so for the newest bytes of a file that is written directly.
+func (s Slice) Borrow(off int) Loan {
+	if s.Pin == nil || s.Pin.buffers == nil || off >= s.Length {
+		return Loan{}
+	}
+	return s.Pin.buffers.Borrow(s.Position+int64(off), s.Position+int64(s.Length))
+}
+
+// Fd returns the descriptor of the file, for use with Position. It returns -1 if there is none, or
+// if the file may not have the whole range yet.
 func (s Slice) Fd() int {
-	if s.Pin == nil {
+	if s.Pin == nil || s.buffered() {
 		return -1
 	}
 	return s.Pin.file.Fd()
 }
 
 // Bytes returns the range as a view of the mapping, which is valid until Release. It returns nil if
-// the mapping does not reach that far. Access to a page that is not cached blocks the thread: call
-// Resident first.
+// the mapping does not reach that far, or if the file may not have the whole range yet. Access to a
+// page that is not cached blocks the thread: call Resident first.
 func (s Slice) Bytes() []byte {
-	if s.Pin == nil || s.Pin.mapping == nil {
+	if s.Pin == nil || s.Pin.mapping == nil || s.buffered() {
 		return nil
 	}
 	b := s.Pin.mapping.Bytes()
@@ -132,7 +159,17 @@ func (s Slice) Resident() bool {
 	if s.Pin == nil || s.Pin.mapping == nil || s.Length == 0 {
 		return true
 	}
-	return s.Pin.mapping.Resident(int(s.Position), s.Length)
+	if s.Pin.buffers == nil {
+		return s.Pin.mapping.Resident(int(s.Position), s.Length)
+	}
+	for at, limit := s.Position, s.Position+int64(s.Length); at < limit; {
+		end, buffered := s.Pin.buffers.Run(at, limit)
+		if !buffered && !s.Pin.mapping.Resident(int(at), int(end-at)) {
+			return false
+		}
+		at = end
+	}
+	return true
 }
 
 const warmStep = 128 << 10

@@ -88,11 +88,18 @@ func value(offset int64) []byte {
 	return v
 }
 
+// largeValue returns values that make each batch large enough to bypass the page cache.
+func largeValue(offset int64) []byte {
+	v := value(offset)
+	return bytes.Repeat(v[:min(len(v), 5000)], 1+13_000/min(len(v), 5000))
+}
+
 // producer is the only producer of the topic. It is idempotent with acks=all, so record n of a
 // partition has offset n unless a record was lost, duplicated or moved.
 type producer struct {
 	t      *testing.T
 	client *kgo.Client
+	value  func(offset int64) []byte
 	stop   chan struct{}
 	done   sync.WaitGroup
 	sent   [partitions]int64 // written by the generator until it has ended
@@ -108,8 +115,14 @@ type producer struct {
 // newProducer starts a producer at the end offsets of the partitions.
 func newProducer(t *testing.T, nodes []*node, ends [partitions]int64) *producer {
 	t.Helper()
-	p := &producer{t: t, stop: make(chan struct{}), sent: ends}
-	p.client = newClient(t, nodes, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.MaxBufferedRecords(2000),
+	return newProducerOf(t, nodes, ends, value, 2000)
+}
+
+// newProducerOf is newProducer with other values, of which the client buffers the given number.
+func newProducerOf(t *testing.T, nodes []*node, ends [partitions]int64, value func(int64) []byte, buffered int) *producer {
+	t.Helper()
+	p := &producer{t: t, value: value, stop: make(chan struct{}), sent: ends}
+	p.client = newClient(t, nodes, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.MaxBufferedRecords(buffered),
 		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	p.done.Go(func() {
 		tick := time.NewTicker(time.Millisecond)
@@ -137,7 +150,7 @@ func newProducer(t *testing.T, nodes []*node, ends [partitions]int64) *producer 
 func (p *producer) produce(partition int32) {
 	offset := p.sent[partition]
 	p.sent[partition]++
-	p.client.Produce(context.Background(), &kgo.Record{Topic: topic, Partition: partition, Value: value(offset)}, func(r *kgo.Record, err error) {
+	p.client.Produce(context.Background(), &kgo.Record{Topic: topic, Partition: partition, Value: p.value(offset)}, func(r *kgo.Record, err error) {
 		switch {
 		case p.over.Load():
 			return
@@ -226,6 +239,11 @@ func endOffsets(t *testing.T, nodes []*node) (ends [partitions]int64) {
 // verify checks that each partition contains exactly the sent records, once and in order. Retention
 // may have deleted the first ones.
 func verify(t *testing.T, nodes []*node, sent [partitions]int64) (records int64) {
+	t.Helper()
+	return verifyValues(t, nodes, sent, value)
+}
+
+func verifyValues(t *testing.T, nodes []*node, sent [partitions]int64, value func(int64) []byte) (records int64) {
 	t.Helper()
 	c := newClient(t, nodes, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	defer c.Close()

@@ -29,7 +29,7 @@ var (
 
 // deterministic matches the killers that use no real clock. Any other test could fail on an
 // overloaded machine although it has not noticed the mutant.
-var deterministic = regexp.MustCompile(`^(engine|segment|group|txn|wire/record|internal/storage/logstate|internal/tools/sim) `)
+var deterministic = regexp.MustCompile(`^(engine|segment|group|txn|wire/record|internal/storage/(logstate|direct)|internal/tools/sim) `)
 
 // simulator finds errors in the work of several brokers. It runs seeds of up to eight hours.
 const simulator = "internal/tools/sim TestSeeds -sim.hours 8"
@@ -55,6 +55,30 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"damage below the recovery point is not a torn tail", "segment TestDamageBelowTheRecoveryPointIsNotATornTail", "segment/recover.go",
 		"func (c *recovery) lost(position, next int64) error {\n",
 		"func (c *recovery) lost(position, next int64) error {\n	return nil\n"},
+	{"a sync writes the buffers first", "engine TestCrashAtEveryDirectOperation", "internal/storage/direct/file.go",
+		"	if err := f.WriteOut(); err != nil {\n		return err\n	}\n	return f.File.Sync()\n",
+		"	return f.File.Sync()\n"},
+	{"a batch that is acknowledged before its flush is in the file", "engine TestCrashAtEveryDirectOperation", "segment/direct.go",
+		"	case !forFlush || !f.allocates",
+		"	case !f.allocates"},
+	{"the written mark leaves out batches in buffers", "engine TestBatchesInBuffersAreNotMarkedAsWritten", "engine/flush.go",
+		"	r.durable, r.written = syncedTo, inFile\n",
+		"	r.durable, r.written = syncedTo, written\n"},
+	{"the producers file does not get ahead of the written mark", "engine TestBatchesInBuffersAreNotMarkedAsWritten", "engine/flush.go",
+		"		if err := active.WriteOut(); err != nil {\n",
+		"		if err := active.Err(); err != nil {\n"},
+	{"a roll writes the buffers out", "engine TestBatchesInBuffersAreNotMarkedAsWritten", "engine/roll.go",
+		"	_ = last.WriteOut()\n",
+		""},
+	{"a move copies the batches in buffers", "engine TestAMoveCopiesBatchesInBuffers", "engine/move_copy.go",
+		"	if err = c.segment.WriteOut(); err == nil {\n",
+		"	if err == nil {\n"},
+	{"a borrowed buffer is not used again", "internal/storage/direct TestWaitingAndBorrowedPiecesStay", "internal/storage/direct/ring.go",
+		"		if p.loans.Load() > 0 || p.file",
+		"		if p.file"},
+	{"a direct write pads with zeros", "internal/storage/direct TestReadsSeeAllAppendsOnBothPaths", "internal/storage/direct/file.go",
+		"	clear(blocks[n:])\n",
+		""},
 	{"a cut is durable before anything follows it", "segment TestACutIsDurable", "segment/torn.go",
 		"	if err := c.log.Sync(); err != nil {\n		return err\n	}\n	return c.s.o.FS.SyncDir(c.s.dir)\n",
 		"	return nil\n"},

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -86,6 +87,8 @@ func (n *node) start() {
 		FS: n.disk, Path: "/d", Go: later, Log: log, NodeID: n.id, BootID: fmt.Sprint("boot ", n.boots), Rand: seed.Uint64,
 		JournalBytes: 64 << 10, // so that the files are used again
 		Wall:         n.wall,
+		// The sizes are so small that logs change often between direct writes and the page cache.
+		Cache: segment.NewCache(segment.CacheOptions{Bytes: 1 << 20, BufferBytes: 64 << 10, BatchBytes: 1, StreamBytes: 300}),
 	})
 	if err != nil {
 		n.w.fail("broker %d does not start: %v", n.id, err)

@@ -1,0 +1,106 @@
+package engine
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// buffered is a log on the direct path, with the batches that were appended to it.
+type buffered struct {
+	*world
+	history
+	l *Log
+}
+
+func newBuffered(t *testing.T) *buffered {
+	t.Helper()
+	x := &buffered{world: memWorld(t), history: history{direct: true}}
+	o := x.options()
+	o.Cache = segment.NewCache(segment.CacheOptions{Bytes: 128 << 20, BatchBytes: 1, StreamBytes: 1})
+	t.Cleanup(o.Cache.Close)
+	var err error
+	if x.d, err = OpenDir(o); err != nil {
+		t.Fatal(err)
+	}
+	x.l = x.d.Log("t", testID, 0, Config{Durable: true})
+	x.add(batch(1, 10, x.now))
+	x.pump()
+	x.promised = x.flush(x.l)
+	x.add(batch(1, 10, x.now))
+	if x.l.WrittenTo() != x.promised {
+		t.Fatal("the second batch does not wait in a buffer")
+	}
+	return x
+}
+
+func (x *buffered) add(b record.Batch) {
+	x.t.Helper()
+	err := x.eventually(func() error {
+		_, err := x.l.AppendChecked(b, 1, x.now, Checks{AwaitsFlush: true})
+		return err
+	})
+	if err != nil {
+		x.t.Fatal(err)
+	}
+	x.batches = append(x.batches, b)
+}
+
+// After kill -9 a log that has left the mode fsync trusts the written mark, and replays from it.
+func TestBatchesInBuffersAreNotMarkedAsWritten(t *testing.T) {
+	for name, before := range map[string]func(x *buffered) error{
+		"a tick": func(x *buffered) error { return x.d.Tick(x.now) },
+		"a new producers file, and a tick after it": func(x *buffered) error {
+			x.add(produced(1, 0, 0, 1, x.now))
+			x.add(produced(1, 0, 1, 1, x.now))
+			x.l.mu.o.unsaved = noteBytes
+			if err := x.d.Tick(x.now); err != nil {
+				return err
+			}
+			x.inFile = x.end()
+			x.add(produced(1, 0, 2, 1, x.now))
+			return x.d.Tick(x.now + 1000)
+		},
+		"a roll, before its flush": func(x *buffered) error {
+			x.l.mu.o.rolling, x.inFile = true, x.end()
+			_, err := x.l.roll()
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newBuffered(t)
+			if err := before(x); err != nil {
+				t.Fatal(err)
+			}
+			if err := startAgain(t, x.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 100), Config{}, &x.history, true); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestAMoveCopiesBatchesInBuffers(t *testing.T) {
+	x := newBuffered(t)
+	o := x.options()
+	o.Path, o.ClusterID, o.Rand = "/other", x.d.ClusterID(), rand.New(rand.NewPCG(3, 4)).Uint64
+	to, err := OpenDir(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := BeginMove(x.l, to)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dirs := twoDirs{world: x.world}
+	if err = dirs.copyAll(m); err == nil {
+		_, err = dirs.switchTo(m)
+	}
+	if x.promised = x.end(); err == nil {
+		err = x.check(x.world, dirs.l, false)
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,283 @@
+package direct
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"sort"
+	"sync"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+// ErrNoRoom means that the oldest piece of the ring is not written yet, or is borrowed.
+var ErrNoRoom = errors.New("direct: the buffers are full")
+
+var errTooManyFiles = errors.New("direct: too many files")
+
+// File is a log file whose newest bytes may be in the ring. ReadAt returns these bytes, too, and
+// Sync writes them first. A mapping and sendfile do not see them, so their users ask Run or Borrow.
+//
+// Between Start and Stop the owner appends with Append, and at other times with WriteAt. The two
+// must not overlap: the kernel cannot remove a dirty page that a direct write has outdated.
+type File struct {
+	vfs.File
+	ring *Ring
+
+	// The bytes between from and to may have pieces. They are written under ring.mu.
+	from, to atomic.Int64
+	// written is the position up to which the pieces are in the file. It has no gaps, because one
+	// write runs at a time.
+	written atomic.Int64
+	failed  atomic.Bool
+
+	// last has the bytes of the incomplete block before to. The appender owns it.
+	last []byte
+
+	writing sync.Mutex // held during a direct write; guards direct and vector
+	direct  vfs.File   // nil outside of Start and Stop
+	vector  [][]byte
+
+	// The following fields are guarded by ring.mu.
+
+	pieces  []*piece // ascending
+	evicted int      // number of entries at the start of pieces that are gone
+	err     error    // a direct write has failed
+}
+
+// maxVector is the largest number of pieces in one write.
+const maxVector = vfs.MaxVector
+
+// NewFile returns a file that reads and writes through file until Start is called.
+func NewFile(file vfs.File, ring *Ring) *File { return &File{File: file, ring: ring} }
+
+var _ vfs.Buffers = (*File)(nil)
+
+// Start opens the file for direct writes. name is its current path. After an error the owner
+// continues with WriteAt. Start blocks.
+func (f *File) Start(fs vfs.FS, name string) error {
+	if !vfs.MixesDirect(f.File) {
+		return vfs.ErrNotSupported
+	}
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	var err error
+	if f.ring.files.Add(1) > f.ring.maxFiles {
+		err = errTooManyFiles
+	} else {
+		f.direct, err = fs.OpenFile(name, os.O_RDWR|vfs.Direct, 0)
+	}
+	if err != nil {
+		f.ring.files.Add(-1)
+	}
+	return err
+}
+
+// Stop calls Finish. It also reads the incomplete block into the page cache, because the next
+// WriteAt would wait for that.
+func (f *File) Stop() error {
+	if err := f.Finish(); err != nil {
+		return err
+	}
+	if to := f.to.Load(); to%block != 0 {
+		var one [1]byte
+		_, _ = f.File.ReadAt(one[:], to-1) // the next WriteAt finds an error of the disk, too
+	}
+	return nil
+}
+
+// Finish writes the waiting bytes and ends the direct writes. No Append may run. Finish blocks.
+func (f *File) Finish() error {
+	err := f.WriteOut()
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	if f.direct != nil {
+		_ = f.direct.Close() // Sync reports what happens to the written bytes
+		f.direct, f.vector = nil, nil
+		f.ring.files.Add(-1)
+	}
+	return err
+}
+
+// Close writes the waiting bytes, as the kernel would with those of WriteAt, and closes the file.
+func (f *File) Close() error { return errors.Join(f.Finish(), f.File.Close()) }
+
+// Append copies b into the ring. position is the end of the earlier appends, and the file has disk
+// space up to the BlockEnd of the new end. Append does not wait for the disk. After an error nothing
+// has changed.
+func (f *File) Append(b []byte, position int64) error {
+	if f.last == nil {
+		f.last = make([]byte, block)
+	}
+	before, end := int(position%block), position+int64(len(b))
+	if before > 0 && position != f.to.Load() { // WriteAt has just put this block into the page cache
+		if n, err := f.File.ReadAt(f.last[:before], position-int64(before)); n < before {
+			return fmt.Errorf("read the last block: %w", err)
+		}
+	}
+	p, blocks := f.ring.reserve(f, position, end)
+	if p == nil {
+		return ErrNoRoom
+	}
+	n := copy(blocks, f.last[:before])
+	n += copy(blocks[n:], b)
+	clear(blocks[n:])
+	copy(f.last, blocks[n-n%block:n])
+
+	f.ring.mu.Lock()
+	defer f.ring.mu.Unlock()
+	if len(f.pieces) == 0 {
+		f.from.Store(position)
+		f.ring.holders.Add(1)
+	}
+	if len(f.pieces) == cap(f.pieces) && f.evicted > len(f.pieces)/2 {
+		f.pieces, f.evicted = f.pieces[:copy(f.pieces, f.pieces[f.evicted:])], 0
+	}
+	f.pieces = append(f.pieces, p)
+	f.to.Store(end)
+	return nil
+}
+
+// evictLocked forgets the oldest piece of the ring, unless it is still needed. The pieces of a
+// failed file are never written, and must not keep other files out of the ring.
+func (f *File) evictLocked(p *piece) bool {
+	if p.to > f.to.Load() || p.to > f.written.Load() && f.err == nil {
+		return false
+	}
+	f.from.Store(p.to)
+	if f.evicted++; f.evicted == len(f.pieces) {
+		f.pieces, f.evicted = f.pieces[:0], 0
+		f.ring.holders.Add(-1)
+	}
+	return true
+}
+
+// Waiting reports whether appended bytes are not in the file yet. They would not survive kill -9.
+func (f *File) Waiting() bool { return f.written.Load() < f.to.Load() }
+
+// WriteOut writes all bytes that were appended before the call. They are durable only after a Sync,
+// because the disk has a cache. An error is final, and is a *vfs.SyncError: readers may have seen
+// the bytes. WriteOut blocks, and may run at the same time as Append.
+func (f *File) WriteOut() error {
+	target := f.to.Load()
+	if f.written.Load() >= target {
+		return nil
+	}
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	for f.written.Load() < target {
+		from, to, err := f.collect()
+		if err != nil {
+			return err
+		}
+		err = vfs.WriteVector(f.direct, f.vector, blockStart(from))
+		clear(f.vector)
+		if err != nil {
+			f.ring.mu.Lock()
+			f.err = &vfs.SyncError{Err: err}
+			f.ring.mu.Unlock()
+			f.failed.Store(true)
+			continue
+		}
+		f.written.Store(to)
+		f.ring.written.Add(to - from)
+	}
+	return nil
+}
+
+// collect fills vector with the blocks of the oldest waiting pieces, and returns their range.
+func (f *File) collect() (from, to int64, err error) {
+	f.ring.mu.Lock()
+	defer f.ring.mu.Unlock()
+	if f.err != nil {
+		return 0, 0, f.err
+	}
+	waiting := f.afterLocked(f.written.Load())
+	waiting = waiting[:min(len(waiting), maxVector)]
+	f.vector = f.vector[:0]
+	for i, p := range waiting {
+		blocks := f.ring.blocksOf(p)
+		if i+1 < len(waiting) { // the next piece has the incomplete block, too
+			blocks = blocks[:blockStart(p.to)-blockStart(p.from)]
+		}
+		if len(blocks) > 0 {
+			f.vector = append(f.vector, blocks)
+		}
+	}
+	return waiting[0].from, waiting[len(waiting)-1].to, nil
+}
+
+// afterLocked returns the pieces that end behind position.
+func (f *File) afterLocked(position int64) []*piece {
+	list := f.pieces[f.evicted:]
+	return list[sort.Search(len(list), func(i int) bool { return list[i].to > position }):]
+}
+
+// Sync writes the waiting bytes and makes the whole file durable.
+func (f *File) Sync() error {
+	if err := f.WriteOut(); err != nil {
+		return err
+	}
+	return f.File.Sync()
+}
+
+// Run implements vfs.Buffers.
+func (f *File) Run(position, limit int64) (end int64, buffered bool) {
+	if position >= f.to.Load() || limit <= f.from.Load() {
+		return limit, false
+	}
+	f.ring.mu.Lock()
+	defer f.ring.mu.Unlock()
+	list := f.afterLocked(position)
+	if len(list) == 0 {
+		return limit, false
+	}
+	if list[0].from > position {
+		return min(list[0].from, limit), false
+	}
+	end = list[0].to
+	for _, p := range list[1:] {
+		if end >= limit || p.from != end {
+			break
+		}
+		end = p.to
+	}
+	return min(end, limit), true
+}
+
+// Borrow implements vfs.Buffers.
+func (f *File) Borrow(position, limit int64) vfs.Loan {
+	if position >= f.to.Load() || position < f.from.Load() {
+		return vfs.Loan{}
+	}
+	f.ring.mu.Lock()
+	defer f.ring.mu.Unlock()
+	list := f.afterLocked(position)
+	if len(list) == 0 || list[0].from > position {
+		return vfs.Loan{}
+	}
+	p := list[0]
+	start := blockStart(p.from)
+	return vfs.NewLoan(f.ring.blocksOf(p)[position-start:min(p.to, limit)-start], &p.loans)
+}
+
+// ReadAt reads from the ring where it has the bytes, and otherwise from the file.
+func (f *File) ReadAt(p []byte, position int64) (n int, err error) {
+	limit := position + int64(len(p))
+	for at := position; at < limit && err == nil; at = position + int64(n) {
+		if loan := f.Borrow(at, limit); loan.Bytes != nil {
+			n += copy(p[n:], loan.Bytes)
+			loan.Return()
+			continue
+		}
+		end, _ := f.Run(at, limit)
+		if f.failed.Load() && end > f.written.Load() && f.Waiting() {
+			return n, f.WriteOut() // the file lacks these bytes
+		}
+		var m int
+		m, err = f.File.ReadAt(p[n:end-position], at)
+		n += m
+	}
+	return n, err
+}

@@ -1,0 +1,38 @@
+package netio
+
+// A reply may wait long for a slow client. Its slices hold no memory meanwhile: their buffers are
+// used again, and their pages may be given back. So a connection that has waited checks each part of
+// a slice before it sends it, and a goroutine reads the parts that are gone.
+
+// loadStep is the number of bytes of a slice that are checked or read together.
+const loadStep = 1 << 20
+
+// evicted reports whether sending a slice from position off on would wait for the disk.
+func (c *Conn) evicted(in *insert, off int) bool {
+	if c.out.stalls == 0 || off < in.loaded && in.loadedAt == c.out.stalls {
+		return false
+	}
+	n := min(in.slice.Length-off, loadStep)
+	if !in.slice.Part(off, n).Resident() {
+		return true
+	}
+	in.loaded, in.loadedAt = off+n, c.out.stalls
+	return false
+}
+
+// load reads a part of a slice from the disk. The connection sends nothing until it is done. The
+// part then counts as loaded in any case, so the send makes progress or finds the error.
+func (c *Conn) load(in *insert, off int) {
+	part := in.slice.Part(off, min(in.slice.Length-off, loadStep))
+	part.Pin.TryRetain() // the reply holds the pin, so this succeeds
+	in.loaded, in.loadedAt = off+part.Length, c.out.stalls
+	c.out.loading = true
+	go func() {
+		_ = part.Warm()
+		part.Release()
+		c.Post(func() {
+			c.out.loading = false
+			c.flush()
+		})
+	}()
+}

@@ -1,0 +1,250 @@
+package segment
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/internal/storage/direct"
+)
+
+// CacheOptions configure a Cache. Sizes are in bytes. Only Bytes is required.
+type CacheOptions struct {
+	// Bytes is the budget for the pages of the logs and for the buffers of direct writes.
+	Bytes int64
+	// BufferBytes is the size of the buffers. 0: a quarter of Bytes, and at most 32 MiB.
+	BufferBytes int64
+	// BatchBytes is the size from which a batch counts as large. 0: 12 KiB.
+	BatchBytes int
+	// StreamBytes is the amount of large batches after which a segment writes directly. 0: an
+	// eighth of the buffers.
+	StreamBytes int64
+	// DirectFiles limits the segments that write directly. Each needs a second descriptor. 0: 256.
+	DirectFiles int
+}
+
+// Cache limits the memory in which the records of all logs of a node are kept for readers. A new
+// page costs more CPU than the copy of its bytes, and a stream would push everything else out of
+// memory. So large durable appends bypass the page cache (direct.go), and other pages are given
+// back when they are on the disk (cache_sweep.go). The budget has these parts:
+//
+//   - the buffers of direct writes
+//   - a window of half of the budget, with the newest pages that the leaders have written
+//   - an eighth, at most 256 MiB, for pages that were read from the disk and were just sent
+//   - the rest, for older pages that a lagging reader has still to read
+//
+// The cache counts the pages itself and does not ask the kernel, which may evict them at any time.
+// It does not count the last 64 KiB of each open log, and never gives back pages of indexes.
+type Cache struct {
+	o    CacheOptions
+	ring *direct.Ring
+	// window and most limit the written pages, without and with those for lagging readers.
+	window, most int64
+	mostRead     int64
+	sweepJob     func() // sweep as a value
+
+	dropped atomic.Int64
+	now     atomic.Int64 // ms, of the last Tick
+
+	mu struct {
+		sync.Mutex
+		shares    []*CacheShare // those that have written pages, in the order of their first ones
+		written   int64         // bytes of their pages
+		read      []pages       // pages that were read from the disk, in the order in which they were sent
+		readSize  int64
+		added     int64 // bytes of both kinds since the last sweep
+		sweeping  bool
+		trimmedAt int64 // ms
+	}
+}
+
+// pages is a range of a log file that is taken to be in the page cache.
+type pages struct {
+	s        *Segment
+	from, to int64
+}
+
+// CacheShare is the part of one log in a Cache. All segments of the log have the same.
+//
+// The share numbers the bytes that this process has appended to the log, across segments. The lag
+// of a reader is the difference of two such numbers.
+type CacheShare struct {
+	cache    *Cache
+	appended atomic.Int64
+	follows  atomic.Bool
+	// spills means that the appends would bypass the page cache if no reader lagged.
+	spills  atomic.Bool
+	readers readers
+
+	held    int64   // bytes of written; guarded by cache.mu
+	written []pages // oldest first; guarded by cache.mu
+	listed  bool    // in cache.mu.shares
+}
+
+const (
+	countStep = 64 << 10 // appended bytes that are counted together
+	trimEvery = 15_000   // ms between two checks whether the buffers are still in use
+)
+
+// NewCache returns an empty cache. It takes no memory before a segment writes directly.
+func NewCache(o CacheOptions) *Cache {
+	if o.BufferBytes == 0 {
+		o.BufferBytes = min(o.Bytes/4, 32<<20)
+	}
+	if o.BatchBytes == 0 {
+		o.BatchBytes = 12 << 10
+	}
+	if o.StreamBytes == 0 {
+		o.StreamBytes = o.BufferBytes / 8
+	}
+	if o.DirectFiles == 0 {
+		o.DirectFiles = 256
+	}
+	c := &Cache{o: o, ring: direct.NewRing(o.BufferBytes, o.DirectFiles), window: o.Bytes / 2, mostRead: min(o.Bytes/8, 256<<20)}
+	// Pages are written while a sweep is due or runs, and while their flush runs.
+	c.most = max(c.window, o.Bytes-o.BufferBytes-c.mostRead-o.Bytes/8)
+	c.sweepJob = c.sweep
+	return c
+}
+
+// NewShare returns the share for the segments of one log. It returns nil for a nil cache.
+func (c *Cache) NewShare() *CacheShare {
+	if c == nil {
+		return nil
+	}
+	return &CacheShare{cache: c}
+}
+
+// CacheStats describe a Cache. All fields are bytes.
+type CacheStats struct {
+	Budget  int64
+	Pages   int64 // counted as being in the page cache
+	Buffers int64 // memory of the buffers of direct writes
+	Dropped int64 // given back since the start
+	Direct  int64 // written directly since the start
+}
+
+// Stats returns the current figures. They are zero for a nil cache.
+func (c *Cache) Stats() CacheStats {
+	if c == nil {
+		return CacheStats{}
+	}
+	c.mu.Lock()
+	held := c.mu.written + c.mu.readSize
+	c.mu.Unlock()
+	return CacheStats{c.o.Bytes, held, c.ring.Memory(), c.dropped.Load(), c.ring.Written()}
+}
+
+// Tick gives back the pages that have reached the disk meanwhile, and frees unused
+// buffers. The owner calls it about once a second. now is in ms. It blocks.
+func (c *Cache) Tick(now int64) {
+	if c == nil {
+		return
+	}
+	c.now.Store(now)
+	c.mu.Lock()
+	trim, sweep := now-c.mu.trimmedAt >= trimEvery, !c.mu.sweeping && len(c.mu.shares) > 0
+	if trim {
+		c.mu.trimmedAt = now
+	}
+	c.mu.sweeping = c.mu.sweeping || sweep
+	c.mu.Unlock()
+	if trim {
+		c.ring.Trim()
+	}
+	if sweep {
+		c.sweep()
+	}
+}
+
+// Close frees the buffers, after all segments are closed.
+func (c *Cache) Close() {
+	if c != nil {
+		c.ring.Trim()
+		c.ring.Trim() // the first call only notes that there were appends
+	}
+}
+
+// SetFollower tells whether the appends are copies from a leader. A follower without readers keeps
+// almost no pages.
+func (sh *CacheShare) SetFollower(follows bool) {
+	if sh != nil && sh.follows.Load() != follows {
+		sh.follows.Store(follows)
+	}
+}
+
+// countAppend notes an append from position to end. It is a call of the appender.
+func (s *Segment) countAppend(f *files, position, end int64, direct bool) {
+	sh := s.o.Cache
+	if origin := sh.appended.Add(end-position) - end; s.origin.Load() != origin {
+		s.origin.Store(origin)
+	}
+	switch {
+	case direct:
+		s.countWritten(f, position)
+		f.counted = end
+		f.coldBelow.Store(end)
+	case end-f.counted >= countStep:
+		s.countWritten(f, end)
+	}
+}
+
+// countWritten adds the pages up to end to the share. It is a call of the appender.
+func (s *Segment) countWritten(f *files, end int64) {
+	n := end - f.counted
+	if n <= 0 {
+		return
+	}
+	sh, c := s.o.Cache, s.o.Cache.cache
+	c.mu.Lock()
+	if !sh.listed {
+		sh.listed, c.mu.shares = true, append(c.mu.shares, sh)
+	}
+	sh.written = extend(sh.written, pages{s, f.counted, end})
+	sh.held += n
+	c.mu.written += n
+	f.counted = end
+	c.added(n, s.o.Rest)
+}
+
+// extend adds a range to a list, or makes the last one longer.
+func extend(list []pages, p pages) []pages {
+	if last := len(list) - 1; last >= 0 && list[last].s == p.s && list[last].from <= p.from && p.from <= list[last].to {
+		list[last].to = max(list[last].to, p.to)
+		return list
+	}
+	return append(list, p)
+}
+
+// added requests a sweep after enough new pages. The caller holds mu, and added unlocks it.
+func (c *Cache) added(n int64, run func(job func())) {
+	c.mu.added += n
+	due := c.mu.added >= min(c.o.Bytes/32, 8<<20) && !c.mu.sweeping
+	c.mu.sweeping = c.mu.sweeping || due
+	c.mu.Unlock()
+	if due {
+		run(c.sweepJob)
+	}
+}
+
+// countRead adds pages that were read from the disk, and that a reader gets now. The part of the
+// segment that this process has written and not given back belongs to the window.
+func (s *Segment) countRead(from, to int64) {
+	sh, c := s.o.Cache, s.o.Cache.cache
+	c.mu.Lock()
+	for _, p := range sh.written {
+		if p.s == s && p.to > from {
+			to = min(to, p.from)
+		}
+	}
+	n := to - from
+	if last := len(c.mu.read) - 1; last >= 0 && c.mu.read[last].s == s && c.mu.read[last].from <= from && from <= c.mu.read[last].to {
+		n = to - c.mu.read[last].to // a fetch begins in the batch that the previous one has cut short
+	}
+	if n <= 0 {
+		c.mu.Unlock()
+		return
+	}
+	c.mu.read = extend(c.mu.read, pages{s, from, to})
+	c.mu.readSize += n
+	c.added(n, s.o.Rest)
+}

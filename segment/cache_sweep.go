@@ -1,0 +1,156 @@
+package segment
+
+import (
+	"math"
+	"os"
+	"slices"
+
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+const (
+	// followerBytes is what a follower without readers keeps. If it becomes the leader, consumers at
+	// the end of the log continue there.
+	followerBytes = 256 << 10
+	// largestFolio is the alignment of the largest unit of the page cache. The kernel keeps a folio
+	// that is only partly in a range, so the next range begins before it again.
+	largestFolio = 2 << 20
+	// maxReadRanges limits the list of ranges that were read from the disk, if they are small.
+	maxReadRanges = 16 << 10
+)
+
+// sweep gives back the pages that are over the budget. One sweep runs at a time.
+func (c *Cache) sweep() {
+	c.mu.Lock()
+	c.mu.added = 0
+	var drop []pages
+	for i, keep := range c.planLocked() {
+		drop = c.mu.shares[i].takeOldestLocked(drop, keep)
+	}
+	c.mu.shares = slices.DeleteFunc(c.mu.shares, func(sh *CacheShare) bool {
+		sh.listed = len(sh.written) > 0
+		return !sh.listed
+	})
+	for c.mu.readSize > c.mostRead || len(c.mu.read) > maxReadRanges {
+		p := &c.mu.read[0]
+		n := p.to - p.from
+		if len(c.mu.read) <= maxReadRanges {
+			n = min(n, c.mu.readSize-c.mostRead)
+		}
+		drop = append(drop, pages{p.s, p.from, p.from + n})
+		c.mu.readSize -= n
+		if p.from += n; p.from == p.to {
+			*p, c.mu.read = pages{}, c.mu.read[1:]
+		}
+	}
+	c.mu.Unlock()
+	for _, p := range drop {
+		p.s.dropPages(p.from, p.to)
+		c.dropped.Add(p.to - p.from)
+	}
+	c.mu.Lock()
+	c.mu.sweeping = false
+	c.mu.Unlock()
+}
+
+// planLocked returns the number of written bytes that each share keeps. The logs with the most pages
+// give back first, so a stream does not evict the pages of quiet topics.
+func (c *Cache) planLocked() []int64 {
+	now := c.now.Load()
+	keep := make([]int64, len(c.mu.shares))
+	for i, sh := range c.mu.shares {
+		switch keep[i] = sh.held; {
+		case sh.follows.Load() && !sh.readers.any(now):
+			keep[i] = min(keep[i], followerBytes)
+		case sh.spills.Load():
+			keep[i] = min(keep[i], c.ring.Reach())
+		}
+	}
+	window := level(keep, c.window)
+	for i, sh := range c.mu.shares {
+		keep[i] = min(keep[i], window)
+		if lowest, ok := sh.readers.lowest(now); ok {
+			keep[i] = max(keep[i], min(sh.held, sh.appended.Load()-lowest))
+		}
+	}
+	most := level(keep, c.most)
+	for i := range keep {
+		keep[i] = min(keep[i], most)
+	}
+	return keep
+}
+
+// level returns the largest limit for each of the sizes with which their sum is at most total.
+func level(sizes []int64, total int64) int64 {
+	var sum int64
+	for _, n := range sizes {
+		sum += n
+	}
+	if sum <= total {
+		return math.MaxInt64
+	}
+	for i, n := range slices.Sorted(slices.Values(sizes)) {
+		if each := total / int64(len(sizes)-i); n > each {
+			return each
+		}
+		total -= n
+	}
+	panic("segment: sizes above their total fit into it")
+}
+
+// takeOldestLocked moves the oldest pages to drop, until keep bytes are left. It stops at pages that
+// are not synced, because the kernel would not drop them.
+func (sh *CacheShare) takeOldestLocked(drop []pages, keep int64) []pages {
+	for sh.held-keep >= countStep {
+		p := &sh.written[0]
+		to := min(p.to, p.from+sh.held-keep, p.s.syncedSize.Load())
+		if to <= p.from {
+			break
+		}
+		drop = append(drop, pages{p.s, p.from, to})
+		sh.held -= to - p.from
+		sh.cache.mu.written -= to - p.from
+		if p.from = to; p.from == p.to {
+			sh.written = slices.Delete(sh.written, 0, 1)
+		}
+	}
+	return drop
+}
+
+// forgetPages removes the pages of a deleted segment from the count.
+func (s *Segment) forgetPages() {
+	sh := s.o.Cache
+	if sh == nil {
+		return
+	}
+	sh.cache.mu.Lock()
+	defer sh.cache.mu.Unlock()
+	sh.written = slices.DeleteFunc(sh.written, func(p pages) bool {
+		if p.s == s {
+			sh.held -= p.to - p.from
+			sh.cache.mu.written -= p.to - p.from
+		}
+		return p.s == s
+	})
+}
+
+// dropPages removes a range of the log file from the page cache, also if the files are closed.
+func (s *Segment) dropPages(from, to int64) {
+	from -= from % largestFolio
+	if to == s.size.Load() && s.sealed.Load() {
+		to += largestFolio
+	}
+	if f := s.open.Load(); f != nil && f.pin.TryRetain() {
+		defer f.pin.Release()
+		if to > f.coldBelow.Load() {
+			f.coldBelow.Store(to)
+		}
+		vfs.DropPages(f.log, f.mapping, from, to-from)
+		return
+	}
+	// If the file has been renamed or removed, its deletion frees the pages.
+	if h, err := s.o.FS.OpenFile(s.name(), os.O_RDONLY, 0); err == nil {
+		vfs.DropPages(h, nil, from, to-from)
+		_ = h.Close() // nothing was written
+	}
+}

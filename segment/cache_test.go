@@ -1,0 +1,255 @@
+package segment
+
+import (
+	"bytes"
+	"math"
+	"testing"
+
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+const (
+	largeBatch = 64 << 10
+	mib        = 1 << 20
+)
+
+// stream is a segment with a share of a cache. Its jobs run in the caller.
+type stream struct {
+	*Segment
+	t *testing.T
+	filled
+}
+
+func newStream(t *testing.T, w world, c *Cache, durable bool) *stream {
+	t.Helper()
+	dir := w.dir
+	if w.fs == vfs.OS {
+		dir = t.TempDir()
+	}
+	s, err := Create(dir, 0, Options{FS: w.fs, MaxBytes: 64 * mib, Durable: durable, Cache: c.NewShare()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = s.Close(false)
+		c.Close()
+	})
+	if !vfs.MixesDirect(s.open.Load().log) {
+		t.Skip("the test needs ext4 or XFS")
+	}
+	return &stream{Segment: s, t: t}
+}
+
+func (s *stream) add(size int, forFlush bool) {
+	s.t.Helper()
+	b := batch(s.filled.next(0), 0, size, 1000+int64(len(s.batches)))
+	err := ErrWait
+	for tries := 0; err == ErrWait && tries < 5; tries++ {
+		err = s.append(b, forFlush)
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.filled.add(b)
+}
+
+// grow appends large batches, with a flush after each MiB and at the end.
+func (s *stream) grow(bytes int64) {
+	s.t.Helper()
+	for n := bytes / largeBatch; n > 0; n-- {
+		if s.add(largeBatch, true); n%16 != 1 {
+			continue
+		}
+		if _, err := s.Flush(); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+}
+
+// read reads the batches from offset on that fit into maxBytes, and compares them.
+func (s *stream) read(offset int64, maxBytes int) {
+	s.t.Helper()
+	if !bytes.Equal(sliceBytes(s.t, s.Segment, offset, math.MaxInt64, maxBytes, true), s.want(offset, math.MaxInt64, maxBytes, true)) {
+		s.t.Fatalf("the batches from offset %d on differ", offset)
+	}
+}
+
+// cached returns the number of bytes between two positions that are in the page cache.
+func (s *stream) cached(from, to int64) (n int64) {
+	for at := from; at < to; at += vfs.Block {
+		if s.open.Load().mapping.Resident(int(at), 1) {
+			n += vfs.Block
+		}
+	}
+	return n
+}
+
+func smallCache() *Cache { return NewCache(CacheOptions{Bytes: 16 * mib, BufferBytes: 2 * mib}) }
+
+func TestAStreamBypassesThePageCache(t *testing.T) {
+	everywhere(t, func(t *testing.T, w world) {
+		c := smallCache()
+		s := newStream(t, w, c, true)
+		s.grow(8 * mib)
+		if direct := c.Stats().Direct; direct < 7*mib {
+			t.Fatalf("%d of %d bytes were written directly", direct, s.Size())
+		}
+		if w.fs == vfs.OS && s.cached(mib, s.Size()) > 0 {
+			t.Errorf("%d bytes are in the page cache", s.cached(mib, s.Size()))
+		}
+		s.add(largeBatch, true)
+		last := s.NextOffset() - 1
+		slice, err := s.Slice(last-1, math.MaxInt64, mib, true, false)
+		if err != nil || !s.Waiting() || slice.Fd() >= 0 || slice.Bytes() != nil || !slice.Resident() {
+			t.Fatalf("a slice with waiting bytes: %v; it must be resident, without a descriptor and a view", err)
+		}
+		slice.Release()
+		if found, ok, err := s.OffsetForTime(1000+last, 0, false); !ok || found.Offset != last {
+			t.Errorf("the waiting batch by its time: %+v, %v", found, err)
+		}
+		if err := s.ReadRaw(make([]byte, 10), s.Size()-10); err != ErrCold {
+			t.Errorf("the journal reads waiting bytes: %v", err)
+		}
+		for offset := last; offset >= 0; offset -= 7 {
+			s.read(offset, mib)
+		}
+		if err := s.Close(true); err != nil || !bytes.Equal(readFile(t, w.fs, s.name()), s.bytes()) {
+			t.Errorf("the closed file differs from the batches: %v", err)
+		}
+	})
+}
+
+func TestWhatEndsTheDirectPath(t *testing.T) {
+	for name, end := range map[string]func(s *stream){
+		"one batch that is acknowledged before its flush": func(s *stream) { s.add(largeBatch, false) },
+		"a batch of more than a quarter of the buffers":   func(s *stream) { s.add(mib, true) },
+		"small batches": func(s *stream) {
+			for range smallBatches {
+				s.add(100, true)
+			}
+		},
+		"a reader behind the buffers": func(s *stream) {
+			s.read(0, mib)
+			s.add(largeBatch, true)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			everywhere(t, func(t *testing.T, w world) {
+				s := newStream(t, w, smallCache(), true)
+				s.grow(3 * mib)
+				s.read(s.NextOffset()-4, mib)
+				s.add(100, true)
+				if s.add(largeBatch, true); !s.Waiting() {
+					t.Fatal("a reader at the end or one small batch has ended the direct path")
+				}
+				if end(s); s.Waiting() || !bytes.HasPrefix(readFile(t, w.fs, s.name()), s.bytes()) {
+					t.Fatal("the file lacks batches")
+				}
+				s.grow(9 * mib)
+				if s.add(largeBatch, true); !s.Waiting() {
+					t.Error("the direct path does not begin again")
+				}
+				s.read(0, 64*mib)
+			})
+		})
+	}
+}
+
+func TestFullBuffersMakeAppendsWaitForTheWrite(t *testing.T) {
+	c := smallCache()
+	s := newStream(t, worlds(t)[1], c, true)
+	for range 100 {
+		s.add(largeBatch, true)
+	}
+	if direct := c.Stats().Direct; direct < 3*mib || !s.Waiting() {
+		t.Errorf("%d of %d bytes were written directly without a flush", direct, s.Size())
+	}
+}
+
+func TestWithoutDirectWritesThePageCacheIsUsed(t *testing.T) {
+	w, c := worlds(t)[1], smallCache()
+	w.fs.(*vfs.Mem).SetHook(func(op, _ string) error {
+		if op == "direct" {
+			return vfs.ErrNotSupported
+		}
+		return nil
+	})
+	s := newStream(t, w, c, true)
+	if s.grow(2 * mib); c.Stats().Direct != 0 || !bytes.HasPrefix(readFile(t, w.fs, s.name()), s.bytes()) {
+		t.Errorf("%d bytes were written directly, or the file differs", c.Stats().Direct)
+	}
+}
+
+func TestAStreamKeepsItsWindowAndSparesQuietLogs(t *testing.T) {
+	w, c := worlds(t)[0], smallCache()
+	quiet, busy := newStream(t, w, c, false), newStream(t, w, c, false)
+	quiet.grow(mib)
+	busy.grow(24 * mib)
+	c.Tick(1000)
+	if n := busy.cached(0, busy.Size()); n < 6*mib || n > 9*mib || busy.cached(0, 14*mib) > 0 {
+		t.Errorf("the stream has %d bytes in the page cache, with a window of 8 MiB for both logs", n)
+	}
+	if n := quiet.cached(0, quiet.Size()); n < quiet.Size() {
+		t.Errorf("the quiet log has only %d bytes in the page cache", n)
+	}
+	if _, err := busy.Slice(0, math.MaxInt64, 100, true, false); err != ErrCold {
+		t.Errorf("a read of pages that were given back, on an event loop: %v", err)
+	}
+	if err := busy.Delete(); err != nil || c.Stats().Pages > quiet.Size() {
+		t.Errorf("%d bytes are counted after the deletion: %v", c.Stats().Pages, err)
+	}
+}
+
+func TestALaggingReaderKeepsItsPagesWithinTheBudget(t *testing.T) {
+	c := NewCache(CacheOptions{Bytes: 32 * mib, BufferBytes: mib}) // a window of 16 MiB, and 23 MiB in all
+	s := newStream(t, worlds(t)[1], c, false)
+	held := func(now, want int64) {
+		t.Helper()
+		if c.Tick(now); c.Stats().Pages < want-mib || c.Stats().Pages > want+mib {
+			t.Fatalf("%d bytes are held, want about %d", c.Stats().Pages, want)
+		}
+	}
+	s.grow(4 * mib)
+	s.read(0, mib)
+	s.grow(16 * mib)
+	held(1000, 20*mib)
+	for offset := int64(15); offset <= 45; offset += 15 {
+		s.read(offset, mib)
+	}
+	held(2000, 17*mib)
+	s.grow(10 * mib)
+	held(3000, 23*mib)
+	held(3000+readerMemory, 16*mib)
+}
+
+func TestAFollowerKeepsPagesOnlyForReaders(t *testing.T) {
+	c := smallCache()
+	s := newStream(t, worlds(t)[1], c, false)
+	s.o.Cache.SetFollower(true)
+	s.grow(4 * mib)
+	if c.Tick(1000); c.Stats().Pages > followerBytes+countStep {
+		t.Errorf("a follower without readers holds %d bytes", c.Stats().Pages)
+	}
+	s.read(s.NextOffset()-1, 100)
+	s.grow(4 * mib)
+	if c.Tick(2000); c.Stats().Pages < 4*mib {
+		t.Errorf("a follower with a reader holds %d bytes", c.Stats().Pages)
+	}
+}
+
+func TestAReaderOfOldDataReadsAheadAndLeavesTheWindow(t *testing.T) {
+	c := smallCache()
+	s := newStream(t, worlds(t)[0], c, false)
+	s.grow(40 * mib)
+	c.Tick(1000)
+	window := s.Size() - 6*mib
+	if s.read(0, mib); s.cached(mib, 3*mib) < 2*mib {
+		t.Errorf("only %d bytes were read ahead", s.cached(mib, 3*mib))
+	}
+	for offset := int64(16); offset < 16*20; offset += 16 {
+		s.read(offset, mib)
+	}
+	if n := s.cached(0, 20*mib); n > 6*mib || s.cached(window, s.Size()) < 6*mib {
+		t.Errorf("%d old bytes stay in the page cache, and %d of the window", n, s.cached(window, s.Size()))
+	}
+}

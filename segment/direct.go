@@ -1,0 +1,138 @@
+package segment
+
+import (
+	"errors"
+
+	"github.com/millrace/millrace/internal/storage/direct"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// A segment writes its appends on one of two paths. Usually each append is a pwrite into the page
+// cache. During a stream of large batches for which a flush follows anyway, the appends go to the
+// buffers of the Cache, and the flush writes them directly (package direct).
+//
+// The appender keeps a credit. Large batches raise it, and a full credit starts the direct path.
+// Small batches lower it, because the journal makes them durable faster. So do readers that lag
+// behind the buffers, because they would have to read from the disk. An empty credit ends the direct
+// path, and so does one batch that must survive kill -9 before its flush.
+//
+// A background job changes the path. Appends continue while it starts the direct path. They wait
+// while it ends it, because the page cache must not get ahead of the bytes in the buffers.
+type writePath = int32
+
+const (
+	pathCached   writePath = iota
+	pathStarting           // set by the appender; the job sets pathDirect or pathRefused
+	pathRefused
+	pathDirect
+	pathStopping // set by the appender; the job sets pathCached
+)
+
+const (
+	smallBatches = 16 // small batches in a row that empty a full credit
+	// A lagging reader keeps the log in the page cache if it reads at least 1/laggedWeight of what is
+	// appended. It may pause for largestDebt times CacheOptions.StreamBytes.
+	laggedWeight = 8
+	largestDebt  = 16
+)
+
+// AppendForFlush is Append for a batch that the caller acknowledges only after a Flush. Until then
+// the batch may be only in the memory of this process; see Waiting.
+func (s *Segment) AppendForFlush(b record.Batch) error { return s.append(b, true) }
+
+// Waiting reports whether appended batches are not in the file yet, so that kill -9 would lose them.
+func (s *Segment) Waiting() bool {
+	f := s.open.Load()
+	return f != nil && f.direct != nil && f.direct.Waiting()
+}
+
+// WriteOut writes the batches to the file that were appended before the call. It does not make
+// them durable. An error marks the segment as failed. It blocks.
+func (s *Segment) WriteOut() error {
+	f := s.open.Load()
+	if f == nil || !f.pin.TryRetain() {
+		return nil
+	}
+	defer f.pin.Release()
+	return s.writeOut(f)
+}
+
+func (s *Segment) writeOut(f *files) error {
+	if f.direct == nil {
+		return nil
+	}
+	if err := f.direct.WriteOut(); err != nil {
+		return s.fail(err)
+	}
+	return nil
+}
+
+// appendDirect puts a batch into the buffers if the segment is on the direct path. If it returns
+// false without an error, the batch goes to the page cache. It is a call of the appender.
+func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlush bool) (done bool, err error) {
+	sh, c, end := s.o.Cache, s.o.Cache.cache, position+int64(len(b))
+	credit := f.credit
+	if lagged := &sh.readers.lagged; lagged.Load() > 0 {
+		credit = max(credit-laggedWeight*lagged.Swap(0), -largestDebt*c.o.StreamBytes)
+	}
+	large := false
+	switch {
+	case !forFlush || !f.allocates || !c.ring.Fits(len(b)) || direct.BlockEnd(end) > f.room.Load():
+		credit = min(credit, 0)
+	case len(b) >= c.o.BatchBytes:
+		credit, large = credit+int64(len(b)), true
+	default:
+		credit = max(credit-c.o.StreamBytes/smallBatches, min(credit, 0))
+	}
+	f.credit = min(credit, c.o.StreamBytes)
+	if spills := large && credit < 0; spills != sh.spills.Load() {
+		sh.spills.Store(spills)
+	}
+
+	switch f.path.Load() {
+	case pathCached:
+		if f.credit == c.o.StreamBytes {
+			f.path.Store(pathStarting)
+			s.work.want(wantPath)
+		}
+		return false, nil
+	case pathStarting:
+		return false, nil
+	case pathRefused:
+		f.credit = 0
+		f.path.Store(pathCached)
+		return false, nil
+	case pathDirect:
+		if f.credit > 0 {
+			if err := f.direct.Append(b, position); !errors.Is(err, direct.ErrNoRoom) {
+				return err == nil, err
+			}
+			if f.direct.Waiting() { // the producers are faster than the disk
+				break
+			}
+		}
+		f.credit = min(f.credit, 0)
+		f.path.Store(pathStopping)
+	}
+	s.work.want(wantPath)
+	return false, ErrWait
+}
+
+// changePath is the background work of appendDirect. The caller holds s.files.
+func (s *Segment) changePath(f *files) {
+	switch f.path.Load() {
+	case pathStarting:
+		next := pathDirect
+		if s.sealed.Load() || f.direct.Start(s.o.FS, s.path(logSuffix)) != nil {
+			next = pathRefused
+		}
+		f.path.Store(next)
+	case pathDirect:
+		_ = s.writeOut(f) // the next append returns the error
+	case pathStopping:
+		if err := f.direct.Stop(); err != nil {
+			_ = s.fail(err)
+		}
+		f.path.Store(pathCached)
+	}
+}
