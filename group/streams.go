@@ -164,6 +164,10 @@ func (x slot) inRole(r role) slot { return slot{set: x.set, partition: x.partiti
 // next changes the role of a task in place, so that the client keeps its open state stores. A
 // standby stays until the task can become active. An active task becomes a standby in the step that
 // revokes it.
+//
+// No task is revoked before the client has reported its last assignment. Kafka Streams reports its
+// tasks only when they differ from its last report. If a task came and went between two reports, the
+// revocation would never be confirmed.
 func (g *streamsGroup) next(m *streamsMember, owned slots) progress {
 	var keep, lost slots
 	for _, x := range m.assigned {
@@ -175,6 +179,9 @@ func (g *streamsGroup) next(m *streamsMember, owned slots) progress {
 		if standby := x.inRole(standbyRole); m.target.has(standby) && g.isFree(standby, m) {
 			keep = append(keep, standby)
 		}
+	}
+	if len(lost) > 0 && m.unreported && !m.assigned.within(owned) {
+		return m.progress
 	}
 	if keep = sortSlots(keep); mayOwn(owned, lost) {
 		return progress{epoch: m.epoch, phase: revoking, assigned: keep, revoked: lost}

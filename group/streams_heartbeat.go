@@ -165,6 +165,12 @@ func (s *Shard) stayInStreamsGroup(now int64, c *Client, who *claim, r *streamsR
 	g.delayed = now < g.delayUntil
 	before := m.assigned
 	g.step(now, m, who.owned, false)
+	if who.owned != nil {
+		m.unreported = !m.assigned.within(who.owned)
+	}
+	if m.unreported && m.epoch < g.targetEpoch {
+		g.startDeadline(now, m) // a revocation waits for the report
+	}
 	if refusal = g.starved(m); refusal.Code != wire.None && r.MemberEpoch == m.epoch && len(before) == 0 {
 		return nil, refusal
 	}
@@ -337,13 +343,13 @@ func (g *streamsGroup) addStatuses(now int64, m *streamsMember, resp *streamsRes
 	if g.shutdownBy != "" {
 		add(streams.ShutdownApplication, fmt.Sprintf("Streams group member %s encountered a fatal error and requested a shutdown for the entire application.", g.shutdownBy))
 	}
-	var lacking []string
-	for key := range strings.SplitSeq(c.Streams.RequiredTags, ",") {
-		if key != "" && !slices.ContainsFunc(m.data.tags, func(tag schema.StreamsGroupMemberValueKeyValue) bool { return tag.Key == key }) {
-			lacking = append(lacking, key)
-		}
+	if c.Streams.RequiredTags == "" {
+		return
 	}
-	if lacking != nil {
+	lacking := slices.DeleteFunc(strings.Split(c.Streams.RequiredTags, ","), func(key string) bool {
+		return slices.ContainsFunc(m.data.tags, func(tag schema.StreamsGroupMemberValueKeyValue) bool { return tag.Key == key })
+	})
+	if len(lacking) > 0 {
 		add(streams.MissingClientTags, fmt.Sprintf("Missing required client tags for rack-aware standby assignment: [%s]. "+
 			"Configure them via 'client.tag.<tagKey>' in your Streams config.", strings.Join(lacking, ", ")))
 	}

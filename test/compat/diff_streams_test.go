@@ -243,6 +243,7 @@ func streamsTopics(c *talk) {
 	c.awaitTopic(c.own("changelog"), 2)
 	c.ask("of the changelog", 4, describeConfigs(kmsg.ConfigResourceTypeTopic, c.own("changelog"), "cleanup.policy"))
 	a.beat("gets its tasks")
+	a.quiet(1, owning(a.heartbeat(a.epoch), a.active, nil))
 	a.say("owns an unknown subtopology", owning(a.heartbeat(a.epoch), []kmsg.TaskIDs{{SubtopologyID: "7", Partitions: []int32{0}}}, nil))
 	a.say("owns an unknown task", owning(a.heartbeat(a.epoch), nil, []kmsg.TaskIDs{{SubtopologyID: "1", Partitions: []int32{2}}}))
 	c.quiet(3, morePartitions(c.own("in"), 3))

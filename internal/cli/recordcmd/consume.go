@@ -57,10 +57,8 @@ FORMAT is that of franz-go and rpk: %t topic, %p partition, %o offset, %k key, %
 the prefix kcat:, as in "kcat:%s", it is that of kcat. -J prints the JSON of kcat, one document on a line. There U+FFFD replaces bytes that
 are not UTF-8.`,
 		Example: `  millrace consume greetings -n 1
-  millrace consume orders -e -f '%p %o %k=%v\n'
-  millrace consume orders -o @-1h -J | jq .payload
-  millrace consume orders payments -g audit
-  millrace consume jobs -g workers --protocol share -n 10`,
+  millrace consume orders -o @-1h -e -J | jq .payload
+  millrace consume orders payments -g audit --protocol consumer -f '%p %o %k=%v\n'`,
 		Args:              cli.Needs("TOPIC..."),
 		ValidArgsFunction: client.Complete(client.EveryTopic),
 	}
