@@ -37,7 +37,8 @@ type txnBrokers struct {
 // startTransactional starts the brokers for a test of transactions.
 func startTransactional(t *testing.T) *txnBrokers {
 	t.Helper()
-	b, settings := &txnBrokers{t: t}, []string{quickAborts, "group.initial.rebalance.delay.ms=0"}
+	b, settings := &txnBrokers{t: t}, []string{quickAborts, "group.initial.rebalance.delay.ms=0", "group.streams.initial.rebalance.delay.ms=0",
+		"group.streams.min.session.timeout.ms=6000", "group.streams.session.timeout.ms=6000"}
 	switch {
 	case *txnNodes > 1:
 		c := newTrio(t, *peer, append(settings, "min.insync.replicas=2")...)

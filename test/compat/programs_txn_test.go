@@ -250,10 +250,12 @@ func TestExactlyOnce(t *testing.T) {
 		if *only != "" {
 			return
 		}
-		t.Run("streams", func(t *testing.T) {
-			t.Parallel()
-			sum(t, addr)
-		})
+		for name, protocol := range map[string]string{"streams": "classic", "streams-group": "streams"} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				sum(t, addr, protocol)
+			})
+		}
 		t.Run("connect", func(t *testing.T) {
 			t.Parallel()
 			feed(t, addr)
@@ -333,11 +335,11 @@ func awaitCommitted(t *testing.T, addr, group, topic string, meanwhile func()) {
 
 // sum runs a Kafka Streams application with exactly_once_v2, which adds up amounts by account. The
 // sums must be exact.
-func sum(t *testing.T, addr string) {
-	amounts, sums := fresh(t, addr, "amounts", 2), fresh(t, addr, "sums", 2)
+func sum(t *testing.T, addr, protocol string) {
+	amounts, sums := fresh(t, addr, "amounts-"+protocol, 2), fresh(t, addr, "sums-"+protocol, 2)
 	dir := t.TempDir()
 	start := func() *process {
-		return program{name: "streams", argv: compatJava(t, "Sums")}.start(t, addr, "sum", "--topic", amounts, "--to", sums, "--state", dir)
+		return program{name: "streams", argv: compatJava(t, "Sums")}.start(t, addr, "sum", "--topic", amounts, "--to", sums, "--state", dir, "--protocol", protocol)
 	}
 	const accounts = 20
 	want := map[string]int64{}

@@ -55,7 +55,7 @@ func (e *kafkaExport) plan(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	refused := func(_ bool, name, _ string) string {
+	refused := func(_ meta.ResourceType, name, _ string) string {
 		if strings.HasPrefix(name, "millrace.") {
 			return "Kafka has no such setting"
 		}

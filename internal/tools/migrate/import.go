@@ -54,12 +54,15 @@ func (i *kafkaImport) plan(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	refused := func(topic bool, name, value string) string {
+	refused := func(kind meta.ResourceType, name, value string) string {
 		set := map[string]string{name: value}
 		var err error
-		if topic {
+		switch kind {
+		case meta.TopicResource:
 			_, err = cfg.TopicConfig(set)
-		} else {
+		case meta.GroupResource:
+			err = checkGroupSetting(cfg, name, value)
+		default:
 			err = cfg.CheckDynamic(set, true)
 		}
 		if err == nil {

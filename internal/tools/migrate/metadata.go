@@ -15,16 +15,17 @@ type clusterMetadata struct {
 	topics []*meta.Topic // sorted by name
 	// brokers: dynamic settings of all brokers under "", and of one broker under its id
 	brokers      map[string]map[string]string
+	groups       map[string]map[string]string // settings by group id
 	nextProducer int64
 }
 
 // metadataOf returns the metadata of the chosen topics, or of all topics if chosen is nil. refused
 // returns the reason why a setting cannot be copied, or "". These reasons are in notes.
-func metadataOf(im *meta.Image, node int32, chosen []string, refused func(topic bool, name, value string) string) (c clusterMetadata, notes []string, err error) {
-	filter := func(topic bool, of string, settings map[string]string) map[string]string {
+func metadataOf(im *meta.Image, node int32, chosen []string, refused func(kind meta.ResourceType, name, value string) string) (c clusterMetadata, notes []string, err error) {
+	filter := func(kind meta.ResourceType, of string, settings map[string]string) map[string]string {
 		kept := maps.Clone(settings)
 		for _, name := range slices.Sorted(maps.Keys(settings)) {
-			if why := refused(topic, name, settings[name]); why != "" {
+			if why := refused(kind, name, settings[name]); why != "" {
 				notes = append(notes, fmt.Sprintf("%s: the setting %s=%s was ignored: %s", of, name, settings[name], why))
 				delete(kept, name)
 			}
@@ -39,14 +40,20 @@ func metadataOf(im *meta.Image, node int32, chosen []string, refused func(topic 
 	im.EachTopic(func(t *meta.Topic) bool {
 		if chosen == nil || slices.Contains(chosen, t.Name) {
 			moved := *t
-			moved.Config = filter(true, t.Name, t.Config)
+			moved.Config = filter(meta.TopicResource, t.Name, t.Config)
 			c.topics = append(c.topics, &moved)
 		}
 		return true
 	})
 	c.brokers = map[string]map[string]string{}
 	for _, name := range []string{"", fmt.Sprint(node)} {
-		c.brokers[name] = filter(false, "brokers", im.Config(meta.Resource{Type: meta.BrokerResource, Name: name}))
+		c.brokers[name] = filter(meta.BrokerResource, "brokers", im.Config(meta.Resource{Type: meta.BrokerResource, Name: name}))
+	}
+	c.groups = map[string]map[string]string{}
+	if chosen == nil || slices.Contains(chosen, meta.OffsetsTopic) {
+		im.EachConfiguredGroup(func(id string) {
+			c.groups[id] = filter(meta.GroupResource, fmt.Sprintf("group %q", id), im.Config(groupResource(id)))
+		})
 	}
 	c.nextProducer = FirstProducerID(im.NextProducerID(), time.Now())
 	return c, notes, nil
@@ -61,10 +68,16 @@ func (c *clusterMetadata) records(node int32, directory wire.UUID) [][]meta.Reco
 	for _, name := range slices.Sorted(maps.Keys(c.brokers)) {
 		records = appendSettings(records, meta.Resource{Type: meta.BrokerResource, Name: name}, c.brokers[name])
 	}
-	for _, t := range c.topics {
-		if records = append(records, topicRecords(t, node, directory)...); len(records) >= enough {
+	add := func(more []meta.Record) {
+		if records = append(records, more...); len(records) >= enough {
 			pieces, records = append(pieces, records), nil
 		}
+	}
+	for _, t := range c.topics {
+		add(topicRecords(t, node, directory))
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.groups)) {
+		add(appendSettings(nil, groupResource(id), c.groups[id]))
 	}
 	return append(pieces, records)
 }

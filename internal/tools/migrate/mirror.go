@@ -247,6 +247,7 @@ type origin struct {
 	settings map[string]map[string]string
 	// deleteRetentionMs has the value of each topic, also if it is the default of the brokers.
 	deleteRetentionMs map[string]int64
+	groups            map[string]map[string]string // settings by group id; nil if they are not copied
 }
 
 // readSource reads the topics, settings and leaders of the source cluster.
@@ -274,6 +275,11 @@ func (m *Mirror) readSource(ctx context.Context) (*origin, error) {
 	if err := m.readSettings(ctx, there); err != nil {
 		return nil, err
 	}
+	if slices.Contains(there.chosen, meta.OffsetsTopic) || m.options.Topics == nil {
+		if there.groups, err = m.readGroupSettings(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return there, nil
 }
 
@@ -291,7 +297,7 @@ func (m *Mirror) adopt(there *origin) error {
 			delete(m.copies, name)
 		}
 	}
-	return nil
+	return m.updateGroups(there.groups)
 }
 
 // readSettings reads the settings that were set on the chosen topics themselves.

@@ -17,7 +17,7 @@ import org.apache.kafka.streams.state.KeyValueStore;
  * Adds up amounts by account with Kafka Streams and exactly_once_v2, until stdin ends or the process is killed. The sums pass a repartition topic
  * and a store, so a transaction contains records of three topics and the offsets of two.
  *
- * <p>Sums sum --bootstrap HOST:PORT --topic AMOUNTS --to SUMS --state DIRECTORY
+ * <p>Sums sum --bootstrap HOST:PORT --topic AMOUNTS --to SUMS --state DIRECTORY --protocol classic|streams
  */
 final class Sums {
     public static void main(String[] args) throws Exception {
@@ -32,10 +32,13 @@ final class Sums {
             .toStream()
             .peek((account, sum) -> System.out.println("summed\t" + account + "\t" + sum))
             .to(flags.get("to"), Produced.with(Serdes.String(), Serdes.Long()));
-        // A static member comes back after a kill without the wait for the end of its session.
         Properties p = Producers.properties(flags.get("bootstrap"), "application.id", "sums-of-" + flags.get("topic"), "state.dir", flags.get("state"),
             "processing.guarantee", "exactly_once_v2", "commit.interval.ms", "100", "num.stream.threads", "1", "consumer.auto.offset.reset", "earliest",
-            "consumer.group.instance.id", "sums", "consumer.session.timeout.ms", "10000", "consumer.heartbeat.interval.ms", "300");
+            "group.protocol", flags.get("protocol"));
+        if (flags.get("protocol").equals("classic")) {
+            // A static member comes back after a kill without the wait for the end of its session. A streams group would refuse it until then.
+            p.putAll(Map.of("consumer.group.instance.id", "sums", "consumer.session.timeout.ms", "10000", "consumer.heartbeat.interval.ms", "300"));
+        }
         KafkaStreams s = new KafkaStreams(b.build(), p);
         s.setStateListener((now, before) -> System.out.println(now.toString().toLowerCase()));
         s.start();
