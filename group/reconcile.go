@@ -51,10 +51,11 @@ type holder[D any] struct {
 
 // reconcile moves a member one step towards its target.
 func (g *epochGroup[D]) reconcile(now int64, m *epochMember[D], owned slots, resubscribed bool) {
+	if g.atTarget(m) && !resubscribed {
+		return
+	}
 	var p progress
 	switch {
-	case g.atTarget(m) && !resubscribed:
-		return
 	case m.phase == revoking && mayOwn(owned, m.revoked):
 		// A newer target has to wait. Only sets that the member has given up are added.
 		if !resubscribed {
