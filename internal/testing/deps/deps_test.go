@@ -76,6 +76,7 @@ var packages = []rule{
 	{2, "internal/security/acl", "meta"},
 	{2, "internal/security/quota", "meta"},
 	{2, "txn", "meta"},
+	{2, "internal/cluster/balance", ""},
 	{2, "internal/storage/kraft", "meta"},
 	{2, "internal/storage/fields", "meta"},
 	{1, "index", ""},
@@ -182,7 +183,7 @@ func TestDecisionsArePure(t *testing.T) {
 	forbidden := []string{"time.Now(", "time.Since(", "time.After(", "time.NewTimer(", "time.NewTicker(", "time.Sleep(", "rand.Int", "\tgo func", "\tgo "}
 	// the goroutine and the clock around the deterministic voter
 	driver := filepath.Join("quorum", "quorum.go")
-	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "txn", "internal/base/schedule", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "segment", "replica"} {
+	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "txn", "internal/base/schedule", "internal/cluster/balance", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "segment", "replica"} {
 		for name, src := range sources(t, folder) {
 			if name == driver {
 				continue
