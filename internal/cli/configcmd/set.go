@@ -37,7 +37,9 @@ func parseAlteration(text string) (alteration, error) {
 	if !ok || a.name == "" {
 		return a, fmt.Errorf("%s: expected key=value, key+=value or key-=value", text)
 	}
-	return a, nil
+	var err error
+	a.value, err = cli.SettingValue(a.name, value)
+	return a, err
 }
 
 func parseAlterations(texts, deleted []string) ([]alteration, error) {
@@ -100,7 +102,7 @@ func newSet() *cobra.Command {
 		Long: client.ResourceHelp + `
 
 key=value sets a value. key+=value adds to a list, and key-=value removes from it. --delete restores the default. Either all changes are
-made or none. With --dry-run the broker only validates the changes.`,
+made or none. With --dry-run the broker only validates the changes. Settings that end in .ms or .bytes take units, such as 7d or 1GiB.`,
 		Example: `  millrace config set topic/orders retention.ms=3600000 cleanup.policy+=compact
   millrace config set topic/orders --delete retention.ms
   millrace config set brokers log.retention.ms=86400000 --dry-run`,

@@ -16,8 +16,9 @@ func NewTopicAlter() *cobra.Command {
 		Use:   "alter NAME... [-c key=value]... [--delete KEY]... [--dry-run]",
 		Short: "Change settings of topics",
 		Long: `key=value sets a value. key+=value adds to a list, and key-=value removes from it. --delete restores the default. For each topic
-either all changes are made or none. With --dry-run the broker only validates the changes.`,
-		Example: `  millrace topic alter orders -c retention.ms=3600000
+either all changes are made or none. With --dry-run the broker only validates the changes. Settings that end in .ms or .bytes
+take units, such as 7d or 1GiB.`,
+		Example: `  millrace topic alter orders -c retention.ms=7d -c retention.bytes=10GiB
   millrace topic alter orders payments -c cleanup.policy+=compact --dry-run
   millrace topic alter orders --delete retention.ms`,
 		Args:              cli.Needs("NAME..."),

@@ -133,6 +133,10 @@ func newCreate() *cobra.Command {
 			if !ok || key == "" {
 				return cli.Usage(c, fmt.Errorf("-c %s: expected key=value", s))
 			}
+			value, err := cli.SettingValue(key, value)
+			if err != nil {
+				return cli.Usage(c, err)
+			}
 			configs[key] = &value
 		}
 		cl, err := flags.Dial(c.Context())
