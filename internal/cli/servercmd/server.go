@@ -103,6 +103,7 @@ const threeNodes = `  V=1@127.0.0.1:19093,2@127.0.0.1:29093,3@127.0.0.1:39093
 
 // serve runs the broker until the context ends.
 func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) error {
+	f.recallPlace()
 	cfg, secured, err := loadSecureConfig(ctx, f)
 	if refused := (*cli.Failure)(nil); errors.As(err, &refused) {
 		return refused
@@ -145,7 +146,7 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 	limits := cgroup.Read(os.DirFS("/"))
 	fitRuntime(limits, log)
 	sleep.Reserve()
-	broken := make(chan error, 1)
+	broken, removed := make(chan error, 1), make(chan struct{})
 	node, err := broker.Start(broker.Options{
 		Config:      cfg,
 		Log:         log,
@@ -153,6 +154,7 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 		MemoryLimit: limits.MemoryBytes,
 		Join:        admitNodes,
 		Cancel:      ctx.Done(),
+		Removed:     func() { close(removed) },
 		Fatal: func(err error) {
 			select {
 			case broken <- err:
@@ -169,6 +171,7 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 		return startFailure(cfg, err)
 	}
 	admin.show(node)
+	f.rememberPlace(secured, cfg, log)
 	at := launch.Ports{Kafka: node.Addrs()[cfg.Listeners()[0].Name].String(), Admin: admin.address(), PID: os.Getpid()}
 	files, err := clientFiles(cfg, at.Kafka)
 	if err != nil {
@@ -185,6 +188,8 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 	select {
 	case err = <-broken:
 		log.Error("the broker stops after a fatal error", "err", err)
+	case <-removed:
+		defer awaitSwitchOff(ctx, secured, log)
 	case <-ctx.Done():
 		log.Info("shutting down; send the signal again to stop at once")
 	}
@@ -257,6 +262,8 @@ func startFailure(cfg *config.Config, err error) error {
 		return cli.NewFailure(cli.ExitFailed, "data_dir_permission", err.Error(), fmt.Sprintf("user %d must be able to write there: chown -R %[1]d:%d DIRECTORY", os.Geteuid(), os.Getegid()))
 	case errors.As(err, &lost):
 		return cli.NewFailure(cli.ExitFailed, "data_dir_incomplete", err.Error(), "")
+	case strings.Contains(err.Error(), "it belongs to node.id="):
+		return cli.NewFailure(cli.ExitFailed, "start", err.Error(), "start the node with the settings of its last start, such as -o node.id=N and -o controller.quorum.voters=...")
 	case errors.Is(err, vfs.ErrLocked):
 		return cli.NewFailure(cli.ExitFailed, "data_dir_in_use", err.Error(), "another server uses this directory: stop it, or use another directory with --data-dir")
 	case errors.Is(err, engine.ErrForeign), errors.Is(err, quorum.ErrKafka):
