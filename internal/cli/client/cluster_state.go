@@ -20,14 +20,15 @@ type ClusterState struct {
 	Quorum    *QuorumState // nil if the brokers do not have this API
 	QuorumErr error
 	// Hidden: the quorum exists, but this client may not ask it, or not through that broker
-	Hidden      bool
-	Brokers     []BrokerState
-	voters      []VoterProblem
-	Unreachable []int32
-	Partitions  []PartitionState
-	MinISR      map[string]int // min.insync.replicas of the topics
-	Disks       []DiskTrouble
-	Features    map[string]int16 // finalized features with their levels
+	Hidden        bool
+	Brokers       []BrokerState
+	VoterProblems []VoterProblem
+	Cordoned      []int32 // brokers that get no new replicas
+	Unreachable   []int32
+	Partitions    []PartitionState
+	MinISR        map[string]int // min.insync.replicas of the topics
+	Disks         []DiskTrouble
+	Features      map[string]int16 // finalized features with their levels
 }
 
 // BrokerState is one broker of a ClusterState.
@@ -46,7 +47,7 @@ type BrokerState struct {
 func (cl *Cluster) State(ctx context.Context) (*ClusterState, error) {
 	s := &ClusterState{Features: map[string]int16{}}
 	var err error
-	if s.ID, s.Brokers, err = cl.allBrokers(ctx); err != nil {
+	if s.ID, s.Brokers, err = cl.AllBrokers(ctx); err != nil {
 		return nil, err
 	}
 	if s.Quorum, s.QuorumErr = cl.Quorum(ctx); s.QuorumErr != nil {
@@ -74,10 +75,10 @@ func (cl *Cluster) State(ctx context.Context) (*ClusterState, error) {
 				serving = append(serving, b.ID)
 			}
 		}
-		s.voters = s.Quorum.VoterProblems(all, cl.ConfiguredVoters(ctx, serving))
+		s.VoterProblems = s.Quorum.VoterProblems(all, cl.ConfiguredVoters(ctx, serving))
 	}
-	sizes, troubles := cl.LogDirs(ctx)
-	s.Disks = troubles
+	var sizes map[int32]int64
+	sizes, s.Disks, s.Cordoned = cl.logDirs(ctx)
 	for i := range s.Brokers {
 		if size, ok := sizes[s.Brokers[i].ID]; ok {
 			s.Brokers[i].Size = &size
@@ -86,9 +87,9 @@ func (cl *Cluster) State(ctx context.Context) (*ClusterState, error) {
 	return s, nil
 }
 
-// allBrokers returns the id of the cluster and its brokers. It includes fenced brokers if the
+// AllBrokers returns the id of the cluster and its brokers. It includes fenced brokers if the
 // cluster has this API.
-func (cl *Cluster) allBrokers(ctx context.Context) (id string, all []BrokerState, err error) {
+func (cl *Cluster) AllBrokers(ctx context.Context) (id string, all []BrokerState, err error) {
 	request := kmsg.NewPtrDescribeClusterRequest()
 	request.IncludeFencedBrokers = true
 	if response, err := request.RequestWith(ctx, cl.Raw); err == nil && response.ErrorCode == 0 && len(response.Brokers) > 0 {

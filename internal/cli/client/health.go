@@ -69,14 +69,17 @@ func (s *ClusterState) Health() Health {
 			h.Controller = "the metadata quorum has no leader, or its leader cannot be reached"
 		}
 	} else if s.Quorum != nil {
-		h.Behind = s.Quorum.behind()
+		h.Behind = s.Quorum.Behind()
 	}
-	for _, p := range s.voters {
-		if p.unavoidable {
+	for _, p := range s.VoterProblems {
+		if p.harmless {
 			h.Notes = append(h.Notes, p.Text)
 		} else {
 			h.Quorum = append(h.Quorum, p.Text)
 		}
+	}
+	for _, id := range s.Cordoned {
+		h.Notes = append(h.Notes, fmt.Sprintf("broker %d is cordoned and gets no new partitions", id))
 	}
 	h.Healthy = len(h.problems()) == 0
 	return h
@@ -132,6 +135,12 @@ func (h *Health) Failure() error {
 // LogDirs returns the size of the logs on each broker, and the problems of the log directories.
 // Brokers without this API are left out.
 func (cl *Cluster) LogDirs(ctx context.Context) (sizes map[int32]int64, troubles []DiskTrouble) {
+	sizes, troubles, _ = cl.logDirs(ctx)
+	return sizes, troubles
+}
+
+// logDirs also returns the brokers whose directories are all cordoned.
+func (cl *Cluster) logDirs(ctx context.Context) (sizes map[int32]int64, troubles []DiskTrouble, cordoned []int32) {
 	sizes = map[int32]int64{}
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
@@ -142,6 +151,9 @@ func (cl *Cluster) LogDirs(ctx context.Context) (sizes map[int32]int64, troubles
 		}
 		id := shard.Meta.NodeID
 		sizes[id] = 0
+		if len(response.Dirs) > 0 && !slices.ContainsFunc(response.Dirs, func(d kmsg.DescribeLogDirsResponseDir) bool { return !d.IsCordoned }) {
+			cordoned = append(cordoned, id)
+		}
 		for _, d := range response.Dirs {
 			for _, t := range d.Topics {
 				for _, p := range t.Partitions {
@@ -160,5 +172,6 @@ func (cl *Cluster) LogDirs(ctx context.Context) (sizes map[int32]int64, troubles
 		}
 	}
 	slices.SortFunc(troubles, func(a, b DiskTrouble) int { return int(a.Broker - b.Broker) })
-	return sizes, troubles
+	slices.Sort(cordoned)
+	return sizes, troubles, cordoned
 }

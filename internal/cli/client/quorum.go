@@ -33,6 +33,8 @@ type Voter struct {
 	Lag       int64    `json:"lag"`
 	CaughtUp  *int64   `json:"caught_up_ms_ago"` // by the clock of the leader; null if unknown
 	Endpoints []string `json:"endpoints"`
+	// Directory is the id of the log directory with its votes. A change of the voters must name it.
+	Directory [16]byte `json:"-"`
 }
 
 // DescribeQuorum returns the state of the metadata quorum from its leader.
@@ -83,7 +85,7 @@ func (cl *Cluster) Quorum(ctx context.Context) (*QuorumState, error) {
 		}
 	}
 	row := func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) Voter {
-		r := Voter{ID: v.ReplicaID, LogEnd: v.LogEndOffset, Lag: q.LogEnd - max(v.LogEndOffset, 0), Endpoints: []string{}}
+		r := Voter{ID: v.ReplicaID, LogEnd: v.LogEndOffset, Lag: q.LogEnd - max(v.LogEndOffset, 0), Endpoints: []string{}, Directory: v.ReplicaDirectoryID}
 		if now > 0 && v.LastCaughtUpTimestamp > 0 {
 			ago := max(0, now-v.LastCaughtUpTimestamp)
 			r.CaughtUp = &ago
@@ -122,8 +124,8 @@ func (cl *Cluster) Controller(ctx context.Context, m kadm.Metadata) (int32, erro
 	return q.Leader, nil
 }
 
-// behind returns the voters that have not been caught up for 10 seconds.
-func (q *QuorumState) behind() []int32 {
+// Behind returns the voters that have not been caught up for 10 seconds.
+func (q *QuorumState) Behind() []int32 {
 	const patience = 10 * time.Second
 	ids := []int32{}
 	for _, v := range q.Voters {

@@ -205,7 +205,7 @@ func (cl *Cluster) CheckBrokerExists(ctx context.Context, r Resource) error {
 	if slices.Contains(ids, r.Name) {
 		return nil
 	}
-	if _, all, err := cl.allBrokers(ctx); err == nil && slices.ContainsFunc(all, func(b BrokerState) bool { return fmt.Sprint(b.ID) == r.Name }) {
+	if _, all, err := cl.AllBrokers(ctx); err == nil && slices.ContainsFunc(all, func(b BrokerState) bool { return fmt.Sprint(b.ID) == r.Name }) {
 		return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("broker %s does not run, and only this broker can return its settings (running: %s)", r.Name, strings.Join(ids, ", ")), "millrace cluster health shows the problems")
 	}
 	return cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("broker %s does not exist (the cluster has %s)", r.Name, strings.Join(ids, ", ")), "millrace cluster info shows all brokers")

@@ -15,8 +15,8 @@ import (
 // VoterProblem is a weakness of the set of voters of the metadata quorum.
 type VoterProblem struct {
 	Text, Fix string
-	// unavoidable: the cluster has too few nodes for a better quorum
-	unavoidable bool
+	// harmless is set if the cluster has too few nodes for a better quorum, or only a setting is outdated.
+	harmless bool
 }
 
 // ConfiguredVoters returns the node ids in controller.quorum.voters, by broker. Brokers that do not
@@ -75,19 +75,31 @@ func (q *QuorumState) VoterProblems(brokers []int32, configured map[int32][]int3
 			differ = append(differ, id)
 		}
 	}
-	const add = "give the vote to running nodes with kafka-metadata-quorum.sh add-controller"
+	const add = "give the vote to running nodes with millrace cluster voter add ID"
 	if differ != nil {
-		problems = append(problems, VoterProblem{
+		// The setting only leads a new node to the cluster. It shows a weakness if the quorum is smaller
+		// than the operator wanted, and has either no reserve or a named broker without a vote.
+		weaker := func(id int32) bool {
+			waits := slices.ContainsFunc(configured[id], func(named int32) bool { return slices.Contains(brokers, named) && !slices.Contains(voters, named) })
+			return len(voters) < len(configured[id]) && (len(voters) < 3 || waits)
+		}
+		at := slices.IndexFunc(differ, weaker)
+		id := differ[max(at, 0)]
+		p := VoterProblem{
 			Text: fmt.Sprintf("the metadata quorum has %s (%s), but controller.quorum.voters of broker %d names %s",
-				cli.Counted(len(voters), "voter"), cli.JoinNumbers(voters), differ[0], cli.JoinNumbers(configured[differ[0]])),
+				cli.Counted(len(voters), "voter"), cli.JoinNumbers(voters), id, cli.JoinNumbers(configured[id])),
 			Fix: "start the missing nodes, " + add + ", or correct the setting",
-		})
+		}
+		if p.harmless = at < 0; p.harmless {
+			p.Fix = "name the present voters in the setting before the next start; millrace cluster voter list shows their addresses"
+		}
+		problems = append(problems, p)
 	}
 	nodes := slices.Concat(brokers, voters)
 	slices.Sort(nodes)
 	if count := len(slices.Compact(nodes)); len(voters) < 3 && count > 1 {
 		p := VoterProblem{Text: fmt.Sprintf("the metadata quorum survives no failure of a voter: it has %d (%s), and needs 3", len(voters), cli.JoinNumbers(voters)), Fix: add}
-		if p.unavoidable = count < 3; p.unavoidable {
+		if p.harmless = count < 3; p.harmless {
 			p.Fix = "add a third node, and " + add
 		}
 		problems = append(problems, p)

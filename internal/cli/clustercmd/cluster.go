@@ -1,4 +1,5 @@
-// Package clustercmd has the command cluster, which shows a cluster and moves its partitions.
+// Package clustercmd has the command cluster, which shows a cluster, moves its partitions and changes
+// its nodes.
 package clustercmd
 
 import (
@@ -21,15 +22,15 @@ import (
 func New(more ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cluster",
-		Short: "Show a cluster and its health; list and move partitions",
+		Short: "Show a cluster and its health; move partitions; take nodes out",
 		Example: `  millrace cluster info
   millrace cluster health
-  millrace cluster partitions --under-replicated
-  millrace cluster move orders --to 2,3,4 --dry-run`,
+  millrace cluster rebalance --throttle 50MB/s
+  millrace cluster decommission 2`,
 		Args: cli.SubcommandsOnly,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newInfo(), newHealth(), newPartitions(), newMove())
+	c.AddCommand(newInfo(), newHealth(), newPartitions(), newMove(), newRebalance(), newDecommission(), newVoter(), newRestartCheck())
 	c.AddCommand(more...)
 	return c
 }

@@ -20,7 +20,7 @@ func newHealth() *cobra.Command {
 cases:
 
   controller      no controller answers, or a voter of the metadata quorum is behind
-  voters          they differ from controller.quorum.voters, or fewer than three of three or more nodes vote
+  voters          a node that controller.quorum.voters names lacks its vote, or fewer than three of three or more nodes vote
   broker          it cannot be reached, or it is fenced: the controller receives no heartbeats from it
   log directory   it has failed, is full, or has a damaged partition
   partition       it is offline: it has no leader

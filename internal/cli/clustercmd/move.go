@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ type moveFlags struct {
 	leaders, list, cancel, dryRun bool
 	wait                          time.Duration
 	output                        string
+	throttle                      throttleFlag
 }
 
 func newMove() *cobra.Command {
@@ -33,7 +35,8 @@ func newMove() *cobra.Command {
 		Long: `With --to, the named brokers become the replicas of every named partition. The first broker becomes the preferred leader. Each
 further partition begins with the next broker, so that the leaders are spread. With -r N each partition gets only N of the
 brokers. The cluster copies the data first, and removes the old replicas when the new ones are in sync. Ctrl-C ends only the
-waiting, not the move.
+waiting, not the move. --throttle limits the rate until the move ends or is cancelled. To spread all topics over all brokers, use
+millrace cluster rebalance.
 
 With --leaders, each partition gets its preferred leader, the first of its replicas, if that replica is in sync. Without topics
 this applies to all partitions. --list shows the moves in progress. --cancel cancels them and restores the old replicas.`,
@@ -53,6 +56,7 @@ this applies to all partitions. --list shows the moves in progress. --cancel can
 	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel the moves in progress and restore the old replicas")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print the plan")
 	cli.AddDuration(c, &f.wait, "wait", time.Hour, "longest wait for the copies; 0 returns after the start of the move")
+	addThrottle(c, &f.throttle)
 	cli.CompleteFlag(c, "to", client.Complete(everyBroker))
 	cli.CompleteFlag(c, "replicas", cli.CompleteNothing)
 	cli.CompleteFlag(c, "wait", cli.CompleteNothing)
@@ -102,6 +106,8 @@ func (f *moveFlags) check(args []string) (to []int32, err error) {
 		return nil, fmt.Errorf("-r %d: expected a number from 1 to the number of brokers in --to", f.replicas)
 	case f.wait < 0:
 		return nil, errors.New("--wait must not be less than 0")
+	case f.throttle.rate > 0 && (len(f.to) == 0 || f.wait == 0):
+		return nil, errors.New("--throttle needs --to, and a --wait above 0, because the command removes the throttle at the end of the move")
 	}
 	for _, text := range f.to {
 		id, err := strconv.ParseInt(text, 10, 32)
@@ -166,9 +172,25 @@ func (f *moveFlags) move(ctx context.Context, cl *client.Cluster, topics client.
 			return err
 		}
 	}
+	if i := slices.IndexFunc(d.Partitions, func(row moveRow) bool { return len(row.From) != count }); i >= 0 && f.replicas == 0 && f.output != "json" {
+		cli.Tell("note: %s has %s and gets %d, one on each broker of --to; -r N chooses the number",
+			d.Partitions[i].PartitionName, cli.Counted(len(d.Partitions[i].From), "replica"), count)
+	}
 	if f.dryRun || len(request) == 0 {
 		return d.finish(f.output, f.dryRun)
 	}
+	if f.throttle.rate == 0 {
+		return f.apply(ctx, cl, &d, request)
+	}
+	if err := d.setThrottle(ctx, cl, f.throttle.rate); err != nil {
+		return err
+	}
+	err = f.apply(ctx, cl, &d, request)
+	return cmp.Or(removeIdleThrottle(context.WithoutCancel(ctx), cl), err)
+}
+
+// apply starts the moves and waits for them.
+func (f *moveFlags) apply(ctx context.Context, cl *client.Cluster, d *moveDocument, request kadm.AlterPartitionAssignmentsReq) error {
 	answers, err := cl.AlterPartitionAssignments(ctx, request)
 	if err != nil {
 		return err

@@ -140,6 +140,12 @@ func (f *moveFlags) cancelMoves(ctx context.Context, cl *client.Cluster, topics 
 	if len(list) == 0 && f.output != "json" {
 		cli.Tell("no partition is being moved")
 	}
+	if !f.dryRun {
+		// A user who may cancel moves need not be allowed to see or change a throttle.
+		if err := removeIdleThrottle(ctx, cl); err != nil && cli.Explain(err).Exit != cli.ExitDenied {
+			return err
+		}
+	}
 	return d.finish(f.output, f.dryRun)
 }
 

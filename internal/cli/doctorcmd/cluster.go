@@ -32,7 +32,9 @@ func examineCluster(ctx context.Context, cl *client.Cluster, flags *client.Flags
 	}
 	d.add(check{"broker", healthy, fmt.Sprintf("%s answers in %s: cluster %s, %s", strings.Join(flags.Brokers, ","), took, m.Cluster, cli.Counted(len(m.Brokers), "broker")), ""})
 	d.add(controllerCheck(ctx, cl, m))
-	d.add(votersCheck(ctx, cl, m.Brokers.NodeIDs()))
+	for _, c := range memberChecks(ctx, cl) {
+		d.add(c)
+	}
 	watched, idleErr := idleGroups(ctx, cl) // the groups are checked again after the other checks
 	first := time.Now()
 	d.add(listenerCheck(ctx, cl, flags.Brokers, m.Brokers))
@@ -428,25 +430,4 @@ func grown(before, after map[string]int64, took time.Duration) check {
 		return check{name, healthy, fmt.Sprintf("groups with a constant lag and no members: %s", firstOf(stopped)), ""}
 	}
 	return check{name, healthy, "every group with a lag has members", ""}
-}
-
-// votersCheck is the check of doctor for the voters.
-func votersCheck(ctx context.Context, cl *client.Cluster, brokers []int32) check {
-	const name = "voters"
-	q, err := cl.Quorum(ctx)
-	switch {
-	case err != nil:
-		return check{name, unknown, cli.Explain(err).Message, ""}
-	case q == nil:
-		return check{name, unknown, "these brokers have no API for it", ""}
-	}
-	problems := q.VoterProblems(brokers, cl.ConfiguredVoters(ctx, brokers))
-	if len(problems) == 0 {
-		return check{name, healthy, cli.Counted(len(q.Voters), "voter"), ""}
-	}
-	var found []string
-	for _, p := range problems {
-		found = append(found, p.Text)
-	}
-	return check{name, doubtful, strings.Join(found, "; "), problems[0].Fix}
 }

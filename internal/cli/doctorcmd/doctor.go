@@ -8,13 +8,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
@@ -162,11 +162,12 @@ func (f *doctorFlags) examine(ctx context.Context, flags *client.Flags, d *docto
 			defer cl.Close()
 		}
 	}
+	_ = flags.ReadBrokers() // Dial reports a mistake in the file
 	pid := brokerHere(flags.Brokers)
 	if f.dataDir == "" {
 		dirs = nil
-		if pid != 0 && cl != nil {
-			dirs = dataDirsHere(ctx, cl, pid)
+		if pid != 0 {
+			dirs = dataDirsHere(pid)
 		}
 		if len(dirs) == 0 {
 			dirs = []string{"millrace-data"}
@@ -197,7 +198,7 @@ func brokerHere(brokers []string) int {
 			host, text = address, "9092"
 		}
 		port, err := strconv.Atoi(text)
-		if ip := net.ParseIP(host); err != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+		if err != nil || !isThisMachine(host) {
 			continue
 		}
 		if pid, _, ok := launch.PortHolder(port); ok {
@@ -207,37 +208,28 @@ func brokerHere(brokers []string) int {
 	return 0
 }
 
-// dataDirsHere returns the data directories of the broker with this process id.
-func dataDirsHere(ctx context.Context, cl *client.Cluster, pid int) (dirs []string) {
-	cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
-	if err != nil {
-		return nil
+// isThisMachine reports whether a host is the name of this machine or one of its addresses.
+func isThisMachine(host string) bool {
+	ip := net.ParseIP(host)
+	if name, _ := os.Hostname(); host == "localhost" || host == name || ip.IsLoopback() {
+		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
-	defer cancel()
-	brokers, err := cl.ListBrokers(ctx)
-	if err != nil || len(brokers) != 1 {
-		return nil // it is unknown which broker has this process id
-	}
-	settings, err := cl.Settings(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(brokers.NodeIDs()[0])})
-	if err != nil {
-		return nil
-	}
-	for _, name := range []string{"log.dirs", "log.dir"} {
-		for _, s := range settings {
-			if s.Name != name || s.Value == nil {
-				continue
+	addresses, _ := net.InterfaceAddrs() // without them no further address is known
+	return slices.ContainsFunc(addresses, func(a net.Addr) bool { own, ok := a.(*net.IPNet); return ok && own.IP.Equal(ip) })
+}
+
+// dataDirsHere returns the data directories of the broker with this process id. Millrace and Kafka
+// keep the file .lock open in each of them, so the answer needs no login.
+func dataDirsHere(pid int) (dirs []string) {
+	folder := fmt.Sprintf("/proc/%d/fd", pid)
+	files, _ := os.ReadDir(folder) // the files of another user's process are not visible
+	for _, file := range files {
+		if path, err := os.Readlink(filepath.Join(folder, file.Name())); err == nil && filepath.Base(path) == ".lock" {
+			if _, err := os.Stat(path); err == nil { // the broker may run in a container
+				dirs = append(dirs, filepath.Dir(path))
 			}
-			for _, dir := range strings.Split(*s.Value, ",") {
-				if dir = strings.TrimSpace(dir); dir != "" && !filepath.IsAbs(dir) {
-					dir = filepath.Join(cwd, dir)
-				}
-				if _, err := os.Stat(dir); err == nil {
-					dirs = append(dirs, dir)
-				}
-			}
-			return dirs
 		}
 	}
-	return nil
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
 }

@@ -1,0 +1,209 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+)
+
+// The settings of Kafka's replication throttle (KIP-73).
+const (
+	leaderRate       = "leader.replication.throttled.rate"
+	followerRate     = "follower.replication.throttled.rate"
+	diskRate         = "replica.alter.log.dirs.io.max.bytes.per.second"
+	leaderReplicas   = "leader.replication.throttled.replicas"
+	followerReplicas = "follower.replication.throttled.replicas"
+)
+
+// throttleMark is an element of each list of throttled replicas that these commands set. It names no
+// real broker. A later command recognises by it the throttle of a command that was killed.
+const throttleMark = "0:2147483647"
+
+// Throttle is the limit that the commands set for moves. The rates are defaults of all brokers, so
+// they can be set and removed while a broker is down. They belong to the commands while a topic has
+// the mark. So they are set after the lists of the topics, and removed before them.
+type Throttle struct {
+	Rate int64 // bytes a second for each broker; 0 if it is not set or the brokers hide it
+
+	cl      *Cluster
+	marked  map[string]bool     // topics with the mark
+	foreign map[Resource]string // resources with a throttle of somebody else, and one of its settings
+}
+
+// ThrottledReplicas lists the replicas of one topic as partition:broker.
+type ThrottledReplicas struct{ Sources, Targets []string }
+
+// ReadThrottle returns the throttle of the cluster. brokers are those that run.
+func (cl *Cluster) ReadThrottle(ctx context.Context, brokers []int32, partitions []PartitionState) (*Throttle, error) {
+	t := &Throttle{cl: cl, marked: map[string]bool{}, foreign: map[Resource]string{}}
+	all := Resource{Kind: kmsg.ConfigResourceTypeBroker}
+	resources := []Resource{all}
+	for _, id := range brokers {
+		resources = append(resources, Resource{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))})
+	}
+	for _, topic := range topicsOf(partitions) {
+		resources = append(resources, Resource{kmsg.ConfigResourceTypeTopic, topic})
+	}
+	names := []string{leaderRate, followerRate, diskRate, leaderReplicas, followerReplicas}
+	for batch := range slices.Chunk(resources, 1000) {
+		request := kmsg.NewPtrDescribeConfigsRequest()
+		for _, r := range batch {
+			one := kmsg.NewDescribeConfigsRequestResource()
+			one.ResourceType, one.ResourceName, one.ConfigNames = r.Kind, r.Name, names
+			request.Resources = append(request.Resources, one)
+		}
+		response, err := request.RequestWith(ctx, cl.Raw)
+		if err != nil {
+			return nil, err
+		}
+		for _, answer := range response.Resources {
+			r := Resource{answer.ResourceType, answer.ResourceName}
+			for _, c := range answer.Configs {
+				switch {
+				case c.Source.String() != r.OwnSource() || !slices.Contains(names, c.Name) || c.Value != nil && *c.Value == "":
+				case c.Value != nil && strings.Contains(*c.Value, throttleMark):
+					t.marked[r.Name] = true
+				default:
+					if t.foreign[r] = c.Name; r == all && c.Name == followerRate && c.Value != nil {
+						t.Rate, _ = strconv.ParseInt(*c.Value, 10, 64) // the broker has checked it
+					}
+				}
+			}
+		}
+	}
+	if t.IsSet() {
+		delete(t.foreign, all)
+	} else {
+		t.Rate = 0
+	}
+	return t, nil
+}
+
+// IsSet reports whether a command has set a throttle that is not removed yet.
+func (t *Throttle) IsSet() bool { return len(t.marked) > 0 }
+
+// CheckFree returns an error if a throttle for these topics would replace the throttle of somebody
+// else, or would be overridden by it.
+func (t *Throttle) CheckFree(topics map[string]bool) error {
+	for _, r := range slices.SortedFunc(maps.Keys(t.foreign), func(a, b Resource) int { return strings.Compare(a.String(), b.String()) }) {
+		if r.Kind == kmsg.ConfigResourceTypeBroker || topics[r.Name] {
+			return cli.NewFailure(cli.ExitFailed, "foreign_throttle", fmt.Sprintf("%s already has %s, which this command has not set and does not replace", r, t.foreign[r]),
+				fmt.Sprintf("run the command without --throttle, or remove the setting: millrace config set %s --delete %s", r, t.foreign[r]))
+		}
+	}
+	return nil
+}
+
+// Set limits the listed replicas instead of the previous ones. topics must not be empty. A rate of 0
+// keeps the present one.
+func (t *Throttle) Set(ctx context.Context, rate int64, topics map[string]ThrottledReplicas) error {
+	list := func(replicas []string) *string {
+		return new(strings.Join(append([]string{throttleMark}, replicas...), ","))
+	}
+	changes := map[Resource]map[string]*string{}
+	for topic, replicas := range topics {
+		t.marked[topic] = true
+		changes[Resource{kmsg.ConfigResourceTypeTopic, topic}] = map[string]*string{leaderReplicas: list(replicas.Sources), followerReplicas: list(replicas.Targets)}
+	}
+	if err := t.cl.alterSettings(ctx, changes); err != nil {
+		return err
+	}
+	if rate != 0 {
+		if err := t.setRates(ctx, new(strconv.FormatInt(rate, 10))); err != nil {
+			return err
+		}
+	}
+	return t.unmark(ctx, func(topic string) bool { _, stays := topics[topic]; return !stays })
+}
+
+// Remove removes the throttle of the commands, if there is one.
+func (t *Throttle) Remove(ctx context.Context) error {
+	if !t.IsSet() {
+		return nil
+	}
+	if err := t.setRates(ctx, nil); err != nil {
+		return err
+	}
+	return t.unmark(ctx, func(string) bool { return true })
+}
+
+func (t *Throttle) setRates(ctx context.Context, rate *string) error {
+	return t.cl.alterSettings(ctx, map[Resource]map[string]*string{{Kind: kmsg.ConfigResourceTypeBroker}: {leaderRate: rate, followerRate: rate, diskRate: rate}})
+}
+
+func (t *Throttle) unmark(ctx context.Context, chosen func(topic string) bool) error {
+	changes := map[Resource]map[string]*string{}
+	for topic := range t.marked {
+		if chosen(topic) {
+			changes[Resource{kmsg.ConfigResourceTypeTopic, topic}] = map[string]*string{leaderReplicas: nil, followerReplicas: nil}
+		}
+	}
+	if err := t.cl.alterSettings(ctx, changes); err != nil {
+		return err
+	}
+	for r := range changes {
+		delete(t.marked, r.Name)
+	}
+	return nil
+}
+
+// alterSettings sets values, and deletes the settings whose value is nil. It ignores deleted topics.
+func (cl *Cluster) alterSettings(ctx context.Context, changes map[Resource]map[string]*string) error {
+	for batch := range slices.Chunk(slices.Collect(maps.Keys(changes)), 1000) {
+		request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+		for _, r := range batch {
+			request.Resources = append(request.Resources, SettingsChange(r, changes[r]))
+		}
+		response, err := request.RequestWith(ctx, cl.Raw)
+		if err != nil {
+			return err
+		}
+		for _, r := range response.Resources {
+			if err := CodeError(r.ErrorCode, r.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+				return fmt.Errorf("%s: %w", Resource{r.ResourceType, r.ResourceName}, err)
+			}
+		}
+	}
+	return nil
+}
+
+// SettingsChange returns the part of a request that sets values, and deletes those that are nil.
+func SettingsChange(r Resource, values map[string]*string) kmsg.IncrementalAlterConfigsRequestResource {
+	one := kmsg.NewIncrementalAlterConfigsRequestResource()
+	one.ResourceType, one.ResourceName = r.Kind, r.Name
+	for name, value := range values {
+		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
+		if c.Name, c.Value = name, value; value == nil {
+			c.Op = kmsg.IncrementalAlterConfigOpDelete
+		}
+		one.Configs = append(one.Configs, c)
+	}
+	return one
+}
+
+// codeError is an error code with the broker's own message.
+type codeError struct {
+	code    error
+	message string
+}
+
+func (e *codeError) Error() string { return KafkaError(e.code, e.message) }
+func (e *codeError) Unwrap() error { return e.code }
+
+// CodeError returns the error of a response, or nil for the code 0.
+func CodeError(code int16, message *string) error {
+	err := kerr.ErrorForCode(code)
+	if err == nil || message == nil {
+		return err
+	}
+	return &codeError{err, *message}
+}

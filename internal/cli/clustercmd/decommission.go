@@ -1,0 +1,280 @@
+package clustercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+func newDecommission() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "decommission ID [--throttle RATE] [--yes | --dry-run] | ID --cancel",
+		Short: "Take a node out of the cluster, whether it runs or is dead",
+		Long: `The steps are:
+
+  1. Cordon the node (cordoned.log.dirs=*), so that it gets no new partitions.
+  2. If it votes in the metadata quorum, give a vote to an observer and remove its own.
+  3. Copy its replicas to other nodes, including those of internal topics.
+  4. Unregister it. A node that runs then closes its listeners, and may be switched off.
+
+The command refuses if a partition of the node has no leader, if too few nodes or too little space would be left for the replicas, or
+if no majority of the remaining voters runs.
+
+` + interruptionHelp + "\n\n" + cli.ConsentHelp,
+		Example: `  millrace cluster decommission 2 --dry-run
+  millrace cluster decommission 2 --throttle 50MB/s
+  millrace cluster decommission 2 --cancel`,
+		Args:              cli.Needs("ID"),
+		ValidArgsFunction: client.Complete(everyBroker),
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	f := addPlanFlags(c, "keep the node: cancel its moves, and remove the throttle and the cordon")
+	c.RunE = withNode(flags, func(ctx context.Context, cl *client.Cluster, id int32) error {
+		s, err := takeSurvey(ctx, cl)
+		if err != nil {
+			return err
+		}
+		v, err := readVotes(ctx, cl, s)
+		if err != nil {
+			return err
+		}
+		if s.node(id) == nil && v.member(id) == nil {
+			return s.noSuchNode(id)
+		}
+		if f.cancel {
+			return f.keep(ctx, cl, s, id)
+		}
+		return f.decommission(ctx, cl, s, v, id)
+	})
+	return c
+}
+
+// withNode returns the RunE of a command whose argument is the id of a node.
+func withNode(flags *client.Flags, run func(ctx context.Context, cl *client.Cluster, id int32) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		id, err := strconv.ParseInt(args[0], 10, 32)
+		if err != nil || id < 0 {
+			return cli.Usage(c, fmt.Errorf("%q is not the id of a node; millrace cluster info shows the ids", args[0]))
+		}
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		return run(c.Context(), cl, int32(id))
+	}
+}
+
+func (s *survey) noSuchNode(id int32) error {
+	var ids []int32
+	for _, n := range s.nodes {
+		ids = append(ids, n.id)
+	}
+	return cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("node %d is not in the cluster, which has the nodes %s", id, cli.JoinNumbers(ids)), "millrace cluster info shows all nodes")
+}
+
+type decommissionDocument struct {
+	planDocument
+	Node      int32   `json:"node"`
+	Votes     bool    `json:"votes"`      // the node is a voter
+	NewVoters []int32 `json:"new_voters"` // the observers that get a vote
+	// Setting names the voters afterwards, in the form that the nodes use. It is empty until then.
+	Setting string `json:"voters_setting"`
+}
+
+// planDeparture plans the moves of a leaving node, or says why its records are not safe elsewhere.
+func planDeparture(s *survey, id int32) (*plan, error) {
+	var offline []client.PartitionName
+	for i := range s.partitions {
+		if p := &s.partitions[i]; p.Offline() && slices.Contains(p.Replicas, id) {
+			offline = append(offline, p.PartitionName)
+		}
+	}
+	if len(offline) > 0 {
+		return nil, cli.NewFailure(cli.ExitFailed, "would_lose_records",
+			fmt.Sprintf("node %d may have the only copy of records: no running node is known to have all records of %s", id, client.FormatPartitions(offline)),
+			"start the nodes of these partitions; if their disks are lost, delete the topics, or accept the loss with unclean.leader.election.enable=true")
+	}
+	return makePlan(s, id)
+}
+
+func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, s *survey, v *votes, id int32) error {
+	p, err := planDeparture(s, id)
+	if err != nil {
+		return err
+	}
+	d := &decommissionDocument{planDocument: planDocument{Schema: "millrace.cluster.decommission/v1", plan: p}, Node: id, Votes: v.votes(id), NewVoters: []int32{}}
+	if d.Votes {
+		d.NewVoters = client.EmptyIfNil(v.successors(id, v.candidates(ctx, cl, id)))
+		if err := v.checkRemoval(id, d.NewVoters); err != nil {
+			return err
+		}
+		if left := len(v.Voters) - 1 + len(d.NewVoters); left < 3 {
+			p.Notes = append(p.Notes, fmt.Sprintf("no observer can take the vote, so the metadata quorum will have %s and survive no failure", cli.Counted(left, "voter")))
+		}
+	}
+	e, err := f.throttle.newExecutor(ctx, cl, s, p)
+	if err != nil {
+		return err
+	}
+	if *f.output != "json" {
+		if err := errors.Join(p.print(e.rate), cli.PrintLine(d.lastSteps())); err != nil {
+			return err
+		}
+	}
+	if d.Applied, err = f.consent.Given(*f.output, "changed"); !d.Applied {
+		return f.conclude(d, err, "")
+	}
+	cordon := setCordon(ctx, cl, s, id, new("*"))
+	if errors.Is(cordon, kerr.InvalidRequest) || errors.Is(cordon, kerr.InvalidConfig) {
+		cli.Tell("note: node %d is not cordoned, so it may get new partitions meanwhile: %v", id, cordon)
+	} else if cordon != nil {
+		return cordon
+	}
+	if err := d.carryOut(ctx, e, s); err != nil {
+		if cordon != nil {
+			return err
+		}
+		failure := *cli.Explain(err)
+		failure.Hint = strings.TrimPrefix(fmt.Sprintf("%s; node %d stays cordoned until millrace cluster decommission %[2]d ends or gets --cancel", failure.Hint, id), "; ")
+		return &failure
+	}
+	configured := cl.ConfiguredVoters(ctx, without(s.running(), id))
+	if d.Votes || slices.ContainsFunc(slices.Collect(maps.Values(configured)), func(named []int32) bool { return slices.Contains(named, id) }) {
+		if d.Setting = votersSetting(ctx, cl, len(configured) > 0); d.Setting != "" {
+			cli.Tell("note: a node with an empty disk finds the cluster only through its settings; before their next start, give all nodes %s", d.Setting)
+		}
+	}
+	if !s.isUp(id) {
+		return f.conclude(d, nil, fmt.Sprintf("node %d has left the cluster; do not start it again, or it joins as a new node", id))
+	}
+	return f.conclude(d, nil, fmt.Sprintf("node %d has left the cluster, and may be switched off", id))
+}
+
+func (d *decommissionDocument) lastSteps() string {
+	text := ""
+	switch {
+	case len(d.NewVoters) > 0:
+		text = fmt.Sprintf("hand the vote of node %d to node %s\n", d.Node, cli.JoinNumbers(d.NewVoters))
+	case d.Votes:
+		text = fmt.Sprintf("remove the vote of node %d\n", d.Node)
+	}
+	return text + fmt.Sprintf("unregister node %d", d.Node)
+}
+
+// carryOut takes the steps after the cordon. Each of them may be repeated. The vote goes first, because a dead voter
+// leaves the quorum without a reserve while the replicas are copied.
+func (d *decommissionDocument) carryOut(ctx context.Context, e *executor, s *survey) error {
+	cl, id := e.cl, d.Node
+	for _, successor := range d.NewVoters {
+		if err := addVoter(ctx, cl, s, successor, id); err != nil {
+			return err
+		}
+	}
+	if d.Votes {
+		if err := removeVoter(ctx, cl, id); err != nil {
+			return err
+		}
+	}
+	// Partitions may have been created between the plan and the cordon.
+	for p := d.plan; ; {
+		err := e.run(ctx, p)
+		if err == nil {
+			s, err = takeSurvey(ctx, cl)
+		}
+		if err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(s.partitions, func(p client.PartitionState) bool { return slices.Contains(p.Replicas, id) }) {
+			return unregister(ctx, cl, id)
+		}
+		if p, err = planDeparture(s, id); err != nil {
+			return err
+		}
+	}
+}
+
+// keep takes a decommission back. Replicas that have moved, and the vote, do not return.
+func (f *planFlags) keep(ctx context.Context, cl *client.Cluster, s *survey, id int32) error {
+	d, err := f.cancelMoves(ctx, cl, s, id)
+	if err != nil {
+		return err
+	}
+	// A node that is down cannot tell whether it is cordoned.
+	if n := s.node(id); n != nil {
+		d.Cordon = n.cordoned || !n.up
+	}
+	if d.Cordon && d.Applied {
+		if err := setCordon(ctx, cl, s, id, nil); err != nil {
+			return err
+		}
+		cli.Tell("note: millrace cluster rebalance gives the node its share of replicas again, and millrace cluster voter add %d a vote", id)
+	}
+	return d.print(*f.output, "millrace.cluster.decommission.cancel/v1")
+}
+
+// askOther sends a request to a running broker other than a node that leaves. That node may never
+// learn the result of its own removal, so it could not answer.
+func askOther(ctx context.Context, cl *client.Cluster, leaving int32, attempt func(context.Context, kmsg.Requestor) error) error {
+	turn := 0
+	return persist(ctx, cl, func(ctx context.Context) error {
+		_, brokers, err := cl.AllBrokers(ctx)
+		if err != nil {
+			return err
+		}
+		brokers = slices.DeleteFunc(brokers, func(b client.BrokerState) bool { return b.Fenced || b.ID == leaving })
+		if turn++; len(brokers) == 0 {
+			return attempt(ctx, cl.Raw)
+		}
+		return attempt(ctx, cl.Raw.Broker(int(brokers[turn%len(brokers)].ID)))
+	})
+}
+
+// setCordon sets cordoned.log.dirs of a node, or deletes it for nil. Kafka accepts that only through
+// the node itself. Millrace accepts it through any node.
+func setCordon(ctx context.Context, cl *client.Cluster, s *survey, id int32, value *string) error {
+	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	resource := client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(id)}
+	request.Resources = append(request.Resources, client.SettingsChange(resource, map[string]*string{"cordoned.log.dirs": value}))
+	direct := s.isUp(id)
+	return askOther(ctx, cl, id, func(ctx context.Context, broker kmsg.Requestor) error {
+		if direct {
+			broker, direct = cl.Raw.Broker(int(id)), false
+		}
+		response, err := request.RequestWith(ctx, broker)
+		if err != nil || len(response.Resources) == 0 {
+			return err
+		}
+		return client.CodeError(response.Resources[0].ErrorCode, response.Resources[0].ErrorMessage)
+	})
+}
+
+// unregister removes a node that has neither replicas nor a vote.
+func unregister(ctx context.Context, cl *client.Cluster, id int32) error {
+	request := kmsg.NewPtrUnregisterBrokerRequest()
+	request.BrokerID = id
+	err := askOther(ctx, cl, id, func(ctx context.Context, broker kmsg.Requestor) error {
+		response, err := request.RequestWith(ctx, broker)
+		if err != nil || response.ErrorCode == kerr.BrokerIDNotRegistered.Code {
+			return err
+		}
+		return client.CodeError(response.ErrorCode, response.ErrorMessage)
+	})
+	if errors.Is(err, kerr.InvalidRequest) {
+		return cli.NewFailure(cli.ExitFailed, "still_running", fmt.Sprintf("the controller does not unregister node %d: %v", id, err),
+			fmt.Sprintf("it may have replicas of topics that this user cannot see; if millrace cluster info shows none to a super user, stop node %d and run the command again", id))
+	}
+	return err
+}

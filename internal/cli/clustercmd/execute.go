@@ -1,0 +1,408 @@
+package clustercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// A plan is carried out in waves. Few copies at a time catch up with the producers under a low
+// throttle, and an interruption discards little. A node always takes at least one replica in a wave.
+const (
+	wavePartitions   = 500
+	waveNodeReplicas = 64
+	waveNodeBytes    = 2 << 30
+)
+
+// changedAfter is the time after which other replicas than the expected ones are believed. Until then
+// the answer may come from a broker that lags behind the controller.
+const changedAfter = 5 * time.Second
+
+// executor carries out plans. It keeps no state that the cluster does not have, so the next command
+// can continue after this one was killed.
+type executor struct {
+	cl       *client.Cluster
+	throttle *client.Throttle
+	limited  bool  // the copies are throttled
+	rate     int64 // bytes a second; 0 keeps the rate of the throttle in force
+
+	progress *progress
+	// The moves that may be in progress. A failure cancels them.
+	pending      []plannedMove
+	pendingDisks []diskMove
+}
+
+// run carries out a plan. After a failure or an interruption it cancels the moves in progress. In each
+// case it removes the throttle.
+func (e *executor) run(ctx context.Context, p *plan) error {
+	e.progress = newProgress(p)
+	err := e.steps(ctx, p)
+	e.progress.clear()
+	after := context.WithoutCancel(ctx)
+	if err != nil && len(e.pending)+len(e.pendingDisks) > 0 {
+		cli.Tell("cancelling %s in progress", cli.Counted(len(e.pending)+len(e.pendingDisks), "move"))
+		if failed := cancelAll(after, e.cl, e.pending, e.pendingDisks); failed != nil {
+			return stillInForce(err, "moves are still in progress", failed)
+		}
+	}
+	if failed := persist(after, e.cl, e.throttle.Remove); failed != nil {
+		return stillInForce(err, "the throttle is still set", failed)
+	}
+	if err == nil {
+		return nil
+	}
+	f := *cli.Explain(err)
+	if f.Hint != "" {
+		f.Hint += "; "
+	}
+	f.Hint += "completed moves stay, no throttle is left, and the same command continues"
+	return &f
+}
+
+// stillInForce returns the error of a command that could not clean up. cause may be nil.
+func stillInForce(cause error, what string, failed error) error {
+	f := *cli.Explain(failed)
+	if f.Message = what + ": " + f.Message; cause != nil {
+		f.Message = cli.Explain(cause).Message + ", and " + f.Message
+	}
+	f.Hint = "when millrace cluster health finds a controller, run the same command to continue, or add --cancel"
+	return &f
+}
+
+func (e *executor) steps(ctx context.Context, p *plan) error {
+	if err := cancelAll(ctx, e.cl, p.Reverted, nil); err != nil {
+		return err
+	}
+	e.pending = slices.Clone(p.Continued)
+	if err := e.limit(ctx, e.pending, nil); err != nil {
+		return err
+	}
+	if err := e.await(ctx); err != nil {
+		return err
+	}
+	arrivals := map[client.PartitionName][]diskMove{}
+	for _, m := range p.DiskMoves {
+		if m.From == "" {
+			arrivals[m.PartitionName] = append(arrivals[m.PartitionName], m)
+		}
+	}
+	for rest := p.Moves; len(rest) > 0; {
+		var wave []plannedMove
+		wave, rest = nextWave(rest)
+		if err := e.start(ctx, wave, arrivals); err != nil {
+			return err
+		}
+		if err := e.await(ctx); err != nil {
+			return err
+		}
+		// Without elections after each wave, the leaders would stay uneven until the end of a long plan.
+		if err := e.electPreferred(ctx, namesOf(wave)); err != nil {
+			return err
+		}
+	}
+	for wave := range slices.Chunk(p.DiskMoves, wavePartitions) {
+		if err := e.moveBetweenDisks(ctx, wave); err != nil {
+			return err
+		}
+	}
+	return e.electPreferred(ctx, p.preferred)
+}
+
+// nextWave takes the moves that run together.
+func nextWave(moves []plannedMove) (wave, rest []plannedMove) {
+	incoming := map[int32]nodeLoad{}
+	for i, m := range moves {
+		if len(wave) == wavePartitions {
+			return wave, append(rest, moves[i:]...)
+		}
+		added := m.added()
+		if slices.ContainsFunc(added, func(id int32) bool {
+			in := incoming[id]
+			return in.Replicas == waveNodeReplicas || in.Replicas > 0 && in.Bytes+m.Size > waveNodeBytes
+		}) {
+			rest = append(rest, m)
+			continue
+		}
+		for _, id := range added {
+			incoming[id] = nodeLoad{Replicas: incoming[id].Replicas + 1, Bytes: incoming[id].Bytes + m.Size}
+		}
+		wave = append(wave, m)
+	}
+	return wave, rest
+}
+
+func namesOf(moves []plannedMove) (names []client.PartitionName) {
+	for _, m := range moves {
+		names = append(names, m.PartitionName)
+	}
+	return names
+}
+
+// limit puts the throttle on the given moves.
+func (e *executor) limit(ctx context.Context, moves []plannedMove, disks []diskMove) error {
+	if !e.limited {
+		return persist(ctx, e.cl, e.throttle.Remove)
+	}
+	topics := throttledReplicas(moves)
+	for _, m := range disks {
+		topics[m.Topic] = client.ThrottledReplicas{} // the rate between disks needs no list
+	}
+	if len(topics) == 0 {
+		return nil
+	}
+	return persist(ctx, e.cl, func(ctx context.Context) error { return e.throttle.Set(ctx, e.rate, topics) })
+}
+
+func throttledReplicas(moves []plannedMove) map[string]client.ThrottledReplicas {
+	topics := map[string]client.ThrottledReplicas{}
+	for _, m := range moves {
+		if len(m.added()) == 0 {
+			continue
+		}
+		t := topics[m.Topic]
+		for _, id := range m.From {
+			t.Sources = append(t.Sources, fmt.Sprintf("%d:%d", m.Partition, id))
+		}
+		for _, id := range m.added() {
+			t.Targets = append(t.Targets, fmt.Sprintf("%d:%d", m.Partition, id))
+		}
+		topics[m.Topic] = t
+	}
+	return topics
+}
+
+// start begins a wave, unless another client has changed one of its partitions since the plan.
+func (e *executor) start(ctx context.Context, wave []plannedMove, arrivals map[client.PartitionName][]diskMove) error {
+	begin := time.Now()
+	if err := persist(ctx, e.cl, func(ctx context.Context) error {
+		states, err := statesOf(ctx, e.cl, namesOf(wave))
+		for _, m := range wave {
+			// A cancelled move may leave the replicas in another order.
+			if is := states[m.PartitionName]; err == nil && is != nil && (len(is.Replicas) != len(m.From) || len(without(is.Replicas, m.From...)) > 0) {
+				if err = changedByOther(m, is.Replicas); time.Since(begin) < changedAfter {
+					return errors.New(err.Error()) // not final yet
+				}
+			}
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	if err := e.limit(ctx, wave, nil); err != nil {
+		return err
+	}
+	var places []diskMove
+	for _, m := range wave {
+		places = append(places, arrivals[m.PartitionName]...)
+	}
+	for id, moves := range byBroker(places) {
+		_ = alterDirs(ctx, e.cl, id, moves) // only a wish: moveBetweenDisks corrects the directory later
+	}
+	e.pending = wave
+	return persist(ctx, e.cl, func(ctx context.Context) error { return reassign(ctx, e.cl, wave, false) })
+}
+
+func changedByOther(m plannedMove, replicas []int32) error {
+	return cli.NewFailure(cli.ExitFailed, "changed", fmt.Sprintf("another client has cancelled or changed the move of %s to %s: its replicas are %s",
+		m.PartitionName, cli.JoinNumbers(m.To), cli.JoinNumbers(replicas)), "")
+}
+
+// reassign starts or cancels moves. It ignores deleted topics, and the cancellation of a move that has
+// ended. The controller refuses another number of replicas, in case the plan is outdated (KIP-860).
+func reassign(ctx context.Context, cl *client.Cluster, moves []plannedMove, cancel bool) error {
+	request := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	request.TimeoutMillis, request.AllowReplicationFactorChange = int32(cl.Timeout.Milliseconds()), false
+	for _, m := range moves {
+		if n := len(request.Topics); n == 0 || request.Topics[n-1].Topic != m.Topic {
+			request.Topics = append(request.Topics, kmsg.AlterPartitionAssignmentsRequestTopic{Topic: m.Topic})
+		}
+		one := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: m.Partition}
+		if !cancel {
+			one.Replicas = m.To
+		}
+		t := &request.Topics[len(request.Topics)-1]
+		t.Partitions = append(t.Partitions, one)
+	}
+	response, err := request.RequestWith(ctx, cl.Raw)
+	if err == nil {
+		err = client.CodeError(response.ErrorCode, response.ErrorMessage)
+	}
+	if err != nil {
+		return err
+	}
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if err := client.CodeError(p.ErrorCode, p.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) && !errors.Is(err, kerr.NoReassignmentInProgress) {
+				return fmt.Errorf("%s: %w", client.PartitionName{Topic: t.Topic, Partition: p.Partition}, err)
+			}
+		}
+	}
+	return nil
+}
+
+// cancelAll cancels moves between nodes and between disks.
+func cancelAll(ctx context.Context, cl *client.Cluster, moves []plannedMove, disks []diskMove) error {
+	for some := range slices.Chunk(moves, wavePartitions) {
+		if err := persist(ctx, cl, func(ctx context.Context) error { return reassign(ctx, cl, some, true) }); err != nil {
+			return err
+		}
+	}
+	for id, moves := range byBroker(disks) {
+		if err := cancelDiskMoves(ctx, cl, id, moves); err != nil {
+			cli.Tell("note: node %d continues its moves between disks: %s", id, cli.Explain(err).Message)
+		}
+	}
+	return nil
+}
+
+// await waits until the pending moves have ended.
+func (e *executor) await(ctx context.Context) error {
+	var unexpected, blocked time.Time // since when each condition holds
+	var measured time.Time
+	var partial int64
+	for pause := 20 * time.Millisecond; len(e.pending) > 0; pause = min(2*pause, 500*time.Millisecond) {
+		if err := sleep(ctx, pause); err != nil {
+			return err
+		}
+		var moving []reassignmentRow
+		var states map[client.PartitionName]*client.PartitionState
+		var brokers []client.BrokerState
+		if err := persist(ctx, e.cl, func(ctx context.Context) (err error) {
+			if moving, err = listMoves(ctx, e.cl, nil); err != nil {
+				return err
+			}
+			if states, err = statesOf(ctx, e.cl, namesOf(e.pending)); err != nil {
+				return err
+			}
+			_, brokers, err = e.cl.AllBrokers(ctx)
+			return err
+		}); err != nil {
+			return err
+		}
+		var changed error
+		var obstacle string
+		var rest []plannedMove
+		for _, m := range e.pending {
+			is := states[m.PartitionName]
+			_, listed := slices.BinarySearchFunc(moving, m.PartitionName, func(r reassignmentRow, n client.PartitionName) int { return r.Compare(n) })
+			switch {
+			case is == nil, !listed && slices.Equal(is.Replicas, m.To):
+				e.progress.complete(len(m.added()), m.Size)
+				measured = time.Time{}
+				continue
+			case !listed:
+				changed = changedByOther(m, is.Replicas)
+			case obstacle == "":
+				obstacle = obstacleOf(m, is, brokers)
+			}
+			rest = append(rest, m)
+		}
+		e.pending = rest
+		if lasts(&unexpected, changed != nil) > changedAfter {
+			return changed
+		}
+		if obstacle != "" && blocked.IsZero() {
+			e.progress.tell("%s; waiting up to %s", obstacle, patience(e.cl))
+		}
+		if lasts(&blocked, obstacle != "") > patience(e.cl) {
+			return cli.NewFailure(cli.ExitFailed, "broker_away", obstacle, "start the node, or take it out with millrace cluster decommission")
+		}
+		if time.Since(measured) >= time.Second {
+			partial, measured = e.copiedSoFar(ctx, brokers), time.Now()
+		}
+		e.progress.show(partial)
+	}
+	return nil
+}
+
+// lasts returns for how long a condition has held at each call. since is its state between calls.
+func lasts(since *time.Time, holds bool) time.Duration {
+	switch {
+	case !holds:
+		*since = time.Time{}
+		return 0
+	case since.IsZero():
+		*since = time.Now()
+	}
+	return time.Since(*since)
+}
+
+func serves(brokers []client.BrokerState, id int32) bool {
+	return slices.ContainsFunc(brokers, func(b client.BrokerState) bool { return b.ID == id && !b.Fenced })
+}
+
+// obstacleOf returns the reason why a move cannot advance, or "".
+func obstacleOf(m plannedMove, state *client.PartitionState, brokers []client.BrokerState) string {
+	for _, id := range m.added() {
+		if !serves(brokers, id) {
+			return fmt.Sprintf("node %d is down, so it cannot get a replica of %s", id, m.PartitionName)
+		}
+	}
+	if state.Offline() {
+		return fmt.Sprintf("%s has no leader from which it could be copied (its replicas are %s)", m.PartitionName, cli.JoinNumbers(m.From))
+	}
+	return ""
+}
+
+// copiedSoFar returns the bytes that the new replicas of the pending moves have.
+func (e *executor) copiedSoFar(ctx context.Context, brokers []client.BrokerState) (sum int64) {
+	incoming := map[int32][]plannedMove{}
+	for _, m := range e.pending {
+		for _, id := range m.added() {
+			if serves(brokers, id) {
+				incoming[id] = append(incoming[id], m)
+			}
+		}
+	}
+	for id, moves := range incoming {
+		dirs, _ := describeDirs(ctx, e.cl, id, namesOf(moves)) // the next call may succeed
+		for _, m := range moves {
+			sum += min(dirs.replicas[m.PartitionName].size, m.Size)
+		}
+	}
+	return sum
+}
+
+// electPreferred lets the first replica of each partition lead, where it is in sync. A refused
+// election is only noted, because the replicas are in place.
+func (e *executor) electPreferred(ctx context.Context, names []client.PartitionName) error {
+	var due []client.PartitionName
+	for begin := time.Now(); time.Since(begin) < changedAfter; names = due {
+		if err := persist(ctx, e.cl, func(ctx context.Context) error {
+			states, err := statesOf(ctx, e.cl, names)
+			due = slices.DeleteFunc(slices.Clone(names), func(name client.PartitionName) bool {
+				p := states[name]
+				return p == nil || p.Leader == p.Replicas[0] || !slices.Contains(p.ISR, p.Replicas[0])
+			})
+			return err
+		}); err != nil || len(due) == 0 {
+			return err
+		}
+		for some := range slices.Chunk(due, wavePartitions) {
+			set := kadm.TopicsSet{}
+			for _, name := range some {
+				set.Add(name.Topic, name.Partition)
+			}
+			if err := persist(ctx, e.cl, func(ctx context.Context) error {
+				_, err := e.cl.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
+				return err
+			}); err != nil {
+				return err
+			}
+		}
+		if err := sleep(ctx, 50*time.Millisecond); err != nil {
+			return err
+		}
+	}
+	e.progress.tell("note: the first replica may not lead %s; millrace cluster move --leaders tries again and names the reason", client.FormatPartitions(due))
+	return nil
+}

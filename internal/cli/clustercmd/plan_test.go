@@ -1,0 +1,136 @@
+package clustercmd
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// surveyOf returns a cluster with the nodes 1 to count, of which some are down.
+func surveyOf(count int32, partitions []client.PartitionState, down ...int32) *survey {
+	s := &survey{partitions: partitions}
+	for id := int32(1); id <= count; id++ {
+		s.nodes = append(s.nodes, node{id: id, up: !slices.Contains(down, id), logDirs: logDirs{usable: []string{"/d"}, room: -1}})
+	}
+	return s
+}
+
+func votesOf(s *survey, voters ...int32) *votes {
+	v := &votes{&client.QuorumState{Leader: voters[0]}, s}
+	for _, id := range voters {
+		v.Voters = append(v.Voters, client.Voter{ID: id})
+	}
+	return v
+}
+
+func codeOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return cli.Explain(err).Code
+}
+
+func TestDepartureIsRefused(t *testing.T) {
+	healthy := []client.PartitionState{partition(0, 1, 1, 2, 3)}
+	full := surveyOf(4, healthy)
+	full.nodes[0].replicas, full.nodes[3].room = map[client.PartitionName]replicaCopy{healthy[0].PartitionName: {"/d", 100}}, 99
+	for want, s := range map[string]*survey{
+		"":                   surveyOf(4, healthy, 3),
+		"too_few_nodes":      surveyOf(4, healthy, 4),
+		"would_lose_records": surveyOf(4, []client.PartitionState{partition(0, -1)}, 3),
+		"no_room":            full,
+	} {
+		if _, err := planDeparture(s, 3); codeOf(err) != want {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+}
+
+// A partition that moves lists four replicas, but has three.
+func TestPlanTakesOverMovesInProgress(t *testing.T) {
+	moving := partition(0, 1, 1, 2, 3)
+	moving.Replicas = []int32{1, 2, 4, 3}
+	for want, down := range map[string][]int32{"continued 1, reverted 0, moves []": nil, "continued 0, reverted 1, moves [[1 2 5]]": {4}} {
+		s := surveyOf(5, []client.PartitionState{moving}, down...)
+		s.moving = map[client.PartitionName]reassignmentRow{moving.PartitionName: {Replicas: moving.Replicas, Adding: []int32{4}, Removing: []int32{3}}}
+		p, err := planDeparture(s, 3)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var targets [][]int32
+		for _, m := range p.Moves {
+			targets = append(targets, m.To)
+		}
+		if got := fmt.Sprintf("continued %d, reverted %d, moves %v", len(p.Continued), len(p.Reverted), targets); got != want || p.Copies != 1 {
+			t.Errorf("%s with %d copies, want %s", got, p.Copies, want)
+		}
+	}
+}
+
+func TestVoteOfALeavingNode(t *testing.T) {
+	for _, c := range []struct {
+		voters, observers, down []int32
+		want                    string
+	}{
+		{[]int32{1, 2, 3}, []int32{5, 4}, nil, "[4] "},
+		{[]int32{1, 2, 3, 4}, []int32{5}, nil, "[] "}, // an interrupted command has added node 4
+		{[]int32{1, 2, 3, 4, 5}, []int32{6}, nil, "[6] "},
+		{[]int32{1}, []int32{2, 3, 4, 5}, nil, "[2 3 4] "},
+		{[]int32{1}, nil, nil, "[] would_lose_quorum"},
+		{[]int32{3, 1, 2}, nil, []int32{2}, "[] would_lose_quorum"},
+		{[]int32{3, 1, 2}, []int32{4}, []int32{2}, "[4] "},
+		{[]int32{3, 1, 2}, nil, []int32{1}, "[] "},
+	} {
+		v := votesOf(surveyOf(6, nil, c.down...), c.voters...)
+		successors := v.successors(1, c.observers)
+		if got := fmt.Sprint(successors, " ", codeOf(v.checkRemoval(1, successors))); got != c.want {
+			t.Errorf("%+v: %s", c, got)
+		}
+	}
+	s := surveyOf(5, nil)
+	for i, rack := range []string{"a", "b", "c", "b", "a"} {
+		s.nodes[i].rack = rack
+	}
+	if got := votesOf(s, 1, 2, 3).successors(1, []int32{4, 5}); !slices.Equal(got, []int32{5}) {
+		t.Errorf("the vote of rack a goes to %v", got)
+	}
+}
+
+func TestEffectsOfAStop(t *testing.T) {
+	partitions := []client.PartitionState{partition(0, 1, 1, 2, 3), partition(1, 1, 1, 2), partition(2, 1, 1), partition(3, 2, 2)}
+	least := map[string]int{"t": 2}
+	for want, d := range map[string]*stopEffects{
+		"true false [] []":           effectsOfStop(1, votesOf(surveyOf(3, nil), 1, 2, 3), partitions[:1], least),
+		"false false [t/2] [t/1]":    effectsOfStop(1, votesOf(surveyOf(3, nil), 1, 2, 3), partitions, least),
+		"false true [] [t/0]":        effectsOfStop(1, votesOf(surveyOf(3, nil, 3), 1, 2, 3), partitions[:1], least), // node 3 is still listed as in sync
+		"false true [] []":           effectsOfStop(1, votesOf(surveyOf(4, nil), 1, 2), nil, least),
+		"false true [t/1 t/2] [t/0]": effectsOfStop(1, votesOf(surveyOf(3, nil, 2), 1, 2, 3), partitions, least),
+	} {
+		if got := fmt.Sprint(d.Safe, d.Quorum != "", d.Offline, d.UnderMinISR); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}
+
+func TestWavesLimitWhatANodeReceives(t *testing.T) {
+	var moves []plannedMove
+	for i, size := range []int64{5 << 30, 1, 1 << 30, 1 << 30, 1 << 30} {
+		moves = append(moves, plannedMove{client.PartitionName{Topic: "t", Partition: int32(i)}, []int32{1}, []int32{int32(2 + min(i/2, 1))}, size})
+	}
+	wave, rest := nextWave(moves)
+	if got := fmt.Sprint(namesOf(wave), namesOf(rest)); got != "[t/0 t/2 t/3] [t/1 t/4]" {
+		t.Error(got)
+	}
+}
+
+func TestThrottleFlag(t *testing.T) {
+	for text, want := range map[string]int64{"50MB/s": 50e6, "1GiB": 1 << 30, "2000": 2000, "off": 0, "50": -1, "0": -1, "-1MB": -1, "fast": -1, "10Mbit/s": -1} {
+		var f throttleFlag
+		if err := f.Set(text); (err != nil) != (want < 0) || err == nil && f.rate != want {
+			t.Errorf("%s: %d, %v", text, f.rate, err)
+		}
+	}
+}

@@ -1,0 +1,211 @@
+package clustercmd
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// planFlags are the flags of the commands that carry out a plan.
+type planFlags struct {
+	consent  *cli.Consent
+	output   *string
+	throttle throttleFlag
+	cancel   bool
+}
+
+func addPlanFlags(c *cobra.Command, cancelHelp string) *planFlags {
+	f := &planFlags{output: cli.AddOutput(c, "text", "json"), consent: cli.AddConsent(c)}
+	addThrottle(c, &f.throttle)
+	c.Flags().BoolVar(&f.cancel, "cancel", false, cancelHelp)
+	return f
+}
+
+const interruptionHelp = `The replicas are copied in waves, and an old replica is removed only when the new one is in sync. Ctrl-C cancels the present wave
+and removes the throttle. If the command is killed, the wave ends under its throttle. In both cases the same command continues. It
+waits four times --timeout for a node that goes down meanwhile.`
+
+func newRebalance() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "rebalance [--throttle RATE] [--yes | --dry-run] | --cancel",
+		Short: "Spread replicas, leaders and bytes evenly over nodes and disks",
+		Long: `Plan for all topics, including the internal ones, and move as few replicas as possible. Each partition keeps its number of replicas,
+and gets them in as many racks as possible. As far as the racks allow, the nodes end with the same number of replicas and of leaders,
+within one. Large replicas are traded for small ones if the bytes of two nodes differ by more than a tenth and more than 64 MiB.
+The disks of each node are evened out in the same way. A cordoned node keeps what it has. The command works on Kafka, too.
+
+` + interruptionHelp + "\n\n" + cli.ConsentHelp,
+		Example: `  millrace cluster rebalance --dry-run
+  millrace cluster rebalance --throttle 50MB/s
+  millrace cluster rebalance --dry-run -o json | jq '.moves[]'
+  millrace cluster rebalance --cancel`,
+		Args:              cli.Needs(),
+		ValidArgsFunction: cli.CompleteNothing,
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	f := addPlanFlags(c, "cancel all moves in progress, and remove the throttle")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		s, err := takeSurvey(c.Context(), cl)
+		if err != nil {
+			return err
+		}
+		if f.cancel {
+			d, err := f.cancelMoves(c.Context(), cl, s, noNode)
+			if err != nil {
+				return err
+			}
+			return d.print(*f.output, "millrace.cluster.rebalance.cancel/v1")
+		}
+		return f.rebalance(c.Context(), cl, s)
+	}
+	return c
+}
+
+// planDocument is the result of a command with a plan.
+type planDocument struct {
+	Schema  string `json:"schema"`
+	Applied bool   `json:"applied"`
+	*plan
+}
+
+func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey) error {
+	for _, n := range s.nodes {
+		if !n.up {
+			return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and a plan for the whole cluster needs all nodes", n.id),
+				fmt.Sprintf("start it, or take it out with millrace cluster decommission %d", n.id))
+		}
+	}
+	p, err := makePlan(s, noNode)
+	if err != nil {
+		return err
+	}
+	if offline := s.offline(p); len(offline) > 0 {
+		return cli.NewFailure(cli.ExitFailed, "offline", "partitions without a leader cannot be copied: "+client.FormatPartitions(offline), "millrace doctor --only cluster shows the cause")
+	}
+	e, err := f.throttle.newExecutor(ctx, cl, s, p)
+	if err != nil {
+		return err
+	}
+	d := &planDocument{Schema: "millrace.cluster.rebalance/v1", plan: p}
+	if *f.output != "json" {
+		if err := p.print(e.rate); err != nil {
+			return err
+		}
+	}
+	if p.empty() {
+		if !f.consent.DryRun {
+			if err := persist(ctx, cl, e.throttle.Remove); err != nil {
+				return err
+			}
+		}
+		return f.conclude(d, nil, "the cluster is balanced; nothing has to move")
+	}
+	if d.Applied, err = f.consent.Given(*f.output, "moved"); !d.Applied {
+		return f.conclude(d, err, "")
+	}
+	begin := time.Now()
+	if err := e.run(ctx, p); err != nil {
+		return err
+	}
+	return f.conclude(d, nil, fmt.Sprintf("the cluster is balanced: copied %s with %s in %s", cli.Counted(p.Copies, "replica"), cli.SizeOf(p.Bytes), time.Since(begin).Round(100*time.Millisecond)))
+}
+
+// conclude prints the document or the last line, and returns err.
+func (f *planFlags) conclude(document any, err error, line string) error {
+	var failed error
+	if *f.output == "json" {
+		failed = cli.PrintJSON(os.Stdout, document)
+	} else if line != "" {
+		failed = cli.PrintLine(line)
+	}
+	if err != nil {
+		return err
+	}
+	return failed
+}
+
+// offline returns the partitions without a leader that the plan would copy.
+func (s *survey) offline(p *plan) (names []client.PartitionName) {
+	for _, m := range slices.Concat(p.Continued, p.Moves) {
+		at, _ := slices.BinarySearchFunc(s.partitions, m.PartitionName, func(s client.PartitionState, n client.PartitionName) int { return s.Compare(n) })
+		if s.partitions[at].Offline() && len(m.added()) > 0 {
+			names = append(names, m.PartitionName)
+		}
+	}
+	return names
+}
+
+// cancelDocument is the result of --cancel.
+type cancelDocument struct {
+	Schema    string        `json:"schema"`
+	Applied   bool          `json:"applied"`
+	Moves     []plannedMove `json:"moves"`
+	DiskMoves []diskMove    `json:"disk_moves"`
+	Throttle  bool          `json:"throttle_removed"`
+	Cordon    bool          `json:"cordon_removed"`
+}
+
+// cancelMoves cancels all moves in progress, or those away from a leaving node. It removes the
+// throttle if no move is left.
+func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *survey, leaving int32) (*cancelDocument, error) {
+	d := &cancelDocument{Applied: !f.consent.DryRun, Moves: []plannedMove{}, DiskMoves: []diskMove{}}
+	others := false
+	for _, state := range s.partitions {
+		name := state.PartitionName
+		if m, moving := s.moving[name]; moving && (leaving == noNode || slices.Contains(m.Removing, leaving)) {
+			d.Moves = append(d.Moves, plannedMove{name, without(m.Replicas, m.Adding...), without(m.Replicas, m.Removing...), s.size(name, m.Replicas)})
+		} else if moving {
+			others = true
+		}
+		for _, id := range state.Replicas {
+			n := s.node(id)
+			if future, moving := n.futures[name]; moving && leaving == noNode {
+				d.DiskMoves = append(d.DiskMoves, diskMove{name, id, n.replicas[name].dir, future.dir, n.replicas[name].size})
+			}
+		}
+	}
+	t, err := readThrottle(ctx, cl, s)
+	if err != nil {
+		return nil, err
+	}
+	if d.Throttle = t.IsSet() && !others; !d.Applied {
+		return d, nil
+	}
+	if err := cancelAll(ctx, cl, d.Moves, d.DiskMoves); err != nil || !d.Throttle {
+		return d, err
+	}
+	return d, persist(ctx, cl, t.Remove)
+}
+
+func (d *cancelDocument) print(output, schema string) error {
+	if d.Schema = schema; output == "json" {
+		return cli.PrintJSON(os.Stdout, d)
+	}
+	cancel, remove := "cancelled", "removed"
+	if !d.Applied {
+		cancel, remove = "would cancel", "would remove"
+	}
+	line := "no move is in progress"
+	if n := len(d.Moves) + len(d.DiskMoves); n > 0 {
+		line = cancel + " " + cli.Counted(n, "move")
+	}
+	if d.Throttle {
+		line += "; " + remove + " the throttle"
+	}
+	if d.Cordon {
+		line += "; " + remove + " the cordon"
+	}
+	return cli.PrintLine(line)
+}

@@ -1,0 +1,143 @@
+package clustercmd
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+func newRestartCheck() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "restart-check ID [--wait DURATION]",
+		Short: "Check whether a node can be stopped now",
+		Long: `The exit code is 3 if stopping the node would have one of these effects:
+
+  the metadata quorum loses its majority
+  a partition goes offline, because no other replica is in sync
+  a partition refuses records with acks=all, because fewer than min.insync.replicas stay in sync
+
+The command changes nothing. Stop only one node after each check.`,
+		Example: `  millrace cluster restart-check 2
+  millrace cluster restart-check 2 --wait 10m && ssh node2 systemctl restart millrace`,
+		Args:              cli.Needs("ID"),
+		ValidArgsFunction: client.Complete(everyBroker),
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	output := cli.AddOutput(c, "text", "json")
+	var wait time.Duration
+	cli.AddDuration(c, &wait, "wait", 0, "repeat the check for this time until it passes")
+	cli.CompleteFlag(c, "wait", cli.CompleteNothing)
+	c.RunE = withNode(flags, func(ctx context.Context, cl *client.Cluster, id int32) error {
+		begin := time.Now()
+		d, err := checkRestart(ctx, cl, id)
+		for pause := 100 * time.Millisecond; err == nil && !d.Safe && time.Since(begin) < wait; pause = min(2*pause, 2*time.Second) {
+			if err = sleep(ctx, pause); err == nil {
+				d, err = checkRestart(ctx, cl, id)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return d.finish(*output)
+	})
+	return c
+}
+
+// stopEffects lists what would happen if a node stopped now.
+type stopEffects struct {
+	Schema      string                 `json:"schema"`
+	Node        int32                  `json:"node"`
+	Safe        bool                   `json:"safe"`
+	Running     bool                   `json:"running"`
+	Quorum      string                 `json:"quorum"` // why the quorum would lose its majority, or ""
+	Offline     []client.PartitionName `json:"offline"`
+	UnderMinISR []client.PartitionName `json:"under_min_isr"`
+
+	permanent bool // waiting does not help, because there are too few replicas or voters
+}
+
+func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffects, error) {
+	v, err := surveyVotes(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	if v.survey.node(id) == nil && v.member(id) == nil {
+		return nil, v.survey.noSuchNode(id)
+	}
+	var partitions []client.PartitionState
+	var least map[string]int
+	if err := persist(ctx, cl, func(ctx context.Context) (err error) {
+		if partitions, err = cl.Partitions(ctx); err == nil {
+			least, err = cl.MinISR(ctx, partitions)
+		}
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	return effectsOfStop(id, v, partitions, least), nil
+}
+
+// effectsOfStop counts only replicas on nodes that answer, because a node that has just died is still
+// listed as in sync.
+func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least map[string]int) *stopEffects {
+	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.isUp(id), Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}}
+	if running, down := v.others(id); v.votes(id) && 2*len(running) <= len(v.Voters) {
+		d.Quorum = fmt.Sprintf("the metadata quorum would lose its majority: %d of %s would run", len(running), cli.Counted(len(v.Voters), "voter"))
+		if d.permanent = len(v.Voters) < 3; len(down) > 0 {
+			d.Quorum += fmt.Sprintf(" (down: %s)", cli.JoinNumbers(down))
+		}
+	}
+	for i := range partitions {
+		p := &partitions[i]
+		if !slices.Contains(p.ISR, id) {
+			continue
+		}
+		stay := len(slices.DeleteFunc(slices.Clone(p.ISR), func(other int32) bool { return other == id || !v.survey.isUp(other) }))
+		switch {
+		case stay == 0:
+			d.Offline = append(d.Offline, p.PartitionName)
+		case stay < least[p.Topic]:
+			d.UnderMinISR = append(d.UnderMinISR, p.PartitionName)
+		}
+		d.permanent = d.permanent || len(p.Replicas) <= max(least[p.Topic], 1)
+	}
+	d.Safe = d.Quorum == "" && len(d.Offline)+len(d.UnderMinISR) == 0
+	return d
+}
+
+func (d *stopEffects) finish(output string) (err error) {
+	switch {
+	case output == "json":
+		err = cli.PrintJSON(os.Stdout, d)
+	case d.Safe && !d.Running:
+		err = cli.PrintLine(fmt.Sprintf("node %d can be stopped: it does not serve clients now", d.Node))
+	case d.Safe:
+		err = cli.PrintLine(fmt.Sprintf("node %d can be stopped: the quorum keeps its majority, and each partition enough in-sync replicas", d.Node))
+	}
+	if err != nil || d.Safe {
+		return err
+	}
+	var reasons []string
+	if d.Quorum != "" {
+		reasons = append(reasons, d.Quorum)
+	}
+	if n := len(d.Offline); n > 0 {
+		reasons = append(reasons, fmt.Sprintf("%s would go offline (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.Offline)))
+	}
+	if n := len(d.UnderMinISR); n > 0 {
+		reasons = append(reasons, fmt.Sprintf("%s would refuse records with acks=all (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.UnderMinISR)))
+	}
+	hint := "start the nodes that are down, and let them catch up; --wait 10m repeats the check"
+	if d.permanent {
+		hint = "waiting does not help: a stop needs three voters (millrace cluster voter add), and more replicas than min.insync.replicas (millrace cluster move)"
+	}
+	return cli.NewFailure(cli.ExitUnhealthy, "unsafe", fmt.Sprintf("do not stop node %d now: %s", d.Node, strings.Join(reasons, "; ")), hint)
+}

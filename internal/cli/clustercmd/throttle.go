@@ -1,0 +1,126 @@
+package clustercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// throttleFlag is the value of --throttle.
+type throttleFlag struct {
+	given bool
+	rate  int64 // bytes a second; 0 means no limit
+}
+
+func addThrottle(c *cobra.Command, f *throttleFlag) {
+	c.Flags().Var(f, "throttle", "most bytes a second that each node sends or receives for the copies, such as 50MB/s; off means no limit")
+	cli.CompleteFlag(c, "throttle", cli.CompleteNothing)
+}
+
+func (*throttleFlag) Type() string { return "rate" }
+
+func (f *throttleFlag) String() string {
+	if !f.given {
+		return ""
+	}
+	return strconv.FormatInt(f.rate, 10)
+}
+
+func (f *throttleFlag) Set(text string) (err error) {
+	f.given, f.rate = true, 0
+	if text = strings.ToLower(text); text == "off" {
+		return nil
+	}
+	// A smaller number is a forgotten unit, with which no move would end.
+	if f.rate, err = cli.ParseSize(strings.TrimSuffix(text, "/s")); err != nil || f.rate < 1000 {
+		return errors.New("expected off, or a rate of at least 1kB/s, such as 50MB/s or 1GiB/s")
+	}
+	return nil
+}
+
+func readThrottle(ctx context.Context, cl *client.Cluster, s *survey) (t *client.Throttle, err error) {
+	err = persist(ctx, cl, func(ctx context.Context) error {
+		t, err = cl.ReadThrottle(ctx, s.running(), s.partitions)
+		return err
+	})
+	return t, err
+}
+
+// newExecutor returns the executor for a plan. Without the flag, it keeps the throttle that a killed
+// command has left.
+func (f *throttleFlag) newExecutor(ctx context.Context, cl *client.Cluster, s *survey, p *plan) (*executor, error) {
+	t, err := readThrottle(ctx, cl, s)
+	if err != nil {
+		return nil, err
+	}
+	e := &executor{cl: cl, throttle: t, limited: f.rate > 0, rate: f.rate}
+	if !f.given && t.IsSet() {
+		e.limited, e.rate = true, t.Rate
+		if p.Copies > 0 {
+			p.Notes = append(p.Notes, "the throttle of an earlier command stays in force; --throttle changes it")
+		}
+	}
+	if e.limited && p.Copies > 0 {
+		return e, t.CheckFree(p.topics())
+	}
+	return e, nil
+}
+
+// setThrottle limits the moves of the command move, in addition to those that are in progress.
+func (d *moveDocument) setThrottle(ctx context.Context, cl *client.Cluster, rate int64) error {
+	s, err := takeSurvey(ctx, cl)
+	if err != nil {
+		return err
+	}
+	t, err := readThrottle(ctx, cl, s)
+	if err != nil {
+		return err
+	}
+	p := new(plan)
+	for _, row := range d.Partitions {
+		p.Moves = append(p.Moves, plannedMove{PartitionName: row.PartitionName, From: row.From, To: row.To})
+	}
+	for _, m := range s.moving {
+		if t.IsSet() {
+			p.Moves = append(p.Moves, plannedMove{PartitionName: m.PartitionName, From: without(m.Replicas, m.Adding...), To: m.Replicas})
+		}
+	}
+	if err := t.CheckFree(p.topics()); err != nil {
+		return err
+	}
+	return (&executor{cl: cl, throttle: t, limited: true, rate: rate}).limit(ctx, p.Moves, nil)
+}
+
+// removeIdleThrottle removes the throttle of the commands, unless a partition is still moving.
+func removeIdleThrottle(ctx context.Context, cl *client.Cluster) error {
+	return persist(ctx, cl, func(ctx context.Context) error {
+		partitions, err := cl.Partitions(ctx)
+		if err != nil {
+			return err
+		}
+		t, err := cl.ReadThrottle(ctx, nil, partitions)
+		if err != nil || !t.IsSet() {
+			return err
+		}
+		// A broker may list a move for a moment after its end.
+		for begin := time.Now(); time.Since(begin) < metadataLag; {
+			moving, err := listMoves(ctx, cl, nil)
+			if err == nil && len(moving) == 0 {
+				return t.Remove(ctx)
+			}
+			if err := cmp.Or(err, sleep(ctx, 100*time.Millisecond)); err != nil {
+				return err
+			}
+		}
+		cli.Tell("note: the throttle stays while partitions move; millrace cluster move --cancel removes it, also after their end")
+		return nil
+	})
+}

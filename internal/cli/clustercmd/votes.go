@@ -1,0 +1,211 @@
+package clustercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// votes is the metadata quorum together with the state of its nodes.
+type votes struct {
+	*client.QuorumState
+	survey *survey // only its nodes are used
+}
+
+// readVotes returns the quorum. It has no members if the brokers do not have the API.
+func readVotes(ctx context.Context, cl *client.Cluster, s *survey) (*votes, error) {
+	v := &votes{survey: s}
+	err := persist(ctx, cl, func(ctx context.Context) (err error) {
+		v.QuorumState, err = cl.Quorum(ctx)
+		return err
+	})
+	if v.QuorumState == nil {
+		v.QuorumState = new(client.QuorumState)
+	}
+	return v, err
+}
+
+// surveyVotes returns the quorum with a new survey of the nodes.
+func surveyVotes(ctx context.Context, cl *client.Cluster) (_ *votes, err error) {
+	s := new(survey)
+	if s.clusterID, s.nodes, err = surveyNodes(ctx, cl); err != nil {
+		return nil, err
+	}
+	return readVotes(ctx, cl, s)
+}
+
+// member returns a voter or an observer, or nil.
+func (v *votes) member(id int32) *client.Voter {
+	for _, m := range slices.Concat(v.Voters, v.Observers) {
+		if m.ID == id {
+			return &m
+		}
+	}
+	return nil
+}
+
+func (v *votes) votes(id int32) bool {
+	return slices.ContainsFunc(v.Voters, func(m client.Voter) bool { return m.ID == id })
+}
+
+// runs reports whether a voter takes part in the quorum. A controller of Kafka need not be a broker.
+func (v *votes) runs(m client.Voter) bool {
+	if n := v.survey.node(m.ID); n != nil {
+		return n.up && !slices.Contains(v.Behind(), m.ID)
+	}
+	return m.ID == v.Leader || m.CaughtUp != nil && !slices.Contains(v.Behind(), m.ID)
+}
+
+// others returns the voters other than a node: those that run, and those that do not.
+func (v *votes) others(id int32) (running, down []int32) {
+	for _, m := range v.Voters {
+		switch {
+		case m.ID == id:
+		case v.runs(m):
+			running = append(running, m.ID)
+		default:
+			down = append(down, m.ID)
+		}
+	}
+	return running, down
+}
+
+// checkRemoval returns an error if no majority would run after a voter is replaced by successors.
+func (v *votes) checkRemoval(id int32, successors []int32) error {
+	running, down := v.others(id)
+	switch running = append(running, successors...); {
+	case len(running)+len(down) == 0:
+		return cli.NewFailure(cli.ExitFailed, "would_lose_quorum", fmt.Sprintf("node %d is the only voter of the metadata quorum", id), "start another node, and give it a vote with millrace cluster voter add")
+	case len(running) <= len(down):
+		return cli.NewFailure(cli.ExitFailed, "would_lose_quorum",
+			fmt.Sprintf("without node %d the metadata quorum would have no majority (other voters that run: %s; that are down: %s)", id, cli.NumbersOrDash(running), cli.JoinNumbers(down)),
+			fmt.Sprintf("start node %d, or take it out first with millrace cluster decommission %[1]d", down[0]))
+	}
+	return nil
+}
+
+// candidates returns the observers that can take the vote of a leaving node.
+func (v *votes) candidates(ctx context.Context, cl *client.Cluster, leaving int32) (ids []int32) {
+	for _, m := range v.Observers {
+		if n := v.survey.node(m.ID); n != nil && n.up && !n.cordoned && m.ID != leaving && mayVote(ctx, cl, m.ID) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+// mayVote reports whether a running node has the controller role. A node that does not tell may vote.
+func mayVote(ctx context.Context, cl *client.Cluster, id int32) bool {
+	roles := settingOf(ctx, cl, id, "process.roles")
+	return roles == "" || strings.Contains(roles, "controller")
+}
+
+// settingOf returns a setting of a running broker, or "" if the broker does not return it.
+func settingOf(ctx context.Context, cl *client.Cluster, id int32, name string) string {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	settings, _ := cl.Settings(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(id)}) // no setting is found after an error
+	for _, s := range settings {
+		if s.Name == name && s.Value != nil {
+			return *s.Value
+		}
+	}
+	return ""
+}
+
+// successors chooses the candidates that get a vote when a voter leaves, so that an odd number of at
+// least three voters remains. The choice depends only on the other voters, so a repeated command adds
+// no further one. Racks with few voters come first.
+func (v *votes) successors(leaving int32, candidates []int32) (chosen []int32) {
+	running, down := v.others(leaving)
+	voters := slices.Concat(running, down)
+	inRack := func(id int32) (count int) {
+		for _, voter := range voters {
+			if n := v.survey.node(voter); n != nil && n.rack == v.survey.node(id).rack {
+				count++
+			}
+		}
+		return count
+	}
+	for len(candidates) > 0 && (len(voters) < 3 || len(voters)%2 == 0) {
+		best := slices.MinFunc(candidates, func(a, b int32) int { return cmp.Or(inRack(a)-inRack(b), cmp.Compare(a, b)) })
+		chosen, voters, candidates = append(chosen, best), append(voters, best), without(candidates, best)
+	}
+	return chosen
+}
+
+// addVoter gives an observer a vote, unless it has one. leaving is a node that must not get the request.
+func addVoter(ctx context.Context, cl *client.Cluster, s *survey, id, leaving int32) error {
+	v, err := readVotes(ctx, cl, s)
+	if err != nil || v.votes(id) {
+		return err
+	}
+	m := v.member(id)
+	if m == nil {
+		return cli.NewFailure(cli.ExitFailed, "not_an_observer", fmt.Sprintf("node %d does not follow the metadata quorum", id), "start the node with the settings that name the voters")
+	}
+	request := kmsg.NewPtrAddRaftVoterRequest()
+	request.ClusterID, request.VoterID, request.VoterDirectoryID, request.TimeoutMillis = &s.clusterID, id, m.Directory, int32(min(cl.Timeout.Milliseconds()/2, 60_000))
+	return askOther(ctx, cl, leaving, func(ctx context.Context, broker kmsg.Requestor) error {
+		response, err := request.RequestWith(ctx, broker)
+		if err != nil || response.ErrorCode == kerr.DuplicateVoter.Code {
+			return err
+		}
+		return client.CodeError(response.ErrorCode, response.ErrorMessage)
+	})
+}
+
+// removeVoter makes a voter an observer, unless no majority of the other voters runs now.
+func removeVoter(ctx context.Context, cl *client.Cluster, id int32) error {
+	v, err := surveyVotes(ctx, cl)
+	if err != nil || !v.votes(id) {
+		return err
+	}
+	if err := v.checkRemoval(id, nil); err != nil {
+		return err
+	}
+	request := kmsg.NewPtrRemoveRaftVoterRequest()
+	request.ClusterID, request.VoterID, request.VoterDirectoryID = &v.survey.clusterID, id, v.member(id).Directory
+	err = askOther(ctx, cl, id, func(ctx context.Context, broker kmsg.Requestor) error {
+		response, err := request.RequestWith(ctx, broker)
+		if err != nil {
+			return err
+		}
+		return client.CodeError(response.ErrorCode, response.ErrorMessage)
+	})
+	if errors.Is(err, kerr.VoterNotFound) { // an earlier attempt has succeeded
+		return nil
+	}
+	return err
+}
+
+// votersSetting returns the setting that names the present voters, with or without their ids.
+// It returns "" if an address is unknown.
+func votersSetting(ctx context.Context, cl *client.Cluster, withIDs bool) string {
+	v, err := readVotes(ctx, cl, nil)
+	if err != nil {
+		return ""
+	}
+	name := "controller.quorum.bootstrap.servers"
+	var list []string
+	for _, m := range v.Voters {
+		if len(m.Endpoints) == 0 {
+			return ""
+		}
+		_, address, _ := strings.Cut(m.Endpoints[0], "://")
+		if withIDs {
+			name, address = "controller.quorum.voters", fmt.Sprintf("%d@%s", m.ID, address)
+		}
+		list = append(list, address)
+	}
+	return name + "=" + strings.Join(list, ",")
+}

@@ -1,0 +1,105 @@
+package doctorcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// memberChecks checks brokers and voters in the state from which `cluster health` decides.
+func memberChecks(ctx context.Context, cl *client.Cluster) []check {
+	s, err := cl.State(ctx)
+	if err != nil {
+		why := cli.Explain(err).Message
+		return []check{{"fenced brokers", unknown, why, ""}, {"voters", unknown, why, ""}}
+	}
+	return []check{fencedCheck(s), votersCheck(s), placementCheck(s), throttleCheck(ctx, cl, s)}
+}
+
+func fencedCheck(s *client.ClusterState) check {
+	const name = "fenced brokers"
+	fenced := s.Health().Fenced
+	if len(fenced) == 0 {
+		return check{name, healthy, "none", ""}
+	}
+	return check{name, broken, fmt.Sprintf("the controller gets no heartbeats from broker %s", cli.JoinNumbers(fenced)),
+		fmt.Sprintf("start the broker; if it is gone for good, run millrace cluster decommission %d", fenced[0])}
+}
+
+func votersCheck(s *client.ClusterState) check {
+	const name = "voters"
+	switch {
+	case s.QuorumErr != nil:
+		return check{name, unknown, cli.Explain(s.QuorumErr).Message, ""}
+	case s.Hidden:
+		return check{name, unknown, "this client may not describe the metadata quorum, or cannot reach its leader", ""}
+	case s.Quorum == nil:
+		return check{name, unknown, "these brokers have no API for it", ""}
+	}
+	problems := s.VoterProblems
+	if behind := s.Quorum.Behind(); len(behind) > 0 {
+		problems = slices.Insert(slices.Clone(problems), 0, client.VoterProblem{
+			Text: fmt.Sprintf("%s behind in the metadata quorum (%s)", cli.Counted(len(behind), "voter"), cli.JoinNumbers(behind)),
+			Fix:  fmt.Sprintf("start the node or see its log; if it is gone for good, run millrace cluster decommission %d", behind[0]),
+		})
+	}
+	if len(problems) == 0 {
+		return check{name, healthy, cli.Counted(len(s.Quorum.Voters), "voter"), ""}
+	}
+	var found []string
+	for _, p := range problems {
+		found = append(found, p.Text)
+	}
+	return check{name, doubtful, strings.Join(found, "; "), problems[0].Fix}
+}
+
+// placementCheck finds cordoned brokers, and brokers with far fewer replicas than another one.
+func placementCheck(s *client.ClusterState) check {
+	const name = "placement"
+	if len(s.Cordoned) > 0 {
+		return check{name, doubtful, fmt.Sprintf("broker %s is cordoned and gets no new partitions", cli.JoinNumbers(s.Cordoned)),
+			fmt.Sprintf("finish with millrace cluster decommission %d, or keep the broker with --cancel", s.Cordoned[0])}
+	}
+	replicas := map[int32]int{}
+	for i := range s.Partitions {
+		for _, id := range s.Partitions[i].Replicas {
+			replicas[id]++
+		}
+	}
+	// Racks of different sizes cause different counts, so only brokers of one rack are compared.
+	for _, few := range s.Brokers {
+		for _, many := range s.Brokers {
+			sameRack := few.Rack == nil && many.Rack == nil || few.Rack != nil && many.Rack != nil && *few.Rack == *many.Rack
+			if !few.Fenced && sameRack && replicas[many.ID] > 2*replicas[few.ID]+4 {
+				return check{name, doubtful, fmt.Sprintf("broker %d has %s, and broker %d has %d", few.ID, cli.Counted(replicas[few.ID], "replica"), many.ID, replicas[many.ID]),
+					"millrace cluster rebalance spreads them"}
+			}
+		}
+	}
+	return check{name, healthy, "no broker is cordoned, or has far fewer replicas than another", ""}
+}
+
+// throttleCheck finds the throttle of a command that was killed. It would slow down the recovery of a
+// replica.
+func throttleCheck(ctx context.Context, cl *client.Cluster, s *client.ClusterState) check {
+	const name = "throttle of moves"
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	t, err := cl.ReadThrottle(ctx, nil, s.Partitions)
+	if err != nil {
+		return check{name, unknown, cli.Explain(err).Message, ""}
+	}
+	if !t.IsSet() {
+		return check{name, healthy, "none", ""}
+	}
+	if moving, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, cl.Raw); err == nil && len(moving.Topics) > 0 {
+		return check{name, healthy, "set, and partitions are moving", ""}
+	}
+	return check{name, doubtful, "set, but no partition is moving to another broker", "unless the command still runs, run it again, or millrace cluster rebalance --cancel"}
+}
