@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -14,12 +15,13 @@ import (
 //     partition of __transaction_state to which the transactional ID belongs. The first request
 //     creates that topic. Kafka responds with COORDINATOR_NOT_AVAILABLE meanwhile, and the client
 //     retries. Here the response waits until the topic exists.
+//   - Version 6 also finds the share coordinator of a key "group:topic ID:partition", for brokers.
 //   - Any string is a group ID, also the empty one, as in Kafka.
 //   - Versions 1-3 have Kafka's message for the code, which is "NONE" without an error. Later
 //     versions have an empty string or the reason.
 //
-// Missing: share groups. Such a request gets an error that is not retriable. So does a request for a
-// transactional ID while the cluster has nodes of a release without transactions. librdkafka sends
+// A request for a transactional ID gets an error that is not retriable while the cluster has nodes of
+// a release without transactions. librdkafka sends
 // versions up to 2, and accepts only one code as the end of its search for a transaction
 // coordinator. After any other code it retries without a message, so these versions get that code.
 
@@ -33,7 +35,6 @@ const (
 var (
 	errTransactionalForGood error = &refusal{wire.TransactionalIDAuthorizationFailed, messageOf(errTransactional)}
 
-	errNoShareGroups error = &refusal{wire.InvalidRequest, "This broker does not support share groups yet."}
 	errNoCoordinator error = &refusal{wire.InvalidRequest, wire.InvalidRequest.Message()}
 )
 
@@ -65,8 +66,12 @@ func (n *Node) handleFindCoordinator(c *call) {
 		n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil)
 	case req.KeyType == transactionCoordinator:
 		n.member.CreateTransactionsTopic(func(error) { n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil) })
+	case req.KeyType == shareCoordinator && (c.header.Version < 6 || im.Level() < meta.GroupLevel || !slices.ContainsFunc(req.CoordinatorKeys, isShareKey)):
+		n.answerFindCoordinator(c, req, "", errNoCoordinator)
+	case req.KeyType == shareCoordinator && im.TopicByName(meta.ShareStateTopic) != nil:
+		n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil)
 	case req.KeyType == shareCoordinator:
-		n.answerFindCoordinator(c, req, "", errNoShareGroups)
+		n.member.CreateShareStateTopic(func(error) { n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil) })
 	default:
 		n.answerFindCoordinator(c, req, "", errNoCoordinator)
 	}
@@ -109,6 +114,11 @@ func (c *call) mayFind(keyType int8, key string) wire.Code {
 	return wire.None
 }
 
+func isShareKey(key string) bool {
+	_, ok := share.ParseKey(key)
+	return ok
+}
+
 // findsAny reports whether the client may look for the coordinator of at least one key.
 func (c *call) findsAny(req *wire.FindCoordinatorRequest) bool {
 	if c.header.Version < 4 {
@@ -121,6 +131,9 @@ func (c *call) findsAny(req *wire.FindCoordinatorRequest) bool {
 func (n *Node) findCoordinator(c *call, keyType int8, topic, key string, err error) wire.FindCoordinatorResponseCoordinator {
 	if code := c.mayFind(keyType, key); code != wire.None {
 		return wire.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1, ErrorCode: code, ErrorMessage: wire.Str("")}
+	}
+	if keyType == shareCoordinator && !isShareKey(key) {
+		err = errNoCoordinator
 	}
 	f := wire.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1, ErrorMessage: wire.Str(messageOf(err))}
 	if err != nil {

@@ -155,6 +155,7 @@ type Node struct {
 	transactions     *coord.Transactions
 	findTransactions sync.Once // runs loadTransactions once
 	txnLink          *txnlink.Link
+	shares           shares
 
 	server         *netio.Server
 	listeners      *login.Listeners // certificates and SASL of each listener
@@ -313,6 +314,7 @@ func (n *Node) open() (err error) {
 	n.groups = n.newGroups()
 	n.txnLink = n.newTxnLink()
 	n.transactions = n.newTransactions()
+	n.shares.open(n)
 	if n.quorum, err = n.member.Open(n.table); err != nil {
 		return err
 	}
@@ -343,6 +345,7 @@ func (n *Node) open() (err error) {
 	// These may have to read many folders, so the start does not wait for them.
 	n.workers.Files.Go(n.loadGroups)
 	n.workers.Files.Go(n.loadTransactions)
+	n.workers.Files.Go(func() { n.shares.load(n) })
 	n.workers.Files.Go(n.reportStrays)
 	return nil
 }
@@ -472,6 +475,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		}
 		n.stop()
 		n.fetchTimers.FireAll()
+		n.shares.drain()
 		n.transactions.Stop()
 		n.groups.Stop() // requests that wait for a rebalance are answered
 		errDrain := n.server.Drain(timeout)
@@ -528,6 +532,7 @@ func (n *Node) end(clean bool) error {
 	n.scrubber.Stop()
 	close(n.background.stop)
 	<-n.background.done
+	n.shares.stop()
 	n.transactions.Stop()
 	n.groups.Stop()
 	err = errors.Join(err, n.member.Close())

@@ -45,7 +45,7 @@ func (n *Node) groupOptions() coord.GroupOptions {
 			Codec:     record.Codec(c.Int("offsets.topic.compression.codec")),
 		},
 		Exists: func(topic string, id wire.UUID) bool {
-			t := n.table.Topic(topic)
+			t := n.image().TopicByName(topic) // the table may get a topic later than the leadership of a shard
 			return t != nil && (id.IsZero() || t.ID == id)
 		},
 		ExpireMs: c.Int64("offsets.retention.check.interval.ms"),
@@ -116,13 +116,17 @@ func (n *Node) onImage(old, new *meta.Image) {
 			n.groups.Changed()
 		case was != nil && was.Name == meta.TransactionsTopic, is != nil && is.Name == meta.TransactionsTopic:
 			n.transactions.Changed()
+		case was != nil && was.Name == meta.ShareStateTopic, is != nil && is.Name == meta.ShareStateTopic:
+			n.shares.coordinator.Changed()
 		case is == nil:
+			n.shares.coordinator.TopicRemoved(was.ID)
 			n.groups.TopicRemoved(was.Name, was.ID)
 		}
 	})
 	if n.registered(new) && !n.registered(old) {
 		n.groups.Changed() // this broker follows partitions only since its registration
 		n.transactions.Changed()
+		n.shares.coordinator.Changed()
 	}
 }
 

@@ -74,6 +74,7 @@ type client struct {
 	auth    login.State
 	rights  rights
 	budgets budgets
+	share   shareClient
 	host    string // the address as groups store it; empty before its first use
 }
 
@@ -161,10 +162,14 @@ func (n *Node) serve(c *call, a *api) {
 	a.handle(n, c)
 }
 
-// Closed is called by netio when a connection has closed. It drops the parked fetches.
+// Closed is called by netio when a connection has closed. It drops the parked fetches, and ends
+// the share sessions.
 func (n *Node) Closed(conn *netio.Conn, err error) {
 	if cl, ok := conn.Context.(*client); ok {
 		n.dropParked(cl)
+		if cl.share.settings != nil {
+			n.shares.leader.ConnectionClosed(conn.ID())
+		}
 		n.listeners.Closed(&cl.auth)
 	}
 }

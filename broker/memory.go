@@ -8,6 +8,7 @@ type memoryBudgets struct {
 	members      int   // of all groups
 	offsets      int
 	transactions int
+	shares       int // each for share sessions, share partitions and the share coordinator
 	cleanerKeys  int64
 	producers    int64 // a count, for each log directory
 }
@@ -31,6 +32,7 @@ func budgetsFor(memory int64, c *config.Config) memoryBudgets {
 		members:      int(share(256 << 20)),
 		offsets:      int(share(1 << 30)),
 		transactions: int(share(256 << 20)),
+		shares:       int(share(128 << 20)),
 		cleanerKeys:  c.Int64("log.cleaner.dedupe.buffer.size"),
 		producers:    share(500_000),
 	}

@@ -66,6 +66,7 @@ type NodeStats struct {
 	WaitingProduces int
 	// TransactionalIDs is the number of transactional IDs that this broker coordinates.
 	TransactionalIDs int
+	Shares           ShareStats
 	// FailedVerifications counts partitions that the transaction coordinator has not confirmed when
 	// a producer wrote to them.
 	FailedVerifications int64
@@ -118,6 +119,7 @@ func (v View) Node() NodeStats {
 		Net:              n.server.Stats(),
 		UncleanElections: n.member.UncleanElections(),
 		ParkedFetches:    n.fetchTimers.Len(), WaitingProduces: n.produceTimers.Len(),
+		Shares:           n.shares.stats(),
 		TransactionalIDs: n.transactions.Len(), FailedVerifications: n.txnLink.FailedVerifications(),
 	}
 	s.Votes = slices.ContainsFunc(n.member.Voters(), func(m meta.Node) bool { return m.ID == n.id })

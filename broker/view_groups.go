@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -35,6 +37,8 @@ type GroupStats struct {
 	// LagAge is the age of the oldest log end that was used for a lag. It is 0 if all leaders have
 	// responded.
 	LagAge time.Duration
+
+	shared bool // a share group with states, whose offsets the share coordinators have
 }
 
 // Limits of a call to Groups.
@@ -92,6 +96,7 @@ func (n *Node) viewGroups(ctx context.Context, partitions bool, most int) (l Gro
 		}
 	}
 	slices.SortFunc(l.Groups, func(a, b GroupStats) int { return strings.Compare(a.Name, b.Name) })
+	n.shares.findProgress(ctx, n.image(), l.Groups)
 	n.lags(l.Groups, partitions)
 	return l
 }
@@ -145,7 +150,7 @@ func (l *groupLook) take(s *group.Shard, list []group.Listing, partitions bool) 
 		}
 		g := GroupStats{Name: is.Group, State: is.State.String(), Members: s.Members(is.Group)}
 		places, seen := map[string]int{}, 0
-		s.EachOffset(is.Group, func(topic string, partition int32, offset int64) bool {
+		add := func(topic string, partition int32, offset int64) bool {
 			seen++
 			place, ok := places[topic]
 			if !ok {
@@ -160,6 +165,12 @@ func (l *groupLook) take(s *group.Shard, list []group.Listing, partitions bool) 
 				l.most--
 			}
 			return l.most >= 0 && seen <= offsetsOfGroup
+		}
+		s.EachOffset(is.Group, add)
+		s.SharePartitions(is.Group, func(t *meta.Topic, partitions []int32) {
+			for i := 0; i < len(partitions) && add(t.Name, partitions[i], share.NoOffset); i++ {
+				g.shared = true
+			}
 		})
 		switch {
 		case l.most < 0:

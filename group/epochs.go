@@ -104,11 +104,13 @@ type epochMembership interface {
 	writeEpoch(epoch int32, hash uint64)
 }
 
-// newEpochMembership returns a membership without members, or nil for a kind that is not built.
+// newEpochMembership returns a membership without members, or nil for a classic group.
 func newEpochMembership(kind Kind, g *group) epochMembership {
 	switch kind {
 	case Consumer:
 		return newConsumerGroup(g)
+	case Share:
+		return newShareGroup(g)
 	case Streams:
 		return newStreamsGroup(g)
 	}

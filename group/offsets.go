@@ -324,6 +324,7 @@ func (s *Shard) DeleteOffsets(now int64, r *DeleteOffsetsRequest) *DeleteOffsets
 func (s *Shard) TopicRemoved(now int64, topic string, id wire.UUID) {
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
 		s.forget(s.groups[groupID], topic, func(_ int32, c *committed) bool { return c.topicID.IsZero() || c.topicID == id })
+		s.forgetShared(groupID, func(_ string, other wire.UUID) bool { return other != id })
 	}
 }
 
@@ -334,6 +335,7 @@ func (s *Shard) RemoveGoneTopics(exists func(topic string, id wire.UUID) bool) {
 		for _, topic := range g.topics() {
 			s.forget(g, topic, func(_ int32, c *committed) bool { return !exists(topic, c.topicID) })
 		}
+		s.forgetShared(groupID, exists)
 	}
 }
 

@@ -10,7 +10,7 @@ const (
 	MetadataTopic     = "__cluster_metadata"  // the metadata log; clients do not see it as a topic
 	OffsetsTopic      = "__consumer_offsets"  // groups and their committed offsets
 	TransactionsTopic = "__transaction_state" // transactional ids and their transactions
-	shareGroupsTopic  = "__share_group_state"
+	ShareStateTopic   = "__share_group_state" // states of share partitions
 )
 
 // maxName is the maximum length of a topic name in bytes, as in Kafka. It leaves room for
@@ -39,7 +39,7 @@ func CheckName(name string) string {
 // Internal reports whether the topic is one of Kafka's internal topics. Clients see that mark in
 // metadata responses.
 func Internal(name string) bool {
-	return name == OffsetsTopic || name == TransactionsTopic || name == shareGroupsTopic
+	return name == OffsetsTopic || name == TransactionsTopic || name == ShareStateTopic
 }
 
 // collisionKey returns the name with '_' in place of every '.'. Metric names do the same, so topics

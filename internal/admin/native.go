@@ -58,6 +58,7 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.gauge("millrace_producers", "Idempotent producers that the open partitions remember, counted once for each partition.", float64(n.Producers.Remembered))
 	out.counter("millrace_producers_evicted_total", "Producers that a partition has forgotten before their expiry, because there were too many. A later retry of such a producer is written twice.", float64(n.Producers.Evicted))
 	out.counter("millrace_producers_refused_total", "Batches of new producers that were refused, because too many producers had written within five minutes.", float64(n.Producers.Refused))
+	shareGroups(out, &n.Shares)
 	out.gauge("millrace_transactional_ids", "Transactional ids that this broker coordinates.", float64(n.TransactionalIDs))
 }
 

@@ -53,7 +53,7 @@ func TestDifferentialPermissions(t *testing.T) {
 	other := newSide(t, "millrace", launchMillrace(t, "--config", config), "main", "poor")
 	other.listeners = listeners
 	for key := range other.versions {
-		if !slices.Contains(withoutIdentity, key) && !slices.Contains(streamsKeys, key) && !slices.ContainsFunc(requestsOf("t", "g", new(writer)), func(r guardedRequest) bool { return r.req.Key() == key }) {
+		if !slices.Contains(withoutIdentity, key) && !slices.Contains(streamsKeys, key) && !slices.Contains(shareKeys, key) && !slices.ContainsFunc(requestsOf("t", "g", new(writer)), func(r guardedRequest) bool { return r.req.Key() == key }) {
 			t.Errorf("%s is not compared: requestsOf needs a request", kmsg.NameForKey(key))
 		}
 	}
@@ -108,6 +108,7 @@ var permissionConversations = []talking{
 	{name: "rights", alone: true, speak: rights},
 	{name: "acls", alone: true, speak: aclRequests},
 	{name: "users", alone: true, speak: userRequests},
+	{name: "share-rights", alone: true, speak: shareRights},
 	{name: "streams-rights", alone: true, speak: streamsRights},
 }
 

@@ -35,10 +35,11 @@ type txnBrokers struct {
 }
 
 // startTransactional starts the brokers for a test of transactions.
-func startTransactional(t *testing.T) *txnBrokers {
+func startTransactional(t *testing.T, more ...string) *txnBrokers {
 	t.Helper()
 	b, settings := &txnBrokers{t: t}, []string{quickAborts, "group.initial.rebalance.delay.ms=0", "group.streams.initial.rebalance.delay.ms=0",
 		"group.streams.min.session.timeout.ms=6000", "group.streams.session.timeout.ms=6000"}
+	settings = append(settings, more...)
 	switch {
 	case *txnNodes > 1:
 		c := newTrio(t, *peer, append(settings, "min.insync.replicas=2")...)

@@ -78,6 +78,12 @@ func (m *Member) AskCoordinator(broker int32, frame []byte, answer func(response
 	return l != nil && ask(l.questions, frame, answer)
 }
 
+// AskForShares is Ask for requests to the share coordinator on another node, and for dead letters.
+func (m *Member) AskForShares(broker int32, frame []byte, answer func(response []byte)) bool {
+	l := m.link(broker)
+	return l != nil && ask(l.shares, frame, answer)
+}
+
 func ask(l *peer.Link, frame []byte, answer func(response []byte)) bool {
 	l.Ask(frame, func(response []byte, _ error) { answer(response) })
 	return true

@@ -12,12 +12,13 @@ import (
 )
 
 // links are the connections to one other node. Raft has its own, so that requests do not delay its
-// messages. Responses come in the order of the requests. So requests of the transaction coordinator,
-// whose responses may wait for replicas, have connections of their own.
+// messages. Responses come in the order of the requests. So requests for transactions and for share
+// groups, whose responses may wait for replicas, have connections of their own.
 type links struct {
 	address            string
 	raft, ask          *peer.Link
 	markers, questions *peer.Link
+	shares             *peer.Link
 }
 
 // answerWithin is the time in which a node answers requests of the transaction coordinator. It is longer
@@ -30,6 +31,7 @@ func (l *links) close() {
 	l.ask.Close()
 	l.markers.Close()
 	l.questions.Close()
+	l.shares.Close()
 }
 
 // connectNodes keeps connections to all members of the quorum. Their addresses come from the
@@ -72,6 +74,7 @@ func (m *Member) connectNodes() {
 
 			markers:   peer.Open(peer.LinkOptions{Address: address, Dialer: m.o.Dialer, AnswerWithin: answerWithin}),
 			questions: peer.Open(peer.LinkOptions{Address: address, Dialer: m.o.Dialer, AnswerWithin: answerWithin}),
+			shares:    peer.Open(peer.LinkOptions{Address: address, Dialer: m.o.Dialer, AnswerWithin: answerWithin}),
 		}
 	}
 	m.links.Store(&all)

@@ -23,6 +23,10 @@ type controllerRequest struct {
 	Alter        *alter `json:",omitempty"` // changes of in-sync replicas
 	// Streams has internal topics of a streams group. Nodes know it from level 3 on.
 	Streams []meta.NewTopic `json:",omitempty"`
+	// ShareStates asks for the topic __share_group_state, and DeadLetters for a dead letter topic with
+	// this name. Nodes know them from level 3 on.
+	ShareStates bool   `json:",omitempty"`
+	DeadLetters string `json:",omitempty"`
 	// Found has the replicas on the broker From that lie in another log directory than the image
 	// says.
 	Found []meta.Found `json:",omitempty"`
@@ -169,6 +173,10 @@ func (m *Member) decideRequest(a *controllerRequest, done func(*controllerRespon
 		m.decideOffsetsTopic(decided)
 	case a.Transactions:
 		m.decideTransactionsTopic(decided)
+	case a.ShareStates:
+		m.decideShareStateTopic(decided)
+	case a.DeadLetters != "":
+		m.decideDeadLetterTopic(a.DeadLetters, decided)
 	case a.Alter != nil:
 		m.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 			rs, results, err := meta.AlterPartition(im, a.Alter.Broker, a.Alter.Epoch, a.Alter.Changes, m.Rules())

@@ -81,6 +81,18 @@ func (m *Member) CreateTransactionsTopic(done func(err error)) {
 	m.createInternal(&controllerRequest{Transactions: true}, meta.TransactionsTopic, done)
 }
 
+// CreateShareStateTopic asks the controller to create __share_group_state. done runs when this node
+// has the topic.
+func (m *Member) CreateShareStateTopic(done func(err error)) {
+	m.createInternal(&controllerRequest{ShareStates: true}, meta.ShareStateTopic, done)
+}
+
+// CreateDeadLetterTopic asks the controller to create a topic that accepts the dead letters of share
+// groups. done runs when this node has the topic.
+func (m *Member) CreateDeadLetterTopic(name string, done func(err error)) {
+	m.askController(&controllerRequest{DeadLetters: name}, func(b *controllerResponse) { done(b.err()) })
+}
+
 func (m *Member) createInternal(a *controllerRequest, topic string, done func(err error)) {
 	m.askController(a, func(b *controllerResponse) {
 		if err := b.err(); err != nil {
@@ -122,6 +134,29 @@ func (m *Member) decideTransactionsTopic(done func(*meta.Image, error)) {
 			{Name: "unclean.leader.election.enable", Value: "false"},
 		},
 	}, done)
+}
+
+func (m *Member) decideShareStateTopic(done func(*meta.Image, error)) {
+	c := m.o.Config
+	m.decideInternal(meta.NewTopic{
+		Name:              meta.ShareStateTopic,
+		Partitions:        int32(c.Int("share.coordinator.state.topic.num.partitions")),
+		ReplicationFactor: int16(c.Int("share.coordinator.state.topic.replication.factor")),
+		Configs: []meta.ConfigValue{
+			{Name: "cleanup.policy", Value: "delete"},
+			{Name: "compression.type", Value: "producer"},
+			{Name: "min.insync.replicas", Value: c.String("share.coordinator.state.topic.min.isr")},
+			{Name: "retention.bytes", Value: "-1"}, // a default of the broker must not delete states
+			{Name: "retention.ms", Value: "-1"},
+			{Name: "segment.bytes", Value: strconv.Itoa(max(c.Int("share.coordinator.state.topic.segment.bytes"), leastSegment))},
+		},
+	}, done)
+}
+
+// decideDeadLetterTopic creates a topic with the default partitions and replicas.
+func (m *Member) decideDeadLetterTopic(name string, done func(*meta.Image, error)) {
+	m.decideInternal(meta.NewTopic{Name: name, Partitions: -1, ReplicationFactor: -1,
+		Configs: []meta.ConfigValue{{Name: "errors.deadletterqueue.group.enable", Value: "true"}}}, done)
 }
 
 // decideInternal creates an internal topic. In a small cluster it has fewer replicas than t asks

@@ -60,12 +60,15 @@ var packages = []rule{
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
 	{6, "broker", "*"},
 	{5, "internal/cluster/txnlink", "internal/cluster/coord txn engine meta"},
+	{5, "internal/cluster/shareleader", "internal/cluster/sharelink internal/cluster/deadletter replica engine segment share netio"},
+	{5, "internal/cluster/sharelink", "internal/cluster/coord group share meta"},
+	{5, "internal/cluster/deadletter", "replica share meta"},
 	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer"},
 	{5, "internal/node/export", "meta"},
 	{5, "internal/node/mover", "replica engine meta"},
 	{5, "internal/node/login", "meta netio internal/peer internal/security/join"},
 	{5, "internal/node/upkeep", "replica engine"},
-	{5, "internal/cluster/coord", "replica group txn engine meta"},
+	{5, "internal/cluster/coord", "replica group share txn engine meta"},
 	{4, "replica", "engine segment meta internal/peer"},
 	{4, "quorum", "meta engine internal/peer"},
 	{4, "internal/storage/inspect", "engine segment index"},
@@ -76,6 +79,7 @@ var packages = []rule{
 	{2, "internal/security/acl", "meta"},
 	{2, "internal/security/quota", "meta"},
 	{2, "txn", "meta"},
+	{2, "share", ""},
 	{2, "internal/cluster/balance", ""},
 	{2, "internal/storage/kraft", "meta"},
 	{2, "internal/storage/fields", "meta"},
@@ -183,7 +187,7 @@ func TestDecisionsArePure(t *testing.T) {
 	forbidden := []string{"time.Now(", "time.Since(", "time.After(", "time.NewTimer(", "time.NewTicker(", "time.Sleep(", "rand.Int", "\tgo func", "\tgo "}
 	// the goroutine and the clock around the deterministic voter
 	driver := filepath.Join("quorum", "quorum.go")
-	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "txn", "internal/base/schedule", "internal/cluster/balance", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "segment", "replica"} {
+	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "share", "txn", "internal/base/schedule", "internal/cluster/balance", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "segment", "replica"} {
 		for name, src := range sources(t, folder) {
 			if name == driver {
 				continue

@@ -28,16 +28,18 @@ final class Steps {
         void run(Steps steps, String bootstrap, String[] args) throws Exception;
     }
 
-    private static final Map<String, Suite> SUITES = Map.of(
-        "producers", Producers::run,
-        "consumers", Consumers::run,
-        "admins", Admins::run,
-        "tools", Tools::run,
-        "disks", Disks::run,
-        "rights", Rights::run,
-        "words", Words::run,
-        "threads", Threads::run,
-        "pipes", Pipes::run);
+    private static final Map<String, Suite> SUITES = Map.<String, Suite>ofEntries(
+        Map.entry("producers", Producers::run),
+        Map.entry("consumers", Consumers::run),
+        Map.entry("admins", Admins::run),
+        Map.entry("tools", Tools::run),
+        Map.entry("disks", Disks::run),
+        Map.entry("rights", Rights::run),
+        Map.entry("words", Words::run),
+        Map.entry("threads", Threads::run),
+        Map.entry("shares", Shares::run),
+        Map.entry("share-restarts", Shares::restarts),
+        Map.entry("pipes", Pipes::run));
 
     private static final String RUN = "-" + Long.toString(System.currentTimeMillis(), 36);
     /** The time of the first records: not so long ago that retention would take them. */

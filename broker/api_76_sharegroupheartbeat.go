@@ -1,0 +1,61 @@
+package broker
+
+import (
+	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// ShareGroupHeartbeat, version 1: a member joins, stays in or leaves a share group, and learns its
+// partitions (KIP-932).
+//
+//   - The client must be allowed to describe the topics that it names.
+//   - A partition is assigned when the share coordinator has a state for it. The response does not
+//     wait for that, and asks for the next heartbeat soon.
+
+func (n *Node) handleShareGroupHeartbeat(c *call) {
+	req, resp := new(wire.ShareGroupHeartbeatRequest), new(wire.ShareGroupHeartbeatResponse)
+	if err := req.Decode(c.header.Version, c.body); err != nil {
+		c.fail(err)
+		return
+	}
+	respond := func() { c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) }) }
+	if refusal := c.checkShareHeartbeat(req); refusal.Code != wire.None {
+		resp.ErrorCode, resp.ErrorMessage = refusal.Code, wire.StrOrNull(refusal.Message)
+		respond()
+		return
+	}
+	c.keep() // for the id of the client
+	client := c.groupClient()
+	var change *group.ShareChange
+	t := groupTask(len(c.body), func(s *group.Shard, now int64) {
+		change = s.ShareHeartbeat(now, &client, req, resp)
+	}, func(code wire.Code) {
+		if code != wire.None {
+			*resp = wire.ShareGroupHeartbeatResponse{ErrorCode: code}
+		} else if change != nil {
+			n.shares.link.Change(change, nil, func(wire.Code) {})
+		}
+		respond()
+	})
+	t.Quick = len(c.body) <= quickCommit
+	n.groups.Submit(req.GroupID, t)
+}
+
+// checkShareHeartbeat refuses a request without asking its group, in Kafka's order.
+func (c *call) checkShareHeartbeat(req *wire.ShareGroupHeartbeatRequest) group.Refusal {
+	switch offered := c.node.checkOffered(group.Share); {
+	case offered.Code != wire.None:
+		return offered
+	case !c.allowed(meta.OpRead, meta.ACLGroup, req.GroupID):
+		return group.Refusal{Code: wire.GroupAuthorizationFailed}
+	case !validShareMemberID(req.MemberID):
+		return group.Refusal{Code: wire.InvalidRequest}
+	}
+	for _, topic := range req.SubscribedTopicNames {
+		if !c.allowed(meta.OpDescribe, meta.ACLTopic, topic) {
+			return group.Refusal{Code: wire.TopicAuthorizationFailed}
+		}
+	}
+	return group.CheckShareHeartbeat(req)
+}

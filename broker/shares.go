@@ -1,0 +1,140 @@
+package broker
+
+import (
+	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/cluster/deadletter"
+	"github.com/millrace/millrace/internal/cluster/shareleader"
+	"github.com/millrace/millrace/internal/cluster/sharelink"
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/share"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// shares connects the parts of a node that serve share groups, except for the group coordinator.
+// None of them starts a goroutine before its first use.
+type shares struct {
+	coordinator *coord.Shares
+	link        *sharelink.Link
+	leader      *shareleader.Leader
+	letters     *deadletter.Writer
+	memory      share.Memory // of the coordinator
+}
+
+func (s *shares) open(n *Node) {
+	c := n.config
+	s.memory.Max = n.memoryBudgets().shares
+	s.coordinator = coord.NewShares(coord.ShareOptions{
+		Options: coord.Options{
+			Table:     n.table,
+			Now:       n.now,
+			Wall:      n.wall,
+			Log:       n.log.With("topic", meta.ShareStateTopic),
+			CommitMs:  c.Int64("share.coordinator.write.timeout.ms"),
+			LoadBytes: c.Int("share.coordinator.load.buffer.size"),
+			Codec:     record.Codec(c.Int("share.coordinator.state.topic.compression.codec")),
+		},
+		Share: share.Options{UpdatesPerSnapshot: c.Int("share.coordinator.snapshot.update.records.per.snapshot"), Memory: &s.memory,
+			// The table of partitions may get a topic later than the leadership of a shard.
+			Exists: func(p share.TopicPartition) bool {
+				t := n.image().TopicByID(p.Topic)
+				return t != nil && t.Partition(p.Index) != nil
+			}},
+		Go: n.workers.Cold.Go,
+	})
+	s.link = sharelink.New(sharelink.Options{
+		NodeID:      n.id,
+		Image:       n.image,
+		Shares:      s.coordinator,
+		Groups:      n.groups,
+		Log:         n.log,
+		Stopping:    n.stopping.Load,
+		Send:        n.member.AskForShares,
+		CreateTopic: n.member.CreateShareStateTopic,
+	})
+	s.letters = deadletter.NewWriter(deadletter.Options{
+		NodeID:      n.id,
+		Config:      c,
+		Image:       n.image,
+		Table:       n.table,
+		Now:         n.now,
+		Wall:        n.wall,
+		Log:         n.log,
+		Send:        n.member.AskForShares,
+		CreateTopic: n.member.CreateDeadLetterTopic,
+	})
+	s.leader = shareleader.New(shareleader.Options{
+		Table:       n.table,
+		Now:         n.now,
+		Wall:        n.wall,
+		Log:         n.log,
+		Cold:        n.workers.Cold.Go,
+		Ask:         s.link.Ask,
+		SendLetters: s.letters.Send,
+		MaxSessions: c.Int("group.share.max.share.sessions"),
+		MaxBytes:    n.memoryBudgets().shares,
+	})
+}
+
+// load loads the partitions of __share_group_state that have data, so that they remove the states of
+// deleted topics. It may have to read many folders, so it must not run on an event loop.
+func (s *shares) load(n *Node) {
+	for _, d := range n.dirs.Partitions() {
+		if d.Topic == meta.ShareStateTopic {
+			s.coordinator.Load(d.Partition)
+		}
+	}
+}
+
+// drain answers the waiting fetches, and the requests that wait for the coordinator on this node.
+func (s *shares) drain() {
+	s.leader.Drain()
+	s.coordinator.Stop()
+}
+
+func (s *shares) stop() {
+	s.leader.Stop()
+	s.letters.Stop()
+	s.coordinator.Stop()
+}
+
+// shareClient is the state of a connection with share sessions. Its event loop owns it.
+type shareClient struct {
+	// settings are those of the group in the image with this index.
+	group    string
+	index    int64
+	settings *shareleader.Settings
+}
+
+// shareSettings returns the settings of a group. It must be called on the event loop.
+func (c *call) shareSettings(group string) *shareleader.Settings {
+	im, known := c.node.appliedImage(), &c.client.share
+	if known.settings != nil && known.index == im.Index() && known.group == group {
+		return known.settings
+	}
+	g := c.node.groupConfig(im, group)
+	s := &shareleader.Settings{
+		Settings: share.Settings{
+			LockMs:        g.Int64("share.record.lock.duration.ms"),
+			DeliveryLimit: int16(g.Int64("share.delivery.count.limit")),
+			MaxLocks:      g.Int64("share.partition.max.record.locks"),
+			Renewable:     g.Bool("share.renew.acknowledge.enable"),
+		},
+		Committed:   g.String("share.isolation.level") == "read_committed",
+		Reset:       replica.LatestTimestamp,
+		CopyRecords: g.Bool("errors.deadletterqueue.copy.record.enable"),
+	}
+	reset := g.String("share.auto.offset.reset")
+	if reset == "earliest" {
+		s.Reset = replica.EarliestTimestamp
+	} else if age, err := config.ResetDuration(reset); err == nil {
+		s.Reset = age
+	}
+	if im.Feature(meta.ShareVersionFeature) >= 2 {
+		s.DeadLetterTopic = g.String("errors.deadletterqueue.topic.name")
+		s.DeadLetters = s.DeadLetterTopic != ""
+	}
+	*known = shareClient{group, im.Index(), s}
+	return s
+}

@@ -1,0 +1,85 @@
+package broker
+
+import (
+	"context"
+	"slices"
+
+	"github.com/millrace/millrace/internal/cluster/sharelink"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/share"
+	"github.com/millrace/millrace/wire"
+)
+
+// ShareStats has the share groups that this broker serves as the leader of partitions. The counters
+// count records since the start.
+type ShareStats struct {
+	Sessions, Partitions int
+	LeaderBytes          int64 // memory of the share partitions
+	CoordinatorBytes     int64 // memory of the states that this broker coordinates
+
+	FirstDeliveries, LaterDeliveries            int64
+	Gaps, Accepted, Released, Rejected, Renewed int64 // by the type of the acknowledgement
+	Expired                                     int64 // their locks have timed out
+	DeadLetters, LostDeadLetters                int64
+}
+
+func (s *shares) stats() ShareStats {
+	l := s.leader.Stats()
+	written, lost := s.letters.Counts()
+	acks := &l.Acknowledged
+	return ShareStats{l.Sessions, l.Partitions, l.Bytes, int64(s.memory.Used()), l.First, l.Repeated,
+		acks[share.AckGap], acks[share.AckAccept], acks[share.AckRelease], acks[share.AckReject], acks[share.AckRenew], l.Expired, written, lost}
+}
+
+// findProgress sets the offsets of share groups to the start offset plus the finished records behind
+// it. The lag then follows as for a committed offset. A partition without a start is left out. So is
+// a whole topic if one of its coordinators does not respond, because its sum would be too low.
+func (s *shares) findProgress(ctx context.Context, im *meta.Image, groups []GroupStats) {
+	type answer struct {
+		topic *GroupTopicStats
+		calls []*sharelink.Call
+	}
+	due := 0
+	for i := range groups {
+		if groups[i].shared {
+			due += len(groups[i].Topics)
+		}
+	}
+	answers := make(chan answer, due)
+	for i := range groups {
+		for j := 0; groups[i].shared && j < len(groups[i].Topics); j++ {
+			a := answer{topic: &groups[i].Topics[j]}
+			if t := im.TopicByName(a.topic.Topic); t != nil {
+				for _, p := range a.topic.Partitions {
+					a.calls = append(a.calls, &sharelink.Call{TopicPartition: share.TopicPartition{Topic: t.ID, Index: p.Partition}})
+				}
+			}
+			a.topic.Partitions = nil
+			s.link.Ask(share.OpSummarize, groups[i].Name, a.calls, func() { answers <- a })
+		}
+	}
+	for ; due > 0 && ctx.Err() == nil; due-- {
+		select {
+		case <-ctx.Done():
+		case a := <-answers:
+			a.topic.Partitions = progressOf(a.calls)
+		}
+	}
+	for i := range groups {
+		if g := &groups[i]; g.shared {
+			g.Topics = slices.DeleteFunc(g.Topics, func(t GroupTopicStats) bool { return t.Partitions == nil })
+		}
+	}
+}
+
+func progressOf(calls []*sharelink.Call) (progress []OffsetStats) {
+	for _, c := range calls {
+		if c.Code != wire.None {
+			return nil
+		}
+		if c.Result.Start >= 0 {
+			progress = append(progress, OffsetStats{c.Index, c.Result.Start + int64(max(c.Result.Complete, 0)), -1})
+		}
+	}
+	return progress
+}

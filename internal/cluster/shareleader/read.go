@@ -1,0 +1,241 @@
+package shareleader
+
+import (
+	"errors"
+
+	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/share"
+	"github.com/millrace/millrace/wire"
+)
+
+// reader is the part of a partition that reads the log. partition.mu guards it.
+type reader struct {
+	parked    replica.Parked
+	waiter    replica.ReadWaiter
+	listening bool // the waiter is at the log, or its wake-up is on the way
+
+	busy    bool  // the log is being opened, or a worker reads pages into memory
+	warmAt  int64 // offset of the pages that a worker has read last; -1: none
+	warmed  int   // their size
+	warmErr error // the error of that worker, for the next fetch
+
+	recordBytes int64 // average size of a record in the last delivery
+}
+
+// extent has the offsets from which a fetch may read up to the first that it may not read.
+type extent struct{ next, bound int64 }
+
+const (
+	// leastRead is the least size of a read in bytes. The response has only the batches with acquired
+	// records. A larger read would have more pages to check.
+	leastRead = 256 << 10
+	// readsAtOnce limits the reads of one visit that find only records which nobody gets.
+	readsAtOnce = 8
+)
+
+func isWait(err error) bool { return errors.Is(err, replica.ErrWait) }
+
+func (p *partition) readOptions(now, offset int64, maxBytes int) replica.ReadOptions {
+	return replica.ReadOptions{Offset: offset, LeaderEpoch: p.leaderEpoch, LastFetchedEpoch: -1, MaxBytes: maxBytes, Committed: p.settings.Committed, Now: now}
+}
+
+// lookLocked finds the offsets that a fetch may read. They are empty if there is nothing to acquire
+// now. ok is false if the log cannot be read now, or if the partition was dropped.
+func (p *partition) lookLocked(got *replica.ReadResult) (e extent, ok bool) {
+	for !p.busy {
+		next, room := p.state.Next()
+		o := p.readOptions(0, next, 0)
+		switch err := p.log.Read(&o, got); {
+		case isWait(err):
+			p.awaitLogLocked()
+		case err != nil && !errors.Is(err, wire.OffsetOutOfRange):
+			if !p.leads() && !p.log.Removed() {
+				err = wire.NotLeaderOrFollower
+			}
+			p.dropLocked(err)
+			return extent{}, false
+		case next < got.LogStart:
+			p.state.SkipTo(got.LogStart)
+		case !room || next >= got.Bound: // the start of a group may also lie behind the end of the log
+			return extent{}, true
+		default:
+			return extent{next, got.Bound}, true
+		}
+	}
+	return extent{}, false
+}
+
+// awaitLogLocked lets the fetches wait until the log has done its file work.
+func (p *partition) awaitLogLocked() {
+	p.busy = true
+	p.later.add(func() {
+		p.log.WhenReady(func() {
+			p.mu.Lock()
+			p.busy = false
+			p.unlock()
+		})
+	})
+}
+
+// wakeNextLocked wakes the first waiting fetch that can get records, and waits at the log for the
+// others. A fetch comes back here when it has run, so the records that it leaves wake the next one.
+func (p *partition) wakeNextLocked() {
+	for !p.queue.Empty() {
+		var got replica.ReadResult
+		e, ok := p.lookLocked(&got)
+		if !ok {
+			return
+		}
+		for part := p.queue.First(); part != nil && e != (extent{}); part = part.link.Next() {
+			if part.passedOver != e {
+				p.queue.Remove(&part.link)
+				p.later.add(part.r.wake)
+				return
+			}
+		}
+		if p.listening && p.waiter.Committed != p.settings.Committed {
+			p.stopListeningLocked()
+		}
+		if p.listening {
+			return
+		}
+		p.waiter.Committed = p.settings.Committed
+		p.parked.Arm(1)
+		if p.listening = p.log.Wait(&p.waiter, &got); p.listening {
+			return
+		}
+		p.parked.Disarm() // the log has changed since the look
+	}
+}
+
+func (p *partition) stopListeningLocked() {
+	if p.listening && p.parked.Disarm() {
+		p.log.Leave(&p.waiter)
+		p.listening = false
+	}
+}
+
+// logChanged is called when the log has new records or another leader.
+func (p *partition) logChanged() {
+	p.mu.Lock()
+	p.listening = false
+	p.unlock()
+}
+
+// readable returns the bytes that a fetch could read, up to most.
+func (p *partition) readable(now int64, part *Part, most int) (bytes int) {
+	p.mu.Lock()
+	defer p.unlock()
+	var got replica.ReadResult
+	if !p.active() {
+		return 0
+	}
+	if part.passedOver, _ = p.lookLocked(&got); part.passedOver == (extent{}) {
+		return 0
+	}
+	o := p.readOptions(now, part.passedOver.next, most)
+	o.MinOne = true
+	err := p.log.Read(&o, &got)
+	got.Slice.Release()
+	if err != nil || got.Slice.Length == 0 || p.log.Log().SegmentEnd(o.Offset) < got.Bound {
+		return most // old records, a gap or an error; acquireLocked handles all of them
+	}
+	return got.Slice.Length
+}
+
+// acquireLocked reads the log and acquires records for a fetch.
+func (p *partition) acquireLocked(now int64, part *Part) {
+	r := part.r
+	for range readsAtOnce {
+		var got replica.ReadResult
+		e, _ := p.lookLocked(&got)
+		if e == (extent{}) {
+			return
+		}
+		demand := share.Demand{Member: r.session.Member, MaxRecords: r.Fetch.MaxRecords - r.records, Exact: r.Fetch.Exact}
+		guess := max(2*p.recordBytes*min(demand.MaxRecords, p.state.Settings.MaxLocks), leastRead)
+		o := p.readOptions(now, e.next, int(min(guess, int64(r.Fetch.MaxBytes-r.bytes))))
+		o.MinOne = true
+		if !p.readLocked(&o, &got, part) {
+			return
+		}
+		if got.Slice.Length == 0 { // compaction has removed all records there
+			p.state.SkipTo(got.Bound)
+			continue
+		}
+		if r.bytes > 0 && got.Slice.Length > r.Fetch.MaxBytes-r.bytes {
+			got.Slice.Release() // only the first batch of a response may exceed the limit
+			return
+		}
+		s := newScanner(&got, e.next)
+		if o.Committed {
+			s.aborted, s.err = p.log.AbortedIn(s.aborted, e.next, &got)
+		}
+		d := p.state.Acquire(now, demand, s.batches)
+		acquired, err := s.split(d.Ranges, r.Fetch.BatchSize), s.err
+		s.free()
+		if d.Records > 0 {
+			part.Slice, part.Acquired, part.version = got.Slice.Part(0, d.Bytes), acquired, p.state.Version() // with the reference
+			r.records, r.bytes, p.recordBytes = r.records+d.Records, r.bytes+d.Bytes, int64(d.Bytes)/d.Records
+			p.l.metrics.countDelivery(&d)
+			return
+		}
+		got.Slice.Release()
+		if err != nil {
+			p.readFailedLocked(err, part)
+			return
+		}
+	}
+}
+
+// readLocked reads a slice whose pages are in memory. If it returns false, the partition is busy or
+// the part has an error.
+func (p *partition) readLocked(o *replica.ReadOptions, got *replica.ReadResult, part *Part) bool {
+	err := p.warmErr
+	if o.Block = o.Offset == p.warmAt; o.Block { // the pages are in memory, whatever a check would say
+		o.MaxBytes = min(o.MaxBytes, p.warmed)
+	}
+	p.warmAt, p.warmErr = -1, nil
+	if err == nil {
+		err = p.log.Read(o, got)
+	}
+	if err == nil && !o.Block && !got.Hot && !got.Slice.Asked && !got.Slice.Resident() {
+		got.Slice.Release()
+		err = segment.ErrCold
+	}
+	if errors.Is(err, segment.ErrCold) {
+		p.busy = true
+		cold := *o
+		p.later.add(func() { p.l.o.Cold(func() { p.warm(cold) }) })
+	} else if err != nil {
+		p.readFailedLocked(err, part)
+	}
+	return err == nil
+}
+
+func (p *partition) readFailedLocked(err error, part *Part) {
+	switch {
+	case isWait(err):
+		p.awaitLogLocked()
+	case errors.Is(err, wire.OffsetOutOfRange): // the start of the log has moved; the next look sees it
+	case !p.leads():
+		p.dropLocked(wire.NotLeaderOrFollower)
+	default:
+		part.Err = p.log.Lost(err)
+	}
+}
+
+// warm brings the pages of a read into memory. It runs on a worker.
+func (p *partition) warm(o replica.ReadOptions) {
+	var got replica.ReadResult
+	o.Block = true
+	err := p.log.Read(&o, &got)
+	if err == nil && !got.Slice.Resident() {
+		err = got.Slice.Warm()
+	}
+	got.Slice.Release()
+	p.mu.Lock()
+	p.busy, p.warmAt, p.warmed, p.warmErr = false, o.Offset, o.MaxBytes, err
+	p.unlock()
+}
