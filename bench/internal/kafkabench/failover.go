@@ -26,8 +26,9 @@ func (s *session) failover(ctx context.Context, label string, kill bool) (t summ
 	return t, err
 }
 
-// recordsBefore is the number of records with which the producer settles before a failover.
-const recordsBefore = 100
+// settleTime is how long the producer runs before a failover. franz-go reads no metadata for five
+// seconds after it has read them, which would delay only a producer that has just started.
+const settleTime = 6 * time.Second
 
 // endLeader ends the leader of a new partition, and returns the longest wait of a record. It starts
 // the node again afterwards.
@@ -59,7 +60,7 @@ func (c *cluster) endLeader(ctx context.Context, kill bool) (longest time.Durati
 			return ctx.Err()
 		}
 	}
-	for range recordsBefore {
+	for began := time.Now(); time.Since(began) < settleTime; {
 		if err := send(); err != nil {
 			return 0, err
 		}

@@ -97,6 +97,7 @@ func (s *session) run(ctx context.Context) error {
 		}
 	}
 	steps = slices.DeleteFunc(steps, func(st step) bool { return len(s.only) > 0 && !slices.ContainsFunc(s.only, st.is) })
+	var failures []error
 	for i, st := range steps {
 		part, err := stored(filepath.Join(s.dir, st.table+"-"+st.name+".json"), func() (summary.Table, error) {
 			log.Printf("step %d of %d: %s, %s", i+1, len(steps), st.table, st.name)
@@ -106,13 +107,21 @@ func (s *session) run(ctx context.Context) error {
 			return st.measure(ctx)
 		})
 		if err != nil {
-			return fmt.Errorf("%s, %s: %w", st.table, st.name, err)
+			if failures = append(failures, fmt.Errorf("%s-%s: %w", st.table, st.name, err)); ctx.Err() != nil {
+				break
+			}
+			log.Print(failures[len(failures)-1])
+			s.stopBrokers() // the other steps continue with new brokers
+			continue
 		}
 		if all.Tables[st.table] == nil {
 			all.Tables[st.table] = &summary.Table{}
 		}
 		t := all.Tables[st.table]
 		t.Rows, t.Notes, t.Curves = slices.Concat(t.Rows, part.Rows), slices.Concat(t.Notes, part.Notes), slices.Concat(t.Curves, part.Curves)
+	}
+	if len(failures) > 0 {
+		return errors.Join(failures...)
 	}
 	if len(s.only) > 0 {
 		for _, name := range slices.Sorted(maps.Keys(all.Tables)) {

@@ -119,16 +119,19 @@ func (s *session) load(table, name string, l load, figures ...figure) step {
 }
 
 func recordRate(label string) figure {
-	return figure{summary.Row{Label: label, Unit: "records/s", Higher: true}, func(r *bench.Result) float64 { return r.Load.Achieved }}
+	return figure{Row: summary.Row{Label: label, Unit: "records/s", Higher: true}, of: func(r *bench.Result) float64 { return r.Load.Achieved }}
 }
 
 // catchUp returns the rate at which the consumers read a backlog, in units of the given bytes.
 func catchUp(label, unit string, bytes float64) figure {
-	return figure{summary.Row{Label: label, Unit: unit, Higher: true}, func(r *bench.Result) float64 {
+	return figure{Row: summary.Row{Label: label, Unit: unit, Higher: true}, of: func(r *bench.Result) float64 {
 		if r.Load.CaughtUpAfter <= 0 {
 			return 0
 		}
 		return float64(r.Spec.Backlog) / bytes / r.Load.CaughtUpAfter.Seconds()
+	}, limited: func(r *bench.Result) bool {
+		// The threads of the consumers work almost only until they have caught up.
+		return r.Busy*r.Load.Elapsed.Seconds() > 0.95*min(r.Load.CaughtUpAfter, r.Load.Elapsed).Seconds()
 	}}
 }
 
@@ -147,7 +150,7 @@ func (s *session) peak(table string, nodes int, l load, both bool) step {
 			search.Spec.BatchRecords, search.Spec.InFlight = 2, 1
 		}
 		l.spec = search.Spec
-		l.spec.BatchRecords, l.spec.Producers, l.spec.Partitions = 64, 2, 2
+		l.spec.BatchRecords, l.spec.Producers, l.spec.Partitions = pick(s, 64, 2), 2, 2
 		if err := s.warm(ctx, l); err != nil {
 			return t, err
 		}
@@ -193,7 +196,7 @@ func (s *session) curve(ctx context.Context) (t summary.Table, err error) {
 		},
 	}
 	warm := sweep.Spec
-	warm.Rate = 50_000
+	warm.Rate = sweep.Rates[len(sweep.Rates)/3]
 	if err := s.warm(ctx, load{spec: warm}); err != nil {
 		return t, err
 	}

@@ -14,6 +14,8 @@ import (
 type sample struct {
 	values             []float64 // by row; 0: the run does not have the figure
 	disturbed, invalid bool
+	// limited has the rows for which alone the generator was the limit. A repeat would not change that.
+	limited map[int]bool
 }
 
 // repeats is the number of disturbed or invalid runs of a step that are repeated.
@@ -54,6 +56,7 @@ func fill(row *summary.Row, index int, pairs [][2]sample) {
 	for _, invalid := range []bool{false, true} {
 		for _, pair := range pairs {
 			a, b := pair[kafka], pair[millrace]
+			a.invalid, b.invalid = a.invalid || a.limited[index], b.invalid || b.limited[index]
 			if a.values[index] > 0 && b.values[index] > 0 && (a.invalid || b.invalid) == invalid {
 				row.Pairs = append(row.Pairs, [2]float64{a.values[index], b.values[index]})
 				row.Disturbed = row.Disturbed || a.disturbed || b.disturbed
@@ -70,6 +73,8 @@ func fill(row *summary.Row, index int, pairs [][2]sample) {
 type figure struct {
 	summary.Row
 	of func(*bench.Result) float64
+	// limited reports whether the generator was the limit of this figure. It may be nil.
+	limited func(*bench.Result) bool
 }
 
 // metric returns the figure of one of trial's metrics.
@@ -78,7 +83,7 @@ func metric(name, label string) figure {
 	if err != nil {
 		panic(err)
 	}
-	return figure{summary.Row{Label: label, Unit: m.Unit, Higher: m.Higher}, func(r *bench.Result) float64 {
+	return figure{Row: summary.Row{Label: label, Unit: m.Unit, Higher: m.Higher}, of: func(r *bench.Result) float64 {
 		v, ok := m.Rough(r)
 		if !ok {
 			return 0
@@ -112,11 +117,13 @@ func (s *session) measure(ctx context.Context, l load, specs [2]bench.Spec, figu
 		if err != nil {
 			return one, err
 		}
-		for _, f := range figures {
-			one.values = append(one.values, f.of(r))
+		one.limited = map[int]bool{}
+		for i, f := range figures {
+			one.values, one.limited[i] = append(one.values, f.of(r)), f.limited != nil && f.limited(r)
 		}
 		_, cold := r.Compiling()
-		one.disturbed, one.invalid = len(r.Disturbed) > 0 || cold && !l.idle, len(r.Invalid) > 0 && !l.idle
+		// No figure of an idle broker or of a backlog depends on the schedule of the producers.
+		one.disturbed, one.invalid = len(r.Disturbed) > 0 || cold && !l.idle, len(r.Invalid) > 0 && !l.idle && r.Spec.Backlog == 0
 		return one, nil
 	})
 }
@@ -124,14 +131,20 @@ func (s *session) measure(ctx context.Context, l load, specs [2]bench.Spec, figu
 // warm runs a workload on Kafka until its JIT compiler is quiet. The first warm-up of a process
 // needs that for longer, and may take longer.
 func (s *session) warm(ctx context.Context, l load) error {
-	if s.small || l.idle {
+	if (s.small || l.idle) && s.warmedUp {
 		return nil
+	}
+	if l.idle { // a continued run has new brokers, and the rows are about brokers that have had load
+		l = load{spec: s.scaled(bench.Spec{Rate: 50_000, BatchRecords: 16, Producers: 4, Partitions: 4})}
+		if _, err := s.brokers[millrace].run(ctx, l.spec, false); err != nil {
+			return err
+		}
 	}
 	spec := s.brokers[kafka].durable(l.spec, l.durability)
 	spec.Warmup, spec.Duration, spec.Backlog = 0, 5*time.Second, min(spec.Backlog, 500e6)
 	needed, most := 1, 5
 	if !s.warmedUp {
-		needed, most = 3, 36
+		needed, most = 3, pick(s, 36, 1)
 	}
 	for quiet := 0; quiet < needed && most > 0; most-- {
 		r, err := s.brokers[kafka].run(ctx, spec, l.secure)

@@ -20,6 +20,7 @@ func TestTurnsRepeatAndMark(t *testing.T) {
 		"disturbed once":       {func(run, _ int) sample { return sample{disturbed: run == 2} }, 9, "4 false [false false]"},
 		"always disturbed":     {func(int, int) sample { return sample{disturbed: true} }, 11, "4 true [false false]"},
 		"one pair is invalid":  {func(run, _ int) sample { return sample{invalid: run <= 4} }, 11, "3 false [false false]"},
+		"only this row":        {func(_, kind int) sample { return sample{limited: map[int]bool{0: kind == kafka}} }, 8, "4 false [true false]"},
 		"one broker's invalid": {func(_, kind int) sample { return sample{invalid: kind == millrace} }, 11, "4 false [false true]"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
