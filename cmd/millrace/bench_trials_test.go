@@ -6,9 +6,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
 )
@@ -61,6 +63,24 @@ func TestBenchSweepSaysWhatEndedIt(t *testing.T) {
 	want := map[string]int{"range": cli.ExitOK, "disturbance": cli.ExitUnsound, "generator": cli.ExitUnsound, "broker": cli.ExitUnhealthy}[d.Bounded]
 	if d.Schema != trial.SweepSchema || len(d.Points) < 2 || exit != want || d.Bounded == "range" && d.Highest != 200 {
 		t.Errorf("exit code %d, want %d: %s by %s, %s", exit, want, d.Schema, d.Bounded, d.Words)
+	}
+}
+
+// The command that bench max prints is that of its peak.
+func TestBenchMaxCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	out, stderr, exit := millrace(t, "bench", "max", "--runs", "1", "--size", "100", "--batch-records", "3", "--in-flight", "1", "--duration", "50ms", "--warmup", "0s",
+		"--settle", "1ms", "--allow-disturbed", "--live", "off", "-o", "json")
+	var peaks trial.Peaks
+	decode(t, out, stderr, &peaks)
+	r := peaks.Bytes.Result
+	if exit != cli.ExitOK || !r.Verdict.Intact() || peaks.Bytes.Limit == "" || r.Spec.BatchRecords != 3 {
+		t.Fatalf("exit code %d, %+v\n%s", exit, peaks.Bytes, stderr)
+	}
+	var again struct{ Spec bench.Spec }
+	out, stderr, _ = millrace(t, append(r.Command[1:], "--dry-run", "-o", "json")...)
+	if decode(t, out, stderr, &again); !reflect.DeepEqual(again.Spec, r.Spec) {
+		t.Errorf("%v runs %+v instead of %+v", r.Command, again.Spec, r.Spec)
 	}
 }
 

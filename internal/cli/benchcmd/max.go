@@ -162,5 +162,9 @@ func (r *resultFlags) writePeaks(peaks *trial.Peaks) error {
 		valid.Invalid = nil
 		judged = append(judged, &valid)
 	}
-	return r.judge(judged)
+	err := r.judge(judged)
+	if failure := (*cli.Failure)(nil); errors.As(err, &failure) && failure.Hint != "" {
+		failure.Hint = "use a machine without other load; --allow-disturbed accepts a disturbed machine"
+	}
+	return err
 }
