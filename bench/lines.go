@@ -39,8 +39,8 @@ func readValueFile(what, path string) ([]byte, error) {
 	return data, nil
 }
 
-// readLines returns the lines of a payload file in UTF-8, without line ends and empty lines. It also
-// returns the distribution of their sizes.
+// readLines returns the lines of a payload file in UTF-8, without line ends and empty lines. It
+// also returns the distribution of their sizes.
 func readLines(path string) ([]string, *sizes, error) {
 	data, err := readValueFile("payload", path)
 	if err != nil {

@@ -17,7 +17,8 @@ type secondCounts struct {
 	fetches               int64
 	// records due and not acknowledged: at the end of the second, and at most
 	backlog, peak int64
-	// longest time by which a record arrived before it was due, which needs the clock of another shard
+	// longest time by which a record arrived before it was due, which needs the clock of another
+	// shard
 	early time.Duration
 
 	latency [kinds]*Latencies // nil for kinds that the worker does not record

@@ -44,8 +44,8 @@ type Spec struct {
 	// Data is random, the kind of generated text in a value (json, log or source), or file:PATH for
 	// the bytes of a file. Only random data use Entropy.
 	Data string `json:"data,omitempty"`
-	// PayloadFile is a file whose lines are the values, in turn and unchanged. A header of the record
-	// then holds the data for verification. Size, Data and Entropy do not apply.
+	// PayloadFile is a file whose lines are the values, in turn and unchanged. A header of the
+	// record then holds the data for verification. Size, Data and Entropy do not apply.
 	PayloadFile string `json:"payload_file,omitempty"`
 	// Entropy is the share of random bytes in a value, above 0 and up to 1. 0 means the default, 1.
 	// The rest is repeating text. See Load.Ratio for the resulting compression.

@@ -65,8 +65,8 @@ type values struct {
 	owed    float64 // fraction of a random byte carried over to the next piece
 }
 
-// newValues takes the kind of data of a Spec, and an entropy between 0 (only the repeating text) and
-// 1 (only random bytes).
+// newValues takes the kind of data of a Spec, and an entropy between 0 (only the repeating text)
+// and 1 (only random bytes).
 func newValues(data string, entropy float64, source *rand.PCG) *values {
 	return &values{shapes: shapes[data], entropy: entropy, source: source}
 }

@@ -37,8 +37,8 @@ type target struct {
 	unusable []*bench.Result
 	example  *bench.Result // any run, usable or not
 	merged   map[string]*merged
-	// paired is set if the runs are those of a comparison. Every figure is then the geometric mean of
-	// the runs, because the ratios are from those.
+	// paired is set if the runs are those of a comparison. Every figure is then the geometric mean
+	// of the runs, because the ratios are from those.
 	paired bool
 }
 

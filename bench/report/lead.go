@@ -18,8 +18,8 @@ type lead struct {
 	key      string     // of that latency in Result.Latency
 }
 
-// lead chooses the first workload with a fixed rate and a reliable percentile, or else the first other
-// workload. Saturated and invalid runs are not quoted.
+// lead chooses the first workload with a fixed rate and a reliable percentile, or else the first
+// other workload. Saturated and invalid runs are not quoted.
 func (d *Document) lead(cells []*cell) (best lead) {
 	rank := func(l lead) int {
 		switch {

@@ -72,7 +72,8 @@ func (m *merged) average() {
 	}
 }
 
-// meanCurve returns the geometric mean of the curves of the runs, up to the end of the shortest one.
+// meanCurve returns the geometric mean of the curves of the runs, up to the end of the shortest
+// one.
 func (m *merged) meanCurve() (mean []chart.CurvePoint) {
 	var curves [][]chart.CurvePoint
 	for i, h := range m.members {

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace/millrace/bench/trial"
 )
 
-// peakLines returns the figure of each peak with the peak. Both are on one line if they are from one
-// run.
+// peakLines returns the figure of each peak with the peak. Both are on one line if they are from
+// one run.
 func peakLines(of *trial.Peaks) (figures []string, peaks []trial.Peak) {
 	bytes := digits(of.Bytes.Result.Load.MegabytesASecond) + " MB/s"
 	records := thousands(int64(of.Records.Result.Load.Achieved+0.5)) + " records/s"

@@ -15,7 +15,8 @@ const (
 	LimitNetwork   Limit = "network"
 	LimitBrokerCPU Limit = "broker CPU"
 	LimitDisk      Limit = "disk"
-	// LimitBroker is the CPU or the disk of a broker on another machine, which cannot be told apart.
+	// LimitBroker is the CPU or the disk of a broker on another machine, which cannot be told
+	// apart.
 	LimitBroker Limit = "broker"
 	// LimitUnknown means that no resource was exhausted, or that other processes used them.
 	LimitUnknown Limit = "unknown"

@@ -13,9 +13,9 @@ import (
 const MaxSchema = "millrace.bench.max/v1"
 
 // Max finds the highest throughput of a target. It changes the batch size, the producers and the
-// partitions one after the other, first in large steps and then in small ones, and keeps each change
-// that is clearly faster. The best of many short runs is partly luck, so the result is that of one
-// more run, which is twice as long.
+// partitions one after the other, first in large steps and then in small ones, and keeps each
+// change that is clearly faster. The best of many short runs is partly luck, so the result is that
+// of one more run, which is twice as long.
 type Max struct {
 	Target bench.Target
 	// Spec has no rate. The search keeps BatchRecords, Producers and Partitions if they are not 0.
@@ -64,8 +64,8 @@ var (
 	leastShape = shape{4 << 10, 1, 1}
 	// The largest batch fits the default of max.message.bytes.
 	mostShape = shape{1 << 20, 256, 256}
-	// moves are the directions of the search. The first one changes producers and partitions together,
-	// because more of only one of them often gain nothing.
+	// moves are the directions of the search. The first one changes producers and partitions
+	// together, because more of only one of them often gain nothing.
 	moves = []shape{{0, 1, 1}, {1, 0, 0}, {0, 1, 0}, {0, 0, 1}}
 )
 

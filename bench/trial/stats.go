@@ -109,8 +109,8 @@ func geometricMean(x []float64) float64 {
 	return math.Exp(sum / float64(len(x)))
 }
 
-// MeanRatio returns the geometric mean of the ratios of pairs, with its confidence interval of 95 %.
-// The interval is nil if there are too few pairs for a verdict.
+// MeanRatio returns the geometric mean of the ratios of pairs, with its confidence interval of 95
+// %. The interval is nil if there are too few pairs for a verdict.
 func MeanRatio(ratios []float64) (float64, *Interval) {
 	if len(ratios) < minPairs {
 		return geometricMean(ratios), nil

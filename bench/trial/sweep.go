@@ -18,9 +18,9 @@ const SweepSchema = "millrace.bench.sweep/v1"
 // Sweep measures a workload at several rates. Without objectives, or with a list of rates, it
 // measures the curve of the latency and finds its knee.
 //
-// With objectives and without a list it finds the highest rate at which all of them hold. It doubles
-// the rate until they fail, and then halves the interval between the highest good and the lowest bad
-// rate until it is narrow.
+// With objectives and without a list it finds the highest rate at which all of them hold. It
+// doubles the rate until they fail, and then halves the interval between the highest good and the
+// lowest bad rate until it is narrow.
 //
 // A rate is judged by two of at most three runs with the same result. A run that exceeds a limit by
 // less than Slack does not count for either side, so noise near the limit does not mislead the

@@ -39,7 +39,8 @@ func (c *cluster) endLeader(ctx context.Context, kill bool) (longest time.Durati
 		return 0, err
 	}
 	defer client.Close()
-	// The admin has a client of its own, so that its requests do not refresh the producer's metadata.
+	// The admin has a client of its own, so that its requests do not refresh the producer's
+	// metadata.
 	admin, err := kadm.NewOptClient(kgo.SeedBrokers(c.addresses...))
 	if err != nil {
 		return 0, err

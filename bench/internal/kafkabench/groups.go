@@ -97,8 +97,8 @@ func (g *group) measure(ctx context.Context, members, events int, longestPause t
 	return joins, leaves, err
 }
 
-// join adds a member. A member asks for a new partition only after its running fetch, so the fetches
-// are short.
+// join adds a member. A member asks for a new partition only after its running fetch, so the
+// fetches are short.
 func (g *group) join(ctx context.Context) error {
 	m, err := kgo.NewClient(kgo.SeedBrokers(g.brokers...), kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.name), kgo.ServerSideBalancer(),
 		kgo.DisableAutoCommit(), kgo.FetchMaxWait(50*time.Millisecond))
@@ -120,7 +120,8 @@ func (g *group) join(ctx context.Context) error {
 	return nil
 }
 
-// timeEvent waits for a balanced group, and returns the time in ms from an event to the next record.
+// timeEvent waits for a balanced group, and returns the time in ms from an event to the next
+// record.
 func (g *group) timeEvent(ctx context.Context, longestPause time.Duration, event func(context.Context) error) (ms float64, err error) {
 	pause := rand.N(longestPause)
 	if err := g.await(ctx, func() bool { return g.balancedFor(pause) }); err != nil {

@@ -1,8 +1,8 @@
 // Kafkabench measures every table of BENCHMARKS.md beside Apache Kafka, and writes the documents.
 // `make bench-kafka` runs it in the root of the repository.
 //
-// The run consists of steps. Each step measures both brokers in turns and stores its rows in a file,
-// so an interrupted run continues with the next step. All steps must be of one build.
+// The run consists of steps. Each step measures both brokers in turns and stores its rows in a
+// file, so an interrupted run continues with the next step. All steps must be of one build.
 package main
 
 import (

@@ -135,8 +135,8 @@ func catchUp(label, unit string, bytes float64) figure {
 	}}
 }
 
-// peak returns a step that searches the fastest workload of each broker, and then runs them in turns.
-// With both it also has a row for records/s with small values.
+// peak returns a step that searches the fastest workload of each broker, and then runs them in
+// turns. With both it also has a row for records/s with small values.
 func (s *session) peak(table string, nodes int, l load, both bool) step {
 	return step{table, "peak", nodes, func(ctx context.Context) (t summary.Table, err error) {
 		search := trial.Max{Spec: l.spec, Runs: pick(s, 10, 1), Settle: pick(s, 700*time.Millisecond, 0)}
@@ -229,7 +229,8 @@ func (s *session) partitions(ctx context.Context) (summary.Table, error) {
 		func(kind int) trial.Subject { return trial.Subject{Target: s.brokers[kind].target()} })
 }
 
-// starts measures the start of a new broker. Kafka's directory is formatted before the clock starts.
+// starts measures the start of a new broker. Kafka's directory is formatted before the clock
+// starts.
 func (s *session) starts(ctx context.Context) (summary.Table, error) {
 	commands := [2][]string{
 		{kafkaScript, "format", "{dir}", "{port}", "--", kafkaScript, "start", "{dir}", "{port}"},

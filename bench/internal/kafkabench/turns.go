@@ -14,7 +14,8 @@ import (
 type sample struct {
 	values             []float64 // by row; 0: the run does not have the figure
 	disturbed, invalid bool
-	// limited has the rows for which alone the generator was the limit. A repeat would not change that.
+	// limited has the rows for which alone the generator was the limit. A repeat would not change
+	// that.
 	limited map[int]bool
 }
 

@@ -50,8 +50,8 @@ type Row struct {
 	Pairs [][2]float64 `json:"pairs"`
 	// Disturbed is set if a run stayed disturbed, or if Kafka was still compiling.
 	Disturbed bool `json:"disturbed,omitempty"`
-	// Invalid says for each broker whether the generator was the limit. It is only set if no pair was
-	// valid, because the row otherwise has only the valid pairs.
+	// Invalid says for each broker whether the generator was the limit. It is only set if no pair
+	// was valid, because the row otherwise has only the valid pairs.
 	Invalid [2]bool `json:"invalid,omitzero"`
 }
 

@@ -64,8 +64,8 @@ func addressOf(b kadm.BrokerDetail) string {
 	return net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 }
 
-// metricsOf returns the URL of the metrics of a Millrace if this machine can read them, and else "".
-// It connects only to the host of that broker.
+// metricsOf returns the URL of the metrics of a Millrace if this machine can read them, and else
+// "". It connects only to the host of that broker.
 func metricsOf(ctx context.Context, admin *kadm.Client, b kadm.BrokerDetail, f *client.Flags) string {
 	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
 	defer cancel()
@@ -77,7 +77,8 @@ func metricsOf(ctx context.Context, admin *kadm.Client, b kadm.BrokerDetail, f *
 	if at < 0 {
 		return ""
 	}
-	// With a port that is forwarded to this machine, the same port here may be that of another broker.
+	// With a port that is forwarded to this machine, the same port here may be that of another
+	// broker.
 	local := func(name string) bool { return name == "localhost" || net.ParseIP(name).IsLoopback() }
 	bound, port, err := net.SplitHostPort(configs[0].Configs[at].MaybeValue())
 	if err != nil || port == "0" || local(bound) || local(b.Host) {

@@ -149,7 +149,8 @@ func repeating(c *cobra.Command, r *bench.Result, running bool) []string {
 	return line
 }
 
-// writePeaks prints and stores the peaks. A busy generator is a limit that they name, and no failure.
+// writePeaks prints and stores the peaks. A busy generator is a limit that they name, and no
+// failure.
 func (r *resultFlags) writePeaks(peaks *trial.Peaks) error {
 	var d report.Document
 	d.AddPeaks(peaks)

@@ -172,8 +172,8 @@ func readShards(paths []string) (all []*bench.Result, err error) {
 	return all, nil
 }
 
-// resultsInLog returns the results in a text with JSON documents. A log also has the lines of stderr,
-// even within a document. They are not indented, and an error is one line of JSON.
+// resultsInLog returns the results in a text with JSON documents. A log also has the lines of
+// stderr, even within a document. They are not indented, and an error is one line of JSON.
 func resultsInLog(text string) (all []*bench.Result, err error) {
 	var documents strings.Builder
 	for line := range strings.Lines(text) {

@@ -180,8 +180,8 @@ func (w *workloadFlags) reconcileGroups(s *bench.Spec) {
 	}
 }
 
-// reconcileBatches turns batch.size into a number of records. A batch of mode raw has a fixed number,
-// so with a rate it gets as many records as a producer would collect in linger.ms.
+// reconcileBatches turns batch.size into a number of records. A batch of mode raw has a fixed
+// number, so with a rate it gets as many records as a producer would collect in linger.ms.
 func (w *workloadFlags) reconcileBatches(s *bench.Spec) (err error) {
 	if w.batchBytes == 0 && w.translated["linger"] {
 		w.batchBytes = workfile.JavaBatchBytes

@@ -1,6 +1,6 @@
 // Package workfile reads the workload and driver files of the OpenMessaging Benchmark, and the
-// settings of Kafka's clients. It translates them into flags of the command bench, and names what it
-// cannot translate.
+// settings of Kafka's clients. It translates them into flags of the command bench, and names what
+// it cannot translate.
 package workfile
 
 import (
