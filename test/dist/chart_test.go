@@ -260,6 +260,8 @@ func lifeOfARelease(t *testing.T, r *release) {
 	r.refuses("replicas=3", "millrace cluster decommission 3")
 	r.millrace("cluster rebalance --yes")
 	r.millrace("cluster decommission 3 --yes")
+	// A restart by the kubelet would add the node again.
+	must(t, r.probe(r.pod(3), r.pod(3).Spec.Containers[0].LivenessProbe))
 	r.set("--set", "replicas=3,decommissioned={3}")
 	if after := r.addresses(); !maps.Equal(before, after) {
 		t.Errorf("scaling has restarted pods: %v became %v", before, after)
