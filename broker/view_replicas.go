@@ -34,6 +34,7 @@ func (v View) AwaitsVote() bool {
 	return !slices.ContainsFunc(n.member.Voters(), func(m meta.Node) bool { return m.ID == n.id })
 }
 
-// UnheardBrokers returns the serving brokers that have not reached this voter since its start. After
-// a change of its address they may have the old one in a DNS cache, and could not use its vote.
+// UnheardBrokers returns the serving brokers that have not reached this voter since its start.
+// After a change of its address they may have the old one in a DNS cache, and could not use its
+// vote.
 func (v View) UnheardBrokers() []int32 { return v.n.member.UnheardBrokers() }

@@ -31,8 +31,8 @@ type Options struct {
 	// Loopback means that the server listens on loopback only. Requests for other host names than
 	// that of this machine are then refused, against DNS rebinding.
 	Loopback bool
-	// Login leaves only /livez and /readyz open to other machines. For all else they need TLS, on the
-	// same port, and the login of a user that may describe the cluster.
+	// Login leaves only /livez and /readyz open to other machines. For all else they need TLS, on
+	// the same port, and the login of a user that may describe the cluster.
 	Login bool
 	// MetricsPassword returns the password of MetricsUser. It is called for each login, so a new
 	// password needs no restart. nil, or an error: only the users of the cluster can log in.

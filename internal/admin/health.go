@@ -41,7 +41,8 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"node": node.ID, "cluster_id": node.ClusterID, "controller": node.Controller, "brokers": brokers})
 }
 
-// fromThisMachine reports whether a request comes from loopback, or from the address that it went to.
+// fromThisMachine reports whether a request comes from loopback, or from the address that it went
+// to.
 func fromThisMachine(r *http.Request) bool {
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	own, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
@@ -59,9 +60,9 @@ func (s *Server) unready() string {
 	return v.Unready()
 }
 
-// catchingUp returns what a broker that serves still lacks after its start, or "". A rolling restart
-// must not stop the next node before then. After the first "" the result stays so. Otherwise an
-// overload could take all brokers out of their load balancer.
+// catchingUp returns what a broker that serves still lacks after its start, or "". A rolling
+// restart must not stop the next node before then. After the first "" the result stays so.
+// Otherwise an overload could take all brokers out of their load balancer.
 func (s *Server) catchingUp() string {
 	if s.caughtUp.Load() {
 		return ""

@@ -17,8 +17,8 @@ import (
 // in a second, and the checks take a small part of one processor.
 const loginPause = 100 * time.Millisecond
 
-// MetricsUser may read the metrics with Options.MetricsPassword. It is not a user of the cluster, so
-// Prometheus can scrape a new cluster before anybody has created a user and an ACL.
+// MetricsUser may read the metrics with Options.MetricsPassword. It is not a user of the cluster,
+// so Prometheus can scrape a new cluster before anybody has created a user and an ACL.
 const MetricsUser = "metrics"
 
 // connKey is the key of the connection in the context of a request.

@@ -142,7 +142,8 @@ func TestDeployEachAlertFiresOnItsFault(t *testing.T) {
 	}, "ConsumerGroupStalled")
 
 	expect(func() {
-		// The age of a transaction is that of its last record, so an old record saves a wait of 20 minutes.
+		// The age of a transaction is that of its last record, so an old record saves a wait of 20
+		// minutes.
 		cl := c.access().client(kgo.TransactionalID("payments"), kgo.TransactionTimeout(10*time.Minute))
 		must(t, cl.BeginTransaction())
 		must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Timestamp: time.Now().Add(-time.Hour)}).FirstErr())

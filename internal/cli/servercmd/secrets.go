@@ -79,7 +79,8 @@ func readPassword(path string) (string, error) {
 	return text, nil
 }
 
-// metricsPassword returns admin.Options.MetricsPassword for the folder of --secrets, which may be "".
+// metricsPassword returns admin.Options.MetricsPassword for the folder of --secrets, which may be
+// "".
 func metricsPassword(folder string) func() (string, error) {
 	if folder == "" {
 		return nil
