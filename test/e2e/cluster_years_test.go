@@ -120,7 +120,9 @@ func (f *fleet) arguments(line string) []string {
 
 // attempt runs a command, and returns an error unless it has the exit code and prints all the texts.
 func (f *fleet) attempt(code int, line string, texts ...string) (output string, err error) {
+	begin := time.Now()
 	got, out, said := command(f.t, "", f.arguments(line)...)
+	f.t.Logf("%s millrace %s: exit code %d after %s", begin.Format("04:05.0"), line, got, time.Since(begin).Round(time.Millisecond))
 	all := got == code && !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out+said, text) })
 	return out + said, errorUnless(all, "millrace %s: exit code %d, want %d and %q:\n%s%s", line, got, code, texts, out, said)
 }
