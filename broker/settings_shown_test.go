@@ -58,7 +58,7 @@ var observedElsewhere = map[string]string{
 	"controller.quorum.auto.join.enable":                          "broker/TestNodesJoinTheVoters",
 	"controller.quorum.bootstrap.servers":                         "broker/TestNodesComeAndGo",
 	"controller.quorum.voters":                                    "broker/TestAMinorityGivesUp",
-	"cordoned.log.dirs":                                           "meta/TestCordon",
+	"cordoned.log.dirs":                                           "broker/TestCordonedBrokerGetsNoPartitions",
 	"default.replication.factor":                                  "broker/TestCreateTopics",
 	"delete.topic.enable":                                         "broker/TestDeleteTopics",
 	"group.initial.rebalance.delay.ms":                            "broker/TestAJoinThatWaits",

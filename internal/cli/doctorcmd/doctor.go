@@ -9,16 +9,15 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/bench/host"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
-	"github.com/millrace/millrace/internal/cli/launch"
 )
 
 // check is the result of one check.
@@ -193,29 +192,14 @@ func (f *doctorFlags) examine(ctx context.Context, flags *client.Flags, d *docto
 // is not visible.
 func brokerHere(brokers []string) int {
 	for _, address := range brokers {
-		host, text, err := net.SplitHostPort(address)
-		if err != nil {
-			host, text = address, "9092"
+		if _, _, err := net.SplitHostPort(address); err != nil {
+			address = net.JoinHostPort(address, "9092")
 		}
-		port, err := strconv.Atoi(text)
-		if err != nil || !isThisMachine(host) {
-			continue
-		}
-		if pid, _, ok := launch.PortHolder(port); ok {
+		if pid, ok := host.Listening(address); ok {
 			return pid
 		}
 	}
 	return 0
-}
-
-// isThisMachine reports whether a host is the name of this machine or one of its addresses.
-func isThisMachine(host string) bool {
-	ip := net.ParseIP(host)
-	if name, _ := os.Hostname(); host == "localhost" || host == name || ip.IsLoopback() {
-		return true
-	}
-	addresses, _ := net.InterfaceAddrs() // without them no further address is known
-	return slices.ContainsFunc(addresses, func(a net.Addr) bool { own, ok := a.(*net.IPNet); return ok && own.IP.Equal(ip) })
 }
 
 // dataDirsHere returns the data directories of the broker with this process id. Millrace and Kafka

@@ -3,6 +3,10 @@
 package doctorcmd
 
 import (
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -97,5 +101,25 @@ func TestDoctorFitsTheTerminal(t *testing.T) {
 	}
 	if got := c.line(0, ""); strings.Contains(got, "\n") {
 		t.Errorf("to a program: %s", got)
+	}
+}
+
+func TestDoctorFindsTheDirectoriesOfARunningBroker(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	lock, err := os.Create(filepath.Join(dir, ".lock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	if got := dataDirsHere(brokerHere([]string{listener.Addr().String()})); !slices.Equal(got, []string{dir}) {
+		t.Errorf("%v, want %s", got, dir)
 	}
 }
