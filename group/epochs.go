@@ -271,12 +271,16 @@ func (g *epochGroup[D]) tidyUp() {}
 
 func (g *epochGroup[D]) departed(int64) {}
 
-// loaded starts all timers anew. It removes the rest of a member whose removal was cut short.
+// loaded starts all timers anew. It mends decisions that a failover has cut short: it removes the
+// rest of a member, and has a member without a target assigned.
 func (g *epochGroup[D]) loaded(now int64) {
 	for _, m := range slices.Clone(g.order) {
 		if !m.described {
 			g.remove(m)
 			continue
+		}
+		if !m.hasTarget && g.targetEpoch >= g.epoch {
+			g.hash = 0
 		}
 		g.prolong(now, m)
 		g.watchRevocation(now, m)

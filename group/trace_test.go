@@ -24,13 +24,15 @@ import (
 //	commit GROUP MEMBER GENERATION instance= retention= id= v9 TOPIC-0:OFFSET:EPOCH:METADATA ...      member - is none
 //	txn-commit PRODUCER/EPOCH GROUP MEMBER GENERATION ...     as commit, in a transaction; v6 as v9
 //	end PRODUCER commit | abort            the marker of its transaction
-//	fetch GROUP [id=] stable all | TOPIC-0 ...
+//	fetch GROUP [id=] member= epoch= stable all | TOPIC-0 ...
 //	describe GROUP | delete GROUP | delete-offsets GROUP TOPIC-0 ... | remove TOPIC id=
 //	list states=a,b types=a,b
 //	advance 3000 | expire
 //	record KIND KEY VALUE                  replays made-up bytes, in quotes
 //	reload maxsize=                        all records so far into a new shard, and Loaded
 //	show
+//
+// consumer_trace_test.go has the commands of consumer groups.
 func TestTraces(t *testing.T) {
 	trace.Run(t, func(t *testing.T) trace.Block {
 		tr := &tracer{t: t}
@@ -62,6 +64,7 @@ type tracer struct {
 	ids      int
 	log      []Record
 	out      strings.Builder
+	cluster  *testCluster
 }
 
 // words are the words of a line: k=v, and others.
@@ -131,6 +134,7 @@ func (tr *tracer) fresh(w *words) {
 		InitialRebalanceDelayMs: tr.number(w, "delay", 0), MinSessionMs: tr.number(w, "minsession", 0), OffsetsRetentionMs: tr.number(w, "retention", 0),
 		NewID: func() string { tr.ids++; return strconv.Itoa(tr.ids) },
 	}
+	tr.consumerOptions(w)
 	tr.shard = New(tr.options)
 	tr.shard.Loaded(tr.now)
 }
@@ -156,7 +160,7 @@ func replay(s *Shard, r Record) error {
 // flush prints the records of the last call.
 func (tr *tracer) flush() {
 	for _, r := range tr.shard.TakeRecords() {
-		fmt.Fprintf(&tr.out, "+ %s\n", r)
+		fmt.Fprintf(&tr.out, "+ %s\n", briefly(r))
 		tr.log = append(tr.log, r)
 	}
 }
@@ -183,13 +187,13 @@ func (tr *tracer) line(w words) {
 			ProtocolType: w.null("type"), ProtocolName: w.null("protocol")}
 		for _, a := range w.args[4:] {
 			m, data, _ := strings.Cut(a, ":")
-			r.Assignments = append(r.Assignments, Assignment{m, []byte(data)})
+			r.Assignments = append(r.Assignments, Assignment{m, tr.assignment(data)})
 		}
 		s.Sync(tr.now, r, func(a *SyncResponse) {
 			tr.flush()
 			fmt.Fprintf(&tr.out, "#%d sync %s: %s", n, r.Member, codeText(a.Code))
 			if a.Code == wire.None {
-				fmt.Fprintf(&tr.out, " type=%s protocol=%s assignment=%q", nullText(a.ProtocolType), nullText(a.ProtocolName), a.Assignment)
+				fmt.Fprintf(&tr.out, " type=%s protocol=%s assignment=%s", nullText(a.ProtocolType), nullText(a.ProtocolName), assignmentText(a.Assignment))
 			}
 			tr.out.WriteByte('\n')
 		})
@@ -296,7 +300,7 @@ func (tr *tracer) line(w words) {
 	case "show":
 		fmt.Fprintf(out, "%s", s)
 	default:
-		tr.t.Fatalf("no command %q", w.arg(0))
+		tr.consumerLine(w)
 	}
 }
 
@@ -315,7 +319,7 @@ func (tr *tracer) join(w words) {
 		case a == "old" || a == "skip":
 		case strings.ContainsRune(a, ':'):
 			name, topics, _ := strings.Cut(a, ":")
-			r.Protocols = append(r.Protocols, Protocol{name, subscription(strings.Split(topics, "+")...)})
+			r.Protocols = append(r.Protocols, Protocol{name, tr.withOwned(subscription(strings.Split(topics, "+")...), &w)})
 		case strings.ContainsRune(a, '='):
 			name, data, _ := strings.Cut(a, "=")
 			r.Protocols = append(r.Protocols, Protocol{name, []byte(data)})
@@ -392,8 +396,13 @@ func (tr *tracer) fetch(w words) {
 			r.Topics = append(r.Topics, FetchTopic{topic, wire.UUID{byte(tr.number(&w, "id", 0))}, []int32{p}})
 		}
 	}
+	r.Member, r.MemberEpoch = w.null("member"), int32(tr.number(&w, "epoch", -1))
 	fmt.Fprintf(&tr.out, "#%d fetch:", tr.requests)
-	for _, t := range tr.shard.FetchOffsets(tr.now, r).Topics {
+	got := tr.shard.FetchOffsets(tr.now, r)
+	if got.Code != wire.None {
+		fmt.Fprintf(&tr.out, " %s", codeText(got.Code))
+	}
+	for _, t := range got.Topics {
 		for _, p := range t.Partitions {
 			fmt.Fprintf(&tr.out, " %s-%d=%d:%d:%s", t.Name, p.Partition, p.Offset, p.LeaderEpoch, p.Metadata)
 			if p.Code != wire.None {
