@@ -474,14 +474,19 @@ func TestApiVersionsHandshake(t *testing.T) {
 		for _, f := range resp.FinalizedFeatures {
 			finalized[f.Name] = f.MaxVersionLevel
 		}
-		all := map[string][2]int16{"metadata.version": {7, 33}, "transaction.version": {0, 2}}
-		if v < 4 {
-			delete(all, "transaction.version")
+		levels := map[string]int16{"metadata.version": 33, "transaction.version": 2, "group.version": 1, "share.version": 2, "streams.version": 1,
+			"kraft.version": 1, "eligible.leader.replicas.version": 1}
+		all := map[string][2]int16{}
+		for name, level := range levels {
+			if v >= 4 {
+				all[name] = [2]int16{0, level}
+			}
 		}
+		all["metadata.version"] = [2]int16{7, 33}
 		if !maps.Equal(supported, all) {
 			t.Errorf("v%d: supported %+v", v, resp.SupportedFeatures)
 		}
-		if !maps.Equal(finalized, map[string]int16{"metadata.version": 33, "transaction.version": 2}) || resp.FinalizedFeaturesEpoch < 0 {
+		if !maps.Equal(finalized, levels) || resp.FinalizedFeaturesEpoch < 0 {
 			t.Errorf("v%d: finalized %+v at %d", v, resp.FinalizedFeatures, resp.FinalizedFeaturesEpoch)
 		}
 	}

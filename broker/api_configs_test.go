@@ -139,7 +139,9 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 		{8, "1", "root+=INFO", 42, "APPEND operation is not allowed for the BROKER_LOGGER resource"},
 		{8, "2", "root=INFO", 42, "Unexpected node id. Expected 1, but received 2"},
 		{8, "x", "root=INFO", 42, "Node id must be an integer, but it is: x"},
-		{32, "g", "consumer.session.timeout.ms=50000", 42, fmt.Sprintf(unknownType, 32)},
+		{32, "g", "consumer.session.timeout.ms=50000", 0, ""},
+		{32, "", "consumer.session.timeout.ms=50000", 42, "Default group resources are not allowed."},
+		{16, "c", "interval.ms=50000", 42, fmt.Sprintf(unknownType, 16)},
 		{77, "x", "a=b", 42, fmt.Sprintf(unknownType, 77)},
 	} {
 		r := a.alterConfigs(incremental(c.kind, c.name, strings.Fields(c.changes)...))[0]

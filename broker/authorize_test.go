@@ -307,6 +307,9 @@ func guardedRequests(t *testing.T) map[int16][]guarded {
 		64: {{"", request(kmsg.NewPtrUnregisterBrokerRequest(), 0, func(r *kmsg.UnregisterBrokerRequest) { r.BrokerID = 99 }), []right{onCluster(meta.OpAlter)}}},
 		65: {{"", request(kmsg.NewPtrDescribeTransactionsRequest(), 0, func(r *kmsg.DescribeTransactionsRequest) { r.TransactionalIDs = []string{testTxn} }), []right{onTxn(meta.OpDescribe)}}},
 		66: {{"", request(kmsg.NewPtrListTransactionsRequest(), 0, func(*kmsg.ListTransactionsRequest) {}), []right{{meta.OpDescribe, meta.ACLTransactionalID, testTxn, wire.None}}}},
+		68: {{"", request(kmsg.NewPtrConsumerGroupHeartbeatRequest(), 1, func(r *kmsg.ConsumerGroupHeartbeatRequest) {
+			r.Group, r.MemberID, r.MemberEpoch, r.SubscribedTopicNames = testGroup, "nobody", 1, []string{testTopic}
+		}), []right{onGroup(meta.OpRead), onTopic(meta.OpDescribe)}}},
 		69: {{"", request(kmsg.NewPtrConsumerGroupDescribeRequest(), 0, func(r *kmsg.ConsumerGroupDescribeRequest) { r.Groups = []string{testGroup} }), []right{onGroup(meta.OpDescribe)}}},
 		75: {{"", request(kmsg.NewPtrDescribeTopicPartitionsRequest(), 0, func(r *kmsg.DescribeTopicPartitionsRequest) {
 			r.ResponsePartitionLimit = 10

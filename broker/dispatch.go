@@ -75,7 +75,8 @@ type client struct {
 	rights  rights
 	budgets budgets
 	share   shareClient
-	host    string // the address as groups store it; empty before its first use
+	// id and host are those of the last heartbeat, as groups store them.
+	id, host string
 }
 
 var errUnsupported = errors.New("the broker does not serve this API key or version")

@@ -40,11 +40,13 @@ func (n *Node) groupSettings(kind group.Kind, groupID string) group.Settings {
 	return s
 }
 
-// groupProtocols has the settings of the group protocols that cannot change at run time.
+// groupProtocols has the settings of the group protocols that cannot change at run time, and the
+// counters that the shards share.
 type groupProtocols struct {
-	offered   [len(groupKinds)]bool
-	assignors []string
-	counters  group.Counters
+	offered          [len(groupKinds)]bool
+	assignors        []string
+	counters         group.Counters
+	members, offsets *group.Memory
 }
 
 // configure reads the settings, and copies those that the shards need.
@@ -57,7 +59,7 @@ func (p *groupProtocols) configure(c *config.Config, o *group.Options) {
 		// As in Kafka, only the feature turns share groups off.
 		p.offered[kind] = group.Kind(kind) == group.Share || slices.Contains(names, group.Kind(kind).String())
 	}
-	p.assignors = o.Assignors
+	p.assignors, p.members, p.offsets = o.Assignors, o.Members, o.Offsets
 }
 
 // checkOffered returns UNSUPPORTED_VERSION with its reason if clients cannot use a kind of group.
@@ -77,12 +79,15 @@ func (n *Node) checkOffered(kind group.Kind) group.Refusal {
 }
 
 // groupClient returns the sender of a heartbeat. It must be called on the event loop of the
-// connection. The id is a view of the request.
+// connection.
 func (c *call) groupClient() group.Client {
 	if c.client.host == "" {
 		c.client.host = "/" + c.conn.RemoteAddr().Addr().Unmap().String()
 	}
-	who := group.Client{ID: c.header.ClientID, Host: c.client.host}
+	if c.client.id != c.header.ClientID { // which is a view of the frame
+		c.client.id = strings.Clone(c.header.ClientID)
+	}
+	who := group.Client{ID: c.client.id, Host: c.client.host}
 	if c.hasAuthorizer() {
 		n, caller := c.node, c.caller
 		who.MayDescribe = func(topic string) bool {

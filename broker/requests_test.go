@@ -110,6 +110,8 @@ func groupRequest(key, version int16, id [16]byte) kmsg.Request {
 		r.Group = "g"
 		r.Topics = []kmsg.OffsetDeleteRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 0}, {Partition: 9}}}}
 		return r
+	case 68:
+		return consumerJoin("consumers", "m", "t")
 	case 69:
 		r := kmsg.NewPtrConsumerGroupDescribeRequest()
 		r.Groups = []string{"g", "h"}

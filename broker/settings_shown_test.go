@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/config"
 )
 
@@ -34,6 +35,9 @@ var observed = []struct {
 	{"offsets.load.buffer.size", "123456", "", func(n *Node) any { return n.groupOptions().LoadBytes }},
 	{"offsets.retention.check.interval.ms", "12345", "", func(n *Node) any { return n.groupOptions().ExpireMs }},
 	{"offsets.retention.minutes", "12", "", func(n *Node) any { return n.groupOptions().Group.OffsetsRetentionMs / 60_000 }},
+	{"group.consumer.max.size", "7", "", func(n *Node) any { return n.groupSettings(group.Consumer, "g").MaxSize }},
+	{"group.share.max.size", "8", "", func(n *Node) any { return n.groupSettings(group.Share, "g").MaxSize }},
+	{"group.streams.max.size", "9", "", func(n *Node) any { return n.groupSettings(group.Streams, "g").MaxSize }},
 	{"queued.max.request.bytes", "33554432", "", func(n *Node) any { return n.listenOptions().Budget }},
 	{"socket.request.max.bytes", "3145728", "", func(n *Node) any { return n.listenOptions().MaxFrame }},
 	{"max.connection.creation.rate", "70", "80", func(n *Node) any { return n.listenOptions().PerSecond("") }},
@@ -97,6 +101,9 @@ var observedElsewhere = map[string]string{
 	"millrace.first.users.file":                                   "broker/TestFirstUsersAreCreatedOnce",
 	"millrace.quorum.trust.copy":                                  "test/e2e/TestATrustedCopyFormsAMajority",
 	"sasl.enabled.mechanisms":                                     "broker/TestTokensLogIn",
+	"group.consumer.assignors":                                    "broker/TestSettingsOfConsumerGroups",
+	"group.consumer.migration.policy":                             "broker/TestSettingsOfConsumerGroups",
+	"group.coordinator.rebalance.protocols":                       "broker/TestConsumerGroupsCanBeTurnedOff",
 	"sasl.jaas.config":                                            "broker/TestUsersOfPlainChangeAtRunTime",
 	"sasl.mechanism.controller.protocol":                          "internal/config/TestNodesLogInWithTheirOwnJAASLine",
 	"sasl.oauthbearer.expected.audience":                          "broker/TestTokensLogIn",
@@ -195,6 +202,11 @@ func TestSettingsThatAreShownAreInForce(t *testing.T) {
 	}
 	for name := range notObserved {
 		listed[name] = true
+	}
+	// Package config tests the defaults and the limits of the settings of groups.
+	for _, e := range config.GroupOf(a.config, nil).Describe() {
+		kind, rest, _ := strings.Cut(e.Name, ".")
+		listed["group."+e.Name], listed["group."+kind+".min."+rest], listed["group."+kind+".max."+strings.TrimPrefix(rest, "num.")] = true, true, true
 	}
 	for _, s := range config.Broker {
 		if needed := s.Support == config.Honoured && s.Topic == ""; needed != listed[s.Name] {

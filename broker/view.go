@@ -67,6 +67,10 @@ type NodeStats struct {
 	// TransactionalIDs is the number of transactional IDs that this broker coordinates.
 	TransactionalIDs int
 	Shares           ShareStats
+	// GroupKinds has the consumer, share and streams groups that this broker coordinates.
+	GroupKinds []GroupKindStats
+	// GroupMemory is the memory of groups and their members, and OffsetMemory that of their offsets.
+	GroupMemory, OffsetMemory MemoryStats
 	// FailedVerifications counts partitions that the transaction coordinator has not confirmed when
 	// a producer wrote to them.
 	FailedVerifications int64
@@ -124,6 +128,7 @@ func (v View) Node() NodeStats {
 	}
 	s.Votes = slices.ContainsFunc(n.member.Voters(), func(m meta.Node) bool { return m.ID == n.id })
 	s.Busy, s.Uptime = n.server.Busy()
+	n.viewGroupKinds(&s)
 	n.flusher.Flushes(&s.Flushes)
 	s.Cache = n.cache.Stats()
 	s.Changes = ReplicaChanges{Left: n.metrics.left.Load(), Joined: n.metrics.joined.Load()}

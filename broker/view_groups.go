@@ -41,6 +41,25 @@ type GroupStats struct {
 	shared bool // a share group with states, whose offsets the share coordinators have
 }
 
+// GroupKindStats has the counters of all consumer, all share or all streams groups of a broker.
+type GroupKindStats struct {
+	Kind        string
+	Members     int64
+	Assignments int64 // target assignments since the start
+	Expired     int64 // members that were removed after a time-out, since the start
+}
+
+// MemoryStats has the bytes that are in use, and their limit.
+type MemoryStats struct{ Used, Limit int }
+
+func (n *Node) viewGroupKinds(s *NodeStats) {
+	p := &n.protocols
+	for _, kind := range []group.Kind{group.Consumer, group.Share, group.Streams} {
+		s.GroupKinds = append(s.GroupKinds, GroupKindStats{kind.String(), p.counters.Members(kind), p.counters.Assignments(kind), p.counters.Expired(kind)})
+	}
+	s.GroupMemory, s.OffsetMemory = MemoryStats{p.members.Used(), p.members.Max}, MemoryStats{p.offsets.Used(), p.offsets.Max}
+}
+
 // Limits of a call to Groups.
 const (
 	// groupPatience is the time for all shards together.

@@ -44,6 +44,7 @@ var Targets = []Target{
 	{"BrokerFrame", "sends two frames on one connection of a running broker; other connections must still be served", "first second", BrokerFrame},
 	{"ConfigListeners", "reads any value of listeners; without permission no listener may accept other machines", "listeners", ConfigListeners},
 	{"ConfigProperties", "reads any text as server.properties; each error must name its place", "text", ConfigProperties},
+	{"ConsumerProtocol", "upgrades a classic group whose member has any subscription and assignment; another codec must read the same topics and partitions", "subscription assignment", ConsumerProtocol},
 	{"EngineCleaner", "appends, compacts, kills and cuts the power; the log must give the table of all appended records", "operations", EngineCleaner},
 	{"EngineFiles", "decodes any content of a small file of a log directory, such as a checkpoint or a snapshot", "kind content", EngineFiles},
 	{"EngineLog", "runs operations, kills and power cuts on a log; synced batches must not be lost", "operations", EngineLog},

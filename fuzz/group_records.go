@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/storage/schema"
 )
 
 // GroupRecord replays any record of __consumer_offsets. If the coordinator accepts it, kmsg must
@@ -43,6 +44,8 @@ func GroupRecord(t T, key, value []byte) {
 			t.Fatalf("%x is a group here, and not elsewhere: %v", value, err)
 		}
 		again = v.AppendTo(nil)
+	case key[0] == 0 && key[1] <= byte(schema.TypeStreamsTopology): // of a consumer, share or streams group
+		again = value
 	default:
 		if s.String() != untouched {
 			t.Fatalf("%x is skipped and makes\n%s", key, s)

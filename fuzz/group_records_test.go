@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/fuzz/blind"
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/wire"
 )
 
 // groupSeeds returns records of every type and version.
@@ -26,6 +27,10 @@ func groupSeeds() (rs []group.Record) {
 					{MemberID: "n"}}})
 		add(&kmsg.GroupMetadataKey{Version: 2, Group: "g"}, &kmsg.GroupMetadataValue{Version: version, ProtocolType: "connect"})
 	}
+	s := group.New(group.Options{Image: groupTopics})
+	s.ConsumerHeartbeat(0, &group.Client{ID: "c"}, &wire.ConsumerGroupHeartbeatRequest{GroupID: "g", MemberID: "m", InstanceID: wire.Str("i"),
+		SubscribedTopicNames: []string{"t"}, SubscribedTopicRegex: wire.Str("u")}, new(wire.ConsumerGroupHeartbeatResponse))
+	rs = append(rs, s.TakeRecords()...)
 	return append(rs, group.Record{Key: []byte{0, 3, 0, 1, 'g'}, Value: []byte{0, 0}})
 }
 

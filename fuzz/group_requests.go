@@ -94,7 +94,7 @@ func (w *groupWorld) generation(id string) int32 {
 }
 
 func (w *groupWorld) step() {
-	switch w.byte() % 14 {
+	switch w.byte() % 18 {
 	case 0, 1, 2:
 		w.join()
 	case 3, 4:
@@ -152,6 +152,8 @@ func (w *groupWorld) step() {
 		id, commit := int64(w.byte()%3), w.byte()%3 > 0
 		w.s.EndTransaction(id, commit)
 		w.follower.EndTransaction(id, commit)
+	default:
+		w.consumerHeartbeat()
 	}
 }
 
@@ -174,6 +176,7 @@ func (w *groupWorld) follow() {
 		if (a.State == group.Stable || a.State == group.Empty || a.State == group.Dead) && fmt.Sprint(*a) != fmt.Sprint(*b) {
 			w.t.Fatalf("a follower has\n%snot\n%s", w.follower, w.s)
 		}
+		w.compareConsumers(id)
 		for _, stable := range []bool{false, true} {
 			all := &group.FetchRequest{Group: id, All: true, RequireStable: stable}
 			if fmt.Sprint(*w.s.FetchOffsets(w.now, all)) != fmt.Sprint(*w.follower.FetchOffsets(w.now, all)) {
@@ -191,6 +194,7 @@ func GroupRequests(t T, key, value, in []byte) {
 	w := &groupWorld{t: t, in: in, open: map[int]string{}, members: []string{"m", "n"}, now: 1_000_000}
 	o := group.Options{MinSessionMs: 100, InitialRebalanceDelayMs: int64(w.byte()) * 10, MaxSize: w.byte() % 8, MaxRecordBytes: w.byte() * 20, MaxMetadataBytes: 10,
 		MaxGroupBytes: w.byte() * 10, OffsetsRetentionMs: 20_000, NewID: func() string { w.ids++; return fmt.Sprint(w.ids) }}
+	o.Image = groupTopics
 	w.s, w.follower = group.New(o), group.New(o)
 	if len(key) > 0 {
 		w.s.Replay(key, value)

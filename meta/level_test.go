@@ -2,6 +2,7 @@ package meta
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/millrace/millrace/wire"
@@ -72,5 +73,32 @@ func TestOlderReleaseIsRefusedAtANewerLevel(t *testing.T) {
 	back.Level = NewestLevel
 	if _, err := BrokerRegistration(im, NewSessions(1000, 0), back, 5000, &Rules{}); err != nil {
 		t.Errorf("this release at level 2: %v", err)
+	}
+}
+
+// A cluster gets the features of each level once. So an operator's lower transaction.version stays.
+func TestLevelsRiseWithTheOldestRelease(t *testing.T) {
+	im, s := levelCluster(t), NewSessions(1000, 0)
+	raise := func(levels ...int16) {
+		for id, level := range levels {
+			s.Touch(im, &Heartbeat{Broker: int32(id), Epoch: im.Broker(int32(id)).Epoch, Level: level}, 1)
+		}
+		im = mustApply(t, im, RaiseLevel(im, s))
+	}
+	features := func() []int16 {
+		return []int16{im.Level(), im.Feature(TransactionVersionFeature), im.Feature(GroupVersionFeature), im.Feature(ShareVersionFeature), im.Feature(StreamsVersionFeature)}
+	}
+	if raise(3, 2, 3); !slices.Equal(features(), []int16{2, 2, 0, 0, 0}) {
+		t.Errorf("%v with a node of level 2", features())
+	}
+	if _, err := UpdateFeatures(im, []FeatureUpdate{{GroupVersionFeature, 1, Upgrade}}, 0); err == nil {
+		t.Error("consumer groups are turned on before all nodes know them")
+	}
+	im = mustApply(t, im, []Record{FeatureLevelRecord{TransactionVersionFeature, 1}})
+	if raise(3, 3, 3); !slices.Equal(features(), []int16{3, 1, 1, 2, 1}) {
+		t.Errorf("%v after the upgrade", features())
+	}
+	if im = mustApply(t, levelCluster(t), RaiseLevelAlone(Empty())); !slices.Equal(features(), []int16{3, 2, 1, 2, 1}) {
+		t.Errorf("%v after an upgrade from level 1", features())
 	}
 }

@@ -60,6 +60,23 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.counter("millrace_producers_refused_total", "Batches of new producers that were refused, because too many producers had written within five minutes.", float64(n.Producers.Refused))
 	shareGroups(out, &n.Shares)
 	out.gauge("millrace_transactional_ids", "Transactional ids that this broker coordinates.", float64(n.TransactionalIDs))
+	groupKinds(out, n)
+}
+
+// groupKinds writes the series of the group coordinator that do not grow with the number of groups.
+func groupKinds(out *sink, n *broker.NodeStats) {
+	for _, k := range n.GroupKinds {
+		out.gauge("millrace_group_members", "Members of the consumer, share or streams groups that this broker coordinates.", float64(k.Members), "type", k.Kind)
+		out.counter("millrace_group_assignments_total", "Target assignments that this broker has computed. A steady rise shows members that come and go.", float64(k.Assignments), "type", k.Kind)
+		out.counter("millrace_group_members_expired_total", "Members that were removed because their session or their rebalance time-out had ended.", float64(k.Expired), "type", k.Kind)
+	}
+	for _, m := range []struct {
+		use string
+		broker.MemoryStats
+	}{{"members", n.GroupMemory}, {"offsets", n.OffsetMemory}} {
+		out.gauge("millrace_group_memory_bytes", "Memory of the members, or of the committed offsets, of the groups that this broker coordinates.", float64(m.Used), "use", m.use)
+		out.gauge("millrace_group_memory_limit_bytes", "Limit of that memory. At the limit new groups, members and offsets are refused.", float64(m.Limit), "use", m.use)
+	}
 }
 
 // network writes the counters of the connections and of the event loops.

@@ -22,7 +22,7 @@ func apiVersions(name, version string) *kmsg.ApiVersionsRequest {
 
 // later lists the APIs of Kafka's listener that Millrace does not support yet: delegation tokens,
 // cluster operation and the newer kinds of groups.
-var later = []int16{38, 39, 40, 41, 68, 76, 77, 78, 79, 80, 81, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94}
+var later = []int16{38, 39, 40, 41, 76, 77, 78, 79, 80, 81, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94}
 
 // handshake compares ApiVersions in all its versions and forms. The APIs in later are removed from
 // Kafka's list.

@@ -98,6 +98,8 @@ func TestJavaConsumer(t *testing.T) { javaSuite(t, "consumers") }
 func TestJavaAdmin(t *testing.T)    { javaSuite(t, "admins") }
 func TestKafkaTools(t *testing.T)   { javaSuite(t, "tools") }
 
+func TestJavaConsumerGroups(t *testing.T) { javaSuite(t, "epochs") }
+
 // busyCleaner makes compacted topics roll and compact within a second instead of within hours.
 var busyCleaner = []string{"log.cleaner.backoff.ms=100", "log.cleaner.min.cleanable.ratio=0.01", "log.roll.ms=700"}
 

@@ -47,6 +47,9 @@ type program struct {
 	admin  string // supported commands of the admin API
 	cannot string // other commands that it does not support
 
+	// serverSide: its groups are consumer groups (KIP-848), in which the broker assigns.
+	serverSide bool
+
 	environment []string // more variables of the process, such as its login
 }
 
@@ -87,6 +90,13 @@ func findPrograms(cache, dir string) ([]program, error) {
 		{name: "kafka-python", argv: python("with_kafka_python"), codecs: codecs, assignors: []string{"range", "roundrobin", "sticky", "cooperative"}, idempotent: true, static: true, deaf: true, admin: adminCommands},
 		{name: "aiokafka", argv: python("with_aiokafka"), codecs: codecs, assignors: []string{"range", "roundrobin", "sticky"}, idempotent: true, static: true, deaf: true, admin: "offsets describe groups"},
 		{name: "confluent-kafka", argv: python("with_confluent_kafka"), codecs: codecs, assignors: librdkafka, idempotent: true, static: true, admin: adminCommands},
+	}
+	// A killed static member keeps its instance until its session ends, so these are not static. The
+	// librdkafka of confluent-kafka-go is older than the final protocol.
+	for _, name := range []string{"franz-go", "confluent-kafka"} {
+		p := all[slices.IndexFunc(all, func(p program) bool { return p.name == name })]
+		p.name, p.serverSide, p.assignors, p.static, p.admin = name+"-848", true, []string{"range", "cooperative"}, false, ""
+		all = append(all, p)
 	}
 	if *only != "" {
 		all = slices.DeleteFunc(all, func(p program) bool { return !slices.Contains(strings.Split(*only, ","), p.name) })
@@ -139,6 +149,9 @@ type process struct {
 func (p program) start(t testing.TB, addr, command string, flags ...string) *process {
 	t.Helper()
 	argv := append(slices.Clone(p.argv), append([]string{command, "--bootstrap", addr}, flags...)...)
+	if p.serverSide {
+		argv = append(argv, "--protocol", "consumer")
+	}
 	r := &process{t: t, what: p.name + " " + strings.Join(append([]string{command}, flags...), " "), cmd: exec.Command(argv[0], argv[1:]...), ended: make(chan struct{})}
 	r.mu.more = make(chan struct{})
 	r.cmd.Env = append(os.Environ(), p.environment...)

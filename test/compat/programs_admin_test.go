@@ -48,6 +48,7 @@ func TestProgramsAdministerGroups(t *testing.T) {
 		}
 		i := slices.IndexFunc(programs, func(q program) bool { return q.name == p.name })
 		other := programs[(i+1)%len(programs)]
+		other.serverSide = false // most clients can describe only classic groups
 		topic, group := fresh(t, addr, p.name+"-looks", 3), fresh(t, addr, other.name+"-seen-by-"+p.name, 0)
 		all := generate(p, 10, 0, 300)
 		p.run(t, addr, "produce", "--topic", topic, "--in", all.file(t), "--codec", "none", "--idempotent", fmt.Sprint(p.idempotent))

@@ -23,7 +23,8 @@ func startBroker(t *testing.T, settings ...string) string {
 		warmUp(t, bootstrap)
 		return bootstrap
 	}
-	return startMillrace(t, t.TempDir(), settings...).Kafka
+	// The classic members of the programs ask for the same session. three.sh sets it, too.
+	return startMillrace(t, t.TempDir(), append(settings, "group.consumer.session.timeout.ms=6000")...).Kafka
 }
 
 // warmUp waits for the coordinator. The first request makes Kafka create its topic, and some

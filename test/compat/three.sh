@@ -35,6 +35,7 @@ start() { # NODE SETTING...
   rm -f "$dir/$i.ports"
   "$bin" server --data-dir "$dir/$i" --port "${client[i]##*:}" --ports-file "$dir/$i.ports" -o "node.id=$i" -o "controller.quorum.voters=1@${control[1]},2@${control[2]},3@${control[3]}" \
     ${SECURE:+--secure} -o "listeners=$protocol://${client[i]},CONTROLLER://${control[i]}" -o millrace.admin.listener=off -o default.replication.factor=2 \
+    -o group.consumer.session.timeout.ms=6000 \
     ${args[@]+"${args[@]}"} >>"$dir/$i.log" 2>&1 &
   pids[i]=$!
 }

@@ -35,7 +35,7 @@ type coordinators struct {
 func newCoordinators(n *node) *coordinators {
 	c := &coordinators{n: n, table: n.table}
 	o := coord.Options{Table: n.table, Now: c.now, Wall: n.wall, CommitMs: 1000, Simulation: &coord.Simulation{Go: c.threads.start, Wait: c.threads.wait}}
-	c.groups = coord.NewGroups(coord.GroupOptions{Options: o})
+	c.groups = coord.NewGroups(coord.GroupOptions{Options: o, Group: consumerOptions(n)})
 	c.transactions = coord.NewTransactions(coord.TransactionOptions{Options: o, AbortMs: abortEveryMs, Write: c.writeMarkers,
 		Txn: txn.Options{NewProducerID: n.w.transactions.newProducerID, Version: func() int16 { return n.w.transactions.version }}})
 	return c

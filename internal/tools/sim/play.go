@@ -60,4 +60,5 @@ func (s *Sum) add(r *Result) {
 	s.TxnsCommitted += r.TxnsCommitted
 	s.TxnsAborted += r.TxnsAborted
 	s.TxnsLeft += r.TxnsLeft
+	s.Handovers += r.Handovers
 }

@@ -25,7 +25,8 @@
 //   - progress without new records: a throttled move of a partition with large batches ends.
 //
 // With Options.Transactions the brokers also run the coordinators of transactions and groups, for
-// producers that commit, abort, die and are fenced. Type transactions has their invariants.
+// producers that commit, abort, die and are fenced. Type transactions has their invariants. Type
+// consumers has those of a consumer group that runs beside them.
 package sim
 
 import (
@@ -79,6 +80,8 @@ type Result struct {
 	TxnsCommitted int `json:"transactions_committed"`
 	TxnsAborted   int `json:"transactions_aborted"`
 	TxnsLeft      int `json:"transactions_left"`
+	// Handovers counts the partitions that members of the consumer group have taken over.
+	Handovers int `json:"handovers"`
 }
 
 const topicName = "t"

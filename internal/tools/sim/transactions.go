@@ -39,6 +39,7 @@ type transactions struct {
 	readers     [dataPartitions]reader
 	inSyncSince int64 // ms; 0: a partition has not all its replicas
 	all         []*transaction
+	consumers   *consumers
 }
 
 // owner is a transactional ID with the group of its offsets.
@@ -143,6 +144,7 @@ func newTransactions(w *world) *transactions {
 		t.owners = append(t.owners, o)
 		t.join(o)
 	}
+	t.consumers = newConsumers(w)
 	w.tell("transaction.version=%d", t.version)
 	return t
 }
@@ -217,7 +219,7 @@ func (t *transactions) step() {
 // proceed does some work that is due. If everybody waits, it lets time pass.
 func (t *transactions) proceed() {
 	w := t.w
-	work := [...]func() bool{w.deliverCall, w.runThread, w.deliver, w.pump, w.work, t.act}
+	work := [...]func() bool{w.deliverCall, w.runThread, w.deliver, w.pump, w.work, t.act, t.consumers.act}
 	first := w.r.IntN(len(work))
 	for i := range work {
 		if work[(first+i)%len(work)]() {

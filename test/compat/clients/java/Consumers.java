@@ -40,13 +40,14 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 /** Java's consumer: groups of all four assignors, static members, commits, positions. */
 final class Consumers {
     private static final int PARTITIONS = 6;
+    private static final String ASSIGNOR = "partition.assignment.strategy";
     private static final int EACH = 5_000; // records for each of four assignors: 20,000
 
     static void run(Steps steps, String bootstrap, String[] args) throws Exception {
-        steps.step("group with range", () -> group(bootstrap, "range", RangeAssignor.class));
-        steps.step("group with round robin", () -> group(bootstrap, "roundrobin", RoundRobinAssignor.class));
-        steps.step("group with sticky", () -> group(bootstrap, "sticky", StickyAssignor.class));
-        steps.step("group with cooperative sticky", () -> group(bootstrap, "cooperative", CooperativeStickyAssignor.class));
+        steps.step("group with range", () -> group(bootstrap, "range", ASSIGNOR, RangeAssignor.class.getName()));
+        steps.step("group with round robin", () -> group(bootstrap, "roundrobin", ASSIGNOR, RoundRobinAssignor.class.getName()));
+        steps.step("group with sticky", () -> group(bootstrap, "sticky", ASSIGNOR, StickyAssignor.class.getName()));
+        steps.step("group with cooperative sticky", () -> group(bootstrap, "cooperative", ASSIGNOR, CooperativeStickyAssignor.class.getName()));
         steps.step("static members", () -> staticMembers(bootstrap));
         steps.step("no common assignor", () -> inconsistent(bootstrap));
         steps.step("commits", () -> commits(bootstrap));
@@ -72,9 +73,8 @@ final class Consumers {
         }
     }
 
-    private static void group(String bootstrap, String name, Class<?> assignor) throws Exception {
+    static void group(String bootstrap, String name, String... config) throws Exception {
         String topic = Producers.create(bootstrap, Steps.name("group-" + name), PARTITIONS, Map.of());
-        String[] config = {"partition.assignment.strategy", assignor.getName()};
         Member.Log log = new Member.Log();
         send(bootstrap, topic, 0, EACH / 4);
         Member a = new Member(bootstrap, topic, topic, log, config);
@@ -103,7 +103,7 @@ final class Consumers {
         equal("records", EACH, log.size());
     }
 
-    private static boolean shared(int each, Member... members) {
+    static boolean shared(int each, Member... members) {
         Set<Integer> all = new HashSet<>();
         for (Member m : members) {
             if (m.owned().size() != each) {
@@ -144,7 +144,7 @@ final class Consumers {
         }
     }
 
-    private static boolean causedBy(Throwable e, Class<?> what) {
+    static boolean causedBy(Throwable e, Class<?> what) {
         for (; e != null; e = e.getCause()) {
             if (what.isInstance(e)) {
                 return true;
@@ -316,7 +316,7 @@ final class Consumers {
         }
     }
 
-    private static int polled(KafkaConsumer<byte[], byte[]> c) {
+    static int polled(KafkaConsumer<byte[], byte[]> c) {
         c.poll(Duration.ofMillis(50));
         return c.assignment().size();
     }

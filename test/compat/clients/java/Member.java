@@ -64,8 +64,10 @@ final class Member implements AutoCloseable {
         p.put("group.id", group);
         p.putIfAbsent("auto.offset.reset", "earliest");
         p.putIfAbsent("enable.auto.commit", "false");
-        p.putIfAbsent("heartbeat.interval.ms", "300");
-        p.putIfAbsent("session.timeout.ms", "10000");
+        if (!"consumer".equals(p.get("group.protocol"))) { // there the broker chooses them
+            p.putIfAbsent("heartbeat.interval.ms", "300");
+            p.putIfAbsent("session.timeout.ms", "10000");
+        }
         this.log = log;
         consumer = new KafkaConsumer<>(p, new ByteArrayDeserializer(), new ByteArrayDeserializer());
         consumer.subscribe(List.of(topic), new ConsumerRebalanceListener() {

@@ -31,6 +31,7 @@ final class Steps {
     private static final Map<String, Suite> SUITES = Map.<String, Suite>ofEntries(
         Map.entry("producers", Producers::run),
         Map.entry("consumers", Consumers::run),
+        Map.entry("epochs", Epochs::run),
         Map.entry("admins", Admins::run),
         Map.entry("tools", Tools::run),
         Map.entry("disks", Disks::run),

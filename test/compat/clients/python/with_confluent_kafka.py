@@ -11,7 +11,7 @@ from contract import Reading, say, say_refused
 PATIENCE = 20
 
 # The group has started, or will start, a new generation without this member. A later commit or the next owner makes up for it.
-MOVED = {ck.KafkaError.REBALANCE_IN_PROGRESS, ck.KafkaError.ILLEGAL_GENERATION, ck.KafkaError.UNKNOWN_MEMBER_ID}
+MOVED = {ck.KafkaError.REBALANCE_IN_PROGRESS, ck.KafkaError.ILLEGAL_GENERATION, ck.KafkaError.UNKNOWN_MEMBER_ID, ck.KafkaError.STALE_MEMBER_EPOCH}
 
 
 def produce(flags):
@@ -39,9 +39,13 @@ def fields(m):
 
 
 def new_consumer(flags, **more):
+    if flags["protocol"] == "consumer":
+        more.update(group_protocol="consumer", group_remote_assignor="range" if more.pop("partition_assignment_strategy", "") == "range" else "uniform")
+    else:
+        more.update(session_timeout_ms=6000, heartbeat_interval_ms=1000)
     return ck.Consumer({
         **contract.librdkafka(), "bootstrap.servers": flags["bootstrap"], "group.id": flags["group"], "enable.auto.commit": False, "auto.offset.reset": "earliest", "check.crcs": True,
-        "session.timeout.ms": 6000, "heartbeat.interval.ms": 1000, "topic.metadata.refresh.interval.ms": 1000, **{k.replace("_", "."): v for k, v in more.items()},
+        "topic.metadata.refresh.interval.ms": 1000, **{k.replace("_", "."): v for k, v in more.items()},
     })
 
 

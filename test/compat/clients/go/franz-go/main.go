@@ -42,6 +42,9 @@ func to(f contract.Flags, opts ...kgo.Opt) []kgo.Opt {
 		}
 		opts = append(opts, kgo.DialTLSConfig(l.TLS()), kgo.SASL(mechanism))
 	}
+	if f["protocol"] == "consumer" {
+		opts = append(opts, kgo.ServerSideBalancer())
+	}
 	return append(opts, kgo.SeedBrokers(f.Brokers()...), kgo.ClientID("franz-go"))
 }
 
@@ -197,7 +200,7 @@ func commitError(resp *kmsg.OffsetCommitResponse) error {
 // moved reports that the group has started, or will start, a new generation without this member. A
 // later commit or the next owner makes up for it.
 func moved(err error) bool {
-	return errors.Is(err, kerr.RebalanceInProgress) || errors.Is(err, kerr.IllegalGeneration) || errors.Is(err, kerr.UnknownMemberID)
+	return errors.Is(err, kerr.RebalanceInProgress) || errors.Is(err, kerr.IllegalGeneration) || errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.StaleMemberEpoch)
 }
 
 // pollError ignores the error for a subscribed topic that does not exist yet.
