@@ -106,6 +106,11 @@ func (s *Shard) existingConsumerGroup(groupID string) (*consumerGroup, Refusal) 
 
 func (s *Shard) stayInConsumerGroup(now int64, c *Client, r *wire.ConsumerGroupHeartbeatRequest, resp *wire.ConsumerGroupHeartbeatResponse) Refusal {
 	joins := r.MemberEpoch == joinEpoch
+	if joins && r.SubscribedTopicRegex.Value != "" { // before the group is created or upgraded
+		if refusal := checkRegex(r.SubscribedTopicRegex.Value); refusal.Code != wire.None {
+			return refusal
+		}
+	}
 	if classic := s.classic(r.GroupID); joins && classic != nil && !classic.isEmpty() {
 		if refusal := s.upgrade(now, classic); refusal.Code != wire.None {
 			return refusal
@@ -131,7 +136,14 @@ func (s *Shard) stayInConsumerGroup(now int64, c *Client, r *wire.ConsumerGroupH
 		return refusal
 	}
 	resolving := g.resolve(now, m, c)
-	tell := g.step(now, m, who.owned, resubscribed)
+	tell := true
+	if m.reportIsBehind(who.owned) && !joins && !resubscribed {
+		g.prolong(now, m)
+	} else {
+		before := m.assigned
+		tell = g.step(now, m, who.owned, resubscribed)
+		m.taking = m.taking || !m.assigned.within(before)
+	}
 	if refusal = cmp.Or(g.regexObstacle(m), g.starved(m)); refusal.Code != wire.None && r.MemberEpoch == m.epoch && !tell {
 		return refusal
 	}
@@ -184,7 +196,7 @@ func (g *consumerGroup) update(old *consumerMember, id string, c *Client, r *wir
 	if old != nil && old.id == id && info == old.memberInfo && data.topics == was.topics && data.regex == was.regex && data.assignor == was.assignor {
 		return old, false, refusal
 	}
-	if data.regex.Value != was.regex.Value {
+	if data.regex.Value != was.regex.Value && r.MemberEpoch != joinEpoch {
 		if refusal = checkRegex(data.regex.Value); refusal.Code != wire.None {
 			return nil, false, refusal
 		}

@@ -32,6 +32,7 @@ type epochMember[D any] struct {
 	described, hasTarget, hasProgress bool // which records exist
 
 	unreported bool  // the client has not reported that it owns all assigned slots
+	taking     bool  // the client has not reported anything since it got new slots
 	session    timer // ends the session
 	deadline   timer // ends the time for a revocation, or for a step of the classic protocol
 }
@@ -206,6 +207,16 @@ func (g *epochGroup[D]) prolong(now int64, m *epochMember[D]) {
 		session = g.config().SessionTimeoutMs
 	}
 	g.shard.timers.Plan(&m.session, now+session)
+}
+
+// reportIsBehind reports whether the first report after new slots lacks them. The client may be
+// confirming an earlier assignment, and take them next. So this report must not free them.
+func (m *epochMember[D]) reportIsBehind(owned slots) bool {
+	if !m.taking || owned == nil {
+		return false
+	}
+	m.taking = false
+	return !m.assigned.within(owned)
 }
 
 // startDeadline gives a member its rebalance time-out, unless that runs already.

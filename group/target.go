@@ -16,7 +16,8 @@ type plan struct {
 }
 
 const (
-	// maxInlineWork is the largest run of an assignor inside a heartbeat. It takes about 0.2 ms.
+	// maxInlineWork is the largest run of an assignor inside a heartbeat, which may run on an event
+	// loop. It takes less than a millisecond.
 	maxInlineWork = 4096
 	// obstacleRetryMs is the pause after a target that could not be stored.
 	obstacleRetryMs = 1000

@@ -55,13 +55,7 @@ func (p assignedPartition) owner() int32 { return p.topic.owners[p.index] }
 // rack of a replica.
 func (a *assignment) fillQuotas() {
 	// In the order of the partition numbers a member keeps and gets a part of each topic.
-	var all []assignedPartition
-	for i := range a.topics {
-		for p := range a.topics[i].owners {
-			all = append(all, assignedPartition{&a.topics[i], p})
-		}
-	}
-	slices.SortStableFunc(all, func(x, y assignedPartition) int { return cmp.Compare(x.index, y.index) })
+	all := a.byPartitionNumber()
 	quotas := a.quotas(len(all))
 	for _, onlyRemote := range [...]bool{true, false} {
 		for _, p := range slices.Backward(all) {
@@ -97,6 +91,22 @@ func (a *assignment) fillQuotas() {
 			a.give(p.topic, p.index, everyone.next(hasRoom))
 		}
 	}
+}
+
+// byPartitionNumber returns partition 0 of each topic, then partition 1, and so on.
+func (a *assignment) byPartitionNumber() []assignedPartition {
+	var all []assignedPartition
+	for i := range a.topics {
+		if len(a.topics[i].owners) > 0 {
+			all = append(all, assignedPartition{&a.topics[i], 0})
+		}
+	}
+	for i := 0; i < len(all); i++ {
+		if p := all[i]; p.index+1 < len(p.topic.owners) {
+			all = append(all, assignedPartition{p.topic, p.index + 1})
+		}
+	}
+	return all
 }
 
 // quotas returns the number of partitions that each member gets. Members that are above the lower

@@ -254,3 +254,38 @@ func (st *state) topicDefault(s *Setting) (text string, source Source) {
 	}
 	return s.Default, Default
 }
+
+// Describe returns the settings, sorted by name.
+func (g GroupScope) Describe() []Entry {
+	entries := make([]Entry, 0, len(groupSettings))
+	for i := range groupSettings {
+		s := &groupSettings[i]
+		text, source := g.get(s.Name)
+		if s.internal && source != DynamicGroup {
+			continue
+		}
+		e := Entry{Name: s.Name, Value: s.shown(text), Source: source, Type: s.Type, Doc: s.Doc}
+		if source == DynamicGroup {
+			e.Synonyms = []EntrySynonym{{Name: s.Name, Value: e.Value, Source: DynamicGroup}}
+		}
+		if s.broker != "" {
+			e.Synonyms = append(e.Synonyms, g.state.found(s.broker, []string{s.broker}, false)...)
+		} else {
+			e.Synonyms = append(e.Synonyms, EntrySynonym{Name: s.nameOfDefault(), Value: s.Default, Source: Default})
+		}
+		entries = append(entries, e)
+	}
+	return entries
+}
+
+// nameOfDefault returns the name under which Kafka shows the default of a setting that has no broker
+// setting here.
+func (s *groupSetting) nameOfDefault() string {
+	switch {
+	case s.internal:
+		return "group." + s.Name
+	case s.Name == "streams.assignor.name":
+		return "group.streams.assignors"
+	}
+	return s.Name
+}

@@ -46,7 +46,7 @@ var groupSettings = []groupSetting{
 	{Setting: Setting{Name: "share.session.timeout.ms", Type: Int, Default: "45000", Min: 1, Max: maxInt, Doc: "A member of the share group that is silent for this long is removed."}, broker: "group.share.session.timeout.ms", least: "group.share.min.session.timeout.ms", most: "group.share.max.session.timeout.ms"},
 	{Setting: Setting{Name: "streams.acceptable.recovery.lag", Type: Long, Default: "10000", Min: 0, Max: maxLong, Doc: "Lag of a state store that the members of the streams group are told to count as caught up."}, internal: true},
 	{Setting: Setting{Name: "streams.assignment.interval.ms", Type: Int, Default: "1000", Min: 0, Max: maxInt, Doc: "Least time between two assignments of the streams group."}, broker: "group.streams.assignment.interval.ms", least: "group.streams.min.assignment.interval.ms", most: "group.streams.max.assignment.interval.ms"},
-	{Setting: Setting{Name: "streams.assignor.name", Type: String, Null: true, Doc: "Assignor of the streams group, one of group.streams.assignors."}},
+	{Setting: Setting{Name: "streams.assignor.name", Type: String, Default: "sticky", Doc: "Assignor of the streams group. There is only sticky."}},
 	{Setting: Setting{Name: "streams.assignor.offload.enable", Type: Boolean, Default: "true", Support: Refused, Why: offloadIsAutomatic, Doc: "Whether a worker computes the assignments of the streams group."}, internal: true},
 	{Setting: Setting{Name: "streams.heartbeat.interval.ms", Type: Int, Default: "5000", Min: 1, Max: maxInt, Doc: "Heartbeat interval that the members of the streams group are told."}, broker: "group.streams.heartbeat.interval.ms", least: "group.streams.min.heartbeat.interval.ms", most: "group.streams.max.heartbeat.interval.ms"},
 	{Setting: Setting{Name: "streams.initial.rebalance.delay.ms", Type: Int, Default: "3000", Min: 0, Max: maxInt, Doc: "How long the first assignment of the streams group waits for more members."}, broker: "group.streams.initial.rebalance.delay.ms"},
@@ -108,7 +108,7 @@ func (st *state) limitsOf(s *groupSetting) (least, most int64) {
 	return least, st.int64(s.most)
 }
 
-// String returns the value as it is written, or "" for null.
+// String returns the value as it is written.
 func (g GroupScope) String(name string) string {
 	text, _ := g.get(name)
 	return text
@@ -127,27 +127,6 @@ func (g GroupScope) List(name string) []string { return splitList(g.String(name)
 func (g GroupScope) IsSet(name string) bool {
 	_, source := g.get(name)
 	return source != Default
-}
-
-// Describe returns the settings, sorted by name.
-func (g GroupScope) Describe() []Entry {
-	entries := make([]Entry, 0, len(groupSettings))
-	for i := range groupSettings {
-		s := &groupSettings[i]
-		text, source := g.get(s.Name)
-		if s.internal && source != DynamicGroup {
-			continue
-		}
-		e := Entry{Name: s.Name, Value: s.shown(text), Null: s.Null && source == Default, Source: source, Type: s.Type, Doc: s.Doc}
-		if source == DynamicGroup {
-			e.Synonyms = []EntrySynonym{{Name: s.Name, Value: e.Value, Source: DynamicGroup}}
-		}
-		if s.broker != "" {
-			e.Synonyms = append(e.Synonyms, g.state.found(s.broker, []string{s.broker}, false)...)
-		}
-		entries = append(entries, e)
-	}
-	return entries
 }
 
 // ListGroupSetting is ListSetting for the settings of groups.

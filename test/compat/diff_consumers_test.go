@@ -244,9 +244,7 @@ func consumerTopics(c *talk) {
 	subscribe("gives up all")
 	m.beat("has revoked all")
 
-	regex := m.report(m.epoch)
-	regex.SubscribedTopicRegex = ptr(c.own("t|nothing"))
-	until(m.speaker, "the topic of the expression", 1, m.joinWith(regex.SubscribedTopicRegex), func(r *kmsg.ConsumerGroupHeartbeatResponse) bool {
+	until(m.speaker, "the topic of the expression", 1, m.joinWith(ptr(c.own("t|nothing"))), func(r *kmsg.ConsumerGroupHeartbeatResponse) bool {
 		return r.Assignment != nil && len(r.Assignment.Topics) == 1
 	})
 	c.describeConsumers("with an expression", 1, group)

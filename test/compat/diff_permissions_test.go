@@ -296,6 +296,8 @@ func requestsOf(topic, group string, open *writer) (all []guardedRequest) {
 	newer := kmsg.NewPtrConsumerGroupDescribeRequest()
 	newer.Groups = []string{group}
 	add("", 0, meta.ACLGroup, false, newer)
+	add("", 1, meta.ACLGroup, false, &kmsg.ConsumerGroupHeartbeatRequest{Group: group, MemberID: "nobody", MemberEpoch: 1, RebalanceTimeoutMillis: -1,
+		SubscribedTopicNames: []string{topic}})
 	add("", 4, 0, false, kmsg.NewPtrListGroupsRequest())
 	gone := kmsg.NewPtrDeleteGroupsRequest()
 	gone.Groups = []string{"no-such-group"}

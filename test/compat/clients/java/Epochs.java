@@ -156,7 +156,7 @@ final class Epochs {
         String[] of = {"--bootstrap-server", bootstrap, "--entity-type", "groups", "--entity-name", group};
         configs(of, "--alter", "--add-config", "consumer.session.timeout.ms=50000").ends(0).says("Completed updating config for group " + group + ".");
         eventually("the setting is shown", 20, () -> configs(of, "--describe").out.contains("consumer.session.timeout.ms=50000"));
-        configs(of, "--describe", "--all").ends(0).says("share.auto.offset.reset=latest .*");
+        configs(of, "--describe", "--all").ends(0).says("\\s*share.auto.offset.reset=latest .*");
         configs(new String[] {"--bootstrap-server", bootstrap}, "--describe", "--entity-type", "groups").ends(0).says("Dynamic configs for group " + group + " are:");
         configs(of, "--alter", "--add-config", "consumer.session.timeout.ms=7000000").ends(1);
         configs(of, "--alter", "--delete-config", "consumer.session.timeout.ms").ends(0);
