@@ -119,10 +119,11 @@ func (g *streamsGroup) apply(k *recordKey, value []byte) error {
 			return appendSlots(list, slot{set: t.SubtopologyID, role: r}, t.Partitions, nil)
 		}))
 	case *schema.StreamsGroupAssignmentValue:
-		g.setProgress(k.name, streamsProgressOf(v))
-		if g.members[k.name].data.endpoint != nil {
+		p := streamsProgressOf(v)
+		if m := g.members[k.name]; m != nil && m.data.endpoint != nil && !m.assigned.same(p.assigned) {
 			g.endpoints = nil
 		}
+		g.setProgress(k.name, p)
 	default:
 		return g.applyCommon(k, value)
 	}
