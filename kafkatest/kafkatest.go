@@ -225,8 +225,10 @@ func (k *Cluster) propertiesOf(n *node) string {
 	return p + fmt.Sprintf(`
 default.replication.factor=%d
 offsets.topic.replication.factor=%[1]d
-offsets.topic.num.partitions=%d
-log.segment.bytes=%d
+offsets.topic.num.partitions=%[2]d
+share.coordinator.state.topic.replication.factor=%[1]d
+share.coordinator.state.topic.num.partitions=%[2]d
+log.segment.bytes=%[3]d
 `, min(3, len(k.nodes)), len(k.nodes), 64<<20) + k.properties
 }
 

@@ -65,4 +65,11 @@ const (
 	AddOffsetsToTxn    = API(wire.KeyAddOffsetsToTxn)    // clients with transaction version 2 do not send it
 	TxnOffsetCommit    = API(wire.KeyTxnOffsetCommit)
 	EndTxn             = API(wire.KeyEndTxn) // commits or aborts a transaction
+
+	// The requests of the groups of Kafka 4. A fault gives the error for the whole request.
+	ConsumerGroupHeartbeat = API(wire.KeyConsumerGroupHeartbeat) // with group.protocol=consumer; also joins and leaves
+	ShareGroupHeartbeat    = API(wire.KeyShareGroupHeartbeat)
+	ShareFetch             = API(wire.KeyShareFetch) // may also acknowledge records
+	ShareAcknowledge       = API(wire.KeyShareAcknowledge)
+	StreamsGroupHeartbeat  = API(wire.KeyStreamsGroupHeartbeat)
 )

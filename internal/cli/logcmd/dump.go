@@ -28,6 +28,7 @@ import (
 	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -57,7 +58,7 @@ func newDump() *cobra.Command {
 logs, with the batches that a crash has left in the journal. --all prints every file of a directory as it is on the disk, also
 the journal, millrace-logs and millrace-quorum. Files with keys or passwords are only named.
 
---records prints the records of the batches, and the content of the records in __consumer_offsets and __transaction_state.
+--records prints the records of the batches, and the content of the records in Kafka's internal topics.
 -f prints records in a format, as millrace consume does.
 
 --hex prints each byte with the name of its field, as docs/format.md specifies it, and implies --all. It marks invalid fields,
@@ -419,6 +420,8 @@ func (d *dumping) records(e *inspect.Entry, folder string) error {
 			one.Key, one.Value = nil, []byte(coordinator.Record{Key: r.Key, Value: r.Value}.String())
 		case meta.TransactionsTopic:
 			one.Key, one.Value = nil, []byte(txn.Record{Key: r.Key, Value: r.Value}.String())
+		case meta.ShareStateTopic:
+			one.Key, one.Value = nil, []byte(share.Record{Key: r.Key, Value: r.Value}.String())
 		}
 		return d.write(one)
 	})

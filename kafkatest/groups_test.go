@@ -1,0 +1,59 @@
+//go:build linux
+
+package kafkatest_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/kafkatest"
+)
+
+func TestRebalanceOfAConsumerGroup(t *testing.T) {
+	t.Parallel()
+	k := kafkatest.Start(t)
+	k.CreateTopic("orders", 2)
+	fault := k.Fail(kafkatest.ConsumerGroupHeartbeat, "COORDINATOR_LOAD_IN_PROGRESS").Once()
+	var assigned, revoked atomic.Int32
+	count := func(n *atomic.Int32) func(context.Context, *kgo.Client, map[string][]int32) {
+		return func(_ context.Context, _ *kgo.Client, m map[string][]int32) { n.Add(int32(len(m["orders"]))) }
+	}
+	client(t, k, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer()),
+		kgo.OnPartitionsAssigned(count(&assigned)), kgo.OnPartitionsRevoked(count(&revoked)))
+	wait.For(t, "both partitions", func() bool { return assigned.Load() == 2 })
+	k.Rebalance("billing")
+	if revoked.Load() != 1 || fault.Hits() != 1 {
+		t.Errorf("%d partitions were revoked, and %d heartbeats failed; want 1 each", revoked.Load(), fault.Hits())
+	}
+	wait.For(t, "the return of the partition", func() bool { return assigned.Load() == 3 })
+}
+
+func TestWaitForAShareGroup(t *testing.T) {
+	t.Parallel()
+	k := kafkatest.Start(t)
+	k.CreateTopic("jobs", 1)
+	fault := k.Fail(kafkatest.ShareFetch, "SHARE_SESSION_LIMIT_REACHED").Once()
+	c := client(t, k, kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
+	var last atomic.Value
+	go func() {
+		for t.Context().Err() == nil {
+			c.PollFetches(t.Context()).EachRecord(func(r *kgo.Record) {
+				last.Store(string(r.Value))
+				r.Ack(kgo.AckAccept)
+			})
+		}
+	}()
+	wait.For(t, "the first record", func() bool { // the group starts at the end of the topic
+		k.Produce("jobs", kafkatest.Record{Value: "early"})
+		return last.Load() != nil
+	})
+	k.Produce("jobs", kafkatest.Record{Value: "last"})
+	k.WaitForGroup("workers", "jobs")
+	if last.Load() != "last" || fault.Hits() != 1 {
+		t.Errorf("the last record is %q, and %d fetches failed", last.Load(), fault.Hits())
+	}
+}
