@@ -85,6 +85,8 @@ func (e *emitter) writeTags(st *structure, tagged []*field) {
 func (e *emitter) set(st *structure, f *field) string {
 	x := "x." + f.name
 	switch {
+	case f.pointer(st) && !f.null.empty():
+		return "true" // without the tag, Kafka reads an empty struct and not null
 	case f.pointer(st):
 		return x + " != nil"
 	case f.typ.kind == "array" && f.null.empty():
@@ -117,7 +119,11 @@ func (e *emitter) write(st *structure, f *field) {
 	case f.typ.kind == "records":
 		e.p("dst, holes = appendHole(dst, holes, x.%s, %s)", f.goName(st), e.flex(f.in))
 	case f.pointer(st):
-		e.p("if %s == nil {\ndst = append(dst, 0xff)\n} else {\ndst = append(dst, 1)", x)
+		absent := "0xff"
+		if f.tag >= 0 {
+			absent = "0"
+		}
+		e.p("if %s == nil {\ndst = append(dst, %s)\n} else {\ndst = append(dst, 1)", x, absent)
 		e.writeValue(x, f.typ, f.in)
 		e.p("}")
 	case f.typ.kind == "string" && null != "false":

@@ -10,6 +10,9 @@ import java.util.Map;
 import java.util.TreeMap;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.protocol.ApiKeys;
+import org.apache.kafka.common.protocol.ByteBufferAccessor;
+import org.apache.kafka.common.protocol.Message;
+import org.apache.kafka.common.protocol.MessageUtil;
 import org.apache.kafka.common.protocol.types.BoundField;
 import org.apache.kafka.common.protocol.types.Field;
 import org.apache.kafka.common.protocol.types.Schema;
@@ -56,6 +59,13 @@ class KafkaBodies {
         Struct body = struct((Schema) message.getClass().getField("SCHEMA_0").get(null));
         ByteBuffer out = ByteBuffer.allocate(body.sizeOf());
         body.writeTo(out);
+        if (!full && message.getClass().getSimpleName().equals("ConsumerGroupMemberMetadataValue")) {
+            // The default of this tag is an empty struct, so Kafka writes null into it.
+            ((Message) message).read(new ByteBufferAccessor(out.flip()), (short) 0);
+            Class<?> classic = message.getClass().getMethod("classicMemberMetadata").getReturnType();
+            message.getClass().getMethod("setClassicMemberMetadata", classic).invoke(message, (Object) null);
+            out = MessageUtil.toByteBufferAccessor((Message) message, (short) 0).buffer();
+        }
         return HexFormat.of().formatHex(out.array());
     }
 

@@ -287,16 +287,16 @@ func (x *ConsumerGroupMemberValue) encode(dst []byte, version int16) []byte {
 	dst = appendInt32(dst, x.RebalanceTimeoutMs)
 	dst = appendNullString(dst, x.ServerAssignor, true, true)
 	tags := byte(0)
-	if x.Classic != nil {
+	if true {
 		tags++
 	}
 	dst = append(dst, tags)
 	if tags > 0 {
 		var mark int
-		if x.Classic != nil {
+		if true {
 			dst, mark = openTag(dst, 0)
 			if x.Classic == nil {
-				dst = append(dst, 0xff)
+				dst = append(dst, 0)
 			} else {
 				dst = append(dst, 1)
 				dst = x.Classic.encode(dst, version)
