@@ -53,6 +53,7 @@ var observedElsewhere = map[string]string{
 	"auto.create.topics.enable":                                   "broker/TestAutoCreate",
 	"controller.quota.window.num":                                 "broker/TestClientThatCreatesManyPartitionsIsRefused",
 	"controller.quota.window.size.seconds":                        "broker/TestClientThatCreatesManyPartitionsIsRefused",
+	"millrace.page.cache.bytes":                                   "broker/TestWhichBatchesBypassThePageCache",
 	"quota.window.num":                                            "broker/TestProducerOverItsQuotaIsNotReadForAWhile",
 	"quota.window.size.seconds":                                   "broker/TestProducerOverItsQuotaIsNotReadForAWhile",
 	"auto.leader.rebalance.enable":                                "internal/cluster/member/TestLeadershipReturns",

@@ -69,7 +69,6 @@ that this tool supports. The exit code is 4 if a log ends with bytes that are no
 damage.`,
 		Example: `  millrace log dump ./millrace-data/orders-0
   millrace log dump ./millrace-data/orders-0 --offset 4000..4010 -f '%o %k=%v\n'
-  millrace log dump --all ./millrace-data
   millrace log dump --hex --offset 7 ./millrace-data/orders-0/00000000000000000000.log
   millrace log dump --compat /var/lib/kafka/data/orders-0/*`,
 		Args: cli.Needs("PATH..."),

@@ -1,0 +1,82 @@
+package broker
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
+)
+
+func TestThePageCacheBudgetFollowsTheMemory(t *testing.T) {
+	for _, c := range []struct {
+		setting     string
+		limit, want int64
+	}{
+		{"", 0, usableMemory(0) / 4},
+		{"", 256 << 20, 64 << 20},
+		{"", 32 << 20, config.LeastPageCache},
+		{"", 1 << 60, usableMemory(0) / 4},
+		{"millrace.page.cache.bytes=20000000", 256 << 20, 20_000_000},
+		{"millrace.page.cache.bytes=-1", 0, 0},
+	} {
+		settings, err := config.Text(c.setting)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := newCache(settings, c.limit, 1000).Stats().Budget; got != c.want {
+			t.Errorf("%q with a limit of %d: a budget of %d, want %d", c.setting, c.limit, got, c.want)
+		}
+	}
+	if _, err := config.Text("millrace.page.cache.bytes=0"); err == nil || !strings.Contains(err.Error(), "-1 to switch") {
+		t.Errorf("a budget of 0: %v", err)
+	}
+}
+
+// Only batches that are acknowledged after their flush bypass the page cache. A consumer gets the
+// same records from the buffers and, later, from the disk.
+func TestWhichBatchesBypassThePageCache(t *testing.T) {
+	t.Parallel()
+	dir, err := vfs.OS.OpenFile(t.TempDir(), os.O_RDONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.Close()
+	for _, c := range []struct {
+		budget, durability string
+		acks               int16
+		direct             bool
+	}{
+		{"16777216", "fsync", -1, vfs.MixesDirect(dir)},
+		{"16777216", "fsync", 1, false},
+		{"16777216", "replicated", -1, false},
+		{"-1", "fsync", -1, false},
+	} {
+		n := startNode(t, "millrace.page.cache.bytes="+c.budget, "millrace.durability="+c.durability)
+		id, client := createTopic(t, n, "t", 1), dial(t, n)
+		large := func(offset int64) string { return strings.Repeat(value(int(offset)), 20_000) }
+		check := func(offset int64) {
+			t.Helper()
+			req := fetchRequest(12, "t", id, 0, offset)
+			req.MinBytes, req.MaxWaitMillis = 1, 3_600_000 // with acks=1 the flush may still run
+			if got, _ := valuesOf(t, client.fetch(req).RecordBatches); len(got) == 0 || got[0] != large(offset) {
+				t.Fatalf("%+v: the record at offset %d differs", c, offset)
+			}
+		}
+		const batches = 30 // of 240 KB; the buffers have 4 MiB
+		for offset := range int64(batches) {
+			wantCode(t, client.produce(produceRequest(9, c.acks, "t", id, 0, batchOf(t, record.None, large(offset)))).ErrorCode, wire.None)
+			check(offset)
+		}
+		if direct := n.cache.Stats().Direct; direct > 0 != c.direct {
+			t.Errorf("%+v: %d bytes were written directly", c, direct)
+		}
+		for offset := int64(0); offset < batches; offset += 4 {
+			check(offset)
+		}
+		stopNode(t, n)
+	}
+}
