@@ -65,6 +65,7 @@ func TestBenchOfSeveralTopicsAndOfGroupTypes(t *testing.T) {
 		{Name: "raw", PayloadFile: lines, BatchRecords: 2},
 		{Name: "compressed in advance", Size: "25", Codec: "lz4", Consume: "after"},
 		{Name: "consumer", Mode: "kgo", GroupProtocol: true, GroupType: "consumer", PayloadFile: lines},
+		{Name: "share", Mode: "kgo", GroupProtocol: true, GroupType: "share", Consumers: 3},
 	} {
 		t.Run(spec.Name, func(t *testing.T) {
 			t.Parallel()
