@@ -2,6 +2,7 @@ package bench
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -73,6 +74,9 @@ func (p *kgoProducer) connect() (*kgo.Client, error) {
 		kgo.ProducerBatchCompression(kgoCodecs[p.spec.Codec]),
 		kgo.MaxBufferedRecords(p.window + 1), // never reached, because the window is smaller
 		kgo.RecordDeliveryTimeout(answerTimeout),
+		// After a retriable error the client reads the metadata again. With the default of five
+		// seconds between two reads, one such error of a new topic would stall the start of a run.
+		kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.WithHooks(&p.meter),
 	}
 	switch {

@@ -27,6 +27,10 @@ type Max struct {
 	Progress func(Step)
 }
 
+// ReplicatedWarmup is the shortest useful warm-up of a run with several replicas. Kafka's followers
+// may wait a second before they fetch a new partition.
+const ReplicatedWarmup = 2 * time.Second
+
 // Peaks is the result of Max.
 type Peaks struct {
 	Schema  string       `json:"schema"`

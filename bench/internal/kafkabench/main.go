@@ -56,8 +56,8 @@ func main() {
 		if stored, err = summary.Read("."); err == nil {
 			err = stored.Write(".", ".")
 		}
-	} else if err = s.run(ctx); err != nil {
-		err = fmt.Errorf("%w\nThe finished steps are in %s, and the same command continues with the others", err, s.dir)
+	} else {
+		err = s.run(ctx)
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -121,7 +121,7 @@ func (s *session) run(ctx context.Context) error {
 		t.Rows, t.Notes, t.Curves = slices.Concat(t.Rows, part.Rows), slices.Concat(t.Notes, part.Notes), slices.Concat(t.Curves, part.Curves)
 	}
 	if len(failures) > 0 {
-		return errors.Join(failures...)
+		return fmt.Errorf("%w\nthe finished steps are in %s, and the same command continues with the others", errors.Join(failures...), s.dir)
 	}
 	if len(s.only) > 0 {
 		for _, name := range slices.Sorted(maps.Keys(all.Tables)) {

@@ -33,7 +33,7 @@ func (s *session) steps() []step {
 	smallBacklog.Size, smallBacklog.BatchRecords, smallBacklog.Rate, smallBacklog.Backlog = "100", 2500, 10_000, 500e6
 	compressed.Codec, compressed.Data = "lz4", "json"
 	replicated := bench.Spec{Rate: 20_000, BatchRecords: 64, Producers: 3, Partitions: 3, ReplicationFactor: 3}
-	shared := bench.Spec{Mode: "kgo", GroupProtocol: true, GroupType: "share", Rate: 1000, BatchRecords: 100, Partitions: 4, Consumers: 4, Backlog: 200e6, Duration: 8 * time.Second}
+	shared := bench.Spec{Mode: "kgo", GroupProtocol: true, GroupType: "share", Rate: 1000, BatchRecords: 100, Partitions: 4, Consumers: 4, Backlog: 400e6, Duration: 8 * time.Second}
 	latencies := func(id string) []figure {
 		return []figure{
 			metric("e2e.p50", "10,000 single records/s, produce to consume, p50"), metric("e2e.p99", "10,000 single records/s, produce to consume, p99").quoted(id),
@@ -104,6 +104,14 @@ func (s *session) scaled(spec bench.Spec) bench.Spec {
 			spec.Rate, spec.BatchRecords = 400, min(spec.BatchRecords, 2)
 		}
 	}
+	return withFollowers(spec)
+}
+
+// withFollowers makes the warm-up long enough for the followers of a new topic.
+func withFollowers(spec bench.Spec) bench.Spec {
+	if spec.ReplicationFactor > 1 {
+		spec.Warmup = max(spec.Warmup, trial.ReplicatedWarmup)
+	}
 	return spec
 }
 
@@ -130,8 +138,9 @@ func catchUp(label, unit string, bytes float64) figure {
 		}
 		return float64(r.Spec.Backlog) / bytes / r.Load.CaughtUpAfter.Seconds()
 	}, limited: func(r *bench.Result) bool {
-		// The threads of the consumers work almost only until they have caught up.
-		return r.Busy*r.Load.Elapsed.Seconds() > 0.95*min(r.Load.CaughtUpAfter, r.Load.Elapsed).Seconds()
+		// The threads of the consumers work almost only until they have caught up. Busy does not
+		// have the consumers of mode kgo.
+		return r.Spec.Mode == "raw" && r.Busy*r.Load.Elapsed.Seconds() > 0.95*min(r.Load.CaughtUpAfter, r.Load.Elapsed).Seconds()
 	}}
 }
 
@@ -149,6 +158,7 @@ func (s *session) peak(table string, nodes int, l load, both bool) step {
 		if s.small {
 			search.Spec.BatchRecords, search.Spec.InFlight = 2, 1
 		}
+		search.Spec = withFollowers(search.Spec)
 		l.spec = search.Spec
 		l.spec.BatchRecords, l.spec.Producers, l.spec.Partitions = pick(s, 64, 2), 2, 2
 		if err := s.warm(ctx, l); err != nil {
@@ -167,6 +177,7 @@ func (s *session) peak(table string, nodes int, l load, both bool) step {
 			bytes[kind], records[kind] = peaks.Bytes.Result.Spec, peaks.Records.Result.Spec
 			for _, spec := range []*bench.Spec{&bytes[kind], &records[kind]} {
 				spec.Warmup, spec.Duration = pick(s, 500*time.Millisecond, 0), pick(s, 3*time.Second, 300*time.Millisecond)
+				*spec = withFollowers(*spec)
 			}
 			best := bytes[kind]
 			t.Notes = append(t.Notes, fmt.Sprintf("%s has its peak of produce with batches of %s, %s and %s. The limit: %s.", names[kind],

@@ -81,6 +81,9 @@ disk space for a minute at its peak. The exit code is 3 if records were lost, an
 		if spec.Rate, spec.Backlog = 0, 0; w.translated["warmup"] {
 			spec.Warmup = d.Warmup
 		}
+		if spec.ReplicationFactor > 1 && !w.fixed["warmup"] {
+			spec.Warmup = trial.ReplicatedWarmup
+		}
 		if w.translated["duration"] {
 			spec.Duration = d.Duration
 		}
