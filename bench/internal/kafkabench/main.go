@@ -114,6 +114,11 @@ func (s *session) run(ctx context.Context) error {
 			s.stopBrokers() // the other steps continue with new brokers
 			continue
 		}
+		for _, row := range part.Rows {
+			if len(row.Pairs) == 0 {
+				log.Printf("warning: no pair of runs has the figure %q, because a broker fell behind; remove %s-%s.json to measure it again", row.Label, st.table, st.name)
+			}
+		}
 		if all.Tables[st.table] == nil {
 			all.Tables[st.table] = &summary.Table{}
 		}

@@ -103,6 +103,9 @@ func (s *session) scaled(spec bench.Spec) bench.Spec {
 		if spec.Rate > 1 {
 			spec.Rate, spec.BatchRecords = 400, min(spec.BatchRecords, 2)
 		}
+		if spec.ReplicationFactor > 1 { // three cold JVMs are slow
+			spec.Rate, spec.Duration = 80, 4*time.Second
+		}
 	}
 	return withFollowers(spec)
 }
