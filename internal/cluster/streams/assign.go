@@ -66,7 +66,7 @@ type thread struct {
 
 func (t *thread) load() int { return len(t.tasks.Active) + len(t.tasks.Standby) }
 
-func (t *thread) less(u *thread) bool {
+func (t *thread) Before(u *thread) bool {
 	return cmp.Or(cmp.Compare(t.load(), u.load()), cmp.Compare(t.index, u.index)) < 0
 }
 
@@ -75,9 +75,9 @@ type process struct {
 	load    int
 }
 
-// less prefers the process with the least loaded thread, and then the one with fewer tasks for each
+// Before prefers the process with the least loaded thread, and then the one with fewer tasks for each
 // thread.
-func (p *process) less(q *process) bool {
+func (p *process) Before(q *process) bool {
 	t, u := p.threads[0], q.threads[0]
 	return cmp.Or(cmp.Compare(t.load(), u.load()), cmp.Compare(p.load*len(q.threads), q.load*len(p.threads)), cmp.Compare(t.index, u.index)) < 0
 }
@@ -221,10 +221,10 @@ func (a *assignor) give(t *thread, task Task, standby bool) {
 }
 
 // queue is a heap whose first element is the least one.
-type queue[T interface{ less(T) bool }] []T
+type queue[T interface{ Before(T) bool }] []T
 
 func (q queue[T]) Len() int           { return len(q) }
-func (q queue[T]) Less(i, j int) bool { return q[i].less(q[j]) }
+func (q queue[T]) Less(i, j int) bool { return q[i].Before(q[j]) }
 func (q queue[T]) Swap(i, j int)      { q[i], q[j] = q[j], q[i] }
 func (q *queue[T]) Push(x any)        { *q = append(*q, x.(T)) }
 
