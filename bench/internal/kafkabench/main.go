@@ -116,7 +116,7 @@ func (s *session) run(ctx context.Context) error {
 		}
 		for _, row := range part.Rows {
 			if len(row.Pairs) == 0 {
-				log.Printf("warning: no pair of runs has the figure %q, because a broker fell behind; remove %s-%s.json to measure it again", row.Label, st.table, st.name)
+				log.Printf("warning: no pair of runs has the figure %q, because a broker fell behind or had too few requests; remove %s-%s.json to measure it again", row.Label, st.table, st.name)
 			}
 		}
 		if all.Tables[st.table] == nil {

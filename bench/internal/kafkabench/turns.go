@@ -125,6 +125,8 @@ func (s *session) measure(ctx context.Context, l load, specs [2]bench.Spec, figu
 		_, cold := r.Compiling()
 		// No figure of an idle broker or of a backlog depends on the schedule of the producers.
 		one.disturbed, one.invalid = len(r.Disturbed) > 0 || cold && !l.idle, len(r.Invalid) > 0 && !l.idle && r.Spec.Backlog == 0
+		// One pause at the end of the window can saturate a run, which then has no latencies.
+		one.disturbed = one.disturbed || r.Saturated && !l.idle && r.Spec.Backlog == 0
 		return one, nil
 	})
 }
