@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -122,16 +123,16 @@ func (n *Node) handleProduce(c *call) {
 	s.refs.Store(1)
 	s.waiting.Store(1)
 	if slow || !s.check(true) {
-		s.hold(s.checkLater)
+		s.hold(recorder.Worker, s.checkLater)
 		return
 	}
 	switch s.append() {
 	case mustWait:
-		s.hold(s.items[s.next].p.WhenReady)
+		s.hold(recorder.Disk, s.items[s.next].p.WhenReady)
 	case unchecked:
-		s.hold(s.checkLater)
+		s.hold(recorder.Worker, s.checkLater)
 	case unverified:
-		s.hold(s.verify)
+		s.hold(recorder.Coordinator, s.verify)
 	}
 }
 
@@ -190,7 +191,7 @@ func (s *produce) prepare() (slow bool, err error) {
 			s.items = s.items[:len(s.items)+1]
 			it := &s.items[len(s.items)-1]
 			it.owner, it.topic, it.config, it.p, it.err, it.batch, it.recompressed, it.needsRecount = s, topic, nil, nil, refused, nil, false, false
-			it.guard, it.verified = 0, false
+			it.guard, it.verified, it.Times = 0, false, replica.AckTimes{}
 			if it.Done == nil {
 				it.Done = it.done
 			}
@@ -415,6 +416,9 @@ func (s *produce) append() progress {
 		s.c.keep()
 		s.rebind()
 	}
+	if t := &s.c.reply.Trace; t.Held != recorder.None {
+		t.Appended = recorder.Now()
+	}
 	if s.waiting.Load() > 1 {
 		s.refs.Add(1)
 		s.timerSet = true
@@ -441,24 +445,30 @@ func (s *produce) endRecompression() {
 
 // hold stops the connection from reading further requests until every batch is appended. when
 // arranges that its func is called once, on any goroutine, as soon as the request can continue.
-// hold must be called on the event loop, before Frame returns.
-func (s *produce) hold(when func(ready func())) {
+// hold must be called on the event loop, before Frame returns. cause is the reason for the recorder.
+func (s *produce) hold(cause recorder.Cause, when func(ready func())) {
 	s.c.keep()
 	s.rebind()
 	conn := s.c.conn
 	conn.Hold()
 	var resume func()
 	ready := func() { conn.Post(resume) }
+	since := recorder.Now()
 	resume = func() {
+		s.traceHold(cause, since)
 		if conn.Closed() {
 			s.giveUp()
 		}
-		switch s.append() {
+		next := s.append()
+		switch since = recorder.Now(); next {
 		case mustWait:
+			cause = recorder.Disk
 			s.items[s.next].p.WhenReady(ready)
 		case unchecked:
+			cause = recorder.Worker
 			s.checkLater(ready)
 		case unverified:
+			cause = recorder.Coordinator
 			s.verify(ready)
 		case appended:
 			if !conn.Closed() {

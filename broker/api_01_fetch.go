@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/base/work"
+	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -70,8 +71,10 @@ type fetch struct {
 	timer    work.Timer
 	timedOut bool
 	warm     bool // a worker has read the pages into memory, so the response can be sent
-	waits    atomic.Int32
-	link     list.Link[fetch] // in the parked fetches of its client
+	// readingSince is the start of a wait for the disk, on the clock of recorder.Now. 0: there is none.
+	readingSince int64
+	waits        atomic.Int32
+	link         list.Link[fetch] // in the parked fetches of its client
 
 	// These funcs are created once for each fetch in the pool, so that a request allocates none.
 	resumeOnLoop func()
@@ -351,9 +354,11 @@ func (s *fetch) step() {
 		wait, cold, ready := s.read(false)
 		switch {
 		case wait > 0:
+			s.traceDiskWait()
 			s.awaitLogs(wait)
 			return
 		case cold:
+			s.traceDiskWait()
 			s.n.workers.Cold.Go(s.warmOffLoop)
 			return
 		case ready || s.timedOut || s.n.stopping.Load() || s.n.parkedParts.Load()+int64(len(s.parts)) > maxParkedParts:
@@ -370,6 +375,10 @@ func (s *fetch) step() {
 // resume continues the fetch after any wait. It runs on the event loop.
 func (s *fetch) resume() {
 	s.unpark()
+	if s.readingSince != 0 {
+		s.c.reply.Trace.Disk += recorder.Now() - s.readingSince
+		s.readingSince = 0
+	}
 	if s.c.conn.Closed() {
 		s.drop()
 		return
@@ -559,6 +568,7 @@ func (s *fetch) answer() {
 // answerEmpty responds to a client that is over its quota. throttle is in ms. A session stays as it
 // is, and a new one is not created.
 func (s *fetch) answerEmpty(throttle int32) {
+	s.trace(wire.None)
 	s.release()
 	s.resp.Default()
 	s.resp.ThrottleTimeMs = throttle

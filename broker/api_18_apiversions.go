@@ -1,6 +1,9 @@
 package broker
 
 import (
+	"slices"
+
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -17,6 +20,7 @@ import (
 //     (KIP-1242).
 //   - Versions below 4 must not get supported features whose lowest level is 0 (KAFKA-17492).
 //     Features that Millrace lacks are neither supported nor finalized.
+//   - The request of package observe is listed only for the client software observe.Software.
 
 func (n *Node) handleAPIVersions(c *call) { n.answerAPIVersions(c) }
 
@@ -56,6 +60,9 @@ func (n *Node) answerAPIVersions(c *call) bool {
 		resp.ErrorCode = wire.RebootstrapRequired
 	default:
 		n.fillAPIVersions(resp, im, version)
+		if req.ClientSoftwareName == observe.Software {
+			resp.APIKeys = append(slices.Clip(resp.APIKeys), wire.ApiVersionsResponseAPIKey{Key: observe.Key})
+		}
 	}
 	c.respond(func(dst []byte) []byte { return resp.Append(version, dst) })
 	return resp.ErrorCode == wire.None

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/shareleader"
+	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/share"
@@ -90,7 +91,7 @@ func (n *Node) handleShareFetch(c *call) {
 	}
 	f.Charge = func(bytes int) {
 		if quota != nil {
-			c.throttled = c.mute(quota.Use(n.micros(c.conn), float64(bytes)))
+			c.throttled = c.mute(recorder.ConsumerByteRate, quota.Use(n.micros(c.conn), float64(bytes)))
 		}
 	}
 	r.Fetch = f

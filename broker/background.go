@@ -1,10 +1,12 @@
 package broker
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/replica"
 )
 
@@ -13,7 +15,7 @@ import (
 const firstRetention = 30 * time.Second
 
 // runBackgroundTasks does the periodic work. Each second it updates recovery points, closes idle
-// files and looks for disks that do not answer. At each log.retention.check.interval.ms it runs
+// files, looks for disks that do not answer, and drives the flight recorder and the samples of lags. At each log.retention.check.interval.ms it runs
 // retention.
 func (n *Node) runBackgroundTasks() {
 	defer close(n.background.done)
@@ -28,6 +30,8 @@ func (n *Node) runBackgroundTasks() {
 	ticking := make([]atomic.Bool, len(n.all))
 	var ticks sync.WaitGroup
 	defer ticks.Wait()
+	defer n.recorder.Stop()
+	var nextSample atomic.Int64 // on the clock of recorder.Now
 	for {
 		var asked chan struct{}
 		select {
@@ -49,6 +53,11 @@ func (n *Node) runBackgroundTasks() {
 		if asked != nil {
 			ticks.Wait()
 			close(asked)
+		}
+		n.recorder.Tick()
+		if now := recorder.Now(); now >= nextSample.Load() {
+			nextSample.Store(math.MaxInt64)
+			n.observer.run(func() { nextSample.Store(now + int64(n.sampleLags()-time.Second/2)) })
 		}
 		n.lookForStalls(stalls)
 		n.listeners.Tick(time.Now())

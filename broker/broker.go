@@ -39,6 +39,7 @@ import (
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/internal/node/upkeep"
+	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
@@ -171,6 +172,8 @@ type Node struct {
 	quotas         quotas
 	limits         limits
 	metrics        *metrics
+	recorder       *recorder.Recorder
+	observer       observer
 	ends           logEnds // ends of partitions of other brokers, for the lag of groups
 
 	background struct {
@@ -227,7 +230,7 @@ func Start(o Options) (*Node, error) {
 	}
 	_, _ = rand.Read(n.incarnation[:]) // never fails (crypto/rand)
 	n.clocks = clocks{clock.Start(), o.Now, o.skipped}
-	n.metrics = newMetrics()
+	n.metrics, n.recorder = newMetrics(), n.newRecorder()
 	n.recompressions.Max = maxRecompressions
 	n.limits.fetchMaxBytes = int32(o.Config.Int("fetch.max.bytes"))
 	n.limits.openLogs.Most = mostOpenLogs()
@@ -294,7 +297,7 @@ func (n *Node) open() (err error) {
 		Rest:  n.workers.Rest.Go,
 		Later: n.later,
 		Soon:  n.soon,
-		Clock: n.metrics.now,
+		Clock: recorder.Now,
 		Begin: n.visitor.Begin,
 		End:   n.visitor.End,
 	})
@@ -311,6 +314,7 @@ func (n *Node) open() (err error) {
 	n.member = member.New(n.memberOptions())
 	n.member.Connect(&partitions)
 	n.table = replica.NewTable(partitions)
+	n.observer.open(n)
 	n.groups = n.newGroups()
 	n.txnLink = n.newTxnLink()
 	n.transactions = n.newTransactions()
@@ -423,6 +427,7 @@ func (n *Node) listenOptions() netio.Options {
 		Budget:      n.memoryBudgets().requests,
 		Shared:      n.options.Shared,
 		Visitor:     &n.visitor,
+		Record:      n.record,
 		Log:         n.log,
 		Fatal:       n.options.Fatal,
 	}
@@ -532,6 +537,7 @@ func (n *Node) end(clean bool) error {
 	n.scrubber.Stop()
 	close(n.background.stop)
 	<-n.background.done
+	n.observer.stop()
 	n.shares.stop()
 	n.transactions.Stop()
 	n.groups.Stop()

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/node/export"
 	"github.com/millrace/millrace/internal/node/login"
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/netio"
@@ -70,7 +71,7 @@ type client struct {
 	parked list.List[fetch] // fetches that wait for bytes; dropped when the connection closes
 	// node reports that the other end is another node, which forwards requests to the controller.
 	node    bool
-	metrics *loopMetrics // of the connection's loop
+	traced  traced
 	auth    login.State
 	rights  rights
 	budgets budgets
@@ -86,7 +87,7 @@ func (n *Node) Opened(c *netio.Conn) { n.listeners.Opened(c, &n.newClient(c).aut
 
 // newClient creates the state of a connection.
 func (n *Node) newClient(c *netio.Conn) *client {
-	cl := &client{metrics: n.metrics.of(c.Loop())}
+	cl := &client{traced: traced{loop: n.recorderOf(c.Loop())}}
 	c.Context = cl
 	return cl
 }
@@ -115,6 +116,10 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 		n.handleExport(conn, reply, header, body)
 		return
 	}
+	if a == nil && header.Key == observe.Key && header.Version == 0 && from == nil {
+		n.handleObserve(conn, reply, header)
+		return
+	}
 	if a == nil || (a.key != apiVersionsKey && (header.Version < a.min || header.Version > a.max)) || a.level > 0 && n.image().Level() < a.level {
 		n.metrics.unknown.Add(1)
 		reply.Abort(fmt.Errorf("%w: key %d version %d", errUnsupported, header.Key, header.Version))
@@ -139,7 +144,7 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 	}
 	// a forwarded request is counted by the broker to which the client has sent it
 	if !c.client.node {
-		reply.Took = &c.client.metrics.took[a.row]
+		c.trace(a)
 	}
 	if n.options.Intercept != nil && !c.client.node && n.intercept(c, a) {
 		return

@@ -2,21 +2,18 @@ package broker
 
 import (
 	"sync/atomic"
-	"time"
 
-	"github.com/millrace/millrace/internal/metric"
+	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 )
 
 // metrics has the counters of the node that belong to no other package. On the hot path, a request
-// costs one Observe on a histogram of its event loop, and one or two additions for each partition
+// costs one Observe on the recorder of its event loop, and one or two additions for each partition
 // (replica.Partition.CountProduce). All other counters change only after errors.
 type metrics struct {
-	start time.Time
-
-	loops  [netio.MaxLoops]atomic.Pointer[loopMetrics]
+	loops  [netio.MaxLoops]atomic.Pointer[recorder.Loop]
 	closed []atomic.Int64 // requests that closed the connection, by api.row
 	// unknown counts invalid requests, and those with an unsupported API or version.
 	unknown atomic.Int64
@@ -29,27 +26,15 @@ type metrics struct {
 	left, joined atomic.Int64 // see ReplicaChanges
 }
 
-// loopMetrics has the counters of one event loop, which alone writes them.
-type loopMetrics struct {
-	// took has the times from the wake-up of the event loop until the response was sent, by
-	// api.row.
-	took []metric.Histogram
-}
+func newMetrics() *metrics { return &metrics{closed: make([]atomic.Int64, len(apis))} }
 
-func newMetrics() *metrics {
-	return &metrics{start: time.Now(), closed: make([]atomic.Int64, len(apis))}
-}
-
-// now returns the time since the start in nanoseconds.
-func (m *metrics) now() int64 { return int64(time.Since(m.start)) }
-
-// of returns the counters of an event loop. It creates them for the first connection. It runs on
-// that event loop.
-func (m *metrics) of(loop int) *loopMetrics {
-	l := m.loops[loop].Load()
+// recorderOf returns the histograms of an event loop. It creates them for the first connection. It
+// runs on that event loop.
+func (n *Node) recorderOf(loop int) *recorder.Loop {
+	l := n.metrics.loops[loop].Load()
 	if l == nil {
-		l = &loopMetrics{took: make([]metric.Histogram, len(apis))}
-		m.loops[loop].Store(l)
+		l = n.recorder.NewLoop()
+		n.metrics.loops[loop].Store(l)
 	}
 	return l
 }
@@ -105,6 +90,7 @@ func (s *produce) count() {
 		}
 	}
 	m.produceErrors.add(first)
+	s.trace(first)
 }
 
 // count counts the fetch and its partitions. It runs on the event loop, before the reply takes over
@@ -131,6 +117,7 @@ func (s *fetch) count() {
 		}
 	}
 	m.fetchErrors.add(first)
+	s.trace(first)
 }
 
 // expectedOfProduce reports whether Kafka does not count an error as a failed request. Such errors

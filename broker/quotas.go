@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/login"
+	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
@@ -77,7 +78,7 @@ func (c *call) chargeProduce() int32 {
 	if b == nil || b.produce == nil {
 		return 0
 	}
-	return c.mute(b.produce.Use(c.node.micros(c.conn), float64(len(c.reply.Frame))))
+	return c.mute(recorder.ProducerByteRate, b.produce.Use(c.node.micros(c.conn), float64(len(c.reply.Frame))))
 }
 
 // fetchQuota returns the bucket for the fetches of the client, or nil. It must be called before
@@ -107,19 +108,19 @@ func (c *call) chargeFetch(b *quota.Bucket, size int) (wait int32, empty bool) {
 	}
 	now := c.node.micros(c.conn)
 	if late := b.DelayFor(now, float64(size)); late > 0 && !b.Unused(now) {
-		return c.mute(late), true
+		return c.mute(recorder.ConsumerByteRate, late), true
 	}
-	return c.mute(b.Use(now, float64(size))), false
+	return c.mute(recorder.ConsumerByteRate, b.Use(now, float64(size))), false
 }
 
 // timed calls the handler and charges its time on the event loop to the client.
 func (n *Node) timed(c *call, a *api, b *quota.Bucket) {
 	began := time.Now()
 	c.began, c.beganAt, c.budget = began, n.micros(c.conn), b
-	conn, cl := c.conn, c.client // the call may be in use again when the handler returns
+	conn, cl, reply := c.conn, c.client, c.reply // the call may be in use again when the handler returns
 	a.handle(n, c)
 	wait := min(b.Use(n.micros(conn), percent(time.Since(began))), longestRequestThrottle)
-	n.mute(conn, cl, wait)
+	reply.Trace.Throttles[recorder.RequestPercentage] = n.mute(conn, cl, wait)
 }
 
 // percent converts a time to the unit of request_percentage: 100 is a second of one thread.
@@ -127,7 +128,11 @@ func percent(d time.Duration) float64 { return d.Seconds() * 100 }
 
 // mute stops reading from the client for a time in microseconds, and returns it in ms. It must be
 // called on the event loop of the connection.
-func (c *call) mute(wait int64) int32 { return c.node.mute(c.conn, c.client, wait) }
+func (c *call) mute(q recorder.Quota, wait int64) int32 {
+	ms := c.node.mute(c.conn, c.client, wait)
+	c.reply.Trace.Throttles[q] = ms
+	return ms
+}
 
 func (n *Node) mute(conn *netio.Conn, cl *client, wait int64) int32 {
 	ms := (wait + 999) / 1000
@@ -157,6 +162,7 @@ func (c *call) throttle(wait int64) {
 		return
 	}
 	c.throttled = max(c.throttled, int32(min((wait+999)/1000, 1<<31-1)))
+	c.reply.Trace.Throttles[recorder.ControllerMutationRate] = c.throttled
 	if !c.client.node {
 		n, conn, cl := c.node, c.conn, c.client
 		conn.Post(func() { n.mute(conn, cl, wait) })
@@ -232,6 +238,7 @@ func (n *Node) repeatThrottle(c *call, response []byte) {
 	}
 	if ms := int32(binary.BigEndian.Uint32(response[at:])); ms > 0 {
 		conn, cl := c.conn, c.client
+		c.reply.Trace.Throttles[recorder.ControllerMutationRate] = ms
 		conn.Post(func() { n.mute(conn, cl, int64(ms)*1000) })
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // View reads the state and the counters of a node, for metrics and health checks. Any goroutine may
-// use it. It delays no event loop, opens no log and reads no file.
+// use it. It delays no event loop. Only the ages of unread records open logs and read files.
 type View struct{ n *Node }
 
 // View returns the view of the node.
@@ -193,10 +193,8 @@ func (v View) APIs() []APIStats {
 	var all []APIStats
 	for i := range apis {
 		s := APIStats{Name: apis[i].name, Closed: m.closed[i].Load()}
-		for j := range m.loops {
-			if l := m.loops[j].Load(); l != nil {
-				l.took[i].AddTo(&s.Took)
-			}
+		if c := v.n.recorder.Counts(i); c != nil {
+			s.Took = c.Total
 		}
 		switch apis[i].key {
 		case wire.KeyProduce:

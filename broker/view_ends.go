@@ -12,8 +12,8 @@ import (
 )
 
 // The coordinator of a group leads only some of the partitions that the group reads. When a metrics
-// request needs the lags, it asks the other leaders for the ends of their partitions, with
-// ListOffsets requests. The ends are kept until the next metrics request. They are used if a
+// request or a sample needs the lags, it asks the other leaders for the ends of their partitions, with
+// ListOffsets requests. The ends are kept until the next look-up. They are used if a
 // partition then has no leader, or its leader does not respond.
 
 const (

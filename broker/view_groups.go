@@ -90,7 +90,19 @@ type GroupList struct {
 func (v View) ListGroups(partitions bool, most int) GroupList {
 	ctx, done := context.WithTimeout(context.Background(), groupPatience)
 	defer done()
-	return v.n.viewGroups(ctx, partitions, most)
+	l := v.n.viewGroups(ctx, partitions, most)
+	if !partitions {
+		l.dropPartitions()
+	}
+	return l
+}
+
+func (l *GroupList) dropPartitions() {
+	for _, g := range l.Groups {
+		for j := range g.Topics {
+			g.Topics[j].Partitions = nil
+		}
+	}
 }
 
 // Groups returns the result of ListGroups in parts. whole reports that no group is missing, except
@@ -116,7 +128,7 @@ func (n *Node) viewGroups(ctx context.Context, partitions bool, most int) (l Gro
 	}
 	slices.SortFunc(l.Groups, func(a, b GroupStats) int { return strings.Compare(a.Name, b.Name) })
 	n.shares.findProgress(ctx, n.image(), l.Groups)
-	n.lags(l.Groups, partitions)
+	n.lags(l.Groups)
 	return l
 }
 
@@ -202,8 +214,8 @@ func (l *groupLook) take(s *group.Shard, list []group.Listing, partitions bool) 
 	}
 }
 
-// lags computes the lags of groups. Then it removes the partitions, unless they were requested.
-func (n *Node) lags(groups []GroupStats, partitions bool) {
+// lags computes the lags of groups.
+func (n *Node) lags(groups []GroupStats) {
 	ends := map[partitionName]logEnd{}
 	for i := range groups {
 		for _, t := range groups[i].Topics {
@@ -216,11 +228,7 @@ func (n *Node) lags(groups []GroupStats, partitions bool) {
 	for i := range groups {
 		g := &groups[i]
 		for j := range g.Topics {
-			t := &g.Topics[j]
-			g.LagAge = max(g.LagAge, t.sum(ends))
-			if !partitions {
-				t.Partitions = nil
-			}
+			g.LagAge = max(g.LagAge, g.Topics[j].sum(ends))
 		}
 	}
 }

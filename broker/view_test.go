@@ -182,7 +182,7 @@ func TestLag(t *testing.T) {
 		want      int64
 	}{{"t", 0, 0, 2}, {"t", 0, 2, 0}, {"t", 0, 9, 0}, {"t", 1, 0, -1}, {"gone", 0, 0, -1}} {
 		groups := []GroupStats{{Topics: []GroupTopicStats{{Topic: c.topic, Partitions: []OffsetStats{{c.partition, c.offset, -1}}}}}}
-		n.lags(groups, true)
+		n.lags(groups)
 		if got := groups[0].Topics[0]; got.Partitions[0].Lag != c.want || got.Sum.Lag != c.want {
 			t.Errorf("%s-%d at %d: %+v, want %d", c.topic, c.partition, c.offset, got, c.want)
 		}

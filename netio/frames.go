@@ -37,6 +37,9 @@ type parts struct {
 
 	stash   []byte // charged to the budget
 	stashAt int    // bytes before this have been handled
+	// stashedAt is the time at which the stash was read, on the clock of recorder.Now. It is 0 if a
+	// quota has muted the connection, because the request that exceeded the quota has that delay.
+	stashedAt int64
 
 	// They hold the bytes received and the tick at the start of the progress window (sweep.go).
 	markBytes, markTick int64
@@ -155,12 +158,14 @@ func (c *Conn) parse(p []byte) []byte {
 // the read buffer.
 func (c *Conn) dispatch(frame, own []byte, token bool) {
 	l := c.loop
-	l.looked = 0
 	r := l.newReply(c)
+	c.traceArrival(r, len(frame))
+	l.looked = 0
 	r.Frame, r.frame, r.token = frame, own, token
 	c.out.append(c, r)
 	l.counters.frames++
 	l.server.handler.Frame(c, r)
+	r.Trace.Handled = l.now()
 	if invariant.Enabled && own == nil { // Keep has made a copy
 		poison(frame)
 	}
@@ -279,7 +284,10 @@ func (c *Conn) stash(p []byte) {
 		a.stash, a.stashAt = append(b, p...), 0
 		l.putBuffer(old)
 	} else {
-		a.stash, a.stashAt = append(l.getBuffer(len(p)), p...), 0
+		a.stash, a.stashAt, a.stashedAt = append(l.getBuffer(len(p)), p...), 0, l.began
+	}
+	if c.muted {
+		a.stashedAt = 0
 	}
 	c.pause()
 	c.overBudget()
@@ -294,6 +302,7 @@ func (c *Conn) goOn() {
 	if a := c.in.parts; a != nil {
 		stash = a.stash[a.stashAt:]
 	}
+	c.loop.now() // the work before must not count for the next handler
 	rest := c.parse(stash)
 	if c.dead || c.closing {
 		return

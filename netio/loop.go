@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/internal/recorder"
 )
 
 // loop is one event loop: its connections, and the inbox through which other goroutines reach them.
@@ -55,10 +57,11 @@ type loop struct {
 	// Buffers for connections with TLS, allocated at the first use: decrypted requests, replies to
 	// encrypt, and encrypted replies.
 	plain, unsealed, sealed []byte
-	began                   int64     // start of the pass on the server's clock, in ns
+	began                   int64     // start of the pass on the clock of recorder.Now
 	woken                   time.Time // the same moment
 	// looked is the last reading of the clock in this pass. 0: work was done since.
 	looked   int64
+	lastLook int64 // the same, also if work was done since
 	counters counters
 
 	sweepFunc func()
@@ -192,7 +195,8 @@ func (l *loop) openPass() {
 	l.counters.passes++
 	l.tick = l.server.tick.Load()
 	now := time.Now() // one reading for both clocks
-	l.began, l.woken, l.looked = int64(now.Sub(l.server.started)), now, 0
+	l.began, l.woken, l.looked = recorder.At(now), now, 0
+	l.lastLook = l.began
 	l.inbox.Lock()
 	l.inbox.awake = true
 	l.inbox.Unlock()
@@ -384,7 +388,7 @@ func (l *loop) newReply(c *Conn) *Reply {
 	} else {
 		r = &Reply{Buf: make([]byte, 0, 256)}
 	}
-	r.conn, r.arrived = c, l.began
+	r.conn = c
 	r.Buf = r.Buf[:sizeBytes]
 	r.state.Store(framing)
 	return r
@@ -405,6 +409,7 @@ func (l *loop) recycle(r *Reply) {
 	}
 	r.Frame, r.Buf, r.Context, r.Took, r.conn, r.next, r.err, r.frame = nil, buf, nil, nil, nil, nil, nil, nil
 	r.inserts, r.outcome, r.kept, r.lost, r.token, r.done, r.left, r.pos = inserts, sent, false, false, false, false, 0, position{}
+	r.Trace = recorder.Trace{}
 	if len(l.replies) < maxFreeReplies {
 		l.replies = append(l.replies, r)
 	}

@@ -40,6 +40,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/sleep"
+	"github.com/millrace/millrace/internal/recorder"
 )
 
 // Handler gets the events of all connections. Each call for a connection runs on its event loop and
@@ -105,7 +106,11 @@ type Options struct {
 	Shared bool
 	// Visitor runs passes of sleeping loops on other goroutines. nil: none.
 	Visitor *Visitor
-	Log     *slog.Logger // default slog.Default
+	// Record gets the trace of each request with Trace.On when its reply has left. While a client does
+	// not read, it gets the oldest reply at each sweep, with Trace.Unfinished. It runs on the event loop,
+	// and must not keep t.
+	Record func(c *Conn, t *recorder.Trace)
+	Log    *slog.Logger // default slog.Default
 	// Fatal is called once, on its own goroutine, when the server has ended by itself. Default:
 	// panic.
 	Fatal func(error)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/invariant"
 	"github.com/millrace/millrace/internal/metric"
+	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -22,11 +23,12 @@ type Reply struct {
 	// Took gets the time from the wake-up that brought the request until the reply has left. The
 	// handler may set it during Handler.Frame. nil: no measurement.
 	Took *metric.Histogram
+	// Trace has the times of the request. If the handler sets Trace.On, Options.Record gets it.
+	Trace recorder.Trace
 
 	conn    *Conn
 	next    *Reply // next request of the connection
 	inserts []insert
-	arrived int64 // on the loop's clock
 	state   atomic.Uint32
 	outcome outcome
 	err     error
@@ -123,6 +125,9 @@ func (r *Reply) finish(o outcome, err error) {
 		o, err = aborted, errLost
 	}
 	r.outcome, r.err = o, err
+	if r.Trace.Finished == 0 && r.Trace.On && r.state.Load() == open {
+		r.Trace.Finished = recorder.Now()
+	}
 	switch r.state.Swap(finished) {
 	// The loop checks the reply when Handler.Frame returns, even if another goroutine has finished
 	// it before.
@@ -148,7 +153,7 @@ func (r *Reply) seal() error {
 		}
 		size += r.inserts[i].slice.Length
 	}
-	r.left = size
+	r.left, r.Trace.BytesOut = size, int32(size)
 	size -= sizeBytes
 	if size < 0 || size > 1<<31-1 {
 		return fmt.Errorf("a reply of %d bytes does not fit a frame", size)

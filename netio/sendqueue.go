@@ -70,14 +70,12 @@ func (o *outbound) append(c *Conn, r *Reply) {
 // pop removes the head, whose bytes have left.
 func (o *outbound) pop(c *Conn) {
 	r := o.head
+	c.traceDeparture(r)
 	if o.head = r.next; o.head == nil {
 		o.tail, o.stalls = nil, 0
 	}
 	o.slots--
 	o.queued -= int64(len(r.Buf))
-	if r.Took != nil {
-		r.Took.Observe(c.loop.now() - r.arrived)
-	}
 	c.loop.recycle(r)
 }
 
@@ -422,6 +420,7 @@ func (c *Conn) writable(events uint32) {
 
 // drop releases all finished replies. Replies in work find the connection dead later.
 func (o *outbound) drop(c *Conn) {
+	c.traceStall()
 	for r := o.head; r != nil; {
 		next := r.next
 		r.next = nil

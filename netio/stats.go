@@ -3,6 +3,8 @@ package netio
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/internal/recorder"
 )
 
 // counters belong to one loop, which publishes them at the end of each pass.
@@ -40,15 +42,13 @@ func (l *loop) publish() {
 	set(&p.copied.bytes, c.copied.bytes)
 }
 
-// now returns the server's clock in ns since its start.
-func (s *Server) now() int64 { return int64(time.Since(s.started)) }
-
 // now returns the time after the last system call or request of this pass. The clock is read when a
-// caller first asks after that. So a wake-up that is answered with one system call reads the clock
-// twice.
+// caller first asks after that. So a wake-up reads the clock at its start, after each handler and
+// after each system call that sends.
 func (l *loop) now() int64 {
 	if l.looked == 0 {
-		l.looked = l.server.now()
+		l.looked = recorder.Now()
+		l.lastLook = l.looked
 	}
 	return l.looked
 }

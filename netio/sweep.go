@@ -67,6 +67,7 @@ func (l *loop) sweep() {
 			c.Close(err)
 			continue
 		}
+		c.traceStall()
 		if pressure {
 			if m := c.sitsOn(); m > most {
 				worst, most = c, m

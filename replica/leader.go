@@ -144,19 +144,23 @@ func (l *leading) inSync(id int32) bool {
 
 // replicatedTo returns the first offset that some replica of the maximal ISR does not have. own is
 // the progress of the leader itself. The result is -1 while one of the followers has not yet
-// reported its progress in this leader epoch.
-func (l *leading) replicatedTo(own int64, c *config.TopicConfig) int64 {
+// reported its progress in this leader epoch. slowest is the follower that is furthest behind the
+// leader, or NoFollower.
+func (l *leading) replicatedTo(own int64, c *config.TopicConfig) (to int64, slowest int32) {
+	to, slowest = own, NoFollower
 	for i := range l.followers {
 		f := &l.followers[i]
 		if !l.inMaximalISR(f.id) {
 			continue
 		}
 		if !f.subscribed {
-			return -1
+			return -1, f.id
 		}
-		own = min(own, f.progress(c))
+		if has := f.progress(c); has < to {
+			to, slowest = has, f.id
+		}
 	}
-	return own
+	return to, slowest
 }
 
 // notifyRecords tells the streams of the followers that there are more records.

@@ -359,14 +359,17 @@ func (p *Partition) advanceLocked(c *config.TopicConfig, wake *woken) *AckWaiter
 	if !p.leads() || !p.opened.Load() || !p.hasMinISRLocked(c) || p.mu.cutting || p.Log().Failed() {
 		return nil // too few replicas in sync commit nothing, whatever the acks (KIP-966)
 	}
-	to := p.ownLocked(c)
+	to, slowest := p.ownLocked(c), int32(NoFollower)
 	if p.mu.leading != nil {
-		to = p.mu.leading.replicatedTo(to, c)
+		to, slowest = p.mu.leading.replicatedTo(to, c)
 	}
 	if p.publishHighWatermarkLocked(to, wake) && p.mu.leading != nil {
 		p.mu.leading.notifyHighWatermark(wake)
 	}
-	return p.mu.acks.takeBelow(p.highWatermark.Load()) // enterEpochLocked may have raised it, too
+	// enterEpochLocked may have raised the high watermark, too.
+	done := p.mu.acks.takeBelow(p.highWatermark.Load(), p.table.o.Flush.o.Clock)
+	p.mu.acks.slowest = slowest
+	return done
 }
 
 // wakeReadersLocked counts the bytes that became readable for each parked fetch, and collects the
@@ -535,11 +538,14 @@ func (p *Partition) endFlush(err error) {
 	if err != nil && !p.removed() {
 		// After a failed sync the kernel may have dropped data, so nothing is acknowledged any
 		// more. Package engine has taken the directory offline.
-		done = p.mu.acks.takeAll(err)
+		done = p.mu.acks.takeAll(err, p.table.o.Flush.o.Clock())
 		p.wakeAllLocked(&wake)
 	} else if err == nil {
 		p.mu.aheadSince, p.mu.behind = 0, p.mu.behind && p.mu.again
 		done = p.advanceLocked(p.Topic.Config(), &wake)
+		if p.mu.leading != nil && p.Topic.Config().Durability == config.Fsync {
+			p.mu.acks.noteFlush(p.Log().FlushedTo(), p.table.o.Flush.o.Clock)
+		}
 		if f := p.mu.following; f != nil && f.state == streaming {
 			p.ackLocked(f)
 		}
@@ -566,7 +572,7 @@ func (p *Partition) wakeAllLocked(wake *woken) {
 func (p *Partition) Cancel(w *AckWaiter) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.acks.remove(w)
+	return p.mu.acks.remove(w, p.table.o.Flush.o.Clock())
 }
 
 // ReadOptions describe a fetch from one partition.
@@ -728,7 +734,7 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 		p.afterUncleanElectionLocked(m)
 		p.enterEpochLocked()
 		if !p.leads() {
-			done = p.mu.acks.takeAll(wire.NotLeaderOrFollower)
+			done = p.mu.acks.takeAll(wire.NotLeaderOrFollower, p.table.o.Flush.o.Clock())
 		}
 	}
 	flush, more := p.reevaluateLocked(&wake)
@@ -809,7 +815,7 @@ func (p *Partition) remove() {
 	left := p.mu.following
 	p.mu.leading.end(&wake)
 	p.mu.leading, p.mu.following = nil, nil
-	done := p.mu.acks.takeAll(wire.UnknownTopicOrPartition)
+	done := p.mu.acks.takeAll(wire.UnknownTopicOrPartition, p.table.o.Flush.o.Clock())
 	p.wakeAllLocked(&wake)
 	p.mu.Unlock()
 	if left != nil {

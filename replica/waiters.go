@@ -14,18 +14,42 @@ type AckWaiter struct {
 	// unlock, on any goroutine. It must not block.
 	Done func(w *AckWaiter, err error)
 
+	// Times is the course of the wait. It is valid in Done, and after a Cancel that returned true.
+	Times AckTimes
+
 	end    int64 // the offset after the batch; a high watermark there acknowledges it
 	err    error
 	queued bool
 	next   *AckWaiter
 }
 
+// AckTimes says which replica a batch has waited for. The times are those of FlusherOptions.Clock.
+type AckTimes struct {
+	// Flushed is the end of the leader's flush. It is 0 if no follower was waited for after one.
+	Flushed int64
+	Ended   int64 // the end of the wait
+	// Follower is the broker that held back the high watermark last, or NoFollower.
+	Follower int32
+}
+
+// NoFollower means that the leader's own flush has held back the high watermark.
+const NoFollower = -1
+
 // ackQueue holds waiters in the order of their appends. That is also the order of their ends,
 // except for duplicates: these are answered a little late.
-type ackQueue struct{ first, last *AckWaiter }
+type ackQueue struct {
+	first, last *AckWaiter
+	unflushed   *AckWaiter // the first waiter without Times.Flushed
+	// slowest is the follower with the least progress at the last attempt to raise the high watermark,
+	// or NoFollower. It is the replica for which the waiters wait, also when it leaves the ISR.
+	slowest int32
+}
 
 func (q *ackQueue) push(w *AckWaiter) {
-	w.next, w.err, w.queued = nil, nil, true
+	w.next, w.err, w.queued, w.Times = nil, nil, true, AckTimes{}
+	if q.unflushed == nil {
+		q.unflushed = w
+	}
 	if q.last == nil {
 		q.first = w
 	} else {
@@ -34,16 +58,34 @@ func (q *ackQueue) push(w *AckWaiter) {
 	q.last = w
 }
 
-// takeBelow removes and returns the waiters at the front whose end is at most highWatermark.
-func (q *ackQueue) takeBelow(highWatermark int64) *AckWaiter {
-	first := q.first
-	var last *AckWaiter
-	for w := q.first; w != nil && w.end <= highWatermark; w = w.next {
-		w.queued = false
-		last = w
+// noteFlush records the end of a flush of the leader, which has made the log durable below an offset.
+func (q *ackQueue) noteFlush(flushedTo int64, clock func() int64) {
+	if q.unflushed == nil {
+		return
 	}
-	if last == nil {
+	for now := clock(); q.unflushed != nil && q.unflushed.end <= flushedTo; q.unflushed = q.unflushed.next {
+		q.unflushed.Times.Flushed = now
+	}
+}
+
+// endWait marks a waiter that is about to leave the queue.
+func (q *ackQueue) endWait(w *AckWaiter, now int64) {
+	w.queued, w.Times.Ended, w.Times.Follower = false, now, q.slowest
+	if q.unflushed == w {
+		q.unflushed = w.next
+	}
+}
+
+// takeBelow removes and returns the waiters at the front whose end is at most highWatermark.
+func (q *ackQueue) takeBelow(highWatermark int64, clock func() int64) *AckWaiter {
+	first := q.first
+	if first == nil || first.end > highWatermark {
 		return nil
+	}
+	last, now := first, clock()
+	for w := first; w != nil && w.end <= highWatermark; w = w.next {
+		q.endWait(w, now)
+		last = w
 	}
 	q.first, last.next = last.next, nil
 	if q.first == nil {
@@ -53,16 +95,17 @@ func (q *ackQueue) takeBelow(highWatermark int64) *AckWaiter {
 }
 
 // takeAll removes and returns all waiters, which will get err.
-func (q *ackQueue) takeAll(err error) *AckWaiter {
+func (q *ackQueue) takeAll(err error, now int64) *AckWaiter {
 	first := q.first
 	for w := first; w != nil; w = w.next {
-		w.queued, w.err = false, err
+		q.endWait(w, now)
+		w.err = err
 	}
 	q.first, q.last = nil, nil
 	return first
 }
 
-func (q *ackQueue) remove(w *AckWaiter) bool {
+func (q *ackQueue) remove(w *AckWaiter, now int64) bool {
 	if !w.queued {
 		return false
 	}
@@ -79,7 +122,8 @@ func (q *ackQueue) remove(w *AckWaiter) bool {
 		if q.last == w {
 			q.last = before
 		}
-		w.next, w.queued = nil, false
+		q.endWait(w, now)
+		w.next = nil
 		return true
 	}
 	panic("replica: a queued waiter is not in the queue")

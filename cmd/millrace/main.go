@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/groupcmd"
 	"github.com/millrace/millrace/internal/cli/recordcmd"
 	"github.com/millrace/millrace/internal/cli/servercmd"
+	"github.com/millrace/millrace/internal/cli/topcmd"
 	"github.com/millrace/millrace/internal/cli/topiccmd"
 	"github.com/millrace/millrace/internal/cli/txncmd"
 )
@@ -119,7 +120,7 @@ valid; 5 no answer in time; 6 not authorized; 130 after Ctrl-C.`,
 			recordcmd.NewProduce(), recordcmd.NewConsume(),
 			topiccmd.New(configcmd.NewTopicAlter()), groupcmd.New(), txncmd.New(), configcmd.New(),
 			accesscmd.NewUser(), accesscmd.NewACL(), accesscmd.NewQuota(),
-			clustercmd.New(clusterOfDirectory()...), doctorcmd.New(), servercmd.NewHealthcheck(), benchcmd.New(),
+			clustercmd.New(clusterOfDirectory()...), topcmd.New(), doctorcmd.New(), servercmd.NewHealthcheck(), benchcmd.New(),
 			cli.NewCompletion(), cli.NewMan(func() *cobra.Command { return newRoot() }), newVersion(),
 		)
 		root.AddCommand(brokerCommands()...)

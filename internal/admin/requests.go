@@ -2,13 +2,13 @@ package admin
 
 import (
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/metric"
 )
 
 // requests writes the counters of requests by API.
 func (s *scrape) requests(out *sink, apis []broker.APIStats, from, now *moment) {
 	const (
 		total   = "Requests answered, by the first error code of the answer (only Produce and Fetch; NONE for others). CLOSED counts requests answered by closing the connection."
-		seconds = "Time from the wake-up that read a request until its answer was sent."
 		counted = "Requests answered."
 	)
 	for i := range apis {
@@ -30,7 +30,7 @@ func (s *scrape) requests(out *sink, apis []broker.APIStats, from, now *moment) 
 		// down.
 		s.none[name] = max(s.none[name], none)
 		out.counter("millrace_requests_total", total, float64(s.none[name]), "api", name, "error", "NONE")
-		out.histogram("millrace_request_seconds", seconds, &a.Took, "api", name, "phase", "total")
+		out.histogram("millrace_request_seconds", requestSeconds, &a.Took, "api", name, "phase", "total")
 
 		mbean(out, name, a, from, now)
 		if name == "Fetch" {
@@ -43,13 +43,21 @@ func (s *scrape) requests(out *sink, apis []broker.APIStats, from, now *moment) 
 // mbean writes the quantiles of Kafka's TotalTimeMs for the window.
 func mbean(out *sink, request string, a *broker.APIStats, from, now *moment) {
 	const help = "Time from the wake-up that read a request until its answer was sent, in milliseconds, over the last minutes."
-	recent := from.recent(now, a.Name)
-	some := recent.Count() > 0
+	quantiles(out, "kafka_network_requestmetrics_totaltimems", help, request, from.recent(now, a.Name))
+	out.counter("kafka_network_requestmetrics_totaltimems_count", "Requests answered.", float64(a.Took.Count()), "request", request)
+}
+
+// quantiles writes a histogram as the JMX exporter writes one of Kafka.
+func quantiles(out *sink, name, help, request string, c *metric.Counts) {
+	some := c.Count() > 0
 	for _, q := range []struct {
 		share float64
 		label string
 	}{{0.5, "0.50"}, {0.75, "0.75"}, {0.95, "0.95"}, {0.98, "0.98"}, {0.99, "0.99"}, {0.999, "0.999"}} {
-		out.gauge("kafka_network_requestmetrics_totaltimems", help, milliseconds(recent.Quantile(q.share), some), "request", request, "quantile", q.label)
+		ns := c.Quantile(q.share)
+		if c.Sum == 0 { // the first bucket reaches to a microsecond
+			ns = 0
+		}
+		out.gauge(name, help, milliseconds(ns, some), "request", request, "quantile", q.label)
 	}
-	out.counter("kafka_network_requestmetrics_totaltimems_count", "Requests answered.", float64(a.Took.Count()), "request", request)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/node/observe"
 )
 
 // scrape makes the series of one answer at a time.
@@ -32,12 +33,20 @@ func (s *scrape) collect(to chan<- prometheus.Metric, detail bool) {
 	out := &sink{to: to, descs: s.descs}
 	node, apis := s.view.Node(), s.view.APIs()
 	now := momentOf(&node, apis)
+	now.phases = s.view.Phases()
+	for i := range apis { // from the same reading as the phases, so that they add up
+		if c := now.phases[apis[i].Name]; c != nil {
+			apis[i].Took = c.Total
+		}
+	}
 	from := s.window.since(now)
 	all := s.topics(out, &node, detail)
 	native(out, &node, &all)
 	out.gauge("millrace_replicas_out_of_sync", "Replicas on this broker that are not in the ISR, without those that a reassignment adds and those without a leader.", float64(s.view.ReplicasOutOfSync()))
 	network(out, &node, &from, &now)
 	s.requests(out, apis, &from, &now)
+	phases(out, &from, &now, detail)
+	slow(out, s.view.SlowCounts())
 	mbeans(out, &node, &all, &from, &now)
 	cluster(out, &node)
 	s.groups(out, detail)
@@ -100,13 +109,14 @@ func (s *scrape) groups(out *sink, detail bool) {
 		show = byPartition
 	}
 	var list broker.GroupList
+	var timed []observe.Group
 	var age time.Duration
 	for ; show < together; show++ {
 		per := seriesOfGroupTopic
 		if show == byPartition {
 			per = seriesOfGroupPartition
 		}
-		if list = s.view.ListGroups(show == byPartition, s.series/per); !list.Exceeded {
+		if list, timed = s.view.GroupsInTime(show == byPartition, s.series/per); !list.Exceeded {
 			break
 		}
 		list.Groups = nil
@@ -115,6 +125,7 @@ func (s *scrape) groups(out *sink, detail bool) {
 		consumers(out, &list.Groups[i], show == byPartition)
 		age = max(age, list.Groups[i].LagAge)
 	}
+	s.lagInTime(out, &list, timed, show == byPartition)
 	out.gauge("millrace_groups_left_out", "Groups that are not shown because of the length of their names or the number of their offsets.", float64(list.LeftOut))
 	out.gauge("millrace_groups_silent_partitions", "Partitions of __consumer_offsets whose coordinator has not responded in time. Their groups are not shown.", float64(list.Silent))
 	out.gauge("millrace_groups_lag_age_seconds", "Age of the oldest partition end that a lag was computed with; 0 while all leaders answer.", age.Seconds())

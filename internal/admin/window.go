@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/metric"
+	"github.com/millrace/millrace/internal/recorder"
 )
 
 // Kafka's quantiles, means and shares cover the last minutes. Here they cover the time since an
@@ -19,7 +20,8 @@ const (
 type moment struct {
 	at      time.Duration // since the start of the process
 	busy    []time.Duration
-	took    map[string]*metric.Counts // by API
+	took    map[string]*metric.Counts   // by API
+	phases  map[string]*recorder.Counts // by API
 	commits metric.Counts
 	logEnd  int64
 }

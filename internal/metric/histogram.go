@@ -55,6 +55,20 @@ type Counts struct {
 	Buckets [Buckets]int64
 }
 
+// Observe counts one duration in nanoseconds, which must not be negative. The caller owns c.
+func (c *Counts) Observe(ns int64) {
+	c.Sum += ns
+	c.Buckets[bucket(uint64(ns)/1000)]++
+}
+
+// Add adds other counts.
+func (c *Counts) Add(other *Counts) {
+	c.Sum += other.Sum
+	for i, n := range &other.Buckets {
+		c.Buckets[i] += n
+	}
+}
+
 // Count returns the number of durations.
 func (c *Counts) Count() (n int64) {
 	for _, m := range &c.Buckets {

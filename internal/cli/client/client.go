@@ -155,8 +155,9 @@ func (f *Flags) checkBrokers() error {
 // Cluster is a connection with the requests of the commands.
 type Cluster struct {
 	*kadm.Client
-	Raw     *kgo.Client
-	Timeout time.Duration
+	Raw      *kgo.Client
+	Timeout  time.Duration
+	security *Security // nil: neither TLS nor a login
 }
 
 // Dial connects for commands that show or change a cluster.
@@ -167,7 +168,7 @@ func (f *Flags) Dial(ctx context.Context, options ...kgo.Opt) (*Cluster, error) 
 	}
 	admin := kadm.NewClient(client)
 	admin.SetTimeoutMillis(int32(min(f.Timeout, time.Hour).Milliseconds()))
-	return &Cluster{admin, client, f.Timeout}, nil
+	return &Cluster{admin, client, f.Timeout, f.Secured}, nil
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start

@@ -30,7 +30,7 @@ func New(more ...*cobra.Command) *cobra.Command {
 		Args: cli.SubcommandsOnly,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newInfo(), newHealth(), newPartitions(), newMove(), newRebalance(), newDecommission(), newVoter(), newRestartCheck())
+	c.AddCommand(newInfo(), newHealth(), newSlow(), newPartitions(), newMove(), newRebalance(), newDecommission(), newVoter(), newRestartCheck())
 	c.AddCommand(more...)
 	return c
 }

@@ -37,6 +37,9 @@ func newDescribe() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		timer := groupinfo.NewTimer(cl)
+		defer timer.Close()
+		noteNoTimes(timer.Add(c.Context(), groups))
 		if *output == "json" {
 			err := cli.PrintJSON(os.Stdout, struct {
 				Schema string                  `json:"schema"`
@@ -69,7 +72,7 @@ func printDescription(d groupinfo.Description) error {
 		about = append(about, fmt.Sprintf("epoch %d", *d.GroupEpoch))
 	}
 	about = append(about, fmt.Sprintf("coordinator %d", d.Coordinator), cli.Counted(len(d.Members), "member"), "lag "+cli.OrDash(d.Lag))
-	if _, err := fmt.Printf("%s  %s\n", cli.Printable(d.Name), strings.Join(about, ", ")); err != nil {
+	if _, err := fmt.Printf("%s  %s\n%s", cli.Printable(d.Name), strings.Join(about, ", "), progressLines(d.Progress)); err != nil {
 		return err
 	}
 	for _, rows := range [][][]string{subtopologyRows(d.Subtopologies), memberRows(d), lagRows(d.Partitions)} {

@@ -2,7 +2,10 @@ package groupcmd
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strconv"
@@ -12,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/base/csvtext"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/cli/client/groupinfo"
@@ -21,42 +25,88 @@ import (
 const lagHelp = `LAG is the end offset of the partition minus the committed offset, as in Kafka's tools. In a compacted topic it can be larger than the
 number of records. "-" means that the group has no committed offset there.
 
-For a share group, COMMITTED is its start offset: all records before it are done. Its LAG leaves out later records that are done.`
+For a share group, COMMITTED is its start offset: all records before it are done. Its LAG leaves out later records that are done.
+
+AGE is the age of the oldest unread record, by its timestamp. The rates are records a second over the last 30 seconds: written to the
+partitions of the group (in), and committed by it (out). Kafka and earlier releases tell neither; there --watch measures the rates.`
 
 func lagRows(partitions []groupinfo.PartitionLag) [][]string {
-	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "START", "END", "LAG", "MEMBER", "NOTE"}}
+	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "START", "END", "LAG", "MEMBER", "AGE", "NOTE"}}
 	for _, p := range partitions {
-		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), cli.OrDash(p.Committed), cli.OrDash(p.Start), cli.OrDash(p.End), cli.OrDash(p.Lag), cmp.Or(p.Member, "-"), p.Note})
+		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), cli.OrDash(p.Committed), cli.OrDash(p.Start), cli.OrDash(p.End), cli.OrDash(p.Lag), cmp.Or(p.Member, "-"), ageText(p.AgeMs), p.Note})
 	}
 	return rows
 }
 
+// ageText returns an age as one word, so that scripts can split a row at blanks.
+func ageText(ms *int64) string {
+	if ms == nil {
+		return "-"
+	}
+	return strings.ReplaceAll(text.Duration(time.Duration(*ms)*time.Millisecond), " ", "")
+}
+
+func rateText(perSecond *float64) string {
+	if perSecond == nil {
+		return "-"
+	}
+	return text.PerSecond(*perSecond)
+}
+
+// progressLines returns the lines below the name of a group.
+func progressLines(p groupinfo.Progress) (lines string) {
+	if sentence := p.Known.Sentence(); sentence != "" {
+		lines = sentence + "\n"
+	}
+	if p.WithoutCommit > 0 {
+		lines += "not in the lag: " + cli.Counted(int(p.WithoutCommit), "record") + " in partitions without a committed offset\n"
+	}
+	return lines
+}
+
+// noteNoTimes reports an error of Timer.Add. The lag in records is complete without the times.
+func noteNoTimes(err error) {
+	if err != nil {
+		cli.Tell("note: ages and rates are missing: %s", cli.Explain(err).Message)
+	}
+}
+
 // lagRow is a group in the document of group lag.
 type lagRow struct {
-	Name       string                   `json:"name"`
-	State      string                   `json:"state"`
-	Members    int                      `json:"members"`
-	Lag        *int64                   `json:"lag"`
-	MaxLag     *int64                   `json:"max_lag"` // largest lag of a partition
+	Name    string `json:"name"`
+	State   string `json:"state"`
+	Members int    `json:"members"`
+	Lag     *int64 `json:"lag"`
+	MaxLag  *int64 `json:"max_lag"` // largest lag of a partition
+	groupinfo.Progress
 	Partitions []groupinfo.PartitionLag `json:"partitions"`
 	Error      string                   `json:"error,omitempty"` // the reason why the lag is unknown
 }
 
 type lagDocument struct {
-	Schema string   `json:"schema"`
-	Groups []lagRow `json:"groups"`
+	Schema string    `json:"schema"`
+	At     time.Time `json:"at,omitzero"` // only with --watch
+	Groups []lagRow  `json:"groups"`
+}
+
+// lagQuery has the arguments of group lag.
+type lagQuery struct {
+	cl    *client.Cluster
+	timer *groupinfo.Timer
+	names []string
+	has   func(topic string, partition int32) bool
 }
 
 func newLag() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "lag [GROUP...] [--topic TOPIC[:PARTITION,...]]... [--max-lag N]",
-		Short: "Show the lag of groups",
+		Use:   "lag [GROUP...] [--topic TOPIC[:PARTITION,...]]... [--max-lag N] [--watch]",
+		Short: "Show the lag of groups, in records and in time",
 		Long: lagHelp + `
 
 Without GROUP the command prints one line for each group, else one line for each partition. With --max-lag N the exit code is 3 if the
-lag of a partition is larger than N.`,
+lag of a partition is larger than N; that also ends --watch. With --watch and -o json each update is one line.`,
 		Example: `  millrace group lag
-  millrace group lag payment --topic orders
+  millrace group lag payment --topic orders --watch
   millrace group lag payment --max-lag 1000 || send-alert`,
 		Args:              cli.Needs("[GROUP...]"),
 		ValidArgsFunction: client.Complete(groupinfo.EveryGroup),
@@ -66,48 +116,108 @@ lag of a partition is larger than N.`,
 	topics := client.AddTopicFilter(c)
 	limit := c.Flags().Int64("max-lag", -1, "exit 3 if the lag of a partition is larger; -1 means no limit")
 	cli.CompleteFlag(c, "max-lag", cli.CompleteNothing)
+	watching := c.Flags().BoolP("watch", "w", false, "update the result until q or Ctrl-C")
+	watch := cli.AddWatch(c, 2*time.Second, "end --watch after this many updates; 0 means never")
 	c.RunE = func(c *cobra.Command, names []string) error {
 		chosen, err := topics.Parse(c)
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
+		case *watching && *output == "csv":
+			return cli.Usage(c, errors.New("--watch needs -o table or -o json"))
+		case !*watching && (c.Flags().Changed("interval") || c.Flags().Changed("count")) && os.Getenv("MILLRACE_INTERVAL")+os.Getenv("MILLRACE_COUNT") == "":
+			// The variables may be meant for other commands.
+			return cli.Usage(c, errors.New("--interval and --count need --watch"))
+		case *watching:
+			if err := watch.Check(c); err != nil {
+				return err
+			}
 		}
 		cl, err := flags.Dial(c.Context())
 		if err != nil {
 			return err
 		}
 		defer cl.Close()
-		groups, missing, err := groupinfo.Lags(c.Context(), cl, names...)
+		q := lagQuery{cl, groupinfo.NewTimer(cl), names, chosen.Has}
+		defer q.timer.Close()
+		if *watching {
+			return q.watch(c.Context(), watch, *output, *limit)
+		}
+		document, gaps, err := q.ask(c.Context(), noteNoTimes)
 		if err != nil {
 			return err
 		}
-		document := lagDocument{"millrace.group.lag/v1", []lagRow{}}
-		var behind []string
-		for _, g := range groups {
-			g.Partitions = slices.DeleteFunc(g.Partitions, func(p groupinfo.PartitionLag) bool { return !chosen.Has(p.Topic, p.Partition) })
-			row := lagRow{Name: g.Name, State: g.State, Members: len(g.Members), Partitions: g.Partitions, Error: g.Error}
-			row.Lag, row.MaxLag = groupinfo.SumLag(g.Partitions)
-			document.Groups = append(document.Groups, row)
-			if *limit >= 0 && row.MaxLag != nil && *row.MaxLag > *limit {
-				behind = append(behind, fmt.Sprintf("%s (%s)", cli.Printable(g.Name), cli.Thousands(*row.MaxLag)))
-			}
-		}
-		if err := document.print(*output, len(names) > 0); err != nil {
+		if err := document.print(os.Stdout, *output, len(names) > 0); err != nil {
 			return err
 		}
-		if len(behind) > 0 {
-			return cli.NewFailure(cli.ExitUnhealthy, "lag", fmt.Sprintf("lag above %d in a partition: %s", *limit, strings.Join(behind, ", ")), "")
-		}
-		return incomplete(groups, missing)
+		return cmp.Or(document.exceeds(*limit), gaps)
 	}
 	return c
 }
 
-func (d lagDocument) print(output string, detailed bool) error {
+// ask returns the lags. gaps lists the groups that are missing or incomplete. noTimes gets the result of
+// Timer.Add.
+func (q *lagQuery) ask(ctx context.Context, noTimes func(error)) (d lagDocument, gaps, err error) {
+	groups, missing, err := groupinfo.Lags(ctx, q.cl, q.names...)
+	if err != nil {
+		return d, nil, err
+	}
+	for i := range groups {
+		groups[i].Partitions = slices.DeleteFunc(groups[i].Partitions, func(p groupinfo.PartitionLag) bool { return !q.has(p.Topic, p.Partition) })
+	}
+	noTimes(q.timer.Add(ctx, groups))
+	d = lagDocument{Schema: "millrace.group.lag/v1", Groups: []lagRow{}}
+	for _, g := range groups {
+		row := lagRow{Name: g.Name, State: g.State, Members: len(g.Members), Progress: g.Progress, Partitions: g.Partitions, Error: g.Error}
+		row.Lag, row.MaxLag = groupinfo.SumLag(g.Partitions)
+		d.Groups = append(d.Groups, row)
+	}
+	return d, incomplete(groups, missing), nil
+}
+
+// watch goes on after errors, except after one at its start, such as a wrong name.
+func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, limit int64) error {
+	begun := false
+	return w.Run(ctx, output == "table", func(ctx context.Context, _ int) (f cli.Frame, _ error) {
+		var noTimes error
+		d, gaps, err := q.ask(ctx, func(err error) { noTimes = err })
+		if err != nil && !begun {
+			return f, err
+		}
+		begun, d.At, f.Problem = true, time.Now(), cmp.Or(err, gaps, noTimes)
+		switch {
+		case err != nil:
+		case output == "json":
+			f.Document = d
+		default:
+			var b strings.Builder
+			_ = d.print(&b, output, len(q.names) > 0) // a builder returns no error
+			f.Text = d.At.Format(time.TimeOnly) + "\n" + b.String()
+		}
+		return f, d.exceeds(limit)
+	})
+}
+
+// exceeds returns the failure for --max-lag, or nil.
+func (d lagDocument) exceeds(limit int64) error {
+	var behind []string
+	for _, g := range d.Groups {
+		if limit >= 0 && g.MaxLag != nil && *g.MaxLag > limit {
+			behind = append(behind, fmt.Sprintf("%s (%s)", cli.Printable(g.Name), cli.Thousands(*g.MaxLag)))
+		}
+	}
+	if len(behind) == 0 {
+		return nil
+	}
+	return cli.NewFailure(cli.ExitUnhealthy, "lag", fmt.Sprintf("lag above %d in a partition: %s", limit, strings.Join(behind, ", ")), "")
+}
+
+func (d lagDocument) print(out io.Writer, output string, detailed bool) error {
 	switch output {
 	case "json":
-		return cli.PrintJSON(os.Stdout, d)
+		return cli.PrintJSON(out, d)
 	case "csv":
-		w := csvtext.NewWriter(os.Stdout)
+		w := csvtext.NewWriter(out)
 		w.Row("group", "topic", "partition", "committed_offset", "start_offset", "end_offset", "lag")
 		for _, g := range d.Groups {
 			for _, p := range g.Partitions {
@@ -116,20 +226,25 @@ func (d lagDocument) print(output string, detailed bool) error {
 		}
 		return w.Flush()
 	}
-	rows := [][]string{{"GROUP", "STATE", "MEMBERS", "PARTITIONS", "LAG", "MAX"}}
+	rows := [][]string{{"GROUP", "STATE", "MEMBERS", "PARTITIONS", "LAG", "MAX", "AGE", "IN", "OUT", "TREND"}}
 	for i, g := range d.Groups {
 		if !detailed {
-			rows = append(rows, []string{g.Name, g.State, fmt.Sprint(g.Members), fmt.Sprint(len(g.Partitions)), cli.OrDash(g.Lag), cli.OrDash(g.MaxLag)})
+			trend := cmp.Or(g.Known.Verdict(), "-")
+			if g.WithoutCommit > 0 {
+				trend += "; " + cli.Thousands(g.WithoutCommit) + " without a commit"
+			}
+			rows = append(rows, []string{g.Name, g.State, fmt.Sprint(g.Members), fmt.Sprint(len(g.Partitions)), cli.OrDash(g.Lag), cli.OrDash(g.MaxLag),
+				ageText(g.AgeMs), rateText(g.In), rateText(g.Out), strings.TrimPrefix(trend, "-; ")})
 			continue
 		}
 		if i > 0 {
-			fmt.Println()
+			fmt.Fprintln(out)
 		}
-		if _, err := fmt.Printf("%s  %s, %s, lag %s\n", cli.Printable(g.Name), g.State, cli.Counted(g.Members, "member"), cli.OrDash(g.Lag)); err != nil {
+		if _, err := fmt.Fprintf(out, "%s  %s, %s, lag %s\n%s", cli.Printable(g.Name), g.State, cli.Counted(g.Members, "member"), cli.OrDash(g.Lag), progressLines(g.Progress)); err != nil {
 			return err
 		}
 		if len(g.Partitions) > 0 {
-			if err := cli.PrintTable(os.Stdout, lagRows(g.Partitions)); err != nil {
+			if err := cli.PrintTable(out, lagRows(g.Partitions)); err != nil {
 				return err
 			}
 		}
@@ -137,7 +252,7 @@ func (d lagDocument) print(output string, detailed bool) error {
 	if detailed {
 		return nil
 	}
-	return cli.PrintTable(os.Stdout, rows)
+	return cli.PrintTable(out, rows)
 }
 
 func orEmpty(n *int64) string {

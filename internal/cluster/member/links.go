@@ -19,6 +19,7 @@ type links struct {
 	raft, ask          *peer.Link
 	markers, questions *peer.Link
 	shares             *peer.Link
+	reports            reportLink
 }
 
 // answerWithin is the time in which a node answers requests of the transaction coordinator. It is longer
@@ -32,6 +33,7 @@ func (l *links) close() {
 	l.markers.Close()
 	l.questions.Close()
 	l.shares.Close()
+	l.reports.close()
 }
 
 // connectNodes keeps connections to all members of the quorum. Their addresses come from the

@@ -140,6 +140,7 @@ type Description struct {
 	Members         []Member      `json:"members"`
 	// Lag: sum over all partitions with a committed offset; null if there is none
 	Lag        *int64         `json:"lag"`
+	Progress                  // set by Timer.Add
 	Partitions []PartitionLag `json:"partitions"`
 	Err        error          `json:"-"`
 }

@@ -22,6 +22,7 @@ type PartitionLag struct {
 	Start     *int64 `json:"start_offset"`
 	End       *int64 `json:"end_offset"`
 	Lag       *int64 `json:"lag"`
+	AgeMs     *int64 `json:"age_ms"` // of the oldest unread record; set by Timer.Add
 	MemberID  string `json:"member_id,omitempty"`
 	Metadata  string `json:"metadata,omitempty"`
 	Note      string `json:"note,omitempty"`

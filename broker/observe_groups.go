@@ -1,0 +1,101 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/internal/node/observe"
+)
+
+// The coordinator of a group samples its lag, so that rates are known when somebody asks for them.
+
+const (
+	// reportedOffsets limits the topics and partitions of all groups in the report of a node.
+	reportedOffsets = 500_000
+	// offsetsPerSample is the number of offsets for each observe.SampleEvery between two samples. A
+	// node with more of them samples less often, so that the cost stays below 0.1 % of a core.
+	offsetsPerSample = 5000
+)
+
+// sampleLags adds a sample to the history of all groups, and returns the time until the next one.
+func (n *Node) sampleLags() time.Duration {
+	if len(n.groups.Running()) == 0 {
+		return observe.SampleEvery
+	}
+	list, groups := n.observeGroups(n.observer.ctx, true, reportedOffsets, 0)
+	offsets := 0
+	for _, g := range groups {
+		for _, t := range g.Topics {
+			offsets += len(t.Partitions)
+		}
+	}
+	if list.Exceeded {
+		offsets = reportedOffsets
+	}
+	return observe.SampleEvery * time.Duration(1+offsets/offsetsPerSample)
+}
+
+// observeGroups returns the groups that this broker coordinates, also with their rates. The list has
+// all partitions, which count towards most only if partitions is set.
+func (n *Node) observeGroups(ctx context.Context, partitions bool, most int, history time.Duration) (GroupList, []observe.Group) {
+	ctx, done := context.WithTimeout(ctx, groupPatience)
+	defer done()
+	began := time.Now()
+	list := n.viewGroups(ctx, partitions, most)
+	if list.Exceeded {
+		return list, nil
+	}
+	groups := make([]observe.Group, len(list.Groups))
+	for i, g := range list.Groups {
+		groups[i] = observe.Group{Name: g.Name, State: g.State, Members: g.Members}
+		for _, t := range g.Topics {
+			topic := observe.GroupTopic{Topic: t.Topic, Partitions: make([]observe.Committed, 0, len(t.Partitions))}
+			for _, p := range t.Partitions {
+				c := observe.Committed{Partition: p.Partition, Offset: p.Offset, Lag: p.Lag}
+				if p.Lag != 0 {
+					c.Age = -1
+				}
+				if p.Lag >= 0 || t.Sum.Lag < 0 { // as in the sum, a partition without a leader is ignored
+					topic.Partitions = append(topic.Partitions, c)
+				}
+			}
+			if n.image().TopicByName(t.Topic) != nil {
+				groups[i].Topics = append(groups[i].Topics, topic)
+			}
+		}
+	}
+	n.observer.lags.Update(groups, began, time.Now(), history)
+	return list, groups
+}
+
+func (n *Node) reportGroups(ctx context.Context, q *observe.Query, r *observe.Report) {
+	var history time.Duration
+	if q.History {
+		history = q.Since
+	}
+	list, groups := n.observeGroups(ctx, true, reportedOffsets, history)
+	if names := slices.Sorted(slices.Values(q.GroupNames)); len(names) > 0 {
+		groups = slices.DeleteFunc(groups, func(g observe.Group) bool {
+			_, named := slices.BinarySearch(names, g.Name)
+			return !named
+		})
+	}
+	r.Groups, r.GroupsMissing = groups, list.Exceeded || list.Silent > 0
+}
+
+// GroupsInTime returns the result of ListGroups, and the same groups with their rates. SetAges
+// completes them.
+func (v View) GroupsInTime(partitions bool, most int) (GroupList, []observe.Group) {
+	list, groups := v.n.observeGroups(context.Background(), partitions, most, 0)
+	if !partitions {
+		list.dropPartitions()
+	}
+	return list, groups
+}
+
+// SetAges sets the ages of the oldest unread records. The leaders read them from their logs. The call
+// waits for them for at most a second.
+func (v View) SetAges(groups []observe.Group) {
+	v.n.observedCluster().SetAges(v.n.observer.ctx, groups)
+}

@@ -1,0 +1,190 @@
+package broker
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/internal/node/login"
+	"github.com/millrace/millrace/internal/recorder"
+	"github.com/millrace/millrace/netio"
+	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/wire"
+)
+
+// The event loop sets the first and the last marks of a request's trace (netio/trace.go). This file
+// sets those between, and gives the finished trace to the flight recorder.
+
+// newRecorder returns the flight recorder of the node.
+func (n *Node) newRecorder() *recorder.Recorder {
+	o := recorder.Options{Node: n.id, Slow: n.config.Duration("millrace.slow.request.ms"), Log: n.log, APIs: make([]recorder.API, len(apis))}
+	for i := range apis {
+		a := &apis[i]
+		o.APIs[i] = recorder.API{Name: a.name, Appends: a.key == wire.KeyProduce, WaitsFor: a.waitsFor()}
+	}
+	return recorder.New(o)
+}
+
+// waitsFor returns what a request waits for after its handler has returned.
+func (a *api) waitsFor() recorder.Cause {
+	switch a.key {
+	case wire.KeyFetch, wire.KeyShareFetch, wire.KeyJoinGroup, wire.KeySyncGroup, wire.KeySaslAuthenticate:
+		return recorder.None // for records, for other members, or on purpose after a wrong password
+	case wire.KeyProduce, wire.KeyListOffsets, wire.KeyDeleteRecords, wire.KeyOffsetForLeaderEpoch, wire.KeyDescribeLogDirs,
+		wire.KeyAlterReplicaLogDirs, wire.KeyDescribeProducers, wire.KeyWriteTxnMarkers, wire.KeyDescribeConfigs, wire.KeyDescribeTopicPartitions:
+		return recorder.Worker
+	case wire.KeyMetadata, wire.KeyFindCoordinator: // they may create topics
+		return recorder.Controller
+	}
+	if a.decided {
+		return recorder.Controller
+	}
+	return recorder.Coordinator
+}
+
+// traced is the state of a connection for the recorder. The event loop of the connection owns it.
+type traced struct {
+	loop     *recorder.Loop
+	clientID string // of the newest request
+	use      *clientUse
+}
+
+// clientUse is allocated at the first Produce, Fetch or slow request of a connection.
+type clientUse struct {
+	bytesIn, bytesOut int64
+	writes, reads     recentTopics
+	of                login.Principal
+	principal         string // the text of of
+}
+
+// recentTopics has the newest topics first.
+type recentTopics [4]string
+
+func (r *recentTopics) add(p *replica.Partition) {
+	if p != nil && !slices.Contains(r[:], p.Topic.Name) {
+		copy(r[1:], r[:])
+		r[0] = p.Topic.Name
+	}
+}
+
+func (r *recentTopics) list() []string {
+	return slices.DeleteFunc(slices.Clone(r[:]), func(name string) bool { return name == "" })
+}
+
+func (cl *client) use() *clientUse {
+	if cl.traced.use == nil {
+		cl.traced.use = new(clientUse)
+	}
+	return cl.traced.use
+}
+
+// principal returns the principal of the connection as text. Only its first call allocates.
+func (cl *client) principal() string {
+	u := cl.use()
+	if u.principal == "" || u.of != cl.auth.Principal {
+		u.of, u.principal = cl.auth.Principal, cl.auth.Principal.String()
+	}
+	return u.principal
+}
+
+// longestClientID is the number of bytes of a client ID that the recorder keeps.
+const longestClientID = 64
+
+// trace makes the recorder count the request. It must be called before the handler.
+func (c *call) trace(a *api) {
+	t := &c.reply.Trace
+	t.On, t.API, t.Version = true, uint8(a.row), c.header.Version
+	if id := c.header.ClientID[:min(len(c.header.ClientID), longestClientID)]; id != c.client.traced.clientID {
+		c.client.traced.clientID = strings.Clone(id)
+	}
+}
+
+// record is netio.Options.Record.
+func (n *Node) record(conn *netio.Conn, t *recorder.Trace) {
+	cl := conn.Context.(*client)
+	p, _ := t.Subject.(*replica.Partition)
+	switch key := apis[t.API].key; {
+	case t.Unfinished:
+	case key == wire.KeyProduce:
+		u := cl.use()
+		u.bytesIn += int64(t.BytesIn)
+		u.writes.add(p)
+	case key == wire.KeyFetch || key == wire.KeyShareFetch:
+		u := cl.use()
+		u.bytesOut += int64(t.BytesOut)
+		u.reads.add(p)
+	}
+	if !cl.traced.loop.Observe(t) {
+		return
+	}
+	n.recorder.Keep(t, conn.ID(), func(s *recorder.Slow) {
+		s.ClientID, s.Principal, s.Address, s.Listener = cl.traced.clientID, cl.principal(), conn.RemoteAddr(), conn.Listener()
+		if t.Error != 0 {
+			s.Error = wire.Code(t.Error).String()
+		}
+		if p != nil {
+			s.Topic, s.Partition, s.Directory = p.Topic.Name, p.Index, p.Log().Dir().Path()
+		}
+	})
+}
+
+// trace sets the marks of the batch that was acknowledged last. The caller is the only owner of the
+// produce.
+func (s *produce) trace(first wire.Code) {
+	t := &s.c.reply.Trace
+	t.Partitions, t.Error = int32(len(s.items)), int16(first)
+	var last *produceItem
+	for i := range s.items {
+		if it := &s.items[i]; it.p != nil && (last == nil || it.Times.Ended > last.Times.Ended) {
+			last = it
+		}
+	}
+	if last == nil {
+		return
+	}
+	times := &last.Times
+	if t.Subject == nil || t.HeldFor < times.Ended-t.Appended {
+		t.Subject = last.p
+	}
+	t.Flushed, t.Finished = times.Ended, max(times.Ended, t.Appended)
+	if times.Follower != replica.NoFollower {
+		t.Flushed, t.Replicated, t.Follower = times.Flushed, times.Ended, times.Follower
+	}
+}
+
+// traceHold ends a wait before the append of the next item, which began at since.
+func (s *produce) traceHold(cause recorder.Cause, since int64) {
+	t := &s.c.reply.Trace
+	if waited := recorder.Now() - since; waited > t.HeldFor {
+		t.Held, t.HeldFor = cause, waited
+		if cause != recorder.Worker {
+			t.Subject = s.items[s.next].p
+		}
+	}
+}
+
+// trace names the partition with the most bytes, unless another one has waited for the disk.
+func (s *fetch) trace(first wire.Code) {
+	t := &s.c.reply.Trace
+	t.Partitions, t.Error = int32(len(s.parts)), int16(first)
+	var largest *fetchPart
+	for i := range s.parts {
+		if part := &s.parts[i]; part.p != nil && (largest == nil || part.got.Slice.Length > largest.got.Slice.Length) {
+			largest = part
+		}
+	}
+	if t.Subject == nil && largest != nil {
+		t.Subject = largest.p
+	}
+}
+
+// traceDiskWait begins the phase Read, which resume ends.
+func (s *fetch) traceDiskWait() {
+	s.readingSince = recorder.Now()
+	for i := range s.parts {
+		part := &s.parts[i]
+		if part.p != nil && (isWait(part.err) || isCold(part.err) || !part.got.Hot && !part.got.Slice.Asked && part.got.Slice.Length > 0) {
+			s.c.reply.Trace.Subject = part.p
+			return
+		}
+	}
+}

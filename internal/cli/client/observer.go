@@ -1,0 +1,134 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/node/observe"
+)
+
+// ErrNoReports means that no broker knows the request of package observe.
+var ErrNoReports = cli.NewFailure(cli.ExitFailed, "unsupported", "the brokers make no reports, so they run Kafka or an earlier release of Millrace",
+	"upgrade the cluster; millrace cluster info and millrace group lag work with every broker")
+
+// Observer asks one broker for reports of the whole cluster. It changes to another broker if that one
+// fails.
+type Observer struct {
+	cl   *Cluster
+	conn net.Conn // nil: not connected
+	// unsupported is set when all brokers have said that they do not know the request.
+	unsupported bool
+}
+
+// Observer returns an observer, which the caller closes.
+func (cl *Cluster) Observer() *Observer { return &Observer{cl: cl} }
+
+// Close closes the connection.
+func (o *Observer) Close() {
+	if o.conn != nil {
+		_ = o.conn.Close() // nothing is unsent
+		o.conn = nil
+	}
+}
+
+// reportWithin is the time after which the observer tries another broker. A broker waits three seconds
+// for the others.
+const reportWithin = 5 * time.Second
+
+// Ask returns a report.
+func (o *Observer) Ask(ctx context.Context, q observe.Query) (report *observe.Report, err error) {
+	ctx, cancel := context.WithTimeout(ctx, o.cl.Timeout)
+	defer cancel()
+	for range 2 {
+		if o.conn == nil {
+			if err = o.connect(ctx); err != nil {
+				return nil, err
+			}
+		}
+		conn := o.conn
+		_ = conn.SetDeadline(time.Now().Add(max(reportWithin, o.cl.Timeout/2))) // the request fails on a closed connection
+		stop := context.AfterFunc(ctx, func() { _ = conn.Close() })             // ends the wait for the response
+		report, err = observe.Ask(conn, &q)
+		if stop() && err == nil {
+			return report, nil
+		}
+		if o.Close(); ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+	}
+	return nil, fmt.Errorf("ask for a report: %w", err)
+}
+
+// connect connects to the first broker that says that it knows the request. Other brokers would log an
+// error for it.
+func (o *Observer) connect(ctx context.Context) error {
+	if o.unsupported {
+		return ErrNoReports
+	}
+	cluster, err := o.cl.BrokerMetadata(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		address string
+		err     error
+	}
+	answers := make(chan answer, len(cluster.Brokers))
+	for _, b := range cluster.Brokers {
+		go func() {
+			answers <- answer{net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), o.knowsRequest(ctx, b.NodeID)}
+		}()
+	}
+	failed := error(ErrNoReports)
+	for range cluster.Brokers {
+		a := <-answers
+		if a.err == nil {
+			if o.conn, a.err = cmp.Or(o.cl.security, new(Security)).Connect(ctx, a.address); a.err == nil {
+				return nil
+			}
+			o.conn = nil
+		}
+		if !errors.Is(a.err, ErrNoReports) {
+			failed = a.err
+		}
+	}
+	o.unsupported = errors.Is(failed, ErrNoReports) && len(cluster.Brokers) > 0
+	return failed
+}
+
+func (o *Observer) knowsRequest(ctx context.Context, broker int32) error {
+	request := kmsg.NewPtrApiVersionsRequest()
+	request.ClientSoftwareName, request.ClientSoftwareVersion = observe.Software, "0"
+	response, err := request.RequestWith(ctx, o.cl.Raw.Broker(int(broker)))
+	if err == nil && !slices.ContainsFunc(response.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == observe.Key }) {
+		return ErrNoReports
+	}
+	return err
+}
+
+// ReportGaps returns a sentence for each reason why a report is not complete.
+func ReportGaps(r *observe.Report) (notes []string) {
+	switch {
+	case r.Upgrading:
+		notes = append(notes, "only one broker is shown until all nodes run this release")
+	case len(r.Silent) == 1:
+		notes = append(notes, fmt.Sprintf("broker %d is down or does not answer, so its part is missing", r.Silent[0]))
+	case len(r.Silent) > 1:
+		notes = append(notes, fmt.Sprintf("brokers %s are down or do not answer, so their part is missing", cli.Ranges(r.Silent)))
+	}
+	if r.Restricted {
+		notes = append(notes, "you may not describe the cluster, so you see only your own requests")
+	}
+	return notes
+}

@@ -1,0 +1,160 @@
+package clustercmd
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/recorder"
+)
+
+type slowDocument struct {
+	Schema     string     `json:"schema"`
+	Requests   []slowRow  `json:"requests"` // the slowest first
+	Pauses     []pauseRow `json:"pauses"`
+	More       int        `json:"more"`           // requests and pauses beyond --limit
+	Silent     []int32    `json:"silent_brokers"` // their requests are missing
+	Restricted bool       `json:"restricted"`     // the list has only the requests of this user
+}
+
+type slowRow struct {
+	recorder.Slow
+	Sentence string `json:"sentence"`
+}
+
+type pauseRow struct {
+	recorder.Pause
+	Sentence string `json:"sentence"`
+}
+
+// slowFilter selects requests and pauses.
+type slowFilter struct {
+	topic, cause string
+	limit        int
+}
+
+func newSlow() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "slow [--since 1h] [--topic TOPIC] [--cause CAUSE]",
+		Short: "List the slowest recent requests of all brokers, and why they were slow",
+		Long: `Each broker keeps its slowest requests of the last hour, from millrace.slow.request.ms on. The list begins with the request
+that has lost the most time. The wait of a fetch for new records does not count. One entry stands for all requests of a connection
+in one stall.
+
+A user who may not describe the cluster sees only the own requests. docs/latency.md explains the phases and the causes.`,
+		Example: `  millrace cluster slow
+  millrace cluster slow --since 5m --topic pay
+  millrace cluster slow --cause disk -o json | jq '.requests[].phases_ns'`,
+		Args: cli.Needs(),
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	output := cli.AddOutput(c, "text", "json")
+	var since time.Duration
+	var f slowFilter
+	cli.AddDuration(c, &since, "since", recorder.Remembered, "list only requests of this time; at most 1h")
+	c.Flags().StringVar(&f.topic, "topic", "", "list only requests for this topic")
+	c.Flags().StringVar(&f.cause, "cause", "", "list only this cause: "+strings.Join(recorder.CauseNames(), ", "))
+	c.Flags().IntVar(&f.limit, "limit", 20, "most requests in the list; 0 means all")
+	cli.CompleteFlag(c, "cause", cli.CompleteOneOf(recorder.CauseNames()...))
+	for _, name := range []string{"since", "topic", "limit"} {
+		cli.CompleteFlag(c, name, cli.CompleteNothing)
+	}
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		switch f.cause = strings.ToLower(f.cause); {
+		case since <= 0 || since > recorder.Remembered:
+			return cli.Usage(c, fmt.Errorf("--since %s: must be more than 0 and at most 1h, because the brokers keep one hour", since))
+		case f.cause != "" && !slices.Contains(recorder.CauseNames(), f.cause):
+			return cli.Usage(c, fmt.Errorf("--cause %s: expected one of %s", cli.Printable(f.cause), strings.Join(recorder.CauseNames(), ", ")))
+		case f.limit < 0:
+			return cli.Usage(c, fmt.Errorf("--limit %d: must not be negative", f.limit))
+		}
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		observer := cl.Observer()
+		defer observer.Close()
+		report, err := observer.Ask(c.Context(), observe.Query{Slow: true, Since: since})
+		if err != nil {
+			return err
+		}
+		d := f.document(report)
+		if *output == "json" {
+			return cli.PrintJSON(os.Stdout, d)
+		}
+		_, err = os.Stdout.WriteString(d.text(since))
+		for _, note := range client.ReportGaps(report) {
+			cli.Tell("note: %s", note)
+		}
+		return err
+	}
+	return c
+}
+
+// shownPauses limits the pauses in a list with a limit. A busy machine has many.
+const shownPauses = 5
+
+func (f *slowFilter) document(r *observe.Report) *slowDocument {
+	d := &slowDocument{Schema: "millrace.cluster.slow/v1", Requests: []slowRow{}, Pauses: []pauseRow{}, Silent: append([]int32{}, r.Silent...), Restricted: r.Restricted}
+	for _, s := range r.Slow {
+		switch {
+		case f.topic != "" && s.Topic != f.topic, f.cause != "" && s.Cause.String() != f.cause:
+		case f.limit > 0 && len(d.Requests) == f.limit:
+			d.More++
+		default:
+			d.Requests = append(d.Requests, slowRow{s, s.Sentence()})
+		}
+	}
+	for _, p := range r.Pauses {
+		switch {
+		case f.topic != "", f.cause != "" && p.Cause.String() != f.cause:
+		case f.limit > 0 && len(d.Pauses) == min(f.limit, shownPauses):
+			d.More++
+		default:
+			d.Pauses = append(d.Pauses, pauseRow{p, p.Sentence()})
+		}
+	}
+	return d
+}
+
+func (d *slowDocument) text(since time.Duration) string {
+	var b strings.Builder
+	const indent = "          "
+	for _, s := range d.Requests {
+		fmt.Fprintf(&b, "%s  %s\n", s.At.Local().Format(time.TimeOnly), cli.Printable(s.Sentence))
+		fmt.Fprintf(&b, "%sbroker %d, client %s at %s", indent, s.Node, cli.Printable(cmp.Or(s.ClientID, "without an id")), s.Address)
+		if s.Principal != "User:ANONYMOUS" {
+			b.WriteString(", " + cli.Printable(s.Principal))
+		}
+		if s.Similar > 0 {
+			b.WriteString("; " + text.Thousands(s.Similar) + " more like it")
+		}
+		var phases []string
+		for p, took := range s.Phases {
+			if took >= s.Total/1000 && took >= time.Microsecond {
+				phases = append(phases, recorder.Phase(p).String()+" "+text.Duration(took))
+			}
+		}
+		b.WriteString("\n" + indent + strings.Join(phases, ", ") + "\n")
+	}
+	for _, p := range d.Pauses {
+		fmt.Fprintf(&b, "%s  %s\n", p.At.Local().Format(time.TimeOnly), p.Sentence)
+	}
+	switch {
+	case b.Len() == 0:
+		return "no slow request in the last " + text.Duration(since) + "\n"
+	case d.More > 0:
+		fmt.Fprintf(&b, "and %s more; --limit 0 lists all\n", text.Thousands(int64(d.More)))
+	}
+	return b.String()
+}

@@ -1,0 +1,255 @@
+package topcmd
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/recorder"
+)
+
+const (
+	width = 79 // a line of 80 would wrap on some terminals
+	// rowsWithoutTerminal is the number of rows of a section, except that of the brokers.
+	rowsWithoutTerminal = 10
+)
+
+// section is a heading with rows. A row may have several lines.
+type section struct {
+	heading string
+	rows    []row
+	shown   int
+}
+
+type row struct {
+	text  string
+	alarm bool
+}
+
+// cells formats a row. A negative width aligns to the left. Texts are cut to their width.
+func cells(widths []int, texts ...string) string {
+	var b strings.Builder
+	for i, cell := range texts {
+		w := max(widths[i], -widths[i])
+		cell = cli.Truncate(cli.Printable(cell), w)
+		blanks := strings.Repeat(" ", w-utf8.RuneCountInString(cell))
+		switch {
+		case widths[i] > 0:
+			b.WriteString(" " + blanks + cell)
+		case i > 0:
+			b.WriteString("  " + cell + blanks)
+		default:
+			b.WriteString(cell + blanks)
+		}
+	}
+	return strings.TrimRight(b.String(), " ")
+}
+
+// short formats a count in at most seven characters.
+func short(n float64) string {
+	switch {
+	case n < 0:
+		return "-"
+	case n > 0 && n < 9.95 && n != float64(int64(n)):
+		return fmt.Sprintf("%.1f", n)
+	case n < 999_999.5:
+		return text.Thousands(int64(n + 0.5))
+	case n < 999.95e6:
+		return fmt.Sprintf("%.1fM", n/1e6)
+	case n < 999.95e9:
+		return fmt.Sprintf("%.1fG", n/1e9)
+	}
+	return fmt.Sprintf("%.0e", n)
+}
+
+// size formats bytes in at most nine characters.
+func size(n float64) string {
+	s := text.Size(int64(n))
+	if len(s) > 9 {
+		number, unit, _ := strings.Cut(s, ".")
+		return number + unit[1:]
+	}
+	return s
+}
+
+func p99(q recorder.Quantiles) string {
+	if q.P99 == 0 {
+		return "-"
+	}
+	return text.Duration(q.P99)
+}
+
+func (d *document) brokers() section {
+	w := []int{-6, 7, 7, 9, 9, 4, 11, 9, 9}
+	s := section{heading: cells(w, "BROKER", "LEADS", "CONNS", "IN/S", "OUT/S", "BUSY", "PRODUCE P99", "FETCH P99", "DISK FREE")}
+	for _, b := range d.Brokers {
+		name, free := fmt.Sprint(b.ID), "-"
+		if b.Controller {
+			name += "*"
+		}
+		if b.DiskFree >= 0 {
+			free = size(float64(b.DiskFree))
+		}
+		s.rows = append(s.rows, row{text: cells(w, name, short(float64(b.Leaders)), short(float64(b.Connections)), size(b.BytesIn), size(b.BytesOut),
+			fmt.Sprintf("%.0f%%", 100*b.Busy), p99(b.Produce), p99(b.Fetch), free)})
+	}
+	return s
+}
+
+func (d *document) topics() section {
+	w := []int{-28, 10, 9, 9, 9, 9}
+	s := section{heading: cells(w, "TOPIC", "PARTITIONS", "RECORDS/S", "IN/S", "OUT/S", "SIZE")}
+	for _, t := range d.Topics {
+		s.rows = append(s.rows, row{text: cells(w, t.Name, short(float64(t.Partitions)), short(t.RecordsIn), size(t.BytesIn), size(t.BytesOut), size(float64(t.Size)))})
+	}
+	return s
+}
+
+func (d *document) groups() section {
+	w := []int{-16, 7, 7, 8, 7, 7, -20}
+	s := section{heading: cells(w, "GROUP", "MEMBERS", "LAG", "AGE", "IN/S", "OUT/S", "TREND")}
+	for _, g := range d.Groups {
+		age, in, out := "-", "-", "-"
+		if g.Age >= 0 {
+			age = text.Duration(g.Age)
+		}
+		if g.Over > 0 {
+			in, out = short(g.In), short(g.Out)
+		}
+		s.rows = append(s.rows, row{cells(w, g.Name, short(float64(g.Members)), short(float64(g.Lag)), age, in, out, cmp.Or(g.Verdict(), "-")), g.Trend == observe.FallingBehind})
+	}
+	return s
+}
+
+func (d *document) clients() section {
+	w := []int{-20, -15, 9, 9, -20}
+	s := section{heading: cells(w, "CLIENT", "HOST", "IN/S", "OUT/S", "TOPICS")}
+	for _, c := range d.Clients {
+		topics := slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.Writes, c.Reads))))
+		s.rows = append(s.rows, row{text: cells(w, cmp.Or(c.ID, "-"), c.Host, size(c.BytesIn), size(c.BytesOut), strings.Join(topics, " "))})
+	}
+	return s
+}
+
+func (d *document) slow() section {
+	s := section{heading: "SLOWEST REQUESTS OF THE LAST " + strings.ToUpper(text.Duration(slowFor))}
+	for _, r := range d.Slow {
+		const indent = len(time.TimeOnly) + 1
+		line, sentence := r.At.Local().Format(time.TimeOnly)+" ", cli.Printable(r.Sentence)
+		if what, why, ok := strings.Cut(sentence, ": "); ok && utf8.RuneCountInString(sentence) > width-indent {
+			line, sentence = line+cli.Truncate(what+":", width-indent)+"\n"+strings.Repeat(" ", indent), why
+		}
+		s.rows = append(s.rows, row{text: line + cli.Truncate(sentence, width-indent)})
+	}
+	return s
+}
+
+// head returns the lines above the sections.
+func (d *document) head() []row {
+	var partitions, behind, offline int
+	for _, b := range d.Brokers {
+		partitions, behind, offline = partitions+b.Leaders+b.Offline, behind+b.UnderReplicated, offline+b.Offline
+	}
+	state := []string{cli.Counted(len(d.Brokers), "broker"), cli.Counted(partitions, "partition")}
+	if offline > 0 {
+		state = append(state, text.Thousands(int64(offline))+" without a leader")
+	}
+	if behind > 0 {
+		state = append(state, text.Thousands(int64(behind))+" under-replicated")
+	}
+	if offline+behind+len(d.Silent) == 0 {
+		state = append(state, "all in sync")
+	}
+	clock := d.At.Local().Format(time.TimeOnly)
+	rows := []row{{text: clock}}
+	if len(d.Brokers) > 0 {
+		rows = []row{
+			{cells([]int{-(width - len(clock) - 1), len(clock)}, strings.Join(state, ", "), clock), offline+behind > 0},
+			{text: fmt.Sprintf("in %s/s, %s records/s; out %s/s", size(d.Total.BytesIn), short(d.Total.RecordsIn), size(d.Total.BytesOut))},
+		}
+	}
+	for _, note := range d.Notes {
+		rows = append(rows, row{cli.Truncate(note, width), true})
+	}
+	return rows
+}
+
+// fit decides how many rows of each section are shown. The sections get their rows in turn, after
+// those of the brokers. lines below 0 means that there is no terminal.
+func fit(sections []section, lines int) {
+	if lines < 0 {
+		for i := range sections {
+			sections[i].shown = min(len(sections[i].rows), rowsWithoutTerminal)
+		}
+		sections[0].shown = len(sections[0].rows)
+		return
+	}
+	take := func(s *section) bool {
+		if s.shown == len(s.rows) {
+			return false
+		}
+		cost := 1 + strings.Count(s.rows[s.shown].text, "\n")
+		if s.shown == 0 {
+			cost += 2 // a blank line and the heading
+		}
+		if cost > lines {
+			return false
+		}
+		s.shown, lines = s.shown+1, lines-cost
+		return true
+	}
+	for half := lines / 2; lines > half && take(&sections[0]); {
+	}
+	for more := true; more; {
+		more = false
+		for i := range sections {
+			more = take(&sections[i]) || more
+		}
+	}
+}
+
+// render returns the view for a terminal with so many lines. 0 means that there is none.
+func (d *document) render(height int, coloured bool) string {
+	var b strings.Builder
+	write := func(line, style string) {
+		if coloured && style != "" {
+			line = "\x1b[" + style + "m" + line + "\x1b[0m"
+		}
+		b.WriteString(line + "\n")
+	}
+	writeRows := func(rows []row) {
+		for _, r := range rows {
+			write(r.text, map[bool]string{true: "31"}[r.alarm])
+		}
+	}
+	head, sections := d.head(), []section{d.brokers(), d.topics(), d.groups(), d.clients(), d.slow()}
+	lines := -1
+	if height > 0 {
+		lines = max(height-len(head), 0)
+	}
+	fit(sections, lines)
+	writeRows(head)
+	for _, s := range sections {
+		if s.shown == 0 {
+			continue
+		}
+		heading := s.heading
+		if s.shown < len(s.rows) {
+			name, rest, _ := strings.Cut(heading, "  ")
+			part := fmt.Sprintf(" %d/%d", s.shown, len(s.rows))
+			if blanks := len(rest) - len(strings.TrimLeft(rest, " ")) + 1; rest == "" || blanks >= len(part) {
+				heading = name + part + ("  " + rest)[min(len(part), len(rest)+2):]
+			}
+		}
+		write("", "")
+		write(heading, "1")
+		writeRows(s.rows[:s.shown])
+	}
+	return b.String()
+}

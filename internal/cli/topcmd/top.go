@@ -1,0 +1,165 @@
+// Package topcmd has the command top, which shows a cluster live.
+package topcmd
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/recorder"
+)
+
+// slowFor is the time for which a slow request is shown.
+const slowFor = 5 * time.Minute
+
+// New returns the command top.
+func New() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "top [--interval 1s] [--count N]",
+		Short: "Show brokers, topics, groups, clients and slow requests live",
+		Long: `The view needs 80 columns. It has the busiest topics and clients, the groups that are furthest behind, and the slowest requests
+of the last five minutes. Rates and percentiles cover the last interval; the rates of groups cover 30 seconds. FETCH is the time
+of a fetch without its wait for records. BUSY is the share of the time in which the event loops work. * marks the controller.
+
+The key q ends the view. Without a terminal, or with -o json, the command prints once, unless --count is given.`,
+		Example: `  millrace top
+  millrace top -b kafka-1:9092 --interval 5s
+  millrace top -o json | jq .brokers`,
+		Args: cli.Needs(),
+	}
+	flags := client.AddFlags(c, 15*time.Second)
+	output := cli.AddOutput(c, "text", "json")
+	watch := cli.AddWatch(c, time.Second, "end after this many updates; 0 means never")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if err := watch.Check(c); err != nil {
+			return err
+		}
+		if !c.Flags().Changed("count") && (*output == "json" || !cli.Interactive(os.Stdout)) {
+			watch.Count = 1
+		}
+		cl, err := flags.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		observer := cl.Observer()
+		defer observer.Close()
+		q := observe.Query{Nodes: true, Topics: true, Clients: true, Groups: true, Ages: true, Slow: true, Since: slowFor}
+		before, err := observer.Ask(c.Context(), q)
+		if err != nil {
+			return err
+		}
+		select { // a rate needs two reports
+		case <-time.After(min(watch.Interval, time.Second)):
+		case <-c.Context().Done():
+			return c.Context().Err()
+		}
+		return watch.Run(c.Context(), *output == "text", func(ctx context.Context, height int) (cli.Frame, error) {
+			now, err := observer.Ask(ctx, q)
+			if err != nil {
+				return cli.Frame{Problem: err}, nil
+			}
+			d := newDocument(before, now)
+			if before = now; *output == "json" {
+				return cli.Frame{Document: d}, nil
+			}
+			return cli.Frame{Text: d.render(height, height > 0 && cli.UseColours(os.Stdout))}, nil
+		})
+	}
+	return c
+}
+
+// document is one update. Rates are per second.
+type document struct {
+	Schema  string               `json:"schema"`
+	At      time.Time            `json:"at"`
+	Total   observe.Rate         `json:"total"`
+	Brokers []brokerRow          `json:"brokers"`
+	Topics  []topicRow           `json:"topics"`  // the busiest first
+	Groups  []groupRow           `json:"groups"`  // the worst first
+	Clients []observe.ClientRate `json:"clients"` // the busiest first
+	Slow    []slowRow            `json:"slow"`    // requests and pauses, the slowest first
+	Silent  []int32              `json:"silent_brokers"`
+	Notes   []string             `json:"notes"`
+}
+
+type brokerRow struct {
+	ID              int32 `json:"id"`
+	Controller      bool  `json:"controller"`
+	Leaders         int   `json:"leaders"`
+	UnderReplicated int   `json:"under_replicated"`
+	Offline         int   `json:"offline"`
+	Connections     int64 `json:"connections"`
+	observe.Rate
+	Busy     float64            `json:"busy"`
+	Produce  recorder.Quantiles `json:"produce"`
+	Fetch    recorder.Quantiles `json:"fetch"`
+	DiskFree int64              `json:"disk_free"` // -1: unknown
+}
+
+type topicRow struct {
+	Name       string `json:"name"`
+	Partitions int    `json:"partitions"` // with a leader
+	Size       int64  `json:"size"`       // of all replicas
+	observe.Rate
+}
+
+type groupRow struct {
+	Name    string `json:"name"`
+	Members int    `json:"members"`
+	observe.Progress
+}
+
+type slowRow struct {
+	At       time.Time     `json:"at"`
+	Lost     time.Duration `json:"lost_ns"`
+	Sentence string        `json:"sentence"`
+}
+
+func newDocument(before, now *observe.Report) *document {
+	rates := observe.Between(before, now)
+	d := &document{
+		Schema: "millrace.top/v1", At: now.At, Total: rates.Total, Brokers: []brokerRow{}, Topics: []topicRow{}, Groups: []groupRow{}, Slow: []slowRow{},
+		Clients: append([]observe.ClientRate{}, rates.Clients...), Silent: append([]int32{}, now.Silent...), Notes: append([]string{}, client.ReportGaps(now)...),
+	}
+	for _, n := range now.Nodes {
+		row := brokerRow{ID: n.ID, Controller: n.Controller, Leaders: n.Leaders, UnderReplicated: n.UnderReplicated, Offline: n.Offline, Connections: n.Connections, DiskFree: n.DiskFree}
+		if r, ok := rates.Nodes[n.ID]; ok {
+			row.Rate, row.Busy, row.Produce, row.Fetch = r.Rate, r.Busy, recorder.QuantilesOf(r.Produce), recorder.QuantilesOf(r.Fetch)
+		}
+		d.Brokers = append(d.Brokers, row)
+	}
+	for _, t := range now.Topics {
+		if strings.HasPrefix(t.Name, "__") {
+			continue
+		}
+		if len(d.Topics) == 0 || d.Topics[len(d.Topics)-1].Name != t.Name {
+			d.Topics = append(d.Topics, topicRow{Name: t.Name, Rate: rates.Topics[t.Name]})
+		}
+		row := &d.Topics[len(d.Topics)-1]
+		row.Partitions, row.Size = row.Partitions+t.Leaders, row.Size+t.Size
+	}
+	slices.SortStableFunc(d.Topics, func(a, b topicRow) int {
+		return cmp.Or(cmp.Compare(b.BytesIn+b.BytesOut, a.BytesIn+a.BytesOut), cmp.Compare(b.Size, a.Size))
+	})
+	for _, g := range now.Groups {
+		d.Groups = append(d.Groups, groupRow{g.Name, g.Members, g.Progress()})
+	}
+	slices.SortStableFunc(d.Groups, func(a, b groupRow) int { return cmp.Or(observe.Worse(b.Trend, a.Trend), cmp.Compare(b.Lag, a.Lag)) })
+	for _, s := range now.Slow {
+		d.Slow = append(d.Slow, slowRow{s.At, s.Lost, s.Sentence()})
+	}
+	for _, p := range now.Pauses {
+		d.Slow = append(d.Slow, slowRow{p.At, p.Length, p.Sentence()})
+	}
+	slices.SortStableFunc(d.Slow, func(a, b slowRow) int { return cmp.Compare(b.Lost, a.Lost) })
+	return d
+}

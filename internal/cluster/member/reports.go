@@ -1,0 +1,71 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/internal/peer"
+)
+
+// reportLink is the link for reports. A report may take a second, so it must not share a link with
+// heartbeats. The link is opened at its first use, because most nodes are never asked.
+type reportLink struct {
+	mu     sync.Mutex
+	link   *peer.Link
+	closed bool
+}
+
+// open returns the link, or nil after close.
+func (r *reportLink) open(o peer.LinkOptions) *peer.Link {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.link == nil && !r.closed {
+		r.link = peer.Open(o)
+	}
+	return r.link
+}
+
+func (r *reportLink) close() {
+	r.mu.Lock()
+	link := r.link
+	r.link, r.closed = nil, true
+	r.mu.Unlock()
+	if link != nil {
+		link.Close()
+	}
+}
+
+// AskForReport sends a request of package observe to another broker and waits for the response. It
+// waits for a connection, too, until ctx ends.
+func (m *Member) AskForReport(ctx context.Context, broker int32, frame []byte) ([]byte, error) {
+	type answer struct {
+		response []byte
+		err      error
+	}
+	for {
+		var link *peer.Link
+		if l := m.link(broker); l != nil {
+			link = l.reports.open(peer.LinkOptions{Address: l.address, Dialer: m.o.Dialer, AnswerWithin: answerWithin})
+		}
+		if link == nil {
+			return nil, errNoMember
+		}
+		answered := make(chan answer, 1)
+		link.Ask(frame, func(response []byte, err error) { answered <- answer{response, err} })
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case a := <-answered:
+			if !errors.Is(a.err, peer.ErrUnreachable) {
+				return a.response, a.err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package observe
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/internal/recorder"
+)
+
+// Cluster is the way to the reports of all nodes.
+type Cluster struct {
+	Serving   []int32 // the brokers that are asked
+	Down      []int32
+	Upgrading bool // Down has the other nodes, because some do not know the request
+	// Ask returns the report of one node. It may return after ctx has ended.
+	Ask func(ctx context.Context, node int32, q *Query) (*Report, error)
+	// Leader returns the leader of a partition, or -1.
+	Leader func(topic string, partition int32) int32
+	// Go runs a func on a goroutine of its own.
+	Go func(func())
+}
+
+// A node that is paused must not delay a report for long. The coordinator of a group itself waits a
+// second for the ends of partitions.
+const (
+	reportPatience = 2 * time.Second
+	// RecordPatience is the longest wait for timestamps of records.
+	RecordPatience = time.Second
+)
+
+// Gather returns the report of the cluster as a user may see it.
+func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
+	all := &Report{At: time.Now(), Silent: slices.Clone(c.Down), Upgrading: c.Upgrading}
+	local := *q
+	local.Ages, local.Records = false, nil
+	if local.Since <= 0 || local.Since > recorder.Remembered {
+		local.Since = recorder.Remembered
+	}
+	queries := map[int32][]*Query{}
+	for _, node := range c.Serving {
+		queries[node] = []*Query{&local}
+	}
+	all.Silent = append(all.Silent, c.askAll(ctx, reportPatience, queries, all.add)...)
+	all.sort()
+	all.restrict(user)
+	if q.Ages {
+		c.SetAges(ctx, all.Groups)
+	}
+	return all
+}
+
+// askAll asks the nodes at the same time, and calls take for each report that comes in time. It
+// returns the nodes without a complete answer.
+func (c *Cluster) askAll(ctx context.Context, patience time.Duration, queries map[int32][]*Query, take func(*Report)) (silent []int32) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	type answer struct {
+		node   int32
+		report *Report // nil after an error
+	}
+	due, missing := 0, map[int32]int{}
+	for node, list := range queries {
+		due, missing[node] = due+len(list), len(list)
+	}
+	answers := make(chan answer, due)
+	for node, list := range queries {
+		c.Go(func() {
+			for _, q := range list {
+				report, _ := c.Ask(ctx, node, q) // the node counts as silent, whatever the reason
+				answers <- answer{node, report}
+			}
+		})
+	}
+	for ; due > 0 && ctx.Err() == nil; due-- {
+		select {
+		case a := <-answers:
+			if a.report != nil {
+				missing[a.node]--
+				take(a.report)
+			}
+		case <-ctx.Done():
+		}
+	}
+	for node, n := range missing {
+		if n > 0 {
+			silent = append(silent, node)
+		}
+	}
+	return silent
+}
+
+func (r *Report) add(other *Report) {
+	r.Nodes = append(r.Nodes, other.Nodes...)
+	r.Topics = append(r.Topics, other.Topics...)
+	r.Clients = append(r.Clients, other.Clients...)
+	r.Slow = append(r.Slow, other.Slow...)
+	r.Pauses = append(r.Pauses, other.Pauses...)
+	r.Latency = append(r.Latency, other.Latency...)
+	r.Groups = append(r.Groups, other.Groups...)
+	r.GroupsMissing = r.GroupsMissing || other.GroupsMissing
+}
+
+func (r *Report) sort() {
+	slices.Sort(r.Silent)
+	slices.SortFunc(r.Nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(r.Topics, func(a, b Topic) int { return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node)) })
+	slices.SortFunc(r.Clients, func(a, b Client) int {
+		return cmp.Or(strings.Compare(a.ID, b.ID), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Connection, b.Connection))
+	})
+	recorder.SortSlow(r.Slow)
+	slices.SortFunc(r.Pauses, func(a, b recorder.Pause) int { return cmp.Compare(b.Length, a.Length) })
+	slices.SortStableFunc(r.Latency, func(a, b recorder.Step) int { return cmp.Compare(a.At, b.At) })
+	slices.SortFunc(r.Groups, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
+	// Two nodes have a group for a moment while its coordinator changes.
+	r.Groups = slices.CompactFunc(r.Groups, func(a, b Group) bool { return a.Name == b.Name })
+}
+
+// timestamps asks the leaders for the timestamps of records.
+func (c *Cluster) timestamps(ctx context.Context, records []Record) (found []Record) {
+	byLeader := map[int32][]Record{}
+	for _, r := range records {
+		if leader := c.Leader(r.Topic, r.Partition); slices.Contains(c.Serving, leader) {
+			byLeader[leader] = append(byLeader[leader], r)
+		}
+	}
+	queries := map[int32][]*Query{}
+	for leader, list := range byLeader {
+		for some := range slices.Chunk(list, MostRecords) {
+			queries[leader] = append(queries[leader], &Query{Records: some})
+		}
+	}
+	c.askAll(ctx, RecordPatience, queries, func(r *Report) { found = append(found, r.Records...) })
+	return found
+}
+
+// SetAges sets the age of the oldest unread record in each partition with a lag.
+func (c *Cluster) SetAges(ctx context.Context, groups []Group) {
+	readers := map[Record][]*Committed{}
+	var wanted []Record
+	for _, g := range groups {
+		for _, t := range g.Topics {
+			for i := range t.Partitions {
+				p := &t.Partitions[i]
+				if at := (Record{Topic: t.Topic, Partition: p.Partition, Offset: p.Offset}); p.Lag > 0 {
+					if readers[at] = append(readers[at], p); len(readers[at]) == 1 {
+						wanted = append(wanted, at)
+					}
+				}
+			}
+		}
+	}
+	now := time.Now()
+	for _, r := range c.timestamps(ctx, wanted) {
+		age := r.Age(now)
+		r.Timestamp = 0
+		for _, p := range readers[r] {
+			p.Age = age
+		}
+	}
+}
+
+// Age returns the age of a record that was found. It is 0 without a record. It is never 0 with one,
+// also if the clock of the producer is ahead.
+func (r *Record) Age(now time.Time) time.Duration {
+	if r.Timestamp == NoRecord {
+		return 0
+	}
+	return time.Duration(max(now.UnixMilli()-r.Timestamp, 1)) * time.Millisecond
+}

@@ -1,0 +1,162 @@
+// Package observe collects the state of a running cluster for people: slow requests, latency,
+// traffic, and the lag of groups in time. `millrace cluster slow`, `millrace top` and `millrace
+// group lag` show it.
+//
+// Each node describes itself in a Report. Gather asks all nodes and merges their reports, so any
+// node can show the whole cluster. It leaves out the parts that the user may not see. Commands
+// reach Gather through the request in request.go.
+package observe
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/internal/metric"
+	"github.com/millrace/millrace/internal/recorder"
+)
+
+// Query selects the parts of a Report. Nodes and commands exchange queries and reports as JSON, so
+// the names of the fields must stay.
+type Query struct {
+	Nodes   bool `json:"nodes,omitempty"`
+	Topics  bool `json:"topics,omitempty"`
+	Clients bool `json:"clients,omitempty"`
+	Slow    bool `json:"slow,omitempty"` // slow requests and pauses
+	Latency bool `json:"latency,omitempty"`
+	Groups  bool `json:"groups,omitempty"`
+
+	// Since limits slow requests, pauses, latency and the history of lags. 0: the last hour.
+	Since time.Duration `json:"since_ns,omitempty"`
+	// GroupNames limits the groups. Empty: all groups.
+	GroupNames []string `json:"group_names,omitempty"`
+	Ages       bool     `json:"ages,omitempty"`    // find the age of the oldest unread records
+	History    bool     `json:"history,omitempty"` // add the history of each lag
+	// Records asks one node for the timestamps of the first records at or after these offsets. Gather
+	// ignores it.
+	Records []Record `json:"records,omitempty"`
+}
+
+// Report is the state of one node, or of the cluster.
+type Report struct {
+	At time.Time `json:"at"`
+	// Silent has the brokers that are down or have not answered in time. Their part is missing.
+	Silent []int32 `json:"silent,omitempty"`
+	// Upgrading reports that the cluster has nodes of an earlier release, so only one node was asked.
+	Upgrading bool `json:"upgrading,omitempty"`
+	// Restricted reports that the user may not describe the cluster. The report then has no nodes,
+	// latency or pauses, and only the requests and clients of that user.
+	Restricted bool `json:"restricted,omitempty"`
+
+	Nodes   []Node           `json:"nodes,omitempty"`   // by ID
+	Topics  []Topic          `json:"topics,omitempty"`  // by name
+	Clients []Client         `json:"clients,omitempty"` // by ID
+	Slow    []recorder.Slow  `json:"slow,omitempty"`    // the slowest first
+	Pauses  []recorder.Pause `json:"pauses,omitempty"`  // the longest first
+	Latency []recorder.Step  `json:"latency,omitempty"` // the oldest first; see recorder.Series
+	Groups  []Group          `json:"groups,omitempty"`  // by name
+	Records []Record         `json:"records,omitempty"` // those that were found
+	// GroupsMissing reports that a coordinator is loading, or has more offsets than a report takes.
+	GroupsMissing bool `json:"groups_missing,omitempty"`
+}
+
+// Traffic counts the records of clients since the start of a broker.
+type Traffic struct {
+	BytesIn   int64 `json:"bytes_in"`
+	BytesOut  int64 `json:"bytes_out"`
+	RecordsIn int64 `json:"records_in"`
+}
+
+// Node is one broker. Its counters begin at its start. Between turns two reports into rates.
+type Node struct {
+	ID         int32         `json:"id"`
+	Address    string        `json:"address"`
+	Controller bool          `json:"controller"`
+	Uptime     time.Duration `json:"uptime_ns"`
+	Busy       time.Duration `json:"busy_ns"` // mean of the event loops
+	Traffic
+	Connections     int64 `json:"connections"`
+	Leaders         int   `json:"leaders"`
+	Replicas        int   `json:"replicas"`
+	UnderReplicated int   `json:"under_replicated"`
+	Offline         int   `json:"offline"`   // partitions without a leader; the controller counts them
+	DiskFree        int64 `json:"disk_free"` // bytes, of the fullest log directory; -1: unknown
+	DiskSize        int64 `json:"disk_size"`
+	// Produce and Fetch have the times of requests, without the wait of a fetch for records.
+	Produce metric.Counts `json:"produce"`
+	Fetch   metric.Counts `json:"fetch"`
+}
+
+// Topic is the part of a topic that is on one broker. A report of the cluster has one for each
+// broker with a replica.
+type Topic struct {
+	Name string `json:"name"`
+	Node int32  `json:"node"`
+	Traffic
+	Leaders int   `json:"leaders"`
+	Size    int64 `json:"size"` // bytes of the replicas on this broker
+}
+
+// Client is one open connection that has written or read records.
+type Client struct {
+	Node       int32  `json:"node"`
+	Connection uint64 `json:"connection"` // unique for one start of the node
+	ID         string `json:"id"`         // client.id, at most 64 bytes
+	Principal  string `json:"principal"`
+	Address    string `json:"address"`
+	BytesIn    int64  `json:"bytes_in"`  // of produce requests
+	BytesOut   int64  `json:"bytes_out"` // of fetch responses
+	// Writes and Reads have up to four topics of recent requests.
+	Writes []string `json:"writes,omitempty"`
+	Reads  []string `json:"reads,omitempty"`
+}
+
+// Record is a place in a partition. Timestamp is that of the first record there, in ms since 1970.
+// It is NoRecord if only markers of transactions follow.
+type Record struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Timestamp int64  `json:"timestamp,omitempty"`
+}
+
+// NoRecord is the Timestamp of a place behind the last record.
+const NoRecord = -1
+
+// Group is a group with committed offsets.
+type Group struct {
+	Name    string       `json:"name"`
+	State   string       `json:"state"`
+	Members int          `json:"members"`
+	Topics  []GroupTopic `json:"topics,omitempty"`
+}
+
+// GroupTopic is the progress of a group in one topic.
+type GroupTopic struct {
+	Topic      string      `json:"topic"`
+	Partitions []Committed `json:"partitions"`
+	// Recent covers the last 30 seconds and Longer the last 5 minutes, as far as they are known.
+	Recent  Flow       `json:"recent"`
+	Longer  Flow       `json:"longer"`
+	History []LagPoint `json:"history,omitempty"` // the oldest first
+}
+
+// Committed is the progress of a group in one partition.
+type Committed struct {
+	Partition int32 `json:"partition"`
+	Offset    int64 `json:"offset"`
+	Lag       int64 `json:"lag"` // records; -1: unknown
+	// Age is the age of the oldest unread record. It is 0 without one, and -1 if it is unknown.
+	Age time.Duration `json:"age_ns"`
+}
+
+// Flow has the rates of a group, in records per second.
+type Flow struct {
+	In   float64       `json:"in"`      // written to the partitions
+	Out  float64       `json:"out"`     // committed by the group
+	Over time.Duration `json:"over_ns"` // time of the measurement; 0: the rates are unknown
+}
+
+// LagPoint is the lag of a group at one time.
+type LagPoint struct {
+	At  int64 `json:"at"` // ms since 1970
+	Lag int64 `json:"lag"`
+}

@@ -1,0 +1,47 @@
+package observe
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/internal/recorder"
+)
+
+// Rights says what a user may describe.
+type Rights struct {
+	Principal    string
+	Cluster      bool
+	Topic, Group func(name string) bool
+}
+
+// AllRights are those of a super user, and of every user in a cluster without an authorizer.
+func AllRights() Rights {
+	all := func(string) bool { return true }
+	return Rights{Cluster: true, Topic: all, Group: all}
+}
+
+// restrict removes the parts that the user may not see. The requests and connections of other users
+// need the right to describe the cluster. The name of a topic or a group needs its own right.
+func (r *Report) restrict(user Rights) {
+	if r.Restricted = !user.Cluster; r.Restricted {
+		r.Nodes, r.Pauses, r.Latency = nil, nil, nil
+	}
+	hidden := func(topic string) bool { return !user.Topic(topic) }
+	r.Topics = slices.DeleteFunc(r.Topics, func(t Topic) bool { return hidden(t.Name) })
+	r.Slow = slices.DeleteFunc(r.Slow, func(s recorder.Slow) bool {
+		return s.Principal != user.Principal && (!user.Cluster || s.Topic != "" && hidden(s.Topic))
+	})
+	r.Clients = slices.DeleteFunc(r.Clients, func(c Client) bool { return c.Principal != user.Principal && !user.Cluster })
+	r.Groups = slices.DeleteFunc(r.Groups, func(g Group) bool { return !user.Group(g.Name) })
+	for i := range r.Slow {
+		if r.Restricted {
+			r.Slow[i].Directory = "" // DescribeLogDirs needs the right, too
+		}
+	}
+	for i := range r.Clients {
+		c := &r.Clients[i]
+		c.Writes, c.Reads = slices.DeleteFunc(c.Writes, hidden), slices.DeleteFunc(c.Reads, hidden)
+	}
+	for i := range r.Groups {
+		r.Groups[i].Topics = slices.DeleteFunc(r.Groups[i].Topics, func(t GroupTopic) bool { return hidden(t.Topic) })
+	}
+}

@@ -1,0 +1,56 @@
+package netio
+
+// The event loop sets the first and the last marks of a request's trace. It reuses readings of the
+// clock, so a trace costs one more reading: the one after the handler.
+
+// traceArrival sets the marks before the handler.
+func (c *Conn) traceArrival(r *Reply, size int) {
+	t, l := &r.Trace, c.loop
+	t.Read, t.Woken, t.Begun, t.BytesIn = l.began, l.began, l.lastLook, int32(size)
+	if c.in.stashed() && c.in.parts.stashedAt != 0 {
+		t.Read = c.in.parts.stashedAt
+	}
+}
+
+// traceDeparture records the oldest request of the connection, whose reply has left.
+func (c *Conn) traceDeparture(r *Reply) {
+	t := &r.Trace
+	t.Ready, t.Left, t.Stalled = max(t.Ready, t.Handled, t.Finished), c.loop.now(), c.out.stalls > 0
+	if r.next != nil {
+		r.next.Trace.Ready = t.Ready // the next reply could not leave before
+	}
+	if r.Took != nil {
+		r.Took.Observe(t.Left - t.Woken)
+	}
+	if record := c.loop.server.options.Record; t.On && record != nil {
+		record(c, t)
+	}
+}
+
+// traceStall records the reply that waits for a client which does not read. Otherwise such a client
+// would leave no trace before it reads again.
+func (c *Conn) traceStall() {
+	r, record := c.out.head, c.loop.server.options.Record
+	if !c.out.stalled || r == nil || !r.done || !r.Trace.On || record == nil {
+		return
+	}
+	t := &r.Trace
+	t.Ready, t.Left, t.Stalled, t.Unfinished = max(t.Ready, t.Handled, t.Finished), c.loop.now(), true, true
+	record(c, t)
+	t.Unfinished = false
+}
+
+// Conns calls f for each connection, on its event loop. The channel gets a value for each loop that
+// has finished, and has room for all of them. Any goroutine may call Conns.
+func (s *Server) Conns(f func(c *Conn)) <-chan struct{} {
+	done := make(chan struct{}, len(s.loops))
+	for _, l := range s.loops {
+		l.post(func() {
+			for _, c := range l.conns {
+				f(c)
+			}
+			done <- struct{}{}
+		})
+	}
+	return done
+}
