@@ -95,7 +95,7 @@ test: build ## unit and integration tests against the real binary; FULL=1: with 
 # Long tests with a single goroutine, which cannot have data races.
 ALONE = TestSimulatedQuorums|TestCleaningMeetsEverything|TestCompactionAgainstModel|TestCrashDuringCompaction|TestRepairInterrupted|TestRandomHistoriesLoseNothing|TestIntervalCoversWhatItPromises|TestTenPerCentAreFound|TestABuildAgainstItselfDoesNotDiffer
 # Packages without goroutines, and tests of the binary, which is built without the race detector.
-SINGLE = test/(e2e|crash)|cmd/.*|internal/cli|internal/cli/.*|wire|wire/.*|meta|group|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|testing/.*|tools/sim)|bench/report.*
+SINGLE = test/(e2e|crash)|cmd/.*|internal/cli|internal/cli/.*|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|testing/.*|tools/sim)|bench/report.*
 
 CONCURRENT = $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
 
@@ -169,7 +169,7 @@ compat-three: build ## the clients of compat against three brokers that are rest
 	  $(WITH_BINARY) $(GOTESTSUM) --rerun-fails=1 --rerun-fails-report $$dir/retries --packages ./test/compat -- -tags compat -vet=off -count=1 -timeout 20m -run 'TestJava|TestKafkaTools|TestPrograms' -skip 'TestProgramsTransact|TestKafkaToolsMoveBetweenLogDirs|TestPrograms/all/platformatic' $(COMPATFLAGS); rc=$$?; \
 	  touch $$dir/retries; awk -F: 'NR > 1 && index($$1, last "/") != 1 { print "retry: " last; n++ } { last = $$1 } \
 	    END { if (NR) { print "retry: " last; n++ } print "compat-three: " n + 0 " retries" }' $$dir/retries; exit $$rc
-	$(if $(SECURE),,$(WITH_BINARY) $(GOTESTSUM) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat -run 'TestProgramsTransact|TestTransactionsSurviveRestarts|TestExactlyOnce' -txn.nodes 3 -txn.faults 5s -txn.kills 5 $(COMPATFLAGS))
+	$(if $(SECURE),,$(WITH_BINARY) $(GOTESTSUM) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat -run 'TestProgramsTransact|TestTransactionsSurviveRestarts|TestExactlyOnce|TestShareGroupUnderKills|TestShareConsumerOfJavaSurvivesRestarts' -txn.nodes 3 -txn.faults 5s -txn.kills 5 $(COMPATFLAGS))
 
 chaos: build ## an order system on three nodes with KILLS kills and other faults (15; 200 before a release); TRANSACTIONS under kills (as many as 6 s allow; 1000000); SEED repeats the faults
 	@test/compat/setup.sh chaos

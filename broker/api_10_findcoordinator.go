@@ -36,6 +36,7 @@ var (
 	errTransactionalForGood error = &refusal{wire.TransactionalIDAuthorizationFailed, messageOf(errTransactional)}
 
 	errNoCoordinator error = &refusal{wire.InvalidRequest, wire.InvalidRequest.Message()}
+	errNoShareKey    error = &refusal{wire.InvalidRequest, ""}
 )
 
 func (n *Node) handleFindCoordinator(c *call) {
@@ -67,7 +68,7 @@ func (n *Node) handleFindCoordinator(c *call) {
 	case req.KeyType == transactionCoordinator:
 		n.member.CreateTransactionsTopic(func(error) { n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil) })
 	case req.KeyType == shareCoordinator && (c.header.Version < 6 || im.Level() < meta.GroupLevel || !slices.ContainsFunc(req.CoordinatorKeys, isShareKey)):
-		n.answerFindCoordinator(c, req, "", errNoCoordinator)
+		n.answerFindCoordinator(c, req, "", errNoShareKey)
 	case req.KeyType == shareCoordinator && im.TopicByName(meta.ShareStateTopic) != nil:
 		n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil)
 	case req.KeyType == shareCoordinator:
@@ -88,7 +89,7 @@ func (n *Node) answerFindCoordinator(c *call, req *wire.FindCoordinatorRequest, 
 		switch {
 		case f.ErrorCode == wire.None:
 			resp.ErrorMessage = wire.Str("NONE")
-		case err == nil:
+		case err == nil || err == errNoShareKey:
 			resp.ErrorMessage = wire.Str(f.ErrorCode.Message())
 		}
 	} else {
@@ -133,7 +134,7 @@ func (n *Node) findCoordinator(c *call, keyType int8, topic, key string, err err
 		return wire.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1, ErrorCode: code, ErrorMessage: wire.Str("")}
 	}
 	if keyType == shareCoordinator && !isShareKey(key) {
-		err = errNoCoordinator
+		err = errNoShareKey
 	}
 	f := wire.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1, ErrorMessage: wire.Str(messageOf(err))}
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// ShareGroupDescribe, version 1: share groups with their members. A group with partitions of a topic
-// that the client may not describe gets TOPIC_AUTHORIZATION_FAILED.
+// ShareGroupDescribe, version 1: share groups with their members. A group with partitions of a
+// topic that the client may not describe gets TOPIC_AUTHORIZATION_FAILED.
 
 func (n *Node) handleShareGroupDescribe(c *call) {
 	req, version := new(wire.ShareGroupDescribeRequest), c.header.Version
@@ -57,7 +57,8 @@ func (n *Node) handleShareGroupDescribe(c *call) {
 	})
 }
 
-// mayUseShareGroup returns the code with which an admin request for a share group is refused, or None.
+// mayUseShareGroup returns the code with which an admin request for a share group is refused, or
+// None.
 func (c *call) mayUseShareGroup(op meta.ACLOperation, groupID string) wire.Code {
 	switch offered := c.node.checkOffered(group.Share); {
 	case offered.Code != wire.None:
@@ -85,7 +86,8 @@ func shareMembersSize(members []wire.ShareGroupDescribeResponseMember) (size int
 	return size
 }
 
-// hidesSharedTopic reports whether a member has partitions of a topic that the client may not describe.
+// hidesSharedTopic reports whether a member has partitions of a topic that the client may not
+// describe.
 func (c *call) hidesSharedTopic(m wire.ShareGroupDescribeResponseMember) bool {
 	return slices.ContainsFunc(m.Assignment.TopicPartitions, func(t wire.ShareGroupDescribeResponseTopicPartitions) bool {
 		return !c.allowed(meta.OpDescribe, meta.ACLTopic, t.TopicName)

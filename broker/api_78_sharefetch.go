@@ -194,13 +194,13 @@ type nodeEndpoint = struct {
 // shareLeaderOf returns the leader of a partition that the client has to look for, and adds its
 // address to endpoints (KIP-951).
 func shareLeaderOf[E ~nodeEndpoint](c *call, p *shareleader.Part, endpoints *[]E) wire.ShareAcknowledgeResponseLeader {
-	none := wire.ShareAcknowledgeResponseLeader{LeaderID: -1, LeaderEpoch: -1}
+	var none wire.ShareAcknowledgeResponseLeader // as in Kafka; clients read it only after that error
 	if p.Err != wire.NotLeaderOrFollower && p.AckErr != wire.NotLeaderOrFollower {
 		return none
 	}
 	h, ok := c.node.leaderOf(p.Known, p.Index, c.conn)
 	if !ok {
-		return none
+		return wire.ShareAcknowledgeResponseLeader{LeaderID: -1, LeaderEpoch: -1}
 	}
 	if h.host != "" && !slices.ContainsFunc(*endpoints, func(e E) bool { return nodeEndpoint(e).NodeID == h.id }) {
 		*endpoints = append(*endpoints, E(nodeEndpoint{h.id, h.host, h.port, wire.StrOrNull(h.rack)}))

@@ -38,7 +38,7 @@ func (n *Node) handleShareAcknowledge(c *call) {
 		if code == wire.None {
 			resp.AcquisitionLockTimeoutMs = int32(r.Settings.LockMs)
 		}
-		c.answerShareAcknowledge(resp, code, reportedParts(parts, true))
+		c.answerShareAcknowledge(resp, code, reportedParts(parts, false))
 	}
 	n.shares.leader.Serve(r)
 }

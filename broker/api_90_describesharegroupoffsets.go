@@ -15,7 +15,8 @@ import (
 //
 //   - The group coordinator lists the partitions. It asks the share coordinators for their states,
 //     and the leaders for the ends of their logs.
-//   - A partition without a state has the offset -1. The lag is -1 while the leader does not respond.
+//   - A partition without a state has the offset -1. The lag is -1 while the leader does not
+//     respond.
 //   - A partition whose share coordinator is not available gets an error. Kafka reports no offset.
 
 type (
@@ -113,8 +114,8 @@ func messageOfCode(code wire.Code) wire.NullString {
 	return wire.Str(code.Message())
 }
 
-// findShareOffsets sets the offsets and the lags of the partitions of the topics with an id. done is
-// called on a worker.
+// findShareOffsets sets the offsets and the lags of the partitions of the topics with an id. done
+// is called on a worker.
 func (n *Node) findShareOffsets(groups []shareOffsetsOfGroup, done func()) {
 	type wanted struct {
 		sharelink.Call

@@ -142,11 +142,14 @@ func TestFindCoordinator(t *testing.T) {
 		if version == 0 {
 			continue
 		}
-		for kind, message := range map[int8]string{2: "This broker does not support share groups yet.", 9: wire.InvalidRequest.Message()} {
+		for kind, message := range map[int8]string{2: wire.InvalidRequest.Message(), 9: wire.InvalidRequest.Message()} {
 			got := ask[*kmsg.FindCoordinatorResponse](c, findRequest(version, kind, "x"))
 			code, text := got.ErrorCode, got.ErrorMessage
 			if version >= 4 {
 				code, text = got.Coordinators[0].ErrorCode, got.Coordinators[0].ErrorMessage
+				if kind == 2 {
+					message = ""
+				}
 			}
 			if wire.Code(code) != wire.InvalidRequest || text == nil || *text != message {
 				t.Errorf("version %d kind %d: %v %v", version, kind, wire.Code(code), text)

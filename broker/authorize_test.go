@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -318,6 +319,7 @@ func guardedRequests(t *testing.T) map[int16][]guarded {
 		80: {{"", request(kmsg.NewPtrAddRaftVoterRequest(), 0, func(r *kmsg.AddRaftVoterRequest) { r.VoterID = 99 }), []right{onCluster(meta.OpAlter)}}},
 		81: {{"", request(kmsg.NewPtrRemoveRaftVoterRequest(), 0, func(r *kmsg.RemoveRaftVoterRequest) { r.VoterID = 99 }), []right{onCluster(meta.OpAlter)}}},
 	}
+	maps.Copy(rows, shareRights())
 	return rows
 }
 

@@ -22,19 +22,24 @@ type shares struct {
 	memory      share.Memory // of the coordinator
 }
 
+// shareLogOptions returns the settings for the partitions of __share_group_state.
+func (n *Node) shareLogOptions() coord.Options {
+	return coord.Options{
+		Table:     n.table,
+		Now:       n.now,
+		Wall:      n.wall,
+		Log:       n.log.With("topic", meta.ShareStateTopic),
+		CommitMs:  n.config.Int64("share.coordinator.write.timeout.ms"),
+		LoadBytes: n.config.Int("share.coordinator.load.buffer.size"),
+		Codec:     record.Codec(n.config.Int("share.coordinator.state.topic.compression.codec")),
+	}
+}
+
 func (s *shares) open(n *Node) {
 	c := n.config
 	s.memory.Max = n.memoryBudgets().shares
 	s.coordinator = coord.NewShares(coord.ShareOptions{
-		Options: coord.Options{
-			Table:     n.table,
-			Now:       n.now,
-			Wall:      n.wall,
-			Log:       n.log.With("topic", meta.ShareStateTopic),
-			CommitMs:  c.Int64("share.coordinator.write.timeout.ms"),
-			LoadBytes: c.Int("share.coordinator.load.buffer.size"),
-			Codec:     record.Codec(c.Int("share.coordinator.state.topic.compression.codec")),
-		},
+		Options: n.shareLogOptions(),
 		Share: share.Options{UpdatesPerSnapshot: c.Int("share.coordinator.snapshot.update.records.per.snapshot"), Memory: &s.memory,
 			// The table of partitions may get a topic later than the leadership of a shard.
 			Exists: func(p share.TopicPartition) bool {
@@ -77,8 +82,8 @@ func (s *shares) open(n *Node) {
 	})
 }
 
-// load loads the partitions of __share_group_state that have data, so that they remove the states of
-// deleted topics. It may have to read many folders, so it must not run on an event loop.
+// load loads the partitions of __share_group_state that have data, so that they remove the states
+// of deleted topics. It may have to read many folders, so it must not run on an event loop.
 func (s *shares) load(n *Node) {
 	for _, d := range n.dirs.Partitions() {
 		if d.Topic == meta.ShareStateTopic {

@@ -14,6 +14,7 @@ import (
 // count records since the start.
 type ShareStats struct {
 	Sessions, Partitions int
+	WaitingFetches       int64
 	LeaderBytes          int64 // memory of the share partitions
 	CoordinatorBytes     int64 // memory of the states that this broker coordinates
 
@@ -27,13 +28,14 @@ func (s *shares) stats() ShareStats {
 	l := s.leader.Stats()
 	written, lost := s.letters.Counts()
 	acks := &l.Acknowledged
-	return ShareStats{l.Sessions, l.Partitions, l.Bytes, int64(s.memory.Used()), l.First, l.Repeated,
+	return ShareStats{l.Sessions, l.Partitions, l.Waiting, l.Bytes, int64(s.memory.Used()), l.First, l.Repeated,
 		acks[share.AckGap], acks[share.AckAccept], acks[share.AckRelease], acks[share.AckReject], acks[share.AckRenew], l.Expired, written, lost}
 }
 
-// findProgress sets the offsets of share groups to the start offset plus the finished records behind
-// it. The lag then follows as for a committed offset. A partition without a start is left out. So is
-// a whole topic if one of its coordinators does not respond, because its sum would be too low.
+// findProgress sets the offsets of share groups to the start offset plus the finished records
+// behind it. The lag then follows as for a committed offset. A partition without a start is left
+// out. So is a whole topic if one of its coordinators does not respond, because its sum would be
+// too low.
 func (s *shares) findProgress(ctx context.Context, im *meta.Image, groups []GroupStats) {
 	type answer struct {
 		topic *GroupTopicStats

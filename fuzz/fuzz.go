@@ -68,6 +68,7 @@ var Targets = []Target{
 	{"SASLToken", "verifies any text as a signed token; it must be refused", "token", SASLToken},
 	{"SegmentRecover", "recovers a segment from any three files; the result is a log of valid batches, and a second recovery changes nothing", "log offsets times from fix", SegmentRecover},
 	{"Settings", "sets any value of any setting; it must be refused with a message, or take effect and be described", "name text", Settings},
+	{"ShareRecord", "replays any record of __share_group_state; the state must survive a snapshot, and a leader must finish its records", "key value", ShareRecord},
 	{"StreamsGroup", "lets the threads of a streams group join, leave and fail; no task may run twice, and each must run in the end", "operations", StreamsGroup},
 	{"StreamsTopology", "joins a streams group with any request; an accepted topology must survive a failover", "body", StreamsTopology},
 	{"TxnRecord", "replays any record of __transaction_state; another codec must read the same values, and each transaction must end", "key value", TxnRecord},

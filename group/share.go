@@ -154,7 +154,7 @@ func (g *shareGroup) listing() Listing {
 }
 
 func (g *shareGroup) checkCommit(int64, *CommitRequest) wire.Code { return wire.GroupIDNotFound }
-func (g *shareGroup) checkFetch(*FetchRequest) wire.Code          { return wire.GroupIDNotFound }
+func (g *shareGroup) checkFetch(*FetchRequest) wire.Code          { return wire.None }
 func (g *shareGroup) checkDeleteOffsets() wire.Code               { return wire.GroupIDNotFound }
 func (g *shareGroup) wants(string) bool                           { return false }
 

@@ -11,8 +11,9 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// A share group knows in which partitions it has a state at the share coordinator. A change of these
-// states has three steps, so that a failover leaves no state of which the group does not know:
+// A share group knows in which partitions it has a state at the share coordinator. A change of
+// these states has three steps, so that a failover leaves no state of which the group does not
+// know:
 //
 //	the group's record lists the partitions as initializing, or their topic as deleting
 //	--> the caller asks the share coordinator --> FinishShareChange writes the outcome
@@ -269,7 +270,8 @@ func (s *Shard) FinishShareChange(now int64, c *ShareChange) bool {
 	if !c.Delete {
 		r.ready, r.initializing = r.ready.union(done), r.initializing.without(done.has)
 	}
-	// A topic whose deletion has failed has no old state left when all its partitions have a new one.
+	// A topic whose deletion has failed has no old state left when all its partitions have a new
+	// one.
 	r.deleting = r.deleting.without(func(x slot) bool {
 		return len(done.ofSet(x.set)) > 0 && (c.Delete || c.wholeTopics)
 	})

@@ -45,7 +45,8 @@ var (
 
 	errFirstBehind = &Error{wire.InvalidRequest, "Batch record not found. The first offset in request is past acquired records."}
 	errLastBehind  = &Error{wire.InvalidRequest, "Batch record not found. The last offset in request is past acquired records."}
-	errNotAcquired = &Error{wire.InvalidRecordState, "The record state is invalid. The acknowledgement of delivery could not be completed."}
+	errNotAcquired = &Error{wire.InvalidRecordState, "The batch cannot be acknowledged. The batch is not in the acquired state."}
+	errNotOwner    = &Error{wire.InvalidRecordState, "Member is not the owner of batch record"}
 	errNoRenewal   = &Error{wire.InvalidRecordState, "Renewing acquisition locks is not enabled for the group."}
 )
 
@@ -75,8 +76,10 @@ func (p *Partition) collectAck(now int64, member string, a Ack, tally *Tally) er
 		return errLastBehind
 	}
 	for s := range p.within(a.First, a.Last) {
-		if s.State != Acquired || s.member != member {
+		if s.State != Acquired {
 			return errNotAcquired
+		} else if s.member != member {
+			return errNotOwner
 		}
 		for s.size() > 0 {
 			run, kind := s, a.Types[0]

@@ -3,8 +3,8 @@ package share
 import "iter"
 
 const (
-	// maxWindow limits the window, which otherwise grows to the end of a batch. With it the state of
-	// a partition always fits into one record of 1 MB.
+	// maxWindow limits the window, which otherwise grows to the end of a batch. With it the state
+	// of a partition always fits into one record of 1 MB.
 	maxWindow = 32 << 10
 	// maxPassedBytes limits the batches of a response in which the member gets no record. They are
 	// sent when they lie between acquired ones, because a response has one piece of the log.
@@ -24,8 +24,8 @@ type Batch struct {
 type Demand struct {
 	Member     string
 	MaxRecords int64
-	// Exact means that MaxRecords also holds within a batch (KIP-1206). Otherwise the member gets the
-	// rest of the last batch, too.
+	// Exact means that MaxRecords also holds within a batch (KIP-1206). Otherwise the member gets
+	// the rest of the last batch, too.
 	Exact bool
 }
 
@@ -33,7 +33,8 @@ type Demand struct {
 type Delivery struct {
 	Ranges  []Range // the records that the member has locked
 	Records int64   // their number
-	Bytes   int     // size of the batches up to the last one with such a record
+	// From and To are the positions in the batches between which these records lie.
+	From, To int
 }
 
 // Acquire locks records for a member. batches are those of the log, from the one that contains the
@@ -55,7 +56,9 @@ func (p *Partition) Acquire(now int64, d Demand, batches iter.Seq[Batch]) Delive
 		}
 		next, bytes = max(next, b.Last+1), bytes+b.Bytes
 		if a.Records > before {
-			a.Bytes = bytes
+			if a.To = bytes; before == 0 {
+				a.From = bytes - b.Bytes
+			}
 		} else {
 			passed += b.Bytes
 		}

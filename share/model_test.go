@@ -8,8 +8,9 @@ import (
 	"github.com/millrace/millrace/internal/testing/effort"
 )
 
-// A world has a share partition, its coordinator and three members. Writes are delayed, repeated and
-// lost, and leader and coordinator crash. The world knows for each record what the members were told.
+// A world has a share partition, its coordinator and three members. Writes are delayed, repeated
+// and lost, and leader and coordinator crash. The world knows for each record what the members were
+// told.
 type world struct {
 	t        *testing.T
 	random   *rand.Rand

@@ -31,7 +31,8 @@ type Settings struct {
 //
 // Unlike Kafka, a partition stores a delivery before the records are sent: an acquired record is
 // written as available, with its new delivery count. So no crash makes a record exceed its limit,
-// and a release needs no write. One write covers the acknowledgements and the deliveries of a fetch.
+// and a release needs no write. One write covers the acknowledgements and the deliveries of a
+// fetch.
 //
 // One goroutine at a time may call a Partition. now is in ms and does not go back.
 type Partition struct {
@@ -292,7 +293,8 @@ func (p *Partition) summarize() {
 	}
 }
 
-// Version returns the version that has to be durable before a response may report the present state.
+// Version returns the version that has to be durable before a response may report the present
+// state.
 func (p *Partition) Version() int64 { return p.version }
 
 // Durable returns the version of the last write that has succeeded.

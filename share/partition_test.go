@@ -62,9 +62,9 @@ func written(p *Partition) string {
 
 func TestAFetchGetsWholeBatchesUnlessItIsExact(t *testing.T) {
 	p, log := Load(State{}, 0, defaults), batchesOf(5, 10)
-	expect(t, fetch(p, 0, log, Demand{"a", 15, false}), "{[0-19 acquired x1] 20 200}")
-	expect(t, fetch(p, 0, log, Demand{"b", 15, true}), "{[20-34 acquired x1] 15 200}")
-	expect(t, fetch(p, 0, log, Demand{"c", 1, false}), "{[35-39 acquired x1] 5 100}")
+	expect(t, fetch(p, 0, log, Demand{"a", 15, false}), "{[0-19 acquired x1] 20 0 200}")
+	expect(t, fetch(p, 0, log, Demand{"b", 15, true}), "{[20-34 acquired x1] 15 0 200}")
+	expect(t, fetch(p, 0, log, Demand{"c", 1, false}), "{[35-39 acquired x1] 5 0 100}")
 	expect(t, p, "[0,40) 0-19 acquired x1 by a, 20-34 acquired x1 by b, 35-39 acquired x1 by c")
 }
 
@@ -205,10 +205,12 @@ func TestTheFirstLeaderStoresItsStart(t *testing.T) {
 func TestGapsAndHiddenBatchesAreArchived(t *testing.T) {
 	p := Load(State{}, 0, defaults)
 	log := []Batch{{1_000, 1_004, 100, true}, {1_005, 1_006, 100, false}, {1_007, 1_007, 70, true}, {1_010, 1_011, 100, false}, {1_012, 1_012, 70, true}}
-	expect(t, fetch(p, 0, log, Demand{"a", 10, false}), "{[1005-1006 acquired x1 1010-1011 acquired x1] 4 270}")
+	expect(t, fetch(p, 0, log, Demand{"a", 10, false}), "{[1005-1006 acquired x1 1010-1011 acquired x1] 4 0 270}")
 	ack(t, p, "a", 1_005, 1_006, AckAccept)
 	ack(t, p, "a", 1_010, 1_011, AckAccept)
 	expect(t, p, "[1013,1013)")
+	log = []Batch{{1_013, 1_013, 70, true}, {1_014, 1_014, 100, false}}
+	expect(t, fetch(p, 0, log, Demand{"a", 10, false}), "{[1014-1014 acquired x1] 1 70 170}")
 }
 
 func TestAResponseDoesNotCarryManyBytesOfOthers(t *testing.T) {
@@ -216,7 +218,7 @@ func TestAResponseDoesNotCarryManyBytesOfOthers(t *testing.T) {
 	log := []Batch{{0, 0, 100, false}, {1, 1, maxPassedBytes + 1, false}, {2, 2, 100, false}}
 	fetch(p, 0, log, Demand{"a", 2, false})
 	ack(t, p, "a", 0, 0, AckRelease)
-	expect(t, fetch(p, 0, log, Demand{"b", 10, false}), "{[0-0 acquired x2] 1 100}")
+	expect(t, fetch(p, 0, log, Demand{"b", 10, false}), "{[0-0 acquired x2] 1 0 100}")
 }
 
 // The consumer fails whenever its records include record 5.

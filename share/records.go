@@ -9,7 +9,8 @@ import (
 // Record is one record for __share_group_state, in Kafka's format. A nil Value is a tombstone.
 type Record struct{ Key, Value []byte }
 
-// bytes returns the approximate size of the record in the log, where most have a batch of their own.
+// bytes returns the approximate size of the record in the log, where most have a batch of their
+// own.
 func (r Record) bytes() int { return len(r.Key) + len(r.Value) + 64 }
 
 func recordKey(kind int16, k Key) []byte {

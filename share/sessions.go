@@ -45,8 +45,8 @@ type Session[S, P any] struct {
 // SessionPart is a partition of a session.
 type SessionPart[P any] struct {
 	TopicPartition
-	// Fetched is false after the client has removed the partition. The member may still hold records
-	// there, so the partition stays until Prune removes it.
+	// Fetched is false after the client has removed the partition. The member may still hold
+	// records there, so the partition stays until Prune removes it.
 	Fetched bool
 	Data    P
 }
@@ -116,8 +116,8 @@ func (t *Sessions[S, P]) unbind(s *Session[S, P]) {
 	}
 }
 
-// Parts returns the partitions of the session in the order of their arrival. The list is valid until
-// the next change.
+// Parts returns the partitions of the session in the order of their arrival. The list is valid
+// until the next change.
 func (s *Session[S, P]) Parts() []*SessionPart[P] { return s.parts }
 
 // Part returns a partition of the session, or nil.

@@ -16,8 +16,8 @@ type Options struct {
 	UpdatesPerSnapshot int
 	// CheckpointBytes is the least growth of the log between two checkpoints. 0: 8 MiB.
 	CheckpointBytes int
-	// Memory limits the states of all shards that share it. nil: 256 MiB. Above the limit new states
-	// are refused, and existing ones may grow by another quarter.
+	// Memory limits the states of all shards that share it. nil: 256 MiB. Above the limit new
+	// states are refused, and existing ones may grow by another quarter.
 	Memory *Memory
 	// Exists reports whether the cluster has a partition. It is required.
 	Exists func(TopicPartition) bool

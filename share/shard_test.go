@@ -195,7 +195,8 @@ func TestSessionEpochs(t *testing.T) {
 	p := func(index int32) TopicPartition { return TopicPartition{Index: index} }
 	expect(t, []bool{a.Add(p(0)), a.Add(p(0)), a.Add(p(1)), b.Add(p(0))}, "[true true true false]")
 
-	// A session that is opened again belongs to the new connection, and keeps the partitions in use.
+	// A session that is opened again belongs to the new connection, and keeps the partitions in
+	// use.
 	if again, _ := all.Open("g", "a", 2); again != a || !slices.Equal(all.On(1), []*Session[int, int]{b}) || len(all.On(2)) != 1 {
 		t.Fatal("the session has not moved")
 	}

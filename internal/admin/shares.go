@@ -6,6 +6,7 @@ import "github.com/millrace/millrace/broker"
 func shareGroups(out *sink, s *broker.ShareStats) {
 	out.gauge("millrace_share_sessions", "Share sessions that are open.", float64(s.Sessions))
 	out.gauge("millrace_share_partitions", "Partitions led here that share groups read, counted once for each group.", float64(s.Partitions))
+	out.gauge("millrace_share_waiting_fetches", "Fetches of share groups that wait for records.", float64(s.WaitingFetches))
 	const memory = "Estimated memory of the share partitions led here, and of the states that this broker coordinates."
 	out.gauge("millrace_share_memory_bytes", memory, float64(s.LeaderBytes), "part", "leader")
 	out.gauge("millrace_share_memory_bytes", memory, float64(s.CoordinatorBytes), "part", "coordinator")

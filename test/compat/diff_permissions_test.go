@@ -93,6 +93,8 @@ func TestDifferencesOfSecurityAreDocumented(t *testing.T) {
 // docs/security.md.
 func permissionExplanations() explanationTable {
 	return explanationTable{
+		{in: "share-rights", at: `.* AlterShareGroupOffsets v0, with (READ on the group|DELETE on the group|DESCRIBE on the topic): Topics\[.*`,
+			why: "AlterShareGroupOffsets does not tell the id of a topic to a client that may not read it."},
 		{at: `.*Message`, kafka: `"Request Request\(.*`, other: `"Cluster authorization failed\."`, why: "The message for a denied request does not repeat the request."},
 		{at: `.*Configs\["millrace\.[a-z.]+"\]`, kafka: none, why: "There are additional settings with the prefix `millrace.`."},
 		{at: `.*CreateACLs.*Results\[\d\]\.Error(Code|Message)`, kafka: `-1|null`, why: "A request with an ACL for any operation, resource, pattern or permission says which value is wrong, and its other ACLs are created. In Kafka the whole request fails without a message."},

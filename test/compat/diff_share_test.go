@@ -54,8 +54,8 @@ type sharer struct {
 	session      int32 // epoch of the next request
 }
 
-// shareGroup returns a group that starts at the first record, assigns without delay, and has Kafka's
-// heartbeat interval.
+// shareGroup returns a group that starts at the first record, assigns without delay, and has
+// Kafka's heartbeat interval.
 func (c *talk) shareGroup(name string, settings ...string) string {
 	group := c.own(name)
 	c.configureGroup(group, append([]string{"share.heartbeat.interval.ms=5000", "share.assignment.interval.ms=0", "share.auto.offset.reset=earliest"}, settings...)...)
@@ -158,11 +158,11 @@ func describeShares(groups ...string) *kmsg.ShareGroupDescribeRequest {
 	return &kmsg.ShareGroupDescribeRequest{GroupIDs: groups, IncludeAuthorizedOperations: true}
 }
 
-// shareOffsetsOf asks for partitions 0 and 1 of the topics, or for all partitions of the group.
+// shareOffsetsOf asks for partition 0 of the topics, or for all partitions of the group.
 func shareOffsetsOf(group string, topics ...string) *kmsg.DescribeShareGroupOffsetsRequest {
 	g := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group}
 	for _, topic := range topics {
-		g.Topics = append(g.Topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: topic, Partitions: []int32{0, 1}})
+		g.Topics = append(g.Topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: topic, Partitions: []int32{0}})
 	}
 	return &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{g}}
 }
@@ -180,13 +180,10 @@ func forgetShares(group, topic string) *kmsg.DeleteShareGroupOffsetsRequest {
 	return &kmsg.DeleteShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}}
 }
 
-// awaitStart waits until the stored start offset of partition 0 is offset.
-func (c *talk) awaitStart(group, topic string, offset int64) {
-	until(c.speaker, fmt.Sprint("the start offset ", offset), 1, shareOffsetsOf(group, topic), func(r *kmsg.DescribeShareGroupOffsetsResponse) bool {
-		return len(r.Groups[0].Topics) == 1 && slices.ContainsFunc(r.Groups[0].Topics[0].Partitions,
-			func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool {
-				return p.Partition == 0 && p.StartOffset == offset
-			})
+// awaitLag waits until the stored state of partition 0 has a lag.
+func (c *talk) awaitLag(group, topic string, lag int64) {
+	until(c.speaker, fmt.Sprint("the lag ", lag), 1, shareOffsetsOf(group, topic), func(r *kmsg.DescribeShareGroupOffsetsResponse) bool {
+		return len(r.Groups[0].Topics) == 1 && r.Groups[0].Topics[0].Partitions[0].Lag == lag
 	})
 }
 
@@ -200,7 +197,8 @@ func shareMembers(c *talk) {
 	join := b.heartbeat(0, topic, c.own("missing"))
 	join.RackID = ptr("rack")
 	b.say("joins", join)
-	c.ask("two members", 1, describeShares(group, c.own("none"), ""))
+	c.ask("two members", 1, describeShares(group))
+	c.ask("no name", 1, describeShares(""))
 	before := a.epoch
 	a.say("gets the new epoch", a.heartbeat(a.epoch))
 	a.say("has lost the answer", a.heartbeat(before))
@@ -452,13 +450,13 @@ func shareLetters(c *talk) {
 	c.fill(topic, 1, 1)
 	m.get("gets a record", m.fetch(1))
 	m.ack("rejects", acked(0, 0, ackReject))
-	c.awaitStart(group, topic, 1)
+	c.awaitLag(group, topic, 1)
 	c.configureGroup(group, "errors.deadletterqueue.copy.record.enable=true")
 	for range 2 {
 		m.get("gets a record", m.fetch(1))
 		m.ack("releases", acked(1, 1, ackRelease))
 	}
-	c.awaitStart(group, topic, 2)
+	c.awaitLag(group, topic, 0)
 	e := &exchange{label: "the dead letters"}
 	for raw := c.quiet(12, fetchOf(letters, 0, 0)).(*kmsg.FetchResponse).Topics[0].Partitions[0].RecordBatches; len(raw) > 0; {
 		var b kmsg.RecordBatch
@@ -497,10 +495,6 @@ func shareOffsets(c *talk) {
 	m.quiet(1, m.heartbeat(-1))
 	c.ask("back", 0, startsAt(group, topic, 5))
 	c.ask("after the reset", 1, shareOffsetsOf(group))
-	m.epoch = 0
-	m.awaitPartitions(2).get("reads again", m.fetch(100))
-	m.closes()
-	m.quiet(1, m.heartbeat(-1))
 	c.ask("a missing topic", 0, forgetShares(group, missing))
 	c.ask("its topic", 0, forgetShares(group, topic))
 	c.ask("its topic again", 0, forgetShares(group, topic))
@@ -564,7 +558,7 @@ func shareStates(c *talk) {
 
 func shareRights(c *talk) {
 	c.awaitCoordinators()
-	topic, group := c.topic("a", 1), c.shareGroup("g")
+	topic, group := c.topic("a", 1, "retention.ms=-1"), c.shareGroup("g")
 	c.fill(topic, 1)
 	member, poor := c.sharer("main", group, topic).awaitPartitions(1), c.sharer("poor", group, topic)
 	idle := c.own("idle")

@@ -179,9 +179,10 @@ func shareLag(ctx context.Context, cl *kgo.Client, group string, partitions int)
 	return lag
 }
 
-// TestShareGroupUnderKills sends records through a share group while members and brokers are killed.
-// Each record must be accepted or have a dead letter, and none may exceed its delivery limit. It
-// logs the rate and the processor time of the brokers. -txn.nodes and -kafka select the brokers.
+// TestShareGroupUnderKills sends records through a share group while members and brokers are
+// killed. Each record must be accepted or have a dead letter, and none may exceed its delivery
+// limit. It logs the rate and the processor time of the brokers. -txn.nodes and -kafka select the
+// brokers.
 func TestShareGroupUnderKills(t *testing.T) {
 	const topic, letters, group, partitions, members = "jobs", "dlq.jobs", "workers", 6, 8
 	count := *shareRecordCount

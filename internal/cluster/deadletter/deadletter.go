@@ -1,8 +1,8 @@
 // Package deadletter writes the records that a share group has given up to its dead letter topic
 // (KIP-1191). A letter has headers that name its record, and on request a copy of that record.
 //
-// A letter is written at least once. The writer repeats it as long as the topic has no leader or too
-// few replicas. If the settings do not allow the topic, or if the topic refuses the letter, the
+// A letter is written at least once. The writer repeats it as long as the topic has no leader or
+// too few replicas. If the settings do not allow the topic, or if the topic refuses the letter, the
 // writer logs an error and goes on. Otherwise the share partition would stop.
 package deadletter
 
@@ -31,8 +31,8 @@ type Options struct {
 	Now    func() int64 // ms on a monotonic clock
 	Wall   func() int64 // ms since 1970
 	Log    *slog.Logger
-	// Send sends a request to another node. answer gets the response, or nil after a failure. If the
-	// node is unknown, Send returns false and does not call answer.
+	// Send sends a request to another node. answer gets the response, or nil after a failure. If
+	// the node is unknown, Send returns false and does not call answer.
 	Send func(node int32, frame []byte, answer func(response []byte)) bool
 	// CreateTopic creates a topic that accepts dead letters. done runs when this node has it.
 	CreateTopic func(name string, done func(error))
@@ -46,7 +46,8 @@ type Job struct {
 	Topic   string
 	Copy    bool // a letter has the key, the value and the headers of its record
 
-	// Cancelled reports that the share partition is dropped. The next leader sends the letters then.
+	// Cancelled reports that the share partition is dropped. The next leader sends the letters
+	// then.
 	Cancelled func() bool
 	// Done is called when all letters are written or given up, unless the job is cancelled.
 	Done func()

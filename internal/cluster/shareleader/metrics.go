@@ -6,8 +6,9 @@ import (
 	"github.com/millrace/millrace/share"
 )
 
-// metrics has the counters of a Leader. All of them count records.
+// metrics has the counters of a Leader.
 type metrics struct {
+	waiting                  atomic.Int64 // fetches; the others count records
 	first, repeated, expired atomic.Int64
 	acknowledged             [len(share.Tally{})]atomic.Int64
 }
@@ -15,6 +16,7 @@ type metrics struct {
 // Stats has the counters of a Leader since its start, and its present size.
 type Stats struct {
 	Sessions, Partitions int
+	Waiting              int64 // fetches that wait for records
 	Bytes                int64 // memory of the share partitions
 
 	First, Repeated int64       // delivered records
@@ -25,7 +27,7 @@ type Stats struct {
 // Stats returns the counters.
 func (l *Leader) Stats() Stats {
 	m := &l.metrics
-	s := Stats{Bytes: l.bytes.Load(), First: m.first.Load(), Repeated: m.repeated.Load(), Expired: m.expired.Load()}
+	s := Stats{Waiting: m.waiting.Load(), Bytes: l.bytes.Load(), First: m.first.Load(), Repeated: m.repeated.Load(), Expired: m.expired.Load()}
 	for i := range s.Acknowledged {
 		s.Acknowledged[i] = m.acknowledged[i].Load()
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/millrace/millrace/share"
 )
 
-// partition runs one share partition in one leader epoch. Each event locks it, changes its state and
-// calls unlock, which starts all work that the new state needs: a write, dead letters, the timer of
-// the locks, or the next waiting fetch.
+// partition runs one share partition in one leader epoch. Each event locks it, changes its state
+// and calls unlock, which starts all work that the new state needs: a write, dead letters, the
+// timer of the locks, or the next waiting fetch.
 //
 // After a failure the partition is dropped, and the next fetch loads a new one.
 type partition struct {
@@ -32,6 +32,7 @@ type partition struct {
 	charged  int // part of Leader.bytes
 
 	queue       list.List[Part] // fetches that wait for records, in the order of their arrival
+	called      *Part           // the fetch that was woken and has not come yet; the others wait for it
 	unwritten   []*Part         // responses that wait for a write
 	storedStart int64           // start offset of the last write that has succeeded
 	lettersOut  bool            // a job of dead letters is in progress
@@ -175,6 +176,7 @@ func (p *partition) acknowledgeLocked(now int64, part *Part) {
 // fetchLocked acquires records for a fetch if there are enough bytes. If the fetch has no records
 // afterwards and waits, it joins the queue.
 func (p *partition) fetchLocked(now int64, part *Part, enough, waits bool) {
+	p.arrivedLocked(part)
 	if p.active() && enough {
 		part.passedOver = extent{}
 		p.acquireLocked(now, part)
@@ -190,9 +192,16 @@ func (p *partition) fetchLocked(now int64, part *Part, enough, waits bool) {
 	}
 }
 
+func (p *partition) arrivedLocked(part *Part) {
+	if p.called == part {
+		p.called = nil
+	}
+}
+
 // leave takes a finished request out of the queue, and lets it wait for the write of its changes.
 func (p *partition) leave(part *Part) {
 	p.mu.Lock()
+	p.arrivedLocked(part)
 	p.queue.Remove(&part.link)
 	switch {
 	case part.version == 0 || part.version <= p.state.Durable():

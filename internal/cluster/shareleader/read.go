@@ -27,8 +27,8 @@ type reader struct {
 type extent struct{ next, bound int64 }
 
 const (
-	// leastRead is the least size of a read in bytes. The response has only the batches with acquired
-	// records. A larger read would have more pages to check.
+	// leastRead is the least size of a read in bytes. The response has only the batches with
+	// acquired records. A larger read would have more pages to check.
 	leastRead = 256 << 10
 	// readsAtOnce limits the reads of one visit that find only records which nobody gets.
 	readsAtOnce = 8
@@ -81,7 +81,7 @@ func (p *partition) awaitLogLocked() {
 // wakeNextLocked wakes the first waiting fetch that can get records, and waits at the log for the
 // others. A fetch comes back here when it has run, so the records that it leaves wake the next one.
 func (p *partition) wakeNextLocked() {
-	for !p.queue.Empty() {
+	for p.called == nil && !p.queue.Empty() {
 		var got replica.ReadResult
 		e, ok := p.lookLocked(&got)
 		if !ok {
@@ -90,6 +90,7 @@ func (p *partition) wakeNextLocked() {
 		for part := p.queue.First(); part != nil && e != (extent{}); part = part.link.Next() {
 			if part.passedOver != e {
 				p.queue.Remove(&part.link)
+				p.called = part
 				p.later.add(part.r.wake)
 				return
 			}
@@ -176,8 +177,8 @@ func (p *partition) acquireLocked(now int64, part *Part) {
 		acquired, err := s.split(d.Ranges, r.Fetch.BatchSize), s.err
 		s.free()
 		if d.Records > 0 {
-			part.Slice, part.Acquired, part.version = got.Slice.Part(0, d.Bytes), acquired, p.state.Version() // with the reference
-			r.records, r.bytes, p.recordBytes = r.records+d.Records, r.bytes+d.Bytes, int64(d.Bytes)/d.Records
+			part.Slice, part.Acquired, part.version = got.Slice.Part(d.From, d.To-d.From), acquired, p.state.Version() // with the reference
+			r.records, r.bytes, p.recordBytes = r.records+d.Records, r.bytes+part.Slice.Length, int64(part.Slice.Length)/d.Records
 			p.l.metrics.countDelivery(&d)
 			return
 		}

@@ -205,6 +205,7 @@ func (r *Request) listFetchedLocked(later *calls) {
 
 // listAcknowledgedLocked adds the acknowledgements to the partitions.
 func (r *Request) listAcknowledgedLocked() {
+	others := r.hasAcks() // as in Kafka, a partition without acknowledgements is reported only beside others
 	for i := range r.Named {
 		named := &r.Named[i]
 		var part *Part
@@ -219,6 +220,7 @@ func (r *Request) listAcknowledgedLocked() {
 		case part.Err != nil:
 			part.AckErr = part.Err
 		case len(named.Acks) == 0:
+			part.Acknowledged = others
 		case part.p == nil:
 			part.AckErr = errNotLoaded
 		default:
@@ -283,6 +285,7 @@ func (r *Request) step() {
 			r.wake()
 		}
 		r.l.timers.Add(&r.timer, r.Fetch.MaxWaitMs)
+		r.l.metrics.waiting.Add(1)
 	}
 	if !r.state.CompareAndSwap(running, parked) {
 		r.Conn.Post(r.step)
@@ -345,7 +348,10 @@ func (r *Request) hasMinBytes(now int64) bool {
 // finish leaves the queues. The response follows when its changes are durable.
 func (r *Request) finish() {
 	l := r.l
-	l.timers.Cancel(&r.timer)
+	if r.timer.Fire != nil {
+		l.timers.Cancel(&r.timer)
+		l.metrics.waiting.Add(-1)
+	}
 	if r.Fetch != nil {
 		r.Fetch.Charge(r.bytes)
 		l.mu.Lock()

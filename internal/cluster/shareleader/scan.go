@@ -43,7 +43,8 @@ func (s *scanner) free() {
 	scanners.Put(s)
 }
 
-// batches returns the whole batches of the slice. It ends at a header that is damaged, and sets err.
+// batches returns the whole batches of the slice. It ends at a header that is damaged, and sets
+// err.
 func (s *scanner) batches(yield func(share.Batch) bool) {
 	aborted := s.aborted
 	for position, size := 0, 0; s.err == nil && position < s.slice.Length; position += size {
@@ -78,8 +79,8 @@ func (s *scanner) batches(yield func(share.Batch) bool) {
 	}
 }
 
-// header returns the header at a position. It returns nil at a header that the slice cuts, and after
-// an error. lastSize is the size of the batch before it, or 0.
+// header returns the header at a position. It returns nil at a header that the slice cuts, and
+// after an error. lastSize is the size of the batch before it, or 0.
 func (s *scanner) header(position, lastSize int) record.Batch {
 	if position+record.HeaderSize > s.from+s.filled {
 		buf := s.window[:]

@@ -8,8 +8,8 @@
 //
 // A share partition has one write in progress, and the next one carries all changes that have come
 // meanwhile. A response leaves when the changes that it reports are durable. A fetch that gets no
-// record waits in a queue of each partition. New records wake the first fetch of the queue, and that
-// one wakes the next if records are left.
+// record waits in a queue of each partition. New records wake the first fetch of the queue, and
+// that one wakes the next if records are left.
 //
 // A share partition is loaded by the first fetch, and dropped when no session uses it. Leader.mu is
 // locked before partition.mu, and partition.mu before the locks of package replica. The package
@@ -50,8 +50,8 @@ type Options struct {
 type Settings struct {
 	share.Settings
 	Committed bool // share.isolation.level is read_committed
-	// Reset is share.auto.offset.reset: replica.LatestTimestamp, replica.EarliestTimestamp, or an age
-	// in ms.
+	// Reset is share.auto.offset.reset: replica.LatestTimestamp, replica.EarliestTimestamp, or an
+	// age in ms.
 	Reset           int64
 	DeadLetterTopic string
 	CopyRecords     bool // dead letters have the content of their records

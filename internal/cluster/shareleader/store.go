@@ -10,7 +10,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Times in ms for the repetitions of a step that cannot succeed yet, for example during an election.
+// Times in ms for the repetitions of a step that cannot succeed yet, for example during an
+// election.
 const (
 	firstPause = 10
 	maxPause   = 500
@@ -127,7 +128,8 @@ func (p *partition) loaded(stored share.State, reset int64) {
 }
 
 // verify drops the partition if its offsets were set or deleted since it was loaded. That happens
-// only while the group is empty, but a session may outlive its member. So each new session verifies.
+// only while the group is empty, but a session may outlive its member. So each new session
+// verifies.
 func (p *partition) verify() {
 	p.mu.Lock()
 	state, start := p.state, p.storedStart

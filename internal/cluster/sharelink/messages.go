@@ -109,7 +109,8 @@ func DecodeRequest(op share.Op, version int16, body []byte) (group string, calls
 		calls = append(calls, &Call{TopicPartition: share.TopicPartition{Topic: topic, Index: index}, Arg: arg})
 	}
 	count := 0
-	// fits limits the memory of the calls, each of which is much larger than its bytes in the request.
+	// fits limits the memory of the calls, each of which is much larger than its bytes in the
+	// request.
 	fits := func(partitions int) bool {
 		if count += partitions; count > callsAtOnce && err == nil {
 			err = errTooManyCalls

@@ -25,8 +25,8 @@ type Options struct {
 	Log    *slog.Logger
 	// Stopping reports that the node shuts down. No request is repeated then.
 	Stopping func() bool
-	// Send sends a request to another node. answer gets the response, or nil after a failure. If the
-	// node is unknown, Send returns false and does not call answer.
+	// Send sends a request to another node. answer gets the response, or nil after a failure. If
+	// the node is unknown, Send returns false and does not call answer.
 	Send func(node int32, frame []byte, answer func(response []byte)) bool
 	// CreateTopic creates __share_group_state. done runs when this node has it, or after a failure.
 	CreateTopic func(done func(error))
@@ -68,8 +68,8 @@ func fail(calls []*Call, code wire.Code) {
 // callsAtOnce is the largest number of calls in one request to another node.
 const callsAtOnce = 10_000
 
-// Ask lets the coordinators of the calls decide, each once. done is called when all calls have their
-// results, on any goroutine and perhaps before Ask returns. It must not block.
+// Ask lets the coordinators of the calls decide, each once. done is called when all calls have
+// their results, on any goroutine and perhaps before Ask returns. It must not block.
 func (l *Link) Ask(op share.Op, group string, calls []*Call, done func()) {
 	switch {
 	case len(calls) == 0:
@@ -169,7 +169,8 @@ func partitionOf(group string, c *Call, topic *meta.Topic) int32 {
 	return coord.Partition(share.Key{Group: group, TopicPartition: c.TopicPartition}.String(), int32(len(topic.Partitions)))
 }
 
-// scatter divides calls by their places and starts each part. It calls done when all parts are done.
+// scatter divides calls by their places and starts each part. It calls done when all parts are
+// done.
 func scatter(calls []*Call, place func(*Call) int32, done func(), start func(place int32, calls []*Call, done func())) {
 	if len(calls) == 1 {
 		start(place(calls[0]), calls, done)

@@ -29,7 +29,7 @@ var (
 
 // deterministic matches the killers that use no real clock. Any other test could fail on an
 // overloaded machine although it has not noticed the mutant.
-var deterministic = regexp.MustCompile(`^(engine|segment|group|txn|wire/record|internal/storage/(logstate|direct)|internal/tools/sim) `)
+var deterministic = regexp.MustCompile(`^(engine|segment|group|share|txn|wire/record|internal/storage/(logstate|direct)|internal/tools/sim) `)
 
 // simulator finds errors in the work of several brokers. It runs seeds of up to eight hours.
 const simulator = "internal/tools/sim TestSeeds -sim.hours 8"
@@ -481,6 +481,21 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"a tombstone removes the offsets of open transactions", "group TestModel", "group/replay.go",
 		"			g.tidy(k.topic)\n			g.removeUnstable(k.topic, k.partition)\n",
 		"			g.tidy(k.topic)\n"},
+	{"only the member with the lock acknowledges a record", "share TestARefusedAcknowledgementChangesNothing", "share/acknowledge.go",
+		"s.member != member {",
+		"false {"},
+	{"a dead letter follows the write of its state", "share TestDeadLettersFollowTheirWrite", "share/partition.go",
+		"s.State == Archiving && s.version <= p.durable",
+		"s.State == Archiving"},
+	{"an old leader does not write a share state", "share TestEpochsFenceOlderRequests", "share/shard.go",
+		"ofLeader && arg.LeaderEpoch < e.LeaderEpoch",
+		"false"},
+	{"a write from before a reset does not change a share state", "share TestEpochsFenceOlderRequests", "share/shard.go",
+		"setsState && e != nil && arg.StateEpoch < e.StateEpoch",
+		"false"},
+	{"a delivery is durable before its response", "broker TestNoRecordIsSentBeforeItsDeliveryIsDurable", "internal/cluster/shareleader/partition.go",
+		"part.version == 0 || part.version <= p.state.Durable()",
+		"true"},
 	{"a transactional commit waits for earlier records of its producer", "internal/cluster/coord TestAProducerWaitsForItsRecords", "internal/cluster/coord/offsets.go",
 		"decided || appending",
 		"false && (decided || appending)"},
