@@ -1,0 +1,322 @@
+package secondreader
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// ErrDamaged means that a start takes the log offline.
+var ErrDamaged = errors.New("the log is damaged")
+
+const (
+	infinite        = math.MaxInt64
+	largestVerified = 32 << 10 // bytes of the last trusted batch
+)
+
+var (
+	segmentName = regexp.MustCompile(`^[0-9]{20}\.log$`)
+	swapName    = regexp.MustCompile(`^[0-9]{20}\.log\.swap$`)
+)
+
+// Topic is what a broker takes from the metadata log and its settings.
+type Topic struct {
+	Name    string
+	ID      ID
+	Fsync   bool // the durability is fsync
+	Compact bool // cleanup.policy contains compact
+}
+
+// Log is a partition after a start.
+type Log struct {
+	Start, End int64
+	Batches    []Batch
+	// HasUnseenDamage means that a part of the log that a start does not verify is damaged.
+	// Readers may then get an error instead of some batches.
+	HasUnseenDamage bool
+
+	inherited []transaction // those that began before the first segment
+}
+
+// recovery has the values of steps 3 to 6, with the names of the page.
+type recovery struct {
+	*Directory
+	log          *Log
+	topic        Topic
+	folder       string
+	slot         slot
+	hasSlot      bool
+	redo         []journalEntry
+	synced, mark int64
+	segments     map[int64][]byte
+	gaps         bool
+}
+
+// Recover returns the log of a partition, or an error that wraps ErrDamaged.
+func (d *Directory) Recover(topic Topic, partition int32) (*Log, error) {
+	r := &recovery{Directory: d, log: &Log{}, topic: topic, folder: folderName(topic.Name, partition)}
+	if !r.findMarks() || r.isStray() {
+		return &Log{}, nil
+	}
+	if err := r.listSegments(); err != nil {
+		return nil, err
+	}
+	bases := slices.Sorted(maps.Keys(r.segments))
+	if len(bases) == 0 {
+		if r.mark > r.log.Start {
+			return nil, damaged("it has no segment, but the mark is %d", r.mark)
+		}
+		return &Log{Start: r.log.Start, End: r.log.Start}, nil
+	}
+	if r.takeShortcut(bases) {
+		r.mark = r.log.End
+	} else if err := r.takeBatches(bases); err != nil {
+		return nil, err
+	}
+	r.log.Start = min(max(r.log.Start, bases[0]), r.log.End)
+	r.log.inherited = r.inheritedTransactions(bases[0])
+	return r.log, nil
+}
+
+func damaged(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrDamaged, fmt.Sprintf(format, args...))
+}
+
+// findMarks is step 3. It returns false if the log is empty because its folder is missing.
+func (r *recovery) findMarks() bool {
+	s, found := r.slots[hashFNV(r.folder)]
+	if found && idsMatch(s.topic, r.topic.ID) {
+		r.slot, r.hasSlot, r.log.Start, r.synced = s, true, s.logStart, s.durable
+	} else if !r.slotsCount() {
+		r.log.Start = OffsetCheckpoint(r.read("log-start-offset-checkpoint"))[r.folder]
+		r.synced = OffsetCheckpoint(r.read("recovery-point-offset-checkpoint"))[r.folder]
+	}
+	for _, e := range r.journal[r.folder] {
+		if idsMatch(e.topic, r.topic.ID) && e.to > r.synced {
+			r.redo = append(r.redo, e)
+		}
+	}
+	if _, err := fs.Stat(r.files, r.folder); err != nil {
+		if r.synced != 0 || len(r.redo) == 0 ||
+			r.redo[0].synced != r.redo[0].from || r.redo[0].from != r.redo[0].segmentBase {
+			return false
+		}
+	}
+	for _, e := range r.redo {
+		r.synced = max(r.synced, e.synced)
+	}
+	r.mark = r.synced
+	if r.hasSlot && r.isPresentBoot(s.boot) && !r.TailLost && !r.topic.Fsync {
+		r.mark = max(r.mark, s.written)
+	}
+	return true
+}
+
+// isStray reports whether the folder belongs to another topic.
+func (r *recovery) isStray() bool {
+	s, found := r.slots[hashFNV(r.folder)]
+	content := string(r.read(r.folder + "/partition.metadata"))
+	text, hasPrefix := strings.CutPrefix(content, "version: 0\ntopic_id: ")
+	if id, err := parseID(text); hasPrefix && err == nil {
+		return !idsMatch(id, r.topic.ID) && !(found && s.topic == r.topic.ID)
+	}
+	return found && !r.hasSlot
+}
+
+// offsetNames returns the files of the folder that match the pattern, by the offset in their name.
+func (r *recovery) offsetNames(pattern *regexp.Regexp) map[int64][]byte {
+	files := map[int64][]byte{}
+	for _, name := range r.names(r.folder, pattern) {
+		if offset, err := strconv.ParseInt(name[:20], 10, 64); err == nil {
+			files[offset] = r.read(r.folder + "/" + name)
+		}
+	}
+	return files
+}
+
+// listSegments is the list of step 4.
+func (r *recovery) listSegments() error {
+	r.segments = r.offsetNames(segmentName)
+	swaps := r.offsetNames(swapName)
+	for _, base := range slices.Sorted(maps.Keys(swaps)) {
+		batches, rest := Split(swaps[base], base)
+		if len(rest) > 0 {
+			return damaged("the swap file of segment %d is malformed", base)
+		}
+		maps.DeleteFunc(r.segments, func(old int64, _ []byte) bool {
+			return old > base && old < endOf(batches, base)
+		})
+		r.segments[base] = swaps[base]
+	}
+	for _, e := range r.redo {
+		bases := slices.Collect(maps.Keys(r.segments))
+		if len(bases) == 0 && e.synced <= e.segmentBase ||
+			len(bases) > 0 && e.segmentBase > slices.Max(bases) {
+			r.segments[e.segmentBase] = nil
+		}
+	}
+	return nil
+}
+
+func endOf(batches []Batch, base int64) int64 {
+	if len(batches) == 0 {
+		return base
+	}
+	return batches[len(batches)-1].End()
+}
+
+// takeShortcut takes all segments as they are, if step 4 allows that.
+func (r *recovery) takeShortcut(bases []int64) bool {
+	base := bases[len(bases)-1]
+	file := r.segments[base]
+	batches, rest := Split(file, base)
+	if len(r.redo) > 0 || len(rest) > 0 {
+		return false
+	}
+	for i, b := range batches {
+		if b.Base() < endOf(batches[:i], base) ||
+			i == len(batches)-1 && len(b) <= largestVerified && !b.ChecksumIsRight() {
+			return false
+		}
+	}
+	end := endOf(batches, base)
+	if r.stop != stopKafka && !(r.slot.clean && r.slot.activeBase == base &&
+		r.slot.activeSize == int64(len(file)) && r.slot.written == end) {
+		return false
+	}
+	r.takeAsTheyAre(bases)
+	r.log.End = end
+	return true
+}
+
+func (r *recovery) takeAsTheyAre(bases []int64) {
+	for _, base := range bases {
+		batches, rest := Split(r.segments[base], base)
+		r.log.HasUnseenDamage = r.log.HasUnseenDamage || !allZero(rest)
+		for _, b := range batches {
+			r.take(b)
+		}
+	}
+}
+
+func (r *recovery) take(b Batch) {
+	if !b.ChecksumIsRight() || b.Base() < endOf(r.log.Batches, 0) {
+		r.log.HasUnseenDamage = true
+	}
+	r.log.Batches = append(r.log.Batches, b)
+}
+
+func allZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
+
+// takeBatches is step 5.
+func (r *recovery) takeBatches(bases []int64) error {
+	cleaned, wasCleaned := OffsetCheckpoint(r.read("cleaner-offset-checkpoint"))[r.folder]
+	r.gaps = r.topic.Compact || r.slot.gaps || wasCleaned
+	gapsBelow := max(r.mark, cleaned)
+	if !r.slotsCount() {
+		gapsBelow = infinite
+	} else if !r.hasSlot && !r.TailLost {
+		gapsBelow, r.gaps = infinite, true
+	}
+	first := 0
+	for i, base := range bases {
+		if base < r.synced {
+			first = i
+		}
+	}
+	r.takeAsTheyAre(bases[:first])
+	for i := first; i < len(bases); i++ {
+		limit, isLast := int64(infinite), i == len(bases)-1
+		if !isLast {
+			limit = bases[i+1]
+		}
+		next, torn, err := r.takeSegment(bases[i], limit, isLast)
+		if err != nil {
+			return err
+		}
+		r.log.End = next
+		if isLast || torn || next < limit && !(r.gaps && limit <= gapsBelow) {
+			if limit < r.mark {
+				return damaged("segment %d is incomplete below the mark %d", bases[i], r.mark)
+			}
+			break
+		}
+	}
+	if r.log.End < r.mark {
+		return damaged("it ends at %d, below the mark %d", r.log.End, r.mark)
+	}
+	return nil
+}
+
+// takeSegment is points 1 to 4 of step 5.
+func (r *recovery) takeSegment(base, limit int64, isLast bool) (next int64, torn bool, err error) {
+	rest, next := r.segments[base], base
+	allowsGaps := func() bool { return r.gaps || !r.hasSlot && !isLast }
+	follows := func(b Batch) bool {
+		return b.Base() == next || b.Base() > next && (allowsGaps() || b.Magic() < 2)
+	}
+	take := func(b Batch) {
+		r.gaps = r.gaps || b.Magic() == 2 && b.Base() > next
+		r.take(b)
+		rest, next = rest[min(len(b), len(rest)):], b.End()
+	}
+	trusted := min(r.mark, limit)
+	for next < trusted && len(rest) > 0 {
+		b := WellFormed(rest, base)
+		if b == nil || !follows(b) {
+			return 0, false, damaged("no batch follows offset %d, below the mark %d", next, r.mark)
+		}
+		if b.End() > trusted {
+			break
+		}
+		if b.End() == trusted && len(b) <= largestVerified && !b.ChecksumIsRight() {
+			return 0, false, damaged("the batch that ends at %d has a wrong checksum", trusted)
+		}
+		take(b)
+	}
+	for {
+		if b := r.journalBatch(next, limit); b != nil && r.isAcceptable(b, base) {
+			take(b)
+		} else if b := WellFormed(rest, base); b != nil && follows(b) && r.isAcceptable(b, base) {
+			take(b)
+		} else {
+			break
+		}
+	}
+	if next < trusted && !allowsGaps() {
+		return 0, false, damaged("segment %d ends at %d, below %d", base, next, trusted)
+	}
+	return next, !allZero(rest), nil
+}
+
+func (r *recovery) isAcceptable(b Batch, base int64) bool {
+	if !b.ChecksumIsRight() || b.End()-1-base > math.MaxInt32 {
+		return false
+	}
+	lowest := int32(-1)
+	for _, earlier := range r.log.Batches {
+		lowest = max(lowest, earlier.LeaderEpoch())
+	}
+	return b.Magic() < 2 || b.LeaderEpoch() >= lowest
+}
+
+// journalBatch returns the journal's batch for next, or nil.
+func (r *recovery) journalBatch(next, limit int64) Batch {
+	i := slices.IndexFunc(r.redo, func(e journalEntry) bool { return e.to > next })
+	if i < 0 || r.redo[i].from > next {
+		return nil
+	}
+	batches, _ := Split(r.redo[i].batches, 0)
+	i = slices.IndexFunc(batches, func(b Batch) bool { return b.End() > next })
+	if i < 0 || batches[i].Magic() != 2 || batches[i].Base() < next || batches[i].Base() >= limit {
+		return nil
+	}
+	return batches[i]
+}
