@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -100,7 +99,7 @@ func (e *entry) next(b []byte) (rest []byte, err error) {
 		*v = int64(binary.BigEndian.Uint64(b[28+8*i:]))
 	}
 	e.batches = b[entryHeader+name : length : length]
-	if _, _, ok := logstate.ParseFolderName(logstate.FolderName(e.topic, e.partition)); !ok || strings.ContainsAny(e.topic, "/\x00") || e.kind != entryRecords && e.kind != entryVoid ||
+	if e.topic == "" || e.partition < 0 || strings.ContainsAny(e.topic, "/\x00") || e.kind != entryRecords && e.kind != entryVoid ||
 		e.kind == entryRecords && (e.base < 0 || e.from < e.base || e.to <= e.from || e.synced < 0 || len(e.batches) == 0) {
 		return nil, errEntry
 	}

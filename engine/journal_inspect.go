@@ -63,7 +63,8 @@ func HasJournal(fsys vfs.FS, path string) bool {
 	return len(names) > 0 && err == nil
 }
 
-// journalNames lists the files of the journal, if meta.properties says that it counts.
+// journalNames lists the files of the journal. As for a start, they count in both versions of
+// meta.properties.
 func (d *Dir) journalNames() (names []string, err error) {
 	b, err := readFile(d.fs, d.path(metaName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -72,7 +73,7 @@ func (d *Dir) journalNames() (names []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.meta, err = parseMetaProperties(b); err != nil || d.meta.version != versionJournal {
+	if d.meta, err = parseMetaProperties(b); err != nil {
 		return nil, nil // for example a directory of Kafka with another version
 	}
 	entries, err := d.fs.ReadDir(d.o.Path)

@@ -640,6 +640,9 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 			continue
 		}
 		h, err := headerAt(o.segments, offset-1)
+		if errors.Is(err, errNoBatch) && i == 1 {
+			return l.rebuildEpochs(o) // the log ends with a gap, so no batch confirms the checkpoint
+		}
 		if errors.Is(err, errNoBatch) || i >= 2 && errors.As(err, &corrupt) {
 			continue // only reads of the damaged part fail
 		}

@@ -190,7 +190,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		ro := segment.RecoverOptions{
 			From:     verified,
 			Durable:  l.syncedTo.Load(),
-			MinEpoch: o.epochs.Latest(),
+			MinEpoch: o.lowestEpoch(mark <= base),
 			// Without the table and the checkpoint of the cleaner, only the batches show that a topic
 			// was compacted once. Compaction leaves the last segment alone.
 			Holes:          gaps || unmarked && i+1 < len(ls.bases),
@@ -236,6 +236,22 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		o.unflushed = append(o.unflushed, s)
 	}
 	return total, nil
+}
+
+// lowestEpoch returns the lowest leader epoch that a verified batch of the next segment may have. The
+// checkpoint alone cannot decide that. After a power cut it may be from before a truncation, and name
+// an epoch above that of the present batches. So the batch before the verified ones lowers the limit.
+// That batch is in an earlier segment if the whole segment is verified; else segment.Recover finds it.
+func (o *opened) lowestEpoch(wholeSegment bool) int32 {
+	if !wholeSegment {
+		return o.epochs.Latest()
+	}
+	if len(o.segments) > 0 {
+		if h, err := headerAt(o.segments, o.active().NextOffset()-1); err == nil {
+			return min(o.epochs.Latest(), h.LeaderEpoch())
+		}
+	}
+	return record.NoLeaderEpoch
 }
 
 // expectsOffsetGaps reports whether offsets may be missing because the log is or was compacted, by

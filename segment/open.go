@@ -215,7 +215,12 @@ func (s *Segment) checkIndexes() error {
 		s.o.Log.Warn("rebuilding the indexes", "path", s.name(), "err", err)
 		damage := s.rebuild()
 		if err = damage; err == nil || isCorrupt(err) {
-			if _, timestamp, offset, _, err = s.lastEntries(); err != nil && damage != nil {
+			_, timestamp, offset, _, err = s.lastEntries()
+			if damage == nil && errors.As(err, &bad) {
+				// The new indexes describe the log, so its offsets are wrong. The disk has not failed.
+				damage = &CorruptError{s.name(), 0, fmt.Errorf("the batches do not fit the segment: %w", err)}
+			}
+			if err != nil && damage != nil {
 				err = damage
 			}
 		}

@@ -20,7 +20,7 @@ type RecoverOptions struct {
 	// Durable is the offset below which everything was synced, at most From. It becomes FlushedTo.
 	Durable int64
 	// MinEpoch is a lower limit for the leader epochs of the batches from From on. Leader epochs
-	// never decrease.
+	// never decrease. If the batch before From has a lower epoch, that one is the limit.
 	MinEpoch int32
 	// Holes allows missing offsets, which compaction leaves.
 	Holes bool
@@ -109,6 +109,8 @@ type recovery struct {
 	out  Recovered
 
 	short bool // the file ends inside a batch
+	// epochBefore is the leader epoch of the last batch below From, or MinEpoch if there is none.
+	epochBefore int32
 }
 
 // errIndex means that an index entry leads to a position where no batch begins.
@@ -211,6 +213,7 @@ func (c *recovery) walk(position, next int64) (int64, int64, error) {
 	r := &reader{s: c.s, f: &files{log: c.log}, limit: c.size, block: true}
 	defer r.done()
 	first := true
+	c.epochBefore = c.ro.MinEpoch
 	for next < c.ro.From && position < c.size {
 		b, err := r.header(position)
 		if err == nil && !c.follows(b, next) {
@@ -242,7 +245,7 @@ func (c *recovery) walk(position, next int64) (int64, int64, error) {
 			c.w.s.stamps.max, c.w.s.stamps.offset = t, b.LastOffset()
 		}
 		first = false
-		next = b.NextOffset()
+		next, c.epochBefore = b.NextOffset(), b.LeaderEpoch()
 		if c.fn != nil && next > c.ro.Replay {
 			if b.Control() {
 				whole := make(record.Batch, size)
@@ -277,7 +280,7 @@ func (c *recovery) lost(position, next int64) error {
 func (c *recovery) verify(position, next int64) (reason string, err error) {
 	c.out.Position, c.out.NextOffset = position, next
 	sc := scanner{log: c.log, position: position, size: c.size}
-	epoch := c.ro.MinEpoch
+	epoch := min(c.ro.MinEpoch, max(c.epochBefore, record.NoLeaderEpoch))
 	for {
 		if redone, err := c.redo(epoch); err != nil {
 			return "", err
