@@ -30,7 +30,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz soak gate bench-kafka bench-page bench-sustained growth compat compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-page bench-sustained growth compat compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-15s %s\n", $$1, $$2}'
@@ -128,12 +128,21 @@ crash-disks: build ## the half of crash with the real binary and real file syste
 mutants: ## remove each guard from the code and expect a failing test; N=6: six, chosen by SEED; GUARD=regexp: by name; KILLERS=deterministic or timed: by kind of test
 	$(GO) test ./internal/testing/mutants -vet=off -count=1 -v -timeout 180m -mutants $(or $(N),1000) $(if $(GUARD),-guard '$(GUARD)') $(if $(KILLERS),-killers $(KILLERS))
 
-fuzz: ## run every fuzz target for T (default 60s each); N=1000000: on so many inputs, blindly, which is some ten times as many a second
+fuzz: $(if $(N),,build) ## run every fuzz target for T (default 60s each); TARGETS="a b": only these; N=1000000: on so many inputs, blindly, which is some ten times as many a second
+ifeq ($(N),)
+	$(BIN) fuzz run --time $(T) $(if $(CORPUS),--corpus $(CORPUS)) $(TARGETS)
+else
 	@set -eo pipefail; seen=$$($(GO) env GOCACHE)/fuzz; mkdir -p $$seen; \
 	grep -rHo --include='*_test.go' --exclude-dir=bin --exclude-dir=dist '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort -u | while read -r dir f; do \
-	  echo "== $$f"; $(if $(N),\
-	  $(GO) test $$dir -vet=off -run "^$$f$$" -v -timeout 0 -executions $(N) -corpus $$seen </dev/null | grep -v -e '^===' -e '^    --- PASS',\
-	  $(GO) test $$dir -vet=off -run '^$$' -fuzz "^$$f$$" -fuzztime $(T) -fuzzminimizetime 100x </dev/null); done
+	  [[ " $(or $(TARGETS),$${f#Fuzz}) " = *" $${f#Fuzz} "* ]] || continue; echo "== $$f"; \
+	  $(GO) test $$dir -vet=off -run "^$$f$$" -v -timeout 0 -executions $(N) -corpus $$seen </dev/null | grep -v -e '^===' -e '^    --- PASS'; done
+endif
+
+fuzz-coverage: ## list the lines of the storage decoders and of recovery that the corpus does not reach; fails below 90 %
+	@.ci/fuzz-coverage
+
+fuzz-mutants: ## plant each bug of fuzz/mutants/bugs_test.go, and expect fuzzing to find nine of ten; BUG=regexp: by name
+	$(GO) test ./fuzz/mutants -vet=off -count=1 -v -timeout 180m -plant '$(or $(BUG),.)' -search $(T)
 
 soak: ## the full figures, 35 minutes: KILLS (200) kills -9 under load and under groups, ROUNDS rebalance storms, 2 GiB compacted beside Kafka, every client's 200,000 records
 	MILLRACE_TEST_FULL=1 $(GO) test ./test/e2e -count=1 -v -run 'TestKill|TestRebalanceStorm' -timeout 60m -kills $(or $(KILLS),200) -storm-rounds $(ROUNDS)

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/fuzz/compare"
 	"github.com/millrace/millrace/internal/base/invariant"
 )
 
@@ -34,20 +35,26 @@ type Target struct {
 	Name  string // name of its test without the prefix Fuzz
 	About string // the property that it checks for every input
 	Names string // names of its arguments
-	run   any    // func(t T, ...) with argument types that go test -fuzz supports
+	run   any    // func(t T, ...) with argument types that go test -fuzz supports; see IsLinked
 }
 
 // Targets lists all targets, sorted by name.
 var Targets = []Target{
 	{"BatchCheck", "checks a batch with a valid header and any content, for each codec; errors have Kafka's codes", "codec count flags block", BatchCheck},
 	{"BatchDecode", "splits any bytes into batches, as a log reader does", "bytes", BatchDecode},
+	{"BatchRecords", "reads any batch; the second reader and franz-go must accept it alike and return the same records", "input", compare.BatchRecords},
 	{"BrokerFrame", "sends two frames on one connection of a running broker; other connections must still be served", "first second", BrokerFrame},
 	{"ConfigListeners", "reads any value of listeners; without permission no listener may accept other machines", "listeners", ConfigListeners},
 	{"ConfigProperties", "reads any text as server.properties; each error must name its place", "text", ConfigProperties},
 	{"ConsumerProtocol", "upgrades a classic group whose member has any subscription and assignment; another codec must read the same topics and partitions", "subscription assignment", ConsumerProtocol},
+	{"Directory", "builds a data directory with a script and crashes; the broker must serve what the second reader finds", "script", compare.Directory},
+	{"DirectoryDamage", "changes fields in the files of a directory; the broker and the second reader must recover the same log", "input", compare.DirectoryDamage},
 	{"EngineCleaner", "appends, compacts, kills and cuts the power; the log must give the table of all appended records", "operations", EngineCleaner},
 	{"EngineFiles", "decodes any content of a small file of a log directory, such as a checkpoint or a snapshot", "kind content", EngineFiles},
 	{"EngineLog", "runs operations, kills and power cuts on a log; synced batches must not be lost", "operations", EngineLog},
+	{"Entries", "decodes any batch of the metadata log, any snapshot and any ballot", "bytes", nil},
+	{"Feed", "passes any bytes to a connection, in pieces of any size", "stream step", nil},
+	{"FileValues", "decodes any index or small file; the values must be those of docs/format.md, and each byte in one field", "input", compare.FileValues},
 	{"GroupRecord", "replays any record of __consumer_offsets; another codec must read the same values", "key value", GroupRecord},
 	{"GroupRequests", "sends any sequence of requests to a group coordinator; a follower must have the same state, and each request one answer", "key value requests", GroupRequests},
 	{"IndexLookup", "looks up an offset in any index file; the result must equal that of a linear search", "entries base target size", IndexLookup},
@@ -56,9 +63,15 @@ var Targets = []Target{
 	{"JKSStore", "reads any bytes as a Java keystore; it must have the same entries with and without its password", "store password", JKSStore},
 	{"JoinRequest", "sends any request to join a cluster without a token; it must get no certificate", "request", JoinRequest},
 	{"JoinToken", "parses any text as a join token; written again, it must be the same", "text", JoinToken},
+	{"JournalGroups", "reads any content of a journal file; each entry must lie inside it", "file", nil},
+	{"JournalReplay", "starts a log with any entries in the journal; a second start must find the same", "entries", nil},
 	{"KeyStore", "reads any bytes as a keystore and a truststore of any format; each key must have its certificate", "store password", KeyStore},
+	{"KraftLog", "reads any bytes as Kafka's metadata log; after a crash they must give the same image", "batches", nil},
+	{"KraftRecord", "decodes any record of Kafka's metadata log; written again, it must be the same", "record", nil},
 	{"LegacyDecode", "reads any message sets of formats 0 and 1; the records must be the same as in a batch of format 2", "bytes", LegacyDecode},
+	{"LegacyRecords", "reads any entry of format 0 or 1; the second reader must return the same records", "input", compare.LegacyRecords},
 	{"LoginFrames", "sends two frames and a request for metadata without a login; that request must get no answer", "first second", LoginFrames},
+	{"Messages", "decodes any message between voters; encoded again, it must be accepted", "body", nil},
 	{"MetaRecord", "decodes any record of the metadata log, and applies it completely or not at all", "record", MetaRecord},
 	{"MetaSnapshot", "decodes any snapshot of the cluster image; encoding it must give an equal snapshot", "snapshot", MetaSnapshot},
 	{"PeerFrame", "decodes any frame of the replication protocol; encoding it must give the same bytes", "frame", PeerFrame},
@@ -66,6 +79,7 @@ var Targets = []Target{
 	{"Recompress", "stores a client's batch with another compression.type; the records must be the same", "codec count how block", Recompress},
 	{"SASLMessages", "sends two messages to a SASL mechanism without the password; the login must fail", "mechanism first second", SASLMessages},
 	{"SASLToken", "verifies any text as a signed token; it must be refused", "token", SASLToken},
+	{"SegmentBatches", "starts a log from any bytes in its segments; the second reader must find the same batches", "input", compare.SegmentBatches},
 	{"SegmentRecover", "recovers a segment from any three files; the result is a log of valid batches, and a second recovery changes nothing", "log offsets times from fix", SegmentRecover},
 	{"Settings", "sets any value of any setting; it must be refused with a message, or take effect and be described", "name text", Settings},
 	{"ShareRecord", "replays any record of __share_group_state; the state must survive a snapshot, and a leader must finish its records", "key value", ShareRecord},
@@ -86,6 +100,10 @@ func Find(name string) *Target {
 	}
 	return nil
 }
+
+// IsLinked reports whether this package can run the target. The others are tests of their own
+// packages, and need a checkout.
+func (t *Target) IsLinked() bool { return t.run != nil }
 
 // Arguments returns the types of the arguments of a target. An input file is parsed with them.
 func (t *Target) Arguments() []reflect.Type {

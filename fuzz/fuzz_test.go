@@ -4,34 +4,30 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/fuzz/checkout"
 	"github.com/millrace/millrace/fuzz/input"
 )
 
-// `millrace fuzz repro` finds targets only in the table, and `go test -fuzz` only those with a
-// test.
+// Outside a checkout `millrace fuzz` finds targets only in the table, and `go test -fuzz` finds only
+// those with a test.
 func TestTargetsAreTheTests(t *testing.T) {
-	files, err := filepath.Glob("*_test.go")
+	found, err := checkout.Targets("..")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var tests, table []string
-	for _, name := range files {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range regexp.MustCompile(`(?m)^func Fuzz(\w+)`).FindAllSubmatch(text, -1) {
-			tests = append(tests, string(m[1]))
-		}
+	for _, target := range found {
+		tests = append(tests, target.Name)
 	}
-	slices.Sort(tests)
 	for _, target := range Targets {
 		table = append(table, target.Name)
+		if !target.IsLinked() {
+			continue
+		}
 		if got, want := len(target.Arguments()), len(strings.Fields(target.Names)); got != want {
 			t.Errorf("%s takes %d arguments and names %d", target.Name, got, want)
 		}
@@ -111,6 +107,9 @@ func TestSeedsOfRealFiles(t *testing.T) {
 		for _, s := range Seeds(name, content) {
 			targets[s.Target] = true
 			target := Find(s.Target)
+			if !target.IsLinked() {
+				continue
+			}
 			if _, err := input.Parse(string(input.Append(nil, s.Input)), target.Arguments()); err != nil {
 				t.Errorf("%s for %s: %v", name, s.Target, err)
 			} else if found := target.Run(s.Input); found != "" {
@@ -118,7 +117,7 @@ func TestSeedsOfRealFiles(t *testing.T) {
 			}
 		}
 	}
-	for _, want := range []string{"BatchCheck", "BatchDecode", "EngineFiles", "IndexLookup", "Recompress", "SegmentRecover"} {
+	for _, want := range []string{"BatchCheck", "BatchDecode", "BatchRecords", "EngineFiles", "FileValues", "IndexLookup", "Recompress", "SegmentRecover"} {
 		if !targets[want] {
 			t.Errorf("no file of Kafka's is a seed for %s: %v", want, targets)
 		}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/fuzz/compare"
+	"github.com/millrace/millrace/internal/storage/fields"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -21,7 +23,22 @@ type Seed struct {
 // target takes files with that name.
 func Seeds(name string, content []byte) []Seed {
 	name = filepath.Base(name)
+	seeds := decoderSeeds(name, content)
+	if input := compare.FileInput(name, content[:min(len(content), maxSeed)]); input != nil {
+		seeds = append(seeds, Seed{"FileValues", []any{input}})
+	}
+	return seeds
+}
+
+// decoderSeeds returns the seeds for the targets that read only this kind of file.
+func decoderSeeds(name string, content []byte) []Seed {
 	switch suffix := filepath.Ext(name); {
+	case fields.KindOf(name) == fields.Journal:
+		return []Seed{{"JournalGroups", []any{content[:min(len(content), maxSeed)]}}}
+	case fields.KindOf(name) == fields.Ballot:
+		return []Seed{{"Entries", []any{content[:min(len(content), 4096)]}}} // one page
+	case suffix == ".checkpoint":
+		return []Seed{{"Entries", []any{content[:min(len(content), maxSeed)]}}}
 	case suffix == ".log":
 		return logSeeds(content)
 	case suffix == ".index" || suffix == ".timeindex":
@@ -55,6 +72,7 @@ func logSeeds(content []byte) (seeds []Seed) {
 		if c := b.Codec() & 7; !codecs[c] && b.CheckHeader() == nil {
 			codecs[c] = true
 			seeds = append(seeds, Seed{"BatchCheck", []any{uint8(c), uint16(b.Count()), uint8(0), []byte(b.Records())}},
+				Seed{"BatchRecords", []any{append([]byte{0, 0}, b...)}},
 				Seed{"Recompress", []any{uint8(c), uint16(b.Count()), uint8(c), []byte(b.Records())}})
 		}
 		whole, rest = whole+len(b), after

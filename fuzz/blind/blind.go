@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -21,6 +22,8 @@ import (
 var (
 	executions = flag.Int("executions", 200, "random inputs for each fuzz target after its seeds; the same number gives the same inputs")
 	corpus     = flag.String("corpus", "", "directory with more seeds, such as $(go env GOCACHE)/fuzz, where go test -fuzz stores them")
+	only       = flag.String("input", "", "run only the input in this file")
+	export     = flag.String("export", "", "directory that gets the bytes of each seed, for libFuzzer")
 )
 
 // Fuzz replaces f.Fuzz. The first parameter of target is an interface that *testing.T and
@@ -32,6 +35,9 @@ func Fuzz(f *testing.F, target any) {
 	in := []reflect.Type{reflect.TypeFor[*testing.T]()}
 	for i := 1; i < run.Type().NumIn(); i++ {
 		in = append(in, run.Type().In(i))
+	}
+	if *only != "" {
+		runFile(f, run, in[1:])
 	}
 	fuzzing := flag.Lookup("test.fuzz").Value.String() != ""
 	var m generator
@@ -46,6 +52,9 @@ func Fuzz(f *testing.F, target any) {
 	}
 	if *corpus != "" {
 		m.read(f, *corpus, in[1:])
+	}
+	if *export != "" {
+		exportSeeds(f, m.pool)
 	}
 	if len(m.seeds) == 0 {
 		return // -run has selected none of the seeds
@@ -78,6 +87,41 @@ func Fuzz(f *testing.F, target any) {
 	ended = !f.Failed()
 	took := cpuTime() - began
 	f.Logf("%d executions from %d seeds in %v of CPU: %.0f a second", n, len(m.seeds), took.Round(time.Millisecond), float64(n)/took.Seconds())
+}
+
+// exportSeeds writes each seed to a file of its own, below the directory of the flag -export.
+func exportSeeds(f *testing.F, seeds [][]byte) {
+	dir := filepath.Join(*export, f.Name())
+	err := os.MkdirAll(dir, 0o755)
+	for i := 0; i < len(seeds) && err == nil; i++ {
+		err = os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), seeds[i], 0o644)
+	}
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+// runFile runs a target on the file of the flag -input, and ends the test. Package checkout reads the
+// two lines that it prints.
+func runFile(f *testing.F, run reflect.Value, types []reflect.Type) {
+	text, err := os.ReadFile(*only)
+	if err != nil {
+		f.Fatal(err)
+	}
+	parsed, err := input.Parse(string(text), types)
+	if err != nil {
+		f.Fatal("the file is not an input of this target: ", err)
+	}
+	values := []reflect.Value{reflect.ValueOf(f)}
+	for _, v := range parsed {
+		values = append(values, reflect.ValueOf(v))
+	}
+	fmt.Println("the input runs")
+	if run.Call(values); f.Failed() {
+		f.FailNow()
+	}
+	fmt.Println("the input has passed")
+	f.SkipNow()
 }
 
 func cpuTime() time.Duration {

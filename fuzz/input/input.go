@@ -78,7 +78,7 @@ func parseValue(line string, want reflect.Type) (any, error) {
 	case reflect.Bool:
 		b, err := strconv.ParseBool(literal)
 		return b, err
-	case reflect.Uint8, reflect.Uint16:
+	case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		if strings.HasPrefix(literal, "'") {
 			r, _, rest, err := strconv.UnquoteChar(literal[1:], '\'')
 			if err == nil && rest != "'" {

@@ -2,12 +2,17 @@ package kraft
 
 import (
 	"bytes"
+	"encoding/binary"
+	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/millrace/millrace/fuzz/blind"
 	"github.com/millrace/millrace/internal/storage/schema"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // Any bytes are read or refused without a panic, also by an image that has a topic. If a record is
@@ -44,6 +49,41 @@ func FuzzKraftRecord(f *testing.F) {
 		}
 		if again, _ := encode(r); !bytes.Equal(again, written) {
 			t.Fatalf("%x is written as %x, and then as %x", b, written, again)
+		}
+	})
+}
+
+// Any batches are read or refused as a metadata log. If a clean log is accepted, it gives the same
+// image after a crash of Kafka, and as the file from which Kafka creates a new log.
+func FuzzKraftLog(f *testing.F) {
+	file, err := Bootstrap([]meta.Record{meta.TopicRecord{Name: "orders", ID: id},
+		meta.PartitionRecord{TopicID: id, Partition: meta.Partition{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}}}, 1)
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(file)
+	f.Add(file[:len(file)-3])
+	dir := f.TempDir()
+	log, clean := filepath.Join(dir, Folder, "00000000000000000000.log"), filepath.Join(dir, CleanName)
+	if err := errors.Join(os.Mkdir(filepath.Dir(log), 0o755), os.Symlink(log, filepath.Join(dir, BootstrapName))); err != nil {
+		f.Fatal(err)
+	}
+	blind.Fuzz(f, func(t testing.TB, content []byte) {
+		content = bytes.Clone(content)
+		for b, rest, err := record.Next(content); err == nil; b, rest, err = record.Next(rest) {
+			binary.BigEndian.PutUint32(b[17:], record.CRC32C(b[21:]))
+		}
+		if err := errors.Join(os.WriteFile(log, content, 0o644), os.WriteFile(clean, nil, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+		want, cleanErr := Read(dir)
+		if err := os.Remove(clean); err != nil {
+			t.Fatal(err)
+		}
+		for _, read := range []func(string) (*Metadata, error){Read, ReadBootstrap} {
+			if got, err := read(dir); cleanErr == nil && (err != nil || got.Image.String() != want.Image.String()) {
+				t.Fatalf("a clean log gives\n%s\nand the same bytes also give %v, %v", want.Image, got, err)
+			}
 		}
 	})
 }

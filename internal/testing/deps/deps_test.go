@@ -122,6 +122,7 @@ var packages = []rule{
 	{0, "internal/testing/effort", ""},
 	{0, "internal/testing/wait", ""},
 	{0, "internal/testing/page", ""},
+	{0, "internal/testing/secondreader", ""},
 	{0, "internal/testing/trace", ""},
 	{8, "bench", ""}, // uses a broker only over TCP; may use wire for encoded batches
 }

@@ -152,9 +152,9 @@ func (b Batch) legacyRecord() (Record, error) {
 	if b.Magic() == 1 {
 		r.Timestamp = i64(c.take(8), 0)
 	}
-	r.Key, r.Value = c.nullable(c.int32()), c.nullable(c.int32())
-	if c.failed || len(c.rest) > 0 {
-		return r, errors.New("key and value do not fill the entry")
+	r.Key, r.Value = c.nullable(max(c.int32(), -1)), c.nullable(max(c.int32(), -1))
+	if c.failed {
+		return r, errors.New("key and value do not fit into the entry")
 	}
 	return r, nil
 }
@@ -164,27 +164,44 @@ func (b Batch) legacyRecords() ([]Record, error) {
 	if err != nil || b.attributes()&codecMask == 0 {
 		return []Record{outer}, err
 	}
+	if b.attributes()&codecMask > 3 || outer.Value == nil {
+		return nil, errors.New("the entry has an unknown codec or no value")
+	}
 	plain, err := decompress(b.attributes()&codecMask, outer.Value)
 	if err != nil {
 		return nil, err
 	}
-	entries, rest := Split(plain, math.MinInt64)
-	if len(rest) > 0 || len(entries) == 0 {
-		return nil, errors.New("the value is not a series of entries")
+	var entries []Batch
+	for len(plain) > 16 {
+		length := i32(plain, 8)
+		if plain[16] > 1 || length < 14+8*int64(plain[16]) || length > math.MaxInt32-12 {
+			return nil, errors.New("the value is not a series of entries")
+		}
+		if length > int64(len(plain)-12) {
+			break
+		}
+		entries, plain = append(entries, plain[:12+length]), plain[12+length:]
+	}
+	if len(entries) == 0 {
+		return nil, errors.New("the value has no entry")
+	}
+	last, shifts := entries[len(entries)-1].Base(), b.Magic() == 1 && outer.Offset != 0
+	if shifts && (last < 0 || outer.Offset-last < 0) {
+		return nil, errors.New("the last inner offset is out of range")
 	}
 	var records []Record
 	for _, entry := range entries {
-		if entry.Magic() != b.Magic() || entry.attributes()&codecMask != 0 {
-			return nil, errors.New("an inner entry has a codec or another format")
+		if entry.attributes()&codecMask != 0 {
+			return nil, errors.New("an inner entry has a codec")
 		}
 		r, err := entry.legacyRecord()
 		if err != nil {
 			return nil, err
 		}
-		if b.Magic() == 1 && outer.Offset != 0 {
-			r.Offset += outer.Offset - entries[len(entries)-1].Base()
+		if shifts {
+			r.Offset += outer.Offset - last
 		}
-		if b.Magic() == 1 && b.attributes()&logAppendTime != 0 {
+		if b.Magic() == 1 && entry.Magic() == 1 && b.attributes()&logAppendTime != 0 {
 			r.Timestamp = outer.Timestamp
 		}
 		records = append(records, r)

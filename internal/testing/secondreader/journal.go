@@ -2,7 +2,6 @@ package secondreader
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -13,7 +12,7 @@ const (
 	searchedForMore = 1_077_248 // bytes behind a chain
 )
 
-var journalName = regexp.MustCompile(`^millrace-journal-[0-9a-f]{16}$`)
+const journalName = `^millrace-journal-[0-9a-fA-F]{16}$`
 
 type journalEntry struct {
 	folder                        string
@@ -148,5 +147,6 @@ func readEntry(b []byte) (e journalEntry, valid bool) {
 	}
 	hasRecords := kind == 1 && len(e.batches) > 0 && e.synced >= 0 &&
 		0 <= e.segmentBase && e.segmentBase <= e.from && e.from < e.to
-	return e, topic != "" && !strings.ContainsAny(topic, "/\x00") && (e.void || hasRecords)
+	return e, topic != "" && i32(b, 24) >= 0 &&
+		!strings.ContainsAny(topic, "/\x00") && (e.void || hasRecords)
 }

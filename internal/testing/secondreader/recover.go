@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"maps"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,9 +20,9 @@ const (
 	largestVerified = 32 << 10 // bytes of the last trusted batch
 )
 
-var (
-	segmentName = regexp.MustCompile(`^[0-9]{20}\.log$`)
-	swapName    = regexp.MustCompile(`^[0-9]{20}\.log\.swap$`)
+const (
+	segmentName = `^[0-9]{20}\.log$`
+	swapName    = `^[0-9]{20}\.log\.swap$`
 )
 
 // Topic is what a broker takes from the metadata log and its settings.
@@ -57,11 +56,14 @@ type recovery struct {
 	synced, mark int64
 	segments     map[int64][]byte
 	gaps         bool
+	// verifiedEpoch is the largest leader epoch in the verified parts so far.
+	verifiedEpoch int32
 }
 
 // Recover returns the log of a partition, or an error that wraps ErrDamaged.
 func (d *Directory) Recover(topic Topic, partition int32) (*Log, error) {
-	r := &recovery{Directory: d, log: &Log{}, topic: topic, folder: folderName(topic.Name, partition)}
+	r := &recovery{Directory: d, log: &Log{}, topic: topic, verifiedEpoch: -1}
+	r.folder = folderName(topic.Name, partition)
 	if !r.findMarks() || r.isStray() {
 		return &Log{}, nil
 	}
@@ -122,16 +124,16 @@ func (r *recovery) findMarks() bool {
 // isStray reports whether the folder belongs to another topic.
 func (r *recovery) isStray() bool {
 	s, found := r.slots[hashFNV(r.folder)]
-	content := string(r.read(r.folder + "/partition.metadata"))
-	text, hasPrefix := strings.CutPrefix(content, "version: 0\ntopic_id: ")
-	if id, err := parseID(text); hasPrefix && err == nil {
-		return !idsMatch(id, r.topic.ID) && !(found && s.topic == r.topic.ID)
+	lines := strings.Split(string(r.read(r.folder+"/partition.metadata"))+"\n", "\n")
+	text, hasPrefix := strings.CutPrefix(strings.TrimSpace(lines[1]), "topic_id: ")
+	if id, err := parseID(text); strings.TrimSpace(lines[0]) == "version: 0" && hasPrefix && err == nil {
+		return r.topic.ID != ID{} && id != r.topic.ID && !(found && s.topic == r.topic.ID)
 	}
 	return found && !r.hasSlot
 }
 
 // offsetNames returns the files of the folder that match the pattern, by the offset in their name.
-func (r *recovery) offsetNames(pattern *regexp.Regexp) map[int64][]byte {
+func (r *recovery) offsetNames(pattern string) map[int64][]byte {
 	files := map[int64][]byte{}
 	for _, name := range r.names(r.folder, pattern) {
 		if offset, err := strconv.ParseInt(name[:20], 10, 64); err == nil {
@@ -180,16 +182,19 @@ func (r *recovery) takeShortcut(bases []int64) bool {
 	if len(r.redo) > 0 || len(rest) > 0 {
 		return false
 	}
-	for i, b := range batches {
-		if b.Base() < endOf(batches[:i], base) ||
-			i == len(batches)-1 && len(b) <= largestVerified && !b.ChecksumIsRight() {
-			return false
-		}
-	}
 	end := endOf(batches, base)
 	if r.stop != stopKafka && !(r.slot.clean && r.slot.activeBase == base &&
 		r.slot.activeSize == int64(len(file)) && r.slot.written == end) {
 		return false
+	}
+	for i, b := range batches {
+		if b.Base() < endOf(batches[:i], base) || b.End()-1-base > math.MaxInt32 {
+			r.log.HasUnseenDamage = true // a start compares only the last batches
+			return false
+		}
+		if i == len(batches)-1 && len(b) <= largestVerified && !b.ChecksumIsRight() {
+			return false
+		}
 	}
 	r.takeAsTheyAre(bases)
 	r.log.End = end
@@ -199,14 +204,18 @@ func (r *recovery) takeShortcut(bases []int64) bool {
 func (r *recovery) takeAsTheyAre(bases []int64) {
 	for _, base := range bases {
 		batches, rest := Split(r.segments[base], base)
-		r.log.HasUnseenDamage = r.log.HasUnseenDamage || !allZero(rest)
+		r.log.HasUnseenDamage = r.log.HasUnseenDamage || len(rest) > 0
 		for _, b := range batches {
-			r.take(b)
+			r.take(b, base)
 		}
 	}
 }
 
-func (r *recovery) take(b Batch) {
+// take adds a batch of the segment with that base offset to the log.
+func (r *recovery) take(b Batch, base int64) {
+	for later := range r.segments {
+		r.log.HasUnseenDamage = r.log.HasUnseenDamage || later > base && b.End() > later
+	}
 	if !b.ChecksumIsRight() || b.Base() < endOf(r.log.Batches, 0) {
 		r.log.HasUnseenDamage = true
 	}
@@ -264,7 +273,7 @@ func (r *recovery) takeSegment(base, limit int64, isLast bool) (next int64, torn
 	}
 	take := func(b Batch) {
 		r.gaps = r.gaps || b.Magic() == 2 && b.Base() > next
-		r.take(b)
+		r.take(b, base)
 		rest, next = rest[min(len(b), len(rest)):], b.End()
 	}
 	trusted := min(r.mark, limit)
@@ -280,6 +289,9 @@ func (r *recovery) takeSegment(base, limit int64, isLast bool) (next int64, torn
 			return 0, false, damaged("the batch that ends at %d has a wrong checksum", trusted)
 		}
 		take(b)
+	}
+	if next < trusted && len(rest) == 0 && !allowsGaps() {
+		return 0, false, damaged("the file of segment %d ends at %d, below %d", base, next, trusted)
 	}
 	for {
 		if b := r.journalBatch(next, limit); b != nil && r.isAcceptable(b, base) {
@@ -300,11 +312,17 @@ func (r *recovery) isAcceptable(b Batch, base int64) bool {
 	if !b.ChecksumIsRight() || b.End()-1-base > math.MaxInt32 {
 		return false
 	}
-	lowest := int32(-1)
-	for _, earlier := range r.log.Batches {
-		lowest = max(lowest, earlier.LeaderEpoch())
+	if b.Magic() == 2 && b.LeaderEpoch() < r.verifiedEpoch {
+		return false
 	}
-	return b.Magic() < 2 || b.LeaderEpoch() >= lowest
+	for _, earlier := range r.log.Batches {
+		if b.Magic() == 2 && b.LeaderEpoch() < earlier.LeaderEpoch() {
+			r.log.HasUnseenDamage = true // a start may not know the epochs below the mark
+			return false
+		}
+	}
+	r.verifiedEpoch = max(r.verifiedEpoch, b.LeaderEpoch())
+	return true
 }
 
 // journalBatch returns the journal's batch for next, or nil.
@@ -313,10 +331,18 @@ func (r *recovery) journalBatch(next, limit int64) Batch {
 	if i < 0 || r.redo[i].from > next {
 		return nil
 	}
-	batches, _ := Split(r.redo[i].batches, 0)
-	i = slices.IndexFunc(batches, func(b Batch) bool { return b.End() > next })
-	if i < 0 || batches[i].Magic() != 2 || batches[i].Base() < next || batches[i].Base() >= limit {
-		return nil
+	for rest := r.redo[i].batches; len(rest) >= 61 && rest[16] == 2; {
+		size := 12 + i32(rest, 8)
+		if size < 61 || size > int64(len(rest)) {
+			break
+		}
+		b := Batch(rest[:size])
+		if rest = rest[size:]; b.End() > next {
+			if b.Base() < next || b.Base() >= limit {
+				break
+			}
+			return b
+		}
 	}
-	return batches[i]
+	return nil
 }

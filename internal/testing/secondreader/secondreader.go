@@ -17,6 +17,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // ID is the id of a topic or a directory. The zero value means "unknown".
@@ -45,7 +46,19 @@ const (
 	stopCrash
 )
 
-var ourMarker = regexp.MustCompile(`"millrace":([0-9]+)}`)
+const ourMarker = `"millrace":\s*([0-9]+)\s*(}|$)`
+
+var patterns sync.Map
+
+// compiled returns a regular expression. None is compiled before its first use, because the binary
+// links this package and must start quickly.
+func compiled(pattern string) *regexp.Regexp {
+	known, found := patterns.Load(pattern)
+	if !found {
+		known, _ = patterns.LoadOrStore(pattern, regexp.MustCompile(pattern))
+	}
+	return known.(*regexp.Regexp)
+}
 
 // Open reads the files that all logs of a directory share. bootID is that of the recovering system.
 func Open(files fs.FS, bootID string) (*Directory, error) {
@@ -59,7 +72,7 @@ func Open(files fs.FS, bootID string) (*Directory, error) {
 	known := valid && header.directory == id
 
 	marker, err := fs.ReadFile(files, ".kafka_cleanshutdown")
-	hasMarker, ours := err == nil, ourMarker.FindSubmatch(marker)
+	hasMarker, ours := err == nil, compiled(ourMarker).FindSubmatch(marker)
 	switch {
 	case ours != nil && known && !header.running && string(ours[1]) == fmt.Sprint(header.starts):
 		d.stop = stopClean
@@ -72,7 +85,7 @@ func Open(files fs.FS, bootID string) (*Directory, error) {
 		d.slots = tableSlots(table)
 	}
 	d.readJournal(id)
-	d.TailLost = d.stop == stopUnknown || known && header.lost || d.JournalDamaged ||
+	d.TailLost = d.stop == stopUnknown || header.lost || d.JournalDamaged ||
 		d.stop == stopCrash && !d.isPresentBoot(bootTag(header.bootID))
 	return d, nil
 }
@@ -88,10 +101,10 @@ func (d *Directory) read(name string) []byte {
 }
 
 // names returns the sorted names in a folder that match the pattern.
-func (d *Directory) names(folder string, pattern *regexp.Regexp) (names []string) {
+func (d *Directory) names(folder, pattern string) (names []string) {
 	entries, _ := fs.ReadDir(d.files, folder)
 	for _, entry := range entries {
-		if pattern.MatchString(entry.Name()) {
+		if compiled(pattern).MatchString(entry.Name()) {
 			names = append(names, entry.Name())
 		}
 	}
@@ -125,26 +138,39 @@ func parseID(text string) (ID, error) {
 	return ID(raw), nil
 }
 
+// CheckpointLines returns the entries of a checkpoint, each of which must have that many words.
+func CheckpointLines(content []byte, words int) (entries [][]string, valid bool) {
+	text := strings.TrimSuffix(strings.ReplaceAll(string(content), "\r\n", "\n"), "\n")
+	lines := strings.Split(text, "\n")
+	if len(lines) < 2 || lines[0] != "0" {
+		return nil, len(content) == 0
+	}
+	if count, err := strconv.Atoi(lines[1]); err != nil || count != len(lines)-2 {
+		return nil, false
+	}
+	for _, line := range lines[2:] {
+		if entries = append(entries, strings.Fields(line)); len(entries[len(entries)-1]) != words {
+			return nil, false
+		}
+	}
+	return entries, true
+}
+
 // OffsetCheckpoint returns the offsets of a checkpoint by the names of the partitions' folders.
 // It returns nil for an invalid file.
 func OffsetCheckpoint(content []byte) map[string]int64 {
-	text := strings.TrimSuffix(strings.ReplaceAll(string(content), "\r\n", "\n"), "\n")
-	lines := strings.Split(text, "\n")
-	if len(lines) < 2 || lines[0] != "0" || lines[1] != strconv.Itoa(len(lines)-2) {
+	entries, valid := CheckpointLines(content, 3)
+	if !valid {
 		return nil
 	}
 	offsets := map[string]int64{}
-	for _, line := range lines[2:] {
-		fields := strings.Split(line, " ")
-		if len(fields) != 3 {
+	for _, words := range entries {
+		partition, errPartition := strconv.ParseInt(words[1], 10, 32)
+		offset, errOffset := strconv.ParseInt(words[2], 10, 64)
+		if errPartition != nil || errOffset != nil || partition < 0 {
 			return nil
 		}
-		partition, errPartition := strconv.ParseInt(fields[1], 10, 32)
-		offset, errOffset := strconv.ParseInt(fields[2], 10, 64)
-		if errPartition != nil || errOffset != nil {
-			return nil
-		}
-		offsets[folderName(fields[0], int32(partition))] = max(offset, 0)
+		offsets[folderName(words[0], int32(partition))] = max(offset, 0)
 	}
 	return offsets
 }

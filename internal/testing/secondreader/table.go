@@ -34,6 +34,7 @@ type slot struct {
 	key                        uint64
 	topic                      ID
 	logStart, durable, written int64
+	through, snapshot          int64
 	activeBase, activeSize     int64
 	clean, gaps                bool
 }
@@ -63,6 +64,7 @@ func slotCopy(table []byte, at int) (s slot, valid bool) {
 	s = slot{
 		sequence: u32(b, 4), key: u64(b, 8), topic: ID(b[16:]),
 		logStart: i64(b, 32), durable: i64(b, 48), written: i64(b, 56),
+		through: through, snapshot: snapshot,
 		activeBase: i64(b, 80), activeSize: i64(b, 88),
 		clean: flags&1 != 0, gaps: flags&2 != 0, boot: u32(b, 116),
 	}

@@ -3,13 +3,12 @@ package secondreader
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 )
 
-var (
-	kafkaProducersName = regexp.MustCompile(`^[0-9]{20}\.snapshot$`)
-	producersName      = regexp.MustCompile(`^[0-9]{20}\.producers$`)
+const (
+	kafkaProducersName = `^[0-9]{20}\.snapshot$`
+	producersName      = `^[0-9]{20}\.producers$`
 )
 
 type transaction struct {
@@ -100,10 +99,13 @@ func (r *recovery) inheritedTransactions(firstBase int64) (inherited []transacti
 	for offset, file := range r.offsetNames(producersName) {
 		if firsts := Producers(file, offset); firsts != nil {
 			valid[offset] = firsts
+			if r.hasSlot && offset == r.slot.snapshot && offset <= min(r.slot.through, r.mark) {
+				valid[min(r.slot.through, r.mark)] = firsts
+			}
 		}
 	}
 	maps.DeleteFunc(valid, func(offset int64, _ map[int64]int64) bool {
-		return offset < firstBase || offset > r.mark
+		return offset < firstBase || offset > max(r.mark, firstBase)
 	})
 	if len(valid) == 0 {
 		return nil

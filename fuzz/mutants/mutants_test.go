@@ -1,0 +1,162 @@
+// Package mutants measures the fuzz targets. It plants each bug of bugs_test.go, one at a time, and
+// reports whether fuzzing alone finds it: first with the corpus of the repository, then with a search.
+// The compiler gets a changed copy of the file (-overlay), so the checkout stays as it is.
+package mutants
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/fuzz/checkout"
+)
+
+var (
+	plant  = flag.String("plant", "", "regular expression for the names of the bugs to plant")
+	search = flag.Duration("search", time.Minute, "time for which all targets together search for one bug")
+)
+
+// targetsOf lists the targets for the files with a prefix; the first row that fits counts. The targets
+// before the bar share the time of the search. The others only run their corpus, after that search.
+var targetsOf = [][2]string{
+	{"wire/record/legacy", "LegacyRecords | LegacyDecode"},
+	{"wire/record/upgrade", "LegacyDecode |"},
+	{"wire/record/recompress", "Recompress |"},
+	{"wire/record/", "BatchRecords LegacyRecords | Directory BatchCheck BatchDecode Iterator Recompress LegacyDecode"},
+	{"index/", "FileValues Directory DirectoryDamage | IndexLookup SegmentRecover"},
+	{"segment/", "DirectoryDamage Directory SegmentBatches | SegmentRecover EngineLog EngineCleaner"},
+	{"engine/journal", "DirectoryDamage Directory | JournalGroups JournalReplay"},
+	{"engine/", "DirectoryDamage Directory FileValues | EngineFiles EngineLog EngineCleaner"},
+	{"internal/storage/logstate/", "FileValues Directory | DirectoryDamage EngineFiles EngineLog"},
+	{"internal/storage/fields/", "FileValues | DirectoryDamage"},
+	{"internal/storage/direct/", "Directory |"},
+	{"internal/storage/kraft/", "KraftRecord KraftLog |"},
+	{"internal/storage/schema/", "GroupRecord TxnRecord KraftRecord |"},
+	{"meta/", "MetaRecord MetaSnapshot |"},
+	{"quorum/", "Entries Messages |"},
+	{"internal/peer/", "PeerFrame |"},
+	{"group/", "GroupRecord GroupRequests |"},
+	{"txn/", "TxnRecord |"},
+	{"wire/", "WireRequest WireFrame WireUUID |"},
+}
+
+// targets returns the targets that search for a bug, and the further ones.
+func (b bug) targets(t *testing.T, all []checkout.Target) (lists [2][]checkout.Target) {
+	row := slices.IndexFunc(targetsOf, func(row [2]string) bool { return strings.HasPrefix(b.file, row[0]) })
+	if row < 0 {
+		t.Fatalf("%s: targetsOf has no row for %s", b.name, b.file)
+	}
+	for i, names := range strings.Split(targetsOf[row][1], "|") {
+		for name := range strings.FieldsSeq(names) {
+			at := slices.IndexFunc(all, func(target checkout.Target) bool { return target.Name == name })
+			if at < 0 {
+				t.Fatalf("there is no target %s", name)
+			}
+			lists[i] = append(lists[i], all[at])
+		}
+	}
+	return lists
+}
+
+// overlay writes the changed file, and returns the path of the overlay that names it.
+func (b bug) overlay(t *testing.T, root string) string {
+	original, dir := filepath.Join(root, b.file), t.TempDir()
+	text, err := os.ReadFile(original)
+	must(t, err)
+	if n := strings.Count(string(text), b.old); n != 1 {
+		t.Fatalf("%s: the old text occurs %d times in %s", b.name, n, b.file)
+	}
+	changed, overlay := filepath.Join(dir, "changed.go"), filepath.Join(dir, "overlay.json")
+	must(t, os.WriteFile(changed, []byte(strings.Replace(string(text), b.old, b.new, 1)), 0o644))
+	replace, err := json.Marshal(map[string]any{"Replace": map[string]string{original: changed}})
+	must(t, err)
+	must(t, os.WriteFile(overlay, replace, 0o644))
+	return overlay
+}
+
+// find returns how a planted bug was found, or "". intact runs the targets without the bug.
+func (b bug) find(t *testing.T, intact *checkout.Builder, all []checkout.Target) string {
+	builder := &checkout.Builder{Root: intact.Root, Guided: true, Overlay: b.overlay(t, intact.Root)}
+	defer builder.Close()
+	byCorpus := func(targets []checkout.Target) string {
+		for _, target := range targets {
+			found, err := builder.RunCorpus(t.Context(), target)
+			must(t, err)
+			if found == "" {
+				continue
+			}
+			if found, err = intact.RunCorpus(t.Context(), target); found != "" || err != nil {
+				t.Fatalf("%s also fails without the bug: %s %v", target.Name, found, err)
+			}
+			return "the corpus of " + target.Name
+		}
+		return ""
+	}
+	lists := b.targets(t, all)
+	if how := byCorpus(lists[0]); how != "" {
+		return how
+	}
+	for _, target := range lists[0] {
+		r, err := builder.Search(t.Context(), target, *search/time.Duration(len(lists[0])), t.TempDir(), io.Discard)
+		must(t, err)
+		if r.File == "" {
+			t.Logf("%s: nothing in %d inputs of %s", b.name, r.Tried, target.Name)
+			continue
+		}
+		text, err := os.ReadFile(filepath.Join(intact.Root, r.File))
+		must(t, err)
+		if found, err := intact.Run(t.Context(), target, text); found != "" || err != nil {
+			t.Fatalf("%s also fails without the bug: %s %v", r.File, found, err)
+		}
+		must(t, os.Remove(filepath.Join(intact.Root, r.File)))
+		return fmt.Sprintf("%s after %d inputs", target.Name, r.Tried)
+	}
+	return byCorpus(lists[1])
+}
+
+func TestFuzzingFindsPlantedBugs(t *testing.T) {
+	intact := &checkout.Builder{Root: checkout.Root(), Guided: true}
+	defer intact.Close()
+	all, err := checkout.Targets(intact.Root)
+	must(t, err)
+	selected, err := regexp.Compile(*plant)
+	must(t, err)
+	var planted, found, silent int
+	for _, b := range bugs {
+		b.overlay(t, intact.Root)
+		b.targets(t, all)
+		if *plant == "" || !selected.MatchString(b.name) {
+			continue
+		}
+		if planted++; !b.crashes {
+			silent++
+		}
+		if how := b.find(t, intact, all); how == "" {
+			fmt.Printf("MISSED  %s (%s)\n", b.name, b.file)
+		} else {
+			found++
+			fmt.Printf("found   %s (%s): by %s\n", b.name, b.file, how)
+		}
+	}
+	if *plant != "" {
+		fmt.Printf("fuzzing has found %d of %d bugs; %d of all do not crash\n", found, planted, silent)
+		if planted == 0 || 10*found < 9*planted {
+			t.Error("fuzzing must find nine of ten bugs")
+		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
