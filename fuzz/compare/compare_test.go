@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/fuzz/blind"
+	"github.com/millrace/millrace/internal/storage/fields"
 	"github.com/millrace/millrace/internal/testing/legacytest"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
@@ -81,10 +82,13 @@ func FuzzDirectoryDamage(f *testing.F) {
 	}
 	// The fields of the segment, the journal and the table are changed one after the other.
 	small := script(firstIsFsync|secondIsFsync, "a0 j a0 f x1 n a0 j n a0 j")
-	for _, file := range []struct{ number, fields byte }{{0, 40}, {2, 80}, {3, 60}} {
-		for field := range file.fields {
+	w := runScript(f, small)
+	w.stop('p', 0)
+	for number, name := range w.editable(false) {
+		count := map[fields.Kind]byte{fields.Log: 40, fields.Journal: 90, fields.Table: 60}[fields.KindOf(name)]
+		for field := range count {
 			for _, change := range []byte{1, 8} {
-				f.Add(append([]byte{file.number, 0, field, change, 0, 0, 0, 0, 1, 0}, small...))
+				f.Add(append([]byte{byte(number), 0, field, change, 0, 0, 0, 0, 1, 0}, small...))
 			}
 		}
 	}

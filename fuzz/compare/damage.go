@@ -38,10 +38,7 @@ func DirectoryDamage(t T, input []byte) {
 	w.stop("kpqS"[input[scriptAt-2]%4], input[scriptAt-1])
 	onlyCaches := true
 	for edit := range slices.Chunk(input[:editCount*editSize], editSize) {
-		names := slices.DeleteFunc(w.files.all(t), func(name string) bool { return name == "meta.properties" || name == ".lock" })
-		if edit[0] < 128 { // the files that decide the result get most of the edits
-			names = slices.DeleteFunc(names, func(name string) bool { return cacheKind(name) >= 0 })
-		}
+		names := w.editable(edit[0] >= 128) // the files that decide the result get most of the edits
 		if edit[3] != 0 && len(names) > 0 {
 			name := names[int(edit[0]&127)%len(names)]
 			w.damage(name, int(edit[1])<<8|int(edit[2]), edit[3])
@@ -52,6 +49,13 @@ func DirectoryDamage(t T, input []byte) {
 		w.removeCaches(0xff) // with an index, a start skips the part that is known to be complete
 	}
 	w.startAfterDamage(onlyCaches)
+}
+
+// editable returns the names of the files that an edit may select.
+func (w *world) editable(withCaches bool) []string {
+	return slices.DeleteFunc(w.files.all(w.t), func(name string) bool {
+		return name == "meta.properties" || name == ".lock" || !withCaches && cacheKind(name) >= 0
+	})
 }
 
 // SegmentBatches starts a log from any bytes, as in a directory that Kafka has left. The input is a
