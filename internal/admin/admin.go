@@ -1,5 +1,6 @@
 // Package admin is the admin listener of a broker. It serves metrics for Prometheus, the checks
-// /livez and /readyz, and Go's profiles over HTTP. It reads a broker.View and changes nothing.
+// /livez and /readyz, and Go's profiles over HTTP. It reads a broker.View and changes nothing. The
+// console shares the listener, and guards its routes itself.
 //
 // It listens before the broker starts, so that /livez answers during the recovery of a log. Without
 // requests it costs one goroutine that waits for connections. The cost of requests is bounded: the
@@ -34,6 +35,8 @@ type Options struct {
 	// Login leaves only /livez and /readyz open to other machines. For all else they need TLS, on
 	// the same port, and the login of a user that may describe the cluster.
 	Login bool
+	// TLS lets clients use TLS on the same port, also without Login. The console needs that.
+	TLS bool
 	// MetricsPassword returns the password of MetricsUser. It is called for each login, so a new
 	// password needs no restart. nil, or an error: only the users of the cluster can log in.
 	MetricsPassword func() (string, error)
@@ -60,6 +63,7 @@ type Server struct {
 	ended    sync.WaitGroup
 
 	view     atomic.Pointer[broker.View] // nil while the broker starts
+	console  atomic.Pointer[Console]     // nil while the broker starts
 	stopping atomic.Bool
 	caughtUp atomic.Bool   // see catchingUp
 	checking chan struct{} // full while a password is checked
@@ -83,7 +87,7 @@ func serve(l net.Listener, o Options) *Server {
 	if s.options.Log == nil {
 		s.options.Log = slog.New(slog.DiscardHandler)
 	}
-	if o.Login {
+	if o.Login || o.TLS {
 		s.listener = either{s.listener, s}
 	}
 	s.metrics.server = s
@@ -121,6 +125,16 @@ func (s *Server) Addr() netip.AddrPort {
 // Show makes the server show a broker that serves now.
 func (s *Server) Show(v broker.View) { s.view.Store(&v) }
 
+// Console is the web console.
+type Console interface {
+	http.Handler
+	// Serves reports whether a request belongs to the console.
+	Serves(*http.Request) bool
+}
+
+// ShowConsole passes the requests of a console to it from now on.
+func (s *Server) ShowConsole(c Console) { s.console.Store(&c) }
+
 // Stopping makes /readyz report that the broker is stopping.
 func (s *Server) Stopping() { s.stopping.Store(true) }
 
@@ -145,9 +159,15 @@ func (s *Server) routes() *http.ServeMux {
 }
 
 // guard limits the time of each answer and refuses requests with a body. On loopback it also
-// refuses requests for other host names. It applies Options.Login to all routes.
+// refuses requests for other host names. It applies Options.Login to all routes but those of the
+// console.
 func (s *Server) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if c := s.console.Load(); c != nil && (*c).Serves(r) {
+			setWriteTime(w, writeTime)
+			(*c).ServeHTTP(w, withTLSState(r))
+			return
+		}
 		if s.options.Loopback && !local(r.Host) {
 			http.Error(w, "this listener only answers requests for localhost", http.StatusMisdirectedRequest)
 			return
@@ -188,6 +208,7 @@ func local(host string) bool {
 
 func (s *Server) index(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("Vary", "Accept") // a browser gets the console
 	text := "/metrics         for Prometheus, by topic\n/metrics/detail  the same by partition\n/livez           200 while the process runs\n" +
 		"/readyz          200 when clients are served, else 503 with the reason\n"
 	if s.options.Pprof {

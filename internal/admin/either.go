@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
 )
 
 // either is a listener that takes connections with and without TLS on one port. Health checks have
@@ -57,6 +58,16 @@ func (c *eitherConn) Write(p []byte) (int, error) {
 		return c.Conn.Write(p)
 	}
 	return c.stream.Write(p)
+}
+
+// withTLSState sets the field TLS of a request that has come with TLS. net/http does that only for
+// connections that it knows to be encrypted from their start.
+func withTLSState(r *http.Request) *http.Request {
+	if c, ok := r.Context().Value(connKey{}).(*eitherConn); ok && c.encrypted {
+		r = r.WithContext(r.Context())
+		r.TLS = new(c.stream.(*tls.Conn).ConnectionState())
+	}
+	return r
 }
 
 // currentTLS returns the configuration of the broker, which follows renewed certificates.

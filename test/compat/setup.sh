@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # setup.sh: installs the requirements of `make compat` besides Go: kcat, Java, Kafka's jars, the
 # clients in test/compat/clients with their build tools (a C compiler, Node 20 with npm, Python 3), and
-# Chromium for the benchmark report. It skips the parts that are already installed.
+# Chromium for the console and the benchmark report. It skips the parts that are already installed.
 #
 # The jars come from Maven and are stored in $XDG_CACHE_HOME/millrace-compat (default ~/.cache), in
 # one directory for each release of Kafka. The server, the command line tools, Streams and Connect
@@ -11,6 +11,7 @@
 #   kafka      only the jars
 #   chaos      the jars and the Python clients
 #   quick      the clients of `make compat-quick`
+#   browser    Chromium, axe-core and the jars
 #   checkers   the type checkers of `make lint`, and the libraries whose types they read
 #   downloads  all downloads of quick and checkers; it compiles nothing
 set -euo pipefail
@@ -99,6 +100,8 @@ checkers() {
   clients_python; pip_packages checkers-python "$here/checkers/requirements.txt"
 }
 
+browser() { package chromium chromium; npm_packages checkers-node "$here/checkers/package.json"; }
+
 kafka() {
   package javac default-jdk-headless
   jars 4.4.0 kafka_2.13 kafka-tools kafka-streams connect-runtime
@@ -108,12 +111,13 @@ case ${1:-all} in
   kafka) kafka ;;
   chaos) kafka; clients_python ;;
   checkers) checkers ;;
+  browser) browser; kafka ;;
   downloads) package kcat kcat; go_modules; kafka; checkers ;;
   quick) package kcat kcat; kafka; clients_python; go_modules; build_go 0 ./franz-go ./kcat ;;
   all)
-    package kcat kcat; package chromium chromium; kafka; clients_node; clients_python; go_modules
+    package kcat kcat; browser; kafka; clients_node; clients_python; go_modules
     build_go 0 ./franz-go ./kcat ./sarama ./kafka-go
     package gcc gcc; [ -e /usr/include/stdlib.h ] || package no-c-headers libc6-dev
     build_go 1 ./confluent-kafka-go ;;
-  *) echo "compat: there is no part $1; the parts are kafka, chaos, quick, checkers and downloads" >&2; exit 2 ;;
+  *) echo "compat: there is no part $1; the parts are kafka, chaos, quick, browser, checkers and downloads" >&2; exit 2 ;;
 esac

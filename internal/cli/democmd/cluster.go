@@ -49,23 +49,33 @@ func (f *demoFlags) runCluster(ctx context.Context) (err error) {
 	demo := &clusterDemo{flags: f, d: &demoClusterDocument{Schema: "millrace.demo.cluster/v1", Version: cli.Version, Durability: f.durability}}
 	demo.story = newStory(f.output == "json" || f.progress == "off", demo.status)
 	defer demo.story.end()
-	demo.nodes, err = launch.StartCluster(ctx, launch.Options{Name: "demo", Args: []string{
+	settings := []string{
 		"millrace.durability=" + f.durability,
 		"auto.create.topics.enable=false",
 		"group.min.session.timeout.ms=1000", // allows the short session timeout of the demo
-	}}, f.keep)
+	}
+	run := demo.run
+	if f.console {
+		// The orders have no end, so the logs need a limit.
+		settings = append(settings, "millrace.admin.listener=127.0.0.1:0", "log.segment.bytes=16777216", "log.retention.bytes=67108864")
+		run = demo.serveConsole
+	}
+	demo.nodes, err = launch.StartCluster(ctx, launch.Options{Name: "demo", Args: settings}, f.keep)
 	if demo.nodes != nil {
 		cli.AtSecondSignal = demo.nodes.KillAndRemove
 		defer func() { err = errors.Join(err, demo.nodes.StopAndRemove()) }()
 	}
 	if err == nil {
-		err = demo.run(ctx)
+		err = run(ctx)
 	}
 	if err != nil {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		return demo.nodes.Explain(err)
+	}
+	if f.console {
+		return nil
 	}
 	demo.story.end()
 	demo.d.Story = demo.story.lines
@@ -81,13 +91,7 @@ func (m *clusterDemo) run(ctx context.Context) error {
 	if err := m.begin(ctx); err != nil {
 		return err
 	}
-	defer m.admin.Close()
-	defer m.stream.client.Close()
-	defer func() {
-		for _, g := range m.groups {
-			g.close()
-		}
-	}()
+	defer m.close()
 	stop, sent := make(chan struct{}), make(chan error, 1)
 	go func() { sent <- m.stream.run(ctx, stop) }()
 	began := time.Now()
@@ -108,6 +112,15 @@ func (m *clusterDemo) run(ctx context.Context) error {
 		return err
 	}
 	return m.prove(ctx)
+}
+
+// close ends the clients.
+func (m *clusterDemo) close() {
+	for _, g := range m.groups {
+		g.close()
+	}
+	m.stream.client.Close()
+	m.admin.Close()
 }
 
 // pause waits, or returns early with the error of the context.

@@ -24,17 +24,17 @@ import (
 
 type demoFlags struct {
 	input, durability, progress, output, html string
-	named, keep                               bool // named: the user has set html
+	named, keep, console                      bool // named: the user has set html
 	rate                                      float64
 	length                                    time.Duration
-	partitions, brokers                       int
+	partitions, brokers, port                 int
 }
 
 // New returns the command demo.
 func New() *cobra.Command {
 	var f demoFlags
 	c := &cobra.Command{
-		Use:   "demo [--input PATH] | demo --brokers 3",
+		Use:   "demo [--input PATH] | demo --brokers 3 [--console]",
 		Short: "Start temporary brokers, send data, verify every record, and print the results",
 		Long: `Start a temporary broker on a free port, and produce a text to it, one record for each line. The key is the path of the file.
 Then consume and verify every record, measure the latency at a fixed rate as bench run does, and remove the broker with its
@@ -45,15 +45,20 @@ The text is that of --input, else the source code of the Go installation, else m
 With --brokers 3 the demo is an order system on a cluster. A producer sends orders to a topic with three replicas, and four
 groups of consumers read them. The demo kills a broker and a consumer, and starts the broker again. It shows the changes in the
 cluster and their duration. At the end it verifies that every group has processed every order once, and in the order of its key.
-Here --rate is the number of orders a second, and --duration the time in which they are sent.`,
+Here --rate is the number of orders a second, and --duration the time in which they are sent.
+
+With --console the order system runs until Ctrl-C, or for --duration. The demo prints the address of a web console, in which you
+kill, pause and start the brokers and the consumers yourself.`,
 		Example: `  millrace demo
   millrace demo --brokers 3                   # kill a broker and a consumer, and verify every order
-  millrace demo --input /usr/share/doc
+  millrace demo --brokers 3 --console         # watch the cluster in a browser, and kill them yourself
   millrace demo --durability replicated -o json | jq .latency.latency`,
 		Args: cli.Needs(),
 	}
 	output := cli.AddOutput(c, "text", "json")
 	c.Flags().IntVar(&f.brokers, "brokers", 1, "1, or 3 for the order system on a cluster")
+	c.Flags().BoolVar(&f.console, "console", false, "keep the order system running and serve the web console; implies --brokers 3")
+	c.Flags().IntVar(&f.port, "port", 0, "with --console: its port on 127.0.0.1 (default: a free one)")
 	c.Flags().StringVar(&f.input, "input", "", "file or directory to read (default: src of the Go installation, else made-up log lines)")
 	c.Flags().StringVar(&f.durability, "durability", "fsync", "millrace.durability of the broker: fsync, replicated or os")
 	c.Flags().BoolVar(&f.keep, "keep", false, "keep the data directory and print its path")
@@ -70,6 +75,14 @@ Here --rate is the number of orders a second, and --duration the time in which t
 			return cli.Usage(c, errors.New("--rate, --duration and --partitions must be more than 0"))
 		case f.progress != "auto" && f.progress != "plain" && f.progress != "off":
 			return cli.Usage(c, fmt.Errorf("--progress %s: expected auto, plain or off", f.progress))
+		case f.console && (f.output == "json" || f.progress == "off"):
+			return cli.Usage(c, errors.New("--console prints its address as text, so it cannot be used with -o json or --progress off"))
+		case f.console && f.brokers == 1 && c.Flags().Changed("brokers"):
+			return cli.Usage(c, errors.New("--console needs --brokers 3; millrace server has the console of a single node"))
+		case !f.console && c.Flags().Changed("port"):
+			return cli.Usage(c, errors.New("--port needs --console"))
+		case f.console && f.brokers == 1:
+			f.brokers = 3
 		}
 		if f.brokers != 1 {
 			if err := f.forCluster(c); err != nil {
@@ -100,6 +113,9 @@ func (f *demoFlags) forCluster(c *cobra.Command) error {
 	}
 	if !c.Flags().Changed("duration") {
 		f.length = 20 * time.Second
+		if f.console {
+			f.length = 0 // no end
+		}
 	}
 	return nil
 }

@@ -43,31 +43,40 @@ const demoSession = 2 * time.Second
 func newOrderGroup(ctx context.Context, name string, members int, seeds []string) (*orderGroup, error) {
 	g := &orderGroup{name: name, ledger: newOrderLedger()}
 	for i := range members {
-		m := &orderMember{name: string(rune('a' + i)), group: g, ended: make(chan struct{})}
-		kc, err := kgo.NewClient(append(demoClient(name+"-"+m.name, seeds),
-			kgo.Dialer(m.wires.dial), kgo.ConsumerGroup(name), kgo.ConsumeTopics(ordersTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-			kgo.SessionTimeout(demoSession), kgo.HeartbeatInterval(200*time.Millisecond), kgo.RebalanceTimeout(5*time.Second), kgo.FetchMaxWait(250*time.Millisecond),
-			kgo.AutoCommitMarks(), kgo.AutoCommitInterval(500*time.Millisecond),
-			kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, got map[string][]int32) { g.moved(got, "", m.name) }),
-			kgo.OnPartitionsRevoked(func(ctx context.Context, c *kgo.Client, gone map[string][]int32) {
-				// Without this commit the orders are delivered again, and the ledger recognises
-				// them.
-				_ = c.CommitMarkedOffsets(ctx)
-				g.moved(gone, m.name, "")
-			}),
-			kgo.OnPartitionsLost(func(_ context.Context, _ *kgo.Client, gone map[string][]int32) { g.moved(gone, m.name, "") }),
-		)...)
+		m, err := g.startMember(ctx, string(rune('a'+i)), seeds)
 		if err != nil {
 			return g, err
 		}
-		m.client = kc
-		ctx, cancel := context.WithCancel(ctx)
-		m.cancel = cancel
 		g.members = append(g.members, m)
-		go m.run(ctx)
 	}
 	return g, nil
 }
+
+func (g *orderGroup) startMember(ctx context.Context, name string, seeds []string) (*orderMember, error) {
+	m := &orderMember{name: name, group: g, ended: make(chan struct{})}
+	kc, err := kgo.NewClient(append(demoClient(g.name+"-"+name, seeds),
+		kgo.Dialer(m.wires.dial), kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(ordersTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.SessionTimeout(demoSession), kgo.HeartbeatInterval(200*time.Millisecond), kgo.RebalanceTimeout(5*time.Second), kgo.FetchMaxWait(250*time.Millisecond),
+		kgo.AutoCommitMarks(), kgo.AutoCommitInterval(500*time.Millisecond),
+		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, got map[string][]int32) { g.moved(got, "", m.name) }),
+		kgo.OnPartitionsRevoked(func(ctx context.Context, c *kgo.Client, gone map[string][]int32) {
+			// Without this commit the orders are delivered again, and the ledger recognises
+			// them.
+			_ = c.CommitMarkedOffsets(ctx)
+			g.moved(gone, m.name, "")
+		}),
+		kgo.OnPartitionsLost(func(_ context.Context, _ *kgo.Client, gone map[string][]int32) { g.moved(gone, m.name, "") }),
+	)...)
+	if err != nil {
+		return nil, err
+	}
+	m.client = kc
+	ctx, m.cancel = context.WithCancel(ctx)
+	go m.run(ctx)
+	return m, nil
+}
+
+func (m *orderMember) clientID() string { return m.client.OptValue(kgo.ClientID).(string) }
 
 // run processes the orders. Their offsets are committed later.
 func (m *orderMember) run(ctx context.Context) {
@@ -163,13 +172,17 @@ func (m *orderMember) die() {
 // close stops all members. Living members leave the group.
 func (g *orderGroup) close() {
 	for _, m := range g.members {
-		m.cancel()
-		<-m.ended
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		_ = m.client.LeaveGroupContext(ctx) // the cluster may have stopped already
-		cancel()
-		m.client.Close()
+		m.close()
 	}
+}
+
+func (m *orderMember) close() {
+	m.cancel()
+	<-m.ended
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	_ = m.client.LeaveGroupContext(ctx) // the cluster may have stopped already
+	cancel()
+	m.client.Close()
 }
 
 // wires has the connections of a client, which can all be closed at once.

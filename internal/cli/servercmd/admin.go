@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/launch"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/console"
 )
 
 // adminListener is the admin listener of the server, which may be off.
@@ -21,7 +22,8 @@ type adminListener struct {
 	// note: reason for the user, if it is off although the configuration does not say so
 	note string
 	// taken: the address in use by another process, until findPortUser has found that process
-	taken config.Listener
+	taken   config.Listener
+	console *console.Console // nil until the broker serves
 }
 
 // listenAdmin opens the admin listener. A configured address must be free. If the default port is
@@ -70,6 +72,7 @@ func adminOptions(cfg *config.Config, secured bool, log *slog.Logger) admin.Opti
 		Pprof:    at.Pprof,
 		Loopback: at.Loopback(),
 		Login:    secured && !at.Asked && !at.Loopback(),
+		TLS:      !at.Loopback(),
 		Series:   cfg.Int("millrace.metrics.cardinality.limit"),
 		Log:      log,
 	}
@@ -105,10 +108,20 @@ func (a *adminListener) address() string {
 	return a.server.Addr().String()
 }
 
-func (a *adminListener) show(node *broker.Node) {
+func (a *adminListener) show(node *broker.Node, cfg *config.Config) {
 	if a.server != nil {
 		a.server.Show(node.View())
+		a.console = console.New(node.View(), cfg)
+		a.server.ShowConsole(a.console)
 	}
+}
+
+// consoleAddress returns the address of the console for a browser on this machine, or "" if it is off.
+func (a *adminListener) consoleAddress() string {
+	if a.console == nil || a.console.Off() != "" {
+		return ""
+	}
+	return "http://" + reachable(a.address()) + "/"
 }
 
 func (a *adminListener) stopping() {
@@ -120,5 +133,8 @@ func (a *adminListener) stopping() {
 func (a *adminListener) close() {
 	if a.server != nil {
 		_ = a.server.Close() // there is nothing to save
+	}
+	if a.console != nil {
+		a.console.Close()
 	}
 }

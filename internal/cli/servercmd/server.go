@@ -170,7 +170,7 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 	if err != nil {
 		return startFailure(cfg, err)
 	}
-	admin.show(node)
+	admin.show(node, cfg)
 	f.rememberPlace(secured, cfg, log)
 	at := launch.Ports{Kafka: node.Addrs()[cfg.Listeners()[0].Name].String(), Admin: admin.address(), PID: os.Getpid()}
 	files, err := clientFiles(cfg, at.Kafka)
@@ -284,7 +284,7 @@ func reachable(listener string) string {
 // them.
 const bannerNotes = 3
 
-// banner prints at most eight lines about the running broker.
+// banner prints at most ten lines about the running broker.
 // secured is the folder of new files for clients, or "".
 func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminListener, at launch.Ports, fresh bool, secured string) {
 	dirs := slices.Clone(cfg.DataDirs())
@@ -310,6 +310,9 @@ func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminList
 	}
 	fmt.Fprintf(&b, "  data        %s (%s)\n", strings.Join(dirs, ", "), content)
 	fmt.Fprintf(&b, "  listeners   %s\n", strings.Join(listeners, ", "))
+	if address := admin.consoleAddress(); address != "" {
+		fmt.Fprintf(&b, "  console     %s\n", address)
+	}
 	fmt.Fprintf(&b, "  durability  %s: %s\n", durability, durability.Sentence())
 	notes := cfg.Warnings()
 	if admin.note != "" {

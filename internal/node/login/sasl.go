@@ -3,6 +3,7 @@ package login
 import (
 	"crypto/subtle"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/internal/config"
@@ -134,20 +135,35 @@ func (s *saslListener) verify(token sasl.Secret) (sasl.Session, error) {
 
 // AcceptsPassword reports whether one of the SASL mechanisms of a listener accepts the password.
 // With SCRAM it computes for some milliseconds, for unknown users as well.
-func (ls *Listeners) AcceptsPassword(listener, user, password string) (accepted bool) {
+func (ls *Listeners) AcceptsPassword(listener, user, password string) bool {
+	return ls.PasswordMechanism(listener, user, password) != ""
+}
+
+// TakesPasswords reports whether a listener has PLAIN or SCRAM.
+func (ls *Listeners) TakesPasswords(listener string) bool {
+	s := ls.securityOf(listener)
+	return s != nil && s.sasl != nil && slices.ContainsFunc(s.sasl.mechanisms, func(m string) bool { return m != sasl.OAuthBearer })
+}
+
+// PasswordMechanism returns a SASL mechanism of a listener that accepts the password, or "". It
+// tries all of them, so its time does not show which one that is.
+func (ls *Listeners) PasswordMechanism(listener, user, password string) (found string) {
 	s := ls.securityOf(listener).sasl
 	if s == nil {
-		return false
+		return ""
 	}
 	for _, mechanism := range s.mechanisms {
+		accepted := false
 		if m, ok := sasl.ScramOf(mechanism); ok {
 			want, known := ls.scramCredential(m, user)
 			got := m.Credential(m.Salted(sasl.Secret(password), want.Salt, want.Iterations), want.Salt, want.Iterations)
-			accepted = subtle.ConstantTimeCompare(got.StoredKey, want.StoredKey) == 1 && known || accepted
+			accepted = subtle.ConstantTimeCompare(got.StoredKey, want.StoredKey) == 1 && known
 		} else if mechanism == sasl.Plain {
-			_, done, _ := (&sasl.PlainServer{Passwords: s.passwords}).Step([]byte("\x00" + user + "\x00" + password))
-			accepted = done || accepted
+			_, accepted, _ = (&sasl.PlainServer{Passwords: s.passwords}).Step([]byte("\x00" + user + "\x00" + password))
+		}
+		if accepted {
+			found = mechanism
 		}
 	}
-	return accepted
+	return found
 }

@@ -118,3 +118,11 @@ func (ls *Listeners) TLS(listener string) *tls.Config {
 	}
 	return nil
 }
+
+// ClientTLS returns a new configuration for a client of a listener with TLS on another node. It has
+// no certificate and resumes no session, so the client cannot get the principal of this node.
+func (ls *Listeners) ClientTLS(listener, host string) *tls.Config {
+	config := ls.securityOf(listener).tls.outgoing.To(host).Clone()
+	config.Certificates, config.GetClientCertificate, config.ClientSessionCache = nil, nil, nil
+	return config
+}

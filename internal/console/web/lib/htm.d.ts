@@ -1,0 +1,1 @@
+export { default } from "htm/dist/htm.js";
