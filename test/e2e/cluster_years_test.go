@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -32,6 +33,7 @@ type fleet struct {
 	voters string // the setting that names the voters
 	keeper int    // the node with the key of the authority
 	login  []kgo.Opt
+	common []string // further settings of all nodes
 }
 
 func (f *fleet) disks(id int) []string {
@@ -46,6 +48,7 @@ func (f *fleet) disks(id int) []string {
 func (f *fleet) prepare(id int, flags ...string) *broker {
 	b := newBroker(f.t, flags...)
 	b.set("log.dirs="+strings.Join(f.disks(id), ","), "millrace.admin.listener=off", fmt.Sprint("offsets.topic.num.partitions=", effort.Pick(4, 50)))
+	b.set(f.common...)
 	f.nodes[id] = b
 	return b
 }
@@ -73,12 +76,12 @@ func (f *fleet) restart(id int, settings ...string) {
 	b.await()
 }
 
-func newFleet(t *testing.T) *fleet {
+func newFleet(t *testing.T, settings ...string) *fleet {
 	at, err := brokerproc.NewIsolatedCluster(5)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fleet{t: t, at: at, root: t.TempDir(), nodes: map[int]*broker{}, keeper: 1}
+	f := &fleet{t: t, at: at, root: t.TempDir(), nodes: map[int]*broker{}, keeper: 1, common: settings}
 	f.voters = fmt.Sprintf("controller.quorum.voters=1@%s,2@%s,3@%s", at.Controllers[0], at.Controllers[1], at.Controllers[2])
 	f.grow(1, 2, 3)
 	_, password, _ := strings.Cut(strings.TrimSpace(string(f.file(1, "millrace-secure-users"))), ":")
@@ -213,11 +216,32 @@ func TestAClusterOutlivesItsFounders(t *testing.T) {
 	})
 }
 
+// Both commands plan to hand their vote to node 4.
+func TestTwoVotersLeaveAtOnce(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, "broker.session.timeout.ms=30000") // an observer that a busy machine has fenced gets no vote
+	f.grow(4, 5)
+	f.expectEven(5, 1, 2, 3)
+	var commands sync.WaitGroup
+	for _, id := range []string{"1", "2"} {
+		commands.Go(func() {
+			if _, err := f.attempt(0, "cluster decommission --yes "+id); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	commands.Wait()
+	f.expectEven(3, 3, 4, 5)
+}
+
 func outliveFounders(t *testing.T, kills bool) {
 	const partitions = 6
 	f := newFleet(t)
 	f.run(0, fmt.Sprint("topic create orders -c retention.ms=7d -p ", partitions))
-	s := newStream(t, kgo.SeedBrokers(f.at.Clients...), "orders", partitions, effort.Pick(50, 300), f.login...)
+	// Each retry of the producer may cost a TLS handshake and a login.
+	const pause = 200 * time.Millisecond
+	options := append(slices.Clone(f.login), kgo.RetryBackoffFn(func(int) time.Duration { return pause }), kgo.MetadataMinAge(pause), kgo.ProducerLinger(effort.Pick(pause, 0)))
+	s := newStream(t, kgo.SeedBrokers(f.at.Clients...), "orders", partitions, effort.Pick(50, 300), options...)
 	flowing := func() {
 		now := time.Now()
 		for p := range int32(partitions) {
@@ -286,7 +310,7 @@ func outliveFounders(t *testing.T, kills bool) {
 	f.until(3, "cluster restart-check 3", "would lose its majority", "would refuse records")
 	f.run(1, "cluster voter remove 3", "no majority")
 	f.run(1, "cluster rebalance --yes", "node 2 is down")
-	f.until(3, "doctor --only cluster", "millrace cluster decommission 2")
+	f.until(0, "doctor --only cluster", "no heartbeats from broker 2", "millrace cluster decommission 2")
 	if kills {
 		f.signal(f.stuck("cluster decommission 2"), syscall.SIGKILL)
 	}
@@ -316,9 +340,10 @@ func outliveFounders(t *testing.T, kills bool) {
 	f.run(0, "cluster voter add 4", "the voters are 3,4,5")
 	f.until(0, "cluster health")
 
-	// Node 5 loses its second disk, and all nodes stop at once.
+	// Node 5 loses its second disk, and all nodes stop at once. A clean stop without a quorum takes
+	// many seconds, so the quick level kills them.
 	for id := 3; id <= 5; id++ {
-		if kills {
+		if effort.Pick(true, kills) {
 			f.nodes[id].Kill()
 		} else {
 			f.nodes[id].stop()

@@ -42,21 +42,18 @@ if no majority of the remaining voters runs.
 	flags := client.AddFlags(c, 15*time.Second)
 	f := addPlanFlags(c, "keep the node: cancel its moves, and remove the throttle and the cordon")
 	c.RunE = withNode(flags, func(ctx context.Context, cl *client.Cluster, id int32) error {
-		s, err := takeSurvey(ctx, cl)
+		v, err := surveyAll(ctx, cl)
 		if err != nil {
 			return err
 		}
-		v, err := readVotes(ctx, cl, s)
-		if err != nil {
-			return err
-		}
+		s := v.survey
 		if s.node(id) == nil && v.member(id) == nil {
 			return s.noSuchNode(id)
 		}
 		if f.cancel {
 			return f.keep(ctx, cl, s, id)
 		}
-		return f.decommission(ctx, cl, s, v, id)
+		return f.decommission(ctx, cl, v, id)
 	})
 	return c
 }
@@ -110,27 +107,43 @@ func planDeparture(s *survey, id int32) (*plan, error) {
 	return makePlan(s, id)
 }
 
-func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, s *survey, v *votes, id int32) error {
-	p, err := planDeparture(s, id)
+// prepareDeparture plans the moves and the votes for a leaving node. It changes nothing.
+func (f *planFlags) prepareDeparture(ctx context.Context, cl *client.Cluster, v *votes, id int32) (*decommissionDocument, *executor, error) {
+	p, err := planDeparture(v.survey, id)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	d := &decommissionDocument{planDocument: planDocument{Schema: "millrace.cluster.decommission/v1", plan: p}, Node: id, Votes: v.votes(id), NewVoters: []int32{}}
 	if d.Votes {
 		d.NewVoters = client.EmptyIfNil(v.successors(id, v.candidates(ctx, cl, id)))
 		if err := v.checkRemoval(id, d.NewVoters); err != nil {
-			return err
+			return nil, nil, err
 		}
 		if left := len(v.Voters) - 1 + len(d.NewVoters); left < 3 {
 			p.Notes = append(p.Notes, fmt.Sprintf("no observer can take the vote, so the metadata quorum will have %s and survive no failure", cli.Counted(left, "voter")))
 		}
 	}
-	e, err := f.throttle.newExecutor(ctx, cl, s, p)
+	e, err := f.throttle.newExecutor(ctx, cl, v.survey, p)
+	return d, e, err
+}
+
+// surveyAll returns the quorum with a new survey of the nodes and the partitions.
+func surveyAll(ctx context.Context, cl *client.Cluster) (*votes, error) {
+	s, err := takeSurvey(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	return readVotes(ctx, cl, s)
+}
+
+func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, v *votes, id int32) error {
+	s := v.survey
+	d, e, err := f.prepareDeparture(ctx, cl, v, id)
 	if err != nil {
 		return err
 	}
 	if *f.output != "json" {
-		if err := errors.Join(p.print(e.rate), cli.PrintLine(d.lastSteps())); err != nil {
+		if err := errors.Join(d.plan.print(e.rate), cli.PrintLine(d.lastSteps())); err != nil {
 			return err
 		}
 	}
@@ -143,12 +156,23 @@ func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, s *sur
 	} else if cordon != nil {
 		return cordon
 	}
-	if err := d.carryOut(ctx, e, s); err != nil {
-		if cordon != nil {
-			return err
-		}
+	cordoned := cordon == nil
+	// The plan is made again, because the question may have waited long, and another node may have
+	// begun to leave. Of two commands, at least one sees the cordon of the other here.
+	if v, err = surveyAll(ctx, cl); err == nil {
+		d, e, err = f.prepareDeparture(ctx, cl, v, id)
+	}
+	if err == nil {
+		d.Applied = true
+		err = d.carryOut(ctx, e, v.survey)
+	} else if cordoned && s.isUp(id) && !s.node(id).cordoned { // the new cordon is the only change
+		cordoned = setCordon(context.WithoutCancel(ctx), cl, s, id, nil) != nil
+	}
+	if err != nil {
 		failure := *cli.Explain(err)
-		failure.Hint = strings.TrimPrefix(fmt.Sprintf("%s; node %d stays cordoned until millrace cluster decommission %[2]d ends or gets --cancel", failure.Hint, id), "; ")
+		if cordoned {
+			failure.Hint = strings.TrimPrefix(fmt.Sprintf("%s; node %d stays cordoned until millrace cluster decommission %[2]d ends or gets --cancel", failure.Hint, id), "; ")
+		}
 		return &failure
 	}
 	configured := cl.ConfiguredVoters(ctx, without(s.running(), id))
@@ -187,8 +211,12 @@ func (d *decommissionDocument) carryOut(ctx context.Context, e *executor, s *sur
 		if err := removeVoter(ctx, cl, id); err != nil {
 			return err
 		}
+		added, err := refillVoters(ctx, cl, id)
+		if d.NewVoters = append(d.NewVoters, added...); err != nil {
+			return err
+		}
 	}
-	// Partitions may have been created between the plan and the cordon.
+	// A node without a cordon may have got new partitions since the plan.
 	for p := d.plan; ; {
 		err := e.run(ctx, p)
 		if err == nil {
@@ -274,7 +302,7 @@ func unregister(ctx context.Context, cl *client.Cluster, id int32) error {
 	})
 	if errors.Is(err, kerr.InvalidRequest) {
 		return cli.NewFailure(cli.ExitFailed, "still_running", fmt.Sprintf("the controller does not unregister node %d: %v", id, err),
-			fmt.Sprintf("it may have replicas of topics that this user cannot see; if millrace cluster info shows none to a super user, stop node %d and run the command again", id))
+			fmt.Sprintf("a node without a cordon, or with topics that this user cannot see, stays while it runs; if millrace cluster info shows a super user no replicas on node %d, stop it and run the command again", id))
 	}
 	return err
 }

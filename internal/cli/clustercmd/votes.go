@@ -188,6 +188,22 @@ func removeVoter(ctx context.Context, cl *client.Cluster, id int32) error {
 	return err
 }
 
+// refillVoters gives votes to observers if fewer than three voters are left after a node has given up
+// its vote. That happens if two nodes leave at the same time, and have chosen the same successor.
+func refillVoters(ctx context.Context, cl *client.Cluster, leaving int32) (added []int32, err error) {
+	v, err := surveyVotes(ctx, cl)
+	if err != nil || len(v.Voters) >= 3 {
+		return nil, err
+	}
+	for _, id := range v.successors(leaving, v.candidates(ctx, cl, leaving)) {
+		if err := addVoter(ctx, cl, v.survey, id, leaving); err != nil {
+			return added, err
+		}
+		added = append(added, id)
+	}
+	return added, nil
+}
+
 // votersSetting returns the setting that names the present voters, with or without their ids.
 // It returns "" if an address is unknown.
 func votersSetting(ctx context.Context, cl *client.Cluster, withIDs bool) string {

@@ -22,13 +22,14 @@ func memberChecks(ctx context.Context, cl *client.Cluster) []check {
 	return []check{fencedCheck(s), votersCheck(s), placementCheck(s), throttleCheck(ctx, cl, s)}
 }
 
+// fencedCheck only warns, because the checks of the partitions fail if clients are affected.
 func fencedCheck(s *client.ClusterState) check {
 	const name = "fenced brokers"
 	fenced := s.Health().Fenced
 	if len(fenced) == 0 {
 		return check{name, healthy, "none", ""}
 	}
-	return check{name, broken, fmt.Sprintf("the controller gets no heartbeats from broker %s", cli.JoinNumbers(fenced)),
+	return check{name, doubtful, fmt.Sprintf("the controller gets no heartbeats from broker %s", cli.JoinNumbers(fenced)),
 		fmt.Sprintf("start the broker; if it is gone for good, run millrace cluster decommission %d", fenced[0])}
 }
 
@@ -63,7 +64,7 @@ func votersCheck(s *client.ClusterState) check {
 func placementCheck(s *client.ClusterState) check {
 	const name = "placement"
 	if len(s.Cordoned) > 0 {
-		return check{name, doubtful, fmt.Sprintf("broker %s is cordoned and gets no new partitions", cli.JoinNumbers(s.Cordoned)),
+		return check{name, doubtful, fmt.Sprintf("a cordon keeps new partitions away from broker %s", cli.JoinNumbers(s.Cordoned)),
 			fmt.Sprintf("finish with millrace cluster decommission %d, or keep the broker with --cancel", s.Cordoned[0])}
 	}
 	replicas := map[int32]int{}
