@@ -3,6 +3,7 @@ package clustercmd
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/internal/cli"
@@ -111,6 +112,20 @@ func TestEffectsOfAStop(t *testing.T) {
 	} {
 		if got := fmt.Sprint(d.Safe, d.Quorum != "", d.Offline, d.UnderMinISR); got != want {
 			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}
+
+func TestRemedyOfAnUnsafeStop(t *testing.T) {
+	single := partition(0, 1, 1)
+	single.Replicas = []int32{1}
+	for want, d := range map[string]*stopEffects{
+		"start the nodes that are down":                        effectsOfStop(1, votesOf(surveyOf(3, nil, 3), 1, 2, 3), nil, nil),
+		"needs three voters":                                   effectsOfStop(1, votesOf(surveyOf(3, nil), 1, 2), nil, nil),
+		"needs more replicas than min.insync.replicas for t/0": effectsOfStop(1, votesOf(surveyOf(3, nil), 1, 2, 3), []client.PartitionState{single}, nil),
+	} {
+		if got := d.remedy(); !strings.Contains(got, want) {
+			t.Errorf("%q lacks %q", got, want)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func newRestartCheck() *cobra.Command {
   a partition goes offline, because no other replica is in sync
   a partition refuses records with acks=all, because fewer than min.insync.replicas stay in sync
 
-The command changes nothing. Stop only one node after each check.`,
+The command changes nothing. Stop only one node after each check. --wait ends at once if a partition has too few replicas to pass.`,
 		Example: `  millrace cluster restart-check 2
   millrace cluster restart-check 2 --wait 10m && ssh node2 systemctl restart millrace`,
 		Args:              cli.Needs("ID"),
@@ -38,7 +38,7 @@ The command changes nothing. Stop only one node after each check.`,
 	c.RunE = withNode(flags, func(ctx context.Context, cl *client.Cluster, id int32) error {
 		begin := time.Now()
 		d, err := checkRestart(ctx, cl, id)
-		for pause := 100 * time.Millisecond; err == nil && !d.Safe && time.Since(begin) < wait; pause = min(2*pause, 2*time.Second) {
+		for pause := 100 * time.Millisecond; err == nil && !d.Safe && len(d.fewReplicas) == 0 && time.Since(begin) < wait; pause = min(2*pause, 2*time.Second) {
 			if err = sleep(ctx, pause); err == nil {
 				d, err = checkRestart(ctx, cl, id)
 			}
@@ -61,7 +61,8 @@ type stopEffects struct {
 	Offline     []client.PartitionName `json:"offline"`
 	UnderMinISR []client.PartitionName `json:"under_min_isr"`
 
-	permanent bool // waiting does not help, because there are too few replicas or voters
+	fewVoters   bool                   // the quorum needs each of its voters
+	fewReplicas []client.PartitionName // partitions that need each of their replicas
 }
 
 func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffects, error) {
@@ -91,7 +92,7 @@ func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least
 	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.isUp(id), Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}}
 	if running, down := v.others(id); v.votes(id) && 2*len(running) <= len(v.Voters) {
 		d.Quorum = fmt.Sprintf("the metadata quorum would lose its majority: %d of %s would run", len(running), cli.Counted(len(v.Voters), "voter"))
-		if d.permanent = len(v.Voters) < 3; len(down) > 0 {
+		if d.fewVoters = len(v.Voters) < 3; len(down) > 0 {
 			d.Quorum += fmt.Sprintf(" (down: %s)", cli.JoinNumbers(down))
 		}
 	}
@@ -107,7 +108,9 @@ func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least
 		case stay < least[p.Topic]:
 			d.UnderMinISR = append(d.UnderMinISR, p.PartitionName)
 		}
-		d.permanent = d.permanent || len(p.Replicas) <= max(least[p.Topic], 1)
+		if len(p.Replicas) <= max(least[p.Topic], 1) {
+			d.fewReplicas = append(d.fewReplicas, p.PartitionName)
+		}
 	}
 	d.Safe = d.Quorum == "" && len(d.Offline)+len(d.UnderMinISR) == 0
 	return d
@@ -135,9 +138,20 @@ func (d *stopEffects) finish(output string) (err error) {
 	if n := len(d.UnderMinISR); n > 0 {
 		reasons = append(reasons, fmt.Sprintf("%s would refuse records with acks=all (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.UnderMinISR)))
 	}
-	hint := "start the nodes that are down, and let them catch up; --wait 10m repeats the check"
-	if d.permanent {
-		hint = "waiting does not help: a stop needs three voters (millrace cluster voter add), and more replicas than min.insync.replicas (millrace cluster move)"
+	return cli.NewFailure(cli.ExitUnhealthy, "unsafe", fmt.Sprintf("do not stop node %d now: %s", d.Node, strings.Join(reasons, "; ")), d.remedy())
+}
+
+// remedy says what would make the stop safe.
+func (d *stopEffects) remedy() string {
+	var needs []string
+	if d.fewVoters {
+		needs = append(needs, "three voters (millrace cluster voter add)")
 	}
-	return cli.NewFailure(cli.ExitUnhealthy, "unsafe", fmt.Sprintf("do not stop node %d now: %s", d.Node, strings.Join(reasons, "; ")), hint)
+	if len(d.fewReplicas) > 0 {
+		needs = append(needs, fmt.Sprintf("more replicas than min.insync.replicas for %s (millrace cluster move)", client.FormatPartitions(d.fewReplicas)))
+	}
+	if needs == nil {
+		return "start the nodes that are down, and let them catch up; --wait 10m repeats the check"
+	}
+	return "waiting does not help: a stop needs " + strings.Join(needs, ", and ")
 }
