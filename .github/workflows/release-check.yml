@@ -27,6 +27,13 @@ jobs:
           fetch-depth: 0 # the tests of upgrades build earlier releases
           persist-credentials: false
       - uses: ./.github/actions/tools
+      # The step deploy installs Kubernetes and Helm with it.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-version: 2.9.0-0
+          init-shell: none
+          generate-run-shell: false
+          post-cleanup: none # the files of its cache belong to root
       # Power cuts mount file systems, and the tests of packages use namespaces, so this runs as root.
       # Git accepts the runner's clone, because sudo sets SUDO_UID.
       - name: make release-check
