@@ -87,8 +87,11 @@ func nextSteps(r *backup.Restored) (lines []string) {
 		command += " -o controller.quorum.voters=" + strings.Join(voters, ",")
 		lines = append(lines, fmt.Sprintf("  next      restore each of the nodes %s from this backup, and start all of them", text.Ranges(r.Nodes)))
 		if r.Backup.Secure && !r.Backup.Authority {
-			lines = append(lines, "  next      start one node first, and copy its new millrace-secure-authority.pem to the data directories of the others")
+			lines = append(lines, "  next      without --secrets, start one node first, and copy its new millrace-secure-authority.pem to the other data directories")
 		}
+	}
+	if r.Backup.Secure && !r.Backup.Authority {
+		lines = append(lines, "  next      if the cluster ran with --secrets DIR, use that flag with the old folder in place of --secure")
 	}
 	return append(lines, "  next      "+command)
 }

@@ -275,7 +275,7 @@ func minInSync(ctx context.Context, cl *client.Cluster, all []client.PartitionSt
 	case len(below) > 0:
 		return check{name, broken, fmt.Sprintf("too few in-sync replicas for acks=all: %s (%s)", cli.Counted(len(below), "partition"), client.FormatPartitions(below)), "start the brokers that are down"}
 	case len(never) > 0:
-		return check{name, broken, fmt.Sprintf("larger than the number of replicas, so acks=all always fails: %s (%s)", cli.Counted(len(never), "partition"), client.FormatPartitions(never)), "reduce it: millrace config set topic/NAME min.insync.replicas=1"}
+		return check{name, broken, fmt.Sprintf("larger than the number of replicas, so acks=all gets fewer copies than it asks for, or fails on an old Kafka: %s (%s)", cli.Counted(len(never), "partition"), client.FormatPartitions(never)), "add replicas with millrace cluster move, or reduce it: millrace config set topic/NAME min.insync.replicas=1"}
 	}
 	return check{name, healthy, "every partition has enough in-sync replicas", ""}
 }

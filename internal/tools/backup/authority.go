@@ -14,7 +14,7 @@ import (
 // authorityCommonName is the name of the authority that millrace server --secure creates.
 const authorityCommonName = "Millrace authority"
 
-const authorityHint = "use the file millrace-secure-authority.pem in the data directory of the cluster's first node"
+const authorityHint = "use the file millrace-secure-authority.pem in the data directory of the cluster's first node; with --secrets, keep that folder and leave out --authority"
 
 // ownCertificate returns the certificate of a broker if such an authority has issued it, or nil.
 func ownCertificate(chain []*x509.Certificate) []byte {

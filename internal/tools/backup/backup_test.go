@@ -323,6 +323,10 @@ func TestForeignDirectoriesStayAsTheyAre(t *testing.T) {
 	n.mustSave(dir)
 	wantProblem(t, restoreTo(t, dir, n.dir), "not_empty")
 	wantProblem(t, restoreTo(t, dir, filepath.Join(dir, "data")), "inside_backup")
+	wantProblem(t, restoreTo(t, dir, filepath.Join(t.TempDir(), "a,b")), "several_dirs")
+	wantProblem(t, restoreTo(t, filepath.Join(dir, manifestName), t.TempDir()), "no_backup")
+	_, _, err = n.save(t.Context(), filepath.Join(dir, manifestName), nil)
+	wantProblem(t, err, "no_backup")
 	// A new volume with the files of a killed restore counts as empty.
 	volume := t.TempDir()
 	must(t, errors.Join(os.Mkdir(filepath.Join(volume, "lost+found"), 0o700), os.MkdirAll(filepath.Join(volume, stageName, "t-0"), 0o700)))

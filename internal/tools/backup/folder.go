@@ -46,6 +46,9 @@ type folder struct {
 // createFolder opens a directory for Save. It creates the directory, or takes an empty one.
 func createFolder(path string) (*folder, error) {
 	f := &folder{path: filepath.Clean(path)}
+	if err := f.checkNotFile(); err != nil {
+		return nil, err
+	}
 	if err := makePrivate(f.path); err != nil {
 		return nil, err
 	}
@@ -62,6 +65,13 @@ func createFolder(path string) (*folder, error) {
 		return nil, fmt.Errorf("a backup has credentials, so only its owner may read it: %w", err)
 	}
 	return f, f.acquire(os.O_RDWR|os.O_CREATE, unix.LOCK_EX)
+}
+
+func (f *folder) checkNotFile() error {
+	if info, err := os.Stat(f.path); err == nil && !info.IsDir() {
+		return problem("no_backup", "name the directory of the backup; unpack an archive first", "%s is a file, but a backup is a directory", f.path)
+	}
+	return nil
 }
 
 // makePrivate creates a directory that only its owner can read, unless it exists.
@@ -88,6 +98,9 @@ func firstForeign(entries []fs.DirEntry) string {
 // openFolder opens a backup for reading. It changes no file, so the medium may be read-only.
 func openFolder(path string) (*folder, *manifest, error) {
 	f := &folder{path: filepath.Clean(path)}
+	if err := f.checkNotFile(); err != nil {
+		return nil, nil, err
+	}
 	if err := f.acquire(os.O_RDONLY, unix.LOCK_SH); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, err
 	}

@@ -121,6 +121,10 @@ func (s *shape) image() (*meta.Image, error) {
 				records = append(records, r)
 			}
 		case meta.ConfigRecord:
+			// The brokers choose this value for an internal topic, at most its number of replicas.
+			if s.alone && r.Name == "min.insync.replicas" && r.Resource.Type == meta.TopicResource && meta.Internal(r.Resource.Name) {
+				r.Value = "1"
+			}
 			if s.keeps(&r) {
 				records = append(records, r)
 			}

@@ -36,7 +36,7 @@ type Summary struct {
 	Damaged    []string  `json:"damaged"` // the files that Verify has found damaged
 }
 
-const lacksAuthority = "the key of the certificate authority, so clients would need a new CA certificate; add it with --authority"
+const lacksAuthority = "the key of the certificate authority; add it with --authority or keep the folder of --secrets, or clients need a new CA certificate"
 
 func (f *folder) summarize(m *manifest, schema string) *Summary {
 	im := m.image

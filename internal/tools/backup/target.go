@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -31,6 +32,10 @@ type target struct {
 func openTarget(path, backup string) (t *target, err error) {
 	if inside(path, backup) {
 		return nil, problem("inside_backup", "use a directory outside of it", "%s is inside of the backup %s", path, backup)
+	}
+	if _, err := os.Stat(path); err != nil && strings.Contains(path, ",") { // it looks like a value of log.dirs
+		return nil, problem("several_dirs", "restore into the first one, start the node with all of them in log.dirs, and run millrace cluster rebalance",
+			"%s names several directories, but a restore writes one", path)
 	}
 	if err := makePrivate(path); err != nil {
 		return nil, err
