@@ -20,9 +20,9 @@ func apiVersions(name, version string) *kmsg.ApiVersionsRequest {
 	return r
 }
 
-// later lists the APIs of Kafka's listener that Millrace does not support yet: delegation tokens,
-// cluster operation and the newer kinds of groups.
-var later = []int16{38, 39, 40, 41, 76, 77, 78, 79, 80, 81, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94}
+// later lists the APIs of Kafka's listener that are not compared: delegation tokens, changes of
+// voters, and the removal of a controller.
+var later = []int16{38, 39, 40, 41, 80, 81, 94}
 
 // handshake compares ApiVersions in all its versions and forms. The APIs in later are removed from
 // Kafka's list.

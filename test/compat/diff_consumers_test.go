@@ -62,7 +62,24 @@ func (m *consumer) report(epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
 
 // say sends a heartbeat, and keeps the epoch and the assignment of the answer.
 func (m *consumer) say(label string, r *kmsg.ConsumerGroupHeartbeatRequest) {
-	got := answered[*kmsg.ConsumerGroupHeartbeatResponse](m.speaker, m.id+" "+label, m.v, r)
+	m.keep(answered[*kmsg.ConsumerGroupHeartbeatResponse](m.speaker, m.id+" "+label, m.v, r))
+}
+
+// await sends heartbeats until the member has a number of partitions. Kafka's coordinator learns of a
+// changed topic later than its Metadata responses do.
+func (m *consumer) await(partitions int) {
+	m.keep(until(m.speaker, "new partitions", m.v, m.report(m.epoch), func(r *kmsg.ConsumerGroupHeartbeatResponse) bool {
+		n := 0
+		if r.Assignment != nil {
+			for _, t := range r.Assignment.Topics {
+				n += len(t.Partitions)
+			}
+		}
+		return n == partitions
+	}))
+}
+
+func (m *consumer) keep(got *kmsg.ConsumerGroupHeartbeatResponse) {
 	if got.ErrorCode == 0 {
 		m.epoch = got.MemberEpoch
 	}
@@ -228,7 +245,8 @@ func consumerTopics(c *talk) {
 	first.ServerAssignor = nil
 	m.say("joins", first)
 	c.topic("later", 1)
-	m.beat("gets a new topic")
+	m.await(2)
+	m.beat("reports a new topic")
 	subscribe := func(label string, topics ...string) {
 		r := m.report(m.epoch)
 		r.SubscribedTopicNames = append([]string{}, topics...)
@@ -239,7 +257,8 @@ func consumerTopics(c *talk) {
 	m.beat("has revoked it")
 	c.quiet(3, morePartitions(later, 2))
 	c.awaitTopic(later, 2)
-	m.beat("gets a new partition")
+	m.await(2)
+	m.beat("reports a new partition")
 	c.describeConsumers("with the uniform assignor", 1, group)
 	subscribe("gives up all")
 	m.beat("has revoked all")
