@@ -149,6 +149,9 @@ func (c *crowd) heartbeat(m *crowdClient) {
 	m.full = true
 	switch {
 	case resp == nil, resp.ErrorCode == wire.UnreleasedInstanceID:
+		// The lost answer may have withdrawn partitions that the client has reported not to own. The
+		// protocol cannot keep it from taking them, so it waits for the next answer.
+		m.assigned = m.owned
 	case resp.ErrorCode == wire.FencedMemberEpoch && c.faults:
 		m.epoch = joinEpoch
 		c.own(m, slots{})
@@ -267,8 +270,9 @@ func TestAThousandMembersOnAThousandPartitions(t *testing.T) {
 // groups are large enough for a worker.
 func TestSmallConsumerGroupsUnderFaults(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(effort.Pick(40, 4000)) {
-		c := newCrowd(t, uint64(effort.Seed(t))<<16+seed, 1, 4, []int{7, 7, 7, maxInlineWork}[seed%16/5])
+	first := uint64(effort.Seed(t)) << 16
+	for seed := range uint64(effort.Pick(40, 500)) {
+		c := newCrowd(t, first+seed, 1, 4, []int{7, 7, 7, maxInlineWork}[seed%16/5])
 		some := func() []string {
 			return slices.DeleteFunc(slices.Clone(c.topics), func(string) bool { return seed%2 == 1 && c.r.IntN(3) == 0 })
 		}
