@@ -9,8 +9,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// DescribeConfigs, versions 1-4: the current settings of topics, brokers and groups, with the source
-// of each value.
+// DescribeConfigs, versions 1-4: the current settings of topics, brokers and groups, with the
+// source of each value.
 //
 //   - Without names, null or an empty list, the response has all settings. Unknown names are
 //     ignored.
@@ -50,8 +50,9 @@ func (n *Node) handleDescribeConfigs(c *call) {
 	})
 }
 
-// mayConfigure returns an error code if the client may not see or change the settings of a resource.
-// Brokers and their loggers belong to the cluster, and so do the subscriptions to client metrics.
+// mayConfigure returns an error code if the client may not see or change the settings of a
+// resource. Brokers and their loggers belong to the cluster, and so do the subscriptions to client
+// metrics.
 func (c *call) mayConfigure(op meta.ACLOperation, kind int8, name string) wire.Code {
 	switch {
 	case kind == topicResource && !c.allowed(op, meta.ACLTopic, name):

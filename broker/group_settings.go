@@ -22,7 +22,8 @@ var groupKinds = [...]struct{ feature, maxSize string }{
 	group.Streams:  {meta.StreamsVersionFeature, "group.streams.max.size"},
 }
 
-// groupSettings is group.Options.Settings. The coordinator chooses the intervals that nobody has set.
+// groupSettings is group.Options.Settings. The coordinator chooses the intervals that nobody has
+// set.
 func (n *Node) groupSettings(kind group.Kind, groupID string) group.Settings {
 	c, prefix := n.groupConfig(n.appliedImage(), groupID), kind.String()
 	s := group.Settings{SessionTimeoutMs: c.Int64(prefix + ".session.timeout.ms"), MaxSize: n.config.Int(groupKinds[kind].maxSize)}

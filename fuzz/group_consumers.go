@@ -62,8 +62,8 @@ func (w *groupWorld) compareConsumers(id string) {
 	}
 }
 
-// ConsumerProtocol upgrades a classic group whose member has any subscription and assignment. If the
-// coordinator accepts them, kmsg must find the same topics and partitions.
+// ConsumerProtocol upgrades a classic group whose member has any subscription and assignment. If
+// the coordinator accepts them, kmsg must find the same topics and partitions.
 func ConsumerProtocol(t T, subscription, assignment []byte) {
 	defer budget(t, len(subscription)+len(assignment), 4<<20)()
 	s := group.New(group.Options{Image: groupTopics, InitialRebalanceDelayMs: -1, NewID: func() string { return "1" }})

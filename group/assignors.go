@@ -140,8 +140,8 @@ func (a *assignment) targets() []slots {
 }
 
 // byRanges gives each subscriber of a topic a range of its partitions, as Kafka's range assignor
-// does. Topics with the same subscribers and partition count are assigned alike. Static members come
-// first, in the order of their instances, so a restart moves nothing.
+// does. Topics with the same subscribers and partition count are assigned alike. Static members
+// come first, in the order of their instances, so a restart moves nothing.
 func (a *assignment) byRanges() {
 	for i := range a.topics {
 		t := &a.topics[i]

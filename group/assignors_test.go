@@ -86,8 +86,8 @@ func TestUniformAssignorIsEvenAndSticky(t *testing.T) {
 	}
 }
 
-// With different topics no partition could move to a subscriber that has two fewer, and a second run
-// moves nothing.
+// With different topics no partition could move to a subscriber that has two fewer, and a second
+// run moves nothing.
 func TestUniformAssignorWithDifferentTopics(t *testing.T) {
 	r := rand.New(rand.NewPCG(uint64(effort.Seed(t)), 2))
 	for range effort.Pick(100, 5000) {

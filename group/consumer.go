@@ -9,8 +9,9 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// consumerGroup is a group of KIP-848: the coordinator assigns partitions, and members learn of them
-// by their heartbeats. It may also have members with the classic protocol (consumer_classic.go).
+// consumerGroup is a group of KIP-848: the coordinator assigns partitions, and members learn of
+// them by their heartbeats. It may also have members with the classic protocol
+// (consumer_classic.go).
 type consumerGroup struct {
 	epochGroup[consumerData]
 	subscriptions
@@ -172,8 +173,8 @@ func ownedSlots(topics []wire.ConsumerGroupHeartbeatRequestTopicPartitions) slot
 	return sortSlots(list)
 }
 
-// update stores the fields of a heartbeat if they differ from those of the member. old is the result
-// of admit.
+// update stores the fields of a heartbeat if they differ from those of the member. old is the
+// result of admit.
 func (g *consumerGroup) update(old *consumerMember, id string, c *Client, r *wire.ConsumerGroupHeartbeatRequest) (m *consumerMember, resubscribed bool, refusal Refusal) {
 	var info memberInfo
 	was := consumerData{topics: noTopics}

@@ -7,8 +7,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Classic consumers put these two structures into JoinGroup and SyncGroup. A later version only adds
-// fields at the end.
+// Classic consumers put these two structures into JoinGroup and SyncGroup. A later version only
+// adds fields at the end.
 //
 //	subscription  | version 2 | topics: count 4, strings | user data: length 4 (-1: null), bytes
 //	              | 1+: owned partitions | 2+: generation 4 | 3+: rack: string (length -1: null) |
@@ -143,7 +143,8 @@ func appendAssignment(dst, subscription []byte, im *meta.Image, assigned slots) 
 	return append(dst, 0xff, 0xff, 0xff, 0xff)
 }
 
-// slotsOfNames returns the partitions of the topics that exist, each with the epoch. It is never nil.
+// slotsOfNames returns the partitions of the topics that exist, each with the epoch. It is never
+// nil.
 func slotsOfNames(im *meta.Image, topics []namedPartitions, epoch int32) slots {
 	list := []slot{}
 	for _, named := range topics {

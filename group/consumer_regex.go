@@ -117,8 +117,8 @@ func (g *consumerGroup) resolve(now int64, m *consumerMember, c *Client) (waits 
 	return g.regexes[pattern] == nil
 }
 
-// storeRegex writes the result of an expression if it has changed. A result that does not fit leaves
-// the last one in force.
+// storeRegex writes the result of an expression if it has changed. A result that does not fit
+// leaves the last one in force.
 func (g *consumerGroup) storeRegex(now int64, pattern string, im *meta.Image, names []string) {
 	s, r := g.shard, g.regexes[pattern]
 	var obstacle Refusal

@@ -114,7 +114,8 @@ func (c *crowd) own(m *crowdClient, next slots) {
 	m.owned, m.assigned, m.reported = next, next, false
 }
 
-// ask returns nil if the answer is lost. The coordinator may have failed after a part of its records.
+// ask returns nil if the answer is lost. The coordinator may have failed after a part of its
+// records.
 func (c *crowd) ask(r *wire.ConsumerGroupHeartbeatRequest) *wire.ConsumerGroupHeartbeatResponse {
 	resp := new(wire.ConsumerGroupHeartbeatResponse)
 	c.shard.ConsumerHeartbeat(c.now, &Client{ID: "c"}, r, resp)

@@ -91,8 +91,9 @@ func (g *epochGroup[D]) identify(id string, instance wire.NullString) (*epochMem
 	}
 }
 
-// admit checks a heartbeat that does not leave, and changes nothing. It returns nil for a new member.
-// For a static member that returns, it returns the member that is away, which may have another id.
+// admit checks a heartbeat that does not leave, and changes nothing. It returns nil for a new
+// member. For a static member that returns, it returns the member that is away, which may have
+// another id.
 func (g *epochGroup[D]) admit(c *claim) (*epochMember[D], Refusal) {
 	if c.epoch == joinEpoch {
 		if m := g.byInstance[c.instance.Value]; c.instance.Valid && m != nil {

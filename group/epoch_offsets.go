@@ -2,8 +2,8 @@ package group
 
 import "github.com/millrace/millrace/wire"
 
-// checkCommit accepts a commit with the epoch of the member. It accepts an older epoch if the member
-// has held each partition since then (KIP-1251), because a heartbeat may overtake a commit.
+// checkCommit accepts a commit with the epoch of the member. It accepts an older epoch if the
+// member has held each partition since then (KIP-1251), because a heartbeat may overtake a commit.
 func (g *epochGroup[D]) checkCommit(_ int64, r *CommitRequest) wire.Code {
 	return g.checkCommitWith(r, g.holdsPartition)
 }
@@ -92,7 +92,8 @@ func (g *epochGroup[D]) checkFetchWith(r *FetchRequest, holds func(m *epochMembe
 func (g *epochGroup[D]) checkDeleteOffsets() wire.Code { return wire.None }
 
 // retention keeps the offsets of an empty group for the whole retention after its last member left.
-// Kafka counts from the commit, so a consumer of a quiet topic can lose its offsets during a restart.
+// Kafka counts from the commit, so a consumer of a quiet topic can lose its offsets during a
+// restart.
 func (g *epochGroup[D]) retention() retention {
 	r := retention{ofOffsets: true, ofGroup: true, from: -1}
 	if len(g.members) == 0 {

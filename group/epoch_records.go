@@ -118,7 +118,8 @@ func (s *Shard) replayEpochRecord(k *recordKey, value []byte) error {
 	return nil
 }
 
-// emitRecord emits a record without applying it. name is the second string of the key, if it has one.
+// emitRecord emits a record without applying it. name is the second string of the key, if it has
+// one.
 func (g *epochGroup[D]) emitRecord(recordType int16, name string, value []byte) (key []byte) {
 	key = schema.AppendInt16(make([]byte, 0, 6+len(g.id)+len(name)), recordType)
 	if l, _ := layoutOf(recordType); l.named {
@@ -224,8 +225,8 @@ func (g *epochGroup[D]) setEpoch(epoch int32, hash int64) {
 	g.epoch, g.hash = max(epoch, firstEpoch), uint64(hash)
 }
 
-// setMember applies the record of a member. The group epoch rises when the hash changes, so it covers
-// the data that the assignor reads. bytes is the memory of the data.
+// setMember applies the record of a member. The group epoch rises when the hash changes, so it
+// covers the data that the assignor reads. bytes is the memory of the data.
 func (g *epochGroup[D]) setMember(id string, info memberInfo, data D, hash uint64, bytes int) {
 	m := g.member(id)
 	g.clearMember(m)

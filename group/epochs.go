@@ -204,8 +204,8 @@ func hashOf(number uint64, texts ...string) uint64 {
 	return x ^ x>>31
 }
 
-// raiseEpoch raises the group epoch if an input of the assignor has changed. A group without members
-// needs no assignor, so it is at its target at once.
+// raiseEpoch raises the group epoch if an input of the assignor has changed. A group without
+// members needs no assignor, so it is at its target at once.
 func (g *epochGroup[D]) raiseEpoch(now int64) {
 	hash := g.rules.fingerprint() + g.memberHash
 	if hash == g.hash {

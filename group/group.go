@@ -1,6 +1,6 @@
 // Package group decides for the coordinator of groups: membership, assignments and committed
-// offsets. It behaves like the group coordinator of Kafka 4.4, with the same error codes in the same
-// order. Unlike Kafka, it also stores a classic rebalance in progress.
+// offsets. It behaves like the group coordinator of Kafka 4.4, with the same error codes in the
+// same order. Unlike Kafka, it also stores a classic rebalance in progress.
 //
 // A group has offsets and a membership of one [Kind]. Classic groups have generations (classic.go).
 // The other kinds share one machine of epochs (epochs.go).

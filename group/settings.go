@@ -57,8 +57,8 @@ func (g *epochGroup[D]) heartbeatInterval(now int64, m *epochMember[D], busy boo
 	return int32(max(interval, 1))
 }
 
-// assignmentInterval returns the least time between two targets. Each target costs a record for each
-// member, so a large group collects more changes.
+// assignmentInterval returns the least time between two targets. Each target costs a record for
+// each member, so a large group collects more changes.
 func (g *epochGroup[D]) assignmentInterval() int64 {
 	if ms := g.config().AssignmentIntervalMs; ms != 0 {
 		return max(ms, 0)

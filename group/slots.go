@@ -45,8 +45,8 @@ func sortSlots(list []slot) slots {
 	return slices.CompactFunc(list, func(a, b slot) bool { return compareSlots(a, b) == 0 })
 }
 
-// appendSlots appends partitions of a set to a list. epochs has their epochs. Partitions without one
-// get that of the template.
+// appendSlots appends partitions of a set to a list. epochs has their epochs. Partitions without
+// one get that of the template.
 func appendSlots(list []slot, template slot, partitions, epochs []int32) []slot {
 	list = slices.Grow(list, len(partitions))
 	for i, p := range partitions {

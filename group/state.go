@@ -8,8 +8,8 @@ package group
 //	CompletingRebalance, Stable --join, leave, or time-out--> PreparingRebalance
 //
 // A group with epochs is Assigning while its target assignment is older than its epoch. It is then
-// Reconciling until all members have reached their targets. NotReady is the state of a streams group
-// whose topics are missing. Dead is the state of an unknown group.
+// Reconciling until all members have reached their targets. NotReady is the state of a streams
+// group whose topics are missing. Dead is the state of an unknown group.
 type State byte
 
 const (

@@ -50,8 +50,8 @@ func (g *epochGroup[D]) assign(now int64) {
 	})
 }
 
-// inBackground runs work on a worker, and then done like a method of the shard. Without workers both
-// run at once.
+// inBackground runs work on a worker, and then done like a method of the shard. Without workers
+// both run at once.
 func (s *Shard) inBackground(now int64, work func(), done func(now int64)) {
 	if s.options.Background != nil {
 		s.options.Background(work, done)

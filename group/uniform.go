@@ -50,9 +50,9 @@ type assignedPartition struct {
 
 func (p assignedPartition) owner() int32 { return p.topic.owners[p.index] }
 
-// fillQuotas is for members with the same topics. A member above its quota gives up partitions, first
-// those without a replica in its rack. Free partitions go to members with room, first to those in the
-// rack of a replica.
+// fillQuotas is for members with the same topics. A member above its quota gives up partitions,
+// first those without a replica in its rack. Free partitions go to members with room, first to
+// those in the rack of a replica.
 func (a *assignment) fillQuotas() {
 	// In the order of the partition numbers a member keeps and gets a part of each topic.
 	all := a.byPartitionNumber()

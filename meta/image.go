@@ -128,8 +128,8 @@ const (
 	GroupResource  ResourceType = 32
 )
 
-// Resource is a topic, broker or group that has settings. For a broker Name is its id in decimal. An
-// empty Name stands for the defaults of all brokers.
+// Resource is a topic, broker or group that has settings. For a broker Name is its id in decimal.
+// An empty Name stands for the defaults of all brokers.
 type Resource struct {
 	Type ResourceType
 	Name string

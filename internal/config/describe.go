@@ -278,8 +278,8 @@ func (g GroupScope) Describe() []Entry {
 	return entries
 }
 
-// nameOfDefault returns the name under which Kafka shows the default of a setting that has no broker
-// setting here.
+// nameOfDefault returns the name under which Kafka shows the default of a setting that has no
+// broker setting here.
 func (s *groupSetting) nameOfDefault() string {
 	switch {
 	case s.internal:

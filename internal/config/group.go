@@ -75,7 +75,8 @@ type GroupScope struct {
 	set   map[string]string
 }
 
-// GroupOf returns the settings of a group. set has its own values, as the cluster image stores them.
+// GroupOf returns the settings of a group. set has its own values, as the cluster image stores
+// them.
 func GroupOf(c *Config, set map[string]string) GroupScope { return GroupScope{c.state.Load(), set} }
 
 // get returns the value in force. A value of the group that lies outside of the broker's limits has

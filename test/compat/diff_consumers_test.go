@@ -65,8 +65,8 @@ func (m *consumer) say(label string, r *kmsg.ConsumerGroupHeartbeatRequest) {
 	m.keep(answered[*kmsg.ConsumerGroupHeartbeatResponse](m.speaker, m.id+" "+label, m.v, r))
 }
 
-// await sends heartbeats until the member has a number of partitions. Kafka's coordinator learns of a
-// changed topic later than its Metadata responses do.
+// await sends heartbeats until the member has a number of partitions. Kafka's coordinator learns of
+// a changed topic later than its Metadata responses do.
 func (m *consumer) await(partitions int) {
 	m.keep(until(m.speaker, "new partitions", m.v, m.report(m.epoch), func(r *kmsg.ConsumerGroupHeartbeatResponse) bool {
 		n := 0

@@ -17,8 +17,8 @@ import (
 )
 
 // A cluster of the second release is upgraded node by node while a classic group reads. Consumer
-// groups are refused until the last node is upgraded. Then the members change to the new protocol one
-// by one, and back. Each record is read once, and the commits end at the ends of the log.
+// groups are refused until the last node is upgraded. Then the members change to the new protocol
+// one by one, and back. Each record is read once, and the commits end at the ends of the log.
 func TestGroupsChangeTheirProtocolAfterAnUpgrade(t *testing.T) {
 	effort.OnlyFull(t, "restarts three nodes and six members one after the other")
 	t.Parallel()

@@ -14,8 +14,8 @@ import (
 const consumerGroup = "consumers"
 
 // consumers are the members of a consumer group (KIP-848) on the topic of the transactions. They
-// join, commit and leave while coordinators fail. No session ends, so every owner knows what it owns.
-// These invariants are checked:
+// join, commit and leave while coordinators fail. No session ends, so every owner knows what it
+// owns. These invariants are checked:
 //
 //   - no partition has two owners.
 //   - a new owner finds the last confirmed commit of the partition, or a later one that was tried.
