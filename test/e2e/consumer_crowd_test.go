@@ -27,7 +27,7 @@ const crowdSession = 10 * time.Second
 func TestAThousandConsumers(t *testing.T) {
 	effort.OnlyFull(t, "waits for the sessions of killed members")
 	const size = 1000
-	b := startAtFixedAddress(t, fmt.Sprint("group.consumer.session.timeout.ms=", crowdSession.Milliseconds()))
+	b := startAtFixedAddress(t, "log.dirs="+t.TempDir(), fmt.Sprint("group.consumer.session.timeout.ms=", crowdSession.Milliseconds()))
 	admin := kadm.NewClient(b.client())
 	createTopic(t, admin, size, 1, nil, "t")
 	wait.ForNoError(t, "the coordinator", func() error {
