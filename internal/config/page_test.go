@@ -16,7 +16,7 @@ var rewrite = flag.Bool("rewrite", false, "write the settings into docs/settings
 // reasons says why settings have no effect. A setting belongs to the first row that matches its name.
 var reasons = []struct{ title, names, why string }{
 	{"Share groups", `^(group\.share|share|errors\.deadletterqueue)\.`, "[Groups](groups.md#share-groups) explains them."},
-	{"Streams groups", `^group\.streams\.`, "Streams groups (KIP-1071) are not built. Kafka Streams works with the classic protocol."},
+	{"Streams groups", `^group\.streams\.`, "Streams groups have the one assignor `sticky`, and Java classes cannot be loaded."},
 	{"Tiered storage", `^(log\.)?(remote|local)\.|\.tiered\.`, "Tiered storage (KIP-405) is not built."},
 	{"Kerberos and delegation tokens", `^(sasl\.kerberos|delegation\.token)\.`, "Kerberos and delegation tokens are not built."},
 	{"Two-phase commit", `^transaction\.two\.phase\.`, "Two-phase commit (KIP-939) is not built."},

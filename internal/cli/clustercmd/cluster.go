@@ -158,7 +158,12 @@ func (i *clusterInfo) print(output string) error {
 		speaks += ", as Kafka " + *i.Speaks
 	}
 	for _, name := range slices.Sorted(maps.Keys(i.Features)) {
-		speaks += fmt.Sprintf(", %s %d", name, i.Features[name])
+		feature := fmt.Sprintf("%s %d", name, i.Features[name])
+		if line := speaks[strings.LastIndexByte(speaks, '\n')+1:]; len(line)+len(feature) > 96 {
+			speaks += ",\n            " + feature
+		} else {
+			speaks += ", " + feature
+		}
 	}
 	controller := "none"
 	switch {
