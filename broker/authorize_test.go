@@ -312,6 +312,12 @@ func guardedRequests(t *testing.T) map[int16][]guarded {
 			r.Group, r.MemberID, r.MemberEpoch, r.SubscribedTopicNames = testGroup, "nobody", 1, []string{testTopic}
 		}), []right{onGroup(meta.OpRead), onTopic(meta.OpDescribe)}}},
 		69: {{"", request(kmsg.NewPtrConsumerGroupDescribeRequest(), 0, func(r *kmsg.ConsumerGroupDescribeRequest) { r.Groups = []string{testGroup} }), []right{onGroup(meta.OpDescribe)}}},
+		88: {{"", request(kmsg.NewPtrStreamsGroupHeartbeatRequest(), 0, func(r *kmsg.StreamsGroupHeartbeatRequest) {
+			r.Group, r.MemberID, r.MemberEpoch = testGroup, "nobody", 1
+		}), []right{onGroup(meta.OpRead)}}},
+		89: {{"", request(kmsg.NewPtrStreamsGroupDescribeRequest(), 0, func(r *kmsg.StreamsGroupDescribeRequest) { r.Groups = []string{testGroup} }), []right{onGroup(meta.OpDescribe)}}},
+		93: {{"", request(kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateRequest(), 0, func(r *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) { r.Group = testGroup }),
+			[]right{onGroup(meta.OpRead)}}},
 		75: {{"", request(kmsg.NewPtrDescribeTopicPartitionsRequest(), 0, func(r *kmsg.DescribeTopicPartitionsRequest) {
 			r.ResponsePartitionLimit = 10
 			r.Topics = append(r.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: testTopic})
