@@ -29,6 +29,7 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 	if o != nil {
 		o.producers.SetClock(now)
 		o.producers.Trim()
+		o.active().Tick(now)
 		if o.expiredAt == 0 {
 			// The first check comes one interval later, because producers may send records with old
 			// timestamps.
@@ -127,6 +128,9 @@ func (l *Log) takeOpen(next phase) *opened {
 	}
 	if o != nil || next == phaseGone {
 		l.mu.phase = next
+	}
+	if next != phaseClosed { // the folder is deleted or put aside
+		l.share.Load().Forget()
 	}
 	l.view.Store(nil)
 	return o

@@ -12,7 +12,8 @@ import (
 type buffered struct {
 	*world
 	history
-	l *Log
+	l     *Log
+	cache *Cache
 }
 
 func newBuffered(t *testing.T) *buffered {
@@ -20,6 +21,7 @@ func newBuffered(t *testing.T) *buffered {
 	x := &buffered{world: memWorld(t), history: history{direct: true}}
 	o := x.options()
 	o.Cache = segment.NewCache(segment.CacheOptions{Bytes: 128 << 20, BatchBytes: 1, StreamBytes: 1})
+	x.cache = o.Cache
 	t.Cleanup(o.Cache.Close)
 	var err error
 	if x.d, err = OpenDir(o); err != nil {
@@ -102,5 +104,31 @@ func TestAMoveCopiesBatchesInBuffers(t *testing.T) {
 	}
 	if err != nil {
 		t.Error(err)
+	}
+	if n := x.cache.Stats().Pages; n > 0 {
+		t.Errorf("%d bytes of the old folder are counted", n)
+	}
+}
+
+func TestTheCacheForgetsARemovedLog(t *testing.T) {
+	x := newBuffered(t)
+	before := x.cache.Stats().Pages
+	if err := x.l.Remove(); err != nil || before == 0 || x.cache.Stats().Pages > 0 {
+		t.Errorf("%d bytes are counted before, and %d afterwards: %v", before, x.cache.Stats().Pages, err)
+	}
+}
+
+// Few logs may write directly, and the fetches of a consumer keep a quiet log open.
+func TestAQuietLogEndsItsDirectWrites(t *testing.T) {
+	x := newBuffered(t)
+	for _, now := range []int64{x.now, x.now + 30_000} {
+		x.l.used.Store(true)
+		if err := x.d.Tick(now); err != nil {
+			t.Fatal(err)
+		}
+		x.pump()
+	}
+	if x.add(batch(1, 10, x.now)); x.l.WrittenTo() != x.l.LogEnd() {
+		t.Error("the first batch after the pause waits in a buffer")
 	}
 }

@@ -324,6 +324,7 @@ func (m *Move) commit() (*Departure, error) {
 	if err != nil {
 		_ = to.fail(err) // each call on the new log returns the error
 	}
+	l.share.Load().Forget()
 	return gone, nil
 }
 

@@ -18,6 +18,7 @@ func (l *Log) ReplaceFolder(exchange func(path string) error) error {
 	if err := l.forgetMarks(); err != nil {
 		return l.dir.failUnlessFull(err)
 	}
+	l.share.Load().Forget()
 	err := exchange(l.path(""))
 	if err := l.dir.fs.SyncDir(l.dir.o.Path); err != nil {
 		return l.dir.fail(err)

@@ -78,6 +78,7 @@ type CacheShare struct {
 	held    int64   // bytes of written; guarded by cache.mu
 	written []pages // oldest first; guarded by cache.mu
 	listed  bool    // in cache.mu.shares
+	wasRead bool    // cache.mu.read may have pages of the log
 }
 
 const (
@@ -182,7 +183,7 @@ func (s *Segment) countAppend(f *files, position, end int64, direct bool) {
 	case direct:
 		s.countWritten(f, position)
 		f.counted = end
-		f.coldBelow.Store(end)
+		f.markCold(end)
 	case end-f.counted >= countStep:
 		s.countWritten(f, end)
 	}
@@ -246,5 +247,6 @@ func (s *Segment) countRead(from, to int64) {
 	}
 	c.mu.read = extend(c.mu.read, pages{s, from, to})
 	c.mu.readSize += n
+	sh.wasRead = true
 	c.added(n, s.o.Rest)
 }

@@ -117,40 +117,71 @@ func (sh *CacheShare) takeOldestLocked(drop []pages, keep int64) []pages {
 	return drop
 }
 
-// forgetPages removes the pages of a deleted segment from the count.
-func (s *Segment) forgetPages() {
-	sh := s.o.Cache
+// Forget removes all pages of the log from the count. The owner calls it when the folder of the log
+// is deleted, moved or replaced. Otherwise these pages would keep their part of the window.
+func (sh *CacheShare) Forget() { sh.forget(func(pages) int64 { return 0 }) }
+
+// forgetPages removes the pages of the log file from position on from the count. It compares base
+// offsets, because a log has new Segments for its files after it was closed.
+func (s *Segment) forgetPages(position int64) {
+	s.o.Cache.forget(func(p pages) int64 {
+		if p.s.base == s.base {
+			return position
+		}
+		return p.to
+	})
+}
+
+// forget cuts each range of the log at the position that end returns for it.
+func (sh *CacheShare) forget(end func(pages) int64) {
 	if sh == nil {
 		return
 	}
-	sh.cache.mu.Lock()
-	defer sh.cache.mu.Unlock()
-	sh.written = slices.DeleteFunc(sh.written, func(p pages) bool {
-		if p.s == s {
-			sh.held -= p.to - p.from
-			sh.cache.mu.written -= p.to - p.from
+	cut := func(list []pages) (_ []pages, bytes int64) {
+		for i, p := range list {
+			if p.s.o.Cache == sh {
+				list[i].to = min(max(end(p), p.from), p.to)
+				bytes += p.to - list[i].to
+			}
 		}
-		return p.s == s
-	})
+		return slices.DeleteFunc(list, func(p pages) bool { return p.from == p.to }), bytes
+	}
+	c := sh.cache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var n int64
+	sh.written, n = cut(sh.written)
+	sh.held -= n
+	c.mu.written -= n
+	if sh.wasRead {
+		c.mu.read, n = cut(c.mu.read)
+		c.mu.readSize -= n
+	}
 }
 
 // dropPages removes a range of the log file from the page cache, also if the files are closed.
 func (s *Segment) dropPages(from, to int64) {
 	from -= from % largestFolio
-	if to == s.size.Load() && s.sealed.Load() {
-		to += largestFolio
-	}
 	if f := s.open.Load(); f != nil && f.pin.TryRetain() {
 		defer f.pin.Release()
-		if to > f.coldBelow.Load() {
-			f.coldBelow.Store(to)
+		if to == s.size.Load() && s.sealed.Load() {
+			to += largestFolio
 		}
+		f.markCold(to)
 		vfs.DropPages(f.log, f.mapping, from, to-from)
 		return
 	}
-	// If the file has been renamed or removed, its deletion frees the pages.
-	if h, err := s.o.FS.OpenFile(s.name(), os.O_RDONLY, 0); err == nil {
-		vfs.DropPages(h, nil, from, to-from)
-		_ = h.Close() // nothing was written
+	s.files.Lock()
+	path := s.path(logSuffix) // a retired file waits for its deletion under another name
+	s.files.Unlock()
+	h, err := s.o.FS.OpenFile(path, os.O_RDONLY, 0)
+	if err != nil {
+		return // the deletion of the file frees the pages
 	}
+	// The log may have been opened again, and its new Segment takes the pages behind to as cached.
+	if size, err := h.Size(); err == nil && size == to {
+		to += largestFolio
+	}
+	vfs.DropPages(h, nil, from, to-from)
+	_ = h.Close() // nothing was written
 }

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"bytes"
+	"errors"
 	"math"
 	"testing"
 
@@ -128,6 +129,12 @@ func TestWhatEndsTheDirectPath(t *testing.T) {
 				s.add(100, true)
 			}
 		},
+		"a pause": func(s *stream) {
+			if s.Tick(1000); !s.Waiting() {
+				s.t.Error("the first tick has ended the direct path")
+			}
+			s.Tick(1000 + longestPause)
+		},
 		"a reader behind the buffers": func(s *stream) {
 			s.read(0, mib)
 			s.add(largeBatch, true)
@@ -251,5 +258,77 @@ func TestAReaderOfOldDataReadsAheadAndLeavesTheWindow(t *testing.T) {
 	}
 	if n := s.cached(0, 20*mib); n > 6*mib || s.cached(window, s.Size()) < 6*mib {
 		t.Errorf("%d old bytes stay in the page cache, and %d of the window", n, s.cached(window, s.Size()))
+	}
+}
+
+// A sweep gives back the first pages while the appender moves the same mark behind them.
+func TestTheJournalNeverGetsZerosForBatchesInBuffers(t *testing.T) {
+	s := newStream(t, worlds(t)[0], smallCache(), true)
+	s.grow(mib)
+	s.add(largeBatch, true)
+	f := s.open.Load()
+	if f.markCold(largeBatch); f.coldBelow.Load() != s.Size() {
+		t.Errorf("the pages from %d on count as cached, although direct writes end at %d", f.coldBelow.Load(), s.Size())
+	}
+	f.coldBelow.Store(0)
+	if err := s.ReadRaw(make([]byte, largeBatch), s.Size()-largeBatch); err != ErrCold {
+		t.Errorf("a read of a batch that is not in the file: %v", err)
+	}
+}
+
+func TestPagesOfFilesThatAreGoneAreNotCounted(t *testing.T) {
+	for name, remove := range map[string]func(s *stream) (left int64, err error){
+		"a deletion": func(s *stream) (int64, error) { return 0, s.Delete() },
+		"a deletion after the log was closed": func(s *stream) (int64, error) {
+			if err := s.Close(true); err != nil {
+				return 0, err
+			}
+			again, err := Open(s.dir, s.base, s.o.resolved())
+			if err != nil {
+				return 0, err
+			}
+			return 0, again.Delete()
+		},
+		"a truncation": func(s *stream) (int64, error) {
+			s.o.Cache.Forget()
+			from := s.Size()
+			s.grow(2 * mib)
+			cut, err := s.TruncateTo(s.NextOffset() - 16)
+			if err != nil {
+				return 0, err
+			}
+			return cut.Size() - from, cut.Close(false)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := smallCache()
+			s := newStream(t, worlds(t)[1], c, false)
+			s.o.Cache.SetFollower(true)
+			s.grow(2 * mib)
+			c.Tick(1000)
+			s.countRead(0, mib)
+			s.o.Cache.SetFollower(false)
+			if left, err := remove(s); err != nil || c.Stats().Pages != left {
+				t.Errorf("%d bytes are counted, want %d: %v", c.Stats().Pages, left, err)
+			}
+		})
+	}
+}
+
+func TestARetiredFileGivesItsPagesBack(t *testing.T) {
+	c := smallCache()
+	s := newStream(t, worlds(t)[0], c, false)
+	s.grow(4 * mib)
+	slice, err := s.Slice(0, math.MaxInt64, mib, true, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer slice.Release()
+	if err := errors.Join(s.Retire(".deleted"), s.Close(false)); err != nil {
+		t.Fatal(err)
+	}
+	s.o.Cache.SetFollower(true)
+	if c.Tick(2 * readerMemory); slice.Part(mib, 1).Resident() {
+		t.Error("the pages stay in the page cache")
 	}
 }

@@ -14,7 +14,7 @@ import (
 // The appender keeps a credit. Large batches raise it, and a full credit starts the direct path.
 // Small batches lower it, because the journal makes them durable faster. So do readers that lag
 // behind the buffers, because they would have to read from the disk. An empty credit ends the direct
-// path, and so does one batch that must survive kill -9 before its flush.
+// path. So do one batch that must survive kill -9 before its flush, and a pause of the appends.
 //
 // A background job changes the path. Appends continue while it starts the direct path. They wait
 // while it ends it, because the page cache must not get ahead of the bytes in the buffers.
@@ -34,6 +34,7 @@ const (
 	// appended. It may pause for largestDebt times CacheOptions.StreamBytes.
 	laggedWeight = 8
 	largestDebt  = 16
+	longestPause = 30_000 // ms without an append that end the direct path
 )
 
 // AppendForFlush is Append for a batch that the caller acknowledges only after a Flush. Until then
@@ -116,6 +117,23 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 	}
 	s.work.want(wantPath)
 	return false, ErrWait
+}
+
+// Tick ends the direct path of a segment that gets no more appends. Few segments may write directly
+// at the same time, and a consumer keeps a quiet log open. It is a call of the appender, about once
+// a second. now is in ms.
+func (s *Segment) Tick(now int64) {
+	f := s.open.Load()
+	if f == nil || f.path.Load() != pathDirect {
+		return
+	}
+	if size := s.size.Load(); size != f.quietSize {
+		f.quietSize, f.quietSince = size, now
+	} else if now-f.quietSince >= longestPause {
+		f.credit = 0
+		f.path.Store(pathStopping)
+		s.work.want(wantPath)
+	}
 }
 
 // changePath is the background work of appendDirect. The caller holds s.files.

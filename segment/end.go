@@ -134,7 +134,7 @@ func (s *Segment) Delete() error {
 	if err := s.Close(false); err != nil && s.Err() == nil {
 		return err
 	}
-	s.forgetPages()
+	s.forgetPages(0)
 	s.files.Lock()
 	defer s.files.Unlock()
 	return s.unlinkLocked()

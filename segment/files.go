@@ -54,6 +54,9 @@ type files struct {
 
 	path   atomic.Int32 // a writePath
 	credit int64        // see writePath; owned by the appender
+	// quietSize is the size of the log at the last Tick, and quietSince the time in ms of the first
+	// Tick that has seen this size. The appender owns both.
+	quietSize, quietSince int64
 
 	missed       atomic.Bool // a reader had to wait for the disk
 	readingAhead atomic.Bool

@@ -113,6 +113,13 @@ func (s *Segment) damage(err error) error {
 // hot returns the position from which pages are taken to be in the page cache.
 func (f *files) hot(size int64) int64 { return max(f.wroteFrom, f.coldBelow.Load(), size-hotBytes) }
 
+// markCold raises coldBelow. The appender and a sweep may call it at the same time.
+func (f *files) markCold(below int64) {
+	for old := f.coldBelow.Load(); old < below && !f.coldBelow.CompareAndSwap(old, below); {
+		old = f.coldBelow.Load()
+	}
+}
+
 // extent finds the start and the end of a slice. The pages between start and warm were found in the
 // page cache.
 func (s *Segment) extent(f *files, offset, bound, size, next int64, maxBytes int, minOne, block bool) (start, end, warm int64, err error) {
@@ -232,7 +239,7 @@ func (r *reader) corrupt(position int64, err error) error {
 // bytes returns n bytes from position, from the mapping if its pages are cached, or else by a copy.
 func (r *reader) bytes(position, n int64) ([]byte, error) {
 	want := min(window, r.limit-position)
-	if r.buffered(position, n) {
+	if r.f.buffered(position, n) {
 		want = n
 	} else if m := r.f.mapping; m != nil {
 		if position < r.f.hot(r.limit) && position+n > r.resident {
@@ -265,11 +272,11 @@ func (r *reader) bytes(position, n int64) ([]byte, error) {
 }
 
 // buffered reports whether a range has bytes in the buffers, where the mapping may show zeros.
-func (r *reader) buffered(position, n int64) bool {
-	if r.f.direct == nil {
+func (f *files) buffered(position, n int64) bool {
+	if f.direct == nil {
 		return false
 	}
-	end, buffered := r.f.direct.Run(position, position+n)
+	end, buffered := f.direct.Run(position, position+n)
 	return buffered || end < position+n
 }
 
@@ -430,7 +437,7 @@ func (s *Segment) ReadRaw(p []byte, position int64) (err error) {
 		return ErrCold
 	}
 	defer f.pin.Release()
-	if position < f.coldBelow.Load() {
+	if position < f.coldBelow.Load() || f.buffered(position, int64(len(p))) {
 		return ErrCold
 	}
 	size := s.size.Load()

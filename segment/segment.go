@@ -7,17 +7,17 @@
 // segment, or takes the Spare that Prepare has made in advance. Retention calls Retire and then
 // Delete.
 //
-// Append never waits for the disk. It is one pwrite into space that was allocated ahead, or one copy
-// into a buffer (direct.go), and sometimes an index entry. Opening, allocating and trimming are background jobs, which the segment
-// gives to Options.Go or Options.Rest. If a job must run first, Append returns ErrWait, and
-// WhenReady tells when to try again.
+// Append never waits for the disk. It is one pwrite into space that was allocated ahead, or one
+// copy into a buffer (direct.go), and sometimes an index entry. Opening, allocating and trimming
+// are background jobs, which the segment gives to Options.Go or Options.Rest. If a job must run
+// first, Append returns ErrWait, and WhenReady tells when to try again.
 //
 // Published bytes never change, because sendfile sends pages of the file and not copies. Therefore
 // TruncateTo writes a new file.
 //
 // The methods have three kinds of callers:
-//   - Append, Seal and Idle are calls of the appender. The owner makes them one at a time, under
-//     its lock. They never block.
+//   - Append, Seal, Idle and Tick are calls of the appender. The owner makes them one at a time,
+//     under its lock. They never block.
 //   - Slice and the accessors may be called by any goroutine, without a lock.
 //   - Methods that are documented to block may be called by any goroutine except an event loop.
 package segment
