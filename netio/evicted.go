@@ -7,6 +7,10 @@ package netio
 // loadStep is the number of bytes of a slice that are checked or read together.
 const loadStep = 1 << 20
 
+// maxLoads limits the reads of a server that run at the same time. Each holds a thread while it
+// waits for the disk, and Go ends a process that has 10,000 threads.
+const maxLoads = 32
+
 // evicted reports whether sending a slice from position off on would wait for the disk.
 func (c *Conn) evicted(in *insert, off int) bool {
 	if c.out.stalls == 0 || off < in.loaded && in.loadedAt == c.out.stalls {
@@ -27,8 +31,11 @@ func (c *Conn) load(in *insert, off int) {
 	part.Pin.TryRetain() // the reply holds the pin, so this succeeds
 	in.loaded, in.loadedAt = off+part.Length, c.out.stalls
 	c.out.loading = true
+	loads := c.loop.server.loads
 	go func() {
+		loads <- struct{}{}
 		_ = part.Warm()
+		<-loads
 		part.Release()
 		c.Post(func() {
 			c.out.loading = false

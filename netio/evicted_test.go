@@ -79,6 +79,9 @@ func TestASlowClientHoldsNoBufferAndBlocksNoLoop(t *testing.T) {
 				defer close(done)
 				defer close(e.disk)
 				wait.For(t, "a read of the disk", e.reading.Load)
+				if len(s.loads) != 1 {
+					t.Error("the read does not count against the limit")
+				}
 				ping()
 			}()
 			slow.expect(e.bytes)

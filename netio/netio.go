@@ -252,6 +252,7 @@ type Server struct {
 	poll    *poll
 	budget  budget
 	accept  acceptor
+	loads   chan struct{} // has one value for each running read; see maxLoads
 
 	lastID  atomic.Uint64
 	open    atomic.Int64 // connections accepted and not yet closed
@@ -298,6 +299,7 @@ func Prepare(o Options, h Handler) (*Server, error) {
 	}
 	s := &Server{options: o, handler: h, log: o.Log, stop: make(chan struct{}), started: time.Now()}
 	s.noise.log = o.Log
+	s.loads = make(chan struct{}, maxLoads)
 	s.drain.done = make(chan struct{})
 	s.every = sweepEvery(&o)
 	s.budget.init(o.Budget)
