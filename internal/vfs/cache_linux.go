@@ -80,9 +80,16 @@ func (f *osFile) pwritev(parts [][]byte, off int64) (int, error) {
 	}
 }
 
-// TakeMemory returns n bytes for direct writes, or nil if the kernel refuses. They are outside of
-// Go's heap, where they would double the memory at which the garbage collector runs.
+// leastMapped is the size from which TakeMemory asks the kernel.
+const leastMapped = 1 << 20
+
+// TakeMemory returns n bytes for direct writes, or nil if the kernel refuses. Large amounts are
+// outside of Go's heap, where they would double the memory at which the garbage collector runs.
+// Small amounts need no FreeMemory, which a simulated crash does not call.
 func TakeMemory(n int) []byte {
+	if n < leastMapped {
+		return AlignedBuffer(n)
+	}
 	b, err := unix.Mmap(-1, 0, n, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 	if err != nil {
 		return nil
@@ -93,7 +100,7 @@ func TakeMemory(n int) []byte {
 
 // FreeMemory returns the result of TakeMemory to the kernel.
 func FreeMemory(b []byte) {
-	if b != nil {
+	if len(b) >= leastMapped {
 		_ = unix.Munmap(b) // it fails only for memory that TakeMemory has not returned
 	}
 }

@@ -106,6 +106,9 @@ func (n *node) crash() {
 		n.lossy = true
 		n.w.sum.Disks++
 	}
+	if p := n.partition(); p != nil && p.Log().WrittenTo() < p.Log().LogEnd() {
+		n.w.sum.BuffersLost++
+	}
 	n.w.check.remember(n)
 	n.off(n.disk.CrashClone(n.w.r, keep))
 	if cut {

@@ -57,6 +57,7 @@ func (s *Sum) add(r *Result) {
 	s.Moves += r.Moves
 	s.Unclean += r.Unclean
 	s.Cuts += r.Cuts
+	s.BuffersLost += r.BuffersLost
 	s.TxnsCommitted += r.TxnsCommitted
 	s.TxnsAborted += r.TxnsAborted
 	s.TxnsLeft += r.TxnsLeft

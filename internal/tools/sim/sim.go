@@ -76,6 +76,8 @@ type Result struct {
 	Unclean    int `json:"unclean_elections"`
 	ClockSteps int `json:"clock_steps"`
 	Cuts       int `json:"logs_cut"` // truncated logs without acknowledged records
+	// BuffersLost counts the crashes at which batches waited for their direct write.
+	BuffersLost int `json:"buffers_lost"`
 	// Committed and aborted transactions, and those whose producer has died or was fenced.
 	TxnsCommitted int `json:"transactions_committed"`
 	TxnsAborted   int `json:"transactions_aborted"`
