@@ -1,0 +1,46 @@
+package topcmd
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/recorder"
+)
+
+// A large cluster with long and hostile names fits every terminal, and each section keeps its place.
+func TestTheViewFitsTheTerminal(t *testing.T) {
+	before, now := &observe.Report{At: time.Now()}, &observe.Report{At: time.Now().Add(time.Second), Silent: []int32{99}}
+	for i := range int32(40) {
+		name, traffic := fmt.Sprint(i, "\x1b[2J\n", strings.Repeat("long", 60)), observe.Traffic{BytesIn: 1023 << 20, BytesOut: 1 << 50, RecordsIn: 1 << 40}
+		before.Nodes = append(before.Nodes, observe.Node{ID: i})
+		now.Nodes = append(now.Nodes, observe.Node{ID: i, Uptime: time.Second, Traffic: traffic, Leaders: 1e6, DiskFree: 1 << 50})
+		now.Topics = append(now.Topics, observe.Topic{Name: name, Traffic: traffic, Size: 1 << 55})
+		now.Clients = append(now.Clients, observe.Client{ID: name, Address: "[2001:db8:1:2:3:4:5:6]:1", BytesIn: 1, Writes: []string{name}})
+		now.Groups = append(now.Groups, observe.Group{Name: name, Topics: []observe.GroupTopic{{
+			Partitions: []observe.Committed{{Lag: 1 << 62, Age: 1 << 62}}, Recent: observe.Flow{In: 1e6, Out: 1, Over: time.Minute},
+		}}})
+		now.Slow = append(now.Slow, recorder.Slow{API: "Produce", Topic: strings.Repeat("t", 249), Cause: recorder.Follower})
+	}
+	d := newDocument(before, now)
+	for _, height := range []int{0, 24, 50, 500} {
+		view := d.render(height, false)
+		lines := strings.Split(strings.TrimSuffix(view, "\n"), "\n")
+		if height > 0 && len(lines) > height || strings.Contains(view, "\x1b") {
+			t.Errorf("%d lines in a terminal of %d:\n%s", len(lines), height, view)
+		}
+		for _, line := range lines {
+			if utf8.RuneCountInString(line) > width {
+				t.Errorf("too wide: %s", line)
+			}
+		}
+		for _, want := range []string{"broker 99 is down", "BROKER", "TOPIC", "falling behind", "CLIENT", "waiting for follower"} {
+			if !strings.Contains(view, want) {
+				t.Errorf("height %d lacks %q:\n%s", height, want, view)
+			}
+		}
+	}
+}

@@ -1,0 +1,178 @@
+package observe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace/millrace/internal/recorder"
+)
+
+// play samples a group for a time. Its consumer commits every five seconds, at another moment than the
+// samples. in and out are records a second, and backlog is the lag at the start.
+func play(length time.Duration, in, out, backlog int64) (*Lags, GroupTopic) {
+	l, start := new(Lags), time.Now()
+	var t GroupTopic
+	for at := time.Duration(0); at <= length; at += 4700 * time.Millisecond {
+		seconds, committedAt := int64(at/time.Second), int64(at/commitInterval)*5
+		end, committed := backlog+in*seconds, min(out*committedAt, backlog+in*committedAt)
+		age := time.Hour
+		if in > 0 {
+			age = time.Duration((end - committed) * int64(time.Second) / in)
+		}
+		g := []Group{{Name: "g", Topics: []GroupTopic{{Topic: "t", Partitions: []Committed{{0, committed, end - committed, age}}}}}}
+		l.Update(g, start.Add(at), start.Add(at), time.Hour)
+		t = g[0].Topics[0]
+	}
+	return l, t
+}
+
+func TestTrends(t *testing.T) {
+	for _, c := range []struct {
+		length           time.Duration
+		in, out, backlog int64
+		want             string
+	}{
+		{0, 100, 100, 500, ""},
+		{time.Minute, 0, 100, 0, "caught up"},
+		{40 * time.Second, 4000, 20, 0, "falling behind"},
+		{time.Minute, 1000, 0, 0, "falling behind"},
+		{time.Minute, 0, 0, 500, "not reading"},
+		{time.Minute, 0, 1000, 300_000, "caught up in 4 min"},
+		{10 * time.Minute, 1000, 950, 0, "falling behind"}, // only the longer window shows it
+		{10 * time.Minute, 1000, 1000, 100_000, "not catching up"},
+	} {
+		if _, topic := play(c.length, c.in, c.out, c.backlog); topic.Progress().Verdict() != c.want {
+			t.Errorf("%+v: %s", c, topic.Progress().Sentence())
+		}
+	}
+	// The commits of a healthy consumer come in steps, which must raise no alarm at any moment.
+	for length := time.Duration(0); length < 6*time.Minute; length += 4700 * time.Millisecond {
+		if _, topic := play(length, 1000, 5000, 0); Worse(topic.Progress().Trend, "") > 0 {
+			t.Errorf("after %v: %s", length, topic.Progress().Sentence())
+		}
+	}
+	behind := GroupTopic{Partitions: []Committed{{Lag: 160_000, Age: 40 * time.Second}}, Recent: Flow{3000, 20, recentWindow}}
+	well := GroupTopic{Partitions: []Committed{{}}, Recent: Flow{1000, 0, recentWindow}}
+	if got := (&Group{Topics: []GroupTopic{well, behind}}).Progress().Sentence(); got != "40 s behind; 4,000/s in, 20/s out; falling behind" {
+		t.Error(got)
+	}
+}
+
+func TestHistoryOfALagIsBounded(t *testing.T) {
+	l, busy := play(3*time.Hour, 1000, 900, 0)
+	if n := len(l.series[[2]string{"g", "t"}].samples); n > 160 || len(busy.History) < 110 || busy.History[len(busy.History)-1].At-busy.History[0].At != time.Hour.Milliseconds() {
+		t.Errorf("%d samples, %d points", n, len(busy.History))
+	}
+	if l, _ = play(3*time.Hour, 0, 0, 5); len(l.series[[2]string{"g", "t"}].samples) != 2 {
+		t.Errorf("an idle group has %d samples", len(l.series[[2]string{"g", "t"}].samples))
+	}
+	later := time.Now().Add(4 * time.Hour)
+	if l.Update(nil, later, later, 0); len(l.series) != 0 {
+		t.Error("a deleted group is remembered")
+	}
+}
+
+func TestResetsAndNewPartitionsAreNoTraffic(t *testing.T) {
+	var l Lags
+	start := time.Now()
+	for i, partitions := range [][]Committed{{{0, 1000, 0, 0}}, {{0, 0, 1000, 0}}, {{1, 1e6, 5, 0}, {0, 0, 1000, 0}}, {{0, 0, -1, 0}}} {
+		g, at := []Group{{Topics: []GroupTopic{{Partitions: partitions}}}}, start.Add(time.Duration(i)*SampleEvery)
+		if l.Update(g, at, at, 0); g[0].Topics[0].Recent.In != 0 || g[0].Topics[0].Recent.Out != 0 {
+			t.Errorf("step %d: %+v", i, g[0].Topics[0].Recent)
+		}
+	}
+}
+
+// threeNodes has a node that answers, one that is paused and one that is down.
+func threeNodes() *Cluster {
+	return &Cluster{
+		Serving: []int32{1, 2}, Down: []int32{3}, Go: func(f func()) { go f() },
+		Leader: func(string, int32) int32 { return 1 },
+		Ask: func(ctx context.Context, node int32, q *Query) (*Report, error) {
+			if node == 2 {
+				<-ctx.Done()
+				return nil, errors.New("paused")
+			}
+			if len(q.Records) > 0 {
+				r := q.Records[0]
+				r.Timestamp = time.Now().Add(-time.Minute).UnixMilli()
+				return &Report{Records: []Record{r}}, nil
+			}
+			lagging := []GroupTopic{{Topic: "open", Partitions: []Committed{{0, 7, 3, -1}}}, {Topic: "secret"}}
+			return &Report{
+				Nodes: []Node{{ID: 1}}, Pauses: []recorder.Pause{{}}, Latency: []recorder.Step{{}}, Topics: []Topic{{Name: "open"}, {Name: "secret"}},
+				Slow:    []recorder.Slow{{Principal: "alice", Topic: "open", Directory: "/d", Lost: 3}, {Principal: "bob", Topic: "open", Lost: 2}, {Principal: "bob", Topic: "secret", Lost: 1}},
+				Clients: []Client{{Principal: "alice", Writes: []string{"open", "secret"}}, {Principal: "bob"}},
+				Groups:  []Group{{Name: "open", Topics: lagging}, {Name: "secret"}},
+			}, nil
+		},
+	}
+}
+
+func TestAUserSeesOnlyWhatItMayDescribe(t *testing.T) {
+	open := func(name string) bool { return name == "open" }
+	for _, c := range []struct {
+		user Rights
+		want string
+	}{
+		{AllRights(), "3 of the cluster; topics 2; slow alice/open/d bob/open bob/secret; clients alice[open secret] bob[]; groups open/2 secret/0"},
+		{Rights{"alice", true, open, open}, "3 of the cluster; topics 1; slow alice/open/d bob/open; clients alice[open] bob[]; groups open/1"},
+		{Rights{"alice", false, open, open}, "0 of the cluster; topics 1; slow alice/open; clients alice[open]; groups open/1"},
+		{Rights{"carol", false, open, open}, "0 of the cluster; topics 1; slow; clients; groups open/1"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := threeNodes().Gather(t.Context(), &Query{Ages: true}, c.user)
+			got := fmt.Sprintf("%d of the cluster; topics %d; slow", len(r.Nodes)+len(r.Pauses)+len(r.Latency), len(r.Topics))
+			for _, s := range r.Slow {
+				got += " " + s.Principal + "/" + s.Topic + s.Directory
+			}
+			got += "; clients"
+			for _, client := range r.Clients {
+				got += fmt.Sprint(" ", client.Principal, client.Writes)
+			}
+			got += "; groups"
+			for _, g := range r.Groups {
+				got += fmt.Sprint(" ", g.Name, "/", len(g.Topics))
+			}
+			if got != c.want || r.Restricted == c.user.Cluster {
+				t.Errorf("got  %s\nwant %s", got, c.want)
+			}
+			if age := r.Groups[0].Topics[0].Partitions[0].Age; !slices.Equal(r.Silent, []int32{2, 3}) || age != time.Minute {
+				t.Errorf("silent %v, age %v", r.Silent, age)
+			}
+		})
+	}
+}
+
+func TestRatesIgnoreRestartsAndSilence(t *testing.T) {
+	at := time.Now()
+	node := func(id int32, uptime time.Duration, in int64) Node {
+		return Node{ID: id, Uptime: uptime, Busy: uptime / 4, Traffic: Traffic{BytesIn: in}}
+	}
+	before := &Report{At: at, Silent: []int32{3}, Nodes: []Node{node(1, time.Second, 100), node(2, time.Hour, 1e9)},
+		Topics: []Topic{{"t", 1, Traffic{BytesIn: 100}, 1, 0}}, Clients: []Client{{Node: 1, Connection: 1, BytesIn: 100}}}
+	now := &Report{At: at.Add(2 * time.Second), Nodes: []Node{node(1, 3*time.Second, 300), node(2, time.Second, 5), node(3, time.Hour, 1e9)},
+		Topics:  []Topic{{"t", 1, Traffic{BytesIn: 300}, 1, 0}, {"t", 3, Traffic{BytesIn: 1e9}, 1, 0}},
+		Clients: []Client{{Node: 1, Connection: 1, Address: "10.0.0.1:1", BytesIn: 200}, {Node: 1, Connection: 2, Address: "10.0.0.1:2", BytesIn: 100}}}
+	r := Between(before, now)
+	if r.Total.BytesIn != 100 || len(r.Nodes) != 1 || r.Nodes[1].Busy != 0.25 || r.Topics["t"].BytesIn != 100 || len(r.Clients) != 1 || r.Clients[0].BytesIn != 100 {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestBadQueriesAreRefused(t *testing.T) {
+	for body, want := range map[string]string{
+		"": "not valid", `{"since_ns":"x"}`: "not valid", strings.Repeat(" ", MaxQuery+1): "the limit is",
+		`{"records":[{}` + strings.Repeat(",{}", MostRecords) + "]}": "the limit is",
+	} {
+		if _, err := DecodeQuery([]byte(body)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.20q: %v", body, err)
+		}
+	}
+}
