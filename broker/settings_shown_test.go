@@ -102,6 +102,7 @@ var observedElsewhere = map[string]string{
 	"connection.failed.authentication.delay.ms":                   "broker/TestFailedLoginsAreDelayed",
 	"connections.max.reauth.ms":                                   "broker/TestSessionsEnd",
 	"millrace.controller.allow.plaintext":                         "test/e2e/TestAPlaintextClusterIsSecuredWithoutAStop",
+	"millrace.slow.request.ms":                                    "broker/TestTheLimitOfSlowRequestsIsASetting",
 	"millrace.first.users.file":                                   "broker/TestFirstUsersAreCreatedOnce",
 	"millrace.quorum.trust.copy":                                  "test/e2e/TestATrustedCopyFormsAMajority",
 	"sasl.enabled.mechanisms":                                     "broker/TestTokensLogIn",

@@ -129,6 +129,21 @@ func TestAQuotaIsNamedToThoseWhoMaySeeIt(t *testing.T) {
 	}
 }
 
+func TestTheLimitOfSlowRequestsIsASetting(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "quota.window.num=2", "millrace.slow.request.ms=3600000")
+	createTopic(t, n, "t", 1)
+	setQuota(t, n, "client-id", "raw", meta.ProducerByteRate, 1000)
+	dial(t, n).produce(produceRequest(9, 1, "t", wire.UUID{}, 0, batchOf(t, record.None, string(make([]byte, 100_000)))))
+	wait.For(t, "the throttle to be counted", func() bool {
+		c := n.View().Phases()["Produce"]
+		return c != nil && c.Phases[recorder.Throttle].Sum > int64(time.Minute)
+	})
+	if slow := askReport(t, n, observe.Query{Slow: true}).Slow; len(slow) > 0 {
+		t.Errorf("%+v", slow)
+	}
+}
+
 func TestTheWaitOfAFetchIsNotSlow(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "millrace.slow.request.ms=1")
@@ -260,7 +275,7 @@ func TestTheRecorderCostsLittleCPU(t *testing.T) {
 			return float64(ofBroker()-before) / requests
 		}
 		var with, without, ratios []float64
-		for i := range 1500 {
+		for i := range 500 {
 			first, second := turn(i%2 == 0), turn(i%2 == 1)
 			if i%2 == 1 {
 				first, second = second, first

@@ -22,7 +22,7 @@ import (
 // the rest waits until poll reports that the socket is writable.
 type outbound struct {
 	head, tail *Reply
-	slots      int
+	slots      int32
 	stalls     uint32 // since the queue was last empty; see evicted
 	queued     int64  // bytes of Buf of finished replies that have not left
 	charged    int64  // part of queued that the budget has been charged for
@@ -62,7 +62,7 @@ func (o *outbound) append(c *Conn, r *Reply) {
 		o.tail.next = r
 	}
 	o.tail = r
-	if o.slots++; o.slots >= c.loop.server.options.MaxQueued {
+	if o.slots++; int(o.slots) >= c.loop.server.options.MaxQueued {
 		o.full = true
 	}
 }
@@ -142,9 +142,9 @@ func (c *Conn) settleQueue() {
 		o.cut = true
 		c.Close(ErrQueue)
 		return
-	case o.slots >= opt.MaxQueued || o.queued >= opt.maxQueuedBytes:
+	case int(o.slots) >= opt.MaxQueued || o.queued >= opt.maxQueuedBytes:
 		o.full = true
-	case o.full && o.slots <= opt.MaxQueued/2 && o.queued <= opt.maxQueuedBytes/2:
+	case o.full && int(o.slots) <= opt.MaxQueued/2 && o.queued <= opt.maxQueuedBytes/2:
 		o.full = false
 		if c.paused || c.in.pending() {
 			c.setReady()

@@ -65,22 +65,24 @@ type Partition struct {
 		leading   *leading        // nil unless this broker leads and has followers
 		following *following      // nil unless this broker follows a leader
 		early     []early         // subscriptions in a leader epoch that is not known here yet
-		cutting   bool            // the log is being cut or emptied: nothing may be appended
 
 		// epochStart is the end of the log at the moment when this broker became the leader. An
 		// earlier leader may have shown consumers everything below it.
-		epochStart    int64
+		epochStart int64
+		acks       ackQueue
+		reads      list.List[ReadWaiter]
+		unflushed  int64 // bytes appended since the last flush began
+		aheadSince int64 // ms: the first append during the running flush; 0: none
+		hotNext    int64 // the next value of hotFrom
+		hotBytes   int64 // bytes appended since hotNext
+
+		// The flags stand together, so that they share one word.
 		epochStartSet bool
-		acks          ackQueue
-		reads         list.List[ReadWaiter]
-		unflushed     int64 // bytes appended since the last flush began
-		flushing      bool  // a flush is queued or running
-		lazy          bool  // on the list of Flusher.later
-		again         bool  // another flush follows the one that is running
-		aheadSince    int64 // ms: the first append during the running flush; 0: none
-		behind        bool  // the disk is slow: see noteSlowDiskLocked
-		hotNext       int64 // the next value of hotFrom
-		hotBytes      int64 // bytes appended since hotNext
+		cutting       bool // the log is being cut or emptied: nothing may be appended
+		flushing      bool // a flush is queued or running
+		lazy          bool // on the list of Flusher.later
+		again         bool // another flush follows the one that is running
+		behind        bool // the disk is slow: see noteSlowDiskLocked
 	}
 	listed   bool   // under Table.mu: in Table.replicated
 	flushJob func() // p.flush as a value, made at the first append

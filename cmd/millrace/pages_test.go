@@ -82,6 +82,9 @@ func TestPageOfConceptsShowsRealOutput(t *testing.T) {
 			shown = strings.Replace(shown, "ADDRESS ", "ADDRESS", 1)
 		}
 		shown = strings.ReplaceAll(shown, server.Kafka, "127.0.0.1:9092")
+		for _, age := range [][2]string{{`(?m)^[\d.]+ m?s behind.*$`, "12 ms behind"}, {`AGE +NOTE`, "AGE   NOTE"}, {`(?m) [1-9][\d.]*m?s$`, " 12ms"}} {
+			shown = regexp.MustCompile(age[0]).ReplaceAllString(shown, age[1]) // ages and rates differ in each run
+		}
 		return clusterID.ReplaceAllString(shown, "${1}R2ayoiJfT6ut7RwDdH7NGQ") + "```"
 	})
 	if commands == 0 {

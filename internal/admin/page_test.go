@@ -89,7 +89,7 @@ func scrapeEverything(t *testing.T) catalogue {
 				c.add(text)
 			}
 		}
-		return c["kafka_consumergroup_lag"] != nil
+		return c["kafka_consumergroup_lag"] != nil && c["millrace_group_records_rate"] != nil
 	})
 	return c
 }

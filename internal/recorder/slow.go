@@ -136,7 +136,7 @@ func (r *Recorder) Keep(t *Trace, connection uint64, describe func(*Slow)) {
 	switch {
 	case e == nil:
 		e = s.byCause[cause].add(t.Left)
-		*e = entry{connection: connection, api: t.API, first: end}
+		*e = entry{connection: connection, api: t.API, first: end, last: end}
 	case !again:
 		e.Similar++
 	}

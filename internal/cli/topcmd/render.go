@@ -181,7 +181,7 @@ func (d *document) head() []row {
 }
 
 // fit decides how many rows of each section are shown. The sections get their rows in turn, after
-// those of the brokers. lines below 0 means that there is no terminal.
+// the brokers have got up to a third of the lines. lines below 0 means that there is no terminal.
 func fit(sections []section, lines int) {
 	if lines < 0 {
 		for i := range sections {
@@ -204,7 +204,7 @@ func fit(sections []section, lines int) {
 		s.shown, lines = s.shown+1, lines-cost
 		return true
 	}
-	for half := lines / 2; lines > half && take(&sections[0]); {
+	for rest := lines * 2 / 3; lines > rest && take(&sections[0]); {
 	}
 	for more := true; more; {
 		more = false
