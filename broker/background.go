@@ -15,8 +15,8 @@ import (
 const firstRetention = 30 * time.Second
 
 // runBackgroundTasks does the periodic work. Each second it updates recovery points, closes idle
-// files, looks for disks that do not answer, and drives the flight recorder and the samples of lags. At each log.retention.check.interval.ms it runs
-// retention.
+// files, looks for disks that do not answer, and drives the flight recorder and the samples of
+// lags. At each log.retention.check.interval.ms it runs retention.
 func (n *Node) runBackgroundTasks() {
 	defer close(n.background.done)
 	tick := time.NewTicker(time.Second)

@@ -26,7 +26,8 @@ import (
 // reportLevel is the level of a cluster in which all nodes know the request.
 const reportLevel = 3
 
-// reportsAtOnce limits the reports of the cluster that a node collects for clients at the same time.
+// reportsAtOnce limits the reports of the cluster that a node collects for clients at the same
+// time.
 const reportsAtOnce = 4
 
 // observer has the state of a node for reports.
@@ -104,9 +105,9 @@ func (n *Node) handleObserve(conn *netio.Conn, reply *netio.Reply, header wire.H
 	}
 }
 
-// Observe returns a report of the whole cluster, as a principal such as "User:alice" may see it from
-// a host. An empty principal sees everything. The call asks the other nodes, and may wait three
-// seconds for them. With Query.Ages it reads from logs.
+// Observe returns a report of the whole cluster, as a principal such as "User:alice" may see it
+// from a host. An empty principal sees everything. The call asks the other nodes, and may wait
+// three seconds for them. With Query.Ages it reads from logs.
 func (v View) Observe(ctx context.Context, q observe.Query, principal string, host netip.Addr) *observe.Report {
 	if principal == "" {
 		return v.n.gather(ctx, &q, observe.AllRights())

@@ -36,8 +36,8 @@ func (n *Node) sampleLags() time.Duration {
 	return observe.SampleEvery * time.Duration(1+offsets/offsetsPerSample)
 }
 
-// observeGroups returns the groups that this broker coordinates, also with their rates. The list has
-// all partitions, which count towards most only if partitions is set.
+// observeGroups returns the groups that this broker coordinates, also with their rates. The list
+// has all partitions, which count towards most only if partitions is set.
 func (n *Node) observeGroups(ctx context.Context, partitions bool, most int, history time.Duration) (GroupList, []observe.Group) {
 	ctx, done := context.WithTimeout(ctx, groupPatience)
 	defer done()
@@ -94,8 +94,8 @@ func (v View) GroupsInTime(partitions bool, most int) (GroupList, []observe.Grou
 	return list, groups
 }
 
-// SetAges sets the ages of the oldest unread records. The leaders read them from their logs. The call
-// waits for them for at most a second.
+// SetAges sets the ages of the oldest unread records. The leaders read them from their logs. The
+// call waits for them for at most a second.
 func (v View) SetAges(groups []observe.Group) {
 	v.n.observedCluster().SetAges(v.n.observer.ctx, groups)
 }

@@ -37,8 +37,8 @@ func askReport(t *testing.T, n *Node, q observe.Query) *observe.Report {
 	return r
 }
 
-// awaitSlow repeats cause until a slow request has all the words in its sentence. On a busy machine a
-// request may have another cause that is longer.
+// awaitSlow repeats cause until a slow request has all the words in its sentence. On a busy machine
+// a request may have another cause that is longer.
 func awaitSlow(t *testing.T, n *Node, cause func(), words ...string) (found recorder.Slow) {
 	t.Helper()
 	wait.ForNoError(t, fmt.Sprint("a slow request with ", words), func() error {
@@ -162,8 +162,8 @@ func TestTheWaitOfAFetchIsNotSlow(t *testing.T) {
 	}
 }
 
-// The age is that of the record at the committed offset: also inside a compressed batch, after deleted
-// records, and behind markers of transactions.
+// The age is that of the record at the committed offset: also inside a compressed batch, after
+// deleted records, and behind markers of transactions.
 func TestAgeOfTheOldestUnreadRecord(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

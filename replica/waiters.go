@@ -40,8 +40,9 @@ const NoFollower = -1
 type ackQueue struct {
 	first, last *AckWaiter
 	unflushed   *AckWaiter // the first waiter without Times.Flushed
-	// slowest is the follower with the least progress at the last attempt to raise the high watermark,
-	// or NoFollower. It is the replica for which the waiters wait, also when it leaves the ISR.
+	// slowest is the follower with the least progress at the last attempt to raise the high
+	// watermark, or NoFollower. It is the replica for which the waiters wait, also when it leaves
+	// the ISR.
 	slowest int32
 }
 
@@ -58,7 +59,8 @@ func (q *ackQueue) push(w *AckWaiter) {
 	q.last = w
 }
 
-// noteFlush records the end of a flush of the leader, which has made the log durable below an offset.
+// noteFlush records the end of a flush of the leader, which has made the log durable below an
+// offset.
 func (q *ackQueue) noteFlush(flushedTo int64, clock func() int64) {
 	if q.unflushed == nil {
 		return

@@ -76,8 +76,8 @@ const (
 	timeSeriesOfGroupPartition = 1
 )
 
-// lagInTime writes ages and rates of groups, if the limit leaves room for them after the other series
-// of groups.
+// lagInTime writes ages and rates of groups, if the limit leaves room for them after the other
+// series of groups.
 func (s *scrape) lagInTime(out *sink, list *broker.GroupList, groups []observe.Group, partitions bool) {
 	series := 0
 	for _, g := range list.Groups {

@@ -47,20 +47,21 @@ func (w *Watch) Check(c *cobra.Command) error {
 type Frame struct {
 	Text     string
 	Document any // is printed on one line in place of Text, unless it is nil
-	// Problem is shown, and the watch goes on. It is the result of the watch if the frame is the last
-	// one of --count.
+	// Problem is shown, and the watch goes on. It is the result of the watch if the frame is the
+	// last one of --count.
 	Problem error
 }
 
-// Sequences of a terminal. The watch has a screen of its own, without a cursor and without wrapping.
+// Sequences of a terminal. The watch has a screen of its own, without a cursor and without
+// wrapping.
 const (
 	enterScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l"
 	leaveScreen = "\x1b[?7h\x1b[?25h\x1b[?1049l"
 )
 
 // Run prints frames until the count is reached, the user ends it, or next fails. A frame that comes
-// with an error is the last one. With live set it takes over a terminal, and height is its number of
-// lines. Otherwise height is 0.
+// with an error is the last one. With live set it takes over a terminal, and height is its number
+// of lines. Otherwise height is 0.
 func (w *Watch) Run(ctx context.Context, live bool, next func(ctx context.Context, height int) (Frame, error)) error {
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()

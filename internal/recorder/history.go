@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/internal/metric"
 )
 
-// StepLength is the time of one Step. Steps begin at its multiples on the system's clock, so those of
-// different nodes can be added up.
+// StepLength is the time of one Step. Steps begin at its multiples on the system's clock, so those
+// of different nodes can be added up.
 const StepLength = 10 * time.Second
 
 // stepAPIs are the values of Step.API. The last one stands for all other APIs.
@@ -22,7 +22,8 @@ type Step struct {
 	Node int32  `json:"node"`
 	At   int64  `json:"at"`  // start, in ms since 1970
 	API  string `json:"api"` // Produce, Fetch or Other
-	// Packed has the histogram of the latency, and then that of each phase. All numbers are varints:
+	// Packed has the histogram of the latency, and then that of each phase. All numbers are
+	// varints:
 	//
 	//	| sum | number of used buckets | bucket | count | bucket | count | ...
 	Packed []byte `json:"packed"`

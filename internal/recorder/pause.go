@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// A process cannot see that it does not run. So a goroutine sleeps in short steps, and a late wake-up
-// shows a pause. It runs only while producers write, so that an idle node does not wake up for it.
+// A process cannot see that it does not run. So a goroutine sleeps in short steps, and a late
+// wake-up shows a pause. It runs only while producers write, so that an idle node does not wake up
+// for it.
 const (
 	watchStep = 50 * time.Millisecond // a pause may be longer than measured by this much
 	watchFor  = int64(10 * time.Second)

@@ -1,6 +1,6 @@
 // Package recorder is the flight recorder of a node. It divides the time of each request into
-// phases, counts them in histograms, and keeps the slowest recent requests with their cause. It never
-// sees keys or values.
+// phases, counts them in histograms, and keeps the slowest recent requests with their cause. It
+// never sees keys or values.
 //
 // A request carries a Trace. When its response has left, the event loop calls Loop.Observe, and for
 // a slow request also Recorder.Keep. Neither allocates, except at the first request of an API and

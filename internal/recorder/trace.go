@@ -102,9 +102,9 @@ const (
 
 var quotaNames = [numQuotas]string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"}
 
-// Trace has the marks of one request, on the clock of Now. A mark is 0 if the request has not passed
-// that point. Each phase ends at a mark and begins at the latest mark before it, so the phases add
-// up to the total, whichever marks are set.
+// Trace has the marks of one request, on the clock of Now. A mark is 0 if the request has not
+// passed that point. Each phase ends at a mark and begins at the latest mark before it, so the
+// phases add up to the total, whichever marks are set.
 //
 //	Read  Woken  Begun  Handled/Appended  Flushed  Replicated  Finished  Ready  Left
 //	|-- queue ---|-- handle, append --|- flush -|- followers -|- wait -|- r.q. -|- send -|
@@ -173,8 +173,8 @@ func (t *Trace) phases(api *API, p *Phases) (total time.Duration) {
 }
 
 // lose removes the times that do not make a request slow, and returns the rest. These are a wait
-// that the client has asked for, and waits behind earlier requests of the same connection. An earlier
-// request that is slow has its own entry, with the real cause.
+// that the client has asked for, and waits behind earlier requests of the same connection. An
+// earlier request that is slow has its own entry, with the real cause.
 func (t *Trace) lose(api *API, p *Phases) time.Duration {
 	p[Queue] = max(p[Queue]-time.Duration(t.Woken-t.Read), 0)
 	p[ResponseQueue] = 0

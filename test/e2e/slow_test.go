@@ -13,7 +13,8 @@ import (
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-// A follower is paused, and then the leader. Another node names both, and the leader logs the stall.
+// A follower is paused, and then the leader. Another node names both, and the leader logs the
+// stall.
 func TestClusterSlowNamesAPausedFollower(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)

@@ -20,8 +20,8 @@ import (
 var ErrNoReports = cli.NewFailure(cli.ExitFailed, "unsupported", "the brokers make no reports, so they run Kafka or an earlier release of Millrace",
 	"upgrade the cluster; millrace cluster info and millrace group lag work with every broker")
 
-// Observer asks one broker for reports of the whole cluster. It changes to another broker if that one
-// fails.
+// Observer asks one broker for reports of the whole cluster. It changes to another broker if that
+// one fails.
 type Observer struct {
 	cl   *Cluster
 	conn net.Conn // nil: not connected
@@ -40,8 +40,8 @@ func (o *Observer) Close() {
 	}
 }
 
-// reportWithin is the time after which the observer tries another broker. A broker waits three seconds
-// for the others.
+// reportWithin is the time after which the observer tries another broker. A broker waits three
+// seconds for the others.
 const reportWithin = 5 * time.Second
 
 // Ask returns a report.
@@ -68,8 +68,8 @@ func (o *Observer) Ask(ctx context.Context, q observe.Query) (report *observe.Re
 	return nil, fmt.Errorf("ask for a report: %w", err)
 }
 
-// connect connects to the first broker that says that it knows the request. Other brokers would log an
-// error for it.
+// connect connects to the first broker that says that it knows the request. Other brokers would log
+// an error for it.
 func (o *Observer) connect(ctx context.Context) error {
 	if o.unsupported {
 		return ErrNoReports

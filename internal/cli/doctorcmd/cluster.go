@@ -47,6 +47,9 @@ func examineCluster(ctx context.Context, cl *client.Cluster, flags *client.Flags
 		d.add(c)
 	}
 	d.add(transactionCheck(ctx, cl))
+	for _, c := range slowConsumers(ctx, cl) {
+		d.add(c)
+	}
 	if roundTrip {
 		for _, c := range roundTripCheck(ctx, cl, flags) {
 			d.add(c)

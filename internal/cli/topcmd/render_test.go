@@ -11,7 +11,8 @@ import (
 	"github.com/millrace/millrace/internal/recorder"
 )
 
-// A large cluster with long and hostile names fits every terminal, and each section keeps its place.
+// A large cluster with long and hostile names fits every terminal, and each section keeps its
+// place.
 func TestTheViewFitsTheTerminal(t *testing.T) {
 	before, now := &observe.Report{At: time.Now()}, &observe.Report{At: time.Now().Add(time.Second), Silent: []int32{99}}
 	for i := range int32(40) {

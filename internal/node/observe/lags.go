@@ -25,8 +25,8 @@ const (
 	forgetAfter = 10 * time.Minute
 )
 
-// Lags remembers how the lags of groups have developed. The zero value is ready. Any goroutine may use
-// it. A busy group takes about 5 KB for each topic, and an idle one 200 bytes.
+// Lags remembers how the lags of groups have developed. The zero value is ready. Any goroutine may
+// use it. A busy group takes about 5 KB for each topic, and an idle one 200 bytes.
 type Lags struct {
 	mu     sync.Mutex
 	series map[[2]string]*lagSeries // by group and topic
@@ -44,15 +44,15 @@ type partitionEnds struct {
 	committed, end int64
 }
 
-// lagSample has the records that were written and committed since the series began. Offsets would not
-// do, because partitions come and go, and a reset moves the committed offsets back.
+// lagSample has the records that were written and committed since the series began. Offsets would
+// not do, because partitions come and go, and a reset moves the committed offsets back.
 type lagSample struct {
 	at           int64 // ns, on the clock of recorder.Now
 	in, out, lag int64
 }
 
-// Update adds the state of groups, and sets their rates. The state was read between began and now. With
-// a history above 0 it also sets their History for that time.
+// Update adds the state of groups, and sets their rates. The state was read between began and now.
+// With a history above 0 it also sets their History for that time.
 func (l *Lags) Update(groups []Group, began, now time.Time, history time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

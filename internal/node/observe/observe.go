@@ -30,8 +30,8 @@ type Query struct {
 	GroupNames []string `json:"group_names,omitempty"`
 	Ages       bool     `json:"ages,omitempty"`    // find the age of the oldest unread records
 	History    bool     `json:"history,omitempty"` // add the history of each lag
-	// Records asks one node for the timestamps of the first records at or after these offsets. Gather
-	// ignores it.
+	// Records asks one node for the timestamps of the first records at or after these offsets.
+	// Gather ignores it.
 	Records []Record `json:"records,omitempty"`
 }
 
@@ -40,7 +40,8 @@ type Report struct {
 	At time.Time `json:"at"`
 	// Silent has the brokers that are down or have not answered in time. Their part is missing.
 	Silent []int32 `json:"silent,omitempty"`
-	// Upgrading reports that the cluster has nodes of an earlier release, so only one node was asked.
+	// Upgrading reports that the cluster has nodes of an earlier release, so only one node was
+	// asked.
 	Upgrading bool `json:"upgrading,omitempty"`
 	// Restricted reports that the user may not describe the cluster. The report then has no nodes,
 	// latency or pauses, and only the requests and clients of that user.

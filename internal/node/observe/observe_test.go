@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/internal/recorder"
 )
 
-// play samples a group for a time. Its consumer commits every five seconds, at another moment than the
-// samples. in and out are records a second, and backlog is the lag at the start.
+// play samples a group for a time. Its consumer commits every five seconds, at another moment than
+// the samples. in and out are records a second, and backlog is the lag at the start.
 func play(length time.Duration, in, out, backlog int64) (*Lags, GroupTopic) {
 	l, start := new(Lags), time.Now()
 	var t GroupTopic

@@ -9,8 +9,9 @@ import (
 	"io"
 )
 
-// The request for a report has Kafka's framing and the header of version 1. ApiVersions lists it only
-// for a client that names Software as its own. A client gets the report of the cluster, and another node the report of the node that it asks.
+// The request for a report has Kafka's framing and the header of version 1. ApiVersions lists it
+// only for a client that names Software as its own. A client gets the report of the cluster, and
+// another node the report of the node that it asks.
 //
 //	request:   | Query as JSON |
 //	response:  | Report as JSON |

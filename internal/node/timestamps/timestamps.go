@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// The header of a batch is exact enough if its timestamps differ by at most exactWithin ms. Other
-	// batches are read, up to largestRead bytes, and decompressed to at most largestRaw bytes.
+	// The header of a batch is exact enough if its timestamps differ by at most exactWithin ms.
+	// Other batches are read, up to largestRead bytes, and decompressed to at most largestRaw
+	// bytes.
 	exactWithin = 1000
 	largestRead = 2 << 20
 	largestRaw  = 16 << 20
@@ -42,8 +43,8 @@ type place struct {
 // New returns a finder for the partitions of a table.
 func New(table *replica.Table) *Finder { return &Finder{table: table, turn: make(chan struct{}, 1)} }
 
-// Find returns the records with their timestamps. It leaves out those that it cannot find before ctx
-// ends, and those without a timestamp. It may wait for the disk.
+// Find returns the records with their timestamps. It leaves out those that it cannot find before
+// ctx ends, and those without a timestamp. It may wait for the disk.
 func (f *Finder) Find(ctx context.Context, records []observe.Record) (found []observe.Record) {
 	select {
 	case f.turn <- struct{}{}:
@@ -107,8 +108,8 @@ func search(ctx context.Context, p *replica.Partition, offset int64) (timestamp 
 
 var errFound = errors.New("found")
 
-// inBatch looks at the first batch of a slice. next is the offset after the batch if the search goes
-// on there, and otherwise -1. The timestamp is -1 if it is unknown.
+// inBatch looks at the first batch of a slice. next is the offset after the batch if the search
+// goes on there, and otherwise -1. The timestamp is -1 if it is unknown.
 func inBatch(s vfs.Slice, offset int64) (timestamp, next int64) {
 	b := make(record.Batch, record.HeaderSize)
 	if n, _ := s.ReadAt(b, 0); n < len(b) || b.Magic() < 2 { // older formats have another header

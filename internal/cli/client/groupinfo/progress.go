@@ -17,14 +17,15 @@ type Progress struct {
 	Out          *float64 `json:"out_per_second"` // records committed
 	Trend        *string  `json:"trend"`
 	CaughtUpInMs *int64   `json:"caught_up_in_ms"`
-	// WithoutCommit counts the records in assigned partitions without a committed offset. They are not
-	// part of the lag, because auto.offset.reset of the consumers decides whether they are read.
+	// WithoutCommit counts the records in assigned partitions without a committed offset. They are
+	// not part of the lag, because auto.offset.reset of the consumers decides whether they are
+	// read.
 	WithoutCommit int64            `json:"records_without_commit"`
 	Known         observe.Progress `json:"-"`
 }
 
-// Timer finds the lag of groups in time. A broker of Millrace knows ages and rates. For other brokers
-// the timer measures the rates between its calls.
+// Timer finds the lag of groups in time. A broker of Millrace knows ages and rates. For other
+// brokers the timer measures the rates between its calls.
 type Timer struct {
 	observer *client.Observer
 	lags     observe.Lags
