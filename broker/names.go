@@ -2,6 +2,8 @@ package broker
 
 import (
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -22,4 +24,30 @@ type (
 	ConfigSynonym = config.EntrySynonym // another place where a setting has a value
 	ConfigSource  = config.Source       // where a value comes from
 	ConfigType    = config.Type         // the type of a value
+)
+
+// Names for the arguments and results of View.Observe, View.GroupsInTime, View.Phases and
+// View.SlowCounts.
+type (
+	ReportQuery      = observe.Query
+	Report           = observe.Report
+	ReportNode       = observe.Node
+	ReportTopic      = observe.Topic
+	ReportClient     = observe.Client
+	ReportRecord     = observe.Record
+	ReportTraffic    = observe.Traffic
+	ReportGroup      = observe.Group
+	ReportGroupTopic = observe.GroupTopic
+	ReportCommitted  = observe.Committed
+	LagFlow          = observe.Flow
+	LagPoint         = observe.LagPoint
+	LagProgress      = observe.Progress
+	LagTrend         = observe.Trend
+	SlowRequest      = recorder.Slow
+	SlowTotals       = recorder.Totals
+	Pause            = recorder.Pause
+	Phase            = recorder.Phase
+	PhaseTimes       = recorder.Phases
+	PhaseCounts      = recorder.Counts
+	LatencyStep      = recorder.Step
 )

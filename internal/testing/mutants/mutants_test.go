@@ -287,7 +287,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"l.inSync(id) || l.change != nil && l.change.has(id) ||",
 		"l.inSync(id) ||"},
 	{"a follower counts only after a subscription in this epoch", simulator, "replica/leader.go",
-		"		if !f.subscribed {\n			return -1\n		}\n",
+		"		if !f.subscribed {\n			return -1, f.id\n		}\n",
 		"		if !f.subscribed {\n			continue\n		}\n"},
 	{"consumers see only records below the high watermark", simulator, "replica/partition.go",
 		"	r.Bound = r.HighWatermark\n",
