@@ -18,6 +18,9 @@ import (
 //     response waits until the topic exists. Some clients retry only after 250 ms. The group
 //     reader of segmentio's kafka-go would even wait for ever for a change. Internal topics are
 //     never created this way.
+//   - Right after the loss of another broker the response waits until its partitions have new
+//     leaders, for half a second at most. A client asks at that moment, and franz-go would use the
+//     old leader for five more seconds.
 //   - A broker without an advertised address has the address that the client has used to reach it.
 //   - Every broker accepts every admin request, so the controller in the response is the broker
 //     that responds.
@@ -39,6 +42,11 @@ func (n *Node) handleMetadata(c *call) {
 	}
 	missing := n.missingTopics(c, req)
 	if len(missing) == 0 {
+		if n.member.FailoverPending() {
+			c.keep()
+			n.member.AfterFailover(func() { n.answerMetadata(c, req, nil) })
+			return
+		}
 		if req.Topics == nil && c.hasAuthorizer() && n.image().TopicCount() > checkOnLoopTopics {
 			n.workers.Check.Go(func() { n.answerMetadata(c, req, nil) })
 			return

@@ -74,7 +74,8 @@ type Link struct {
 
 	mu struct {
 		sync.Mutex
-		conn   net.Conn // nil without a connection
+		conn   net.Conn  // nil without a connection
+		lostAt time.Time // when the last lasting connection ended
 		queue  []sending
 		queued int // bytes
 		asked  []func(answer []byte, err error)
@@ -109,6 +110,14 @@ func (l *Link) Reset() {
 	if conn != nil {
 		_ = closeNow(conn) // ends the reader and the writer
 	}
+}
+
+// LostWithin reports whether the link lost its connection less than d ago and has no new one. A
+// connection that ended right after it was made does not count, as with a proxy without its server.
+func (l *Link) LostWithin(d time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.conn == nil && time.Since(l.mu.lostAt) < d
 }
 
 // Send sends a message without an answer. The message may be lost. The link owns it from now on.
@@ -191,7 +200,7 @@ func (l *Link) serve(conn net.Conn) {
 	l.mu.Lock()
 	l.mu.conn = conn
 	l.mu.Unlock()
-	gone := make(chan struct{})
+	began, gone := time.Now(), make(chan struct{})
 	go func() {
 		_ = l.read(conn) // a new connection follows after any error
 		close(gone)
@@ -207,6 +216,9 @@ func (l *Link) serve(conn net.Conn) {
 		}
 	}
 	l.mu.conn, l.mu.queue, l.mu.queued, l.mu.asked = nil, nil, 0, nil
+	if now := time.Now(); now.Sub(began) > redialAfter {
+		l.mu.lostAt = now
+	}
 	l.mu.Unlock()
 	for _, answer := range list {
 		answer(nil, ErrLost)

@@ -240,3 +240,21 @@ func TestAFrozenNodeLosesItsRequests(t *testing.T) {
 		t.Error("the request waits forever")
 	}
 }
+
+func TestALinkKnowsThatItHasLostItsConnection(t *testing.T) {
+	o := newOther(t, "127.0.0.1:0")
+	l := Open(LinkOptions{Address: o.listener.Addr().String()})
+	defer l.Close()
+	conn := o.accept()
+	wait.For(t, "a connection", func() bool { return l.enqueue(sending{}) == nil })
+	connected := time.Now()
+	wait.For(t, "a lasting connection", func() bool { return time.Since(connected) > redialAfter })
+	if l.LostWithin(time.Hour) {
+		t.Error("the link reports a loss while it is connected")
+	}
+	_, _ = o.listener.Close(), conn.Close()
+	wait.For(t, "the loss", func() bool { return l.LostWithin(time.Hour) })
+	if l.LostWithin(0) {
+		t.Error("an old loss is reported")
+	}
+}

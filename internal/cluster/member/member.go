@@ -130,6 +130,7 @@ type Member struct {
 
 	heartbeats struct{ stop, done chan struct{} }
 
+	failover  failoverWait
 	elections elections
 	// uncleanElections counts the partitions while this node was the controller.
 	uncleanElections atomic.Int64

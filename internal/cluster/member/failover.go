@@ -1,0 +1,62 @@
+package member
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// failoverWithin is the longest wait for a failover. It leaves time to elect a new controller
+	// first. Without a majority of the voters no failover comes.
+	failoverWithin = 500 * time.Millisecond
+	failoverPoll   = 2 * time.Millisecond
+)
+
+// FailoverPending reports whether this node has just lost its connection to a broker that is not
+// fenced yet. The image then probably names leaders that have ended.
+func (m *Member) FailoverPending() bool {
+	for id, l := range *m.links.Load() {
+		if !l.raft.LostWithin(failoverWithin) || m.stopped.Load() {
+			continue
+		}
+		if b := m.image().Broker(id); b != nil && !b.Fenced {
+			return true
+		}
+	}
+	return false
+}
+
+// AfterFailover calls then on another goroutine when no failover is pending, and after
+// failoverWithin at the latest.
+func (m *Member) AfterFailover(then func()) { m.failover.add(m.FailoverPending, then) }
+
+// failoverWait holds the calls that wait for a failover. One timer serves all of them, because all
+// clients of the lost broker ask at once.
+type failoverWait struct {
+	mu      sync.Mutex
+	waiting []func()
+}
+
+func (w *failoverWait) add(pending func() bool, then func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.waiting = append(w.waiting, then); len(w.waiting) == 1 {
+		w.poll(pending, time.Now().Add(failoverWithin))
+	}
+}
+
+func (w *failoverWait) poll(pending func() bool, until time.Time) {
+	time.AfterFunc(failoverPoll, func() {
+		if time.Now().Before(until) && pending() {
+			w.poll(pending, until)
+			return
+		}
+		w.mu.Lock()
+		waiting := w.waiting
+		w.waiting = nil
+		w.mu.Unlock()
+		for _, then := range waiting {
+			then()
+		}
+	})
+}
