@@ -20,9 +20,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var figures = flag.Bool("figures", false, "take the figures of BENCHMARKS.md")
+var figures = flag.Bool("figures", false, "take the figures of docs/bench.md")
 
-// TestFigures prints the first table of BENCHMARKS.md. It has no time limits, because `make
+// TestFigures prints the further figures of docs/bench.md. It has no time limits, because `make
 // figures` is a benchmark.
 func TestFigures(t *testing.T) {
 	if !*figures {
