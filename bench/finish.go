@@ -88,10 +88,11 @@ func (r *run) result(w *watch) *Result {
 		res.Load.Asked *= float64(len(res.Part.Sent)) / float64(r.producers())
 	}
 	if early := c.whole.early; early > 0 {
+		res.ClocksDiffer = true
 		res.Invalid = append(res.Invalid, fmt.Sprintf("a record arrived %v before it was due: the clocks of the shards differ, so synchronise them", early.Round(time.Microsecond)))
 	}
 	if away := r.away(); res.Verdict.NotRead > 0 || away {
-		res.GoneAfter = answeredFor(c.series)
+		res.GoneAfter = answeredFor(c.series, r.spec.Warmup)
 		words := fmt.Sprintf("a broker became unavailable %.0f s after the start of the run", res.GoneAfter)
 		if n := res.Verdict.NotRead; n > 0 {
 			words += fmt.Sprintf("; %d acknowledged records could not be read and may still be on its disk", n)
@@ -116,10 +117,10 @@ func (r *run) away() bool {
 
 // answeredFor returns the number of seconds, warm-up included, until the last second in which a
 // broker acknowledged or returned records.
-func answeredFor(series []Second) float64 {
+func answeredFor(series []Second, warmup time.Duration) float64 {
 	for i := len(series) - 1; i >= 0; i-- {
 		if series[i].Acked+series[i].Consumed > 0 {
-			return float64(i + 1)
+			return warmup.Seconds() + float64(series[i].Second+1)
 		}
 	}
 	return 0

@@ -108,6 +108,9 @@ func (p *kgoProducer) work(ctx context.Context) error {
 	// with Pdeathsig
 	defer runtime.UnlockOSThread()
 	defer preciseSleeps()()
+	// An idempotent client repeats a request without a limit, because it may have been stored.
+	ctx, cancel := context.WithDeadline(ctx, p.clock.zero.Add(p.span.to+lateSendLimit+answerTimeout))
+	defer cancel()
 	p.mu.Lock()
 	p.rec.start(p.span, p.clock.now())
 	p.mu.Unlock()

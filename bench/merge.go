@@ -134,6 +134,7 @@ func (r *Result) add(shard *Result) {
 		}
 	}
 	r.Saturated, r.Errors, r.GoneAfter = r.Saturated || shard.Saturated, r.Errors+shard.Errors, max(r.GoneAfter, shard.GoneAfter)
+	r.ClocksDiffer = r.ClocksDiffer || shard.ClocksDiffer
 	r.Busy, r.NetworkWait = max(r.Busy, shard.Busy), max(r.NetworkWait, shard.NetworkWait)
 	r.Own.User, r.Own.System = r.Own.User+shard.Own.User, r.Own.System+shard.Own.System
 	r.Load.add(&shard.Load)

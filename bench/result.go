@@ -35,6 +35,9 @@ type Result struct {
 	Notes []string `json:"notes,omitempty"`
 	// Part is set in the result of a shard, whose Verdict lacks the lost records. See Merge.
 	Part *Part `json:"part,omitempty"`
+	// ClocksDiffer is set if a record of another shard arrived before it was due. The end-to-end
+	// latencies may then be too low.
+	ClocksDiffer bool `json:"clocks_differ,omitempty"`
 	// Shards is the number of shards in a merged result.
 	Shards int `json:"shards,omitempty"`
 

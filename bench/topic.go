@@ -29,12 +29,19 @@ type testTopic struct {
 	target  Target
 }
 
-const leaderTimeout = 30 * time.Second
+const (
+	leaderTimeout = 30 * time.Second
+	// newTopicDelay is how long a broker may take to learn of a topic that another one has created.
+	newTopicDelay = 3 * time.Second
+	// metadataEvery is the time between two requests for metadata. The client answers from its cache
+	// for that long.
+	metadataEvery = 20 * time.Millisecond
+)
 
 func openTestTopic(ctx context.Context, r *run) (_ *testTopic, err error) {
 	p := &testTopic{names: []string{r.spec.Topic}, target: r.setup.Target}
 	o := Options{Brokers: r.setup.Target.Brokers, Client: r.setup.Client}
-	if p.client, err = o.client(); err != nil {
+	if p.client, err = o.client(kgo.MetadataMinAge(metadataEvery)); err != nil {
 		return nil, err
 	}
 	p.admin = kadm.NewClient(p.client)
@@ -98,6 +105,9 @@ func (p *testTopic) create(ctx context.Context, r *run) error {
 			n = min(n+4*partitionsPerRequest, r.spec.Partitions)
 			err = p.grow(ctx, names[0], n, alone)
 		}
+		if errors.Is(err, kerr.InvalidReplicationFactor) {
+			return fmt.Errorf("create the topic: -r sets another number of replicas: %w", err)
+		}
 		if err != nil {
 			return fmt.Errorf("create the topic: %w", err)
 		}
@@ -136,13 +146,14 @@ func patience(partitions int) time.Duration {
 	return leaderTimeout + time.Duration(partitions)*20*time.Millisecond
 }
 
-// findLeaders waits until every partition has a leader. It fails at once when the user named the
-// topic and the topic does not exist.
+// findLeaders waits until every partition has a leader. It fails after newTopicDelay when the user
+// named the topic and the topic does not exist.
 func (p *testTopic) findLeaders(ctx context.Context, named bool, partitions int) error {
 	limit := patience(len(p.names) * partitions).Round(time.Second)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not every partition of %s had a leader within %v", p.names[0], limit))
 	defer cancel()
-	for {
+	for began := time.Now(); ; {
+		late := time.Since(began) > newTopicDelay
 		m, err := p.admin.Metadata(ctx, p.names...)
 		if err != nil && context.Cause(ctx) == nil {
 			return fmt.Errorf("metadata: %w", err)
@@ -154,7 +165,7 @@ func (p *testTopic) findLeaders(ctx context.Context, named bool, partitions int)
 				addresses[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 			}
 			if topic := m.Topics[p.names[0]]; named {
-				if errors.Is(topic.Err, kerr.UnknownTopicOrPartition) {
+				if errors.Is(topic.Err, kerr.UnknownTopicOrPartition) && late {
 					return fmt.Errorf("topic %s does not exist: create it, or omit it to use a temporary topic", p.names[0])
 				}
 				partitions = len(topic.Partitions)
@@ -172,7 +183,7 @@ func (p *testTopic) findLeaders(ctx context.Context, named bool, partitions int)
 			}
 		}
 		select {
-		case <-time.After(20 * time.Millisecond):
+		case <-time.After(metadataEvery):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

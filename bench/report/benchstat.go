@@ -5,6 +5,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/millrace/millrace/bench"
 )
@@ -40,7 +41,7 @@ func Benchstat(w io.Writer, results []*bench.Result) error {
 			}
 		}
 		if why := unsound(r); why != "" {
-			fmt.Fprintf(&lines, "# left out: %s: %s\n", cell, oneLine(why))
+			fmt.Fprintf(&lines, "# left out: %s: %s\n", oneLine(cell), oneLine(why))
 			continue
 		}
 		fmt.Fprintf(&lines, "BenchmarkMillrace/%s-%d %d", benchmarkName(cell), processors(r), max(1, r.Load.Records))
@@ -133,11 +134,14 @@ func unsound(r *bench.Result) string {
 // benchmarkName replaces characters that are not allowed in the name of a benchmark.
 func benchmarkName(cell string) string {
 	return strings.Map(func(r rune) rune {
-		if r == ' ' || r == '/' || r < ' ' {
+		if r == ' ' || r == '/' || unicode.IsControl(r) {
 			return '_'
 		}
 		return r
 	}, cell)
 }
 
-func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
+// oneLine replaces line ends, and the control characters that a terminal would obey, by blanks.
+func oneLine(text string) string {
+	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }), " ")
+}

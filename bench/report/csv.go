@@ -19,7 +19,7 @@ func (t *table) put(name, cell string) {
 	t.names, t.cells = append(t.names, name), append(t.cells, cell)
 }
 
-func (t *table) text(name, value string) { t.put(name, csvtext.Text(value)) }
+func (t *table) text(name, value string) { t.put(name, csvtext.Text(oneLine(value))) }
 
 func (t *table) whole(name string, value int64) { t.put(name, strconv.FormatInt(value, 10)) }
 

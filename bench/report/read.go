@@ -58,7 +58,11 @@ func (d *Document) read(file string) error {
 	}
 	text = []byte(textfile.Decode(string(text))) // a shell may have written the file
 	var head struct{ Schema string }
-	if json.Unmarshal(text, &head) != nil {
+	if err := json.Unmarshal(text, &head); err != nil {
+		// In a directory another file is skipped, but a damaged result must not be.
+		if strings.Contains(string(text[:min(len(text), 100)]), `"millrace.bench`) {
+			return fmt.Errorf("the result is incomplete or damaged: %w", err)
+		}
 		return errOther
 	}
 	switch head.Schema {

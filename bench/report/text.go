@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 
@@ -74,7 +75,13 @@ func achieved(r *bench.Result) string {
 	l := &r.Load
 	s := fmt.Sprintf("%s records/s", thousands(int64(l.Achieved+0.5)))
 	if l.Asked > 0 {
-		s = fmt.Sprintf("%s records/s asked, %s achieved (%s)", thousands(int64(l.Asked+0.5)), thousands(int64(l.Achieved+0.5)), held(r).percent())
+		shown := func(rate float64) string {
+			if l.Asked < 100 && l.Asked != math.Trunc(l.Asked) {
+				return digits(rate)
+			}
+			return thousands(int64(rate + 0.5))
+		}
+		s = fmt.Sprintf("%s records/s asked, %s achieved (%s)", shown(l.Asked), shown(l.Achieved), held(r).percent())
 	}
 	s += fmt.Sprintf(", %s MB/s for %s", digits(l.MegabytesASecond), lasting(l.Elapsed))
 	if r.Spec.Warmup > 0 {
@@ -234,6 +241,9 @@ func compiling(r *bench.Result) []string {
 func saturated(r *bench.Result) []string {
 	if !r.Saturated {
 		return nil
+	}
+	if l := &r.Load; l.Due > 0 && l.Records > l.Due {
+		return []string{fmt.Sprintf("the warm-up left a queue of %s, which is in the latencies; try a longer --warmup or a lower --rate", counted(l.Records-l.Due, "record"))}
 	}
 	return []string{fmt.Sprintf("%s of %s requested records/s, with the maximum number of requests in flight; the latencies are those of a queue, so try --rate %.0f/s",
 		rate(r, r.Load.Records).whole(), thousands(int64(r.Load.Asked+0.5)), 0.7*r.Load.Achieved)}

@@ -2,6 +2,9 @@ package report
 
 import (
 	"encoding/xml"
+	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -64,5 +67,43 @@ func TestNamesStayTextInMarkdownAndJUnit(t *testing.T) {
 	}
 	if err := xml.Unmarshal([]byte(b.String()), &suite); err != nil || suite.Failures != 1 || len(suite.Cases) != 2 || suite.Cases[0].Class != "a|b <i>\"& " {
 		t.Errorf("%v, %+v", err, suite)
+	}
+}
+
+func TestNamesHaveNoControlCharactersInAnyFormat(t *testing.T) {
+	r := compared(t, "cell", 500).Segments[0].Result
+	r.Spec.Name = "a\x1b[2J\nBenchmarkInvented\u009b"
+	var b strings.Builder
+	for _, r.Invalid = range [][]string{nil, {"late"}} {
+		all := []*bench.Result{r}
+		if err := errors.Join(CSV(&b, all), Benchstat(&b, all), Markdown(&b, Document{Results: all})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if strings.ContainsAny(b.String(), "\x1b\u009b") || strings.Contains(b.String(), "\nBenchmarkInvented") {
+		t.Errorf("%q", b.String())
+	}
+}
+
+func TestACutResultInADirectoryIsNamed(t *testing.T) {
+	dir := t.TempDir()
+	whole := `{"schema": "` + bench.ResultSchema + `", "version": "1"}`
+	for name, text := range map[string]string{"whole.json": whole, "cut.json": whole[:len(whole)-5]} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := Read(dir); err == nil || !strings.Contains(err.Error(), "cut.json: the result is incomplete") {
+		t.Error(err)
+	}
+}
+
+func TestRatesAreDescribedAsTheyWere(t *testing.T) {
+	queued := &bench.Result{Saturated: true, Load: bench.Load{Asked: 300, Due: 600, Records: 691}}
+	if why := saturated(queued)[0]; !strings.Contains(why, "left a queue of 91 records") {
+		t.Error(why)
+	}
+	if text := achieved(&bench.Result{Load: bench.Load{Asked: 0.5, Achieved: 0.5}}); !strings.HasPrefix(text, "0.5") {
+		t.Error(text)
 	}
 }

@@ -141,3 +141,11 @@ func TestGateOfSingleRuns(t *testing.T) {
 		t.Error(j)
 	}
 }
+
+func TestWrongClocksMeetNoObjective(t *testing.T) {
+	o, _ := ParseSLO("e2e.p99=100ms")
+	r, _ := (&queues{capacity: map[string]float64{"": 1e6}}).run(t.Context(), bench.Target{}, bench.Spec{Rate: 5000})
+	if r.ClocksDiffer = true; o.Judge(r).Outcome != Undecided {
+		t.Error(o.Judge(r))
+	}
+}

@@ -3,11 +3,15 @@ package e2e
 import (
 	"math"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/wire"
 )
 
 // closedLoopLength is the duration of a run that sends as fast as it can.
@@ -40,7 +44,7 @@ func runBench(t *testing.T, addr string, spec bench.Spec) *bench.Result {
 	return r
 }
 
-// A run with a topic that does not exist fails at once.
+// A run with a topic that does not exist fails after a few seconds.
 func TestBenchOfNoTopic(t *testing.T) {
 	t.Parallel()
 	b := start(t, t.TempDir(), 0)
@@ -149,5 +153,46 @@ func TestBenchBrokerDies(t *testing.T) {
 	}
 	if r.Verdict.Lost != 0 || r.GoneAfter < 1 || r.GoneAfter > 3 || !strings.Contains(r.Verdict.Examples[0], "became unavailable") {
 		t.Errorf("gone after %v s, %s, %q", r.GoneAfter, r.Verdict, r.Verdict.Examples)
+	}
+}
+
+// afterMetadata is a hook of franz-go that is called after each response with metadata.
+type afterMetadata func()
+
+func (f afterMetadata) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, _ kgo.BrokerE2E) {
+	if key == wire.KeyMetadata {
+		f()
+	}
+}
+
+// A broker of a cluster may learn of a new topic after the run has asked for it.
+func TestBenchWaitsForANewTopic(t *testing.T) {
+	t.Parallel()
+	brokers := []string{startForBench(t).Kafka}
+	create := sync.OnceFunc(func() {
+		if err := bench.CreateTopic(bounded(t), bench.Options{Brokers: brokers, Topic: "new"}, nil); err != nil {
+			t.Error(err)
+		}
+	})
+	setup := bench.Setup{Target: bench.Target{Brokers: brokers}, Client: []kgo.Opt{kgo.WithHooks(afterMetadata(create))}}
+	if _, err := bench.Run(bounded(t), setup, bench.Spec{Topic: "new", Rate: 100, Duration: time.Second / 10}); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestBenchWithAnIdempotentClientEndsWithoutItsBroker(t *testing.T) {
+	effort.OnlyFull(t, "the client waits for a minute")
+	t.Parallel()
+	b := start(t, t.TempDir(), 0)
+	r, err := bench.Run(within(t, 5*time.Minute), bench.Setup{
+		Target: bench.Target{Brokers: []string{b.Kafka}},
+		Live: func(l bench.Live) {
+			if l.Phase == "measure" {
+				b.Kill()
+			}
+		},
+	}, bench.Spec{Mode: "kgo", Idempotent: true, Rate: 1000, Duration: 3 * time.Second})
+	if err != nil || r.Load.Failed == 0 || r.GoneAfter == 0 {
+		t.Fatalf("%v, %+v", err, r)
 	}
 }

@@ -80,6 +80,9 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 				return cli.Usage(c, fmt.Errorf("--headline: %w", err))
 			}
 		}
+		if ab.Again == 0 {
+			ab.Again = -1 // 0 is the default of trial.AB
+		}
 		if ab.Files, err = resultDir(c, *dir, *resume); err != nil {
 			return err
 		}

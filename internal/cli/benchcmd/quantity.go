@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
 )
 
 // rate is the value of a flag for records a second, such as 500, 10k, 50k/s or 1.5M/s. 0 means no
@@ -32,8 +33,10 @@ func (r *rate) Set(text string) error {
 	return nil
 }
 
-// load is the value of --rate: records a second, or bytes of values a second such as 5MB/s.
+// load is the value of --rate: records a second, or bytes of values a second such as 5MB/s, or
+// the word highest.
 type load struct {
+	highest bool // the run searches its rate
 	records rate
 	bytes   int64
 }
@@ -41,6 +44,9 @@ type load struct {
 func (*load) Type() string { return "rate" }
 
 func (l *load) String() string {
+	if l.highest {
+		return workfile.HighestRate
+	}
 	if l.bytes > 0 {
 		return strconv.FormatInt(l.bytes, 10) + "B/s"
 	}
@@ -48,7 +54,9 @@ func (l *load) String() string {
 }
 
 func (l *load) Set(text string) (err error) {
-	*l = load{}
+	if *l = (load{highest: strings.EqualFold(text, workfile.HighestRate)}); l.highest {
+		return nil
+	}
 	if size := strings.TrimSuffix(text, "/s"); strings.HasSuffix(size, "B") {
 		l.bytes, err = parseBytes(size)
 		return err

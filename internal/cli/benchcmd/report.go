@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -77,7 +78,8 @@ benchmark format, without invalid runs. -o markdown prints tables for a document
 }
 
 // printDocument prints comparisons, peaks and sweeps, but not single runs.
-func printDocument(w io.Writer, d report.Document) error {
+func printDocument(out io.Writer, d report.Document) error {
+	w := new(bytes.Buffer)
 	for _, c := range d.Comparisons {
 		if err := printComparison(w, c); err != nil {
 			return err
@@ -96,7 +98,8 @@ func printDocument(w io.Writer, d report.Document) error {
 		}
 		fmt.Fprintln(w)
 	}
-	return nil
+	_, err := out.Write(cli.Visible(w.Bytes())) // the names may come from files
+	return err
 }
 
 // writeDrawings writes the charts and prints their paths.

@@ -133,10 +133,14 @@ func (r *resultFlags) judge(results []*bench.Result) error {
 		switch {
 		case result.GoneAfter > 0:
 			lost = append(lost, name+result.Verdict.Examples[0]+"; "+result.Verdict.String())
+		case result.Verdict.Failed > 0 && len(result.Verdict.Examples) > 0:
+			lost = append(lost, name+result.Verdict.String()+"; "+result.Verdict.Examples[0])
 		case !result.Verdict.Intact():
 			lost = append(lost, name+result.Verdict.String())
 		case result.Errors > 0:
 			lost = append(lost, name+cli.Counted(int(result.Errors), "request")+" failed: "+strings.Join(result.Verdict.Examples, "; "))
+		case result.ClocksDiffer:
+			unsound = append(unsound, name+strings.Join(result.Invalid, "; "))
 		// The generator may have been late for the same reason.
 		case r.allowDisturbed && len(result.Disturbed) > 0:
 		case len(result.Invalid) > 0:

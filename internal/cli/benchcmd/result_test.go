@@ -23,6 +23,7 @@ func TestExitCodesOfResults(t *testing.T) {
 		{"disturbed, which was allowed", true, bench.Result{Verdict: sound, Disturbed: []string{"steal"}}, cli.ExitOK},
 		{"late on a disturbed machine", false, bench.Result{Verdict: sound, Invalid: []string{"slip"}, Disturbed: []string{"steal"}}, cli.ExitUnsound},
 		{"late on a disturbed machine, which was allowed", true, bench.Result{Verdict: sound, Invalid: []string{"slip"}, Disturbed: []string{"steal"}}, cli.ExitOK},
+		{"wrong clocks on a disturbed machine", true, bench.Result{Verdict: sound, ClocksDiffer: true, Invalid: []string{"early"}, Disturbed: []string{"steal"}}, cli.ExitUnsound},
 		{"saturated", false, bench.Result{Verdict: sound, Saturated: true}, cli.ExitOK},
 	} {
 		flags := resultFlags{allowDisturbed: c.allowDisturbed}

@@ -1,12 +1,14 @@
 package benchcmd
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/host"
+	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
 )
@@ -29,6 +31,16 @@ func (w *workloadFlags) checkRoom(s bench.Spec, targets ...bench.Target) error {
 			"scale it down with --topics, --rate, --duration or --backlog; -c retention.bytes=N limits the disk, and --shard uses more machines")
 	}
 	return nil
+}
+
+// withRoom returns a Run that calls checkRoom first, for runs whose rates are not known in advance.
+func (w *workloadFlags) withRoom(run trial.Run) trial.Run {
+	return func(ctx context.Context, t bench.Target, spec bench.Spec) (*bench.Result, error) {
+		if err := w.checkRoom(spec, t); err != nil {
+			return nil, err
+		}
+		return run(ctx, t, spec)
+	}
 }
 
 // begin prints the workload of a dry run, and then returns false. Otherwise it prints the notes and
@@ -57,10 +69,11 @@ func (w *workloadFlags) printWorkload(out io.Writer, s bench.Spec, output string
 	}
 	if output == "json" {
 		return cli.PrintJSON(out, struct {
-			Spec  bench.Spec  `json:"spec"`
-			Needs bench.Needs `json:"needs"`
-			Notes []string    `json:"notes,omitempty"`
-		}{s, needs, notes})
+			Spec    bench.Spec  `json:"spec"`
+			Highest bool        `json:"highest_rate,omitempty"`
+			Needs   bench.Needs `json:"needs"`
+			Notes   []string    `json:"notes,omitempty"`
+		}{s, w.rate.highest, needs, notes})
 	}
 	estimate := fmt.Sprintf("The generator needs %s and %s of memory.", cli.Counted(int(min(needs.Connections, 1<<31-1)), "connection"), cli.SizeOf(needs.Memory))
 	if needs.Disk > 0 {
@@ -69,5 +82,11 @@ func (w *workloadFlags) printWorkload(out io.Writer, s bench.Spec, output string
 	for i, note := range notes {
 		notes[i] = string(cli.Visible([]byte(note)))
 	}
-	return workfile.Write(out, s.Name, flagsOf(s, true), append(notes, estimate))
+	flags := flagsOf(s, true)
+	for i := range flags {
+		if flags[i].Flag == "rate" && w.rate.highest {
+			flags[i].Value = workfile.HighestRate
+		}
+	}
+	return workfile.Write(out, s.Name, flags, append(notes, estimate))
 }

@@ -28,8 +28,7 @@ and bench merge adds their results.`,
 		Example: `  millrace bench run --rate 10k/s
   millrace bench run -b kafka-1:9092 --rate 50k/s --batch-records 16 --duration 1m --html report.html
   millrace bench run -b kafka-1:9092 --workload workloads/1-topic-16-partitions-1kb.yaml --driver kafka-latency.yaml
-  millrace bench run --payload-file orders.jsonl -z zstd --batch-records 50 --rate 5MB/s --slo e2e.p99=10ms
-  millrace bench run -P 4 --batch-records 64 --consume after --server-cpus 0 --client-cpus 1 -o json`,
+  millrace bench run --payload-file orders.jsonl -z zstd --batch-records 50 --rate 5MB/s --slo e2e.p99=10ms`,
 		Args:              cli.Needs(),
 		ValidArgsFunction: cli.CompleteNothing,
 	}
@@ -53,6 +52,7 @@ and bench merge adds their results.`,
 		if w.shard, startAt, err = shards.read(time.Now()); err != nil {
 			return cli.Usage(c, err)
 		}
+		w.canSearch = startAt.IsZero()
 		spec, err := w.workload(c, &target.client.Security)
 		if err != nil {
 			return err
@@ -86,13 +86,17 @@ and bench merge adds their results.`,
 			return err
 		}
 		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Keep: *keep, Secured: &target.client.Secured, Notes: w.notes, Shard: w.shard, StartAt: startAt}
+		run := w.withRoom(runOf(&runner, warm))
+		if w.rate.highest {
+			run = trial.Sustaining(run, runner.Step)
+		}
+		if !startAt.IsZero() && *live != "off" { // shows a wrong time zone
+			cli.Tell("note: the run starts at %s, in %v", startAt.UTC().Format(time.RFC3339), time.Until(startAt).Round(time.Second))
+		}
 		target.three = spec.ReplicationFactor > 1
 		var result *bench.Result
 		err = target.with(c, func(ctx context.Context, t bench.Target) (err error) {
-			if err := w.checkRoom(spec, t); err != nil {
-				return err
-			}
-			result, err = runOf(&runner, warm)(ctx, t, spec)
+			result, err = run(ctx, t, spec)
 			return err
 		})
 		if err == nil && *hlog != "" {

@@ -93,6 +93,9 @@ type suiteFlags struct {
 func (f *suiteFlags) run(c *cobra.Command, args []string) (err error) {
 	s := &f.suite
 	s.Name = suiteName(args)
+	if s.Again == 0 {
+		s.Again = -1 // 0 is the default of trial.Suite
+	}
 	if s.Cells, err = chosenCells(s.Name, f.cells); err != nil {
 		return cli.Usage(c, err)
 	}

@@ -87,14 +87,7 @@ or a disturbed machine ended the search.`,
 		}
 		sweep.Highest, sweep.AllowDisturbed, target.three = float64(highest), out.allowDisturbed, sweep.Spec.ReplicationFactor > 1
 		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Secured: &target.client.Secured, Notes: w.notes}
-		run := runOf(&runner, warm)
-		sweep.Run, sweep.Progress = func(ctx context.Context, t bench.Target, spec bench.Spec) (*bench.Result, error) {
-			// The disk of the highest rates is not known in advance.
-			if err := w.checkRoom(spec, t); err != nil {
-				return nil, err
-			}
-			return run(ctx, t, spec)
-		}, runner.Step
+		sweep.Run, sweep.Progress = w.withRoom(runOf(&runner, warm)), runner.Step
 		var all []*trial.Swept
 		err = target.withAll(c, args, func(ctx context.Context, t []bench.Target, configs topicConfigs) (err error) {
 			sweep.Configs = configs

@@ -50,6 +50,7 @@ type workloadFlags struct {
 	batchBytes   int             // batch.size of a client's settings; 0: none
 	shard        bench.Shard
 	firstRate    float64 // of a sweep, unless --rate is on the command line
+	canSearch    bool    // the command can search the highest rate
 	notes        []string
 }
 
@@ -63,7 +64,7 @@ func addWorkloadFlags(c *cobra.Command, d bench.Spec) *workloadFlags {
 	f := c.Flags()
 
 	g := cli.BeginFlagGroup(c, groupLoad)
-	f.Var(&w.rate, "rate", "records a second of all producers, sent on a fixed schedule: 500, 10k/s, 5MB/s; 0 means as fast as the broker answers")
+	f.Var(&w.rate, "rate", "records a second of all producers, sent on a fixed schedule: 500, 10k/s, 5MB/s; 0 means as fast as the broker answers; with highest, bench run searches the highest rate without a growing backlog")
 	f.StringVar(&s.Arrivals, "arrivals", d.Arrivals, "schedule: constant, poisson, bursty:N (N at a time), trace:FILE (seconds since the start, one on a line)")
 	cli.AddDuration(c, &s.Warmup, "warmup", d.Warmup, "warm-up; its records are verified, but not measured")
 	cli.AddDuration(c, &s.Duration, "duration", d.Duration, "duration of the measurement")
@@ -193,11 +194,44 @@ func (w *workloadFlags) read(security *client.SecurityFlags) (s bench.Spec, err 
 	if w.firstRate > 0 && !w.flags.Changed("rate") {
 		s.Rate = w.firstRate
 	}
+	if err := w.checkSearch(&s); err != nil {
+		return s, err
+	}
 	if err := w.reconcile(&s); err != nil {
 		return s, err
 	}
+	w.noteIdleFlags(&s)
 	s = s.WithDefaults()
 	return s, errors.Join(s.Validate(), w.shard.Check(s))
+}
+
+// checkSearch drops the search for the highest rate where it is not possible, because it needs
+// several runs of one generator on new topics.
+func (w *workloadFlags) checkSearch(s *bench.Spec) error {
+	const only = "only bench run searches the highest rate, and not with --start-at or --topic"
+	switch {
+	case !w.rate.highest || w.canSearch && s.Topic == "":
+		return nil
+	case w.flags.Changed("rate"):
+		return errors.New("--rate highest: " + only)
+	case s.Rate == 0:
+		w.note("the producers send as fast as the broker answers: %s", only)
+	}
+	w.rate.highest = false
+	return nil
+}
+
+// noteIdleFlags names the flags of the user that mode raw cannot follow.
+func (w *workloadFlags) noteIdleFlags(s *bench.Spec) {
+	if s.Mode != "raw" {
+		return
+	}
+	if w.flags.Changed("linger") && s.Linger > 0 && !w.translated["batch-records"] {
+		w.note("--linger has no effect in mode raw: use --mode kgo, or --batch-records")
+	}
+	if s.BatchRecords > 1 && w.records%int64(s.BatchRecords) != 0 {
+		w.note("--records is rounded up to whole batches of %d", s.BatchRecords)
+	}
 }
 
 // isSet reports whether the user or a file has set a flag.

@@ -117,6 +117,9 @@ func (w *workloadFlags) setClient(settings map[string]string, source string) err
 	if len(c.Idle) > 0 {
 		w.note("%s: without an effect: %s", source, strings.Join(c.Idle, ", "))
 	}
+	if c.Stray > 0 {
+		w.note("%s: %s without a setting had no effect; a value that continues needs \\ at the end of its line", source, cli.Counted(c.Stray, "line"))
+	}
 	if c.BatchBytes > 0 {
 		w.batchBytes = c.BatchBytes
 	}

@@ -45,7 +45,7 @@ consumerConfig: |
 func understood(t *testing.T, workload string, args ...string) (*workloadFlags, bench.Spec, error) {
 	t.Helper()
 	for path, text := range map[string]string{"workloads/w.yaml": workload, "d.yaml": sampleDriver, "payload/100.data": "abc",
-		"p.properties": "acks=1\nlinger.ms=20\ncompression.type=lz4\nsasl.jaas.config=secret\nbuffer.memory=1\n"} {
+		"p.properties": "acks=1\nlinger.ms=20\ncompression.type=lz4\nsasl.jaas.config=secret\nbuffer.memory=1\nsecret\nMIIsecret==\n"} {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -55,6 +55,7 @@ func understood(t *testing.T, workload string, args ...string) (*workloadFlags, 
 	}
 	c, security := &cobra.Command{Use: "run"}, &client.SecurityFlags{}
 	w := addWorkloadFlags(c, usualSpec())
+	w.canSearch = true
 	client.AddSecurityFlags(c, security)
 	if workload != "" {
 		args = append(args, "--workload=workloads/w.yaml")
@@ -79,6 +80,9 @@ func TestFilesBecomeAWorkload(t *testing.T) {
 		{strings.Replace(sampleWorkload, "Topic: 2", "Topic: 0", 1), "", "consume=after", ""},
 		{strings.Replace(sampleWorkload, "6000", "10000000", 1) + "extra: 1\n", "", "mode=kgo warmup=1m0s", "taken as no limit"},
 		{"", "--mode kgo --command-config p.properties", "batch-records=16 linger=20ms acks=1 compression=lz4", "p.properties: without an effect: buffer.memory"},
+		{strings.Replace(sampleWorkload, "6000", "0", 1), "--topic t --topics 1", "mode=kgo", "only bench run searches"},
+		{"", "--linger 5ms", "linger=5ms", "--linger has no effect"},
+		{"", "--records 10 --rate 100 --batch-records 16", "rate=100", "whole batches of 16"},
 		{"", "--records 500 --rate 100", "warmup=0s duration=4.999999s", ""},
 	} {
 		w, s, err := understood(t, c.workload, strings.Fields(c.args)...)
@@ -95,7 +99,7 @@ func TestFilesBecomeAWorkload(t *testing.T) {
 				t.Errorf("%s: %s is not in%s", c.args, want, flags)
 			}
 		}
-		if notes := strings.Join(w.notes, "\n"); !strings.Contains(notes, c.notes) || strings.Contains(notes, "sasl") {
+		if notes := strings.Join(w.notes, "\n"); !strings.Contains(notes, c.notes) || strings.Contains(notes, "sasl") || strings.Contains(notes, "secret") {
 			t.Errorf("%s: the notes are %q", c.args, w.notes)
 		}
 		// The output of --dry-run is a file for the same workload.
@@ -141,5 +145,20 @@ func TestResultsAreFoundInALog(t *testing.T) {
 	}
 	if _, err := resultsInLog(result[:20]); err == nil {
 		t.Error("a cut result is accepted")
+	}
+}
+
+func TestARateOfZeroInAWorkloadAsksForTheHighest(t *testing.T) {
+	t.Chdir(t.TempDir())
+	w, s, err := understood(t, strings.Replace(sampleWorkload, "6000", "0", 1))
+	var printed strings.Builder
+	if err != nil || !w.rate.highest || w.printWorkload(&printed, s, "text") != nil {
+		t.Fatalf("%v, --rate %v", err, &w.rate)
+	}
+	if w, _, err = understood(t, printed.String()); err != nil || !w.rate.highest {
+		t.Errorf("%v\n%s", err, &printed)
+	}
+	if w, _, err = understood(t, printed.String(), "--rate=0"); err != nil || w.rate.highest {
+		t.Errorf("--rate 0 does not override the file: %v", err)
 	}
 }

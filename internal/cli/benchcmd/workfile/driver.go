@@ -96,6 +96,9 @@ type Client struct {
 	Flags      []Setting
 	BatchBytes int      // batch.size; 0: not set
 	Idle       []string // names of the settings without an effect
+	// Stray counts the lines that are not settings. They are not named, because they may be the rest
+	// of a password or of a private key.
+	Stray int
 }
 
 // JavaBatchBytes is the default of batch.size in Kafka's Java client.
@@ -154,7 +157,9 @@ func TranslateClient(settings map[string]string, source string) (c Client, err e
 				set("fetch-max-bytes", number())
 			}
 		default:
-			if name != "auto.offset.reset" || value != "earliest" { // every run reads from the start
+			if !strings.Contains(key, ".") && (value == "" || strings.Trim(key, "abcdefghijklmnopqrstuvwxyz_-") != "") {
+				c.Stray++
+			} else if name != "auto.offset.reset" || value != "earliest" { // every run reads from the start
 				c.Idle = append(c.Idle, key)
 			}
 		}

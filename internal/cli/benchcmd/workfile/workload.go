@@ -32,6 +32,10 @@ const usualKeys = "topics partitionsPerTopic messageSize subscriptionsPerTopic p
 const otherKeys = "name payloadFile useRandomizedPayloads randomBytesRatio randomizedPayloadPoolSize keyDistributor consumerBacklogSizeGB " +
 	"backlogDrainRatio warmupDurationMinutes driverClass " + ownKey
 
+// HighestRate is the value of the flag rate for a producerRate of 0, with which the OpenMessaging
+// Benchmark searches the highest rate without a growing backlog.
+const HighestRate = "highest"
+
 // unlimitedRate is the rate with which the public workloads ask for the highest throughput.
 const unlimitedRate = 10_000_000
 
@@ -77,12 +81,15 @@ func (w *Workload) translate(f *file) {
 		set("groups", "subscriptionsPerTopic", max(1, groups))
 		set("consumers", "consumerPerSubscription", max(1, consumers))
 	}
-	rate, _ := f.number("producerRate", 0, 1e9)
-	if rate >= unlimitedRate {
+	switch rate, given := f.number("producerRate", 0, 1e9); {
+	case rate >= unlimitedRate:
 		f.note("producerRate %s is taken as no limit: the producers send as fast as the broker answers", formatNumber(rate))
-		rate = 0
+		set("rate", "producerRate", 0)
+	case rate == 0 && given:
+		set("rate", "producerRate", HighestRate)
+	default:
+		set("rate", "producerRate", formatNumber(rate))
 	}
-	set("rate", "producerRate", formatNumber(rate))
 	minutes := func(v float64) time.Duration { return time.Duration(v * float64(time.Minute)).Round(time.Millisecond) }
 	if v, ok := f.number("testDurationMinutes", 0.001, longestRun); ok {
 		set("duration", "testDurationMinutes", minutes(v))
