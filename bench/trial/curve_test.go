@@ -148,4 +148,9 @@ func TestWrongClocksMeetNoObjective(t *testing.T) {
 	if r.ClocksDiffer = true; o.Judge(r).Outcome != Undecided {
 		t.Error(o.Judge(r))
 	}
+	gs, err := goals(t, `[{cell: mine, metric: e2e.p99, limit: "<= 100ms", reason: x}]`)
+	r.Spec.Name, r.Invalid, r.Disturbed = "mine", []string{"early"}, []string{"steal"}
+	if j := Gate(gs, figuresOf([]*bench.Result{r}), true).Judged; err != nil || j[0].Outcome == Passed {
+		t.Error(err, j)
+	}
 }
