@@ -10,7 +10,9 @@ HOURS       ?= 2
 VERSION     := $(shell git describe --tags --always --dirty 2>/dev/null || awk '!/[$$]/ { print $$1; found = 1 } END { if (!found) print "unknown" }' cmd/millrace/archive.txt)
 LDFLAGS     := -s -w -X main.version=$(VERSION)
 export CGO_ENABLED ?= 0
-export GOFLAGS := $(filter-out -trimpath,$(GOFLAGS)) -trimpath# also for tests, so that they reuse the packages compiled for the binary
+# The tests get these flags, too, so that they reuse the packages compiled for the binary. The linker would drop DWARF anyway.
+BUILDFLAGS  := -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(filter-out $(BUILDFLAGS),$(GOFLAGS)) $(BUILDFLAGS)
 
 # FULL=1 gives the tests their full sizes, and SEED=N chooses their random numbers (internal/testing/effort).
 override FULL := $(filter-out 0,$(FULL))

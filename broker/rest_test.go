@@ -61,10 +61,10 @@ func (f *restFile) StartWriteback(off, n int64) {
 func TestWhatNobodyWaitsForComesOneAtATime(t *testing.T) {
 	t.Parallel()
 	fs := &restFS{FS: vfs.OS, gate: make(chan struct{})}
-	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs})
+	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs}, "millrace.page.cache.bytes=-1") // its sweeps would queue here, too
 	release := sync.OnceFunc(func() { close(fs.gate) })
 	t.Cleanup(release)
-	const partitions, bytes = 2, 25 << 20 // beyond the background flush's 24 MiB
+	const partitions, bytes = 2, 25 << 20 // several times the 4 MiB of a background flush
 	lazy := createTopic(t, n, "lazy", partitions, "millrace.durability", "os")
 	safe := createTopic(t, n, "safe", 1, "millrace.durability", "fsync")
 	c := dial(t, n)
