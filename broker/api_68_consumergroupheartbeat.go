@@ -15,7 +15,7 @@ import (
 //   - The client must be allowed to describe the topics that it names. A regular expression matches
 //     only such topics.
 
-// consumerHeartbeatTask is the state of one request. It is pooled, because each member sends two a
+// consumerHeartbeatTask is the state of one request. It is pooled, because each member sends four a
 // second.
 type consumerHeartbeatTask struct {
 	coord.Task[group.Shard]

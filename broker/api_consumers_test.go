@@ -113,7 +113,7 @@ func TestSettingsOfConsumerGroups(t *testing.T) {
 			t.Errorf("%+v, want an interval of %d ms", got, want)
 		}
 	}
-	interval(500)
+	interval(250)
 	a.mustAlter(groupResource, "g", "consumer.heartbeat.interval.ms=7000")
 	interval(7000)
 	list := ask[*kmsg.ListConfigResourcesResponse](c, &kmsg.ListConfigResourcesRequest{Version: 1, ResourceTypes: []int8{groupResource}})
@@ -121,7 +121,7 @@ func TestSettingsOfConsumerGroups(t *testing.T) {
 		t.Errorf("%+v", list)
 	}
 	a.mustAlter(groupResource, "g", "-consumer.heartbeat.interval.ms")
-	interval(500)
+	interval(250)
 
 	if g := describeConsumers(c, "g"); g.AssignorName != "range" {
 		t.Errorf("%+v", g)

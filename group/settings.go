@@ -10,7 +10,7 @@ import (
 // Settings are the settings of one consumer, share or streams group.
 type Settings struct {
 	SessionTimeoutMs int64 // 0: 45,000
-	// HeartbeatIntervalMs is the interval that members are told. With 0 it is 500, and shorter for a
+	// HeartbeatIntervalMs is the interval that members are told. With 0 it is 250, and shorter for a
 	// member that waits for a change.
 	HeartbeatIntervalMs int64
 	// AssignmentIntervalMs is the least time between two targets. 0: 1 for every four members;
@@ -33,7 +33,7 @@ func (s Settings) withDefaults() Settings {
 // A member learns of a change only by a heartbeat, so the interval decides how long a rebalance
 // takes. Without a configured one it is as short as a budget of heartbeats allows.
 const (
-	idleIntervalMs    = 500
+	idleIntervalMs    = 250
 	busyIntervalMs    = 25
 	longestIntervalMs = 5000 // Kafka's default
 	// heartbeatsPerMs is the budget of all idle members of a broker, and also that of the members of
