@@ -103,25 +103,31 @@ func (c *call) group() (any, error) {
 	slices.SortFunc(g.Members, func(a, b groupinfo.Member) int {
 		return cmp.Or(cmp.Compare(a.ClientID, b.ClientID), cmp.Compare(a.ID, b.ID))
 	})
-	page := groupPage{Summary: g.Summary, Assignor: g.Assignor, Lag: g.Lag, Progress: progressIn(report, name), Topics: []string{}, History: []lagHistory{}, Members: listOf(g.Members)}
-	ages := client.Partitions[time.Duration]{}
+	page := groupPage{Summary: g.Summary, Assignor: g.Assignor, Progress: progressIn(report, name), Topics: []string{}, History: []lagHistory{}, Members: listOf(g.Members)}
+	known := client.Partitions[observe.Committed]{}
 	for _, observed := range report.Groups {
 		for _, t := range observed.Topics {
 			if len(page.History) < chartedTopics && len(t.History) > 0 {
 				page.History = append(page.History, lagHistory{t.Topic, t.History})
 			}
 			for _, p := range t.Partitions {
-				ages.Set(t.Topic, p.Partition, p.Age)
+				known.Set(t.Topic, p.Partition, p)
 			}
 		}
 	}
 	var rows []lagRow
 	for _, p := range g.Partitions {
-		age, ok := ages[p.Topic][p.Partition]
-		if !ok {
-			age = -1
+		row := lagRow{p, p.Member, -1}
+		if k, ok := known[p.Topic][p.Partition]; ok && k.Lag >= 0 {
+			row.Age = k.Age
+			if g.Type != groupinfo.Share && p.Note == "" { // offset, lag and age should be of one moment
+				row.Committed, row.End, row.Lag = &k.Offset, new(k.Offset+k.Lag), &k.Lag
+			}
 		}
-		rows, page.Topics = append(rows, lagRow{p, p.Member, age}), append(page.Topics, p.Topic)
+		if row.Lag != nil {
+			page.Lag = new(*cmp.Or(page.Lag, new(int64)) + *row.Lag)
+		}
+		rows, page.Topics = append(rows, row), append(page.Topics, p.Topic)
 	}
 	if len(rows) > listedRows { // the rows that are shown should be those with a lag
 		lag := func(r lagRow) int64 { return *cmp.Or(r.Lag, new(int64)) }

@@ -17,6 +17,22 @@ type health struct {
 // fullDisk is the share of free space below which a disk counts as nearly full.
 const fullDisk = 0.05
 
+// partitionCount counts the partitions of internal topics apart, because the picture leaves them out.
+type partitionCount struct{ all, internal int }
+
+func (c *partitionCount) add(n int, internal bool) {
+	if c.all += n; internal {
+		c.internal += n
+	}
+}
+
+func (c partitionCount) String() string {
+	if c.internal == 0 {
+		return text.Counted(c.all, "partition")
+	}
+	return fmt.Sprintf("%s (%s internal)", text.Counted(c.all, "partition"), text.Thousands(int64(c.internal)))
+}
+
 func assess(brokers []brokerCard, hasController bool, topics []topicState, groups []observe.Group) health {
 	var problems []string
 	// add names one thing, or counts several.
@@ -38,10 +54,11 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 			full = append(full, id)
 		}
 	}
-	offline, underReplicated := 0, 0
+	var offline, underReplicated partitionCount
 	for i := range topics {
 		a, b := topics[i].troubles()
-		offline, underReplicated = offline+a, underReplicated+b
+		offline.add(a, topics[i].internal)
+		underReplicated.add(b, topics[i].internal)
 	}
 	for i := range groups {
 		// A group without members is not expected to read.
@@ -54,11 +71,11 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 	}
 	add(down, "broker", "is down", "are down")
 	add(silent, "broker", "does not answer", "do not answer")
-	if offline > 0 {
-		problems = append(problems, "there is no leader for "+text.Counted(offline, "partition"))
+	if offline.all > 0 {
+		problems = append(problems, "there is no leader for "+offline.String())
 	}
-	if underReplicated > 0 {
-		problems = append(problems, "a replica is out of sync in "+text.Counted(underReplicated, "partition"))
+	if underReplicated.all > 0 {
+		problems = append(problems, "a replica is out of sync in "+underReplicated.String())
 	}
 	add(full, "broker", "has a nearly full disk", "have nearly full disks")
 	add(behind, "group", "is falling behind", "are falling behind")
@@ -67,7 +84,7 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 	}
 	sentence := strings.Join(problems, "; ") + "."
 	h := health{"warn", strings.ToUpper(sentence[:1]) + sentence[1:]}
-	if offline > 0 || !hasController {
+	if offline.all > 0 || !hasController {
 		h.Level = "bad"
 	}
 	return h

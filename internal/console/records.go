@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -97,8 +98,9 @@ func (c *call) records() (any, error) {
 		return nil, err
 	}
 	defer slot.release()
-	begin, rested := time.Now(), time.Now()
-	s.spent = func() bool { return time.Since(begin) > scanTime || c.ctx.Err() != nil }
+	// The budget begins when each partition has been read once.
+	begin, rested := sync.OnceValue(time.Now), time.Now()
+	s.spent = func() bool { return time.Since(begin()) > scanTime || c.ctx.Err() != nil }
 	s.fetch = func(partition int32, offset int64) ([]fetched, error) {
 		if worked := time.Since(rested); s.bytes < unpacedBytes {
 			rested = time.Now()

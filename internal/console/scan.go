@@ -56,10 +56,11 @@ const (
 // run returns the next page.
 func (s *scan) run() (rows []row) {
 	hold := max(2, min(pageRows, heldRows/max(len(s.parts), 1)))
-	// Each partition is read once in any case, so every call makes progress.
+	// One batch of each partition is read in any case, so every call makes progress.
 	for _, p := range s.parts {
-		p.window = 1
-		s.read(p, hold)
+		for p.window = 1; p.unread() && !p.begun; {
+			s.read(p, hold)
+		}
 	}
 	for len(rows) < pageRows {
 		p := s.next(!s.spent())
@@ -85,8 +86,6 @@ func (s *scan) next(mayRead bool) (best *part) {
 			at = p.ready[0].Timestamp
 		case !mayRead || !p.unread():
 			continue
-		case !p.begun:
-			return p
 		}
 		if best == nil || s.backward && at > bestTime || !s.backward && at < bestTime {
 			best, bestTime = p, at
@@ -110,11 +109,9 @@ func (s *scan) rest(p *part) (low, high int64) {
 
 // read reads more of a partition, and keeps at most hold matches.
 func (s *scan) read(p *part, hold int) {
-	switch {
-	case !p.unread():
-	case s.backward:
+	if s.backward {
 		p.err = s.readBackward(p, hold)
-	default:
+	} else {
 		p.err = s.readForward(p, hold)
 	}
 }

@@ -70,6 +70,7 @@ const root = document.documentElement;
 function switchScheme() {
   const dark = root.style.colorScheme ? root.style.colorScheme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
   root.style.colorScheme = dark ? "light" : "dark";
+  dispatchEvent(new Event("schemechange"));
   try {
     localStorage.setItem("millrace-scheme", root.style.colorScheme);
   } catch {

@@ -60,6 +60,6 @@ function waterfall({ request: r, sentence }) {
   return html`<li class="panel">
     <div><p class="sentence">${visible(sentence)}</p>
       <p class="facts">${badge("warn", r.cause)}${time(r.at, true)}<span>broker ${r.node}</span><span>${visible(r.client_id)}</span>
-        <span>${visible(r.principal)}</span><span>${r.address}</span>${r.similar > 0 && html`<span>and ${count(r.similar)} like it</span>`}</p></div>
+        ${r.principal !== "User:ANONYMOUS" && html`<span>${visible(r.principal)}</span>`}<span>${r.address}</span>${r.similar > 0 && html`<span>and ${count(r.similar)} like it</span>`}</p></div>
     <div class="waterfall">${steps}</div></li>`;
 }

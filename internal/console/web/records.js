@@ -113,7 +113,7 @@ export function Records({ params }) {
       { title: "Size", kind: "number", cell: (row) => (row.value ? bytes(row.value.size) : none) },
     ], live ? "Waiting for records…" : left ? "No record was found so far." : searching ? "No record matches." : "There is no record here.")}
     <div class="tools progress">
-      ${!live && (r.running ? searching : left) ? html`<button onClick=${r.running ? r.cancel : r.more}>${r.running ? "Cancel" : searching ? "Search on" : "More"}</button>` : null}
+      ${!live && (r.running ? searching : left || (!r.last && !r.problem)) ? html`<button onClick=${r.running ? r.cancel : r.more}>${r.running ? "Cancel" : searching ? "Search on" : "More"}</button>` : null}
       <span class="dim" role=${live ? undefined : "status"}>${live
         ? `Following the topic.${r.skipped ? ` ${counted(r.skipped, "offset")} came too fast to be shown.` : ""}`
         : r.last ? `${counted(r.rows.length, "record")}${searching ? `, ${bytes(r.bytes)} searched` : ""}${left ? `, ${counted(left, "offset")} left` : ""}` : r.running && "Reading…"}</span>

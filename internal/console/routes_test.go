@@ -1,0 +1,131 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/wait"
+)
+
+func values(rows []row) (all []string) {
+	for _, r := range rows {
+		text := r.State
+		if r.Value != nil {
+			text = strings.TrimSpace(r.Value.Text + " " + r.State)
+		}
+		all = append(all, text)
+	}
+	return all
+}
+
+func (p page) expectRecords(query object, want ...string) recordPage {
+	p.t.Helper()
+	got := ask[recordPage](p, "records", query)
+	if !slices.Equal(values(got.Rows), want) || len(got.Problems) > 0 {
+		p.t.Fatalf("%v: got %q and %q, want %q", query, values(got.Rows), got.Problems, want)
+	}
+	return got
+}
+
+func TestRecords(t *testing.T) {
+	p := start(t)
+	p.expect(200, "", "topics", object{"name": "t", "partitions": 3})
+	cl := p.client(kgo.DefaultProduceTopic("t"))
+	var records []*kgo.Record
+	for i := range 60 {
+		records = append(records, &kgo.Record{Key: fmt.Append(nil, "k", i%20), Value: fmt.Append(nil, "v", i), Timestamp: time.UnixMilli(1.7e12 + int64(i)*1000)})
+	}
+	records[7].Headers = []kgo.RecordHeader{{Key: "trace", Value: []byte("abc")}}
+	check(t, cl.ProduceSync(t.Context(), records...).FirstErr())
+
+	first := ask[recordPage](p, "records", object{"topic": "t"})
+	if got := values(first.Rows); len(got) != pageRows || got[0] != "v59" || first.Remaining != 10 {
+		t.Fatalf("first page: %q, %d remain", got, first.Remaining)
+	}
+	p.expectRecords(object{"topic": "t", "cursor": first.Cursor}, "v9", "v8", "v7", "v6", "v5", "v4", "v3", "v2", "v1", "v0")
+	if got := p.expectRecords(object{"topic": "t", "key": "k1"}, "v41", "v21", "v1"); *got.KeyPartition != records[1].Partition {
+		t.Errorf("the key is said to be in partition %d", *got.KeyPartition)
+	}
+	p.expectRecords(object{"topic": "t", "text": "abc"}, "v7")
+	p.expectRecords(object{"topic": "t", "from": "@1700000058000"}, "v58", "v59")
+	p.expectRecords(object{"topic": "t", "from": fmt.Sprint(records[59].Offset), "partition": records[59].Partition}, "v59")
+	p.expect(200, `"text":"trace"`, fmt.Sprintf("record?topic=t&partition=%d&offset=%d", records[7].Partition, records[7].Offset), nil)
+
+	p.expect(200, fmt.Sprintf(`"partition":%d`, records[1].Partition), "send", object{"topic": "t", "key": "k1", "value": "new"})
+	p.expectRecords(object{"topic": "t", "floor": first.Ends}, "new")
+	p.expect(400, "not a position", "records", object{"topic": "t", "from": "@soon"})
+	p.expect(409, "does not exist", "send", object{"topic": "missing"})
+	p.expect(409, "no record at offset 999", "record?topic=t&partition=0&offset=999", nil)
+	p.expect(200, `"rows":[]`, "groups", nil) // reading leaves no group
+
+	p.expect(200, "", "settings", object{"topic": "t", "name": "max.message.bytes", "value": "100"})
+	p.expect(200, `{"name":"max.message.bytes","value":"100"`, "settings?topic=t", nil)
+	p.expect(409, "message_too_large", "send", object{"topic": "t", "value": strings.Repeat("x", 200)})
+}
+
+func TestRecordsOfTransactionsAreMarked(t *testing.T) {
+	p := start(t)
+	p.expect(200, "", "topics", object{"name": "t"})
+	cl := p.client(kgo.DefaultProduceTopic("t"), kgo.TransactionalID("writer"))
+	for _, value := range []string{"a", "b", "c"} {
+		check(t, cl.BeginTransaction())
+		check(t, cl.ProduceSync(t.Context(), kgo.StringRecord(value)).FirstErr())
+		if value != "c" {
+			check(t, cl.EndTransaction(t.Context(), value == "b"))
+		}
+	}
+	p.expectRecords(object{"topic": "t", "from": "start"}, "a aborted", "abort marker", "b", "commit marker", "c undecided")
+	p.expect(200, `"state":"Ongoing"`, "transactions", nil)
+}
+
+func TestResetAppliesOnlyItsPlan(t *testing.T) {
+	p := start(t)
+	p.expect(200, "", "topics", object{"name": "t"})
+	for range 3 {
+		p.expect(200, "", "send", object{"topic": "t", "value": "v"})
+	}
+	commit := func(at int64) {
+		var offsets kadm.Offsets
+		offsets.AddOffset("t", 0, at, -1)
+		wait.ForNoError(t, "a commit", func() error { return kadm.NewClient(p.client()).CommitAllOffsets(t.Context(), "a/b", offsets) })
+	}
+	commit(1)
+	plan := ask[resetPlan](p, "reset?group=a/b&to=99", nil)
+	if want := []move{{"t", 0, 1, 3, "99 is after the end"}}; !slices.Equal(plan.Moves, want) {
+		t.Fatalf("plan: %+v", plan)
+	}
+	p.expect(200, `"committed_offset":1`, "group?group=a/b", nil)
+	commit(2)
+	p.expect(409, "have changed", "reset", plan)
+	p.expect(200, "", "reset", ask[resetPlan](p, "reset?group=a/b&to=start", nil))
+	p.expect(200, `"committed_offset":0`, "group?group=a/b", nil)
+
+	p.client(kgo.ConsumerGroup("a/b"), kgo.ConsumeTopics("t"), kgo.ClientID("busy")).PollRecords(t.Context(), 1)
+	p.expect(409, "such as busy", "reset", ask[resetPlan](p, "reset?group=a/b&to=end", nil))
+}
+
+func TestPictureSumsUp(t *testing.T) {
+	p := start(t)
+	var names []string
+	for i := range listedRows + 10 {
+		names = append(names, fmt.Sprintf("t%03d", i))
+	}
+	_, err := kadm.NewClient(p.client()).CreateTopics(t.Context(), 1, 1, nil, names...)
+	check(t, err)
+	p.expect(200, "", "topics", object{"name": "wide", "partitions": picturedPartitions + 1})
+	p.expect(200, "", "send", object{"topic": "wide", "value": "v"})
+	o := ask[overview](p, "overview", nil)
+	wide := o.Topics[len(o.Topics)-1]
+	if len(o.Topics) != picturedTopics || wide.Name != "wide" || wide.Partitions != nil || o.Brokers[0].Others.Leaders != len(names)+1-picturedTopics || o.Health.Level == "bad" {
+		t.Errorf("overview: %+v", o)
+	}
+	if got := ask[list[topicRow]](p, "topics?sort=partitions", nil); got.More != 11 || got.Rows[0].Name != "wide" {
+		t.Errorf("topics: %+v first, %d more", got.Rows[0], got.More)
+	}
+}
