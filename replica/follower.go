@@ -275,7 +275,7 @@ func (p *Partition) appendDataLocked(f *following, h peer.Header, body []byte, n
 	case h.BaseOffset != logEnd:
 		return false, false, errGap
 	}
-	var bytesIn, records int64
+	var bytesIn int64
 	for len(body) > 0 {
 		var b record.Batch
 		var rest []byte
@@ -287,7 +287,6 @@ func (p *Partition) appendDataLocked(f *following, h peer.Header, body []byte, n
 			break
 		}
 		bytesIn += int64(len(b))
-		records += int64(b.Count())
 		body = rest
 	}
 	c := p.Topic.Config()
@@ -295,7 +294,6 @@ func (p *Partition) appendDataLocked(f *following, h peer.Header, body []byte, n
 		f.lastFailure, f.failedTwice = "", false
 		p.mu.unflushed += bytesIn
 		f.unacked += bytesIn
-		p.countAppendLocked(bytesIn, records)
 		flush, later = p.dirtyLocked(c)
 	}
 	if errors.Is(err, ErrWait) {

@@ -338,3 +338,14 @@ func TestLagsOverThreeNodes(t *testing.T) {
 		check(fmt.Sprintf("with node %d again", i+1))
 	}
 }
+
+func TestFollowersDoNotCountRecordsOfClients(t *testing.T) {
+	c := startTrio(t)
+	c.create("copied", 1, 3, map[string]*string{"min.insync.replicas": new("3")})
+	if err := c.client.ProduceSync(within(t), &kgo.Record{Topic: "copied", Value: []byte("once")}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.sums("/metrics")[`millrace_topic_records_total{dir="in",topic="copied"}`]; got != 1 {
+		t.Errorf("the nodes count %v records together, and not 1", got)
+	}
+}
