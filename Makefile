@@ -32,7 +32,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-page bench-sustained growth compat compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-page bench-sustained growth compat console compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-15s %s\n", $$1, $$2}'
@@ -157,6 +157,10 @@ compat: build ## third-party clients and tools against the real binary, compared
 	@test/compat/setup.sh
 	$(COMPAT) $(COMPATFLAGS)
 
+console: build ## the share of compat that tests the web console in Chromium; GIB=10: also measure a producer beside a search through so much
+	@test/compat/setup.sh browser
+	$(COMPAT) -run '^TestConsole' $(if $(GIB),-console.gib $(GIB)) $(COMPATFLAGS)
+
 QUICK_TESTS := TestJava(Producer|Consumer|Admin)|TestKafkaTools|TestSecured(Tools|Programs)|TestPrograms(MoveEveryRecord|SharePartitions|Commit|Transact)
 QUICK_TESTS := $(QUICK_TESTS)|TestDifferen.*|TestStoredAnswers|TestTheLedgerSeesWhatIsWrong
 
@@ -187,7 +191,7 @@ chaos: build ## an order system on three nodes with KILLS kills and other faults
 	@$(GO) run ./test/chaos -kills $(or $(KILLS),15) $(if $(SEED),-seed $(SEED))
 	@$(GO) run ./test/chaos transactions -count $(if $(TRANSACTIONS),$(TRANSACTIONS) -writers 100,1000000 -limit 6s) $(if $(SEED),-seed $(SEED))
 
-lint: lint-go lint-scripts ## gofmt, go vet, staticcheck, actionlint, ShellCheck, and the types of the Python and JavaScript clients
+lint: lint-go lint-scripts ## gofmt, go vet, staticcheck, actionlint, ShellCheck, and the types of the Python and JavaScript sources
 
 lint-go:
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "gofmt would change:"; echo "$$out"; exit 1; }
