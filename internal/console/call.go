@@ -32,6 +32,7 @@ type call struct {
 	ctx     context.Context // ends when the browser cancels the request
 	w       http.ResponseWriter
 	r       *http.Request
+	links   *links // set once a scan is long; fetches then use them
 }
 
 // asUser returns a route that needs a session.
@@ -50,8 +51,9 @@ func (c *Console) asUser(answer func(*call) (any, error)) http.HandlerFunc {
 		defer s.release()
 		ctx, cancel := context.WithTimeout(r.Context(), callPatience)
 		defer cancel()
+		cluster := &client.Cluster{Client: kadm.NewClient(raw), Raw: raw, Timeout: askPatience}
 		// A route that has written its own response returns neither a value nor an error.
-		if value, err := answer(&call{c, s, &client.Cluster{Client: kadm.NewClient(raw), Raw: raw, Timeout: askPatience}, ctx, w, r}); value != nil || err != nil {
+		if value, err := answer(&call{console: c, session: s, cluster: cluster, ctx: ctx, w: w, r: r}); value != nil || err != nil {
 			Respond(w, value, err)
 		}
 	}

@@ -33,7 +33,7 @@ const (
 )
 
 // fetch returns the batches of a partition from an offset on. It uses no group and commits nothing.
-// The list is empty if no batch follows.
+// The list is empty if no batch follows. The batches are valid until the next fetch.
 func (c *call) fetch(t *kadm.TopicDetail, partition int32, offset int64) ([]fetched, error) {
 	// Only a fetch of committed records names the aborted ones, and it stops at an open transaction.
 	p, err := c.fetchAt(t, partition, offset, true)
@@ -90,7 +90,12 @@ func (c *call) fetchAt(t *kadm.TopicDetail, partition int32, offset int64, commi
 		request.IsolationLevel = 1
 	}
 	for {
-		response, err := request.RequestWith(c.ctx, c.cluster.Raw.Broker(leader))
+		var response *kmsg.FetchResponse
+		if c.links != nil {
+			response, err = c.links.fetch(leader, request)
+		} else {
+			response, err = request.RequestWith(c.ctx, c.cluster.Raw.Broker(leader))
+		}
 		if err == nil {
 			err = kerr.ErrorForCode(response.ErrorCode)
 		}

@@ -135,6 +135,9 @@ func TestEachCallHasTheRightsOfItsUser(t *testing.T) {
 		}
 	}
 	alice.expect(200, "listed", "topics", nil)
+	// A search that is continued has connections of its own.
+	alice.expect(200, `"text":"content"`, "records", object{"topic": "open", "text": "tent", "cursor": object{"0": 1}})
+	alice.expect(403, "authorization_failed", "records", object{"topic": "listed", "text": "tent", "cursor": object{"0": 1}})
 	alice.expect(200, "content", "records", object{"topic": "open"})
 	for route, body := range map[string]any{
 		"records": object{"topic": "listed"}, "record?topic=listed&partition=0&offset=0": nil, "download?topic=listed&partition=0&offset=0": nil,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,8 +26,8 @@ import (
 // A long search is a series of calls, so the page shows its progress and can cancel it.
 const (
 	scanTime = time.Second // budget of one call
-	// After unpacedBytes a scan rests restFactor times as long as it has worked. A search thus takes
-	// a fifth of one processor, and of the disk.
+	// A scan is long after unpacedBytes, or if it continues a search. It then rests restFactor times
+	// as long as it has worked, so it takes a fifth of one processor and of the disk.
 	unpacedBytes = 4 << 20
 	restFactor   = 4
 )
@@ -102,7 +103,10 @@ func (c *call) records() (any, error) {
 	begin, rested := sync.OnceValue(time.Now), time.Now()
 	s.spent = func() bool { return time.Since(begin()) > scanTime || c.ctx.Err() != nil }
 	s.fetch = func(partition int32, offset int64) ([]fetched, error) {
-		if worked := time.Since(rested); s.bytes < unpacedBytes {
+		if c.links == nil && (s.bytes >= unpacedBytes || q.Cursor != nil && !s.filter.selectsAll()) {
+			c.links = &links{call: c, byBroker: map[int]net.Conn{}}
+		}
+		if worked := time.Since(rested); c.links == nil {
 			rested = time.Now()
 		} else if worked > 200*time.Microsecond {
 			if err := pause(c.ctx, min(restFactor*worked, scanTime/4)); err != nil {

@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -67,6 +68,27 @@ func TestRecords(t *testing.T) {
 	p.expect(200, "", "settings", object{"topic": "t", "name": "max.message.bytes", "value": "100"})
 	p.expect(200, `{"name":"max.message.bytes","value":"100"`, "settings?topic=t", nil)
 	p.expect(409, "message_too_large", "send", object{"topic": "t", "value": strings.Repeat("x", 200)})
+}
+
+func TestLongSearchAllocatesLittle(t *testing.T) {
+	p := start(t)
+	p.expect(200, "", "topics", object{"name": "t"})
+	records := []*kgo.Record{kgo.StringRecord("needle")}
+	for range 200 {
+		records = append(records, kgo.SliceRecord(make([]byte, 200_000)))
+	}
+	check(t, p.client(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression())).ProduceSync(t.Context(), records...).FirstErr())
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	var found []string
+	for got := (recordPage{Remaining: 1}); got.Remaining > 0; {
+		got = ask[recordPage](p, "records", object{"topic": "t", "text": "needle", "cursor": got.Cursor})
+		found = append(found, values(got.Rows)...)
+	}
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; !slices.Equal(found, []string{"needle"}) || allocated > 30e6 {
+		t.Errorf("a search through 40 MB has found %q, and allocated %d bytes", found, allocated)
+	}
 }
 
 func TestRecordsOfTransactionsAreMarked(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
@@ -127,15 +128,23 @@ func (s *session) connect(c *Console) (*kgo.Client, error) {
 			return c.view.Dial(ctx, c.access.listener, address)
 		}),
 	}
-	switch credentials := (scram.Auth{User: s.user, Pass: s.password}); s.mechanism {
-	case "SCRAM-SHA-256":
-		options = append(options, kgo.SASL(credentials.AsSha256Mechanism()))
-	case "SCRAM-SHA-512":
-		options = append(options, kgo.SASL(credentials.AsSha512Mechanism()))
-	case "PLAIN":
-		options = append(options, kgo.SASL(plain.Auth{User: s.user, Pass: s.password}.AsMechanism()))
+	if mechanism := s.saslMechanism(); mechanism != nil {
+		options = append(options, kgo.SASL(mechanism))
 	}
 	return kgo.NewClient(options...)
+}
+
+// saslMechanism returns nil for the session without a login.
+func (s *session) saslMechanism() sasl.Mechanism {
+	switch credentials := (scram.Auth{User: s.user, Pass: s.password}); s.mechanism {
+	case "SCRAM-SHA-256":
+		return credentials.AsSha256Mechanism()
+	case "SCRAM-SHA-512":
+		return credentials.AsSha512Mechanism()
+	case "PLAIN":
+		return plain.Auth{User: s.user, Pass: s.password}.AsMechanism()
+	}
+	return nil
 }
 
 // sessions has the sessions by the hash of their token, so the time of a look-up shows no token.

@@ -106,6 +106,9 @@ func TestConsoleSearchSparesProducers(t *testing.T) {
 		return slices.Sorted(slices.Values(times))[len(times)*99/100]
 	}
 	t.Logf("searched %d MB in %v; p99 of the producer: %v alone, %v beside the search", searched/1e6, searching.Round(time.Millisecond), p99(alone), p99(beside))
+	if float64(searched) < *searchedGiB*(1<<30) {
+		t.Error("a part of the topic was not written, or not searched")
+	}
 	if p99(beside) >= p99(alone)*3/2 {
 		t.Error("the search raises the p99 by half or more")
 	}

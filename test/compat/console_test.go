@@ -25,7 +25,7 @@ import (
 
 func consoleClient(t *testing.T, address string, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(address), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(60<<20))...)
+	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(address), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestConsoleOfOneNodeBehindAProxy(t *testing.T) {
 	s := startMillrace(t, t.TempDir(), "millrace.durability=os", "message.max.bytes=60000000")
 	proxy := httptest.NewServer(http.StripPrefix("/tools/kafka", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Admin})))
 	t.Cleanup(proxy.Close)
-	p, cl := openConsole(t, proxy.URL+"/tools/kafka/"), consoleClient(t, s.Kafka)
+	p, cl := openConsole(t, proxy.URL+"/tools/kafka/"), consoleClient(t, s.Kafka, kgo.ProducerBatchMaxBytes(60<<20))
 	p.expect(".health", "All is well")
 	p.dailyWork(cl)
 	p.audit("a group")

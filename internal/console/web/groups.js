@@ -33,13 +33,7 @@ export function GroupsPage({ params }) {
 export function GroupPage({ params: { group = "" } }) {
   const { data: g, problem, reload } = /** @type {ReturnType<typeof usePoll<Group>>} */ (usePoll("group", { group }, 2000));
   const [resetting, setResetting] = useState(false);
-  // The coordinator keeps no history of a share group, so the page collects one.
-  const seen = useMemo(() => /** @type {[number, number][]} */ ([]), []);
-  const lines = useMemo(() => {
-    if (g?.history.length) return g.history.map((t) => ({ label: t.topic, points: t.points.map((p) => [p.at, Number(p.lag)]) }));
-    if (g && g.lag !== null) seen.push([Date.now(), Number(g.lag)]);
-    return [{ label: "All topics", points: seen.slice(-1800) }];
-  }, [g]);
+  const lines = useMemo(() => g?.history.map((t) => ({ label: t.topic, points: t.points.map((p) => [p.at, Number(p.lag)]) })) ?? [], [g]);
   const p = g?.progress;
   return html`
     <${Heading} title=${group} above=${html`<a class="above" href=${link("groups")}>Groups</a>`}>
@@ -54,7 +48,7 @@ export function GroupPage({ params: { group = "" } }) {
         <${Figure} label="Committed" value=${p?.over_ns ? `${rounded(p.out)}/s` : none} />
         <${Figure} label="Coordinator" value=${`broker ${g.coordinator}`} />
       </div>
-      <section class="panel"><h2>Lag over time</h2><${Chart} label="Lag in records over time" lines=${lines} format=${rounded} /></section>
+      ${lines.length > 0 && html`<section class="panel"><h2>Lag over time</h2><${Chart} label="Lag in records over time" lines=${lines} format=${rounded} /></section>`}
       <h2>Partitions</h2>
       ${table("Partitions", g.partitions, [
         { title: "Partition", cell: (r) => html`<a href=${link("topic", { topic: r.topic, partition: `${r.partition}`, start: "offset", at: `${r.committed_offset ?? ""}` })}>${visible(r.topic)}-${r.partition}</a>` },
