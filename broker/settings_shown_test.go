@@ -90,6 +90,8 @@ var observedElsewhere = map[string]string{
 	"millrace.admin.listener":                                     "internal/config/TestAdminListener",
 	"millrace.admin.pprof":                                        "internal/config/TestAdminListener",
 	"millrace.allow.insecure":                                     "internal/config/TestListeners",
+	"millrace.console":                                            "internal/console/TestConsoleIsOffBeyondLoopback",
+	"millrace.console.hosts":                                      "internal/console/TestOtherSitesReadAndChangeNothing",
 	"millrace.unknown.config":                                     "internal/config/TestUnknownSettingsCanBeWarnedOf",
 	"num.partitions":                                              "broker/TestAutoCreate",
 	"offset.metadata.max.bytes":                                   "broker/TestGroupSettings",

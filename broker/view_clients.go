@@ -16,9 +16,9 @@ import (
 // The console is a Kafka client inside the process of a node. These methods let it connect and log
 // in as its user would. They give it no right of the node.
 
-// Dial connects to the listener of a broker at its advertised address, with TLS if the listener
-// has it. It shows no client certificate. The empty address is this node. This node is reached at
-// the address on which it listens, because a container often cannot reach the one that it advertises.
+// Dial connects to the listener of a broker at its advertised address, with TLS if the listener has
+// it. It shows no client certificate. The empty address is this node. This node is reached at the
+// address on which it listens, because a container often cannot reach the one that it advertises.
 func (v View) Dial(ctx context.Context, listener, address string) (net.Conn, error) {
 	n := v.n
 	local := n.server.Addr(listener)

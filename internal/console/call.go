@@ -68,14 +68,12 @@ func (c *call) observe(q observe.Query) *observe.Report {
 	return c.console.view.Observe(c.ctx, q, c.session.principal(), peerOf(c.r))
 }
 
-// ReadJSON reads the body of a request, which must be JSON of at most limit bytes. A form of another
-// web site cannot send that content type.
+// ReadJSON reads the body of a request, which must be JSON of at most limit bytes. A form of
+// another web site cannot send that content type.
 func ReadJSON(w http.ResponseWriter, r *http.Request, limit int64, into any) error {
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind != "application/json" {
 		return invalid("the body must have the content type application/json")
 	}
-	control := http.NewResponseController(w)
-	_ = control.SetReadDeadline(time.Now().Add(callPatience)) // fails only when the connection is closed
 	var text bytes.Buffer
 	_, err := text.ReadFrom(http.MaxBytesReader(w, r.Body, limit))
 	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {

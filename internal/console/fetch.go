@@ -13,7 +13,8 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// fetchBytes is the size of one fetch. It is small, so that it delays no other client of the event loop.
+// fetchBytes is the size of one fetch. It is small, so that it delays no other client of the event
+// loop.
 const fetchBytes = 256 << 10
 
 // recordLimits allow a batch to be as large after decompression as a response.
@@ -35,7 +36,8 @@ const (
 // fetch returns the batches of a partition from an offset on. It uses no group and commits nothing.
 // The list is empty if no batch follows. The batches are valid until the next fetch.
 func (c *call) fetch(t *kadm.TopicDetail, partition int32, offset int64) ([]fetched, error) {
-	// Only a fetch of committed records names the aborted ones, and it stops at an open transaction.
+	// Only a fetch of committed records names the aborted ones, and it stops at an open
+	// transaction.
 	p, err := c.fetchAt(t, partition, offset, true)
 	undecided := err == nil && offset >= p.LastStableOffset && offset < p.HighWatermark
 	if undecided {

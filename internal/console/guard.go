@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/internal/config"
 )
@@ -23,6 +24,11 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
 func Guard(names []string, next http.Handler) http.Handler {
 	origins := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength != 0 {
+			// net/http also waits for the body of a request that is refused. Setting the deadline
+			// fails only when the connection is closed.
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(callPatience))
+		}
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)
 		h.Set("X-Content-Type-Options", "nosniff")
@@ -54,7 +60,8 @@ func hostOf(r *http.Request) string {
 	return strings.TrimSuffix(name, ".")
 }
 
-// knownHost reports whether another web site cannot control a host name. An address has no DNS record.
+// knownHost reports whether another web site cannot control a host name. An address has no DNS
+// record.
 func knownHost(names []string, name string) bool {
 	_, err := netip.ParseAddr(name)
 	return err == nil || strings.EqualFold(name, "localhost") ||

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -48,6 +49,25 @@ func TestOtherSitesReadAndChangeNothing(t *testing.T) {
 	w := p.with(func(r *http.Request) { r.Header.Set("Sec-Fetch-Site", "cross-site") }).do("/", nil)
 	if w.Code != 200 || !strings.Contains(w.Header().Get("Content-Security-Policy"), "frame-ancestors 'none'") {
 		t.Errorf("the page: status %d, headers %v", w.Code, w.Header())
+	}
+}
+
+// deadlines records the limit for reading a request.
+type deadlines struct {
+	http.ResponseWriter
+	read time.Time
+}
+
+func (d *deadlines) SetReadDeadline(at time.Time) error {
+	d.read = at
+	return nil
+}
+
+func TestBodyOfARefusedRequestHasADeadline(t *testing.T) {
+	w := &deadlines{ResponseWriter: httptest.NewRecorder()}
+	Guard(nil, http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/console/api/send", strings.NewReader("{}")))
+	if w.read.IsZero() {
+		t.Error("a client that never sends its body would keep its connection")
 	}
 }
 

@@ -17,7 +17,8 @@ type health struct {
 // fullDisk is the share of free space below which a disk counts as nearly full.
 const fullDisk = 0.05
 
-// partitionCount counts the partitions of internal topics apart, because the picture leaves them out.
+// partitionCount counts the partitions of internal topics apart, because the picture leaves them
+// out.
 type partitionCount struct{ all, internal int }
 
 func (c *partitionCount) add(n int, internal bool) {

@@ -21,7 +21,8 @@ const (
 	picturedClients    = 8
 	picturedGroups     = 6
 	picturedMembers    = 6
-	// groupPatience is the longest wait for coordinators, so that a paused one does not stop the picture.
+	// groupPatience is the longest wait for coordinators, so that a paused one does not stop the
+	// picture.
 	groupPatience = time.Second
 )
 
@@ -171,8 +172,8 @@ func (c *call) picturedGroups() (groups []groupinfo.Description, more int) {
 	return groups, len(listed) - len(groups)
 }
 
-// addTopics chooses the topics with the most traffic since the start. Current rates would change the
-// choice every second.
+// addTopics chooses the topics with the most traffic since the start. Current rates would change
+// the choice every second.
 func (o *overview) addTopics(all []topicState, report *observe.Report, rates observe.Rates) {
 	traffic := map[string]int64{}
 	for _, t := range report.Topics {

@@ -26,8 +26,8 @@ import (
 // A long search is a series of calls, so the page shows its progress and can cancel it.
 const (
 	scanTime = time.Second // budget of one call
-	// A scan is long after unpacedBytes, or if it continues a search. It then rests restFactor times
-	// as long as it has worked, so it takes a fifth of one processor and of the disk.
+	// A scan is long after unpacedBytes, or if it continues a search. It then rests restFactor
+	// times as long as it has worked, so it takes a fifth of one processor and of the disk.
 	unpacedBytes = 4 << 20
 	restFactor   = 4
 )
@@ -45,7 +45,8 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 type recordQuery struct {
 	Topic     string
 	Partition *int32
-	// Key selects a key. Without Everywhere only the partition that Java's producer chooses is read.
+	// Key selects a key. Without Everywhere only the partition that Java's producer chooses is
+	// read.
 	Key        string
 	Everywhere bool
 	Text       string

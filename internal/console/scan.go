@@ -10,10 +10,11 @@ import (
 )
 
 // A scan reads the partitions of a topic in one direction, and merges their records by timestamp.
-// The order within a partition is always that of the offsets. A scan stops when it has a page or its
-// budget is spent, and says where each partition continues.
+// The order within a partition is always that of the offsets. A scan stops when it has a page or
+// its budget is spent, and says where each partition continues.
 //
-// A log can only be read forward. So a backward scan reads windows of offsets, each before the last.
+// A log can only be read forward. So a backward scan reads windows of offsets, each before the
+// last.
 type scan struct {
 	fetch    func(partition int32, offset int64) ([]fetched, error)
 	spent    func() bool // reports whether the scan should stop with the records that it has

@@ -56,7 +56,8 @@ type session struct {
 
 func (s *session) principal() string { return "User:" + cmp.Or(s.user, "ANONYMOUS") }
 
-// acquire returns the client of the session. The caller must call release, unless there is an error.
+// acquire returns the client of the session. The caller must call release, unless there is an
+// error.
 func (s *session) acquire(c *Console) (_ *kgo.Client, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,7 +156,8 @@ type sessions struct {
 	byToken map[[sha256.Size]byte]*session
 }
 
-// add returns the token of a new session. It ends expired sessions, and the oldest ones of the user.
+// add returns the token of a new session. It ends expired sessions, and the oldest ones of the
+// user.
 func (all *sessions) add(s *session) (token string) {
 	token = rand.Text() + rand.Text()
 	all.mu.Lock()
@@ -206,8 +208,9 @@ func (all *sessions) closeAll() {
 	clear(all.byToken)
 }
 
-// cookie returns the cookie of a session. Browsers share cookies between the ports of a host, so its
-// name has the node. Without a path it belongs to the folder of the login route, also behind a proxy.
+// cookie returns the cookie of a session. Browsers share cookies between the ports of a host, so
+// its name has the node. Without a path it belongs to the folder of the login route, also behind a
+// proxy.
 func (c *Console) cookie(r *http.Request, token string) *http.Cookie {
 	return &http.Cookie{Name: fmt.Sprint("millrace-session-", c.config.Int("node.id")), Value: token, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 		Secure: r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https"}
@@ -285,7 +288,8 @@ func (c *Console) logout(w http.ResponseWriter, r *http.Request) {
 	Respond(w, struct{}{}, nil)
 }
 
-// describeSession tells the page whether to show the login form. Before a login it tells nothing else.
+// describeSession tells the page whether to show the login form. Before a login it tells nothing
+// else.
 func (c *Console) describeSession(w http.ResponseWriter, r *http.Request) {
 	var answer struct {
 		NeedsLogin bool   `json:"needs_login"`

@@ -27,8 +27,8 @@ type topicState struct {
 	partitions []partitionState // in order
 }
 
-// metadata returns the topics that the user may describe, sorted by name. It asks this node, because
-// another one may be paused.
+// metadata returns the topics that the user may describe, sorted by name. It asks this node,
+// because another one may be paused.
 func (c *call) metadata(ctx context.Context) ([]topicState, error) {
 	response, err := c.cluster.Raw.SeedBrokers()[0].RetriableRequest(ctx, kmsg.NewPtrMetadataRequest())
 	if err != nil {

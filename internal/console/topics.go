@@ -15,7 +15,8 @@ import (
 	"github.com/millrace/millrace/internal/node/observe"
 )
 
-// listedRows is the number of rows in a list. The server filters and sorts, so the page stays small.
+// listedRows is the number of rows in a list. The server filters and sorts, so the page stays
+// small.
 const listedRows = 200
 
 type topicRow struct {

@@ -19,8 +19,8 @@ type consolePage struct {
 	address string
 }
 
-// openConsole opens the console. At the end of the test the page must have logged no error, and must
-// have asked for nothing outside of its address.
+// openConsole opens the console. At the end of the test the page must have logged no error, and
+// must have asked for nothing outside of its address.
 func openConsole(t *testing.T, address string) consolePage {
 	t.Helper()
 	p := consolePage{openBrowser(t), address}

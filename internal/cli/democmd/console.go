@@ -25,8 +25,9 @@ import (
 // visitorPause is the time for which the button Pause stops a broker.
 const visitorPause = 600 * time.Millisecond
 
-// consoleDemo serves the console of a running broker at an address of the demo, so the page outlives
-// each broker. It adds the route that kills and starts brokers and consumers, which no broker has.
+// consoleDemo serves the console of a running broker at an address of the demo, so the page
+// outlives each broker. It adds the route that kills and starts brokers and consumers, which no
+// broker has.
 type consoleDemo struct {
 	*clusterDemo
 	transport http.Transport

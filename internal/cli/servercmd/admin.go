@@ -116,7 +116,8 @@ func (a *adminListener) show(node *broker.Node, cfg *config.Config) {
 	}
 }
 
-// consoleAddress returns the address of the console for a browser on this machine, or "" if it is off.
+// consoleAddress returns the address of the console for a browser on this machine, or "" if it is
+// off.
 func (a *adminListener) consoleAddress() string {
 	if a.console == nil || a.console.Off() != "" {
 		return ""

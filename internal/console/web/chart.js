@@ -31,7 +31,7 @@ export function Chart({ label, lines, format, logarithmic }) {
     const filter = (_, all) => all.map((v) => (!logarithmic || Number.isInteger(Math.log10(v)) ? v : null));
     const axis = { stroke: color("dim"), ticks: { show: false }, font: "12px system-ui, sans-serif" };
     const chart = new uPlot({
-      width: parent.clientWidth, height: 220, ms: 1, cursor: { drag: { x: false, y: false }, y: false },
+      width: parent.clientWidth, height: 220, padding: [12, 30, 0, 0], ms: 1, cursor: { drag: { x: false, y: false }, y: false },
       scales: { y: logarithmic ? { distr: 3 } : { range: (_, __, most) => [0, Math.max(most * 1.1, 4)] } },
       axes: [
         { ...axis, space: 90, size: 28, grid: { show: false }, values: (_, times) => times.map((at) => clock(new Date(at))) },
