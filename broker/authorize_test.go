@@ -314,7 +314,11 @@ func guardedRequests(t *testing.T) map[int16][]guarded {
 		69: {{"", request(kmsg.NewPtrConsumerGroupDescribeRequest(), 0, func(r *kmsg.ConsumerGroupDescribeRequest) { r.Groups = []string{testGroup} }), []right{onGroup(meta.OpDescribe)}}},
 		88: {{"", request(kmsg.NewPtrStreamsGroupHeartbeatRequest(), 0, func(r *kmsg.StreamsGroupHeartbeatRequest) {
 			r.Group, r.MemberID, r.MemberEpoch = testGroup, "nobody", 1
-		}), []right{onGroup(meta.OpRead)}}},
+		}), []right{onGroup(meta.OpRead)}}, {"with a topology", request(kmsg.NewPtrStreamsGroupHeartbeatRequest(), 0, func(r *kmsg.StreamsGroupHeartbeatRequest) {
+			r.Group, r.MemberID, r.MemberEpoch = testGroup, "nobody", 1
+			r.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
+				Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{testTopic}}}}
+		}), []right{onGroup(meta.OpRead), onTopic(meta.OpDescribe)}}},
 		89: {{"", request(kmsg.NewPtrStreamsGroupDescribeRequest(), 0, func(r *kmsg.StreamsGroupDescribeRequest) { r.Groups = []string{testGroup} }), []right{onGroup(meta.OpDescribe)}}},
 		93: {{"", request(kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateRequest(), 0, func(r *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) { r.Group = testGroup }),
 			[]right{onGroup(meta.OpRead)}}},

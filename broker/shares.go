@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"strings"
+
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/internal/cluster/deadletter"
 	"github.com/millrace/millrace/internal/cluster/shareleader"
@@ -112,7 +114,8 @@ type shareClient struct {
 	settings *shareleader.Settings
 }
 
-// shareSettings returns the settings of a group. It must be called on the event loop.
+// shareSettings returns the settings of a group, whose id may be a view of the frame. It must be
+// called on the event loop.
 func (c *call) shareSettings(group string) *shareleader.Settings {
 	im, known := c.node.appliedImage(), &c.client.share
 	if known.settings != nil && known.index == im.Index() && known.group == group {
@@ -140,6 +143,6 @@ func (c *call) shareSettings(group string) *shareleader.Settings {
 		s.DeadLetterTopic = g.String("errors.deadletterqueue.topic.name")
 		s.DeadLetters = s.DeadLetterTopic != ""
 	}
-	*known = shareClient{group, im.Index(), s}
+	*known = shareClient{strings.Clone(group), im.Index(), s}
 	return s
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -298,6 +299,52 @@ func TestAResetReachesALoadedSharePartition(t *testing.T) {
 	old.gets("", 0, acking(0, 1, share.AckAccept))
 	setShareStart(t, n, "jobs", 1)
 	w.gets("NOT_LEADER_OR_FOLLOWER", 2)
+	w.gets("b/1", 2)
+}
+
+// A group that is created again begins with the state epoch that the deleted one had.
+func TestANewGroupDoesNotContinueADeletedOne(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, fewShards...)
+	id := queueOn(t, n)
+	old, w := newWorker(t, n, "old", id), newWorker(t, n, "new", id)
+	addBatch(t, n, "jobs", "a", "b", "c")
+	old.gets("a/1", 1)
+	if codes := allCodes(ask[kmsg.Response](dial(t, n), &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{"g"}})); slices.Max(codes) != wire.None {
+		t.Fatal(codes)
+	}
+	setShareStart(t, n, "jobs", 2)
+	w.gets("NOT_LEADER_OR_FOLLOWER", 2)
+	w.gets("c/1", 2)
+}
+
+// The id of a group is a view of the frame, whose memory the next request uses again.
+func TestGroupsOnOneConnectionHaveTheirOwnSettings(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, fewShards...)
+	setShareGroup(t, n, "share.record.lock.duration.ms", "20000")
+	c := dial(t, n)
+	for i, group := range []string{"g", "h", "g", "h"} {
+		r := &kmsg.ShareFetchRequest{Version: 2, GroupID: &group, MemberID: kmsg.StringPtr("m")}
+		if got, want := ask[*kmsg.ShareFetchResponse](c, r).AcquisitionLockTimeoutMillis, int32(20_000+i%2*10_000); got != want {
+			t.Errorf("group %s has locks of %d ms, want %d", group, got, want)
+		}
+	}
+}
+
+func TestALostShareStateIsReportedAndCanBeSetAgain(t *testing.T) {
+	t.Parallel()
+	var log logText
+	n := tryStart(t, Options{DataDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(&log, nil))}, fewShards...)
+	w := newWorker(t, n, "w", queueOn(t, n))
+	addBatch(t, n, "jobs", "a", "b")
+	deleteTopic(t, n, meta.ShareStateTopic)
+	w.gets("UNKNOWN_SERVER_ERROR", 2)
+	w.gets("UNKNOWN_SERVER_ERROR", 2)
+	if got := log.lines("its share group has no state"); len(got) != 1 {
+		t.Errorf("the warnings are %q, want one", got)
+	}
+	setShareStart(t, n, "jobs", 1)
 	w.gets("b/1", 2)
 }
 

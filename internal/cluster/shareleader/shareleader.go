@@ -70,12 +70,13 @@ type Leader struct {
 	stopping atomic.Bool
 	bytes    atomic.Int64 // of all share partitions
 	metrics  metrics
+	// Times of the last warnings, in ms; 0: none.
+	warnedOfMemory, warnedOfState atomic.Int64
 
 	mu         sync.Mutex
 	sessions   share.Sessions[sessionData, partData]
 	partitions map[share.Key]*partition
 	serial     uint64 // of the last request
-	warnedAt   int64  // time of the last warning about memory
 }
 
 type (
@@ -146,7 +147,7 @@ func (l *Leader) attachLocked(r *Request, sp *sessionPart, log *replica.Partitio
 		later.add(p.verify)
 	case l.overBudget():
 		sp.Data.p = nil
-		l.warnOfMemoryLocked(key)
+		l.warnOfMemory(key)
 		return nil
 	default:
 		p = newPartition(l, key, log, leaderEpoch, r.Settings)
@@ -181,10 +182,14 @@ func (l *Leader) forget(p *partition) {
 
 func (l *Leader) overBudget() bool { return l.bytes.Load() > int64(l.o.MaxBytes) }
 
-// warnOfMemoryLocked logs at most one warning in a minute.
-func (l *Leader) warnOfMemoryLocked(key share.Key) {
-	if now := l.o.Now(); l.warnedAt == 0 || now-l.warnedAt > 60_000 {
-		l.warnedAt = max(now, 1)
+// mayWarn allows one warning in a minute. last has the time of the last one.
+func (l *Leader) mayWarn(last *atomic.Int64) bool {
+	now, at := l.o.Now(), last.Load()
+	return (at == 0 || now-at > 60_000) && last.CompareAndSwap(at, max(now, 1))
+}
+
+func (l *Leader) warnOfMemory(key share.Key) {
+	if l.mayWarn(&l.warnedOfMemory) {
 		l.o.Log.Warn("share groups fill their memory on this broker, so a partition is not served; stop members or add brokers",
 			"group", key.Group, "topicId", key.Topic, "partition", key.Index, "limit", l.o.MaxBytes)
 	}

@@ -75,7 +75,12 @@ func (a *attempt) answered() {
 	// Java's consumer fails on the codes of a coordinator. After this one it fetches again.
 	err := wire.NotLeaderOrFollower
 	if a.op == share.OpRead && c.Code == wire.InvalidRequest {
-		err = wire.UnknownServerError // the group coordinator has not assigned the partition; Kafka's code
+		// The group coordinator has not assigned the partition, or the state is lost.
+		err = wire.UnknownServerError // as in Kafka
+		if p.l.mayWarn(&p.l.warnedOfState) {
+			p.l.o.Log.Warn("a member fetches a partition in which its share group has no state; if this lasts, stop the members and run millrace group seek",
+				"group", p.key.Group, "topic", p.log.Topic.Name, "partition", p.key.Index)
+		}
 	}
 	p.drop(err)
 }
@@ -129,7 +134,8 @@ func (p *partition) loaded(stored share.State, reset int64) {
 
 // verify drops the partition if its offsets were set or deleted since it was loaded. That happens
 // only while the group is empty, but a session may outlive its member. So each new session
-// verifies.
+// verifies. A group that was deleted and created again may have the same state epoch, but a stored
+// start offset that this partition has never had.
 func (p *partition) verify() {
 	p.mu.Lock()
 	state, start := p.state, p.storedStart
@@ -138,9 +144,11 @@ func (p *partition) verify() {
 		return
 	}
 	p.ask(share.OpRead, share.State{}, func(stored share.State) {
-		if stored.StateEpoch != state.StateEpoch() || stored.Start < start {
-			p.drop(wire.NotLeaderOrFollower)
+		p.mu.Lock()
+		if stored.StateEpoch != state.StateEpoch() || stored.Start < start || stored.Start > state.Start() {
+			p.dropLocked(wire.NotLeaderOrFollower)
 		}
+		p.unlock()
 	})
 }
 
