@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"regexp/syntax"
 	"slices"
+	"strings"
+	"unicode"
 
 	"github.com/millrace/millrace/internal/storage/schema"
 	"github.com/millrace/millrace/meta"
@@ -20,6 +22,9 @@ import (
 const (
 	// maxRegexSteps limits the instructions of a compiled expression, and so the time of a match.
 	maxRegexSteps = 1 << 16
+	// maxRegexUnicode limits the Unicode classes and the characters beyond Latin-1 in an expression.
+	// The parser needs up to 8 ms for each, and the other groups of the shard wait meanwhile.
+	maxRegexUnicode = 16
 	// regexPauseMs is the least time between two matches of one expression, for each 1,000 topics.
 	regexPauseMs = 100
 )
@@ -53,6 +58,10 @@ func versionOf(im *meta.Image) topicsVersion {
 
 // checkRegex refuses an expression that is invalid or too large. Kafka's RE2J has the syntax of Go.
 func checkRegex(pattern string) Refusal {
+	if n := countUnicode(pattern); n > maxRegexUnicode {
+		return refuse(wire.InvalidRegularExpression, "SubscribedTopicRegex `%.200s` has %d Unicode classes and characters, more than the limit of %d. "+
+			"Use ASCII, because topic names have no other characters.", pattern, n, maxRegexUnicode)
+	}
 	parsed, err := syntax.Parse(pattern, syntax.Perl)
 	if e := (*syntax.Error)(nil); errors.As(err, &e) {
 		return refuse(wire.InvalidRegularExpression, "SubscribedTopicRegex `%.200s` is not a valid regular expression: %s.", pattern, e.Code)
@@ -62,6 +71,17 @@ func checkRegex(pattern string) Refusal {
 			pattern, steps, maxRegexSteps)
 	}
 	return Refusal{}
+}
+
+// countUnicode counts \p, \P, \x{ and the characters beyond Latin-1 without parsing the expression.
+func countUnicode(pattern string) int {
+	n := strings.Count(pattern, `\p`) + strings.Count(pattern, `\P`) + strings.Count(pattern, `\x{`)
+	for _, r := range pattern {
+		if r > unicode.MaxLatin1 {
+			n++
+		}
+	}
+	return n
 }
 
 // regexSteps estimates the size of the compiled expression. The parser limits its depth.
