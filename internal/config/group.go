@@ -253,6 +253,18 @@ func (l *loader) warnOfGroups(st *state) {
 			l.warn("%s: group.consumer.assignors: %s is ignored, because Java classes cannot be loaded (allowed uniform, range)", v.where, printable(others[0]))
 		}
 	}
+	for _, only := range [...]struct{ setting, name, class string }{
+		{"group.share.assignors", "simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"},
+		{"group.streams.assignors", "sticky", "org.apache.kafka.coordinator.group.streams.assignor.StickyTaskAssignor"},
+	} {
+		v := l.set[only.setting]
+		for _, name := range splitList(v.text) {
+			if name != only.name && name != only.class {
+				l.warn("%s: %s: %s is ignored, because Java classes cannot be loaded (allowed %s)", v.where, only.setting, printable(name), only.name)
+				break
+			}
+		}
+	}
 	for _, kind := range groupKinds {
 		session, heartbeat := "group."+kind+".session.timeout.ms", "group."+kind+".heartbeat.interval.ms"
 		if v, set := l.set[heartbeat]; set && st.int64(heartbeat) >= st.int64(session) {

@@ -86,3 +86,12 @@ func TestGroupSettingsThatCannotWorkGetAWarning(t *testing.T) {
 		t.Errorf("%s\n%v", got, ConsumerAssignors(c))
 	}
 }
+
+func TestOtherAssignorsOfShareAndStreamsGroupsGetAWarning(t *testing.T) {
+	for setting, warns := range map[string]bool{"group.share.assignors=com.example.Fair": true, "group.streams.assignors=sticky,com.example.Fair": true,
+		"group.share.assignors=org.apache.kafka.coordinator.group.assignor.SimpleAssignor": false, "group.streams.assignors=sticky": false} {
+		if got := strings.Join(configWith(t, setting).Warnings(), "\n"); strings.Contains(got, "Java classes") != warns {
+			t.Errorf("%s: %q", setting, got)
+		}
+	}
+}

@@ -22,8 +22,10 @@ var notReaders = regexp.MustCompile(`_test\.go$|^(\.[a-z]+|bench|bin|dist|fuzz|k
 // They are Honoured in the table: every value works, so none gets a note or is refused at run time.
 var detected = []string{"ssl.keystore.type", "ssl.truststore.type"}
 
-// onlyChecked has the settings without effect that the code reads to refuse an unsafe value.
-var onlyChecked = []string{"inter.broker.listener.name", "sasl.mechanism.inter.broker.protocol", "sasl.oauthbearer.jwt.validator.class",
+// onlyChecked has the settings without effect that the code reads to refuse an unsafe value, or to
+// warn of a Java class.
+var onlyChecked = []string{"group.share.assignors", "group.streams.assignors",
+	"inter.broker.listener.name", "sasl.mechanism.inter.broker.protocol", "sasl.oauthbearer.jwt.validator.class",
 	"security.inter.broker.protocol", "ssl.keymanager.algorithm", "ssl.provider", "ssl.trustmanager.algorithm"}
 
 // uses has the names that the code of the server contains.
