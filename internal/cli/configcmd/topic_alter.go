@@ -1,6 +1,8 @@
 package configcmd
 
 import (
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,6 +34,11 @@ take units, such as 7d or 1GiB.`,
 	cli.CompleteFlag(c, "config", client.TopicSettings("="))
 	cli.CompleteFlag(c, "delete", client.TopicSettings(""))
 	c.RunE = func(c *cobra.Command, names []string) error {
+		for _, name := range names {
+			if strings.Contains(name, "=") {
+				return cli.Usage(c, fmt.Errorf("%q is not the name of a topic: put -c before each setting", name))
+			}
+		}
 		changes, err := parseAlterations(*settings, *deleted)
 		if err != nil {
 			return cli.Usage(c, err)
