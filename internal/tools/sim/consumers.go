@@ -11,17 +11,16 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-const consumerGroup = "consumers"
-
-// consumers are the members of a consumer group (KIP-848) on the topic of the transactions. They
-// join, commit and leave while coordinators fail. No session ends, so every owner knows what it
-// owns. These invariants are checked:
+// consumers are the members of a consumer group (KIP-848) or of a streams group (KIP-1071) on the
+// topic of the transactions. They join, commit and leave while coordinators fail. No session ends,
+// so every owner knows what it owns. These invariants are checked:
 //
 //   - no partition has two owners.
 //   - a new owner finds the last confirmed commit of the partition, or a later one that was tried.
 //   - at the end each partition has an owner.
 type consumers struct {
 	w       *world
+	kind    group.Kind // its name is the id of the group
 	members [4]groupMember
 	joins   int
 	// The offsets of a partition count up. tried is the last one that a member has sent.
@@ -45,8 +44,8 @@ func consumerOptions(n *node) group.Options {
 	}
 }
 
-func newConsumers(w *world) *consumers {
-	c := &consumers{w: w}
+func newConsumers(w *world, kind group.Kind) *consumers {
+	c := &consumers{w: w, kind: kind}
 	for i := range c.members {
 		c.replace(&c.members[i])
 	}
@@ -55,7 +54,7 @@ func newConsumers(w *world) *consumers {
 
 func (c *consumers) replace(m *groupMember) {
 	c.joins++
-	*m = groupMember{id: fmt.Sprint("member-", c.joins)}
+	*m = groupMember{id: fmt.Sprintf("%s-%d", c.kind, c.joins)}
 }
 
 // act lets a member send its next request. It returns false if that member waits.
@@ -107,41 +106,85 @@ func (c *consumers) ask(m *groupMember, to *node, decide func(s *group.Shard, no
 
 func dataTopicID() wire.UUID { return transactionTopics[0].id }
 
+// assignment is the response to a heartbeat of either protocol.
+type assignment struct {
+	code       wire.Code
+	epoch      int32
+	partitions []int32
+}
+
 func (c *consumers) heartbeat(m *groupMember, to *node) {
-	r := &wire.ConsumerGroupHeartbeatRequest{GroupID: consumerGroup, MemberID: m.id, MemberEpoch: m.epoch, RebalanceTimeoutMs: math.MaxInt32,
-		SubscribedTopicNames: []string{dataTopic}, TopicPartitions: []wire.ConsumerGroupHeartbeatRequestTopicPartitions{{TopicID: dataTopicID(), Partitions: m.owned}}}
-	if m.leaving {
-		r.MemberEpoch = -1
+	sender, beat := *m, consumerHeartbeat
+	if c.kind == group.Streams {
+		beat = streamsHeartbeat
 	}
-	var resp wire.ConsumerGroupHeartbeatResponse
-	c.ask(m, to, func(s *group.Shard, now int64) { s.ConsumerHeartbeat(now, &group.Client{}, r, &resp) }, func() {
+	if m.leaving {
+		sender.epoch = -1
+	}
+	var got assignment
+	c.ask(m, to, func(s *group.Shard, now int64) { got = beat(s, now, &sender) }, func() {
 		switch {
 		case m.leaving: // also if an earlier attempt has removed it
 			c.replace(m)
-		case resp.ErrorCode == wire.FencedMemberEpoch: // after two lost answers
+		case got.code == wire.FencedMemberEpoch: // after two lost answers
 			m.epoch, m.owned = 0, nil
-		case resp.ErrorCode != wire.None:
-			c.w.fail("consumers: %s gets %s at epoch %d", m.id, resp.ErrorCode.String(), m.epoch)
+		case got.code != wire.None:
+			c.w.fail("consumers: %s gets %s at epoch %d", m.id, got.code.String(), m.epoch)
 		default:
-			m.epoch = resp.MemberEpoch
-			c.take(m, resp.Assignment.TopicPartitions)
+			m.epoch = got.epoch
+			c.take(m, got.partitions)
 		}
 	})
 }
 
-// take makes a member the owner of its assignment.
-func (c *consumers) take(m *groupMember, assignment []wire.ConsumerGroupHeartbeatResponseTopicPartitions) {
-	var next []int32
-	for _, t := range assignment {
-		next = t.Partitions
+// consumerHeartbeat sends all fields, so each response has the assignment.
+func consumerHeartbeat(s *group.Shard, now int64, m *groupMember) assignment {
+	r := &wire.ConsumerGroupHeartbeatRequest{GroupID: group.Consumer.String(), MemberID: m.id, MemberEpoch: m.epoch, RebalanceTimeoutMs: math.MaxInt32,
+		SubscribedTopicNames: []string{dataTopic}, TopicPartitions: []wire.ConsumerGroupHeartbeatRequestTopicPartitions{{TopicID: dataTopicID(), Partitions: m.owned}}}
+	var resp wire.ConsumerGroupHeartbeatResponse
+	s.ConsumerHeartbeat(now, &group.Client{}, r, &resp)
+	got := assignment{code: resp.ErrorCode, epoch: resp.MemberEpoch}
+	if resp.Assignment != nil && len(resp.Assignment.TopicPartitions) > 0 {
+		got.partitions = resp.Assignment.TopicPartitions[0].Partitions
 	}
+	return got
+}
+
+// streamsHeartbeat is that of an application with one task for each partition.
+func streamsHeartbeat(s *group.Shard, now int64, m *groupMember) assignment {
+	const subtopology = "0"
+	none := []wire.StreamsGroupHeartbeatRequestTaskIDs{}
+	r := &wire.StreamsGroupHeartbeatRequest{GroupID: group.Streams.String(), MemberID: m.id, MemberEpoch: m.epoch, RebalanceTimeoutMs: math.MaxInt32,
+		ProcessID: wire.Str(m.id), StandbyTasks: none, WarmupTasks: none,
+		ActiveTasks: []wire.StreamsGroupHeartbeatRequestTaskIDs{{SubtopologyID: subtopology, Partitions: m.owned}}}
+	if m.epoch == 0 {
+		r.Topology = &wire.StreamsGroupHeartbeatRequestTopology{
+			Subtopologies: []wire.StreamsGroupHeartbeatRequestSubtopology{{SubtopologyID: subtopology, SourceTopics: []string{dataTopic}}}}
+	}
+	var resp wire.StreamsGroupHeartbeatResponse
+	s.StreamsHeartbeat(now, &group.Client{}, r, &resp)
+	got := assignment{code: resp.ErrorCode, epoch: resp.MemberEpoch}
+	if resp.ActiveTasks == nil { // unchanged
+		got.partitions = m.owned
+	} else if len(resp.ActiveTasks) > 0 {
+		got.partitions = resp.ActiveTasks[0].Partitions
+	}
+	return got
+}
+
+// take makes a member the owner of its assignment.
+func (c *consumers) take(m *groupMember, next []int32) {
 	for _, p := range next {
 		switch other := c.owner(p); other {
 		case m:
 		case nil:
 			c.w.tell("%s owns partition %d at epoch %d", m.id, p, m.epoch)
 			m.fetched[p] = false
-			c.w.sum.Handovers++
+			if c.kind == group.Streams {
+				c.w.sum.TaskHandovers++
+			} else {
+				c.w.sum.Handovers++
+			}
 		default:
 			c.w.fail("consumers: %s at epoch %d and %s at epoch %d own partition %d", m.id, m.epoch, other.id, other.epoch, p)
 		}
@@ -161,7 +204,7 @@ func (c *consumers) owner(partition int32) *groupMember {
 // useOffset reads the offset of a new partition, and later commits the next one.
 func (c *consumers) useOffset(m *groupMember, to *node, p int32) {
 	if !m.fetched[p] {
-		r := &group.FetchRequest{Group: consumerGroup, Member: wire.Str(m.id), MemberEpoch: m.epoch,
+		r := &group.FetchRequest{Group: c.kind.String(), Member: wire.Str(m.id), MemberEpoch: m.epoch,
 			Topics: []group.FetchTopic{{Name: dataTopic, ID: dataTopicID(), Partitions: []int32{p}}}}
 		var got *group.FetchResponse
 		c.ask(m, to, func(s *group.Shard, now int64) { got = s.FetchOffsets(now, r) }, func() {
@@ -176,7 +219,7 @@ func (c *consumers) useOffset(m *groupMember, to *node, p int32) {
 	}
 	c.tried[p]++
 	offset, code := c.tried[p], wire.None
-	r := &group.CommitRequest{Group: consumerGroup, Member: m.id, Generation: m.epoch, RetentionMs: -1, KnowsGroupIDs: true,
+	r := &group.CommitRequest{Group: c.kind.String(), Member: m.id, Generation: m.epoch, RetentionMs: -1, KnowsGroupIDs: true,
 		Topics: []group.CommitTopic{{Name: dataTopic, ID: dataTopicID(), Partitions: []group.CommitPartition{{Partition: p, Offset: offset, LeaderEpoch: -1}}}}}
 	c.ask(m, to, func(s *group.Shard, now int64) { code = s.Commit(now, r) }, func() {
 		if code != wire.None {
@@ -192,7 +235,7 @@ func (c *consumers) settled() bool { return c.state() == "" }
 func (c *consumers) state() (s string) {
 	for p := range int32(dataPartitions) {
 		if c.owner(p) == nil {
-			s += fmt.Sprintf(" no consumer owns partition %d;", p)
+			s += fmt.Sprintf(" no member of the %s group owns partition %d;", c.kind, p)
 		}
 	}
 	return s

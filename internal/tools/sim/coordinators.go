@@ -29,6 +29,7 @@ type coordinators struct {
 	threads      threads
 	transactions *coord.Transactions
 	groups       *coord.Groups
+	shares       *coord.Shares
 	over         int64 // ms since the end of the life
 }
 
@@ -36,6 +37,7 @@ func newCoordinators(n *node) *coordinators {
 	c := &coordinators{n: n, table: n.table}
 	o := coord.Options{Table: n.table, Now: c.now, Wall: n.wall, CommitMs: 1000, Simulation: &coord.Simulation{Go: c.threads.start, Wait: c.threads.wait}}
 	c.groups = coord.NewGroups(coord.GroupOptions{Options: o, Group: consumerOptions(n)})
+	c.shares = coord.NewShares(shareOptions(n, o))
 	c.transactions = coord.NewTransactions(coord.TransactionOptions{Options: o, AbortMs: abortEveryMs, Write: c.writeMarkers,
 		Txn: txn.Options{NewProducerID: n.w.transactions.newProducerID, Version: func() int16 { return n.w.transactions.version }}})
 	return c
@@ -60,6 +62,8 @@ func (c *coordinators) load() {
 			c.transactions.Load(d.Partition)
 		case meta.OffsetsTopic:
 			c.groups.Load(d.Partition)
+		case meta.ShareStateTopic:
+			c.shares.Load(d.Partition)
 		}
 	}
 }
@@ -72,11 +76,14 @@ func (c *coordinators) learn(was, is *meta.Image) {
 			c.groups.Changed()
 		case is.Name == meta.TransactionsTopic:
 			c.transactions.Changed()
+		case is.Name == meta.ShareStateTopic:
+			c.shares.Changed()
 		}
 	})
 	if c.n.registered(is) && !c.n.registered(was) {
 		c.groups.Changed()
 		c.transactions.Changed()
+		c.shares.Changed()
 	}
 }
 
@@ -84,6 +91,7 @@ func (c *coordinators) learn(was, is *meta.Image) {
 func (c *coordinators) stop() {
 	c.transactions.Stop()
 	c.groups.Stop()
+	c.shares.Stop()
 	c.threads.finish()
 }
 

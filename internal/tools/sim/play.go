@@ -62,4 +62,7 @@ func (s *Sum) add(r *Result) {
 	s.TxnsAborted += r.TxnsAborted
 	s.TxnsLeft += r.TxnsLeft
 	s.Handovers += r.Handovers
+	s.TaskHandovers += r.TaskHandovers
+	s.Shared += r.Shared
+	s.Checkpoints += r.Checkpoints
 }

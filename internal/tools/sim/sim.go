@@ -26,7 +26,8 @@
 //
 // With Options.Transactions the brokers also run the coordinators of transactions and groups, for
 // producers that commit, abort, die and are fenced. Type transactions has their invariants. Type
-// consumers has those of a consumer group that runs beside them.
+// consumers has those of a consumer group and a streams group that run beside them, and type shares
+// has those of a share partition.
 package sim
 
 import (
@@ -84,6 +85,12 @@ type Result struct {
 	TxnsLeft      int `json:"transactions_left"`
 	// Handovers counts the partitions that members of the consumer group have taken over.
 	Handovers int `json:"handovers"`
+	// TaskHandovers counts the same for the streams group.
+	TaskHandovers int `json:"task_handovers"`
+	// Shared counts the confirmed deliveries of records in the share partition.
+	Shared int `json:"share_deliveries"`
+	// Checkpoints counts the requests to cut the log of the share coordinator.
+	Checkpoints int `json:"share_checkpoints"`
 }
 
 const topicName = "t"

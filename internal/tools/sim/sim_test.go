@@ -110,7 +110,8 @@ func TestTransactions(t *testing.T) {
 	}
 	t.Logf("%.2f simulated hours in %.1f s: %d worlds, %d events, %d transactions committed, %d aborted and %d left by their producers, trace hash %016x",
 		float64(all.Simulated)/3.6e6, time.Since(begin).Seconds(), all.Worlds, all.Events, all.TxnsCommitted, all.TxnsAborted, all.TxnsLeft, all.Hash)
-	if all.TxnsCommitted == 0 || all.TxnsAborted == 0 || all.TxnsLeft == 0 || all.Handovers == 0 || all.ClockSteps == 0 || all.Read == 0 || all.Crashes == 0 || all.Epochs == 0 {
+	if all.TxnsCommitted == 0 || all.TxnsAborted == 0 || all.TxnsLeft == 0 || all.Handovers == 0 || all.TaskHandovers == 0 ||
+		all.Shared == 0 || all.Checkpoints == 0 || all.ClockSteps == 0 || all.Read == 0 || all.Crashes == 0 || all.Epochs == 0 {
 		t.Errorf("what the checks are for did not come up: %+v", all)
 	}
 }

@@ -221,7 +221,8 @@ func (t *transactions) settled() bool {
 			return false
 		}
 	}
-	return t.consumers.settled() && !slices.ContainsFunc(t.clients, func(c *transactor) bool { return c.phase == writing || c.phase == ending })
+	return t.consumers.settled() && t.streams.settled() && t.shares.settled() &&
+		!slices.ContainsFunc(t.clients, func(c *transactor) bool { return c.phase == writing || c.phase == ending })
 }
 
 // checkOffset checks at the end that the offset of a transaction has the same fate as its records.
@@ -250,7 +251,7 @@ func (t *transactions) state() (s string) {
 			s += fmt.Sprintf(" producer %d/%d of %s is busy with transaction %d;", c.producerID, c.epoch, c.id, c.current.number)
 		}
 	}
-	s += t.consumers.state()
+	s += t.consumers.state() + t.streams.state() + t.shares.state()
 	for _, topic := range transactionTopics {
 		for i := range topic.partitions {
 			p := t.w.controller.newest().TopicByName(topic.name).Partition(int32(i))

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/txn"
@@ -40,6 +41,8 @@ type transactions struct {
 	inSyncSince int64 // ms; 0: a partition has not all its replicas
 	all         []*transaction
 	consumers   *consumers
+	streams     *consumers
+	shares      *shares
 }
 
 // owner is a transactional ID with the group of its offsets.
@@ -135,6 +138,7 @@ var transactionTopics = []struct {
 	{dataTopic, wire.UUID{6: 0x40, 8: 0x80, 15: 1}, dataPartitions},
 	{meta.TransactionsTopic, wire.UUID{6: 0x40, 8: 0x80, 15: 2}, statePartitions},
 	{meta.OffsetsTopic, wire.UUID{6: 0x40, 8: 0x80, 15: 3}, 1},
+	{meta.ShareStateTopic, wire.UUID{6: 0x40, 8: 0x80, 15: 4}, 1},
 }
 
 func newTransactions(w *world) *transactions {
@@ -144,7 +148,7 @@ func newTransactions(w *world) *transactions {
 		t.owners = append(t.owners, o)
 		t.join(o)
 	}
-	t.consumers = newConsumers(w)
+	t.consumers, t.streams, t.shares = newConsumers(w, group.Consumer), newConsumers(w, group.Streams), newShares(w)
 	w.tell("transaction.version=%d", t.version)
 	return t
 }
@@ -219,7 +223,7 @@ func (t *transactions) step() {
 // proceed does some work that is due. If everybody waits, it lets time pass.
 func (t *transactions) proceed() {
 	w := t.w
-	work := [...]func() bool{w.deliverCall, w.runThread, w.deliver, w.pump, w.work, t.act, t.consumers.act}
+	work := [...]func() bool{w.deliverCall, w.runThread, w.deliver, w.pump, w.work, t.act, t.consumers.act, t.streams.act, t.shares.act}
 	first := w.r.IntN(len(work))
 	for i := range work {
 		if work[(first+i)%len(work)]() {
