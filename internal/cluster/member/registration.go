@@ -190,6 +190,10 @@ func (m *Member) registerAlone() error {
 		default:
 			return nil, fmt.Errorf("%s belongs to cluster %s, its metadata log to cluster %s", m.o.Metadata.Path(), m.o.Metadata.ClusterID(), im.ClusterID())
 		}
+		if im.Level() > meta.NewestLevel { // this release would skip the records that it does not know
+			return nil, fmt.Errorf("a newer release has raised %s to level %d, and this release reads up to level %d: start the newer release",
+				m.o.Metadata.Path(), im.Level(), meta.NewestLevel)
+		}
 		mine, err := meta.RegisterBroker(im, b)
 		if err == nil && len(b.Directories) > 0 {
 			mine, err = meta.RegisterDirectories(im, mine, m.id, m.movedReplicas(im), m.Rules())
