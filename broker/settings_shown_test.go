@@ -233,7 +233,8 @@ func TestSettingsThatAreShownAreInForce(t *testing.T) {
 // allTests returns the text of the test files, by the folder of their package.
 func allTests(t *testing.T) map[string][]byte {
 	all := map[string][]byte{}
-	for _, dir := range []string{"broker", "internal/config", "internal/security/certs", "internal/cluster/member", "internal/node/login", "internal/node/upkeep", "test/e2e", "test/compat"} {
+	for _, dir := range []string{"broker", "internal/config", "internal/security/certs", "internal/cluster/member", "internal/node/login", "internal/node/upkeep",
+		"internal/cli/console", "test/e2e", "test/compat"} {
 		files, err := filepath.Glob(filepath.Join("..", dir, "*_test.go"))
 		if err != nil {
 			t.Fatal(err)

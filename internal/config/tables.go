@@ -127,7 +127,7 @@ var Broker = []Setting{
 	{Name: "group.streams.session.timeout.ms", Type: Int, Default: "45000", Min: 1, Max: maxInt, Doc: "A member of a streams group that is silent for this long is removed."},
 	{Name: "group.streams.topology.description.plugin.class", Type: Class, Null: true, Support: NoEffect, Doc: "Java class that receives the topology descriptions of streams groups."},
 	{Name: "initial.broker.registration.timeout.ms", Type: Int, Default: "60000", Min: minInt, Max: maxInt, Doc: "A broker that could not register with the controller for this long gives up."},
-	{Name: "inter.broker.listener.name", Type: String, Null: true, Support: NoEffect, Doc: "Listener that brokers use among themselves."},
+	{Name: "inter.broker.listener.name", Type: String, Null: true, Support: NoEffect, Doc: "Listener that brokers use among themselves. Millrace's brokers use the controller listener; only a console without a login reaches them at this one."},
 	{Name: "kafka.metrics.polling.interval.secs", Type: Int, Default: "10", Min: 1, Max: maxInt, Support: NoEffect, Doc: "Polling interval of Kafka's own metrics reporters."},
 	{Name: "kafka.metrics.reporters", Type: List, Support: NoEffect, Doc: "Java classes that report Kafka's older metrics."},
 	{Name: "leader.imbalance.check.interval.seconds", Type: Long, Default: "300", Min: 1, Max: maxLong, Doc: "Time between two checks that the preferred replicas are the leaders."},
