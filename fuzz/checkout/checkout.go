@@ -76,6 +76,8 @@ type Builder struct {
 	Root string
 	// Guided adds the counters that Search needs.
 	Guided bool
+	// CountsCPU makes the length of a search CPU time, so that a busy machine tries as many inputs.
+	CountsCPU bool
 	// Overlay is a file for go build -overlay, or "".
 	Overlay string
 	// OnBuild is called before a package is built. It may be nil.

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -35,8 +36,12 @@ func (r Result) HardlyRan(length time.Duration) bool {
 // Search runs go test -fuzz on a target for some time, and copies its output to w. The interesting
 // inputs are kept below the folder corpus.
 func (b *Builder) Search(ctx context.Context, t Target, length time.Duration, corpus string, w io.Writer) (Result, error) {
+	wall := length
+	if b.CountsCPU {
+		wall *= 100
+	}
 	// By default Go shrinks each interesting input for up to a minute, and tries nothing else meanwhile.
-	c, err := b.command(ctx, t.Package, "-test.run=^$", "-test.fuzz=^Fuzz"+t.Name+"$", "-test.fuzztime="+length.String(),
+	c, err := b.command(ctx, t.Package, "-test.run=^$", "-test.fuzz=^Fuzz"+t.Name+"$", "-test.fuzztime="+wall.String(),
 		"-test.fuzzminimizetime=20x", "-test.fuzzcachedir="+filepath.Join(corpus, module, t.Package))
 	if err != nil {
 		return Result{}, err
@@ -52,7 +57,14 @@ func (b *Builder) Search(ctx context.Context, t Target, length time.Duration, co
 	if err := c.Start(); err != nil {
 		return Result{}, err
 	}
+	watching, stop := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	if b.CountsCPU {
+		watcher.Go(func() { interruptAfterCPU(watching, c.Process, length) })
+	}
 	r := readProgress(out, w)
+	stop()
+	watcher.Wait()
 	if r.File != "" {
 		r.File = filepath.Join(t.Package, r.File)
 	}

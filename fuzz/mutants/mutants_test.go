@@ -21,7 +21,7 @@ import (
 
 var (
 	plant  = flag.String("plant", "", "regular expression for the names of the bugs to plant")
-	search = flag.Duration("search", time.Minute, "time for which all targets together search for one bug")
+	search = flag.Duration("search", time.Minute, "CPU time for which all targets together search for one bug")
 )
 
 // targetsOf lists the targets for the files with a prefix; the first row that fits counts. The targets
@@ -84,7 +84,7 @@ func (b bug) overlay(t *testing.T, root string) string {
 
 // find returns how a planted bug was found, or "". intact runs the targets without the bug.
 func (b bug) find(t *testing.T, intact *checkout.Builder, all []checkout.Target) string {
-	builder := &checkout.Builder{Root: intact.Root, Guided: true, Overlay: b.overlay(t, intact.Root)}
+	builder := &checkout.Builder{Root: intact.Root, Guided: true, CountsCPU: true, Overlay: b.overlay(t, intact.Root)}
 	defer builder.Close()
 	byCorpus := func(targets []checkout.Target) string {
 		for _, target := range targets {
