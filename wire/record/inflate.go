@@ -121,7 +121,10 @@ func (d *inflater) nextGzip() []byte {
 		if d.gzip == nil {
 			d.gzip = new(gzip.Reader)
 		}
-		if d.err = d.gzip.Reset(&d.in); d.err != nil {
+		if d.err = d.gzip.Reset(&d.in); d.err == io.EOF {
+			d.err = io.ErrUnexpectedEOF // there is no stream, which is not the end of one
+		}
+		if d.err != nil {
 			return nil
 		}
 	}
