@@ -81,6 +81,13 @@ func (l *Log) flush() error {
 	l.dir.syncs.begun.Add(1)
 	defer l.dir.syncs.ended.Add(1)
 
+	// Before the first durable record, the slot must name the topic. partition.metadata is not synced
+	// yet, so after a power cut a later topic with the same name would take the folder for its own.
+	if rootDirty {
+		if err := l.dir.table.sync(); err != nil {
+			return l.dir.fail(err)
+		}
+	}
 	for _, s := range sealed {
 		if _, err := s.Flush(); err != nil {
 			return l.syncFailed(err)

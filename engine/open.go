@@ -538,6 +538,12 @@ func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (fr
 	if o.epochs.TruncateEnd(end + 1) { // the last epoch may begin at the end of an emptied log
 		o.epochsDirty = true
 	}
+	// After a power cut the record may be older than a deletion of segments. The batches behind through
+	// are then gone, and only a newer file knows their producers.
+	isNewer := func(offset int64) bool { return offset >= ls.bases[0] && offset <= end }
+	if through < ls.bases[0] && (slices.ContainsFunc(ls.sidecars, isNewer) || slices.ContainsFunc(ls.snapshots, isNewer)) {
+		through = -1
+	}
 	from, ok := l.loadNamed(o, end, through, snapshot)
 	if !ok {
 		from = l.loadNewest(&o.producers, ls, end, ls.bases[0])
