@@ -54,6 +54,13 @@ func BatchRecords(t T, input []byte) {
 			seal(raw, 17)
 		}
 	}
+	compareBatch(t, raw, options, input[1], codec != record.None)
+}
+
+// compareBatch compares all results for the batch at the start of raw. variant selects the records
+// that a compaction keeps, and the codec of a recompression. isIntact means that a compressed stream
+// is known to be valid.
+func compareBatch(t T, raw []byte, options, variant byte, isIntact bool) {
 	b, rest, err := record.Next(raw)
 	mustAgree(t, "Next", err, len(raw) >= 61 && raw[16] == 2 && i32(raw, 8) >= 49 && int(i32(raw, 8)) <= len(raw)-12)
 	only, onlyErr := record.Only(raw)
@@ -77,8 +84,10 @@ func BatchRecords(t T, input []byte) {
 	}
 	want, wantErr := second.Records()
 	err = compareRecords(t, b.Iterate, want, wantErr == nil)
-	if err != nil && codec == record.None && b.Codec() != record.None {
-		return // decompressors differ in the streams that they refuse
+	if err != nil && !isIntact && b.Codec() != record.None {
+		// Decompressors differ in the streams that they refuse, but all of our readers must agree.
+		compareCheck(t, b, options, nil, false)
+		return
 	}
 	mustAgree(t, "Iterate", err, wantErr == nil)
 	compareCheck(t, b, options, want, wantErr == nil)
@@ -91,7 +100,9 @@ func BatchRecords(t T, input []byte) {
 	}
 	if wantErr == nil {
 		compareWithFranz(t, b, want)
-		compareRetained(t, b, want, input[1])
+		compareRetained(t, b, want, variant)
+		compareLimits(t, b, want)
+		compareRecompressed(t, b, want, variant)
 	}
 }
 
@@ -174,11 +185,75 @@ func compareCheck(t T, original record.Batch, options byte, records []secondread
 		mustEqual(t, "the checksum after Check is right", secondreader.Batch(b).ChecksumIsRight(), true)
 	}
 	o.Quick = true
+	if original.Cheap() && errors.Is(slices.Clone(original).Check(&o), record.ErrSlow) && valid {
+		t.Fatal("the batch is cheap, but the quick Check calls it slow")
+	}
 	if err := slices.Clone(original).Check(&o); !errors.Is(err, record.ErrSlow) {
 		mustAgree(t, "the quick Check", err, valid)
 	}
 	o.MaxBytes--
 	mustAgree(t, "Check of a batch above the limit", slices.Clone(original).Check(&o), false)
+}
+
+// Kafka's error codes.
+const (
+	codeTooLarge         = 10
+	codeInvalidTimestamp = 32
+	codeUnsupportedCodec = 76
+	codeInvalidRecord    = 87
+)
+
+func mustRefuse(t T, what string, err error, code int16) {
+	var refusal *record.CheckError
+	if !errors.As(err, &refusal) || refusal.Code != code || refusal.Error() == "" {
+		t.Helper()
+		t.Fatalf("%s returns %v, want the error code %d", what, err, code)
+	}
+}
+
+// compareLimits checks a valid batch with the settings of a topic that compareCheck leaves out.
+func compareLimits(t T, b record.Batch, records []secondreader.Record) {
+	check := func(o record.CheckOptions) error { return slices.Clone(b).Check(&o) }
+	if b.Codec() == record.Zstd {
+		mustRefuse(t, "Check of zstd in an old request", check(record.CheckOptions{FromClient: true}), codeUnsupportedCodec)
+	}
+	if b.Codec() != record.None && len(records) > 0 {
+		size := int64(len(records[0].Key) + len(records[0].Value) + 1)
+		mustRefuse(t, "Check with a limit for a record", check(record.CheckOptions{MaxRecord: size}), codeInvalidRecord)
+		must(t, check(record.CheckOptions{MaxRecord: limits.MaxRaw}))
+	}
+	for _, headerOnly := range []bool{true, len(records) == 0} {
+		stamped := slices.Clone(b)
+		err := stamped.Check(&record.CheckOptions{Now: brokerNow, LogAppendTime: true, HeaderOnly: headerOnly})
+		if b.LogAppendTime() {
+			mustRefuse(t, "Check of a producer's log append time", err, codeInvalidTimestamp)
+			continue
+		}
+		must(t, errors.Join(err, stamped.CheckSum()))
+		want := slices.Clone(records)
+		for i := range want {
+			want[i].Timestamp = brokerNow
+		}
+		must(t, compareRecords(t, stamped.Iterate, want, true))
+	}
+}
+
+// compareRecompressed stores a valid batch with another codec. The records get new offsets.
+func compareRecompressed(t T, b record.Batch, records []secondreader.Record, variant byte) {
+	o := record.RecompressOptions{Codec: record.Codec(variant % 5), Level: int(variant / 5 % 2)}
+	out, err := b.Recompress(o)
+	must(t, err)
+	must(t, out.CheckHeader())
+	want := slices.Clone(records)
+	for i := range want {
+		want[i].Offset = b.BaseOffset() + int64(i)
+	}
+	must(t, compareRecords(t, out.Iterate, want, true))
+	if len(records) > 0 {
+		o.MaxBytes = len(out) - 1
+		_, err = b.Recompress(o)
+		mustRefuse(t, "Recompress above the limit", err, codeTooLarge)
+	}
 }
 
 // retainer is reused, as in the cleaner. Earlier batches must not influence later ones.
@@ -215,12 +290,7 @@ func LegacyRecords(t T, input []byte) {
 	options, raw := input[0], bytes.Clone(input[2:])
 	codec := record.Codec(options & 3)
 	if codec != record.None {
-		value := compress(t, codec, raw, int(input[1]))
-		outer := append(binary.BigEndian.AppendUint64(nil, uint64(input[1])), 0, 0, 0, 0, 0, 0, 0, 0, raw[16], byte(codec)|options&checksTime>>4)
-		if raw[16] == 1 {
-			outer = binary.BigEndian.AppendUint64(outer, brokerNow)
-		}
-		raw = append(binary.BigEndian.AppendUint32(append(outer, 255, 255, 255, 255), uint32(len(value))), value...)
+		raw = wrapLegacy(int64(input[1]), raw[16], byte(codec)|options&checksTime>>4, compress(t, codec, raw, int(input[1])))
 	}
 	if options&keepLength == 0 {
 		binary.BigEndian.PutUint32(raw[8:], uint32(len(raw)-12))
@@ -228,6 +298,20 @@ func LegacyRecords(t T, input []byte) {
 	if options&keepChecksum == 0 {
 		binary.BigEndian.PutUint32(raw[12:], crc32.ChecksumIEEE(raw[16:]))
 	}
+	compareLegacy(t, raw, codec != record.None)
+}
+
+// wrapLegacy returns an entry with a compressed value. Its length and its checksum are 0.
+func wrapLegacy(offset int64, magic, attributes byte, value []byte) []byte {
+	outer := append(binary.BigEndian.AppendUint64(nil, uint64(offset)), 0, 0, 0, 0, 0, 0, 0, 0, magic, attributes)
+	if magic == 1 {
+		outer = binary.BigEndian.AppendUint64(outer, brokerNow)
+	}
+	return append(binary.BigEndian.AppendUint32(append(outer, 255, 255, 255, 255), uint32(len(value))), value...)
+}
+
+// compareLegacy is compareBatch for an entry of format 0 or 1.
+func compareLegacy(t T, raw []byte, isIntact bool) {
 	if i64(raw, 0) == math.MaxInt64 {
 		return // the entry has no end
 	}
@@ -241,8 +325,33 @@ func LegacyRecords(t T, input []byte) {
 	mustAgree(t, "CheckSum", b.CheckSum(), second.ChecksumIsRight())
 	want, wantErr := second.Records()
 	err = compareRecords(t, b.Iterate, want, wantErr == nil)
-	if err == nil || codec != record.None || b.Codec() == record.None {
+	if err == nil || isIntact || b.Codec() == record.None {
 		mustAgree(t, "Iterate", err, wantErr == nil)
+	}
+	compareUpgraded(t, b, want, err == nil)
+}
+
+// upgrader is reused, as in the cleaner.
+var upgrader record.Upgrader
+
+// compareUpgraded converts an entry to format 2, whole and without its first record.
+func compareUpgraded(t T, b record.LegacyBatch, records []secondreader.Record, valid bool) {
+	for i, r := range records {
+		valid = valid && r.Offset >= 0 && r.Offset <= b.LastOffset() && (i == 0 || r.Offset > records[i-1].Offset) &&
+			r.Offset-records[0].Offset <= math.MaxInt32
+		if b.LogAppendTime() && (r.Timestamp != b.MaxTimestamp() || r.Timestamp <= 0) {
+			return // format 2 has one log append time for all records
+		}
+	}
+	upgraded, _, err := upgrader.Next(b, limits)
+	if mustAgree(t, "Upgrader.Next", err, valid && b.CheckSum() == nil); err != nil {
+		return
+	}
+	must(t, compareRecords(t, upgraded.Iterate, records, true))
+	kept, n, err := upgrader.Retain(nil, b, limits, func(offset int64, _ []byte, _ bool) bool { return offset > records[0].Offset })
+	must(t, err)
+	if mustEqual(t, "the result of Retain", n, record.Retained{Read: len(records), Kept: len(records) - 1}); n.Kept > 0 {
+		must(t, compareRecords(t, record.Batch(kept).Iterate, records[1:], true))
 	}
 }
 

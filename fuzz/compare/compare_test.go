@@ -3,6 +3,7 @@ package compare
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"math/rand/v2"
 	"path"
 	"runtime/debug"
@@ -65,6 +66,29 @@ func FuzzDirectory(f *testing.F) {
 	f.Add(script(firstIsFsync, "a1 j e2 a1 f q t150 p0 a1 a1 s x1 a1 s p0"))
 	// The log ends with a gap, and its epoch file is lost.
 	f.Add(script(firstIsCompacted, "a0 g2 f t100 f k136"))
+	// The topic is created again, and the power fails before the old folder is removed.
+	f.Add(script(0, "a1 s D1 p0"))
+	// The slot is from before retention has deleted the start of an open transaction.
+	for percent := range 10 {
+		f.Add(script(limitsRetention, fmt.Sprint("T200 a200 a200 a200 a200 w R a0 p", 4+10*percent)))
+	}
+	// Each way to remove records, with each way to make them durable, before each kind of stop.
+	for _, durable := range []string{"j", "s", "f"} {
+		for _, removal := range []string{"t0", "t150", "d150", "D0", "r r"} {
+			for _, stop := range []string{"k", "p0", "p99", "q"} {
+				f.Add(script(firstIsFsync, strings.ReplaceAll("T0 a1 * x1 a2 * a3 * "+removal+" "+stop+" a4 * i1 * "+stop, "*", durable)))
+			}
+		}
+	}
+	for percent := range 20 { // the power cut leaves some of several unsynced segments
+		f.Add(script(0, fmt.Sprint("a0 f a0 r a0 a0 r a0 r a0 p", 5*percent)))
+	}
+	for n := range 120 {
+		f.Add(script(firstIsFsync, fmt.Sprint("a0 j T2 j A0 f x1 a200 j a200 j n a1 j E", n)))
+	}
+	for n := range 6 {
+		f.Add(script(firstIsFsync|secondIsFsync, fmt.Sprint("a200 j T2 j a9 j n a1 j a90 F", n)))
+	}
 	for number := range uint64(40) {
 		f.Add(randomScript(number, 24))
 	}
@@ -87,8 +111,8 @@ func FuzzDirectoryDamage(f *testing.F) {
 	for number, name := range w.editable(false) {
 		count := map[fields.Kind]byte{fields.Log: 40, fields.Journal: 90, fields.Table: 60}[fields.KindOf(name)]
 		for field := range count {
-			for _, change := range []byte{1, 8} {
-				f.Add(append([]byte{byte(number), 0, field, change, 0, 0, 0, 0, 1, 0}, small...))
+			for _, change := range [][2]byte{{0, 1}, {0, 8}, {0, 13}, {setsNumber, 20}} {
+				f.Add(append([]byte{byte(number), change[0], field, change[1], 0, 0, 0, 0, 1, 0}, small...))
 			}
 		}
 	}
@@ -171,10 +195,93 @@ func FuzzBatchRecords(f *testing.F) {
 			}
 		}
 	}
+	// Each length and each delta is at the limits of the sizes of a varint, with each codec.
+	for bits := 0; bits < 63; bits += 7 {
+		for _, appendTime := range []int64{0, brokerNow} {
+			w.Reset(record.BuildOptions{LogAppendTime: appendTime})
+			w.Add(1<<bits, make([]byte, 1<<min(bits, 7)-1), nil)
+			w.Add(0, nil, make([]byte, 1<<min(bits, 14)))
+			_, b, err := w.Build(nil)
+			must(f, err)
+			f.Add(append([]byte{byte(bits % 5), byte(bits)}, b...))
+		}
+	}
+	for size := range 7 { // markers with a short key or value
+		for _, r := range [][2]int{{size, 6}, {4, size}} {
+			w.Reset(record.BuildOptions{})
+			w.Add(0, make([]byte, r[0]), make([]byte, r[1]))
+			_, b, err := w.Build(nil)
+			must(f, err)
+			b[22] = marker[22]
+			f.Add(append([]byte{0, 0}, b...))
+		}
+	}
+	for length := range byte(record.HeaderSize) {
+		f.Add(slices.Concat([]byte{keepLength, 0}, plain[:11], []byte{length}, plain[12:]))
+	}
 	longer := append(append([]byte{0, 0}, plain...), 0) // the record is longer than its fields
 	longer[2+record.HeaderSize] += 2
 	f.Add(longer)
 	blind.Fuzz(f, BatchRecords)
+}
+
+func FuzzBatchStreams(f *testing.F) {
+	const text = "a text, a text, and a text with the numbers 0123456789"
+	for codec, framings := range [][]byte{{0, 9}, {0, 5, 255}, {0, 2, 1 | 4 | 16, 3 | 8}, {0, 1, 2}} {
+		for _, framing := range framings {
+			add := func(format, repeats, cut, place, change byte) {
+				f.Add(append([]byte{byte(codec) | format, framing, repeats, cut, place, change}, text...))
+			}
+			add(0, 248, 0, 0, 0)
+			add(streamIsLegacy, 248, 0, 0, 0)
+			add(streamIsLegacy, 3, 1, 0, 0)
+			for n := range byte(12) {
+				add(0, 3, n, 0, 0)
+				add(0, 3, 0, 4+2*n, 1)
+				add(0, 3, 0, 255-2*n, 130)
+			}
+		}
+	}
+	blind.Fuzz(f, BatchStreams)
+}
+
+func FuzzSegmentReads(f *testing.F) {
+	add := func(shapes string, head ...byte) { f.Add(append(head, shapes...)) }
+	const mixed = "\x50\x0e\x61\x4a\x55\x42\x07\x63\x80\x06"
+	for opening := range byte(4) {
+		for disk := range byte(8) {
+			for _, shapes := range []string{mixed, "\x07\x07", "\x06\x06\x06\x06\x06\x06"} {
+				add(shapes, opening|disk<<2, disk|0x40, 0, disk/2%3, 0, 15)
+			}
+		}
+		for n := range byte(48) {
+			add(mixed, opening|4, tailIsTorn|n&diskIsCold, n+1, 0, 0, 0)
+			add(mixed, opening, 0, n+1, 1, 0, 15)
+		}
+		for field := range byte(40) {
+			add(mixed, opening, changeIsNumber, 0, 3, field, 244) // as a length, -12 is a batch without a size
+			add(mixed, opening, 0, 0, 1+field%2, field/2%4, []byte{1, 7, 8, 12, 13}[field/8])
+		}
+	}
+	blind.Fuzz(f, SegmentReads)
+}
+
+func FuzzOwnerFile(f *testing.F) {
+	for options := range byte(8) {
+		for _, content := range []string{"$/original\n", "$/original/\r\n", "$/copy\n", "$/gone\n", ""} {
+			f.Add(append([]byte{options}, content...))
+		}
+	}
+	blind.Fuzz(f, OwnerFile)
+}
+
+// The option writesDirectly is of use only if the sizes of a script lead to the direct path.
+func TestAScriptReachesTheDirectPath(t *testing.T) {
+	w := runScript(t, script(firstIsFsync|writesDirectly, "a200 w a200 w a200 w a200"))
+	if log := w.partitions[0].log; log.WrittenTo() == log.LogEnd() {
+		t.Fatal("no batch waits in the buffers for direct writes")
+	}
+	w.restart('k', 0)
 }
 
 func FuzzLegacyRecords(f *testing.F) {
@@ -203,6 +310,8 @@ func FuzzFileValues(f *testing.F) {
 			must(f, err)
 			if input := FileInput(path.Base(name), content[:min(len(content), 1536)]); input != nil {
 				f.Add(input)
+				f.Add(input[:max(len(input)-1, 1)])
+				f.Add(append(slices.Clone(input), 1))
 			}
 		}
 	}

@@ -22,11 +22,14 @@ const (
 	scriptAt  = editCount*editSize + 2
 )
 
+const setsNumber = 0xff
+
 // DirectoryDamage changes fields in the files that a script has left. The broker and the second
 // reader must both call a log damaged, or find the same batches.
 //
 // The input is two edits, the kind of stop with its argument, and a script of Directory. An edit is
-// the number of a file, two bytes for the number of a field from the end, and the kind of change.
+// the number of a file, two bytes for the number of a field from the end, and the kind of change. If
+// the first of the two bytes is setsNumber, the last byte is the new value of the field.
 func DirectoryDamage(t T, input []byte) {
 	if len(input) < scriptAt {
 		return
@@ -41,7 +44,7 @@ func DirectoryDamage(t T, input []byte) {
 		names := w.editable(edit[0] >= 128) // the files that decide the result get most of the edits
 		if edit[3] != 0 && len(names) > 0 {
 			name := names[int(edit[0]&127)%len(names)]
-			w.damage(name, int(edit[1])<<8|int(edit[2]), edit[3])
+			w.damage(name, int(edit[1]%setsNumber)<<8|int(edit[2]), edit[3], edit[1] == setsNumber)
 			onlyCaches = onlyCaches && cacheKind(name) >= 0
 		}
 	}
@@ -139,7 +142,8 @@ func lacksOffsets(log *secondreader.Log) bool {
 
 // damage changes one field of a file. The low four bits of how select the change. Unless its highest
 // bit is set, the checksum around the field is corrected, so that the checks behind it are reached.
-func (w *world) damage(name string, number int, how byte) {
+// With isNumber, the field gets the value int8(how), and the checksum is corrected.
+func (w *world) damage(name string, number int, how byte, isNumber bool) {
 	before, err := w.files.ReadFile(name)
 	must(w.t, err)
 	var spans [][2]int
@@ -151,13 +155,20 @@ func (w *world) damage(name string, number int, how byte) {
 		}
 		return nil
 	}))
-	if len(spans) == 0 || how%16 == 15 {
+	if len(spans) == 0 || how%16 == 15 && !isNumber {
 		must(w.t, w.files.Remove(path.Join(dataPath, name)))
 		return
 	}
 	span, content := spans[len(spans)-1-number%len(spans)], bytes.Clone(before)
 	field := content[span[0]:span[1]]
 	last := &field[len(field)-1]
+	if isNumber {
+		copy(field, bytes.Repeat([]byte{byte(int8(how) >> 7)}, len(field)))
+		*last = how
+		resealAround(name, before, content, span[0])
+		w.files.write(w.t, name, content)
+		return
+	}
 	switch how % 16 {
 	case 1, 2, 3:
 		*last += how % 16

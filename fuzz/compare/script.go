@@ -10,7 +10,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/testing/secondreader"
@@ -31,6 +30,9 @@ const (
 // operations lists the operations of a script; see world.do. Any other byte selects one of them, so
 // a letter that occurs several times is more frequent.
 const operations = "aaaaiTTTCAAgjjjfsretdRcnwwxSuDkpqh"
+
+// slowOperations are selected only by their letters.
+const slowOperations = "EF"
 
 // longestScript is the limit for the operations of one input.
 const longestScript = 40
@@ -75,6 +77,8 @@ type partition struct {
 	deleted int64 // records below this offset may have been deleted
 	epoch   int32
 	hasGaps bool
+	// wasSynced means that a sync has made records durable in the folder.
+	wasSynced bool
 }
 
 func (p *partition) folder() string { return p.topic.Name + "-0" }
@@ -98,7 +102,7 @@ func newWorld(t T, options byte) *world {
 }
 
 func operationOf(b byte) byte {
-	if strings.IndexByte(operations, b) < 0 {
+	if strings.IndexByte(operations+slowOperations, b) < 0 {
 		return operations[int(b)%len(operations)]
 	}
 	return b
@@ -142,19 +146,43 @@ func runScript(t T, script []byte) *world {
 func (w *world) bootID() string { return fmt.Sprint("boot ", w.boot) }
 
 // start opens the directory. All sizes are tiny, so that a short script fills segments and journals.
-func (w *world) start() {
+func (w *world) start() { must(w.t, w.tryStart()) }
+
+func (w *world) tryStart() (err error) {
 	w.starts++
 	o := engine.DirOptions{FS: w.files.Mem, Path: dataPath, BootID: w.bootID(), JournalBytes: 32 << 10,
 		Rand: rand.New(rand.NewPCG(w.starts, 1)).Uint64, Go: func(job func()) { w.jobs = append(w.jobs, job) }}
 	if w.options&writesDirectly != 0 {
 		o.Cache = segment.NewCache(segment.CacheOptions{Bytes: 1 << 20, BufferBytes: 256 << 10, BatchBytes: 80, StreamBytes: 160})
 	}
-	var err error
-	w.dir, err = engine.OpenDir(o)
-	must(w.t, err)
+	if w.dir, err = engine.OpenDir(o); err != nil {
+		return err
+	}
 	for _, p := range w.partitions {
 		w.attach(p)
 	}
+	return nil
+}
+
+// interruptStart starts on a disk that fails after some file operations ('E'), or that is full ('F').
+// Then the power fails.
+func (w *world) interruptStart(how, argument byte) {
+	if how == 'E' {
+		w.files.SetHook(failAt(int(argument), math.MaxInt))
+	} else {
+		w.files.SetCapacity(1)
+	}
+	err := w.tryStart()
+	if err == nil {
+		w.runJobs()
+	}
+	left := memFiles{w.files.CrashClone(rand.New(rand.NewPCG(uint64(argument), 2)), int(argument%3)*45)}
+	left.SetCapacity(0)
+	if w.files.SetHook(nil); err == nil {
+		_ = w.dir.Close(false) // as in stop
+	}
+	w.files, w.jobs = left, nil
+	w.boot++
 }
 
 func (w *world) attach(p *partition) {
@@ -255,29 +283,26 @@ func (w *world) do(op, argument byte) (err error) {
 	case 'D': // delete the topic, and create another one with its name
 		if argument%2 == 0 {
 			err = l.Remove()
-		} else {
-			err = w.dir.Tick(w.now) // the folder stays, and only a durable slot tells its topic
+		} else if !p.wasSynced {
+			// Mem may keep any unsynced record at once. The kernel writes it later than the next tick
+			// syncs the slot, which names the topic of the folder.
+			err = w.dir.Tick(w.now)
 		}
 		if err != nil {
 			p.deleted = math.MaxInt64 // the topic stays, but its folder may be gone
 			return err
 		}
 		p.forgetFrom(0)
-		p.deleted, p.topic.ID[1] = 0, p.topic.ID[1]+1
+		p.deleted, p.topic.ID[1], p.wasSynced = 0, p.topic.ID[1]+1, false
 		w.attach(p)
 	case 'h': // the power fails after some file operations of the next step
-		left := int(argument % 32)
 		w.dying = true
-		w.files.SetHook(func(string, string) error {
-			if left--; left < 0 {
-				return syscall.EIO
-			}
-			return nil
-		})
+		w.files.SetHook(failAt(int(argument%32), math.MaxInt))
 	default:
 		w.restart(op, argument)
 	}
 	if err == nil {
+		p.wasSynced = p.wasSynced || op != 'j' && durableTo > p.durable
 		p.durable = max(p.durable, durableTo)
 	}
 	return err
@@ -428,8 +453,11 @@ func cacheKind(name string) int {
 // restart stops the process, starts it again, and compares. With an argument from 128 on, caches
 // are removed in between.
 func (w *world) restart(how, argument byte) {
-	kept := w.stop(how, argument)
-	if argument >= 128 {
+	var kept [2]int64
+	if how == 'E' || how == 'F' {
+		kept = w.stop('p', argument%2*70)
+		w.interruptStart(how, argument)
+	} else if kept = w.stop(how, argument); argument >= 128 {
 		w.removeCaches(argument)
 	}
 	want, errs := w.predict()

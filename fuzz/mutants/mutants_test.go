@@ -27,13 +27,15 @@ var (
 // targetsOf lists the targets for the files with a prefix; the first row that fits counts. The targets
 // before the bar share the time of the search. The others only run their corpus, after that search.
 var targetsOf = [][2]string{
-	{"wire/record/legacy", "LegacyRecords | LegacyDecode"},
-	{"wire/record/upgrade", "LegacyDecode |"},
-	{"wire/record/recompress", "Recompress |"},
-	{"wire/record/", "BatchRecords LegacyRecords | Directory BatchCheck BatchDecode Iterator Recompress LegacyDecode"},
-	{"index/", "FileValues Directory DirectoryDamage | IndexLookup SegmentRecover"},
-	{"segment/", "DirectoryDamage Directory SegmentBatches | SegmentRecover EngineLog EngineCleaner"},
+	{"wire/record/legacy", "LegacyRecords | BatchStreams LegacyDecode"},
+	{"wire/record/upgrade", "LegacyRecords LegacyDecode |"},
+	{"wire/record/recompress", "BatchRecords Recompress | BatchStreams"},
+	{"wire/record/lz4", "BatchStreams BatchRecords | BatchCheck Iterator"},
+	{"wire/record/", "BatchRecords BatchStreams LegacyRecords | Directory BatchCheck BatchDecode Iterator Recompress LegacyDecode"},
+	{"index/", "FileValues SegmentReads Directory | DirectoryDamage IndexLookup SegmentRecover"},
+	{"segment/", "SegmentReads DirectoryDamage Directory SegmentBatches | SegmentRecover EngineLog EngineCleaner"},
 	{"engine/journal", "DirectoryDamage Directory | JournalGroups JournalReplay"},
+	{"engine/owner", "OwnerFile |"},
 	{"engine/", "DirectoryDamage Directory FileValues | EngineFiles EngineLog EngineCleaner"},
 	{"internal/storage/logstate/", "FileValues Directory | DirectoryDamage EngineFiles EngineLog"},
 	{"internal/storage/fields/", "FileValues | DirectoryDamage"},
@@ -113,11 +115,13 @@ func (b bug) find(t *testing.T, intact *checkout.Builder, all []checkout.Target)
 		}
 		text, err := os.ReadFile(filepath.Join(intact.Root, r.File))
 		must(t, err)
-		if found, err := intact.Run(t.Context(), target, text); found != "" || err != nil {
-			t.Fatalf("%s also fails without the bug: %s %v", r.File, found, err)
+		must(t, os.Remove(filepath.Join(intact.Root, r.File))) // it would fail the searches for other bugs
+		found, err := intact.Run(t.Context(), target, text)
+		must(t, err)
+		if found == "" {
+			return fmt.Sprintf("%s after %d inputs", target.Name, r.Tried)
 		}
-		must(t, os.Remove(filepath.Join(intact.Root, r.File)))
-		return fmt.Sprintf("%s after %d inputs", target.Name, r.Tried)
+		t.Errorf("%s has found a failure that is not the planted bug:\n%s\nThe input file is:\n%s", target.Name, found, text)
 	}
 	return byCorpus(lists[1])
 }
