@@ -183,5 +183,25 @@ func (l *Log) truncate(o *opened, offset int64) error {
 	l.view.Store(&view{n.segments})
 	l.mu.Unlock()
 	l.measured.Store(nil)
+	if cut != nil {
+		return l.markGapDurable()
+	}
 	return unlessFull(l.note(noteForce)) // the marks were lowered before
+}
+
+// markGapDurable durably raises the mark to the end of a log that was cut inside a gap. Above the mark,
+// recovery takes a segment that ends early for incomplete, and drops the later ones with their synced
+// records. The caller holds flushing.
+func (l *Log) markGapDurable() error {
+	err := l.flush()
+	if err == nil {
+		err = l.note(noteForce)
+	}
+	if err != nil {
+		return unlessFull(err)
+	}
+	if err := l.dir.table.sync(); err != nil {
+		return l.dir.fail(err)
+	}
+	return nil
 }
