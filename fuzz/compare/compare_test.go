@@ -72,6 +72,12 @@ func FuzzDirectory(f *testing.F) {
 	for percent := range 10 {
 		f.Add(script(limitsRetention, fmt.Sprint("T200 a200 a200 a200 a200 w R a0 p", 4+10*percent)))
 	}
+	// A truncation ends in a gap.
+	for _, options := range []byte{firstIsCompacted, firstIsCompacted | firstIsFsync} {
+		for _, words := range []string{"g0 t128 a0 k", "g0 t128 a0 j a0 j p0", "a0 j g2 t128 a0 j p0", "a0 g2 t128 a0 s p0"} {
+			f.Add(script(options, words))
+		}
+	}
 	// Each way to remove records, with each way to make them durable, before each kind of stop.
 	for _, durable := range []string{"j", "s", "f"} {
 		for _, removal := range []string{"t0", "t150", "d150", "D0", "r r"} {

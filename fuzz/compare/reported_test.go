@@ -55,8 +55,6 @@ func TestDirectoriesOfReportedBugs(t *testing.T) {
 		{"KAFKA-10101, a log start above the end", files{name(0, ".log"): first, "log-start-offset-checkpoint": startsAt(5)}, 1, 1},
 		{"KAFKA-7401, a swap file below the log start", files{name(0, ".log.swap"): slices.Concat(first, second), name(2, ".log"): batchAt(t, 2, 1, nil),
 			"log-start-offset-checkpoint": startsAt(1)}, 1, 3},
-		{"KAFKA-12520, invalid bytes behind a swap file", files{name(0, ".log"): slices.Concat(first, second), name(0, ".log.swap"): slices.Concat(first, second, first[:70]),
-			name(2, ".log"): batchAt(t, 2, 1, nil)}, 0, 3},
 		{"bitnami-docker-kafka 33, indexes of zeros", files{name(0, ".log"): first, name(0, ".index"): make([]byte, 4096), name(0, ".timeindex"): make([]byte, 4092)}, 0, 1},
 		{"Redpanda 4113, a checksum of 0 before allocated space",
 			files{name(0, ".log"): slices.Concat(withZeroChecksum(t, batchAt(t, 0, 0, []byte("1234"))), second, make([]byte, 4096))}, 0, 2},

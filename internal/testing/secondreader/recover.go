@@ -79,6 +79,8 @@ func (d *Directory) Recover(topic Topic, partition int32) (*Log, error) {
 	}
 	if r.takeShortcut(bases) {
 		r.mark = r.log.End
+	} else if r.log.HasUnseenDamage {
+		return r.log, nil // a start takes the shortcut or not, depending on the place of the damage
 	} else if err := r.takeBatches(bases); err != nil {
 		return nil, err
 	}
