@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/fuzz/blind"
 	"github.com/millrace/millrace/internal/storage/fields"
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/testing/legacytest"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
@@ -319,6 +320,16 @@ func FuzzFileValues(f *testing.F) {
 				f.Add(input[:max(len(input)-1, 1)])
 				f.Add(append(slices.Clone(input), 1))
 			}
+		}
+	}
+	// Each count in a file of producers is a little too large, and there are bytes for the further parts.
+	producers := []logstate.Producer{*logstate.NewProducer(1, 0)}
+	for i, content := range [][]byte{logstate.AppendProducers(nil, fileBase, producers), logstate.AppendSnapshot(nil, producers)} {
+		name := []string{"0.producers", "0.snapshot"}[i]
+		for at := range content {
+			input := append(FileInput(name, content), make([]byte, 24*(logstate.WindowSize+1))...)
+			input[1+at] += logstate.WindowSize + 1
+			f.Add(input)
 		}
 	}
 	numbers := func(prefix string, values ...uint64) []byte {

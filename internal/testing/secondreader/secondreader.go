@@ -131,7 +131,7 @@ func directoryID(content []byte) (ID, error) {
 }
 
 func parseID(text string) (ID, error) {
-	raw, err := base64.RawURLEncoding.DecodeString(text)
+	raw, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	if err != nil || len(text) != 22 || len(raw) != len(ID{}) {
 		return ID{}, fmt.Errorf("%q is not a uuid", text)
 	}
