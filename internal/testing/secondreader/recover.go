@@ -125,6 +125,9 @@ func (r *recovery) findMarks() bool {
 
 // isStray reports whether the folder belongs to another topic.
 func (r *recovery) isStray() bool {
+	if _, err := fs.Stat(r.files, r.folder); err != nil {
+		return false // step 3 has begun an empty folder of this topic
+	}
 	s, found := r.slots[hashFNV(r.folder)]
 	lines := strings.Split(string(r.read(r.folder+"/partition.metadata"))+"\n", "\n")
 	text, hasPrefix := strings.CutPrefix(strings.TrimSpace(lines[1]), "topic_id: ")
