@@ -332,21 +332,25 @@ func (r *recovery) isAcceptable(b Batch, base int64) bool {
 
 // journalBatch returns the journal's batch for next, or nil.
 func (r *recovery) journalBatch(next, limit int64) Batch {
-	i := slices.IndexFunc(r.redo, func(e journalEntry) bool { return e.to > next })
-	if i < 0 || r.redo[i].from > next {
-		return nil
-	}
-	for rest := r.redo[i].batches; len(rest) >= 61 && rest[16] == 2; {
-		size := 12 + i32(rest, 8)
-		if size < 61 || size > int64(len(rest)) {
-			break
+	for _, e := range r.redo {
+		if e.to <= next {
+			continue
 		}
-		b := Batch(rest[:size])
-		if rest = rest[size:]; b.End() > next {
-			if b.Base() < next || b.Base() >= limit {
+		if e.from > next {
+			return nil
+		}
+		for rest := e.batches; len(rest) >= 61 && rest[16] == 2; {
+			size := 12 + i32(rest, 8)
+			if size < 61 || size > int64(len(rest)) {
 				break
 			}
-			return b
+			b := Batch(rest[:size])
+			if rest = rest[size:]; b.End() > next {
+				if b.Base() < next || b.Base() >= limit {
+					return nil
+				}
+				return b
+			}
 		}
 	}
 	return nil
