@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/millrace/millrace/internal/node/observe"
@@ -53,6 +52,9 @@ func (n *Node) observeGroups(ctx context.Context, partitions bool, most int, his
 			topic := observe.GroupTopic{Topic: t.Topic, Partitions: make([]observe.Committed, 0, len(t.Partitions))}
 			for _, p := range t.Partitions {
 				c := observe.Committed{Partition: p.Partition, Offset: p.Offset, Lag: p.Lag}
+				if end, ok := t.endsBelowCommit[p.Partition]; ok {
+					c.Offset = end // the offsets beyond it are neither written nor read records
+				}
 				if p.Lag != 0 {
 					c.Age = -1
 				}
@@ -75,13 +77,7 @@ func (n *Node) reportGroups(ctx context.Context, q *observe.Query, r *observe.Re
 		history = q.Since
 	}
 	list, groups := n.observeGroups(ctx, true, reportedOffsets, history)
-	if names := slices.Sorted(slices.Values(q.GroupNames)); len(names) > 0 {
-		groups = slices.DeleteFunc(groups, func(g observe.Group) bool {
-			_, named := slices.BinarySearch(names, g.Name)
-			return !named
-		})
-	}
-	r.Groups, r.GroupsMissing = groups, list.Exceeded || list.Silent > 0
+	r.Groups, r.GroupsMissing = q.Select(groups), list.Exceeded || list.Silent > 0
 }
 
 // GroupsInTime returns the result of ListGroups, and the same groups with their rates. SetAges

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/node/login"
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/replica"
@@ -86,14 +87,11 @@ func (cl *client) principal() string {
 	return u.principal
 }
 
-// longestClientID is the number of bytes of a client ID that the recorder keeps.
-const longestClientID = 64
-
 // trace makes the recorder count the request. It must be called before the handler.
 func (c *call) trace(a *api) {
 	t := &c.reply.Trace
 	t.On, t.API, t.Version = true, uint8(a.row), c.header.Version
-	if id := c.header.ClientID[:min(len(c.header.ClientID), longestClientID)]; id != c.client.traced.clientID {
+	if id := observe.ShortClientID(c.header.ClientID); id != c.client.traced.clientID {
 		c.client.traced.clientID = strings.Clone(id)
 	}
 }

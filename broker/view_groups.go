@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +27,8 @@ type GroupTopicStats struct {
 	Topic      string
 	Sum        OffsetStats
 	Partitions []OffsetStats // nil if they were not requested
+
+	endsBelowCommit map[int32]int64 // the ends of partitions whose committed offset is beyond them
 }
 
 // GroupStats has one group that this broker coordinates.
@@ -197,7 +200,9 @@ func (l *groupLook) take(s *group.Shard, list []group.Listing, partitions bool) 
 			}
 			return l.most >= 0 && seen <= offsetsOfGroup
 		}
-		s.EachOffset(is.Group, add)
+		s.EachOffset(is.Group, func(topic string, partition int32, offset int64) bool {
+			return offset < 0 || add(topic, partition, offset) // consumers treat a negative offset as none
+		})
 		s.SharePartitions(is.Group, func(t *meta.Topic, partitions []int32) {
 			for i := 0; i < len(partitions) && add(t.Name, partitions[i], share.NoOffset); i++ {
 				g.shared = true
@@ -241,14 +246,20 @@ func (t *GroupTopicStats) sum(ends map[partitionName]logEnd) (age time.Duration)
 	whole, lag := true, int64(0)
 	for i := range t.Partitions {
 		o := &t.Partitions[i]
-		t.Sum.Offset += o.Offset
+		t.Sum.Offset += min(o.Offset, math.MaxInt64-t.Sum.Offset)
 		end := ends[partitionName{t.Topic, o.Partition}]
 		switch end.offset {
 		case noLeader:
 		case endUnknown:
 			whole = false
 		default:
-			o.Lag = max(end.offset-o.Offset, 0) // clients may commit offsets beyond the end
+			if o.Offset > end.offset { // clients may commit any offset
+				if t.endsBelowCommit == nil {
+					t.endsBelowCommit = map[int32]int64{}
+				}
+				t.endsBelowCommit[o.Partition] = end.offset
+			}
+			o.Lag = max(end.offset-o.Offset, 0)
 			lag += o.Lag
 			t.Sum.Lag = lag
 			age = max(age, end.age)

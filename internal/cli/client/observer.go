@@ -127,6 +127,9 @@ func ReportGaps(r *observe.Report) (notes []string) {
 	case len(r.Silent) > 1:
 		notes = append(notes, fmt.Sprintf("brokers %s are down or do not answer, so their part is missing", cli.Ranges(r.Silent)))
 	}
+	if r.GroupsMissing {
+		notes = append(notes, "some lags are missing: a coordinator is loading, or has too many offsets")
+	}
 	if r.Restricted {
 		notes = append(notes, "you may not describe the cluster, so you see only your own requests")
 	}

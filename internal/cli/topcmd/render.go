@@ -116,7 +116,9 @@ func (d *document) groups() section {
 	s := section{heading: cells(w, "GROUP", "MEMBERS", "LAG", "AGE", "IN/S", "OUT/S", "TREND")}
 	for _, g := range d.Groups {
 		age, in, out := "-", "-", "-"
-		if g.Age >= 0 {
+		if years := g.Age.Hours() / 24 / 365.25; years >= 2 { // 1,000 days do not fit
+			age = fmt.Sprintf("%.0f y", years)
+		} else if g.Age >= 0 {
 			age = text.Duration(g.Age)
 		}
 		if g.Over > 0 {
@@ -180,8 +182,9 @@ func (d *document) head() []row {
 	return rows
 }
 
-// fit decides how many rows of each section are shown. The sections get their rows in turn, after
-// the brokers have got up to a third of the lines. lines below 0 means that there is no terminal.
+// fit decides how many rows of each section are shown. Each section gets one row first. The brokers
+// then get rows until a third of the lines is used, and the sections get the others in turn. lines
+// below 0 means that there is no terminal.
 func fit(sections []section, lines int) {
 	if lines < 0 {
 		for i := range sections {
@@ -204,7 +207,11 @@ func fit(sections []section, lines int) {
 		s.shown, lines = s.shown+1, lines-cost
 		return true
 	}
-	for rest := lines * 2 / 3; lines > rest && take(&sections[0]); {
+	rest := lines * 2 / 3
+	for i := range sections {
+		take(&sections[i])
+	}
+	for lines > rest && take(&sections[0]) {
 	}
 	for more := true; more; {
 		more = false

@@ -14,7 +14,7 @@ import (
 // A large cluster with long and hostile names fits every terminal, and each section keeps its
 // place.
 func TestTheViewFitsTheTerminal(t *testing.T) {
-	before, now := &observe.Report{At: time.Now()}, &observe.Report{At: time.Now().Add(time.Second), Silent: []int32{99}}
+	before, now := &observe.Report{At: time.Now()}, &observe.Report{At: time.Now().Add(time.Second), Silent: []int32{99}, GroupsMissing: true}
 	for i := range int32(40) {
 		name, traffic := fmt.Sprint(i, "\x1b[2J\n", strings.Repeat("long", 60)), observe.Traffic{BytesIn: 1023 << 20, BytesOut: 1 << 50, RecordsIn: 1 << 40}
 		before.Nodes = append(before.Nodes, observe.Node{ID: i})
@@ -38,7 +38,7 @@ func TestTheViewFitsTheTerminal(t *testing.T) {
 				t.Errorf("too wide: %s", line)
 			}
 		}
-		for _, want := range []string{"broker 99 is down", "BROKER", "TOPIC", "falling behind", "CLIENT", "waiting for follower"} {
+		for _, want := range []string{"broker 99 is down", "lags are missing", "146 y", "BROKER", "TOPIC", "falling behind", "CLIENT", "waiting for follower"} {
 			if !strings.Contains(view, want) {
 				t.Errorf("height %d lacks %q:\n%s", height, want, view)
 			}

@@ -39,11 +39,17 @@ func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
 	if local.Since <= 0 || local.Since > recorder.Remembered {
 		local.Since = recorder.Remembered
 	}
+	// JSON may encode the names six times as long as the client did. A node that refuses a query
+	// closes its link, which also carries the queries of other users.
+	if len(Request(&local)) > MaxQuery {
+		local.GroupNames = nil
+	}
 	queries := map[int32][]*Query{}
 	for _, node := range c.Serving {
 		queries[node] = []*Query{&local}
 	}
 	all.Silent = append(all.Silent, c.askAll(ctx, reportPatience, queries, all.add)...)
+	all.Groups = q.Select(all.Groups)
 	all.sort()
 	all.restrict(user)
 	if q.Ages {

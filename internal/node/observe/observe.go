@@ -8,6 +8,7 @@
 package observe
 
 import (
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/internal/metric"
@@ -33,6 +34,15 @@ type Query struct {
 	// Records asks one node for the timestamps of the first records at or after these offsets.
 	// Gather ignores it.
 	Records []Record `json:"records,omitempty"`
+}
+
+// Select removes the groups that the query does not ask for.
+func (q *Query) Select(groups []Group) []Group {
+	names := slices.Sorted(slices.Values(q.GroupNames))
+	return slices.DeleteFunc(groups, func(g Group) bool {
+		_, named := slices.BinarySearch(names, g.Name)
+		return !named && len(names) > 0
+	})
 }
 
 // Report is the state of one node, or of the cluster.
@@ -100,7 +110,7 @@ type Topic struct {
 type Client struct {
 	Node       int32  `json:"node"`
 	Connection uint64 `json:"connection"` // unique for one start of the node
-	ID         string `json:"id"`         // client.id, at most 64 bytes
+	ID         string `json:"id"`         // see ShortClientID
 	Principal  string `json:"principal"`
 	Address    string `json:"address"`
 	BytesIn    int64  `json:"bytes_in"`  // of produce requests
@@ -109,6 +119,9 @@ type Client struct {
 	Writes []string `json:"writes,omitempty"`
 	Reads  []string `json:"reads,omitempty"`
 }
+
+// ShortClientID returns the part of a client.id that reports have.
+func ShortClientID(id string) string { return id[:min(len(id), 64)] }
 
 // Record is a place in a partition. Timestamp is that of the first record there, in ms since 1970.
 // It is NoRecord if only markers of transactions follow.
@@ -143,8 +156,8 @@ type GroupTopic struct {
 // Committed is the progress of a group in one partition.
 type Committed struct {
 	Partition int32 `json:"partition"`
-	Offset    int64 `json:"offset"`
-	Lag       int64 `json:"lag"` // records; -1: unknown
+	Offset    int64 `json:"offset"` // at most the end of the partition
+	Lag       int64 `json:"lag"`    // records; -1: unknown
 	// Age is the age of the oldest unread record. It is 0 without one, and -1 if it is unknown.
 	Age time.Duration `json:"age_ns"`
 }

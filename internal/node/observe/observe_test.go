@@ -169,10 +169,39 @@ func TestRatesIgnoreRestartsAndSilence(t *testing.T) {
 func TestBadQueriesAreRefused(t *testing.T) {
 	for body, want := range map[string]string{
 		"": "not valid", `{"since_ns":"x"}`: "not valid", strings.Repeat(" ", MaxQuery+1): "the limit is",
-		`{"records":[{}` + strings.Repeat(",{}", MostRecords) + "]}": "the limit is",
+		`{"records":[{}` + strings.Repeat(",{}", MostRecords) + "]}":      "the limit is",
+		`{"group_names":[""` + strings.Repeat(`,""`, mostValues+1) + "]}": "the limit is",
 	} {
 		if _, err := DecodeQuery([]byte(body)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.20q: %v", body, err)
 		}
 	}
+}
+
+func TestTimestampsInTheFutureHideNoLag(t *testing.T) {
+	for want, c := range map[Trend]struct {
+		lag     int64
+		in, out float64
+	}{Stalled: {5, 0, 0}, FallingBehind: {100_000, 1000, 600}, "": {1, 1.0 / 30, 0}} {
+		topic := GroupTopic{Partitions: []Committed{{Lag: c.lag, Age: time.Millisecond}}, Recent: Flow{c.in, c.out, recentWindow}}
+		if got := topic.Progress().Trend; got != want {
+			t.Errorf("%+v: trend %q, want %q", c, got, want)
+		}
+	}
+}
+
+func TestNodesAcceptEveryQueryThatIsPassedOn(t *testing.T) {
+	c := Cluster{Serving: []int32{1}, Go: func(f func()) { f() }, Ask: func(_ context.Context, _ int32, q *Query) (*Report, error) {
+		request := Request(q)
+		if _, err := DecodeQuery(request[slices.Index(request, '{'):]); err != nil {
+			return nil, err
+		}
+		return &Report{Groups: q.Select([]Group{{Name: "a"}, {Name: "b"}})}, nil
+	}}
+	synctest.Test(t, func(t *testing.T) {
+		r := c.Gather(t.Context(), &Query{GroupNames: []string{"b", strings.Repeat("<", MaxQuery/4)}}, AllRights())
+		if len(r.Silent) > 0 || len(r.Groups) != 1 || r.Groups[0].Name != "b" {
+			t.Errorf("silent %v, groups %v", r.Silent, r.Groups)
+		}
+	})
 }

@@ -59,7 +59,10 @@ func (t *GroupTopic) Progress() Progress {
 	for _, c := range t.Partitions {
 		p.add(c.Lag, c.Age)
 	}
-	young := p.Age >= 0 && p.Age < 2*commitInterval || float64(p.Lag) <= p.In*commitInterval.Seconds()
+	// A timestamp in the future makes a record look young for ever. The records of a lag that is
+	// really young were written during the measurement; the factor allows for its error.
+	writtenLately := p.Over < 2*commitInterval || float64(p.Lag) <= 2*p.In*p.Over.Seconds()
+	young := p.Age >= 0 && p.Age < 2*commitInterval && writtenLately || float64(p.Lag) <= p.In*commitInterval.Seconds()
 	switch {
 	case p.Lag == 0 || p.Age == 0:
 		p.Trend = CaughtUp

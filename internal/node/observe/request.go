@@ -20,6 +20,8 @@ const (
 	Software    = "millrace-observe"
 	MaxQuery    = 4 << 20 // bytes
 	MostRecords = 10_000  // in one query
+	// mostValues limits the memory of a decoded query. A record has four values.
+	mostValues = 5 * MostRecords
 )
 
 // Request returns the payload of the frame for a query.
@@ -34,6 +36,9 @@ func Request(q *Query) []byte {
 func DecodeQuery(body []byte) (*Query, error) {
 	if len(body) > MaxQuery {
 		return nil, fmt.Errorf("a query for a report has %d bytes: the limit is %d", len(body), MaxQuery)
+	}
+	if n := bytes.Count(body, []byte(",")); n > mostValues {
+		return nil, fmt.Errorf("a query for a report has %d commas: the limit is %d", n, mostValues)
 	}
 	q := new(Query)
 	if err := json.Unmarshal(body, q); err != nil {
