@@ -62,7 +62,7 @@ func (c *call) groups() (any, error) {
 		slices.SortStableFunc(rows, func(a, b groupRow) int { return cmp.Compare(key(b), key(a)) })
 	}
 	l := listOf(rows)
-	l.Problem = problemOf(missing)
+	l.Problem = cmp.Or(problemOf(missing), gapsOf(report))
 	return l, nil
 }
 

@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/node/observe"
@@ -16,6 +17,9 @@ type health struct {
 
 // fullDisk is the share of free space below which a disk counts as nearly full.
 const fullDisk = 0.05
+
+// stalledFrom is the age of an unread record from which a group without commits is a problem.
+const stalledFrom = 30 * time.Second
 
 // partitionCount counts the partitions of internal topics apart, because the picture leaves them
 // out.
@@ -44,7 +48,7 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 			problems = append(problems, text.Counted(len(names), noun)+" "+plural)
 		}
 	}
-	var down, silent, full, behind []string
+	var down, silent, full, behind, stalled []string
 	for _, b := range brokers {
 		switch id := fmt.Sprint(b.ID); {
 		case b.State == brokerDown:
@@ -63,8 +67,12 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 	}
 	for i := range groups {
 		// A group without members is not expected to read.
-		if groups[i].Members > 0 && groups[i].Progress().Trend == observe.FallingBehind {
+		switch p := groups[i].Progress(); {
+		case groups[i].Members == 0:
+		case p.Trend == observe.FallingBehind:
 			behind = append(behind, groups[i].Name)
+		case p.Trend == observe.Stalled && p.Age >= stalledFrom:
+			stalled = append(stalled, groups[i].Name)
 		}
 	}
 	if !hasController {
@@ -80,6 +88,7 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 	}
 	add(full, "broker", "has a nearly full disk", "have nearly full disks")
 	add(behind, "group", "is falling behind", "are falling behind")
+	add(stalled, "group", "is not reading", "are not reading")
 	if len(problems) == 0 {
 		return health{"good", "All is well: every partition has a leader, and all replicas are in sync."}
 	}

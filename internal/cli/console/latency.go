@@ -12,7 +12,7 @@ import (
 // latencyPage has the latency of one API over the last hour, and the slow requests of all APIs.
 type latencyPage struct {
 	Restricted bool               `json:"restricted"` // the user sees only its own slow requests
-	Silent     []int32            `json:"silent"`
+	Gaps       *problem           `json:"gaps"`
 	Count      int64              `json:"count"`
 	Summary    recorder.Quantiles `json:"summary"`
 	Phases     []phaseRow         `json:"phases"`
@@ -52,7 +52,7 @@ func (c *call) latency() (any, error) {
 	}
 	report := c.observe(observe.Query{Slow: true, Latency: true})
 	summary := recorder.Summary(report.Latency, api)
-	page := latencyPage{Restricted: report.Restricted, Silent: append([]int32{}, report.Silent...), Count: summary.Count, Summary: summary.Latency,
+	page := latencyPage{Restricted: report.Restricted, Gaps: gapsOf(report), Count: summary.Count, Summary: summary.Latency,
 		Phases: []phaseRow{}, Points: []latencyPoint{}, Causes: map[string]int{}, Pauses: []pauseRow{}}
 	for phase, q := range summary.Phases {
 		if q.Max > 0 {

@@ -29,6 +29,7 @@ const (
 // overview is the first page.
 type overview struct {
 	Health     health        `json:"health"`
+	Gaps       *problem      `json:"gaps"` // set during an upgrade; Health names brokers that are missing
 	Rate       *observe.Rate `json:"rate"` // of the topics that the user sees; null while it is unknown
 	TopicCount int           `json:"topic_count"`
 	Partitions int           `json:"partitions"`
@@ -145,6 +146,9 @@ func (c *call) overview() (any, error) {
 	}
 	slices.SortFunc(o.Brokers, func(a, b brokerCard) int { return cmp.Compare(a.ID, b.ID) })
 	o.Health = assess(o.Brokers, node.Controller >= 0, topics, report.Groups)
+	if report.Upgrading {
+		o.Gaps = gapsOf(report)
+	}
 	o.addTopics(topics, report, rates)
 	o.addGroups(groups, topics, report)
 	o.addClients(report, rates, groups)
@@ -241,7 +245,7 @@ func (o *overview) addClients(report *observe.Report, rates observe.Rates, group
 	members := map[string]bool{}
 	for _, g := range groups {
 		for _, m := range g.Members {
-			members[m.ClientID] = true
+			members[observe.ShortClientID(m.ClientID)] = true
 		}
 	}
 	writesTo, readsFrom := map[string][]int32{}, map[string][]int32{}

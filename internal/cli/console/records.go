@@ -44,6 +44,7 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 // recordQuery asks for a page of records.
 type recordQuery struct {
 	Topic     string
+	TopicID   string `json:"topic_id"` // of the page that Cursor or Floor is from
 	Partition *int32
 	// Key selects a key. Without Everywhere only the partition that Java's producer chooses is
 	// read.
@@ -56,6 +57,7 @@ type recordQuery struct {
 }
 
 type recordPage struct {
+	TopicID      string          `json:"topic_id"`
 	Rows         []row           `json:"rows"`
 	Cursor       map[int32]int64 `json:"cursor"`
 	Ends         map[int32]int64 `json:"ends"`
@@ -80,7 +82,13 @@ func (c *call) records() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	page := recordPage{Cursor: map[int32]int64{}, Ends: map[int32]int64{}, Partitions: len(t.Partitions)}
+	page := recordPage{TopicID: t.ID.String(), Cursor: map[int32]int64{}, Ends: map[int32]int64{}, Partitions: len(t.Partitions)}
+	if q.TopicID != "" && q.TopicID != page.TopicID {
+		if q.Cursor != nil {
+			return nil, cli.NewFailure(cli.ExitFailed, "new_topic", fmt.Sprintf("topic %q was deleted and created again", t.Topic), "search again")
+		}
+		q.Floor = nil // all records of the new topic are new
+	}
 	if q.Key != "" && q.Partition == nil && !q.Everywhere && len(t.Partitions) > 1 {
 		page.KeyPartition = new(partitionOfKey(&t, []byte(q.Key)))
 		q.Partition = page.KeyPartition
@@ -118,6 +126,12 @@ func (c *call) records() (any, error) {
 		return c.fetch(&t, partition, offset)
 	}
 	page.Rows, page.Bytes = append([]row{}, s.run()...), s.bytes
+	err = page.addPositions(s, &q)
+	return page, err
+}
+
+// addPositions notes where each partition continues after a scan, and which ones were not read.
+func (page *recordPage) addPositions(s *scan, q *recordQuery) error {
 	for _, p := range s.parts {
 		low, high := s.rest(p)
 		if page.Cursor[p.index] = low; s.backward {
@@ -125,9 +139,12 @@ func (c *call) records() (any, error) {
 		}
 		switch {
 		case errors.Is(p.err, kerr.TopicAuthorizationFailed):
-			return nil, fmt.Errorf("%s: %w", t.Topic, p.err)
+			return fmt.Errorf("%s: %w", q.Topic, p.err)
 		case p.err != nil:
 			page.Problems = append(page.Problems, fmt.Sprintf("partition %d was not read: %s", p.index, cli.Explain(p.err).Message))
+			if floor, ok := q.Floor[p.index]; ok && !p.begun {
+				page.Ends[p.index] = int64(floor) // the live view asks for these records again
+			}
 			if !p.begun && p.high == 0 { // its bounds are unknown
 				delete(page.Cursor, p.index)
 				if old, ok := q.Cursor[p.index]; ok {
@@ -139,7 +156,7 @@ func (c *call) records() (any, error) {
 		}
 	}
 	page.Problems, _ = firstOf(page.Problems, 5)
-	return page, nil
+	return nil
 }
 
 // partsOf returns the offsets that a query covers in each partition.

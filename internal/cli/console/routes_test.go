@@ -1,7 +1,9 @@
 package console
 
 import (
+	"errors"
 	"fmt"
+	"math"
 	"runtime"
 	"slices"
 	"strings"
@@ -11,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/cli/client/groupinfo"
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -149,5 +153,78 @@ func TestPictureSumsUp(t *testing.T) {
 	}
 	if got := ask[list[topicRow]](p, "topics?sort=partitions", nil); got.More != 11 || got.Rows[0].Name != "wide" {
 		t.Errorf("topics: %+v first, %d more", got.Rows[0], got.More)
+	}
+}
+
+func TestOffsetsOfADeletedTopicAreNotUsedForItsSuccessor(t *testing.T) {
+	p := start(t)
+	create := func(value string) {
+		p.expect(200, "", "topics", object{"name": "t"})
+		wait.For(t, "a record in the topic", func() bool { return p.do("send", object{"topic": "t", "value": value}).Code == 200 })
+	}
+	create("old")
+	old := p.expectRecords(object{"topic": "t"}, "old")
+	live := object{"topic": "t", "topic_id": old.TopicID, "floor": old.Ends}
+	p.expectRecords(live)
+	_, err := kadm.NewClient(p.client()).DeleteTopic(t.Context(), "t")
+	check(t, err)
+	create("new")
+	p.expectRecords(live, "new")
+	p.expect(409, "created again", "records", object{"topic": "t", "topic_id": old.TopicID, "cursor": old.Cursor})
+}
+
+func TestLiveViewAsksAgainAfterAFailedFetch(t *testing.T) {
+	s := &scan{backward: true, parts: []*part{{low: 5, high: 9, err: errors.New("the leader has changed")}}}
+	page := recordPage{Cursor: map[int32]int64{}, Ends: map[int32]int64{0: 9}}
+	check(t, page.addPositions(s, &recordQuery{Floor: map[int32]offset{0: 5}}))
+	if page.Ends[0] != 5 || len(page.Problems) != 1 {
+		t.Errorf("%+v", page)
+	}
+}
+
+func TestCommitsOutsideOfTheLogAreNoRecords(t *testing.T) {
+	p := start(t)
+	p.expect(200, "", "topics", object{"name": "t", "partitions": 4})
+	p.expect(200, "", "send", object{"topic": "t", "partition": 0})
+	var offsets kadm.Offsets
+	for partition, at := range []int64{math.MaxInt64, math.MaxInt64, -1, math.MinInt64 + 9} {
+		offsets.AddOffset("t", int32(partition), at, -1)
+	}
+	admin := kadm.NewClient(p.client())
+	wait.ForNoError(t, "a commit", func() error { return admin.CommitAllOffsets(t.Context(), "g", offsets) })
+	list, groups := p.node.View().GroupsInTime(true, 100)
+	got := groups[0].Topics[0].Partitions
+	if len(got) != 2 || got[0].Offset+got[1].Offset != 1 {
+		t.Errorf("the rates are computed from %+v", got)
+	}
+	if sum := list.Groups[0].Topics[0].Sum; sum.Lag != 0 || sum.Offset != math.MaxInt64 {
+		t.Errorf("the sum is %+v", sum)
+	}
+	p.expect(200, `"committed_offset":"9223372036854775807"`, "group?group=g", nil)
+}
+
+func TestAMemberWithALongClientIDIsShownOnce(t *testing.T) {
+	id := strings.Repeat("stream-thread", 8)
+	var o overview
+	o.addClients(&observe.Report{}, observe.Rates{Clients: []observe.ClientRate{{ID: observe.ShortClientID(id), Reads: []string{"t"}}}},
+		[]groupinfo.Description{{Members: []groupinfo.Member{{ClientID: id}}}})
+	if len(o.Readers) != 0 {
+		t.Errorf("consumers without a group: %+v", o.Readers)
+	}
+}
+
+func TestHealthNamesAGroupThatDoesNotRead(t *testing.T) {
+	stuck := []observe.GroupTopic{{Partitions: []observe.Committed{{Lag: 5, Age: time.Hour}}, Recent: observe.Flow{Over: time.Minute}}}
+	if got := assess(nil, true, nil, []observe.Group{{Name: "a", Members: 1, Topics: stuck}, {Name: "b", Topics: stuck}}); got.Sentence != "Group a is not reading." {
+		t.Error(got)
+	}
+}
+
+func TestIncompleteNumbersAreNamed(t *testing.T) {
+	if got := gapsOf(&observe.Report{Upgrading: true, Silent: []int32{2}}); got == nil || !strings.Contains(got.Message, "this release") {
+		t.Errorf("during an upgrade: %v", got)
+	}
+	if got := gapsOf(&observe.Report{Restricted: true}); got != nil {
+		t.Errorf("for a user with few rights: %v", got)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/node/observe"
 )
 
@@ -83,6 +84,17 @@ func (c *call) traffic() (*observe.Report, observe.Rates) {
 		s.earlier, s.rates = report, observe.Between(s.earlier, report)
 	}
 	return report, s.rates
+}
+
+// gapsOf returns the reason why the numbers of a report are incomplete, or nil.
+func gapsOf(report *observe.Report) *problem {
+	gaps := *report
+	gaps.Restricted = false // the user sees all that it may see
+	notes := client.ReportGaps(&gaps)
+	if len(notes) == 0 {
+		return nil
+	}
+	return &problem{Code: "incomplete", Message: "The numbers are incomplete: " + strings.Join(notes, "; ") + "."}
 }
 
 // progress is the lag of a group, in numbers and in words.

@@ -75,14 +75,16 @@ func (c *call) topics() (any, error) {
 	}[c.param("sort")]; key != nil {
 		slices.SortStableFunc(rows, func(a, b topicRow) int { return cmp.Compare(key(b), key(a)) })
 	}
-	return listOf(rows), nil
+	l := listOf(rows)
+	l.Problem = gapsOf(report)
+	return l, nil
 }
 
 // list has the first rows of a list.
 type list[T any] struct {
 	Rows    []T      `json:"rows"`
 	More    int      `json:"more"`
-	Problem *problem `json:"problem"` // the reason why rows are missing
+	Problem *problem `json:"problem"` // the reason why rows or numbers are missing
 }
 
 func listOf[T any](rows []T) (l list[T]) {

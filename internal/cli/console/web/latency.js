@@ -22,8 +22,7 @@ export function LatencyPage({ params }) {
     <${Heading} title="Latency">
       <${Tabs} label="Requests" page="latency" params=${params} name="api" tabs=${[["", "Produce"], ["Fetch", "Fetch"], ["Other", "Other"]]} />
     <//>
-    <${Alert} problem=${problem} />
-    ${l?.silent.length ? html`<${Alert} problem=${{ message: `The requests of broker ${l.silent.join(", ")} are missing, because it has not answered.` }} />` : null}
+    <${Alert} problem=${problem ?? l?.gaps} />
     ${l?.restricted && html`<p class="note">You see only your own slow requests. The others, and the percentiles, need the right to describe the cluster.</p>`}
     ${l && !l.restricted && html`
       <div class="figures">

@@ -16,7 +16,7 @@ export function OverviewPage() {
   const controls = demo.data && { state: demo.data, busy: action.busy, act: (body) => void action.run(() => post("demo", body).then(demo.reload)) };
   return html`
     <${Heading} title="Overview">${o && !problem && html`<p class=${`health ${o.health.level}`} role="status">${visible(o.health.sentence)}</p>`}<//>
-    <${Alert} problem=${problem ?? action.problem} />
+    <${Alert} problem=${problem ?? action.problem ?? o?.gaps} />
     ${o && html`
       <div class="figures">
         <${Figure} label="Records in" value=${o.rate ? `${rounded(o.rate.records_in)}/s` : none} />

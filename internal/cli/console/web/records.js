@@ -37,7 +37,7 @@ function useRecords(query, live, round) {
     try {
       for (let found = 0; !now.last || (!live && found < pageRows && Number(now.last.remaining) > 0);) {
         /** @type {RecordPage} */
-        const page = await post("records", { ...query, cursor: now.last?.cursor }, signal);
+        const page = await post("records", { ...query, topic_id: now.last?.topic_id, cursor: now.last?.cursor }, signal);
         found += page.rows.length;
         setReading(now = { ...now, rows: [...now.rows, ...page.rows].slice(-keptRows), last: page, bytes: now.bytes + page.bytes });
       }
@@ -46,13 +46,16 @@ function useRecords(query, live, round) {
     }
     if (signal.aborted) return;
     setReading(now = { ...now, running: false });
-    for (let floor = live && now.last?.ends; floor;) {
+    if (!live) return;
+    for (;;) {
       await rest(500);
       try {
         /** @type {RecordPage} */
-        const page = await post("records", { ...query, floor }, signal);
-        floor = page.ends;
-        now = { ...now, rows: [...page.rows, ...now.rows].slice(0, liveRows), last: page, skipped: now.skipped + BigInt(page.remaining), problem: undefined };
+        const page = await post("records", { ...query, topic_id: now.last?.topic_id, floor: now.last?.ends }, signal);
+        // The view starts again if the topic is new, or if no read has succeeded before.
+        now = page.topic_id === now.last?.topic_id
+          ? { ...now, rows: [...page.rows, ...now.rows].slice(0, liveRows), last: page, skipped: now.skipped + BigInt(page.remaining), problem: undefined }
+          : { ...nothingRead, running: false, rows: page.rows, last: page };
       } catch (error) {
         now = { ...now, problem: problemOf(error) };
       }

@@ -23,6 +23,7 @@ interface ClientCard { id: string; host: string; bytes: number; topics: string[]
 interface MemberCard { id: string; name: string; count: number; assignment: Assigned[] | null }
 interface GroupCard extends GroupSummary { members: MemberCard[]; more_members: number; brokers: number[] }
 interface Overview {
+  gaps: Problem | null;
   health: { level: string; sentence: string }; rate: Rate | null; topic_count: number; partitions: number;
   brokers: BrokerCard[]; topics: TopicCard[]; producers: ClientCard[]; more_producers: number;
   readers: ClientCard[]; more_readers: number; groups: GroupCard[]; more_groups: number;
@@ -43,7 +44,7 @@ interface Row {
 }
 type Offsets = Record<number, Int>;
 interface RecordPage {
-  rows: Row[]; cursor: Offsets; ends: Offsets; remaining: Int; bytes: number; partitions: number;
+  topic_id: string; rows: Row[]; cursor: Offsets; ends: Offsets; remaining: Int; bytes: number; partitions: number;
   key_partition: number | null; problems: string[];
 }
 
@@ -66,7 +67,7 @@ interface Slow {
   phases_ns: Record<string, number>; cause: string; similar: number;
 }
 interface Latency {
-  restricted: boolean; silent: number[]; count: number; summary: Quantiles; phases: (Quantiles & { name: string })[];
+  restricted: boolean; gaps: Problem | null; count: number; summary: Quantiles; phases: (Quantiles & { name: string })[];
   points: (Quantiles & { at: number })[]; causes: Record<string, number>; slow: List<{ request: Slow; sentence: string }>;
   pauses: { at: string; node: number; sentence: string }[];
 }
