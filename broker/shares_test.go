@@ -230,8 +230,11 @@ func TestDeliveriesSurviveAKill(t *testing.T) {
 	w.session = 0
 	w.gets("a/2 d/1", 10)
 	groups := n.View().ListGroups(true, 100).Groups
-	if len(groups) != 1 || fmt.Sprint(groups[0].Topics) != "[{jobs {-1 2 2} [{0 2 2}]}]" {
-		t.Errorf("the metrics have %+v", groups)
+	if len(groups) != 1 || len(groups[0].Topics) != 1 {
+		t.Fatalf("the metrics have %+v", groups)
+	}
+	if topic := groups[0].Topics[0]; fmt.Sprintln(topic.Topic, topic.Sum, topic.Partitions) != "jobs {-1 2 2} [{0 2 2}]\n" {
+		t.Errorf("the metrics have %+v", topic)
 	}
 }
 
