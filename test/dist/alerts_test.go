@@ -86,12 +86,16 @@ func TestDeployDashboardAndRollingRestart(t *testing.T) {
 		c.awaitHealth()
 		p.await("count(millrace_build_info) == 3")
 	}
-	p.await(`absent(ALERTS{alertname=~"Millrace.*"})`)
-	p.expectNone(`last_over_time(ALERTS{alertname=~"Millrace.*", alertstate="firing"}[1h])`)
+	p.await(`absent(ALERTS{alertname=~"Millrace.*", ` + ownDisks + `})`)
+	p.expectNone(`last_over_time(ALERTS{alertname=~"Millrace.*", alertstate="firing", ` + ownDisks + `}[1h])`)
 	// These conditions must not even hold for a moment.
 	p.expectNone(`last_over_time(ALERTS{alertname=~"Millrace(PartitionsOffline|UnderMinISR)"}[1h])`)
 	orders.verify(t, c.access())
 }
+
+// ownDisks leaves out the alert about the disk of the machine that runs the test, which may be nearly
+// full. The test of that alert gives a node a disk of its own.
+const ownDisks = `directory!="/var/lib/millrace"`
 
 func TestDeployEachAlertFiresOnItsFault(t *testing.T) {
 	t.Parallel()
@@ -102,7 +106,7 @@ func TestDeployEachAlertFiresOnItsFault(t *testing.T) {
 	// expect causes a fault, which must fire alerts that have not fired just before.
 	expect := func(fault func(), alerts ...string) {
 		t.Helper()
-		const firing = `ALERTS{alertname="Fast%s", alertstate="firing"}`
+		const firing = `ALERTS{alertname="Fast%s", alertstate="firing", ` + ownDisks + `}`
 		for _, name := range alerts {
 			p.await("absent(" + fmt.Sprintf(firing, name) + ")")
 		}
