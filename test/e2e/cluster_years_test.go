@@ -299,9 +299,9 @@ func outliveFounders(t *testing.T, kills bool) {
 	f.write(filepath.Join(f.disks(3)[0], "millrace-secure-authority.pem"), f.file(1, "millrace-secure-authority.pem"))
 	f.keeper = 3
 	f.nodes[1].stop()
-	if kills { // a decommission moves only the replicas of its node, and a topic has come since the first plan
-		f.run(0, "cluster rebalance --yes")
-	}
+	// A decommission moves only the replicas of its node. Another node stays short of replicas if it
+	// has most of these partitions already.
+	f.run(0, "cluster rebalance --yes")
 	f.expectEven(4, 2, 3, 4)
 	flowing()
 
