@@ -15,12 +15,12 @@ type readers struct {
 	lagged  atomic.Int64
 	knownTo atomic.Int64 // ms until which the log counts as having readers
 
-	followed atomic.Bool // lagging is not empty
+	followed atomic.Bool // cursors is not empty
 	mu       sync.Mutex
-	lagging  []cursor
+	cursors  []cursor
 }
 
-// cursor is the last read of a lagging reader, in the numbers of CacheShare.appended.
+// cursor is the last read of a reader, in the numbers of CacheShare.appended.
 type cursor struct {
 	from, to int64
 	knownTo  int64 // ms
@@ -44,12 +44,12 @@ func (s *Segment) noteReader(start, end int64) {
 	// A reader lags if the buffers of direct writes could not serve it. It is left to the disk if the
 	// budget is too small for it.
 	lag := sh.appended.Load() - (origin + start)
-	lags := lag > sh.cache.ring.Reach() && lag <= sh.cache.most
-	if lags {
+	keep := lag <= sh.cache.most
+	if keep && lag > sh.cache.ring.Reach() {
 		r.lagged.Add(end - start)
 	}
-	// A log that spills keeps no window, so a reader that has caught up still needs its cursor.
-	if keep := lags || lag <= sh.cache.most && sh.spills.Load(); keep || r.followed.Load() {
+	// A reader at the end has a cursor too, because it may pause for longer than the window lasts.
+	if keep || r.followed.Load() {
 		r.move(cursor{origin + start, origin + end, knownTo}, keep)
 	}
 }
@@ -58,18 +58,18 @@ func (s *Segment) noteReader(start, end int64) {
 func (r *readers) move(next cursor, keep bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if i := slices.IndexFunc(r.lagging, func(c cursor) bool { return c.from <= next.from && next.from <= c.to }); i >= 0 {
-		r.lagging = slices.Delete(r.lagging, i, i+1)
+	if i := slices.IndexFunc(r.cursors, func(c cursor) bool { return c.from <= next.from && next.from <= c.to }); i >= 0 {
+		r.cursors = slices.Delete(r.cursors, i, i+1)
 	}
 	if keep {
 		i := 0
-		for i < len(r.lagging) && r.lagging[i].from < next.from {
+		for i < len(r.cursors) && r.cursors[i].from < next.from {
 			i++
 		}
-		r.lagging = slices.Insert(r.lagging, i, next)
-		r.lagging = r.lagging[:min(len(r.lagging), maxCursors)]
+		r.cursors = slices.Insert(r.cursors, i, next)
+		r.cursors = r.cursors[:min(len(r.cursors), maxCursors)]
 	}
-	r.followed.Store(len(r.lagging) > 0)
+	r.followed.Store(len(r.cursors) > 0)
 }
 
 // any reports whether the log has been read lately.
@@ -82,11 +82,11 @@ func (r *readers) lowest(now int64) (number int64, ok bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lagging = slices.DeleteFunc(r.lagging, func(c cursor) bool { return now >= c.knownTo })
-	if r.followed.Store(len(r.lagging) > 0); len(r.lagging) == 0 {
+	r.cursors = slices.DeleteFunc(r.cursors, func(c cursor) bool { return now >= c.knownTo })
+	if r.followed.Store(len(r.cursors) > 0); len(r.cursors) == 0 {
 		return 0, false
 	}
-	return r.lagging[0].from, true
+	return r.cursors[0].from, true
 }
 
 // readAhead loads the bytes behind a large slice in the background, while its reader sends it. It

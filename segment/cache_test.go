@@ -229,6 +229,17 @@ func TestALaggingReaderKeepsItsPagesWithinTheBudget(t *testing.T) {
 	held(3000+readerMemory, 16*mib)
 }
 
+func TestAReaderThatPausesAtTheEndKeepsItsPages(t *testing.T) {
+	c := NewCache(CacheOptions{Bytes: 32 * mib, BufferBytes: mib}) // a window of 16 MiB, and 23 MiB in all
+	s := newStream(t, worlds(t)[1], c, false)
+	s.grow(mib)
+	s.read(s.NextOffset()-1, 100)
+	s.grow(20 * mib)
+	if c.Tick(1000); c.Stats().Pages < 20*mib {
+		t.Errorf("%d bytes are held for a reader that is 20 MiB behind", c.Stats().Pages)
+	}
+}
+
 func TestAFollowerKeepsPagesOnlyForReaders(t *testing.T) {
 	c := smallCache()
 	s := newStream(t, worlds(t)[1], c, false)
