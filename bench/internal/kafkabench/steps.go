@@ -26,7 +26,7 @@ func (st step) is(name string) bool { return name == st.table || name == st.tabl
 // steps returns all steps, in the order of the rows of each table. The steps with one node come
 // first, so that Kafka is warmed up only twice.
 func (s *session) steps() []step {
-	single := bench.Spec{Rate: 10_000, Producers: 4, Partitions: 4, Duration: 8 * time.Second}
+	single := bench.Spec{Rate: 5000, Producers: 4, Partitions: 4, Duration: 8 * time.Second}
 	bulk := bench.Spec{Rate: 50_000, BatchRecords: 64, Producers: 4, Partitions: 4, Consume: "after"}
 	backlog := bench.Spec{Rate: 1000, BatchRecords: 250, Producers: 4, Partitions: 4, Consumers: 2, Backlog: 2e9, Duration: 4 * time.Second}
 	smallBacklog, compressed := backlog, bulk
@@ -36,8 +36,8 @@ func (s *session) steps() []step {
 	shared := bench.Spec{Mode: "kgo", GroupProtocol: true, GroupType: "share", Rate: 1000, BatchRecords: 100, Partitions: 4, Consumers: 4, Backlog: 400e6, Duration: 8 * time.Second}
 	latencies := func(id string) []figure {
 		return []figure{
-			metric("e2e.p50", "10,000 single records/s, produce to consume, p50"), metric("e2e.p99", "10,000 single records/s, produce to consume, p99").quoted(id),
-			metric("e2e.p99.9", "10,000 single records/s, produce to consume, p99.9"), metric("cpu_per_request", "10,000 single records/s, CPU per record"),
+			metric("e2e.p50", "5,000 single records/s, produce to consume, p50"), metric("e2e.p99", "5,000 single records/s, produce to consume, p99").quoted(id),
+			metric("e2e.p99.9", "5,000 single records/s, produce to consume, p99.9"), metric("cpu_per_request", "5,000 single records/s, CPU per record"),
 		}
 	}
 	cpuPerGB := metric("cpu_per_gb", "CPU per GB at 50 MB/s in batches of 64")

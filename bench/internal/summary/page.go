@@ -75,7 +75,7 @@ func (s *Summary) quoted() (rows []Row, err error) {
 // lead returns the first paragraphs.
 func (s *Summary) lead(quoted []Row) string {
 	peak, latency := quoted[0], quoted[1]
-	lead := wrap(fmt.Sprintf("With default settings one node of Millrace takes %s, and one of Apache Kafka 4.4 takes %s. At 10,000 records/s, "+
+	lead := wrap(fmt.Sprintf("With default settings one node of Millrace takes %s, and one of Apache Kafka 4.4 takes %s. At 5,000 records/s, "+
 		"99 %% arrive within %s; with Kafka, %s.", peak.cell(1), peak.cell(0), latency.cell(1), latency.cell(0)), "")
 	lead += "\n" + wrap(fmt.Sprintf("Every figure is from one run of `make bench-kafka` with commit %s on %s.", s.Commit, s.Date), "")
 	if s.Small {
