@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -29,6 +30,10 @@ func TestToolsReadTheJournal(t *testing.T) {
 		left := w.mem().CrashClone(rand.New(rand.NewPCG(uint64(keep), 2)), keep)
 		if !HasJournal(left, "/data") {
 			t.Fatal("there is no journal")
+		}
+		// Kafka does not know the journal, and refuses only by the version.
+		if meta, err := readFile(left, "/data/"+metaName); !bytes.Contains(meta, []byte("version=2\n")) {
+			t.Errorf("%d %% kept: %s does not have version 2: %q, %v", keep, metaName, meta, err)
 		}
 		files, err := WithJournal(left, "/data")
 		if err != nil {

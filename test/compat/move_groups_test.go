@@ -83,6 +83,11 @@ func describedGroups(t *testing.T, addr string) (groups []map[string]any, settle
 		slices.SortFunc(g["members"].([]any), func(a, b any) int {
 			return strings.Compare(a.(map[string]any)["id"].(string), b.(map[string]any)["id"].(string))
 		})
+		// The age of a lag grows, and Kafka does not report it.
+		delete(g, "age_ms")
+		for _, p := range g["partitions"].([]any) {
+			delete(p.(map[string]any), "age_ms")
+		}
 		settled = settled && g["state"] == "Stable" && g["group_epoch"] == g["assignment_epoch"]
 	}
 	return append(document.Groups, map[string]any{"standbys": settings.String()}), settled

@@ -142,7 +142,7 @@ func TestReportInABrowser(t *testing.T) {
 			const mark = key.ownerSVGElement.querySelector('.curve.s' + key.dataset.series + ':not(.key *)');
 			return {Tip: document.getElementById('tip').textContent, Hidden: getComputedStyle(mark).display === 'none', Pressed: key.getAttribute('aria-pressed')};
 		})()`, &did)
-		if !strings.Contains(did.Tip, "second") || !strings.Contains(did.Tip, "largest hiccup") || !did.Hidden || did.Pressed != "false" {
+		if !strings.Contains(did.Tip, "second") || !strings.Contains(did.Tip, "longest pause") || !did.Hidden || did.Pressed != "false" {
 			t.Errorf("%d wide: over a second stands %q; a legend that was pressed hides its line: %v, and says so: %q", width, did.Tip, did.Hidden, did.Pressed)
 		}
 		light, _, _, _ := pictures["light"].At(2, 2).RGBA()

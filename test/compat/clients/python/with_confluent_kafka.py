@@ -132,7 +132,7 @@ def assign(flags):
 
 
 def seek(flags):
-    c, topic = new_consumer({**flags, "group": "seek"}), flags["topic"]
+    c, topic = new_consumer(contract.Flags(flags, group="seek")), flags["topic"]
     partitions = c.list_topics(topic, timeout=PATIENCE).topics[topic].partitions
     found = c.offsets_for_times([ck.TopicPartition(topic, p, flags.int("timestamp")) for p in partitions], timeout=PATIENCE)
     for p in found:
