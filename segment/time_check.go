@@ -32,8 +32,10 @@ func (r *reader) checkLastTime(offsets index.Offsets, timestamp, offset, end int
 	}
 	for at < end {
 		b, err := r.header(at)
-		if err != nil {
+		if isCorrupt(err) {
 			return nil // readers of the damaged part get the error
+		} else if err != nil {
+			return err
 		}
 		if stampOf(b) > max(timestamp, record.NoTimestamp) {
 			return &index.CheckError{Reason: fmt.Sprintf("the time index ends with timestamp %d, but offset %d has %d", timestamp, b.LastOffset(), stampOf(b))}
