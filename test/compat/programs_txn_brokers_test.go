@@ -38,6 +38,8 @@ type txnBrokers struct {
 func startTransactional(t *testing.T, more ...string) *txnBrokers {
 	t.Helper()
 	b, settings := &txnBrokers{t: t}, []string{quickAborts, "group.initial.rebalance.delay.ms=0", "group.streams.initial.rebalance.delay.ms=0",
+		// A new coordinator starts all sessions again, so a killed member must expire between two faults.
+		"group.consumer.min.session.timeout.ms=6000", "group.consumer.session.timeout.ms=6000",
 		"group.streams.min.session.timeout.ms=6000", "group.streams.session.timeout.ms=6000"}
 	settings = append(settings, more...)
 	switch {

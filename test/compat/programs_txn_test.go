@@ -3,6 +3,7 @@
 package compat
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -394,9 +395,18 @@ func sum(t *testing.T, addr, protocol string) {
 func feed(t *testing.T, addr string) {
 	const count = 3000
 	topic := fresh(t, addr, "fed", 2)
+	var worker *process
 	start := func() *process {
-		return program{name: "connect", argv: compatJava(t, "Source")}.start(t, addr, "feed", "--topic", topic, "--count", itoa(count))
+		worker = program{name: "connect", argv: compatJava(t, "Source")}.start(t, addr, "feed", "--topic", topic, "--count", itoa(count))
+		return worker
 	}
+	defer func() {
+		if t.Failed() {
+			var open bytes.Buffer
+			err := try(t, time.Minute, nil, &open, &open, millrace, "txn", "list", "-b", addr)
+			t.Logf("the last worker has ended: %v\n%s\ntransactions (%v):\n%s", worker.over(), tail(worker.stderr.String(), 60), err, &open)
+		}
+	}()
 	come := func(n int) {
 		t.Helper()
 		wait.For(t, itoa(n)+" records", func() bool { return len(committedRecords(t, addr, topic)) >= n })
