@@ -21,8 +21,11 @@ final class Source {
             flags.put(args[i].substring(2), args[i + 1]);
         }
         Feed.LIMIT.set(Integer.parseInt(flags.get("count")));
+        // A worker reads its offsets topic to the end before it fences the old tasks. If a killed task has an open transaction there,
+        // the worker waits for the timeout of that transaction.
         Connect<?> worker = Pipes.worker(flags.get("bootstrap"), "source-of-" + flags.get("topic"),
-            Map.of("exactly.once.source.support", "enabled", "session.timeout.ms", "6000", "offset.flush.interval.ms", "100"));
+            Map.of("exactly.once.source.support", "enabled", "session.timeout.ms", "6000", "offset.flush.interval.ms", "100",
+                "producer.transaction.timeout.ms", "20000"));
         HttpRequest connector = HttpRequest.newBuilder(URI.create(worker.rest().serverUrl().toString().replaceAll("/$", "") + "/connectors/feed/config"))
             .header("Content-Type", "application/json")
             .PUT(HttpRequest.BodyPublishers.ofString("{\"connector.class\":\"compat.Feed\",\"tasks.max\":\"2\",\"topic\":\"" + flags.get("topic") + "\"}")).build();
