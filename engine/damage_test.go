@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/internal/vfs"
@@ -153,5 +154,28 @@ func TestReadAtTheEndOfAShortSegment(t *testing.T) {
 			}
 		}
 		w.close()
+	}
+}
+
+// A compacted log may have gaps, so a damaged base offset looks valid. A consumer that gets the batch
+// would skip all records up to that offset.
+func TestRecoveryRefusesABatchInsideTheNextSegment(t *testing.T) {
+	w := memWorld(t).open()
+	c := Config{SegmentBytes: 20 << 10, Compacted: true}
+	l := w.d.Log("t", testID, 0, c)
+	for range 6 {
+		w.mustAppend(l, batch(1, 5000, w.now), 0)
+	}
+	size := l.view.Load().segments[0].Size() / 4
+	w.close()
+	w.spoil(segment.Path("", 0, ".log"), 3*size+7, 200)
+	for _, name := range []string{"millrace-logs", ".kafka_cleanshutdown", "recovery-point-offset-checkpoint"} {
+		if err := w.fs.Remove("/data/" + name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, err := w.read(w.open().d.Log("t", testID, 0, c), 3, 6)
+	if err == nil || !strings.Contains(err.Error(), "ends at offset 201, but the next one begins at 4") {
+		t.Errorf("the read returns %v", err)
 	}
 }

@@ -228,6 +228,10 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		if i+1 == len(ls.bases) {
 			break
 		}
+		if s.NextOffset() > next { // no checksum covers the base offset of a batch
+			return total, &segment.CorruptError{Path: l.path(offsetName(base, logSuffix)), Position: rec.Position,
+				Err: fmt.Errorf("the segment ends at offset %d, but the next one begins at %d", s.NextOffset(), next)}
+		}
 		if rec.Cut > 0 || s.NextOffset() < next && (!gaps || next > whole) {
 			return total, l.dropSegments(o, ls.bases[i+1:], mark)
 		}

@@ -58,6 +58,8 @@ type recovery struct {
 	gaps         bool
 	// verifiedEpoch is the largest leader epoch in the verified parts so far.
 	verifiedEpoch int32
+	// mayAcceptMore means that a batch was refused only for an epoch below the mark.
+	mayAcceptMore bool
 }
 
 // Recover returns the log of a partition, or an error that wraps ErrDamaged.
@@ -81,7 +83,7 @@ func (d *Directory) Recover(topic Topic, partition int32) (*Log, error) {
 		r.mark = r.log.End
 	} else if r.log.HasUnseenDamage {
 		return r.log, nil // a start takes the shortcut or not, depending on the place of the damage
-	} else if err := r.takeBatches(bases); err != nil {
+	} else if err := r.takeBatches(bases); err != nil && !r.mayAcceptMore {
 		return nil, err
 	}
 	r.log.Start = min(max(r.log.Start, bases[0]), r.log.End)
@@ -255,6 +257,9 @@ func (r *recovery) takeBatches(bases []int64) error {
 		if err != nil {
 			return err
 		}
+		if next > limit {
+			return damaged("segment %d ends at %d, inside the next one", bases[i], next)
+		}
 		r.log.End = next
 		if isLast || torn || next < limit && !(r.gaps && limit <= gapsBelow) {
 			if limit < r.mark {
@@ -322,7 +327,7 @@ func (r *recovery) isAcceptable(b Batch, base int64) bool {
 	}
 	for _, earlier := range r.log.Batches {
 		if b.Magic() == 2 && b.LeaderEpoch() < earlier.LeaderEpoch() {
-			r.log.HasUnseenDamage = true // a start may not know the epochs below the mark
+			r.log.HasUnseenDamage, r.mayAcceptMore = true, true // a start may not know the epochs below the mark
 			return false
 		}
 	}
