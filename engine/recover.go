@@ -181,6 +181,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 	}
 	redo := redoReader{l: l}
 	defer redo.close()
+	verifiedEpoch := int32(record.NoLeaderEpoch) // an entry of format 0 or 1 does not lower it
 	for ; i < len(ls.bases); i++ {
 		base, next := ls.bases[i], int64(math.MaxInt64)
 		if i+1 < len(ls.bases) {
@@ -190,7 +191,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		ro := segment.RecoverOptions{
 			From:     verified,
 			Durable:  l.syncedTo.Load(),
-			MinEpoch: o.lowestEpoch(mark <= base),
+			MinEpoch: max(o.lowestEpoch(mark <= base), verifiedEpoch),
 			// Without the table and the checkpoint of the cleaner, only the batches show that a topic
 			// was compacted once. Compaction leaves the last segment alone.
 			Holes:          gaps || unmarked && i+1 < len(ls.bases),
@@ -212,7 +213,9 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 				l.record.hasOffsetGaps = true
 				l.tableMu.Unlock()
 			}
-			expected = b.NextOffset()
+			if expected = b.NextOffset(); expected > verified {
+				verifiedEpoch = max(verifiedEpoch, b.LeaderEpoch())
+			}
 			if b.BaseOffset() >= from {
 				o.replay(b)
 			}

@@ -2,8 +2,10 @@ package engine
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"math"
 	"slices"
 
@@ -17,7 +19,8 @@ import (
 // is complete where this process has appended or replayed the batches, and where it matches its sum
 // in millrace-aborts. All other offsets are checked when they are first needed: each abort marker
 // must have an entry. If one has none, the batches are replayed from the nearest producer snapshot.
-// A reader that begins inside a segment needs only the markers from its first offset on.
+// A reader that begins inside a segment needs only the markers from its first offset on. Only a
+// replay confirms the first offset of an entry, so it also follows where it reads little more.
 //
 // A check reads without the locks of the log, so appends and rolls continue. It needs no free
 // space: an index that cannot be written stays in memory.
@@ -185,6 +188,7 @@ type txnCheck struct {
 	t        txnIndex
 	scanner  segment.Scanner
 	damaged  bool // some batches could not be read
+	faulty   bool // the index has a wrong entry or lacks one
 }
 
 // nextCheck returns the first work for a segment that begins at or above an offset, or nil.
@@ -214,7 +218,7 @@ func (c *txnCheck) run() (err error) {
 	entries := c.t.entries()
 	entries = entries[:searchAborted(entries, c.t.checkTo)]
 	right, onlyEnd := entries, false
-	if c.t.wantCheck && !c.t.mismatch && c.t.wantFrom > c.t.sum.to {
+	if c.t.wantCheck && !c.t.mismatch && c.t.wantFrom > c.t.sum.to && !c.isSmall() {
 		var found comparison
 		found, err = c.compare(entries, c.t.wantFrom)
 		onlyEnd = !found.wrong && !found.missing && !c.damaged
@@ -245,7 +249,11 @@ func (c *txnCheck) run() (err error) {
 	file := o.txns[i].Txn
 	rebuilt := c.t.wantCheck && o.txns[i].unchecked && !slices.Equal(right, entries)
 	if rebuilt {
-		l.dir.o.Log.Warn("transaction index rebuilt", "topic", l.topic, "partition", l.partition, "baseOffset", c.t.sum.from,
+		level := slog.LevelInfo // the old entries may only have known records that are gone
+		if c.faulty {
+			level = slog.LevelWarn
+		}
+		l.dir.o.Log.Log(context.Background(), level, "transaction index rebuilt", "topic", l.topic, "partition", l.partition, "baseOffset", c.t.sum.from,
 			"entries", len(right), "entriesBefore", len(entries))
 		if file == nil {
 			file = index.NewTxn(l.dir.fs, l.path(offsetName(c.t.sum.from, txnIndexSuffix)))
@@ -305,8 +313,10 @@ func (c *txnCheck) compare(entries []index.Aborted, from int64) (found compariso
 	return found, err
 }
 
-// complete returns the right entries below checkTo. It keeps the given ones unless they are known
-// to be wrong, because they may know records that are deleted or damaged by now.
+func (c *txnCheck) isSmall() bool { return c.segments[c.at].Size() < smallLog }
+
+// complete returns the right entries below checkTo. Beside damage it keeps the given ones, because
+// they may know records that cannot be read.
 func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
 	found := comparison{wrong: c.t.mismatch}
 	if !found.wrong {
@@ -318,11 +328,13 @@ func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
 			c.t.reach = c.t.checkTo
 		}
 	}
-	if !found.wrong && !found.missing {
+	c.faulty = found.wrong || found.missing
+	unconfirmed := searchAborted(entries, c.t.sum.to) < len(entries)
+	if !c.faulty && !(unconfirmed && (c.t.sum.to == c.t.sum.from || c.isSmall())) {
 		return entries, nil
 	}
 	replayed, err := c.replay(c.t.checkTo)
-	if err != nil || found.wrong && !c.damaged {
+	if err != nil || !c.damaged {
 		return replayed, err
 	}
 	both := slices.Concat(entries, replayed)
