@@ -67,12 +67,13 @@ bench: build ## the short suite in 90 s, with a table and a report (BENCHFLAGS="
 	@mkdir -p dist
 	@env -u MILLRACE_BROKERS $(BIN) bench suite short --again -1 --allow-disturbed --html dist/bench.html $(BENCHFLAGS)
 
-gate: build ## nine workloads against the limits in bench/goals*.yaml, which suit any machine
+gate: build ## nine workloads against the limits in bench/goals*.yaml, which suit any machine, and the cost of the recorder
 	@rm -rf dist/gate; mkdir -p dist
 	@env -u MILLRACE_BROKERS $(BIN) bench suite smoke --allow-disturbed --dir dist/gate || [ $$? = 4 ] # 4: a generator was the limit; the gate reports it
 	@$(BIN) bench gate --allow-disturbed bench/goals.yaml dist/gate
 	@env -u MILLRACE_BROKERS $(BIN) bench suite replicas --cell R3-20mb --cell R3-lone --allow-disturbed --dir dist/gate/replicas || [ $$? = 4 ]
 	@$(BIN) bench gate --allow-disturbed bench/goals-replicas.yaml dist/gate/replicas
+	$(GO) test ./broker -vet=off -count=1 -v -run TestTheRecorderCostsLittleCPU -alone
 
 bench-kafka: build ## measure every table of BENCHMARKS.md beside Apache Kafka and write the page; an hour, resumable; SMALL=1 DIR=folder: only try it there
 	@test/compat/setup.sh kafka

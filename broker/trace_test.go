@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"io"
 	"net/netip"
@@ -17,7 +18,6 @@ import (
 	"github.com/millrace/millrace/internal/base/invariant"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/recorder"
-	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -236,13 +236,14 @@ func cpuTime(t *testing.T, clock int32) time.Duration {
 	return time.Duration(ts.Nano())
 }
 
+var alone = flag.Bool("alone", false, "no other test runs on this machine")
+
 // One connection sends requests of 1 KiB in short turns, with and without the recorder. Requests of
 // other nodes are not recorded, which gives the switch. The reading of the clock after the handler
 // happens in both cases, so its time is added.
 func TestTheRecorderCostsLittleCPU(t *testing.T) {
-	effort.OnlyFull(t, "measures CPU time")
-	if invariant.Enabled {
-		t.Skip("the race detector changes the costs")
+	if !*alone {
+		t.Skip("measures CPU time, so no other test may run beside it: `make gate` runs it")
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
