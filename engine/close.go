@@ -240,6 +240,11 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 			return err
 		}
 	}
+	if o.changed && sync { // Kafka does not read the table, so only this file tells it the topic
+		if err := l.syncFile(partitionName); err != nil {
+			return err
+		}
+	}
 	if o.changed && o.producersNew < end {
 		list := o.producers.Sorted()
 		bases := o.bases()
@@ -278,7 +283,12 @@ func (l *Log) dropOutdatedEpochs(o *opened) error {
 	if o.epochsDirty {
 		return l.unlink(epochsName)
 	}
-	f, err := l.dir.fs.OpenFile(l.path(epochsName), os.O_RDWR, 0)
+	return l.syncFile(epochsName)
+}
+
+// syncFile syncs a file in the folder of the log, if it exists.
+func (l *Log) syncFile(name string) error {
+	f, err := l.dir.fs.OpenFile(l.path(name), os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -425,7 +425,6 @@ func (w *world) stop(how, argument byte) (kept [2]int64) {
 	_ = w.dir.Close(false) // gives back the buffers; it fails if the directory is closed or offline
 	w.files, w.jobs, w.dying = left, nil, false
 	if how == 'S' {
-		w.partitions[0].wasSynced, w.partitions[1].wasSynced = false, false // the slots no longer count
 		w.files.write(w.t, ".kafka_cleanshutdown", []byte(`{"version":0,"brokerEpoch":-1}`))
 		if argument%2 == 1 { // a crash of Kafka
 			w.files.write(w.t, ".kafka_cleanshutdown", []byte(`{"millrace":0}`))
