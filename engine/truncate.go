@@ -103,7 +103,7 @@ func (l *Log) truncate(o *opened, offset int64) error {
 	last := kept[keep-1]
 	var cut *segment.Segment // the last segment, if it was cut and another one follows
 	var err error
-	if last.NextOffset() > offset {
+	if last.NextOffset() > offset || last.Base() == offset { // an empty segment before a gap is active again
 		if last, err = last.TruncateTo(offset); err == nil {
 			kept[keep-1] = last
 			if last.NextOffset() < offset {
