@@ -393,6 +393,10 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return name, err
 	}
+	// The folder must not return after a power failure, when its slot no longer names the topic.
+	if err := l.dir.fs.SyncDir(l.dir.o.Path); err != nil {
+		return name, err
+	}
 	if l.slot >= 0 {
 		err := l.dir.table.release(l.slot)
 		l.slot = -1
@@ -404,11 +408,7 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 	if err := l.dir.forgetCleaned(l.folder); err != nil {
 		return name, err
 	}
-	// After a power failure the folder of a deleted topic must not return. Its marks must not apply
-	// to a new topic with the same name.
-	if err := l.dir.fs.SyncDir(l.dir.o.Path); err != nil {
-		return name, err
-	}
+	// The marks must not apply to a new topic with the same name.
 	if err := l.dir.table.sync(); err != nil {
 		return name, err
 	}

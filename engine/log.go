@@ -266,9 +266,8 @@ func (l *Log) initialize(d *Dir) {
 		}
 	} else if ok {
 		// The folder belongs to an earlier topic of this name. Opening the log renames the folder.
-		// Its slot in the table is free.
-		_ = d.table.release(f.slot)
-		l.foreign = true
+		// Until then the slot stays, because it may be all that names the earlier topic.
+		l.slot, l.foreign = f.slot, true
 		l.takeRedoLocked()
 	} else {
 		l.logStart.Store(max(0, d.mu.kafka.logStarts[l.folder]))

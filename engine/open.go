@@ -245,6 +245,12 @@ func (l *Log) checkMetadata() (otherTopic bool, err error) {
 	case err != nil:
 		l.dir.o.Log.Warn("partition.metadata rewritten", "topic", l.topic, "partition", l.partition, "err", err)
 		return false, unlessFull(l.writeMetadata())
+	case l.foreign && id == l.id: // only the slot is from the earlier topic
+		l.tableMu.Lock()
+		defer l.tableMu.Unlock()
+		slot := l.slot
+		l.slot, l.foreign = -1, false
+		return false, l.dir.table.release(slot)
 	case l.id.IsZero() || id == l.id:
 		return false, nil
 	}
