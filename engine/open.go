@@ -566,14 +566,21 @@ func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (fr
 // replaySegments updates epochs, producers and transactions with the batches between from and end.
 // It blocks.
 func (l *Log) replaySegments(o *opened, from, end int64) error {
+	next := from
 	for i, s := range o.segments {
 		if from >= end || s.Base() >= end || i+1 < len(o.segments) && o.segments[i+1].Base() <= from {
 			continue
 		}
-		err := s.Scan(max(from, s.Base()), func(b record.Batch, _ int64) error {
-			if b.BaseOffset() >= from && b.BaseOffset() < end {
-				o.replay(b)
+		err := s.Scan(max(from, s.Base()), func(b record.Batch, position int64) error {
+			if b.BaseOffset() < from || b.BaseOffset() >= end {
+				return nil
 			}
+			if b.BaseOffset() < next { // no checksum covers the base offset
+				return &segment.CorruptError{Path: l.path(offsetName(s.Base(), logSuffix)), Position: position,
+					Err: fmt.Errorf("a batch begins at offset %d, but the one before it ends at %d", b.BaseOffset(), next)}
+			}
+			next = b.NextOffset()
+			o.replay(b)
 			return nil
 		})
 		if err != nil {

@@ -25,7 +25,7 @@ func (l *Log) ResetTo(offset int64) error {
 	l.mu.Lock()
 	o := l.mu.o
 	l.mu.Unlock()
-	if err := l.lowerMarks(0); err != nil {
+	if err := l.lowerMarks(0, 0); err != nil {
 		return err
 	}
 	if err := l.storeMarks(CompactionMarks{}); err != nil {

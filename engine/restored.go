@@ -59,7 +59,7 @@ func (l *Log) adoptOlderCopy() (bool, error) {
 		l.tableMu.Unlock()
 	}
 	l.highWatermark.Store(min(l.highWatermark.Load(), end))
-	if err := l.lowerMarks(end); err != nil {
+	if err := l.lowerMarks(end, end); err != nil {
 		return false, err
 	}
 	l.dir.o.Log.Error("the log ends earlier than it did when the broker stopped: an older copy has replaced its files. Consumers and producers go on at its end",

@@ -35,23 +35,40 @@ func (l *Log) TruncateTo(offset int64) error {
 			return l.fail(err)
 		}
 	}
-	if err := l.lowerMarks(offset); err != nil {
+	mark, err := markBeforeCut(o.segments, offset)
+	if err != nil {
+		return l.fail(err)
+	}
+	if err := l.lowerMarks(offset, mark); err != nil {
 		return err
 	}
 	if err := l.lowerCompactedTo(offset); err != nil {
 		return err
 	}
 	l.view.Store(nil) // readers wait, because their job to open the log waits for work
-	if err := l.truncate(o, offset); err != nil {
+	if err := l.truncate(o, offset, mark); err != nil {
 		return l.invalidate(o, err)
 	}
 	return nil
 }
 
-// lowerMarks durably lowers the marks in the table before anything is cut. Otherwise a start after
-// a crash would report the cut records as missing. The journal forgets the log before that. The
-// caller holds work, and flushing unless the files are closed.
-func (l *Log) lowerMarks(offset int64) error {
+// markBeforeCut returns an offset that the files reach at each step of a truncation. If a gap precedes
+// the cut, they end earlier until a new segment begins there.
+func markBeforeCut(segments []*segment.Segment, offset int64) (int64, error) {
+	if offset == segments[0].Base() {
+		return offset, nil
+	}
+	h, err := headerAt(segments, offset-1)
+	if errors.Is(err, errNoBatch) || err == nil && h.BaseOffset() >= offset {
+		return segments[(&view{segments}).find(offset-1)].Base(), nil
+	}
+	return offset, err
+}
+
+// lowerMarks durably lowers the marks in the table to mark, before anything is cut at offset.
+// Otherwise a start after a crash would report the cut records as missing. The journal forgets the
+// log before that. The caller holds work, and flushing unless the files are closed.
+func (l *Log) lowerMarks(offset, mark int64) error {
 	if err := l.leaveJournal(); err != nil {
 		return err
 	}
@@ -64,13 +81,13 @@ func (l *Log) lowerMarks(offset int64) error {
 		return l.dir.failUnlessFull(err)
 	}
 	r := &l.record
-	r.durable, r.written = min(r.durable, offset), min(r.written, offset)
+	r.durable, r.written = min(r.durable, mark), min(r.written, mark)
 	r.through, r.snapshot = -1, -1 // a start must look for the newest usable file
 	r.logStart = min(r.logStart, offset)
 	r.clean = false
 	l.notedEnd = -1
 	l.mu.Lock()
-	l.syncedTo.Store(min(l.syncedTo.Load(), offset))
+	l.syncedTo.Store(min(l.syncedTo.Load(), mark))
 	l.flushedTo.Store(min(l.flushedTo.Load(), offset))
 	l.mu.Unlock()
 	if err := l.dir.table.write(l.slot, r); err != nil {
@@ -83,7 +100,7 @@ func (l *Log) lowerMarks(offset int64) error {
 }
 
 // truncate does the work of TruncateTo. The caller holds work and flushing.
-func (l *Log) truncate(o *opened, offset int64) error {
+func (l *Log) truncate(o *opened, offset, mark int64) error {
 	keep := len(o.segments)
 	for keep > 1 && o.segments[keep-1].Base() >= offset || keep == 1 && o.segments[0].Base() > offset {
 		keep--
@@ -183,7 +200,7 @@ func (l *Log) truncate(o *opened, offset int64) error {
 	l.view.Store(&view{n.segments})
 	l.mu.Unlock()
 	l.measured.Store(nil)
-	if cut != nil {
+	if mark < offset {
 		return l.markGapDurable()
 	}
 	return unlessFull(l.note(noteForce)) // the marks were lowered before
