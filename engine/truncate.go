@@ -39,6 +39,8 @@ func (l *Log) TruncateTo(offset int64) error {
 	if err != nil {
 		return l.fail(err)
 	}
+	l.setCut(o, true)
+	defer l.setCut(o, false)
 	if err := l.lowerMarks(offset, mark); err != nil {
 		return err
 	}
@@ -50,6 +52,12 @@ func (l *Log) TruncateTo(offset int64) error {
 		return l.invalidate(o, err)
 	}
 	return nil
+}
+
+func (l *Log) setCut(o *opened, isCut bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	o.isCut = isCut
 }
 
 // markBeforeCut returns an offset that the files reach at each step of a truncation. If a gap precedes
