@@ -441,6 +441,10 @@ func (w *world) removeCaches(mask byte) {
 	for _, name := range w.files.all(w.t) {
 		if i := cacheKind(name); i >= 0 && mask>>i&1 != 0 {
 			must(w.t, w.files.Remove(path.Join(dataPath, name)))
+			if ext := path.Ext(name); ext == ".snapshot" || ext == ".producers" {
+				// Only these files know the transactions of deleted segments, so a return would change the log.
+				must(w.t, w.files.SyncDir(path.Join(dataPath, path.Dir(name))))
+			}
 		}
 	}
 }
