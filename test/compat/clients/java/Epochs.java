@@ -128,9 +128,7 @@ final class Epochs {
     }
 
     private static Tool tool(String bootstrap, String main, String... args) throws Exception {
-        List<String> all = new ArrayList<>(List.of("--bootstrap-server", bootstrap));
-        all.addAll(List.of(args));
-        return Tool.read("", main, all.toArray(String[]::new));
+        return Tool.read("", main, Tools.join(Tools.server(bootstrap, Producers.login()), args));
     }
 
     private static void groupsTool(String bootstrap) throws Exception {
@@ -153,19 +151,17 @@ final class Epochs {
 
     private static void configsTool(String bootstrap) throws Exception {
         String group = Steps.name("epochs-configs");
-        String[] of = {"--bootstrap-server", bootstrap, "--entity-type", "groups", "--entity-name", group};
+        String[] of = Tools.join(Tools.server(bootstrap, Producers.login()), "--entity-type", "groups", "--entity-name", group);
         configs(of, "--alter", "--add-config", "consumer.session.timeout.ms=50000").ends(0).says("Completed updating config for group " + group + ".");
         eventually("the setting is shown", 20, () -> configs(of, "--describe").out.contains("consumer.session.timeout.ms=50000"));
         configs(of, "--describe", "--all").ends(0).says("\\s*share.auto.offset.reset=latest .*");
-        configs(new String[] {"--bootstrap-server", bootstrap}, "--describe", "--entity-type", "groups").ends(0).says("Dynamic configs for group " + group + " are:");
+        tool(bootstrap, "ConfigCommand", "--describe", "--entity-type", "groups").ends(0).says("Dynamic configs for group " + group + " are:");
         configs(of, "--alter", "--add-config", "consumer.session.timeout.ms=7000000").ends(1);
         configs(of, "--alter", "--delete-config", "consumer.session.timeout.ms").ends(0);
     }
 
     private static Tool configs(String[] of, String... args) throws Exception {
-        List<String> all = new ArrayList<>(List.of(of));
-        all.addAll(List.of(args));
-        return Tool.read("", "ConfigCommand", all.toArray(String[]::new));
+        return Tool.read("", "ConfigCommand", Tools.join(of, args));
     }
 
     /** It lowers only streams.version, because other tests may use the groups of the same broker. */
