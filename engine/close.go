@@ -240,7 +240,7 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 			return err
 		}
 	}
-	if o.changed && sync { // Kafka does not read the table, so only this file tells it the topic
+	if sync && (o.changed || o.rootDirty) { // Kafka does not read the table, so only this file tells it the topic
 		if err := l.syncFile(partitionName); err != nil {
 			return err
 		}
@@ -262,7 +262,7 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 	if err := l.saveSums(o); err != nil {
 		return err
 	}
-	if sync && (o.changed || o.epochsDirty || o.names != o.namesSynced) {
+	if sync && (o.changed || o.rootDirty || o.epochsDirty || o.names != o.namesSynced) {
 		if err := l.dir.fs.SyncDir(l.path("")); err != nil {
 			return err
 		}

@@ -139,6 +139,12 @@ func (l *Log) syncRecovered(o *opened, names bool) error {
 			return l.dir.fail(err)
 		}
 	}
+	if !l.slotTrusted() { // until the new slot is synced, only this file names the topic
+		if err := l.syncFile(partitionName); err != nil {
+			return l.dir.fail(err)
+		}
+		names = true
+	}
 	if names {
 		if err := errors.Join(l.dir.fs.SyncDir(l.path("")), l.dir.syncNames()); err != nil {
 			return l.dir.fail(err)
