@@ -400,6 +400,9 @@ func (r *redoReader) batch(at, bound int64) (record.Batch, error) {
 	if at < r.at {
 		r.next, r.rest = 0, nil
 	}
+	if r.next > 0 && r.l.redo.spans[r.next-1].to <= at {
+		r.rest = nil // an entry ends at its field to, even if it has more batches
+	}
 	r.at = at
 	for {
 		for len(r.rest) > 0 {
