@@ -37,18 +37,21 @@ type Dir struct {
 	how    previousStop
 	boot   uint32 // identifies the run of the operating system
 	// tailLost means that unsynced records of the previous process may be lost.
-	tailLost       bool
-	now            atomic.Int64
-	failure        atomic.Pointer[failure]
-	damaged        atomic.Bool // a log went offline since the start because its files are damaged
-	closed         atomic.Bool
-	producers      logstate.ProducerCounts
-	producerExpiry atomic.Int64 // in ms
-	cleaned        cleanOffsets
-	space          space
-	journal        journal
-	moveFolders    []string                             // names that the start has found; see Dirs.FinishMoves
-	syncs          struct{ begun, ended atomic.Uint64 } // number of syncs of logs
+	tailLost bool
+	// oldRecoveryPoints is Kafka's checkpoint if tailLost is set. A power cut soon after the first start
+	// in a directory of Kafka leaves logs without a slot.
+	oldRecoveryPoints logstate.OffsetCheckpoint
+	now               atomic.Int64
+	failure           atomic.Pointer[failure]
+	damaged           atomic.Bool // a log went offline since the start because its files are damaged
+	closed            atomic.Bool
+	producers         logstate.ProducerCounts
+	producerExpiry    atomic.Int64 // in ms
+	cleaned           cleanOffsets
+	space             space
+	journal           journal
+	moveFolders       []string                             // names that the start has found; see Dirs.FinishMoves
+	syncs             struct{ begun, ended atomic.Uint64 } // number of syncs of logs
 
 	names struct {
 		sync.Mutex

@@ -124,6 +124,11 @@ func (d *Dir) start() error {
 	if err := d.startJournal(entries); err != nil {
 		return err
 	}
+	if d.tailLost && d.how != stopKafka && d.how != stopUnknown {
+		var k kafkaCheckpoints
+		d.readKafkaCheckpoints(&k)
+		d.oldRecoveryPoints = k.recoveryPoints
+	}
 	d.o.Log.Info("log directory opened", "path", d.o.Path, "previousStop", d.how.String(), "partitions", len(d.mu.folders))
 	return nil
 }

@@ -184,6 +184,8 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		l.tableMu.Lock()
 		l.record.hasOffsetGaps = true
 		l.tableMu.Unlock()
+	} else if unmarked {
+		whole = max(whole, l.dir.oldRecoveryPoints[l.folder])
 	}
 	redo := redoReader{l: l}
 	defer redo.close()

@@ -240,6 +240,8 @@ func (r *recovery) takeBatches(bases []int64) error {
 		gapsBelow = infinite
 	} else if !r.hasSlot && !r.TailLost {
 		gapsBelow, r.gaps = infinite, true
+	} else if !r.hasSlot {
+		gapsBelow = max(gapsBelow, OffsetCheckpoint(r.read("recovery-point-offset-checkpoint"))[r.folder])
 	}
 	first := 0
 	for i, base := range bases {
