@@ -323,7 +323,11 @@ func (r *reader) seek(offset int64) (int64, error) {
 			return 0, err
 		}
 		b, err := r.header(position)
-		if err == nil && b.LastOffset() <= last || err != nil && !isCorrupt(err) {
+		fits := err == nil && b.LastOffset() <= last
+		if fits && b.LastOffset() < last { // bytes inside a batch may look like a header, too
+			_, _, err = r.walk(position, r.limit, last)
+		}
+		if err == nil && fits || err != nil && !isCorrupt(err) {
 			return position, err
 		}
 		if !r.s.indexWarned.Swap(true) {
