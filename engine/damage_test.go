@@ -2,6 +2,7 @@ package engine
 
 import (
 	"errors"
+	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
@@ -177,5 +178,23 @@ func TestRecoveryRefusesABatchInsideTheNextSegment(t *testing.T) {
 	_, err := w.read(w.open().d.Log("t", testID, 0, c), 3, 6)
 	if err == nil || !strings.Contains(err.Error(), "ends at offset 201, but the next one begins at 4") {
 		t.Errorf("the read returns %v", err)
+	}
+}
+
+func TestDroppedSegmentsDoNotReturn(t *testing.T) {
+	for seed := range uint64(20) {
+		w, c := memWorld(t).open(), Config{SegmentBytes: 20 << 10}
+		l := w.d.Log("t", testID, 0, c)
+		w.mustAppend(l, batch(1, 5000, w.now), 0)
+		w.flush(l)
+		// A power cut loses the offsets 1 to 3, and keeps the name of the next segment.
+		must(t, errors.Join(w.d.table.sync(), writeFile(w.fs, "/data/t-0/"+offsetName(4, logSuffix), nil), w.fs.SyncDir("/data/t-0")))
+		w = w.cut()
+		w.mustAppend(w.d.Log("t", testID, 0, c), batch(6, 10, w.now), 0)
+		w = newWorld(t, w.mem().CrashClone(rand.New(rand.NewPCG(seed, 2)), 70), w.path)
+		w.boot = "boot-3"
+		if err := w.ready(w.open().d.Log("t", testID, 0, c)); err != nil {
+			t.Fatalf("seed %d: %v", seed, err)
+		}
 	}
 }

@@ -175,7 +175,7 @@ func (l *Log) note(why noteReason) error {
 	}
 	written, syncedTo, hw := l.logEnd.Load(), l.syncedTo.Load(), l.HighWatermark()
 	moved := written != l.notedEnd || syncedTo != l.record.durable || hw != l.record.highWatermark
-	if why == noteFlush && syncedTo == l.record.durable || why == noteTick && (!moved || o.isCut) {
+	if why == noteFlush && syncedTo == l.record.durable || why == noteTick && !moved || o.isCut && why != noteForce {
 		l.mu.Unlock()
 		return nil
 	}

@@ -150,7 +150,7 @@ type opened struct {
 	rootDirty     bool     // the name of the folder itself is not durable
 	hasOffsetGaps bool     // the table says that offsets may be missing
 	changed       bool     // something was appended since the log was opened
-	isCut         bool     // a truncation runs, so a tick must not write the old end to the table
+	isCut         bool     // a truncation has lowered the marks, so the table must not get the old end
 	journaled     position // end of the batches that are durable; the next journal write begins here
 	written       position // end of the batches whose writeback was requested; see journalEarly
 	// unflushed are the sealed segments that were not synced yet.

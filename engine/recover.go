@@ -99,7 +99,8 @@ func (l *Log) recover() (*opened, error) {
 	// Without a state of the producers in the table, a truncation may have ended early. The removal of
 	// the old files may not be durable then, and they could return beside new records.
 	cutShort := r.through < 0
-	if durable || l.redo != nil {
+	// The new slot takes the place of the old recovery point, so its mark must not be lower.
+	if durable || l.redo != nil || !l.slotTrusted() && l.dir.oldRecoveryPoints[l.folder] > 0 {
 		if err := l.syncRecovered(o, dropped || cutShort || ls.bases[len(ls.bases)-1] >= l.syncedTo.Load()); err != nil {
 			o.abandon()
 			return nil, err
@@ -292,6 +293,10 @@ func (l *Log) dropSegments(o *opened, bases []int64, mark int64) error {
 		for _, suffix := range []string{indexSuffix, timeIndexSuffix, txnIndexSuffix} {
 			_ = l.unlink(offsetName(base, suffix)) // an index without its log is ignored
 		}
+	}
+	// The segments must not return when the log has grown over their offsets.
+	if err := l.dir.fs.SyncDir(l.path("")); err != nil {
+		return l.dir.fail(err)
 	}
 	return nil
 }

@@ -25,8 +25,7 @@ func (l *Log) ResetTo(offset int64) error {
 	l.mu.Lock()
 	o := l.mu.o
 	l.mu.Unlock()
-	l.setCut(o, true)
-	defer l.setCut(o, false)
+	defer l.endCut(o)
 	if err := l.lowerMarks(0, 0); err != nil {
 		return err
 	}

@@ -39,8 +39,7 @@ func (l *Log) TruncateTo(offset int64) error {
 	if err != nil {
 		return l.fail(err)
 	}
-	l.setCut(o, true)
-	defer l.setCut(o, false)
+	defer l.endCut(o)
 	if err := l.lowerMarks(offset, mark); err != nil {
 		return err
 	}
@@ -54,10 +53,11 @@ func (l *Log) TruncateTo(offset int64) error {
 	return nil
 }
 
-func (l *Log) setCut(o *opened, isCut bool) {
+// endCut lets the table follow an open log again after lowerMarks.
+func (l *Log) endCut(o *opened) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	o.isCut = isCut
+	o.isCut = false
 }
 
 // markBeforeCut returns an offset that the files reach at each step of a truncation. If a gap precedes
@@ -95,6 +95,9 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 	r.clean = false
 	l.notedEnd = -1
 	l.mu.Lock()
+	if o := l.mu.o; o != nil {
+		o.isCut = true
+	}
 	l.syncedTo.Store(min(l.syncedTo.Load(), mark))
 	l.flushedTo.Store(min(l.flushedTo.Load(), offset))
 	l.mu.Unlock()

@@ -18,7 +18,7 @@ func (f *afterRemove) Remove(name string) error {
 	return f.FS.Remove(name)
 }
 
-// A tick runs beside a truncation, and must not raise the marks to the old end again.
+// A tick and NoteSync run beside a truncation, and must not raise the marks to the old end again.
 func TestKillAfterATickInATruncation(t *testing.T) {
 	for name, cut := range map[string]func(*Log, int64) error{"TruncateTo": (*Log).TruncateTo, "ResetTo": (*Log).ResetTo} {
 		w := memWorld(t)
@@ -27,14 +27,18 @@ func TestKillAfterATickInATruncation(t *testing.T) {
 		w.fs = hooked
 		c := Config{SegmentBytes: 20 << 10}
 		l := w.open().d.Log("t", testID, 0, c)
-		for range 10 {
+		for range 3 {
 			w.mustAppend(l, batch(1, 5000, w.now), 0)
+		}
+		if _, err := l.Sync(); err != nil {
+			t.Fatal(err)
 		}
 		var states []*vfs.Mem
 		hooked.call = func() {
 			if l.tableMu.TryLock() { // otherwise the tick waits
 				l.tableMu.Unlock()
 				l.tick(w.now, false)
+				must(t, l.NoteSync())
 				states = append(states, mem.CrashClone(rand.New(rand.NewPCG(1, 1)), 100))
 			}
 		}

@@ -2,10 +2,8 @@ package engine
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"io/fs"
-	"log/slog"
 	"math"
 	"slices"
 
@@ -18,9 +16,8 @@ import (
 // Neither a reader nor the cleaner uses a transaction index before it is known to be complete. It
 // is complete where this process has appended or replayed the batches, and where it matches its sum
 // in millrace-aborts. All other offsets are checked when they are first needed: each abort marker
-// must have an entry. If one has none, the batches are replayed from the nearest producer snapshot.
-// A reader that begins inside a segment needs only the markers from its first offset on. Only a
-// replay confirms the first offset of an entry, so it also follows where it reads little more.
+// must have an entry that fits the batches. If not, they are replayed from the nearest snapshot.
+// A reader that begins inside a segment needs only the markers from its first offset on.
 //
 // A check reads without the locks of the log, so appends and rolls continue. It needs no free
 // space: an index that cannot be written stays in memory.
@@ -188,7 +185,6 @@ type txnCheck struct {
 	t        txnIndex
 	scanner  segment.Scanner
 	damaged  bool // some batches could not be read
-	faulty   bool // the index has a wrong entry or lacks one
 }
 
 // nextCheck returns the first work for a segment that begins at or above an offset, or nil.
@@ -218,7 +214,7 @@ func (c *txnCheck) run() (err error) {
 	entries := c.t.entries()
 	entries = entries[:searchAborted(entries, c.t.checkTo)]
 	right, onlyEnd := entries, false
-	if c.t.wantCheck && !c.t.mismatch && c.t.wantFrom > c.t.sum.to && !c.isSmall() {
+	if c.t.wantCheck && !c.t.mismatch && c.t.wantFrom > c.t.sum.to && c.segments[c.at].Size() >= smallLog {
 		var found comparison
 		found, err = c.compare(entries, c.t.wantFrom)
 		onlyEnd = !found.wrong && !found.missing && !c.damaged
@@ -249,11 +245,7 @@ func (c *txnCheck) run() (err error) {
 	file := o.txns[i].Txn
 	rebuilt := c.t.wantCheck && o.txns[i].unchecked && !slices.Equal(right, entries)
 	if rebuilt {
-		level := slog.LevelInfo // the old entries may only have known records that are gone
-		if c.faulty {
-			level = slog.LevelWarn
-		}
-		l.dir.o.Log.Log(context.Background(), level, "transaction index rebuilt", "topic", l.topic, "partition", l.partition, "baseOffset", c.t.sum.from,
+		l.dir.o.Log.Warn("transaction index rebuilt", "topic", l.topic, "partition", l.partition, "baseOffset", c.t.sum.from,
 			"entries", len(right), "entriesBefore", len(entries))
 		if file == nil {
 			file = index.NewTxn(l.dir.fs, l.path(offsetName(c.t.sum.from, txnIndexSuffix)))
@@ -290,33 +282,37 @@ func searchAborted(entries []index.Aborted, offset int64) int {
 
 // comparison tells how the entries of an index agree with the batches.
 type comparison struct {
-	wrong         bool // an entry names another producer than its marker
+	wrong         bool // the batches contradict an entry
 	missing       bool // an abort marker has no entry
 	transactional bool // there is a transactional batch or a marker
 }
 
 // compare looks for the entry of each abort marker from an offset up to checkTo.
 func (c *txnCheck) compare(entries []index.Aborted, from int64) (found comparison, err error) {
+	seen := seenTxns{first: map[int64]int64{}, ended: map[int64]int64{}}
 	err = c.scan(c.segments[c.at:c.at+1], from, c.t.checkTo, func(b record.Batch) bool {
 		found.transactional = true
 		if !b.Control() {
+			seen.add(b)
 			return true
 		}
-		if m, err := record.ParseControl(b); err == nil && !m.Commit {
+		m, err := record.ParseControl(b)
+		if err == nil && !m.Commit {
 			i := searchAborted(entries, b.LastOffset())
 			listed := i < len(entries) && entries[i].LastOffset == b.LastOffset()
 			// The marker of a transaction without records has no entry. A replay tells the two apart.
-			found.missing, found.wrong = found.missing || !listed, listed && entries[i].ProducerID != b.ProducerID()
+			found.missing, found.wrong = found.missing || !listed, listed && seen.contradicts(entries[i], b.ProducerID())
+		}
+		if delete(seen.first, b.ProducerID()); err == nil {
+			seen.ended[b.ProducerID()] = b.LastOffset()
 		}
 		return !found.wrong
 	})
 	return found, err
 }
 
-func (c *txnCheck) isSmall() bool { return c.segments[c.at].Size() < smallLog }
-
-// complete returns the right entries below checkTo. Beside damage it keeps the given ones, because
-// they may know records that cannot be read.
+// complete returns the right entries below checkTo. It keeps the given ones unless they are known
+// to be wrong, because they may know records that are deleted or damaged by now.
 func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
 	found := comparison{wrong: c.t.mismatch}
 	if !found.wrong {
@@ -328,13 +324,11 @@ func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
 			c.t.reach = c.t.checkTo
 		}
 	}
-	c.faulty = found.wrong || found.missing
-	unconfirmed := searchAborted(entries, c.t.sum.to) < len(entries)
-	if !c.faulty && !(unconfirmed && (c.t.sum.to == c.t.sum.from || c.isSmall())) {
+	if !found.wrong && !found.missing {
 		return entries, nil
 	}
 	replayed, err := c.replay(c.t.checkTo)
-	if err != nil || !c.damaged {
+	if err != nil || found.wrong && !c.damaged {
 		return replayed, err
 	}
 	both := slices.Concat(entries, replayed)

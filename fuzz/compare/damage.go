@@ -39,19 +39,37 @@ func DirectoryDamage(t T, input []byte) {
 		return
 	}
 	w.stop("kpqS"[input[scriptAt-2]%4], input[scriptAt-1])
-	onlyCaches := true
+	onlyCaches, edited := true, []string{}
 	for edit := range slices.Chunk(input[:editCount*editSize], editSize) {
 		names := w.editable(edit[0] >= 128) // the files that decide the result get most of the edits
 		if edit[3] != 0 && len(names) > 0 {
 			name := names[int(edit[0]&127)%len(names)]
 			w.damage(name, int(edit[1]%setsNumber)<<8|int(edit[2]), edit[3], edit[1] == setsNumber)
 			onlyCaches = onlyCaches && cacheKind(name) >= 0
+			edited = append(edited, name)
 		}
 	}
 	if !onlyCaches {
 		w.removeCaches(0xff) // with an index, a start skips the part that is known to be complete
 	}
-	w.startAfterDamage(onlyCaches)
+	w.startAfterDamage(onlyCaches, w.checksTransactions(edited, input[scriptAt-2]%4 == 2))
+}
+
+// checksTransactions reports whether a start must notice all damage in the transaction indexes. Without
+// a hash, it does not check a transaction that began in an earlier segment.
+func (w *world) checksTransactions(edited []string, stoppedCleanly bool) bool {
+	count := func(names []string, folder, suffix string) (n int) {
+		for _, name := range names {
+			if strings.HasPrefix(name, folder) && strings.HasSuffix(name, suffix) {
+				n++
+			}
+		}
+		return n
+	}
+	return !slices.ContainsFunc(w.partitions[:], func(p *partition) bool {
+		hasHashes := stoppedCleanly && count(edited, p.folder(), "millrace-aborts") == 0
+		return count(edited, p.folder(), ".txnindex") > 0 && !hasHashes && count(w.files.all(w.t), p.folder(), ".log") > 1
+	})
 }
 
 // editable returns the names of the files that an edit may select.
@@ -92,12 +110,12 @@ func SegmentBatches(t T, input []byte) {
 	} else if input[2] > 0 {
 		w.files.write(t, name, content[firstSize:])
 	}
-	w.startAfterDamage(false)
+	w.startAfterDamage(false, false)
 }
 
 // startAfterDamage starts the broker, and compares it with the second reader. onlyCaches means that
 // all other files are intact.
-func (w *world) startAfterDamage(onlyCaches bool) {
+func (w *world) startAfterDamage(onlyCaches, checksTransactions bool) {
 	t := w.t
 	want, errs := w.predict()
 	w.start()
@@ -123,7 +141,7 @@ func (w *world) startAfterDamage(onlyCaches bool) {
 		if onlyCaches || !errors.As(err, new(*segment.CorruptError)) || !lacksOffsets(want[i]) {
 			must(t, err)
 		}
-		if onlyCaches {
+		if onlyCaches && checksTransactions {
 			w.compareTransactions(p, want[i], batches)
 		}
 	}

@@ -21,7 +21,7 @@ const largestPlain = 16 << 20
 var ErrCodec = errors.New("decompression failed")
 
 var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
-	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(largestPlain))
+	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(1<<31), zstd.WithDecodeAllCapLimit(true))
 })
 
 func decompress(codec uint16, b []byte) (plain []byte, err error) {
@@ -40,7 +40,9 @@ func decompress(codec uint16, b []byte) (plain []byte, err error) {
 	case 4:
 		var d *zstd.Decoder
 		if d, err = zstdDecoder(); err == nil {
-			plain, err = d.DecodeAll(b, nil)
+			if plain, err = d.DecodeAll(b, make([]byte, 0, 64<<10)); errors.Is(err, zstd.ErrDecoderSizeExceeded) {
+				plain, err = d.DecodeAll(b, make([]byte, 0, largestPlain))
+			}
 		}
 	default:
 		err = errors.New("unknown codec")
