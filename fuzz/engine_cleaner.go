@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"sync"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/vfs"
@@ -19,11 +20,13 @@ import (
 // A table built from the log must always equal the table built from all appended records. The log
 // must contain no record that was not appended.
 func EngineCleaner(t T, ops []byte) {
+	reused.Lock()
+	defer reused.Unlock()
 	defer budget(t, len(ops), 512<<20)()
 	if len(ops) > 150 {
 		ops = ops[:150]
 	}
-	m := &cleanerModel{world: newEngineWorld(t, vfs.NewMem()), next: map[int64]int32{}, open: map[int64]bool{}, keyBytes: 1 << 20}
+	m := &cleanerModel{world: newEngineWorld(t, vfs.NewMem()), next: map[int64]int32{}, open: map[int64]bool{}, cleaner: len(reused.cleaners) - 1}
 	m.start()
 	for i := 0; i < len(ops); i++ {
 		argument := byte(0)
@@ -37,6 +40,13 @@ func EngineCleaner(t T, ops []byte) {
 	m.compare("at the end")
 }
 
+// reused serves all inputs, because a compressor takes longer to create than an input takes to run.
+var reused struct {
+	sync.Mutex
+	builder  record.Builder
+	cleaners [12]*engine.Cleaner // with growing tables of keys
+}
+
 type cleanerModel struct {
 	world    *engineWorld
 	l        *engine.Log
@@ -44,7 +54,7 @@ type cleanerModel struct {
 	promised int64
 	next     map[int64]int32
 	open     map[int64]bool
-	keyBytes int64
+	cleaner  int // index in reused.cleaners
 }
 
 var cleanerConfig = engine.Config{SegmentBytes: 700, IndexInterval: 100, Compacted: true, KeepAll: true, MinCleanableRatio: -1, DeleteRetentionMs: 100}
@@ -80,7 +90,11 @@ func (m *cleanerModel) flush() error {
 }
 
 func (m *cleanerModel) clean() {
-	c := engine.NewCleaner(engine.CleanerOptions{KeyBytes: m.keyBytes, IOBytes: 300})
+	c := reused.cleaners[m.cleaner]
+	if c == nil {
+		c = engine.NewCleaner(engine.CleanerOptions{KeyBytes: 24 * (1 + int64(m.cleaner*m.cleaner)), IOBytes: 300})
+		reused.cleaners[m.cleaner] = c
+	}
 	for range 1000 {
 		done, err := c.Clean(m.l, m.world.now, m.end())
 		m.must(err)
@@ -109,7 +123,7 @@ func (m *cleanerModel) do(op, argument byte) {
 	case 'c':
 		m.clean()
 	case 'S': // the size of the table of keys
-		m.keyBytes = 24 * (1 + int64(argument))
+		m.cleaner = int(argument) % len(reused.cleaners)
 	case 'i':
 		m.l.Idle(w.now, 0)
 		w.runJobs()
@@ -158,7 +172,7 @@ func (m *cleanerModel) batch(op, argument byte) record.Batch {
 	if op&16 != 0 {
 		o.LogAppendTime = m.world.now
 	}
-	var w record.Builder
+	w := &reused.builder
 	w.Reset(o)
 	for i := range 1 + int(argument>>6) {
 		key, value := []byte{'a' + (argument+byte(i))%7}, bytes.Repeat([]byte{argument}, int(argument)%90)
