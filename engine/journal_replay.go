@@ -401,7 +401,7 @@ func (r *redoReader) batch(at, bound int64) (record.Batch, error) {
 		r.next, r.rest = 0, nil
 	}
 	if r.next > 0 && r.l.redo.spans[r.next-1].to <= at {
-		r.rest = nil // an entry ends at its field to, even if it has more batches
+		r.rest = nil // batches behind the end offset of an entry do not count
 	}
 	r.at = at
 	for {

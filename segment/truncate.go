@@ -28,8 +28,8 @@ func hasSuffix(name, suffix string) bool {
 // TruncateTo returns a segment with the same base offset that ends at offset, which must be a batch
 // boundary. It copies the part that stays into a new log file, makes it durable, and replaces the
 // old file. The old segment is closed. Its slices stay valid, because published bytes never change.
-// If there is nothing to cut, TruncateTo returns s, except that the result for the base offset is
-// never sealed. No append may run at the same time. It blocks.
+// If there is nothing to cut, TruncateTo returns s, but it opens an empty sealed segment for appends
+// again. No append may run at the same time. It blocks.
 func (s *Segment) TruncateTo(offset int64) (*Segment, error) {
 	if offset >= s.next.Load() && (offset > s.base || !s.Sealed()) {
 		return s, nil
