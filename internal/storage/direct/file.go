@@ -3,6 +3,7 @@ package direct
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"sort"
 	"sync"
@@ -82,7 +83,9 @@ func (f *File) Stop() error {
 	}
 	if to := f.to.Load(); to%block != 0 {
 		var one [1]byte
-		_, _ = f.File.ReadAt(one[:], to-1) // the next WriteAt finds an error of the disk, too
+		if _, err := f.File.ReadAt(one[:], to-1); err != nil && !errors.Is(err, io.EOF) {
+			return fmt.Errorf("read the last block: %w", err)
+		}
 	}
 	return nil
 }

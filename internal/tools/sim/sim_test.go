@@ -58,6 +58,7 @@ func TestSeedsOfBugs(t *testing.T) {
 		{Seed: 10100349, Nodes: 7},   // a replica came to a disk after its failure, and had been flushed there before
 		{Seed: 6000004374, Nodes: 6}, // the marks of a log whose folder was gone could not be lowered, and nobody heard
 		{Seed: 200487, Nodes: 5},     // a leader that was alone raised its high watermark after its disk had failed
+		{Seed: 271404, Nodes: 5},     // the error of the read at the end of direct writes was ignored
 	} {
 		if _, err := Run(o); err != nil {
 			t.Error(err)
