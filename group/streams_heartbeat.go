@@ -249,20 +249,21 @@ func (g *streamsGroup) checkTopology(t *streams.Topology) Refusal {
 }
 
 // checkOwned refuses tasks that the topology does not have. The member may still hold such a task
-// after a source topic was created anew with fewer partitions. After a lost response, the group may no
-// longer know of such a standby task.
+// after a source topic was created anew with fewer partitions. After a lost response it may report a
+// standby task that has become active.
 func (g *streamsGroup) checkOwned(m *streamsMember, owned slots) Refusal {
 	if len(owned) == 0 || !g.ready() {
 		return Refusal{}
 	}
 	l := g.layout()
+	held := func(x slot) bool { return m.assigned.has(x) || m.revoked.has(x) }
 	for run := range owned.runs() {
 		tasks := l.Tasks(run[0].set)
 		if tasks == 0 {
 			return refuse(wire.InvalidRequest, "Subtopology %s does not exist in the topology.", run[0].set)
 		}
 		for _, x := range run {
-			if x.partition < 0 || x.partition >= tasks && x.role == activeRole && !m.assigned.has(x) && !m.revoked.has(x) {
+			if (x.partition < 0 || x.partition >= tasks) && !held(x) && !held(x.inRole(activeRole)) {
 				return refuse(wire.InvalidRequest, "Task %d for subtopology %s is invalid. Number of tasks for this subtopology: %d", x.partition, x.set, tasks)
 			}
 		}
