@@ -103,12 +103,13 @@ func (s *Sampler) Stop() []Usage {
 	s.sampleAll()
 	elapsed := time.Since(s.begun)
 	s.window = readMachine().since(s.machine, elapsed)
-	for pid, now := range kernelThreads() { // new threads count from 0
-		s.window.Kernel += max(0, now-s.kernel[pid])
-	}
+	// The threads are read soon after their process, because the time between counts only for them.
 	var all []Usage
 	for _, w := range s.watched {
 		all = append(all, w.usage(elapsed))
+	}
+	for pid, now := range kernelThreads() { // new threads count from 0
+		s.window.Kernel += max(0, now-s.kernel[pid])
 	}
 	return all
 }

@@ -121,7 +121,7 @@ func TestUsageByThreads(t *testing.T) {
 }
 
 func TestThreadsThatEndKeepTheirTime(t *testing.T) {
-	const work = 50 * time.Millisecond
+	const work = 200 * time.Millisecond
 	s := StartSampler([]int{os.Getpid()}, time.Hour) // takes no samples between Mark and Stop
 	gone := make(chan int)
 	go own(func() {
@@ -132,8 +132,9 @@ func TestThreadsThatEndKeepTheirTime(t *testing.T) {
 	tid := <-gone
 	wait.For(t, "the end of the thread", func() bool { return unix.Tgkill(os.Getpid(), tid, 0) != nil })
 	u := s.Stop()[0]
-	if u.CPU() < work || u.Threads[ended] < work-tick {
-		t.Errorf("the process used %v, threads that ended %v: want %v of both", u.CPU(), u.Threads[ended], work)
+	blur := s.watched[0].blur // the sampler runs in this process, so its own work limits the precision
+	if u.CPU() < work || u.Threads[ended] < work-tick-blur || u.Threads[ended] == 0 {
+		t.Errorf("the process used %v, threads that ended %v ± %v: want %v of both", u.CPU(), u.Threads[ended], blur, work)
 	}
 }
 
