@@ -1,0 +1,272 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"slices"
+
+	"github.com/millrace/millrace/internal/storage/logstate"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// When a log opens, its leader epochs, producers and transactions come from their files or from the batches.
+
+// loadState loads the epochs and the producers from their files, as far as they are not newer than
+// end. It returns the offset from which batches must be replayed to get the state at end. If
+// through >= 0, the table says that the file snapshot has the state of the producers at through.
+func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (from int64, err error) {
+	o.snapshots, o.sidecars, o.sums.list = ls.snapshots, ls.sidecars, ls.sums
+	if b, err := readFile(l.dir.fs, l.path(epochsName)); err == nil {
+		if o.epochs, err = logstate.ParseEpochs(b); err == nil && len(b) > 0 && b[len(b)-1] != '\n' {
+			o.epochs, err = logstate.Epochs{}, errors.New("the last line has no end, so its offset may be cut short")
+		}
+		if err != nil {
+			l.dir.o.Log.Warn("leader epochs rebuilt", "topic", l.topic, "partition", l.partition, "err", err)
+		}
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
+	if o.epochs.TruncateEnd(end + 1) { // the last epoch may begin at the end of an emptied log
+		o.epochsDirty = true
+	}
+	// After a power cut the record may be older than a deletion of segments. The batches behind through
+	// are then gone, and only a newer file knows their producers.
+	isNewer := func(offset int64) bool { return offset >= ls.bases[0] && offset <= end }
+	if through < ls.bases[0] && (slices.ContainsFunc(ls.sidecars, isNewer) || slices.ContainsFunc(ls.snapshots, isNewer)) {
+		through = -1
+	}
+	from, ok := l.loadNamed(o, end, through, snapshot)
+	if !ok {
+		from = l.loadNewest(&o.producers, ls, end, ls.bases[0])
+		switch {
+		case slices.Contains(ls.sidecars, from):
+			o.snapshotAt = from
+		case o.producers.Len() > 0:
+			o.snapshotAt = noSnapshot // the producers come from Kafka's file
+		}
+	}
+	return from, nil
+}
+
+// replaySegments updates epochs, producers and transactions with the batches between from and end.
+// It blocks.
+func (l *Log) replaySegments(o *opened, from, end int64) error {
+	next := from
+	for i, s := range o.segments {
+		if from >= end || s.Base() >= end || i+1 < len(o.segments) && o.segments[i+1].Base() <= from {
+			continue
+		}
+		err := s.Scan(max(from, s.Base()), func(b record.Batch, position int64) error {
+			if b.BaseOffset() < from || b.BaseOffset() >= end {
+				return nil
+			}
+			if b.BaseOffset() < next { // no checksum covers the base offset
+				return &segment.CorruptError{Path: l.path(offsetName(s.Base(), logSuffix)), Position: position,
+					Err: fmt.Errorf("a batch begins at offset %d, but the one before it ends at %d", b.BaseOffset(), next)}
+			}
+			next = b.NextOffset()
+			o.replay(b)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// replay updates the state with a batch of the log itself.
+func (o *opened) replay(b record.Batch) {
+	if b.LeaderEpoch() > o.epochs.Latest() && o.epochs.Assign(b.LeaderEpoch(), b.BaseOffset()) {
+		o.epochsDirty = true
+	}
+	if b.ProducerID() < 0 {
+		return
+	}
+	o.noteProducer(b.BaseOffset())
+	if done, ended := o.producers.Apply(b); ended && done.Aborted {
+		o.rebuilt = append(o.rebuilt, done)
+	}
+}
+
+// checkState completes the state after a replay that began at from, when all segments are open. It
+// adds the aborted transactions to the indexes of their segments. It also compares the epochs with
+// two batches: the last one before the replay, whose epoch comes from the checkpoint, and the last
+// one of the log. After a power failure the checkpoint may be damaged, so the batches on both sides
+// of each epoch's start are compared, too.
+func (l *Log) checkState(o *opened, from int64, cached bool) error {
+	for i, s := range o.segments {
+		next := l.nextBase(o, i)
+		if next <= from && i+1 < len(o.segments) {
+			continue // the last index may have entries of records that were cut
+		}
+		t, rebuilt, err := l.readTxn(o, i)
+		if err != nil {
+			return err
+		}
+		hadCutEntries := searchAborted(t.All(), s.NextOffset()) < len(t.All())
+		t.TruncateTo(from)
+		for _, done := range o.rebuilt {
+			if done.LastOffset >= s.Base() && done.LastOffset < next {
+				t.Append(abortedEntry(done))
+			}
+		}
+		// The replay has covered the offsets from from on. The entries before it come from the file.
+		below := min(from, next)
+		sum := o.txns[i].knownSum(s.Base(), below)
+		if sum.to > next {
+			sum = abortSums{sum}.of(s.Base(), next)
+		}
+		o.txns[i] = txnIndex{unchecked: true, sum: sum, checkTo: below}.withFile(t, rebuilt)
+		if err := l.saveRebuilt(o, i); err != nil {
+			return err
+		}
+		// The entries of cut records must not return after a power cut. A start that finds a newer
+		// producers file does not replay their offsets, and readers would drop committed records.
+		if hadCutEntries {
+			if err := unlessFull(t.Flush(true)); err != nil {
+				return err
+			}
+		}
+	}
+	o.rebuilt = nil
+	o.aborts++ // the indexes may differ from their files now
+	looks := []int64{from, o.active().NextOffset()}
+	if !cached {
+		for _, start := range o.epochs.Starts() {
+			looks = append(looks, start, start+1)
+		}
+	}
+	var corrupt *segment.CorruptError
+	for i, offset := range looks {
+		first := max(o.segments[0].Base(), l.logStart.Load())
+		if offset <= first || offset > o.active().NextOffset() {
+			continue
+		}
+		h, err := headerAt(o.segments, offset-1)
+		if errors.Is(err, errNoBatch) && i == 1 {
+			return l.rebuildEpochs(o) // the log ends with a gap, so no batch confirms the checkpoint
+		}
+		if errors.Is(err, errNoBatch) || i >= 2 && errors.As(err, &corrupt) {
+			continue // only reads of the damaged part fail
+		}
+		if err != nil {
+			return err
+		}
+		// The checkpoint may lack epochs at its end, because it is older than the log, and at its
+		// start, if LogStart has moved back.
+		if h.LeaderEpoch() >= 0 && (o.epochs.At(max(offset-1, h.BaseOffset())) != h.LeaderEpoch() || o.epochs.At(first) < 0 && hasEpoch(o.segments, first)) {
+			l.dir.o.Log.Warn("leader epochs rebuilt", "topic", l.topic, "partition", l.partition, "offset", offset-1,
+				"leaderEpoch", h.LeaderEpoch(), "checkpoint", o.epochs.String())
+			return l.rebuildEpochs(o)
+		}
+	}
+	return nil
+}
+
+// hasEpoch reports whether the batch at offset has a leader epoch. Entries of formats 0 and 1 have
+// none.
+func hasEpoch(segments []*segment.Segment, offset int64) bool {
+	h, err := headerAt(segments, offset)
+	return err != nil || h.LeaderEpoch() >= 0
+}
+
+// nextBase returns an upper limit for the end offset of the segment at index i.
+func (l *Log) nextBase(o *opened, i int) int64 {
+	if i+1 < len(o.segments) {
+		return o.segments[i+1].Base()
+	}
+	return o.segments[i].NextOffset()
+}
+
+// rebuildEpochs finds the start of each leader epoch by bisection. Epochs never decrease, so this
+// reads only a few dozen headers.
+func (l *Log) rebuildEpochs(o *opened) error {
+	first, end := o.segments[0].Base(), o.active().NextOffset()
+	o.epochs, o.epochsDirty = logstate.Epochs{}, true
+	if first >= end {
+		return nil
+	}
+	newest := int32(math.MaxInt32)
+	if h, err := headerAt(o.segments, end-1); err == nil {
+		newest = h.LeaderEpoch()
+	} else if !errors.Is(err, errNoBatch) {
+		return err
+	}
+	for at := first; at < end; {
+		h, err := headerAt(o.segments, at)
+		if errors.Is(err, errNoBatch) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		epoch := h.LeaderEpoch()
+		o.epochs.Assign(epoch, max(at, h.BaseOffset()))
+		if epoch >= newest {
+			return nil
+		}
+		low, high := at, end // the epoch at low is still the same, and the one at high is not
+		for high-low > 1 {
+			middle := low + (high-low)/2
+			h, err := headerAt(o.segments, middle)
+			switch {
+			case errors.Is(err, errNoBatch) || err == nil && h.LeaderEpoch() > epoch:
+				high = middle
+			case err != nil:
+				return err
+			default:
+				low = middle
+			}
+		}
+		at = high
+	}
+	return nil
+}
+
+// errNoBatch means that there is no batch from the offset up to the end of the log, because
+// compaction has removed them.
+var errNoBatch = errors.New("no batch")
+
+// headerAt reads the header of the batch that contains offset, or of the first batch above it. For
+// an entry of format 0 or 1 it returns the result of record.LegacyBatch.Header. It blocks.
+func headerAt(segments []*segment.Segment, offset int64) (record.Batch, error) {
+	v := &view{segments}
+	for i := max(0, v.find(offset)); i < len(segments); i++ {
+		s, err := segments[i].Slice(max(offset, segments[i].Base()), math.MaxInt64, record.HeaderSize, true, true)
+		if err != nil {
+			return nil, err
+		}
+		if s.Length == 0 {
+			s.Release()
+			continue
+		}
+		h := make(record.Batch, record.HeaderSize)
+		_, err = s.ReadAt(h, 0)
+		if h.Magic() < 2 {
+			h, err = legacyHeader(s)
+		}
+		s.Release()
+		return h, err
+	}
+	return nil, fmt.Errorf("%w at or above offset %d", errNoBatch, offset)
+}
+
+// legacyHeader returns a header for the entry of format 0 or 1 at the start of a slice. The slice
+// must contain the whole entry.
+func legacyHeader(s vfs.Slice) (record.Batch, error) {
+	p := make([]byte, s.Length)
+	if _, err := s.ReadAt(p, 0); err != nil && err != io.EOF {
+		return nil, err
+	}
+	b, _, err := record.NextLegacy(p)
+	if err != nil {
+		return nil, err
+	}
+	return b.Header(record.Limits{}), nil
+}
