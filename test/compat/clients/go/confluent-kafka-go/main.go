@@ -95,11 +95,22 @@ func commit(c *kafka.Consumer, topic string, offsets contract.Offsets) error {
 	for p, offset := range offsets {
 		all = append(all, kafka.TopicPartition{Topic: &topic, Partition: int32(p), Offset: kafka.Offset(offset)})
 	}
-	done, err := c.CommitOffsets(all)
-	for _, p := range done {
-		err = errors.Join(err, p.Error)
+	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+		done, err := c.CommitOffsets(all)
+		for _, p := range done {
+			err = errors.Join(err, p.Error)
+		}
+		if !coordinatorChanges(err) || time.Now().After(deadline) {
+			return err
+		}
 	}
-	return err
+}
+
+// coordinatorChanges reports that a commit can be repeated. librdkafka gives up after two retries.
+func coordinatorChanges(err error) bool {
+	var e kafka.Error
+	return errors.As(err, &e) && (reconnects(e) || e.Code() == kafka.ErrNotCoordinator ||
+		e.Code() == kafka.ErrCoordinatorNotAvailable || e.Code() == kafka.ErrCoordinatorLoadInProgress)
 }
 
 func consume(f contract.Flags) error {
