@@ -298,7 +298,9 @@ func TestFirstUsersAreCreatedOnce(t *testing.T) {
 	}
 	settings := loginSettings("millrace.first.users.file=" + file)
 	n := startNodeIn(t, dir, settings...)
-	waitUser(t, n, "carol")
+	if n.image().ScramCredentials("carol") == nil {
+		t.Error("the node serves before it has its first users")
+	}
 	if err := loginClient(t, n, scram.Auth{User: "dave", Pass: "secret"}.AsSha256Mechanism()).Ping(testContext(t)); err != nil {
 		t.Error(err)
 	}

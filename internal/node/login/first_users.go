@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/config"
@@ -12,11 +13,17 @@ import (
 	"github.com/millrace/millrace/meta"
 )
 
-const firstUsersFile = "millrace.first.users.file"
+const (
+	firstUsersFile = "millrace.first.users.file"
+	firstUsersWait = 5 * time.Second
+)
 
 // CreateFirstUsers creates the users in the file of the setting and in the variables of a
 // container, if the cluster has never had a user. So no command is needed before the first start.
 // The file is not read later, and may be deleted. create proposes the users to the controller.
+//
+// It waits for the users, because clients do not repeat a refused login. A cluster below level 2
+// gets them only when all its nodes run, so a node does not wait there.
 func CreateFirstUsers(c *config.Config, im *meta.Image, log *slog.Logger, create func(users []meta.ScramUpsertion, done func(error))) error {
 	path, named := c.String(firstUsersFile), config.FirstUsersOf(c)
 	if path == "" && named == nil {
@@ -45,13 +52,21 @@ func CreateFirstUsers(c *config.Config, im *meta.Image, log *slog.Logger, create
 	if path != "" {
 		log = log.With("file", path)
 	}
+	decided := make(chan struct{})
 	create(first, func(err error) {
+		defer close(decided)
 		if err != nil {
 			log.Error("the first users could not be created", "err", err)
 			return
 		}
 		log.Info("the cluster has its first users")
 	})
+	if im.Level() >= 2 {
+		select {
+		case <-decided:
+		case <-time.After(firstUsersWait):
+		}
+	}
 	return nil
 }
 
