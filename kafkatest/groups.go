@@ -104,7 +104,8 @@ func (k *Cluster) comeAndGo(n *node, g *kmsg.DescribeGroupsResponseGroup) error 
 	}()
 	k.until("begin the rebalance of "+g.Group, func() error {
 		state, err := k.groupState(n, g.Group)
-		if err == nil && state == "Stable" {
+		// The whole rebalance may pass between two requests. The new member then has its response.
+		if err == nil && state == "Stable" && len(joined) == 0 {
 			err = errors.New("the new member has not joined yet")
 		}
 		return err
