@@ -56,8 +56,13 @@ func TestReplicaThatWasAwayServesNoDeletedRecord(t *testing.T) {
 	compactUntilGone := func(key string) {
 		for there := true; there; {
 			put(plain, "filler", make([]byte, 600_000))
-			first, err := os.ReadFile(filepath.Join(c.dirs[0], "t-0", "00000000000000000000.log"))
-			there = err != nil || bytes.Contains(first, []byte(key))
+			// The pattern includes the files with which the cleaner replaces segments.
+			segments, err := filepath.Glob(filepath.Join(c.dirs[0], "t-0", "*.log*"))
+			check(err)
+			there = slices.ContainsFunc(segments, func(name string) bool {
+				content, err := os.ReadFile(name)
+				return filepath.Ext(name) != ".deleted" && (err != nil || bytes.Contains(content, []byte(key)))
+			})
 		}
 	}
 	// From here on the marker needs as many cleanings as the tombstone.
