@@ -108,7 +108,8 @@ func (all explanationTable) coverField(conversation, at string) bool {
 	return slices.ContainsFunc(all, func(e *explanation) bool { return whole(e.in, conversation) && whole(e.at, at) })
 }
 
-// checkUsed fails for each explanation that has matched no difference.
+// checkUsed fails for each explanation that has matched no difference. It is for the stored answers
+// only, because some differences from a live Kafka depend on its timing.
 func (all explanationTable) checkUsed(t *testing.T) {
 	t.Helper()
 	for _, e := range all {

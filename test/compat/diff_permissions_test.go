@@ -68,7 +68,7 @@ func TestDifferentialPermissions(t *testing.T) {
 		t.Logf("%s: %d answers in %v", said.name, len(results[1].exchanges), results[1].took.Round(time.Millisecond))
 		t.Run(said.name, func(t *testing.T) { stored.check(t, said.name, results[0], results[1]) })
 	}
-	if *onlySpeak == "" {
+	if *onlySpeak == "" && *useStored {
 		stored.explained.checkUsed(t)
 	}
 }

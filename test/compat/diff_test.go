@@ -106,7 +106,7 @@ func TestDifferential(t *testing.T) {
 		t.Run(said.name, func(t *testing.T) { stored.check(t, said.name, live, ours) })
 	}
 	t.Logf("%d answers compared", answers)
-	if *onlySpeak == "" && !*withItself {
+	if *onlySpeak == "" && *useStored {
 		stored.explained.checkUsed(t)
 	}
 }
