@@ -188,11 +188,14 @@ func dialDemo(ctx context.Context, addresses []string) (*client.Cluster, error) 
 }
 
 // leaders returns the leaders of the partitions in order. whole is true if every partition has all
-// replicas in sync.
+// replicas in sync. Each request may reach another broker, and not all know a new topic at once.
 func (m *clusterDemo) leaders(ctx context.Context) (leaders []int32, whole bool, err error) {
-	states, err := m.admin.Partitions(ctx, ordersTopic)
-	if err != nil || len(states) != ordersPartitions {
-		return nil, false, errors.Join(err, fmt.Errorf("%d partitions are known", len(states)))
+	var states []client.PartitionState
+	if err := waitUntil(ctx, "wait until a broker knows the partitions of the topic", func() (bool, error) {
+		states, err = m.admin.Partitions(ctx, ordersTopic)
+		return err == nil && len(states) == ordersPartitions, err
+	}); err != nil {
+		return nil, false, err
 	}
 	whole = true
 	for i := range states {
