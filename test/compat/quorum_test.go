@@ -60,7 +60,7 @@ log.dirs=%[5]s
 		}
 		return regexp.MustCompile(`directory\.id=(\S+)`).FindStringSubmatch(string(properties))[1]
 	}
-	if said := tool("--bootstrap-server", clients[1], "--command-config", files[1], "add-controller"); !strings.Contains(said, "Added controller 2 with directory id "+directory(1)) {
+	if said := tool("--bootstrap-server", clients[1], "--command-config", withVersionOne(t, files[1], dirs[1]), "add-controller"); !strings.Contains(said, "Added controller 2 with directory id "+directory(1)) {
 		t.Error(said)
 	}
 	if said := tool("--bootstrap-controller", controllers[1], "remove-controller", "--controller-id", "1", "--controller-directory-id", directory(0)); !strings.Contains(said, "Removed KRaft controller 1") {
@@ -75,4 +75,23 @@ log.dirs=%[5]s
 	nodes[0].stop()
 	run(t, time.Minute, nil, io.Discard, millrace, "topic", "create", "alone", "-b", clients[1])
 	nodes[1].stop()
+}
+
+// withVersionOne returns the configuration for add-controller that docs/compatibility.md describes.
+// The tool refuses the meta.properties of a node that has begun its journal.
+func withVersionOne(t *testing.T, config, dataDir string) string {
+	dir := t.TempDir()
+	copyFile := func(from string, change func(string) string) string {
+		to := filepath.Join(dir, filepath.Base(from))
+		text, err := os.ReadFile(from)
+		if err == nil {
+			err = os.WriteFile(to, []byte(change(string(text))), 0o644)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return to
+	}
+	copyFile(filepath.Join(dataDir, "meta.properties"), strings.NewReplacer("version=2", "version=1").Replace)
+	return copyFile(config, func(text string) string { return text + "metadata.log.dir=" + dir + "\n" })
 }
