@@ -274,6 +274,10 @@ func shareRecords(c *talk, v int16) {
 	a.get("accepts and finds nothing", briefly(a.fetch(100, acked(15, 17, ackAccept))))
 	b.closes(acked(1, 1, ackAccept), acked(4, 4, ackAccept))
 	a.get("gets the rest of a closed session", a.fetch(100))
+	// Kafka unloads the partitions of a group when its last session ends, also under a fetch that
+	// has just arrived. A third session prevents that.
+	idle := c.sharer("idle", group, topic)
+	idle.quiet(v, briefly(idle.fetch(100)))
 	a.close()
 	b.get("gets the records of a lost connection", b.fetch(100))
 	b.ack("accepts all", acked(9, 14, ackAccept))
