@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"slices"
 	"testing"
 
 	"github.com/klauspost/compress/s2"
@@ -171,6 +172,21 @@ func lz4Block4MiB(block []byte) []byte {
 	p = binary.LittleEndian.AppendUint32(p, uint32(len(block)))
 	p = append(p, block...)
 	return append(p, 0, 0, 0, 0)
+}
+
+// The Go clients cannot read a block whose last token has the length of a match. Whether a block is
+// decoded at once or in steps must not matter.
+func TestLZ4BlockWhoseLastTokenHasAMatch(t *testing.T) {
+	for _, count := range []int32{2, 20_000} {
+		plain := records(int(count))
+		length := append(bytes.Repeat([]byte{255}, (len(plain)-15)/255), byte((len(plain)-15)%255))
+		for _, token := range []byte{0xf0, 0xf1} {
+			b := wrap(LZ4, count, lz4Block4MiB(slices.Concat([]byte{token}, length, plain)))
+			if err := b.Check(&CheckOptions{}); (err == nil) != (token == 0xf0) {
+				t.Errorf("%d records behind the token %#x: the error is %v", count, token, err)
+			}
+		}
+	}
 }
 
 // Cheap uses the real content of the batch, in both forms of snappy.
