@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/bench/report"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
 	"github.com/millrace/millrace/internal/cli/client"
 )
@@ -39,7 +40,7 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 		ValidArgsFunction: cli.CompleteNothing,
 	}
 	ab := trial.AB{}
-	w := addWorkloadFlags(c, usualSpec())
+	w := workloadflags.Add(c, workloadflags.UsualSpec())
 	end := cli.BeginFlagGroup(c, "Comparison")
 	c.Flags().IntVar(&ab.Blocks, "blocks", 4, "number of blocks A B B A; each has two pairs")
 	c.Flags().IntVar(&ab.Again, "again", 4, "most repeats of disturbed or invalid runs, in total")
@@ -51,7 +52,7 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 	targets := addNamedTargets(c)
 	end()
 	client.AddSecurityFlags(c, &targets.client.Security)
-	end = cli.BeginFlagGroup(c, groupResult)
+	end = cli.BeginFlagGroup(c, workloadflags.GroupResult)
 	output := cli.AddOutput(c, "text", "json")
 	dir := c.Flags().String("dir", "", "store the result of each run in this directory")
 	resume := c.Flags().Bool("resume", false, "continue with the results in --dir")
@@ -63,10 +64,10 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 		cli.CompleteFlag(c, name, cli.CompleteNothing)
 	}
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
-		if ab.Spec, err = w.workload(c, &targets.client.Security); err != nil {
+		if ab.Spec, err = w.Workload(c, &targets.client.Security); err != nil {
 			return err
 		}
-		if err := noTopic(c, ab.Spec); err != nil {
+		if err := workloadflags.NoTopic(c, ab.Spec); err != nil {
 			return err
 		}
 		if err := benchrun.CheckLive(c, *live); err != nil {
@@ -86,10 +87,10 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 		if ab.Files, err = resultDir(c, *dir, *resume); err != nil {
 			return err
 		}
-		if run, err := w.begin(ab.Spec, *output); !run {
+		if run, err := w.Begin(ab.Spec, *output); !run {
 			return err
 		}
-		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Secured: &targets.client.Secured, Notes: w.notes}
+		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Secured: &targets.client.Secured, Notes: w.Notes}
 		ab.Run, ab.Progress = runner.Run, runner.Step
 		if *live != "off" {
 			runs := 4 * ab.Blocks
@@ -97,7 +98,7 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 		}
 		var result *trial.Comparison
 		err = targets.with(c, args, func(ctx context.Context, t []bench.Target) (err error) {
-			if err := w.checkRoom(ab.Spec, t...); err != nil {
+			if err := w.CheckRoom(ab.Spec, t...); err != nil {
 				return err
 			}
 			ab.A, ab.B = t[0], t[1]

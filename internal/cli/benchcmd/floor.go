@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/bench/floor"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
 	"github.com/millrace/millrace/internal/cli/launch"
 )
@@ -43,7 +44,7 @@ of a workload is the variant with the lowest CPU time, and a reference for the C
 	c.Flags().StringVar(&f.dataDir, "data-dir", "", "parent of the temporary data directory (default: the directory for temporary files)")
 	f.place = addPlaceFlags(c)
 	end()
-	end = cli.BeginFlagGroup(c, groupResult)
+	end = cli.BeginFlagGroup(c, workloadflags.GroupResult)
 	f.out = addResultFlags(c)
 	f.live = benchrun.AddLive(c)
 	end()

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/bench/report"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
 )
 
@@ -39,9 +40,9 @@ disk space for a minute at its peak. The exit code is 3 if records were lost, an
 		Args:              cli.Needs("[NAME=HOST:PORT]"),
 		ValidArgsFunction: cli.CompleteNothing,
 	}
-	d := usualSpec()
+	d := workloadflags.UsualSpec()
 	d.Warmup, d.Duration, d.Consume = 300*time.Millisecond, time.Second, "after"
-	w := addWorkloadFlags(c, d)
+	w := workloadflags.Add(c, d)
 	for _, flag := range strings.Fields(notForMax) {
 		c.Flags().Lookup(flag).Hidden = true
 	}
@@ -53,7 +54,7 @@ disk space for a minute at its peak. The exit code is 3 if records were lost, an
 	addWarm(c, &warm)
 	end()
 	target := addTargetFlags(c)
-	end = cli.BeginFlagGroup(c, groupResult)
+	end = cli.BeginFlagGroup(c, workloadflags.GroupResult)
 	out := &resultFlags{output: cli.AddOutput(c, "text", "json")}
 	out.addFileFlags(c)
 	live := benchrun.AddLive(c)
@@ -61,11 +62,11 @@ disk space for a minute at its peak. The exit code is 3 if records were lost, an
 	cli.CompleteFlag(c, "runs", cli.CompleteNothing)
 	cli.CompleteFlag(c, "settle", cli.CompleteNothing)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		spec, err := w.workload(c, &target.client.Security)
+		spec, err := w.Workload(c, &target.client.Security)
 		if err != nil {
 			return err
 		}
-		if at := slices.IndexFunc(strings.Fields(notForMax), func(flag string) bool { return w.fixed[flag] }); at >= 0 {
+		if at := slices.IndexFunc(strings.Fields(notForMax), func(flag string) bool { return w.Fixed[flag] }); at >= 0 {
 			return cli.Usage(c, fmt.Errorf("--%s cannot be used here, because each run writes to a new topic as fast as it can", strings.Fields(notForMax)[at]))
 		}
 		if search.Runs < 1 {
@@ -78,21 +79,21 @@ disk space for a minute at its peak. The exit code is 3 if records were lost, an
 			return err
 		}
 		// The times of a workload file are meant for one long run.
-		if spec.Rate, spec.Backlog = 0, 0; w.translated["warmup"] {
+		if spec.Rate, spec.Backlog = 0, 0; w.Translated["warmup"] {
 			spec.Warmup = d.Warmup
 		}
-		if spec.ReplicationFactor > 1 && !w.fixed["warmup"] {
+		if spec.ReplicationFactor > 1 && !w.Fixed["warmup"] {
 			spec.Warmup = trial.ReplicatedWarmup
 		}
-		if w.translated["duration"] {
+		if w.Translated["duration"] {
 			spec.Duration = d.Duration
 		}
-		if run, err := w.begin(spec, *out.output); !run {
+		if run, err := w.Begin(spec, *out.output); !run {
 			return err
 		}
-		search.Spec, target.three = w.open(spec), spec.ReplicationFactor > 1
+		search.Spec, target.three = w.Open(spec), spec.ReplicationFactor > 1
 		// The runs are too short for a live view.
-		runner := benchrun.Runner{Live: "off", Secured: &target.client.Secured, Notes: w.notes}
+		runner := benchrun.Runner{Live: "off", Secured: &target.client.Secured, Notes: w.Notes}
 		progress := benchrun.Runner{Live: *live}
 		search.Run, search.Progress = runner.Run, progress.Step
 		if warm {
@@ -120,19 +121,6 @@ disk space for a minute at its peak. The exit code is 3 if records were lost, an
 	return c
 }
 
-// open returns a workload with 0 or "" in the fields that a search may choose.
-func (w *workloadFlags) open(s bench.Spec) bench.Spec {
-	for flag, field := range map[string]*int{"batch-records": &s.BatchRecords, "producers": &s.Producers, "partitions": &s.Partitions} {
-		if !w.isSet(flag) {
-			*field = 0
-		}
-	}
-	if !w.isSet("size") {
-		s.Size = ""
-	}
-	return s
-}
-
 // repeating returns the command bench run that repeats one run of a command.
 func repeating(c *cobra.Command, r *bench.Result, running bool) []string {
 	line := []string{"millrace", "bench", "run"}
@@ -146,7 +134,7 @@ func repeating(c *cobra.Command, r *bench.Result, running bool) []string {
 			line = append(line, word)
 		}
 	}
-	for _, f := range flagsOf(r.Spec, false) {
+	for _, f := range workloadflags.FlagsOf(r.Spec, false) {
 		line = append(line, "--"+f.Flag+"="+f.Value)
 	}
 	return line

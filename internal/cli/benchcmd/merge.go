@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/client"
 )
 
@@ -76,7 +77,7 @@ of the run, or on those of -b. The exit code is 3 if a shard or a record is miss
   kubectl logs -l job-name=millrace-bench --tail=-1 | millrace bench merge - --slo e2e.p99=20ms`,
 		Args: cli.Needs("FILE..."),
 	}
-	end := cli.BeginFlagGroup(c, groupResult)
+	end := cli.BeginFlagGroup(c, workloadflags.GroupResult)
 	out := addResultFlags(c)
 	slos := addSLOs(c, "objective, FIGURE=LIMIT: e2e.p99=10ms; the exit code is 3 if it is not met; repeatable")
 	end()

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
 )
 
@@ -28,7 +29,7 @@ benchmark format, without invalid runs. -o markdown prints tables for a document
   millrace bench report before/ -o benchstat > before.txt`,
 		Args: cli.Needs("FILE..."),
 	}
-	end := cli.BeginFlagGroup(c, groupResult)
+	end := cli.BeginFlagGroup(c, workloadflags.GroupResult)
 	out := addResultFlags(c, "markdown")
 	var series, svg string
 	c.Flags().StringVar(&series, "series", "", "write one row for each second of each run to this CSV file")

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
 )
 
@@ -32,10 +33,10 @@ and bench merge adds their results.`,
 		Args:              cli.Needs(),
 		ValidArgsFunction: cli.CompleteNothing,
 	}
-	w := addWorkloadFlags(c, usualSpec())
+	w := workloadflags.Add(c, workloadflags.UsualSpec())
 	target := addTargetFlags(c)
 	shards := addShardFlags(c)
-	end := cli.BeginFlagGroup(c, groupResult)
+	end := cli.BeginFlagGroup(c, workloadflags.GroupResult)
 	out := addResultFlags(c)
 	hlog := c.Flags().String("hlog", "", "write the latencies of each second to this HdrHistogram log")
 	name := c.Flags().String("name", "", "name of the result in tables and files")
@@ -49,11 +50,11 @@ and bench merge adds their results.`,
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var startAt time.Time
 		var err error
-		if w.shard, startAt, err = shards.read(time.Now()); err != nil {
+		if w.Shard, startAt, err = shards.read(time.Now()); err != nil {
 			return cli.Usage(c, err)
 		}
-		w.canSearch = startAt.IsZero()
-		spec, err := w.workload(c, &target.client.Security)
+		w.CanSearch = startAt.IsZero()
+		spec, err := w.Workload(c, &target.client.Security)
 		if err != nil {
 			return err
 		}
@@ -66,9 +67,9 @@ and bench merge adds their results.`,
 			return err
 		}
 		switch {
-		case w.shard.Count > 1 && len(target.client.Brokers) == 0 && !w.dryRun:
+		case w.Shard.Count > 1 && len(target.client.Brokers) == 0 && !w.DryRun:
 			return cli.Usage(c, errors.New("--shard needs the brokers of all shards: add -b HOST:PORT"))
-		case w.shard.Count > 1 && len(objectives) > 0:
+		case w.Shard.Count > 1 && len(objectives) > 0:
 			return cli.Usage(c, errors.New("--slo applies to all shards together: give it to bench merge"))
 		case warm && (!startAt.IsZero() || spec.Topic != ""):
 			return cli.Usage(c, errors.New("--warm cannot be used with --start-at or --topic: use a longer --warmup"))
@@ -82,12 +83,12 @@ and bench merge adds their results.`,
 		if err := benchrun.CheckFiles(c, map[string]string{"hlog": *hlog}); err != nil {
 			return err
 		}
-		if run, err := w.begin(spec, *out.output); !run {
+		if run, err := w.Begin(spec, *out.output); !run {
 			return err
 		}
-		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Keep: *keep, Secured: &target.client.Secured, Notes: w.notes, Shard: w.shard, StartAt: startAt}
-		run := w.withRoom(runOf(&runner, warm))
-		if w.rate.highest {
+		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Keep: *keep, Secured: &target.client.Secured, Notes: w.Notes, Shard: w.Shard, StartAt: startAt}
+		run := w.WithRoom(runOf(&runner, warm))
+		if w.Rate.Highest {
 			run = trial.Sustaining(run, runner.Step)
 		}
 		if !startAt.IsZero() && *live != "off" { // shows a wrong time zone

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/bench/report"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
 	"github.com/millrace/millrace/internal/cli/launch"
 )
@@ -52,7 +53,7 @@ lost, reordered or changed, and 4 if a workload has no valid result.`,
 	c.Flags().StringArrayVar(&f.starts, "start", nil, "NAME=COMMAND that starts the target in the foreground, with {dir} and {port} in it; needed by workloads that start brokers")
 	end()
 	f.own = addTargetFlags(c)
-	end = cli.BeginFlagGroup(c, groupResult)
+	end = cli.BeginFlagGroup(c, workloadflags.GroupResult)
 	f.output = cli.AddOutput(c, "text", "json", "csv", "benchstat")
 	c.Flags().StringVar(&f.html, "html", "", "write a self-contained HTML report to this file")
 	c.Flags().StringVar(&f.dir, "dir", "", "store the result of each run in this directory")

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/bench/report"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
 	"github.com/millrace/millrace/internal/cli/client"
 )
@@ -42,11 +43,11 @@ or a disturbed machine ended the search.`,
 		ValidArgsFunction: cli.CompleteNothing,
 	}
 	sweep := trial.Sweep{}
-	var highest rate
+	var highest workloadflags.Rate
 	var warm bool
-	w := addWorkloadFlags(c, usualSpec())
+	w := workloadflags.Add(c, workloadflags.UsualSpec())
 	end := cli.BeginFlagGroup(c, "Search")
-	c.Flags().Var((*rateList)(&sweep.Rates), "rates", "records a second to measure: 500,5k,50k (default: found by doubling)")
+	c.Flags().Var((*workloadflags.RateList)(&sweep.Rates), "rates", "records a second to measure: 500,5k,50k (default: found by doubling)")
 	slos := addSLOs(c, "objective, FIGURE=LIMIT: e2e.p99.9=10ms, cores=0.5; repeatable")
 	c.Flags().Float64Var(&sweep.Precision, "precision", 0.05, "largest relative gap between the highest good rate and the lowest bad rate")
 	c.Flags().Var(&highest, "highest", "highest rate to try (default 10M/s)")
@@ -54,7 +55,7 @@ or a disturbed machine ended the search.`,
 	addWarm(c, &warm)
 	end()
 	target := addTargetFlags(c)
-	end = cli.BeginFlagGroup(c, groupResult)
+	end = cli.BeginFlagGroup(c, workloadflags.GroupResult)
 	out := &resultFlags{output: cli.AddOutput(c, "text", "json")}
 	out.addFileFlags(c)
 	name := c.Flags().String("name", "", "name of the workload in tables and files")
@@ -66,7 +67,7 @@ or a disturbed machine ended the search.`,
 		cli.CompleteFlag(c, name, cli.CompleteNothing)
 	}
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
-		if sweep.Spec, err = w.sweptWorkload(c, &target.client.Security, sweep.Rates); err != nil {
+		if sweep.Spec, err = sweptWorkload(c, w, &target.client.Security, sweep.Rates); err != nil {
 			return err
 		}
 		sweep.Spec.Name = cmp.Or(*name, sweep.Spec.Name)
@@ -82,12 +83,12 @@ or a disturbed machine ended the search.`,
 		if sweep.Files, err = resultDir(c, *dir, *resume); err != nil {
 			return err
 		}
-		if run, err := w.begin(sweep.Spec, *out.output); !run {
+		if run, err := w.Begin(sweep.Spec, *out.output); !run {
 			return err
 		}
 		sweep.Highest, sweep.AllowDisturbed, target.three = float64(highest), out.allowDisturbed, sweep.Spec.ReplicationFactor > 1
-		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Secured: &target.client.Secured, Notes: w.notes}
-		sweep.Run, sweep.Progress = w.withRoom(runOf(&runner, warm)), runner.Step
+		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Secured: &target.client.Secured, Notes: w.Notes}
+		sweep.Run, sweep.Progress = w.WithRoom(runOf(&runner, warm)), runner.Step
 		var all []*trial.Swept
 		err = target.withAll(c, args, func(ctx context.Context, t []bench.Target, configs topicConfigs) (err error) {
 			sweep.Configs = configs
@@ -110,19 +111,19 @@ or a disturbed machine ended the search.`,
 }
 
 // sweptWorkload returns the workload of a sweep. Its rate is the first one of the sweep.
-func (w *workloadFlags) sweptWorkload(c *cobra.Command, security *client.SecurityFlags, rates []float64) (bench.Spec, error) {
+func sweptWorkload(c *cobra.Command, w *workloadflags.Flags, security *client.SecurityFlags, rates []float64) (bench.Spec, error) {
 	if c.Flags().Changed("rate") && len(rates) > 0 {
 		return bench.Spec{}, cli.Usage(c, errors.New("--rate and --rates cannot be used together"))
 	}
 	// The rate of a file would be too high to begin with, and arrivals need a rate.
-	if w.firstRate = 1000; len(rates) > 0 {
-		w.firstRate = slices.Min(rates)
+	if w.FirstRate = 1000; len(rates) > 0 {
+		w.FirstRate = slices.Min(rates)
 	}
-	s, err := w.workload(c, security)
-	if err == nil && w.fixed["records"] {
+	s, err := w.Workload(c, security)
+	if err == nil && w.Fixed["records"] {
 		err = cli.Usage(c, errors.New("--records cannot be used here, because each rate has the same --duration"))
 	}
-	return s, cmp.Or(err, noTopic(c, s))
+	return s, cmp.Or(err, workloadflags.NoTopic(c, s))
 }
 
 // writeSweeps prints and stores the sweeps. A directory gets them as sweep.json.

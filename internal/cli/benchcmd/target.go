@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
 	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/cli/launch"
@@ -33,7 +34,7 @@ type targetFlags struct {
 func addTargetFlags(c *cobra.Command) *targetFlags {
 	t := &targetFlags{}
 	f := c.Flags()
-	end := cli.BeginFlagGroup(c, groupTarget)
+	end := cli.BeginFlagGroup(c, workloadflags.GroupTarget)
 	t.client.BrokersFlag = client.AddBrokers(c, &t.client.Brokers, nil, "a running broker, HOST:PORT,HOST:PORT (default: start a temporary broker)")
 	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first answer")
 	f.IntSliceVar(&t.pids, "pid", nil, "processes of the broker, to measure their resource usage (default: found by its port on this machine)")

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/client"
 )
 
@@ -42,7 +43,7 @@ consumerConfig: |
 `
 
 // understood returns the workload of a command line. The first argument is the text of w.yaml.
-func understood(t *testing.T, workload string, args ...string) (*workloadFlags, bench.Spec, error) {
+func understood(t *testing.T, workload string, args ...string) (*workloadflags.Flags, bench.Spec, error) {
 	t.Helper()
 	for path, text := range map[string]string{"workloads/w.yaml": workload, "d.yaml": sampleDriver, "payload/100.data": "abc",
 		"p.properties": "acks=1\nlinger.ms=20\ncompression.type=lz4\nsasl.jaas.config=secret\nbuffer.memory=1\nsecret\nMIIsecret==\n"} {
@@ -54,8 +55,8 @@ func understood(t *testing.T, workload string, args ...string) (*workloadFlags, 
 		}
 	}
 	c, security := &cobra.Command{Use: "run"}, &client.SecurityFlags{}
-	w := addWorkloadFlags(c, usualSpec())
-	w.canSearch = true
+	w := workloadflags.Add(c, workloadflags.UsualSpec())
+	w.CanSearch = true
 	client.AddSecurityFlags(c, security)
 	if workload != "" {
 		args = append(args, "--workload=workloads/w.yaml")
@@ -63,7 +64,7 @@ func understood(t *testing.T, workload string, args ...string) (*workloadFlags, 
 	if err := c.ParseFlags(args); err != nil {
 		t.Fatal(err)
 	}
-	s, err := w.workload(c, security)
+	s, err := w.Workload(c, security)
 	return w, s, err
 }
 
@@ -91,7 +92,7 @@ func TestFilesBecomeAWorkload(t *testing.T) {
 			continue
 		}
 		flags := " "
-		for _, f := range flagsOf(s, false) {
+		for _, f := range workloadflags.FlagsOf(s, false) {
 			flags += f.Flag + "=" + f.Value + " "
 		}
 		for want := range strings.FieldsSeq(c.flags) {
@@ -99,12 +100,12 @@ func TestFilesBecomeAWorkload(t *testing.T) {
 				t.Errorf("%s: %s is not in%s", c.args, want, flags)
 			}
 		}
-		if notes := strings.Join(w.notes, "\n"); !strings.Contains(notes, c.notes) || strings.Contains(notes, "sasl") || strings.Contains(notes, "secret") {
-			t.Errorf("%s: the notes are %q", c.args, w.notes)
+		if notes := strings.Join(w.Notes, "\n"); !strings.Contains(notes, c.notes) || strings.Contains(notes, "sasl") || strings.Contains(notes, "secret") {
+			t.Errorf("%s: the notes are %q", c.args, w.Notes)
 		}
 		// The output of --dry-run is a file for the same workload.
 		var printed strings.Builder
-		if err := w.printWorkload(&printed, s, "text"); err != nil {
+		if err := w.PrintWorkload(&printed, s, "text"); err != nil {
 			t.Fatal(err)
 		}
 		if _, again, err := understood(t, printed.String()); err != nil || !cmp.Equal(s, again) {
@@ -152,13 +153,13 @@ func TestARateOfZeroInAWorkloadAsksForTheHighest(t *testing.T) {
 	t.Chdir(t.TempDir())
 	w, s, err := understood(t, strings.Replace(sampleWorkload, "6000", "0", 1))
 	var printed strings.Builder
-	if err != nil || !w.rate.highest || w.printWorkload(&printed, s, "text") != nil {
-		t.Fatalf("%v, --rate %v", err, &w.rate)
+	if err != nil || !w.Rate.Highest || w.PrintWorkload(&printed, s, "text") != nil {
+		t.Fatalf("%v, --rate %v", err, &w.Rate)
 	}
-	if w, _, err = understood(t, printed.String()); err != nil || !w.rate.highest {
+	if w, _, err = understood(t, printed.String()); err != nil || !w.Rate.Highest {
 		t.Errorf("%v\n%s", err, &printed)
 	}
-	if w, _, err = understood(t, printed.String(), "--rate=0"); err != nil || w.rate.highest {
+	if w, _, err = understood(t, printed.String(), "--rate=0"); err != nil || w.Rate.Highest {
 		t.Errorf("--rate 0 does not override the file: %v", err)
 	}
 }

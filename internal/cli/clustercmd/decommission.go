@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 )
 
 func newDecommission() *cobra.Command {
@@ -37,7 +38,7 @@ if no majority of the remaining voters runs.
   millrace cluster decommission 2 --throttle 50MB/s
   millrace cluster decommission 2 --cancel`,
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: client.Complete(everyBroker),
+		ValidArgsFunction: client.Complete(status.EveryBroker),
 	}
 	flags := client.AddFlags(c, 15*time.Second)
 	f := addPlanFlags(c, "keep the node: cancel its moves, and remove the throttle and the cordon")

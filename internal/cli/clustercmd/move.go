@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 )
 
 type moveFlags struct {
@@ -57,7 +58,7 @@ this applies to all partitions. --list shows the moves in progress. --cancel can
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print the plan")
 	cli.AddDuration(c, &f.wait, "wait", time.Hour, "longest wait for the copies; 0 returns after the start of the move")
 	addThrottle(c, &f.throttle)
-	cli.CompleteFlag(c, "to", client.Complete(everyBroker))
+	cli.CompleteFlag(c, "to", client.Complete(status.EveryBroker))
 	cli.CompleteFlag(c, "replicas", cli.CompleteNothing)
 	cli.CompleteFlag(c, "wait", cli.CompleteNothing)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -150,7 +151,7 @@ func replicasFor(to []int32, count, i int) []int32 {
 
 // move starts the reassignment and waits for it.
 func (f *moveFlags) move(ctx context.Context, cl *client.Cluster, topics client.Selection, to []int32) error {
-	all, err := chosenPartitions(ctx, cl, topics)
+	all, err := status.ChosenPartitions(ctx, cl, topics)
 	if err != nil {
 		return err
 	}

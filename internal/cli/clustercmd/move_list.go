@@ -13,33 +13,8 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 )
-
-// chosenPartitions returns the partitions of arguments such as TOPIC:0,2-5, or all partitions
-// without arguments. It returns an error if a topic or partition does not exist.
-func chosenPartitions(ctx context.Context, cl *client.Cluster, topics client.Selection) ([]client.PartitionState, error) {
-	all, err := cl.Partitions(ctx, topics.Names()...)
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range topics.Names() {
-		count := 0
-		for i := range all {
-			if all[i].Topic == name {
-				count++
-			}
-		}
-		if count == 0 {
-			return nil, cl.NoSuchTopic(ctx, name)
-		}
-		for _, p := range topics[name] {
-			if int(p) >= count {
-				return nil, client.NoSuchPartition(name, p, count)
-			}
-		}
-	}
-	return slices.DeleteFunc(all, func(p client.PartitionState) bool { return !topics.Has(p.Topic, p.Partition) }), nil
-}
 
 type reassignmentRow struct {
 	client.PartitionName
@@ -166,7 +141,7 @@ type (
 
 // electPreferred elects the preferred replica of each partition that has another leader.
 func (f *moveFlags) electPreferred(ctx context.Context, cl *client.Cluster, topics client.Selection) error {
-	all, err := chosenPartitions(ctx, cl, topics)
+	all, err := status.ChosenPartitions(ctx, cl, topics)
 	if err != nil {
 		return err
 	}
@@ -224,17 +199,4 @@ func (d *leaderDocument) finish(output string) error {
 		}
 	}
 	return cli.AllFailures(failed)
-}
-
-// everyBroker completes the ids of brokers.
-func everyBroker(ctx context.Context, cl *client.Cluster, _ []string, _ string) []string {
-	brokers, err := cl.ListBrokers(ctx)
-	if err != nil {
-		return nil
-	}
-	var ids []string
-	for _, id := range brokers.NodeIDs() {
-		ids = append(ids, fmt.Sprint(id))
-	}
-	return ids
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 )
 
 func newRestartCheck() *cobra.Command {
@@ -28,7 +29,7 @@ The command changes nothing. Stop only one node after each check. --wait ends at
 		Example: `  millrace cluster restart-check 2
   millrace cluster restart-check 2 --wait 10m && ssh node2 systemctl restart millrace`,
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: client.Complete(everyBroker),
+		ValidArgsFunction: client.Complete(status.EveryBroker),
 	}
 	flags := client.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 )
 
 func newVoter() *cobra.Command {
@@ -90,7 +91,7 @@ func newVoterChange(verb, short, long string, change func(context.Context, *clie
 		Long:              long,
 		Example:           "  millrace cluster voter " + verb + " 4\n  millrace cluster voter " + verb + " 4 -o json | jq '.voters[].id'",
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: client.Complete(everyBroker),
+		ValidArgsFunction: client.Complete(status.EveryBroker),
 	}
 	flags := client.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")

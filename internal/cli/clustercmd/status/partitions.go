@@ -1,8 +1,10 @@
-package clustercmd
+package status
 
 import (
+	"context"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +24,8 @@ type partitionDetail struct {
 	State        []string `json:"state"` // offline, under-min-isr, under-replicated
 }
 
-func newPartitions() *cobra.Command {
+// NewPartitions returns the command cluster partitions.
+func NewPartitions() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "partitions [--offline] [--under-min-isr] [--under-replicated] [--leader ID] [-t TOPIC]...",
 		Short: "List partitions with leader, replicas, ISR and ELR",
@@ -43,7 +46,7 @@ partition is listed if one of them applies.`,
 	}
 	leader := c.Flags().Int32("leader", -1, "only partitions that this broker leads")
 	filter := client.AddTopicFilter(c)
-	cli.CompleteFlag(c, "leader", client.Complete(everyBroker))
+	cli.CompleteFlag(c, "leader", client.Complete(EveryBroker))
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		topics, err := filter.Parse(c)
 		if err != nil {
@@ -58,7 +61,7 @@ partition is listed if one of them applies.`,
 			return err
 		}
 		defer cl.Close()
-		all, err := chosenPartitions(c.Context(), cl, topics)
+		all, err := ChosenPartitions(c.Context(), cl, topics)
 		if err != nil {
 			return err
 		}
@@ -114,4 +117,43 @@ func printPartitions(list []partitionDetail, output string) error {
 		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), client.LeaderText(p.Leader), cli.JoinNumbers(p.Replicas), cli.NumbersOrDash(p.ISR), cli.NumbersOrDash(p.ELR), state})
 	}
 	return cli.PrintTable(os.Stdout, rows)
+}
+
+// ChosenPartitions returns the partitions of arguments such as TOPIC:0,2-5, or all partitions
+// without arguments. It returns an error if a topic or partition does not exist.
+func ChosenPartitions(ctx context.Context, cl *client.Cluster, topics client.Selection) ([]client.PartitionState, error) {
+	all, err := cl.Partitions(ctx, topics.Names()...)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range topics.Names() {
+		count := 0
+		for i := range all {
+			if all[i].Topic == name {
+				count++
+			}
+		}
+		if count == 0 {
+			return nil, cl.NoSuchTopic(ctx, name)
+		}
+		for _, p := range topics[name] {
+			if int(p) >= count {
+				return nil, client.NoSuchPartition(name, p, count)
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(p client.PartitionState) bool { return !topics.Has(p.Topic, p.Partition) }), nil
+}
+
+// EveryBroker completes the ids of brokers.
+func EveryBroker(ctx context.Context, cl *client.Cluster, _ []string, _ string) []string {
+	brokers, err := cl.ListBrokers(ctx)
+	if err != nil {
+		return nil
+	}
+	var ids []string
+	for _, id := range brokers.NodeIDs() {
+		ids = append(ids, fmt.Sprint(id))
+	}
+	return ids
 }

@@ -1,4 +1,5 @@
-package benchcmd
+// Package workloadflags reads the workload of a bench command from its flags and from workload files.
+package workloadflags
 
 import (
 	"errors"
@@ -27,14 +28,14 @@ const (
 	groupBeside  = "Additional load"
 	groupTopic   = "Topic"
 	groupFiles   = "Workload from files"
-	groupTarget  = "Target"
-	groupResult  = "Result"
+	GroupTarget  = "Target"
+	GroupResult  = "Result"
 )
 
-// workloadFlags are the flags for the fields of a bench.Spec.
-type workloadFlags struct {
+// Flags are the flags for the fields of a bench.Spec.
+type Flags struct {
 	spec          bench.Spec
-	rate          load
+	Rate          load
 	records       int64
 	size          valueSize
 	backlog       byteCount
@@ -42,29 +43,29 @@ type workloadFlags struct {
 	configs       []string
 
 	file, driver string
-	dryRun       bool
+	DryRun       bool
 	flags        *pflag.FlagSet  // of the command
 	names        []string        // of the flags that a file may set
-	fixed        map[string]bool // flags that the user has set, on the command line or in our section of the file
-	translated   map[string]bool // flags that are set from the keys of other tools
+	Fixed        map[string]bool // flags that the user has set, on the command line or in our section of the file
+	Translated   map[string]bool // flags that are set from the keys of other tools
 	batchBytes   int             // batch.size of a client's settings; 0: none
-	shard        bench.Shard
-	firstRate    float64 // of a sweep, unless --rate is on the command line
-	canSearch    bool    // the command can search the highest rate
-	notes        []string
+	Shard        bench.Shard
+	FirstRate    float64 // of a sweep, unless --rate is on the command line
+	CanSearch    bool    // the command can search the highest rate
+	Notes        []string
 }
 
-// usualSpec returns the defaults of the flags of bench run.
-func usualSpec() bench.Spec { return bench.Spec{Warmup: 2 * time.Second}.WithDefaults() }
+// UsualSpec returns the defaults of the flags of bench run.
+func UsualSpec() bench.Spec { return bench.Spec{Warmup: 2 * time.Second}.WithDefaults() }
 
-// addWorkloadFlags adds the flags with the defaults in d.
-func addWorkloadFlags(c *cobra.Command, d bench.Spec) *workloadFlags {
-	w := &workloadFlags{flags: c.Flags(), size: valueSize(d.Size), fetchMaxBytes: byteCount(d.FetchMaxBytes)}
+// Add adds the flags with the defaults in d.
+func Add(c *cobra.Command, d bench.Spec) *Flags {
+	w := &Flags{flags: c.Flags(), size: valueSize(d.Size), fetchMaxBytes: byteCount(d.FetchMaxBytes)}
 	s := &w.spec
 	f := c.Flags()
 
 	g := cli.BeginFlagGroup(c, groupLoad)
-	f.Var(&w.rate, "rate", "records a second of all producers, sent on a fixed schedule: 500, 10k/s, 5MB/s; 0 means as fast as the broker answers; with highest, bench run searches the highest rate without a growing backlog")
+	f.Var(&w.Rate, "rate", "records a second of all producers, sent on a fixed schedule: 500, 10k/s, 5MB/s; 0 means as fast as the broker answers; with highest, bench run searches the highest rate without a growing backlog")
 	f.StringVar(&s.Arrivals, "arrivals", d.Arrivals, "schedule: constant, poisson, bursty:N (N at a time), trace:FILE (seconds since the start, one on a line)")
 	cli.AddDuration(c, &s.Warmup, "warmup", d.Warmup, "warm-up; its records are verified, but not measured")
 	cli.AddDuration(c, &s.Duration, "duration", d.Duration, "duration of the measurement")
@@ -119,7 +120,7 @@ func addWorkloadFlags(c *cobra.Command, d bench.Spec) *workloadFlags {
 	g = cli.BeginFlagGroup(c, groupFiles)
 	f.StringVar(&w.file, "workload", "", "`FILE` with a workload of the OpenMessaging Benchmark, or with these flags in a section millrace; flags override it")
 	f.StringVar(&w.driver, "driver", "", "`FILE` with a driver of the OpenMessaging Benchmark: brokers, replicas, settings of topics and clients")
-	f.BoolVar(&w.dryRun, "dry-run", false, "print the workload as it was understood, as a file for --workload, and run nothing")
+	f.BoolVar(&w.DryRun, "dry-run", false, "print the workload as it was understood, as a file for --workload, and run nothing")
 	g()
 
 	cli.CompleteFlag(c, "group-type", cli.CompleteOneOf("classic", "consumer", "share"))
@@ -138,17 +139,17 @@ func addWorkloadFlags(c *cobra.Command, d bench.Spec) *workloadFlags {
 	return w
 }
 
-// noTopic refuses --topic in commands with several runs, because each run needs an empty topic.
-func noTopic(c *cobra.Command, s bench.Spec) error {
+// NoTopic refuses --topic in commands with several runs, because each run needs an empty topic.
+func NoTopic(c *cobra.Command, s bench.Spec) error {
 	if s.Topic != "" {
 		return cli.Usage(c, errors.New("--topic cannot be used here, because each run creates its own topic; set topic settings with -c"))
 	}
 	return nil
 }
 
-// workload returns the Spec of the flags and the files, with its defaults, after validation. The
+// Workload returns the Spec of the flags and the files, with its defaults, after validation. The
 // settings of a driver for the connection become defaults of security.
-func (w *workloadFlags) workload(c *cobra.Command, security *client.SecurityFlags) (bench.Spec, error) {
+func (w *Flags) Workload(c *cobra.Command, security *client.SecurityFlags) (bench.Spec, error) {
 	s, err := w.read(security)
 	var failure *cli.Failure
 	if err != nil && !errors.As(err, &failure) {
@@ -157,12 +158,12 @@ func (w *workloadFlags) workload(c *cobra.Command, security *client.SecurityFlag
 	return s, err
 }
 
-func (w *workloadFlags) read(security *client.SecurityFlags) (s bench.Spec, err error) {
+func (w *Flags) read(security *client.SecurityFlags) (s bench.Spec, err error) {
 	if err := w.readFiles(security); err != nil {
 		return s, err
 	}
 	s = w.spec
-	s.Rate, s.Size, s.Backlog, s.FetchMaxBytes = float64(w.rate.records), string(w.size), int64(w.backlog), int(min(w.fetchMaxBytes, math.MaxInt32))
+	s.Rate, s.Size, s.Backlog, s.FetchMaxBytes = float64(w.Rate.records), string(w.size), int64(w.backlog), int(min(w.fetchMaxBytes, math.MaxInt32))
 	for _, setting := range w.configs {
 		key, value, ok := strings.Cut(setting, "=")
 		if !ok || key == "" {
@@ -175,15 +176,15 @@ func (w *workloadFlags) read(security *client.SecurityFlags) (s bench.Spec, err 
 	}
 	// Spec replaces 0 in these fields by a default, so an explicit 0 is refused.
 	for _, name := range strings.Fields("duration producers batch-records in-flight entropy consumers partitions topics records") {
-		if w.isSet(name) && strings.Trim(w.flags.Lookup(name).Value.String(), "0.s") == "" {
+		if w.IsSet(name) && strings.Trim(w.flags.Lookup(name).Value.String(), "0.s") == "" {
 			return s, fmt.Errorf("--%s must be more than 0", name)
 		}
 	}
-	if s.PayloadFile != "" && w.fixed["size"] {
+	if s.PayloadFile != "" && w.Fixed["size"] {
 		return s, errors.New("the lines of --payload-file have their own sizes: omit --size")
 	}
 	if s.Groups == 0 {
-		if w.fixed["consume"] && s.Consume == "live" {
+		if w.Fixed["consume"] && s.Consume == "live" {
 			return s, errors.New("--consume live needs a group")
 		}
 		s.Consume = "after"
@@ -191,8 +192,8 @@ func (w *workloadFlags) read(security *client.SecurityFlags) (s bench.Spec, err 
 	if err := w.convertUnits(&s); err != nil {
 		return s, err
 	}
-	if w.firstRate > 0 && !w.flags.Changed("rate") {
-		s.Rate = w.firstRate
+	if w.FirstRate > 0 && !w.flags.Changed("rate") {
+		s.Rate = w.FirstRate
 	}
 	if err := w.checkSearch(&s); err != nil {
 		return s, err
@@ -202,31 +203,31 @@ func (w *workloadFlags) read(security *client.SecurityFlags) (s bench.Spec, err 
 	}
 	w.noteIdleFlags(&s)
 	s = s.WithDefaults()
-	return s, errors.Join(s.Validate(), w.shard.Check(s))
+	return s, errors.Join(s.Validate(), w.Shard.Check(s))
 }
 
 // checkSearch drops the search for the highest rate where it is not possible, because it needs
 // several runs of one generator on new topics.
-func (w *workloadFlags) checkSearch(s *bench.Spec) error {
+func (w *Flags) checkSearch(s *bench.Spec) error {
 	const only = "only bench run searches the highest rate, and not with --start-at or --topic"
 	switch {
-	case !w.rate.highest || w.canSearch && s.Topic == "":
+	case !w.Rate.Highest || w.CanSearch && s.Topic == "":
 		return nil
 	case w.flags.Changed("rate"):
 		return errors.New("--rate highest: " + only)
 	case s.Rate == 0:
 		w.note("the producers send as fast as the broker answers: %s", only)
 	}
-	w.rate.highest = false
+	w.Rate.Highest = false
 	return nil
 }
 
 // noteIdleFlags names the flags of the user that mode raw cannot follow.
-func (w *workloadFlags) noteIdleFlags(s *bench.Spec) {
+func (w *Flags) noteIdleFlags(s *bench.Spec) {
 	if s.Mode != "raw" {
 		return
 	}
-	if w.flags.Changed("linger") && s.Linger > 0 && !w.translated["batch-records"] {
+	if w.flags.Changed("linger") && s.Linger > 0 && !w.Translated["batch-records"] {
 		w.note("--linger has no effect in mode raw: use --mode kgo, or --batch-records")
 	}
 	if s.BatchRecords > 1 && w.records%int64(s.BatchRecords) != 0 {
@@ -234,17 +235,17 @@ func (w *workloadFlags) noteIdleFlags(s *bench.Spec) {
 	}
 }
 
-// isSet reports whether the user or a file has set a flag.
-func (w *workloadFlags) isSet(flag string) bool { return w.fixed[flag] || w.translated[flag] }
+// IsSet reports whether the user or a file has set a flag.
+func (w *Flags) IsSet(flag string) bool { return w.Fixed[flag] || w.Translated[flag] }
 
 // convertUnits turns a rate in bytes into records, and a number of records into a duration.
-func (w *workloadFlags) convertUnits(s *bench.Spec) error {
-	if w.rate.bytes > 0 {
+func (w *Flags) convertUnits(s *bench.Spec) error {
+	if w.Rate.bytes > 0 {
 		size, err := s.MeanSize()
 		if err != nil {
 			return err
 		}
-		s.Rate = float64(w.rate.bytes) / size
+		s.Rate = float64(w.Rate.bytes) / size
 	}
 	switch {
 	case w.records == 0:
@@ -253,21 +254,21 @@ func (w *workloadFlags) convertUnits(s *bench.Spec) error {
 		return errors.New("--records must be more than 0")
 	case s.Rate == 0:
 		return errors.New("--records needs a --rate; a run without a rate has a --duration")
-	case w.fixed["duration"]:
+	case w.Fixed["duration"]:
 		return errors.New("--records and --duration cannot be used together")
 	}
 	// The next record would be due exactly at the end.
 	s.Duration = time.Duration(min(float64(w.records)/s.Rate*float64(time.Second), 1<<62)) - time.Microsecond
-	if !w.fixed["warmup"] {
+	if !w.Fixed["warmup"] {
 		s.Warmup = 0
 	}
 	return nil
 }
 
-// flagsOf returns the flags of bench run for a workload, without those that have their defaults.
+// FlagsOf returns the flags of bench run for a workload, without those that have their defaults.
 // With main it includes the main flags anyway.
-func flagsOf(s bench.Spec, main bool) (flags []workfile.Setting) {
-	d := usualSpec()
+func FlagsOf(s bench.Spec, main bool) (flags []workfile.Setting) {
+	d := UsualSpec()
 	add := func(flag string, value, usual any, always bool) {
 		if f, ok := value.(float64); ok && (value != usual || always) {
 			flags = append(flags, workfile.Setting{Flag: flag, Value: strconv.FormatFloat(f, 'f', -1, 64)})
@@ -314,4 +315,17 @@ func flagsOf(s bench.Spec, main bool) (flags []workfile.Setting) {
 		add("config", key+"="+s.TopicConfigs[key], "", false)
 	}
 	return flags
+}
+
+// Open returns a workload with 0 or "" in the fields that a search may choose.
+func (w *Flags) Open(s bench.Spec) bench.Spec {
+	for flag, field := range map[string]*int{"batch-records": &s.BatchRecords, "producers": &s.Producers, "partitions": &s.Partitions} {
+		if !w.IsSet(flag) {
+			*field = 0
+		}
+	}
+	if !w.IsSet("size") {
+		s.Size = ""
+	}
+	return s
 }

@@ -1,4 +1,4 @@
-package benchcmd
+package workloadflags
 
 import (
 	"fmt"
@@ -10,14 +10,14 @@ import (
 	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
 )
 
-// rate is the value of a flag for records a second, such as 500, 10k, 50k/s or 1.5M/s. 0 means no
+// Rate is the value of a flag for records a second, such as 500, 10k, 50k/s or 1.5M/s. 0 means no
 // rate.
-type rate float64
+type Rate float64
 
-func (*rate) Type() string     { return "rate" }
-func (r *rate) String() string { return cli.ShortNumber(float64(*r)) }
+func (*Rate) Type() string     { return "rate" }
+func (r *Rate) String() string { return cli.ShortNumber(float64(*r)) }
 
-func (r *rate) Set(text string) error {
+func (r *Rate) Set(text string) error {
 	number, factor := strings.TrimSuffix(text, "/s"), 1.0
 	switch {
 	case strings.HasSuffix(number, "k"), strings.HasSuffix(number, "K"):
@@ -29,22 +29,22 @@ func (r *rate) Set(text string) error {
 	if err != nil || math.IsNaN(n) || n < 0 || n*factor > 1e9 {
 		return fmt.Errorf("expected a number from 0 to 1000M, such as 500, 10k or 1.5M/s")
 	}
-	*r = rate(n * factor)
+	*r = Rate(n * factor)
 	return nil
 }
 
 // load is the value of --rate: records a second, or bytes of values a second such as 5MB/s, or
 // the word highest.
 type load struct {
-	highest bool // the run searches its rate
-	records rate
+	Highest bool // the run searches its rate
+	records Rate
 	bytes   int64
 }
 
 func (*load) Type() string { return "rate" }
 
 func (l *load) String() string {
-	if l.highest {
+	if l.Highest {
 		return workfile.HighestRate
 	}
 	if l.bytes > 0 {
@@ -54,7 +54,7 @@ func (l *load) String() string {
 }
 
 func (l *load) Set(text string) (err error) {
-	if *l = (load{highest: strings.EqualFold(text, workfile.HighestRate)}); l.highest {
+	if *l = (load{Highest: strings.EqualFold(text, workfile.HighestRate)}); l.Highest {
 		return nil
 	}
 	if size := strings.TrimSuffix(text, "/s"); strings.HasSuffix(size, "B") {
@@ -64,12 +64,12 @@ func (l *load) Set(text string) (err error) {
 	return l.records.Set(text)
 }
 
-// rateList is the value of a flag for several rates with commas between them.
-type rateList []float64
+// RateList is the value of a flag for several rates with commas between them.
+type RateList []float64
 
-func (*rateList) Type() string { return "rates" }
+func (*RateList) Type() string { return "rates" }
 
-func (l *rateList) String() string {
+func (l *RateList) String() string {
 	var all []string
 	for _, r := range *l {
 		all = append(all, strconv.FormatFloat(r, 'f', -1, 64))
@@ -77,9 +77,9 @@ func (l *rateList) String() string {
 	return strings.Join(all, ",")
 }
 
-func (l *rateList) Set(text string) error {
+func (l *RateList) Set(text string) error {
 	for one := range strings.SplitSeq(text, ",") {
-		var r rate
+		var r Rate
 		if one = strings.TrimSpace(one); r.Set(one) != nil || r == 0 {
 			return fmt.Errorf("%q is not a rate above 0; expected a list such as 500,5k,50k", one)
 		}

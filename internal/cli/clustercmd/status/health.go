@@ -1,4 +1,4 @@
-package clustercmd
+package status
 
 import (
 	"errors"
@@ -12,7 +12,8 @@ import (
 	"github.com/millrace/millrace/internal/cli/client"
 )
 
-func newHealth() *cobra.Command {
+// NewHealth returns the command cluster health.
+func NewHealth() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "health",
 		Short: "Check the controller, brokers, disks and replicas of a cluster",

@@ -1,4 +1,4 @@
-package benchcmd
+package workloadflags
 
 import (
 	"context"
@@ -13,10 +13,10 @@ import (
 	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
 )
 
-// checkRoom refuses a workload that this machine cannot hold. The disk counts for the brokers of
+// CheckRoom refuses a workload that this machine cannot hold. The disk counts for the brokers of
 // the targets that run on this machine.
-func (w *workloadFlags) checkRoom(s bench.Spec, targets ...bench.Target) error {
-	needs, err := s.Needs(w.shard)
+func (w *Flags) CheckRoom(s bench.Spec, targets ...bench.Target) error {
+	needs, err := s.Needs(w.Shard)
 	if err != nil {
 		return err
 	}
@@ -33,37 +33,38 @@ func (w *workloadFlags) checkRoom(s bench.Spec, targets ...bench.Target) error {
 	return nil
 }
 
-// withRoom returns a Run that calls checkRoom first, for runs whose rates are not known in advance.
-func (w *workloadFlags) withRoom(run trial.Run) trial.Run {
+// WithRoom returns a Run that calls CheckRoom first, for runs whose rates are not known in advance.
+func (w *Flags) WithRoom(run trial.Run) trial.Run {
 	return func(ctx context.Context, t bench.Target, spec bench.Spec) (*bench.Result, error) {
-		if err := w.checkRoom(spec, t); err != nil {
+		if err := w.CheckRoom(spec, t); err != nil {
 			return nil, err
 		}
 		return run(ctx, t, spec)
 	}
 }
 
-// begin prints the workload of a dry run, and then returns false. Otherwise it prints the notes and
+// Begin prints the workload of a dry run, and then returns false. Otherwise it prints the notes and
 // checks that the generator has room.
-func (w *workloadFlags) begin(s bench.Spec, output string) (run bool, err error) {
-	if w.dryRun {
-		return false, w.printWorkload(os.Stdout, s, output)
+func (w *Flags) Begin(s bench.Spec, output string) (run bool, err error) {
+	if w.DryRun {
+		return false, w.PrintWorkload(os.Stdout, s, output)
 	}
-	if err := w.checkRoom(s); err != nil {
+	if err := w.CheckRoom(s); err != nil {
 		return false, err
 	}
-	for _, note := range w.notes {
+	for _, note := range w.Notes {
 		cli.Tell("note: %s", note)
 	}
 	return true, nil
 }
 
-func (w *workloadFlags) printWorkload(out io.Writer, s bench.Spec, output string) error {
-	needs, err := s.Needs(w.shard)
+// PrintWorkload prints the workload as a workload file or as JSON, with the resources that it needs.
+func (w *Flags) PrintWorkload(out io.Writer, s bench.Spec, output string) error {
+	needs, err := s.Needs(w.Shard)
 	if err != nil {
 		return err
 	}
-	notes := w.notes
+	notes := w.Notes
 	if err := needs.Check(host.ReadRoom(""), 0); err != nil {
 		notes = append(notes, err.Error())
 	}
@@ -73,7 +74,7 @@ func (w *workloadFlags) printWorkload(out io.Writer, s bench.Spec, output string
 			Highest bool        `json:"highest_rate,omitempty"`
 			Needs   bench.Needs `json:"needs"`
 			Notes   []string    `json:"notes,omitempty"`
-		}{s, w.rate.highest, needs, notes})
+		}{s, w.Rate.Highest, needs, notes})
 	}
 	estimate := fmt.Sprintf("The generator needs %s and %s of memory.", cli.Counted(int(min(needs.Connections, 1<<31-1)), "connection"), cli.SizeOf(needs.Memory))
 	if needs.Disk > 0 {
@@ -82,9 +83,9 @@ func (w *workloadFlags) printWorkload(out io.Writer, s bench.Spec, output string
 	for i, note := range notes {
 		notes[i] = string(cli.Visible([]byte(note)))
 	}
-	flags := flagsOf(s, true)
+	flags := FlagsOf(s, true)
 	for i := range flags {
-		if flags[i].Flag == "rate" && w.rate.highest {
+		if flags[i].Flag == "rate" && w.Rate.Highest {
 			flags[i].Value = workfile.HighestRate
 		}
 	}

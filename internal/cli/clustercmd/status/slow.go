@@ -1,4 +1,4 @@
-package clustercmd
+package status
 
 import (
 	"cmp"
@@ -42,7 +42,8 @@ type slowFilter struct {
 	limit        int
 }
 
-func newSlow() *cobra.Command {
+// NewSlow returns the command cluster slow.
+func NewSlow() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "slow [--since 1h] [--topic TOPIC] [--cause CAUSE]",
 		Short: "List the slowest recent requests of all brokers, and why they were slow",

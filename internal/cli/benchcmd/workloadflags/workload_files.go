@@ -1,4 +1,4 @@
-package benchcmd
+package workloadflags
 
 import (
 	"fmt"
@@ -16,10 +16,10 @@ import (
 // readFiles sets the flags that the command line has not set. In ascending order of precedence the
 // sources are: the defaults of the OpenMessaging Benchmark, the keys of its workload, its driver,
 // --command-config, and our section of the workload file.
-func (w *workloadFlags) readFiles(security *client.SecurityFlags) (err error) {
-	w.fixed, w.translated = map[string]bool{}, map[string]bool{}
+func (w *Flags) readFiles(security *client.SecurityFlags) (err error) {
+	w.Fixed, w.Translated = map[string]bool{}, map[string]bool{}
 	for _, name := range w.names {
-		w.fixed[name] = w.flags.Changed(name)
+		w.Fixed[name] = w.flags.Changed(name)
 	}
 	file, driver := &workfile.Workload{}, &workfile.Driver{}
 	if w.file != "" {
@@ -32,7 +32,7 @@ func (w *workloadFlags) readFiles(security *client.SecurityFlags) (err error) {
 			return fmt.Errorf("--driver: %w", err)
 		}
 	}
-	w.spec.Name, w.notes, security.Defaults = file.Name, slices.Concat(file.Notes, driver.Notes), driver.Connection
+	w.spec.Name, w.Notes, security.Defaults = file.Name, slices.Concat(file.Notes, driver.Notes), driver.Connection
 	typed := w.configs
 	w.configs = nil
 	if err := w.setOwn(file.Own); err != nil {
@@ -63,7 +63,7 @@ func (w *workloadFlags) readFiles(security *client.SecurityFlags) (err error) {
 }
 
 // set sets a flag without marking it as changed, so the command that repeats the run stays short.
-func (w *workloadFlags) set(s workfile.Setting) error {
+func (w *Flags) set(s workfile.Setting) error {
 	if s.Flag == "config" {
 		w.configs = append(w.configs, s.Value)
 	} else if err := w.flags.Lookup(s.Flag).Value.Set(s.Value); err != nil {
@@ -73,8 +73,8 @@ func (w *workloadFlags) set(s workfile.Setting) error {
 }
 
 // setOwn sets the flags of our section. They count as set by the user.
-func (w *workloadFlags) setOwn(settings []workfile.Setting) error {
-	typed := maps.Clone(w.fixed)
+func (w *Flags) setOwn(settings []workfile.Setting) error {
+	typed := maps.Clone(w.Fixed)
 	// The values are described either by a payload file or by the other three flags.
 	replaced := map[string]bool{"payload-file": typed["size"] || typed["data"] || typed["entropy"],
 		"size": typed["payload-file"], "data": typed["payload-file"] || typed["entropy"], "entropy": typed["payload-file"] || typed["data"],
@@ -86,7 +86,7 @@ func (w *workloadFlags) setOwn(settings []workfile.Setting) error {
 		if typed[s.Flag] && s.Flag != "config" || replaced[s.Flag] {
 			continue
 		}
-		w.fixed[s.Flag] = true
+		w.Fixed[s.Flag] = true
 		if err := w.set(s); err != nil {
 			return err
 		}
@@ -95,13 +95,13 @@ func (w *workloadFlags) setOwn(settings []workfile.Setting) error {
 }
 
 // setTranslated sets flags from the keys of other tools, unless the user has set them.
-func (w *workloadFlags) setTranslated(settings []workfile.Setting) error {
-	contents := w.fixed["data"] || w.fixed["entropy"] || w.fixed["payload-file"]
+func (w *Flags) setTranslated(settings []workfile.Setting) error {
+	contents := w.Fixed["data"] || w.Fixed["entropy"] || w.Fixed["payload-file"]
 	for _, s := range settings {
-		if w.fixed[s.Flag] && s.Flag != "config" || contents && (s.Flag == "data" || s.Flag == "entropy") {
+		if w.Fixed[s.Flag] && s.Flag != "config" || contents && (s.Flag == "data" || s.Flag == "entropy") {
 			continue
 		}
-		w.translated[s.Flag] = true
+		w.Translated[s.Flag] = true
 		if err := w.set(s); err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (w *workloadFlags) setTranslated(settings []workfile.Setting) error {
 	return nil
 }
 
-func (w *workloadFlags) setClient(settings map[string]string, source string) error {
+func (w *Flags) setClient(settings map[string]string, source string) error {
 	c, err := workfile.TranslateClient(settings, source)
 	if err != nil {
 		return err
@@ -126,8 +126,8 @@ func (w *workloadFlags) setClient(settings map[string]string, source string) err
 	return w.setTranslated(c.Flags)
 }
 
-func (w *workloadFlags) note(format string, args ...any) {
-	w.notes = append(w.notes, fmt.Sprintf(format, args...))
+func (w *Flags) note(format string, args ...any) {
+	w.Notes = append(w.Notes, fmt.Sprintf(format, args...))
 }
 
 // mostKgoClients is the number of producers and consumers above which a translated workload uses
@@ -136,46 +136,46 @@ const mostKgoClients = 500
 
 // reconcile adapts the translated values to each other and to the flags of the user. A conflict
 // between two values of the user remains, and is an error of the validation.
-func (w *workloadFlags) reconcile(s *bench.Spec) error {
-	if s.Consumers > s.Partitions && s.Partitions > 0 && w.translated["consumers"] && s.GroupType != "share" {
+func (w *Flags) reconcile(s *bench.Spec) error {
+	if s.Consumers > s.Partitions && s.Partitions > 0 && w.Translated["consumers"] && s.GroupType != "share" {
 		w.note("each group has %s instead of %d, because the others would get no partition", cli.Counted(s.Partitions, "consumer"), s.Consumers)
 		s.Consumers = s.Partitions
 	}
-	if clients := float64(s.Topics) * float64(s.Producers+s.Groups*s.Consumers) / float64(max(1, w.shard.Count)); clients > mostKgoClients && w.translated["mode"] && !w.fixed["group-type"] && usualSpec().Mode == "raw" {
+	if clients := float64(s.Topics) * float64(s.Producers+s.Groups*s.Consumers) / float64(max(1, w.Shard.Count)); clients > mostKgoClients && w.Translated["mode"] && !w.Fixed["group-type"] && UsualSpec().Mode == "raw" {
 		w.note("%s clients run in mode raw, which needs less memory; --mode kgo uses real clients", cli.Thousands(int64(clients)))
 		s.Mode = "raw"
 	}
 	w.reconcileGroups(s)
-	if s.Idempotent && s.Acks != "all" && w.translated["idempotent"] {
+	if s.Idempotent && s.Acks != "all" && w.Translated["idempotent"] {
 		s.Idempotent = false // as in Kafka's client
 	}
-	if (s.Idempotent && s.Mode == "kgo" || s.Transactions > 0) && s.InFlight != 5 && w.translated["in-flight"] {
+	if (s.Idempotent && s.Mode == "kgo" || s.Transactions > 0) && s.InFlight != 5 && w.Translated["in-flight"] {
 		w.note("max.in.flight.requests.per.connection has no effect: an idempotent producer of franz-go has 5; --mode raw can have fewer")
 		s.InFlight = 5
 	}
-	if s.Idempotent && s.InFlight != 5 && w.translated["idempotent"] && (s.Mode == "kgo" || s.InFlight > 5) {
+	if s.Idempotent && s.InFlight != 5 && w.Translated["idempotent"] && (s.Mode == "kgo" || s.InFlight > 5) {
 		w.note("the producers are not idempotent, because of their %d requests in flight", s.InFlight)
 		s.Idempotent = false
 	}
 	const minISR = "min.insync.replicas"
-	if n, _ := strconv.Atoi(s.TopicConfigs[minISR]); w.fixed["replicas"] && w.translated["config"] && s.ReplicationFactor > 0 && n > s.ReplicationFactor {
+	if n, _ := strconv.Atoi(s.TopicConfigs[minISR]); w.Fixed["replicas"] && w.Translated["config"] && s.ReplicationFactor > 0 && n > s.ReplicationFactor {
 		w.note("%s is %d instead of %d, because there are no more replicas", minISR, s.ReplicationFactor, n)
 		s.TopicConfigs[minISR] = strconv.Itoa(s.ReplicationFactor)
 	}
 	return w.reconcileBatches(s)
 }
 
-func (w *workloadFlags) reconcileGroups(s *bench.Spec) {
+func (w *Flags) reconcileGroups(s *bench.Spec) {
 	switch {
 	case s.GroupType == "":
-	case w.fixed["group-type"]:
-		s.GroupProtocol = s.GroupProtocol || !w.fixed["group-protocol"]
-		if !w.fixed["mode"] {
+	case w.Fixed["group-type"]:
+		s.GroupProtocol = s.GroupProtocol || !w.Fixed["group-protocol"]
+		if !w.Fixed["mode"] {
 			s.Mode = "kgo"
 		}
-	case w.fixed["group-protocol"] && !s.GroupProtocol, s.Groups == 0:
+	case w.Fixed["group-protocol"] && !s.GroupProtocol, s.Groups == 0:
 		s.GroupType = ""
-	case s.Mode == "raw" || w.shard.Count > 1:
+	case s.Mode == "raw" || w.Shard.Count > 1:
 		w.note("the consumers get their partitions directly, because mode raw and shards join no group")
 		s.GroupType = ""
 	default:
@@ -185,14 +185,14 @@ func (w *workloadFlags) reconcileGroups(s *bench.Spec) {
 
 // reconcileBatches turns batch.size into a number of records. A batch of mode raw has a fixed
 // number, so with a rate it gets as many records as a producer would collect in linger.ms.
-func (w *workloadFlags) reconcileBatches(s *bench.Spec) (err error) {
-	if w.batchBytes == 0 && w.translated["linger"] {
+func (w *Flags) reconcileBatches(s *bench.Spec) (err error) {
+	if w.batchBytes == 0 && w.Translated["linger"] {
 		w.batchBytes = workfile.JavaBatchBytes
 	}
-	if w.batchBytes == 0 || w.fixed["batch-records"] {
+	if w.batchBytes == 0 || w.Fixed["batch-records"] {
 		return nil
 	}
-	w.translated["batch-records"] = true
+	w.Translated["batch-records"] = true
 	if s.BatchRecords, err = s.RecordsIn(w.batchBytes); err != nil {
 		return err
 	}

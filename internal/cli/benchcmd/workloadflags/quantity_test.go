@@ -1,4 +1,4 @@
-package benchcmd
+package workloadflags
 
 import "testing"
 
@@ -7,17 +7,17 @@ func TestRatesAndSizesAreReadInTheirUnits(t *testing.T) {
 		text string
 		want float64
 	}{{"0", 0}, {"500", 500}, {"10k", 10e3}, {"50k/s", 50e3}, {"1.5M/s", 1.5e6}, {"250/s", 250}} {
-		var r rate
+		var r Rate
 		if err := r.Set(c.text); err != nil || float64(r) != c.want {
 			t.Errorf("rate %s is %v (%v), want %v", c.text, float64(r), err, c.want)
 		}
-		var again rate
+		var again Rate
 		if err := again.Set(r.String()); err != nil || again != r {
 			t.Errorf("rate %s is written %s, which is %v (%v)", c.text, &r, float64(again), err)
 		}
 	}
 	for _, text := range []string{"", "fast", "-1", "10 k", "NaN", "Inf", "2000M", "k"} {
-		if err := new(rate).Set(text); err == nil {
+		if err := new(Rate).Set(text); err == nil {
 			t.Errorf("rate %q is taken", text)
 		}
 	}
