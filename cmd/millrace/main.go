@@ -28,9 +28,8 @@ import (
 
 func main() {
 	cli.Version = versionString()
-	ctx, interrupted, stop := interruptible()
+	ctx, interrupted := interruptible()
 	code := run(ctx, os.Args[1:])
-	stop()
 	if s := interrupted.Load(); s != 0 && code != cli.ExitOK {
 		code = 128 + int(s)
 	}
@@ -38,8 +37,9 @@ func main() {
 }
 
 // interruptible returns a context that ends at the first SIGINT, SIGTERM or SIGHUP, so that the
-// command stops in order. The next signal ends the process at once.
-func interruptible() (ctx context.Context, interrupted *atomic.Int32, stop func()) {
+// command stops in order. The next signal ends the process at once. The handler stays until
+// the exit. After signal.Stop a late signal would kill the process and replace its exit code.
+func interruptible() (ctx context.Context, interrupted *atomic.Int32) {
 	ctx, cancel := context.WithCancel(context.Background())
 	interrupted = new(atomic.Int32)
 	signals := make(chan os.Signal, 2)
@@ -51,7 +51,7 @@ func interruptible() (ctx context.Context, interrupted *atomic.Int32, stop func(
 		cli.AtSecondSignal()
 		os.Exit(128 + int(s))
 	})
-	return ctx, interrupted, func() { signal.Stop(signals); cancel() }
+	return ctx, interrupted
 }
 
 // duplicateWindow is the time after a signal in which further signals are ignored. timeout(1) and

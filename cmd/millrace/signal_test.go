@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -78,7 +79,7 @@ func (l *launched) ends(t *testing.T, want int) {
 	_ = l.Wait() // the exit code is checked below
 	over.Stop()
 	if got := l.ProcessState.ExitCode(); got != want {
-		t.Errorf("exit code %d, want %d; stderr:\n%s", got, want, l.stderr.all.String())
+		t.Errorf("%v, want exit code %d; stderr:\n%s", l.ProcessState, want, l.stderr.all.String())
 	}
 }
 
@@ -177,6 +178,28 @@ func TestSignalThatComesTwiceAtOnceCountsOnce(t *testing.T) {
 	})
 }
 
+// A signal that arrives just before the exit must not kill the process, which would lose the exit
+// code.
+func TestSignalsDuringTheExitKeepTheExitCode(t *testing.T) {
+	t.Parallel()
+	produce := startCommand(t, nil, "produce", "sig-exit")
+	produce.Stdin = strings.NewReader("one\n")
+	produce.run(t)
+	produce.ends(t, 0)
+	for range 10 {
+		c := startCommand(t, nil, "consume", "sig-exit")
+		c.run(t)
+		c.stdout.wait(t, "one\n")
+		var signals sync.WaitGroup
+		signals.Go(func() {
+			for c.Process.Signal(syscall.SIGINT) == nil { // fails once the process has ended
+			}
+		})
+		c.ends(t, 130)
+		signals.Wait()
+	}
+}
+
 func TestConsumeGivesUpOnABrokerThatIsGone(t *testing.T) {
 	t.Parallel()
 	broker := startServer(t, t.TempDir())
@@ -218,6 +241,7 @@ func TestSecondInterruptEndsAtOnce(t *testing.T) {
 	if _, err := out.WriteString("second\n"); err != nil {
 		t.Fatal(err)
 	}
+	p.stderr.wait(t, "note: no broker answers") // produce has read the record and waits
 	p.signal(t, syscall.SIGINT)
 	gone := make(chan struct{})
 	go func() { p.ends(t, 130); close(gone) }()
