@@ -43,8 +43,13 @@ func interruptible() (ctx context.Context, interrupted *atomic.Int32) {
 	ctx, cancel := context.WithCancel(context.Background())
 	interrupted = new(atomic.Int32)
 	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // Notify would undo the effect of nohup
+		signal.Notify(signals, syscall.SIGHUP)
+	}
 	go handleSignals(signals, func(s syscall.Signal) {
+		// Ctrl-C also ends the reader of a pipe. The command must still clean up.
+		signal.Ignore(syscall.SIGPIPE)
 		interrupted.Store(int32(s))
 		cancel()
 	}, func(s syscall.Signal) {

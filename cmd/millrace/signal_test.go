@@ -200,6 +200,57 @@ func TestSignalsDuringTheExitKeepTheExitCode(t *testing.T) {
 	}
 }
 
+func TestNohupKeepsACommandRunning(t *testing.T) {
+	t.Parallel()
+	produce := startCommand(t, nil, "produce", "sig-nohup")
+	produce.Stdin = strings.NewReader("one\n")
+	produce.run(t)
+	produce.ends(t, 0)
+	c := startCommand(t, nil, "consume", "sig-nohup")
+	c.Path, c.Args = "/bin/sh", append([]string{"sh", "-c", `exec nohup "$@"`, "sh"}, c.Args...)
+	c.run(t)
+	c.stdout.wait(t, "one\n")
+	c.signal(t, syscall.SIGHUP)
+	c.signal(t, syscall.SIGTERM)
+	c.ends(t, 128+15) // the first signal that counts decides the exit code
+}
+
+// Ctrl-C on `millrace server 2>&1 | tee log` ends tee before the server has logged its shutdown.
+func TestServerStopsCleanlyWithoutAReaderOfItsLog(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	in, out, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	_ = in.Close() // nothing was read
+	s := startCommand(t, nil, "server", "--port", "0", "--data-dir", filepath.Join(dir, "data"), "--ports-file", filepath.Join(dir, "ports.json"))
+	s.Stderr = out
+	s.run(t)
+	waitForFile(t, filepath.Join(dir, "ports.json"))
+	s.signal(t, syscall.SIGINT)
+	s.ends(t, 0)
+	if _, err := os.Stat(filepath.Join(dir, "data", ".kafka_cleanshutdown")); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestInterruptedConsumeDoesNotWaitForABrokerThatHangs(t *testing.T) {
+	t.Parallel()
+	broker := startServer(t, t.TempDir())
+	p := startCommand(t, nil, "produce", "hangs", "-b", broker.Kafka)
+	p.Stdin = strings.NewReader("one\n")
+	p.run(t)
+	p.ends(t, 0)
+	c := startCommand(t, nil, "consume", "hangs", "-b", broker.Kafka, "--timeout", "10m")
+	c.run(t)
+	c.stdout.wait(t, "one\n")
+	suspend(t, broker.Cmd.Process)
+	c.signal(t, syscall.SIGINT)
+	c.ends(t, 130)
+}
+
 func TestConsumeGivesUpOnABrokerThatIsGone(t *testing.T) {
 	t.Parallel()
 	broker := startServer(t, t.TempDir())

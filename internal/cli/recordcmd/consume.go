@@ -145,12 +145,11 @@ func (f *consumeFlags) consume(ctx context.Context, flags *client.Flags, topics 
 	} else {
 		options = append(options, r.membership()...)
 	}
-	kc, err := flags.Connect(ctx, options...)
+	disconnect, err := r.connect(ctx, flags, options)
 	if err != nil {
 		return err
 	}
-	r.client, r.cluster = kc, &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: flags.Timeout}
-	defer kc.CloseAllowingRebalance() // closing the client leaves the group
+	defer disconnect()
 	var found []kadm.TopicDetail
 	for _, topic := range topics {
 		t, err := r.cluster.FindTopic(ctx, topic)
@@ -203,6 +202,27 @@ type reading struct {
 	leaderless map[part]time.Time // with -e: since when each of these partitions has had no leader
 	unreadable time.Time          // with -e: since when a leader has returned disk errors
 	member     membership
+}
+
+// connect creates the client. disconnect leaves the group and closes the client. It gives up on a
+// broker that does not answer.
+func (r *reading) connect(ctx context.Context, flags *client.Flags, options []kgo.Opt) (disconnect func(), err error) {
+	lifetime, abort := context.WithCancel(context.WithoutCancel(ctx))
+	kc, err := flags.Connect(ctx, append(options, kgo.WithContext(lifetime))...)
+	if err != nil {
+		abort()
+		return nil, err
+	}
+	r.client, r.cluster = kc, &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: flags.Timeout}
+	limit := time.Second // without a group the client only closes its fetch sessions
+	if r.flags.group != "" {
+		limit = min(r.timeout, longestGroupWait)
+	}
+	return func() {
+		defer abort()
+		defer time.AfterFunc(limit, abort).Stop()
+		kc.CloseAllowingRebalance()
+	}, nil
 }
 
 // assign starts reading without a group, from the partitions of -p or from all. ready is false if

@@ -46,6 +46,9 @@ func (r *reading) note(one *kgo.Record, end int64) {
 	r.member.printed[p] = kgo.EpochOffset{Epoch: one.LeaderEpoch, Offset: one.Offset + 1}
 }
 
+// longestGroupWait limits the wait for a commit, and the wait for leaving the group.
+const longestGroupWait = 10 * time.Second
+
 // protocols are the values of --protocol.
 var protocols = []string{groupinfo.Classic, groupinfo.Consumer, groupinfo.Share}
 
@@ -261,7 +264,7 @@ func (r *reading) commit(ctx context.Context) (err error) {
 	if len(printed) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(r.timeout, 10*time.Second))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(r.timeout, longestGroupWait))
 	defer cancel()
 	offsets := client.Partitions[kgo.EpochOffset]{}
 	for p, at := range printed {

@@ -77,12 +77,11 @@ func (r *reading) consumeShare(ctx context.Context, flags *client.Flags, options
 		// A released record has used one of its deliveries, so the member takes no more than it needs.
 		options = append(options, kgo.ShareMaxRecordsStrict(), kgo.ShareMaxRecords(int32(min(r.flags.count, sharedBatch))))
 	}
-	kc, err := flags.Connect(ctx, options...)
+	disconnect, err := r.connect(ctx, flags, options)
 	if err != nil {
 		return err
 	}
-	r.client, r.cluster = kc, &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: flags.Timeout}
-	defer kc.Close() // leaves the group, and releases the records that were not acknowledged
+	defer disconnect() // leaves the group, and releases the records that were not acknowledged
 	var ends client.Partitions[client.Bounds]
 	if r.flags.exit {
 		if ends, err = r.cluster.Bounds(ctx, r.topics...); err != nil {

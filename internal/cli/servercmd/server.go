@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -103,6 +104,8 @@ const threeNodes = `  V=1@127.0.0.1:19093,2@127.0.0.1:29093,3@127.0.0.1:39093
 
 // serve runs the broker until the context ends.
 func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) error {
+	// The broker must outlive the reader of its log.
+	signal.Ignore(syscall.SIGPIPE)
 	f.recallPlace()
 	cfg, secured, err := loadSecureConfig(ctx, f)
 	if refused := (*cli.Failure)(nil); errors.As(err, &refused) {
