@@ -63,6 +63,18 @@ func HasJournal(fsys vfs.FS, path string) bool {
 	return len(names) > 0 && err == nil
 }
 
+// JournalDamaged reports whether the next start will find the journal of a log directory damaged.
+// Acknowledged records may then be lost. An incomplete last write is not damage.
+func JournalDamaged(fsys vfs.FS, path string) (bool, error) {
+	d := &Dir{fs: vfs.OrOS(fsys), o: DirOptions{Path: path}}
+	names, err := d.journalNames()
+	if len(names) == 0 || err != nil {
+		return false, err
+	}
+	_, _, _, damaged, err := d.readJournal(names)
+	return damaged, err
+}
+
 // journalNames lists the files of the journal. As for a start, they count in both versions of
 // meta.properties.
 func (d *Dir) journalNames() (names []string, err error) {

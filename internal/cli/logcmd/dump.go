@@ -59,7 +59,7 @@ logs, with the batches that a crash has left in the journal. --all prints every 
 the journal, millrace-logs and millrace-quorum. Files with keys or passwords are only named.
 
 --records prints the records of the batches, and the content of the records in Kafka's internal topics.
--f prints records in a format, as millrace consume does.
+-f prints records in a format, as millrace consume does. A batch with a wrong checksum is printed, and the exit code is then 4.
 
 --hex prints each byte with the name of its field, as docs/format.md specifies it, and implies --all. It marks invalid fields,
 and continues behind damage at the next valid batch. The exit code is 4 if a field is invalid.
@@ -337,13 +337,16 @@ type batchRow struct {
 func (d *dumping) log(path string) error {
 	folder := filepath.Base(filepath.Dir(path))
 	rest, err := inspect.Batches(d.ctx, d.source, path, d.from, d.to, func(e *inspect.Entry) error {
+		b, sound := e.Header, e.Sound()
+		if !sound && d.damaged == nil {
+			d.damaged = fmt.Errorf("%s: the batch at offset %d has a wrong checksum", cli.Printable(path), b.BaseOffset())
+		}
 		if d.write != nil {
 			return d.records(e, folder)
 		}
-		b := e.Header
 		return d.batch(&batchRow{
 			folder, b.Magic(), b.BaseOffset(), b.LastOffset(), e.Position, b.Size(), b.Count(), b.Codec().String(), b.LeaderEpoch(), b.MaxTimestamp(), b.LogAppendTime(),
-			b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), b.Transactional(), markerOf(b), max(0, b.DeleteHorizonMs()), e.Sound(),
+			b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), b.Transactional(), markerOf(b), max(0, b.DeleteHorizonMs()), sound,
 		})
 	})
 	if err == nil && rest > 0 {

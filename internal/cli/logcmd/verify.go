@@ -50,10 +50,11 @@ func newVerify() *cobra.Command {
 		Long: `The command checks checksums, records, and the order of offsets and leader epochs. It also compares indexes, producer snapshots,
 the leader-epoch-checkpoint and the end of the log with the batches. LOST are the offsets whose records cannot be read. "none"
 means that millrace log repair can repair the damage without a loss. Space that a broker has allocated after the last batch is
-not damage.
+not damage. After a crash the command checks the journal, too. millrace log dump --all checks the other files of a log directory.
 
 The exit code is 4 if there is damage. Classes of damage:
-` + classHelp() + fmt.Sprintf("  %-16s %s\n", inspect.BrokenLink, "a symbolic link without a target"),
+` + classHelp() + fmt.Sprintf("  %-16s %s\n  %-16s %s\n", inspect.BrokenLink, "a symbolic link without a target",
+			inspect.BadJournal, "the journal has an invalid write before its last one"),
 		Example: `  millrace log verify /var/lib/kafka/data
   millrace log verify ./millrace-data/orders-0 -o json | jq -r '.damages[] | [.file, .position, .class] | @tsv'`,
 		Args: cli.Needs("DIR..."),
@@ -81,6 +82,9 @@ The exit code is 4 if there is damage. Classes of damage:
 			document.add(checked)
 		}
 		end()
+		if err := document.addJournals(list); err != nil {
+			return err
+		}
 		document.Unread = emptyNotNull(missed.list)
 		if err := document.print(*output); err != nil || len(document.Damages) == 0 {
 			return cmpOr(err, missed.failure())
@@ -88,7 +92,11 @@ The exit code is 4 if there is damage. Classes of damage:
 		for _, one := range missed.list {
 			fmt.Fprintln(os.Stderr, "note: not checked: "+one)
 		}
-		return cli.NewFailure(cli.ExitDamaged, "damaged", document.summary(), "to see which records can be saved, run millrace log repair; it changes nothing until you confirm")
+		hint := "to see which records can be saved, run millrace log repair; it changes nothing until you confirm"
+		if document.Classes[inspect.BadJournal] > 0 {
+			hint = "copy the directory before the next start, which removes the journal; millrace log dump shows where its files are damaged"
+		}
+		return cli.NewFailure(cli.ExitDamaged, "damaged", document.summary(), hint)
 	}
 	return c
 }
@@ -134,6 +142,30 @@ func (d *verifyDocument) add(c *inspect.Checked) {
 	}
 }
 
+// addJournals adds the damaged journals in the log directories of the partitions. It skips the
+// journal of a running broker.
+func (d *verifyDocument) addJournals(list []engine.Folder) error {
+	dirs := map[string]bool{}
+	for i := range list {
+		dirs[filepath.Dir(list[i].Path)] = true
+	}
+	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
+		if vfs.Locked(filepath.Join(dir, ".lock")) {
+			continue
+		}
+		damaged, err := engine.JournalDamaged(vfs.OS, dir)
+		if err != nil {
+			return err
+		}
+		if damaged {
+			d.Classes[inspect.BadJournal]++
+			d.Damages = append(d.Damages, damageRow{File: filepath.Join(dir, "millrace-journal-*"), Class: inspect.BadJournal,
+				Detail: "the last acknowledged records of any partition in this directory may be lost"})
+		}
+	}
+	return nil
+}
+
 func (d *verifyDocument) summary() string {
 	var parts []string
 	for _, class := range slices.Sorted(maps.Keys(d.Classes)) {
@@ -145,6 +177,8 @@ func (d *verifyDocument) summary() string {
 // lost formats the lost offsets.
 func (r *damageRow) lost() string {
 	switch {
+	case r.Class == inspect.BadJournal:
+		return "unknown"
 	case r.From == nil:
 		return "none"
 	case r.To == nil:

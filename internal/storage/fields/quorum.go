@@ -53,7 +53,7 @@ func (w *walker) ballot() {
 	if counts < 0 {
 		w.begin("ballot")
 		w.add(0, "pages", "")
-		w.problem("the file is too short or has no valid page, so the node does not start")
+		w.problem("the file is too short or has no valid page")
 	}
 }
 

@@ -36,6 +36,9 @@ const (
 	// BrokenLink is a symbolic link that leads nowhere. Its records may be on a disk that is not
 	// mounted.
 	BrokenLink Class = "broken-link"
+	// BadJournal is a journal with an invalid write before a valid one. It belongs to a log
+	// directory, so Verify does not find it.
+	BadJournal Class = "bad-journal"
 )
 
 // Damage to the files beside the log. All of them can be made again.
