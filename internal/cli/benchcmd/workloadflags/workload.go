@@ -176,10 +176,11 @@ func (w *Flags) read(security *client.SecurityFlags) (s bench.Spec, err error) {
 	}
 	// Spec replaces 0 in these fields by a default, so an explicit 0 is refused.
 	for _, name := range strings.Fields("duration producers batch-records in-flight entropy consumers partitions topics records") {
-		if w.IsSet(name) && strings.Trim(w.flags.Lookup(name).Value.String(), "0.s") == "" {
+		if w.isSetToZero(name) {
 			return s, fmt.Errorf("--%s must be more than 0", name)
 		}
 	}
+	w.noteReplacedZeros()
 	if s.PayloadFile != "" && w.Fixed["size"] {
 		return s, errors.New("the lines of --payload-file have their own sizes: omit --size")
 	}
@@ -233,6 +234,23 @@ func (w *Flags) noteIdleFlags(s *bench.Spec) {
 	if s.BatchRecords > 1 && w.records%int64(s.BatchRecords) != 0 {
 		w.note("--records is rounded up to whole batches of %d", s.BatchRecords)
 	}
+}
+
+// noteReplacedZeros names the flags whose 0 is accepted, but replaced by a default. Driver files of
+// other tools have such values.
+func (w *Flags) noteReplacedZeros() {
+	d := bench.Spec{}.WithDefaults()
+	defaults := map[string]any{"fetch-max-wait": d.FetchMaxWait, "fetch-min-bytes": d.FetchMinBytes, "fetch-max-bytes": d.FetchMaxBytes,
+		"replicas": d.ReplicationFactor, "seed": d.Seed}
+	for _, name := range slices.Sorted(maps.Keys(defaults)) {
+		if w.isSetToZero(name) {
+			w.note("--%s 0 means the default, %v", name, defaults[name])
+		}
+	}
+}
+
+func (w *Flags) isSetToZero(flag string) bool {
+	return w.IsSet(flag) && strings.Trim(w.flags.Lookup(flag).Value.String(), "0.sB") == ""
 }
 
 // IsSet reports whether the user or a file has set a flag.
