@@ -190,7 +190,8 @@ func TestPageOfSettingsIsCurrent(t *testing.T) {
 		t.Errorf("%s has no effect, and no row of reasons says why", r.Name)
 	}
 	b.WriteString("\n## Other names without effect\n")
-	b.WriteString(page.Paragraph("These names are no public settings of a Kafka 4.4 broker. A file may contain them. `*` stands for any ending.") + "\n")
+	b.WriteString(page.Paragraph("These names are no public settings of a Kafka 4.4 broker. A file may contain them. `*` stands for any ending. "+
+		"`zookeeper.connect` is refused unless `process.roles` or `controller.quorum.voters` is set, too.") + "\n")
 	for _, group := range ignoredNames {
 		names := make([]string, len(group.names))
 		for i, name := range group.names {
