@@ -157,11 +157,12 @@ func newShard(r *runner, p *replica.Partition) *shard {
 // putOwn queues a task of the broker itself. It is never refused, and waits until the shard is
 // active. A quick task is decided at once if the shard is idle.
 func (s *shard) putOwn(t *job) {
+	quick := t.quick // see put
 	s.inbox.Lock()
 	t.shard, t.own = s, true
 	s.inbox.tasks.push(t)
 	s.inbox.Unlock()
-	if t.quick {
+	if quick {
 		s.step()
 	} else {
 		s.signal()
@@ -170,6 +171,7 @@ func (s *shard) putOwn(t *job) {
 
 // put queues a task. It answers the task at once if there is no room or if the shard is not active.
 func (s *shard) put(t *job) {
+	quick := t.quick // a queued task may be answered and reused by another goroutine at once
 	s.inbox.Lock()
 	code := s.inbox.refuse
 	if code == wire.None && (s.inbox.count >= maxQueued || !s.runner.makeRoom(t)) {
@@ -185,7 +187,7 @@ func (s *shard) put(t *job) {
 	switch {
 	case code != wire.None:
 		t.answer(code)
-	case first && t.quick:
+	case first && quick:
 		s.step()
 	case first:
 		s.signal()
