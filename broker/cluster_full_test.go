@@ -48,6 +48,15 @@ func TestANodeWithAFullDiskHandsItsLeadershipsOver(t *testing.T) {
 		q.Version, q.Topics = 2, []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{own}}}
 		return wire.Code(ask[*kmsg.ElectLeadersResponse](dial(t, c.nodes[1]), q).Topics[0].Partitions[0].ErrorCode)
 	}
+	untilPreferredLeads := func() {
+		t.Helper()
+		wait.For(t, "the election of the node that has room", func() bool {
+			code := electPreferred()
+			return code == wire.None || code == wire.ElectionNotNeeded
+		})
+		untilImage(t, c.nodes[1], "the preferred node leads", func(im *meta.Image) bool { return leader(im) == 1 })
+	}
+	untilPreferredLeads()
 
 	disk.full.Store(true)
 	c.nodes[0].Tick()
@@ -56,12 +65,11 @@ func TestANodeWithAFullDiskHandsItsLeadershipsOver(t *testing.T) {
 	if err := p.ProduceSync(testContext(t), &kgo.Record{Topic: "t", Partition: own}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	if code := electPreferred(); code != wire.PreferredLeaderNotAvailable {
-		t.Errorf("the election of the full node: %v", code)
-	}
+	// A new controller learns of the full disk with the next heartbeat. If it elects the node before
+	// that, it moves the leadership away again.
+	wait.For(t, "the refusal to elect the full node", func() bool { return electPreferred() == wire.PreferredLeaderNotAvailable })
 
 	disk.full.Store(false)
 	c.nodes[0].Tick()
-	wait.For(t, "the election of the node that has room", func() bool { return electPreferred() == wire.None })
-	untilImage(t, c.nodes[1], "the preferred node leads", func(im *meta.Image) bool { return leader(im) == 1 })
+	untilPreferredLeads()
 }
