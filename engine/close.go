@@ -115,6 +115,7 @@ func (l *Log) shut(how closing) error {
 // the caller unlocks it.
 func (l *Log) takeOpen(next phase) *opened {
 	l.flushing.Lock()
+	defer l.awaitNote()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o := l.mu.o

@@ -243,6 +243,12 @@ func (l *Log) note(why noteReason) error {
 	return nil
 }
 
+// awaitNote waits for a note in progress. A note may still use a state that the log has dropped.
+func (l *Log) awaitNote() {
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
+}
+
 // noteStart writes a moved LogStart to the table. On a full disk the rest of the record stays as it
 // is, because the small files that newer marks would rely on cannot be written.
 func (l *Log) noteStart() error {

@@ -131,6 +131,7 @@ func (l *Log) invalidate(o *opened, err error) error {
 	l.mu.o, l.mu.phase = nil, phaseUnknown
 	l.logEnd.Store(l.flushedTo.Load())
 	l.mu.Unlock()
+	l.awaitNote()
 	l.dir.removeOpen(l)
 	o.abandon()
 	return l.fail(err)
