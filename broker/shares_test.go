@@ -281,7 +281,12 @@ func TestAbortedRecordsAreNotDelivered(t *testing.T) {
 	setShareGroup(t, n, "share.isolation.level", "read_committed")
 	x, w := newTransactor(t, n, "x"), newWorker(t, n, "w", id)
 	for i, commit := range []bool{false, true, false} {
-		ask[kmsg.Response](x.rawClient, transactionalProduce(12, x.id, "jobs", id, transactionalBatch(t, x.producer, x.epoch, 0, fmt.Sprint("t", i))))
+		var code int16
+		wait.For(t, "the end of the transaction before", func() bool {
+			code = x.produce(transactionalProduce(12, x.id, "jobs", id, transactionalBatch(t, x.producer, x.epoch, 0, fmt.Sprint("t", i)))).ErrorCode
+			return wire.Code(code) != wire.ConcurrentTransactions
+		})
+		wantCode(t, code, wire.None)
 		addBatch(t, n, "jobs", fmt.Sprint("p", i))
 		if code := x.end(5, commit); code != wire.None {
 			t.Fatal(code)
