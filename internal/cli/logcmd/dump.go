@@ -336,18 +336,20 @@ type batchRow struct {
 
 func (d *dumping) log(path string) error {
 	folder := filepath.Base(filepath.Dir(path))
-	rest, err := inspect.Batches(d.ctx, d.source, path, d.from, d.to, func(e *inspect.Entry) error {
+	rest, err := inspect.Batches(d.ctx, d.source, path, d.from, d.to, func(e *inspect.Entry) (err error) {
 		b, sound := e.Header, e.Sound()
+		if d.write != nil {
+			err = d.records(e, folder)
+		} else {
+			err = d.batch(&batchRow{
+				folder, b.Magic(), b.BaseOffset(), b.LastOffset(), e.Position, b.Size(), b.Count(), b.Codec().String(), b.LeaderEpoch(), b.MaxTimestamp(), b.LogAppendTime(),
+				b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), b.Transactional(), markerOf(b), max(0, b.DeleteHorizonMs()), sound,
+			})
+		}
 		if !sound && d.damaged == nil {
 			d.damaged = fmt.Errorf("%s: the batch at offset %d has a wrong checksum", cli.Printable(path), b.BaseOffset())
 		}
-		if d.write != nil {
-			return d.records(e, folder)
-		}
-		return d.batch(&batchRow{
-			folder, b.Magic(), b.BaseOffset(), b.LastOffset(), e.Position, b.Size(), b.Count(), b.Codec().String(), b.LeaderEpoch(), b.MaxTimestamp(), b.LogAppendTime(),
-			b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), b.Transactional(), markerOf(b), max(0, b.DeleteHorizonMs()), sound,
-		})
+		return err
 	})
 	if err == nil && rest > 0 {
 		err = fmt.Errorf("%s: %d %w at its end", path, rest, inspect.ErrInvalid)
