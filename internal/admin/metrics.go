@@ -2,91 +2,108 @@ package admin
 
 import (
 	"bytes"
+	"compress/gzip"
+	"mime"
 	"net/http"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
+	dto "github.com/prometheus/client_model/go"
+	"github.com/prometheus/common/expfmt"
 )
 
-// metrics answers scrapes. Its registries are made at the first scrape.
+// metrics answers scrapes.
 //
 // One answer is gathered at a time, and completely before any of it is sent. So a slow reader
 // delays only its own answer. Options.Series limits the size of an answer.
+//
+// Prometheus' package expfmt encodes the answer. Its package client_golang is only the reference of
+// the tests: linked into the binary, it makes each start 7 % slower.
 type metrics struct {
 	server *Server
 
-	mu       sync.Mutex // one scrape at a time
-	byTopic  http.Handler
-	detailed http.Handler
-	scrape   scrape
+	mu     sync.Mutex // one scrape at a time
+	scrape scrape
 }
 
 func (m *metrics) serve(w http.ResponseWriter, r *http.Request)       { m.answer(w, r, false) }
 func (m *metrics) serveDetail(w http.ResponseWriter, r *http.Request) { m.answer(w, r, true) }
 
 func (m *metrics) answer(w http.ResponseWriter, r *http.Request, detail bool) {
-	v := m.server.view.Load()
-	if v == nil {
+	if m.server.view.Load() == nil {
 		respond(w, http.StatusServiceUnavailable, m.server.unready())
 		return
 	}
-	whole := bufferedResponse{header: http.Header{}}
-	m.mu.Lock()
-	if m.byTopic == nil {
-		m.scrape.begin(m.server.options)
-		m.byTopic, m.detailed = m.handler(false), m.handler(true)
-	}
-	m.scrape.view = *v
-	if detail {
-		m.detailed.ServeHTTP(&whole, r)
-	} else {
-		m.byTopic.ServeHTTP(&whole, r)
-	}
-	m.mu.Unlock()
+	body := m.body(w.Header(), r, detail)
 	setWriteTime(w, writeTime) // the request may have waited for another one
-	whole.sendTo(w)
+	_, _ = w.Write(body)       // the client may have gone
 }
 
-func (m *metrics) handler(detail bool) http.Handler {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		&collector{scrape: &m.scrape, detail: detail})
-	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{
-		ErrorHandling: promhttp.ContinueOnError, // one wrong series must not hide the others
-		ErrorLog:      gatherErrors{m.server.options.Log},
-	})
-}
-
-// collector gives the series of the scrape to a registry.
-type collector struct {
-	scrape *scrape
-	detail bool
-}
-
-// Describe describes no series, because they depend on the topics and groups.
-func (c *collector) Describe(chan<- *prometheus.Desc) {}
-
-func (c *collector) Collect(to chan<- prometheus.Metric) { c.scrape.collect(to, c.detail) }
-
-// bufferedResponse is an answer that has not been sent yet.
-type bufferedResponse struct {
-	header http.Header
-	status int
-	body   bytes.Buffer
-}
-
-func (h *bufferedResponse) Header() http.Header         { return h.header }
-func (h *bufferedResponse) WriteHeader(status int)      { h.status = status }
-func (h *bufferedResponse) Write(p []byte) (int, error) { return h.body.Write(p) }
-
-func (h *bufferedResponse) sendTo(w http.ResponseWriter) {
-	for name, values := range h.header {
-		w.Header()[name] = values
+// body returns the answer in the format and encoding that the request accepts, and sets its headers.
+func (m *metrics) body(header http.Header, r *http.Request, detail bool) []byte {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	families := m.gather(detail)
+	if wanted := r.URL.Query()["name[]"]; len(wanted) > 0 {
+		families = slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return !slices.Contains(wanted, f.GetName()) })
 	}
-	if h.status != 0 {
-		w.WriteHeader(h.status)
+	format := expfmt.NegotiateAccept(r.Header, expfmt.DefaultAcceptedFormats()...)
+	header.Set("Content-Type", string(format))
+	header["Vary"] = []string{"Accept", "Accept-Encoding"}
+	var body bytes.Buffer
+	if !acceptsGzip(r.Header) {
+		m.encode(expfmt.NewEncoder(&body, format), families)
+		return body.Bytes()
 	}
-	_, _ = w.Write(h.body.Bytes()) // the client may have gone
+	header.Set("Content-Encoding", "gzip")
+	packer := packers.Get().(*gzip.Writer)
+	defer packers.Put(packer)
+	packer.Reset(&body)
+	m.encode(expfmt.NewEncoder(packer, format), families)
+	_ = packer.Close() // a bytes.Buffer does not fail
+	return body.Bytes()
+}
+
+// packers lends the megabyte of tables that gzip needs. Between rare scrapes the garbage collector
+// frees it.
+var packers = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+
+func (m *metrics) gather(detail bool) []*dto.MetricFamily {
+	if m.scrape.log == nil {
+		m.scrape.begin(m.server.options)
+	}
+	m.scrape.view = *m.server.view.Load()
+	out := sink{}
+	m.scrape.collect(&out, detail)
+	goRuntime(&out)
+	process(&out)
+	families, err := out.sorted()
+	m.warn(err)
+	return families
+}
+
+func (m *metrics) encode(to expfmt.Encoder, families []*dto.MetricFamily) {
+	for _, f := range families {
+		m.warn(to.Encode(f))
+	}
+}
+
+// warn logs an error, if there is one. One wrong series must not hide the others.
+func (m *metrics) warn(err error) {
+	if err != nil {
+		m.server.options.Log.Warn("some metrics are missing", "err", err)
+	}
+}
+
+// acceptsGzip reports whether Accept-Encoding lists gzip with a weight above 0.
+func acceptsGzip(h http.Header) bool {
+	for entry := range strings.SplitSeq(strings.Join(h.Values("Accept-Encoding"), ","), ",") {
+		if name, parameters, _ := mime.ParseMediaType(entry); name == "gzip" {
+			weight, err := strconv.ParseFloat(parameters["q"], 64)
+			return err != nil || weight > 0
+		}
+	}
+	return false
 }

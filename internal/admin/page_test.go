@@ -126,9 +126,6 @@ func (m *documented) item(name string) string {
 	if len(m.labels) > 0 {
 		facts += "; by `" + strings.Join(slices.Sorted(maps.Keys(m.labels)), "`, `") + "`"
 	}
-	if first, _, more := strings.Cut(help, ". "); more && strings.HasPrefix(name, "go_") {
-		help = first + "." // the rest depends on the version of Go
-	}
 	return page.Item(fmt.Sprintf("**`%s`** (%s): %s", name, facts, help))
 }
 

@@ -4,8 +4,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/node/observe"
 )
@@ -15,7 +13,6 @@ type scrape struct {
 	view   broker.View
 	log    *slog.Logger
 	series int // Options.Series
-	descs  map[string]*prometheus.Desc
 	window window
 	warned map[string]extent // how far the last answer was reduced
 	none   map[string]int64  // requests without an error, by API
@@ -24,13 +21,12 @@ type scrape struct {
 
 func (s *scrape) begin(o Options) {
 	s.log, s.series = o.Log, o.Series
-	s.descs, s.warned, s.none = map[string]*prometheus.Desc{}, map[string]extent{}, map[string]int64{}
+	s.warned, s.none = map[string]extent{}, map[string]int64{}
 }
 
 // collect writes all series. A metric has series either by partition or by topic, never both, so
 // that sums over it are right.
-func (s *scrape) collect(to chan<- prometheus.Metric, detail bool) {
-	out := &sink{to: to, descs: s.descs}
+func (s *scrape) collect(out *sink, detail bool) {
 	node, apis := s.view.Node(), s.view.APIs()
 	now := momentOf(&node, apis)
 	now.phases = s.view.Phases()
