@@ -31,6 +31,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/loglevel"
+	"github.com/millrace/millrace/internal/base/stack"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/internal/cluster/member"
@@ -269,6 +270,7 @@ func (n *Node) open() (err error) {
 	o := &n.options
 	prepared, notPrepared := make(chan struct{}), error(nil)
 	go func() { // the event loops and listeners are created while the disks are read
+		stack.Grow()
 		notPrepared = n.prepare()
 		close(prepared)
 	}()

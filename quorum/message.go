@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace/millrace/internal/base/stack"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 	"go.etcd.io/raft/v3/raftpb"
@@ -28,6 +29,7 @@ const messageHeader = 36
 // prepareMessages makes protobuf initialise itself, which it otherwise does at the first message.
 // It takes as long as opening the files of the log, and Open does both at the same time.
 func prepareMessages() {
+	stack.Grow()
 	proto.Equal(&raftpb.ConfState{}, &raftpb.ConfState{})
 	proto.Size(&raftpb.Entry{})
 }

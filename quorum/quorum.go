@@ -32,6 +32,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/base/stack"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -332,6 +333,7 @@ func (q *Quorum) takeProposals() []proposal {
 
 func (q *Quorum) run() {
 	defer close(q.stopped)
+	stack.Grow()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {

@@ -3,6 +3,7 @@ package e2e
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,7 +19,7 @@ import (
 // Each start runs the initialisation of all packages, also of those that only a command uses. Its
 // time goes into page faults, so the test counts the bytes that it allocates.
 func TestPackagesAllocateLittleBeforeMain(t *testing.T) {
-	const ourLimit, totalLimit = 48 << 10, 480 << 10
+	const ourLimit, totalLimit = 48 << 10, 320 << 10
 	cmd := exec.Command(binary.Path(t), "version")
 	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
 	out, err := cmd.CombinedOutput()
@@ -34,16 +35,51 @@ func TestPackagesAllocateLittleBeforeMain(t *testing.T) {
 	}
 	if ours == 0 || ours > ourLimit || total > totalLimit {
 		t.Errorf("our packages allocate %d bytes (limit %d), and all packages %d (limit %d): "+
-			"make tables and patterns with sync.OnceValue\n%s", ours, ourLimit, total, totalLimit, out)
+			"make tables and patterns with sync.OnceValue, and look at new libraries\n%s", ours, ourLimit, total, totalLimit, out)
 	}
 }
 
 // figureStartInTurns compares the time to the first acknowledged record with that of the first
 // release. The two binaries take turns, so that both meet the same state of the machine.
+//
+// The way in which a binary came into the page cache changes its start by up to a fifth, because a
+// large write leaves larger pages than a read. So both binaries get the same history.
 func figureStartInTurns(t *testing.T) {
-	programs := [2]string{releaseBinary(t, binary.FirstRelease), binary.Path(t)}
+	programs := [2]string{copyProgram(t, releaseBinary(t, binary.FirstRelease)), copyProgram(t, binary.Path(t))}
+	t.Run("just installed", func(t *testing.T) { startInTurns(t, programs) })
+	for _, program := range programs {
+		dropFromPageCache(t, program)
+	}
+	t.Run("read back from disk", func(t *testing.T) { startInTurns(t, programs) })
+}
+
+func copyProgram(t *testing.T, from string) string {
+	to := filepath.Join(t.TempDir(), "millrace")
+	content, err := os.ReadFile(from)
+	if err == nil {
+		err = os.WriteFile(to, content, 0o755)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	unix.Sync() // its writeback would slow down the syncs of the first starts
+	return to
+}
+
+func dropFromPageCache(t *testing.T, path string) {
+	f, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func startInTurns(t *testing.T, programs [2]string) {
 	var fresh, existing [2][]float64
-	for round := range 101 {
+	for round := range 301 {
 		for turn := range programs {
 			i, dir := (round+turn)%2, t.TempDir()
 			fresh[i] = append(fresh[i], millisToFirstRecord(t, programs[i], dir))

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/base/sleep"
+	"github.com/millrace/millrace/internal/base/stack"
 )
 
 // A Pool runs jobs on a limited number of goroutines, in the order of arrival. The queue has no
@@ -87,6 +88,7 @@ func (p *Pool) grow() {
 }
 
 func (p *Pool) run() {
+	stack.Grow()
 	wake := sleep.NewSignal()
 	p.mu.Lock()
 	for {
