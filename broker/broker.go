@@ -269,8 +269,9 @@ func Start(o Options) (*Node, error) {
 func (n *Node) open() (err error) {
 	o := &n.options
 	prepared, notPrepared := make(chan struct{}), error(nil)
-	go func() { // the event loops and listeners are created while the disks are read
+	go func() { // this work is done while the disks are read
 		stack.Grow()
+		quorum.Prepare()
 		notPrepared = n.prepare()
 		close(prepared)
 	}()

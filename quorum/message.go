@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/millrace/millrace/internal/base/stack"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 	"go.etcd.io/raft/v3/raftpb"
@@ -26,10 +25,9 @@ type Transport interface {
 //	| crc32c | from | to | raftpb.Message |     the checksum covers all bytes after it
 const messageHeader = 36
 
-// prepareMessages makes protobuf initialise itself, which it otherwise does at the first message.
-// It takes as long as opening the files of the log, and Open does both at the same time.
-func prepareMessages() {
-	stack.Grow()
+// Prepare makes protobuf initialise itself, which it otherwise does in Open. A program may call it
+// while it waits for its disks. Only speed depends on it.
+func Prepare() {
 	proto.Equal(&raftpb.ConfState{}, &raftpb.ConfState{})
 	proto.Size(&raftpb.Entry{})
 }

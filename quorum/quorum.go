@@ -194,10 +194,7 @@ func Open(o Options) (*Quorum, error) {
 		wake:    make(chan struct{}, 1),
 		stopped: make(chan struct{}),
 	}
-	var background sync.WaitGroup
-	background.Go(prepareMessages)
 	v, err := openVoter(&q.options, environment{await: func(l *engine.Log) { l.Await(nil) }, send: o.send(), takeProposals: q.takeProposals, clock: q.clock, identify: fileIdentity})
-	background.Wait()
 	if err != nil {
 		return nil, err
 	}
