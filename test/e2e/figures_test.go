@@ -111,7 +111,7 @@ func cpu(t *testing.T, pid int) time.Duration {
 func figureIdle(t *testing.T) {
 	b := start(t, t.TempDir(), 0)
 	firstProduce(t, b, "idle")
-	<-time.After(2 * time.Second)
+	<-time.After(12 * time.Second) // the recorder watches for pauses during 10 s after a request
 	began := cpu(t, b.pid())
 	<-time.After(20 * time.Second)
 	t.Logf("idle: RssAnon %d kB, RssFile %d kB, CPU %.2f %% of a core over 20 s", status(t, b.pid(), "RssAnon"), status(t, b.pid(), "RssFile"),
