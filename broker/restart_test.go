@@ -55,6 +55,29 @@ func TestRestart(t *testing.T) {
 	}
 }
 
+// The stored high watermark is old after a kill. The metrics must show the lag of a partition that no
+// client has used since, also after a further clean stop.
+func TestTheViewHasTheEndOfAnUnusedPartitionAfterAKill(t *testing.T) {
+	t.Parallel()
+	for _, durability := range []string{"fsync", "os"} {
+		dir := t.TempDir()
+		n := startNodeIn(t, dir)
+		createTopic(t, n, "t", 1, "millrace.durability", durability)
+		fill(dial(t, n), "t", 0, "a", "b", "c")
+		n.Kill()
+		for range 2 {
+			n = startNodeIn(t, dir)
+			wait.For(t, "the recovery", func() bool { return n.table.Lookup("t", 0).Log().LogEnd() == 3 })
+			visible := int64(-1)
+			n.View().Topics(false, func(s *TopicStats) { visible = s.Sum.Visible })
+			if visible != 3 {
+				t.Errorf("%s: the view ends at %d, want 3", durability, visible)
+			}
+			stopNode(t, n)
+		}
+	}
+}
+
 // A start opens no partition. The first request for a partition opens it, whether it is a fetch, a
 // produce or a look-up.
 func TestFirstRequestOpensTheLog(t *testing.T) {

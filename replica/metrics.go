@@ -124,13 +124,21 @@ func (t *Table) countISRChange(l *leading, m *meta.Partition, im *meta.Image) {
 	}
 }
 
-// Visible returns the first offset that consumers may not see yet. It does not open the log: before
-// the first use since the start, it returns the value that the last run has left.
+// Visible returns the first offset that consumers may not see yet. It does not open the log. Before
+// the first use since the start, it returns the value that the last run has stored, which is old
+// after a crash. A leader that needs no other replica returns the end of its log instead, because
+// its first use raises the high watermark to there.
 func (p *Partition) Visible() int64 {
 	if p.opened.Load() {
 		return p.highWatermark.Load()
 	}
-	return min(max(p.Log().HighWatermark(), p.Log().LogStart()), p.Log().LogEnd())
+	p.mu.Lock()
+	alone := p.leads() && len(p.mu.state.ISR) == 1 && p.hasMinISRLocked(p.Topic.Config())
+	p.mu.Unlock()
+	if alone {
+		return p.Log().LogEnd()
+	}
+	return p.Log().HighWatermark()
 }
 
 // Flushes adds the durations of the flushes to c.
