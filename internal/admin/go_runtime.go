@@ -14,7 +14,7 @@ import (
 // meanings are those of Prometheus' client for Go. runtime.ReadMemStats has most of these values,
 // too, but it stops all goroutines.
 var fromRuntime = [...]struct{ name, help, sumOf string }{
-	{"go_gc_gogc_percent", "Growth of the heap that starts a garbage collection: GOGC, by default 100.", "/gc/gogc:percent"},
+	{"go_gc_gogc_percent", "Growth of the heap that starts a garbage collection: GOGC, by default 100. With GOGC=off it is the largest uint64.", "/gc/gogc:percent"},
 	{"go_gc_gomemlimit_bytes", "Memory limit of the Go runtime. Without a limit it is the largest int64.", "/gc/gomemlimit:bytes"},
 	{"go_memstats_alloc_bytes", "Bytes of heap objects that have not been freed.", heapObjects},
 	{"go_memstats_alloc_bytes_total", "Bytes that have been allocated on the heap, freed or not.", "/gc/heap/allocs:bytes"},
@@ -74,6 +74,10 @@ func goRuntime(out *sink) {
 			out.gauge(m.name, m.help, sum)
 		}
 	}
+	// Only the protobuf format shows these units.
+	out.families["go_gc_gogc_percent"].Unit = new("percent")
+	out.families["go_gc_gomemlimit_bytes"].Unit = new("bytes")
+	out.families["go_sched_gomaxprocs_threads"].Unit = new("threads")
 	threads, _ := runtime.ThreadCreateProfile(nil)
 	out.gauge("go_threads", "Threads that the runtime has created.", float64(threads))
 	out.gauge("go_goroutines", "Goroutines that exist.", float64(runtime.NumGoroutine()))

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"mime"
 	"net/http"
@@ -53,7 +54,7 @@ func (m *metrics) body(header http.Header, r *http.Request, detail bool) []byte 
 	header.Set("Content-Type", string(format))
 	header["Vary"] = []string{"Accept", "Accept-Encoding"}
 	var body bytes.Buffer
-	if !acceptsGzip(r.Header) {
+	if !prefersGzip(r.Header) {
 		m.encode(expfmt.NewEncoder(&body, format), families)
 		return body.Bytes()
 	}
@@ -97,13 +98,16 @@ func (m *metrics) warn(err error) {
 	}
 }
 
-// acceptsGzip reports whether Accept-Encoding lists gzip with a weight above 0.
-func acceptsGzip(h http.Header) bool {
+// prefersGzip reports whether Accept-Encoding gives gzip more weight than an answer without encoding.
+func prefersGzip(h http.Header) bool {
+	weights := map[string]float64{}
 	for entry := range strings.SplitSeq(strings.Join(h.Values("Accept-Encoding"), ","), ",") {
-		if name, parameters, _ := mime.ParseMediaType(entry); name == "gzip" {
-			weight, err := strconv.ParseFloat(parameters["q"], 64)
-			return err != nil || weight > 0
-		}
+		name, parameters, _ := mime.ParseMediaType(entry)
+		weights[name], _ = strconv.ParseFloat(cmp.Or(parameters["q"], "1"), 64) // an invalid weight is 0
 	}
-	return false
+	plain, named := weights["identity"]
+	if !named {
+		plain = weights["*"]
+	}
+	return weights["gzip"] > plain
 }

@@ -33,7 +33,7 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.gauge("millrace_raft_log_end_offset", "End of the metadata log; all below it is durable and applied.", float64(n.Metadata.LogEnd))
 	out.histogram("millrace_raft_commit_seconds", "Time from a decision of the controller until it is durable.", &n.Metadata.Commits)
 
-	out.gauge("millrace_log_tail_lost", "1 when this start followed a power cut, which may have taken records that were not synced; else 0. In fsync mode no acknowledged record is lost.", truth(n.TailLost))
+	out.gauge("millrace_log_tail_lost", "1 when this start may have lost records, as after a power cut or with a damaged journal; else 0. In fsync mode a power cut loses no acknowledged record.", truth(n.TailLost))
 	for _, d := range n.Directories {
 		out.gauge("millrace_log_directory_offline", "1 when the log directory is offline after an I/O error, else 0.", truth(d.Offline), "directory", d.Path)
 		if d.Total >= 0 {

@@ -29,12 +29,12 @@ import (
 
 // The tests of this file compare the answers with those of Prometheus' client for Go.
 
-// valuesOf returns each number by its metric, type and labels.
+// valuesOf returns each number by its metric, type, unit and labels.
 func valuesOf(families []*dto.MetricFamily) map[string]float64 {
 	values := map[string]float64{}
 	for _, f := range families {
 		for _, m := range f.Metric {
-			key := fmt.Sprint(f.GetName(), " ", f.GetType(), m.Label)
+			key := fmt.Sprint(f.GetName(), " ", f.GetType(), " ", f.GetUnit(), m.Label)
 			values[key] = m.Gauge.GetValue() + m.Counter.GetValue() + m.Summary.GetSampleSum()
 			if m.Summary != nil {
 				values[key+" count"] = float64(m.Summary.GetSampleCount())
@@ -141,6 +141,7 @@ func TestFormatsAndEncodingsAreThoseOfTheLibrary(t *testing.T) {
 	for _, c := range []struct{ accept, encoding string }{
 		{"", ""}, {"*/*", "gzip"}, {protobuf, ""}, {protobuf, "gzip"}, {version3, "gzip"}, {"text/html", "deflate, gzip;q=0.5, br"},
 		{"", "identity"}, {"", "gzip;q=0"}, {"", "gzip; q=0.0"}, {"", "*"}, {"", "zstd"},
+		{"", "gzip;q=0.1,identity"}, {"", "gzip, identity"}, {"", "gzip, identity;q=0.5"}, {"", "gzip, *;q=0.1"}, {"", "gzip;q=0.1, *"},
 	} {
 		ask := func(h http.Handler) (http.Header, []byte) {
 			r := httptest.NewRequest(http.MethodGet, "/?name[]=kafka_topic_partition_current_offset&name[]=go_info&name[]=none", nil)

@@ -66,7 +66,7 @@ and continues behind damage at the next valid batch. The exit code is 4 if a fie
 
 --compat prints the same lines as Apache Kafka's kafka-dump-log.sh with --deep-iteration and --print-data-log, for the files
 that this tool supports. The exit code is 4 if a log ends with bytes that are not a batch. millrace log verify then shows the
-damage.`,
+damage. As in Kafka's tool, a wrong checksum only prints "isvalid: false".`,
 		Example: `  millrace log dump ./millrace-data/orders-0
   millrace log dump ./millrace-data/orders-0 --offset 4000..4010 -f '%o %k=%v\n'
   millrace log dump --hex --offset 7 ./millrace-data/orders-0/00000000000000000000.log
