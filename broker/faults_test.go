@@ -368,6 +368,11 @@ func TestProduceToADamagedPartition(t *testing.T) {
 				t.Errorf("%s tells of the damaged partition: %s", api, told)
 			}
 		}
+		var shown PartitionStats
+		n.View().Topics(true, func(s *TopicStats) { shown = s.Partitions[0] })
+		if shown.Leader != -1 || shown.Leaderless != 1 || shown.Unusable != 1 || shown.Led != 0 {
+			t.Errorf("the metrics do not show the partition as offline: %+v", shown)
+		}
 		a := &adminNode{t: t, Node: n, addr: n.Addrs()["PLAINTEXT"]}
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.SetVersion(4)

@@ -68,8 +68,11 @@ func (v View) Topics(partitions bool, f func(t *TopicStats)) {
 			if usable {
 				one.Size = p.Log().Size()
 			}
+			if m.Leader == n.id && one.Unusable == 1 {
+				one.Leader = meta.NoLeader // as in Metadata; a single node stays the leader in its image
+			}
 			switch {
-			case m.Leader == meta.NoLeader && controls:
+			case one.Leader == meta.NoLeader && controls:
 				one.Leaderless = 1
 				one.place(m)
 			case usable && leads(p):
