@@ -98,7 +98,7 @@ func (m *metrics) warn(err error) {
 	}
 }
 
-// prefersGzip reports whether Accept-Encoding gives gzip more weight than an answer without encoding.
+// prefersGzip reports whether Accept-Encoding gives gzip more weight than plain text.
 func prefersGzip(h http.Header) bool {
 	weights := map[string]float64{}
 	for entry := range strings.SplitSeq(strings.Join(h.Values("Accept-Encoding"), ","), ",") {

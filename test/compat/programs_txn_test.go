@@ -200,6 +200,13 @@ func TestTransactionsSurviveRestarts(t *testing.T) {
 // open.
 func committedRecords(t testing.TB, addr, topic string) (all []*kgo.Record) {
 	t.Helper()
+	// The markers tell a record that was committed twice from an aborted one that was delivered.
+	var markers []string
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("markers of %s, as partition@offset=type (0 abort, 1 commit): %s", topic, strings.Join(markers, " "))
+		}
+	})
 	c, err := kgo.NewClient(append(ownLogin(t), seeds(addr), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())...)
 	if err != nil {
 		t.Fatal(err)
@@ -222,6 +229,8 @@ func committedRecords(t testing.TB, addr, topic string) (all []*kgo.Record) {
 		fetches.EachRecord(func(r *kgo.Record) {
 			if !r.Attrs.IsControl() {
 				all = append(all, r)
+			} else {
+				markers = append(markers, fmt.Sprintf("%d@%d=%d", r.Partition, r.Offset, r.Key[len(r.Key)-1]))
 			}
 			if end, ok := left[r.Partition]; ok && r.Offset+1 >= end {
 				delete(left, r.Partition)

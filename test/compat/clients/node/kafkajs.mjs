@@ -218,6 +218,12 @@ async function pipe(flags) {
   const piping = new Piping(flags)
   const p = newTransactions(flags, 20_000)
   await p.connect()
+  // kafkajs cannot ask for stable offsets (KIP-447), so it gets old ones until the marker of a commit
+  // is written. The first transaction waits for that of an earlier process. This process remembers
+  // its own commits, because a rebalance fetches the offsets again.
+  await (await p.transaction()).abort()
+  /** @type {Map<number, bigint>} */
+  const piped = new Map()
   const c = dial(flags).consumer({ groupId: flags.group, sessionTimeout: 6000, heartbeatInterval: 1000, maxWaitTimeInMs: 50, metadataMaxAge: 1000 })
   let ended
   const end = new Promise(resolve => { ended = resolve })
@@ -228,8 +234,10 @@ async function pipe(flags) {
     autoCommit: false,
     eachBatchAutoResolve: false,
     eachBatch: async ({ batch, resolveOffset, heartbeat, isRunning, isStale }) => {
-      for (let i = 0; i < batch.messages.length && isRunning() && !isStale() && !piping.done(); i += piping.every) {
-        const records = batch.messages.slice(i, i + piping.every)
+      const messages = batch.messages.filter(m => BigInt(m.offset) > (piped.get(batch.partition) ?? -1n))
+      if (messages.length === 0) resolveOffset(batch.lastOffset())
+      for (let i = 0; i < messages.length && isRunning() && !isStale() && !piping.done(); i += piping.every) {
+        const records = messages.slice(i, i + piping.every)
         const last = records.at(-1).offset
         const send = async () => {
           const t = await p.transaction()
@@ -239,6 +247,7 @@ async function pipe(flags) {
         }
         if (piping.aborts()) await (await send()).abort()
         await (await send()).commit()
+        piped.set(batch.partition, BigInt(last))
         resolveOffset(last)
         piping.commit(records.length)
         await heartbeat()
