@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"sync"
@@ -75,8 +76,12 @@ func TestWhatNobodyWaitsForComesOneAtATime(t *testing.T) {
 		}
 	}
 	rest := &n.workers.Rest
-	wait.For(t, "a writeback and a flush of each partition, one begun and the others behind it", func() bool {
-		return fs.running.Load() == 1 && rest.Load().Queued == 2*partitions-1
+	wait.ForNoError(t, "a writeback and a flush of each partition, one begun and the others behind it", func() error {
+		// After ten seconds, one look for new certificates waits in the same pool.
+		if running, queued := fs.running.Load(), rest.Load().Queued; running != 1 || queued < 2*partitions-1 || queued > 2*partitions {
+			return fmt.Errorf("%d have begun, and %d are queued", running, queued)
+		}
+		return nil
 	})
 	wantCode(t, c.produce(produceRequest(9, -1, "safe", safe, 0, batchOf(t, record.None, "waited for"))).ErrorCode, 0)
 	release()
