@@ -25,10 +25,12 @@ type Histogram struct {
 func (h *Histogram) Observe(ns int64) {
 	ns = max(ns, 0)
 	h.sum.Add(ns)
-	h.buckets[bucket(uint64(ns)/1000)].Add(1)
+	h.buckets[Bucket(ns)].Add(1)
 }
 
-func bucket(us uint64) int {
+// Bucket returns the bucket of a duration in nanoseconds, which must not be negative.
+func Bucket(ns int64) int {
+	us := uint64(ns) / 1000
 	shift := max(bits.Len64(us)-3, 0)
 	return min(shift<<2+int(us>>shift), Buckets-1)
 }
@@ -58,7 +60,7 @@ type Counts struct {
 // Observe counts one duration in nanoseconds, which must not be negative. The caller owns c.
 func (c *Counts) Observe(ns int64) {
 	c.Sum += ns
-	c.Buckets[bucket(uint64(ns)/1000)]++
+	c.Buckets[Bucket(ns)]++
 }
 
 // Add adds other counts.

@@ -10,14 +10,14 @@ import (
 func TestBucketsHoldWhatTheyCount(t *testing.T) {
 	for i := 1; i < Buckets; i++ {
 		at := lower(i)
-		if got := bucket(uint64(at)); got != i {
+		if got := Bucket(at * 1000); got != i {
 			t.Errorf("%d us is in bucket %d, not %d", at, got, i)
 		}
-		if got := bucket(uint64(at - 1)); got != i-1 {
+		if got := Bucket(at*1000 - 1); got != i-1 {
 			t.Errorf("%d us is in bucket %d, not %d", at-1, got, i-1)
 		}
 	}
-	if got := bucket(1 << 60); got != Buckets-1 {
+	if got := Bucket(1 << 60); got != Buckets-1 {
 		t.Errorf("a very long duration is in bucket %d", got)
 	}
 }

@@ -56,18 +56,19 @@ func New(o Options) *Recorder {
 
 // Loop counts the requests of one event loop.
 type Loop struct {
-	r *Recorder
+	r    *Recorder
+	slow time.Duration // a copy of Options.Slow, which saves a cache miss
 	// mu guards apis. One lock is cheaper than an atomic addition for each phase. Readers hold it
 	// while they copy the counts of one API.
 	mu   sync.Mutex
-	apis []*Counts // nil before the first request of an API
+	apis []*tally // nil before the first request of an API
 }
 
 // NewLoop returns the counters for another event loop.
 func (r *Recorder) NewLoop() *Loop {
 	r.newLoop.Lock()
 	defer r.newLoop.Unlock()
-	l, old := &Loop{r: r, apis: make([]*Counts, len(r.o.APIs))}, *r.loops.Load()
+	l, old := &Loop{r: r, slow: r.o.Slow, apis: make([]*tally, len(r.o.APIs))}, *r.loops.Load()
 	all := append(old[:len(old):len(old)], l)
 	r.loops.Store(&all)
 	return l
@@ -102,39 +103,22 @@ func (c *Counts) Since(earlier *Counts) *Counts {
 
 // Observe counts a request whose response has left. It reports whether the request is slow.
 func (l *Loop) Observe(t *Trace) (slow bool) {
-	api := &l.r.o.APIs[t.API]
 	var p Phases
-	total := t.phases(api, &p)
-	latency := total
-	if api.WaitsFor == None {
-		latency -= p[Wait]
-	}
-	if !t.Unfinished {
-		l.count(t.API, &p, total, latency)
-	}
-	return latency+p[Throttle] >= l.r.o.Slow && t.lose(api, &p) >= l.r.o.Slow
-}
-
-// count leaves out phases without a duration. Recorder.Counts adds them as zeros.
-func (l *Loop) count(api uint8, p *Phases, total, latency time.Duration) {
-	l.mu.Lock()
-	c := l.apis[api]
-	if c == nil {
-		c = new(Counts)
-		l.apis[api] = c
-	}
-	c.Total.Observe(int64(total))
-	c.Latency.Observe(int64(latency))
-	c.Local.Observe(int64(p[Handle] + p[Append] + p[Read] + p[Flush]))
-	if remote := p[Followers] + p[Wait]; remote > 0 {
-		c.Remote.Observe(int64(remote))
-	}
-	for i, d := range p {
-		if d > 0 {
-			c.Phases[i].Observe(int64(d))
+	var total time.Duration
+	if t.Unfinished {
+		total = t.phases(&l.r.o.APIs[t.API], &p)
+	} else {
+		l.mu.Lock()
+		c := l.apis[t.API]
+		if c == nil {
+			c = &tally{api: l.r.o.APIs[t.API]}
+			l.apis[t.API] = c
 		}
+		total = t.phases(&c.api, &p)
+		c.count(&p, total)
+		l.mu.Unlock()
 	}
-	l.mu.Unlock()
+	return total+p[Throttle] >= l.slow && t.lose(&l.r.o.APIs[t.API], &p) >= l.slow
 }
 
 // Counts returns the histograms of an API since the start, or nil before its first request.
@@ -151,7 +135,7 @@ func (r *Recorder) Counts(api int) *Counts {
 			sum = new(Counts) // outside the lock, because an allocation may have to help the collector
 		}
 		l.mu.Lock()
-		sum.each(used, (*metric.Counts).Add)
+		sum.each(used.settle(), (*metric.Counts).Add)
 		l.mu.Unlock()
 	}
 	if sum != nil {
@@ -167,7 +151,7 @@ func (r *Recorder) appends() (n int64) {
 		l.mu.Lock()
 		for api, c := range l.apis {
 			if c != nil && r.o.APIs[api].Appends {
-				n += c.Total.Count()
+				n += c.settle().Total.Count()
 			}
 		}
 		l.mu.Unlock()

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/metric"
+
 	"github.com/millrace/millrace/internal/testing/effort"
 )
 
@@ -262,6 +264,22 @@ func TestRecordingAllocatesNothing(t *testing.T) {
 		f.record(Now(), connection, lateFollower(200*ms))
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+// The counters of a tally have one byte.
+func TestManyEqualRequestsAreAllCounted(t *testing.T) {
+	f := newFixture()
+	var want metric.Counts
+	for _, requests := range []int{1, 255, 256, 1000} {
+		for range requests {
+			f.record(1, 1, Trace{Handled: ms, Left: ms})
+			want.Observe(ms)
+		}
+		c := f.Counts(produce)
+		if c.Total != want || c.Latency != want || c.Local != want || c.Phases[Append] != want {
+			t.Fatalf("after %d requests the histograms have %+v", want.Count(), c)
+		}
 	}
 }
 
