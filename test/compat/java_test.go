@@ -69,7 +69,7 @@ func javaSteps(t *testing.T, suite, addr string, environment ...string) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	steps := 0
+	steps, selected, stepFailed := 0, 0, false
 	lines := bufio.NewScanner(stdout)
 	lines.Buffer(nil, 4<<20)
 	for lines.Scan() {
@@ -79,13 +79,16 @@ func javaSteps(t *testing.T, suite, addr string, environment ...string) {
 			continue
 		}
 		steps++
+		stepFailed = stepFailed || f[1] != "ok"
 		t.Run(f[2], func(t *testing.T) {
+			selected++
 			if f[1] != "ok" {
 				t.Errorf("after %s ms: %s", f[3], strings.ReplaceAll(f[4], `\n`, "\n"))
 			}
 		})
 	}
-	if err := cmd.Wait(); err != nil && !t.Failed() || steps == 0 {
+	// The program runs all steps. The failure of one that -run leaves out also sets its exit code.
+	if err := cmd.Wait(); err != nil && !stepFailed || selected == 0 {
 		t.Errorf("%s ended after %d steps: %v", suite, steps, err)
 	}
 	if t.Failed() {

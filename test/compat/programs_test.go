@@ -119,9 +119,13 @@ func TestProgramsMoveEveryRecord(t *testing.T) {
 	together(t, func(t *testing.T, p program) {
 		i := slices.IndexFunc(programs, func(q program) bool { return q.name == p.name })
 		for j := 1; j <= 2; j++ {
-			from := topics[(i+j*max(1, len(topics)/3))%len(topics)]
-			if from.by.name == p.name || from.sent == nil {
+			k := (i + j*max(1, len(topics)/3)) % len(topics)
+			if k == i {
 				continue
+			}
+			from := topics[k]
+			if from.sent == nil { // the first half has failed, or -run has left it out
+				from = fillTopic(t, addr, programs[k], fresh(t, addr, programs[k].name, 3), uint64(k), *records)
 			}
 			group := fresh(t, addr, p.name+"-reads-"+from.by.name, 0)
 			assignor := p.assignors[j%len(p.assignors)]

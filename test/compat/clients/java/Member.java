@@ -113,7 +113,9 @@ final class Member implements AutoCloseable {
                 }
             }
             // Closing revokes the partitions, which triggers a commit. A static member keeps them.
-            consumer.commitSync(Duration.ofSeconds(10));
+            while (!commit()) {
+                consumer.poll(Duration.ofMillis(100)).forEach(log::add);
+            }
         } catch (WakeupException e) {
             if (!leaving) {
                 failure = e;
@@ -123,11 +125,13 @@ final class Member implements AutoCloseable {
         }
     }
 
-    private void commit() {
+    /** Returns false during a rebalance, which only further polls can complete. */
+    private boolean commit() {
         try {
             consumer.commitSync(Duration.ofSeconds(10));
+            return true;
         } catch (RebalanceInProgressException e) {
-            committed(null, e);
+            return false;
         }
     }
 

@@ -22,6 +22,8 @@ final class Tools {
     private static final String GROUPS = "consumer.group.ConsumerGroupCommand";
     private static final String CONFIGS = "ConfigCommand";
     private static final int MANY = 20_000; // records for the perf tools
+    /** The leader epoch of a new topic. A cluster that the test has not started may restart its brokers. */
+    private static final String EPOCH = System.getenv("MILLRACE_COMPAT_BOOTSTRAP") == null ? "0" : "\\d+";
 
     private final String bootstrap;
     private final String[] server; // the options of every tool for the address and the login
@@ -175,7 +177,7 @@ final class Tools {
             Consumers.send(bootstrap, group, 100, 130);
             eventually("what comes is committed", 20,
                 () -> tool(GROUPS, "--describe", "--group", group).lines().stream().filter(l -> l.matches(".*\\s0\\s+first-\\S+\\s+/127.0.0.1\\s+someone")).count() == 2);
-            tool(GROUPS, "--describe", "--group", group, "--offsets", "--verbose").says(pair(group) + "  0  0  \\d+  \\d+  0  first-\\S+  /127.0.0.1  someone");
+            tool(GROUPS, "--describe", "--group", group, "--offsets", "--verbose").says(pair(group) + "  0  " + EPOCH + "  \\d+  \\d+  0  first-\\S+  /127.0.0.1  someone");
             tool(GROUPS, "--describe", "--group", group, "--state").says(group + "  " + coordinator(group) + "  \\(\\d+\\)  range  Stable  1");
             tool(GROUPS, "--describe", "--all-groups", "--members", "--verbose")
                 .says(group + "  first-\\S+  first  /127.0.0.1  someone  2  -  " + Pattern.quote(group) + ":0,1  -  -");
@@ -379,12 +381,21 @@ final class Tools {
         Tool.run("FeatureCommand", join(server, "describe")).says("Feature: metadata.version\\s.*FinalizedVersionLevel: 4.4-IV\\d\\s.*");
     }
 
+    /** Repeats an election while a restart keeps a preferred leader away or has moved a leader. */
+    private Tool elect(String... args) throws Exception {
+        Tool[] last = new Tool[1];
+        eventually("the preferred leaders lead", 40, () -> {
+            last[0] = Tool.read("", "LeaderElectionCommand", with(args));
+            return !last[0].out.contains("PreferredLeaderNotAvailableException") && !last[0].out.contains("Successfully completed");
+        });
+        return last[0].ends(0);
+    }
+
     private void elections() throws Exception {
         String topic = Producers.create(bootstrap, Steps.name("tool-elections"), 2, Map.of());
         for (String type : List.of("preferred", "unclean")) {
-            tool("LeaderElectionCommand", "--election-type", type, "--topic", topic, "--partition", "1")
-                .says("Valid replica already elected for partitions " + topic + "-1");
-            tool("LeaderElectionCommand", "--election-type", type, "--all-topic-partitions");
+            elect("--election-type", type, "--topic", topic, "--partition", "1").says("Valid replica already elected for partitions " + topic + "-1");
+            elect("--election-type", type, "--all-topic-partitions");
         }
         fails("LeaderElectionCommand", "--election-type", "preferred", "--topic", topic, "--partition", "5").tells(topic + "-5");
     }

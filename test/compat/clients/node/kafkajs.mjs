@@ -27,12 +27,26 @@ const security = login ? { ssl: { ca: [login.ca] }, sasl: { mechanism: /** @type
 const dial = flags => new Kafka({ ...security, clientId: 'kafkajs', brokers: flags.bootstrap.split(','), logLevel: logLevel.ERROR, retry: { retries: 8, initialRetryTime: 100 } })
 
 async function produce(flags) {
-  const p = dial(flags).producer({ idempotent: flags.idempotent === 'true', maxInFlightRequests: 1, createPartitioner: Partitioners.DefaultPartitioner })
+  const idempotent = flags.idempotent === 'true', choose = Partitioners.DefaultPartitioner()
+  /** @type {import('kafkajs').PartitionerArgs} */
+  let seen
+  const p = dial(flags).producer({ idempotent, maxInFlightRequests: 1, createPartitioner: () => args => choose(seen = args) })
   await p.connect()
-  const records = readInput(flags.in)
-  for (let i = 0; i < records.length; i += 500) {
-    const messages = records.slice(i, i + 500).map(r => ({ ...r, headers: Object.fromEntries(r.headers) }))
-    await p.send({ topic: flags.topic, acks: -1, compression: codecs[flags.codec], messages })
+  const records = readInput(flags.in).map(r => ({ ...r, headers: Object.fromEntries(r.headers) }))
+  /** @type {(messages: import('kafkajs').Message[]) => Promise<unknown>} */
+  const send = messages => p.send({ topic: flags.topic, acks: -1, compression: codecs[flags.codec], messages })
+  // A send to several partitions can lose records when a leader moves (docs/compatibility.md). So the idempotent producer
+  // sends to one partition at a time. It learns the partitions from its first record.
+  const first = idempotent ? records.slice(0, 1) : []
+  if (first.length > 0) await send(first)
+  for (let i = first.length; i < records.length; i += 500) {
+    const messages = records.slice(i, i + 500)
+    if (!idempotent) {
+      await send(messages)
+      continue
+    }
+    const placed = messages.map(message => ({ ...message, partition: choose({ ...seen, message }) }))
+    for (const partition of new Set(placed.map(m => m.partition))) await send(placed.filter(m => m.partition === partition))
   }
   say('done', records.length)
   await p.disconnect()

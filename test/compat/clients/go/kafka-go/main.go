@@ -209,6 +209,9 @@ func seek(f contract.Flags) error {
 		if err != nil {
 			return err
 		}
+		if err := resp.Topics[topic][0].Error; err != nil {
+			return err
+		}
 		at := int64(-1)
 		for offset := range resp.Topics[topic][0].Offsets {
 			at = offset
