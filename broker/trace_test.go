@@ -276,7 +276,7 @@ func TestTheRecorderCostsLittleCPU(t *testing.T) {
 			return float64(ofBroker()-before) / requests
 		}
 		var with, without, ratios []float64
-		for i := range 2000 { // the median of 500 pairs varies by as much as the limit
+		for i := range 4000 { // the median of 500 pairs varies by as much as the limit
 			first, second := turn(i%2 == 0), turn(i%2 == 1)
 			if i%2 == 1 {
 				first, second = second, first

@@ -135,7 +135,7 @@ func (r *Recorder) Counts(api int) *Counts {
 			sum = new(Counts) // outside the lock, because an allocation may have to help the collector
 		}
 		l.mu.Lock()
-		sum.each(used.settle(), (*metric.Counts).Add)
+		used.addTo(sum)
 		l.mu.Unlock()
 	}
 	if sum != nil {
@@ -151,7 +151,7 @@ func (r *Recorder) appends() (n int64) {
 		l.mu.Lock()
 		for api, c := range l.apis {
 			if c != nil && r.o.APIs[api].Appends {
-				n += c.settle().Total.Count()
+				n += c.requests()
 			}
 		}
 		l.mu.Unlock()

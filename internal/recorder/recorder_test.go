@@ -267,7 +267,7 @@ func TestRecordingAllocatesNothing(t *testing.T) {
 	}
 }
 
-// The counters of a tally have one byte.
+// A tally keeps the lowest byte of each counter apart.
 func TestManyEqualRequestsAreAllCounted(t *testing.T) {
 	f := newFixture()
 	var want metric.Counts

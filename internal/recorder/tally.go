@@ -1,7 +1,6 @@
 package recorder
 
 import (
-	"math"
 	"time"
 
 	"github.com/millrace/millrace/internal/metric"
@@ -19,61 +18,74 @@ const (
 // tally counts the requests of one API on one event loop.
 //
 // In Counts a request would write to about 16 cache lines on three pages, which a loop that has
-// slept no longer has in its cache. So it writes to the small counters of recent, in which the same
+// slept no longer has in its cache. So the lowest byte of each counter is in low, where the same
 // bucket of all histograms shares a line.
 type tally struct {
-	api    API
-	n      uint8 // requests in recent
-	sums   [numHistograms]int64
-	recent [metric.Buckets][16]uint8
-	counts Counts
+	api  API
+	sums Phases
+	low  [metric.Buckets][16]uint8
+	high [metric.Buckets][numHistograms]int64
 }
 
 // count leaves out phases without a duration. Recorder.Counts adds them as zeros.
 func (c *tally) count(p *Phases, total time.Duration) {
-	latency := total
-	if c.api.WaitsFor == None {
-		latency -= p[Wait]
-	}
 	c.add(ofTotal, total)
-	c.add(ofLatency, latency)
-	c.add(ofLocal, p[Handle]+p[Append]+p[Read]+p[Flush])
-	if remote := p[Followers] + p[Wait]; remote > 0 {
+	if c.api.WaitsFor == None { // otherwise the latency is the total
+		c.add(ofLatency, total-p[Wait])
+	}
+	c.add(ofLocal, p.local())
+	if remote := p.remote(); remote > 0 {
 		c.add(ofRemote, remote)
 	}
 	for i := range NumPhases {
-		if p[i] > 0 {
-			c.add(i, p[i])
+		if d := p[i]; d > 0 {
+			c.sums[i] += d
+			c.add(i, d)
 		}
 	}
-	if c.n++; c.n == math.MaxUint8 {
-		c.settle()
-	}
 }
+
+func (p *Phases) local() time.Duration  { return p[Handle] + p[Append] + p[Read] + p[Flush] }
+func (p *Phases) remote() time.Duration { return p[Followers] + p[Wait] }
 
 func (c *tally) add(histogram Phase, d time.Duration) {
-	c.sums[histogram] += int64(d)
-	c.recent[metric.Bucket(int64(d))][histogram]++
+	b := metric.Bucket(int64(d))
+	low := &c.low[b][histogram]
+	if *low++; *low == 0 {
+		c.high[b][histogram] += 1 << 8
+	}
 }
 
-// settle empties recent into the counts, and returns them.
-func (c *tally) settle() *Counts {
-	to := &c.counts
-	all := [numHistograms]*metric.Counts{ofTotal: &to.Total, ofLatency: &to.Latency, ofLocal: &to.Local, ofRemote: &to.Remote}
-	for p := range NumPhases {
-		all[p] = &to.Phases[p]
-	}
-	for i, h := range all {
-		h.Sum = c.sums[i]
-	}
-	for b := range c.recent {
-		if recent := &c.recent[b]; *recent != [16]uint8{} {
-			for i, h := range all {
-				h.Buckets[b] += int64(recent[i])
-			}
-			clear(recent[:])
+// addTo adds the requests to sum.
+func (c *tally) addTo(sum *Counts) {
+	add := func(to *metric.Counts, histogram Phase, took time.Duration) {
+		to.Sum += int64(took)
+		for b := range to.Buckets {
+			to.Buckets[b] += c.at(b, histogram)
 		}
 	}
-	c.n = 0
-	return to
+	total := c.sums.Sum() - c.sums[Throttle]
+	add(&sum.Total, ofTotal, total)
+	if c.api.WaitsFor == None {
+		add(&sum.Latency, ofLatency, total-c.sums[Wait])
+	} else {
+		add(&sum.Latency, ofTotal, total)
+	}
+	add(&sum.Local, ofLocal, c.sums.local())
+	add(&sum.Remote, ofRemote, c.sums.remote())
+	for p := range NumPhases {
+		add(&sum.Phases[p], p, c.sums[p])
+	}
+}
+
+func (c *tally) at(bucket int, histogram Phase) int64 {
+	return c.high[bucket][histogram] + int64(c.low[bucket][histogram])
+}
+
+// requests returns the number of requests.
+func (c *tally) requests() (n int64) {
+	for b := range metric.Buckets {
+		n += c.at(b, ofTotal)
+	}
+	return n
 }
