@@ -39,6 +39,7 @@ type crowdClient struct {
 	assigned slots // the client reaches it a little later
 	full     bool  // the next heartbeat has all fields
 	reported bool  // the coordinator has got owned
+	lost     bool  // the last answer was lost, so the epoch may be too old
 	beat     schedule.Timer[*crowdClient]
 }
 
@@ -147,13 +148,14 @@ func (c *crowd) heartbeat(m *crowdClient) {
 		}
 	}
 	resp, pause := c.ask(r), int64(100)
-	m.full = true
+	mayBeFenced := c.faults || m.lost
+	m.full, m.lost = true, resp == nil
 	switch {
 	case resp == nil, resp.ErrorCode == wire.UnreleasedInstanceID:
 		// The lost answer may have withdrawn partitions that the client has reported not to own. The
 		// protocol cannot keep it from taking them, so it waits for the next answer.
 		m.assigned = m.owned
-	case resp.ErrorCode == wire.FencedMemberEpoch && c.faults:
+	case resp.ErrorCode == wire.FencedMemberEpoch && mayBeFenced:
 		m.epoch = joinEpoch
 		c.own(m, slots{})
 	case resp.ErrorCode != wire.None:
@@ -200,9 +202,6 @@ func (c *crowd) disturb(topics []string) {
 func (c *crowd) settle() {
 	c.t.Helper()
 	c.run(300)
-	for _, m := range c.clients { // a lost answer may still fence it
-		c.heartbeat(m)
-	}
 	c.faults = false
 	c.run(9000)
 	g := find[*consumerGroup](c.shard, "g")

@@ -56,6 +56,11 @@ func (c *talk) configureGroup(group string, settings ...string) {
 	})
 }
 
+// awaitCoordinator waits until Kafka has told its group coordinator of the topics that the broker
+// knows. Kafka publishes one change after the other, so it is enough to see a later one. The name
+// must be new in the conversation.
+func (c *talk) awaitCoordinator(name string) { c.streamsGroup(name) }
+
 func (c *talk) thread(name, group string, topology ...subtopology) *thread {
 	return &thread{speaker: c.as(name), group: group, v: 1, topology: topology, process: "process of " + name}
 }
@@ -242,12 +247,14 @@ func streamsTopics(c *talk) {
 	c.awaitTopic(c.own("repartition"), 2)
 	c.awaitTopic(c.own("changelog"), 2)
 	c.ask("of the changelog", 4, describeConfigs(kmsg.ConfigResourceTypeTopic, c.own("changelog"), "cleanup.policy"))
+	c.awaitCoordinator("created")
 	a.beat("gets its tasks")
 	a.quiet(1, owning(a.heartbeat(a.epoch), a.active, nil))
 	a.say("owns an unknown subtopology", owning(a.heartbeat(a.epoch), []kmsg.TaskIDs{{SubtopologyID: "7", Partitions: []int32{0}}}, nil))
 	a.say("owns an unknown task", owning(a.heartbeat(a.epoch), nil, []kmsg.TaskIDs{{SubtopologyID: "1", Partitions: []int32{2}}}))
 	c.quiet(3, morePartitions(c.own("in"), 3))
 	c.awaitTopic(c.own("in"), 3)
+	c.awaitCoordinator("grown")
 	a.beat("after the source has grown")
 	a.confirms()
 	c.ask("after the source has grown", 1, describeStreams(group))
