@@ -61,7 +61,7 @@ type clientUse struct {
 type recentTopics [4]string
 
 func (r *recentTopics) add(p *replica.Partition) {
-	if p != nil && !slices.Contains(r[:], p.Topic.Name) {
+	if p != nil && r[0] != p.Topic.Name && !slices.Contains(r[1:], p.Topic.Name) {
 		copy(r[1:], r[:])
 		r[0] = p.Topic.Name
 	}

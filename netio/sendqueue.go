@@ -331,6 +331,7 @@ func (c *Conn) advance(n int, path *sliced) {
 			}
 		}
 		if r.left == 0 {
+			r.Trace.More = n > 0 && r.next.left > 0 && r.next.left <= n && r.next.Trace.On
 			c.out.pop(c)
 		}
 	}

@@ -9,6 +9,7 @@ package recorder
 
 import (
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,14 +62,16 @@ type Loop struct {
 	// mu guards apis. One lock is cheaper than an atomic addition for each phase. Readers hold it
 	// while they copy the counts of one API.
 	mu   sync.Mutex
-	apis []*tally // nil before the first request of an API
+	held bool // the event loop has kept mu for the next request, see Trace.More
+	// An entry is nil before the first request of its API. An array saves a cache miss.
+	apis [math.MaxUint8 + 1]*tally
 }
 
 // NewLoop returns the counters for another event loop.
 func (r *Recorder) NewLoop() *Loop {
 	r.newLoop.Lock()
 	defer r.newLoop.Unlock()
-	l, old := &Loop{r: r, slow: r.o.Slow, apis: make([]*tally, len(r.o.APIs))}, *r.loops.Load()
+	l, old := &Loop{r: r, slow: r.o.Slow}, *r.loops.Load()
 	all := append(old[:len(old):len(old)], l)
 	r.loops.Store(&all)
 	return l
@@ -103,22 +106,29 @@ func (c *Counts) Since(earlier *Counts) *Counts {
 
 // Observe counts a request whose response has left. It reports whether the request is slow.
 func (l *Loop) Observe(t *Trace) (slow bool) {
-	var p Phases
-	var total time.Duration
 	if t.Unfinished {
-		total = t.phases(&l.r.o.APIs[t.API], &p)
-	} else {
+		return l.isSlow(t)
+	}
+	if !l.held {
 		l.mu.Lock()
-		c := l.apis[t.API]
-		if c == nil {
-			c = &tally{api: l.r.o.APIs[t.API]}
-			l.apis[t.API] = c
-		}
-		total = t.phases(&c.api, &p)
-		c.count(&p, total)
+	}
+	c := l.apis[t.API]
+	if c == nil {
+		c = &tally{api: l.r.o.APIs[t.API]}
+		l.apis[t.API] = c
+	}
+	slow = c.count(t) >= l.slow && l.isSlow(t)
+	if l.held = t.More && !slow; !l.held {
 		l.mu.Unlock()
 	}
-	return total+p[Throttle] >= l.slow && t.lose(&l.r.o.APIs[t.API], &p) >= l.slow
+	return slow
+}
+
+func (l *Loop) isSlow(t *Trace) bool {
+	var p Phases
+	api := &l.r.o.APIs[t.API]
+	t.phases(api, &p)
+	return t.lose(api, &p) >= l.slow
 }
 
 // Counts returns the histograms of an API since the start, or nil before its first request.

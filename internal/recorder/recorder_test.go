@@ -283,6 +283,51 @@ func TestManyEqualRequestsAreAllCounted(t *testing.T) {
 	}
 }
 
+func TestTheShortWayCountsLikeTheLongOne(t *testing.T) {
+	random := rand.New(rand.NewPCG(uint64(effort.Seed(t)), 0))
+	rare := func() int64 { return random.Int64N(ms) * (random.Int64N(12) / 11) }
+	for _, api := range newFixture().o.APIs {
+		short, long, direct := &tally{api: api}, &tally{api: api}, 0
+		for range 5000 {
+			x := Trace{Read: rare(), Begun: 1 + random.Int64N(ms), Appended: 3 * rare(), Flushed: 3 * rare(), Replicated: 3 * rare(), Finished: 3 * rare()}
+			x.Handled = x.Begun + 1 + random.Int64N(ms) - rare()
+			x.Ready = x.Handled + rare()
+			x.Left = x.Ready + 1 + random.Int64N(ms) - rare()
+			x.Throttles[random.IntN(int(numQuotas))] = int32(rare())
+			if x.direct() {
+				direct++
+			}
+			if a, b := short.count(&x), long.countPhases(&x); a != b {
+				t.Fatalf("%s: %v instead of %v for %+v", api.Name, a, b, x)
+			}
+		}
+		if *short != *long || direct < 1000 {
+			t.Errorf("%s: the counts differ, or %d direct requests are too few", api.Name, direct)
+		}
+	}
+}
+
+// Keep and the readers of the counts need the lock.
+func TestTheLockIsKeptOnlyForTheNextResponse(t *testing.T) {
+	f := newFixture()
+	for i, x := range []struct {
+		took       int64
+		more, kept bool
+	}{{ms, true, true}, {ms, true, true}, {ms, false, false}, {ms, true, true}, {50 * ms, true, false}, {ms, false, false}} {
+		f.loop.Observe(&Trace{Handled: x.took, Left: x.took, More: x.more})
+		free := f.loop.mu.TryLock()
+		if free == x.kept {
+			t.Fatalf("after request %d the lock is free: %v", i, free)
+		}
+		if free {
+			f.loop.mu.Unlock()
+		}
+	}
+	if n := f.Counts(produce).Total.Count(); n != 6 {
+		t.Errorf("%d requests are counted", n)
+	}
+}
+
 // BenchmarkRequest is the work for one produce request: a reading of the clock and the histograms.
 func BenchmarkRequest(b *testing.B) {
 	f := newFixture()

@@ -27,8 +27,29 @@ type tally struct {
 	high [metric.Buckets][numHistograms]int64
 }
 
-// count leaves out phases without a duration. Recorder.Counts adds them as zeros.
-func (c *tally) count(p *Phases, total time.Duration) {
+// count counts a request and returns the time of all its phases. An append that has waited for
+// nothing takes a short way, because it is the cheapest request of the broker.
+func (c *tally) count(t *Trace) time.Duration {
+	if !c.api.Appends || c.api.WaitsFor == None || !t.direct() {
+		return c.countPhases(t)
+	}
+	queue, handle, send := time.Duration(t.Begun-t.Read), time.Duration(t.Handled-t.Begun), time.Duration(t.Left-t.Ready)
+	c.sums[Queue] += queue
+	c.sums[Append] += handle
+	c.sums[Send] += send
+	c.add(Queue, queue)
+	c.add(Append, handle)
+	c.add(ofLocal, handle)
+	c.add(Send, send)
+	c.add(ofTotal, queue+handle+send)
+	return queue + handle + send
+}
+
+// countPhases is count for any request. It leaves out phases without a duration. Recorder.Counts
+// adds them as zeros.
+func (c *tally) countPhases(t *Trace) time.Duration {
+	var p Phases
+	total := t.phases(&c.api, &p)
 	c.add(ofTotal, total)
 	if c.api.WaitsFor == None { // otherwise the latency is the total
 		c.add(ofLatency, total-p[Wait])
@@ -43,6 +64,7 @@ func (c *tally) count(p *Phases, total time.Duration) {
 			c.add(i, d)
 		}
 	}
+	return total + p[Throttle]
 }
 
 func (p *Phases) local() time.Duration  { return p[Handle] + p[Append] + p[Read] + p[Flush] }

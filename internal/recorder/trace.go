@@ -125,6 +125,9 @@ type Trace struct {
 	Stalled bool
 	// Unfinished reports that the response has not left yet. Left is the present time then.
 	Unfinished bool
+	// More promises that the event loop records another response next, which has left in the same
+	// write. The recorder keeps its lock until then.
+	More bool
 
 	// The handler sets these fields.
 
@@ -145,6 +148,13 @@ type Trace struct {
 	Held      Cause
 	HeldFor   int64
 	Throttles [numQuotas]int32 // ms
+}
+
+// direct reports whether the response was ready when the handler returned, without a throttle time.
+func (t *Trace) direct() bool {
+	ms := &t.Throttles
+	return t.Appended|t.Flushed|t.Replicated|t.Finished == 0 && ms[0]|ms[1]|ms[2]|ms[3] == 0 &&
+		t.Read <= t.Begun && t.Begun <= t.Handled && t.Handled == t.Ready && t.Ready <= t.Left
 }
 
 // phases divides the time of the request. It returns the total, which has no Throttle.
