@@ -3,7 +3,9 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -105,4 +107,47 @@ func TestProducersKeepTheirBatchesAfterAFailedOpen(t *testing.T) {
 func TestProducersKeepTheirBatchesAfterACloseOnAFullDisk(t *testing.T) {
 	_, err := failOnce(t, 20261236, 67, syscall.ENOSPC, false)
 	must(t, err)
+}
+
+// In these histories an old snapshot of Kafka cannot be deleted. Our file beside it must stay, too.
+func TestProducersKeepTheirBatchesAfterAFailedDeletion(t *testing.T) {
+	for seed, op := range map[uint64]int{886193119: 244, 221548309: 196} {
+		_, err := failOnce(t, seed, op, syscall.EIO, false)
+		must(t, err)
+	}
+}
+
+// A file of producers that could not be deleted would count again after a truncation, when the log
+// has grown with other batches. So the truncation deletes it.
+func TestATruncationDeletesProducerFilesThatHaveStayed(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	for sequence := range int32(2) { // each close writes both files
+		w.mustAppend(l, produced(1, 0, sequence, 1, w.now), 0)
+		w.now += 1000
+		l.Idle(w.now, 0)
+		w.pump()
+	}
+	w.mustAppend(l, produced(1, 0, 2, 1, w.now), 0)
+	var stayed []string
+	w.mem().SetHook(func(kind, path string) error {
+		if kind == "remove" && (strings.HasSuffix(path, producersSuffix) || strings.HasSuffix(path, snapshotSuffix)) {
+			stayed = append(stayed, path)
+			return syscall.EIO
+		}
+		return nil
+	})
+	must(t, l.Roll())
+	w.pump()
+	w.mem().SetHook(nil)
+	if len(stayed) != 2 {
+		t.Fatalf("the roll has tried to delete %v, want one file of each kind", stayed)
+	}
+	must(t, l.TruncateTo(0))
+	for _, path := range stayed {
+		if _, err := readFile(w.mem(), path); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s is still there: %v", path, err)
+		}
+	}
+	w.close()
 }

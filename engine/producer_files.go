@@ -107,8 +107,8 @@ func (l *Log) saveProducers(o *opened, offset int64, list []logstate.Producer, b
 		// truncation. Also keep the last two, for a start, and each one beside a snapshot of Kafka,
 		// which would otherwise be loaded in its place.
 		for i := len(o.sidecars) - 3; i >= 0; i-- {
-			if at := o.sidecars[i]; !slices.Contains(bases, at) && !slices.Contains(o.snapshots, at) {
-				_ = l.unlink(offsetName(at, producersSuffix)) // its contents stay true
+			at := o.sidecars[i]
+			if !slices.Contains(bases, at) && !slices.Contains(o.snapshots, at) && l.unlink(offsetName(at, producersSuffix)) == nil {
 				o.sidecars = slices.Delete(o.sidecars, i, i+1)
 			}
 		}
@@ -137,11 +137,7 @@ func (l *Log) writeSnapshot(o *opened, offset int64, list []logstate.Producer, b
 	}
 	o.snapshots = insertOffset(o.snapshots, offset)
 	o.snapshots = slices.DeleteFunc(o.snapshots, func(at int64) bool {
-		if at >= offset || slices.Contains(bases, at) {
-			return false
-		}
-		_ = l.unlink(offsetName(at, snapshotSuffix)) // its contents stay true
-		return true
+		return at < offset && !slices.Contains(bases, at) && l.unlink(offsetName(at, snapshotSuffix)) == nil
 	})
 	return nil
 }
@@ -152,12 +148,13 @@ func (l *Log) writeSnapshot(o *opened, offset int64, list []logstate.Producer, b
 func (l *Log) dropState(o *opened, from, to int64) (dropped bool, err error) {
 	outside := func(suffix string) func(int64) bool {
 		return func(at int64) bool {
-			if at >= from && at <= to {
+			// Our file stays as long as Kafka's, which would otherwise be loaded in its place.
+			if at >= from && at <= to || suffix == producersSuffix && slices.Contains(o.snapshots, at) {
 				return false
 			}
-			err = cmp.Or(err, l.unlink(offsetName(at, suffix)))
-			dropped = true
-			return true
+			failure := l.unlink(offsetName(at, suffix))
+			err, dropped = cmp.Or(err, failure), true
+			return failure == nil
 		}
 	}
 	o.snapshots = slices.DeleteFunc(slices.Clone(o.snapshots), outside(snapshotSuffix))
@@ -168,8 +165,8 @@ func (l *Log) dropState(o *opened, from, to int64) (dropped bool, err error) {
 	return dropped, err
 }
 
-// unlink deletes a file that is not needed any more. If that fails, the next open finds the file
-// again.
+// unlink deletes a file that is not needed any more. If that fails for a file of producers, the
+// caller keeps it in its list, so that a truncation and the next cleanup still find it.
 func (l *Log) unlink(name string) error {
 	err := l.dir.fs.Remove(l.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
