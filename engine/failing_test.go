@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -150,4 +151,78 @@ func TestATruncationDeletesProducerFilesThatHaveStayed(t *testing.T) {
 		}
 	}
 	w.close()
+}
+
+// refuse lets these kinds of operations on log files fail as on a full disk.
+func refuse(w *world, kinds ...string) {
+	w.mem().SetHook(func(kind, path string) error {
+		if slices.Contains(kinds, kind) && strings.Contains(path, logSuffix) {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+}
+
+// A file system that copies on write may need space to shorten a segment at a roll.
+func TestFlushWorksAgainAfterARollOnAFullDisk(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	w.mustAppend(l, batch(3, 10, w.now), 0)
+	refuse(w, "truncate")
+	must(t, l.Roll())
+	w.pump()
+	if _, err := l.Flush(); !errors.Is(err, ErrDiskFull) {
+		t.Fatalf("the flush on the full disk returns %v", err)
+	}
+	w.mem().SetHook(nil)
+	if to, err := l.Flush(); to != 3 || err != nil {
+		t.Fatalf("flushed to %d of 3: %v", to, err)
+	}
+	w.close()
+}
+
+// Retention on a full disk deletes segments that could not be synced. None of them may return after
+// a power cut, because the recovery would drop the synced segments behind it.
+func TestRetentionLeavesNoUnsyncedSegmentBehind(t *testing.T) {
+	for name, c := range map[string]struct {
+		refused []string
+		offline bool
+	}{
+		"deleted":       {refused: []string{"truncate"}},
+		"not deletable": {refused: []string{"truncate", "rename", "remove"}, offline: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := memWorld(t).open()
+			config := Config{RetentionBytes: 1}
+			l := w.d.Log("t", testID, 0, config)
+			for range 2 {
+				w.mustAppend(l, batch(1, 10, w.now), 0)
+				refuse(w, "truncate")
+				must(t, l.Roll())
+				w.pump()
+			}
+			w.mustAppend(l, batch(1, 10, w.now), 0)
+			refuse(w, c.refused...)
+			_, err := l.Retain(w.now, 3)
+			w.mem().SetHook(nil)
+			to, flushErr := l.Flush()
+			if c.offline {
+				if !errors.Is(flushErr, ErrOffline) {
+					t.Fatalf("flushed to %d behind an unsynced segment: %v", to, flushErr)
+				}
+				return
+			}
+			if err != nil || flushErr != nil || to != 3 {
+				t.Fatalf("retention returns %v, flushed to %d of 3: %v", err, to, flushErr)
+			}
+			w = newWorld(t, w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0), "/data")
+			w.boot = "boot-2"
+			l = w.open().d.Log("t", testID, 0, config)
+			must(t, w.ready(l))
+			if l.LogEnd() != 3 {
+				t.Fatalf("the log ends at %d after the power cut, want 3", l.LogEnd())
+			}
+			w.close()
+		})
+	}
 }

@@ -164,6 +164,9 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 			return err // deletions must work on a full disk
 		}
 	}
+	// A recovery drops all segments after an incomplete one. So a segment that could not be synced
+	// must not stay. The first flush of the next segment syncs the folder, and so the deletion.
+	unsynced := l.syncedTo.Load() < l.nextBase(o, n-1)
 	l.mu.Lock()
 	gone := o.segments[:n:n]
 	o.segments, o.txns = slices.Clone(o.segments[n:]), slices.Clone(o.txns[n:])
@@ -187,10 +190,12 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 				continue
 			}
 		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return l.fail(err)
+		if err == nil || errors.Is(err, fs.ErrNotExist) {
+			err = s.Close(false)
 		}
-		if err := s.Close(false); err != nil {
+		if err != nil && unsynced {
+			return l.dir.fail(err)
+		} else if err != nil {
 			return l.fail(err)
 		}
 		l.dir.deleteLater(trash{at: at, name: l.folder + "/" + offsetName(s.Base(), logSuffix) + deletedSuffix, unlink: s.Delete})

@@ -53,7 +53,7 @@ func (s *Segment) beginFlush(next int64, sealed bool) (*files, error) {
 	}
 	if sealed && !s.files.trimmed {
 		if err := s.trimLocked(f, true); err != nil {
-			return nil, s.fail(err)
+			return nil, s.trimFailed(err)
 		}
 	}
 	if err := s.syncDirLocked(); err != nil {

@@ -169,7 +169,7 @@ func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr 
 			err = s.trimLocked(f, true)
 		}
 		if err != nil {
-			_ = s.fail(err)
+			_ = s.trimFailed(err)
 		}
 	}
 	return openErr, stepErr
@@ -183,7 +183,7 @@ func (s *Segment) endIdle(f *files) {
 		return
 	}
 	if err := s.trimLocked(f, true); err != nil {
-		_ = s.fail(err)
+		_ = s.trimFailed(err)
 		return
 	}
 	s.files.complete = true
@@ -368,6 +368,15 @@ func (s *Segment) trimLocked(f *files, final bool) (err error) {
 		s.files.trimmed = s.sealed.Load()
 	}
 	return err
+}
+
+// trimFailed handles an error of trimLocked. A file system that copies on write may need space to
+// shorten a file. No batch is lost then. Close and the Flush of a sealed segment try again.
+func (s *Segment) trimFailed(err error) error {
+	if errors.Is(err, vfs.ErrNoSpace) {
+		return fmt.Errorf("segment %s: %w", s.name(), err)
+	}
+	return s.fail(err)
 }
 
 // trimIndexes does the work of trimLocked for the indexes.
