@@ -201,7 +201,7 @@ func partitionChecks(ctx context.Context, cl *client.Cluster, brokers int) []che
 	h := client.PartitionHealth(all, nil)
 	var checks []check
 	if n := len(h.Offline); n > 0 {
-		checks = append(checks, check{"offline partitions", broken, fmt.Sprintf("%s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.Offline)), "start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run, no replica is known to be complete, and only an unclean election helps"})
+		checks = append(checks, check{"offline partitions", broken, fmt.Sprintf("%s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.Offline)), "start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run and one logs a corrupt log without another replica, stop it and see millrace log repair; otherwise no replica is known to be complete, and only an unclean election helps"})
 	} else {
 		checks = append(checks, check{"offline partitions", healthy, "none of " + cli.Thousands(int64(len(all))), ""})
 	}
