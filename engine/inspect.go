@@ -55,7 +55,7 @@ func Look(fsys vfs.FS, path, bootID string) ([]Folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f := listFolder(path, entries); len(f.Bases) > 0 {
+	if f := listFolder(path, entries); len(f.Bases) > 0 || isPartitionOfLogDir(fsys, path) {
 		f.Topic, f.Partition, _ = logstate.ParseFolderName(f.Name)
 		readMarks(fsys, filepath.Dir(path), bootID).tell(&f)
 		return []Folder{f}, nil
@@ -93,12 +93,19 @@ func Resolve(fsys vfs.FS, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if _, _, ok := logstate.ParseFolderName(filepath.Base(path)); ok {
-		if _, err := vfs.OrOS(fsys).Stat(filepath.Join(above, metaName)); err == nil {
-			return filepath.Join(above, filepath.Base(path)), nil
-		}
+	if folder := filepath.Join(above, filepath.Base(path)); isPartitionOfLogDir(vfs.OrOS(fsys), folder) {
+		return folder, nil
 	}
 	return filepath.EvalSymlinks(path)
+}
+
+// isPartitionOfLogDir reports whether path has the name of a partition and lies in a log directory.
+func isPartitionOfLogDir(fsys vfs.FS, path string) bool {
+	if _, _, ok := logstate.ParseFolderName(filepath.Base(path)); !ok {
+		return false
+	}
+	_, err := fsys.Stat(filepath.Join(filepath.Dir(path), metaName))
+	return err == nil
 }
 
 // listFolder lists the files in the folder of a partition.

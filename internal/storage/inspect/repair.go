@@ -53,6 +53,11 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 	if err := r.small(smallFile{name: engine.AbortSumsName}); err != nil {
 		return err
 	}
+	if c.noLogFile {
+		if err := write(fsys, segment.Path(r.folder, c.segments[0].base, ".log"), nil); err != nil {
+			return err
+		}
+	}
 	for i := range c.segments {
 		s := &c.segments[i]
 		size := s.size

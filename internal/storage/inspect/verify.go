@@ -35,6 +35,9 @@ type Checked struct {
 
 	segments []checkedSegment
 	small    []smallFile
+	// noLogFile means that all segments are gone. An empty one stands in their place in Folder.Bases
+	// and in segments, and Repair creates it.
+	noLogFile bool
 }
 
 // checkedSegment tells Repair how to write a segment.
@@ -109,6 +112,10 @@ func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int6
 	}
 	if f.Err != nil {
 		return nil, f.Err
+	}
+	if len(f.Bases) == 0 && f.Durable > f.LogStart && !f.Swapping {
+		f, v.out.noLogFile = &v.out.Folder, true
+		f.Bases = []int64{max(f.LogStart, f.Durable-math.MaxInt32)} // a segment spans no more offsets
 	}
 	v.small()
 	for i, base := range f.Bases {
@@ -325,6 +332,9 @@ func (v *verifier) endLostRange(to int64) {
 // segment reads one log file and the files beside it.
 func (v *verifier) segment(base, nextBase int64) error {
 	v.path, v.base, v.nextBase = segment.Path(v.out.Folder.Path, base, ".log"), base, nextBase
+	if v.out.noLogFile {
+		return v.walk(nil)
+	}
 	m, err := openMapped(v.fs, v.path)
 	if err != nil {
 		return err
@@ -678,7 +688,10 @@ func (v *verifier) end() {
 		}
 		return
 	}
-	if v.next < durable && len(v.out.Folder.Bases) > 0 {
+	if v.out.noLogFile {
+		v.report(Damage{File: v.path, Class: MissingSegment, From: v.out.Folder.LogStart, To: durable,
+			Detail: fmt.Sprintf("the folder has no log file, but the log was on disk up to offset %d", durable)})
+	} else if v.next < durable && len(v.out.Folder.Bases) > 0 {
 		v.report(Damage{File: v.path, Position: int64(v.lastWhole), Class: LostTail, From: v.next, To: durable,
 			Detail: fmt.Sprintf("the log ends at offset %d, but it was on disk up to %d", v.next, durable)})
 	}
