@@ -489,7 +489,9 @@ func shareOffsets(c *talk) {
 	c.ask("a group without members", 1, describeShares(group))
 	c.each(kmsg.DescribeShareGroupOffsets, func(v int16) {
 		c.ask("all", v, shareOffsetsOf(group))
-		c.ask("named", v, shareOffsetsOf(group, topic, missing, c.topic(fmt.Sprint("unread", v), 1)))
+		unread := c.topic(fmt.Sprint("unread", v), 1)
+		c.awaitCoordinator(fmt.Sprint("after-unread", v))
+		c.ask("named", v, shareOffsetsOf(group, topic, missing, unread))
 	})
 	m := c.sharer("a", group, topic).awaitPartitions(2)
 	m.get("starts inside of a batch", m.fetch(100))

@@ -45,8 +45,17 @@ func (c *talk) streamsGroup(name string, settings ...string) string {
 	return group
 }
 
-// configureGroup changes settings of a group, and waits until the last one is in force.
+// configureGroup changes settings of a group, and waits until they are in force. Kafka describes a
+// setting before its coordinators know it. It publishes one change after the other, so a later
+// change shows that they do.
 func (c *talk) configureGroup(group string, settings ...string) {
+	c.changeGroup(group, settings...)
+	c.groupChanges++
+	c.changeGroup(c.own("later"), "streams.acceptable.recovery.lag="+itoa(c.groupChanges))
+}
+
+// changeGroup changes settings of a group, and waits until the broker describes the last one.
+func (c *talk) changeGroup(group string, settings ...string) {
 	c.quiet(1, changes(kmsg.ConfigResourceTypeGroupConfig, group, settings...))
 	name, value, _ := strings.Cut(settings[len(settings)-1], "=")
 	until(c.speaker, name, 4, describeConfigs(kmsg.ConfigResourceTypeGroupConfig, group, name), func(r *kmsg.DescribeConfigsResponse) bool {

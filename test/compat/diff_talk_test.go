@@ -62,6 +62,8 @@ type talk struct {
 	clients   map[string]*speaker
 	exchanges []*exchange
 	took      time.Duration
+
+	groupChanges int // calls of configureGroup
 }
 
 // exchange is a recorded response.
