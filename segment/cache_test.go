@@ -6,6 +6,8 @@ import (
 	"math"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -83,6 +85,16 @@ func (s *stream) cached(from, to int64) (n int64) {
 		}
 	}
 	return n
+}
+
+// kept is cached plus the bytes that the kernel has reclaimed on its own, which it may do at any
+// time. Such a page leaves an entry in the page cache; a page that the segment drops does not.
+func (s *stream) kept(from, to int64) int64 {
+	var stat unix.Cachestat_t
+	if unix.Cachestat(uint(s.open.Load().log.Fd()), &unix.CachestatRange{Off: uint64(from), Len: uint64(to - from)}, &stat, 0) != nil {
+		return s.cached(from, to) // before Linux 6.5
+	}
+	return int64(stat.Cache+stat.Evicted) * int64(unix.Getpagesize())
 }
 
 func smallCache() *Cache { return NewCache(CacheOptions{Bytes: 16 * mib, BufferBytes: 2 * mib}) }
@@ -193,10 +205,10 @@ func TestAStreamKeepsItsWindowAndSparesQuietLogs(t *testing.T) {
 	quiet.grow(mib)
 	busy.grow(24 * mib)
 	c.Tick(1000)
-	if n := busy.cached(0, busy.Size()); n < 6*mib || n > 9*mib || busy.cached(0, 14*mib) > 0 {
+	if n := busy.cached(0, busy.Size()); busy.kept(0, busy.Size()) < 6*mib || n > 9*mib || busy.cached(0, 14*mib) > 0 {
 		t.Errorf("the stream has %d bytes in the page cache, with a window of 8 MiB for both logs", n)
 	}
-	if n := quiet.cached(0, quiet.Size()); n < quiet.Size() {
+	if n := quiet.kept(0, quiet.Size()); n < quiet.Size() {
 		t.Errorf("the quiet log has only %d bytes in the page cache", n)
 	}
 	if _, err := busy.Slice(0, math.MaxInt64, 100, true, false); err != ErrCold {
@@ -261,14 +273,14 @@ func TestAReaderOfOldDataReadsAheadAndLeavesTheWindow(t *testing.T) {
 	s.grow(40 * mib)
 	c.Tick(1000)
 	window := s.Size() - 6*mib
-	if s.read(0, mib); s.cached(mib, 3*mib) < 2*mib {
-		t.Errorf("only %d bytes were read ahead", s.cached(mib, 3*mib))
+	if s.read(0, mib); s.kept(mib, 3*mib) < 2*mib {
+		t.Errorf("only %d bytes were read ahead", s.kept(mib, 3*mib))
 	}
 	for offset := int64(16); offset < 16*20; offset += 16 {
 		s.read(offset, mib)
 	}
-	if n := s.cached(0, 20*mib); n > 6*mib || s.cached(window, s.Size()) < 6*mib {
-		t.Errorf("%d old bytes stay in the page cache, and %d of the window", n, s.cached(window, s.Size()))
+	if n := s.cached(0, 20*mib); n > 6*mib || s.kept(window, s.Size()) < 6*mib {
+		t.Errorf("%d old bytes stay in the page cache, and %d of the window", n, s.kept(window, s.Size()))
 	}
 }
 
