@@ -59,7 +59,8 @@ logs, with the batches that a crash has left in the journal. --all prints every 
 the journal, millrace-logs and millrace-quorum. Files with keys or passwords are only named.
 
 --records prints the records of the batches, and the content of the records in Kafka's internal topics.
--f prints records in a format, as millrace consume does. A batch with a wrong checksum is printed, and the exit code is then 4.
+-f prints records in a format, as millrace consume does. A batch with a wrong checksum, or whose offset goes back, is
+printed, and the exit code is then 4.
 
 --hex prints each byte with the name of its field, as docs/format.md specifies it, and implies --all. It marks invalid fields,
 and continues behind damage at the next valid batch. The exit code is 4 if a field is invalid.
@@ -336,6 +337,7 @@ type batchRow struct {
 
 func (d *dumping) log(path string) error {
 	folder := filepath.Base(filepath.Dir(path))
+	var next int64 // one past the last offset of the previous batch
 	rest, err := inspect.Batches(d.ctx, d.source, path, d.from, d.to, func(e *inspect.Entry) (err error) {
 		b, sound := e.Header, e.Sound()
 		if d.write != nil {
@@ -349,10 +351,14 @@ func (d *dumping) log(path string) error {
 		if !sound && d.damaged == nil {
 			d.damaged = fmt.Errorf("%s: the batch at offset %d has a wrong checksum", cli.Printable(path), b.BaseOffset())
 		}
+		if b.BaseOffset() < next && d.damaged == nil { // the checksum does not cover the base offset
+			d.damaged = fmt.Errorf("%s: the batch at position %d has offset %d, but offset %d or more must follow", cli.Printable(path), e.Position, b.BaseOffset(), next)
+		}
+		next = b.NextOffset()
 		return err
 	})
 	if err == nil && rest > 0 {
-		err = fmt.Errorf("%s: %d %w at its end", path, rest, inspect.ErrInvalid)
+		err = fmt.Errorf("%s: %w begin %d bytes before its end; --hex prints the batches behind them", path, inspect.ErrInvalid, rest)
 	}
 	return err
 }
