@@ -239,6 +239,9 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 		if _, err := findSetting(r, known, a.name); err != nil && !unlisted {
 			cli.Tell("note: %s has no known setting %q; %s", r, a.name, cli.Explain(err).Hint)
 		}
+		if a.withoutEffect(r, known) {
+			cli.Tell("note: %s has no effect on %s: Millrace accepts the setting, but does not use it", a.name, r)
+		}
 		if s, err := findSetting(r, before, a.name); err == nil {
 			c.Before, c.Sensitive = s.Value, s.Sensitive
 		}
@@ -252,6 +255,18 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 		done.Changes = append(done.Changes, c)
 	}
 	return done, nil
+}
+
+// withoutEffect reports whether the change gives a value to a setting that Millrace does not use.
+// known are the settings of the resource. They show whether the broker is Millrace.
+func (a alteration) withoutEffect(r client.Resource, known []client.Setting) bool {
+	table := config.Broker
+	if r.Kind == kmsg.ConfigResourceTypeTopic {
+		table = config.Topic
+	}
+	return a.op != kmsg.IncrementalAlterConfigOpDelete &&
+		slices.ContainsFunc(known, func(s client.Setting) bool { return strings.HasPrefix(s.Name, "millrace.") }) &&
+		slices.ContainsFunc(table, func(s config.Setting) bool { return s.Name == a.name && s.Support == config.NoEffect })
 }
 
 // takeEffect waits until the broker returns the new values. The broker applies a change shortly
