@@ -13,7 +13,7 @@ import (
 //
 //   - The controller grants blocks of 1,000 IDs, and never the same one twice. A block is durable
 //     before its first ID is used. The unused IDs of a block are lost when the broker stops. Most
-//     requests need no new block.
+//     requests need no new block. IDs grow with the clock, while those of Kafka begin at 0.
 //   - The coordinator of a transactional ID decides on its producer ID and epoch. It aborts the open
 //     transaction of an earlier producer.
 //   - From version 3 on, the request may have an ID and an epoch, which belong to transactions. An

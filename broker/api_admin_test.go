@@ -35,6 +35,7 @@ type adminNode struct {
 	dir  string
 	addr netip.AddrPort
 	over []string
+	now  func() int64 // Options.Now
 }
 
 func startAdminNode(t *testing.T, overrides ...string) *adminNode {
@@ -51,7 +52,7 @@ func (a *adminNode) start() {
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	n, err := Start(Options{Config: c, DataDir: a.dir})
+	n, err := Start(Options{Config: c, DataDir: a.dir, Now: a.now})
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -735,7 +736,9 @@ func TestDeleteTopics(t *testing.T) {
 // Producer IDs are unique across versions, blocks, simultaneous clients and restarts, clean or not.
 func TestInitProducerIDIsUnique(t *testing.T) {
 	t.Parallel()
-	a := startAdminNode(t)
+	a := &adminNode{t: t, dir: t.TempDir(), now: func() int64 { return 0 }} // the clock adds nothing to the ids
+	a.start()
+	t.Cleanup(a.stop)
 	seen := map[int64]bool{}
 	var mu sync.Mutex
 	take := func(conn net.Conn, v int16) {

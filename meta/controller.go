@@ -284,12 +284,26 @@ func DeleteTopics(im *Image, topics []TopicRef) ([]Record, []TopicResult) {
 // ProducerIDBlock is the number of producer ids that a broker is granted at a time.
 const ProducerIDBlock = 1000
 
-// GrantProducerIDs grants a broker the next block of ids, which begins at first.
+// ProducerIDsPerMs is the rate at which producer ids grow with the clock. It keeps them below 2^53,
+// which JSON tools read exactly.
+const ProducerIDsPerMs = 1000
+
+// GrantProducerIDs is GrantProducerIDsAt without a clock: the block follows the previous one.
 func GrantProducerIDs(im *Image, broker int32, brokerEpoch int64) (rs []Record, first int64, err error) {
+	return GrantProducerIDsAt(im, broker, brokerEpoch, 0)
+}
+
+// GrantProducerIDsAt grants a broker a block of ids, which begins at first. wall is the time in ms
+// since 1970.
+//
+// A block begins after all earlier blocks, and at least at wall * ProducerIDsPerMs. A metadata log
+// that was restored from a copy lacks the later grants, but their producers may still run. With a
+// repeated id, the batches of a new producer would be acknowledged as duplicates and not stored.
+func GrantProducerIDsAt(im *Image, broker int32, brokerEpoch, wall int64) (rs []Record, first int64, err error) {
 	if b := im.Broker(broker); b == nil || b.Epoch != brokerEpoch {
 		return nil, 0, wire.StaleBrokerEpoch
 	}
-	first = im.NextProducerID()
+	first = max(im.NextProducerID(), wall*ProducerIDsPerMs)
 	if first > math.MaxInt64-ProducerIDBlock {
 		return nil, 0, wire.UnknownServerError
 	}

@@ -162,7 +162,7 @@ func (m *Member) decideRequest(a *controllerRequest, done func(*controllerRespon
 		m.decideHeartbeat(a.Heartbeat, b, decided)
 	case a.Grant != nil:
 		m.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
-			rs, b.First, err = meta.GrantProducerIDs(im, a.Grant.Broker, a.Grant.Epoch)
+			rs, b.First, err = meta.GrantProducerIDsAt(im, a.Grant.Broker, a.Grant.Epoch, m.o.Wall())
 			return rs, err
 		}, decided)
 	case a.Create != nil:

@@ -65,7 +65,7 @@ func TestACopyGivesOutNoProducerIDOfItsSource(t *testing.T) {
 			must(t, apply(t, PlanExport, optionsFor(source, copied+" export")))
 			must(t, apply(t, PlanImport, optionsFor(copied+" export", copied)))
 		}
-		served(t, source, 60_000, func(ctx context.Context, address string) {
+		servedAt(t, stoppedClock, source, 60_000, func(ctx context.Context, address string) {
 			_, _, err := connect(t, address, kgo.TransactionalID("old")).ProducerID(ctx)
 			must(t, err)
 			if way != "import" {
@@ -74,7 +74,7 @@ func TestACopyGivesOutNoProducerIDOfItsSource(t *testing.T) {
 			}
 			largest = newProducerID(ctx, t, address)
 		})
-		served(t, copied, 60_000, func(ctx context.Context, address string) {
+		servedAt(t, stoppedClock, copied, 60_000, func(ctx context.Context, address string) {
 			if id := newProducerID(ctx, t, address); id <= largest {
 				t.Errorf("%s: the copy gives out producer id %d, and the source has given out %d", way, id, largest)
 			}
@@ -91,12 +91,15 @@ func TestACopyOfAnEarlierReleaseSkipsProducerIDs(t *testing.T) {
 	topic := &meta.Topic{Name: "t", ID: wire.UUID{1}, Partitions: make([]meta.Partition, 1)}
 	must(t, s.decide(append(meta.Bootstrap("a-cluster"), topicRecords(topic, mirrorNode, wire.UUID{})...)))
 	must(t, s.close())
-	served(t, dir, 60_000, func(ctx context.Context, address string) {
+	servedAt(t, stoppedClock, dir, 60_000, func(ctx context.Context, address string) {
 		if id := newProducerID(ctx, t, address); id < producerIDDistance {
 			t.Errorf("the copy gives out producer id %d", id)
 		}
 	})
 }
+
+// stoppedClock is a wall clock that does not raise the producer ids of a broker.
+func stoppedClock() int64 { return 1 }
 
 func apply(t *testing.T, plan func(context.Context, Options) (*Plan, error), o Options) error {
 	p, err := plan(t.Context(), o)

@@ -18,7 +18,6 @@ import (
 // number that grows with the time, faster than a cluster gives out ids.
 const (
 	producerIDDistance = meta.ProducerIDDistance
-	producerIDsPerMs   = 1000 // keeps the ids below 2^53, which JSON tools read exactly
 	// largestCountedID leaves room for the ids of the copy. Only a client that invents its id gets
 	// above it.
 	largestCountedID = math.MaxInt64 - 4*producerIDDistance
@@ -27,7 +26,7 @@ const (
 // FirstProducerID returns the first id that a copy gives out. known is the largest known id of the
 // source.
 func FirstProducerID(known int64, now time.Time) int64 {
-	return max(min(known, largestCountedID)+producerIDDistance, now.UnixMilli()*producerIDsPerMs)
+	return max(min(known, largestCountedID)+producerIDDistance, now.UnixMilli()*meta.ProducerIDsPerMs)
 }
 
 // reserveProducerIDs durably moves the first producer id of the copy far above an id of the source.

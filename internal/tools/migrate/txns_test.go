@@ -19,12 +19,18 @@ import (
 // transactions every abortMs.
 func served(t *testing.T, dir string, abortMs int, do func(ctx context.Context, address string)) {
 	t.Helper()
+	servedAt(t, nil, dir, abortMs, do)
+}
+
+// servedAt is served with a wall clock for the broker.
+func servedAt(t *testing.T, wall func() int64, dir string, abortMs int, do func(ctx context.Context, address string)) {
+	t.Helper()
 	c, err := config.Load("", []string{"node.id=1", "listeners=PLAINTEXT://127.0.0.1:0", "log.cleaner.backoff.ms=10",
 		fmt.Sprint("transaction.abort.timed.out.transaction.cleanup.interval.ms=", abortMs)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := broker.Start(broker.Options{DataDir: dir, Config: c, Fatal: func(err error) { t.Error(err) }})
+	n, err := broker.Start(broker.Options{DataDir: dir, Config: c, Now: wall, Fatal: func(err error) { t.Error(err) }})
 	if err != nil {
 		t.Fatal(err)
 	}
