@@ -44,6 +44,8 @@ type dumping struct {
 	missed   unread
 	damaged  error  // first damage
 	headed   string // kind of rows of the last heading
+	lastLog  string // path of the last log file that was printed
+	lastEnd  int64  // one past the last offset that was printed of it
 
 	all, hex      bool  // the flags
 	skipped       error // first file that could not be opened, or whose format is unknown
@@ -337,7 +339,11 @@ type batchRow struct {
 
 func (d *dumping) log(path string) error {
 	folder := filepath.Base(filepath.Dir(path))
-	var next int64 // one past the last offset of the previous batch
+	// The user may name files in any order. Only a later segment of the same log continues the offsets.
+	if filepath.Dir(path) != filepath.Dir(d.lastLog) || path <= d.lastLog || filepath.Ext(path) != ".log" || filepath.Ext(d.lastLog) != ".log" {
+		d.lastEnd = 0
+	}
+	d.lastLog = path
 	rest, err := inspect.Batches(d.ctx, d.source, path, d.from, d.to, func(e *inspect.Entry) (err error) {
 		b, sound := e.Header, e.Sound()
 		if d.write != nil {
@@ -351,10 +357,10 @@ func (d *dumping) log(path string) error {
 		if !sound && d.damaged == nil {
 			d.damaged = fmt.Errorf("%s: the batch at offset %d has a wrong checksum", cli.Printable(path), b.BaseOffset())
 		}
-		if b.BaseOffset() < next && d.damaged == nil { // the checksum does not cover the base offset
-			d.damaged = fmt.Errorf("%s: the batch at position %d has offset %d, but offset %d or more must follow", cli.Printable(path), e.Position, b.BaseOffset(), next)
+		if b.BaseOffset() < d.lastEnd && d.damaged == nil { // the checksum does not cover the base offset
+			d.damaged = fmt.Errorf("%s: the batch at position %d has offset %d, but offset %d or more must follow", cli.Printable(path), e.Position, b.BaseOffset(), d.lastEnd)
 		}
-		next = b.NextOffset()
+		d.lastEnd = b.NextOffset()
 		return err
 	})
 	if err == nil && rest > 0 {
