@@ -228,14 +228,17 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 			}
 		}
 	}
+	// A broker also lists the unknown settings that it has stored. They are sensitive and have no type.
+	known = slices.DeleteFunc(slices.Clone(known), func(s client.Setting) bool { return s.Sensitive && s.Type == "unknown" })
 	after := before
 	if !dryRun {
 		after = takeEffect(ctx, cl, r, before, changes)
 	}
 	for _, a := range changes {
 		c := settingChange{Name: a.name}
-		// Brokers list a throttle, or the setting of a single listener, only while it is set.
-		unlisted := strings.HasPrefix(a.name, "listener.name.") || config.IsThrottle(a.name)
+		// Brokers list a throttle, or the setting of a single listener, only while it is set. The
+		// same holds for some group settings, and brokers refuse unknown ones.
+		unlisted := strings.HasPrefix(a.name, "listener.name.") || config.IsThrottle(a.name) || r.Kind == kmsg.ConfigResourceTypeGroupConfig
 		if _, err := findSetting(r, known, a.name); err != nil && !unlisted {
 			cli.Tell("note: %s has no known setting %q; %s", r, a.name, cli.Explain(err).Hint)
 		}
