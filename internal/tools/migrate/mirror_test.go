@@ -116,6 +116,13 @@ func TestFirstProducerID(t *testing.T) {
 			t.Errorf("without a clock, the ids after %d begin at %d", known, first)
 		}
 	}
+	// Ids that are ahead of the clock would be the same for two restores of one backup.
+	now := time.Now()
+	for _, known := range []int64{0, producerIDAt(now) - 1} {
+		if first := FirstProducerID(known, now); first != now.UnixMilli()*1000 {
+			t.Errorf("at %d ms, the ids after %d begin at %d", now.UnixMilli(), known, first)
+		}
+	}
 	if first := FirstProducerID(math.MaxInt64, time.Now()); first <= 0 || math.MaxInt64-first < producerIDDistance {
 		t.Errorf("after the largest id, the ids begin at %d", first)
 	}

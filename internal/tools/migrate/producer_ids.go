@@ -14,8 +14,10 @@ import (
 //
 // The copy cannot know all those ids. Their batches may be deleted, no request returns the largest
 // id of a cluster, and the source may give out more ids after the copy was made. So the ids of a
-// copy begin far above the known ones. The source may be a copy itself, so they also begin above a
-// number that grows with the time, faster than a cluster gives out ids.
+// copy grow with the clock, faster than a cluster gives out ids (meta.GrantProducerIDsAt).
+//
+// If the known ids are ahead of the clock, those of the copy begin far above them. That is the
+// exception, because the clock then does not separate the ids of two copies of one source.
 const (
 	producerIDDistance = meta.ProducerIDDistance
 	// largestCountedID leaves room for the ids of the copy. Only a client that invents its id gets
@@ -26,10 +28,16 @@ const (
 // FirstProducerID returns the first id that a copy gives out. known is the largest known id of the
 // source.
 func FirstProducerID(known int64, now time.Time) int64 {
-	return max(min(known, largestCountedID)+producerIDDistance, now.UnixMilli()*meta.ProducerIDsPerMs)
+	if known < producerIDAt(now) {
+		return producerIDAt(now)
+	}
+	return min(known, largestCountedID) + producerIDDistance
 }
 
-// reserveProducerIDs durably moves the first producer id of the copy far above an id of the source.
+// producerIDAt returns the lowest id that a controller grants at a time.
+func producerIDAt(t time.Time) int64 { return t.UnixMilli() * meta.ProducerIDsPerMs }
+
+// reserveProducerIDs durably moves the first producer id of the copy above an id of the source.
 func (m *Mirror) reserveProducerIDs(known int64) error {
 	m.deciding.Lock()
 	defer m.deciding.Unlock()
@@ -53,8 +61,10 @@ func (m *Mirror) reserveProducerIDsOf(topic string, b record.Batch) error {
 			return nil
 		})
 	}
-	// Half of the distance is enough, so that few ids need a decision.
-	if id > largestCountedID || id+producerIDDistance/2 < m.store.quorum.Image().NextProducerID() {
+	// Half of the distance is enough, so that few ids need a decision. An id that is behind the clock
+	// needs no distance.
+	next := m.store.quorum.Image().NextProducerID()
+	if id > largestCountedID || id+producerIDDistance/2 < next || id < min(next, producerIDAt(time.Now())) {
 		return nil
 	}
 	return m.reserveProducerIDs(id)
