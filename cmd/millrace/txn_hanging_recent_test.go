@@ -3,6 +3,7 @@
 package main
 
 import (
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -37,7 +38,8 @@ func TestRecentTransactionsHangOnlyWithoutACoordinator(t *testing.T) {
 		return c
 	}
 	source, copied := startServer(t, t.TempDir()), t.TempDir()
-	begin(source.Kafka, "old")
+	old, _, err := begin(source.Kafka, "old").ProducerID(t.Context())
+	check(err)
 	expect("no transaction hangs", "txn", "abort", "--hanging", "--yes", "-b", source.Kafka)
 	expect("millrace txn abort --hanging", "log", "mirror", "--data-dir", filepath.Join(copied, "data"), "--topic", "orders", "--exit", "-b", source.Kafka)
 
@@ -46,13 +48,13 @@ func TestRecentTransactionsHangOnlyWithoutACoordinator(t *testing.T) {
 	live := begin(server.Kafka, "live")
 	admin := kadm.NewClient(live)
 	hide := kadm.NewACLs().Allow("User:other").AllowHosts("*").TransactionalIDs("li").ResourcePatternType(kadm.ACLPatternPrefixed).Operations(kadm.OpAll)
-	_, err := admin.CreateACLs(t.Context(), hide)
+	_, err = admin.CreateACLs(t.Context(), hide)
 	check(err)
 	expect("may not describe every transactional id", "txn", "abort", "--hanging", "--yes", "-b", server.Kafka)
 	_, err = admin.DeleteACLs(t.Context(), hide)
 	check(err)
 
-	expect("aborted the hanging transaction of producer 0/", "txn", "abort", "--hanging", "--yes", "-b", server.Kafka)
+	expect(fmt.Sprintf("aborted the hanging transaction of producer %d/", old), "txn", "abort", "--hanging", "--yes", "-b", server.Kafka)
 	check(live.EndTransaction(t.Context(), kgo.TryCommit))
 	c, err := kgo.NewClient(kgo.SeedBrokers(server.Kafka), kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	check(err)
