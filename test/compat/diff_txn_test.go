@@ -61,6 +61,8 @@ func (c *talk) awaitTxnCoordinator() {
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKey, find.CoordinatorType = "any", 1
 	until(c.speaker, "a transaction coordinator", 3, find, func(r *kmsg.FindCoordinatorResponse) bool { return r.ErrorCode == 0 })
+	// This request uses up Kafka's producer id 0, which responses also have in place of a missing id.
+	until(c.speaker, "a producer id", 4, kmsg.NewPtrInitProducerIDRequest(), func(r *kmsg.InitProducerIDResponse) bool { return r.ErrorCode == 0 })
 	(&writer{c: c, id: "warm up", timeout: 60_000}).open()
 }
 
