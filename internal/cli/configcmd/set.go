@@ -228,7 +228,7 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 			}
 		}
 	}
-	// A broker also lists the unknown settings that it has stored. They are sensitive and have no type.
+	// A broker also lists the unknown settings that it has stored, as sensitive and without a type.
 	known = slices.DeleteFunc(slices.Clone(known), func(s client.Setting) bool { return s.Sensitive && s.Type == "unknown" })
 	after := before
 	if !dryRun {

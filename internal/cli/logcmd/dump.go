@@ -339,7 +339,7 @@ type batchRow struct {
 
 func (d *dumping) log(path string) error {
 	folder := filepath.Base(filepath.Dir(path))
-	// The user may name files in any order. Only a later segment of the same log continues the offsets.
+	// Files may be named in any order. Only a later segment of the same log continues the offsets.
 	if filepath.Dir(path) != filepath.Dir(d.lastLog) || path <= d.lastLog || filepath.Ext(path) != ".log" || filepath.Ext(d.lastLog) != ".log" {
 		d.lastEnd = 0
 	}

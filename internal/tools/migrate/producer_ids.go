@@ -16,8 +16,8 @@ import (
 // id of a cluster, and the source may give out more ids after the copy was made. So the ids of a
 // copy grow with the clock, faster than a cluster gives out ids (meta.GrantProducerIDsAt).
 //
-// If the known ids are ahead of the clock, those of the copy begin far above them. That is the
-// exception, because the clock then does not separate the ids of two copies of one source.
+// If the known ids are ahead of the clock, those of the copy begin far above them. Other copies
+// add no such distance, because two restores of one backup would then begin at the same id.
 const (
 	producerIDDistance = meta.ProducerIDDistance
 	// largestCountedID leaves room for the ids of the copy. Only a client that invents its id gets
