@@ -16,6 +16,7 @@ import (
 const (
 	FirstRelease  = "4aeec87679b769c30eeac16051a537f66cd81060" // no journal, no transactions
 	SecondRelease = "f8a8a2bc5c64c010d5d3f33c273260045f8c792b" // journal, cluster level 2
+	ThirdRelease  = "a2094fa8712c2dba484a080db5f1c058e1dcbdd3" // cluster level 3
 )
 
 var errNoHistory = errors.New("its commit is not in this clone, or git is missing; git fetch --unshallow brings the commit")
