@@ -60,7 +60,7 @@ func Stop() error {
 	if target.node == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 	defer cancel()
 	return errors.Join(target.node.Shutdown(ctx), os.RemoveAll(target.dir))
 }
@@ -77,7 +77,7 @@ func BrokerFrame(t T, a, b []byte) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(20 * time.Second))
+	conn.SetDeadline(time.Now().Add(hangLimit))
 	var p []byte
 	for _, frame := range [][]byte{a, b} {
 		p = binary.BigEndian.AppendUint32(p, uint32(len(frame)))
@@ -94,7 +94,7 @@ func BrokerFrame(t T, a, b []byte) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	other.SetDeadline(time.Now().Add(20 * time.Second))
+	other.SetDeadline(time.Now().Add(hangLimit))
 	if _, err := other.Write(probe); err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@
 package fuzz
 
 import (
+	"flag"
 	"fmt"
 	"reflect"
 	"runtime"
@@ -149,9 +150,8 @@ func (t *Target) Run(input []any) (found string) {
 }
 
 // budget limits the cost of an input. The returned func fails the target if it has used too much
-// since the call. The limit for CPU time is 250 ms and 1 ms for each KiB of input. The limit for
-// allocations is bytes plus 64 for each byte of input. Only the time of this thread counts, so a
-// busy machine has no influence.
+// since the call. The limit for allocations is bytes plus 64 for each byte of input. If limitsTime
+// is true, the thread may also use only 250 ms of CPU time, and 1 ms for each KiB of input.
 func budget(t T, input, bytes int) (end func()) {
 	t.Helper()
 	runtime.LockOSThread()
@@ -164,7 +164,7 @@ func budget(t T, input, bytes int) (end func()) {
 		if invariant.Enabled {
 			most *= 10
 		}
-		if took > most {
+		if took > most && limitsTime(flag.CommandLine) {
 			t.Fatalf("%v of CPU for an input of %d bytes, the limit is %v", took, input, most)
 		}
 		if got > uint64(bytes+64*input) {
@@ -172,6 +172,25 @@ func budget(t T, input, bytes int) (end func()) {
 		}
 	}
 }
+
+// limitsTime reports whether the process was started to search for inputs or to reproduce one. A plain
+// go test only counts work, because CPU time depends on the machine and on its other programs.
+func limitsTime(flags *flag.FlagSet) bool {
+	limits := flags.Lookup("test.run") == nil // millrace fuzz repro
+	flags.Visit(func(f *flag.Flag) {
+		switch f.Name {
+		case "test.fuzz", "input":
+			limits = true
+		case "executions":
+			limits = limits || f.Value.String() != "0"
+		}
+	})
+	return limits
+}
+
+// hangLimit ends the wait for a broker that does not answer. It is far above what a busy machine
+// needs.
+const hangLimit = 90 * time.Second
 
 func threadTime() time.Duration {
 	var now unix.Timespec

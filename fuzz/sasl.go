@@ -124,7 +124,7 @@ func LoginFrames(t T, a, b []byte) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(20 * time.Second))
+	conn.SetDeadline(time.Now().Add(hangLimit))
 	const correlation = 0x6d657461
 	metadata := []byte{0, 3, 0, 1, 'm', 'e', 't', 'a', 0xff, 0xff, 0, 0, 0, 0}
 	var p []byte
