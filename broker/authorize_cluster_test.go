@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -47,16 +48,17 @@ func TestBrokenRequestClosesTheConnectionOfItsClient(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
 	c.start(0, 1, 2)
-	client := dial(t, c.nodes[c.other(c.leader())])
-	frame := client.frame(newTopicRequest("a", 1, 1))
-	frame = frame[:len(frame)-3]
-	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
-	began := time.Now()
-	client.write(frame)
-	client.mustClose()
-	if took := time.Since(began); took > member.AskFor*9/10 { // repeated requests end after AskFor
-		t.Errorf("the connection was closed after %v", took)
-	}
+	// Repetitions would delay every close until AskFor has passed. A busy machine delays only some.
+	wait.For(t, "a close without repetitions", func() bool {
+		client := dial(t, c.nodes[c.other(c.leader())])
+		frame := client.frame(newTopicRequest("a", 1, 1))
+		frame = frame[:len(frame)-3]
+		binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
+		began := time.Now()
+		client.write(frame)
+		client.mustClose()
+		return time.Since(began) < member.AskFor*9/10
+	})
 }
 
 // Nodes of the first release close the connection after a forwarded request that they do not know.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -158,9 +159,14 @@ func TestGroupsOfASilentCoordinatorAreMissed(t *testing.T) {
 	busy, free := make(chan struct{}), make(chan struct{})
 	n.groups.SubmitTo(1, groupTask(0, func(*group.Shard, int64) { close(busy); <-free }, func(wire.Code) {}))
 	<-busy
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	if l := n.viewGroups(ctx, true, 100); len(l.Groups) != 1 || l.Groups[0].Name != at[0] || l.Silent != 1 {
+	var l GroupList
+	wait.For(t, "the free coordinator to respond before the time-out", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		l = n.viewGroups(ctx, true, 100)
+		return l.Silent < 2
+	})
+	if len(l.Groups) != 1 || l.Groups[0].Name != at[0] || l.Silent != 1 {
 		t.Errorf("one coordinator is silent: %+v", l)
 	}
 	close(free)

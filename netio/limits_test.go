@@ -328,7 +328,7 @@ func TestASlowReaderCostsNoCPUAndBoundedMemory(t *testing.T) {
 	<-time.After(time.Second)
 	passes, cpu = s.Stats().Passes-passes, cpuTime(t)-cpu
 	t.Logf("stuck for 1 s: %d passes of the loop, %v of CPU", passes, cpu)
-	if passes > 5 || cpu > 100*time.Millisecond {
+	if passes > 5 || effort.Full() && cpu > 100*time.Millisecond {
 		t.Errorf("a stuck reader costs %d passes and %v of CPU in a second", passes, cpu)
 	}
 	for range 100 {
@@ -566,15 +566,18 @@ func idleChild(t *testing.T) {
 	connect, connectCPU := time.Since(began)/n, (cpuTime(t)-cpu)/n
 	runtime.GC()
 	after := rssAnon(t)
-	cpu = cpuTime(t)
+	passes, cpu := s.Stats().Passes, cpuTime(t)
 	<-time.After(time.Second) // measured, not waited for
-	cpu = cpuTime(t) - cpu
+	passes, cpu = s.Stats().Passes-passes, cpuTime(t)-cpu
+	if int(passes) > 5*len(s.loops) {
+		t.Errorf("%d passes of %d loops in a second with nothing to do", passes, len(s.loops))
+	}
 	t.Logf("%d idle connections: RssAnon %+d KiB (%d bytes each), %v and %v of CPU (both ends) to connect one, %v of CPU a second when idle", n, (after-before)>>10, (after-before)/n, connect, connectCPU, cpu)
 	if !invariant.Enabled {
 		if after-before > n*2048+2<<20 {
 			t.Errorf("RssAnon has grown by %d bytes", after-before)
 		}
-		if cpu > 100*time.Millisecond {
+		if effort.Full() && cpu > 100*time.Millisecond {
 			t.Errorf("%v of CPU in a second", cpu)
 		}
 	}

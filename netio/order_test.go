@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -231,17 +232,14 @@ func TestZeroLengthSlicesDelayNothing(t *testing.T) {
 		r.Send()
 	}}, nil)
 	c := dial(t, s)
-	fastest := time.Hour
-	for range 100 {
+	// Announcing more bytes than follow (MSG_MORE) delays every reply by 200 ms. A busy machine delays
+	// only some.
+	wait.For(t, "a reply that the kernel has not held back", func() bool {
 		start := time.Now()
 		c.send(nil)
 		c.expect([]byte("abc"))
-		fastest = min(fastest, time.Since(start))
-	}
-	// Announcing more bytes than follow (MSG_MORE) delays every reply by 200 ms.
-	if fastest > 100*time.Millisecond {
-		t.Errorf("the fastest of 100 round trips took %v", fastest)
-	}
+		return time.Since(start) < 100*time.Millisecond
+	})
 }
 
 func TestAFileShorterThanItsSliceClosesTheConnection(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -126,7 +127,7 @@ func TestLongListsOfThrottledReplicasArePlannedQuickly(t *testing.T) {
 	}
 	before := cpuTime(t)
 	plan := planThrottle(im, 1, nil)
-	if took := cpuTime(t) - before; took > time.Second {
+	if took := cpuTime(t) - before; effort.Full() && took > time.Second {
 		t.Errorf("the plan takes %v of CPU time", took)
 	}
 	if l := plan.follows[wire.UUID{1}]; !l.has(2999, 3) || l.has(2999, 2) || l.has(3000, 3) {

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 func TestDisturbed(t *testing.T) {
@@ -58,6 +60,11 @@ func TestHiccups(t *testing.T) {
 	begin := time.Now()
 	h := StartHiccups()
 	<-time.After(20 * timerInterval) // the duration of the measurement, even if it ends late
+	wait.For(t, "four naps", func() bool {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		return h.found.Histogram.TotalCount() >= 4
+	})
 	l := h.Stop()
 	worst := h.Worst(begin, time.Now())
 	if n := l.Histogram.TotalCount(); n < 4 || n > int64(l.Elapsed/timerInterval)+1 || l.Elapsed < 20*timerInterval {
