@@ -50,6 +50,7 @@ type following struct {
 	ackQueued, later  bool
 	pause             int   // calls of Receiver.Tick until the next attempt
 	logEnd, flushedTo int64 // the progress to acknowledge
+	buffered          bool  // records above flushedTo may be only in the buffers of this process
 }
 
 type followState uint8
@@ -352,7 +353,8 @@ func (p *Partition) ackLocked(f *following) {
 		return
 	}
 	f.unacked = 0
-	f.receiver.ack(f, p.Log().LogEnd(), p.Log().FlushedTo())
+	buffered := p.hasBuffered() // before FlushedTo, which a flush may raise meanwhile
+	f.receiver.ack(f, p.Log().LogEnd(), p.Log().FlushedTo(), buffered)
 }
 
 // followLocked applies the start of the leader's log, and then its high watermark, both as far as

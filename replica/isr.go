@@ -76,9 +76,9 @@ func (p *Partition) proposeLocked(isr []meta.Member, wake *woken) {
 // a request that got no answer. It also repeats a flush that has found the disk full, because
 // perhaps no append follows.
 func (p *Partition) tick(now int64) {
-	c, o := p.Topic.Config(), &p.table.o
 	var wake woken
 	p.mu.Lock()
+	c, o := p.Topic.Config(), &p.table.o
 	flush := !p.mu.flushing && !p.Log().Failed() && p.unflushedLocked(c)
 	defer p.flushUnlocked(flush)
 	l := p.mu.leading
@@ -126,8 +126,8 @@ func (p *Partition) tick(now int64) {
 // until no copy can be left.
 func (p *Partition) ISRAnswered(change *ISRChange, code wire.Code, known bool) {
 	var wake woken
-	c := p.Topic.Config()
 	p.mu.Lock()
+	c := p.Topic.Config()
 	l := p.mu.leading
 	if l == nil || l.change != change {
 		p.mu.Unlock()

@@ -49,6 +49,7 @@ type follower struct {
 	sub         *subscription // nil: no stream
 	subscribed  bool          // in this leader epoch: its log is a prefix of the leader's
 	logEnd      int64
+	writtenTo   int64 // the records below it survive kill -9
 	flushedTo   int64
 	caughtUp    int64 // ms: the last time at which it had all records of the leader
 	// lagAt is a time in ms at which it acknowledged records, and lagEnd the end of the leader's
@@ -62,12 +63,13 @@ type follower struct {
 }
 
 // progress returns the offset below which the replica counts as having the records. On a durable
-// topic that is the part of its log that it has flushed.
+// topic that is the part of its log that it has flushed. Otherwise it is the part that it has
+// written: a follower keeps records in buffers until it, too, knows that the mode has changed.
 func (f *follower) progress(c *config.TopicConfig) int64 {
 	if c.Durability == config.Fsync {
 		return f.flushedTo
 	}
-	return f.logEnd
+	return f.writtenTo
 }
 
 // update applies the replicas and the ISR of the cluster image. A newer partition epoch shows the
@@ -145,9 +147,11 @@ func (l *leading) inSync(id int32) bool {
 // replicatedTo returns the first offset that some replica of the maximal ISR does not have. own is
 // the progress of the leader itself. The result is -1 while one of the followers has not yet
 // reported its progress in this leader epoch. slowest is the follower that is furthest behind the
-// leader, or NoFollower.
+// leader, or NoFollower. l is nil without followers.
 func (l *leading) replicatedTo(own int64, c *config.TopicConfig) (to int64, slowest int32) {
-	to, slowest = own, NoFollower
+	if to, slowest = own, NoFollower; l == nil {
+		return to, slowest
+	}
 	for i := range l.followers {
 		f := &l.followers[i]
 		if !l.inMaximalISR(f.id) {
@@ -221,9 +225,9 @@ func (p *Partition) keepEarlyLocked(sub *subscription, at *peer.Position, now in
 // follower gets the records from the end of its log on. start and first are the results of
 // firstBatch: a follower gets whole batches, also when the log starts inside one.
 func (p *Partition) subscribe(sub *subscription, at *peer.Position, start, first, now int64) (answer peer.Header, ok bool, err error) {
-	c := p.Topic.Config()
 	var wake woken
 	p.mu.Lock()
+	c := p.Topic.Config()
 	if sub.leaderEpoch > p.LeaderEpoch() && !p.removed() && p.keepEarlyLocked(sub, at, now, &wake) {
 		p.mu.Unlock()
 		wake.fire()
@@ -238,7 +242,8 @@ func (p *Partition) subscribe(sub *subscription, at *peer.Position, start, first
 	var done *AckWaiter
 	if ok {
 		f := p.mu.leading.follower(sub.sender.o.Follower)
-		f.sub, f.subscribed, f.logEnd, f.flushedTo = sub, true, at.LogEnd, at.FlushedTo
+		// The follower acknowledges the answer at once, and tells then how much it has written.
+		f.sub, f.subscribed, f.logEnd, f.writtenTo, f.flushedTo = sub, true, at.LogEnd, at.FlushedTo, at.FlushedTo
 		p.updateLagLocked(f, c, now)
 		p.extendISRLocked(c, &wake)
 		done = p.advanceLocked(c, &wake)
@@ -335,10 +340,10 @@ func (p *Partition) epochEndLocked(epoch int32) (found int32, end int64, err err
 }
 
 // acked records the progress that a follower reports. It returns false if the report is impossible.
-func (p *Partition) acked(sub *subscription, logEnd, flushedTo, now int64) bool {
-	c := p.Topic.Config()
+func (p *Partition) acked(sub *subscription, logEnd, flushedTo int64, buffered bool, now int64) bool {
 	var wake woken
 	p.mu.Lock()
+	c := p.Topic.Config()
 	l := p.mu.leading
 	if l == nil || !p.leads() || p.LeaderEpoch() != sub.leaderEpoch {
 		p.mu.Unlock()
@@ -354,6 +359,9 @@ func (p *Partition) acked(sub *subscription, logEnd, flushedTo, now int64) bool 
 		return false
 	}
 	f.logEnd, f.flushedTo = max(f.logEnd, logEnd), max(f.flushedTo, flushedTo)
+	if f.writtenTo = max(f.writtenTo, flushedTo); !buffered {
+		f.writtenTo = max(f.writtenTo, logEnd)
+	}
 	p.updateLagLocked(f, c, now)
 	p.extendISRLocked(c, &wake)
 	done := p.advanceLocked(c, &wake)

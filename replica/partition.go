@@ -42,6 +42,8 @@ var ErrDamaged = errors.New("the log is damaged, and no other replica is in sync
 // mu is held for work in memory and for the pwrite of an append, which goes to the page cache. It
 // is never held for a sync. Flushes and callbacks run after unlock: the Done of produce requests (a
 // list of AckWaiters), and the notifications that a value of type woken has collected.
+// The settings of the topic are loaded under mu, so that no record is judged by an older mode than
+// the one in which it was appended.
 // Table.mu is locked before Partition.mu, and Partition.mu before the locks of Sender and Receiver.
 type Partition struct {
 	Topic *Topic
@@ -148,8 +150,8 @@ type AppendOptions struct {
 //
 // Errors: ErrWait (try again when WhenReady calls), ErrDamaged, a wire.Code, and those of engine.
 func (p *Partition) Append(b record.Batch, o AppendOptions, w *AckWaiter) (a engine.Appended, pending bool, err error) {
-	c := p.Topic.Config()
 	p.mu.Lock()
+	c := p.Topic.Config()
 	flush, err := p.writableLocked(c, o.All)
 	if err == nil {
 		a, err = p.Log().AppendChecked(b, p.LeaderEpoch(), o.Now, engine.Checks{Verify: true, Guard: o.Guard, Coordinator: o.Coordinator, AwaitsFlush: o.All && c.Durability == config.Fsync})
@@ -208,7 +210,9 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 		p.mu.leading.notifyRecords(&wake)
 	}
 	done := p.advanceLocked(c, &wake)
-	if o.All && a.LastOffset >= p.highWatermark.Load() {
+	// A duplicate may be below the high watermark of an earlier mode, and not yet where this mode
+	// promises.
+	if o.All && (a.LastOffset >= p.highWatermark.Load() || a.Duplicate && a.LastOffset >= p.storedToLocked(c)) {
 		w.end = a.LastOffset + 1
 		p.mu.acks.push(w)
 		pending = true
@@ -265,10 +269,16 @@ func (p *Partition) openLocked() (flush bool, err error) {
 	return p.unflushedLocked(p.Topic.Config()), nil
 }
 
-// unflushedLocked starts a flush if a durable topic has records that are not flushed. If it returns
-// true, the caller queues the flush after unlock.
+// hasBuffered reports whether the log has records that only a flush brings into its file.
+func (p *Partition) hasBuffered() bool {
+	log := p.Log()
+	return log.LogEnd() > log.WrittenTo()
+}
+
+// unflushedLocked starts a flush if a durable topic has records that are not flushed, or any topic
+// has records in buffers. If it returns true, the caller queues the flush after unlock.
 func (p *Partition) unflushedLocked(c *config.TopicConfig) bool {
-	if !p.opened.Load() || !p.leads() && p.mu.following == nil || c.Durability != config.Fsync || p.Log().FlushedTo() >= p.Log().LogEnd() {
+	if !p.opened.Load() || !p.leads() && p.mu.following == nil || c.Durability != config.Fsync && !p.hasBuffered() || p.Log().FlushedTo() >= p.Log().LogEnd() {
 		return false
 	}
 	p.mu.again = p.mu.flushing // the running flush may have begun before the last append
@@ -286,15 +296,13 @@ func (p *Partition) flushUnlocked(started bool) {
 // no request waits for them. Partitions with the same load are due at the same moment, and four
 // flushes at once kept both processors busy for 15 to 30 ms.
 func (p *Partition) queueFlush() {
-	switch p.Topic.Config().Durability {
-	case config.OS:
+	switch mode := p.Topic.Config().Durability; {
+	case p.hasBuffered():
+		p.table.o.Flush.direct(p)
+	case mode == config.OS:
 		p.table.o.Flush.o.Rest(p.flushJob)
-	case config.Fsync:
-		if log := p.Log(); log.LogEnd() > log.WrittenTo() {
-			p.table.o.Flush.direct(p)
-		} else {
-			p.flushBatch.Load().add(p)
-		}
+	case mode == config.Fsync:
+		p.flushBatch.Load().add(p)
 	default:
 		p.table.o.Flush.o.Go(p.flushJob)
 	}
@@ -330,6 +338,13 @@ func (p *Partition) ownLocked(c *config.TopicConfig) int64 {
 	return p.Log().WrittenTo() // below the end only just after a change from fsync
 }
 
+// storedToLocked returns the offset below which all replicas in sync have the records as the mode
+// demands.
+func (p *Partition) storedToLocked(c *config.TopicConfig) int64 {
+	to, _ := p.mu.leading.replicatedTo(p.ownLocked(c), c)
+	return to
+}
+
 // setHighWatermarkLocked raises the high watermark. It returns false if the high watermark is there
 // already: it never goes down here.
 func (p *Partition) setHighWatermarkLocked(to int64) bool {
@@ -361,15 +376,11 @@ func (p *Partition) advanceLocked(c *config.TopicConfig, wake *woken) *AckWaiter
 	if !p.leads() || !p.opened.Load() || !p.hasMinISRLocked(c) || p.mu.cutting || p.Log().Failed() {
 		return nil // too few replicas in sync commit nothing, whatever the acks (KIP-966)
 	}
-	to, slowest := p.ownLocked(c), int32(NoFollower)
-	if p.mu.leading != nil {
-		to, slowest = p.mu.leading.replicatedTo(to, c)
-	}
+	to, slowest := p.mu.leading.replicatedTo(p.ownLocked(c), c)
 	if p.publishHighWatermarkLocked(to, wake) && p.mu.leading != nil {
 		p.mu.leading.notifyHighWatermark(wake)
 	}
-	// enterEpochLocked may have raised the high watermark, too.
-	done := p.mu.acks.takeBelow(p.highWatermark.Load(), p.table.o.Flush.o.Clock)
+	done := p.mu.acks.takeBelow(to, p.table.o.Flush.o.Clock)
 	p.mu.acks.slowest = slowest
 	return done
 }
@@ -430,7 +441,8 @@ func (p *Partition) bytesBetween(from, to int64) int64 {
 // for a flush now or later. Package engine sees to a flush.ms of a second or more.
 func (p *Partition) dirtyLocked(c *config.TopicConfig) (now, later bool) {
 	switch {
-	case c.Durability == config.Fsync, p.mu.unflushed >= osFlushBytes, p.Log().LogEnd()-p.Log().FlushedTo() >= c.FlushMessages:
+	case c.Durability == config.Fsync, p.mu.unflushed >= osFlushBytes, p.Log().LogEnd()-p.Log().FlushedTo() >= c.FlushMessages,
+		p.hasBuffered(): // the log gets a new mode after the topic
 		p.mu.again = p.mu.flushing
 		return p.startFlushLocked(), false
 	// The running flush may have begun before this append.

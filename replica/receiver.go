@@ -28,13 +28,14 @@ type Receiver struct {
 		following []*following // oldest first
 		handles   map[uint32]*following
 		// last is the newest handle. No handle is used twice, not even on another stream.
-		last  uint32
-		out   []byte
-		acks  []*following
-		sent  []peer.Entry // scratch of Next
-		later []*following // partitions to subscribe again with a later Tick
-		wake  func()       // the Wake of the stream; nil: no stream
-		idle  bool
+		last uint32
+		out  []byte
+		acks []*following
+		// scratch of Next
+		written, buffered []peer.Entry
+		later             []*following // partitions to subscribe again with a later Tick
+		wake              func()       // the Wake of the stream; nil: no stream
+		idle              bool
 	}
 }
 
@@ -164,15 +165,15 @@ func (r *Receiver) subscribe(f *following, at *peer.Position) bool {
 	return true
 }
 
-// ack records the progress of a partition. Next sends all progress since its last call in one
-// frame. The caller holds Partition.mu.
-func (r *Receiver) ack(f *following, logEnd, flushedTo int64) {
+// ack records the progress of a partition. buffered means that the log has records that kill -9 would
+// lose. Next sends all progress since its last call together. The caller holds Partition.mu.
+func (r *Receiver) ack(f *following, logEnd, flushedTo int64, buffered bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.handles[f.handle] != f {
 		return
 	}
-	f.logEnd, f.flushedTo = logEnd, min(flushedTo, logEnd)
+	f.logEnd, f.flushedTo, f.buffered = logEnd, min(flushedTo, logEnd), buffered
 	if !f.ackQueued {
 		f.ackQueued = true
 		r.mu.acks = append(r.mu.acks, f)
@@ -205,13 +206,18 @@ func (r *Receiver) Next(dst []byte) []byte {
 	defer r.mu.Unlock()
 	dst = append(dst, r.mu.out...)
 	r.mu.out = r.mu.out[:0]
-	r.mu.sent = r.mu.sent[:0]
+	r.mu.written, r.mu.buffered = r.mu.written[:0], r.mu.buffered[:0]
 	for _, f := range r.mu.acks {
 		f.ackQueued = false
-		r.mu.sent = append(r.mu.sent, peer.Entry{Handle: f.handle, LeaderEpoch: f.leaderEpoch, End: f.logEnd, Other: f.flushedTo})
+		e := peer.Entry{Handle: f.handle, LeaderEpoch: f.leaderEpoch, End: f.logEnd, Other: f.flushedTo}
+		if f.buffered {
+			r.mu.buffered = append(r.mu.buffered, e)
+		} else {
+			r.mu.written = append(r.mu.written, e)
+		}
 	}
 	r.mu.acks = r.mu.acks[:0]
-	dst = peer.AppendEntries(dst, peer.Ack, r.mu.sent)
+	dst = peer.AppendBuffered(peer.AppendEntries(dst, peer.Ack, r.mu.written), r.mu.buffered)
 	r.mu.idle = len(dst) == 0
 	return dst
 }

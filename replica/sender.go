@@ -154,7 +154,7 @@ func (s *Sender) Receive(h *peer.Header, body []byte, now int64) error {
 			return err
 		}
 		for i := range s.entries {
-			if err := s.acked(&s.entries[i], now); err != nil {
+			if err := s.acked(&s.entries[i], h.Detail == peer.Buffered, now); err != nil {
 				return err
 			}
 		}
@@ -299,7 +299,7 @@ func (s *Sender) Tick() {
 	wake.fire()
 }
 
-func (s *Sender) acked(e *peer.Entry, now int64) error {
+func (s *Sender) acked(e *peer.Entry, buffered bool, now int64) error {
 	var wake woken
 	s.mu.Lock()
 	sub := s.mu.handles[e.Handle]
@@ -323,7 +323,7 @@ func (s *Sender) acked(e *peer.Entry, now int64) error {
 	}
 	s.mu.Unlock()
 	wake.fire()
-	if !sub.p.acked(sub, e.End, e.Other, now) {
+	if !sub.p.acked(sub, e.End, e.Other, buffered, now) {
 		return fmt.Errorf("%w: broker %d acknowledges offset %d of %s-%d, which is above the end of the log", peer.ErrFrame, s.o.Follower, e.End, sub.p.Topic.Name, sub.p.Index)
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -44,6 +45,11 @@ func newPair(t *testing.T, settings ...string) *pair {
 
 // newPairOn is newPair with a given disk of the leader.
 func newPairOn(t *testing.T, leader *vfs.Mem, settings ...string) *pair {
+	return newPairWith(t, leader, nil, settings...)
+}
+
+// newPairWith is newPairOn with a cache for each broker, unless cache is nil.
+func newPairWith(t *testing.T, leader *vfs.Mem, cache *segment.CacheOptions, settings ...string) *pair {
 	x := &pair{t: t, image: meta.Empty(), disks: [3]*vfs.Mem{1: leader, 2: vfs.NewMem()}}
 	c, err := config.Load("", nil)
 	if err != nil {
@@ -51,7 +57,11 @@ func newPairOn(t *testing.T, leader *vfs.Mem, settings ...string) *pair {
 	}
 	later := func(job func()) { x.jobs = append(x.jobs, job) }
 	for id := int32(1); id <= 2; id++ {
-		dir, err := engine.OpenDir(engine.DirOptions{FS: x.disks[id], Path: "/d", Go: later, NodeID: id, Rand: func() uint64 { return 4 }})
+		o := engine.DirOptions{FS: x.disks[id], Path: "/d", Go: later, NodeID: id, Rand: func() uint64 { return 4 }}
+		if cache != nil {
+			o.Cache = segment.NewCache(*cache)
+		}
+		dir, err := engine.OpenDir(o)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -550,7 +560,7 @@ func TestSteadyLoadIsNoLag(t *testing.T) {
 	x.append(10)
 	for i := range int64(100) {
 		x.append(10)
-		p.acked(sub, i, i, 1000*i)
+		p.acked(sub, i, i, false, 1000*i)
 		x.tables[1].Tick(1000 * i)
 		if len(x.changes) > 0 {
 			t.Fatalf("after %d s the leader asks for %+v", i, x.changes[0])

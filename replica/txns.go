@@ -27,8 +27,8 @@ func (p *Partition) BeginVerification(producerID int64, epoch int16, sequence in
 //
 // Errors: those of Append with acks=all. Then no marker was appended.
 func (p *Partition) AppendMarkers(ms []engine.Marker, now int64, errs []error, w *AckWaiter) (pending bool, err error) {
-	c := p.Topic.Config()
 	p.mu.Lock()
+	c := p.Topic.Config()
 	flush, err := p.writableLocked(c, true)
 	var a engine.Appended
 	var bytes int

@@ -78,14 +78,14 @@ func (q *ackQueue) endWait(w *AckWaiter, now int64) {
 	}
 }
 
-// takeBelow removes and returns the waiters at the front whose end is at most highWatermark.
-func (q *ackQueue) takeBelow(highWatermark int64, clock func() int64) *AckWaiter {
+// takeBelow removes and returns the waiters at the front whose end is at most to.
+func (q *ackQueue) takeBelow(to int64, clock func() int64) *AckWaiter {
 	first := q.first
-	if first == nil || first.end > highWatermark {
+	if first == nil || first.end > to {
 		return nil
 	}
 	last, now := first, clock()
-	for w := first; w != nil && w.end <= highWatermark; w = w.next {
+	for w := first; w != nil && w.end <= to; w = w.next {
 		q.endWait(w, now)
 		last = w
 	}

@@ -15,11 +15,25 @@ type Entry struct {
 
 const entrySize = 24
 
+// Buffered is the Detail of an Ack whose logs have records in the buffers of the follower's process.
+// Only the records below flushedTo survive kill -9 for certain. End still opens the leader's window.
+// A leader of an earlier release ignores the Detail.
+const Buffered = 1
+
 // AppendEntries appends the entries in frames of kind Ack or Marks, at most MaxEntries in each.
 func AppendEntries(dst []byte, kind Kind, entries []Entry) []byte {
+	return appendEntries(dst, Header{Kind: kind}, entries)
+}
+
+// AppendBuffered appends the entries in frames of kind Ack with the Detail Buffered.
+func AppendBuffered(dst []byte, entries []Entry) []byte {
+	return appendEntries(dst, Header{Kind: Ack, Detail: Buffered}, entries)
+}
+
+func appendEntries(dst []byte, h Header, entries []Entry) []byte {
 	for len(entries) > 0 {
 		n := min(len(entries), MaxEntries)
-		h := Header{Kind: kind, Length: n*entrySize + sumSize}
+		h.Length = n*entrySize + sumSize
 		dst = h.Append(dst)
 		at := len(dst)
 		for _, e := range entries[:n] {

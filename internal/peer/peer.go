@@ -31,7 +31,7 @@ const (
 	Refused // leader: Code is the reason; handle 0 means the whole stream
 	// leader: batches; Detail is the number of offsets from BaseOffset on
 	Data
-	Ack   // follower: the ends of its logs
+	Ack   // follower: the ends of its logs; Detail is Buffered or 0
 	Marks // leader: high watermarks without Data
 	// Follower: it rejects the data at BaseOffset. Code says whether the data is wrong or the disk
 	// is full.

@@ -27,6 +27,7 @@ func placeOf(b record.Batch) place {
 type seen struct {
 	batches       []place
 	start, end    int64
+	written       int64 // the batches below it survive kill -9
 	flushed       int64
 	highWatermark int64
 	empty         bool // there was no batch in it
@@ -71,8 +72,9 @@ func (c *checker) remember(n *node) {
 	c.look(n)
 	s := &c.logs[n.id]
 	if c.w.policy.fsync() || n.lossy {
-		s.end = s.flushed
+		s.written = s.flushed
 	}
+	s.end = s.written
 	s.batches = slices.Clone(below(s.batches, s.end))
 	s.highWatermark, s.leaderEpoch, s.known = 0, 0, false
 	c.halfCut(n, s.doubt)
@@ -99,7 +101,7 @@ func (c *checker) safe(s *seen) int64 {
 	if c.w.policy.fsync() {
 		return s.flushed
 	}
-	return s.end
+	return s.written
 }
 
 // below returns the batches that end at or before an offset.
@@ -184,7 +186,7 @@ func (c *checker) look(n *node) {
 	logStart, logEnd := log.LogStart(), log.LogEnd()
 	all := !s.known || logEnd < s.end || logStart != s.start || c.looks%64 == 0
 	if !all && logEnd == s.end {
-		s.flushed = log.FlushedTo()
+		s.noteStored(log)
 		return
 	}
 	from := s.end
@@ -209,7 +211,14 @@ func (c *checker) look(n *node) {
 		return
 	}
 	c.compare(n, s, fresh, logStart, logEnd)
-	s.batches, s.start, s.end, s.flushed, s.known, s.doubt = fresh, logStart, logEnd, log.FlushedTo(), true, false
+	s.batches, s.start, s.end, s.known, s.doubt = fresh, logStart, logEnd, true, false
+	s.noteStored(log)
+}
+
+// noteStored notes how far a log is written and flushed. While a batch is in a buffer, WrittenTo
+// leaves out the earlier batches in the page cache, too.
+func (s *seen) noteStored(log *engine.Log) {
+	s.written, s.flushed = max(min(s.written, s.end), log.WrittenTo()), log.FlushedTo()
 }
 
 // compare checks a log against its last state, and its batches against the same ones on other
@@ -355,5 +364,8 @@ func (c *checker) acked(n *node, next int64) {
 	}
 	if next > c.committedEnd() {
 		c.w.fail("commit quorum: broker %d acknowledges up to %d, committed is %d", n.id, next, c.committedEnd())
+	}
+	if s := &c.logs[n.id]; isFsync(n.image.TopicByName(topicName)) && s.known && s.flushed < next {
+		c.w.fail("commit quorum: broker %d acknowledges up to %d in the mode fsync, and has flushed %d", n.id, next, s.flushed)
 	}
 }

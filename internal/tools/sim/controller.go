@@ -40,10 +40,29 @@ func (c *controller) init(w *world) {
 	c.rules.Topics = func(*meta.Image) func(*meta.Topic) meta.TopicRules {
 		return func(t *meta.Topic) meta.TopicRules {
 			least, _ := strconv.Atoi(t.Config["min.insync.replicas"])
-			return meta.TopicRules{MinISR: max(least, 1), Fsync: w.policy.fsync(), Unclean: w.policy.unclean}
+			return meta.TopicRules{MinISR: max(least, 1), Fsync: isFsync(t), Unclean: w.policy.unclean}
 		}
 	}
 	c.commit("bootstrap", meta.Bootstrap("sim")...)
+}
+
+const modeSetting = "millrace.durability"
+
+func isFsync(t *meta.Topic) bool { return t.Config[modeSetting] == "fsync" }
+
+// changeMode gives the topic another durability. Each broker learns of it at its own time.
+func (c *controller) changeMode() {
+	mode := "fsync"
+	if isFsync(c.newest().TopicByName(topicName)) {
+		mode = []string{"replicated", "os"}[c.w.r.IntN(2)]
+	}
+	change := meta.ResourceChange{Resource: meta.Resource{Type: meta.TopicResource, Name: topicName}, Changes: []meta.ConfigChange{{Name: modeSetting, Value: mode}}}
+	rs, results := meta.AlterConfigs(c.newest(), []meta.ResourceChange{change}, 1, &c.rules)
+	if results[0].Code != wire.None {
+		c.w.fail("controller: change of the mode: %+v", results[0])
+	}
+	c.w.sum.ModeChanges++
+	c.commit("the mode is "+mode, rs...)
 }
 
 // found creates the topic when all brokers are registered.
@@ -54,7 +73,7 @@ func (c *controller) found() {
 		return meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: topicName}, Name: name, Value: value}
 	}
 	c.commit("a topic", meta.TopicRecord{Name: topicName, ID: topicID}, setting("min.insync.replicas", strconv.Itoa(p.minISR)),
-		setting("millrace.durability", p.durability), setting("unclean.leader.election.enable", strconv.FormatBool(p.unclean)),
+		setting(modeSetting, p.durability), setting("unclean.leader.election.enable", strconv.FormatBool(p.unclean)),
 		meta.PartitionRecord{TopicID: topicID, Partition: meta.Partition{Replicas: replicas, ISR: replicas, Leader: replicas[0]}})
 	if c.w.transactions != nil {
 		for _, t := range transactionTopics {
@@ -76,7 +95,7 @@ func (c *controller) found() {
 // foundTopic creates a topic for transactions.
 func (c *controller) foundTopic(name string, id wire.UUID, partitions int) {
 	rs := []meta.Record{meta.TopicRecord{Name: name, ID: id}}
-	for _, s := range [][2]string{{"min.insync.replicas", strconv.Itoa(c.w.policy.minISR)}, {"millrace.durability", c.w.policy.durability}} {
+	for _, s := range [][2]string{{"min.insync.replicas", strconv.Itoa(c.w.policy.minISR)}, {modeSetting, c.w.policy.durability}} {
 		rs = append(rs, meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: name}, Name: s[0], Value: s[1]})
 	}
 	for i := range partitions {

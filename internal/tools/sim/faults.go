@@ -14,6 +14,10 @@ func (w *world) fault() {
 		w.restart()
 		return
 	}
+	if w.policy.changesMode && w.r.IntN(4) == 0 {
+		w.controller.changeMode()
+		return
+	}
 	if w.policy.calm && w.r.IntN(4) > 0 || w.transactions != nil && w.r.IntN(10) > 0 {
 		return
 	}
@@ -108,7 +112,6 @@ func (w *world) crash(n *node) {
 // spare reports whether the records of a broker may be lost: another candidate has everything, and
 // no other loss is still unnoticed. With more losses min.insync.replicas=2 promises nothing, and 1
 // never does.
-// nothing is promised with min.insync.replicas=2, and with 1 nothing at all.
 func (w *world) spare(n *node) bool {
 	for _, p := range w.controller.partitions() {
 		if !slices.ContainsFunc(slices.Concat(p.ISR, p.ELR), func(id int32) bool { return id != n.id }) {

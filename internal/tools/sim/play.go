@@ -58,6 +58,7 @@ func (s *Sum) add(r *Result) {
 	s.Unclean += r.Unclean
 	s.Cuts += r.Cuts
 	s.BuffersLost += r.BuffersLost
+	s.ModeChanges += r.ModeChanges
 	s.TxnsCommitted += r.TxnsCommitted
 	s.TxnsAborted += r.TxnsAborted
 	s.TxnsLeft += r.TxnsLeft

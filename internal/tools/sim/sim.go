@@ -8,7 +8,7 @@
 //   - leader completeness: a leader has every committed record, unless the election was unclean.
 //   - candidate completeness: so has every broker that may be elected.
 //   - commit quorum: the high watermark rises only when all in-sync replicas have the records, and
-//     there are at least min.insync.replicas.
+//     there are at least min.insync.replicas. "Have" follows the leader's mode, which may change.
 //   - log matching: equal offset and leader epoch mean equal bytes on all replicas.
 //   - durability: a broker keeps the records that it has stored durably.
 //   - consistent reads: clients read only committed records.
@@ -79,6 +79,7 @@ type Result struct {
 	Cuts       int `json:"logs_cut"` // truncated logs without acknowledged records
 	// BuffersLost counts the crashes at which batches waited for their direct write.
 	BuffersLost int `json:"buffers_lost"`
+	ModeChanges int `json:"mode_changes"` // of millrace.durability
 	// Committed and aborted transactions, and those whose producer has died or was fenced.
 	TxnsCommitted int `json:"transactions_committed"`
 	TxnsAborted   int `json:"transactions_aborted"`
@@ -133,8 +134,10 @@ type policy struct {
 	// durability is the mode of the topic. With fsync a power cut must remove nothing. In other
 	// modes the other candidates have the records that one of them loses.
 	durability string
-	replicas   int
-	minISR     int
+	// the mode changes during the run, so a power cut may remove records at any time
+	changesMode bool
+	replicas    int
+	minISR      int
 	// unclean is unclean.leader.election.enable. Acknowledged records may be lost, but the replicas
 	// must still agree.
 	unclean bool
@@ -148,7 +151,8 @@ type policy struct {
 	hostile bool
 }
 
-func (p *policy) fsync() bool { return p.durability == "fsync" }
+// fsync reports whether the topic has the mode fsync during the whole run.
+func (p *policy) fsync() bool { return p.durability == "fsync" && !p.changesMode }
 
 func settle(r *rand.Rand, nodes int) policy {
 	p := policy{durability: []string{"fsync", "fsync", "fsync", "replicated", "os"}[r.IntN(5)], replicas: 3, minISR: 2,
@@ -177,6 +181,7 @@ func Run(o Options) (Result, error) {
 	}
 	w.policy = settle(w.r, count)
 	w.policy.throttled = o.Seed%4 == 3 // not drawn at random, so that older seeds keep their events
+	w.policy.changesMode = o.Seed%5 == 1 && !o.Transactions
 	w.policy.idleMove = o.Seed%8 == 7 && !o.Transactions
 	if o.Transactions {
 		w.policy.unclean = false // nothing is promised after an unclean election
