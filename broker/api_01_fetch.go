@@ -29,8 +29,10 @@ import (
 
 // A fetch is the state of one fetch request. The event loop takes it from the pool, and open lists
 // the partitions, those of the request or of its session. step then reads them all and does one of
-// four things:
+// five things:
 //
+//   - It parks the fetch until records that were acknowledged before it are visible
+//     (awaitAcknowledged).
 //   - It sends the response, if there are enough bytes, an error, or no time left.
 //   - It waits for logs that are not open (awaitLogs). waits counts them; the last one resumes the
 //     fetch.
@@ -70,7 +72,11 @@ type fetch struct {
 	parked   replica.Parked
 	timer    work.Timer
 	timedOut bool
-	warm     bool // a worker has read the pages into memory, so the response can be sent
+	// early: in the last pass a partition lacked records that were acknowledged before the fetch.
+	early bool
+	// earlyUntil is the end of the wait for them, on the clock of fetchTimers. 0: it has not begun.
+	earlyUntil int64
+	warm       bool // a worker has read the pages into memory, so the response can be sent
 	// readingSince is the start of a wait for the disk, on the clock of recorder.Now. 0: there is none.
 	readingSince int64
 	waits        atomic.Int32
@@ -92,6 +98,9 @@ type fetchPart struct {
 	topic   *replica.Topic
 	got     replica.ReadResult
 	nearer  int32 // broker ID of a nearer replica for the client; -1: none
+	// due is the high watermark that the response has to show, 0 for any. It is -1 before the first
+	// read.
+	due     int64
 	aborted []engine.AbortedTxn
 	err     error
 }
@@ -267,7 +276,7 @@ func (s *fetch) add(key partKey, want fetchWant, sp *sessionPart) {
 	s.parts = s.parts[:len(s.parts)+1]
 	part := &s.parts[len(s.parts)-1]
 	part.key, part.want, part.session = key, want, sp
-	part.p, part.topic, part.err, part.nearer = nil, nil, nil, -1
+	part.p, part.topic, part.err, part.nearer, part.due = nil, nil, nil, -1, -1
 	part.aborted = part.aborted[:0]
 	s.find(part)
 }
@@ -361,6 +370,11 @@ func (s *fetch) step() {
 			s.traceDiskWait()
 			s.n.workers.Cold.Go(s.warmOffLoop)
 			return
+		case s.early:
+			if s.awaitAcknowledged() {
+				return
+			}
+			continue
 		case ready || s.timedOut || s.n.stopping.Load() || s.n.parkedParts.Load()+int64(len(s.parts)) > maxParkedParts:
 			s.answer()
 			return
@@ -383,12 +397,14 @@ func (s *fetch) resume() {
 		s.drop()
 		return
 	}
-	if s.warm {
-		s.warm = false
+	warm := s.warm
+	switch s.warm = false; {
+	case warm && !s.early:
 		s.answer()
-		return
+	case warm && s.awaitAcknowledged():
+	default:
+		s.step()
 	}
-	s.step()
 }
 
 func (s *fetch) post() { s.c.conn.Post(s.resumeOnLoop) }
@@ -399,7 +415,7 @@ func (s *fetch) post() { s.c.conn.Post(s.resumeOnLoop) }
 func (s *fetch) read(block bool) (wait int, cold, ready bool) {
 	s.release()
 	left, minOne := s.maxBytes, true
-	ready = s.req.MaxWaitMs <= 0
+	ready, s.early = s.req.MaxWaitMs <= 0, false
 	missing := 0
 	var now int64
 	if block { // read runs on a worker
@@ -451,6 +467,7 @@ func (s *fetch) read(block bool) (wait int, cold, ready bool) {
 		if part.got.DivergingEpoch >= 0 {
 			ready = true
 		}
+		s.checkDue(part, o.MaxBytes)
 		if n == 0 {
 			continue
 		}
@@ -729,6 +746,6 @@ func (s *fetch) free() {
 		part.key, part.session, part.p, part.topic, part.err = partKey{}, nil, nil, nil, nil
 	}
 	s.n, s.c, s.parts, s.bytes = nil, nil, s.parts[:0], 0
-	s.session, s.quota, s.rack, s.create, s.timedOut, s.warm = nil, nil, "", false, false, false
+	s.session, s.quota, s.rack, s.create, s.timedOut, s.warm, s.earlyUntil = nil, nil, "", false, false, false, 0
 	fetches.put(s)
 }

@@ -7,7 +7,8 @@ import (
 )
 
 // ListOffsets, versions 1-11: look-ups by time and by every special timestamp. A worker continues
-// the request if it needs a log that is not open, or pages that are not in memory.
+// the request if it needs a log that is not open, or pages that are not in memory. The request
+// first waits for the flush of records that were acknowledged before it (replica.Barrier).
 //
 // Missing: tiered storage. So -5 (latest tiered) and -6 (earliest pending upload) get -1, as in
 // Kafka without it.
@@ -18,12 +19,17 @@ func (n *Node) handleListOffsets(c *call) {
 		c.fail(err)
 		return
 	}
+	s.begin()
+}
+
+// begin runs on the event loop.
+func (s *listOffsets) begin() {
 	count := 0
 	for i := range s.req.Topics {
 		count += len(s.req.Topics[i].Partitions)
 	}
 	if count > lookOnLoop {
-		n.workers.Cold.Go(func() { s.find(true) })
+		s.n.workers.Cold.Go(func() { s.find(true) })
 		return
 	}
 	s.find(false)
@@ -38,6 +44,9 @@ type listOffsets struct {
 	c    *call
 	req  wire.ListOffsetsRequest
 	resp wire.ListOffsetsResponse
+	// barrier has the partitions of the current pass whose high watermark is about to move.
+	barrier *replica.Barrier
+	waited  bool // for a barrier
 }
 
 // refusedTwice marks a partition that the request names more than once. It gets one entry in the
@@ -47,6 +56,7 @@ const refusedTwice = -1
 // find sends the response, unless it would have to wait and block is not set.
 func (s *listOffsets) find(block bool) {
 	s.resp.Default()
+	s.barrier = new(replica.Barrier)
 	asked := map[partKey]int{}
 	for i := range s.req.Topics {
 		t := &s.req.Topics[i]
@@ -91,6 +101,11 @@ func (s *listOffsets) find(block bool) {
 			}
 		}
 	}
+	if s.barrier.Needed() {
+		s.waited = true
+		s.barrier.Wait(s.n.fetchTimers, s.n.now(), func() { s.c.conn.Post(s.begin) })
+		return
+	}
 	s.c.respond(func(dst []byte) []byte { return s.resp.Append(s.c.header.Version, dst) })
 }
 
@@ -115,10 +130,26 @@ func (s *listOffsets) one(topic string, rp *wire.ListOffsetsRequestPartition, bl
 		return notFound, err
 	}
 	for {
-		at, err := p.OffsetFor(rp.Timestamp, rp.CurrentLeaderEpoch, s.req.IsolationLevel == 1, block)
+		at, err := s.offsetIn(p, rp, block)
 		if !block || !isWait(err) || s.n.stopping.Load() {
 			return at, p.Lost(err)
 		}
 		p.Log().Await(nil)
 	}
+}
+
+func (s *listOffsets) offsetIn(p *replica.Partition, rp *wire.ListOffsetsRequestPartition, block bool) (replica.Located, error) {
+	// Another node asks for the lags of its groups. It must not wait, because the responses to ISR
+	// changes on its link would wait, too. It reads no records, so it may learn the end early.
+	node, readsEnd := s.c.client.node, rp.Timestamp >= replica.LatestTimestamp || rp.Timestamp == replica.MaxTimestamp
+	if readsEnd && !node && !s.waited {
+		if err := s.barrier.Add(p); isWait(err) { // OffsetFor finds the other errors, in Kafka's order
+			return notFound, err
+		}
+	}
+	at, err := p.OffsetFor(rp.Timestamp, rp.CurrentLeaderEpoch, s.req.IsolationLevel == 1, block)
+	if node && err == nil && rp.Timestamp == replica.LatestTimestamp && s.req.IsolationLevel == 0 {
+		at.Offset = max(at.Offset, p.Acknowledged())
+	}
+	return at, err
 }

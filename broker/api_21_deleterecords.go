@@ -13,7 +13,8 @@ import (
 // DeleteRecords, versions 0-2: removes the records below an offset.
 //
 //   - -1 means the high watermark. An offset below the log start changes nothing, and one above
-//     the high watermark is refused.
+//     the high watermark is refused. The request first waits for the flush of records that were
+//     acknowledged before it (replica.Barrier).
 //   - The response is sent when the new log start is durable. The next run of retention deletes
 //     the files below it.
 //   - Clients cannot delete records of internal topics, or of topics that are only compacted
@@ -130,7 +131,12 @@ func (n *Node) deleteRecords(name string, index int32, offset int64) (start int6
 		return -1, wire.OffsetOutOfRange
 	}
 	for {
-		start, err = p.DeleteRecords(offset)
+		var barrier replica.Barrier
+		start = -1
+		if err = barrier.Add(p); err == nil {
+			barrier.Pass(n.fetchTimers, n.now())
+			start, err = p.DeleteRecords(offset)
+		}
 		if !isWait(err) || n.stopping.Load() {
 			return start, p.Lost(err)
 		}

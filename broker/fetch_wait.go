@@ -1,5 +1,7 @@
 package broker
 
+import "github.com/millrace/millrace/replica"
+
 // A parked fetch waits on all its partitions until they have enough bytes together, or until its
 // max wait is over. There is no polling. The append or flush that makes enough bytes readable
 // resumes the fetch, and so does its timer. The event that disarms the fetch continues with it: new
@@ -13,7 +15,6 @@ const maxParkedParts = 1 << 20
 // park waits for more bytes. It returns false if a partition has changed since the last pass, so
 // that the caller reads again. It runs on the event loop.
 func (s *fetch) park() bool {
-	n := s.n
 	need := int64(s.minBytes - s.bytes)
 	s.release()
 	s.parked.Arm(need)
@@ -32,10 +33,61 @@ func (s *fetch) park() bool {
 		s.leave()
 		return false
 	}
-	s.c.client.parked.PushFront(s, &s.link)
-	n.parkedParts.Add(int64(len(s.parts)))
-	n.fetchTimers.Add(&s.timer, s.deadline-n.fetchTimers.Now())
+	s.parkFor(s.deadline - s.n.fetchTimers.Now())
 	return true
+}
+
+// parkFor adds a fetch that waits at its partitions to the client's list, and sets its timer.
+func (s *fetch) parkFor(ms int64) {
+	s.c.client.parked.PushFront(s, &s.link)
+	s.n.parkedParts.Add(int64(len(s.parts)))
+	s.n.fetchTimers.Add(&s.timer, ms)
+}
+
+// backlogBytes is the size from which a response counts as a part of a backlog, if it has no room for
+// the rest of a partition. It could not have the newest records anyway, so it does not wait for them.
+const backlogBytes = 64 << 10
+
+// checkDue notes whether a read lacks records that were acknowledged before the fetch arrived.
+// maxBytes was the limit of the read.
+func (s *fetch) checkDue(part *fetchPart, maxBytes int) {
+	if part.due < 0 {
+		part.due = part.p.Acknowledged()
+	}
+	if part.got.HighWatermark >= part.due {
+		return
+	}
+	n := part.got.Slice.Length
+	if cut := n >= maxBytes || n == 0; cut && part.want.offset < part.got.Bound && s.bytes+n >= backlogBytes {
+		return
+	}
+	s.early = true
+}
+
+// awaitAcknowledged parks the fetch on one partition that lacks acknowledged records. The others
+// usually share its flush. It returns false if there is none to wait for any more, so that the caller
+// reads again. It runs on the event loop.
+func (s *fetch) awaitAcknowledged() bool {
+	s.release()
+	now := s.n.fetchTimers.Now()
+	if s.earlyUntil == 0 {
+		s.earlyUntil = now + replica.LongestBarrier
+	}
+	waits := now < s.earlyUntil && !s.n.stopping.Load()
+	s.parked.Arm(1)
+	for i := range s.parts {
+		part := &s.parts[i]
+		if waits && part.due > part.got.HighWatermark && part.err == nil {
+			part.Parked = &s.parked
+			if patience := part.p.WaitUntil(&part.ReadWaiter, part.due, s.n.nowOn(s.c.conn)); patience > 0 {
+				s.parkFor(min(patience, s.earlyUntil-now))
+				return true
+			}
+		}
+		part.due = min(part.due, 0)
+	}
+	// A timer of an earlier wait may fire late. Then it has resumed the fetch.
+	return !s.parked.Disarm()
 }
 
 // unpark removes the fetch from its partitions, the timer and the client's list. It runs on the

@@ -56,7 +56,7 @@ func (e *logEnds) find(n *Node, wanted map[partitionName]logEnd) {
 	elsewhere, leaderless := map[int32][]partitionName{}, map[partitionName]bool{}
 	for name := range wanted {
 		if p := n.table.Lookup(name.topic, name.index); p != nil && leads(p) {
-			wanted[name] = logEnd{offset: p.Visible(), at: now}
+			wanted[name] = logEnd{offset: max(p.Visible(), p.Acknowledged()), at: now}
 			continue
 		}
 		t := im.TopicByName(name.topic)

@@ -133,7 +133,7 @@ func (p *Partition) Visible() int64 {
 		return p.highWatermark.Load()
 	}
 	p.mu.Lock()
-	alone := p.leads() && len(p.mu.state.ISR) == 1 && p.hasMinISRLocked(p.Topic.Config())
+	alone := p.isAloneLocked(p.Topic.Config())
 	p.mu.Unlock()
 	if alone {
 		return p.Log().LogEnd()

@@ -56,6 +56,7 @@ type Partition struct {
 	table      *Table
 
 	highWatermark atomic.Int64 // written under mu; never above the end of the log
+	acknowledged  atomic.Int64 // written under mu: see Acknowledged
 	role          atomic.Int64 // written under mu: the leader epoch and flags such as roleLeads
 	opened        atomic.Bool  // written under mu: highWatermark is known
 	hotFrom       atomic.Int64 // written under mu: see hot
@@ -70,13 +71,14 @@ type Partition struct {
 
 		// epochStart is the end of the log at the moment when this broker became the leader. An
 		// earlier leader may have shown consumers everything below it.
-		epochStart int64
-		acks       ackQueue
-		reads      list.List[ReadWaiter]
-		unflushed  int64 // bytes appended since the last flush began
-		aheadSince int64 // ms: the first append during the running flush; 0: none
-		hotNext    int64 // the next value of hotFrom
-		hotBytes   int64 // bytes appended since hotNext
+		epochStart   int64
+		acks         ackQueue
+		reads        list.List[ReadWaiter]
+		unflushed    int64 // bytes appended since the last flush began
+		aheadSince   int64 // ms: the first append during the running flush; 0: none
+		awaitedSince int64 // ms: the first WaitUntil since the high watermark moved; 0: none
+		hotNext      int64 // the next value of hotFrom
+		hotBytes     int64 // bytes appended since hotNext
 
 		// The flags stand together, so that they share one word.
 		epochStartSet bool
@@ -216,6 +218,8 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 		w.end = a.LastOffset + 1
 		p.mu.acks.push(w)
 		pending = true
+	} else if !o.All {
+		p.noteAcknowledgedLocked(c)
 	}
 	p.mu.Unlock()
 
@@ -323,8 +327,9 @@ func (p *Partition) enterEpochLocked() {
 	p.mu.epochStart, p.mu.epochStartSet = p.Log().LogEnd(), true
 	// An ISR of one is this broker alone: no change of the ISR has been asked for yet in this
 	// epoch.
-	if c := p.Topic.Config(); len(p.mu.state.ISR) == 1 && p.hasMinISRLocked(c) && !p.Log().Failed() {
+	if c := p.Topic.Config(); p.isAloneLocked(c) && !p.Log().Failed() {
 		p.setHighWatermarkLocked(p.ownLocked(c))
+		p.noteAcknowledgedLocked(c)
 	}
 }
 
@@ -353,6 +358,7 @@ func (p *Partition) setHighWatermarkLocked(to int64) bool {
 	}
 	invariant.Check(to <= p.Log().LogEnd(), "high watermark %d above log end %d", to, p.Log().LogEnd())
 	p.highWatermark.Store(to)
+	p.mu.awaitedSince = 0
 	p.Log().NoteHighWatermark(to)
 	return true
 }
@@ -802,6 +808,7 @@ func (p *Partition) changeRoleLocked(self int32, m *meta.Partition, im *meta.Ima
 // flush is true, the caller queues that flush after unlock.
 func (p *Partition) reevaluateLocked(wake *woken) (flush bool, done *AckWaiter) {
 	c := p.Topic.Config()
+	p.noteAcknowledgedLocked(c)
 	flush = p.unflushedLocked(c)
 	// The log may have flushed itself without a report, and the leader now counts flushed records.
 	if f := p.mu.following; f != nil && f.state == streaming && !flush && c.Durability == config.Fsync {
@@ -826,6 +833,7 @@ func (p *Partition) remove() {
 	var wake woken
 	p.mu.Lock()
 	p.setRoleLocked(p.LeaderEpoch(), roleRemoved)
+	p.acknowledged.Store(0)
 	left := p.mu.following
 	p.mu.leading.end(&wake)
 	p.mu.leading, p.mu.following = nil, nil
