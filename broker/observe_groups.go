@@ -51,7 +51,7 @@ func (n *Node) observeGroups(ctx context.Context, partitions bool, most int, his
 		for _, t := range g.Topics {
 			topic := observe.GroupTopic{Topic: t.Topic, Partitions: make([]observe.Committed, 0, len(t.Partitions))}
 			for _, p := range t.Partitions {
-				c := observe.Committed{Partition: p.Partition, Offset: p.Offset, Lag: p.Lag}
+				c := observe.Committed{Partition: p.Partition, Offset: p.Offset, Lag: p.Lag, Done: t.done[p.Partition]}
 				if end, ok := t.endsBelowCommit[p.Partition]; ok {
 					c.Offset = end // the offsets beyond it are neither written nor read records
 				}

@@ -29,6 +29,7 @@ type GroupTopicStats struct {
 	Partitions []OffsetStats // nil if they were not requested
 
 	endsBelowCommit map[int32]int64 // the ends of partitions whose committed offset is beyond them
+	done            map[int32]int64 // of a share group: the finished records behind each start offset
 }
 
 // GroupStats has one group that this broker coordinates.

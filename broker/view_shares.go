@@ -64,7 +64,7 @@ func (s *shares) findProgress(ctx context.Context, im *meta.Image, groups []Grou
 		select {
 		case <-ctx.Done():
 		case a := <-answers:
-			a.topic.Partitions = progressOf(a.calls)
+			a.topic.Partitions, a.topic.done = progressOf(a.calls)
 		}
 	}
 	for i := range groups {
@@ -74,14 +74,16 @@ func (s *shares) findProgress(ctx context.Context, im *meta.Image, groups []Grou
 	}
 }
 
-func progressOf(calls []*sharelink.Call) (progress []OffsetStats) {
+func progressOf(calls []*sharelink.Call) (progress []OffsetStats, done map[int32]int64) {
+	done = map[int32]int64{}
 	for _, c := range calls {
 		if c.Code != wire.None {
-			return nil
+			return nil, nil
 		}
 		if c.Result.Start >= 0 {
-			progress = append(progress, OffsetStats{c.Index, c.Result.Start + int64(max(c.Result.Complete, 0)), -1})
+			done[c.Index] = int64(max(c.Result.Complete, 0))
+			progress = append(progress, OffsetStats{c.Index, c.Result.Start + done[c.Index], -1})
 		}
 	}
-	return progress
+	return progress, done
 }

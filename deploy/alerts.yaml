@@ -111,11 +111,13 @@ groups:
 
       - alert: MillraceConsumerGroupStalled
         # The series of a group move with its coordinator, so the label instance is dropped first.
+        # The last line leaves out a lag that has only markers and aborted records of transactions.
         expr: |
           max by (job, consumergroup, topic) (kafka_consumergroup_lag_sum{job=~".*millrace.*"}) > 0
           and
             max by (job, consumergroup, topic) (kafka_consumergroup_current_offset_sum)
             == max by (job, consumergroup, topic) (kafka_consumergroup_current_offset_sum offset 5m)
+          unless max by (job, consumergroup, topic) (millrace_group_catch_up_seconds) == 0
         for: 10m
         labels: {severity: warning}
         annotations:

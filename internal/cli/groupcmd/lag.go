@@ -27,7 +27,8 @@ number of records. "-" means that the group has no committed offset there.
 
 For a share group, COMMITTED is its start offset: all records before it are done. Its LAG leaves out later records that are done.
 
-AGE is the age of the oldest unread record, by its timestamp. The rates are records a second over the last 30 seconds: written to the
+AGE is the age of the oldest unread record, by its timestamp. It is 0 if the lag has only markers and aborted records of transactions.
+The rates are records a second over the last 30 seconds: written to the
 partitions of the group (in), and committed by it (out). Kafka and earlier releases tell neither; there --watch measures the rates.`
 
 func lagRows(partitions []groupinfo.PartitionLag) [][]string {
@@ -104,7 +105,7 @@ func newLag() *cobra.Command {
 		Long: lagHelp + `
 
 Without GROUP the command prints one line for each group, else one line for each partition. With --max-lag N the exit code is 3 if the
-lag of a partition is larger than N; that also ends --watch. With --watch and -o json each update is one line.`,
+lag of a partition is larger than N; that also ends --watch. A partition with the AGE 0 does not count. With --watch and -o json each update is one line.`,
 		Example: `  millrace group lag
   millrace group lag payment --topic orders --watch
   millrace group lag payment --max-lag 1000 || send-alert`,
@@ -202,8 +203,8 @@ func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, limit
 func (d lagDocument) exceeds(limit int64) error {
 	var behind []string
 	for _, g := range d.Groups {
-		if limit >= 0 && g.MaxLag != nil && *g.MaxLag > limit {
-			behind = append(behind, fmt.Sprintf("%s (%s)", cli.Printable(g.Name), cli.Thousands(*g.MaxLag)))
+		if _, furthest := groupinfo.SumUnread(g.Partitions); limit >= 0 && furthest != nil && *furthest > limit {
+			behind = append(behind, fmt.Sprintf("%s (%s)", cli.Printable(g.Name), cli.Thousands(*furthest)))
 		}
 	}
 	if len(behind) == 0 {

@@ -150,7 +150,7 @@ func (c *Cluster) SetAges(ctx context.Context, groups []Group) {
 		for _, t := range g.Topics {
 			for i := range t.Partitions {
 				p := &t.Partitions[i]
-				if at := (Record{Topic: t.Topic, Partition: p.Partition, Offset: p.Offset}); p.Lag > 0 {
+				if at := (Record{Topic: t.Topic, Partition: p.Partition, Offset: p.Offset - p.Done}); p.Lag > 0 {
 					if readers[at] = append(readers[at], p); len(readers[at]) == 1 {
 						wanted = append(wanted, at)
 					}

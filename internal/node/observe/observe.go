@@ -124,7 +124,7 @@ type Client struct {
 func ShortClientID(id string) string { return id[:min(len(id), 64)] }
 
 // Record is a place in a partition. Timestamp is that of the first record there, in ms since 1970.
-// It is NoRecord if only markers of transactions follow.
+// It is NoRecord if only markers and aborted records follow.
 type Record struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -159,7 +159,11 @@ type Committed struct {
 	Offset    int64 `json:"offset"` // at most the end of the partition
 	Lag       int64 `json:"lag"`    // records; -1: unknown
 	// Age is the age of the oldest unread record. It is 0 without one, and -1 if it is unknown.
+	// Markers and aborted records count in Lag, but not here.
 	Age time.Duration `json:"age_ns"`
+	// Done is the number of records that a share group has finished behind its start offset.
+	// Offset includes them, so the oldest unread record is at Offset - Done.
+	Done int64 `json:"done,omitempty"`
 }
 
 // Flow has the rates of a group, in records per second.

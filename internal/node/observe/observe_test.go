@@ -25,7 +25,7 @@ func play(length time.Duration, in, out, backlog int64) (*Lags, GroupTopic) {
 		if in > 0 {
 			age = time.Duration((end - committed) * int64(time.Second) / in)
 		}
-		g := []Group{{Name: "g", Topics: []GroupTopic{{Topic: "t", Partitions: []Committed{{0, committed, end - committed, age}}}}}}
+		g := []Group{{Name: "g", Topics: []GroupTopic{{Topic: "t", Partitions: []Committed{{Offset: committed, Lag: end - committed, Age: age}}}}}}
 		l.Update(g, start.Add(at), start.Add(at), time.Hour)
 		t = g[0].Topics[0]
 	}
@@ -64,6 +64,19 @@ func TestTrends(t *testing.T) {
 	}
 }
 
+// One partition gets only aborted records, while the group reads the other one in time.
+func TestAbortedRecordsOfOnePartitionDoNotChangeTheTrend(t *testing.T) {
+	for _, aborted := range []Flow{{In: 0}, {In: 1000}} {
+		topic := GroupTopic{
+			Partitions: []Committed{{Lag: 1_000_000}, {Partition: 1, Lag: 20, Age: 2 * time.Second}},
+			Recent:     Flow{10 + aborted.In, 10, recentWindow},
+		}
+		if p := topic.Progress(); p.Trend != KeepingUp || p.Lag != 1_000_020 {
+			t.Errorf("%v aborted records a second: lag %d, %s", aborted.In, p.Lag, p.Sentence())
+		}
+	}
+}
+
 func TestHistoryOfALagIsBounded(t *testing.T) {
 	l, busy := play(3*time.Hour, 1000, 900, 0)
 	if n := len(l.series[[2]string{"g", "t"}].samples); n > 160 || len(busy.History) < 110 || busy.History[len(busy.History)-1].At-busy.History[0].At != time.Hour.Milliseconds() {
@@ -81,7 +94,7 @@ func TestHistoryOfALagIsBounded(t *testing.T) {
 func TestResetsAndNewPartitionsAreNoTraffic(t *testing.T) {
 	var l Lags
 	start := time.Now()
-	for i, partitions := range [][]Committed{{{0, 1000, 0, 0}}, {{0, 0, 1000, 0}}, {{1, 1e6, 5, 0}, {0, 0, 1000, 0}}, {{0, 0, -1, 0}}} {
+	for i, partitions := range [][]Committed{{{Offset: 1000}}, {{Lag: 1000}}, {{Partition: 1, Offset: 1e6, Lag: 5}, {Lag: 1000}}, {{Lag: -1}}} {
 		g, at := []Group{{Topics: []GroupTopic{{Partitions: partitions}}}}, start.Add(time.Duration(i)*SampleEvery)
 		if l.Update(g, at, at, 0); g[0].Topics[0].Recent.In != 0 || g[0].Topics[0].Recent.Out != 0 {
 			t.Errorf("step %d: %+v", i, g[0].Topics[0].Recent)
@@ -104,7 +117,7 @@ func threeNodes() *Cluster {
 				r.Timestamp = time.Now().Add(-time.Minute).UnixMilli()
 				return &Report{Records: []Record{r}}, nil
 			}
-			lagging := []GroupTopic{{Topic: "open", Partitions: []Committed{{0, 7, 3, -1}}}, {Topic: "secret"}}
+			lagging := []GroupTopic{{Topic: "open", Partitions: []Committed{{Offset: 7, Lag: 3, Age: -1}}}, {Topic: "secret"}}
 			return &Report{
 				Nodes: []Node{{ID: 1}}, Pauses: []recorder.Pause{{}}, Latency: []recorder.Step{{}}, Topics: []Topic{{Name: "open"}, {Name: "secret"}},
 				Slow:    []recorder.Slow{{Principal: "alice", Topic: "open", Directory: "/d", Lost: 3}, {Principal: "bob", Topic: "open", Lost: 2}, {Principal: "bob", Topic: "secret", Lost: 1}},

@@ -56,13 +56,17 @@ func (p *Progress) add(lag int64, age time.Duration) {
 // Progress returns the progress of a group in one topic.
 func (t *GroupTopic) Progress() Progress {
 	p := Progress{Flow: t.Recent}
+	var skipped float64 // the lag of partitions in which only markers and aborted records remain
 	for _, c := range t.Partitions {
-		p.add(c.Lag, c.Age)
+		if p.add(c.Lag, c.Age); c.Age == 0 {
+			skipped += float64(max(c.Lag, 0))
+		}
 	}
+	unread := float64(p.Lag) - skipped
 	// A timestamp in the future makes a record look young for ever. The records of a lag that is
 	// really young were written during the measurement; the factor allows for its error.
-	writtenLately := p.Over < 2*commitInterval || float64(p.Lag) <= 2*p.In*p.Over.Seconds()
-	young := p.Age >= 0 && p.Age < 2*commitInterval && writtenLately || float64(p.Lag) <= p.In*commitInterval.Seconds()
+	writtenLately := p.Over < 2*commitInterval || unread <= 2*p.In*p.Over.Seconds()
+	young := p.Age >= 0 && p.Age < 2*commitInterval && writtenLately || unread <= p.In*commitInterval.Seconds()
 	switch {
 	case p.Lag == 0 || p.Age == 0:
 		p.Trend = CaughtUp
@@ -70,14 +74,14 @@ func (t *GroupTopic) Progress() Progress {
 	case p.Out == 0 && (young || p.Over < commitInterval): // the next commit may not be due yet
 	case p.Out == 0 && p.In == 0:
 		p.Trend = Stalled
-	case young && 2*p.Out >= p.In:
+	case young && 2*p.Out >= p.In-skipped/p.Over.Seconds():
 		p.Trend = KeepingUp
 	default:
 		p.Trend = Steady
 		for _, f := range []Flow{t.Recent, t.Longer} {
 			if gain := f.Out - f.In; math.Abs(gain) > f.noise() {
 				if p.Trend = FallingBehind; gain > 0 {
-					p.Trend, p.CaughtUpIn = CatchingUp, time.Duration(min(float64(p.Lag)/gain, 1e9)*float64(time.Second))
+					p.Trend, p.CaughtUpIn = CatchingUp, time.Duration(min(unread/gain, 1e9)*float64(time.Second))
 				}
 				break
 			}

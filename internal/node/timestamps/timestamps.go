@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/replica"
@@ -20,7 +22,6 @@ const (
 	exactWithin = 1000
 	largestRead = 2 << 20
 	largestRaw  = 16 << 20
-	mostMarkers = 1000    // that are skipped in search of a record
 	generation  = 1 << 13 // entries of one generation of the cache
 )
 
@@ -31,13 +32,24 @@ type Finder struct {
 	// turn is full during a search, so that a disk which does not answer blocks one goroutine. Its
 	// holder owns the cache.
 	turn       chan struct{}
-	newer, old map[place]int64
+	newer, old map[place]result
 }
 
+// place has the leader epoch, because another leader may have replaced the end of the log.
 type place struct {
-	topic     wire.UUID
-	partition int32
-	offset    int64
+	topic       wire.UUID
+	partition   int32
+	leaderEpoch int32
+	offset      int64
+}
+
+// result is the state of the search for one place.
+type result struct {
+	timestamp int64
+	// final means that the timestamp cannot change. Otherwise the next search continues at from:
+	// a record may follow, an open transaction may be aborted, or the time has run out.
+	final bool
+	from  int64
 }
 
 // New returns a finder for the partitions of a table.
@@ -57,68 +69,84 @@ func (f *Finder) Find(ctx context.Context, records []observe.Record) (found []ob
 		if p == nil {
 			continue
 		}
-		at := place{p.Log().ID(), r.Partition, max(r.Offset, p.Log().LogStart())}
-		var ok bool
-		if r.Timestamp, ok = f.newer[at]; !ok {
-			r.Timestamp, ok = f.old[at]
+		at := place{p.Log().ID(), r.Partition, p.LeaderEpoch(), max(r.Offset, p.Log().LogStart())}
+		state, cached := f.newer[at]
+		if !cached {
+			if state, cached = f.old[at]; !cached {
+				state.from = at.offset
+			}
 		}
-		if !ok && ctx.Err() == nil {
-			r.Timestamp, ok = search(ctx, p, at.offset)
-		}
-		if !ok {
-			continue
-		}
-		found = append(found, r)
-		if r.Timestamp == observe.NoRecord {
-			continue // a record may follow at any time
+		if state.final || state.search(ctx, p) {
+			r.Timestamp = state.timestamp
+			found = append(found, r)
 		}
 		if f.newer == nil || len(f.newer) >= generation {
-			f.newer, f.old = map[place]int64{}, f.newer
+			f.newer, f.old = map[place]result{}, f.newer
 		}
-		f.newer[at] = r.Timestamp
+		f.newer[at] = state
 	}
 	return found
 }
 
-// search returns the timestamp of the first record at or after offset. It skips markers of
-// transactions, because some clients never commit an offset behind them.
-func search(ctx context.Context, p *replica.Partition, offset int64) (timestamp int64, ok bool) {
+// search finds the timestamp of the first record at or after r.from, and reports whether it is
+// known. It skips markers and aborted records, because some clients never commit an offset behind
+// them.
+func (r *result) search(ctx context.Context, p *replica.Partition) bool {
 	o := replica.ReadOptions{LeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1, MinOne: true, Block: true}
-	for range mostMarkers {
+	header := make(record.Batch, record.HeaderSize)
+	for ctx.Err() == nil {
 		var got replica.ReadResult
-		o.Offset = max(offset, p.Log().LogStart())
-		err := p.Read(&o, &got)
+		o.Offset = max(r.from, p.Log().LogStart())
+		next, err := int64(-1), p.Read(&o, &got)
 		switch {
-		case errors.Is(err, replica.ErrWait) && p.Log().Await(ctx.Done()):
-			continue
 		case err != nil:
-			return 0, false
 		case got.Slice.Length == 0:
 			got.Slice.Release()
-			return observe.NoRecord, true
+			r.timestamp = observe.NoRecord
+			return true
+		default:
+			r.timestamp, next, err = inFirstBatch(p, got.Slice, header, o.Offset)
+			got.Slice.Release()
 		}
-		timestamp, offset = inBatch(got.Slice, o.Offset)
-		got.Slice.Release()
-		if offset < 0 {
-			return timestamp, timestamp >= 0
+		switch {
+		case errors.Is(err, replica.ErrWait) && p.Log().Await(ctx.Done()):
+		case err != nil:
+			return false
+		case next >= 0:
+			r.from = next
+		default:
+			r.final = r.timestamp >= 0 && (!header.Transactional() || header.BaseOffset() < got.LastStable)
+			return r.timestamp >= 0
 		}
 	}
-	return 0, false
+	return false
+}
+
+// inFirstBatch reads the header of the first batch of a slice into b. next is the offset after the
+// batch if the search goes on there, and otherwise -1. The timestamp is -1 if it is unknown.
+func inFirstBatch(p *replica.Partition, s vfs.Slice, b record.Batch, offset int64) (timestamp, next int64, err error) {
+	if n, _ := s.ReadAt(b, 0); n < len(b) || b.Magic() < 2 { // older formats have another header
+		return -1, -1, nil
+	}
+	if b.Control() || b.Count() == 0 {
+		return -1, b.NextOffset(), nil
+	}
+	if b.Transactional() {
+		aborted, err := p.Aborted(nil, b.BaseOffset(), b.NextOffset())
+		if err != nil || slices.ContainsFunc(aborted, func(t engine.AbortedTxn) bool { return t.ProducerID == b.ProducerID() }) {
+			return -1, b.NextOffset(), err
+		}
+	}
+	timestamp, next = inRecords(s, b, offset)
+	return timestamp, next, nil
 }
 
 var errFound = errors.New("found")
 
-// inBatch looks at the first batch of a slice. next is the offset after the batch if the search
-// goes on there, and otherwise -1. The timestamp is -1 if it is unknown.
-func inBatch(s vfs.Slice, offset int64) (timestamp, next int64) {
-	b := make(record.Batch, record.HeaderSize)
-	if n, _ := s.ReadAt(b, 0); n < len(b) || b.Magic() < 2 { // older formats have another header
-		return -1, -1
-	}
+// inRecords is the part of inFirstBatch for a batch whose records count.
+func inRecords(s vfs.Slice, b record.Batch, offset int64) (timestamp, next int64) {
 	first, last := b.BaseTimestamp(), b.MaxTimestamp()
 	switch {
-	case b.Control() || b.Count() == 0:
-		return -1, b.NextOffset()
 	case b.LogAppendTime():
 		return last, -1
 	case b.DeleteHorizon(): // the field of the first timestamp has another meaning

@@ -93,3 +93,19 @@ tests:
       - expr: last_over_time(ALERTS[1h])
         eval_time: 40m
         exp_samples: []
+
+  - name: only a marker remains for one group, a record for the second, and the third has no ages
+    interval: 1m
+    input_series:
+      - {series: 'kafka_consumergroup_lag_sum{job="millrace", consumergroup="marker", topic="t"}', values: 1+0x20}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="millrace", consumergroup="marker", topic="t"}', values: 7+0x20}
+      - {series: 'kafka_consumergroup_lag_sum{job="millrace", consumergroup="record", topic="t"}', values: 1+0x20}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="millrace", consumergroup="record", topic="t"}', values: 7+0x20}
+      - {series: 'kafka_consumergroup_lag_sum{job="millrace", consumergroup="unknown", topic="t"}', values: 1+0x20}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="millrace", consumergroup="unknown", topic="t"}', values: 7+0x20}
+      - {series: 'millrace_group_catch_up_seconds{job="millrace", consumergroup="marker", topic="t"}', values: 0+0x20}
+      - {series: 'millrace_group_catch_up_seconds{job="millrace", consumergroup="record", topic="t"}', values: Inf+0x20}
+    promql_expr_test:
+      - expr: count by (consumergroup) (ALERTS{alertname="MillraceConsumerGroupStalled", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{consumergroup="record"}', value: 1}, {labels: '{consumergroup="unknown"}', value: 1}]

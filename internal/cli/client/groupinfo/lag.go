@@ -174,3 +174,9 @@ func SumLag(partitions []PartitionLag) (sum, furthest *int64) {
 	}
 	return sum, furthest
 }
+
+// SumUnread is SumLag without the partitions in which only markers and aborted records remain.
+// Timer.Add finds those. Kafka does not tell them, so there the result is that of SumLag.
+func SumUnread(partitions []PartitionLag) (sum, furthest *int64) {
+	return SumLag(slices.DeleteFunc(slices.Clone(partitions), func(p PartitionLag) bool { return p.AgeMs != nil && *p.AgeMs == 0 }))
+}
