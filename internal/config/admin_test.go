@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -16,6 +17,10 @@ func TestAdminListener(t *testing.T) {
 		{"millrace.admin.listener=localhost:1234", "localhost:1234", true, true},
 		{"millrace.admin.listener=[::1]:0", "[::1]:0", true, true},
 		{"millrace.admin.listener=off", "off", true, false},
+		{"millrace.admin.listener=false", "off", true, false},
+		{"millrace.admin.listener=true", "127.0.0.1:9644", true, true},
+		{"millrace.admin.pprof=false", "127.0.0.1:9644", false, false},
+		{"millrace.admin.listener=:9644\nmillrace.allow.insecure=true\nmillrace.admin.pprof=true", ":9644", true, true},
 		{"millrace.admin.pprof=never", "127.0.0.1:9644", false, false},
 		{"millrace.admin.listener=0.0.0.0:9644\nmillrace.allow.insecure=true", "0.0.0.0:9644", true, false},
 		{"millrace.admin.listener=:9644\nmillrace.allow.insecure=true\nmillrace.admin.pprof=always", ":9644", true, true},
@@ -42,6 +47,22 @@ func TestAdminListener(t *testing.T) {
 	} {
 		if _, err := Load("", []string{set}); err == nil || err.Error() != want {
 			t.Errorf("%s: %v", set, err)
+		}
+	}
+}
+
+// YAML reads on and off as true and false, in a chart and in a file for Compose.
+func TestSwitchesTakeTrueAndFalse(t *testing.T) {
+	for text, want := range map[string]string{"true": "on", "false": "off", "False": "off", "OFF": "off", "insecure": "insecure"} {
+		if c, err := Load("", []string{"millrace.console=" + text}); err != nil || c.String("millrace.console") != want {
+			t.Errorf("millrace.console=%s is not %s: %v", text, want, err)
+		}
+	}
+	for _, s := range Broker {
+		if slices.Contains(s.OneOf, "off") || slices.Contains(s.OneOf, "never") {
+			if _, err := Load("", []string{s.Name + "=false"}); err != nil {
+				t.Error(err)
+			}
 		}
 	}
 }

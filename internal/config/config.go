@@ -91,8 +91,11 @@ type Setting struct {
 	Most    int64
 	OneOf   []string
 	AnyCase bool // OneOf ignores upper and lower case
-	Update  Mode
-	Topic   string // broker settings: the topic setting that takes its default from here
+	// True and False are the values for which "true" and "false" stand in a String that turns
+	// something on or off. YAML reads on and off as these words.
+	True, False string
+	Update      Mode
+	Topic       string // broker settings: the topic setting that takes its default from here
 	// Synonyms are the broker settings that give a topic setting its default, in order of precedence.
 	Synonyms  []Synonym
 	Sensitive bool // never shown

@@ -206,6 +206,7 @@ func (l *loader) put(name, text, where string) {
 		l.putUnknown(name, text, where)
 		return
 	}
+	text = l.fromBoolean(s, text)
 	if err := s.check(text); err != nil {
 		if before, _, found := strings.Cut(text, " #"); found && s.check(before) == nil {
 			err = fmt.Errorf("%w; put the comment on a line of its own", err)
@@ -220,6 +221,24 @@ func (l *loader) put(name, text, where string) {
 		text = near
 	}
 	l.set[name] = value{text, where, StaticBroker}
+}
+
+// fromBoolean returns the value for which true or false stands in a setting, or else the text.
+// The words on and off count as these two, in either case.
+func (l *loader) fromBoolean(s *Setting, text string) string {
+	if s.True == "" {
+		return text
+	}
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "true", "on":
+		if s.Name == adminListener && l.container {
+			return inContainer[adminListener]
+		}
+		return s.True
+	case "false", "off":
+		return s.False
+	}
+	return text
 }
 
 // warnSuspicious warns about a valid value that is probably a mistake.
