@@ -68,7 +68,7 @@ func BootstrapServers(set map[string]string) []string {
 func ClientLogin(mechanism string) (*sasl.JAAS, error) {
 	e := newEnvironment("", os.Environ())
 	if path := e.jaasPath(); path != "" {
-		return e.jaasLogin(path, mechanism, "KafkaClient")
+		return e.jaasLogin(path, func(f sasl.JAASFile) (*sasl.JAAS, error) { return f.ClientLogin(mechanism) })
 	}
 	return nil, nil
 }

@@ -48,8 +48,8 @@ var systemProperty = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`\$\{[^}]+\}`)
 })
 
-// jaasLogin returns the login module for a mechanism from a JAAS file. Errors name the file.
-func (e environment) jaasLogin(path, mechanism string, sections ...string) (*sasl.JAAS, error) {
+// jaasLogin returns the login module that choose takes from a JAAS file. Errors name the file.
+func (e environment) jaasLogin(path string, choose func(sasl.JAASFile) (*sasl.JAAS, error)) (*sasl.JAAS, error) {
 	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func (e environment) jaasLogin(path, mechanism string, sections ...string) (*sas
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	login, err := file.Login(mechanism, sections...)
+	login, err := choose(file)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -88,7 +88,9 @@ func (l *loader) readJAASFile(path string) {
 			if scope.Prefixed(jaasLine) {
 				continue
 			}
-			login, err := l.env.jaasLogin(path, m, strings.ToLower(one.Name)+".KafkaServer", "KafkaServer")
+			login, err := l.env.jaasLogin(path, func(f sasl.JAASFile) (*sasl.JAAS, error) {
+				return f.Login(m, strings.ToLower(one.Name)+".KafkaServer", "KafkaServer")
+			})
 			switch {
 			case err == nil:
 				l.set[scope.key(jaasLine)] = value{login.Line(), path, Default}

@@ -215,7 +215,7 @@ func (s *Security) fromProperties(set map[string]string) error {
 	if line := set["sasl.jaas.config"]; line != "" {
 		login, err := sasl.ParseJAAS(line)
 		if err == nil {
-			err = login.Check(s.mechanism)
+			err = login.CheckClient(s.mechanism)
 		}
 		if err != nil {
 			return fmt.Errorf("sasl.jaas.config: %w", err)

@@ -276,3 +276,16 @@ func (l *JAAS) Check(mechanism string) error {
 	}
 	return fmt.Errorf("the login module %s does not belong to %s; write: %s", l.Module, mechanism, Example(mechanism))
 }
+
+// CheckClient is Check for a client. The modules of PLAIN and of SCRAM both only pass on a user
+// and a password, so a client may use either one for both mechanisms.
+func (l *JAAS) CheckClient(mechanism string) error {
+	if module := modules[l.Module]; hasPassword(mechanism) && (module == plainModule || module == scramModule) {
+		return nil
+	}
+	return l.Check(mechanism)
+}
+
+func hasPassword(mechanism string) bool {
+	return mechanism == Plain || mechanism == ScramSHA256 || mechanism == ScramSHA512
+}

@@ -100,6 +100,22 @@ func (f JAASFile) Login(mechanism string, sections ...string) (*JAAS, error) {
 	return nil, fmt.Errorf("it has no section %s", strings.Join(sections, " or "))
 }
 
+// ClientLogin is Login for the section KafkaClient. If no module belongs to the mechanism, the first
+// one that passes CheckClient counts.
+func (f JAASFile) ClientLogin(mechanism string) (*JAAS, error) {
+	const section = "KafkaClient"
+	login, err := f.Login(mechanism, section)
+	if err == nil {
+		return login, nil
+	}
+	for _, module := range f[section] {
+		if module.CheckClient(mechanism) == nil {
+			return &JAAS{Module: module.Module, Options: slices.Clone(module.Options)}, nil
+		}
+	}
+	return nil, err
+}
+
 // PlainLogin returns a login module for PLAIN with these options.
 func PlainLogin(options ...Option) *JAAS {
 	return &JAAS{Module: "org.apache.kafka.common.security.plain.PlainLoginModule", Options: options}
