@@ -211,6 +211,9 @@ func (cl *Cluster) offsets(ctx context.Context, at int64, all Partitions[Bounds]
 // offsetsOf sends ListOffsets to one leader.
 func (cl *Cluster) offsetsOf(ctx context.Context, leader int32, at int64, asked Partitions[bool]) (*kmsg.ListOffsetsResponse, error) {
 	request := kmsg.NewPtrListOffsetsRequest()
+	if cl.ReadCommitted {
+		request.IsolationLevel = 1
+	}
 	request.TimeoutMillis = int32(min(cl.Timeout, time.Hour).Milliseconds())
 	for topic, ofTopic := range asked {
 		one := kmsg.NewListOffsetsRequestTopic()

@@ -158,6 +158,8 @@ type Cluster struct {
 	Raw      *kgo.Client
 	Timeout  time.Duration
 	security *Security // nil: neither TLS nor a login
+	// ReadCommitted makes Bounds and Resolve end at the last stable offset of each partition.
+	ReadCommitted bool
 }
 
 // Dial connects for commands that show or change a cluster.
@@ -168,7 +170,7 @@ func (f *Flags) Dial(ctx context.Context, options ...kgo.Opt) (*Cluster, error) 
 	}
 	admin := kadm.NewClient(client)
 	admin.SetTimeoutMillis(int32(min(f.Timeout, time.Hour).Milliseconds()))
-	return &Cluster{admin, client, f.Timeout, f.Secured}, nil
+	return &Cluster{Client: admin, Raw: client, Timeout: f.Timeout, security: f.Secured}, nil
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start

@@ -2,6 +2,7 @@ package recordcmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,9 +30,25 @@ type consumeFlags struct {
 	offset, group string
 	protocol      string // of the group: classic, consumer or share
 	offsetGiven   bool
+	isolation     string // of the flag; empty if it is not given
+	committed     bool   // read_committed, by the flag or by the file of --command-config
 	exit          bool
 	count         int64
 	partitions    []int32
+}
+
+// The values of --isolation-level.
+const (
+	readUncommitted = "read_uncommitted"
+	readCommitted   = "read_committed"
+)
+
+// isolationLevel returns the level for fetches.
+func (f *consumeFlags) isolationLevel() kgo.IsolationLevel {
+	if f.committed {
+		return kgo.ReadCommitted()
+	}
+	return kgo.ReadUncommitted()
 }
 
 // NewConsume returns the command consume.
@@ -53,6 +70,10 @@ PROTOCOL is classic, consumer (the broker assigns the partitions) or share (a qu
 new one is classic. In a share group each record goes to one member, and is acknowledged after it was printed. There -e stops when the
 whole group has reached the current end. Records that were fetched beyond -n are released, which counts as a delivery.
 
+By default the command also prints the records of open and of aborted transactions, as Kafka's consumers do. With --isolation-level
+read_committed it leaves out aborted records, and waits at the first record of an open transaction; -e stops there. Without the flag,
+isolation.level in the file of --command-config applies. A share group has its own setting, share.isolation.level.
+
 FORMAT is that of franz-go and rpk: %t topic, %p partition, %o offset, %k key, %v value, %d timestamp, %h{%k=%v } headers, \n newline. With
 the prefix kcat:, as in "kcat:%s", it is that of kcat. -J prints the JSON of kcat, one document on a line. There U+FFFD replaces bytes that
 are not UTF-8.`,
@@ -66,6 +87,7 @@ are not UTF-8.`,
 	c.Flags().StringVarP(&f.offset, "offset", "o", "start", "first position: start, end, N, -N, @TIME")
 	c.Flags().StringVarP(&f.group, "group", "g", "", "join this group")
 	c.Flags().StringVar(&f.protocol, "protocol", "", "with -g: classic, consumer or share")
+	c.Flags().StringVar(&f.isolation, "isolation-level", "", "read_uncommitted (the default) or read_committed")
 	c.Flags().BoolVarP(&f.exit, "exit", "e", false, "stop at the current end of the topic")
 	c.Flags().Int64VarP(&f.count, "count", "n", 0, "stop after this number of records; 0 means no limit")
 	c.Flags().Int32SliceVarP(&f.partitions, "partitions", "p", nil, "only these partitions")
@@ -74,6 +96,7 @@ are not UTF-8.`,
 	cli.CompleteFlag(c, "offset", cli.CompleteOneOf("start", "end", "-10", "@-1h"))
 	cli.CompleteFlag(c, "group", client.Complete(groupinfo.EveryGroup))
 	cli.CompleteFlag(c, "protocol", cli.CompleteOneOf(protocols...))
+	cli.CompleteFlag(c, "isolation-level", cli.CompleteOneOf(readUncommitted, readCommitted))
 	cli.CompleteFlag(c, "count", cli.CompleteNothing)
 	cli.CompleteFlag(c, "partitions", cli.CompleteNothing)
 	cli.CompleteFlag(c, "format", cli.CompleteNothing)
@@ -107,6 +130,14 @@ are not UTF-8.`,
 		if f.count < 0 {
 			return cli.Usage(c, fmt.Errorf("-n %d: expected 0 or more", f.count))
 		}
+		others, err := flags.Security.OtherSettings()
+		if err != nil {
+			return err
+		}
+		level := cmp.Or(f.isolation, others["isolation.level"], readUncommitted)
+		if f.committed = strings.EqualFold(level, readCommitted); !f.committed && !strings.EqualFold(level, readUncommitted) {
+			return cli.Usage(c, fmt.Errorf("isolation level %q: expected %s or %s", level, readUncommitted, readCommitted))
+		}
 		out := bufio.NewWriterSize(os.Stdout, 64<<10)
 		f.Several = len(topics) > 1
 		write, err := f.Writer(out)
@@ -138,6 +169,7 @@ func (f *consumeFlags) consume(ctx context.Context, flags *client.Flags, topics 
 	if f.protocol == groupinfo.Share {
 		return r.consumeShare(ctx, flags, options)
 	}
+	options = append(options, kgo.FetchIsolationLevel(f.isolationLevel()))
 	options = append(options, kgo.KeepControlRecords()) // a control record can be the last record of a partition
 	if f.group == "" {
 		// An offset out of range is an error, and the client must not continue at another offset.
@@ -150,6 +182,7 @@ func (f *consumeFlags) consume(ctx context.Context, flags *client.Flags, topics 
 		return err
 	}
 	defer disconnect()
+	r.cluster.ReadCommitted = f.committed
 	var found []kadm.TopicDetail
 	for _, topic := range topics {
 		t, err := r.cluster.FindTopic(ctx, topic)

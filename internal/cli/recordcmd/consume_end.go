@@ -15,8 +15,8 @@ import (
 )
 
 // skipEmptyEnds stops waiting for partitions without further records before their end. Compaction
-// can remove the last records, and the client skips such gaps silently. So this function asks the
-// leaders for the next records.
+// can remove the last records, or they were aborted, and the client skips both silently. So this
+// function asks the leaders for the next records.
 //
 // A leader that does not answer is asked again after the next wait. If a leader cannot read its
 // disk for the whole timeout, the command ends with an error, because the client would retry
@@ -85,6 +85,9 @@ func (r *reading) nothingBetween(ctx context.Context, topicID [16]byte, partitio
 	for next < end {
 		request := kmsg.NewPtrFetchRequest()
 		request.MaxBytes, request.MinBytes = enough, 0
+		if r.flags.committed {
+			request.IsolationLevel = 1
+		}
 		topic := kmsg.NewFetchRequestTopic()
 		topic.Topic, topic.TopicID = partition.topic, topicID
 		one := kmsg.NewFetchRequestTopicPartition()
@@ -96,13 +99,14 @@ func (r *reading) nothingBetween(ctx context.Context, topicID [16]byte, partitio
 			return false, err
 		}
 		answer := &response.Topics[0].Partitions[0]
-		if err := kerr.ErrorForCode(answer.ErrorCode); err != nil || answer.HighWatermark < end {
+		if err := kerr.ErrorForCode(answer.ErrorCode); err != nil || answer.HighWatermark < end || r.flags.committed && answer.LastStableOffset < end {
 			return false, err
 		}
 		if len(answer.RecordBatches) == 0 {
 			return true, nil
 		}
-		fetched, after := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Offset: next, Topic: partition.topic, Partition: partition.number}, answer, kgo.DefaultDecompressor(), nil)
+		options := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, IsolationLevel: r.flags.isolationLevel(), Offset: next, Topic: partition.topic, Partition: partition.number}
+		fetched, after := kgo.ProcessFetchPartition(options, answer, kgo.DefaultDecompressor(), nil)
 		if fetched.Err != nil || after <= next {
 			return false, fetched.Err
 		}
