@@ -382,10 +382,13 @@ func idleGroups(ctx context.Context, cl *client.Cluster) (map[string]int64, erro
 	if err != nil {
 		return nil, err
 	}
+	timer := groupinfo.NewTimer(cl)
+	defer timer.Close()
+	_ = timer.Add(ctx, groups) // without ages, markers and aborted records count as unread
 	idle := map[string]int64{}
 	for _, g := range groups {
-		if len(g.Members) == 0 && g.Lag != nil && *g.Lag > 0 {
-			idle[g.Name] = *g.Lag
+		if unread, _ := groupinfo.SumUnread(g.Partitions); len(g.Members) == 0 && unread != nil && *unread > 0 {
+			idle[g.Name] = *unread
 		}
 	}
 	return idle, nil
