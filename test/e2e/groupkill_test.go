@@ -176,14 +176,17 @@ func (f *groupsUnderFire) consume(which int, life func() time.Duration) {
 		cl := f.client(kgo.ConsumerGroup(fireGroups[which]), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(), kgo.SessionTimeout(6*time.Second),
 			kgo.RebalanceTimeout(2*time.Second), kgo.HeartbeatInterval(200*time.Millisecond), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.BlockRebalanceOnPoll())
 		end := time.Now().Add(life())
-		for !f.stopped() && (life() == 0 || time.Now().Before(end)) {
+		for uncommitted := 0; !f.stopped() && (life() == 0 || time.Now().Before(end)); {
 			ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-			records := cl.PollRecords(ctx, 100).Records()
+			uncommitted += cl.PollRecords(ctx, 100).NumRecords()
 			cancel()
-			if len(records) > 0 {
+			// A failed commit is repeated, because perhaps no record follows in its partition. The
+			// client leaves out the partitions that the member has lost meanwhile.
+			if uncommitted > 0 {
 				ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-				if err := cl.CommitRecords(ctx, records...); err == nil {
-					f.consumed[which].Add(int64(len(records)))
+				if err := cl.CommitUncommittedOffsets(ctx); err == nil {
+					f.consumed[which].Add(int64(uncommitted))
+					uncommitted = 0
 				}
 				cancel()
 			}
