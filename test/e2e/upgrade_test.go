@@ -64,7 +64,7 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 // the producer is lost, and the cluster keeps its defaults.
 func TestUpgradeNodeByNode(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{binary.FirstRelease, binary.SecondRelease} {
+	for _, release := range []string{binary.FirstRelease, binary.SecondRelease, binary.ThirdRelease} {
 		t.Run(release[:7], func(t *testing.T) { upgradeNodeByNode(t, release) })
 	}
 }
@@ -78,6 +78,10 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	c.start(0, 1, 2)
 	client := c.client()
 	admin := kadm.NewClient(client)
+	oldReplicas, oldLeast := 1, "1"
+	if release == binary.ThirdRelease {
+		oldReplicas, oldLeast = 3, "2"
+	}
 	two := "2"
 	createTopic(t, admin, 3, 3, map[string]*string{"min.insync.replicas": &two}, "t")
 	c.ready(admin, "t")
@@ -151,14 +155,14 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	c.start(stays)
 	c.becomes(admin, "stale", "both replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 2 })
 
-	if release == binary.SecondRelease {
+	if release != binary.FirstRelease {
 		wait.ForNoError(t, "a transaction in a cluster of both releases", func() error { return c.transact("stale") })
 	} else if err := c.transact("stale"); err == nil {
 		t.Error("a transaction was committed although a node of the old release cannot take part")
 	}
 	restart(stays, millrace)
 	wait.ForNoError(t, "a transaction after the upgrade of all nodes", func() error { return c.transact("stale") })
-	if replicas, least := c.defaults(admin, "later"); replicas != 1 || least != "1" {
+	if replicas, least := c.defaults(admin, "later"); replicas != oldReplicas || least != oldLeast {
 		t.Errorf("after the upgrade a new topic has %d replicas and min.insync.replicas=%s", replicas, least)
 	}
 	s.end()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/millrace/millrace/internal/testing/binary"
@@ -23,7 +24,17 @@ import (
 // quotas. That holds also without the index files, which that release took for empty.
 func TestDataOfTheSecondRelease(t *testing.T) {
 	t.Parallel()
-	old := releaseBinary(t, binary.SecondRelease)
+	openDataOf(t, binary.SecondRelease)
+}
+
+// The third release adds consumer groups of KIP-848 and share groups.
+func TestDataOfTheThirdRelease(t *testing.T) {
+	t.Parallel()
+	openDataOf(t, binary.ThirdRelease)
+}
+
+func openDataOf(t *testing.T, release string) {
+	old := releaseBinary(t, release)
 	for _, c := range []struct {
 		name    string
 		end     func(*broker)
@@ -42,7 +53,11 @@ func TestDataOfTheSecondRelease(t *testing.T) {
 			b.launch()
 			b.await()
 			want := fillEverything(t, b, dir)
-			settings := securitySettings(t, b)
+			settings, newGroups := securitySettings(t, b), ""
+			if release == binary.ThirdRelease {
+				fillNewGroups(t, b)
+				newGroups = newGroupOffsets(t, b)
+			}
 			c.end(b)
 			if c.removed != "" {
 				removeAll(t, filepath.Join(dir, "t-0", c.removed))
@@ -65,6 +80,11 @@ func TestDataOfTheSecondRelease(t *testing.T) {
 			}
 			if got := securitySettings(t, b); got != settings {
 				t.Errorf("users, ACLs and quotas:\n%s\nwant\n%s", got, settings)
+			}
+			if release == binary.ThirdRelease {
+				if got := newGroupOffsets(t, b); got != newGroups {
+					t.Errorf("the new groups are at %s, want %s", got, newGroups)
+				}
 			}
 			// The open transaction hides the last record until a new producer with its id aborts it.
 			endTransaction(t, b.client(kgo.TransactionalID("open")), "after", kgo.TryCommit)
@@ -152,6 +172,54 @@ func fillEverything(t *testing.T, b *broker, dir string) (values []string) {
 	beginTransaction(t, b.client(kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute)), "open")
 	wide(&kgo.Record{Topic: "t", Value: []byte("behind the open transaction")})
 	return values
+}
+
+// fillNewGroups lets a consumer group of KIP-848 commit an offset, and gives a share group a start.
+func fillNewGroups(t *testing.T, b *broker) {
+	t.Helper()
+	member := b.client(kgo.ConsumerGroup("modern"), kgo.ServerSideBalancer(), kgo.ConsumeTopics("wide"), kgo.DisableAutoCommit())
+	defer member.Close()
+	if err := member.CommitRecords(bounded(t), member.PollRecords(bounded(t), 3).Records()...); err != nil {
+		t.Fatal(err)
+	}
+	start := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "queue", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: "t",
+		Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 2}}}}}
+	wait.ForNoError(t, "the start of the share group", func() error {
+		r, err := start.RequestWith(bounded(t), member)
+		return errorUnless(err == nil && r.ErrorCode == 0 && r.Topics[0].Partitions[0].ErrorCode == 0, "%+v, %v", r, err)
+	})
+}
+
+// newGroupOffsets returns the kinds and the offsets of the groups of fillNewGroups.
+func newGroupOffsets(t *testing.T, b *broker) string {
+	t.Helper()
+	client := b.client()
+	committed, err := kadm.NewClient(client).FetchOffsets(bounded(t), "modern")
+	if err != nil || len(committed) == 0 {
+		t.Fatal(committed, err)
+	}
+	kinds := map[string]string{}
+	var start int64
+	wait.ForNoError(t, "the coordinators", func() error {
+		groups, err := kmsg.NewPtrListGroupsRequest().RequestWith(bounded(t), client)
+		if err != nil || groups.ErrorCode != 0 {
+			return fmt.Errorf("%+v, %v", groups, err)
+		}
+		for _, g := range groups.Groups {
+			kinds[g.Group] = strings.ToLower(g.GroupType)
+		}
+		r, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "queue",
+			Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}}}}}).RequestWith(bounded(t), client)
+		if err != nil || r.Groups[0].ErrorCode != 0 || r.Groups[0].Topics[0].Partitions[0].ErrorCode != 0 {
+			return fmt.Errorf("%+v, %v", r, err)
+		}
+		start = r.Groups[0].Topics[0].Partitions[0].StartOffset
+		return nil
+	})
+	if kinds["modern"] != "consumer" || kinds["queue"] != "share" || start != 2 {
+		t.Errorf("the groups are %v, and the share group starts at %d", kinds, start)
+	}
+	return fmt.Sprint(committed.Sorted())
 }
 
 // securitySettings returns the users, ACLs and quotas as the commands list them.
