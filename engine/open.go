@@ -19,6 +19,7 @@ type listing struct {
 	snapshots []int64        // offsets of Kafka's producer snapshots
 	sidecars  []int64        // offsets of our producer files
 	sums      abortSums      // contents of millrace-aborts
+	hasEpochs bool           // there is a leader-epoch-checkpoint
 }
 
 // list reads the folder of the log. It also completes or removes files that a crash, a deletion or
@@ -56,6 +57,8 @@ func (l *Log) list() (ls listing, err error) {
 			ls.snapshots = append(ls.snapshots, offset)
 		} else if offset, ok := parseOffsetName(name, producersSuffix); ok {
 			ls.sidecars = append(ls.sidecars, offset)
+		} else if name == epochsName {
+			ls.hasEpochs = true
 		} else if name == AbortSumsName {
 			b, _ := readFile(l.dir.fs, l.path(name)) // without the sums, the batches are read
 			ls.sums = parseAbortSums(b)
@@ -295,6 +298,9 @@ func (l *Log) create() (*opened, error) {
 	if len(ls.bases) > 0 {
 		return l.adopt()
 	}
+	if err := l.dropLeftState(ls); err != nil {
+		return nil, err
+	}
 	if err := l.writeMetadata(); err != nil {
 		return nil, err
 	}
@@ -305,7 +311,6 @@ func (l *Log) create() (*opened, error) {
 	}
 	o := l.newOpened()
 	o.add(s, txnIndex{})
-	o.sums.list = ls.sums
 	o.rootDirty = true // the first flush of the segment also syncs the name of the folder
 	return o, nil
 }

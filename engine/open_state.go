@@ -102,8 +102,8 @@ func (o *opened) replay(b record.Batch) {
 func (l *Log) checkState(o *opened, from int64, cached bool) error {
 	for i, s := range o.segments {
 		next := l.nextBase(o, i)
-		if next <= from && i+1 < len(o.segments) {
-			continue // the last index may have entries of records that were cut
+		if next <= from && i+1 < len(o.segments) && !o.txns[i].isCut {
+			continue // the last index and that of a cut segment may have entries of removed records
 		}
 		t, rebuilt, err := l.readTxn(o, i)
 		if err != nil {
@@ -152,6 +152,9 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 		if errors.Is(err, errNoBatch) && i == 1 {
 			return l.rebuildEpochs(o) // the log ends with a gap, so no batch confirms the checkpoint
 		}
+		if isGap := errors.Is(err, errNoBatch) || err == nil && h.BaseOffset() >= offset; isGap && !o.epochFitsBeforeGap(first, offset-1) {
+			return l.rebuildEpochs(o)
+		}
 		if errors.Is(err, errNoBatch) || i >= 2 && errors.As(err, &corrupt) {
 			continue // only reads of the damaged part fail
 		}
@@ -167,6 +170,22 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 		}
 	}
 	return nil
+}
+
+// epochFitsBeforeGap reports whether the last batch between first and the missing offset gap has the
+// epoch that o.epochs names. It finds that batch by bisection. A batch that cannot be read fits.
+func (o *opened) epochFitsBeforeGap(first, gap int64) bool {
+	fits := true
+	for low, high := first, gap; low < high; {
+		middle := low + (high-low)/2
+		h, err := headerAt(o.segments, middle)
+		if err != nil || h.BaseOffset() > gap {
+			high = middle
+			continue
+		}
+		low, fits = h.NextOffset(), h.LeaderEpoch() < 0 || o.epochs.At(h.LastOffset()) == h.LeaderEpoch()
+	}
+	return fits
 }
 
 // hasEpoch reports whether the batch at offset has a leader epoch. Entries of formats 0 and 1 have

@@ -3,10 +3,10 @@ package engine
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"math"
 	"slices"
 
-	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/segment"
 )
 
@@ -53,19 +53,15 @@ func (l *Log) reset(o *opened, offset int64) error {
 			return err
 		}
 	}
-	t, err := index.OpenTxn(l.dir.fs, l.path(offsetName(offset, txnIndexSuffix)))
+	// The state goes first, because a start would take it for that of the new segment.
+	if err := l.dropAllState(o); err != nil {
+		return err
+	}
+	t, err := l.newTxn(offset)
 	if err != nil {
 		return err
 	}
-	t.TruncateTo(0)
 	s, err := segment.Create(l.path(""), offset, l.segmentOptions())
-	if err != nil {
-		return err
-	}
-	l.tableMu.Lock()
-	_, err = l.dropState(o, math.MaxInt64, math.MaxInt64)
-	err = errors.Join(err, l.dropSumsAbove(o, 0))
-	l.tableMu.Unlock()
 	if err != nil {
 		return err
 	}
@@ -89,6 +85,31 @@ func (l *Log) reset(o *opened, offset int64) error {
 	l.mu.Unlock()
 	l.measured.Store(nil)
 	return nil
+}
+
+// dropAllState removes the files with producers, leader epochs and sums from a folder without
+// segments. The removal is not durable yet.
+func (l *Log) dropAllState(o *opened) error {
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
+	_, err := l.dropState(o, math.MaxInt64, math.MaxInt64)
+	return errors.Join(err, l.dropSumsAbove(o, 0), l.unlink(epochsName))
+}
+
+// dropLeftState durably removes the state that an interrupted ResetTo has left in a folder without
+// segments.
+func (l *Log) dropLeftState(ls listing) error {
+	if !ls.hasEpochs && len(ls.snapshots)+len(ls.sidecars)+len(ls.txns)+len(ls.sums) == 0 {
+		return nil
+	}
+	err := l.dropAllState(&opened{snapshots: ls.snapshots, sidecars: ls.sidecars, sums: savedSums{list: ls.sums}})
+	for _, base := range slices.Sorted(maps.Keys(ls.txns)) {
+		err = errors.Join(err, l.unlink(offsetName(base, txnIndexSuffix)))
+	}
+	if err != nil {
+		return err
+	}
+	return l.dir.fs.SyncDir(l.path(""))
 }
 
 // Renew replaces a damaged log by an empty one. It is for a follower whose leader has all the

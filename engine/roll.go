@@ -104,17 +104,7 @@ func (l *Log) roll() (*rolled, error) {
 
 	// After kill -9 no segment may follow one that lacks batches. An error takes the log offline.
 	_ = last.WriteOut()
-	t, err := index.OpenTxn(l.dir.fs, l.path(offsetName(base, txnIndexSuffix)))
-	if err == nil {
-		t.TruncateTo(0)
-	}
-	s, err := l.takeSpare(o, base)
-	if errors.Is(err, ErrDiskFull) {
-		// Retention can delete the old segment only if there is a new one.
-		if s, err = segment.CreateEmpty(l.path(""), base, l.segmentOptions()); err != nil {
-			err = l.fail(err)
-		}
-	}
+	s, t, err := l.nextSegment(o, base)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o.rolling = false
@@ -131,6 +121,22 @@ func (l *Log) roll() (*rolled, error) {
 	r.bases = o.bases()
 	l.view.Store(&view{o.segments})
 	return r, nil
+}
+
+// nextSegment makes the segment that begins at base, and its transaction index.
+func (l *Log) nextSegment(o *opened, base int64) (*segment.Segment, *index.Txn, error) {
+	t, err := l.newTxn(base)
+	if err != nil {
+		return nil, nil, l.fail(err)
+	}
+	s, err := l.takeSpare(o, base)
+	if errors.Is(err, ErrDiskFull) {
+		// Retention can delete the old segment only if there is a new one.
+		if s, err = segment.CreateEmpty(l.path(""), base, l.segmentOptions()); err != nil {
+			err = l.fail(err)
+		}
+	}
+	return s, t, err
 }
 
 // ageOf finds the time from which the age of the active segment counts. It is the timestamp of its
@@ -184,24 +190,31 @@ func (l *Log) takeSpare(o *opened, base int64) (*segment.Segment, error) {
 // afterRoll writes the producers at the time of the roll to files. It also makes the finished
 // segment durable, in every durability mode.
 func (l *Log) afterRoll(r *rolled) {
-	l.tableMu.Lock()
-	l.mu.Lock()
-	current := l.mu.o == r.o // the log was not closed or removed meanwhile
-	txns := txnsOf(r.o.txns)
-	l.mu.Unlock()
-	var err error
-	if current {
-		if err = l.saveAfterRoll(r, txns); err != nil {
-			err = l.fail(err)
-		}
-	}
-	l.tableMu.Unlock()
+	err := l.saveAfterRollIfCurrent(r)
 	if err == nil || errors.Is(err, ErrDiskFull) {
 		_, err = l.Flush()
 	}
 	if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrOffline) {
 		l.dir.o.Log.Error("writing files after a roll failed", "topic", l.topic, "partition", l.partition, "err", err)
 	}
+}
+
+// saveAfterRollIfCurrent calls saveAfterRoll, unless the log was closed, removed or cut since the
+// roll.
+func (l *Log) saveAfterRollIfCurrent(r *rolled) error {
+	l.tableMu.Lock()
+	defer l.tableMu.Unlock()
+	l.mu.Lock()
+	current := l.mu.o == r.o && !r.o.isCut
+	txns := txnsOf(r.o.txns)
+	l.mu.Unlock()
+	if !current {
+		return nil
+	}
+	if err := l.saveAfterRoll(r, txns); err != nil {
+		return l.fail(err)
+	}
+	return nil
 }
 
 // saveAfterRoll writes the aborted transactions before the producers, because a start does not

@@ -58,6 +58,9 @@ func (l *Log) endCut(o *opened) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o.isCut = false
+	l.dir.mu.Lock()
+	defer l.dir.mu.Unlock()
+	l.dir.mu.kafkaChanged = true // the checkpoints replace the marks if the table is lost
 }
 
 // markBeforeCut returns an offset that the files reach at each step of a truncation. If a gap precedes
@@ -91,7 +94,7 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 	r := &l.record
 	r.durable, r.written = min(r.durable, mark), min(r.written, mark)
 	r.through, r.snapshot = -1, -1 // a start must look for the newest usable file
-	r.logStart = min(r.logStart, offset)
+	r.logStart, r.highWatermark = min(r.logStart, offset), min(r.highWatermark, offset)
 	r.clean = false
 	l.notedEnd = -1
 	l.mu.Lock()
@@ -138,7 +141,7 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 				// Compaction has removed the offsets before the cut. Only the base offset of a new
 				// segment can tell the end of the log.
 				last.Seal()
-				cut = last
+				cut, txns[keep-1].isCut = last, true
 			}
 		}
 	}

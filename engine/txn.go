@@ -172,6 +172,9 @@ func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) 
 	if err == nil {
 		err = checkAborted(t.All(), base)
 	}
+	if err == nil && i+1 < len(o.segments) {
+		return t, false, dropEntriesFrom(t, o.segments[i+1].Base())
+	}
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return t, false, nil
 	}
@@ -187,6 +190,29 @@ func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) 
 	}
 	t.ReplaceBelow(math.MaxInt64, entries)
 	return t, true, err
+}
+
+// dropEntriesFrom durably removes the entries whose markers lie at or above end. A truncation has
+// removed these markers, and readers would drop the committed records that now have their offsets.
+func dropEntriesFrom(t *index.Txn, end int64) error {
+	if searchAborted(t.All(), end) == len(t.All()) {
+		return nil
+	}
+	t.TruncateTo(end)
+	return unlessFull(t.Flush(true))
+}
+
+// newTxn returns the empty index for a segment that is about to be created. It removes the file that
+// an interrupted deletion of an earlier segment with this base offset may have left.
+func (l *Log) newTxn(base int64) (*index.Txn, error) {
+	name := offsetName(base, txnIndexSuffix)
+	_, err := l.dir.fs.Stat(l.path(name))
+	if err == nil {
+		err = l.unlink(name)
+	} else if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return index.NewTxn(l.dir.fs, l.path(name)), err
 }
 
 // checkAborted rejects impossible entries, such as the zeros that may follow the last synced entry

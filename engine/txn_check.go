@@ -31,6 +31,7 @@ type txnIndex struct {
 	unchecked bool
 	mismatch  bool // the index does not match sum, so its entries below checkTo may be wrong
 	inMemory  bool // the index was rebuilt, and its file could not be written yet
+	isCut     bool // a truncation has just cut the segment; see checkState
 	// wantCheck and wantReach are requests of readers to txnsJob.
 	wantCheck, wantReach bool
 	wantFrom             int64 // with wantCheck: the lowest offset that those readers need
