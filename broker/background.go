@@ -2,10 +2,13 @@ package broker
 
 import (
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/replica"
 )
@@ -14,9 +17,14 @@ import (
 // log.initial.task.delay.ms.
 const firstRetention = 30 * time.Second
 
+// restingTick is the time between two ticks of a single node that has neither clients nor work.
+const restingTick = observe.SampleEvery
+
 // runBackgroundTasks does the periodic work. Each second it updates recovery points, closes idle
 // files, looks for disks that do not answer, and drives the flight recorder and the samples of
 // lags. At each log.retention.check.interval.ms it runs retention.
+//
+// A single node without clients rests: it ticks less often until a client connects.
 func (n *Node) runBackgroundTasks() {
 	defer close(n.background.done)
 	tick := time.NewTicker(time.Second)
@@ -32,15 +40,21 @@ func (n *Node) runBackgroundTasks() {
 	defer ticks.Wait()
 	defer n.recorder.Stop()
 	var nextSample atomic.Int64 // on the clock of recorder.Now
+	var wake <-chan struct{}    // nil unless the node rests
+	alone := n.config.Voters() == nil
 	for {
 		var asked chan struct{}
+		clients := false
 		select {
 		case <-n.background.stop:
 			return
 		case <-tick.C:
+		case <-wake:
+			clients = true
 		case asked = <-n.background.now:
 			ticks.Wait()
 		}
+		clients = n.hadClients() || clients
 		for i, d := range n.all {
 			if ticking[i].Swap(true) {
 				continue // the disk is slow, but the other directories do not wait for it
@@ -54,7 +68,9 @@ func (n *Node) runBackgroundTasks() {
 			ticks.Wait()
 			close(asked)
 		}
-		n.recorder.Tick()
+		if n.recorder.Tick(); !clients {
+			n.recorder.ClientsGone()
+		}
 		if now := recorder.Now(); now >= nextSample.Load() {
 			nextSample.Store(math.MaxInt64)
 			n.observer.run(func() { nextSample.Store(now + int64(n.sampleLags()-time.Second/2)) })
@@ -65,7 +81,41 @@ func (n *Node) runBackgroundTasks() {
 			due = now.Add(retention)
 			n.retain()
 		}
+		switch {
+		case alone && !clients && !n.disksNeedTicks():
+			wake = n.background.connected
+			tick.Reset(min(max(time.Until(due), time.Second), restingTick))
+		case wake != nil:
+			wake = nil
+			tick.Reset(time.Second)
+		}
 	}
+}
+
+// clientConnected ends the rest of the background tasks.
+func (n *Node) clientConnected() {
+	select {
+	case n.background.connected <- struct{}{}:
+	default:
+	}
+}
+
+// hadClients reports whether a client is connected, or has connected since the last call.
+func (n *Node) hadClients() bool {
+	select {
+	case <-n.background.connected:
+		return true
+	default:
+		return n.server.Stats().Connections > 0
+	}
+}
+
+// disksNeedTicks reports whether a log directory has work that cannot wait for restingTick.
+func (n *Node) disksNeedTicks() bool {
+	return slices.ContainsFunc(n.all, func(d *engine.Dir) bool {
+		_, syncing := d.Syncs() // the disk may have stalled
+		return syncing || d.NeedsTicks(n.now()+restingTick.Milliseconds())
+	})
 }
 
 // Tick does the work that is due each second now, such as the check for free space. It returns when
@@ -87,12 +137,9 @@ func (n *Node) retain() {
 			return false
 		default:
 		}
-		deleted, err := p.Retain(n.now())
-		switch {
-		case err != nil && !isWait(err) && !p.Log().Failed(): // a failed log is reported elsewhere
+		// The log reports its deletions, and its failure.
+		if _, err := p.Retain(n.now()); err != nil && !isWait(err) && !p.Log().Failed() && !n.stopping.Load() {
 			n.log.Error("retention has failed", "topic", p.Topic.Name, "partition", p.Index, "err", err)
-		case deleted > 0:
-			n.log.Info("retention deleted segments", "topic", p.Topic.Name, "partition", p.Index, "segments", deleted)
 		}
 		return true
 	})

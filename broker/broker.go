@@ -181,6 +181,8 @@ type Node struct {
 		stop chan struct{}
 		done chan struct{}
 		now  chan chan struct{} // requests of Tick
+		// connected has one value if a client has connected since the last tick.
+		connected chan struct{}
 	}
 	cleaner  *upkeep.Cleaner
 	scrubber *upkeep.Scrubber
@@ -242,6 +244,7 @@ func Start(o Options) (*Node, error) {
 	n.quotas.configure(o.Config)
 	n.sessions = newSessions(o.Config.Int("max.incremental.fetch.session.cache.slots"))
 	n.background.stop, n.background.done, n.background.now = make(chan struct{}), make(chan struct{}), make(chan chan struct{})
+	n.background.connected = make(chan struct{}, 1)
 	var err error
 	if n.listeners, err = login.Open(n.loginOptions()); err != nil {
 		return nil, err
@@ -434,7 +437,7 @@ func (n *Node) listenOptions() netio.Options {
 		Log:         n.log,
 		Fatal:       n.options.Fatal,
 	}
-	o.TLS = n.listeners.TLS
+	o.TLS, o.Accepted = n.listeners.TLS, n.clientConnected
 	o.Connections = func() int { return int(n.limits.connections.Load()) }
 	o.PerAddress, o.Throttle = n.connectionsFrom, n.limitConnection
 	o.PerListener = func(listener string) int { return n.config.ListenerLimit(listener, "max.connections") }

@@ -146,13 +146,19 @@ func (a *acceptor) run(l *listener) {
 			return
 		case err != nil:
 			a.survive(l, err)
+			s.resumeTicker() // it reports the suppressed log lines
 			continue
+		}
+		if accepted := s.options.Accepted; accepted != nil {
+			accepted()
 		}
 		if rate := s.options.PerSecond; rate != nil {
 			now := time.Now()
 			time.Sleep(max(a.pace.after(now, rate("")), l.pace.after(now, rate(l.name)))) // others wait in the kernel's queue
 		}
-		if !s.admit(l, nc) {
+		admitted := s.admit(l, nc)
+		s.resumeTicker() // after admit has counted the connection
+		if !admitted {
 			s.refused.Add(1)
 			_ = nc.Close() // the client has received nothing yet
 			s.closedOne(1)

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/base/sleep"
 )
 
-// engine is gnet's event loops. Only this file names gnet.
+// engine is gnet's event loops. Only this file and gnet_pool.go name gnet.
 //
 // It uses gnet.Client, which is gnet's engine without listeners. A gnet server would end without an
 // error when accept fails for lack of a descriptor, and close all its connections. So accept.go
@@ -67,6 +67,7 @@ func startEngine(s *Server) (*engine, error) {
 		return nil, fmt.Errorf("gnet: %w", err)
 	}
 	e.client = client
+	withGnetPool(func() {}) // gnet has opened the pool, and no connection may ever come
 	for _, l := range s.loops {
 		if err := e.attachLoop(l); err != nil {
 			s.stopping.Store(true)
@@ -168,7 +169,7 @@ var nowhereIP = net.IPv4zero.To4()
 
 // enroll gives an accepted connection to a loop. The result comes on the channel. On success the
 // loop owns a duplicate, and nc is closed.
-func (e *engine) enroll(c *Conn, nc *net.TCPConn) (<-chan enrolled, error) {
+func (e *engine) enroll(c *Conn, nc *net.TCPConn) (result <-chan enrolled, err error) {
 	for _, a := range []net.Addr{nc.LocalAddr(), nc.RemoteAddr()} {
 		if tcp, ok := a.(*net.TCPAddr); ok {
 			// Conn has the address. gnet's copy would keep the buffer of accept alive.
@@ -178,7 +179,10 @@ func (e *engine) enroll(c *Conn, nc *net.TCPConn) (<-chan enrolled, error) {
 			tcp.Zone = ""
 		}
 	}
-	return e.loops[c.loop.index].handle.Enroll(gnet.NewContext(context.Background(), c), nc)
+	withGnetPool(func() {
+		result, err = e.loops[c.loop.index].handle.Enroll(gnet.NewContext(context.Background(), c), nc)
+	})
+	return result, err
 }
 
 // stop ends the loops and waits for them. Their connections close.

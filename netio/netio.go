@@ -15,7 +15,7 @@
 // the loop, or on another goroutine in its place (see loop.go). Other goroutines reach a connection
 // through the inbox of its loop. Replies leave at the end of a pass, many in one system call.
 //
-// The event loops come from the library gnet, and only gnet.go imports it. With Options.Shared
+// The event loops come from the library gnet, and only gnet*.go import it. With Options.Shared
 // there is a goroutine for each connection instead (shared.go). gnet lacks four things that this
 // package adds: a signal when a socket is writable again (writable.go), a pause in reading
 // (gnet.go), answers to a client that has shut down its side (halfclose.go), and survival when
@@ -86,6 +86,8 @@ type Options struct {
 	// connection: nothing is read from it, and it is closed after that time or after a second. nil:
 	// no connection is refused.
 	Throttle func(from netip.Addr) time.Duration
+	// Accepted is called at each accept, and must not block. nil: no call.
+	Accepted func()
 	// TLS returns the configuration for the next connection of a listener. nil, also as a result: the
 	// connection is not encrypted.
 	TLS func(listener string) *tls.Config
@@ -271,6 +273,7 @@ type Server struct {
 	stopping atomic.Bool
 	fatal    sync.Once
 	stop     chan struct{} // ends the ticker
+	resume   chan struct{} // has one value if a connection has come since the ticker last paused
 	ticker   sync.WaitGroup
 
 	drain struct {
@@ -297,7 +300,7 @@ func Prepare(o Options, h Handler) (*Server, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	s := &Server{options: o, handler: h, log: o.Log, stop: make(chan struct{}), started: time.Now()}
+	s := &Server{options: o, handler: h, log: o.Log, stop: make(chan struct{}), resume: make(chan struct{}, 1), started: time.Now()}
 	s.noise.log = o.Log
 	s.loads = make(chan struct{}, maxLoads)
 	s.drain.done = make(chan struct{})

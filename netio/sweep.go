@@ -12,7 +12,7 @@ import (
 )
 
 // Idle and slow connections are found by a regular sweep over all, and not by a timer for each. The
-// number of sweeps is the clock.
+// number of sweeps is the clock. It stands still while the server has no connections.
 
 const (
 	// least bytes/s of a client that holds memory while others wait for some
@@ -43,14 +43,38 @@ func (s *Server) runTicker() {
 			return
 		case <-t.C:
 		}
+		// The count is read first. A connection that has closed by then has left its log line and its
+		// buffers for the steps below.
+		needed := s.open.Load() > 0
 		s.tick.Add(1)
 		s.noise.flush()
 		s.afterBurst()
 		for _, l := range s.loops {
-			if !l.idle.Load() && !l.sweeping.Swap(true) {
+			if l.idle.Load() {
+				continue
+			}
+			if needed = true; !l.sweeping.Swap(true) {
 				l.push(item{f: l.sweepFunc})
 			}
 		}
+		if needed || s.burst.moved > 0 {
+			continue
+		}
+		t.Stop()
+		select {
+		case <-s.stop:
+			return
+		case <-s.resume:
+			t.Reset(s.every)
+		}
+	}
+}
+
+// resumeTicker ends the current or the next pause of the ticker.
+func (s *Server) resumeTicker() {
+	select {
+	case s.resume <- struct{}{}:
+	default:
 	}
 }
 

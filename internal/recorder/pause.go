@@ -55,12 +55,19 @@ func (r *Recorder) watchPauses(now int64) {
 		w.appends, w.lastAppend = n, now
 	}
 	switch {
-	case w.appends == 0 || now-w.lastAppend > watchFor:
+	case w.appends == 0 || now-w.lastAppend >= watchFor:
 		w.stop()
 	case w.quit == nil:
 		w.quit, w.done = make(chan struct{}), make(chan struct{})
 		go r.sleepInSteps(w.quit, w.done)
 	}
+}
+
+// ClientsGone tells that no client is connected, so that a pause delays no request. The search for
+// pauses ends until producers write again. The goroutine that calls Tick calls it.
+func (r *Recorder) ClientsGone() {
+	r.watch.lastAppend = Now() - watchFor
+	r.watch.stop()
 }
 
 func (w *pauseWatch) stop() {

@@ -337,3 +337,18 @@ func BenchmarkRequest(b *testing.B) {
 		f.loop.Observe(&t)
 	}
 }
+
+func TestPausesAreNotWatchedWithoutClients(t *testing.T) {
+	f := newFixture()
+	defer f.Stop()
+	for range 2 {
+		f.record(Now(), 1, Trace{API: produce, Left: ms})
+		if f.Tick(); f.watch.quit == nil {
+			t.Error("pauses are not watched while a producer writes")
+		}
+		f.ClientsGone()
+		if f.Tick(); f.watch.quit != nil {
+			t.Error("pauses are watched after the clients have gone")
+		}
+	}
+}

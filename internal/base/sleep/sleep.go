@@ -57,6 +57,9 @@ func Reserve() {
 	}
 }
 
+// Reserved reports whether Reserve was called, and so whether the program owns its process.
+func Reserved() bool { return cores.Load() > 0 }
+
 // Cores returns how many goroutines should compute at the same time: GOMAXPROCS without the reserved
 // processors.
 func Cores() int {

@@ -1,0 +1,23 @@
+package broker
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
+)
+
+func TestRetentionLogsADeletionOnce(t *testing.T) {
+	t.Parallel()
+	clock, log := new(settableClock), new(logText)
+	n := tryStart(t, Options{DataDir: t.TempDir(), Now: clock.now, Log: slog.New(slog.NewTextHandler(log, nil))})
+	createTopic(t, n, "short", 1, "retention.ms", "3600000")
+	wantCode(t, dial(t, n).produce(produceRequest(9, -1, "short", wire.UUID{}, 0, stamped(t, record.None, clock.now()))).ErrorCode, wire.None)
+	clock.set(2 * time.Hour)
+	n.retain()
+	if lines := log.lines("segments", "deleted"); len(lines) != 1 {
+		t.Errorf("the lines about one deletion: %q", lines)
+	}
+}
