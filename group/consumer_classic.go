@@ -15,7 +15,8 @@ import (
 //	Heartbeat   REBALANCE_IN_PROGRESS when the member has a step to make
 //
 // The first member with the new protocol upgrades a classic group. The group is downgraded when the
-// last one has left.
+// last one has left, and the classic members have one epoch, which becomes the generation. A member
+// with another epoch would get ILLEGAL_GENERATION, and lose its partitions without a commit.
 
 // upgrade makes a consumer group of a classic group with members. They keep their partitions, and
 // their generation becomes their epoch.
@@ -65,7 +66,7 @@ func (s *Shard) upgrade(now int64, c *classicGroup) Refusal {
 	if !s.members.FitsGrowth(bytes) {
 		return noMemory
 	}
-	c.emitTombstones()
+	c.endClassic()
 	for _, m := range c.members {
 		m.answerJoin(refusedJoin(m.id, wire.RebalanceInProgress))
 		m.answerSync(&SyncResponse{Code: wire.RebalanceInProgress})
@@ -82,19 +83,32 @@ func (s *Shard) upgrade(now int64, c *classicGroup) Refusal {
 	return Refusal{}
 }
 
-// departed downgrades a group that has only classic members. They rebalance unless all are at their
-// targets. A group that does not fit the record of a classic group stays as it is.
-func (g *consumerGroup) departed(now int64) {
-	s := g.shard
-	if g.classics == 0 || g.classics < len(g.members) || s.options.NoDowngrade || len(g.members) > s.options.MaxSize {
+func (g *consumerGroup) departed(now int64) { g.downgrade(now, nil, true) }
+
+// mayDowngrade reports whether the group has only classic members, and may become a classic group.
+func (g *consumerGroup) mayDowngrade() bool {
+	o := &g.shard.options
+	return g.classics > 0 && g.classics == len(g.members) && !o.NoDowngrade && len(g.members) <= o.MaxSize
+}
+
+// downgrade makes a classic group of a group that has only classic members, unless that would fail
+// the next request of a member. The caller tries again after each JoinGroup and SyncGroup. joiner is
+// the member whose JoinGroup is not answered yet, or nil. The members rebalance if rebalance is set,
+// or if one is not at its target. A group that does not fit the record of a classic group stays as
+// it is.
+func (g *consumerGroup) downgrade(now int64, joiner *consumerMember, rebalance bool) {
+	if !g.mayDowngrade() {
 		return
 	}
-	protocol := g.commonProtocol(g.order[0].data.protocols)
-	v := &groupValue{ProtocolType: consumerProtocol, Generation: g.epoch, Protocol: wire.Str(protocol), Leader: wire.Str(g.order[0].id), StateSince: s.wall(now)}
-	if g.state() != Stable {
-		// The members have this generation, so they can still commit before they join again.
-		v.Generation = slices.MaxFunc(g.order, func(a, b *consumerMember) int { return int(a.epoch) - int(b.epoch) }).epoch
+	s, generation, protocol := g.shard, g.order[0].epoch, g.commonProtocol(g.order[0].data.protocols)
+	if slices.ContainsFunc(g.order, func(m *consumerMember) bool {
+		// A SyncGroup repeats the protocol that the member was told, which is its first one.
+		maySync := m != joiner && m.deadline.Planned()
+		return m.epoch != generation || maySync && m.data.protocols[0].Name != protocol
+	}) {
+		return
 	}
+	v := &groupValue{ProtocolType: consumerProtocol, Generation: generation, Protocol: wire.Str(protocol), Leader: wire.Str(g.order[0].id), StateSince: s.wall(now)}
 	for _, m := range g.order {
 		v.Members = append(v.Members, memberValue{ID: m.id, Instance: m.instance, ClientID: m.clientID, ClientHost: m.clientHost,
 			RebalanceTimeoutMs: m.rebalanceTimeoutMs, SessionTimeoutMs: m.classicSessionMs,
@@ -103,12 +117,12 @@ func (g *consumerGroup) departed(now int64) {
 	if protocol == "" || 4+len(g.id)+v.size() > s.options.MaxRecordBytes || v.check() != nil {
 		return
 	}
-	stable := g.state() == Stable
+	rebalance = rebalance || g.state() != Stable
 	g.emitTombstones()
 	s.emitGroup(g.id, v)
 	c := restoreClassic(g.group, v)
 	c.loaded(now)
-	if !stable {
+	if rebalance {
 		s.prepare(now, c)
 		s.emitUnfinished(c)
 	}
@@ -159,17 +173,30 @@ func (g *consumerGroup) joinClassic(now int64, r *JoinRequest) *JoinResponse {
 	}
 	info := memberInfo{instance: r.Instance, rack: sub.rack, clientID: r.ClientID, clientHost: r.ClientHost,
 		rebalanceTimeoutMs: r.RebalanceTimeoutMs, classicSessionMs: max(r.SessionTimeoutMs, 1)}
+	changesProtocol := old != nil && old.classicSessionMs == 0
+	upToDate, subscribed := g.hash == g.fingerprint()+g.memberHash, g.subscriptionHash()
 	m, refusal := g.storeConsumer(old, id, info, consumerData{topics: noTopics.updated(sub.topics), protocols: protocols})
 	if m == nil {
 		return refusedJoin("", refusal.Code)
 	}
+	if hash := g.fingerprint() + g.memberHash; upToDate && hash != g.hash && subscribed == g.subscriptionHash() && g.mayDowngrade() {
+		// Only the vote for an assignor is gone. A classic group has no use for it, so as in Kafka the
+		// epoch stays and the members keep their partitions.
+		g.writeEpoch(g.epoch, hash)
+	}
 	g.step(now, m, slotsOfNames(s.image(), sub.owned, 0), true)
 	s.timers.Plan(&m.deadline, now+int64(m.rebalanceTimeoutMs)) // for its sync
 	answer := &JoinResponse{Generation: m.epoch, Member: m.id, ProtocolType: wire.Str(consumerProtocol), ProtocolName: wire.Str(m.data.protocols[0].Name)}
-	if g.departed(now); g.released { // it has replaced the last member with the new protocol
+	// Only a static member that replaces the last one with the new protocol causes no rebalance.
+	if g.downgrade(now, m, !changesProtocol); g.released {
 		answer.ProtocolName = s.classic(g.id).protocol
 	}
 	return answer
+}
+
+// subscriptionHash covers the members and their topics, but not the choice of the assignor.
+func (g *consumerGroup) subscriptionHash() uint64 {
+	return g.topicsHash(g.shard.image()) + g.regexHash + g.memberHash
 }
 
 // classicMember returns the member of a SyncGroup or Heartbeat.
@@ -200,7 +227,9 @@ func (g *consumerGroup) syncClassic(now int64, r *SyncRequest) *SyncResponse {
 		g.startDeadline(now, m) // for its join
 		return &SyncResponse{Code: wire.RebalanceInProgress}
 	}
-	return &SyncResponse{ProtocolType: r.ProtocolType, ProtocolName: r.ProtocolName, Assignment: g.classicAssignment(m)}
+	answer := &SyncResponse{ProtocolType: r.ProtocolType, ProtocolName: r.ProtocolName, Assignment: g.classicAssignment(m)}
+	g.downgrade(now, nil, true)
+	return answer
 }
 
 // heartbeatClassic also runs the assignor, because the group may have no other members.

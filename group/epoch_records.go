@@ -98,6 +98,9 @@ func decodeValue(b []byte, v recordValue) error {
 // replayEpochRecord applies a record of a consumer, share or streams group. A value makes the group
 // one of its kind, because compaction may have removed the records that came first.
 func (s *Shard) replayEpochRecord(k *recordKey, value []byte) error {
+	if value == nil {
+		s.deletedShares.replay(k)
+	}
 	l, _ := layoutOf(k.recordType)
 	m := find[epochMembership](s, k.group)
 	if m == nil || m.kind() != l.kind {

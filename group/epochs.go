@@ -163,10 +163,14 @@ func open[T epochMembership](s *Shard, groupID string, kind Kind, joins bool, by
 	case g == nil:
 		g = s.create(-1, groupID).group
 	default:
-		g.membership.emitTombstones()
+		g.endClassic()
+	}
+	epoch := int32(firstEpoch)
+	if kind == Share {
+		epoch = s.deletedShares.nextEpoch(groupID)
 	}
 	m = g.becomeKind(kind).(T)
-	m.writeEpoch(firstEpoch, 0)
+	m.writeEpoch(epoch, 0)
 	return m, refusal
 }
 

@@ -150,7 +150,9 @@ type Shard struct {
 	// population counts the members of the groups with epochs, by kind.
 	population [len(kindNames)]budget.Account
 	// transactions has, by producer id, the partitions with an offset in its open transaction.
-	transactions map[int64]map[offsetID]struct{}
+	transactions  map[int64]map[offsetID]struct{}
+	deletedShares deletedShares
+	active        bool // Loaded was called, so the shard may emit records
 }
 
 // New returns an empty shard. Replay feeds it the records of its partition, and Loaded makes it
@@ -158,7 +160,7 @@ type Shard struct {
 func New(o Options) *Shard {
 	o = o.withDefaults()
 	s := &Shard{options: o, groups: map[string]*group{}, transactions: map[int64]map[offsetID]struct{}{}, members: newAccount(o.Members),
-		offsets: newAccount(o.Offsets)}
+		offsets: newAccount(o.Offsets), deletedShares: deletedShares{}}
 	for kind := range s.population {
 		s.population[kind] = budget.NewAccount(&o.Counters.kinds[kind].members, nil)
 	}
@@ -183,6 +185,9 @@ type group struct {
 
 	offsets  map[string]map[int32]*committed // by topic and partition
 	unstable unstableOffsets                 // of open transactions
+	// classicEnd is the position of the last tombstone of its classic membership, or 0
+	// (older_releases.go).
+	classicEnd int64
 }
 
 // create adds a classic group without members.

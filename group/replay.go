@@ -63,6 +63,9 @@ func (s *Shard) replayOffset(producerID int64, k *recordKey, value []byte) error
 
 func (s *Shard) replayGroup(k *recordKey, value []byte) error {
 	if value == nil {
+		if g := s.groups[k.group]; g != nil {
+			g.classicEnd = s.position
+		}
 		if g := s.classic(k.group); g != nil {
 			s.dissolve(g.group)
 		}
@@ -139,13 +142,16 @@ func (v *groupValue) check() error {
 
 // Loaded makes the shard active and starts the sessions of the restored members.
 func (s *Shard) Loaded(now int64) {
+	s.active = true
 	s.members.Activate()
 	s.offsets.Activate()
 	for kind := range s.population {
 		s.population[kind].Activate()
 	}
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
-		s.groups[groupID].membership.loaded(now)
+		g := s.groups[groupID]
+		g.membership.loaded(now)
+		g.repeatOffsets() // Kafka and a2094fa8 do not repeat them, and a failover may have cut them off
 	}
 }
 

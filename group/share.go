@@ -221,6 +221,7 @@ func (g *shareGroup) apply(k *recordKey, value []byte) error {
 }
 
 func (g *shareGroup) emitTombstones() {
+	g.emitLastEpoch()
 	g.emitRecord(schema.TypeSharePartitions, "", nil)
 	g.epochGroup.emitTombstones()
 }

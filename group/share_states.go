@@ -227,9 +227,9 @@ func (g *shareGroup) beginInitialize(now int64, c *ShareChange) Refusal {
 	}
 	if g.epoch <= g.usedEpoch {
 		g.writeEpoch(g.epoch+1, g.epochGroup.hash)
-		if g.isEmpty() {
-			g.writeTargetEpoch(now, g.epoch)
-		}
+	}
+	if g.isEmpty() && g.targetEpoch < g.epoch {
+		g.writeTargetEpoch(now, g.epoch)
 	}
 	c.StateEpoch, g.usedEpoch = g.epoch, g.epoch
 	g.begin(now, c)

@@ -238,3 +238,27 @@ func TestShareMembersGetOnlyTheirTopics(t *testing.T) {
 	w.gets("c", "t[1]", "t")
 	w.gets("a", "t[0] u[0]")
 }
+
+func TestANewShareGroupContinuesTheEpochsOfADeletedOne(t *testing.T) {
+	for _, reload := range []bool{false, true} {
+		w := newShareWorld(t)
+		w.grow("t", 1)
+		w.finish(w.begins("a", "epoch 2 0@-1", "t"))
+		w.leave("a")
+		change, _ := w.s.PrepareDelete(w.now, "g")
+		w.finish(change)
+		w.s.Delete(w.now, "g")
+		if reload { // compaction has left only the tombstones
+			s := New(w.s.options)
+			for _, r := range w.s.TakeRecords() {
+				if r.Value == nil && s.Replay(r.Key, nil) != nil {
+					t.Fatal(r)
+				}
+			}
+			s.Loaded(w.now)
+			w.s = s
+		}
+		w.finish(w.begins("a", "epoch 5 0@-1", "t"))
+		w.gets("a", "t[0]")
+	}
+}

@@ -1,6 +1,8 @@
 package group
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/wire"
@@ -101,13 +103,24 @@ func (g *group) takeUnstable(producerID int64, topic string, partition int32) *c
 }
 
 // EndTransaction applies the marker that ends the transaction of a producer. After a commit its
-// offsets are valid. An offset stays if its record lies after that of the transaction.
+// offsets are valid. An offset stays if its record lies after that of the transaction. An active
+// shard may emit records, which follow the marker.
 func (s *Shard) EndTransaction(producerID int64, commit bool) {
+	var repeated []offsetID
 	for id := range s.transactions[producerID] {
 		g := s.groups[id.group]
 		c := g.takeUnstable(producerID, id.topic, id.partition)
 		if old := g.offsets[id.topic][id.partition]; commit && (old == nil || old.position < c.position) {
 			g.setOffset(id.topic, id.partition, c)
 		}
+		if s.active && g.mustRepeat(id.topic, id.partition) {
+			repeated = append(repeated, id)
+		}
+	}
+	slices.SortFunc(repeated, func(a, b offsetID) int { // the same log must give the same records
+		return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
+	})
+	for _, id := range repeated {
+		s.groups[id.group].repeatOffset(id.topic, id.partition)
 	}
 }

@@ -1,0 +1,81 @@
+package e2e
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/wire"
+)
+
+// A node goes back to the releases that know only classic groups. They find the offsets of groups
+// that have become consumer and streams groups, also if the third release has changed them.
+func TestOlderReleasesFindTheOffsetsOfGroupsThatChangedTheirProtocol(t *testing.T) {
+	t.Parallel()
+	b := newBroker(t, "--port", "0", "--data-dir", t.TempDir())
+	b.set("offsets.topic.num.partitions=1")
+	run := func(program string, use func()) {
+		b.Command[0] = program
+		b.launch()
+		b.await()
+		use()
+		b.stop()
+	}
+	var groups []string
+	change := func(group string, join kmsg.Request) {
+		client := b.client(kgo.MaxVersions(nil))
+		offsets := kadm.Offsets{}
+		offsets.AddOffset("t", 0, 10, -1)
+		if err := kadm.NewClient(client).CommitAllOffsets(bounded(t), group, offsets); err != nil {
+			t.Fatal(err)
+		}
+		wait.ForNoError(t, "the new protocol of "+group, func() error {
+			got, err := client.Broker(1).Request(bounded(t), join)
+			code := int16(-1)
+			switch r := got.(type) {
+			case *kmsg.ConsumerGroupHeartbeatResponse:
+				code = r.ErrorCode
+			case *kmsg.StreamsGroupHeartbeatResponse:
+				code = r.ErrorCode
+			}
+			return errorUnless(err == nil && wire.Code(code) == wire.None, "%+v, %v", got, err)
+		})
+		groups = append(groups, group)
+	}
+	changeBoth := func(suffix string) {
+		consumer := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+		consumer.Group, consumer.MemberID, consumer.RebalanceTimeoutMillis = "consumer"+suffix, "m", 60_000
+		consumer.SubscribedTopicNames, consumer.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		change(consumer.Group, consumer)
+		streams := kmsg.NewPtrStreamsGroupHeartbeatRequest()
+		streams.Group, streams.MemberID, streams.RebalanceTimeoutMillis, streams.ProcessID = "streams"+suffix, "m", 60_000, kmsg.StringPtr("p")
+		streams.ActiveTasks, streams.StandbyTasks, streams.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+		streams.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
+			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{"t"}}}}
+		change(streams.Group, streams)
+	}
+	findsOffsets := func() {
+		admin := kadm.NewClient(b.client())
+		for _, group := range groups {
+			offsets, err := admin.FetchOffsets(bounded(t), group)
+			if at, _ := offsets.Lookup("t", 0); err != nil || at.At != 10 {
+				t.Errorf("%s finds group %s at %d, want 10: %v", b.Command[0], group, at.At, err)
+			}
+		}
+	}
+	run(releaseBinary(t, binary.ThirdRelease), func() {
+		create(t, b, "t", 1, nil)
+		changeBoth("-before")
+	})
+	run(millrace, func() { changeBoth("") })
+	run(releaseBinary(t, binary.SecondRelease), findsOffsets)
+	for _, release := range effort.Pick(nil, []string{binary.FirstRelease}) {
+		run(releaseBinary(t, release), findsOffsets)
+	}
+	run(millrace, findsOffsets)
+}
