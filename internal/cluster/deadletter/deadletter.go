@@ -3,7 +3,7 @@
 //
 // A letter is written at least once. The writer repeats it as long as the topic has no leader or
 // too few replicas. If the settings do not allow the topic, or if the topic refuses the letter, the
-// writer logs an error and goes on. Otherwise the share partition would stop.
+// writer logs an error and goes on with the next one. Otherwise the share partition would stop.
 package deadletter
 
 import (
@@ -118,14 +118,12 @@ func (w *Writer) run(job *Job) {
 		case <-w.stop:
 			return
 		}
-		sent, err := w.attempt(job, unsent)
+		done, err := w.attempt(job, unsent)
 		<-w.turns
-		w.written.Add(int64(sent))
-		unsent = unsent[sent:]
+		unsent = unsent[done:]
 		switch {
 		case errors.As(err, new(refusal)):
-			w.lost.Add(int64(len(unsent)))
-			w.report(job, "records of a share group are archived without dead letters", err)
+			w.lose(job, len(unsent), err)
 			fallthrough
 		case err == nil:
 			job.Done()
@@ -141,6 +139,12 @@ func (w *Writer) run(job *Job) {
 	}
 }
 
+// lose counts letters that are given up.
+func (w *Writer) lose(job *Job, letters int, why error) {
+	w.lost.Add(int64(letters))
+	w.report(job, "records of a share group are archived without dead letters", why)
+}
+
 // report logs a failure, at most one in ten seconds.
 func (w *Writer) report(job *Job, message string, err error) {
 	w.mu.Lock()
@@ -151,15 +155,15 @@ func (w *Writer) report(job *Job, message string, err error) {
 	}
 }
 
-// attempt writes letters in their order, and returns how many of them are durable.
-func (w *Writer) attempt(job *Job, letters []letter) (sent int, err error) {
+// attempt writes letters in their order, and returns how many of them are durable or refused.
+func (w *Writer) attempt(job *Job, letters []letter) (done int, err error) {
 	topic, err := w.findTopic(job.Topic)
 	if err != nil {
 		return 0, err
 	}
 	b := &batcher{w: w, job: job, topic: topic, settings: topic.Config(), letters: letters}
 	err = b.writeAll()
-	return b.sent, err
+	return b.done, err
 }
 
 // findTopic returns a dead letter topic if the settings allow it. It creates the topic if they ask

@@ -39,12 +39,31 @@ type batcher struct {
 	settings *config.TopicConfig
 
 	letters []letter
-	sent    int // letters that are durable
-	added   int // letters that are durable or in the builder
-	builder record.Builder
+	done    int // letters that are durable or refused
+	added   int // letters that are done, in the builder, or left out of it
+	leftOut int // of the letters from done to added
+	// A batch of the letters below singleUntil was refused, so each of them gets its own batch.
+	singleUntil int
+	builder     record.Builder
 }
 
+var (
+	errBatchRefused = errors.New("the topic has refused a batch of several letters")
+	errNoKey        = errors.New("the topic is compacted, so a letter needs the key of its record: " +
+		"set errors.deadletterqueue.copy.record.enable=true and give the records keys, or use cleanup.policy=delete")
+)
+
+// writeAll writes the letters, except those that the topic refuses.
 func (b *batcher) writeAll() error {
+	for {
+		if err := b.writeRest(); err != errBatchRefused {
+			return err
+		}
+		b.singleUntil, b.added = b.added, b.done
+	}
+}
+
+func (b *batcher) writeRest() error {
 	b.reset()
 	for more := b.job.Copy; more && b.added < len(b.letters); {
 		var err error
@@ -139,7 +158,11 @@ func (b *batcher) add(r record.Record) error {
 	} else {
 		r = record.Record{}
 	}
-	if b.builder.Size()+size > min(limit, batchBytes) {
+	if b.settings.CleanupCompact && r.Key == nil {
+		b.added, b.leftOut = b.added+1, b.leftOut+1
+		return nil
+	}
+	if b.builder.Size()+size > min(limit, batchBytes) || b.done < b.singleUntil {
 		if err := b.flush(); err != nil {
 			return err
 		}
@@ -180,21 +203,36 @@ func (b *batcher) reset() {
 		o.Codec = record.Codec(b.settings.Codec)
 	}
 	b.builder.Reset(o)
+	b.leftOut = 0
 }
 
-// flush writes the letters in the builder. As in Kafka, the source selects their partition.
+// flush writes the letters in the builder, and counts those that are refused.
 func (b *batcher) flush() error {
-	if b.added == b.sent {
-		return nil
+	if count := b.added - b.done - b.leftOut; count > 0 {
+		switch err := b.produce(); {
+		case err == nil:
+			b.w.written.Add(int64(count))
+		case !errors.As(err, new(refusal)):
+			return err
+		case count > 1:
+			return errBatchRefused
+		default:
+			b.w.lose(b.job, 1, err)
+		}
 	}
+	if b.leftOut > 0 {
+		b.w.lose(b.job, b.leftOut, errNoKey)
+	}
+	b.done = b.added
+	b.reset()
+	return nil
+}
+
+// produce writes the batch in the builder. As in Kafka, the source selects its partition.
+func (b *batcher) produce() error {
 	_, batch, err := b.builder.Build(nil)
 	if err != nil {
 		return refusal{err}
 	}
-	if err := b.w.produce(b.topic, b.job.Source.Index%b.topic.Partitions(), batch); err != nil {
-		return err
-	}
-	b.sent = b.added
-	b.reset()
-	return nil
+	return b.w.produce(b.topic, b.job.Source.Index%b.topic.Partitions(), batch)
 }

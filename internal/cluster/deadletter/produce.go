@@ -27,7 +27,7 @@ func (w *Writer) produce(topic *replica.Topic, index int32, batch record.Batch) 
 	}
 	leader := t.Partition(index).Leader
 	if p, _ := topic.Partition(index); p != nil && leader == w.o.NodeID {
-		return w.appendHere(p, batch)
+		return asRefusal(w.appendHere(p, batch))
 	}
 	result := make(chan error, 1)
 	if !w.o.Send(leader, produceFrame(topic.Name, index, batch), func(response []byte) { result <- produceError(response, topic.Name) }) {
@@ -81,12 +81,18 @@ func produceError(response []byte, topic string) error {
 	if len(response) < at+2 {
 		return wire.NetworkException
 	}
-	switch code := wire.Code(binary.BigEndian.Uint16(response[at:])); code {
-	case wire.None:
-		return nil
-	case wire.MessageTooLarge, wire.RecordListTooLarge, wire.InvalidRecord, wire.InvalidTimestamp, wire.InvalidTopicException:
-		return refusal{code}
-	default:
-		return code
+	if code := wire.Code(binary.BigEndian.Uint16(response[at:])); code != wire.None {
+		return asRefusal(code)
 	}
+	return nil
+}
+
+// asRefusal marks the errors of a leader that a repetition of the batch would get again.
+func asRefusal(err error) error {
+	for _, code := range []wire.Code{wire.MessageTooLarge, wire.RecordListTooLarge, wire.InvalidRecord, wire.InvalidTimestamp, wire.InvalidTopicException} {
+		if errors.Is(err, code) {
+			return refusal{err}
+		}
+	}
+	return err
 }
