@@ -104,8 +104,10 @@ func (n *Node) loadGroups() {
 // onImage applies a new cluster image, first to the partitions and then to the groups, which depend
 // on them. It runs on the quorum's goroutine.
 func (n *Node) onImage(old, new *meta.Image) {
+	n.shares.leader.LeadersChanging(old, new)
 	n.apply(old, new)
 	n.applied.Store(new)
+	n.shares.leader.LeadersChanged()
 	n.mover.Apply(new)
 	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
 		if was != nil && is != nil {

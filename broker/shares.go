@@ -72,6 +72,8 @@ func (s *shares) open(n *Node) {
 		CreateTopic: n.member.CreateDeadLetterTopic,
 	})
 	s.leader = shareleader.New(shareleader.Options{
+		NodeID:      n.id,
+		Image:       n.image,
 		Table:       n.table,
 		Now:         n.now,
 		Wall:        n.wall,
@@ -94,8 +96,10 @@ func (s *shares) load(n *Node) {
 	}
 }
 
-// drain answers the waiting fetches, and the requests that wait for the coordinator on this node.
+// drain hands the share partitions over. It then answers the waiting fetches, and the requests that
+// wait for the coordinator on this node.
 func (s *shares) drain() {
+	s.leader.HandOver()
 	s.leader.Drain()
 	s.coordinator.Stop()
 }

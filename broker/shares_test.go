@@ -228,7 +228,8 @@ func TestDeliveriesSurviveAKill(t *testing.T) {
 	w.session = 0
 	w.gets("INVALID_REQUEST", 1, acking(0, 0, share.AckAccept)) // KAFKA-19485
 	w.session = 0
-	w.gets("a/2 d/1", 10)
+	w.gets("a/2", 10)
+	w.gets("d/1", 10)
 	groups := n.View().ListGroups(true, 100).Groups
 	if len(groups) != 1 || len(groups[0].Topics) != 1 {
 		t.Fatalf("the metrics have %+v", groups)
@@ -310,7 +311,6 @@ func TestAResetReachesALoadedSharePartition(t *testing.T) {
 	w.gets("b/1", 2)
 }
 
-// A group that is created again begins with the state epoch that the deleted one had.
 func TestANewGroupDoesNotContinueADeletedOne(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, fewShards...)
@@ -550,6 +550,9 @@ func TestACheckpointCutsTheLogOfTheShareCoordinator(t *testing.T) {
 	c, long := dial(t, n), strings.Repeat("x", 32_000)
 	r := &kmsg.InitializeShareGroupStateRequest{GroupID: long, Topics: []kmsg.InitializeShareGroupStateRequestTopic{{TopicID: id,
 		Partitions: make([]kmsg.InitializeShareGroupStateRequestTopicPartition, 300)}}}
+	for i := range r.Topics[0].Partitions {
+		r.Topics[0].Partitions[i].StateEpoch = int32(i)
+	}
 	ask[kmsg.Response](c, r)
 	wait.For(t, "a later start of the log", func() bool { return n.table.Lookup(meta.ShareStateTopic, 0).Log().LogStart() > 0 })
 	n.Kill()

@@ -40,8 +40,30 @@ type Delivery struct {
 // Acquire locks records for a member. batches are those of the log, from the one that contains the
 // offset of Next. Acquire archives the offsets that they leave out, and the records of hidden
 // batches. So Next may have moved although the member gets nothing.
+//
+// The last attempt of a record is the only record of its delivery.
 func (p *Partition) Acquire(now int64, d Demand, batches iter.Seq[Batch]) Delivery {
 	a := acquisition{p: p, Demand: d, until: now + p.Settings.LockMs}
+	a.run(batches)
+	return a.Delivery
+}
+
+// AcquireMore is Acquire for a response that has records of other partitions. It delivers no last
+// attempt. withheld reports that the member got nothing because such an attempt is next.
+func (p *Partition) AcquireMore(now int64, d Demand, batches iter.Seq[Batch]) (got Delivery, withheld bool) {
+	a := acquisition{p: p, Demand: d, until: now + p.Settings.LockMs, besideOthers: true}
+	a.run(batches)
+	return a.Delivery, a.withheld
+}
+
+// IsLastAttempt reports whether a release archives the record of a delivery. The response must have
+// no other record then, because a member may release all records of a response for a bad one.
+func (p *Partition) IsLastAttempt(d *Delivery) bool {
+	return len(d.Ranges) > 0 && d.Ranges[0].Deliveries >= p.Settings.DeliveryLimit
+}
+
+func (a *acquisition) run(batches iter.Seq[Batch]) {
+	p := a.p
 	next, bytes, passed := p.firstAvailable, 0, 0
 	for b := range batches {
 		if b.Last >= maxOffset {
@@ -69,7 +91,6 @@ func (p *Partition) Acquire(now int64, d Demand, batches iter.Seq[Batch]) Delive
 	if len(p.changes) > 0 {
 		p.apply()
 	}
-	return a.Delivery
 }
 
 // acquisition is the state of one call of Acquire.
@@ -81,6 +102,9 @@ type acquisition struct {
 	// suspect is the delivery count of the records that are delivered apart from others, or 0.
 	suspect int16
 	full    bool // no later record may be added
+	// besideOthers means that the response has records of other partitions, and withheld that a last
+	// attempt was left out for that reason.
+	besideOthers, withheld bool
 }
 
 // takeFrom locks the available records of a batch, from first to last.
@@ -114,8 +138,11 @@ func (a *acquisition) allowance(s span) int64 {
 	switch {
 	case a.suspect > 0 && s.Deliveries != a.suspect:
 		return 0
-	case a.suspect == 0 && s.Deliveries >= max(2, (p.Settings.DeliveryLimit+1)/2):
+	case a.suspect == 0 && s.Deliveries >= p.firstSuspectCount():
 		if a.Records > 0 {
+			return 0
+		}
+		if a.withheld = a.besideOthers && s.Deliveries >= p.Settings.DeliveryLimit-1; a.withheld {
 			return 0
 		}
 		a.suspect, a.Exact, a.MaxRecords = s.Deliveries, true, min(a.MaxRecords, p.suspectsAtOnce(s))
@@ -133,6 +160,10 @@ func (a *acquisition) allowance(s span) int64 {
 	return n
 }
 
+// firstSuspectCount returns the delivery count from which records are delivered apart from others.
+// With a limit of 2 the second attempt is the last one.
+func (p *Partition) firstSuspectCount() int16 { return max(1, (p.Settings.DeliveryLimit+1)/2) }
+
 // suspectsAtOnce returns the size of a delivery that begins with records which have used half of
 // their attempts. Each further attempt halves it, and the last attempt has one record. So a record
 // that makes its consumer fail does not take its neighbours to the archive.
@@ -145,5 +176,5 @@ func (p *Partition) suspectsAtOnce(s span) int64 {
 		s = whole // s may have ended with its batch
 		break
 	}
-	return max(s.size()>>(s.Deliveries-max(2, (limit+1)/2)+1), 1)
+	return max(s.size()>>(s.Deliveries-p.firstSuspectCount()+1), 1)
 }

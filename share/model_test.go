@@ -114,6 +114,28 @@ func (w *world) restartLeader() {
 	}
 }
 
+// handOver replaces the leader as planned. The records that members hold get their attempt back.
+func (w *world) handOver() {
+	if w.write != nil && w.random.IntN(2) == 0 { // otherwise it has failed
+		_, _ = w.ask(OpWrite, *w.write)
+	}
+	if change, ok := w.p.HandOver(); ok {
+		change.LeaderEpoch = w.leaderEpoch
+		for range 1 + w.random.IntN(2) {
+			if _, err := w.ask(OpWrite, change); err != nil {
+				w.t.Fatal(err)
+			}
+		}
+	}
+	for _, h := range w.records {
+		if h.holder != "" && h.until > w.now {
+			h.acquired--
+			h.deliveries = min(h.deliveries, h.acquired)
+		}
+	}
+	w.restartLeader()
+}
+
 func (w *world) fetch(member string) {
 	w.p.SkipTo(w.logStart)
 	d := Demand{member, 1 + w.random.Int64N(12), w.random.IntN(2) == 0}
@@ -131,6 +153,9 @@ func (w *world) fetch(member string) {
 				w.t.Fatalf("record %d is delivered after its end", o)
 			case h.holder != "" && h.until > w.now:
 				w.t.Fatalf("%s gets record %d, which %s holds", member, o, h.holder)
+			}
+			if r.Deliveries == w.settings.DeliveryLimit && got.Records > 1 {
+				w.t.Fatalf("the last attempt of record %d is one of %v", o, got.Ranges)
 			}
 			h.holder, h.until, h.acquired = member, w.now+w.settings.LockMs, r.Deliveries
 		}
@@ -239,6 +264,8 @@ func (w *world) step() {
 				h.holder = ""
 			}
 		}
+	case n < 95:
+		w.handOver()
 	case n < 96:
 		w.restartLeader()
 	case n < 99:

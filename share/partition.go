@@ -32,7 +32,7 @@ type Settings struct {
 // Unlike Kafka, a partition stores a delivery before the records are sent: an acquired record is
 // written as available, with its new delivery count. So no crash makes a record exceed its limit,
 // and a release needs no write. One write covers the acknowledgements and the deliveries of a
-// fetch.
+// fetch. A leader that gives the partition up takes the open deliveries back with HandOver.
 //
 // One goroutine at a time may call a Partition. now is in ms and does not go back.
 type Partition struct {
@@ -306,7 +306,7 @@ func (p *Partition) TakeWrite() (change State, ok bool) {
 	if p.version == p.taken || p.durable < p.taken {
 		return State{}, false
 	}
-	change = State{StateEpoch: p.stateEpoch, Start: p.start, Complete: int32(min(p.counts.Complete, math.MaxInt32))}
+	change = p.emptyChange()
 	for i := range p.spans {
 		if s := p.spans[i]; s.version > p.taken {
 			if s.State == Acquired {
@@ -317,6 +317,10 @@ func (p *Partition) TakeWrite() (change State, ok bool) {
 	}
 	p.taken = p.version
 	return change, true
+}
+
+func (p *Partition) emptyChange() State {
+	return State{StateEpoch: p.stateEpoch, Start: p.start, Complete: int32(min(p.counts.Complete, math.MaxInt32))}
 }
 
 // Written reports that the last write is durable.

@@ -248,7 +248,9 @@ func TestDeadLettersFollowTheirWrite(t *testing.T) {
 	settings := defaults
 	settings.DeadLetters, settings.DeliveryLimit = true, 2
 	p := Load(State{Ranges: []Range{{0, 0, Available, 1}}}, 0, settings)
-	fetch(p, 0, batchesOf(1, 3), Demand{"a", 10, false})
+	for range 2 { // the last attempt comes alone
+		fetch(p, 0, batchesOf(1, 3), Demand{"a", 10, false})
+	}
 	ack(t, p, "a", 0, 2, AckRelease, AckReject, AckGap)
 	expect(t, p.DeadLetters(), "[]")
 	change, _ := p.TakeWrite()

@@ -100,7 +100,7 @@ type Op uint8
 
 // The requests, in the order of Kafka's API keys 83 to 87.
 const (
-	OpInitialize Op = iota // replaces the state by an empty one with StateEpoch and Start
+	OpInitialize Op = iota // replaces an older state by an empty one with StateEpoch and Start
 	OpRead                 // returns the state to the leader of LeaderEpoch, and fences older leaders
 	OpWrite                // merges a change into the state
 	OpDelete               // removes the state, if there is one
@@ -173,6 +173,11 @@ func (s *Shard) check(op Op, k Key, e *entry, arg *State) *Error {
 }
 
 func (s *Shard) initialize(k Key, old *entry, arg *State) *Error {
+	// The group coordinator uses a state epoch once, and the start never goes back. So this request is
+	// a repetition, and the group may have worked since.
+	if old != nil && old.StateEpoch == arg.StateEpoch && arg.Start <= old.Start {
+		return nil
+	}
 	e := &entry{State: State{StateEpoch: arg.StateEpoch, Start: max(arg.Start, NoOffset)}, created: s.options.Wall()}
 	if e.Start == NoOffset {
 		e.Complete = -1
@@ -189,7 +194,12 @@ func (s *Shard) initialize(k Key, old *entry, arg *State) *Error {
 }
 
 func (s *Shard) write(k Key, e *entry, change State) *Error {
+	var acquired []Range
+	acquired, change.Ranges = cutAcquired(change.Ranges)
 	next := e.merged(&change)
+	if len(acquired) > 0 {
+		next.Ranges = takeBack(next.Ranges, acquired)
+	}
 	switch grown := len(next.Ranges) - len(e.Ranges); {
 	case grown > 0 && len(next.Ranges) > maxRanges:
 		return errTooManyRanges
@@ -197,7 +207,7 @@ func (s *Shard) write(k Key, e *entry, change State) *Error {
 		return errNoMemory
 	}
 	s.update(e, next)
-	if e.updates > s.options.UpdatesPerSnapshot {
+	if e.updates > s.options.UpdatesPerSnapshot || len(acquired) > 0 { // an update cannot lower a count
 		e.snapshotEpoch++
 		s.emitSnapshot(k, e)
 		return nil

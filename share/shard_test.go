@@ -208,3 +208,27 @@ func TestSessionEpochs(t *testing.T) {
 	all.Close(b)
 	expect(t, []int{all.Len(), all.parts, len(all.byConnection)}, "[0 0 0]")
 }
+
+func TestARepeatedInitializationChangesNothing(t *testing.T) {
+	for _, start := range []int64{NoOffset, 0, 5} {
+		s, first := newShard(Options{UpdatesPerSnapshot: 9}), State{StateEpoch: 3, Start: start}
+		do(s, OpInitialize, key, first)
+		do(s, OpRead, key, State{LeaderEpoch: 4})
+		do(s, OpWrite, key, State{3, 4, 5, 1, []Range{{7, 7, Acknowledged, 1}}})
+		expect(t, do(s, OpInitialize, key, first), "{0 0 0 0 []} []")
+		expect(t, do(s, OpRead, key, State{LeaderEpoch: 4}), "{3 4 5 1 [7-7 acknowledged x1]} []")
+		do(s, OpInitialize, key, State{StateEpoch: 4, Start: start})
+		expect(t, s.states[key].Start, fmt.Sprint(start))
+	}
+}
+
+func TestAWriteTakesOnlyTheNamedDeliveriesBack(t *testing.T) {
+	s := newShard(Options{UpdatesPerSnapshot: 9})
+	do(s, OpInitialize, key, State{})
+	do(s, OpWrite, key, State{Ranges: []Range{{0, 3, Available, 1}, {4, 7, Available, 2}, {8, 8, Archived, 2}, {9, 9, Available, 3}}})
+	for range 2 {
+		expect(t, do(s, OpWrite, key, State{Ranges: []Range{{1, 2, Acquired, 1}, {3, 3, Acknowledged, 1}, {5, 5, Acquired, 2}, {7, 12, Acquired, 2}}}),
+			"{0 0 0 0 []} ["+key.String()+": snapshot stateEpoch=0 leaderEpoch=0 start=0 complete=0 [0-0 available x1 3-3 acknowledged x1 "+
+				"4-4 available x2 5-5 available x1 6-6 available x2 7-7 available x1 8-8 archived x2 9-9 available x3]]")
+	}
+}

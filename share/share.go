@@ -64,7 +64,7 @@ type RecordState int8
 // The states of a record. Acknowledged and Archived are final.
 const (
 	Available    RecordState = iota // the next fetch may acquire the record
-	Acquired                        // a member holds a lock; this state is never stored
+	Acquired                        // a member holds a lock; in a write: the delivery does not count
 	Acknowledged                    // a member has accepted the record
 	Archiving                       // the record waits for its dead letter
 	Archived                        // the record is not delivered again

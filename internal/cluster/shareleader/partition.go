@@ -15,7 +15,7 @@ import (
 // and calls unlock, which starts all work that the new state needs: a write, dead letters, the
 // timer of the locks, or the next waiting fetch.
 //
-// After a failure the partition is dropped, and the next fetch loads a new one.
+// After a failure the partition is dropped and hands over, and the next fetch loads a new one.
 type partition struct {
 	l           *Leader
 	key         share.Key
@@ -23,6 +23,7 @@ type partition struct {
 	leaderEpoch int32
 	users       atomic.Int32 // sessions; written under Leader.mu
 	dropped     atomic.Bool  // err is set
+	verifiedAt  int64        // time of the load or the last regular verify; guarded by Leader.mu
 
 	mu       sync.Mutex
 	later    calls
@@ -41,10 +42,11 @@ type partition struct {
 	timerAt int64      // when it fires; 0: it is not set
 
 	reader
+	handOver
 }
 
 func newPartition(l *Leader, key share.Key, log *replica.Partition, leaderEpoch int32, settings *Settings) *partition {
-	p := &partition{l: l, key: key, log: log, leaderEpoch: leaderEpoch, settings: settings}
+	p := &partition{l: l, key: key, log: log, leaderEpoch: leaderEpoch, settings: settings, verifiedAt: l.o.Now()}
 	p.timer.Fire = p.timerFired
 	p.parked.Wake = p.logChanged
 	p.waiter.Parked, p.warmAt = &p.parked, -1
@@ -90,7 +92,10 @@ func (p *partition) unlock() {
 		p.setTimerLocked()
 		p.chargeLocked(partitionBytes + len(p.key.Group) + p.state.Bytes())
 	}
-	later, over := p.later, p.err != nil || p.unusedLocked()
+	if p.err != nil {
+		p.handOverLocked()
+	}
+	later, over := p.later, p.ended || p.unusedLocked()
 	p.later = nil
 	p.mu.Unlock()
 	later.run()

@@ -1,6 +1,7 @@
 package shareleader
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/millrace/millrace/replica"
@@ -173,18 +174,29 @@ func (p *partition) acquireLocked(now int64, part *Part) {
 		if o.Committed {
 			s.aborted, s.err = p.log.AbortedIn(s.aborted, e.next, &got)
 		}
-		d := p.state.Acquire(now, demand, s.batches)
+		var d share.Delivery
+		withheld := false
+		if r.records == 0 {
+			d = p.state.Acquire(now, demand, s.batches)
+		} else {
+			d, withheld = p.state.AcquireMore(now, demand, s.batches)
+		}
 		acquired, err := s.split(d.Ranges, r.Fetch.BatchSize), s.err
 		s.free()
 		if d.Records > 0 {
 			part.Slice, part.Acquired, part.version = got.Slice.Part(d.From, d.To-d.From), acquired, p.state.Version() // with the reference
 			r.records, r.bytes, p.recordBytes = r.records+d.Records, r.bytes+part.Slice.Length, int64(part.Slice.Length)/d.Records
+			r.lastAttempt = p.state.IsLastAttempt(&d)
 			p.l.metrics.countDelivery(&d)
 			return
 		}
 		got.Slice.Release()
 		if err != nil {
 			p.readFailedLocked(err, part)
+			return
+		}
+		if withheld {
+			r.withheld = cmp.Or(r.withheld, part)
 			return
 		}
 	}

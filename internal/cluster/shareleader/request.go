@@ -1,6 +1,7 @@
 package shareleader
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/base/list"
@@ -34,6 +35,9 @@ type Request struct {
 	parts   []Part
 	records int64 // acquired so far
 	bytes   int
+	// lastAttempt means that the response has the last attempt of a record, and gets no other record.
+	lastAttempt bool
+	withheld    *Part // the first partition whose last attempt came after other records, or nil
 
 	state     atomic.Int32
 	expired   atomic.Bool // the client's max wait is over
@@ -182,12 +186,20 @@ func (r *Request) updateSessionLocked(later *calls) bool {
 }
 
 // listFetchedLocked lists the partitions of the session. Each request begins with another one, so
-// that the limits of the requests starve none of them.
+// that the limits of the requests starve none of them. A last attempt needs a response of its own,
+// so its partition goes first once it was passed over.
 func (r *Request) listFetchedLocked(later *calls) {
-	l, all := r.l, r.session.Parts()
+	l, all, s := r.l, r.session.Parts(), &r.session.Data
+	first := -1
+	if s.withheld != nil {
+		first, s.withheld = slices.Index(all, s.withheld), nil
+	}
+	if first < 0 {
+		first, s.turn = s.turn, (s.turn+1)%max(len(all), 1)
+	}
 	r.parts = make([]Part, 0, len(all))
 	for i := range all {
-		sp := all[(i+int(max(r.Epoch-1, 0))%len(all))%len(all)]
+		sp := all[(first+i)%len(all)]
 		if !sp.Fetched {
 			continue
 		}
@@ -317,7 +329,7 @@ func (r *Request) visit() {
 	enough := !waits || r.Fetch.MinBytes <= 1 || r.hasMinBytes(now)
 	for i := range r.parts {
 		part := &r.parts[i]
-		wants := part.Fetched && part.Err == nil && r.records < r.Fetch.MaxRecords && r.bytes < r.Fetch.MaxBytes
+		wants := part.Fetched && part.Err == nil && !r.lastAttempt && r.records < r.Fetch.MaxRecords && r.bytes < r.Fetch.MaxBytes
 		if !wants && part.acks == nil {
 			continue
 		}
@@ -357,6 +369,9 @@ func (r *Request) finish() {
 		l.mu.Lock()
 		if r.session.Data.waiting == r {
 			r.session.Data.waiting = nil
+		}
+		if r.withheld != nil {
+			r.session.Data.withheld = r.session.Part(r.withheld.TopicPartition)
 		}
 		l.mu.Unlock()
 	}

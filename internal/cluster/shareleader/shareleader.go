@@ -24,6 +24,7 @@ import (
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/deadletter"
 	"github.com/millrace/millrace/internal/cluster/sharelink"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
@@ -31,11 +32,13 @@ import (
 
 // Options has the parts of a node that a Leader uses. No func may block.
 type Options struct {
-	Table *replica.Table
-	Now   func() int64 // ms on a monotonic clock
-	Wall  func() int64 // ms since 1970
-	Log   *slog.Logger
-	Cold  func(job func()) // runs a job that may wait for the disk
+	NodeID int32
+	Image  func() *meta.Image // returns the newest cluster image
+	Table  *replica.Table
+	Now    func() int64 // ms on a monotonic clock
+	Wall   func() int64 // ms since 1970
+	Log    *slog.Logger
+	Cold   func(job func()) // runs a job that may wait for the disk
 
 	Ask         func(op share.Op, group string, calls []*sharelink.Call, done func()) // sharelink.Link.Ask
 	SendLetters func(*deadletter.Job)                                                 // deadletter.Writer.Send
@@ -67,6 +70,7 @@ const (
 type Leader struct {
 	o        Options
 	timers   *work.Timers
+	leaving  atomic.Bool // HandOver was called
 	stopping atomic.Bool
 	bytes    atomic.Int64 // of all share partitions
 	metrics  metrics
@@ -77,6 +81,10 @@ type Leader struct {
 	sessions   share.Sessions[sessionData, partData]
 	partitions map[share.Key]*partition
 	serial     uint64 // of the last request
+	// expected has the ends of the waits for the last leaders of partitions, in ms. expectedUntil is
+	// the latest one.
+	expected      map[share.TopicPartition]int64
+	expectedUntil int64
 }
 
 type (
@@ -86,6 +94,10 @@ type (
 
 type sessionData struct {
 	waiting *Request // the last fetch, while it may acquire records
+	turn    int      // rises with the fetches, and selects the partition with which one begins
+	// withheld is the partition whose last attempt did not fit into the last response, or nil. The
+	// next fetch begins there.
+	withheld *sessionPart
 }
 
 type partData struct {
@@ -138,6 +150,10 @@ func (l *Leader) endFetchLocked(s *session, later *calls) {
 // returns nil if there is no memory for it.
 func (l *Leader) attachLocked(r *Request, sp *sessionPart, log *replica.Partition, leaderEpoch int32, later *calls) *partition {
 	if p := sp.Data.p; p != nil && !p.dropped.Load() {
+		if now := l.o.Now(); now-p.verifiedAt >= verifyInterval {
+			p.verifiedAt = now
+			later.add(p.verify)
+		}
 		return p
 	}
 	key := share.Key{Group: r.session.Group, TopicPartition: sp.TopicPartition}
@@ -150,9 +166,14 @@ func (l *Leader) attachLocked(r *Request, sp *sessionPart, log *replica.Partitio
 		l.warnOfMemory(key)
 		return nil
 	default:
-		p = newPartition(l, key, log, leaderEpoch, r.Settings)
-		l.partitions[key] = p
-		later.add(p.load)
+		previous, next, until := p, newPartition(l, key, log, leaderEpoch, r.Settings), l.expected[key.TopicPartition]
+		p, l.partitions[key] = next, next
+		load := func() { next.loadAfterHandOver(until, 0) }
+		if previous == nil {
+			later.add(load)
+		} else {
+			later.add(func() { previous.afterHandOver(load) })
+		}
 	}
 	p.users.Add(1)
 	sp.Data.p = p
@@ -166,16 +187,18 @@ func (l *Leader) detachLocked(sp *sessionPart, later *calls) {
 	sp.Data.p = nil
 }
 
-// forget removes a share partition that is dropped, or that has no session and no work.
+// forget removes a share partition that has handed over, or that has no session and no work.
 func (l *Leader) forget(p *partition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p.mu.Lock()
 	if p.unusedLocked() {
 		p.dropLocked(wire.NotLeaderOrFollower)
+		p.begun, p.ended = true, true // all its changes are durable
 	}
+	ended := p.ended
 	p.mu.Unlock()
-	if p.dropped.Load() && l.partitions[p.key] == p {
+	if ended && l.partitions[p.key] == p {
 		delete(l.partitions, p.key)
 	}
 }

@@ -18,6 +18,10 @@ const (
 	patience   = 10_000 // afterwards the partition is dropped
 )
 
+// verifyInterval is the time in ms after which a fetch verifies its partition again. It is below
+// the session time-out, after which the group of a hung member may be deleted.
+const verifyInterval = 30_000
+
 // retry has the times of one step.
 type retry struct{ began, pause int64 }
 
@@ -82,7 +86,11 @@ func (a *attempt) answered() {
 				"group", p.key.Group, "topic", p.log.Topic.Name, "partition", p.key.Index)
 		}
 	}
-	p.drop(err)
+	p.mu.Lock()
+	p.writing = p.writing && a.op != share.OpWrite
+	p.obsolete = p.obsolete || !c.Retriable()
+	p.dropLocked(err)
+	p.unlock()
 }
 
 // leads reports whether this broker still leads the partition in the same leader epoch.
@@ -93,6 +101,9 @@ func (p *partition) leads() bool {
 
 // load reads the state from the share coordinator, which fences earlier leaders.
 func (p *partition) load() {
+	if p.l.leaving.Load() || p.dropped.Load() {
+		return
+	}
 	p.ask(share.OpRead, share.State{}, func(stored share.State) {
 		if stored.Start >= 0 {
 			p.loaded(stored, 0)
@@ -128,14 +139,16 @@ func (p *partition) reset(stored share.State, r *retry) {
 
 func (p *partition) loaded(stored share.State, reset int64) {
 	p.mu.Lock()
-	p.state, p.storedStart = share.Load(stored, reset, p.settings.Settings), stored.Start
+	if p.err == nil {
+		p.state, p.storedStart = share.Load(stored, reset, p.settings.Settings), stored.Start
+	}
 	p.unlock()
 }
 
 // verify drops the partition if its offsets were set or deleted since it was loaded. That happens
 // only while the group is empty, but a session may outlive its member. So each new session
-// verifies. A group that was deleted and created again may have the same state epoch, but a stored
-// start offset that this partition has never had.
+// verifies, and an old one from time to time. With the coordinator of release a2094fa8, a group that
+// was created again may have the same state epoch, but a start that this partition has never had.
 func (p *partition) verify() {
 	p.mu.Lock()
 	state, start := p.state, p.storedStart
@@ -146,6 +159,7 @@ func (p *partition) verify() {
 	p.ask(share.OpRead, share.State{}, func(stored share.State) {
 		p.mu.Lock()
 		if stored.StateEpoch != state.StateEpoch() || stored.Start < start || stored.Start > state.Start() {
+			p.obsolete = true
 			p.dropLocked(wire.NotLeaderOrFollower)
 		}
 		p.unlock()
@@ -155,6 +169,7 @@ func (p *partition) verify() {
 // writeLocked starts a write if there are changes and none is in progress.
 func (p *partition) writeLocked() {
 	if change, ok := p.state.TakeWrite(); ok {
+		p.writing = true
 		p.later.add(func() {
 			p.ask(share.OpWrite, change, func(share.State) { p.written(change.Start) })
 		})
@@ -165,7 +180,7 @@ func (p *partition) writeLocked() {
 func (p *partition) written(start int64) {
 	p.mu.Lock()
 	p.state.Written()
-	p.storedStart = start
+	p.storedStart, p.writing = start, false
 	p.unwritten = slices.DeleteFunc(p.unwritten, func(part *Part) bool {
 		if part.version > p.state.Durable() {
 			return false
