@@ -82,7 +82,10 @@ func (d *Dir) start() error {
 	d.table = t
 	d.how = howItStopped(fresh, markerErr == nil, marker, h, known && h.directoryID == d.meta.directoryID)
 	d.boot = bootTag(d.o.BootID)
-	d.tailLost = h.lost && d.how != stopFresh || d.how == stopUnknown || d.how == stopCrash && (d.o.BootID == "" || bootTag(h.bootID) != d.boot)
+	mount := mountOf(d.fs, d.o.Path, entries)
+	d.sameMount = mount != 0 && mount == h.mount
+	remounted := mount != 0 && h.mount != 0 && !d.sameMount
+	d.tailLost = h.lost && d.how != stopFresh || d.how == stopUnknown || d.how == stopCrash && (d.o.BootID == "" || bootTag(h.bootID) != d.boot || remounted)
 	d.mu.logs = map[string]*Log{}
 	d.mu.configs = map[Config]*Config{}
 	d.mu.folders = map[string]bool{}
@@ -97,7 +100,13 @@ func (d *Dir) start() error {
 	if info, err := d.fs.Stat(d.o.Path); err == nil {
 		d.device = vfs.Device(info)
 	}
-	if err := t.writeHeader(tableHeader{starts: h.starts + 1, directoryID: d.meta.directoryID, running: true, lost: d.tailLost, bootID: d.o.BootID}); err != nil {
+	if d.tailLost && d.how == stopCrash {
+		if err := d.distrustWritten(); err != nil {
+			return err
+		}
+	}
+	h = tableHeader{starts: h.starts + 1, directoryID: d.meta.directoryID, running: true, lost: d.tailLost, bootID: d.o.BootID, mount: mount}
+	if err := t.writeHeader(h); err != nil {
 		return err
 	}
 	if markerErr == nil {

@@ -41,11 +41,11 @@
 // Recovery. The table of logs has two marks for each log: syncedTo, below which everything is in
 // synced files, and written, below which everything is at least in the page cache. After a killed
 // process the page cache is still there, so a recovery verifies the batches above written. After a
-// power failure it verifies those above syncedTo. Batches that are only in the journal are written
-// again. The log is cut at the first invalid batch above that mark, and a copy of the removed bytes
-// is kept. Missing records below the mark are damage: they are reported, and nothing is cut. The
-// exception is a folder that an administrator has replaced by an older backup: it is used if the
-// partition has no other replica (adoptOlderCopy).
+// power failure, or a new mount of the volume, it verifies those above syncedTo (page_cache.go).
+// Batches that are only in the journal are written again. The log is cut at the first invalid batch
+// above that mark, and a copy of the removed bytes is kept. Missing records below the mark are
+// damage: they are reported, and nothing is cut. The exception is a folder that an administrator has
+// replaced by an older backup: it is used if the partition has no other replica (adoptOlderCopy).
 //
 // The table of logs is the file millrace-logs. A start reads it instead of all folders. The comment
 // in table.go describes it. All other state (leader epochs, producers, transactions, indexes) is a

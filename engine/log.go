@@ -372,10 +372,16 @@ func (l *Log) compareJob() {
 	l.work.Lock()
 	r := l.recordCopy()
 	info, err := l.dir.fs.Stat(l.path(offsetName(r.activeBase, logSuffix)))
+	same := err == nil && info.Size() == r.activeSize
+	if same && l.dir.how != stopClean && r.written > r.activeBase {
+		// A volume that was mounted again may have lost the record of a roll.
+		_, err = l.dir.fs.Stat(l.path(offsetName(r.written, logSuffix)))
+		same = err != nil
+	}
 	l.mu.Lock()
 	if l.mu.phase == phaseClosed && l.mu.trusted {
 		l.mu.trusted = false
-		if err != nil || info.Size() != r.activeSize {
+		if !same {
 			l.mu.phase = phaseUnknown
 		}
 	}

@@ -198,12 +198,7 @@ func (l *Log) open(create bool) error {
 		return nil
 	}
 	if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
-		older, aerr := l.adoptOlderCopy()
-		if older {
-			o, err = l.recover()
-		} else if aerr != nil {
-			err = aerr
-		}
+		o, err = l.recoverAfterDamage(err)
 	}
 	if err != nil {
 		if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {

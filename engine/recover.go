@@ -18,10 +18,11 @@ var errGone = errors.New("synced records are missing")
 // errNoSegment means that an empty log has no segment, and that the disk has no room for one.
 var errNoSegment = errors.New("no room for the first segment")
 
-// recover opens a log after a crash. It verifies the batches above the mark, truncates the log
-// behind the last valid one, and updates epochs, producers and transactions. If the log ends below
-// the mark, synced records are missing. That is damage: it is reported, and nothing is cut.
-func (l *Log) recover() (*opened, error) {
+// recoverAbove verifies the batches above the mark, truncates the log behind the last valid one, and
+// updates epochs, producers and transactions. If the log ends below the mark, synced records are
+// missing. That is damage: it is reported, and nothing is cut. With trustCache the mark may be the
+// written one.
+func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	ls, err := l.list()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -33,18 +34,28 @@ func (l *Log) recover() (*opened, error) {
 	mark, through, durable := l.syncedTo.Load(), int64(-1), l.config.Load().Durable
 	// The page cache still has everything below the written mark, and the kernel will write it to
 	// the disk.
-	cached := false
+	cached, written := false, int64(0)
 	if l.slotTrusted() {
 		through = min(r.through, r.written)
 		if cached = r.boot != 0 && r.boot == l.dir.boot && !l.dir.tailLost; cached && !durable {
-			mark = max(mark, r.written)
+			written = r.written
 		}
+	}
+	cached = cached && trustCache && !l.elsewhere.Load()
+	least := mark // the log is damaged if it ends earlier
+	if cached || l.wasOpen || !l.config.Load().Alone {
+		least = max(mark, written)
+	}
+	if cached {
+		mark = least
 	}
 	if len(ls.bases) == 0 {
 		// If all records were deleted, the name of the last, empty segment need not be durable.
+		mark = least
 		if mark > l.logStart.Load() {
 			return nil, &segment.CorruptError{Path: l.path(""), Err: fmt.Errorf("%w: no segment, synced up to offset %d", errGone, mark)}
 		}
+		l.reportLostEnd(written, l.logEnd.Load())
 		o, err := l.create()
 		if isFull(err) && l.redo == nil {
 			err = errNoSegment
@@ -73,9 +84,9 @@ func (l *Log) recover() (*opened, error) {
 		return nil, err
 	}
 	rec, err := l.recoverSegments(o, ls, i, mark, from, cached)
-	if err == nil && o.active().NextOffset() < mark {
+	if err == nil && o.active().NextOffset() < least {
 		err = &segment.CorruptError{Path: l.path(offsetName(o.active().Base(), logSuffix)), Position: rec.Position,
-			Err: fmt.Errorf("%w: the log ends at offset %d, synced up to %d", errGone, o.active().NextOffset(), mark)}
+			Err: fmt.Errorf("%w: the log ends at offset %d, synced up to %d", errGone, o.active().NextOffset(), least)}
 	}
 	if err == nil {
 		err = l.checkState(o, from, cached)
@@ -85,6 +96,7 @@ func (l *Log) recover() (*opened, error) {
 		return nil, err
 	}
 	end := o.active().NextOffset()
+	l.reportLostEnd(written, end)
 	l.tableMu.Lock()
 	dropped, err := l.dropState(o, 0, end)
 	l.tableMu.Unlock()

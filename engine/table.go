@@ -36,6 +36,7 @@ const (
 	slotCopy        = 128
 	slotSize        = 2 * slotCopy
 	maxBootID       = tableHeaderUsed - 44
+	tableMountAt    = tableHeaderUsed - 8 // a longer boot ID takes the place of the mount
 
 	flagRunning = 1 // the directory is open, or was not closed cleanly
 	// flagLost means that unsynced records may be lost. Versions without this flag reject the
@@ -64,7 +65,7 @@ type logRecord struct {
 	// is damaged.
 	durable int64
 	// written is the offset below which everything, with its index entries, is at least in the page
-	// cache. It is valid until the operating system restarts.
+	// cache. It is valid as long as the page cache survives; see page_cache.go.
 	written    int64
 	through    int64 // offset of the producer state that snapshot holds
 	snapshot   int64 // offset in the name of our producers file; -1: no producers
@@ -157,6 +158,7 @@ type tableHeader struct {
 	running     bool // the directory was opened and not closed cleanly since
 	lost        bool // unsynced records may be lost, and the cluster was not told yet
 	bootID      string
+	mount       uint64 // see mountOf; 0: unknown
 }
 
 func (h *tableHeader) encode() []byte {
@@ -178,6 +180,9 @@ func (h *tableHeader) encode() []byte {
 	}
 	b[43] = byte(len(boot))
 	copy(b[44:], boot)
+	if 44+len(boot) <= tableMountAt {
+		binary.BigEndian.PutUint64(b[tableMountAt:], h.mount)
+	}
 	binary.BigEndian.PutUint32(b[4:], record.CRC32C(b[8:]))
 	return b
 }
@@ -191,6 +196,9 @@ func (h *tableHeader) decode(b []byte) bool {
 	copy(h.directoryID[:], b[24:])
 	h.running, h.lost = b[42]&flagRunning != 0, b[42]&flagLost != 0
 	h.bootID = string(b[44 : 44+int(b[43])])
+	if 44+len(h.bootID) <= tableMountAt {
+		h.mount = binary.BigEndian.Uint64(b[tableMountAt:])
+	}
 	return true
 }
 

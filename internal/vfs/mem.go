@@ -33,6 +33,7 @@ import (
 type Mem struct {
 	mu       sync.Mutex
 	root     *memNode
+	mount    memMount
 	capacity int64 // 0: no limit
 	inodes   int   // 0: no limit
 	hook     func(op, name string) error
@@ -40,6 +41,9 @@ type Mem struct {
 }
 
 const memSector = 512
+
+// memMount is the result of Mount for a Mem.
+type memMount uint64
 
 type memNode struct {
 	dir bool
@@ -96,7 +100,7 @@ func newMemDir() *memNode {
 }
 
 // NewMem returns an empty file system.
-func NewMem() *Mem { return &Mem{root: newMemDir(), locks: map[string]bool{}} }
+func NewMem() *Mem { return &Mem{root: newMemDir(), mount: 1, locks: map[string]bool{}} }
 
 // SetCapacity limits the bytes of all files together. A file that grows beyond it fails with
 // ErrNoSpace. 0 means no limit.
@@ -112,6 +116,13 @@ func (m *Mem) SetInodes(n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.inodes = n
+}
+
+// SetMount sets the result of Mount. It is 1 at first, and unknown (0) after a power cut.
+func (m *Mem) SetMount(mount uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mount = memMount(mount)
 }
 
 // SetHook installs a function that is called before each operation and can make it fail. With a
@@ -143,10 +154,11 @@ func (m *Mem) CrashClone(r *rand.Rand, unsyncedPercent int) *Mem {
 	defer m.mu.Unlock()
 	clones := map[*memNode]*memNode{}
 	c := NewMem()
-	c.capacity, c.inodes = m.capacity, m.inodes
+	c.capacity, c.inodes, c.mount = m.capacity, m.inodes, m.mount
 	if unsyncedPercent >= 100 {
 		c.root = m.root.copy(clones)
 	} else {
+		c.mount = 0
 		c.root = m.root.crash(func() bool { return r.IntN(100) < unsyncedPercent }, clones)
 	}
 	return c
@@ -530,7 +542,9 @@ func (m *Mem) Stat(name string) (os.FileInfo, error) {
 	if n == nil {
 		return nil, &os.PathError{Op: "stat", Path: name, Err: os.ErrNotExist}
 	}
-	return n.info(last), nil
+	info := n.info(last)
+	info.mount = m.mount
+	return info, nil
 }
 
 // SetModTime does not call the hook.
@@ -661,7 +675,7 @@ func (m *Mem) resize(n *memNode, name string, size int64) error {
 	return nil
 }
 
-func (n *memNode) info(name string) os.FileInfo {
+func (n *memNode) info(name string) memInfo {
 	return memInfo{name: name, size: int64(len(n.data)), dir: n.dir, written: n.written}
 }
 
@@ -671,13 +685,14 @@ type memInfo struct {
 	dir  bool
 
 	written time.Time
+	mount   memMount
 }
 
 func (i memInfo) Name() string       { return i.name }
 func (i memInfo) Size() int64        { return i.size }
 func (i memInfo) ModTime() time.Time { return i.written }
 func (i memInfo) IsDir() bool        { return i.dir }
-func (i memInfo) Sys() any           { return nil }
+func (i memInfo) Sys() any           { return i.mount }
 func (i memInfo) Mode() os.FileMode {
 	if i.dir {
 		return os.ModeDir | 0o755
