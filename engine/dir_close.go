@@ -74,9 +74,10 @@ func (d *Dir) finishAll() error {
 	return nil
 }
 
-// markClean writes the marker of a clean stop as the last step, so that a start that finds it may
-// trust all other files. If a log is damaged or was not recovered, it writes no marker. The records
-// of all other logs are clean in the table anyway. The same is true if the disk has no room for it.
+// markClean writes the marker of a clean stop and the header of the table as the last steps, so that
+// a start that finds both may trust all other files. If a log is damaged or was not recovered, it
+// writes no marker. The records of all other logs are clean in the table anyway. The same is true if
+// the disk has no room for it.
 func (d *Dir) markClean() error {
 	for _, write := range []func() error{d.writeKafkaCheckpoints, d.tidyCleaned} {
 		if err := write(); isFull(err) {
@@ -101,24 +102,22 @@ func (d *Dir) markClean() error {
 	d.table.mu.Lock()
 	h := d.table.mu.header
 	d.table.mu.Unlock()
-	// A start does not trust a table that is not running and has no marker. So the marker gets its
-	// space before the header changes.
-	marker := d.path(cleanName)
-	err := d.withReserve(func() error { return writeTemporary(d.fs, marker, appendCleanMarker(nil, h.starts), true) })
+	// A start does not trust a table that is not running and has no marker. So the marker is durable
+	// before the header changes, and so are the slots.
+	err := d.table.sync()
 	if err == nil {
-		h.running = false
-		if err := d.table.writeHeader(h); err != nil {
-			return err
-		}
-		err = d.fs.Rename(marker+tmpSuffix, marker)
+		err = d.withReserve(func() error { return writeFile(d.fs, d.path(cleanName), appendCleanMarker(nil, h.starts)) })
 	}
 	if isFull(err) {
 		d.o.Log.Warn("the disk has no room for the marker of a clean stop; all records are synced", "path", d.o.Path)
-		h.running = true
-		return d.table.writeHeader(h)
+		return nil
+	}
+	if err == nil {
+		err = d.fs.SyncDir(d.o.Path)
 	}
 	if err != nil {
 		return err
 	}
-	return d.fs.SyncDir(d.o.Path)
+	h.running = false
+	return d.table.writeHeader(h)
 }

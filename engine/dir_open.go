@@ -152,7 +152,7 @@ func howItStopped(fresh, marked bool, marker []byte, h tableHeader, known bool) 
 		return stopClean
 	case marked && !ours:
 		return stopKafka
-	case !marked && known && h.running:
+	case known && h.running: // a start or a clean stop may have been interrupted beside our marker
 		return stopCrash
 	}
 	return stopUnknown

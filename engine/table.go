@@ -322,8 +322,10 @@ func (t *table) reset() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mu.sequences, t.mu.free = nil, nil
-	t.dirty.Store(true)
-	return t.file.Truncate(tableSlots)
+	if err := t.file.Truncate(tableSlots); err != nil {
+		return err
+	}
+	return t.file.Sync() // the next header makes the slots count
 }
 
 // noteLost sets or clears the header's flag for lost records.

@@ -78,7 +78,7 @@ func Open(files fs.FS, bootID string) (*Directory, error) {
 		d.stop = stopClean
 	case hasMarker && ours == nil:
 		d.stop = stopKafka
-	case !hasMarker && known && header.running:
+	case known && header.running:
 		d.stop = stopCrash
 	}
 	if d.slotsCount() {
