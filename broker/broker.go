@@ -481,6 +481,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		if at, ok := ctx.Deadline(); ok {
 			timeout = max(time.Until(at), 0)
 		}
+		n.shares.leader.HandOver() // first, because the share coordinator may need this replica
 		if n.member.Leave(timeout / 2) {
 			n.redirectClients(min(timeout/2, cmp.Or(n.options.redirectFor, redirectFor)))
 		}

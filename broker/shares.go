@@ -96,10 +96,8 @@ func (s *shares) load(n *Node) {
 	}
 }
 
-// drain hands the share partitions over. It then answers the waiting fetches, and the requests that
-// wait for the coordinator on this node.
+// drain answers the waiting fetches, and the requests that wait for the coordinator on this node.
 func (s *shares) drain() {
-	s.leader.HandOver()
 	s.leader.Drain()
 	s.coordinator.Stop()
 }

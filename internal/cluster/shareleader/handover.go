@@ -113,11 +113,12 @@ func (l *Leader) partitionsWhere(selects func(*partition) bool) (some []*partiti
 
 // handOver is the part of a partition that ends it. partition.mu guards it.
 type handOver struct {
-	writing   bool // a write is in progress
-	obsolete  bool // the stored state is not that of this partition, so nothing may be written
-	begun     bool
-	ended     bool
-	followers calls // run at the end
+	follows  bool // the last partition with this key has not ended its handover
+	writing  bool // a write is in progress
+	obsolete bool // the stored state is not that of this partition, so nothing may be written
+	begun    bool
+	ended    bool
+	atEnd    calls
 }
 
 // giveUp drops the partition. Locks whose time is over still count.
@@ -133,7 +134,7 @@ func (p *partition) afterHandOver(f func()) {
 	if p.ended {
 		p.later.add(f)
 	} else {
-		p.followers.add(f)
+		p.atEnd.add(f)
 	}
 	p.unlock()
 }
@@ -141,13 +142,12 @@ func (p *partition) afterHandOver(f func()) {
 // handOverLocked begins the handover of a dropped partition. It waits for the write in progress,
 // which would raise the counts again.
 func (p *partition) handOverLocked() {
-	if p.begun || p.writing {
+	if p.begun || p.writing || p.follows {
 		return
 	}
 	p.begun = true
 	if p.state == nil || p.obsolete {
-		p.ended = true
-		p.later, p.followers = append(p.later, p.followers...), nil
+		p.endLocked()
 		return
 	}
 	change, ok := p.state.HandOver()
@@ -159,12 +159,15 @@ func (p *partition) handOverLocked() {
 	p.later.add(func() { p.insist(share.OpWrite, change, p.admitNextLeader) })
 }
 
+func (p *partition) endLocked() {
+	p.ended, p.later, p.atEnd = true, append(p.later, p.atEnd...), nil
+}
+
 // admitNextLeader ends the wait of the next leader, if there is one, and then the handover.
 func (p *partition) admitNextLeader() {
 	end := func() {
 		p.mu.Lock()
-		p.ended = true
-		p.later, p.followers = append(p.later, p.followers...), nil
+		p.endLocked()
 		p.unlock()
 	}
 	if epoch := p.nextLeaderEpoch(); epoch >= 0 {
@@ -205,6 +208,21 @@ func (p *partition) insist(op share.Op, arg share.State, then func()) {
 		})
 	}
 	send()
+}
+
+// loadAfter is loadAfterHandOver for a partition that replaces a dropped one on this broker.
+// previous may be nil.
+func (p *partition) loadAfter(previous *partition, until int64) {
+	if previous == nil {
+		p.loadAfterHandOver(until, 0)
+		return
+	}
+	previous.afterHandOver(func() {
+		p.mu.Lock()
+		p.follows = false
+		p.unlock()
+		p.loadAfterHandOver(until, 0)
+	})
 }
 
 // loadAfterHandOver loads the partition when the last leader has handed it over, or at the time

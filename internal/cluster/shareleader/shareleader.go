@@ -168,12 +168,8 @@ func (l *Leader) attachLocked(r *Request, sp *sessionPart, log *replica.Partitio
 	default:
 		previous, next, until := p, newPartition(l, key, log, leaderEpoch, r.Settings), l.expected[key.TopicPartition]
 		p, l.partitions[key] = next, next
-		load := func() { next.loadAfterHandOver(until, 0) }
-		if previous == nil {
-			later.add(load)
-		} else {
-			later.add(func() { previous.afterHandOver(load) })
-		}
+		next.follows = previous != nil
+		later.add(func() { next.loadAfter(previous, until) })
 	}
 	p.users.Add(1)
 	sp.Data.p = p
@@ -194,7 +190,7 @@ func (l *Leader) forget(p *partition) {
 	p.mu.Lock()
 	if p.unusedLocked() {
 		p.dropLocked(wire.NotLeaderOrFollower)
-		p.begun, p.ended = true, true // all its changes are durable
+		p.begun, p.ended = true, true // it has no lock, and all its changes are durable
 	}
 	ended := p.ended
 	p.mu.Unlock()

@@ -62,7 +62,7 @@ var packages = []rule{
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
 	{6, "broker", "*"},
 	{5, "internal/cluster/txnlink", "internal/cluster/coord txn engine meta"},
-	{5, "internal/cluster/shareleader", "internal/cluster/sharelink internal/cluster/deadletter replica engine segment share netio"},
+	{5, "internal/cluster/shareleader", "internal/cluster/sharelink internal/cluster/deadletter replica engine segment share meta netio"},
 	{5, "internal/cluster/sharelink", "internal/cluster/coord group share meta"},
 	{5, "internal/cluster/deadletter", "replica share meta"},
 	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer"},
