@@ -11,6 +11,7 @@ import (
 //   - The response is sent when the decision is durable. The partitions get their markers afterwards.
 //   - From version 5 on, each transaction has its own epoch (KIP-890). The response has the producer
 //     ID and epoch for the next one.
+//   - A backup may delay the request (export.go).
 
 func (n *Node) handleEndTxn(c *call) {
 	req := new(wire.EndTxnRequest)
@@ -33,5 +34,8 @@ func (n *Node) handleEndTxn(c *call) {
 		answer(wire.TransactionalIDAuthorizationFailed)
 		return
 	}
-	n.askTransactions(r.TransactionalID, len(c.body), func(s *txn.Shard, now int64) { got = s.End(now, r) }, answer)
+	size := len(c.body)
+	n.transactions.Ends.Pass(func() {
+		n.askTransactions(r.TransactionalID, size, func(s *txn.Shard, now int64) { got = s.End(now, r) }, answer)
+	})
 }

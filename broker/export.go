@@ -11,10 +11,11 @@ import (
 //   - With an authorizer, only super users get the metadata. No ACL allows the request.
 //   - Without an authorizer there are no super users. Every client gets the metadata, but without
 //     credentials and passwords.
+//   - The request may pause EndTxn, so that the backup finds all coordinators at one moment.
 //   - The request is not served on the controller listener, and is never forwarded.
 
 func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) {
-	known, err := export.DecodeRequest(body)
+	request, err := export.DecodeRequest(body)
 	if err != nil {
 		n.metrics.unknown.Add(1)
 		reply.Abort(err)
@@ -30,11 +31,14 @@ func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.He
 		reply.Send()
 		return
 	}
-	if rules != nil && known < 0 {
+	if request.Pauses {
+		n.transactions.Ends.Pause(request.Pause)
+	}
+	if rules != nil && request.Known < 0 {
 		n.log.Info("a backup reads the metadata with the credentials of all users", "principal", principal, "client", conn.RemoteAddr())
 	}
 	n.workers.Check.Go(func() { // the image may be very large
-		reply.Buf = export.AppendResponse(reply.Buf, n.image(), known, rules != nil)
+		reply.Buf = export.AppendResponse(reply.Buf, n.image(), request.Known, rules != nil)
 		reply.Send()
 	})
 }

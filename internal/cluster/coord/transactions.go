@@ -39,6 +39,8 @@ type Written struct {
 // in __transaction_state.
 type Transactions struct {
 	coordinator[txn.Shard]
+	// Ends delays the requests that end transactions while a backup has paused them.
+	Ends    Gate
 	options TransactionOptions
 	ids     atomic.Int64 // of all active shards
 }

@@ -3,10 +3,13 @@
 //
 // The request has Kafka's framing and the header of version 1. ApiVersions does not list it.
 //
-//	request:   | known index 8 |
+//	request:   | known index 8 | pause in ms 4 (optional) |
 //	response:  | error code 2 | index 8 | redacted 1 | snapshot of the image |
 //
 // The response has no snapshot if the index of the node's image is not above the known one.
+//
+// With the field pause, the node ends no transaction for that time. 0 ends such a pause. A node of
+// an earlier release closes the connection instead.
 package export
 
 import (
@@ -14,8 +17,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
@@ -27,8 +32,19 @@ const Key = 32001
 
 const (
 	requestSize  = 8
+	pauseSize    = 4
 	responseHead = 2 + 8 + 1
 )
+
+// MaxPause limits a pause of transactions. It is far below the request time-outs of clients.
+const MaxPause = 5 * time.Second
+
+// Request is a decoded request.
+type Request struct {
+	Known  int64 // index of the newest image that the client has
+	Pauses bool  // the request has the field Pause
+	Pause  time.Duration
+}
 
 // Response is the metadata of a cluster as one node knows it.
 type Response struct {
@@ -37,12 +53,18 @@ type Response struct {
 	Snapshot []byte
 }
 
-// DecodeRequest returns the index of the newest image that the client has.
-func DecodeRequest(body []byte) (known int64, err error) {
-	if len(body) != requestSize {
-		return 0, errors.New("the request for the metadata of a backup must have 8 bytes")
+// DecodeRequest reads the body of a request.
+func DecodeRequest(body []byte) (r Request, err error) {
+	if r.Pauses = len(body) == requestSize+pauseSize; r.Pauses {
+		r.Pause = time.Duration(binary.BigEndian.Uint32(body[requestSize:])) * time.Millisecond
+	} else if len(body) != requestSize {
+		return r, errors.New("the request for the metadata of a backup must have 8 or 12 bytes")
 	}
-	return int64(binary.BigEndian.Uint64(body)), nil
+	if r.Pause > MaxPause {
+		return r, errors.New("a backup may pause transactions for at most " + MaxPause.String())
+	}
+	r.Known = int64(binary.BigEndian.Uint64(body))
+	return r, nil
 }
 
 // AppendRefusal appends the response for a client that is not a super user.
@@ -95,13 +117,24 @@ func isSecret(r meta.Record) bool {
 // Ask sends the request over a connection that is ready for requests. The error is a wire.Code if
 // the node has refused it, and io.EOF if the node has closed the connection without a response.
 func Ask(conn io.ReadWriter, known int64) (*Response, error) {
+	return exchange(conn, binary.BigEndian.AppendUint64(nil, uint64(known)))
+}
+
+// Pause makes a node end no transaction for a time up to MaxPause. Its errors are those of Ask.
+func Pause(conn io.ReadWriter, d time.Duration) error {
+	body := binary.BigEndian.AppendUint64(nil, math.MaxInt64) // no image is newer
+	_, err := exchange(conn, binary.BigEndian.AppendUint32(body, uint32(d.Milliseconds())))
+	return err
+}
+
+func exchange(conn io.ReadWriter, body []byte) (*Response, error) {
 	const correlationID, header = 1, 2 + 2 + 4 + 2
-	frame := binary.BigEndian.AppendUint32(nil, header+requestSize)
+	frame := binary.BigEndian.AppendUint32(nil, uint32(header+len(body)))
 	frame = binary.BigEndian.AppendUint16(frame, Key)
 	frame = binary.BigEndian.AppendUint16(frame, 0)
 	frame = binary.BigEndian.AppendUint32(frame, correlationID)
 	frame = append(frame, 0xff, 0xff) // no client id
-	if _, err := conn.Write(binary.BigEndian.AppendUint64(frame, uint64(known))); err != nil {
+	if _, err := conn.Write(append(frame, body...)); err != nil {
 		return nil, err
 	}
 	var size [4]byte
