@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -27,23 +28,32 @@ import (
 // NewBackup returns the command backup.
 func NewBackup() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "backup DIR [-b HOST:PORT] [--authority FILE]",
+		Use:   "backup DIR [-b HOST:PORT] [--authority FILE] [--keep-deleted DURATION] [--accept-loss]",
 		Short: "Save a running cluster in a directory, or bring that backup up to date",
 		Long: `The backup has the records with their offsets, the topics, the settings made at run time, the offsets of groups, users, ACLs
 and quotas. It needs a super user. A second call copies only what is new. The earlier backup stays valid until the new one is
-complete, and is then replaced: a topic that was deleted in the cluster is gone from the backup, too.
+complete, and is then replaced: a topic that was deleted in the cluster is gone from the backup, too, unless --keep-deleted
+says otherwise.
 
-The command prints the moment up to which the backup is complete, and what it lacks. It exits with 3 if a partition could not
-be copied within --timeout. The backup then has all other partitions.`,
+The command prints the moment up to which the backup is complete, and what it lacks. It exits with 3 if acknowledged records
+could not be copied within --timeout. The backup then has all other records. It also exits with 3 if the cluster has lost
+records that the backup has. The backup keeps them until a call has --accept-loss.`,
 		Example: `  millrace backup /backups/prod -b kafka1:9092
   millrace backup /backups/prod --authority /var/lib/millrace/millrace-secure-authority.pem
+  millrace backup /backups/prod --keep-deleted 7d
   millrace backup verify /backups/prod`,
 		Args: cli.Needs("DIR"),
 	}
 	flags := client.AddFlags(c, 30*time.Second)
 	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure, which the backup keeps from then on")
+	acceptLoss := c.Flags().Bool("accept-loss", false, "drop the records and topics that the cluster has lost, and copy its present state")
+	var keepDeleted time.Duration
+	cli.AddDuration(c, &keepDeleted, "keep-deleted", 0, "keep deleted topics for this time after the first backup that misses them, such as 7d")
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if keepDeleted < 0 {
+			return cli.Usage(c, fmt.Errorf("--keep-deleted %v is negative; use a time such as 7d, or 0 to drop deleted topics", keepDeleted))
+		}
 		key, err := authority()
 		if err != nil {
 			return err
@@ -54,7 +64,11 @@ be copied within --timeout. The backup then has all other partitions.`,
 		}
 		defer source.Close()
 		bar := newProgress("copied")
-		s, err := backup.Save(c.Context(), backup.Options{Source: source, Connect: flags.Secured.Connect, Timeout: flags.Timeout, Dir: args[0], Authority: key, Note: bar.note, Copied: bar.add})
+		o := backup.Options{Source: source, Connect: flags.Secured.Connect, Timeout: flags.Timeout, Dir: args[0], Authority: key, AcceptLoss: *acceptLoss, Note: bar.note, Copied: bar.add}
+		if c.Flags().Changed("keep-deleted") {
+			o.KeepDeleted = &keepDeleted
+		}
+		s, err := backup.Save(c.Context(), o)
 		bar.clear()
 		if err != nil {
 			return explain(err)
@@ -121,9 +135,12 @@ func report(s *backup.Summary, output, headline string) error {
 	case len(s.Damaged) > 0:
 		return cli.NewFailure(cli.ExitDamaged, "damaged", "the backup has "+cli.Counted(len(s.Damaged), "damaged file"),
 			"take these files from another copy of the backup; or delete them and call millrace backup, which copies their partitions again")
+	case len(s.Lost) > 0:
+		return cli.NewFailure(cli.ExitUnhealthy, "incomplete", "the cluster has lost records of "+cli.Counted(len(s.Lost), "partition")+"; the backup may have their last copy",
+			"restore the backup to another directory, or copy it with cp -al; then call millrace backup with --accept-loss")
 	case !s.Complete:
 		return cli.NewFailure(cli.ExitUnhealthy, "incomplete", "the backup is not complete; it can be restored with the records that it has",
-			"call millrace backup again when the cause is gone; millrace cluster health shows partitions without a leader")
+			"call millrace backup again when the cause is gone; millrace cluster health shows partitions without a leader or with too few replicas in sync")
 	}
 	return nil
 }
@@ -145,7 +162,15 @@ func describe(s *backup.Summary) []string {
 		"  access    " + access,
 		"  lacks     the configuration files of the nodes, and the files that they name",
 	}
-	return append(append(lines, listed("  lacks     ", s.Lacks)...), listed("  damaged   ", s.Damaged)...)
+	var deleted []string
+	for _, d := range s.Deleted {
+		line := fmt.Sprintf("topic %s is kept until %s", d.Topic, d.Until.Format(time.RFC3339))
+		if d.RestoredAs != d.Topic {
+			line += "; a restore names it " + d.RestoredAs
+		}
+		deleted = append(deleted, line)
+	}
+	return slices.Concat(lines, listed("  lacks     ", s.Lacks), listed("  deleted   ", deleted), listed("  damaged   ", s.Damaged))
 }
 
 // listed returns the first items of a list, each after a label.
@@ -177,6 +202,8 @@ func explain(err error) error {
 		switch problem.Code {
 		case "damaged", "unfinished":
 			exit = cli.ExitDamaged
+		case "cluster_lost":
+			exit = cli.ExitUnhealthy
 		case "not_super_user":
 			exit = cli.ExitDenied
 		case "authority", "unknown_node":

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,13 +22,16 @@ import (
 // NewRestore returns the command restore.
 func NewRestore() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "restore DIR [--data-dir DIR] [--node ID] [--authority FILE]",
+		Use:   "restore DIR [--data-dir DIR] [--node ID] [--authority FILE] [--keep-all]",
 		Short: "Create the data directory of a node from a backup",
 		Long: `Without --node the data directory is that of a single node with all partitions. With --node it is that of one node of the saved
 cluster. Restore each node from the same backup, and then start all of them. Their addresses may be new.
 
 The data directory must be new or empty. Transactions that were open at the moment of the backup are aborted. The restored
-cluster has a new id, so its backups need a new directory.`,
+cluster has a new id, so its backups need a new directory.
+
+The topics get the settings that were in force for them, also those from the files of the old nodes. An offset of a group that
+is above the restored records is lowered to their end. Start the nodes with the settings that the command prints.`,
 		Example: `  millrace restore /backups/prod                                         # then: millrace server
   millrace restore /backups/prod --data-dir /var/lib/millrace --node 2   # on the machine of node 2`,
 		Args: cli.Needs("DIR"),
@@ -35,9 +40,10 @@ cluster has a new id, so its backups need a new directory.`,
 	node := c.Flags().Int32("node", 0, "`ID` of the node of the saved cluster (default: a single node with all partitions)")
 	cli.CompleteFlag(c, "node", cli.CompleteNothing)
 	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure (default: the one in the backup)")
+	keepAll := c.Flags().Bool("keep-all", false, "turn off the retention of all topics, to read an old backup; use it for all nodes or for none")
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, KeepAll: *keepAll, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 		if c.Flags().Changed("node") {
 			o.Node = *node
 		}
@@ -62,22 +68,50 @@ cluster has a new id, so its backups need a new directory.`,
 			return cli.PrintJSON(os.Stdout, r)
 		}
 		headline := fmt.Sprintf("restored node %d to %s: %s, %s; new cluster id %s", r.NodeID, r.DataDir, cli.Counted(r.Partitions, "partition"), cli.SizeOf(r.Bytes), r.ClusterID)
-		return printLines(append(append([]string{headline}, describe(r.Backup)...), nextSteps(r)...))
+		return printLines(slices.Concat([]string{headline}, describe(r.Backup), changes(r, *keepAll), nextSteps(r)))
 	}
 	return c
 }
 
+// changes returns the lines about the offsets and settings that the restore has set.
+func changes(r *backup.Restored, keepAll bool) (lines []string) {
+	for _, l := range r.Lowered {
+		kind := "group"
+		if l.Share {
+			kind = "share group"
+		}
+		lines = append(lines, fmt.Sprintf("the offset of %s %s in %s-%d from %d to %d, where the restored records end", kind, l.Group, l.Topic, l.Partition, l.From, l.To))
+	}
+	lines = listed("  lowered   ", lines)
+	for _, name := range slices.Sorted(maps.Keys(r.Settings.Topics)) {
+		lines = append(lines, fmt.Sprintf("  set       %s=%s of the old nodes, on the topics without their own value", name, r.Settings.Topics[name]))
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Settings.Cluster)) {
+		lines = append(lines, fmt.Sprintf("  set       %s=%s for all brokers, because the backup lacks the settings of the old nodes; millrace config set brokers changes it", name, r.Settings.Cluster[name]))
+	}
+	if slices.Contains(r.Settings.Start, "log.cleaner.enable=false") {
+		lines = append(lines, "  note      log.cleaner.enable=false keeps the old values in compacted topics; leave it out when they may be removed")
+	}
+	if keepAll {
+		return append(lines, "  set       retention.ms=-1 and retention.bytes=-1 on all topics")
+	}
+	if days := int(time.Since(r.Backup.Moment).Hours() / 24); days > 0 {
+		lines = append(lines, fmt.Sprintf("  note      the backup is %s old; retention deletes expired records 30 s after the start, unless you restore with --keep-all", cli.Counted(days, "day")))
+	}
+	return lines
+}
+
 // nextSteps returns the lines that tell how to start a restored node.
 func nextSteps(r *backup.Restored) (lines []string) {
-	if days := int(time.Since(r.Backup.Moment).Hours() / 24); days > 0 {
-		lines = append(lines, fmt.Sprintf("  note      the backup is %s old; retention deletes expired records 30 s after the start", cli.Counted(days, "day")))
-	}
 	command := "millrace server --data-dir '" + strings.ReplaceAll(r.DataDir, "'", `'\''`) + "'"
 	if r.Backup.Secure {
 		command += " --secure"
 	}
 	if r.NodeID != 1 || len(r.Nodes) > 1 {
 		command += fmt.Sprintf(" -o node.id=%d", r.NodeID)
+	}
+	for _, setting := range r.Settings.Start {
+		command += " -o " + setting
 	}
 	if len(r.Nodes) > 1 {
 		var voters []string

@@ -57,7 +57,7 @@ var packages = []rule{
 	{8, "internal/cli/client", "internal/cli internal/node/observe meta internal/security/acl"},
 	{8, "internal/cli", ""},
 	{7, "internal/admin", "broker internal/node/observe"},
-	{7, "internal/tools/backup", "internal/tools/migrate internal/node/export quorum engine txn meta"},
+	{7, "internal/tools/backup", "internal/tools/migrate internal/node/export quorum engine share txn meta"},
 	{7, "internal/tools/migrate", "broker quorum engine segment meta internal/storage/inspect internal/storage/kraft"},
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
 	{6, "broker", "*"},

@@ -10,10 +10,13 @@
 //
 // Save works in passes. Each pass takes a cut, which is the end offset of every partition, and
 // copies up to it. The first pass copies nearly everything. The backup is the last cut, so its
-// moment is close to the end of the call. A cut reads the end offsets in this order:
+// moment is close to the end of the call. A cut first waits until the high watermarks cover all
+// records that the leaders had at its moment, and looks for lost records (loss.go). It then reads the
+// end offsets in this order:
 //
-//  1. __transaction_state. The transactions that are decided here count as committed, and all their
-//     records lie below the later ends. Restore aborts all others (transactions.go).
+//  1. __transaction_state, as it was at one instant (order.go). The transactions that are decided
+//     here count as committed, and all their records lie below the later ends. Restore aborts all
+//     others (transactions.go).
 //  2. __consumer_offsets, and then the other internal topics. So no group is ahead of the records.
 //  3. All other topics.
 //
@@ -53,7 +56,12 @@ type Options struct {
 	// Authority is the key of the cluster's certificate authority, as PEM text. nil: the key of an
 	// earlier call stays.
 	Authority []byte
-	Note      func(text string)
+	// AcceptLoss replaces the copies of records and metadata that the cluster has lost.
+	AcceptLoss bool
+	// KeepDeleted is the time for which deleted topics stay, from the first backup after their
+	// deletion. nil: they stay as long as an earlier call has said, or else not at all.
+	KeepDeleted *time.Duration
+	Note        func(text string)
 	// Copied is called with the size of each piece that was stored, on several goroutines.
 	Copied func(bytes int64)
 }
@@ -79,9 +87,13 @@ type saver struct {
 	moment   time.Time // beginning of the last cut
 	// undecided has the transactional ids whose last transaction the last cut may divide.
 	undecided []string
-	savedAt   time.Time // time of the last checkpoint
-	copied    atomic.Int64
-	noted     sync.Map // notes that were given
+	// unordered means that the last cut may have a transaction, but lack one that was decided before.
+	unordered  bool
+	rolledBack bool      // the cluster has returned to metadata from before the last backup
+	mayPause   bool      // the next cut may pause the ends of transactions
+	savedAt    time.Time // time of the last checkpoint
+	copied     atomic.Int64
+	noted      sync.Map // notes that were given
 }
 
 // Save creates a backup, or brings an earlier one up to date. After an error the earlier backup is
@@ -132,6 +144,8 @@ func (s *saver) resume() (err error) {
 		s.previous = &manifest{}
 	} else if err != nil {
 		return err
+	} else if err := s.folder.explain(manifestName, s.previous.decodeMetadata()); err != nil {
+		return err
 	}
 	last := s.previous
 	if progress, err := s.folder.read(progressName); err == nil {
@@ -143,9 +157,12 @@ func (s *saver) resume() (err error) {
 				"%s has a backup of the cluster %s, but the brokers belong to the cluster %s", s.folder.path, m.ClusterID, id)
 		}
 	}
+	if err := s.checkMetadata(); err != nil {
+		return err
+	}
+	maps.Copy(s.source.settings, s.previous.Settings)
 	for _, p := range last.Partitions {
-		r := &replica{partition: *p, goal: noCut}
-		r.Files = slices.Clone(p.Files)
+		r := &replica{partition: p.clone(), goal: noCut}
 		for i := range p.Files {
 			if err := s.folder.checkSize(p, &p.Files[i]); err != nil {
 				s.note("%v; the partition is copied again", err)
@@ -156,20 +173,20 @@ func (s *saver) resume() (err error) {
 		s.replicas[p.id()] = r
 	}
 	s.adopt()
+	for _, p := range s.previous.Partitions {
+		if r := s.replicas[p.id()]; r != nil {
+			r.earlier = p
+		}
+	}
 	return s.folder.tidy()
 }
 
 // adopt updates the list of partitions and their leaders from the newest image.
 func (s *saver) adopt() {
 	im := s.source.image
-	for id, r := range s.replicas {
+	for id := range s.replicas {
 		if t := im.TopicByID(id.topic); t == nil || t.Partition(id.number) == nil {
 			delete(s.replicas, id)
-			if im.TopicByName(r.Topic) == nil {
-				s.note("topic %s was deleted in the cluster, so the new backup does not have it", r.Topic)
-			} else {
-				s.note("topic %s was deleted and created again in the cluster, so the new backup has only the new one", r.Topic)
-			}
 		}
 	}
 	im.EachTopic(func(t *meta.Topic) bool {
@@ -177,13 +194,18 @@ func (s *saver) adopt() {
 			id, p := partitionID{t.ID, int32(i)}, &t.Partitions[i]
 			r := s.replicas[id]
 			if r == nil {
-				r = &replica{partition: partition{Topic: t.Name, TopicID: t.ID, Number: id.number}, failure: errNoEnd}
+				r = &replica{partition: partition{Topic: t.Name, TopicID: t.ID, Number: id.number}, leaderEpoch: p.LeaderEpoch}
+				if r.holdsTransactions() { // the cut has read the ends of this topic already
+					r.failure = errNoEnd
+				}
 				if s.passes <= 1 {
 					r.goal = noCut
 				}
 				s.replicas[id] = r
 			}
-			r.compared = r.compared && r.leaderEpoch == p.LeaderEpoch
+			if r.leaderEpoch != p.LeaderEpoch {
+				r.compared, r.standsStill, r.failure = false, false, cmp.Or(r.failure, errLeaderChanged)
+			}
 			r.leader, r.leaderEpoch = p.Leader, p.LeaderEpoch
 		}
 		return true
@@ -208,7 +230,11 @@ func (s *saver) copyAll(ctx context.Context) error {
 		if err := s.pass(ctx); err != nil {
 			return err
 		}
-		failed := s.sorted(func(r *replica) bool { return r.failure != nil })
+		var failed []string
+		for _, r := range s.sorted(func(r *replica) bool { return r.failure != nil && r.failure != errLost }) {
+			failed = append(failed, fmt.Sprintf("%s: %v", r, r.failure))
+		}
+		failed = append(failed, s.source.unseen()...)
 		if len(failed) == 0 {
 			failures = 0
 		} else if failures++; failures == 1 {
@@ -216,15 +242,17 @@ func (s *saver) copyAll(ctx context.Context) error {
 		}
 		if len(failed) > 0 && (failures < minFailedPasses || time.Since(failingSince) < s.options.Timeout) {
 			if failures == minFailedPasses {
-				s.note("%s: %v; trying again", failed[0], failed[0].failure)
+				s.note("%s; trying again", failed[0])
 			}
+			s.mayPause = false // this pass is unlikely to be the last one
 			pause(ctx)
 			continue
 		}
 		doubtful := s.sorted(func(r *replica) bool { return r.failure == nil && (r.holes || r.Suspect || r.Settled == noCut) })
-		if tried++; tried == maxPasses || len(doubtful) == 0 && len(s.undecided) == 0 {
+		if tried++; tried == maxPasses || len(doubtful) == 0 && s.transactionsCertain() {
 			return nil
 		}
+		s.mayPause = true
 	}
 }
 
@@ -259,40 +287,6 @@ func (s *saver) pass(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// cut reads the first and the end offset of all partitions, in the order of the package comment.
-func (s *saver) cut(ctx context.Context) error {
-	if err := s.source.refreshPatiently(ctx); err != nil {
-		return err
-	}
-	s.adopt()
-	for _, r := range s.replicas {
-		r.failure, r.holes = errNoEnd, false
-	}
-	// A partition without an answer here gets none for its end either, or fails in its fetch.
-	s.source.listOffsets(ctx, s.sorted(all), earliest, func(r *replica, offset int64, err error) {
-		if err == nil {
-			r.sourceStart = offset
-		}
-	})
-	readEnds := func(selects func(*replica) bool) {
-		s.source.listOffsets(ctx, s.sorted(selects), latest, s.setGoal)
-	}
-	s.moment = time.Now()
-	readEnds((*replica).holdsTransactions)
-	// The decided transactions may have records in topics that are new.
-	if err := s.source.refreshPatiently(ctx); err != nil {
-		return err
-	}
-	s.adopt()
-	readEnds(func(r *replica) bool { return r.Topic == meta.OffsetsTopic })
-	readEnds(func(r *replica) bool {
-		return meta.Internal(r.Topic) && r.Topic != meta.OffsetsTopic && !r.holdsTransactions()
-	})
-	readEnds(func(r *replica) bool { return !meta.Internal(r.Topic) })
-	s.findUndecided(ctx)
-	return ctx.Err()
-}
-
 // state returns the partitions as they are now.
 func (s *saver) state() *manifest {
 	m := &manifest{ClusterID: s.source.image.ClusterID()}
@@ -312,31 +306,35 @@ func (s *saver) checkpoint() error {
 
 // commit makes the last cut the backup.
 func (s *saver) commit() (*manifest, error) {
+	if err := s.checkMetadata(); err != nil {
+		return nil, err
+	}
 	m := s.state()
 	m.Moment, m.Metadata, m.Redacted, m.Certificate = s.moment.UTC().Truncate(time.Millisecond), s.source.snapshot, s.source.redacted, s.source.certificate
-	m.Undecided, m.image = s.undecided, s.source.image
-	earlier := map[partitionID]*partition{}
-	for _, p := range s.previous.Partitions {
-		earlier[p.id()] = p
-	}
+	m.Undecided, m.image, m.MetadataIndex = s.undecided, s.source.image, s.source.index
+	m.Settings, m.Deleted = s.source.settings, s.keepDeleted(m.Moment)
+	nodes, _ := nodesOf(m.image)
+	maps.DeleteFunc(m.Settings, func(id int32, _ map[string]string) bool { return !slices.Contains(nodes, id) })
 	// Without all decisions, a restore must not abort a transaction that has its marker.
-	decisionsKnown := len(s.sorted(func(r *replica) bool { return r.holdsTransactions() && r.failure != nil })) == 0
+	decisionsKnown := s.decisionsKnown()
 	for _, p := range m.Partitions {
 		r := s.replicas[p.id()]
-		if old := earlier[p.id()]; r.failure != nil && old != nil && old.End > p.End && s.folder.hasFiles(old) {
-			*p = *old
+		if r.failure != nil {
+			if r.earlier != nil && r.earlier.End > p.End {
+				*p = *r.earlier
+			}
+			s.dropDamaged(p)
 		}
 		if r.failure != nil || !decisionsKnown || p.Settled == noCut {
 			p.Settled = p.End
 		}
-		switch {
-		case r.failure != nil:
-			m.Gaps = append(m.Gaps, fmt.Sprintf("the records of %s from offset %d on: %v", p, p.End, r.failure))
-		case r.Suspect:
-			m.Gaps = append(m.Gaps, fmt.Sprintf("possibly tombstones or transaction markers of %s: its copy took longer than its delete.retention.ms; raise that setting", p))
-		case r.holes:
-			m.Gaps = append(m.Gaps, fmt.Sprintf("possibly the last value of some keys of %s: it was compacted during each pass; set its min.compaction.lag.ms to 60000", p))
+		if gap := s.gapOf(r, p); gap != "" {
+			m.Gaps = append(m.Gaps, gap)
 		}
+	}
+	m.Gaps = append(m.Gaps, s.source.unseen()...)
+	if s.unordered && decisionsKnown {
+		m.Gaps = append(m.Gaps, "possibly a transaction that was decided before another one in the backup: producers committed during each attempt; upgrade all nodes, run the command closer to them, or pause the producers")
 	}
 	if s.options.Authority != nil {
 		if err := s.folder.replace(authorityName, s.options.Authority); err != nil {
@@ -349,7 +347,33 @@ func (s *saver) commit() (*manifest, error) {
 	if err := s.folder.tidy(); err != nil {
 		s.note("files of the earlier backup could not be removed: %v", err)
 	}
-	return m, nil
+	return m, m.reviveDeleted()
+}
+
+// dropDamaged makes a copy that this call cannot renew fit for a restore.
+func (s *saver) dropDamaged(p *partition) {
+	for _, err := range s.folder.dropDamaged(p) {
+		s.note("%v; the backup keeps the other files of the partition", err)
+	}
+}
+
+// gapOf describes the records of a partition that its copy p lacks. It returns "" if there are none.
+func (s *saver) gapOf(r *replica, p *partition) string {
+	switch {
+	case r.failure != nil && p.Lost != "":
+		return fmt.Sprintf("the present records of %s: %s, so the backup keeps its copy up to offset %d; --accept-loss replaces it", p, p.Lost, p.End-1)
+	case r.failure != nil:
+		return fmt.Sprintf("the records of %s from offset %d on: %v", p, p.End, r.failure)
+	case r.takesProducers() && p.End < r.written:
+		state := s.source.image.TopicByID(p.TopicID).Partition(p.Number)
+		return fmt.Sprintf("the records of %s from offset %d to %d: the leader has them, but the high watermark stands still, with %d of %d replicas in sync",
+			p, p.End, r.written-1, len(state.ISR), len(state.Replicas))
+	case r.Suspect:
+		return fmt.Sprintf("possibly tombstones or transaction markers of %s: its copy took longer than its delete.retention.ms; raise that setting", p)
+	case r.holes && s.compacts(r):
+		return fmt.Sprintf("possibly the last value of some keys of %s: it was compacted during each pass; set its min.compaction.lag.ms to 60000", p)
+	}
+	return ""
 }
 
 // problem returns an error with a remedy.

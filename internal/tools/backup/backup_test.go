@@ -205,27 +205,6 @@ func TestTheCopyOfACompactedTopicShrinks(t *testing.T) {
 	}
 }
 
-// The cluster returns to an older state, and then has fewer or other records at the same offsets.
-func TestRecordsThatTheClusterHasLost(t *testing.T) {
-	t.Parallel()
-	n, dir, older := serve(t, t.TempDir()), t.TempDir(), filepath.Join(t.TempDir(), "older")
-	for _, topic := range []string{"shorter", "replaced"} {
-		n.create(topic, 1)
-		n.write(topic, 0, "a=1")
-	}
-	must(t, n.broker.Shutdown(t.Context()))
-	must(t, os.CopyFS(older, os.DirFS(n.dir)))
-	n = serve(t, n.dir)
-	n.write("shorter", 0, "lost=1")
-	n.write("replaced", 0, "lost=1")
-	n.mustSave(dir)
-	n = serve(t, older)
-	n.write("replaced", 0, "b=1")
-	n.write("replaced", 0, "c=1")
-	n.mustSave(dir, "shorter-0: the cluster has lost the records from offset 1 on", "replaced-0: the cluster has compacted or replaced")
-	restored(t, dir, n.read())
-}
-
 func TestAnInterruptedBackupKeepsTheEarlierOne(t *testing.T) {
 	t.Parallel()
 	n, dir := serve(t, t.TempDir()), t.TempDir()

@@ -54,6 +54,7 @@ func serve(t *testing.T, dir string) *node {
 		listeners=PLAINTEXT://127.0.0.1:0
 		log.cleaner.backoff.ms=10
 		offsets.topic.num.partitions=1
+		share.coordinator.state.topic.num.partitions=1
 		transaction.state.log.num.partitions=1`})
 	must(t, err)
 	t.Cleanup(b.Kill)

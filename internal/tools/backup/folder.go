@@ -40,6 +40,7 @@ var errAbsent = errors.New("the file does not exist")
 // folder is the locked directory of a backup.
 type folder struct {
 	path string
+	dir  *os.File
 	lock *os.File // nil if a reader has found no lock file
 }
 
@@ -64,7 +65,11 @@ func createFolder(path string) (*folder, error) {
 	if err := os.Chmod(f.path, 0o700); err != nil {
 		return nil, fmt.Errorf("a backup has credentials, so only its owner may read it: %w", err)
 	}
-	return f, f.acquire(os.O_RDWR|os.O_CREATE, unix.LOCK_EX)
+	if err := f.acquire(os.O_RDWR|os.O_CREATE, unix.LOCK_EX); err != nil {
+		f.close()
+		return nil, err
+	}
+	return f, nil
 }
 
 func (f *folder) checkNotFile() error {
@@ -102,6 +107,7 @@ func openFolder(path string) (*folder, *manifest, error) {
 		return nil, nil, err
 	}
 	if err := f.acquire(os.O_RDONLY, unix.LOCK_SH); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		f.close()
 		return nil, nil, err
 	}
 	m, err := f.read(manifestName)
@@ -111,35 +117,16 @@ func openFolder(path string) (*folder, *manifest, error) {
 	case errors.Is(err, errAbsent):
 		err = problem("no_backup", "name the directory that millrace backup has written", "%s is not a backup: it has no %s", f.path, manifestName)
 	case err == nil:
-		err = f.explain(manifestName, m.decodeMetadata())
+		if err = m.decodeMetadata(); err == nil {
+			err = m.reviveDeleted()
+		}
+		err = f.explain(manifestName, err)
 	}
 	if err != nil {
 		f.close()
 		return nil, nil, err
 	}
 	return f, m, nil
-}
-
-func (f *folder) acquire(flags, how int) error {
-	lock, err := os.OpenFile(filepath.Join(f.path, lockName), flags, 0o600)
-	if err != nil {
-		return err
-	}
-	if err = unix.Flock(int(lock.Fd()), how|unix.LOCK_NB); err == nil {
-		f.lock = lock
-		return nil
-	}
-	_ = lock.Close() // nothing was written
-	if errors.Is(err, unix.EWOULDBLOCK) {
-		return problem("in_use", "wait until that command has ended", "another backup, verify or restore is using %s", f.path)
-	}
-	return fmt.Errorf("lock %s: %w", lock.Name(), err)
-}
-
-func (f *folder) close() {
-	if f.lock != nil {
-		_ = f.lock.Close() // nothing was written
-	}
 }
 
 // read reads the manifest or the progress.
@@ -207,6 +194,7 @@ type piece struct {
 	base, end int64
 	records   int64
 	last      batchID
+	lastBytes int32
 }
 
 func (p *piece) add(b record.Batch) {
@@ -214,7 +202,7 @@ func (p *piece) add(b record.Batch) {
 		p.base = b.BaseOffset()
 	}
 	p.data, p.end, p.last = append(p.data, b...), b.NextOffset(), identify(b)
-	p.records += int64(b.Count())
+	p.records, p.lastBytes = p.records+int64(b.Count()), int32(len(b))
 }
 
 // add writes batches behind the end of a partition. After an error the partition is unchanged.
@@ -238,15 +226,14 @@ func (f *folder) add(p *partition, added *piece) error {
 	}
 	last.End, last.Records, last.Bytes = added.end, last.Records+added.records, last.Bytes+int64(len(added.data))
 	last.CRC = crc32.Update(last.CRC, crc32.MakeTable(crc32.Castagnoli), added.data)
-	p.Files, p.End, p.Last = append(p.Files[:kept], last), added.end, added.last
+	p.Files, p.End, p.Last, p.LastBytes = append(p.Files[:kept], last), added.end, added.last, added.lastBytes
 	return nil
 }
 
 // mayGrow reports whether batches may be added to a file. A file with deleted records gets none, so
-// that it is removed soon. A file with several hard links may have bytes of another backup at its end.
+// that it is removed soon. A shared file may have bytes of another backup at its end.
 func (f *folder) mayGrow(p *partition, one *file) bool {
-	var stat unix.Stat_t
-	return one.Bytes < fileBytes && one.Base >= p.Start && unix.Stat(f.pathOf(p, one), &stat) == nil && stat.Nlink == 1
+	return one.Bytes < fileBytes && one.Base >= p.Start && ownFile(f.pathOf(p, one))
 }
 
 // damagedFile returns the error for a file with batches.
@@ -268,8 +255,31 @@ func (f *folder) checkSize(p *partition, one *file) error {
 	return err
 }
 
-func (f *folder) hasFiles(p *partition) bool {
-	return !slices.ContainsFunc(p.Files, func(one file) bool { return f.checkSize(p, &one) != nil })
+// dropDamaged removes the files that are missing or too short from a copy, and returns their errors.
+func (f *folder) dropDamaged(p *partition) (dropped []error) {
+	p.Files = slices.DeleteFunc(slices.Clone(p.Files), func(one file) bool {
+		err := f.checkSize(p, &one)
+		damaged := errors.As(err, new(*migrate.Error))
+		if damaged {
+			dropped = append(dropped, err)
+		}
+		return damaged
+	})
+	if len(dropped) == 0 {
+		return nil
+	}
+	// The next call that reaches the partition copies it again.
+	p.End, p.Last, p.LastBytes, p.Suspect = p.Start, batchID{}, 0, true
+	if n := len(p.Files); n > 0 {
+		tail := partition{Topic: p.Topic, Number: p.Number, Files: p.Files[n-1:]}
+		p.End = p.Files[n-1].End
+		// Without the last batch, the next call takes the copy for one of lost records.
+		_ = f.eachBatch(&tail, new([]byte), func(b record.Batch) error {
+			p.Last = identify(b)
+			return nil
+		})
+	}
+	return dropped
 }
 
 // load returns the batches of a file after a check of its checksum. It reuses buf.
@@ -323,7 +333,7 @@ func (f *folder) tidy() error {
 		if err != nil {
 			return err
 		}
-		for _, p := range m.Partitions {
+		for _, p := range m.copies() {
 			for i := range p.Files {
 				path := f.pathOf(p, &p.Files[i])
 				used[path] = max(used[path], p.Files[i].Bytes)
@@ -356,8 +366,8 @@ func tidyPartition(dir string, used map[string]int64) error {
 		case !fileName().MatchString(e.Name()):
 		case !ok:
 			err, left = errors.Join(err, os.Remove(path)), left-1
-		// The manifest beside another hard link may cover more bytes.
-		case unix.Stat(path, &stat) == nil && stat.Size > size && stat.Nlink == 1:
+		// The manifest of another copy may cover more bytes.
+		case unix.Stat(path, &stat) == nil && stat.Size > size && ownFile(path):
 			err = errors.Join(err, os.Truncate(path, size))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,6 +33,11 @@ type manifest struct {
 	Certificate []byte       `json:"certificate,omitempty"`
 	Partitions  []*partition `json:"partitions"`
 
+	// The manifests of earlier releases lack the following fields.
+	MetadataIndex int64           `json:"metadata_index,omitempty"`
+	Settings      nodeSettings    `json:"node_settings,omitempty"`
+	Deleted       []*deletedTopic `json:"deleted_topics,omitempty"`
+
 	image *meta.Image // decoded Metadata
 	sum   string      // checksum in the file
 }
@@ -45,10 +51,28 @@ type partition struct {
 	End     int64     `json:"end_offset"`
 	// Settled is the end offset in the cut before the last. Markers below it belong to transactions
 	// that were decided before the last cut began.
-	Settled int64   `json:"settled_offset"`
-	Suspect bool    `json:"suspect,omitempty"` // the copy may lack a tombstone or a marker
-	Last    batchID `json:"last_batch,omitzero"`
-	Files   []file  `json:"files,omitempty"`
+	Settled int64 `json:"settled_offset"`
+	Suspect bool  `json:"suspect,omitempty"` // the copy may lack a tombstone or a marker
+	// Lost describes a loss of records in the cluster, if this copy stays because it has them.
+	Lost      string  `json:"lost,omitempty"`
+	Last      batchID `json:"last_batch,omitzero"`
+	LastBytes int32   `json:"last_batch_bytes,omitempty"` // 0: not known
+	Files     []file  `json:"files,omitempty"`
+}
+
+func (p *partition) clone() partition {
+	c := *p
+	c.Files = slices.Clone(p.Files)
+	return c
+}
+
+// copies returns the partitions of all topics, including the deleted ones.
+func (m *manifest) copies() []*partition {
+	list := slices.Clone(m.Partitions)
+	for _, d := range m.Deleted {
+		list = append(list, d.Partitions...)
+	}
+	return list
 }
 
 // file is a sequence of batches. Bytes after its size in the manifest belong to a later call.
@@ -79,10 +103,10 @@ func (p *partition) id() partitionID { return partitionID{p.TopicID, p.Number} }
 
 func (p *partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Number) }
 
-// liveBytes returns the size of the files that have no record below the start.
-func (p *partition) liveBytes() (n int64) {
+// bytesFrom returns the size of the files that have no record below an offset.
+func (p *partition) bytesFrom(offset int64) (n int64) {
 	for _, f := range p.Files {
-		if f.Base >= p.Start {
+		if f.Base >= offset {
 			n += f.Bytes
 		}
 	}
@@ -132,7 +156,10 @@ func decodeManifest(text []byte) (*manifest, error) {
 	if err := json.Unmarshal(body.Bytes(), m); err != nil {
 		return nil, err
 	}
-	for _, p := range m.Partitions {
+	if slices.Contains(m.Deleted, nil) {
+		return nil, errors.New("it has a deleted topic that is not valid")
+	}
+	for _, p := range m.copies() {
 		if err := p.check(); err != nil {
 			return nil, err
 		}

@@ -26,9 +26,13 @@ const noCut = -1
 type replica struct {
 	partition
 	leader, leaderEpoch int32
-	sourceStart         int64 // first offset in the cluster
-	goal                int64 // end offset in the last cut
-	// compared means that the present leader has the last batch of the copy, too.
+	earlier             *partition // the copy in the last complete backup, or nil
+	sourceStart         int64      // first offset in the cluster
+	written             int64      // end of the leader's log at the moment of the cut
+	committed           int64      // high watermark after that moment
+	standsStill         bool       // a wait for the high watermark has timed out at committed
+	goal                int64      // end offset in the last cut
+	// compared means that the present leader has lost no records of the copy.
 	compared bool
 	holes    bool  // offsets were missing in this pass
 	failure  error // the reason why this pass cannot reach the goal
@@ -39,15 +43,12 @@ type replica struct {
 
 func (r *replica) holdsTransactions() bool { return r.Topic == meta.TransactionsTopic }
 
-// mustCompare reports whether the next fetch has to begin with the last batch of the copy.
-func (r *replica) mustCompare() bool { return len(r.Files) > 0 && !r.compared }
-
 // pending reports whether this pass has to fetch more of the partition.
-func (r *replica) pending() bool { return r.failure == nil && (r.End < r.goal || r.mustCompare()) }
+func (r *replica) pending() bool { return r.failure == nil && r.End < r.goal }
 
 // renew begins a new copy. The files of the old one stay until a backup without them is complete.
 func (r *replica) renew() {
-	r.Start, r.End, r.Files, r.Last, r.Suspect = r.sourceStart, r.sourceStart, nil, batchID{}, false
+	r.partition = partition{Topic: r.Topic, TopicID: r.TopicID, Number: r.Number, Start: r.sourceStart, End: r.sourceStart, Settled: r.Settled}
 }
 
 // dropBefore moves the start of the copy up to an offset below its end.
@@ -61,12 +62,13 @@ func (s *saver) setGoal(r *replica, end int64, err error) {
 	if r.failure = err; err != nil {
 		return
 	}
+	if end < r.End && len(r.Files) > 0 { // the next pass tells a loss from a high watermark that lags
+		r.failure, r.compared = errBehind, false
+		return
+	}
 	r.Settled, r.goal = r.goal, end
 	switch {
-	case end < r.End:
-		s.note("%s: the cluster has lost the records from offset %d on, so the new backup does not have them", r, end)
-		r.renew()
-	case r.Suspect, r.sourceStart >= r.End:
+	case r.Suspect, r.sourceStart >= r.End, end < r.End:
 		r.renew()
 	default:
 		r.dropBefore(r.sourceStart)
@@ -77,12 +79,7 @@ func (s *saver) setGoal(r *replica, end int64, err error) {
 func (s *saver) follow(ctx context.Context, list []*replica, until time.Time) error {
 	for movedAt := time.Now(); len(list) > 0; {
 		sent, moved := time.Now(), false
-		results := s.source.fetch(ctx, list, func(r *replica) int64 {
-			if r.mustCompare() {
-				return r.End - 1
-			}
-			return r.End
-		})
+		results := s.source.fetch(ctx, list, func(r *replica) (int64, int32) { return r.End, partitionBytes })
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -90,11 +87,11 @@ func (s *saver) follow(ctx context.Context, list []*replica, until time.Time) er
 			if r.failure = results[i].err; r.failure != nil {
 				continue
 			}
-			end, compares := r.End, r.mustCompare()
+			end := r.End
 			if err := s.take(ctx, r, results[i].batches, sent); err != nil {
 				return err
 			}
-			moved = moved || r.End != end || compares != r.mustCompare()
+			moved = moved || r.End != end
 		}
 		list = slices.DeleteFunc(list, func(r *replica) bool { return !r.pending() })
 		switch {
@@ -122,22 +119,16 @@ func (s *saver) take(ctx context.Context, r *replica, batches []byte, sent time.
 	// The batches of one response are from one moment, so an empty copy can take them all.
 	empty := len(r.Files) == 0
 	if empty {
-		r.currentAt, r.compared = sent, true
+		r.currentAt = sent
 	}
 	added := piece{end: r.End}
 	err := migrate.EachBatch(batches, r.End, func(b record.Batch) error {
-		if !r.compared {
-			if identify(b) != r.Last {
-				return errRenew
-			}
-			r.compared = true
-		}
 		if b.NextOffset() <= added.end || added.end >= r.goal {
 			return nil
 		}
 		if b.BaseOffset() > added.end || int64(b.Count()) < b.NextOffset()-b.BaseOffset() {
 			switch r.holes = true; {
-			case empty:
+			case empty, !s.compacts(r): // a repair leaves gaps, too, and the copy may have the removed records
 			case r.currentAt.IsZero():
 				return errRenew
 			case elapsed(r.currentAt).Milliseconds() >= s.source.deleteRetention(ctx, r):
@@ -151,8 +142,7 @@ func (s *saver) take(ctx context.Context, r *replica, batches []byte, sent time.
 		return nil
 	})
 	if errors.Is(err, errRenew) {
-		s.note("%s: the cluster has compacted or replaced records at the end of the earlier copy, so the partition is copied again", r)
-		r.renew()
+		s.renewCompacted(r)
 		return nil
 	}
 	if r.failure = err; len(added.data) == 0 {
@@ -192,21 +182,22 @@ const slack = 1 << 20
 // renewOversized begins a new copy of the partitions that compaction has made much smaller than
 // their copies. Otherwise frequent backups would keep every record of a compacted topic for ever.
 func (s *saver) renewOversized(ctx context.Context) {
-	// The sizes can be compared after the records that retention has deleted are dropped.
-	large := s.sorted(func(r *replica) bool { return r.liveBytes() > slack })
+	// The records that retention has deleted do not count.
+	large := s.sorted(func(r *replica) bool { return r.bytes() > slack && r.Lost == "" })
 	s.source.listOffsets(ctx, large, earliest, func(r *replica, offset int64, err error) {
-		if err == nil && offset < r.End {
-			r.dropBefore(offset)
+		if err == nil {
+			r.sourceStart = offset
 		}
 	})
 	if len(large) == 0 {
 		return
 	}
+	s.source.readSettings(ctx)
 	// The sizes of a broker that does not answer are missing, and its partitions stay as they are.
 	brokers, _ := kadm.NewClient(s.source.client).DescribeAllLogDirs(ctx, nil)
 	for _, r := range large {
 		p, ok := brokers[r.leader].LookupPartition(r.Topic, r.Number)
-		if ok && !p.IsFuture && p.Size > 0 && r.liveBytes() > 2*p.Size+slack {
+		if ok && s.compacts(r) && !p.IsFuture && p.Size > 0 && r.bytesFrom(r.sourceStart) > 2*p.Size+slack {
 			s.note("%s: the partition is less than half as large as its copy, so it is copied again", r)
 			r.renew()
 		}

@@ -31,33 +31,38 @@ type RestoreOptions struct {
 	Node    int32  // id of a node of the saved cluster, or Alone
 	// Authority is the key of the certificate authority, as PEM text. nil: that of the backup, if any.
 	Authority []byte
+	KeepAll   bool         // turns retention off; all nodes of a cluster need the same value
 	Log       *slog.Logger // warnings about the files
 	Progress  Progress
 }
 
 // Restored describes a restored data directory. Its JSON fields are the output of the command.
 type Restored struct {
-	Schema     string   `json:"schema"`
-	DataDir    string   `json:"data_dir"`
-	NodeID     int32    `json:"node_id"`
-	ClusterID  string   `json:"cluster_id"` // the new id
-	Nodes      []int32  `json:"nodes"`
-	Voters     []int32  `json:"voters"`
-	Partitions int      `json:"partitions"`
-	Bytes      int64    `json:"bytes"`
-	Backup     *Summary `json:"backup"`
+	Schema     string    `json:"schema"`
+	DataDir    string    `json:"data_dir"`
+	NodeID     int32     `json:"node_id"`
+	ClusterID  string    `json:"cluster_id"` // the new id
+	Nodes      []int32   `json:"nodes"`
+	Voters     []int32   `json:"voters"`
+	Partitions int       `json:"partitions"`
+	Bytes      int64     `json:"bytes"`
+	Backup     *Summary  `json:"backup"`
+	Settings   Kept      `json:"settings"`
+	Lowered    []Lowered `json:"lowered_offsets"`
 }
 
 // restorer is the state of one call of Restore.
 type restorer struct {
-	folder    *folder
-	shape     *shape
-	node      int32
-	image     *meta.Image // of the restored cluster
-	defaults  *config.Config
-	decisions *decisions
-	buf       []byte
-	done      func(bytes int64)
+	folder      *folder
+	shape       *shape
+	node        int32
+	image       *meta.Image // of the restored cluster
+	defaults    *config.Config
+	decisions   *decisions
+	ends        map[partitionID]int64
+	corrections map[partitionID][]correction
+	buf         []byte
+	done        func(bytes int64)
 }
 
 // Restore creates the data directory of one node. It checks each file that it reads. After an error
@@ -75,10 +80,15 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 		return nil, problem("unknown_node", "name one of these nodes, or leave out --node to restore a single node with all partitions",
 			"the backup has no node %d; its nodes are %s", o.Node, text.Ranges(r.shape.nodes))
 	}
+	r.shape.keepAll = o.KeepAll
 	if r.image, err = r.shape.image(); err != nil {
 		return nil, err
 	}
 	if r.defaults, err = config.Load("", nil); err != nil {
+		return nil, err
+	}
+	var kept Kept
+	if r.image, kept, err = r.shape.keepRecords(r.image, r.defaults); err != nil {
 		return nil, err
 	}
 	authority := o.Authority
@@ -91,7 +101,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 		return nil, err
 	}
 	result := &Restored{Schema: "millrace.restore/v1", DataDir: filepath.Clean(o.DataDir), NodeID: r.node, ClusterID: r.image.ClusterID(),
-		Nodes: r.shape.nodes, Voters: r.shape.voters, Backup: f.summarize(m, "millrace.backup/v1")}
+		Nodes: r.shape.nodes, Voters: r.shape.voters, Backup: f.summarize(m, "millrace.backup/v1"), Settings: kept}
 	if authority != nil && !result.Backup.Authority {
 		result.Backup.Authority, result.Backup.Lacks = true, slices.DeleteFunc(result.Backup.Lacks, func(lack string) bool { return lack == lacksAuthority })
 	}
@@ -111,6 +121,12 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 	}
 	defer t.close()
 	if err := checkSpace(t.stage, result.Bytes); err != nil {
+		return nil, err
+	}
+	if err := r.readDecisions(); err != nil {
+		return nil, err
+	}
+	if result.Lowered, err = r.findCorrections(); err != nil {
 		return nil, err
 	}
 	r.done = o.Progress(result.Bytes)
@@ -137,8 +153,7 @@ func checkSpace(dir string, size int64) error {
 	return problem("no_space", "free some space, or use a directory on a larger volume", "%s has %s of free space, but the records need %s", filepath.Dir(dir), text.Size(free), text.Size(size))
 }
 
-// fill writes the metadata log and the partitions to a new directory.
-func (r *restorer) fill(ctx context.Context, path string, own []*partition, log *slog.Logger) (err error) {
+func (r *restorer) readDecisions() error {
 	for _, p := range r.shape.backup.Partitions {
 		if p.Topic == meta.TransactionsTopic {
 			if err := r.folder.eachBatch(p, &r.buf, func(b record.Batch) error { return eachState(b, r.decisions.add) }); err != nil {
@@ -146,6 +161,11 @@ func (r *restorer) fill(ctx context.Context, path string, own []*partition, log 
 			}
 		}
 	}
+	return nil
+}
+
+// fill writes the metadata log and the partitions to a new directory.
+func (r *restorer) fill(ctx context.Context, path string, own []*partition, log *slog.Logger) (err error) {
 	if err := migrate.Identify(path, r.image.ClusterID(), r.node, r.shape.directory(r.node), true); err != nil {
 		return err
 	}
@@ -173,13 +193,11 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 	if p.End == 0 {
 		return nil // the first append creates the folder
 	}
-	c, err := r.defaults.TopicConfig(r.image.TopicByID(p.TopicID).Config)
-	if err != nil {
-		return err
-	}
+	t := r.image.TopicByID(p.TopicID) // a deleted topic may have another name there
+	c := r.defaults.TopicsUnder(r.image.BrokerConfig(-1))(t.Config)
 	// The log accepts gaps under every cleanup policy, because older records may have been compacted.
 	settings := engine.Config{SegmentBytes: c.SegmentBytes, SegmentMs: c.SegmentMs, SegmentIndexBytes: c.SegmentIndexBytes, RetentionMs: -1, Compacted: true}
-	l := dir.Log(p.Topic, p.TopicID, p.Number, settings)
+	l := dir.Log(t.Name, p.TopicID, p.Number, settings)
 	now, leaderEpoch, holes := r.shape.backup.Moment.UnixMilli(), int32(0), false
 	add := func(b record.Batch) error {
 		// A batch of message format 0 or 1 has no leader epoch.
@@ -206,7 +224,7 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 			return err
 		}
 	}
-	err = r.folder.eachBatch(p, &r.buf, func(b record.Batch) error {
+	err := r.folder.eachBatch(p, &r.buf, func(b record.Batch) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -232,6 +250,18 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 		// The old cluster may have had other records at this offset, so the marker has a new epoch.
 		b.Stamp(l.LogEnd(), r.stateOf(p).LeaderEpoch-1)
 		if err := add(b); err != nil {
+			return err
+		}
+	}
+	var builder record.Builder
+	for _, c := range r.corrections[p.id()] {
+		builder.Reset(record.BuildOptions{BaseOffset: l.LogEnd(), LeaderEpoch: r.stateOf(p).LeaderEpoch - 1})
+		builder.Add(now, c.key, c.value)
+		_, b, err := builder.Build(nil)
+		if err == nil {
+			err = add(b)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -55,6 +55,7 @@ func nodesOf(im *meta.Image) (nodes, voters []int32) {
 type shape struct {
 	backup        *manifest
 	alone         bool // one node has all partitions
+	keepAll       bool // retention is turned off
 	nodes, voters []int32
 }
 
@@ -71,9 +72,13 @@ func newShape(m *manifest, alone bool) *shape {
 	return s
 }
 
-// random returns the same random numbers for the same purpose in the restore of each node.
+// revision rises when a release restores other data from the same backup.
+const revision = 2
+
+// random returns the same random numbers for the same purpose in the restore of each node. Nodes with
+// other data get other ids, so they do not form a cluster.
 func (s *shape) random(purpose string) func() uint64 {
-	return rand.NewChaCha8(sha256.Sum256(fmt.Append(nil, s.backup.sum, s.nodes, purpose))).Uint64
+	return rand.NewChaCha8(sha256.Sum256(fmt.Append(nil, s.backup.sum, s.nodes, revision, s.keepAll, purpose))).Uint64
 }
 
 func (s *shape) clusterID() string { return wire.NewUUID(s.random("cluster")).String() }

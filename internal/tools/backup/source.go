@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"strconv"
 	"sync"
@@ -54,11 +55,18 @@ type source struct {
 	// certificate is that of a broker, if the authority of millrace server --secure has issued it.
 	certificate []byte
 
+	answered []int32 // the brokers that have answered the last request for the metadata
+	// silent has the errors of the other brokers that the metadata does not show as stopped. They may
+	// have acknowledged later changes.
+	silent      map[int32]error
+	settings    nodeSettings
+	undescribed map[int32]error // the errors of the last readSettings
+
 	deleteRetentions sync.Map // delete.retention.ms by topic id
 }
 
 func newSource(o Options) *source {
-	return &source{client: o.Source, connect: o.Connect, timeout: o.Timeout, conns: map[string]net.Conn{}, index: -1}
+	return &source{client: o.Source, connect: o.Connect, timeout: o.Timeout, conns: map[string]net.Conn{}, index: -1, settings: nodeSettings{}}
 }
 
 func (s *source) close() {
@@ -68,10 +76,12 @@ func (s *source) close() {
 }
 
 // pause limits the rate of requests to a cluster that is not ready.
-func pause(ctx context.Context) {
+func pause(ctx context.Context) { sleep(ctx, retryAfter) }
+
+func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
-	case <-time.After(retryAfter):
+	case <-time.After(d):
 	}
 }
 
@@ -113,17 +123,20 @@ func (s *source) refresh(ctx context.Context) error {
 	asking.Wait()
 	var newest *answer
 	closed, denied := 0, false
+	s.answered, s.silent = nil, map[int32]error{}
 	err = errors.New("the cluster has no running broker")
 	for i := range answers {
 		a := &answers[i]
 		if a.err != nil {
 			delete(s.conns, a.address)
+			s.silent[cluster.Brokers[i].NodeID] = a.err
 			err, denied = fmt.Errorf("read the metadata from %s: %w", a.address, a.err), denied || a.err == wire.ClusterAuthorizationFailed
 			if a.fresh && a.err == io.EOF {
 				closed++
 			}
 			continue
 		}
+		s.answered = append(s.answered, cluster.Brokers[i].NodeID)
 		if s.conns[a.address] = a.conn; newest == nil || a.Index > newest.Index {
 			newest = a
 		}
@@ -153,6 +166,19 @@ func (s *source) refresh(ctx context.Context) error {
 	return nil
 }
 
+// unseen returns a text for each running broker whose metadata or settings could not be read.
+func (s *source) unseen() (list []string) {
+	s.image.EachBroker(func(b *meta.Broker) bool {
+		if err := s.silent[b.ID]; err != nil && !b.Fenced {
+			list = append(list, fmt.Sprintf("possibly the last changes of the metadata: node %d does not answer, and the others have not noticed that: %v", b.ID, err))
+		} else if err := s.undescribed[b.ID]; err != nil && !b.Fenced {
+			list = append(list, fmt.Sprintf("the settings of node %d: %v", b.ID, err))
+		}
+		return true
+	})
+	return list
+}
+
 // export asks one broker for its metadata. conn is an open connection to it, or nil. After an error
 // the connection is closed.
 func (s *source) export(ctx context.Context, address string, conn net.Conn) (_ net.Conn, r *export.Response, err error) {
@@ -163,15 +189,40 @@ func (s *source) export(ctx context.Context, address string, conn net.Conn) (_ n
 			return nil, nil, fmt.Errorf("connect: %w", err)
 		}
 	}
+	err = exchange(ctx, conn, func() (err error) { r, err = export.Ask(conn, s.index); return err })
+	return conn, r, err
+}
+
+// exchange calls ask, which uses a connection. After an error the connection is closed.
+func exchange(ctx context.Context, conn net.Conn, ask func() error) error {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // ends the wait for the response
-	r, err = export.Ask(conn, s.index)
+	err := ask()
 	if !stop() {
 		err = ctx.Err()
 	}
 	if err != nil {
 		_ = conn.Close() // the first error is reported
 	}
-	return conn, r, err
+	return err
+}
+
+// pauseTransactions asks the brokers to end no transaction for a time. 0 ends the pause. A broker of
+// an earlier release does not pause, and closes the connection.
+func (s *source) pauseTransactions(ctx context.Context, d time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, min(s.timeout, export.MaxPause))
+	defer cancel()
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for address, conn := range maps.Clone(s.conns) {
+		asking.Go(func() {
+			if exchange(ctx, conn, func() error { return export.Pause(conn, d) }) != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				delete(s.conns, address)
+			}
+		})
+	}
+	asking.Wait()
 }
 
 // eachLeader calls do for the partitions of each leader, all at the same time. The first error
@@ -207,33 +258,34 @@ func (s *source) request(ctx context.Context, r *replica, request kmsg.Request) 
 	return response, nil
 }
 
-// listOffsets asks the leaders for an offset of each partition, and calls found once for each. The
-// list is sorted by topic. The calls for different leaders run at the same time.
-func (s *source) listOffsets(ctx context.Context, list []*replica, timestamp int64, found func(r *replica, offset int64, err error)) {
+// offsetAnswer is the part of a response for one partition.
+type offsetAnswer struct {
+	topic  string
+	number int32
+	offset int64
+	code   int16
+}
+
+// askLeaders sends a request to the leader of each partition, and calls found once for each
+// partition. The list is sorted by topic. The calls for different leaders run at the same time.
+func (s *source) askLeaders(ctx context.Context, list []*replica, build func([]*replica) kmsg.Request, read func(kmsg.Response) []offsetAnswer, found func(r *replica, offset int64, err error)) {
 	type place struct {
 		topic  string
 		number int32
 	}
 	// The caller checks the context.
 	_ = eachLeader(ctx, list, func(ctx context.Context, list []*replica) error {
-		request, asked := kmsg.NewPtrListOffsetsRequest(), map[place]*replica{}
-		for i, r := range list {
-			if i == 0 || r.Topic != list[i-1].Topic {
-				request.Topics = append(request.Topics, kmsg.ListOffsetsRequestTopic{Topic: r.Topic})
-			}
-			t := &request.Topics[len(request.Topics)-1]
-			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, Timestamp: timestamp})
+		asked := map[place]*replica{}
+		for _, r := range list {
 			asked[place{r.Topic, r.Number}] = r
 		}
-		response, err := s.request(ctx, list[0], request)
+		response, err := s.request(ctx, list[0], build(list))
 		if err == nil {
 			err = errNoAnswer
-			for _, t := range response.(*kmsg.ListOffsetsResponse).Topics {
-				for _, p := range t.Partitions {
-					if r := asked[place{t.Topic, p.Partition}]; r != nil {
-						delete(asked, place{t.Topic, p.Partition})
-						found(r, p.Offset, kerr.ErrorForCode(p.ErrorCode))
-					}
+			for _, a := range read(response) {
+				if r := asked[place{a.topic, a.number}]; r != nil {
+					delete(asked, place{a.topic, a.number})
+					found(r, a.offset, kerr.ErrorForCode(a.code))
 				}
 			}
 		}
@@ -244,6 +296,51 @@ func (s *source) listOffsets(ctx context.Context, list []*replica, timestamp int
 	})
 }
 
+// listOffsets finds an offset of each partition, like askLeaders.
+func (s *source) listOffsets(ctx context.Context, list []*replica, timestamp int64, found func(r *replica, offset int64, err error)) {
+	s.askLeaders(ctx, list, func(list []*replica) kmsg.Request {
+		request := kmsg.NewPtrListOffsetsRequest()
+		for i, r := range list {
+			if i == 0 || r.Topic != list[i-1].Topic {
+				request.Topics = append(request.Topics, kmsg.ListOffsetsRequestTopic{Topic: r.Topic})
+			}
+			t := &request.Topics[len(request.Topics)-1]
+			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, Timestamp: timestamp})
+		}
+		return request
+	}, func(response kmsg.Response) (answers []offsetAnswer) {
+		for _, t := range response.(*kmsg.ListOffsetsResponse).Topics {
+			for _, p := range t.Partitions {
+				answers = append(answers, offsetAnswer{t.Topic, p.Partition, p.Offset, p.ErrorCode})
+			}
+		}
+		return answers
+	}, found)
+}
+
+// epochEnds finds the end of a leader epoch in each partition, like askLeaders. The end of the
+// present epoch is that of the log, also if the high watermark is lower.
+func (s *source) epochEnds(ctx context.Context, list []*replica, epoch func(*replica) int32, found func(r *replica, end int64, err error)) {
+	s.askLeaders(ctx, list, func(list []*replica) kmsg.Request {
+		request := kmsg.NewPtrOffsetForLeaderEpochRequest()
+		for i, r := range list {
+			if i == 0 || r.Topic != list[i-1].Topic {
+				request.Topics = append(request.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: r.Topic})
+			}
+			t := &request.Topics[len(request.Topics)-1]
+			t.Partitions = append(t.Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, LeaderEpoch: epoch(r)})
+		}
+		return request
+	}, func(response kmsg.Response) (answers []offsetAnswer) {
+		for _, t := range response.(*kmsg.OffsetForLeaderEpochResponse).Topics {
+			for _, p := range t.Partitions {
+				answers = append(answers, offsetAnswer{t.Topic, p.Partition, p.EndOffset, p.ErrorCode})
+			}
+		}
+		return answers
+	}, found)
+}
+
 // fetched is the response to a fetch for one partition.
 type fetched struct {
 	batches []byte
@@ -252,7 +349,7 @@ type fetched struct {
 
 // fetch reads from partitions with the same leader. The results have the order of the list.
 // A quota or a full response leaves a result without batches.
-func (s *source) fetch(ctx context.Context, list []*replica, from func(*replica) int64) []fetched {
+func (s *source) fetch(ctx context.Context, list []*replica, from func(*replica) (offset int64, maxBytes int32)) []fetched {
 	request, asked := kmsg.NewPtrFetchRequest(), map[partitionID]int{}
 	request.MaxBytes = responseBytes
 	for i, r := range list {
@@ -260,7 +357,8 @@ func (s *source) fetch(ctx context.Context, list []*replica, from func(*replica)
 			request.Topics = append(request.Topics, kmsg.FetchRequestTopic{Topic: r.Topic, TopicID: r.TopicID})
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.CurrentLeaderEpoch, p.FetchOffset, p.PartitionMaxBytes = r.Number, r.leaderEpoch, from(r), partitionBytes
+		p.Partition, p.CurrentLeaderEpoch = r.Number, r.leaderEpoch
+		p.FetchOffset, p.PartitionMaxBytes = from(r)
 		t := &request.Topics[len(request.Topics)-1]
 		t.Partitions, asked[r.id()] = append(t.Partitions, p), i
 	}
@@ -290,7 +388,7 @@ var errStalled = errors.New("the leader sends no records below its end offset")
 func (s *source) scan(ctx context.Context, r *replica, from, to int64, each func(record.Batch) error) error {
 	for movedAt := time.Now(); from < to; {
 		before := from
-		f := s.fetch(ctx, []*replica{r}, func(*replica) int64 { return from })[0]
+		f := s.fetch(ctx, []*replica{r}, func(*replica) (int64, int32) { return from, partitionBytes })[0]
 		if f.err != nil {
 			return f.err
 		}

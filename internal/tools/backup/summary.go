@@ -34,6 +34,18 @@ type Summary struct {
 	Authority  bool      `json:"authority"` // the key of their certificate authority is in the backup
 	Lacks      []string  `json:"lacks"`
 	Damaged    []string  `json:"damaged"` // the files that Verify has found damaged
+	// Lost has the partitions whose copies stay, because the cluster has lost records of them.
+	Lost    []string       `json:"lost"`
+	Deleted []DeletedTopic `json:"deleted_topics"`
+}
+
+type accessCounts struct{ users, acls, quotas int }
+
+func countAccess(im *meta.Image) (n accessCounts) {
+	im.EachScramUser(func(string, []meta.ScramCredential) bool { n.users++; return true })
+	im.EachACL(func(*meta.ACL) bool { n.acls++; return true })
+	im.EachQuota(func(*meta.QuotaEntity, map[string]float64) bool { n.quotas++; return true })
+	return n
 }
 
 const lacksAuthority = "the key of the certificate authority; add it with --authority or keep the folder of --secrets, or clients need a new CA certificate"
@@ -41,14 +53,16 @@ const lacksAuthority = "the key of the certificate authority; add it with --auth
 func (f *folder) summarize(m *manifest, schema string) *Summary {
 	im := m.image
 	s := &Summary{Schema: schema, Dir: f.path, ClusterID: m.ClusterID, Moment: m.Moment, Complete: len(m.Gaps) == 0,
-		Topics: im.TopicCount(), Partitions: im.PartitionCount(), Secure: m.Certificate != nil, Lacks: []string{}, Damaged: []string{}}
+		Topics: im.TopicCount(), Partitions: im.PartitionCount(), Secure: m.Certificate != nil, Lacks: []string{}, Damaged: []string{},
+		Lost: []string{}, Deleted: m.deletedTopics()}
 	s.Nodes, s.Voters = nodesOf(im)
 	for _, p := range m.Partitions {
-		s.Bytes += p.bytes()
+		if s.Bytes += p.bytes(); p.Lost != "" {
+			s.Lost = append(s.Lost, p.String())
+		}
 	}
-	im.EachScramUser(func(string, []meta.ScramCredential) bool { s.Users++; return true })
-	im.EachACL(func(*meta.ACL) bool { s.ACLs++; return true })
-	im.EachQuota(func(*meta.QuotaEntity, map[string]float64) bool { s.Quotas++; return true })
+	access := countAccess(im)
+	s.Users, s.ACLs, s.Quotas = access.users, access.acls, access.quotas
 	_, err := f.readAuthority(m)
 	if s.Authority = err == nil; s.Secure && !s.Authority {
 		s.Lacks = append(s.Lacks, lacksAuthority)

@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -73,7 +75,7 @@ func (s *saver) findUndecided(ctx context.Context) {
 			r.failure = s.source.scan(ctx, r, r.goal, end, func(b record.Batch) error { return eachState(b, w.add) })
 		}
 	}
-	s.undecided = slices.Sorted(maps.Keys(w.undecided))
+	s.undecided, s.unordered = slices.Sorted(maps.Keys(w.undecided)), s.unordered || w.unordered()
 }
 
 // window finds the producers of the older protocol whose transactions a cut may divide. It gets the
@@ -83,9 +85,22 @@ type window struct {
 	// for one that has completed an earlier decision.
 	last      map[string]txn.State
 	undecided map[string]bool
+
+	first   string // the id and the partitions of the first decision to commit
+	several bool   // another decision has another id or other partitions
+	older   bool   // one of the decisions belongs to the older protocol
 }
 
+// unordered reports whether a restore may commit a transaction of the window without an earlier one.
+// It commits that of the older protocol if the backup has its marker.
+func (w *window) unordered() bool { return w.older && w.several }
+
 func (w *window) add(id string, v *schema.TransactionLogValue) {
+	if v != nil && txn.State(v.State) == txn.PrepareCommit {
+		decision := fmt.Sprintf("%q %v", id, v.Topics)
+		w.first = cmp.Or(w.first, decision)
+		w.several, w.older = w.several || decision != w.first, w.older || v.ClientVersion < epochPerTransaction
+	}
 	if v == nil || v.ClientVersion >= epochPerTransaction {
 		return
 	}
@@ -153,7 +168,8 @@ func (d *decisions) settle(p *partition, b record.Batch) record.Batch {
 func (d *decisions) commits(open *engine.Producer) bool {
 	v := d.committing[open.ID]
 	if v != nil && v.ClientVersion >= epochPerTransaction {
-		return open.Epoch < v.ProducerEpoch
+		// An older transaction may be open in a copy that the last call could not continue.
+		return open.Epoch == v.ProducerEpoch-1
 	}
 	return v != nil && open.Epoch == v.ProducerEpoch
 }

@@ -94,6 +94,7 @@ func TestOutcomeOfATransactionWithoutItsMarker(t *testing.T) {
 	}{
 		{"decided", state(txn.PrepareCommit, 2, 6), true},
 		{"the one after the decided one", state(txn.PrepareCommit, 2, 5), false},
+		{"long before the decided one", state(txn.PrepareCommit, 2, 9), false},
 		{"decided in the older protocol", state(txn.PrepareCommit, 0, 5), true},
 		{"of a later producer", state(txn.PrepareCommit, 0, 4), false},
 		{"the one after a complete one", state(txn.CompleteCommit, 0, 5), false},

@@ -1,0 +1,71 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+// A backup has two locks. That of the lock file works between machines and with earlier releases,
+// but a copy of hard links shares it. That of the directory belongs to one copy.
+
+// acquire locks the backup. how is LOCK_SH or LOCK_EX.
+func (f *folder) acquire(flags, how int) error {
+	inUse := problem("in_use", "wait until that command has ended", "another backup, verify or restore is using %s", f.path)
+	var err error
+	if f.dir, err = os.Open(f.path); err != nil {
+		return err
+	}
+	// Some network file systems cannot lock a directory.
+	dirErr := unix.Flock(int(f.dir.Fd()), how|unix.LOCK_NB)
+	if errors.Is(dirErr, unix.EWOULDBLOCK) {
+		return inUse
+	}
+	path := filepath.Join(f.path, lockName)
+	if f.lock, err = os.OpenFile(path, flags, 0o600); err != nil {
+		return err
+	}
+	shared := !ownFile(path)
+	switch err := unix.Flock(int(f.lock.Fd()), how|unix.LOCK_NB); {
+	case errors.Is(err, unix.EWOULDBLOCK):
+		if !shared || dirErr != nil {
+			return inUse
+		}
+	case err != nil:
+		return fmt.Errorf("lock %s: %w", path, err)
+	}
+	if !shared || how != unix.LOCK_EX {
+		return nil
+	}
+	// The writer gives its copy a lock file of its own.
+	if err := os.Remove(path); err != nil {
+		return err
+	}
+	_ = f.lock.Close() // nothing was written
+	if f.lock, err = os.OpenFile(path, flags, 0o600); err != nil {
+		return err
+	}
+	if err := unix.Flock(int(f.lock.Fd()), how|unix.LOCK_NB); err != nil {
+		return inUse
+	}
+	return nil
+}
+
+// close releases the locks, also after an error of acquire.
+func (f *folder) close() {
+	for _, locked := range []*os.File{f.lock, f.dir} {
+		if locked != nil {
+			_ = locked.Close() // nothing was written
+		}
+	}
+}
+
+// ownFile reports whether a file exists and belongs to no other copy of the backup, by a hard link
+// or a symbolic one.
+func ownFile(path string) bool {
+	var stat unix.Stat_t
+	return unix.Lstat(path, &stat) == nil && stat.Mode&unix.S_IFMT == unix.S_IFREG && stat.Nlink == 1
+}
