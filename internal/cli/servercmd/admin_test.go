@@ -83,7 +83,7 @@ func TestSecureContainerAsksForALoginAtTheAdminListener(t *testing.T) {
 		{serverFlags{secure: true}, false}, // it listens on loopback
 	} {
 		test.f.dataDir = t.TempDir()
-		cfg, secured, err := loadSecureConfig(t.Context(), test.f)
+		cfg, secured, err := loadSecureConfig(t.Context(), test.f, slog.Default())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"log/slog"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -44,7 +45,7 @@ func putFile(t *testing.T, folder, name, text string) {
 // issued prepares a start, and returns the certificate of the node after checking it for a name.
 func issued(t *testing.T, f serverFlags, name string) *x509.Certificate {
 	t.Helper()
-	if _, _, err := loadSecureConfig(t.Context(), f); err != nil {
+	if _, _, err := loadSecureConfig(t.Context(), f, slog.Default()); err != nil {
 		t.Fatal(err)
 	}
 	node := []byte(fileText(t, f.dataDir, nodeFile))
@@ -110,7 +111,7 @@ func TestWrongSecretsAreRefused(t *testing.T) {
 		for name, text := range files {
 			putFile(t, f.secrets, name, text)
 		}
-		if _, _, err := loadSecureConfig(t.Context(), f); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := loadSecureConfig(t.Context(), f, slog.Default()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

@@ -71,7 +71,7 @@ func secureSettings(dir string) map[string]string {
 // flag, unless there is a configuration file. A server with a join token gets its certificate from
 // another node instead, and one with --secrets issues it. dir is the directory with these files, or
 // "" without --secure.
-func loadSecureConfig(ctx context.Context, f serverFlags) (cfg *config.Config, dir string, err error) {
+func loadSecureConfig(ctx context.Context, f serverFlags, log *slog.Logger) (cfg *config.Config, dir string, err error) {
 	switch {
 	case f.secrets != "" && f.join != "":
 		return nil, "", cli.NewFailure(cli.ExitUsage, "usage", "--secrets and --join cannot be combined", "a node with the secrets of its cluster needs no token")
@@ -119,7 +119,7 @@ func loadSecureConfig(ctx context.Context, f serverFlags) (cfg *config.Config, d
 		dirs = []string{dir}
 	}
 	if f.secrets != "" {
-		return cfg, dir, issueFromSecrets(f, dir, dirs, cfg, slog.New(slog.NewTextHandler(os.Stderr, nil)))
+		return cfg, dir, issueFromSecrets(f, dir, dirs, cfg, log)
 	}
 	if f.join != "" {
 		if err := joinCluster(ctx, f.join, dir, dirs, cfg); err != nil {

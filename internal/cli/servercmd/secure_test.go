@@ -3,6 +3,7 @@
 package servercmd
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,7 +22,7 @@ func TestSecureServerCreatesPrivateDataDirectories(t *testing.T) {
 		{secure: true, dataDir: filepath.Join(parent, "c")},
 		{secure: true, options: []string{"log.dirs=" + dirs[0] + "," + dirs[1]}},
 	} {
-		if _, _, err := loadSecureConfig(t.Context(), f); err != nil {
+		if _, _, err := loadSecureConfig(t.Context(), f, slog.Default()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -67,7 +68,7 @@ func TestAnInterruptedJoinCreatesNoAuthority(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, trustedFile), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, _, err := loadSecureConfig(t.Context(), serverFlags{secure: true, dataDir: dir})
+	_, _, err := loadSecureConfig(t.Context(), serverFlags{secure: true, dataDir: dir}, slog.Default())
 	if _, created := os.Stat(filepath.Join(dir, authorityFile)); err == nil || !strings.Contains(cli.Explain(err).Hint, "join-token") || created == nil {
 		t.Errorf("%v, the authority: %v", err, created)
 	}

@@ -74,7 +74,13 @@ the voters runs. Three nodes on this machine, with three replicas of each topic,
 	c.Flags().StringVar(&f.secrets, "secrets", "", "`DIR` of millrace cluster secrets, which all nodes share; implies --secure, needs no join token, and issues the certificate of this node at each start")
 	c.Flags().StringSliceVar(&f.certificateNames, "certificate-name", nil, "further `NAME` or address for the certificate that --secrets issues, such as that of a load balancer; repeatable")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		return serve(c.Context(), f, c.Flags().Changed("port"), os.Stderr)
+		stderr := newLogOutput(os.Stderr)
+		err := serve(c.Context(), f, c.Flags().Changed("port"), stderr)
+		if flushed := stderr.flush(); err != nil && !(flushed && stderr.hasRoom()) {
+			// The process must end with its exit code, although the message cannot be written.
+			os.Stderr, _ = os.OpenFile(os.DevNull, os.O_WRONLY, 0) // writes to nil fail at once, too
+		}
+		return err
 	}
 	return c
 }
@@ -103,11 +109,12 @@ const threeNodes = `  V=1@127.0.0.1:19093,2@127.0.0.1:29093,3@127.0.0.1:39093
 `
 
 // serve runs the broker until the context ends.
-func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) error {
+func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) error {
 	// The broker must outlive the reader of its log.
 	signal.Ignore(syscall.SIGPIPE)
 	f.recallPlace()
-	cfg, secured, err := loadSecureConfig(ctx, f)
+	log, _ := loglevel.Adjustable(slog.New(slog.NewTextHandler(stderr, nil))) // the broker finds the level
+	cfg, secured, err := loadSecureConfig(ctx, f, log)
 	if refused := (*cli.Failure)(nil); errors.As(err, &refused) {
 		return refused
 	}
@@ -122,7 +129,6 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr *os.File) er
 			return cli.NewFailure(cli.ExitUsage, "usage", "--port: "+err.Error(), "")
 		}
 	}
-	log, _ := loglevel.Adjustable(slog.New(slog.NewTextHandler(stderr, nil))) // the broker finds the level
 	admin, err := listenAdmin(cfg, secured != "", f.secrets, log)
 	if err != nil {
 		return err

@@ -1,0 +1,137 @@
+//go:build linux && !386 && !arm
+
+package servercmd
+
+import (
+	"bytes"
+	"log/slog"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/base/sleep"
+)
+
+const (
+	// queuedLogBytes limits the lines that wait for the reader of the log. Later lines are dropped.
+	queuedLogBytes = 1 << 20
+	// At the exit, the reader gets logPatience for each line, and logPatienceInAll for all of them.
+	logPatience      = 150 * time.Millisecond
+	logPatienceInAll = 2 * time.Second
+)
+
+// logOutput writes the log of the server, and never waits for its reader. Event loops and holders of
+// locks write log lines. A full pipe, a stalled socket or a stopped terminal would stop them all.
+//
+// A line is written at once if that needs no wait, so that it survives a crash of the process.
+// Otherwise it waits in a queue for a goroutine.
+type logOutput struct {
+	file    *os.File
+	regular bool // file is a regular file, which has no reader to wait for
+
+	mu      sync.Mutex
+	queue   [][]byte      // the first line is being written; a goroutine runs unless it is empty
+	bytes   int           // in queue
+	dropped int           // lines that followed those in queue
+	written chan struct{} // has one value if the goroutine has written a line
+}
+
+func newLogOutput(file *os.File) *logOutput {
+	info, err := file.Stat()
+	return &logOutput{file: file, regular: err == nil && info.Mode().IsRegular(), written: make(chan struct{}, 1)}
+}
+
+// Write takes whole lines. It reports no errors, because the broker runs without its log, too.
+func (o *logOutput) Write(line []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch {
+	case len(o.queue) == 0:
+		if rest := line[o.writeNow(line):]; len(rest) > 0 {
+			o.enqueueLocked(rest)
+			go o.drain()
+		}
+	case o.dropped > 0 || o.bytes+len(line) > queuedLogBytes:
+		o.dropped++
+	default:
+		o.enqueueLocked(line)
+	}
+	return len(line), nil
+}
+
+func (o *logOutput) enqueueLocked(line []byte) {
+	o.queue = append(o.queue, bytes.Clone(line))
+	o.bytes += len(line)
+}
+
+// writeNow returns the number of bytes that it could write without a wait. RWF_NOWAIT leaves the
+// flags of the descriptor alone, which other processes share. Terminals and the pipes of old kernels
+// refuse it.
+func (o *logOutput) writeNow(line []byte) (n int) {
+	if o.regular {
+		_, _ = o.file.Write(line) // a full disk loses the line
+		return len(line)
+	}
+	o.control(func(fd int) {
+		n, _ = unix.Pwritev2(fd, [][]byte{line}, -1, unix.RWF_NOWAIT) // drain tries again
+	})
+	return max(n, 0)
+}
+
+func (o *logOutput) control(f func(fd int)) {
+	if raw, err := o.file.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // it fails only for a closed file
+	}
+}
+
+// drain writes the queue, one line at a time. So other writers of a pipe do not split a line.
+func (o *logOutput) drain() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for len(o.queue) > 0 {
+		line := o.queue[0]
+		o.mu.Unlock()
+		_, _ = o.file.Write(line) // the reader may have gone
+		o.mu.Lock()
+		o.queue[0], o.queue, o.bytes = nil, o.queue[1:], o.bytes-len(line)
+		if o.dropped > 0 && o.bytes <= queuedLogBytes/2 {
+			var note bytes.Buffer
+			slog.New(slog.NewTextHandler(&note, nil)).Warn("log lines were dropped, because stderr was not read in time", "lines", o.dropped)
+			o.enqueueLocked(note.Bytes())
+			o.dropped = 0
+		}
+		select {
+		case o.written <- struct{}{}:
+		default:
+		}
+	}
+	o.queue = nil
+}
+
+// flush waits for the queued lines while the reader takes them. It reports whether all are written.
+func (o *logOutput) flush() bool {
+	for end := time.Now().Add(logPatienceInAll); time.Now().Before(end); {
+		o.mu.Lock()
+		empty := len(o.queue) == 0
+		o.mu.Unlock()
+		if empty {
+			return true
+		}
+		select {
+		case <-o.written:
+		case <-time.After(logPatience):
+			if !o.hasRoom() { // otherwise only the goroutine is late
+				return false
+			}
+		}
+	}
+	return false
+}
+
+// hasRoom reports whether a short message can be written without a wait.
+func (o *logOutput) hasRoom() (room bool) {
+	o.control(func(fd int) { room = sleep.Poll(fd, unix.POLLOUT, logPatience) == nil })
+	return room
+}
