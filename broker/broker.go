@@ -127,8 +127,9 @@ func (o Options) withDefaults() Options {
 // have the heartbeats of a cluster.
 //
 // Shutdown first gives leadership to other brokers. It then answers the parked fetches, lets the
-// other requests finish, flushes all logs and marks the directories as clean. Kill does none of
-// that. Only the first call of either has an effect.
+// other requests finish, flushes all logs and marks the directories as clean. It leaves long
+// background work to the next start. Kill does none of that. Only the first call of either has an
+// effect.
 type Node struct {
 	clocks
 	options  Options
@@ -291,6 +292,7 @@ func (n *Node) open() (err error) {
 	}
 	defer func() {
 		if err != nil {
+			n.interruptFileWork()
 			n.workers.Rest.Wait()
 			n.workers.Files.Wait()
 			_ = n.disks.close(false) // the first error is reported
@@ -505,10 +507,18 @@ func (n *Node) Kill() {
 	})
 }
 
-// stop makes waiting requests end early.
+// stop makes waiting requests and long jobs end early.
 func (n *Node) stop() {
 	n.stopping.Store(true)
 	n.member.Stop()
+	n.interruptFileWork()
+}
+
+// interruptFileWork leaves long deletions, recoveries and checks to the next start.
+func (n *Node) interruptFileWork() {
+	for _, d := range n.all {
+		d.BeginStop()
+	}
 }
 
 // redirectFor is how long a broker continues to answer clients after its leaderships have moved.

@@ -68,6 +68,7 @@ func (p *pass) clean(group []*segment.Segment) error {
 	}
 	if err != nil {
 		p.done = before
+		p.l.discardCleaned(group[0].Base()) // Abandon removes what remains
 		if aerr := to.Abandon(); aerr != nil && !errors.Is(aerr, fs.ErrNotExist) {
 			p.l.dir.o.Log.Warn("files of an unfinished compaction remain until the next start", "topic", p.l.topic, "partition", p.l.partition, "err", aerr)
 		}

@@ -47,6 +47,8 @@ type Dir struct {
 	failure           atomic.Pointer[failure]
 	damaged           atomic.Bool // a log went offline since the start because its files are damaged
 	closed            atomic.Bool
+	stop              stopState
+	searched          atomic.Bool // the trash of earlier processes was found
 	producers         logstate.ProducerCounts
 	producerExpiry    atomic.Int64 // in ms
 	cleaned           cleanOffsets

@@ -2,16 +2,16 @@ package engine
 
 import (
 	"fmt"
-	"math"
 	"slices"
 )
 
 // Close closes all logs. A clean close flushes and trims them, and the next start scans nothing.
 // Otherwise the directory stays as after a crash. No other method may run at the same time. Jobs
-// that were given to Go return soon, and the owner waits for them.
+// that were given to Go return soon, and the owner waits for them. See also BeginStop.
 func (d *Dir) Close(clean bool) error {
 	if clean && d.Err() == nil {
 		d.finishReplay()
+		d.syncUnrecovered()
 	}
 	if d.closed.Swap(true) {
 		return nil
@@ -41,7 +41,7 @@ func (d *Dir) Close(clean bool) error {
 			_, free, _ := d.Space() // after an error nothing is free
 			d.fillReserve(free)
 		}
-		d.emptyTrash(math.MaxInt64) // the next process may never open the logs of these files
+		d.closeTrash()
 	}
 	d.journal.close()
 	if err := d.table.file.Close(); first == nil {

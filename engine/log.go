@@ -414,7 +414,7 @@ func (l *Log) offline() error {
 func (l *Log) fail(err error) error {
 	var corrupt *segment.CorruptError
 	switch {
-	case errors.Is(err, ErrOffline):
+	case errors.Is(err, ErrOffline), errors.Is(err, errStopping):
 		return err
 	case errors.As(err, &corrupt):
 		l.damaged.Store(true)

@@ -40,7 +40,7 @@ func (l *Log) list() (ls listing, err error) {
 	l.noteOtherVolume(entries)
 	for _, e := range entries {
 		name := e.Name()
-		if e.IsDir() {
+		if e.IsDir() || l.discardLeftover(e) {
 			continue
 		}
 		if strings.HasSuffix(name, deletedSuffix) || strings.HasSuffix(name, cleanedSuffix) || strings.HasSuffix(name, tmpSuffix) || segment.IsLeftover(name) {
@@ -139,6 +139,11 @@ func (l *Log) open(create bool) error {
 	l.mu.Lock()
 	phase := l.mu.phase
 	l.mu.Unlock()
+	if phase == phaseUnknown {
+		if err := l.interruptRecovery(stopFileCost); err != nil {
+			return err
+		}
+	}
 	if phase == phaseClosed || phase == phaseUnknown {
 		if err := l.dir.withReserve(func() error { return l.dir.restoreFolder(l.redo) }); err != nil {
 			return l.fail(err)

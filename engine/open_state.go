@@ -71,7 +71,7 @@ func (l *Log) replaySegments(o *opened, from, end int64) error {
 			}
 			next = b.NextOffset()
 			o.replay(b)
-			return nil
+			return l.interruptRecovery(int64(b.Size()))
 		})
 		if err != nil {
 			return err

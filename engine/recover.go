@@ -240,7 +240,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 			if b.BaseOffset() >= from {
 				o.replay(b)
 			}
-			return nil
+			return l.interruptRecovery(int64(b.Size()))
 		})
 		if err != nil {
 			return total, err

@@ -49,7 +49,7 @@ func (l *Log) ResetTo(offset int64) error {
 // reset does the work of ResetTo. The caller holds work and flushing.
 func (l *Log) reset(o *opened, offset int64) error {
 	for _, s := range slices.Backward(o.segments) {
-		if err := s.Delete(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.discardSegment(s); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

@@ -2,18 +2,23 @@ package engine
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
+	"math"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
 )
 
 // trash is a segment or a folder that is deleted later.
 //
 // Retention finds the segments of several minutes at once. A file system that discards freed blocks
 // keeps the disk busy with them for seconds, and every flush waits. So one job deletes them, frees
-// their space in small steps, and pauses in between.
+// their space in small steps, and pauses in between. A stop leaves the rest to the next start, which
+// finds it by the suffixes of the names (trash_left.go).
 type trash struct {
 	at     int64  // ms
 	name   string // of the log file or the folder, relative to the directory
@@ -31,68 +36,165 @@ func (d *Dir) deleteLater(t trash) {
 	d.mu.Unlock()
 }
 
+// freesInSteps reports whether the space of a file with this size is freed in steps.
+func (d *Dir) freesInSteps(size int64) bool { return d.o.Pause != nil && size > vfs.EraseStep }
+
+// uniqueDeletedSuffix returns a suffix for deleted files that no other file has.
+func (d *Dir) uniqueDeletedSuffix() string { return fmt.Sprintf(".%d%s", d.o.Rand(), deletedSuffix) }
+
+// discardSegment is Segment.Delete, but the space of a large segment is freed later.
+func (l *Log) discardSegment(s *segment.Segment) error {
+	if !l.dir.freesInSteps(s.Size()) {
+		return s.Delete()
+	}
+	suffix := l.dir.uniqueDeletedSuffix()
+	if s.Retire(suffix) != nil || s.Close(false) != nil {
+		return s.Delete()
+	}
+	l.dir.deleteLater(trash{name: l.folder + "/" + offsetName(s.Base(), logSuffix) + suffix, unlink: s.Delete})
+	return nil
+}
+
+// discardCleaned renames the unfinished log file of a compaction, so that its space is freed later.
+// It returns false if the caller has to remove the file.
+func (l *Log) discardCleaned(base int64) bool {
+	name := offsetName(base, logSuffix)
+	info, err := l.dir.fs.Stat(l.path(name + cleanedSuffix))
+	if err != nil || !l.dir.freesInSteps(info.Size()) {
+		return false
+	}
+	deleted := name + l.dir.uniqueDeletedSuffix()
+	if l.dir.fs.Rename(l.path(name+cleanedSuffix), l.path(deleted)) != nil {
+		return false
+	}
+	l.dir.deleteLater(l.dir.fileAsTrash(l.folder + "/" + deleted))
+	return true
+}
+
+// fileAsTrash returns a file, whose name is relative to the directory, as trash without a delay.
+func (d *Dir) fileAsTrash(name string) trash {
+	return trash{name: name, unlink: func() error { return d.fs.Remove(d.path(name)) }}
+}
+
 // emptyTrash starts a job that deletes everything whose time has come. On a nearly full volume
 // nothing waits for its time. It leaves the work to a later call if such a job runs, unless the
 // directory is closed.
 func (d *Dir) emptyTrash(now int64) {
 	var due []trash
+	search := false
 	d.mu.Lock()
 	if !d.mu.deleting || d.closed.Load() {
-		d.mu.trash = slices.DeleteFunc(d.mu.trash, func(t trash) bool {
-			if t.at > now && !d.space.low.Load() {
-				return false
-			}
-			due = append(due, t)
-			return true
-		})
+		due, search = d.takeDueLocked(now), d.needsSearch()
 	}
-	d.mu.deleting = d.mu.deleting || len(due) > 0
+	d.mu.deleting = d.mu.deleting || len(due) > 0 || search
 	d.mu.Unlock()
-	if len(due) > 0 {
-		d.o.Go(func() { d.deleteAll(due, now) })
+	if len(due) == 0 && !search {
+		return
 	}
+	d.o.Go(func() {
+		if search {
+			due = append(due, d.searchTrash()...)
+		}
+		d.deleteAll(due, now)
+		d.mu.Lock()
+		d.mu.deleting = false
+		d.mu.Unlock()
+	})
 }
 
-// deleteAll is the job of emptyTrash. began is the time of its start.
+func (d *Dir) takeDueLocked(now int64) (due []trash) {
+	d.mu.trash = slices.DeleteFunc(d.mu.trash, func(t trash) bool {
+		if t.at > now && !d.space.low.Load() {
+			return false
+		}
+		due = append(due, t)
+		return true
+	})
+	return due
+}
+
+// closeTrash deletes the trash at a clean close. After BeginStop it may leave some to the next start.
+func (d *Dir) closeTrash() {
+	if !d.stop.begun.Load() || d.o.Pause == nil {
+		d.emptyTrash(math.MaxInt64) // the next process may never open the logs of these files
+		return
+	}
+	d.mu.Lock()
+	due := d.takeDueLocked(math.MaxInt64)
+	d.mu.Unlock()
+	if d.needsSearch() {
+		due = append(due, d.searchTrash()...)
+	}
+	d.deleteAll(due, 0)
+	d.noteTrashLeft()
+}
+
+// deleteAll deletes trash, and puts back what a stop does not wait for. began is the time in ms.
 func (d *Dir) deleteAll(due []trash, began int64) {
 	var unpaused int64 // bytes that were freed since the last pause
-	for _, t := range due {
+	for i, t := range due {
 		since := t.at
-		if since == 0 { // found by the start
+		if since == 0 { // it had no delay
 			since = began
 		}
-		d.eraseLogFiles(d.path(t.name), func(bytes int64) {
-			if unpaused += bytes; unpaused < vfs.EraseStep {
-				return
+		freed := func(bytes int64) bool {
+			if unpaused += bytes; unpaused >= vfs.EraseStep {
+				unpaused = 0
+				if !d.closed.Load() && !d.stop.begun.Load() && !d.space.low.Load() && d.now.Load()-since < trashLate {
+					d.o.Pause()
+				}
 			}
-			unpaused = 0
-			if !d.closed.Load() && !d.space.low.Load() && d.now.Load()-since < trashLate {
-				d.o.Pause()
-			}
-		})
+			return d.mayContinue(bytes)
+		}
+		if d.o.Pause != nil && !d.eraseAll(d.path(t.name), freed) {
+			d.mu.Lock()
+			d.mu.trash = append(d.mu.trash, due[i:]...)
+			d.mu.Unlock()
+			return
+		}
 		if err := t.unlink(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			d.o.Log.Warn("deleting a file failed", "name", t.name, "err", err)
 		}
 	}
-	d.mu.Lock()
-	d.mu.deleting = false
-	d.mu.Unlock()
 }
 
-// eraseLogFiles frees a log file, or those of a folder, in steps. It ignores errors, because
-// trash.unlink then meets and reports them.
-func (d *Dir) eraseLogFiles(path string, freed func(bytes int64)) {
-	if d.o.Pause == nil || d.closed.Load() {
-		return
+// eraseAll erases a file, or the files of the segments in a folder. It returns false if a stop has
+// interrupted it. It ignores errors, because trash.unlink then meets and reports them.
+func (d *Dir) eraseAll(path string, freed func(bytes int64) bool) bool {
+	if info, err := d.fs.Stat(path); err != nil || !info.IsDir() {
+		return d.erase(path, freed)
 	}
-	if info, err := d.fs.Stat(path); err == nil && !info.IsDir() {
-		_ = vfs.Erase(d.fs, path, freed)
-		return
+	if !d.mayContinue(stopFileCost) {
+		return false
 	}
 	entries, _ := d.fs.ReadDir(path)
 	for _, e := range entries {
-		if !e.IsDir() && isPartitionFile(e.Name()) && strings.Contains(e.Name(), logSuffix) {
-			_ = vfs.Erase(d.fs, join(path, e.Name()), freed)
+		name := e.Name()
+		ofSegment := isPartitionFile(name) && (name[0] >= '0' && name[0] <= '9' || strings.Contains(name, logSuffix))
+		if ofSegment && !e.IsDir() && !d.erase(join(path, name), freed) {
+			return false
 		}
 	}
+	return true
+}
+
+// erase removes a file, a large log file in steps. It returns false if a stop has interrupted it.
+func (d *Dir) erase(path string, freed func(bytes int64) bool) bool {
+	if !d.mayContinue(stopFileCost) {
+		return false
+	}
+	info, err := d.fs.Stat(path)
+	if err != nil {
+		return true
+	}
+	folder, name := filepath.Split(path)
+	if stem, _, isLog := strings.Cut(name, logSuffix); isLog && d.freesInSteps(info.Size()) {
+		// A slow reader may still open the old name, and must not find a part of the file there.
+		if unknown := folder + stem + logSuffix + d.uniqueDeletedSuffix(); d.fs.Rename(path, unknown) == nil {
+			return vfs.Erase(d.fs, unknown, freed)
+		}
+	}
+	_ = d.fs.Remove(path)
+	freed(info.Size())
+	return true
 }

@@ -120,7 +120,7 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 		keep--
 	}
 	for i := len(o.segments) - 1; i >= keep; i-- {
-		if err := o.segments[i].Delete(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.discardSegment(o.segments[i]); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

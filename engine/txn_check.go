@@ -408,6 +408,8 @@ func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(re
 			switch {
 			case l.dir.closed.Load():
 				return ErrClosed
+			case !l.dir.mayContinue(int64(b.Size())):
+				return errStopping
 			case b.BaseOffset() >= to:
 				return errScanned
 			case b.BaseOffset() < next || !b.Transactional():

@@ -11,35 +11,34 @@ import (
 // have to send it.
 var EraseStep = max(4<<20, int64(os.Getpagesize())*int64(os.Getpagesize())/8)
 
-// Erase removes a file and frees its space in steps. After each step it calls freed with the number
-// of bytes. A file system that discards freed blocks makes every flush wait for them, so steps keep
-// these waits short.
+// Erase frees the space of a file in steps, and then removes it. No reader may know its name. After
+// each step it calls freed with the number of bytes. A file system that discards freed blocks makes
+// every flush wait for them, so steps keep these waits short.
 //
-// A file that has other names, or that anybody has open, is only removed.
-func Erase(fsys FS, name string, freed func(bytes int64)) error {
-	f, err := fsys.OpenFile(name, os.O_RDWR, 0)
-	if err != nil {
-		return fsys.Remove(name)
-	}
-	defer f.Close()
-	if err := fsys.Remove(name); err != nil {
-		return err
-	}
-	for size := unusedSize(f.Fd()); size > 0; {
-		rest := (size - 1) / EraseStep * EraseStep
-		if f.Truncate(rest) != nil {
-			break // Close frees the rest
+// If freed returns false, so does Erase, and the rest of the file stays. A file that has other
+// names, or that anybody has open, is only removed. So is a file that cannot be cut.
+func Erase(fsys FS, name string, freed func(bytes int64) bool) (finished bool) {
+	if f, err := fsys.OpenFile(name, os.O_RDWR, 0); err == nil {
+		defer f.Close()
+		for size := unusedSize(f.Fd()); size > 0; {
+			rest := (size - 1) / EraseStep * EraseStep
+			if f.Truncate(rest) != nil {
+				break
+			}
+			if !freed(size-rest) && rest > 0 {
+				return false
+			}
+			size = rest
 		}
-		freed(size - rest)
-		size = rest
 	}
-	return nil
+	_ = fsys.Remove(name) // the next start finds a file that remains
+	return true
 }
 
-// unusedSize returns the size of a file that has no name and is only open as fd, otherwise 0.
+// unusedSize returns the size of a file that has one name and is only open as fd, otherwise 0.
 func unusedSize(fd int) int64 {
 	var st unix.Stat_t
-	if unix.Fstat(fd, &st) != nil || st.Nlink > 0 {
+	if unix.Fstat(fd, &st) != nil || st.Nlink > 1 {
 		return 0
 	}
 	// The kernel grants a write lease only if there is no other descriptor or mapping (fcntl(2)).

@@ -18,8 +18,8 @@ func TestEraseFreesOnlyFilesThatNobodyUses(t *testing.T) {
 			t.Fatal(err)
 		}
 		use(name)
-		if err := Erase(OS, name, func(n int64) { steps = append(steps, n) }); err != nil {
-			t.Fatal(err)
+		if !Erase(OS, name, func(n int64) bool { steps = append(steps, n); return true }) {
+			t.Fatal("not finished")
 		}
 		if _, err := os.Stat(name); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("the file remains: %v", err)

@@ -1,0 +1,72 @@
+package engine
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/wire"
+)
+
+// Deletions, recoveries and checks of transaction indexes take a time that grows with the data. A
+// stop does not wait for them. After BeginStop they share a small allowance, so that a directory
+// with little such work is still closed without any. The next start does the rest.
+const (
+	stopAllowance = 64 << 20 // bytes that are still freed or read
+	// stopFileCost is the part of the allowance that a file, a folder or a log takes beside its bytes.
+	stopFileCost = 128 << 10
+)
+
+// errStopping ends long work that a stop has left to the next start. A client that has waited for
+// that work looks for the leader again.
+var errStopping = fmt.Errorf("%w: the broker is stopping (%w)", ErrClosed, wire.NotLeaderOrFollower)
+
+// stopState is the state of a directory between BeginStop and Close.
+type stopState struct {
+	begun atomic.Bool
+	spent atomic.Int64 // part of stopAllowance
+}
+
+// BeginStop makes long jobs end soon. The owner calls it before it waits for the jobs and calls
+// Close. Appends, flushes and reads of open logs continue to work. Any goroutine may call it.
+func (d *Dir) BeginStop() { d.stop.begun.Store(true) }
+
+// mayContinue counts the bytes of one step of a long job. It reports whether the job may go on.
+func (d *Dir) mayContinue(bytes int64) bool {
+	return !d.stop.begun.Load() || d.stop.spent.Add(bytes) <= stopAllowance
+}
+
+// interruptRecovery counts the bytes of one step of a recovery. It returns errStopping if the
+// recovery is left to the next start. The files are then as after a crash at that step.
+func (l *Log) interruptRecovery(bytes int64) error {
+	if l.dir.mayContinue(bytes) {
+		return nil
+	}
+	l.mu.Lock()
+	unknown := l.mu.phase == phaseUnknown
+	l.mu.Unlock()
+	switch {
+	case !unknown, l.redo != nil: // a clean stop empties the journal
+	case !l.slotTrusted(): // only this start has Kafka's checkpoints for the log
+	case l.dir.tailLost && l.recordCopy().boot == l.dir.boot: // the next start would trust the page cache
+	default:
+		return errStopping
+	}
+	return nil
+}
+
+// syncUnrecovered makes the records of logs durable whose recovery is left to the next start.
+func (d *Dir) syncUnrecovered() {
+	if d.stop.spent.Load() <= stopAllowance {
+		return
+	}
+	left := 0
+	for _, l := range d.allLogs() {
+		if !l.exact() && l.offline() == nil {
+			left++
+		}
+	}
+	if left > 0 {
+		d.o.Log.Info("the next start continues the recovery", "path", d.o.Path, "partitions", left)
+		_ = d.SyncTail() // an error takes the directory offline
+	}
+}
