@@ -48,7 +48,8 @@ type Dir struct {
 	damaged           atomic.Bool // a log went offline since the start because its files are damaged
 	closed            atomic.Bool
 	stop              stopState
-	searched          atomic.Bool // the trash of earlier processes was found
+	searched          atomic.Bool  // the trash of earlier processes was found
+	firstTick         atomic.Int64 // ms; now is 0 before it
 	producers         logstate.ProducerCounts
 	producerExpiry    atomic.Int64 // in ms
 	cleaned           cleanOffsets

@@ -145,6 +145,20 @@ func TestAnOpenDoesNotWaitForDeletedFiles(t *testing.T) {
 	}
 }
 
+func TestADeletionBeforeTheFirstTickIsPaced(t *testing.T) {
+	pauses := 0
+	w := newWorld(t, vfs.OS, t.TempDir()).openPaced(func() { pauses++ })
+	defer w.stop()
+	l := w.d.Log("t", testID, 0, Config{})
+	w.mustAppend(l, batch(1, int(2*vfs.EraseStep), w.now), 1)
+	must(t, l.Remove())
+	w.pump()
+	must(t, w.d.Tick(w.now))
+	if w.pump(); pauses < 2 {
+		t.Errorf("%d pauses", pauses)
+	}
+}
+
 func TestAStopDeletesLittleTrashItself(t *testing.T) {
 	w := newWorld(t, vfs.OS, t.TempDir()).openPaced(func() { t.Error("a pause") })
 	l := w.d.Log("t", testID, 0, Config{})

@@ -80,6 +80,7 @@ func (d *Dir) fileAsTrash(name string) trash {
 // nothing waits for its time. It leaves the work to a later call if such a job runs, unless the
 // directory is closed.
 func (d *Dir) emptyTrash(now int64) {
+	d.firstTick.CompareAndSwap(0, now)
 	var due []trash
 	search := false
 	d.mu.Lock()
@@ -134,7 +135,7 @@ func (d *Dir) deleteAll(due []trash, began int64) {
 	var unpaused int64 // bytes that were freed since the last pause
 	for i, t := range due {
 		since := t.at
-		if since == 0 { // it had no delay
+		if since < d.firstTick.Load() { // it had no delay, or was added before the time was known
 			since = began
 		}
 		freed := func(bytes int64) bool {
