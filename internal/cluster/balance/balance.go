@@ -11,7 +11,8 @@
 //
 // Where several replicas serve a goal equally well, the choice evens out bytes and topics. The last
 // two goals add moves only if that choice was not enough. The disks of each node are then planned in
-// the same way, as if they were the nodes of a cluster without replication.
+// the same way, as if they were the nodes of a cluster without replication. Fit then corrects a plan
+// for the free space of the disks.
 package balance
 
 import (
@@ -34,6 +35,8 @@ type Node struct {
 	Rack  string
 	State State
 	Disks []string // log directories that can take replicas
+	// Room has the bytes that each of Disks can take, or -1 if that is unknown. Only Fit needs it.
+	Room []int64
 }
 
 // Partition has the places of the replicas of one partition.
