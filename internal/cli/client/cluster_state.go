@@ -28,7 +28,15 @@ type ClusterState struct {
 	Partitions    []PartitionState
 	MinISR        map[string]int // min.insync.replicas of the topics
 	Disks         []DiskTrouble
+	DiskMoves     []DiskMove
 	Features      map[string]int16 // finalized features with their levels
+	Gaps          StateGaps
+}
+
+// StateGaps has the reason for each part of a ClusterState that is incomplete, or nil.
+type StateGaps struct {
+	Quorum, Topics, MinISR, Disks error
+	Voters                        error // controller.quorum.voters of the brokers
 }
 
 // BrokerState is one broker of a ClusterState.
@@ -53,13 +61,17 @@ func (cl *Cluster) State(ctx context.Context) (*ClusterState, error) {
 	if s.Quorum, s.QuorumErr = cl.Quorum(ctx); s.QuorumErr != nil {
 		if f := cli.Explain(s.QuorumErr); f.Exit == cli.ExitDenied || f.Code == "unreachable" {
 			// Other clients may see it, or queryVersions reports the problem of that broker.
+			if s.Gaps.Quorum = Gap("the metadata quorum", s.QuorumErr); f.Exit == cli.ExitDenied {
+				s.Gaps.Quorum = errClusterHidden
+			}
 			s.QuorumErr, s.Hidden = nil, true
 		}
 	}
-	if s.Partitions, err = cl.Partitions(ctx); err != nil {
+	if s.Partitions, err = cl.PartitionsWithMoves(ctx); err != nil {
 		return nil, err
 	}
-	if s.MinISR, err = cl.MinISR(ctx, s.Partitions); err != nil {
+	s.Gaps.Topics = cl.HiddenTopics(ctx)
+	if s.MinISR, s.Gaps.MinISR, err = cl.MinISR(ctx, s.Partitions); err != nil {
 		return nil, err
 	}
 	if err := cl.queryVersions(ctx, s); err != nil {
@@ -68,41 +80,52 @@ func (cl *Cluster) State(ctx context.Context) (*ClusterState, error) {
 	if len(s.Unreachable)+len(s.fenced()) == len(s.Brokers) {
 		s.QuorumErr = nil // no broker could be asked, which is reported already
 	}
+	var all []int32
+	for _, b := range s.Brokers {
+		all = append(all, b.ID)
+	}
 	if s.Quorum != nil {
-		var all, serving []int32
-		for _, b := range s.Brokers {
-			if all = append(all, b.ID); !b.Fenced && !slices.Contains(s.Unreachable, b.ID) {
-				serving = append(serving, b.ID)
-			}
-		}
-		s.VoterProblems = s.Quorum.VoterProblems(all, cl.ConfiguredVoters(ctx, serving))
+		var configured map[int32][]int32
+		configured, s.Gaps.Voters = cl.ConfiguredVoters(ctx, s.Serving())
+		s.VoterProblems = s.Quorum.VoterProblems(all, configured)
 	}
-	var sizes map[int32]int64
-	sizes, s.Disks, s.Cordoned = cl.logDirs(ctx)
-	for i := range s.Brokers {
-		if size, ok := sizes[s.Brokers[i].ID]; ok {
-			s.Brokers[i].Size = &size
+	for _, answer := range cl.askForLogDirs(ctx, s.Serving()) {
+		s.addLogDirs(answer)
+	}
+	return s, ctx.Err()
+}
+
+// Serving returns the brokers that are not fenced and can be reached.
+func (s *ClusterState) Serving() (ids []int32) {
+	for _, b := range s.Brokers {
+		if !b.Fenced && !slices.Contains(s.Unreachable, b.ID) {
+			ids = append(ids, b.ID)
 		}
 	}
-	return s, nil
+	return ids
 }
 
 // AllBrokers returns the id of the cluster and its brokers. It includes fenced brokers if the
 // cluster has this API.
 func (cl *Cluster) AllBrokers(ctx context.Context) (id string, all []BrokerState, err error) {
+	id, all, _, err = cl.describeBrokers(ctx)
+	return id, all, err
+}
+
+func (cl *Cluster) describeBrokers(ctx context.Context) (id string, all []BrokerState, withFenced bool, err error) {
 	request := kmsg.NewPtrDescribeClusterRequest()
 	request.IncludeFencedBrokers = true
 	if response, err := request.RequestWith(ctx, cl.Raw); err == nil && response.ErrorCode == 0 && len(response.Brokers) > 0 {
 		for _, b := range response.Brokers {
 			all = append(all, BrokerState{ID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Fenced: b.IsFenced})
 		}
-		id = response.ClusterID
+		id, withFenced = response.ClusterID, response.Version >= 2
 	} else if ctx.Err() != nil {
-		return "", nil, ctx.Err()
+		return "", nil, false, ctx.Err()
 	} else { // older brokers do not have this API
 		m, err := cl.MetadataWithInternal(ctx)
 		if err != nil {
-			return "", nil, err
+			return "", nil, false, err
 		}
 		for _, b := range m.Brokers {
 			all = append(all, BrokerState{ID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
@@ -110,7 +133,7 @@ func (cl *Cluster) AllBrokers(ctx context.Context) (id string, all []BrokerState
 		id = m.Cluster
 	}
 	slices.SortFunc(all, func(a, b BrokerState) int { return cmp.Compare(a.ID, b.ID) })
-	return id, all, nil
+	return id, all, withFenced, nil
 }
 
 // queryVersions requests the API versions of every broker at its advertised address, and records

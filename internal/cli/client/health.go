@@ -1,15 +1,10 @@
 package client
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/millrace/millrace/internal/base/diskspace"
 	"github.com/millrace/millrace/internal/cli"
 )
 
@@ -28,6 +23,13 @@ type Health struct {
 	// Quorum: how the voters differ from the settings, or are too few for a cluster of this size
 	Quorum []string `json:"quorum"`
 	Notes  []string `json:"notes"` // weaknesses that do not fail the check
+	// Moving and DiskMoves are no problems.
+	Moving    []Move     `json:"moving"`
+	DiskMoves []DiskMove `json:"disk_moves"`
+	// Unchecked: what could not be seen; with such an entry the cluster does not count as healthy
+	Unchecked []string `json:"unchecked"`
+
+	gaps []error
 }
 
 // DiskTrouble is a problem of one log directory.
@@ -42,9 +44,13 @@ func PartitionHealth(all []PartitionState, least map[string]int) Health {
 	h := Health{
 		Unreachable: []int32{}, Fenced: []int32{}, Behind: []int32{}, Disks: []DiskTrouble{}, Quorum: []string{}, Notes: []string{},
 		Offline: []PartitionName{}, UnderMinISR: []PartitionName{}, UnderReplicated: []PartitionName{},
+		Moving: []Move{}, DiskMoves: []DiskMove{}, Unchecked: []string{},
 	}
 	for i := range all {
 		p := &all[i]
+		if p.Move != nil {
+			h.Moving = append(h.Moving, *p.Move)
+		}
 		if p.Offline() {
 			h.Offline = append(h.Offline, p.PartitionName)
 			continue
@@ -81,7 +87,22 @@ func (s *ClusterState) Health() Health {
 	for _, id := range s.Cordoned {
 		h.Notes = append(h.Notes, fmt.Sprintf("broker %d is cordoned and gets no new partitions", id))
 	}
-	h.Healthy = len(h.problems()) == 0
+	h.DiskMoves = append(h.DiskMoves, s.DiskMoves...)
+	gaps := []error{s.Gaps.Quorum, s.Gaps.Topics, s.Gaps.MinISR, s.Gaps.Disks}
+	// The setting tells whether a broker without a vote should have one.
+	if s.Gaps.Voters != nil && slices.ContainsFunc(s.Brokers, func(b BrokerState) bool {
+		return !slices.ContainsFunc(s.Quorum.Voters, func(v Voter) bool { return v.ID == b.ID })
+	}) {
+		gaps = append(gaps, s.Gaps.Voters)
+	} else if s.Gaps.Voters != nil {
+		h.Notes = append(h.Notes, "each broker votes, but "+cli.Explain(s.Gaps.Voters).Message)
+	}
+	for _, gap := range gaps {
+		if gap != nil && !slices.Contains(h.Unchecked, cli.Explain(gap).Message) {
+			h.gaps, h.Unchecked = append(h.gaps, gap), append(h.Unchecked, cli.Explain(gap).Message)
+		}
+	}
+	h.Healthy = len(h.problems())+len(h.Unchecked) == 0
 	return h
 }
 
@@ -111,16 +132,46 @@ func (h *Health) problems() []string {
 
 // Sentence describes the health on one line.
 func (h *Health) Sentence() string {
-	if all := h.problems(); len(all) > 0 {
-		return strings.Join(all, ", ")
+	problems, unchecked := strings.Join(h.problems(), ", "), strings.Join(h.Unchecked, "; ")
+	switch {
+	case problems != "" && slices.ContainsFunc(h.gaps, isDenial): // the problems explain other gaps
+		return problems + "; there may be more, because " + unchecked
+	case problems != "":
+		return problems
+	case unchecked != "":
+		return "unknown: " + unchecked
 	}
-	return "all partitions have a leader, and all replicas are in sync"
+	sentence := "all partitions have a leader, and all replicas are in sync"
+	if len(h.Moving) > 0 {
+		sentence += " except the new ones of " + FormatMoves(h.Moving)
+	}
+	if n := len(h.DiskMoves); n > 0 {
+		var names []PartitionName
+		for _, m := range h.DiskMoves {
+			names = append(names, m.PartitionName)
+		}
+		sentence += fmt.Sprintf("; %s between disks (%s)", cli.Counted(n, "move"), FormatPartitions(names))
+	}
+	return sentence
+}
+
+// FormatMoves counts moves, and names the first few.
+func FormatMoves(moves []Move) string {
+	const shown = 5
+	var texts []string
+	for _, m := range moves[:min(len(moves), shown)] {
+		texts = append(texts, fmt.Sprintf("%s is moving to broker %s", m.PartitionName, cli.NumbersOrDash(m.Adding)))
+	}
+	if len(moves) > shown {
+		texts = append(texts, fmt.Sprintf("and %d more", len(moves)-shown))
+	}
+	return fmt.Sprintf("%s (%s)", cli.Counted(len(moves), "move"), strings.Join(texts, "; "))
 }
 
 // Failure returns nil for a healthy cluster, and otherwise an error with its problems.
 func (h *Health) Failure() error {
-	if h.Healthy {
-		return nil
+	if len(h.problems()) == 0 {
+		return NoVerdict("the health of the cluster is unknown", h.gaps...)
 	}
 	hint := "run millrace doctor --only cluster to find the cause"
 	if h.Controller != "" {
@@ -130,48 +181,4 @@ func (h *Health) Failure() error {
 		hint = hint + "; millrace cluster partitions --offline --under-min-isr --under-replicated lists the partitions"
 	}
 	return cli.NewFailure(cli.ExitUnhealthy, "unhealthy", h.Sentence(), hint)
-}
-
-// LogDirs returns the size of the logs on each broker, and the problems of the log directories.
-// Brokers without this API are left out.
-func (cl *Cluster) LogDirs(ctx context.Context) (sizes map[int32]int64, troubles []DiskTrouble) {
-	sizes, troubles, _ = cl.logDirs(ctx)
-	return sizes, troubles
-}
-
-// logDirs also returns the brokers whose directories are all cordoned.
-func (cl *Cluster) logDirs(ctx context.Context) (sizes map[int32]int64, troubles []DiskTrouble, cordoned []int32) {
-	sizes = map[int32]int64{}
-	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
-	defer cancel()
-	for _, shard := range cl.Raw.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest()) {
-		response, ok := shard.Resp.(*kmsg.DescribeLogDirsResponse)
-		if shard.Err != nil || !ok || response.ErrorCode != 0 {
-			continue
-		}
-		id := shard.Meta.NodeID
-		sizes[id] = 0
-		if len(response.Dirs) > 0 && !slices.ContainsFunc(response.Dirs, func(d kmsg.DescribeLogDirsResponseDir) bool { return !d.IsCordoned }) {
-			cordoned = append(cordoned, id)
-		}
-		for _, d := range response.Dirs {
-			for _, t := range d.Topics {
-				for _, p := range t.Partitions {
-					sizes[id] += p.Size
-					if p.OffsetLag < 0 {
-						troubles = append(troubles, DiskTrouble{id, d.Dir, fmt.Sprintf("has a damaged partition: %s-%d", t.Topic, p.Partition)})
-					}
-				}
-			}
-			switch err := kerr.ErrorForCode(d.ErrorCode); {
-			case err != nil:
-				troubles = append(troubles, DiskTrouble{id, d.Dir, "has failed: " + KafkaError(err, "")})
-			case d.TotalBytes > 0 && d.UsableBytes >= 0 && d.UsableBytes < diskspace.KeptFree(d.TotalBytes):
-				troubles = append(troubles, DiskTrouble{id, d.Dir, fmt.Sprintf("is full: %s left of %s, so it refuses producers", cli.SizeOf(d.UsableBytes), cli.SizeOf(d.TotalBytes))})
-			}
-		}
-	}
-	slices.SortFunc(troubles, func(a, b DiskTrouble) int { return int(a.Broker - b.Broker) })
-	slices.Sort(cordoned)
-	return sizes, troubles, cordoned
 }

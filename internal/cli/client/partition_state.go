@@ -22,6 +22,7 @@ type PartitionState struct {
 	Replicas, ISR       []int32
 	ELR, LastKnownELR   []int32 // eligible leader replicas; nil if the brokers do not return them
 	Err                 error
+	Move                *Move // set by PartitionsWithMoves while the partition moves
 }
 
 // PartitionName identifies a partition.
@@ -39,8 +40,24 @@ func (p *PartitionState) Offline() bool {
 	return p.Leader < 0 || errors.Is(p.Err, kerr.LeaderNotAvailable)
 }
 
-// UnderReplicated reports whether a replica is not in sync.
-func (p *PartitionState) UnderReplicated() bool { return len(p.ISR) < len(p.Replicas) }
+// UnderReplicated reports whether a replica is not in sync. The new replicas of a move do not count.
+func (p *PartitionState) UnderReplicated() bool {
+	return slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(p.ISR, id) && !p.isNew(id) })
+}
+
+func (p *PartitionState) isNew(id int32) bool {
+	return p.Move != nil && slices.Contains(p.Move.Adding, id)
+}
+
+// ReplicationFactor returns the number of replicas without the new ones of a move.
+func (p *PartitionState) ReplicationFactor() (n int) {
+	for _, id := range p.Replicas {
+		if !p.isNew(id) {
+			n++
+		}
+	}
+	return n
+}
 
 // UnderMinISR reports whether fewer than least replicas are in sync.
 func (p *PartitionState) UnderMinISR(least int) bool { return len(p.ISR) < least }
@@ -131,15 +148,16 @@ func statesOf(t kadm.TopicDetail) (all []PartitionState) {
 }
 
 // MinISR returns min.insync.replicas of the topics of the partitions. A value that nobody has set
-// is limited to the number of replicas, as the brokers do.
-func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (map[string]int, error) {
+// is limited to the number of replicas, as the brokers do. unread is the gap if a value is missing.
+func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (least map[string]int, unread, err error) {
 	const key, atOnce = "min.insync.replicas", 1000
 	least, replicas := map[string]int{}, map[string]int{}
 	for i := range all {
-		if n, seen := replicas[all[i].Topic]; !seen || len(all[i].Replicas) < n {
-			replicas[all[i].Topic] = len(all[i].Replicas)
+		if n, seen := replicas[all[i].Topic]; !seen || all[i].ReplicationFactor() < n {
+			replicas[all[i].Topic] = all[i].ReplicationFactor()
 		}
 	}
+	denied := 0
 	for batch := range slices.Chunk(topicsOf(all), atOnce) {
 		request := kmsg.NewPtrDescribeConfigsRequest()
 		for _, topic := range batch {
@@ -149,9 +167,15 @@ func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (map[string
 		}
 		response, err := request.RequestWith(ctx, cl.Raw)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		for _, r := range response.Resources {
+			switch err := kerr.ErrorForCode(r.ErrorCode); {
+			case isDenial(err):
+				denied++
+			case err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition):
+				unread = Gap(key+" of "+cli.Printable(r.ResourceName), err)
+			}
 			for _, c := range r.Configs {
 				if c.Name != key || c.Value == nil {
 					continue
@@ -165,7 +189,10 @@ func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (map[string
 			}
 		}
 	}
-	return least, nil
+	if unread == nil && denied > 0 {
+		unread = denial(fmt.Sprintf("this user may not read %s of %s", key, cli.Counted(denied, "topic")))
+	}
+	return least, unread, nil
 }
 
 // topicsOf returns the topics of the partitions in alphabetical order.

@@ -31,12 +31,20 @@ const throttleMark = "0:2147483647"
 // Throttle is the limit that the commands set for moves. The rates are defaults of all brokers, so
 // they can be set and removed while a broker is down. They belong to the commands while a topic has
 // the mark. So they are set after the lists of the topics, and removed before them.
+//
+// The marked topics may be deleted. So the rates have a mark of their own: the rate between disks is
+// one byte a second below the two others.
 type Throttle struct {
 	Rate int64 // bytes a second for each broker; 0 if it is not set or the brokers hide it
+	// Slowest is the lowest rate of any throttle between or within brokers, also of a foreign one. It is
+	// 0 without one, and 1 if the brokers hide a rate.
+	Slowest int64
+	Unread  error // the gap if some settings could not be read
 
-	cl      *Cluster
-	marked  map[string]bool     // topics with the mark
-	foreign map[Resource]string // resources with a throttle of somebody else, and one of its settings
+	cl       *Cluster
+	marked   map[string]bool     // topics with the mark
+	ownRates bool                // the rates have their mark
+	foreign  map[Resource]string // resources with a throttle of somebody else, and one of its settings
 }
 
 // ThrottledReplicas lists the replicas of one topic as partition:broker.
@@ -54,6 +62,7 @@ func (cl *Cluster) ReadThrottle(ctx context.Context, brokers []int32, partitions
 		resources = append(resources, Resource{kmsg.ConfigResourceTypeTopic, topic})
 	}
 	names := []string{leaderRate, followerRate, diskRate, leaderReplicas, followerReplicas}
+	rates := map[string]int64{} // the defaults of all brokers
 	for batch := range slices.Chunk(resources, 1000) {
 		request := kmsg.NewPtrDescribeConfigsRequest()
 		for _, r := range batch {
@@ -67,29 +76,47 @@ func (cl *Cluster) ReadThrottle(ctx context.Context, brokers []int32, partitions
 		}
 		for _, answer := range response.Resources {
 			r := Resource{answer.ResourceType, answer.ResourceName}
+			if err := kerr.ErrorForCode(answer.ErrorCode); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+				t.Unread = Gap("the settings of "+cli.Printable(r.String()), err)
+			}
 			for _, c := range answer.Configs {
 				switch {
 				case c.Source.String() != r.OwnSource() || !slices.Contains(names, c.Name) || c.Value != nil && *c.Value == "":
 				case c.Value != nil && strings.Contains(*c.Value, throttleMark):
 					t.marked[r.Name] = true
 				default:
-					if t.foreign[r] = c.Name; r == all && c.Name == followerRate && c.Value != nil {
-						t.Rate, _ = strconv.ParseInt(*c.Value, 10, 64) // the broker has checked it
+					if t.foreign[r] = c.Name; r.Kind != kmsg.ConfigResourceTypeBroker {
+						continue
+					}
+					var rate int64
+					if c.Value != nil {
+						rate, _ = strconv.ParseInt(*c.Value, 10, 64) // the broker has checked it
+					}
+					if t.Slowest == 0 || rate < t.Slowest {
+						t.Slowest = max(rate, 1)
+					}
+					if r == all {
+						rates[c.Name] = rate
 					}
 				}
 			}
 		}
 	}
+	t.ownRates = rates[diskRate] > 0 && rates[leaderRate] == rates[diskRate]+1 && rates[followerRate] == rates[leaderRate]
 	if t.IsSet() {
+		t.Rate = rates[followerRate]
 		delete(t.foreign, all)
-	} else {
-		t.Rate = 0
 	}
 	return t, nil
 }
 
 // IsSet reports whether a command has set a throttle that is not removed yet.
-func (t *Throttle) IsSet() bool { return len(t.marked) > 0 }
+func (t *Throttle) IsSet() bool { return len(t.marked) > 0 || t.ownRates }
+
+// HasForeignRates reports whether the defaults of all brokers have a rate without a mark.
+func (t *Throttle) HasForeignRates() bool {
+	return t.foreign[Resource{Kind: kmsg.ConfigResourceTypeBroker}] != ""
+}
 
 // CheckFree returns an error if a throttle for these topics would replace the throttle of somebody
 // else, or would be overridden by it.
@@ -118,7 +145,7 @@ func (t *Throttle) Set(ctx context.Context, rate int64, topics map[string]Thrott
 		return err
 	}
 	if rate != 0 {
-		if err := t.setRates(ctx, new(strconv.FormatInt(rate, 10))); err != nil {
+		if err := t.setRates(ctx, rate); err != nil {
 			return err
 		}
 	}
@@ -130,14 +157,21 @@ func (t *Throttle) Remove(ctx context.Context) error {
 	if !t.IsSet() {
 		return nil
 	}
-	if err := t.setRates(ctx, nil); err != nil {
+	if err := t.setRates(ctx, 0); err != nil {
 		return err
 	}
 	return t.unmark(ctx, func(string) bool { return true })
 }
 
-func (t *Throttle) setRates(ctx context.Context, rate *string) error {
-	return t.cl.alterSettings(ctx, map[Resource]map[string]*string{{Kind: kmsg.ConfigResourceTypeBroker}: {leaderRate: rate, followerRate: rate, diskRate: rate}})
+// setRates sets the three rates in one change, or removes them for 0.
+func (t *Throttle) setRates(ctx context.Context, rate int64) error {
+	var between, within *string
+	if rate != 0 {
+		between, within = new(strconv.FormatInt(rate, 10)), new(strconv.FormatInt(rate-1, 10))
+	}
+	err := t.cl.alterSettings(ctx, map[Resource]map[string]*string{{Kind: kmsg.ConfigResourceTypeBroker}: {leaderRate: between, followerRate: between, diskRate: within}})
+	t.ownRates = rate != 0 || err != nil // a change without an answer may have taken effect
+	return err
 }
 
 func (t *Throttle) unmark(ctx context.Context, chosen func(topic string) bool) error {

@@ -1,12 +1,15 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
@@ -20,8 +23,8 @@ type VoterProblem struct {
 }
 
 // ConfiguredVoters returns the node ids in controller.quorum.voters, by broker. Brokers that do not
-// set it, or do not answer, are left out.
-func (cl *Cluster) ConfiguredVoters(ctx context.Context, brokers []int32) map[int32][]int32 {
+// set it, or do not tell it, are left out. unread is the gap if a broker does not tell it.
+func (cl *Cluster) ConfiguredVoters(ctx context.Context, brokers []int32) (all map[int32][]int32, unread error) {
 	const key = "controller.quorum.voters"
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
@@ -31,16 +34,22 @@ func (cl *Cluster) ConfiguredVoters(ctx context.Context, brokers []int32) map[in
 		one.ResourceType, one.ResourceName, one.ConfigNames = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), []string{key}
 		request.Resources = append(request.Resources, one)
 	}
-	all := map[int32][]int32{}
+	all = map[int32][]int32{}
 	if len(brokers) == 0 {
-		return all
+		return all, nil
 	}
 	for _, shard := range cl.Raw.RequestSharded(ctx, request) {
 		response, ok := shard.Resp.(*kmsg.DescribeConfigsResponse)
 		if shard.Err != nil || !ok {
+			unread = Gap(key, cmp.Or(shard.Err, errors.New("no response")))
 			continue
 		}
 		for _, r := range response.Resources {
+			if err := kerr.ErrorForCode(r.ErrorCode); isDenial(err) {
+				unread = denial("this user may not read " + key + " of the brokers")
+			} else if err != nil {
+				unread = Gap(key, err)
+			}
 			for _, c := range r.Configs {
 				if c.Name == key && c.Value != nil && strings.Contains(*c.Value, "@") {
 					all[shard.Meta.NodeID] = idsOfVoters(*c.Value)
@@ -48,7 +57,7 @@ func (cl *Cluster) ConfiguredVoters(ctx context.Context, brokers []int32) map[in
 			}
 		}
 	}
-	return all
+	return all, unread
 }
 
 // idsOfVoters returns the sorted ids in a list of id@host:port.

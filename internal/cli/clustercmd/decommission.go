@@ -31,7 +31,8 @@ func newDecommission() *cobra.Command {
   4. Unregister it. A node that runs then closes its listeners, and may be switched off.
 
 The command refuses if a partition of the node has no leader, if too few nodes or too little space would be left for the replicas, or
-if no majority of the remaining voters runs.
+if no majority of the remaining voters runs. It also refuses if too few nodes would be left to create an internal topic that does not
+exist yet, such as __consumer_offsets before the first group.
 
 ` + interruptionHelp + "\n\n" + cli.ConsentHelp,
 		Example: `  millrace cluster decommission 2 --dry-run
@@ -110,6 +111,9 @@ func planDeparture(s *survey, id int32) (*plan, error) {
 
 // prepareDeparture plans the moves and the votes for a leaving node. It changes nothing.
 func (f *planFlags) prepareDeparture(ctx context.Context, cl *client.Cluster, v *votes, id int32) (*decommissionDocument, *executor, error) {
+	if err := checkSeesAllReplicas(ctx, cl, id); err != nil {
+		return nil, nil, err
+	}
 	p, err := planDeparture(v.survey, id)
 	if err != nil {
 		return nil, nil, err
@@ -124,8 +128,40 @@ func (f *planFlags) prepareDeparture(ctx context.Context, cl *client.Cluster, v 
 			p.Notes = append(p.Notes, fmt.Sprintf("no observer can take the vote, so the metadata quorum will have %s and survive no failure", cli.Counted(left, "voter")))
 		}
 	}
+	if err := checkInternalTopics(ctx, cl, v.survey, id); err != nil {
+		return nil, nil, err
+	}
 	e, err := f.throttle.newExecutor(ctx, cl, v.survey, p)
 	return d, e, err
+}
+
+// checkSeesAllReplicas returns an error if a topic may be hidden. Its replica on the leaving node would
+// be lost.
+func checkSeesAllReplicas(ctx context.Context, cl *client.Cluster, id int32) error {
+	return client.NoVerdict(fmt.Sprintf("node %d may have replicas that the plan would miss", id), cl.HiddenTopics(ctx))
+}
+
+// checkInternalTopics returns an error if an internal topic could not be created after a node has left.
+func checkInternalTopics(ctx context.Context, cl *client.Cluster, s *survey, leaving int32) error {
+	var brokers, open int
+	for _, n := range s.nodes {
+		if n.id != leaving && !n.unregistered {
+			if brokers++; !n.cordoned {
+				open++
+			}
+		}
+	}
+	var blocked *client.BlockedTopics
+	if err := persist(ctx, cl, func(ctx context.Context) (err error) {
+		blocked, err = cl.BlockedTopics(ctx, s.partitions, without(s.running(), leaving), brokers, open)
+		return err
+	}); err != nil {
+		return client.NoVerdict(fmt.Sprintf("it is unknown whether the internal topics can be created without node %d", leaving), client.Gap("the settings of the brokers", err))
+	}
+	if blocked == nil {
+		return nil
+	}
+	return cli.NewFailure(cli.ExitFailed, "too_few_nodes", fmt.Sprintf("without node %d, %s", leaving, blocked.Sentence()), blocked.Remedy())
 }
 
 // surveyAll returns the quorum with a new survey of the nodes and the partitions.
@@ -176,7 +212,7 @@ func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, v *vot
 		}
 		return &failure
 	}
-	configured := cl.ConfiguredVoters(ctx, without(s.running(), id))
+	configured, _ := cl.ConfiguredVoters(ctx, without(s.running(), id)) // only a note depends on it
 	if d.Votes || slices.ContainsFunc(slices.Collect(maps.Values(configured)), func(named []int32) bool { return slices.Contains(named, id) }) {
 		if d.Setting = votersSetting(ctx, cl, len(configured) > 0); d.Setting != "" {
 			cli.Tell("note: a node with an empty disk finds the cluster only through its settings; before their next start, give all nodes %s", d.Setting)
@@ -227,6 +263,9 @@ func (d *decommissionDocument) carryOut(ctx context.Context, e *executor, s *sur
 			return err
 		}
 		if !slices.ContainsFunc(s.partitions, func(p client.PartitionState) bool { return slices.Contains(p.Replicas, id) }) {
+			if err := checkSeesAllReplicas(ctx, cl, id); err != nil { // a hidden topic may be new
+				return err
+			}
 			return unregister(ctx, cl, id)
 		}
 		if p, err = planDeparture(s, id); err != nil {

@@ -36,6 +36,7 @@ type executor struct {
 	rate     int64 // bytes a second; 0 keeps the rate of the throttle in force
 
 	progress *progress
+	places   map[replicaName]string // the planned directories of new replicas
 	// The moves that may be in progress. A failure cancels them.
 	pending      []plannedMove
 	pendingDisks []diskMove
@@ -44,7 +45,7 @@ type executor struct {
 // run carries out a plan. After a failure or an interruption it cancels the moves in progress. In each
 // case it removes the throttle.
 func (e *executor) run(ctx context.Context, p *plan) error {
-	e.progress = newProgress(p)
+	e.progress, e.places = newProgress(p), placesOf(p.DiskMoves)
 	err := e.steps(ctx, p)
 	e.progress.clear()
 	after := context.WithoutCancel(ctx)
@@ -197,6 +198,10 @@ func (e *executor) start(ctx context.Context, wave []plannedMove, arrivals map[c
 	}); err != nil {
 		return err
 	}
+	// The replicas may have grown since the plan, and so may the other data on the disks.
+	if err := measure(ctx, e.cl, transfersOf(wave, e.places)).failure(); err != nil {
+		return err
+	}
 	if err := e.limit(ctx, wave, nil); err != nil {
 		return err
 	}
@@ -267,8 +272,7 @@ func cancelAll(ctx context.Context, cl *client.Cluster, moves []plannedMove, dis
 // await waits until the pending moves have ended.
 func (e *executor) await(ctx context.Context) error {
 	var unexpected, blocked time.Time // since when each condition holds
-	var measured time.Time
-	var partial int64
+	watch := e.newWatch()
 	for pause := 20 * time.Millisecond; len(e.pending) > 0; pause = min(2*pause, 500*time.Millisecond) {
 		if err := sleep(ctx, pause); err != nil {
 			return err
@@ -297,7 +301,6 @@ func (e *executor) await(ctx context.Context) error {
 			switch {
 			case is == nil, !listed && slices.Equal(is.Replicas, m.To):
 				e.progress.complete(len(m.added()), m.Size)
-				measured = time.Time{}
 				continue
 			case !listed:
 				changed = changedByOther(m, is.Replicas)
@@ -316,12 +319,22 @@ func (e *executor) await(ctx context.Context) error {
 		if lasts(&blocked, obstacle != "") > patience(e.cl) {
 			return cli.NewFailure(cli.ExitFailed, "broker_away", obstacle, "start the node, or take it out with millrace cluster decommission")
 		}
-		if time.Since(measured) >= time.Second {
-			partial, measured = e.copiedSoFar(ctx, brokers), time.Now()
+		partial, err := watch.check(ctx, transfersOf(e.pending, e.places), obstacle != "" || changed != nil)
+		if err != nil {
+			return err
 		}
 		e.progress.show(partial)
 	}
 	return nil
+}
+
+// newWatch returns a watch that allows for the pauses of the slowest throttle.
+func (e *executor) newWatch() *copyWatch {
+	rate := e.throttle.Slowest
+	if e.limited && e.rate > 0 {
+		rate = e.rate // no foreign rate exists beside it
+	}
+	return newCopyWatch(e.cl, rate)
 }
 
 // lasts returns for how long a condition has held at each call. since is its state between calls.
@@ -351,25 +364,6 @@ func obstacleOf(m plannedMove, state *client.PartitionState, brokers []client.Br
 		return fmt.Sprintf("%s has no leader from which it could be copied (its replicas are %s)", m.PartitionName, cli.JoinNumbers(m.From))
 	}
 	return ""
-}
-
-// copiedSoFar returns the bytes that the new replicas of the pending moves have.
-func (e *executor) copiedSoFar(ctx context.Context, brokers []client.BrokerState) (sum int64) {
-	incoming := map[int32][]plannedMove{}
-	for _, m := range e.pending {
-		for _, id := range m.added() {
-			if serves(brokers, id) {
-				incoming[id] = append(incoming[id], m)
-			}
-		}
-	}
-	for id, moves := range incoming {
-		dirs, _ := describeDirs(ctx, e.cl, id, namesOf(moves)) // the next call may succeed
-		for _, m := range moves {
-			sum += min(dirs.replicas[m.PartitionName].size, m.Size)
-		}
-	}
-	return sum
 }
 
 // electPreferred lets the first replica of each partition lead, where it is in sync. A refused

@@ -88,9 +88,10 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 	const mostRequests = 3
 	requests := map[diskMove]int{}
 	e.pendingDisks = wave
+	watch := e.newWatch()
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
 		var rest []diskMove
-		var partial int64
+		var transfers []transfer
 		for id, moves := range byBroker(e.pendingDisks) {
 			var dirs logDirs
 			if err := persist(ctx, e.cl, func(ctx context.Context) (err error) {
@@ -110,14 +111,13 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 					}
 					continue
 				case future.dir == m.To:
-					partial += min(future.size, m.Size)
 				case requests[m] == mostRequests:
 					return cli.NewFailure(cli.ExitFailed, "disk_move", fmt.Sprintf("node %d gives up the move of %s to %s", id, m.PartitionName, m.To), "the log of that node has the reason")
 				default:
 					requests[m]++
 					due = append(due, m)
 				}
-				rest = append(rest, m)
+				rest, transfers = append(rest, m), append(transfers, transfer{replicaName{m.PartitionName, id}, nil, m.To, m.Size})
 			}
 			if len(due) > 0 {
 				if err := persist(ctx, e.cl, func(ctx context.Context) error { return alterDirs(ctx, e.cl, id, due) }); err != nil {
@@ -127,6 +127,10 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 		}
 		if e.pendingDisks = rest; len(rest) == 0 {
 			return nil
+		}
+		partial, err := watch.check(ctx, transfers, false)
+		if err != nil {
+			return err
 		}
 		e.progress.show(partial)
 		if err := sleep(ctx, pause); err != nil {

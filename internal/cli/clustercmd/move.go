@@ -36,7 +36,8 @@ func newMove() *cobra.Command {
 		Long: `With --to, the named brokers become the replicas of every named partition. The first broker becomes the preferred leader. Each
 further partition begins with the next broker, so that the leaders are spread. With -r N each partition gets only N of the
 brokers. The cluster copies the data first, and removes the old replicas when the new ones are in sync. Ctrl-C ends only the
-waiting, not the move. --throttle limits the rate until the move ends or is cancelled. To spread all topics over all brokers, use
+waiting, not the move. --throttle limits the rate until the move ends or is cancelled. The command refuses if a replica fits on
+no disk of its broker. While it waits, it cancels the moves to a disk that is nearly full. To spread all topics over all brokers, use
 millrace cluster rebalance.
 
 With --leaders, each partition gets its preferred leader, the first of its replicas, if that replica is in sync. Without topics
@@ -131,6 +132,7 @@ type (
 		Done  bool    `json:"done"`
 		Error string  `json:"error,omitempty"`
 
+		size    int64     // bytes of one replica
 		endedAt time.Time // when the controller first reported that the move is over
 	}
 	moveDocument struct {
@@ -177,8 +179,15 @@ func (f *moveFlags) move(ctx context.Context, cl *client.Cluster, topics client.
 		cli.Tell("note: %s has %s and gets %d, one on each broker of --to; -r N chooses the number",
 			d.Partitions[i].PartitionName, cli.Counted(len(d.Partitions[i].From), "replica"), count)
 	}
+	places, err := d.findRoom(ctx, cl)
+	if err != nil {
+		return err
+	}
 	if f.dryRun || len(request) == 0 {
 		return d.finish(f.output, f.dryRun)
+	}
+	for id, moves := range byBroker(places) {
+		_ = alterDirs(ctx, cl, id, moves) // only a wish: await watches the disk that the broker takes
 	}
 	if f.throttle.rate == 0 {
 		return f.apply(ctx, cl, &d, request)
@@ -295,6 +304,9 @@ func (d *moveDocument) await(ctx context.Context, cl *client.Cluster, limit time
 				over[row.PartitionName] = true
 			}
 		}
+		if waiting, err = cancelWithoutRoom(ctx, cl, waiting, over); err != nil {
+			return err
+		}
 		if len(over) == 0 {
 			continue
 		}
@@ -308,6 +320,30 @@ func (d *moveDocument) await(ctx context.Context, cl *client.Cluster, limit time
 		}
 	}
 	return nil
+}
+
+// cancelWithoutRoom cancels the moves to disks that are nearly full, and returns the others.
+func cancelWithoutRoom(ctx context.Context, cl *client.Cluster, waiting []*moveRow, over map[client.PartitionName]bool) ([]*moveRow, error) {
+	var moves []plannedMove
+	for _, row := range waiting {
+		if !over[row.PartitionName] {
+			moves = append(moves, plannedMove{row.PartitionName, row.From, row.To, row.size})
+		}
+	}
+	reasons := map[client.PartitionName]string{}
+	for _, disk := range measure(ctx, cl, transfersOf(moves, nil)).full {
+		for _, name := range disk.partitions {
+			reasons[name] = "the move was cancelled, because " + disk.sentence()
+		}
+	}
+	moves = slices.DeleteFunc(moves, func(m plannedMove) bool { return reasons[m.PartitionName] == "" })
+	if err := cancelAll(context.WithoutCancel(ctx), cl, moves, nil); err != nil {
+		return nil, fmt.Errorf("cancel the moves to a disk that is nearly full: %w", err)
+	}
+	return slices.DeleteFunc(waiting, func(row *moveRow) bool {
+		row.Error = reasons[row.PartitionName]
+		return row.Error != ""
+	}), nil
 }
 
 // collectFinished records the result of the moves that are over, and returns the others.
@@ -351,6 +387,8 @@ func (row *moveRow) settle(replicas []int32, now time.Time) bool {
 		row.Done = true
 	case now.Sub(row.endedAt) < metadataLag:
 		return false
+	case replicas == nil:
+		row.Error = "another client has deleted the topic"
 	case slices.Equal(replicas, row.From):
 		row.Error = "another client cancelled the move"
 	default:

@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -136,6 +137,8 @@ type (
 		Applied bool   `json:"applied"`
 		// Partitions: partitions whose leader is not the preferred replica
 		Partitions []leaderRow `json:"partitions"`
+
+		hidden error // the gap if the list of all topics is incomplete
 	}
 )
 
@@ -165,6 +168,9 @@ func (f *moveFlags) electPreferred(ctx context.Context, cl *client.Cluster, topi
 			}
 		}
 	}
+	if topics == nil {
+		d.hidden = cl.HiddenTopics(ctx)
+	}
 	return d.finish(f.output)
 }
 
@@ -181,7 +187,7 @@ func (d *leaderDocument) finish(output string) error {
 		if err := cli.PrintJSON(os.Stdout, d); err != nil {
 			return err
 		}
-	} else if len(d.Partitions) == 0 {
+	} else if len(d.Partitions) == 0 && d.hidden == nil {
 		cli.Tell("all partitions have their preferred leader")
 	}
 	would := ""
@@ -198,5 +204,5 @@ func (d *leaderDocument) finish(output string) error {
 			}
 		}
 	}
-	return cli.AllFailures(failed)
+	return cmp.Or(cli.AllFailures(failed), client.NoVerdict("further partitions may lack their preferred leader", d.hidden))
 }

@@ -32,6 +32,7 @@ type (
 		Notes     []string      `json:"notes"`
 
 		preferred []client.PartitionName // partitions that the first replica leads in the end
+		noRoom    error                  // set if a rebalance leaves out moves, because no disk can take them
 	}
 	nodeChange struct {
 		ID     int32    `json:"id"`
@@ -74,7 +75,8 @@ func makePlan(s *survey, leaving int32) (*plan, error) {
 	if leaving == noNode {
 		decide = balance.Even
 	}
-	after, err := decide(s.planNodes(leaving), before)
+	nodes := s.planNodes(leaving)
+	after, err := decide(nodes, before)
 	if few := (*balance.TooFewNodesError)(nil); errors.As(err, &few) {
 		name := client.PartitionName{Topic: few.Topic, Partition: few.Partition}
 		return nil, cli.NewFailure(cli.ExitFailed, "too_few_nodes",
@@ -84,8 +86,11 @@ func makePlan(s *survey, leaving int32) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := p.fit(s, nodes, before, after, leaving); err != nil {
+		return nil, err
+	}
 	p.compare(s, before, after, leaving)
-	return p, p.checkRoom(s)
+	return p, nil
 }
 
 // settled returns a partition as it will be when its move in progress has ended.
@@ -120,13 +125,9 @@ func (p *plan) compare(s *survey, before, after []balance.Partition, leaving int
 	for i, n := range s.nodes {
 		p.Nodes[i], loads[n.id] = nodeChange{ID: n.id, Rack: n.rack, State: n.state(leaving)}, &p.Nodes[i]
 	}
-	type replica struct {
-		client.PartitionName
-		node int32
-	}
-	begun := map[replica]diskMove{}
+	begun := map[replicaName]diskMove{}
 	for _, m := range p.DiskMoves {
-		begun[replica{m.PartitionName, m.Broker}] = m
+		begun[replicaName{m.PartitionName, m.Broker}] = m
 	}
 	p.DiskMoves = p.DiskMoves[:0]
 	fewerRacks := 0
@@ -157,7 +158,7 @@ func (p *plan) compare(s *survey, before, after []balance.Partition, leaving int
 				n.After.add(is.Size, id == leader)
 			}
 			from, to := was.Disk(id), is.Disk(id)
-			m, moving := begun[replica{name, id}]
+			m, moving := begun[replicaName{name, id}]
 			if moving {
 				from = m.From
 			}
@@ -207,17 +208,6 @@ func (s *survey) racksOf(ids []int32) int {
 		}
 	}
 	return len(racks)
-}
-
-// checkRoom returns an error if the plan would fill the disks of a node.
-func (p *plan) checkRoom(s *survey) error {
-	for _, c := range p.Nodes {
-		if n, more := s.node(c.ID), c.After.Bytes-c.Before.Bytes; n.room >= 0 && more > n.room {
-			return cli.NewFailure(cli.ExitFailed, "no_room", fmt.Sprintf("node %d would get %s more, but has room for %s", c.ID, cli.SizeOf(more), cli.SizeOf(n.room)),
-				fmt.Sprintf("free some space, add a node, or leave this one out: millrace config set broker/%d 'cordoned.log.dirs=*'", c.ID))
-		}
-	}
-	return nil
 }
 
 func (p *plan) empty() bool {

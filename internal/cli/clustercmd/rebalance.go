@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -30,7 +31,8 @@ func addPlanFlags(c *cobra.Command, cancelHelp string) *planFlags {
 
 const interruptionHelp = `The replicas are copied in waves, and an old replica is removed only when the new one is in sync. Ctrl-C cancels the present wave
 and removes the throttle. If the command is killed, the wave ends under its throttle. In both cases the same command continues. It
-waits four times --timeout for a node that goes down meanwhile.`
+waits four times --timeout for a node that goes down meanwhile, or for copies that stand still. It cancels the wave when a disk that
+gets a copy is nearly full. The user must be allowed to describe each topic; otherwise the command refuses with exit code 6.`
 
 func newRebalance() *cobra.Command {
 	c := &cobra.Command{
@@ -81,11 +83,18 @@ type planDocument struct {
 }
 
 func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey) error {
+	if err := client.NoVerdict("a plan for the whole cluster needs all topics", cl.HiddenTopics(ctx)); err != nil {
+		return err
+	}
 	for _, n := range s.nodes {
 		if !n.up {
 			return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and a plan for the whole cluster needs all nodes", n.id),
 				fmt.Sprintf("start it, or take it out with millrace cluster decommission %d", n.id))
 		}
+	}
+	if name, n := s.lostReplica(); n != nil {
+		return cli.NewFailure(cli.ExitFailed, "disk_failed", fmt.Sprintf("a log directory of node %d has failed with the replica of %s, and a plan for the whole cluster needs all replicas", n.id, name),
+			fmt.Sprintf("replace the disk and restart the node, or take it out with millrace cluster decommission %d", n.id))
 	}
 	p, err := makePlan(s, noNode)
 	if err != nil {
@@ -110,24 +119,24 @@ func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey
 				return err
 			}
 		}
-		return f.conclude(d, nil, "the cluster is balanced; nothing has to move")
+		return f.conclude(d, p.noRoom, "the cluster is balanced; nothing has to move")
 	}
 	if d.Applied, err = f.consent.Given(*f.output, "moved"); !d.Applied {
-		return f.conclude(d, err, "")
+		return f.conclude(d, cmp.Or(err, p.noRoom), "")
 	}
 	begin := time.Now()
 	if err := e.run(ctx, p); err != nil {
 		return err
 	}
-	return f.conclude(d, nil, fmt.Sprintf("the cluster is balanced: copied %s with %s in %s", cli.Counted(p.Copies, "replica"), cli.SizeOf(p.Bytes), time.Since(begin).Round(100*time.Millisecond)))
+	return f.conclude(d, p.noRoom, fmt.Sprintf("the cluster is balanced: copied %s with %s in %s", cli.Counted(p.Copies, "replica"), cli.SizeOf(p.Bytes), time.Since(begin).Round(100*time.Millisecond)))
 }
 
-// conclude prints the document or the last line, and returns err.
+// conclude prints the document, or the last line if err is nil. It returns err.
 func (f *planFlags) conclude(document any, err error, line string) error {
 	var failed error
 	if *f.output == "json" {
 		failed = cli.PrintJSON(os.Stdout, document)
-	} else if line != "" {
+	} else if line != "" && err == nil {
 		failed = cli.PrintLine(line)
 	}
 	if err != nil {
@@ -155,6 +164,8 @@ type cancelDocument struct {
 	DiskMoves []diskMove    `json:"disk_moves"`
 	Throttle  bool          `json:"throttle_removed"`
 	Cordon    bool          `json:"cordon_removed"`
+
+	gaps []error
 }
 
 // cancelMoves cancels all moves in progress, or those away from a leaving node. It removes the
@@ -180,6 +191,13 @@ func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *surv
 	if err != nil {
 		return nil, err
 	}
+	d.gaps = []error{cl.HiddenTopics(ctx), t.Unread}
+	noteForeignRates(t)
+	for _, n := range s.nodes {
+		if !n.up && leaving == noNode {
+			cli.Tell("note: node %d is down; it continues its moves between disks, if it has any, when it starts", n.id)
+		}
+	}
 	if d.Throttle = t.IsSet() && !others; !d.Applied {
 		return d, nil
 	}
@@ -190,8 +208,9 @@ func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *surv
 }
 
 func (d *cancelDocument) print(output, schema string) error {
+	unknown := client.NoVerdict("moves between disks or a throttle may be left", d.gaps...)
 	if d.Schema = schema; output == "json" {
-		return cli.PrintJSON(os.Stdout, d)
+		return cmp.Or(cli.PrintJSON(os.Stdout, d), unknown)
 	}
 	cancel, remove := "cancelled", "removed"
 	if !d.Applied {
@@ -207,5 +226,5 @@ func (d *cancelDocument) print(output, schema string) error {
 	if d.Cordon {
 		line += "; " + remove + " the cordon"
 	}
-	return cli.PrintLine(line)
+	return cmp.Or(cli.PrintLine(line), unknown)
 }

@@ -25,7 +25,9 @@ func newRestartCheck() *cobra.Command {
   a partition goes offline, because no other replica is in sync
   a partition refuses records with acks=all, because fewer than min.insync.replicas stay in sync
 
-The command changes nothing. Stop only one node after each check. --wait ends at once if a partition has too few replicas to pass.`,
+The command changes nothing. Stop only one node after each check. --wait ends at once if a partition has too few replicas to pass.
+
+` + client.GapsHelp,
 		Example: `  millrace cluster restart-check 2
   millrace cluster restart-check 2 --wait 10m && ssh node2 systemctl restart millrace`,
 		Args:              cli.Needs("ID"),
@@ -39,7 +41,7 @@ The command changes nothing. Stop only one node after each check. --wait ends at
 	c.RunE = withNode(flags, func(ctx context.Context, cl *client.Cluster, id int32) error {
 		begin := time.Now()
 		d, err := checkRestart(ctx, cl, id)
-		for pause := 100 * time.Millisecond; err == nil && !d.Safe && len(d.fewReplicas) == 0 && time.Since(begin) < wait; pause = min(2*pause, 2*time.Second) {
+		for pause := 100 * time.Millisecond; err == nil && !d.Safe && len(d.fewReplicas) == 0 && d.unseen == nil && time.Since(begin) < wait; pause = min(2*pause, 2*time.Second) {
 			if err = sleep(ctx, pause); err == nil {
 				d, err = checkRestart(ctx, cl, id)
 			}
@@ -64,6 +66,7 @@ type stopEffects struct {
 
 	fewVoters   bool                   // the quorum needs each of its voters
 	fewReplicas []client.PartitionName // partitions that need each of their replicas
+	unseen      error                  // set if the lists may be incomplete
 }
 
 func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffects, error) {
@@ -76,19 +79,27 @@ func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffec
 	}
 	var partitions []client.PartitionState
 	var least map[string]int
+	var unread error
 	if err := persist(ctx, cl, func(ctx context.Context) (err error) {
-		if partitions, err = cl.Partitions(ctx); err == nil {
-			least, err = cl.MinISR(ctx, partitions)
+		if partitions, err = cl.PartitionsWithMoves(ctx); err == nil {
+			// Only the settings of the node's topics matter.
+			partitions = slices.DeleteFunc(partitions, func(p client.PartitionState) bool { return !slices.Contains(p.Replicas, id) })
+			least, unread, err = cl.MinISR(ctx, partitions)
 		}
 		return err
 	}); err != nil {
 		return nil, err
 	}
-	return effectsOfStop(id, v, partitions, least), nil
+	d, hidden := effectsOfStop(id, v, partitions, least), cl.HiddenTopics(ctx)
+	if d.Safe {
+		return d, client.NoVerdict(fmt.Sprintf("it is unknown whether node %d can be stopped", id), hidden, unread)
+	}
+	d.unseen = client.NoVerdict("there may be further effects", hidden, unread)
+	return d, nil
 }
 
-// effectsOfStop counts only replicas on nodes that answer, because a node that has just died is still
-// listed as in sync.
+// effectsOfStop counts only intact replicas on nodes that answer. A node or a disk that has just failed
+// is still listed as in sync.
 func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least map[string]int) *stopEffects {
 	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.isUp(id), Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}}
 	if running, down := v.others(id); v.votes(id) && 2*len(running) <= len(v.Voters) {
@@ -102,14 +113,16 @@ func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least
 		if !slices.Contains(p.ISR, id) {
 			continue
 		}
-		stay := len(slices.DeleteFunc(slices.Clone(p.ISR), func(other int32) bool { return other == id || !v.survey.isUp(other) }))
+		stay := len(slices.DeleteFunc(slices.Clone(p.ISR), func(other int32) bool {
+			return other == id || !v.survey.isUp(other) || v.survey.node(other).hasLost(p.PartitionName)
+		}))
 		switch {
 		case stay == 0:
 			d.Offline = append(d.Offline, p.PartitionName)
 		case stay < least[p.Topic]:
 			d.UnderMinISR = append(d.UnderMinISR, p.PartitionName)
 		}
-		if len(p.Replicas) <= max(least[p.Topic], 1) {
+		if p.Move == nil && len(p.Replicas) <= max(least[p.Topic], 1) {
 			d.fewReplicas = append(d.fewReplicas, p.PartitionName)
 		}
 	}
@@ -138,6 +151,9 @@ func (d *stopEffects) finish(output string) (err error) {
 	}
 	if n := len(d.UnderMinISR); n > 0 {
 		reasons = append(reasons, fmt.Sprintf("%s would refuse records with acks=all (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.UnderMinISR)))
+	}
+	if d.unseen != nil {
+		reasons = append(reasons, d.unseen.Error())
 	}
 	return cli.NewFailure(cli.ExitUnhealthy, "unsafe", fmt.Sprintf("do not stop node %d now: %s", d.Node, strings.Join(reasons, "; ")), d.remedy())
 }

@@ -57,20 +57,45 @@ type survey struct {
 
 // node is a broker in a survey.
 type node struct {
-	id   int32
-	rack string
-	up   bool // it is not fenced and has answered
+	id           int32
+	rack         string
+	up           bool // it is not fenced and has answered
+	unregistered bool // only its replicas name it
 	logDirs
 }
 
 // logDirs describes the log directories of a broker.
 type logDirs struct {
-	usable   []string // those that take replicas
-	cordoned bool     // all of them are cordoned
-	room     int64    // bytes that the usable ones can take; -1 if unknown
+	usable   []string         // those that take replicas
+	cordoned bool             // all of them are cordoned
+	failed   bool             // one of them has failed, so its replicas are not listed
+	room     int64            // bytes that the usable ones can take; -1 if unknown
+	rooms    map[string]int64 // the same for each directory that tells its size
+	damaged  map[client.PartitionName]bool
 	replicas map[client.PartitionName]replicaCopy
 	futures  map[client.PartitionName]replicaCopy // copies on their way to another directory
 }
+
+// roomOf returns the bytes that a volume can take until it is nearly full. Its broker refuses producers
+// only when a further third of the remaining space is used, so there is time to cancel a copy.
+func roomOf(total, usable int64) int64 { return max(0, usable-diskspace.KeptFree(total)*3/2) }
+
+// roomIn returns the bytes that a directory can take at most, or -1 if that is unknown.
+func (d *logDirs) roomIn(dir string) int64 {
+	if room, known := d.rooms[dir]; known {
+		return room
+	}
+	return d.room
+}
+
+// lacks reports whether a replica of the broker is in a directory that has failed.
+func (d *logDirs) lacks(name client.PartitionName) bool {
+	_, listed := d.replicas[name]
+	return d.failed && !listed
+}
+
+// hasLost reports whether a replica of the broker is damaged, or in a directory that has failed.
+func (d *logDirs) hasLost(name client.PartitionName) bool { return d.lacks(name) || d.damaged[name] }
 
 type replicaCopy struct {
 	dir  string
@@ -104,7 +129,7 @@ func takeSurvey(ctx context.Context, cl *client.Cluster) (s *survey, err error) 
 	for i := range s.partitions {
 		for _, id := range s.partitions[i].Replicas {
 			if at, found := slices.BinarySearchFunc(s.nodes, id, compareNode); !found {
-				s.nodes = slices.Insert(s.nodes, at, node{id: id})
+				s.nodes = slices.Insert(s.nodes, at, node{id: id, unregistered: true})
 			}
 		}
 	}
@@ -159,16 +184,22 @@ func describeDirs(ctx context.Context, cl *client.Cluster, id int32, only []clie
 	if err != nil {
 		return logDirs{}, err
 	}
-	dirs := logDirs{replicas: map[client.PartitionName]replicaCopy{}, futures: map[client.PartitionName]replicaCopy{}}
+	dirs := logDirs{replicas: map[client.PartitionName]replicaCopy{}, futures: map[client.PartitionName]replicaCopy{},
+		rooms: map[string]int64{}, damaged: map[client.PartitionName]bool{}}
 	for _, d := range response.Dirs {
 		for _, t := range d.Topics {
 			for _, p := range t.Partitions {
-				list := dirs.replicas
+				name, list := client.PartitionName{Topic: t.Topic, Partition: p.Partition}, dirs.replicas
 				if p.IsFuture {
 					list = dirs.futures
+				} else if p.OffsetLag < 0 {
+					dirs.damaged[name] = true
 				}
-				list[client.PartitionName{Topic: t.Topic, Partition: p.Partition}] = replicaCopy{d.Dir, max(p.Size, 0)}
+				list[name] = replicaCopy{d.Dir, max(p.Size, 0)}
 			}
+		}
+		if dirs.failed = dirs.failed || d.ErrorCode != 0; d.ErrorCode == 0 && d.TotalBytes > 0 {
+			dirs.rooms[d.Dir] = roomOf(d.TotalBytes, d.UsableBytes)
 		}
 		if dirs.cordoned = dirs.cordoned || d.IsCordoned; d.ErrorCode != 0 || d.IsCordoned {
 			continue
@@ -176,7 +207,7 @@ func describeDirs(ctx context.Context, cl *client.Cluster, id int32, only []clie
 		if dirs.usable = append(dirs.usable, d.Dir); d.TotalBytes <= 0 || dirs.room < 0 {
 			dirs.room = -1
 		} else {
-			dirs.room += max(0, d.UsableBytes-diskspace.KeptFree(d.TotalBytes))
+			dirs.room += dirs.rooms[d.Dir]
 		}
 	}
 	slices.Sort(dirs.usable)
@@ -248,9 +279,26 @@ func (s *survey) planNodes(leaving int32) []balance.Node {
 		case !n.up || len(n.usable) == 0:
 			state = balance.Fixed
 		}
-		nodes = append(nodes, balance.Node{ID: n.id, Rack: n.rack, State: state, Disks: n.usable})
+		var room []int64
+		for _, dir := range n.usable {
+			room = append(room, n.roomIn(dir))
+		}
+		nodes = append(nodes, balance.Node{ID: n.id, Rack: n.rack, State: state, Disks: n.usable, Room: room})
 	}
 	return nodes
+}
+
+// lostReplica returns a replica in a log directory that has failed. The node is nil without one.
+func (s *survey) lostReplica() (client.PartitionName, *node) {
+	for i := range s.partitions {
+		p := &s.partitions[i]
+		for _, id := range without(p.Replicas, s.moving[p.PartitionName].Adding...) {
+			if n := s.node(id); n.lacks(p.PartitionName) {
+				return p.PartitionName, n
+			}
+		}
+	}
+	return client.PartitionName{}, nil
 }
 
 func without(list []int32, others ...int32) []int32 {

@@ -54,6 +54,13 @@ func readThrottle(ctx context.Context, cl *client.Cluster, s *survey) (t *client
 	return t, err
 }
 
+// noteForeignRates tells why --cancel leaves the rates of all brokers.
+func noteForeignRates(t *client.Throttle) {
+	if t.HasForeignRates() {
+		cli.Tell("note: all brokers have a throttle without the mark of these commands, which stays; millrace config get brokers shows it")
+	}
+}
+
 // newExecutor returns the executor for a plan. Without the flag, it keeps the throttle that a killed
 // command has left.
 func (f *throttleFlag) newExecutor(ctx context.Context, cl *client.Cluster, s *survey, p *plan) (*executor, error) {

@@ -6,13 +6,45 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/node/observe"
 )
 
-// health says whether all is well, as far as the user may see.
+// health says whether all is well.
 type health struct {
-	Level    string `json:"level"` // good, warn, or bad if some records cannot be written or read
+	// Level is good, warn, bad if some records cannot be written or read, or unknown if no problem was
+	// found in an incomplete picture.
+	Level    string `json:"level"`
 	Sentence string `json:"sentence"`
+}
+
+// unseenIn names the parts of the cluster that the health does not cover.
+func unseenIn(report *observe.Report, hidesTopics bool) (parts []string) {
+	if hidesTopics {
+		parts = append(parts, "topics that you may not describe")
+	}
+	if report.Restricted {
+		parts = append(parts, "the disks, because you may not describe the cluster")
+	}
+	if report.GroupsMissing {
+		parts = append(parts, "groups whose coordinator has not reported")
+	}
+	if report.Upgrading {
+		parts = append(parts, "the disks and groups of the other nodes, until all run this release")
+	}
+	return parts
+}
+
+// without returns the health of a cluster of which some parts were not seen.
+func (h health) without(unseen []string) health {
+	if len(unseen) == 0 {
+		return h
+	}
+	if h.Level == "good" {
+		h = health{"unknown", "No problem was found."}
+	}
+	h.Sentence += " Not checked: " + strings.Join(unseen, "; ") + "."
+	return h
 }
 
 // fullDisk is the share of free space below which a disk counts as nearly full.
@@ -60,7 +92,13 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 		}
 	}
 	var offline, underReplicated partitionCount
+	var moves []client.Move
 	for i := range topics {
+		for _, p := range topics[i].partitions {
+			if len(p.Adding) > 0 {
+				moves = append(moves, client.Move{PartitionName: client.PartitionName{Topic: topics[i].name, Partition: p.Index}, Adding: p.Adding})
+			}
+		}
 		a, b := topics[i].troubles()
 		offline.add(a, topics[i].internal)
 		underReplicated.add(b, topics[i].internal)
@@ -89,6 +127,9 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 	add(full, "broker", "has a nearly full disk", "have nearly full disks")
 	add(behind, "group", "is falling behind", "are falling behind")
 	add(stalled, "group", "is not reading", "are not reading")
+	if len(problems) == 0 && len(moves) > 0 {
+		return health{"good", "All is well: every partition has a leader, and all replicas are in sync except the new ones of " + client.FormatMoves(moves) + "."}
+	}
 	if len(problems) == 0 {
 		return health{"good", "All is well: every partition has a leader, and all replicas are in sync."}
 	}

@@ -124,6 +124,7 @@ func (c *call) overview() (any, error) {
 	asking.Go(func() { groups, o.MoreGroups = c.picturedGroups() })
 	report, rates := c.traffic()
 	asking.Wait()
+	existing := c.console.view.Node().Topics
 	topics, err := c.metadata(c.ctx) // last, so that the leaders are the newest part of the picture
 	if err != nil {
 		return nil, err
@@ -145,7 +146,9 @@ func (c *call) overview() (any, error) {
 		o.Brokers = append(o.Brokers, card)
 	}
 	slices.SortFunc(o.Brokers, func(a, b brokerCard) int { return cmp.Compare(a.ID, b.ID) })
-	o.Health = assess(o.Brokers, node.Controller >= 0, topics, report.Groups)
+	// A topic may be created or deleted between the counts.
+	hidesTopics := c.console.config.Authorizer().Enabled && len(topics) < min(existing, node.Topics)
+	o.Health = assess(o.Brokers, node.Controller >= 0, topics, report.Groups).without(unseenIn(report, hidesTopics))
 	if report.Upgrading {
 		o.Gaps = gapsOf(report)
 	}

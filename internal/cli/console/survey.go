@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -19,6 +20,27 @@ type partitionState struct {
 	Leader   int32   `json:"leader"` // -1 without one
 	Replicas []int32 `json:"replicas"`
 	ISR      []int32 `json:"isr"`
+	Adding   []int32 `json:"adding,omitempty"` // the new replicas of a move
+}
+
+// underReplicated reports whether a replica is not in sync. The new replicas of a move do not count.
+func (p *partitionState) underReplicated() bool {
+	return slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id) })
+}
+
+// moves returns a func for the new replicas of a partition that moves. The func asks this node for the
+// moves when it first meets a replica that is not in sync. A user who may not list them gets none.
+func (c *call) moves(ctx context.Context) func(topic string, partition int32, replicas, inSync []int32) []int32 {
+	list := sync.OnceValue(func() map[client.PartitionName]client.Move {
+		moves, _ := client.Moves(ctx, c.cluster.Raw.SeedBrokers()[0]) // after an error the list is empty
+		return moves
+	})
+	return func(topic string, partition int32, replicas, inSync []int32) []int32 {
+		if len(inSync) == len(replicas) {
+			return nil
+		}
+		return list()[client.PartitionName{Topic: topic, Partition: partition}].Adding
+	}
 }
 
 // topicState is a topic in the metadata.
@@ -36,13 +58,14 @@ func (c *call) metadata(ctx context.Context) ([]topicState, error) {
 		return nil, err
 	}
 	var all []topicState
+	adding := c.moves(ctx)
 	for _, t := range response.(*kmsg.MetadataResponse).Topics {
 		if t.Topic == nil || len(t.Partitions) == 0 {
 			continue
 		}
 		topic := topicState{name: *t.Topic, internal: t.IsInternal}
 		for _, p := range t.Partitions {
-			topic.partitions = append(topic.partitions, partitionState{p.Partition, p.Leader, p.Replicas, append([]int32{}, p.ISR...)})
+			topic.partitions = append(topic.partitions, partitionState{p.Partition, p.Leader, p.Replicas, append([]int32{}, p.ISR...), adding(topic.name, p.Partition, p.Replicas, p.ISR)})
 		}
 		slices.SortFunc(topic.partitions, func(a, b partitionState) int { return cmp.Compare(a.Index, b.Index) })
 		all = append(all, topic)
@@ -56,7 +79,7 @@ func (t *topicState) troubles() (offline, underReplicated int) {
 	for _, p := range t.partitions {
 		if p.Leader < 0 {
 			offline++
-		} else if len(p.ISR) < len(p.Replicas) {
+		} else if p.underReplicated() {
 			underReplicated++
 		}
 	}

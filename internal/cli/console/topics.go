@@ -62,7 +62,7 @@ func (c *call) topics() (any, error) {
 			continue
 		}
 		row := sums[t.name]
-		row.Name, row.Internal, row.Partitions, row.Replicas, row.Rate = t.name, t.internal, len(t.partitions), len(t.partitions[0].Replicas), rates.Topics[t.name]
+		row.Name, row.Internal, row.Partitions, row.Replicas, row.Rate = t.name, t.internal, len(t.partitions), len(t.partitions[0].Replicas)-len(t.partitions[0].Adding), rates.Topics[t.name]
 		row.Offline, row.UnderReplicated = t.troubles()
 		rows = append(rows, row)
 	}
@@ -118,9 +118,10 @@ func (c *call) topic() (any, error) {
 		return nil, err
 	}
 	var troubled, others []partitionRow
+	adding := c.moves(c.ctx)
 	for _, p := range t.Partitions.Sorted() {
 		b := bounds[t.Topic][p.Partition]
-		row := partitionRow{partitionState{p.Partition, p.Leader, p.Replicas, client.EmptyIfNil(p.ISR)}, b.Start, b.End, problemOf(b.Err)}
+		row := partitionRow{partitionState{p.Partition, p.Leader, p.Replicas, client.EmptyIfNil(p.ISR), adding(t.Topic, p.Partition, p.Replicas, p.ISR)}, b.Start, b.End, problemOf(b.Err)}
 		if b.Err != nil || len(p.ISR) < len(p.Replicas) {
 			troubled = append(troubled, row)
 		} else {

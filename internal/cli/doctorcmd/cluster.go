@@ -31,11 +31,17 @@ func examineCluster(ctx context.Context, cl *client.Cluster, flags *client.Flags
 		return
 	}
 	d.add(check{"broker", healthy, fmt.Sprintf("%s answers in %s: cluster %s, %s", strings.Join(flags.Brokers, ","), took, m.Cluster, cli.Counted(len(m.Brokers), "broker")), ""})
-	d.add(controllerCheck(ctx, cl, m))
-	for _, c := range memberChecks(ctx, cl) {
-		d.add(c)
+	d.addUnless(controllerCheck(ctx, cl, m))
+	s, stateErr := cl.State(ctx)
+	if stateErr != nil {
+		d.add(check{Name: "fenced brokers", Status: healthy}.unless(stateErr))
+		d.add(check{Name: "voters", Status: healthy}.unless(stateErr))
+	} else {
+		for _, c := range memberChecks(ctx, cl, s) {
+			d.add(c)
+		}
 	}
-	watched, idleErr := idleGroups(ctx, cl) // the groups are checked again after the other checks
+	watched, unread, idleErr := idleGroups(ctx, cl) // the groups are checked again after the other checks
 	first := time.Now()
 	d.add(listenerCheck(ctx, cl, flags.Brokers, m.Brokers))
 	d.add(apiCheck(ctx, cl))
@@ -43,10 +49,15 @@ func examineCluster(ctx context.Context, cl *client.Cluster, flags *client.Flags
 		"a typing error in a name creates a topic", "set auto.create.topics.enable=false in server.properties, and use millrace topic create"))
 	d.add(brokerSettings(ctx, cl, m.Brokers, "unclean.leader.election.enable", "true", "unclean elections",
 		"a replica without the latest records can become leader, and these records are lost", "set unclean.leader.election.enable=false"))
-	for _, c := range partitionChecks(ctx, cl, len(m.Brokers)) {
-		d.add(c)
+	var hiddenTopics error
+	if stateErr != nil {
+		d.addUnless(check{Name: "partitions", Status: healthy}, client.Gap("the partitions", stateErr))
+	} else {
+		hiddenTopics = s.Gaps.Topics
+		examinePartitions(d, s)
 	}
-	d.add(transactionCheck(ctx, cl))
+	transactions, gap := transactionCheck(ctx, cl)
+	d.addUnless(transactions, hiddenTopics, gap)
 	for _, c := range slowConsumers(ctx, cl) {
 		d.add(c)
 	}
@@ -57,19 +68,19 @@ func examineCluster(ctx context.Context, cl *client.Cluster, flags *client.Flags
 	} else {
 		d.add(quorumClock(ctx, cl))
 	}
-	d.add(growing(ctx, cl, watched, idleErr, first))
+	d.add(growing(ctx, cl, watched, idleErr, first).unless(hiddenTopics, unread))
 }
 
-func controllerCheck(ctx context.Context, cl *client.Cluster, m kadm.Metadata) check {
+func controllerCheck(ctx context.Context, cl *client.Cluster, m kadm.Metadata) (c check, gap error) {
 	const name = "controller"
 	id, err := cl.Controller(ctx, m)
 	switch {
 	case err != nil && cli.Explain(err).Exit == cli.ExitDenied:
-		return check{name, unknown, cli.Explain(err).Message, ""}
+		return check{name, unknown, cli.Explain(err).Message, ""}, client.Gap("the metadata quorum", err)
 	case err != nil || id < 0:
-		return check{name, broken, "no controller answers, so topics cannot be created or changed", "a majority of the controllers must run and reach each other; see the logs of the controllers"}
+		return check{name, broken, "no controller answers, so topics cannot be created or changed", "a majority of the controllers must run and reach each other; see the logs of the controllers"}, nil
 	}
-	return check{name, healthy, fmt.Sprintf("broker %d", id), ""}
+	return check{name, healthy, fmt.Sprintf("broker %d", id), ""}, nil
 }
 
 func since(begin time.Time) string { return time.Since(begin).Round(100 * time.Microsecond).String() }
@@ -171,11 +182,11 @@ func brokerSettings(ctx context.Context, cl *client.Cluster, brokers kadm.Broker
 		return check{name, unknown, cli.Explain(err).Message, ""}
 	}
 	var on []string
-	seen := false
+	seen := 0
 	for _, r := range all {
 		for _, c := range r.Configs {
 			if c.Key == key {
-				seen = true
+				seen++
 				if strings.EqualFold(c.MaybeValue(), bad) {
 					on = append(on, r.Name)
 				}
@@ -183,59 +194,71 @@ func brokerSettings(ctx context.Context, cl *client.Cluster, brokers kadm.Broker
 		}
 	}
 	switch {
-	case !seen:
+	case seen == 0:
 		return check{name, unknown, "no broker returned " + key, ""}
 	case len(on) > 0:
 		slices.Sort(on)
 		return check{name, doubtful, fmt.Sprintf("%s is %s (broker %s): %s", key, bad, strings.Join(on, ", "), why), fix}
+	case seen < len(ids):
+		return check{name, unknown, fmt.Sprintf("only %d of %d brokers returned %s", seen, len(ids), key), ""}
 	}
 	return check{name, healthy, "off", ""}
 }
 
-// partitionChecks checks leaders, in-sync replicas and the number of replicas.
-func partitionChecks(ctx context.Context, cl *client.Cluster, brokers int) []check {
-	all, err := cl.Partitions(ctx)
-	if err != nil {
-		return []check{{"partitions", unknown, cli.Explain(err).Message, ""}}
-	}
-	h := client.PartitionHealth(all, nil)
-	var checks []check
+// examinePartitions checks leaders, in-sync replicas, disks and the number of replicas.
+func examinePartitions(d *doctor, s *client.ClusterState) {
+	h := client.PartitionHealth(s.Partitions, nil)
+	offline := check{"offline partitions", healthy, "none of " + cli.Thousands(int64(len(s.Partitions))), ""}
 	if n := len(h.Offline); n > 0 {
-		checks = append(checks, check{"offline partitions", broken, fmt.Sprintf("%s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.Offline)), "start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run and one logs a corrupt log without another replica, stop it and see millrace log repair; otherwise no replica is known to be complete, and only an unclean election helps"})
-	} else {
-		checks = append(checks, check{"offline partitions", healthy, "none of " + cli.Thousands(int64(len(all))), ""})
+		offline = check{offline.Name, broken, fmt.Sprintf("%s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.Offline)), "start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run and one logs a corrupt log without another replica, stop it and see millrace log repair; otherwise no replica is known to be complete, and only an unclean election helps"}
 	}
+	d.addUnless(offline, s.Gaps.Topics)
+	inSync := check{"replicas in sync", healthy, "all", ""}
 	if n := len(h.UnderReplicated); n > 0 {
-		checks = append(checks, check{"replicas in sync", doubtful, fmt.Sprintf("not all replicas of %s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.UnderReplicated)), "check whether a broker is down, or has a slow disk or network"})
-	} else {
-		checks = append(checks, check{"replicas in sync", healthy, "all", ""})
+		inSync = check{inSync.Name, doubtful, fmt.Sprintf("not all replicas of %s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.UnderReplicated)), "check whether a broker is down, or has a slow disk or network"}
+	} else if len(h.Moving) > 0 {
+		inSync.Found = "all except the new ones of " + client.FormatMoves(h.Moving)
 	}
-	checks = append(checks, minInSync(ctx, cl, all), logDirCheck(ctx, cl))
+	d.add(inSync.unless(s.Gaps.Topics))
+	d.addUnless(minInSync(s.Partitions, s.MinISR), s.Gaps.Topics, s.Gaps.MinISR)
+	d.addUnless(logDirCheck(s), s.Gaps.Disks)
+	d.add(replicationCheck(s).unless(s.Gaps.Topics))
+}
+
+func replicationCheck(s *client.ClusterState) check {
+	const name = "replication"
+	if len(s.Brokers) == 1 {
+		return check{name, healthy, "one broker, so one replica of each partition", ""}
+	}
 	var single []string
-	for i := range all {
-		if p := &all[i]; brokers > 1 && len(p.Replicas) == 1 && p.Partition == 0 {
+	for i := range s.Partitions {
+		if p := &s.Partitions[i]; p.ReplicationFactor() == 1 {
 			single = append(single, p.Topic)
 		}
 	}
-	switch {
-	case brokers == 1:
-		checks = append(checks, check{"replication", healthy, "one broker, so one replica of each partition", ""})
-	case len(single) > 0:
-		checks = append(checks, check{"replication", doubtful, fmt.Sprintf("only one replica of %s: %s", cli.Counted(len(single), "topic"), firstOf(single)), "create topics with -r 3, and set default.replication.factor=3"})
-	default:
-		checks = append(checks, check{"replication", healthy, "every topic has more than one replica", ""})
+	if single = slices.Compact(single); len(single) > 0 {
+		return check{name, doubtful, fmt.Sprintf("only one replica of %s: %s", cli.Counted(len(single), "topic"), firstOf(single)), "create topics with -r 3, and set default.replication.factor=3"}
 	}
-	return checks
+	return check{name, healthy, "every topic has more than one replica", ""}
 }
 
 // logDirCheck reports the log directories that `cluster health` reports.
-func logDirCheck(ctx context.Context, cl *client.Cluster) check {
+func logDirCheck(s *client.ClusterState) check {
 	const name = "log directories"
-	sizes, troubles := cl.LogDirs(ctx)
-	if len(sizes) == 0 {
-		return check{name, unknown, "no broker has described its log directories", ""}
+	var silent []int32
+	for _, b := range s.Brokers {
+		if b.Size == nil {
+			silent = append(silent, b.ID)
+		}
 	}
-	if len(troubles) == 0 {
+	troubles := s.Disks
+	switch {
+	case len(troubles) > 0:
+	case len(silent) == len(s.Brokers) && s.Gaps.Disks == nil:
+		return check{name, unknown, "no broker has described its log directories", ""}
+	case len(silent) > 0:
+		return check{name, unknown, fmt.Sprintf("broker %s has not described its log directories; no other is full or has failed", cli.JoinNumbers(silent)), ""}
+	default:
 		return check{name, healthy, "none is full or has failed", ""}
 	}
 	found := make([]string, len(troubles))
@@ -254,21 +277,15 @@ func firstOf(names []string) string {
 }
 
 // minInSync finds partitions that refuse records with acks=all.
-func minInSync(ctx context.Context, cl *client.Cluster, all []client.PartitionState) check {
+func minInSync(all []client.PartitionState, least map[string]int) check {
 	const name = "min.insync.replicas"
-	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
-	defer cancel()
 	if len(all) == 0 {
 		return check{name, healthy, "there are no topics", ""}
-	}
-	least, err := cl.MinISR(ctx, all)
-	if err != nil {
-		return check{name, unknown, cli.Explain(err).Message, ""}
 	}
 	var below, never []client.PartitionName
 	for i := range all {
 		switch p := &all[i]; {
-		case least[p.Topic] > len(p.Replicas):
+		case least[p.Topic] > p.ReplicationFactor():
 			never = append(never, p.PartitionName)
 		case p.UnderMinISR(least[p.Topic]):
 			below = append(below, p.PartitionName)
@@ -374,24 +391,28 @@ func roundTripCheck(ctx context.Context, cl *client.Cluster, flags *client.Flags
 	}
 }
 
-// idleGroups returns the lag of each group that has a lag and no members.
-func idleGroups(ctx context.Context, cl *client.Cluster) (map[string]int64, error) {
+// idleGroups returns the lag of each group that has a lag and no members. unread is the gap if a
+// group is missing or incomplete.
+func idleGroups(ctx context.Context, cl *client.Cluster) (idle map[string]int64, unread, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*cl.Timeout)
 	defer cancel()
-	groups, _, err := groupinfo.Lags(ctx, cl)
+	groups, unread, err := groupinfo.Lags(ctx, cl)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	timer := groupinfo.NewTimer(cl)
 	defer timer.Close()
 	_ = timer.Add(ctx, groups) // without ages, markers and aborted records count as unread
-	idle := map[string]int64{}
+	idle = map[string]int64{}
 	for _, g := range groups {
-		if unread, _ := groupinfo.SumUnread(g.Partitions); len(g.Members) == 0 && unread != nil && *unread > 0 {
-			idle[g.Name] = *unread
+		if unread == nil && g.Err != nil {
+			unread = client.Gap("the group "+cli.Printable(g.Name), g.Err)
+		}
+		if lag, _ := groupinfo.SumUnread(g.Partitions); len(g.Members) == 0 && lag != nil && *lag > 0 {
+			idle[g.Name] = *lag
 		}
 	}
-	return idle, nil
+	return idle, unread, nil
 }
 
 // growing checks the same groups again, one second later.
@@ -408,11 +429,11 @@ func growing(ctx context.Context, cl *client.Cluster, before map[string]int64, e
 	case <-ctx.Done():
 		return check{name, unknown, "interrupted", ""}
 	}
-	after, err := idleGroups(ctx, cl)
+	after, unread, err := idleGroups(ctx, cl)
 	if err != nil {
 		return check{name, unknown, cli.Explain(err).Message, ""}
 	}
-	return grown(before, after, time.Since(first).Round(100*time.Millisecond))
+	return grown(before, after, time.Since(first).Round(100*time.Millisecond)).unless(unread)
 }
 
 // grown compares two measurements of groups without members.

@@ -56,7 +56,7 @@ func New() *cobra.Command {
 		Short: "Find problems of this machine and of the cluster, with remedies",
 		Long: `Check this machine as a host for a broker, and the cluster of -b. Each check prints one line: its status, the result, and a
 remedy if one is needed. The status is ok, warn, fail, or skip if the check was not possible. The exit code is 3 if a check
-failed.
+failed. A check of the cluster that could fail must not be skipped: the exit code is then 6 if the user lacks a permission, else 1.
 
 The command changes nothing, except with --round-trip. Then it creates a temporary topic, writes and reads records there,
 measures the difference between the clocks, and deletes the topic.`,
@@ -93,7 +93,24 @@ measures the difference between the clocks, and deletes the topic.`,
 type doctor struct {
 	document diagnosis
 	quiet    bool
-	err      error // first error of the output
+	err      error   // first error of the output
+	gaps     []error // what the checks that could fail have not seen
+}
+
+// addUnless adds a check that could fail, and that has not seen everything if there is a gap.
+func (d *doctor) addUnless(c check, gaps ...error) {
+	if gap := cmp.Or(gaps...); gap != nil {
+		d.gaps, d.document.Healthy = append(d.gaps, gaps...), false
+	}
+	d.add(c.unless(gaps...))
+}
+
+// unless turns the result ok into skip if the check has not seen everything.
+func (c check) unless(gaps ...error) check {
+	if gap := cmp.Or(gaps...); gap != nil && c.Status == healthy {
+		return check{c.Name, unknown, cli.Explain(gap).Message, ""}
+	}
+	return c
 }
 
 func (d *doctor) add(c check) {
@@ -147,7 +164,7 @@ func (d *doctor) conclude() error {
 	if len(failed) > 0 {
 		return cli.NewFailure(cli.ExitUnhealthy, "unhealthy", fmt.Sprintf("%s failed: %s", cli.Counted(len(failed), "check"), strings.Join(failed, ", ")), "")
 	}
-	return nil
+	return client.NoVerdict("the health of the cluster is unknown", d.gaps...)
 }
 
 // examine checks the host and the cluster. A broker that runs on this host provides its data

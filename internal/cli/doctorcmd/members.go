@@ -1,25 +1,38 @@
 package doctorcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
 )
 
 // memberChecks checks brokers and voters in the state from which `cluster health` decides.
-func memberChecks(ctx context.Context, cl *client.Cluster) []check {
-	s, err := cl.State(ctx)
-	if err != nil {
-		why := cli.Explain(err).Message
-		return []check{{"fenced brokers", unknown, why, ""}, {"voters", unknown, why, ""}}
+func memberChecks(ctx context.Context, cl *client.Cluster, s *client.ClusterState) []check {
+	return []check{fencedCheck(s), votersCheck(s).unless(s.Gaps.Voters), placementCheck(s).unless(s.Gaps.Topics, s.Gaps.Disks),
+		throttleCheck(ctx, cl, s).unless(s.Gaps.Topics), internalTopicsCheck(ctx, cl, s)}
+}
+
+// internalTopicsCheck finds internal topics that their first use cannot create. It only warns, because
+// a cluster need not use each kind of coordinator.
+func internalTopicsCheck(ctx context.Context, cl *client.Cluster, s *client.ClusterState) check {
+	const name = "internal topics"
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	blocked, err := cl.BlockedTopics(ctx, s.Partitions, s.Serving(), len(s.Brokers), len(s.Brokers)-len(s.Cordoned))
+	switch err = cmp.Or(s.Gaps.Topics, err); {
+	case err != nil:
+		return check{name, unknown, cli.Explain(err).Message, ""}
+	case len(s.Serving()) == 0:
+		return check{name, unknown, "no broker answered", ""}
+	case blocked != nil:
+		return check{name, doubtful, blocked.Sentence(), blocked.Remedy()}
 	}
-	return []check{fencedCheck(s), votersCheck(s), placementCheck(s), throttleCheck(ctx, cl, s)}
+	return check{name, healthy, "each exists, or has enough brokers for its first use", ""}
 }
 
 // fencedCheck only warns, because the checks of the partitions fail if clients are affected.
@@ -97,10 +110,10 @@ func throttleCheck(ctx context.Context, cl *client.Cluster, s *client.ClusterSta
 		return check{name, unknown, cli.Explain(err).Message, ""}
 	}
 	if !t.IsSet() {
-		return check{name, healthy, "none", ""}
+		return check{name, healthy, "none", ""}.unless(t.Unread)
 	}
-	if moving, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, cl.Raw); err == nil && len(moving.Topics) > 0 {
+	if moving, _ := client.Moves(ctx, cl.Raw); len(moving)+len(s.DiskMoves) > 0 { // after an error the list is empty
 		return check{name, healthy, "set, and partitions are moving", ""}
 	}
-	return check{name, doubtful, "set, but no partition is moving to another broker", "unless the command still runs, run it again, or millrace cluster rebalance --cancel"}
+	return check{name, doubtful, "set, but no partition is moving", "unless the command still runs, run it again, or millrace cluster rebalance --cancel"}
 }

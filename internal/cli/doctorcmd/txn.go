@@ -12,16 +12,16 @@ import (
 
 // transactionCheck finds transactions that hold back readers of committed records: hanging ones,
 // and those that are open for longer than their time-out allows.
-func transactionCheck(ctx context.Context, cl *client.Cluster) check {
+func transactionCheck(ctx context.Context, cl *client.Cluster) (c check, gap error) {
 	const name = "transactions"
 	all, missing, err := txninfo.List(ctx, cl, func(state string) bool {
 		return slices.Contains([]string{"Ongoing", "PrepareCommit", "PrepareAbort", txninfo.StateHanging}, state)
 	})
 	switch {
 	case cli.IsUnsupported(err):
-		return check{name, unknown, "the brokers have no transactions", ""}
+		return check{name, unknown, "the brokers have no transactions", ""}, nil
 	case err != nil:
-		return check{name, unknown, cli.Explain(err).Message, ""}
+		return check{name, unknown, cli.Explain(err).Message, ""}, client.Gap("the transactions", err)
 	}
 	var lost, late []string
 	for _, t := range all {
@@ -36,12 +36,12 @@ func transactionCheck(ctx context.Context, cl *client.Cluster) check {
 	switch {
 	case len(lost) > 0:
 		return check{name, broken, fmt.Sprintf("%s, so consumers of committed records wait: %s", cli.Counted(len(lost), "hanging transaction"), firstOf(lost)),
-			"abort them: millrace txn abort --hanging"}
+			"abort them: millrace txn abort --hanging"}, nil
 	case len(late) > 0:
 		return check{name, broken, fmt.Sprintf("%s longer than the time-out: %s", cli.Counted(len(late), "transaction")+" open", firstOf(late)),
-			"their markers wait for partitions without a leader; millrace cluster partitions --offline lists them"}
+			"their markers wait for partitions without a leader; millrace cluster partitions --offline lists them"}, nil
 	case missing != nil:
-		return check{name, unknown, cli.Explain(missing).Message, ""}
+		return check{name, unknown, cli.Explain(missing).Message, ""}, client.Gap("some transactions", missing)
 	}
-	return check{name, healthy, fmt.Sprintf("%d open, none too long", len(all)), ""}
+	return check{name, healthy, fmt.Sprintf("%d open, none too long", len(all)), ""}, nil
 }

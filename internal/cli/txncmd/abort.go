@@ -1,6 +1,7 @@
 package txncmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,8 @@ type txnAborts struct {
 	Schema       string                `json:"schema"`
 	Applied      bool                  `json:"applied"`
 	Transactions []txninfo.Transaction `json:"transactions"`
+
+	unseen error // the gap if topics were not searched for hanging transactions
 }
 
 func newAbort() *cobra.Command {
@@ -69,7 +72,7 @@ With --hanging the command writes an abort marker for each hanging transaction i
 		if err != nil {
 			return err
 		}
-		return plan.carryOut(c.Context(), cl, *output, agreed)
+		return cmp.Or(plan.carryOut(c.Context(), cl, *output, agreed), client.NoVerdict("further transactions may hang", plan.unseen))
 	}
 	return c
 }
@@ -80,6 +83,7 @@ func (p *txnAborts) findHanging(ctx context.Context, cl *client.Cluster, chosen 
 	if err != nil {
 		return err
 	}
+	p.unseen = cl.UnseenTopics(ctx, chosen)
 	for _, t := range found {
 		set := kadm.TopicsSet{}
 		for _, of := range t.Partitions {
@@ -125,7 +129,7 @@ func (p *txnAborts) carryOut(ctx context.Context, cl *client.Cluster, output str
 		_, err := fmt.Printf(format+"\n", args...)
 		return err
 	}
-	if len(p.Transactions) == 0 {
+	if len(p.Transactions) == 0 && p.unseen == nil {
 		if err := say("no transaction hangs"); err != nil {
 			return err
 		}

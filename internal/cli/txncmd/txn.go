@@ -39,7 +39,7 @@ type txnList struct {
 
 const hangingHelp = `A transaction hangs if it is open in a partition and no coordinator will end it. Consumers with isolation.level=read_committed then
 wait at its first record. If ACLs hide transactional ids from the user, a transaction counts as hanging only when its last record is
-older than transaction.max.timeout.ms.`
+older than transaction.max.timeout.ms. A search for hanging transactions exits with 6 if ACLs may hide one of its topics.`
 
 var txnStates = []string{"empty", "ongoing", "preparecommit", "prepareabort", "completecommit", "completeabort", "hanging"}
 
@@ -82,6 +82,9 @@ AGE is the time since the start of an open transaction. For a hanging one it is 
 		}
 		if err := (txnList{"millrace.txn.list/v1", all}).print(*output); err != nil {
 			return err
+		}
+		if missing == nil && slices.ContainsFunc(*states, func(s string) bool { return strings.EqualFold(s, txninfo.StateHanging) }) {
+			return client.NoVerdict("further transactions may hang", cl.HiddenTopics(c.Context()))
 		}
 		return missing // the transactions of the other brokers were printed
 	}

@@ -41,6 +41,13 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 	}
 	now := time.Now()
 	suspects, missing := OpenProducers(ctx, cl, set, func(kadm.DescribedProducer) bool { return true })
+	if errors.Is(missing, kerr.TopicAuthorizationFailed) {
+		// The producers need the right to read. A partition without an open transaction needs no look.
+		if set = withOpenTransactions(ctx, cl, set); len(set) == 0 {
+			return nil, nil
+		}
+		suspects, missing = OpenProducers(ctx, cl, set, func(kadm.DescribedProducer) bool { return true })
+	}
 	if len(suspects) == 0 || missing != nil && !client.IsPartial(missing) {
 		return nil, missing
 	}
@@ -63,6 +70,7 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 	if err != nil && !client.IsPartial(err) {
 		return nil, err
 	}
+	missing = cmp.Or(missing, err)
 	hidden := 0
 	rows := map[int64]*Transaction{}
 	places := map[int64]*kadm.TopicsSet{}
@@ -96,6 +104,21 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 	}
 	slices.SortFunc(all, func(a, b Transaction) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
 	return all, missing
+}
+
+// withOpenTransactions returns the partitions whose last stable offset is unknown or before their end.
+func withOpenTransactions(ctx context.Context, cl *client.Cluster, all kadm.TopicsSet) kadm.TopicsSet {
+	ends, _ := cl.ListEndOffsets(ctx, all.Topics()...) // after an error some offsets are missing
+	stable, _ := cl.ListCommittedOffsets(ctx, all.Topics()...)
+	open := kadm.TopicsSet{}
+	all.Each(func(topic string, partition int32) {
+		end, hasEnd := ends.Lookup(topic, partition)
+		last, hasLast := stable.Lookup(topic, partition)
+		if !hasEnd || !hasLast || end.Err != nil || last.Err != nil || last.Offset < end.Offset {
+			open.Add(topic, partition)
+		}
+	})
+	return open
 }
 
 // coordinatorMoveTime is the time between two questions about a recent transaction. While a
@@ -134,23 +157,11 @@ func seesAllTransactions(ctx context.Context, cl *client.Cluster) bool {
 	if err == nil && errors.Is(topics[transactionsTopic].Err, kerr.UnknownTopicOrPartition) {
 		return true // there is no coordinator
 	}
-	filter := kmsg.NewPtrDescribeACLsRequest()
-	filter.ResourceType, filter.ResourcePatternType = kmsg.ACLResourceTypeTransactionalId, kmsg.ACLResourcePatternTypeAny
-	filter.Operation, filter.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	acls, err := filter.RequestWith(ctx, cl.Raw)
-	if err != nil || acls.ErrorCode != 0 {
-		return err == nil && acls.ErrorCode == kerr.SecurityDisabled.Code
+	ids, err := cl.NamesForACLs(ctx, kmsg.ACLResourceTypeTransactionalId)
+	if err != nil {
+		return errors.Is(err, kerr.SecurityDisabled)
 	}
-	// All ids to which the same ACLs apply get the same decision. So the names in the ACLs, and a
-	// longer one for each prefix, stand for all ids.
-	const other = "millrace-any-other-id"
-	ids := []string{other}
-	for _, r := range acls.Resources {
-		if ids = append(ids, r.ResourceName); r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed {
-			ids = append(ids, r.ResourceName+other)
-		}
-	}
-	described, err := Describe(ctx, cl, cli.DistinctNames(ids))
+	described, err := Describe(ctx, cl, ids)
 	return err == nil && !slices.ContainsFunc(described, func(t Transaction) bool { return t.Err != nil && !errors.Is(t.Err, kerr.TransactionalIDNotFound) })
 }
 
@@ -174,9 +185,15 @@ func longestTransactionTime(ctx context.Context, cl *client.Cluster) time.Durati
 	return cmp.Or(longest, maxTransactionTime)
 }
 
-// OpenProducers returns the producers with an open transaction for which the func returns true.
+// OpenProducers returns the producers with an open transaction for which the func returns true. The
+// error is partial if only some partitions have not answered.
 func OpenProducers(ctx context.Context, cl *client.Cluster, set kadm.TopicsSet, which func(kadm.DescribedProducer) bool) (map[OpenProducer]kadm.DescribedProducer, error) {
 	answer, err := cl.DescribeProducers(ctx, set)
+	answer.EachPartition(func(p kadm.DescribedProducersPartition) {
+		if err == nil && p.Err != nil && !errors.Is(p.Err, kerr.UnknownTopicOrPartition) {
+			err = partial(fmt.Errorf("the producers of %s: %w", client.PartitionName{Topic: p.Topic, Partition: p.Partition}, p.Err))
+		}
+	})
 	open := map[OpenProducer]kadm.DescribedProducer{}
 	answer.EachProducer(func(p kadm.DescribedProducer) {
 		if p.CurrentTxnStartOffset >= 0 && which(p) {
@@ -185,6 +202,9 @@ func OpenProducers(ctx context.Context, cl *client.Cluster, set kadm.TopicsSet, 
 	})
 	return open, err
 }
+
+// partial returns an error for which client.IsPartial holds.
+func partial(err error) error { return &kadm.ShardErrors{Errs: []kadm.ShardError{{Err: err}}} }
 
 // dropCoordinated removes the suspects that a coordinator knows, with their partition.
 func dropCoordinated(ctx context.Context, cl *client.Cluster, suspects map[OpenProducer]kadm.DescribedProducer) error {

@@ -116,7 +116,14 @@ func List(ctx context.Context, cl *client.Cluster, wanted func(state string) boo
 		// An id may have expired since the first request, or have changed its state.
 		if t.Err == nil && wanted(t.State) {
 			all = append(all, t)
+		} else if missing == nil && t.Err != nil && !errors.Is(t.Err, kerr.TransactionalIDNotFound) {
+			missing = partial(fmt.Errorf("transaction %q: %w", t.ID, t.Err))
 		}
+	}
+	// No broker lists the transactions of a partition without a leader.
+	coordinators, _ := cl.Partitions(ctx, transactionsTopic) // the user need not see this topic
+	if at := slices.IndexFunc(coordinators, func(p client.PartitionState) bool { return p.Offline() }); at >= 0 && missing == nil {
+		missing = partial(cli.NewFailure(cli.ExitFailed, "no_coordinator", fmt.Sprintf("transactions may be missing, because %s has no leader", coordinators[at].PartitionName), "start its brokers"))
 	}
 	if !wanted(StateHanging) {
 		return all, missing, nil

@@ -26,7 +26,11 @@ cases:
   log directory   it has failed, is full, or has a damaged partition
   partition       it is offline: it has no leader
                   it is under min ISR: it has too few in-sync replicas for acks=all
-                  it is under-replicated: a replica is not in sync`,
+                  it is under-replicated: a replica is not in sync
+
+The new replicas of a move need not be in sync; the command names the move.
+
+` + client.GapsHelp,
 		Example: `  millrace cluster health
   millrace cluster health -b kafka-1:9092,kafka-2:9092 || send-alert
   millrace cluster health -o json | jq .under_replicated`,

@@ -21,7 +21,8 @@ type partitionDetail struct {
 	ISR          []int32  `json:"isr"`
 	ELR          []int32  `json:"elr"` // null if the brokers do not return it
 	LastKnownELR []int32  `json:"last_known_elr"`
-	State        []string `json:"state"` // offline, under-min-isr, under-replicated
+	State        []string `json:"state"`            // offline, under-min-isr, under-replicated
+	Adding       []int32  `json:"adding,omitempty"` // the new replicas of a move
 }
 
 // NewPartitions returns the command cluster partitions.
@@ -31,7 +32,7 @@ func NewPartitions() *cobra.Command {
 		Short: "List partitions with leader, replicas, ISR and ELR",
 		Long: `ISR are the in-sync replicas. ELR are the eligible leader replicas: they are not in sync any more, but they have every
 acknowledged record, so they can become leader. With several of the flags --offline, --under-min-isr and --under-replicated, a
-partition is listed if one of them applies.`,
+partition is listed if one of them applies. With these flags the exit code is 6 if permissions may hide such a partition.`,
 		Example: `  millrace cluster partitions --under-replicated
   millrace cluster partitions --leader 2 -t orders
   millrace cluster partitions --offline -o json | jq '.partitions[].topic'`,
@@ -65,7 +66,7 @@ partition is listed if one of them applies.`,
 		if err != nil {
 			return err
 		}
-		least, err := cl.MinISR(c.Context(), all)
+		least, unread, err := cl.MinISR(c.Context(), all)
 		if err != nil {
 			return err
 		}
@@ -83,13 +84,29 @@ partition is listed if one of them applies.`,
 				list = append(list, d)
 			}
 		}
-		return printPartitions(list, *output)
+		if err := printPartitions(list, *output); err != nil {
+			return err
+		}
+		// A list of the partitions with a problem is a verdict on the others.
+		var gaps []error
+		if topics == nil && (*wanted["offline"] || *wanted["under-min-isr"] || *wanted["under-replicated"]) {
+			gaps = append(gaps, cl.HiddenTopics(c.Context()))
+		}
+		if *wanted["under-min-isr"] {
+			gaps = append(gaps, unread)
+		} else if unread != nil {
+			cli.Tell("note: the state under-min-isr may be missing: %s", cli.Explain(unread).Message)
+		}
+		return client.NoVerdict("the list may be incomplete", gaps...)
 	}
 	return c
 }
 
 func detailOf(p client.PartitionState, least map[string]int) partitionDetail {
 	d := partitionDetail{PartitionName: p.PartitionName, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: client.EmptyIfNil(p.Replicas), ISR: client.EmptyIfNil(p.ISR), ELR: p.ELR, LastKnownELR: p.LastKnownELR, State: []string{}}
+	if p.Move != nil {
+		d.Adding = p.Move.Adding
+	}
 	for _, state := range []struct {
 		name string
 		is   bool
@@ -113,6 +130,8 @@ func printPartitions(list []partitionDetail, output string) error {
 		state := ""
 		if len(p.State) > 0 {
 			state = p.State[0] // the states are in the order of severity
+		} else if len(p.Adding) > 0 {
+			state = "moving"
 		}
 		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), client.LeaderText(p.Leader), cli.JoinNumbers(p.Replicas), cli.NumbersOrDash(p.ISR), cli.NumbersOrDash(p.ELR), state})
 	}
@@ -122,7 +141,7 @@ func printPartitions(list []partitionDetail, output string) error {
 // ChosenPartitions returns the partitions of arguments such as TOPIC:0,2-5, or all partitions
 // without arguments. It returns an error if a topic or partition does not exist.
 func ChosenPartitions(ctx context.Context, cl *client.Cluster, topics client.Selection) ([]client.PartitionState, error) {
-	all, err := cl.Partitions(ctx, topics.Names()...)
+	all, err := cl.PartitionsWithMoves(ctx, topics.Names()...)
 	if err != nil {
 		return nil, err
 	}

@@ -107,7 +107,7 @@ function brokerCard(b, o, controls) {
 /** @param {string} topic @param {Partition} p @param {number} broker */
 export function replicaChip(topic, p, broker, text = p.index) {
   const role = p.leader === broker ? "leader" : p.leader >= 0 && p.isr.includes(broker) ? "follower" : "behind";
-  const label = `${topic}-${p.index} on broker ${broker}: ${role === "behind" ? "out of sync" : role}`;
+  const label = `${topic}-${p.index} on broker ${broker}: ${role !== "behind" ? role : p.adding?.includes(broker) ? "being copied" : "out of sync"}`;
   return html`<i class=${`chip ${role}`} role="img" title=${label} aria-label=${label} data-owner=${broker}
     data-moves=${role === "leader" ? `${topic}-${p.index}` : undefined}>${text}</i>`;
 }

@@ -8,7 +8,7 @@ interface Problem { code: string; message: string; hint?: string }
 interface List<T> { rows: T[]; more: number; problem: Problem | null }
 interface Session { needs_login: boolean; user: string; node: number; version: string }
 interface Rate { bytes_in: number; bytes_out: number; records_in: number }
-interface Partition { index: number; leader: number; replicas: number[]; isr: number[] }
+interface Partition { index: number; leader: number; replicas: number[]; isr: number[]; adding?: number[] }
 interface Assigned { topic: string; partitions: number[] }
 interface Progress { lag: Int; age_ns: Int; in: number; out: number; over_ns: number; trend: string; verdict: string }
 interface GroupSummary { name: string; state: string; type: string; coordinator: number; progress: Progress | null }

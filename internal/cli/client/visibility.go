@@ -1,0 +1,223 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/meta"
+)
+
+// A gap is an error that names something which a command could not see. A verdict that depends on
+// it must not be positive.
+
+// GapsHelp describes NoVerdict in the help of a command that judges the whole cluster.
+const GapsHelp = `The user must be allowed to describe the cluster, each topic, and the settings of each topic. Otherwise the command reports only the
+problems that it sees, and exits with 6 if it sees none. It exits with 1 if it could not see something for another reason.`
+
+// NoVerdict returns the failure of a command that cannot tell something, or nil if all gaps are nil.
+// Its exit code is that of a denial if permissions would close all gaps.
+func NoVerdict(unknown string, gaps ...error) error {
+	f := cli.NewFailure(cli.ExitDenied, "incomplete", "", "")
+	var reasons []string
+	for _, gap := range gaps {
+		if gap == nil {
+			continue
+		}
+		why := cli.Explain(gap)
+		if f.Hint = cmp.Or(f.Hint, why.Hint); why.Exit != cli.ExitDenied {
+			f.Exit = cli.ExitFailed
+		}
+		if !slices.Contains(reasons, why.Message) {
+			reasons = append(reasons, why.Message)
+		}
+	}
+	if reasons == nil {
+		return nil
+	}
+	f.Message = unknown + ": " + strings.Join(reasons, "; ")
+	return f
+}
+
+// Gap returns the gap for something that could not be read because of an error.
+func Gap(what string, cause error) error {
+	f := *cli.Explain(cause)
+	f.Message = fmt.Sprintf("%s could not be read (%s)", what, f.Message)
+	return &f
+}
+
+func denial(message string) error {
+	return cli.NewFailure(cli.ExitDenied, "incomplete", message,
+		"use a super user, or allow the operations describe and describe-configs on the cluster and on the topic '*', without an ACL that denies one")
+}
+
+func isDenial(err error) bool { return err != nil && cli.Explain(err).Exit == cli.ExitDenied }
+
+var errClusterHidden = denial("this user may not describe the cluster, so the disks, the metadata quorum and some topics may be hidden")
+
+// HiddenTopics returns a gap unless the list of all topics is complete for this user. A broker
+// silently leaves out the topics that the user may not describe.
+//
+// The list is complete if the ACLs cannot hide any name. It is also complete if the user may describe
+// each topic in the log directories, whose list is not filtered.
+func (cl *Cluster) HiddenTopics(ctx context.Context) error {
+	names, err := cl.NamesForACLs(ctx, kmsg.ACLResourceTypeTopic)
+	switch {
+	case errors.Is(err, kerr.SecurityDisabled), cli.IsUnsupported(err):
+		return nil
+	case isDenial(err):
+		return errClusterHidden
+	}
+	seesAnyName := false
+	if err == nil {
+		var denied int
+		denied, err = cl.countDenied(ctx, names)
+		seesAnyName = err == nil && denied == 0
+	}
+	if seesAnyName && len(names) > 1 {
+		return nil // without ACLs, an authorizer of Kafka may still have rules of its own
+	}
+	stored, unread := cl.storedTopics(ctx)
+	denied, failed := cl.countDenied(ctx, stored)
+	switch {
+	case denied > 0:
+		return denial(fmt.Sprintf("this user may not describe %s of the cluster", cli.Counted(denied, "topic")))
+	case seesAnyName, unread == nil && failed == nil:
+		return nil
+	case err != nil || failed != nil:
+		return Gap("the permissions of this user", cmp.Or(err, failed))
+	}
+	return denial("this user may not describe every topic, and " + cli.Explain(unread).Message)
+}
+
+// NamesForACLs returns names that stand for all resources of a type. Each resource gets the same
+// decisions as one of them, because the same ACLs apply.
+func (cl *Cluster) NamesForACLs(ctx context.Context, kind kmsg.ACLResourceType) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	request := kmsg.NewPtrDescribeACLsRequest()
+	request.ResourceType, request.ResourcePatternType = kind, kmsg.ACLResourcePatternTypeAny
+	request.Operation, request.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	response, err := request.RequestWith(ctx, cl.Raw)
+	if err == nil {
+		err = kerr.ErrorForCode(response.ErrorCode)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return representatives(response.Resources), nil
+}
+
+// representatives returns the names in the ACLs. For each prefix, and for the empty one, it adds a longer
+// name that no further ACL covers.
+func representatives(acls []kmsg.DescribeACLsResponseResource) []string {
+	const characters = "_-.0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" // those of topics
+	var named []string
+	prefixes := []string{""}
+	for _, r := range acls {
+		if named = append(named, r.ResourceName); r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed {
+			prefixes = append(prefixes, r.ResourceName)
+		}
+	}
+	slices.Sort(named)
+	all := slices.Clone(named)
+	for _, prefix := range prefixes {
+		for _, c := range characters {
+			longer := prefix + string(c)
+			all = append(all, longer+"any")
+			if at, _ := slices.BinarySearch(named, longer); at == len(named) || !strings.HasPrefix(named[at], longer) {
+				break
+			}
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// countDenied returns the number of the names that the user may not describe as a topic. A broker
+// checks the permission also for a topic that does not exist.
+func (cl *Cluster) countDenied(ctx context.Context, names []string) (denied int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	names = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(name string) bool { return meta.CheckName(name) != "" })
+	for batch := range slices.Chunk(names, 1000) {
+		request := kmsg.NewPtrMetadataRequest()
+		for _, name := range batch {
+			request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+		}
+		// A request through the client would put these names into its cache of topics.
+		var response *kmsg.MetadataResponse
+		for _, broker := range slices.Concat(cl.Raw.SeedBrokers(), cl.Raw.DiscoveredBrokers()) {
+			one, cancel := context.WithTimeout(ctx, cl.Timeout/2)
+			response, err = request.RequestWith(one, broker)
+			if cancel(); err == nil {
+				break
+			}
+		}
+		if err != nil {
+			return denied, err
+		}
+		for _, t := range response.Topics {
+			if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+				denied++
+			}
+		}
+	}
+	return denied, nil
+}
+
+// storedTopics returns the topics in the log directories of the brokers. unread is the gap if a broker
+// or a directory may have further ones.
+func (cl *Cluster) storedTopics(ctx context.Context) (names []string, unread error) {
+	_, brokers, withFenced, err := cl.describeBrokers(ctx)
+	if err != nil {
+		return nil, Gap("the list of brokers", err)
+	}
+	if !withFenced {
+		unread = errors.New("the brokers do not list those that are down")
+	}
+	var running []int32
+	for _, b := range brokers {
+		if b.Fenced {
+			unread = fmt.Errorf("broker %d is down and cannot list its topics", b.ID)
+		} else {
+			running = append(running, b.ID)
+		}
+	}
+	found := map[string]bool{}
+	for _, answer := range cl.askForLogDirs(ctx, running) {
+		unread = cmp.Or(unread, answer.gap())
+		for _, d := range answer.dirs {
+			if d.ErrorCode != 0 {
+				unread = fmt.Errorf("%s of broker %d has failed and cannot list its topics", d.Dir, answer.broker)
+			}
+			for _, t := range d.Topics {
+				found[t.Topic] = true
+			}
+		}
+	}
+	delete(found, meta.MetadataTopic)
+	return slices.Collect(maps.Keys(found)), unread
+}
+
+// UnseenTopics is HiddenTopics for a selection. It returns an error for a selected topic that does not
+// exist, or that the user may not describe.
+func (cl *Cluster) UnseenTopics(ctx context.Context, chosen Selection) error {
+	if chosen == nil {
+		return cl.HiddenTopics(ctx)
+	}
+	for _, name := range chosen.Names() {
+		if _, err := cl.FindTopic(ctx, name); err != nil {
+			return Gap("the topic "+cli.Printable(name), err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,46 @@
+package console
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/millrace/millrace/internal/testing/wait"
+)
+
+func TestHealthIsUnknownWhileSomethingIsHidden(t *testing.T) {
+	p := start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	cluster := kadm.NewClient(p.client())
+	_, err := cluster.CreateTopics(t.Context(), 1, 1, nil, "open", "secret")
+	check(t, err)
+	// The level may also be warn, if the disk of this machine is nearly full.
+	expect := func(unseen string) {
+		t.Helper()
+		wait.ForNoError(t, "the health", func() error {
+			got := ask[overview](p, "overview", nil).Health
+			if _, named, _ := strings.Cut(got.Sentence, " Not checked: "); named != unseen || got.Level == "good" && unseen != "" || got.Level == "unknown" && unseen == "" {
+				return fmt.Errorf("%v, want %q as not checked", got, unseen)
+			}
+			return nil
+		})
+	}
+	deny := func(rule *kadm.ACLBuilder) {
+		_, err := cluster.CreateACLs(t.Context(), rule.ResourcePatternType(kadm.ACLPatternLiteral).Deny("User:ANONYMOUS").DenyHosts("*").Operations(kadm.OpDescribe))
+		check(t, err)
+	}
+	deny(kadm.NewACLs().Topics("absent"))
+	expect("")
+	deny(kadm.NewACLs().Topics("secret"))
+	expect("topics that you may not describe.")
+	deny(kadm.NewACLs().Clusters())
+	expect("topics that you may not describe; the disks, because you may not describe the cluster.")
+}
+
+func TestAMoveIsHealthy(t *testing.T) {
+	topics := []topicState{{name: "t", partitions: []partitionState{{Leader: 1, Replicas: []int32{2, 1}, ISR: []int32{1}, Adding: []int32{2}}}}}
+	if got := assess(nil, true, topics, nil); got.Level != "good" || !strings.Contains(got.Sentence, "t/0 is moving to broker 2") {
+		t.Error(got)
+	}
+}
