@@ -46,4 +46,5 @@ func TestCommandsWhileABrokerIsDown(t *testing.T) {
 	expect(1, "broker 3 does not run, so it cannot get a replica of audit/0", "cluster move audit --to 3")
 	expect(1, "partitions of __consumer_offsets have a leader", "group lag shop")
 	expect(0, "groups may be missing", "group list")
+	expect(1, "no broker lists the groups of __consumer_offsets/0", "group lag --max-lag 5")
 }

@@ -111,6 +111,11 @@ func TestToolsShowWhatIsThere(t *testing.T) {
 			t.Errorf("exit code %d, %q\n%s", code, out, said)
 		}
 	})
+	run("group lag --max-lag", func(t *testing.T) {
+		if out, said, code := tool(t, rest, "", "group", "lag", "readers", "--max-lag", "5"); code != 1 || !strings.Contains(said, why) {
+			t.Errorf("exit code %d\n%s%s", code, out, said)
+		}
+	})
 	run("group lag", func(t *testing.T) {
 		out, said, code := tool(t, rest, "", "group", "lag", "readers")
 		if code != 0 || strings.Count(out, why) != 1 || !strings.Contains(out, "lag 0") {

@@ -137,6 +137,7 @@ func TestNoVerdictFromAFilteredList(t *testing.T) {
 	})
 	c.topic("open", 1, "1,2,3", 0)
 	c.topic("secret", 1, "3", 0)
+	c.until(0, "group seek billing --create --topic secret --to end --yes")
 	// change waits until each node applies a change of the ACLs, because the commands ask any node.
 	change := func(code int, probe, line string) {
 		c.run(0, "acl "+line)
@@ -148,7 +149,8 @@ func TestNoVerdictFromAFilteredList(t *testing.T) {
 		}
 	}
 	verdicts := []string{"cluster health", "cluster info", "cluster restart-check 1", "doctor --only cluster", "cluster rebalance --dry-run", "cluster rebalance --cancel",
-		"cluster move --leaders", "cluster partitions --offline", "txn abort --hanging --dry-run", "txn list --state hanging"}
+		"cluster move --leaders", "cluster partitions --offline", "txn abort --hanging --dry-run", "txn list --state hanging",
+		"group lag --max-lag 5", "group lag billing --max-lag 5"}
 
 	// The ACLs hide no topic that exists.
 	change(6, "topic describe gone", "add --deny ANONYMOUS --operation describe --topic gone")
@@ -168,6 +170,8 @@ func TestNoVerdictFromAFilteredList(t *testing.T) {
 	c.expect(6, "txn abort --hanging --topic secret --dry-run")
 	c.expect(0, "txn abort --hanging --topic open --dry-run", "no transaction hangs")
 	c.expect(0, "cluster partitions --offline -t open")
+	c.expect(0, "group lag billing --max-lag 5 -t open")
+	c.expect(6, "group lag billing --max-lag 5 -t secret")
 
 	// An ACL for another user hides the topic, too.
 	const prefix = "--allow other --operation all --topic sec --prefixed"
@@ -192,6 +196,7 @@ func TestNoVerdictFromAFilteredList(t *testing.T) {
 
 	c.until(0, "acl add --allow other --operation all --cluster")
 	c.until(6, "cluster partitions --offline", "may not describe the cluster")
+	c.until(0, "healthcheck", "the controller is not checked")
 }
 
 func TestDecommissionLeavesNodesForTheInternalTopics(t *testing.T) {

@@ -23,6 +23,9 @@ func unseenIn(report *observe.Report, hidesTopics bool) (parts []string) {
 	if hidesTopics {
 		parts = append(parts, "topics that you may not describe")
 	}
+	if report.GroupsHidden {
+		parts = append(parts, "groups that you may not describe")
+	}
 	if report.Restricted {
 		parts = append(parts, "the disks, because you may not describe the cluster")
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -32,10 +33,14 @@ func TestHealthIsUnknownWhileSomethingIsHidden(t *testing.T) {
 	}
 	deny(kadm.NewACLs().Topics("absent"))
 	expect("")
+	member := p.client(kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("open"))
+	wait.For(t, "the member to join", func() bool { _, generation := member.GroupMetadata(); return generation > 0 })
+	deny(kadm.NewACLs().Groups("readers"))
+	expect("groups that you may not describe.")
 	deny(kadm.NewACLs().Topics("secret"))
-	expect("topics that you may not describe.")
+	expect("topics that you may not describe; groups that you may not describe.")
 	deny(kadm.NewACLs().Clusters())
-	expect("topics that you may not describe; the disks, because you may not describe the cluster.")
+	expect("topics that you may not describe; groups that you may not describe; the disks, because you may not describe the cluster.")
 }
 
 func TestAMoveIsHealthy(t *testing.T) {

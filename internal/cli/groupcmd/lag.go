@@ -105,7 +105,10 @@ func newLag() *cobra.Command {
 		Long: lagHelp + `
 
 Without GROUP the command prints one line for each group, else one line for each partition. With --max-lag N the exit code is 3 if the
-lag of a partition is larger than N; that also ends --watch. A partition with the AGE 0 does not count. With --watch and -o json each update is one line.`,
+lag of a partition is larger than N; that also ends --watch. A partition with the AGE 0 does not count. With --watch and -o json each update is one line.
+
+--max-lag passes only if each lag is known. The exit code is 1 if a partition or a coordinator is offline. It is 6 if ACLs may hide a
+group, or a topic of a group without members; name the groups and use --topic then.`,
 		Example: `  millrace group lag
   millrace group lag payment --topic orders --watch
   millrace group lag payment --max-lag 1000 || send-alert`,
@@ -142,7 +145,7 @@ lag of a partition is larger than N; that also ends --watch. A partition with th
 		q := lagQuery{cl, groupinfo.NewTimer(cl), names, chosen.Has}
 		defer q.timer.Close()
 		if *watching {
-			return q.watch(c.Context(), watch, *output, *limit)
+			return q.watch(c.Context(), watch, *output, chosen, *limit)
 		}
 		document, gaps, err := q.ask(c.Context(), noteNoTimes)
 		if err != nil {
@@ -151,7 +154,10 @@ lag of a partition is larger than N; that also ends --watch. A partition with th
 		if err := document.print(os.Stdout, *output, len(names) > 0); err != nil {
 			return err
 		}
-		return cmp.Or(document.exceeds(*limit), gaps)
+		if err := cmp.Or(document.exceeds(*limit), gaps); err != nil {
+			return err
+		}
+		return q.unseen(c.Context(), document, chosen, *limit)
 	}
 	return c
 }
@@ -177,13 +183,16 @@ func (q *lagQuery) ask(ctx context.Context, noTimes func(error)) (d lagDocument,
 }
 
 // watch goes on after errors, except after one at its start, such as a wrong name.
-func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, limit int64) error {
+func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chosen client.Selection, limit int64) error {
 	begun := false
 	return w.Run(ctx, output == "table", func(ctx context.Context, _ int) (f cli.Frame, _ error) {
 		var noTimes error
 		d, gaps, err := q.ask(ctx, func(err error) { noTimes = err })
 		if err != nil && !begun {
 			return f, err
+		}
+		if err == nil && gaps == nil {
+			gaps = q.unseen(ctx, d, chosen, limit)
 		}
 		begun, d.At, f.Problem = true, time.Now(), cmp.Or(err, gaps, noTimes)
 		switch {

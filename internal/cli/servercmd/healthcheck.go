@@ -27,7 +27,8 @@ func NewHealthcheck() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "healthcheck",
 		Short: "Check that a broker answers and knows its controller; for container probes",
-		Long: `Ask a broker as a client does. The exit code is 0 if the broker answers and knows its controller, else 3.
+		Long: `Ask a broker as a client does. The exit code is 0 if the broker answers and knows its controller, else 3. For a user who may not
+describe the cluster, the command says that the controller is not checked, and the exit code is 0 if the broker answers.
 
 With --container it needs no login: if the listeners demand TLS or SASL, it asks the admin listener of the container.
 
@@ -58,6 +59,8 @@ offline.`,
 			return cli.PrintJSON(os.Stdout, health)
 		case health.Brokers == 0:
 			_, err = fmt.Println("healthy: the listener answers; without the admin listener or a login the controller is not checked")
+		case health.Controller < 0:
+			_, err = fmt.Printf("healthy: cluster %s, %s; the controller is not checked, because this user may not describe the cluster\n", health.ClusterID, cli.Counted(health.Brokers, "broker"))
 		default:
 			_, err = fmt.Printf("healthy: cluster %s, %s, controller %d\n", health.ClusterID, cli.Counted(health.Brokers, "broker"), health.Controller)
 		}

@@ -56,6 +56,8 @@ type Report struct {
 	// Restricted reports that the user may not describe the cluster. The report then has no nodes,
 	// latency or pauses, and only the requests and clients of that user.
 	Restricted bool `json:"restricted,omitempty"`
+	// GroupsHidden reports that the report lacks a group with members, which the user may not describe.
+	GroupsHidden bool `json:"groups_hidden,omitempty"`
 
 	Nodes   []Node           `json:"nodes,omitempty"`   // by ID
 	Topics  []Topic          `json:"topics,omitempty"`  // by name

@@ -27,6 +27,7 @@ type PartitionLag struct {
 	Metadata  string `json:"metadata,omitempty"`
 	Note      string `json:"note,omitempty"`
 	Member    string `json:"-"`
+	Deleted   bool   `json:"-"` // the partition does not exist any more
 	readers   int    // members with the partition; only a share group has several
 }
 
@@ -125,7 +126,7 @@ func partitionLags(members []Member, committed kadm.OffsetResponses, all client.
 	for topic, ofTopic := range lags {
 		for partition, p := range ofTopic {
 			b, ok := all[topic][partition]
-			switch {
+			switch p.Deleted = !ok; {
 			case !ok && all[topic] == nil:
 				p.Note = "the topic does not exist any more"
 			case !ok:

@@ -1,0 +1,66 @@
+package groupcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/meta"
+)
+
+// unseen returns an error if a lag that the document lacks could be above the limit of --max-lag.
+func (q *lagQuery) unseen(ctx context.Context, d lagDocument, chosen client.Selection, limit int64) error {
+	if limit < 0 {
+		return nil
+	}
+	return client.NoVerdict(fmt.Sprintf("it is unknown whether each lag is within %d", limit), d.unknownLags(), q.hiddenOffsets(ctx, d, chosen), q.unlistedGroups(ctx))
+}
+
+// unknownLags returns a gap if a partition with a committed offset has not told its end.
+func (d lagDocument) unknownLags() error {
+	for _, g := range d.Groups {
+		for _, p := range g.Partitions {
+			if p.Committed != nil && p.Lag == nil && !p.Deleted {
+				return cli.NewFailure(cli.ExitFailed, "incomplete", fmt.Sprintf("%s: %s", client.PartitionName{Topic: p.Topic, Partition: p.Partition}, p.Note),
+					"millrace cluster health shows the problems of brokers and partitions")
+			}
+		}
+	}
+	return nil
+}
+
+// hiddenOffsets returns a gap if ACLs may hide a group, or a topic of a group. The members of a group
+// tell its topics, but a broker leaves out the offsets in topics that the user may not describe.
+func (q *lagQuery) hiddenOffsets(ctx context.Context, d lagDocument, chosen client.Selection) error {
+	var gap error
+	if len(q.names) == 0 {
+		gap = q.cl.HiddenTopics(ctx) // a user who may describe the cluster gets all groups
+	} else if chosen != nil || slices.ContainsFunc(d.Groups, func(g lagRow) bool { return g.Members == 0 }) {
+		gap = q.cl.UnseenTopics(ctx, chosen)
+	}
+	if gap == nil {
+		return nil
+	}
+	f := *cli.Explain(gap)
+	if len(q.names) == 0 || chosen == nil {
+		f.Hint = "name the groups, and their topics with --topic; or " + f.Hint
+	}
+	return &f
+}
+
+// unlistedGroups returns a gap if the query is for all groups, and some have no coordinator.
+func (q *lagQuery) unlistedGroups(ctx context.Context) error {
+	if len(q.names) > 0 {
+		return nil
+	}
+	all, err := q.cl.Partitions(ctx, meta.OffsetsTopic)
+	if err != nil {
+		return client.Gap("the coordinators", err)
+	}
+	if at := slices.IndexFunc(all, func(p client.PartitionState) bool { return p.Offline() }); at >= 0 {
+		return fmt.Errorf("no broker lists the groups of %s, which has no leader", all[at].PartitionName)
+	}
+	return nil
+}
