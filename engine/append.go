@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"math"
+	"syscall"
 
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -197,6 +198,9 @@ func (l *Log) refusedLocked(o *opened, s *segment.Segment, err error) (job, erro
 		if s.Size() == 0 {
 			return 0, wire.RecordListTooLarge
 		}
+		o.rolling = true
+		return jobRoll, nil
+	case errors.Is(err, syscall.EFBIG) && isFull(err) && s.Size() > 0: // such as ulimit -f below segment.bytes
 		o.rolling = true
 		return jobRoll, nil
 	}

@@ -142,6 +142,11 @@ func (l *Log) closeFiles(how closing) error {
 	if l.offline() != nil {
 		how = closeAway
 	}
+	if how != closeAway {
+		if err := l.emptyBuffers(); isFull(err) && !l.dir.closed.Load() {
+			return err
+		}
+	}
 	o := l.takeOpen(phaseClosed)
 	defer l.flushing.Unlock()
 	if o == nil {
@@ -171,6 +176,27 @@ func (l *Log) closeFiles(how closing) error {
 		return l.fail(err)
 	}
 	return nil
+}
+
+// emptyBuffers makes appends wait, and writes the batches that are in buffers. After an error appends
+// continue. A log in use must not close without these batches, because it would give their offsets
+// to others. The caller holds work.
+func (l *Log) emptyBuffers() error {
+	l.mu.Lock()
+	o := l.mu.o
+	if o == nil {
+		l.mu.Unlock()
+		return nil
+	}
+	o.rolling = true
+	l.mu.Unlock()
+	err := l.writeOut(o.active())
+	if err != nil {
+		l.mu.Lock()
+		o.rolling = false
+		l.mu.Unlock()
+	}
+	return err
 }
 
 // closeSegments closes the segments and the transaction indexes. complete is false if the next open

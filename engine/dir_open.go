@@ -79,7 +79,7 @@ func (d *Dir) start() error {
 	if err != nil {
 		return err
 	}
-	d.table = t
+	d.table, t.withReserve = t, d.withReserve
 	d.how = howItStopped(fresh, markerErr == nil, marker, h, known && h.directoryID == d.meta.directoryID)
 	d.boot = bootTag(d.o.BootID)
 	mount := mountOf(d.fs, d.o.Path, entries)
@@ -205,7 +205,7 @@ func (d *Dir) MarkLossReported() error {
 	if !d.tailLost {
 		return nil
 	}
-	if err := d.table.noteLost(false); err != nil {
+	if err := unlessFull(d.table.noteLost(false)); err != nil { // on a full disk the next start reports it again
 		return d.fail(err)
 	}
 	return nil

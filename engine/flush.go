@@ -52,6 +52,18 @@ func (l *Log) WrittenTo() int64 {
 	return end
 }
 
+// writeOut writes the batches of a segment that wait in buffers. They have their offsets and may be
+// on other replicas, so they cannot be refused any more. Therefore they may use the reserve.
+func (l *Log) writeOut(s *segment.Segment) error {
+	if !s.Waiting() {
+		return nil
+	}
+	if err := l.dir.withReserve(s.WriteOut); err != nil {
+		return l.fail(err)
+	}
+	return nil
+}
+
 // flush does the work of Sync. The caller holds flushing.
 func (l *Log) flush() error {
 	if err := l.offline(); err != nil {
@@ -92,6 +104,9 @@ func (l *Log) flush() error {
 		if _, err := s.Flush(); err != nil {
 			return l.syncFailed(err)
 		}
+	}
+	if err := l.writeOut(active); err != nil {
+		return err
 	}
 	flushed, err := active.Flush()
 	if err != nil {
@@ -139,7 +154,7 @@ func (l *Log) flush() error {
 
 func (l *Log) syncFailed(err error) error {
 	if errors.Is(err, vfs.ErrNoSpace) {
-		// Only a small file could not be written. All batches that were written are safe.
+		// A small file could not be written, or batches still wait in buffers. Nothing is lost.
 		return ErrDiskFull
 	}
 	return l.dir.fail(err)
@@ -204,13 +219,6 @@ func (l *Log) note(why noteReason) error {
 	active, inFile := o.active(), max(l.WrittenTo(), min(o.snapshotAt, written))
 	l.mu.Unlock()
 
-	if save { // a recovery replays from the written mark, which must not lie below the producers file
-		if err := active.WriteOut(); err != nil {
-			return l.fail(err)
-		}
-		inFile = written
-	}
-
 	if epochsFile != nil {
 		if err := replaceFile(l.dir.fs, l.path(epochsName), epochsFile, false); err != nil {
 			l.mu.Lock()
@@ -225,7 +233,11 @@ func (l *Log) note(why noteReason) error {
 		}
 	}
 	o.abortsNoted = aborts
-	if save {
+	if save { // a recovery replays from the written mark, which must not lie below the producers file
+		if err := active.WriteOut(); err != nil {
+			return l.fail(err)
+		}
+		inFile = written
 		if err := l.saveProducers(o, written, list, bases, true); err != nil {
 			return l.fail(err)
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
 
@@ -53,7 +54,7 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 		}
 		next-- // this log begins the next write
 		if err := j.write(); err != nil {
-			return err
+			return unlessFull(err) // the files of the logs may need no new block
 		}
 		for _, t := range j.taken {
 			committed[t.at] = t.l.committed(t)
@@ -211,12 +212,17 @@ func (j *journal) restate(f *journalFile) error {
 }
 
 // put durably appends a complete write to a file. A failed flush is final, because the kernel may
-// have dropped the write.
+// have dropped the write. A write finds no space if a copy of the file shares its blocks. That affects
+// no earlier write, and the next one takes its place.
 func (j *journal) put(f *journalFile, b []byte, settled uint64) error {
 	j.d.syncs.begun.Add(1)
 	_, err := f.file.WriteAt(b, f.end) // the file is open with vfs.Dsync
 	j.d.syncs.ended.Add(1)
 	if err != nil {
+		if sync := (*vfs.SyncError)(nil); errors.As(err, &sync) && isFull(sync.Err) {
+			j.refusedAt = j.sequence
+			return j.d.noRoom()
+		}
 		return j.d.fail(fmt.Errorf("journal: %w", err))
 	}
 	if f.first == 0 {

@@ -23,9 +23,10 @@ func (l *Log) leaveJournal() error {
 }
 
 // knows reports whether the journal may have a valid entry of a log that a recovery would use. The
-// files that a crash has left may have entries of any log. The caller holds writing.
+// files that a crash has left may have entries of any log, and so may a refused write. The caller
+// holds writing.
 func (j *journal) knows(l *Log) bool {
-	return len(j.old.files) > 0 || l.lastWrite.Load() >= max(j.settledOnDisk, 1)
+	return len(j.old.files) > 0 || max(l.lastWrite.Load(), j.refusedAt) >= max(j.settledOnDisk, 1)
 }
 
 // void writes a void entry, unless the journal has no valid entry of the log.

@@ -425,6 +425,7 @@ func (l *Log) fail(err error) error {
 		}
 		return l.failed.Load().err
 	case isFull(err):
+		l.dir.reportRefusal(err)
 		return l.noRoom()
 	case isUnreachable(err), l.readOnlyElsewhere(err):
 		return l.unreachable(err)

@@ -102,8 +102,6 @@ func (l *Log) roll() (*rolled, error) {
 	base, last := l.logEnd.Load(), o.active()
 	l.mu.Unlock()
 
-	// After kill -9 no segment may follow one that lacks batches. An error takes the log offline.
-	_ = last.WriteOut()
 	s, t, err := l.nextSegment(o, base)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,6 +123,10 @@ func (l *Log) roll() (*rolled, error) {
 
 // nextSegment makes the segment that begins at base, and its transaction index.
 func (l *Log) nextSegment(o *opened, base int64) (*segment.Segment, *index.Txn, error) {
+	// After kill -9 no segment may follow one that lacks batches.
+	if err := l.writeOut(o.active()); err != nil {
+		return nil, nil, err
+	}
 	t, err := l.newTxn(base)
 	if err != nil {
 		return nil, nil, l.fail(err)

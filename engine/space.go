@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/millrace/millrace/internal/base/diskspace"
 	"github.com/millrace/millrace/internal/vfs"
@@ -32,9 +33,12 @@ type space struct {
 	groupsWait atomic.Bool // a record of a group has found no space since the last check
 	reserved   atomic.Bool // all files of the reserve are there
 	ballast    ballast     // only used by Tick
+	// reported is the last cause other than a full disk that was logged, as a syscall.Errno.
+	reported atomic.Uintptr
 }
 
-// isFull reports whether an error comes from a full disk. Such an error takes nothing offline.
+// isFull reports whether an error comes from a full disk, or from another refusal of a resource (see
+// vfs.ErrNoSpace). Such an error takes nothing offline.
 func isFull(err error) bool { return errors.Is(err, ErrDiskFull) || errors.Is(err, vfs.ErrNoSpace) }
 
 // unlessFull returns err, or nil if it comes from a full disk.
@@ -51,6 +55,16 @@ func (d *Dir) noRoom() error {
 	return ErrDiskFull
 }
 
+// reportRefusal logs a refusal of a resource other than disk space, because ErrDiskFull does not name
+// it. It logs a series with the same cause once.
+func (d *Dir) reportRefusal(err error) {
+	var errno syscall.Errno
+	if errors.As(err, &errno) && errno != syscall.ENOSPC && d.space.reported.Swap(uintptr(errno)) != uintptr(errno) {
+		d.o.Log.Error("the operating system refuses a resource: requests that need it fail as on a full disk", "path", d.o.Path, "err", err,
+			"remedy", "check quotas, ulimit -f, -n and -v, and vm.max_map_count")
+	}
+}
+
 type ballast int
 
 const (
@@ -63,6 +77,7 @@ const (
 // must be able to repeat its work then.
 func (d *Dir) failUnlessFull(err error) error {
 	if isFull(err) {
+		d.reportRefusal(err)
 		return d.noRoom()
 	}
 	return d.fail(err)
@@ -100,7 +115,11 @@ func (d *Dir) probe() {
 	if err == nil {
 		_ = d.fs.Remove(path) // the next probe uses the same name
 	}
-	d.space.exhausted.Store(isFull(err))
+	// A limit of the file size ends segments early, but the volume accepts new ones.
+	exhausted := isFull(err) && !errors.Is(err, syscall.EFBIG)
+	if !d.space.exhausted.Swap(exhausted) && exhausted {
+		d.o.Log.Error("the volume accepts no new file", "path", d.o.Path, "err", err)
+	}
 }
 
 // checkSpace compares the free space with the limits. It returns the free bytes.

@@ -254,7 +254,11 @@ func parseTable(b []byte) (h tableHeader, records map[uint64]found, sequences []
 
 // table is the open file.
 type table struct {
-	file   vfs.File
+	file vfs.File
+	// withReserve is for the writes that a start, a stop and a deletion need on a full disk. They need
+	// a free block if a copy of the file shares its blocks.
+	withReserve func(write func() error) error
+
 	dirty  atomic.Bool   // there were writes since the last sync
 	writes atomic.Uint64 // number of written slots
 
@@ -297,7 +301,7 @@ func openTable(fs vfs.FS, path string) (t *table, h tableHeader, records map[uin
 			return nil, h, nil, false, closeAfter(f, err)
 		}
 	}
-	t = &table{file: f}
+	t = &table{file: f, withReserve: func(write func() error) error { return write() }}
 	h, records, sequences, known := parseTable(b)
 	t.mu.header, t.mu.sequences = h, sequences
 	used := make([]bool, len(sequences))
@@ -344,7 +348,11 @@ func (t *table) writeHeader(h tableHeader) error {
 	h.sequence = old.sequence + 1
 	t.mu.header = h
 	t.mu.Unlock()
-	if _, err := t.file.WriteAt(h.encode(), int64(h.sequence%2)*tableHeaderSize); err != nil {
+	err := t.withReserve(func() error {
+		_, err := t.file.WriteAt(h.encode(), int64(h.sequence%2)*tableHeaderSize)
+		return err
+	})
+	if err != nil {
 		t.mu.Lock()
 		t.mu.header.sequence = old.sequence // as in write
 		t.mu.Unlock()
@@ -386,7 +394,7 @@ func (t *table) write(slot int32, r *logRecord) error {
 
 // release frees a slot.
 func (t *table) release(slot int32) error {
-	err := t.write(slot, &logRecord{snapshot: -1, oldest: -1})
+	err := t.withReserve(func() error { return t.write(slot, &logRecord{snapshot: -1, oldest: -1}) })
 	t.mu.Lock()
 	if isFull(err) && t.mu.sequences[slot] == 0 {
 		err = nil // the disk never had room for this slot

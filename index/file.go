@@ -1,12 +1,16 @@
 package index
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"os"
+	"runtime"
+	"runtime/debug"
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/millrace/millrace/internal/vfs"
 )
@@ -192,6 +196,18 @@ func (f *file) entries() []byte {
 func (f *file) Resident() bool {
 	n := f.Len() * f.entrySize
 	return n == 0 || f.inMemory || f.mapping.Resident(0, n)
+}
+
+// CanRead reports whether an address lies in the mapping and can be read without a memory fault.
+func (f *file) CanRead(addr uintptr) (ok bool) {
+	at := addr - uintptr(unsafe.Pointer(unsafe.SliceData(f.b)))
+	if at >= uintptr(len(f.b)) {
+		return false
+	}
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() { ok = recover() == nil }()
+	runtime.KeepAlive(bytes.Clone(f.b[at : at+1]))
+	return true
 }
 
 // Warm reads the index into the page cache with pread. It blocks. If the owner is renaming the

@@ -17,7 +17,8 @@ import (
 // path. So do one batch that must survive kill -9 before its flush, and a pause of the appends.
 //
 // A background job changes the path. Appends continue while it starts the direct path. They wait
-// while it ends it, because the page cache must not get ahead of the bytes in the buffers.
+// while it ends it, because the page cache must not get ahead of the bytes in the buffers. A write
+// that finds no space ends the direct path, too. Appends are refused until its bytes are written.
 type writePath = int32
 
 const (
@@ -48,7 +49,8 @@ func (s *Segment) Waiting() bool {
 }
 
 // WriteOut writes the batches to the file that were appended before the call. It does not make
-// them durable. An error marks the segment as failed. It blocks.
+// them durable. After vfs.ErrNoSpace they keep waiting. Any other error marks the segment as failed.
+// It blocks.
 func (s *Segment) WriteOut() error {
 	f := s.open.Load()
 	if f == nil || !f.pin.TryRetain() {
@@ -78,7 +80,7 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 	}
 	large := false
 	switch {
-	case !forFlush || !f.allocates || !c.ring.Fits(len(b)) || direct.BlockEnd(end) > f.room.Load():
+	case !forFlush || !f.allocates || f.path.Load() == pathDirect && f.direct.Refused() || !c.ring.Fits(len(b)) || direct.BlockEnd(end) > f.room.Load():
 		credit = min(credit, 0)
 	case len(b) >= c.o.BatchBytes:
 		credit, large = credit+int64(len(b)), true
@@ -115,8 +117,7 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 		f.credit = min(f.credit, 0)
 		f.path.Store(pathStopping)
 	}
-	s.work.want(wantPath)
-	return false, ErrWait
+	return false, s.work.wait(wantPath, 0)
 }
 
 // Tick ends the direct path of a segment that gets no more appends. Few segments may write directly
@@ -124,20 +125,22 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 // a second. now is in ms.
 func (s *Segment) Tick(now int64) {
 	f := s.open.Load()
-	if f == nil || f.path.Load() != pathDirect {
+	if f == nil || f.path.Load() != pathDirect && f.path.Load() != pathStopping {
 		return
 	}
 	if size := s.size.Load(); size != f.quietSize {
 		f.quietSize, f.quietSince = size, now
-	} else if now-f.quietSince >= longestPause {
+	}
+	// Refused bytes are tried again, because they keep all other logs out of the buffers.
+	if now-f.quietSince >= longestPause || f.direct.Refused() {
 		f.credit = 0
-		f.path.Store(pathStopping)
+		f.path.CompareAndSwap(pathDirect, pathStopping)
 		s.work.want(wantPath)
 	}
 }
 
 // changePath is the background work of appendDirect. The caller holds s.files.
-func (s *Segment) changePath(f *files) {
+func (s *Segment) changePath(f *files) error {
 	switch f.path.Load() {
 	case pathStarting:
 		next := pathDirect
@@ -146,11 +149,14 @@ func (s *Segment) changePath(f *files) {
 		}
 		f.path.Store(next)
 	case pathDirect:
-		_ = s.writeOut(f) // the next append returns the error
+		_ = s.writeOut(f) // the next append returns the error, or ends the direct path
 	case pathStopping:
 		if err := f.direct.Stop(); err != nil {
-			_ = s.fail(err)
+			if err = s.fail(err); s.Err() == nil && f.direct.Waiting() {
+				return err
+			}
 		}
 		f.path.Store(pathCached)
 	}
+	return nil
 }

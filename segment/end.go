@@ -54,7 +54,7 @@ func (s *Segment) end(complete func() error) error {
 	if s.files.closed {
 		return nil
 	}
-	_ = s.WriteOut() // Err returns the error
+	_ = s.WriteOut() // Err or complete returns the error
 	err := s.Err()
 	if complete != nil && err == nil {
 		err = complete()
@@ -63,6 +63,9 @@ func (s *Segment) end(complete func() error) error {
 	s.files.closed = true
 	s.sealed.Store(true)
 	if f := s.open.Swap(nil); f != nil {
+		if f.direct != nil {
+			f.direct.Discard() // readers may keep the file open while the log gets other batches
+		}
 		f.release(&s.o)
 	}
 	return err

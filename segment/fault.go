@@ -3,6 +3,8 @@ package segment
 import (
 	"fmt"
 	"runtime/debug"
+
+	"github.com/millrace/millrace/internal/vfs"
 )
 
 // errFault replaces a SIGBUS. The kernel could not read a page of a mapping, because the disk
@@ -24,4 +26,12 @@ func catchFault(old bool, err *error) {
 		return
 	}
 	panic(r)
+}
+
+// explainFault replaces the fault of a store into an index by vfs.ErrNoSpace if the page can be read.
+// The kernel has then refused only the store. It does so on a full disk if the block needs a copy.
+func (f *files) explainFault(err *error) {
+	if fault, ok := (*err).(errFault); ok && (f.offsets.CanRead(fault.addr) || f.times.CanRead(fault.addr)) {
+		*err = fmt.Errorf("store into an index: %w", vfs.ErrNoSpace)
+	}
 }

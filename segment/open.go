@@ -323,8 +323,21 @@ func (w *builder) add(b record.Batch, position int64) (err error) {
 	if err := w.makeRoom(); err != nil {
 		return err
 	}
-	w.s.addIndexEntries(w.f, b, position)
-	return nil
+	return w.store(func() error { return w.s.addIndexEntries(w.f, b, position) })
+}
+
+// store calls do, which adds entries. If the disk refuses them, it calls do again for indexes in memory.
+func (w *builder) store(do func() error) error {
+	if err := do(); w.owner == nil || !errors.Is(err, vfs.ErrNoSpace) {
+		return err
+	}
+	if err := w.moveToMemory(); err != nil {
+		return err
+	}
+	if err := w.makeRoom(); err != nil {
+		return err
+	}
+	return do()
 }
 
 // makeRoom makes room for one more entry in both indexes.
@@ -376,7 +389,7 @@ func (w *builder) end(final bool) (err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
 	if final {
 		if err = w.makeRoom(); err == nil {
-			w.f.times.MaybeAppend(w.s.stamps.max, w.s.stamps.offset)
+			err = w.store(func() error { return w.f.addLastTime(w.s.stamps.max, w.s.stamps.offset) })
 		}
 	}
 	return errors.Join(err, w.f.offsets.Trim(), w.f.times.Trim(), w.close())

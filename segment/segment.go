@@ -26,6 +26,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 
@@ -180,9 +181,12 @@ func (s *Segment) Err() error {
 }
 
 // fail marks the segment as failed. Later appends and flushes return the error, because the kernel
-// may have dropped unsynced data.
+// may have dropped unsynced data. vfs.ErrNoSpace loses nothing, so it is only returned.
 func (s *Segment) fail(err error) error {
 	err = fmt.Errorf("segment %s: %w", s.name(), err)
+	if errors.Is(err, vfs.ErrNoSpace) && !errors.As(err, new(*vfs.SyncError)) {
+		return err
+	}
 	if s.failure.CompareAndSwap(nil, &err) && s.o.OnError != nil {
 		s.o.OnError(err)
 	}
@@ -248,14 +252,25 @@ func (s *Segment) append(b record.Batch, forFlush bool) error {
 // addIndexEntries adds a batch to the indexes under the same conditions as Kafka, so that Kafka's
 // tools accept the files. It writes the time entry first: a reader that sees an offset entry also
 // sees the time entry that belongs to it.
-func (s *Segment) addIndexEntries(f *files, b record.Batch, position int64) {
+func (s *Segment) addIndexEntries(f *files, b record.Batch, position int64) (err error) {
 	last := b.LastOffset()
 	largest, at := s.noteTimestamp(b, position, last)
 	if position-s.lastIndexed > int64(s.o.IndexInterval) {
+		defer f.explainFault(&err)
+		defer catchFault(debug.SetPanicOnFault(true), &err)
 		f.times.MaybeAppend(largest, at)
 		f.offsets.Append(last, position)
 		s.lastIndexed = position
 	}
+	return nil
+}
+
+// addLastTime adds the last entry of the time index.
+func (f *files) addLastTime(timestamp, offset int64) (err error) {
+	defer f.explainFault(&err)
+	defer catchFault(debug.SetPanicOnFault(true), &err)
+	f.times.MaybeAppend(timestamp, offset)
+	return nil
 }
 
 // noteTimestamp returns the largest timestamp up to a new batch, and its offset.

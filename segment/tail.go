@@ -1,8 +1,9 @@
 package segment
 
 import (
-	"runtime/debug"
+	"errors"
 
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -29,12 +30,14 @@ func (s *Segment) put(f *files, b record.Batch, position int64, forFlush bool) (
 	if s.o.Cache != nil {
 		s.countAppend(f, position, position+int64(len(b)), direct)
 	}
-	defer catchFault(debug.SetPanicOnFault(true), &err)
 	for size := b.Size(); size < len(b); size = b.Size() {
 		s.noteTimestamp(b, position, b.LastOffset())
 		b, position = b[size:], position+int64(size)
 	}
-	s.addIndexEntries(f, b, position)
+	// The batch is written, and an index without its entry is still right.
+	if err := s.addIndexEntries(f, b, position); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+		return err
+	}
 	return nil
 }
 

@@ -139,6 +139,7 @@ func (s *Segment) replace(offsets index.Offsets, times index.Times, size, next i
 
 // copy takes over the index entries that lie below the new end.
 func (w *builder) copy(offsets index.Offsets, times index.Times, size, next int64) (err error) {
+	defer w.f.explainFault(&err)
 	defer catchFault(debug.SetPanicOnFault(true), &err)
 	if err := errors.Join(w.f.offsets.Widen(offsets.Len()), w.f.times.Widen(times.Len()+1)); err != nil {
 		return err

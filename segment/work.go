@@ -6,7 +6,6 @@ import (
 	"runtime/debug"
 	"sync"
 
-	"github.com/millrace/millrace/internal/storage/direct"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -36,6 +35,7 @@ type background struct {
 	closing []*files // files closed by Idle, which the job has to trim and release
 	openErr error    // result of the last attempt, returned by the next call of wait
 	stepErr error
+	pathErr error
 	waiters []func()
 }
 
@@ -68,8 +68,11 @@ func (w *background) start() {
 func (w *background) wait(kind int, need int64) error {
 	w.mu.Lock()
 	failed := &w.openErr
-	if kind == wantStep {
+	switch kind {
+	case wantStep:
 		failed = &w.stepErr
+	case wantPath:
+		failed = &w.pathErr
 	}
 	if err := *failed; err != nil {
 		*failed = nil
@@ -117,7 +120,7 @@ func (w *background) loop() {
 			return
 		}
 		w.mu.Unlock()
-		openErr, stepErr := w.s.do(wants, closing, need)
+		openErr, stepErr, pathErr := w.s.do(wants, closing, need)
 		w.mu.Lock()
 		if wants&wantOpen != 0 {
 			w.openErr = openErr
@@ -125,19 +128,22 @@ func (w *background) loop() {
 		if wants&wantStep != 0 {
 			w.stepErr = stepErr
 		}
+		if wants&wantPath != 0 {
+			w.pathErr = pathErr
+		}
 		w.mu.Unlock()
 	}
 }
 
 // do runs the requested kinds of work.
-func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr error) {
+func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr, pathErr error) {
 	s.files.Lock()
 	defer s.files.Unlock()
 	for _, f := range closing {
 		s.endIdle(f)
 	}
 	if s.files.closed {
-		return ErrClosed, ErrClosed
+		return ErrClosed, ErrClosed, ErrClosed
 	}
 	if wants&wantOpen != 0 {
 		_, openErr = s.openLocked()
@@ -155,13 +161,11 @@ func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr 
 			if need > f.room.Load() || f.offsets.Room() < 1 || f.times.Room() < 1 {
 				stepErr = fmt.Errorf("segment %s: %w", s.name(), err)
 			}
-			if !errors.Is(err, vfs.ErrNoSpace) {
-				_ = s.fail(err)
-			}
+			_ = s.fail(err)
 		}
 	}
 	if f != nil && wants&wantPath != 0 {
-		s.changePath(f)
+		pathErr = s.changePath(f)
 	}
 	if wants&wantSeal != 0 && !s.files.trimmed {
 		f, err := s.openLocked()
@@ -169,10 +173,10 @@ func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr 
 			err = s.trimLocked(f, true)
 		}
 		if err != nil {
-			_ = s.trimFailed(err)
+			_ = s.fail(err)
 		}
 	}
-	return openErr, stepErr
+	return openErr, stepErr, pathErr
 }
 
 // endIdle trims and releases files that Idle has closed. It does not trim if the segment was opened
@@ -183,7 +187,7 @@ func (s *Segment) endIdle(f *files) {
 		return
 	}
 	if err := s.trimLocked(f, true); err != nil {
-		_ = s.trimFailed(err)
+		_ = s.fail(err)
 		return
 	}
 	s.files.complete = true
@@ -236,7 +240,7 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 	if small {
 		want = min(want, zeroStep)
 	}
-	want = min(max(want, least), s.fileLimit(f)-room)
+	want = min(max(want, least), int64(s.o.MaxBytes)-room)
 	var grant int64
 	if f.allocates && want > 0 {
 		var err error
@@ -277,14 +281,6 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 		f.stepAt.Store(room - min(grant/2, maxStep/2))
 	}
 	return nil
-}
-
-// fileLimit returns the largest size of the log file. A direct write covers the whole last block.
-func (s *Segment) fileLimit(f *files) int64 {
-	if f.direct != nil && f.allocates {
-		return direct.BlockEnd(int64(s.o.MaxBytes))
-	}
-	return int64(s.o.MaxBytes)
 }
 
 // allocate reserves between least and want bytes of the budget, and allocates them behind room.
@@ -329,7 +325,8 @@ func (s *Segment) writeback(f *files) {
 
 // trimLocked cuts the log and the indexes to their contents. If final is set, it first adds the
 // last entry of the time index, from which retention and look-ups learn the largest timestamp. No
-// append runs. The caller holds s.files.
+// append runs. A file system that copies on write may need space to shorten a file. After
+// vfs.ErrNoSpace, Close and the Flush of a sealed segment try again. The caller holds s.files.
 func (s *Segment) trimLocked(f *files, final bool) (err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
 	if f.direct != nil {
@@ -370,15 +367,6 @@ func (s *Segment) trimLocked(f *files, final bool) (err error) {
 	return err
 }
 
-// trimFailed handles an error of trimLocked. A file system that copies on write may need space to
-// shorten a file. No batch is lost then. Close and the Flush of a sealed segment try again.
-func (s *Segment) trimFailed(err error) error {
-	if errors.Is(err, vfs.ErrNoSpace) {
-		return fmt.Errorf("segment %s: %w", s.name(), err)
-	}
-	return s.fail(err)
-}
-
 // trimIndexes does the work of trimLocked for the indexes.
 func (s *Segment) trimIndexes(f *files, final bool) error {
 	if final {
@@ -388,7 +376,9 @@ func (s *Segment) trimIndexes(f *files, final bool) error {
 		if err := f.times.Grow(f.times.Len() + 1); err != nil {
 			return err
 		}
-		f.times.MaybeAppend(timestamp, at)
+		if err := f.addLastTime(timestamp, at); err != nil {
+			return err
+		}
 		s.idleTimes.Store(int32(f.times.Len()))
 	}
 	return errors.Join(f.offsets.Trim(), f.times.Trim())

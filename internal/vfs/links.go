@@ -51,7 +51,7 @@ func (osFS) ReadDir(name string) ([]os.DirEntry, error) {
 			entries[i] = linked{fs.FileInfoToDirEntry(info)}
 		}
 	}
-	return entries, missing(name, err)
+	return entries, refusal(missing(name, err))
 }
 
 func (osFS) Stat(name string) (os.FileInfo, error) {
@@ -64,7 +64,7 @@ func (osFS) MkdirAll(name string, perm os.FileMode) error {
 	if errors.Is(err, fs.ErrExist) {
 		err = missing(name, &os.PathError{Op: "mkdir", Path: name, Err: fs.ErrNotExist})
 	}
-	return quota(err)
+	return refusal(err)
 }
 
 // Remove removes the target of a link before the link itself. After a crash in between, the link

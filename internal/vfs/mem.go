@@ -337,7 +337,7 @@ func elements(name string) iter.Seq[string] {
 func (m *Mem) ask(op, name string) error {
 	if m.hook != nil {
 		if err := m.hook(op, name); err != nil {
-			return quota(&os.PathError{Op: op, Path: name, Err: err})
+			return refusal(&os.PathError{Op: op, Path: name, Err: err})
 		}
 	}
 	return nil

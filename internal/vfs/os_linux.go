@@ -22,7 +22,7 @@ func (fs osFS) OpenFile(name string, flag int, perm os.FileMode) (File, error) {
 		if err == unix.EINVAL && flag&Direct != 0 {
 			err = ErrNotSupported
 		}
-		return nil, quota(missing(name, &os.PathError{Op: "open", Path: name, Err: err}))
+		return nil, refusal(missing(name, &os.PathError{Op: "open", Path: name, Err: err}))
 	}
 	f := &osFile{name: name, fd: fd, dsync: flag&Dsync == Dsync}
 	if flag&Direct != 0 && !hasDirect(fd) {
@@ -38,7 +38,7 @@ func (fs osFS) OpenFile(name string, flag int, perm os.FileMode) (File, error) {
 	}
 	_ = f.Close() // nothing was written
 	if err := fs.ownCopy(name); err != nil {
-		return nil, quota(err)
+		return nil, refusal(err)
 	}
 	return fs.OpenFile(name, flag&^(Own|os.O_CREATE|os.O_EXCL), perm)
 }
@@ -54,8 +54,8 @@ func hasDirect(fd int) bool {
 }
 
 func (osFS) RemoveAll(name string) error          { return os.RemoveAll(name) }
-func (osFS) Rename(oldName, newName string) error { return quota(os.Rename(oldName, newName)) }
-func (osFS) Link(oldName, newName string) error   { return quota(os.Link(oldName, newName)) }
+func (osFS) Rename(oldName, newName string) error { return refusal(os.Rename(oldName, newName)) }
+func (osFS) Link(oldName, newName string) error   { return refusal(os.Link(oldName, newName)) }
 
 func (fs osFS) SyncDir(name string) error {
 	// os.Open would make six system calls for Go's poller, which does not support folders.
@@ -110,7 +110,7 @@ func (osFS) TotalBytes(name string) (int64, error) {
 func (osFS) Lock(name string) (io.Closer, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
-		return nil, quota(err)
+		return nil, refusal(err)
 	}
 	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	// Kafka uses the other kind of lock, and the two kinds do not see each other.
@@ -154,7 +154,7 @@ func (f *osFile) wrap(op string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return quota(&os.PathError{Op: op, Path: f.name, Err: err})
+	return refusal(&os.PathError{Op: op, Path: f.name, Err: err})
 }
 
 func (f *osFile) ReadAt(p []byte, off int64) (int, error) {

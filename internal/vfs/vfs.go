@@ -12,20 +12,26 @@ import (
 	"time"
 )
 
-// ErrNoSpace is in the chain of every error about a full disk: no block is free, no inode is free,
-// or a quota is used up.
+// ErrNoSpace is in the chain of every error with which the kernel refuses a resource: no block or
+// inode is free, a quota is used up, a file has its largest size, or memory or descriptors are
+// lacking. Such an error says nothing against the disk, and the call may succeed later.
 const ErrNoSpace = syscall.ENOSPC
 
-// quotaError is an error with EDQUOT. errors.Is finds ErrNoSpace in it.
-type quotaError struct{ error }
+// refusalError is such an error with another number than ENOSPC. errors.Is finds ErrNoSpace in it.
+type refusalError struct{ error }
 
-func (e quotaError) Unwrap() error        { return e.error }
-func (e quotaError) Is(target error) bool { return target == ErrNoSpace }
+func (e refusalError) Unwrap() error        { return e.error }
+func (e refusalError) Is(target error) bool { return target == ErrNoSpace }
 
-// quota makes an error about a quota count as a full disk. It returns other errors unchanged.
-func quota(err error) error {
-	if err != nil && errors.Is(err, syscall.EDQUOT) {
-		return quotaError{err}
+// refusal makes the refusal of a resource count as a full disk. It returns other errors unchanged.
+func refusal(err error) error {
+	if err == nil {
+		return nil
+	}
+	for _, errno := range [...]error{syscall.EDQUOT, syscall.EFBIG, syscall.EMLINK, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE} {
+		if errors.Is(err, errno) {
+			return refusalError{err}
+		}
 	}
 	return err
 }

@@ -7,7 +7,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -74,4 +77,67 @@ func (n *node) awaitTable(ends [partitions]int64) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+}
+
+// A copy shares the blocks of the files, so each write needs a new one. Another program then takes
+// the last free block. The broker lives, and works again when there is room.
+func TestSharedBlocksOnAFullDisk(t *testing.T) {
+	needDisks(t)
+	t.Parallel()
+	for name, size := range map[string]int{"direct": 100_000, "journal": 5000} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			onOwnMachine(t, func(t *testing.T) { shareAndFill(t, size) })
+		})
+	}
+}
+
+func shareAndFill(t *testing.T, size int) {
+	d := newDisk(t, "xfs", 512)
+	nodes := newNodes(t, []string{filepath.Join(d.at, "data")}, "millrace.page.cache.bytes=16777216")
+	b := nodes[0]
+	b.start()
+	createTopic(t, nodes, nil)
+	sized := func(offset int64) []byte { return fmt.Appendf(nil, "%0*d", size, offset) }
+	c := newClient(t, nodes, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	var sent [partitions]int64
+	send := func() chan error {
+		done := make(chan error, 1)
+		c.Produce(t.Context(), &kgo.Record{Topic: topic, Value: sized(sent[0])}, func(_ *kgo.Record, err error) { done <- err })
+		sent[0]++
+		return done
+	}
+	other := filepath.Join(d.at, "other")
+	for round := range 3 {
+		wait.For(t, "the path of the batches", func() bool {
+			if err := <-send(); err != nil {
+				t.Fatal(err)
+			}
+			return size > 12<<10 && b.writesDirectly() || size < 12<<10 && b.usesJournal()
+		})
+		<-send()
+		refusals := b.said("nearly full")
+		b.freeze() // so that the batch comes before the broker has seen the free space
+		d.command(0, []string{"-a", "--reflink=always", b.dir, filepath.Join(d.at, fmt.Sprint("copy", round))}, "cp")
+		fill(t, other)
+		done := send()
+		if err := b.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
+			t.Fatal(err)
+		}
+		wait.For(t, "the next check of the free space", func() bool { return b.Ended() || b.said("nearly full") > refusals })
+		if round == 2 && !b.Ended() {
+			fill(t, other)
+			b.stop()
+			fill(t, other)
+			b.start()
+		}
+		if b.Ended() || b.said("offline") > 0 {
+			t.Fatal("a full disk took something offline")
+		}
+		if err := errors.Join(os.Remove(other), <-done); err != nil {
+			t.Fatal(err)
+		}
+	}
+	verifyValues(t, nodes, sent, sized)
+	b.stop()
 }

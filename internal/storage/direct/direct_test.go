@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/millrace/millrace/internal/testing/effort"
@@ -186,12 +187,12 @@ func TestWaitingAndBorrowedPiecesStay(t *testing.T) {
 	}
 }
 
-// A full disk is final here, because readers may have seen the bytes. Other files keep the ring.
+// An error of the disk is final, because readers may have seen the bytes. Other files keep the ring.
 func TestAFailedWriteIsFinal(t *testing.T) {
 	fs, ring := vfs.NewMem(), NewRing(8*block, 2)
 	a, other := newAppender(t, fs, "/a", ring), newAppender(t, fs, "/b", ring)
 	a.must(a.add(100))
-	fs.SetHook(func(string, string) error { return vfs.ErrNoSpace })
+	fs.SetHook(func(string, string) error { return syscall.EIO })
 	first := a.WriteOut()
 	fs.SetHook(nil)
 	if first == nil || errors.Is(first, vfs.ErrNoSpace) || a.Sync() == nil {
@@ -202,6 +203,26 @@ func TestAFailedWriteIsFinal(t *testing.T) {
 	}
 	if n, err := a.ReadAt(make([]byte, 100), 0); err == nil {
 		t.Errorf("read %d bytes that were never written", n)
+	}
+}
+
+func TestRefusedBytesWaitUntilTheyAreWrittenOrDiscarded(t *testing.T) {
+	for _, discard := range []bool{false, true} {
+		fs := vfs.NewMem()
+		a := newAppender(t, fs, "/a", NewRing(8*block, 2))
+		a.must(a.add(100))
+		fs.SetHook(func(string, string) error { return syscall.ENOMEM })
+		if err := a.Stop(); !errors.Is(err, vfs.ErrNoSpace) || !a.Waiting() {
+			t.Fatalf("the write gave %v", err)
+		}
+		if fs.SetHook(nil); discard {
+			a.Discard()
+		}
+		err, got := a.Sync(), make([]byte, 100)
+		_, _ = a.File.File.ReadAt(got, 0) // the bytes are compared
+		if bytes.Equal(got, a.want) == discard || (err != nil) != discard {
+			t.Errorf("discarded: %v; the sync gave %v, and the file has %v", discard, err, got[:4])
+		}
 	}
 }
 

@@ -15,7 +15,10 @@ import (
 // ErrNoRoom means that the oldest piece of the ring is not written yet, or is borrowed.
 var ErrNoRoom = errors.New("direct: the buffers are full")
 
-var errTooManyFiles = errors.New("direct: too many files")
+var (
+	errTooManyFiles = errors.New("direct: too many files")
+	errDiscarded    = errors.New("direct: the waiting bytes were discarded")
+)
 
 // File is a log file whose newest bytes may be in the ring. ReadAt returns these bytes, too, and
 // Sync writes them first. A mapping and sendfile do not see them, so their users ask Run or Borrow.
@@ -32,6 +35,8 @@ type File struct {
 	// write runs at a time.
 	written atomic.Int64
 	failed  atomic.Bool
+	// refused means that a direct write has found no space. The waiting bytes go to the page cache.
+	refused atomic.Bool
 
 	// last has the bytes of the incomplete block before to. The appender owns it.
 	last []byte
@@ -63,6 +68,7 @@ func (f *File) Start(fs vfs.FS, name string) error {
 	}
 	f.writing.Lock()
 	defer f.writing.Unlock()
+	f.refused.Store(false)
 	var err error
 	if f.ring.files.Add(1) > f.ring.maxFiles {
 		err = errTooManyFiles
@@ -104,7 +110,33 @@ func (f *File) Finish() error {
 }
 
 // Close writes the waiting bytes, as the kernel would with those of WriteAt, and closes the file.
-func (f *File) Close() error { return errors.Join(f.Finish(), f.File.Close()) }
+func (f *File) Close() error {
+	err := f.Finish()
+	f.Discard()
+	return errors.Join(err, f.File.Close())
+}
+
+// Discard gives up the bytes that are still waiting. They are never written, so the owner may open
+// the file again and append other bytes. Discard waits for a running write.
+func (f *File) Discard() {
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	if f.Waiting() && !f.failed.Load() {
+		f.fail(errDiscarded)
+	}
+}
+
+// fail makes an error final.
+func (f *File) fail(err error) {
+	f.ring.mu.Lock()
+	f.err = &vfs.SyncError{Err: err}
+	f.ring.mu.Unlock()
+	f.failed.Store(true)
+}
+
+// Refused reports whether a direct write has found no space since Start. The owner then calls Stop,
+// because WriteAt tells at once whether there is space.
+func (f *File) Refused() bool { return f.refused.Load() }
 
 // Append copies b into the ring. position is the end of the earlier appends, and the file has disk
 // space up to the BlockEnd of the new end. Append does not wait for the disk. After an error nothing
@@ -160,8 +192,10 @@ func (f *File) evictLocked(p *piece) bool {
 func (f *File) Waiting() bool { return f.written.Load() < f.to.Load() }
 
 // WriteOut writes all bytes that were appended before the call. They are durable only after a Sync,
-// because the disk has a cache. An error is final, and is a *vfs.SyncError: readers may have seen
-// the bytes. WriteOut blocks, and may run at the same time as Append.
+// because the disk has a cache. After vfs.ErrNoSpace the bytes keep waiting, and the next call tries
+// again. Even allocated space may be refused, for example if a copy of the file shares its blocks.
+// Any other error is final, and is a *vfs.SyncError: readers may have seen the bytes. WriteOut blocks,
+// and may run at the same time as Append.
 func (f *File) WriteOut() error {
 	target := f.to.Load()
 	if f.written.Load() >= target {
@@ -174,17 +208,24 @@ func (f *File) WriteOut() error {
 		if err != nil {
 			return err
 		}
-		err = vfs.WriteVector(f.direct, f.vector, blockStart(from))
-		clear(f.vector)
-		if err != nil {
-			f.ring.mu.Lock()
-			f.err = &vfs.SyncError{Err: err}
-			f.ring.mu.Unlock()
-			f.failed.Store(true)
-			continue
+		file, bypass := f.direct, !f.refused.Load()
+		if !bypass {
+			file = f.File // XFS then looks harder for free blocks, and needs fewer
 		}
-		f.written.Store(to)
-		f.ring.written.Add(to - from)
+		err = vfs.WriteVector(file, f.vector, blockStart(from))
+		clear(f.vector)
+		switch {
+		case err == nil:
+			if f.written.Store(to); bypass {
+				f.ring.written.Add(to - from)
+			}
+		case !errors.Is(err, vfs.ErrNoSpace):
+			f.fail(err)
+		case bypass:
+			f.refused.Store(true)
+		default:
+			return err
+		}
 	}
 	return nil
 }
