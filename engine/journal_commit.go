@@ -131,7 +131,6 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 		}
 		if size > from.at {
 			e := entry{kind: entryRecords, topic: l.topic, id: l.id, partition: l.partition, base: s.Base(), synced: synced, from: from.offset, to: next}
-			begin := len(j.buf)
 			j.buf = e.append(j.buf, int(size-from.at))
 			if err := s.ReadRaw(j.buf[len(j.buf)-int(size-from.at):], from.at); err != nil {
 				if !errors.Is(err, segment.ErrCold) {
@@ -140,11 +139,11 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 				j.buf = j.buf[:start]
 				return true, false
 			}
-			if begin == start {
-				j.taken = append(j.taken, taken{l, o, to, at})
-			}
 		}
 		from.offset, from.at = next, 0
+	}
+	if len(j.buf) > start { // only now, because a later segment may have been unreadable
+		j.taken = append(j.taken, taken{l, o, to, at})
 	}
 	return true, false
 }

@@ -191,3 +191,24 @@ func TestALimitOfTheFileSizeEndsASegment(t *testing.T) {
 		}
 	}
 }
+
+// The flush after a roll has not run, and the batches of the new segment have bypassed the page cache.
+func TestACommitTakesAllSegmentsOfALogOrNone(t *testing.T) {
+	x := newBuffered(t)
+	_, err := x.l.Commit()
+	must(t, errors.Join(err, x.d.Tick(x.now))) // makes the journal
+	x.pump()
+	x.batches = append(x.batches, batch(1, 10, x.now))
+	x.mustAppend(x.l, x.batches[2], 1) // goes to the page cache
+	x.l.mu.o.rolling = true
+	_, err = x.l.roll()
+	must(t, err)
+	for !x.l.mu.o.active().Waiting() {
+		x.add(batch(1, 10, x.now))
+		x.pump()
+	}
+	if x.promised, err = x.l.Commit(); err != nil || x.promised != x.end() {
+		t.Fatal(x.promised, err)
+	}
+	must(t, startAgain(t, x.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0), Config{Durable: true}, &x.history, false))
+}
