@@ -158,6 +158,10 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 	h, records, _, known := parseTable(read(tableName))
 	how := howItStopped(false, err == nil, marker, h, known && h.directoryID == meta.directoryID)
 	m.ours, m.records = how == stopClean || how == stopCrash, records
+	entries, _ := fsys.ReadDir(path) // without them the mount differs, or there are no links
+	if mount := mountOf(fsys, path, entries); mount != 0 && h.mount != 0 && mount != h.mount {
+		m.boot = 0 // the page cache is gone
+	}
 	return m
 }
 

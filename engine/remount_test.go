@@ -38,6 +38,9 @@ func TestAVolumeThatIsMountedAgainLosesOnlyTheEnd(t *testing.T) {
 		withUnsyncedEnd(w, c)
 		w.fs, w.jobs = w.mem().CrashClone(rand.New(rand.NewPCG(seed, 4)), int(seed*5)), nil
 		w.mem().SetMount(2)
+		if folders, err := Look(w.fs, w.path, w.boot); err != nil || folders[0].Durable != 10 {
+			t.Fatalf("the tools expect %+v: %v", folders, err)
+		}
 		if !w.open().d.TailLost() {
 			t.Fatal("the loss is not reported")
 		}
