@@ -25,8 +25,9 @@ type copier struct {
 
 	current  *segmentCopy // the segment whose files are open; nil: none
 	src, dst vfs.File
-	unsynced int64 // bytes in dst since its last sync
-	written  int64 // all bytes that the move has written
+	passage  *segment.Passage // of dst
+	unsynced int64            // bytes in dst since its last sync
+	written  int64            // all bytes that the move has written
 	buf      []byte
 }
 
@@ -173,11 +174,13 @@ func (m *Move) openCurrent(c *segmentCopy) error {
 		return closeAfter(src, err)
 	}
 	m.current, m.src, m.dst = c, src, dst
+	m.passage = m.from.share.Load().NewPassage(dst, c.size, true)
 	return nil
 }
 
 func (m *Move) closeCurrent() {
 	if m.current != nil {
+		m.passage.Close()
 		_, _ = m.src.Close(), m.dst.Close() // a copy that is still needed was synced before
 		m.current, m.unsynced = nil, 0
 	}
@@ -194,12 +197,19 @@ func (m *Move) syncCurrent() error {
 // copyCurrent copies the open log file up to position end.
 func (m *Move) copyCurrent(end int64) error {
 	c := m.current
-	if err := m.copyRange(m.dst, m.src, c.size, end); err != nil {
-		return err
+	for c.size < end {
+		to := min(end, c.size+copyChunk)
+		if err := m.copyRange(m.dst, m.src, c.size, to); err != nil {
+			return err
+		}
+		c.segment.CountScanned(c.size, to)
+		m.size.Add(to - c.size)
+		m.unsynced += to - c.size
+		c.size = to
+		if err := m.passage.Advance(to); err != nil {
+			return err
+		}
 	}
-	m.size.Add(end - c.size)
-	m.unsynced += end - c.size
-	c.size = end
 	if m.unsynced >= copySyncEach {
 		return m.syncCurrent()
 	}

@@ -32,7 +32,7 @@ func (l *Log) adoptOlderCopy() (bool, error) {
 		return false, err
 	}
 	first, last := ls.bases[0], ls.bases[len(ls.bases)-1]
-	end, whole, err := segment.Extent(l.dir.fs, l.path(""), last)
+	end, whole, err := segment.ExtentWith(l.path(""), last, l.segmentOptions())
 	if err != nil {
 		return false, err
 	}

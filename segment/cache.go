@@ -30,6 +30,7 @@ type CacheOptions struct {
 //   - the buffers of direct writes
 //   - a window of half of the budget, with the newest pages that the leaders have written
 //   - an eighth, at most 256 MiB, for pages that were read from the disk and were just sent
+//   - an eighth for pages that were read ahead, and for copies and scans (cache_passage.go)
 //   - the rest, for older pages that a lagging reader has still to read
 //
 // The cache counts the pages itself and does not ask the kernel, which may evict them at any time.
@@ -43,6 +44,7 @@ type Cache struct {
 	sweepJob     func() // sweep as a value
 
 	dropped atomic.Int64
+	passing atomic.Int64 // bytes that Passages hold
 	now     atomic.Int64 // ms, of the last Tick
 
 	mu struct {
@@ -51,7 +53,9 @@ type Cache struct {
 		written   int64         // bytes of their pages
 		read      []pages       // pages that were read from the disk, in the order in which they were sent
 		readSize  int64
-		added     int64 // bytes of both kinds since the last sweep
+		ahead     []aheadPages
+		aheadSize int64
+		added     int64 // bytes written and read since the last sweep
 		sweeping  bool
 		trimmedAt int64 // ms
 	}
@@ -70,6 +74,7 @@ type pages struct {
 type CacheShare struct {
 	cache    *Cache
 	appended atomic.Int64
+	cached   atomic.Int64 // the part of appended that went to the page cache
 	follows  atomic.Bool
 	// spills means that the appends would bypass the page cache if no reader lagged.
 	spills  atomic.Bool
@@ -130,7 +135,7 @@ func (c *Cache) Stats() CacheStats {
 		return CacheStats{}
 	}
 	c.mu.Lock()
-	held := c.mu.written + c.mu.readSize
+	held := c.mu.written + c.mu.readSize + c.mu.aheadSize + c.passing.Load()
 	c.mu.Unlock()
 	return CacheStats{c.o.Bytes, held, c.ring.Memory(), c.dropped.Load(), c.ring.Written()}
 }
@@ -143,7 +148,7 @@ func (c *Cache) Tick(now int64) {
 	}
 	c.now.Store(now)
 	c.mu.Lock()
-	trim, sweep := now-c.mu.trimmedAt >= trimEvery, !c.mu.sweeping && len(c.mu.shares) > 0
+	trim, sweep := now-c.mu.trimmedAt >= trimEvery, !c.mu.sweeping && len(c.mu.shares)+len(c.mu.ahead) > 0
 	if trim {
 		c.mu.trimmedAt = now
 	}
@@ -178,6 +183,12 @@ func (s *Segment) countAppend(f *files, position, end int64, direct bool) {
 	sh := s.o.Cache
 	if origin := sh.appended.Add(end-position) - end; s.origin.Load() != origin {
 		s.origin.Store(origin)
+	}
+	if !direct {
+		sh.cached.Add(end - position)
+	}
+	if f.direct != nil {
+		sh.noteAge(s.origin.Load() + position)
 	}
 	switch {
 	case direct:
@@ -227,26 +238,61 @@ func (c *Cache) added(n int64, run func(job func())) {
 	}
 }
 
-// countRead adds pages that were read from the disk, and that a reader gets now. The part of the
-// segment that this process has written and not given back belongs to the window.
-func (s *Segment) countRead(from, to int64) {
+// countRead adds pages that were read from the disk, and that a reader gets now. The parts of the
+// segment that this process has written and not given back belong to the window.
+func (s *Segment) countRead(from, to int64) { s.countReadWith(from, to, s.o.Rest) }
+
+// countReadWith is countRead with the function that runs a sweep.
+func (s *Segment) countReadWith(from, to int64, run func(job func())) {
 	sh, c := s.o.Cache, s.o.Cache.cache
 	c.mu.Lock()
+	before := c.mu.readSize
 	for _, p := range sh.written {
-		if p.s == s && p.to > from {
-			to = min(to, p.from)
+		if s.hasFileOf(p) && p.to > from && p.from < to {
+			c.addReadLocked(pages{s, from, p.from})
+			from = p.to
 		}
 	}
-	n := to - from
-	if last := len(c.mu.read) - 1; last >= 0 && c.mu.read[last].s == s && c.mu.read[last].from <= from && from <= c.mu.read[last].to {
-		n = to - c.mu.read[last].to // a fetch begins in the batch that the previous one has cut short
+	c.addReadLocked(pages{s, from, to})
+	sh.wasRead = true
+	c.added(c.mu.readSize-before, run)
+}
+
+func (c *Cache) addReadLocked(p pages) {
+	n := p.to - p.from
+	if last := len(c.mu.read) - 1; last >= 0 && c.mu.read[last].s == p.s && c.mu.read[last].from <= p.from && p.from <= c.mu.read[last].to {
+		n = p.to - c.mu.read[last].to // a fetch begins in the batch that the previous one has cut short
 	}
-	if n <= 0 {
-		c.mu.Unlock()
+	if n > 0 {
+		c.mu.read = extend(c.mu.read, p)
+		c.mu.readSize += n
+	}
+}
+
+// hasFileOf reports whether the pages belong to the log file of the segment. A log has new Segments for
+// its files after it was closed, and compaction gives the name of a retired file to another one.
+func (s *Segment) hasFileOf(p pages) bool {
+	return p.s == s || p.s.o.Cache == s.o.Cache && p.s.base == s.base && !s.retired.Load() && !p.s.retired.Load()
+}
+
+// retirePages lets the counted pages of the log file follow it to its new name.
+func (s *Segment) retirePages() {
+	sh := s.o.Cache
+	if sh == nil {
 		return
 	}
-	c.mu.read = extend(c.mu.read, pages{s, from, to})
-	c.mu.readSize += n
-	sh.wasRead = true
-	c.added(n, s.o.Rest)
+	sh.cache.mu.Lock()
+	defer sh.cache.mu.Unlock()
+	lists := [][]pages{sh.written}
+	if sh.wasRead {
+		lists = append(lists, sh.cache.mu.read)
+	}
+	for _, list := range lists {
+		for i := range list {
+			if s.hasFileOf(list[i]) {
+				list[i].s = s
+			}
+		}
+	}
+	s.retired.Store(true)
 }

@@ -18,6 +18,46 @@ type readers struct {
 	followed atomic.Bool // cursors is not empty
 	mu       sync.Mutex
 	cursors  []cursor
+	// ages tells when the last bytes were appended, the oldest first. The appender is its only writer.
+	ages []age
+}
+
+// age is the value of CacheShare.bufferClock at the append of a byte. The following bytes up to the
+// next age were appended less than 1/ageSteps of a turn of the buffers later.
+type age struct{ number, clock int64 }
+
+const ageSteps = 8
+
+// bufferClock returns the number of bytes that would have passed through the buffers of direct writes if
+// this log had always used them. All logs share the buffers, so a stream shortens the stay of the others.
+func (sh *CacheShare) bufferClock() int64 { return sh.cache.ring.Taken() + sh.cached.Load() }
+
+// noteAge notes that the byte with a number was just appended. It is a call of the appender.
+func (sh *CacheShare) noteAge(number int64) {
+	r, clock := &sh.readers, sh.bufferClock()
+	if n := len(r.ages); n > 0 && clock-r.ages[n-1].clock < sh.cache.ring.Size()/ageSteps {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.ages) == ageSteps {
+		r.ages = slices.Delete(r.ages, 0, 1)
+	}
+	r.ages = append(r.ages, age{number, clock})
+}
+
+// hasLeftBuffers reports whether the buffers have lost the byte with a number, or are about to. The
+// result is the same if the byte went to the page cache instead.
+func (sh *CacheShare) hasLeftBuffers(number int64) bool {
+	r, size := &sh.readers, sh.cache.ring.Size()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, a := range slices.Backward(r.ages) {
+		if a.number <= number {
+			return sh.bufferClock()-a.clock > size-size/ageSteps
+		}
+	}
+	return true
 }
 
 // cursor is the last read of a reader, in the numbers of CacheShare.appended.
@@ -45,7 +85,7 @@ func (s *Segment) noteReader(start, end int64) {
 	// budget is too small for it.
 	lag := sh.appended.Load() - (origin + start)
 	keep := lag <= sh.cache.most
-	if keep && lag > sh.cache.ring.Reach() {
+	if keep && s.o.Durable && sh.hasLeftBuffers(origin+start) {
 		r.lagged.Add(end - start)
 	}
 	// A reader at the end has a cursor too, because it may pause for longer than the window lasts.
@@ -89,15 +129,52 @@ func (r *readers) lowest(now int64) (number int64, ok bool) {
 	return r.cursors[0].from, true
 }
 
+// aheadPages were read ahead for a reader. They are given back if it does not come.
+type aheadPages struct {
+	pages
+	knownTo int64 // ms
+}
+
+// maxAheadRanges limits the list of aheadPages, which each read from the disk searches.
+const maxAheadRanges = 1024
+
+// countAhead notes that a reader has got the bytes from start to end. It returns how many of the want
+// bytes behind them may be read ahead, and counts those.
+func (s *Segment) countAhead(start, end int64, want int) int {
+	c := s.o.Cache.cache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := aheadPages{pages{s, end, end}, c.now.Load() + readerMemory}
+	c.mu.ahead = slices.DeleteFunc(c.mu.ahead, func(a aheadPages) bool {
+		// The next read begins in the last batch before the range, if that was cut short.
+		reached := a.s == s && start <= a.from && a.from <= end
+		if reached {
+			next.to, c.mu.aheadSize = max(next.to, a.to), c.mu.aheadSize-(a.to-a.from)
+		}
+		return reached
+	})
+	if len(c.mu.ahead) < maxAheadRanges {
+		next.to = max(next.to, end+min(int64(want), c.o.Bytes/8-c.mu.aheadSize))
+	}
+	if next.to > end {
+		c.mu.ahead, c.mu.aheadSize = append(c.mu.ahead, next), c.mu.aheadSize+next.to-end
+	}
+	return min(want, int(next.to-end))
+}
+
 // readAhead loads the bytes behind a large slice in the background, while its reader sends it. It
 // also counts the pages of the slice. It is called for files from which a reader has missed pages.
 func (s *Segment) readAhead(f *files, slice vfs.Slice, size int64) {
 	const least, most = 256 << 10, 4 << 20
 	end := slice.Position + int64(slice.Length)
+	next := vfs.Slice{Pin: f.pin, Position: end, Length: int(min(2*int64(slice.Length), most, f.hot(size)-end))}
+	if next.Length < least {
+		next.Length = 0
+	}
 	if s.o.Cache != nil {
+		next.Length = s.countAhead(slice.Position, end, next.Length)
 		s.countRead(slice.Position, end)
 	}
-	next := vfs.Slice{Pin: f.pin, Position: end, Length: int(min(2*int64(slice.Length), most, f.hot(size)-end))}
 	if next.Length < least || f.readingAhead.Swap(true) {
 		return
 	}

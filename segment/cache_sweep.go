@@ -31,6 +31,13 @@ func (c *Cache) sweep() {
 		sh.listed = len(sh.written) > 0
 		return !sh.listed
 	})
+	now := c.now.Load()
+	c.mu.ahead = slices.DeleteFunc(c.mu.ahead, func(a aheadPages) bool {
+		if now >= a.knownTo {
+			drop, c.mu.aheadSize = append(drop, a.pages), c.mu.aheadSize-(a.to-a.from)
+		}
+		return now >= a.knownTo
+	})
 	for c.mu.readSize > c.mostRead || len(c.mu.read) > maxReadRanges {
 		p := &c.mu.read[0]
 		n := p.to - p.from
@@ -119,25 +126,31 @@ func (sh *CacheShare) takeOldestLocked(drop []pages, keep int64) []pages {
 
 // Forget removes all pages of the log from the count. The owner calls it when the folder of the log
 // is deleted, moved or replaced. Otherwise these pages would keep their part of the window.
-func (sh *CacheShare) Forget() { sh.forget(func(pages) int64 { return 0 }) }
-
-// forgetPages removes the pages of the log file from position on from the count. It compares base
-// offsets, because a log has new Segments for its files after it was closed.
-func (s *Segment) forgetPages(position int64) {
-	s.o.Cache.forget(func(p pages) int64 {
-		if p.s.base == s.base {
-			return position
-		}
-		return p.to
-	})
+func (sh *CacheShare) Forget() {
+	all := func(pages) int64 { return 0 }
+	sh.forget(all, all)
 }
 
-// forget cuts each range of the log at the position that end returns for it.
-func (sh *CacheShare) forget(end func(pages) int64) {
+// forgetPages removes the pages of the log file from position on from the count.
+// Pages that were read are all removed, because the copy of a truncation has only those of the window.
+func (s *Segment) forgetPages(position int64) {
+	from := func(position int64) func(pages) int64 {
+		return func(p pages) int64 {
+			if s.hasFileOf(p) {
+				return position
+			}
+			return p.to
+		}
+	}
+	s.o.Cache.forget(from(position), from(0))
+}
+
+// forget cuts each written and each read range of the log at the position that a function returns for it.
+func (sh *CacheShare) forget(writtenEnd, readEnd func(pages) int64) {
 	if sh == nil {
 		return
 	}
-	cut := func(list []pages) (_ []pages, bytes int64) {
+	cut := func(list []pages, end func(pages) int64) (_ []pages, bytes int64) {
 		for i, p := range list {
 			if p.s.o.Cache == sh {
 				list[i].to = min(max(end(p), p.from), p.to)
@@ -150,11 +163,11 @@ func (sh *CacheShare) forget(end func(pages) int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var n int64
-	sh.written, n = cut(sh.written)
+	sh.written, n = cut(sh.written, writtenEnd)
 	sh.held -= n
 	c.mu.written -= n
 	if sh.wasRead {
-		c.mu.read, n = cut(c.mu.read)
+		c.mu.read, n = cut(c.mu.read, readEnd)
 		c.mu.readSize -= n
 	}
 }

@@ -33,6 +33,7 @@ type Cleaned struct {
 
 	s       *Segment
 	h       vfs.File
+	passage *Passage
 	w       *builder
 	buf     []byte
 	written int64 // bytes in the file
@@ -56,7 +57,7 @@ func CreateCleaned(dir string, base int64, o Options, buffer int) (*Cleaned, err
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("create cleaned segment: %w", err), h.Close(), s.unlinkLocked())
 	}
-	return &Cleaned{s: s, h: h, w: w, last: base - 1, buf: make([]byte, 0, max(buffer, record.HeaderSize))}, nil
+	return &Cleaned{s: s, h: h, passage: s.o.Cache.NewPassage(h, 0, true), w: w, last: base - 1, buf: make([]byte, 0, max(buffer, record.HeaderSize))}, nil
 }
 
 // Size returns the number of bytes appended.
@@ -104,7 +105,7 @@ func (c *Cleaned) write(p []byte) error {
 		c.h.StartWriteback(c.started, c.written-c.started)
 		c.started = c.written
 	}
-	return nil
+	return c.passage.Advance(c.written)
 }
 
 // Finish makes the files durable. A start still removes them.
@@ -118,6 +119,7 @@ func (c *Cleaned) Finish() error {
 	if err == nil {
 		err = c.h.Sync()
 	}
+	c.passage.Close()
 	err = errors.Join(err, c.h.Close(), c.w.end(true))
 	for _, suffix := range []string{indexSuffix, timeSuffix} {
 		if err == nil {
@@ -145,6 +147,7 @@ func syncFile(fs vfs.FS, path string) error {
 func (c *Cleaned) Abandon() error {
 	if c.buf != nil {
 		c.buf = nil
+		c.passage.Close()
 		_ = errors.Join(c.h.Close(), c.w.end(false)) // the files are removed anyway
 	}
 	return c.s.unlinkLocked()
@@ -203,7 +206,7 @@ func SwapEnd(dir string, base int64, o Options) (next int64, err error) {
 	}
 	s.size.Store(size)
 	next = base
-	err = s.withLog(func(r *reader) error {
+	err = s.withWholeLog(func(r *reader) error {
 		for at := int64(0); at < r.limit; {
 			b, err := r.header(at)
 			if err != nil {

@@ -124,6 +124,7 @@ func (s *Segment) Retire(suffix string) error {
 		}
 	}
 	s.files.suffix += suffix
+	s.retirePages()
 	if f := s.open.Load(); f != nil {
 		f.offsets.Renamed(s.path(indexSuffix))
 		f.times.Renamed(s.path(timeSuffix))

@@ -12,7 +12,12 @@ import (
 // Extent reads a segment file from its beginning and verifies every batch. It returns the offset
 // behind the last valid batch, and whether the file ends there. It changes nothing. It blocks.
 func Extent(fsys vfs.FS, dir string, base int64) (next int64, whole bool, err error) {
-	s := newSegment(dir, base, Options{FS: fsys})
+	return ExtentWith(dir, base, Options{FS: fsys})
+}
+
+// ExtentWith is Extent within the budget of Options.Cache.
+func ExtentWith(dir string, base int64, o Options) (next int64, whole bool, err error) {
+	s := newSegment(dir, base, o)
 	h, err := s.o.FS.OpenFile(s.path(logSuffix), os.O_RDONLY, 0)
 	if err != nil {
 		return 0, false, fmt.Errorf("read segment: %w", err)
@@ -23,7 +28,10 @@ func Extent(fsys vfs.FS, dir string, base int64) (next int64, whole bool, err er
 		return 0, false, fmt.Errorf("read segment: %w", err)
 	}
 	next = base
+	passage := s.o.Cache.NewPassage(h, 0, false)
+	defer passage.Close()
 	for sc := (scanner{log: h, size: size}); ; {
+		_ = passage.Advance(sc.position) // it does not sync
 		b, err := sc.next()
 		switch {
 		case err == io.EOF:

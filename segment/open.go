@@ -82,6 +82,15 @@ func (s *Segment) withLog(do func(r *reader) error) error {
 	return do(r)
 }
 
+// withWholeLog is withLog for a walk through a file that has no readers yet.
+func (s *Segment) withWholeLog(do func(r *reader) error) error {
+	return s.withLog(func(r *reader) error {
+		r.passage = s.o.Cache.NewPassage(r.f.log, 0, false)
+		defer r.passage.Close()
+		return do(r)
+	})
+}
+
 // checkedLast is the largest size of a last batch that is checked whole at a clean start.
 const checkedLast = 32 << 10
 
@@ -244,7 +253,7 @@ func (s *Segment) checkIndexes() error {
 // timestamps tell the age of the segment.
 func (s *Segment) emptyBatchTimestamp() (timestamp, offset int64, err error) {
 	timestamp, offset = -1, s.base
-	err = s.withLog(func(r *reader) error {
+	err = s.withWholeLog(func(r *reader) error {
 		for at := int64(0); at < r.limit; {
 			b, err := r.header(at)
 			if err != nil {
@@ -401,7 +410,7 @@ func (s *Segment) rebuild() error {
 	if err != nil {
 		return err
 	}
-	err = s.withLog(func(r *reader) error {
+	err = s.withWholeLog(func(r *reader) error {
 		for at := int64(0); at < r.limit; {
 			b, err := r.header(at)
 			if err != nil {

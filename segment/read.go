@@ -165,6 +165,8 @@ type reader struct {
 	from     int64         // position of buf[0]
 	n        int
 
+	passage *Passage // follows the reads with pread; may be nil
+
 	legacy *[record.HeaderSize]byte // the header that header returns for an entry of format 0 or 1
 }
 
@@ -258,6 +260,7 @@ func (r *reader) bytes(position, n int64) ([]byte, error) {
 			r.buf = windows.Get().(*[window]byte)
 		}
 		r.from = position
+		_ = r.passage.Advance(position + want) // it does not sync
 		var err error
 		if r.n, err = r.f.log.ReadAt(r.buf[:want], position); int64(r.n) < want {
 			if err == nil || err == io.EOF {

@@ -92,8 +92,13 @@ func Recover(dir string, base int64, o Options, ro RecoverOptions, fn func(b rec
 		flushed = c.out.NextOffset
 	}
 	s.flushedTo.Store(flushed)
-	if _, err := s.openLocked(); err != nil {
+	f, err := s.openLocked()
+	if err != nil {
 		return nil, c.out, err
+	}
+	if s.o.Cache != nil { // the last verified pages may be dirty, and readers may want them
+		f.counted = c.cachedFrom
+		s.countWritten(f, c.out.Position)
 	}
 	return s, c.out, nil
 }
@@ -107,6 +112,8 @@ type recovery struct {
 	size int64 // of the file
 	w    *builder
 	out  Recovered
+
+	cachedFrom int64 // position from which the verified pages were not given back
 
 	short bool // the file ends inside a batch
 	// epochBefore is the leader epoch of the last batch below From, or MinEpoch if there is none.
@@ -212,6 +219,10 @@ func (c *recovery) walk(position, next int64) (int64, int64, error) {
 	indexed := position > 0
 	r := &reader{s: c.s, f: &files{log: c.log}, limit: c.size, block: true}
 	defer r.done()
+	if c.ro.DistrustIndex {
+		r.passage = c.s.o.Cache.NewPassage(c.log, position, false)
+		defer r.passage.Close()
+	}
 	first := true
 	c.epochBefore = c.ro.MinEpoch
 	for next < c.ro.From && position < c.size {
@@ -281,7 +292,14 @@ func (c *recovery) verify(position, next int64) (reason string, err error) {
 	c.out.Position, c.out.NextOffset = position, next
 	sc := scanner{log: c.log, position: position, size: c.size}
 	epoch := min(c.ro.MinEpoch, max(c.epochBefore, record.NoLeaderEpoch))
+	passage := c.s.o.Cache.NewPassage(c.log, position, true)
+	if passage != nil {
+		defer func() { c.cachedFrom = passage.leave() }()
+	}
 	for {
+		if err := passage.Advance(c.out.Position); err != nil {
+			return "", err
+		}
 		if redone, err := c.redo(epoch); err != nil {
 			return "", err
 		} else if redone != nil {

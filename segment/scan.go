@@ -141,7 +141,9 @@ func (sn *Scanner) Scan(s *Segment, offset int64, fn func(b record.Batch, positi
 		return err
 	}
 	sc := scanner{log: f.log, position: position, size: size, buf: sn.buf[:0], chunk: sn.Chunk}
+	counted := position
 	defer func() {
+		s.CountScanned(counted, sc.position+int64(len(sc.buf)-sc.from))
 		sn.raw = nil
 		if sn.buf = sc.buf[:0]; cap(sn.buf) > max(sn.Chunk, scanBuffer) {
 			sn.buf = nil
@@ -149,6 +151,10 @@ func (sn *Scanner) Scan(s *Segment, offset int64, fn func(b record.Batch, positi
 	}()
 	for {
 		at := sc.position
+		if at-counted >= scanStep {
+			s.CountScanned(counted, at)
+			counted = at
+		}
 		b, err := sc.next()
 		if err == io.EOF {
 			return nil

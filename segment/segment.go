@@ -57,6 +57,7 @@ type Segment struct {
 	syncedSize  atomic.Int64 // the pages below this position need no more writes
 	origin      atomic.Int64 // the number that Options.Cache has for position 0
 	sealed      atomic.Bool
+	retired     atomic.Bool           // see hasFileOf
 	open        atomic.Pointer[files] // nil while the files are closed
 	failure     atomic.Pointer[error] // the first error that made the segment fail
 	indexWarned atomic.Bool           // an index entry that does not match the log was reported

@@ -94,6 +94,11 @@ func (s *Segment) copyPrefix(f *files, size int64) (err error) {
 		}
 	}()
 	written, werr := s.Written()
+	// The pages of the window are counted already, and readers need them in the copy.
+	passage, window := s.o.Cache.NewPassage(h, 0, true), s.windowStart(size)
+	if passage != nil {
+		defer passage.drop(window)
+	}
 	buf := make([]byte, min(size, 1<<20))
 	for at := int64(0); at < size; at += int64(len(buf)) {
 		buf = buf[:min(int64(len(buf)), size-at)]
@@ -101,6 +106,10 @@ func (s *Segment) copyPrefix(f *files, size int64) (err error) {
 			return fmt.Errorf("copy %d bytes at %d: %w", len(buf), at, err)
 		}
 		if _, err := h.WriteAt(buf, at); err != nil {
+			return err
+		}
+		s.CountScanned(at, at+int64(len(buf)))
+		if err := passage.Advance(min(at+int64(len(buf)), window)); err != nil {
 			return err
 		}
 	}

@@ -118,7 +118,7 @@ func (f osFS) ownCopy(name string) (err error) {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(to, from)
+	err = copyUncached(to, from)
 	if err == nil {
 		err = os.Chtimes(tmp, info.ModTime(), info.ModTime())
 	}
@@ -137,4 +137,26 @@ func (f osFS) ownCopy(name string) (err error) {
 	}
 	// Otherwise a power cut could bring back the old file, without later appends.
 	return f.SyncDir(filepath.Dir(name))
+}
+
+// copyUncached copies a file. It leaves only a small one in the page cache.
+func copyUncached(to, from *os.File) error {
+	const step = 4 << 20
+	for at := int64(0); ; at += step {
+		n, err := io.CopyN(to, from, step)
+		if err == io.EOF && at == 0 {
+			return nil
+		} else if err != nil && err != io.EOF {
+			return err
+		}
+		if err := to.Sync(); err != nil {
+			return syncError(err)
+		}
+		for _, f := range []*os.File{from, to} {
+			DropPages(&osFile{fd: int(f.Fd())}, nil, at, step)
+		}
+		if n < step {
+			return nil
+		}
+	}
 }

@@ -42,6 +42,7 @@ type Ring struct {
 	files   atomic.Int32 // files that are open for direct writes
 	holders atomic.Int32 // files that have pieces
 	written atomic.Int64
+	taken   atomic.Int64
 
 	mu     sync.Mutex // also guards File.pieces and File.err
 	memory []byte     // nil while the ring is not in use
@@ -70,7 +71,14 @@ func NewRing(bytes int64, maxFiles int) *Ring {
 func (r *Ring) Fits(n int) bool { return n/block+2 <= r.blocks/4 }
 
 // Reach estimates how many bytes of one file the ring holds while all files append equally.
-func (r *Ring) Reach() int64 { return int64(r.blocks) * block / int64(max(1, r.holders.Load())) }
+func (r *Ring) Reach() int64 { return r.Size() / int64(max(1, r.holders.Load())) }
+
+// Size returns the number of bytes that the ring holds.
+func (r *Ring) Size() int64 { return int64(r.blocks) * block }
+
+// Taken returns the number of bytes that all pieces have taken so far. A piece is replaced when this
+// number has grown by Size.
+func (r *Ring) Taken() int64 { return r.taken.Load() }
 
 // Written returns the number of bytes that were written directly, without repeated blocks and zeros.
 func (r *Ring) Written() int64 { return r.written.Load() }
@@ -122,6 +130,7 @@ func (r *Ring) reserve(f *File, from, to int64) (*piece, []byte) {
 func (r *Ring) addLocked(f *File, from, to int64, blocks int) *piece {
 	first := (r.oldest + r.used) % r.blocks
 	r.used += blocks
+	r.taken.Add(int64(blocks) * block)
 	p := &r.pieces[first]
 	p.file, p.from, p.to, p.first, p.blocks = f, from, to, int32(first), int32(blocks)
 	return p

@@ -1,0 +1,109 @@
+package segment
+
+import (
+	"math"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// Each round stands for a second of a slow log and of a stream that turns the buffers over meanwhile.
+// The reader of the slow log is one round behind, which is a small part of the buffers.
+func TestAReaderBesideAStreamIsServedFromMemory(t *testing.T) {
+	for _, streamed := range []int64{0, 5 * mib} {
+		c := NewCache(CacheOptions{Bytes: 64 * mib, BufferBytes: 4 * mib})
+		slow, fast := newStream(t, worlds(t)[0], c, true), newStream(t, worlds(t)[0], c, true)
+		fromDisk := 0
+		for round := range int64(12) {
+			slow.grow(4 * largeBatch)
+			fast.grow(streamed)
+			slice, err := slow.Slice(4*round, math.MaxInt64, mib, true, false)
+			if slice.Release(); err == ErrCold {
+				fromDisk++
+				slow.read(4*round, mib)
+			} else if err != nil {
+				t.Fatal(err)
+			}
+			c.Tick(1000 * round)
+		}
+		slow.add(largeBatch, true)
+		// The first direct write removes the page before it from the page cache.
+		if fromDisk > 1 || slow.Waiting() != (streamed == 0) {
+			t.Errorf("beside %d bytes a round: %d reads from the disk; direct writes: %v", streamed, fromDisk, slow.Waiting())
+		}
+	}
+}
+
+// A scrubber, a backup or a consumer reads a little of many logs, and does not come back.
+func TestReadAheadStaysInTheBudget(t *testing.T) {
+	c := smallCache()
+	var logs []*stream
+	for range 8 {
+		s := newStream(t, worlds(t)[0], c, false)
+		s.o.Cache.SetFollower(true)
+		s.grow(6 * mib)
+		logs = append(logs, s)
+	}
+	c.Tick(1000)
+	cached := func() (n int64) {
+		for _, s := range logs {
+			n += s.cached(2*mib, 4*mib)
+		}
+		return n
+	}
+	for _, s := range logs {
+		vfs.DropPages(s.open.Load().log, s.open.Load().mapping, 0, s.Size())
+		// Only the read-ahead of the segment is measured, not that of the kernel.
+		if err := unix.Fadvise(s.open.Load().log.Fd(), 0, 0, unix.FADV_RANDOM); err != nil {
+			t.Fatal(err)
+		}
+		s.read(0, 2*mib-largeBatch)
+	}
+	before := c.Stats().Pages
+	if n := cached(); n > 2*mib || n > before {
+		t.Errorf("%d bytes were read ahead, and %d are counted in all", n, before)
+	}
+	if c.Tick(1000 + readerMemory); cached() > 0 || c.Stats().Pages > before-2*mib {
+		t.Errorf("%d bytes stay for readers that have gone; %d are counted, %d before", cached(), c.Stats().Pages, before)
+	}
+}
+
+func TestAScanIsCountedAndLeavesTheWindow(t *testing.T) {
+	c := smallCache()
+	s := newStream(t, worlds(t)[0], c, false)
+	s.grow(40 * mib)
+	c.Tick(1000)
+	before := c.Stats()
+	if err := s.Scan(0, func(record.Batch, int64) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+	window, after := s.Size()-6*mib, c.Stats()
+	if n := s.cached(0, 28*mib); n > 0 || s.kept(window, s.Size()) < 6*mib {
+		t.Errorf("%d old bytes stay in the page cache, and %d of the window", n, s.kept(window, s.Size()))
+	}
+	if after.Pages < before.Pages+mib || after.Dropped < before.Dropped+28*mib {
+		t.Errorf("before the scan %+v, and after it %+v", before, after)
+	}
+}
+
+// Compaction has given the name of a retired file to a new one.
+func TestADeletionForgetsOnlyThePagesOfItsFile(t *testing.T) {
+	c := smallCache()
+	old := newStream(t, worlds(t)[1], c, false)
+	old.grow(2 * mib)
+	if err := old.Retire(".deleted"); err != nil {
+		t.Fatal(err)
+	}
+	next, err := Create(old.dir, 0, old.o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer next.Close(false)
+	next.countRead(0, mib)
+	if err := old.Delete(); err != nil || c.Stats().Pages != mib {
+		t.Errorf("%d bytes are counted: %v", c.Stats().Pages, err)
+	}
+}
