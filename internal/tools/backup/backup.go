@@ -11,8 +11,8 @@
 // Save works in passes. Each pass takes a cut, which is the end offset of every partition, and
 // copies up to it. The first pass copies nearly everything. The backup is the last cut, so its
 // moment is close to the end of the call. A cut first waits until the high watermarks cover all
-// records that the leaders had at its moment, and looks for lost records (loss.go). It then reads the
-// end offsets in this order:
+// records that the leaders had at its moment, and looks for lost records (loss.go). It then reads
+// the end offsets in this order:
 //
 //  1. __transaction_state, as it was at one instant (order.go). The transactions that are decided
 //     here count as committed, and all their records lie below the later ends. Restore aborts all
@@ -357,7 +357,8 @@ func (s *saver) dropDamaged(p *partition) {
 	}
 }
 
-// gapOf describes the records of a partition that its copy p lacks. It returns "" if there are none.
+// gapOf describes the records of a partition that its copy p lacks. It returns "" if there are
+// none.
 func (s *saver) gapOf(r *replica, p *partition) string {
 	switch {
 	case r.failure != nil && p.Lost != "":

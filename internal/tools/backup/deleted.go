@@ -67,8 +67,8 @@ func (s *saver) keepDeleted(moment time.Time) (kept []*deletedTopic) {
 	return kept
 }
 
-// reviveDeleted adds the deleted topics to the image and to the partitions of a manifest, which must
-// not be written afterwards.
+// reviveDeleted adds the deleted topics to the image and to the partitions of a manifest, which
+// must not be written afterwards.
 func (m *manifest) reviveDeleted() (err error) {
 	nodes, _ := nodesOf(m.image)
 	brokers := slices.DeleteFunc(slices.Clone(nodes), func(id int32) bool { return m.image.Broker(id) == nil })

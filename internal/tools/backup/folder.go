@@ -255,7 +255,8 @@ func (f *folder) checkSize(p *partition, one *file) error {
 	return err
 }
 
-// dropDamaged removes the files that are missing or too short from a copy, and returns their errors.
+// dropDamaged removes the files that are missing or too short from a copy, and returns their
+// errors.
 func (f *folder) dropDamaged(p *partition) (dropped []error) {
 	p.Files = slices.DeleteFunc(slices.Clone(p.Files), func(one file) bool {
 		err := f.checkSize(p, &one)

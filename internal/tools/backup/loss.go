@@ -158,8 +158,8 @@ func (s *saver) lose(r *replica, c *partition, what string) {
 	}
 }
 
-// checkMetadata sets rolledBack. It returns an error if the older metadata lacks parts of the earlier
-// backup. Nobody has deleted those.
+// checkMetadata sets rolledBack. It returns an error if the older metadata lacks parts of the
+// earlier backup. Nobody has deleted those.
 func (s *saver) checkMetadata() error {
 	was, im := s.previous.image, s.source.image
 	s.rolledBack = was != nil && diverges(was, s.previous.MetadataIndex, im, s.source.index)
@@ -188,8 +188,8 @@ func (s *saver) checkMetadata() error {
 		"the cluster has returned to older metadata and lacks %s; the earlier backup in %s is unchanged", what, s.folder.path)
 }
 
-// diverges reports whether an image cannot follow an earlier one. The epoch of a broker is the index
-// of its registration, so the earlier image must have each registration up to its own index.
+// diverges reports whether an image cannot follow an earlier one. The epoch of a broker is the
+// index of its registration, so the earlier image must have each registration up to its own index.
 func diverges(was *meta.Image, wasIndex int64, im *meta.Image, index int64) (back bool) {
 	was.EachBroker(func(b *meta.Broker) bool {
 		wasIndex = max(wasIndex, b.Epoch) // the manifest of an earlier release has no index

@@ -13,8 +13,8 @@ import (
 )
 
 // The copy of a partition may end before the offset of a group, for example if the partition had no
-// leader. The group would then skip new records. So a restore appends a record with a lower offset to
-// the log of the coordinator.
+// leader. The group would then skip new records. So a restore appends a record with a lower offset
+// to the log of the coordinator.
 
 // Lowered describes an offset of a group that a restore has set to the end of its partition.
 type Lowered struct {

@@ -27,8 +27,8 @@ import (
 // apply to topics without their own, and those in startSettings.
 type nodeSettings map[int32]map[string]string
 
-// startSettings are the broker settings without a topic setting that delay the removal of records or
-// offsets. Each func reports whether a value keeps more than another one.
+// startSettings are the broker settings without a topic setting that delay the removal of records
+// or offsets. Each func reports whether a value keeps more than another one.
 var startSettings = map[string]func(value, other string) bool{
 	"log.cleaner.enable":                  func(value, other string) bool { return value == "false" && other != "false" },
 	"log.cleaner.threads":                 func(value, other string) bool { return value == "0" && other != "0" },
@@ -109,8 +109,8 @@ func valuesInForce(described map[string]string) map[string]string {
 	return values
 }
 
-// merged returns one value for each name. Where the nodes differ, it is the value that keeps the most
-// records, or else that of the first node.
+// merged returns one value for each name. Where the nodes differ, it is the value that keeps the
+// most records, or else that of the first node.
 func (n nodeSettings) merged() map[string]string {
 	all := map[string]string{}
 	for _, id := range slices.Sorted(maps.Keys(n)) {

@@ -75,8 +75,8 @@ func newShape(m *manifest, alone bool) *shape {
 // revision rises when a release restores other data from the same backup.
 const revision = 2
 
-// random returns the same random numbers for the same purpose in the restore of each node. Nodes with
-// other data get other ids, so they do not form a cluster.
+// random returns the same random numbers for the same purpose in the restore of each node. Nodes
+// with other data get other ids, so they do not form a cluster.
 func (s *shape) random(purpose string) func() uint64 {
 	return rand.NewChaCha8(sha256.Sum256(fmt.Append(nil, s.backup.sum, s.nodes, revision, s.keepAll, purpose))).Uint64
 }

@@ -206,8 +206,8 @@ func exchange(ctx context.Context, conn net.Conn, ask func() error) error {
 	return err
 }
 
-// pauseTransactions asks the brokers to end no transaction for a time. 0 ends the pause. A broker of
-// an earlier release does not pause, and closes the connection.
+// pauseTransactions asks the brokers to end no transaction for a time. 0 ends the pause. A broker
+// of an earlier release does not pause, and closes the connection.
 func (s *source) pauseTransactions(ctx context.Context, d time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, min(s.timeout, export.MaxPause))
 	defer cancel()

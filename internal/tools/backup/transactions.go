@@ -91,8 +91,8 @@ type window struct {
 	older   bool   // one of the decisions belongs to the older protocol
 }
 
-// unordered reports whether a restore may commit a transaction of the window without an earlier one.
-// It commits that of the older protocol if the backup has its marker.
+// unordered reports whether a restore may commit a transaction of the window without an earlier
+// one. It commits that of the older protocol if the backup has its marker.
 func (w *window) unordered() bool { return w.older && w.several }
 
 func (w *window) add(id string, v *schema.TransactionLogValue) {
