@@ -79,9 +79,18 @@ func TestABackupNamesRecordsAboveTheHighWatermark(t *testing.T) {
 	if code, out, _ := command(t, "", "backup", "verify", dir); code != 3 {
 		t.Errorf("verify: exit code %d\n%s", code, out)
 	}
+	mirror := []string{"log", "mirror", "--data-dir", t.TempDir(), "-b", c.at.Clients[0], "--exit", "--topic", "t"}
+	wait.ForNoError(t, "a mirror with a gap", func() error {
+		code, out, said := command(t, "", append(mirror, "--timeout", "1s")...)
+		if code == 0 {
+			t.Fatalf("log mirror exits with 0\n%s%s", out, said)
+		}
+		return errorUnless(code == 3 && strings.Contains(said, "t-0 from offset 1 on"), "exit code %d\n%s", code, said)
+	})
 	wantValues(t, startRestored(t, dir, "not complete").Kafka, "t", "a")
-	// The command waits for the follower.
+	// The commands wait for the follower.
 	c.nodes[1].launch()
+	mustSay(t, append(mirror, "--timeout", wait.Limit.String()), "copied 2 records")
 	mustSay(t, []string{"backup", dir, "-b", c.at.Clients[0], "--timeout", wait.Limit.String()})
 	wantValues(t, startRestored(t, dir).Kafka, "t", "a b c")
 }
@@ -159,7 +168,7 @@ func wantSetting(t *testing.T, b *broker, resource, name, want string) {
 	}
 }
 
-func TestARestoreHasTheRetentionOfTheOldFiles(t *testing.T) {
+func TestACopyHasTheRetentionOfTheOldFiles(t *testing.T) {
 	t.Parallel()
 	b, dir := start(t, t.TempDir(), 0, "log.retention.ms=-1", "offsets.retention.minutes=99999", "millrace.admin.listener=off"), t.TempDir()
 	mustSay(t, []string{"topic", "create", "t", "-b", b.Kafka})
@@ -167,6 +176,9 @@ func TestARestoreHasTheRetentionOfTheOldFiles(t *testing.T) {
 	r := startRestored(t, dir)
 	wantSetting(t, r, "topic/t", "retention.ms", "-1")
 	wantSetting(t, r, "broker/1", "offsets.retention.minutes", "99999")
+	copied := t.TempDir()
+	mustSay(t, []string{"log", "mirror", "--data-dir", copied, "-b", b.Kafka, "--exit"})
+	wantSetting(t, start(t, copied, 0, "millrace.admin.listener=off"), "topic/t", "retention.ms", "-1")
 }
 
 // The first release with backups has made the backup, and runs the broker.

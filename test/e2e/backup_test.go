@@ -165,6 +165,9 @@ func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 	if said := run(6, "her password", "backup", dir, "-b", c.at.Clients[1], "--tls-ca", ca, "--sasl-user", "alice", "--sasl-password-file", "/dev/stdin"); !strings.Contains(said, "only a super user") {
 		t.Errorf("a backup by alice: %s", said)
 	}
+	if said := run(6, "her password", "log", "mirror", "--exit", "--data-dir", filepath.Join(root, "mirror"), "-b", c.at.Clients[1], "--tls-ca", ca, "--sasl-user", "alice", "--sasl-password-file", "/dev/stdin"); !strings.Contains(said, "may lack topics") {
+		t.Errorf("a mirror by alice: %s", said)
+	}
 	goOn()
 	if said := run(0, "", append([]string{"backup", dir}, asAdmin...)...); !strings.Contains(said, "lacks     the key of the certificate authority") {
 		t.Errorf("a backup without --authority: %s", said)

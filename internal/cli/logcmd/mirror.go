@@ -3,11 +3,13 @@
 package logcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,6 +27,9 @@ func newMirror() *cobra.Command {
 settings and the committed offsets of groups. It runs until Ctrl-C, or with --exit until it has copied everything that existed
 at its start. After an interruption the next call continues at the end of the copy. If the source has compacted a partition
 beyond that end, the partition may be copied anew. The old copy stays until the new one is complete.
+
+With --exit the command exits with 3 if a leader has records that stay above its high watermark for --timeout, and with 6 if
+ACLs may hide topics from the user. --topic limits the copy to topics that the user sees.
 
 To move a cluster, mirror it while it runs. Then stop its clients, mirror once more with --exit, start the new server with
 millrace server --data-dir DIR, and connect the clients to it. After a server has run in the directory, it cannot follow the
@@ -54,22 +59,44 @@ old cluster any more.`,
 		if err != nil {
 			return err
 		}
+		var hidden error
+		if len(*chosen) == 0 {
+			if hidden = client.NoVerdict("the copy may lack topics", cl.HiddenTopics(c.Context())); hidden != nil && !*exit {
+				note(cli.Explain(hidden).Message)
+			}
+		}
 		stop := showMirror(m)
 		err = m.Run(c.Context(), *exit)
 		stop()
+		var interrupted error
 		var unknown migrate.UnknownTopicError
 		switch {
 		case errors.Is(err, context.Canceled):
-			err = nil // Ctrl-C is the normal end
+			interrupted, err = err, nil // without --exit, Ctrl-C is the normal end
 		case errors.As(err, &unknown):
 			err = cl.NoSuchTopic(c.Context(), string(unknown))
 		}
 		if err = errors.Join(err, m.Close()); err != nil {
 			return err
 		}
-		return printMirror(m.Result(), *output)
+		result := m.Result()
+		if err := printMirror(result, *output); err != nil || !*exit {
+			return err
+		}
+		return cmp.Or(interrupted, unreadable(result), hidden)
 	}
 	return c
+}
+
+// unreadable returns a failure if a mirror lacks records that may be acknowledged.
+func unreadable(r *migrate.MirrorResult) error {
+	list := slices.DeleteFunc(slices.Clone(r.Partitions), func(p migrate.MirroredPartition) bool { return p.Unreadable == 0 })
+	if len(list) == 0 {
+		return nil
+	}
+	return cli.NewFailure(cli.ExitUnhealthy, "incomplete",
+		fmt.Sprintf("the copy lacks records above the high watermark in %s, first in %s-%d from offset %d on", cli.Counted(len(list), "partition"), list[0].Topic, list[0].Partition, list[0].End),
+		"producers with acks=1 may have written them while too few replicas were in sync; start the missing brokers, and call the command again")
 }
 
 // showMirror prints the progress of a mirror until stop.

@@ -56,21 +56,26 @@ type Mirror struct {
 
 // copied is the copy of one partition. During a round it belongs to the goroutine of its leader.
 type copied struct {
-	topic  *meta.Topic
-	number int32
-	log    *engine.Log
-	config engine.Config
-	leader int32
-	epoch  int32 // leader epoch in our metadata, above all epochs in the log
+	topic       *meta.Topic
+	number      int32
+	log         *engine.Log
+	config      engine.Config
+	leader      int32
+	epoch       int32 // leader epoch in our metadata, above all epochs in the log
+	sourceEpoch int32 // leader epoch in the source
 
 	// start and end: last known start and end offset of the source; end is -1 before the first
 	// response
 	start, end int64
 	goal       int64 // end offset of the source in the first response
-	behind     int64 // part of Mirror.behind for this partition
-	holes      bool  // the log accepts gaps between offsets
-	dirty      int64 // bytes since the last flush
-	counted    int64 // records below this offset are copied again and do not count as progress
+	// written is the end of the leader's log at the start of a run that is to end. Records above the
+	// high watermark may be acknowledged, so the run waits for them until waitUntil.
+	written   int64
+	waitUntil time.Time
+	behind    int64 // part of Mirror.behind for this partition
+	holes     bool  // the log accepts gaps between offsets
+	dirty     int64 // bytes since the last flush
+	counted   int64 // records below this offset are copied again and do not count as progress
 
 	deleteRetentionMs int64 // of the topic in the source
 	// currentAt is the last time at which the copy is known to have had no record that the source
@@ -80,7 +85,10 @@ type copied struct {
 }
 
 // done reports whether everything was copied that existed at the first response.
-func (p *copied) done() bool { return p.end >= 0 && p.log.LogEnd() >= p.goal }
+func (p *copied) done() bool {
+	end := p.log.LogEnd()
+	return p.end >= 0 && end >= p.goal && (end >= p.written || end >= p.end && time.Now().After(p.waitUntil))
+}
 
 func (p *copied) String() string { return fmt.Sprintf("%s-%d", p.topic.Name, p.number) }
 
@@ -158,10 +166,12 @@ func (m *Mirror) Run(ctx context.Context, exit bool) error {
 			if err := m.adopt(there); err != nil {
 				return err
 			}
+			if err = m.leaderless(); exit && err == nil {
+				err = m.readLogEnds(ctx)
+			}
 			if exit && m.reached() {
 				return nil
 			}
-			err = m.leaderless()
 		}
 		switch {
 		case err == nil:
@@ -195,7 +205,7 @@ func (m *Mirror) leaderless() error {
 // reached reports whether everything was copied that existed at the start.
 func (m *Mirror) reached() bool {
 	for _, p := range m.copies {
-		if !p.done() {
+		if !p.done() || p.waitUntil.IsZero() {
 			return false
 		}
 	}
@@ -300,7 +310,8 @@ func (m *Mirror) adopt(there *origin) error {
 	return m.updateGroups(there.groups)
 }
 
-// readSettings reads the settings that were set on the chosen topics themselves.
+// readSettings reads the settings that were set on the chosen topics themselves, and the defaults
+// that keep more records than ours.
 func (m *Mirror) readSettings(ctx context.Context, there *origin) error {
 	all := map[string]map[string]string{}
 	there.settings, there.deleteRetentionMs = all, map[string]int64{}
@@ -311,6 +322,10 @@ func (m *Mirror) readSettings(ctx context.Context, there *origin) error {
 	if err != nil {
 		return err
 	}
+	ours := map[string]string{}
+	for _, e := range m.cfg.DescribeTopic(nil) {
+		ours[e.Name] = e.Value
+	}
 	for _, t := range answer {
 		if t.Err != nil {
 			return fmt.Errorf("settings of %s: %w", t.Name, t.Err)
@@ -320,7 +335,8 @@ func (m *Mirror) readSettings(ctx context.Context, there *origin) error {
 				// Without a number the mirror expects that tombstones are removed at once.
 				there.deleteRetentionMs[t.Name], _ = strconv.ParseInt(c.MaybeValue(), 10, 64)
 			}
-			if c.Source != kmsg.ConfigSourceDynamicTopicConfig {
+			// Without the default of the source's brokers, the copy might remove records that they keep.
+			if own, known := ours[c.Key]; c.Source != kmsg.ConfigSourceDynamicTopicConfig && (!known || c.Value == nil || KeepingMost(c.Key, own, *c.Value) == own) {
 				continue
 			}
 			if _, err := m.cfg.TopicConfig(map[string]string{c.Key: c.MaybeValue()}); err != nil {
@@ -371,6 +387,7 @@ func (m *Mirror) topic(t kadm.TopicDetail, settings map[string]string, deleteRet
 			p.currentAt, p.compared = time.Time{}, false // each replica compacts by itself
 		}
 		p.topic, p.leader, p.epoch = here, detail.Leader, here.Partitions[detail.Partition].LeaderEpoch
+		p.sourceEpoch = detail.LeaderEpoch
 		if err := WhenReady(p.log, p.log.Ready); err != nil {
 			return fmt.Errorf("%s: %w", p, err)
 		}
@@ -447,6 +464,9 @@ type (
 		Start     int64  `json:"start_offset"`
 		End       int64  `json:"end_offset"`
 		Behind    int64  `json:"behind"`
+		// Unreadable counts the offsets that the leader had at the start of a run with an end, and that
+		// have stayed above the high watermark.
+		Unreadable int64 `json:"unreadable"`
 	}
 	// MirrorResult has the schema millrace.log.mirror/v1.
 	MirrorResult struct {
@@ -463,7 +483,7 @@ type (
 func (m *Mirror) Result() *MirrorResult {
 	r := &MirrorResult{"millrace.log.mirror/v1", m.store.dir.Path(), m.records.Load(), m.bytes.Load(), m.behind.Load(), []MirroredPartition{}}
 	for _, p := range m.copies {
-		r.Partitions = append(r.Partitions, MirroredPartition{p.topic.Name, p.number, p.log.LogStart(), p.log.LogEnd(), p.behind})
+		r.Partitions = append(r.Partitions, MirroredPartition{p.topic.Name, p.number, p.log.LogStart(), p.log.LogEnd(), p.behind, max(p.written-max(p.end, p.log.LogEnd()), 0)})
 	}
 	slices.SortFunc(r.Partitions, func(a, b MirroredPartition) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))

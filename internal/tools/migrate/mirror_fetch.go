@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -44,6 +46,36 @@ func (m *Mirror) follow(ctx context.Context, leader int32, list []*copied, more 
 		}
 	}
 	return nil
+}
+
+// readLogEnds sets the field written of the partitions that do not have it yet. The end of the
+// present leader epoch is that of the log.
+func (m *Mirror) readLogEnds(ctx context.Context) error {
+	request := kadm.OffsetForLeaderEpochRequest{}
+	for _, p := range m.copies {
+		switch {
+		case !p.waitUntil.IsZero():
+		case meta.Internal(p.topic.Name): // a coordinator answers only for records below the high watermark
+			p.waitUntil = time.Now()
+		default:
+			request.Add(p.topic.Name, p.number, p.sourceEpoch)
+		}
+	}
+	if len(request) == 0 {
+		return nil
+	}
+	answers, err := m.source.OffsetForLeaderEpoch(ctx, request)
+	for topic, partitions := range request {
+		for number := range partitions {
+			p := m.copies[fmt.Sprintf("%s-%d", topic, number)]
+			if a, ok := answers[topic][number]; ok && a.Err == nil {
+				p.written, p.waitUntil = a.EndOffset, time.Now().Add(m.options.Timeout)
+			} else if err == nil {
+				err = fmt.Errorf("the end of the log of %s: %w", p, cmp.Or[error](a.Err, kerr.UnknownTopicOrPartition))
+			}
+		}
+	}
+	return err
 }
 
 // pause limits the rate of requests to a cluster that is not ready.
