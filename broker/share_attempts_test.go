@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/deadletter"
 	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
@@ -263,20 +265,23 @@ func TestACleanStopEndsNoAttempt(t *testing.T) {
 func TestAPlannedMoveEndsNoAttempt(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
+	var disks [3]*faultyFS
 	for i := range c.more {
-		c.more[i] = fewShards
+		disks[i] = &faultyFS{FS: vfs.OS, word: "__cluster_metadata"}
+		c.more[i], c.fs[i] = fewShards, disks[i]
 	}
 	c.start(0, 1, 2)
 	n := c.nodes[c.leader()]
+	first, second, third := n.id%3+1, n.id, (n.id+1)%3+1
 	untilImage(t, n, "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 && im.Level() >= meta.GroupLevel })
 	ask[kmsg.Response](dial(t, n), findRequest(4, 0, "g"))
 	create := newTopicRequest("jobs", -1, -1)
-	create.Topics[0].ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2}}}
-	mustCreateCopies(t, c.nodes[0], create)
+	create.Topics[0].ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{first, second}}}
+	mustCreateCopies(t, c.nodes[first-1], create)
 	setShareGroup(t, n, "share.delivery.count.limit", "2")
 	setShareStart(t, c.nodes[n.image().TopicByName(meta.OffsetsTopic).Partition(0).Leader-1], "jobs", 0)
-	id := c.nodes[0].image().TopicByName("jobs").ID
-	addBatch(t, c.nodes[0], "jobs", "x")
+	id := n.image().TopicByName("jobs").ID
+	addBatch(t, c.nodes[first-1], "jobs", "x")
 	workerAt := func(node int32) *worker {
 		n := c.nodes[node-1]
 		untilImage(t, n, "the next leader", func(im *meta.Image) bool {
@@ -288,18 +293,26 @@ func TestAPlannedMoveEndsNoAttempt(t *testing.T) {
 		mustSucceed(t, n, &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 60_000, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "jobs",
 			Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: replicas}}}}})
 	}
-	w := workerAt(1)
+	w := workerAt(first)
 	w.gets("x/1", 1)
 	w.gets("x/2", 1, acking(0, 0, share.AckRelease))
 
-	move(2, 1)
+	// The last leader learns of the election only when the worker waits at the next one.
+	move(second, first)
+	gate := make(chan struct{})
+	open := sync.OnceFunc(func() { close(gate) })
+	defer open()
+	disks[first-1].gate.Store(&gate)
 	mustSucceed(t, n, &kmsg.ElectLeadersRequest{Version: 2, TimeoutMillis: 60_000, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "jobs", Partitions: []int32{0}}}})
-	workerAt(2).gets("x/2", 1)
+	w = workerAt(second)
+	waiting := w.waits(n, w.next(1))
+	open()
+	w.expect(waiting, "x/2")
 
-	move(3, 1) // the leader loses its replica
-	workerAt(3).gets("x/2", 1)
+	move(third, first) // the leader loses its replica
+	workerAt(third).gets("x/2", 1)
 
-	stopNode(t, c.nodes[2])
-	c.nodes[2] = nil
-	workerAt(1).gets("x/2", 1)
+	stopNode(t, c.nodes[third-1])
+	c.nodes[third-1] = nil
+	workerAt(first).gets("x/2", 1)
 }
