@@ -420,6 +420,9 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return name, err
 	}
+	if unlink != nil && l.postponeRemoval() {
+		return name, nil
+	}
 	// The folder must not return after a power failure, when its slot no longer names the topic.
 	if err := l.dir.fs.SyncDir(l.dir.o.Path); err != nil {
 		return name, err

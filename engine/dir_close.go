@@ -12,6 +12,7 @@ func (d *Dir) Close(clean bool) error {
 	if clean && d.Err() == nil {
 		d.finishReplay()
 		d.syncUnrecovered()
+		_ = d.finishRemovals() // an error takes the directory offline, unless its disk is full
 	}
 	if d.closed.Swap(true) {
 		return nil

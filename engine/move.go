@@ -272,7 +272,7 @@ func (m *Move) register(next *Log) error {
 	if err != nil {
 		return err
 	}
-	if err := to.dropRecord(l.folder); err != nil {
+	if err := errors.Join(to.dropRecord(l.folder), to.finishRemovals()); err != nil {
 		return err
 	}
 	r := l.recordCopy()

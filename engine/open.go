@@ -282,6 +282,9 @@ func (l *Log) writeMetadata() error {
 
 // create makes the folder and the first segment. They are durable after the first flush.
 func (l *Log) create() (*opened, error) {
+	if err := l.dir.finishRemovals(); err != nil {
+		return nil, err
+	}
 	if err := l.dir.journal.voidOwed(l.folder); err != nil {
 		return nil, err
 	}

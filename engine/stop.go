@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/wire"
@@ -14,6 +15,7 @@ const (
 	stopAllowance = 64 << 20 // bytes that are still freed or read
 	// stopFileCost is the part of the allowance that a file, a folder or a log takes beside its bytes.
 	stopFileCost = 128 << 10
+	stopSyncCost = 1 << 20 // the same for the syncs of one removed log
 )
 
 // errStopping ends long work that a stop has left to the next start. A client that has waited for
@@ -24,6 +26,10 @@ var errStopping = fmt.Errorf("%w: the broker is stopping (%w)", ErrClosed, wire.
 type stopState struct {
 	begun atomic.Bool
 	spent atomic.Int64 // part of stopAllowance
+
+	mu sync.Mutex // held during the syncs of finishRemovals
+	// removed has the slots of logs whose folders were renamed for their deletion, but not durably.
+	removed []int32
 }
 
 // BeginStop makes long jobs end soon. The owner calls it before it waits for the jobs and calls
@@ -69,4 +75,41 @@ func (d *Dir) syncUnrecovered() {
 		d.o.Log.Info("the next start continues the recovery", "path", d.o.Path, "partitions", left)
 		_ = d.SyncTail() // an error takes the directory offline
 	}
+}
+
+// postponeRemoval reports whether finishRemovals completes the removal of a log whose folder was just
+// renamed. So a stop needs two syncs for all partitions of a deleted topic, and not two for each.
+// The caller holds tableMu.
+func (l *Log) postponeRemoval() bool {
+	d := l.dir
+	if l.slot < 0 || d.mayContinue(stopSyncCost) || d.forgetCleaned(l.folder) != nil {
+		return false
+	}
+	d.stop.mu.Lock()
+	defer d.stop.mu.Unlock()
+	d.stop.removed = append(d.stop.removed, l.slot)
+	l.slot, l.record = -1, l.newRecord()
+	return true
+}
+
+// finishRemovals frees the slots of postponed removals, in the order of Log.moveAside. It is called
+// before a log gets a folder, because the old marks must not apply to a new topic with the same name.
+// The next start finds the folders.
+func (d *Dir) finishRemovals() error {
+	d.stop.mu.Lock()
+	defer d.stop.mu.Unlock()
+	if len(d.stop.removed) == 0 {
+		return nil
+	}
+	err := d.fs.SyncDir(d.o.Path)
+	for ; err == nil && len(d.stop.removed) > 0; d.stop.removed = d.stop.removed[1:] {
+		err = d.table.release(d.stop.removed[0])
+	}
+	if err == nil {
+		err = d.table.sync()
+	}
+	if err != nil {
+		return d.failUnlessFull(err)
+	}
+	return nil
 }

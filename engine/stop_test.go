@@ -273,3 +273,58 @@ func TestAStopEndsTheCheckOfTransactions(t *testing.T) {
 	must(t, w.ready(l))
 	w.wantAborted(l, 0, l.LogEnd(), AbortedTxn{7, 1})
 }
+
+func TestAStopSyncsRemovedLogsTogether(t *testing.T) {
+	const logs = 100
+	for _, createAgain := range []bool{false, true} {
+		w := memWorld(t).openPaced(func() {})
+		var all []*Log
+		for p := range int32(logs) {
+			l := w.d.Log("t", testID, p, Config{})
+			w.mustAppend(l, batch(5, 10, w.now), 1)
+			w.flush(l)
+			all = append(all, l)
+		}
+		w.d.BeginStop()
+		w.d.mayContinue(stopAllowance)
+		syncs := 0
+		w.mem().SetHook(func(op, _ string) error {
+			if strings.Contains(strings.ToLower(op), "sync") {
+				syncs++
+			}
+			return nil
+		})
+		for _, l := range all {
+			must(t, l.Remove())
+		}
+		want := int64(0)
+		if createAgain { // with the same ID, as for a replica that is assigned to the broker again
+			l := w.d.Log("t", testID, logs-1, Config{})
+			w.mustAppend(l, batch(1, 10, w.now), 1)
+			want = w.flush(l)
+			w.fs, w.boot = w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0), "boot-2"
+		} else {
+			w.stop()
+		}
+		if syncs == 0 || syncs > logs/4 {
+			t.Errorf("%d syncs for %d logs", syncs, logs)
+		}
+		w.openPaced(func() {})
+		if n := len(w.d.mu.records); n > int(want) {
+			t.Errorf("the table has %d logs", n)
+		}
+		l := w.d.Log("t", testID, logs-1, Config{})
+		if err := w.ready(l); err != nil || l.LogEnd() != want {
+			t.Errorf("the log ends at %d, not %d: %v", l.LogEnd(), want, err)
+		}
+		must(t, w.d.Tick(w.now))
+		w.pump()
+		entries, _ := w.fs.ReadDir(w.path)
+		for _, e := range entries {
+			if strings.HasSuffix(e.Name(), deleteFolderSuffix) {
+				t.Fatalf("%s is left", e.Name())
+			}
+		}
+		w.stop()
+	}
+}
