@@ -108,14 +108,32 @@ func cpu(t *testing.T, pid int) time.Duration {
 	return time.Duration(user+system) * 10 * time.Millisecond
 }
 
+// exactCPU returns the processor time of the present threads of a process, as the scheduler counts it.
+func exactCPU(t *testing.T, pid int) (sum time.Duration) {
+	t.Helper()
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // the pattern is valid
+	for _, name := range threads {
+		var ran time.Duration
+		data, err := os.ReadFile(name)
+		if err == nil {
+			_, err = fmt.Sscan(string(data), &ran)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		sum += ran
+	}
+	return sum
+}
+
 func figureIdle(t *testing.T) {
 	b := start(t, t.TempDir(), 0)
 	firstProduce(t, b, "idle")
-	<-time.After(12 * time.Second) // the recorder watches for pauses during 10 s after a request
-	began := cpu(t, b.pid())
-	<-time.After(20 * time.Second)
-	t.Logf("idle: RssAnon %d kB, RssFile %d kB, CPU %.2f %% of a core over 20 s", status(t, b.pid(), "RssAnon"), status(t, b.pid(), "RssFile"),
-		100*(cpu(t, b.pid())-began).Seconds()/20)
+	awaitRest(t, b)
+	began, woken := exactCPU(t, b.pid()), wakeUps(t, b.pid())
+	<-time.After(30 * time.Second)
+	t.Logf("idle: RssAnon %d kB, RssFile %d kB, CPU %.3f %% of a core over 30 s, %.1f wake-ups a second", status(t, b.pid(), "RssAnon"),
+		status(t, b.pid(), "RssFile"), 100*(exactCPU(t, b.pid())-began).Seconds()/30, float64(wakeUps(t, b.pid())-woken)/30)
 }
 
 func figurePartitions(t *testing.T) {
