@@ -54,7 +54,8 @@ func (c *operated) arguments(line string) []string {
 	return append(strings.Fields(line), "-b", c.at.Clients[0])
 }
 
-// attempt runs a command, and returns an error unless it has the exit code and prints all the texts.
+// attempt runs a command, and returns an error unless it has the exit code and prints all the
+// texts.
 func (c *operated) attempt(code int, line string, texts ...string) (output string, err error) {
 	begin := time.Now()
 	got, out, said := command(c.t, "", c.arguments(line)...)
@@ -128,8 +129,8 @@ func (c *operated) topic(name string, partitions int32, nodes string, mebibytes 
 // twoReplicas are settings with which the internal topics can be created on two nodes.
 var twoReplicas = []string{"offsets.topic.replication.factor=2", "transaction.state.log.replication.factor=2", "share.coordinator.state.topic.replication.factor=2"}
 
-// The commands have the rights of User:ANONYMOUS, which the test changes step by step. A topic without
-// an ACL is open to everybody.
+// The commands have the rights of User:ANONYMOUS, which the test changes step by step. A topic
+// without an ACL is open to everybody.
 func TestNoVerdictFromAFilteredList(t *testing.T) {
 	t.Parallel()
 	c := newOperated(t, 3, func(int) []string {
@@ -287,7 +288,8 @@ func smallDisk(t *testing.T, mebibytes int) string {
 	return disk
 }
 
-// Node 2 has two small disks. Node 1 has a replica of each topic, so only node 2 can take those of node 3.
+// Node 2 has two small disks. Node 1 has a replica of each topic, so only node 2 can take those of
+// node 3.
 func TestMovesFitTheDisksOfTheirTarget(t *testing.T) {
 	t.Parallel()
 	disks := []string{smallDisk(t, 40), smallDisk(t, 40)}

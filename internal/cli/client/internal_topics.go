@@ -26,15 +26,16 @@ var internalTopics = [...]internalTopic{
 	{meta.ShareStateTopic, "share groups", "share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"},
 }
 
-// BlockedTopics are internal topics that do not exist yet, and need more brokers than are available.
+// BlockedTopics are internal topics that do not exist yet, and need more brokers than are
+// available.
 type BlockedTopics struct {
 	open                   int // brokers that take replicas
 	names, users, settings []string
 }
 
 // BlockedTopics returns the internal topics that could not be created in a cluster with that many
-// brokers, of which open take replicas. It returns nil if there is none. Each of the brokers in asked
-// may create a topic, so the settings of all of them count.
+// brokers, of which open take replicas. It returns nil if there is none. Each of the brokers in
+// asked may create a topic, so the settings of all of them count.
 func (cl *Cluster) BlockedTopics(ctx context.Context, existing []PartitionState, asked []int32, brokers, open int) (*BlockedTopics, error) {
 	topics := topicsOf(existing)
 	missing := slices.DeleteFunc(slices.Clone(internalTopics[:]), func(t internalTopic) bool { return slices.Contains(topics, t.name) })
@@ -76,7 +77,8 @@ func (cl *Cluster) BlockedTopics(ctx context.Context, existing []PartitionState,
 		for _, t := range missing {
 			factor, _ := strconv.Atoi(values[t.factor]) // a broker without the setting has no such topic
 			least, _ := strconv.Atoi(values[t.minISR])
-			// Millrace limits the factor to the brokers, but counts each node that its settings name.
+			// Millrace limits the factor to the brokers, but counts each node that its settings
+			// name.
 			if values[onlyInMillrace] != "" {
 				factor = min(factor, max(brokers, 1+strings.Count(strings.Trim(voters, ", "), ",")))
 			}

@@ -57,8 +57,8 @@ func (cl *Cluster) askForLogDirs(ctx context.Context, brokers []int32) []brokerD
 	return answers
 }
 
-// addLogDirs adds the size, the problems and the moves of the log directories of one broker. A broker
-// without this API adds nothing.
+// addLogDirs adds the size, the problems and the moves of the log directories of one broker. A
+// broker without this API adds nothing.
 func (s *ClusterState) addLogDirs(b brokerDirs) {
 	if b.err != nil {
 		if !cli.IsUnsupported(b.err) {

@@ -34,11 +34,11 @@ func Moves(ctx context.Context, broker kmsg.Requestor) (map[PartitionName]Move, 
 	return moves, nil
 }
 
-// PartitionsWithMoves is like Partitions, and also sets Move. If the moves cannot be listed, their new
-// replicas count as out of sync.
+// PartitionsWithMoves is like Partitions, and also sets Move. If the moves cannot be listed, their
+// new replicas count as out of sync.
 func (cl *Cluster) PartitionsWithMoves(ctx context.Context, topics ...string) ([]PartitionState, error) {
-	// A move may begin or end between two requests. So a partition counts as under-replicated when it
-	// has the same replicas before and after the list of the moves.
+	// A move may begin or end between two requests. So a partition counts as under-replicated when
+	// it has the same replicas before and after the list of the moves.
 	const mostLists = 3
 	suspects := map[PartitionName][]int32{}
 	for lists := 0; ; lists++ {

@@ -40,7 +40,8 @@ func (p *PartitionState) Offline() bool {
 	return p.Leader < 0 || errors.Is(p.Err, kerr.LeaderNotAvailable)
 }
 
-// UnderReplicated reports whether a replica is not in sync. The new replicas of a move do not count.
+// UnderReplicated reports whether a replica is not in sync. The new replicas of a move do not
+// count.
 func (p *PartitionState) UnderReplicated() bool {
 	return slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(p.ISR, id) && !p.isNew(id) })
 }

@@ -32,12 +32,12 @@ const throttleMark = "0:2147483647"
 // they can be set and removed while a broker is down. They belong to the commands while a topic has
 // the mark. So they are set after the lists of the topics, and removed before them.
 //
-// The marked topics may be deleted. So the rates have a mark of their own: the rate between disks is
-// one byte a second below the two others.
+// The marked topics may be deleted. So the rates have a mark of their own: the rate between disks
+// is one byte a second below the two others.
 type Throttle struct {
 	Rate int64 // bytes a second for each broker; 0 if it is not set or the brokers hide it
-	// Slowest is the lowest rate of any throttle between or within brokers, also of a foreign one. It is
-	// 0 without one, and 1 if the brokers hide a rate.
+	// Slowest is the lowest rate of any throttle between or within brokers, also of a foreign one.
+	// It is 0 without one, and 1 if the brokers hide a rate.
 	Slowest int64
 	Unread  error // the gap if some settings could not be read
 

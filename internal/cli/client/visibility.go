@@ -23,8 +23,8 @@ import (
 const GapsHelp = `The user must be allowed to describe the cluster, each topic, and the settings of each topic. Otherwise the command reports only the
 problems that it sees, and exits with 6 if it sees none. It exits with 1 if it could not see something for another reason.`
 
-// NoVerdict returns the failure of a command that cannot tell something, or nil if all gaps are nil.
-// Its exit code is that of a denial if permissions would close all gaps.
+// NoVerdict returns the failure of a command that cannot tell something, or nil if all gaps are
+// nil. Its exit code is that of a denial if permissions would close all gaps.
 func NoVerdict(unknown string, gaps ...error) error {
 	f := cli.NewFailure(cli.ExitDenied, "incomplete", "", "")
 	var reasons []string
@@ -66,8 +66,8 @@ var errClusterHidden = denial("this user may not describe the cluster, so the di
 // HiddenTopics returns a gap unless the list of all topics is complete for this user. A broker
 // silently leaves out the topics that the user may not describe.
 //
-// The list is complete if the ACLs cannot hide any name. It is also complete if the user may describe
-// each topic in the log directories, whose list is not filtered.
+// The list is complete if the ACLs cannot hide any name. It is also complete if the user may
+// describe each topic in the log directories, whose list is not filtered.
 func (cl *Cluster) HiddenTopics(ctx context.Context) error {
 	names, err := cl.NamesForACLs(ctx, kmsg.ACLResourceTypeTopic)
 	switch {
@@ -116,8 +116,8 @@ func (cl *Cluster) NamesForACLs(ctx context.Context, kind kmsg.ACLResourceType) 
 	return representatives(response.Resources), nil
 }
 
-// representatives returns the names in the ACLs. For each prefix, and for the empty one, it adds a longer
-// name that no further ACL covers.
+// representatives returns the names in the ACLs. For each prefix, and for the empty one, it adds a
+// longer name that no further ACL covers.
 func representatives(acls []kmsg.DescribeACLsResponseResource) []string {
 	const characters = "_-.0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" // those of topics
 	var named []string
@@ -174,8 +174,8 @@ func (cl *Cluster) countDenied(ctx context.Context, names []string) (denied int,
 	return denied, nil
 }
 
-// storedTopics returns the topics in the log directories of the brokers. unread is the gap if a broker
-// or a directory may have further ones.
+// storedTopics returns the topics in the log directories of the brokers. unread is the gap if a
+// broker or a directory may have further ones.
 func (cl *Cluster) storedTopics(ctx context.Context) (names []string, unread error) {
 	_, brokers, withFenced, err := cl.describeBrokers(ctx)
 	if err != nil {
@@ -208,8 +208,8 @@ func (cl *Cluster) storedTopics(ctx context.Context) (names []string, unread err
 	return slices.Collect(maps.Keys(found)), unread
 }
 
-// UnseenTopics is HiddenTopics for a selection. It returns an error for a selected topic that does not
-// exist, or that the user may not describe.
+// UnseenTopics is HiddenTopics for a selection. It returns an error for a selected topic that does
+// not exist, or that the user may not describe.
 func (cl *Cluster) UnseenTopics(ctx context.Context, chosen Selection) error {
 	if chosen == nil {
 		return cl.HiddenTopics(ctx)

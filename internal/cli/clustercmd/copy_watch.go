@@ -112,8 +112,9 @@ func measure(ctx context.Context, cl *client.Cluster, transfers []transfer) *mea
 	return measurementOf(transfers, answers)
 }
 
-// mostAllocatedAhead limits the space that a broker allocates behind the end of a log. Up to this limit
-// that space may be twice the size of the log. It is no longer free, although the copy has yet to use it.
+// mostAllocatedAhead limits the space that a broker allocates behind the end of a log. Up to this
+// limit that space may be twice the size of the log. It is no longer free, although the copy has
+// yet to use it.
 const mostAllocatedAhead = 96 << 20
 
 func measurementOf(transfers []transfer, answers map[int32]logDirs) *measurement {
@@ -173,7 +174,8 @@ type copyWatch struct {
 // largestBurst is the number of bytes after which a throttle pauses a copy, at most.
 const largestBurst = 16 << 20
 
-// newCopyWatch returns a watch for transfers at a rate in bytes a second. The rate 0 means no limit.
+// newCopyWatch returns a watch for transfers at a rate in bytes a second. The rate 0 means no
+// limit.
 func newCopyWatch(cl *client.Cluster, rate int64) *copyWatch {
 	w := &copyWatch{cl: cl, limit: max(patience(cl), changedAfter), copied: map[replicaName]int64{}}
 	if rate > 0 {
@@ -182,8 +184,8 @@ func newCopyWatch(cl *client.Cluster, rate int64) *copyWatch {
 	return w
 }
 
-// check returns the bytes that the transfers have copied, or the reason to cancel them. waiting says
-// that the caller knows why they stand still, and has its own limit for that.
+// check returns the bytes that the transfers have copied, or the reason to cancel them. waiting
+// says that the caller knows why they stand still, and has its own limit for that.
 func (w *copyWatch) check(ctx context.Context, transfers []transfer, waiting bool) (copied int64, err error) {
 	m := measure(ctx, w.cl, transfers)
 	if err := ctx.Err(); err != nil {

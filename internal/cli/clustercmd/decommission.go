@@ -135,13 +135,14 @@ func (f *planFlags) prepareDeparture(ctx context.Context, cl *client.Cluster, v 
 	return d, e, err
 }
 
-// checkSeesAllReplicas returns an error if a topic may be hidden. Its replica on the leaving node would
-// be lost.
+// checkSeesAllReplicas returns an error if a topic may be hidden. Its replica on the leaving node
+// would be lost.
 func checkSeesAllReplicas(ctx context.Context, cl *client.Cluster, id int32) error {
 	return client.NoVerdict(fmt.Sprintf("node %d may have replicas that the plan would miss", id), cl.HiddenTopics(ctx))
 }
 
-// checkInternalTopics returns an error if an internal topic could not be created after a node has left.
+// checkInternalTopics returns an error if an internal topic could not be created after a node has
+// left.
 func checkInternalTopics(ctx context.Context, cl *client.Cluster, s *survey, leaving int32) error {
 	var brokers, open int
 	for _, n := range s.nodes {

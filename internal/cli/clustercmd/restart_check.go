@@ -98,8 +98,8 @@ func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffec
 	return d, nil
 }
 
-// effectsOfStop counts only intact replicas on nodes that answer. A node or a disk that has just failed
-// is still listed as in sync.
+// effectsOfStop counts only intact replicas on nodes that answer. A node or a disk that has just
+// failed is still listed as in sync.
 func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least map[string]int) *stopEffects {
 	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.isUp(id), Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}}
 	if running, down := v.others(id); v.votes(id) && 2*len(running) <= len(v.Voters) {

@@ -63,8 +63,8 @@ func checkShares(s *survey, before, after []balance.Partition) error {
 	return nil
 }
 
-// reserveForBegunCopies lowers the room of the disks by the rest of the copies in progress. nodes has
-// the order of the survey.
+// reserveForBegunCopies lowers the room of the disks by the rest of the copies in progress. nodes
+// has the order of the survey.
 func (p *plan) reserveForBegunCopies(s *survey, nodes []balance.Node) {
 	reserve := func(id int32, begun replicaCopy, size int64) {
 		at, _ := slices.BinarySearchFunc(s.nodes, id, compareNode)

@@ -76,8 +76,9 @@ type logDirs struct {
 	futures  map[client.PartitionName]replicaCopy // copies on their way to another directory
 }
 
-// roomOf returns the bytes that a volume can take until it is nearly full. Its broker refuses producers
-// only when a further third of the remaining space is used, so there is time to cancel a copy.
+// roomOf returns the bytes that a volume can take until it is nearly full. Its broker refuses
+// producers only when a further third of the remaining space is used, so there is time to cancel a
+// copy.
 func roomOf(total, usable int64) int64 { return max(0, usable-diskspace.KeptFree(total)*3/2) }
 
 // roomIn returns the bytes that a directory can take at most, or -1 if that is unknown.

@@ -12,8 +12,8 @@ import (
 
 // health says whether all is well.
 type health struct {
-	// Level is good, warn, bad if some records cannot be written or read, or unknown if no problem was
-	// found in an incomplete picture.
+	// Level is good, warn, bad if some records cannot be written or read, or unknown if no problem
+	// was found in an incomplete picture.
 	Level    string `json:"level"`
 	Sentence string `json:"sentence"`
 }

@@ -23,13 +23,15 @@ type partitionState struct {
 	Adding   []int32 `json:"adding,omitempty"` // the new replicas of a move
 }
 
-// underReplicated reports whether a replica is not in sync. The new replicas of a move do not count.
+// underReplicated reports whether a replica is not in sync. The new replicas of a move do not
+// count.
 func (p *partitionState) underReplicated() bool {
 	return slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id) })
 }
 
-// moves returns a func for the new replicas of a partition that moves. The func asks this node for the
-// moves when it first meets a replica that is not in sync. A user who may not list them gets none.
+// moves returns a func for the new replicas of a partition that moves. The func asks this node for
+// the moves when it first meets a replica that is not in sync. A user who may not list them gets
+// none.
 func (c *call) moves(ctx context.Context) func(topic string, partition int32, replicas, inSync []int32) []int32 {
 	list := sync.OnceValue(func() map[client.PartitionName]client.Move {
 		moves, _ := client.Moves(ctx, c.cluster.Raw.SeedBrokers()[0]) // after an error the list is empty

@@ -17,8 +17,8 @@ func memberChecks(ctx context.Context, cl *client.Cluster, s *client.ClusterStat
 		throttleCheck(ctx, cl, s).unless(s.Gaps.Topics), internalTopicsCheck(ctx, cl, s)}
 }
 
-// internalTopicsCheck finds internal topics that their first use cannot create. It only warns, because
-// a cluster need not use each kind of coordinator.
+// internalTopicsCheck finds internal topics that their first use cannot create. It only warns,
+// because a cluster need not use each kind of coordinator.
 func internalTopicsCheck(ctx context.Context, cl *client.Cluster, s *client.ClusterState) check {
 	const name = "internal topics"
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)

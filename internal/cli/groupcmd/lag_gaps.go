@@ -31,8 +31,9 @@ func (d lagDocument) unknownLags() error {
 	return nil
 }
 
-// hiddenOffsets returns a gap if ACLs may hide a group, or a topic of a group. The members of a group
-// tell its topics, but a broker leaves out the offsets in topics that the user may not describe.
+// hiddenOffsets returns a gap if ACLs may hide a group, or a topic of a group. The members of a
+// group tell its topics, but a broker leaves out the offsets in topics that the user may not
+// describe.
 func (q *lagQuery) hiddenOffsets(ctx context.Context, d lagDocument, chosen client.Selection) error {
 	var gap error
 	if len(q.names) == 0 {

@@ -11,8 +11,8 @@
 //
 // Where several replicas serve a goal equally well, the choice evens out bytes and topics. The last
 // two goals add moves only if that choice was not enough. The disks of each node are then planned in
-// the same way, as if they were the nodes of a cluster without replication. Fit then corrects a plan
-// for the free space of the disks.
+// the same way, as if they were the nodes of a cluster without replication. Fit then corrects a
+// plan for the free space of the disks.
 package balance
 
 import (

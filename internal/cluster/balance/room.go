@@ -19,8 +19,8 @@ type Misfit struct {
 // the plan frees does not count, because a replica is deleted only after it has been copied.
 //
 // A new replica takes another disk of its node if it must. If it replaces the replica of a leaving
-// node, it may also take another node. Otherwise it is a misfit, and its partition keeps the places of
-// before. stayed counts the moves between the disks of a node that are dropped.
+// node, it may also take another node. Otherwise it is a misfit, and its partition keeps the places
+// of before. stayed counts the moves between the disks of a node that are dropped.
 func Fit(nodes []Node, before, after []Partition) (misfits []Misfit, stayed int) {
 	best := tryFit(nodes, before, after, false)
 	if len(best.misfits) > 0 {
@@ -37,7 +37,8 @@ type fitting struct {
 	nodes []Node
 	index map[int32]int // by id
 	room  [][]int64     // by node and disk: the bytes that are left
-	// tight chooses the fullest disk that can take a replica, which leaves the most room for the next.
+	// tight chooses the fullest disk that can take a replica, which leaves the most room for the
+	// next.
 	tight bool
 
 	after   []Partition

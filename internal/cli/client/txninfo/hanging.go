@@ -42,7 +42,8 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 	now := time.Now()
 	suspects, missing := OpenProducers(ctx, cl, set, func(kadm.DescribedProducer) bool { return true })
 	if errors.Is(missing, kerr.TopicAuthorizationFailed) {
-		// The producers need the right to read. A partition without an open transaction needs no look.
+		// The producers need the right to read. A partition without an open transaction needs no
+		// look.
 		if set = withOpenTransactions(ctx, cl, set); len(set) == 0 {
 			return nil, nil
 		}
@@ -106,7 +107,8 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 	return all, missing
 }
 
-// withOpenTransactions returns the partitions whose last stable offset is unknown or before their end.
+// withOpenTransactions returns the partitions whose last stable offset is unknown or before their
+// end.
 func withOpenTransactions(ctx context.Context, cl *client.Cluster, all kadm.TopicsSet) kadm.TopicsSet {
 	ends, _ := cl.ListEndOffsets(ctx, all.Topics()...) // after an error some offsets are missing
 	stable, _ := cl.ListCommittedOffsets(ctx, all.Topics()...)
