@@ -3,6 +3,7 @@ package bench
 import (
 	"math"
 	"slices"
+	"sync/atomic"
 )
 
 // collector merges the counts of all workers second by second. Its run method is one goroutine. Its
@@ -23,6 +24,8 @@ type collector struct {
 	window    secondCounts        // sums over the window
 	whole     secondCounts        // sums over the run
 	peak      int64               // highest backlog
+	// cutAt is the first second that an interrupted run does not have. Any goroutine may set it.
+	cutAt atomic.Pointer[int]
 }
 
 // openSecond accumulates one second over all workers.
@@ -50,6 +53,17 @@ func (c *collector) recorder(records ...kind) *recorder {
 	r := newRecorder(len(c.workers), c.in, records)
 	c.workers = append(c.workers, r)
 	return r
+}
+
+// endBefore ends the window before a second.
+func (c *collector) endBefore(second int) { c.cutAt.Store(&second) }
+
+// seconds returns the length of the window.
+func (c *collector) seconds() int {
+	if cut := c.cutAt.Load(); cut != nil {
+		return min(*cut, c.span.seconds())
+	}
+	return c.span.seconds()
 }
 
 // run receives counts until every worker has ended.
@@ -80,7 +94,7 @@ func (c *collector) run(s span) {
 
 func (c *collector) add(s *secondCounts) {
 	c.whole.plus(s)
-	if s.second >= 0 && s.second < c.span.seconds() {
+	if s.second >= 0 && s.second < c.seconds() {
 		c.window.plus(s)
 	}
 	for k, l := range s.latency {
@@ -128,7 +142,7 @@ func (s *secondCounts) plus(o *secondCounts) {
 // advance publishes the seconds that every worker has completed.
 func (c *collector) advance() {
 	passed := slices.Min(c.reached)
-	for ; c.next < passed && (len(c.open) > 0 || c.next < c.span.seconds()); c.next++ {
+	for ; c.next < passed && (len(c.open) > 0 || c.next < c.seconds()); c.next++ {
 		t := c.open[c.next]
 		if t == nil {
 			t = newOpenSecond()
@@ -138,7 +152,7 @@ func (c *collector) advance() {
 		if c.observe != nil {
 			c.observe(&second)
 		}
-		if c.next < c.span.seconds() {
+		if c.next < c.seconds() {
 			c.peak = max(c.peak, t.sum.peak)
 			c.series = append(c.series, second)
 			c.intervals = append(c.intervals, t.interval())

@@ -25,8 +25,8 @@ func fingerprint(pids []int) host.Fingerprint {
 	return f.(host.Fingerprint)
 }
 
-// result assembles the result after every part of the run has ended.
-func (r *run) result(w *watch) *Result {
+// measurements returns a result without a verdict, after every part of the run has ended.
+func (r *run) measurements(w *watch) *Result {
 	c := r.collect
 	res := &Result{
 		Schema: ResultSchema, Version: r.setup.Version, Started: r.clock.zero.Add(r.span.begin), Command: r.setup.Command, Target: r.topic.target, Spec: r.spec,
@@ -72,6 +72,15 @@ func (r *run) result(w *watch) *Result {
 			res.Load.Attempted += b.partitions[i].next
 		}
 	}
+	res.Busy = math.Float64frombits(r.busiest.Load())
+	w.fill(res)
+	res.Host = fingerprint(r.pids())
+	return res
+}
+
+// result assembles the result of a complete run.
+func (r *run) result(w *watch) *Result {
+	c, res := r.collect, r.measurements(w)
 	res.Errors = r.errors.n.Load()
 	res.Verdict = Verdict{Failed: res.Load.Failed, Examples: r.errors.mu.first}
 	for _, group := range r.trackers {
@@ -103,9 +112,6 @@ func (r *run) result(w *watch) *Result {
 		res.Verdict.example("attempted %d records, but %d were acknowledged and %d failed: the generator miscounted", l.Attempted, l.Acked, l.Failed)
 		res.Verdict.Failed += max(l.Attempted-l.Acked-l.Failed, 1)
 	}
-	res.Busy = math.Float64frombits(r.busiest.Load())
-	w.fill(res)
-	res.Host = fingerprint(r.pids())
 	res.judge()
 	return res
 }

@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"context"
 	"fmt"
 	"runtime"
 	"time"
@@ -65,9 +66,17 @@ func (l *loop) close() {
 func (l *loop) lockThread()   { runtime.LockOSThread() }
 func (l *loop) unlockThread() { runtime.UnlockOSThread() }
 
-// busy returns the share of the window in which the thread ran or was ready to run.
-func (l *loop) busy() float64 {
-	length := (l.span.to - l.span.from).Seconds()
+// busy returns the share of the window in which the thread ran or was ready to run. The window
+// ends now if ctx has ended.
+func (l *loop) busy(ctx context.Context) float64 {
+	to := l.span.to
+	if ctx.Err() != nil {
+		to = min(to, l.clock.now())
+	}
+	if to <= l.span.from {
+		return 0
+	}
+	length := (to - l.span.from).Seconds()
 	return max(1-l.waited.Seconds()/length, l.occupied.Seconds()/length)
 }
 

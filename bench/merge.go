@@ -79,6 +79,8 @@ func inOrder(shards []*Result) ([]*Result, error) {
 	}
 	for _, r := range shards {
 		switch first := shards[0]; {
+		case r.Interrupted:
+			return nil, errors.New("a result is that of an interrupted run: run all shards again")
 		case r.Part == nil || r.Part.Count < 2:
 			return nil, errors.New("a result is not that of a shard: start all parts with --shard I/N and the same --start-at")
 		case r.Part.Run != first.Part.Run || r.Part.Count != first.Part.Count:

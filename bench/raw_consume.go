@@ -116,7 +116,7 @@ func (l *readLoop) work(ctx context.Context, sp span) error {
 		}
 	}
 	if l.live {
-		l.worked(l.loop.busy())
+		l.worked(l.loop.busy(ctx))
 	}
 	return nil
 }

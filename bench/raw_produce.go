@@ -117,7 +117,7 @@ func (s *sendLoop) work(ctx context.Context, sp span) error {
 	now := s.clock.now()
 	if sp.from != never {
 		s.rec.start(sp, now)
-		defer func() { s.worked(s.loop.busy()) }()
+		defer func() { s.worked(s.loop.busy(ctx)) }()
 	}
 	defer s.rec.end()
 	for _, p := range s.senders {

@@ -25,6 +25,9 @@ type Result struct {
 	Verdict Verdict `json:"verdict"`
 	// reasons why the figures describe the generator and not the broker
 	Invalid []string `json:"invalid,omitempty"`
+	// Interrupted is set if the run was ended early. The figures cover Load.Elapsed, Verdict does
+	// not tell lost records, and Invalid has one reason that says so.
+	Interrupted bool `json:"interrupted,omitempty"`
 	// Saturated: the broker could not keep up with the rate. The result is sound, but its latencies
 	// are not meaningful.
 	Saturated bool `json:"saturated,omitempty"`
@@ -184,7 +187,7 @@ func (s *Second) Late() bool { return s.Slip > mayBeLate(s.Produce["p99"]) }
 
 // Sound reports whether the result may be quoted.
 func (r *Result) Sound() bool {
-	return r.Part == nil && r.Verdict.Intact() && r.Errors == 0 && len(r.Invalid)+len(r.Disturbed) == 0
+	return r.Part == nil && !r.Interrupted && r.Verdict.Intact() && r.Errors == 0 && len(r.Invalid)+len(r.Disturbed) == 0
 }
 
 // coldShare is the share of a broker's processor time from which its JIT compiler distorts a run.

@@ -32,6 +32,9 @@ type Setup struct {
 	// StartAt is the time of the first record. Zero: when the run is ready.
 	StartAt time.Time
 	Notes   []string // for Result.Notes
+	// Interrupted gets the figures so far if the context ends after the warm-up. Run then returns
+	// the error of the context. It may be nil.
+	Interrupted func(*Result)
 }
 
 // Live is the state of a running run.
@@ -82,6 +85,7 @@ type run struct {
 	producedAt, endsAt time.Duration
 	redelivered        atomic.Int64 // records that a share group delivered again
 	network            networkSamples
+	interruption       *interruption // nil unless the context has ended during drive
 }
 
 // ErrBrokerEnded is the cause with which a caller cancels the context of Run when the broker
@@ -164,6 +168,7 @@ func Run(ctx context.Context, s Setup, spec Spec) (res *Result, err error) {
 	}
 	w, err := r.drive(ctx, d)
 	if err != nil {
+		r.reportInterrupted(ctx, w)
 		return nil, err
 	}
 	if n := idle.closed(); n > 0 {
@@ -207,7 +212,7 @@ func (r *run) setPhase(phase string) {
 }
 
 // drive produces and consumes, and returns when every record was read or the wait for them ended.
-func (r *run) drive(ctx context.Context, d driver) (*watch, error) {
+func (r *run) drive(outer context.Context, d driver) (*watch, error) {
 	r.span.begin = r.clock.now() + startDelay
 	if !r.setup.StartAt.IsZero() {
 		r.span.begin = startLead
@@ -215,8 +220,8 @@ func (r *run) drive(ctx context.Context, d driver) (*watch, error) {
 	r.span.from = r.span.begin + r.spec.Warmup
 	r.span.to = r.span.from + r.spec.Duration
 	r.phase.Store("")
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, release := r.untilInterrupted(outer)
+	defer release()
 	w := r.watch(ctx)
 	r.collect.observe = w.second
 	if r.setup.Live != nil {
@@ -248,13 +253,13 @@ func (r *run) drive(ctx context.Context, d driver) (*watch, error) {
 		r.drain(ctx)
 	}
 	stop()
-	err = errors.Join(err, <-consumed, ctx.Err())
+	err = errors.Join(err, <-consumed)
 	<-collected
-	if err == nil {
+	if err == nil || ctx.Err() != nil {
 		churning.Wait()
 		<-w.done
 	}
-	return w, err
+	return w, errors.Join(err, outer.Err())
 }
 
 // publish reports each second to Setup.Live on a goroutine of its own. A slow callback misses

@@ -112,6 +112,9 @@ func values(r *bench.Result) (all []value) {
 
 // unsound returns the reason why a result must not be quoted.
 func unsound(r *bench.Result) string {
+	if r.Interrupted {
+		return "INTERRUPTED: " + strings.Join(r.Invalid, ", ")
+	}
 	var why []string
 	if !r.Verdict.Intact() {
 		why = append(why, "verification failed: "+r.Verdict.String())

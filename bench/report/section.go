@@ -113,7 +113,9 @@ func (c *cell) notes(p *page) {
 				p.put(`</summary>%s</details>`, strings.Join(m.why, "; "))
 			}
 		}
-		if r := t.first(); len(r.Invalid) > 0 {
+		if r := t.first(); r.Interrupted {
+			p.put(`<p class="note bad"><b>%s</b> has no valid run. Its figures below are those of an interrupted run.</p>`, t.name)
+		} else if len(r.Invalid) > 0 {
 			p.put(`<p class="note bad"><b>%s</b> has no valid run. Its figures below describe the load generator.</p>`, t.name)
 		} else if n := len(t.unusable); n > 0 {
 			p.put(`<p class="note"><b>%s</b>: the figures are those of %d of its %d runs.</p>`, t.name, len(t.runs), len(t.runs)+n)

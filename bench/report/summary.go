@@ -191,8 +191,10 @@ func (d *Document) soundness(p *page, cells []*cell) {
 	var bad [][2]string
 	count := func(cell, target string, r *bench.Result) {
 		runs++
-		attempted += r.Load.Attempted
-		intact, parts = intact && r.Verdict.Intact(), parts || r.Part != nil
+		if !r.Interrupted { // its records are neither verified nor known to be lost
+			attempted += r.Load.Attempted
+			intact, parts = intact && r.Verdict.Intact(), parts || r.Part != nil
+		}
 		if r.Saturated {
 			saturated++
 		}
@@ -240,7 +242,7 @@ func (d *Document) soundness(p *page, cells []*cell) {
 	}
 	if n := len(bad) - disturbed; n > 0 {
 		class = "bad"
-		words = append(words, some(n, runs, "does", "do")+" not describe the broker: requests failed, or the load generator was the limit.")
+		words = append(words, some(n, runs, "does", "do")+" not describe the broker: requests failed, the run was interrupted, or the load generator was the limit.")
 	}
 	if saturated > 0 {
 		words = append(words, some(saturated, runs, "was", "were")+" too fast for the broker, which could not keep up.")

@@ -25,6 +25,9 @@ func Text(w io.Writer, r *bench.Result) error {
 	if r.Spec.Name != "" {
 		target = r.Spec.Name + ", " + target
 	}
+	if r.Interrupted {
+		target += " (interrupted)"
+	}
 	fmt.Fprintf(&b, "%s: %s\n", target, achieved(r))
 	line("load", "%s", load(r))
 	line("durability", "%s", durabilityText(r))
@@ -128,6 +131,11 @@ func verified(r *bench.Result) (word, format, sums string) {
 	if r.Errors > 0 {
 		sums += counted(r.Errors, "error") + " of requests; "
 	}
+	if v := r.Verdict; r.Interrupted {
+		found := fmt.Sprintf("not to the end, so lost records are unknown; %d duplicated, %d out of order, %d corrupted", v.Duplicated, v.Reordered, v.Corrupted)
+		_, sums, _ = strings.Cut(sums, " = ") // the records in flight are neither acked nor failed
+		return "verified", "%s", sums + found + strings.Join(append([]string{""}, v.Examples...), "\n            ")
+	}
 	if !r.Verdict.Intact() {
 		return "verified", "%s", sums + "NO: " + r.Verdict.String() + strings.Join(append([]string{""}, r.Verdict.Examples...), "\n            ")
 	}
@@ -220,6 +228,9 @@ func remarks(r *bench.Result) []remark {
 		{"SATURATED", "the broker could not keep up with the rate, so the latencies are not meaningful", saturated(r)},
 		{"DISTURBED", "other work on the machine exceeded the limits", r.Disturbed},
 		{"COLD", "the broker is a JVM that was still compiling", compiling(r)},
+	}
+	if r.Interrupted {
+		all[0].word, all[0].means = "INTERRUPTED", "the run was ended early, and its records are not verified"
 	}
 	there := all[:0]
 	for _, c := range all {

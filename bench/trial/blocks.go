@@ -110,6 +110,9 @@ func (b *blocks) block(ctx context.Context, block int) (segments []Segment, err 
 
 // rejections returns the reasons why a result must not be used.
 func rejections(r *bench.Result) (why []string) {
+	if r.Interrupted {
+		return []string{"the run was interrupted"}
+	}
 	if r.Errors > 0 {
 		why = append(why, fmt.Sprintf("%d requests failed", r.Errors))
 	}
@@ -125,7 +128,7 @@ func rejections(r *bench.Result) (why []string) {
 // usable reports whether a result may be used. If disturbances are allowed, this includes a late
 // generator on a disturbed machine.
 func usable(r *bench.Result, allowDisturbed bool) bool {
-	return len(rejections(r)) == 0 || allowDisturbed && len(r.Disturbed) > 0 && r.Errors == 0 && !r.ClocksDiffer
+	return len(rejections(r)) == 0 || allowDisturbed && len(r.Disturbed) > 0 && r.Errors == 0 && !r.ClocksDiffer && !r.Interrupted
 }
 
 // runError is the error of a run that could not be done.

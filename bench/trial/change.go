@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/bench"
 )
@@ -62,6 +63,7 @@ const minRuns = 4
 func Compare(old, now []*bench.Result, demands []FailOn) (*Changes, error) {
 	c := &Changes{Schema: ChangesSchema}
 	before, after := c.cells(old, "old"), c.cells(now, "new")
+	leftOut := slices.Clone(c.Notes)
 	if len(before.targets) == 1 && len(after.targets) == 1 { // the target may have a new name
 		before.mergeTargets()
 		after.mergeTargets()
@@ -78,10 +80,10 @@ func Compare(old, now []*bench.Result, demands []FailOn) (*Changes, error) {
 		}
 	}
 	if len(common) == 0 {
-		return nil, errors.New("the old and the new results have no workload in common")
+		return nil, errors.New(strings.Join(append([]string{"the old and the new results have no workload in common"}, leftOut...), "; "))
 	}
 	for _, r := range now {
-		if len(demands) > 0 && !r.Verdict.Intact() {
+		if len(demands) > 0 && !r.Interrupted && !r.Verdict.Intact() {
 			c.Judged = append(c.Judged, Judged{Cell: r.Spec.Name, Demand: "verification", Outcome: Failed, Words: r.Verdict.String()})
 		}
 	}
@@ -127,10 +129,13 @@ type cells struct {
 
 func (c *Changes) cells(all []*bench.Result, side string) cells {
 	found := cells{map[string][]*bench.Result{}, map[string]bool{}}
-	unsound := 0
+	unsound, interrupted := 0, ""
 	for _, r := range all {
 		if !r.Sound() {
 			unsound++
+			if r.Interrupted {
+				interrupted = ", or interrupted"
+			}
 			continue
 		}
 		name := r.Spec.Name
@@ -144,7 +149,7 @@ func (c *Changes) cells(all []*bench.Result, side string) cells {
 		found.results[name] = append(found.results[name], r)
 	}
 	if unsound > 0 {
-		c.Notes = append(c.Notes, fmt.Sprintf("%d of %d %s results are left out: not verified, invalid or disturbed", unsound, len(all), side))
+		c.Notes = append(c.Notes, fmt.Sprintf("%d of %d %s results are left out: not verified, invalid or disturbed%s", unsound, len(all), side, interrupted))
 	}
 	return found
 }

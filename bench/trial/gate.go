@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -163,6 +164,10 @@ func figuresOf(all []*bench.Result) *SuiteResult {
 			found.Cells = append(found.Cells, CellResult{Cell: cell, Figures: map[string]map[string]float64{}})
 		}
 		c := &found.Cells[at]
+		if r.Interrupted { // it decides no goal, also not one that a disturbed run may decide
+			c.Error = cmp.Or(c.Error, "the run was interrupted")
+			continue
+		}
 		c.Segments = append(c.Segments, Segment{Cell: cell, Target: target, Used: r.Sound(), Why: rejections(r), Result: r})
 		switch {
 		case !r.Verdict.Intact():

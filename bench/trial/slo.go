@@ -111,6 +111,8 @@ func (s SLO) Judge(r *bench.Result) Judged {
 	h, words := s.of(r, 0)
 	j := Judged{Cell: cmp.Or(r.Spec.Name, "run"), Demand: s.Text, Outcome: Failed, Words: words}
 	switch why := rejections(r); {
+	case r.Interrupted:
+		j.Outcome, j.Words = Undecided, words+", but the run was interrupted"
 	case r.ClocksDiffer && strings.HasPrefix(s.Metric.Name, bench.LatencyEndToEnd):
 		j.Outcome, j.Words = Undecided, words+", but the clocks of the shards differ"
 	case h == held:

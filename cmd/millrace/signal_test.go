@@ -406,7 +406,7 @@ func TestKilledDemoTakesItsBrokerWithIt(t *testing.T) {
 func TestInterruptedBenchPutsItsBrokerAway(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	b := startCommand(t, nil, "bench", "run", "--rate", "100", "--duration", "1m", "--live", "plain")
+	b := startCommand(t, nil, "bench", "run", "--rate", "100", "--warmup", "1m", "--live", "plain")
 	b.Env = append(os.Environ(), "TMPDIR="+dir)
 	b.run(t)
 	waitForFile(t, filepath.Join(dir, "millrace-bench-*", "data", "millrace-bench-*"))

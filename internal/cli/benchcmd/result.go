@@ -131,6 +131,8 @@ func (r *resultFlags) judge(results []*bench.Result) error {
 			name = result.Spec.Name + ": "
 		}
 		switch {
+		case result.Interrupted:
+			unsound = append(unsound, name+strings.Join(result.Invalid, "; "))
 		case result.GoneAfter > 0:
 			lost = append(lost, name+result.Verdict.Examples[0]+"; "+result.Verdict.String())
 		case result.Verdict.Failed > 0 && len(result.Verdict.Examples) > 0:

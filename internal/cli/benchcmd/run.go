@@ -21,7 +21,7 @@ func newRun() *cobra.Command {
 		Use:   "run [-b HOST:PORT] [--rate RATE] [--duration LENGTH] [--workload FILE [--driver FILE]]",
 		Short: "Run one workload against one broker",
 		Long: `Run one workload against the broker of -b, or against a temporary broker, and print the result. The run creates its topics and
-deletes them at the end.
+deletes them at the end. After Ctrl-C it prints what it has measured so far, marked as interrupted.
 
 --workload and --driver take the files of the OpenMessaging Benchmark unchanged. Settings of producers and consumers in a driver
 or in --command-config take effect, and a note names those that do not. With --shard several machines run one workload together,
@@ -95,11 +95,23 @@ and bench merge adds their results.`,
 			cli.Tell("note: the run starts at %s, in %v", startAt.UTC().Format(time.RFC3339), time.Until(startAt).Round(time.Second))
 		}
 		target.three = spec.ReplicationFactor > 1
-		var result *bench.Result
+		var result, partial *bench.Result
+		runner.Interrupted = func(r *bench.Result) {
+			if r.Spec.Name == spec.Name { // the runs of --warm and of the search for a rate have other names
+				partial = r
+			}
+		}
 		err = target.with(c, func(ctx context.Context, t bench.Target) (err error) {
 			result, err = run(ctx, t, spec)
 			return err
 		})
+		switch {
+		case err == nil || c.Context().Err() == nil:
+		case partial == nil:
+			cli.Tell("interrupted before the measurement began, so there is no result")
+		default:
+			return cmp.Or(out.store([]*bench.Result{partial}), err)
+		}
 		if err == nil && *hlog != "" {
 			err = benchrun.WriteFile(*hlog, func(w io.Writer) error { return bench.WriteHlog(w, result) })
 		}

@@ -62,6 +62,8 @@ func brief(r *bench.Result) string {
 // StateOf returns the state of a result in a word, with the reasons.
 func StateOf(r *bench.Result) (state string, why []string) {
 	switch {
+	case r.Interrupted:
+		return "INTERRUPTED", r.Invalid
 	case !r.Verdict.Intact():
 		return "NOT VERIFIED", append([]string{r.Verdict.String()}, r.Verdict.Examples...)
 	case r.Errors > 0:
@@ -89,6 +91,8 @@ type Runner struct {
 	StartAt time.Time // zero: when the run is ready
 	// Secured says how to connect to a running broker. It is set when the broker has answered.
 	Secured **client.Security
+	// Interrupted is that of bench.Setup.
+	Interrupted func(*bench.Result)
 }
 
 // Run runs one workload against a target. If the context ends, the error is its cause.
@@ -96,7 +100,7 @@ func (r *Runner) Run(ctx context.Context, t bench.Target, spec bench.Spec) (*ben
 	s := newScreen(r.Live, title(t.Name, spec), spec.Rate > 0 || strings.HasPrefix(spec.Arrivals, "trace:"), os.Stderr)
 	defer s.close()
 	setup := bench.Setup{Target: t, Pids: t.Pids, Command: r.Command, Version: cli.Version, Live: s.show, Keep: r.Keep,
-		Notes: r.Notes, Shard: r.Shard, StartAt: r.StartAt}
+		Notes: r.Notes, Shard: r.Shard, StartAt: r.StartAt, Interrupted: r.Interrupted}
 	if r.Secured != nil && *r.Secured != nil {
 		setup.Client, setup.Connect = (*r.Secured).Options(), (*r.Secured).Connect
 	}
