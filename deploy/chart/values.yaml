@@ -84,6 +84,9 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 
+# The label app.kubernetes.io/name, and the suffix of the names. The default is millrace, or the
+# alias of a subchart. Neither of these two values can be changed after the installation.
+nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local
 podLabels: {}

@@ -35,6 +35,8 @@ func TestDeployChartChecksItsValues(t *testing.T) {
 		`{"config": {"super.users": "User:root"}}`:                  "super.users=User:admin;User:CN=millrace-node;User:root\"",
 		`{"config": {"log.retention.bytes": 9223372036854775807}}`:  "put it in quotes",
 		`{"config": {"listeners": "PLAINTEXT://:9092"}}`:            "the chart sets listeners itself",
+		`{"config": {"millrace.console": false}}`:                   "millrace.console=off\"",
+		`{"config": {"millrace": {"admin": {"pprof": true}}}}`:      "millrace.admin.pprof=always\"",
 		`{"replica": 5}`: "'replica' not allowed",
 		`{"voters": 2}`:  "must be one of",
 		`{"external": {"enabled": true, "type": "LoadBalancer"}}`:         "each of the 3 pods needs one",

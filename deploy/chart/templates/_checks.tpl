@@ -6,11 +6,15 @@
     {{- fail (printf "external.hosts has %d entries, and each of the %d pods needs one" (len .hosts) $replicas) -}}
   {{- end -}}
 {{- end -}}
-{{- range $key, $_ := include "millrace.selector" . | fromYaml -}}
+{{- range $key, $_ := include "millrace.ownPods" . | fromYaml -}}
   {{- if hasKey $.Values.podLabels $key }}{{ fail (printf "podLabels: the chart sets %s itself" $key) }}{{ end -}}
 {{- end -}}
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "millrace.name" .) -}}
+  {{- $app := dig "spec" "selector" "matchLabels" "app.kubernetes.io/name" "" . -}}
+  {{- if ne $app (include "millrace.app" $) -}}
+    {{- fail (printf "nameOverride must be %s: the selector of the StatefulSet %s cannot be changed" $app .metadata.name) -}}
+  {{- end -}}
   {{- $secure := dig "metadata" "annotations" "millrace/secure" "" . -}}
   {{- if and $secure (ne $secure (toString $.Values.security.enabled)) -}}
     {{- fail (printf "security.enabled must stay %s: restarted pods could not talk to the others" $secure) -}}

@@ -37,6 +37,11 @@ defaults for replication. Pods beyond the voters do not change the arguments.
   {{- if hasKey $set . }}{{ fail (printf "config: the chart sets %s itself; see values.yaml for its options" .) }}{{ end -}}
 {{- end -}}
 
+{{- /* YAML reads on and off as true and false, which the image of an earlier release refuses. */ -}}
+{{- range $key, $words := dict "millrace.console" (dict "true" "on" "false" "off") "millrace.admin.pprof" (dict "true" "always" "false" "never") -}}
+  {{- with get $words (get $set $key) }}{{ $_ := set $set $key . }}{{ end -}}
+{{- end -}}
+
 {{- $voters := include "millrace.voters" . | int -}}
 {{- $servers := list -}}
 {{- range until $voters -}}

@@ -12,7 +12,7 @@ metadata:
 spec:
   selector:
     matchLabels:
-      {{- include "millrace.selector" . | nindent 6 }}
+      {{- include "millrace.ownPods" . | nindent 6 }}
       app.kubernetes.io/component: pods
   endpoints:
     - port: tcp-admin

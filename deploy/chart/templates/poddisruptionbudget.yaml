@@ -9,4 +9,4 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      {{- include "millrace.selector" . | nindent 6 }}
+      {{- include "millrace.ownPods" . | nindent 6 }}

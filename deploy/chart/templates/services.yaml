@@ -9,11 +9,12 @@ metadata:
     {{- include "millrace.labels" . | nindent 4 }}
 spec:
   selector:
-    {{- include "millrace.selector" . | nindent 4 }}
+    {{- include "millrace.ownPods" . | nindent 4 }}
   ports:
     - {name: tcp-clients, port: 9092, targetPort: clients}
 ---
 # The DNS names of the pods. A pod needs its name before it is ready, and leads partitions by then.
+# The selector also matches pods that an upgrade has not restarted yet, so that they keep their names.
 apiVersion: v1
 kind: Service
 metadata:

@@ -21,7 +21,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "millrace.selector" . | nindent 8 }}
+        {{- include "millrace.ownPods" . | nindent 8 }}
         {{- range $key, $value := .Values.podLabels }}
         {{ $key | quote }}: {{ $value | quote }}
         {{- end }}
@@ -61,13 +61,13 @@ spec:
           whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq .Values.spread.zones "required") }}
           labelSelector:
             matchLabels:
-              {{- include "millrace.selector" . | nindent 14 }}
+              {{- include "millrace.ownPods" . | nindent 14 }}
       affinity:
         {{- with .Values.nodeAffinity }}
         nodeAffinity:
           {{- toYaml . | nindent 10 }}
         {{- end }}
-        {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "millrace.selector" . | fromYaml)) }}
+        {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "millrace.ownPods" . | fromYaml)) }}
         podAntiAffinity:
           {{- if eq .Values.spread.nodes "required" }}
           requiredDuringSchedulingIgnoredDuringExecution:
