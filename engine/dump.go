@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -30,7 +31,7 @@ func Dump(dst []byte, name string, content []byte) ([]byte, error) {
 		return c.Append(dst), err
 	case name == AbortSumsName:
 		list := parseAbortSums(content)
-		if len(list) == 0 {
+		if len(list) == 0 && !bytes.Equal(content, list.encode()) {
 			return dst, fmt.Errorf("%s: no valid range", name)
 		}
 		for _, sum := range list {

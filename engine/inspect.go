@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
@@ -30,6 +32,9 @@ type Folder struct {
 
 	Bytes    int64 // size of the log files, with space that was allocated ahead
 	LogStart int64 // first readable offset
+	// StartIsExact means that no retention can have passed LogStart. Segments from there on that
+	// are missing were removed by another program.
+	StartIsExact bool
 	// Durable is the offset below which every record was on the disk. If such records are missing,
 	// they are lost. 0: unknown.
 	Durable int64
@@ -38,6 +43,9 @@ type Folder struct {
 	Unclean bool
 	Holes   bool  // offsets may be missing, because the log was compacted
 	Err     error // why the folder cannot be read, or nil
+	// MarksErr is the reason why a file with the marks of the log cannot be read, or nil. LogStart
+	// and Durable may then be too low.
+	MarksErr error
 	// Swapping means that a crash has interrupted a compaction. The next start of a broker
 	// completes it. Until then segments may be missing.
 	Swapping bool
@@ -55,7 +63,7 @@ func Look(fsys vfs.FS, path, bootID string) ([]Folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f := listFolder(path, entries); len(f.Bases) > 0 || isPartitionOfLogDir(fsys, path) {
+	if f := listFolder(path, entries); len(f.Bases) > 0 && !hasPartitions(entries) || isPartitionOfLogDir(fsys, path) {
 		f.Topic, f.Partition, _ = logstate.ParseFolderName(f.Name)
 		readMarks(fsys, filepath.Dir(path), bootID).tell(&f)
 		return []Folder{f}, nil
@@ -76,6 +84,49 @@ func Look(fsys vfs.FS, path, bootID string) ([]Folder, error) {
 	}
 	if !slices.ContainsFunc(list, func(f Folder) bool { return len(f.Bases) > 0 || f.Err != nil }) && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == metaName }) {
 		return nil, fmt.Errorf("%s: %w", path, ErrNoLogs)
+	}
+	return list, nil
+}
+
+// hasPartitions reports whether these are the entries of a log directory with partitions. A segment
+// that was copied there does not make it the folder of a partition.
+func hasPartitions(entries []fs.DirEntry) bool {
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == metaName }) &&
+		slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+			_, _, ok := logstate.ParseFolderName(e.Name())
+			return ok
+		})
+}
+
+// RemovedFolders returns the partitions that had records in a log directory of Millrace, and whose
+// folders another program has removed. Their names come from the last offset checkpoint. A broker
+// may be using the directory. bootID is that of Look.
+func RemovedFolders(fsys vfs.FS, path, bootID string) (list []Folder, err error) {
+	fsys = vfs.OrOS(fsys)
+	before := readMarks(fsys, path, bootID)
+	if !before.ours {
+		return nil, nil
+	}
+	entries, err := fsys.ReadDir(path)
+	if err != nil {
+		return nil, err
+	}
+	// A deletion or a move renames the folder before it frees the slot.
+	present := map[string]bool{}
+	for _, e := range entries {
+		present[e.Name()], present[strings.TrimSuffix(e.Name(), filepath.Ext(e.Name()))] = true, true
+	}
+	after := readMarks(fsys, path, bootID)
+	for _, name := range slices.Sorted(maps.Keys(before.kafka.recoveryPoints)) {
+		_, had := before.records[keyOf(name)]
+		if _, has := after.records[keyOf(name)]; present[name] || !had || !has {
+			continue
+		}
+		f := Folder{Path: filepath.Join(path, name), Name: name}
+		f.Topic, f.Partition, _ = logstate.ParseFolderName(name)
+		if after.tell(&f); f.Durable > f.LogStart {
+			list = append(list, f)
+		}
 	}
 	return list, nil
 }
@@ -131,8 +182,10 @@ func listFolder(path string, entries []fs.DirEntry) Folder {
 
 // marks holds the marks of a log directory for its logs. Marks that cannot be read are missing.
 type marks struct {
-	ours    bool // the table of logs is as new as the logs
-	unclean bool // the directory has no marker of a clean stop
+	ours    bool  // the table of logs is as new as the logs
+	unclean bool  // the directory has no marker of a clean stop
+	stopped bool  // the last stop was a clean one of Millrace
+	err     error // of the first file that exists and cannot be read
 	records map[uint64]found
 	boot    uint32
 	kafka   kafkaCheckpoints
@@ -142,7 +195,10 @@ type marks struct {
 func readMarks(fsys vfs.FS, path, bootID string) marks {
 	m := marks{boot: bootTag(bootID)}
 	read := func(name string) []byte {
-		b, _ := readFile(fsys, filepath.Join(path, name))
+		b, err := readFile(fsys, filepath.Join(path, name))
+		if m.err == nil && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EIO) || errors.Is(err, vfs.ErrNoTarget)) {
+			m.err = err
+		}
 		return b
 	}
 	for _, f := range m.kafka.files() {
@@ -154,9 +210,12 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 		return m
 	}
 	marker, err := readFile(fsys, filepath.Join(path, cleanName))
-	m.unclean = err != nil
+	if m.unclean = err != nil; errors.Is(err, fs.ErrPermission) {
+		m.err = err
+	}
 	h, records, _, known := parseTable(read(tableName))
 	how := howItStopped(false, err == nil, marker, h, known && h.directoryID == meta.directoryID)
+	m.stopped = how == stopClean
 	m.ours, m.records = how == stopClean || how == stopCrash, records
 	entries, _ := fsys.ReadDir(path) // without them the mount differs, or there are no links
 	if mount := mountOf(fsys, path, entries); mount != 0 && h.mount != 0 && mount != h.mount {
@@ -169,13 +228,15 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 func (m marks) tell(f *Folder) {
 	_, cleaned := m.cleaned[f.Name]
 	f.Holes = cleaned || f.Swapping
-	f.Unclean = m.unclean
+	f.Unclean, f.MarksErr = m.unclean, m.err
 	if r, ok := m.records[keyOf(f.Name)]; ok && m.ours {
 		f.Unclean = !r.clean
 		f.ID, f.LogStart, f.Durable, f.Holes = r.id, r.logStart, r.durable, f.Holes || r.hasOffsetGaps
 		if r.boot != 0 && r.boot == m.boot { // the page cache still has the written records
 			f.Durable = r.written
 		}
+		// Retention writes the slot before it renames files, but a power cut may lose that write.
+		f.StartIsExact = m.stopped && r.clean || r.boot != 0 && r.boot == m.boot
 		return
 	}
 	f.LogStart, f.Durable = m.kafka.logStarts[f.Name], m.kafka.recoveryPoints[f.Name]

@@ -44,8 +44,11 @@ type dumping struct {
 	missed   unread
 	damaged  error  // first damage
 	headed   string // kind of rows of the last heading
-	lastLog  string // path of the last log file that was printed
-	lastEnd  int64  // one past the last offset that was printed of it
+
+	argument   string // the path that is being printed
+	order      offsetOrder
+	contiguous map[string]bool // results of isContiguous
+	found      finding         // of the current file
 
 	all, hex      bool  // the flags
 	skipped       error // first file that could not be opened, or whose format is unknown
@@ -58,11 +61,12 @@ func newDump() *cobra.Command {
 		Short: "Print the files of a log directory: batches, records, indexes, producers, the journal",
 		Long: `PATH is any file of a log directory, the directory of a partition, or a log directory. Of a directory the command prints the
 logs, with the batches that a crash has left in the journal. --all prints every file of a directory as it is on the disk, also
-the journal, millrace-logs and millrace-quorum. Files with keys or passwords are only named.
+the journal, millrace-logs and millrace-quorum. Files with keys or passwords are only named. Temporary and kept files, such as
+*.tmp and *.torn, change the exit code only if they are named. A file that a running broker changes during the dump gets a note.
 
 --records prints the records of the batches, and the content of the records in Kafka's internal topics.
--f prints records in a format, as millrace consume does. A batch with a wrong checksum, or whose offset goes back, is
-printed, and the exit code is then 4.
+-f prints records in a format, as millrace consume does. A batch with a wrong checksum, or with an offset that cannot
+follow the previous batch, is printed, and the exit code is then 4.
 
 --hex prints each byte with the name of its field, as docs/format.md specifies it, and implies --all. It marks invalid fields,
 and continues behind damage at the next valid batch. The exit code is 4 if a field is invalid.
@@ -86,7 +90,7 @@ damage. As in Kafka's tool, a wrong checksum only prints "isvalid: false".`,
 	cli.CompleteFlag(c, "offset", cli.CompleteNothing)
 	output := cli.AddOutput(c, "table", "jsonl")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		d := &dumping{ctx: c.Context(), out: bufio.NewWriterSize(os.Stdout, 64<<10), output: *output, all: *all || *hex, hex: *hex}
+		d := &dumping{ctx: c.Context(), out: bufio.NewWriterSize(os.Stdout, 64<<10), output: *output, all: *all || *hex, hex: *hex, contiguous: map[string]bool{}}
 		var err error
 		if d.from, d.to, err = parseOffsets(*offsets); err != nil {
 			return cli.Usage(c, fmt.Errorf("--offset %s: %w", *offsets, err))
@@ -146,6 +150,7 @@ func parseOffsets(text string) (from, to int64, err error) {
 
 func (d *dumping) run(paths []string, compat bool) error {
 	for _, path := range paths {
+		d.argument = path
 		if d.all {
 			info, err := os.Stat(path)
 			if err != nil {
@@ -154,7 +159,7 @@ func (d *dumping) run(paths []string, compat bool) error {
 			if info.IsDir() {
 				err = d.everyFile(path, true)
 			} else {
-				err = d.titledFile(path, info)
+				err = d.checkedFile(path, func(d *dumping) error { return d.titledFile(path, info) })
 				if fields.KindOf(path) == fields.Unknown {
 					d.skipped = cmpOr(d.skipped, cli.NewFailure(cli.ExitFailed, "unreadable", cli.Printable(path)+" does not have the name of a file in a log directory",
 						"the name tells the format: give the file a name such as 00000000000000000000.log"))
@@ -170,11 +175,12 @@ func (d *dumping) run(paths []string, compat bool) error {
 			return err
 		}
 		for _, file := range files {
-			if compat {
-				err = inspect.Compat(d.ctx, d.out, d.source, file)
-			} else {
-				err = d.file(file)
-			}
+			err = d.checkedFile(file, func(d *dumping) error {
+				if !compat {
+					return d.file(file)
+				}
+				return inspect.Compat(d.ctx, d.out, d.source, file)
+			})
 			if errors.Is(err, inspect.ErrUnknownFile) {
 				err = d.out.Flush() // keeps the order of stdout and stderr on a terminal
 				fmt.Fprintln(os.Stderr, "Ignoring unknown file "+file)
@@ -191,8 +197,11 @@ func (d *dumping) run(paths []string, compat bool) error {
 	return nil
 }
 
-// allOffsets reports whether the dump has no range of offsets. Then it includes negative ones.
-func (d *dumping) allOffsets() bool { return d.from == 0 && d.to == math.MaxInt64 }
+// leavesOut reports whether a batch lies outside of --offset. Without that flag the dump includes
+// negative offsets.
+func (d *dumping) leavesOut(b record.Batch) bool {
+	return (b.LastOffset() < d.from || b.BaseOffset() >= d.to) && (d.from != 0 || d.to != math.MaxInt64)
+}
 
 func cmpOr(a, b error) error {
 	if a != nil {
@@ -222,6 +231,7 @@ func (d *dumping) files(path string, compat bool) ([]string, error) {
 			d.missed.add(&list[i], list[i].Err)
 			continue
 		}
+		d.missed.addSwap(&list[i])
 		if compat {
 			entries, err := source.ReadDir(list[i].Path)
 			if err != nil {
@@ -339,12 +349,12 @@ type batchRow struct {
 
 func (d *dumping) log(path string) error {
 	folder := filepath.Base(filepath.Dir(path))
-	// Files may be named in any order. Only a later segment of the same log continues the offsets.
-	if filepath.Dir(path) != filepath.Dir(d.lastLog) || path <= d.lastLog || filepath.Ext(path) != ".log" || filepath.Ext(d.lastLog) != ".log" {
-		d.lastEnd = 0
-	}
-	d.lastLog = path
-	rest, err := inspect.Batches(d.ctx, d.source, path, d.from, d.to, func(e *inspect.Entry) (err error) {
+	d.beginLog(path)
+	var end int64
+	rest, err := inspect.Batches(d.ctx, d.source, path, math.MinInt64, math.MaxInt64, func(e *inspect.Entry) (err error) {
+		if end = e.Position + int64(e.Header.Size()); d.leavesOut(e.Header) {
+			return nil
+		}
 		b, sound := e.Header, e.Sound()
 		if d.write != nil {
 			err = d.records(e, folder)
@@ -354,17 +364,16 @@ func (d *dumping) log(path string) error {
 				b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), b.Transactional(), markerOf(b), max(0, b.DeleteHorizonMs()), sound,
 			})
 		}
-		if !sound && d.damaged == nil {
-			d.damaged = fmt.Errorf("%s: the batch at offset %d has a wrong checksum", cli.Printable(path), b.BaseOffset())
+		if !sound {
+			d.noteDamage(e.Position, false, fmt.Errorf("%s: the batch at offset %d has a wrong checksum", cli.Printable(path), b.BaseOffset()))
 		}
-		if b.BaseOffset() < d.lastEnd && d.damaged == nil { // the checksum does not cover the base offset
-			d.damaged = fmt.Errorf("%s: the batch at position %d has offset %d, but offset %d or more must follow", cli.Printable(path), e.Position, b.BaseOffset(), d.lastEnd)
+		if problem := d.wrongOffset(b.BaseOffset(), b.LastOffset(), e.Position, int64(b.Size()), e.Old != nil); problem != "" {
+			d.noteDamage(e.Position, false, fmt.Errorf("%s: the batch at position %d has offset %d, but %s", cli.Printable(path), e.Position, b.BaseOffset(), problem))
 		}
-		d.lastEnd = b.NextOffset()
 		return err
 	})
 	if err == nil && rest > 0 {
-		err = fmt.Errorf("%s: %w begin %d bytes before its end; --hex prints the batches behind them", path, inspect.ErrInvalid, rest)
+		err = &inspect.InvalidError{Position: end, Err: fmt.Errorf("%s: %w begin %d bytes before its end; --hex prints the batches behind them", path, inspect.ErrInvalid, rest)}
 	}
 	return err
 }
@@ -412,7 +421,7 @@ func (d *dumping) batch(r *batchRow) error {
 
 // records prints the records of a batch. Those of coordinators are decoded.
 func (d *dumping) records(e *inspect.Entry, folder string) error {
-	b := e.Header
+	b, position := e.Header, e.Position
 	if b.Control() {
 		return nil
 	}
@@ -442,7 +451,7 @@ func (d *dumping) records(e *inspect.Entry, folder string) error {
 		return d.write(one)
 	})
 	if e := new(record.CheckError); errors.As(err, &e) {
-		d.damaged = cmpOr(d.damaged, fmt.Errorf("%s: the batch at offset %d cannot be read: %w", folder, b.BaseOffset(), err))
+		d.noteDamage(position, false, fmt.Errorf("%s: the batch at offset %d cannot be read: %w", folder, b.BaseOffset(), err))
 		return nil // the next batch may be readable
 	}
 	return err

@@ -4,6 +4,7 @@ package logcmd
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -33,20 +34,49 @@ func (d *dumping) everyFile(dir string, withFolders bool) error {
 		switch {
 		case err == nil && info.IsDir():
 			inner = append(inner, path)
+		case err == nil && fields.IsLeftOver(path):
+			err = d.leftOver(path, info)
 		case err == nil:
-			err = d.titledFile(path, info)
+			err = d.checkedFile(path, func(d *dumping) error { return d.titledFile(path, info) })
+		}
+		if errors.Is(err, fs.ErrNotExist) && vanished(path) && inUse(path) {
+			cli.Tell("note: the broker has removed %s during the dump", cli.Printable(path))
+			continue
 		}
 		if err := d.continueAfter(err); err != nil {
 			return err
 		}
 	}
 	for _, path := range inner {
-		if withFolders && filepath.Base(path) != "lost+found" {
-			if err := d.continueAfter(d.everyFile(path, false)); err != nil {
-				return err
-			}
+		var err error
+		switch {
+		case filepath.Base(path) == "lost+found":
+		case withFolders:
+			err = d.everyFile(path, false)
+		default:
+			d.skipped = cmpOr(d.skipped, cli.NewFailure(cli.ExitFailed, "unreadable", "folders inside of "+cli.Printable(dir)+" were not printed", "name a log directory or a partition"))
+		}
+		if errors.Is(err, fs.ErrNotExist) && vanished(path) && inUse(path) {
+			cli.Tell("note: the broker has removed %s during the dump", cli.Printable(path))
+		} else if err := d.continueAfter(err); err != nil {
+			return err
 		}
 	}
+	return nil
+}
+
+// leftOver prints a temporary or kept file. Its invalid parts are no damage of the directory.
+func (d *dumping) leftOver(path string, info fs.FileInfo) error {
+	order := d.order
+	err := d.titledFile(path, info)
+	d.order = order
+	if err == nil || errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if fatal := cmpOr(d.ctx.Err(), d.out.Flush()); fatal != nil {
+		return fatal
+	}
+	cli.Tell("note: %s; a broker does not read this file", cli.Printable(err.Error()))
 	return nil
 }
 
@@ -135,20 +165,38 @@ func (d *dumping) walk(path string, printPart func(path string, p *fields.Part) 
 	if err != nil {
 		return err
 	}
+	isLog := fields.KindOf(path) == fields.Log
+	if isLog {
+		d.beginLog(path)
+	}
 	return inspect.Content(vfs.OS, path, func(b []byte) error {
 		return fields.Walk(whole, b, func(p *fields.Part) error {
-			if p.Batch != nil && (p.Batch.LastOffset() < d.from || p.Batch.BaseOffset() >= d.to) && !d.allOffsets() {
+			if p.Batch != nil && d.leavesOut(p.Batch) {
 				return d.ctx.Err()
 			}
+			if isLog {
+				d.checkOffsetField(p)
+			}
 			for _, f := range p.Fields {
-				if f.Problem != "" && d.damaged == nil {
-					d.damaged = fmt.Errorf("%s: position %d, %s: %s", cli.Printable(path), f.Position, f.Name, f.Problem)
-					d.damageInField = true
+				if f.Problem != "" {
+					d.noteDamage(int64(f.Position), true, fmt.Errorf("%s: position %d, %s: %s", cli.Printable(path), f.Position, f.Name, f.Problem))
 				}
 			}
 			return cmpOr(printPart(path, p), d.ctx.Err())
 		})
 	})
+}
+
+// checkOffsetField marks the offset of a batch, or of an entry of an old format, if it is wrong.
+func (d *dumping) checkOffsetField(p *fields.Part) {
+	f := &p.Fields[0]
+	switch {
+	case p.Name == fields.BatchPart && p.Batch != nil:
+		f.Problem = d.wrongOffset(p.Batch.BaseOffset(), p.Batch.LastOffset(), int64(f.Position), int64(len(p.Batch)), false)
+	case p.Name == fields.MessagePart:
+		last := int64(binary.BigEndian.Uint64(f.Bytes))
+		f.Problem = d.wrongOffset(last, last, int64(f.Position), 0, true)
+	}
 }
 
 // journalRecords returns a func that prints the records of the writes that a recovery can use.

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -71,10 +72,28 @@ func fileFailure(err error) error {
 
 // unread collects the partitions that a command could not read. The command continues with the
 // others.
-type unread struct{ list []string }
+type unread struct {
+	list       []string
+	partitions int
+}
 
-func (u *unread) add(f *engine.Folder, err error) {
-	u.list = append(u.list, fmt.Sprintf("%s: %v", f.Name, err))
+func (u *unread) add(f *engine.Folder, errs ...error) {
+	for _, err := range errs {
+		u.list = append(u.list, fmt.Sprintf("%s: %v", f.Name, err))
+	}
+	u.partitions += min(len(errs), 1)
+}
+
+// addSwap adds a partition with records that are not in its segments, because a compaction is not
+// complete. Beside a running broker that is a passing state, and gets only a note.
+func (u *unread) addSwap(f *engine.Folder) {
+	switch {
+	case !f.Swapping:
+	case inUse(f.Path):
+		cli.Tell("note: the broker is replacing compacted segments of %s, so some records may be left out", cli.Printable(f.Name))
+	default:
+		u.add(f, errors.New("some records are only in a file *.swap; start the broker once to complete the compaction"))
+	}
 }
 
 // failure returns an error that lists these partitions, or nil.
@@ -82,7 +101,7 @@ func (u *unread) failure() error {
 	if len(u.list) == 0 {
 		return nil
 	}
-	return cli.NewFailure(cli.ExitFailed, "unreadable", cli.Counted(len(u.list), "partition")+" cannot be read: "+strings.Join(u.list, "; "),
+	return cli.NewFailure(cli.ExitFailed, "unreadable", cli.Counted(max(u.partitions, 1), "partition")+" cannot be read: "+strings.Join(u.list, "; "),
 		"the other partitions were read; run the command as the owner of the files, or as root, and with all disks mounted")
 }
 
@@ -122,6 +141,30 @@ func folders(paths []string) ([]engine.Folder, vfs.FS, error) {
 		}
 	}
 	return list, files, nil
+}
+
+// removedFolders returns the partitions whose folders are missing in the log directories among the
+// arguments.
+func removedFolders(files vfs.FS, paths []string) (removed []engine.Folder, err error) {
+	for _, dir := range logDirectories(paths) {
+		some, err := engine.RemovedFolders(files, dir, broker.BootID())
+		if err != nil {
+			return nil, err
+		}
+		removed = append(removed, some...)
+	}
+	return removed, nil
+}
+
+// logDirectories returns the arguments that are whole log directories, without symbolic links.
+func logDirectories(paths []string) (dirs []string) {
+	for _, path := range paths {
+		path, err := engine.Resolve(vfs.OS, path)
+		if _, missing := os.Stat(filepath.Join(path, "meta.properties")); err == nil && missing == nil && !slices.Contains(dirs, path) {
+			dirs = append(dirs, path)
+		}
+	}
+	return dirs
 }
 
 // withJournal adds the journal of a log directory to a file system. A running broker has written

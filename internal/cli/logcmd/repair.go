@@ -39,6 +39,8 @@ type (
 		Schema     string      `json:"schema"`
 		Applied    bool        `json:"applied"`
 		Partitions []repairRow `json:"partitions"`
+
+		removed []engine.Folder
 	}
 )
 
@@ -81,7 +83,10 @@ records then stop before it. The command lists partitions with such transactions
 		if err != nil {
 			return err
 		}
-		return plan.run(c.Context(), *output, agreed)
+		if plan.removed, err = removedFolders(vfs.OS, args); err != nil {
+			return err
+		}
+		return cmpOr(plan.run(c.Context(), *output, agreed), plan.removedFailure())
 	}
 	return c
 }
@@ -123,6 +128,9 @@ func planRepair(ctx context.Context, list []engine.Folder) (*repairPlan, error) 
 		if err != nil {
 			return nil, err
 		}
+		if len(c.Unread) > 0 {
+			return nil, c.Unread[0]
+		}
 		if len(c.Damages) > 0 {
 			plan.Partitions = append(plan.Partitions, repairRow{c.Folder.Name, c.Counts, emptyNotNull(c.Lost()), emptyNotNull(c.Logs()), emptyNotNull(c.Caches()), emptyNotNull(c.Open), c})
 		}
@@ -142,6 +150,9 @@ func (p *repairPlan) run(ctx context.Context, output string, agreed *cli.Consent
 	if len(p.Partitions) == 0 {
 		if output == "json" {
 			return cli.PrintJSON(os.Stdout, p)
+		}
+		if len(p.removed) > 0 {
+			return nil
 		}
 		_, err := fmt.Println("no damage")
 		return err
@@ -191,6 +202,19 @@ func (p *repairPlan) run(ctx context.Context, output string, agreed *cli.Consent
 	}
 	fmt.Fprintf(os.Stderr, "repaired %s; the damaged logs are kept as *%s\n", cli.Counted(len(p.Partitions), "partition"), inspect.DamagedSuffix)
 	return nil
+}
+
+// removedFailure returns an error for the partitions without a folder, or nil.
+func (p *repairPlan) removedFailure() error {
+	var names []string
+	for i := range p.removed {
+		names = append(names, p.removed[i].Name)
+	}
+	if names == nil {
+		return nil
+	}
+	return cli.NewFailure(cli.ExitDamaged, "damaged", "no repair is possible without the folders of "+strings.Join(names, ", "),
+		"put them back; otherwise a broker copies these partitions from other replicas, or begins them again without records")
 }
 
 // repairFolder repairs a partition. If root runs the command, the new files get the owner of the

@@ -68,6 +68,7 @@ UNREADABLE is the number of bytes that are not valid batches. millrace log verif
 				missed.add(&list[i], err)
 				continue
 			}
+			missed.addSwap(&list[i])
 			document.Partitions = append(document.Partitions, logStatRow{
 				list[i].Name, s.Segments, s.Bytes, s.Start, s.Next, s.Batches, s.Records, s.Codecs, s.Ratio(), s.Producers, s.Markers,
 				moment(s.Earliest), moment(s.Latest), s.Unread,

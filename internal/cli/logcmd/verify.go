@@ -3,6 +3,7 @@
 package logcmd
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"os"
@@ -38,8 +39,12 @@ type (
 		Allocated int64                 `json:"allocated_bytes"`
 		Classes   map[inspect.Class]int `json:"classes"`
 		Damages   []damageRow           `json:"damages"`
-		// Unread: partitions that could not be read, with the error
+		// Unread: partitions, or parts of them, that could not be read, with the error
 		Unread []string `json:"unread"`
+		// Skipped: folders in a log directory that were not partitions when the command began
+		Skipped []string `json:"skipped"`
+
+		checked int // partitions of which at least a part was read
 	}
 )
 
@@ -52,7 +57,9 @@ the leader-epoch-checkpoint and the end of the log with the batches. LOST are th
 means that millrace log repair can repair the damage without a loss. Space that a broker has allocated after the last batch is
 not damage. After a crash the command checks the journal, too. millrace log dump --all checks the other files of a log directory.
 
-The exit code is 4 if there is damage. Classes of damage:
+A broker may be running. The command then reads a partition with a finding again, and reports the findings that stay.
+
+The exit code is 4 if there is damage, and otherwise 1 if a file could not be read. Classes of damage:
 ` + classHelp() + fmt.Sprintf("  %-16s %s\n  %-16s %s\n", inspect.BrokenLink, "a symbolic link without a target",
 			inspect.BadJournal, "the journal has an invalid write before its last one"),
 		Example: `  millrace log verify /var/lib/kafka/data
@@ -66,22 +73,26 @@ The exit code is 4 if there is damage. Classes of damage:
 			return err
 		}
 		document := verifyDocument{Schema: "millrace.log.verify/v1", Partitions: len(list), Classes: map[inspect.Class]int{}, Damages: []damageRow{}}
-		noteUse(list)
-		read, end := readingBar("verifying", list)
-		var missed unread
-		for i := range list {
-			checked, err := inspect.Verify(c.Context(), files, &list[i], read)
-			if c.Context().Err() != nil {
-				end()
-				return err
-			}
-			if err != nil {
-				missed.add(&list[i], err)
-				continue
-			}
-			document.add(checked)
+		results, err := verifyAll(c.Context(), args, list, files)
+		if err != nil {
+			return err
 		}
-		end()
+		var missed unread
+		for _, r := range results {
+			switch {
+			case r.Err != nil:
+				missed.add(&r.Folder, r.Err)
+			case r.Checked == nil:
+				document.Partitions--
+				fmt.Fprintf(os.Stderr, "note: the broker has deleted or moved %s, so it was not checked\n", cli.Printable(r.Folder.Name))
+			default:
+				missed.add(&r.Folder, r.Checked.Unread...)
+				document.add(r.Checked)
+			}
+		}
+		if err := document.addFolders(files, args, list); err != nil {
+			return err
+		}
 		if err := document.addJournals(list); err != nil {
 			return err
 		}
@@ -111,19 +122,65 @@ func classHelp() string {
 	return b.String()
 }
 
-// noteUse prints a note if a broker writes to the files.
-func noteUse(list []engine.Folder) {
-	seen := map[string]bool{}
-	for i := range list {
-		dir := filepath.Dir(list[i].Path)
-		if !seen[dir] && vfs.Locked(filepath.Join(dir, ".lock")) {
-			fmt.Fprintf(os.Stderr, "note: a broker is using %s, so its latest writes may look incomplete\n", dir)
+// verifyAll verifies the partitions in the directories of the arguments.
+func verifyAll(ctx context.Context, args []string, list []engine.Folder, files vfs.FS) (results []*inspect.Result, err error) {
+	used := map[string]bool{}
+	noteUse := func() {
+		asked := map[string]bool{}
+		for i := range list {
+			dir := filepath.Dir(list[i].Path)
+			if !asked[dir] && !used[dir] && vfs.Locked(filepath.Join(dir, ".lock")) {
+				used[dir] = true
+				fmt.Fprintf(os.Stderr, "note: a broker is using %s, so its latest writes may not be checked\n", dir)
+			}
+			asked[dir] = true
 		}
-		seen[dir] = true
 	}
+	noteUse()
+	read, end := readingBar("verifying", list)
+	defer end()
+	for i := range list {
+		r := &inspect.Result{Folder: list[i]}
+		if r.Checked, r.Err = inspect.Verify(ctx, files, &list[i], read); ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		results = append(results, r)
+	}
+	noteUse() // a broker may have started in the meantime
+	changing := slices.DeleteFunc(slices.Clone(results), func(r *inspect.Result) bool { return !used[filepath.Dir(r.Folder.Path)] })
+	return results, inspect.Confirm(ctx, changing, func() ([]engine.Folder, vfs.FS, error) {
+		return folders(slices.DeleteFunc(slices.Clone(args), vanished))
+	})
+}
+
+// addFolders adds the partitions whose folders are gone, and the folders that are not partitions.
+func (d *verifyDocument) addFolders(files vfs.FS, args []string, list []engine.Folder) error {
+	removed, err := removedFolders(files, args)
+	for i := range removed {
+		f := &removed[i]
+		d.Classes[inspect.MissingSegment]++
+		d.Damages = append(d.Damages, damageRow{File: f.Path, Class: inspect.MissingSegment, From: &f.LogStart, To: &f.Durable,
+			Detail: fmt.Sprintf("the folder is missing, but the log was on disk up to offset %d", f.Durable)})
+	}
+	d.Skipped = []string{}
+	partitions := map[string]bool{}
+	for i := range list {
+		partitions[list[i].Path] = true
+	}
+	for _, dir := range logDirectories(args) {
+		entries, _ := os.ReadDir(dir) // the search for the partitions has read it
+		for _, e := range entries {
+			if path := filepath.Join(dir, e.Name()); e.IsDir() && !partitions[path] && e.Name() != "lost+found" && !strings.HasSuffix(path, "-delete") {
+				d.Skipped = append(d.Skipped, path)
+				fmt.Fprintf(os.Stderr, "note: %s was not checked; name it if it has the files of a partition\n", cli.Printable(path))
+			}
+		}
+	}
+	return err
 }
 
 func (d *verifyDocument) add(c *inspect.Checked) {
+	d.checked++
 	d.Batches += c.Batches
 	d.Bytes += c.Bytes
 	d.Allocated += c.Allocated
@@ -202,7 +259,7 @@ func (d *verifyDocument) print(output string) error {
 			return err
 		}
 	}
-	_, err := fmt.Printf("%s, %s of valid batches: %s\n", cli.Counted(d.Partitions-len(d.Unread), "partition"), cli.SizeOf(d.Bytes), d.verdict())
+	_, err := fmt.Printf("%s, %s of valid batches: %s\n", cli.Counted(d.checked, "partition"), cli.SizeOf(d.Bytes), d.verdict())
 	return err
 }
 
@@ -210,6 +267,9 @@ func (d *verifyDocument) verdict() string {
 	n := 0
 	for _, count := range d.Classes {
 		n += count
+	}
+	if n == 0 && len(d.Unread) > 0 {
+		return "some files were not checked, and the others have no damage"
 	}
 	if n == 0 {
 		return "no damage"

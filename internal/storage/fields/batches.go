@@ -145,7 +145,7 @@ func (w *walker) length(name string, least int64) int64 {
 // legacyFields reads a complete entry of format 0 or 1.
 func (w *walker) legacyFields() {
 	start := w.at
-	w.begin("message")
+	w.begin(MessagePart)
 	w.read(i64("offset"), i32("size"))
 	w.checksumOf("crc", start+atMagic, w.end, crc32.ChecksumIEEE)
 	magic := w.read(i8("magic"))

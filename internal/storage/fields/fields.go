@@ -38,8 +38,9 @@ type Part struct {
 
 // Names of the parts that callers treat specially.
 const (
-	BatchPart  = "batch"
-	UnusedPart = "unused"
+	BatchPart   = "batch"
+	MessagePart = "message" // a complete entry of format 0 or 1
+	UnusedPart  = "unused"
 )
 
 // Kind is the format of a file.
@@ -117,6 +118,14 @@ func KindOf(path string) Kind {
 		return MetadataSnapshot
 	}
 	return Unknown
+}
+
+// IsLeftOver reports whether a file is a temporary or a kept one. A broker does not read it, and
+// it is often incomplete or damaged by its nature.
+func IsLeftOver(path string) bool {
+	name := filepath.Base(path)
+	suffixes := furtherSuffixes().FindString(name)
+	return suffixes != "" && suffixes != ".swap" || strings.HasSuffix(name, ".torn")
 }
 
 // Walk calls fn for the parts of a file in their order, and returns the first error of fn. The path

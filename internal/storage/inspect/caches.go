@@ -20,9 +20,9 @@ import (
 // This file compares the files beside a log with the log. Each cursor gets the batches one by one
 // while the verifier reads them.
 
-// maxSmall is the size of the largest file that is read whole. It is enough for a snapshot of
-// 350,000 producers.
-const maxSmall = 16 << 20
+// maxSmall is the size of the largest file that is read whole. It is enough for the transaction
+// index of a segment that has only aborted transactions.
+const maxSmall = 512 << 20
 
 func readSmall(fsys vfs.FS, path string) ([]byte, error) { return vfs.ReadFile(fsys, path, maxSmall) }
 
@@ -31,16 +31,18 @@ func (v *verifier) small() {
 	f := &v.out.Folder
 	b, err := readSmall(v.fs, filepath.Join(f.Path, "partition.metadata"))
 	if err == nil {
-		if _, err = engine.Dump(nil, "partition.metadata", b); err != nil {
-			v.reportSmall("partition.metadata", BadMetadata, err)
-			v.mendMetadata()
-		}
+		_, err = engine.Dump(nil, "partition.metadata", b)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !v.skips(err) {
+		v.reportSmall("partition.metadata", BadMetadata, err)
+		v.mendMetadata()
 	}
 	if b, err = readSmall(v.fs, filepath.Join(f.Path, "leader-epoch-checkpoint")); err == nil {
-		if v.epochs, err = engine.ParseEpochs(b); err != nil {
-			v.reportSmall("leader-epoch-checkpoint", BadCheckpoint, err)
-			v.epochsBad = true
-		}
+		v.epochs, err = engine.ParseEpochs(b)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !v.skips(err) {
+		v.reportSmall("leader-epoch-checkpoint", BadCheckpoint, err)
+		v.epochsBad = true
 	}
 	for _, base := range f.Txns {
 		// The part that can be read.
@@ -93,7 +95,7 @@ func (v *verifier) checkSnapshots(next int64) {
 		s := v.snapshots[0]
 		v.snapshots = v.snapshots[1:]
 		b, err := readSmall(v.fs, filepath.Join(v.out.Folder.Path, s.name))
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, vfs.ErrLarge) {
+		if errors.Is(err, fs.ErrNotExist) || v.skips(err) {
 			continue
 		}
 		if err == nil {
@@ -131,6 +133,9 @@ func (v *verifier) openCursors() error {
 			}
 			continue
 		}
+		if v.skips(err) {
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -141,16 +146,17 @@ func (v *verifier) openCursors() error {
 		return nil
 	}
 	path := segment.Path(v.out.Folder.Path, v.base, ".txnindex")
-	if info, err := v.fs.Stat(path); err != nil || info.Size() > maxSmall {
-		v.txns.skipped = true
+	list, err := openTxns(v.fs, path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, vfs.ErrNoTarget):
 		return err
-	}
-	t, err := index.OpenTxn(v.fs, path)
-	if err != nil {
+	case v.skips(err):
+		v.txns.skipped = true
+	case err != nil:
 		v.reportSmall(filepath.Base(path), BadTxnIndex, err)
 		v.txns.failed = true
 	}
-	v.txns.list = t.All()
+	v.txns.list = list
 	return nil
 }
 
@@ -256,10 +262,30 @@ func (c *offsetCursor) end(v *verifier) error {
 		return fmt.Errorf("entry %d: offset %d, the log ends at offset %d", c.at-1, c.open, v.next)
 	}
 	if c.failed == nil && c.at < c.x.Len() && v.pending < 0 {
+		if v.isAhead(c.at, c.x.Len(), func(i int) int64 { offset, _ := c.x.At(i); return offset }) {
+			return nil
+		}
 		offset, at := c.x.At(c.at)
 		return fmt.Errorf("entry %d: offset %d at position %d, the log ends at position %d", c.at, offset, at, v.lastWhole)
 	}
 	return c.failed
+}
+
+// isAhead reports whether the entries of an index from from to to, exclusive, belong to batches
+// that are not in the file of an open log yet. A broker indexes a batch before a direct write. If
+// it is killed then, the next start removes these entries.
+func (v *verifier) isAhead(from, to int, offsetAt func(entry int) int64) bool {
+	if !v.last() || !v.recovers(v.next) {
+		return false
+	}
+	for lowest := v.next; from < to; from++ {
+		offset := offsetAt(from)
+		if offset < lowest {
+			return false
+		}
+		lowest = offset
+	}
+	return true
 }
 
 // timeCursor compares a time index with the batches. An entry has the largest timestamp up to an
@@ -296,6 +322,9 @@ func (c *timeCursor) see(b record.Batch) {
 
 func (c *timeCursor) end(v *verifier) error {
 	if c.failed == nil && c.at < c.x.Len() && v.pending < 0 {
+		if v.isAhead(c.at, c.x.Len(), func(i int) int64 { _, offset := c.x.At(i); return offset }) {
+			return nil
+		}
 		timestamp, offset := c.x.At(c.at)
 		return fmt.Errorf("entry %d: timestamp %d at offset %d, the segment ends at offset %d", c.at, timestamp, offset, v.next)
 	}
@@ -307,11 +336,11 @@ type txnCursor struct {
 	list    []index.Aborted
 	at      int
 	failed  bool // the damage was reported when the file was opened
-	skipped bool // the file is too large to be compared
+	skipped bool // the file cannot be read
 	wrong   error
 }
 
-// recovers reports whether the next start of a broker writes the entry for a marker at this offset.
+// recovers reports whether the next start of a broker writes the index entries for this offset.
 func (v *verifier) recovers(offset int64) bool {
 	return v.out.Folder.Unclean && offset >= v.out.Folder.Durable
 }

@@ -32,7 +32,7 @@ const (
 	BadRecords     Class = "bad-records"
 	DupOffset      Class = "dup-offset"      // offsets that the log has already
 	Hole           Class = "hole"            // missing offsets in a log that was not compacted
-	MissingSegment Class = "missing-segment" // a segment between two others is gone, or all are
+	MissingSegment Class = "missing-segment" // a segment is gone that retention has not deleted
 	// BrokenLink is a symbolic link that leads nowhere. Its records may be on a disk that is not
 	// mounted.
 	BrokenLink Class = "broken-link"

@@ -139,6 +139,15 @@ func baseOf(path string) (int64, error) {
 // ErrInvalid means that a log file has bytes that are not a batch.
 var ErrInvalid = errors.New("invalid bytes")
 
+// InvalidError adds the position of the invalid bytes to an error with ErrInvalid.
+type InvalidError struct {
+	Position int64
+	Err      error
+}
+
+func (e *InvalidError) Error() string { return e.Err.Error() }
+func (e *InvalidError) Unwrap() error { return e.Err }
+
 // Compat prints a file in the same lines as kafka-dump-log.sh of Apache Kafka 4.4 with
 // --deep-iteration and --print-data-log. Where Kafka's tool ends with an exception, Compat
 // continues or reports the rest of the file as invalid.
@@ -177,7 +186,9 @@ func compatLog(ctx context.Context, w *bufio.Writer, fs vfs.FS, path string) err
 		}
 		fmt.Fprintf(w, "Log starting offset: %d\n", base)
 	}
+	var end int64
 	rest, err := Batches(ctx, fs, path, -1<<63, 1<<63-1, func(e *Entry) error {
+		end = e.Position + int64(e.Header.Size())
 		var err error
 		if e.Old != nil {
 			err = compatOld(w, e)
@@ -196,7 +207,7 @@ func compatLog(ctx context.Context, w *bufio.Writer, fs vfs.FS, path string) err
 	})
 	if err == nil && rest > 0 {
 		fmt.Fprintf(w, "Found %d invalid bytes at the end of %s\n", rest, filepath.Base(path))
-		return fmt.Errorf("%s: %d %w at its end", path, rest, ErrInvalid)
+		return &InvalidError{end, fmt.Errorf("%s: %d %w at its end", path, rest, ErrInvalid)}
 	}
 	return err
 }

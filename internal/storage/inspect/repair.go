@@ -48,6 +48,9 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 	if c.Unlinked() {
 		return fmt.Errorf("%s: %w", c.Folder.Path, vfs.ErrNoTarget)
 	}
+	if len(c.Unread) > 0 {
+		return c.Unread[0]
+	}
 	r := &repair{ctx, fsys, c.Folder.Path}
 	// Without this file a broker compares the transaction indexes with the repaired batches.
 	if err := r.small(smallFile{name: engine.AbortSumsName}); err != nil {

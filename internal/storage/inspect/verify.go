@@ -32,11 +32,13 @@ type Checked struct {
 	Next      int64 // one past the last good offset
 	// Open has the first offsets of the transactions that will have no end after Repair.
 	Open []int64
+	// Unread has the reasons why parts of the partition were not checked. Repair refuses then.
+	Unread []error
 
 	segments []checkedSegment
 	small    []smallFile
-	// noLogFile means that all segments are gone. An empty one stands in their place in Folder.Bases
-	// and in segments, and Repair creates it.
+	// noLogFile means that the first segments or all of them are gone. An empty one stands in their
+	// place in Folder.Bases and in segments, and Repair creates it.
 	noLogFile bool
 }
 
@@ -105,7 +107,7 @@ func (c *Checked) Lost() (list []Span) {
 func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int64)) (*Checked, error) {
 	v := &verifier{ctx: ctx, fs: fsys, read: read, out: &Checked{Folder: *f, Counts: map[Class]int{}}, pending: -1, epoch: -1, wrongEnds: map[int64]bool{},
 		txnIndexes: map[int64][]index.Aborted{}}
-	v.compacted = f.Holes || strings.HasPrefix(f.Topic, "__")
+	v.compacted = isCompacted(f)
 	if errors.Is(f.Err, vfs.ErrNoTarget) {
 		v.report(Damage{File: f.Path, Class: BrokenLink, Detail: f.Err.Error(), From: f.LogStart, To: -1})
 		return v.out, nil
@@ -117,6 +119,16 @@ func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int6
 		f, v.out.noLogFile = &v.out.Folder, true
 		f.Bases = []int64{max(f.LogStart, f.Durable-math.MaxInt32)} // a segment spans no more offsets
 	}
+	if len(f.Bases) > 0 && !v.out.noLogFile && f.StartIsExact && f.LogStart < min(f.Bases[0], f.Durable) && !f.Swapping {
+		f, v.out.noLogFile = &v.out.Folder, true
+		f.Bases = slices.Concat([]int64{max(f.LogStart, f.Bases[0]-math.MaxInt32)}, f.Bases)
+	}
+	if f.MarksErr != nil {
+		v.out.Unread = append(v.out.Unread, fmt.Errorf("the start and the end of the log: %w", f.MarksErr))
+	}
+	if err := v.swaps(); err != nil {
+		return nil, err
+	}
 	v.small()
 	for i, base := range f.Bases {
 		next := int64(math.MaxInt64)
@@ -125,6 +137,9 @@ func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int6
 		}
 		if err := v.segment(base, next); errors.Is(err, fs.ErrNotExist) {
 			v.previousGone = true // a broker has deleted the segment in the meantime
+		} else if v.skips(err) {
+			v.previousGone = true
+			v.endLostRange(base)
 		} else if errors.Is(err, vfs.ErrNoTarget) {
 			v.previousGone = true
 			v.endLostRange(base)
@@ -136,11 +151,51 @@ func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int6
 			return nil, err
 		}
 	}
-	if !v.out.Unlinked() { // otherwise the content of the log is unknown
+	if !v.out.Unlinked() && !(v.previousGone && len(v.out.Unread) > 0) { // otherwise the content of the log is unknown
 		v.end()
 	}
 	v.replaceTxnIndexes()
 	return v.out, nil
+}
+
+// IsContiguous reports whether the marks of a log show that it has every offset. Only Millrace's
+// table of logs can show that.
+func IsContiguous(fsys vfs.FS, f *engine.Folder) bool {
+	v := &verifier{fs: fsys, out: &Checked{Folder: *f}, compacted: isCompacted(f)}
+	return !f.ID.IsZero() && !v.hasOffsetGaps()
+}
+
+func isCompacted(f *engine.Folder) bool { return f.Holes || strings.HasPrefix(f.Topic, "__") }
+
+// skips reports whether an error says nothing about the content of a file, and notes it then.
+func (v *verifier) skips(err error) bool {
+	if !errors.Is(err, fs.ErrPermission) && !errors.Is(err, vfs.ErrLarge) {
+		return false
+	}
+	v.out.Unread = append(v.out.Unread, err)
+	return true
+}
+
+// swaps checks the results of a compaction that are not in place yet. They may have the only copy
+// of their records.
+func (v *verifier) swaps() error {
+	if !v.out.Folder.Swapping {
+		return nil
+	}
+	entries, err := v.fs.ReadDir(v.out.Folder.Path)
+	for _, e := range entries {
+		path := filepath.Join(v.out.Folder.Path, e.Name())
+		if !strings.HasSuffix(path, ".log"+segment.SwapSuffix) {
+			continue
+		}
+		switch err := CheckLog(v.ctx, v.fs, path, func(int64) {}); {
+		case errors.Is(err, ErrInvalid):
+			v.report(Damage{File: path, Class: Checksum, Detail: strings.TrimPrefix(err.Error(), path+": "), From: v.out.Folder.LogStart, To: -1})
+		case err != nil && !errors.Is(err, fs.ErrNotExist) && !v.skips(err):
+			return err
+		}
+	}
+	return err
 }
 
 // verifier reads a partition from its first batch to its last. For each batch it also compares the
@@ -332,7 +387,7 @@ func (v *verifier) endLostRange(to int64) {
 // segment reads one log file and the files beside it.
 func (v *verifier) segment(base, nextBase int64) error {
 	v.path, v.base, v.nextBase = segment.Path(v.out.Folder.Path, base, ".log"), base, nextBase
-	if v.out.noLogFile {
+	if v.out.noLogFile && base == v.out.Folder.Bases[0] {
 		return v.walk(nil)
 	}
 	m, err := openMapped(v.fs, v.path)
@@ -358,6 +413,12 @@ func (v *verifier) walk(b []byte) error {
 	switch {
 	case len(v.out.segments) == 0:
 		v.next = v.base
+	case v.out.noLogFile && v.base == v.out.Folder.Bases[1]:
+		start := v.out.Folder.LogStart
+		v.report(Damage{File: v.path, Class: MissingSegment, From: start, To: v.base,
+			Detail: fmt.Sprintf("the log begins at offset %d, but its first segment begins at %d", start, v.base)})
+		v.incomplete, v.endsMissing = true, true
+		v.fillBefore()
 	case gone:
 	case v.base > v.next && v.pending < 0 && !v.hasOffsetGaps():
 		v.report(Damage{File: v.path, Class: MissingSegment, From: v.next, To: v.base,
@@ -688,7 +749,7 @@ func (v *verifier) end() {
 		}
 		return
 	}
-	if v.out.noLogFile {
+	if v.out.noLogFile && len(v.out.Folder.Bases) == 1 {
 		v.report(Damage{File: v.path, Class: MissingSegment, From: v.out.Folder.LogStart, To: durable,
 			Detail: fmt.Sprintf("the folder has no log file, but the log was on disk up to offset %d", durable)})
 	} else if v.next < durable && len(v.out.Folder.Bases) > 0 {
