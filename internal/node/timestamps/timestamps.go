@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 
-	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/replica"
@@ -133,8 +131,13 @@ func inFirstBatch(p *replica.Partition, s vfs.Slice, b record.Batch, offset int6
 	}
 	if b.Transactional() {
 		aborted, err := p.Aborted(nil, b.BaseOffset(), b.NextOffset())
-		if err != nil || slices.ContainsFunc(aborted, func(t engine.AbortedTxn) bool { return t.ProducerID == b.ProducerID() }) {
-			return -1, b.NextOffset(), err
+		if err != nil {
+			return -1, -1, err
+		}
+		for _, t := range aborted {
+			if t.ProducerID == b.ProducerID() {
+				return -1, b.NextOffset(), nil
+			}
 		}
 	}
 	timestamp, next = inRecords(s, b, offset)
