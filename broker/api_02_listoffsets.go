@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/millrace/millrace/internal/cluster/barrier"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -8,7 +9,7 @@ import (
 
 // ListOffsets, versions 1-11: look-ups by time and by every special timestamp. A worker continues
 // the request if it needs a log that is not open, or pages that are not in memory. The request
-// first waits for the flush of records that were acknowledged before it (replica.Barrier).
+// first waits for the flush of records that were acknowledged before it (package barrier).
 //
 // Missing: tiered storage. So -5 (latest tiered) and -6 (earliest pending upload) get -1, as in
 // Kafka without it.
@@ -45,7 +46,7 @@ type listOffsets struct {
 	req  wire.ListOffsetsRequest
 	resp wire.ListOffsetsResponse
 	// barrier has the partitions of the current pass whose high watermark is about to move.
-	barrier *replica.Barrier
+	barrier *barrier.Barrier
 	waited  bool // for a barrier
 }
 
@@ -56,7 +57,7 @@ const refusedTwice = -1
 // find sends the response, unless it would have to wait and block is not set.
 func (s *listOffsets) find(block bool) {
 	s.resp.Default()
-	s.barrier = new(replica.Barrier)
+	s.barrier = new(barrier.Barrier)
 	asked := map[partKey]int{}
 	for i := range s.req.Topics {
 		t := &s.req.Topics[i]

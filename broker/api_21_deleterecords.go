@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/cluster/barrier"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -14,7 +15,7 @@ import (
 //
 //   - -1 means the high watermark. An offset below the log start changes nothing, and one above
 //     the high watermark is refused. The request first waits for the flush of records that were
-//     acknowledged before it (replica.Barrier).
+//     acknowledged before it (package barrier).
 //   - The response is sent when the new log start is durable. The next run of retention deletes
 //     the files below it.
 //   - Clients cannot delete records of internal topics, or of topics that are only compacted
@@ -131,10 +132,14 @@ func (n *Node) deleteRecords(name string, index int32, offset int64) (start int6
 		return -1, wire.OffsetOutOfRange
 	}
 	for {
-		var barrier replica.Barrier
+		var flush barrier.Barrier
 		start = -1
-		if err = barrier.Add(p); err == nil {
-			barrier.Pass(n.fetchTimers, n.now())
+		if err = flush.Add(p); err == nil {
+			if flush.Needed() && !n.stopping.Load() {
+				passed := make(chan struct{})
+				flush.Wait(n.fetchTimers, n.now(), func() { close(passed) })
+				<-passed
+			}
 			start, err = p.DeleteRecords(offset)
 		}
 		if !isWait(err) || n.stopping.Load() {

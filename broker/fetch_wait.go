@@ -71,7 +71,7 @@ func (s *fetch) awaitAcknowledged() bool {
 	s.release()
 	now := s.n.fetchTimers.Now()
 	if s.earlyUntil == 0 {
-		s.earlyUntil = now + replica.LongestBarrier
+		s.earlyUntil = now + replica.LongestWait
 	}
 	waits := now < s.earlyUntil && !s.n.stopping.Load()
 	s.parked.Arm(1)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -103,6 +104,38 @@ func TestARequestSeesWhatWasAcknowledgedBeforeIt(t *testing.T) {
 		if p := askAndFlush[*kmsg.ListOffsetsResponse](t, h, heldOffsetAt(0, 0)).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.Offset != 1 {
 			t.Errorf("offset %d, error %d, want 1", p.Offset, p.ErrorCode)
 		}
+	})
+	t.Run("a share fetch", func(t *testing.T) {
+		t.Parallel()
+		var w *worker
+		h := holdWrite(t, "a", func(n *Node, id wire.UUID) {
+			setShareStart(t, n, "held", 0)
+			w = newWorker(t, n, "w", id)
+			w.gets("a/1", 10)
+		})
+		req := w.next(10, acking(0, 0, 1))
+		req.MaxWaitMillis = 0
+		correlation := w.send(req)
+		wait.For(t, "the acknowledgement of the first record", func() bool { return h.shares.leader.Stats().Acknowledged[1] == 1 })
+		h.release()
+		w.expect(correlation, "b/1")
+	})
+	t.Run("the start of a new share group", func(t *testing.T) {
+		t.Parallel()
+		h := holdWrite(t, "a", func(n *Node, _ wire.UUID) { setShareStart(t, n, "held", -1) })
+		w := newWorker(t, h.Node, "w", h.id)
+		correlation := w.send(w.next(10))
+		if _, early := w.readFrame(100 * time.Millisecond); early == nil { // time to choose a wrong start
+			t.Fatal("the fetch has not waited")
+		}
+		h.release()
+		wait.For(t, "the start", func() bool {
+			r := ask[*kmsg.DescribeShareGroupOffsetsResponse](dial(t, h.Node), &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
+				GroupID: "g", Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: "held", Partitions: []int32{0}}}}}})
+			return r.Groups[0].Topics[0].Partitions[0].StartOffset > 0
+		})
+		addBatch(t, h.Node, "held", "c")
+		w.expect(correlation, "c/1")
 	})
 	t.Run("the end for the lag of a group", func(t *testing.T) {
 		t.Parallel()

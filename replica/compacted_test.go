@@ -183,7 +183,7 @@ func (x *trio) write(b record.Batch) {
 		b.Stamp(p.Log().LogEnd(), p.LeaderEpoch())
 		return p.Log().AppendFollower(b, x.now)
 	})
-	x.whenReady(p.ensureOpen)
+	x.whenReady(p.Open)
 	p.reconfigure() // flushes, and raises the high watermark
 	var wake woken
 	p.mu.leading.notifyRecords(&wake)

@@ -135,14 +135,16 @@ func (p *Partition) AbortedIn(dst []engine.AbortedTxn, from int64, r *ReadResult
 
 // Retain deletes the records that the topic's retention no longer keeps. It may block.
 func (p *Partition) Retain(now int64) (deleted int, err error) {
-	if err := p.ensureOpen(); err != nil {
+	if err := p.Open(); err != nil {
 		return 0, err
 	}
 	return p.Log().Retain(now, p.highWatermark.Load())
 }
 
-// ensureOpen makes the high watermark known.
-func (p *Partition) ensureOpen() error {
+// Open makes the high watermark known.
+//
+// Errors: ErrWait (try again when WhenReady calls), and those of engine.
+func (p *Partition) Open() error {
 	if p.opened.Load() {
 		return nil
 	}
@@ -155,7 +157,7 @@ func (p *Partition) ensureOpen() error {
 
 // Cleanable reports how much of a compacted partition is dirty. It may block.
 func (p *Partition) Cleanable(now int64) (engine.Dirt, error) {
-	if err := p.ensureOpen(); err != nil {
+	if err := p.Open(); err != nil {
 		return engine.Dirt{}, err
 	}
 	return p.Log().Cleanable(now, p.highWatermark.Load())

@@ -232,7 +232,7 @@ func TestAStartIgnoresOldImages(t *testing.T) {
 	o.Incarnation = wire.UUID{1}
 	tr.table = NewTable(o)
 	tr.table.Apply(nil, tr.image)
-	if err := tr.table.Lookup(name, 0).ensureOpen(); err != nil {
+	if err := tr.table.Lookup(name, 0).Open(); err != nil {
 		t.Fatal(err)
 	}
 	tr.apply(meta.PartitionChangeRecord{TopicID: id, ISR: []int32{1}, Leader: 1})

@@ -35,6 +35,7 @@ type Request struct {
 	parts   []Part
 	records int64 // acquired so far
 	bytes   int
+	held    bool // a visit only applies the acknowledgements
 	// lastAttempt means that the response has the last attempt of a record, and gets no other record.
 	lastAttempt bool
 	withheld    *Part // the first partition whose last attempt came after other records, or nil
@@ -112,7 +113,7 @@ func (l *Leader) Serve(r *Request) {
 	later.run()
 	switch code {
 	case wire.None:
-		r.step()
+		r.begin()
 	case wire.ShareSessionLimitReached: // the client asks again at once
 		l.after(min(r.Fetch.MaxWaitMs, maxRefusalWait), func() { r.Done(code, nil) })
 	default:
@@ -329,7 +330,7 @@ func (r *Request) visit() {
 	enough := !waits || r.Fetch.MinBytes <= 1 || r.hasMinBytes(now)
 	for i := range r.parts {
 		part := &r.parts[i]
-		wants := part.Fetched && part.Err == nil && !r.lastAttempt && r.records < r.Fetch.MaxRecords && r.bytes < r.Fetch.MaxBytes
+		wants := !r.held && part.Fetched && part.Err == nil && !r.lastAttempt && r.records < r.Fetch.MaxRecords && r.bytes < r.Fetch.MaxBytes
 		if !wants && part.acks == nil {
 			continue
 		}

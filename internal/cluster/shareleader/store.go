@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/millrace/millrace/internal/cluster/barrier"
 	"github.com/millrace/millrace/internal/cluster/sharelink"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/share"
@@ -121,7 +122,7 @@ func (p *partition) reset(stored share.State, r *retry) {
 	if timestamp >= 0 {
 		timestamp = max(p.l.o.Wall()-timestamp, 0)
 	}
-	p.l.o.Cold(func() {
+	find := func() {
 		at, err := p.log.OffsetFor(timestamp, p.leaderEpoch, false, true)
 		if err == nil && at.Offset < 0 { // all records are older
 			at, err = p.log.OffsetFor(replica.LatestTimestamp, p.leaderEpoch, false, true)
@@ -134,7 +135,10 @@ func (p *partition) reset(stored share.State, r *retry) {
 		case !p.leads() || !p.again(r, func() { p.reset(stored, r) }):
 			p.drop(wire.NotLeaderOrFollower)
 		}
-	})
+	}
+	flush := new(barrier.Barrier)
+	_ = flush.Add(p.log) // OffsetFor returns the same error
+	flush.Wait(p.l.timers, p.l.o.Now(), func() { p.l.o.Cold(find) })
 }
 
 func (p *partition) loaded(stored share.State, reset int64) {

@@ -62,10 +62,11 @@ var packages = []rule{
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
 	{6, "broker", "*"},
 	{5, "internal/cluster/txnlink", "internal/cluster/coord txn engine meta"},
-	{5, "internal/cluster/shareleader", "internal/cluster/sharelink internal/cluster/deadletter replica engine segment share meta netio"},
+	{5, "internal/cluster/shareleader", "internal/cluster/sharelink internal/cluster/deadletter internal/cluster/barrier replica engine segment share meta netio"},
 	{5, "internal/cluster/sharelink", "internal/cluster/coord group share meta"},
 	{5, "internal/cluster/deadletter", "replica share meta"},
 	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer"},
+	{5, "internal/cluster/barrier", "replica"},
 	{5, "internal/node/export", "meta"},
 	{5, "internal/node/timestamps", "replica internal/node/observe"},
 	{5, "internal/node/mover", "replica engine meta"},
