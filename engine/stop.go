@@ -77,9 +77,9 @@ func (d *Dir) syncUnrecovered() {
 	}
 }
 
-// postponeRemoval reports whether finishRemovals completes the removal of a log whose folder was just
-// renamed. So a stop needs two syncs for all partitions of a deleted topic, and not two for each.
-// The caller holds tableMu.
+// postponeRemoval reports whether finishRemovals completes the removal of a log whose folder was
+// just renamed. So a stop needs two syncs for all partitions of a deleted topic, and not two for
+// each. The caller holds tableMu.
 func (l *Log) postponeRemoval() bool {
 	d := l.dir
 	if l.slot < 0 || d.mayContinue(stopSyncCost) || d.forgetCleaned(l.folder) != nil {
@@ -93,8 +93,8 @@ func (l *Log) postponeRemoval() bool {
 }
 
 // finishRemovals frees the slots of postponed removals, in the order of Log.moveAside. It is called
-// before a log gets a folder, because the old marks must not apply to a new topic with the same name.
-// The next start finds the folders.
+// before a log gets a folder, because the old marks must not apply to a new topic with the same
+// name. The next start finds the folders.
 func (d *Dir) finishRemovals() error {
 	d.stop.mu.Lock()
 	defer d.stop.mu.Unlock()

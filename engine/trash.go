@@ -17,8 +17,8 @@ import (
 //
 // Retention finds the segments of several minutes at once. A file system that discards freed blocks
 // keeps the disk busy with them for seconds, and every flush waits. So one job deletes them, frees
-// their space in small steps, and pauses in between. A stop leaves the rest to the next start, which
-// finds it by the suffixes of the names (trash_left.go).
+// their space in small steps, and pauses in between. A stop leaves the rest to the next start,
+// which finds it by the suffixes of the names (trash_left.go).
 type trash struct {
 	at     int64  // ms
 	name   string // of the log file or the folder, relative to the directory
@@ -114,7 +114,8 @@ func (d *Dir) takeDueLocked(now int64) (due []trash) {
 	return due
 }
 
-// closeTrash deletes the trash at a clean close. After BeginStop it may leave some to the next start.
+// closeTrash deletes the trash at a clean close. After BeginStop it may leave some to the next
+// start.
 func (d *Dir) closeTrash() {
 	if !d.stop.begun.Load() || d.o.Pause == nil {
 		d.emptyTrash(math.MaxInt64) // the next process may never open the logs of these files

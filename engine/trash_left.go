@@ -40,8 +40,9 @@ func (d *Dir) searchTrash() (found []trash) {
 	return found
 }
 
-// isDeletedFile reports whether a file belongs to a deleted segment. A symbolic link and the old file
-// of a truncation may be second names of a file in use, so only Log.removeLeftover handles them.
+// isDeletedFile reports whether a file belongs to a deleted segment. A symbolic link and the old
+// file of a truncation may be second names of a file in use, so only Log.removeLeftover handles
+// them.
 func isDeletedFile(e fs.DirEntry) bool {
 	stem, deleted := strings.CutSuffix(e.Name(), deletedSuffix)
 	return deleted && isPartitionFile(stem) && !strings.HasSuffix(stem, ".old") && !e.IsDir() && !vfs.IsLink(e)

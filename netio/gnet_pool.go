@@ -9,9 +9,9 @@ import (
 	"github.com/millrace/millrace/internal/base/sleep"
 )
 
-// gnetPool manages the global pool of goroutines on which gnet takes a connection over. An open pool
-// wakes the process twice a second, so it is closed while no connections arrive. It stays open in a
-// program that does not own its process, because other code may use it there.
+// gnetPool manages the global pool of goroutines on which gnet takes a connection over. An open
+// pool wakes the process twice a second, so it is closed while no connections arrive. It stays open
+// in a program that does not own its process, because other code may use it there.
 var gnetPool struct {
 	sync.Mutex // guards goroutine.DefaultWorkerPool
 	unused     *time.Timer

@@ -22,8 +22,9 @@ const (
 	logPatienceInAll = 2 * time.Second
 )
 
-// logOutput writes the log of the server, and never waits for its reader. Event loops and holders of
-// locks write log lines. A full pipe, a stalled socket or a stopped terminal would stop them all.
+// logOutput writes the log of the server, and never waits for its reader. Event loops and holders
+// of locks write log lines. A full pipe, a stalled socket or a stopped terminal would stop them
+// all.
 //
 // A line is written at once if that needs no wait, so that it survives a crash of the process.
 // Otherwise it waits in a queue for a goroutine.
@@ -67,8 +68,8 @@ func (o *logOutput) enqueueLocked(line []byte) {
 }
 
 // writeNow returns the number of bytes that it could write without a wait. RWF_NOWAIT leaves the
-// flags of the descriptor alone, which other processes share. Terminals and the pipes of old kernels
-// refuse it.
+// flags of the descriptor alone, which other processes share. Terminals and the pipes of old
+// kernels refuse it.
 func (o *logOutput) writeNow(line []byte) (n int) {
 	if o.regular {
 		_, _ = o.file.Write(line) // a full disk loses the line
