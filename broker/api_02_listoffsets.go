@@ -96,7 +96,7 @@ func (s *listOffsets) find(block bool) {
 				return
 			}
 			rp.Offset, rp.Timestamp, rp.LeaderEpoch = at.Offset, at.Timestamp, at.LeaderEpoch
-			rp.ErrorCode = codeOf(err)
+			rp.ErrorCode = readCodeOf(err)
 			if rp.ErrorCode == wire.OffsetNotAvailable && s.c.header.Version < 5 {
 				rp.ErrorCode = wire.LeaderNotAvailable // older clients do not know the code
 			}

@@ -54,7 +54,7 @@ func (s *epochEnds) find(wait bool) {
 				s.n.workers.Cold.Go(func() { s.find(true) })
 				return
 			}
-			rp.LeaderEpoch, rp.EndOffset, rp.ErrorCode = epoch, end, codeOf(err)
+			rp.LeaderEpoch, rp.EndOffset, rp.ErrorCode = epoch, end, readCodeOf(err)
 		}
 	}
 	s.c.respond(func(dst []byte) []byte { return s.resp.Append(s.c.header.Version, dst) })

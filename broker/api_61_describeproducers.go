@@ -40,7 +40,7 @@ func (n *Node) describeProducers(topic string, index int32) wire.DescribeProduce
 	rp := wire.DescribeProducersResponsePartition{PartitionIndex: index}
 	list, err := n.producersOf(topic, index)
 	if err != nil {
-		rp.ErrorCode = codeOf(err)
+		rp.ErrorCode = readCodeOf(err)
 		rp.ErrorMessage = wire.StrOrNull(messageOf(err))
 		return rp
 	}

@@ -52,6 +52,15 @@ func codeOf(err error) wire.Code {
 	return wire.KafkaStorageError // the remaining errors come from the operating system
 }
 
+// readCodeOf is codeOf for a request that only reads. Damage gets the code that Fetch uses, because the
+// response has no message that could explain UNKNOWN_SERVER_ERROR.
+func readCodeOf(err error) wire.Code {
+	if errors.Is(err, replica.ErrDamaged) {
+		return wire.CorruptMessage
+	}
+	return codeOf(err)
+}
+
 // messageOf returns the message for users beside an error code, or "" if the code is sufficient.
 func messageOf(err error) string {
 	var check *record.CheckError

@@ -335,7 +335,7 @@ func TestFetchOfDamagedRecords(t *testing.T) {
 	lp.Timestamp = 1
 	lt.Topic, lt.Partitions = "t", append(lt.Partitions, lp)
 	at.Topics = append(at.Topics, lt)
-	wantCode(t, ask[*kmsg.ListOffsetsResponse](c, at).Topics[0].Partitions[0].ErrorCode, wire.UnknownServerError)
+	wantCode(t, ask[*kmsg.ListOffsetsResponse](c, at).Topics[0].Partitions[0].ErrorCode, wire.CorruptMessage)
 	fill(c, "t", 0, "c")
 }
 
