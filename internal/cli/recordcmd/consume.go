@@ -232,7 +232,7 @@ type reading struct {
 	// next offset to read in each partition; set after the first record, or when the end is known
 	next       map[part]int64
 	unread     []error            // with -e: errors of partitions that cannot be read
-	leaderless map[part]time.Time // with -e: since when each of these partitions has had no leader
+	leaderless map[part]time.Time // since when each of these partitions has had no leader
 	unreadable time.Time          // with -e: since when a leader has returned disk errors
 	member     membership
 }
@@ -274,8 +274,8 @@ func (r *reading) assign(ctx context.Context, topics []kadm.TopicDetail) (ready 
 				return false, client.NoSuchPartition(t.Topic, n, len(t.Partitions))
 			}
 			p := part{t.Topic, n}
-			if d.Leader < 0 && !r.flags.exit {
-				cli.Tell("note: %s cannot be read now: %v", p, client.NoLeader(d))
+			if !r.flags.exit {
+				r.noteLeader(d)
 			}
 			chosen = append(chosen, p)
 			offsets.Set(t.Topic, n, r.from.Offset())
@@ -354,6 +354,8 @@ func (r *reading) read(ctx context.Context) error {
 				if err := r.skipEmptyEnds(ctx); err != nil {
 					return err
 				}
+			} else {
+				r.noteLeaderless(ctx)
 			}
 			r.client.AllowRebalance()
 			continue
