@@ -89,6 +89,10 @@ func (w *walker) table() {
 			w.checksum("crc", start+8, start+tableHeaderUsed)
 			length := w.read(u64("sequence"), u64("starts"), uuid("directoryId"), i16("version"), flags(1, "running", "lost"), u8("bootIdLength"))
 			w.take(int64(length), "bootId", quoted)
+			if 44+int(length) <= tableHeaderUsed-8 {
+				w.padding(start + tableHeaderUsed - 8)
+				w.read(hex64("mount"))
+			}
 			w.padding(w.end)
 		})
 	}
