@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/fuzz/compare"
+	"github.com/millrace/millrace/fuzz/model"
 	"github.com/millrace/millrace/internal/base/invariant"
 )
 
@@ -93,6 +94,8 @@ var Targets = []Target{
 	{"WireFrame", "decodes any frame from a client: header and body", "frame", WireFrame},
 	{"WireRequest", "decodes any body for each API and version with limited memory; another codec must read the same values", "api version body", WireRequest},
 	{"WireUUID", "parses any text as an id", "text", WireUUID},
+	{"WriterDurability", "appends and flushes in each mode, and crashes between any two file operations; acknowledged records must stay", "script", model.WriterDurability},
+	{"WriterRemovals", "compacts and applies retention at the edge of each limit; only records that a rule gives up may be missing", "script", model.WriterRemovals},
 }
 
 // Find returns the target with that name, with or without the prefix Fuzz, or nil.
@@ -173,8 +176,9 @@ func budget(t T, input, bytes int) (end func()) {
 	}
 }
 
-// limitsTime reports whether the process was started to search for inputs or to reproduce one. A plain
-// go test only counts work, because CPU time depends on the machine and on its other programs.
+// limitsTime reports whether the process was started to search for inputs or to reproduce one. A
+// plain go test only counts work, because CPU time depends on the machine and on its other
+// programs.
 func limitsTime(flags *flag.FlagSet) bool {
 	limits := flags.Lookup("test.run") == nil // millrace fuzz repro
 	flags.Visit(func(f *flag.Flag) {

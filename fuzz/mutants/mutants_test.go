@@ -1,6 +1,6 @@
-// Package mutants measures the fuzz targets. It plants each bug of bugs_test.go, one at a time, and
-// reports whether fuzzing alone finds it: first with the corpus of the repository, then with a search.
-// The compiler gets a changed copy of the file (-overlay), so the checkout stays as it is.
+// Package mutants measures the fuzz targets. It plants each bug of its two lists, one at a time,
+// and reports whether fuzzing alone finds it: first with the corpus of the repository, then with a
+// search. The compiler gets a changed copy of the file (-overlay), so the checkout stays as it is.
 package mutants
 
 import (
@@ -24,22 +24,29 @@ var (
 	search = flag.Duration("search", time.Minute, "CPU time for which all targets together search for one bug")
 )
 
-// targetsOf lists the targets for the files with a prefix; the first row that fits counts. The targets
-// before the bar share the time of the search. The others only run their corpus, after that search.
+// targetsOf lists the targets for the files with one of some prefixes; the first row that fits
+// counts. The targets before the bar share the time of the search. The others only run their
+// corpus, after that search.
 var targetsOf = [][2]string{
 	{"wire/record/legacy", "LegacyRecords | BatchStreams LegacyDecode"},
 	{"wire/record/upgrade", "LegacyRecords LegacyDecode |"},
 	{"wire/record/recompress", "BatchRecords Recompress | BatchStreams"},
+	{"wire/record/retain", "WriterRemovals | EngineCleaner"},
 	{"wire/record/lz4", "BatchStreams BatchRecords | BatchCheck Iterator"},
 	{"wire/record/", "BatchRecords BatchStreams LegacyRecords | Directory BatchCheck BatchDecode Iterator Recompress LegacyDecode"},
 	{"index/", "FileValues SegmentReads Directory | DirectoryDamage IndexLookup SegmentRecover"},
-	{"segment/", "SegmentReads DirectoryDamage Directory SegmentBatches | SegmentRecover EngineLog EngineCleaner"},
-	{"engine/journal", "DirectoryDamage Directory | JournalGroups JournalReplay"},
+	{"segment/cleaned", "WriterRemovals | Directory EngineCleaner"},
+	{"segment/direct segment/flush segment/truncate segment/work segment/zeros", "WriterDurability | Directory EngineLog"},
+	{"segment/", "SegmentReads DirectoryDamage Directory SegmentBatches | WriterDurability SegmentRecover EngineLog EngineCleaner"},
+	{"engine/journal_format engine/journal_replay", "DirectoryDamage Directory WriterDurability | JournalGroups JournalReplay"},
+	{"engine/clean engine/compaction_marks engine/keys engine/retain engine/swap", "WriterRemovals | WriterDurability Directory EngineCleaner"},
+	{"engine/append engine/close engine/dir engine/flush engine/journal engine/move engine/reset engine/roll engine/truncate",
+		"WriterDurability | WriterRemovals Directory EngineLog"},
 	{"engine/owner", "OwnerFile |"},
-	{"engine/", "DirectoryDamage Directory FileValues | EngineFiles EngineLog EngineCleaner"},
-	{"internal/storage/logstate/", "FileValues Directory | DirectoryDamage EngineFiles EngineLog"},
+	{"engine/", "DirectoryDamage Directory FileValues WriterDurability | WriterRemovals EngineFiles EngineLog EngineCleaner"},
+	{"internal/storage/logstate/", "FileValues Directory WriterRemovals | DirectoryDamage EngineFiles EngineLog"},
 	{"internal/storage/fields/", "FileValues | DirectoryDamage"},
-	{"internal/storage/direct/", "Directory |"},
+	{"internal/storage/direct/", "WriterDurability | Directory"},
 	{"internal/storage/kraft/", "KraftRecord KraftLog |"},
 	{"internal/storage/schema/", "GroupRecord TxnRecord KraftRecord |"},
 	{"meta/", "MetaRecord MetaSnapshot |"},
@@ -52,7 +59,9 @@ var targetsOf = [][2]string{
 
 // targets returns the targets that search for a bug, and the further ones.
 func (b bug) targets(t *testing.T, all []checkout.Target) (lists [2][]checkout.Target) {
-	row := slices.IndexFunc(targetsOf, func(row [2]string) bool { return strings.HasPrefix(b.file, row[0]) })
+	row := slices.IndexFunc(targetsOf, func(row [2]string) bool {
+		return slices.ContainsFunc(strings.Fields(row[0]), func(prefix string) bool { return strings.HasPrefix(b.file, prefix) })
+	})
 	if row < 0 {
 		t.Fatalf("%s: targetsOf has no row for %s", b.name, b.file)
 	}
@@ -133,8 +142,8 @@ func TestFuzzingFindsPlantedBugs(t *testing.T) {
 	must(t, err)
 	selected, err := regexp.Compile(*plant)
 	must(t, err)
-	var planted, found, silent int
-	for _, b := range bugs {
+	var planted, found, silent, ofWriter int
+	for _, b := range slices.Concat(bugs, writerBugs) {
 		b.overlay(t, intact.Root)
 		b.targets(t, all)
 		if *plant == "" || !selected.MatchString(b.name) {
@@ -143,8 +152,15 @@ func TestFuzzingFindsPlantedBugs(t *testing.T) {
 		if planted++; !b.crashes {
 			silent++
 		}
+		isOfWriter := slices.Contains(writerBugs, b)
+		if isOfWriter {
+			ofWriter++
+		}
 		if how := b.find(t, intact, all); how == "" {
 			fmt.Printf("MISSED  %s (%s)\n", b.name, b.file)
+			if isOfWriter {
+				t.Errorf("the seeds must find each bug of the writer: %s", b.name)
+			}
 		} else {
 			found++
 			fmt.Printf("found   %s (%s): by %s\n", b.name, b.file, how)
@@ -152,7 +168,7 @@ func TestFuzzingFindsPlantedBugs(t *testing.T) {
 	}
 	if *plant != "" {
 		fmt.Printf("fuzzing has found %d of %d bugs; %d of all do not crash\n", found, planted, silent)
-		if planted == 0 || 10*found < 9*planted {
+		if planted == 0 || 10*(found-ofWriter) < 9*(planted-ofWriter) {
 			t.Error("fuzzing must find nine of ten bugs")
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/fuzz/checkout"
 	"github.com/millrace/millrace/fuzz/compare"
 	"github.com/millrace/millrace/fuzz/input"
+	"github.com/millrace/millrace/fuzz/model"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -220,8 +221,9 @@ func (r *repro) shrinkInput(t target, values []any, result *reproResult) (err er
 func (r *repro) show(t target, values []any) {
 	showInput(r.out, t.argumentNames(len(values)), values)
 	if len(values) == 1 {
-		if b, isBytes := values[0].([]byte); isBytes && compare.Describe(t.Name, b) != "" {
-			fmt.Fprintf(r.out, "  script: %s\n", compare.Describe(t.Name, b))
+		b, _ := values[0].([]byte)
+		if script := compare.Describe(t.Name, b) + model.Describe(t.Name, b); script != "" {
+			fmt.Fprintf(r.out, "  script: %s\n", script)
 		}
 	}
 }

@@ -1,0 +1,54 @@
+package model
+
+import (
+	"flag"
+	"math/rand/v2"
+	"runtime/debug"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/fuzz/blind"
+)
+
+// An input leaves much garbage and little live memory, so the default collects after nearly each
+// one.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(1000)
+	_ = flag.Lookup("executions").Value.Set("40") // the default, because an input starts the engine many times
+	m.Run()
+}
+
+// script turns words such as "a40 j p0" into a script: each is an operation and its argument.
+func script(options byte, words string) []byte {
+	out := []byte{options}
+	for word := range strings.FieldsSeq(words) {
+		argument, _ := strconv.Atoi(word[1:])
+		out = append(out, word[0], byte(argument))
+	}
+	return out
+}
+
+// randomScript returns the same script for the same number.
+func randomScript(number uint64, operations string, length int) []byte {
+	r := rand.New(rand.NewPCG(number, 1))
+	out := []byte{byte(r.Uint32())}
+	for range length {
+		out = append(out, operations[r.IntN(len(operations))], byte(r.Uint32()))
+	}
+	return out
+}
+
+func FuzzWriterDurability(f *testing.F) {
+	for _, s := range durabilitySeeds() {
+		f.Add(s)
+	}
+	blind.Fuzz(f, WriterDurability)
+}
+
+func FuzzWriterRemovals(f *testing.F) {
+	for _, s := range removalSeeds() {
+		f.Add(s)
+	}
+	blind.Fuzz(f, WriterRemovals)
+}

@@ -1,0 +1,453 @@
+package model
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/testing/secondreader"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// flushMs is Config.FlushMs in the mode with a flush interval.
+const flushMs = 3 * engine.TickMs
+
+// do runs an operation on the partition p. FUZZING.md lists the letters.
+func (w *world) do(p *partition, op, argument byte) error {
+	between := func(from, to int64) int64 { return from + int64(argument)*(to-from+1)/256 }
+	switch op {
+	case 'a', 'i', 'T', 'U':
+		return w.produce(p, map[byte]int64{'T': 1, 'U': 2, 'i': 3}[op], argument)
+	case 'C', 'A': // bit 0 selects the producer, and bit 1 raises its epoch
+		id := 1 + int64(argument&1)
+		p.producerEpochs[id] += int16(argument >> 1 & 1)
+		_, b := record.AppendControl(nil, record.Marker{Commit: op == 'C', ProducerID: id, ProducerEpoch: p.producerEpochs[id], Timestamp: w.now})
+		return w.append(p, b, 0, true)
+	case 'g':
+		return w.append(p, w.build(p, 0, argument), 1+int64(argument%3), true)
+	case 'l': // a stream without a flush
+		return w.repeat(1+int(argument)%160, func(int) error {
+			defer w.runUrgentJobs()
+			return w.produce(p, 0, 0)
+		})
+	case 'z':
+		w.valueSize = 32 * int(argument)
+	case 'e':
+		p.leaderEpoch++
+	case 'N': // more logs than the engine syncs in one job, or one by one at a stop
+		if argument == 40 || argument == 70 {
+			w.addPartitions(int(argument))
+		}
+	case 'j': // bit 0: with the other logs; bit 1: without new marks in the table
+		if argument&1 == 0 {
+			return w.commit([]*partition{p}, argument&2 == 0)
+		}
+		return w.commit(slices.DeleteFunc(slices.Clone(w.partitions), func(p *partition) bool { return p.log == nil }), argument&2 == 0)
+	case 'b':
+		return w.burst(p, argument)
+	case 'B': // an append to each log, and one commit
+		if err := w.repeat(len(w.partitions), func(i int) error { return w.produce(w.partitions[i], 0, argument) }); err != nil {
+			return err
+		}
+		return w.commit(w.partitions, true)
+	case 's', 'f':
+		return w.sync(p, op == 'f')
+	case 'r':
+		return p.log.Roll()
+	case 'H':
+		p.highWatermark = p.batchBase(between(p.highWatermark, p.end))
+		p.log.NoteHighWatermark(p.highWatermark)
+	case 't':
+		return w.truncate(p, between(max(p.highWatermark, p.log.LogStart()), p.end-1))
+	case 'Z':
+		return w.reset(p, between(0, 2*p.end))
+	case 'D':
+		return w.recreate(p)
+	case 'd':
+		return w.deleteRecords(p, between(0, p.highWatermark))
+	case 'R':
+		return w.retain(p, argument)
+	case 'c':
+		return w.compact(p, argument)
+	case 'm':
+		return w.move(p, argument)
+	case 'u':
+		p.forgotten = math.MaxInt64 // appends may overlap
+		p.log.Idle(w.now, 0)
+		p.forgotten = p.end
+	case 'w': // 0: all jobs; otherwise a few of high priority, or with bit 0 of low priority
+		if argument == 0 {
+			w.runJobs()
+		}
+		for range argument >> 1 % 4 {
+			runOne([2]*[]func(){&w.jobs, &w.rest}[argument&1])
+		}
+	case 'x':
+		return w.tick(100 * int64(argument))
+	case 'X':
+		return w.awaitFlushInterval(p)
+	case 'M', 'P', 'L':
+		p.configure(op, argument)
+	}
+	return nil
+}
+
+func (w *world) repeat(times int, f func(i int) error) (err error) {
+	for i := 0; i < times && err == nil; i++ {
+		err = f(i)
+	}
+	return err
+}
+
+// configure changes the durability ('M'), the cleanup policy ('P') or the limits of time ('L').
+func (p *partition) configure(op, argument byte) {
+	switch c := &p.config; op {
+	case 'M': // fsync, os, replicated, or replicated with a flush interval
+		c.Durable, c.OS, c.FlushMs = argument%4 == 0, argument%4 == 1, [4]int64{3: flushMs}[argument%4]
+	case 'P': // delete, compact, or both
+		c.Compacted, c.KeepAll = argument%3 != 0, argument%3 == 1
+	case 'L':
+		c.MinCompactionLag = [4]int64{0, 1000, 3000, 9000}[argument&3]
+		c.DeleteRetentionMs = [4]int64{2000, -1, 500, 9000}[argument>>2&3]
+		c.RetentionMs = [4]int64{5000, -1, 500, 20_000}[argument>>4&3]
+		c.MaxCompactionLag = [4]int64{2: c.MinCompactionLag + 1}[argument>>6]
+	}
+	p.log.SetConfig(p.config)
+}
+
+// Two keys are short, and two differ only in their last byte.
+var keys = [4]string{"k", "", "a key that has more bytes than a hash: 1", "a key that has more bytes than a hash: 2"}
+
+// Variants of a batch, in the three high bits of the argument of an append.
+const (
+	olderTimestamp = 32 * (iota + 2)
+	withoutKey
+	emptyValue
+	withoutTimestamp
+	withoutFlush // it is acknowledged at once, as with acks=1
+	laterTimestamp
+)
+
+// Other bits of that argument. Bits 0 and 1 select the first key.
+const (
+	twoRecords   = 4
+	threeRecords = 8 // compressed, together with twoRecords
+	tombstone    = 16
+)
+
+func (w *world) build(p *partition, producer int64, argument byte) record.Batch {
+	o := record.BuildOptions{Idempotent: producer > 0, ProducerID: producer, ProducerEpoch: p.producerEpochs[producer], Transactional: producer == 1 || producer == 2}
+	if producer > 0 {
+		known, _ := p.log.Producers() // the append returns the error, too
+		if i := slices.IndexFunc(known, func(k engine.Producer) bool { return k.ID == producer && k.Epoch == o.ProducerEpoch && k.Last }); i >= 0 {
+			o.BaseSequence = known[i].LastSequence + 1
+		}
+	}
+	count := 1 + argument>>2&3
+	if count == 4 {
+		count, o.Codec = 3, record.Snappy
+	}
+	var builder record.Builder
+	builder.Reset(o)
+	size := w.valueSize / int(count)
+	if w.has(tinySegments) {
+		size = min(size, 5)
+	}
+	for i := range count {
+		w.serial++
+		key, timestamp := []byte(keys[(argument+i)%4]), w.now
+		value := fmt.Append(bytes.Repeat([]byte{'v'}, size), w.serial)
+		var headers []record.Header
+		switch variant := argument &^ 31; {
+		case variant == withoutTimestamp:
+			timestamp = -1
+		case i > 0:
+			headers = []record.Header{{Key: "h", Value: []byte{i}}}
+		case variant == olderTimestamp:
+			timestamp -= 700
+		case variant == laterTimestamp:
+			timestamp += 700
+		case variant == withoutKey:
+			key = nil
+		case variant == emptyValue:
+			value = []byte{}
+		}
+		if argument&tombstone != 0 && i == 0 {
+			value = nil
+		}
+		builder.Add(timestamp, key, value, headers...)
+	}
+	_, b, err := builder.Build(nil)
+	w.must(err)
+	return b
+}
+
+// produce appends records. The producer 0 is none, 1 and 2 are transactional, and 3 is idempotent.
+func (w *world) produce(p *partition, producer int64, argument byte) error {
+	err := w.open(p)
+	if err == nil && producer > 0 {
+		err = w.retry(func() error { _, err := p.log.Producers(); return err }) // opens the log
+	}
+	if err != nil {
+		return err
+	}
+	return w.append(p, w.build(p, producer, argument), 0, argument&^31 != withoutFlush)
+}
+
+func (w *world) append(p *partition, b record.Batch, gap int64, awaitsFlush bool) error {
+	return w.retry(func() error { return w.tryAppend(p, b, gap, awaitsFlush) })
+}
+
+// tryAppend appends a batch, as a follower if a gap of that many offsets precedes it.
+func (w *world) tryAppend(p *partition, b record.Batch, gap int64, awaitsFlush bool) (err error) {
+	before := p.end
+	b.Stamp(before+gap, p.leaderEpoch)
+	appended := batch{bytes: slices.Clone(b), appendedAt: w.now, size: len(b), horizon: record.NoHorizon}
+	appended.records, err = secondreader.Batch(appended.bytes).Records()
+	w.must(err)
+	p.batches, p.end = append(p.batches, appended), b.NextOffset()
+	if gap > 0 {
+		err = p.log.AppendFollower(b, w.now)
+	} else {
+		var a engine.Appended
+		a, err = p.log.AppendChecked(b, p.leaderEpoch, w.now, engine.Checks{AwaitsFlush: awaitsFlush})
+		if err == nil && (a.Duplicate || a.BaseOffset != before || a.LastOffset != p.end-1) {
+			w.failf("the append at offset %d of %v returns %+v", before, p, a)
+		}
+	}
+	switch {
+	case err == nil && (!awaitsFlush || !p.config.Durable || !w.has(directWrites)):
+		if p.written < before {
+			w.reach("an acknowledged append behind batches in the buffers")
+		}
+		p.written = p.end
+	case errors.Is(err, engine.ErrWait):
+		p.batches, p.end = p.batches[:len(p.batches)-1], before
+	case err != nil:
+		w.plan.overlaps = 0 // the batch may have reached the disk, so no other one may take its offsets
+		p.isChanging = true
+	}
+	return err
+}
+
+// commit makes logs durable as the flusher of a broker does: with the journal, and else one by one.
+func (w *world) commit(list []*partition, notesMarks bool) error {
+	for _, d := range w.dirs {
+		var own []*partition
+		var logs []*engine.Log
+		var ends []int64
+		for _, p := range list {
+			if p.log.Dir() == d && p.config.Durable {
+				own, logs, ends = append(own, p), append(logs, p.log), append(ends, p.end)
+			}
+		}
+		committed, writes := make([]bool, len(logs)), d.JournalStats().Groups
+		if err := d.Commit(logs, committed); err != nil {
+			return err
+		}
+		if d.JournalStats().Groups > writes+1 {
+			w.reach("a commit with several journal writes")
+		}
+		for i, p := range own {
+			if committed[i] {
+				p.promise(ends[i])
+			}
+		}
+		for i, p := range own {
+			if committed[i] {
+				continue
+			}
+			if err := w.sync(p, notesMarks); err != nil {
+				return err
+			}
+		}
+		if len(logs) > 0 && d.JournalStats().Groups == 0 { // a tick creates the first file
+			if err := d.Tick(w.now); err != nil {
+				return err
+			}
+			w.runUrgentJobs()
+		}
+	}
+	for _, p := range list {
+		if !p.config.Durable {
+			if err := w.sync(p, notesMarks); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (w *world) sync(p *partition, notesMarks bool) error {
+	end := p.end
+	to, err := p.log.Sync()
+	if err != nil {
+		return err
+	}
+	if p.promise(max(end, to)); notesMarks {
+		return p.log.NoteSync()
+	}
+	return nil
+}
+
+// burst appends and commits up to 32 times. With bit 5 of the argument the partitions take turns.
+// Bit 6 delays the jobs that create journal files, and bit 7 those that free them.
+func (w *world) burst(p *partition, argument byte) error {
+	return w.repeat(1+int(argument&31), func(i int) error {
+		if argument&32 != 0 {
+			p = w.partitions[(w.current+i)%len(w.partitions)]
+		}
+		err := w.produce(p, 0, byte(i%4))
+		if err == nil {
+			err = w.commit([]*partition{p}, true)
+		}
+		if argument&64 == 0 {
+			w.runUrgentJobs()
+		}
+		if argument&128 == 0 {
+			runOne(&w.rest)
+		}
+		if err == nil {
+			w.probeNewPromises()
+		}
+		return err
+	})
+}
+
+func (w *world) tick(ms int64) error {
+	w.now += ms
+	for _, d := range w.dirs {
+		if err := d.Tick(w.now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitFlushInterval lets the flush interval pass. The earlier records are durable then.
+func (w *world) awaitFlushInterval(p *partition) error {
+	end := p.end
+	err := w.repeat(flushMs/engine.TickMs, func(int) error {
+		defer w.runJobs()
+		return w.tick(engine.TickMs)
+	})
+	if err == nil && !w.plan.hasFailed && p.config.FlushMs > 0 && end > p.durable {
+		w.reach("the flush interval passes")
+		p.promise(end)
+	}
+	return err
+}
+
+// batchBase returns the base offset of the batch that contains an offset, or else the offset.
+func (p *partition) batchBase(offset int64) int64 {
+	for _, b := range p.batches {
+		if b.bytes.BaseOffset() <= offset && offset < b.bytes.NextOffset() {
+			return b.bytes.BaseOffset()
+		}
+	}
+	return offset
+}
+
+func (w *world) truncate(p *partition, offset int64) error {
+	if offset >= p.end {
+		return nil
+	}
+	end, kept := p.batchBase(offset), int64(0)
+	for _, b := range p.batches { // a crash may leave out a gap before the new end
+		if b.bytes.NextOffset() <= end && !b.isGone {
+			kept = b.bytes.NextOffset()
+		}
+	}
+	durable, voids := min(p.durable, end), p.log.Dir().JournalStats().Voids
+	p.mayLoseFrom(kept)
+	if err := p.log.TruncateTo(offset); err != nil {
+		return err
+	}
+	if p.log.Dir().JournalStats().Voids > voids {
+		w.reach("a truncation of records in the journal")
+	}
+	written := p.written
+	p.endAt(end)
+	p.written = written // observe raises it, unless batches are still in the buffers
+	p.promise(durable)
+	return w.check(p, p.log)
+}
+
+// reset removes all records, as a follower does whose leader has none of them.
+func (w *world) reset(p *partition, offset int64) error {
+	p.mayLoseFrom(0)
+	p.start, p.removedTo = math.MaxInt64, 0
+	if err := p.log.ResetTo(offset); err != nil {
+		return err
+	}
+	p.endAt(0)
+	p.end, p.start, p.deleted, p.resetTo, p.highWatermark = offset, offset, offset, offset, offset
+	p.promise(offset)
+	return w.check(p, p.log)
+}
+
+// recreate deletes the partition, and creates one of another topic with the same name.
+func (w *world) recreate(p *partition) error {
+	p.mayLoseFrom(0)
+	p.start, p.removedTo = math.MaxInt64, 0
+	if p.move != nil {
+		if err := p.move.Cancel(); err != nil {
+			return err
+		}
+	}
+	if err := p.log.Remove(); err != nil {
+		return err
+	}
+	p.endAt(0)
+	p.id[0]++
+	p.log, p.move = nil, nil
+	return w.open(p)
+}
+
+func (w *world) deleteRecords(p *partition, offset int64) error {
+	p.start = max(p.start, offset)
+	if err := p.log.DeleteBefore(offset); err != nil {
+		return err
+	}
+	p.deleted = max(p.deleted, offset)
+	return w.check(p, p.log)
+}
+
+// move begins to copy the log to the other directory, or ends that move. Bit 0 of the argument does
+// both at once, and the other bits limit the first copy.
+func (w *world) move(p *partition, argument byte) (err error) {
+	if len(w.dirs) < 2 || len(w.segmentBases(p)) == 0 {
+		return nil
+	}
+	if p.move == nil {
+		if p.move, err = engine.BeginMove(p.log, w.dirs[1-slices.Index(w.dirs, p.log.Dir())]); err != nil {
+			return err
+		}
+		if _, _, err = p.move.Copy(1 + 8*int64(argument)); err != nil || argument&1 == 0 {
+			return err
+		}
+	}
+	var gone *engine.Departure
+	err = w.retry(func() (err error) {
+		for caughtUp := false; !caughtUp && err == nil; {
+			_, caughtUp, err = p.move.Copy(1 << 20)
+		}
+		if err == nil {
+			gone, _, err = p.move.Switch(func(handOver func() *engine.Log) { p.log = handOver() })
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	w.reach("a move to another directory")
+	p.move = nil
+	p.revision++
+	if err := gone.Discard(); err != nil {
+		return err
+	}
+	return w.check(p, p.log)
+}

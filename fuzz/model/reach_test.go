@@ -1,0 +1,102 @@
+package model
+
+import (
+	"strings"
+	"testing"
+)
+
+// A check proves nothing about a situation that no script reaches. "Compaction stops at" counts
+// only a rule that alone keeps a record.
+func TestSeedsReachEachPromise(t *testing.T) {
+	for _, target := range []struct {
+		seeds      seeds
+		operations string
+		situations string
+	}{
+		{durabilitySeeds(), durabilityOperations, `
+			a crash inside an operation
+			a crash loses records that were not acknowledged
+			a sync of the records that a kill has left
+			a sync of the file system
+			the flush interval passes
+			the journal has nine files
+			a journal file is used again
+			a commit with several journal writes
+			a truncation of records in the journal
+			a direct write
+			a kill with batches in the buffers
+			an acknowledged append behind batches in the buffers
+			an append during a direct write
+			an append during the sync of a segment
+			a journal write during the file work of a log
+			a failed write
+			a failed sync of the journal
+			a failed sync
+			a failed syncdir
+			a failed rename
+			a move to another directory`},
+		{removalSeeds(), removalOperations, `
+			a crash inside an operation
+			compaction removes a record because it is replaced
+			compaction removes a record because it is aborted
+			compaction removes a record because it has no key
+			compaction removes a record because the tombstone has expired
+			compaction removes a record because the marker has expired
+			compaction stops at the last record of a key
+			compaction stops at the active segment
+			compaction stops at the high watermark
+			compaction stops at an unfinished transaction
+			compaction stops at min.compaction.lag.ms
+			compaction stops at cleanup.policy
+			compaction stops at a tombstone without a delete horizon
+			compaction stops at a marker without a delete horizon
+			compaction stops at the last millisecond of delete.retention.ms for a tombstone
+			compaction stops at the last millisecond of delete.retention.ms for a marker
+			compaction stops at a follower that needs the tombstone
+			compaction stops at a follower that needs the marker
+			compaction stops at the last batch of a producer
+			compaction stops at the last marker of a producer
+			compaction joins segments
+			the table of keys is full
+			retention stops at the last millisecond of retention.ms
+			retention stops at the last byte of retention.bytes
+			retention stops at the high watermark
+			retention stops at cleanup.policy
+			retention deletes the active segment`},
+	} {
+		reached := map[string]int{}
+		for _, script := range target.seeds {
+			script[0] &^= probesAlways // probes take most of the time, and the fuzz tests run them
+			run(t, withoutProbes(script), target.operations, reached)
+		}
+		for line := range strings.Lines(strings.TrimSpace(target.situations)) {
+			if situation := strings.TrimSpace(line); reached[situation] == 0 {
+				t.Errorf("no seed reaches this situation: %s", situation)
+			}
+		}
+	}
+}
+
+func withoutProbes(script []byte) []byte {
+	out := []byte{script[0]}
+	for at := 1; at+1 < len(script); at += 2 {
+		if script[at] != 'v' {
+			out = append(out, script[at], script[at+1])
+		}
+	}
+	return out
+}
+
+// A seed that is too long would lose its end in silence, and a wrong letter would mean another
+// operation.
+func TestSeedsAreRunAsTheyAreWritten(t *testing.T) {
+	for _, script := range append(durabilitySeeds(), removalSeeds()...) {
+		isKnown := true
+		for at := 1; at < len(script); at += 2 {
+			isKnown = isKnown && strings.IndexByte(allOperations, script[at]) >= 0
+		}
+		if !isKnown || len(script) > 1+2*longestScript {
+			t.Errorf("%q has an unknown operation, or more than %d", script, longestScript)
+		}
+	}
+}

@@ -1,0 +1,536 @@
+package model
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"path"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire"
+)
+
+// mostProbes limits the probes of a script. A probe of many partitions counts several times.
+const mostProbes = 200
+
+// history is the state that the forks of a world share.
+type history struct {
+	t         T
+	options   byte
+	operation string // the current operation, for messages
+	random    *rand.Rand
+	probes    int
+	serial    int // the number of records so far, which makes each value unique
+	reached   map[string]int
+}
+
+// world is one process of the engine with its disk, and the model of its partitions. Background
+// work runs only in runJobs.
+type world struct {
+	*history
+	disk       *vfs.Mem
+	partitions []*partition
+	current    int // index of the partition that operations apply to
+	valueSize  int
+	now        int64
+	boot       int
+	past       string // how the previous processes have ended, for messages
+	// lossIsUnreported means that a power cut may have lost records, and that no start has told so.
+	lossIsUnreported bool
+
+	dirs       engine.Dirs
+	isRunning  bool     // the directories are open
+	jobs, rest []func() // of DirOptions.Go and DirOptions.Rest
+	plan       plan
+	promised   int64          // a sum that changes with each promise
+	journals   map[string]int // by file: how often a write has gone to its position 0
+}
+
+// plan tells what happens in the middle of the next operation.
+type plan struct {
+	probes bool // after each change of the disk
+
+	crashAt int // number of the change after which the process ends; 0: none
+	crashBy ending
+	crashed *world
+
+	overlapFrom int  // number of the change from which appends overlap the operation; 0: none
+	overlaps    int  // how many of these appends are left
+	commits     bool // they come at once, and the journal takes each
+	mayAppend   bool // the engine allows appends during the operation
+
+	failAt    int // number of the file operation that fails; 0: none
+	failures  int // how many in a row fail
+	failure   error
+	hasFailed bool
+
+	changes int
+	isBusy  bool // the present changes come from an overlapping append
+}
+
+func newWorld(t T, options byte, reached map[string]int) *world {
+	h := &history{t: t, options: options, operation: "the first start", random: rand.New(rand.NewPCG(1, 1)), reached: reached}
+	w := &world{history: h, disk: vfs.NewMem(), now: 1_700_000_000_000}
+	w.addPartitions(3)
+	w.must(w.start(false))
+	return w
+}
+
+func (w *world) addPartitions(count int) {
+	for len(w.partitions) < count {
+		c := engine.Config{SegmentBytes: 40 << 10, SegmentIndexBytes: 4800, IndexInterval: 100, FileDeleteDelayMs: 1000,
+			Durable: w.has(fsync), OS: !w.has(fsync), Compacted: w.has(compacted), KeepAll: w.has(compacted),
+			RetentionMs: 5000, RetentionBytes: -1, DeleteRetentionMs: 2000, MinCleanableRatio: -1}
+		if w.has(tinySegments) {
+			c.SegmentBytes = 300
+		} else if w.has(largeSegments) {
+			c.SegmentBytes, c.IndexInterval = 256<<10, 1000
+		}
+		// Some partitions share their topic, and some their number.
+		n := len(w.partitions)
+		w.partitions = append(w.partitions, &partition{topic: fmt.Sprint("t", n/2), number: int32(n % 2), id: wire.UUID{1, byte(n / 2)}, config: c})
+	}
+}
+
+func (h *history) has(option byte) bool { return h.options&option != 0 }
+
+func (h *history) reach(situation string) {
+	if h.reached != nil {
+		h.reached[situation]++
+	}
+}
+
+func (w *world) failf(format string, args ...any) {
+	w.t.Helper()
+	w.t.Fatalf("at %s%s: %s", w.operation, w.past, fmt.Sprintf(format, args...))
+}
+
+func (w *world) must(err error) {
+	if err != nil {
+		w.t.Helper()
+		w.failf("%v", err)
+	}
+}
+
+// step runs one operation with the plan that the previous ones have made. It returns the world in
+// which the script continues.
+func (w *world) step(op, argument byte) *world {
+	w.operation = fmt.Sprintf("%c%d", op, argument)
+	switch op {
+	case 'n':
+		w.current = int(argument) % len(w.partitions)
+		return w
+	case 'v':
+		w.plan.probes, w.random = true, rand.New(rand.NewPCG(uint64(argument), 2))
+		return w
+	case 'h':
+		w.plan.crashAt, w.plan.crashBy = 1+int(argument>>2), ending(argument&3)
+		return w
+	case 'o':
+		w.plan.overlapFrom, w.plan.overlaps, w.plan.commits = 1+int(argument&15), 1+int(argument>>5), argument&16 != 0
+		return w
+	case 'E', 'F':
+		w.plan.failAt, w.plan.failure = 1+int(argument%64), map[byte]error{'E': syscall.EIO, 'F': vfs.ErrNoSpace}[op]
+		w.plan.failures = [4]int{1, 2, 4, math.MaxInt}[argument/64]
+		return w
+	}
+	w, err := w.runPlanned(op, argument)
+	done := w.plan
+	w.plan = plan{}
+	w.disk.SetHook(nil)
+	switch {
+	case done.hasFailed:
+		return w.afterFailure(argument)
+	case err != nil:
+		w.must(err)
+	case done.crashed != nil:
+		w.reach("a crash inside an operation")
+		w.abandon()
+		w = done.crashed
+		w.must(w.start(false))
+	}
+	w.probeNewPromises()
+	return w
+}
+
+// probeNewPromises runs between two operations of the engine.
+func (w *world) probeNewPromises() {
+	w.observe(true)
+	promised := int64(0)
+	for _, p := range w.partitions {
+		promised += p.durable + p.deleted + p.revision
+	}
+	if promised != w.promised && w.has(probesAlways) && !w.plan.hasFailed {
+		w.probe(nothingUnsynced)
+	}
+	w.promised = promised
+}
+
+// runPlanned runs an operation. The plan of a kill or a power cut applies to the following start.
+func (w *world) runPlanned(op, argument byte) (*world, error) {
+	planned := w.plan
+	if planned.failAt > 0 { // a crash would hide that the kernel has dropped data
+		planned.probes, planned.crashAt = false, 0
+	}
+	w.plan = plan{}
+	switch op {
+	case 'k', 'p':
+		how := killed
+		if op == 'p' {
+			how, w.random = nothingUnsynced+ending(argument>>2&3), rand.New(rand.NewPCG(uint64(argument), 3))
+		}
+		w = w.replaceBy(how)
+		w.arm(planned, false)
+		return w, w.restart(argument)
+	case 'q':
+		w.arm(planned, false)
+		if err := w.stopCleanly(); err != nil || w.plan.hasFailed || w.plan.crashed != nil {
+			return w, err
+		}
+		w = w.replaceBy([2]ending{killed, nothingUnsynced}[argument>>2&1])
+		return w, w.restart(argument)
+	}
+	p := w.partitions[w.current]
+	w.must(w.open(p))
+	w.arm(planned, strings.IndexByte("jsfrdRcwxXu", op) >= 0)
+	return w, w.do(p, op, argument)
+}
+
+func (w *world) arm(planned plan, mayAppend bool) {
+	w.plan, w.plan.mayAppend = planned, mayAppend
+	if planned.failAt == 0 {
+		return
+	}
+	failing := []string{"write", "sync", "syncdir", "syncfs", "rename", "truncate", "allocate", "remove", "mkdir"}
+	if planned.failure == vfs.ErrNoSpace {
+		failing = []string{"write", "rename", "allocate", "mkdir"}
+	}
+	w.disk.SetHook(func(op, name string) error {
+		if !slices.Contains(failing, op) {
+			return nil
+		}
+		if w.plan.failAt--; w.plan.failAt > 0 || -w.plan.failAt >= planned.failures {
+			return nil
+		}
+		if w.reach("a failed " + op); (change{name: name}).isOfJournal() {
+			w.reach("a failed " + op + " of the journal")
+		}
+		w.plan.hasFailed = true
+		return planned.failure
+	})
+}
+
+// afterFailure lets the engine try to flush again on a disk that works, and then ends the process.
+// The model takes each acknowledgement as a promise, also after an error.
+func (w *world) afterFailure(argument byte) *world {
+	w.runJobs()
+	for _, p := range w.partitions {
+		if w.isRunning && p.log != nil && !p.isChanging {
+			_ = w.commit([]*partition{p}, true) // it promises nothing after an error
+		}
+	}
+	w.runJobs()
+	w = w.replaceBy([2]ending{killed, nothingUnsynced}[argument&1])
+	w.must(w.restart(0))
+	w.probe(nothingUnsynced)
+	return w
+}
+
+// changed runs the plan after a change of the disk.
+func (w *world) changed(c change) {
+	w.noteChange(c)
+	pl := &w.plan
+	if pl.isBusy || !pl.probes && pl.crashAt == 0 && pl.overlapFrom == 0 {
+		return
+	}
+	if pl.changes++; pl.changes == pl.crashAt {
+		pl.crashed = w.fork(pl.crashBy)
+	}
+	if pl.probes {
+		if strings.HasPrefix(c.op, "sync") {
+			w.probe(nothingUnsynced)
+		}
+		for i := 0; i < 4 && c.isDirect; i++ { // such a write replaces bytes that may still count
+			w.probe(someSectors)
+		}
+		w.probe([...]ending{killed, someFiles, someFiles, someSectors, mostSectors}[w.random.IntN(5)])
+	}
+	if !pl.mayAppend || pl.overlaps == 0 || pl.changes < pl.overlapFrom {
+		return
+	}
+	pl.isBusy = true
+	if p := w.partitions[w.current]; !pl.commits {
+		w.overlap(p, c)
+	} else if c.isOfLog() && p.config.Durable { // other changes may hold the lock of the journal
+		for pl.overlaps > 0 && w.overlap(p, c) {
+			var committed [1]bool
+			if p.log.Dir().Commit([]*engine.Log{p.log}, committed[:]) == nil && committed[0] {
+				w.reach("a journal write during the file work of a log")
+				p.promise(p.end)
+			}
+		}
+	}
+	pl.isBusy = false
+}
+
+// overlap appends in the middle of another operation, as an event loop does beside a worker. It
+// returns false if the append would wait for that operation.
+func (w *world) overlap(p *partition, c change) bool {
+	awaitsFlush := w.plan.commits || w.plan.overlaps%2 == 1
+	if w.tryAppend(p, w.build(p, 0, 0), 0, awaitsFlush) != nil {
+		return false
+	}
+	if w.plan.overlaps--; !awaitsFlush && w.has(probesAlways) && !w.plan.hasFailed {
+		w.probe(killed)
+	}
+	if c.op == "sync" && path.Ext(c.name) == ".log" {
+		w.reach("an append during the sync of a segment")
+	} else if c.isDirect && c.isOfLog() {
+		w.reach("an append during a direct write")
+	}
+	return true
+}
+
+// noteChange counts the situations that only the disk shows.
+func (w *world) noteChange(c change) {
+	switch isJournal := c.isOfJournal(); {
+	case c.op == "syncfs":
+		w.reach("a sync of the file system")
+	case c.op == "write" && isJournal && c.position == 0:
+		if w.journals[c.name]++; w.journals[c.name] > 2 { // the first write is one of zeros
+			w.reach("a journal file is used again")
+		} else if len(w.journals) >= 9 {
+			w.reach("the journal has nine files")
+		}
+	case c.op == "write" && c.isDirect && !isJournal:
+		w.reach("a direct write")
+	}
+}
+
+// observe takes the marks that the engine shows as promises, because a replica may acknowledge
+// records as soon as it has read them. WrittenTo is not valid while the files of a log are closed.
+func (w *world) observe(betweenOperations bool) {
+	for _, p := range w.partitions {
+		if p.log == nil || p.isChanging || !w.isRunning {
+			continue
+		}
+		if p.promise(p.log.FlushedTo()); betweenOperations {
+			p.written = max(p.written, p.log.WrittenTo())
+		}
+	}
+}
+
+// fork returns the world that an end of the process would leave now. It is not started yet.
+func (w *world) fork(how ending) *world {
+	w.observe(false)
+	disk, err := crash(w.disk, how, w.random)
+	w.must(err)
+	next := &world{history: w.history, disk: disk, current: w.current, valueSize: w.valueSize, now: w.now, boot: w.boot, lossIsUnreported: w.lossIsUnreported}
+	next.past = ", after " + [endings]string{"a kill", "a power cut", "a power cut that keeps some files", "a power cut that keeps some sectors", "a power cut that keeps most sectors"}[how]
+	if w.plan.changes > 0 {
+		next.past += fmt.Sprint(" at change ", w.plan.changes, " of an operation")
+	}
+	for _, old := range w.partitions {
+		p := *old
+		p.batches, p.log, p.move = slices.Clone(p.batches), nil, nil
+		if how == killed && p.written < p.end && !p.isChanging {
+			w.reach("a kill with batches in the buffers")
+		}
+		if how != killed {
+			next.lossIsUnreported = next.lossIsUnreported || w.isRunning && p.written > p.durable
+			p.written = p.durable
+		}
+		next.partitions = append(next.partitions, &p)
+	}
+	if how != killed {
+		next.boot++
+	}
+	return next
+}
+
+// probe checks what a start would find if the process ended now.
+func (w *world) probe(how ending) {
+	if w.probes += 1 + len(w.partitions)/4; w.probes > mostProbes {
+		return
+	}
+	next := w.fork(how)
+	if next.startAndCheck(); how == killed { // a recovery promises records that it has found in the page cache
+		next.probe(nothingUnsynced)
+	}
+}
+
+func (w *world) startAndCheck() {
+	w.must(w.start(false))
+	for _, p := range w.partitions {
+		if p.revision > 0 || p.end > 0 {
+			w.must(w.open(p))
+		}
+	}
+}
+
+func (w *world) replaceBy(how ending) *world {
+	next := w.fork(how)
+	w.abandon()
+	return next
+}
+
+// abandon closes the directories of a world whose disk is not used again.
+func (w *world) abandon() {
+	w.plan = plan{}
+	w.disk.SetHook(nil)
+	for _, d := range w.dirs {
+		_ = d.Close(false) // it fails if the directory is offline
+	}
+}
+
+// restart starts the process. Bit 0 of the argument leaves each log closed until an operation needs
+// it. Bit 1 syncs the records that a killed process has left.
+func (w *world) restart(argument byte) error {
+	err := w.start(argument&2 != 0)
+	for i := 0; i < len(w.partitions) && err == nil && argument&1 == 0; i++ {
+		err = w.open(w.partitions[i])
+	}
+	return err
+}
+
+// start opens the directories. All sizes are tiny, so that a short script fills journal files and
+// buffers. A small journal file takes two writes.
+func (w *world) start(syncsTail bool) error {
+	o := engine.DirOptions{FS: watchedDisk{w.disk, w.changed}, BootID: fmt.Sprint("boot ", w.boot), ClusterID: "model", JournalBytes: 24 << 10,
+		Rand: rand.New(rand.NewPCG(w.random.Uint64(), 1)).Uint64,
+		Go:   func(job func()) { w.jobs = append(w.jobs, job) },
+		Rest: func(job func()) { w.rest = append(w.rest, job) }}
+	if w.has(largeJournalFiles) {
+		o.JournalBytes = 40 << 10
+	}
+	if w.has(directWrites) {
+		c := segment.CacheOptions{Bytes: 4 << 20, BufferBytes: 48 << 10, BatchBytes: 70, StreamBytes: 160}
+		if w.has(largeSegments) {
+			c.BufferBytes = 768 << 10 // more pieces than one system call takes
+		}
+		o.Cache = segment.NewCache(c)
+	}
+	w.journals = map[string]int{}
+	paths := []string{"/first", "/second"}
+	if !w.has(twoDirectories) {
+		paths = paths[:1]
+	}
+	for _, o.Path = range paths {
+		d, err := engine.OpenDir(o)
+		if err != nil {
+			return err
+		}
+		d.SetProducerExpiry(1 << 60)
+		w.dirs = append(w.dirs, d)
+		if w.lossIsUnreported && !d.TailLost() {
+			w.failf("the start does not report that records may be lost")
+		}
+	}
+	w.isRunning, w.lossIsUnreported = true, false
+	var errs []error
+	futures, departures := w.dirs.FinishMoves()
+	for _, f := range futures {
+		errs = append(errs, f.Discard())
+	}
+	for _, x := range departures {
+		errs = append(errs, x.Discard())
+	}
+	for _, d := range w.dirs {
+		if syncsTail = syncsTail && !d.TailLost(); syncsTail {
+			errs = append(errs, d.SyncTail())
+		}
+		errs = append(errs, d.MarkLossReported(), d.Err())
+	}
+	err := errors.Join(errs...)
+	for _, p := range w.partitions {
+		if syncsTail && err == nil && p.written > p.durable {
+			w.reach("a sync of the records that a kill has left")
+			p.promise(p.written)
+		}
+	}
+	return err
+}
+
+// open recovers a log at its first use since the start, and checks it.
+func (w *world) open(p *partition) error {
+	if p.log != nil {
+		return nil
+	}
+	l := w.dirs.Log(p.topic, p.id, p.number, p.config, w.dirs[0].ID())
+	if err := w.retry(l.Ready); err != nil {
+		return err
+	}
+	if p.start == math.MaxInt64 { // the records of an interrupted removal may return until the next flush
+		_ = w.disk.SyncDir(path.Join(l.Dir().Path(), p.String())) // the folder may be missing
+		_ = w.disk.SyncDir(l.Dir().Path())
+	}
+	p.recoveredTo(w, l.LogEnd())
+	l.NoteHighWatermark(p.highWatermark)
+	if err := w.check(p, l); err != nil {
+		return err
+	}
+	p.log, p.isChanging, p.cleaning = l, false, nil
+	return nil
+}
+
+func (w *world) stopCleanly() error {
+	w.observe(true)
+	w.isRunning = false
+	for _, p := range w.partitions {
+		if p.move != nil {
+			p.move.Close()
+		}
+	}
+	for _, d := range w.dirs {
+		if err := d.Close(true); err != nil {
+			return err
+		}
+	}
+	w.runJobs()
+	for _, p := range w.partitions {
+		if p.log != nil {
+			p.promise(p.end)
+		}
+	}
+	return nil
+}
+
+// runOne runs the oldest job of a queue, and reports whether there was one.
+func runOne(queue *[]func()) bool {
+	if len(*queue) == 0 {
+		return false
+	}
+	job := (*queue)[0]
+	*queue = (*queue)[1:]
+	job()
+	return true
+}
+
+func (w *world) runUrgentJobs() {
+	for runOne(&w.jobs) {
+	}
+}
+
+func (w *world) runJobs() {
+	for runOne(&w.jobs) || runOne(&w.rest) {
+	}
+}
+
+// retry calls f until it no longer returns engine.ErrWait. It runs as few jobs as possible.
+func (w *world) retry(f func() error) error {
+	for idle := 0; idle < 100; {
+		if err := f(); !errors.Is(err, engine.ErrWait) {
+			return err
+		}
+		if !runOne(&w.jobs) && !runOne(&w.rest) {
+			idle++
+		}
+	}
+	return errors.New("the call waits for ever")
+}
