@@ -52,8 +52,8 @@ func codeOf(err error) wire.Code {
 	return wire.KafkaStorageError // the remaining errors come from the operating system
 }
 
-// readCodeOf is codeOf for a request that only reads. Damage gets the code that Fetch uses, because the
-// response has no message that could explain UNKNOWN_SERVER_ERROR.
+// readCodeOf is codeOf for a request that only reads. Damage gets the code that Fetch uses, because
+// the response has no message that could explain UNKNOWN_SERVER_ERROR.
 func readCodeOf(err error) wire.Code {
 	if errors.Is(err, replica.ErrDamaged) {
 		return wire.CorruptMessage

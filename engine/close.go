@@ -178,9 +178,9 @@ func (l *Log) closeFiles(how closing) error {
 	return nil
 }
 
-// emptyBuffers makes appends wait, and writes the batches that are in buffers. After an error appends
-// continue. A log in use must not close without these batches, because it would give their offsets
-// to others. The caller holds work.
+// emptyBuffers makes appends wait, and writes the batches that are in buffers. After an error
+// appends continue. A log in use must not close without these batches, because it would give their
+// offsets to others. The caller holds work.
 func (l *Log) emptyBuffers() error {
 	l.mu.Lock()
 	o := l.mu.o

@@ -135,8 +135,9 @@ func logWithState(w *world) *Log {
 	return l
 }
 
-// checkOnlyNewState appends records of another history up to offset 12, with segments at the old base
-// offsets. Then it looks for state of the removed records, at each offset from the end to from.
+// checkOnlyNewState appends records of another history up to offset 12, with segments at the old
+// base offsets. Then it looks for state of the removed records, at each offset from the end to
+// from.
 func checkOnlyNewState(w *world, l *Log, from int64) error {
 	for l.LogEnd() < 12 {
 		if _, err := w.append(l, batch(1, 10, w.now), 1); err != nil {
@@ -251,8 +252,8 @@ func contentsOf(t *testing.T, fs vfs.FS, path string) []byte {
 	return b
 }
 
-// A follower appends, compacts, cuts and restarts at random. Its state always follows from the batches
-// that it has.
+// A follower appends, compacts, cuts and restarts at random. Its state always follows from the
+// batches that it has.
 func TestStateFollowsTheBatchesOfACompactedFollower(t *testing.T) {
 	seeds := effort.Pick(60, 600)
 	first := firstSeed(t, seeds)
@@ -307,7 +308,8 @@ func compareStateWithBatches(w *world, l *Log) error {
 	if err != nil {
 		return err
 	}
-	// A consumer drops the batches of a producer from the first offset of an entry up to its next marker.
+	// A consumer drops the batches of a producer from the first offset of an entry up to its next
+	// marker.
 	listed, dropping, dropped := allAborted(w, l), map[int64]bool{}, map[int64][]bool{}
 	for _, b := range batches {
 		if epoch, err := l.EpochAt(b.BaseOffset()); err != nil || epoch != b.LeaderEpoch() {

@@ -44,8 +44,9 @@
 // power failure, or a new mount of the volume, it verifies those above syncedTo (page_cache.go).
 // Batches that are only in the journal are written again. The log is cut at the first invalid batch
 // above that mark, and a copy of the removed bytes is kept. Missing records below the mark are
-// damage: they are reported, and nothing is cut. The exception is a folder that an administrator has
-// replaced by an older backup: it is used if the partition has no other replica (adoptOlderCopy).
+// damage: they are reported, and nothing is cut. The exception is a folder that an administrator
+// has replaced by an older backup: it is used if the partition has no other replica
+// (adoptOlderCopy).
 //
 // The table of logs is the file millrace-logs. A start reads it instead of all folders. The comment
 // in table.go describes it. All other state (leader epochs, producers, transactions, indexes) is a

@@ -59,8 +59,8 @@ type journal struct {
 	// settledOnDisk is the value of settled in the newest write on the disk. A recovery looks at
 	// all writes from there on.
 	settledOnDisk uint64
-	// refusedAt is the sequence of the last write that found no space; 0: none. That write may be on the
-	// disk nevertheless.
+	// refusedAt is the sequence of the last write that found no space; 0: none. That write may be
+	// on the disk nevertheless.
 	refusedAt uint64
 	// owed holds removed logs, by folder name, whose void entry found no room on a full disk. The
 	// entry is written before the folder is created again. A crash before that may bring back the

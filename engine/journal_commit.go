@@ -211,8 +211,8 @@ func (j *journal) restate(f *journalFile) error {
 }
 
 // put durably appends a complete write to a file. A failed flush is final, because the kernel may
-// have dropped the write. A write finds no space if a copy of the file shares its blocks. That affects
-// no earlier write, and the next one takes its place.
+// have dropped the write. A write finds no space if a copy of the file shares its blocks. That
+// affects no earlier write, and the next one takes its place.
 func (j *journal) put(f *journalFile, b []byte, settled uint64) error {
 	j.d.syncs.begun.Add(1)
 	_, err := f.file.WriteAt(b, f.end) // the file is open with vfs.Dsync

@@ -172,8 +172,9 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 	return nil
 }
 
-// epochFitsBeforeGap reports whether the last batch between first and the missing offset gap has the
-// epoch that o.epochs names. It finds that batch by bisection. A batch that cannot be read fits.
+// epochFitsBeforeGap reports whether the last batch between first and the missing offset gap has
+// the epoch that o.epochs names. It finds that batch by bisection. A batch that cannot be read
+// fits.
 func (o *opened) epochFitsBeforeGap(first, gap int64) bool {
 	fits := true
 	for low, high := first, gap; low < high; {

@@ -13,8 +13,8 @@ import (
 
 // After a kill, the records between the marks durable and written are in the page cache. They are
 // lost with it: when the operating system restarts, and when the volume is lost and mounted again.
-// So the header of the table has the boot ID and a number for the mount. If one of them has changed,
-// the start is that after a power failure.
+// So the header of the table has the boot ID and a number for the mount. If one of them has
+// changed, the start is that after a power failure.
 //
 // The mount may be unknown, and a file may be on another volume. A recovery then verifies the
 // unsynced records. If some are missing, a log without other replicas loses its end. Any other log
@@ -60,9 +60,9 @@ func (d *Dir) distrustWritten() error {
 // recover opens a log after a crash; see recoverAbove.
 func (l *Log) recover() (*opened, error) { return l.recoverAbove(l.dir.sameMount || l.wasOpen) }
 
-// recoverAfterDamage is for a log without other replicas whose recovery has found damage. It succeeds
-// if an older copy has replaced the folder, or if only unsynced records are missing. Otherwise it
-// returns damage. The caller holds work.
+// recoverAfterDamage is for a log without other replicas whose recovery has found damage. It
+// succeeds if an older copy has replaced the folder, or if only unsynced records are missing.
+// Otherwise it returns damage. The caller holds work.
 func (l *Log) recoverAfterDamage(damage error) (*opened, error) {
 	if older, err := l.adoptOlderCopy(); err != nil {
 		return nil, err

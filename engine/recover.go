@@ -18,10 +18,10 @@ var errGone = errors.New("synced records are missing")
 // errNoSegment means that an empty log has no segment, and that the disk has no room for one.
 var errNoSegment = errors.New("no room for the first segment")
 
-// recoverAbove verifies the batches above the mark, truncates the log behind the last valid one, and
-// updates epochs, producers and transactions. If the log ends below the mark, synced records are
-// missing. That is damage: it is reported, and nothing is cut. With trustCache the mark may be the
-// written one.
+// recoverAbove verifies the batches above the mark, truncates the log behind the last valid one,
+// and updates epochs, producers and transactions. If the log ends below the mark, synced records
+// are missing. That is damage: it is reported, and nothing is cut. With trustCache the mark may be
+// the written one.
 func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	ls, err := l.list()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -192,7 +192,8 @@ func TestALimitOfTheFileSizeEndsASegment(t *testing.T) {
 	}
 }
 
-// The flush after a roll has not run, and the batches of the new segment have bypassed the page cache.
+// The flush after a roll has not run, and the batches of the new segment have bypassed the page
+// cache.
 func TestACommitTakesAllSegmentsOfALogOrNone(t *testing.T) {
 	x := newBuffered(t)
 	_, err := x.l.Commit()

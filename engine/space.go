@@ -37,8 +37,8 @@ type space struct {
 	reported atomic.Uintptr
 }
 
-// isFull reports whether an error comes from a full disk, or from another refusal of a resource (see
-// vfs.ErrNoSpace). Such an error takes nothing offline.
+// isFull reports whether an error comes from a full disk, or from another refusal of a resource
+// (see vfs.ErrNoSpace). Such an error takes nothing offline.
 func isFull(err error) bool { return errors.Is(err, ErrDiskFull) || errors.Is(err, vfs.ErrNoSpace) }
 
 // unlessFull returns err, or nil if it comes from a full disk.
@@ -55,8 +55,8 @@ func (d *Dir) noRoom() error {
 	return ErrDiskFull
 }
 
-// reportRefusal logs a refusal of a resource other than disk space, because ErrDiskFull does not name
-// it. It logs a series with the same cause once.
+// reportRefusal logs a refusal of a resource other than disk space, because ErrDiskFull does not
+// name it. It logs a series with the same cause once.
 func (d *Dir) reportRefusal(err error) {
 	var errno syscall.Errno
 	if errors.As(err, &errno) && errno != syscall.ENOSPC && d.space.reported.Swap(uintptr(errno)) != uintptr(errno) {

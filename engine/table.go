@@ -255,8 +255,8 @@ func parseTable(b []byte) (h tableHeader, records map[uint64]found, sequences []
 // table is the open file.
 type table struct {
 	file vfs.File
-	// withReserve is for the writes that a start, a stop and a deletion need on a full disk. They need
-	// a free block if a copy of the file shares its blocks.
+	// withReserve is for the writes that a start, a stop and a deletion need on a full disk. They
+	// need a free block if a copy of the file shares its blocks.
 	withReserve func(write func() error) error
 
 	dirty  atomic.Bool   // there were writes since the last sync

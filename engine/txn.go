@@ -202,8 +202,8 @@ func dropEntriesFrom(t *index.Txn, end int64) error {
 	return unlessFull(t.Flush(true))
 }
 
-// newTxn returns the empty index for a segment that is about to be created. It removes the file that
-// an interrupted deletion of an earlier segment with this base offset may have left.
+// newTxn returns the empty index for a segment that is about to be created. It removes the file
+// that an interrupted deletion of an earlier segment with this base offset may have left.
 func (l *Log) newTxn(base int64) (*index.Txn, error) {
 	name := offsetName(base, txnIndexSuffix)
 	_, err := l.dir.fs.Stat(l.path(name))

@@ -269,8 +269,9 @@ func (c *Cache) addReadLocked(p pages) {
 	}
 }
 
-// hasFileOf reports whether the pages belong to the log file of the segment. A log has new Segments for
-// its files after it was closed, and compaction gives the name of a retired file to another one.
+// hasFileOf reports whether the pages belong to the log file of the segment. A log has new Segments
+// for its files after it was closed, and compaction gives the name of a retired file to another
+// one.
 func (s *Segment) hasFileOf(p pages) bool {
 	return p.s == s || p.s.o.Cache == s.o.Cache && p.s.base == s.base && !s.retired.Load() && !p.s.retired.Load()
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// Each round stands for a second of a slow log and of a stream that turns the buffers over meanwhile.
-// The reader of the slow log is one round behind, which is a small part of the buffers.
+// Each round stands for a second of a slow log and of a stream that turns the buffers over
+// meanwhile. The reader of the slow log is one round behind, which is a small part of the buffers.
 func TestAReaderBesideAStreamIsServedFromMemory(t *testing.T) {
 	for _, streamed := range []int64{0, 5 * mib} {
 		c := NewCache(CacheOptions{Bytes: 64 * mib, BufferBytes: 4 * mib})

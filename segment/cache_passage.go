@@ -16,8 +16,8 @@ type Passage struct {
 	from, to int64 // the counted pages
 }
 
-// NewPassage returns a passage that begins at position. With writes it syncs the file before each step,
-// because the kernel keeps dirty pages. It returns nil for a nil share.
+// NewPassage returns a passage that begins at position. With writes it syncs the file before each
+// step, because the kernel keeps dirty pages. It returns nil for a nil share.
 func (sh *CacheShare) NewPassage(file vfs.File, position int64, writes bool) *Passage {
 	if sh == nil {
 		return nil
@@ -71,8 +71,8 @@ func (p *Passage) leave() (from int64) {
 const scanStep = 256 << 10
 
 // CountScanned counts the pages of a range of the log file that the caller has read for work in the
-// background. The caller gives back pages that are over the budget, so that no scan outruns the sweeps.
-// It blocks.
+// background. The caller gives back pages that are over the budget, so that no scan outruns the
+// sweeps. It blocks.
 func (s *Segment) CountScanned(from, to int64) {
 	if s.o.Cache == nil {
 		return
@@ -83,8 +83,8 @@ func (s *Segment) CountScanned(from, to int64) {
 	s.countReadWith(from, to, func(sweep func()) { sweep() })
 }
 
-// windowStart returns the position from which the pages up to end are counted as written. The result
-// is end if the last pages are not.
+// windowStart returns the position from which the pages up to end are counted as written. The
+// result is end if the last pages are not.
 func (s *Segment) windowStart(end int64) int64 {
 	sh := s.o.Cache
 	if sh == nil {

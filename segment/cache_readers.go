@@ -18,7 +18,8 @@ type readers struct {
 	followed atomic.Bool // cursors is not empty
 	mu       sync.Mutex
 	cursors  []cursor
-	// ages tells when the last bytes were appended, the oldest first. The appender is its only writer.
+	// ages tells when the last bytes were appended, the oldest first. The appender is its only
+	// writer.
 	ages []age
 }
 
@@ -28,8 +29,9 @@ type age struct{ number, clock int64 }
 
 const ageSteps = 8
 
-// bufferClock returns the number of bytes that would have passed through the buffers of direct writes if
-// this log had always used them. All logs share the buffers, so a stream shortens the stay of the others.
+// bufferClock returns the number of bytes that would have passed through the buffers of direct
+// writes if this log had always used them. All logs share the buffers, so a stream shortens the
+// stay of the others.
 func (sh *CacheShare) bufferClock() int64 { return sh.cache.ring.Taken() + sh.cached.Load() }
 
 // noteAge notes that the byte with a number was just appended. It is a call of the appender.
@@ -138,8 +140,8 @@ type aheadPages struct {
 // maxAheadRanges limits the list of aheadPages, which each read from the disk searches.
 const maxAheadRanges = 1024
 
-// countAhead notes that a reader has got the bytes from start to end. It returns how many of the want
-// bytes behind them may be read ahead, and counts those.
+// countAhead notes that a reader has got the bytes from start to end. It returns how many of the
+// want bytes behind them may be read ahead, and counts those.
 func (s *Segment) countAhead(start, end int64, want int) int {
 	c := s.o.Cache.cache
 	c.mu.Lock()

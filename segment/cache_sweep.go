@@ -132,7 +132,8 @@ func (sh *CacheShare) Forget() {
 }
 
 // forgetPages removes the pages of the log file from position on from the count.
-// Pages that were read are all removed, because the copy of a truncation has only those of the window.
+// Pages that were read are all removed, because the copy of a truncation has only those of the
+// window.
 func (s *Segment) forgetPages(position int64) {
 	from := func(position int64) func(pages) int64 {
 		return func(p pages) int64 {
@@ -145,7 +146,8 @@ func (s *Segment) forgetPages(position int64) {
 	s.o.Cache.forget(from(position), from(0))
 }
 
-// forget cuts each written and each read range of the log at the position that a function returns for it.
+// forget cuts each written and each read range of the log at the position that a function returns
+// for it.
 func (sh *CacheShare) forget(writtenEnd, readEnd func(pages) int64) {
 	if sh == nil {
 		return

@@ -49,8 +49,8 @@ func (s *Segment) Waiting() bool {
 }
 
 // WriteOut writes the batches to the file that were appended before the call. It does not make
-// them durable. After vfs.ErrNoSpace they keep waiting. Any other error marks the segment as failed.
-// It blocks.
+// them durable. After vfs.ErrNoSpace they keep waiting. Any other error marks the segment as
+// failed. It blocks.
 func (s *Segment) WriteOut() error {
 	f := s.open.Load()
 	if f == nil || !f.pin.TryRetain() {

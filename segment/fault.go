@@ -28,8 +28,9 @@ func catchFault(old bool, err *error) {
 	panic(r)
 }
 
-// explainFault replaces the fault of a store into an index by vfs.ErrNoSpace if the page can be read.
-// The kernel has then refused only the store. It does so on a full disk if the block needs a copy.
+// explainFault replaces the fault of a store into an index by vfs.ErrNoSpace if the page can be
+// read. The kernel has then refused only the store. It does so on a full disk if the block needs a
+// copy.
 func (f *files) explainFault(err *error) {
 	if fault, ok := (*err).(errFault); ok && (f.offsets.CanRead(fault.addr) || f.times.CanRead(fault.addr)) {
 		*err = fmt.Errorf("store into an index: %w", vfs.ErrNoSpace)

@@ -4,8 +4,8 @@ import "github.com/millrace/millrace/internal/base/invariant"
 
 // Flush makes all batches durable that were appended before it began. It returns the offset below
 // which everything is durable. For a sealed segment it also trims the files and syncs the indexes.
-// The first error other than vfs.ErrNoSpace marks the segment as failed. Flush blocks, and may run at
-// the same time as Append.
+// The first error other than vfs.ErrNoSpace marks the segment as failed. Flush blocks, and may run
+// at the same time as Append.
 func (s *Segment) Flush() (int64, error) {
 	s.flush.Lock()
 	defer s.flush.Unlock()

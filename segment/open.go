@@ -335,7 +335,8 @@ func (w *builder) add(b record.Batch, position int64) (err error) {
 	return w.store(func() error { return w.s.addIndexEntries(w.f, b, position) })
 }
 
-// store calls do, which adds entries. If the disk refuses them, it calls do again for indexes in memory.
+// store calls do, which adds entries. If the disk refuses them, it calls do again for indexes in
+// memory.
 func (w *builder) store(do func() error) error {
 	if err := do(); w.owner == nil || !errors.Is(err, vfs.ErrNoSpace) {
 		return err

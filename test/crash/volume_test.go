@@ -15,8 +15,8 @@ import (
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-// The volume is lost and mounted again, and the machine keeps running. A topic with the durability os
-// loses at most its end. A kill alone loses nothing, and is not reported as a loss.
+// The volume is lost and mounted again, and the machine keeps running. A topic with the durability
+// os loses at most its end. A kill alone loses nothing, and is not reported as a loss.
 func TestAVolumeIsMountedAgainWithoutAReboot(t *testing.T) {
 	needDisks(t)
 	t.Parallel()

@@ -11,9 +11,9 @@ import (
 	"github.com/millrace/millrace/internal/cli/client"
 )
 
-// noteLeaderless names the partitions that have lost their leader, because the client waits for them
-// in silence. A broker finds a damaged log only at the first read, so the start of the command may have
-// seen a leader.
+// noteLeaderless names the partitions that have lost their leader, because the client waits for
+// them in silence. A broker finds a damaged log only at the first read, so the start of the command
+// may have seen a leader.
 func (r *reading) noteLeaderless(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(r.timeout, 2*time.Second))
 	defer cancel()

@@ -187,7 +187,8 @@ func TestWaitingAndBorrowedPiecesStay(t *testing.T) {
 	}
 }
 
-// An error of the disk is final, because readers may have seen the bytes. Other files keep the ring.
+// An error of the disk is final, because readers may have seen the bytes. Other files keep the
+// ring.
 func TestAFailedWriteIsFinal(t *testing.T) {
 	fs, ring := vfs.NewMem(), NewRing(8*block, 2)
 	a, other := newAppender(t, fs, "/a", ring), newAppender(t, fs, "/b", ring)

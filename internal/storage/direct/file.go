@@ -192,10 +192,10 @@ func (f *File) evictLocked(p *piece) bool {
 func (f *File) Waiting() bool { return f.written.Load() < f.to.Load() }
 
 // WriteOut writes all bytes that were appended before the call. They are durable only after a Sync,
-// because the disk has a cache. After vfs.ErrNoSpace the bytes keep waiting, and the next call tries
-// again. Even allocated space may be refused, for example if a copy of the file shares its blocks.
-// Any other error is final, and is a *vfs.SyncError: readers may have seen the bytes. WriteOut blocks,
-// and may run at the same time as Append.
+// because the disk has a cache. After vfs.ErrNoSpace the bytes keep waiting, and the next call
+// tries again. Even allocated space may be refused, for example if a copy of the file shares its
+// blocks. Any other error is final, and is a *vfs.SyncError: readers may have seen the bytes.
+// WriteOut blocks, and may run at the same time as Append.
 func (f *File) WriteOut() error {
 	target := f.to.Load()
 	if f.written.Load() >= target {

@@ -76,8 +76,8 @@ func (r *Ring) Reach() int64 { return r.Size() / int64(max(1, r.holders.Load()))
 // Size returns the number of bytes that the ring holds.
 func (r *Ring) Size() int64 { return int64(r.blocks) * block }
 
-// Taken returns the number of bytes that all pieces have taken so far. A piece is replaced when this
-// number has grown by Size.
+// Taken returns the number of bytes that all pieces have taken so far. A piece is replaced when
+// this number has grown by Size.
 func (r *Ring) Taken() int64 { return r.taken.Load() }
 
 // Written returns the number of bytes that were written directly, without repeated blocks and zeros.
