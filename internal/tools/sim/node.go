@@ -104,7 +104,7 @@ func (n *node) start() {
 		Dirs: engine.Dirs{dir}, NodeID: n.id, Go: later, Log: log, LagMax: lagMax,
 		Config: func(set map[string]string) (config.TopicConfig, error) {
 			t, err := c.TopicConfig(set)
-			t.SegmentBytes = 2000 // so that logs roll
+			t.SegmentBytes = 4096 // so that logs roll; a direct write needs a whole block
 			if n.w.policy.idleMove {
 				t.SegmentBytes = 3 * largeBatch
 			}
