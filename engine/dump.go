@@ -2,8 +2,10 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
@@ -18,6 +20,12 @@ func Dump(dst []byte, name string, content []byte) ([]byte, error) {
 	case name == tableName:
 		return dumpTable(dst, content)
 	case name == metaName:
+		// A broker does not start on version 0, but the file is whole, and log import reads it.
+		if set, _ := parseProperties(content); set["version"] == "0" {
+			if id, err := strconv.ParseInt(set["broker.id"], 10, 32); err == nil {
+				return fmt.Appendf(dst, "broker %d of Kafka with ZooKeeper, cluster %s\n", id, cmp.Or(set["cluster.id"], "unknown")), nil
+			}
+		}
 		m, err := parseMetaProperties(content)
 		return fmt.Appendf(dst, "node %d, cluster %s, directory %s\n", m.nodeID, m.clusterID, m.directoryID), err
 	case name == partitionName:

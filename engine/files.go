@@ -186,17 +186,9 @@ func (m metaProperties) append(dst []byte) []byte {
 }
 
 func parseMetaProperties(b []byte) (m metaProperties, err error) {
-	set := map[string]string{}
-	for line := range strings.Lines(textfile.Decode(string(b))) {
-		line = strings.TrimSpace(line)
-		if line == "" || line[0] == '#' || line[0] == '!' {
-			continue
-		}
-		key, value, ok := strings.Cut(line, "=")
-		if !ok {
-			return m, fmt.Errorf("%s: line %q is not key=value", metaName, line)
-		}
-		set[strings.TrimSpace(key)] = strings.ReplaceAll(strings.TrimSpace(value), `\`, "")
+	set, err := parseProperties(b)
+	if err != nil {
+		return m, err
 	}
 	switch v := set["version"]; v {
 	case "1":
@@ -220,6 +212,23 @@ func parseMetaProperties(b []byte) (m metaProperties, err error) {
 		}
 	}
 	return m, nil
+}
+
+// parseProperties returns the keys and values of meta.properties.
+func parseProperties(b []byte) (map[string]string, error) {
+	set := map[string]string{}
+	for line := range strings.Lines(textfile.Decode(string(b))) {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' || line[0] == '!' {
+			continue
+		}
+		key, value, ok := strings.Cut(line, "=")
+		if !ok {
+			return nil, fmt.Errorf("%s: line %q is not key=value", metaName, line)
+		}
+		set[strings.TrimSpace(key)] = strings.ReplaceAll(strings.TrimSpace(value), `\`, "")
+	}
+	return set, nil
 }
 
 // appendCleanMarker writes Kafka's marker of a clean stop. Kafka ignores the field "millrace". A

@@ -154,3 +154,18 @@ func TestFolderNames(t *testing.T) {
 		t.Errorf("%d bytes: %s", len(got), got)
 	}
 }
+
+// Kafka with ZooKeeper wrote version 0, at first without a cluster id.
+func TestAnOldMetaPropertiesIsNoDamage(t *testing.T) {
+	for content, want := range map[string]string{
+		"#\nversion=0\r\nbroker.id=7\r\ncluster.id=x\r\n": "broker 7 of Kafka with ZooKeeper, cluster x\n",
+		"version=0\nbroker.id=7\n":                        "broker 7 of Kafka with ZooKeeper, cluster unknown\n",
+	} {
+		if got, err := Dump(nil, metaName, []byte(content)); err != nil || string(got) != want {
+			t.Errorf("%q: %q, %v", content, got, err)
+		}
+	}
+	if _, err := Dump(nil, metaName, []byte("version=0\nbroker.id=x\n")); err == nil {
+		t.Error("a file without a broker id is accepted")
+	}
+}
