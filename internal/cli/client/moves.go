@@ -2,10 +2,14 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
 )
 
 // Move is a partition on its way to other brokers.
@@ -65,4 +69,17 @@ func (cl *Cluster) PartitionsWithMoves(ctx context.Context, topics ...string) ([
 			return all, nil
 		}
 	}
+}
+
+// FormatMoves counts moves, and names the first few.
+func FormatMoves(moves []Move) string {
+	const shown = 5
+	var texts []string
+	for _, m := range moves[:min(len(moves), shown)] {
+		texts = append(texts, fmt.Sprintf("%s is moving to broker %s", m.PartitionName, cli.NumbersOrDash(m.Adding)))
+	}
+	if len(moves) > shown {
+		texts = append(texts, fmt.Sprintf("and %d more", len(moves)-shown))
+	}
+	return fmt.Sprintf("%s (%s)", cli.Counted(len(moves), "move"), strings.Join(texts, "; "))
 }

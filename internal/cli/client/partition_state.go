@@ -159,7 +159,7 @@ func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (least map[
 		}
 	}
 	denied := 0
-	for batch := range slices.Chunk(topicsOf(all), atOnce) {
+	for batch := range slices.Chunk(TopicsOf(all), atOnce) {
 		request := kmsg.NewPtrDescribeConfigsRequest()
 		for _, topic := range batch {
 			one := kmsg.NewDescribeConfigsRequestResource()
@@ -172,7 +172,7 @@ func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (least map[
 		}
 		for _, r := range response.Resources {
 			switch err := kerr.ErrorForCode(r.ErrorCode); {
-			case isDenial(err):
+			case IsDenial(err):
 				denied++
 			case err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition):
 				unread = Gap(key+" of "+cli.Printable(r.ResourceName), err)
@@ -191,13 +191,13 @@ func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (least map[
 		}
 	}
 	if unread == nil && denied > 0 {
-		unread = denial(fmt.Sprintf("this user may not read %s of %s", key, cli.Counted(denied, "topic")))
+		unread = Denial(fmt.Sprintf("this user may not read %s of %s", key, cli.Counted(denied, "topic")))
 	}
 	return least, unread, nil
 }
 
-// topicsOf returns the topics of the partitions in alphabetical order.
-func topicsOf(all []PartitionState) []string {
+// TopicsOf returns the topics of the partitions in alphabetical order.
+func TopicsOf(all []PartitionState) []string {
 	var names []string
 	for i := range all {
 		names = append(names, all[i].Topic)

@@ -223,3 +223,17 @@ func (cl *Cluster) ResourceError(ctx context.Context, r Resource, err error, mes
 	f := cli.Explain(err)
 	return cli.NewFailure(f.Exit, f.Code, r.String()+": "+KafkaError(err, text), f.Hint)
 }
+
+// SettingsChange returns the part of a request that sets values, and deletes those that are nil.
+func SettingsChange(r Resource, values map[string]*string) kmsg.IncrementalAlterConfigsRequestResource {
+	one := kmsg.NewIncrementalAlterConfigsRequestResource()
+	one.ResourceType, one.ResourceName = r.Kind, r.Name
+	for name, value := range values {
+		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
+		if c.Name, c.Value = name, value; value == nil {
+			c.Op = kmsg.IncrementalAlterConfigOpDelete
+		}
+		one.Configs = append(one.Configs, c)
+	}
+	return one
+}

@@ -54,14 +54,17 @@ func Gap(what string, cause error) error {
 	return &f
 }
 
-func denial(message string) error {
+// Denial returns a gap that further permissions would close.
+func Denial(message string) error {
 	return cli.NewFailure(cli.ExitDenied, "incomplete", message,
 		"use a super user, or allow the operations describe and describe-configs on the cluster and on the topic '*', without an ACL that denies one")
 }
 
-func isDenial(err error) bool { return err != nil && cli.Explain(err).Exit == cli.ExitDenied }
+// IsDenial reports whether an error is due to a missing permission.
+func IsDenial(err error) bool { return err != nil && cli.Explain(err).Exit == cli.ExitDenied }
 
-var errClusterHidden = denial("this user may not describe the cluster, so the disks, the metadata quorum and some topics may be hidden")
+// ErrClusterHidden is the gap of a user who may not describe the cluster.
+var ErrClusterHidden = Denial("this user may not describe the cluster, so the disks, the metadata quorum and some topics may be hidden")
 
 // HiddenTopics returns a gap unless the list of all topics is complete for this user. A broker
 // silently leaves out the topics that the user may not describe.
@@ -73,8 +76,8 @@ func (cl *Cluster) HiddenTopics(ctx context.Context) error {
 	switch {
 	case errors.Is(err, kerr.SecurityDisabled), cli.IsUnsupported(err):
 		return nil
-	case isDenial(err):
-		return errClusterHidden
+	case IsDenial(err):
+		return ErrClusterHidden
 	}
 	seesAnyName := false
 	if err == nil {
@@ -89,13 +92,13 @@ func (cl *Cluster) HiddenTopics(ctx context.Context) error {
 	denied, failed := cl.countDenied(ctx, stored)
 	switch {
 	case denied > 0:
-		return denial(fmt.Sprintf("this user may not describe %s of the cluster", cli.Counted(denied, "topic")))
+		return Denial(fmt.Sprintf("this user may not describe %s of the cluster", cli.Counted(denied, "topic")))
 	case seesAnyName, unread == nil && failed == nil:
 		return nil
 	case err != nil || failed != nil:
 		return Gap("the permissions of this user", cmp.Or(err, failed))
 	}
-	return denial("this user may not describe every topic, and " + cli.Explain(unread).Message)
+	return Denial("this user may not describe every topic, and " + cli.Explain(unread).Message)
 }
 
 // NamesForACLs returns names that stand for all resources of a type. Each resource gets the same
@@ -193,11 +196,11 @@ func (cl *Cluster) storedTopics(ctx context.Context) (names []string, unread err
 		}
 	}
 	found := map[string]bool{}
-	for _, answer := range cl.askForLogDirs(ctx, running) {
-		unread = cmp.Or(unread, answer.gap())
-		for _, d := range answer.dirs {
+	for _, answer := range cl.AskForLogDirs(ctx, running) {
+		unread = cmp.Or(unread, answer.Gap())
+		for _, d := range answer.Dirs {
 			if d.ErrorCode != 0 {
-				unread = fmt.Errorf("%s of broker %d has failed and cannot list its topics", d.Dir, answer.broker)
+				unread = fmt.Errorf("%s of broker %d has failed and cannot list its topics", d.Dir, answer.Broker)
 			}
 			for _, t := range d.Topics {
 				found[t.Topic] = true

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/clusterinfo"
 )
 
 // partition returns a partition of topic t with the replicas 1, 2 and 3.
@@ -22,13 +23,13 @@ func partition(n, leader int32, isr ...int32) client.PartitionState {
 
 func TestHealthNamesWhatIsWrong(t *testing.T) {
 	caughtUp := func(ago int64) *int64 { return &ago }
-	s := &client.ClusterState{
+	s := &clusterinfo.State{
 		Brokers:     []client.BrokerState{{ID: 1}, {ID: 2}, {ID: 3, Fenced: true}},
 		Unreachable: []int32{2},
 		Quorum:      &client.QuorumState{Leader: 1, Voters: []client.Voter{{ID: 1}, {ID: 2, CaughtUp: caughtUp(200)}, {ID: 3, CaughtUp: caughtUp(60_000)}}},
 		Partitions:  []client.PartitionState{partition(0, 1, 1, 2, 3), partition(1, 1, 1, 3), partition(2, -1), partition(3, 2, 2)},
 		MinISR:      map[string]int{"t": 2},
-		Disks:       []client.DiskTrouble{{Broker: 2, Path: "/data", What: "is full: 1 B left of 1.0 GiB"}},
+		Disks:       []clusterinfo.DiskTrouble{{Broker: 2, Path: "/data", What: "is full: 1 B left of 1.0 GiB"}},
 	}
 	h := s.Health()
 	want := "1 broker cannot be reached (2), 1 broker fenced (3), 1 voter behind in the metadata quorum (3), /data of broker 2 is full: 1 B left of 1.0 GiB, " +
@@ -36,7 +37,7 @@ func TestHealthNamesWhatIsWrong(t *testing.T) {
 	if err := h.Failure(); h.Healthy || cli.Explain(err).Exit != cli.ExitUnhealthy || cli.Explain(err).Message != want || !strings.Contains(cli.Explain(err).Hint, "cluster partitions") {
 		t.Errorf("%+v: %v, want %q", h, err, want)
 	}
-	s = &client.ClusterState{QuorumErr: errors.New("nobody leads"), Partitions: s.Partitions[:1]}
+	s = &clusterinfo.State{QuorumErr: errors.New("nobody leads"), Partitions: s.Partitions[:1]}
 	if h := s.Health(); h.Healthy || h.Sentence() != "no controller answers (nobody leads)" {
 		t.Errorf("%+v", h)
 	}

@@ -16,7 +16,10 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/clusterinfo"
+	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 )
 
 func newDecommission() *cobra.Command {
@@ -49,8 +52,8 @@ exist yet, such as __consumer_offsets before the first group.
 			return err
 		}
 		s := v.survey
-		if s.node(id) == nil && v.member(id) == nil {
-			return s.noSuchNode(id)
+		if s.Node(id) == nil && v.member(id) == nil {
+			return s.NoSuchNode(id)
 		}
 		if f.cancel {
 			return f.keep(ctx, cl, s, id)
@@ -76,14 +79,6 @@ func withNode(flags *client.Flags, run func(ctx context.Context, cl *client.Clus
 	}
 }
 
-func (s *survey) noSuchNode(id int32) error {
-	var ids []int32
-	for _, n := range s.nodes {
-		ids = append(ids, n.id)
-	}
-	return cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("node %d is not in the cluster, which has the nodes %s", id, cli.JoinNumbers(ids)), "millrace cluster info shows all nodes")
-}
-
 type decommissionDocument struct {
 	planDocument
 	Node      int32   `json:"node"`
@@ -94,10 +89,10 @@ type decommissionDocument struct {
 }
 
 // planDeparture plans the moves of a leaving node, or says why its records are not safe elsewhere.
-func planDeparture(s *survey, id int32) (*plan, error) {
+func planDeparture(s *survey.Cluster, id int32) (*plan, error) {
 	var offline []client.PartitionName
-	for i := range s.partitions {
-		if p := &s.partitions[i]; p.Offline() && slices.Contains(p.Replicas, id) {
+	for i := range s.Partitions {
+		if p := &s.Partitions[i]; p.Offline() && slices.Contains(p.Replicas, id) {
 			offline = append(offline, p.PartitionName)
 		}
 	}
@@ -143,18 +138,18 @@ func checkSeesAllReplicas(ctx context.Context, cl *client.Cluster, id int32) err
 
 // checkInternalTopics returns an error if an internal topic could not be created after a node has
 // left.
-func checkInternalTopics(ctx context.Context, cl *client.Cluster, s *survey, leaving int32) error {
+func checkInternalTopics(ctx context.Context, cl *client.Cluster, s *survey.Cluster, leaving int32) error {
 	var brokers, open int
-	for _, n := range s.nodes {
-		if n.id != leaving && !n.unregistered {
-			if brokers++; !n.cordoned {
+	for _, n := range s.Nodes {
+		if n.ID != leaving && !n.Unregistered {
+			if brokers++; !n.Cordoned {
 				open++
 			}
 		}
 	}
-	var blocked *client.BlockedTopics
-	if err := persist(ctx, cl, func(ctx context.Context) (err error) {
-		blocked, err = cl.BlockedTopics(ctx, s.partitions, without(s.running(), leaving), brokers, open)
+	var blocked *clusterinfo.BlockedTopics
+	if err := retry.Do(ctx, cl, func(ctx context.Context) (err error) {
+		blocked, err = clusterinfo.FindBlockedTopics(ctx, cl, s.Partitions, without(s.Running(), leaving), brokers, open)
 		return err
 	}); err != nil {
 		return client.NoVerdict(fmt.Sprintf("it is unknown whether the internal topics can be created without node %d", leaving), client.Gap("the settings of the brokers", err))
@@ -167,7 +162,7 @@ func checkInternalTopics(ctx context.Context, cl *client.Cluster, s *survey, lea
 
 // surveyAll returns the quorum with a new survey of the nodes and the partitions.
 func surveyAll(ctx context.Context, cl *client.Cluster) (*votes, error) {
-	s, err := takeSurvey(ctx, cl)
+	s, err := survey.Take(ctx, cl)
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +198,7 @@ func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, v *vot
 	if err == nil {
 		d.Applied = true
 		err = d.carryOut(ctx, e, v.survey)
-	} else if cordoned && s.isUp(id) && !s.node(id).cordoned { // the new cordon is the only change
+	} else if cordoned && s.IsUp(id) && !s.Node(id).Cordoned { // the new cordon is the only change
 		cordoned = setCordon(context.WithoutCancel(ctx), cl, s, id, nil) != nil
 	}
 	if err != nil {
@@ -213,13 +208,13 @@ func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, v *vot
 		}
 		return &failure
 	}
-	configured, _ := cl.ConfiguredVoters(ctx, without(s.running(), id)) // only a note depends on it
+	configured, _ := clusterinfo.ConfiguredVoters(ctx, cl, without(s.Running(), id)) // only a note depends on it
 	if d.Votes || slices.ContainsFunc(slices.Collect(maps.Values(configured)), func(named []int32) bool { return slices.Contains(named, id) }) {
 		if d.Setting = votersSetting(ctx, cl, len(configured) > 0); d.Setting != "" {
 			cli.Tell("note: a node with an empty disk finds the cluster only through its settings; before their next start, give all nodes %s", d.Setting)
 		}
 	}
-	if !s.isUp(id) {
+	if !s.IsUp(id) {
 		return f.conclude(d, nil, fmt.Sprintf("node %d has left the cluster; do not start it again, or it joins as a new node", id))
 	}
 	return f.conclude(d, nil, fmt.Sprintf("node %d has left the cluster, and may be switched off", id))
@@ -238,7 +233,7 @@ func (d *decommissionDocument) lastSteps() string {
 
 // carryOut takes the steps after the cordon. Each of them may be repeated. The vote goes first, because a dead voter
 // leaves the quorum without a reserve while the replicas are copied.
-func (d *decommissionDocument) carryOut(ctx context.Context, e *executor, s *survey) error {
+func (d *decommissionDocument) carryOut(ctx context.Context, e *executor, s *survey.Cluster) error {
 	cl, id := e.cl, d.Node
 	for _, successor := range d.NewVoters {
 		if err := addVoter(ctx, cl, s, successor, id); err != nil {
@@ -258,12 +253,12 @@ func (d *decommissionDocument) carryOut(ctx context.Context, e *executor, s *sur
 	for p := d.plan; ; {
 		err := e.run(ctx, p)
 		if err == nil {
-			s, err = takeSurvey(ctx, cl)
+			s, err = survey.Take(ctx, cl)
 		}
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(s.partitions, func(p client.PartitionState) bool { return slices.Contains(p.Replicas, id) }) {
+		if !slices.ContainsFunc(s.Partitions, func(p client.PartitionState) bool { return slices.Contains(p.Replicas, id) }) {
 			if err := checkSeesAllReplicas(ctx, cl, id); err != nil { // a hidden topic may be new
 				return err
 			}
@@ -276,14 +271,14 @@ func (d *decommissionDocument) carryOut(ctx context.Context, e *executor, s *sur
 }
 
 // keep takes a decommission back. Replicas that have moved, and the vote, do not return.
-func (f *planFlags) keep(ctx context.Context, cl *client.Cluster, s *survey, id int32) error {
+func (f *planFlags) keep(ctx context.Context, cl *client.Cluster, s *survey.Cluster, id int32) error {
 	d, err := f.cancelMoves(ctx, cl, s, id)
 	if err != nil {
 		return err
 	}
 	// A node that is down cannot tell whether it is cordoned.
-	if n := s.node(id); n != nil {
-		d.Cordon = n.cordoned || !n.up
+	if n := s.Node(id); n != nil {
+		d.Cordon = n.Cordoned || !n.Up
 	}
 	if d.Cordon && d.Applied {
 		if err := setCordon(ctx, cl, s, id, nil); err != nil {
@@ -298,7 +293,7 @@ func (f *planFlags) keep(ctx context.Context, cl *client.Cluster, s *survey, id 
 // learn the result of its own removal, so it could not answer.
 func askOther(ctx context.Context, cl *client.Cluster, leaving int32, attempt func(context.Context, kmsg.Requestor) error) error {
 	turn := 0
-	return persist(ctx, cl, func(ctx context.Context) error {
+	return retry.Do(ctx, cl, func(ctx context.Context) error {
 		_, brokers, err := cl.AllBrokers(ctx)
 		if err != nil {
 			return err
@@ -313,11 +308,11 @@ func askOther(ctx context.Context, cl *client.Cluster, leaving int32, attempt fu
 
 // setCordon sets cordoned.log.dirs of a node, or deletes it for nil. Kafka accepts that only through
 // the node itself. Millrace accepts it through any node.
-func setCordon(ctx context.Context, cl *client.Cluster, s *survey, id int32, value *string) error {
+func setCordon(ctx context.Context, cl *client.Cluster, s *survey.Cluster, id int32, value *string) error {
 	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	resource := client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(id)}
 	request.Resources = append(request.Resources, client.SettingsChange(resource, map[string]*string{"cordoned.log.dirs": value}))
-	direct := s.isUp(id)
+	direct := s.IsUp(id)
 	return askOther(ctx, cl, id, func(ctx context.Context, broker kmsg.Requestor) error {
 		if direct {
 			broker, direct = cl.Raw.Broker(int(id)), false

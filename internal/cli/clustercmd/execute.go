@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -13,6 +14,10 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/throttle"
+	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
+	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 )
 
 // A plan is carried out in waves. Few copies at a time catch up with the producers under a low
@@ -31,12 +36,12 @@ const changedAfter = 5 * time.Second
 // can continue after this one was killed.
 type executor struct {
 	cl       *client.Cluster
-	throttle *client.Throttle
+	throttle *throttle.Throttle
 	limited  bool  // the copies are throttled
 	rate     int64 // bytes a second; 0 keeps the rate of the throttle in force
 
 	progress *progress
-	places   map[replicaName]string // the planned directories of new replicas
+	places   map[copywatch.ReplicaName]string // the planned directories of new replicas
 	// The moves that may be in progress. A failure cancels them.
 	pending      []plannedMove
 	pendingDisks []diskMove
@@ -55,7 +60,7 @@ func (e *executor) run(ctx context.Context, p *plan) error {
 			return stillInForce(err, "moves are still in progress", failed)
 		}
 	}
-	if failed := persist(after, e.cl, e.throttle.Remove); failed != nil {
+	if failed := retry.Do(after, e.cl, e.throttle.Remove); failed != nil {
 		return stillInForce(err, "the throttle is still set", failed)
 	}
 	if err == nil {
@@ -151,20 +156,20 @@ func namesOf(moves []plannedMove) (names []client.PartitionName) {
 // limit puts the throttle on the given moves.
 func (e *executor) limit(ctx context.Context, moves []plannedMove, disks []diskMove) error {
 	if !e.limited {
-		return persist(ctx, e.cl, e.throttle.Remove)
+		return retry.Do(ctx, e.cl, e.throttle.Remove)
 	}
 	topics := throttledReplicas(moves)
 	for _, m := range disks {
-		topics[m.Topic] = client.ThrottledReplicas{} // the rate between disks needs no list
+		topics[m.Topic] = throttle.Replicas{} // the rate between disks needs no list
 	}
 	if len(topics) == 0 {
 		return nil
 	}
-	return persist(ctx, e.cl, func(ctx context.Context) error { return e.throttle.Set(ctx, e.rate, topics) })
+	return retry.Do(ctx, e.cl, func(ctx context.Context) error { return e.throttle.Set(ctx, e.rate, topics) })
 }
 
-func throttledReplicas(moves []plannedMove) map[string]client.ThrottledReplicas {
-	topics := map[string]client.ThrottledReplicas{}
+func throttledReplicas(moves []plannedMove) map[string]throttle.Replicas {
+	topics := map[string]throttle.Replicas{}
 	for _, m := range moves {
 		if len(m.added()) == 0 {
 			continue
@@ -184,7 +189,7 @@ func throttledReplicas(moves []plannedMove) map[string]client.ThrottledReplicas 
 // start begins a wave, unless another client has changed one of its partitions since the plan.
 func (e *executor) start(ctx context.Context, wave []plannedMove, arrivals map[client.PartitionName][]diskMove) error {
 	begin := time.Now()
-	if err := persist(ctx, e.cl, func(ctx context.Context) error {
+	if err := retry.Do(ctx, e.cl, func(ctx context.Context) error {
 		states, err := statesOf(ctx, e.cl, namesOf(wave))
 		for _, m := range wave {
 			// A cancelled move may leave the replicas in another order.
@@ -199,7 +204,7 @@ func (e *executor) start(ctx context.Context, wave []plannedMove, arrivals map[c
 		return err
 	}
 	// The replicas may have grown since the plan, and so may the other data on the disks.
-	if err := measure(ctx, e.cl, transfersOf(wave, e.places)).failure(); err != nil {
+	if err := copywatch.Measure(ctx, e.cl, transfersOf(wave, e.places)).Failure(); err != nil {
 		return err
 	}
 	if err := e.limit(ctx, wave, nil); err != nil {
@@ -213,7 +218,7 @@ func (e *executor) start(ctx context.Context, wave []plannedMove, arrivals map[c
 		_ = alterDirs(ctx, e.cl, id, moves) // only a wish: moveBetweenDisks corrects the directory later
 	}
 	e.pending = wave
-	return persist(ctx, e.cl, func(ctx context.Context) error { return reassign(ctx, e.cl, wave, false) })
+	return retry.Do(ctx, e.cl, func(ctx context.Context) error { return reassign(ctx, e.cl, wave, false) })
 }
 
 func changedByOther(m plannedMove, replicas []int32) error {
@@ -257,7 +262,7 @@ func reassign(ctx context.Context, cl *client.Cluster, moves []plannedMove, canc
 // cancelAll cancels moves between nodes and between disks.
 func cancelAll(ctx context.Context, cl *client.Cluster, moves []plannedMove, disks []diskMove) error {
 	for some := range slices.Chunk(moves, wavePartitions) {
-		if err := persist(ctx, cl, func(ctx context.Context) error { return reassign(ctx, cl, some, true) }); err != nil {
+		if err := retry.Do(ctx, cl, func(ctx context.Context) error { return reassign(ctx, cl, some, true) }); err != nil {
 			return err
 		}
 	}
@@ -274,14 +279,14 @@ func (e *executor) await(ctx context.Context) error {
 	var unexpected, blocked time.Time // since when each condition holds
 	watch := e.newWatch()
 	for pause := 20 * time.Millisecond; len(e.pending) > 0; pause = min(2*pause, 500*time.Millisecond) {
-		if err := sleep(ctx, pause); err != nil {
+		if err := retry.Sleep(ctx, pause); err != nil {
 			return err
 		}
-		var moving []reassignmentRow
+		var moving []survey.Move
 		var states map[client.PartitionName]*client.PartitionState
 		var brokers []client.BrokerState
-		if err := persist(ctx, e.cl, func(ctx context.Context) (err error) {
-			if moving, err = listMoves(ctx, e.cl, nil); err != nil {
+		if err := retry.Do(ctx, e.cl, func(ctx context.Context) (err error) {
+			if moving, err = survey.ListMoves(ctx, e.cl, nil); err != nil {
 				return err
 			}
 			if states, err = statesOf(ctx, e.cl, namesOf(e.pending)); err != nil {
@@ -297,7 +302,7 @@ func (e *executor) await(ctx context.Context) error {
 		var rest []plannedMove
 		for _, m := range e.pending {
 			is := states[m.PartitionName]
-			_, listed := slices.BinarySearchFunc(moving, m.PartitionName, func(r reassignmentRow, n client.PartitionName) int { return r.Compare(n) })
+			_, listed := slices.BinarySearchFunc(moving, m.PartitionName, func(r survey.Move, n client.PartitionName) int { return r.Compare(n) })
 			switch {
 			case is == nil, !listed && slices.Equal(is.Replicas, m.To):
 				e.progress.complete(len(m.added()), m.Size)
@@ -314,12 +319,12 @@ func (e *executor) await(ctx context.Context) error {
 			return changed
 		}
 		if obstacle != "" && blocked.IsZero() {
-			e.progress.tell("%s; waiting up to %s", obstacle, patience(e.cl))
+			e.progress.tell("%s; waiting up to %s", obstacle, retry.Patience(e.cl))
 		}
-		if lasts(&blocked, obstacle != "") > patience(e.cl) {
+		if lasts(&blocked, obstacle != "") > retry.Patience(e.cl) {
 			return cli.NewFailure(cli.ExitFailed, "broker_away", obstacle, "start the node, or take it out with millrace cluster decommission")
 		}
-		partial, err := watch.check(ctx, transfersOf(e.pending, e.places), obstacle != "" || changed != nil)
+		partial, err := watch.Check(ctx, transfersOf(e.pending, e.places), obstacle != "" || changed != nil)
 		if err != nil {
 			return err
 		}
@@ -329,12 +334,12 @@ func (e *executor) await(ctx context.Context) error {
 }
 
 // newWatch returns a watch that allows for the pauses of the slowest throttle.
-func (e *executor) newWatch() *copyWatch {
+func (e *executor) newWatch() *copywatch.Watch {
 	rate := e.throttle.Slowest
 	if e.limited && e.rate > 0 {
 		rate = e.rate // no foreign rate exists beside it
 	}
-	return newCopyWatch(e.cl, rate)
+	return copywatch.New(e.cl, rate)
 }
 
 // lasts returns for how long a condition has held at each call. since is its state between calls.
@@ -371,7 +376,7 @@ func obstacleOf(m plannedMove, state *client.PartitionState, brokers []client.Br
 func (e *executor) electPreferred(ctx context.Context, names []client.PartitionName) error {
 	var due []client.PartitionName
 	for begin := time.Now(); time.Since(begin) < changedAfter; names = due {
-		if err := persist(ctx, e.cl, func(ctx context.Context) error {
+		if err := retry.Do(ctx, e.cl, func(ctx context.Context) error {
 			states, err := statesOf(ctx, e.cl, names)
 			due = slices.DeleteFunc(slices.Clone(names), func(name client.PartitionName) bool {
 				p := states[name]
@@ -386,17 +391,51 @@ func (e *executor) electPreferred(ctx context.Context, names []client.PartitionN
 			for _, name := range some {
 				set.Add(name.Topic, name.Partition)
 			}
-			if err := persist(ctx, e.cl, func(ctx context.Context) error {
+			if err := retry.Do(ctx, e.cl, func(ctx context.Context) error {
 				_, err := e.cl.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
 				return err
 			}); err != nil {
 				return err
 			}
 		}
-		if err := sleep(ctx, 50*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
 	}
 	e.progress.tell("note: the first replica may not lead %s; millrace cluster move --leaders tries again and names the reason", client.FormatPartitions(due))
 	return nil
+}
+
+// statesOf returns the present state of some partitions. Deleted ones are missing.
+func statesOf(ctx context.Context, cl *client.Cluster, names []client.PartitionName) (map[client.PartitionName]*client.PartitionState, error) {
+	states := map[client.PartitionName]*client.PartitionState{}
+	if len(names) == 0 {
+		return states, nil
+	}
+	list, err := cl.Partitions(ctx, slices.Collect(maps.Keys(survey.ByTopic(names)))...)
+	for i := range list {
+		states[list[i].PartitionName] = &list[i]
+	}
+	return states, err
+}
+
+func transfersOf(moves []plannedMove, places map[copywatch.ReplicaName]string) (list []copywatch.Transfer) {
+	for _, m := range moves {
+		for _, id := range m.added() {
+			name := copywatch.ReplicaName{PartitionName: m.PartitionName, Node: id}
+			list = append(list, copywatch.Transfer{ReplicaName: name, Sources: m.From, Dir: places[name], Size: m.Size})
+		}
+	}
+	return list
+}
+
+// placesOf returns the planned directories of replicas that come from other nodes.
+func placesOf(moves []diskMove) map[copywatch.ReplicaName]string {
+	places := map[copywatch.ReplicaName]string{}
+	for _, m := range moves {
+		if m.From == "" {
+			places[copywatch.ReplicaName{PartitionName: m.PartitionName, Node: m.Broker}] = m.To
+		}
+	}
+	return places
 }

@@ -11,6 +11,9 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
+	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 )
 
 func byBroker(moves []diskMove) map[int32][]diskMove {
@@ -22,12 +25,12 @@ func byBroker(moves []diskMove) map[int32][]diskMove {
 }
 
 // dirsOf returns the log directories of a broker with the replicas of some of its moves.
-func dirsOf(ctx context.Context, cl *client.Cluster, id int32, moves []diskMove) (logDirs, error) {
+func dirsOf(ctx context.Context, cl *client.Cluster, id int32, moves []diskMove) (survey.LogDirs, error) {
 	var names []client.PartitionName
 	for _, m := range moves {
 		names = append(names, m.PartitionName)
 	}
-	return describeDirs(ctx, cl, id, names)
+	return survey.DescribeDirs(ctx, cl, id, names)
 }
 
 // alterDirs asks a broker to move replicas to the directories To. For a replica that it does not have
@@ -42,7 +45,7 @@ func alterDirs(ctx context.Context, cl *client.Cluster, id int32, moves []diskMo
 	request := kmsg.NewPtrAlterReplicaLogDirsRequest()
 	for path, names := range targets {
 		dir := kmsg.AlterReplicaLogDirsRequestDir{Dir: path}
-		for topic, partitions := range byTopic(names) {
+		for topic, partitions := range survey.ByTopic(names) {
 			dir.Topics = append(dir.Topics, kmsg.AlterReplicaLogDirsRequestDirTopic{Topic: topic, Partitions: partitions})
 		}
 		request.Dirs = append(request.Dirs, dir)
@@ -68,8 +71,8 @@ func cancelDiskMoves(ctx context.Context, cl *client.Cluster, id int32, moves []
 	dirs, err := dirsOf(ctx, cl, id, moves)
 	var back []diskMove
 	for _, m := range moves {
-		if _, moving := dirs.futures[m.PartitionName]; moving {
-			m.To = dirs.replicas[m.PartitionName].dir
+		if _, moving := dirs.Futures[m.PartitionName]; moving {
+			m.To = dirs.Replicas[m.PartitionName].Dir
 			back = append(back, m)
 		}
 	}
@@ -91,10 +94,10 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 	watch := e.newWatch()
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
 		var rest []diskMove
-		var transfers []transfer
+		var transfers []copywatch.Transfer
 		for id, moves := range byBroker(e.pendingDisks) {
-			var dirs logDirs
-			if err := persist(ctx, e.cl, func(ctx context.Context) (err error) {
+			var dirs survey.LogDirs
+			if err := retry.Do(ctx, e.cl, func(ctx context.Context) (err error) {
 				dirs, err = dirsOf(ctx, e.cl, id, moves)
 				return err
 			}); err != nil {
@@ -102,25 +105,26 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 			}
 			var due []diskMove
 			for _, m := range moves {
-				replica, exists := dirs.replicas[m.PartitionName]
-				future, moving := dirs.futures[m.PartitionName]
+				replica, exists := dirs.Replicas[m.PartitionName]
+				future, moving := dirs.Futures[m.PartitionName]
 				switch {
-				case !moving && (!exists || replica.dir == m.To):
+				case !moving && (!exists || replica.Dir == m.To):
 					if m.From != "" {
 						e.progress.complete(1, m.Size)
 					}
 					continue
-				case future.dir == m.To:
+				case future.Dir == m.To:
 				case requests[m] == mostRequests:
 					return cli.NewFailure(cli.ExitFailed, "disk_move", fmt.Sprintf("node %d gives up the move of %s to %s", id, m.PartitionName, m.To), "the log of that node has the reason")
 				default:
 					requests[m]++
 					due = append(due, m)
 				}
-				rest, transfers = append(rest, m), append(transfers, transfer{replicaName{m.PartitionName, id}, nil, m.To, m.Size})
+				name := copywatch.ReplicaName{PartitionName: m.PartitionName, Node: id}
+				rest, transfers = append(rest, m), append(transfers, copywatch.Transfer{ReplicaName: name, Dir: m.To, Size: m.Size})
 			}
 			if len(due) > 0 {
-				if err := persist(ctx, e.cl, func(ctx context.Context) error { return alterDirs(ctx, e.cl, id, due) }); err != nil {
+				if err := retry.Do(ctx, e.cl, func(ctx context.Context) error { return alterDirs(ctx, e.cl, id, due) }); err != nil {
 					return err
 				}
 			}
@@ -128,12 +132,12 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 		if e.pendingDisks = rest; len(rest) == 0 {
 			return nil
 		}
-		partial, err := watch.check(ctx, transfers, false)
+		partial, err := watch.Check(ctx, transfers, false)
 		if err != nil {
 			return err
 		}
 		e.progress.show(partial)
-		if err := sleep(ctx, pause); err != nil {
+		if err := retry.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 )
 
@@ -331,9 +332,9 @@ func cancelWithoutRoom(ctx context.Context, cl *client.Cluster, waiting []*moveR
 		}
 	}
 	reasons := map[client.PartitionName]string{}
-	for _, disk := range measure(ctx, cl, transfersOf(moves, nil)).full {
-		for _, name := range disk.partitions {
-			reasons[name] = "the move was cancelled, because " + disk.sentence()
+	for _, disk := range copywatch.Measure(ctx, cl, transfersOf(moves, nil)).Full {
+		for _, name := range disk.Partitions {
+			reasons[name] = "the move was cancelled, because " + disk.Sentence()
 		}
 	}
 	moves = slices.DeleteFunc(moves, func(m plannedMove) bool { return reasons[m.PartitionName] == "" })

@@ -10,69 +10,22 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 )
 
-type reassignmentRow struct {
-	client.PartitionName
-	Replicas []int32 `json:"replicas"`
-	Adding   []int32 `json:"adding"`
-	Removing []int32 `json:"removing"`
-	InSync   []int32 `json:"isr"`
-}
-
-// listMoves returns the reassignments in progress.
-func listMoves(ctx context.Context, cl *client.Cluster, topics client.Selection) ([]reassignmentRow, error) {
-	// A request without topics returns all reassignments.
-	request := kmsg.NewPtrListPartitionReassignmentsRequest()
-	request.TimeoutMillis = int32(cl.Timeout.Milliseconds())
-	response, err := request.RequestWith(ctx, cl.Raw)
-	if err != nil {
-		return nil, err
-	}
-	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
-		return nil, err
-	}
-	list := []reassignmentRow{}
-	var names []string
-	for _, t := range response.Topics {
-		for _, p := range t.Partitions {
-			if topics.Has(t.Topic, p.Partition) {
-				list = append(list, reassignmentRow{client.PartitionName{Topic: t.Topic, Partition: p.Partition}, client.EmptyIfNil(p.Replicas), client.EmptyIfNil(p.AddingReplicas), client.EmptyIfNil(p.RemovingReplicas), []int32{}})
-				names = append(names, t.Topic)
-			}
-		}
-	}
-	if len(list) == 0 {
-		return list, nil
-	}
-	states, err := cl.Partitions(ctx, slices.Compact(slices.Sorted(slices.Values(names)))...)
-	if err != nil {
-		return nil, err
-	}
-	for i := range list {
-		at, ok := slices.BinarySearchFunc(states, list[i].PartitionName, func(s client.PartitionState, n client.PartitionName) int { return s.Compare(n) })
-		if ok {
-			list[i].InSync = client.EmptyIfNil(states[at].ISR)
-		}
-	}
-	slices.SortFunc(list, func(a, b reassignmentRow) int { return a.Compare(b.PartitionName) })
-	return list, nil
-}
-
 func (f *moveFlags) showMoves(ctx context.Context, cl *client.Cluster, topics client.Selection) error {
-	list, err := listMoves(ctx, cl, topics)
+	list, err := survey.ListMoves(ctx, cl, topics)
 	if err != nil {
 		return err
 	}
 	if f.output == "json" {
 		return cli.PrintJSON(os.Stdout, struct {
-			Schema     string            `json:"schema"`
-			Partitions []reassignmentRow `json:"partitions"`
+			Schema     string        `json:"schema"`
+			Partitions []survey.Move `json:"partitions"`
 		}{"millrace.cluster.move.list/v1", list})
 	}
 	if len(list) == 0 {
@@ -87,7 +40,7 @@ func (f *moveFlags) showMoves(ctx context.Context, cl *client.Cluster, topics cl
 }
 
 func (f *moveFlags) cancelMoves(ctx context.Context, cl *client.Cluster, topics client.Selection) error {
-	list, err := listMoves(ctx, cl, topics)
+	list, err := survey.ListMoves(ctx, cl, topics)
 	if err != nil {
 		return err
 	}

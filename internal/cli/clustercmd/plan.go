@@ -10,6 +10,8 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 	"github.com/millrace/millrace/internal/cluster/balance"
 )
 
@@ -65,17 +67,17 @@ type (
 func (m *plannedMove) added() []int32 { return without(m.To, m.From...) }
 
 // makePlan plans the whole cluster, or with a leaving node only the replicas of that one.
-func makePlan(s *survey, leaving int32) (*plan, error) {
+func makePlan(s *survey.Cluster, leaving int32) (*plan, error) {
 	p := &plan{Continued: []plannedMove{}, Reverted: []plannedMove{}, Moves: []plannedMove{}, DiskMoves: []diskMove{}, Notes: []string{}}
-	before := make([]balance.Partition, len(s.partitions))
-	for i := range s.partitions {
-		before[i] = p.settled(s, &s.partitions[i], leaving)
+	before := make([]balance.Partition, len(s.Partitions))
+	for i := range s.Partitions {
+		before[i] = p.settled(s, &s.Partitions[i], leaving)
 	}
 	decide := balance.Drain
 	if leaving == noNode {
 		decide = balance.Even
 	}
-	nodes := s.planNodes(leaving)
+	nodes := planNodes(s, leaving)
 	after, err := decide(nodes, before)
 	if few := (*balance.TooFewNodesError)(nil); errors.As(err, &few) {
 		name := client.PartitionName{Topic: few.Topic, Partition: few.Partition}
@@ -94,12 +96,12 @@ func makePlan(s *survey, leaving int32) (*plan, error) {
 }
 
 // settled returns a partition as it will be when its move in progress has ended.
-func (p *plan) settled(s *survey, state *client.PartitionState, leaving int32) balance.Partition {
+func (p *plan) settled(s *survey.Cluster, state *client.PartitionState, leaving int32) balance.Partition {
 	name := state.PartitionName
-	part := balance.Partition{Topic: name.Topic, Number: name.Partition, Replicas: state.Replicas, Size: s.size(name, state.Replicas)}
-	if m, moving := s.moving[name]; moving {
+	part := balance.Partition{Topic: name.Topic, Number: name.Partition, Replicas: state.Replicas, Size: s.Size(name, state.Replicas)}
+	if m, moving := s.Moving[name]; moving {
 		move := plannedMove{name, without(m.Replicas, m.Adding...), without(m.Replicas, m.Removing...), part.Size}
-		if slices.ContainsFunc(move.added(), func(id int32) bool { return id == leaving || !s.isUp(id) }) {
+		if slices.ContainsFunc(move.added(), func(id int32) bool { return id == leaving || !s.IsUp(id) }) {
 			p.Reverted, part.Replicas = append(p.Reverted, move), move.From
 		} else {
 			p.Continued, part.Replicas = append(p.Continued, move), move.To
@@ -107,10 +109,10 @@ func (p *plan) settled(s *survey, state *client.PartitionState, leaving int32) b
 	}
 	for _, id := range part.Replicas {
 		dir := ""
-		if n := s.node(id); n != nil {
-			dir = n.replicas[name].dir
-			if future, moving := n.futures[name]; moving {
-				p.DiskMoves, dir = append(p.DiskMoves, diskMove{name, id, dir, future.dir, part.Size}), future.dir
+		if n := s.Node(id); n != nil {
+			dir = n.Replicas[name].Dir
+			if future, moving := n.Futures[name]; moving {
+				p.DiskMoves, dir = append(p.DiskMoves, diskMove{name, id, dir, future.Dir, part.Size}), future.Dir
 			}
 		}
 		part.Disks = append(part.Disks, dir)
@@ -119,38 +121,38 @@ func (p *plan) settled(s *survey, state *client.PartitionState, leaving int32) b
 }
 
 // compare fills in the moves and the totals.
-func (p *plan) compare(s *survey, before, after []balance.Partition, leaving int32) {
+func (p *plan) compare(s *survey.Cluster, before, after []balance.Partition, leaving int32) {
 	loads := map[int32]*nodeChange{}
-	p.Nodes = make([]nodeChange, len(s.nodes))
-	for i, n := range s.nodes {
-		p.Nodes[i], loads[n.id] = nodeChange{ID: n.id, Rack: n.rack, State: n.state(leaving)}, &p.Nodes[i]
+	p.Nodes = make([]nodeChange, len(s.Nodes))
+	for i, n := range s.Nodes {
+		p.Nodes[i], loads[n.ID] = nodeChange{ID: n.ID, Rack: n.Rack, State: stateOfNode(&n, leaving)}, &p.Nodes[i]
 	}
-	begun := map[replicaName]diskMove{}
+	begun := map[copywatch.ReplicaName]diskMove{}
 	for _, m := range p.DiskMoves {
-		begun[replicaName{m.PartitionName, m.Broker}] = m
+		begun[copywatch.ReplicaName{PartitionName: m.PartitionName, Node: m.Broker}] = m
 	}
 	p.DiskMoves = p.DiskMoves[:0]
 	fewerRacks := 0
 	for i := range after {
-		state, was, is := &s.partitions[i], &before[i], &after[i]
+		state, was, is := &s.Partitions[i], &before[i], &after[i]
 		name, changes := state.PartitionName, !slices.Equal(was.Replicas, is.Replicas)
 		if changes {
 			p.Moves = append(p.Moves, plannedMove{name, was.Replicas, is.Replicas, is.Size})
-			if s.racksOf(is.Replicas) < s.racksOf(was.Replicas) {
+			if s.RacksOf(is.Replicas) < s.RacksOf(was.Replicas) {
 				fewerRacks++
 			}
 		}
 		leader := state.Leader
-		if _, moving := s.moving[name]; len(is.Replicas) > 0 && (changes || moving || leaving == noNode) {
+		if _, moving := s.Moving[name]; len(is.Replicas) > 0 && (changes || moving || leaving == noNode) {
 			p.preferred = append(p.preferred, name)
-			if first := is.Replicas[0]; s.isUp(first) && (slices.Contains(state.ISR, first) || moving || changes) {
+			if first := is.Replicas[0]; s.IsUp(first) && (slices.Contains(state.ISR, first) || moving || changes) {
 				leader = first
 			}
 		}
 		if leader != state.Leader {
 			p.Elections++
 		}
-		for _, id := range without(state.Replicas, s.moving[name].Adding...) {
+		for _, id := range without(state.Replicas, s.Moving[name].Adding...) {
 			loads[id].Before.add(is.Size, id == state.Leader)
 		}
 		for _, id := range is.Replicas {
@@ -158,7 +160,7 @@ func (p *plan) compare(s *survey, before, after []balance.Partition, leaving int
 				n.After.add(is.Size, id == leader)
 			}
 			from, to := was.Disk(id), is.Disk(id)
-			m, moving := begun[replicaName{name, id}]
+			m, moving := begun[copywatch.ReplicaName{PartitionName: name, Node: id}]
 			if moving {
 				from = m.From
 			}
@@ -187,27 +189,16 @@ func (l *nodeLoad) add(size int64, leads bool) {
 	}
 }
 
-func (n *node) state(leaving int32) string {
+func stateOfNode(n *survey.Node, leaving int32) string {
 	switch {
-	case !n.up:
+	case !n.Up:
 		return "down"
-	case n.id == leaving:
+	case n.ID == leaving:
 		return "leaving"
-	case n.cordoned:
+	case n.Cordoned:
 		return "cordoned"
 	}
 	return "up"
-}
-
-// racksOf returns the number of racks of some nodes.
-func (s *survey) racksOf(ids []int32) int {
-	var racks []string
-	for _, id := range ids {
-		if n := s.node(id); n != nil && n.rack != "" && !slices.Contains(racks, n.rack) {
-			racks = append(racks, n.rack)
-		}
-	}
-	return len(racks)
 }
 
 func (p *plan) empty() bool {
@@ -285,4 +276,28 @@ func (p *plan) pace(rate int64) string {
 		text += fmt.Sprintf(", which takes about %s or more", time.Duration(seconds)*time.Second)
 	}
 	return text
+}
+
+func without(list []int32, others ...int32) []int32 {
+	return slices.DeleteFunc(slices.Clone(list), func(id int32) bool { return slices.Contains(others, id) })
+}
+
+// planNodes returns the nodes for the planner. leaving is noNode if no node leaves.
+func planNodes(s *survey.Cluster, leaving int32) []balance.Node {
+	var nodes []balance.Node
+	for _, n := range s.Nodes {
+		state := balance.Open
+		switch {
+		case n.ID == leaving:
+			state = balance.Leaving
+		case !n.Up || len(n.Usable) == 0:
+			state = balance.Fixed
+		}
+		var room []int64
+		for _, dir := range n.Usable {
+			room = append(room, n.RoomIn(dir))
+		}
+		nodes = append(nodes, balance.Node{ID: n.ID, Rack: n.Rack, State: state, Disks: n.Usable, Room: room})
+	}
+	return nodes
 }

@@ -8,18 +8,19 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 )
 
 // surveyOf returns a cluster with the nodes 1 to count, of which some are down.
-func surveyOf(count int32, partitions []client.PartitionState, down ...int32) *survey {
-	s := &survey{partitions: partitions}
+func surveyOf(count int32, partitions []client.PartitionState, down ...int32) *survey.Cluster {
+	s := &survey.Cluster{Partitions: partitions}
 	for id := int32(1); id <= count; id++ {
-		s.nodes = append(s.nodes, node{id: id, up: !slices.Contains(down, id), logDirs: logDirs{usable: []string{"/d"}, room: -1}})
+		s.Nodes = append(s.Nodes, survey.Node{ID: id, Up: !slices.Contains(down, id), LogDirs: survey.LogDirs{Usable: []string{"/d"}, Room: -1}})
 	}
 	return s
 }
 
-func votesOf(s *survey, voters ...int32) *votes {
+func votesOf(s *survey.Cluster, voters ...int32) *votes {
 	v := &votes{&client.QuorumState{Leader: voters[0]}, s}
 	for _, id := range voters {
 		v.Voters = append(v.Voters, client.Voter{ID: id})
@@ -37,8 +38,8 @@ func codeOf(err error) string {
 func TestDepartureIsRefused(t *testing.T) {
 	healthy := []client.PartitionState{partition(0, 1, 1, 2, 3)}
 	full := surveyOf(4, healthy)
-	full.nodes[0].replicas, full.nodes[3].room = map[client.PartitionName]replicaCopy{healthy[0].PartitionName: {"/d", 100}}, 99
-	for want, s := range map[string]*survey{
+	full.Nodes[0].Replicas, full.Nodes[3].Room = map[client.PartitionName]survey.ReplicaCopy{healthy[0].PartitionName: {Dir: "/d", Size: 100}}, 99
+	for want, s := range map[string]*survey.Cluster{
 		"":                   surveyOf(4, healthy, 3),
 		"too_few_nodes":      surveyOf(4, healthy, 4),
 		"would_lose_records": surveyOf(4, []client.PartitionState{partition(0, -1)}, 3),
@@ -56,7 +57,7 @@ func TestPlanTakesOverMovesInProgress(t *testing.T) {
 	moving.Replicas = []int32{1, 2, 4, 3}
 	for want, down := range map[string][]int32{"continued 1, reverted 0, moves []": nil, "continued 0, reverted 1, moves [[1 2 5]]": {4}} {
 		s := surveyOf(5, []client.PartitionState{moving}, down...)
-		s.moving = map[client.PartitionName]reassignmentRow{moving.PartitionName: {Replicas: moving.Replicas, Adding: []int32{4}, Removing: []int32{3}}}
+		s.Moving = map[client.PartitionName]survey.Move{moving.PartitionName: {Replicas: moving.Replicas, Adding: []int32{4}, Removing: []int32{3}}}
 		p, err := planDeparture(s, 3)
 		if err != nil {
 			t.Fatal(err)
@@ -93,7 +94,7 @@ func TestVoteOfALeavingNode(t *testing.T) {
 	}
 	s := surveyOf(5, nil)
 	for i, rack := range []string{"a", "b", "c", "b", "a"} {
-		s.nodes[i].rack = rack
+		s.Nodes[i].Rack = rack
 	}
 	if got := votesOf(s, 1, 2, 3).successors(1, []int32{4, 5}); !slices.Equal(got, []int32{5}) {
 		t.Errorf("the vote of rack a goes to %v", got)
@@ -146,6 +147,38 @@ func TestThrottleFlag(t *testing.T) {
 		var f throttleFlag
 		if err := f.Set(text); (err != nil) != (want < 0) || err == nil && f.rate != want {
 			t.Errorf("%s: %d, %v", text, f.rate, err)
+		}
+	}
+}
+
+// Node 2 has room for the sum, but none of its disks for the large replica.
+func TestARebalanceLeavesOutWhatFitsOnNoDisk(t *testing.T) {
+	var partitions []client.PartitionState
+	sizes := map[client.PartitionName]survey.ReplicaCopy{}
+	for i := range int32(2) {
+		p := partition(i, 1, 1)
+		p.Replicas = []int32{1}
+		partitions, sizes[p.PartitionName] = append(partitions, p), survey.ReplicaCopy{Dir: "/d", Size: 105}
+	}
+	s := surveyOf(2, partitions)
+	s.Nodes[0].Replicas = sizes
+	s.Nodes[1].LogDirs = survey.LogDirs{Usable: []string{"/a", "/b"}, Room: 200, Rooms: map[string]int64{"/a": 100, "/b": 100}}
+	p, err := makePlan(s, noNode)
+	if err != nil || !p.empty() || !strings.Contains(fmt.Sprint(p.noRoom), "no disk of node 2 has room for more than 100 B") {
+		t.Errorf("%+v, %v", p, err)
+	}
+}
+
+// The controller lists a replica as in sync for a moment after its disk has failed.
+func TestAStopCountsNoLostReplica(t *testing.T) {
+	for what, dirs := range map[string]survey.LogDirs{"failed": {Failed: true}, "damaged": {Damaged: map[client.PartitionName]bool{{Topic: "t"}: true}}} {
+		s := surveyOf(3, []client.PartitionState{partition(0, 1, 1, 2)})
+		s.Nodes[1].LogDirs = dirs
+		if d := effectsOfStop(1, votesOf(s, 1, 2, 3), s.Partitions, nil); d.Safe || len(d.Offline) != 1 {
+			t.Errorf("%s: %+v", what, d)
+		}
+		if _, n := lostReplica(s); (n != nil) != dirs.Failed {
+			t.Errorf("%s: the node without its replica is %v", what, n)
 		}
 	}
 }

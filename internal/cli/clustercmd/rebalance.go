@@ -12,6 +12,8 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 )
 
 // planFlags are the flags of the commands that carry out a plan.
@@ -59,7 +61,7 @@ The disks of each node are evened out in the same way. A cordoned node keeps wha
 			return err
 		}
 		defer cl.Close()
-		s, err := takeSurvey(c.Context(), cl)
+		s, err := survey.Take(c.Context(), cl)
 		if err != nil {
 			return err
 		}
@@ -82,25 +84,25 @@ type planDocument struct {
 	*plan
 }
 
-func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey) error {
+func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey.Cluster) error {
 	if err := client.NoVerdict("a plan for the whole cluster needs all topics", cl.HiddenTopics(ctx)); err != nil {
 		return err
 	}
-	for _, n := range s.nodes {
-		if !n.up {
-			return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and a plan for the whole cluster needs all nodes", n.id),
-				fmt.Sprintf("start it, or take it out with millrace cluster decommission %d", n.id))
+	for _, n := range s.Nodes {
+		if !n.Up {
+			return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and a plan for the whole cluster needs all nodes", n.ID),
+				fmt.Sprintf("start it, or take it out with millrace cluster decommission %d", n.ID))
 		}
 	}
-	if name, n := s.lostReplica(); n != nil {
-		return cli.NewFailure(cli.ExitFailed, "disk_failed", fmt.Sprintf("a log directory of node %d has failed with the replica of %s, and a plan for the whole cluster needs all replicas", n.id, name),
-			fmt.Sprintf("replace the disk and restart the node, or take it out with millrace cluster decommission %d", n.id))
+	if name, n := lostReplica(s); n != nil {
+		return cli.NewFailure(cli.ExitFailed, "disk_failed", fmt.Sprintf("a log directory of node %d has failed with the replica of %s, and a plan for the whole cluster needs all replicas", n.ID, name),
+			fmt.Sprintf("replace the disk and restart the node, or take it out with millrace cluster decommission %d", n.ID))
 	}
 	p, err := makePlan(s, noNode)
 	if err != nil {
 		return err
 	}
-	if offline := s.offline(p); len(offline) > 0 {
+	if offline := offlineCopies(s, p); len(offline) > 0 {
 		return cli.NewFailure(cli.ExitFailed, "offline", "partitions without a leader cannot be copied: "+client.FormatPartitions(offline), "millrace doctor --only cluster shows the cause")
 	}
 	e, err := f.throttle.newExecutor(ctx, cl, s, p)
@@ -115,7 +117,7 @@ func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey
 	}
 	if p.empty() {
 		if !f.consent.DryRun {
-			if err := persist(ctx, cl, e.throttle.Remove); err != nil {
+			if err := retry.Do(ctx, cl, e.throttle.Remove); err != nil {
 				return err
 			}
 		}
@@ -145,11 +147,11 @@ func (f *planFlags) conclude(document any, err error, line string) error {
 	return failed
 }
 
-// offline returns the partitions without a leader that the plan would copy.
-func (s *survey) offline(p *plan) (names []client.PartitionName) {
+// offlineCopies returns the partitions without a leader that the plan would copy.
+func offlineCopies(s *survey.Cluster, p *plan) (names []client.PartitionName) {
 	for _, m := range slices.Concat(p.Continued, p.Moves) {
-		at, _ := slices.BinarySearchFunc(s.partitions, m.PartitionName, func(s client.PartitionState, n client.PartitionName) int { return s.Compare(n) })
-		if s.partitions[at].Offline() && len(m.added()) > 0 {
+		at, _ := slices.BinarySearchFunc(s.Partitions, m.PartitionName, func(s client.PartitionState, n client.PartitionName) int { return s.Compare(n) })
+		if s.Partitions[at].Offline() && len(m.added()) > 0 {
 			names = append(names, m.PartitionName)
 		}
 	}
@@ -170,20 +172,20 @@ type cancelDocument struct {
 
 // cancelMoves cancels all moves in progress, or those away from a leaving node. It removes the
 // throttle if no move is left.
-func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *survey, leaving int32) (*cancelDocument, error) {
+func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *survey.Cluster, leaving int32) (*cancelDocument, error) {
 	d := &cancelDocument{Applied: !f.consent.DryRun, Moves: []plannedMove{}, DiskMoves: []diskMove{}}
 	others := false
-	for _, state := range s.partitions {
+	for _, state := range s.Partitions {
 		name := state.PartitionName
-		if m, moving := s.moving[name]; moving && (leaving == noNode || slices.Contains(m.Removing, leaving)) {
-			d.Moves = append(d.Moves, plannedMove{name, without(m.Replicas, m.Adding...), without(m.Replicas, m.Removing...), s.size(name, m.Replicas)})
+		if m, moving := s.Moving[name]; moving && (leaving == noNode || slices.Contains(m.Removing, leaving)) {
+			d.Moves = append(d.Moves, plannedMove{name, without(m.Replicas, m.Adding...), without(m.Replicas, m.Removing...), s.Size(name, m.Replicas)})
 		} else if moving {
 			others = true
 		}
 		for _, id := range state.Replicas {
-			n := s.node(id)
-			if future, moving := n.futures[name]; moving && leaving == noNode {
-				d.DiskMoves = append(d.DiskMoves, diskMove{name, id, n.replicas[name].dir, future.dir, n.replicas[name].size})
+			n := s.Node(id)
+			if future, moving := n.Futures[name]; moving && leaving == noNode {
+				d.DiskMoves = append(d.DiskMoves, diskMove{name, id, n.Replicas[name].Dir, future.Dir, n.Replicas[name].Size})
 			}
 		}
 	}
@@ -193,9 +195,9 @@ func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *surv
 	}
 	d.gaps = []error{cl.HiddenTopics(ctx), t.Unread}
 	noteForeignRates(t)
-	for _, n := range s.nodes {
-		if !n.up && leaving == noNode {
-			cli.Tell("note: node %d is down; it continues its moves between disks, if it has any, when it starts", n.id)
+	for _, n := range s.Nodes {
+		if !n.Up && leaving == noNode {
+			cli.Tell("note: node %d is down; it continues its moves between disks, if it has any, when it starts", n.ID)
 		}
 	}
 	if d.Throttle = t.IsSet() && !others; !d.Applied {
@@ -204,7 +206,7 @@ func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *surv
 	if err := cancelAll(ctx, cl, d.Moves, d.DiskMoves); err != nil || !d.Throttle {
 		return d, err
 	}
-	return d, persist(ctx, cl, t.Remove)
+	return d, retry.Do(ctx, cl, t.Remove)
 }
 
 func (d *cancelDocument) print(output, schema string) error {
@@ -227,4 +229,17 @@ func (d *cancelDocument) print(output, schema string) error {
 		line += "; " + remove + " the cordon"
 	}
 	return cmp.Or(cli.PrintLine(line), unknown)
+}
+
+// lostReplica returns a replica in a log directory that has failed. The node is nil without one.
+func lostReplica(s *survey.Cluster) (client.PartitionName, *survey.Node) {
+	for i := range s.Partitions {
+		p := &s.Partitions[i]
+		for _, id := range without(p.Replicas, s.Moving[p.PartitionName].Adding...) {
+			if n := s.Node(id); n.Lacks(p.PartitionName) {
+				return p.PartitionName, n
+			}
+		}
+	}
+	return client.PartitionName{}, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 )
 
@@ -42,7 +43,7 @@ The command changes nothing. Stop only one node after each check. --wait ends at
 		begin := time.Now()
 		d, err := checkRestart(ctx, cl, id)
 		for pause := 100 * time.Millisecond; err == nil && !d.Safe && len(d.fewReplicas) == 0 && d.unseen == nil && time.Since(begin) < wait; pause = min(2*pause, 2*time.Second) {
-			if err = sleep(ctx, pause); err == nil {
+			if err = retry.Sleep(ctx, pause); err == nil {
 				d, err = checkRestart(ctx, cl, id)
 			}
 		}
@@ -74,13 +75,13 @@ func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffec
 	if err != nil {
 		return nil, err
 	}
-	if v.survey.node(id) == nil && v.member(id) == nil {
-		return nil, v.survey.noSuchNode(id)
+	if v.survey.Node(id) == nil && v.member(id) == nil {
+		return nil, v.survey.NoSuchNode(id)
 	}
 	var partitions []client.PartitionState
 	var least map[string]int
 	var unread error
-	if err := persist(ctx, cl, func(ctx context.Context) (err error) {
+	if err := retry.Do(ctx, cl, func(ctx context.Context) (err error) {
 		if partitions, err = cl.PartitionsWithMoves(ctx); err == nil {
 			// Only the settings of the node's topics matter.
 			partitions = slices.DeleteFunc(partitions, func(p client.PartitionState) bool { return !slices.Contains(p.Replicas, id) })
@@ -101,7 +102,7 @@ func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffec
 // effectsOfStop counts only intact replicas on nodes that answer. A node or a disk that has just
 // failed is still listed as in sync.
 func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least map[string]int) *stopEffects {
-	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.isUp(id), Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}}
+	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.IsUp(id), Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}}
 	if running, down := v.others(id); v.votes(id) && 2*len(running) <= len(v.Voters) {
 		d.Quorum = fmt.Sprintf("the metadata quorum would lose its majority: %d of %s would run", len(running), cli.Counted(len(v.Voters), "voter"))
 		if d.fewVoters = len(v.Voters) < 3; len(down) > 0 {
@@ -114,7 +115,7 @@ func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least
 			continue
 		}
 		stay := len(slices.DeleteFunc(slices.Clone(p.ISR), func(other int32) bool {
-			return other == id || !v.survey.isUp(other) || v.survey.node(other).hasLost(p.PartitionName)
+			return other == id || !v.survey.IsUp(other) || v.survey.Node(other).HasLost(p.PartitionName)
 		}))
 		switch {
 		case stay == 0:

@@ -7,12 +7,13 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 	"github.com/millrace/millrace/internal/cluster/balance"
 )
 
 // fit changes the places in after so that each copy has room on its disk. It returns an error if a
 // replica of the leaving node fits nowhere, or if a node is too small for its share of a rebalance.
-func (p *plan) fit(s *survey, nodes []balance.Node, before, after []balance.Partition, leaving int32) error {
+func (p *plan) fit(s *survey.Cluster, nodes []balance.Node, before, after []balance.Partition, leaving int32) error {
 	if leaving == noNode {
 		if err := checkShares(s, before, after); err != nil {
 			return err
@@ -45,7 +46,7 @@ func roomRemedy(id int32) string {
 }
 
 // checkShares returns an error if a node would grow by more than all its disks can take.
-func checkShares(s *survey, before, after []balance.Partition) error {
+func checkShares(s *survey.Cluster, before, after []balance.Partition) error {
 	more := map[int32]int64{}
 	for i := range after {
 		for _, id := range after[i].Replicas {
@@ -55,9 +56,9 @@ func checkShares(s *survey, before, after []balance.Partition) error {
 			more[id] -= before[i].Size
 		}
 	}
-	for _, n := range s.nodes {
-		if n.room >= 0 && more[n.id] > n.room {
-			return cli.NewFailure(cli.ExitFailed, "no_room", fmt.Sprintf("node %d would get %s more, but has room for %s", n.id, cli.SizeOf(more[n.id]), cli.SizeOf(n.room)), roomRemedy(n.id))
+	for _, n := range s.Nodes {
+		if n.Room >= 0 && more[n.ID] > n.Room {
+			return cli.NewFailure(cli.ExitFailed, "no_room", fmt.Sprintf("node %d would get %s more, but has room for %s", n.ID, cli.SizeOf(more[n.ID]), cli.SizeOf(n.Room)), roomRemedy(n.ID))
 		}
 	}
 	return nil
@@ -65,20 +66,20 @@ func checkShares(s *survey, before, after []balance.Partition) error {
 
 // reserveForBegunCopies lowers the room of the disks by the rest of the copies in progress. nodes
 // has the order of the survey.
-func (p *plan) reserveForBegunCopies(s *survey, nodes []balance.Node) {
-	reserve := func(id int32, begun replicaCopy, size int64) {
-		at, _ := slices.BinarySearchFunc(s.nodes, id, compareNode)
-		if n, disk := &nodes[at], slices.Index(nodes[at].Disks, begun.dir); disk >= 0 && n.Room[disk] > 0 {
-			n.Room[disk] = max(0, n.Room[disk]-max(0, size-begun.size))
+func (p *plan) reserveForBegunCopies(s *survey.Cluster, nodes []balance.Node) {
+	reserve := func(id int32, begun survey.ReplicaCopy, size int64) {
+		at, _ := slices.BinarySearchFunc(s.Nodes, id, survey.CompareNode)
+		if n, disk := &nodes[at], slices.Index(nodes[at].Disks, begun.Dir); disk >= 0 && n.Room[disk] > 0 {
+			n.Room[disk] = max(0, n.Room[disk]-max(0, size-begun.Size))
 		}
 	}
 	for _, m := range p.Continued {
 		for _, id := range m.added() {
-			reserve(id, s.node(id).replicas[m.PartitionName], m.Size)
+			reserve(id, s.Node(id).Replicas[m.PartitionName], m.Size)
 		}
 	}
 	for _, m := range p.DiskMoves {
-		reserve(m.Broker, s.node(m.Broker).futures[m.PartitionName], m.Size)
+		reserve(m.Broker, s.Node(m.Broker).Futures[m.PartitionName], m.Size)
 	}
 }
 
@@ -88,15 +89,15 @@ func (d *moveDocument) findRoom(ctx context.Context, cl *client.Cluster) (places
 	if !slices.ContainsFunc(d.Partitions, func(row moveRow) bool { return len(without(row.To, row.From...)) > 0 }) {
 		return nil, nil
 	}
-	s := new(survey)
-	if _, s.nodes, err = surveyNodes(ctx, cl); err != nil {
+	s := new(survey.Cluster)
+	if _, s.Nodes, err = survey.Nodes(ctx, cl); err != nil {
 		return nil, err
 	}
 	var before, after []balance.Partition
 	incoming := map[int32]int64{}
 	for i := range d.Partitions {
 		row := &d.Partitions[i]
-		row.size = s.size(row.PartitionName, row.From)
+		row.size = s.Size(row.PartitionName, row.From)
 		p := balance.Partition{Topic: row.Topic, Number: row.Partition, Size: row.size, Replicas: row.From}
 		before = append(before, p)
 		p.Replicas, p.Disks = slices.Clone(row.To), make([]string, len(row.To))
@@ -105,13 +106,13 @@ func (d *moveDocument) findRoom(ctx context.Context, cl *client.Cluster) (places
 			incoming[id] += row.size
 		}
 	}
-	if misfits, _ := balance.Fit(s.planNodes(noNode), before, after); len(misfits) > 0 {
+	if misfits, _ := balance.Fit(planNodes(s, noNode), before, after); len(misfits) > 0 {
 		return nil, cli.NewFailure(cli.ExitFailed, "no_room", describeMisfit(misfits[0]), "free some space, or name other brokers in --to")
 	}
 	for i, row := range d.Partitions {
 		for _, id := range without(row.To, row.From...) {
-			n, dir := s.node(id), after[i].Disk(id)
-			if dir != "" && slices.ContainsFunc(n.usable, func(other string) bool { return n.roomIn(other) <= incoming[id] }) {
+			n, dir := s.Node(id), after[i].Disk(id)
+			if dir != "" && slices.ContainsFunc(n.Usable, func(other string) bool { return n.RoomIn(other) <= incoming[id] }) {
 				places = append(places, diskMove{row.PartitionName, id, "", dir, row.size})
 			}
 		}

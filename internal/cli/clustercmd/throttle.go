@@ -12,6 +12,9 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/throttle"
+	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 )
 
 // throttleFlag is the value of --throttle.
@@ -46,16 +49,16 @@ func (f *throttleFlag) Set(text string) (err error) {
 	return nil
 }
 
-func readThrottle(ctx context.Context, cl *client.Cluster, s *survey) (t *client.Throttle, err error) {
-	err = persist(ctx, cl, func(ctx context.Context) error {
-		t, err = cl.ReadThrottle(ctx, s.running(), s.partitions)
+func readThrottle(ctx context.Context, cl *client.Cluster, s *survey.Cluster) (t *throttle.Throttle, err error) {
+	err = retry.Do(ctx, cl, func(ctx context.Context) error {
+		t, err = throttle.Read(ctx, cl, s.Running(), s.Partitions)
 		return err
 	})
 	return t, err
 }
 
 // noteForeignRates tells why --cancel leaves the rates of all brokers.
-func noteForeignRates(t *client.Throttle) {
+func noteForeignRates(t *throttle.Throttle) {
 	if t.HasForeignRates() {
 		cli.Tell("note: all brokers have a throttle without the mark of these commands, which stays; millrace config get brokers shows it")
 	}
@@ -63,7 +66,7 @@ func noteForeignRates(t *client.Throttle) {
 
 // newExecutor returns the executor for a plan. Without the flag, it keeps the throttle that a killed
 // command has left.
-func (f *throttleFlag) newExecutor(ctx context.Context, cl *client.Cluster, s *survey, p *plan) (*executor, error) {
+func (f *throttleFlag) newExecutor(ctx context.Context, cl *client.Cluster, s *survey.Cluster, p *plan) (*executor, error) {
 	t, err := readThrottle(ctx, cl, s)
 	if err != nil {
 		return nil, err
@@ -83,7 +86,7 @@ func (f *throttleFlag) newExecutor(ctx context.Context, cl *client.Cluster, s *s
 
 // setThrottle limits the moves of the command move, in addition to those that are in progress.
 func (d *moveDocument) setThrottle(ctx context.Context, cl *client.Cluster, rate int64) error {
-	s, err := takeSurvey(ctx, cl)
+	s, err := survey.Take(ctx, cl)
 	if err != nil {
 		return err
 	}
@@ -95,7 +98,7 @@ func (d *moveDocument) setThrottle(ctx context.Context, cl *client.Cluster, rate
 	for _, row := range d.Partitions {
 		p.Moves = append(p.Moves, plannedMove{PartitionName: row.PartitionName, From: row.From, To: row.To})
 	}
-	for _, m := range s.moving {
+	for _, m := range s.Moving {
 		if t.IsSet() {
 			p.Moves = append(p.Moves, plannedMove{PartitionName: m.PartitionName, From: without(m.Replicas, m.Adding...), To: m.Replicas})
 		}
@@ -108,22 +111,22 @@ func (d *moveDocument) setThrottle(ctx context.Context, cl *client.Cluster, rate
 
 // removeIdleThrottle removes the throttle of the commands, unless a partition is still moving.
 func removeIdleThrottle(ctx context.Context, cl *client.Cluster) error {
-	return persist(ctx, cl, func(ctx context.Context) error {
+	return retry.Do(ctx, cl, func(ctx context.Context) error {
 		partitions, err := cl.Partitions(ctx)
 		if err != nil {
 			return err
 		}
-		t, err := cl.ReadThrottle(ctx, nil, partitions)
+		t, err := throttle.Read(ctx, cl, nil, partitions)
 		if err != nil || !t.IsSet() {
 			return err
 		}
 		// A broker may list a move for a moment after its end.
 		for begin := time.Now(); time.Since(begin) < metadataLag; {
-			moving, err := listMoves(ctx, cl, nil)
+			moving, err := survey.ListMoves(ctx, cl, nil)
 			if err == nil && len(moving) == 0 {
 				return t.Remove(ctx)
 			}
-			if err := cmp.Or(err, sleep(ctx, 100*time.Millisecond)); err != nil {
+			if err := cmp.Or(err, retry.Sleep(ctx, 100*time.Millisecond)); err != nil {
 				return err
 			}
 		}

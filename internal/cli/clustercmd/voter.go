@@ -100,8 +100,8 @@ func newVoterChange(verb, short, long string, change func(context.Context, *clie
 		if err != nil {
 			return err
 		}
-		if v.survey.node(id) == nil && v.member(id) == nil {
-			return v.survey.noSuchNode(id)
+		if v.survey.Node(id) == nil && v.member(id) == nil {
+			return v.survey.NoSuchNode(id)
 		}
 		if err := change(ctx, cl, v, id); err != nil {
 			return err
@@ -129,10 +129,10 @@ func newVoterChange(verb, short, long string, change func(context.Context, *clie
 }
 
 func giveVote(ctx context.Context, cl *client.Cluster, v *votes, id int32) error {
-	switch n := v.survey.node(id); {
+	switch n := v.survey.Node(id); {
 	case v.votes(id):
 		return nil
-	case n != nil && !n.up:
+	case n != nil && !n.Up:
 		return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and a voter that does not run weakens the quorum", id), "start the node first")
 	case n != nil && !mayVote(ctx, cl, id):
 		return cli.NewFailure(cli.ExitFailed, "not_a_controller", fmt.Sprintf("node %d does not have the controller role", id), "restart it with process.roles=broker,controller")
@@ -142,7 +142,7 @@ func giveVote(ctx context.Context, cl *client.Cluster, v *votes, id int32) error
 
 func takeVote(ctx context.Context, cl *client.Cluster, v *votes, id int32) error {
 	const autoJoin = "controller.quorum.auto.join.enable"
-	if n := v.survey.node(id); v.votes(id) && n != nil && n.up && !n.cordoned && strings.EqualFold(settingOf(ctx, cl, id, autoJoin), "true") {
+	if n := v.survey.Node(id); v.votes(id) && n != nil && n.Up && !n.Cordoned && strings.EqualFold(settingOf(ctx, cl, id, autoJoin), "true") {
 		return cli.NewFailure(cli.ExitFailed, "joins_again", fmt.Sprintf("node %d has %s=true, so it would take its vote back at once", id, autoJoin),
 			"restart it with "+autoJoin+"=false first")
 	}

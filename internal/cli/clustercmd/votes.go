@@ -13,18 +13,20 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 )
 
 // votes is the metadata quorum together with the state of its nodes.
 type votes struct {
 	*client.QuorumState
-	survey *survey // only its nodes are used
+	survey *survey.Cluster // only its nodes are used
 }
 
 // readVotes returns the quorum. It has no members if the brokers do not have the API.
-func readVotes(ctx context.Context, cl *client.Cluster, s *survey) (*votes, error) {
+func readVotes(ctx context.Context, cl *client.Cluster, s *survey.Cluster) (*votes, error) {
 	v := &votes{survey: s}
-	err := persist(ctx, cl, func(ctx context.Context) (err error) {
+	err := retry.Do(ctx, cl, func(ctx context.Context) (err error) {
 		v.QuorumState, err = cl.Quorum(ctx)
 		return err
 	})
@@ -36,8 +38,8 @@ func readVotes(ctx context.Context, cl *client.Cluster, s *survey) (*votes, erro
 
 // surveyVotes returns the quorum with a new survey of the nodes.
 func surveyVotes(ctx context.Context, cl *client.Cluster) (_ *votes, err error) {
-	s := new(survey)
-	if s.clusterID, s.nodes, err = surveyNodes(ctx, cl); err != nil {
+	s := new(survey.Cluster)
+	if s.ClusterID, s.Nodes, err = survey.Nodes(ctx, cl); err != nil {
 		return nil, err
 	}
 	return readVotes(ctx, cl, s)
@@ -59,8 +61,8 @@ func (v *votes) votes(id int32) bool {
 
 // runs reports whether a voter takes part in the quorum. A controller of Kafka need not be a broker.
 func (v *votes) runs(m client.Voter) bool {
-	if n := v.survey.node(m.ID); n != nil {
-		return n.up && !slices.Contains(v.Behind(), m.ID)
+	if n := v.survey.Node(m.ID); n != nil {
+		return n.Up && !slices.Contains(v.Behind(), m.ID)
 	}
 	return m.ID == v.Leader || m.CaughtUp != nil && !slices.Contains(v.Behind(), m.ID)
 }
@@ -96,7 +98,7 @@ func (v *votes) checkRemoval(id int32, successors []int32) error {
 // candidates returns the observers that can take the vote of a leaving node.
 func (v *votes) candidates(ctx context.Context, cl *client.Cluster, leaving int32) (ids []int32) {
 	for _, m := range v.Observers {
-		if n := v.survey.node(m.ID); n != nil && n.up && !n.cordoned && m.ID != leaving && mayVote(ctx, cl, m.ID) {
+		if n := v.survey.Node(m.ID); n != nil && n.Up && !n.Cordoned && m.ID != leaving && mayVote(ctx, cl, m.ID) {
 			ids = append(ids, m.ID)
 		}
 	}
@@ -130,7 +132,7 @@ func (v *votes) successors(leaving int32, candidates []int32) (chosen []int32) {
 	voters := slices.Concat(running, down)
 	inRack := func(id int32) (count int) {
 		for _, voter := range voters {
-			if n := v.survey.node(voter); n != nil && n.rack == v.survey.node(id).rack {
+			if n := v.survey.Node(voter); n != nil && n.Rack == v.survey.Node(id).Rack {
 				count++
 			}
 		}
@@ -144,7 +146,7 @@ func (v *votes) successors(leaving int32, candidates []int32) (chosen []int32) {
 }
 
 // addVoter gives an observer a vote, unless it has one. leaving is a node that must not get the request.
-func addVoter(ctx context.Context, cl *client.Cluster, s *survey, id, leaving int32) error {
+func addVoter(ctx context.Context, cl *client.Cluster, s *survey.Cluster, id, leaving int32) error {
 	v, err := readVotes(ctx, cl, s)
 	if err != nil || v.votes(id) {
 		return err
@@ -154,7 +156,7 @@ func addVoter(ctx context.Context, cl *client.Cluster, s *survey, id, leaving in
 		return cli.NewFailure(cli.ExitFailed, "not_an_observer", fmt.Sprintf("node %d does not follow the metadata quorum", id), "start the node with the settings that name the voters")
 	}
 	request := kmsg.NewPtrAddRaftVoterRequest()
-	request.ClusterID, request.VoterID, request.VoterDirectoryID, request.TimeoutMillis = &s.clusterID, id, m.Directory, int32(min(cl.Timeout.Milliseconds()/2, 60_000))
+	request.ClusterID, request.VoterID, request.VoterDirectoryID, request.TimeoutMillis = &s.ClusterID, id, m.Directory, int32(min(cl.Timeout.Milliseconds()/2, 60_000))
 	return askOther(ctx, cl, leaving, func(ctx context.Context, broker kmsg.Requestor) error {
 		response, err := request.RequestWith(ctx, broker)
 		if err != nil || response.ErrorCode == kerr.DuplicateVoter.Code {
@@ -174,7 +176,7 @@ func removeVoter(ctx context.Context, cl *client.Cluster, id int32) error {
 		return err
 	}
 	request := kmsg.NewPtrRemoveRaftVoterRequest()
-	request.ClusterID, request.VoterID, request.VoterDirectoryID = &v.survey.clusterID, id, v.member(id).Directory
+	request.ClusterID, request.VoterID, request.VoterDirectoryID = &v.survey.ClusterID, id, v.member(id).Directory
 	err = askOther(ctx, cl, id, func(ctx context.Context, broker kmsg.Requestor) error {
 		response, err := request.RequestWith(ctx, broker)
 		if err != nil {

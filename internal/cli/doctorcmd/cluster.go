@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/clusterinfo"
 	"github.com/millrace/millrace/internal/cli/client/groupinfo"
 )
 
@@ -32,7 +33,7 @@ func examineCluster(ctx context.Context, cl *client.Cluster, flags *client.Flags
 	}
 	d.add(check{"broker", healthy, fmt.Sprintf("%s answers in %s: cluster %s, %s", strings.Join(flags.Brokers, ","), took, m.Cluster, cli.Counted(len(m.Brokers), "broker")), ""})
 	d.addUnless(controllerCheck(ctx, cl, m))
-	s, stateErr := cl.State(ctx)
+	s, stateErr := clusterinfo.Read(ctx, cl)
 	if stateErr != nil {
 		d.add(check{Name: "fenced brokers", Status: healthy}.unless(stateErr))
 		d.add(check{Name: "voters", Status: healthy}.unless(stateErr))
@@ -206,8 +207,8 @@ func brokerSettings(ctx context.Context, cl *client.Cluster, brokers kadm.Broker
 }
 
 // examinePartitions checks leaders, in-sync replicas, disks and the number of replicas.
-func examinePartitions(d *doctor, s *client.ClusterState) {
-	h := client.PartitionHealth(s.Partitions, nil)
+func examinePartitions(d *doctor, s *clusterinfo.State) {
+	h := clusterinfo.PartitionHealth(s.Partitions, nil)
 	offline := check{"offline partitions", healthy, "none of " + cli.Thousands(int64(len(s.Partitions))), ""}
 	if n := len(h.Offline); n > 0 {
 		offline = check{offline.Name, broken, fmt.Sprintf("%s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.Offline)), "start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run and one logs a corrupt log without another replica, stop it and see millrace log repair; otherwise no replica is known to be complete, and only an unclean election helps"}
@@ -225,7 +226,7 @@ func examinePartitions(d *doctor, s *client.ClusterState) {
 	d.add(replicationCheck(s).unless(s.Gaps.Topics))
 }
 
-func replicationCheck(s *client.ClusterState) check {
+func replicationCheck(s *clusterinfo.State) check {
 	const name = "replication"
 	if len(s.Brokers) == 1 {
 		return check{name, healthy, "one broker, so one replica of each partition", ""}
@@ -243,7 +244,7 @@ func replicationCheck(s *client.ClusterState) check {
 }
 
 // logDirCheck reports the log directories that `cluster health` reports.
-func logDirCheck(s *client.ClusterState) check {
+func logDirCheck(s *clusterinfo.State) check {
 	const name = "log directories"
 	var silent []int32
 	for _, b := range s.Brokers {

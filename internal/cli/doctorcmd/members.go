@@ -9,21 +9,23 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/clusterinfo"
+	"github.com/millrace/millrace/internal/cli/client/throttle"
 )
 
 // memberChecks checks brokers and voters in the state from which `cluster health` decides.
-func memberChecks(ctx context.Context, cl *client.Cluster, s *client.ClusterState) []check {
+func memberChecks(ctx context.Context, cl *client.Cluster, s *clusterinfo.State) []check {
 	return []check{fencedCheck(s), votersCheck(s).unless(s.Gaps.Voters), placementCheck(s).unless(s.Gaps.Topics, s.Gaps.Disks),
 		throttleCheck(ctx, cl, s).unless(s.Gaps.Topics), internalTopicsCheck(ctx, cl, s)}
 }
 
 // internalTopicsCheck finds internal topics that their first use cannot create. It only warns,
 // because a cluster need not use each kind of coordinator.
-func internalTopicsCheck(ctx context.Context, cl *client.Cluster, s *client.ClusterState) check {
+func internalTopicsCheck(ctx context.Context, cl *client.Cluster, s *clusterinfo.State) check {
 	const name = "internal topics"
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	blocked, err := cl.BlockedTopics(ctx, s.Partitions, s.Serving(), len(s.Brokers), len(s.Brokers)-len(s.Cordoned))
+	blocked, err := clusterinfo.FindBlockedTopics(ctx, cl, s.Partitions, s.Serving(), len(s.Brokers), len(s.Brokers)-len(s.Cordoned))
 	switch err = cmp.Or(s.Gaps.Topics, err); {
 	case err != nil:
 		return check{name, unknown, cli.Explain(err).Message, ""}
@@ -36,7 +38,7 @@ func internalTopicsCheck(ctx context.Context, cl *client.Cluster, s *client.Clus
 }
 
 // fencedCheck only warns, because the checks of the partitions fail if clients are affected.
-func fencedCheck(s *client.ClusterState) check {
+func fencedCheck(s *clusterinfo.State) check {
 	const name = "fenced brokers"
 	fenced := s.Health().Fenced
 	if len(fenced) == 0 {
@@ -46,7 +48,7 @@ func fencedCheck(s *client.ClusterState) check {
 		fmt.Sprintf("start the broker; if it is gone for good, run millrace cluster decommission %d", fenced[0])}
 }
 
-func votersCheck(s *client.ClusterState) check {
+func votersCheck(s *clusterinfo.State) check {
 	const name = "voters"
 	switch {
 	case s.QuorumErr != nil:
@@ -58,7 +60,7 @@ func votersCheck(s *client.ClusterState) check {
 	}
 	problems := s.VoterProblems
 	if behind := s.Quorum.Behind(); len(behind) > 0 {
-		problems = slices.Insert(slices.Clone(problems), 0, client.VoterProblem{
+		problems = slices.Insert(slices.Clone(problems), 0, clusterinfo.VoterProblem{
 			Text: fmt.Sprintf("%s behind in the metadata quorum (%s)", cli.Counted(len(behind), "voter"), cli.JoinNumbers(behind)),
 			Fix:  fmt.Sprintf("start the node or see its log; if it is gone for good, run millrace cluster decommission %d", behind[0]),
 		})
@@ -74,7 +76,7 @@ func votersCheck(s *client.ClusterState) check {
 }
 
 // placementCheck finds cordoned brokers, and brokers with far fewer replicas than another one.
-func placementCheck(s *client.ClusterState) check {
+func placementCheck(s *clusterinfo.State) check {
 	const name = "placement"
 	if len(s.Cordoned) > 0 {
 		return check{name, doubtful, fmt.Sprintf("a cordon keeps new partitions away from broker %s", cli.JoinNumbers(s.Cordoned)),
@@ -101,11 +103,11 @@ func placementCheck(s *client.ClusterState) check {
 
 // throttleCheck finds the throttle of a command that was killed. It would slow down the recovery of a
 // replica.
-func throttleCheck(ctx context.Context, cl *client.Cluster, s *client.ClusterState) check {
+func throttleCheck(ctx context.Context, cl *client.Cluster, s *clusterinfo.State) check {
 	const name = "throttle of moves"
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	t, err := cl.ReadThrottle(ctx, nil, s.Partitions)
+	t, err := throttle.Read(ctx, cl, nil, s.Partitions)
 	if err != nil {
 		return check{name, unknown, cli.Explain(err).Message, ""}
 	}

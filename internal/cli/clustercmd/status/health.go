@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/clusterinfo"
 )
 
 // NewHealth returns the command cluster health.
@@ -44,7 +45,7 @@ The new replicas of a move need not be in sync; the command names the move.
 			return err
 		}
 		defer cl.Close()
-		state, err := cl.State(c.Context())
+		state, err := clusterinfo.Read(c.Context(), cl)
 		if err != nil {
 			return err
 		}
@@ -52,7 +53,7 @@ The new replicas of a move need not be in sync; the command names the move.
 		if *output == "json" {
 			err = cli.PrintJSON(os.Stdout, struct {
 				Schema string `json:"schema"`
-				client.Health
+				clusterinfo.Health
 			}{"millrace.cluster.health/v1", h})
 		} else if h.Healthy {
 			_, err = fmt.Printf("healthy: %s; %s, %s\n", h.Sentence(), cli.Counted(len(state.Brokers), "broker"), cli.Counted(len(state.Partitions), "partition"))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/client/clusterinfo"
 	"github.com/millrace/millrace/internal/cli/client/groupinfo"
 )
 
@@ -45,7 +46,7 @@ type (
 		Internal   int                 `json:"internal_topics"`
 		Partitions int                 `json:"partitions"`
 		Groups     *int                `json:"groups"`
-		Health     client.Health       `json:"health"`
+		Health     clusterinfo.Health  `json:"health"`
 	}
 )
 
@@ -82,7 +83,7 @@ on the broker. The exit code is that of millrace cluster health.`,
 }
 
 func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, error) {
-	s, err := cl.State(ctx)
+	s, err := clusterinfo.Read(ctx, cl)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package client
+package clusterinfo
 
 import (
 	"fmt"
@@ -6,45 +6,39 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
 )
 
 // Health lists the problems of a cluster.
 type Health struct {
 	Healthy bool `json:"healthy"`
 	// Controller: the reason why no controller answers, or ""
-	Controller      string          `json:"controller"`
-	Unreachable     []int32         `json:"unreachable"` // brokers
-	Fenced          []int32         `json:"fenced"`      // brokers without heartbeats
-	Behind          []int32         `json:"voters_behind"`
-	Offline         []PartitionName `json:"offline"`
-	UnderMinISR     []PartitionName `json:"under_min_isr"`
-	UnderReplicated []PartitionName `json:"under_replicated"`
-	Disks           []DiskTrouble   `json:"log_directories"`
+	Controller      string                 `json:"controller"`
+	Unreachable     []int32                `json:"unreachable"` // brokers
+	Fenced          []int32                `json:"fenced"`      // brokers without heartbeats
+	Behind          []int32                `json:"voters_behind"`
+	Offline         []client.PartitionName `json:"offline"`
+	UnderMinISR     []client.PartitionName `json:"under_min_isr"`
+	UnderReplicated []client.PartitionName `json:"under_replicated"`
+	Disks           []DiskTrouble          `json:"log_directories"`
 	// Quorum: how the voters differ from the settings, or are too few for a cluster of this size
 	Quorum []string `json:"quorum"`
 	Notes  []string `json:"notes"` // weaknesses that do not fail the check
 	// Moving and DiskMoves are no problems.
-	Moving    []Move     `json:"moving"`
-	DiskMoves []DiskMove `json:"disk_moves"`
+	Moving    []client.Move `json:"moving"`
+	DiskMoves []DiskMove    `json:"disk_moves"`
 	// Unchecked: what could not be seen; with such an entry the cluster does not count as healthy
 	Unchecked []string `json:"unchecked"`
 
 	gaps []error
 }
 
-// DiskTrouble is a problem of one log directory.
-type DiskTrouble struct {
-	Broker int32  `json:"broker"`
-	Path   string `json:"path"`
-	What   string `json:"what"`
-}
-
 // PartitionHealth lists the partitions with problems.
-func PartitionHealth(all []PartitionState, least map[string]int) Health {
+func PartitionHealth(all []client.PartitionState, least map[string]int) Health {
 	h := Health{
 		Unreachable: []int32{}, Fenced: []int32{}, Behind: []int32{}, Disks: []DiskTrouble{}, Quorum: []string{}, Notes: []string{},
-		Offline: []PartitionName{}, UnderMinISR: []PartitionName{}, UnderReplicated: []PartitionName{},
-		Moving: []Move{}, DiskMoves: []DiskMove{}, Unchecked: []string{},
+		Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}, UnderReplicated: []client.PartitionName{},
+		Moving: []client.Move{}, DiskMoves: []DiskMove{}, Unchecked: []string{},
 	}
 	for i := range all {
 		p := &all[i]
@@ -66,7 +60,7 @@ func PartitionHealth(all []PartitionState, least map[string]int) Health {
 }
 
 // Health lists the problems of brokers, quorum, disks and partitions.
-func (s *ClusterState) Health() Health {
+func (s *State) Health() Health {
 	h := PartitionHealth(s.Partitions, s.MinISR)
 	h.Unreachable, h.Fenced, h.Disks = append(h.Unreachable, s.Unreachable...), append(h.Fenced, s.fenced()...), append(h.Disks, s.Disks...)
 	if s.QuorumErr != nil {
@@ -90,8 +84,8 @@ func (s *ClusterState) Health() Health {
 	h.DiskMoves = append(h.DiskMoves, s.DiskMoves...)
 	gaps := []error{s.Gaps.Quorum, s.Gaps.Topics, s.Gaps.MinISR, s.Gaps.Disks}
 	// The setting tells whether a broker without a vote should have one.
-	if s.Gaps.Voters != nil && slices.ContainsFunc(s.Brokers, func(b BrokerState) bool {
-		return !slices.ContainsFunc(s.Quorum.Voters, func(v Voter) bool { return v.ID == b.ID })
+	if s.Gaps.Voters != nil && slices.ContainsFunc(s.Brokers, func(b client.BrokerState) bool {
+		return !slices.ContainsFunc(s.Quorum.Voters, func(v client.Voter) bool { return v.ID == b.ID })
 	}) {
 		gaps = append(gaps, s.Gaps.Voters)
 	} else if s.Gaps.Voters != nil {
@@ -124,9 +118,9 @@ func (h *Health) problems() []string {
 	for _, d := range h.Disks {
 		all = append(all, fmt.Sprintf("%s of broker %d %s", d.Path, d.Broker, d.What))
 	}
-	add(len(h.Offline), "partition", "offline", FormatPartitions(h.Offline))
-	add(len(h.UnderMinISR), "partition", "under min ISR", FormatPartitions(h.UnderMinISR))
-	add(len(h.UnderReplicated), "partition", "under-replicated", FormatPartitions(h.UnderReplicated))
+	add(len(h.Offline), "partition", "offline", client.FormatPartitions(h.Offline))
+	add(len(h.UnderMinISR), "partition", "under min ISR", client.FormatPartitions(h.UnderMinISR))
+	add(len(h.UnderReplicated), "partition", "under-replicated", client.FormatPartitions(h.UnderReplicated))
 	return all
 }
 
@@ -134,7 +128,7 @@ func (h *Health) problems() []string {
 func (h *Health) Sentence() string {
 	problems, unchecked := strings.Join(h.problems(), ", "), strings.Join(h.Unchecked, "; ")
 	switch {
-	case problems != "" && slices.ContainsFunc(h.gaps, isDenial): // the problems explain other gaps
+	case problems != "" && slices.ContainsFunc(h.gaps, client.IsDenial): // the problems explain other gaps
 		return problems + "; there may be more, because " + unchecked
 	case problems != "":
 		return problems
@@ -143,35 +137,22 @@ func (h *Health) Sentence() string {
 	}
 	sentence := "all partitions have a leader, and all replicas are in sync"
 	if len(h.Moving) > 0 {
-		sentence += " except the new ones of " + FormatMoves(h.Moving)
+		sentence += " except the new ones of " + client.FormatMoves(h.Moving)
 	}
 	if n := len(h.DiskMoves); n > 0 {
-		var names []PartitionName
+		var names []client.PartitionName
 		for _, m := range h.DiskMoves {
 			names = append(names, m.PartitionName)
 		}
-		sentence += fmt.Sprintf("; %s between disks (%s)", cli.Counted(n, "move"), FormatPartitions(names))
+		sentence += fmt.Sprintf("; %s between disks (%s)", cli.Counted(n, "move"), client.FormatPartitions(names))
 	}
 	return sentence
-}
-
-// FormatMoves counts moves, and names the first few.
-func FormatMoves(moves []Move) string {
-	const shown = 5
-	var texts []string
-	for _, m := range moves[:min(len(moves), shown)] {
-		texts = append(texts, fmt.Sprintf("%s is moving to broker %s", m.PartitionName, cli.NumbersOrDash(m.Adding)))
-	}
-	if len(moves) > shown {
-		texts = append(texts, fmt.Sprintf("and %d more", len(moves)-shown))
-	}
-	return fmt.Sprintf("%s (%s)", cli.Counted(len(moves), "move"), strings.Join(texts, "; "))
 }
 
 // Failure returns nil for a healthy cluster, and otherwise an error with its problems.
 func (h *Health) Failure() error {
 	if len(h.problems()) == 0 {
-		return NoVerdict("the health of the cluster is unknown", h.gaps...)
+		return client.NoVerdict("the health of the cluster is unknown", h.gaps...)
 	}
 	hint := "run millrace doctor --only cluster to find the cause"
 	if h.Controller != "" {

@@ -1,4 +1,4 @@
-package client
+package clusterinfo
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
 )
 
 // VoterProblem is a weakness of the set of voters of the metadata quorum.
@@ -24,7 +25,7 @@ type VoterProblem struct {
 
 // ConfiguredVoters returns the node ids in controller.quorum.voters, by broker. Brokers that do not
 // set it, or do not tell it, are left out. unread is the gap if a broker does not tell it.
-func (cl *Cluster) ConfiguredVoters(ctx context.Context, brokers []int32) (all map[int32][]int32, unread error) {
+func ConfiguredVoters(ctx context.Context, cl *client.Cluster, brokers []int32) (all map[int32][]int32, unread error) {
 	const key = "controller.quorum.voters"
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
@@ -41,14 +42,14 @@ func (cl *Cluster) ConfiguredVoters(ctx context.Context, brokers []int32) (all m
 	for _, shard := range cl.Raw.RequestSharded(ctx, request) {
 		response, ok := shard.Resp.(*kmsg.DescribeConfigsResponse)
 		if shard.Err != nil || !ok {
-			unread = Gap(key, cmp.Or(shard.Err, errors.New("no response")))
+			unread = client.Gap(key, cmp.Or(shard.Err, errors.New("no response")))
 			continue
 		}
 		for _, r := range response.Resources {
-			if err := kerr.ErrorForCode(r.ErrorCode); isDenial(err) {
-				unread = denial("this user may not read " + key + " of the brokers")
+			if err := kerr.ErrorForCode(r.ErrorCode); client.IsDenial(err) {
+				unread = client.Denial("this user may not read " + key + " of the brokers")
 			} else if err != nil {
-				unread = Gap(key, err)
+				unread = client.Gap(key, err)
 			}
 			for _, c := range r.Configs {
 				if c.Name == key && c.Value != nil && strings.Contains(*c.Value, "@") {
@@ -72,9 +73,9 @@ func idsOfVoters(list string) (ids []int32) {
 	return ids
 }
 
-// VoterProblems compares the voters with the settings of the brokers and with the size of the
+// voterProblems compares the voters with the settings of the brokers and with the size of the
 // cluster.
-func (q *QuorumState) VoterProblems(brokers []int32, configured map[int32][]int32) (problems []VoterProblem) {
+func voterProblems(q *client.QuorumState, brokers []int32, configured map[int32][]int32) (problems []VoterProblem) {
 	var voters, differ []int32
 	for _, v := range q.Voters {
 		voters = append(voters, v.ID)

@@ -1,4 +1,5 @@
-package client
+// Package throttle reads, sets and removes the limit that the commands put on moves.
+package throttle
 
 import (
 	"context"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
 )
 
 // The settings of Kafka's replication throttle (KIP-73).
@@ -41,25 +43,25 @@ type Throttle struct {
 	Slowest int64
 	Unread  error // the gap if some settings could not be read
 
-	cl       *Cluster
-	marked   map[string]bool     // topics with the mark
-	ownRates bool                // the rates have their mark
-	foreign  map[Resource]string // resources with a throttle of somebody else, and one of its settings
+	cl       *client.Cluster
+	marked   map[string]bool            // topics with the mark
+	ownRates bool                       // the rates have their mark
+	foreign  map[client.Resource]string // resources with a throttle of somebody else, and one of its settings
 }
 
-// ThrottledReplicas lists the replicas of one topic as partition:broker.
-type ThrottledReplicas struct{ Sources, Targets []string }
+// Replicas lists the replicas of one topic as partition:broker.
+type Replicas struct{ Sources, Targets []string }
 
-// ReadThrottle returns the throttle of the cluster. brokers are those that run.
-func (cl *Cluster) ReadThrottle(ctx context.Context, brokers []int32, partitions []PartitionState) (*Throttle, error) {
-	t := &Throttle{cl: cl, marked: map[string]bool{}, foreign: map[Resource]string{}}
-	all := Resource{Kind: kmsg.ConfigResourceTypeBroker}
-	resources := []Resource{all}
+// Read returns the throttle of the cluster. brokers are those that run.
+func Read(ctx context.Context, cl *client.Cluster, brokers []int32, partitions []client.PartitionState) (*Throttle, error) {
+	t := &Throttle{cl: cl, marked: map[string]bool{}, foreign: map[client.Resource]string{}}
+	all := client.Resource{Kind: kmsg.ConfigResourceTypeBroker}
+	resources := []client.Resource{all}
 	for _, id := range brokers {
-		resources = append(resources, Resource{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))})
+		resources = append(resources, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: strconv.Itoa(int(id))})
 	}
-	for _, topic := range topicsOf(partitions) {
-		resources = append(resources, Resource{kmsg.ConfigResourceTypeTopic, topic})
+	for _, topic := range client.TopicsOf(partitions) {
+		resources = append(resources, client.Resource{Kind: kmsg.ConfigResourceTypeTopic, Name: topic})
 	}
 	names := []string{leaderRate, followerRate, diskRate, leaderReplicas, followerReplicas}
 	rates := map[string]int64{} // the defaults of all brokers
@@ -75,9 +77,9 @@ func (cl *Cluster) ReadThrottle(ctx context.Context, brokers []int32, partitions
 			return nil, err
 		}
 		for _, answer := range response.Resources {
-			r := Resource{answer.ResourceType, answer.ResourceName}
+			r := client.Resource{Kind: answer.ResourceType, Name: answer.ResourceName}
 			if err := kerr.ErrorForCode(answer.ErrorCode); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
-				t.Unread = Gap("the settings of "+cli.Printable(r.String()), err)
+				t.Unread = client.Gap("the settings of "+cli.Printable(r.String()), err)
 			}
 			for _, c := range answer.Configs {
 				switch {
@@ -115,13 +117,13 @@ func (t *Throttle) IsSet() bool { return len(t.marked) > 0 || t.ownRates }
 
 // HasForeignRates reports whether the defaults of all brokers have a rate without a mark.
 func (t *Throttle) HasForeignRates() bool {
-	return t.foreign[Resource{Kind: kmsg.ConfigResourceTypeBroker}] != ""
+	return t.foreign[client.Resource{Kind: kmsg.ConfigResourceTypeBroker}] != ""
 }
 
 // CheckFree returns an error if a throttle for these topics would replace the throttle of somebody
 // else, or would be overridden by it.
 func (t *Throttle) CheckFree(topics map[string]bool) error {
-	for _, r := range slices.SortedFunc(maps.Keys(t.foreign), func(a, b Resource) int { return strings.Compare(a.String(), b.String()) }) {
+	for _, r := range slices.SortedFunc(maps.Keys(t.foreign), func(a, b client.Resource) int { return strings.Compare(a.String(), b.String()) }) {
 		if r.Kind == kmsg.ConfigResourceTypeBroker || topics[r.Name] {
 			return cli.NewFailure(cli.ExitFailed, "foreign_throttle", fmt.Sprintf("%s already has %s, which this command has not set and does not replace", r, t.foreign[r]),
 				fmt.Sprintf("run the command without --throttle, or remove the setting: millrace config set %s --delete %s", r, t.foreign[r]))
@@ -132,16 +134,16 @@ func (t *Throttle) CheckFree(topics map[string]bool) error {
 
 // Set limits the listed replicas instead of the previous ones. topics must not be empty. A rate of 0
 // keeps the present one.
-func (t *Throttle) Set(ctx context.Context, rate int64, topics map[string]ThrottledReplicas) error {
+func (t *Throttle) Set(ctx context.Context, rate int64, topics map[string]Replicas) error {
 	list := func(replicas []string) *string {
 		return new(strings.Join(append([]string{throttleMark}, replicas...), ","))
 	}
-	changes := map[Resource]map[string]*string{}
+	changes := map[client.Resource]map[string]*string{}
 	for topic, replicas := range topics {
 		t.marked[topic] = true
-		changes[Resource{kmsg.ConfigResourceTypeTopic, topic}] = map[string]*string{leaderReplicas: list(replicas.Sources), followerReplicas: list(replicas.Targets)}
+		changes[client.Resource{Kind: kmsg.ConfigResourceTypeTopic, Name: topic}] = map[string]*string{leaderReplicas: list(replicas.Sources), followerReplicas: list(replicas.Targets)}
 	}
-	if err := t.cl.alterSettings(ctx, changes); err != nil {
+	if err := alterSettings(ctx, t.cl, changes); err != nil {
 		return err
 	}
 	if rate != 0 {
@@ -169,19 +171,19 @@ func (t *Throttle) setRates(ctx context.Context, rate int64) error {
 	if rate != 0 {
 		between, within = new(strconv.FormatInt(rate, 10)), new(strconv.FormatInt(rate-1, 10))
 	}
-	err := t.cl.alterSettings(ctx, map[Resource]map[string]*string{{Kind: kmsg.ConfigResourceTypeBroker}: {leaderRate: between, followerRate: between, diskRate: within}})
+	err := alterSettings(ctx, t.cl, map[client.Resource]map[string]*string{{Kind: kmsg.ConfigResourceTypeBroker}: {leaderRate: between, followerRate: between, diskRate: within}})
 	t.ownRates = rate != 0 || err != nil // a change without an answer may have taken effect
 	return err
 }
 
 func (t *Throttle) unmark(ctx context.Context, chosen func(topic string) bool) error {
-	changes := map[Resource]map[string]*string{}
+	changes := map[client.Resource]map[string]*string{}
 	for topic := range t.marked {
 		if chosen(topic) {
-			changes[Resource{kmsg.ConfigResourceTypeTopic, topic}] = map[string]*string{leaderReplicas: nil, followerReplicas: nil}
+			changes[client.Resource{Kind: kmsg.ConfigResourceTypeTopic, Name: topic}] = map[string]*string{leaderReplicas: nil, followerReplicas: nil}
 		}
 	}
-	if err := t.cl.alterSettings(ctx, changes); err != nil {
+	if err := alterSettings(ctx, t.cl, changes); err != nil {
 		return err
 	}
 	for r := range changes {
@@ -191,53 +193,21 @@ func (t *Throttle) unmark(ctx context.Context, chosen func(topic string) bool) e
 }
 
 // alterSettings sets values, and deletes the settings whose value is nil. It ignores deleted topics.
-func (cl *Cluster) alterSettings(ctx context.Context, changes map[Resource]map[string]*string) error {
+func alterSettings(ctx context.Context, cl *client.Cluster, changes map[client.Resource]map[string]*string) error {
 	for batch := range slices.Chunk(slices.Collect(maps.Keys(changes)), 1000) {
 		request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		for _, r := range batch {
-			request.Resources = append(request.Resources, SettingsChange(r, changes[r]))
+			request.Resources = append(request.Resources, client.SettingsChange(r, changes[r]))
 		}
 		response, err := request.RequestWith(ctx, cl.Raw)
 		if err != nil {
 			return err
 		}
 		for _, r := range response.Resources {
-			if err := CodeError(r.ErrorCode, r.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
-				return fmt.Errorf("%s: %w", Resource{r.ResourceType, r.ResourceName}, err)
+			if err := client.CodeError(r.ErrorCode, r.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+				return fmt.Errorf("%s: %w", client.Resource{Kind: r.ResourceType, Name: r.ResourceName}, err)
 			}
 		}
 	}
 	return nil
-}
-
-// SettingsChange returns the part of a request that sets values, and deletes those that are nil.
-func SettingsChange(r Resource, values map[string]*string) kmsg.IncrementalAlterConfigsRequestResource {
-	one := kmsg.NewIncrementalAlterConfigsRequestResource()
-	one.ResourceType, one.ResourceName = r.Kind, r.Name
-	for name, value := range values {
-		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		if c.Name, c.Value = name, value; value == nil {
-			c.Op = kmsg.IncrementalAlterConfigOpDelete
-		}
-		one.Configs = append(one.Configs, c)
-	}
-	return one
-}
-
-// codeError is an error code with the broker's own message.
-type codeError struct {
-	code    error
-	message string
-}
-
-func (e *codeError) Error() string { return KafkaError(e.code, e.message) }
-func (e *codeError) Unwrap() error { return e.code }
-
-// CodeError returns the error of a response, or nil for the code 0.
-func CodeError(code int16, message *string) error {
-	err := kerr.ErrorForCode(code)
-	if err == nil || message == nil {
-		return err
-	}
-	return &codeError{err, *message}
 }

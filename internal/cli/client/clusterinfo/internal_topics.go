@@ -1,4 +1,4 @@
-package client
+package clusterinfo
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -33,11 +34,11 @@ type BlockedTopics struct {
 	names, users, settings []string
 }
 
-// BlockedTopics returns the internal topics that could not be created in a cluster with that many
+// FindBlockedTopics returns the internal topics that could not be created in a cluster with that many
 // brokers, of which open take replicas. It returns nil if there is none. Each of the brokers in
 // asked may create a topic, so the settings of all of them count.
-func (cl *Cluster) BlockedTopics(ctx context.Context, existing []PartitionState, asked []int32, brokers, open int) (*BlockedTopics, error) {
-	topics := topicsOf(existing)
+func FindBlockedTopics(ctx context.Context, cl *client.Cluster, existing []client.PartitionState, asked []int32, brokers, open int) (*BlockedTopics, error) {
+	topics := client.TopicsOf(existing)
 	missing := slices.DeleteFunc(slices.Clone(internalTopics[:]), func(t internalTopic) bool { return slices.Contains(topics, t.name) })
 	if len(missing) == 0 || len(asked) == 0 {
 		return nil, nil

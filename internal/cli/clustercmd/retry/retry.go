@@ -1,0 +1,44 @@
+// Package retry repeats requests while a node restarts or a controller is elected.
+package retry
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// Patience returns the time for which a long command waits for a controller or a node that is away.
+func Patience(cl *client.Cluster) time.Duration { return 4 * cl.Timeout }
+
+// Do repeats an attempt while it fails for a reason that a restart or an election explains. The
+// attempt must be safe to repeat.
+func Do(ctx context.Context, cl *client.Cluster, attempt func(context.Context) error) error {
+	for begin, pause := time.Now(), 50*time.Millisecond; ; pause = min(2*pause, time.Second) {
+		one, cancel := context.WithTimeout(ctx, cl.Timeout)
+		err := attempt(one)
+		cancel()
+		var kafka *kerr.Error
+		var final *cli.Failure
+		if err == nil || errors.As(err, &final) || errors.As(err, &kafka) && !kafka.Retriable || cli.IsUnsupported(err) || time.Since(begin) > Patience(cl) {
+			return err
+		}
+		if err := Sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// Sleep waits, and returns the error of the context if that ends first.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}

@@ -1,0 +1,107 @@
+package survey
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/base/diskspace"
+	"github.com/millrace/millrace/internal/cli/client"
+)
+
+// LogDirs describes the log directories of a broker.
+type LogDirs struct {
+	Usable   []string         // those that take replicas
+	Cordoned bool             // all of them are cordoned
+	Failed   bool             // one of them has failed, so its replicas are not listed
+	Room     int64            // bytes that the usable ones can take; -1 if unknown
+	Rooms    map[string]int64 // the same for each directory that tells its size
+	Damaged  map[client.PartitionName]bool
+	Replicas map[client.PartitionName]ReplicaCopy
+	Futures  map[client.PartitionName]ReplicaCopy // copies on their way to another directory
+}
+
+// ReplicaCopy is the directory of a replica, and its size in bytes.
+type ReplicaCopy struct {
+	Dir  string
+	Size int64
+}
+
+// roomOf returns the bytes that a volume can take until it is nearly full. Its broker refuses
+// producers only when a further third of the remaining space is used, so there is time to cancel a
+// copy.
+func roomOf(total, usable int64) int64 { return max(0, usable-diskspace.KeptFree(total)*3/2) }
+
+// RoomIn returns the bytes that a directory can take at most, or -1 if that is unknown.
+func (d *LogDirs) RoomIn(dir string) int64 {
+	if room, known := d.Rooms[dir]; known {
+		return room
+	}
+	return d.Room
+}
+
+// Lacks reports whether a replica of the broker is in a directory that has failed.
+func (d *LogDirs) Lacks(name client.PartitionName) bool {
+	_, listed := d.Replicas[name]
+	return d.Failed && !listed
+}
+
+// HasLost reports whether a replica of the broker is damaged, or in a directory that has failed.
+func (d *LogDirs) HasLost(name client.PartitionName) bool { return d.Lacks(name) || d.Damaged[name] }
+
+// DescribeDirs returns the log directories of a broker with the given partitions, or with all for nil.
+func DescribeDirs(ctx context.Context, cl *client.Cluster, id int32, only []client.PartitionName) (LogDirs, error) {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	request := kmsg.NewPtrDescribeLogDirsRequest()
+	for topic, partitions := range ByTopic(only) {
+		request.Topics = append(request.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: topic, Partitions: partitions})
+	}
+	response, err := request.RequestWith(ctx, cl.Raw.Broker(int(id)))
+	if err == nil {
+		err = kerr.ErrorForCode(response.ErrorCode)
+	}
+	if err != nil {
+		return LogDirs{}, err
+	}
+	dirs := LogDirs{Replicas: map[client.PartitionName]ReplicaCopy{}, Futures: map[client.PartitionName]ReplicaCopy{},
+		Rooms: map[string]int64{}, Damaged: map[client.PartitionName]bool{}}
+	for _, d := range response.Dirs {
+		for _, t := range d.Topics {
+			for _, p := range t.Partitions {
+				name, list := client.PartitionName{Topic: t.Topic, Partition: p.Partition}, dirs.Replicas
+				if p.IsFuture {
+					list = dirs.Futures
+				} else if p.OffsetLag < 0 {
+					dirs.Damaged[name] = true
+				}
+				list[name] = ReplicaCopy{d.Dir, max(p.Size, 0)}
+			}
+		}
+		if dirs.Failed = dirs.Failed || d.ErrorCode != 0; d.ErrorCode == 0 && d.TotalBytes > 0 {
+			dirs.Rooms[d.Dir] = roomOf(d.TotalBytes, d.UsableBytes)
+		}
+		if dirs.Cordoned = dirs.Cordoned || d.IsCordoned; d.ErrorCode != 0 || d.IsCordoned {
+			continue
+		}
+		if dirs.Usable = append(dirs.Usable, d.Dir); d.TotalBytes <= 0 || dirs.Room < 0 {
+			dirs.Room = -1
+		} else {
+			dirs.Room += dirs.Rooms[d.Dir]
+		}
+	}
+	slices.Sort(dirs.Usable)
+	dirs.Cordoned = dirs.Cordoned && len(dirs.Usable) == 0
+	return dirs, nil
+}
+
+// ByTopic returns the numbers of the partitions of each topic.
+func ByTopic(names []client.PartitionName) map[string][]int32 {
+	topics := map[string][]int32{}
+	for _, n := range names {
+		topics[n.Topic] = append(topics[n.Topic], n.Partition)
+	}
+	return topics
+}

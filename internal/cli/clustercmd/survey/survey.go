@@ -1,0 +1,152 @@
+// Package survey reads the nodes, disks, partitions and moves from which a plan is made.
+package survey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
+)
+
+// Cluster is the state of a cluster from which a plan is made.
+type Cluster struct {
+	ClusterID  string
+	Nodes      []Node // by id; with those that are not registered, but have replicas
+	Partitions []client.PartitionState
+	Moving     map[client.PartitionName]Move
+}
+
+// Node is a broker in a survey.
+type Node struct {
+	ID           int32
+	Rack         string
+	Up           bool // it is not fenced and has answered
+	Unregistered bool // only its replicas name it
+	LogDirs
+}
+
+// Take reads the nodes, the partitions and the moves in progress.
+func Take(ctx context.Context, cl *client.Cluster) (s *Cluster, err error) {
+	err = retry.Do(ctx, cl, func(ctx context.Context) error {
+		s = &Cluster{Moving: map[client.PartitionName]Move{}}
+		// A partition lists the old and the new replicas while it moves. So the moves are listed before
+		// and after the partitions.
+		before, err := ListMoves(ctx, cl, nil)
+		if err != nil {
+			return err
+		}
+		if s.Partitions, err = cl.Partitions(ctx); err != nil {
+			return err
+		}
+		after, err := ListMoves(ctx, cl, nil)
+		for _, m := range slices.Concat(before, after) {
+			s.Moving[m.PartitionName] = m
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if s.ClusterID, s.Nodes, err = Nodes(ctx, cl); err != nil {
+		return nil, err
+	}
+	for i := range s.Partitions {
+		for _, id := range s.Partitions[i].Replicas {
+			if at, found := slices.BinarySearchFunc(s.Nodes, id, CompareNode); !found {
+				s.Nodes = slices.Insert(s.Nodes, at, Node{ID: id, Unregistered: true})
+			}
+		}
+	}
+	return s, nil
+}
+
+// Nodes returns the id of the cluster and its registered brokers.
+func Nodes(ctx context.Context, cl *client.Cluster) (id string, nodes []Node, err error) {
+	var brokers []client.BrokerState
+	if err := retry.Do(ctx, cl, func(ctx context.Context) (err error) {
+		id, brokers, err = cl.AllBrokers(ctx)
+		return err
+	}); err != nil {
+		return "", nil, err
+	}
+	nodes = make([]Node, len(brokers))
+	errs := make([]error, len(brokers))
+	var all sync.WaitGroup
+	for i, b := range brokers {
+		n := &nodes[i]
+		if n.ID = b.ID; b.Rack != nil {
+			n.Rack = *b.Rack
+		}
+		if !b.Fenced {
+			all.Go(func() {
+				n.LogDirs, errs[i] = DescribeDirs(ctx, cl, n.ID, nil)
+				n.Up = errs[i] == nil
+			})
+		}
+	}
+	all.Wait()
+	for _, err := range errs {
+		if err != nil && cli.Explain(err).Exit == cli.ExitDenied {
+			return "", nil, err
+		}
+	}
+	return id, nodes, ctx.Err()
+}
+
+// CompareNode orders nodes by id, for a binary search.
+func CompareNode(n Node, id int32) int { return int(n.ID) - int(id) }
+
+// Node returns the node with that id, or nil.
+func (s *Cluster) Node(id int32) *Node {
+	if at, found := slices.BinarySearchFunc(s.Nodes, id, CompareNode); found {
+		return &s.Nodes[at]
+	}
+	return nil
+}
+
+// IsUp reports whether a node exists and is up.
+func (s *Cluster) IsUp(id int32) bool { n := s.Node(id); return n != nil && n.Up }
+
+// Running returns the ids of the nodes that are up.
+func (s *Cluster) Running() (ids []int32) {
+	for _, n := range s.Nodes {
+		if n.Up {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+// Size returns the size of the largest replica of a partition.
+func (s *Cluster) Size(name client.PartitionName, replicas []int32) (size int64) {
+	for _, id := range replicas {
+		if n := s.Node(id); n != nil {
+			size = max(size, n.Replicas[name].Size)
+		}
+	}
+	return size
+}
+
+// NoSuchNode returns the error for an id that is not in the cluster.
+func (s *Cluster) NoSuchNode(id int32) error {
+	var ids []int32
+	for _, n := range s.Nodes {
+		ids = append(ids, n.ID)
+	}
+	return cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("node %d is not in the cluster, which has the nodes %s", id, cli.JoinNumbers(ids)), "millrace cluster info shows all nodes")
+}
+
+// RacksOf returns the number of racks of some nodes.
+func (s *Cluster) RacksOf(ids []int32) int {
+	var racks []string
+	for _, id := range ids {
+		if n := s.Node(id); n != nil && n.Rack != "" && !slices.Contains(racks, n.Rack) {
+			racks = append(racks, n.Rack)
+		}
+	}
+	return len(racks)
+}
