@@ -118,7 +118,8 @@ func (m *Mem) SetInodes(n int) {
 	m.inodes = n
 }
 
-// SetMount sets the result of Mount. It is 1 at first, and unknown (0) after a power cut.
+// SetMount sets the result of Mount. It is 1 at first. CrashClone keeps it, because the number of a
+// mount may repeat after a restart.
 func (m *Mem) SetMount(mount uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -158,7 +159,6 @@ func (m *Mem) CrashClone(r *rand.Rand, unsyncedPercent int) *Mem {
 	if unsyncedPercent >= 100 {
 		c.root = m.root.copy(clones)
 	} else {
-		c.mount = 0
 		c.root = m.root.crash(func() bool { return r.IntN(100) < unsyncedPercent }, clones)
 	}
 	return c
