@@ -163,7 +163,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"a copy that other replicas can complete is not served", "engine TestAnOlderCopyOfALog", "engine/restored.go",
 		"!l.config.Load().Alone ||",
 		"false ||"},
-	{"the page cache counts only during the same run of the operating system", "engine TestCrashAtEveryOperation", "engine/recover.go",
+	{"the page cache counts only during the same run of the operating system", "engine TestEveryOperationFails", "engine/recover.go",
 		"cached = r.boot != 0 && r.boot == l.dir.boot && !l.dir.tailLost;",
 		"cached = r.boot != 0;"},
 	{"rolled segments are synced before the active one counts", "engine TestCrashWhileASwapIsFinished", "engine/flush.go",
