@@ -85,7 +85,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"damage below the recovery point is not a torn tail", "segment TestDamageBelowTheRecoveryPointIsNotATornTail", "segment/recover.go",
 		"func (c *recovery) lost(position, next int64) error {\n",
 		"func (c *recovery) lost(position, next int64) error {\n	return nil\n"},
-	{"a sync writes the buffers first", "engine TestCrashAtEveryDirectOperation", "internal/storage/direct/file.go",
+	{"a sync writes the buffers first", "internal/storage/direct TestRefusedBytesWaitUntilTheyAreWrittenOrDiscarded", "internal/storage/direct/file.go",
 		"	if err := f.WriteOut(); err != nil {\n		return err\n	}\n	return f.File.Sync()\n",
 		"	return f.File.Sync()\n"},
 	{"a batch that is acknowledged before its flush is in the file", "engine TestCrashAtEveryDirectOperation", "segment/direct.go",
