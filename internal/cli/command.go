@@ -39,7 +39,7 @@ var parsing = sync.OnceValue(func() *regexp.Regexp {
 
 // FlagError turns an error about a flag into a usage error, with the most similar flag as a hint.
 func FlagError(c *cobra.Command, err error) error {
-	if c.HasSubCommands() {
+	if c.HasSubCommands() && c.ValidateArgs(c.Flags().Args()) != nil { // backup also takes a directory
 		if err := SubcommandsOnly(c, c.Flags().Args()); err != nil {
 			return err // an unknown command also has unknown flags
 		}

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -213,4 +214,51 @@ func TestABackupOfTheThirdReleaseIsRestoredAndContinued(t *testing.T) {
 	runOld("backup", "verify", dir)
 	runOld("backup", dir, "-b", b.Kafka)
 	runOld("restore", dir, "--data-dir", t.TempDir())
+}
+
+// The default of a cluster of three is 2, or 1 for a topic with one replica.
+func TestARestoreKeepsTheDefaultMinISR(t *testing.T) {
+	t.Parallel()
+	c, dir := newThree(t), t.TempDir()
+	c.until(0, "healthy", "3 brokers")
+	address := c.at.Clients[0]
+	mustSay(t, []string{"topic", "create", "single", "-r", "1", "-b", address})
+	mustSay(t, []string{"topic", "create", "triple", "-b", address})
+	mustSay(t, []string{"backup", dir, "-b", address})
+	for i, b := range c.nodes {
+		if b.Kill(); os.RemoveAll(c.dirs[i]) != nil {
+			t.Fatal("cannot delete", c.dirs[i])
+		}
+		if out := mustSay(t, []string{"restore", dir, "--data-dir", c.dirs[i], "--node", strconv.Itoa(i + 1)}); strings.Contains(out, "of the old nodes") {
+			t.Fatalf("the restore of a cluster without settings sets some:\n%s", out)
+		}
+	}
+	c.start(0, 1, 2)
+	c.until(0, "healthy", "3 brokers")
+	produceValues(t, c.client(), "single", "a")
+	if out := mustSay(t, []string{"config", "get", "topic/triple", "min.insync.replicas", "-b", address, "-o", "value"}); strings.TrimSpace(out) != "2" {
+		t.Errorf("min.insync.replicas is %s", out)
+	}
+}
+
+func TestBackupNamesAWrongFlag(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]string{"backup dir --keep-deleted soon": "--keep-deleted", "backup dir --accept-los": "did you mean --accept-loss", "topik --list": "unknown command"} {
+		if code, _, said := command(t, "", strings.Fields(line)...); code != 2 || !strings.Contains(said, want) {
+			t.Errorf("%s: exit code %d, want 2 and %q: %s", line, code, want, said)
+		}
+	}
+}
+
+func TestAMirrorContinuesAfterAFullDisk(t *testing.T) {
+	t.Parallel()
+	disk, c := smallDisk(t, 40), newOperated(t, 1, nil)
+	c.topic("t", 1, "1", 6)
+	fillDisk(t, disk, 5<<20)
+	line := "log mirror --exit --data-dir " + filepath.Join(disk, "copy")
+	c.run(1, line, "hint: free some space")
+	if err := os.Remove(filepath.Join(disk, "other")); err != nil {
+		t.Fatal(err)
+	}
+	c.run(0, line, "lag 0 records")
 }

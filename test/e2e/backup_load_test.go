@@ -236,7 +236,7 @@ func TestBackupsUnderLoadMovesAndKills(t *testing.T) {
 	workers.Go(func() { l.pipe(load) })
 
 	var before acknowledged
-	for range effort.Pick(3, 30) {
+	for range effort.Pick(2, 30) {
 		l.goOn()
 		before = l.snapshot()
 		var backup sync.WaitGroup

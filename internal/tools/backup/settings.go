@@ -76,7 +76,9 @@ func (s *source) describeBroker(ctx context.Context, id int32) (map[string]strin
 	}
 	described := map[string]string{}
 	for _, c := range response.Resources[0].Configs {
-		if c.Value != nil {
+		// Only a min.insync.replicas that nobody has set is limited to the replicas of a topic. So a
+		// restore must not set it.
+		if c.Value != nil && (c.Name != "min.insync.replicas" || c.Source != kmsg.ConfigSourceDefaultConfig) {
 			described[c.Name] = *c.Value
 		}
 	}

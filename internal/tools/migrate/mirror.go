@@ -185,7 +185,9 @@ func (m *Mirror) Run(ctx context.Context, exit bool) error {
 			m.pause(ctx)
 		}
 		if there != nil {
-			if err := m.round(ctx, exit); err != nil {
+			if err := m.round(ctx, exit); errors.Is(err, engine.ErrDiskFull) {
+				return &Error{"no_space", "the disk of the copy is full: " + err.Error(), "free some space and call the command again; it continues at the end of the copy"}
+			} else if err != nil {
 				return err
 			}
 		}

@@ -323,7 +323,9 @@ func (m *Mirror) raiseEpoch(p *copied, epoch int32) error {
 func (m *Mirror) reposition(ctx context.Context, p *copied) error {
 	start, end, err := m.bounds(ctx, p)
 	if err != nil {
-		m.noteOnce("%s: %v; trying again", p, err)
+		if ctx.Err() == nil { // otherwise the round has ended for another reason
+			m.noteOnce("%s: %v; trying again", p, err)
+		}
 		return errSourceChanged
 	}
 	p.start = start
