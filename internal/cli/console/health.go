@@ -73,7 +73,7 @@ func (c partitionCount) String() string {
 	return fmt.Sprintf("%s (%s internal)", text.Counted(c.all, "partition"), text.Thousands(int64(c.internal)))
 }
 
-func assess(brokers []brokerCard, hasController bool, topics []topicState, groups []observe.Group) health {
+func assess(brokers []brokerCard, hasController bool, topics []topicState, groups []observe.Group, found *inspection) health {
 	var problems []string
 	// add names one thing, or counts several.
 	add := func(names []string, noun, singular, plural string) {
@@ -94,10 +94,13 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 			full = append(full, id)
 		}
 	}
-	var offline, underReplicated partitionCount
+	var offline, underMinISR, underReplicated partitionCount
 	var moves []client.Move
 	for i := range topics {
 		for _, p := range topics[i].partitions {
+			if p.Leader >= 0 && len(p.ISR) < found.minISR[topics[i].name] {
+				underMinISR.add(1, topics[i].internal)
+			}
 			if len(p.Adding) > 0 {
 				moves = append(moves, client.Move{PartitionName: client.PartitionName{Topic: topics[i].name, Partition: p.Index}, Adding: p.Adding})
 			}
@@ -124,6 +127,11 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 	if offline.all > 0 {
 		problems = append(problems, "there is no leader for "+offline.String())
 	}
+	if underMinISR.all > 0 {
+		problems = append(problems, "fewer replicas than min.insync.replicas are in sync in "+underMinISR.String())
+	}
+	add(found.failed, "disk", "has failed", "have failed")
+	add(found.damaged, "replica", "is damaged", "are damaged")
 	if underReplicated.all > 0 {
 		problems = append(problems, "a replica is out of sync in "+underReplicated.String())
 	}
@@ -138,7 +146,7 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 	}
 	sentence := strings.Join(problems, "; ") + "."
 	h := health{"warn", strings.ToUpper(sentence[:1]) + sentence[1:]}
-	if offline.all > 0 || !hasController {
+	if offline.all+underMinISR.all > 0 || !hasController {
 		h.Level = "bad"
 	}
 	return h

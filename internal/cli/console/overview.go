@@ -148,7 +148,8 @@ func (c *call) overview() (any, error) {
 	slices.SortFunc(o.Brokers, func(a, b brokerCard) int { return cmp.Compare(a.ID, b.ID) })
 	// A topic may be created or deleted between the counts.
 	hidesTopics := c.console.config.Authorizer().Enabled && len(topics) < min(existing, node.Topics)
-	o.Health = assess(o.Brokers, node.Controller >= 0, topics, report.Groups).without(unseenIn(report, hidesTopics))
+	found := c.inspect(o.Brokers, topics, !report.Restricted)
+	o.Health = assess(o.Brokers, node.Controller >= 0, topics, report.Groups, found).without(append(unseenIn(report, hidesTopics), found.unseen...))
 	if report.Upgrading {
 		o.Gaps = gapsOf(report)
 	}

@@ -52,6 +52,8 @@ type session struct {
 	// earlier is the report to which the next one is compared, and rates the last comparison.
 	earlier *observe.Report
 	rates   observe.Rates
+
+	inspected *inspection // the last one, or nil
 }
 
 func (s *session) principal() string { return "User:" + cmp.Or(s.user, "ANONYMOUS") }
