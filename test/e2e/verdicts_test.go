@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 	"github.com/millrace/millrace/internal/vfs"
@@ -214,9 +215,11 @@ func TestDecommissionLeavesNodesForTheInternalTopics(t *testing.T) {
 		}
 		c.until(0, "cluster health")
 	}
-	restart(twoReplicas[:2]...)
-	c.run(1, "cluster decommission 3 --yes", "without node 3, share groups would find no coordinator")
-	restart(twoReplicas[2])
+	if effort.Full() {
+		restart(twoReplicas[:2]...)
+		c.run(1, "cluster decommission 3 --yes", "without node 3, share groups would find no coordinator")
+	}
+	restart(twoReplicas...)
 	c.run(0, "cluster decommission 3 --yes", "node 3 has left the cluster")
 	c.topic("orders", 1, "1", 1)
 	c.run(0, "consume orders -g readers -o start -n 1")
@@ -288,6 +291,18 @@ func smallDisk(t *testing.T, mebibytes int) string {
 	return disk
 }
 
+// fillDisk writes the file "other", which leaves that many bytes free.
+func fillDisk(t *testing.T, disk string, left int64) {
+	t.Helper()
+	free, err := vfs.OS.FreeBytes(disk)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(disk, "other"), make([]byte, free-left), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // Node 2 has two small disks. Node 1 has a replica of each topic, so only node 2 can take those of
 // node 3.
 func TestMovesFitTheDisksOfTheirTarget(t *testing.T) {
@@ -305,15 +320,7 @@ func TestMovesFitTheDisksOfTheirTarget(t *testing.T) {
 	c.run(0, "topic delete large --yes")
 
 	// fill leaves a disk a little more space than its broker needs to accept producers.
-	fill := func(disk string) {
-		free, err := vfs.OS.FreeBytes(disk)
-		if err == nil {
-			err = os.WriteFile(filepath.Join(disk, "other"), make([]byte, free-5<<19), 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
+	fill := func(disk string) { fillDisk(t, disk, 5<<19) }
 	free := func(disk string) {
 		if err := os.Remove(filepath.Join(disk, "other")); err != nil {
 			t.Fatal(err)
@@ -341,4 +348,46 @@ func TestMovesFitTheDisksOfTheirTarget(t *testing.T) {
 	}
 	fill(disks[0])
 	c.run(0, "cluster decommission 3 --yes", "node 3 has left the cluster")
+}
+
+func TestMovesOfADeletedTopicDoNotCount(t *testing.T) {
+	t.Parallel()
+	c := newOperated(t, 3, nil)
+	for _, test := range []struct {
+		line, want, wrong string
+		code              int
+	}{
+		{"cluster rebalance --yes", "the plan is carried out: copied 0 replicas", "is balanced", 0},
+		{"cluster move orders --to 2", "deleted the topic", "moved after", 1},
+	} {
+		c.topic("orders", 3, "1", 2)
+		_, end := c.begin(test.line + " --throttle 1kB/s")
+		c.until(0, "cluster move --list", "orders")
+		c.run(0, "topic delete orders --yes")
+		if code, output := end(); code != test.code || !strings.Contains(output, test.want) || strings.Contains(output, test.wrong) {
+			t.Errorf("%s: exit code %d:\n%s", test.line, code, output)
+		}
+	}
+}
+
+// A node with a full disk hands over its leaderships, and the controller refuses to return them.
+func TestVerdictsBesideAFullDisk(t *testing.T) {
+	t.Parallel()
+	disk := smallDisk(t, 40)
+	c := newOperated(t, 3, func(id int) []string {
+		if id != 2 {
+			return nil
+		}
+		return []string{"log.dirs=" + filepath.Join(disk, "data")}
+	})
+	c.topic("orders", 3, "1,2,3 -r 2", 0)
+	c.until(0, "cluster move --leaders")
+	c.until(0, "cluster rebalance --yes", "the cluster is balanced")
+	c.until(0, "cluster restart-check 1")
+	fillDisk(t, disk, 1<<20)
+	c.until(0, "cluster move --leaders --dry-run", "orders/1")
+	c.expect(3, "cluster restart-check 1", "only replicas on full disks (orders/0)")
+	if effort.Full() { // the command repeats the election for 5 s
+		c.expect(1, "cluster rebalance --yes", "the first replica does not lead orders/1")
+	}
 }

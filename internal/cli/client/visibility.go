@@ -109,14 +109,27 @@ func (cl *Cluster) NamesForACLs(ctx context.Context, kind kmsg.ACLResourceType) 
 	request := kmsg.NewPtrDescribeACLsRequest()
 	request.ResourceType, request.ResourcePatternType = kind, kmsg.ACLResourcePatternTypeAny
 	request.Operation, request.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	response, err := request.RequestWith(ctx, cl.Raw)
-	if err == nil {
-		err = kerr.ErrorForCode(response.ErrorCode)
-	}
+	answer, err := cl.askAnyBroker(ctx, request)
 	if err != nil {
 		return nil, err
 	}
+	response := answer.(*kmsg.DescribeACLsResponse)
+	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
+		return nil, err
+	}
 	return representatives(response.Resources), nil
+}
+
+// askAnyBroker tries one broker after the other, so that a silent one does not use up the time-out.
+func (cl *Cluster) askAnyBroker(ctx context.Context, request kmsg.Request) (response kmsg.Response, err error) {
+	for _, broker := range slices.Concat(cl.Raw.SeedBrokers(), cl.Raw.DiscoveredBrokers()) {
+		one, cancel := context.WithTimeout(ctx, cl.Timeout/2)
+		response, err = broker.Request(one, request)
+		if cancel(); err == nil || cli.IsUnsupported(err) {
+			break
+		}
+	}
+	return response, err
 }
 
 // representatives returns the names in the ACLs. For each prefix, and for the empty one, it adds a
@@ -157,18 +170,11 @@ func (cl *Cluster) countDenied(ctx context.Context, names []string) (denied int,
 			request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 		}
 		// A request through the client would put these names into its cache of topics.
-		var response *kmsg.MetadataResponse
-		for _, broker := range slices.Concat(cl.Raw.SeedBrokers(), cl.Raw.DiscoveredBrokers()) {
-			one, cancel := context.WithTimeout(ctx, cl.Timeout/2)
-			response, err = request.RequestWith(one, broker)
-			if cancel(); err == nil {
-				break
-			}
-		}
+		response, err := cl.askAnyBroker(ctx, request)
 		if err != nil {
 			return denied, err
 		}
-		for _, t := range response.Topics {
+		for _, t := range response.(*kmsg.MetadataResponse).Topics {
 			if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 				denied++
 			}

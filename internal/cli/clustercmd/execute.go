@@ -304,7 +304,10 @@ func (e *executor) await(ctx context.Context) error {
 			is := states[m.PartitionName]
 			_, listed := slices.BinarySearchFunc(moving, m.PartitionName, func(r survey.Move, n client.PartitionName) int { return r.Compare(n) })
 			switch {
-			case is == nil, !listed && slices.Equal(is.Replicas, m.To):
+			case is == nil:
+				e.progress.drop(len(m.added()), m.Size)
+				continue
+			case !listed && slices.Equal(is.Replicas, m.To):
 				e.progress.complete(len(m.added()), m.Size)
 				continue
 			case !listed:
@@ -372,7 +375,7 @@ func obstacleOf(m plannedMove, state *client.PartitionState, brokers []client.Br
 }
 
 // electPreferred lets the first replica of each partition lead, where it is in sync. A refused
-// election is only noted, because the replicas are in place.
+// election is only noted, because the further moves do not depend on it.
 func (e *executor) electPreferred(ctx context.Context, names []client.PartitionName) error {
 	var due []client.PartitionName
 	for begin := time.Now(); time.Since(begin) < changedAfter; names = due {

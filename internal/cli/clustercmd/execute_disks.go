@@ -109,8 +109,10 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 				future, moving := dirs.Futures[m.PartitionName]
 				switch {
 				case !moving && (!exists || replica.Dir == m.To):
-					if m.From != "" {
+					if m.From != "" && exists {
 						e.progress.complete(1, m.Size)
+					} else if m.From != "" {
+						e.progress.drop(1, m.Size)
 					}
 					continue
 				case future.Dir == m.To:

@@ -282,7 +282,7 @@ func (d *moveDocument) await(ctx context.Context, cl *client.Cluster, limit time
 			set.Add(row.Topic, row.Partition)
 		}
 	}
-	begin, total := time.Now(), len(waiting)
+	begin, all := time.Now(), slices.Clone(waiting)
 	for pause := 20 * time.Millisecond; len(waiting) > 0; pause = min(2*pause, time.Second) {
 		select {
 		case <-ctx.Done():
@@ -311,16 +311,25 @@ func (d *moveDocument) await(ctx context.Context, cl *client.Cluster, limit time
 		if len(over) == 0 {
 			continue
 		}
-		before := len(waiting)
+		before := countDone(all)
 		if waiting, err = collectFinished(ctx, cl, waiting, over); err != nil {
 			return err
 		}
-		if len(waiting) < before {
+		if done := countDone(all); done > before {
 			pause = 10 * time.Millisecond
-			cli.Tell("%d of %s moved after %.1f s", total-len(waiting), cli.Counted(total, "partition"), time.Since(begin).Seconds())
+			cli.Tell("%d of %s moved after %.1f s", done, cli.Counted(len(all), "partition"), time.Since(begin).Seconds())
 		}
 	}
 	return nil
+}
+
+func countDone(rows []*moveRow) (n int) {
+	for _, row := range rows {
+		if row.Done {
+			n++
+		}
+	}
+	return n
 }
 
 // cancelWithoutRoom cancels the moves to disks that are nearly full, and returns the others.

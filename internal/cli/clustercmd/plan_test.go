@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -180,5 +181,53 @@ func TestAStopCountsNoLostReplica(t *testing.T) {
 		if _, n := lostReplica(s); (n != nil) != dirs.Failed {
 			t.Errorf("%s: the node without its replica is %v", what, n)
 		}
+	}
+}
+
+func TestAStopNeedsAReplicaWithRoom(t *testing.T) {
+	for _, c := range []struct {
+		full []int32
+		safe bool
+	}{{[]int32{2}, true}, {[]int32{2, 3}, false}, {[]int32{1, 2, 3}, true}} { // the last stop changes nothing
+		s := surveyOf(3, []client.PartitionState{partition(0, 1, 1, 2, 3)})
+		for _, id := range c.full {
+			s.Node(id).Replicas = map[client.PartitionName]survey.ReplicaCopy{{Topic: "t"}: {Dir: "/d"}}
+			s.Node(id).Full = map[string]bool{"/d": true}
+		}
+		if d := effectsOfStop(1, votesOf(s, 1, 2, 3), s.Partitions, nil); d.Safe != c.safe || !c.safe && !strings.Contains(d.remedy(), "free some space") {
+			t.Errorf("full disks on %v: %+v", c.full, d)
+		}
+	}
+}
+
+func TestTheRestartCheckWaitsForANodeThatHidesTopics(t *testing.T) {
+	denial := client.Denial("hidden")
+	for _, c := range []struct {
+		effects stopEffects
+		waits   bool
+	}{
+		{stopEffects{unseen: denial}, true},
+		{stopEffects{unseen: denial, Safe: true}, true},
+		{stopEffects{unseen: context.DeadlineExceeded, allUp: true}, true},
+		{stopEffects{unseen: denial, allUp: true}, false},
+		{stopEffects{Safe: true}, false},
+	} {
+		if c.effects.mayPassLater() != c.waits {
+			t.Errorf("%+v: want waiting to be %v", c.effects, c.waits)
+		}
+	}
+}
+
+func TestARefusedElectionLeavesTheLeadersUneven(t *testing.T) {
+	all := []client.PartitionState{partition(0, 1, 1, 2, 3), partition(1, 2, 1, 2, 3), partition(2, 3, 2, 3)}
+	p, err := makePlan(surveyOf(3, all), noNode)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := unevenLeaders(all, p.preferred); codeOf(err) != "leaders_uneven" || !strings.HasSuffix(err.Error(), "does not lead t/1, t/2") {
+		t.Error(err)
+	}
+	if err := unevenLeaders(all[:1], p.preferred); err != nil {
+		t.Errorf("deleted partitions count: %v", err)
 	}
 }

@@ -36,6 +36,11 @@ func (p *progress) complete(replicas int, size int64) {
 	p.doneReplicas, p.doneBytes, p.advanced = p.doneReplicas+replicas, p.doneBytes+int64(replicas)*size, time.Now()
 }
 
+// drop takes the replicas of a deleted partition out of the totals.
+func (p *progress) drop(replicas int, size int64) {
+	p.replicas, p.bytes = p.replicas-replicas, p.bytes-int64(replicas)*size
+}
+
 // show updates the display. partial has the bytes of the copies that have not ended.
 func (p *progress) show(partial int64) {
 	copied, now := p.doneBytes+partial, time.Now()

@@ -44,6 +44,7 @@ func newRebalance() *cobra.Command {
 and gets them in as many racks as possible. As far as the racks allow, the nodes end with the same number of replicas and of leaders,
 within one. Large replicas are traded for small ones if the bytes of two nodes differ by more than a tenth and more than 64 MiB.
 The disks of each node are evened out in the same way. A cordoned node keeps what it has. The command works on Kafka, too.
+The exit code is 1 if a replica fits on no disk, or if a planned leader cannot be elected.
 
 ` + interruptionHelp + "\n\n" + cli.ConsentHelp,
 		Example: `  millrace cluster rebalance --dry-run
@@ -121,7 +122,7 @@ func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey
 				return err
 			}
 		}
-		return f.conclude(d, p.noRoom, "the cluster is balanced; nothing has to move")
+		return f.conclude(d, cmp.Or(p.noRoom, unevenLeaders(s.Partitions, p.preferred)), "the cluster is balanced; nothing has to move")
 	}
 	if d.Applied, err = f.consent.Given(*f.output, "moved"); !d.Applied {
 		return f.conclude(d, cmp.Or(err, p.noRoom), "")
@@ -130,7 +131,53 @@ func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey
 	if err := e.run(ctx, p); err != nil {
 		return err
 	}
-	return f.conclude(d, p.noRoom, fmt.Sprintf("the cluster is balanced: copied %s with %s in %s", cli.Counted(p.Copies, "replica"), cli.SizeOf(p.Bytes), time.Since(begin).Round(100*time.Millisecond)))
+	copied := fmt.Sprintf("copied %s with %s in %s", cli.Counted(e.progress.doneReplicas, "replica"), cli.SizeOf(e.progress.doneBytes), time.Since(begin).Round(100*time.Millisecond))
+	after, uneven, err := awaitLeaders(ctx, cl, p.preferred)
+	if err != nil {
+		return f.conclude(d, client.NoVerdict("the moves have ended, but it is unknown whether the cluster is balanced", client.Gap("the partitions", err)), "")
+	}
+	verdict := "the cluster is balanced"
+	if !slices.EqualFunc(s.Partitions, after, func(a, b client.PartitionState) bool { return a.PartitionName == b.PartitionName }) {
+		const note = "partitions were created or deleted since the plan, so another run may move more"
+		verdict, p.Notes = "the plan is carried out", append(p.Notes, note)
+		cli.Tell("note: %s", note)
+	}
+	return f.conclude(d, cmp.Or(p.noRoom, uneven), verdict+": "+copied)
+}
+
+// awaitLeaders returns all partitions, and the result of unevenLeaders for them. A broker may report
+// the earlier leaders for a moment.
+func awaitLeaders(ctx context.Context, cl *client.Cluster, preferred []client.PartitionName) (all []client.PartitionState, uneven, err error) {
+	for begin := time.Now(); ; {
+		if err := retry.Do(ctx, cl, func(ctx context.Context) (err error) {
+			all, err = cl.Partitions(ctx)
+			return err
+		}); err != nil {
+			return nil, nil, err
+		}
+		if uneven = unevenLeaders(all, preferred); uneven == nil || time.Since(begin) > metadataLag {
+			return all, uneven, nil
+		}
+		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// unevenLeaders returns an error unless the first replica leads each of the preferred partitions,
+// as a plan counts on. preferred is sorted.
+func unevenLeaders(all []client.PartitionState, preferred []client.PartitionName) error {
+	var names []client.PartitionName
+	for _, p := range all {
+		if _, planned := slices.BinarySearchFunc(preferred, p.PartitionName, client.PartitionName.Compare); planned && p.Leader != p.Replicas[0] {
+			names = append(names, p.PartitionName)
+		}
+	}
+	if names == nil {
+		return nil
+	}
+	return cli.NewFailure(cli.ExitFailed, "leaders_uneven", "the replicas are in place, but the leaders are not balanced: the first replica does not lead "+client.FormatPartitions(names),
+		"millrace cluster move --leaders tries again and names the reason, such as a full disk or a replica that is not in sync")
 }
 
 // conclude prints the document, or the last line if err is nil. It returns err.

@@ -25,6 +25,7 @@ func newRestartCheck() *cobra.Command {
   the metadata quorum loses its majority
   a partition goes offline, because no other replica is in sync
   a partition refuses records with acks=all, because fewer than min.insync.replicas stay in sync
+  a partition refuses all records, because its other replicas are on full disks
 
 The command changes nothing. Stop only one node after each check. --wait ends at once if a partition has too few replicas to pass.
 
@@ -42,13 +43,16 @@ The command changes nothing. Stop only one node after each check. --wait ends at
 	c.RunE = withNode(flags, func(ctx context.Context, cl *client.Cluster, id int32) error {
 		begin := time.Now()
 		d, err := checkRestart(ctx, cl, id)
-		for pause := 100 * time.Millisecond; err == nil && !d.Safe && len(d.fewReplicas) == 0 && d.unseen == nil && time.Since(begin) < wait; pause = min(2*pause, 2*time.Second) {
+		for pause := 100 * time.Millisecond; err == nil && d.mayPassLater() && time.Since(begin) < wait; pause = min(2*pause, 2*time.Second) {
 			if err = retry.Sleep(ctx, pause); err == nil {
 				d, err = checkRestart(ctx, cl, id)
 			}
 		}
 		if err != nil {
 			return err
+		}
+		if d.Safe && d.unseen != nil {
+			return d.unseen
 		}
 		return d.finish(*output)
 	})
@@ -64,10 +68,12 @@ type stopEffects struct {
 	Quorum      string                 `json:"quorum"` // why the quorum would lose its majority, or ""
 	Offline     []client.PartitionName `json:"offline"`
 	UnderMinISR []client.PartitionName `json:"under_min_isr"`
+	DiskFull    []client.PartitionName `json:"disk_full"` // partitions that would have only replicas on full disks
 
 	fewVoters   bool                   // the quorum needs each of its voters
 	fewReplicas []client.PartitionName // partitions that need each of their replicas
 	unseen      error                  // set if the lists may be incomplete
+	allUp       bool                   // each node has answered
 }
 
 func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffects, error) {
@@ -92,17 +98,25 @@ func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffec
 		return nil, err
 	}
 	d, hidden := effectsOfStop(id, v, partitions, least), cl.HiddenTopics(ctx)
+	unknown := "there may be further effects"
 	if d.Safe {
-		return d, client.NoVerdict(fmt.Sprintf("it is unknown whether node %d can be stopped", id), hidden, unread)
+		unknown = fmt.Sprintf("it is unknown whether node %d can be stopped", id)
 	}
-	d.unseen = client.NoVerdict("there may be further effects", hidden, unread)
+	d.unseen, d.allUp = client.NoVerdict(unknown, hidden, unread), len(v.survey.Running()) == len(v.survey.Nodes)
 	return d, nil
+}
+
+// mayPassLater reports whether the check has not passed, and waiting can change that. While a node is
+// down, a user with ACLs for single topics cannot tell whether they cover all topics.
+func (d *stopEffects) mayPassLater() bool {
+	lacksPermission := client.IsDenial(d.unseen) && d.allUp
+	return (!d.Safe || d.unseen != nil) && len(d.fewReplicas) == 0 && !lacksPermission
 }
 
 // effectsOfStop counts only intact replicas on nodes that answer. A node or a disk that has just
 // failed is still listed as in sync.
 func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least map[string]int) *stopEffects {
-	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.IsUp(id), Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}}
+	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.IsUp(id), Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}, DiskFull: []client.PartitionName{}}
 	if running, down := v.others(id); v.votes(id) && 2*len(running) <= len(v.Voters) {
 		d.Quorum = fmt.Sprintf("the metadata quorum would lose its majority: %d of %s would run", len(running), cli.Counted(len(v.Voters), "voter"))
 		if d.fewVoters = len(v.Voters) < 3; len(down) > 0 {
@@ -114,20 +128,23 @@ func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least
 		if !slices.Contains(p.ISR, id) {
 			continue
 		}
-		stay := len(slices.DeleteFunc(slices.Clone(p.ISR), func(other int32) bool {
+		stay := slices.DeleteFunc(slices.Clone(p.ISR), func(other int32) bool {
 			return other == id || !v.survey.IsUp(other) || v.survey.Node(other).HasLost(p.PartitionName)
-		}))
+		})
+		hasRoom := func(id int32) bool { return v.survey.IsUp(id) && !v.survey.Node(id).RefusesProducers(p.PartitionName) }
 		switch {
-		case stay == 0:
+		case len(stay) == 0:
 			d.Offline = append(d.Offline, p.PartitionName)
-		case stay < least[p.Topic]:
+		case len(stay) < least[p.Topic]:
 			d.UnderMinISR = append(d.UnderMinISR, p.PartitionName)
+		case hasRoom(id) && !slices.ContainsFunc(stay, hasRoom):
+			d.DiskFull = append(d.DiskFull, p.PartitionName)
 		}
 		if p.Move == nil && len(p.Replicas) <= max(least[p.Topic], 1) {
 			d.fewReplicas = append(d.fewReplicas, p.PartitionName)
 		}
 	}
-	d.Safe = d.Quorum == "" && len(d.Offline)+len(d.UnderMinISR) == 0
+	d.Safe = d.Quorum == "" && len(d.Offline)+len(d.UnderMinISR)+len(d.DiskFull) == 0
 	return d
 }
 
@@ -153,6 +170,9 @@ func (d *stopEffects) finish(output string) (err error) {
 	if n := len(d.UnderMinISR); n > 0 {
 		reasons = append(reasons, fmt.Sprintf("%s would refuse records with acks=all (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.UnderMinISR)))
 	}
+	if n := len(d.DiskFull); n > 0 {
+		reasons = append(reasons, fmt.Sprintf("%s would have only replicas on full disks (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.DiskFull)))
+	}
 	if d.unseen != nil {
 		reasons = append(reasons, d.unseen.Error())
 	}
@@ -167,6 +187,9 @@ func (d *stopEffects) remedy() string {
 	}
 	if len(d.fewReplicas) > 0 {
 		needs = append(needs, fmt.Sprintf("more replicas than min.insync.replicas for %s (millrace cluster move)", client.FormatPartitions(d.fewReplicas)))
+	}
+	if needs == nil && len(d.DiskFull) > 0 {
+		return "free some space on the disks that millrace cluster health names"
 	}
 	if needs == nil {
 		return "start the nodes that are down, and let them catch up; --wait 10m repeats the check"

@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/client"
 )
@@ -97,6 +99,11 @@ func queryVersions(ctx context.Context, cl *client.Cluster, s *State) error {
 	if err != nil {
 		return err
 	}
+	s.addVersions(answers)
+	return nil
+}
+
+func (s *State) addVersions(answers kadm.BrokersApiVersions) {
 	for _, one := range answers.Sorted() {
 		at := slices.IndexFunc(s.Brokers, func(b client.BrokerState) bool { return b.ID == one.NodeID })
 		switch {
@@ -113,7 +120,12 @@ func queryVersions(ctx context.Context, cl *client.Cluster, s *State) error {
 			}
 		}
 	}
-	return nil
+	// A broker that the controller has fenced since the list of brokers was read is not asked.
+	for i := range s.Brokers {
+		if _, asked := answers[s.Brokers[i].ID]; !asked {
+			s.Brokers[i].Fenced = true
+		}
+	}
 }
 
 func (s *State) fenced() []int32 {

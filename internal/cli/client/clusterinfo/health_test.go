@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/cli"
@@ -42,5 +43,15 @@ func TestHealthSaysWhatItHasNotSeen(t *testing.T) {
 		if got := fmt.Sprint(exit, " ", h.Sentence()); !strings.HasPrefix(got, want) || h.Healthy != (exit == 0) {
 			t.Errorf("%s (healthy: %v), want %s", got, h.Healthy, want)
 		}
+	}
+}
+
+// The controller fences a frozen broker while the command waits for it. The client then asks only
+// the others.
+func TestABrokerThatIsFencedMeanwhileIsAProblem(t *testing.T) {
+	s := &State{Brokers: []client.BrokerState{{ID: 1}, {ID: 2}}}
+	s.addVersions(kadm.BrokersApiVersions{1: {NodeID: 1, Err: context.DeadlineExceeded}})
+	if h := s.Health(); h.Sentence() != "1 broker cannot be reached (1), 1 broker fenced (2)" {
+		t.Error(h.Sentence())
 	}
 }

@@ -18,6 +18,7 @@ type LogDirs struct {
 	Failed   bool             // one of them has failed, so its replicas are not listed
 	Room     int64            // bytes that the usable ones can take; -1 if unknown
 	Rooms    map[string]int64 // the same for each directory that tells its size
+	Full     map[string]bool  // the directories in which the broker refuses producers
 	Damaged  map[client.PartitionName]bool
 	Replicas map[client.PartitionName]ReplicaCopy
 	Futures  map[client.PartitionName]ReplicaCopy // copies on their way to another directory
@@ -51,6 +52,11 @@ func (d *LogDirs) Lacks(name client.PartitionName) bool {
 // HasLost reports whether a replica of the broker is damaged, or in a directory that has failed.
 func (d *LogDirs) HasLost(name client.PartitionName) bool { return d.Lacks(name) || d.Damaged[name] }
 
+// RefusesProducers reports whether a replica of the broker is on a full disk.
+func (d *LogDirs) RefusesProducers(name client.PartitionName) bool {
+	return d.Full[d.Replicas[name].Dir]
+}
+
 // DescribeDirs returns the log directories of a broker with the given partitions, or with all for nil.
 func DescribeDirs(ctx context.Context, cl *client.Cluster, id int32, only []client.PartitionName) (LogDirs, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
@@ -67,7 +73,7 @@ func DescribeDirs(ctx context.Context, cl *client.Cluster, id int32, only []clie
 		return LogDirs{}, err
 	}
 	dirs := LogDirs{Replicas: map[client.PartitionName]ReplicaCopy{}, Futures: map[client.PartitionName]ReplicaCopy{},
-		Rooms: map[string]int64{}, Damaged: map[client.PartitionName]bool{}}
+		Rooms: map[string]int64{}, Full: map[string]bool{}, Damaged: map[client.PartitionName]bool{}}
 	for _, d := range response.Dirs {
 		for _, t := range d.Topics {
 			for _, p := range t.Partitions {
@@ -82,6 +88,7 @@ func DescribeDirs(ctx context.Context, cl *client.Cluster, id int32, only []clie
 		}
 		if dirs.Failed = dirs.Failed || d.ErrorCode != 0; d.ErrorCode == 0 && d.TotalBytes > 0 {
 			dirs.Rooms[d.Dir] = roomOf(d.TotalBytes, d.UsableBytes)
+			dirs.Full[d.Dir] = d.UsableBytes >= 0 && d.UsableBytes < diskspace.KeptFree(d.TotalBytes)
 		}
 		if dirs.Cordoned = dirs.Cordoned || d.IsCordoned; d.ErrorCode != 0 || d.IsCordoned {
 			continue
