@@ -1,0 +1,93 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/wait"
+)
+
+// A stop leaves the file of an unfinished compaction and a deleted topic behind. The third release
+// does not know such a stop. It serves the directory, and this release frees what remains.
+func TestTheThirdReleaseServesADirectoryWithTrash(t *testing.T) {
+	t.Parallel()
+	const huge = 1 << 40 // holes take no space, but their removal takes the same steps
+	dir := t.TempDir()
+	b := start(t, dir, 0, "log.segment.delete.delay.ms=200")
+	for _, topic := range []string{"kept", "deleted"} {
+		create(t, b, topic, 1, map[string]string{"segment.bytes": "1048576"})
+		fill(t, b, topic, 5, 600<<10, 1<<20)
+	}
+	b.stop()
+	cleaned := filepath.Join(dir, "kept-0/00000000000000000001.log.cleaned")
+	if err := os.WriteFile(cleaned, nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{cleaned, filepath.Join(dir, "deleted-0/00000000000000000001.log")} {
+		if err := os.Truncate(name, huge); err != nil {
+			t.Fatal(err)
+		}
+	}
+	trash := func(patterns ...string) (names []string) {
+		for _, pattern := range patterns {
+			found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the patterns are valid
+			names = append(names, found...)
+		}
+		return names
+	}
+	const segment, folder, note = "kept-0/*1.log*.deleted", "*-delete/*1.log*", "millrace-trash"
+
+	b.launch()
+	b.await()
+	want := committedValues(t, b, "kept") // opens the log
+	if _, err := kadm.NewClient(b.client()).DeleteTopic(bounded(t), "deleted"); err != nil {
+		t.Fatal(err)
+	}
+	wait.For(t, "the removal to begin", func() bool {
+		large := trash(segment, folder)
+		return len(large) == 2 && slices.ContainsFunc(large, func(name string) bool {
+			info, err := os.Stat(name)
+			return err == nil && info.Size() < huge
+		})
+	})
+	b.stop()
+	left := trash(segment, folder, note)
+	if len(left) != 3 {
+		t.Fatalf("the stop has left %v", left)
+	}
+	for _, name := range left[:2] { // the third release would take the steps for all holes
+		if err := os.Truncate(name, 100<<10); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for _, program := range []string{releaseBinary(t, binary.ThirdRelease), millrace} {
+		b.Command[0] = program
+		b.launch()
+		b.await()
+		client := b.client()
+		if err := client.ProduceSync(bounded(t), &kgo.Record{Topic: "kept", Value: []byte(program)}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		want = append(want, program)
+		if got := committedValues(t, b, "kept"); !slices.Equal(got, want) {
+			t.Errorf("%s serves %d records, want %d", program, len(got), len(want))
+		}
+		if topics, err := kadm.NewClient(client).ListTopics(bounded(t)); err != nil || !slices.Equal(topics.Names(), []string{"kept"}) {
+			t.Errorf("%s has the topics %v: %v", program, topics.Names(), err)
+		}
+		if program == millrace {
+			wait.ForNoError(t, "the end of the removal", func() error {
+				left := trash("*/*.deleted", "*-delete", note)
+				return errorUnless(len(left) == 0, "%v remain", left)
+			})
+		}
+		b.stop()
+	}
+}
