@@ -27,13 +27,14 @@ func tombstone(k Key) Record { return Record{Key: recordKey(schema.TypeShareSnap
 
 func snapshotRecord(k Key, e *entry, wall int64) Record {
 	v := schema.ShareSnapshotValue{SnapshotEpoch: e.snapshotEpoch, StateEpoch: e.StateEpoch, LeaderEpoch: e.LeaderEpoch, StartOffset: e.Start,
-		CreateTimestamp: e.created, WriteTimestamp: wall, DeliveryCompleteCount: e.Complete, StateBatches: ToBatches[schema.ShareSnapshotValueBatch](e.Ranges)}
+		CreateTimestamp: e.created, WriteTimestamp: wall, DeliveryCompleteCount: e.Complete, StateBatches: ToBatches[schema.ShareSnapshotValueBatch](e.Ranges),
+		WithinLeaderEpoch: e.withinEpoch}
 	return Record{recordKey(schema.TypeShareSnapshot, k), v.Append(0, valueBuffer(e.Ranges))}
 }
 
-func updateRecord(k Key, snapshotEpoch int32, change *State) Record {
-	v := schema.ShareUpdateValue{SnapshotEpoch: snapshotEpoch, LeaderEpoch: change.LeaderEpoch, StartOffset: change.Start,
-		DeliveryCompleteCount: change.Complete, StateBatches: ToBatches[schema.ShareUpdateValueBatch](change.Ranges)}
+func updateRecord(k Key, e *entry, change *State) Record {
+	v := schema.ShareUpdateValue{SnapshotEpoch: e.snapshotEpoch, LeaderEpoch: change.LeaderEpoch, StartOffset: change.Start,
+		DeliveryCompleteCount: change.Complete, StateBatches: ToBatches[schema.ShareUpdateValueBatch](change.Ranges), WithinLeaderEpoch: e.withinEpoch}
 	return Record{recordKey(schema.TypeShareUpdate, k), v.Append(0, valueBuffer(change.Ranges))}
 }
 
@@ -104,12 +105,12 @@ func decodeValue(value []byte, snapshot bool) (*entry, error) {
 		var v schema.ShareSnapshotValue
 		_, err = v.Decode(version, fields)
 		state := State{v.StateEpoch, v.LeaderEpoch, max(v.StartOffset, NoOffset), v.DeliveryCompleteCount, FromBatches(v.StateBatches)}
-		return &entry{State: state, snapshotEpoch: v.SnapshotEpoch, created: v.CreateTimestamp}, err
+		return &entry{State: state, snapshotEpoch: v.SnapshotEpoch, created: v.CreateTimestamp, withinEpoch: v.WithinLeaderEpoch}, err
 	}
 	var v schema.ShareUpdateValue
 	_, err = v.Decode(version, fields)
 	state := State{0, v.LeaderEpoch, max(v.StartOffset, NoOffset), v.DeliveryCompleteCount, FromBatches(v.StateBatches)}
-	return &entry{State: state, snapshotEpoch: v.SnapshotEpoch}, err
+	return &entry{State: state, snapshotEpoch: v.SnapshotEpoch, withinEpoch: v.WithinLeaderEpoch}, err
 }
 
 // String returns the fields of the record as text.

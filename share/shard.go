@@ -58,6 +58,10 @@ type entry struct {
 	snapshotEpoch int32
 	created       int64 // ms since 1970
 	updates       int   // since the last snapshot
+	// withinEpoch means that no offset of the state lies behind the end of its leader epoch. That
+	// holds after the write of a leader. It need not hold for a start that an operator has set, nor
+	// for a state from Kafka, whose leaders may write with an older epoch.
+	withinEpoch bool
 }
 
 const (
@@ -131,10 +135,17 @@ func (s *Shard) Do(op Op, k Key, arg *State) (State, *Error) {
 	case op == OpInitialize:
 		return State{}, s.initialize(k, e, arg)
 	case op == OpWrite:
-		return State{}, s.write(k, e, State{LeaderEpoch: e.LeaderEpoch, Start: arg.Start, Complete: arg.Complete, Ranges: arg.Ranges})
+		if epoch, end, ok := arg.asTruncation(); ok {
+			if e.withinEpoch && e.LeaderEpoch == epoch {
+				s.truncate(k, e, end, arg.LeaderEpoch)
+			}
+			return State{}, nil
+		}
+		change := State{LeaderEpoch: e.LeaderEpoch, Start: arg.Start, Complete: arg.Complete, Ranges: arg.Ranges}
+		return State{}, s.write(k, e, change, arg.LeaderEpoch == e.LeaderEpoch)
 	case op == OpRead:
 		if arg.LeaderEpoch > e.LeaderEpoch {
-			_ = s.write(k, e, State{LeaderEpoch: arg.LeaderEpoch, Start: e.Start, Complete: e.Complete}) // the state does not grow
+			_ = s.write(k, e, State{LeaderEpoch: arg.LeaderEpoch, Start: e.Start, Complete: e.Complete}, e.withinEpoch) // the state does not grow
 		}
 		return e.State, nil
 	case e == nil:
@@ -173,8 +184,8 @@ func (s *Shard) check(op Op, k Key, e *entry, arg *State) *Error {
 }
 
 func (s *Shard) initialize(k Key, old *entry, arg *State) *Error {
-	// The group coordinator uses a state epoch once, and the start never goes back. So this request is
-	// a repetition, and the group may have worked since.
+	// The group coordinator uses a state epoch once, and the work of a group only raises its start.
+	// So this request is a repetition, and the group may have worked since.
 	if old != nil && old.StateEpoch == arg.StateEpoch && arg.Start <= old.Start {
 		return nil
 	}
@@ -193,7 +204,7 @@ func (s *Shard) initialize(k Key, old *entry, arg *State) *Error {
 	return nil
 }
 
-func (s *Shard) write(k Key, e *entry, change State) *Error {
+func (s *Shard) write(k Key, e *entry, change State, withinEpoch bool) *Error {
 	var acquired []Range
 	acquired, change.Ranges = cutAcquired(change.Ranges)
 	next := e.merged(&change)
@@ -207,13 +218,14 @@ func (s *Shard) write(k Key, e *entry, change State) *Error {
 		return errNoMemory
 	}
 	s.update(e, next)
+	e.withinEpoch = withinEpoch
 	if e.updates > s.options.UpdatesPerSnapshot || len(acquired) > 0 { // an update cannot lower a count
 		e.snapshotEpoch++
 		s.emitSnapshot(k, e)
 		return nil
 	}
 	change.Start, change.Complete, change.Ranges = next.Start, next.Complete, Merge(nil, change.Ranges, next.Start)
-	s.emit(updateRecord(k, e.snapshotEpoch, &change))
+	s.emit(updateRecord(k, e, &change))
 	return nil
 }
 
@@ -315,6 +327,7 @@ func (s *Shard) Replay(key, value []byte) error {
 	// An update without a state is older than a checkpoint, whose snapshot follows.
 	case old != nil && d.entry != nil:
 		s.update(old, old.merged(&d.entry.State))
+		old.withinEpoch = d.entry.withinEpoch
 	}
 	return nil
 }

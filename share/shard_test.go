@@ -73,7 +73,7 @@ func TestRecordsHaveKafkasLayout(t *testing.T) {
 		key, value string
 	}{
 		{snapshotRecord(key, e, 10), "0000" + k, "0000" + "000000080000000100000002" + "00000000000000030000000000000009000000000000000a" + batches + complete},
-		{updateRecord(key, 8, &e.State), "0001" + k, "0000" + "0000000800000002" + "0000000000000003" + batches + complete},
+		{updateRecord(key, e, &e.State), "0001" + k, "0000" + "0000000800000002" + "0000000000000003" + batches + complete},
 		{tombstone(key), "0000" + k, ""},
 	} {
 		expect(t, hex.EncodeToString(c.r.Key), c.key)

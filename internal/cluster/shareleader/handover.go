@@ -228,13 +228,13 @@ func (p *partition) loadAfter(previous *partition, until int64) {
 // loadAfterHandOver loads the partition when the last leader has handed it over, or at the time
 // until. pause is the last pause.
 func (p *partition) loadAfterHandOver(until, pause int64) {
-	if p.l.o.Now() >= until {
-		p.load()
+	if p.leaderEpoch == 0 { // the first leader
+		p.read(p.compareWithLogEnd)
 		return
 	}
 	p.ask(share.OpSummarize, share.State{}, func(stored share.State) {
-		if stored.Start < 0 || stored.LeaderEpoch >= p.leaderEpoch {
-			p.load()
+		if stored.Start < 0 || stored.LeaderEpoch >= p.leaderEpoch || p.l.o.Now() >= until {
+			p.load(stored)
 			return
 		}
 		pause = min(2*pause+1, maxSummaryPause)

@@ -100,18 +100,30 @@ func (p *partition) leads() bool {
 	return leads && epoch == p.leaderEpoch
 }
 
-// load reads the state from the share coordinator, which fences earlier leaders.
-func (p *partition) load() {
-	if p.l.leaving.Load() || p.dropped.Load() {
-		return
+// load gets the state from the share coordinator. summary is the state without its ranges. A
+// truncation precedes the read, because the read replaces the stored leader epoch.
+func (p *partition) load(summary share.State) {
+	if summary.Start >= 0 && summary.LeaderEpoch < p.leaderEpoch {
+		p.truncate(summary, new(retry), p.compareWithLogEnd)
+	} else {
+		p.read(p.compareWithLogEnd)
 	}
-	p.ask(share.OpRead, share.State{}, func(stored share.State) {
-		if stored.Start >= 0 {
-			p.loaded(stored, 0)
-		} else {
-			p.reset(stored, new(retry))
-		}
-	})
+}
+
+// read reads the state, which fences earlier leaders.
+func (p *partition) read(then func(stored share.State)) {
+	if !p.l.leaving.Load() && !p.dropped.Load() {
+		p.ask(share.OpRead, share.State{}, then)
+	}
+}
+
+// begin ends the load with a stored state.
+func (p *partition) begin(stored share.State) {
+	if stored.Start >= 0 {
+		p.loaded(stored, 0)
+	} else {
+		p.reset(stored, new(retry))
+	}
 }
 
 // reset finds the start of a share partition that has none, by share.auto.offset.reset.

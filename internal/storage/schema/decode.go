@@ -36,6 +36,8 @@ func (d *decoder) fixed(n int) []byte {
 	return zeros[:]
 }
 
+func (d *decoder) bool() bool { return d.int8() != 0 }
+
 func (d *decoder) int8() int8   { return int8(d.fixed(1)[0]) }
 func (d *decoder) int16() int16 { return int16(binary.BigEndian.Uint16(d.fixed(2))) }
 func (d *decoder) int32() int32 { return int32(binary.BigEndian.Uint32(d.fixed(4))) }

@@ -60,3 +60,10 @@ func closeTag(dst []byte, mark int) []byte {
 	copy(dst[mark:], size[:n])
 	return dst
 }
+
+func appendBool(dst []byte, v bool) []byte {
+	if v {
+		return append(dst, 1)
+	}
+	return append(dst, 0)
+}

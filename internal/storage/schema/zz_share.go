@@ -391,6 +391,8 @@ type ShareSnapshotValue struct {
 	WriteTimestamp        int64
 	StateBatches          []ShareSnapshotValueBatch
 	DeliveryCompleteCount int32 // tagged; default -1
+	// Only Millrace writes it: no offset of the state lies behind the end of LeaderEpoch.
+	WithinLeaderEpoch bool // tagged
 }
 
 // MaxShareSnapshotValueVersion is the newest version of ShareSnapshotValue.
@@ -419,6 +421,7 @@ func (x *ShareSnapshotValue) Default() {
 	x.WriteTimestamp = 0
 	x.StateBatches = x.StateBatches[:0]
 	x.DeliveryCompleteCount = -1
+	x.WithinLeaderEpoch = false
 }
 
 func (x *ShareSnapshotValue) encode(dst []byte, version int16) []byte {
@@ -436,12 +439,20 @@ func (x *ShareSnapshotValue) encode(dst []byte, version int16) []byte {
 	if x.DeliveryCompleteCount != -1 {
 		tags++
 	}
+	if x.WithinLeaderEpoch {
+		tags++
+	}
 	dst = append(dst, tags)
 	if tags > 0 {
 		var mark int
 		if x.DeliveryCompleteCount != -1 {
 			dst, mark = openTag(dst, 0)
 			dst = appendInt32(dst, x.DeliveryCompleteCount)
+			dst = closeTag(dst, mark)
+		}
+		if x.WithinLeaderEpoch {
+			dst, mark = openTag(dst, 100)
+			dst = appendBool(dst, x.WithinLeaderEpoch)
 			dst = closeTag(dst, mark)
 		}
 	}
@@ -463,10 +474,14 @@ func (x *ShareSnapshotValue) decode(d *decoder, version int16) {
 		x.StateBatches[i].decode(d, version)
 	}
 	x.DeliveryCompleteCount = -1
+	x.WithinLeaderEpoch = false
 	for n := d.tagCount(); n > 0 && d.err == nil; n-- {
 		switch tag, end := d.enterTag(); {
 		case tag == 0:
 			x.DeliveryCompleteCount = d.int32()
+			d.leaveTag(end)
+		case tag == 100:
+			x.WithinLeaderEpoch = d.bool()
 			d.leaveTag(end)
 		default:
 			d.skipTag(end)
@@ -517,6 +532,8 @@ type ShareUpdateValue struct {
 	StartOffset           int64
 	StateBatches          []ShareUpdateValueBatch
 	DeliveryCompleteCount int32 // tagged; default -1
+	// Only Millrace writes it: no offset of the state lies behind the end of LeaderEpoch.
+	WithinLeaderEpoch bool // tagged
 }
 
 // MaxShareUpdateValueVersion is the newest version of ShareUpdateValue.
@@ -542,6 +559,7 @@ func (x *ShareUpdateValue) Default() {
 	x.StartOffset = 0
 	x.StateBatches = x.StateBatches[:0]
 	x.DeliveryCompleteCount = -1
+	x.WithinLeaderEpoch = false
 }
 
 func (x *ShareUpdateValue) encode(dst []byte, version int16) []byte {
@@ -556,12 +574,20 @@ func (x *ShareUpdateValue) encode(dst []byte, version int16) []byte {
 	if x.DeliveryCompleteCount != -1 {
 		tags++
 	}
+	if x.WithinLeaderEpoch {
+		tags++
+	}
 	dst = append(dst, tags)
 	if tags > 0 {
 		var mark int
 		if x.DeliveryCompleteCount != -1 {
 			dst, mark = openTag(dst, 0)
 			dst = appendInt32(dst, x.DeliveryCompleteCount)
+			dst = closeTag(dst, mark)
+		}
+		if x.WithinLeaderEpoch {
+			dst, mark = openTag(dst, 100)
+			dst = appendBool(dst, x.WithinLeaderEpoch)
 			dst = closeTag(dst, mark)
 		}
 	}
@@ -580,10 +606,14 @@ func (x *ShareUpdateValue) decode(d *decoder, version int16) {
 		x.StateBatches[i].decode(d, version)
 	}
 	x.DeliveryCompleteCount = -1
+	x.WithinLeaderEpoch = false
 	for n := d.tagCount(); n > 0 && d.err == nil; n-- {
 		switch tag, end := d.enterTag(); {
 		case tag == 0:
 			x.DeliveryCompleteCount = d.int32()
+			d.leaveTag(end)
+		case tag == 100:
+			x.WithinLeaderEpoch = d.bool()
 			d.leaveTag(end)
 		default:
 			d.skipTag(end)

@@ -54,6 +54,8 @@ record ShareSnapshotValue versions 0 flexible 0+
     DeliveryState           int8
     DeliveryCount           int16
   DeliveryCompleteCount   int32     tag 0 = -1
+  # Only Millrace writes it: no offset of the state lies behind the end of LeaderEpoch.
+  WithinLeaderEpoch       bool      tag 100
 
 # ShareUpdateValue is a change of the state since the snapshot with the same SnapshotEpoch.
 record ShareUpdateValue versions 0 flexible 0+
@@ -67,3 +69,5 @@ record ShareUpdateValue versions 0 flexible 0+
     DeliveryState           int8
     DeliveryCount           int16
   DeliveryCompleteCount   int32     tag 0 = -1
+  # Only Millrace writes it: no offset of the state lies behind the end of LeaderEpoch.
+  WithinLeaderEpoch       bool      tag 100

@@ -1,0 +1,30 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/millrace/millrace/internal/testing/binary"
+)
+
+// The states of this release have a tagged field that the third release does not know. A share
+// group keeps its position while the node changes between the two, also after a kill.
+func TestAShareGroupContinuesAcrossReleases(t *testing.T) {
+	t.Parallel()
+	old := releaseBinary(t, binary.ThirdRelease)
+	b := newBroker(t, "--port", "0", "--data-dir", t.TempDir())
+	b.set("offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1")
+	for i, program := range []string{old, millrace, old, millrace, millrace} {
+		b.Command[0] = program
+		b.launch()
+		b.await()
+		value := fmt.Sprintln("record", i)
+		if _, said, code := tool(t, b.Kafka, value, "produce", "jobs"); code != 0 {
+			t.Fatal(said)
+		}
+		if got, said, code := tool(t, b.Kafka, "", "consume", "jobs", "-g", "workers", "--protocol", "share", "-e"); got != value || code != 0 {
+			t.Fatalf("run %d: the group gets %q, want %q: %s", i, got, value, said)
+		}
+		b.Kill()
+	}
+}
