@@ -118,8 +118,8 @@ func (p *partition) configure(op, argument byte) {
 	p.log.SetConfig(p.config)
 }
 
-// Two keys are short, and two differ only in their last byte.
-var keys = [4]string{"k", "", "a key that has more bytes than a hash: 1", "a key that has more bytes than a hash: 2"}
+// One key is that of a commit marker, one is empty, and two differ only in their last byte.
+var keys = [4]string{"\x00\x00\x00\x01", "", "a key that has more bytes than a hash: 1", "a key that has more bytes than a hash: 2"}
 
 // Variants of a batch, in the three high bits of the argument of an append.
 const (
@@ -131,12 +131,9 @@ const (
 	laterTimestamp
 )
 
-// Other bits of that argument. Bits 0 and 1 select the first key.
-const (
-	twoRecords   = 4
-	threeRecords = 8 // compressed, together with twoRecords
-	tombstone    = 16
-)
+// tombstone is the bit of that argument that makes the first record a tombstone. Bits 0 and 1
+// select its key. Bits 2 and 3 select one, two or three records, or three compressed ones.
+const tombstone = 16
 
 func (w *world) build(p *partition, producer int64, argument byte) record.Batch {
 	o := record.BuildOptions{Idempotent: producer > 0, ProducerID: producer, ProducerEpoch: p.producerEpochs[producer], Transactional: producer == 1 || producer == 2}
@@ -224,7 +221,7 @@ func (w *world) tryAppend(p *partition, b record.Batch, gap int64, awaitsFlush b
 			w.reach("an acknowledged append behind batches in the buffers")
 		}
 		p.written = p.end
-	case errors.Is(err, engine.ErrWait):
+	case errors.Is(err, engine.ErrWait) || errors.Is(err, engine.ErrDiskFull):
 		p.batches, p.end = p.batches[:len(p.batches)-1], before
 	case err != nil:
 		w.plan.overlaps = 0 // the batch may have reached the disk, so no other one may take its offsets

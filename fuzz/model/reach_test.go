@@ -34,6 +34,7 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			a failed sync
 			a failed syncdir
 			a failed rename
+			the script continues after a full disk
 			a move to another directory`},
 		{removalSeeds(), removalOperations, `
 			a crash inside an operation

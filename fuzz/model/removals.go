@@ -150,10 +150,10 @@ func (c *cleaning) identifiesProducer(b record.Batch) bool {
 func (w *world) checkRemovals(p *partition, after []batch, missing []place) {
 	c, markers := p.cleaning, p.markers()
 	// remains reports whether a record below an offset is still there and has a property.
-	remains := func(below int64, is func(batch int, key []byte) bool) bool {
-		for i := range after {
-			for j, r := range after[i].records {
-				if r.Offset >= p.start && r.Offset < below && after[i].has(j) && !after[i].bytes.Control() && is(i, r.Key) {
+	remains := func(batches []batch, below int64, is func(index int, key []byte) bool) bool {
+		for i, b := range batches {
+			for j, r := range b.records {
+				if r.Offset >= p.start && r.Offset < below && b.has(j) && !b.bytes.Control() && is(i, r.Key) {
 					return true
 				}
 			}
@@ -176,7 +176,7 @@ func (w *world) checkRemovals(p *partition, after []batch, missing []place) {
 			continue
 		}
 		p.removedTo = max(p.removedTo, r.Offset+1)
-		if !b.bytes.Control() && remains(r.Offset, func(i int, key []byte) bool { return sameBytes(key, r.Key) && !p.aborts(markers[i]) }) {
+		if !b.bytes.Control() && remains(after, r.Offset, func(i int, key []byte) bool { return sameBytes(key, r.Key) && !p.aborts(markers[i]) }) {
 			w.failf("compaction has removed the tombstone at offset %d of %v, but not the records that it deletes", r.Offset, p)
 		}
 	}
@@ -193,8 +193,8 @@ func (w *world) checkRemovals(p *partition, after []batch, missing []place) {
 		case is.horizon == was.horizon:
 		case c == nil || is.horizon < c.horizon && (was.horizon == record.NoHorizon || is.horizon < was.horizon):
 			w.failf("the delete horizon at offset %d of %v has changed from %d to %d at the time %d", base, p, was.horizon, is.horizon, w.now)
-		case is.bytes.Control() && remains(base, func(batch int, _ []byte) bool { return markers[batch] == i }):
-			w.failf("the marker at offset %d of %v has a delete horizon, but its transaction still has records", base, p)
+		case is.bytes.Control() && remains(p.batches, base, func(index int, _ []byte) bool { return markers[index] == i }):
+			w.failf("the marker at offset %d of %v gets a delete horizon in a compaction that has found records of its transaction", base, p)
 		}
 	}
 }

@@ -106,6 +106,7 @@ func durabilitySeeds() (s seeds) {
 	s.add(fsync|directWrites, stream+"* j", "F64|F128|F192|F64 r|F192 r|F192 a192|F192 u|F192 q|F192 t200")
 	s.add(fsync, journaled+"a j x110 E* w n1 b7 n0 a j E* t100 a j a j E* q", numbers(0, 7, 1))
 	s.add(fsync, journaled+"a E* j a j a E* j1", "0|1")
+	s.add(fsync|probesAlways, journaled+"a F* j a j t200 a j", "0|64|192")
 	s.add(0, "a f T A E* r", numbers(0, 22, 1))
 	s.add(0, "a E* f1 a E* f a r a E* s", numbers(0, 4, 1))
 
@@ -130,11 +131,13 @@ func removalSeeds() (s seeds) {
 		s.add(options, "a0 a1 r T0 r a1 r a0 r * c k H255 c C r H255 c", "H255|C r H220|A r H220|A r H255|H255 u|H255 q|U1 r A1 r H255")
 		s.add(options, "L* a0 a1 r x5 a0 r x5 a65 a224 r a0 r H255 c c2 c18 c2 x10 c2 x100 c", "1|2|129|130")
 		s.add(options, "L1 a0 a1 r * a1 r x20 a2 r a3 c", "a0 r H80|T0 r H255")
+		s.add(options, "L1 a0 r x20 a0 r a1 H255 c", "")
 		// Tombstones and markers stay for delete.retention.ms, and for a follower.
 		s.add(options|probesAlways, "a0 a1 T2 A a16 T1 C a1 a3 r H255 * a3 r H255 c a3 r H255 c1 a3 r H255 x1 c1 a3 r H255 x100 c8 a3 r H255 c q4",
 			"c|c x100 k|c q L4|L4 c|L8 c p|L12 c L8")
 	}
 	s.add(compacted, "a0 a16 T1 A a2 r H255 c a2 r H255 c a2 r H255 x100 c* a2 r H255 c", "8|24|40|56|72")
+	s.add(compacted, "T1 A a0 T1 C a2 r H255 c a2 r H255 c a2 r H255 x100 c* a2 r H255 c", "8|24|40")
 	// Keys and values that are empty, missing or nearly equal, in batches with several records.
 	s.add(compacted|probesAlways, "a12 a129 a96 a2 a3 a8 a20 a130 a161 r H255 c* x100 a3 r H255 c* x100 a3 r H255 c* c* c*", "0|4")
 	// The table of keys fills before a tombstone whose horizon has passed.
@@ -163,6 +166,7 @@ func removalSeeds() (s seeds) {
 	for _, options := range []byte{tinySegments | probesAlways, tinySegments | probesAlways | fsync} {
 		s.add(options, "a a r x5 a224 a64 r x5 T a r x5 a H255 * x100 R a j k a j", "R1 R1 R1|R9 R17|R6 R2|R14 R10|R22 R18|P1 x100 R2 P2|L16 x200 R L0|u R q R1")
 		s.add(options, "l9 x100 H* R H255 R a j", "0|60|90|120|240")
+		s.add(options, "l9 H90 R*", "18|26")
 		s.add(options, "l9 H255 d* R k R P1 d255 R a j", "60|90|120")
 	}
 	s.add(tinySegments, "T l6 H255 x100 a v* R A j", "0|1")

@@ -46,6 +46,7 @@ type world struct {
 
 	dirs       engine.Dirs
 	isRunning  bool     // the directories are open
+	wasFull    bool     // the disk has refused a write of this process
 	jobs, rest []func() // of DirOptions.Go and DirOptions.Rest
 	plan       plan
 	promised   int64          // a sum that changes with each promise
@@ -137,7 +138,10 @@ func (w *world) step(op, argument byte) *world {
 		return w
 	case 'E', 'F':
 		w.plan.failAt, w.plan.failure = 1+int(argument%64), map[byte]error{'E': syscall.EIO, 'F': vfs.ErrNoSpace}[op]
-		w.plan.failures = [4]int{1, 2, 4, math.MaxInt}[argument/64]
+		// An I/O error comes once, because the next start learns of lost data only from the table.
+		if w.plan.failures = 1; op == 'F' {
+			w.plan.failures = [4]int{1, 2, 4, math.MaxInt}[argument/64]
+		}
 		return w
 	}
 	w, err := w.runPlanned(op, argument)
@@ -145,7 +149,10 @@ func (w *world) step(op, argument byte) *world {
 	w.plan = plan{}
 	w.disk.SetHook(nil)
 	switch {
-	case done.hasFailed:
+	case done.hasFailed && done.failure == vfs.ErrNoSpace && w.outlivesFullDisk(op):
+		w.reach("the script continues after a full disk")
+		w.wasFull = true
+	case done.hasFailed || w.wasFull && errors.Is(err, engine.ErrDiskFull): // a job reports its error later
 		return w.afterFailure(argument)
 	case err != nil:
 		w.must(err)
@@ -197,7 +204,9 @@ func (w *world) runPlanned(op, argument byte) (*world, error) {
 		return w, w.restart(argument)
 	}
 	p := w.partitions[w.current]
-	w.must(w.open(p))
+	if err := w.open(p); err != nil {
+		return w, err
+	}
 	w.arm(planned, strings.IndexByte("jsfrdRcwxXu", op) >= 0)
 	return w, w.do(p, op, argument)
 }
@@ -224,6 +233,14 @@ func (w *world) arm(planned plan, mayAppend bool) {
 		w.plan.hasFailed = true
 		return planned.failure
 	})
+}
+
+// outlivesFullDisk reports whether the model is still exact after an operation has found no space.
+func (w *world) outlivesFullDisk(op byte) bool {
+	isUnknown := func(p *partition) bool { return p.log == nil || p.isChanging || p.log.Failed() }
+	return strings.IndexByte("aiTUCAjsfwx", op) >= 0 && !slices.ContainsFunc(w.partitions, func(p *partition) bool {
+		return p.end > 0 && isUnknown(p)
+	}) && len(w.dirs.Failed()) == 0
 }
 
 // afterFailure lets the engine try to flush again on a disk that works, and then ends the process.
@@ -261,7 +278,8 @@ func (w *world) changed(c change) {
 		}
 		w.probe([...]ending{killed, someFiles, someFiles, someSectors, mostSectors}[w.random.IntN(5)])
 	}
-	if !pl.mayAppend || pl.overlaps == 0 || pl.changes < pl.overlapFrom {
+	// An append that waits requests work, whose changes must not bring further appends for ever.
+	if !pl.mayAppend || pl.overlaps == 0 || pl.changes < pl.overlapFrom || pl.changes > 200 {
 		return
 	}
 	pl.isBusy = true
