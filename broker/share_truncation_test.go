@@ -2,7 +2,6 @@ package broker
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -44,8 +43,8 @@ func TestAShareGroupGetsTheRecordsThatReplaceLostOnes(t *testing.T) {
 			id := queueOn(t, n)
 			addBatch(t, n, "jobs", "a", "b")
 			stopNode(t, n)
-			if out, err := exec.Command("cp", "-a", folder, old).CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
+			if err := os.CopyFS(old, os.DirFS(folder)); err != nil {
+				t.Fatal(err)
 			}
 			n = startNodeIn(t, dir, fewShards...)
 			addBatch(t, n, "jobs", "c", "d")
