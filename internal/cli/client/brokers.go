@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/millrace/millrace/internal/cli"
 )
 
 // BrokerState is one broker of a ClusterState.
@@ -34,7 +36,11 @@ func (cl *Cluster) AllBrokers(ctx context.Context) (id string, all []BrokerState
 func (cl *Cluster) describeBrokers(ctx context.Context) (id string, all []BrokerState, withFenced bool, err error) {
 	request := kmsg.NewPtrDescribeClusterRequest()
 	request.IncludeFencedBrokers = true
-	if response, err := request.RequestWith(ctx, cl.Raw); err == nil && response.ErrorCode == 0 && len(response.Brokers) > 0 {
+	answer, err := cl.Raw.Request(ctx, request)
+	if err != nil && !cli.IsUnsupported(err) { // the metadata below lacks the fenced brokers
+		answer, err = cl.askAnyBroker(ctx, request)
+	}
+	if response, _ := answer.(*kmsg.DescribeClusterResponse); err == nil && response.ErrorCode == 0 && len(response.Brokers) > 0 {
 		for _, b := range response.Brokers {
 			all = append(all, BrokerState{ID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Fenced: b.IsFenced})
 		}

@@ -52,11 +52,17 @@ func Read(ctx context.Context, cl *client.Cluster) (*State, error) {
 			s.QuorumErr, s.Hidden = nil, true
 		}
 	}
-	if s.Partitions, err = cl.PartitionsWithMoves(ctx); err != nil {
+	// A request may go to a silent broker. queryVersions then names that broker.
+	if s.Partitions, err = cl.PartitionsWithMoves(ctx); isSilence(err) {
+		s.Gaps.Topics = client.Gap("the partitions", err)
+	} else if err != nil {
 		return nil, err
+	} else {
+		s.Gaps.Topics = cl.HiddenTopics(ctx)
 	}
-	s.Gaps.Topics = cl.HiddenTopics(ctx)
-	if s.MinISR, s.Gaps.MinISR, err = cl.MinISR(ctx, s.Partitions); err != nil {
+	if s.MinISR, s.Gaps.MinISR, err = cl.MinISR(ctx, s.Partitions); isSilence(err) {
+		s.Gaps.MinISR = client.Gap("min.insync.replicas", err)
+	} else if err != nil {
 		return nil, err
 	}
 	if err := queryVersions(ctx, cl, s); err != nil {
@@ -78,6 +84,11 @@ func Read(ctx context.Context, cl *client.Cluster) (*State, error) {
 		s.addLogDirs(answer)
 	}
 	return s, ctx.Err()
+}
+
+// isSilence reports whether a broker has not answered.
+func isSilence(err error) bool {
+	return err != nil && (cli.Explain(err).Exit == cli.ExitTimeout || cli.Explain(err).Code == "unreachable")
 }
 
 // Serving returns the brokers that are not fenced and can be reached.
