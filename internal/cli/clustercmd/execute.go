@@ -40,7 +40,7 @@ type executor struct {
 	limited  bool  // the copies are throttled
 	rate     int64 // bytes a second; 0 keeps the rate of the throttle in force
 
-	progress *progress
+	progress *copywatch.Progress
 	places   map[copywatch.ReplicaName]string // the planned directories of new replicas
 	// The moves that may be in progress. A failure cancels them.
 	pending      []plannedMove
@@ -50,9 +50,9 @@ type executor struct {
 // run carries out a plan. After a failure or an interruption it cancels the moves in progress. In each
 // case it removes the throttle.
 func (e *executor) run(ctx context.Context, p *plan) error {
-	e.progress, e.places = newProgress(p), placesOf(p.DiskMoves)
+	e.progress, e.places = copywatch.NewProgress(p.Copies, p.Bytes), placesOf(p.DiskMoves)
 	err := e.steps(ctx, p)
-	e.progress.clear()
+	e.progress.Clear()
 	after := context.WithoutCancel(ctx)
 	if err != nil && len(e.pending)+len(e.pendingDisks) > 0 {
 		cli.Tell("cancelling %s in progress", cli.Counted(len(e.pending)+len(e.pendingDisks), "move"))
@@ -305,10 +305,10 @@ func (e *executor) await(ctx context.Context) error {
 			_, listed := slices.BinarySearchFunc(moving, m.PartitionName, func(r survey.Move, n client.PartitionName) int { return r.Compare(n) })
 			switch {
 			case is == nil:
-				e.progress.drop(len(m.added()), m.Size)
+				e.progress.Drop(len(m.added()), m.Size)
 				continue
 			case !listed && slices.Equal(is.Replicas, m.To):
-				e.progress.complete(len(m.added()), m.Size)
+				e.progress.Complete(len(m.added()), m.Size)
 				continue
 			case !listed:
 				changed = changedByOther(m, is.Replicas)
@@ -322,7 +322,7 @@ func (e *executor) await(ctx context.Context) error {
 			return changed
 		}
 		if obstacle != "" && blocked.IsZero() {
-			e.progress.tell("%s; waiting up to %s", obstacle, retry.Patience(e.cl))
+			e.progress.Tell("%s; waiting up to %s", obstacle, retry.Patience(e.cl))
 		}
 		if lasts(&blocked, obstacle != "") > retry.Patience(e.cl) {
 			return cli.NewFailure(cli.ExitFailed, "broker_away", obstacle, "start the node, or take it out with millrace cluster decommission")
@@ -331,7 +331,7 @@ func (e *executor) await(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		e.progress.show(partial)
+		e.progress.Show(partial)
 	}
 	return nil
 }
@@ -405,7 +405,7 @@ func (e *executor) electPreferred(ctx context.Context, names []client.PartitionN
 			return err
 		}
 	}
-	e.progress.tell("note: the first replica may not lead %s; millrace cluster move --leaders tries again and names the reason", client.FormatPartitions(due))
+	e.progress.Tell("note: the first replica may not lead %s; millrace cluster move --leaders tries again and names the reason", client.FormatPartitions(due))
 	return nil
 }
 

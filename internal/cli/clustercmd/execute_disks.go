@@ -110,9 +110,9 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 				switch {
 				case !moving && (!exists || replica.Dir == m.To):
 					if m.From != "" && exists {
-						e.progress.complete(1, m.Size)
+						e.progress.Complete(1, m.Size)
 					} else if m.From != "" {
-						e.progress.drop(1, m.Size)
+						e.progress.Drop(1, m.Size)
 					}
 					continue
 				case future.Dir == m.To:
@@ -138,7 +138,7 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 		if err != nil {
 			return err
 		}
-		e.progress.show(partial)
+		e.progress.Show(partial)
 		if err := retry.Sleep(ctx, pause); err != nil {
 			return err
 		}

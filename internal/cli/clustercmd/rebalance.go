@@ -131,7 +131,8 @@ func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey
 	if err := e.run(ctx, p); err != nil {
 		return err
 	}
-	copied := fmt.Sprintf("copied %s with %s in %s", cli.Counted(e.progress.doneReplicas, "replica"), cli.SizeOf(e.progress.doneBytes), time.Since(begin).Round(100*time.Millisecond))
+	replicas, bytes := e.progress.Done()
+	copied := fmt.Sprintf("copied %s with %s in %s", cli.Counted(replicas, "replica"), cli.SizeOf(bytes), time.Since(begin).Round(100*time.Millisecond))
 	after, uneven, err := awaitLeaders(ctx, cl, p.preferred)
 	if err != nil {
 		return f.conclude(d, client.NoVerdict("the moves have ended, but it is unknown whether the cluster is balanced", client.Gap("the partitions", err)), "")

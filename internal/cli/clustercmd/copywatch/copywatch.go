@@ -1,4 +1,4 @@
-// Package copywatch notices copies of replicas that lack room or stand still.
+// Package copywatch shows the progress of copies, and notices those that lack room or stand still.
 package copywatch
 
 import (

@@ -1,4 +1,4 @@
-package clustercmd
+package copywatch
 
 import (
 	"fmt"
@@ -14,9 +14,9 @@ const (
 	stalledAfter  = time.Minute      // time without progress after which the user gets a note
 )
 
-// progress shows on stderr how much of a plan has been copied: as a bar on a terminal, and as lines
+// Progress shows on stderr how much of a plan has been copied: as a bar on a terminal, and as lines
 // elsewhere.
-type progress struct {
+type Progress struct {
 	replicas, doneReplicas int
 	bytes, doneBytes       int64 // by the sizes at the time of the plan
 	begin, shown           time.Time
@@ -26,29 +26,33 @@ type progress struct {
 	advanced time.Time
 }
 
-func newProgress(p *plan) *progress {
+// NewProgress returns the display for copies of that many replicas and bytes.
+func NewProgress(replicas int, bytes int64) *Progress {
 	now := time.Now()
-	return &progress{replicas: p.Copies, bytes: p.Bytes, begin: now, shown: now, advanced: now}
+	return &Progress{replicas: replicas, bytes: bytes, begin: now, shown: now, advanced: now}
 }
 
-// complete counts replicas whose copy has ended.
-func (p *progress) complete(replicas int, size int64) {
+// Complete counts replicas whose copy has ended.
+func (p *Progress) Complete(replicas int, size int64) {
 	p.doneReplicas, p.doneBytes, p.advanced = p.doneReplicas+replicas, p.doneBytes+int64(replicas)*size, time.Now()
 }
 
-// drop takes the replicas of a deleted partition out of the totals.
-func (p *progress) drop(replicas int, size int64) {
+// Drop takes the replicas of a deleted partition out of the totals.
+func (p *Progress) Drop(replicas int, size int64) {
 	p.replicas, p.bytes = p.replicas-replicas, p.bytes-int64(replicas)*size
 }
 
-// show updates the display. partial has the bytes of the copies that have not ended.
-func (p *progress) show(partial int64) {
+// Done returns the replicas and the bytes of the copies that have ended.
+func (p *Progress) Done() (replicas int, bytes int64) { return p.doneReplicas, p.doneBytes }
+
+// Show updates the display. partial has the bytes of the copies that have not ended.
+func (p *Progress) Show(partial int64) {
 	copied, now := p.doneBytes+partial, time.Now()
 	if copied > p.most {
 		p.most, p.advanced = copied, now
 	} else if now.Sub(p.advanced) > stalledAfter {
 		p.advanced = now
-		p.tell("note: the copies do not catch up; the throttle must be above the rate at which producers write to these partitions")
+		p.Tell("note: the copies do not catch up; the throttle must be above the rate at which producers write to these partitions")
 	}
 	share := float64(p.doneReplicas) / float64(max(p.replicas, 1))
 	if p.bytes > 0 {
@@ -71,13 +75,14 @@ func (p *progress) show(partial int64) {
 	}
 }
 
-// tell prints a line in place of the bar.
-func (p *progress) tell(format string, args ...any) {
-	p.clear()
+// Tell prints a line in place of the bar.
+func (p *Progress) Tell(format string, args ...any) {
+	p.Clear()
 	cli.Tell(format, args...)
 }
 
-func (p *progress) clear() {
+// Clear removes the bar.
+func (p *Progress) Clear() {
 	if p.onScreen {
 		fmt.Fprint(os.Stderr, "\r\x1b[K")
 		p.onScreen = false
