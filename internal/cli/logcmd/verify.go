@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/meta"
 )
 
 type (
@@ -168,6 +169,11 @@ func (d *verifyDocument) addFolders(files vfs.FS, args []string, list []engine.F
 		partitions[list[i].Path] = true
 	}
 	for _, dir := range logDirectories(args) {
+		if path, lost := lostMetadataLog(dir); lost {
+			d.Classes[inspect.MissingSegment]++
+			d.Damages = append(d.Damages, damageRow{File: path, Class: inspect.MissingSegment, From: new(int64),
+				Detail: "the folder of the metadata log is missing, so the node does not start; restore the node, or empty this log directory"})
+		}
 		entries, _ := os.ReadDir(dir) // the search for the partitions has read it
 		for _, e := range entries {
 			if path := filepath.Join(dir, e.Name()); e.IsDir() && !partitions[path] && e.Name() != "lost+found" && !strings.HasSuffix(path, "-delete") {
@@ -177,6 +183,15 @@ func (d *verifyDocument) addFolders(files vfs.FS, args []string, list []engine.F
 		}
 	}
 	return err
+}
+
+// lostMetadataLog reports whether a log directory has the ballot of a voter without its metadata
+// log. The offset checkpoints do not name that log. A running node may not have written it yet.
+func lostMetadataLog(dir string) (path string, lost bool) {
+	path = filepath.Join(dir, meta.MetadataTopic+"-0")
+	_, noBallot := os.Lstat(filepath.Join(dir, "millrace-quorum"))
+	_, noLog := os.Lstat(path)
+	return path, noBallot == nil && os.IsNotExist(noLog) && !vfs.Locked(filepath.Join(dir, ".lock"))
 }
 
 func (d *verifyDocument) add(c *inspect.Checked) {
