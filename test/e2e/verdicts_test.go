@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -389,5 +390,35 @@ func TestVerdictsBesideAFullDisk(t *testing.T) {
 	c.expect(3, "cluster restart-check 1", "only replicas on full disks (orders/0)")
 	if effort.Full() { // the command repeats the election for 5 s
 		c.expect(1, "cluster rebalance --yes", "the first replica does not lead orders/1")
+	}
+}
+
+// The listener accepts connections and never answers, like a frozen machine.
+func TestCommandsPassOverASilentFirstBroker(t *testing.T) {
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	c := newOperated(t, 1, nil)
+	for _, line := range []string{"cluster health", "backup " + t.TempDir()} {
+		mustSay(t, append(strings.Fields(line), "-b", silent.Addr().String()+","+c.at.Clients[0]))
+	}
+}
+
+// The requests of the command go to random brokers, and the controller keeps the node registered.
+func TestHealthNamesAFrozenBroker(t *testing.T) {
+	effort.OnlyFull(t, "each call waits for several time-outs")
+	t.Parallel()
+	c := newOperated(t, 3, nil)
+	c.topic("orders", 3, "1,2,3", 0)
+	c.until(0, "cluster health")
+	if err := c.nodes[2].Cmd.Process.Signal(unix.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	defer c.nodes[2].Kill()
+	for range 3 {
+		c.expect(3, "cluster health --timeout 2s", "1 broker", "(3)")
 	}
 }

@@ -119,7 +119,7 @@ func (f *Flags) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error
 	if err != nil {
 		return nil, cli.NewFailure(cli.ExitUsage, "usage", err.Error(), "use -b HOST:PORT, or -b HOST:PORT,HOST:PORT")
 	}
-	if err := client.Ping(ctx); err != nil {
+	if err := f.ping(ctx, client); err != nil {
 		client.Close()
 		return nil, err
 	}
