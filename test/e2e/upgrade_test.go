@@ -2,7 +2,9 @@ package e2e
 
 import (
 	"crypto/rand"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -95,7 +97,15 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	for _, b := range c.nodes {
 		b.set("leader.imbalance.check.interval.seconds=1")
 	}
+	// The leaders and the coordinators of a share group run different releases.
+	work := func(stage string) {}
+	if release == binary.ThirdRelease {
+		createTopic(t, admin, 6, 3, nil, "jobs")
+		work = func(stage string) { c.ready(admin, "jobs"); c.workOff("jobs", stage) }
+	}
+	work("no node upgraded")
 	restart(0, millrace)
+	work("one node upgraded")
 	// The upgraded node returns from a backup, so it needs the answers of two nodes of the old release.
 	c.nodes[0].stop()
 	backup := copyOfDir(t, c.dirs[0])
@@ -114,6 +124,8 @@ func upgradeNodeByNode(t *testing.T, release string) {
 		return at != stays
 	})
 	c.becomes(admin, "t", "its preferred leaders", func(p kadm.PartitionDetail) bool { return p.Leader == p.Replicas[0] })
+
+	work("two nodes upgraded")
 
 	c.topic(client, "moves", 1)
 	value := make([]byte, 100_000)
@@ -172,6 +184,23 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	}
 	for _, b := range c.nodes {
 		b.stop()
+	}
+}
+
+// workOff writes records to all partitions of a topic. The share group "workers" must get exactly these.
+func (c *three) workOff(topic, stage string) {
+	c.t.Helper()
+	var lines, want []string
+	for key := range 30 {
+		want = append(want, fmt.Sprintf("%s, job %02d\n", stage, key))
+		lines = append(lines, fmt.Sprint(key, ":", want[key]))
+	}
+	if _, said, code := tool(c.t, c.nodes[0].Kafka, strings.Join(lines, ""), "produce", topic, "-K", ":"); code != 0 {
+		c.t.Fatal(said)
+	}
+	out, said, code := tool(c.t, c.nodes[0].Kafka, "", "consume", topic, "-g", "workers", "--protocol", "share", "-e")
+	if got := slices.Sorted(strings.Lines(out)); code != 0 || !slices.Equal(got, want) {
+		c.t.Fatalf("%s: the share group gets %q: %s", stage, got, said)
 	}
 }
 
