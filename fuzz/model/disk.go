@@ -18,29 +18,36 @@ const (
 	someFiles                     // each file, and the names in each folder, remain completely or not at all
 	someSectors
 	mostSectors
+	onlyTable // the marks in the table of logs remain, and no other unsynced data
 	endings
 )
 
+const tableName = "millrace-logs"
+
 // crash returns the disk that the next process finds.
 func crash(disk *vfs.Mem, how ending, r *rand.Rand) (*vfs.Mem, error) {
-	if how != someFiles {
+	if how != someFiles && how != onlyTable {
 		return disk.CrashClone(r, [endings]int{killed: 100, someSectors: 50, mostSectors: 90}[how]), nil
 	}
 	disk = disk.CrashClone(r, 100)
-	err := syncSome(disk, "/", r)
+	keeps := func(string) bool { return r.IntN(2) == 0 }
+	if how == onlyTable {
+		keeps = func(name string) bool { return path.Base(name) == tableName }
+	}
+	err := syncSome(disk, "/", keeps)
 	return disk.CrashClone(r, 0), err
 }
 
-func syncSome(disk *vfs.Mem, folder string, r *rand.Rand) error {
+func syncSome(disk *vfs.Mem, folder string, keeps func(name string) bool) error {
 	entries, err := disk.ReadDir(folder)
-	if err == nil && r.IntN(2) == 0 {
+	if err == nil && keeps(folder) {
 		err = disk.SyncDir(folder)
 	}
 	for i := 0; i < len(entries) && err == nil; i++ {
 		name := path.Join(folder, entries[i].Name())
 		if entries[i].IsDir() {
-			err = syncSome(disk, name, r)
-		} else if r.IntN(2) == 0 {
+			err = syncSome(disk, name, keeps)
+		} else if keeps(name) {
 			var f vfs.File
 			if f, err = disk.OpenFile(name, os.O_RDWR, 0); err == nil {
 				err = f.Sync()
@@ -66,7 +73,8 @@ func (c change) isOfLog() bool { return strings.Count(c.name, "/") == 3 }
 // use the disk.
 type watchedDisk struct {
 	*vfs.Mem
-	changed func(change)
+	changed  func(change)
+	examined func(name string) // reports each call of Stat
 }
 
 func (d watchedDisk) after(err error, c change) error {
@@ -85,6 +93,11 @@ func (d watchedDisk) OpenFile(name string, flag int, perm os.FileMode) (vfs.File
 		d.changed(change{op: "truncate", name: name})
 	}
 	return watchedFile{f, d, flag&vfs.Direct != 0, flag&vfs.Dsync != 0}, nil
+}
+
+func (d watchedDisk) Stat(name string) (os.FileInfo, error) {
+	defer d.examined(name)
+	return d.Mem.Stat(name)
 }
 
 func (d watchedDisk) Remove(name string) error {

@@ -37,8 +37,8 @@ const (
 // A letter selects the operation with that name; see world.do. Any other byte selects one from the
 // list of the target, in which a repeated letter is more frequent.
 const (
-	allOperations        = "aiTUCAgzenjbBlsfrtZDdRcHwxXumMPLNkpqhvoEF"
-	durabilityOperations = "aaaaaaiTAgzznnjjjjjbbBlsfrtZDdRcHwwwxxXummMkkppqhhvoooEF"
+	allOperations        = "aiTUCAgzenjbBlsSfrtZDdRcHwxXumMPLNkpqhvoEF"
+	durabilityOperations = "aaaaaaiTAgzznnjjjjjbbBlsSfrtZDdRcHwwwxxXummMkkppqhhvoooEF"
 	removalOperations    = "aaaaaaaiiTTUCCAAgrrrtdRRRccccccHHHHjwxxumPLLkpqhvoE"
 )
 
@@ -89,4 +89,5 @@ func run(t T, script []byte, operations string, reached map[string]int) {
 	w.plan = plan{}
 	w.fork(killed).startAndCheck()
 	w.fork(nothingUnsynced).startAndCheck()
+	w.fork(onlyTable).startAndCheck()
 }

@@ -41,7 +41,10 @@ func (w *world) do(p *partition, op, argument byte) error {
 		if argument == 40 || argument == 70 {
 			w.addPartitions(int(argument))
 		}
-	case 'j': // bit 0: with the other logs; bit 1: without new marks in the table
+	case 'j': // bit 0: with the other logs; bit 1: without new marks in the table; bit 2: Log.Commit
+		if argument&4 != 0 {
+			return p.flushBy(p.log.Commit)
+		}
 		if argument&1 == 0 {
 			return w.commit([]*partition{p}, argument&2 == 0)
 		}
@@ -55,6 +58,8 @@ func (w *world) do(p *partition, op, argument byte) error {
 		return w.commit(w.partitions, true)
 	case 's', 'f':
 		return w.sync(p, op == 'f')
+	case 'S':
+		return w.flushDuringRoll(p, argument)
 	case 'r':
 		return p.log.Roll()
 	case 'H':
@@ -76,7 +81,7 @@ func (w *world) do(p *partition, op, argument byte) error {
 		return w.move(p, argument)
 	case 'u':
 		p.forgotten = math.MaxInt64 // appends may overlap
-		p.log.Idle(w.now, 0)
+		p.log.Idle(w.uptime(), 0)
 		p.forgotten = p.end
 	case 'w': // 0: all jobs; otherwise a few of high priority, or with bit 0 of low priority
 		if argument == 0 {
@@ -207,10 +212,10 @@ func (w *world) tryAppend(p *partition, b record.Batch, gap int64, awaitsFlush b
 	w.must(err)
 	p.batches, p.end = append(p.batches, appended), b.NextOffset()
 	if gap > 0 {
-		err = p.log.AppendFollower(b, w.now)
+		err = p.log.AppendFollower(b, w.uptime())
 	} else {
 		var a engine.Appended
-		a, err = p.log.AppendChecked(b, p.leaderEpoch, w.now, engine.Checks{AwaitsFlush: awaitsFlush})
+		a, err = p.log.AppendChecked(b, p.leaderEpoch, w.uptime(), engine.Checks{AwaitsFlush: awaitsFlush})
 		if err == nil && (a.Duplicate || a.BaseOffset != before || a.LastOffset != p.end-1) {
 			w.failf("the append at offset %d of %v returns %+v", before, p, a)
 		}
@@ -262,7 +267,7 @@ func (w *world) commit(list []*partition, notesMarks bool) error {
 			}
 		}
 		if len(logs) > 0 && d.JournalStats().Groups == 0 { // a tick creates the first file
-			if err := d.Tick(w.now); err != nil {
+			if err := d.Tick(w.uptime()); err != nil {
 				return err
 			}
 			w.runUrgentJobs()
@@ -279,15 +284,20 @@ func (w *world) commit(list []*partition, notesMarks bool) error {
 }
 
 func (w *world) sync(p *partition, notesMarks bool) error {
-	end := p.end
-	to, err := p.log.Sync()
-	if err != nil {
+	if err := p.flushBy(p.log.Sync); err != nil || !notesMarks {
 		return err
 	}
-	if p.promise(max(end, to)); notesMarks {
-		return p.log.NoteSync()
+	return p.log.NoteSync()
+}
+
+// flushBy calls a func that makes all earlier records durable.
+func (p *partition) flushBy(flush func() (flushedTo int64, err error)) error {
+	end := p.end
+	to, err := flush()
+	if err == nil {
+		p.promise(max(end, to))
 	}
-	return nil
+	return err
 }
 
 // burst appends and commits up to 32 times. With bit 5 of the argument the partitions take turns.
@@ -317,7 +327,7 @@ func (w *world) burst(p *partition, argument byte) error {
 func (w *world) tick(ms int64) error {
 	w.now += ms
 	for _, d := range w.dirs {
-		if err := d.Tick(w.now); err != nil {
+		if err := d.Tick(w.uptime()); err != nil {
 			return err
 		}
 	}

@@ -29,6 +29,7 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			an append during a direct write
 			an append during the sync of a segment
 			a journal write during the file work of a log
+			a roll during a flush
 			a failed write
 			a failed sync of the journal
 			a failed sync
@@ -63,6 +64,7 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			retention stops at the last byte of retention.bytes
 			retention stops at the high watermark
 			retention stops at cleanup.policy
+			an append while retention examines the active segment
 			retention deletes the active segment`},
 	} {
 		reached := map[string]int{}

@@ -268,7 +268,7 @@ func (w *world) compact(p *partition, argument byte) error {
 	w.noteProtected(p)
 	before := p.cleanedTo
 	p.cleanedTo = max(before, slices.MinFunc(c.limits, func(a, b limit) int { return cmp.Compare(a.offset, b.offset) }).offset)
-	done, err := engine.NewCleaner(o).CleanKeeping(p.log, w.now, p.highWatermark, keepFrom)
+	done, err := engine.NewCleaner(o).CleanKeeping(p.log, w.uptime(), p.highWatermark, keepFrom)
 	if err != nil {
 		return err
 	}
@@ -364,7 +364,9 @@ func (w *world) retain(p *partition, argument byte) error {
 	}
 	p.start = allowed
 	p.revision++
-	if _, err := p.log.Retain(w.now, p.highWatermark); err != nil {
+	w.plan.isRetaining = true
+	_, err := p.log.Retain(w.uptime(), p.highWatermark)
+	if w.plan.isRetaining = false; err != nil {
 		return err
 	}
 	if p.start = max(before, min(allowed, p.log.LogStart())); p.start > before && p.start == p.end {

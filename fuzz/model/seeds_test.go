@@ -53,6 +53,11 @@ func durabilitySeeds() (s seeds) {
 	// A segment grows in steps, and small syncs make it write zeros ahead.
 	s.add(fsync|largeSegments, "z255 "+strings.Repeat("a s * ", 14), "w|a w")
 
+	// Small commits follow one that is too large for the journal.
+	s.add(fsync|probesAlways, journaled+"z255 a a j z0 * b7", "|n1 B")
+	// The journal begins behind records that an earlier mode or process has left unsynced.
+	s.add(probesAlways, "a f a * n1 M0 "+journaled+"n0 M0 a j a j", "|k|x10 k|r a k|u a")
+
 	// The journal fills and reuses its files, while another log has its last record in the oldest
 	// one.
 	for _, options := range []byte{fsync, fsync | largeJournalFiles | tinySegments} {
@@ -65,6 +70,12 @@ func durabilitySeeds() (s seeds) {
 		s.add(options|probesAlways, "B n0 b* n1 a j w n2 a j a j", numbers(129, 132, 1))
 		s.add(options, "B n2 b159 w n0 a j x110 n1 o* w n2 a j p a j b7", "16|48|112|176")
 	}
+	// A log has records in two files, and gets more after the sync that frees the first.
+	s.add(fsync|largeJournalFiles|probesAlways, "B b143 x110 w n1 a j x110 a j * x110 w n2 a j a j", "w a j|w3 a j w|w a j r a j|w u a j a j")
+	// The sync of one log finds no space, so the journal file must stay for all of its logs.
+	s.add(fsync|probesAlways, "B B n1 a j n0 a j x110 T A * w n2 a j a j a j x110 w b3", "F0|F64|F192")
+	s.add(fsync|probesAlways|largeJournalFiles, "B B a j n1 a j x110 n0 T A * w n2 a j a j a j x110 w b3", "F0|F64|F192")
+	s.add(fsync|probesAlways|directWrites, "B B a j n1 a j x110 n0 z40 l6 * w n2 a j a j a j", "F64|F192")
 	// A void entry cancels the entries in its own file and in older ones.
 	for _, options := range []byte{fsync, fsync | largeJournalFiles} {
 		s.add(options|probesAlways, journaled+"a j * n1 b1 x110 w v b5 x110 w b7 n0 a j", "t100|D|Z0|b3 t40|x110 w t100")
@@ -86,6 +97,8 @@ func durabilitySeeds() (s seeds) {
 	// Direct writes: the buffers wrap, fill and are shared, and the path ends in each possible way.
 	s.add(fsync|directWrites|probesAlways, stream+"* k a j", "|a192|r|r a|u|x10|T A x10|M1 a|z0 l20|t200|t200 l4 j|x255 w x255 w x255 w|q|l30|l30 j|v j|v r|H255 x60 R")
 	s.add(fsync|directWrites|probesAlways, "z* l3 j n1 l3 j B l3 n0 l3 B l20 j1 H255 d3 l9 j l9 k", "1|40|100|127|200")
+	// Batches below the size that starts the direct writes follow a stream.
+	s.add(fsync|directWrites, stream+"z0 * k", "a209|a17 a209|a17 a17 j p|a17 a17 l2 j p")
 	s.add(fsync|directWrites, stream+"M1 * k", "x10|T A x10 x10")
 	s.add(fsync|directWrites|largeSegments, "z1 l9 j l159 j p", "")
 
@@ -98,15 +111,29 @@ func durabilitySeeds() (s seeds) {
 	s.add(fsync|directWrites|probesAlways, stream+"o* r", numbers(32, 44, 2))
 	s.add(fsync|largeJournalFiles, journaled+"a o* v r", "16|54")
 
+	// A sync ends in the middle of a journal entry, and the table learns of it.
+	s.add(fsync|largeJournalFiles, journaled+"a o* f", "16|48")
+	// The log rolls during a flush. After a kill that flush has sealed segments, too.
+	for _, options := range []byte{0, fsync, fsync | directWrites} {
+		s.add(options|probesAlways, stream+"S* a j a v S* a j", "0|1")
+	}
+	s.add(probesAlways, "a f a a h* r a S3 a f", numbers(0, 48, 4))
+
 	// A file operation fails once. No flush may succeed without the records.
 	for _, options := range []byte{fsync, fsync | directWrites} {
 		s.add(options, stream+"E* j a j a E* s1 a j a E* f T A E* f1 a E* r a E* u", numbers(0, 4, 1))
 		s.add(options, stream+"F* j a j T A F* f a F* r a F* a", numbers(0, 2, 1))
 	}
-	s.add(fsync|directWrites, stream+"* j", "F64|F128|F192|F64 r|F192 r|F192 a192|F192 u|F192 q|F192 t200")
+	s.add(fsync|directWrites, stream+"* j", "F64|F128|F192|F64 a192 k|F128 a192 k|F64 r|F192 r|F192 a192|F192 u|F192 q|F192 t200")
 	s.add(fsync, journaled+"a j x110 E* w n1 b7 n0 a j E* t100 a j a j E* q", numbers(0, 7, 1))
 	s.add(fsync, journaled+"a E* j a j a E* j1", "0|1")
 	s.add(fsync|probesAlways, journaled+"a F* j a j t200 a j", "0|64|192")
+	s.add(fsync, journaled+"a * j4 a j4 p", "|l30|r|F0|E0|M1|z255 a a")
+	// The recovery of a log fails while only the journal has its records. A stop follows.
+	for _, failure := range []string{"E", "F"} {
+		s.add(fsync, "B B B p1 "+failure+"* q4", numbers(0, 12, 2))
+	}
+	s.add(fsync, "B B B p1 F* q4", numbers(192, 198, 2))
 	s.add(0, "a f T A E* r", numbers(0, 22, 1))
 	s.add(0, "a E* f1 a E* f a r a E* s", numbers(0, 4, 1))
 
@@ -153,7 +180,10 @@ func removalSeeds() (s seeds) {
 		s.add(options, dirty+"c a3 r H255 c x100 a3 r H255 v* c", "0|1")
 		s.add(options, dirty+"h* c a1 r H255 x100 c x100 a1 r H255 c", numbers(0, 250, 29))
 		s.add(options, dirty+"E* c H255 c", numbers(1, 40, 5))
+		s.add(options, dirty+"F* c H255 c", numbers(0, 20, 2))
 	}
+	// A write fails while the cleaner copies more than its buffer holds.
+	s.add(compacted, "z9 a0 a1 a2 a3 a0 r H255 * c", "F4|F5|F6|F7|F8|F9|E8|E10|E12")
 	// The record or the batch that makes an older one obsolete is not durable yet.
 	s.add(compacted|probesAlways, "i0 a0 a1 r i1 H255 *", "c|o96 c")
 	s.add(compacted|tinySegments|probesAlways, "a0 a1 f l6 H255 c", "")
@@ -172,7 +202,16 @@ func removalSeeds() (s seeds) {
 	s.add(tinySegments, "T l6 H255 x100 a v* R A j", "0|1")
 	s.add(tinySegments, "l6 H255 x100 v* R a v j", "0|1")
 	s.add(0, "* r a H255 R1 R1 R1 R1", "a x5 a|a64 a a64|a a224 a")
-	s.add(0, "a160 r a160 r a H255 * x100 R", "R|x20 R")
+	// Records without timestamps are as old as their file, also after a compaction or a restart.
+	s.add(0, "a160 r x30 a160 x10 a160 r x10 a H255 * R1 R1 R1 R1", "|u|q|k|P2 c|P2 c q|P2 c p")
+	s.add(0, "P2 a160 a160 r x30 a161 r x30 a162 r H255 c R x10 R1 R1", "")
+	// Timestamps lie further in the future than the limits reach.
+	s.add(0, "L32 * r a H255 R x5 R x5 R", "a224|a a224|a224 r a64")
+	// Appends overlap the deletion of all segments, from the moment at which retention decides.
+	for _, options := range []byte{probesAlways, probesAlways | fsync} {
+		s.add(options, "* H255 x100 o0 R j", "a160|a r a160|a160 j r a160 j")
+		s.add(options, "a r a H255 x100 o* R j", "0|2|4|102")
+	}
 
 	for number := range uint64(12) {
 		random := randomScript(number, removalOperations, 50)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/vfs"
@@ -18,6 +19,9 @@ import (
 
 // mostProbes limits the probes of a script. A probe of many partitions counts several times.
 const mostProbes = 200
+
+// firstStart is the time at which each script begins, in ms since 1970.
+const firstStart = 1_700_000_000_000
 
 // history is the state that the forks of a world share.
 type history struct {
@@ -38,7 +42,7 @@ type world struct {
 	partitions []*partition
 	current    int // index of the partition that operations apply to
 	valueSize  int
-	now        int64
+	now        int64 // ms since 1970
 	boot       int
 	past       string // how the previous processes have ended, for messages
 	// lossIsUnreported means that a power cut may have lost records, and that no start has told so.
@@ -55,7 +59,8 @@ type world struct {
 
 // plan tells what happens in the middle of the next operation.
 type plan struct {
-	probes bool // after each change of the disk
+	probes bool         // after each change of the disk
+	watch  func(change) // the operation itself reacts to each change
 
 	crashAt int // number of the change after which the process ends; 0: none
 	crashBy ending
@@ -65,6 +70,7 @@ type plan struct {
 	overlaps    int  // how many of these appends are left
 	commits     bool // they come at once, and the journal takes each
 	mayAppend   bool // the engine allows appends during the operation
+	isRetaining bool // Log.Retain runs
 
 	failAt    int // number of the file operation that fails; 0: none
 	failures  int // how many in a row fail
@@ -77,7 +83,7 @@ type plan struct {
 
 func newWorld(t T, options byte, reached map[string]int) *world {
 	h := &history{t: t, options: options, operation: "the first start", random: rand.New(rand.NewPCG(1, 1)), reached: reached}
-	w := &world{history: h, disk: vfs.NewMem(), now: 1_700_000_000_000}
+	w := &world{history: h, disk: vfs.NewMem(), now: firstStart}
 	w.addPartitions(3)
 	w.must(w.start(false))
 	return w
@@ -98,6 +104,10 @@ func (w *world) addPartitions(count int) {
 		w.partitions = append(w.partitions, &partition{topic: fmt.Sprint("t", n/2), number: int32(n % 2), id: wire.UUID{1, byte(n / 2)}, config: c})
 	}
 }
+
+// uptime is the monotonic clock. It differs from the wall clock as in a broker, so that a mix-up of
+// the two shows.
+func (w *world) uptime() int64 { return w.now - firstStart + 1_000_000 }
 
 func (h *history) has(option byte) bool { return h.options&option != 0 }
 
@@ -262,7 +272,13 @@ func (w *world) afterFailure(argument byte) *world {
 // changed runs the plan after a change of the disk.
 func (w *world) changed(c change) {
 	w.noteChange(c)
+	if c.op == "write" && path.Ext(c.name) == ".log" {
+		_ = w.disk.SetModTime(c.name, time.UnixMilli(w.now)) // the file may have another name by now
+	}
 	pl := &w.plan
+	if pl.watch != nil {
+		pl.watch(c)
+	}
 	if pl.isBusy || !pl.probes && pl.crashAt == 0 && pl.overlapFrom == 0 {
 		return
 	}
@@ -272,6 +288,9 @@ func (w *world) changed(c change) {
 	if pl.probes {
 		if strings.HasPrefix(c.op, "sync") {
 			w.probe(nothingUnsynced)
+		}
+		if c.op == "write" && path.Base(c.name) == tableName {
+			w.probe(onlyTable)
 		}
 		for i := 0; i < 4 && c.isDirect; i++ { // such a write replaces bytes that may still count
 			w.probe(someSectors)
@@ -293,6 +312,23 @@ func (w *world) changed(c change) {
 				p.promise(p.end)
 			}
 		}
+	}
+	pl.isBusy = false
+}
+
+// examined appends after retention has read the age of the active segment from its file. That is
+// the last file operation before retention decides to roll and delete the segment.
+func (w *world) examined(name string) {
+	pl, p := &w.plan, w.partitions[w.current]
+	if !pl.isRetaining || pl.isBusy || pl.overlapFrom != 1 || pl.overlaps == 0 {
+		return
+	}
+	if bases := w.segmentBases(p); len(bases) == 0 || path.Base(name) != fmt.Sprintf("%020d.log", bases[len(bases)-1]) {
+		return
+	}
+	pl.isBusy = true
+	if w.overlap(p, change{}) {
+		w.reach("an append while retention examines the active segment")
 	}
 	pl.isBusy = false
 }
@@ -350,7 +386,7 @@ func (w *world) fork(how ending) *world {
 	disk, err := crash(w.disk, how, w.random)
 	w.must(err)
 	next := &world{history: w.history, disk: disk, current: w.current, valueSize: w.valueSize, now: w.now, boot: w.boot, lossIsUnreported: w.lossIsUnreported}
-	next.past = ", after " + [endings]string{"a kill", "a power cut", "a power cut that keeps some files", "a power cut that keeps some sectors", "a power cut that keeps most sectors"}[how]
+	next.past = ", after " + [endings]string{"a kill", "a power cut", "a power cut that keeps some files", "a power cut that keeps some sectors", "a power cut that keeps most sectors", "a power cut that keeps the table"}[how]
 	if w.plan.changes > 0 {
 		next.past += fmt.Sprint(" at change ", w.plan.changes, " of an operation")
 	}
@@ -420,8 +456,9 @@ func (w *world) restart(argument byte) error {
 // start opens the directories. All sizes are tiny, so that a short script fills journal files and
 // buffers. A small journal file takes two writes.
 func (w *world) start(syncsTail bool) error {
-	o := engine.DirOptions{FS: watchedDisk{w.disk, w.changed}, BootID: fmt.Sprint("boot ", w.boot), ClusterID: "model", JournalBytes: 24 << 10,
+	o := engine.DirOptions{FS: watchedDisk{w.disk, w.changed, w.examined}, BootID: fmt.Sprint("boot ", w.boot), ClusterID: "model", JournalBytes: 24 << 10,
 		Rand: rand.New(rand.NewPCG(w.random.Uint64(), 1)).Uint64,
+		Wall: func() int64 { return w.now },
 		Go:   func(job func()) { w.jobs = append(w.jobs, job) },
 		Rest: func(job func()) { w.rest = append(w.rest, job) }}
 	if w.has(largeJournalFiles) {
