@@ -69,7 +69,6 @@ func TestSeedsReachEachPromise(t *testing.T) {
 	} {
 		reached := map[string]int{}
 		for _, script := range target.seeds {
-			script[0] &^= probesAlways // probes take most of the time, and the fuzz tests run them
 			run(t, withoutProbes(script), target.operations, reached)
 		}
 		for line := range strings.Lines(strings.TrimSpace(target.situations)) {
@@ -80,8 +79,9 @@ func TestSeedsReachEachPromise(t *testing.T) {
 	}
 }
 
+// withoutProbes returns a copy of a script without its probes, which take most of the time.
 func withoutProbes(script []byte) []byte {
-	out := []byte{script[0]}
+	out := []byte{script[0] &^ probesAlways}
 	for at := 1; at+1 < len(script); at += 2 {
 		if script[at] != 'v' {
 			out = append(out, script[at], script[at+1])

@@ -268,7 +268,13 @@ func (w *world) compact(p *partition, argument byte) error {
 	w.noteProtected(p)
 	before := p.cleanedTo
 	p.cleanedTo = max(before, slices.MinFunc(c.limits, func(a, b limit) int { return cmp.Compare(a.offset, b.offset) }).offset)
-	done, err := engine.NewCleaner(o).CleanKeeping(p.log, w.uptime(), p.highWatermark, keepFrom)
+	var done engine.Cleaned
+	var err error
+	if cleaner := engine.NewCleaner(o); argument&8 == 0 {
+		done, err = cleaner.Clean(p.log, w.uptime(), p.highWatermark)
+	} else {
+		done, err = cleaner.CleanKeeping(p.log, w.uptime(), p.highWatermark, keepFrom)
+	}
 	if err != nil {
 		return err
 	}

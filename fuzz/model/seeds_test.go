@@ -24,6 +24,16 @@ func numbers(first, last, step int) string {
 	return strings.Join(list, "|")
 }
 
+// withRecords sets the bits for the number of records in each append of a script.
+func withRecords(script []byte, bits byte) []byte {
+	for at := 1; at+1 < len(script); at += 2 {
+		if strings.IndexByte("aiTU", script[at]) >= 0 {
+			script[at+1] |= bits
+		}
+	}
+	return script
+}
+
 // The first flush of a log syncs its files and creates a journal file. Later ones use the journal.
 const journaled = "a j a j "
 
@@ -58,6 +68,12 @@ func durabilitySeeds() (s seeds) {
 	// The journal begins behind records that an earlier mode or process has left unsynced.
 	s.add(probesAlways, "a f a * n1 M0 "+journaled+"n0 M0 a j a j", "|k|x10 k|r a k|u a")
 
+	// The mode changes while only the journal has the last records of a log.
+	for _, mode := range []string{"M1 ", "M2 "} {
+		s.add(fsync|probesAlways, "B B a j "+mode+"* n1 b3 x110 w b3", "|t200 a f|Z0|D|p|k|p1|r|u|a x110 w")
+	}
+	// The journal takes records of a new segment before the roll has synced either segment.
+	s.add(fsync|largeJournalFiles|probesAlways, "B B * r", "i j o16|i j i o48|a j o16")
 	// The journal fills and reuses its files, while another log has its last record in the oldest
 	// one.
 	for _, options := range []byte{fsync, fsync | largeJournalFiles | tinySegments} {
@@ -173,6 +189,7 @@ func removalSeeds() (s seeds) {
 	s.add(compacted|tinySegments|probesAlways, "i0 i1 T2 * a0 a1 a2 a3 r H255 c a3 r H255 c x100 a3 r H255 c x100 a3 r H255 c p i0 T0", "C|A|C2|A2|C C1|A T2 C")
 	// Transactions of two producers overlap across segments.
 	s.add(compacted|tinySegments|probesAlways, "a0 a1 a2 T0 U1 T2 r * T1 U0 r C1 a3 A r H255 c k x100 a3 r H255 c x100 a3 r H255 c", "A|C|A1|A A1|A r T0 C")
+	s.add(compacted, "a0 a1 T0 U1 * a3 r H255 c x100 a3 r H255 c x100 a3 r H255 c", "C C1|C1 C|A C1|C A1|A A1|C T2 C1 A")
 	// A crash after each change of the disk.
 	for _, options := range []byte{compacted | tinySegments, compacted | tinySegments | fsync} {
 		const dirty = "i0 j a1 j T2 j A j a16 j a1 j a3 j r H255 "
@@ -211,6 +228,11 @@ func removalSeeds() (s seeds) {
 	for _, options := range []byte{probesAlways, probesAlways | fsync} {
 		s.add(options, "* H255 x100 o0 R j", "a160|a r a160|a160 j r a160 j")
 		s.add(options, "a r a H255 x100 o* R j", "0|2|4|102")
+	}
+
+	// Each script runs again with several records in each batch, in turn plain and compressed.
+	for i, single := range s {
+		s = append(s, withRecords(withoutProbes(single), [2]byte{4, 12}[i%2]))
 	}
 
 	for number := range uint64(12) {

@@ -309,7 +309,9 @@ func (w *world) changed(c change) {
 			var committed [1]bool
 			if p.log.Dir().Commit([]*engine.Log{p.log}, committed[:]) == nil && committed[0] {
 				w.reach("a journal write during the file work of a log")
-				p.promise(p.end)
+				if p.promise(p.end); w.has(probesAlways) && !pl.hasFailed {
+					w.probe(nothingUnsynced)
+				}
 			}
 		}
 	}
