@@ -160,7 +160,7 @@ compat: build ## third-party clients and tools against the real binary, compared
 
 console: build ## the share of compat that tests the web console in Chromium; GIB=10: also measure a producer beside a search through so much
 	@test/compat/setup.sh browser
-	$(COMPAT) -run '^TestConsole' $(if $(GIB),-console.gib $(GIB)) $(COMPATFLAGS)
+	$(COMPAT) -run '^TestConsole' -only none $(if $(GIB),-console.gib $(GIB)) $(COMPATFLAGS)
 
 QUICK_TESTS := TestJava(Producer|Consumer|Admin)|TestKafkaTools|TestSecured(Tools|Programs)|TestPrograms(MoveEveryRecord|SharePartitions|Commit|Transact)
 QUICK_TESTS := $(QUICK_TESTS)|TestDifferen.*|TestStoredAnswers|TestTheLedgerSeesWhatIsWrong
