@@ -90,8 +90,8 @@ var observedElsewhere = map[string]string{
 	"millrace.admin.listener":                                     "internal/config/TestAdminListener",
 	"millrace.admin.pprof":                                        "internal/config/TestAdminListener",
 	"millrace.allow.insecure":                                     "internal/config/TestListeners",
-	"millrace.console":                                            "internal/cli/console/TestConsoleIsOffBeyondLoopback",
-	"millrace.console.hosts":                                      "internal/cli/console/TestOtherSitesReadAndChangeNothing",
+	"millrace.console":                                            "internal/web/console/TestConsoleIsOffBeyondLoopback",
+	"millrace.console.hosts":                                      "internal/web/console/TestOtherSitesReadAndChangeNothing",
 	"millrace.unknown.config":                                     "internal/config/TestUnknownSettingsCanBeWarnedOf",
 	"num.partitions":                                              "broker/TestAutoCreate",
 	"offset.metadata.max.bytes":                                   "broker/TestGroupSettings",
@@ -234,7 +234,7 @@ func TestSettingsThatAreShownAreInForce(t *testing.T) {
 func allTests(t *testing.T) map[string][]byte {
 	all := map[string][]byte{}
 	for _, dir := range []string{"broker", "internal/config", "internal/security/certs", "internal/cluster/member", "internal/node/login", "internal/node/upkeep",
-		"internal/cli/console", "test/e2e", "test/compat"} {
+		"internal/web/console", "test/e2e", "test/compat"} {
 		files, err := filepath.Glob(filepath.Join("..", dir, "*_test.go"))
 		if err != nil {
 			t.Fatal(err)

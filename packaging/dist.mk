@@ -45,7 +45,7 @@ packages-%: binary-linux-% share licenses
 
 # The licences of all modules in the binary, which must go along with it
 licenses:
-	@mkdir -p $(OUT); { cat LICENSE; printf '\n\n=== Go ===\n'; cat "$$($(GO) env GOROOT)/LICENSE" internal/cli/console/web/lib/LICENSES.txt; \
+	@mkdir -p $(OUT); { cat LICENSE; printf '\n\n=== Go ===\n'; cat "$$($(GO) env GOROOT)/LICENSE" internal/web/console/page/lib/LICENSES.txt; \
 	  $(GO) list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Dir}}{{end}}{{end}}' ./cmd/millrace | sort -u | \
 	  while read -r module dir; do printf '\n\n=== %s ===\n' "$$module"; find "$$dir" -maxdepth 1 \( -name 'LICEN[SC]E*' -o -name 'NOTICE*' \) -exec cat {} +; done; } > $(OUT)/licenses.txt
 

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/meta"
 )
 

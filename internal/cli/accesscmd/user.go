@@ -17,7 +17,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/tools/backup"
 	"github.com/millrace/millrace/internal/tools/migrate"
 	"github.com/millrace/millrace/internal/vfs"

@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/cli/launch"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // namedTargets are running brokers to compare, each given as NAME=HOST:PORT.

@@ -17,8 +17,8 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
-	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/cli/launch"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // targetFlags are the flags for the broker to measure: a running one or a temporary one.

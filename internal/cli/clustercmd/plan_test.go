@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // surveyOf returns a cluster with the nodes 1 to count, of which some are down.

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
-	"github.com/millrace/millrace/internal/cli/client/throttle"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/throttle"
 )
 
 // throttleFlag is the value of --throttle.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/millrace/millrace/internal/cli/client"
-	"github.com/millrace/millrace/internal/cli/client/groupinfo"
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/groupinfo"
 )
 
 // resourceThenSettings completes a resource, and then the settings of that resource with a suffix.

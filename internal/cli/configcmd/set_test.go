@@ -3,7 +3,7 @@ package configcmd
 import (
 	"testing"
 
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 )
 
 func TestAlterationsAreForeseen(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/cli/launch"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // demoPatience is the longest wait for any step of the demo.

@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/console"
+	"github.com/millrace/millrace/internal/web/console"
 )
 
 // visitorPause is the time for which the button Pause stops a broker.

@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
-	"github.com/millrace/millrace/internal/cli/client/clusterinfo"
-	"github.com/millrace/millrace/internal/cli/client/groupinfo"
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/clusterinfo"
+	"github.com/millrace/millrace/internal/client/groupinfo"
 )
 
 // examineCluster checks the cluster.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/millrace/millrace/bench/host"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // check is the result of one check.

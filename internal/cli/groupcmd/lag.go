@@ -17,8 +17,8 @@ import (
 	"github.com/millrace/millrace/internal/base/csvtext"
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
-	"github.com/millrace/millrace/internal/cli/client/groupinfo"
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/groupinfo"
 )
 
 // lagHelp describes the column LAG.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/meta"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/csvtext"
 	"github.com/millrace/millrace/internal/base/textfile"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // readOffsets reads the offsets of a group from a CSV or JSON file. JSON begins with a brace.

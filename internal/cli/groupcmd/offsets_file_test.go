@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/csvtext"
 	"github.com/millrace/millrace/internal/base/textfile/textfiletest"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 )
 
 func TestOffsetsInAllForms(t *testing.T) {

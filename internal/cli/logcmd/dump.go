@@ -23,7 +23,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	coordinator "github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/storage/fields"
 	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"

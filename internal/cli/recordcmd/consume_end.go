@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // skipEmptyEnds stops waiting for partitions without further records before their end. Compaction

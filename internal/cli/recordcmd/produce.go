@@ -22,7 +22,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/meta"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/admin"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/console"
 	"github.com/millrace/millrace/internal/cli/launch"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/web/console"
 )
 
 // adminListener is the admin listener of the server, which may be off.

@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/config"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
-	"github.com/millrace/millrace/internal/cli/client/txninfo"
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/txninfo"
 )
 
 type txnAborts struct {

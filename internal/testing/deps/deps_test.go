@@ -22,7 +22,7 @@ type rule struct {
 }
 
 // commandImports is the rule of a family of commands. It names no other family.
-const commandImports = "* bench internal/cli internal/cli/client internal/cli/client/groupinfo internal/cli/client/txninfo internal/cli/launch internal/cli/benchrun"
+const commandImports = "* bench internal/cli internal/client internal/cli/launch internal/cli/benchrun"
 
 var packages = []rule{
 	{9, "test/e2e", ""},                 // tests of the real binary over TCP
@@ -39,22 +39,20 @@ var packages = []rule{
 	{8, "internal/cli/benchcmd", commandImports},
 	{8, "internal/cli/clustercmd", commandImports},
 	{8, "internal/cli/configcmd", commandImports},
-	{8, "internal/cli/democmd", commandImports + " internal/cli/console"},
+	{8, "internal/cli/democmd", commandImports + " internal/web/console"},
 	{8, "internal/cli/devcmd", commandImports},
 	{8, "internal/cli/doctorcmd", commandImports},
 	{8, "internal/cli/groupcmd", commandImports},
 	{8, "internal/cli/logcmd", commandImports},
 	{8, "internal/cli/recordcmd", commandImports},
-	{8, "internal/cli/servercmd", commandImports + " internal/cli/console"},
+	{8, "internal/cli/servercmd", commandImports + " internal/web/console"},
 	{8, "internal/cli/topcmd", commandImports},
 	{8, "internal/cli/topiccmd", commandImports},
 	{8, "internal/cli/txncmd", commandImports},
-	{8, "internal/cli/console", "broker internal/node/observe internal/cli internal/cli/client internal/cli/client/groupinfo internal/cli/client/txninfo"},
-	{8, "internal/cli/benchrun", "bench internal/cli internal/cli/client"},
+	{8, "internal/web/console", "broker internal/node/observe internal/cli internal/client"},
+	{8, "internal/cli/benchrun", "bench internal/cli internal/client"},
 	{8, "internal/cli/launch", "bench internal/cli"},
-	{8, "internal/cli/client/groupinfo", "internal/cli internal/cli/client internal/node/observe"},
-	{8, "internal/cli/client/txninfo", "internal/cli internal/cli/client"},
-	{8, "internal/cli/client", "internal/cli internal/node/observe meta internal/security/acl"},
+	{8, "internal/client", "internal/cli internal/node/observe meta internal/security/acl"},
 	{8, "internal/cli", ""},
 	{7, "internal/admin", "broker internal/node/observe"},
 	{7, "internal/tools/backup", "internal/tools/migrate internal/node/export quorum engine share txn meta"},

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // Groups of flags in the help of commands that run a workload.

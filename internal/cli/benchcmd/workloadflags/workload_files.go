@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // readFiles sets the flags that the command line has not set. In ascending order of precedence the

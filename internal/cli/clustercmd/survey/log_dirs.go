@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/diskspace"
-	"github.com/millrace/millrace/internal/cli/client"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // LogDirs describes the log directories of a broker.

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/client"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // Cluster is the state of a cluster from which a plan is made.

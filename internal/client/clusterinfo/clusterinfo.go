@@ -1,0 +1,150 @@
+// Package clusterinfo reads the state of a whole cluster, and lists its problems.
+package clusterinfo
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/client"
+)
+
+// State is the state of a cluster, for the commands that show or check a whole cluster.
+type State struct {
+	ID        string
+	Quorum    *client.QuorumState // nil if the brokers do not have this API
+	QuorumErr error
+	// Hidden: the quorum exists, but this client may not ask it, or not through that broker
+	Hidden        bool
+	Brokers       []client.BrokerState
+	VoterProblems []VoterProblem
+	Cordoned      []int32 // brokers that get no new replicas
+	Unreachable   []int32
+	Partitions    []client.PartitionState
+	MinISR        map[string]int // min.insync.replicas of the topics
+	Disks         []DiskTrouble
+	DiskMoves     []DiskMove
+	Features      map[string]int16 // finalized features with their levels
+	Gaps          StateGaps
+}
+
+// StateGaps has the reason for each part of a State that is incomplete, or nil.
+type StateGaps struct {
+	Quorum, Topics, MinISR, Disks error
+	Voters                        error // controller.quorum.voters of the brokers
+}
+
+// Read requests the whole state.
+func Read(ctx context.Context, cl *client.Cluster) (*State, error) {
+	s := &State{Features: map[string]int16{}}
+	var err error
+	if s.ID, s.Brokers, err = cl.AllBrokers(ctx); err != nil {
+		return nil, err
+	}
+	if s.Quorum, s.QuorumErr = cl.Quorum(ctx); s.QuorumErr != nil {
+		if f := cli.Explain(s.QuorumErr); f.Exit == cli.ExitDenied || f.Code == "unreachable" {
+			// Other clients may see it, or queryVersions reports the problem of that broker.
+			if s.Gaps.Quorum = client.Gap("the metadata quorum", s.QuorumErr); f.Exit == cli.ExitDenied {
+				s.Gaps.Quorum = client.ErrClusterHidden
+			}
+			s.QuorumErr, s.Hidden = nil, true
+		}
+	}
+	// A request may go to a silent broker. queryVersions then names that broker.
+	if s.Partitions, err = cl.PartitionsWithMoves(ctx); isSilence(err) {
+		s.Gaps.Topics = client.Gap("the partitions", err)
+	} else if err != nil {
+		return nil, err
+	} else {
+		s.Gaps.Topics = cl.HiddenTopics(ctx)
+	}
+	if s.MinISR, s.Gaps.MinISR, err = cl.MinISR(ctx, s.Partitions); isSilence(err) {
+		s.Gaps.MinISR = client.Gap("min.insync.replicas", err)
+	} else if err != nil {
+		return nil, err
+	}
+	if err := queryVersions(ctx, cl, s); err != nil {
+		return nil, err
+	}
+	if len(s.Unreachable)+len(s.fenced()) == len(s.Brokers) {
+		s.QuorumErr = nil // no broker could be asked, which is reported already
+	}
+	var all []int32
+	for _, b := range s.Brokers {
+		all = append(all, b.ID)
+	}
+	if s.Quorum != nil {
+		var configured map[int32][]int32
+		configured, s.Gaps.Voters = ConfiguredVoters(ctx, cl, s.Serving())
+		s.VoterProblems = voterProblems(s.Quorum, all, configured)
+	}
+	for _, answer := range cl.AskForLogDirs(ctx, s.Serving()) {
+		s.addLogDirs(answer)
+	}
+	return s, ctx.Err()
+}
+
+// isSilence reports whether a broker has not answered.
+func isSilence(err error) bool {
+	return err != nil && (cli.Explain(err).Exit == cli.ExitTimeout || cli.Explain(err).Code == "unreachable")
+}
+
+// Serving returns the brokers that are not fenced and can be reached.
+func (s *State) Serving() (ids []int32) {
+	for _, b := range s.Brokers {
+		if !b.Fenced && !slices.Contains(s.Unreachable, b.ID) {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// queryVersions requests the API versions of every broker at its advertised address, and records
+// the brokers that cannot be reached.
+func queryVersions(ctx context.Context, cl *client.Cluster, s *State) error {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	answers, err := cl.ApiVersions(ctx)
+	if err != nil {
+		return err
+	}
+	s.addVersions(answers)
+	return nil
+}
+
+func (s *State) addVersions(answers kadm.BrokersApiVersions) {
+	for _, one := range answers.Sorted() {
+		at := slices.IndexFunc(s.Brokers, func(b client.BrokerState) bool { return b.ID == one.NodeID })
+		switch {
+		case one.Err != nil:
+			if at < 0 || !s.Brokers[at].Fenced {
+				s.Unreachable = append(s.Unreachable, one.NodeID)
+			}
+		case at >= 0:
+			s.Brokers[at].Release, s.Brokers[at].APIs = client.KafkaRelease(one.Raw()), len(one.Raw().ApiKeys)
+		}
+		if one.Err == nil {
+			for _, f := range one.Raw().FinalizedFeatures {
+				s.Features[f.Name] = f.MaxVersionLevel
+			}
+		}
+	}
+	// A broker that the controller has fenced since the list of brokers was read is not asked.
+	for i := range s.Brokers {
+		if _, asked := answers[s.Brokers[i].ID]; !asked {
+			s.Brokers[i].Fenced = true
+		}
+	}
+}
+
+func (s *State) fenced() []int32 {
+	var ids []int32
+	for _, b := range s.Brokers {
+		if b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}

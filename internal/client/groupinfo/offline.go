@@ -1,0 +1,50 @@
+package groupinfo
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/client"
+)
+
+// offlineGroupPartitions returns the number of partitions of __consumer_offsets without a leader.
+// No broker lists their groups. The number is 0 if the user may not describe the topic.
+func offlineGroupPartitions(ctx context.Context, cl *client.Cluster) (offline int) {
+	all, _ := cl.Partitions(ctx, "__consumer_offsets") // after an error the list is empty
+	for i := range all {
+		if all[i].Leader < 0 {
+			offline++
+		}
+	}
+	return offline
+}
+
+// NoteOffline tells the user if the list of all groups may be incomplete.
+func NoteOffline(ctx context.Context, cl *client.Cluster) {
+	if n := offlineGroupPartitions(ctx, cl); n > 0 {
+		cli.Tell("note: groups may be missing, because __consumer_offsets has %s without a leader", cli.Counted(n, "partition"))
+	}
+}
+
+// lacksCoordinator reports whether the partition of a group is offline, so that the group may exist
+// although no broker lists it.
+func lacksCoordinator(ctx context.Context, cl *client.Cluster, name string) bool {
+	if offlineGroupPartitions(ctx, cl) == 0 {
+		return false // the search for the coordinator could create __consumer_offsets
+	}
+	request := kmsg.NewPtrFindCoordinatorRequest()
+	request.CoordinatorKey, request.CoordinatorKeys = name, []string{name}
+	for _, b := range cl.Raw.DiscoveredBrokers() {
+		if answer, err := request.RequestWith(ctx, b); err == nil {
+			code := answer.ErrorCode
+			if len(answer.Coordinators) == 1 {
+				code = answer.Coordinators[0].ErrorCode
+			}
+			return code == kerr.CoordinatorNotAvailable.Code
+		}
+	}
+	return true
+}

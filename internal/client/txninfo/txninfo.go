@@ -1,0 +1,206 @@
+// Package txninfo queries a cluster for its transactions, and finds the hanging ones.
+package txninfo
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/client"
+)
+
+// Transaction is a transactional id with its current or last transaction, or a hanging transaction.
+type Transaction struct {
+	ID            string `json:"transactional_id"` // empty for a hanging transaction
+	State         string `json:"state"`            // as in Kafka, or Hanging
+	ProducerID    int64  `json:"producer_id"`
+	ProducerEpoch int16  `json:"producer_epoch"`
+	// Since: start of the open transaction, or last write of a hanging one; null if none is open
+	Since       *time.Time               `json:"since"`
+	AgeMs       *int64                   `json:"age_ms"`
+	TimeoutMs   *int32                   `json:"timeout_ms"`
+	Coordinator *int32                   `json:"coordinator"`
+	Partitions  []client.TopicPartitions `json:"partitions"`
+	Error       string                   `json:"error,omitempty"`
+	Err         error                    `json:"-"`
+	Starts      []OpenProducer           `json:"-"` // of a hanging transaction: its start in each partition
+}
+
+// StateHanging is the state of a transaction that is open in a partition, while its coordinator
+// does not know of it.
+const StateHanging = "Hanging"
+
+// Producer formats the producer as ID/EPOCH.
+func (t *Transaction) Producer() string { return fmt.Sprintf("%d/%d", t.ProducerID, t.ProducerEpoch) }
+
+// CoordinatorText formats the id of the coordinator, or "-" if there is none.
+func (t *Transaction) CoordinatorText() string {
+	if t.Coordinator == nil {
+		return "-"
+	}
+	return fmt.Sprint(*t.Coordinator)
+}
+
+// Age formats the time since the transaction began, or "-" if it is unknown.
+func (t *Transaction) Age() string {
+	if t.AgeMs == nil {
+		return "-"
+	}
+	return ShortSpan(time.Duration(*t.AgeMs) * time.Millisecond)
+}
+
+// ShortSpan returns a time span with at most two units, such as 1h5m or 10m.
+func ShortSpan(d time.Duration) string {
+	switch {
+	case d >= 48*time.Hour:
+		return strconv.Itoa(int(d/(24*time.Hour))) + "d"
+	case d >= time.Hour:
+		d = d.Round(time.Minute)
+	case d >= time.Second:
+		d = d.Round(time.Second)
+	default:
+		return d.Round(time.Millisecond).String()
+	}
+	text := d.String()
+	if d%time.Minute == 0 {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if d%time.Hour == 0 {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
+}
+
+// Where formats the partitions of the transaction, such as orders:0-2.
+func (t *Transaction) Where() string {
+	var all []string
+	for _, p := range t.Partitions {
+		all = append(all, p.Topic+":"+cli.Ranges(p.Partitions))
+	}
+	return strings.Join(all, " ")
+}
+
+// open reports whether the transaction holds back readers of committed records.
+func (t *Transaction) open() bool {
+	return t.State == "Ongoing" || t.State == "PrepareCommit" || t.State == "PrepareAbort" || t.State == StateHanging
+}
+
+// List returns the transactional ids in the wanted states, sorted by name, and then the
+// hanging transactions. missing is the error of brokers that did not answer.
+func List(ctx context.Context, cl *client.Cluster, wanted func(state string) bool) (all []Transaction, missing, err error) {
+	all = []Transaction{}
+	listed, missing := client.RetryUntilReady(ctx, cl, func() (kadm.ListedTransactions, error) { return cl.ListTransactions(ctx, nil, nil) })
+	if missing != nil && !client.IsPartial(missing) {
+		return nil, nil, missing
+	}
+	var ids []string
+	for _, t := range listed.Sorted() {
+		if wanted(t.State) {
+			ids = append(ids, t.TxnID)
+		}
+	}
+	described, err := Describe(ctx, cl, ids)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, t := range described {
+		// An id may have expired since the first request, or have changed its state.
+		if t.Err == nil && wanted(t.State) {
+			all = append(all, t)
+		} else if missing == nil && t.Err != nil && !errors.Is(t.Err, kerr.TransactionalIDNotFound) {
+			missing = partial(fmt.Errorf("transaction %q: %w", t.ID, t.Err))
+		}
+	}
+	// No broker lists the transactions of a partition without a leader.
+	coordinators, _ := cl.Partitions(ctx, transactionsTopic) // the user need not see this topic
+	if at := slices.IndexFunc(coordinators, func(p client.PartitionState) bool { return p.Offline() }); at >= 0 && missing == nil {
+		missing = partial(cli.NewFailure(cli.ExitFailed, "no_coordinator", fmt.Sprintf("transactions may be missing, because %s has no leader", coordinators[at].PartitionName), "start its brokers"))
+	}
+	if !wanted(StateHanging) {
+		return all, missing, nil
+	}
+	found, err := FindHanging(ctx, cl)
+	if err != nil && !client.IsPartial(err) {
+		return nil, nil, err
+	}
+	return append(all, found...), cmp.Or(missing, err), nil
+}
+
+// Describe returns transactional ids with their transactions, in the order of ids. The
+// error of one id is in its row.
+func Describe(ctx context.Context, cl *client.Cluster, ids []string) ([]Transaction, error) {
+	if len(ids) == 0 {
+		return nil, nil // the client would describe all
+	}
+	answer, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedTransactions, error) {
+		answer, err := cl.DescribeTransactions(ctx, ids...)
+		for _, id := range ids {
+			if err == nil && kerr.IsRetriable(answer[id].Err) {
+				err = answer[id].Err
+			}
+		}
+		return answer, err
+	})
+	if answer == nil {
+		return nil, err
+	}
+	now := time.Now()
+	var all []Transaction
+	for _, id := range ids {
+		d, ok := answer[id]
+		t := Transaction{ID: id, State: d.State, ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch, Partitions: PartitionsByTopic(d.Topics), Err: d.Err}
+		if !ok {
+			t.Err = cmp.Or(err, errors.New("the response of the broker does not contain it"))
+		}
+		if t.Err != nil {
+			t.Error = cli.Explain(t.Err).Message
+			all = append(all, t)
+			continue
+		}
+		t.Coordinator, t.TimeoutMs = &d.Coordinator, &d.TimeoutMillis
+		if t.open() && d.StartTimestamp >= 0 {
+			t.since(now, d.StartTimestamp)
+		}
+		all = append(all, t)
+	}
+	return all, nil
+}
+
+// since sets the time in ms since 1970 at which the transaction began or was last seen.
+func (t *Transaction) since(now time.Time, ms int64) {
+	at := time.UnixMilli(ms).UTC()
+	age := max(now.UnixMilli()-ms, 0)
+	t.Since, t.AgeMs = &at, &age
+}
+
+// PartitionsByTopic converts a set of partitions to a list that is sorted by topic.
+func PartitionsByTopic(set kadm.TopicsSet) []client.TopicPartitions {
+	list := []client.TopicPartitions{}
+	for _, t := range set.Sorted() {
+		list = append(list, client.TopicPartitions{Topic: t.Topic, Partitions: t.Partitions})
+	}
+	return list
+}
+
+// Title names the transaction in a message.
+func (t *Transaction) Title() string {
+	if t.ID != "" {
+		return fmt.Sprintf("%s (producer %s)", cli.Printable(t.ID), t.Producer())
+	}
+	return "the hanging transaction of producer " + t.Producer()
+}
+
+func (t *Transaction) has(p client.PartitionName) bool {
+	return slices.ContainsFunc(t.Partitions, func(one client.TopicPartitions) bool {
+		return one.Topic == p.Topic && slices.Contains(one.Partitions, p.Partition)
+	})
+}

@@ -1,0 +1,278 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/groupinfo"
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/recorder"
+)
+
+// The picture has a limited size. It sums up all that it leaves out.
+const (
+	picturedTopics     = 6
+	picturedPartitions = 24 // of one topic; a larger topic has only counts
+	picturedClients    = 8
+	picturedGroups     = 6
+	picturedMembers    = 6
+	// groupPatience is the longest wait for coordinators, so that a paused one does not stop the
+	// picture.
+	groupPatience = time.Second
+)
+
+// overview is the first page.
+type overview struct {
+	Health     health        `json:"health"`
+	Gaps       *problem      `json:"gaps"` // set during an upgrade; Health names brokers that are missing
+	Rate       *observe.Rate `json:"rate"` // of the topics that the user sees; null while it is unknown
+	TopicCount int           `json:"topic_count"`
+	Partitions int           `json:"partitions"`
+
+	Brokers       []brokerCard `json:"brokers"`
+	Topics        []topicCard  `json:"topics"`
+	Producers     []clientCard `json:"producers"`
+	MoreProducers int          `json:"more_producers"`
+	Readers       []clientCard `json:"readers"` // consumers without a group
+	MoreReaders   int          `json:"more_readers"`
+	Groups        []groupCard  `json:"groups"`
+	MoreGroups    int          `json:"more_groups"`
+}
+
+// The states of a broker.
+const (
+	brokerUp     = "up"
+	brokerSilent = "silent" // registered, and has not answered
+	brokerDown   = "down"
+)
+
+type brokerCard struct {
+	ID         int32         `json:"id"`
+	Address    string        `json:"address"`
+	State      string        `json:"state"`
+	Controller bool          `json:"controller"`
+	Rate       *observe.Rate `json:"rate"`
+	ProduceP99 time.Duration `json:"produce_p99_ns"` // 0 without requests
+	DiskFree   int64         `json:"disk_free"`
+	DiskSize   int64         `json:"disk_size"` // 0: unknown
+	Others     roles         `json:"others"`    // in the topics that the picture leaves out
+}
+
+// roles counts the replicas of one broker.
+type roles struct {
+	Leaders   int `json:"leaders"`
+	Followers int `json:"followers"`
+	Behind    int `json:"behind"` // not in sync
+}
+
+func countRoles(into map[int32]roles, t *topicState) map[int32]roles {
+	for _, p := range t.partitions {
+		for _, id := range p.Replicas {
+			r := into[id]
+			switch {
+			case id == p.Leader:
+				r.Leaders++
+			case p.Leader >= 0 && slices.Contains(p.ISR, id):
+				r.Followers++
+			default:
+				r.Behind++
+			}
+			into[id] = r
+		}
+	}
+	return into
+}
+
+type topicCard struct {
+	Name       string           `json:"name"`
+	Partitions []partitionState `json:"partitions"` // null for a large topic
+	Roles      map[int32]roles  `json:"roles"`
+}
+
+type clientCard struct {
+	ID      string   `json:"id"`
+	Host    string   `json:"host"`
+	Bytes   float64  `json:"bytes"` // per second
+	Topics  []string `json:"topics"`
+	Brokers []int32  `json:"brokers"`
+}
+
+type groupCard struct {
+	groupinfo.Summary
+	Progress    *progress    `json:"progress"`
+	Members     []memberCard `json:"members"`
+	MoreMembers int          `json:"more_members"`
+	Brokers     []int32      `json:"brokers"` // the leaders of the assigned partitions
+}
+
+type memberCard struct {
+	ID         string                   `json:"id"`
+	Name       string                   `json:"name"`
+	Count      int                      `json:"count"`      // of partitions
+	Assignment []client.TopicPartitions `json:"assignment"` // null if there are too many
+}
+
+func (c *call) overview() (any, error) {
+	var groups []groupinfo.Description
+	var o overview
+	var asking sync.WaitGroup
+	asking.Go(func() { groups, o.MoreGroups = c.picturedGroups() })
+	report, rates := c.traffic()
+	asking.Wait()
+	existing := c.console.view.Node().Topics
+	topics, err := c.metadata(c.ctx) // last, so that the leaders are the newest part of the picture
+	if err != nil {
+		return nil, err
+	}
+	node := c.console.view.Node()
+	for _, b := range node.Brokers {
+		card := brokerCard{ID: b.ID, Address: b.Address, State: brokerUp, Controller: b.ID == node.Controller}
+		if b.Fenced {
+			card.State = brokerDown
+		} else if slices.Contains(report.Silent, b.ID) && !report.Upgrading {
+			card.State = brokerSilent
+		}
+		if rate, ok := rates.Nodes[b.ID]; ok && card.State == brokerUp {
+			card.Rate, card.ProduceP99 = &rate.Rate, recorder.QuantilesOf(rate.Produce).P99
+		}
+		if i := slices.IndexFunc(report.Nodes, func(n observe.Node) bool { return n.ID == b.ID && n.DiskFree >= 0 }); i >= 0 {
+			card.DiskFree, card.DiskSize = report.Nodes[i].DiskFree, report.Nodes[i].DiskSize
+		}
+		o.Brokers = append(o.Brokers, card)
+	}
+	slices.SortFunc(o.Brokers, func(a, b brokerCard) int { return cmp.Compare(a.ID, b.ID) })
+	// A topic may be created or deleted between the counts.
+	hidesTopics := c.console.config.Authorizer().Enabled && len(topics) < min(existing, node.Topics)
+	found := c.inspect(o.Brokers, topics, !report.Restricted)
+	o.Health = assess(o.Brokers, node.Controller >= 0, topics, report.Groups, found).without(append(unseenIn(report, hidesTopics), found.unseen...))
+	if report.Upgrading {
+		o.Gaps = gapsOf(report)
+	}
+	o.addTopics(topics, report, rates)
+	o.addGroups(groups, topics, report)
+	o.addClients(report, rates, groups)
+	return o, nil
+}
+
+// picturedGroups describes the groups of the picture, those with members first. A group whose
+// coordinator does not answer is missing; the health of the brokers explains that.
+func (c *call) picturedGroups() (groups []groupinfo.Description, more int) {
+	ctx, cancel := context.WithTimeout(c.ctx, groupPatience)
+	defer cancel()
+	listed, _ := groupinfo.List(ctx, c.cluster)
+	var active, empty []string
+	for _, g := range listed {
+		if g.State == "Empty" {
+			empty = append(empty, g.Name)
+		} else {
+			active = append(active, g.Name)
+		}
+	}
+	if names, _ := firstOf(append(active, empty...), picturedGroups); len(names) > 0 {
+		slices.Sort(names)
+		groups, _, _ = groupinfo.Describe(ctx, c.cluster, names...)
+	}
+	return groups, len(listed) - len(groups)
+}
+
+// addTopics chooses the topics with the most traffic since the start. Current rates would change
+// the choice every second.
+func (o *overview) addTopics(all []topicState, report *observe.Report, rates observe.Rates) {
+	traffic := map[string]int64{}
+	for _, t := range report.Topics {
+		traffic[t.Name] += t.BytesIn + t.BytesOut
+	}
+	topics := slices.DeleteFunc(slices.Clone(all), func(t topicState) bool { return t.internal })
+	slices.SortStableFunc(topics, func(a, b topicState) int { return cmp.Compare(traffic[b.name], traffic[a.name]) })
+	o.TopicCount, o.Topics = len(topics), []topicCard{}
+	others, total := map[int32]roles{}, observe.Rate{}
+	for i, t := range topics {
+		o.Partitions += len(t.partitions)
+		rate := rates.Topics[t.name]
+		total = observe.Rate{BytesIn: total.BytesIn + rate.BytesIn, BytesOut: total.BytesOut + rate.BytesOut, RecordsIn: total.RecordsIn + rate.RecordsIn}
+		if i >= picturedTopics {
+			countRoles(others, &t)
+			continue
+		}
+		card := topicCard{Name: t.name, Roles: countRoles(map[int32]roles{}, &t)}
+		if len(t.partitions) <= picturedPartitions {
+			card.Partitions = t.partitions
+		}
+		o.Topics = append(o.Topics, card)
+	}
+	slices.SortFunc(o.Topics, func(a, b topicCard) int { return strings.Compare(a.Name, b.Name) })
+	for i := range o.Brokers {
+		o.Brokers[i].Others = others[o.Brokers[i].ID]
+	}
+	if rates.Nodes != nil {
+		o.Rate = &total
+	}
+}
+
+func (o *overview) addGroups(groups []groupinfo.Description, topics []topicState, report *observe.Report) {
+	o.Groups = []groupCard{}
+	for _, g := range groups {
+		card := groupCard{Summary: g.Summary, Progress: progressIn(report, g.Name), Brokers: []int32{}}
+		for _, m := range g.Members {
+			member := memberCard{ID: m.ID, Name: cmp.Or(m.ClientID, m.ID)}
+			for _, assigned := range m.Assignment {
+				i, visible := slices.BinarySearchFunc(topics, assigned.Topic, func(t topicState, name string) int { return strings.Compare(t.name, name) })
+				if !visible {
+					continue
+				}
+				member.Count += len(assigned.Partitions)
+				member.Assignment = append(member.Assignment, assigned)
+				for _, index := range assigned.Partitions {
+					if all := topics[i].partitions; index >= 0 && int(index) < len(all) && all[index].Leader >= 0 && !slices.Contains(card.Brokers, all[index].Leader) {
+						card.Brokers = append(card.Brokers, all[index].Leader)
+					}
+				}
+			}
+			if member.Count > picturedPartitions/2 {
+				member.Assignment = nil
+			}
+			card.Members = append(card.Members, member)
+		}
+		slices.SortFunc(card.Members, func(a, b memberCard) int { return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.ID, b.ID)) })
+		card.Members, card.MoreMembers = firstOf(card.Members, picturedMembers)
+		o.Groups = append(o.Groups, card)
+	}
+}
+
+// addClients adds the busiest producers, and consumers that are not members of the groups.
+func (o *overview) addClients(report *observe.Report, rates observe.Rates, groups []groupinfo.Description) {
+	members := map[string]bool{}
+	for _, g := range groups {
+		for _, m := range g.Members {
+			members[observe.ShortClientID(m.ClientID)] = true
+		}
+	}
+	writesTo, readsFrom := map[string][]int32{}, map[string][]int32{}
+	for _, c := range report.Clients {
+		if len(c.Writes) > 0 && !slices.Contains(writesTo[c.ID], c.Node) {
+			writesTo[c.ID] = append(writesTo[c.ID], c.Node)
+		}
+		if len(c.Reads) > 0 && !slices.Contains(readsFrom[c.ID], c.Node) {
+			readsFrom[c.ID] = append(readsFrom[c.ID], c.Node)
+		}
+	}
+	for _, c := range rates.Clients {
+		if c.ID != clientID && len(c.Writes) > 0 {
+			o.Producers = append(o.Producers, clientCard{c.ID, c.Host, c.BytesIn, c.Writes, client.EmptyIfNil(writesTo[c.ID])})
+		}
+		// With more groups than the picture has, a consumer may be a member of another one.
+		if c.ID != clientID && len(c.Reads) > 0 && !members[c.ID] && o.MoreGroups == 0 {
+			o.Readers = append(o.Readers, clientCard{c.ID, c.Host, c.BytesOut, c.Reads, client.EmptyIfNil(readsFrom[c.ID])})
+		}
+	}
+	o.Producers, o.MoreProducers = firstOf(o.Producers, picturedClients)
+	o.Readers, o.MoreReaders = firstOf(o.Readers, picturedClients/2)
+	for _, cards := range [][]clientCard{o.Producers, o.Readers} {
+		slices.SortFunc(cards, func(a, b clientCard) int { return cmp.Or(strings.Compare(a.ID, b.ID), strings.Compare(a.Host, b.Host)) })
+	}
+}

@@ -1,0 +1,146 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/node/observe"
+)
+
+// partitionState is a partition in the metadata.
+type partitionState struct {
+	Index    int32   `json:"index"`
+	Leader   int32   `json:"leader"` // -1 without one
+	Replicas []int32 `json:"replicas"`
+	ISR      []int32 `json:"isr"`
+	Adding   []int32 `json:"adding,omitempty"` // the new replicas of a move
+}
+
+// underReplicated reports whether a replica is not in sync. The new replicas of a move do not
+// count.
+func (p *partitionState) underReplicated() bool {
+	return slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id) })
+}
+
+// moves returns a func for the new replicas of a partition that moves. The func asks this node for
+// the moves when it first meets a replica that is not in sync. A user who may not list them gets
+// none.
+func (c *call) moves(ctx context.Context) func(topic string, partition int32, replicas, inSync []int32) []int32 {
+	list := sync.OnceValue(func() map[client.PartitionName]client.Move {
+		moves, _ := client.Moves(ctx, c.cluster.Raw.SeedBrokers()[0]) // after an error the list is empty
+		return moves
+	})
+	return func(topic string, partition int32, replicas, inSync []int32) []int32 {
+		if len(inSync) == len(replicas) {
+			return nil
+		}
+		return list()[client.PartitionName{Topic: topic, Partition: partition}].Adding
+	}
+}
+
+// topicState is a topic in the metadata.
+type topicState struct {
+	name       string
+	internal   bool
+	partitions []partitionState // in order
+}
+
+// metadata returns the topics that the user may describe, sorted by name. It asks this node,
+// because another one may be paused.
+func (c *call) metadata(ctx context.Context) ([]topicState, error) {
+	response, err := c.cluster.Raw.SeedBrokers()[0].RetriableRequest(ctx, kmsg.NewPtrMetadataRequest())
+	if err != nil {
+		return nil, err
+	}
+	var all []topicState
+	adding := c.moves(ctx)
+	for _, t := range response.(*kmsg.MetadataResponse).Topics {
+		if t.Topic == nil || len(t.Partitions) == 0 {
+			continue
+		}
+		topic := topicState{name: *t.Topic, internal: t.IsInternal}
+		for _, p := range t.Partitions {
+			topic.partitions = append(topic.partitions, partitionState{p.Partition, p.Leader, p.Replicas, append([]int32{}, p.ISR...), adding(topic.name, p.Partition, p.Replicas, p.ISR)})
+		}
+		slices.SortFunc(topic.partitions, func(a, b partitionState) int { return cmp.Compare(a.Index, b.Index) })
+		all = append(all, topic)
+	}
+	slices.SortFunc(all, func(a, b topicState) int { return strings.Compare(a.name, b.name) })
+	return all, nil
+}
+
+// troubles counts the partitions without a leader, and the others that are short of a replica.
+func (t *topicState) troubles() (offline, underReplicated int) {
+	for _, p := range t.partitions {
+		if p.Leader < 0 {
+			offline++
+		} else if p.underReplicated() {
+			underReplicated++
+		}
+	}
+	return offline, underReplicated
+}
+
+// Rates are measured between two reports of a session, if their distance is within these limits.
+const (
+	shortestInterval = 700 * time.Millisecond
+	longestInterval  = 30 * time.Second
+)
+
+// traffic returns a report with the lags of all groups, and the current rates. Rates.Nodes is nil
+// while they are unknown. The caller must change neither.
+func (c *call) traffic() (*observe.Report, observe.Rates) {
+	report := c.observe(observe.Query{Nodes: true, Topics: true, Clients: true, Groups: true, Ages: true})
+	s := c.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case c.ctx.Err() != nil: // the report is incomplete
+	case s.earlier == nil || report.At.Sub(s.earlier.At) > longestInterval:
+		s.earlier, s.rates = report, observe.Rates{}
+	case report.At.Sub(s.earlier.At) >= shortestInterval:
+		s.earlier, s.rates = report, observe.Between(s.earlier, report)
+	}
+	return report, s.rates
+}
+
+// gapsOf returns the reason why the numbers of a report are incomplete, or nil.
+func gapsOf(report *observe.Report) *problem {
+	gaps := *report
+	gaps.Restricted = false // the user sees all that it may see
+	notes := client.ReportGaps(&gaps)
+	if len(notes) == 0 {
+		return nil
+	}
+	return &problem{Code: "incomplete", Message: "The numbers are incomplete: " + strings.Join(notes, "; ") + "."}
+}
+
+// progress is the lag of a group, in numbers and in words.
+type progress struct {
+	observe.Progress
+	Verdict string `json:"verdict"`
+}
+
+func progressOf(p observe.Progress) *progress { return &progress{p, p.Verdict()} }
+
+// progressIn returns the progress of a group, or nil if the report has no offset of it.
+func progressIn(report *observe.Report, group string) *progress {
+	i, ok := slices.BinarySearchFunc(report.Groups, group, func(g observe.Group, name string) int { return strings.Compare(g.Name, name) })
+	if !ok || len(report.Groups[i].Topics) == 0 {
+		return nil
+	}
+	return progressOf(report.Groups[i].Progress())
+}
+
+// firstOf returns at most n items, and the number of the others.
+func firstOf[T any](all []T, n int) (some []T, more int) {
+	n = min(n, len(all))
+	return append([]T{}, all[:n]...), len(all) - n
+}
