@@ -61,7 +61,7 @@ func TestBrokenRequestClosesTheConnectionOfItsClient(t *testing.T) {
 	})
 }
 
-// Nodes of the first release close the connection after a forwarded request that they do not know.
+// Nodes of release 0.1.0 close the connection after a forwarded request that they do not know.
 func TestOldNodesGetNoRequestsThatTheyDoNotKnow(t *testing.T) {
 	t.Parallel()
 	known := []int16{19, 20, 33, 37, 43, 44, 45, 55, 64, 80, 81}

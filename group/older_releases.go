@@ -6,7 +6,7 @@ import (
 )
 
 // A classic group that changes its kind gets a tombstone, because Kafka refuses to load it
-// otherwise. The releases 4aeec87 and f8a8a2b know only classic groups, and remove the offsets of
+// otherwise. The releases 0.1.0 and 0.2.0 know only classic groups, and remove the offsets of
 // the group with that tombstone. So the offsets are written again behind it, and a node can go back
 // to these releases.
 //

@@ -151,7 +151,7 @@ func (s *Shard) Loaded(now int64) {
 	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[groupID]
 		g.membership.loaded(now)
-		g.repeatOffsets() // Kafka and a2094fa8 do not repeat them, and a failover may have cut them off
+		g.repeatOffsets() // Kafka and release 0.3.0 do not repeat them, and a failover may have cut them off
 	}
 }
 

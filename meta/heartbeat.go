@@ -9,7 +9,7 @@ type Heartbeat struct {
 	Offset       int64 // offset of the last metadata record that it has applied
 	WantFence    bool  // the broker is not ready to lead
 	WantShutdown bool  // the broker is about to stop
-	Level        int16 `json:",omitempty"` // newest level that the broker knows; 0 in the first release
+	Level        int16 `json:",omitempty"` // newest level that the broker knows; 0 in release 0.1.0
 	// Failed lists the directories that have failed in this incarnation.
 	Failed []wire.UUID `json:",omitempty"`
 	// Full lists the directories that refuse producers because they are nearly full. A controller of

@@ -7,7 +7,7 @@ import "github.com/millrace/millrace/wire"
 // new level. It uses them only while Image.Level is at least that level. So nodes of the previous
 // release can be in the cluster during an upgrade.
 //
-//	1  the first release
+//	1  release 0.1.0
 //	2  transactions, users, ACLs and quotas
 //	3  consumer, share and streams groups, and the settings of groups
 const (

@@ -27,9 +27,9 @@ func TestLevelWaitsForAllNodes(t *testing.T) {
 	if rs := RaiseLevel(im, s); rs != nil {
 		t.Errorf("broker 2 was never heard, and the level is raised: %v", rs)
 	}
-	report(2, 0) // the first release reports no level
+	report(2, 0) // release 0.1.0 reports no level
 	if rs := RaiseLevel(im, s); rs != nil {
-		t.Errorf("broker 2 runs the first release, and the level is raised: %v", rs)
+		t.Errorf("broker 2 runs release 0.1.0, and the level is raised: %v", rs)
 	}
 	report(2, NewestLevel)
 	joining := mustApply(t, im, []Record{NodeRecord{Node{ID: 3, Raft: 4, Host: "h", Port: 1}}})
@@ -48,7 +48,7 @@ func TestLevelWaitsForAllNodes(t *testing.T) {
 	}
 }
 
-// A broker may be upgraded, report its level, and come back as the first release.
+// A broker may be upgraded, report its level, and come back as release 0.1.0.
 func TestLevelOfAnEarlierStartDoesNotCount(t *testing.T) {
 	im, s := levelCluster(t), NewSessions(1000, 0)
 	for id := range int32(3) {
@@ -68,7 +68,7 @@ func TestOlderReleaseIsRefusedAtANewerLevel(t *testing.T) {
 	}
 	im = mustApply(t, im, RaiseLevelAlone(im))
 	if _, err := BrokerRegistration(im, NewSessions(1000, 0), back, 5000, &Rules{}); !errors.Is(err, wire.UnsupportedVersion) {
-		t.Errorf("the first release at level 2: %v", err)
+		t.Errorf("release 0.1.0 at level 2: %v", err)
 	}
 	back.Level = NewestLevel
 	if _, err := BrokerRegistration(im, NewSessions(1000, 0), back, 5000, &Rules{}); err != nil {

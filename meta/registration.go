@@ -32,7 +32,7 @@ type Registration struct {
 	// incarnation may have acknowledged more records since.
 	Copied bool `json:",omitempty"`
 
-	Level int16 `json:",omitempty"` // newest level that the broker knows; 0 in the first release
+	Level int16 `json:",omitempty"` // newest level that the broker knows; 0 in release 0.1.0
 	// KnowsDefaults states that the broker follows Image.ReplicatesByDefault.
 	KnowsDefaults bool `json:",omitempty"`
 }

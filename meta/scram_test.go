@@ -62,7 +62,7 @@ func TestAlterScramCredentials(t *testing.T) {
 	}
 }
 
-// A node of the first release cannot read the records.
+// A node of release 0.1.0 cannot read the records.
 func TestScramUsersWaitForTheLevel(t *testing.T) {
 	im := cluster(t, 1)
 	rs, results := AlterScramCredentials(im, nil, []ScramUpsertion{upsertion("alice", 1, 4096)}, []byte("secret"))

@@ -8,7 +8,7 @@ import "slices"
 // ends in its log, and the coordinator forgets all records from there on.
 //
 // The request is a write whose only range has a negative delivery count. The coordinator of release
-// a2094fa8 ignores that range.
+// 0.3.0 ignores that range.
 
 // truncationCount is the delivery count that marks a write as a result of Truncation.
 const truncationCount = -1

@@ -40,7 +40,7 @@ func TestTruncationForgetsOnlyLostRecords(t *testing.T) {
 	}
 }
 
-// Kafka and release a2094fa8 write their records without WithinLeaderEpoch.
+// Kafka and release 0.3.0 write their records without WithinLeaderEpoch.
 func TestTruncationLeavesAStateOfAnotherWriter(t *testing.T) {
 	own := &entry{State: State{StateEpoch: 1, LeaderEpoch: 4, Start: 5}, withinEpoch: true}
 	s, _ := replayed(t, []Record{snapshotRecord(key, own, 0), updateRecord(key, &entry{}, &State{LeaderEpoch: 4, Start: 50})})

@@ -148,7 +148,7 @@ func TestOnlyTheSameIsCompared(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 1))
 	old, now := results(random, 4, 1), results(random, 5, 1)
 	now[0].Disturbed = []string{"steal"}
-	now[1].Spec.Data = "random" // the default, which results of the first release do not name
+	now[1].Spec.Data = "random" // the default, which results of release 0.1.0 do not name
 	c, err := Compare(old, now, nil)
 	if err != nil || c.Changes[0].NewN != 4 || !strings.Contains(c.Notes[0], "1 of 5 new results are left out") {
 		t.Errorf("%v %+v", err, c)

@@ -182,10 +182,10 @@ func TestACopyHasTheRetentionOfTheOldFiles(t *testing.T) {
 	wantSetting(t, start(t, copied, 0, "millrace.admin.listener=off"), "topic/t", "retention.ms", "-1")
 }
 
-// The first release with backups has made the backup, and runs the broker.
-func TestABackupOfTheThirdReleaseIsRestoredAndContinued(t *testing.T) {
+// Release 0.3.0, the first with backups, has made the backup, and runs the broker.
+func TestABackupOfRelease0_3_0IsRestoredAndContinued(t *testing.T) {
 	t.Parallel()
-	old, dir := binary.Release(t, binary.ThirdRelease), t.TempDir()
+	old, dir := binary.Release(t, "0.3.0"), t.TempDir()
 	runOld := func(args ...string) {
 		t.Helper()
 		if out, err := exec.CommandContext(bounded(t), old, args...).CombinedOutput(); err != nil {

@@ -7,14 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 )
 
 // A node goes back to the releases that know only classic groups. They find the offsets of groups
-// that have become consumer and streams groups, also if the third release has changed them.
+// that have become consumer and streams groups, also if release 0.3.0 has changed them.
 func TestOlderReleasesFindTheOffsetsOfGroupsThatChangedTheirProtocol(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t, "--port", "0", "--data-dir", t.TempDir())
@@ -68,13 +67,13 @@ func TestOlderReleasesFindTheOffsetsOfGroupsThatChangedTheirProtocol(t *testing.
 			}
 		}
 	}
-	run(releaseBinary(t, binary.ThirdRelease), func() {
+	run(releaseBinary(t, "0.3.0"), func() {
 		create(t, b, "t", 1, nil)
 		changeBoth("-before")
 	})
 	run(millrace, func() { changeBoth("") })
-	run(releaseBinary(t, binary.SecondRelease), findsOffsets)
-	for _, release := range effort.Pick(nil, []string{binary.FirstRelease}) {
+	run(releaseBinary(t, "0.2.0"), findsOffsets)
+	for _, release := range effort.Pick(nil, []string{"0.1.0"}) {
 		run(releaseBinary(t, release), findsOffsets)
 	}
 	run(millrace, findsOffsets)

@@ -3,15 +3,13 @@ package e2e
 import (
 	"fmt"
 	"testing"
-
-	"github.com/millrace/millrace/internal/testing/binary"
 )
 
-// The states of this release have a tagged field that the third release does not know. A share
+// The states of this release have a tagged field that release 0.3.0 does not know. A share
 // group keeps its position while the node changes between the two, also after a kill.
 func TestAShareGroupContinuesAcrossReleases(t *testing.T) {
 	t.Parallel()
-	old := releaseBinary(t, binary.ThirdRelease)
+	old := releaseBinary(t, "0.3.0")
 	b := newBroker(t, "--port", "0", "--data-dir", t.TempDir())
 	b.set("offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1")
 	for i, program := range []string{old, millrace, old, millrace, millrace} {

@@ -9,13 +9,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-// A stop leaves the file of an unfinished compaction and a deleted topic behind. The third release
+// A stop leaves the file of an unfinished compaction and a deleted topic behind. Release 0.3.0
 // does not know such a stop. It serves the directory, and this release frees what remains.
-func TestTheThirdReleaseServesADirectoryWithTrash(t *testing.T) {
+func TestRelease0_3_0ServesADirectoryWithTrash(t *testing.T) {
 	t.Parallel()
 	const huge = 1 << 40 // holes take no space, but their removal takes the same steps
 	dir := t.TempDir()
@@ -61,13 +60,13 @@ func TestTheThirdReleaseServesADirectoryWithTrash(t *testing.T) {
 	if len(left) != 3 {
 		t.Fatalf("the stop has left %v", left)
 	}
-	for _, name := range left[:2] { // the third release would take the steps for all holes
+	for _, name := range left[:2] { // release 0.3.0 would take the steps for all holes
 		if err := os.Truncate(name, 100<<10); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	for _, program := range []string{releaseBinary(t, binary.ThirdRelease), millrace} {
+	for _, program := range []string{releaseBinary(t, "0.3.0"), millrace} {
 		b.Command[0] = program
 		b.launch()
 		b.await()

@@ -11,17 +11,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-// A data directory moves between the first release and this one, after clean stops and after
+// A data directory moves between release 0.1.0 and this one, after clean stops and after
 // kill -9. Every acknowledged record and committed offset is there. Only after a kill of this
 // release does the first one refuse the directory, because some records may be in the journal.
 func TestDirectoryOfThePreviousRelease(t *testing.T) {
 	t.Parallel()
 	const partitions = 8
-	dir, old := t.TempDir(), releaseBinary(t, binary.FirstRelease)
+	dir, old := t.TempDir(), releaseBinary(t, "0.1.0")
 	kill, stop := func(b *broker) { b.Kill() }, (*broker).stop
 	var sent [partitions]int64
 	run := func(path string, end func(*broker)) {
@@ -83,7 +82,7 @@ func TestDirectoryOfThePreviousRelease(t *testing.T) {
 	refused.Command[0] = old
 	refused.launch()
 	if err := refused.Await(t.Context(), wait.Limit, refused.Ready); err == nil || !strings.Contains(err.Error(), `meta.properties: version "2"`) {
-		t.Errorf("the first release starts in a directory with a journal: %v", err)
+		t.Errorf("release 0.1.0 starts in a directory with a journal: %v", err)
 	}
 
 	run(millrace, kill)

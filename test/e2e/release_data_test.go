@@ -15,22 +15,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-// A data directory of the second release opens whole after a clean stop and after kill -9: records
+// A data directory of release 0.2.0 opens whole after a clean stop and after kill -9: records
 // in the journal, committed, aborted and open transactions, offsets of groups, users, ACLs and
 // quotas. That holds also without the index files, which that release took for empty.
-func TestDataOfTheSecondRelease(t *testing.T) {
+func TestDataOfRelease0_2_0(t *testing.T) {
 	t.Parallel()
-	openDataOf(t, binary.SecondRelease)
+	openDataOf(t, "0.2.0")
 }
 
-// The third release adds consumer groups of KIP-848 and share groups.
-func TestDataOfTheThirdRelease(t *testing.T) {
+// Release 0.3.0 adds consumer groups of KIP-848 and share groups.
+func TestDataOfRelease0_3_0(t *testing.T) {
 	t.Parallel()
-	openDataOf(t, binary.ThirdRelease)
+	openDataOf(t, "0.3.0")
 }
 
 func openDataOf(t *testing.T, release string) {
@@ -54,7 +53,7 @@ func openDataOf(t *testing.T, release string) {
 			b.await()
 			want := fillEverything(t, b, dir)
 			settings, newGroups := securitySettings(t, b), ""
-			if release == binary.ThirdRelease {
+			if release == "0.3.0" {
 				fillNewGroups(t, b)
 				newGroups = newGroupOffsets(t, b)
 			}
@@ -81,7 +80,7 @@ func openDataOf(t *testing.T, release string) {
 			if got := securitySettings(t, b); got != settings {
 				t.Errorf("users, ACLs and quotas:\n%s\nwant\n%s", got, settings)
 			}
-			if release == binary.ThirdRelease {
+			if release == "0.3.0" {
 				if got := newGroupOffsets(t, b); got != newGroups {
 					t.Errorf("the new groups are at %s, want %s", got, newGroups)
 				}

@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/millrace/millrace/internal/security/certs"
-	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
@@ -129,7 +128,7 @@ func (f *follower) end(sent []uint64) {
 // and no record is lost.
 func TestAPlaintextClusterIsSecuredWithoutAStop(t *testing.T) {
 	t.Parallel()
-	old := releaseBinary(t, effort.Pick(binary.SecondRelease, binary.FirstRelease))
+	old := releaseBinary(t, effort.Pick("0.2.0", "0.1.0"))
 	steps := documentedSteps(t, "Securing a running cluster")
 	if len(steps) != 3 {
 		t.Fatalf("the section has %d steps with settings or commands", len(steps))

@@ -39,13 +39,13 @@ func TestPackagesAllocateLittleBeforeMain(t *testing.T) {
 	}
 }
 
-// figureStartInTurns compares the time to the first acknowledged record with that of the first
-// release. The two binaries take turns, so that both meet the same state of the machine.
+// figureStartInTurns compares the time to the first acknowledged record with that of release
+// 0.1.0. The two binaries take turns, so that both meet the same state of the machine.
 //
 // The way in which a binary came into the page cache changes its start by up to a fifth, because a
 // large write leaves larger pages than a read. So both binaries get the same history.
 func figureStartInTurns(t *testing.T) {
-	programs := [2]string{copyProgram(t, releaseBinary(t, binary.FirstRelease)), copyProgram(t, binary.Path(t))}
+	programs := [2]string{copyProgram(t, releaseBinary(t, "0.1.0")), copyProgram(t, binary.Path(t))}
 	t.Run("just installed", func(t *testing.T) { startInTurns(t, programs) })
 	for _, program := range programs {
 		dropFromPageCache(t, program)
@@ -92,7 +92,7 @@ func startInTurns(t *testing.T, programs [2]string) {
 		for i := range times[0] {
 			ratios = append(ratios, times[1][i]/times[0][i])
 		}
-		t.Logf("%s directory: 4aeec87 %.1f ms, this build %.1f ms, median ratio of %d pairs %.3f",
+		t.Logf("%s directory: release 0.1.0 %.1f ms, this build %.1f ms, median ratio of %d pairs %.3f",
 			directory, median(times[0]), median(times[1]), len(ratios), median(ratios))
 	}
 	report("new", fresh)

@@ -10,13 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 )
 
-// A cluster of the second release is upgraded node by node while a classic group reads. Consumer
+// A cluster of release 0.2.0 is upgraded node by node while a classic group reads. Consumer
 // groups are refused until the last node is upgraded. Then the members change to the new protocol
 // one by one, and back. Each record is read once, and the commits end at the ends of the log.
 func TestGroupsChangeTheirProtocolAfterAnUpgrade(t *testing.T) {
@@ -24,7 +23,7 @@ func TestGroupsChangeTheirProtocolAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	c := prepareThree(t)
 	for _, b := range c.nodes {
-		b.Command[0] = releaseBinary(t, binary.SecondRelease)
+		b.Command[0] = releaseBinary(t, "0.2.0")
 		b.set("offsets.topic.num.partitions=3", "group.initial.rebalance.delay.ms=0")
 	}
 	c.start(0, 1, 2)

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -66,8 +65,8 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 // the producer is lost, and the cluster keeps its defaults.
 func TestUpgradeNodeByNode(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{binary.FirstRelease, binary.SecondRelease, binary.ThirdRelease} {
-		t.Run(release[:7], func(t *testing.T) { upgradeNodeByNode(t, release) })
+	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0"} {
+		t.Run(release, func(t *testing.T) { upgradeNodeByNode(t, release) })
 	}
 }
 
@@ -81,7 +80,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	client := c.client()
 	admin := kadm.NewClient(client)
 	oldReplicas, oldLeast := 1, "1"
-	if release == binary.ThirdRelease {
+	if release == "0.3.0" {
 		oldReplicas, oldLeast = 3, "2"
 	}
 	two := "2"
@@ -99,7 +98,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	}
 	// The leaders and the coordinators of a share group run different releases.
 	work := func(stage string) {}
-	if release == binary.ThirdRelease {
+	if release == "0.3.0" {
 		createTopic(t, admin, 6, 3, nil, "jobs")
 		work = func(stage string) { c.ready(admin, "jobs"); c.workOff("jobs", stage) }
 	}
@@ -167,7 +166,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	c.start(stays)
 	c.becomes(admin, "stale", "both replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 2 })
 
-	if release != binary.FirstRelease {
+	if release != "0.1.0" {
 		wait.ForNoError(t, "a transaction in a cluster of both releases", func() error { return c.transact("stale") })
 	} else if err := c.transact("stale"); err == nil {
 		t.Error("a transaction was committed although a node of the old release cannot take part")

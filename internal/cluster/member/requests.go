@@ -44,7 +44,7 @@ type controllerRequest struct {
 	Join *meta.Node `json:",omitempty"`
 	// IfNamed limits Join to a node that the settings of the controller name.
 	IfNamed bool `json:",omitempty"`
-	// FirstUsers become the users of a cluster that has never had any. Nodes of the first release do
+	// FirstUsers become the users of a cluster that has never had any. Nodes of release 0.1.0 do
 	// not know this request. It is sent at level 2 of the cluster.
 	FirstUsers []meta.ScramUpsertion `json:",omitempty"`
 	// A request with Who asks a node for its identity. It is answered even before there is a quorum.

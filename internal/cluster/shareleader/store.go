@@ -163,7 +163,7 @@ func (p *partition) loaded(stored share.State, reset int64) {
 
 // verify drops the partition if its offsets were set or deleted since it was loaded. That happens
 // only while the group is empty, but a session may outlive its member. So each new session
-// verifies, and an old one from time to time. With the coordinator of release a2094fa8, a group that
+// verifies, and an old one from time to time. With the coordinator of release 0.3.0, a group that
 // was created again may have the same state epoch, but a start that this partition has never had.
 func (p *partition) verify() {
 	p.mu.Lock()

@@ -2,30 +2,37 @@ package binary
 
 import (
 	"bytes"
+	_ "embed"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"testing"
 )
 
-// The commits of earlier releases. This build opens their data, and forms a cluster with their
-// nodes during an upgrade.
-const (
-	FirstRelease  = "4aeec87679b769c30eeac16051a537f66cd81060" // no journal, no transactions
-	SecondRelease = "f8a8a2bc5c64c010d5d3f33c273260045f8c792b" // journal, cluster level 2
-	ThirdRelease  = "a2094fa8712c2dba484a080db5f1c058e1dcbdd3" // cluster level 3
-)
+// releases has a line with the number and the commit of each earlier release. This build opens
+// their data, and forms a cluster with their nodes during an upgrade. .ci/api reads the file, too.
+//
+//go:embed releases.txt
+var releases string
 
 var errNoHistory = errors.New("its commit is not in this clone, or git is missing; git fetch --unshallow brings the commit")
 
-// Release returns the binary of an earlier release. The first call on a machine builds it from the
-// history of the repository, and keeps it in millrace-test below os.UserCacheDir. Release skips the
-// test if the history is missing.
-func Release(t testing.TB, commit string) string {
+// Release returns the binary of an earlier release, such as "0.3.0". The first call on a machine
+// builds it from the history of the repository, and keeps it in millrace-test below
+// os.UserCacheDir. Release skips the test if the history is missing.
+func Release(t testing.TB, number string) string {
 	t.Helper()
+	words := strings.Fields(releases)
+	i := slices.Index(words, number)
+	if i < 0 {
+		t.Fatalf("releases.txt has no release %s", number)
+	}
+	commit := words[i+1]
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +45,7 @@ func Release(t testing.TB, commit string) string {
 		return buildCommit(commit, t.TempDir(), path)
 	})
 	if errors.Is(err, errNoHistory) {
-		t.Skipf("%s cannot be built: %v", filepath.Base(path), err)
+		t.Skipf("release %s cannot be built: %v", number, err)
 	} else if err != nil {
 		t.Fatal(err)
 	}
