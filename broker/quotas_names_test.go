@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/certtest"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -68,11 +69,11 @@ func TestQuotaOfAnAddressAppliesToEachOfItsTexts(t *testing.T) {
 
 func TestAddressOverItsQuotaGetsNoHandshake(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
-	n := startNode(t, "listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "ssl.keystore.location="+a.issue("node.pem", "node"), "quota.window.num=2")
+	a := certtest.NewAuthority(t)
+	n := startNode(t, "listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "ssl.keystore.location="+a.Keystore("node.pem", "node"), "quota.window.num=2")
 	setQuota(t, n, "ip", "::ffff:127.0.0.1", meta.ConnectionCreationRate, 1)
 	n.quotas.table.FindAddress(n.image(), n.now()*1000, netip.MustParseAddr("127.0.0.1"), n.quotas.burst).Use(n.now()*1000, 3600)
-	if c, err := tls.DialWithDialer(&net.Dialer{Timeout: patience}, "tcp", n.Addrs()["SSL"].String(), a.client("")); err == nil {
+	if c, err := tls.DialWithDialer(&net.Dialer{Timeout: patience}, "tcp", n.Addrs()["SSL"].String(), a.Client("")); err == nil {
 		c.Close()
 		t.Error("the handshake is complete")
 	}

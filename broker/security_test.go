@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"net"
 	"os"
 	"path/filepath"
@@ -14,59 +13,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/meta"
 )
-
-// authority is a certificate authority of a test. It writes PEM files.
-type authority struct {
-	*certs.Authority
-	t    testing.TB
-	dir  string
-	file string // its own certificate
-}
-
-func newAuthority(t testing.TB) *authority {
-	t.Helper()
-	one, err := certs.NewAuthority("authority", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	a := &authority{Authority: one, t: t, dir: t.TempDir()}
-	a.file = a.write("ca.pem", one.Public())
-	return a
-}
-
-func (a *authority) write(name string, text []byte) string {
-	a.t.Helper()
-	path := filepath.Join(a.dir, name)
-	if err := os.WriteFile(path, text, 0o600); err != nil {
-		a.t.Fatal(err)
-	}
-	return path
-}
-
-// issue writes a private key with a certificate for 127.0.0.1 and the other hosts.
-func (a *authority) issue(file, name string, hosts ...string) string {
-	a.t.Helper()
-	text, err := a.Issue(pkix.Name{CommonName: name, Organization: []string{"Test"}}, append(hosts, "127.0.0.1"), time.Now())
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return a.write(file, text)
-}
-
-// client returns the configuration of a client, with a private key unless file is empty.
-func (a *authority) client(file string) *tls.Config {
-	a.t.Helper()
-	out, err := certs.ReadOutgoing(func(key string) string {
-		return map[string]string{"ssl.truststore.location": a.file, "ssl.keystore.location": file, "ssl.endpoint.identification.algorithm": "https"}[key]
-	})
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return out.To("127.0.0.1")
-}
 
 // ping sends a request over TLS and returns the certificate of the server.
 func ping(n *Node, config *tls.Config) (*x509.Certificate, error) {
@@ -90,21 +40,22 @@ func ping(n *Node, config *tls.Config) (*x509.Certificate, error) {
 
 func TestAClientCertificateNamesThePrincipal(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
-	n := startNode(t, "listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "ssl.keystore.location="+a.issue("node.pem", "node"), "ssl.truststore.location="+a.file,
+	a := certtest.NewAuthority(t)
+	n := startNode(t, "listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
+		"ssl.keystore.location="+a.Keystore("node.pem", "node"), "ssl.truststore.location="+a.File,
 		"ssl.client.auth=requested", "ssl.principal.mapping.rules=RULE:^CN=app-(.*?),.*$/$1/U,RULE:^CN=web.*$/web/")
 	for _, name := range []string{"app-orders", "web7"} {
-		if _, err := ping(n, a.client(a.issue("client.pem", name))); err != nil {
+		if _, err := ping(n, a.Client(a.Keystore("client.pem", name))); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := ping(n, a.client("")); err != nil {
+	if _, err := ping(n, a.Client("")); err != nil {
 		t.Errorf("a client without a certificate: %v", err)
 	}
-	if _, err := ping(n, a.client(a.issue("client.pem", "other"))); err == nil {
+	if _, err := ping(n, a.Client(a.Keystore("client.pem", "other"))); err == nil {
 		t.Error("a client is admitted for whom there is no rule")
 	}
-	if _, err := ping(n, newAuthority(t).client("")); err == nil || !strings.Contains(err.Error(), "unknown authority") {
+	if _, err := ping(n, certtest.NewAuthority(t).Client("")); err == nil || !strings.Contains(err.Error(), "unknown authority") {
 		t.Errorf("a client that does not know the authority: %v", err)
 	}
 }
@@ -113,9 +64,9 @@ func TestAClientCertificateNamesThePrincipal(t *testing.T) {
 // old ones in place.
 func TestNewCertificatesNeedNoRestart(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
-	n := startNode(t, "listeners=SSL://127.0.0.1:0", "ssl.keystore.location="+a.issue("node.pem", "node", "localhost"), "ssl.truststore.location="+a.file)
-	config := a.client("")
+	a := certtest.NewAuthority(t)
+	n := startNode(t, "listeners=SSL://127.0.0.1:0", "ssl.keystore.location="+a.Keystore("node.pem", "node", "localhost"), "ssl.truststore.location="+a.File)
+	config := a.Client("")
 	open, err := tls.Dial("tcp", n.Addrs()["SSL"].String(), config)
 	if err != nil {
 		t.Fatal(err)
@@ -136,14 +87,14 @@ func TestNewCertificatesNeedNoRestart(t *testing.T) {
 		takes  bool
 		failed bool
 	}{
-		{"the same names", func() { a.issue("node.pem", "node", "localhost") }, true, false},
-		{"another subject", func() { a.issue("node.pem", "other", "localhost") }, false, true},
-		{"fewer hosts", func() { a.issue("node.pem", "node") }, false, true},
-		{"half of a file", func() { a.write("node.pem", []byte("-----BEGIN CERT")) }, false, true},
-		{"no file", func() { _ = os.Remove(filepath.Join(a.dir, "node.pem")) }, false, true},
-		{"good files again", func() { a.issue("node.pem", "node", "localhost", "more") }, true, false},
+		{"the same names", func() { a.Keystore("node.pem", "node", "localhost") }, true, false},
+		{"another subject", func() { a.Keystore("node.pem", "other", "localhost") }, false, true},
+		{"fewer hosts", func() { a.Keystore("node.pem", "node") }, false, true},
+		{"half of a file", func() { testfile.Write(t, filepath.Join(a.Dir, "node.pem"), "-----BEGIN CERT") }, false, true},
+		{"no file", func() { _ = os.Remove(filepath.Join(a.Dir, "node.pem")) }, false, true},
+		{"good files again", func() { a.Keystore("node.pem", "node", "localhost", "more") }, true, false},
 		{"another file, set at run time", func() {
-			n.config.SetDynamic(map[string]string{"listener.name.ssl.ssl.keystore.location": a.issue("new.pem", "node", "localhost", "more")}, nil)
+			n.config.SetDynamic(map[string]string{"listener.name.ssl.ssl.keystore.location": a.Keystore("new.pem", "node", "localhost", "more")}, nil)
 		}, true, false},
 	} {
 		step.change()
@@ -174,10 +125,11 @@ func TestNewCertificatesNeedNoRestart(t *testing.T) {
 // ssl.client.auth can be set at run time. After a restart it applies from the first connection on.
 func TestClientsNeedACertificateFromNowOn(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
-	dir, settings := t.TempDir(), []string{"listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "ssl.keystore.location=" + a.issue("node.pem", "node"), "ssl.truststore.location=" + a.file}
+	a := certtest.NewAuthority(t)
+	dir, settings := t.TempDir(), []string{"listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
+		"ssl.keystore.location=" + a.Keystore("node.pem", "node"), "ssl.truststore.location=" + a.File}
 	n := startNodeIn(t, dir, settings...)
-	if _, err := ping(n, a.client("")); err != nil {
+	if _, err := ping(n, a.Client("")); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.decide(func(*meta.Image, int64) ([]meta.Record, error) {
@@ -188,10 +140,10 @@ func TestClientsNeedACertificateFromNowOn(t *testing.T) {
 	n.listeners.RenewCertificates()
 	n.listeners.RenewCertificates()
 	for _, when := range []string{"after the change", "after a restart"} {
-		if _, err := ping(n, a.client("")); err == nil {
+		if _, err := ping(n, a.Client("")); err == nil {
 			t.Error(when + " a client without a certificate is admitted")
 		}
-		if _, err := ping(n, a.client(a.issue("client.pem", "app"))); err != nil {
+		if _, err := ping(n, a.Client(a.Keystore("client.pem", "app"))); err != nil {
 			t.Errorf("%s: %v", when, err)
 		}
 		stopNode(t, n)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/certtest"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -27,15 +28,15 @@ func alterBroker(t *testing.T, n *Node, broker string, changes ...string) string
 	return *r.ErrorMessage
 }
 
-func startWithTLS(t *testing.T, a *authority, dir string, more ...string) *Node {
+func startWithTLS(t *testing.T, a *certtest.Authority, dir string, more ...string) *Node {
 	t.Helper()
 	return startNodeIn(t, dir, append([]string{"listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
-		"ssl.keystore.location=" + a.issue("node.pem", "node"), "ssl.truststore.location=" + a.file}, more...)...)
+		"ssl.keystore.location=" + a.Keystore("node.pem", "node"), "ssl.truststore.location=" + a.File}, more...)...)
 }
 
 func TestSettingsThatWouldHaveNoEffectAreRefused(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
+	a := certtest.NewAuthority(t)
 	n := startWithTLS(t, a, t.TempDir(), "listener.name.ssl.ssl.enabled.protocols=TLSv1.3")
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
@@ -43,32 +44,32 @@ func TestSettingsThatWouldHaveNoEffectAreRefused(t *testing.T) {
 	}
 	const own = "listener.name.ssl."
 	for change, want := range map[string]string{
-		own + "ssl.keystore.location=/no/such.pem":                      "/no/such.pem: no such file",
-		own + "ssl.keystore.location=" + pipe:                           "not a regular file",
-		own + "ssl.keystore.location=" + a.file:                         "no private key",
-		own + "ssl.keystore.location=" + a.issue("other.pem", "other"):  "the subject has changed",
-		own + "ssl.truststore.location=/no/such.pem":                    "/no/such.pem: no such file",
-		own + "ssl.truststore.location=":                                "cannot be removed",
-		own + "ssl.enabled.protocols=TLSv1":                             "no supported version",
-		"ssl.cipher.suites=TLS_TYPING_ERROR":                            "none is supported",
-		"ssl.enabled.protocols=TLSv1.2":                                 "no listener uses it without its prefix",
-		own + "ssl.principal.mapping.rules=RULE:.*/guest/":              "only at the start",
-		own + "connections.max.reauth.ms=1000":                          "only at the start",
-		own + "max.connections.per.ip=1":                                "no such setting of its own",
-		own + "plain.ssl.client.auth=required":                          "only sasl.jaas.config has a mechanism",
-		own + "ssl.client.auht=required":                                "unknown setting",
-		"listener.name.SSL.ssl.client.auth=required":                    "no listener of that name (allowed ssl, plaintext",
-		"listener.name.sll.max.connections=1":                           "no listener of that name",
-		"listener.name.plaintext.ssl.client.auth=required":              "no listener uses TLS",
-		"sasl.enabled.mechanisms=PLAIN":                                 "no listener authenticates",
-		"ssl.trustmanager.algorithm=SPIFFE":                             "does not use it",
-		"ssl.clientauth=required":                                       "did you mean ssl.client.auth",
-		"super.users=User:eve":                                          "only at the start",
-		"allow.everyone.if.no.acl.found=false":                          "only at the start",
-		"config.providers=file":                                         "only at the start",
-		"num.io.threads=9":                                              "", // as in Kafka, with a warning in the log
-		own + "max.connections=1000":                                    "",
-		own + "ssl.keystore.location=" + a.issue("renewed.pem", "node"): "",
+		own + "ssl.keystore.location=/no/such.pem":                         "/no/such.pem: no such file",
+		own + "ssl.keystore.location=" + pipe:                              "not a regular file",
+		own + "ssl.keystore.location=" + a.File:                            "no private key",
+		own + "ssl.keystore.location=" + a.Keystore("other.pem", "other"):  "the subject has changed",
+		own + "ssl.truststore.location=/no/such.pem":                       "/no/such.pem: no such file",
+		own + "ssl.truststore.location=":                                   "cannot be removed",
+		own + "ssl.enabled.protocols=TLSv1":                                "no supported version",
+		"ssl.cipher.suites=TLS_TYPING_ERROR":                               "none is supported",
+		"ssl.enabled.protocols=TLSv1.2":                                    "no listener uses it without its prefix",
+		own + "ssl.principal.mapping.rules=RULE:.*/guest/":                 "only at the start",
+		own + "connections.max.reauth.ms=1000":                             "only at the start",
+		own + "max.connections.per.ip=1":                                   "no such setting of its own",
+		own + "plain.ssl.client.auth=required":                             "only sasl.jaas.config has a mechanism",
+		own + "ssl.client.auht=required":                                   "unknown setting",
+		"listener.name.SSL.ssl.client.auth=required":                       "no listener of that name (allowed ssl, plaintext",
+		"listener.name.sll.max.connections=1":                              "no listener of that name",
+		"listener.name.plaintext.ssl.client.auth=required":                 "no listener uses TLS",
+		"sasl.enabled.mechanisms=PLAIN":                                    "no listener authenticates",
+		"ssl.trustmanager.algorithm=SPIFFE":                                "does not use it",
+		"ssl.clientauth=required":                                          "did you mean ssl.client.auth",
+		"super.users=User:eve":                                             "only at the start",
+		"allow.everyone.if.no.acl.found=false":                             "only at the start",
+		"config.providers=file":                                            "only at the start",
+		"num.io.threads=9":                                                 "", // as in Kafka, with a warning in the log
+		own + "max.connections=1000":                                       "",
+		own + "ssl.keystore.location=" + a.Keystore("renewed.pem", "node"): "",
 	} {
 		if got := alterBroker(t, n, "1", change); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", change, got, want)
@@ -90,7 +91,7 @@ func TestSettingsThatWouldHaveNoEffectAreRefused(t *testing.T) {
 
 func TestSettingsForTLSAreInForceWithTheResponse(t *testing.T) {
 	t.Parallel()
-	a, b := newAuthority(t), newAuthority(t)
+	a, b := certtest.NewAuthority(t), certtest.NewAuthority(t)
 	n := startWithTLS(t, a, t.TempDir())
 	alter := func(changes ...string) {
 		t.Helper()
@@ -100,7 +101,7 @@ func TestSettingsForTLSAreInForceWithTheResponse(t *testing.T) {
 	}
 	serial := func() string {
 		t.Helper()
-		c, err := ping(n, a.client(""))
+		c, err := ping(n, a.Client(""))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,16 +109,16 @@ func TestSettingsForTLSAreInForceWithTheResponse(t *testing.T) {
 	}
 	for _, what := range []string{"another file", "the same file with other content"} {
 		before := serial()
-		if alter("listener.name.ssl.ssl.keystore.location=" + a.issue("new.pem", "node")); serial() == before {
+		if alter("listener.name.ssl.ssl.keystore.location=" + a.Keystore("new.pem", "node")); serial() == before {
 			t.Errorf("%s is not in use", what)
 		}
 	}
 	alter("ssl.client.auth=required")
-	if _, err := ping(n, a.client("")); err == nil {
+	if _, err := ping(n, a.Client("")); err == nil {
 		t.Error("a client without a certificate is served")
 	}
-	ofA, ofB := a.client(a.issue("client.pem", "app")), a.client(b.issue("client.pem", "app"))
-	alter("listener.name.ssl.ssl.truststore.location=" + b.file)
+	ofA, ofB := a.Client(a.Keystore("client.pem", "app")), a.Client(b.Keystore("client.pem", "app"))
+	alter("listener.name.ssl.ssl.truststore.location=" + b.File)
 	if _, err := ping(n, ofA); err == nil {
 		t.Error("a client of the old authority is served")
 	}
@@ -132,7 +133,7 @@ func TestSettingsForTLSAreInForceWithTheResponse(t *testing.T) {
 func TestStoredMistakeDoesNotAdmitClientsWithoutCertificates(t *testing.T) {
 	t.Parallel()
 	for name, value := range map[string]string{"listener.name.ssl.ssl.keystore.location": "/no/such.pem", "ssl.cipher.suites": "TLS_TYPING_ERROR"} {
-		a, dir := newAuthority(t), t.TempDir()
+		a, dir := certtest.NewAuthority(t), t.TempDir()
 		n := startWithTLS(t, a, dir)
 		store := func(name, value string) {
 			if err := n.decide(func(*meta.Image, int64) ([]meta.Record, error) {
@@ -145,10 +146,10 @@ func TestStoredMistakeDoesNotAdmitClientsWithoutCertificates(t *testing.T) {
 		store("ssl.client.auth", "required")
 		stopNode(t, n)
 		n = startWithTLS(t, a, dir)
-		if _, err := ping(n, a.client("")); err == nil {
+		if _, err := ping(n, a.Client("")); err == nil {
 			t.Errorf("%s: a client without a certificate is served", name)
 		}
-		if _, err := ping(n, a.client(a.issue("client.pem", "app"))); err != nil {
+		if _, err := ping(n, a.Client(a.Keystore("client.pem", "app"))); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		for _, change := range []string{"log.retention.ms=1000", "-" + name} {
@@ -162,10 +163,10 @@ func TestStoredMistakeDoesNotAdmitClientsWithoutCertificates(t *testing.T) {
 // Only the broker itself can read its files, also if another node is the controller.
 func TestBrokerChecksItsStoresBeforeTheControllerDecides(t *testing.T) {
 	t.Parallel()
-	a, c := newAuthority(t), newThree(t)
+	a, c := certtest.NewAuthority(t), newThree(t)
 	for i := range c.more {
 		c.more[i] = []string{"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL", "ssl.endpoint.identification.algorithm=",
-			"ssl.keystore.location=" + a.issue("node.pem", "node"), "ssl.truststore.location=" + a.file}
+			"ssl.keystore.location=" + a.Keystore("node.pem", "node"), "ssl.truststore.location=" + a.File}
 	}
 	c.start(0, 1, 2)
 	i := c.other(c.leader())
@@ -174,9 +175,9 @@ func TestBrokerChecksItsStoresBeforeTheControllerDecides(t *testing.T) {
 	const own = "listener.name.controller."
 	for _, test := range []struct{ broker, change, want string }{
 		{id, own + "ssl.keystore.location=/no/such.pem", "no such file"},
-		{id, own + "ssl.truststore.location=" + newAuthority(t).file, "trusted by both truststores"},
+		{id, own + "ssl.truststore.location=" + certtest.NewAuthority(t).File, "trusted by both truststores"},
 		{other, own + "ssl.keystore.location=/no/such.pem", "Unexpected broker id"},
-		{id, own + "ssl.keystore.location=" + a.issue("new.pem", "node"), ""},
+		{id, own + "ssl.keystore.location=" + a.Keystore("new.pem", "node"), ""},
 	} {
 		if got := alterBroker(t, n, test.broker, test.change); (got == "") != (test.want == "") || !strings.Contains(got, test.want) {
 			t.Errorf("%s: got %q, want %q", test.change, got, test.want)

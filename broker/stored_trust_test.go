@@ -3,15 +3,17 @@ package broker
 import (
 	"os"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/certtest"
 )
 
 // The operator has replaced the truststore at run time, and a file is missing at the next start.
 func TestAReplacedTruststoreDoesNotReturnAtAStart(t *testing.T) {
 	t.Parallel()
 	for _, missing := range []string{"keystore", "truststore"} {
-		old, fresh, dir := newAuthority(t), newAuthority(t), t.TempDir()
-		oldClient, freshClient := old.client(old.issue("client.pem", "app")), old.client(fresh.issue("client.pem", "app"))
-		files := map[string]string{"keystore": old.issue("other.pem", "node"), "truststore": fresh.file}
+		old, fresh, dir := certtest.NewAuthority(t), certtest.NewAuthority(t), t.TempDir()
+		oldClient, freshClient := old.Client(old.Keystore("client.pem", "app")), old.Client(fresh.Keystore("client.pem", "app"))
+		files := map[string]string{"keystore": old.Keystore("other.pem", "node"), "truststore": fresh.File}
 		n := startWithTLS(t, old, dir, "ssl.client.auth=required")
 		changes := []string{"listener.name.ssl.ssl.keystore.location=" + files["keystore"], "listener.name.ssl.ssl.truststore.location=" + files["truststore"]}
 		if refusal := alterBroker(t, n, "1", changes...); refusal != "" {

@@ -2,20 +2,17 @@ package admin
 
 import (
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"io"
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // elsewhere is a listener whose connections seem to come from another machine.
@@ -33,29 +30,19 @@ func (elsewhereConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(19
 // startSecure starts a broker with TLS, the super user admin and the user alice.
 func startSecure(t *testing.T) (*broker.Node, *tls.Config) {
 	t.Helper()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	authority, err := certs.NewAuthority("authority", time.Now())
-	check(err)
-	key, err := authority.Issue(pkix.Name{CommonName: "node"}, []string{"127.0.0.1"}, time.Now())
-	check(err)
-	dir := t.TempDir()
-	check(os.WriteFile(filepath.Join(dir, "node.pem"), key, 0o600))
-	check(os.WriteFile(filepath.Join(dir, "users"), []byte("admin:one\nalice:two\n"), 0o600))
+	a := certtest.NewAuthority(t)
 	cfg, err := config.Load("", []string{"listeners=SASL_SSL://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256",
-		"ssl.keystore.location=" + filepath.Join(dir, "node.pem"), "millrace.first.users.file=" + filepath.Join(dir, "users"),
+		"ssl.keystore.location=" + a.Keystore("node.pem", "node"), "millrace.first.users.file=" + testfile.Temp(t, "users", "admin:one\nalice:two\n"),
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin"})
-	check(err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	node, err := broker.Start(broker.Options{Config: cfg, DataDir: t.TempDir()})
-	check(err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(node.Kill)
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(authority.Public())
-	return node, &tls.Config{RootCAs: roots}
+	return node, &tls.Config{RootCAs: a.Roots}
 }
 
 func TestOtherMachinesNeedTLSAndALogin(t *testing.T) {

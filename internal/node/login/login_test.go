@@ -3,16 +3,13 @@ package login
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/certtest"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -30,65 +27,27 @@ func open(t *testing.T, settings ...string) (*Listeners, error) {
 	return ls, err
 }
 
-// authority is a certificate authority of a test. It writes PEM files.
-type authority struct {
-	*certs.Authority
-	t    *testing.T
-	dir  string
-	file string // its own certificate
-}
-
-func newAuthority(t *testing.T) *authority {
+// clientCertificate returns a new certificate of a client.
+func clientCertificate(t *testing.T, a *certtest.Authority, name string) *x509.Certificate {
 	t.Helper()
-	one, err := certs.NewAuthority("authority", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	a := &authority{Authority: one, t: t, dir: t.TempDir()}
-	a.file = a.write("ca.pem", one.Public())
-	return a
-}
-
-func (a *authority) write(name string, text []byte) string {
-	a.t.Helper()
-	path := filepath.Join(a.dir, name)
-	if err := os.WriteFile(path, text, 0o600); err != nil {
-		a.t.Fatal(err)
-	}
-	return path
-}
-
-// issue writes a private key with a certificate for 127.0.0.1.
-func (a *authority) issue(file, name string) string {
-	a.t.Helper()
-	text, err := a.Issue(pkix.Name{CommonName: name, Organization: []string{"Test"}}, []string{"127.0.0.1"}, time.Now())
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return a.write(file, text)
-}
-
-// certificate returns a new certificate of a client.
-func (a *authority) certificate(name string) *x509.Certificate {
-	a.t.Helper()
-	stores := certs.Stores{KeyFile: a.issue("client.pem", name)}
+	stores := certs.Stores{KeyFile: a.Keystore("client.pem", name)}
 	m, err := stores.Load()
 	if err != nil {
-		a.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return m.Identities[0].Leaf
 }
 
 func TestRulesMapCertificatesToPrincipals(t *testing.T) {
-	a := newAuthority(t)
-	ls, err := open(t, "listeners=SSL://127.0.0.1:0", "ssl.keystore.location="+a.issue("node.pem", "node"), "ssl.truststore.location="+a.file,
+	a := certtest.NewAuthority(t)
+	ls, err := open(t, "listeners=SSL://127.0.0.1:0", "ssl.keystore.location="+a.Keystore("node.pem", "node"), "ssl.truststore.location="+a.File,
 		"ssl.client.auth=requested", "ssl.principal.mapping.rules=RULE:^CN=app-(.*?),.*$/$1/U,RULE:^CN=web.*$/web/")
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := ls.securityOf("SSL")
 	for name, want := range map[string]string{"app-orders": "User:ORDERS", "web7": "User:web"} {
-		if got := s.principalOf(a.certificate(name)).String(); got != want {
+		if got := s.principalOf(clientCertificate(t, a, name)).String(); got != want {
 			t.Errorf("%s is %s, want %s", name, got, want)
 		}
 	}
@@ -120,10 +79,11 @@ func TestReconfigureReplacesTheUsersOfPlain(t *testing.T) {
 // With an authorizer only super users may connect as nodes, because clients often have certificates
 // of the same authority.
 func TestOnlySuperUsersConnectAsNodes(t *testing.T) {
-	a := newAuthority(t)
+	a := certtest.NewAuthority(t)
 	openNode := func(settings ...string) (*Listeners, error) {
 		return open(t, append([]string{"node.id=1", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:1", "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2",
-			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL", "ssl.keystore.location=" + a.issue("node.pem", "node"), "ssl.truststore.location=" + a.file,
+			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
+			"ssl.keystore.location=" + a.Keystore("node.pem", "node"), "ssl.truststore.location=" + a.File,
 			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"}, settings...)...)
 	}
 	const auth, super = "listener.name.controller.ssl.client.auth=required", "super.users=User:CN=node,O=Test; User:admin"
@@ -137,7 +97,8 @@ func TestOnlySuperUsersConnectAsNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, admitted := range map[string]bool{"node": true, "client": false} {
-		if err := ls.TLS("CONTROLLER").VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{a.certificate(name)}}); (err == nil) != admitted {
+		state := tls.ConnectionState{PeerCertificates: []*x509.Certificate{clientCertificate(t, a, name)}}
+		if err := ls.TLS("CONTROLLER").VerifyConnection(state); (err == nil) != admitted {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

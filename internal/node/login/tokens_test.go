@@ -17,6 +17,9 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 func TestProviderWithdrawsItsOnlyKey(t *testing.T) {
@@ -59,9 +62,9 @@ func TestTruststoreInTheJAASLineAppliesToTheProvider(t *testing.T) {
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
 	s.StartTLS()
 	defer s.Close()
-	other := newAuthority(t)
-	own := other.write("provider.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}))
-	for file, trusted := range map[string]bool{own: true, other.file: false} {
+	other := certtest.NewAuthority(t)
+	own := testfile.Temp(t, "provider.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}))
+	for file, trusted := range map[string]bool{own: true, other.File: false} {
 		ls, err := open(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url="+s.URL,
 			"sasl.oauthbearer.expected.issuer=id", "sasl.oauthbearer.expected.audience=kafka", "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config="+
 				`org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.location="`+file+`";`)

@@ -120,6 +120,9 @@ var packages = []rule{
 	{0, "internal/testing/deps", ""},
 	{0, "internal/testing/legacytest", ""}, // message sets of formats 0 and 1 for the tests of all packages
 	{0, "internal/testing/binary", ""},
+	{0, "internal/testing/brokertest", ""},
+	{0, "internal/testing/certtest", ""},
+	{0, "internal/testing/testfile", ""},
 	{0, "internal/testing/effort", ""},
 	{0, "internal/testing/wait", ""},
 	{0, "internal/testing/page", ""},
