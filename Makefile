@@ -6,9 +6,10 @@ PREFIX      ?= $(HOME)/.local
 T           ?= 60s
 ROUNDS      ?= 200
 HOURS       ?= 2
-# A tag, else the commit. In a source archive git has written both into archive.txt.
-VERSION     := $(shell git describe --tags --always --dirty 2>/dev/null || awk '!/[$$]/ { print $$1; found = 1 } END { if (!found) print "unknown" }' cmd/millrace/archive.txt)
-LDFLAGS     := -s -w -X main.version=$(VERSION)
+VERSION     := $(shell cat cmd/millrace/version.txt)
+# In a source archive git has written the commit into archive.txt.
+COMMIT      := $(shell [ -e .git ] && git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null || grep -v '[$$]' cmd/millrace/archive.txt)
+LDFLAGS     := -s -w -X main.version=$(VERSION) -X main.commit=$(COMMIT)
 export CGO_ENABLED ?= 0
 # The tests get these flags, too, so that they reuse the packages compiled for the binary. The linker would drop DWARF anyway.
 BUILDFLAGS  := -trimpath -gcflags=all=-dwarf=false
@@ -77,7 +78,7 @@ gate: build ## nine workloads against the limits in bench/goals*.yaml, which sui
 
 bench-kafka: build ## measure every table of BENCHMARKS.md beside Apache Kafka and write the page; an hour, resumable; SMALL=1 DIR=folder: only try it there
 	@test/compat/setup.sh kafka
-	@$(GO) run ./bench/internal/kafkabench -millrace $(BIN) -commit $(VERSION) -dir $(or $(DIR),dist/bench-kafka$(if $(SMALL),-small)) $(if $(SMALL),-small) -steps '$(STEPS)'
+	@$(GO) run ./bench/internal/kafkabench -millrace $(BIN) -commit '$(COMMIT)' -dir $(or $(DIR),dist/bench-kafka$(if $(SMALL),-small)) $(if $(SMALL),-small) -steps '$(STEPS)'
 
 bench-page: ## write BENCHMARKS.md, its charts and the figures of the README from the stored summary
 	@$(GO) run ./bench/internal/kafkabench -page

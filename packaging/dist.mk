@@ -7,8 +7,9 @@ NFPM := $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3
 OUT  ?= dist
 HERE := dist/linux-$(shell $(GO) env GOHOSTARCH)/millrace
 
-# v0.2.0 gives 0.2.0, the twelfth commit after it 0.2.0+12.gf4d2e46, and v0.2.0-rc.1 gives 0.2.0~rc.1. dpkg and rpm order them by time.
-export PACKAGE_VERSION := $(shell echo '$(VERSION)' | sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-dirty$$/.dirty/; s/-/~/; /^[0-9]+\./!s/^/0.0.0+/')
+# 0.4.0-rc.1 gives 0.4.0~rc.1, which dpkg and rpm order before 0.4.0.
+export PACKAGE_VERSION := $(subst -,~,$(VERSION))
+export PACKAGE_COMMIT  := $(COMMIT)
 # Files get the time of the commit, so that the same source gives the same packages.
 export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || stat -c %Y go.mod)
 

@@ -8,8 +8,8 @@ storage=$(mktemp -d)
 buildah() { command buildah --storage-driver vfs --root "$storage/root" --runroot "$storage/run" "$@"; }
 trap 'rm -rf "$storage"' EXIT
 buildah build --quiet --isolation chroot --format docker --arch "$arch" --timestamp "$SOURCE_DATE_EPOCH" \
-  --label "org.opencontainers.image.version=$PACKAGE_VERSION" --label org.opencontainers.image.licenses=Apache-2.0 \
-  --label org.opencontainers.image.source=https://github.com/millrace/millrace --iidfile "$storage/id" "$@" >/dev/null
+  --label "org.opencontainers.image.version=$PACKAGE_VERSION" --label "org.opencontainers.image.revision=$PACKAGE_COMMIT" \
+  --label org.opencontainers.image.licenses=Apache-2.0 --label org.opencontainers.image.source=https://github.com/millrace/millrace --iidfile "$storage/id" "$@" >/dev/null
 buildah push --quiet "$(cat "$storage/id")" "docker-archive:$storage/image.tar:$tag"
 # The layers in the archive are not compressed. Compressed ones can be loaded as well.
 mkdir "$storage/files"; tar -C "$storage/files" -xf "$storage/image.tar"

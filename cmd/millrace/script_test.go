@@ -38,7 +38,7 @@ var (
 // second link of the same code.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "millrace" {
-		version = "test"
+		commit = "1a2b3c4-dirty"
 		main()
 	}
 	// Most tests wait for other processes, so more of them run at once than there are processors.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	_ "embed"
 	"fmt"
 	"os"
@@ -14,52 +15,55 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-var version = "unknown" // set by the linker
+var version, commit string // set by the linker if make builds the binary
 
-// archive is the text `VERSION COMMIT` in a source archive that git has made. In a clone it is the
-// format of that text. The version is missing if there is no tag.
+// nextRelease is the number of the release that this source will be.
+//
+//go:embed version.txt
+var nextRelease string
+
+// archive is the commit in a source archive that git has made. Elsewhere it is a placeholder.
 //
 //go:embed archive.txt
 var archive string
 
-// versionString returns the version of the linker, else that of the module, else that of the source
-// archive. Without any tag it is the commit.
+// versionString returns the number of the release and the commit, such as 0.4.0+1a2b3c4. The commit
+// tells builds with the same number apart in logs, metrics and the results of the bench.
 func versionString() string {
-	if version != "unknown" {
-		return version
+	number := cmp.Or(version, strings.TrimSpace(nextRelease))
+	if c := commitString(); c != "" {
+		return number + "+" + c
 	}
-	const unversioned = "(devel)"
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != unversioned {
-		return info.Main.Version
-	}
-	if words := archived(); len(words) > 0 {
-		return words[0]
-	}
-	return unversioned
+	return number
 }
 
-// archived returns the words of archive, or none in a clone.
-func archived() []string {
-	if strings.Contains(archive, "$") {
-		return nil
-	}
-	return strings.Fields(archive)
-}
-
-// commitString returns the commit in the same form as `git rev-parse --short`, or the version if
-// the commit is unknown.
+// commitString returns the short hash of the commit, or "" if it is unknown. It ends with -dirty if
+// files were changed since the commit.
 func commitString() string {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		for _, s := range info.Settings {
-			if s.Key == "vcs.revision" && len(s.Value) > 7 {
-				return s.Value[:7]
-			}
-		}
+	info, _ := debug.ReadBuildInfo() // nil without information
+	return cmp.Or(commit, commitOfSource(archive, cmp.Or(info, new(debug.BuildInfo))))
+}
+
+// commitOfSource finds the commit in a source archive, a clone or the version of a module. The
+// archive comes first, because it may have been unpacked in a clone of another project.
+func commitOfSource(archive string, info *debug.BuildInfo) string {
+	const short, inPseudoVersion = 7, 12 // lengths of a hash
+	if !strings.Contains(archive, "$") {
+		return strings.TrimSpace(archive)
 	}
-	if words := archived(); len(words) > 0 {
-		return words[len(words)-1]
+	settings := map[string]string{}
+	for _, s := range info.Settings {
+		settings[s.Key] = s.Value
 	}
-	return versionString()
+	switch hash, parts := settings["vcs.revision"], strings.Split(info.Main.Version, "-"); {
+	case len(hash) > short && settings["vcs.modified"] == "true":
+		return hash[:short] + "-dirty"
+	case len(hash) > short:
+		return hash[:short]
+	case len(parts) > 2 && len(parts[len(parts)-1]) == inPseudoVersion:
+		return parts[len(parts)-1][:short]
+	}
+	return ""
 }
 
 // kafkaVersion is the Kafka version whose behaviour is the reference.
@@ -98,8 +102,8 @@ func newVersion() *cobra.Command {
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(*cobra.Command, []string) error {
 		d := versionDocument{
-			Schema: "millrace.version/v1", Version: versionString(), Commit: commitString(), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
-			RecordFormat: 2, Kafka: kafkaVersion,
+			Schema: "millrace.version/v1", Version: versionString(), Commit: cmp.Or(strings.TrimSuffix(commitString(), "-dirty"), versionString()),
+			Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, RecordFormat: 2, Kafka: kafkaVersion,
 		}
 		for _, api := range wire.APIs {
 			d.APIs = append(d.APIs, apiVersion{api.Key, api.Name, api.Min, api.Max})

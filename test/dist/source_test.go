@@ -13,10 +13,18 @@ import (
 // tagged returns a bare clone of this repository whose last commit has a tag.
 func tagged(t testing.TB, tag string) string {
 	t.Helper()
+	if _, err := os.Stat("../../.git"); err != nil {
+		t.Skip("the test needs a clone, and this is a source archive")
+	}
 	bare := filepath.Join(t.TempDir(), "millrace.git")
 	run(t, exec.Command("git", "clone", "--quiet", "--bare", "--no-tags", "../..", bare))
 	run(t, exec.Command("git", "-C", bare, "tag", tag, "HEAD"))
 	return bare
+}
+
+// nextRelease returns the number that each build of this source prints.
+func nextRelease(t testing.TB) string {
+	return strings.TrimSpace(run(t, exec.Command("git", "show", "HEAD:cmd/millrace/version.txt")))
 }
 
 // `go install` builds a tagged version outside of any clone. Its demo and its broker work.
@@ -40,7 +48,7 @@ func TestGoInstallOfATag(t *testing.T) {
 	run(t, install)
 
 	binary := filepath.Join(home, "go", "bin", "millrace")
-	if got := run(t, exec.Command(binary, "version")); !strings.HasPrefix(got, "millrace v0.98.0 ") {
+	if got := run(t, exec.Command(binary, "version")); !strings.HasPrefix(got, "millrace "+nextRelease(t)+" ") {
 		t.Errorf("the version is %s", got)
 	}
 	m := newMachine(t)
@@ -55,7 +63,7 @@ func TestGoInstallOfATag(t *testing.T) {
 	broker.stop()
 }
 
-// A source archive without .git knows its version, and `make install` respects DESTDIR.
+// A source archive without .git knows its version and its commit, and `make install` respects DESTDIR.
 func TestSourceArchiveIsInstalled(t *testing.T) {
 	t.Parallel()
 	bare, dir, to := tagged(t, "v0.97.0"), t.TempDir(), t.TempDir()
@@ -63,7 +71,8 @@ func TestSourceArchiveIsInstalled(t *testing.T) {
 	install := exec.Command("make", "-C", dir, "install", "DESTDIR="+to, "PREFIX=/usr")
 	install.Env = append(os.Environ(), "GIT_CEILING_DIRECTORIES="+filepath.Dir(dir))
 	run(t, install)
-	if got := run(t, exec.Command(filepath.Join(to, "usr/bin/millrace"), "version")); !strings.HasPrefix(got, "millrace v0.97.0 ") {
+	want := "millrace " + nextRelease(t) + "+" + run(t, exec.Command("git", "rev-parse", "HEAD"))[:7]
+	if got := run(t, exec.Command(filepath.Join(to, "usr/bin/millrace"), "version")); !strings.HasPrefix(got, want) {
 		t.Errorf("the version is %s", got)
 	}
 	for _, path := range []string{"usr/share/man/man1/millrace.1.gz", "usr/share/bash-completion/completions/millrace"} {

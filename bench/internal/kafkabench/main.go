@@ -71,7 +71,7 @@ type start struct {
 }
 
 func (s *session) run(ctx context.Context) error {
-	if s.commit == "" || !s.small && len(s.only) == 0 && (strings.HasSuffix(s.commit, "-dirty") || s.commit == "unknown") {
+	if s.commit == "" || !s.small && len(s.only) == 0 && strings.HasSuffix(s.commit, "-dirty") {
 		return fmt.Errorf("the page names one commit, and the binary is of %q: commit the changes first", s.commit)
 	}
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
