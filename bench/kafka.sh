@@ -2,17 +2,12 @@
 # kafka.sh: compares Apache Kafka, Millrace and the floor on this machine, in alternating runs.
 #
 #   kafka.sh [DIR]                            run the matrix; results in DIR (default dist/bench-matrix), resumable
-#   kafka.sh transactions [DIR]               measure transactions in eight minutes; the table is in DIR/transactions.md
 #   kafka.sh start DIR PORT [PROPERTY=VALUE]  run one broker with data in DIR; its controller uses PORT+1
 #   kafka.sh format DIR PORT [PROPERTY=VALUE] prepare DIR for start; the nodes of a cluster need the same CLUSTER_ID
 #
 # Kafka takes part twice: with default settings, and tuned for two processors (socket buffers chosen
 # by the kernel, fewer threads). Each has a heap of 1 GiB and the garbage collector of its own start
 # script. All brokers are warmed up in the same way, and delete files after half a second.
-#
-# For transactions the second Kafka has log.flush.interval.messages=1 instead, so that both it and
-# Millrace acknowledge only what is on disk. WARM is the length of its warm-up in seconds (default
-# 20).
 #
 # This needs Maven and Java. Without them it prints a message and exits with 0. Variables:
 # CELLS="P1-64k L1-10k" selects cells, SUITE=smoke selects a suite, BLOCKS sets the number of
@@ -52,9 +47,7 @@ case ${1:-} in start | format)
   exit ;;
 esac
 
-what=matrix
-[ "${1:-}" != transactions ] || { what=$1; shift; }
-out=${1:-dist/bench-$what}
+out=${1:-dist/bench-matrix}
 fetch || { echo "bench-kafka: skipped, because Maven, Java or Kafka's jars are missing"; exit 0; }
 millrace=$root/bin/millrace
 [ -x "$millrace" ] || { echo "bench-kafka: $millrace is missing: make build" >&2; exit 1; }
@@ -99,20 +92,6 @@ broker() { # NAME COMMAND...: replaces PORT and DIR in the command
   up "${name//\//-}" "$port" $!
   targets+=(--target "$name=127.0.0.1:$port")
 }
-
-if [ "$what" = transactions ]; then
-  broker kafka "$here/kafka.sh" start DIR PORT "$soon"
-  broker kafka-flush "$here/kafka.sh" start DIR PORT "$soon" log.flush.interval.messages=1
-  broker millrace "$millrace" server --data-dir DIR --port PORT --ports-file DIR.ports -o "$soon"
-  for ((i = 1; i < ${#targets[@]}; i += 2)); do
-    "$millrace" bench run -b "${targets[i]#*=}" --mode kgo --transactions 10 --producers 8 --partitions 10 --warmup 0s --duration "${WARM:-20}s" \
-      --live off --allow-disturbed >"$work/warm-up" 2>&1 || { cat "$work/warm-up" >&2; exit 1; }
-  done
-  # shellcheck disable=SC2086  # SUITEFLAGS holds several arguments
-  "$millrace" bench suite transactions "${targets[@]}" --blocks 1 --again -1 --allow-disturbed --dir "$out" --resume ${SUITEFLAGS:-} || [ $? = 4 ] # 4: a run is not valid, which the table shows
-  "$millrace" bench report "$out" -o markdown | tee "$out/transactions.md"
-  exit
-fi
 
 for variant in pwrite+sendfile copy+sendfile direct+sendfile pwrite+mapping copy+mapping direct+mapping; do
   broker "floor/$variant" "$millrace" bench floor-server --variant "$variant" --port PORT --ports-file DIR.ports --data-dir DIR
