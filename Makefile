@@ -136,10 +136,7 @@ fuzz: $(if $(N),,build) ## run every fuzz target for T (default 60s each); TARGE
 ifeq ($(N),)
 	$(BIN) fuzz run --time $(T) $(if $(CORPUS),--corpus $(CORPUS)) $(TARGETS)
 else
-	@set -eo pipefail; seen=$$($(GO) env GOCACHE)/fuzz; mkdir -p $$seen; \
-	grep -rHo --include='*_test.go' --exclude-dir=bin --exclude-dir=dist '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort -u | while read -r dir f; do \
-	  [[ " $(or $(TARGETS),$${f#Fuzz}) " = *" $${f#Fuzz} "* ]] || continue; echo "== $$f"; \
-	  $(GO) test $$dir -vet=off -run "^$$f$$" -v -timeout 0 -executions $(N) -corpus $$seen </dev/null | grep -v -e '^===' -e '^    --- PASS'; done
+	@GO='$(GO)' .ci/fuzz-inputs $(N) $(TARGETS)
 endif
 
 fuzz-coverage: ## list the lines of the storage decoders and of recovery that the corpus does not reach; fails below 90 %
@@ -174,18 +171,9 @@ compat-answers: build ## ask a live Kafka, and renew its stored answers in test/
 	@test/compat/setup.sh quick
 	$(COMPAT) -run '^TestDifferential' -only franz-go -diff.record -daily-use 0 $(COMPATFLAGS)
 
-# Some clients do not retry a call to a broker that is shutting down, so a failed test runs once more and counts as a retry.
-# TestKafkaToolsMoveBetweenLogDirs starts a broker of its own. platformatic is skipped: it keeps using a coordinator that
-# has stopped, and fails with a TypeError when that broker is no longer in the metadata.
 compat-three: build ## the clients of compat against three brokers that are restarted one after the other; transactions also while brokers and clients are killed; SECURE=1: with TLS, logins and ACLs
 	@test/compat/setup.sh
-	@dir=$$(mktemp -d); trap 'kill $$three 2>/dev/null; wait; rm -rf $$dir' EXIT; test/compat/three.sh $$dir $$dir/ports.json & three=$$!; \
-	  while [ ! -s $$dir/ports.json ] && kill -0 $$three 2>/dev/null; do sleep 0.1; done; \
-	  [ ! -f $$dir/login ] || . $$dir/login; \
-	  MILLRACE_COMPAT_BOOTSTRAP=$$(sed -n 's/.*"kafka": *"\([^"]*\)".*/\1/p' $$dir/ports.json) \
-	  $(WITH_BINARY) $(GOTESTSUM) --rerun-fails=1 --rerun-fails-report $$dir/retries --packages ./test/compat -- -tags compat -vet=off -count=1 -timeout 20m -run 'TestJava|TestKafkaTools|TestPrograms' -skip 'TestProgramsTransact|TestKafkaToolsMoveBetweenLogDirs|TestPrograms/all/platformatic' $(COMPATFLAGS); rc=$$?; \
-	  touch $$dir/retries; awk -F: 'NR > 1 && index($$1, last "/") != 1 { print "retry: " last; n++ } { last = $$1 } \
-	    END { if (NR) { print "retry: " last; n++ } print "compat-three: " n + 0 " retries" }' $$dir/retries; exit $$rc
+	@$(WITH_BINARY) .ci/compat-three '$(GOTESTSUM)' $(COMPATFLAGS)
 	$(if $(SECURE),,$(WITH_BINARY) $(GOTESTSUM) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat -run 'TestProgramsTransact|TestTransactionsSurviveRestarts|TestExactlyOnce|TestShareGroupUnderKills|TestShareConsumerOfJavaSurvivesRestarts' -txn.nodes 3 -txn.faults 5s -txn.kills 5 $(COMPATFLAGS))
 
 chaos: build ## an order system on three nodes with KILLS kills and other faults (15; 200 before a release); TRANSACTIONS under kills (as many as 6 s allow; 1000000); SEED repeats the faults
