@@ -94,6 +94,8 @@ growth: ## measure CPU and start by partitions, connections and bytes, and draw 
 # -count=1 turns off Go's cache of results, which does not know that a test depends on the binary.
 test: build ## unit and integration tests against the real binary; FULL=1: with their full sizes; SEED=N: with other random choices
 	@.ci/need strace
+	@read -r _ oldest <internal/testing/binary/releases.txt; git cat-file -e $$oldest 2>/dev/null || \
+	  echo "skipped: the tests that build an earlier release, which need a clone with the whole history (git fetch --unshallow)"
 	$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -vet=off -count=1 -timeout $(if $(FULL),60m,20m) $(TESTFLAGS) ./...
 
 # Long tests with a single goroutine, which cannot have data races.
@@ -184,7 +186,7 @@ chaos: build ## an order system on three nodes with KILLS kills and other faults
 lint: lint-go lint-scripts ## gofmt, go vet, staticcheck, actionlint, ShellCheck, and the types of the Python and JavaScript sources
 
 lint-go:
-	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "gofmt would change:"; echo "$$out"; exit 1; }
+	@files=$$(.ci/files '*.go') || exit 1; out=$$(gofmt -l $$files); test -z "$$out" || { echo "gofmt would change:"; echo "$$out"; exit 1; }
 	$(GO) vet -tags compat,dist ./...
 	$(STATICCHECK) -tags compat,dist ./...
 	$(GO) -C test/compat/clients/go vet ./contract ./franz-go ./kafka-go ./kcat ./sarama
