@@ -417,15 +417,7 @@ func (s *fetch) read(block bool) (wait int, cold, ready bool) {
 	left, minOne := s.maxBytes, true
 	ready, s.early = s.req.MaxWaitMs <= 0, false
 	missing := 0
-	var now int64
-	if block { // read runs on a worker
-		now = s.n.now()
-	} else {
-		now = s.n.nowOn(s.c.conn)
-	}
-	var o replica.ReadOptions
-	o.Committed, o.Block, o.Now = s.committed, block, now
-	o.Followers = s.c.header.Version >= 11
+	o := replica.ReadOptions{Committed: s.committed, Block: block, Followers: s.c.header.Version >= 11}
 	for i := range s.parts {
 		part := &s.parts[i]
 		if part.p == nil {
@@ -474,9 +466,6 @@ func (s *fetch) read(block bool) (wait int, cold, ready bool) {
 		s.bytes += n
 		left = max(left-n, 0)
 		minOne = false
-		if !block && !part.got.Hot && !part.got.Slice.Asked && !part.got.Slice.Resident() {
-			cold = true
-		}
 		if s.bytes < s.minBytes && part.p.Log().SegmentEnd(o.Offset) < part.got.Bound {
 			// The rest of the data lies in the next segment, which a slice cannot include.
 			ready = true
@@ -511,21 +500,8 @@ func (s *fetch) countReady() {
 // readOffLoop reads the partitions again and may wait for the disk. It brings the pages into
 // memory. It runs on a worker, which owns the fetch meanwhile.
 func (s *fetch) readOffLoop() {
-	if wait, _, _ := s.read(true); wait > 0 {
-		s.post() // a log has closed its files meanwhile; step waits for it
-		return
-	}
-	for i := range s.parts {
-		part := &s.parts[i]
-		if part.got.Slice.Length == 0 || part.got.Hot || part.got.Slice.Resident() {
-			continue
-		}
-		if err := part.got.Slice.Warm(); err != nil {
-			part.release()
-			part.err = part.p.Lost(err)
-		}
-	}
-	s.warm = true
+	wait, _, _ := s.read(true)
+	s.warm = wait == 0 // otherwise a log has closed its files meanwhile, and step waits for it
 	s.post()
 }
 

@@ -180,7 +180,7 @@ func (s *fetch) traceDiskWait() {
 	s.readingSince = recorder.Now()
 	for i := range s.parts {
 		part := &s.parts[i]
-		if part.p != nil && (isWait(part.err) || isCold(part.err) || !part.got.Hot && !part.got.Slice.Asked && part.got.Slice.Length > 0) {
+		if part.p != nil && (isWait(part.err) || isCold(part.err)) {
 			s.c.reply.Trace.Subject = part.p
 			return
 		}

@@ -112,7 +112,7 @@ func (p *Partition) hasBatchAt(offset int64) (bool, error) {
 		return false, err
 	}
 	defer s.Release()
-	length, base, _, err := wholeBatches(s, false, true)
+	length, base, _, err := wholeBatches(s)
 	return length > 0 && base == offset, err
 }
 

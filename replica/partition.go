@@ -59,8 +59,6 @@ type Partition struct {
 	acknowledged  atomic.Int64 // written under mu: see Acknowledged
 	role          atomic.Int64 // written under mu: the leader epoch and flags such as roleLeads
 	opened        atomic.Bool  // written under mu: highWatermark is known
-	hotFrom       atomic.Int64 // written under mu: see hot
-	lastAppend    atomic.Int64 // ms, written under mu
 
 	mu struct {
 		sync.Mutex
@@ -77,8 +75,6 @@ type Partition struct {
 		unflushed    int64 // bytes appended since the last flush began
 		aheadSince   int64 // ms: the first append during the running flush; 0: none
 		awaitedSince int64 // ms: the first WaitUntil since the high watermark moved; 0: none
-		hotNext      int64 // the next value of hotFrom
-		hotBytes     int64 // bytes appended since hotNext
 
 		// The flags stand together, so that they share one word.
 		epochStartSet bool
@@ -200,7 +196,6 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 	if !a.Duplicate {
 		p.mu.unflushed += int64(bytes)
 		p.countAppendLocked(int64(bytes), a.LastOffset-a.BaseOffset+1)
-		p.noteCachedLocked(&a, int64(bytes), o.Now)
 		p.noteSlowDiskLocked(o.Now)
 		now, later := p.dirtyLocked(c)
 		flushNow, flushLater = flushNow || now, later
@@ -459,30 +454,6 @@ func (p *Partition) dirtyLocked(c *config.TopicConfig) (now, later bool) {
 	return false, false
 }
 
-// Records count as hot if they were appended within the last 30 s and among the last 8 to 16 MiB of
-// the partition. They are in the page cache, so that a read need not ask the kernel. Until the
-// first 8 MiB are complete, hotFrom is the offset of the first append.
-const (
-	hotBytes = 8 << 20
-	hotFor   = 30_000 // ms
-)
-
-func (p *Partition) noteCachedLocked(a *engine.Appended, bytes, now int64) {
-	if p.lastAppend.Load() == 0 || now-p.lastAppend.Load() > hotFor {
-		p.hotFrom.Store(a.BaseOffset)
-		p.mu.hotNext, p.mu.hotBytes = a.BaseOffset, 0
-	}
-	if p.mu.hotBytes += bytes; p.mu.hotBytes >= hotBytes {
-		p.hotFrom.Store(p.mu.hotNext)
-		p.mu.hotNext, p.mu.hotBytes = a.LastOffset+1, 0
-	}
-	p.lastAppend.Store(now)
-}
-
-func (p *Partition) hot(offset, now int64) bool {
-	return offset >= p.hotFrom.Load() && p.lastAppend.Load() != 0 && now-p.lastAppend.Load() <= hotFor
-}
-
 func (p *Partition) startFlushLocked() bool {
 	if p.mu.flushing {
 		return false
@@ -607,10 +578,12 @@ type ReadOptions struct {
 	// Followers allows the read from a follower (KIP-392). It serves the records below its own high
 	// watermark.
 	Followers bool
-	Now       int64
+	// Deprecated: A read does not depend on the time.
+	Now int64
 }
 
-// ReadResult is the result of a fetch from one partition. The caller releases Slice.
+// ReadResult is the result of a fetch from one partition. Slice is in memory, and the caller
+// releases it.
 type ReadResult struct {
 	Slice         vfs.Slice
 	HighWatermark int64
@@ -621,7 +594,8 @@ type ReadResult struct {
 	// its end. Both are -1 unless the client's records differ from this log.
 	DivergingEpoch int32
 	DivergingEnd   int64
-	Hot            bool // the slice was appended lately and is in memory
+	// Deprecated: Each slice is in memory, so Hot is true whenever Slice has bytes.
+	Hot bool
 
 	role int64 // at the time of the read
 }
@@ -664,8 +638,8 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 		return nil
 	}
 	var err error
-	r.Hot = p.hot(o.Offset, o.Now)
 	r.Slice, err = p.Log().Read(o.Offset, r.Bound, o.MaxBytes, o.MinOne, o.Block)
+	r.Hot = r.Slice.Length > 0
 	return err
 }
 

@@ -542,7 +542,7 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 		}
 		var base, next int64
 		var length int
-		length, base, next, err = wholeBatches(slice, slice.Asked || from >= p.highWatermark.Load(), wait)
+		length, base, next, err = wholeBatches(slice)
 		if err == nil && length == 0 {
 			converted, base, next, err = p.legacyBatches(slice, room, wait)
 			slice.Release()
@@ -574,17 +574,8 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 }
 
 // wholeBatches returns how many bytes of a slice are whole batches, perhaps none, and their first
-// offset and end. cached means that the slice is known to be in memory, as records are that still wait
-// for a follower.
-func wholeBatches(s vfs.Slice, cached, wait bool) (length int, base, end int64, err error) {
-	if !cached && !s.Resident() {
-		if !wait {
-			return 0, 0, 0, segment.ErrCold
-		}
-		if err := s.Warm(); err != nil {
-			return 0, 0, 0, err
-		}
-	}
+// offset and end.
+func wholeBatches(s vfs.Slice) (length int, base, end int64, err error) {
 	var rest []byte
 	for len(rest) == 0 && length < s.Length {
 		loan := s.Borrow(length) // a buffer ends with a batch
@@ -694,7 +685,7 @@ func (p *Partition) firstBatch(at *peer.Position) (start, first int64, err error
 		return -1, -1, err
 	}
 	defer s.Release()
-	length, first, _, err := wholeBatches(s, false, true)
+	length, first, _, err := wholeBatches(s)
 	if err == nil && length == 0 {
 		_, first, _, err = p.legacyBatches(s, 0, true)
 	}

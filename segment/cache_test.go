@@ -355,3 +355,40 @@ func TestARetiredFileGivesItsPagesBack(t *testing.T) {
 		t.Error("the pages stay in the page cache")
 	}
 }
+
+// evictedMapping counts the checks of the page cache, and has no page.
+type evictedMapping struct {
+	vfs.Mapping
+	checks int
+}
+
+func (m *evictedMapping) Resident(int, int) bool {
+	m.checks++
+	return false
+}
+
+// Reads trust the hot range only while the segment gets appends.
+func TestAPauseOrARollEndsTheTrustInTheHotRange(t *testing.T) {
+	s := newStream(t, worlds(t)[0], NewCache(CacheOptions{Bytes: 64 * mib}), false)
+	f := s.open.Load()
+	m := &evictedMapping{Mapping: f.mapping}
+	f.mapping = m
+	read := func(when string, offset int64, want error) {
+		t.Helper()
+		m.checks = 0
+		slice, err := s.Slice(offset, math.MaxInt64, mib, true, false)
+		if slice.Release(); err != want || (m.checks > 0) != (want != nil) {
+			t.Errorf("%s: %v after %d checks, want %v", when, err, m.checks, want)
+		}
+	}
+	s.add(8<<10, false)
+	s.Tick(1000)
+	s.Tick(1000 + longestPause - 1)
+	read("before the pause", 0, nil)
+	s.Tick(1000 + longestPause)
+	read("after the pause", 0, ErrCold)
+	s.add(8<<10, false)
+	read("new records after the pause", s.batches[1].BaseOffset(), nil)
+	s.Seal()
+	read("after the roll", s.batches[1].BaseOffset(), ErrCold)
+}

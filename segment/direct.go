@@ -35,7 +35,6 @@ const (
 	// appended. It may pause for largestDebt times CacheOptions.StreamBytes.
 	laggedWeight = 8
 	largestDebt  = 16
-	longestPause = 30_000 // ms without an append that end the direct path
 )
 
 // AppendForFlush is Append for a batch that the caller acknowledges only after a Flush. Until then
@@ -120,19 +119,14 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 	return false, s.work.wait(wantPath, 0)
 }
 
-// Tick ends the direct path of a segment that gets no more appends. Few segments may write directly
-// at the same time, and a consumer keeps a quiet log open. It is a call of the appender, about once
-// a second. now is in ms.
-func (s *Segment) Tick(now int64) {
-	f := s.open.Load()
-	if f == nil || f.path.Load() != pathDirect && f.path.Load() != pathStopping {
+// tickDirect ends the direct path of a segment that gets no more appends. Few segments may write
+// directly at the same time, and a consumer keeps a quiet log open.
+func (s *Segment) tickDirect(f *files, paused bool) {
+	if f.path.Load() != pathDirect && f.path.Load() != pathStopping {
 		return
 	}
-	if size := s.size.Load(); size != f.quietSize {
-		f.quietSize, f.quietSince = size, now
-	}
 	// Refused bytes are tried again, because they keep all other logs out of the buffers.
-	if now-f.quietSince >= longestPause || f.direct.Refused() {
+	if paused || f.direct.Refused() {
 		f.credit = 0
 		f.path.CompareAndSwap(pathDirect, pathStopping)
 		s.work.want(wantPath)

@@ -48,9 +48,10 @@ type files struct {
 	wroteFrom  int64
 	wroteSlots int   // the same for the entries of the offset index
 	aheadTo    int64 // end of the zeros written behind the last batch; owned by the appender
-	// coldBelow is the position below which pages were given back or bypassed.
+	// coldBelow is the position below which pages were evicted or bypassed.
 	coldBelow atomic.Int64
-	counted   int64 // end of the pages that Options.Cache knows; owned by the appender
+	pausedAt  atomic.Int64 // size of the log at the last pause of the appends
+	counted   int64        // end of the pages that Options.Cache knows; owned by the appender
 
 	path   atomic.Int32 // a writePath
 	credit int64        // see writePath; owned by the appender

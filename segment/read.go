@@ -13,12 +13,8 @@ import (
 )
 
 const (
-	// hotBytes is the size of the last written part of the log, which is taken to be in the page
-	// cache.
-	hotBytes = 8 << 20
-	hotSlots = 1024     // the same as a number of index entries
-	probe    = 16 << 10 // bytes that one check of the page cache covers
-	window   = 8 << 10  // bytes that the reader gets with one pread
+	probe  = 16 << 10 // bytes that one check of the page cache covers
+	window = 8 << 10  // bytes that the reader gets with one pread
 
 	maxExpect = 4 << 20 // largest part of a slice that is checked together with the headers
 	// indexTrust is the number of look-ups for which an index counts as cached after a successful
@@ -74,7 +70,7 @@ func (s *Segment) Slice(offset, bound int64, maxBytes int, minOne, block bool) (
 		return vfs.Slice{}, s.damage(err)
 	}
 	slice := vfs.Slice{Pin: f.pin, Position: start, Length: int(end - start), Asked: warm >= end}
-	if hot := f.hot(size); start < hot && warm < min(end, hot) {
+	if hot := s.trustedFrom(f, size); start < hot && warm < min(end, hot) {
 		cold := slice
 		cold.Length = int(min(end, hot) - start)
 		if !cold.Resident() {
@@ -108,16 +104,6 @@ func (s *Segment) damage(err error) error {
 		return &CorruptError{s.name(), s.size.Load(), err}
 	}
 	return err
-}
-
-// hot returns the position from which pages are taken to be in the page cache.
-func (f *files) hot(size int64) int64 { return max(f.wroteFrom, f.coldBelow.Load(), size-hotBytes) }
-
-// markCold raises coldBelow. The appender and a sweep may call it at the same time.
-func (f *files) markCold(below int64) {
-	for old := f.coldBelow.Load(); old < below && !f.coldBelow.CompareAndSwap(old, below); {
-		old = f.coldBelow.Load()
-	}
 }
 
 // extent finds the start and the end of a slice. The pages between start and warm were found in the
@@ -244,10 +230,11 @@ func (r *reader) bytes(position, n int64) ([]byte, error) {
 	if r.f.buffered(position, n) {
 		want = n
 	} else if m := r.f.mapping; m != nil {
-		if position < r.f.hot(r.limit) && position+n > r.resident {
+		trusted := position >= r.s.trustedFrom(r.f, r.limit)
+		if !trusted && position+n > r.resident {
 			r.probe(m, position)
 		}
-		if position >= r.f.hot(r.limit) || position+n <= r.resident {
+		if trusted || position+n <= r.resident {
 			return r.f.b[position : position+n : position+n], nil
 		}
 		r.f.missed.Store(true)

@@ -75,7 +75,7 @@ func (r *reader) searchBatch(b record.Batch, position, timestamp, from int64) (f
 	epoch := b.LeaderEpoch()
 	var whole record.Batch
 	slice := vfs.Slice{Pin: r.f.pin, Position: position, Length: size}
-	resident := position >= r.f.hot(r.limit) || slice.Resident()
+	resident := position >= r.s.trustedFrom(r.f, r.limit) || slice.Resident()
 	switch view := slice.Bytes(); {
 	case resident && view != nil:
 		whole = view

@@ -220,7 +220,7 @@ func (l *loader) replay() error {
 			continue
 		}
 		var r replica.ReadResult
-		o.Offset, o.LastFetchedEpoch, o.Now = l.next, l.last, l.s.runner.o.Now()
+		o.Offset, o.LastFetchedEpoch = l.next, l.last
 		version := p.Log().Version()
 		err := p.Read(&o, &r)
 		// The state may have records whose tombstones or markers the log does not have any more.

@@ -83,7 +83,7 @@ func (b *batcher) writeRest() error {
 // or damaged gets a letter without content. more is false if the log has no further record.
 func (b *batcher) copyNext() (more bool, err error) {
 	source, first := b.job.Source, b.added
-	o := replica.ReadOptions{Offset: b.letters[first].offset, LeaderEpoch: -1, LastFetchedEpoch: -1, MinOne: true, Block: true, Now: b.w.o.Now()}
+	o := replica.ReadOptions{Offset: b.letters[first].offset, LeaderEpoch: -1, LastFetchedEpoch: -1, MinOne: true, Block: true}
 	if len(b.letters)-first > 1 {
 		o.MaxBytes = batchBytes
 	}

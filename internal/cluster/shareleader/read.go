@@ -37,8 +37,8 @@ const (
 
 func isWait(err error) bool { return errors.Is(err, replica.ErrWait) }
 
-func (p *partition) readOptions(now, offset int64, maxBytes int) replica.ReadOptions {
-	return replica.ReadOptions{Offset: offset, LeaderEpoch: p.leaderEpoch, LastFetchedEpoch: -1, MaxBytes: maxBytes, Committed: p.settings.Committed, Now: now}
+func (p *partition) readOptions(offset int64, maxBytes int) replica.ReadOptions {
+	return replica.ReadOptions{Offset: offset, LeaderEpoch: p.leaderEpoch, LastFetchedEpoch: -1, MaxBytes: maxBytes, Committed: p.settings.Committed}
 }
 
 // lookLocked finds the offsets that a fetch may read. They are empty if there is nothing to acquire
@@ -46,7 +46,7 @@ func (p *partition) readOptions(now, offset int64, maxBytes int) replica.ReadOpt
 func (p *partition) lookLocked(got *replica.ReadResult) (e extent, ok bool) {
 	for !p.busy {
 		next, room := p.state.Next()
-		o := p.readOptions(0, next, 0)
+		o := p.readOptions(next, 0)
 		switch err := p.log.Read(&o, got); {
 		case isWait(err):
 			p.awaitLogLocked()
@@ -126,7 +126,7 @@ func (p *partition) logChanged() {
 }
 
 // readable returns the bytes that a fetch could read, up to most.
-func (p *partition) readable(now int64, part *Part, most int) (bytes int) {
+func (p *partition) readable(part *Part, most int) (bytes int) {
 	p.mu.Lock()
 	defer p.unlock()
 	var got replica.ReadResult
@@ -136,7 +136,7 @@ func (p *partition) readable(now int64, part *Part, most int) (bytes int) {
 	if part.passedOver, _ = p.lookLocked(&got); part.passedOver == (extent{}) {
 		return 0
 	}
-	o := p.readOptions(now, part.passedOver.next, most)
+	o := p.readOptions(part.passedOver.next, most)
 	o.MinOne = true
 	err := p.log.Read(&o, &got)
 	got.Slice.Release()
@@ -157,7 +157,7 @@ func (p *partition) acquireLocked(now int64, part *Part) {
 		}
 		demand := share.Demand{Member: r.session.Member, MaxRecords: r.Fetch.MaxRecords - r.records, Exact: r.Fetch.Exact}
 		guess := max(2*p.recordBytes*min(demand.MaxRecords, p.state.Settings.MaxLocks), leastRead)
-		o := p.readOptions(now, e.next, int(min(guess, int64(r.Fetch.MaxBytes-r.bytes))))
+		o := p.readOptions(e.next, int(min(guess, int64(r.Fetch.MaxBytes-r.bytes))))
 		o.MinOne = true
 		if !p.readLocked(&o, &got, part) {
 			return
@@ -213,10 +213,6 @@ func (p *partition) readLocked(o *replica.ReadOptions, got *replica.ReadResult, 
 	if err == nil {
 		err = p.log.Read(o, got)
 	}
-	if err == nil && !o.Block && !got.Hot && !got.Slice.Asked && !got.Slice.Resident() {
-		got.Slice.Release()
-		err = segment.ErrCold
-	}
 	if errors.Is(err, segment.ErrCold) {
 		p.busy = true
 		cold := *o
@@ -244,9 +240,6 @@ func (p *partition) warm(o replica.ReadOptions) {
 	var got replica.ReadResult
 	o.Block = true
 	err := p.log.Read(&o, &got)
-	if err == nil && !got.Slice.Resident() {
-		err = got.Slice.Warm()
-	}
 	got.Slice.Release()
 	p.mu.Lock()
 	p.busy, p.warmAt, p.warmed, p.warmErr = false, o.Offset, o.MaxBytes, err

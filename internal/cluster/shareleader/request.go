@@ -352,7 +352,7 @@ func (r *Request) hasMinBytes(now int64) bool {
 	missing := r.Fetch.MinBytes
 	for i := 0; i < len(r.parts) && missing > 0; i++ {
 		if part := &r.parts[i]; part.Fetched && part.Err == nil {
-			missing -= part.p.readable(now, part, missing)
+			missing -= part.p.readable(part, missing)
 		}
 	}
 	return missing <= 0

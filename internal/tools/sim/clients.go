@@ -154,7 +154,7 @@ func (w *world) consume() {
 	}
 	var r replica.ReadResult
 	err := p.Read(&replica.ReadOptions{Offset: c.position, LeaderEpoch: epoch, LastFetchedEpoch: -1, MaxBytes: 1000, MinOne: true, Block: true,
-		Followers: true, Now: w.now}, &r)
+		Followers: true}, &r)
 	if errors.Is(err, wire.OffsetOutOfRange) && leads {
 		if c.position >= r.LogStart {
 			w.fail("no regression: leader %d has no offset %d, which a consumer has come to: its log begins at %d", n.id, c.position, r.LogStart)

@@ -34,7 +34,7 @@ func (r *reader) read(w *world, partition int32) {
 	}
 	var is replica.ReadResult
 	err := p.Read(&replica.ReadOptions{Offset: r.position, LeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1000, MinOne: true, Block: true,
-		Followers: true, Committed: true, Now: w.now}, &is)
+		Followers: true, Committed: true}, &is)
 	if err != nil || is.Slice.Length == 0 {
 		return // a follower may be behind
 	}
