@@ -98,6 +98,17 @@ type produceItem struct {
 	err          error
 }
 
+// reset prepares an item of the pool for another request. Its Done stays, so that a request allocates
+// none.
+func (it *produceItem) reset(owner *produce, topic *replica.Topic, err error) {
+	done := it.Done
+	if done == nil {
+		done = it.done
+	}
+	*it = produceItem{owner: owner, topic: topic, err: err}
+	it.Done = done
+}
+
 var produces statePool[produce]
 
 // bind sets the funcs of a new produce. They stay when it returns to the pool.
@@ -122,18 +133,25 @@ func (n *Node) handleProduce(c *call) {
 	s.throttle = c.chargeProduce()
 	s.refs.Store(1)
 	s.waiting.Store(1)
-	if slow || !s.check(true) {
-		s.hold(recorder.Worker, s.checkLater)
-		return
+	next := unchecked
+	if !slow && s.check(true) {
+		next = s.append()
 	}
-	switch s.append() {
+	if next != appended {
+		s.hold(next)
+	}
+}
+
+// obstacle returns why append has stopped, for the recorder. when arranges that ready is called once,
+// on any goroutine, as soon as append can continue.
+func (s *produce) obstacle(next progress) (cause recorder.Cause, when func(ready func())) {
+	switch next {
 	case mustWait:
-		s.hold(recorder.Disk, s.items[s.next].p.WhenReady)
+		return recorder.Disk, s.items[s.next].p.WhenReady
 	case unchecked:
-		s.hold(recorder.Worker, s.checkLater)
-	case unverified:
-		s.hold(recorder.Coordinator, s.verify)
+		return recorder.Worker, s.checkLater
 	}
+	return recorder.Coordinator, s.verify
 }
 
 // checkLater checks batches on a worker. Then it calls ready, on any goroutine.
@@ -190,11 +208,7 @@ func (s *produce) prepare() (slow bool, err error) {
 		for j := range t.Partitions {
 			s.items = s.items[:len(s.items)+1]
 			it := &s.items[len(s.items)-1]
-			it.owner, it.topic, it.config, it.p, it.err, it.batch, it.recompressed, it.needsRecount = s, topic, nil, nil, refused, nil, false, false
-			it.guard, it.verified, it.Times = 0, false, replica.AckTimes{}
-			if it.Done == nil {
-				it.Done = it.done
-			}
+			it.reset(s, topic, refused)
 			if denied {
 				it.err = wire.TopicAuthorizationFailed
 			}
@@ -443,10 +457,9 @@ func (s *produce) endRecompression() {
 	s.n.recompressions.Release()
 }
 
-// hold stops the connection from reading further requests until every batch is appended. when
-// arranges that its func is called once, on any goroutine, as soon as the request can continue.
-// hold must be called on the event loop, before Frame returns. cause is the reason for the recorder.
-func (s *produce) hold(cause recorder.Cause, when func(ready func())) {
+// hold stops the connection from reading further requests until every batch is appended. It must be
+// called on the event loop, before Frame returns.
+func (s *produce) hold(next progress) {
 	s.c.keep()
 	s.rebind()
 	conn := s.c.conn
@@ -454,26 +467,18 @@ func (s *produce) hold(cause recorder.Cause, when func(ready func())) {
 	var resume func()
 	ready := func() { conn.Post(resume) }
 	since := recorder.Now()
+	cause, when := s.obstacle(next)
 	resume = func() {
 		s.traceHold(cause, since)
 		if conn.Closed() {
 			s.giveUp()
 		}
-		next := s.append()
-		switch since = recorder.Now(); next {
-		case mustWait:
-			cause = recorder.Disk
-			s.items[s.next].p.WhenReady(ready)
-		case unchecked:
-			cause = recorder.Worker
-			s.checkLater(ready)
-		case unverified:
-			cause = recorder.Coordinator
-			s.verify(ready)
-		case appended:
-			if !conn.Closed() {
-				conn.Unhold()
-			}
+		if next := s.append(); next != appended {
+			since = recorder.Now()
+			cause, when = s.obstacle(next)
+			when(ready)
+		} else if !conn.Closed() {
+			conn.Unhold()
 		}
 	}
 	when(ready)
@@ -666,8 +671,7 @@ func (s *produce) free() {
 		return
 	}
 	for i := range s.items {
-		it := &s.items[i]
-		it.topic, it.config, it.p, it.batch, it.recompressed, it.err = nil, nil, nil, nil, false, nil
+		s.items[i].reset(s, nil, nil)
 	}
 	s.n, s.c, s.items, s.checked, s.next, s.named, s.needsRecompression, s.timerSet = nil, nil, s.items[:0], 0, 0, false, false, false
 	if s.txn.begun {
