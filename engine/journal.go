@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -77,19 +78,16 @@ type journal struct {
 
 // Sizes in bytes.
 const (
-	journalBlock      = vfs.Block      // writes begin at a multiple of this
-	journalEach       = 12 << 10       // most new bytes of a log that a write takes
-	journalWriteLimit = 1 << 20        // largest write
-	journalFirst      = int64(1 << 20) // size of the first two files; each following one is four times as large,
-	journalMost       = 8 << 20        // up to this size
-	journalFiles      = 9              // most files
+	journalBlock      = vfs.Block       // writes begin at a multiple of this
+	journalEach       = writepath.Large // most new bytes of a log that a write takes
+	journalWriteLimit = 1 << 20         // largest write
+	journalFirst      = int64(1 << 20)  // size of the first two files; each following one is four times as large,
+	journalMost       = 8 << 20         // up to this size
+	journalFiles      = 9               // most files
 	// journalEarly is the number of new bytes of a log after which the kernel is asked to write
 	// them to the segment. If megabytes are written at once, the flushes of the journal wait for
 	// them.
 	journalEarly = 128 << 10
-	// journalBypass is the number of small commits of a single log that sync its files after a
-	// large one. Under such a load the next large commit would soon write their bytes again.
-	journalBypass = 4
 	// journalStep is the number of logs that one job syncs in the background.
 	journalStep = 32
 )

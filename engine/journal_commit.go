@@ -24,6 +24,31 @@ type position struct {
 	at      int64
 }
 
+// FlushWay is the way in which the new records of a log become durable.
+type FlushWay uint8
+
+const (
+	// FlushOwn is Sync: the records are in the page cache, and the log syncs its files.
+	FlushOwn FlushWay = iota
+	// FlushJournal is Dir.Commit, together with other logs. Appends continue until it begins, so only
+	// then can it tell whether the journal takes the new bytes.
+	FlushJournal
+	// FlushDirect is Sync, too, but the records wait in buffers: only the flush brings them into the
+	// file.
+	FlushDirect
+)
+
+// NextFlush returns the way of the next flush. It takes no lock.
+func (l *Log) NextFlush() FlushWay {
+	switch {
+	case l.LogEnd() > l.WrittenTo():
+		return FlushDirect
+	case l.config.Load().Durable:
+		return FlushJournal
+	}
+	return FlushOwn
+}
+
 // Commit makes everything durable that was appended to the logs before the call, with one flush for
 // many logs. committed[i] tells whether that is true for logs[i]. The caller calls Sync for the
 // other logs: they have too many new bytes, or the journal has no room. After an error the
@@ -112,12 +137,7 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 	for _, s := range segments[first:] {
 		bytes += s.Size()
 	}
-	if bytes > journalEach {
-		l.bypass = journalBypass
-		return true, false
-	}
-	if alone && l.bypass > 0 {
-		l.bypass--
+	if !l.commits.Journal(bytes, alone) {
 		return true, false
 	}
 	start := len(j.buf)

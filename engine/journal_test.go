@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/storage/writepath"
 )
 
 // commit makes the logs durable, as the flusher of package replica does.
@@ -96,7 +98,7 @@ func TestABusyLogAloneBypassesTheJournal(t *testing.T) {
 	}
 	w.pump()
 	got := []uint64{writes(10, busy), writes(journalEach, busy), writes(10, busy, other)}
-	for range journalBypass + 1 {
+	for range writepath.OwnAfterLarge + 1 {
 		got = append(got, writes(10, busy))
 	}
 	if want := []uint64{1, 0, 1, 0, 0, 0, 0, 1}; !slices.Equal(got, want) {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
+	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
@@ -79,13 +80,13 @@ type Log struct {
 	// previous is an older log with the same name. Its folder must be removed before this log gets
 	// one.
 	previous *Log
-	foreign  bool  // the folder on disk belongs to another topic, according to the table
-	ours     bool  // the folder on disk belongs to this topic, according to the table
-	wasOpen  bool  // the log has been open since its directory was opened
-	bypass   int8  // see journalBypass; journal.writing guards it, not work; here it fills padding
-	swaps    int32 // number of times that compaction has replaced segments
-	begun    begun // the first append to the active segment, kept while the files are closed
-	redo     *redo // batches in the journal that the recovery needs; nil: none
+	foreign  bool              // the folder on disk belongs to another topic, according to the table
+	ours     bool              // the folder on disk belongs to this topic, according to the table
+	wasOpen  bool              // the log has been open since its directory was opened
+	commits  writepath.Commits // journal.writing guards it, not work; here it fills padding
+	swaps    int32             // number of times that compaction has replaced segments
+	begun    begun             // the first append to the active segment, kept while the files are closed
+	redo     *redo             // batches in the journal that the recovery needs; nil: none
 
 	// lastWrite is the sequence of the newest journal write with an entry of this log that is not
 	// void. 0: none. It is written under journal.writing.

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/storage/direct"
+	"github.com/millrace/millrace/internal/storage/writepath"
 )
 
 // CacheOptions configure a Cache. Sizes are in bytes. Only Bytes is required.
@@ -97,7 +98,7 @@ func NewCache(o CacheOptions) *Cache {
 		o.BufferBytes = min(o.Bytes/4, 32<<20)
 	}
 	if o.BatchBytes == 0 {
-		o.BatchBytes = 12 << 10
+		o.BatchBytes = writepath.Large
 	}
 	if o.StreamBytes == 0 {
 		o.StreamBytes = o.BufferBytes / 8

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -137,7 +138,7 @@ func TestWhatEndsTheDirectPath(t *testing.T) {
 		"one batch that is acknowledged before its flush": func(s *stream) { s.add(largeBatch, false) },
 		"a batch of more than a quarter of the buffers":   func(s *stream) { s.add(mib, true) },
 		"small batches": func(s *stream) {
-			for range smallBatches {
+			for range writepath.SmallBatches {
 				s.add(100, true)
 			}
 		},

@@ -4,17 +4,15 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/internal/storage/direct"
+	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/wire/record"
 )
 
 // A segment writes its appends on one of two paths. Usually each append is a pwrite into the page
 // cache. During a stream of large batches for which a flush follows anyway, the appends go to the
 // buffers of the Cache, and the flush writes them directly (package direct).
-//
-// The appender keeps a credit. Large batches raise it, and a full credit starts the direct path.
-// Small batches lower it, because the journal makes them durable faster. So do readers that lag
-// behind the buffers, because they would have to read from the disk. An empty credit ends the direct
-// path. So do one batch that must survive kill -9 before its flush, and a pause of the appends.
+// writepath.Stream chooses between them. One batch that must survive kill -9 before its flush ends the
+// direct path, and so does a pause of the appends.
 //
 // A background job changes the path. Appends continue while it starts the direct path. They wait
 // while it ends it, because the page cache must not get ahead of the bytes in the buffers. A write
@@ -27,14 +25,6 @@ const (
 	pathRefused
 	pathDirect
 	pathStopping // set by the appender; the job sets pathCached
-)
-
-const (
-	smallBatches = 16 // small batches in a row that empty a full credit
-	// A lagging reader keeps the log in the page cache if it reads at least 1/laggedWeight of what is
-	// appended. It may pause for largestDebt times CacheOptions.StreamBytes.
-	laggedWeight = 8
-	largestDebt  = 16
 )
 
 // AppendForFlush is Append for a batch that the caller acknowledges only after a Flush. Until then
@@ -73,27 +63,20 @@ func (s *Segment) writeOut(f *files) error {
 // false without an error, the batch goes to the page cache. It is a call of the appender.
 func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlush bool) (done bool, err error) {
 	sh, c, end := s.o.Cache, s.o.Cache.cache, position+int64(len(b))
-	credit := f.credit
-	if lagged := &sh.readers.lagged; lagged.Load() > 0 {
-		credit = max(credit-laggedWeight*lagged.Swap(0), -largestDebt*c.o.StreamBytes)
+	var lagged int64
+	if sh.readers.lagged.Load() > 0 {
+		lagged = sh.readers.lagged.Swap(0)
 	}
-	large := false
-	switch {
-	case !forFlush || !f.allocates || f.path.Load() == pathDirect && f.direct.Refused() || !c.ring.Fits(len(b)) || direct.BlockEnd(end) > f.room.Load():
-		credit = min(credit, 0)
-	case len(b) >= c.o.BatchBytes:
-		credit, large = credit+int64(len(b)), true
-	default:
-		credit = max(credit-c.o.StreamBytes/smallBatches, min(credit, 0))
-	}
-	f.credit = min(credit, c.o.StreamBytes)
-	if spills := large && credit < 0; spills != sh.spills.Load() {
+	refused := f.path.Load() == pathDirect && f.direct.Refused()
+	mayWait := forFlush && f.allocates && !refused && c.ring.Fits(len(b)) && direct.BlockEnd(end) <= f.room.Load()
+	limits := writepath.Limits{Batch: c.o.BatchBytes, Credit: c.o.StreamBytes}
+	if spills := f.stream.Append(limits, len(b), mayWait, lagged); spills != sh.spills.Load() {
 		sh.spills.Store(spills)
 	}
 
 	switch f.path.Load() {
 	case pathCached:
-		if f.credit == c.o.StreamBytes {
+		if f.stream.Starts(limits) {
 			f.path.Store(pathStarting)
 			s.work.want(wantPath)
 		}
@@ -101,11 +84,11 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 	case pathStarting:
 		return false, nil
 	case pathRefused:
-		f.credit = 0
+		f.stream = writepath.Stream{}
 		f.path.Store(pathCached)
 		return false, nil
 	case pathDirect:
-		if f.credit > 0 {
+		if f.stream.Continues() {
 			if err := f.direct.Append(b, position); !errors.Is(err, direct.ErrNoRoom) {
 				return err == nil, err
 			}
@@ -113,7 +96,7 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 				break
 			}
 		}
-		f.credit = min(f.credit, 0)
+		f.stream.End()
 		f.path.Store(pathStopping)
 	}
 	return false, s.work.wait(wantPath, 0)
@@ -127,7 +110,7 @@ func (s *Segment) tickDirect(f *files, paused bool) {
 	}
 	// Refused bytes are tried again, because they keep all other logs out of the buffers.
 	if paused || f.direct.Refused() {
-		f.credit = 0
+		f.stream = writepath.Stream{}
 		f.path.CompareAndSwap(pathDirect, pathStopping)
 		s.work.want(wantPath)
 	}

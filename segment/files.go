@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/storage/direct"
+	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -53,8 +54,8 @@ type files struct {
 	pausedAt  atomic.Int64 // size of the log at the last pause of the appends
 	counted   int64        // end of the pages that Options.Cache knows; owned by the appender
 
-	path   atomic.Int32 // a writePath
-	credit int64        // see writePath; owned by the appender
+	path   atomic.Int32     // a writePath
+	stream writepath.Stream // owned by the appender
 	// quietSize is the size of the log at the last Tick, and quietSince the time in ms of the first
 	// Tick that has seen this size. The appender owns both.
 	quietSize, quietSince int64

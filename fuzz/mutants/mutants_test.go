@@ -36,7 +36,7 @@ var targetsOf = [][2]string{
 	{"wire/record/", "BatchRecords BatchStreams LegacyRecords | Directory BatchCheck BatchDecode Iterator Recompress LegacyDecode"},
 	{"index/", "FileValues SegmentReads Directory | DirectoryDamage IndexLookup SegmentRecover"},
 	{"segment/cleaned", "WriterRemovals | Directory EngineCleaner"},
-	{"segment/direct segment/flush segment/truncate segment/work segment/zeros", "WriterDurability | Directory EngineLog"},
+	{"internal/storage/writepath segment/direct segment/flush segment/truncate segment/work segment/zeros", "WriterDurability | Directory EngineLog"},
 	{"segment/", "SegmentReads DirectoryDamage Directory SegmentBatches | WriterDurability SegmentRecover EngineLog EngineCleaner"},
 	{"engine/journal_format engine/journal_replay", "DirectoryDamage Directory WriterDurability | JournalGroups JournalReplay"},
 	{"engine/clean engine/compaction_marks engine/keys engine/retain engine/swap", "WriterRemovals | WriterDurability Directory EngineCleaner"},

@@ -1,0 +1,194 @@
+package replica
+
+import (
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire"
+)
+
+// ReadOptions describe a fetch from one partition.
+type ReadOptions struct {
+	Offset           int64
+	LeaderEpoch      int32 // the leader epoch that the client knows; -1: not stated
+	LastFetchedEpoch int32 // the epoch of the last record that the client has; -1: not stated
+	MaxBytes         int
+	Committed        bool // read_committed: read up to the last stable offset
+	MinOne           bool // return the first batch whole, even if it exceeds MaxBytes
+	Block            bool // the read may wait for the disk; never set on an event loop
+	// Followers allows the read from a follower (KIP-392). It serves the records below its own high
+	// watermark.
+	Followers bool
+	// Deprecated: A read does not depend on the time.
+	Now int64
+}
+
+// ReadResult is the result of a fetch from one partition. Slice is in memory, and the caller
+// releases it.
+type ReadResult struct {
+	Slice         vfs.Slice
+	HighWatermark int64
+	LastStable    int64
+	LogStart      int64
+	Bound         int64 // the first offset that this fetch may not read
+	// DivergingEpoch is the largest epoch up to LastFetchedEpoch in this log, and DivergingEnd is
+	// its end. Both are -1 unless the client's records differ from this log.
+	DivergingEpoch int32
+	DivergingEnd   int64
+	// Deprecated: Each slice is in memory, so Hot is true whenever Slice has bytes.
+	Hot bool
+
+	role int64 // at the time of the read
+}
+
+// Read finds the batches from an offset up to the high watermark, or up to the last stable offset.
+// It takes no lock once the log is open. After an error, too, the watermarks are set as far as they
+// are known.
+//
+// Errors: a wire.Code, ErrWait, segment.ErrCold (only without Block), and those of engine.
+func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
+	*r = ReadResult{HighWatermark: -1, LastStable: -1, LogStart: -1, DivergingEpoch: -1, DivergingEnd: -1}
+	if err := p.fence(o.LeaderEpoch, o.Followers, &r.role); err != nil {
+		return err
+	}
+	r.HighWatermark = p.highWatermark.Load()
+	r.LastStable = p.Log().LastStable(r.HighWatermark)
+	r.LogStart = p.Log().LogStart()
+	r.Bound = r.HighWatermark
+	if o.Committed {
+		r.Bound = r.LastStable
+	}
+	// The records above a follower's high watermark may still be cut. So they do not show whether
+	// the client's records differ from those of the leader.
+	if o.LastFetchedEpoch >= 0 && (r.role&roleLeads != 0 || o.Offset < r.HighWatermark) {
+		epoch, end, err := p.epochEnd(o.LastFetchedEpoch, int32(r.role>>roleBits))
+		switch {
+		case err != nil:
+			return err
+		case epoch < 0:
+			return wire.OffsetOutOfRange
+		case epoch < o.LastFetchedEpoch || end < o.Offset:
+			r.DivergingEpoch, r.DivergingEnd = epoch, end
+			return nil
+		}
+	}
+	if o.Offset < r.LogStart || o.Offset > p.Log().LogEnd() {
+		return wire.OffsetOutOfRange
+	}
+	if o.Offset >= r.Bound || o.MaxBytes <= 0 && !o.MinOne {
+		return nil
+	}
+	var err error
+	r.Slice, err = p.Log().Read(o.Offset, r.Bound, o.MaxBytes, o.MinOne, o.Block)
+	r.Hot = r.Slice.Length > 0
+	return err
+}
+
+// fence checks the role of this broker and the leader epoch that the client knows (KIP-320), and
+// opens the log. followers allows the request on a follower. role receives the role that was
+// checked.
+func (p *Partition) fence(currentLeaderEpoch int32, followers bool, role *int64) error {
+	*role = p.role.Load()
+	if *role&roleRemoved != 0 {
+		return wire.UnknownTopicOrPartition
+	}
+	if currentLeaderEpoch >= 0 {
+		if known := int32(*role >> roleBits); currentLeaderEpoch < known {
+			return wire.FencedLeaderEpoch
+		} else if currentLeaderEpoch > known {
+			return wire.UnknownLeaderEpoch
+		}
+	}
+	if *role&roleLeads == 0 && !(followers && *role&roleFollows != 0) {
+		return wire.NotLeaderOrFollower
+	}
+	if p.opened.Load() {
+		return nil
+	}
+	p.mu.Lock()
+	flush, err := p.openLocked()
+	p.mu.Unlock()
+	p.flushUnlocked(flush)
+	return err
+}
+
+// Wait parks w until more can be read than the last Read found; r is the result of that. It returns
+// false if something has changed since. Then the caller reads again.
+func (p *Partition) Wait(w *ReadWaiter, r *ReadResult) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	bound := p.highWatermark.Load()
+	if w.Committed {
+		bound = p.Log().LastStable(bound)
+	}
+	if bound != r.Bound || p.role.Load() != r.role {
+		return false
+	}
+	w.seen = bound
+	p.mu.reads.PushFront(w, &w.link)
+	return true
+}
+
+// Leave removes a waiter. It may have been removed already.
+func (p *Partition) Leave(w *ReadWaiter) {
+	p.mu.Lock()
+	p.mu.reads.Remove(&w.link)
+	p.mu.Unlock()
+}
+
+// wakeReadersLocked counts the bytes that became readable for each parked fetch, and collects the
+// fetches that have enough.
+func (p *Partition) wakeReadersLocked(wake *woken) {
+	highWatermark := p.highWatermark.Load()
+	lastStable := p.Log().LastStable(highWatermark)
+	// The range measured last: most fetches wait at the same offset.
+	var from, to, bytes int64 = -1, -1, 0
+	for w := p.mu.reads.First(); w != nil; {
+		next := w.link.Next()
+		bound := highWatermark
+		if w.Committed {
+			bound = lastStable
+		}
+		if bound > w.seen {
+			need := w.Parked.need.Load()
+			if need > 1 {
+				if w.seen != from || bound != to {
+					from, to, bytes = w.seen, bound, p.bytesBetween(w.seen, bound)
+				}
+				need = w.Parked.need.Add(-bytes)
+				w.seen = bound
+			} else {
+				need = 0
+			}
+			if need <= 0 {
+				p.mu.reads.Remove(&w.link)
+				wake.add(w.Parked)
+			}
+		}
+		w = next
+	}
+}
+
+// enough is the answer of bytesBetween when the size is not cheap to find. The fetch wakes and
+// reads.
+const enough = 1 << 40
+
+// bytesBetween returns the size of the batches in [from, to). If they span segments, it returns
+// enough, as Kafka does.
+func (p *Partition) bytesBetween(from, to int64) int64 {
+	s, err := p.Log().Read(from, to, 1<<30, true, false)
+	if err != nil {
+		return enough
+	}
+	n := int64(s.Length)
+	s.Release()
+	if n == 0 {
+		return enough // a segment ends at from
+	}
+	return n
+}
+
+func (p *Partition) wakeAllLocked(wake *woken) {
+	for w := p.mu.reads.First(); w != nil; w = p.mu.reads.First() {
+		p.mu.reads.Remove(&w.link)
+		wake.add(w.Parked)
+	}
+}
