@@ -42,9 +42,9 @@ func (n *Node) handleMetadata(c *call) {
 	}
 	missing := n.missingTopics(c, req)
 	if len(missing) == 0 {
-		if n.member.FailoverPending() {
+		if n.member.Client.FailoverPending() {
 			c.keep()
-			n.member.AfterFailover(func() { n.answerMetadata(c, req, nil) })
+			n.member.Client.AfterFailover(func() { n.answerMetadata(c, req, nil) })
 			return
 		}
 		if req.Topics == nil && c.hasAuthorizer() && n.image().TopicCount() > checkOnLoopTopics {
@@ -54,7 +54,7 @@ func (n *Node) handleMetadata(c *call) {
 		n.answerMetadata(c, req, nil)
 		return
 	}
-	n.member.CreateTopics(missing, func(codes map[string]wire.Code) { n.answerMetadata(c, req, codes) })
+	n.member.Client.CreateTopics(missing, func(codes map[string]wire.Code) { n.answerMetadata(c, req, codes) })
 }
 
 // checkMetadata refuses topic IDs in versions 10 and 11, which have the field but do not support

@@ -56,7 +56,7 @@ func (n *Node) handleFindCoordinator(c *call) {
 	case req.KeyType == groupCoordinator && im.TopicByName(meta.OffsetsTopic) != nil:
 		n.answerFindCoordinator(c, req, meta.OffsetsTopic, nil)
 	case req.KeyType == groupCoordinator:
-		n.member.CreateOffsetsTopic(func(error) { n.answerFindCoordinator(c, req, meta.OffsetsTopic, nil) })
+		n.member.Client.CreateOffsetsTopic(func(error) { n.answerFindCoordinator(c, req, meta.OffsetsTopic, nil) })
 	case req.KeyType == transactionCoordinator && im.Level() < transactionLevel:
 		err := errTransactional
 		if c.header.Version <= 2 {
@@ -66,13 +66,13 @@ func (n *Node) handleFindCoordinator(c *call) {
 	case req.KeyType == transactionCoordinator && im.TopicByName(meta.TransactionsTopic) != nil:
 		n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil)
 	case req.KeyType == transactionCoordinator:
-		n.member.CreateTransactionsTopic(func(error) { n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil) })
+		n.member.Client.CreateTransactionsTopic(func(error) { n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil) })
 	case req.KeyType == shareCoordinator && (c.header.Version < 6 || im.Level() < meta.GroupLevel || !slices.ContainsFunc(req.CoordinatorKeys, isShareKey)):
 		n.answerFindCoordinator(c, req, "", errNoShareKey)
 	case req.KeyType == shareCoordinator && im.TopicByName(meta.ShareStateTopic) != nil:
 		n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil)
 	case req.KeyType == shareCoordinator:
-		n.member.CreateShareStateTopic(func(error) { n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil) })
+		n.member.Client.CreateShareStateTopic(func(error) { n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil) })
 	default:
 		n.answerFindCoordinator(c, req, "", errNoCoordinator)
 	}

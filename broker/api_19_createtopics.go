@@ -27,7 +27,7 @@ func (n *Node) handleCreateTopics(c *call) {
 	var results []meta.TopicResult
 	c.propose(func(im *meta.Image, now int64) (rs []meta.Record, err error) {
 		topics, denied := c.creatable(newTopics(req))
-		mutations, rules := c.mutationQuota(im, now, 6), n.member.Rules()
+		mutations, rules := c.mutationQuota(im, now, 6), n.member.Controller.Rules()
 		topics = slices.DeleteFunc(topics, func(t meta.NewTopic) bool {
 			if mutations.accept(int(t.PartitionCount(rules))) {
 				return false

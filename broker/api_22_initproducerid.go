@@ -141,7 +141,7 @@ func (n *Node) awaitProducerIDs(f func(code wire.Code)) {
 	p.asked = true
 	p.mu.Unlock()
 	if ask {
-		n.member.GrantProducerIDs(n.producerIDsGranted)
+		n.member.Client.GrantProducerIDs(n.producerIDsGranted)
 	}
 }
 

@@ -25,7 +25,7 @@ func (n *Node) handleAddOffsetsToTxn(c *call) {
 		n.addOffsetsToTxn(c, req)
 		return
 	}
-	n.member.CreateOffsetsTopic(func(error) { n.addOffsetsToTxn(c, req) })
+	n.member.Client.CreateOffsetsTopic(func(error) { n.addOffsetsToTxn(c, req) })
 }
 
 // mayAddOffsets returns an error code if the client lacks a right.

@@ -70,7 +70,7 @@ func (n *Node) alterConfigs(c *call, changes []meta.ResourceChange, validateOnly
 	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		// Permissions come first: the check of a value may tell about settings that the client may not see.
 		may, denied := c.configurable(changes)
-		rs, results = meta.AlterConfigs(im, may, self, c.refusals.addTo(n.member.Rules()))
+		rs, results = meta.AlterConfigs(im, may, self, c.refusals.addTo(n.member.Controller.Rules()))
 		results = withDenied(results, denied)
 		if validateOnly {
 			rs = nil

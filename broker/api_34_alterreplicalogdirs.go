@@ -119,6 +119,6 @@ func (n *Node) newMover() *mover.Mover {
 		NodeID: n.id,
 		Log:    n.log,
 		Rate:   n.config.MoveRate,
-		Report: func(found []meta.Found, done func()) { n.member.ReportDirectories(found, done) },
+		Report: func(found []meta.Found, done func()) { n.member.Client.ReportDirectories(found, done) },
 	})
 }

@@ -38,7 +38,7 @@ func (n *Node) handleElectLeaders(c *call) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
-		rs, results, err = meta.ElectLeaders(im, meta.ElectionType(req.ElectionType), topics, n.member.Rules())
+		rs, results, err = meta.ElectLeaders(im, meta.ElectionType(req.ElectionType), topics, n.member.Controller.Rules())
 		return rs, err
 	}, func(_ *meta.Image, err error) {
 		n.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine

@@ -37,7 +37,7 @@ func (n *Node) handleAlterPartitionReassignments(c *call) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
-		rs, results = meta.AlterPartitionReassignments(im, asked, !req.AllowReplicationFactorChange, n.member.Rules())
+		rs, results = meta.AlterPartitionReassignments(im, asked, !req.AllowReplicationFactorChange, n.member.Controller.Rules())
 		return rs, nil
 	}, func(_ *meta.Image, err error) {
 		n.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine

@@ -69,7 +69,7 @@ func (n *Node) handleDescribeQuorum(c *call) {
 
 // describeVoters adds the voters with their controller listeners. A node that runs alone has none.
 func (n *Node) describeVoters(resp *wire.DescribeQuorumResponse) {
-	for _, m := range n.member.Voters() {
+	for _, m := range n.member.Controller.Voters() {
 		node := resp.AddNode()
 		node.NodeID = m.ID
 		if m.Port != 0 {

@@ -23,7 +23,7 @@ func (n *Node) handleUnregisterBroker(c *call) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
-		return meta.UnregisterBroker(im, req.BrokerID, n.member.Rules())
+		return meta.UnregisterBroker(im, req.BrokerID, n.member.Controller.Rules())
 	}, func(_ *meta.Image, err error) {
 		resp := new(wire.UnregisterBrokerResponse)
 		resp.Default()

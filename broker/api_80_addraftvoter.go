@@ -41,7 +41,7 @@ func (n *Node) handleAddRaftVoter(c *call) {
 		return
 	}
 	over := time.Now().Add(time.Duration(max(req.TimeoutMs, 0)) * time.Millisecond)
-	n.member.AddVoter(req.VoterID, req.VoterDirectoryID, over, answer)
+	n.member.Controller.AddVoter(req.VoterID, req.VoterDirectoryID, over, answer)
 }
 
 // otherCluster reports whether a request names another cluster than that of this node.

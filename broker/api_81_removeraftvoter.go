@@ -36,5 +36,5 @@ func (n *Node) handleRemoveRaftVoter(c *call) {
 		answer(wire.InconsistentClusterID)
 		return
 	}
-	n.member.RemoveVoter(req.VoterID, req.VoterDirectoryID, time.Now().Add(removeVoterWithin), answer)
+	n.member.Controller.RemoveVoter(req.VoterID, req.VoterDirectoryID, time.Now().Add(removeVoterWithin), answer)
 }

@@ -141,19 +141,20 @@ type Node struct {
 	incarnation wire.UUID // random ID of this start
 
 	disks
-	entered     atomic.Bool    // Start has registered the broker
-	quorum      *quorum.Quorum // the metadata log; member closes it
-	member      *member.Member
-	table       *replica.Table
-	flusher     *replica.Flusher
-	mover       *mover.Mover  // moves replicas between the log directories
-	visitor     netio.Visitor // lets the goroutines of the flusher send replies
-	groups      *coord.Groups
-	findGroups  sync.Once   // runs loadGroups once
-	groupsFound atomic.Bool // loadGroups has finished
-	protocols   groupProtocols
-	creations   topicCreations
-	applied     atomic.Pointer[meta.Image] // see appliedImage
+	entered      atomic.Bool    // Start has registered the broker
+	quorum       *quorum.Quorum // the metadata log; member closes it
+	member       *member.Member
+	registration *member.Broker
+	table        *replica.Table
+	flusher      *replica.Flusher
+	mover        *mover.Mover  // moves replicas between the log directories
+	visitor      netio.Visitor // lets the goroutines of the flusher send replies
+	groups       *coord.Groups
+	findGroups   sync.Once   // runs loadGroups once
+	groupsFound  atomic.Bool // loadGroups has finished
+	protocols    groupProtocols
+	creations    topicCreations
+	applied      atomic.Pointer[meta.Image] // see appliedImage
 
 	transactions     *coord.Transactions
 	findTransactions sync.Once // runs loadTransactions once
@@ -320,14 +321,15 @@ func (n *Node) open() (err error) {
 		Log:    o.Log,
 	}
 	n.member = member.New(n.memberOptions())
-	n.member.Connect(&partitions)
-	n.table = replica.NewTable(partitions)
+	n.registration, n.table = n.member.AddBroker(member.BrokerOptions{
+		Partitions: partitions, Missing: len(n.notFound) > 0, Removed: o.Removed, Soon: n.soon, Visitor: &n.visitor,
+	})
 	n.observer.open(n)
 	n.groups = n.newGroups()
 	n.txnLink = n.newTxnLink()
 	n.transactions = n.newTransactions()
 	n.shares.open(n)
-	if n.quorum, err = n.member.Open(n.table); err != nil {
+	if n.quorum, err = n.member.Open(); err != nil {
 		return err
 	}
 	defer func() {
@@ -338,7 +340,7 @@ func (n *Node) open() (err error) {
 	if err = n.member.Join(); err != nil {
 		return err
 	}
-	if err = login.CreateFirstUsers(n.config, n.image(), n.log, n.member.CreateFirstUsers); err != nil {
+	if err = login.CreateFirstUsers(n.config, n.image(), n.log, n.member.Client.CreateFirstUsers); err != nil {
 		return err
 	}
 	if <-prepared; notPrepared != nil {
@@ -388,17 +390,13 @@ func (n *Node) memberOptions() member.Options {
 		Now:         n.now,
 		Wall:        n.wall,
 		Fatal:       n.options.Fatal,
-		Removed:     n.options.Removed,
 		Cancel:      n.options.Cancel,
 		Metadata:    n.dir,
 		All:         n.all,
 		Dirs:        n.dirs,
-		Missing:     len(n.notFound) > 0,
 		OnImage:     n.onImage,
 		Clients:     forwarded{n},
 		Admit:       forwarded{n}.admit,
-		Soon:        n.soon,
-		Visitor:     &n.visitor,
 		TLS:         n.listeners.TLS,
 		Dialer:      n.listeners.Dialer(),
 
@@ -484,7 +482,8 @@ func (n *Node) Shutdown(ctx context.Context) error {
 			timeout = max(time.Until(at), 0)
 		}
 		n.shares.leader.HandOver() // first, because the share coordinator may need this replica
-		if n.member.Leave(timeout / 2) {
+		moved := n.registration.Leave(timeout / 2)
+		if n.member.Resign(); moved {
 			n.redirectClients(min(timeout/2, cmp.Or(n.options.redirectFor, redirectFor)))
 		}
 		n.stop()
@@ -510,7 +509,7 @@ func (n *Node) Kill() {
 // stop makes waiting requests and long jobs end early.
 func (n *Node) stop() {
 	n.stopping.Store(true)
-	n.member.Stop()
+	n.member.Client.Stop()
 	n.interruptFileWork()
 }
 

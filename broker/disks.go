@@ -188,7 +188,7 @@ func (n *Node) offline(path string, err error) {
 		n.options.Fatal(err)
 		return
 	}
-	n.member.DirectoryFailed()
+	n.registration.DirectoryFailed()
 }
 
 // stallAfter is the time in ms after which a disk counts as stalled, if a sync waits and none ends.
@@ -226,7 +226,7 @@ func (n *Node) lookForStalls(stalls []stall) {
 		}
 		any = any || stalled
 	}
-	n.member.PauseHeartbeats(any)
+	n.registration.PauseHeartbeats(any)
 }
 
 // tailLost reports whether any directory may have lost data that was not synced before this start.

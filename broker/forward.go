@@ -28,7 +28,7 @@ func (c *call) propose(decide func(im *meta.Image, now int64) ([]meta.Record, er
 		case c.client.node:
 			// The request is undecided. The node that has forwarded it sends it again.
 			c.respond(func(dst []byte) []byte { return dst })
-		case !n.member.Repeats(c.over):
+		case !n.member.Client.Repeats(c.over):
 			done(im, err)
 		default:
 			n.forward(c)
@@ -50,7 +50,7 @@ func (n *Node) forward(c *call) {
 		c.fail(errOldController)
 		return
 	}
-	n.member.Forward(frame, c.over, func(response []byte) {
+	n.member.Client.Forward(frame, c.over, func(response []byte) {
 		if response == nil { // this node is the controller, or responds that it is not
 			apiFor(c.header.Key).handle(n, c)
 			return

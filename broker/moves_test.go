@@ -273,12 +273,12 @@ func TestReplicaInAFailedDirectoryLosesItsLeadership(t *testing.T) {
 	t.Parallel()
 	_, n, _, id := startWithRecords(t)
 	if err := n.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		return meta.FailDirectories(im, im.Broker(1), []wire.UUID{n.dirs[1].ID()}, n.member.Rules()), nil
+		return meta.FailDirectories(im, im.Broker(1), []wire.UUID{n.dirs[1].ID()}, n.member.Controller.Rules()), nil
 	}); err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan struct{})
-	n.member.ReportDirectories([]meta.Found{{TopicID: id, Directory: n.dirs[1].ID()}}, func() { close(done) })
+	n.member.Client.ReportDirectories([]meta.Found{{TopicID: id, Directory: n.dirs[1].ID()}}, func() { close(done) })
 	<-done
 	if p := n.image().TopicByName("t").Partitions[0]; p.Leader != meta.NoLeader {
 		t.Errorf("the partition is %+v", p)

@@ -151,7 +151,7 @@ func (n *Node) observedCluster() *observe.Cluster {
 			if node == n.id {
 				return n.ownReport(ctx, q), nil
 			}
-			response, err := n.member.AskForReport(ctx, node, observe.Request(q))
+			response, err := n.member.Links.AskForReport(ctx, node, observe.Request(q))
 			if err != nil {
 				return nil, err
 			}

@@ -111,7 +111,7 @@ func (n *Node) checkSettings(change *meta.ResourceChange) error {
 	mine, all := im.BrokerConfig(n.id)
 	before := config.WithDynamic(n.config, mine, all)
 	var refusal error
-	rules := *n.member.Rules()
+	rules := *n.member.Controller.Rules()
 	rules.CheckBroker = func(set map[string]string, oneBroker bool) error {
 		was, after := all, config.WithDynamic(n.config, mine, set)
 		if oneBroker {

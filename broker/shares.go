@@ -57,8 +57,8 @@ func (s *shares) open(n *Node) {
 		Groups:      n.groups,
 		Log:         n.log,
 		Stopping:    n.stopping.Load,
-		Send:        n.member.AskForShares,
-		CreateTopic: n.member.CreateShareStateTopic,
+		Send:        n.member.Links.AskForShares,
+		CreateTopic: n.member.Client.CreateShareStateTopic,
 	})
 	s.letters = deadletter.NewWriter(deadletter.Options{
 		NodeID:      n.id,
@@ -68,8 +68,8 @@ func (s *shares) open(n *Node) {
 		Now:         n.now,
 		Wall:        n.wall,
 		Log:         n.log,
-		Send:        n.member.AskForShares,
-		CreateTopic: n.member.CreateDeadLetterTopic,
+		Send:        n.member.Links.AskForShares,
+		CreateTopic: n.member.Client.CreateDeadLetterTopic,
 	})
 	s.leader = shareleader.New(shareleader.Options{
 		NodeID:      n.id,

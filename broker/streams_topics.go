@@ -46,7 +46,7 @@ func (c *call) createInternalTopics(missing []meta.NewTopic) (problem string) {
 	quota := c.mutationQuota(n.image(), now, 0)
 	topics, failures := n.creations.begin(now, missing, func(t *meta.NewTopic) bool { return quota.accept(int(t.Partitions)) })
 	if topics != nil {
-		n.member.CreateStreamsTopics(topics, func(refused map[string]string) { n.creations.end(n.now(), topics, refused) })
+		n.member.Client.CreateStreamsTopics(topics, func(refused map[string]string) { n.creations.end(n.now(), topics, refused) })
 	}
 	if failures == nil {
 		return ""

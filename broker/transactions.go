@@ -45,8 +45,8 @@ func (n *Node) newTxnLink() *txnlink.Link {
 		Image:         n.image,
 		Decide:        n.decideQuestion,
 		Append:        n.writeMarkers,
-		SendQuestions: n.member.AskCoordinator,
-		SendMarkers:   n.member.SendMarkers,
+		SendQuestions: n.member.Links.AskCoordinator,
+		SendMarkers:   n.member.Links.SendMarkers,
 		Unverified:    n.limits.unverified.Load,
 		RetryFor:      n.limits.txnRetryFor,
 	})

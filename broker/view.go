@@ -121,12 +121,12 @@ func (v View) Node() NodeStats {
 		ID: n.id, ClusterID: im.ClusterID(), Version: n.options.Version, Durability: n.Durability().String(), TailLost: n.tailLost(),
 		Controller: n.quorum.Leader(), Metadata: n.quorum.Status(), Topics: im.TopicCount(), Partitions: im.PartitionCount(),
 		Net:              n.server.Stats(),
-		UncleanElections: n.member.UncleanElections(),
+		UncleanElections: n.member.Controller.UncleanElections(),
 		ParkedFetches:    n.fetchTimers.Len(), WaitingProduces: n.produceTimers.Len(),
 		Shares:           n.shares.stats(),
 		TransactionalIDs: n.transactions.Len(), FailedVerifications: n.txnLink.FailedVerifications(),
 	}
-	s.Votes = slices.ContainsFunc(n.member.Voters(), func(m meta.Node) bool { return m.ID == n.id })
+	s.Votes = slices.ContainsFunc(n.member.Controller.Voters(), func(m meta.Node) bool { return m.ID == n.id })
 	s.Busy, s.Uptime = n.server.Busy()
 	n.viewGroupKinds(&s)
 	n.flusher.Flushes(&s.Flushes)

@@ -102,7 +102,7 @@ func (n *Node) askEnds(of map[int32][]partitionName, found func(partitionName, i
 	answers := make(chan []byte, due)
 	for leader, names := range of {
 		for some := range slices.Chunk(names, endsAtOnce) {
-			if !n.member.Ask(leader, endsRequest(some), func(reply []byte) { answers <- reply }) {
+			if !n.member.Links.Ask(leader, endsRequest(some), func(reply []byte) { answers <- reply }) {
 				due--
 			}
 		}

@@ -31,10 +31,10 @@ func (v View) AwaitsVote() bool {
 	if !n.config.Bool("controller.quorum.auto.join.enable") || !slices.Contains(n.config.List("process.roles"), "controller") {
 		return false
 	}
-	return !slices.ContainsFunc(n.member.Voters(), func(m meta.Node) bool { return m.ID == n.id })
+	return !slices.ContainsFunc(n.member.Controller.Voters(), func(m meta.Node) bool { return m.ID == n.id })
 }
 
 // UnheardBrokers returns the serving brokers that have not reached this voter since its start.
 // After a change of its address they may have the old one in a DNS cache, and could not use its
 // vote.
-func (v View) UnheardBrokers() []int32 { return v.n.member.UnheardBrokers() }
+func (v View) UnheardBrokers() []int32 { return v.n.member.Controller.UnheardBrokers() }

@@ -7,7 +7,7 @@ import (
 )
 
 // elections holds the elections that the controller starts by itself. The goroutine of
-// heartbeatLoop owns it. It is reset when another node becomes controller.
+// Member.run owns it. It is reset when another node becomes controller.
 type elections struct {
 	uncleanAt time.Time   // time of the next search for partitions without a leader
 	looked    *meta.Image // image in which the last search found nothing to elect
@@ -24,12 +24,12 @@ const relieveEvery = time.Second
 
 // hold proposes the elections that are due. It first decides on the newest image, so that nothing
 // is proposed when there is nothing to elect.
-func (e *elections) hold(m *Member, im *meta.Image, now time.Time) {
+func (e *elections) hold(c *Controller, im *meta.Image, now time.Time) {
 	if e.looked != im && !now.Before(e.uncleanAt) {
-		rs, more := meta.ElectUncleanLeaders(im, m.Rules())
+		rs, more := meta.ElectUncleanLeaders(im, c.Rules())
 		if len(rs) > 0 {
 			// noteUncleanElections logs each of them.
-			m.elect(meta.ElectUncleanLeaders, func(int) {})
+			c.elect(meta.ElectUncleanLeaders, func(int) {})
 		}
 		if !more { // otherwise the next heartbeat continues
 			e.uncleanAt = now.Add(uncleanEvery)
@@ -38,31 +38,31 @@ func (e *elections) hold(m *Member, im *meta.Image, now time.Time) {
 			e.looked = im
 		}
 	}
-	if len(m.sessions.FullDisks()) > 0 && !now.Before(e.relieveAt) {
-		rs, more := meta.RelieveFullDisks(im, m.Rules())
+	if len(c.sessions.FullDisks()) > 0 && !now.Before(e.relieveAt) {
+		rs, more := meta.RelieveFullDisks(im, c.Rules())
 		if len(rs) > 0 {
-			m.elect(meta.RelieveFullDisks, func(moved int) {
-				m.o.Log.Warn("leadership moves from full disks to replicas with room", "partitions", moved)
+			c.elect(meta.RelieveFullDisks, func(moved int) {
+				c.o.Log.Warn("leadership moves from full disks to replicas with room", "partitions", moved)
 			})
 		}
 		if !more { // otherwise the next heartbeat continues
 			e.relieveAt = now.Add(relieveEvery)
 		}
 	}
-	if !m.o.Config.Bool("auto.leader.rebalance.enable") {
+	if !c.o.Config.Bool("auto.leader.rebalance.enable") {
 		return
 	}
-	every := m.o.Config.Duration("leader.imbalance.check.interval.seconds")
+	every := c.o.Config.Duration("leader.imbalance.check.interval.seconds")
 	if e.balanceAt.IsZero() {
 		e.balanceAt = now.Add(every)
 	}
 	if now.Before(e.balanceAt) {
 		return
 	}
-	rs, more := meta.BalanceLeaders(im, m.Rules())
+	rs, more := meta.BalanceLeaders(im, c.Rules())
 	if len(rs) > 0 {
-		m.elect(meta.BalanceLeaders, func(moved int) {
-			m.o.Log.Info("leadership returns to the preferred replicas", "partitions", moved)
+		c.elect(meta.BalanceLeaders, func(moved int) {
+			c.o.Log.Info("leadership returns to the preferred replicas", "partitions", moved)
 		})
 	}
 	if !more { // otherwise the next heartbeat continues
@@ -72,14 +72,14 @@ func (e *elections) hold(m *Member, im *meta.Image, now time.Time) {
 
 // elect proposes the elections that decide finds. done gets the number of partitions with a new
 // leader.
-func (m *Member) elect(decide func(*meta.Image, *meta.Rules) ([]meta.Record, bool), done func(moved int)) {
+func (c *Controller) elect(decide func(*meta.Image, *meta.Rules) ([]meta.Record, bool), done func(moved int)) {
 	moved := 0
-	m.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		rs, _ := decide(im, m.Rules())
+	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+		rs, _ := decide(im, c.Rules())
 		moved = 0
 		for _, r := range rs {
 			// Some records change only other fields of a partition.
-			if c, ok := r.(meta.PartitionChangeRecord); ok && c.Leader >= 0 {
+			if change, ok := r.(meta.PartitionChangeRecord); ok && change.Leader >= 0 {
 				moved++
 			}
 		}
@@ -96,8 +96,8 @@ const maxUncleanLogged = 100
 
 // noteUncleanElections logs and counts the unclean elections between two images. Only the
 // controller does that, so the counters of all nodes add up to the total.
-func (m *Member) noteUncleanElections(old, new *meta.Image) {
-	if old.Index() < 0 || m.alone || m.quorum.Leader() != m.id {
+func (c *Controller) noteUncleanElections(old, new *meta.Image) {
+	if old.Index() < 0 || c.alone || c.quorum.Leader() != c.id {
 		return // a start reads old elections, too
 	}
 	count := 0
@@ -117,12 +117,16 @@ func (m *Member) noteUncleanElections(old, new *meta.Image) {
 			if led == meta.NoLeader && len(before.LastKnownELR) > 0 {
 				led = before.LastKnownELR[0]
 			}
-			m.o.Log.Warn("unclean leader election: acknowledged records may be lost", "topic", is.Name, "partition", i,
+			c.o.Log.Warn("unclean leader election: acknowledged records may be lost", "topic", is.Name, "partition", i,
 				"previousLeader", led, "leader", after.Leader, "leaderEpoch", after.LeaderEpoch)
 		}
 	})
 	if count > maxUncleanLogged {
-		m.o.Log.Warn("unclean leader elections: acknowledged records may be lost", "partitions", count, "notLogged", count-maxUncleanLogged)
+		c.o.Log.Warn("unclean leader elections: acknowledged records may be lost", "partitions", count, "notLogged", count-maxUncleanLogged)
 	}
-	m.uncleanElections.Add(int64(count))
+	c.uncleanElections.Add(int64(count))
 }
+
+// UncleanElections returns how many partitions have got an unclean leader while this node was the
+// controller. Each election is counted by one node, so the sum over all nodes is the total.
+func (c *Controller) UncleanElections() int64 { return c.uncleanElections.Load() }

@@ -28,7 +28,7 @@ func TestLeadershipReturns(t *testing.T) {
 	m.o.Log = slog.New(slog.NewTextHandler(&log, nil))
 	start, e := time.Now(), new(elections)
 	hold := func(after time.Duration) (moved bool) {
-		e.hold(m, m.image(), start.Add(after))
+		e.hold(m.Controller, m.image(), start.Add(after))
 		return apply(t, m).TopicByName("t").Partitions[0].Leader == 2
 	}
 	hold(0)
@@ -65,8 +65,8 @@ func TestFailedUncleanElectionIsRepeated(t *testing.T) {
 	}
 	// The quorum does not have this image, so its decisions change nothing.
 	e, start := new(elections), time.Now()
-	e.hold(m, im, start)
-	e.hold(m, im, start.Add(2*uncleanEvery))
+	e.hold(m.Controller, im, start)
+	e.hold(m.Controller, im, start.Add(2*uncleanEvery))
 	if want := start.Add(3 * uncleanEvery); !e.uncleanAt.Equal(want) {
 		t.Errorf("the next search is %v after the first one, want %v", e.uncleanAt.Sub(start), want.Sub(start))
 	}

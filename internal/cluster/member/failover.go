@@ -14,12 +14,12 @@ const (
 
 // FailoverPending reports whether this node has just lost its connection to a broker that is not
 // fenced yet. The image then probably names leaders that have ended.
-func (m *Member) FailoverPending() bool {
-	for id, l := range *m.links.Load() {
-		if !l.raft.LostWithin(failoverWithin) || m.stopped.Load() {
+func (c *Client) FailoverPending() bool {
+	for id, l := range *c.links.all.Load() {
+		if !l.raft.LostWithin(failoverWithin) || c.stopped.Load() {
 			continue
 		}
-		if b := m.image().Broker(id); b != nil && !b.Fenced {
+		if b := c.image().Broker(id); b != nil && !b.Fenced {
 			return true
 		}
 	}
@@ -28,7 +28,7 @@ func (m *Member) FailoverPending() bool {
 
 // AfterFailover calls then on another goroutine when no failover is pending, and after
 // failoverWithin at the latest.
-func (m *Member) AfterFailover(then func()) { m.failover.add(m.FailoverPending, then) }
+func (c *Client) AfterFailover(then func()) { c.failover.add(c.FailoverPending, then) }
 
 // failoverWait holds the calls that wait for a failover. One timer serves all of them, because all
 // clients of the lost broker ask at once.

@@ -9,7 +9,9 @@ import (
 	"io"
 	"time"
 
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 )
 
@@ -51,4 +53,26 @@ func Introduce(ctx context.Context, d *peer.Dialer, address string, timeout time
 		return nil, errors.New("it has not introduced itself")
 	}
 	return a.Who, nil
+}
+
+// introduction returns the cluster and the members of the quorum as this node knows them. The
+// addresses may be newer than those in the metadata log.
+func (l *locator) introduction() *quorum.Introduction {
+	im := l.image()
+	me := &quorum.Introduction{Node: l.id, Directory: l.o.Metadata.ID(), ClusterID: im.ClusterID(), Founders: l.quorum.Founders()}
+	me.Incarnation, me.Replicates = l.o.Incarnation, l.wantsReplicas()
+	moved := map[int32]config.Voter{}
+	l.addLocations(im, moved)
+	if self, ok := l.selfAsMember(0); ok {
+		moved[l.id] = addressOf(&self)
+	}
+	im.EachNode(func(other *meta.Node) bool {
+		n := *other
+		if at, ok := moved[n.ID]; ok {
+			n.Host, n.Port = at.Host, at.Port
+		}
+		me.Nodes = append(me.Nodes, n)
+		return true
+	})
+	return me
 }

@@ -21,7 +21,8 @@ const alterWithin = 2000
 // at a time, with all changes that have come since the previous one. Each partition has at most one
 // change in it.
 type isrChanges struct {
-	member *Member
+	client *Client
+	epoch  func() int64 // returns the broker epoch
 	mu     struct {
 		sync.Mutex
 		list   []*replica.ISRChange
@@ -52,7 +53,6 @@ func (q *isrChanges) add(change *replica.ISRChange) {
 // unknown. Package replica then repeats the change, and also when the controller has changed,
 // because the new controller may have completed it. This func repeats nothing.
 func (q *isrChanges) ask() {
-	m := q.member
 	q.mu.Lock()
 	n := min(len(q.mu.list), maxISRChanges)
 	asked := q.mu.list[:n:n]
@@ -63,11 +63,11 @@ func (q *isrChanges) ask() {
 	if n == 0 {
 		return
 	}
-	a := &alter{Broker: m.id, Epoch: m.epoch.Load(), Changes: make([]meta.ISRChange, n)}
+	a := &alter{Broker: q.client.id, Epoch: q.epoch(), Changes: make([]meta.ISRChange, n)}
 	for i, change := range asked {
 		a.Changes[i] = change.ISRChange
 	}
-	m.askControllerOnce(&controllerRequest{Alter: a}, func(b *controllerResponse) {
+	q.client.askControllerOnce(&controllerRequest{Alter: a}, func(b *controllerResponse) {
 		known := b.Code == wire.None && len(b.Altered) == n
 		for i, change := range asked {
 			code := wire.NotController

@@ -1,20 +1,31 @@
 package member
 
 import (
+	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/peer"
-	"github.com/millrace/millrace/meta"
 )
 
-// links are the connections to one other node. Raft has its own, so that requests do not delay its
-// messages. Responses come in the order of the requests. So requests for transactions and for share
-// groups, whose responses may wait for replicas, have connections of their own.
-type links struct {
+// Links has the connections of this node to the other members of the quorum. Its exported methods
+// may be called on any goroutine.
+type Links struct {
+	dialer *peer.Dialer
+	died   func(id int32) // is called when the address of a node refuses connections
+	all    atomic.Pointer[map[int32]*nodeLinks]
+}
+
+// nodeLinks are the connections to one other node. Raft has its own, so that requests do not delay
+// its messages. Responses come in the order of the requests. So requests for transactions and for
+// share groups, whose responses may wait for replicas, have connections of their own.
+type nodeLinks struct {
 	address            string
 	raft, ask          *peer.Link
 	markers, questions *peer.Link
@@ -27,7 +38,7 @@ type links struct {
 // have a new leader.
 const answerWithin = 15 * time.Second
 
-func (l *links) close() {
+func (l *nodeLinks) close() {
 	l.raft.Close()
 	l.ask.Close()
 	l.markers.Close()
@@ -36,50 +47,26 @@ func (l *links) close() {
 	l.reports.close()
 }
 
-// connectNodes keeps connections to all members of the quorum. Their addresses come from the
-// configuration, then from the locator, then from the metadata log. While the log has none, they are
-// those at which nodes have answered to the search.
-func (m *Member) connectNodes() {
-	im := m.image()
-	if located := m.locator.changed.Swap(false); im.NodeCount() == 0 {
-		m.search.ask()
-	} else if !located && m.linkedImage != nil && im.SameNodes(m.linkedImage) {
-		return
-	}
-	at := map[int32]config.Voter{}
-	if im.NodeCount() == 0 {
-		m.search.addAddresses(at)
-	}
-	im.EachNode(func(n *meta.Node) bool {
-		at[n.ID] = addressOf(n)
-		return true
-	})
-	m.locator.addLocations(im, at)
-	for _, v := range m.o.Config.Voters() {
-		if _, there := at[v.ID]; there {
-			at[v.ID] = v
-		}
-	}
-	delete(at, m.id)
-	m.linkedImage = im
-	old, all := *m.links.Load(), map[int32]*links{}
+// connect keeps connections to these nodes, and closes all others. Calls must not overlap.
+func (ls *Links) connect(at map[int32]config.Voter) {
+	old, all := *ls.all.Load(), map[int32]*nodeLinks{}
 	for id, v := range at {
 		address := v.Address()
 		if l := old[id]; l != nil && l.address == address {
 			all[id] = l
 			continue
 		}
-		all[id] = &links{
+		all[id] = &nodeLinks{
 			address: address,
-			raft:    peer.Open(peer.LinkOptions{Address: address, Dialer: m.o.Dialer, Refused: func() { m.onNodeDied(id) }}),
-			ask:     peer.Open(peer.LinkOptions{Address: address, Dialer: m.o.Dialer}),
+			raft:    peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, Refused: func() { ls.died(id) }}),
+			ask:     peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer}),
 
-			markers:   peer.Open(peer.LinkOptions{Address: address, Dialer: m.o.Dialer, AnswerWithin: answerWithin}),
-			questions: peer.Open(peer.LinkOptions{Address: address, Dialer: m.o.Dialer, AnswerWithin: answerWithin}),
-			shares:    peer.Open(peer.LinkOptions{Address: address, Dialer: m.o.Dialer, AnswerWithin: answerWithin}),
+			markers:   peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: answerWithin}),
+			questions: peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: answerWithin}),
+			shares:    peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: answerWithin}),
 		}
 	}
-	m.links.Store(&all)
+	ls.all.Store(&all)
 	for id, l := range old {
 		if all[id] != l {
 			l.close()
@@ -87,8 +74,14 @@ func (m *Member) connectNodes() {
 	}
 }
 
-// link returns the connections to a node. It returns nil for this node and for unknown ones.
-func (m *Member) link(id int32) *links { return (*m.links.Load())[id] }
+// to returns the connections to a node. It returns nil for this node and for unknown ones.
+func (ls *Links) to(id int32) *nodeLinks { return (*ls.all.Load())[id] }
+
+func (ls *Links) close() {
+	for _, l := range *ls.all.Load() {
+		l.close()
+	}
+}
 
 // These keys mark the frames that only nodes send to each other. Kafka has no APIs with such
 // numbers.
@@ -101,12 +94,9 @@ const (
 	ForwardedKey int16 = 0x7264
 )
 
-// transport sends the messages of the quorum. It implements quorum.Transport.
-type transport struct{ m *Member }
-
-// Send sends a Raft message. The message may be lost.
-func (t transport) Send(to int32, message []byte) {
-	if l := t.m.link(to); l != nil {
+// Send sends a Raft message, which may be lost. It implements quorum.Transport.
+func (ls *Links) Send(to int32, message []byte) {
+	if l := ls.to(to); l != nil {
 		l.raft.Send(keyed(raftKey, message))
 	}
 }
@@ -119,10 +109,76 @@ var errNoMember = errors.New("it is not a member of the metadata quorum")
 
 // dialStream connects to the controller listener of another node and turns the connection into a
 // stream. It is replicationOptions.Dial.
-func (m *Member) dialStream(broker int32) (net.Conn, error) {
-	l := m.link(broker)
+func (ls *Links) dialStream(broker int32) (net.Conn, error) {
+	l := ls.to(broker)
 	if l == nil {
 		return nil, fmt.Errorf("broker %d: %w", broker, errNoMember)
 	}
-	return askForStream(l.address, &m.o.Dialer)
+	return askForStream(l.address, ls.dialer)
+}
+
+// Ask sends a client's request to another broker. answer gets the response, or nil after an error.
+// It reports false, and does not call answer, if the broker is unknown.
+func (ls *Links) Ask(broker int32, frame []byte, answer func(response []byte)) bool {
+	l := ls.to(broker)
+	return l != nil && ask(l.ask, frame, answer)
+}
+
+// SendMarkers is Ask for markers of transactions.
+func (ls *Links) SendMarkers(broker int32, frame []byte, answer func(response []byte)) bool {
+	l := ls.to(broker)
+	return l != nil && ask(l.markers, frame, answer)
+}
+
+// AskCoordinator is Ask for questions to the transaction coordinator on another node.
+func (ls *Links) AskCoordinator(broker int32, frame []byte, answer func(response []byte)) bool {
+	l := ls.to(broker)
+	return l != nil && ask(l.questions, frame, answer)
+}
+
+// AskForShares is Ask for requests to the share coordinator on another node, and for dead letters.
+func (ls *Links) AskForShares(broker int32, frame []byte, answer func(response []byte)) bool {
+	l := ls.to(broker)
+	return l != nil && ask(l.shares, frame, answer)
+}
+
+func ask(l *peer.Link, frame []byte, answer func(response []byte)) bool {
+	l.Ask(frame, func(response []byte, _ error) { answer(response) })
+	return true
+}
+
+// streamTimeout limits the time in which another broker turns a connection into a stream.
+const streamTimeout = time.Second
+
+// streamTaken is the response to a request for a stream: an empty frame.
+var streamTaken = [4]byte{}
+
+// askForStream connects to the controller listener of another node and turns the connection into a
+// stream.
+func askForStream(address string, dialer *peer.Dialer) (net.Conn, error) {
+	conn, err := dialer.Dial(context.Background(), address, streamTimeout, nil)
+	if err != nil {
+		return nil, err
+	}
+	ask := binary.BigEndian.AppendUint32(nil, 2)
+	ask = binary.BigEndian.AppendUint16(ask, uint16(streamKey))
+	var answer [len(streamTaken)]byte
+	err = conn.SetDeadline(time.Now().Add(streamTimeout))
+	if err == nil {
+		_, err = conn.Write(ask)
+	}
+	if err == nil {
+		_, err = io.ReadFull(conn, answer[:])
+	}
+	if err == nil && answer != streamTaken {
+		err = fmt.Errorf("unexpected response to a request for a stream: %x", answer)
+	}
+	if err == nil {
+		err = conn.SetDeadline(time.Time{})
+	}
+	if err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return conn, nil
 }

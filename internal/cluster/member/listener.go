@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
-	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -60,7 +58,7 @@ func (l controllerListener) Frame(c *netio.Conn, r *netio.Reply) {
 		})
 	case streamKey:
 		r.Discard()
-		c.Detach(l.m.replication.accept)
+		l.m.broker.acceptStream(c)
 	default:
 		l.m.o.Clients.Frame(c, r)
 	}
@@ -74,42 +72,20 @@ func (l controllerListener) decide(a *controllerRequest, c *netio.Conn, done fun
 	inside := l.m.quorumOpen.Load()
 	switch {
 	case a.Who && inside:
-		done(&controllerResponse{Who: l.m.introduction(), Seen: c.RemoteAddr().Addr().Unmap().String()})
+		done(&controllerResponse{Who: l.m.locator.introduction(), Seen: c.RemoteAddr().Addr().Unmap().String()})
 	case a.Who:
-		done(&controllerResponse{Who: l.m.search.introduction(), Seen: c.RemoteAddr().Addr().Unmap().String()})
+		done(&controllerResponse{Who: l.m.locator.search.introduction(), Seen: c.RemoteAddr().Addr().Unmap().String()})
 	case !inside:
 		done(refusedResponse(errNoQuorum))
 	case a.Admit != nil:
 		if known := l.m.image().Node(a.Admit.ID); known != nil && known.Directory == a.Admit.Directory && known.ID != l.m.id {
-			l.m.consider(addressOf(a.Admit)) // an election may need this node
+			l.m.locator.consider(addressOf(a.Admit)) // an election may need this node
 		}
 		// A node that looks for the quorum does not know its leader yet.
-		l.m.askControllerOnce(a, done)
+		l.m.Client.askControllerOnce(a, done)
 	default:
-		l.m.decideRequest(a, done)
+		l.m.Controller.decideRequest(a, done)
 	}
-}
-
-// introduction returns the cluster and the members of the quorum as this node knows them. The
-// addresses may be newer than those in the metadata log.
-func (m *Member) introduction() *quorum.Introduction {
-	im := m.image()
-	me := &quorum.Introduction{Node: m.id, Directory: m.o.Metadata.ID(), ClusterID: im.ClusterID(), Founders: m.quorum.Founders()}
-	me.Incarnation, me.Replicates = m.o.Incarnation, m.wantsReplicas()
-	moved := map[int32]config.Voter{}
-	m.locator.addLocations(im, moved)
-	if self, ok := m.selfAsMember(0); ok {
-		moved[m.id] = addressOf(&self)
-	}
-	im.EachNode(func(other *meta.Node) bool {
-		n := *other
-		if at, ok := moved[n.ID]; ok {
-			n.Host, n.Port = at.Host, at.Port
-		}
-		me.Nodes = append(me.Nodes, n)
-		return true
-	})
-	return me
 }
 
 // Closed is called by netio when a connection has closed.

@@ -1,21 +1,27 @@
 // Package member makes a node a member of its cluster. It opens the metadata log, connects the
-// nodes, registers this broker and keeps it registered. It also does the work of the controller
-// while this node leads the metadata quorum.
+// nodes, and does the work of the controller while this node leads the metadata quorum. If the node
+// has a broker, the package registers it and replicates its partitions.
 //
 //	m := member.New(options)
-//	m.Connect(&o)                     // sets the callbacks in o, which are replica.Options
-//	table := replica.NewTable(o)
-//	q, err := m.Open(table)           // listens, finds the other nodes, opens the metadata log
-//	err = m.Join()                    // registers this broker
+//	b, table := m.AddBroker(o)        // a node that is only a controller leaves this out
+//	q, err := m.Open()                // listens, finds the other nodes, opens the metadata log
+//	err = m.Join()                    // takes part in the quorum, and registers the broker
 //	...
-//	m.Leave(timeout); m.Stop(); err = m.Close()
+//	b.Leave(timeout); m.Resign(); m.Client.Stop(); err = m.Close()
+//
+// A Member opens, drives and closes these parts:
+//
+//	Links, locator   connections to the other nodes, and their addresses
+//	Controller       decisions: sessions of brokers, elections, topics, voters
+//	Client           requests to the controller, on this node or another
+//	Broker           registration, heartbeats, in-sync replicas, replication
 //
 // A node that runs alone is a cluster of one. It leads the quorum, decides everything itself, and
 // has neither a controller listener nor heartbeats. Users of this package need no special case.
 //
 // The nodes talk over their controller listeners (listener.go): Raft messages, heartbeats every 100
 // ms, requests that only the controller can decide (requests.go), client requests that belong to
-// the controller (forward.go), and streams of replicated records (replication.go). Every voter
+// the controller (client.go), and streams of replicated records (replication.go). Every voter
 // gets every heartbeat, so a new controller knows at once which brokers live.
 //
 // These goroutines belong to a Member: one for the heartbeats, two for each stream, and those of
@@ -26,6 +32,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,7 +44,6 @@ import (
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/quorum"
-	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -50,7 +56,6 @@ type Options struct {
 	Now         func() int64 // ms on a monotonic clock
 	Wall        func() int64 // ms since 1970
 	Fatal       func(error)  // called when the metadata log or the controller listener has failed
-	Removed     func()       // called when the running broker has been unregistered; may be nil
 	// Cancel ends a start that waits for other nodes, when it is closed. nil: such a start ends only
 	// with its time limit.
 	Cancel <-chan struct{}
@@ -58,7 +63,6 @@ type Options struct {
 	Metadata *engine.Dir   // directory of the metadata log
 	All      []*engine.Dir // all log directories
 	Dirs     engine.Dirs   // directories for partitions
-	Missing  bool          // a configured log directory could not be opened
 
 	// ReplicateByDefault lets a new cluster of three or more voters keep three replicas by default.
 	ReplicateByDefault bool
@@ -72,125 +76,90 @@ type Options struct {
 	// Admit handles the frames of a login at the controller listener. It returns true for all other
 	// frames of a node that is logged in. nil: the nodes do not log in.
 	Admit func(c *netio.Conn, r *netio.Reply) bool
-	// Soon runs f at the end of the current pass of an event loop for clients. It returns false if
-	// none is running. nil: no event loop ever runs f.
-	Soon    func(f func()) bool
-	Visitor *netio.Visitor // of the server for clients; nil: none
 
 	// TLS returns the configuration of the controller listener. nil, also as a result: it has no TLS.
 	TLS    func(listener string) *tls.Config
 	Dialer peer.Dialer // for connections to the controller listeners of other nodes
 }
 
-// Member is the membership of this node in its cluster. Its methods may be called on any goroutine,
-// except for those of the start and the end.
-type Member struct {
+// local has the facts about this node that all parts read. Only Open and Join change them.
+type local struct {
 	o     Options
-	id    int32 // node.id
-	alone bool  // the configuration names no other nodes
+	id    int32    // node.id
+	named []string // configured addresses of the quorum
+	alone bool     // the configuration names no other nodes
 
-	table         *replica.Table
-	quorum        *quorum.Quorum
-	previousEpoch int64 // epoch of this broker before this start; -1: it was not registered
+	quorum     *quorum.Quorum
+	quorumOpen atomic.Bool // the quorum is open, so the node takes part in it
+}
 
-	search      *search
-	locator     *locator
-	links       atomic.Pointer[map[int32]*links] // replaced by connectNodes only
-	linkedImage *meta.Image                      // image from which links were made
-	server      *netio.Server                    // the controller listener
-	quorumOpen  atomic.Bool                      // the quorum is open, so the node takes part in it
+// image returns the newest cluster image of this node. Options.OnImage may still be running for it.
+func (n *local) image() *meta.Image { return n.quorum.Image() }
 
-	replication *replication
-	changes     isrChanges
+// holdsPartitions reports whether a log directory has the folder of a partition.
+func (n *local) holdsPartitions() bool { return len(n.o.Dirs.Partitions()) > 0 }
 
-	sessions struct {
-		sync.Mutex
-		*meta.Sessions
+// wantsReplicas reports whether this node wants a new cluster to keep three replicas by default. With
+// fewer replicas by an explicit setting, min.insync.replicas=2 would let no broker fail.
+func (n *local) wantsReplicas() bool {
+	const factor = "default.replication.factor"
+	c := n.o.Config
+	if c.Int("offsets.topic.replication.factor") == 2 || c.Int("transaction.state.log.replication.factor") == 2 {
+		return false
 	}
-	epoch    atomic.Int64 // broker epoch of this start; -1: not registered yet
-	paused   atomic.Bool  // no heartbeats are sent
-	leaving  atomic.Bool  // the broker asks for permission to shut down
-	removed  atomic.Bool  // the controller has unregistered this running broker
-	mayLeave chan struct{}
-	leaveOne sync.Once
+	return n.o.ReplicateByDefault && (c.Source(factor) == config.Default || c.Int(factor) >= config.DefaultReplicas)
+}
 
-	// aborted is closed when a start cannot succeed any more.
-	aborted struct {
-		once sync.Once
-		done chan struct{}
-		err  error
-	}
-	lastRefusal   atomic.Pointer[string] // the controller's last reason against this node, for messages
-	heardLeader   atomic.Bool            // the controller has answered a heartbeat since the last look
-	replacesVoter bool                   // this start has taken the place of a voter whose disk is lost
-	hasVoted      bool                   // this start was a voter; it belongs to the heartbeats
+func (n *local) isFounder() bool {
+	return slices.ContainsFunc(n.quorum.Founders(), func(f meta.Node) bool { return f.ID == n.id })
+}
 
-	stopped   atomic.Bool // requests to the controller are not repeated any more
+// Member is the membership of this node in its cluster.
+type Member struct {
+	Links      *Links
+	Controller *Controller
+	Client     *Client
+
+	*local
+	start   *start
+	images  images
+	locator *locator
+	broker  brokerRole
+	server  *netio.Server // the controller listener
+
+	replacesVoter bool // this start has taken the place of a voter whose disk is lost
+	hasVoted      bool // this start was a voter; it belongs to run
+
+	stop      chan struct{} // ends run
+	running   sync.WaitGroup
 	closeOnce sync.Once
-
-	heartbeats struct{ stop, done chan struct{} }
-
-	failover  failoverWait
-	elections elections
-	// uncleanElections counts the partitions while this node was the controller.
-	uncleanElections atomic.Int64
-
-	applied atomic.Pointer[meta.Image] // see Applied
-	waiting struct {
-		sync.Mutex
-		list []*imageWaiter
-	}
 }
 
 // New returns the membership of a node. It starts nothing.
 func New(o Options) *Member {
-	m := &Member{o: o, id: int32(o.Config.Int("node.id")), alone: o.Config.Voters() == nil, previousEpoch: -1, mayLeave: make(chan struct{})}
-	m.epoch.Store(-1)
-	m.locator, m.aborted.done = newLocator(), make(chan struct{})
-	m.links.Store(&map[int32]*links{})
-	m.changes.member = m
-	m.sessions.Sessions = m.newSessions()
-	return m
-}
-
-func (m *Member) newSessions() *meta.Sessions {
-	return meta.NewSessions(m.o.Config.Int64("broker.session.timeout.ms"), m.o.Now())
-}
-
-// Connect completes the options of the table of partitions, so that the partitions are replicated
-// between the brokers of the cluster.
-func (m *Member) Connect(o *replica.Options) {
-	if m.alone {
-		return
+	n := &local{o: o, id: int32(o.Config.Int("node.id")), alone: o.Config.Voters() == nil}
+	for _, v := range o.Config.Voters() {
+		n.named = append(n.named, v.Address())
 	}
-	o.LagMax, o.AskMax = m.o.Config.Int64("replica.lag.time.max.ms"), alterWithin
-	o.Follow = func(r *replica.Receiver) { m.replication.follow(r) }
-	o.Incarnation = m.o.Incarnation
-	o.AlterISR = m.changes.add
+	m := &Member{local: n, Links: &Links{dialer: &n.o.Dialer}, stop: make(chan struct{})}
+	m.images.applied.Store(meta.Empty())
+	m.start = &start{local: n, images: &m.images, previousEpoch: -1}
+	m.start.epoch.Store(-1)
+	m.start.aborted.done = make(chan struct{})
+	m.locator = newLocator(m.start, m.Links)
+	m.locator.listenPort = func() int { return int(m.server.Addr(m.o.Config.ControllerListener().Name).Port()) }
+	m.Client = &Client{local: n, links: m.Links, images: &m.images}
+	m.Controller = &Controller{local: n, search: &m.locator.search, repeats: m.Client.Repeats}
+	m.Controller.sessions.Sessions = m.Controller.newSessions()
+	m.Client.controller, m.Links.died, m.broker = m.Controller, m.Controller.onNodeDied, noBroker{m.start}
+	m.Links.all.Store(&map[int32]*nodeLinks{})
+	return m
 }
 
 // Open opens the metadata log and returns it. In a cluster it first opens the controller listener,
 // and a node with a new directory waits until it has found the quorum. After an error nothing stays
 // open. Close closes the log.
-func (m *Member) Open(table *replica.Table) (q *quorum.Quorum, err error) {
-	m.table = table
-	m.replication = newReplication(replicationOptions{
-		Table:       table,
-		NodeID:      m.id,
-		ClusterID:   func() string { return m.image().ClusterID() },
-		BrokerEpoch: m.epoch.Load,
-		Stale: func(id *peer.Identity) bool {
-			b := m.image().Broker(id.Follower)
-			return b != nil && b.Epoch > id.BrokerEpoch
-		},
-		Now:     m.o.Now,
-		Dial:    m.dialStream,
-		Soon:    m.o.Soon,
-		Visitor: m.o.Visitor,
-		Log:     m.o.Log,
-
-		FollowerReads: m.o.Config.String("replica.selector.class") != "",
-	})
+func (m *Member) Open() (q *quorum.Quorum, err error) {
 	defer func() {
 		if err != nil {
 			_ = m.Close() // the first error is reported
@@ -213,30 +182,77 @@ func (m *Member) Open(table *replica.Table) (q *quorum.Quorum, err error) {
 		if err = m.listen(); err != nil {
 			return nil, err
 		}
-		o.Transport, o.TrustCopy = transport{m}, m.o.Config.Bool(trustCopy)
-		o.Found, o.HasPartitions, o.OthersVote = m.search.found, m.holdsPartitions, m.othersVote
+		o.Transport, o.TrustCopy = m.Links, m.o.Config.Bool(trustCopy)
+		o.Found, o.HasPartitions, o.OthersVote = m.findQuorum, m.holdsPartitions, m.locator.othersVote
 	}
 	m.quorum, err = quorum.Open(o)
 	return m.quorum, err
 }
 
+// Join makes the node take part in the quorum, and registers its broker. If there is no cluster yet,
+// it creates one. In a cluster it waits for a majority of the voters, and until the broker is
+// unfenced, at most for initial.broker.registration.timeout.ms.
+func (m *Member) Join() error {
+	if !m.alone {
+		if b := m.image().Broker(m.id); b != nil && m.quorum.OwnsEpoch(b.Epoch) {
+			m.start.previousEpoch = b.Epoch
+		}
+		if err := m.locator.checkNotRunning(); err != nil {
+			return err
+		}
+		m.locator.connectNodes()
+		m.quorumOpen.Store(true)
+		m.running.Go(m.run)
+	}
+	return m.broker.register()
+}
+
+// run does the periodic work of all parts, each heartbeatEvery.
+func (m *Member) run() {
+	// The loop runs faster until the broker is unfenced, because Join waits for that.
+	tick := time.NewTicker(heartbeatEvery / 10)
+	defer tick.Stop()
+	entered := false
+	leader := quorum.NoLeader
+	for count := 1; ; count++ {
+		select {
+		case <-m.stop:
+			return
+		case <-tick.C:
+		}
+		if !entered && m.broker.started() {
+			tick.Reset(heartbeatEvery)
+			entered = true
+		}
+		m.locator.connectNodes()
+		if now := m.quorum.Leader(); now != leader {
+			if l := m.Links.to(leader); l != nil {
+				l.ask.Reset() // requests to the previous leader are repeated to the new one
+			}
+			leader = now
+			m.Controller.elections = elections{}
+		}
+		if count%joinEvery == 0 && m.start.epoch.Load() >= 0 {
+			m.requestVote()
+		}
+		if count%contactEvery == 0 {
+			m.keepInTouch(m.broker.lostContact())
+		} else if count < contactEvery {
+			m.locator.search.ask() // finds out at which configured address this node answers
+		}
+		if leader == m.id {
+			m.Controller.tick()
+		}
+		m.broker.tick(count, leader)
+	}
+}
+
 // trustCopy is the setting with which a node votes at once although its directory is a copy.
 const trustCopy = "millrace.quorum.trust.copy"
 
-// holdsPartitions reports whether a log directory has the folder of a partition.
-func (m *Member) holdsPartitions() bool { return len(m.o.Dirs.Partitions()) > 0 }
-
 // Applied returns the newest image for which Options.OnImage has returned. The partitions of this
 // node have their roles in it.
-func (m *Member) Applied() *meta.Image {
-	if im := m.applied.Load(); im != nil {
-		return im
-	}
-	return meta.Empty()
-}
-
-// image returns the newest cluster image of this node. Options.OnImage may still be running for it.
-func (m *Member) image() *meta.Image { return m.quorum.Image() }
+func (m *Member) Applied() *meta.Image { return m.images.applied.Load() }
 
 // onImage passes a new cluster image on. It runs on the quorum's goroutine.
 func (m *Member) onImage(old, new *meta.Image) {
@@ -244,16 +260,16 @@ func (m *Member) onImage(old, new *meta.Image) {
 		m.o.Config.ReplicateByDefault()
 	}
 	m.o.OnImage(old, new)
-	m.applied.Store(new)
-	m.noteUncleanElections(old, new)
-	m.wakeWaiters(new)
+	m.images.applied.Store(new)
+	m.Controller.noteUncleanElections(old, new)
+	m.images.wakeWaiters(new)
 }
 
 // listen opens the controller listener. Until the quorum is open, it only answers the question
 // which node this is.
 func (m *Member) listen() (err error) {
 	l := m.o.Config.ControllerListener()
-	m.search = newSearch(m)
+	m.locator.search.open()
 	m.server, err = netio.Listen(netio.Options{
 		Listeners:   []netio.Listener{{Name: l.Name, Host: l.Host, Port: l.Port}},
 		MaxFrame:    peer.MaxMessage,
@@ -270,41 +286,39 @@ func (m *Member) listen() (err error) {
 	return err
 }
 
-// DirectoryFailed tells the controller that a log directory of this node has failed.
-func (m *Member) DirectoryFailed() {
-	if !m.alone {
-		return // the next heartbeat reports the directory
-	}
-	m.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		return meta.FailDirectories(im, im.Broker(m.id), m.o.Dirs.Failed(), m.Rules()), nil
-		// If the proposal fails, each request still returns the error.
-	}, func(*meta.Image, error) {})
+// fatal is called when the metadata log or the controller listener has failed.
+func (m *Member) fatal(err error) {
+	m.start.abort(err)
+	m.o.Fatal(err)
 }
 
-// Stop makes this node give up requests for which it finds no controller. Otherwise it repeats
-// them.
-func (m *Member) Stop() { m.stopped.Store(true) }
+// Resign hands the leadership of the quorum to another voter, if this node has it, and waits for that.
+func (m *Member) Resign() {
+	if m.alone {
+		return
+	}
+	resigned := make(chan struct{})
+	m.quorum.Resign(func() { close(resigned) })
+	select {
+	case <-resigned:
+	case <-time.After(leaveFor): // the quorum may be waiting for the disk
+	}
+}
 
 // Close ends the heartbeats, the listener, the streams, the connections and the metadata log. It
 // may be called more than once, and after a start that has failed at any point.
 func (m *Member) Close() (err error) {
-	m.Stop()
+	m.Client.Stop()
 	m.closeOnce.Do(func() {
-		if m.heartbeats.stop != nil {
-			close(m.heartbeats.stop)
-			<-m.heartbeats.done
-		}
+		close(m.stop)
+		m.running.Wait()
 		if m.server != nil {
 			err = m.server.Close()
 		}
 		m.locator.close()
-		m.replication.close()
-		for _, l := range *m.links.Load() {
-			l.close()
-		}
-		if m.search != nil {
-			m.search.close()
-		}
+		m.broker.closeStreams()
+		m.Links.close()
+		m.locator.search.close()
 		if m.quorum != nil {
 			err = errors.Join(err, m.quorum.Close())
 		}

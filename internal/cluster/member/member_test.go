@@ -30,7 +30,8 @@ func startAlone(t *testing.T, settings ...string) *Member {
 		Metadata: dir, All: []*engine.Dir{dir}, Dirs: engine.Dirs{dir},
 		OnImage: func(old, new *meta.Image) {},
 	})
-	if _, err := m.Open(nil); err != nil {
+	m.AddBroker(BrokerOptions{})
+	if _, err := m.Open(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -63,7 +64,7 @@ func apply(t *testing.T, m *Member, rs ...meta.Record) *meta.Image {
 func TestABrokerWithoutHeartbeatsIsFenced(t *testing.T) {
 	for setting, want := range map[string]int64{"broker.session.timeout.ms=2500": 2500, "broker.session.timeout.ms=7000": 7000} {
 		m := startAlone(t, setting)
-		s, began := m.newSessions(), m.o.Now()
+		s, began := m.Controller.newSessions(), m.o.Now()
 		at := began
 		for expired := false; !expired && at < began+60_000; {
 			at += 100 // the controller looks as often

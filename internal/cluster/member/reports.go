@@ -39,15 +39,15 @@ func (r *reportLink) close() {
 
 // AskForReport sends a request of package observe to another broker and waits for the response. It
 // waits for a connection, too, until ctx ends.
-func (m *Member) AskForReport(ctx context.Context, broker int32, frame []byte) ([]byte, error) {
+func (ls *Links) AskForReport(ctx context.Context, broker int32, frame []byte) ([]byte, error) {
 	type answer struct {
 		response []byte
 		err      error
 	}
 	for {
 		var link *peer.Link
-		if l := m.link(broker); l != nil {
-			link = l.reports.open(peer.LinkOptions{Address: l.address, Dialer: m.o.Dialer, AnswerWithin: answerWithin})
+		if l := ls.to(broker); l != nil {
+			link = l.reports.open(peer.LinkOptions{Address: l.address, Dialer: *ls.dialer, AnswerWithin: answerWithin})
 		}
 		if link == nil {
 			return nil, errNoMember

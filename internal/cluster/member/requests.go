@@ -2,8 +2,8 @@ package member
 
 import (
 	"encoding/json"
-	"time"
 
+	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/wire"
@@ -83,56 +83,16 @@ func (a *controllerResponse) err() error {
 	return &meta.Refusal{Code: a.Code, Message: a.Message}
 }
 
-// AskFor is the time for which a request is repeated while there is no controller. An election
-// takes a fraction of it.
-const AskFor = 10 * time.Second
-
-// askAgain is the pause between two attempts.
-const askAgain = 20 * time.Millisecond
-
-// Repeats reports whether a request for which no controller was found is sent again. That ends at
-// over, unless over is zero, and with Stop. A node that runs alone has no other controller to wait
-// for.
-func (m *Member) Repeats(over time.Time) bool {
-	return !m.alone && !m.stopped.Load() && (over.IsZero() || time.Now().Before(over))
+// encode returns the request as JSON.
+func (a *controllerRequest) encode() []byte {
+	message, _ := json.Marshal(a) // this type can always be encoded
+	return message
 }
 
-// askController sends a request to the controller, which may be this node. done is called when this
-// node has the image that contains the decision. While there is no controller the request is
-// repeated, at most for AskFor. It must not be called on an event loop.
-func (m *Member) askController(a *controllerRequest, done func(*controllerResponse)) {
-	m.askControllerUntil(a, time.Now().Add(AskFor), done)
-}
-
-func (m *Member) askControllerUntil(a *controllerRequest, over time.Time, done func(*controllerResponse)) {
-	m.askControllerOnce(a, func(b *controllerResponse) {
-		if b.Code == wire.NotController && m.Repeats(over) {
-			time.AfterFunc(askAgain, func() { m.askControllerUntil(a, over, done) })
-			return
-		}
-		m.whenImage(func(im *meta.Image) bool { return im.Index() >= b.Index }, func() { done(b) })
-	})
-}
-
-// askControllerOnce sends a request to the current leader. NOT_CONTROLLER may mean that the result
-// is unknown, because the connection broke.
-func (m *Member) askControllerOnce(a *controllerRequest, done func(*controllerResponse)) {
-	leader := m.quorum.Leader()
-	if leader == m.id {
-		m.decideRequest(a, done)
-		return
-	}
-	l := m.link(leader)
-	if l == nil {
-		done(&controllerResponse{Code: wire.NotController, Message: "no node leads the metadata quorum"})
-		return
-	}
-	message, err := json.Marshal(a)
-	if err != nil {
-		done(refusedResponse(err))
-		return
-	}
-	l.ask.Ask(keyed(askKey, message), func(reply []byte, err error) {
+// askOver sends an encoded controllerRequest to another node. Without a valid response done gets
+// NOT_CONTROLLER, and the result is unknown.
+func askOver(l *peer.Link, message []byte, done func(*controllerResponse)) {
+	l.Ask(keyed(askKey, message), func(reply []byte, err error) {
 		b := new(controllerResponse)
 		if err == nil {
 			err = json.Unmarshal(reply, b)
@@ -142,66 +102,4 @@ func (m *Member) askControllerOnce(a *controllerRequest, done func(*controllerRe
 		}
 		done(b)
 	})
-}
-
-// decideRequest decides a request on this node. Only the leader of the quorum can do that; others
-// respond with NOT_CONTROLLER.
-func (m *Member) decideRequest(a *controllerRequest, done func(*controllerResponse)) {
-	b := new(controllerResponse)
-	decided := func(im *meta.Image, err error) {
-		if err != nil {
-			b = refusedResponse(err)
-		}
-		b.Index = im.Index()
-		done(b)
-	}
-	switch {
-	case a.Register != nil:
-		m.decideRegistration(a.Register, decided)
-	case a.Heartbeat != nil:
-		m.decideHeartbeat(a.Heartbeat, b, decided)
-	case a.Grant != nil:
-		m.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
-			rs, b.First, err = meta.GrantProducerIDsAt(im, a.Grant.Broker, a.Grant.Epoch, m.o.Wall())
-			return rs, err
-		}, decided)
-	case a.Create != nil:
-		m.decideTopics(a.Create, b, decided)
-	case a.Streams != nil:
-		m.decideStreamsTopics(a.Streams, b, decided)
-	case a.Offsets:
-		m.decideOffsetsTopic(decided)
-	case a.Transactions:
-		m.decideTransactionsTopic(decided)
-	case a.ShareStates:
-		m.decideShareStateTopic(decided)
-	case a.DeadLetters != "":
-		m.decideDeadLetterTopic(a.DeadLetters, decided)
-	case a.Alter != nil:
-		m.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
-			rs, results, err := meta.AlterPartition(im, a.Alter.Broker, a.Alter.Epoch, a.Alter.Changes, m.Rules())
-			b.Altered = b.Altered[:0]
-			for i := range results {
-				b.Altered = append(b.Altered, results[i].Code)
-			}
-			return rs, err
-		}, decided)
-	case a.Found != nil:
-		m.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-			return meta.MoveReplicas(im, a.From, a.Found, m.Rules())
-		}, decided)
-	case a.Admit != nil:
-		m.decideAdmission(a, decided)
-	case a.FirstUsers != nil:
-		m.decideFirstUsers(a.FirstUsers, decided)
-	case a.Join != nil && m.image().Cordoned(a.Join.ID): // the node is leaving the cluster
-		decided(m.image(), wire.InvalidRequest)
-	case a.Join != nil && a.IfNamed && !m.alone && !m.search.names(a.Join.ID):
-		m.search.ask() // the node may not have run at the last search
-		decided(m.image(), wire.InvalidRequest)
-	case a.Join != nil:
-		m.AddVoter(a.Join.ID, a.Join.Directory, time.Now(), func(err error) { decided(m.image(), err) })
-	default:
-		decided(m.image(), nil) // an empty request asks for the index of the image
-	}
 }

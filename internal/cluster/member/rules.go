@@ -13,31 +13,31 @@ import (
 )
 
 // Rules returns the settings of this node on which the decisions of the controller depend.
-func (m *Member) Rules() *meta.Rules {
+func (c *Controller) Rules() *meta.Rules {
 	return &meta.Rules{
-		Partitions:        int32(m.o.Config.Int("num.partitions")),
-		ReplicationFactor: int16(m.o.Config.Int("default.replication.factor")),
+		Partitions:        int32(c.o.Config.Int("num.partitions")),
+		ReplicationFactor: int16(c.o.Config.Int("default.replication.factor")),
 		CheckConfig: func(overrides map[string]string) error {
-			_, err := m.o.Config.TopicConfig(overrides)
+			_, err := c.o.Config.TopicConfig(overrides)
 			return err
 		},
-		Topics:      m.topicsUnder,
-		Full:        m.sessions.FullDisks(),
-		CheckBroker: m.o.Config.CheckDynamic,
+		Topics:      c.topicsUnder,
+		Full:        c.sessions.FullDisks(),
+		CheckBroker: c.o.Config.CheckDynamic,
 		ListConfig: func(kind meta.ResourceType, name string) (def string, list, known bool) {
 			if kind == meta.GroupResource {
 				return config.ListGroupSetting(name)
 			}
 			return config.ListSetting(kind == meta.TopicResource, name)
 		},
-		CheckGroup: func(set map[string]string) error { return config.GroupOf(m.o.Config, set).Check() },
+		CheckGroup: func(set map[string]string) error { return config.GroupOf(c.o.Config, set).Check() },
 	}
 }
 
 // topicsUnder returns a func for the topic settings in an image on which the decisions about
 // partitions depend.
-func (m *Member) topicsUnder(im *meta.Image) func(*meta.Topic) meta.TopicRules {
-	settings := m.o.Config.TopicsUnder(im.BrokerConfig(m.id))
+func (c *Controller) topicsUnder(im *meta.Image) func(*meta.Topic) meta.TopicRules {
+	settings := c.o.Config.TopicsUnder(im.BrokerConfig(c.id))
 	return func(t *meta.Topic) meta.TopicRules {
 		s := settings(t.Config)
 		return meta.TopicRules{

@@ -1,0 +1,127 @@
+package member
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/netio"
+	"github.com/millrace/millrace/quorum"
+	"github.com/millrace/millrace/replica"
+)
+
+// BrokerOptions has the parts of a node that only its broker uses.
+type BrokerOptions struct {
+	// Partitions are the options of the table of partitions. AddBroker sets those for replication.
+	Partitions replica.Options
+	Missing    bool   // a configured log directory could not be opened
+	Removed    func() // called when the running broker has been unregistered; may be nil
+	// Soon runs f at the end of the current pass of an event loop for clients. It returns false if
+	// none is running. nil: no event loop ever runs f.
+	Soon    func(f func()) bool
+	Visitor *netio.Visitor // of the server for clients; nil: none
+}
+
+// Broker keeps the broker of this node registered, and replicates its partitions. Its exported
+// methods may be called on any goroutine.
+type Broker struct {
+	*local
+	options BrokerOptions
+	start   *start
+	client  *Client
+	address func() (host string, port int, ok bool) // locator.address
+	session time.Duration                           // broker.session.timeout.ms
+
+	table       *replica.Table
+	replication *replication
+
+	paused      atomic.Bool // no heartbeats are sent
+	heardLeader atomic.Bool // the controller has answered a heartbeat since the last look
+	leaving     atomic.Bool // the broker asks for permission to shut down
+	removed     atomic.Bool // the controller has unregistered this running broker
+	mayLeave    chan struct{}
+	leaveOne    sync.Once
+}
+
+// AddBroker gives the node a broker, and returns it with its table of partitions. It must be called
+// before Open. Join then registers the broker, and Close ends its streams.
+func (m *Member) AddBroker(o BrokerOptions) (*Broker, *replica.Table) {
+	br := &Broker{local: m.local, options: o, start: m.start, client: m.Client, address: m.locator.address, mayLeave: make(chan struct{})}
+	br.session = deadline.Milliseconds(br.o.Config.Int64("broker.session.timeout.ms"))
+	if p := &o.Partitions; !br.alone {
+		p.LagMax, p.AskMax = br.o.Config.Int64("replica.lag.time.max.ms"), alterWithin
+		p.Follow = func(r *replica.Receiver) { br.replication.follow(r) }
+		p.Incarnation = br.o.Incarnation
+		p.AlterISR = (&isrChanges{client: br.client, epoch: br.start.epoch.Load}).add
+	}
+	br.table = replica.NewTable(o.Partitions)
+	br.replication = newReplication(replicationOptions{
+		Table:       br.table,
+		NodeID:      br.id,
+		ClusterID:   func() string { return br.image().ClusterID() },
+		BrokerEpoch: br.start.epoch.Load,
+		Stale: func(id *peer.Identity) bool {
+			b := br.image().Broker(id.Follower)
+			return b != nil && b.Epoch > id.BrokerEpoch
+		},
+		Now:     br.o.Now,
+		Dial:    m.Links.dialStream,
+		Soon:    o.Soon,
+		Visitor: o.Visitor,
+		Log:     br.o.Log,
+
+		FollowerReads: br.o.Config.String("replica.selector.class") != "",
+	})
+	m.broker = br
+	return br, br.table
+}
+
+func (br *Broker) unfencedIn(im *meta.Image) bool {
+	b := im.Broker(br.id)
+	return b != nil && !b.Fenced
+}
+
+func (br *Broker) started() bool              { return br.start.epoch.Load() >= 0 && br.unfencedIn(br.image()) }
+func (br *Broker) lostContact() bool          { return !br.heardLeader.Swap(false) }
+func (br *Broker) acceptStream(c *netio.Conn) { c.Detach(br.replication.accept) }
+func (br *Broker) closeStreams()              { br.replication.close() }
+
+// DirectoryFailed tells the controller that a log directory of this node has failed.
+func (br *Broker) DirectoryFailed() {
+	if !br.alone {
+		return // the next heartbeat reports the directory
+	}
+	br.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+		return meta.FailDirectories(im, im.Broker(br.id), br.o.Dirs.Failed(), br.client.controller.Rules()), nil
+		// If the proposal fails, each request still returns the error.
+	}, func(*meta.Image, error) {})
+}
+
+// brokerRole is what a Member needs of the broker of its node: a *Broker, or noBroker.
+type brokerRole interface {
+	register() error              // the last step of Join
+	started() bool                // the start waits for no further tick
+	tick(count int, leader int32) // is called each heartbeatEvery
+	lostContact() bool            // the controller has not been heard since the last call
+	onRemoved()
+	acceptStream(c *netio.Conn)
+	closeStreams()
+}
+
+// noBroker is the brokerRole of a node that is only a controller.
+type noBroker struct{ *start }
+
+func (n noBroker) register() error {
+	return n.awaitCluster(time.After(n.o.Config.Duration("initial.broker.registration.timeout.ms")))
+}
+
+func (n noBroker) started() bool            { return n.image().ClusterID() != "" }
+func (n noBroker) lostContact() bool        { return n.quorum.Leader() == quorum.NoLeader }
+func (noBroker) acceptStream(c *netio.Conn) { c.Close(errors.New("this node has no partitions")) }
+func (noBroker) tick(int, int32)            {}
+func (noBroker) onRemoved()                 {}
+func (noBroker) closeStreams()              {}

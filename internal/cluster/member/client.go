@@ -1,0 +1,204 @@
+package member
+
+import (
+	"cmp"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// Client sends requests to the controller, which may be this node or another one. Its exported
+// methods may be called on any goroutine.
+type Client struct {
+	*local
+	links      *Links
+	images     *images
+	controller *Controller // of this node
+
+	stopped  atomic.Bool // requests are not repeated any more
+	failover failoverWait
+}
+
+// AskFor is the time for which a request is repeated while there is no controller. An election
+// takes a fraction of it.
+const AskFor = 10 * time.Second
+
+// askAgain is the pause between two attempts.
+const askAgain = 20 * time.Millisecond
+
+// Stop makes this node give up requests for which it finds no controller. Otherwise it repeats
+// them.
+func (c *Client) Stop() { c.stopped.Store(true) }
+
+// Repeats reports whether a request for which no controller was found is sent again. That ends at
+// over, unless over is zero, and with Stop. A node that runs alone has no other controller to wait
+// for.
+func (c *Client) Repeats(over time.Time) bool {
+	return !c.alone && !c.stopped.Load() && (over.IsZero() || time.Now().Before(over))
+}
+
+// askController sends a request to the controller, which may be this node. done is called when this
+// node has the image that contains the decision. While there is no controller the request is
+// repeated, at most for AskFor. It must not be called on an event loop.
+func (c *Client) askController(a *controllerRequest, done func(*controllerResponse)) {
+	c.askControllerUntil(a, time.Now().Add(AskFor), done)
+}
+
+func (c *Client) askControllerUntil(a *controllerRequest, over time.Time, done func(*controllerResponse)) {
+	c.askControllerOnce(a, func(b *controllerResponse) {
+		if b.Code == wire.NotController && c.Repeats(over) {
+			time.AfterFunc(askAgain, func() { c.askControllerUntil(a, over, done) })
+			return
+		}
+		c.images.when(func(im *meta.Image) bool { return im.Index() >= b.Index }, func() { done(b) })
+	})
+}
+
+// askControllerOnce sends a request to the current leader. NOT_CONTROLLER may mean that the result
+// is unknown, because the connection broke.
+func (c *Client) askControllerOnce(a *controllerRequest, done func(*controllerResponse)) {
+	leader := c.quorum.Leader()
+	if leader == c.id {
+		c.controller.decideRequest(a, done)
+		return
+	}
+	l := c.links.to(leader)
+	if l == nil {
+		done(&controllerResponse{Code: wire.NotController, Message: "no node leads the metadata quorum"})
+		return
+	}
+	askOver(l.ask, a.encode(), done)
+}
+
+// undecided is the largest length of a response that has only a header, in bytes. A node that is no
+// longer the controller sends one.
+const undecided = 5
+
+// Forward sends a client's request to the controller. done gets the response as soon as this node
+// has applied the decision, so a client that continues at once finds its result here. done gets nil
+// if this node has to handle the request itself: because it is the controller now, because none was
+// found before over, or because the controller has refused the request as broken. The frame must
+// stay valid until then.
+func (c *Client) Forward(frame []byte, over time.Time, done func(response []byte)) {
+	leader := c.quorum.Leader()
+	again := func() {
+		if !c.Repeats(over) {
+			done(nil)
+			return
+		}
+		time.AfterFunc(askAgain, func() { c.Forward(frame, over, done) })
+	}
+	l := c.links.to(leader)
+	switch {
+	case leader == c.id:
+		done(nil)
+		return
+	case l == nil:
+		again()
+		return
+	}
+	l.ask.Ask(frame, func(response []byte, err error) {
+		switch {
+		case err == nil && len(response) == 0:
+			done(nil)
+		case err != nil || len(response) <= undecided:
+			again()
+		default:
+			c.whenDecided(l, func() { done(response) })
+		}
+	})
+}
+
+// whenDecided calls then when this node has applied all decisions that the leader has made so far.
+// If the leader is gone, the index is 0 and then is called at once: its response is still valid.
+func (c *Client) whenDecided(leader *nodeLinks, then func()) {
+	askOver(leader.ask, []byte("{}"), func(at *controllerResponse) {
+		c.images.when(func(im *meta.Image) bool { return im.Index() >= at.Index }, then)
+	})
+}
+
+// CreateTopics asks the controller to create missing topics that a client needs, with the default
+// settings. codes has the errors of those that could not be created. done runs when this node has
+// the others.
+func (c *Client) CreateTopics(names []string, done func(codes map[string]wire.Code)) {
+	c.askController(&controllerRequest{Create: names}, func(b *controllerResponse) {
+		if err := b.err(); err != nil {
+			c.o.Log.Warn("missing topics could not be created", "topics", len(names), "err", err)
+		}
+		done(b.Codes)
+	})
+}
+
+// CreateStreamsTopics asks the controller to create internal topics of a streams group. refused has
+// the reasons for those that were not created. done runs when this node has the others.
+func (c *Client) CreateStreamsTopics(topics []meta.NewTopic, done func(refused map[string]string)) {
+	c.askController(&controllerRequest{Streams: topics}, func(b *controllerResponse) {
+		refused := b.Reasons
+		if b.Code != wire.None {
+			refused = map[string]string{}
+			for i := range topics {
+				refused[topics[i].Name] = cmp.Or(b.Message, b.Code.Message())
+			}
+		}
+		done(refused)
+	})
+}
+
+// CreateOffsetsTopic asks the controller to create __consumer_offsets. done runs when this node has
+// the topic.
+func (c *Client) CreateOffsetsTopic(done func(err error)) {
+	c.createInternal(&controllerRequest{Offsets: true}, meta.OffsetsTopic, done)
+}
+
+// CreateTransactionsTopic asks the controller to create __transaction_state. done runs when this
+// node has the topic.
+func (c *Client) CreateTransactionsTopic(done func(err error)) {
+	c.createInternal(&controllerRequest{Transactions: true}, meta.TransactionsTopic, done)
+}
+
+// CreateShareStateTopic asks the controller to create __share_group_state. done runs when this node
+// has the topic.
+func (c *Client) CreateShareStateTopic(done func(err error)) {
+	c.createInternal(&controllerRequest{ShareStates: true}, meta.ShareStateTopic, done)
+}
+
+// CreateDeadLetterTopic asks the controller to create a topic that accepts the dead letters of share
+// groups. done runs when this node has the topic.
+func (c *Client) CreateDeadLetterTopic(name string, done func(err error)) {
+	c.askController(&controllerRequest{DeadLetters: name}, func(b *controllerResponse) { done(b.err()) })
+}
+
+func (c *Client) createInternal(a *controllerRequest, topic string, done func(err error)) {
+	c.askController(a, func(b *controllerResponse) {
+		if err := b.err(); err != nil {
+			c.o.Log.Error("an internal topic cannot be created", "topic", topic, "err", err)
+		}
+		done(b.err())
+	})
+}
+
+// GrantProducerIDs asks the controller for a block of meta.ProducerIDBlock producer IDs for this
+// broker. first is the first ID.
+func (c *Client) GrantProducerIDs(done func(first int64, err error)) {
+	g := &grant{Broker: c.id, Epoch: -1}
+	if b := c.image().Broker(c.id); b != nil {
+		g.Epoch = b.Epoch
+	}
+	c.askController(&controllerRequest{Grant: g}, func(b *controllerResponse) { done(b.First, b.err()) })
+}
+
+// CreateFirstUsers creates the first SCRAM users of the cluster. It waits until all nodes can read
+// their records. A cluster that has ever had such a user stays as it is. It returns at once.
+func (c *Client) CreateFirstUsers(users []meta.ScramUpsertion, done func(error)) {
+	c.images.when(func(im *meta.Image) bool { return im.Level() >= 2 }, func() {
+		c.askController(&controllerRequest{FirstUsers: users}, func(b *controllerResponse) { done(b.err()) })
+	})
+}
+
+// ReportDirectories tells the controller in which directories replicas of this broker are. done is
+// called when this node has the decision, or when no controller was found in time.
+func (c *Client) ReportDirectories(found []meta.Found, done func()) {
+	c.askController(&controllerRequest{Found: found, From: c.id}, func(*controllerResponse) { done() })
+}

@@ -1,0 +1,276 @@
+package member
+
+import (
+	"crypto/rand"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/quorum"
+	"github.com/millrace/millrace/wire"
+)
+
+// Controller makes the decisions of the cluster while this node leads the quorum. On other nodes it
+// only records the heartbeats, and its proposals fail with NOT_CONTROLLER. Its exported methods may
+// be called on any goroutine.
+type Controller struct {
+	*local
+	search  *search
+	repeats func(over time.Time) bool // Client.Repeats
+
+	sessions struct {
+		sync.Mutex
+		*meta.Sessions
+	}
+	elections        elections
+	uncleanElections atomic.Int64
+}
+
+func (c *Controller) newSessions() *meta.Sessions {
+	return meta.NewSessions(c.o.Config.Int64("broker.session.timeout.ms"), c.o.Now())
+}
+
+// decideRequest decides a request on this node. Only the leader of the quorum can do that; others
+// respond with NOT_CONTROLLER.
+func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerResponse)) {
+	b := new(controllerResponse)
+	decided := func(im *meta.Image, err error) {
+		if err != nil {
+			b = refusedResponse(err)
+		}
+		b.Index = im.Index()
+		done(b)
+	}
+	switch {
+	case a.Register != nil:
+		c.decideRegistration(a.Register, decided)
+	case a.Heartbeat != nil:
+		c.decideHeartbeat(a.Heartbeat, b, decided)
+	case a.Grant != nil:
+		c.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+			rs, b.First, err = meta.GrantProducerIDsAt(im, a.Grant.Broker, a.Grant.Epoch, c.o.Wall())
+			return rs, err
+		}, decided)
+	case a.Create != nil:
+		c.decideTopics(a.Create, b, decided)
+	case a.Streams != nil:
+		c.decideStreamsTopics(a.Streams, b, decided)
+	case a.Offsets:
+		c.decideOffsetsTopic(decided)
+	case a.Transactions:
+		c.decideTransactionsTopic(decided)
+	case a.ShareStates:
+		c.decideShareStateTopic(decided)
+	case a.DeadLetters != "":
+		c.decideDeadLetterTopic(a.DeadLetters, decided)
+	case a.Alter != nil:
+		c.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+			rs, results, err := meta.AlterPartition(im, a.Alter.Broker, a.Alter.Epoch, a.Alter.Changes, c.Rules())
+			b.Altered = b.Altered[:0]
+			for i := range results {
+				b.Altered = append(b.Altered, results[i].Code)
+			}
+			return rs, err
+		}, decided)
+	case a.Found != nil:
+		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+			return meta.MoveReplicas(im, a.From, a.Found, c.Rules())
+		}, decided)
+	case a.Admit != nil:
+		c.decideAdmission(a, decided)
+	case a.FirstUsers != nil:
+		c.decideFirstUsers(a.FirstUsers, decided)
+	case a.Join != nil && c.image().Cordoned(a.Join.ID): // the node is leaving the cluster
+		decided(c.image(), wire.InvalidRequest)
+	case a.Join != nil && a.IfNamed && !c.alone && !c.search.names(a.Join.ID):
+		c.search.ask() // the node may not have run at the last search
+		decided(c.image(), wire.InvalidRequest)
+	case a.Join != nil:
+		c.AddVoter(a.Join.ID, a.Join.Directory, time.Now(), func(err error) { decided(c.image(), err) })
+	default:
+		decided(c.image(), nil) // an empty request asks for the index of the image
+	}
+}
+
+// tick does the periodic work of the controller. It founds the cluster, fences brokers
+// without heartbeats, and holds the elections that are due.
+func (c *Controller) tick() {
+	im := c.image()
+	if im.ClusterID() == "" || im.NodeCount() == 0 {
+		if founders, ok := c.founders(); ok {
+			id, defaults := c.o.Metadata.ClusterID(), c.foundingDefaults(founders)
+			c.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+				if im.ClusterID() == "" {
+					// A new cluster has the newest level at once. Nodes of earlier releases cannot join it.
+					rs = append(meta.Bootstrap(id), meta.RaiseLevelAlone(im)...)
+					rs = append(rs, defaults...)
+				}
+				return append(rs, meta.WriteFounders(im, founders)...), nil
+			}, func(*meta.Image, error) {}) // the next heartbeat checks the result
+		}
+		return
+	}
+	c.sessions.Lock()
+	id, ok := c.sessions.Expired(im, c.o.Now())
+	raises := meta.RaiseLevel(im, c.sessions.Sessions) != nil
+	c.sessions.Unlock()
+	if raises {
+		c.raiseLevel()
+	}
+	if ok {
+		c.fence(id, "no heartbeat came in time")
+	}
+	c.elections.hold(c, im, time.Now())
+}
+
+// raiseLevel raises the level of the cluster when all nodes know the newest one.
+func (c *Controller) raiseLevel() {
+	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+		c.sessions.Lock()
+		defer c.sessions.Unlock()
+		return meta.RaiseLevel(im, c.sessions.Sessions), nil
+	}, func(*meta.Image, error) {}) // the next heartbeat checks the result
+}
+
+// founders returns the first members of the quorum with their addresses. ok is false while an
+// address is unknown.
+func (c *Controller) founders() (list []meta.Node, ok bool) {
+	at := map[int32]config.Voter{}
+	for _, v := range c.o.Config.Voters() {
+		at[v.ID] = v
+	}
+	c.search.addAddresses(at)
+	for _, n := range c.quorum.Founders() {
+		v, known := at[n.ID]
+		if !known {
+			return nil, false
+		}
+		n.Host, n.Port = v.Host, v.Port
+		list = append(list, n)
+	}
+	return list, true
+}
+
+// foundingDefaults returns the records for the defaults of a new cluster with these founders. All
+// founders must want them, which those of older releases never do.
+func (c *Controller) foundingDefaults(founders []meta.Node) []meta.Record {
+	if len(founders) < config.DefaultReplicas || !c.wantsReplicas() || !c.search.allWantReplicas() {
+		return nil
+	}
+	return meta.ReplicateByDefault()
+}
+
+// fence fences a broker, if this node is the controller.
+func (c *Controller) fence(id int32, why string) {
+	b := c.image().Broker(id)
+	if b == nil || b.Fenced {
+		return
+	}
+	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+		return meta.FenceBroker(im, id, b.Epoch, c.Rules())
+	}, func(_ *meta.Image, err error) {
+		if err == nil {
+			c.o.Log.Warn("a broker is fenced", "broker", id, "why", why)
+		}
+	})
+}
+
+// onNodeDied is called when the process of another node has ended, because its address refuses
+// connections. It runs on the goroutine of the link.
+func (c *Controller) onNodeDied(id int32) {
+	c.quorum.Died(id)
+	c.sessions.Lock()
+	c.sessions.Forget(id)
+	c.sessions.Unlock()
+	if c.quorum.Leader() == c.id {
+		c.fence(id, "its process has ended")
+	}
+}
+
+// decideHeartbeat records a heartbeat. All nodes do that, so that a new controller knows which
+// brokers live. Only the controller can also decide on the heartbeat.
+func (c *Controller) decideHeartbeat(h *meta.Heartbeat, b *controllerResponse, done func(*meta.Image, error)) {
+	c.sessions.Lock()
+	c.sessions.Touch(c.image(), h, c.o.Now())
+	c.sessions.Unlock()
+	if leader := c.quorum.Leader(); leader != c.id && !c.alone {
+		done(c.image(), &quorum.NotLeaderError{Leader: leader}) // without a wake-up of the quorum
+		return
+	}
+	c.quorum.Propose(func(im *meta.Image, now int64) ([]meta.Record, error) {
+		c.sessions.Lock()
+		defer c.sessions.Unlock()
+		if err := meta.CheckNotRemoved(im, h.Broker, h.Epoch); err != nil {
+			return nil, err
+		}
+		rs, answer, err := meta.BrokerHeartbeat(im, c.sessions.Sessions, h, c.Rules())
+		b.Heartbeat = &answer
+		return rs, err
+	}, done)
+}
+
+// decideRegistration registers a broker, if this node is the controller.
+func (c *Controller) decideRegistration(r *meta.Registration, done func(*meta.Image, error)) {
+	c.quorum.Propose(func(im *meta.Image, now int64) ([]meta.Record, error) {
+		c.sessions.Lock()
+		defer c.sessions.Unlock()
+		if was := im.Broker(r.Broker.ID); was != nil && slices.Equal(was.Directories, r.Broker.Directories) {
+			// The sender has locked the directory, so the previous process has ended.
+			c.sessions.Forget(r.Broker.ID)
+		}
+		return meta.BrokerRegistration(im, c.sessions.Sessions, r, now, c.Rules())
+	}, done)
+}
+
+// decideAdmission admits a node to the quorum or records its address, if this node is the controller.
+func (c *Controller) decideAdmission(a *controllerRequest, done func(*meta.Image, error)) {
+	c.quorum.Propose(func(im *meta.Image, now int64) ([]meta.Record, error) {
+		if a.Cluster != "" && a.Cluster != im.ClusterID() {
+			return nil, wire.InconsistentClusterID
+		}
+		if err := meta.CheckNotRemoved(im, a.Admit.ID, a.Epoch); err != nil {
+			return nil, err
+		}
+		rs, err := meta.AdmitNode(im, *a.Admit, a.Replaces)
+		if len(rs) == 0 {
+			return nil, err
+		}
+		c.sessions.Lock()
+		defer c.sessions.Unlock()
+		return rs, meta.CheckNoOtherProcess(im, c.sessions.Sessions, a.Admit.ID, a.Incarnation, now)
+	}, func(im *meta.Image, err error) {
+		if is := im.Node(a.Admit.ID); err == nil && (is == nil || is.Directory != a.Admit.Directory) {
+			// The old directory is removed now. The node asks again, and is admitted then.
+			err = wire.NotController
+		}
+		done(im, err)
+	})
+}
+
+func (c *Controller) decideFirstUsers(users []meta.ScramUpsertion, done func(*meta.Image, error)) {
+	secret := make([]byte, 32)
+	_, _ = rand.Read(secret) // never fails (crypto/rand)
+	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.FirstScramUsers(im, users, secret) }, done)
+}
+
+// UnheardBrokers returns the serving brokers whose heartbeats have not reached this process. Each
+// broker sends them to each voter, so such a broker may still have the previous address of this
+// node. An observer gets no heartbeats, and returns none.
+func (c *Controller) UnheardBrokers() (ids []int32) {
+	im := c.image()
+	if self := im.Node(c.id); self == nil || !self.Votes {
+		return nil
+	}
+	c.sessions.Lock()
+	defer c.sessions.Unlock()
+	im.EachBroker(func(b *meta.Broker) bool {
+		if b.ID != c.id && !b.Fenced && !c.sessions.Has(b.ID) {
+			ids = append(ids, b.ID)
+		}
+		return true
+	})
+	return ids
+}
