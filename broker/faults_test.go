@@ -505,7 +505,9 @@ func TestColdRangesAreWarmedOffTheLoop(t *testing.T) {
 	if got := fs.reads.Load() - before; got > 64<<10 { // the look-up may read a little
 		t.Errorf("%d bytes were read of what was appended just now", got)
 	}
-	clock.Add(120_000)
+	n.Tick()
+	clock.Add(31_000)
+	n.Tick()
 	before = fs.reads.Load()
 	wantValues(t, c.fetch(fetchRequest(12, "t", id, 0, 0)), want...)
 	if got := fs.reads.Load() - before; got < int64(8*len(large)) {
