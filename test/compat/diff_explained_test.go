@@ -23,8 +23,7 @@ type explanation struct {
 type explanationTable []*explanation
 
 // explanations lists every allowed difference with its reason. An entry that explains nothing fails
-// the test. The texts are a part of docs/compatibility.md; go test -tags compat ./test/compat -run
-// TestDifferencesAreDocumented -rewrite writes them there.
+// the test. Each text is also an item in docs/compatibility.md, under the heading of its readers.
 func explanations() explanationTable {
 	return explanationTable{
 		{at: `.*FinalizedFeatures\["(kraft|eligible\.leader\.replicas)\.version"\]`, kafka: none,
@@ -32,7 +31,7 @@ func explanations() explanationTable {
 		{in: "consumer-life.", at: `.*does not report its partitions: Assignment.*`,
 			why: "A member of a consumer group gets its assignment in each heartbeat until it has reported it."},
 		{in: "consumer-static", at: `.*a joins twice: .*`,
-			why: "A static member may repeat its join, for example after a lost answer. Kafka answers UNRELEASED_INSTANCE_ID, which ends the consumer."},
+			why: "A static member may repeat its join, for example after a lost response. Kafka responds with UNRELEASED_INSTANCE_ID, which ends the consumer."},
 		{in: "consumer-offsets", at: `.*OffsetFetch v9, an old epoch: .*`,
 			why: "A member may fetch offsets with an older epoch if it has held the partitions since then, as it may commit them."},
 		{in: "consumer-topics", at: `.*with an expression: .*Epoch`, kafka: "7", other: "8",
@@ -51,13 +50,13 @@ func explanations() explanationTable {
 		{at: `.*\.Documentation`, why: "Settings have their own documentation texts, which describe the effect in Millrace."},
 		{at: `.* Produce v.*\.ErrorMessage`, why: "A refused batch gets an error message with the reason. Kafka sends none in most cases."},
 		{in: "metadata", at: `.*one to be made: Topics\["metadata\.auto\d?".*`,
-			why: "A Metadata request that creates a topic is answered when the topic exists. Kafka first answers UNKNOWN_TOPIC_OR_PARTITION."},
+			why: "A Metadata request that creates a topic gets its response when the topic exists. Kafka first responds with UNKNOWN_TOPIC_OR_PARTITION."},
 		{at: `.* Fetch v.*\.(HighWatermark|LastStableOffset|LogStartOffset)`, kafka: `-1`, other: `\d+`,
 			why: "A fetch with an offset out of range also gets the start and the end of the log."},
 		{at: `.*(bad names|by no id|an isolation that is none|a codec that is none|compressed, it says|zstd, it says): .*(ErrorCode|LogStartOffset)`, kafka: `-1`,
-			why: "Some invalid requests get a specific error, where Kafka answers UNKNOWN_SERVER_ERROR."},
+			why: "Some invalid requests get a specific error, where Kafka responds with UNKNOWN_SERVER_ERROR."},
 		{at: `.*(bad names|an isolation that is none): .*`,
-			why: "Some invalid requests get a specific error, where Kafka answers UNKNOWN_SERVER_ERROR."},
+			why: "Some invalid requests get a specific error, where Kafka responds with UNKNOWN_SERVER_ERROR."},
 		{in: "create", at: `.*a line and a point at once: .*`,
 			why: "One request cannot create two topics that differ only in `.` and `_`. Kafka allows it, and then mixes up their metrics."},
 		{in: "share-members", at: `.*has lost the answer: Assignment.*|.*is far behind: ErrorMessage`,
@@ -69,19 +68,21 @@ func explanations() explanationTable {
 		{in: "share-committed", at: `.*and their marker: .*(AcquiredRecords\[[45]\]|batch\[\d\])`,
 			why: "The markers of transactions are not delivered to share groups. With Kafka the client acknowledges them as gaps."},
 		{in: "streams-life.", at: `.*: EndpointInformationEpoch|.*b joins: PartitionsByUserEndpoint(\[0\])?`,
-			why: "The epoch of the endpoints in a streams group is a hash of them. Kafka has a counter, which begins anew after a failover and misses the first member."},
+			why: "The epoch of the endpoints in a streams group is a hash of them. Kafka's counter restarts after a failover and misses the first member."},
 		{in: "streams-life.", at: `.*one member: .*\.NumPartitions`, kafka: "0",
 			why: "A streams group shows the partition counts of its internal topics from its first heartbeat on. Kafka shows them after a later one."},
 		{in: "streams-refusals", at: `.*: ErrorMessage`, other: `"(The topology is invalid: |Topology updates are not supported yet\. ).*`,
 			why: "The messages about a refused topology name the topic or the remedy."},
-		{in: "reassignments", at: `.*of nothing: ErrorMessage`, kafka: `""`, other: "null", why: "An empty reassignment is answered with a null message and not with an empty one."},
+		{in: "reassignments", at: `.*of nothing: ErrorMessage`, kafka: `""`, other: "null",
+			why: "The response to an empty reassignment has a null message and not an empty one."},
 		{in: "metadata", at: `.*one by id, one by name: Topics\["metadata\.b".*`, kafka: none,
 			why: "A Metadata request may name some topics by id and others by name. Kafka then ignores the names."},
 		{in: "lists", at: `.*\["lists\.stable"\(2\)\]`, other: none,
-			why: "A group that is named twice in one DescribeGroups request is described once, so that a small request cannot cause a large answer."},
+			why: "A group that is named twice in one DescribeGroups request is described once, so that a small request cannot cause a large response."},
 		{in: "txn-read", at: `.*\.AbortedTransactions\[.*`, other: none,
-			why: "A fetch of committed records lists the aborted transactions of the records in the answer. Kafka may list later ones, too."},
-		{in: "fetch", at: `.*the same partition twice: .*`, why: "A fetch that names a partition twice gets two answers. Kafka answers the last one."},
+			why: "A fetch of committed records lists the aborted transactions of the records in the response. Kafka may list later ones, too."},
+		{in: "fetch", at: `.*the same partition twice: .*`,
+			why: "A fetch that names a partition twice gets two entries in its response. Kafka responds only to the last one."},
 		{in: "sessions", at: `.*a session of nothing: SessionID`, kafka: "a session", other: "0", why: "A fetch session without partitions is not stored."},
 		{in: "restart", at: `.*LeaderEpoch`, kafka: "[1-9]", other: "0", why: "The leader epoch of a single node stays the same after a restart."},
 		{in: "restart", at: `.*all records: .*RecordBatches`, why: "The leader epoch of a single node stays the same after a restart."},

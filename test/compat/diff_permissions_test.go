@@ -4,16 +4,13 @@ package compat
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/testing/page"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -76,21 +73,8 @@ func TestDifferentialPermissions(t *testing.T) {
 // withoutIdentity lists the APIs that a client may use before its login.
 var withoutIdentity = []int16{17, 18, 36}
 
-// TestDifferencesOfSecurityAreDocumented looks for the reasons in docs/security.md.
-func TestDifferencesOfSecurityAreDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../docs/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, e := range permissionExplanations() {
-		if !strings.Contains(string(text), "\n"+page.Item(e.why)) {
-			t.Errorf("docs/security.md lacks a difference from Kafka: %s", e.why)
-		}
-	}
-}
-
 // permissionExplanations lists every allowed difference with its reason. The reasons are a list in
-// docs/security.md.
+// docs/compatibility.md.
 func permissionExplanations() explanationTable {
 	return explanationTable{
 		{in: "share-rights", at: `.* AlterShareGroupOffsets v0, with (READ on the group|DELETE on the group|DESCRIBE on the topic): Topics\[.*`,
@@ -102,7 +86,8 @@ func permissionExplanations() explanationTable {
 		{at: `.* UpdateFeatures v1, .*ErrorMessage`, kafka: `"NONE"`, other: "null", why: "A successful UpdateFeatures up to version 1 has no error message. Kafka writes NONE."},
 		{in: "logins", at: `SCRAM-SHA-\d+ of (an unknown user|a user without this mechanism|a PLAIN user): message [12]`,
 			why: "A SCRAM login of an unknown user fails at its end, as with a wrong password. In Kafka it fails at once, which tells who exists."},
-		{in: "logins", at: `OAUTHBEARER of another scheme: message 1`, kafka: "the connection was closed", other: "58 .*", why: "A token of another scheme gets an answer. Kafka has an internal error."},
+		{in: "logins", at: `OAUTHBEARER of another scheme: message 1`, kafka: "the connection was closed", other: "58 .*",
+			why: "A token of another scheme gets a response. Kafka has an internal error."},
 	}
 }
 

@@ -3,38 +3,34 @@
 package compat
 
 import (
-	"flag"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/internal/testing/page"
+	"github.com/google/go-cmp/cmp"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the differences from Kafka into docs/compatibility.md")
-
-// TestDifferencesAreDocumented compares the list in docs/compatibility.md with the explanations.
+// TestDifferencesAreDocumented compares the items in docs/compatibility.md with the explanations.
+// The page chooses their order and their headings.
 func TestDifferencesAreDocumented(t *testing.T) {
-	const path, title = "../../docs/compatibility.md", "## Differences from Kafka 4.4\n"
-	text, err := os.ReadFile(path)
+	text, err := os.ReadFile("../../docs/compatibility.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, old, found := strings.Cut(string(text), title)
-	if !found {
-		t.Fatalf("%s has no section %q", path, strings.TrimSpace(title))
-	}
-	list := "Found by the comparison of answers. Each is intended.\n"
-	for _, e := range append(explanations(), clusterExplanations()...) {
-		if item := page.Item(e.why); !strings.Contains(list, item) {
-			list += item
+	_, section, _ := strings.Cut(string(text), "\n## Differences from Kafka 4.4\n")
+	var listed, explained []string
+	for line := range strings.Lines(strings.ReplaceAll(section, "\n  ", " ")) {
+		if item, isItem := strings.CutPrefix(line, "- "); isItem {
+			listed = append(listed, strings.TrimSpace(item))
 		}
 	}
-	if *rewrite {
-		if err := os.WriteFile(path, []byte(before+title+list), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	} else if old != list {
-		t.Errorf("%s lists other differences than diff_explained_test.go: run this test with -rewrite", path)
+	for _, e := range slices.Concat(explanations(), clusterExplanations(), permissionExplanations()) {
+		explained = append(explained, e.why)
+	}
+	slices.Sort(listed)
+	slices.Sort(explained)
+	if diff := cmp.Diff(listed, slices.Compact(explained)); diff != "" {
+		t.Errorf("docs/compatibility.md lists other differences than the tests explain (- page, + tests):\n%s", diff)
 	}
 }
