@@ -230,7 +230,8 @@ func (s *Summary) inReadme(readme string) (string, error) {
 		return "", err
 	}
 	rows := [][]string{{"default settings, in turns on one machine", "Apache Kafka 4.4", "Millrace"}}
-	below := "With these settings Millrace has each record on disk before it answers, and Kafka in the page cache."
+	below := "The chart has batches of 16 records and one run for each rate, so it differs from the row of single records. " +
+		"Millrace acknowledges a record when it is on disk, and Kafka when it is in the page cache."
 	for _, r := range quoted {
 		rows = append(rows, []string{r.label(), r.cell(0), r.cell(1)})
 	}
