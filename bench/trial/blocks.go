@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // Segment is one run in a block.
@@ -36,10 +37,10 @@ type blocks struct {
 	targets  []bench.Target
 	spec     func(target int, seed uint64) bench.Spec
 	run      Run
-	n        int  // number of blocks
-	retries  int  // number of unusable runs that may still be repeated
-	allow    bool // use disturbed runs
-	settle   time.Duration
+	n        int           // number of blocks
+	retries  int           // number of unusable runs that may still be repeated
+	allow    bool          // use disturbed runs
+	settle   time.Duration // between two runs, so that write-back caused by the first does not disturb the second
 	seed     uint64
 	files    *Files // nil: keep results only in memory
 	progress func(Step)
@@ -80,7 +81,7 @@ func (b *blocks) block(ctx context.Context, block int) (segments []Segment, err 
 			step := Step{Cell: b.cell, Target: s.Target, Block: block, Blocks: b.n, Place: s.Place, Places: len(order)}
 			b.progress(step)
 			s.Result, s.File, err = b.files.loadOrRun(s, b.spec(t, b.seed+uint64(pair)), b.allow, func(spec bench.Spec) (*bench.Result, error) {
-				if err := pause(ctx, b.settle); err != nil {
+				if err := clock.Sleep(ctx, b.settle); err != nil {
 					return nil, err
 				}
 				return b.run(ctx, b.targets[t], spec)

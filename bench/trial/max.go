@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // MaxSchema is the version of the document.
@@ -208,7 +209,7 @@ func (c *climb) confirm(ctx context.Context, s shape) (p Peak, err error) {
 }
 
 func (c *climb) run(ctx context.Context, spec bench.Spec) (*bench.Result, error) {
-	if err := pause(ctx, c.Settle); err != nil {
+	if err := clock.Sleep(ctx, c.Settle); err != nil {
 		return nil, err
 	}
 	what := fmt.Sprintf("batches of %d, %s, %s", spec.BatchRecords, plural(spec.Producers, "producer"), plural(spec.Partitions, "partition"))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // SweepSchema is the version of the document.
@@ -171,7 +172,7 @@ func (s Sweep) measure(ctx context.Context, rate float64, found *Swept) (*bench.
 	}
 	s.Progress(Step{Cell: fmt.Sprintf("%.0f records/s", rate), Target: t.Name})
 	r, _, err := s.Files.loadOrRun(run, spec, s.AllowDisturbed, func(spec bench.Spec) (*bench.Result, error) {
-		if err := pause(ctx, s.Settle); err != nil {
+		if err := clock.Sleep(ctx, s.Settle); err != nil {
 			return nil, err
 		}
 		return s.Run(ctx, t, spec)

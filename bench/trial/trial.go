@@ -17,7 +17,6 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/millrace/millrace/bench"
 )
@@ -49,19 +48,4 @@ func ParseTarget(s string) (bench.Target, error) {
 		}
 	}
 	return t, nil
-}
-
-// pause waits between two runs, so that write-back caused by the first does not disturb the second.
-func pause(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

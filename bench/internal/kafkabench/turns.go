@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/internal/summary"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // sample is one run of one broker.
@@ -29,10 +30,8 @@ func (s *session) inTurns(ctx context.Context, rows []summary.Row, measure func(
 	for i := range pairs {
 		for _, kind := range []int{i % 2, 1 - i%2} {
 			for {
-				select {
-				case <-time.After(pick(s, time.Second, 0)): // for the deletion of the last run's files
-				case <-ctx.Done():
-					return nil, ctx.Err()
+				if err := clock.Sleep(ctx, pick(s, time.Second, 0)); err != nil { // for the deletion of the last run's files
+					return nil, err
 				}
 				one, err := measure(kind)
 				if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
@@ -279,7 +280,7 @@ func (e *executor) await(ctx context.Context) error {
 	var unexpected, blocked time.Time // since when each condition holds
 	watch := e.newWatch()
 	for pause := 20 * time.Millisecond; len(e.pending) > 0; pause = min(2*pause, 500*time.Millisecond) {
-		if err := retry.Sleep(ctx, pause); err != nil {
+		if err := clock.Sleep(ctx, pause); err != nil {
 			return err
 		}
 		var moving []survey.Move
@@ -401,7 +402,7 @@ func (e *executor) electPreferred(ctx context.Context, names []client.PartitionN
 				return err
 			}
 		}
-		if err := retry.Sleep(ctx, 50*time.Millisecond); err != nil {
+		if err := clock.Sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
@@ -139,7 +140,7 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 			return err
 		}
 		e.progress.Show(partial)
-		if err := retry.Sleep(ctx, pause); err != nil {
+		if err := clock.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
@@ -159,7 +160,7 @@ func awaitLeaders(ctx context.Context, cl *client.Cluster, preferred []client.Pa
 		if uneven = unevenLeaders(all, preferred); uneven == nil || time.Since(begin) > metadataLag {
 			return all, uneven, nil
 		}
-		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
+		if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
@@ -44,7 +45,7 @@ The command changes nothing. Stop only one node after each check. --wait ends at
 		begin := time.Now()
 		d, err := checkRestart(ctx, cl, id)
 		for pause := 100 * time.Millisecond; err == nil && d.mayPassLater() && time.Since(begin) < wait; pause = min(2*pause, 2*time.Second) {
-			if err = retry.Sleep(ctx, pause); err == nil {
+			if err = clock.Sleep(ctx, pause); err == nil {
 				d, err = checkRestart(ctx, cl, id)
 			}
 		}

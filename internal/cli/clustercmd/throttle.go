@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
@@ -126,7 +127,7 @@ func removeIdleThrottle(ctx context.Context, cl *client.Cluster) error {
 			if err == nil && len(moving) == 0 {
 				return t.Remove(ctx)
 			}
-			if err := cmp.Or(err, retry.Sleep(ctx, 100*time.Millisecond)); err != nil {
+			if err := cmp.Or(err, clock.Sleep(ctx, 100*time.Millisecond)); err != nil {
 				return err
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/launch"
 	"github.com/millrace/millrace/internal/client"
@@ -101,7 +102,7 @@ func (m *clusterDemo) run(ctx context.Context) error {
 		do func(context.Context) error
 	}{{0.15, m.brokerDies}, {0.4, m.consumerDies}, {0.65, m.brokerReturns}, {1, nil}} {
 		if err == nil {
-			err = pause(ctx, time.Until(began.Add(time.Duration(act.at*float64(m.flags.length)))))
+			err = clock.Sleep(ctx, time.Until(began.Add(time.Duration(act.at*float64(m.flags.length)))))
 		}
 		if err == nil && act.do != nil {
 			err = act.do(ctx)
@@ -123,16 +124,6 @@ func (m *clusterDemo) close() {
 	m.admin.Close()
 }
 
-// pause waits, or returns early with the error of the context.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 // waitUntil calls come every 5 ms until it returns true.
 func waitUntil(ctx context.Context, what string, come func() (bool, error)) error {
 	for limit := time.Now().Add(demoPatience); ; {
@@ -143,7 +134,7 @@ func waitUntil(ctx context.Context, what string, come func() (bool, error)) erro
 		if time.Now().After(limit) {
 			return errors.Join(fmt.Errorf("timed out after %[2]s: %[1]s", what, demoPatience), err)
 		}
-		if err := pause(ctx, 5*time.Millisecond); err != nil {
+		if err := clock.Sleep(ctx, 5*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/web/console"
 )
@@ -194,7 +195,7 @@ func (d *consoleDemo) carryOut(ctx context.Context, r visitorRequest) error {
 		d.story.tell("KILL -9 broker %d", r.Broker)
 	case r.Action == "pause" && running:
 		d.story.tell("broker %d is paused for %s; the page Latency shows the requests that wait for it", r.Broker, ms(visitorPause))
-		return errors.Join(node.Cmd.Process.Signal(syscall.SIGSTOP), pause(ctx, visitorPause), node.Cmd.Process.Signal(syscall.SIGCONT))
+		return errors.Join(node.Cmd.Process.Signal(syscall.SIGSTOP), clock.Sleep(ctx, visitorPause), node.Cmd.Process.Signal(syscall.SIGCONT))
 	case r.Action == "start" && !running:
 		if err := d.nodes.Restart(ctx, r.Broker); err != nil {
 			return err
@@ -213,7 +214,7 @@ func (d *consoleDemo) carryOut(ctx context.Context, r visitorRequest) error {
 // returnLeaders elects the preferred leaders when all replicas are in sync. It gives up if another
 // broker stays down, because the start of that one tries again.
 func (d *consoleDemo) returnLeaders(ctx context.Context) {
-	for limit := time.Now().Add(demoPatience); time.Now().Before(limit) && pause(ctx, time.Second) == nil; {
+	for limit := time.Now().Add(demoPatience); time.Now().Before(limit) && clock.Sleep(ctx, time.Second) == nil; {
 		if _, whole, _ := d.leaders(ctx); whole {
 			if _, err := d.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil); err == nil {
 				return

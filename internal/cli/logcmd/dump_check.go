@@ -17,6 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"
@@ -138,7 +139,7 @@ func (d *dumping) printOnce(printFile func(d *dumping) error) error {
 // broker may look like damage, but not at the same position for long. order is that before the file.
 func (d *dumping) stays(path string, order offsetOrder, printFile func(d *dumping) error) bool {
 	for _, pause := range []time.Duration{inspect.ShortPause, inspect.LongPause} {
-		if vanished(path) || inspect.Pause(d.ctx, pause) != nil {
+		if vanished(path) || clock.Sleep(d.ctx, pause) != nil {
 			return false
 		}
 		again := *d

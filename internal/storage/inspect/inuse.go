@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -42,16 +43,6 @@ type Result struct {
 // Look lists the partitions as they are now, with the file system in which to read them.
 type Look func() ([]engine.Folder, vfs.FS, error)
 
-// Pause waits for a time, or until ctx ends.
-func Pause(ctx context.Context, length time.Duration) error {
-	select {
-	case <-time.After(length):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 // Confirm removes the findings that a running broker has caused. It reads the partitions with a
 // finding or an error again. Repair cannot use the results.
 func Confirm(ctx context.Context, results []*Result, look Look) error {
@@ -69,7 +60,7 @@ func Confirm(ctx context.Context, results []*Result, look Look) error {
 		if slices.ContainsFunc(open, func(r *Result) bool { return r.readings > 1 }) {
 			pause = LongPause
 		}
-		if err := Pause(ctx, pause); err != nil {
+		if err := clock.Sleep(ctx, pause); err != nil {
 			return err
 		}
 		list, fsys, err := look()

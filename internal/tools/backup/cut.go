@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/node/export"
 	"github.com/millrace/millrace/meta"
 )
@@ -97,7 +98,7 @@ func (s *saver) awaitCommitted(ctx context.Context, list []*replica, waits func(
 		case waited > noteAfter:
 			s.note("%s: the leader has records above the high watermark; waiting for them", list[0])
 		}
-		sleep(ctx, delay)
+		_ = clock.Sleep(ctx, delay) // the next request reports the end of the context
 	}
 }
 

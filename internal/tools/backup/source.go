@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/node/export"
 	"github.com/millrace/millrace/internal/tools/migrate"
 	"github.com/millrace/millrace/meta"
@@ -76,14 +77,7 @@ func (s *source) close() {
 }
 
 // pause limits the rate of requests to a cluster that is not ready.
-func pause(ctx context.Context) { sleep(ctx, retryAfter) }
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
+func pause(ctx context.Context) { _ = clock.Sleep(ctx, retryAfter) } // the caller checks the context
 
 // refreshPatiently repeats refresh while the cluster does not answer, at most for the time-out.
 func (s *source) refreshPatiently(ctx context.Context) error {

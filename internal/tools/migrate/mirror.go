@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -182,7 +183,7 @@ func (m *Mirror) Run(ctx context.Context, exit bool) error {
 			return err
 		default: // the source may be restarting
 			m.noteOnce("%v; trying again", err)
-			m.pause(ctx)
+			pause(ctx)
 		}
 		if there != nil {
 			if err := m.round(ctx, exit); errors.Is(err, engine.ErrDiskFull) {
@@ -235,7 +236,7 @@ func (m *Mirror) round(ctx context.Context, exit bool) error {
 		leaders.Go(func() {
 			switch err := m.follow(ctx, leader, list, more, exit); {
 			case errors.Is(err, errSourceChanged):
-				m.pause(ctx) // the source may not be ready
+				pause(ctx) // the source may not be ready
 				changed.Store(true)
 			case err != nil:
 				cancel(err)
@@ -244,10 +245,7 @@ func (m *Mirror) round(ctx context.Context, exit bool) error {
 	}
 	leaders.Wait()
 	if len(byLeader) == 0 && !exit {
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		_ = clock.Sleep(ctx, time.Second) // the cause is returned
 	}
 	return context.Cause(ctx)
 }

@@ -67,7 +67,7 @@ func (m *Mirror) mend(ctx context.Context, p *copied, end int64) error {
 	}
 	for attempt := range maxCopies {
 		for range attempt {
-			m.pause(ctx) // a running compaction may end meanwhile
+			pause(ctx) // a running compaction may end meanwhile
 		}
 		if current, err := m.copyAgain(ctx, p, end); err != nil || current {
 			return err
@@ -214,7 +214,7 @@ func (m *Mirror) scanSource(ctx context.Context, p *copied, from, to int64, each
 		}
 		// A quota of the source has emptied the response. The client waits before the next request.
 		if from == before {
-			m.pause(ctx)
+			pause(ctx)
 		}
 	}
 	return nil

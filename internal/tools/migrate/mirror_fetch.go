@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -79,12 +80,7 @@ func (m *Mirror) readLogEnds(ctx context.Context) error {
 }
 
 // pause limits the rate of requests to a cluster that is not ready.
-func (m *Mirror) pause(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(mirrorPatience):
-	}
-}
+func pause(ctx context.Context) { _ = clock.Sleep(ctx, mirrorPatience) } // the caller checks the context
 
 func newFetchRequest() *kmsg.FetchRequest {
 	request := kmsg.NewPtrFetchRequest()

@@ -13,7 +13,6 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/config"
@@ -103,13 +102,3 @@ func (s slots) take(ctx context.Context) error {
 }
 
 func (s slots) release() { <-s }
-
-// pause waits, or returns early with the error of the context.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}

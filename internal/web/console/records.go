@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/wire/record"
@@ -118,7 +119,7 @@ func (c *call) records() (any, error) {
 		if worked := time.Since(rested); c.links == nil {
 			rested = time.Now()
 		} else if worked > 200*time.Microsecond {
-			if err := pause(c.ctx, min(restFactor*worked, scanTime/4)); err != nil {
+			if err := clock.Sleep(c.ctx, min(restFactor*worked, scanTime/4)); err != nil {
 				return nil, err
 			}
 			rested = time.Now()

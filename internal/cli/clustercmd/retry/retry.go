@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 )
@@ -27,18 +28,8 @@ func Do(ctx context.Context, cl *client.Cluster, attempt func(context.Context) e
 		if err == nil || errors.As(err, &final) || errors.As(err, &kafka) && !kafka.Retriable || cli.IsUnsupported(err) || time.Since(begin) > Patience(cl) {
 			return err
 		}
-		if err := Sleep(ctx, pause); err != nil {
+		if err := clock.Sleep(ctx, pause); err != nil {
 			return err
 		}
-	}
-}
-
-// Sleep waits, and returns the error of the context if that ends first.
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
 	}
 }
