@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // Benchstat writes results in the format of Go's benchmarks, one line each, for statistics with
@@ -120,7 +121,7 @@ func unsound(r *bench.Result) string {
 		why = append(why, "verification failed: "+r.Verdict.String())
 	}
 	if r.Errors > 0 {
-		why = append(why, "failed requests: "+thousands(r.Errors)+": "+strings.Join(r.Verdict.Examples, ", "))
+		why = append(why, "failed requests: "+text.Thousands(r.Errors)+": "+strings.Join(r.Verdict.Examples, ", "))
 	}
 	if r.Part != nil {
 		why = append(why, "only shard "+r.Part.Shard.String()+" of a run")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report/chart"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // Drawing is a chart in a file of its own, to embed in a document. It has a background for light
@@ -74,11 +75,12 @@ func (c *cell) subtitle() string {
 	r := c.targets[0].first()
 	s := "Closed loop"
 	if r.Load.Asked > 0 {
-		s = thousands(int64(r.Load.Asked+0.5)) + " records/s, open loop"
+		s = text.Thousands(int64(r.Load.Asked+0.5)) + " records/s, open loop"
 	}
-	s += fmt.Sprintf(", %s, %s a batch, %s, acks=%s.", valuesOf(&r.Spec), counted(r.Spec.BatchRecords, "record"), counted(r.Spec.Partitions, "partition"), r.Spec.Acks)
+	s += fmt.Sprintf(", %s, %s a batch, %s, acks=%s.", valuesOf(&r.Spec),
+		text.Counted(r.Spec.BatchRecords, "record"), text.Counted(r.Spec.Partitions, "partition"), r.Spec.Acks)
 	for _, t := range c.targets {
-		s += fmt.Sprintf(" %s: durability %s, %s.", t.name, orNone(t.first().Target.Durability), counted(len(t.runs), "run"))
+		s += fmt.Sprintf(" %s: durability %s, %s.", t.name, orNone(t.first().Target.Durability), text.Counted(len(t.runs), "run"))
 		if t.saturated() > 0 {
 			s += fmt.Sprintf(" %s was SATURATED: its latencies only show the length of its queue.", t.name)
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
@@ -121,7 +122,7 @@ func configurations(p *page, results []*bench.Result) {
 		}
 		cell := titleOf(&r.Spec)
 		if r.Spec.Name != "" && r.Spec.Rate > 0 {
-			cell += ", " + thousands(int64(r.Spec.Rate+0.5)) + " records/s"
+			cell += ", " + text.Thousands(int64(r.Spec.Rate+0.5)) + " records/s"
 		}
 		p.put(`<details><summary>%s: every field of the workload</summary>`, cell)
 		var body [][]any

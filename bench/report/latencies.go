@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report/chart"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // latencies shows the table of all percentiles.
@@ -42,7 +43,7 @@ func (c *cell) latencies(p *page) {
 				cells = append(cells, quantile(m.of, q))
 				marked = marked || !q.reliable(m.of.Count)
 			}
-			body = append(body, append(cells, digits(m.of.Max), thousands(m.of.Count)))
+			body = append(body, append(cells, digits(m.of.Max), text.Thousands(m.of.Count)))
 		}
 	}
 	if len(body) == 0 {

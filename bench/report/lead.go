@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report/chart"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // lead is the result that the page begins with: one workload in a sentence and a picture.
@@ -106,7 +107,7 @@ func (l lead) sentence() string {
 		megabytes := median(func(r *bench.Result) figure { return figure{r.Load.MegabytesASecond, true} })
 		switch {
 		case l.quantile.q > 0 && i == 0:
-			parts = append(parts, fmt.Sprintf("At %s records/s, %s %s with %s", thousands(int64(r.Load.Asked+0.5)), l.within(), l.latency(t), t.name))
+			parts = append(parts, fmt.Sprintf("At %s records/s, %s %s with %s", text.Thousands(int64(r.Load.Asked+0.5)), l.within(), l.latency(t), t.name))
 		case l.quantile.q > 0:
 			parts = append(parts, "with "+t.name+", "+l.latency(t))
 		case r.Load.Records > 0 && i == 0:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // markdownText keeps a name from being read as Markdown or HTML.
@@ -108,7 +109,7 @@ func markdownRuns(b *strings.Builder, runs []*bench.Result) {
 	rows := [][]string{{"workload", "target", "records/s", "MB/s", "p50 ms", "p99 ms", "p99.9 ms", "broker cores", "memory", "state"}}
 	for _, r := range runs {
 		_, target := name(r)
-		row := []string{titleOf(&r.Spec), target, thousands(int64(r.Load.Achieved + 0.5)), digits(r.Load.MegabytesASecond)}
+		row := []string{titleOf(&r.Spec), target, text.Thousands(int64(r.Load.Achieved + 0.5)), digits(r.Load.MegabytesASecond)}
 		for _, q := range []percentile{percentiles[0], percentiles[2], percentiles[3]} {
 			if h, ok := headline(r); ok && !r.Saturated && q.reliable(h.of.Count) {
 				row = append(row, digits(q.at(h.of)))

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report/chart"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // Page writes an HTML document without external resources. It is readable without its script and
@@ -68,7 +69,7 @@ func (d *Document) title(cells []*cell) string {
 	targets := d.targets(cells)
 	who := strings.Join(targets, " and ")
 	if len(targets) > 3 {
-		who = counted(len(targets), "target")
+		who = text.Counted(len(targets), "target")
 	}
 	knees := d.knees()
 	switch {
@@ -77,7 +78,7 @@ func (d *Document) title(cells []*cell) string {
 	case len(cells) == 0 && len(knees) == 1:
 		return who + ", " + knees[0].title()
 	}
-	return who + ", " + counted(len(cells)+len(knees), "workload")
+	return who + ", " + text.Counted(len(cells)+len(knees), "workload")
 }
 
 // data embeds the documents in the page for further analysis.

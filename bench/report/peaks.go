@@ -7,13 +7,14 @@ import (
 
 	"github.com/millrace/millrace/bench/report/chart"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // peakLines returns the figure of each peak with the peak. Both are on one line if they are from
 // one run.
 func peakLines(of *trial.Peaks) (figures []string, peaks []trial.Peak) {
 	bytes := digits(of.Bytes.Result.Load.MegabytesASecond) + " MB/s"
-	records := thousands(int64(of.Records.Result.Load.Achieved+0.5)) + " records/s"
+	records := text.Thousands(int64(of.Records.Result.Load.Achieved+0.5)) + " records/s"
 	if of.Bytes.Result.Spec.Size == of.Records.Result.Spec.Size {
 		return []string{bytes + ", " + records}, []trial.Peak{of.Bytes}
 	}

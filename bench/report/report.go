@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // row is a line of a latency table.
@@ -100,7 +101,7 @@ func titleOf(s *bench.Spec) string {
 	case s.Name != "":
 		return s.Name
 	case s.Rate > 0:
-		return thousands(int64(s.Rate+0.5)) + " records/s"
+		return text.Thousands(int64(s.Rate+0.5)) + " records/s"
 	}
 	return "Full speed"
 }
@@ -115,11 +116,12 @@ func valuesOf(s *bench.Spec) string {
 
 // records describes the records and their way to the broker in a few words.
 func records(s *bench.Spec) string {
-	text := fmt.Sprintf("%s, %s a batch, %s, %s", valuesOf(s), counted(s.BatchRecords, "record"), counted(s.Producers, "producer"), counted(s.Partitions, "partition"))
+	words := fmt.Sprintf("%s, %s a batch, %s, %s", valuesOf(s),
+		text.Counted(s.BatchRecords, "record"), text.Counted(s.Producers, "producer"), text.Counted(s.Partitions, "partition"))
 	if s.Topics > 1 {
-		text += " in each of " + counted(s.Topics, "topic")
+		words += " in each of " + text.Counted(s.Topics, "topic")
 	}
-	return text
+	return words
 }
 
 // measured says of which brokers a result has the resource usage.
@@ -139,7 +141,7 @@ func measured(r *bench.Result) string {
 	if len(names) == 1 {
 		verb = "was"
 	}
-	return fmt.Sprintf("%d of %s %s measured (%s)", len(names), counted(max(len(names), r.Target.Nodes), "broker"), verb, strings.Join(names, ", "))
+	return fmt.Sprintf("%d of %s %s measured (%s)", len(names), text.Counted(max(len(names), r.Target.Nodes), "broker"), verb, strings.Join(names, ", "))
 }
 
 // durabilityText describes when a record was acknowledged in this run.
@@ -150,7 +152,7 @@ func durabilityText(r *bench.Result) string {
 	}
 	replication := "the cluster's default replication"
 	if n := r.Spec.ReplicationFactor; n > 0 {
-		replication = counted(n, "replica")
+		replication = text.Counted(n, "replica")
 	}
 	return fmt.Sprintf("%s; acks=%s, %s", durability, r.Spec.Acks, replication)
 }

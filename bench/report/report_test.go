@@ -81,7 +81,7 @@ func run() *bench.Result {
 	return r
 }
 
-func text(t *testing.T, r *bench.Result) string {
+func textOf(t *testing.T, r *bench.Result) string {
 	t.Helper()
 	var b strings.Builder
 	if err := Text(&b, r); err != nil {
@@ -101,7 +101,7 @@ func contains(t *testing.T, text string, pieces ...string) {
 }
 
 func TestTextSaysWhatWasAskedPromisedVerifiedAndUsed(t *testing.T) {
-	contains(t, text(t, run()),
+	contains(t, textOf(t, run()),
 		"L1, kafka: 10,000 records/s asked, 9,990 achieved (99.9 %), 9.99 MB/s for 10s after 2 s of warm-up",
 		"durability  os (page cache, no flush); acks=all, the cluster's default replication",
 		"verified    120,000 attempted = 120,000 acked + 0 failed; 120,000 consumed by 1 group: each once, in order, unchanged",
@@ -118,14 +118,15 @@ func TestUnsoundResultsSayWhy(t *testing.T) {
 	r.Disturbed = []string{"steal 4 %"}
 	r.Verdict.Lost, r.Verdict.Consumed = 1, 119999
 	r.Verdict.Examples = []string{"partition 3 offset 17"}
-	contains(t, text(t, r), "INVALID     slip p99 is 3 ms", "DISTURBED   steal 4 %", "NO: 120000 sent, 119999 consumed: 1 lost", "\n            partition 3 offset 17")
+	contains(t, textOf(t, r), "INVALID     slip p99 is 3 ms", "DISTURBED   steal 4 %",
+		"NO: 120000 sent, 119999 consumed: 1 lost", "\n            partition 3 offset 17")
 }
 
 func TestWithoutProcessesTheirUseIsNotKnown(t *testing.T) {
 	r := run()
 	r.Brokers = nil
-	contains(t, text(t, r), "broker      resource usage unknown")
-	if got := text(t, r); strings.Contains(got, "CPU-s/GB") {
+	contains(t, textOf(t, r), "broker      resource usage unknown")
+	if got := textOf(t, r); strings.Contains(got, "CPU-s/GB") {
 		t.Errorf("a figure from nothing:\n%s", got)
 	}
 }
@@ -133,7 +134,7 @@ func TestWithoutProcessesTheirUseIsNotKnown(t *testing.T) {
 // With 99,999 samples, 9.9999 lie above p99.99. With 100,000 samples, ten do.
 func TestPercentilesThatTooFewSamplesCarryAreMarked(t *testing.T) {
 	var produce, e2e, hiccups string
-	for line := range strings.SplitSeq(text(t, run()), "\n") {
+	for line := range strings.SplitSeq(textOf(t, run()), "\n") {
 		switch {
 		case strings.HasPrefix(line, " produce"):
 			produce = line
@@ -160,7 +161,7 @@ func TestNumbersHaveThreeDigitsAndTheirGroups(t *testing.T) {
 	}
 	for _, c := range []struct {
 		got, want string
-	}{{counted(1, "batch"), "1 batch"}, {counted(2, "batch"), "2 batches"}, {counted(1000, "query"), "1,000 queries"}, {figure{1.5e9, true}.size(), "1.50 GB"}, {figure{}.size(), "-"}} {
+	}{{figure{1.5e9, true}.size(), "1.50 GB"}, {figure{}.size(), "-"}} {
 		if c.got != c.want {
 			t.Errorf("%s, want %s", c.got, c.want)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report/chart"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 func escape(text string) string { return html.EscapeString(text) }
@@ -91,7 +92,7 @@ func (c *cell) section(p *page, i int) {
 // notes adds remarks about the figures. The reasons are folded.
 func (c *cell) notes(p *page) {
 	if notes := c.targets[0].first().Notes; len(notes) > 0 {
-		p.put(`<details class="note"><summary>%s on the workload</summary><ul>`, counted(len(notes), "note"))
+		p.put(`<details class="note"><summary>%s on the workload</summary><ul>`, text.Counted(len(notes), "note"))
 		for _, note := range notes {
 			p.put(`<li>%s</li>`, note)
 		}
@@ -108,7 +109,7 @@ func (c *cell) notes(p *page) {
 				noted[m.word] = true
 				p.put(`<details class="note bad"><summary><b>%s</b>: %s`, t.name, m.means)
 				if n := t.saturated(); n > 0 && len(t.runs) > 1 && m.word == "SATURATED" {
-					p.put(` (%d of %s)`, n, counted(len(t.runs), "run"))
+					p.put(` (%d of %s)`, n, text.Counted(len(t.runs), "run"))
 				}
 				p.put(`</summary>%s</details>`, strings.Join(m.why, "; "))
 			}

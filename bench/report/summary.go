@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report/chart"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // title returns the name of a workload for readers who do not know the suites.
@@ -229,10 +230,10 @@ func (d *Document) soundness(p *page, cells []*cell) {
 	case intact && parts:
 		words = append(words, "These are shards of a run: millrace bench merge adds them and verifies the records.")
 	case intact:
-		words = append(words, fmt.Sprintf("All %s records were verified: each read once, in order, unchanged.", thousands(attempted)))
+		words = append(words, fmt.Sprintf("All %s records were verified: each read once, in order, unchanged.", text.Thousands(attempted)))
 	default:
 		class = "bad"
-		words = append(words, fmt.Sprintf("Records were lost, reordered or changed (%s sent).", thousands(attempted)))
+		words = append(words, fmt.Sprintf("Records were lost, reordered or changed (%s sent).", text.Thousands(attempted)))
 	}
 	if disturbed > 0 {
 		if class == "good" {

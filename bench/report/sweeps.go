@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report/chart"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // knees holds the sweeps of one workload with the same objectives.
@@ -140,7 +141,7 @@ func (k *knees) sentence() string {
 		if rate == 0 {
 			parts = append(parts, "no rate was found at which "+s.Target.Name+" "+verb)
 		} else {
-			parts = append(parts, fmt.Sprintf("%s %s up to %s%s\u00a0records/s", s.Target.Name, verb, least, thousands(int64(rate+0.5))))
+			parts = append(parts, fmt.Sprintf("%s %s up to %s%s\u00a0records/s", s.Target.Name, verb, least, text.Thousands(int64(rate+0.5))))
 		}
 	}
 	return strings.Join(parts, "; ")
@@ -168,7 +169,8 @@ func (k *knees) section(p *page, i int, series func(string) int, withChart bool)
 				held = "yes"
 			}
 			u := usage(point.Result)
-			body = append(body, []any{thousands(int64(point.Rate + 0.5)), thousands(int64(point.Result.Load.Achieved + 0.5)), held, digits(of(point.Result)), u.cores, u.perGigabyte, point.Why})
+			body = append(body, []any{text.Thousands(int64(point.Rate + 0.5)), text.Thousands(int64(point.Result.Load.Achieved + 0.5)),
+				held, digits(of(point.Result)), u.cores, u.perGigabyte, point.Why})
 		}
 		p.put(`<details><summary>%s: all runs</summary>`, s.Target.Name)
 		p.grid(s.Words, 0, []string{"records/s asked", "achieved", "held", what + " (ms)", "cores", "CPU-s/GB", "why"}, body)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/host"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // unreliable marks a percentile with too few samples.
@@ -76,13 +77,13 @@ func Text(w io.Writer, r *bench.Result) error {
 // achieved describes the requested and the achieved rate in one sentence.
 func achieved(r *bench.Result) string {
 	l := &r.Load
-	s := fmt.Sprintf("%s records/s", thousands(int64(l.Achieved+0.5)))
+	s := fmt.Sprintf("%s records/s", text.Thousands(int64(l.Achieved+0.5)))
 	if l.Asked > 0 {
 		shown := func(rate float64) string {
 			if l.Asked < 100 && l.Asked != math.Trunc(l.Asked) {
 				return digits(rate)
 			}
-			return thousands(int64(rate + 0.5))
+			return text.Thousands(int64(rate + 0.5))
 		}
 		s = fmt.Sprintf("%s records/s asked, %s achieved (%s)", shown(l.Asked), shown(l.Achieved), held(r).percent())
 	}
@@ -100,22 +101,23 @@ func load(r *bench.Result) string {
 	if s.Rate == 0 {
 		parts[1] = "closed loop"
 	}
-	parts = append(parts, valuesOf(s), "keys "+s.Keys, "codec "+s.Codec, counted(s.Partitions, "partition"), counted(s.Producers, "producer"),
-		counted(s.BatchRecords, "record")+" a batch", fmt.Sprintf("%d in flight", s.InFlight), fmt.Sprintf("%s of %s, %s", counted(s.Groups, "group"), counted(s.Consumers, "consumer"), s.Consume))
+	parts = append(parts, valuesOf(s), "keys "+s.Keys, "codec "+s.Codec, text.Counted(s.Partitions, "partition"), text.Counted(s.Producers, "producer"),
+		text.Counted(s.BatchRecords, "record")+" a batch", fmt.Sprintf("%d in flight", s.InFlight),
+		fmt.Sprintf("%s of %s, %s", text.Counted(s.Groups, "group"), text.Counted(s.Consumers, "consumer"), s.Consume))
 	if s.GroupProtocol {
 		parts = append(parts, cmp.Or(s.GroupType, "classic")+" groups")
 	}
 	if s.Topics > 1 {
-		parts = append(parts, "in each of "+counted(s.Topics, "topic"))
+		parts = append(parts, "in each of "+text.Counted(s.Topics, "topic"))
 	}
 	if r.Shards > 0 {
-		parts = append(parts, "from "+counted(r.Shards, "generator"))
+		parts = append(parts, "from "+text.Counted(r.Shards, "generator"))
 	}
 	if s.Idempotent {
 		parts = append(parts, "idempotent")
 	}
 	if s.Transactions > 0 {
-		parts = append(parts, "transactions of "+counted(s.Transactions, "record"))
+		parts = append(parts, "transactions of "+text.Counted(s.Transactions, "record"))
 	}
 	if r.Load.Ratio > 0 && s.Codec != "none" {
 		parts = append(parts, "compressed "+digits(r.Load.Ratio)+":1")
@@ -126,10 +128,11 @@ func load(r *bench.Result) string {
 // verified describes the verification of the records, with its counts.
 func verified(r *bench.Result) (word, format, sums string) {
 	l := &r.Load
-	sums = fmt.Sprintf("%s attempted = %s acked + %s failed; %s consumed by %s: ", thousands(l.Attempted), thousands(l.Acked), thousands(l.Failed),
-		thousands(l.Consumed), counted(r.Spec.Groups, "group"))
+	sums = fmt.Sprintf("%s attempted = %s acked + %s failed; %s consumed by %s: ",
+		text.Thousands(l.Attempted), text.Thousands(l.Acked), text.Thousands(l.Failed),
+		text.Thousands(l.Consumed), text.Counted(r.Spec.Groups, "group"))
 	if r.Errors > 0 {
-		sums += counted(r.Errors, "error") + " of requests; "
+		sums += text.Counted(r.Errors, "error") + " of requests; "
 	}
 	if v := r.Verdict; r.Interrupted {
 		found := fmt.Sprintf("not to the end, so lost records are unknown; %d duplicated, %d out of order, %d corrupted", v.Duplicated, v.Reordered, v.Corrupted)
@@ -143,7 +146,7 @@ func verified(r *bench.Result) (word, format, sums string) {
 	case r.Part != nil:
 		return "verified", "%s", sums + fmt.Sprintf("not yet, this is shard %v; millrace bench merge verifies all shards together", r.Part.Shard)
 	case r.Spec.GroupType == "share":
-		return "verified", "%s", sums + "each unchanged, " + thousands(l.Redelivered) + " delivered again"
+		return "verified", "%s", sums + "each unchanged, " + text.Thousands(l.Redelivered) + " delivered again"
 	}
 	return "verified", "%s", sums + "each once, in order, unchanged"
 }
@@ -164,7 +167,7 @@ func latencies(b *strings.Builder, r *bench.Result) {
 			}
 			fmt.Fprintf(b, " %8s%s", digits(p.at(w.of)), mark)
 		}
-		fmt.Fprintf(b, " %8s %9s\n", digits(w.of.Max), thousands(w.of.Count))
+		fmt.Fprintf(b, " %8s %9s\n", digits(w.of.Max), text.Thousands(w.of.Count))
 	}
 	for _, w := range rows(r) {
 		if w.key != bench.LatencyProduce && w.key != bench.LatencyEndToEnd {
@@ -176,7 +179,7 @@ func latencies(b *strings.Builder, r *bench.Result) {
 	}
 	for _, w := range rows(r) {
 		if w.of.Beyond > 0 {
-			fmt.Fprintf(b, "  %s: %s above 60 s counted as 60 s\n", w.name, counted(w.of.Beyond, "sample"))
+			fmt.Fprintf(b, "  %s: %s above 60 s counted as 60 s\n", w.name, text.Counted(w.of.Beyond, "sample"))
 		}
 	}
 }
@@ -188,7 +191,7 @@ func requests(r *bench.Result) string {
 		s += fmt.Sprintf(", %s fetches/s of %s records", rate(r, l.Fetches).whole(), per(float64(l.Fetched), float64(l.Fetches)))
 	}
 	if l.Asked > 0 {
-		s += fmt.Sprintf("; at most %s due and not acknowledged", counted(l.PeakBacklog, "record"))
+		s += fmt.Sprintf("; at most %s due and not acknowledged", text.Counted(l.PeakBacklog, "record"))
 	}
 	if behind := float64(l.Fetched) / float64(l.Records*int64(r.Spec.Groups)); l.Asked == 0 && r.Spec.Consume == "live" && r.Part == nil && behind < 0.95 {
 		s += fmt.Sprintf("; the consumers fell behind and read %s records/s", rate(r, l.Fetched/int64(r.Spec.Groups)).whole())
@@ -254,8 +257,9 @@ func saturated(r *bench.Result) []string {
 		return nil
 	}
 	if l := &r.Load; l.Due > 0 && l.Records > l.Due {
-		return []string{fmt.Sprintf("the warm-up left a queue of %s, which is in the latencies; try a longer --warmup or a lower --rate", counted(l.Records-l.Due, "record"))}
+		return []string{fmt.Sprintf("the warm-up left a queue of %s, which is in the latencies; try a longer --warmup or a lower --rate",
+			text.Counted(l.Records-l.Due, "record"))}
 	}
 	return []string{fmt.Sprintf("%s of %s requested records/s, with the maximum number of requests in flight; the latencies are those of a queue, so try --rate %.0f/s",
-		rate(r, r.Load.Records).whole(), thousands(int64(r.Load.Asked+0.5)), 0.7*r.Load.Achieved)}
+		rate(r, r.Load.Records).whole(), text.Thousands(int64(r.Load.Asked+0.5)), 0.7*r.Load.Achieved)}
 }

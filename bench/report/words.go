@@ -8,34 +8,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/base/text"
 )
-
-// thousands formats a whole number with separators.
-func thousands[N int | int64](n N) string {
-	digits := strconv.FormatInt(int64(n), 10)
-	sign := ""
-	if digits[0] == '-' {
-		sign, digits = "-", digits[1:]
-	}
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return sign + digits
-}
-
-// counted returns a number with its noun.
-func counted[N int | int64](n N, noun string) string {
-	if n != 1 {
-		switch {
-		case strings.HasSuffix(noun, "ch"):
-			noun += "e"
-		case strings.HasSuffix(noun, "y"):
-			noun = noun[:len(noun)-1] + "ie"
-		}
-		noun += "s"
-	}
-	return thousands(n) + " " + noun
-}
 
 // digits formats a number with three significant digits and all digits before the point.
 func digits(v float64) string { return trial.Digits(v) }
@@ -52,7 +26,7 @@ func (f figure) whole() string {
 	if !f.known {
 		return "-"
 	}
-	return thousands(int64(math.Round(f.value)))
+	return text.Thousands(int64(math.Round(f.value)))
 }
 
 // percent formats a share as a percentage.

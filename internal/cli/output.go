@@ -121,7 +121,7 @@ func Interactive(f *os.File) bool {
 func UseColours(f *os.File) bool { return Interactive(f) && os.Getenv("NO_COLOR") == "" }
 
 // Short names, because most commands print numbers.
-var Counted, Thousands, SizeOf, Ranges = text.Counted, text.Thousands, text.Size, text.Ranges
+var Counted, Thousands, SizeOf, Ranges = text.Counted[int], text.Thousands, text.Size, text.Ranges
 
 // Truncate shortens a line to a width.
 func Truncate(text string, width int) string {

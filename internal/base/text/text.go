@@ -8,11 +8,17 @@ import (
 )
 
 // Counted returns a number with its noun: "1 topic", "2 topics".
-func Counted(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
+func Counted[N int | int64](n N, noun string) string {
+	switch stem, endsWithY := strings.CutSuffix(noun, "y"); {
+	case n == 1:
+	case strings.HasSuffix(noun, "tch"): // batches, but epochs
+		noun += "es"
+	case endsWithY && strings.TrimRight(stem, "aeou") == stem: // queries, but days
+		noun = stem + "ies"
+	default:
+		noun += "s"
 	}
-	return Thousands(int64(n)) + " " + noun + "s"
+	return Thousands(int64(n)) + " " + noun
 }
 
 // Thousands returns a number with thousands separators.
