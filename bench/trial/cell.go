@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // Cell is a workload of a suite.
@@ -64,13 +65,6 @@ func CellNamed(name string) (c Cell, known bool) {
 		}
 	}
 	return c, false
-}
-
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // withTimes sets the duration of loads, and their warm-up unless they have one.
@@ -215,15 +209,19 @@ func headerOnly(c Cell) Cell {
 }
 
 func p5(producers, partitions int) Cell {
-	return Cell{Name: fmt.Sprintf("P5-%dc-%dp", producers, partitions), Title: "Records on disk before the answer, " + plural(producers, "producer"), What: fmt.Sprintf("fsync before each acknowledgement, %s with 1 in flight, %s", plural(producers, "producer"), plural(partitions, "partition")),
+	return Cell{Name: fmt.Sprintf("P5-%dc-%dp", producers, partitions), Title: "Records on disk before the answer, " + text.Counted(producers, "producer"),
+		What: fmt.Sprintf("fsync before each acknowledgement, %s with 1 in flight, %s",
+			text.Counted(producers, "producer"), text.Counted(partitions, "partition")),
 		Durability: "fsync", Headline: "requests", Spec: bench.Spec{Producers: producers, Partitions: partitions, InFlight: 1, Consume: "after"}}
 }
 
 // t1 spreads the records of each transaction over the partitions. It uses the default durability of
 // each target, because the log of the coordinator has no other.
 func t1(records, partitions int) Cell {
-	return Cell{Name: fmt.Sprintf("T1-%dr-%dp", records, partitions), Title: fmt.Sprintf("Transactions of %s on %s", plural(records, "record"), plural(partitions, "partition")),
-		What:     fmt.Sprintf("transactions of %s, %s, 8 producers, as fast as the commits are answered", plural(records, "record"), plural(partitions, "partition")),
+	return Cell{Name: fmt.Sprintf("T1-%dr-%dp", records, partitions),
+		Title: fmt.Sprintf("Transactions of %s on %s", text.Counted(records, "record"), text.Counted(partitions, "partition")),
+		What: fmt.Sprintf("transactions of %s, %s, 8 producers, as fast as the commits are answered",
+			text.Counted(records, "record"), text.Counted(partitions, "partition")),
 		Headline: "transactions", Spec: bench.Spec{Mode: "kgo", Transactions: records, Partitions: partitions, Producers: 8, BatchRecords: max(1, records/partitions), Consume: "after"}}
 }
 
@@ -289,7 +287,8 @@ func rSlow(n int, durability string) Cell {
 
 func replicated(name, what string, n int, durability string, spec bench.Spec) Cell {
 	spec.ReplicationFactor, spec.Consume = n, "after"
-	c := Cell{Name: fmt.Sprintf("R%d-%s", n, name), Title: plural(n, "replica") + ", " + what, What: fmt.Sprintf("%s, %s, acks=all", what, plural(n, "replica")), Durability: durability, Headline: "cpu_per_request", Spec: spec}
+	c := Cell{Name: fmt.Sprintf("R%d-%s", n, name), Title: text.Counted(n, "replica") + ", " + what,
+		What: fmt.Sprintf("%s, %s, acks=all", what, text.Counted(n, "replica")), Durability: durability, Headline: "cpu_per_request", Spec: spec}
 	if durability == "fsync" {
 		c.Name += "-fsync"
 		c.What += ", fsync on each replica"
@@ -329,7 +328,8 @@ func topics() Cell {
 // idle has a warm-up that covers the opening of the connections and the garbage collection after
 // it.
 func idle(connections int) Cell {
-	return Cell{Name: fmt.Sprintf("I1-%d", connections), Title: fmt.Sprintf("Idle with %s", plural(connections, "connection")), What: fmt.Sprintf("%d idle connections, one record a second", connections), Headline: "cores",
+	return Cell{Name: fmt.Sprintf("I1-%d", connections), Title: "Idle with " + text.Counted(connections, "connection"),
+		What: fmt.Sprintf("%d idle connections, one record a second", connections), Headline: "cores",
 		Spec: bench.Spec{Rate: 1, Idle: connections, Warmup: 6 * time.Second}}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // MaxSchema is the version of the document.
@@ -212,7 +213,7 @@ func (c *climb) run(ctx context.Context, spec bench.Spec) (*bench.Result, error)
 	if err := clock.Sleep(ctx, c.Settle); err != nil {
 		return nil, err
 	}
-	what := fmt.Sprintf("batches of %d, %s, %s", spec.BatchRecords, plural(spec.Producers, "producer"), plural(spec.Partitions, "partition"))
+	what := fmt.Sprintf("batches of %d, %s, %s", spec.BatchRecords, text.Counted(spec.Producers, "producer"), text.Counted(spec.Partitions, "partition"))
 	r, err := c.Run(ctx, c.Target, spec)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", what, err)
