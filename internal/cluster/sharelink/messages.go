@@ -3,7 +3,6 @@ package sharelink
 import (
 	"encoding/binary"
 	"errors"
-	"iter"
 
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
@@ -23,27 +22,35 @@ func versionOf(op share.Op) int16 {
 	return 0
 }
 
-// byTopic returns the runs of calls with the same topic.
-func byTopic(calls []*Call) iter.Seq2[wire.UUID, []*Call] {
-	return func(yield func(wire.UUID, []*Call) bool) {
-		for from, to := 0, 0; from < len(calls); from = to {
-			for to < len(calls) && calls[to].Topic == calls[from].Topic {
-				to++
-			}
-			if !yield(calls[from].Topic, calls[from:to]) {
-				return
-			}
+// topic is the form of a topic in all requests and responses. P is the type of its partitions.
+type topic[P any] = struct {
+	TopicID    wire.UUID
+	Partitions []P
+}
+
+// setTopics gives a message one topic for each run of calls with the same topic.
+func setTopics[T ~topic[P], P any](topics *[]T, calls []*Call, partition func(*Call) P) {
+	for len(calls) > 0 {
+		n := 1
+		for n < len(calls) && calls[n].Topic == calls[0].Topic {
+			n++
 		}
+		partitions := make([]P, n)
+		for i, c := range calls[:n] {
+			partitions[i] = partition(c)
+		}
+		*topics, calls = append(*topics, T{calls[0].Topic, partitions}), calls[n:]
 	}
 }
 
-// convert returns the result of f for each call.
-func convert[P any](calls []*Call, f func(c *Call) P) []P {
-	out := make([]P, len(calls))
-	for i, c := range calls {
-		out[i] = f(c)
+// eachPartition calls f for the partitions of a message.
+func eachPartition[T ~topic[P], P any](topics []T, f func(wire.UUID, P)) {
+	for i := range topics {
+		t := topic[P](topics[i])
+		for _, p := range t.Partitions {
+			f(t.TopicID, p)
+		}
 	}
-	return out
 }
 
 // requestFrame returns a request to another node. A connection matches responses by their order,
@@ -57,130 +64,99 @@ func requestFrame(op share.Op, group string, calls []*Call) []byte {
 	case share.OpInitialize:
 		type partition = wire.InitializeShareGroupStateRequestPartition
 		req := wire.InitializeShareGroupStateRequest{GroupID: group}
-		for id, calls := range byTopic(calls) {
-			req.Topics = append(req.Topics, wire.InitializeShareGroupStateRequestTopic{TopicID: id, Partitions: convert(calls, func(c *Call) partition {
-				return partition{Index: c.Index, StateEpoch: c.Arg.StateEpoch, StartOffset: c.Arg.Start}
-			})})
-		}
+		setTopics(&req.Topics, calls, func(c *Call) partition {
+			return partition{Index: c.Index, StateEpoch: c.Arg.StateEpoch, StartOffset: c.Arg.Start}
+		})
 		return req.Append(version, b)
 	case share.OpRead:
 		type partition = wire.ReadShareGroupStateRequestPartition
 		req := wire.ReadShareGroupStateRequest{GroupID: group}
-		for id, calls := range byTopic(calls) {
-			req.Topics = append(req.Topics, wire.ReadShareGroupStateRequestTopic{TopicID: id, Partitions: convert(calls, func(c *Call) partition {
-				return partition{Index: c.Index, LeaderEpoch: c.Arg.LeaderEpoch}
-			})})
-		}
+		setTopics(&req.Topics, calls, func(c *Call) partition {
+			return partition{Index: c.Index, LeaderEpoch: c.Arg.LeaderEpoch}
+		})
 		return req.Append(version, b)
 	case share.OpWrite:
 		type partition = wire.WriteShareGroupStateRequestPartition
 		req := wire.WriteShareGroupStateRequest{GroupID: group}
-		for id, calls := range byTopic(calls) {
-			req.Topics = append(req.Topics, wire.WriteShareGroupStateRequestTopic{TopicID: id, Partitions: convert(calls, func(c *Call) partition {
-				return partition{Index: c.Index, StateEpoch: c.Arg.StateEpoch, LeaderEpoch: c.Arg.LeaderEpoch,
-					StartOffset: c.Arg.Start, DeliveryCompleteCount: c.Arg.Complete, StateBatches: share.ToBatches[wire.WriteShareGroupStateRequestStateBatch](c.Arg.Ranges)}
-			})})
-		}
+		setTopics(&req.Topics, calls, func(c *Call) partition {
+			return partition{Index: c.Index, StateEpoch: c.Arg.StateEpoch, LeaderEpoch: c.Arg.LeaderEpoch,
+				StartOffset: c.Arg.Start, DeliveryCompleteCount: c.Arg.Complete,
+				StateBatches: share.ToBatches[wire.WriteShareGroupStateRequestStateBatch](c.Arg.Ranges)}
+		})
 		return req.Append(version, b)
 	case share.OpDelete:
 		type partition = wire.DeleteShareGroupStateRequestPartition
 		req := wire.DeleteShareGroupStateRequest{GroupID: group}
-		for id, calls := range byTopic(calls) {
-			req.Topics = append(req.Topics, wire.DeleteShareGroupStateRequestTopic{TopicID: id, Partitions: convert(calls, func(c *Call) partition {
-				return partition{Index: c.Index}
-			})})
-		}
+		setTopics(&req.Topics, calls, func(c *Call) partition {
+			return partition{Index: c.Index}
+		})
 		return req.Append(version, b)
 	default:
 		type partition = wire.ReadShareGroupStateSummaryRequestPartition
 		req := wire.ReadShareGroupStateSummaryRequest{GroupID: group}
-		for id, calls := range byTopic(calls) {
-			req.Topics = append(req.Topics, wire.ReadShareGroupStateSummaryRequestTopic{TopicID: id, Partitions: convert(calls, func(c *Call) partition {
-				return partition{Index: c.Index}
-			})})
-		}
+		setTopics(&req.Topics, calls, func(c *Call) partition {
+			return partition{Index: c.Index}
+		})
 		return req.Append(version, b)
 	}
 }
 
 // DecodeRequest returns the group and the calls of a request from another node.
 func DecodeRequest(op share.Op, version int16, body []byte) (group string, calls []*Call, err error) {
-	add := func(topic wire.UUID, index int32, arg share.State) {
-		calls = append(calls, &Call{TopicPartition: share.TopicPartition{Topic: topic, Index: index}, Arg: arg})
-	}
-	count := 0
-	// fits limits the memory of the calls, each of which is much larger than its bytes in the
-	// request.
-	fits := func(partitions int) bool {
-		if count += partitions; count > callsAtOnce && err == nil {
-			err = errTooManyCalls
-		}
-		return err == nil
-	}
 	switch op {
 	case share.OpInitialize:
 		var req wire.InitializeShareGroupStateRequest
 		err = req.Decode(version, body)
-		group = req.GroupID
-		for _, t := range req.Topics {
-			if !fits(len(t.Partitions)) {
-				break
-			}
-			for _, p := range t.Partitions {
-				add(t.TopicID, p.Index, share.State{StateEpoch: p.StateEpoch, Start: p.StartOffset})
-			}
-		}
+		return callsOf(req.GroupID, req.Topics, err, func(p wire.InitializeShareGroupStateRequestPartition) (int32, share.State) {
+			return p.Index, share.State{StateEpoch: p.StateEpoch, Start: p.StartOffset}
+		})
 	case share.OpRead:
 		var req wire.ReadShareGroupStateRequest
 		err = req.Decode(version, body)
-		group = req.GroupID
-		for _, t := range req.Topics {
-			if !fits(len(t.Partitions)) {
-				break
-			}
-			for _, p := range t.Partitions {
-				add(t.TopicID, p.Index, share.State{LeaderEpoch: p.LeaderEpoch})
-			}
-		}
+		return callsOf(req.GroupID, req.Topics, err, func(p wire.ReadShareGroupStateRequestPartition) (int32, share.State) {
+			return p.Index, share.State{LeaderEpoch: p.LeaderEpoch}
+		})
 	case share.OpWrite:
 		var req wire.WriteShareGroupStateRequest
 		err = req.Decode(version, body)
-		group = req.GroupID
-		for _, t := range req.Topics {
-			if !fits(len(t.Partitions)) {
-				break
-			}
-			for _, p := range t.Partitions {
-				add(t.TopicID, p.Index, share.State{StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, Start: p.StartOffset,
-					Complete: p.DeliveryCompleteCount, Ranges: share.FromBatches(p.StateBatches)})
-			}
-		}
+		return callsOf(req.GroupID, req.Topics, err, func(p wire.WriteShareGroupStateRequestPartition) (int32, share.State) {
+			return p.Index, share.State{StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, Start: p.StartOffset,
+				Complete: p.DeliveryCompleteCount, Ranges: share.FromBatches(p.StateBatches)}
+		})
 	case share.OpDelete:
 		var req wire.DeleteShareGroupStateRequest
 		err = req.Decode(version, body)
-		group = req.GroupID
-		for _, t := range req.Topics {
-			if !fits(len(t.Partitions)) {
-				break
-			}
-			for _, p := range t.Partitions {
-				add(t.TopicID, p.Index, share.State{})
-			}
-		}
+		return callsOf(req.GroupID, req.Topics, err, func(p wire.DeleteShareGroupStateRequestPartition) (int32, share.State) {
+			return p.Index, share.State{}
+		})
 	default:
 		var req wire.ReadShareGroupStateSummaryRequest
 		err = req.Decode(version, body)
-		group = req.GroupID
-		for _, t := range req.Topics {
-			if !fits(len(t.Partitions)) {
-				break
-			}
-			for _, p := range t.Partitions {
-				add(t.TopicID, p.Index, share.State{})
-			}
+		return callsOf(req.GroupID, req.Topics, err, func(p wire.ReadShareGroupStateSummaryRequestPartition) (int32, share.State) {
+			return p.Index, share.State{}
+		})
+	}
+}
+
+// callsOf returns the results of DecodeRequest. err is the error of the decoder, and argument
+// returns the index and the argument of a partition.
+func callsOf[T ~topic[P], P any](group string, topics []T, err error, argument func(P) (int32, share.State)) (string, []*Call, error) {
+	if err != nil {
+		return group, nil, err
+	}
+	var calls []*Call
+	for i := range topics {
+		t := topic[P](topics[i])
+		// Each call is much larger than its bytes in the request.
+		if len(calls)+len(t.Partitions) > callsAtOnce {
+			return group, nil, errTooManyCalls
+		}
+		for _, p := range t.Partitions {
+			index, arg := argument(p)
+			calls = append(calls, &Call{TopicPartition: share.TopicPartition{Topic: t.TopicID, Index: index}, Arg: arg})
 		}
 	}
-	return group, calls, err
+	return group, calls, nil
 }
 
 var errTooManyCalls = errors.New("the request names more than 10,000 partitions")
@@ -191,55 +167,40 @@ func AppendResponse(dst []byte, op share.Op, version int16, calls []*Call) []byt
 	case share.OpInitialize:
 		type partition = wire.InitializeShareGroupStateResponsePartition
 		var resp wire.InitializeShareGroupStateResponse
-		for id, calls := range byTopic(calls) {
-			t := resp.AddTopic()
-			t.TopicID, t.Partitions = id, convert(calls, func(c *Call) partition {
-				return partition{Index: c.Index, ErrorCode: c.Code, ErrorMessage: wire.StrOrNull(c.Message)}
-			})
-		}
+		setTopics(&resp.Topics, calls, func(c *Call) partition {
+			return partition{Index: c.Index, ErrorCode: c.Code, ErrorMessage: wire.StrOrNull(c.Message)}
+		})
 		return resp.Append(version, dst)
 	case share.OpRead:
 		type partition = wire.ReadShareGroupStateResponsePartition
 		var resp wire.ReadShareGroupStateResponse
-		for id, calls := range byTopic(calls) {
-			t := resp.AddTopic()
-			t.TopicID, t.Partitions = id, convert(calls, func(c *Call) partition {
-				return partition{Index: c.Index, ErrorCode: c.Code, ErrorMessage: wire.StrOrNull(c.Message),
-					StateEpoch: c.Result.StateEpoch, StartOffset: c.Result.Start,
-					StateBatches: share.ToBatches[wire.ReadShareGroupStateResponseStateBatch](c.Result.Ranges)}
-			})
-		}
+		setTopics(&resp.Topics, calls, func(c *Call) partition {
+			return partition{Index: c.Index, ErrorCode: c.Code, ErrorMessage: wire.StrOrNull(c.Message),
+				StateEpoch: c.Result.StateEpoch, StartOffset: c.Result.Start,
+				StateBatches: share.ToBatches[wire.ReadShareGroupStateResponseStateBatch](c.Result.Ranges)}
+		})
 		return resp.Append(version, dst)
 	case share.OpWrite:
 		type partition = wire.WriteShareGroupStateResponsePartition
 		var resp wire.WriteShareGroupStateResponse
-		for id, calls := range byTopic(calls) {
-			t := resp.AddTopic()
-			t.TopicID, t.Partitions = id, convert(calls, func(c *Call) partition {
-				return partition{Index: c.Index, ErrorCode: c.Code, ErrorMessage: wire.StrOrNull(c.Message)}
-			})
-		}
+		setTopics(&resp.Topics, calls, func(c *Call) partition {
+			return partition{Index: c.Index, ErrorCode: c.Code, ErrorMessage: wire.StrOrNull(c.Message)}
+		})
 		return resp.Append(version, dst)
 	case share.OpDelete:
 		type partition = wire.DeleteShareGroupStateResponsePartition
 		var resp wire.DeleteShareGroupStateResponse
-		for id, calls := range byTopic(calls) {
-			t := resp.AddTopic()
-			t.TopicID, t.Partitions = id, convert(calls, func(c *Call) partition {
-				return partition{Index: c.Index, ErrorCode: c.Code, ErrorMessage: wire.StrOrNull(c.Message)}
-			})
-		}
+		setTopics(&resp.Topics, calls, func(c *Call) partition {
+			return partition{Index: c.Index, ErrorCode: c.Code, ErrorMessage: wire.StrOrNull(c.Message)}
+		})
 		return resp.Append(version, dst)
 	default:
 		type partition = wire.ReadShareGroupStateSummaryResponsePartition
 		var resp wire.ReadShareGroupStateSummaryResponse
-		for id, calls := range byTopic(calls) {
-			t := resp.AddTopic()
-			t.TopicID, t.Partitions = id, convert(calls, func(c *Call) partition {
-				return partition{Index: c.Index, ErrorCode: c.Code, ErrorMessage: wire.StrOrNull(c.Message),
-					StateEpoch: c.Result.StateEpoch, LeaderEpoch: c.Result.LeaderEpoch, StartOffset: c.Result.Start, DeliveryCompleteCount: c.Result.Complete}
-			})
-		}
+		setTopics(&resp.Topics, calls, func(c *Call) partition {
+			return partition{Index: c.Index, ErrorCode: c.Code, ErrorMessage: wire.StrOrNull(c.Message),
+				StateEpoch: c.Result.StateEpoch, LeaderEpoch: c.Result.LeaderEpoch, StartOffset: c.Result.Start, DeliveryCompleteCount: c.Result.Complete}
+		})
 		return resp.Append(version, dst)
 	}
 }
@@ -261,51 +222,43 @@ func readResponse(op share.Op, response []byte, calls []*Call) {
 		if resp.Decode(version, body) != nil {
 			break
 		}
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				set(t.TopicID, p.Index, p.ErrorCode, p.ErrorMessage, share.State{})
-			}
-		}
+		eachPartition(resp.Topics, func(id wire.UUID, p wire.InitializeShareGroupStateResponsePartition) {
+			set(id, p.Index, p.ErrorCode, p.ErrorMessage, share.State{})
+		})
 	case share.OpRead:
 		var resp wire.ReadShareGroupStateResponse
 		if resp.Decode(version, body) != nil {
 			break
 		}
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				set(t.TopicID, p.Index, p.ErrorCode, p.ErrorMessage, share.State{StateEpoch: p.StateEpoch, Start: p.StartOffset, Ranges: share.FromBatches(p.StateBatches)})
-			}
-		}
+		eachPartition(resp.Topics, func(id wire.UUID, p wire.ReadShareGroupStateResponsePartition) {
+			set(id, p.Index, p.ErrorCode, p.ErrorMessage,
+				share.State{StateEpoch: p.StateEpoch, Start: p.StartOffset, Ranges: share.FromBatches(p.StateBatches)})
+		})
 	case share.OpWrite:
 		var resp wire.WriteShareGroupStateResponse
 		if resp.Decode(version, body) != nil {
 			break
 		}
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				set(t.TopicID, p.Index, p.ErrorCode, p.ErrorMessage, share.State{})
-			}
-		}
+		eachPartition(resp.Topics, func(id wire.UUID, p wire.WriteShareGroupStateResponsePartition) {
+			set(id, p.Index, p.ErrorCode, p.ErrorMessage, share.State{})
+		})
 	case share.OpDelete:
 		var resp wire.DeleteShareGroupStateResponse
 		if resp.Decode(version, body) != nil {
 			break
 		}
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				set(t.TopicID, p.Index, p.ErrorCode, p.ErrorMessage, share.State{})
-			}
-		}
+		eachPartition(resp.Topics, func(id wire.UUID, p wire.DeleteShareGroupStateResponsePartition) {
+			set(id, p.Index, p.ErrorCode, p.ErrorMessage, share.State{})
+		})
 	default:
 		var resp wire.ReadShareGroupStateSummaryResponse
 		if resp.Decode(version, body) != nil {
 			break
 		}
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				set(t.TopicID, p.Index, p.ErrorCode, p.ErrorMessage, share.State{StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, Start: p.StartOffset, Complete: p.DeliveryCompleteCount})
-			}
-		}
+		eachPartition(resp.Topics, func(id wire.UUID, p wire.ReadShareGroupStateSummaryResponsePartition) {
+			set(id, p.Index, p.ErrorCode, p.ErrorMessage,
+				share.State{StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, Start: p.StartOffset, Complete: p.DeliveryCompleteCount})
+		})
 	}
 	fail(calls, wire.CoordinatorNotAvailable)
 }
