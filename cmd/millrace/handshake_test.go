@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -134,7 +134,7 @@ func TestFailedHandshakesAreExplained(t *testing.T) {
 		{"EXPIRED", login, "expired on", "new certificate"},
 	} {
 		command := exec.Command(binary, append([]string{"topic", "list", "-b", at[c.listener]}, c.flags...)...)
-		command.Env = append(os.Environ(), client.PasswordVariable+"=secret")
+		command.Env = append(os.Environ(), connect.PasswordVariable+"=secret")
 		var text bytes.Buffer
 		command.Stderr = &text
 		err := command.Run()
@@ -146,7 +146,7 @@ func TestFailedHandshakesAreExplained(t *testing.T) {
 
 	// The load generator has a client of its own.
 	bench := exec.Command(binary, append([]string{"bench", "run", "-b", at["LOGIN"], "--rate", "100", "--duration", "1s", "--warmup", "0s", "--idle-connections", "3", "--churn", "5", "--live", "off"}, login...)...)
-	bench.Env = append(os.Environ(), client.PasswordVariable+"=secret")
+	bench.Env = append(os.Environ(), connect.PasswordVariable+"=secret")
 	out, err := bench.Output() // the exit code depends on the load of this machine
 	if !strings.Contains(string(out), "100 attempted = 100 acked + 0 failed; 100 consumed") {
 		t.Errorf("bench run: %v\n%s", err, out)

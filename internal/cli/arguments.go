@@ -4,8 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/base/notation"
 )
 
 // Needs returns the Args of a command with these arguments. If the last name ends in ..., there can
@@ -44,4 +47,27 @@ func DistinctNames(names []string) []string {
 		}
 	}
 	return all
+}
+
+// span is the value of a flag for a duration.
+type span time.Duration
+
+func (*span) Type() string     { return "duration" }
+func (s *span) String() string { return time.Duration(*s).String() }
+
+func (s *span) Set(text string) error {
+	d, err := notation.ParseSpan(text)
+	if err == nil {
+		*s = span(d)
+	}
+	return err
+}
+
+// AddDuration adds a flag for a duration.
+func AddDuration(c *cobra.Command, value *time.Duration, name string, usual time.Duration, help string) {
+	*value = usual
+	f := c.Flags().VarPF((*span)(value), name, "", help)
+	if usual == 0 {
+		f.DefValue = "0" // hides the default in the help
+	}
 }

@@ -4,10 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"os"
 	"regexp"
 	"slices"
@@ -16,8 +14,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/millrace/millrace/internal/client"
 )
 
 // Exit codes. A process that was ended by a signal exits with 128 plus the number of the signal:
@@ -50,6 +48,9 @@ func NewFailure(exit int, code, message, hint string) *Failure {
 
 func (f *Failure) Error() string { return f.Message }
 
+// ErrorCode returns f.Code.
+func (f *Failure) ErrorCode() string { return f.Code }
+
 // AllFailures returns an error with one line for each failure, or nil if there is none.
 func AllFailures(failed []string) error {
 	if len(failed) == 0 {
@@ -65,12 +66,10 @@ var denialLine = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(^|: )[A-Z_]+_AUTHORIZATION_FAILED: `)
 })
 
-const permissionHint = "the log of the broker names the missing permission; millrace acl add adds it"
-
 // DeniedIfAll gives the failure the exit code and the hint of a denial, if each line reports one.
 func (f *Failure) DeniedIfAll(lines []string) *Failure {
 	if !slices.ContainsFunc(lines, func(line string) bool { return !denialLine().MatchString(line) }) {
-		f.Exit, f.Hint = ExitDenied, permissionHint
+		f.Exit, f.Hint = ExitDenied, hints[client.NotAuthorized]
 	}
 	return f
 }
@@ -82,90 +81,6 @@ func Usage(c *cobra.Command, err error) *Failure {
 		return f
 	}
 	return NewFailure(ExitUsage, "usage", err.Error(), "see "+c.CommandPath()+" --help")
-}
-
-func denied(err *kerr.Error) bool {
-	return strings.HasSuffix(err.Message, "_AUTHORIZATION_FAILED") || err == kerr.SaslAuthenticationFailed
-}
-
-// Explain converts an error to a failure.
-func Explain(err error) *Failure {
-	var f *Failure
-	if errors.As(err, &f) {
-		return f
-	}
-	var shards *kadm.ShardErrors
-	if errors.As(err, &shards) && len(shards.Errs) > 0 {
-		one := shards.Errs[0] // the other errors are usually the same
-		f := *Explain(one.Err)
-		if one.Broker.NodeID >= 0 && shards.Name != "" {
-			f.Message = fmt.Sprintf("broker %d (%s:%d): %s", one.Broker.NodeID, one.Broker.Host, one.Broker.Port, f.Message)
-		}
-		return &f
-	}
-	var dial *net.OpError
-	var timeout interface{ Timeout() bool }
-	var kafka *kerr.Error
-	switch {
-	case errors.Is(err, context.Canceled):
-		return NewFailure(ExitFailed, "interrupted", "interrupted", "")
-	case errors.As(err, &dial) && dial.Op == "dial":
-		return NewFailure(ExitFailed, "unreachable", "a broker cannot be reached at its advertised address: "+DialReason(dial),
-			"check advertised.listeners of the brokers; millrace doctor --only cluster shows the wrong one")
-	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
-		return NewFailure(ExitTimeout, "timeout", "timed out: "+err.Error(), "")
-	case errors.As(err, &kafka) && denied(kafka):
-		hint := permissionHint
-		if kafka == kerr.SaslAuthenticationFailed {
-			hint = "check the user and the password"
-		}
-		return NewFailure(ExitDenied, strings.ToLower(kafka.Message), err.Error(), hint)
-	case IsUnsupported(err):
-		return NewFailure(ExitFailed, "unsupported_version", "the broker does not support an API that this command needs", "millrace doctor --only cluster shows the missing APIs")
-	case errors.As(err, &kafka) && (kafka == kerr.CoordinatorNotAvailable || kafka == kerr.CoordinatorLoadInProgress):
-		return NewFailure(ExitFailed, strings.ToLower(kafka.Message), err.Error(),
-			"check that all partitions of __consumer_offsets have a leader, with millrace topic describe; if the topic does not exist, offsets.topic.replication.factor may be larger than the number of brokers")
-	case errors.As(err, &kafka):
-		return NewFailure(ExitFailed, strings.ToLower(kafka.Message), err.Error(), "")
-	}
-	return NewFailure(ExitFailed, "failed", err.Error(), "")
-}
-
-// IsUnsupported reports whether the brokers do not have an API, or only older versions of it.
-func IsUnsupported(err error) bool {
-	// The client has no exported error for this.
-	return err != nil && (errors.Is(err, kerr.UnsupportedVersion) || strings.Contains(err.Error(), "broker is too old"))
-}
-
-// DialReason returns a short reason for a connection that failed.
-func DialReason(err *net.OpError) string {
-	var dns *net.DNSError
-	switch {
-	case errors.As(err, &dns):
-		return dns.Name + ": unknown host"
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return "no process listens on " + err.Addr.String()
-	case err.Timeout():
-		return "no answer from " + err.Addr.String()
-	}
-	return err.Error()
-}
-
-// Unreachable explains why no broker has answered.
-func Unreachable(brokers []string, err error) error {
-	at := strings.Join(brokers, ",")
-	var dns *net.DNSError
-	switch {
-	case errors.Is(err, context.Canceled):
-		return err
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return NewFailure(ExitFailed, "unreachable", "no broker listens on "+at, "start one with `millrace server`, or use another address with -b HOST:PORT")
-	case errors.As(err, &dns):
-		return NewFailure(ExitFailed, "unreachable", "unknown host: "+dns.Name, "check the address in -b HOST:PORT")
-	case errors.Is(err, context.DeadlineExceeded):
-		return NewFailure(ExitTimeout, "timeout", "no answer from "+at+" in time", "check that it is a Kafka listener without TLS, or wait longer with --timeout")
-	}
-	return NewFailure(ExitFailed, "unreachable", fmt.Sprintf("cannot connect to %s: %v", at, err), "check that it is a Kafka listener without TLS")
 }
 
 // ReportError prints the error as text or JSON, and returns the exit code.

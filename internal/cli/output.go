@@ -49,15 +49,6 @@ func PrintJSON(w io.Writer, document any) error {
 	return err
 }
 
-// Printable quotes a text that would move the cursor of a terminal or break a line. Names of
-// groups, for example, can be any text.
-func Printable(text string) string {
-	if utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return text
-	}
-	return strconv.Quote(text)
-}
-
 // Visible escapes characters that would move the cursor of a terminal, change its colours, ring its
 // bell or change the direction of writing. Control characters become escapes such as \x1b and
 // \u009b. Line ends and tabs stay. JSON stays valid.
@@ -104,14 +95,6 @@ func PrintLine(text string) error {
 	return err
 }
 
-// OrDash formats a number, or "-" for nil.
-func OrDash(n *int64) string {
-	if n == nil {
-		return "-"
-	}
-	return strconv.FormatInt(*n, 10)
-}
-
 // Interactive reports whether the file is a terminal that can show colours and move its cursor.
 func Interactive(f *os.File) bool {
 	return term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb" && os.Getenv("CI") == ""
@@ -120,8 +103,11 @@ func Interactive(f *os.File) bool {
 // UseColours reports whether text on the file may have colours.
 func UseColours(f *os.File) bool { return Interactive(f) && os.Getenv("NO_COLOR") == "" }
 
-// Short names, because most commands print numbers.
-var Counted, Thousands, SizeOf, Ranges = text.Counted[int], text.Thousands, text.Size, text.Ranges
+// Short names, because most commands print numbers and names.
+var (
+	Counted, Thousands, SizeOf, Ranges            = text.Counted[int], text.Thousands, text.Size, text.Ranges
+	Printable, JoinNumbers, OrDash, NumbersOrDash = text.Printable, text.JoinNumbers, text.OrDash, text.NumbersOrDash
+)
 
 // Truncate shortens a line to a width.
 func Truncate(text string, width int) string {
@@ -149,21 +135,4 @@ func TerminalSize(terminal *os.File) (width, height int) {
 		return 80, 24
 	}
 	return width, height
-}
-
-// NumbersOrDash formats a list of brokers, or "-" for an empty list.
-func NumbersOrDash(list []int32) string {
-	if len(list) == 0 {
-		return "-"
-	}
-	return JoinNumbers(list)
-}
-
-// JoinNumbers formats numbers with commas between them.
-func JoinNumbers(list []int32) string {
-	var s []string
-	for _, n := range list {
-		s = append(s, strconv.Itoa(int(n)))
-	}
-	return strings.Join(s, ",")
 }

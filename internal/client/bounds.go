@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // Bounds are the first and the end offset of a partition, or the error why they are unknown.
@@ -56,7 +56,7 @@ func NoLeader(p kadm.PartitionDetail) error {
 	if len(p.Replicas) == 1 {
 		return fmt.Errorf("it has no leader, because broker %d has the only replica and is down or has a disk error", p.Replicas[0])
 	}
-	return fmt.Errorf("it has no leader, because none of its replicas (brokers %s) can become leader now", cli.JoinNumbers(p.Replicas))
+	return fmt.Errorf("it has no leader, because none of its replicas (brokers %s) can become leader now", text.JoinNumbers(p.Replicas))
 }
 
 // WithLeaders returns the metadata of topics. While a partition has no leader it repeats the

@@ -10,8 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
-
-	"github.com/millrace/millrace/internal/cli"
 )
 
 // BrokerState is one broker of a ClusterState.
@@ -37,7 +35,7 @@ func (cl *Cluster) describeBrokers(ctx context.Context) (id string, all []Broker
 	request := kmsg.NewPtrDescribeClusterRequest()
 	request.IncludeFencedBrokers = true
 	answer, err := cl.Raw.Request(ctx, request)
-	if err != nil && !cli.IsUnsupported(err) { // the metadata below lacks the fenced brokers
+	if err != nil && !IsUnsupported(err) { // the metadata below lacks the fenced brokers
 		answer, err = cl.askAnyBroker(ctx, request)
 	}
 	if response, _ := answer.(*kmsg.DescribeClusterResponse); err == nil && response.ErrorCode == 0 && len(response.Brokers) > 0 {

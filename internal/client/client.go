@@ -1,176 +1,27 @@
-// Package client connects a command to a running cluster. It has the flags for addresses, TLS and
-// SASL, and the queries that several commands use. It works with any Kafka broker.
+// Package client has the connections to a running cluster, and the queries that the commands and the
+// console share. It works with any Kafka broker. It prints nothing, and its errors name no remedy.
 package client
 
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/config"
 )
 
-// Flags are the flags of every command that connects to a broker.
-type Flags struct {
-	Brokers []string
-	// BrokersFlag is the flag -b. If the user has not set it, bootstrap.servers of --command-config
-	// applies. It is nil if the command itself has chosen the brokers.
-	BrokersFlag *pflag.Flag
-	Timeout     time.Duration
-	Security    SecurityFlags
-	// Secured is the result of security.read. It is kept, because the user may have typed the
-	// password.
-	Secured *Security
-}
-
-// AddFlags adds the flags for brokers, TLS and SASL to a command. timeout is the default of
-// --timeout.
-func AddFlags(c *cobra.Command, timeout time.Duration) *Flags {
-	f := &Flags{}
-	f.BrokersFlag = AddBrokers(c, &f.Brokers, []string{"127.0.0.1:9092"}, "bootstrap servers, HOST:PORT,HOST:PORT; also --bootstrap-server")
-	AddSecurityFlags(c, &f.Security)
-	cli.AddDuration(c, &f.Timeout, "timeout", timeout, "longest wait for an answer")
-	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
-	return f
-}
-
-// AddBrokers adds the flag -b. Its other name is --bootstrap-server, as in other tools.
-func AddBrokers(c *cobra.Command, brokers *[]string, usual []string, help string) *pflag.Flag {
-	c.Flags().StringSliceVarP(brokers, "brokers", "b", usual, help)
-	c.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "bootstrap-server" {
-			name = "brokers"
-		}
-		return pflag.NormalizedName(name)
-	})
-	cli.CompleteFlag(c, "brokers", cli.CompleteNothing)
-	return c.Flags().Lookup("brokers")
-}
-
-// ReadBrokers takes the brokers from the file of --command-config, unless -b or its variable names
-// them.
-func (f *Flags) ReadBrokers() error {
-	if f.BrokersFlag == nil || f.BrokersFlag.Changed {
-		return nil
-	}
-	set, err := f.Security.readFile()
-	if addresses := config.BootstrapServers(set); len(addresses) > 0 {
-		f.Brokers = addresses
-	}
-	return err
-}
-
-// Connect returns a client after a broker has answered, so that a wrong address is reported at
-// once.
-func (f *Flags) Connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
-	if f.Timeout <= 0 {
-		return nil, cli.NewFailure(cli.ExitUsage, "usage", fmt.Sprintf("--timeout %s: must be more than 0", f.Timeout), "for example --timeout 15s")
-	}
-	if err := f.ReadBrokers(); err != nil {
-		return nil, err
-	}
-	if err := f.checkBrokers(); err != nil {
-		return nil, err
-	}
-	if f.Secured == nil {
-		var err error
-		if f.Secured, err = f.Security.Read(); err != nil {
-			return nil, err
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
-	defer cancel()
-	client, err := f.open(ctx, options)
-	if err != nil && f.Secured.chooseMechanism(ctx, f.Brokers, err) {
-		client, err = f.open(ctx, options)
-	}
-	if err == nil {
-		return client, nil
-	}
-	if known := f.Secured.explainHandshake(ctx, f.Brokers, err); known != nil {
-		return nil, known
-	}
-	return nil, cli.Unreachable(f.Brokers, err)
-}
-
-// open returns a client that has got an answer.
-func (f *Flags) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error) {
-	all := append([]kgo.Opt{
-		kgo.SeedBrokers(f.Brokers...),
-		kgo.ClientID("millrace-cli"),
-		kgo.WithDecompressor(newDecompressor()),
-		kgo.DialTimeout(f.Timeout),
-		kgo.RetryTimeout(f.Timeout),
-		// Is added to the time limit of the request itself. The library accepts only this range.
-		kgo.RequestTimeoutOverhead(min(max(f.Timeout, 100*time.Millisecond), 15*time.Minute)),
-	}, f.Secured.Options()...)
-	client, err := kgo.NewClient(append(all, options...)...)
-	if err != nil {
-		return nil, cli.NewFailure(cli.ExitUsage, "usage", err.Error(), "use -b HOST:PORT, or -b HOST:PORT,HOST:PORT")
-	}
-	if err := f.ping(ctx, client); err != nil {
-		client.Close()
-		return nil, err
-	}
-	return client, nil
-}
-
-func (f *Flags) checkBrokers() error {
-	wrong := func(message string) error {
-		return cli.NewFailure(cli.ExitUsage, "usage", message, "use -b HOST:PORT, or -b HOST:PORT,HOST:PORT")
-	}
-	if len(f.Brokers) == 0 {
-		return wrong("--brokers is empty")
-	}
-	origin := "--brokers"
-	if f.BrokersFlag != nil && !f.BrokersFlag.Changed {
-		origin = f.Security.File + ": bootstrap.servers"
-	}
-	for _, address := range f.Brokers {
-		host, text, err := net.SplitHostPort(address)
-		if err != nil { // without a port the client uses port 9092
-			host, text = address, "9092"
-		}
-		if port, err := strconv.Atoi(text); err != nil || port < 1 || port > 65535 {
-			return wrong(fmt.Sprintf("%s %s: the port is not a number from 1 to 65535", origin, address))
-		}
-		if host == "" || strings.ContainsAny(host, " /\t\n") {
-			return wrong(fmt.Sprintf("%s %s: the host is missing or not valid", origin, address))
-		}
-	}
-	return nil
-}
-
-// Cluster is a connection with the requests of the commands.
+// Cluster is a connection with the queries of this package.
 type Cluster struct {
 	*kadm.Client
 	Raw      *kgo.Client
 	Timeout  time.Duration
-	security *Security // nil: neither TLS nor a login
+	Security *Security // nil: neither TLS nor a login
 	// ReadCommitted makes Bounds and Resolve end at the last stable offset of each partition.
 	ReadCommitted bool
-}
-
-// Dial connects for commands that show or change a cluster.
-func (f *Flags) Dial(ctx context.Context, options ...kgo.Opt) (*Cluster, error) {
-	client, err := f.Connect(ctx, options...)
-	if err != nil {
-		return nil, err
-	}
-	admin := kadm.NewClient(client)
-	admin.SetTimeoutMillis(int32(min(f.Timeout, time.Hour).Milliseconds()))
-	return &Cluster{Client: admin, Raw: client, Timeout: f.Timeout, security: f.Secured}, nil
+	// Note gets a sentence for the user if the result of a query may be incomplete. It may be nil.
+	Note func(sentence string)
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start

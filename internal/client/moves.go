@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // Move is a partition on its way to other brokers.
@@ -76,10 +76,10 @@ func FormatMoves(moves []Move) string {
 	const shown = 5
 	var texts []string
 	for _, m := range moves[:min(len(moves), shown)] {
-		texts = append(texts, fmt.Sprintf("%s is moving to broker %s", m.PartitionName, cli.NumbersOrDash(m.Adding)))
+		texts = append(texts, fmt.Sprintf("%s is moving to broker %s", m.PartitionName, text.NumbersOrDash(m.Adding)))
 	}
 	if len(moves) > shown {
 		texts = append(texts, fmt.Sprintf("and %d more", len(moves)-shown))
 	}
-	return fmt.Sprintf("%s (%s)", cli.Counted(len(moves), "move"), strings.Join(texts, "; "))
+	return fmt.Sprintf("%s (%s)", text.Counted(len(moves), "move"), strings.Join(texts, "; "))
 }

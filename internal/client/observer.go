@@ -12,13 +12,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/node/observe"
 )
 
 // ErrNoReports means that no broker knows the request of package observe.
-var ErrNoReports = cli.NewFailure(cli.ExitFailed, "unsupported", "the brokers make no reports, so they run Kafka or an earlier release of Millrace",
-	"upgrade the cluster; millrace cluster info and millrace group lag work with every broker")
+var ErrNoReports = NewError(NoReports, "unsupported", "the brokers make no reports, so they run Kafka or an earlier release of Millrace")
 
 // Observer asks one broker for reports of the whole cluster. It changes to another broker if that
 // one fails.
@@ -94,7 +93,7 @@ func (o *Observer) connect(ctx context.Context) error {
 	for range cluster.Brokers {
 		a := <-answers
 		if a.err == nil {
-			if o.conn, a.err = cmp.Or(o.cl.security, new(Security)).Connect(ctx, a.address); a.err == nil {
+			if o.conn, a.err = cmp.Or(o.cl.Security, new(Security)).Connect(ctx, a.address); a.err == nil {
 				return nil
 			}
 			o.conn = nil
@@ -125,7 +124,7 @@ func ReportGaps(r *observe.Report) (notes []string) {
 	case len(r.Silent) == 1:
 		notes = append(notes, fmt.Sprintf("broker %d is down or does not answer, so its part is missing", r.Silent[0]))
 	case len(r.Silent) > 1:
-		notes = append(notes, fmt.Sprintf("brokers %s are down or do not answer, so their part is missing", cli.Ranges(r.Silent)))
+		notes = append(notes, fmt.Sprintf("brokers %s are down or do not answer, so their part is missing", text.Ranges(r.Silent)))
 	}
 	if r.GroupsMissing {
 		notes = append(notes, "some lags are missing: a coordinator is loading, or has too many offsets")

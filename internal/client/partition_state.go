@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // PartitionState is the state of a partition in the metadata of the cluster.
@@ -32,7 +32,7 @@ type PartitionName struct {
 }
 
 func (n PartitionName) String() string {
-	return fmt.Sprintf("%s/%d", cli.Printable(n.Topic), n.Partition)
+	return fmt.Sprintf("%s/%d", text.Printable(n.Topic), n.Partition)
 }
 
 // Offline reports whether the partition has no leader.
@@ -75,7 +75,7 @@ func (cl *Cluster) Partitions(ctx context.Context, topics ...string) ([]Partitio
 	var all []PartitionState
 	for {
 		response, err := request.RequestWith(ctx, cl.Raw)
-		if cli.IsUnsupported(err) {
+		if IsUnsupported(err) {
 			return cl.partitionsOfMetadata(ctx, topics...)
 		}
 		if err != nil {
@@ -175,7 +175,7 @@ func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (least map[
 			case IsDenial(err):
 				denied++
 			case err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition):
-				unread = Gap(key+" of "+cli.Printable(r.ResourceName), err)
+				unread = Gap(key+" of "+text.Printable(r.ResourceName), err)
 			}
 			for _, c := range r.Configs {
 				if c.Name != key || c.Value == nil {
@@ -191,7 +191,7 @@ func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (least map[
 		}
 	}
 	if unread == nil && denied > 0 {
-		unread = Denial(fmt.Sprintf("this user may not read %s of %s", key, cli.Counted(denied, "topic")))
+		unread = Denial(fmt.Sprintf("this user may not read %s of %s", key, text.Counted(denied, "topic")))
 	}
 	return least, unread, nil
 }

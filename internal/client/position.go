@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/notation"
 )
 
 // Position is a position in a partition, as users write it.
@@ -28,10 +28,6 @@ const (
 	atTime
 )
 
-// PositionHelp describes a position in the help of all commands that take one.
-const PositionHelp = `start (earliest), end (latest), an offset, -N (N offsets before the end), or @TIME. TIME is
-` + cli.MomentHelp
-
 // ParsePosition parses start, end, N, -N and @TIME.
 func ParsePosition(text string, now time.Time) (Position, error) {
 	switch text {
@@ -41,14 +37,14 @@ func ParsePosition(text string, now time.Time) (Position, error) {
 		return Position{beforeEnd, 0}, nil
 	}
 	if at, ok := strings.CutPrefix(text, "@"); ok {
-		t, err := cli.ParseMoment(at, now)
+		t, err := notation.ParseMoment(at, now)
 		// Brokers read negative times as special values, such as latest.
 		return Position{atTime, max(t.UnixMilli(), 0)}, err
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	switch {
 	case err != nil || text[0] == '+':
-		if _, err := cli.ParseMoment(text, now); err == nil && strings.Trim(text, "0123456789.") != "" {
+		if _, err := notation.ParseMoment(text, now); err == nil && strings.Trim(text, "0123456789.") != "" {
 			return Position{}, fmt.Errorf("a time needs an @, as in @%s", text)
 		}
 		return Position{}, errors.New("expected start, end, a number, -N or @TIME")
@@ -56,29 +52,6 @@ func ParsePosition(text string, now time.Time) (Position, error) {
 		return Position{beforeEnd, -max(n, -math.MaxInt64)}, nil
 	}
 	return Position{atOffset, n}, nil
-}
-
-// Announce prints the time of the position, if the command changes data. It warns about a time in
-// the future: no record is so new, so the position is the end of every partition.
-func (p Position) Announce(now time.Time, changes bool) {
-	if p.kind != atTime {
-		return
-	}
-	at := time.UnixMilli(p.n)
-	shown, distance := at.UTC().Format("2006-01-02T15:04:05Z"), at.Sub(now).Abs().Round(time.Second).String()
-	if _, offset := at.Zone(); offset != 0 {
-		// The local time helps if the user did not expect UTC.
-		shown += at.Format(" (15:04 MST)")
-	}
-	if days := int(at.Sub(now).Abs().Hours() / 24); days > 1 {
-		distance = cli.Counted(days, "day")
-	}
-	switch {
-	case at.After(now.Add(time.Minute)): // the clocks of two machines may differ
-		cli.Tell("note: %s is in the future (in %s), so it means the end of every partition", shown, distance)
-	case changes:
-		cli.Tell("TIME is %s, %s ago", shown, distance)
-	}
 }
 
 // Offset converts the position for the client library.
@@ -93,3 +66,6 @@ func (p Position) Offset() kgo.Offset {
 	}
 	return kgo.NewOffset().AtStart()
 }
+
+// Time returns the time of a position that was given as one.
+func (p Position) Time() (at time.Time, ok bool) { return time.UnixMilli(p.n), p.kind == atTime }

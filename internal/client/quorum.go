@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -70,7 +70,7 @@ func (cl *Cluster) Quorum(ctx context.Context) (*QuorumState, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	response, p, err := cl.DescribeQuorum(ctx)
-	if cli.IsUnsupported(err) {
+	if IsUnsupported(err) {
 		return nil, nil
 	}
 	if err != nil {
@@ -143,12 +143,12 @@ func (q *QuorumState) Sentence() string {
 	for _, v := range q.Voters {
 		voters, lag = append(voters, v.ID), max(lag, v.Lag)
 	}
-	s := fmt.Sprintf("%d, epoch %d; voters %s", q.Leader, q.Epoch, cli.JoinNumbers(voters))
+	s := fmt.Sprintf("%d, epoch %d; voters %s", q.Leader, q.Epoch, text.JoinNumbers(voters))
 	if len(q.Voters) > 1 {
-		s += ", largest lag " + cli.Counted(int(lag), "record")
+		s += ", largest lag " + text.Counted(int(lag), "record")
 	}
 	if n := len(q.Observers); n > 0 {
-		s += ", and " + cli.Counted(n, "observer")
+		s += ", and " + text.Counted(n, "observer")
 	}
 	return s
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/config"
 )
 
@@ -19,9 +18,6 @@ type Resource struct {
 	Kind kmsg.ConfigResourceType
 	Name string
 }
-
-// ResourceHelp describes the notation of a resource.
-const ResourceHelp = `RESOURCE is topic/NAME, broker/ID, brokers (the defaults for all brokers), group/NAME, client-metrics/NAME or broker-logger/ID.`
 
 var resourceKinds = []struct {
 	word string
@@ -34,7 +30,7 @@ var resourceKinds = []struct {
 	{"broker-logger", kmsg.ConfigResourceTypeBrokerLogger},
 }
 
-// ParseResource parses the notation that ResourceHelp describes.
+// ParseResource parses the notation of Resource.String.
 func ParseResource(text string) (Resource, error) {
 	if text == "brokers" {
 		return Resource{kmsg.ConfigResourceTypeBroker, ""}, nil
@@ -51,11 +47,7 @@ func ParseResource(text string) (Resource, error) {
 			return Resource{k.kind, name}, nil
 		}
 	}
-	err := fmt.Errorf("%q is not a resource: expected topic/NAME, broker/ID, brokers, group/NAME, client-metrics/NAME or broker-logger/ID", text)
-	if !ok && text != "" {
-		return Resource{}, cli.NewFailure(cli.ExitUsage, "usage", err.Error(), fmt.Sprintf("did you mean topic/%s?", text))
-	}
-	return Resource{}, err
+	return Resource{}, fmt.Errorf("%q is not a resource: expected topic/NAME, broker/ID, brokers, group/NAME, client-metrics/NAME or broker-logger/ID", text)
 }
 
 func (r Resource) String() string {
@@ -206,9 +198,10 @@ func (cl *Cluster) CheckBrokerExists(ctx context.Context, r Resource) error {
 		return nil
 	}
 	if _, all, err := cl.AllBrokers(ctx); err == nil && slices.ContainsFunc(all, func(b BrokerState) bool { return fmt.Sprint(b.ID) == r.Name }) {
-		return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("broker %s does not run, and only this broker can return its settings (running: %s)", r.Name, strings.Join(ids, ", ")), "millrace cluster health shows the problems")
+		return NewError(BrokerDown, "broker_away", "broker %s does not run, and only this broker can return its settings (running: %s)",
+			r.Name, strings.Join(ids, ", "))
 	}
-	return cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("broker %s does not exist (the cluster has %s)", r.Name, strings.Join(ids, ", ")), "millrace cluster info shows all brokers")
+	return NewError(UnknownBroker, "unknown_broker", "broker %s does not exist (the cluster has %s)", r.Name, strings.Join(ids, ", "))
 }
 
 // ResourceError returns the error of the broker about a resource, with its name.
@@ -220,8 +213,7 @@ func (cl *Cluster) ResourceError(ctx context.Context, r Resource, err error, mes
 	if message != nil {
 		text = *message
 	}
-	f := cli.Explain(err)
-	return cli.NewFailure(f.Exit, f.Code, r.String()+": "+KafkaError(err, text), f.Hint)
+	return Classify(err).WithMessage("%s: %s", r, KafkaError(err, text))
 }
 
 // SettingsChange returns the part of a request that sets values, and deletes those that are nil.

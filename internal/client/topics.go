@@ -8,49 +8,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-
-	"github.com/millrace/millrace/internal/cli"
 )
 
 // TopicPartitions names some partitions of one topic.
 type TopicPartitions struct {
 	Topic      string  `json:"topic"`
 	Partitions []int32 `json:"partitions"`
-}
-
-// AddSelected adds the partitions of --topic. It returns an error if one of them does not exist.
-func AddSelected(ctx context.Context, cl *Cluster, chosen Selection, all Partitions[Bounds], meant Partitions[bool]) error {
-	for topic, numbers := range chosen {
-		if all[topic] == nil {
-			return cl.NoSuchTopic(ctx, topic)
-		}
-		for _, partition := range numbers {
-			if _, ok := all[topic][partition]; !ok {
-				return NoSuchPartition(topic, partition, len(all[topic]))
-			}
-		}
-		for partition := range all[topic] {
-			if chosen.Has(topic, partition) {
-				meant.Set(topic, partition, true)
-			}
-		}
-	}
-	return nil
-}
-
-// KafkaError returns Kafka's name of an error with the message of the broker.
-func KafkaError(err error, message string) string {
-	if err == nil {
-		return ""
-	}
-	var known *kerr.Error
-	if !errors.As(err, &known) {
-		return err.Error()
-	}
-	if message == "" {
-		message = known.Description
-	}
-	return known.Message + ": " + message
 }
 
 // FindTopic returns the metadata of one topic. It never creates the topic.
@@ -69,7 +32,7 @@ func (cl *Cluster) FindTopic(ctx context.Context, name string) (kadm.TopicDetail
 	return t, nil
 }
 
-// NoSuchTopic returns an error for an unknown topic, with the most similar name as a hint.
+// NoSuchTopic returns an error for an unknown topic, with the names of the existing topics.
 func (cl *Cluster) NoSuchTopic(ctx context.Context, name string) error {
 	var names []string
 	if topics, err := cl.ListTopicsWithInternal(ctx); err == nil {
@@ -78,10 +41,10 @@ func (cl *Cluster) NoSuchTopic(ctx context.Context, name string) error {
 		maps.DeleteFunc(topics, func(_ string, t kadm.TopicDetail) bool { return t.Err != nil })
 		names = topics.Names()
 	}
-	return cli.NewFailure(cli.ExitFailed, "unknown_topic_or_partition", fmt.Sprintf("topic %q does not exist", name), cli.DidYouMean(name, names, "millrace topic list shows all topics"))
+	return &Error{Kind: UnknownTopic, Code: "unknown_topic_or_partition", Message: fmt.Sprintf("topic %q does not exist", name), Name: name, Existing: names}
 }
 
 // NoSuchPartition returns the error for an unknown partition of a topic that has count partitions.
 func NoSuchPartition(topic string, partition int32, count int) error {
-	return cli.NewFailure(cli.ExitFailed, "unknown_topic_or_partition", fmt.Sprintf("partition %[2]d of %[1]s does not exist (%[1]s has %[3]d)", topic, partition, count), "the numbers begin at 0")
+	return NewError(UnknownPartition, "unknown_topic_or_partition", "partition %[2]d of %[1]s does not exist (%[1]s has %[3]d)", topic, partition, count)
 }

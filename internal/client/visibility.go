@@ -12,56 +12,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/meta"
 )
 
 // A gap is an error that names something which a command could not see. A verdict that depends on
 // it must not be positive.
 
-// GapsHelp describes NoVerdict in the help of a command that judges the whole cluster.
-const GapsHelp = `The user must be allowed to describe the cluster, each topic, and the settings of each topic. Otherwise the command reports only the
-problems that it sees, and exits with 6 if it sees none. It exits with 1 if it could not see something for another reason.`
-
-// NoVerdict returns the failure of a command that cannot tell something, or nil if all gaps are
-// nil. Its exit code is that of a denial if permissions would close all gaps.
-func NoVerdict(unknown string, gaps ...error) error {
-	f := cli.NewFailure(cli.ExitDenied, "incomplete", "", "")
-	var reasons []string
-	for _, gap := range gaps {
-		if gap == nil {
-			continue
-		}
-		why := cli.Explain(gap)
-		if f.Hint = cmp.Or(f.Hint, why.Hint); why.Exit != cli.ExitDenied {
-			f.Exit = cli.ExitFailed
-		}
-		if !slices.Contains(reasons, why.Message) {
-			reasons = append(reasons, why.Message)
-		}
-	}
-	if reasons == nil {
-		return nil
-	}
-	f.Message = unknown + ": " + strings.Join(reasons, "; ")
-	return f
-}
-
 // Gap returns the gap for something that could not be read because of an error.
 func Gap(what string, cause error) error {
-	f := *cli.Explain(cause)
-	f.Message = fmt.Sprintf("%s could not be read (%s)", what, f.Message)
-	return &f
+	e := Classify(cause)
+	return e.WithMessage("%s could not be read (%s)", what, e.Message)
 }
 
 // Denial returns a gap that further permissions would close.
-func Denial(message string) error {
-	return cli.NewFailure(cli.ExitDenied, "incomplete", message,
-		"use a super user, or allow the operations describe and describe-configs on the cluster and on the topic '*', without an ACL that denies one")
-}
-
-// IsDenial reports whether an error is due to a missing permission.
-func IsDenial(err error) bool { return err != nil && cli.Explain(err).Exit == cli.ExitDenied }
+func Denial(message string) error { return &Error{Kind: Hidden, Code: "incomplete", Message: message} }
 
 // ErrClusterHidden is the gap of a user who may not describe the cluster.
 var ErrClusterHidden = Denial("this user may not describe the cluster, so the disks, the metadata quorum and some topics may be hidden")
@@ -74,7 +39,7 @@ var ErrClusterHidden = Denial("this user may not describe the cluster, so the di
 func (cl *Cluster) HiddenTopics(ctx context.Context) error {
 	names, err := cl.NamesForACLs(ctx, kmsg.ACLResourceTypeTopic)
 	switch {
-	case errors.Is(err, kerr.SecurityDisabled), cli.IsUnsupported(err):
+	case errors.Is(err, kerr.SecurityDisabled), IsUnsupported(err):
 		return nil
 	case IsDenial(err):
 		return ErrClusterHidden
@@ -92,13 +57,13 @@ func (cl *Cluster) HiddenTopics(ctx context.Context) error {
 	denied, failed := cl.countDenied(ctx, stored)
 	switch {
 	case denied > 0:
-		return Denial(fmt.Sprintf("this user may not describe %s of the cluster", cli.Counted(denied, "topic")))
+		return Denial(fmt.Sprintf("this user may not describe %s of the cluster", text.Counted(denied, "topic")))
 	case seesAnyName, unread == nil && failed == nil:
 		return nil
 	case err != nil || failed != nil:
 		return Gap("the permissions of this user", cmp.Or(err, failed))
 	}
-	return Denial("this user may not describe every topic, and " + cli.Explain(unread).Message)
+	return Denial("this user may not describe every topic, and " + Classify(unread).Message)
 }
 
 // NamesForACLs returns names that stand for all resources of a type. Each resource gets the same
@@ -125,7 +90,7 @@ func (cl *Cluster) askAnyBroker(ctx context.Context, request kmsg.Request) (resp
 	for _, broker := range slices.Concat(cl.Raw.SeedBrokers(), cl.Raw.DiscoveredBrokers()) {
 		one, cancel := context.WithTimeout(ctx, cl.Timeout/2)
 		response, err = broker.Request(one, request)
-		if cancel(); err == nil || cli.IsUnsupported(err) {
+		if cancel(); err == nil || IsUnsupported(err) {
 			break
 		}
 	}
@@ -225,7 +190,7 @@ func (cl *Cluster) UnseenTopics(ctx context.Context, chosen Selection) error {
 	}
 	for _, name := range chosen.Names() {
 		if _, err := cl.FindTopic(ctx, name); err != nil {
-			return Gap("the topic "+cli.Printable(name), err)
+			return Gap("the topic "+text.Printable(name), err)
 		}
 	}
 	return nil

@@ -4,7 +4,10 @@ package text
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // Counted returns a number with its noun: "1 topic", "2 topics".
@@ -62,4 +65,38 @@ func Ranges(numbers []int32) string {
 		i = j + 1
 	}
 	return b.String()
+}
+
+// Printable quotes a text that would move the cursor of a terminal or break a line. Names of
+// groups, for example, can be any text.
+func Printable(text string) string {
+	if utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return text
+	}
+	return strconv.Quote(text)
+}
+
+// NumbersOrDash formats a list of brokers, or "-" for an empty list.
+func NumbersOrDash(list []int32) string {
+	if len(list) == 0 {
+		return "-"
+	}
+	return JoinNumbers(list)
+}
+
+// JoinNumbers formats numbers with commas between them.
+func JoinNumbers(list []int32) string {
+	var s []string
+	for _, n := range list {
+		s = append(s, strconv.Itoa(int(n)))
+	}
+	return strings.Join(s, ",")
+}
+
+// OrDash formats a number, or "-" for nil.
+func OrDash(n *int64) string {
+	if n == nil {
+		return "-"
+	}
+	return strconv.FormatInt(*n, 10)
 }

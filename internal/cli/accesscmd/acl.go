@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/groupinfo"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -106,9 +106,9 @@ func (f *aclFlags) addResources(c *cobra.Command) {
 		from := cobra.CompletionFunc(cli.CompleteNothing)
 		switch r.on {
 		case meta.ACLTopic:
-			from = client.Complete(client.EveryTopic)
+			from = connect.Complete(connect.EveryTopic)
 		case meta.ACLGroup:
-			from = client.Complete(groupinfo.EveryGroup)
+			from = connect.Complete(connect.EveryGroup)
 		}
 		cli.CompleteFlag(c, r.flag, from)
 	}
@@ -184,7 +184,7 @@ func newACLList() *cobra.Command {
   millrace acl list --user app -o json | jq -r '.acls[].name'`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	f := new(aclFlags)
 	f.addResources(c)
@@ -291,7 +291,7 @@ read on its topics and on its group. A producer needs write on its topics. Both 
   millrace acl add --deny User:guest --operation all --topic '*'`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	f := new(aclFlags)
 	f.addRest(c)
@@ -434,7 +434,7 @@ With --topic '*' it removes only ACLs for all topics, not those for single ones.
   millrace acl remove --allow app --yes`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	agreed := cli.AddConsent(c)
 	f := new(aclFlags)

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/meta"
 )
@@ -104,7 +105,7 @@ func newQuotaList() *cobra.Command {
   millrace quota list -o json | jq '.quotas[] | select(.user == "app")'`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	f := addQuotaFlags(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -228,7 +229,7 @@ func newQuotaSet() *cobra.Command {
 		Args:              cli.Needs("KEY=VALUE..."),
 		ValidArgsFunction: completeKeyValue,
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	f := addQuotaFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -281,7 +282,7 @@ func newQuotaRemove() *cobra.Command {
 		Args:              cli.Needs("[KEY...]"),
 		ValidArgsFunction: cli.CompleteOneOf(quotaKeys...),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	f := addQuotaFlags(c)
 	c.RunE = func(c *cobra.Command, keys []string) error {
@@ -302,7 +303,7 @@ func newQuotaRemove() *cobra.Command {
 
 // alterQuotas changes the quotas of an entity and prints the old and new values. Without ops it
 // removes all quotas.
-func alterQuotas(ctx context.Context, flags *client.Flags, entity map[string]*string, ops []kmsg.AlterClientQuotasRequestEntryOp, schema, output string) error {
+func alterQuotas(ctx context.Context, flags *connect.Flags, entity map[string]*string, ops []kmsg.AlterClientQuotasRequestEntryOp, schema, output string) error {
 	cl, err := flags.Dial(ctx)
 	if err != nil {
 		return err

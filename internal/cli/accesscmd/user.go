@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
@@ -60,7 +61,7 @@ func newUserList() *cobra.Command {
   millrace user list -o json | jq -r '.users[].name'`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "name")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		cl, err := flags.Dial(c.Context())
@@ -148,9 +149,9 @@ password itself never leaves this machine: the broker gets a value that is deriv
   millrace user add alice --replace
   openssl rand -hex 16 | tee alice.txt | millrace user add alice --password-file -`,
 		Args:              cli.Needs("USER"),
-		ValidArgsFunction: client.CompleteFirst(everyUser),
+		ValidArgsFunction: connect.CompleteFirst(everyUser),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	file := c.Flags().String("password-file", "", "`FILE` with the password of the new user")
 	only := c.Flags().String("mechanism", "", "only SCRAM-SHA-256 or SCRAM-SHA-512 (default: both)")
@@ -219,17 +220,17 @@ func newPassword(user, file string) (sasl.Secret, error) {
 		password = sasl.Secret(strings.TrimRight(text, "\n"))
 	case file != "":
 		var err error
-		if password, err = client.ReadPasswordFile(file); err != nil {
+		if password, err = connect.ReadPasswordFile(file); err != nil {
 			return "", err
 		}
 	case !term.IsTerminal(int(os.Stdin.Fd())):
 		return "", cli.NewFailure(cli.ExitUsage, "usage", "the password is missing", "use --password-file FILE, or --password-file - for the standard input")
 	default:
 		var err error
-		if password, err = client.AskPassword("new password of " + user); err != nil {
+		if password, err = connect.AskPassword("new password of " + user); err != nil {
 			return "", err
 		}
-		again, err := client.AskPassword("again")
+		again, err := connect.AskPassword("again")
 		if err != nil {
 			return "", err
 		}
@@ -240,7 +241,7 @@ func newPassword(user, file string) (sasl.Secret, error) {
 	if password == "" || strings.ContainsAny(string(password), "\n\x00") {
 		return "", cli.NewFailure(cli.ExitUsage, "usage", "the password must be one line, and not empty", "")
 	}
-	client.WarnOfOuterBlanks(password)
+	connect.WarnOfOuterBlanks(password)
 	return password, nil
 }
 
@@ -300,9 +301,9 @@ func newUserDelete() *cobra.Command {
 		Example: `  millrace user delete alice
   millrace user delete alice bob --yes`,
 		Args:              cli.Needs("USER..."),
-		ValidArgsFunction: client.Complete(everyUser),
+		ValidArgsFunction: connect.Complete(everyUser),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	agreed := cli.AddConsent(c)
 	lenient := c.Flags().Bool("if-exists", false, "do not fail if a user does not exist")

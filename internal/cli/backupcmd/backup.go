@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/tools/backup"
 	"github.com/millrace/millrace/internal/tools/migrate"
 	"github.com/millrace/millrace/internal/vfs"
@@ -44,7 +44,7 @@ records that the backup has. The backup keeps them until a call has --accept-los
   millrace backup verify /backups/prod`,
 		Args: cli.Needs("DIR"),
 	}
-	flags := client.AddFlags(c, 30*time.Second)
+	flags := connect.AddFlags(c, 30*time.Second)
 	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure, which the backup keeps from then on")
 	acceptLoss := c.Flags().Bool("accept-loss", false, "drop the records and topics that the cluster has lost, and copy its present state")
 	var keepDeleted time.Duration

@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
-	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cli/connect"
 )
 
 func newAB() *cobra.Command {
@@ -51,7 +51,7 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 	addWarm(c, &ab.Warm)
 	targets := addNamedTargets(c)
 	end()
-	client.AddSecurityFlags(c, &targets.client.Security)
+	connect.AddSecurityFlags(c, &targets.client.Security)
 	end = cli.BeginFlagGroup(c, workloadflags.GroupResult)
 	output := cli.AddOutput(c, "text", "json")
 	dir := c.Flags().String("dir", "", "store the result of each run in this directory")

@@ -12,12 +12,13 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/host"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
 // locate checks that the brokers answer. Unless the user has named processes or metrics, it finds
 // the process of each broker on this machine, and the metrics of each Millrace on another one.
-func locate(ctx context.Context, f *client.Flags, t *bench.Target) error {
+func locate(ctx context.Context, f *connect.Flags, t *bench.Target) error {
 	cl, err := f.Dial(ctx)
 	if err != nil {
 		return err
@@ -66,7 +67,7 @@ func addressOf(b kadm.BrokerDetail) string {
 
 // metricsOf returns the URL of the metrics of a Millrace if this machine can read them, and else
 // "". It connects only to the host of that broker.
-func metricsOf(ctx context.Context, admin *kadm.Client, b kadm.BrokerDetail, f *client.Flags) string {
+func metricsOf(ctx context.Context, admin *kadm.Client, b kadm.BrokerDetail, f *connect.Flags) string {
 	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
 	defer cancel()
 	configs, err := admin.DescribeBrokerConfigs(ctx, b.NodeID)

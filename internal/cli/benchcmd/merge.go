@@ -15,10 +15,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/base/notation"
 	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
-	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cli/connect"
 )
 
 // shardFlags are the flags with which several generators run one workload.
@@ -51,10 +52,10 @@ func (s *shardFlags) read(now time.Time) (shard bench.Shard, startAt time.Time, 
 		}
 		return shard, startAt, err
 	}
-	if startAt, err = cli.ParseMoment(s.startAt, now); err != nil {
+	if startAt, err = notation.ParseMoment(s.startAt, now); err != nil {
 		return shard, startAt, fmt.Errorf("--start-at: %w", err)
 	}
-	if later, _ := cli.ParseMoment(s.startAt, now.Add(time.Second)); shard.Count > 1 && !later.Equal(startAt) {
+	if later, _ := notation.ParseMoment(s.startAt, now.Add(time.Second)); shard.Count > 1 && !later.Equal(startAt) {
 		return shard, startAt, fmt.Errorf("--start-at %s would differ between the shards: give a fixed time", s.startAt)
 	}
 	if !startAt.After(now) {
@@ -82,11 +83,11 @@ of the run, or on those of -b. The exit code is 3 if a shard or a record is miss
 	slos := addSLOs(c, "objective, FIGURE=LIMIT: e2e.p99=10ms; the exit code is 3 if it is not met; repeatable")
 	end()
 	remove := c.Flags().Bool("delete-topics", false, "delete the topics of the run")
-	brokers := &client.Flags{}
-	brokers.BrokersFlag = client.AddBrokers(c, &brokers.Brokers, nil, "brokers for --delete-topics, HOST:PORT,HOST:PORT (default: those of the run)")
+	brokers := &connect.Flags{}
+	brokers.BrokersFlag = connect.AddBrokers(c, &brokers.Brokers, nil, "brokers for --delete-topics, HOST:PORT,HOST:PORT (default: those of the run)")
 	cli.AddDuration(c, &brokers.Timeout, "timeout", 15*time.Second, "longest wait for an answer")
 	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
-	client.AddSecurityFlags(c, &brokers.Security)
+	connect.AddSecurityFlags(c, &brokers.Security)
 	c.RunE = func(c *cobra.Command, paths []string) error {
 		objectives, err := parseSLOs(c, *slos)
 		if err != nil {
@@ -119,7 +120,7 @@ of the run, or on those of -b. The exit code is 3 if a shard or a record is miss
 	return c
 }
 
-func deleteTopicsOf(ctx context.Context, brokers *client.Flags, shard *bench.Result) error {
+func deleteTopicsOf(ctx context.Context, brokers *connect.Flags, shard *bench.Result) error {
 	if len(brokers.Brokers) == 0 {
 		brokers.Brokers = shard.Target.Brokers
 	}

@@ -13,21 +13,21 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/cli/launch"
-	"github.com/millrace/millrace/internal/client"
 )
 
 // namedTargets are running brokers to compare, each given as NAME=HOST:PORT.
 type namedTargets struct {
-	client     *client.Flags // the time limit and the security of all targets
-	metrics    []string      // NAME=URL
-	durability string        // durability of the topics; default: that of each target
+	client     *connect.Flags // the time limit and the security of all targets
+	metrics    []string       // NAME=URL
+	durability string         // durability of the topics; default: that of each target
 	place      *placeFlags
 	ours       map[string]bool // targets that support millrace.durability, by name
 }
 
 func addNamedTargets(c *cobra.Command) *namedTargets {
-	t := &namedTargets{client: &client.Flags{}, ours: map[string]bool{}}
+	t := &namedTargets{client: &connect.Flags{}, ours: map[string]bool{}}
 	c.Flags().StringArrayVar(&t.metrics, "metrics", nil, "`NAME=URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; repeatable")
 	cli.CompleteFlag(c, "metrics", cli.CompleteNothing)
 	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first answer")
@@ -105,7 +105,7 @@ func (t *namedTargets) promise(target bench.Target, durability string) map[strin
 }
 
 // isMillrace reports whether the broker has settings that begin with millrace.
-func isMillrace(ctx context.Context, f *client.Flags) (bool, error) {
+func isMillrace(ctx context.Context, f *connect.Flags) (bool, error) {
 	cl, err := f.Dial(ctx)
 	if err != nil {
 		return false, err

@@ -20,7 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
-	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cli/connect"
 )
 
 func newSweep() *cobra.Command {
@@ -111,7 +111,7 @@ or a disturbed machine ended the search.`,
 }
 
 // sweptWorkload returns the workload of a sweep. Its rate is the first one of the sweep.
-func sweptWorkload(c *cobra.Command, w *workloadflags.Flags, security *client.SecurityFlags, rates []float64) (bench.Spec, error) {
+func sweptWorkload(c *cobra.Command, w *workloadflags.Flags, security *connect.SecurityFlags, rates []float64) (bench.Spec, error) {
 	if c.Flags().Changed("rate") && len(rates) > 0 {
 		return bench.Spec{}, cli.Usage(c, errors.New("--rate and --rates cannot be used together"))
 	}

@@ -17,13 +17,13 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
 	"github.com/millrace/millrace/internal/cli/benchrun"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/cli/launch"
-	"github.com/millrace/millrace/internal/client"
 )
 
 // targetFlags are the flags for the broker to measure: a running one or a temporary one.
 type targetFlags struct {
-	client              client.Flags
+	client              connect.Flags
 	pids                []int
 	metrics             []string
 	durability, dataDir string
@@ -35,7 +35,7 @@ func addTargetFlags(c *cobra.Command) *targetFlags {
 	t := &targetFlags{}
 	f := c.Flags()
 	end := cli.BeginFlagGroup(c, workloadflags.GroupTarget)
-	t.client.BrokersFlag = client.AddBrokers(c, &t.client.Brokers, nil, "a running broker, HOST:PORT,HOST:PORT (default: start a temporary broker)")
+	t.client.BrokersFlag = connect.AddBrokers(c, &t.client.Brokers, nil, "a running broker, HOST:PORT,HOST:PORT (default: start a temporary broker)")
 	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first answer")
 	f.IntSliceVar(&t.pids, "pid", nil, "processes of the broker, to measure their resource usage (default: found by its port on this machine)")
 	f.StringArrayVar(&t.metrics, "metrics", nil, "`URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; one for each broker, as NAME=URL with named brokers")
@@ -44,7 +44,7 @@ func addTargetFlags(c *cobra.Command) *targetFlags {
 	f.StringVar(&t.dataDir, "data-dir", "", "parent of the temporary broker's data directory (default: the directory for temporary files)")
 	t.place = addPlaceFlags(c)
 	end()
-	client.AddSecurityFlags(c, &t.client.Security)
+	connect.AddSecurityFlags(c, &t.client.Security)
 	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
 	cli.CompleteFlag(c, "pid", cli.CompleteNothing)
 	cli.CompleteFlag(c, "durability", cli.CompleteOneOf("fsync", "replicated", "os"))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workloadflags"
-	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cli/connect"
 )
 
 const sampleWorkload = `name: orders
@@ -54,10 +54,10 @@ func understood(t *testing.T, workload string, args ...string) (*workloadflags.F
 			t.Fatal(err)
 		}
 	}
-	c, security := &cobra.Command{Use: "run"}, &client.SecurityFlags{}
+	c, security := &cobra.Command{Use: "run"}, &connect.SecurityFlags{}
 	w := workloadflags.Add(c, workloadflags.UsualSpec())
 	w.CanSearch = true
-	client.AddSecurityFlags(c, security)
+	connect.AddSecurityFlags(c, security)
 	if workload != "" {
 		args = append(args, "--workload=workloads/w.yaml")
 	}

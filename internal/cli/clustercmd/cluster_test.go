@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/clusterinfo"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/clusterinfo"
 )
 
 // partition returns a partition of topic t with the replicas 1, 2 and 3.

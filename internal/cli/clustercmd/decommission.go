@@ -18,8 +18,9 @@ import (
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
+	"github.com/millrace/millrace/internal/cli/clusterinfo"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/clusterinfo"
 )
 
 func newDecommission() *cobra.Command {
@@ -42,9 +43,9 @@ exist yet, such as __consumer_offsets before the first group.
   millrace cluster decommission 2 --throttle 50MB/s
   millrace cluster decommission 2 --cancel`,
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: client.Complete(status.EveryBroker),
+		ValidArgsFunction: connect.Complete(status.EveryBroker),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	f := addPlanFlags(c, "keep the node: cancel its moves, and remove the throttle and the cordon")
 	c.RunE = withNode(flags, func(ctx context.Context, cl *client.Cluster, id int32) error {
 		v, err := surveyAll(ctx, cl)
@@ -64,7 +65,7 @@ exist yet, such as __consumer_offsets before the first group.
 }
 
 // withNode returns the RunE of a command whose argument is the id of a node.
-func withNode(flags *client.Flags, run func(ctx context.Context, cl *client.Cluster, id int32) error) func(*cobra.Command, []string) error {
+func withNode(flags *connect.Flags, run func(ctx context.Context, cl *client.Cluster, id int32) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		id, err := strconv.ParseInt(args[0], 10, 32)
 		if err != nil || id < 0 {
@@ -133,7 +134,7 @@ func (f *planFlags) prepareDeparture(ctx context.Context, cl *client.Cluster, v 
 // checkSeesAllReplicas returns an error if a topic may be hidden. Its replica on the leaving node
 // would be lost.
 func checkSeesAllReplicas(ctx context.Context, cl *client.Cluster, id int32) error {
-	return client.NoVerdict(fmt.Sprintf("node %d may have replicas that the plan would miss", id), cl.HiddenTopics(ctx))
+	return cli.NoVerdict(fmt.Sprintf("node %d may have replicas that the plan would miss", id), cl.HiddenTopics(ctx))
 }
 
 // checkInternalTopics returns an error if an internal topic could not be created after a node has
@@ -152,7 +153,7 @@ func checkInternalTopics(ctx context.Context, cl *client.Cluster, s *survey.Clus
 		blocked, err = clusterinfo.FindBlockedTopics(ctx, cl, s.Partitions, without(s.Running(), leaving), brokers, open)
 		return err
 	}); err != nil {
-		return client.NoVerdict(fmt.Sprintf("it is unknown whether the internal topics can be created without node %d", leaving), client.Gap("the settings of the brokers", err))
+		return cli.NoVerdict(fmt.Sprintf("it is unknown whether the internal topics can be created without node %d", leaving), client.Gap("the settings of the brokers", err))
 	}
 	if blocked == nil {
 		return nil

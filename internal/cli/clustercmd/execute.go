@@ -17,8 +17,8 @@ import (
 	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
+	"github.com/millrace/millrace/internal/cli/throttle"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/throttle"
 )
 
 // A plan is carried out in waves. Few copies at a time catch up with the producers under a low

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -48,9 +49,9 @@ this applies to all partitions. --list shows the moves in progress. --cancel can
   millrace cluster move --leaders
   millrace cluster move --cancel orders`,
 		Args:              cli.Needs("[TOPIC...]"),
-		ValidArgsFunction: client.Complete(client.EveryTopic),
+		ValidArgsFunction: connect.Complete(connect.EveryTopic),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	c.Flags().StringSliceVar(&f.to, "to", nil, "ids of the new replicas; the first one is the preferred leader")
 	c.Flags().IntVarP(&f.replicas, "replicas", "r", 0, "replicas of each partition (default: all brokers of --to)")
@@ -60,7 +61,7 @@ this applies to all partitions. --list shows the moves in progress. --cancel can
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print the plan")
 	cli.AddDuration(c, &f.wait, "wait", time.Hour, "longest wait for the copies; 0 returns after the start of the move")
 	addThrottle(c, &f.throttle)
-	cli.CompleteFlag(c, "to", client.Complete(status.EveryBroker))
+	cli.CompleteFlag(c, "to", connect.Complete(status.EveryBroker))
 	cli.CompleteFlag(c, "replicas", cli.CompleteNothing)
 	cli.CompleteFlag(c, "wait", cli.CompleteNothing)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -69,7 +70,7 @@ this applies to all partitions. --list shows the moves in progress. --cancel can
 		if err != nil {
 			return cli.Usage(c, err)
 		}
-		topics, err := (&client.TopicFilter{Texts: args}).Parse(c)
+		topics, err := (&connect.TopicFilter{Texts: args}).Parse(c)
 		if err != nil {
 			return err
 		}
@@ -225,7 +226,7 @@ func (f *moveFlags) apply(ctx context.Context, cl *client.Cluster, d *moveDocume
 // A broker that is down may keep the replicas that it has.
 func (d *moveDocument) checkTarget(ctx context.Context, cl *client.Cluster, id int32) error {
 	err := cl.CheckBrokerExists(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: strconv.Itoa(int(id))})
-	if away := (*cli.Failure)(nil); !errors.As(err, &away) || away.Code != "broker_away" {
+	if !client.Is(err, client.BrokerDown) {
 		return err
 	}
 	for _, row := range d.Partitions {

@@ -157,5 +157,5 @@ func (d *leaderDocument) finish(output string) error {
 			}
 		}
 	}
-	return cmp.Or(cli.AllFailures(failed), client.NoVerdict("further partitions may lack their preferred leader", d.hidden))
+	return cmp.Or(cli.AllFailures(failed), cli.NoVerdict("further partitions may lack their preferred leader", d.hidden))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -55,7 +56,7 @@ The exit code is 1 if a replica fits on no disk, or if a planned leader cannot b
 		Args:              cli.Needs(),
 		ValidArgsFunction: cli.CompleteNothing,
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	f := addPlanFlags(c, "cancel all moves in progress, and remove the throttle")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		cl, err := flags.Dial(c.Context())
@@ -87,7 +88,7 @@ type planDocument struct {
 }
 
 func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey.Cluster) error {
-	if err := client.NoVerdict("a plan for the whole cluster needs all topics", cl.HiddenTopics(ctx)); err != nil {
+	if err := cli.NoVerdict("a plan for the whole cluster needs all topics", cl.HiddenTopics(ctx)); err != nil {
 		return err
 	}
 	for _, n := range s.Nodes {
@@ -136,7 +137,7 @@ func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey
 	copied := fmt.Sprintf("copied %s with %s in %s", cli.Counted(replicas, "replica"), cli.SizeOf(bytes), time.Since(begin).Round(100*time.Millisecond))
 	after, uneven, err := awaitLeaders(ctx, cl, p.preferred)
 	if err != nil {
-		return f.conclude(d, client.NoVerdict("the moves have ended, but it is unknown whether the cluster is balanced", client.Gap("the partitions", err)), "")
+		return f.conclude(d, cli.NoVerdict("the moves have ended, but it is unknown whether the cluster is balanced", client.Gap("the partitions", err)), "")
 	}
 	verdict := "the cluster is balanced"
 	if !slices.EqualFunc(s.Partitions, after, func(a, b client.PartitionState) bool { return a.PartitionName == b.PartitionName }) {
@@ -259,7 +260,7 @@ func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *surv
 }
 
 func (d *cancelDocument) print(output, schema string) error {
-	unknown := client.NoVerdict("moves between disks or a throttle may be left", d.gaps...)
+	unknown := cli.NoVerdict("moves between disks or a throttle may be left", d.gaps...)
 	if d.Schema = schema; output == "json" {
 		return cmp.Or(cli.PrintJSON(os.Stdout, d), unknown)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -30,13 +31,13 @@ func newRestartCheck() *cobra.Command {
 
 The command changes nothing. Stop only one node after each check. --wait ends at once if a partition has too few replicas to pass.
 
-` + client.GapsHelp,
+` + cli.GapsHelp,
 		Example: `  millrace cluster restart-check 2
   millrace cluster restart-check 2 --wait 10m && ssh node2 systemctl restart millrace`,
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: client.Complete(status.EveryBroker),
+		ValidArgsFunction: connect.Complete(status.EveryBroker),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	var wait time.Duration
 	cli.AddDuration(c, &wait, "wait", 0, "repeat the check for this time until it passes")
@@ -103,7 +104,7 @@ func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffec
 	if d.Safe {
 		unknown = fmt.Sprintf("it is unknown whether node %d can be stopped", id)
 	}
-	d.unseen, d.allUp = client.NoVerdict(unknown, hidden, unread), len(v.survey.Running()) == len(v.survey.Nodes)
+	d.unseen, d.allUp = cli.NoVerdict(unknown, hidden, unread), len(v.survey.Running()) == len(v.survey.Nodes)
 	return d, nil
 }
 

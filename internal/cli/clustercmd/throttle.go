@@ -11,11 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/base/notation"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
+	"github.com/millrace/millrace/internal/cli/throttle"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/throttle"
 )
 
 // throttleFlag is the value of --throttle.
@@ -44,7 +45,7 @@ func (f *throttleFlag) Set(text string) (err error) {
 		return nil
 	}
 	// A smaller number is a forgotten unit, with which no move would end.
-	if f.rate, err = cli.ParseSize(strings.TrimSuffix(text, "/s")); err != nil || f.rate < 1000 {
+	if f.rate, err = notation.ParseSize(strings.TrimSuffix(text, "/s")); err != nil || f.rate < 1000 {
 		return errors.New("expected off, or a rate of at least 1kB/s, such as 50MB/s or 1GiB/s")
 	}
 	return nil

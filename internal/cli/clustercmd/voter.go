@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -41,7 +42,7 @@ func newVoterList() *cobra.Command {
 		Example: "  millrace cluster voter list\n  millrace cluster voter list -o json | jq '.voters[].id'",
 		Args:    cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		cl, err := flags.Dial(c.Context())
@@ -91,9 +92,9 @@ func newVoterChange(verb, short, long string, change func(context.Context, *clie
 		Long:              long,
 		Example:           "  millrace cluster voter " + verb + " 4\n  millrace cluster voter " + verb + " 4 -o json | jq '.voters[].id'",
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: client.Complete(status.EveryBroker),
+		ValidArgsFunction: connect.Complete(status.EveryBroker),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = withNode(flags, func(ctx context.Context, cl *client.Cluster, id int32) error {
 		v, err := surveyVotes(ctx, cl)

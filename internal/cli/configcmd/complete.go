@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/groupinfo"
 )
 
 // resourceThenSettings completes a resource, and then the settings of that resource with a suffix.
-func resourceThenSettings(suffix string) client.WordSource {
+func resourceThenSettings(suffix string) connect.WordSource {
 	return func(ctx context.Context, cl *client.Cluster, args []string, word string) []string {
 		if len(args) == 0 {
 			return everyResource(ctx, cl, args, word)
@@ -44,9 +44,9 @@ func everyResource(ctx context.Context, cl *client.Cluster, args []string, word 
 	var names, words []string
 	switch kind {
 	case "topic":
-		names = client.EveryTopic(ctx, cl, args, word)
+		names = connect.EveryTopic(ctx, cl, args, word)
 	case "group":
-		names = groupinfo.EveryGroup(ctx, cl, args, word)
+		names = connect.EveryGroup(ctx, cl, args, word)
 	case "broker", "broker-logger":
 		brokers, err := cl.ListBrokers(ctx)
 		if err != nil {

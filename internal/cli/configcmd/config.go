@@ -4,11 +4,13 @@ package configcmd
 import (
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -31,7 +33,7 @@ func newGet() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "get RESOURCE [SETTING...] [--all]",
 		Short: "Show settings",
-		Long: client.ResourceHelp + `
+		Long: resourceHelp + `
 
 Without SETTING the command shows the settings that are not default; --all shows all of them. -o properties prints key=value lines.
 -o value prints only the values.`,
@@ -39,15 +41,15 @@ Without SETTING the command shows the settings that are not default; --all shows
   millrace config get topic/orders retention.ms -o value
   millrace config get broker/1 --all -o json | jq -r '.settings[].name'`,
 		Args:              cli.Needs("RESOURCE", "[SETTING...]"),
-		ValidArgsFunction: client.Complete(resourceThenSettings("")),
+		ValidArgsFunction: connect.Complete(resourceThenSettings("")),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "properties", "value")
 	all := c.Flags().Bool("all", false, "include settings with default values")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		r, err := client.ParseResource(args[0])
+		r, err := parseResource(c, args[0])
 		if err != nil {
-			return cli.Usage(c, err)
+			return err
 		}
 		cl, err := flags.Dial(c.Context())
 		if err != nil {
@@ -130,4 +132,19 @@ func findSetting(r client.Resource, settings []client.Setting, name string) (*cl
 		names = append(names, s.Name)
 	}
 	return nil, cli.NewFailure(cli.ExitFailed, "unknown_setting", fmt.Sprintf("setting %[2]q of %[1]s does not exist", r, name), cli.DidYouMean(name, names, fmt.Sprintf("millrace config get %s --all shows all settings", r)))
+}
+
+const resourceHelp = `RESOURCE is topic/NAME, broker/ID, brokers (the defaults for all brokers), group/NAME, client-metrics/NAME or broker-logger/ID.`
+
+// parseResource returns the resource of an argument, or a usage error.
+func parseResource(c *cobra.Command, arg string) (client.Resource, error) {
+	r, err := client.ParseResource(arg)
+	if err == nil {
+		return r, nil
+	}
+	f := cli.Usage(c, err)
+	if arg != "" && !strings.Contains(arg, "/") {
+		f.Hint = "did you mean topic/" + arg + "?"
+	}
+	return r, f
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -33,21 +34,21 @@ func newDiff() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "diff RESOURCE [RESOURCE]",
 		Short: "Show how settings differ from their defaults, or between two resources",
-		Long:  client.ResourceHelp + "\n\nSecrets are left out, because the broker does not return them.",
+		Long:  resourceHelp + "\n\nSecrets are left out, because the broker does not return them.",
 		Example: `  millrace config diff topic/orders
   millrace config diff topic/orders topic/payments
   millrace config diff broker/1 broker/2 -o json | jq '.differences | length'`,
 		Args:              cli.Needs("RESOURCE", "[RESOURCE]"),
-		ValidArgsFunction: client.Complete(everyResource),
+		ValidArgsFunction: connect.Complete(everyResource),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var resources []client.Resource
 		for _, arg := range args {
-			r, err := client.ParseResource(arg)
+			r, err := parseResource(c, arg)
 			if err != nil {
-				return cli.Usage(c, err)
+				return err
 			}
 			resources = append(resources, r)
 		}

@@ -13,7 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/notation"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/config"
 )
@@ -38,7 +40,7 @@ func parseAlteration(text string) (alteration, error) {
 		return a, fmt.Errorf("%s: expected key=value, key+=value or key-=value", text)
 	}
 	var err error
-	a.value, err = cli.SettingValue(a.name, value)
+	a.value, err = notation.SettingValue(a.name, value)
 	return a, err
 }
 
@@ -99,7 +101,7 @@ func newSet() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set RESOURCE key=value... [--delete KEY]... [--dry-run]",
 		Short: "Change settings",
-		Long: client.ResourceHelp + `
+		Long: resourceHelp + `
 
 key=value sets a value. key+=value adds to a list, and key-=value removes from it. --delete restores the default. Either all changes are
 made or none. With --dry-run the broker only validates the changes. Settings that end in .ms or .bytes take units, such as 7d or 1GiB.`,
@@ -107,17 +109,17 @@ made or none. With --dry-run the broker only validates the changes. Settings tha
   millrace config set topic/orders --delete retention.ms
   millrace config set brokers log.retention.ms=86400000 --dry-run`,
 		Args:              cli.Needs("RESOURCE", "[CHANGE...]"),
-		ValidArgsFunction: client.Complete(resourceThenSettings("=")),
+		ValidArgsFunction: connect.Complete(resourceThenSettings("=")),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	deleted := c.Flags().StringArrayP("delete", "d", nil, "setting to restore to its default; repeatable")
 	dryRun := c.Flags().Bool("dry-run", false, "only validate the change")
-	cli.CompleteFlag(c, "delete", client.Complete(resourceThenSettings("")))
+	cli.CompleteFlag(c, "delete", connect.Complete(resourceThenSettings("")))
 	c.RunE = func(c *cobra.Command, args []string) error {
-		r, err := client.ParseResource(args[0])
+		r, err := parseResource(c, args[0])
 		if err != nil {
-			return cli.Usage(c, err)
+			return err
 		}
 		changes, err := parseAlterations(args[1:], *deleted)
 		if err != nil {

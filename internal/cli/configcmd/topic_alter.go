@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -24,15 +25,15 @@ take units, such as 7d or 1GiB.`,
   millrace topic alter orders payments -c cleanup.policy+=compact --dry-run
   millrace topic alter orders --delete retention.ms`,
 		Args:              cli.Needs("NAME..."),
-		ValidArgsFunction: client.Complete(client.EveryTopic),
+		ValidArgsFunction: connect.Complete(connect.EveryTopic),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	settings := c.Flags().StringArrayP("config", "c", nil, "key=value, key+=value or key-=value; repeatable")
 	deleted := c.Flags().StringArrayP("delete", "d", nil, "setting to restore to its default; repeatable")
 	dryRun := c.Flags().Bool("dry-run", false, "only validate the change")
-	cli.CompleteFlag(c, "config", client.TopicSettings("="))
-	cli.CompleteFlag(c, "delete", client.TopicSettings(""))
+	cli.CompleteFlag(c, "config", connect.TopicSettings("="))
+	cli.CompleteFlag(c, "delete", connect.TopicSettings(""))
 	c.RunE = func(c *cobra.Command, names []string) error {
 		for _, name := range names {
 			if strings.Contains(name, "=") {

@@ -16,13 +16,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/clusterinfo"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/clusterinfo"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 )
 
 // examineCluster checks the cluster.
-func examineCluster(ctx context.Context, cl *client.Cluster, flags *client.Flags, d *doctor, roundTrip bool) {
+func examineCluster(ctx context.Context, cl *client.Cluster, flags *connect.Flags, d *doctor, roundTrip bool) {
 	m, err := cl.MetadataWithInternal(ctx)
 	begin := time.Now()
 	err = errors.Join(err, cl.Raw.Ping(ctx)) // the client may have cached the metadata
@@ -116,7 +117,7 @@ func shortReason(err error) string {
 	var dial *net.OpError
 	switch {
 	case errors.As(err, &dial) && dial.Op == "dial":
-		return cli.DialReason(dial)
+		return client.DialReason(dial)
 	case errors.Is(err, context.DeadlineExceeded):
 		return "no answer"
 	}
@@ -346,7 +347,7 @@ func skew(name string, told, begin time.Time, took time.Duration) check {
 
 // roundTripCheck writes and reads a record in a temporary topic. The broker sets the timestamp,
 // which also shows its clock.
-func roundTripCheck(ctx context.Context, cl *client.Cluster, flags *client.Flags) []check {
+func roundTripCheck(ctx context.Context, cl *client.Cluster, flags *connect.Flags) []check {
 	const name, clock = "round trip", "broker clock"
 	topic := fmt.Sprintf("millrace-doctor-%d", time.Now().UnixNano())
 	stamp := "LogAppendTime"

@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/bench/host"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -66,7 +67,7 @@ measures the difference between the clocks, and deletes the topic.`,
 		Args:              cli.Needs(),
 		ValidArgsFunction: cli.CompleteNothing,
 	}
-	flags := client.AddFlags(c, 5*time.Second)
+	flags := connect.AddFlags(c, 5*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	c.Flags().StringVar(&f.dataDir, "data-dir", "", "data directory to check (default: that of the running broker, else ./millrace-data)")
 	c.Flags().StringVar(&f.only, "only", "", "check only host or cluster")
@@ -164,12 +165,12 @@ func (d *doctor) conclude() error {
 	if len(failed) > 0 {
 		return cli.NewFailure(cli.ExitUnhealthy, "unhealthy", fmt.Sprintf("%s failed: %s", cli.Counted(len(failed), "check"), strings.Join(failed, ", ")), "")
 	}
-	return client.NoVerdict("the health of the cluster is unknown", d.gaps...)
+	return cli.NoVerdict("the health of the cluster is unknown", d.gaps...)
 }
 
 // examine checks the host and the cluster. A broker that runs on this host provides its data
 // directories and its limits.
-func (f *doctorFlags) examine(ctx context.Context, flags *client.Flags, d *doctor) {
+func (f *doctorFlags) examine(ctx context.Context, flags *connect.Flags, d *doctor) {
 	var cl *client.Cluster
 	var unreachable error
 	dirs := []string{f.dataDir}

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/clusterinfo"
+	"github.com/millrace/millrace/internal/cli/throttle"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/clusterinfo"
-	"github.com/millrace/millrace/internal/client/throttle"
 )
 
 // memberChecks checks brokers and voters in the state from which `cluster health` decides.

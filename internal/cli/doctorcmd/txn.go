@@ -18,7 +18,7 @@ func transactionCheck(ctx context.Context, cl *client.Cluster) (c check, gap err
 		return slices.Contains([]string{"Ongoing", "PrepareCommit", "PrepareAbort", txninfo.StateHanging}, state)
 	})
 	switch {
-	case cli.IsUnsupported(err):
+	case client.IsUnsupported(err):
 		return check{name, unknown, "the brokers have no transactions", ""}, nil
 	case err != nil:
 		return check{name, unknown, cli.Explain(err).Message, ""}, client.Gap("the transactions", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 )
@@ -47,11 +48,11 @@ and loses its state of whole topics. The internal topics of a streams group are 
   millrace group delete payment inventory --yes
   millrace group delete payment --topic orders-old --yes`,
 		Args:              cli.Needs("GROUP..."),
-		ValidArgsFunction: client.Complete(groupinfo.EveryGroup),
+		ValidArgsFunction: connect.Complete(connect.EveryGroup),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
-	topics := client.AddTopicFilter(c)
+	topics := connect.AddTopicFilter(c)
 	agreed := cli.AddConsent(c)
 	lenient := c.Flags().Bool("if-exists", false, "do not fail if a group does not exist")
 	c.RunE = func(c *cobra.Command, names []string) error {
@@ -77,8 +78,7 @@ func planGroupDeletions(ctx context.Context, cl *client.Cluster, names []string,
 	plan := &groupDeletions{Schema: "millrace.group.delete/v1", Groups: []groupDeletion{}}
 	for _, name := range names {
 		groups, _, err := groupinfo.Describe(ctx, cl, name)
-		var unknown *cli.Failure
-		if errors.As(err, &unknown) && unknown.Code == "group_id_not_found" && lenient {
+		if client.Is(err, client.UnknownGroup) && lenient {
 			plan.Groups = append(plan.Groups, groupDeletion{Name: name, Offsets: []client.TopicPartitions{}})
 			continue
 		}

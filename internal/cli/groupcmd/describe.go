@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 )
@@ -23,9 +24,9 @@ func newDescribe() *cobra.Command {
   millrace group describe payment inventory
   millrace group describe payment -o json | jq '.groups[].members[].client_id'`,
 		Args:              cli.Needs("GROUP..."),
-		ValidArgsFunction: client.Complete(groupinfo.EveryGroup),
+		ValidArgsFunction: connect.Complete(connect.EveryGroup),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	c.RunE = func(c *cobra.Command, names []string) error {
 		cl, err := flags.Dial(c.Context())

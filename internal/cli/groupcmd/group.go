@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 )
@@ -43,7 +44,7 @@ func newList() *cobra.Command {
   millrace group list -o json | jq -r '.groups[].name'`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "name")
 	states := c.Flags().StringSlice("state", nil, "only groups in these states: stable, empty, preparingrebalance, completingrebalance, assigning, reconciling, notready, dead")
 	types := c.Flags().StringSlice("type", nil, "only groups of these types: classic, consumer, share, streams")

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/base/csvtext"
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 )
@@ -113,11 +114,11 @@ group, or a topic of a group without members; name the groups and use --topic th
   millrace group lag payment --topic orders --watch
   millrace group lag payment --max-lag 1000 || send-alert`,
 		Args:              cli.Needs("[GROUP...]"),
-		ValidArgsFunction: client.Complete(groupinfo.EveryGroup),
+		ValidArgsFunction: connect.Complete(connect.EveryGroup),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "csv")
-	topics := client.AddTopicFilter(c)
+	topics := connect.AddTopicFilter(c)
 	limit := c.Flags().Int64("max-lag", -1, "exit 3 if the lag of a partition is larger; -1 means no limit")
 	cli.CompleteFlag(c, "max-lag", cli.CompleteNothing)
 	watching := c.Flags().BoolP("watch", "w", false, "update the result until q or Ctrl-C")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/csvtext"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 )
@@ -51,7 +52,7 @@ func newSeek() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "seek GROUP (--to POSITION | --by N | --from-file FILE) [--topic TOPIC[:PARTITION,...]]... [--yes]",
 		Short: "Change the committed offsets of a group without members",
-		Long: `POSITION is ` + client.PositionHelp + `. The
+		Long: `POSITION is ` + cli.PositionHelp + `. The
 position current changes nothing; use it to export offsets with -o csv or -o json. An offset outside of a partition becomes the nearest
 one inside.
 
@@ -65,11 +66,11 @@ For a share group the command sets the start offsets. The group then delivers al
   millrace group seek payment --to @-2h --yes
   millrace group seek payment --to current --dry-run -o csv > before.csv && millrace group seek payment --from-file before.csv --yes`,
 		Args:              cli.Needs("GROUP"),
-		ValidArgsFunction: client.CompleteFirst(groupinfo.EveryGroup),
+		ValidArgsFunction: connect.CompleteFirst(connect.EveryGroup),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "csv")
-	topics := client.AddTopicFilter(c)
+	topics := connect.AddTopicFilter(c)
 	agreed := cli.AddConsent(c)
 	c.Flags().StringVar(&f.to, "to", "", "new position: earliest, latest, OFFSET, -N, @TIME, current")
 	c.Flags().Int64Var(&f.by, "by", 0, "move forward by N offsets, or back if N is negative")
@@ -123,7 +124,7 @@ func (f *seekFlags) target(group string) (t target, err error) {
 		if t.position, err = client.ParsePosition(f.to, time.Now()); err != nil {
 			err = fmt.Errorf("--to %s: %w", f.to, err)
 		} else {
-			t.position.Announce(time.Now(), true)
+			cli.AnnounceTime(t.position, time.Now(), true)
 		}
 	}
 	return t, err
@@ -240,12 +241,12 @@ func plus(a, b int64) int64 {
 // error if the group does not exist or has members.
 func (f *seekFlags) committed(ctx context.Context, cl *client.Cluster, group string) (_ client.Partitions[int64], share bool, err error) {
 	groups, _, err := groupinfo.Describe(ctx, cl, group)
-	var unknown *cli.Failure
 	switch {
-	case errors.As(err, &unknown) && unknown.Code == "group_id_not_found":
+	case client.Is(err, client.UnknownGroup):
 		if f.create {
 			return nil, f.share, nil
 		}
+		unknown := cli.Explain(err)
 		unknown.Hint += "; --create creates the group"
 		return nil, false, unknown
 	case err != nil:

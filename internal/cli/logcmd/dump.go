@@ -23,7 +23,6 @@ import (
 	"github.com/millrace/millrace/engine"
 	coordinator "github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/storage/fields"
 	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"
@@ -105,7 +104,7 @@ damage. As in Kafka's tool, a wrong checksum only prints "isvalid: false".`,
 			return cli.Usage(c, errors.New("-f and -o jsonl cannot be used together"))
 		}
 		if *records || *format != "" {
-			f := client.RecordFormat{Format: *format, JSON: *output == "jsonl"}
+			f := cli.RecordFormat{Format: *format, JSON: *output == "jsonl"}
 			if !f.JSON && f.Format == "" {
 				f.Format = `%o %d{strftime[%Y-%m-%dT%H:%M:%SZ]} %k %v\n`
 			}

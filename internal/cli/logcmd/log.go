@@ -47,10 +47,9 @@ directory (log.dirs) or the directory of one partition in it.`,
 
 // fileFailure adds an exit code and a hint to an error of a migration or of the file system.
 func fileFailure(err error) error {
-	var known *cli.Failure
 	var problem *migrate.Error
 	switch {
-	case errors.As(err, &known):
+	case cli.HasCode(err):
 	case errors.As(err, &problem):
 		exit := cli.ExitFailed
 		switch problem.Code {

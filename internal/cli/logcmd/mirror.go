@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/tools/migrate"
 )
 
@@ -39,11 +39,11 @@ old cluster any more.`,
   millrace log mirror -b kafka1:9092 --data-dir ./orders --topic orders -o json`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 30*time.Second)
+	flags := connect.AddFlags(c, 30*time.Second)
 	dir := c.Flags().String("data-dir", "", "directory of the copy: a new one, or the one of an earlier call")
 	exit := c.Flags().BoolP("exit", "e", false, "stop after everything was copied that existed at the start")
 	chosen := c.Flags().StringArrayP("topic", "t", nil, "only this topic; repeatable (default: all topics and the offsets of groups)")
-	cli.CompleteFlag(c, "topic", client.Complete(client.EveryTopic))
+	cli.CompleteFlag(c, "topic", connect.Complete(connect.EveryTopic))
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *dir == "" {
@@ -61,7 +61,7 @@ old cluster any more.`,
 		}
 		var hidden error
 		if len(*chosen) == 0 {
-			if hidden = client.NoVerdict("the copy may lack topics", cl.HiddenTopics(c.Context())); hidden != nil && !*exit {
+			if hidden = cli.NoVerdict("the copy may lack topics", cl.HiddenTopics(c.Context())); hidden != nil && !*exit {
 				note(cli.Explain(hidden).Message)
 			}
 		}

@@ -21,12 +21,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 )
 
 type consumeFlags struct {
-	client.RecordFormat
+	cli.RecordFormat
 	offset, group string
 	protocol      string // of the group: classic, consumer or share
 	offsetGiven   bool
@@ -60,7 +61,7 @@ func NewConsume() *cobra.Command {
 		Long: `Print the value of each record on a line, or use another format with -f or -J. A terminal also shows time, partition, offset and key of
 each record, and control characters as escapes such as \x1b. A file or a program gets the bytes unchanged.
 
-OFFSET is ` + client.PositionHelp + `.
+OFFSET is ` + cli.PositionHelp + `.
 
 With -g the command joins a consumer group. The members share the partitions, and each partition continues at the committed offset of the
 group. OFFSET applies only to partitions without a committed offset. Offsets are committed after the records were printed. With -e the
@@ -81,9 +82,9 @@ are not UTF-8.`,
   millrace consume orders -o @-1h -e -J | jq .payload
   millrace consume orders payments -g audit --protocol consumer -f '%p %o %k=%v\n'`,
 		Args:              cli.Needs("TOPIC..."),
-		ValidArgsFunction: client.Complete(client.EveryTopic),
+		ValidArgsFunction: connect.Complete(connect.EveryTopic),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	c.Flags().StringVarP(&f.offset, "offset", "o", "start", "first position: start, end, N, -N, @TIME")
 	c.Flags().StringVarP(&f.group, "group", "g", "", "join this group")
 	c.Flags().StringVar(&f.protocol, "protocol", "", "with -g: classic, consumer or share")
@@ -94,7 +95,7 @@ are not UTF-8.`,
 	c.Flags().StringVarP(&f.Format, "format", "f", "", "format of a record")
 	c.Flags().BoolVarP(&f.JSON, "json", "J", false, "print the JSON of kcat, one document on a line")
 	cli.CompleteFlag(c, "offset", cli.CompleteOneOf("start", "end", "-10", "@-1h"))
-	cli.CompleteFlag(c, "group", client.Complete(groupinfo.EveryGroup))
+	cli.CompleteFlag(c, "group", connect.Complete(connect.EveryGroup))
 	cli.CompleteFlag(c, "protocol", cli.CompleteOneOf(protocols...))
 	cli.CompleteFlag(c, "isolation-level", cli.CompleteOneOf(readUncommitted, readCommitted))
 	cli.CompleteFlag(c, "count", cli.CompleteNothing)
@@ -110,7 +111,7 @@ are not UTF-8.`,
 			}
 			return wrong
 		}
-		from.Announce(time.Now(), false)
+		cli.AnnounceTime(from, time.Now(), false)
 		if f.JSON && f.Format != "" {
 			return cli.Usage(c, errors.New("-f and -J cannot be used together"))
 		}
@@ -150,7 +151,7 @@ are not UTF-8.`,
 }
 
 // consume prints records until the user stops it, or --count or the end of the topic is reached.
-func (f *consumeFlags) consume(ctx context.Context, flags *client.Flags, topics []string, from client.Position, write func(*kgo.Record) error, out *bufio.Writer) (err error) {
+func (f *consumeFlags) consume(ctx context.Context, flags *connect.Flags, topics []string, from client.Position, write func(*kgo.Record) error, out *bufio.Writer) (err error) {
 	r := &reading{flags: f, topics: topics, from: from, timeout: flags.Timeout, brokers: flags.Brokers, write: write, out: out, ends: map[part]int64{}, next: map[part]int64{}, leaderless: map[part]time.Time{}}
 	r.watched = cli.Interactive(os.Stdout) && cli.Interactive(os.Stderr)
 	options := []kgo.Opt{
@@ -239,7 +240,7 @@ type reading struct {
 
 // connect creates the client. disconnect leaves the group and closes the client. It gives up on a
 // broker that does not answer.
-func (r *reading) connect(ctx context.Context, flags *client.Flags, options []kgo.Opt) (disconnect func(), err error) {
+func (r *reading) connect(ctx context.Context, flags *connect.Flags, options []kgo.Opt) (disconnect func(), err error) {
 	lifetime, abort := context.WithCancel(context.WithoutCancel(ctx))
 	kc, err := flags.Connect(ctx, append(options, kgo.WithContext(lifetime))...)
 	if err != nil {

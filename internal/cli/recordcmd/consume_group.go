@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 )
@@ -54,7 +55,7 @@ const longestGroupWait = 10 * time.Second
 var protocols = []string{groupinfo.Classic, groupinfo.Consumer, groupinfo.Share}
 
 // prepareGroup chooses the protocol before the client joins the group.
-func (r *reading) prepareGroup(ctx context.Context, flags *client.Flags) error {
+func (r *reading) prepareGroup(ctx context.Context, flags *connect.Flags) error {
 	cl, err := flags.Dial(ctx)
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 )
@@ -71,7 +72,7 @@ func hasOwnReset(ctx context.Context, cl *client.Cluster, group string) bool {
 }
 
 // consumeShare prints records as a member of a share group.
-func (r *reading) consumeShare(ctx context.Context, flags *client.Flags, options []kgo.Opt) error {
+func (r *reading) consumeShare(ctx context.Context, flags *connect.Flags, options []kgo.Opt) error {
 	options = append(options, kgo.ShareGroup(r.flags.group), kgo.ConsumeTopics(r.topics...), kgo.ShareAckCallback(noteLostAcks))
 	if r.flags.count > 0 {
 		// A released record has used one of its deliveries, so the member takes no more than it needs.

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/meta"
 )
@@ -56,10 +57,10 @@ batch for one partition, and then goes on to another partition. The exit code is
 			if len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveDefault // files
 			}
-			return client.Complete(client.EveryTopic)(c, args, word)
+			return connect.Complete(connect.EveryTopic)(c, args, word)
 		},
 	}
-	flags := client.AddFlags(c, 30*time.Second)
+	flags := connect.AddFlags(c, 30*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	c.Flags().StringVarP(&f.key, "key", "k", "", "key of every record")
 	c.Flags().StringVarP(&f.delimiter, "key-delimiter", "K", "", "separator between key and value on a line; \\t is a tab")

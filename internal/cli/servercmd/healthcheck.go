@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cli/connect"
 )
 
 type healthDocument struct {
@@ -39,7 +39,7 @@ offline.`,
   millrace healthcheck -b 127.0.0.1:9092 --timeout 1s || restart-broker`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 3*time.Second)
+	flags := connect.AddFlags(c, 3*time.Second)
 	container := c.Flags().Bool("container", false, "check the broker of this container, at the port that its variables KAFKA_* set")
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -75,7 +75,7 @@ var errNoController = errors.New("no controller answers")
 type connectError struct{ error }
 
 // askBroker checks a broker with the requests of a client.
-func askBroker(ctx context.Context, flags *client.Flags, options ...kgo.Opt) (*healthDocument, error) {
+func askBroker(ctx context.Context, flags *connect.Flags, options ...kgo.Opt) (*healthDocument, error) {
 	cl, err := flags.Dial(ctx, options...)
 	if err != nil {
 		return nil, &connectError{err}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/config"
 )
@@ -29,7 +29,7 @@ const securedMarker = "millrace-secure-node.pem"
 // no login and does not know the flags of the server. So it uses the first of these ways that is
 // open: a request of a client, /readyz of the admin listener, or the first answer of a protected
 // listener.
-func checkContainer(ctx context.Context, flags *client.Flags) (*healthDocument, error) {
+func checkContainer(ctx context.Context, flags *connect.Flags) (*healthDocument, error) {
 	cfg, err := config.PeekContainer(os.Getenv("MILLRACE_CONFIG"), os.Environ())
 	if err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func checkContainer(ctx context.Context, flags *client.Flags) (*healthDocument, 
 	o, err := flags.Secured.Probe(ctx, address)
 	switch {
 	case err != nil:
-		return nil, cmp.Or(failed, error(cli.Unreachable([]string{address}, err)))
+		return nil, cmp.Or(failed, error(connect.Unreachable([]string{address}, err)))
 	case failed != nil && !o.TLS && o.Mechanisms == nil:
 		return nil, failed
 	}
@@ -100,7 +100,7 @@ func ownAddress(l config.Listener) string {
 
 // askOwnListener sends all requests to one listener. The advertised addresses may be those of
 // published ports, which only others can reach.
-func askOwnListener(ctx context.Context, flags *client.Flags, cfg *config.Config, l config.Listener) (*healthDocument, error) {
+func askOwnListener(ctx context.Context, flags *connect.Flags, cfg *config.Config, l config.Listener) (*healthDocument, error) {
 	address, name := ownAddress(l), "localhost" // name: of the certificate
 	for _, one := range append([]config.Listener{l}, cfg.AdvertisedListeners()...) {
 		if one.Name == l.Name && !one.Everywhere() {

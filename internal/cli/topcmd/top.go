@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/recorder"
@@ -35,7 +36,7 @@ The key q ends the view. Without a terminal, or with -o json, the command prints
   millrace top -o json | jq .brokers`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	watch := cli.AddWatch(c, time.Second, "end after this many updates; 0 means never")
 	c.RunE = func(c *cobra.Command, _ []string) error {

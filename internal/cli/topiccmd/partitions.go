@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -38,9 +39,9 @@ change.`,
 		Example: `  millrace topic add-partitions orders -n 3
   millrace topic add-partitions orders payments --total 12 --dry-run`,
 		Args:              cli.Needs("NAME..."),
-		ValidArgsFunction: client.Complete(client.EveryTopic),
+		ValidArgsFunction: connect.Complete(connect.EveryTopic),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	more := c.Flags().IntP("num", "n", 0, "number of partitions to add to each topic")
 	total := c.Flags().Int("total", 0, "new number of partitions of each topic")

@@ -17,7 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/notation"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/wire"
 )
@@ -117,7 +119,7 @@ func newCreate() *cobra.Command {
 		Args:              cli.Needs("NAME..."),
 		ValidArgsFunction: cli.CompleteNothing,
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	partitions := c.Flags().Int32P("partitions", "p", -1, "partitions of each topic; -1 uses num.partitions of the broker")
 	replicas := c.Flags().Int16P("replicas", "r", -1, "replicas of each partition; -1 uses default.replication.factor of the broker")
@@ -125,7 +127,7 @@ func newCreate() *cobra.Command {
 	lenient := c.Flags().Bool("if-not-exists", false, "do not fail if a topic exists")
 	cli.CompleteFlag(c, "partitions", cli.CompleteNothing)
 	cli.CompleteFlag(c, "replicas", cli.CompleteNothing)
-	cli.CompleteFlag(c, "config", client.TopicSettings("="))
+	cli.CompleteFlag(c, "config", connect.TopicSettings("="))
 	c.RunE = func(c *cobra.Command, names []string) error {
 		configs := map[string]*string{}
 		for _, s := range *settings {
@@ -133,7 +135,7 @@ func newCreate() *cobra.Command {
 			if !ok || key == "" {
 				return cli.Usage(c, fmt.Errorf("-c %s: expected key=value", s))
 			}
-			value, err := cli.SettingValue(key, value)
+			value, err := notation.SettingValue(key, value)
 			if err != nil {
 				return cli.Usage(c, err)
 			}
@@ -172,7 +174,7 @@ func newList() *cobra.Command {
   millrace topic list -o json | jq -r '.topics[].name'`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "name")
 	internal := c.Flags().BoolP("internal", "i", false, "include internal topics")
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -223,9 +225,9 @@ acknowledged record, so they can become leader.`,
   millrace topic describe orders --all
   millrace topic describe orders -o json | jq '.partitions[].end_offset'`,
 		Args:              cli.Needs("NAME"),
-		ValidArgsFunction: client.CompleteFirst(client.EveryTopic),
+		ValidArgsFunction: connect.CompleteFirst(connect.EveryTopic),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	all := c.Flags().Bool("all", false, "show all settings, not only those that differ from the default")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -337,9 +339,9 @@ func newDelete() *cobra.Command {
 		Example: `  millrace topic delete orders
   millrace topic delete orders payments --yes`,
 		Args:              cli.Needs("NAME..."),
-		ValidArgsFunction: client.Complete(client.EveryTopic),
+		ValidArgsFunction: connect.Complete(connect.EveryTopic),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	agreed := cli.AddConsent(c)
 	lenient := c.Flags().Bool("if-exists", false, "do not fail if a topic does not exist")

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -38,7 +39,7 @@ func newTrim() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "trim NAME[:PARTITION,...]... (--before POSITION | --all) [--yes]",
 		Short: "Delete the oldest records of topics",
-		Long: `POSITION is ` + client.PositionHelp + `.
+		Long: `POSITION is ` + cli.PositionHelp + `.
 The command deletes the records before this position in each partition. --all deletes all records, like --before end. The offsets of
 the other records stay the same. Consumers that were at a deleted record continue at the new start.
 
@@ -47,9 +48,9 @@ the other records stay the same. Consumers that were at a deleted record continu
   millrace topic trim orders:0,3 --before 100000 --yes
   millrace topic trim orders --all --dry-run`,
 		Args:              cli.Needs("NAME..."),
-		ValidArgsFunction: client.Complete(client.EveryTopic),
+		ValidArgsFunction: connect.Complete(connect.EveryTopic),
 	}
-	flags := client.AddFlags(c, 30*time.Second)
+	flags := connect.AddFlags(c, 30*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	agreed := cli.AddConsent(c)
 	before := c.Flags().String("before", "", "first position to keep: OFFSET, -N, @TIME, end")
@@ -66,8 +67,8 @@ the other records stay the same. Consumers that were at a deleted record continu
 		if err != nil {
 			return cli.Usage(c, fmt.Errorf("--before %s: %w", *before, err))
 		}
-		to.Announce(time.Now(), true)
-		chosen, err := (&client.TopicFilter{Texts: names}).Parse(c)
+		cli.AnnounceTime(to, time.Now(), true)
+		chosen, err := (&connect.TopicFilter{Texts: names}).Parse(c)
 		if err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/txninfo"
 )
@@ -41,12 +42,12 @@ With --hanging the command writes an abort marker for each hanging transaction i
 		Example: `  millrace txn abort payment-1
   millrace txn abort --hanging --dry-run
   millrace txn abort --hanging --topic orders:3 --yes`,
-		ValidArgsFunction: client.Complete(everyTransaction),
+		ValidArgsFunction: connect.Complete(everyTransaction),
 	}
-	flags := client.AddFlags(c, 30*time.Second)
+	flags := connect.AddFlags(c, 30*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	all := c.Flags().Bool("hanging", false, "abort hanging transactions instead")
-	topics := client.AddTopicFilter(c)
+	topics := connect.AddTopicFilter(c)
 	agreed := cli.AddConsent(c)
 	c.RunE = func(c *cobra.Command, ids []string) error {
 		chosen, err := topics.Parse(c)
@@ -72,7 +73,7 @@ With --hanging the command writes an abort marker for each hanging transaction i
 		if err != nil {
 			return err
 		}
-		return cmp.Or(plan.carryOut(c.Context(), cl, *output, agreed), client.NoVerdict("further transactions may hang", plan.unseen))
+		return cmp.Or(plan.carryOut(c.Context(), cl, *output, agreed), cli.NoVerdict("further transactions may hang", plan.unseen))
 	}
 	return c
 }

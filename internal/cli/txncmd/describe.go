@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/txninfo"
 )
@@ -39,9 +40,9 @@ isolation.level=read_committed wait there until the transaction ends.`,
 		Example: `  millrace txn describe payment-1
   millrace txn describe payment-1 -o json | jq '.transactions[].partitions'`,
 		Args:              cli.Needs("TRANSACTION..."),
-		ValidArgsFunction: client.Complete(everyTransaction),
+		ValidArgsFunction: connect.Complete(everyTransaction),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	c.RunE = func(c *cobra.Command, ids []string) error {
 		cl, err := flags.Dial(c.Context())

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/txninfo"
 )
@@ -55,7 +56,7 @@ AGE is the time since the start of an open transaction. For a hanging one it is 
   millrace txn list --state hanging -o json | jq '.transactions[].producer_id'`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "name")
 	states := c.Flags().StringSlice("state", nil, "only transactions in these states: "+strings.Join(txnStates, ", "))
 	cli.CompleteFlag(c, "state", cli.CompleteOneOf(txnStates...))
@@ -84,7 +85,7 @@ AGE is the time since the start of an open transaction. For a hanging one it is 
 			return err
 		}
 		if missing == nil && slices.ContainsFunc(*states, func(s string) bool { return strings.EqualFold(s, txninfo.StateHanging) }) {
-			return client.NoVerdict("further transactions may hang", cl.HiddenTopics(c.Context()))
+			return cli.NoVerdict("further transactions may hang", cl.HiddenTopics(c.Context()))
 		}
 		return missing // the transactions of the other brokers were printed
 	}

@@ -14,22 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 )
-
-// EveryGroup is the client.WordSource for the names of groups.
-func EveryGroup(ctx context.Context, cl *client.Cluster, _ []string, _ string) []string {
-	groups, err := List(ctx, cl)
-	if err != nil {
-		return nil
-	}
-	var names []string
-	for _, g := range groups {
-		names = append(names, g.Name)
-	}
-	return names
-}
 
 // The types of groups.
 const (
@@ -148,7 +135,7 @@ type Description struct {
 // fail records the first error about a group.
 func (d *Description) fail(err error) {
 	if d.Err == nil {
-		d.Err, d.Error = err, cli.Explain(err).Message
+		d.Err, d.Error = err, client.Classify(err).Message
 	}
 }
 
@@ -219,9 +206,10 @@ func hidesGroup(ctx context.Context, cl *client.Cluster, name string) bool {
 	return false
 }
 
-func noSuchGroup(name string, groups []string) *cli.Failure {
+func noSuchGroup(name string, groups []string) error {
 	slices.Sort(groups)
-	return cli.NewFailure(cli.ExitFailed, "group_id_not_found", fmt.Sprintf("group %q does not exist", name), cli.DidYouMean(name, groups, "millrace group list shows all groups"))
+	return &client.Error{Kind: client.UnknownGroup, Code: "group_id_not_found", Message: fmt.Sprintf("group %q does not exist", name),
+		Name: name, Existing: groups}
 }
 
 // groupsError returns the first error of a group in a response, with the name of the group.
@@ -240,7 +228,7 @@ func (m Member) DisplayName() string {
 	if m.InstanceID != nil {
 		name = *m.InstanceID
 	}
-	return fmt.Sprintf("%s at %s", cli.Printable(cmp.Or(name, m.ID)), strings.TrimPrefix(m.Host, "/"))
+	return fmt.Sprintf("%s at %s", text.Printable(cmp.Or(name, m.ID)), strings.TrimPrefix(m.Host, "/"))
 }
 
 // Positions returns the offsets at which a group continues. These are the start offsets of a share

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -109,7 +109,7 @@ func partitionLags(members []Member, committed kadm.OffsetResponses, all client.
 				if p.readers++; p.readers == 1 {
 					p.MemberID, p.Member = m.ID, m.DisplayName()
 				} else {
-					p.MemberID, p.Member = "", cli.Counted(p.readers, "member")
+					p.MemberID, p.Member = "", text.Counted(p.readers, "member")
 				}
 			}
 		}
@@ -154,7 +154,7 @@ func (p *PartitionLag) compare(b client.Bounds) {
 	p.Lag = &lag
 	switch {
 	case *p.Committed < b.Start:
-		p.Note = fmt.Sprintf("deleted without being read: %s", cli.Counted(int(b.Start-*p.Committed), "offset"))
+		p.Note = fmt.Sprintf("deleted without being read: %s", text.Counted(int(b.Start-*p.Committed), "offset"))
 	case *p.Committed > b.End:
 		p.Note = "the committed offset is after the end"
 	}

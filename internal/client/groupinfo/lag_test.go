@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -20,7 +20,7 @@ func TestLagOfPartitions(t *testing.T) {
 	members := []Member{{ID: "m", ClientID: "c", Host: "/h", Assignment: []client.TopicPartitions{{Topic: "t", Partitions: []int32{4}}}}}
 	var got []string
 	for _, p := range partitionLags(members, committed, all) {
-		got = append(got, strings.Join([]string{p.Topic, cli.OrDash(p.Committed), cli.OrDash(p.Lag), p.Member, p.Note}, "|"))
+		got = append(got, strings.Join([]string{p.Topic, text.OrDash(p.Committed), text.OrDash(p.Lag), p.Member, p.Note}, "|"))
 	}
 	want := []string{
 		"gone|1|-||the topic does not exist any more",

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -24,8 +24,8 @@ func offlineGroupPartitions(ctx context.Context, cl *client.Cluster) (offline in
 
 // NoteOffline tells the user if the list of all groups may be incomplete.
 func NoteOffline(ctx context.Context, cl *client.Cluster) {
-	if n := offlineGroupPartitions(ctx, cl); n > 0 {
-		cli.Tell("note: groups may be missing, because __consumer_offsets has %s without a leader", cli.Counted(n, "partition"))
+	if n := offlineGroupPartitions(ctx, cl); n > 0 && cl.Note != nil {
+		cl.Note("groups may be missing, because __consumer_offsets has " + text.Counted(n, "partition") + " without a leader")
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -94,9 +94,9 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 			t.since(now, d.LastTimestamp)
 		}
 	}
-	if hidden > 0 {
-		cli.Tell("note: this user may not describe every transactional id, so %s without a visible coordinator will count as hanging only after transaction.max.timeout.ms",
-			cli.Counted(hidden, "open transaction"))
+	if hidden > 0 && cl.Note != nil {
+		cl.Note("this user may not describe every transactional id, so " + text.Counted(hidden, "open transaction") +
+			" without a visible coordinator will count as hanging only after transaction.max.timeout.ms")
 	}
 	var all []Transaction
 	for id, t := range rows {
@@ -255,8 +255,8 @@ const transactionsTopic = "__transaction_state"
 func missingCoordinator(topic kadm.TopicDetail) error {
 	for _, p := range topic.Partitions.Sorted() {
 		if p.Leader < 0 {
-			return cli.NewFailure(cli.ExitFailed, "no_coordinator", fmt.Sprintf("nobody knows which transactions hang: %s:%d: %v", transactionsTopic, p.Partition, client.NoLeader(p)),
-				"start its brokers; their coordinator then ends the transactions")
+			return client.NewError(client.UndecidedTxns, "no_coordinator", "nobody knows which transactions hang: %s:%d: %v",
+				transactionsTopic, p.Partition, client.NoLeader(p))
 		}
 	}
 	return nil

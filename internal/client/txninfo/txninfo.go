@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -84,7 +84,7 @@ func ShortSpan(d time.Duration) string {
 func (t *Transaction) Where() string {
 	var all []string
 	for _, p := range t.Partitions {
-		all = append(all, p.Topic+":"+cli.Ranges(p.Partitions))
+		all = append(all, p.Topic+":"+text.Ranges(p.Partitions))
 	}
 	return strings.Join(all, " ")
 }
@@ -123,7 +123,8 @@ func List(ctx context.Context, cl *client.Cluster, wanted func(state string) boo
 	// No broker lists the transactions of a partition without a leader.
 	coordinators, _ := cl.Partitions(ctx, transactionsTopic) // the user need not see this topic
 	if at := slices.IndexFunc(coordinators, func(p client.PartitionState) bool { return p.Offline() }); at >= 0 && missing == nil {
-		missing = partial(cli.NewFailure(cli.ExitFailed, "no_coordinator", fmt.Sprintf("transactions may be missing, because %s has no leader", coordinators[at].PartitionName), "start its brokers"))
+		missing = partial(client.NewError(client.UnlistedTxns, "no_coordinator", "transactions may be missing, because %s has no leader",
+			coordinators[at].PartitionName))
 	}
 	if !wanted(StateHanging) {
 		return all, missing, nil
@@ -162,7 +163,7 @@ func Describe(ctx context.Context, cl *client.Cluster, ids []string) ([]Transact
 			t.Err = cmp.Or(err, errors.New("the response of the broker does not contain it"))
 		}
 		if t.Err != nil {
-			t.Error = cli.Explain(t.Err).Message
+			t.Error = client.Classify(t.Err).Message
 			all = append(all, t)
 			continue
 		}
@@ -194,7 +195,7 @@ func PartitionsByTopic(set kadm.TopicsSet) []client.TopicPartitions {
 // Title names the transaction in a message.
 func (t *Transaction) Title() string {
 	if t.ID != "" {
-		return fmt.Sprintf("%s (producer %s)", cli.Printable(t.ID), t.Producer())
+		return fmt.Sprintf("%s (producer %s)", text.Printable(t.ID), t.Producer())
 	}
 	return "the hanging transaction of producer " + t.Producer()
 }

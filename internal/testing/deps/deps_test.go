@@ -22,7 +22,7 @@ type rule struct {
 }
 
 // commandImports is the rule of a family of commands. It names no other family.
-const commandImports = "* bench internal/cli internal/client internal/cli/launch internal/cli/benchrun"
+const commandImports = "* bench internal/cli internal/cli/connect internal/cli/clusterinfo internal/cli/throttle internal/cli/launch internal/cli/benchrun"
 
 var packages = []rule{
 	{9, "test/e2e", ""},                 // tests of the real binary over TCP
@@ -52,8 +52,11 @@ var packages = []rule{
 	{8, "internal/web/console", "broker internal/node/observe internal/cli internal/client"},
 	{8, "internal/cli/benchrun", "bench internal/cli internal/client"},
 	{8, "internal/cli/launch", "bench internal/cli"},
-	{8, "internal/client", "internal/cli internal/node/observe meta internal/security/acl"},
-	{8, "internal/cli", ""},
+	{8, "internal/cli/clusterinfo", "internal/cli internal/client"},
+	{8, "internal/cli/throttle", "internal/cli internal/client"},
+	{8, "internal/cli/connect", "internal/cli internal/client meta internal/security/acl"},
+	{8, "internal/cli", "internal/client"},
+	{7, "internal/client", "internal/node/observe meta"},
 	{7, "internal/admin", "broker internal/node/observe"},
 	{7, "internal/tools/backup", "internal/tools/migrate internal/node/export quorum engine share txn meta"},
 	{7, "internal/tools/migrate", "broker quorum engine segment meta internal/storage/inspect internal/storage/kraft"},
@@ -103,6 +106,7 @@ var packages = []rule{
 	{0, "internal/base/text", ""},     // numbers in the messages of commands
 	{0, "internal/base/textfile", ""}, // encodings and line ends of the files that users write
 	{0, "internal/base/loglevel", ""},
+	{0, "internal/base/notation", ""},
 	{0, "internal/metric", ""},
 	{0, "internal/recorder", ""},
 	{0, "internal/base/invariant", ""},

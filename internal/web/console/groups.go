@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
@@ -160,7 +161,7 @@ func (c *call) positions(name string) (g groupinfo.Description, at client.Partit
 		return g, nil, "", err
 	}
 	if g = described[0]; len(g.Members) > 0 {
-		refusal = fmt.Sprintf("The group has %s, such as %s. Stop them before a reset.", cli.Counted(len(g.Members), "member"), g.Members[0].DisplayName())
+		refusal = fmt.Sprintf("The group has %s, such as %s. Stop them before a reset.", text.Counted(len(g.Members), "member"), g.Members[0].DisplayName())
 	}
 	at, err = groupinfo.Positions(c.ctx, c.cluster, g.Summary)
 	return g, at, refusal, err

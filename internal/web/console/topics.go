@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/notation"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
@@ -168,7 +169,7 @@ func (c *call) changeSetting() (any, error) {
 	}
 	alter := kadm.AlterConfig{Op: kadm.DeleteConfig, Name: change.Name}
 	if change.Value != nil {
-		value, err := cli.SettingValue(change.Name, strings.TrimSpace(*change.Value))
+		value, err := notation.SettingValue(change.Name, strings.TrimSpace(*change.Value))
 		if err != nil {
 			return nil, invalid("%v", err)
 		}

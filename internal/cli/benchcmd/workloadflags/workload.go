@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
-	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cli/connect"
 )
 
 // Groups of flags in the help of commands that run a workload.
@@ -131,7 +131,7 @@ func Add(c *cobra.Command, d bench.Spec) *Flags {
 	cli.CompleteFlag(c, "data", cli.CompleteOneOf("random", "json", "log", "source", "file:"))
 	cli.CompleteFlag(c, "compression", cli.CompleteOneOf("none", "gzip", "snappy", "lz4", "zstd"))
 	cli.CompleteFlag(c, "consume", cli.CompleteOneOf("live", "after"))
-	cli.CompleteFlag(c, "config", client.TopicSettings("="))
+	cli.CompleteFlag(c, "config", connect.TopicSettings("="))
 	for _, name := range strings.Fields("rate records topics warmup duration producers batch-records in-flight linger transactions entropy seed size groups consumers " +
 		"fetch-max-wait fetch-min-bytes fetch-max-bytes backlog idle-connections churn topic partitions replicas") {
 		cli.CompleteFlag(c, name, cli.CompleteNothing)
@@ -149,7 +149,7 @@ func NoTopic(c *cobra.Command, s bench.Spec) error {
 
 // Workload returns the Spec of the flags and the files, with its defaults, after validation. The
 // settings of a driver for the connection become defaults of security.
-func (w *Flags) Workload(c *cobra.Command, security *client.SecurityFlags) (bench.Spec, error) {
+func (w *Flags) Workload(c *cobra.Command, security *connect.SecurityFlags) (bench.Spec, error) {
 	s, err := w.read(security)
 	var failure *cli.Failure
 	if err != nil && !errors.As(err, &failure) {
@@ -158,7 +158,7 @@ func (w *Flags) Workload(c *cobra.Command, security *client.SecurityFlags) (benc
 	return s, err
 }
 
-func (w *Flags) read(security *client.SecurityFlags) (s bench.Spec, err error) {
+func (w *Flags) read(security *connect.SecurityFlags) (s bench.Spec, err error) {
 	if err := w.readFiles(security); err != nil {
 		return s, err
 	}

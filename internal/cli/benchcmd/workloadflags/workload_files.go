@@ -10,13 +10,13 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
-	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cli/connect"
 )
 
 // readFiles sets the flags that the command line has not set. In ascending order of precedence the
 // sources are: the defaults of the OpenMessaging Benchmark, the keys of its workload, its driver,
 // --command-config, and our section of the workload file.
-func (w *Flags) readFiles(security *client.SecurityFlags) (err error) {
+func (w *Flags) readFiles(security *connect.SecurityFlags) (err error) {
 	w.Fixed, w.Translated = map[string]bool{}, map[string]bool{}
 	for _, name := range w.names {
 		w.Fixed[name] = w.flags.Changed(name)

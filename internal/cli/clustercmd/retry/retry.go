@@ -24,8 +24,7 @@ func Do(ctx context.Context, cl *client.Cluster, attempt func(context.Context) e
 		err := attempt(one)
 		cancel()
 		var kafka *kerr.Error
-		var final *cli.Failure
-		if err == nil || errors.As(err, &final) || errors.As(err, &kafka) && !kafka.Retriable || cli.IsUnsupported(err) || time.Since(begin) > Patience(cl) {
+		if err == nil || cli.HasCode(err) || errors.As(err, &kafka) && !kafka.Retriable || client.IsUnsupported(err) || time.Since(begin) > Patience(cl) {
 			return err
 		}
 		if err := clock.Sleep(ctx, pause); err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/clusterinfo"
+	"github.com/millrace/millrace/internal/cli/clusterinfo"
+	"github.com/millrace/millrace/internal/cli/connect"
 )
 
 // NewHealth returns the command cluster health.
@@ -31,13 +31,13 @@ cases:
 
 The new replicas of a move need not be in sync; the command names the move.
 
-` + client.GapsHelp,
+` + cli.GapsHelp,
 		Example: `  millrace cluster health
   millrace cluster health -b kafka-1:9092,kafka-2:9092 || send-alert
   millrace cluster health -o json | jq .under_replicated`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		cl, err := flags.Dial(c.Context())

@@ -14,8 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/clusterinfo"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/clusterinfo"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 )
 
@@ -62,7 +63,7 @@ on the broker. The exit code is that of millrace cluster health.`,
   millrace cluster info -o json | jq .quorum`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		cl, err := flags.Dial(c.Context())

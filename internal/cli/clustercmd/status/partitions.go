@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -38,7 +39,7 @@ partition is listed if one of them applies. With these flags the exit code is 6 
   millrace cluster partitions --offline -o json | jq '.partitions[].topic'`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	wanted := map[string]*bool{
 		"offline":          c.Flags().Bool("offline", false, "only partitions without a leader"),
@@ -46,8 +47,8 @@ partition is listed if one of them applies. With these flags the exit code is 6 
 		"under-replicated": c.Flags().Bool("under-replicated", false, "only partitions with a replica that is not in sync"),
 	}
 	leader := c.Flags().Int32("leader", -1, "only partitions that this broker leads")
-	filter := client.AddTopicFilter(c)
-	cli.CompleteFlag(c, "leader", client.Complete(EveryBroker))
+	filter := connect.AddTopicFilter(c)
+	cli.CompleteFlag(c, "leader", connect.Complete(EveryBroker))
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		topics, err := filter.Parse(c)
 		if err != nil {
@@ -97,7 +98,7 @@ partition is listed if one of them applies. With these flags the exit code is 6 
 		} else if unread != nil {
 			cli.Tell("note: the state under-min-isr may be missing: %s", cli.Explain(unread).Message)
 		}
-		return client.NoVerdict("the list may be incomplete", gaps...)
+		return cli.NoVerdict("the list may be incomplete", gaps...)
 	}
 	return c
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/recorder"
@@ -57,7 +58,7 @@ A user who may not describe the cluster sees only the own requests. docs/latency
   millrace cluster slow --cause disk -o json | jq '.requests[].phases_ns'`,
 		Args: cli.Needs(),
 	}
-	flags := client.AddFlags(c, 15*time.Second)
+	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
 	var since time.Duration
 	var f slowFilter

@@ -31,7 +31,7 @@ type DiskTrouble struct {
 // broker without this API adds nothing.
 func (s *State) addLogDirs(b client.BrokerDirs) {
 	if b.Err != nil {
-		if !cli.IsUnsupported(b.Err) {
+		if !client.IsUnsupported(b.Err) {
 			s.Gaps.Disks = cmp.Or(s.Gaps.Disks, b.Gap())
 		}
 		return

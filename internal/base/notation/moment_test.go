@@ -1,4 +1,4 @@
-package cli
+package notation
 
 import (
 	"strings"
@@ -39,13 +39,13 @@ func TestMomentsAsPeopleWriteThem(t *testing.T) {
 
 func TestLengthsOfTime(t *testing.T) {
 	for text, want := range map[string]time.Duration{"0": 0, "1500ms": 1500 * time.Millisecond, "1h30m": 90 * time.Minute, "7d": 168 * time.Hour, "1d 2 hours": 26 * time.Hour, "5 min": 5 * time.Minute, "-1d": -24 * time.Hour, "30S": 30 * time.Second} {
-		if got, err := parseSpan(text); err != nil || got != want {
-			t.Errorf("parseSpan(%q) = %v, %v, want %v", text, got, err, want)
+		if got, err := ParseSpan(text); err != nil || got != want {
+			t.Errorf("ParseSpan(%q) = %v, %v, want %v", text, got, err, want)
 		}
 	}
 	for text, remedy := range map[string]string{"10": "10s", "": "90s", "d": "90s", "3 months": "not a unit", "1h x": "90s"} {
-		if got, err := parseSpan(text); err == nil || !strings.Contains(err.Error(), remedy) {
-			t.Errorf("parseSpan(%q) = %v, %v, want an error with %q", text, got, err, remedy)
+		if got, err := ParseSpan(text); err == nil || !strings.Contains(err.Error(), remedy) {
+			t.Errorf("ParseSpan(%q) = %v, %v, want an error with %q", text, got, err, remedy)
 		}
 	}
 }

@@ -1,4 +1,5 @@
-package cli
+// Package notation parses times, durations and sizes as users write them.
+package notation
 
 import (
 	"errors"
@@ -8,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/spf13/cobra"
 )
 
 // MomentHelp describes the notation of a time in the help of all commands that take one.
@@ -24,7 +23,7 @@ func ParseMoment(text string, now time.Time) (time.Time, error) {
 	}
 	past, isAgo := strings.CutSuffix(text, " ago")
 	if isAgo || strings.HasPrefix(text, "-") {
-		ago, err := parseSpan(strings.TrimPrefix(past, "-"))
+		ago, err := ParseSpan(strings.TrimPrefix(past, "-"))
 		if err == nil && ago < 0 {
 			err = errors.New("expected a time in the past, such as -1h30m or -7d")
 		}
@@ -163,8 +162,8 @@ var spanUnits = map[string]time.Duration{
 	"d": 24 * time.Hour, "day": 24 * time.Hour, "w": 7 * 24 * time.Hour, "week": 7 * 24 * time.Hour,
 }
 
-// parseSpan parses a duration such as 90m, 1h30m, 7d or "2 days".
-func parseSpan(text string) (time.Duration, error) {
+// ParseSpan parses a duration such as 90m, 1h30m, 7d or "2 days".
+func ParseSpan(text string) (time.Duration, error) {
 	text = strings.TrimSpace(text)
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil
@@ -199,27 +198,4 @@ func parseSpan(text string) (time.Duration, error) {
 		sum = -sum
 	}
 	return time.Duration(sum), nil
-}
-
-// span is the value of a flag for a duration.
-type span time.Duration
-
-func (*span) Type() string     { return "duration" }
-func (s *span) String() string { return time.Duration(*s).String() }
-
-func (s *span) Set(text string) error {
-	d, err := parseSpan(text)
-	if err == nil {
-		*s = span(d)
-	}
-	return err
-}
-
-// AddDuration adds a flag for a duration.
-func AddDuration(c *cobra.Command, value *time.Duration, name string, usual time.Duration, help string) {
-	*value = usual
-	f := c.Flags().VarPF((*span)(value), name, "", help)
-	if usual == 0 {
-		f.DefValue = "0" // hides the default in the help
-	}
 }

@@ -1,4 +1,4 @@
-package client
+package connect
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/groupinfo"
 	"github.com/millrace/millrace/internal/config"
 )
 
@@ -17,7 +19,7 @@ const patience = time.Second
 
 // WordSource returns the words for a completion from a cluster. args are the arguments before the
 // word.
-type WordSource func(ctx context.Context, cl *Cluster, args []string, word string) []string
+type WordSource func(ctx context.Context, cl *client.Cluster, args []string, word string) []string
 
 // Complete completes words that are not among the arguments yet.
 func Complete(from WordSource) cobra.CompletionFunc {
@@ -64,7 +66,7 @@ func ask(c *cobra.Command, from WordSource, args []string, word string) []string
 }
 
 // EveryTopic is the WordSource for the names of topics.
-func EveryTopic(ctx context.Context, cl *Cluster, _ []string, _ string) []string {
+func EveryTopic(ctx context.Context, cl *client.Cluster, _ []string, _ string) []string {
 	topics, err := cl.ListTopics(ctx)
 	if err != nil {
 		return nil
@@ -86,4 +88,17 @@ func TopicSettings(suffix string) cobra.CompletionFunc {
 		}
 		return words, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	}
+}
+
+// EveryGroup is the WordSource for the names of groups.
+func EveryGroup(ctx context.Context, cl *client.Cluster, _ []string, _ string) []string {
+	groups, err := groupinfo.List(ctx, cl)
+	if err != nil {
+		return nil
+	}
+	var names []string
+	for _, g := range groups {
+		names = append(names, g.Name)
+	}
+	return names
 }

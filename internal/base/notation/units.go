@@ -1,4 +1,4 @@
-package cli
+package notation
 
 import (
 	"errors"
@@ -29,7 +29,7 @@ func SettingValue(name, text string) (string, error) {
 	}
 	switch {
 	case strings.HasSuffix(name, ".ms"):
-		d, err := parseSpan(trimmed)
+		d, err := ParseSpan(trimmed)
 		if err == nil && d > 0 && d.Milliseconds() == 0 {
 			err = errors.New("expected at least one millisecond")
 		}

@@ -1,4 +1,4 @@
-package client
+package cli
 
 import (
 	"bytes"
@@ -14,8 +14,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/term"
-
-	"github.com/millrace/millrace/internal/cli"
 )
 
 // Writer returns the function that prints a record.
@@ -35,7 +33,7 @@ func (f *RecordFormat) layout(out io.Writer) (func(*kgo.Record) error, error) {
 	flush := func(b []byte) error {
 		buf = b[:0]
 		if terminal {
-			b = cli.Visible(b)
+			b = Visible(b)
 		}
 		_, err := out.Write(b)
 		return err
@@ -59,14 +57,14 @@ func (f *RecordFormat) layout(out io.Writer) (func(*kgo.Record) error, error) {
 			return nil, fmt.Errorf("-f %s: %w", f.Format, err)
 		}
 		return func(r *kgo.Record) error { return flush(formatter.AppendRecord(buf, r)) }, nil
-	case cli.Interactive(os.Stdout):
+	case Interactive(os.Stdout):
 		dim, bold, plain := "", "", ""
-		if cli.UseColours(os.Stdout) {
+		if UseColours(os.Stdout) {
 			dim, bold, plain = "\x1b[2m", "\x1b[1m", "\x1b[0m"
 		}
 		return func(r *kgo.Record) error {
 			// Indents further lines, so that a value cannot look like the next record.
-			value := bytes.ReplaceAll(cli.Visible(r.Value), []byte("\n"), []byte("\n  "))
+			value := bytes.ReplaceAll(Visible(r.Value), []byte("\n"), []byte("\n  "))
 			topic := ""
 			if f.Several {
 				topic = r.Topic + " "
@@ -81,7 +79,7 @@ func (f *RecordFormat) layout(out io.Writer) (func(*kgo.Record) error, error) {
 // keyText returns a key for a terminal. A key with a blank is quoted, so that its end is visible.
 func keyText(key []byte) string {
 	if text := string(key); !strings.Contains(text, " ") {
-		return cli.Printable(text)
+		return Printable(text)
 	}
 	return strconv.Quote(string(key))
 }

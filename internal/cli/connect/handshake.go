@@ -1,4 +1,4 @@
-package client
+package connect
 
 import (
 	"context"
@@ -10,79 +10,21 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/security/certs"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
-// Offer is what a listener expects of its clients.
-type Offer struct {
-	TLS        bool
-	Mechanisms []string // of SASL; nil: no login
-}
-
-func (o *Offer) protocol() string {
-	name := "PLAINTEXT"
-	if o.TLS {
-		name = "SSL"
-	}
-	if o.Mechanisms != nil {
-		return "SASL_" + name + " with " + strings.Join(o.Mechanisms, ", ")
-	}
-	return name
-}
-
-// Probe connects to a listener and finds out what it expects. It sends no secret. A listener that
-// demands a client certificate may hide its mechanisms.
-func (s *Security) Probe(ctx context.Context, address string) (*Offer, error) {
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	limitTime(ctx, conn)
-	secure := tls.Client(conn, s.unchecked())
-	if secure.HandshakeContext(ctx) == nil {
-		mechanisms, _ := sasl.Offered(secure) // without an answer there is no login
-		return &Offer{true, mechanisms}, nil
-	}
-	plain, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, err
-	}
-	defer plain.Close()
-	limitTime(ctx, plain)
-	mechanisms, err := sasl.Offered(plain)
-	if refused := (*sasl.LoginError)(nil); err != nil && !errors.As(err, &refused) {
-		return nil, err
-	}
-	return &Offer{false, mechanisms}, nil
-}
-
-// unchecked returns a configuration that accepts every certificate. It is for a look at a listener
-// only.
-func (s *Security) unchecked() *tls.Config {
-	c := &tls.Config{InsecureSkipVerify: true} // no secret is sent
-	if s.TLS != nil {
-		c.Certificates = s.TLS.To("").Certificates
-	}
-	return c
-}
-
-func limitTime(ctx context.Context, conn net.Conn) {
-	if at, ok := ctx.Deadline(); ok {
-		_ = conn.SetDeadline(at) // fails only on a closed connection, which the next call reports
-	}
-}
-
 // explainHandshake returns the failure for an error of TLS or of a login, or nil for other errors.
 // It names the cause and the remedy. brokers are the addresses of the command.
-func (s *Security) explainHandshake(ctx context.Context, brokers []string, err error) *cli.Failure {
+func explainHandshake(ctx context.Context, s *client.Security, brokers []string, err error) *cli.Failure {
 	at := strings.Join(brokers, ",")
 	if f := explainCertificate(at, err); f != nil {
 		return f
@@ -92,10 +34,10 @@ func (s *Security) explainHandshake(ctx context.Context, brokers []string, err e
 	var early *kgo.ErrFirstReadEOF
 	var record tls.RecordHeaderError
 	switch {
-	case kafka == kerr.SaslAuthenticationFailed && s.mechanism == sasl.OAuthBearer:
+	case kafka == kerr.SaslAuthenticationFailed && s.Mechanism == sasl.OAuthBearer:
 		return cli.NewFailure(cli.ExitDenied, "login_refused", "the broker refused the token", "check that it has not expired, and that its issuer and audience are those of sasl.oauthbearer.expected.*; the log of the broker has the reason")
 	case kafka == kerr.SaslAuthenticationFailed:
-		return cli.NewFailure(cli.ExitDenied, "login_refused", fmt.Sprintf("the broker refused the login of user %q: the user does not exist, or the password is wrong", s.user),
+		return cli.NewFailure(cli.ExitDenied, "login_refused", fmt.Sprintf("the broker refused the login of user %q: the user does not exist, or the password is wrong", s.User),
 			"check --sasl-user and the password; millrace user list shows the users with SCRAM")
 	case kafka != kerr.UnsupportedSaslMechanism && kafka != kerr.IllegalSaslState && !errors.As(err, &early) && !errors.As(err, &record) && !errors.Is(err, io.EOF) && !strings.Contains(err.Error(), "invalid response size"):
 		return nil
@@ -103,49 +45,17 @@ func (s *Security) explainHandshake(ctx context.Context, brokers []string, err e
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
 	for _, address := range brokers {
-		address = withPort(address)
+		address = client.WithPort(address)
 		if o, err := s.Probe(ctx, address); err == nil {
-			return s.compare(address, o)
+			return compare(s, address, o)
 		}
 	}
 	return nil
 }
 
-// chooseMechanism is called after a client has failed. It returns true if the broker does not offer
-// SCRAM-SHA-512, the first choice, and the client should try again with another mechanism. It
-// chooses PLAIN, which sends the password itself, only with TLS or on this machine.
-func (s *Security) chooseMechanism(ctx context.Context, brokers []string, err error) bool {
-	if !s.Login || s.mechanism != "" || !errors.Is(err, kerr.UnsupportedSaslMechanism) {
-		return false
-	}
-	s.mechanism = sasl.ScramSHA512
-	for _, address := range brokers {
-		o, err := s.Probe(ctx, withPort(address))
-		if err != nil {
-			continue
-		}
-		for _, m := range []string{sasl.ScramSHA256, sasl.Plain} {
-			if slices.Contains(o.Mechanisms, m) && (m != sasl.Plain || s.TLS != nil || IsLoopback(address)) {
-				s.mechanism = m
-				return true
-			}
-		}
-		return false
-	}
-	return false
-}
-
-// withPort adds the port that clients use for an address without one.
-func withPort(address string) string {
-	if _, _, err := net.SplitHostPort(address); err != nil {
-		return net.JoinHostPort(address, "9092")
-	}
-	return address
-}
-
 // compare explains the difference between what a listener expects and what this command does.
-func (s *Security) compare(address string, o *Offer) *cli.Failure {
-	f := &cli.Failure{Exit: cli.ExitDenied, Code: "security_protocol", Message: fmt.Sprintf("the listener %s is %s", address, o.protocol())}
+func compare(s *client.Security, address string, o *client.Offer) *cli.Failure {
+	f := &cli.Failure{Exit: cli.ExitDenied, Code: "security_protocol", Message: fmt.Sprintf("the listener %s is %s", address, o)}
 	switch {
 	case o.TLS && s.TLS == nil:
 		f.Message += ", and this command connects without TLS"
@@ -162,8 +72,8 @@ func (s *Security) compare(address string, o *Offer) *cli.Failure {
 	case o.Mechanisms == nil && s.Login:
 		f.Message += ", and this command wants to log in"
 		f.Hint = "use the port of a listener with SASL, or leave out the --sasl flags"
-	case o.Mechanisms != nil && !slices.Contains(o.Mechanisms, s.mechanism):
-		f.Message += fmt.Sprintf(", and this command logs in with %s", s.mechanism)
+	case o.Mechanisms != nil && !slices.Contains(o.Mechanisms, s.Mechanism):
+		f.Message += fmt.Sprintf(", and this command logs in with %s", s.Mechanism)
 		f.Hint = "use --sasl-mechanism " + o.Mechanisms[0]
 	default:
 		return nil
@@ -206,12 +116,19 @@ func explainCertificate(at string, err error) *cli.Failure {
 	return f
 }
 
-// IsLoopback reports whether the host of an address is a loopback host.
-func IsLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		host = address
+// Unreachable explains why no broker has answered.
+func Unreachable(brokers []string, err error) error {
+	at := strings.Join(brokers, ",")
+	var dns *net.DNSError
+	switch {
+	case errors.Is(err, context.Canceled):
+		return err
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return cli.NewFailure(cli.ExitFailed, "unreachable", "no broker listens on "+at, "start one with `millrace server`, or use another address with -b HOST:PORT")
+	case errors.As(err, &dns):
+		return cli.NewFailure(cli.ExitFailed, "unreachable", "unknown host: "+dns.Name, "check the address in -b HOST:PORT")
+	case errors.Is(err, context.DeadlineExceeded):
+		return cli.NewFailure(cli.ExitTimeout, "timeout", "no answer from "+at+" in time", "check that it is a Kafka listener without TLS, or wait longer with --timeout")
 	}
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return cli.NewFailure(cli.ExitFailed, "unreachable", fmt.Sprintf("cannot connect to %s: %v", at, err), "check that it is a Kafka listener without TLS")
 }

@@ -1,4 +1,4 @@
-package client
+package connect
 
 import (
 	"errors"
@@ -20,8 +20,8 @@ func (f *Flags) AdviseACL(err error, op meta.ACLOperation, topic string) error {
 	switch s := f.Secured; {
 	case s == nil || !s.Login && s.TLS == nil:
 		user = "ANONYMOUS"
-	case s.user != "":
-		user = s.user
+	case s.User != "":
+		user = s.User
 	}
 	advised := *denial
 	advised.Hint = "an administrator can allow it: " + cli.Printable(acl.Remedy(&acl.Caller{Principal: "User:" + user}, op, meta.ACLTopic, topic, nil))

@@ -1,22 +1,18 @@
-package client
+package connect
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // TopicFilter is the value of the flag --topic TOPIC[:PARTITION,...].
 type TopicFilter struct{ Texts []string }
-
-// Selection has the selected partitions of each topic. A nil list selects all partitions, and a nil
-// map all topics.
-type Selection map[string][]int32
 
 // AddTopicFilter adds the flag --topic.
 func AddTopicFilter(c *cobra.Command) *TopicFilter {
@@ -27,15 +23,15 @@ func AddTopicFilter(c *cobra.Command) *TopicFilter {
 }
 
 // Parse returns the selected partitions, or a usage error.
-func (f *TopicFilter) Parse(c *cobra.Command) (Selection, error) {
-	var all Selection
+func (f *TopicFilter) Parse(c *cobra.Command) (client.Selection, error) {
+	var all client.Selection
 	for _, text := range f.Texts {
 		topic, list, limited := strings.Cut(text, ":")
 		if topic == "" {
 			return nil, cli.Usage(c, fmt.Errorf("--topic %s: expected TOPIC or TOPIC:PARTITION,PARTITION", text))
 		}
 		if all == nil {
-			all = Selection{}
+			all = client.Selection{}
 		}
 		before, named := all[topic]
 		if !limited || named && before == nil {
@@ -71,23 +67,4 @@ func parseRanges(text string) ([]int32, error) {
 		}
 	}
 	return numbers, nil
-}
-
-// Has reports whether a partition is selected.
-func (c Selection) Has(topic string, partition int32) bool {
-	if c == nil {
-		return true
-	}
-	numbers, ok := c[topic]
-	return ok && (numbers == nil || slices.Contains(numbers, partition))
-}
-
-// Names returns the topics in alphabetical order.
-func (c Selection) Names() []string {
-	var names []string
-	for name := range c {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
 }

@@ -152,7 +152,7 @@ func (h *Health) Sentence() string {
 // Failure returns nil for a healthy cluster, and otherwise an error with its problems.
 func (h *Health) Failure() error {
 	if len(h.problems()) == 0 {
-		return client.NoVerdict("the health of the cluster is unknown", h.gaps...)
+		return cli.NoVerdict("the health of the cluster is unknown", h.gaps...)
 	}
 	hint := "run millrace doctor --only cluster to find the cause"
 	if h.Controller != "" {

@@ -1,4 +1,4 @@
-// Package clusterinfo reads the state of a whole cluster, and lists its problems.
+// Package clusterinfo reads the state of a whole cluster, and lists its problems with their remedies.
 package clusterinfo
 
 import (
@@ -7,7 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -44,9 +43,9 @@ func Read(ctx context.Context, cl *client.Cluster) (*State, error) {
 		return nil, err
 	}
 	if s.Quorum, s.QuorumErr = cl.Quorum(ctx); s.QuorumErr != nil {
-		if f := cli.Explain(s.QuorumErr); f.Exit == cli.ExitDenied || f.Code == "unreachable" {
+		if e := client.Classify(s.QuorumErr); e.Denied() || e.Kind == client.Unreachable {
 			// Other clients may see it, or queryVersions reports the problem of that broker.
-			if s.Gaps.Quorum = client.Gap("the metadata quorum", s.QuorumErr); f.Exit == cli.ExitDenied {
+			if s.Gaps.Quorum = client.Gap("the metadata quorum", s.QuorumErr); e.Denied() {
 				s.Gaps.Quorum = client.ErrClusterHidden
 			}
 			s.QuorumErr, s.Hidden = nil, true
@@ -88,7 +87,7 @@ func Read(ctx context.Context, cl *client.Cluster) (*State, error) {
 
 // isSilence reports whether a broker has not answered.
 func isSilence(err error) bool {
-	return err != nil && (cli.Explain(err).Exit == cli.ExitTimeout || cli.Explain(err).Code == "unreachable")
+	return client.Is(err, client.Timeout) || client.Is(err, client.Unreachable)
 }
 
 // Serving returns the brokers that are not fenced and can be reached.

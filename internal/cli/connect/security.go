@@ -1,0 +1,284 @@
+package connect
+
+import (
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"golang.org/x/term"
+
+	"github.com/millrace/millrace/internal/base/textfile"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/sasl"
+)
+
+// SecurityFlags say how a command connects to brokers: with TLS, and as which user. A password is
+// never the value of a flag, because other users of the machine can see the arguments.
+type SecurityFlags struct {
+	File                          string // in the format of Kafka's clients
+	user, passwordFile, mechanism string
+	tls                           bool
+	ca, cert, key                 string
+	silent                        bool // do not ask for a password
+	// settings has the content of file after the first call of readFile. A pipe can be read only once.
+	settings map[string]string
+	others   map[string]string // the settings of the file that are not about the connection
+	// Defaults are settings for the connection that apply unless the file has them.
+	Defaults map[string]string
+}
+
+// PasswordVariable is the environment variable with the password.
+const PasswordVariable = "MILLRACE_SASL_PASSWORD"
+
+// AddSecurityFlags adds the flags for TLS and SASL to a command, as a group of their own in its
+// help.
+func AddSecurityFlags(c *cobra.Command, s *SecurityFlags) {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.StringVar(&s.File, "command-config", "", "`FILE` with the settings of a Kafka client: bootstrap.servers, security.protocol, sasl.*, ssl.*")
+	flags.StringVar(&s.user, "sasl-user", "", "`USER` to log in as; the password comes from "+PasswordVariable+", --sasl-password-file or the terminal")
+	flags.StringVar(&s.passwordFile, "sasl-password-file", "", "`FILE` with the password")
+	flags.StringVar(&s.mechanism, "sasl-mechanism", "", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER (default: SCRAM, as the broker offers it)")
+	flags.BoolVar(&s.tls, "tls", false, "connect with TLS; the other --tls flags imply it")
+	flags.StringVar(&s.ca, "tls-ca", "", "`FILE` with the certificates to trust (default: those of the system)")
+	flags.StringVar(&s.cert, "tls-cert", "", "`FILE` with the certificate of this client")
+	flags.StringVar(&s.key, "tls-key", "", "`FILE` with its private key")
+	flags.VisitAll(func(f *pflag.Flag) {
+		f.Annotations = map[string][]string{cli.FlagGroupAnnotation: {cli.SecurityFlagGroup}}
+		c.Flags().AddFlag(f)
+	})
+	cli.CompleteFlag(c, "sasl-user", cli.CompleteNothing)
+	cli.CompleteFlag(c, "sasl-mechanism", cli.CompleteOneOf(sasl.Mechanisms...))
+}
+
+// securityOf returns the flags of a command for a completion, which cannot ask for a password.
+func securityOf(c *cobra.Command) SecurityFlags {
+	text := func(name string) string {
+		if f := c.Flags().Lookup(name); f != nil {
+			return f.Value.String()
+		}
+		return ""
+	}
+	return SecurityFlags{File: text("command-config"), user: text("sasl-user"), passwordFile: text("sasl-password-file"), mechanism: text("sasl-mechanism"),
+		tls: text("tls") == "true", ca: text("tls-ca"), cert: text("tls-cert"), key: text("tls-key"), silent: true}
+}
+
+// readFile returns a copy of the settings in the file of --command-config.
+func (s *SecurityFlags) readFile() (map[string]string, error) {
+	if s.File != "" && s.settings == nil {
+		text, err := textfile.Read(s.File)
+		if err != nil {
+			return nil, wrongSecurity("--command-config: %v", err)
+		}
+		set, others, warnings, err := config.ParseClient(s.File, text)
+		if err != nil {
+			return nil, wrongSecurity("--command-config: %v", err)
+		}
+		for _, warning := range warnings {
+			if !s.silent {
+				cli.Tell("warning: %s", warning)
+			}
+		}
+		s.settings, s.others = set, others
+	}
+	all := map[string]string{}
+	maps.Copy(all, s.Defaults)
+	maps.Copy(all, s.settings)
+	return all, nil
+}
+
+// OtherSettings returns the settings in the file of --command-config that are not about the
+// connection, such as those of a producer.
+func (s *SecurityFlags) OtherSettings() (map[string]string, error) {
+	_, err := s.readFile()
+	return s.others, err
+}
+
+// Read reads the files, the environment and perhaps the terminal.
+func (s *SecurityFlags) Read() (*client.Security, error) {
+	set, err := s.readFile()
+	if err != nil {
+		return nil, err
+	}
+	security := &client.Security{}
+	if err := fromProperties(security, set); err != nil {
+		return nil, wrongSecurity("%s: %v", s.File, err)
+	}
+	if err := s.readTLS(set); err != nil {
+		return nil, err
+	}
+	if protocol := set["security.protocol"]; s.tls || strings.HasSuffix(protocol, "SSL") {
+		get := func(key string) string {
+			if value, ok := set[key]; ok || key != "ssl.endpoint.identification.algorithm" {
+				return value
+			}
+			return "https"
+		}
+		if security.TLS, err = certs.ReadOutgoing(get); err != nil {
+			return nil, wrongSecurity("%v", err)
+		}
+	}
+	return security, s.readLogin(security)
+}
+
+func wrongSecurity(format string, args ...any) error {
+	return cli.NewFailure(cli.ExitUsage, "usage", fmt.Sprintf(format, args...), "see the flags under \""+cli.SecurityFlagGroup+"\" in the help")
+}
+
+// readTLS puts the values of the --tls flags into the settings.
+func (s *SecurityFlags) readTLS(set map[string]string) error {
+	if (s.cert == "") != (s.key == "") {
+		return wrongSecurity("--tls-cert and --tls-key are needed together")
+	}
+	if s.ca != "" {
+		delete(set, "ssl.truststore.certificates")
+		set["ssl.truststore.location"] = s.ca
+	}
+	if s.cert != "" {
+		delete(set, "ssl.keystore.location")
+		chain, err := pemBlocks(s.cert, func(kind string) bool { return strings.Contains(kind, "CERTIFICATE") })
+		if err != nil {
+			return wrongSecurity("--tls-cert: %v", err)
+		}
+		key, err := pemBlocks(s.key, func(kind string) bool { return strings.Contains(kind, "PRIVATE KEY") })
+		if err != nil {
+			return wrongSecurity("--tls-key: %v", err)
+		}
+		set["ssl.keystore.certificate.chain"], set["ssl.keystore.key"] = chain, key
+	}
+	s.tls = s.tls || s.ca != "" || s.cert != ""
+	return nil
+}
+
+// pemBlocks returns the wanted parts of a PEM file. Certificate and key may be in one file.
+func pemBlocks(path string, wanted func(kind string) bool) (string, error) {
+	decoded, err := textfile.Read(path)
+	if err != nil {
+		return "", err
+	}
+	text := []byte(decoded)
+	var found []byte
+	for {
+		var block *pem.Block
+		if block, text = pem.Decode(text); block == nil {
+			break
+		}
+		if wanted(block.Type) {
+			found = append(found, pem.EncodeToMemory(block)...)
+		}
+	}
+	if found == nil {
+		return "", fmt.Errorf("%s has no such part in PEM format", path)
+	}
+	return string(found), nil
+}
+
+// fromProperties takes the login from the settings of a Kafka client.
+func fromProperties(to *client.Security, set map[string]string) error {
+	protocol := strings.ToUpper(strings.TrimSpace(set["security.protocol"]))
+	set["security.protocol"] = protocol
+	switch {
+	case !slices.Contains([]string{"", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, protocol):
+		return fmt.Errorf("security.protocol=%s: expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", protocol)
+	case !strings.HasPrefix(protocol, "SASL_"):
+		return nil
+	}
+	to.Login, to.Mechanism = true, strings.ToUpper(set["sasl.mechanism"])
+	if to.Mechanism == "" {
+		return errors.New("sasl.mechanism is missing; Kafka's default, GSSAPI, is not supported")
+	}
+	if line := set["sasl.jaas.config"]; line != "" {
+		login, err := sasl.ParseJAAS(line)
+		if err == nil {
+			err = login.CheckClient(to.Mechanism)
+		}
+		if err != nil {
+			return fmt.Errorf("sasl.jaas.config: %w", err)
+		}
+		to.User, to.Secret = string(login.Get("username")), login.Get("password")
+	}
+	return nil
+}
+
+// readLogin takes user and password from the flags, the environment and the terminal.
+func (s *SecurityFlags) readLogin(to *client.Security) error {
+	if s.user != "" && s.user != to.User {
+		to.User, to.Secret = s.user, ""
+	}
+	if s.mechanism != "" {
+		to.Mechanism = strings.ToUpper(s.mechanism)
+	}
+	to.Login = to.Login || s.user != "" || s.mechanism != ""
+	if to.Login && to.User == "" && to.Mechanism != sasl.OAuthBearer && slices.Contains(sasl.Mechanisms, to.Mechanism) {
+		login, err := config.ClientLogin(to.Mechanism)
+		if err != nil {
+			return wrongSecurity("the JAAS file of KAFKA_OPTS: %v", err)
+		}
+		if login != nil {
+			to.User, to.Secret = string(login.Get("username")), login.Get("password")
+		}
+	}
+	switch {
+	case !to.Login:
+		return nil
+	case to.Mechanism != "" && !slices.Contains(sasl.Mechanisms, to.Mechanism):
+		return wrongSecurity("the mechanism %s is not supported (allowed %s)", to.Mechanism, strings.Join(sasl.Mechanisms, ", "))
+	case to.User == "" && to.Mechanism != sasl.OAuthBearer:
+		return wrongSecurity("the login with %s needs a user: --sasl-user", to.Mechanism)
+	case s.passwordFile != "":
+		var err error
+		if to.Secret, err = ReadPasswordFile(s.passwordFile); err != nil {
+			return wrongSecurity("--sasl-password-file: %v", err)
+		}
+	case to.Secret == "": // the file of --command-config may have it
+		to.Secret = sasl.Secret(os.Getenv(PasswordVariable))
+	}
+	if to.Secret != "" {
+		if !s.silent {
+			WarnOfOuterBlanks(to.Secret)
+		}
+		return nil
+	}
+	if s.silent || !term.IsTerminal(int(os.Stdin.Fd())) {
+		return wrongSecurity("the password is missing; set %s or --sasl-password-file", PasswordVariable)
+	}
+	var err error
+	to.Secret, err = AskPassword("password of " + to.User)
+	return err
+}
+
+// ReadPasswordFile returns the text of a file without the line ends that editors add.
+func ReadPasswordFile(path string) (sasl.Secret, error) {
+	text, err := textfile.Read(path)
+	return sasl.Secret(strings.TrimRight(text, "\n")), err
+}
+
+// WarnOfOuterBlanks prints a warning for a password that was probably copied with a blank, or
+// with other lines.
+func WarnOfOuterBlanks(password sasl.Secret) {
+	if textfile.HasOuterBlanks(string(password)) {
+		cli.Tell("warning: the password begins or ends with a blank, which counts as a part of it")
+	}
+	if strings.Contains(string(password), "\n") {
+		cli.Tell("warning: the password has several lines, and all count as a part of it")
+	}
+}
+
+// AskPassword reads a password from the terminal without showing it.
+func AskPassword(prompt string) (sasl.Secret, error) {
+	fmt.Fprintf(os.Stderr, "%s: ", cli.Visible([]byte(prompt)))
+	text, err := term.ReadPassword(int(os.Stdin.Fd()))
+	fmt.Fprintln(os.Stderr)
+	if err == nil && len(text) == 0 {
+		err = cli.NewFailure(cli.ExitUsage, "usage", "the password is empty", "")
+	}
+	return sasl.Secret(text), err
+}

@@ -1,0 +1,84 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Target says to which brokers a client connects, and how.
+type Target struct {
+	Brokers  []string
+	Timeout  time.Duration // the longest wait for a response
+	Security *Security
+}
+
+// Connect returns a client after a broker has answered, so that a wrong address is reported at
+// once. For a login without a mechanism, it may set one in t.Security.
+func (t Target) Connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.Timeout)
+	defer cancel()
+	client, err := t.open(ctx, options)
+	if err != nil && t.Security.chooseMechanism(ctx, t.Brokers, err) {
+		return t.open(ctx, options)
+	}
+	return client, err
+}
+
+// open returns a client that has got a response.
+func (t Target) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error) {
+	all := append([]kgo.Opt{
+		kgo.SeedBrokers(t.Brokers...),
+		kgo.WithDecompressor(newDecompressor()),
+		kgo.DialTimeout(t.Timeout),
+		kgo.RetryTimeout(t.Timeout),
+		// Is added to the time limit of the request itself. The library accepts only this range.
+		kgo.RequestTimeoutOverhead(min(max(t.Timeout, 100*time.Millisecond), 15*time.Minute)),
+	}, t.Security.Options()...)
+	client, err := kgo.NewClient(append(all, options...)...)
+	if err != nil {
+		return nil, err
+	}
+	if err := t.ping(ctx, client); err != nil {
+		client.Close()
+		return nil, err
+	}
+	return client, nil
+}
+
+// firstSeedPatience is the longest time for which a client waits only for its first broker.
+const firstSeedPatience = time.Second
+
+// ping waits for an answer of any broker. Client.Ping asks them in turn, so a machine that is off or
+// frozen would use up the time-out. After a moment ping therefore asks the others, too.
+func (t Target) ping(ctx context.Context, client *kgo.Client) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	inTurn, answered := make(chan error, 1), make(chan int, len(t.Brokers))
+	go func() { inTurn <- client.Ping(ctx) }()
+	select {
+	case err := <-inTurn:
+		return err
+	case <-time.After(min(firstSeedPatience, t.Timeout/4)):
+	}
+	for i, seed := range client.SeedBrokers()[1:] {
+		go func() {
+			request := kmsg.NewPtrMetadataRequest()
+			request.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all
+			if _, err := seed.Request(ctx, request); err == nil {
+				answered <- i + 1
+			}
+		}()
+	}
+	select {
+	case err := <-inTurn:
+		return err
+	case i := <-answered:
+		if err := client.UpdateSeedBrokers(t.Brokers[i:]...); err != nil {
+			return err
+		}
+		return client.Ping(ctx) // it also gives the client the list of brokers
+	}
+}

@@ -1,0 +1,116 @@
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/millrace/millrace/internal/security/sasl"
+)
+
+// Offer is what a listener expects of its clients.
+type Offer struct {
+	TLS        bool
+	Mechanisms []string // of SASL; nil: no login
+}
+
+func (o *Offer) String() string {
+	name := "PLAINTEXT"
+	if o.TLS {
+		name = "SSL"
+	}
+	if o.Mechanisms != nil {
+		return "SASL_" + name + " with " + strings.Join(o.Mechanisms, ", ")
+	}
+	return name
+}
+
+// Probe connects to a listener and finds out what it expects. It sends no secret. A listener that
+// demands a client certificate may hide its mechanisms.
+func (s *Security) Probe(ctx context.Context, address string) (*Offer, error) {
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	limitTime(ctx, conn)
+	secure := tls.Client(conn, s.unchecked())
+	if secure.HandshakeContext(ctx) == nil {
+		mechanisms, _ := sasl.Offered(secure) // without an answer there is no login
+		return &Offer{true, mechanisms}, nil
+	}
+	plain, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	defer plain.Close()
+	limitTime(ctx, plain)
+	mechanisms, err := sasl.Offered(plain)
+	if refused := (*sasl.LoginError)(nil); err != nil && !errors.As(err, &refused) {
+		return nil, err
+	}
+	return &Offer{false, mechanisms}, nil
+}
+
+// unchecked returns a configuration that accepts every certificate. It is for a look at a listener
+// only.
+func (s *Security) unchecked() *tls.Config {
+	c := &tls.Config{InsecureSkipVerify: true} // no secret is sent
+	if s.TLS != nil {
+		c.Certificates = s.TLS.To("").Certificates
+	}
+	return c
+}
+
+func limitTime(ctx context.Context, conn net.Conn) {
+	if at, ok := ctx.Deadline(); ok {
+		_ = conn.SetDeadline(at) // fails only on a closed connection, which the next call reports
+	}
+}
+
+// chooseMechanism is called after a client has failed. It returns true if the broker does not offer
+// SCRAM-SHA-512, the first choice, and the client should try again with another mechanism. It
+// chooses PLAIN, which sends the password itself, only with TLS or on this machine.
+func (s *Security) chooseMechanism(ctx context.Context, brokers []string, err error) bool {
+	if !s.Login || s.Mechanism != "" || !errors.Is(err, kerr.UnsupportedSaslMechanism) {
+		return false
+	}
+	s.Mechanism = sasl.ScramSHA512
+	for _, address := range brokers {
+		o, err := s.Probe(ctx, WithPort(address))
+		if err != nil {
+			continue
+		}
+		for _, m := range []string{sasl.ScramSHA256, sasl.Plain} {
+			if slices.Contains(o.Mechanisms, m) && (m != sasl.Plain || s.TLS != nil || IsLoopback(address)) {
+				s.Mechanism = m
+				return true
+			}
+		}
+		return false
+	}
+	return false
+}
+
+// WithPort adds the port that clients use for an address without one.
+func WithPort(address string) string {
+	if _, _, err := net.SplitHostPort(address); err != nil {
+		return net.JoinHostPort(address, "9092")
+	}
+	return address
+}
+
+// IsLoopback reports whether the host of an address is a loopback host.
+func IsLoopback(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		host = address
+	}
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip != nil && ip.IsLoopback()
+}
