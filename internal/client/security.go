@@ -33,7 +33,7 @@ func (s *Security) Options() []kgo.Opt {
 		options = append(options, kgo.Dialer(s.dial))
 	}
 	if s.Login {
-		options = append(options, kgo.SASL(s.client()))
+		options = append(options, kgo.SASL(s.SASL()))
 	}
 	return options
 }
@@ -76,7 +76,8 @@ func (s *Security) own() sasl.Client {
 	return &sasl.ScramClient{Scram: sasl.SHA512, User: s.User, Password: s.Secret}
 }
 
-func (s *Security) client() franz.Mechanism {
+// SASL returns the mechanism of the login for the client library.
+func (s *Security) SASL() franz.Mechanism {
 	auth := scram.Auth{User: s.User, Pass: string(s.Secret)}
 	switch s.Mechanism {
 	case sasl.Plain:

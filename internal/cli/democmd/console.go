@@ -160,7 +160,7 @@ func (d *consoleDemo) describe(w http.ResponseWriter, _ *http.Request) {
 	_, acknowledged, longest := d.stream.counts()
 	console.Respond(w, map[string]any{"brokers": brokers, "members": members,
 		"sentence": fmt.Sprintf("%s orders are acknowledged, the slowest after %s. The groups check the order numbers of each customer, and miss %s.",
-			cli.Thousands(acknowledged), ms(longest), cli.Thousands(lost))}, nil)
+			cli.Thousands(acknowledged), ms(longest), cli.Thousands(lost))}, nil, cli.Hint)
 }
 
 func (d *consoleDemo) receive(w http.ResponseWriter, r *http.Request) {
@@ -174,7 +174,7 @@ func (d *consoleDemo) receive(w http.ResponseWriter, r *http.Request) {
 			err = r.Context().Err()
 		}
 	}
-	console.Respond(w, struct{}{}, err)
+	console.Respond(w, struct{}{}, err, cli.Hint)
 }
 
 func (d *consoleDemo) carryOut(ctx context.Context, r visitorRequest) error {

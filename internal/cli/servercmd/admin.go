@@ -111,7 +111,7 @@ func (a *adminListener) address() string {
 func (a *adminListener) show(node *broker.Node, cfg *config.Config) {
 	if a.server != nil {
 		a.server.Show(node.View())
-		a.console = console.New(node.View(), cfg)
+		a.console = console.New(node.View(), cfg, cli.Version, cli.Hint)
 		a.server.ShowConsole(a.console)
 	}
 }

@@ -39,23 +39,23 @@ var packages = []rule{
 	{8, "internal/cli/benchcmd", commandImports},
 	{8, "internal/cli/clustercmd", commandImports},
 	{8, "internal/cli/configcmd", commandImports},
-	{8, "internal/cli/democmd", commandImports + " internal/web/console"},
+	{8, "internal/cli/democmd", commandImports},
 	{8, "internal/cli/devcmd", commandImports},
 	{8, "internal/cli/doctorcmd", commandImports},
 	{8, "internal/cli/groupcmd", commandImports},
 	{8, "internal/cli/logcmd", commandImports},
 	{8, "internal/cli/recordcmd", commandImports},
-	{8, "internal/cli/servercmd", commandImports + " internal/web/console"},
+	{8, "internal/cli/servercmd", commandImports},
 	{8, "internal/cli/topcmd", commandImports},
 	{8, "internal/cli/topiccmd", commandImports},
 	{8, "internal/cli/txncmd", commandImports},
-	{8, "internal/web/console", "broker internal/node/observe internal/cli internal/client"},
 	{8, "internal/cli/benchrun", "bench internal/cli internal/client"},
 	{8, "internal/cli/launch", "bench internal/cli"},
 	{8, "internal/cli/clusterinfo", "internal/cli internal/client"},
 	{8, "internal/cli/throttle", "internal/cli internal/client"},
 	{8, "internal/cli/connect", "internal/cli internal/client meta internal/security/acl"},
 	{8, "internal/cli", "internal/client"},
+	{7, "internal/web/console", "broker internal/client internal/web internal/node/observe"},
 	{7, "internal/client", "internal/node/observe meta"},
 	{7, "internal/admin", "broker internal/node/observe"},
 	{7, "internal/tools/backup", "internal/tools/migrate internal/node/export quorum engine share txn meta"},
@@ -89,6 +89,7 @@ var packages = []rule{
 	{2, "internal/storage/kraft", "meta"},
 	{2, "internal/storage/fields", "meta"},
 	{1, "index", ""},
+	{1, "internal/web", ""},
 	{1, "internal/cluster/streams", ""},
 	{1, "internal/storage/direct", ""},
 	{1, "internal/storage/writepath", ""},
@@ -175,6 +176,9 @@ func TestImportsPointDown(t *testing.T) {
 		}
 		for imp := range strings.FieldsSeq(imports) {
 			name, ours := strings.CutPrefix(imp, module)
+			if strings.HasPrefix(imp, "github.com/spf13/") && from.layer < 8 {
+				t.Errorf("%s must not import %s: flags belong to internal/cli", from.folder, imp)
+			}
 			if !ours {
 				continue
 			}

@@ -69,7 +69,7 @@ func TestInternalFoldersImportInTheOrderOfTheirReadme(t *testing.T) {
 		paths := strings.Fields(line)
 		from := place(paths[0])
 		for _, imported := range paths[1:] {
-			if strings.HasPrefix(imported, module+"internal/") && imported != module+"internal/cli" && place(imported) < from {
+			if strings.HasPrefix(imported, module+"internal/") && place(imported) < from {
 				t.Errorf("%s imports %s, which is above it in internal/README.md", paths[0], imported)
 			}
 		}

@@ -1,22 +1,13 @@
 package console
 
 import (
+	"errors"
 	"net/http"
-	"net/netip"
-	"slices"
-	"strings"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/web"
 )
-
-// access says who may use the console. It is decided at the start.
-type access struct {
-	off      string // the reason why the console is off, or ""
-	listener string // the listener for clients through which the console connects
-	login    bool
-	insecure bool // millrace.console=insecure
-}
 
 const (
 	offBySetting = "The console is off, because millrace.console is off. Remove that setting to turn it on."
@@ -36,38 +27,22 @@ That needs TLS on the first listener for clients, whose certificate the console 
 millrace.console=insecure.`
 )
 
-func decideAccess(view broker.View, cfg *config.Config) access {
-	mode, listeners := cfg.String("millrace.console"), cfg.Listeners()
-	a := access{listener: listeners[0].Name, insecure: mode == "insecure"}
-	withPassword := slices.IndexFunc(listeners, func(l config.Listener) bool { return view.TakesPasswords(l.Name) && !view.NeedsCertificate(l.Name) })
-	switch {
-	case mode == "off":
-		a.off = offBySetting
-	case withPassword >= 0:
-		a.listener, a.login = listeners[withPassword].Name, true
-	case slices.ContainsFunc(listeners, func(l config.Listener) bool { return l.SASL() || view.NeedsCertificate(l.Name) }):
-		a.off = offByMechanism
-	case !cfg.Admin().Loopback() && !a.insecure:
-		a.off = offByAddress
-	default:
-		// In containers, the brokers reach each other only at the addresses of this listener.
-		inner := strings.ToUpper(cfg.String("inter.broker.listener.name"))
-		if slices.ContainsFunc(listeners, func(l config.Listener) bool { return l.Name == inner }) {
-			a.listener = inner
-		}
+// decideAccess returns the login of the console, or the reason why the console is off.
+func decideAccess(view broker.View, cfg *config.Config) (login *web.Login, off string) {
+	mode := cfg.String("millrace.console")
+	if mode == "off" {
+		return nil, offBySetting
 	}
-	return a
+	login, err := web.NewLogin(view, cfg, cfg.Admin().Loopback(), mode == "insecure")
+	if errors.Is(err, web.ErrNoPasswords) {
+		return nil, offByMechanism
+	} else if err != nil {
+		return nil, offByAddress
+	}
+	return login, ""
 }
 
-// refusal returns the reason why a request gets nothing from the console, or "".
-func (a access) refusal(r *http.Request) string {
-	if a.off == "" && a.login && !a.insecure && r.TLS == nil && !peerOf(r).IsLoopback() {
-		return needsTLS
-	}
-	return a.off
-}
-
-func peerOf(r *http.Request) netip.Addr {
-	peer, _ := netip.ParseAddrPort(r.RemoteAddr) // an invalid address is not on loopback
-	return peer.Addr().Unmap()
+// Guard protects the routes of a console that has these host names besides localhost.
+func Guard(hosts []string, next http.Handler) http.Handler {
+	return web.Guard{Service: "console", Hosts: hosts, HostsSetting: "millrace.console.hosts", Refuse: http.Error}.Protect(next)
 }

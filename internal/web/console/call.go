@@ -13,9 +13,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/web"
 )
 
 const (
@@ -40,12 +40,12 @@ func (c *Console) asUser(answer func(*call) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s, err := c.sessionOf(r)
 		if err != nil {
-			Respond(w, nil, err)
+			Respond(w, nil, err, c.hint)
 			return
 		}
 		raw, err := s.acquire(c)
 		if err != nil {
-			Respond(w, nil, err)
+			Respond(w, nil, err, c.hint)
 			return
 		}
 		defer s.release()
@@ -54,7 +54,7 @@ func (c *Console) asUser(answer func(*call) (any, error)) http.HandlerFunc {
 		cluster := &client.Cluster{Client: kadm.NewClient(raw), Raw: raw, Timeout: askPatience}
 		// A route that has written its own response returns neither a value nor an error.
 		if value, err := answer(&call{console: c, session: s, cluster: cluster, ctx: ctx, w: w, r: r}); value != nil || err != nil {
-			Respond(w, value, err)
+			Respond(w, value, err, c.hint)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func (c *call) body(into any) error { return ReadJSON(c.w, c.r, largestBody, int
 
 // observe returns a report of the cluster, with the parts that the user may see.
 func (c *call) observe(q observe.Query) *observe.Report {
-	return c.console.view.Observe(c.ctx, q, c.session.principal(), peerOf(c.r))
+	return c.console.view.Observe(c.ctx, q, c.session.user.Principal(), web.Peer(c.r))
 }
 
 // ReadJSON reads the body of a request, which must be JSON of at most limit bytes. A form of
@@ -88,55 +88,18 @@ func ReadJSON(w http.ResponseWriter, r *http.Request, limit int64, into any) err
 	return nil
 }
 
-// codeLogin is the code of the failure that makes the page show the login form.
-const codeLogin = "login"
-
-func invalid(format string, args ...any) error {
-	return cli.NewFailure(cli.ExitUsage, "usage", fmt.Sprintf(format, args...), "")
-}
-
-// problem is an error as the page gets it.
-type problem struct {
-	Code    string `json:"code"`
-	Message string `json:"message"`
-	Hint    string `json:"hint,omitempty"`
-}
-
-// problemOf returns nil without an error.
-func problemOf(err error) *problem {
-	if err == nil {
-		return nil
-	}
-	f := cli.Explain(err)
-	return &problem{f.Code, f.Message, f.Hint}
-}
-
 // Respond sends a value as JSON, or the error if there is one.
-func Respond(w http.ResponseWriter, value any, err error) {
+func Respond(w http.ResponseWriter, value any, err error, hint Hints) {
 	var text []byte
 	if err == nil {
 		text, err = json.Marshal(value)
 	}
 	w.Header().Set("Content-Type", "application/json")
-	if err != nil {
-		text, _ = json.Marshal(problemOf(err)) // strings can always be encoded
-		w.WriteHeader(statusOf(cli.Explain(err)))
+	if p := problemOf(err, hint); p != nil {
+		text, _ = json.Marshal(p) // strings can always be encoded
+		w.WriteHeader(p.status)
 	}
 	_, _ = w.Write(quoteLargeIntegers(text)) // the browser may have gone
-}
-
-func statusOf(f *cli.Failure) int {
-	switch {
-	case f.Code == codeLogin:
-		return http.StatusUnauthorized
-	case f.Exit == cli.ExitDenied:
-		return http.StatusForbidden
-	case f.Exit == cli.ExitUsage:
-		return http.StatusBadRequest
-	case f.Exit == cli.ExitTimeout:
-		return http.StatusGatewayTimeout
-	}
-	return http.StatusConflict
 }
 
 // quoteLargeIntegers turns the integers in valid JSON that JavaScript would round into strings.

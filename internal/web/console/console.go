@@ -4,11 +4,12 @@
 // brokers check each call as they check any other client, and any node shows the whole cluster.
 // Rates, latency and slow requests come from broker.View.Observe, for the same principal.
 //
-// The page is in the folder web, and is embedded as it is. It polls while it is visible. Until the
+// The page is in the directory page, and is embedded as it is. It polls while it is visible. Until the
 // first request the console has no goroutine, no connection and no table.
 package console
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -16,29 +17,37 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/web"
 )
 
 // Console is the console of one node.
 type Console struct {
 	view    broker.View
 	config  *config.Config
-	access  access
+	version string
+	hint    Hints
+	login   *web.Login // nil while the console is off
+	off     string     // the reason why the console is off, or ""
 	handler func() http.Handler
 
 	sessions sessions
-	// A slot is taken while a password is checked, records are read, or a search runs.
-	checking, reading, searching slots
+	// A slot is taken while records are read, or a search runs.
+	reading, searching slots
 }
 
-// New returns the console of a node that serves clients.
-func New(view broker.View, cfg *config.Config) *Console {
-	c := &Console{view: view, config: cfg, access: decideAccess(view, cfg), checking: make(slots, 1), reading: make(slots, 2), searching: make(slots, 1)}
-	c.handler = sync.OnceValue(func() http.Handler { return Guard(hostNames(cfg), c.routes()) })
+// New returns the console of a node that serves clients. version is that of the program.
+func New(view broker.View, cfg *config.Config, version string, hint Hints) *Console {
+	c := &Console{view: view, config: cfg, version: version, hint: hint, reading: make(slots, 2), searching: make(slots, 1)}
+	c.sessions.anonymous.user = new(web.User)
+	c.login, c.off = decideAccess(view, cfg)
+	c.handler = sync.OnceValue(func() http.Handler {
+		return Guard(web.HostNames(cfg, cfg.Admin().Host, cfg.List("millrace.console.hosts")), c.routes())
+	})
 	return c
 }
 
 // Off returns the reason why the console is off, with the remedy. It returns "" if it is on.
-func (c *Console) Off() string { return c.access.off }
+func (c *Console) Off() string { return c.off }
 
 // Serves reports whether a request belongs to the console. Clients that do not ask for HTML get the
 // text of the admin listener at /.
@@ -56,8 +65,8 @@ func (c *Console) routes() http.Handler {
 	mux.Handle("GET /{$}", files)
 	mux.Handle("GET /console/", files)
 	mux.HandleFunc("GET /console/api/session", c.describeSession)
-	mux.HandleFunc("POST /console/api/login", c.login)
-	mux.HandleFunc("POST /console/api/logout", c.logout)
+	mux.HandleFunc("POST /console/api/login", c.logIn)
+	mux.HandleFunc("POST /console/api/logout", c.logOut)
 	// Names are in queries and bodies, because proxies change paths. A GET changes nothing.
 	for pattern, answer := range map[string]func(*call) (any, error){
 		"GET overview":     (*call).overview,
@@ -81,8 +90,8 @@ func (c *Console) routes() http.Handler {
 		mux.Handle(strings.Replace(pattern, " ", " /console/api/", 1), c.asUser(answer))
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if reason := c.access.refusal(r); reason != "" {
-			http.Error(w, reason, http.StatusForbidden)
+		if c.off != "" || c.login.NeedsTLS(r) {
+			http.Error(w, cmp.Or(c.off, needsTLS), http.StatusForbidden)
 			return
 		}
 		mux.ServeHTTP(w, r)

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/base/text"
-	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 	"github.com/millrace/millrace/internal/node/observe"
@@ -63,7 +62,7 @@ func (c *call) groups() (any, error) {
 		slices.SortStableFunc(rows, func(a, b groupRow) int { return cmp.Compare(key(b), key(a)) })
 	}
 	l := listOf(rows)
-	l.Problem = cmp.Or(problemOf(missing), gapsOf(report))
+	l.Problem = cmp.Or(problemOf(missing, c.console.hint), gapsOf(report))
 	return l, nil
 }
 
@@ -199,7 +198,7 @@ func (c *call) planReset() (any, error) {
 		}
 	}
 	if len(plan.Moves) == 0 {
-		return nil, cli.NewFailure(cli.ExitFailed, "no_committed_offset", "the group has no committed offset to move", "millrace group seek --topic sets the first ones")
+		return nil, conflict("no_committed_offset", "the group has no committed offset to move", "millrace group seek --topic sets the first ones")
 	}
 	return plan, nil
 }
@@ -215,12 +214,12 @@ func (c *call) applyReset() (any, error) {
 		return nil, err
 	}
 	if refusal != "" {
-		return nil, cli.NewFailure(cli.ExitFailed, "non_empty_group", refusal, "")
+		return nil, conflict("non_empty_group", refusal, "")
 	}
 	var offsets kadm.Offsets
 	for _, m := range plan.Moves {
 		if at, ok := committed[m.Topic][m.Partition]; !ok || at != int64(m.From) {
-			return nil, cli.NewFailure(cli.ExitFailed, "stale_plan", "nothing was moved, because the offsets of the group have changed", "show the plan again")
+			return nil, conflict("stale_plan", "nothing was moved, because the offsets of the group have changed", "show the plan again")
 		}
 		offsets.AddOffset(m.Topic, m.Partition, int64(m.To), -1)
 	}
@@ -230,7 +229,7 @@ func (c *call) applyReset() (any, error) {
 	}
 	results, err := c.cluster.CommitOffsets(c.ctx, g.Name, offsets)
 	if err = cmp.Or(err, results.Error()); errors.Is(err, kerr.UnknownMemberID) {
-		return nil, cli.NewFailure(cli.ExitFailed, "non_empty_group", "a member has joined the group meanwhile", "stop its consumers and try again")
+		return nil, conflict("non_empty_group", "a member has joined the group meanwhile", "stop its consumers and try again")
 	}
 	return struct{}{}, err
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/millrace/millrace/internal/security/certs"
 	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/internal/web"
 )
 
 func TestOtherSitesReadAndChangeNothing(t *testing.T) {
@@ -49,25 +49,6 @@ func TestOtherSitesReadAndChangeNothing(t *testing.T) {
 	w := p.with(func(r *http.Request) { r.Header.Set("Sec-Fetch-Site", "cross-site") }).do("/", nil)
 	if w.Code != 200 || !strings.Contains(w.Header().Get("Content-Security-Policy"), "frame-ancestors 'none'") {
 		t.Errorf("the page: status %d, headers %v", w.Code, w.Header())
-	}
-}
-
-// deadlines records the limit for reading a request.
-type deadlines struct {
-	http.ResponseWriter
-	read time.Time
-}
-
-func (d *deadlines) SetReadDeadline(at time.Time) error {
-	d.read = at
-	return nil
-}
-
-func TestBodyOfARefusedRequestHasADeadline(t *testing.T) {
-	w := &deadlines{ResponseWriter: httptest.NewRecorder()}
-	Guard(nil, http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/console/api/send", strings.NewReader("{}")))
-	if w.read.IsZero() {
-		t.Error("a client that never sends its body would keep its connection")
 	}
 }
 
@@ -184,10 +165,10 @@ func TestEachCallHasTheRightsOfItsUser(t *testing.T) {
 func TestOldSessionsOfAUserEnd(t *testing.T) {
 	var all sessions
 	now := time.Now()
-	expired, other := all.add(&session{user: "carol", used: now.Add(-2 * sessionIdle)}), all.add(&session{user: "bob", used: now})
+	expired, other := all.add(&session{user: &web.User{Name: "carol"}, used: now.Add(-2 * sessionIdle)}), all.add(&session{user: &web.User{Name: "bob"}, used: now})
 	var tokens []string
 	for i := range sessionsPerUser + 1 {
-		tokens = append(tokens, all.add(&session{user: "alice", used: now.Add(time.Duration(i))}))
+		tokens = append(tokens, all.add(&session{user: &web.User{Name: "alice"}, used: now.Add(time.Duration(i))}))
 	}
 	if all.find(expired) != nil || all.find(tokens[0]) != nil || all.find(tokens[1]) == nil || all.find(other) == nil {
 		t.Errorf("%d sessions are left, and not the expected ones", len(all.byToken))

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/config"
 )
 
@@ -38,7 +39,7 @@ func start(t *testing.T, settings ...string) page {
 	node, err := broker.Start(broker.Options{Config: cfg, DataDir: t.TempDir()})
 	check(t, err)
 	t.Cleanup(node.Kill)
-	c := New(node.View(), cfg)
+	c := New(node.View(), cfg, "test", func(e *client.Error) string { return "the hint for " + e.Code })
 	t.Cleanup(c.Close)
 	return page{t: t, node: node, console: c}
 }
@@ -50,7 +51,7 @@ func (p page) with(alter func(*http.Request)) page {
 
 func (p page) client(options ...kgo.Opt) *kgo.Client {
 	p.t.Helper()
-	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(p.node.Addrs()[p.console.access.listener].String()))...)
+	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(p.node.Addrs()[p.console.login.Listener].String()))...)
 	check(p.t, err)
 	p.t.Cleanup(cl.Close)
 	return cl

@@ -24,7 +24,7 @@ func (c *call) transactions() (any, error) {
 	age := func(t txninfo.Transaction) int64 { return *cmp.Or(t.AgeMs, new(int64(-1))) }
 	slices.SortStableFunc(all, func(a, b txninfo.Transaction) int { return cmp.Compare(age(b), age(a)) })
 	l := listOf(all)
-	l.Problem = problemOf(missing)
+	l.Problem = problemOf(missing, c.console.hint)
 	return l, nil
 }
 
@@ -35,7 +35,7 @@ func (c *call) permissions() (any, error) {
 		rows = slices.DeleteFunc(rows, func(row []string) bool { return !contains(strings.Join(row, " "), filter) })
 		slices.SortFunc(rows, slices.Compare)
 		l := listOf(rows)
-		l.Problem = problemOf(err)
+		l.Problem = problemOf(err, c.console.hint)
 		return l
 	}
 	return struct {

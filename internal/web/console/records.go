@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/clock"
-	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -86,7 +85,7 @@ func (c *call) records() (any, error) {
 	page := recordPage{TopicID: t.ID.String(), Cursor: map[int32]int64{}, Ends: map[int32]int64{}, Partitions: len(t.Partitions)}
 	if q.TopicID != "" && q.TopicID != page.TopicID {
 		if q.Cursor != nil {
-			return nil, cli.NewFailure(cli.ExitFailed, "new_topic", fmt.Sprintf("topic %q was deleted and created again", t.Topic), "search again")
+			return nil, conflict("new_topic", fmt.Sprintf("topic %q was deleted and created again", t.Topic), "search again")
 		}
 		q.Floor = nil // all records of the new topic are new
 	}
@@ -142,7 +141,7 @@ func (page *recordPage) addPositions(s *scan, q *recordQuery) error {
 		case errors.Is(p.err, kerr.TopicAuthorizationFailed):
 			return fmt.Errorf("%s: %w", q.Topic, p.err)
 		case p.err != nil:
-			page.Problems = append(page.Problems, fmt.Sprintf("partition %d was not read: %s", p.index, cli.Explain(p.err).Message))
+			page.Problems = append(page.Problems, fmt.Sprintf("partition %d was not read: %s", p.index, client.Classify(p.err).Message))
 			if floor, ok := q.Floor[p.index]; ok && !p.begun {
 				page.Ends[p.index] = int64(floor) // the live view asks for these records again
 			}
@@ -234,7 +233,7 @@ func (c *call) withRecord(use func(partition int32, r *record.Record, state stri
 		return nil
 	}
 	if err == nil || errors.Is(err, kerr.OffsetOutOfRange) {
-		return cli.NewFailure(cli.ExitFailed, "no_record", fmt.Sprintf("partition %d has no record at offset %d", partition, at), "retention or compaction may have removed it")
+		return conflict("no_record", fmt.Sprintf("partition %d has no record at offset %d", partition, at), "retention or compaction may have removed it")
 	}
 	return err
 }

@@ -65,7 +65,7 @@ func TestRecords(t *testing.T) {
 	p.expect(200, fmt.Sprintf(`"partition":%d`, records[1].Partition), "send", object{"topic": "t", "key": "k1", "value": "new"})
 	p.expectRecords(object{"topic": "t", "floor": first.Ends}, "new")
 	p.expect(400, "not a position", "records", object{"topic": "t", "from": "@soon"})
-	p.expect(409, "does not exist", "send", object{"topic": "missing"})
+	p.expect(409, `does not exist","hint":"the hint for unknown_topic_or_partition"`, "send", object{"topic": "missing"})
 	p.expect(409, "no record at offset 999", "record?topic=t&partition=0&offset=999", nil)
 	p.expect(200, `"rows":[]`, "groups", nil) // reading leaves no group
 

@@ -1,27 +1,24 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"net/http"
-	"net/netip"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/web"
 )
 
 const (
@@ -31,17 +28,13 @@ const (
 	sessionIdle     = 8 * time.Hour
 	connectionIdle  = time.Minute // an unused session closes its connections after this time
 	sessionsPerUser = 8
-	// loginPause follows each failed login. One password is checked at a time.
-	loginPause = 100 * time.Millisecond
 	// largestResponse limits a response of a broker, and so a batch that the console can show.
 	largestResponse = 256 << 20
 )
 
 // session is one login. Without logins all pages share one session.
 type session struct {
-	// The password stays in memory, because each new connection to a broker needs it.
-	user, password, mechanism string
-	verifiedAt                atomic.Int64 // the index of the metadata when the password was checked
+	user *web.User
 
 	mu     sync.Mutex
 	used   time.Time
@@ -55,8 +48,6 @@ type session struct {
 
 	inspected *inspection // the last one, or nil
 }
-
-func (s *session) principal() string { return "User:" + cmp.Or(s.user, "ANONYMOUS") }
 
 // acquire returns the client of the session. The caller must call release, unless there is an
 // error.
@@ -128,7 +119,7 @@ func (s *session) connect(c *Console) (*kgo.Client, error) {
 			}
 			ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 			defer cancel()
-			return c.view.Dial(ctx, c.access.listener, address)
+			return c.view.Dial(ctx, c.login.Listener, address)
 		}),
 	}
 	if mechanism := s.saslMechanism(); mechanism != nil {
@@ -139,15 +130,10 @@ func (s *session) connect(c *Console) (*kgo.Client, error) {
 
 // saslMechanism returns nil for the session without a login.
 func (s *session) saslMechanism() sasl.Mechanism {
-	switch credentials := (scram.Auth{User: s.user, Pass: s.password}); s.mechanism {
-	case "SCRAM-SHA-256":
-		return credentials.AsSha256Mechanism()
-	case "SCRAM-SHA-512":
-		return credentials.AsSha512Mechanism()
-	case "PLAIN":
-		return plain.Auth{User: s.user, Pass: s.password}.AsMechanism()
+	if s.user.Mechanism == "" {
+		return nil
 	}
-	return nil
+	return (&client.Security{Mechanism: s.user.Mechanism, User: s.user.Name, Secret: s.user.Password}).SASL()
 }
 
 // sessions has the sessions by the hash of their token, so the time of a look-up shows no token.
@@ -171,10 +157,10 @@ func (all *sessions) add(s *session) (token string) {
 	ofUser := 1
 	for _, key := range newestFirst {
 		other := all.byToken[key]
-		if other.user == s.user {
+		if other.user.Name == s.user.Name {
 			ofUser++
 		}
-		if other.user == s.user && ofUser > sessionsPerUser || time.Since(other.lastUse()) > sessionIdle {
+		if other.user.Name == s.user.Name && ofUser > sessionsPerUser || time.Since(other.lastUse()) > sessionIdle {
 			delete(all.byToken, key)
 			other.end()
 		}
@@ -228,66 +214,62 @@ func (c *Console) tokenOf(r *http.Request) string {
 // sessionOf returns the session of a request. A session ends with its user, and with its password.
 func (c *Console) sessionOf(r *http.Request) (*session, error) {
 	s := &c.sessions.anonymous
-	if c.access.login {
+	if c.login.Required {
 		token := c.tokenOf(r)
 		if s = c.sessions.find(token); s == nil {
 			return nil, loginFailure("log in first")
 		}
-		index := c.view.MetadataIndex()
-		if time.Since(s.lastUse()) > sessionIdle || index != s.verifiedAt.Load() && c.view.PasswordMechanism(c.access.listener, s.user, s.password) != s.mechanism {
+		if time.Since(s.lastUse()) > sessionIdle || !c.login.StillValid(s.user) {
 			c.sessions.remove(token)
 			return nil, loginFailure("the session has ended; log in again")
 		}
-		s.verifiedAt.Store(index)
 	}
-	return s, c.checkHost(s, peerOf(r))
+	return s, c.checkHost(s.user, r)
 }
 
 // checkHost refuses a user on another machine whose ACLs name hosts. The brokers see the address of
 // this node and not that of the browser, so they would apply the wrong ACLs.
-func (c *Console) checkHost(s *session, peer netip.Addr) error {
-	if peer.IsLoopback() || !c.view.RightsDependOnHost(s.principal()) {
+func (c *Console) checkHost(u *web.User, r *http.Request) error {
+	if web.Peer(r).IsLoopback() || !c.view.RightsDependOnHost(u.Principal()) {
 		return nil
 	}
-	return cli.NewFailure(cli.ExitDenied, "host_acls", "an ACL of "+s.principal()+" names a host, and the console's requests come from the address of this broker",
-		"use a user whose ACLs apply to all hosts")
+	return &problem{status: http.StatusForbidden, Code: "host_acls", Hint: "use a user whose ACLs apply to all hosts",
+		Message: "an ACL of " + u.Principal() + " names a host, and the console's requests come from the address of this broker"}
 }
 
+// loginFailure returns the problem that makes the page show the login form.
 func loginFailure(message string) error {
-	return cli.NewFailure(cli.ExitDenied, codeLogin, message, "")
+	return &problem{status: http.StatusUnauthorized, Code: "login", Message: message}
 }
 
-func (c *Console) login(w http.ResponseWriter, r *http.Request) {
+func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
 	var given struct{ User, Password string }
 	err := ReadJSON(w, r, 4<<10, &given)
-	if err == nil && !c.access.login {
+	if err == nil && !c.login.Required {
 		err = invalid("this cluster has no login")
 	}
-	if err == nil {
-		err = c.checking.take(r.Context())
-	}
 	if err != nil {
-		Respond(w, nil, err)
+		Respond(w, nil, err, c.hint)
 		return
 	}
-	defer c.checking.release()
-	s := &session{user: given.User, password: given.Password, used: time.Now()}
-	s.verifiedAt.Store(c.view.MetadataIndex())
-	if s.mechanism = c.view.PasswordMechanism(c.access.listener, s.user, s.password); s.mechanism == "" {
-		time.Sleep(loginPause)
-		err = loginFailure("the user does not exist, or the password is wrong")
-	} else if err = c.checkHost(s, peerOf(r)); err == nil {
-		http.SetCookie(w, c.cookie(r, c.sessions.add(s)))
+	user, err := c.login.Verify(r.Context(), given.User, given.Password)
+	if errors.Is(err, web.ErrWrongPassword) {
+		err = loginFailure(err.Error())
+	} else if err == nil {
+		err = c.checkHost(user, r)
 	}
-	Respond(w, struct{}{}, err)
+	if err == nil {
+		http.SetCookie(w, c.cookie(r, c.sessions.add(&session{user: user, used: time.Now()})))
+	}
+	Respond(w, struct{}{}, err, c.hint)
 }
 
-func (c *Console) logout(w http.ResponseWriter, r *http.Request) {
+func (c *Console) logOut(w http.ResponseWriter, r *http.Request) {
 	c.sessions.remove(c.tokenOf(r))
 	expired := c.cookie(r, "")
 	expired.MaxAge = -1
 	http.SetCookie(w, expired)
-	Respond(w, struct{}{}, nil)
+	Respond(w, struct{}{}, nil, c.hint)
 }
 
 // describeSession tells the page whether to show the login form. Before a login it tells nothing
@@ -300,9 +282,9 @@ func (c *Console) describeSession(w http.ResponseWriter, r *http.Request) {
 		Version    string `json:"version"`
 	}
 	if s, _ := c.sessionOf(r); s != nil { // the other routes report a refusal
-		answer.User, answer.Node, answer.Version = s.user, c.config.Int("node.id"), cli.Version
+		answer.User, answer.Node, answer.Version = s.user.Name, c.config.Int("node.id"), c.version
 	} else {
 		answer.NeedsLogin = true
 	}
-	Respond(w, answer, nil)
+	Respond(w, answer, nil, c.hint)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/notation"
-	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
 )
@@ -122,7 +121,7 @@ func (c *call) topic() (any, error) {
 	adding := c.moves(c.ctx)
 	for _, p := range t.Partitions.Sorted() {
 		b := bounds[t.Topic][p.Partition]
-		row := partitionRow{partitionState{p.Partition, p.Leader, p.Replicas, client.EmptyIfNil(p.ISR), adding(t.Topic, p.Partition, p.Replicas, p.ISR)}, b.Start, b.End, problemOf(b.Err)}
+		row := partitionRow{partitionState{p.Partition, p.Leader, p.Replicas, client.EmptyIfNil(p.ISR), adding(t.Topic, p.Partition, p.Replicas, p.ISR)}, b.Start, b.End, problemOf(b.Err, c.console.hint)}
 		if b.Err != nil || len(p.ISR) < len(p.Replicas) {
 			troubled = append(troubled, row)
 		} else {
@@ -149,9 +148,7 @@ func withMessage(err error, message string) error {
 	if err == nil || message == "" {
 		return err
 	}
-	f := *cli.Explain(err)
-	f.Message = message
-	return &f
+	return client.Classify(err).WithMessage("%s", message)
 }
 
 func (c *call) settings() (any, error) {

@@ -1,4 +1,6 @@
-package console
+// Package web has the checks that all routes over HTTP share: of host and origin, and of the login of
+// a Kafka user. Each service below it has its own routes and its own format of errors.
+package web
 
 import (
 	"fmt"
@@ -13,21 +15,32 @@ import (
 	"github.com/millrace/millrace/internal/config"
 )
 
-// policy lets the page run only its own scripts, and reach only its own server. With Trusted Types
+// policy lets a page run only its own scripts, and reach only its own server. With Trusted Types
 // the browser also refuses to parse a string as markup.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; " +
 	"form-action 'self'; frame-ancestors 'none'; require-trusted-types-for 'script'"
 
-// Guard protects the routes of a console from other web sites. It refuses requests for a host name
-// that is not localhost or in names, against DNS rebinding. It also refuses all requests of other
-// origins, except for a link to the page.
-func Guard(names []string, next http.Handler) http.Handler {
+// bodyTimeout is the longest wait for the body of a request.
+const bodyTimeout = 15 * time.Second
+
+// Guard protects the routes of a service from other web sites.
+type Guard struct {
+	Service      string   // the name of the service in messages
+	Hosts        []string // the host names that the service has besides localhost
+	HostsSetting string   // the setting that adds host names
+	// Refuse sends an error in the format of the service. http.Error sends plain text.
+	Refuse func(w http.ResponseWriter, message string, status int)
+}
+
+// Protect refuses requests for an unknown host name, against DNS rebinding. It also refuses all
+// requests of other origins, except for a link to the path /.
+func (g Guard) Protect(next http.Handler) http.Handler {
 	origins := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 {
 			// net/http also waits for the body of a request that is refused. Setting the deadline
 			// fails only when the connection is closed.
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(callPatience))
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
 		}
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)
@@ -35,8 +48,8 @@ func Guard(names []string, next http.Handler) http.Handler {
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
-		if name := hostOf(r); !knownHost(names, name) {
-			http.Error(w, fmt.Sprintf("The console does not answer requests for the host name %q. If that is its name, add it to millrace.console.hosts.", name),
+		if name := hostOf(r); !knownHost(g.Hosts, name) {
+			g.Refuse(w, fmt.Sprintf("The %s does not answer requests for the host name %q. If that is its name, add it to %s.", g.Service, name, g.HostsSetting),
 				http.StatusMisdirectedRequest)
 			return
 		}
@@ -45,7 +58,7 @@ func Guard(names []string, next http.Handler) http.Handler {
 			checked.Method = http.MethodPost // the library checks only methods that write
 		}
 		if origins.Check(&checked) != nil {
-			http.Error(w, "The console refuses requests from other origins. A proxy must pass on the header Host.", http.StatusForbidden)
+			g.Refuse(w, "The "+g.Service+" refuses requests from other origins. A proxy must pass on the header Host.", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -68,14 +81,15 @@ func knownHost(names []string, name string) bool {
 		name != "" && slices.ContainsFunc(names, func(known string) bool { return strings.EqualFold(known, name) })
 }
 
-// hostNames returns the names under which browsers may reach the console.
-func hostNames(cfg *config.Config) []string {
+// HostNames returns the names of this machine and of its Kafka listeners, the host of the listener
+// of a service, and the further names that an operator has set.
+func HostNames(cfg *config.Config, listenerHost string, further []string) []string {
 	machine, _ := os.Hostname() // the name is empty after an error
-	names := []string{machine, cfg.Admin().Host}
+	names := []string{machine, listenerHost}
 	for _, l := range slices.Concat(cfg.Listeners(), cfg.AdvertisedListeners()) {
 		names = append(names, l.Host)
 	}
-	for _, name := range cfg.List("millrace.console.hosts") {
+	for _, name := range further {
 		names = append(names, hostOf(&http.Request{Host: name})) // without a port
 	}
 	return names
