@@ -43,17 +43,21 @@ func (p *PartitionState) Offline() bool {
 // UnderReplicated reports whether a replica is not in sync. The new replicas of a move do not
 // count.
 func (p *PartitionState) UnderReplicated() bool {
-	return slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(p.ISR, id) && !p.isNew(id) })
+	return slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding(), id) })
 }
 
-func (p *PartitionState) isNew(id int32) bool {
-	return p.Move != nil && slices.Contains(p.Move.Adding, id)
+// Adding returns the new replicas of a move.
+func (p *PartitionState) Adding() []int32 {
+	if p.Move == nil {
+		return nil
+	}
+	return p.Move.Adding
 }
 
 // ReplicationFactor returns the number of replicas without the new ones of a move.
 func (p *PartitionState) ReplicationFactor() (n int) {
 	for _, id := range p.Replicas {
-		if !p.isNew(id) {
+		if !slices.Contains(p.Adding(), id) {
 			n++
 		}
 	}
@@ -117,9 +121,9 @@ func (n PartitionName) Compare(other PartitionName) int {
 
 // EmptyIfNil converts nil to an empty list. In the results nil means that the brokers do not return
 // the list.
-func EmptyIfNil(list []int32) []int32 {
+func EmptyIfNil[T any](list []T) []T {
 	if list == nil {
-		return []int32{}
+		return []T{}
 	}
 	return list
 }

@@ -33,36 +33,15 @@ type Health struct {
 	gaps []error
 }
 
-// PartitionHealth lists the partitions with problems.
-func PartitionHealth(all []client.PartitionState, least map[string]int) Health {
-	h := Health{
-		Unreachable: []int32{}, Fenced: []int32{}, Behind: []int32{}, Disks: []DiskTrouble{}, Quorum: []string{}, Notes: []string{},
-		Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}, UnderReplicated: []client.PartitionName{},
-		Moving: []client.Move{}, DiskMoves: []DiskMove{}, Unchecked: []string{},
-	}
-	for i := range all {
-		p := &all[i]
-		if p.Move != nil {
-			h.Moving = append(h.Moving, *p.Move)
-		}
-		if p.Offline() {
-			h.Offline = append(h.Offline, p.PartitionName)
-			continue
-		}
-		if p.UnderMinISR(least[p.Topic]) {
-			h.UnderMinISR = append(h.UnderMinISR, p.PartitionName)
-		}
-		if p.UnderReplicated() {
-			h.UnderReplicated = append(h.UnderReplicated, p.PartitionName)
-		}
-	}
-	return h
-}
-
 // Health lists the problems of brokers, quorum, disks and partitions.
 func (s *State) Health() Health {
-	h := PartitionHealth(s.Partitions, s.MinISR)
-	h.Unreachable, h.Fenced, h.Disks = append(h.Unreachable, s.Unreachable...), append(h.Fenced, s.fenced()...), append(h.Disks, s.Disks...)
+	found := client.AssessPartitions(s.Partitions, s.MinISR)
+	h := Health{
+		Unreachable: client.EmptyIfNil(s.Unreachable), Fenced: client.EmptyIfNil(s.fenced()), Disks: client.EmptyIfNil(s.Disks),
+		Offline: client.EmptyIfNil(found.Offline), UnderMinISR: client.EmptyIfNil(found.UnderMinISR), UnderReplicated: client.EmptyIfNil(found.UnderReplicated),
+		Moving: client.EmptyIfNil(found.Moving), DiskMoves: client.EmptyIfNil(s.DiskMoves),
+		Behind: []int32{}, Quorum: []string{}, Notes: []string{}, Unchecked: []string{},
+	}
 	if s.QuorumErr != nil {
 		f := cli.Explain(s.QuorumErr)
 		if h.Controller = f.Message; f.Exit == cli.ExitTimeout {
@@ -81,7 +60,6 @@ func (s *State) Health() Health {
 	for _, id := range s.Cordoned {
 		h.Notes = append(h.Notes, fmt.Sprintf("broker %d is cordoned and gets no new partitions", id))
 	}
-	h.DiskMoves = append(h.DiskMoves, s.DiskMoves...)
 	gaps := []error{s.Gaps.Quorum, s.Gaps.Topics, s.Gaps.MinISR, s.Gaps.Disks}
 	// The setting tells whether a broker without a vote should have one.
 	if s.Gaps.Voters != nil && slices.ContainsFunc(s.Brokers, func(b client.BrokerState) bool {

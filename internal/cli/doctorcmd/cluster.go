@@ -209,7 +209,7 @@ func brokerSettings(ctx context.Context, cl *client.Cluster, brokers kadm.Broker
 
 // examinePartitions checks leaders, in-sync replicas, disks and the number of replicas.
 func examinePartitions(d *doctor, s *clusterinfo.State) {
-	h := clusterinfo.PartitionHealth(s.Partitions, nil)
+	h := client.AssessPartitions(s.Partitions, nil)
 	offline := check{"offline partitions", healthy, "none of " + cli.Thousands(int64(len(s.Partitions))), ""}
 	if n := len(h.Offline); n > 0 {
 		offline = check{offline.Name, broken, fmt.Sprintf("%s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.Offline)), "start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run and one logs a corrupt log without another replica, stop it and see millrace log repair; otherwise no replica is known to be complete, and only an unclean election helps"}

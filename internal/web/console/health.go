@@ -96,18 +96,12 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 	}
 	var offline, underMinISR, underReplicated partitionCount
 	var moves []client.Move
-	for i := range topics {
-		for _, p := range topics[i].partitions {
-			if p.Leader >= 0 && len(p.ISR) < found.minISR[topics[i].name] {
-				underMinISR.add(1, topics[i].internal)
-			}
-			if len(p.Adding) > 0 {
-				moves = append(moves, client.Move{PartitionName: client.PartitionName{Topic: topics[i].name, Partition: p.Index}, Adding: p.Adding})
-			}
-		}
-		a, b := topics[i].troubles()
-		offline.add(a, topics[i].internal)
-		underReplicated.add(b, topics[i].internal)
+	for _, t := range topics {
+		h := client.AssessPartitions(t.partitions, found.minISR)
+		offline.add(len(h.Offline), t.internal)
+		underMinISR.add(len(h.UnderMinISR), t.internal)
+		underReplicated.add(len(h.UnderReplicated), t.internal)
+		moves = append(moves, h.Moving...)
 	}
 	for i := range groups {
 		// A group without members is not expected to read.

@@ -48,7 +48,8 @@ func TestHealthIsUnknownWhileSomethingIsHidden(t *testing.T) {
 }
 
 func TestAMoveIsHealthy(t *testing.T) {
-	topics := []topicState{{name: "t", partitions: []partitionState{{Leader: 1, Replicas: []int32{2, 1}, ISR: []int32{1}, Adding: []int32{2}}}}}
+	move := &client.Move{PartitionName: client.PartitionName{Topic: "t"}, Adding: []int32{2}}
+	topics := []topicState{{name: "t", partitions: []client.PartitionState{{Leader: 1, Replicas: []int32{2, 1}, ISR: []int32{1}, Move: move}}}}
 	if got := assess(nil, true, topics, nil, &inspection{}); got.Level != "good" || !strings.Contains(got.Sentence, "t/0 is moving to broker 2") {
 		t.Error(got)
 	}

@@ -51,9 +51,7 @@ func (c *call) inspect(brokers []brokerCard, topics []topicState, mayDescribeClu
 	}
 	var partitions []client.PartitionState
 	for _, t := range topics {
-		for _, p := range t.partitions {
-			partitions = append(partitions, client.PartitionState{PartitionName: client.PartitionName{Topic: t.name, Partition: p.Index}, Replicas: p.Replicas, Move: &client.Move{Adding: p.Adding}})
-		}
+		partitions = append(partitions, t.partitions...)
 	}
 	least, unread, err := c.cluster.MinISR(ctx, partitions)
 	if found.minISR = least; unread != nil || err != nil {

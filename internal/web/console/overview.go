@@ -89,9 +89,9 @@ func countRoles(into map[int32]roles, t *topicState) map[int32]roles {
 }
 
 type topicCard struct {
-	Name       string           `json:"name"`
-	Partitions []partitionState `json:"partitions"` // null for a large topic
-	Roles      map[int32]roles  `json:"roles"`
+	Name       string          `json:"name"`
+	Partitions []partitionCard `json:"partitions"` // null for a large topic
+	Roles      map[int32]roles `json:"roles"`
 }
 
 type clientCard struct {
@@ -201,7 +201,9 @@ func (o *overview) addTopics(all []topicState, report *observe.Report, rates obs
 		}
 		card := topicCard{Name: t.name, Roles: countRoles(map[int32]roles{}, &t)}
 		if len(t.partitions) <= picturedPartitions {
-			card.Partitions = t.partitions
+			for _, p := range t.partitions {
+				card.Partitions = append(card.Partitions, cardOf(p))
+			}
 		}
 		o.Topics = append(o.Topics, card)
 	}

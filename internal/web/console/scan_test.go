@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -92,7 +93,7 @@ func TestBlobs(t *testing.T) {
 }
 
 func TestHealth(t *testing.T) {
-	topics := []topicState{{partitions: []partitionState{{Leader: 1, Replicas: []int32{1, 2}, ISR: []int32{1}}, {Leader: -1, Replicas: []int32{2}}}}}
+	topics := []topicState{{partitions: []client.PartitionState{{Leader: 1, Replicas: []int32{1, 2}, ISR: []int32{1}}, {Leader: -1, Replicas: []int32{2}}}}}
 	brokers := []brokerCard{{ID: 1, State: brokerUp, DiskFree: 1, DiskSize: 100}, {ID: 2, State: brokerDown}}
 	want := health{"bad", "Broker 2 is down; there is no leader for 1 partition; a replica is out of sync in 1 partition; broker 1 has a nearly full disk."}
 	if got := assess(brokers, true, topics, nil, &inspection{}); got != want {

@@ -14,8 +14,8 @@ import (
 	"github.com/millrace/millrace/internal/node/observe"
 )
 
-// partitionState is a partition in the metadata.
-type partitionState struct {
+// partitionCard is a partition as the page gets it.
+type partitionCard struct {
 	Index    int32   `json:"index"`
 	Leader   int32   `json:"leader"` // -1 without one
 	Replicas []int32 `json:"replicas"`
@@ -23,25 +23,24 @@ type partitionState struct {
 	Adding   []int32 `json:"adding,omitempty"` // the new replicas of a move
 }
 
-// underReplicated reports whether a replica is not in sync. The new replicas of a move do not
-// count.
-func (p *partitionState) underReplicated() bool {
-	return slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id) })
+func cardOf(p client.PartitionState) partitionCard {
+	return partitionCard{p.Partition, p.Leader, p.Replicas, client.EmptyIfNil(p.ISR), p.Adding()}
 }
 
-// moves returns a func for the new replicas of a partition that moves. The func asks this node for
-// the moves when it first meets a replica that is not in sync. A user who may not list them gets
-// none.
-func (c *call) moves(ctx context.Context) func(topic string, partition int32, replicas, inSync []int32) []int32 {
+// withMoves returns a func that makes the state of a partition, with its move if that adds replicas.
+// The func asks this node for the moves when it first meets a replica that is not in sync. A user
+// who may not list them gets none.
+func (c *call) withMoves(ctx context.Context) func(topic string, partition, leader int32, replicas, inSync []int32) client.PartitionState {
 	list := sync.OnceValue(func() map[client.PartitionName]client.Move {
 		moves, _ := client.Moves(ctx, c.cluster.Raw.SeedBrokers()[0]) // after an error the list is empty
 		return moves
 	})
-	return func(topic string, partition int32, replicas, inSync []int32) []int32 {
-		if len(inSync) == len(replicas) {
-			return nil
+	return func(topic string, partition, leader int32, replicas, inSync []int32) client.PartitionState {
+		p := client.PartitionState{PartitionName: client.PartitionName{Topic: topic, Partition: partition}, Leader: leader, Replicas: replicas, ISR: inSync}
+		if len(inSync) != len(replicas) && len(list()[p.PartitionName].Adding) > 0 {
+			p.Move = new(list()[p.PartitionName])
 		}
-		return list()[client.PartitionName{Topic: topic, Partition: partition}].Adding
+		return p
 	}
 }
 
@@ -49,7 +48,7 @@ func (c *call) moves(ctx context.Context) func(topic string, partition int32, re
 type topicState struct {
 	name       string
 	internal   bool
-	partitions []partitionState // in order
+	partitions []client.PartitionState // in order
 }
 
 // metadata returns the topics that the user may describe, sorted by name. It asks this node,
@@ -60,32 +59,20 @@ func (c *call) metadata(ctx context.Context) ([]topicState, error) {
 		return nil, err
 	}
 	var all []topicState
-	adding := c.moves(ctx)
+	stateOf := c.withMoves(ctx)
 	for _, t := range response.(*kmsg.MetadataResponse).Topics {
 		if t.Topic == nil || len(t.Partitions) == 0 {
 			continue
 		}
 		topic := topicState{name: *t.Topic, internal: t.IsInternal}
 		for _, p := range t.Partitions {
-			topic.partitions = append(topic.partitions, partitionState{p.Partition, p.Leader, p.Replicas, append([]int32{}, p.ISR...), adding(topic.name, p.Partition, p.Replicas, p.ISR)})
+			topic.partitions = append(topic.partitions, stateOf(topic.name, p.Partition, p.Leader, p.Replicas, p.ISR))
 		}
-		slices.SortFunc(topic.partitions, func(a, b partitionState) int { return cmp.Compare(a.Index, b.Index) })
+		slices.SortFunc(topic.partitions, func(a, b client.PartitionState) int { return cmp.Compare(a.Partition, b.Partition) })
 		all = append(all, topic)
 	}
 	slices.SortFunc(all, func(a, b topicState) int { return strings.Compare(a.name, b.name) })
 	return all, nil
-}
-
-// troubles counts the partitions without a leader, and the others that are short of a replica.
-func (t *topicState) troubles() (offline, underReplicated int) {
-	for _, p := range t.partitions {
-		if p.Leader < 0 {
-			offline++
-		} else if p.underReplicated() {
-			underReplicated++
-		}
-	}
-	return offline, underReplicated
 }
 
 // Rates are measured between two reports of a session, if their distance is within these limits.

@@ -62,8 +62,9 @@ func (c *call) topics() (any, error) {
 			continue
 		}
 		row := sums[t.name]
-		row.Name, row.Internal, row.Partitions, row.Replicas, row.Rate = t.name, t.internal, len(t.partitions), len(t.partitions[0].Replicas)-len(t.partitions[0].Adding), rates.Topics[t.name]
-		row.Offline, row.UnderReplicated = t.troubles()
+		row.Name, row.Internal, row.Partitions, row.Rate = t.name, t.internal, len(t.partitions), rates.Topics[t.name]
+		found := client.AssessPartitions(t.partitions, nil)
+		row.Replicas, row.Offline, row.UnderReplicated = t.partitions[0].ReplicationFactor(), len(found.Offline), len(found.UnderReplicated)
 		rows = append(rows, row)
 	}
 	if key := map[string]func(topicRow) float64{
@@ -93,7 +94,7 @@ func listOf[T any](rows []T) (l list[T]) {
 }
 
 type partitionRow struct {
-	partitionState
+	partitionCard
 	Start   int64    `json:"start"`
 	End     int64    `json:"end"`
 	Problem *problem `json:"problem"`
@@ -118,10 +119,10 @@ func (c *call) topic() (any, error) {
 		return nil, err
 	}
 	var troubled, others []partitionRow
-	adding := c.moves(c.ctx)
+	stateOf := c.withMoves(c.ctx)
 	for _, p := range t.Partitions.Sorted() {
 		b := bounds[t.Topic][p.Partition]
-		row := partitionRow{partitionState{p.Partition, p.Leader, p.Replicas, client.EmptyIfNil(p.ISR), adding(t.Topic, p.Partition, p.Replicas, p.ISR)}, b.Start, b.End, problemOf(b.Err, c.console.hint)}
+		row := partitionRow{cardOf(stateOf(t.Topic, p.Partition, p.Leader, p.Replicas, p.ISR)), b.Start, b.End, problemOf(b.Err, c.console.hint)}
 		if b.Err != nil || len(p.ISR) < len(p.Replicas) {
 			troubled = append(troubled, row)
 		} else {
