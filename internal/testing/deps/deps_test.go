@@ -51,7 +51,7 @@ var packages = []rule{
 	{8, "internal/cli/txncmd", commandImports},
 	{8, "internal/cli/benchrun", "bench internal/cli internal/client"},
 	{8, "internal/cli/launch", "bench internal/cli"},
-	{8, "internal/cli/clusterinfo", "internal/cli internal/client"},
+	{8, "internal/cli/clusterinfo", "internal/cli internal/client meta"},
 	{8, "internal/cli/throttle", "internal/cli internal/client"},
 	{8, "internal/cli/connect", "internal/cli internal/client meta internal/security/acl"},
 	{8, "internal/cli", "internal/client"},
