@@ -37,10 +37,10 @@ type part struct {
 	index     int32
 	low, high int64 // the offsets that have not been read; high is exclusive
 	ready     []row // matches that have been read, in the order of the scan
-	err       error // ends the partition in this scan
+	err       error // a read has failed, so the scan reads no more of this partition
 
-	begun    bool
-	frontier int64 // the timestamp of the last record that was read
+	begun    bool  // at least one batch has been read, so frontier is set
+	frontier int64 // the timestamp of the last read, by which the merge orders a part without matches
 	window   int64 // the number of offsets in the next backward read
 }
 
