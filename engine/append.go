@@ -138,7 +138,7 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 	if !l.used.Load() {
 		l.used.Store(true)
 	}
-	s := o.active()
+	s := o.list.active()
 	config := l.config.Load()
 	first := s.Size() == 0
 	if first || o.begun.at == 0 {
@@ -216,7 +216,7 @@ func (l *Log) producedLocked(o *opened, b record.Batch) {
 	done, ended := o.producers.Apply(b)
 	o.noteProducer(b.BaseOffset())
 	if ended && done.Aborted {
-		o.txns[len(o.txns)-1].Append(abortedEntry(done))
+		o.list.txns[len(o.list.txns)-1].Append(abortedEntry(done))
 		o.aborts++
 		o.names++ // the transaction index may get its file now
 	}

@@ -178,7 +178,7 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 		return nil, err
 	}
 	l.mu.Lock()
-	unchecked := o.hasUncheckedLocked()
+	unchecked := o.list.hasUncheckedLocked()
 	l.mu.Unlock()
 	if unchecked {
 		return nil, errChanged // the log was closed or cut since checkTxns
@@ -200,8 +200,8 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 		return nil, l.dir.fail(err)
 	}
 	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, wall: l.dir.wall(now), dirt: dirt, highWatermark: highWatermark, retention: l.config.Load().DeleteRetentionMs}
-	end := slices.IndexFunc(o.segments, func(s *segment.Segment) bool { return s.Base() >= dirt.bound })
-	p.segments = o.segments[:end:end]
+	end := slices.IndexFunc(o.list.segments, func(s *segment.Segment) bool { return s.Base() >= dirt.bound })
+	p.segments = o.list.segments[:end:end]
 	p.done.From = dirt.first
 	c.keys.seed = l.dir.o.Rand()
 	c.keys.reset(c.o.KeyBytes, c.o.LoadFactor)
@@ -284,7 +284,7 @@ func (p *pass) learn() error {
 	keys := &p.c.keys
 	txns := newCleanedTxns(nil)
 	p.l.mu.Lock()
-	txns.add(p.o.abortedOf(p.dirt.first, p.dirt.bound))
+	txns.add(p.o.list.abortedOf(p.dirt.first, p.dirt.bound))
 	p.l.mu.Unlock()
 	for i, s := range p.segments {
 		next := p.next(i)

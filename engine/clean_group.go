@@ -84,7 +84,7 @@ func (k *sink) copy(group []*segment.Segment) error {
 			next = group[i+1].Base()
 		}
 		p.l.mu.Lock()
-		p.txns.add(p.o.abortedOf(s.Base(), next))
+		p.txns.add(p.o.list.abortedOf(s.Base(), next))
 		p.l.mu.Unlock()
 		err := p.read(s, s.Base(), next, func(b record.Batch, position int64) error {
 			p.done.BytesBefore += int64(b.Size())
@@ -212,7 +212,7 @@ func (p *pass) hasExpired(offset, horizon int64) bool {
 func (k *sink) replace(group []*segment.Segment) error {
 	p := k.p
 	p.l.mu.Lock()
-	had := p.o.abortedIn(group[0])
+	had := p.o.list.abortedIn(group[0])
 	p.l.mu.Unlock()
 	if k.unchanged && slices.Equal(had, p.entries) {
 		return k.to.Abandon()
@@ -236,9 +236,9 @@ func (k *sink) replace(group []*segment.Segment) error {
 }
 
 // abortedIn returns the contents of the transaction index of a segment.
-func (o *opened) abortedIn(s *segment.Segment) []index.Aborted {
-	if i := slices.Index(o.segments, s); i >= 0 && o.txns[i].Txn != nil {
-		return o.txns[i].All()
+func (sl *segmentList) abortedIn(s *segment.Segment) []index.Aborted {
+	if i := slices.Index(sl.segments, s); i >= 0 && sl.txns[i].Txn != nil {
+		return sl.txns[i].All()
 	}
 	return nil
 }

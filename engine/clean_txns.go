@@ -96,8 +96,8 @@ func (t *cleanedTxns) marker(b record.Batch) (discard bool) {
 
 // abortedOf returns the aborted transactions that overlap the range from from to to, exclusive. The
 // indexes from the segment that contains from on must be in memory.
-func (o *opened) abortedOf(from, to int64) (list []index.Aborted) {
-	for _, t := range o.txns[max(0, (&view{o.segments}).find(from)):] {
+func (sl *segmentList) abortedOf(from, to int64) (list []index.Aborted) {
+	for _, t := range sl.txns[sl.findOrFirst(from):] {
 		if t.Txn == nil {
 			continue
 		}

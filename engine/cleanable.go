@@ -56,7 +56,7 @@ func (l *Log) Cleanable(now, highWatermark int64) (Dirt, error) {
 	l.mu.Lock()
 	phase, active := l.mu.phase, int64(-1)
 	if l.mu.o != nil {
-		active = l.mu.o.active().Base()
+		active = l.mu.o.list.active().Base()
 	}
 	l.mu.Unlock()
 	switch phase {
@@ -111,7 +111,7 @@ func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
 	}
 	now = l.dir.wall(now) // it is compared with timestamps
 	c := l.config.Load()
-	v := &view{o.segments} // the list changes only under work
+	v := &o.list // the list changes only under work
 	last := len(v.segments) - 1
 	k := &measurement{config: c, active: v.segments[last].Base(), until: math.MaxInt64}
 	d.first = l.logStart.Load()
@@ -122,7 +122,7 @@ func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
 	if stable := min(l.LastStable(highWatermark), l.flushedTo.Load()); stable < d.bound {
 		d.bound, k.until = stable, math.MinInt64 // this limit changes all the time
 	}
-	dirty := v.segments[max(0, v.find(d.first)):last]
+	dirty := v.segments[v.findOrFirst(d.first):last]
 	if c.MinCompactionLag > 0 {
 		young, at, err := firstYoung(dirty, now-c.MinCompactionLag)
 		if err != nil {
@@ -132,7 +132,7 @@ func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
 			d.bound, k.until = min(d.bound, dirty[young].Base()), min(k.until, deadline.After(at, c.MinCompactionLag))
 		}
 	}
-	d.bound = v.segments[max(0, v.find(d.bound))].Base()
+	d.bound = v.segments[v.findOrFirst(d.bound)].Base()
 	for _, s := range v.segments {
 		if s.Base() < d.first {
 			d.Clean += s.Size()

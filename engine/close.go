@@ -29,7 +29,7 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 	if o != nil {
 		o.producers.SetClock(now)
 		o.producers.Trim()
-		o.active().Tick(now)
+		o.list.active().Tick(now)
 		if o.expiredAt == 0 {
 			// The first check comes one interval later, because producers may send records with old
 			// timestamps.
@@ -43,7 +43,7 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 		if now-o.sealedIdleAt >= l.dir.o.IdleAfter {
 			// A reader of an old segment opens it again.
 			o.sealedIdleAt = now
-			for _, s := range o.segments[:len(o.segments)-1] {
+			for _, s := range o.list.segments[:len(o.list.segments)-1] {
 				s.Idle()
 			}
 		}
@@ -190,7 +190,7 @@ func (l *Log) emptyBuffers() error {
 	}
 	o.rolling = true
 	l.mu.Unlock()
-	err := l.writeOut(o.active())
+	err := l.writeOut(o.list.active())
 	if err != nil {
 		l.mu.Lock()
 		o.rolling = false
@@ -216,7 +216,7 @@ func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error)
 		keep(o.spare.Discard())
 	}
 	// Retention by time needs the largest timestamp of the first segment while the log is closed.
-	timestamp, err := o.segments[0].LargestTimestamp()
+	timestamp, err := o.list.segments[0].LargestTimestamp()
 	// A damaged segment has no known timestamp.
 	if damage := (*segment.CorruptError)(nil); !errors.As(err, &damage) {
 		keep(err)
@@ -226,17 +226,17 @@ func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error)
 		keep(l.dir.syncNames())
 	}
 	complete = true
-	for i := range o.txns {
+	for i := range o.list.txns {
 		keep(l.saveRebuilt(o, i))
 	}
 	if o.aborts > 0 {
-		for _, t := range txnsOf(o.txns) {
+		for _, t := range txnsOf(o.list.txns) {
 			err := t.Flush(how == closeClean)
 			complete = complete && !isFull(err)
 			keep(unlessFull(err))
 		}
 	}
-	for _, s := range o.segments {
+	for _, s := range o.list.segments {
 		switch {
 		case first != nil:
 			_ = s.Close(false)
@@ -274,7 +274,7 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 	}
 	if o.changed && o.producersNew < end {
 		list := o.producers.Sorted()
-		bases := o.bases()
+		bases := o.list.bases()
 		o.capturedAt, o.sinceCapture = end, end
 		// Without room for these files, the next open replays the batches since the last ones.
 		// Kafka's snapshot is not written without our file, because it has fewer batches.
@@ -298,7 +298,7 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 	r.logStart, r.highWatermark = l.logStart.Load(), l.HighWatermark()
 	r.durable, r.written = end, end
 	l.noteStateLocked(o)
-	r.activeSize, r.size = o.active().Size(), (&view{o.segments}).size()
+	r.activeSize, r.size = o.list.active().Size(), o.list.size()
 	r.unstable = o.producers.Unstable(math.MaxInt64)
 	r.clean = true
 	return nil
@@ -370,7 +370,7 @@ func (l *Log) Remove() error {
 	defer l.flushing.Unlock()
 	if o != nil {
 		l.dir.removeOpen(l)
-		for _, s := range slices.Backward(o.segments) {
+		for _, s := range slices.Backward(o.list.segments) {
 			_ = s.Close(false) // the files are deleted anyway
 		}
 		if o.spare != nil {

@@ -46,7 +46,7 @@ func (l *Log) NoteSync() error {
 func (l *Log) WrittenTo() int64 {
 	// The end is loaded first, so the view has its segment. A roll writes the buffers out.
 	end := l.logEnd.Load()
-	if v := l.view.Load(); v != nil && v.segments[len(v.segments)-1].Waiting() {
+	if v := l.view.Load(); v != nil && v.active().Waiting() {
 		return min(end, l.flushedTo.Load())
 	}
 	return end
@@ -71,22 +71,22 @@ func (l *Log) flush() error {
 	}
 	l.mu.Lock()
 	o := l.mu.o
-	if o == nil || l.syncedTo.Load() == l.logEnd.Load() && o.names == o.namesSynced && len(o.unflushed) == 0 {
+	if o == nil || l.syncedTo.Load() == l.logEnd.Load() && o.names == o.namesSynced && len(o.list.unflushed) == 0 {
 		l.mu.Unlock()
 		return nil
 	}
 	// In the usual case, without a roll or an aborted transaction, this is one fdatasync without an
 	// allocation.
 	var sealed []*segment.Segment
-	if len(o.unflushed) > 0 {
-		sealed = slices.Clone(o.unflushed)
+	if len(o.list.unflushed) > 0 {
+		sealed = slices.Clone(o.list.unflushed)
 	}
 	var txns []*index.Txn
 	aborts, target := o.aborts, l.logEnd.Load()
 	if aborts != o.abortsSynced {
-		txns = txnsOf(o.txns)
+		txns = txnsOf(o.list.txns)
 	}
-	active, names, rootDirty := o.active(), o.names, o.rootDirty
+	active, names, rootDirty := o.list.active(), o.names, o.rootDirty
 	end := position{target, active, active.Size()}
 	folderDirty := names != o.namesSynced
 	l.mu.Unlock()
@@ -135,9 +135,7 @@ func (l *Log) flush() error {
 	if rootDirty {
 		o.rootDirty = false
 	}
-	if len(sealed) > 0 {
-		o.unflushed = slices.DeleteFunc(o.unflushed, func(s *segment.Segment) bool { return slices.Contains(sealed, s) })
-	}
+	o.list.forgetUnflushed(sealed)
 	if o.aborts != aborts {
 		// A transaction that was aborted during this sync may not be in its index file. Then only
 		// the batches from before the sync count as durable.
@@ -202,7 +200,7 @@ func (l *Log) note(why noteReason) error {
 	// A recovery replays the batches that are newer than the producers file. The file is written
 	// again when there are many of them, or when retention deletes the segment in which they begin.
 	var list []logstate.Producer
-	save := o.producersNew < o.segments[0].Base() || o.producersNew != math.MaxInt64 && o.unsaved >= int64(max(noteBytes, 8*o.snapshotSize))
+	save := o.producersNew < o.list.segments[0].Base() || o.producersNew != math.MaxInt64 && o.unsaved >= int64(max(noteBytes, 8*o.snapshotSize))
 	if save {
 		list = o.captureLocked(written)
 	}
@@ -210,13 +208,13 @@ func (l *Log) note(why noteReason) error {
 	var txns []*index.Txn
 	aborts := o.aborts
 	if aborts != o.abortsNoted {
-		txns = txnsOf(o.txns)
+		txns = txnsOf(o.list.txns)
 	}
 	var bases []int64
 	if save {
-		bases = o.bases()
+		bases = o.list.bases()
 	}
-	active, inFile := o.active(), max(l.WrittenTo(), min(o.snapshotAt, written))
+	active, inFile := o.list.active(), max(l.WrittenTo(), min(o.snapshotAt, written))
 	l.mu.Unlock()
 
 	if epochsFile != nil {

@@ -21,7 +21,7 @@ func TestRollBesideANoteLosesNoProducers(t *testing.T) {
 	l.tableMu.Lock() // note, up to its copy of the producers
 	l.mu.Lock()
 	at := l.logEnd.Load()
-	list, bases := o.captureLocked(at), o.bases()
+	list, bases := o.captureLocked(at), o.list.bases()
 	l.mu.Unlock()
 	between := w.mustAppend(l, produced(2, 0, 0, 1, w.now), 0)
 	l.work.Lock() // a roll, before it writes any files
@@ -476,7 +476,7 @@ func TestATruncationToAnOldSnapshotKeepsAllBatches(t *testing.T) {
 	for sequence := int32(2); sequence < 5; sequence++ {
 		w.mustAppend(l, produced(1, 0, sequence, 1, w.now), 0)
 		o, end := l.mu.o, l.LogEnd()
-		must(t, l.saveProducers(o, end, o.captureLocked(end), o.bases(), true))
+		must(t, l.saveProducers(o, end, o.captureLocked(end), o.list.bases(), true))
 	}
 	must(t, l.TruncateTo(2))
 	if a := w.mustAppend(l, produced(1, 0, 0, 1, w.now), 0); !a.Duplicate || a.BaseOffset != 0 {

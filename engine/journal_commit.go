@@ -122,8 +122,8 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 		l.mu.Unlock()
 		return true, false
 	}
-	from, synced, segments := o.journaled, l.syncedTo.Load(), o.segments
-	to := position{end, o.active(), o.active().Size()}
+	from, synced, segments := o.journaled, l.syncedTo.Load(), o.list.segments
+	to := position{end, o.list.active(), o.list.active().Size()}
 	l.mu.Unlock()
 
 	first := len(segments) - 1
@@ -192,7 +192,7 @@ func (o *opened) endLocked(l *Log) position {
 	if l.flushedTo.Load() != l.logEnd.Load() {
 		return position{}
 	}
-	return position{l.logEnd.Load(), o.active(), o.active().Size()}
+	return position{l.logEnd.Load(), o.list.active(), o.list.active().Size()}
 }
 
 // write puts the collected entries into the current file and flushes it.

@@ -188,7 +188,7 @@ func TestJournalFillsEachSegmentToItsEnd(t *testing.T) {
 	w = w.cut()
 	l = w.d.Log("t", testID, 0, Config{Durable: true})
 	must(t, w.ready(l))
-	segments := l.mu.o.segments
+	segments := l.mu.o.list.segments
 	if len(segments) != 4 || l.LogEnd() != 8 {
 		t.Fatalf("%d segments, the log ends at %d", len(segments), l.LogEnd())
 	}

@@ -141,7 +141,7 @@ func (l *Log) unsynced() []*segment.Segment {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if o := l.mu.o; o != nil {
-		return append(slices.Clone(o.unflushed), o.active())
+		return o.list.unsynced()
 	}
 	return nil
 }
@@ -193,5 +193,5 @@ func (l *Log) names() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o := l.mu.o
-	return o == nil || o.names == o.namesSynced && !o.rootDirty && len(o.unflushed) == 0
+	return o == nil || o.names == o.namesSynced && !o.rootDirty && len(o.list.unflushed) == 0
 }

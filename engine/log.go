@@ -115,17 +115,11 @@ type Log struct {
 	}
 }
 
-// view is the published list of segments, in ascending order. It is never empty and never changed.
-type view struct {
-	segments []*segment.Segment
-}
-
 // opened is the state that a log keeps in memory while its files are open. Log.mu guards it, except
 // for fields with another comment.
 type opened struct {
-	segments []*segment.Segment // the segments of the view; the last one is active
-	txns     []txnIndex         // one for each segment
-	epochs   logstate.Epochs
+	list   segmentList
+	epochs logstate.Epochs
 
 	producers logstate.Producers
 	// snapshotAt is the offset in the name of the newest producers file. -1: there were no
@@ -154,13 +148,11 @@ type opened struct {
 	isCut         bool     // a truncation has lowered the marks, so the table must not get the old end
 	journaled     position // end of the batches that are durable; the next journal write begins here
 	written       position // end of the batches whose writeback was requested; see journalEarly
-	// unflushed are the sealed segments that were not synced yet.
-	unflushed    []*segment.Segment
-	unnoted      int64 // bytes appended since the record in the table was last written
-	unsaved      int64 // bytes appended since the producers were last written
-	aborts       int   // aborted transactions appended since the log was opened
-	abortsNoted  int   // how many of them are written to their index files; guarded by tableMu
-	abortsSynced int   // how many of them are durable; guarded by flushing
+	unnoted       int64    // bytes appended since the record in the table was last written
+	unsaved       int64    // bytes appended since the producers were last written
+	aborts        int      // aborted transactions appended since the log was opened
+	abortsNoted   int      // how many of them are written to their index files; guarded by tableMu
+	abortsSynced  int      // how many of them are durable; guarded by flushing
 
 	firstTimestamp int64 // timestamp of the first batch in the active segment; -1: none
 	begun          begun // the first append to the active segment
@@ -186,8 +178,6 @@ type opened struct {
 
 // begun tells when a segment got its first batch.
 type begun struct{ base, at int64 } // at is in ms; 0: unknown, or no batch yet
-
-func (o *opened) active() *segment.Segment { return o.segments[len(o.segments)-1] }
 
 type phase uint8
 
@@ -335,14 +325,6 @@ func (l *Log) Size() int64 {
 	l.tableMu.Lock()
 	defer l.tableMu.Unlock()
 	return l.record.size
-}
-
-func (v *view) size() int64 {
-	var n int64
-	for _, s := range v.segments {
-		n += s.Size()
-	}
-	return n
 }
 
 // Ready reports whether LogStart, LogEnd and the leader epochs are known. It returns nil, ErrWait

@@ -313,7 +313,7 @@ func (l *Log) create() (*opened, error) {
 		return nil, err
 	}
 	o := l.newOpened()
-	o.add(s, txnIndex{})
+	o.list.add(s, txnIndex{})
 	o.rootDirty = true // the first flush of the segment also syncs the name of the folder
 	return o, nil
 }
@@ -342,12 +342,6 @@ func (l *Log) newOpened() *opened {
 	return o
 }
 
-// add appends a segment. If t has no index, the segment has no aborted transactions yet.
-func (o *opened) add(s *segment.Segment, t txnIndex) {
-	o.segments = append(slices.Clip(o.segments), s)
-	o.txns = append(slices.Clip(o.txns), t)
-}
-
 // install makes the open log visible. Appends are possible from now on, so the table must not have
 // the log as clean any more.
 func (l *Log) install(o *opened) error {
@@ -366,19 +360,19 @@ func (l *Log) install(o *opened) error {
 	l.mu.Unlock()
 	l.used.Store(true)
 	l.wasOpen = true
-	l.view.Store(&view{o.segments})
+	l.view.Store(o.list.newView())
 	l.dir.addOpen(l)
 	return nil
 }
 
 // prepare completes the state of an open log and writes its record to the table.
 func (l *Log) prepare(o *opened) (err error) {
-	if last := len(o.txns) - 1; o.txns[last].Txn == nil {
+	if last := len(o.list.txns) - 1; o.list.txns[last].Txn == nil {
 		t, rebuilt, err := l.readTxn(o, last)
 		if err != nil {
 			return err
 		}
-		o.txns[last] = txnIndex{Txn: t, inMemory: rebuilt}
+		o.list.txns[last] = txnIndex{Txn: t, inMemory: rebuilt}
 	}
 	if err = l.ageOf(o); err != nil {
 		return err
@@ -386,7 +380,7 @@ func (l *Log) prepare(o *opened) (err error) {
 	o.jitter = l.jitter()
 	gaps, cleanedTo, err := l.expectsOffsetGaps()
 	if err == nil && gaps {
-		err = l.loadMarks(cleanedTo, o.active().NextOffset())
+		err = l.loadMarks(cleanedTo, o.list.active().NextOffset())
 	}
 	if err != nil {
 		return err
@@ -397,13 +391,13 @@ func (l *Log) prepare(o *opened) (err error) {
 	if l.slot < 0 {
 		l.slot = l.dir.table.allocate()
 	}
-	end := o.active().NextOffset()
+	end := o.list.active().NextOffset()
 	if err := l.dropSumsAbove(o, end); err != nil {
 		return err
 	}
 	r := &l.record
-	l.checkMissingStart(o.segments[0].Base())
-	r.logStart = min(max(l.logStart.Load(), o.segments[0].Base()), end)
+	l.checkMissingStart(o.list.segments[0].Base())
+	r.logStart = min(max(l.logStart.Load(), o.list.segments[0].Base()), end)
 	r.durable, r.written = min(l.syncedTo.Load(), end), end
 	l.noteStateLocked(o)
 	if err := l.dir.table.write(l.slot, r); isFull(err) && l.logStart.Load() <= end {
@@ -443,7 +437,7 @@ func (l *Log) noteStateLocked(o *opened) {
 	if o.snapshotAt == noSnapshot {
 		r.through, r.snapshot = -1, -1 // a start must look for the newest usable file
 	}
-	r.activeBase, r.boot, r.clean = o.active().Base(), l.dir.boot, false
+	r.activeBase, r.boot, r.clean = o.list.active().Base(), l.dir.boot, false
 	r.unstable = o.producers.Unstable(0)
 	r.startMoved = l.startMoved.Load()
 }
@@ -475,7 +469,7 @@ func (l *Log) openClean(exact bool) (*opened, error) {
 		return nil, doubt("%v", err)
 	}
 	end := s.NextOffset()
-	o.add(s, ls.txnIndex(s.Base(), end))
+	o.list.add(s, ls.txnIndex(s.Base(), end))
 	if exact && (end != r.written || s.Size() != r.activeSize) {
 		o.abandon()
 		return nil, doubt("the last segment ends at offset %d, position %d, not %d, %d", end, s.Size(), r.written, r.activeSize)
@@ -508,7 +502,7 @@ func (l *Log) addSealed(o *opened, ls listing, n int) error {
 		if err != nil {
 			return err
 		}
-		o.add(s, ls.txnIndex(base, ls.bases[i+1]))
+		o.list.add(s, ls.txnIndex(base, ls.bases[i+1]))
 	}
 	return nil
 }
@@ -518,7 +512,7 @@ func (o *opened) abandon() {
 	if o.spare != nil {
 		_ = o.spare.Discard() // a start deletes the files if this fails
 	}
-	for _, s := range o.segments {
+	for _, s := range o.list.segments {
 		_ = s.Close(false) // nothing was written
 	}
 	o.producers.Clear()

@@ -3,13 +3,11 @@ package engine
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"math"
 	"slices"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
-	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -57,8 +55,8 @@ func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (fr
 // It blocks.
 func (l *Log) replaySegments(o *opened, from, end int64) error {
 	next := from
-	for i, s := range o.segments {
-		if from >= end || s.Base() >= end || i+1 < len(o.segments) && o.segments[i+1].Base() <= from {
+	for i, s := range o.list.segments {
+		if from >= end || s.Base() >= end || i+1 < len(o.list.segments) && o.list.segments[i+1].Base() <= from {
 			continue
 		}
 		err := s.Scan(max(from, s.Base()), func(b record.Batch, position int64) error {
@@ -100,9 +98,9 @@ func (o *opened) replay(b record.Batch) {
 // one of the log. After a power failure the checkpoint may be damaged, so the batches on both sides
 // of each epoch's start are compared, too.
 func (l *Log) checkState(o *opened, from int64, cached bool) error {
-	for i, s := range o.segments {
-		next := l.nextBase(o, i)
-		if next <= from && i+1 < len(o.segments) && !o.txns[i].isCut {
+	for i, s := range o.list.segments {
+		next := o.list.nextBase(i)
+		if next <= from && i+1 < len(o.list.segments) && !o.list.txns[i].isCut {
 			continue // the last index and that of a cut segment may have entries of removed records
 		}
 		t, rebuilt, err := l.readTxn(o, i)
@@ -118,11 +116,11 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 		}
 		// The replay has covered the offsets from from on. The entries before it come from the file.
 		below := min(from, next)
-		sum := o.txns[i].knownSum(s.Base(), below)
+		sum := o.list.txns[i].knownSum(s.Base(), below)
 		if sum.to > next {
 			sum = abortSums{sum}.of(s.Base(), next)
 		}
-		o.txns[i] = txnIndex{unchecked: true, sum: sum, checkTo: below}.withFile(t, rebuilt)
+		o.list.txns[i] = txnIndex{unchecked: true, sum: sum, checkTo: below}.withFile(t, rebuilt)
 		if err := l.saveRebuilt(o, i); err != nil {
 			return err
 		}
@@ -136,7 +134,7 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 	}
 	o.rebuilt = nil
 	o.aborts++ // the indexes may differ from their files now
-	looks := []int64{from, o.active().NextOffset()}
+	looks := []int64{from, o.list.active().NextOffset()}
 	if !cached {
 		for _, start := range o.epochs.Starts() {
 			looks = append(looks, start, start+1)
@@ -144,11 +142,11 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 	}
 	var corrupt *segment.CorruptError
 	for i, offset := range looks {
-		first := max(o.segments[0].Base(), l.logStart.Load())
-		if offset <= first || offset > o.active().NextOffset() {
+		first := max(o.list.segments[0].Base(), l.logStart.Load())
+		if offset <= first || offset > o.list.active().NextOffset() {
 			continue
 		}
-		h, err := headerAt(o.segments, offset-1)
+		h, err := o.list.headerAt(offset - 1)
 		if errors.Is(err, errNoBatch) && i == 1 {
 			return l.rebuildEpochs(o) // the log ends with a gap, so no batch confirms the checkpoint
 		}
@@ -163,7 +161,7 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 		}
 		// The checkpoint may lack epochs at its end, because it is older than the log, and at its
 		// start, if LogStart has moved back.
-		if h.LeaderEpoch() >= 0 && (o.epochs.At(max(offset-1, h.BaseOffset())) != h.LeaderEpoch() || o.epochs.At(first) < 0 && hasEpoch(o.segments, first)) {
+		if h.LeaderEpoch() >= 0 && (o.epochs.At(max(offset-1, h.BaseOffset())) != h.LeaderEpoch() || o.epochs.At(first) < 0 && o.list.hasEpoch(first)) {
 			l.dir.o.Log.Warn("leader epochs rebuilt", "topic", l.topic, "partition", l.partition, "offset", offset-1,
 				"leaderEpoch", h.LeaderEpoch(), "checkpoint", o.epochs.String())
 			return l.rebuildEpochs(o)
@@ -179,7 +177,7 @@ func (o *opened) epochFitsBeforeGap(first, gap int64) bool {
 	fits := true
 	for low, high := first, gap; low < high; {
 		middle := low + (high-low)/2
-		h, err := headerAt(o.segments, middle)
+		h, err := o.list.headerAt(middle)
 		if err != nil || h.BaseOffset() > gap {
 			high = middle
 			continue
@@ -191,35 +189,27 @@ func (o *opened) epochFitsBeforeGap(first, gap int64) bool {
 
 // hasEpoch reports whether the batch at offset has a leader epoch. Entries of formats 0 and 1 have
 // none.
-func hasEpoch(segments []*segment.Segment, offset int64) bool {
-	h, err := headerAt(segments, offset)
+func (v *view) hasEpoch(offset int64) bool {
+	h, err := v.headerAt(offset)
 	return err != nil || h.LeaderEpoch() >= 0
-}
-
-// nextBase returns an upper limit for the end offset of the segment at index i.
-func (l *Log) nextBase(o *opened, i int) int64 {
-	if i+1 < len(o.segments) {
-		return o.segments[i+1].Base()
-	}
-	return o.segments[i].NextOffset()
 }
 
 // rebuildEpochs finds the start of each leader epoch by bisection. Epochs never decrease, so this
 // reads only a few dozen headers.
 func (l *Log) rebuildEpochs(o *opened) error {
-	first, end := o.segments[0].Base(), o.active().NextOffset()
+	first, end := o.list.segments[0].Base(), o.list.active().NextOffset()
 	o.epochs, o.epochsDirty = logstate.Epochs{}, true
 	if first >= end {
 		return nil
 	}
 	newest := int32(math.MaxInt32)
-	if h, err := headerAt(o.segments, end-1); err == nil {
+	if h, err := o.list.headerAt(end - 1); err == nil {
 		newest = h.LeaderEpoch()
 	} else if !errors.Is(err, errNoBatch) {
 		return err
 	}
 	for at := first; at < end; {
-		h, err := headerAt(o.segments, at)
+		h, err := o.list.headerAt(at)
 		if errors.Is(err, errNoBatch) {
 			return nil
 		}
@@ -234,7 +224,7 @@ func (l *Log) rebuildEpochs(o *opened) error {
 		low, high := at, end // the epoch at low is still the same, and the one at high is not
 		for high-low > 1 {
 			middle := low + (high-low)/2
-			h, err := headerAt(o.segments, middle)
+			h, err := o.list.headerAt(middle)
 			switch {
 			case errors.Is(err, errNoBatch) || err == nil && h.LeaderEpoch() > epoch:
 				high = middle
@@ -247,46 +237,4 @@ func (l *Log) rebuildEpochs(o *opened) error {
 		at = high
 	}
 	return nil
-}
-
-// errNoBatch means that there is no batch from the offset up to the end of the log, because
-// compaction has removed them.
-var errNoBatch = errors.New("no batch")
-
-// headerAt reads the header of the batch that contains offset, or of the first batch above it. For
-// an entry of format 0 or 1 it returns the result of record.LegacyBatch.Header. It blocks.
-func headerAt(segments []*segment.Segment, offset int64) (record.Batch, error) {
-	v := &view{segments}
-	for i := max(0, v.find(offset)); i < len(segments); i++ {
-		s, err := segments[i].Slice(max(offset, segments[i].Base()), math.MaxInt64, record.HeaderSize, true, true)
-		if err != nil {
-			return nil, err
-		}
-		if s.Length == 0 {
-			s.Release()
-			continue
-		}
-		h := make(record.Batch, record.HeaderSize)
-		_, err = s.ReadAt(h, 0)
-		if h.Magic() < 2 {
-			h, err = legacyHeader(s)
-		}
-		s.Release()
-		return h, err
-	}
-	return nil, fmt.Errorf("%w at or above offset %d", errNoBatch, offset)
-}
-
-// legacyHeader returns a header for the entry of format 0 or 1 at the start of a slice. The slice
-// must contain the whole entry.
-func legacyHeader(s vfs.Slice) (record.Batch, error) {
-	p := make([]byte, s.Length)
-	if _, err := s.ReadAt(p, 0); err != nil && err != io.EOF {
-		return nil, err
-	}
-	b, _, err := record.NextLegacy(p)
-	if err != nil {
-		return nil, err
-	}
-	return b.Header(record.Limits{}), nil
 }

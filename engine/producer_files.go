@@ -182,14 +182,6 @@ func (l *Log) unlink(name string) error {
 // there are no producers.
 const noSnapshot = -2
 
-func (o *opened) bases() []int64 {
-	list := make([]int64, len(o.segments))
-	for i, s := range o.segments {
-		list[i] = s.Base()
-	}
-	return list
-}
-
 func insertOffset(list []int64, offset int64) []int64 {
 	i, found := slices.BinarySearch(list, offset)
 	if found {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sort"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
@@ -52,11 +51,7 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 }
 
 func (l *Log) readView(v *view, offset, bound int64, maxBytes int, minOne, block bool) (vfs.Slice, error) {
-	i := v.find(offset)
-	if i < 0 {
-		i = 0 // the records below were deleted, or never existed
-	}
-	for ; i < len(v.segments) && offset < bound; i++ {
+	for i := v.findOrFirst(offset); i < len(v.segments) && offset < bound; i++ {
 		s := v.segments[i]
 		if s.Base() >= bound {
 			break
@@ -87,12 +82,6 @@ func (l *Log) readView(v *view, offset, bound int64, maxBytes int, minOne, block
 		}
 	}
 	return vfs.Slice{}, nil
-}
-
-// find returns the index of the segment that contains offset, or -1 if offset is below all
-// segments.
-func (v *view) find(offset int64) int {
-	return sort.Search(len(v.segments), func(i int) bool { return v.segments[i].Base() > offset }) - 1
 }
 
 // SegmentEnd returns the base offset of the segment after the one that contains offset. It returns

@@ -84,9 +84,9 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 		return nil, err
 	}
 	rec, err := l.recoverSegments(o, ls, i, mark, from, cached)
-	if err == nil && o.active().NextOffset() < least {
-		err = &segment.CorruptError{Path: l.path(offsetName(o.active().Base(), logSuffix)), Position: rec.Position,
-			Err: fmt.Errorf("%w: the log ends at offset %d, synced up to %d", errGone, o.active().NextOffset(), least)}
+	if err == nil && o.list.active().NextOffset() < least {
+		err = &segment.CorruptError{Path: l.path(offsetName(o.list.active().Base(), logSuffix)), Position: rec.Position,
+			Err: fmt.Errorf("%w: the log ends at offset %d, synced up to %d", errGone, o.list.active().NextOffset(), least)}
 	}
 	if err == nil {
 		err = l.checkState(o, from, cached)
@@ -95,7 +95,7 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 		o.abandon()
 		return nil, err
 	}
-	end := o.active().NextOffset()
+	end := o.list.active().NextOffset()
 	l.reportLostEnd(written, end)
 	l.tableMu.Lock()
 	dropped, err := l.dropState(o, 0, end)
@@ -137,13 +137,13 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 // names means that file names in the folder may not be durable. That includes deleted producer
 // files: if one returned, it would contain producers of records that were cut.
 func (l *Log) syncRecovered(o *opened, names bool) error {
-	for _, s := range append(slices.Clone(o.unflushed), o.active()) {
+	for _, s := range o.list.unsynced() {
 		if _, err := s.Flush(); err != nil {
 			return l.dir.fail(err)
 		}
 	}
-	for i := range o.txns {
-		t := &o.txns[i]
+	for i := range o.list.txns {
+		t := &o.list.txns[i]
 		if t.Txn == nil {
 			continue
 		}
@@ -163,9 +163,9 @@ func (l *Log) syncRecovered(o *opened, names bool) error {
 			return l.dir.fail(err)
 		}
 	}
-	o.unflushed, o.namesSynced, o.rootDirty = nil, o.names, false
+	o.list.unflushed, o.namesSynced, o.rootDirty = nil, o.names, false
 	l.mu.Lock()
-	l.setDurable(o.active().NextOffset())
+	l.setDurable(o.list.active().NextOffset())
 	l.mu.Unlock()
 	return nil
 }
@@ -248,7 +248,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		total.Scanned += rec.Scanned
 		total.Cut += rec.Cut
 		total.Position = rec.Position
-		o.add(s, ls.txnIndex(base, s.NextOffset()))
+		o.list.add(s, ls.txnIndex(base, s.NextOffset()))
 		if i+1 == len(ls.bases) {
 			break
 		}
@@ -259,9 +259,8 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		if rec.Cut > 0 || s.NextOffset() < next && (!gaps || next > whole) {
 			return total, l.dropSegments(o, ls.bases[i+1:], mark)
 		}
-		o.txns[len(o.txns)-1] = ls.txnIndex(base, next)
-		s.Seal()
-		o.unflushed = append(o.unflushed, s)
+		o.list.txns[len(o.list.txns)-1] = ls.txnIndex(base, next)
+		o.list.seal()
 	}
 	return total, nil
 }
@@ -274,8 +273,8 @@ func (o *opened) lowestEpoch(wholeSegment bool) int32 {
 	if !wholeSegment {
 		return o.epochs.Latest()
 	}
-	if len(o.segments) > 0 {
-		if h, err := headerAt(o.segments, o.active().NextOffset()-1); err == nil {
+	if len(o.list.segments) > 0 {
+		if h, err := o.list.headerAt(o.list.active().NextOffset() - 1); err == nil {
 			return min(o.epochs.Latest(), h.LeaderEpoch())
 		}
 	}
@@ -294,8 +293,8 @@ func (l *Log) expectsOffsetGaps() (gaps bool, cleanedTo int64, err error) {
 // the topic is deleted. Kafka ignores their new names.
 func (l *Log) dropSegments(o *opened, bases []int64, mark int64) error {
 	if bases[0] < mark {
-		return &segment.CorruptError{Path: l.path(offsetName(o.active().Base(), logSuffix)), Position: o.active().Size(),
-			Err: fmt.Errorf("%w: the segment ends at offset %d, synced up to %d", errGone, o.active().NextOffset(), mark)}
+		return &segment.CorruptError{Path: l.path(offsetName(o.list.active().Base(), logSuffix)), Position: o.list.active().Size(),
+			Err: fmt.Errorf("%w: the segment ends at offset %d, synced up to %d", errGone, o.list.active().NextOffset(), mark)}
 	}
 	l.dir.o.Log.Warn("renamed the segments after an incomplete one", "topic", l.topic, "partition", l.partition, "baseOffsets", slices.Clone(bases))
 	for _, base := range bases {

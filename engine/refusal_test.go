@@ -204,7 +204,7 @@ func TestACommitTakesAllSegmentsOfALogOrNone(t *testing.T) {
 	x.l.mu.o.rolling = true
 	_, err = x.l.roll()
 	must(t, err)
-	for !x.l.mu.o.active().Waiting() {
+	for !x.l.mu.o.list.active().Waiting() {
 		x.add(batch(1, 10, x.now))
 		x.pump()
 	}

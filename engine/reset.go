@@ -48,7 +48,7 @@ func (l *Log) ResetTo(offset int64) error {
 
 // reset does the work of ResetTo. The caller holds work and flushing.
 func (l *Log) reset(o *opened, offset int64) error {
-	for _, s := range slices.Backward(o.segments) {
+	for _, s := range slices.Backward(o.list.segments) {
 		if err := l.discardSegment(s); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -70,7 +70,7 @@ func (l *Log) reset(o *opened, offset int64) error {
 		return err
 	}
 	n := l.newOpened()
-	n.add(s, txnIndex{Txn: t})
+	n.list.add(s, txnIndex{Txn: t})
 	n.changed, n.names, n.epochsDirty, n.rootDirty, n.spare = true, 1, true, o.rootDirty, o.spare
 	l.mu.Lock()
 	o.producers.Uncount()
@@ -81,7 +81,7 @@ func (l *Log) reset(o *opened, offset int64) error {
 	l.highWatermark.Store(offset)
 	l.unstable.Store(math.MaxInt64)
 	l.startMoved.Store(false)
-	l.view.Store(&view{n.segments})
+	l.view.Store(n.list.newView())
 	l.mu.Unlock()
 	l.measured.Store(nil)
 	return nil

@@ -3,10 +3,8 @@ package engine
 import (
 	"errors"
 	"io/fs"
-	"slices"
 
 	"github.com/millrace/millrace/internal/base/deadline"
-	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -32,8 +30,8 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 	if err != nil {
 		return 0, l.readFailed(err)
 	}
-	l.startMoved.Store(n+1 < len(o.segments) && l.nextBase(o, n) <= l.logStart.Load())
-	if n < len(o.segments) {
+	l.startMoved.Store(n+1 < len(o.list.segments) && o.list.nextBase(n) <= l.logStart.Load())
+	if n < len(o.list.segments) {
 		return n, l.deleteSegments(o, n, now)
 	}
 	// Even the active segment has expired. A new one replaces it first, because it keeps the end of
@@ -94,10 +92,10 @@ func (l *Log) nothingToRetain(now int64) bool {
 func (l *Log) countDeletable(o *opened, now, highWatermark int64) (n int, err error) {
 	now = l.dir.wall(now) // it is compared with timestamps
 	c := l.config.Load()
-	total := (&view{o.segments}).size()
-	for i, s := range o.segments {
-		last := i == len(o.segments)-1
-		next := l.nextBase(o, i)
+	total := o.list.size()
+	for i, s := range o.list.segments {
+		last := i == len(o.list.segments)-1
+		next := o.list.nextBase(i)
 		if next > highWatermark || last && s.Size() == 0 {
 			break
 		}
@@ -159,24 +157,22 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	defer l.flushing.Unlock()
 	// The deletion is not durable at once. After a power failure the files may be there again, and
 	// then the marks must still be right.
-	if l.syncedTo.Load() < l.nextBase(o, n-1) {
+	if l.syncedTo.Load() < o.list.nextBase(n-1) {
 		if err := l.flush(); err != nil && !errors.Is(err, ErrDiskFull) {
 			return err // deletions must work on a full disk
 		}
 	}
 	// A recovery drops all segments after an incomplete one. So a segment that could not be synced
 	// must not stay. The first flush of the next segment syncs the folder, and so the deletion.
-	unsynced := l.syncedTo.Load() < l.nextBase(o, n-1)
+	unsynced := l.syncedTo.Load() < o.list.nextBase(n-1)
 	l.mu.Lock()
-	gone := o.segments[:n:n]
-	o.segments, o.txns = slices.Clone(o.segments[n:]), slices.Clone(o.txns[n:])
-	o.unflushed = slices.DeleteFunc(o.unflushed, func(s *segment.Segment) bool { return slices.Contains(gone, s) })
-	start := o.segments[0].Base()
+	gone := o.list.drop(n)
+	start := o.list.segments[0].Base()
 	l.logStart.Store(max(l.logStart.Load(), start))
 	if o.epochs.TruncateStart(l.logStart.Load()) {
 		o.epochsDirty = true
 	}
-	l.view.Store(&view{o.segments})
+	l.view.Store(o.list.newView())
 	l.mu.Unlock()
 	l.measured.Store(nil)
 	if err := l.noteStart(); err != nil && !errors.Is(err, ErrDiskFull) {

@@ -62,7 +62,7 @@ func (l *Log) Roll() error {
 	l.work.Lock()
 	l.mu.Lock()
 	o := l.mu.o
-	if o == nil || o.active().Size() == 0 {
+	if o == nil || o.list.active().Size() == 0 {
 		l.mu.Unlock()
 		l.work.Unlock()
 		return l.offline()
@@ -99,7 +99,7 @@ func (l *Log) roll() (*rolled, error) {
 		l.mu.Unlock()
 		return nil, nil
 	}
-	base, last := l.logEnd.Load(), o.active()
+	base := l.logEnd.Load()
 	l.mu.Unlock()
 
 	s, t, err := l.nextSegment(o, base)
@@ -109,22 +109,21 @@ func (l *Log) roll() (*rolled, error) {
 	if err != nil {
 		return nil, err
 	}
-	last.Seal()
-	o.unflushed = append(o.unflushed, last)
-	o.add(s, txnIndex{Txn: t})
+	o.list.seal()
+	o.list.add(s, txnIndex{Txn: t})
 	o.jitter = l.jitter()
 	// The first flush syncs the names of the new files.
 	o.firstTimestamp, o.begun, o.pace = -1, begun{base: base}, pace{}
 	r := &rolled{o: o, base: base, list: o.captureLocked(base)}
-	r.bases = o.bases()
-	l.view.Store(&view{o.segments})
+	r.bases = o.list.bases()
+	l.view.Store(o.list.newView())
 	return r, nil
 }
 
 // nextSegment makes the segment that begins at base, and its transaction index.
 func (l *Log) nextSegment(o *opened, base int64) (*segment.Segment, *index.Txn, error) {
 	// After kill -9 no segment may follow one that lacks batches.
-	if err := l.writeOut(o.active()); err != nil {
+	if err := l.writeOut(o.list.active()); err != nil {
 		return nil, nil, err
 	}
 	t, err := l.newTxn(base)
@@ -145,7 +144,7 @@ func (l *Log) nextSegment(o *opened, base int64) (*segment.Segment, *index.Txn, 
 // first batch, or the time when that batch was appended if it has no timestamp. After a restart
 // that time is unknown, and the time of the last append is used instead. The caller holds work.
 func (l *Log) ageOf(o *opened) (err error) {
-	s := o.active()
+	s := o.list.active()
 	if o.firstTimestamp, err = s.FirstTimestamp(); err != nil {
 		return err
 	}
@@ -208,7 +207,7 @@ func (l *Log) saveAfterRollIfCurrent(r *rolled) error {
 	defer l.tableMu.Unlock()
 	l.mu.Lock()
 	current := l.mu.o == r.o && !r.o.isCut
-	txns := txnsOf(r.o.txns)
+	txns := txnsOf(r.o.list.txns)
 	l.mu.Unlock()
 	if !current {
 		return nil

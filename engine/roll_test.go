@@ -64,7 +64,7 @@ func TestRollJitter(t *testing.T) {
 	start := int64(0)
 	for ts := int64(0); len(ages) < 5 && ts < 100_000; ts++ {
 		a := w.mustAppend(l, batch(1, 1, ts), 0)
-		if base := l.view.Load().segments[len(l.view.Load().segments)-1].Base(); base == a.BaseOffset && a.BaseOffset > 0 {
+		if base := l.view.Load().active().Base(); base == a.BaseOffset && a.BaseOffset > 0 {
 			if age := ts - start; age > 1001 || age <= 400 {
 				t.Fatalf("a segment rolled at the age of %d", age)
 			} else {

@@ -41,7 +41,7 @@ func TestFilesWithOtherNamesAreCopiedBeforeTheyChange(t *testing.T) {
 					w.mustAppend(l, batch(2, 500, w.now), 0)
 				}
 				w.pump()
-				active := filepath.Join(w.path, "t-0", offsetName(l.view.Load().segments[len(l.view.Load().segments)-1].Base(), logSuffix))
+				active := filepath.Join(w.path, "t-0", offsetName(l.view.Load().active().Base(), logSuffix))
 				if stop == "stopped" {
 					w.close()
 				} else {

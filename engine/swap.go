@@ -54,14 +54,13 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 		return l.dir.failUnlessFull(err) // a rename that finds no room changes nothing
 	}
 	// The new segment is valid now. After an error from here on, the next start completes the swap.
-	next := o.segments[at+len(group)].Base()
+	next := o.list.segments[at+len(group)].Base()
 	s, t, err := l.installCleaned(group, next)
 	if err != nil {
 		return l.dir.fail(err)
 	}
 	l.mu.Lock()
-	o.segments = slices.Concat(o.segments[:at], []*segment.Segment{s}, o.segments[at+len(group):])
-	o.txns = slices.Concat(o.txns[:at], []txnIndex{{Txn: t}}, o.txns[at+len(group):])
+	o.list.replace(at, len(group), s, txnIndex{Txn: t})
 	o.sums.changed = true
 	if removed.RemovedTo > 0 {
 		// A reader that gets the new segment must see the removal.
@@ -69,7 +68,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 		state.removals++
 		l.publishCompaction(state)
 	}
-	l.view.Store(&view{o.segments})
+	l.view.Store(o.list.newView())
 	l.mu.Unlock()
 	l.measured.Store(nil)
 	due := deadline.After(now, l.config.Load().FileDeleteDelayMs)
@@ -92,14 +91,13 @@ func (l *Log) findGroup(o *opened, group []*segment.Segment) (at int, err error)
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	l.mu.Lock()
-	same := l.mu.o == o
-	at = slices.Index(o.segments, group[0])
-	same = same && at >= 0 && at+len(group) < len(o.segments) && slices.Equal(o.segments[at:at+len(group)], group)
+	at = o.list.findSealed(group)
+	same := l.mu.o == o && at >= 0
 	var txns []*index.Txn
 	if same {
-		txns = txnsOf(o.txns[at : at+len(group)])
+		txns = txnsOf(o.list.txns[at : at+len(group)])
 	}
-	unflushed := slices.ContainsFunc(group, func(s *segment.Segment) bool { return slices.Contains(o.unflushed, s) })
+	unflushed := slices.ContainsFunc(group, func(s *segment.Segment) bool { return slices.Contains(o.list.unflushed, s) })
 	l.mu.Unlock()
 	if !same {
 		return 0, errChanged

@@ -143,7 +143,7 @@ func (d *Dir) checkVolumes(logs []*Log) {
 		l.mu.Lock()
 		o, base := l.mu.o, int64(0)
 		if o != nil {
-			base = o.active().Base()
+			base = o.list.active().Base()
 		}
 		l.mu.Unlock()
 		if o == nil {

@@ -376,8 +376,8 @@ func (tr *tracer) state() {
 	if o == nil {
 		return
 	}
-	for i, s := range o.segments {
-		tr.printf("  segment %d-%d, %d bytes, %d aborted", s.Base(), s.NextOffset(), s.Size(), countAborted(o.txns[i]))
+	for i, s := range o.list.segments {
+		tr.printf("  segment %d-%d, %d bytes, %d aborted", s.Base(), s.NextOffset(), s.Size(), countAborted(o.list.txns[i]))
 	}
 	tr.printf("  epochs %v", &o.epochs)
 	for _, p := range o.producers.Sorted() {

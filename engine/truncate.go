@@ -25,9 +25,9 @@ func (l *Log) TruncateTo(offset int64) error {
 	if o == nil || offset >= l.logEnd.Load() {
 		return nil
 	}
-	offset = max(offset, o.segments[0].Base())
-	if offset < l.logEnd.Load() && offset > o.segments[0].Base() {
-		h, err := headerAt(o.segments, offset)
+	offset = max(offset, o.list.segments[0].Base())
+	if offset < l.logEnd.Load() && offset > o.list.segments[0].Base() {
+		h, err := o.list.headerAt(offset)
 		switch {
 		case err == nil:
 			offset = min(offset, h.BaseOffset())
@@ -35,7 +35,7 @@ func (l *Log) TruncateTo(offset int64) error {
 			return l.fail(err)
 		}
 	}
-	mark, err := markBeforeCut(o.segments, offset)
+	mark, err := o.list.markBeforeCut(offset)
 	if err != nil {
 		return l.fail(err)
 	}
@@ -65,13 +65,13 @@ func (l *Log) endCut(o *opened) {
 
 // markBeforeCut returns an offset that the files reach at each step of a truncation. If a gap precedes
 // the cut, they end earlier until a new segment begins there.
-func markBeforeCut(segments []*segment.Segment, offset int64) (int64, error) {
-	if offset == segments[0].Base() {
+func (v *view) markBeforeCut(offset int64) (int64, error) {
+	if offset == v.segments[0].Base() {
 		return offset, nil
 	}
-	h, err := headerAt(segments, offset-1)
+	h, err := v.headerAt(offset - 1)
 	if errors.Is(err, errNoBatch) || err == nil && h.BaseOffset() >= offset {
-		return segments[(&view{segments}).find(offset-1)].Base(), nil
+		return v.segments[v.find(offset-1)].Base(), nil
 	}
 	return offset, err
 }
@@ -115,18 +115,18 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 
 // truncate does the work of TruncateTo. The caller holds work and flushing.
 func (l *Log) truncate(o *opened, offset, mark int64) error {
-	keep := len(o.segments)
-	for keep > 1 && o.segments[keep-1].Base() >= offset || keep == 1 && o.segments[0].Base() > offset {
+	keep := len(o.list.segments)
+	for keep > 1 && o.list.segments[keep-1].Base() >= offset || keep == 1 && o.list.segments[0].Base() > offset {
 		keep--
 	}
-	for i := len(o.segments) - 1; i >= keep; i-- {
-		if err := l.discardSegment(o.segments[i]); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	for i := len(o.list.segments) - 1; i >= keep; i-- {
+		if err := l.discardSegment(o.list.segments[i]); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	kept := slices.Clone(o.segments[:keep])
+	kept := slices.Clone(o.list.segments[:keep])
 	l.mu.Lock()
-	txns := slices.Clone(o.txns[:keep])
+	txns := slices.Clone(o.list.txns[:keep])
 	l.mu.Unlock()
 	for i := range txns {
 		txns[i].reach, txns[i].wantReach = 0, false // transactions may be open again
@@ -169,10 +169,8 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 		return err
 	}
 	n := l.newOpened()
-	n.segments, n.txns = kept, txns
-	for _, s := range kept {
-		ls.bases = append(ls.bases, s.Base())
-	}
+	n.list = segmentList{view: view{kept}, txns: txns}
+	ls.bases = n.list.bases()
 	l.mu.Lock()
 	o.producers.Uncount() // readers still use the old producers until the new ones are ready
 	l.mu.Unlock()
@@ -195,13 +193,13 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	l.mu.Lock()
 	n.changed, n.names, n.epochsDirty, n.rootDirty = true, 1, true, o.rootDirty
 	n.spare, n.sums.changed = o.spare, true
-	for _, s := range o.unflushed {
+	for _, s := range o.list.unflushed {
 		if slices.Contains(kept, s) {
-			n.unflushed = append(n.unflushed, s)
+			n.list.unflushed = append(n.list.unflushed, s)
 		}
 	}
 	if cut != nil {
-		n.unflushed = append(n.unflushed, cut)
+		n.list.unflushed = append(n.list.unflushed, cut)
 	}
 	l.mu.o = n
 	l.logEnd.Store(offset)
@@ -211,7 +209,7 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	// n.journaled stays unknown, so the next records are made durable by a sync of the log's own files.
 	l.highWatermark.Store(min(l.highWatermark.Load(), offset))
 	l.unstable.Store(n.producers.Unstable(l.highWatermark.Load()))
-	l.view.Store(&view{n.segments})
+	l.view.Store(n.list.newView())
 	l.mu.Unlock()
 	l.measured.Store(nil)
 	if mark < offset {

@@ -77,12 +77,12 @@ func (l *Log) Aborted(dst []AbortedTxn, from, to int64) ([]AbortedTxn, error) {
 		return dst, l.readClosed(from, to)
 	}
 	before := len(dst)
-	i := max(0, (&view{o.segments}).find(from))
-	for j := i; j < len(o.txns); j++ {
-		t := &o.txns[j]
+	i := o.list.findOrFirst(from)
+	for j := i; j < len(o.list.txns); j++ {
+		t := &o.list.txns[j]
 		// Entries whose markers lie below from do not concern this reader.
 		if t.unchecked && (t.unread || from < t.checkTo) {
-			if !t.unread && !o.wantChecksLocked(i, j, from, to) {
+			if !t.unread && !o.list.wantChecksLocked(i, j, from, to) {
 				break
 			}
 			err := l.takeErrLocked()
@@ -110,7 +110,7 @@ func (l *Log) Aborted(dst []AbortedTxn, from, to int64) ([]AbortedTxn, error) {
 // it, each read of a small part would get all aborted transactions up to the end of the log.
 func (l *Log) AbortedIn(dst []AbortedTxn, from, to int64, s vfs.Slice) ([]AbortedTxn, error) {
 	if v := l.view.Load(); v != nil {
-		for _, seg := range v.segments[max(0, v.find(from)):] {
+		for _, seg := range v.segments[v.findOrFirst(from):] {
 			if end, ok := seg.EndOf(s); ok {
 				to = min(to, end)
 				break
@@ -146,8 +146,8 @@ func (l *Log) readTxns() error {
 	if o == nil {
 		return nil
 	}
-	for i := range o.segments { // the list changes only under work
-		if !o.txns[i].unread {
+	for i := range o.list.segments { // the list changes only under work
+		if !o.list.txns[i].unread {
 			continue
 		}
 		t, rebuilt, err := l.readTxn(o, i)
@@ -155,7 +155,7 @@ func (l *Log) readTxns() error {
 			return l.fail(err)
 		}
 		l.mu.Lock()
-		o.txns[i] = o.txns[i].withFile(t, rebuilt)
+		o.list.txns[i] = o.list.txns[i].withFile(t, rebuilt)
 		l.mu.Unlock()
 		if err := l.saveRebuilt(o, i); err != nil {
 			return l.fail(err)
@@ -167,13 +167,13 @@ func (l *Log) readTxns() error {
 // readTxn reads the file of one index. If the file is invalid, the index is rebuilt from the
 // batches, in memory.
 func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) {
-	base := o.segments[i].Base()
+	base := o.list.segments[i].Base()
 	t, err = index.OpenTxn(l.dir.fs, l.path(offsetName(base, txnIndexSuffix)))
 	if err == nil {
 		err = checkAborted(t.All(), base)
 	}
-	if err == nil && i+1 < len(o.segments) {
-		return t, false, dropEntriesFrom(t, o.segments[i+1].Base())
+	if err == nil && i+1 < len(o.list.segments) {
+		return t, false, dropEntriesFrom(t, o.list.segments[i+1].Base())
 	}
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return t, false, nil
@@ -183,8 +183,8 @@ func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) 
 	l.tableMu.Lock()
 	own := &opened{snapshots: slices.Clone(o.snapshots), sidecars: slices.Clone(o.sidecars)}
 	l.tableMu.Unlock()
-	c := txnCheck{l: l, o: own, segments: o.segments, at: i}
-	entries, err := c.replay(o.segments[i].NextOffset())
+	c := txnCheck{l: l, o: own, segments: o.list.segments, at: i}
+	entries, err := c.replay(o.list.segments[i].NextOffset())
 	if err == nil && c.damaged {
 		err = &segment.CorruptError{Path: l.path(offsetName(base, txnIndexSuffix)), Err: errors.New("the file is invalid, and damaged batches prevent its rebuilding")}
 	}

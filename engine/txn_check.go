@@ -81,29 +81,29 @@ const checkAhead = 8 << 20
 // wantChecksLocked is called for a reader of a range of offsets that begins in segment i. It
 // requests the work that the unchecked index j needs. It returns false if the reader needs neither
 // this index nor a later one. So a reader of old records does not wait for a check of the whole log.
-func (o *opened) wantChecksLocked(i, j int, from, to int64) bool {
+func (sl *segmentList) wantChecksLocked(i, j int, from, to int64) bool {
 	end, bytes := j, int64(0)
-	for ; end < len(o.txns) && bytes <= checkAhead; end++ {
-		if t := &o.txns[end]; t.unchecked && (t.mismatch || t.sum.to == t.sum.from) {
-			bytes += o.segments[end].Size()
+	for ; end < len(sl.txns) && bytes <= checkAhead; end++ {
+		if t := &sl.txns[end]; t.unchecked && (t.mismatch || t.sum.to == t.sum.from) {
+			bytes += sl.segments[end].Size()
 		}
 	}
 	if bytes > checkAhead {
 		end = max(j+1, end-1)
 		reach := to
-		for k := i; o.segments[j].Base() >= to && o.segments[k].Base() < to; k++ {
-			if o.txns[k].reach == 0 {
-				o.txns[k].wantReach = true
+		for k := i; sl.segments[j].Base() >= to && sl.segments[k].Base() < to; k++ {
+			if sl.txns[k].reach == 0 {
+				sl.txns[k].wantReach = true
 				return true
 			}
-			reach = max(reach, o.txns[k].reach)
+			reach = max(reach, sl.txns[k].reach)
 		}
-		if o.segments[j].Base() >= reach {
+		if sl.segments[j].Base() >= reach {
 			return false
 		}
 	}
 	for k := j; k < end; k++ {
-		t := &o.txns[k]
+		t := &sl.txns[k]
 		if !t.wantCheck || from < t.wantFrom {
 			t.wantFrom = from
 		}
@@ -125,7 +125,7 @@ func (l *Log) checkAllTxns(step func() error) error {
 		l.work.Lock()
 		err := l.open(false)
 		l.mu.Lock()
-		done := l.mu.o == nil || !l.mu.o.hasUncheckedLocked()
+		done := l.mu.o == nil || !l.mu.o.list.hasUncheckedLocked()
 		l.mu.Unlock()
 		l.work.Unlock()
 		if err != nil || done {
@@ -137,8 +137,8 @@ func (l *Log) checkAllTxns(step func() error) error {
 	}
 }
 
-func (o *opened) hasUncheckedLocked() bool {
-	return slices.ContainsFunc(o.txns, func(t txnIndex) bool { return t.unchecked })
+func (sl *segmentList) hasUncheckedLocked() bool {
+	return slices.ContainsFunc(sl.txns, func(t txnIndex) bool { return t.unchecked })
 }
 
 // checkTxns reads the files of all indexes. Then it checks all of them, or those that readers wait
@@ -197,13 +197,13 @@ func (l *Log) nextCheck(o *opened, offset int64, all bool) *txnCheck {
 	if l.mu.o != o {
 		return nil
 	}
-	for i := (&view{o.segments}).find(offset-1) + 1; i < len(o.txns); i++ {
-		t := o.txns[i]
+	for i := o.list.find(offset-1) + 1; i < len(o.list.txns); i++ {
+		t := o.list.txns[i]
 		if all {
 			t.wantFrom = 0
 		}
 		if t.wantCheck = t.unchecked && (all || t.wantCheck); t.wantCheck || t.wantReach {
-			return &txnCheck{l: l, o: o, segments: o.segments, at: i, t: t}
+			return &txnCheck{l: l, o: o, segments: o.list.segments, at: i, t: t}
 		}
 	}
 	return nil
@@ -229,10 +229,10 @@ func (c *txnCheck) run() (err error) {
 	l.work.Lock()
 	defer l.work.Unlock()
 	l.mu.Lock()
-	i := slices.Index(o.segments, c.segments[c.at])
+	i := slices.Index(o.list.segments, c.segments[c.at])
 	// A segment that was deleted meanwhile explains an error.
 	changed := l.mu.o != o || i < 0 || err != nil && slices.ContainsFunc(c.segments, func(s *segment.Segment) bool {
-		return o.segments[max(0, (&view{o.segments}).find(s.Base()))] != s
+		return o.list.segments[o.list.findOrFirst(s.Base())] != s
 	})
 	l.mu.Unlock()
 	switch {
@@ -243,8 +243,8 @@ func (c *txnCheck) run() (err error) {
 	case err != nil:
 		return l.fail(err)
 	}
-	file := o.txns[i].Txn
-	rebuilt := c.t.wantCheck && o.txns[i].unchecked && !slices.Equal(right, entries)
+	file := o.list.txns[i].Txn
+	rebuilt := c.t.wantCheck && o.list.txns[i].unchecked && !slices.Equal(right, entries)
 	if rebuilt {
 		l.dir.o.Log.Warn("transaction index rebuilt", "topic", l.topic, "partition", l.partition, "baseOffset", c.t.sum.from,
 			"entries", len(right), "entriesBefore", len(entries))
@@ -252,12 +252,12 @@ func (c *txnCheck) run() (err error) {
 			file = index.NewTxn(l.dir.fs, l.path(offsetName(c.t.sum.from, txnIndexSuffix)))
 		}
 		l.mu.Lock()
-		o.txns[i].Txn, o.txns[i].inMemory = file, true
+		o.list.txns[i].Txn, o.list.txns[i].inMemory = file, true
 		l.mu.Unlock()
 		file.ReplaceBelow(c.t.checkTo, right)
 	}
 	l.mu.Lock()
-	t := &o.txns[i]
+	t := &o.list.txns[i]
 	if onlyEnd {
 		t.checkTo, t.wantCheck = min(t.checkTo, c.t.wantFrom), false // other readers ask again
 	} else if c.t.wantCheck {
@@ -441,10 +441,10 @@ func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(re
 // saveRebuilt writes the file of an index that is only in memory. On a full disk the index stays
 // there, and the log tries again when it closes its files. The caller holds work.
 func (l *Log) saveRebuilt(o *opened, i int) error {
-	if !o.txns[i].inMemory {
+	if !o.list.txns[i].inMemory {
 		return nil
 	}
-	err := o.txns[i].Flush(true)
+	err := o.list.txns[i].Flush(true)
 	if isFull(err) || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -453,7 +453,7 @@ func (l *Log) saveRebuilt(o *opened, i int) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	o.txns[i].inMemory = false
+	o.list.txns[i].inMemory = false
 	o.aborts++ // a flush may have left out an entry that was appended meanwhile
 	o.names++
 	return nil

@@ -128,7 +128,7 @@ type savedSums struct {
 // sumsDueLocked reports whether millrace-aborts is so old that Tick writes it again. A check after
 // a crash then reads little more than noteBytes.
 func (o *opened) sumsDueLocked() bool {
-	s := o.active()
+	s := o.list.active()
 	return o.sums.changed || s.Base() != o.sums.activeBase || s.Size()-o.sums.activeSize >= noteBytes
 }
 
@@ -151,8 +151,8 @@ func (l *Log) tickSums(o *opened) {
 // The caller holds tableMu.
 func (l *Log) saveSums(o *opened) error {
 	l.mu.Lock()
-	segments, txns, end := o.segments, slices.Clone(o.txns), l.logEnd.Load()
-	o.sums.activeBase, o.sums.activeSize, o.sums.changed = o.active().Base(), o.active().Size(), false
+	segments, txns, end := o.list.segments, slices.Clone(o.list.txns), l.logEnd.Load()
+	o.sums.activeBase, o.sums.activeSize, o.sums.changed = o.list.active().Base(), o.list.active().Size(), false
 	l.mu.Unlock()
 	if l.topic == metadataTopic || len(segments) == 1 && segments[0].Size() < smallLog {
 		return nil

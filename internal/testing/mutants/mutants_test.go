@@ -98,7 +98,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"		if err := active.WriteOut(); err != nil {\n",
 		"		if err := active.Err(); err != nil {\n"},
 	{"a roll writes the buffers out", "engine TestBatchesInBuffersAreNotMarkedAsWritten", "engine/roll.go",
-		"l.writeOut(o.active()); err != nil",
+		"l.writeOut(o.list.active()); err != nil",
 		"error(nil); err != nil"},
 	{"a move copies the batches in buffers", "engine TestAMoveCopiesBatchesInBuffers", "engine/move_copy.go",
 		"	if err = c.segment.WriteOut(); err == nil {\n",
