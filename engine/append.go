@@ -68,7 +68,7 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 	if leaderEpoch < o.epochs.Latest() {
 		return a, 0, wire.FencedLeaderEpoch
 	}
-	l.share.Load().SetFollower(false)
+	l.files.share.Load().SetFollower(false)
 	base := l.logEnd.Load()
 	if want, err = l.stampAndAppendLocked(o, b, base, leaderEpoch, now, c.AwaitsFlush); err != nil || want&awaitedJobs != 0 {
 		return a, want, err
@@ -103,7 +103,7 @@ func (l *Log) AppendFollower(b record.Batch, now int64) error {
 		case b.LeaderEpoch() < o.epochs.Latest():
 			err = wire.FencedLeaderEpoch
 		default:
-			l.share.Load().SetFollower(true)
+			l.files.share.Load().SetFollower(true)
 			want, err = l.stampAndAppendLocked(o, b, base, b.LeaderEpoch(), now, true)
 		}
 	}
@@ -113,7 +113,7 @@ func (l *Log) AppendFollower(b record.Batch, now int64) error {
 
 // writableLocked returns the open log, or the job that must run first.
 func (l *Log) writableLocked() (o *opened, want job, err error) {
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return nil, 0, err
 	}
 	if l.mu.phase == phaseGone || l.dir.closed.Load() {
@@ -135,11 +135,9 @@ func (l *Log) writableLocked() (o *opened, want job, err error) {
 // stampAndAppendLocked writes base offset and leader epoch into a checked batch, appends it, and
 // updates the state of the log. More batches may follow in b, with one offset each (AppendMarkers).
 func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leaderEpoch int32, now int64, awaitsFlush bool) (want job, err error) {
-	if !l.used.Load() {
-		l.used.Store(true)
-	}
+	l.files.noteUse()
 	s := o.list.active()
-	config := l.config.Load()
+	config := l.files.config.Load()
 	first := s.Size() == 0
 	if first || o.begun.at == 0 {
 		o.begun.at = now
@@ -204,7 +202,7 @@ func (l *Log) refusedLocked(o *opened, s *segment.Segment, err error) (job, erro
 		o.rolling = true
 		return jobRoll, nil
 	}
-	return 0, l.fail(err)
+	return 0, l.files.fail(err)
 }
 
 // producedLocked updates the state of producers and transactions after an appended batch.

@@ -119,7 +119,7 @@ func (c *Cleaner) CleanKeeping(l *Log, now, highWatermark, keepFrom int64) (done
 // checkTxns makes sure that the transaction indexes are complete. Otherwise an aborted record would
 // replace the committed one with its key.
 func (c *Cleaner) checkTxns(l *Log) error {
-	if !l.config.Load().Compacted {
+	if !l.files.config.Load().Compacted {
 		return nil
 	}
 	return l.checkAllTxns(func() error {
@@ -166,7 +166,7 @@ type pass struct {
 func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	l.work.Lock()
 	defer l.work.Unlock()
-	if !l.config.Load().Compacted {
+	if !l.files.config.Load().Compacted {
 		return nil, nil
 	}
 	o, err := l.openForCleaning()
@@ -199,7 +199,7 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	if err := l.dir.table.sync(); err != nil {
 		return nil, l.dir.fail(err)
 	}
-	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, wall: l.dir.wall(now), dirt: dirt, highWatermark: highWatermark, retention: l.config.Load().DeleteRetentionMs}
+	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, wall: l.dir.wall(now), dirt: dirt, highWatermark: highWatermark, retention: l.files.config.Load().DeleteRetentionMs}
 	end := slices.IndexFunc(o.list.segments, func(s *segment.Segment) bool { return s.Base() >= dirt.bound })
 	p.segments = o.list.segments[:end:end]
 	p.done.From = dirt.first
@@ -255,7 +255,7 @@ func (l *Log) cleanFailed(err error) error {
 	case l.gone() || errors.Is(err, fs.ErrNotExist):
 		return errChanged
 	}
-	return l.fail(err)
+	return l.files.fail(err)
 }
 
 // errPaced marks errors that Pace has returned.
@@ -263,9 +263,7 @@ var errPaced = errors.New("ended by Pace")
 
 // pace calls CleanerOptions.Pace. It also marks the log as used, so that its files stay open.
 func (p *pass) pace(bytes int) error {
-	if !p.l.used.Load() {
-		p.l.used.Store(true)
-	}
+	p.l.files.noteUse()
 	if err := p.c.o.Pace(bytes); err != nil {
 		return &paceError{err}
 	}
@@ -396,12 +394,12 @@ func (p *pass) check(b record.Batch, next int64) error {
 }
 
 func (p *pass) corrupt(s *segment.Segment, position int64, err error) error {
-	return &segment.CorruptError{Path: p.l.path(offsetName(s.Base(), logSuffix)), Position: position, Err: err}
+	return &segment.CorruptError{Path: p.l.files.path(offsetName(s.Base(), logSuffix)), Position: position, Err: err}
 }
 
 // group forms groups of neighbouring segments whose records fit into one segment.
 func (p *pass) group() error {
-	c := p.l.config.Load()
+	c := p.l.files.config.Load()
 	var bytes, offsets, times int64
 	for i, s := range p.segments {
 		if s.Base() >= p.done.To {
@@ -443,15 +441,15 @@ func (p *pass) end() error {
 		return err
 	}
 	l.publishCompaction(state)
-	if err := l.dir.setCleaned(l.folder, p.done.To); err != nil {
+	if err := l.dir.setCleaned(l.files.folder, p.done.To); err != nil {
 		return l.cleanFailed(err)
 	}
 	l.measured.Store(nil)
 	d := &p.done
-	l.dir.o.Log.Info("log compacted", "topic", l.topic, "partition", l.partition, "fromOffset", d.From, "toOffset", d.To, "segments", d.Segments,
+	l.files.logInfo("log compacted", "fromOffset", d.From, "toOffset", d.To, "segments", d.Segments,
 		"newSegments", d.Left, "bytes", d.BytesBefore, "newBytes", d.BytesAfter, "records", d.RecordsBefore, "newRecords", d.RecordsAfter)
 	if d.NoKey > 0 {
-		l.dir.o.Log.Warn("records without a key were dropped by compaction", "topic", l.topic, "partition", l.partition, "records", d.NoKey)
+		l.files.logWarn("records without a key were dropped by compaction", "records", d.NoKey)
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func (o *opened) lastBatches() map[int64]lastBatch {
 
 // clean writes the remaining records of a group into a new segment, which replaces the group.
 func (p *pass) clean(group []*segment.Segment) error {
-	to, err := segment.CreateCleaned(p.l.path(""), group[0].Base(), p.l.segmentOptions(), p.c.o.IOBytes)
+	to, err := segment.CreateCleaned(p.l.files.path(""), group[0].Base(), p.l.files.segmentOptions(), p.c.o.IOBytes)
 	if err != nil {
 		return err
 	}
@@ -68,9 +68,9 @@ func (p *pass) clean(group []*segment.Segment) error {
 	}
 	if err != nil {
 		p.done = before
-		p.l.discardCleaned(group[0].Base()) // Abandon removes what remains
+		p.l.files.discardCleaned(group[0].Base()) // Abandon removes what remains
 		if aerr := to.Abandon(); aerr != nil && !errors.Is(aerr, fs.ErrNotExist) {
-			p.l.dir.o.Log.Warn("files of an unfinished compaction remain until the next start", "topic", p.l.topic, "partition", p.l.partition, "err", aerr)
+			p.l.files.logWarn("files of an unfinished compaction remain until the next start", "err", aerr)
 		}
 	}
 	return err
@@ -248,7 +248,7 @@ func (sl *segmentList) abortedIn(s *segment.Segment) []index.Aborted {
 // one, even after a crash.
 func (k *sink) writeTxns(base int64) error {
 	l := k.p.l
-	_, err := l.dir.fs.Stat(l.path(offsetName(base, txnIndexSuffix)))
+	_, err := l.dir.fs.Stat(l.files.path(offsetName(base, txnIndexSuffix)))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -466,7 +466,7 @@ func TestTruncationIntoAHole(t *testing.T) {
 			t.Fatal(err)
 		}
 		end := l.LogEnd()
-		if cleanedTo, _, _ := w.d.cleanedTo(l.folder); cleanedTo > end || end > to {
+		if cleanedTo, _, _ := w.d.cleanedTo(l.files.folder); cleanedTo > end || end > to {
 			t.Fatalf("truncated to %d: the end is %d, clean to %d", to, end, cleanedTo)
 		}
 		w.flush(l)
@@ -546,7 +546,7 @@ func TestCleaningStopsAtDamage(t *testing.T) {
 	if _, err := NewCleaner(CleanerOptions{}).Clean(l, w.now, m.end); !errors.As(err, &corrupt) || IsCleanerPaused(err) {
 		t.Fatalf("cleaned: %v", err)
 	}
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		t.Fatal(err)
 	}
 	if a := w.mustAppend(l, batchOf("k", "v", w.now), 1); a.BaseOffset != m.end {
@@ -579,7 +579,7 @@ func TestCleaningStopsAtDamagedOffsets(t *testing.T) {
 		if done, err := NewCleaner(CleanerOptions{}).Clean(l, w.now, m.end); !errors.As(err, &corrupt) {
 			t.Errorf("by %d: cleaned: %+v %v", by, done, err)
 		}
-		if err := l.offline(); err != nil {
+		if err := l.files.offline(); err != nil {
 			t.Fatal(err)
 		}
 		w.close()

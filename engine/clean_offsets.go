@@ -108,12 +108,12 @@ func (l *Log) ExpectHoles() error {
 		return err
 	}
 	l.hasOffsetGaps.Store(true)
-	_, known, err := l.dir.cleanedTo(l.folder)
+	_, known, err := l.dir.cleanedTo(l.files.folder)
 	if err == nil && !known {
-		err = l.dir.setCleaned(l.folder, 0)
+		err = l.dir.setCleaned(l.files.folder, 0)
 	}
 	if err != nil {
-		return l.fail(err)
+		return l.files.fail(err)
 	}
 	return nil
 }

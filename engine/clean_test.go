@@ -312,7 +312,7 @@ func (m *keyed) clean(c *Cleaner, l *Log, now, highWatermark int64) (Cleaned, er
 			break
 		}
 	}
-	m.cleaned(now, l.config.Load().DeleteRetentionMs, done.From, done.To, through)
+	m.cleaned(now, l.files.config.Load().DeleteRetentionMs, done.From, done.To, through)
 	return done, nil
 }
 

@@ -46,11 +46,11 @@ type measurement struct {
 // A log that has not changed since the last call is not measured again, and a closed log stays
 // closed. It blocks.
 func (l *Log) Cleanable(now, highWatermark int64) (Dirt, error) {
-	c := l.config.Load()
+	c := l.files.config.Load()
 	if !c.Compacted {
 		return Dirt{}, nil
 	}
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return Dirt{}, err
 	}
 	l.mu.Lock()
@@ -68,9 +68,9 @@ func (l *Log) Cleanable(now, highWatermark int64) (Dirt, error) {
 	if k := l.measured.Load(); k != nil && k.config == c && k.active == active && l.dir.wall(now) < k.until {
 		return k.dirt, nil
 	}
-	cleanedTo, cleaned, err := l.dir.cleanedTo(l.folder)
+	cleanedTo, cleaned, err := l.dir.cleanedTo(l.files.folder)
 	if err != nil {
-		return Dirt{}, l.fail(err)
+		return Dirt{}, l.files.fail(err)
 	}
 	if active == 0 || cleaned && active <= cleanedTo || active <= l.logStart.Load() {
 		return Dirt{}, nil // only the active segment is dirty
@@ -105,12 +105,12 @@ func (l *Log) openForCleaning() (*opened, error) {
 
 // measure measures an open log. The caller holds work.
 func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
-	cleanedTo, cleaned, err := l.dir.cleanedTo(l.folder)
+	cleanedTo, cleaned, err := l.dir.cleanedTo(l.files.folder)
 	if err != nil {
-		return Dirt{}, l.fail(err)
+		return Dirt{}, l.files.fail(err)
 	}
 	now = l.dir.wall(now) // it is compared with timestamps
-	c := l.config.Load()
+	c := l.files.config.Load()
 	v := &o.list // the list changes only under work
 	last := len(v.segments) - 1
 	k := &measurement{config: c, active: v.segments[last].Base(), until: math.MaxInt64}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"math"
-	"os"
 	"slices"
 	"syscall"
 
@@ -52,8 +51,8 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 	if sumsDue {
 		l.tickSums(o)
 	}
-	if l.used.Load() {
-		l.used.Store(false)
+	if l.files.used.Load() {
+		l.files.used.Store(false)
 		l.lastUsed.Store(now)
 	} else if mayClose && o != nil && now-l.lastUsed.Load() >= l.dir.o.IdleAfter {
 		_ = l.request(jobIdle)
@@ -72,7 +71,7 @@ func (l *Log) idleJob() {
 func (l *Log) Idle(now, idleAfter int64) {
 	l.work.Lock()
 	defer l.work.Unlock()
-	if idleAfter > 0 && (l.used.Load() || now-l.lastUsed.Load() < idleAfter) {
+	if idleAfter > 0 && (l.files.used.Load() || now-l.lastUsed.Load() < idleAfter) {
 		return
 	}
 	l.mu.Lock()
@@ -84,7 +83,7 @@ func (l *Log) Idle(now, idleAfter int64) {
 		return
 	}
 	if err := l.closeFiles(closeClean); err != nil && !errors.Is(err, ErrOffline) {
-		l.dir.o.Log.Error("closing an idle log failed", "topic", l.topic, "partition", l.partition, "err", err)
+		l.files.logError("closing an idle log failed", "err", err)
 	}
 }
 
@@ -104,7 +103,7 @@ const (
 func (l *Log) shut(how closing) error {
 	l.work.Lock()
 	defer l.work.Unlock()
-	if how == closeLater && l.elsewhere.Load() {
+	if how == closeLater && l.files.elsewhere.Load() {
 		how = closeClean // the sync of the log directory's volume does not include the other volume
 	}
 	return l.closeFiles(how)
@@ -122,7 +121,7 @@ func (l *Log) takeOpen(next phase) *opened {
 	l.mu.o = nil
 	if o != nil {
 		l.begun = o.begun
-		l.low.Store(false) // Tick checks the volume again when the log is open
+		l.files.low.Store(false) // Tick checks the volume again when the log is open
 		// LastStable computes this lazily, and cannot do so without the open log. Otherwise readers of
 		// committed records would wait for a transaction that has ended.
 		l.unstable.Store(o.producers.Unstable(math.MaxInt64))
@@ -131,7 +130,7 @@ func (l *Log) takeOpen(next phase) *opened {
 		l.mu.phase = next
 	}
 	if next != phaseClosed { // the folder is deleted or put aside
-		l.share.Load().Forget()
+		l.files.share.Load().Forget()
 	}
 	l.view.Store(nil)
 	return o
@@ -139,7 +138,7 @@ func (l *Log) takeOpen(next phase) *opened {
 
 // closeFiles closes the files if they are open. The caller holds work.
 func (l *Log) closeFiles(how closing) error {
-	if l.offline() != nil {
+	if l.files.offline() != nil {
 		how = closeAway
 	}
 	if how != closeAway {
@@ -173,7 +172,7 @@ func (l *Log) closeFiles(how closing) error {
 	l.mu.phase = phaseUnknown
 	l.mu.Unlock()
 	if err != nil && how != closeAway {
-		return l.fail(err)
+		return l.files.fail(err)
 	}
 	return nil
 }
@@ -190,7 +189,7 @@ func (l *Log) emptyBuffers() error {
 	}
 	o.rolling = true
 	l.mu.Unlock()
-	err := l.writeOut(o.list.active())
+	err := l.files.writeOut(o.list.active())
 	if err != nil {
 		l.mu.Lock()
 		o.rolling = false
@@ -247,7 +246,7 @@ func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error)
 		}
 	}
 	if !complete && first == nil && how == closeClean {
-		keep(l.dir.fs.SyncDir(l.path("")))
+		keep(l.files.syncDir())
 	}
 	return complete, first
 }
@@ -259,7 +258,7 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 	// The file that note has written is not durable yet. With closeLater a sync of the file system
 	// follows.
 	if o.epochsDirty || o.changed && sync {
-		err := replaceFile(l.dir.fs, l.path(epochsName), o.epochs.Append(nil), sync)
+		err := replaceFile(l.dir.fs, l.files.path(epochsName), o.epochs.Append(nil), sync)
 		if isFull(err) {
 			err = l.dropOutdatedEpochs(o)
 		}
@@ -268,7 +267,7 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 		}
 	}
 	if sync && (o.changed || o.rootDirty) { // Kafka does not read the table, so only this file tells it the topic
-		if err := l.syncFile(partitionName); err != nil {
+		if err := l.files.syncFile(partitionName); err != nil {
 			return err
 		}
 	}
@@ -290,7 +289,7 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 		return err
 	}
 	if sync && (o.changed || o.rootDirty || o.epochsDirty || o.names != o.namesSynced) {
-		if err := l.dir.fs.SyncDir(l.path("")); err != nil {
+		if err := l.files.syncDir(); err != nil {
 			return err
 		}
 	}
@@ -308,21 +307,9 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 // file if that is right. Otherwise it removes the file, and the next open rebuilds the epochs.
 func (l *Log) dropOutdatedEpochs(o *opened) error {
 	if o.epochsDirty {
-		return l.unlink(epochsName)
+		return l.files.unlink(epochsName)
 	}
-	return l.syncFile(epochsName)
-}
-
-// syncFile syncs a file in the folder of the log, if it exists.
-func (l *Log) syncFile(name string) error {
-	f, err := l.dir.fs.OpenFile(l.path(name), os.O_RDONLY, 0)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return l.files.syncFile(epochsName)
 }
 
 // finish marks the log as cleanly closed in the table, after all of it is durable.
@@ -387,10 +374,10 @@ func (l *Log) Remove() error {
 		_, err = l.moveAside(deleteFolderSuffix, l.dir.removeFolder)
 	}
 	l.dir.mu.Lock()
-	if l.dir.mu.logs[l.folder] == l {
-		delete(l.dir.mu.logs, l.folder)
+	if l.dir.mu.logs[l.files.folder] == l {
+		delete(l.dir.mu.logs, l.files.folder)
 	}
-	delete(l.dir.mu.warnedAt, l)
+	delete(l.dir.mu.warnedAt, &l.files)
 	l.dir.mu.Unlock()
 	for _, f := range waiters {
 		f()
@@ -412,10 +399,10 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 	}
 	l.tableMu.Lock()
 	defer l.tableMu.Unlock()
-	name = asideName(l.topic, l.partition, [2]uint64{l.dir.o.Rand(), l.dir.o.Rand()}, suffix)
-	err = l.dir.fs.Rename(l.path(""), l.dir.path(name))
+	name = asideName(l.files.topic, l.files.partition, [2]uint64{l.dir.o.Rand(), l.dir.o.Rand()}, suffix)
+	err = l.dir.fs.Rename(l.files.path(""), l.dir.path(name))
 	if unlink != nil && (isUnreachable(err) || isFull(err) || errors.Is(err, syscall.EROFS)) {
-		l.removeInPlace(err)
+		l.files.removeInPlace(err)
 		unlink = nil
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return name, err
@@ -435,7 +422,7 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 		}
 	}
 	l.record = l.newRecord()
-	if err := l.dir.forgetCleaned(l.folder); err != nil {
+	if err := l.dir.forgetCleaned(l.files.folder); err != nil {
 		return name, err
 	}
 	// The marks must not apply to a new topic with the same name.
@@ -444,7 +431,7 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 	}
 	if unlink != nil {
 		path := l.dir.path(name)
-		l.dir.deleteLater(trash{at: deadline.After(l.dir.now.Load(), l.config.Load().FileDeleteDelayMs), name: name, unlink: func() error { return unlink(path) }})
+		l.dir.deleteLater(trash{at: deadline.After(l.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs), name: name, unlink: func() error { return unlink(path) }})
 	}
 	l.dir.mu.Lock()
 	l.dir.mu.kafkaChanged = true
@@ -455,13 +442,13 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 // removeInPlace removes the files of a deleted partition whose folder cannot be renamed: it is a
 // mount point, or the disk has no room for the new name. What remains is logged: the other
 // partitions of the log directory stay online.
-func (l *Log) removeInPlace(cause error) {
-	path := l.path("")
-	if err := l.dir.removeFiles(path); err != nil {
-		l.dir.o.Log.Error("the files of a deleted partition remain: delete them yourself", "topic", l.topic, "partition", l.partition, "path", path, "err", err)
+func (pf *partitionFiles) removeInPlace(cause error) {
+	path := pf.path("")
+	if err := pf.dir.removeFiles(path); err != nil {
+		pf.logError("the files of a deleted partition remain: delete them yourself", "path", path, "err", err)
 		return
 	}
-	if err := l.dir.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.dir.o.Log.Warn("the folder of a deleted partition remains, without its files", "topic", l.topic, "partition", l.partition, "path", path, "err", cause)
+	if err := pf.dir.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		pf.logWarn("the folder of a deleted partition remains, without its files", "path", path, "err", cause)
 	}
 }

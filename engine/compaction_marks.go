@@ -97,16 +97,16 @@ func (l *Log) storeMarks(m CompactionMarks) error {
 // writeMarks makes the marks durable. The caller holds work.
 func (l *Log) writeMarks(m CompactionMarks) (err error) {
 	if m == (CompactionMarks{}) {
-		if err = l.dir.fs.Remove(l.path(marksName)); errors.Is(err, fs.ErrNotExist) {
+		if err = l.dir.fs.Remove(l.files.path(marksName)); errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
 	} else {
-		err = writeFile(l.dir.fs, l.path(marksName), fmt.Appendf(nil, marksFormat, m.RemovedTo, m.CompactedTo))
+		err = writeFile(l.dir.fs, l.files.path(marksName), fmt.Appendf(nil, marksFormat, m.RemovedTo, m.CompactedTo))
 	}
 	if err != nil {
-		return l.fail(err)
+		return l.files.fail(err)
 	}
-	if err := l.dir.fs.SyncDir(l.path("")); err != nil {
+	if err := l.files.syncDir(); err != nil {
 		return l.dir.fail(err)
 	}
 	return nil
@@ -115,13 +115,13 @@ func (l *Log) writeMarks(m CompactionMarks) (err error) {
 // loadMarks reads the marks of a log with missing offsets that ends at end. cleanedTo is its offset
 // in the cleaner's checkpoint. The caller holds work.
 func (l *Log) loadMarks(cleanedTo, end int64) error {
-	b, err := readFile(l.dir.fs, l.path(marksName))
+	b, err := readFile(l.dir.fs, l.files.path(marksName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	m, ok := parseCompactionMarks(b)
 	if err == nil && !ok {
-		l.dir.o.Log.Warn("a file is damaged; replicas that are behind will copy the partition anew", "topic", l.topic, "partition", l.partition, "file", marksName)
+		l.files.logWarn("a file is damaged; replicas that are behind will copy the partition anew", "file", marksName)
 		m = CompactionMarks{RemovedTo: min(l.highWatermark.Load(), end)}
 	}
 	// A cleaning writes the file before the checkpoint. So the file was deleted, or Kafka or an

@@ -92,7 +92,7 @@ func TestACutInAGapRemovesAbortedTransactions(t *testing.T) {
 			}
 			restart(w)
 			// Kafka and earlier releases use each entry of the file.
-			if file, _ := readFile(w.fs, l.path(offsetName(0, txnIndexSuffix))); len(file) > 0 {
+			if file, _ := readFile(w.fs, l.files.path(offsetName(0, txnIndexSuffix))); len(file) > 0 {
 				t.Errorf("the transaction index of the cut segment has %d bytes", len(file))
 			}
 			l = w.open().d.Log("t", testID, 0, gapConfig)
@@ -112,7 +112,7 @@ func TestAnIndexEntryBehindItsSegmentIsRemoved(t *testing.T) {
 	commitAt2(w, l)
 	w.close()
 	entry := index.Aborted{ProducerID: 7, FirstOffset: 2, LastOffset: 3, LastStable: 4}
-	must(t, writeFile(w.fs, l.path(offsetName(0, txnIndexSuffix)), entry.Append(nil)))
+	must(t, writeFile(w.fs, l.files.path(offsetName(0, txnIndexSuffix)), entry.Append(nil)))
 	if list := allAborted(w, w.open().d.Log("t", testID, 0, gapConfig)); len(list) > 0 {
 		t.Errorf("aborted: %v", list)
 	}

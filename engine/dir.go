@@ -82,7 +82,7 @@ type Dir struct {
 
 		// warnedAt has the time in ms of the last warning about timestamps in the future. Few logs
 		// need it, so it takes no room in Log.
-		warnedAt map[*Log]int64
+		warnedAt map[*partitionFiles]int64
 
 		// Kafka's checkpoints at the start, for folders that have no Log yet
 		kafka   kafkaCheckpoints

@@ -52,13 +52,13 @@ func (d *Dir) writeKafkaCheckpoints() error {
 	}
 	d.mu.Unlock()
 	for _, l := range d.allLogs() {
-		if !l.onDisk() || l.topic == metadataTopic {
+		if !l.onDisk() || l.files.topic == metadataTopic {
 			continue
 		}
-		k.recoveryPoints[l.folder] = l.syncedTo.Load()
-		k.highWatermarks[l.folder] = l.HighWatermark()
+		k.recoveryPoints[l.files.folder] = l.syncedTo.Load()
+		k.highWatermarks[l.files.folder] = l.HighWatermark()
 		if start := l.logStart.Load(); start > 0 {
-			k.logStarts[l.folder] = start
+			k.logStarts[l.files.folder] = start
 		}
 	}
 	for _, f := range k.files() {

@@ -29,7 +29,7 @@ func (d *Dir) Close(clean bool) error {
 	d.o.Each(len(logs), func(i int) { failed[i] = logs[i].shut(how) })
 	var first error
 	if i := slices.IndexFunc(failed, func(err error) bool { return err != nil }); i >= 0 {
-		first = fmt.Errorf("%s: %w", logs[i].folder, failed[i])
+		first = fmt.Errorf("%s: %w", logs[i].files.folder, failed[i])
 	}
 	if how == closeLater && first == nil {
 		first = d.finishAll()

@@ -21,7 +21,7 @@ func (d *Dir) Partitions() []PartitionDir {
 	for name, l := range d.mu.logs {
 		if l.onDisk() {
 			names = append(names, name)
-			ids[name] = l.id
+			ids[name] = l.files.id
 		}
 	}
 	d.mu.Unlock()
@@ -51,12 +51,12 @@ func (d *Dir) Log(topic string, id wire.UUID, partition int32, c Config) *Log {
 	defer d.mu.Unlock()
 	config := d.internLocked(c)
 	l := d.mu.logs[folder]
-	if l != nil && l.id == id && !l.leaving.Load() && !l.gone() {
-		l.setConfig(config)
+	if l != nil && l.files.id == id && !l.leaving.Load() && !l.gone() {
+		l.files.config.Store(config)
 		return l
 	}
-	l = &Log{dir: d, topic: topic, folder: folder, partition: partition, id: id, previous: l}
-	l.config.Store(config)
+	l = &Log{dir: d, files: partitionFiles{dir: d, topic: topic, folder: folder, partition: partition, id: id}, previous: l}
+	l.files.config.Store(config)
 	l.initialize(d)
 	d.mu.logs[folder] = l
 	return l
@@ -140,6 +140,6 @@ func (d *Dir) allLogs() []*Log {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	list := slices.Collect(maps.Values(d.mu.logs))
-	slices.SortFunc(list, func(a, b *Log) int { return strings.Compare(a.folder, b.folder) })
+	slices.SortFunc(list, func(a, b *Log) int { return strings.Compare(a.files.folder, b.files.folder) })
 	return list
 }

@@ -122,7 +122,7 @@ func TestTheCacheForgetsARemovedLog(t *testing.T) {
 func TestAQuietLogEndsItsDirectWrites(t *testing.T) {
 	x := newBuffered(t)
 	for _, now := range []int64{x.now, x.now + 30_000} {
-		x.l.used.Store(true)
+		x.l.files.used.Store(true)
 		if err := x.d.Tick(now); err != nil {
 			t.Fatal(err)
 		}

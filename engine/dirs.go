@@ -42,7 +42,7 @@ func (ds Dirs) Log(topic string, id wire.UUID, partition int32, c Config, in wir
 	}
 	l := least.Log(topic, id, partition, c)
 	if !in.IsZero() {
-		l.failed.CompareAndSwap(nil, &failure{errAbsent})
+		l.files.failed.CompareAndSwap(nil, &failure{errAbsent})
 	}
 	return l
 }
@@ -89,7 +89,7 @@ func (ds Dirs) Damaged() bool {
 
 // Absent reports whether the log is offline because its directory is missing.
 func (l *Log) Absent() bool {
-	f := l.failed.Load()
+	f := l.files.failed.Load()
 	return f != nil && errors.Is(f.err, errAbsent)
 }
 
@@ -117,7 +117,7 @@ func (d *Dir) holds(folder string, id wire.UUID) bool {
 	_, onDisk := d.mu.folders[folder]
 	d.mu.Unlock()
 	if l != nil {
-		return l.id == id && !l.leaving.Load() && !l.gone()
+		return l.files.id == id && !l.leaving.Load() && !l.gone()
 	}
 	if onDisk && known.IsZero() {
 		known = d.folderID(folder)

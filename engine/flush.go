@@ -7,7 +7,6 @@ import (
 
 	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/storage/logstate"
-	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
 
@@ -52,21 +51,9 @@ func (l *Log) WrittenTo() int64 {
 	return end
 }
 
-// writeOut writes the batches of a segment that wait in buffers. They have their offsets and may be
-// on other replicas, so they cannot be refused any more. Therefore they may use the reserve.
-func (l *Log) writeOut(s *segment.Segment) error {
-	if !s.Waiting() {
-		return nil
-	}
-	if err := l.dir.withReserve(s.WriteOut); err != nil {
-		return l.fail(err)
-	}
-	return nil
-}
-
 // flush does the work of Sync. The caller holds flushing.
 func (l *Log) flush() error {
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -102,32 +89,32 @@ func (l *Log) flush() error {
 	}
 	for _, s := range sealed {
 		if _, err := s.Flush(); err != nil {
-			return l.syncFailed(err)
+			return l.files.syncFailed(err)
 		}
 	}
-	if err := l.writeOut(active); err != nil {
+	if err := l.files.writeOut(active); err != nil {
 		return err
 	}
 	flushed, err := active.Flush()
 	if err != nil {
-		return l.syncFailed(err)
+		return l.files.syncFailed(err)
 	}
 	// The index entry of an aborted transaction must be durable before its marker counts as
 	// durable. Otherwise readers could get aborted records after a power failure.
 	for _, t := range txns {
 		if err := t.Flush(true); err != nil {
-			return l.syncFailed(err)
+			return l.files.syncFailed(err)
 		}
 	}
 	o.abortsSynced = aborts
 	if folderDirty {
-		if err := l.dir.fs.SyncDir(l.path("")); err != nil {
-			return l.syncFailed(err)
+		if err := l.files.syncDir(); err != nil {
+			return l.files.syncFailed(err)
 		}
 	}
 	if rootDirty {
 		if err := l.dir.syncNames(); err != nil {
-			return l.syncFailed(err)
+			return l.files.syncFailed(err)
 		}
 	}
 	l.mu.Lock()
@@ -148,14 +135,6 @@ func (l *Log) flush() error {
 	}
 	l.mu.Unlock()
 	return nil
-}
-
-func (l *Log) syncFailed(err error) error {
-	if errors.Is(err, vfs.ErrNoSpace) {
-		// A small file could not be written, or batches still wait in buffers. Nothing is lost.
-		return ErrDiskFull
-	}
-	return l.dir.fail(err)
 }
 
 // noteReason tells why the table gets a new record of a log.
@@ -218,26 +197,26 @@ func (l *Log) note(why noteReason) error {
 	l.mu.Unlock()
 
 	if epochsFile != nil {
-		if err := replaceFile(l.dir.fs, l.path(epochsName), epochsFile, false); err != nil {
+		if err := replaceFile(l.dir.fs, l.files.path(epochsName), epochsFile, false); err != nil {
 			l.mu.Lock()
 			o.epochsDirty = true
 			l.mu.Unlock()
-			return l.fail(err)
+			return l.files.fail(err)
 		}
 	}
 	for _, t := range txns {
 		if err := t.Flush(false); err != nil {
-			return l.fail(err)
+			return l.files.fail(err)
 		}
 	}
 	o.abortsNoted = aborts
 	if save { // a recovery replays from the written mark, which must not lie below the producers file
 		if err := active.WriteOut(); err != nil {
-			return l.fail(err)
+			return l.files.fail(err)
 		}
 		inFile = written
 		if err := l.saveProducers(o, written, list, bases, true); err != nil {
-			return l.fail(err)
+			return l.files.fail(err)
 		}
 	}
 	r := &l.record
@@ -247,7 +226,7 @@ func (l *Log) note(why noteReason) error {
 	l.noteStateLocked(o)
 	l.mu.Unlock()
 	if err := l.dir.table.write(l.slot, r); err != nil {
-		return l.fail(err)
+		return l.files.fail(err)
 	}
 	l.notedEnd = inFile
 	return nil
@@ -269,14 +248,14 @@ func (l *Log) noteStart() error {
 	defer l.tableMu.Unlock()
 	l.record.logStart, l.record.startMoved = l.logStart.Load(), l.startMoved.Load()
 	if err := l.dir.withReserve(func() error { return l.dir.table.write(l.slot, &l.record) }); err != nil {
-		return l.fail(err)
+		return l.files.fail(err)
 	}
 	return nil
 }
 
 // flushIfDue requests a flush if a record would be older than Config.FlushMs at the next tick.
 func (l *Log) flushIfDue(now int64) {
-	c := l.config.Load()
+	c := l.files.config.Load()
 	if c.FlushMs <= 0 || c.Durable {
 		return
 	}

@@ -355,7 +355,7 @@ func TestATornBatchIsCutOnAFullDisk(t *testing.T) {
 	w.flush(l)
 	w.mustAppend(l, batch(1, 2000, w.now), 1)
 	w.kill()
-	f, err := w.fs.OpenFile(l.path(offsetName(0, logSuffix)), os.O_RDWR, 0)
+	f, err := w.fs.OpenFile(l.files.path(offsetName(0, logSuffix)), os.O_RDWR, 0)
 	must(t, err)
 	_, err = f.WriteAt(make([]byte, 512), 512)
 	must(t, errors.Join(err, f.Close()))
@@ -378,14 +378,14 @@ func TestChangesThatNeedSpaceTakeNothingOffline(t *testing.T) {
 		for range 3 {
 			w.mustAppend(l, oneKey(), 1)
 		}
-		must(t, w.d.setCleaned(l.folder, 3))
+		must(t, w.d.setCleaned(l.files.folder, 3))
 		w.mem().SetCapacity(1)
 		if err := change(l); !errors.Is(err, ErrDiskFull) || w.d.Err() != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		w.makeRoom()
 		must(t, change(l))
-		if to, _, err := w.cut().d.cleanedTo(l.folder); to > 1 || err != nil {
+		if to, _, err := w.cut().d.cleanedTo(l.files.folder); to > 1 || err != nil {
 			t.Errorf("%s: the log counts as cleaned up to %d: %v", name, to, err)
 		}
 	}

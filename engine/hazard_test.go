@@ -451,7 +451,7 @@ func TestProducerFilesOfCutRecordsStayDeleted(t *testing.T) {
 		}
 		w.close()
 		l = w.open().d.Log("t", testID, 0, Config{})
-		file := l.path(offsetName(3, producersSuffix))
+		file := l.files.path(offsetName(3, producersSuffix))
 		if _, err := w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0).Stat(file); err != nil {
 			t.Fatal(err)
 		}

@@ -165,7 +165,7 @@ func TestJournalAfterChangesOfALog(t *testing.T) {
 	}
 }
 
-func (l *Log) conf() Config { return *l.config.Load() }
+func (l *Log) conf() Config { return *l.files.config.Load() }
 
 func oneKey() record.Batch {
 	var w record.Builder
@@ -316,9 +316,9 @@ func TestJournalFilesAreUsedAgain(t *testing.T) {
 		if i%50 == 0 {
 			next := w.cut()
 			for _, old := range []*Log{l, quiet} {
-				l := next.d.Log(old.topic, testID, 0, Config{Durable: true})
+				l := next.d.Log(old.Topic(), testID, 0, Config{Durable: true})
 				if err := next.ready(l); err != nil || l.LogEnd() != old.LogEnd() {
-					t.Fatalf("after %d writes %s ends at %d, not %d: %v", i, l.topic, l.LogEnd(), old.LogEnd(), err)
+					t.Fatalf("after %d writes %s ends at %d, not %d: %v", i, l.files.topic, l.LogEnd(), old.LogEnd(), err)
 				}
 			}
 		}

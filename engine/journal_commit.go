@@ -43,7 +43,7 @@ func (l *Log) NextFlush() FlushWay {
 	switch {
 	case l.LogEnd() > l.WrittenTo():
 		return FlushDirect
-	case l.config.Load().Durable:
+	case l.files.config.Load().Durable:
 		return FlushJournal
 	}
 	return FlushOwn
@@ -91,7 +91,7 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 // Commit makes everything durable that was appended before the call, with the journal if possible.
 // Otherwise it is the same as Sync.
 func (l *Log) Commit() (flushedTo int64, err error) {
-	if l.config.Load().Durable {
+	if l.files.config.Load().Durable {
 		var done [1]bool
 		if err := l.dir.Commit([]*Log{l}, done[:]); err != nil || done[0] {
 			return l.flushedTo.Load(), err
@@ -118,7 +118,7 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 		l.mu.Unlock()
 		return true, true
 	}
-	if o == nil || o.journaled.segment == nil || l.offline() != nil {
+	if o == nil || o.journaled.segment == nil || l.files.offline() != nil {
 		l.mu.Unlock()
 		return true, false
 	}
@@ -141,7 +141,7 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 		return true, false
 	}
 	start := len(j.buf)
-	if start+int(bytes)+(len(segments)-first)*(entryHeader+len(l.topic)) > most {
+	if start+int(bytes)+(len(segments)-first)*(entryHeader+len(l.files.topic)) > most {
 		return false, false
 	}
 	for _, s := range segments[first:] {
@@ -150,11 +150,11 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 			size, next = to.at, to.offset
 		}
 		if size > from.at {
-			e := entry{kind: entryRecords, topic: l.topic, id: l.id, partition: l.partition, base: s.Base(), synced: synced, from: from.offset, to: next}
+			e := entry{kind: entryRecords, topic: l.files.topic, id: l.files.id, partition: l.files.partition, base: s.Base(), synced: synced, from: from.offset, to: next}
 			j.buf = e.append(j.buf, int(size-from.at))
 			if err := s.ReadRaw(j.buf[len(j.buf)-int(size-from.at):], from.at); err != nil {
 				if !errors.Is(err, segment.ErrCold) {
-					_ = l.fail(err) // the sync of the files returns it
+					_ = l.files.fail(err) // the sync of the files returns it
 				}
 				j.buf = j.buf[:start]
 				return true, false

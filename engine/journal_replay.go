@@ -258,7 +258,7 @@ func (d *Dir) needsRedo(folder string, x *redo) bool {
 	first := x.spans[0]
 	if durable > 0 || first.synced != first.base || first.from != first.base {
 		d.o.Log.Warn("the folder of a partition was removed; its last records in the journal are not used", "topic", x.topic, "partition", x.number)
-		d.journal.owe(&Log{topic: x.topic, folder: folder, id: x.id, partition: x.number})
+		d.journal.owe(&Log{files: partitionFiles{topic: x.topic, folder: folder, id: x.id, partition: x.number}})
 		return false
 	}
 	x.lacksFolder = true
@@ -290,13 +290,13 @@ func (d *Dir) restoreFolder(x *redo) error {
 
 // takeRedoLocked gives a new Log its batches of the journal. The caller holds dir.mu.
 func (l *Log) takeRedoLocked() {
-	x := l.dir.journal.old.logs[l.folder]
+	x := l.dir.journal.old.logs[l.files.folder]
 	if x == nil {
 		return
 	}
 	l.redo = x
 	l.lastWrite.Store(x.last)
-	if x.id != l.id && !x.id.IsZero() && !l.id.IsZero() {
+	if x.id != l.files.id && !x.id.IsZero() && !l.files.id.IsZero() {
 		x.spans = nil // a topic that was deleted
 		return
 	}
@@ -318,8 +318,8 @@ func (l *Log) redone() error {
 	}
 	d, j := l.dir, &l.dir.journal
 	d.mu.Lock()
-	if j.old.logs[l.folder] == l.redo {
-		delete(j.old.logs, l.folder)
+	if j.old.logs[l.files.folder] == l.redo {
+		delete(j.old.logs, l.files.folder)
 	}
 	d.mu.Unlock()
 	l.redo = nil
@@ -362,7 +362,7 @@ func (l *Log) addRedone(ls *listing) error {
 		if n > 0 && s.base <= ls.bases[n-1] || n == 0 && s.synced > s.base {
 			continue
 		}
-		f, err := l.dir.fs.OpenFile(l.path(offsetName(s.base, logSuffix)), os.O_RDWR|os.O_CREATE, 0o644)
+		f, err := l.dir.fs.OpenFile(l.files.path(offsetName(s.base, logSuffix)), os.O_RDWR|os.O_CREATE, 0o644)
 		if err != nil {
 			return err
 		}
@@ -490,7 +490,7 @@ func (l *Log) keepRedo() error {
 	if l.redo == nil || len(l.redo.spans) == 0 {
 		return l.redone()
 	}
-	path := l.path(offsetName(l.redo.spans[0].from, ".journal.torn"))
+	path := l.files.path(offsetName(l.redo.spans[0].from, ".journal.torn"))
 	f, err := l.dir.fs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
 		return err
@@ -512,10 +512,10 @@ func (l *Log) keepRedo() error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if err := l.dir.fs.SyncDir(l.path("")); err != nil {
+	if err := l.files.syncDir(); err != nil {
 		return err
 	}
-	l.dir.o.Log.Warn("the last records of a damaged log are kept in a file", "topic", l.topic, "partition", l.partition, "path", path)
+	l.files.logWarn("the last records of a damaged log are kept in a file", "path", path)
 	return l.redone()
 }
 

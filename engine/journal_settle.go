@@ -151,7 +151,7 @@ func (l *Log) settle() error {
 	if l.gone() || l.syncedTo.Load() >= l.flushedTo.Load() && l.names() {
 		return nil
 	}
-	if _, err := l.Sync(); err != nil && l.dir.Err() == nil && l.offline() != nil {
+	if _, err := l.Sync(); err != nil && l.dir.Err() == nil && l.files.offline() != nil {
 		l.syncOffline()
 		return nil
 	} else if err != nil {
@@ -165,7 +165,7 @@ func (l *Log) settle() error {
 		if err == nil {
 			_, err = l.Sync()
 		}
-		if err != nil && l.dir.Err() == nil && l.offline() != nil || errors.Is(err, ErrClosed) {
+		if err != nil && l.dir.Err() == nil && l.files.offline() != nil || errors.Is(err, ErrClosed) {
 			return nil
 		}
 		if err != nil {
@@ -182,7 +182,7 @@ func (l *Log) syncOffline() {
 	defer l.flushing.Unlock()
 	for _, s := range l.unsynced() {
 		if _, err := s.Flush(); err != nil {
-			l.dir.o.Log.Error("the last records of an offline log may be lost", "topic", l.topic, "partition", l.partition, "err", err)
+			l.files.logError("the last records of an offline log may be lost", "err", err)
 			return
 		}
 	}

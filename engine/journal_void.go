@@ -58,7 +58,7 @@ func (j *journal) owe(l *Log) {
 	if j.owed == nil {
 		j.owed = map[string]*Log{}
 	}
-	j.owed[l.folder] = l
+	j.owed[l.files.folder] = l
 }
 
 // voidOwed writes the void entry for an earlier log in a folder, if that is still to be done.
@@ -96,7 +96,7 @@ func (j *journal) voidLocked(l *Log) error {
 		j.next()
 	}
 	j.begin()
-	e := entry{kind: entryVoid, topic: l.topic, id: l.id, partition: l.partition}
+	e := entry{kind: entryVoid, topic: l.files.topic, id: l.files.id, partition: l.files.partition}
 	j.buf = e.append(j.buf, 0)
 	j.taken = append(j.taken, taken{l: l})
 	if err := j.write(); err != nil {

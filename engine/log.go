@@ -27,13 +27,8 @@ import (
 // Append, AppendFollower and TruncateTo are called by one goroutine at a time, all other methods by
 // any goroutine.
 type Log struct {
-	dir       *Dir
-	topic     string
-	folder    string
-	partition int32
-	id        wire.UUID
-	openAt    int32 // index in dir.mu.open; guarded by dir.mu
-	config    atomic.Pointer[Config]
+	dir   *Dir
+	files partitionFiles
 
 	// Written under mu and read without a lock. syncedTo <= flushedTo <= logEnd, and logStart <=
 	// logEnd.
@@ -46,24 +41,19 @@ type Log struct {
 	highWatermark atomic.Int64 // the last value given to NoteHighWatermark
 	// unstable is the first offset of the oldest unfinished transaction. MaxInt64: none.
 	unstable atomic.Int64
-	view     atomic.Pointer[view]    // the segments; nil while the files are closed
-	failed   atomic.Pointer[failure] // the reason why this log alone is offline
+	view     atomic.Pointer[view] // the segments; nil while the files are closed
 	// waitOn is the segment whose background work made a call return ErrWait.
 	waitOn   atomic.Pointer[segment.Segment]
 	measured atomic.Pointer[measurement] // result of the last look by Cleanable
 	// compaction has the marks of compaction, once the log has been open. nil: all are zero.
 	compaction atomic.Pointer[compactionState]
-	share      atomic.Pointer[segment.CacheShare] // nil before the first segment, and without a cache
-	damaged    atomic.Bool                        // durable records are missing or changed
-	used       atomic.Bool                        // set by each use, and reset by Tick
-	leaving    atomic.Bool                        // Leave was called
+	leaving    atomic.Bool // Leave was called
 	// startMoved means that a request has moved LogStart, so whole segments may lie below it.
 	startMoved atomic.Bool
 	// hasOffsetGaps means that compaction may have removed offsets from this log.
 	hasOffsetGaps atomic.Bool
-	// elsewhere means that some files of the log are on another volume than the log directory.
-	elsewhere atomic.Bool
-	low       atomic.Bool // that other volume is nearly full
+
+	openAt int32 // index in dir.mu.open; guarded by dir.mu
 
 	// slot is the index in the table of logs; -1: none. It is guarded by tableMu. Here it needs no
 	// padding, which matters for many partitions.
@@ -84,7 +74,6 @@ type Log struct {
 	ours     bool              // the folder on disk belongs to this topic, according to the table
 	wasOpen  bool              // the log has been open since its directory was opened
 	commits  writepath.Commits // journal.writing guards it, not work; here it fills padding
-	swaps    int32             // number of times that compaction has replaced segments
 	begun    begun             // the first append to the active segment, kept while the files are closed
 	redo     *redo             // batches in the journal that the recovery needs; nil: none
 
@@ -219,12 +208,12 @@ func (l *Log) initialize(d *Dir) {
 	if l.previous != nil {
 		return
 	}
-	readable, found := d.mu.folders[l.folder]
+	readable, found := d.mu.folders[l.files.folder]
 	if !found {
 		if f, ok := d.mu.records[l.record.key]; ok {
 			// The folder was removed by hand. Its marks do not apply to the records that will be
 			// appended from now on.
-			d.o.Log.Warn("the folder was removed; the log starts again, empty", "topic", l.topic, "partition", l.partition, "logEnd", f.written, "durable", f.durable)
+			l.files.logWarn("the folder was removed; the log starts again, empty", "logEnd", f.written, "durable", f.durable)
 			// The old marks are removed durably before the first append. After a power failure they
 			// would hide records that were acknowledged since.
 			delete(d.mu.records, l.record.key)
@@ -234,14 +223,14 @@ func (l *Log) initialize(d *Dir) {
 		}
 		return
 	}
-	delete(d.mu.folders, l.folder)
+	delete(d.mu.folders, l.files.folder)
 	l.mu.phase = phaseUnknown
 	l.unstable.Store(0) // no transaction counts as finished before the log was opened
 	f, ok := d.mu.records[l.record.key]
 	delete(d.mu.records, l.record.key)
-	if ok && (f.id == l.id || l.id.IsZero() || f.id.IsZero()) {
-		l.slot, l.record, l.ours = f.slot, f.logRecord, f.id == l.id
-		l.record.id = l.id
+	if ok && (f.id == l.files.id || l.files.id.IsZero() || f.id.IsZero()) {
+		l.slot, l.record, l.ours = f.slot, f.logRecord, f.id == l.files.id
+		l.record.id = l.files.id
 		l.logStart.Store(f.logStart)
 		l.setDurable(f.durable)
 		l.logEnd.Store(max(f.durable, f.logStart))
@@ -262,17 +251,17 @@ func (l *Log) initialize(d *Dir) {
 		l.slot, l.foreign = f.slot, true
 		l.takeRedoLocked()
 	} else {
-		l.logStart.Store(max(0, d.mu.kafka.logStarts[l.folder]))
-		l.setDurable(max(0, d.mu.kafka.recoveryPoints[l.folder]))
+		l.logStart.Store(max(0, d.mu.kafka.logStarts[l.files.folder]))
+		l.setDurable(max(0, d.mu.kafka.recoveryPoints[l.files.folder]))
 		l.logEnd.Store(max(l.logStart.Load(), l.flushedTo.Load()))
-		l.highWatermark.Store(max(0, d.mu.kafka.highWatermarks[l.folder]))
+		l.highWatermark.Store(max(0, d.mu.kafka.highWatermarks[l.files.folder]))
 		l.takeRedoLocked()
 	}
 	d.enqueueLocked(l)
 }
 
 func (l *Log) newRecord() logRecord {
-	return logRecord{key: keyOf(l.folder), id: l.id, snapshot: -1, oldest: -1, unstable: math.MaxInt64}
+	return logRecord{key: keyOf(l.files.folder), id: l.files.id, snapshot: -1, oldest: -1, unstable: math.MaxInt64}
 }
 
 // setDurable sets the mark of a log whose files are synced up to offset, and that has nothing in
@@ -282,22 +271,18 @@ func (l *Log) setDurable(offset int64) {
 	l.flushedTo.Store(offset)
 }
 
-func (l *Log) path(name string) string { return l.dir.path(l.folder, name) }
-
 // SetConfig applies changed topic settings.
 func (l *Log) SetConfig(c Config) {
 	l.dir.mu.Lock()
 	shared := l.dir.internLocked(c)
 	l.dir.mu.Unlock()
-	l.setConfig(shared)
+	l.files.config.Store(shared)
 }
 
-func (l *Log) setConfig(c *Config) { l.config.Store(c) }
-
 // Topic, ID and Partition identify the log.
-func (l *Log) Topic() string    { return l.topic }
-func (l *Log) ID() wire.UUID    { return l.id }
-func (l *Log) Partition() int32 { return l.partition }
+func (l *Log) Topic() string    { return l.files.topic }
+func (l *Log) ID() wire.UUID    { return l.files.id }
+func (l *Log) Partition() int32 { return l.files.partition }
 
 // LogStart returns the first readable offset.
 func (l *Log) LogStart() int64 { return l.logStart.Load() }
@@ -331,7 +316,7 @@ func (l *Log) Size() int64 {
 // while the log must be recovered or checked first (see WhenReady), or the reason why the log is
 // offline.
 func (l *Log) Ready() error {
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -354,11 +339,11 @@ func (l *Log) Ready() error {
 func (l *Log) compareJob() {
 	l.work.Lock()
 	r := l.recordCopy()
-	info, err := l.dir.fs.Stat(l.path(offsetName(r.activeBase, logSuffix)))
+	info, err := l.dir.fs.Stat(l.files.path(offsetName(r.activeBase, logSuffix)))
 	same := err == nil && info.Size() == r.activeSize
 	if same && l.dir.how != stopClean && r.written > r.activeBase {
 		// A volume that was mounted again may have lost the record of a roll.
-		_, err = l.dir.fs.Stat(l.path(offsetName(r.written, logSuffix)))
+		_, err = l.dir.fs.Stat(l.files.path(offsetName(r.written, logSuffix)))
 		same = err != nil
 	}
 	l.mu.Lock()
@@ -375,53 +360,18 @@ func (l *Log) compareJob() {
 
 // Failed reports whether the log is offline until the next start. Its directory has failed, or its
 // own files are damaged or cannot be reached.
-func (l *Log) Failed() bool { return l.offline() != nil }
+func (l *Log) Failed() bool { return l.files.offline() != nil }
 
 // Damaged reports whether durable records are missing from the files of the log, or were changed
 // there. The log is then offline, or refuses only reads of the damaged part.
-func (l *Log) Damaged() bool { return l.damaged.Load() && l.dir.Err() == nil }
-
-// offline returns the reason why the log is offline, or nil.
-func (l *Log) offline() error {
-	if f := l.dir.failure.Load(); f != nil {
-		return f.err
-	}
-	if f := l.failed.Load(); f != nil {
-		return f.err
-	}
-	return nil
-}
-
-// fail handles an error of the disk. Damage takes this log offline, a full disk nothing, and any
-// other error the whole directory.
-func (l *Log) fail(err error) error {
-	var corrupt *segment.CorruptError
-	switch {
-	case errors.Is(err, ErrOffline), errors.Is(err, errStopping):
-		return err
-	case errors.As(err, &corrupt):
-		l.damaged.Store(true)
-		if l.failed.CompareAndSwap(nil, &failure{err}) {
-			l.dir.damaged.Store(true)
-			l.dir.o.Log.Error("log offline: corrupt", "topic", l.topic, "partition", l.partition, "err", err,
-				"remedy", "a replica on another broker restores it automatically; without one, stop the broker and see millrace log repair "+l.path(""))
-		}
-		return l.failed.Load().err
-	case isFull(err):
-		l.dir.reportRefusal(err)
-		return l.noRoom()
-	case isUnreachable(err), l.readOnlyElsewhere(err):
-		return l.unreachable(err)
-	}
-	return l.dir.fail(err)
-}
+func (l *Log) Damaged() bool { return l.files.damaged.Load() && l.dir.Err() == nil }
 
 // exact reports whether the record in the table describes the log completely.
 func (l *Log) exact() bool {
 	l.mu.Lock()
 	unknown := l.mu.phase == phaseUnknown
 	l.mu.Unlock()
-	return !unknown && l.failed.Load() == nil
+	return !unknown && l.files.failed.Load() == nil
 }
 
 // onDisk reports whether the log has a folder.

@@ -47,19 +47,19 @@ const switchMost = 16 << 20
 // BeginMove creates the future folder of a log in another directory, or empties the one that an
 // interrupted move has left. A log must have at most one move. BeginMove blocks.
 func BeginMove(l *Log, to *Dir) (*Move, error) {
-	if !Movable(l.topic, l.partition) {
+	if !Movable(l.files.topic, l.files.partition) {
 		return nil, ErrNameTooLong
 	}
-	if err := errors.Join(l.offline(), to.Err()); err != nil {
+	if err := errors.Join(l.files.offline(), to.Err()); err != nil {
 		return nil, err
 	}
 	to.mu.Lock()
-	_, taken := to.mu.folders[l.folder]
+	_, taken := to.mu.folders[l.files.folder]
 	to.mu.Unlock()
 	if taken {
-		return nil, errFolderTaken(to, l.folder)
+		return nil, errFolderTaken(to, l.files.folder)
 	}
-	f := &Future{PartitionDir{l.topic, l.partition, l.id}, to, moveFolderName(l.folder, l.dir.ID(), futureFolderSuffix)}
+	f := &Future{PartitionDir{l.files.topic, l.files.partition, l.files.id}, to, moveFolderName(l.files.folder, l.dir.ID(), futureFolderSuffix)}
 	if err := to.fs.MkdirAll(f.path(""), 0o755); err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func BeginMove(l *Log, to *Dir) (*Move, error) {
 		err = checkRoom(to, l.Size())
 	}
 	if err == nil {
-		err = writeFile(to.fs, f.path(partitionName), AppendPartitionMetadata(nil, l.id))
+		err = writeFile(to.fs, f.path(partitionName), AppendPartitionMetadata(nil, l.files.id))
 	}
 	if err == nil {
 		err = to.syncNames()
@@ -193,19 +193,19 @@ func (m *Move) Switch(replace func(handOver func() *Log)) (gone *Departure, copi
 // The log counts as leaving until handOver, so that Dir.Log does not return it.
 func (m *Move) reserve() (*Log, error) {
 	l, to := m.from, m.future.dir
-	next := &Log{dir: to, topic: l.topic, folder: l.folder, partition: l.partition, id: l.id, slot: -1, ours: true}
+	next := &Log{dir: to, files: partitionFiles{dir: to, topic: l.Topic(), folder: l.files.folder, partition: l.Partition(), id: l.ID()}, slot: -1, ours: true}
 	next.record = next.newRecord()
-	next.config.Store(l.config.Load())
+	next.files.config.Store(l.files.config.Load())
 	next.leaving.Store(true)
 	next.work.Lock()
 	to.mu.Lock()
 	defer to.mu.Unlock()
-	other := to.mu.logs[l.folder]
-	if _, taken := to.mu.folders[l.folder]; taken || other != nil {
+	other := to.mu.logs[l.files.folder]
+	if _, taken := to.mu.folders[l.files.folder]; taken || other != nil {
 		next.work.Unlock()
-		return nil, errFolderTaken(to, l.folder)
+		return nil, errFolderTaken(to, l.files.folder)
 	}
-	to.mu.logs[l.folder] = next
+	to.mu.logs[l.files.folder] = next
 	return next, nil
 }
 
@@ -228,8 +228,8 @@ func forget(l *Log) {
 	l.mu.Unlock()
 	l.dir.mu.Lock()
 	defer l.dir.mu.Unlock()
-	if l.dir.mu.logs[l.folder] == l {
-		delete(l.dir.mu.logs, l.folder)
+	if l.dir.mu.logs[l.files.folder] == l {
+		delete(l.dir.mu.logs, l.files.folder)
 	}
 	l.dir.mu.kafkaChanged = true
 }
@@ -246,7 +246,7 @@ func (m *Move) closeSource() (unsettled []logstate.CompletedTxn, err error) {
 	if err := l.closeFiles(closeClean); err != nil {
 		return nil, err
 	}
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return nil, err
 	}
 	l.unstable.Store(unstable)
@@ -257,22 +257,22 @@ func (m *Move) closeSource() (unsettled []logstate.CompletedTxn, err error) {
 func (m *Move) register(next *Log) error {
 	l, to := m.from, next.dir
 	// The journal of the target may still have batches of an earlier replica of this partition.
-	if err := to.journal.voidOwed(l.folder); err != nil {
+	if err := to.journal.voidOwed(l.files.folder); err != nil {
 		return err
 	}
-	cleanedTo, cleaned, err := l.dir.cleanedTo(l.folder)
+	cleanedTo, cleaned, err := l.dir.cleanedTo(l.files.folder)
 	if err != nil {
 		return err
 	}
 	if cleaned {
-		err = to.setCleaned(l.folder, cleanedTo)
+		err = to.setCleaned(l.files.folder, cleanedTo)
 	} else {
-		err = to.beginUncleaned(l.folder)
+		err = to.beginUncleaned(l.files.folder)
 	}
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(to.dropRecord(l.folder), to.finishRemovals()); err != nil {
+	if err := errors.Join(to.dropRecord(l.files.folder), to.finishRemovals()); err != nil {
 		return err
 	}
 	r := l.recordCopy()
@@ -294,9 +294,9 @@ func (m *Move) register(next *Log) error {
 // is committed and the new log is offline until the next start.
 func (m *Move) commit() (*Departure, error) {
 	l, from, to := m.from, m.from.dir, m.future.dir
-	gone := &Departure{PartitionDir: m.future.PartitionDir, To: to.ID(), dir: from, delay: l.config.Load().FileDeleteDelayMs}
-	gone.name = moveFolderName(l.folder, gone.To, movedFolderSuffix)
-	if err := from.withReserve(func() error { return from.fs.Rename(l.path(""), from.path(gone.name)) }); err != nil {
+	gone := &Departure{PartitionDir: m.future.PartitionDir, To: to.ID(), dir: from, delay: l.files.config.Load().FileDeleteDelayMs}
+	gone.name = moveFolderName(l.files.folder, gone.To, movedFolderSuffix)
+	if err := from.withReserve(func() error { return from.fs.Rename(l.files.path(""), from.path(gone.name)) }); err != nil {
 		if isUnreachable(err) || isFull(err) {
 			return nil, err
 		}
@@ -307,9 +307,9 @@ func (m *Move) commit() (*Departure, error) {
 	if err := from.syncNames(); err != nil {
 		return nil, err
 	}
-	err := to.fs.Rename(m.future.path(""), to.path(l.folder))
+	err := to.fs.Rename(m.future.path(""), to.path(l.files.folder))
 	if isFull(err) {
-		if err := from.fs.Rename(from.path(gone.name), l.path("")); err != nil {
+		if err := from.fs.Rename(from.path(gone.name), l.files.path("")); err != nil {
 			return nil, from.fail(err)
 		}
 		if err := from.syncNames(); err != nil {
@@ -324,7 +324,7 @@ func (m *Move) commit() (*Departure, error) {
 	if err != nil {
 		_ = to.fail(err) // each call on the new log returns the error
 	}
-	l.share.Load().Forget()
+	l.files.share.Load().Forget()
 	return gone, nil
 }
 
@@ -363,11 +363,11 @@ func openWithUnsettled(l *Log, unsettled []logstate.CompletedTxn, highWatermark 
 // handOver gives the new log the state that may have changed while the old one was closed.
 func (m *Move) handOver(next *Log) *Log {
 	l := m.from
-	next.config.Store(l.config.Load())
+	next.files.config.Store(l.files.config.Load())
 	next.highWatermark.Store(l.highWatermark.Load())
 	next.leaving.Store(l.leaving.Load())
-	if l.damaged.Swap(false) {
-		next.damaged.Store(true)
+	if l.files.damaged.Swap(false) {
+		next.files.damaged.Store(true)
 	}
 	l.mu.Lock()
 	txns := l.mu.txns
@@ -386,7 +386,7 @@ func (m *Move) retireSource() {
 	err := from.table.release(l.slot)
 	l.slot, l.record = -1, l.newRecord()
 	l.tableMu.Unlock()
-	if err = errors.Join(err, from.forgetCleaned(l.folder), from.table.sync()); err != nil {
+	if err = errors.Join(err, from.forgetCleaned(l.files.folder), from.table.sync()); err != nil {
 		_ = from.fail(err) // the new log does not depend on this directory
 	}
 	forget(l)

@@ -105,7 +105,7 @@ func (m *Move) follow() error {
 	if err := l.open(true); err != nil {
 		return err
 	}
-	l.used.Store(true) // a log that is closed and opened again has new Segment values
+	l.files.used.Store(true) // a log that is closed and opened again has new Segment values
 	v := l.view.Load()
 	if v == m.view {
 		return nil
@@ -165,7 +165,7 @@ func (m *Move) openCurrent(c *segmentCopy) error {
 	}
 	m.closeCurrent()
 	name := offsetName(c.segment.Base(), logSuffix)
-	src, err := m.from.dir.fs.OpenFile(m.from.path(name), os.O_RDONLY, 0)
+	src, err := m.from.dir.fs.OpenFile(m.from.files.path(name), os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func (m *Move) openCurrent(c *segmentCopy) error {
 		return closeAfter(src, err)
 	}
 	m.current, m.src, m.dst = c, src, dst
-	m.passage = m.from.share.Load().NewPassage(dst, c.size, true)
+	m.passage = m.from.files.share.Load().NewPassage(dst, c.size, true)
 	return nil
 }
 
@@ -271,7 +271,7 @@ func (m *Move) completeLog(name string, version fileVersion) error {
 func (m *Move) completeSealed() error {
 	l, c := m.from, m.current
 	name := offsetName(c.segment.Base(), logSuffix)
-	info, err := l.dir.fs.Stat(l.path(name))
+	info, err := l.dir.fs.Stat(l.files.path(name))
 	if err == nil {
 		err = m.completeLog(name, fileVersion{c.size, info.ModTime()})
 	}
@@ -280,7 +280,7 @@ func (m *Move) completeSealed() error {
 	}
 	for _, suffix := range segmentSuffixes[1:] {
 		name := offsetName(c.segment.Base(), suffix)
-		info, err := l.dir.fs.Stat(l.path(name))
+		info, err := l.dir.fs.Stat(l.files.path(name))
 		if err == nil {
 			err = m.copyFile(name, info.Size())
 		}
@@ -296,7 +296,7 @@ func (m *Move) completeSealed() error {
 
 // copyFile durably copies a whole file into the future folder.
 func (m *Move) copyFile(name string, size int64) error {
-	src, err := m.from.dir.fs.OpenFile(m.from.path(name), os.O_RDONLY, 0)
+	src, err := m.from.dir.fs.OpenFile(m.from.files.path(name), os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -322,7 +322,7 @@ func (m *Move) copyRest() error {
 			complete[name] = version
 		}
 	}
-	entries, err := l.dir.fs.ReadDir(l.path(""))
+	entries, err := l.dir.fs.ReadDir(l.files.path(""))
 	if err != nil {
 		return err
 	}
@@ -332,7 +332,7 @@ func (m *Move) copyRest() error {
 		if e.IsDir() || name == partitionName || name == OwnerName || isTemporary(name) {
 			continue
 		}
-		info, err := l.dir.fs.Stat(l.path(name))
+		info, err := l.dir.fs.Stat(l.files.path(name))
 		if err != nil {
 			return err
 		}
@@ -353,7 +353,7 @@ func (m *Move) copyRest() error {
 	}
 	for name := range logFiles {
 		if !wanted[name] {
-			return fmt.Errorf("%s: %w", l.path(name), fs.ErrNotExist)
+			return fmt.Errorf("%s: %w", l.files.path(name), fs.ErrNotExist)
 		}
 	}
 	if entries, err = to.fs.ReadDir(m.future.path("")); err != nil {

@@ -48,7 +48,7 @@ func (f *Future) Resume(l *Log) (*Move, error) {
 		}
 		return nil, err
 	}
-	if l.dir == f.dir || f.name != moveFolderName(l.folder, l.dir.ID(), futureFolderSuffix) {
+	if l.dir == f.dir || f.name != moveFolderName(l.files.folder, l.dir.ID(), futureFolderSuffix) {
 		if err := f.Discard(); err != nil || l.dir == f.dir {
 			return nil, err
 		}

@@ -5,103 +5,9 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"os"
-	"slices"
-	"strings"
 
 	"github.com/millrace/millrace/segment"
 )
-
-// listing lists the files in the folder of a partition. Offsets are ascending.
-type listing struct {
-	bases     []int64        // base offsets of the segments
-	txns      map[int64]bool // base offsets of the segments with a transaction index
-	snapshots []int64        // offsets of Kafka's producer snapshots
-	sidecars  []int64        // offsets of our producer files
-	sums      abortSums      // contents of millrace-aborts
-	hasEpochs bool           // there is a leader-epoch-checkpoint
-}
-
-// list reads the folder of the log. It also completes or removes files that a crash, a deletion or
-// a compaction has left.
-func (l *Log) list() (ls listing, err error) {
-	ls.txns = map[int64]bool{}
-	entries, err := l.dir.fs.ReadDir(l.path(""))
-	if err != nil {
-		return ls, err
-	}
-	if swapped, err := l.resumeSwaps(entries); err != nil {
-		return ls, err
-	} else if swapped {
-		if entries, err = l.dir.fs.ReadDir(l.path("")); err != nil {
-			return ls, err
-		}
-	}
-	l.noteOtherVolume(entries)
-	for _, e := range entries {
-		name := e.Name()
-		if e.IsDir() || l.discardLeftover(e) {
-			continue
-		}
-		if strings.HasSuffix(name, deletedSuffix) || strings.HasSuffix(name, cleanedSuffix) || strings.HasSuffix(name, tmpSuffix) || segment.IsLeftover(name) {
-			if err := l.removeLeftover(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return ls, err
-			}
-			continue
-		}
-		if offset, ok := parseOffsetName(name, logSuffix); ok {
-			ls.bases = append(ls.bases, offset)
-		} else if offset, ok := parseOffsetName(name, txnIndexSuffix); ok {
-			ls.txns[offset] = true
-		} else if offset, ok := parseOffsetName(name, snapshotSuffix); ok {
-			ls.snapshots = append(ls.snapshots, offset)
-		} else if offset, ok := parseOffsetName(name, producersSuffix); ok {
-			ls.sidecars = append(ls.sidecars, offset)
-		} else if name == epochsName {
-			ls.hasEpochs = true
-		} else if name == AbortSumsName {
-			b, _ := readFile(l.dir.fs, l.path(name)) // without the sums, the batches are read
-			ls.sums = parseAbortSums(b)
-		}
-	}
-	slices.Sort(ls.bases)
-	slices.Sort(ls.snapshots)
-	slices.Sort(ls.sidecars)
-	return ls, nil
-}
-
-// removeLeftover removes a file that a crash has left. After an unfinished truncation it may be a
-// second name of a log file that is in use. If that file is a symbolic link, its target stays.
-func (l *Log) removeLeftover(name string) error {
-	left, err := l.dir.fs.Stat(l.path(name))
-	if at := strings.Index(name, logSuffix); err == nil && at > 0 {
-		log, err := l.dir.fs.Stat(l.path(name[:at] + logSuffix))
-		if err == nil && os.SameFile(left, log) {
-			return l.dir.fs.RemoveAll(l.path(name))
-		}
-	}
-	return l.dir.fs.Remove(l.path(name))
-}
-
-func (l *Log) segmentOptions() segment.Options {
-	c := l.config.Load()
-	if l.share.Load() == nil && !strings.HasPrefix(l.topic, "__") { // all replicas read internal topics
-		l.share.CompareAndSwap(nil, l.dir.o.Cache.NewShare())
-	}
-	return segment.Options{
-		Cache:         l.share.Load(),
-		FS:            l.dir.fs,
-		Go:            l.dir.o.Go,
-		Rest:          l.dir.o.Rest,
-		IndexInterval: int(c.IndexInterval),
-		MaxBytes:      int(c.SegmentBytes),
-		MaxIndexBytes: int(c.SegmentIndexBytes),
-		Budget:        l.dir.budget,
-		Durable:       c.Durable,
-		Log:           l.dir.o.Log.With("topic", l.topic, "partition", l.partition),
-		OnError:       func(err error) { _ = l.fail(err) }, // the next call returns it
-	}
-}
 
 // openJob opens the log, with a recovery if necessary.
 func (l *Log) openJob() {
@@ -116,15 +22,15 @@ func (l *Log) openJob() {
 	}
 	l.work.Unlock()
 	l.end(jobOpen, err)
-	if err != nil && l.offline() == nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) && !errors.Is(err, ErrTooManyOpen) {
-		l.dir.o.Log.Error("opening a log failed", "topic", l.topic, "partition", l.partition, "err", err)
+	if err != nil && l.files.offline() == nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) && !errors.Is(err, ErrTooManyOpen) {
+		l.files.logError("opening a log failed", "err", err)
 	}
 }
 
 // open opens the files of a log in any phase. If the log has no folder, it creates one only if
 // create is set. The caller holds work.
 func (l *Log) open(create bool) error {
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return err
 	}
 	if l.dir.closed.Load() {
@@ -146,11 +52,11 @@ func (l *Log) open(create bool) error {
 	}
 	if phase == phaseClosed || phase == phaseUnknown {
 		if err := l.dir.withReserve(func() error { return l.dir.restoreFolder(l.redo) }); err != nil {
-			return l.fail(err)
+			return l.files.fail(err)
 		}
 		otherTopic, err := l.checkMetadata()
 		if err != nil {
-			return l.fail(err)
+			return l.files.fail(err)
 		}
 		if otherTopic {
 			l.mu.Lock()
@@ -172,7 +78,7 @@ func (l *Log) open(create bool) error {
 		o, err = l.create()
 	case phaseClosed:
 		if o, err = l.openClean(true); errors.Is(err, errDoubt) {
-			l.dir.o.Log.Warn("the log does not match its last clean stop", "topic", l.topic, "partition", l.partition, "err", err)
+			l.files.logWarn("the log does not match its last clean stop", "err", err)
 			o, err = l.recover()
 		}
 	case phaseUnknown:
@@ -209,7 +115,7 @@ func (l *Log) open(create bool) error {
 		if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
 			err = errors.Join(err, l.keepRedo())
 		}
-		return l.fail(err)
+		return l.files.fail(err)
 	}
 	if err := l.install(o); err != nil {
 		return err
@@ -228,32 +134,32 @@ func doubt(format string, a ...any) error {
 // same name is renamed and not deleted. If the disk has no room for a missing file, the next open
 // writes it.
 func (l *Log) checkMetadata() (otherTopic bool, err error) {
-	b, err := readFile(l.dir.fs, l.path(partitionName))
+	b, err := readFile(l.dir.fs, l.files.path(partitionName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
 	missing := err != nil
 	id, err := parsePartitionMetadata(b)
-	if err == nil && l.ours && id != l.id {
+	if err == nil && l.ours && id != l.files.id {
 		err = fmt.Errorf("it says topic %s", id) // the file has no checksum, but the table has
 	}
 	switch {
 	case err != nil && l.foreign: // a power failure may have emptied the file
 	case missing:
-		return false, unlessFull(l.writeMetadata())
+		return false, unlessFull(l.files.writeMetadata())
 	case err != nil:
-		l.dir.o.Log.Warn("partition.metadata rewritten", "topic", l.topic, "partition", l.partition, "err", err)
-		return false, unlessFull(l.writeMetadata())
-	case l.foreign && id == l.id: // only the slot is from the earlier topic
+		l.files.logWarn("partition.metadata rewritten", "err", err)
+		return false, unlessFull(l.files.writeMetadata())
+	case l.foreign && id == l.files.id: // only the slot is from the earlier topic
 		l.tableMu.Lock()
 		defer l.tableMu.Unlock()
 		slot := l.slot
 		l.slot, l.foreign = -1, false
 		return false, l.dir.table.release(slot)
-	case l.id.IsZero() || id == l.id:
+	case l.files.id.IsZero() || id == l.files.id:
 		return false, nil
 	}
-	l.dir.o.Log.Warn("renamed the folder of another topic with this name", "topic", l.topic, "partition", l.partition, "topicId", id.String())
+	l.files.logWarn("renamed the folder of another topic with this name", "topicId", id.String())
 	if _, err := l.moveAside(strayFolderSuffix, nil); err != nil {
 		return false, err
 	}
@@ -272,29 +178,21 @@ func (l *Log) resetLocked(offset int64) {
 	l.unstable.Store(math.MaxInt64)
 }
 
-func (l *Log) writeMetadata() error {
-	if l.id.IsZero() {
-		return nil
-	}
-	// A damaged file is written again.
-	return replaceFile(l.dir.fs, l.path(partitionName), AppendPartitionMetadata(nil, l.id), false)
-}
-
 // create makes the folder and the first segment. They are durable after the first flush.
 func (l *Log) create() (*opened, error) {
 	if err := l.dir.finishRemovals(); err != nil {
 		return nil, err
 	}
-	if err := l.dir.journal.voidOwed(l.folder); err != nil {
+	if err := l.dir.journal.voidOwed(l.files.folder); err != nil {
 		return nil, err
 	}
-	if err := l.dir.beginUncleaned(l.folder); err != nil {
+	if err := l.dir.beginUncleaned(l.files.folder); err != nil {
 		return nil, err
 	}
-	if err := l.dir.fs.MkdirAll(l.path(""), 0o755); err != nil {
+	if err := l.dir.fs.MkdirAll(l.files.path(""), 0o755); err != nil {
 		return nil, err
 	}
-	ls, err := l.list()
+	ls, err := l.files.list()
 	if err != nil {
 		return nil, err
 	}
@@ -304,11 +202,11 @@ func (l *Log) create() (*opened, error) {
 	if err := l.dropLeftState(ls); err != nil {
 		return nil, err
 	}
-	if err := l.writeMetadata(); err != nil {
+	if err := l.files.writeMetadata(); err != nil {
 		return nil, err
 	}
 	base := l.logEnd.Load()
-	s, err := segment.Create(l.path(""), base, l.segmentOptions())
+	s, err := segment.Create(l.files.path(""), base, l.files.segmentOptions())
 	if err != nil {
 		return nil, err
 	}
@@ -347,7 +245,7 @@ func (l *Log) newOpened() *opened {
 func (l *Log) install(o *opened) error {
 	if err := l.prepare(o); err != nil {
 		o.abandon()
-		return l.fail(err)
+		return l.files.fail(err)
 	}
 	l.mu.Lock()
 	l.logStart.Store(l.record.logStart)
@@ -358,7 +256,7 @@ func (l *Log) install(o *opened) error {
 	l.mu.o = o
 	l.mu.phase, l.mu.trusted = phaseOpen, false
 	l.mu.Unlock()
-	l.used.Store(true)
+	l.files.used.Store(true)
 	l.wasOpen = true
 	l.view.Store(o.list.newView())
 	l.dir.addOpen(l)
@@ -423,8 +321,8 @@ func (l *Log) checkMissingStart(base int64) {
 	r := &l.record
 	exact := l.dir.how == stopClean || l.dir.how == stopCrash && r.boot != 0 && r.boot == l.dir.boot
 	if start := l.logStart.Load(); exact && start < min(base, r.written) {
-		l.damaged.Store(true)
-		l.dir.o.Log.Warn("records are missing: the first segment files of the log were deleted", "topic", l.topic, "partition", l.partition,
+		l.files.damaged.Store(true)
+		l.files.logWarn("records are missing: the first segment files of the log were deleted",
 			"from", start, "to", base-1)
 	}
 }
@@ -445,7 +343,7 @@ func (l *Log) noteStateLocked(o *opened) {
 // openClean opens a log after a clean stop. It checks only the end of the last segment. With exact,
 // the record in the table must match, too.
 func (l *Log) openClean(exact bool) (*opened, error) {
-	ls, err := l.list()
+	ls, err := l.files.list()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, doubt("the folder is gone")
 	}
@@ -464,7 +362,7 @@ func (l *Log) openClean(exact bool) (*opened, error) {
 	if err := l.addSealed(o, ls, n-1); err != nil {
 		return nil, err
 	}
-	s, err := segment.Open(l.path(""), ls.bases[n-1], l.segmentOptions())
+	s, err := segment.Open(l.files.path(""), ls.bases[n-1], l.files.segmentOptions())
 	if err != nil {
 		return nil, doubt("%v", err)
 	}
@@ -498,7 +396,7 @@ func (l *Log) openClean(exact bool) (*opened, error) {
 // addSealed adds the first n segments of a listing, which are never appended to. It opens no file.
 func (l *Log) addSealed(o *opened, ls listing, n int) error {
 	for i, base := range ls.bases[:n] {
-		s, err := segment.OpenSealed(l.path(""), base, ls.bases[i+1], l.segmentOptions())
+		s, err := segment.OpenSealed(l.files.path(""), base, ls.bases[i+1], l.files.segmentOptions())
 		if err != nil {
 			return err
 		}

@@ -25,7 +25,7 @@ const warnOpenEvery = 60_000 // ms
 // because the broker cannot work without them.
 func (l *Log) mayOpen(p phase) error {
 	limit := l.dir.o.OpenLimit
-	if limit.open.Load() < limit.Most || p != phaseNone && p != phaseClosed || strings.HasPrefix(l.topic, "__") {
+	if limit.open.Load() < limit.Most || p != phaseNone && p != phaseClosed || strings.HasPrefix(l.files.topic, "__") {
 		return nil
 	}
 	if at, now := limit.warnAt.Load(), l.dir.now.Load(); now >= at && limit.warnAt.CompareAndSwap(at, now+warnOpenEvery) {

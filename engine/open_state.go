@@ -19,12 +19,12 @@ import (
 // through >= 0, the table says that the file snapshot has the state of the producers at through.
 func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (from int64, err error) {
 	o.snapshots, o.sidecars, o.sums.list = ls.snapshots, ls.sidecars, ls.sums
-	if b, err := readFile(l.dir.fs, l.path(epochsName)); err == nil {
+	if b, err := readFile(l.dir.fs, l.files.path(epochsName)); err == nil {
 		if o.epochs, err = logstate.ParseEpochs(b); err == nil && len(b) > 0 && b[len(b)-1] != '\n' {
 			o.epochs, err = logstate.Epochs{}, errors.New("the last line has no end, so its offset may be cut short")
 		}
 		if err != nil {
-			l.dir.o.Log.Warn("leader epochs rebuilt", "topic", l.topic, "partition", l.partition, "err", err)
+			l.files.logWarn("leader epochs rebuilt", "err", err)
 		}
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return 0, err
@@ -64,7 +64,7 @@ func (l *Log) replaySegments(o *opened, from, end int64) error {
 				return nil
 			}
 			if b.BaseOffset() < next { // no checksum covers the base offset
-				return &segment.CorruptError{Path: l.path(offsetName(s.Base(), logSuffix)), Position: position,
+				return &segment.CorruptError{Path: l.files.path(offsetName(s.Base(), logSuffix)), Position: position,
 					Err: fmt.Errorf("a batch begins at offset %d, but the one before it ends at %d", b.BaseOffset(), next)}
 			}
 			next = b.NextOffset()
@@ -162,7 +162,7 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 		// The checkpoint may lack epochs at its end, because it is older than the log, and at its
 		// start, if LogStart has moved back.
 		if h.LeaderEpoch() >= 0 && (o.epochs.At(max(offset-1, h.BaseOffset())) != h.LeaderEpoch() || o.epochs.At(first) < 0 && o.list.hasEpoch(first)) {
-			l.dir.o.Log.Warn("leader epochs rebuilt", "topic", l.topic, "partition", l.partition, "offset", offset-1,
+			l.files.logWarn("leader epochs rebuilt", "offset", offset-1,
 				"leaderEpoch", h.LeaderEpoch(), "checkpoint", o.epochs.String())
 			return l.rebuildEpochs(o)
 		}

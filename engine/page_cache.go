@@ -69,7 +69,7 @@ func (l *Log) recoverAfterDamage(damage error) (*opened, error) {
 	} else if older {
 		return l.recover()
 	}
-	if r := l.recordCopy(); !l.config.Load().Alone || l.wasOpen || r.written <= l.syncedTo.Load() {
+	if r := l.recordCopy(); !l.files.config.Load().Alone || l.wasOpen || r.written <= l.syncedTo.Load() {
 		return nil, damage
 	}
 	o, err := l.recoverAbove(false)
@@ -82,7 +82,6 @@ func (l *Log) recoverAfterDamage(damage error) (*opened, error) {
 // reportLostEnd logs that a recovered log ends below its written mark.
 func (l *Log) reportLostEnd(written, end int64) {
 	if end < written {
-		l.dir.o.Log.Error("the log has lost its unsynced end without a restart of the machine: its volume may have been mounted again",
-			"topic", l.topic, "partition", l.partition, "ended", written, "ends", end)
+		l.files.logError("the log has lost its unsynced end without a restart of the machine: its volume may have been mounted again", "ended", written, "ends", end)
 	}
 }

@@ -22,7 +22,7 @@ func (l *Log) loadNamed(o *opened, end, through, snapshot int64) (from int64, ok
 	}
 	list, size, err := l.readSidecar(snapshot)
 	if err != nil {
-		l.dir.o.Log.Warn("producer state rebuilt", "topic", l.topic, "partition", l.partition, "offset", snapshot, "err", err)
+		l.files.logWarn("producer state rebuilt", "offset", snapshot, "err", err)
 		return 0, false
 	}
 	o.producers.Load(list)
@@ -31,7 +31,7 @@ func (l *Log) loadNamed(o *opened, end, through, snapshot int64) (from int64, ok
 }
 
 func (l *Log) readSidecar(offset int64) ([]logstate.Producer, int, error) {
-	b, err := readFile(l.dir.fs, l.path(offsetName(offset, producersSuffix)))
+	b, err := readFile(l.dir.fs, l.files.path(offsetName(offset, producersSuffix)))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -60,7 +60,7 @@ func (l *Log) loadNewest(ps *logstate.Producers, ls listing, limit, first int64)
 		// earlier file and a replay are better.
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, logstate.ErrSnapshot) || err != nil && offset == first {
 			var b []byte
-			if b, err = readFile(l.dir.fs, l.path(offsetName(offset, snapshotSuffix))); err == nil {
+			if b, err = readFile(l.dir.fs, l.files.path(offsetName(offset, snapshotSuffix))); err == nil {
 				list, err = logstate.ParseSnapshot(b)
 			}
 		}
@@ -69,7 +69,7 @@ func (l *Log) loadNewest(ps *logstate.Producers, ls listing, limit, first int64)
 			return offset
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
-			l.dir.o.Log.Warn("producer snapshot ignored", "topic", l.topic, "partition", l.partition, "offset", offset, "err", err)
+			l.files.logWarn("producer snapshot ignored", "offset", offset, "err", err)
 		}
 	}
 	return first
@@ -96,7 +96,7 @@ func (l *Log) saveProducers(o *opened, offset int64, list []logstate.Producer, b
 	if len(list) > 0 {
 		b := logstate.AppendProducers(nil, offset, list)
 		size = len(b)
-		if err := replaceFile(l.dir.fs, l.path(offsetName(offset, producersSuffix)), b, sync); err != nil {
+		if err := replaceFile(l.dir.fs, l.files.path(offsetName(offset, producersSuffix)), b, sync); err != nil {
 			l.mu.Lock()
 			o.sinceCapture = o.producersNew
 			l.mu.Unlock()
@@ -108,7 +108,7 @@ func (l *Log) saveProducers(o *opened, offset int64, list []logstate.Producer, b
 		// which would otherwise be loaded in its place.
 		for i := len(o.sidecars) - 3; i >= 0; i-- {
 			at := o.sidecars[i]
-			if !slices.Contains(bases, at) && !slices.Contains(o.snapshots, at) && l.unlink(offsetName(at, producersSuffix)) == nil {
+			if !slices.Contains(bases, at) && !slices.Contains(o.snapshots, at) && l.files.unlink(offsetName(at, producersSuffix)) == nil {
 				o.sidecars = slices.Delete(o.sidecars, i, i+1)
 			}
 		}
@@ -132,12 +132,12 @@ func (l *Log) writeSnapshot(o *opened, offset int64, list []logstate.Producer, b
 	if len(list) == 0 && len(o.snapshots) == 0 {
 		return nil // Kafka creates a snapshot itself if there is none
 	}
-	if err := replaceFile(l.dir.fs, l.path(offsetName(offset, snapshotSuffix)), logstate.AppendSnapshot(nil, list), sync); err != nil {
+	if err := replaceFile(l.dir.fs, l.files.path(offsetName(offset, snapshotSuffix)), logstate.AppendSnapshot(nil, list), sync); err != nil {
 		return err
 	}
 	o.snapshots = insertOffset(o.snapshots, offset)
 	o.snapshots = slices.DeleteFunc(o.snapshots, func(at int64) bool {
-		return at < offset && !slices.Contains(bases, at) && l.unlink(offsetName(at, snapshotSuffix)) == nil
+		return at < offset && !slices.Contains(bases, at) && l.files.unlink(offsetName(at, snapshotSuffix)) == nil
 	})
 	return nil
 }
@@ -152,7 +152,7 @@ func (l *Log) dropState(o *opened, from, to int64) (dropped bool, err error) {
 			if at >= from && at <= to || suffix == producersSuffix && slices.Contains(o.snapshots, at) {
 				return false
 			}
-			failure := l.unlink(offsetName(at, suffix))
+			failure := l.files.unlink(offsetName(at, suffix))
 			err, dropped = cmp.Or(err, failure), true
 			return failure == nil
 		}
@@ -163,19 +163,6 @@ func (l *Log) dropState(o *opened, from, to int64) (dropped bool, err error) {
 		o.snapshotAt = noSnapshot
 	}
 	return dropped, err
-}
-
-// unlink deletes a file that is not needed any more. If that fails for a file of producers, the
-// caller keeps it in its list, so that a truncation and the next cleanup still find it.
-func (l *Log) unlink(name string) error {
-	err := l.dir.fs.Remove(l.path(name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		l.dir.o.Log.Warn("deleting a file failed", "topic", l.topic, "partition", l.partition, "file", name, "err", err)
-	}
-	return err
 }
 
 // noSnapshot means that no usable file of ours holds the state of the producers. -1 means that

@@ -20,7 +20,7 @@ import (
 // the slice is empty. The error is wire.OffsetOutOfRange, ErrWait, segment.ErrCold (only with
 // block=false), or the reason why the log is offline. Event loops must not pass block=true.
 func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.Slice, error) {
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return vfs.Slice{}, err
 	}
 	for {
@@ -33,9 +33,7 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 		if offset < l.logStart.Load() || offset > end {
 			return vfs.Slice{}, wire.OffsetOutOfRange
 		}
-		if !l.used.Load() {
-			l.used.Store(true)
-		}
+		l.files.noteUse()
 		s, err := l.readView(v, offset, min(bound, end), maxBytes, minOne, block)
 		switch {
 		case err == nil || errors.Is(err, ErrWait) || errors.Is(err, segment.ErrCold):
@@ -46,7 +44,7 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 		case errors.Is(err, segment.ErrClosed):
 			return vfs.Slice{}, ErrClosed
 		}
-		return vfs.Slice{}, l.readFailed(err)
+		return vfs.Slice{}, l.files.readFailed(err)
 	}
 }
 
@@ -74,9 +72,9 @@ func (l *Log) readView(v *view, offset, bound int64, maxBytes int, minOne, block
 		if err != nil || slice.Length > 0 {
 			return slice, err
 		}
-		if i+1 < len(v.segments) && !l.hasOffsetGaps.Load() && !l.config.Load().Compacted {
+		if i+1 < len(v.segments) && !l.hasOffsetGaps.Load() && !l.files.config.Load().Compacted {
 			if next := v.segments[i+1].Base(); from < next && next <= bound {
-				return vfs.Slice{}, &segment.CorruptError{Path: l.path(offsetName(s.Base(), logSuffix)), Position: s.Size(),
+				return vfs.Slice{}, &segment.CorruptError{Path: l.files.path(offsetName(s.Base(), logSuffix)), Position: s.Size(),
 					Err: fmt.Errorf("%w: offsets %d to %d", errGone, from, next-1)}
 			}
 		}
@@ -179,13 +177,11 @@ func (l *Log) MaxTimestamp(block bool) (offset, timestamp int64, leaderEpoch int
 
 // viewForReading returns the segments. For an empty log without files it returns nil and no error.
 func (l *Log) viewForReading() (*view, error) {
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return nil, err
 	}
 	if v := l.view.Load(); v != nil {
-		if !l.used.Load() {
-			l.used.Store(true)
-		}
+		l.files.noteUse()
 		return v, nil
 	}
 	return nil, l.readClosed(l.logStart.Load(), l.logEnd.Load())
@@ -201,27 +197,14 @@ func (l *Log) readError(v *view, s *segment.Segment, err error) error {
 		// The list of segments has changed. No job is running, so WhenReady calls back at once.
 		return ErrWait
 	}
-	return l.readFailed(err)
-}
-
-// readFailed handles an error of a read. Damaged records make only reads of their range fail. The
-// records around them can still be read, and appends continue.
-func (l *Log) readFailed(err error) error {
-	var corrupt *segment.CorruptError
-	if !errors.As(err, &corrupt) {
-		return l.fail(err)
-	}
-	if !l.damaged.Swap(true) {
-		l.dir.o.Log.Error("damaged records in the log", "topic", l.topic, "partition", l.partition, "err", err)
-	}
-	return err
+	return l.files.readFailed(err)
 }
 
 // Changed reports that the batch at offset is not the one that was appended. Damaged is true
 // afterwards.
 func (l *Log) Changed(offset int64, err error) {
 	// readFailed returns the same error again.
-	_ = l.readFailed(&segment.CorruptError{Path: l.path(""), Err: fmt.Errorf("batch at offset %d: %w", offset, err)})
+	_ = l.files.readFailed(&segment.CorruptError{Path: l.files.path(""), Err: fmt.Errorf("batch at offset %d: %w", offset, err)})
 }
 
 // EpochAt returns the leader epoch of the record at offset, or -1 if it is unknown.
@@ -253,7 +236,7 @@ func (l *Log) withEpochs(f func(*logstate.Epochs)) error {
 // withOpened calls f with the state of the open log, under mu. It does not call f for a log that was
 // never written.
 func (l *Log) withOpened(f func(*opened)) error {
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return err
 	}
 	l.mu.Lock()

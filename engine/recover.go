@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,7 +22,7 @@ var errNoSegment = errors.New("no room for the first segment")
 // are missing. That is damage: it is reported, and nothing is cut. With trustCache the mark may be
 // the written one.
 func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
-	ls, err := l.list()
+	ls, err := l.files.list()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -31,7 +30,7 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 		return nil, err
 	}
 	r := l.recordCopy()
-	mark, through, durable := l.syncedTo.Load(), int64(-1), l.config.Load().Durable
+	mark, through, durable := l.syncedTo.Load(), int64(-1), l.files.config.Load().Durable
 	// The page cache still has everything below the written mark, and the kernel will write it to
 	// the disk.
 	cached, written := false, int64(0)
@@ -41,9 +40,9 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 			written = r.written
 		}
 	}
-	cached = cached && trustCache && !l.elsewhere.Load()
+	cached = cached && trustCache && !l.files.elsewhere.Load()
 	least := mark // the log is damaged if it ends earlier
-	if cached || l.wasOpen || !l.config.Load().Alone {
+	if cached || l.wasOpen || !l.files.config.Load().Alone {
 		least = max(mark, written)
 	}
 	if cached {
@@ -53,7 +52,7 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 		// If all records were deleted, the name of the last, empty segment need not be durable.
 		mark = least
 		if mark > l.logStart.Load() {
-			return nil, &segment.CorruptError{Path: l.path(""), Err: fmt.Errorf("%w: no segment, synced up to offset %d", errGone, mark)}
+			return nil, &segment.CorruptError{Path: l.files.path(""), Err: fmt.Errorf("%w: no segment, synced up to offset %d", errGone, mark)}
 		}
 		l.reportLostEnd(written, l.logEnd.Load())
 		o, err := l.create()
@@ -85,7 +84,7 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	}
 	rec, err := l.recoverSegments(o, ls, i, mark, from, cached)
 	if err == nil && o.list.active().NextOffset() < least {
-		err = &segment.CorruptError{Path: l.path(offsetName(o.list.active().Base(), logSuffix)), Position: rec.Position,
+		err = &segment.CorruptError{Path: l.files.path(offsetName(o.list.active().Base(), logSuffix)), Position: rec.Position,
 			Err: fmt.Errorf("%w: the log ends at offset %d, synced up to %d", errGone, o.list.active().NextOffset(), least)}
 	}
 	if err == nil {
@@ -101,7 +100,7 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	dropped, err := l.dropState(o, 0, end)
 	l.tableMu.Unlock()
 	if err == nil && dropped { // the files must not return when the log has grown again
-		err = l.dir.fs.SyncDir(l.path(""))
+		err = l.files.syncDir()
 	}
 	if err != nil {
 		o.abandon()
@@ -112,13 +111,13 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	// the old files may not be durable then, and they could return beside new records.
 	cutShort := r.through < 0
 	// The new slot takes the place of the old recovery point, so its mark must not be lower.
-	if durable || l.redo != nil || !l.slotTrusted() && l.dir.oldRecoveryPoints[l.folder] > 0 {
+	if durable || l.redo != nil || !l.slotTrusted() && l.dir.oldRecoveryPoints[l.files.folder] > 0 {
 		if err := l.syncRecovered(o, dropped || cutShort || ls.bases[len(ls.bases)-1] >= l.syncedTo.Load()); err != nil {
 			o.abandon()
 			return nil, err
 		}
 	} else if cutShort {
-		if err := l.dir.fs.SyncDir(l.path("")); err != nil {
+		if err := l.files.syncDir(); err != nil {
 			o.abandon()
 			return nil, l.dir.fail(err)
 		}
@@ -128,7 +127,7 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	if rec.Scanned > 0 || rec.Cut > 0 {
 		level = slog.LevelInfo
 	}
-	l.dir.o.Log.Log(context.Background(), level, "log recovered", "topic", l.topic, "partition", l.partition, "from", mark, "logEnd", end, "replayedFrom", from,
+	l.files.log(level, "log recovered", "from", mark, "logEnd", end, "replayedFrom", from,
 		"scannedBytes", rec.Scanned, "cutBytes", rec.Cut)
 	return o, nil
 }
@@ -153,13 +152,13 @@ func (l *Log) syncRecovered(o *opened, names bool) error {
 		}
 	}
 	if !l.slotTrusted() { // until the new slot is synced, only this file names the topic
-		if err := l.syncFile(partitionName); err != nil {
+		if err := l.files.syncFile(partitionName); err != nil {
 			return l.dir.fail(err)
 		}
 		names = true
 	}
 	if names {
-		if err := errors.Join(l.dir.fs.SyncDir(l.path("")), l.dir.syncNames()); err != nil {
+		if err := errors.Join(l.files.syncDir(), l.dir.syncNames()); err != nil {
 			return l.dir.fail(err)
 		}
 	}
@@ -198,7 +197,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		l.record.hasOffsetGaps = true
 		l.tableMu.Unlock()
 	} else if unmarked {
-		whole = max(whole, l.dir.oldRecoveryPoints[l.folder])
+		whole = max(whole, l.dir.oldRecoveryPoints[l.files.folder])
 	}
 	redo := redoReader{l: l}
 	defer redo.close()
@@ -221,13 +220,13 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 			CutWithoutCopy: true,
 			// In fsync mode recovered records count as durable. The previous process may have died
 			// after a failed sync, before it could note that.
-			Rewrite: l.dir.tailLost || l.config.Load().Durable,
+			Rewrite: l.dir.tailLost || l.files.config.Load().Durable,
 		}
 		if l.redo != nil {
 			ro.Redo = segmentRedo{&redo, next}
 		}
 		expected := ro.Replay
-		s, rec, err := segment.Recover(l.path(""), base, l.segmentOptions(), ro, func(b record.Batch, _ int64) error {
+		s, rec, err := segment.Recover(l.files.path(""), base, l.files.segmentOptions(), ro, func(b record.Batch, _ int64) error {
 			if !gaps && b.Magic() == 2 && b.BaseOffset() > expected {
 				gaps = true
 				l.tableMu.Lock()
@@ -253,7 +252,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 			break
 		}
 		if s.NextOffset() > next { // no checksum covers the base offset of a batch
-			return total, &segment.CorruptError{Path: l.path(offsetName(base, logSuffix)), Position: rec.Position,
+			return total, &segment.CorruptError{Path: l.files.path(offsetName(base, logSuffix)), Position: rec.Position,
 				Err: fmt.Errorf("the segment ends at offset %d, but the next one begins at %d", s.NextOffset(), next)}
 		}
 		if rec.Cut > 0 || s.NextOffset() < next && (!gaps || next > whole) {
@@ -284,8 +283,8 @@ func (o *opened) lowestEpoch(wholeSegment bool) int32 {
 // expectsOffsetGaps reports whether offsets may be missing because the log is or was compacted, by
 // Millrace or by Kafka. cleanedTo is the offset up to which it was compacted.
 func (l *Log) expectsOffsetGaps() (gaps bool, cleanedTo int64, err error) {
-	cleanedTo, cleaned, err := l.dir.cleanedTo(l.folder)
-	return cleaned || l.config.Load().Compacted || l.recordCopy().hasOffsetGaps, cleanedTo, err
+	cleanedTo, cleaned, err := l.dir.cleanedTo(l.files.folder)
+	return cleaned || l.files.config.Load().Compacted || l.recordCopy().hasOffsetGaps, cleanedTo, err
 }
 
 // dropSegments renames the segments after an incomplete one. Unsynced records before them were
@@ -293,35 +292,35 @@ func (l *Log) expectsOffsetGaps() (gaps bool, cleanedTo int64, err error) {
 // the topic is deleted. Kafka ignores their new names.
 func (l *Log) dropSegments(o *opened, bases []int64, mark int64) error {
 	if bases[0] < mark {
-		return &segment.CorruptError{Path: l.path(offsetName(o.list.active().Base(), logSuffix)), Position: o.list.active().Size(),
+		return &segment.CorruptError{Path: l.files.path(offsetName(o.list.active().Base(), logSuffix)), Position: o.list.active().Size(),
 			Err: fmt.Errorf("%w: the segment ends at offset %d, synced up to %d", errGone, o.list.active().NextOffset(), mark)}
 	}
-	l.dir.o.Log.Warn("renamed the segments after an incomplete one", "topic", l.topic, "partition", l.partition, "baseOffsets", slices.Clone(bases))
+	l.files.logWarn("renamed the segments after an incomplete one", "baseOffsets", slices.Clone(bases))
 	for _, base := range bases {
-		if err := l.putAside(base); err != nil {
+		if err := l.files.putAside(base); err != nil {
 			return err
 		}
 		for _, suffix := range []string{indexSuffix, timeIndexSuffix, txnIndexSuffix} {
-			_ = l.unlink(offsetName(base, suffix)) // an index without its log is ignored
+			_ = l.files.unlink(offsetName(base, suffix)) // an index without its log is ignored
 		}
 	}
 	// The segments must not return when the log has grown over their offsets.
-	if err := l.dir.fs.SyncDir(l.path("")); err != nil {
+	if err := l.files.syncDir(); err != nil {
 		return l.dir.fail(err)
 	}
 	return nil
 }
 
 // putAside renames the log file of a segment. It never replaces an existing file.
-func (l *Log) putAside(base int64) error {
-	name := l.path(offsetName(base, logSuffix))
+func (pf *partitionFiles) putAside(base int64) error {
+	name := pf.path(offsetName(base, logSuffix))
 	for n := 1; ; n++ {
 		aside := name + ".torn"
 		if n > 1 {
 			aside = fmt.Sprintf("%s.%d.torn", name, n)
 		}
-		if _, err := l.dir.fs.Stat(aside); errors.Is(err, fs.ErrNotExist) {
-			return l.dir.fs.Rename(name, aside)
+		if _, err := pf.dir.fs.Stat(aside); errors.Is(err, fs.ErrNotExist) {
+			return pf.dir.fs.Rename(name, aside)
 		} else if err != nil {
 			return err
 		}

@@ -61,7 +61,7 @@ func liveWithRefusals(t *testing.T, seed uint64) error {
 	}
 	w.mem().SetHook(nil)
 	if w.pump(); w.d.Tick(w.now) != nil || l.Failed() {
-		return fmt.Errorf("%v of %v: %w", refusal, kinds, l.offline())
+		return fmt.Errorf("%v of %v: %w", refusal, kinds, l.files.offline())
 	}
 	if w.pump(); !h.cut { // the history does not know how far a failed truncation came
 		b := batch(1, 10, w.now)

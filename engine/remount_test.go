@@ -72,7 +72,7 @@ func TestUnsyncedRecordsAreMissingOnTheSameMount(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for _, alone := range []bool{true, false} {
 				w, c := memWorld(t), Config{SegmentBytes: 1 << 20, OS: true, Alone: alone}
-				path := withUnsyncedEnd(w, c).path(offsetName(0, logSuffix))
+				path := withUnsyncedEnd(w, c).files.path(offsetName(0, logSuffix))
 				if w.kill(); x.unknown {
 					forgetMount(w)
 				}

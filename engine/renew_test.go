@@ -16,7 +16,7 @@ func TestRenewWaitsForAWriteToTheTable(t *testing.T) {
 		defer l.mu.Unlock()
 		return l.mu.o
 	}
-	l.damaged.Store(true)
+	l.files.damaged.Store(true)
 	l.tableMu.Lock()
 	o := open()
 	renewed := make(chan error, 1)

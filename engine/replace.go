@@ -18,8 +18,8 @@ func (l *Log) ReplaceFolder(exchange func(path string) error) error {
 	if err := l.forgetMarks(); err != nil {
 		return l.dir.failUnlessFull(err)
 	}
-	l.share.Load().Forget()
-	err := exchange(l.path(""))
+	l.files.share.Load().Forget()
+	err := exchange(l.files.path(""))
 	if err := l.dir.fs.SyncDir(l.dir.o.Path); err != nil {
 		return l.dir.fail(err)
 	}
@@ -34,7 +34,7 @@ func (l *Log) forgetMarks() error {
 	}
 	l.tableMu.Lock()
 	defer l.tableMu.Unlock()
-	if err := l.dir.lowerCleaned(l.folder, 0); err != nil {
+	if err := l.dir.lowerCleaned(l.files.folder, 0); err != nil {
 		return err // nothing has changed, if the disk is full
 	}
 	l.mu.Lock()

@@ -82,11 +82,11 @@ func (d *Dir) releaseReserve(keep int) bool {
 
 // noRoom is Dir.noRoom for a log. An append must not wait for the disk, so the next Tick releases
 // space for the records of groups.
-func (l *Log) noRoom() error {
-	if l.topic == offsetsTopic {
-		l.dir.space.groupsWait.Store(true)
+func (pf *partitionFiles) noRoom() error {
+	if pf.topic == offsetsTopic {
+		pf.dir.space.groupsWait.Store(true)
 	}
-	return l.dir.noRoom()
+	return pf.dir.noRoom()
 }
 
 // withReserve calls do, and repeats that with space of the reserve while the disk is full.

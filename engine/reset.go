@@ -49,7 +49,7 @@ func (l *Log) ResetTo(offset int64) error {
 // reset does the work of ResetTo. The caller holds work and flushing.
 func (l *Log) reset(o *opened, offset int64) error {
 	for _, s := range slices.Backward(o.list.segments) {
-		if err := l.discardSegment(s); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.files.discardSegment(s); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -57,16 +57,16 @@ func (l *Log) reset(o *opened, offset int64) error {
 	if err := l.dropAllState(o); err != nil {
 		return err
 	}
-	t, err := l.newTxn(offset)
+	t, err := l.files.newTxn(offset)
 	if err != nil {
 		return err
 	}
-	s, err := segment.Create(l.path(""), offset, l.segmentOptions())
+	s, err := segment.Create(l.files.path(""), offset, l.files.segmentOptions())
 	if err != nil {
 		return err
 	}
 	// The old segments and producer files must not return beside new records.
-	if err := l.dir.fs.SyncDir(l.path("")); err != nil {
+	if err := l.files.syncDir(); err != nil {
 		return err
 	}
 	n := l.newOpened()
@@ -93,7 +93,7 @@ func (l *Log) dropAllState(o *opened) error {
 	l.tableMu.Lock()
 	defer l.tableMu.Unlock()
 	_, err := l.dropState(o, math.MaxInt64, math.MaxInt64)
-	return errors.Join(err, l.dropSumsAbove(o, 0), l.unlink(epochsName))
+	return errors.Join(err, l.dropSumsAbove(o, 0), l.files.unlink(epochsName))
 }
 
 // dropLeftState durably removes the state that an interrupted ResetTo has left in a folder without
@@ -104,12 +104,12 @@ func (l *Log) dropLeftState(ls listing) error {
 	}
 	err := l.dropAllState(&opened{snapshots: ls.snapshots, sidecars: ls.sidecars, sums: savedSums{list: ls.sums}})
 	for _, base := range slices.Sorted(maps.Keys(ls.txns)) {
-		err = errors.Join(err, l.unlink(offsetName(base, txnIndexSuffix)))
+		err = errors.Join(err, l.files.unlink(offsetName(base, txnIndexSuffix)))
 	}
 	if err != nil {
 		return err
 	}
-	return l.dir.fs.SyncDir(l.path(""))
+	return l.files.syncDir()
 }
 
 // Renew replaces a damaged log by an empty one. It is for a follower whose leader has all the
@@ -119,7 +119,7 @@ func (l *Log) Renew() error {
 	l.work.Lock()
 	defer l.work.Unlock()
 	if !l.Damaged() {
-		return l.offline()
+		return l.files.offline()
 	}
 	o := l.takeOpen(phaseNone)
 	defer l.flushing.Unlock()
@@ -131,7 +131,7 @@ func (l *Log) Renew() error {
 	if err != nil {
 		return l.dir.failUnlessFull(err)
 	}
-	l.dir.o.Log.Warn("a damaged replica starts again from its leader; its old folder is kept until you delete it", "topic", l.topic, "partition", l.partition,
+	l.files.logWarn("a damaged replica starts again from its leader; its old folder is kept until you delete it",
 		"kept", l.dir.path(kept))
 	l.mu.Lock()
 	l.mu.phase, l.mu.err = phaseNone, nil
@@ -140,8 +140,8 @@ func (l *Log) Renew() error {
 	l.startMoved.Store(false)
 	l.measured.Store(nil)
 	l.noteReset()
-	l.damaged.Store(false)
-	l.failed.Store(nil)
+	l.files.damaged.Store(false)
+	l.files.failed.Store(nil)
 	return nil
 }
 
@@ -155,5 +155,5 @@ func (l *Log) invalidate(o *opened, err error) error {
 	l.awaitNote()
 	l.dir.removeOpen(l)
 	o.abandon()
-	return l.fail(err)
+	return l.files.fail(err)
 }

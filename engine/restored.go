@@ -21,10 +21,10 @@ import (
 func (l *Log) adoptOlderCopy() (bool, error) {
 	r := l.recordCopy()
 	sameBoot := r.boot != 0 && r.boot == l.dir.boot
-	if !l.config.Load().Alone || l.wasOpen || l.dir.tailLost || !l.slotTrusted() || !r.clean && !sameBoot {
+	if !l.files.config.Load().Alone || l.wasOpen || l.dir.tailLost || !l.slotTrusted() || !r.clean && !sameBoot {
 		return false, nil
 	}
-	ls, err := l.list()
+	ls, err := l.files.list()
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(ls.bases) == 0 {
 		return false, nil
 	}
@@ -32,12 +32,12 @@ func (l *Log) adoptOlderCopy() (bool, error) {
 		return false, err
 	}
 	first, last := ls.bases[0], ls.bases[len(ls.bases)-1]
-	end, whole, err := segment.ExtentWith(l.path(""), last, l.segmentOptions())
+	end, whole, err := segment.ExtentWith(l.files.path(""), last, l.files.segmentOptions())
 	if err != nil {
 		return false, err
 	}
 	if !whole {
-		info, err := l.dir.fs.Stat(l.path(offsetName(last, logSuffix)))
+		info, err := l.dir.fs.Stat(l.files.path(offsetName(last, logSuffix)))
 		if err != nil {
 			return false, err
 		}
@@ -49,7 +49,7 @@ func (l *Log) adoptOlderCopy() (bool, error) {
 		return false, nil
 	}
 	// The new marks will say that the copy is durable.
-	if err := l.dir.fs.SyncFS(l.path("")); err != nil {
+	if err := l.dir.fs.SyncFS(l.files.path("")); err != nil {
 		return false, l.dir.fail(err)
 	}
 	if l.logStart.Load() >= end { // all of the copy was deleted from the log that it replaces
@@ -62,7 +62,6 @@ func (l *Log) adoptOlderCopy() (bool, error) {
 	if err := l.lowerMarks(end, end); err != nil {
 		return false, err
 	}
-	l.dir.o.Log.Error("the log ends earlier than it did when the broker stopped: an older copy has replaced its files. Consumers and producers go on at its end",
-		"topic", l.topic, "partition", l.partition, "ended", r.written, "ends", end)
+	l.files.logError("the log ends earlier than it did when the broker stopped: an older copy has replaced its files. Consumers and producers go on at its end", "ended", r.written, "ends", end)
 	return true, nil
 }

@@ -14,7 +14,7 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 	l.work.Lock()
 	defer l.work.Unlock()
 	if l.nothingToRetain(now) {
-		return 0, l.offline()
+		return 0, l.files.offline()
 	}
 	if err := l.open(false); err != nil {
 		return 0, err
@@ -28,7 +28,7 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 	end := l.logEnd.Load()
 	n, err := l.countDeletable(o, now, highWatermark)
 	if err != nil {
-		return 0, l.readFailed(err)
+		return 0, l.files.readFailed(err)
 	}
 	l.startMoved.Store(n+1 < len(o.list.segments) && o.list.nextBase(n) <= l.logStart.Load())
 	if n < len(o.list.segments) {
@@ -76,7 +76,7 @@ func (l *Log) nothingToRetain(now int64) bool {
 	case phaseOpen:
 		return false
 	}
-	c, r := l.config.Load(), l.recordCopy()
+	c, r := l.files.config.Load(), l.recordCopy()
 	if l.startMoved.Load() {
 		return false
 	}
@@ -91,7 +91,7 @@ func (l *Log) nothingToRetain(now int64) bool {
 // countDeletable returns the number of oldest segments that may be deleted, by Kafka's rules.
 func (l *Log) countDeletable(o *opened, now, highWatermark int64) (n int, err error) {
 	now = l.dir.wall(now) // it is compared with timestamps
-	c := l.config.Load()
+	c := l.files.config.Load()
 	total := o.list.size()
 	for i, s := range o.list.segments {
 		last := i == len(o.list.segments)-1
@@ -109,7 +109,7 @@ func (l *Log) countDeletable(o *opened, now, highWatermark int64) (n int, err er
 				return 0, err
 			}
 			if timestamp > now {
-				l.warnOfFuture(s.Base(), timestamp, now)
+				l.files.warnOfFuture(s.Base(), timestamp, now)
 			}
 			over = timestamp >= 0 && now-timestamp > c.RetentionMs
 		}
@@ -128,22 +128,21 @@ const futureWarned = 24 * 60 * 60 * 1000
 
 // warnOfFuture logs that retention by time keeps this segment and all later ones for longer than
 // the settings say. The caller holds work.
-func (l *Log) warnOfFuture(base, timestamp, now int64) {
-	d := l.dir
+func (pf *partitionFiles) warnOfFuture(base, timestamp, now int64) {
+	d := pf.dir
 	d.mu.Lock()
-	at, warned := d.mu.warnedAt[l]
+	at, warned := d.mu.warnedAt[pf]
 	if warned = warned && at <= now && now-at < futureWarned; !warned {
 		if d.mu.warnedAt == nil {
-			d.mu.warnedAt = map[*Log]int64{}
+			d.mu.warnedAt = map[*partitionFiles]int64{}
 		}
-		d.mu.warnedAt[l] = now
+		d.mu.warnedAt[pf] = now
 	}
 	d.mu.Unlock()
 	if warned {
 		return
 	}
-	l.dir.o.Log.Warn("a segment has timestamps in the future: retention by time keeps it, and what follows it, until they have passed", "topic", l.topic,
-		"partition", l.partition, "baseOffset", base, "aheadMs", timestamp-now)
+	pf.logWarn("a segment has timestamps in the future: retention by time keeps it, and what follows it, until they have passed", "baseOffset", base, "aheadMs", timestamp-now)
 }
 
 // deleteSegments removes the first n segments from the log. First it moves LogStart. Then it
@@ -178,7 +177,7 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	if err := l.noteStart(); err != nil && !errors.Is(err, ErrDiskFull) {
 		return err
 	}
-	at := deadline.After(now, l.config.Load().FileDeleteDelayMs)
+	at := deadline.After(now, l.files.config.Load().FileDeleteDelayMs)
 	for _, s := range gone {
 		err := s.Retire(deletedSuffix)
 		if isFull(err) { // a longer name may need another block of the folder
@@ -192,14 +191,14 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 		if err != nil && unsynced {
 			return l.dir.fail(err)
 		} else if err != nil {
-			return l.fail(err)
+			return l.files.fail(err)
 		}
-		l.dir.deleteLater(trash{at: at, name: l.folder + "/" + offsetName(s.Base(), logSuffix) + deletedSuffix, unlink: s.Delete})
+		l.dir.deleteLater(trash{at: at, name: l.files.folder + "/" + offsetName(s.Base(), logSuffix) + deletedSuffix, unlink: s.Delete})
 	}
 	l.tableMu.Lock()
 	_, _ = l.dropState(o, start, l.logEnd.Load()) // files below the start of the log are not used
 	l.tableMu.Unlock()
-	l.dir.o.Log.Info("segments deleted", "topic", l.topic, "partition", l.partition, "count", n, "logStart", l.logStart.Load())
+	l.files.logInfo("segments deleted", "count", n, "logStart", l.logStart.Load())
 	return nil
 }
 

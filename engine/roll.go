@@ -22,23 +22,23 @@ func (l *Log) prepareSpare() error {
 	l.mu.Lock()
 	o := l.mu.o
 	l.mu.Unlock()
-	if o == nil || l.offline() != nil {
+	if o == nil || l.files.offline() != nil {
 		return nil
 	}
 	if sp := o.spare; sp != nil {
-		if sp.Fits(l.segmentOptions()) {
+		if sp.Fits(l.files.segmentOptions()) {
 			return nil
 		}
 		l.mu.Lock()
 		o.spare = nil
 		l.mu.Unlock()
 		if err := sp.Discard(); err != nil {
-			return l.fail(err)
+			return l.files.fail(err)
 		}
 	}
-	sp, err := segment.Prepare(l.path(""), l.segmentOptions())
+	sp, err := segment.Prepare(l.files.path(""), l.files.segmentOptions())
 	if err != nil {
-		return l.fail(err) // the roll tries again and returns the error
+		return l.files.fail(err) // the roll tries again and returns the error
 	}
 	l.mu.Lock()
 	o.spare = sp
@@ -65,7 +65,7 @@ func (l *Log) Roll() error {
 	if o == nil || o.list.active().Size() == 0 {
 		l.mu.Unlock()
 		l.work.Unlock()
-		return l.offline()
+		return l.files.offline()
 	}
 	o.rolling = true
 	running := l.mu.jobs&jobRoll != 0 // the job will then find the work done
@@ -123,18 +123,18 @@ func (l *Log) roll() (*rolled, error) {
 // nextSegment makes the segment that begins at base, and its transaction index.
 func (l *Log) nextSegment(o *opened, base int64) (*segment.Segment, *index.Txn, error) {
 	// After kill -9 no segment may follow one that lacks batches.
-	if err := l.writeOut(o.list.active()); err != nil {
+	if err := l.files.writeOut(o.list.active()); err != nil {
 		return nil, nil, err
 	}
-	t, err := l.newTxn(base)
+	t, err := l.files.newTxn(base)
 	if err != nil {
-		return nil, nil, l.fail(err)
+		return nil, nil, l.files.fail(err)
 	}
 	s, err := l.takeSpare(o, base)
 	if errors.Is(err, ErrDiskFull) {
 		// Retention can delete the old segment only if there is a new one.
-		if s, err = segment.CreateEmpty(l.path(""), base, l.segmentOptions()); err != nil {
-			err = l.fail(err)
+		if s, err = segment.CreateEmpty(l.files.path(""), base, l.files.segmentOptions()); err != nil {
+			err = l.files.fail(err)
 		}
 	}
 	return s, t, err
@@ -163,7 +163,7 @@ func (l *Log) ageOf(o *opened) (err error) {
 
 // jitter returns a random time in ms by which a new segment rolls earlier than the settings say.
 func (l *Log) jitter() int64 {
-	c := l.config.Load()
+	c := l.files.config.Load()
 	if c.SegmentJitterMs <= 0 {
 		return 0
 	}
@@ -179,11 +179,11 @@ func (l *Log) takeSpare(o *opened, base int64) (*segment.Segment, error) {
 	o.spare = nil
 	l.mu.Unlock()
 	if sp == nil {
-		return nil, l.offline()
+		return nil, l.files.offline()
 	}
 	s, err := sp.Take(base)
 	if err != nil {
-		return nil, l.fail(err)
+		return nil, l.files.fail(err)
 	}
 	return s, nil
 }
@@ -196,7 +196,7 @@ func (l *Log) afterRoll(r *rolled) {
 		_, err = l.Flush()
 	}
 	if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrOffline) {
-		l.dir.o.Log.Error("writing files after a roll failed", "topic", l.topic, "partition", l.partition, "err", err)
+		l.files.logError("writing files after a roll failed", "err", err)
 	}
 }
 
@@ -213,7 +213,7 @@ func (l *Log) saveAfterRollIfCurrent(r *rolled) error {
 		return nil
 	}
 	if err := l.saveAfterRoll(r, txns); err != nil {
-		return l.fail(err)
+		return l.files.fail(err)
 	}
 	return nil
 }

@@ -86,8 +86,8 @@ func (d *Dir) failUnlessFull(err error) error {
 // NearlyFull reports that the volume has only the space left that is kept free. The records of
 // clients must then be refused.
 func (l *Log) NearlyFull() bool {
-	if l.elsewhere.Load() {
-		return l.low.Load()
+	if l.files.elsewhere.Load() {
+		return l.files.low.Load()
 	}
 	return l.dir.space.low.Load()
 }

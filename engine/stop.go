@@ -67,7 +67,7 @@ func (d *Dir) syncUnrecovered() {
 	}
 	left := 0
 	for _, l := range d.allLogs() {
-		if !l.exact() && l.offline() == nil {
+		if !l.exact() && l.files.offline() == nil {
 			left++
 		}
 	}
@@ -82,7 +82,7 @@ func (d *Dir) syncUnrecovered() {
 // each. The caller holds tableMu.
 func (l *Log) postponeRemoval() bool {
 	d := l.dir
-	if l.slot < 0 || d.mayContinue(stopSyncCost) || d.forgetCleaned(l.folder) != nil {
+	if l.slot < 0 || d.mayContinue(stopSyncCost) || d.forgetCleaned(l.files.folder) != nil {
 		return false
 	}
 	d.stop.mu.Lock()

@@ -179,7 +179,7 @@ func TestAnInterruptedCompactionFreesItsFileLater(t *testing.T) {
 	w.flush(l)
 	errStop := errors.New("the node stops")
 	_, err := NewCleaner(CleanerOptions{IOBytes: 300, Pace: func(int) error {
-		if os.Truncate(l.path(offsetName(0, logSuffix)+cleanedSuffix), hugeFile) != nil {
+		if os.Truncate(l.files.path(offsetName(0, logSuffix)+cleanedSuffix), hugeFile) != nil {
 			return nil // the keys are still being read
 		}
 		return errStop

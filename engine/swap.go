@@ -55,7 +55,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 	}
 	// The new segment is valid now. After an error from here on, the next start completes the swap.
 	next := o.list.segments[at+len(group)].Base()
-	s, t, err := l.installCleaned(group, next)
+	s, t, err := l.files.installCleaned(group, next)
 	if err != nil {
 		return l.dir.fail(err)
 	}
@@ -71,12 +71,12 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 	l.view.Store(o.list.newView())
 	l.mu.Unlock()
 	l.measured.Store(nil)
-	due := deadline.After(now, l.config.Load().FileDeleteDelayMs)
+	due := deadline.After(now, l.files.config.Load().FileDeleteDelayMs)
 	for _, old := range group {
 		if err := old.Close(false); err != nil {
-			return l.fail(err)
+			return l.files.fail(err)
 		}
-		l.dir.deleteLater(trash{at: due, name: l.folder + "/" + offsetName(old.Base(), logSuffix) + l.swapSuffix(), unlink: old.Delete})
+		l.dir.deleteLater(trash{at: due, name: l.files.folder + "/" + offsetName(old.Base(), logSuffix) + l.files.swapSuffix(), unlink: old.Delete})
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 // since the cleaning began. findGroup also flushes the group, so that no later flush needs its
 // files. The caller holds work.
 func (l *Log) findGroup(o *opened, group []*segment.Segment) (at int, err error) {
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return 0, err
 	}
 	l.flushing.Lock()
@@ -118,37 +118,37 @@ func (l *Log) findGroup(o *opened, group []*segment.Segment) (at int, err error)
 
 // installCleaned completes a swap after the commit. It renames the old files, gives the new ones
 // their final names, and opens the new segment for reading. The caller holds work.
-func (l *Log) installCleaned(group []*segment.Segment, next int64) (*segment.Segment, *index.Txn, error) {
-	l.swaps++
+func (pf *partitionFiles) installCleaned(group []*segment.Segment, next int64) (*segment.Segment, *index.Txn, error) {
+	pf.swaps++
 	for _, old := range group {
-		if err := old.Retire(l.swapSuffix()); err != nil {
+		if err := old.Retire(pf.swapSuffix()); err != nil {
 			return nil, nil, err
 		}
 	}
-	if err := l.dir.fs.SyncDir(l.path("")); err != nil {
+	if err := pf.syncDir(); err != nil {
 		return nil, nil, err
 	}
 	base := group[0].Base()
-	if err := segment.Install(l.path(""), base, l.dir.fs); err != nil {
+	if err := segment.Install(pf.path(""), base, pf.dir.fs); err != nil {
 		return nil, nil, err
 	}
-	s, err := segment.OpenSealed(l.path(""), base, next, l.segmentOptions())
+	s, err := segment.OpenSealed(pf.path(""), base, next, pf.segmentOptions())
 	if err != nil {
 		return nil, nil, err
 	}
-	t, err := index.OpenTxn(l.dir.fs, l.path(offsetName(base, txnIndexSuffix)))
+	t, err := index.OpenTxn(pf.dir.fs, pf.path(offsetName(base, txnIndexSuffix)))
 	return s, t, err
 }
 
 // swapSuffix returns the suffix of the files that the last swap has replaced. It is different each
 // time, because files of an earlier swap are deleted later by their names. Readers may still open
 // those files. The caller holds work.
-func (l *Log) swapSuffix() string { return fmt.Sprintf(".%d%s", l.swaps, deletedSuffix) }
+func (pf *partitionFiles) swapSuffix() string { return fmt.Sprintf(".%d%s", pf.swaps, deletedSuffix) }
 
 // resumeSwaps completes the swaps that a crash has interrupted. A log file with the suffix .swap is
 // a valid segment, which replaces all segments that begin below its end. Other files with the
 // suffix belong to a new segment whose log file already has its final name.
-func (l *Log) resumeSwaps(entries []fs.DirEntry) (swapped bool, err error) {
+func (pf *partitionFiles) resumeSwaps(entries []fs.DirEntry) (swapped bool, err error) {
 	var swaps, bases []int64
 	var side []string
 	for _, e := range entries {
@@ -162,39 +162,39 @@ func (l *Log) resumeSwaps(entries []fs.DirEntry) (swapped bool, err error) {
 		}
 	}
 	for _, base := range swaps {
-		if err := l.resumeSwap(base, bases); err != nil {
+		if err := pf.resumeSwap(base, bases); err != nil {
 			return false, fmt.Errorf("finish a compaction: %w", err)
 		}
 	}
 	for _, name := range side {
-		if err := l.dir.fs.Rename(l.path(name+swapSuffix), l.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := pf.dir.fs.Rename(pf.path(name+swapSuffix), pf.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, err
 		}
 	}
 	if len(side) > 0 {
-		err = l.dir.fs.SyncDir(l.path(""))
+		err = pf.syncDir()
 	}
 	return len(swaps)+len(side) > 0, err
 }
 
-func (l *Log) resumeSwap(base int64, bases []int64) error {
-	end, err := segment.SwapEnd(l.path(""), base, l.segmentOptions())
+func (pf *partitionFiles) resumeSwap(base int64, bases []int64) error {
+	end, err := segment.SwapEnd(pf.path(""), base, pf.segmentOptions())
 	if err != nil {
 		return err
 	}
-	l.dir.o.Log.Info("finishing a compaction", "topic", l.topic, "partition", l.partition, "baseOffset", base, "endOffset", end)
+	pf.logInfo("finishing a compaction", "baseOffset", base, "endOffset", end)
 	for _, old := range bases {
 		if old <= base || old >= end {
 			continue
 		}
 		for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix} {
-			if err := l.dir.fs.Remove(l.path(offsetName(old, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := pf.dir.fs.Remove(pf.path(offsetName(old, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
 	}
-	if err := l.dir.fs.SyncDir(l.path("")); err != nil {
+	if err := pf.syncDir(); err != nil {
 		return err
 	}
-	return segment.Install(l.path(""), base, l.dir.fs)
+	return segment.Install(pf.path(""), base, pf.dir.fs)
 }

@@ -32,33 +32,33 @@ func isUnreachable(err error) bool {
 // Unreachable reports whether the log is offline because its files cannot be reached. The files may
 // be complete, so the log must not be replaced.
 func (l *Log) Unreachable() bool {
-	f := l.failed.Load()
+	f := l.files.failed.Load()
 	return f != nil && (isUnreachable(f.err) || errors.Is(f.err, syscall.EROFS))
 }
 
 // readOnlyElsewhere reports whether an error comes from a read-only volume that holds this log and
 // not the log directory.
-func (l *Log) readOnlyElsewhere(err error) bool {
-	return errors.Is(err, syscall.EROFS) && l.dir.otherVolume(l.path(""))
+func (pf *partitionFiles) readOnlyElsewhere(err error) bool {
+	return errors.Is(err, syscall.EROFS) && pf.dir.otherVolume(pf.path(""))
 }
 
 // unreachable takes only this log offline.
-func (l *Log) unreachable(err error) error {
-	if l.failed.CompareAndSwap(nil, &failure{fmt.Errorf("%w: %w", ErrOffline, err)}) {
-		l.dir.o.Log.Error("log offline: its files cannot be reached", "topic", l.topic, "partition", l.partition, "err", err,
+func (pf *partitionFiles) unreachable(err error) error {
+	if pf.failed.CompareAndSwap(nil, &failure{fmt.Errorf("%w: %w", ErrOffline, err)}) {
+		pf.logError("log offline: its files cannot be reached", "err", err,
 			"remedy", "restore the target of the link (perhaps a disk is not mounted) or make the files readable, then restart the broker")
 	}
-	return l.failed.Load().err
+	return pf.failed.Load().err
 }
 
 // noteOtherVolume stores whether the folder or a file in it is on another volume than the log
 // directory.
-func (l *Log) noteOtherVolume(entries []fs.DirEntry) {
-	elsewhere := l.dir.otherVolume(l.path(""))
+func (pf *partitionFiles) noteOtherVolume(entries []fs.DirEntry) {
+	elsewhere := pf.dir.otherVolume(pf.path(""))
 	for _, e := range entries {
 		elsewhere = elsewhere || vfs.IsLink(e)
 	}
-	l.elsewhere.Store(elsewhere)
+	pf.elsewhere.Store(elsewhere)
 }
 
 // otherVolume reports whether a path is on another volume than the log directory.
@@ -137,7 +137,7 @@ func (d *Dir) removeFiles(path string) error {
 // checkVolumes checks the free space of the other volumes that hold files of open logs.
 func (d *Dir) checkVolumes(logs []*Log) {
 	for _, l := range logs {
-		if !l.elsewhere.Load() {
+		if !l.files.elsewhere.Load() {
 			continue
 		}
 		l.mu.Lock()
@@ -149,7 +149,7 @@ func (d *Dir) checkVolumes(logs []*Log) {
 		if o == nil {
 			continue
 		}
-		path := l.path(offsetName(base, logSuffix))
+		path := l.files.path(offsetName(base, logSuffix))
 		total, err := d.fs.TotalBytes(path)
 		free, ferr := d.fs.FreeBytes(path)
 		if err != nil || ferr != nil {
@@ -158,7 +158,7 @@ func (d *Dir) checkVolumes(logs []*Log) {
 		kept := keptFree(total)
 		low := free < kept
 		l.mu.Lock()
-		news := l.mu.o == o && low != l.low.Swap(low)
+		news := l.mu.o == o && low != l.files.low.Swap(low)
 		l.mu.Unlock()
 		if news && low {
 			d.o.Log.Error("the volume of a partition is nearly full: producers of the partition are refused until there is room", "path", path, "free", free, "kept", kept, "size", total)
@@ -189,7 +189,7 @@ func (d *Dir) unsyncedFolders() (names []string) {
 	d.mu.Unlock()
 	for _, l := range d.allLogs() {
 		if !l.recordCopy().clean {
-			names = append(names, l.folder)
+			names = append(names, l.files.folder)
 		}
 	}
 	slices.Sort(names)

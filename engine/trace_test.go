@@ -308,7 +308,7 @@ func (tr *tracer) commitTopics(names []string) {
 			tr.report(err)
 			how = "in its files"
 		}
-		tr.printf("%s: durable up to %d, %s", l.topic, l.FlushedTo(), how)
+		tr.printf("%s: durable up to %d, %s", l.files.topic, l.FlushedTo(), how)
 	}
 }
 

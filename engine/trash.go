@@ -43,31 +43,31 @@ func (d *Dir) freesInSteps(size int64) bool { return d.o.Pause != nil && size > 
 func (d *Dir) uniqueDeletedSuffix() string { return fmt.Sprintf(".%d%s", d.o.Rand(), deletedSuffix) }
 
 // discardSegment is Segment.Delete, but the space of a large segment is freed later.
-func (l *Log) discardSegment(s *segment.Segment) error {
-	if !l.dir.freesInSteps(s.Size()) {
+func (pf *partitionFiles) discardSegment(s *segment.Segment) error {
+	if !pf.dir.freesInSteps(s.Size()) {
 		return s.Delete()
 	}
-	suffix := l.dir.uniqueDeletedSuffix()
+	suffix := pf.dir.uniqueDeletedSuffix()
 	if s.Retire(suffix) != nil || s.Close(false) != nil {
 		return s.Delete()
 	}
-	l.dir.deleteLater(trash{name: l.folder + "/" + offsetName(s.Base(), logSuffix) + suffix, unlink: s.Delete})
+	pf.dir.deleteLater(trash{name: pf.folder + "/" + offsetName(s.Base(), logSuffix) + suffix, unlink: s.Delete})
 	return nil
 }
 
 // discardCleaned renames the unfinished log file of a compaction, so that its space is freed later.
 // It returns false if the caller has to remove the file.
-func (l *Log) discardCleaned(base int64) bool {
+func (pf *partitionFiles) discardCleaned(base int64) bool {
 	name := offsetName(base, logSuffix)
-	info, err := l.dir.fs.Stat(l.path(name + cleanedSuffix))
-	if err != nil || !l.dir.freesInSteps(info.Size()) {
+	info, err := pf.dir.fs.Stat(pf.path(name + cleanedSuffix))
+	if err != nil || !pf.dir.freesInSteps(info.Size()) {
 		return false
 	}
-	deleted := name + l.dir.uniqueDeletedSuffix()
-	if l.dir.fs.Rename(l.path(name+cleanedSuffix), l.path(deleted)) != nil {
+	deleted := name + pf.dir.uniqueDeletedSuffix()
+	if pf.dir.fs.Rename(pf.path(name+cleanedSuffix), pf.path(deleted)) != nil {
 		return false
 	}
-	l.dir.deleteLater(l.dir.fileAsTrash(l.folder + "/" + deleted))
+	pf.dir.deleteLater(pf.dir.fileAsTrash(pf.folder + "/" + deleted))
 	return true
 }
 

@@ -27,10 +27,10 @@ func (d *Dir) searchTrash() (found []trash) {
 			if !d.mayContinue(stopFileCost) {
 				return found
 			}
-			entries, _ := d.fs.ReadDir(l.path("")) // an open of the log reports the error
+			entries, _ := d.fs.ReadDir(l.files.path("")) // an open of the log reports the error
 			for _, e := range entries {
 				if isDeletedFile(e) {
-					found = append(found, d.fileAsTrash(l.folder+"/"+e.Name()))
+					found = append(found, d.fileAsTrash(l.files.folder+"/"+e.Name()))
 				}
 			}
 		}
@@ -41,7 +41,7 @@ func (d *Dir) searchTrash() (found []trash) {
 }
 
 // isDeletedFile reports whether a file belongs to a deleted segment. A symbolic link and the old
-// file of a truncation may be second names of a file in use, so only Log.removeLeftover handles
+// file of a truncation may be second names of a file in use, so only removeLeftover handles
 // them.
 func isDeletedFile(e fs.DirEntry) bool {
 	stem, deleted := strings.CutSuffix(e.Name(), deletedSuffix)
@@ -50,16 +50,16 @@ func isDeletedFile(e fs.DirEntry) bool {
 
 // discardLeftover leaves a file that the open of a log has found to the next deletion, so that no
 // client waits for it. It returns false if the caller has to remove the file.
-func (l *Log) discardLeftover(e fs.DirEntry) bool {
-	if l.dir.o.Pause == nil || l.dir.space.low.Load() { // on a full disk the open may need the space
+func (pf *partitionFiles) discardLeftover(e fs.DirEntry) bool {
+	if pf.dir.o.Pause == nil || pf.dir.space.low.Load() { // on a full disk the open may need the space
 		return false
 	}
 	if isDeletedFile(e) {
-		l.dir.deleteLater(l.dir.fileAsTrash(l.folder + "/" + e.Name()))
+		pf.dir.deleteLater(pf.dir.fileAsTrash(pf.folder + "/" + e.Name()))
 		return true
 	}
 	base, cleaned := parseOffsetName(e.Name(), logSuffix+cleanedSuffix)
-	return cleaned && !vfs.IsLink(e) && l.discardCleaned(base)
+	return cleaned && !vfs.IsLink(e) && pf.discardCleaned(base)
 }
 
 // noteTrashLeft tells the next start to search for trash, if the stop has left any.

@@ -49,7 +49,7 @@ func TestSpaceIsFreedInSteps(t *testing.T) {
 			pauses := 0
 			w, l := pausedWorld(t, func(w *world) { pauses++; tc.pause(w) })
 			tc.delete(w, l)
-			must(t, w.d.Tick(w.now+l.config.Load().FileDeleteDelayMs))
+			must(t, w.d.Tick(w.now+l.files.config.Load().FileDeleteDelayMs))
 			w.pump()
 			if pauses != tc.want {
 				t.Errorf("%d pauses, want %d", pauses, tc.want)

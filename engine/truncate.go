@@ -32,12 +32,12 @@ func (l *Log) TruncateTo(offset int64) error {
 		case err == nil:
 			offset = min(offset, h.BaseOffset())
 		case !errors.Is(err, errNoBatch):
-			return l.fail(err)
+			return l.files.fail(err)
 		}
 	}
 	mark, err := o.list.markBeforeCut(offset)
 	if err != nil {
-		return l.fail(err)
+		return l.files.fail(err)
 	}
 	defer l.endCut(o)
 	if err := l.lowerMarks(offset, mark); err != nil {
@@ -88,7 +88,7 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 	}
 	l.tableMu.Lock()
 	defer l.tableMu.Unlock()
-	if err := l.dir.lowerCleaned(l.folder, offset); err != nil {
+	if err := l.dir.lowerCleaned(l.files.folder, offset); err != nil {
 		return l.dir.failUnlessFull(err)
 	}
 	r := &l.record
@@ -120,7 +120,7 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 		keep--
 	}
 	for i := len(o.list.segments) - 1; i >= keep; i-- {
-		if err := l.discardSegment(o.list.segments[i]); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.files.discardSegment(o.list.segments[i]); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -147,7 +147,7 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	}
 	if err == nil && last.Sealed() {
 		var s *segment.Segment
-		if s, err = segment.Create(l.path(""), offset, l.segmentOptions()); err == nil {
+		if s, err = segment.Create(l.files.path(""), offset, l.files.segmentOptions()); err == nil {
 			kept, txns = append(kept, s), append(txns, txnIndex{})
 		}
 	}
@@ -163,7 +163,7 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	if err == nil {
 		// The old segments and producer files must not return among the records that are appended
 		// from now on. A power cut may keep these records although they were never synced.
-		err = l.dir.fs.SyncDir(l.path(""))
+		err = l.files.syncDir()
 	}
 	if err != nil {
 		return err

@@ -67,7 +67,7 @@ func (l *Log) HasLateTransaction(now, after int64) bool {
 // transaction without a batch in the range may be missing. It returns ErrWait while an index is
 // read or checked.
 func (l *Log) Aborted(dst []AbortedTxn, from, to int64) ([]AbortedTxn, error) {
-	if err := l.offline(); err != nil {
+	if err := l.files.offline(); err != nil {
 		return dst, err
 	}
 	l.mu.Lock()
@@ -152,13 +152,13 @@ func (l *Log) readTxns() error {
 		}
 		t, rebuilt, err := l.readTxn(o, i)
 		if err != nil {
-			return l.fail(err)
+			return l.files.fail(err)
 		}
 		l.mu.Lock()
 		o.list.txns[i] = o.list.txns[i].withFile(t, rebuilt)
 		l.mu.Unlock()
 		if err := l.saveRebuilt(o, i); err != nil {
-			return l.fail(err)
+			return l.files.fail(err)
 		}
 	}
 	return nil
@@ -168,7 +168,7 @@ func (l *Log) readTxns() error {
 // batches, in memory.
 func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) {
 	base := o.list.segments[i].Base()
-	t, err = index.OpenTxn(l.dir.fs, l.path(offsetName(base, txnIndexSuffix)))
+	t, err = index.OpenTxn(l.dir.fs, l.files.path(offsetName(base, txnIndexSuffix)))
 	if err == nil {
 		err = checkAborted(t.All(), base)
 	}
@@ -178,7 +178,7 @@ func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) 
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return t, false, nil
 	}
-	l.dir.o.Log.Warn("transaction index rebuilt", "topic", l.topic, "partition", l.partition, "baseOffset", base, "err", err)
+	l.files.logWarn("transaction index rebuilt", "baseOffset", base, "err", err)
 	// The check gets a state of its own, because the caller holds work and cannot wait for o.checker.
 	l.tableMu.Lock()
 	own := &opened{snapshots: slices.Clone(o.snapshots), sidecars: slices.Clone(o.sidecars)}
@@ -186,7 +186,7 @@ func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) 
 	c := txnCheck{l: l, o: own, segments: o.list.segments, at: i}
 	entries, err := c.replay(o.list.segments[i].NextOffset())
 	if err == nil && c.damaged {
-		err = &segment.CorruptError{Path: l.path(offsetName(base, txnIndexSuffix)), Err: errors.New("the file is invalid, and damaged batches prevent its rebuilding")}
+		err = &segment.CorruptError{Path: l.files.path(offsetName(base, txnIndexSuffix)), Err: errors.New("the file is invalid, and damaged batches prevent its rebuilding")}
 	}
 	t.ReplaceBelow(math.MaxInt64, entries)
 	return t, true, err
@@ -204,15 +204,15 @@ func dropEntriesFrom(t *index.Txn, end int64) error {
 
 // newTxn returns the empty index for a segment that is about to be created. It removes the file
 // that an interrupted deletion of an earlier segment with this base offset may have left.
-func (l *Log) newTxn(base int64) (*index.Txn, error) {
+func (pf *partitionFiles) newTxn(base int64) (*index.Txn, error) {
 	name := offsetName(base, txnIndexSuffix)
-	_, err := l.dir.fs.Stat(l.path(name))
+	_, err := pf.dir.fs.Stat(pf.path(name))
 	if err == nil {
-		err = l.unlink(name)
+		err = pf.unlink(name)
 	} else if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return index.NewTxn(l.dir.fs, l.path(name)), err
+	return index.NewTxn(pf.dir.fs, pf.path(name)), err
 }
 
 // checkAborted rejects impossible entries, such as the zeros that may follow the last synced entry

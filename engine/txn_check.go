@@ -241,15 +241,15 @@ func (c *txnCheck) run() (err error) {
 	case changed:
 		return errChanged
 	case err != nil:
-		return l.fail(err)
+		return l.files.fail(err)
 	}
 	file := o.list.txns[i].Txn
 	rebuilt := c.t.wantCheck && o.list.txns[i].unchecked && !slices.Equal(right, entries)
 	if rebuilt {
-		l.dir.o.Log.Warn("transaction index rebuilt", "topic", l.topic, "partition", l.partition, "baseOffset", c.t.sum.from,
+		l.files.logWarn("transaction index rebuilt", "baseOffset", c.t.sum.from,
 			"entries", len(right), "entriesBefore", len(entries))
 		if file == nil {
-			file = index.NewTxn(l.dir.fs, l.path(offsetName(c.t.sum.from, txnIndexSuffix)))
+			file = index.NewTxn(l.dir.fs, l.files.path(offsetName(c.t.sum.from, txnIndexSuffix)))
 		}
 		l.mu.Lock()
 		o.list.txns[i].Txn, o.list.txns[i].inMemory = file, true
@@ -270,7 +270,7 @@ func (c *txnCheck) run() (err error) {
 		return nil
 	}
 	if err := l.saveRebuilt(o, i); err != nil {
-		return l.fail(err)
+		return l.files.fail(err)
 	}
 	return nil
 }
@@ -402,9 +402,7 @@ func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(re
 		}
 		opened, next := s.Opened(), max(from, s.Base())
 		err := c.scanner.Scan(s, next, func(b record.Batch, _ int64) error {
-			if !l.used.Load() {
-				l.used.Store(true)
-			}
+			l.files.noteUse()
 			switch {
 			case l.dir.closed.Load():
 				return ErrClosed
@@ -430,7 +428,7 @@ func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(re
 			return nil
 		case errors.As(err, new(*segment.CorruptError)):
 			c.damaged = true
-			_ = l.readFailed(err) // readers of the damaged part get the error
+			_ = l.files.readFailed(err) // readers of the damaged part get the error
 		case err != nil:
 			return err
 		}

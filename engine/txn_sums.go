@@ -139,11 +139,11 @@ func (l *Log) tickSums(o *opened) {
 	l.mu.Lock()
 	current := l.mu.o == o && l.view.Load() != nil // a log has no view while it is cut
 	l.mu.Unlock()
-	if !current || l.offline() != nil {
+	if !current || l.files.offline() != nil {
 		return
 	}
 	if err := l.saveSums(o); err != nil {
-		_ = l.fail(err) // the next call on the log returns the error
+		_ = l.files.fail(err) // the next call on the log returns the error
 	}
 }
 
@@ -154,7 +154,7 @@ func (l *Log) saveSums(o *opened) error {
 	segments, txns, end := o.list.segments, slices.Clone(o.list.txns), l.logEnd.Load()
 	o.sums.activeBase, o.sums.activeSize, o.sums.changed = o.list.active().Base(), o.list.active().Size(), false
 	l.mu.Unlock()
-	if l.topic == metadataTopic || len(segments) == 1 && segments[0].Size() < smallLog {
+	if l.files.topic == metadataTopic || len(segments) == 1 && segments[0].Size() < smallLog {
 		return nil
 	}
 	var list abortSums
@@ -168,7 +168,7 @@ func (l *Log) saveSums(o *opened) error {
 	if slices.Equal(list, o.sums.list) {
 		return nil
 	}
-	err := replaceFile(l.dir.fs, l.path(AbortSumsName), list.encode(), false)
+	err := replaceFile(l.dir.fs, l.files.path(AbortSumsName), list.encode(), false)
 	if err == nil {
 		o.sums.list = list
 	}
@@ -182,5 +182,5 @@ func (l *Log) dropSumsAbove(o *opened, end int64) error {
 		return nil
 	}
 	o.sums.list = nil
-	return l.unlink(AbortSumsName)
+	return l.files.unlink(AbortSumsName)
 }

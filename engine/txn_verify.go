@@ -79,9 +79,7 @@ func (l *Log) BeginVerification(producerID int64, epoch int16, sequence int32, e
 // withProducers calls f with the producers of the log, under mu. It opens the log if necessary, and
 // works while the log rolls.
 func (l *Log) withProducers(f func(ps *logstate.Producers) error) error {
-	if !l.used.Load() {
-		l.used.Store(true)
-	}
+	l.files.noteUse()
 	var result error
 	called := false
 	err := l.withOpened(func(o *opened) { called, result = true, f(&o.producers) })
