@@ -57,7 +57,7 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 		o.producers.SetClock(now)
 		if duplicate {
 			o.producers.Touch(b.ProducerID(), b.ProducerEpoch()) // a producer that retries is not silent
-			return Appended{original.BaseOffset(), original.LastOffset, original.Timestamp, l.logStart.Load(), true}, 0, nil
+			return Appended{original.BaseOffset(), original.LastOffset, original.Timestamp, l.offsets.logStart.Load(), true}, 0, nil
 		}
 		if o.producers.Full() && !c.Coordinator && o.producers.Find(b.ProducerID()) == nil {
 			if !o.producers.Admit() {
@@ -69,7 +69,7 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 		return a, 0, wire.FencedLeaderEpoch
 	}
 	l.files.share.Load().SetFollower(false)
-	base := l.logEnd.Load()
+	base := l.offsets.logEnd.Load()
 	if want, err = l.stampAndAppendLocked(o, b, base, leaderEpoch, now, c.AwaitsFlush); err != nil || want&awaitedJobs != 0 {
 		return a, want, err
 	}
@@ -78,7 +78,7 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 			p.TxnGuard = uint64(c.Guard)
 		}
 	}
-	a = Appended{BaseOffset: base, LastOffset: b.LastOffset(), LogAppendTime: record.NoTimestamp, LogStart: l.logStart.Load()}
+	a = Appended{BaseOffset: base, LastOffset: b.LastOffset(), LogAppendTime: record.NoTimestamp, LogStart: l.offsets.logStart.Load()}
 	if b.LogAppendTime() {
 		a.LogAppendTime = b.MaxTimestamp()
 	}
@@ -92,7 +92,7 @@ func (l *Log) AppendFollower(b record.Batch, now int64) error {
 	l.mu.Lock()
 	o, want, err := l.writableLocked()
 	if o != nil {
-		base, end := b.BaseOffset(), l.logEnd.Load()
+		base, end := b.BaseOffset(), l.offsets.logEnd.Load()
 		switch {
 		case base < end:
 			err = wire.InvalidRecord
@@ -116,11 +116,11 @@ func (l *Log) writableLocked() (o *opened, want job, err error) {
 	if err := l.files.offline(); err != nil {
 		return nil, 0, err
 	}
-	if l.mu.phase == phaseGone || l.dir.closed.Load() {
+	if l.mu.phase == phaseGone || l.files.dir.closed.Load() {
 		return nil, 0, ErrClosed
 	}
 	if l.mu.err != nil {
-		return nil, 0, l.takeErrLocked()
+		return nil, 0, l.mu.takeErrLocked()
 	}
 	if l.mu.phase != phaseOpen {
 		l.mu.create = true
@@ -142,7 +142,7 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 	if first || o.begun.at == 0 {
 		o.begun.at = now
 	}
-	if !first && l.dir.mustRoll(o, s, b, base, now, config) {
+	if !first && l.files.dir.mustRoll(o, s, b, base, now, config) {
 		o.rolling = true
 		return jobRoll, nil
 	}
@@ -173,11 +173,11 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 		}
 	}
 	o.changed = true
-	l.logEnd.Store(next)
+	l.offsets.logEnd.Store(next)
 	o.unnoted += int64(len(b))
 	o.unsaved += int64(len(b))
-	if o.unnoted >= noteBytes && l.mu.jobs&jobNote == 0 {
-		want |= jobNote
+	if o.unnoted >= noteBytes && l.mu.jobs&jobUpdateTable == 0 {
+		want |= jobUpdateTable
 	}
 	if o.spare == nil && l.mu.jobs&jobSpare == 0 && o.pace.nearlyFull(int(s.Size()), min(int(config.SegmentBytes), int(s.Size())+s.Room()), now) {
 		want = jobSpare // the next append requests the update of the table
@@ -220,7 +220,7 @@ func (l *Log) producedLocked(o *opened, b record.Batch) {
 	}
 	if len(o.producers.Open) != wasOpen || len(o.producers.Done) != wasDone {
 		// The high watermark also removes finished transactions that no reader needs any more.
-		l.unstable.Store(o.producers.Unstable(l.highWatermark.Load()))
+		l.offsets.unstable.Store(o.producers.Unstable(l.offsets.highWatermark.Load()))
 	}
 }
 

@@ -196,14 +196,14 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	}
 	// A recovery takes batches of the journal only above the mark in the table. So the mark must be
 	// durable before offsets below it disappear.
-	if err := l.dir.table.sync(); err != nil {
-		return nil, l.dir.fail(err)
+	if err := l.files.dir.table.sync(); err != nil {
+		return nil, l.files.dir.fail(err)
 	}
-	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, wall: l.dir.wall(now), dirt: dirt, highWatermark: highWatermark, retention: l.files.config.Load().DeleteRetentionMs}
+	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, wall: l.files.dir.wall(now), dirt: dirt, highWatermark: highWatermark, retention: l.files.config.Load().DeleteRetentionMs}
 	end := slices.IndexFunc(o.list.segments, func(s *segment.Segment) bool { return s.Base() >= dirt.bound })
 	p.segments = o.list.segments[:end:end]
 	p.done.From = dirt.first
-	c.keys.seed = l.dir.o.Rand()
+	c.keys.seed = l.files.dir.o.Rand()
 	c.keys.reset(c.o.KeyBytes, c.o.LoadFactor)
 	return p, nil
 }
@@ -211,16 +211,16 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 // noteOffsetGaps notes durably in the table that a recovery must expect missing offsets from now
 // on. The caller holds work.
 func (l *Log) noteOffsetGaps() error {
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
-	if !l.record.hasOffsetGaps {
-		l.record.hasOffsetGaps = true
-		if err := l.dir.table.write(l.slot, &l.record); err != nil {
-			l.record.hasOffsetGaps = false // the next call writes it
-			return l.dir.failUnlessFull(err)
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	if !l.slot.record.hasOffsetGaps {
+		l.slot.record.hasOffsetGaps = true
+		if err := l.slot.write(l.files.dir.table); err != nil {
+			l.slot.record.hasOffsetGaps = false // the next call writes it
+			return l.files.dir.failUnlessFull(err)
 		}
-		if err := l.dir.table.sync(); err != nil {
-			return l.dir.fail(err)
+		if err := l.files.dir.table.sync(); err != nil {
+			return l.files.dir.fail(err)
 		}
 	}
 	l.hasOffsetGaps.Store(true)
@@ -240,7 +240,7 @@ func (l *Log) offsetGapsJob() {
 		err = l.noteOffsetGaps()
 	}
 	l.work.Unlock()
-	l.end(jobOffsetGaps, err)
+	l.mu.endJob(jobOffsetGaps, err)
 }
 
 // cleanFailed handles an error of a cleaning. Invalid records end only the cleaning. Errors of the
@@ -252,7 +252,7 @@ func (l *Log) cleanFailed(err error) error {
 		return err
 	case errors.Is(err, vfs.ErrNoSpace):
 		return ErrDiskFull
-	case l.gone() || errors.Is(err, fs.ErrNotExist):
+	case l.mu.isGone() || errors.Is(err, fs.ErrNotExist):
 		return errChanged
 	}
 	return l.files.fail(err)
@@ -428,20 +428,17 @@ func (p *pass) end() error {
 	l := p.l
 	l.work.Lock()
 	defer l.work.Unlock()
-	l.mu.Lock()
-	same := l.mu.o == p.o
-	l.mu.Unlock()
-	if !same {
+	if l.mu.current() != p.o {
 		return errChanged
 	}
-	state := l.compactionState()
+	state := l.compaction.current()
 	state.CompactedTo = max(state.CompactedTo, p.done.To)
 	// A swap may have raised CompactedTo only in memory, so the file is always written.
-	if err := l.writeMarks(state.CompactionMarks); err != nil {
+	if err := l.compaction.write(&l.files, state.CompactionMarks); err != nil {
 		return err
 	}
-	l.publishCompaction(state)
-	if err := l.dir.setCleaned(l.files.folder, p.done.To); err != nil {
+	l.compaction.publish(state)
+	if err := l.files.dir.setCleaned(l.files.folder, p.done.To); err != nil {
 		return l.cleanFailed(err)
 	}
 	l.measured.Store(nil)

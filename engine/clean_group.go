@@ -248,7 +248,7 @@ func (sl *segmentList) abortedIn(s *segment.Segment) []index.Aborted {
 // one, even after a crash.
 func (k *sink) writeTxns(base int64) error {
 	l := k.p.l
-	_, err := l.dir.fs.Stat(l.files.path(offsetName(base, txnIndexSuffix)))
+	_, err := l.files.dir.fs.Stat(l.files.path(offsetName(base, txnIndexSuffix)))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -262,7 +262,7 @@ func (k *sink) writeTxns(base int64) error {
 			b, last = a.Append(b), a.LastOffset
 		}
 	}
-	h, err := l.dir.fs.OpenFile(k.to.TxnPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	h, err := l.files.dir.fs.OpenFile(k.to.TxnPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
 		return err
 	}

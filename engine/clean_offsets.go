@@ -108,9 +108,9 @@ func (l *Log) ExpectHoles() error {
 		return err
 	}
 	l.hasOffsetGaps.Store(true)
-	_, known, err := l.dir.cleanedTo(l.files.folder)
+	_, known, err := l.files.dir.cleanedTo(l.files.folder)
 	if err == nil && !known {
-		err = l.dir.setCleaned(l.files.folder, 0)
+		err = l.files.dir.setCleaned(l.files.folder, 0)
 	}
 	if err != nil {
 		return l.files.fail(err)

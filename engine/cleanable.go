@@ -63,16 +63,16 @@ func (l *Log) Cleanable(now, highWatermark int64) (Dirt, error) {
 	case phaseNone, phaseUnknown, phaseGone:
 		return Dirt{}, nil
 	case phaseClosed:
-		active = l.recordCopy().activeBase
+		active = l.slot.recordCopy().activeBase
 	}
-	if k := l.measured.Load(); k != nil && k.config == c && k.active == active && l.dir.wall(now) < k.until {
+	if k := l.measured.Load(); k != nil && k.config == c && k.active == active && l.files.dir.wall(now) < k.until {
 		return k.dirt, nil
 	}
-	cleanedTo, cleaned, err := l.dir.cleanedTo(l.files.folder)
+	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.folder)
 	if err != nil {
 		return Dirt{}, l.files.fail(err)
 	}
-	if active == 0 || cleaned && active <= cleanedTo || active <= l.logStart.Load() {
+	if active == 0 || cleaned && active <= cleanedTo || active <= l.offsets.logStart.Load() {
 		return Dirt{}, nil // only the active segment is dirty
 	}
 	d, err := l.openAndMeasure(now, highWatermark)
@@ -98,28 +98,26 @@ func (l *Log) openForCleaning() (*opened, error) {
 	if err := l.open(false); err != nil {
 		return nil, err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mu.o, nil
+	return l.mu.current(), nil
 }
 
 // measure measures an open log. The caller holds work.
 func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
-	cleanedTo, cleaned, err := l.dir.cleanedTo(l.files.folder)
+	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.folder)
 	if err != nil {
 		return Dirt{}, l.files.fail(err)
 	}
-	now = l.dir.wall(now) // it is compared with timestamps
+	now = l.files.dir.wall(now) // it is compared with timestamps
 	c := l.files.config.Load()
 	v := &o.list // the list changes only under work
 	last := len(v.segments) - 1
 	k := &measurement{config: c, active: v.segments[last].Base(), until: math.MaxInt64}
-	d.first = l.logStart.Load()
-	if cleaned && cleanedTo >= d.first && cleanedTo <= l.logEnd.Load() {
+	d.first = l.offsets.logStart.Load()
+	if cleaned && cleanedTo >= d.first && cleanedTo <= l.offsets.logEnd.Load() {
 		d.first = cleanedTo
 	}
 	d.bound = k.active
-	if stable := min(l.LastStable(highWatermark), l.flushedTo.Load()); stable < d.bound {
+	if stable := min(l.LastStable(highWatermark), l.offsets.flushedTo.Load()); stable < d.bound {
 		d.bound, k.until = stable, math.MinInt64 // this limit changes all the time
 	}
 	dirty := v.segments[v.findOrFirst(d.first):last]

@@ -36,10 +36,10 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 		}
 		if now-o.expiredAt >= producersCheck {
 			o.expiredAt = now
-			o.producers.Expire(l.dir.wall(now), l.dir.producerExpiry.Load())
-			l.mu.txns.expire(now, l.dir.producerExpiry.Load())
+			o.producers.Expire(l.files.dir.wall(now), l.files.dir.producerExpiry.Load())
+			l.mu.txns.expire(now, l.files.dir.producerExpiry.Load())
 		}
-		if now-o.sealedIdleAt >= l.dir.o.IdleAfter {
+		if now-o.sealedIdleAt >= l.files.dir.o.IdleAfter {
 			// A reader of an old segment opens it again.
 			o.sealedIdleAt = now
 			for _, s := range o.list.segments[:len(o.list.segments)-1] {
@@ -54,16 +54,11 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 	if l.files.used.Load() {
 		l.files.used.Store(false)
 		l.lastUsed.Store(now)
-	} else if mayClose && o != nil && now-l.lastUsed.Load() >= l.dir.o.IdleAfter {
+	} else if mayClose && o != nil && now-l.lastUsed.Load() >= l.files.dir.o.IdleAfter {
 		_ = l.request(jobIdle)
 		return true
 	}
 	return false
-}
-
-func (l *Log) idleJob() {
-	l.Idle(l.dir.now.Load(), l.dir.o.IdleAfter)
-	l.end(jobIdle, nil)
 }
 
 // Idle closes the files of the log, in the same way as a clean stop, if the log was not used in the
@@ -75,7 +70,7 @@ func (l *Log) Idle(now, idleAfter int64) {
 		return
 	}
 	l.mu.Lock()
-	waiting := l.mu.o != nil && !l.mu.o.producers.Settled(l.highWatermark.Load())
+	waiting := l.mu.o != nil && !l.mu.o.producers.Settled(l.offsets.highWatermark.Load())
 	l.mu.Unlock()
 	if waiting && idleAfter > 0 {
 		// The end of a transaction is not below the high watermark yet, and a closed log does not
@@ -114,7 +109,7 @@ func (l *Log) shut(how closing) error {
 // the caller unlocks it.
 func (l *Log) takeOpen(next phase) *opened {
 	l.flushing.Lock()
-	defer l.awaitNote()
+	defer l.slot.awaitNote()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o := l.mu.o
@@ -124,7 +119,7 @@ func (l *Log) takeOpen(next phase) *opened {
 		l.files.low.Store(false) // Tick checks the volume again when the log is open
 		// LastStable computes this lazily, and cannot do so without the open log. Otherwise readers of
 		// committed records would wait for a transaction that has ended.
-		l.unstable.Store(o.producers.Unstable(math.MaxInt64))
+		l.offsets.unstable.Store(o.producers.Unstable(math.MaxInt64))
 	}
 	if o != nil || next == phaseGone {
 		l.mu.phase = next
@@ -142,7 +137,7 @@ func (l *Log) closeFiles(how closing) error {
 		how = closeAway
 	}
 	if how != closeAway {
-		if err := l.emptyBuffers(); isFull(err) && !l.dir.closed.Load() {
+		if err := l.emptyBuffers(); isFull(err) && !l.files.dir.closed.Load() {
 			return err
 		}
 	}
@@ -151,9 +146,9 @@ func (l *Log) closeFiles(how closing) error {
 	if o == nil {
 		return nil
 	}
-	l.dir.removeOpen(l)
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
+	l.files.dir.removeOpen(l)
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
 	defer o.producers.Clear()
 	complete, err := l.closeSegments(o, how)
 	if err == nil && complete {
@@ -165,12 +160,10 @@ func (l *Log) closeFiles(how closing) error {
 			return nil
 		}
 		// The records are synced. On a full disk, a recovery rebuilds what could not be written.
-		l.record.clean = false
+		l.slot.record.clean = false
 		err = unlessFull(err)
 	}
-	l.mu.Lock()
-	l.mu.phase = phaseUnknown
-	l.mu.Unlock()
+	l.mu.setPhase(phaseUnknown)
 	if err != nil && how != closeAway {
 		return l.files.fail(err)
 	}
@@ -200,7 +193,7 @@ func (l *Log) emptyBuffers() error {
 
 // closeSegments closes the segments and the transaction indexes. complete is false if the next open
 // must recover the log, for example because the disk has no room for a transaction index. The caller
-// holds work, flushing and tableMu.
+// holds work, flushing and slot.mu.
 func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error) {
 	keep := func(err error) {
 		if first == nil && err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -220,9 +213,9 @@ func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error)
 	if damage := (*segment.CorruptError)(nil); !errors.As(err, &damage) {
 		keep(err)
 	}
-	l.record.oldest = timestamp
+	l.slot.record.oldest = timestamp
 	if o.rootDirty && how == closeClean {
-		keep(l.dir.syncNames())
+		keep(l.files.dir.syncNames())
 	}
 	complete = true
 	for i := range o.list.txns {
@@ -252,13 +245,13 @@ func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error)
 }
 
 // writeDown writes the small files that the next open relies on, and completes the record of the
-// table. The caller holds tableMu.
+// table. The caller holds slot.mu.
 func (l *Log) writeDown(o *opened, sync bool) error {
-	end := l.logEnd.Load()
+	end := l.offsets.logEnd.Load()
 	// The file that note has written is not durable yet. With closeLater a sync of the file system
 	// follows.
 	if o.epochsDirty || o.changed && sync {
-		err := replaceFile(l.dir.fs, l.files.path(epochsName), o.epochs.Append(nil), sync)
+		err := replaceFile(l.files.dir.fs, l.files.path(epochsName), o.epochs.Append(nil), sync)
 		if isFull(err) {
 			err = l.dropOutdatedEpochs(o)
 		}
@@ -293,8 +286,8 @@ func (l *Log) writeDown(o *opened, sync bool) error {
 			return err
 		}
 	}
-	r := &l.record
-	r.logStart, r.highWatermark = l.logStart.Load(), l.HighWatermark()
+	r := &l.slot.record
+	r.logStart, r.highWatermark = l.offsets.logStart.Load(), l.HighWatermark()
 	r.durable, r.written = end, end
 	l.noteStateLocked(o)
 	r.activeSize, r.size = o.list.active().Size(), o.list.size()
@@ -314,24 +307,22 @@ func (l *Log) dropOutdatedEpochs(o *opened) error {
 
 // finish marks the log as cleanly closed in the table, after all of it is durable.
 func (l *Log) finish() error {
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
-	if !l.record.clean || l.slot < 0 {
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	if !l.slot.record.clean || l.slot.index < 0 {
 		return nil
 	}
 	err := l.finishLocked()
 	if isFull(err) {
-		l.mu.Lock()
-		l.mu.phase = phaseUnknown // the table lacks the record, so the stop is not marked as clean
-		l.mu.Unlock()
+		l.mu.setPhase(phaseUnknown) // the table lacks the record, so the stop is not marked as clean
 	}
 	return unlessFull(err)
 }
 
 func (l *Log) finishLocked() error {
-	l.setDurable(l.record.durable)
-	l.notedEnd = -1
-	return l.dir.table.write(l.slot, &l.record)
+	l.offsets.setDurable(l.slot.record.durable)
+	l.slot.notedEnd = -1
+	return l.slot.write(l.files.dir.table)
 }
 
 // Leave tells that Remove will be called. From now on Dir.Log returns a new, empty log for this
@@ -343,7 +334,7 @@ func (l *Log) Leave() { l.leaving.Store(true) }
 func (l *Log) Remove() error {
 	l.work.Lock()
 	defer l.work.Unlock()
-	if l.gone() {
+	if l.mu.isGone() {
 		return nil
 	}
 	if p := l.previous; p != nil {
@@ -352,11 +343,11 @@ func (l *Log) Remove() error {
 			return err
 		}
 	}
-	onDisk := l.onDisk()
+	onDisk := l.mu.hasFolder()
 	o := l.takeOpen(phaseGone)
 	defer l.flushing.Unlock()
 	if o != nil {
-		l.dir.removeOpen(l)
+		l.files.dir.removeOpen(l)
 		for _, s := range slices.Backward(o.list.segments) {
 			_ = s.Close(false) // the files are deleted anyway
 		}
@@ -371,19 +362,19 @@ func (l *Log) Remove() error {
 	l.mu.Unlock()
 	var err error
 	if onDisk {
-		_, err = l.moveAside(deleteFolderSuffix, l.dir.removeFolder)
+		_, err = l.moveAside(deleteFolderSuffix, l.files.dir.removeFolder)
 	}
-	l.dir.mu.Lock()
-	if l.dir.mu.logs[l.files.folder] == l {
-		delete(l.dir.mu.logs, l.files.folder)
+	l.files.dir.mu.Lock()
+	if l.files.dir.mu.logs[l.files.folder] == l {
+		delete(l.files.dir.mu.logs, l.files.folder)
 	}
-	delete(l.dir.mu.warnedAt, &l.files)
-	l.dir.mu.Unlock()
+	delete(l.files.dir.mu.warnedAt, &l.files)
+	l.files.dir.mu.Unlock()
 	for _, f := range waiters {
 		f()
 	}
-	if err != nil && l.dir.Err() == nil {
-		return l.dir.failUnlessFull(err)
+	if err != nil && l.files.dir.Err() == nil {
+		return l.files.dir.failUnlessFull(err)
 	}
 	return err
 }
@@ -391,51 +382,51 @@ func (l *Log) Remove() error {
 // moveAside renames the folder, frees its slot in the table, and returns the new name. If unlink is
 // not nil, it is called later to delete the folder. The caller holds work.
 func (l *Log) moveAside(suffix string, unlink func(path string) error) (name string, err error) {
-	if err := l.dir.journal.forget(l); err != nil {
+	if err := l.files.dir.journal.forget(l); err != nil {
 		return "", err
 	}
 	if err := l.redone(); err != nil {
 		return "", err
 	}
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
-	name = asideName(l.files.topic, l.files.partition, [2]uint64{l.dir.o.Rand(), l.dir.o.Rand()}, suffix)
-	err = l.dir.fs.Rename(l.files.path(""), l.dir.path(name))
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	name = asideName(l.files.topic, l.files.partition, [2]uint64{l.files.dir.o.Rand(), l.files.dir.o.Rand()}, suffix)
+	err = l.files.dir.fs.Rename(l.files.path(""), l.files.dir.path(name))
 	if unlink != nil && (isUnreachable(err) || isFull(err) || errors.Is(err, syscall.EROFS)) {
 		l.files.removeInPlace(err)
 		unlink = nil
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return name, err
 	}
-	if unlink != nil && l.postponeRemoval() {
+	if unlink != nil && l.slot.postponeRemoval(&l.files) {
 		return name, nil
 	}
 	// The folder must not return after a power failure, when its slot no longer names the topic.
-	if err := l.dir.fs.SyncDir(l.dir.o.Path); err != nil {
+	if err := l.files.dir.fs.SyncDir(l.files.dir.o.Path); err != nil {
 		return name, err
 	}
-	if l.slot >= 0 {
-		err := l.dir.table.release(l.slot)
-		l.slot = -1
+	if l.slot.index >= 0 {
+		err := l.files.dir.table.release(l.slot.index)
+		l.slot.index = -1
 		if err != nil {
 			return name, err
 		}
 	}
-	l.record = l.newRecord()
-	if err := l.dir.forgetCleaned(l.files.folder); err != nil {
+	l.slot.clear(&l.files)
+	if err := l.files.dir.forgetCleaned(l.files.folder); err != nil {
 		return name, err
 	}
 	// The marks must not apply to a new topic with the same name.
-	if err := l.dir.table.sync(); err != nil {
+	if err := l.files.dir.table.sync(); err != nil {
 		return name, err
 	}
 	if unlink != nil {
-		path := l.dir.path(name)
-		l.dir.deleteLater(trash{at: deadline.After(l.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs), name: name, unlink: func() error { return unlink(path) }})
+		path := l.files.dir.path(name)
+		l.files.dir.deleteLater(trash{at: deadline.After(l.files.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs), name: name, unlink: func() error { return unlink(path) }})
 	}
-	l.dir.mu.Lock()
-	l.dir.mu.kafkaChanged = true
-	l.dir.mu.Unlock()
+	l.files.dir.mu.Lock()
+	l.files.dir.mu.kafkaChanged = true
+	l.files.dir.mu.Unlock()
 	return name, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+	"sync/atomic"
 )
 
 // CompactionMarks tell which copies of a log can still be continued from it. Compaction removes a
@@ -41,24 +42,30 @@ type compactionState struct {
 	resets   uint32 // times that all records were removed since the start
 }
 
-func (l *Log) compactionState() compactionState {
-	if s := l.compaction.Load(); s != nil {
+// compactionFile keeps the marks of a log in their file and in memory. Changes hold Log.work, and
+// readers take no lock.
+type compactionFile struct {
+	state atomic.Pointer[compactionState] // set once the log has been open; nil: all are zero
+}
+
+func (cf *compactionFile) current() compactionState {
+	if s := cf.state.Load(); s != nil {
 		return *s
 	}
 	return compactionState{}
 }
 
-// publishCompaction replaces the state in memory. The caller holds work.
-func (l *Log) publishCompaction(s compactionState) {
-	if s != l.compactionState() {
-		l.compaction.Store(&s)
+// publish replaces the state in memory. The caller holds work.
+func (cf *compactionFile) publish(s compactionState) {
+	if s != cf.current() {
+		cf.state.Store(&s)
 	}
 }
 
 // CompactionMarks returns the marks of the log. The error is ErrWait, or the reason why the log is
 // offline.
 func (l *Log) CompactionMarks() (m CompactionMarks, err error) {
-	err = l.withOpened(func(*opened) { m = l.compactionState().CompactionMarks })
+	err = l.withOpened(func(*opened) { m = l.compaction.current().CompactionMarks })
 	return m, err
 }
 
@@ -75,54 +82,54 @@ func (l *Log) SetCompactionMarks(m CompactionMarks) error {
 		return err
 	}
 	// The cleaner of this log may have gone on since the caller has read the marks.
-	own, end := l.compactionState(), l.logEnd.Load()
+	own, end := l.compaction.current(), l.offsets.logEnd.Load()
 	m.RemovedTo, m.CompactedTo = max(m.RemovedTo, min(own.RemovedTo, end)), max(m.CompactedTo, min(own.CompactedTo, end))
-	return l.storeMarks(m)
+	return l.compaction.store(&l.files, m)
 }
 
-// storeMarks makes the marks durable, and then visible. The caller holds work.
-func (l *Log) storeMarks(m CompactionMarks) error {
-	s := l.compactionState()
+// store makes the marks durable, and then visible. The caller holds work.
+func (cf *compactionFile) store(pf *partitionFiles, m CompactionMarks) error {
+	s := cf.current()
 	if m == s.CompactionMarks {
 		return nil
 	}
-	if err := l.writeMarks(m); err != nil {
+	if err := cf.write(pf, m); err != nil {
 		return err
 	}
 	s.CompactionMarks = m
-	l.publishCompaction(s)
+	cf.publish(s)
 	return nil
 }
 
-// writeMarks makes the marks durable. The caller holds work.
-func (l *Log) writeMarks(m CompactionMarks) (err error) {
+// write makes the marks durable. The caller holds work.
+func (cf *compactionFile) write(pf *partitionFiles, m CompactionMarks) (err error) {
 	if m == (CompactionMarks{}) {
-		if err = l.dir.fs.Remove(l.files.path(marksName)); errors.Is(err, fs.ErrNotExist) {
+		if err = pf.dir.fs.Remove(pf.path(marksName)); errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
 	} else {
-		err = writeFile(l.dir.fs, l.files.path(marksName), fmt.Appendf(nil, marksFormat, m.RemovedTo, m.CompactedTo))
+		err = writeFile(pf.dir.fs, pf.path(marksName), fmt.Appendf(nil, marksFormat, m.RemovedTo, m.CompactedTo))
 	}
 	if err != nil {
-		return l.files.fail(err)
+		return pf.fail(err)
 	}
-	if err := l.files.syncDir(); err != nil {
-		return l.dir.fail(err)
+	if err := pf.syncDir(); err != nil {
+		return pf.dir.fail(err)
 	}
 	return nil
 }
 
-// loadMarks reads the marks of a log with missing offsets that ends at end. cleanedTo is its offset
+// load reads the marks of a log with missing offsets that ends at end. cleanedTo is its offset
 // in the cleaner's checkpoint. The caller holds work.
-func (l *Log) loadMarks(cleanedTo, end int64) error {
-	b, err := readFile(l.dir.fs, l.files.path(marksName))
+func (cf *compactionFile) load(pf *partitionFiles, cleanedTo, end, highWatermark int64) error {
+	b, err := readFile(pf.dir.fs, pf.path(marksName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	m, ok := parseCompactionMarks(b)
 	if err == nil && !ok {
-		l.files.logWarn("a file is damaged; replicas that are behind will copy the partition anew", "file", marksName)
-		m = CompactionMarks{RemovedTo: min(l.highWatermark.Load(), end)}
+		pf.logWarn("a file is damaged; replicas that are behind will copy the partition anew", "file", marksName)
+		m = CompactionMarks{RemovedTo: min(highWatermark, end)}
 	}
 	// A cleaning writes the file before the checkpoint. So the file was deleted, or Kafka or an
 	// earlier release has compacted the log, and any tombstone below the checkpoint may be gone.
@@ -132,24 +139,24 @@ func (l *Log) loadMarks(cleanedTo, end int64) error {
 			m.CompactedTo = cleanedTo
 		}
 	}
-	s := l.compactionState()
+	s := cf.current()
 	s.CompactionMarks = m
-	l.publishCompaction(s)
+	cf.publish(s)
 	return nil
 }
 
 // lowerCompactedTo runs before the log is cut at offset, because other records will follow. The
 // caller holds work.
-func (l *Log) lowerCompactedTo(offset int64) error {
-	m := l.compactionState().CompactionMarks
+func (cf *compactionFile) lowerCompactedTo(pf *partitionFiles, offset int64) error {
+	m := cf.current().CompactionMarks
 	m.CompactedTo = min(m.CompactedTo, offset)
-	return l.storeMarks(m)
+	return cf.store(pf, m)
 }
 
 // noteReset tells readers that all records were removed. The caller holds work.
-func (l *Log) noteReset() {
-	s := l.compactionState()
-	l.publishCompaction(compactionState{removals: s.removals, resets: s.resets + 1})
+func (cf *compactionFile) noteReset() {
+	s := cf.current()
+	cf.publish(compactionState{removals: s.removals, resets: s.resets + 1})
 }
 
 // Version identifies the contents of a log for a reader that takes its records in order, and that
@@ -162,19 +169,19 @@ type Version struct {
 
 // Version returns the current version. It takes no lock.
 func (l *Log) Version() Version {
-	s := l.compactionState()
+	s := l.compaction.current()
 	return Version{l, s.removals, s.resets}
 }
 
 // RemovedSince reports whether compaction may have removed a tombstone or a marker at or above an
 // offset since v. It takes no lock.
 func (l *Log) RemovedSince(v Version, offset int64) bool {
-	s := l.compaction.Load()
+	s := l.compaction.state.Load()
 	return s != nil && offset < s.RemovedTo && (v.log != l || v.removals != s.removals)
 }
 
 // ResetSince reports whether the log has begun anew since v, or v is of another log. It takes no
 // lock.
 func (l *Log) ResetSince(v Version) bool {
-	return v.log != l || v.resets != l.compactionState().resets
+	return v.log != l || v.resets != l.compaction.current().resets
 }

@@ -52,12 +52,12 @@ func (d *Dir) writeKafkaCheckpoints() error {
 	}
 	d.mu.Unlock()
 	for _, l := range d.allLogs() {
-		if !l.onDisk() || l.files.topic == metadataTopic {
+		if !l.mu.hasFolder() || l.files.topic == metadataTopic {
 			continue
 		}
-		k.recoveryPoints[l.files.folder] = l.syncedTo.Load()
+		k.recoveryPoints[l.files.folder] = l.offsets.syncedTo.Load()
 		k.highWatermarks[l.files.folder] = l.HighWatermark()
-		if start := l.logStart.Load(); start > 0 {
+		if start := l.offsets.logStart.Load(); start > 0 {
 			k.logStarts[l.files.folder] = start
 		}
 	}

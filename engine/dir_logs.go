@@ -19,7 +19,7 @@ func (d *Dir) Partitions() []PartitionDir {
 		ids[name] = d.mu.records[keyOf(name)].id
 	}
 	for name, l := range d.mu.logs {
-		if l.onDisk() {
+		if l.mu.hasFolder() {
 			names = append(names, name)
 			ids[name] = l.files.id
 		}
@@ -51,11 +51,11 @@ func (d *Dir) Log(topic string, id wire.UUID, partition int32, c Config) *Log {
 	defer d.mu.Unlock()
 	config := d.internLocked(c)
 	l := d.mu.logs[folder]
-	if l != nil && l.files.id == id && !l.leaving.Load() && !l.gone() {
+	if l != nil && l.files.id == id && !l.leaving.Load() && !l.mu.isGone() {
 		l.files.config.Store(config)
 		return l
 	}
-	l = &Log{dir: d, files: partitionFiles{dir: d, topic: topic, folder: folder, partition: partition, id: id}, previous: l}
+	l = &Log{files: partitionFiles{dir: d, topic: topic, folder: folder, partition: partition, id: id}, previous: l}
 	l.files.config.Store(config)
 	l.initialize(d)
 	d.mu.logs[folder] = l
@@ -97,8 +97,8 @@ func (d *Dir) recoverNext() {
 	l := d.mu.dirty[0]
 	d.mu.dirty = d.mu.dirty[1:]
 	d.mu.Unlock()
-	if l.begin(jobOpen) {
-		wasClean := d.how == stopKafka || l.recordCopy().clean
+	if l.mu.beginJob(jobOpen) {
+		wasClean := d.how == stopKafka || l.slot.recordCopy().clean
 		l.openJob()
 		if wasClean {
 			l.Idle(d.now.Load(), 0) // the log was opened only to find its ends

@@ -100,14 +100,14 @@ func (ds Dirs) Replaced(l *Log, in wire.UUID) bool {
 	if ds.with(in) != nil {
 		return l.Absent()
 	}
-	return !in.IsZero() && !l.Absent() && !l.onDisk()
+	return !in.IsZero() && !l.Absent() && !l.mu.hasFolder()
 }
 
 // Dir returns the directory that stores the log.
-func (l *Log) Dir() *Dir { return l.dir }
+func (l *Log) Dir() *Dir { return l.files.dir }
 
 // Directory returns the ID of the directory that stores the log.
-func (l *Log) Directory() wire.UUID { return l.dir.ID() }
+func (l *Log) Directory() wire.UUID { return l.files.dir.ID() }
 
 // holds reports whether the directory has the folder of exactly this topic, or a log that will
 // create it.
@@ -117,7 +117,7 @@ func (d *Dir) holds(folder string, id wire.UUID) bool {
 	_, onDisk := d.mu.folders[folder]
 	d.mu.Unlock()
 	if l != nil {
-		return l.files.id == id && !l.leaving.Load() && !l.gone()
+		return l.files.id == id && !l.leaving.Load() && !l.mu.isGone()
 	}
 	if onDisk && known.IsZero() {
 		known = d.folderID(folder)

@@ -68,7 +68,7 @@
 // Locks are taken in this order, after opened.checker for the check of a transaction index:
 //  1. Log.work, for changes of the list of segments
 //  2. Log.flushing, for one flush at a time
-//  3. Log.tableMu, for small files and the record in the table
+//  3. Log.slot.mu, for small files and the record in the table
 //  4. Dir.cleaned, for the checkpoint of the cleaner
 //  5. journal.making and journal.writing, for making a journal file and for writing to it
 //  6. Log.mu

@@ -27,7 +27,7 @@ func (l *Log) Sync() (flushedTo int64, err error) {
 	l.flushing.Lock()
 	err = l.flush()
 	l.flushing.Unlock()
-	return l.flushedTo.Load(), err
+	return l.offsets.flushedTo.Load(), err
 }
 
 // NoteSync writes to the table of logs how far the log is durable. No request needs to wait for it:
@@ -44,9 +44,9 @@ func (l *Log) NoteSync() error {
 // that await their flush are still in the buffers of DirOptions.Cache.
 func (l *Log) WrittenTo() int64 {
 	// The end is loaded first, so the view has its segment. A roll writes the buffers out.
-	end := l.logEnd.Load()
+	end := l.offsets.logEnd.Load()
 	if v := l.view.Load(); v != nil && v.active().Waiting() {
-		return min(end, l.flushedTo.Load())
+		return min(end, l.offsets.flushedTo.Load())
 	}
 	return end
 }
@@ -58,7 +58,7 @@ func (l *Log) flush() error {
 	}
 	l.mu.Lock()
 	o := l.mu.o
-	if o == nil || l.syncedTo.Load() == l.logEnd.Load() && o.names == o.namesSynced && len(o.list.unflushed) == 0 {
+	if o == nil || l.offsets.syncedTo.Load() == l.offsets.logEnd.Load() && o.names == o.namesSynced && len(o.list.unflushed) == 0 {
 		l.mu.Unlock()
 		return nil
 	}
@@ -69,7 +69,7 @@ func (l *Log) flush() error {
 		sealed = slices.Clone(o.list.unflushed)
 	}
 	var txns []*index.Txn
-	aborts, target := o.aborts, l.logEnd.Load()
+	aborts, target := o.aborts, l.offsets.logEnd.Load()
 	if aborts != o.abortsSynced {
 		txns = txnsOf(o.list.txns)
 	}
@@ -77,14 +77,14 @@ func (l *Log) flush() error {
 	end := position{target, active, active.Size()}
 	folderDirty := names != o.namesSynced
 	l.mu.Unlock()
-	l.dir.syncs.begun.Add(1)
-	defer l.dir.syncs.ended.Add(1)
+	l.files.dir.syncs.begun.Add(1)
+	defer l.files.dir.syncs.ended.Add(1)
 
 	// Before the first durable record, the slot must name the topic. partition.metadata is not synced
 	// yet, so after a power cut a later topic with the same name would take the folder for its own.
 	if rootDirty {
-		if err := l.dir.table.sync(); err != nil {
-			return l.dir.fail(err)
+		if err := l.files.dir.table.sync(); err != nil {
+			return l.files.dir.fail(err)
 		}
 	}
 	for _, s := range sealed {
@@ -113,7 +113,7 @@ func (l *Log) flush() error {
 		}
 	}
 	if rootDirty {
-		if err := l.dir.syncNames(); err != nil {
+		if err := l.files.dir.syncNames(); err != nil {
 			return l.files.syncFailed(err)
 		}
 	}
@@ -128,9 +128,9 @@ func (l *Log) flush() error {
 		// the batches from before the sync count as durable.
 		flushed = min(flushed, target)
 	}
-	l.syncedTo.Store(max(flushed, l.syncedTo.Load()))
-	if flushed >= l.flushedTo.Load() {
-		l.flushedTo.Store(flushed)
+	l.offsets.syncedTo.Store(max(flushed, l.offsets.syncedTo.Load()))
+	if flushed >= l.offsets.flushedTo.Load() {
+		l.offsets.flushedTo.Store(flushed)
 		o.journaled = end
 	}
 	l.mu.Unlock()
@@ -146,17 +146,14 @@ const (
 	noteForce                   // the record must be written now
 )
 
-// noteJob writes the record of the log to the table after many appended bytes.
-func (l *Log) noteJob() { l.end(jobNote, l.note(noteTick)) }
-
 // note writes the record of the log to the table. Before that it writes the small files that the
 // record relies on. Everything below the written mark is then at least in the page cache: the
 // batches, their index entries, the epochs, the aborted transactions, and the producers up to
 // through. That costs one small write and no sync, unless epochs or producers have changed.
 func (l *Log) note(why noteReason) error {
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
-	if err := l.dir.Err(); err != nil {
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	if err := l.files.dir.Err(); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -165,9 +162,9 @@ func (l *Log) note(why noteReason) error {
 		l.mu.Unlock()
 		return nil
 	}
-	written, syncedTo, hw := l.logEnd.Load(), l.syncedTo.Load(), l.HighWatermark()
-	moved := written != l.notedEnd || syncedTo != l.record.durable || hw != l.record.highWatermark
-	if why == noteFlush && syncedTo == l.record.durable || why == noteTick && !moved || o.isCut && why != noteForce {
+	written, syncedTo, hw := l.offsets.logEnd.Load(), l.offsets.syncedTo.Load(), l.HighWatermark()
+	moved := written != l.slot.notedEnd || syncedTo != l.slot.record.durable || hw != l.slot.record.highWatermark
+	if why == noteFlush && syncedTo == l.slot.record.durable || why == noteTick && !moved || o.isCut && why != noteForce {
 		l.mu.Unlock()
 		return nil
 	}
@@ -197,7 +194,7 @@ func (l *Log) note(why noteReason) error {
 	l.mu.Unlock()
 
 	if epochsFile != nil {
-		if err := replaceFile(l.dir.fs, l.files.path(epochsName), epochsFile, false); err != nil {
+		if err := replaceFile(l.files.dir.fs, l.files.path(epochsName), epochsFile, false); err != nil {
 			l.mu.Lock()
 			o.epochsDirty = true
 			l.mu.Unlock()
@@ -219,23 +216,17 @@ func (l *Log) note(why noteReason) error {
 			return l.files.fail(err)
 		}
 	}
-	r := &l.record
-	r.logStart, r.highWatermark = l.logStart.Load(), hw
+	r := &l.slot.record
+	r.logStart, r.highWatermark = l.offsets.logStart.Load(), hw
 	r.durable, r.written = syncedTo, inFile
 	l.mu.Lock()
 	l.noteStateLocked(o)
 	l.mu.Unlock()
-	if err := l.dir.table.write(l.slot, r); err != nil {
+	if err := l.slot.write(l.files.dir.table); err != nil {
 		return l.files.fail(err)
 	}
-	l.notedEnd = inFile
+	l.slot.notedEnd = inFile
 	return nil
-}
-
-// awaitNote waits for a note in progress. A note may still use a state that the log has dropped.
-func (l *Log) awaitNote() {
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
 }
 
 // noteStart writes a moved LogStart to the table. On a full disk the rest of the record stays as it
@@ -244,10 +235,10 @@ func (l *Log) noteStart() error {
 	if err := l.note(noteForce); !isFull(err) {
 		return err
 	}
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
-	l.record.logStart, l.record.startMoved = l.logStart.Load(), l.startMoved.Load()
-	if err := l.dir.withReserve(func() error { return l.dir.table.write(l.slot, &l.record) }); err != nil {
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	l.slot.record.logStart, l.slot.record.startMoved = l.offsets.logStart.Load(), l.slot.startMoved.Load()
+	if err := l.files.dir.withReserve(func() error { return l.slot.write(l.files.dir.table) }); err != nil {
 		return l.files.fail(err)
 	}
 	return nil
@@ -262,7 +253,7 @@ func (l *Log) flushIfDue(now int64) {
 	l.mu.Lock()
 	due := false
 	if o := l.mu.o; o != nil {
-		waiting := l.flushedTo.Load() < l.logEnd.Load()
+		waiting := l.offsets.flushedTo.Load() < l.offsets.logEnd.Load()
 		if o.flushedAt == 0 {
 			o.flushedAt = now - TickMs // the log was opened since the last tick
 		}
@@ -272,6 +263,6 @@ func (l *Log) flushIfDue(now int64) {
 	}
 	l.mu.Unlock()
 	if due {
-		l.dir.rest(func() { _, _ = l.Flush() }) // after an error the next append finds the log offline
+		l.files.dir.rest(func() { _, _ = l.Flush() }) // after an error the next append finds the log offline
 	}
 }

@@ -18,9 +18,9 @@ func TestRollBesideANoteLosesNoProducers(t *testing.T) {
 	w.mustAppend(l, produced(1, 0, 0, 1, w.now), 0)
 	o := l.mu.o
 
-	l.tableMu.Lock() // note, up to its copy of the producers
+	l.slot.mu.Lock() // note, up to its copy of the producers
 	l.mu.Lock()
-	at := l.logEnd.Load()
+	at := l.offsets.logEnd.Load()
 	list, bases := o.captureLocked(at), o.list.bases()
 	l.mu.Unlock()
 	between := w.mustAppend(l, produced(2, 0, 0, 1, w.now), 0)
@@ -35,7 +35,7 @@ func TestRollBesideANoteLosesNoProducers(t *testing.T) {
 	if err := l.saveProducers(o, at, list, bases, true); err != nil {
 		t.Fatal(err)
 	}
-	l.tableMu.Unlock()
+	l.slot.mu.Unlock()
 
 	w.mustAppend(l, batch(1, 10, w.now), 0)
 	w.flush(l) // this updates the table
@@ -412,7 +412,7 @@ func TestRaisedSegmentBytes(t *testing.T) {
 	config := Config{SegmentBytes: 300}
 	l := w.d.Log("t", testID, 0, config)
 	w.mustAppend(l, batch(1, 100, 1), 1)
-	if l.begin(jobSpare) {
+	if l.mu.beginJob(jobSpare) {
 		l.spareJob()
 	}
 	config.SegmentBytes = 10_000

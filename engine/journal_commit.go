@@ -93,8 +93,8 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 func (l *Log) Commit() (flushedTo int64, err error) {
 	if l.files.config.Load().Durable {
 		var done [1]bool
-		if err := l.dir.Commit([]*Log{l}, done[:]); err != nil || done[0] {
-			return l.flushedTo.Load(), err
+		if err := l.files.dir.Commit([]*Log{l}, done[:]); err != nil || done[0] {
+			return l.offsets.flushedTo.Load(), err
 		}
 	}
 	return l.Sync()
@@ -113,8 +113,8 @@ func (j *journal) begin() {
 // most bytes. done means that the log has nothing new. alone means that the commit has one log.
 func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 	l.mu.Lock()
-	o, end := l.mu.o, l.logEnd.Load()
-	if l.flushedTo.Load() >= end {
+	o, end := l.mu.o, l.offsets.logEnd.Load()
+	if l.offsets.flushedTo.Load() >= end {
 		l.mu.Unlock()
 		return true, true
 	}
@@ -122,7 +122,7 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 		l.mu.Unlock()
 		return true, false
 	}
-	from, synced, segments := o.journaled, l.syncedTo.Load(), o.list.segments
+	from, synced, segments := o.journaled, l.offsets.syncedTo.Load(), o.list.segments
 	to := position{end, o.list.active(), o.list.active().Size()}
 	l.mu.Unlock()
 
@@ -173,26 +173,26 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 func (l *Log) committed(t taken) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.o == t.o && t.o.journaled.segment != nil && t.end.offset >= l.flushedTo.Load() {
-		l.flushedTo.Store(t.end.offset)
+	if l.mu.o == t.o && t.o.journaled.segment != nil && t.end.offset >= l.offsets.flushedTo.Load() {
+		l.offsets.flushedTo.Store(t.end.offset)
 		t.o.journaled = t.end
 		if t.o.written.segment != t.end.segment {
 			t.o.written = position{segment: t.end.segment}
 		}
 		if t.end.at-t.o.written.at >= journalEarly {
 			t.o.written = t.end
-			l.dir.rest(t.end.segment.StartWriteback)
+			l.files.dir.rest(t.end.segment.StartWriteback)
 		}
 	}
-	return l.flushedTo.Load() >= t.end.offset
+	return l.offsets.flushedTo.Load() >= t.end.offset
 }
 
 // endLocked returns the end of the log if all of it is durable. The next write begins there.
 func (o *opened) endLocked(l *Log) position {
-	if l.flushedTo.Load() != l.logEnd.Load() {
+	if l.offsets.flushedTo.Load() != l.offsets.logEnd.Load() {
 		return position{}
 	}
-	return position{l.logEnd.Load(), o.list.active(), o.list.active().Size()}
+	return position{l.offsets.logEnd.Load(), o.list.active(), o.list.active().Size()}
 }
 
 // write puts the collected entries into the current file and flushes it.

@@ -78,7 +78,7 @@ func FuzzJournalReplay(f *testing.F) {
 			w.flush(l)
 		}
 	}
-	synced := l.syncedTo.Load()
+	synced := l.offsets.syncedTo.Load()
 	directory := w.d.ID()
 	left := w.mem().CrashClone(rand.New(rand.NewPCG(1, 2)), 0)
 	blind.Fuzz(f, func(t testing.TB, program []byte) {

@@ -137,7 +137,7 @@ func TestTheJournalLeavesNoLargeWrites(t *testing.T) {
 			t.Fatalf("%d bytes wait for their writeback", size-disk.to)
 		}
 	}
-	if l.syncedTo.Load() == l.FlushedTo() {
+	if l.offsets.syncedTo.Load() == l.FlushedTo() {
 		t.Error("the files were synced, so this was no test")
 	}
 	w.close()

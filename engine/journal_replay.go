@@ -290,7 +290,7 @@ func (d *Dir) restoreFolder(x *redo) error {
 
 // takeRedoLocked gives a new Log its batches of the journal. The caller holds dir.mu.
 func (l *Log) takeRedoLocked() {
-	x := l.dir.journal.old.logs[l.files.folder]
+	x := l.files.dir.journal.old.logs[l.files.folder]
 	if x == nil {
 		return
 	}
@@ -304,10 +304,10 @@ func (l *Log) takeRedoLocked() {
 	for _, s := range x.spans {
 		synced = max(synced, s.synced)
 	}
-	if synced > l.syncedTo.Load() {
-		l.setDurable(synced)
-		l.logEnd.Store(max(l.logEnd.Load(), synced))
-		l.record.durable, l.record.written = max(l.record.durable, synced), max(l.record.written, synced)
+	if synced > l.offsets.syncedTo.Load() {
+		l.offsets.setDurable(synced)
+		l.offsets.logEnd.Store(max(l.offsets.logEnd.Load(), synced))
+		l.slot.record.durable, l.slot.record.written = max(l.slot.record.durable, synced), max(l.slot.record.written, synced)
 	}
 }
 
@@ -316,7 +316,7 @@ func (l *Log) redone() error {
 	if l.redo == nil {
 		return nil
 	}
-	d, j := l.dir, &l.dir.journal
+	d, j := l.files.dir, &l.files.dir.journal
 	d.mu.Lock()
 	if j.old.logs[l.files.folder] == l.redo {
 		delete(j.old.logs, l.files.folder)
@@ -362,7 +362,7 @@ func (l *Log) addRedone(ls *listing) error {
 		if n > 0 && s.base <= ls.bases[n-1] || n == 0 && s.synced > s.base {
 			continue
 		}
-		f, err := l.dir.fs.OpenFile(l.files.path(offsetName(s.base, logSuffix)), os.O_RDWR|os.O_CREATE, 0o644)
+		f, err := l.files.dir.fs.OpenFile(l.files.path(offsetName(s.base, logSuffix)), os.O_RDWR|os.O_CREATE, 0o644)
 		if err != nil {
 			return err
 		}
@@ -437,7 +437,7 @@ func (r *redoReader) batch(at, bound int64) (record.Batch, error) {
 func (r *redoReader) read(s span) (err error) {
 	if r.name != s.file {
 		r.close()
-		if r.file, err = r.l.dir.fs.OpenFile(r.l.dir.path(s.file), os.O_RDONLY, 0); err != nil {
+		if r.file, err = r.l.files.dir.fs.OpenFile(r.l.files.dir.path(s.file), os.O_RDONLY, 0); err != nil {
 			return err
 		}
 		r.name = s.file
@@ -491,7 +491,7 @@ func (l *Log) keepRedo() error {
 		return l.redone()
 	}
 	path := l.files.path(offsetName(l.redo.spans[0].from, ".journal.torn"))
-	f, err := l.dir.fs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := l.files.dir.fs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
 		return err
 	}

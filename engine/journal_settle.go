@@ -3,8 +3,6 @@ package engine
 import (
 	"errors"
 	"slices"
-
-	"github.com/millrace/millrace/segment"
 )
 
 // settlingIsDue reports whether the logs of the full files should be synced now. Waiting saves
@@ -128,36 +126,26 @@ func (j *journal) syncLogs(logs []*Log) error {
 
 // startWriteback asks the kernel to write what was not synced.
 func (l *Log) startWriteback() {
-	if l.gone() || l.syncedTo.Load() >= l.flushedTo.Load() {
+	if l.mu.isGone() || l.offsets.syncedTo.Load() >= l.offsets.flushedTo.Load() {
 		return
 	}
-	for _, s := range l.unsynced() {
+	for _, s := range l.mu.unsynced() {
 		s.StartWriteback()
 	}
 }
 
-// unsynced returns the segments that may have records which were not synced.
-func (l *Log) unsynced() []*segment.Segment {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if o := l.mu.o; o != nil {
-		return o.list.unsynced()
-	}
-	return nil
-}
-
 // settle syncs the files of a log, so that nothing of it is only in the journal.
 func (l *Log) settle() error {
-	if l.gone() || l.syncedTo.Load() >= l.flushedTo.Load() && l.names() {
+	if l.mu.isGone() || l.offsets.syncedTo.Load() >= l.offsets.flushedTo.Load() && l.mu.hasDurableNames() {
 		return nil
 	}
-	if _, err := l.Sync(); err != nil && l.dir.Err() == nil && l.files.offline() != nil {
+	if _, err := l.Sync(); err != nil && l.files.dir.Err() == nil && l.files.offline() != nil {
 		l.syncOffline()
 		return nil
 	} else if err != nil {
 		return err
 	}
-	if l.syncedTo.Load() < l.flushedTo.Load() {
+	if l.offsets.syncedTo.Load() < l.offsets.flushedTo.Load() {
 		// The files were closed after an error, such as a full disk. A recovery syncs them.
 		l.work.Lock()
 		err := l.open(false)
@@ -165,7 +153,7 @@ func (l *Log) settle() error {
 		if err == nil {
 			_, err = l.Sync()
 		}
-		if err != nil && l.dir.Err() == nil && l.files.offline() != nil || errors.Is(err, ErrClosed) {
+		if err != nil && l.files.dir.Err() == nil && l.files.offline() != nil || errors.Is(err, ErrClosed) {
 			return nil
 		}
 		if err != nil {
@@ -180,18 +168,10 @@ func (l *Log) settle() error {
 func (l *Log) syncOffline() {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	for _, s := range l.unsynced() {
+	for _, s := range l.mu.unsynced() {
 		if _, err := s.Flush(); err != nil {
 			l.files.logError("the last records of an offline log may be lost", "err", err)
 			return
 		}
 	}
-}
-
-// names reports whether the names of all files of the log are durable.
-func (l *Log) names() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	o := l.mu.o
-	return o == nil || o.names == o.namesSynced && !o.rootDirty && len(o.list.unflushed) == 0
 }

@@ -9,7 +9,7 @@ func (l *Log) leaveJournal() error {
 		o.journaled = position{} // no later write takes records that are about to be removed
 	}
 	l.mu.Unlock()
-	j := &l.dir.journal
+	j := &l.files.dir.journal
 	j.writing.Lock()
 	known := j.knows(l)
 	j.writing.Unlock()

@@ -59,7 +59,7 @@ func BeginMove(l *Log, to *Dir) (*Move, error) {
 	if taken {
 		return nil, errFolderTaken(to, l.files.folder)
 	}
-	f := &Future{PartitionDir{l.files.topic, l.files.partition, l.files.id}, to, moveFolderName(l.files.folder, l.dir.ID(), futureFolderSuffix)}
+	f := &Future{PartitionDir{l.files.topic, l.files.partition, l.files.id}, to, moveFolderName(l.files.folder, l.files.dir.ID(), futureFolderSuffix)}
 	if err := to.fs.MkdirAll(f.path(""), 0o755); err != nil {
 		return nil, err
 	}
@@ -193,8 +193,8 @@ func (m *Move) Switch(replace func(handOver func() *Log)) (gone *Departure, copi
 // The log counts as leaving until handOver, so that Dir.Log does not return it.
 func (m *Move) reserve() (*Log, error) {
 	l, to := m.from, m.future.dir
-	next := &Log{dir: to, files: partitionFiles{dir: to, topic: l.Topic(), folder: l.files.folder, partition: l.Partition(), id: l.ID()}, slot: -1, ours: true}
-	next.record = next.newRecord()
+	next := &Log{files: partitionFiles{dir: to, topic: l.Topic(), folder: l.files.folder, partition: l.Partition(), id: l.ID()}, ours: true}
+	next.slot.clear(&next.files)
 	next.files.config.Store(l.files.config.Load())
 	next.leaving.Store(true)
 	next.work.Lock()
@@ -212,9 +212,9 @@ func (m *Move) reserve() (*Log, error) {
 // release undoes reserve and register. If it is unknown whether the move is committed, the record
 // stays in the table for the next start.
 func (m *Move) release(next *Log) {
-	to := next.dir
-	if next.slot >= 0 && !m.ended {
-		if err := to.table.release(next.slot); err != nil {
+	to := next.files.dir
+	if next.slot.index >= 0 && !m.ended {
+		if err := to.table.release(next.slot.index); err != nil {
 			_ = to.fail(err) // Switch returns the first error
 		}
 	}
@@ -223,15 +223,13 @@ func (m *Move) release(next *Log) {
 
 // forget ends a closed log without touching its files. The caller holds work.
 func forget(l *Log) {
-	l.mu.Lock()
-	l.mu.phase = phaseGone
-	l.mu.Unlock()
-	l.dir.mu.Lock()
-	defer l.dir.mu.Unlock()
-	if l.dir.mu.logs[l.files.folder] == l {
-		delete(l.dir.mu.logs, l.files.folder)
+	l.mu.setPhase(phaseGone)
+	l.files.dir.mu.Lock()
+	defer l.files.dir.mu.Unlock()
+	if l.files.dir.mu.logs[l.files.folder] == l {
+		delete(l.files.dir.mu.logs, l.files.folder)
 	}
-	l.dir.mu.kafkaChanged = true
+	l.files.dir.mu.kafkaChanged = true
 }
 
 // closeSource closes the old log as a clean stop does. It returns the finished transactions whose
@@ -241,7 +239,7 @@ func (m *Move) closeSource() (unsettled []logstate.CompletedTxn, err error) {
 	l.mu.Lock()
 	l.mu.o.rolling = true // appends wait from here on
 	unsettled = slices.Clone(l.mu.o.producers.Done)
-	unstable := l.unstable.Load()
+	unstable := l.offsets.unstable.Load()
 	l.mu.Unlock()
 	if err := l.closeFiles(closeClean); err != nil {
 		return nil, err
@@ -249,18 +247,18 @@ func (m *Move) closeSource() (unsettled []logstate.CompletedTxn, err error) {
 	if err := l.files.offline(); err != nil {
 		return nil, err
 	}
-	l.unstable.Store(unstable)
+	l.offsets.unstable.Store(unstable)
 	return unsettled, l.leaveJournal()
 }
 
 // register durably writes the state that the target directory keeps outside the folder of a log.
 func (m *Move) register(next *Log) error {
-	l, to := m.from, next.dir
+	l, to := m.from, next.files.dir
 	// The journal of the target may still have batches of an earlier replica of this partition.
 	if err := to.journal.voidOwed(l.files.folder); err != nil {
 		return err
 	}
-	cleanedTo, cleaned, err := l.dir.cleanedTo(l.files.folder)
+	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.folder)
 	if err != nil {
 		return err
 	}
@@ -275,13 +273,13 @@ func (m *Move) register(next *Log) error {
 	if err := errors.Join(to.dropRecord(l.files.folder), to.finishRemovals()); err != nil {
 		return err
 	}
-	r := l.recordCopy()
+	r := l.slot.recordCopy()
 	// A full source may have had no room for a clean record. The target then recovers the log.
 	r.boot, r.logStart, r.highWatermark = to.boot, l.LogStart(), l.HighWatermark()
-	next.tableMu.Lock()
-	defer next.tableMu.Unlock()
-	next.record, next.slot, next.notedEnd = r, to.table.allocate(), -1
-	if err := to.table.write(next.slot, &next.record); err != nil {
+	next.slot.mu.Lock()
+	defer next.slot.mu.Unlock()
+	next.slot.record, next.slot.index, next.slot.notedEnd = r, to.table.allocate(), -1
+	if err := next.slot.write(to.table); err != nil {
 		return err
 	}
 	if err := to.table.sync(); err != nil {
@@ -293,7 +291,7 @@ func (m *Move) register(next *Log) error {
 // commit renames the old folder, and then the future one. If the target fails in between, the move
 // is committed and the new log is offline until the next start.
 func (m *Move) commit() (*Departure, error) {
-	l, from, to := m.from, m.from.dir, m.future.dir
+	l, from, to := m.from, m.from.files.dir, m.future.dir
 	gone := &Departure{PartitionDir: m.future.PartitionDir, To: to.ID(), dir: from, delay: l.files.config.Load().FileDeleteDelayMs}
 	gone.name = moveFolderName(l.files.folder, gone.To, movedFolderSuffix)
 	if err := from.withReserve(func() error { return from.fs.Rename(l.files.path(""), from.path(gone.name)) }); err != nil {
@@ -330,18 +328,18 @@ func (m *Move) commit() (*Departure, error) {
 
 // openTarget opens the new log. After an error it is offline, or its first use opens it.
 func (m *Move) openTarget(next *Log, unsettled []logstate.CompletedTxn) {
-	l, r := m.from, next.recordCopy()
+	l, r := m.from, next.slot.recordCopy()
 	next.begun = l.begun
-	next.startMoved.Store(l.startMoved.Load())
+	next.slot.startMoved.Store(l.slot.startMoved.Load())
 	next.mu.Lock()
 	if next.mu.phase = phaseClosed; !r.clean {
 		next.mu.phase = phaseUnknown
 	}
-	next.logStart.Store(r.logStart)
-	next.logEnd.Store(l.LogEnd())
-	next.setDurable(r.durable)
-	next.highWatermark.Store(r.highWatermark)
-	next.unstable.Store(r.unstable)
+	next.offsets.logStart.Store(r.logStart)
+	next.offsets.logEnd.Store(l.LogEnd())
+	next.offsets.setDurable(r.durable)
+	next.offsets.highWatermark.Store(r.highWatermark)
+	next.offsets.unstable.Store(r.unstable)
 	next.mu.Unlock()
 	openWithUnsettled(next, unsettled, r.highWatermark)
 }
@@ -356,7 +354,7 @@ func openWithUnsettled(l *Log, unsettled []logstate.CompletedTxn, highWatermark 
 	defer l.mu.Unlock()
 	if o := l.mu.o; o != nil {
 		o.producers.Done = append(unsettled, o.producers.Done...)
-		l.unstable.Store(o.producers.Unstable(highWatermark))
+		l.offsets.unstable.Store(o.producers.Unstable(highWatermark))
 	}
 }
 
@@ -364,7 +362,7 @@ func openWithUnsettled(l *Log, unsettled []logstate.CompletedTxn, highWatermark 
 func (m *Move) handOver(next *Log) *Log {
 	l := m.from
 	next.files.config.Store(l.files.config.Load())
-	next.highWatermark.Store(l.highWatermark.Load())
+	next.offsets.highWatermark.Store(l.offsets.highWatermark.Load())
 	next.leaving.Store(l.leaving.Load())
 	if l.files.damaged.Swap(false) {
 		next.files.damaged.Store(true)
@@ -381,11 +379,11 @@ func (m *Move) handOver(next *Log) *Log {
 
 // retireSource ends the old log and removes it from the small files of its directory.
 func (m *Move) retireSource() {
-	l, from, to := m.from, m.from.dir, m.future.dir
-	l.tableMu.Lock()
-	err := from.table.release(l.slot)
-	l.slot, l.record = -1, l.newRecord()
-	l.tableMu.Unlock()
+	l, from, to := m.from, m.from.files.dir, m.future.dir
+	l.slot.mu.Lock()
+	err := from.table.release(l.slot.index)
+	l.slot.clear(&l.files)
+	l.slot.mu.Unlock()
 	if err = errors.Join(err, from.forgetCleaned(l.files.folder), from.table.sync()); err != nil {
 		_ = from.fail(err) // the new log does not depend on this directory
 	}
@@ -393,15 +391,4 @@ func (m *Move) retireSource() {
 	to.mu.Lock()
 	to.mu.kafkaChanged = true
 	to.mu.Unlock()
-}
-
-// goneError returns the error of a read in phaseGone. After a move the reader tries again, and its
-// owner then gives it the new log.
-func (l *Log) goneError() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.mu.moved {
-		return ErrWait
-	}
-	return ErrClosed
 }

@@ -96,7 +96,7 @@ func (m *Move) Copy(most int64) (copied int64, caughtUp bool, err error) {
 // caller holds work.
 func (m *Move) follow() error {
 	l := m.from
-	if l.leaving.Load() || l.gone() {
+	if l.leaving.Load() || l.mu.isGone() {
 		return ErrClosed
 	}
 	if err := m.future.dir.Err(); err != nil {
@@ -165,7 +165,7 @@ func (m *Move) openCurrent(c *segmentCopy) error {
 	}
 	m.closeCurrent()
 	name := offsetName(c.segment.Base(), logSuffix)
-	src, err := m.from.dir.fs.OpenFile(m.from.files.path(name), os.O_RDONLY, 0)
+	src, err := m.from.files.dir.fs.OpenFile(m.from.files.path(name), os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -271,16 +271,16 @@ func (m *Move) completeLog(name string, version fileVersion) error {
 func (m *Move) completeSealed() error {
 	l, c := m.from, m.current
 	name := offsetName(c.segment.Base(), logSuffix)
-	info, err := l.dir.fs.Stat(l.files.path(name))
+	info, err := l.files.dir.fs.Stat(l.files.path(name))
 	if err == nil {
 		err = m.completeLog(name, fileVersion{c.size, info.ModTime()})
 	}
-	if err != nil || slices.Contains(l.unsynced(), c.segment) {
+	if err != nil || slices.Contains(l.mu.unsynced(), c.segment) {
 		return err
 	}
 	for _, suffix := range segmentSuffixes[1:] {
 		name := offsetName(c.segment.Base(), suffix)
-		info, err := l.dir.fs.Stat(l.files.path(name))
+		info, err := l.files.dir.fs.Stat(l.files.path(name))
 		if err == nil {
 			err = m.copyFile(name, info.Size())
 		}
@@ -296,7 +296,7 @@ func (m *Move) completeSealed() error {
 
 // copyFile durably copies a whole file into the future folder.
 func (m *Move) copyFile(name string, size int64) error {
-	src, err := m.from.dir.fs.OpenFile(m.from.files.path(name), os.O_RDONLY, 0)
+	src, err := m.from.files.dir.fs.OpenFile(m.from.files.path(name), os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -322,7 +322,7 @@ func (m *Move) copyRest() error {
 			complete[name] = version
 		}
 	}
-	entries, err := l.dir.fs.ReadDir(l.files.path(""))
+	entries, err := l.files.dir.fs.ReadDir(l.files.path(""))
 	if err != nil {
 		return err
 	}
@@ -332,7 +332,7 @@ func (m *Move) copyRest() error {
 		if e.IsDir() || name == partitionName || name == OwnerName || isTemporary(name) {
 			continue
 		}
-		info, err := l.dir.fs.Stat(l.files.path(name))
+		info, err := l.files.dir.fs.Stat(l.files.path(name))
 		if err != nil {
 			return err
 		}

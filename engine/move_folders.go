@@ -41,15 +41,15 @@ func (f *Future) Discard() error {
 // folder may be the only copy of its records. It then gets a name that a start ignores, and the
 // error tells that name. Resume returns nil for a log that is in this directory already. It blocks.
 func (f *Future) Resume(l *Log) (*Move, error) {
-	if !l.onDisk() {
+	if !l.mu.hasFolder() {
 		name, err := f.dir.retireFolder(f.name, f.PartitionDir, strayFolderSuffix)
 		if err == nil {
 			err = fmt.Errorf("the partition has no folder; the copy %s may be incomplete, and is kept until you delete it", f.dir.path(name))
 		}
 		return nil, err
 	}
-	if l.dir == f.dir || f.name != moveFolderName(l.files.folder, l.dir.ID(), futureFolderSuffix) {
-		if err := f.Discard(); err != nil || l.dir == f.dir {
+	if l.files.dir == f.dir || f.name != moveFolderName(l.files.folder, l.files.dir.ID(), futureFolderSuffix) {
+		if err := f.Discard(); err != nil || l.files.dir == f.dir {
 			return nil, err
 		}
 	}

@@ -16,12 +16,12 @@ func (l *Log) openJob() {
 	create, phase := l.mu.create, l.mu.phase
 	l.mu.create = false
 	l.mu.Unlock()
-	err := l.mayOpen(phase)
+	err := l.files.dir.o.OpenLimit.mayOpen(&l.files, phase)
 	if err == nil {
 		err = l.open(create)
 	}
 	l.work.Unlock()
-	l.end(jobOpen, err)
+	l.mu.endJob(jobOpen, err)
 	if err != nil && l.files.offline() == nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) && !errors.Is(err, ErrTooManyOpen) {
 		l.files.logError("opening a log failed", "err", err)
 	}
@@ -33,7 +33,7 @@ func (l *Log) open(create bool) error {
 	if err := l.files.offline(); err != nil {
 		return err
 	}
-	if l.dir.closed.Load() {
+	if l.files.dir.closed.Load() {
 		return ErrClosed
 	}
 	if l.previous != nil {
@@ -42,16 +42,14 @@ func (l *Log) open(create bool) error {
 		}
 		l.previous = nil
 	}
-	l.mu.Lock()
-	phase := l.mu.phase
-	l.mu.Unlock()
+	phase := l.mu.currentPhase()
 	if phase == phaseUnknown {
 		if err := l.interruptRecovery(stopFileCost); err != nil {
 			return err
 		}
 	}
 	if phase == phaseClosed || phase == phaseUnknown {
-		if err := l.dir.withReserve(func() error { return l.dir.restoreFolder(l.redo) }); err != nil {
+		if err := l.files.dir.withReserve(func() error { return l.files.dir.restoreFolder(l.redo) }); err != nil {
 			return l.files.fail(err)
 		}
 		otherTopic, err := l.checkMetadata()
@@ -59,9 +57,8 @@ func (l *Log) open(create bool) error {
 			return l.files.fail(err)
 		}
 		if otherTopic {
-			l.mu.Lock()
-			l.mu.phase, phase = phaseNone, phaseNone
-			l.mu.Unlock()
+			phase = phaseNone
+			l.mu.setPhase(phase)
 		}
 	}
 	var o *opened
@@ -85,14 +82,14 @@ func (l *Log) open(create bool) error {
 		err = errDoubt
 		if l.redo != nil {
 			// The journal has batches that the files may lack.
-		} else if l.dir.how == stopKafka {
+		} else if l.files.dir.how == stopKafka {
 			o, err = l.openClean(false)
-		} else if l.slotTrusted() && l.recordCopy().clean {
+		} else if l.slot.isTrusted(l.files.dir.how) && l.slot.recordCopy().clean {
 			o, err = l.openClean(true)
 		}
 		if errors.Is(err, errDoubt) {
 			// Batches that are only in the journal may need space.
-			err = l.dir.withReserve(func() (err error) {
+			err = l.files.dir.withReserve(func() (err error) {
 				o, err = l.recover()
 				return err
 			})
@@ -101,10 +98,10 @@ func (l *Log) open(create bool) error {
 	if errors.Is(err, errNoSegment) {
 		l.mu.Lock()
 		l.mu.phase = phaseNone // the first append makes the segment
-		l.unstable.Store(math.MaxInt64)
+		l.offsets.unstable.Store(math.MaxInt64)
 		l.mu.Unlock()
 		if create {
-			return l.dir.noRoom()
+			return l.files.dir.noRoom()
 		}
 		return nil
 	}
@@ -134,7 +131,7 @@ func doubt(format string, a ...any) error {
 // same name is renamed and not deleted. If the disk has no room for a missing file, the next open
 // writes it.
 func (l *Log) checkMetadata() (otherTopic bool, err error) {
-	b, err := readFile(l.dir.fs, l.files.path(partitionName))
+	b, err := readFile(l.files.dir.fs, l.files.path(partitionName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
@@ -151,11 +148,11 @@ func (l *Log) checkMetadata() (otherTopic bool, err error) {
 		l.files.logWarn("partition.metadata rewritten", "err", err)
 		return false, unlessFull(l.files.writeMetadata())
 	case l.foreign && id == l.files.id: // only the slot is from the earlier topic
-		l.tableMu.Lock()
-		defer l.tableMu.Unlock()
-		slot := l.slot
-		l.slot, l.foreign = -1, false
-		return false, l.dir.table.release(slot)
+		l.slot.mu.Lock()
+		defer l.slot.mu.Unlock()
+		slot := l.slot.index
+		l.slot.index, l.foreign = -1, false
+		return false, l.files.dir.table.release(slot)
 	case l.files.id.IsZero() || id == l.files.id:
 		return false, nil
 	}
@@ -166,30 +163,22 @@ func (l *Log) checkMetadata() (otherTopic bool, err error) {
 	l.foreign = false
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.resetLocked(0)
+	l.offsets.resetLocked(0)
 	return true, nil
-}
-
-func (l *Log) resetLocked(offset int64) {
-	l.logStart.Store(offset)
-	l.logEnd.Store(offset)
-	l.setDurable(offset)
-	l.highWatermark.Store(offset)
-	l.unstable.Store(math.MaxInt64)
 }
 
 // create makes the folder and the first segment. They are durable after the first flush.
 func (l *Log) create() (*opened, error) {
-	if err := l.dir.finishRemovals(); err != nil {
+	if err := l.files.dir.finishRemovals(); err != nil {
 		return nil, err
 	}
-	if err := l.dir.journal.voidOwed(l.files.folder); err != nil {
+	if err := l.files.dir.journal.voidOwed(l.files.folder); err != nil {
 		return nil, err
 	}
-	if err := l.dir.beginUncleaned(l.files.folder); err != nil {
+	if err := l.files.dir.beginUncleaned(l.files.folder); err != nil {
 		return nil, err
 	}
-	if err := l.dir.fs.MkdirAll(l.files.path(""), 0o755); err != nil {
+	if err := l.files.dir.fs.MkdirAll(l.files.path(""), 0o755); err != nil {
 		return nil, err
 	}
 	ls, err := l.files.list()
@@ -205,7 +194,7 @@ func (l *Log) create() (*opened, error) {
 	if err := l.files.writeMetadata(); err != nil {
 		return nil, err
 	}
-	base := l.logEnd.Load()
+	base := l.offsets.logEnd.Load()
 	s, err := segment.Create(l.files.path(""), base, l.files.segmentOptions())
 	if err != nil {
 		return nil, err
@@ -220,7 +209,7 @@ func (l *Log) create() (*opened, error) {
 // files could not be removed. A folder of another topic is renamed, and the log gets a folder of
 // its own. The caller holds work.
 func (l *Log) adopt() (*opened, error) {
-	end := l.logEnd.Load()
+	end := l.offsets.logEnd.Load()
 	otherTopic, err := l.checkMetadata()
 	if err != nil {
 		return nil, err
@@ -229,14 +218,14 @@ func (l *Log) adopt() (*opened, error) {
 		return l.recover()
 	}
 	l.mu.Lock()
-	l.resetLocked(end)
+	l.offsets.resetLocked(end)
 	l.mu.Unlock()
 	return l.create()
 }
 
 func (l *Log) newOpened() *opened {
 	o := &opened{snapshotAt: -1, producersNew: math.MaxInt64, sinceCapture: math.MaxInt64, firstTimestamp: -1}
-	o.producers.SetLimits(l.dir.o.MaxProducers, &l.dir.producers, l.dir.o.AllProducers)
+	o.producers.SetLimits(l.files.dir.o.MaxProducers, &l.files.dir.producers, l.files.dir.o.AllProducers)
 	return o
 }
 
@@ -248,18 +237,18 @@ func (l *Log) install(o *opened) error {
 		return l.files.fail(err)
 	}
 	l.mu.Lock()
-	l.logStart.Store(l.record.logStart)
-	l.logEnd.Store(l.record.written)
-	l.setDurable(l.record.durable)
+	l.offsets.logStart.Store(l.slot.record.logStart)
+	l.offsets.logEnd.Store(l.slot.record.written)
+	l.offsets.setDurable(l.slot.record.durable)
 	o.journaled = o.endLocked(l)
-	l.unstable.Store(o.producers.Unstable(l.highWatermark.Load()))
+	l.offsets.unstable.Store(o.producers.Unstable(l.offsets.highWatermark.Load()))
 	l.mu.o = o
 	l.mu.phase, l.mu.trusted = phaseOpen, false
 	l.mu.Unlock()
 	l.files.used.Store(true)
 	l.wasOpen = true
 	l.view.Store(o.list.newView())
-	l.dir.addOpen(l)
+	l.files.dir.addOpen(l)
 	return nil
 }
 
@@ -276,68 +265,54 @@ func (l *Log) prepare(o *opened) (err error) {
 		return err
 	}
 	o.jitter = l.jitter()
-	gaps, cleanedTo, err := l.expectsOffsetGaps()
+	gaps, cleanedTo, err := l.slot.expectsOffsetGaps(&l.files)
 	if err == nil && gaps {
-		err = l.loadMarks(cleanedTo, o.list.active().NextOffset())
+		err = l.compaction.load(&l.files, cleanedTo, o.list.active().NextOffset(), l.offsets.highWatermark.Load())
 	}
 	if err != nil {
 		return err
 	}
 	l.hasOffsetGaps.Store(gaps)
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
-	if l.slot < 0 {
-		l.slot = l.dir.table.allocate()
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	if l.slot.index < 0 {
+		l.slot.index = l.files.dir.table.allocate()
 	}
 	end := o.list.active().NextOffset()
 	if err := l.dropSumsAbove(o, end); err != nil {
 		return err
 	}
-	r := &l.record
-	l.checkMissingStart(o.list.segments[0].Base())
-	r.logStart = min(max(l.logStart.Load(), o.list.segments[0].Base()), end)
-	r.durable, r.written = min(l.syncedTo.Load(), end), end
+	r := &l.slot.record
+	l.slot.checkMissingStart(&l.files, l.LogStart(), o.list.segments[0].Base())
+	r.logStart = min(max(l.offsets.logStart.Load(), o.list.segments[0].Base()), end)
+	r.durable, r.written = min(l.offsets.syncedTo.Load(), end), end
 	l.noteStateLocked(o)
-	if err := l.dir.table.write(l.slot, r); isFull(err) && l.logStart.Load() <= end {
-		l.notedEnd = -1 // Tick tries again; until then a start recovers more than necessary
+	if err := l.slot.write(l.files.dir.table); isFull(err) && l.offsets.logStart.Load() <= end {
+		l.slot.notedEnd = -1 // Tick tries again; until then a start recovers more than necessary
 	} else if err != nil {
 		return err
 	}
 	// A power failure has removed records above LogStart. After another one, the old LogStart would
 	// hide the records that are appended from now on.
-	if l.logStart.Load() > end {
-		if err := l.dir.table.sync(); err != nil {
-			return l.dir.fail(err)
+	if l.offsets.logStart.Load() > end {
+		if err := l.files.dir.table.sync(); err != nil {
+			return l.files.dir.fail(err)
 		}
 	}
 	return nil
 }
 
-// checkMissingStart reports first segments that were deleted by hand. As in Kafka, the remaining
-// records can still be read. In a cluster, the log is replaced by a copy of a complete replica.
-// After a power failure the table may not know about the last retention, so nothing is reported.
-// The caller holds tableMu.
-func (l *Log) checkMissingStart(base int64) {
-	r := &l.record
-	exact := l.dir.how == stopClean || l.dir.how == stopCrash && r.boot != 0 && r.boot == l.dir.boot
-	if start := l.logStart.Load(); exact && start < min(base, r.written) {
-		l.files.damaged.Store(true)
-		l.files.logWarn("records are missing: the first segment files of the log were deleted",
-			"from", start, "to", base-1)
-	}
-}
-
 // noteStateLocked copies the state of an open log, except for its ends, into the record of the
-// table. The caller holds tableMu.
+// table. The caller holds slot.mu.
 func (l *Log) noteStateLocked(o *opened) {
-	r := &l.record
+	r := &l.slot.record
 	r.through, r.snapshot = min(r.written, o.producersNew), o.snapshotAt
 	if o.snapshotAt == noSnapshot {
 		r.through, r.snapshot = -1, -1 // a start must look for the newest usable file
 	}
-	r.activeBase, r.boot, r.clean = o.list.active().Base(), l.dir.boot, false
+	r.activeBase, r.boot, r.clean = o.list.active().Base(), l.files.dir.boot, false
 	r.unstable = o.producers.Unstable(0)
-	r.startMoved = l.startMoved.Load()
+	r.startMoved = l.slot.startMoved.Load()
 }
 
 // openClean opens a log after a clean stop. It checks only the end of the last segment. With exact,
@@ -354,7 +329,7 @@ func (l *Log) openClean(exact bool) (*opened, error) {
 	if n == 0 {
 		return nil, doubt("no segment")
 	}
-	r := l.recordCopy()
+	r := l.slot.recordCopy()
 	if exact && ls.bases[n-1] != r.activeBase {
 		return nil, doubt("the last segment is %d, not %d", ls.bases[n-1], r.activeBase)
 	}
@@ -388,7 +363,7 @@ func (l *Log) openClean(exact bool) (*opened, error) {
 		return nil, err
 	}
 	if !exact {
-		l.setDurable(end) // Kafka's marker of a clean stop guarantees this
+		l.offsets.setDurable(end) // Kafka's marker of a clean stop guarantees this
 	}
 	return o, nil
 }
@@ -414,10 +389,4 @@ func (o *opened) abandon() {
 		_ = s.Close(false) // nothing was written
 	}
 	o.producers.Clear()
-}
-
-func (l *Log) recordCopy() logRecord {
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
-	return l.record
 }

@@ -23,13 +23,12 @@ const warnOpenEvery = 60_000 // ms
 
 // mayOpen refuses to open another log for a request. Internal topics and recoveries are exempt,
 // because the broker cannot work without them.
-func (l *Log) mayOpen(p phase) error {
-	limit := l.dir.o.OpenLimit
-	if limit.open.Load() < limit.Most || p != phaseNone && p != phaseClosed || strings.HasPrefix(l.files.topic, "__") {
+func (limit *OpenLimit) mayOpen(pf *partitionFiles, p phase) error {
+	if limit.open.Load() < limit.Most || p != phaseNone && p != phaseClosed || strings.HasPrefix(pf.topic, "__") {
 		return nil
 	}
-	if at, now := limit.warnAt.Load(), l.dir.now.Load(); now >= at && limit.warnAt.CompareAndSwap(at, now+warnOpenEvery) {
-		l.dir.o.Log.Error("too many partitions are in use at the same time: requests for others are refused", "limit", limit.Most,
+	if at, now := limit.warnAt.Load(), pf.dir.now.Load(); now >= at && limit.warnAt.CompareAndSwap(at, now+warnOpenEvery) {
+		pf.dir.o.Log.Error("too many partitions are in use at the same time: requests for others are refused", "limit", limit.Most,
 			"remedy", "raise the limit of open files (ulimit -n) and vm.max_map_count, and restart the broker")
 	}
 	return ErrTooManyOpen

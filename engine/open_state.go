@@ -19,7 +19,7 @@ import (
 // through >= 0, the table says that the file snapshot has the state of the producers at through.
 func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (from int64, err error) {
 	o.snapshots, o.sidecars, o.sums.list = ls.snapshots, ls.sidecars, ls.sums
-	if b, err := readFile(l.dir.fs, l.files.path(epochsName)); err == nil {
+	if b, err := readFile(l.files.dir.fs, l.files.path(epochsName)); err == nil {
 		if o.epochs, err = logstate.ParseEpochs(b); err == nil && len(b) > 0 && b[len(b)-1] != '\n' {
 			o.epochs, err = logstate.Epochs{}, errors.New("the last line has no end, so its offset may be cut short")
 		}
@@ -142,7 +142,7 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 	}
 	var corrupt *segment.CorruptError
 	for i, offset := range looks {
-		first := max(o.list.segments[0].Base(), l.logStart.Load())
+		first := max(o.list.segments[0].Base(), l.offsets.logStart.Load())
 		if offset <= first || offset > o.list.active().NextOffset() {
 			continue
 		}

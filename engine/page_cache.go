@@ -58,7 +58,7 @@ func (d *Dir) distrustWritten() error {
 }
 
 // recover opens a log after a crash; see recoverAbove.
-func (l *Log) recover() (*opened, error) { return l.recoverAbove(l.dir.sameMount || l.wasOpen) }
+func (l *Log) recover() (*opened, error) { return l.recoverAbove(l.files.dir.sameMount || l.wasOpen) }
 
 // recoverAfterDamage is for a log without other replicas whose recovery has found damage. It
 // succeeds if an older copy has replaced the folder, or if only unsynced records are missing.
@@ -69,7 +69,7 @@ func (l *Log) recoverAfterDamage(damage error) (*opened, error) {
 	} else if older {
 		return l.recover()
 	}
-	if r := l.recordCopy(); !l.files.config.Load().Alone || l.wasOpen || r.written <= l.syncedTo.Load() {
+	if r := l.slot.recordCopy(); !l.files.config.Load().Alone || l.wasOpen || r.written <= l.offsets.syncedTo.Load() {
 		return nil, damage
 	}
 	o, err := l.recoverAbove(false)

@@ -31,7 +31,7 @@ func (l *Log) loadNamed(o *opened, end, through, snapshot int64) (from int64, ok
 }
 
 func (l *Log) readSidecar(offset int64) ([]logstate.Producer, int, error) {
-	b, err := readFile(l.dir.fs, l.files.path(offsetName(offset, producersSuffix)))
+	b, err := readFile(l.files.dir.fs, l.files.path(offsetName(offset, producersSuffix)))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -60,7 +60,7 @@ func (l *Log) loadNewest(ps *logstate.Producers, ls listing, limit, first int64)
 		// earlier file and a replay are better.
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, logstate.ErrSnapshot) || err != nil && offset == first {
 			var b []byte
-			if b, err = readFile(l.dir.fs, l.files.path(offsetName(offset, snapshotSuffix))); err == nil {
+			if b, err = readFile(l.files.dir.fs, l.files.path(offsetName(offset, snapshotSuffix))); err == nil {
 				list, err = logstate.ParseSnapshot(b)
 			}
 		}
@@ -87,7 +87,7 @@ func (o *opened) captureLocked(end int64) []logstate.Producer {
 	return o.producers.Sorted()
 }
 
-// saveProducers writes our producers file for an offset. The caller holds tableMu.
+// saveProducers writes our producers file for an offset. The caller holds slot.mu.
 func (l *Log) saveProducers(o *opened, offset int64, list []logstate.Producer, bases []int64, sync bool) error {
 	if o.snapshotAt >= offset {
 		return nil // a newer copy was written first
@@ -96,7 +96,7 @@ func (l *Log) saveProducers(o *opened, offset int64, list []logstate.Producer, b
 	if len(list) > 0 {
 		b := logstate.AppendProducers(nil, offset, list)
 		size = len(b)
-		if err := replaceFile(l.dir.fs, l.files.path(offsetName(offset, producersSuffix)), b, sync); err != nil {
+		if err := replaceFile(l.files.dir.fs, l.files.path(offsetName(offset, producersSuffix)), b, sync); err != nil {
 			l.mu.Lock()
 			o.sinceCapture = o.producersNew
 			l.mu.Unlock()
@@ -127,12 +127,12 @@ func (l *Log) saveProducers(o *opened, offset int64, list []logstate.Producer, b
 }
 
 // writeSnapshot writes Kafka's snapshot for an offset. As Kafka does, it keeps the snapshots at the
-// base offsets of segments and the newest one. The caller holds tableMu.
+// base offsets of segments and the newest one. The caller holds slot.mu.
 func (l *Log) writeSnapshot(o *opened, offset int64, list []logstate.Producer, bases []int64, sync bool) error {
 	if len(list) == 0 && len(o.snapshots) == 0 {
 		return nil // Kafka creates a snapshot itself if there is none
 	}
-	if err := replaceFile(l.dir.fs, l.files.path(offsetName(offset, snapshotSuffix)), logstate.AppendSnapshot(nil, list), sync); err != nil {
+	if err := replaceFile(l.files.dir.fs, l.files.path(offsetName(offset, snapshotSuffix)), logstate.AppendSnapshot(nil, list), sync); err != nil {
 		return err
 	}
 	o.snapshots = insertOffset(o.snapshots, offset)
@@ -144,7 +144,7 @@ func (l *Log) writeSnapshot(o *opened, offset int64, list []logstate.Producer, b
 
 // dropState deletes the producer files for offsets outside the range from from to to, inclusive,
 // and reports whether there were any. A file above the end of the log that could not be deleted
-// would count again when the log has grown, with other producers. The caller holds tableMu.
+// would count again when the log has grown, with other producers. The caller holds slot.mu.
 func (l *Log) dropState(o *opened, from, to int64) (dropped bool, err error) {
 	outside := func(suffix string) func(int64) bool {
 		return func(at int64) bool {

@@ -25,12 +25,12 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 	}
 	for {
 		// The end is loaded before the view, so the view contains everything below the end.
-		end := l.logEnd.Load()
+		end := l.offsets.logEnd.Load()
 		v := l.view.Load()
 		if v == nil {
 			return vfs.Slice{}, l.readClosed(offset, bound)
 		}
-		if offset < l.logStart.Load() || offset > end {
+		if offset < l.offsets.logStart.Load() || offset > end {
 			return vfs.Slice{}, wire.OffsetOutOfRange
 		}
 		l.files.noteUse()
@@ -90,7 +90,7 @@ func (l *Log) SegmentEnd(offset int64) int64 {
 			return v.segments[i+1].Base()
 		}
 	}
-	return l.logEnd.Load()
+	return l.offsets.logEnd.Load()
 }
 
 // readClosed returns the result of a read while the files are closed. If the ends of the log are
@@ -98,18 +98,18 @@ func (l *Log) SegmentEnd(offset int64) int64 {
 func (l *Log) readClosed(offset, bound int64) error {
 	l.mu.Lock()
 	phase := l.mu.phase
-	err := l.takeErrLocked()
+	err := l.mu.takeErrLocked()
 	l.mu.Unlock()
 	switch {
-	case phase == phaseGone || l.dir.closed.Load():
-		return l.goneError()
+	case phase == phaseGone || l.files.dir.closed.Load():
+		return l.mu.goneError()
 	case err != nil:
 		return err
 	case phase == phaseUnknown:
 		return l.request(jobOpen)
-	case offset < l.logStart.Load() || offset > l.logEnd.Load():
+	case offset < l.offsets.logStart.Load() || offset > l.offsets.logEnd.Load():
 		return wire.OffsetOutOfRange
-	case offset >= min(bound, l.logEnd.Load()) || phase == phaseNone:
+	case offset >= min(bound, l.offsets.logEnd.Load()) || phase == phaseNone:
 		return nil
 	}
 	return l.request(jobOpen)
@@ -123,7 +123,7 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 	if v == nil {
 		return -1, -1, -1, err
 	}
-	start := l.logStart.Load()
+	start := l.offsets.logStart.Load()
 	for _, s := range v.segments {
 		if s.NextOffset() <= start {
 			continue
@@ -161,7 +161,7 @@ func (l *Log) MaxTimestamp(block bool) (offset, timestamp int64, leaderEpoch int
 		}
 	}
 	slices.SortStableFunc(list, func(a, b stamped) int { return cmp.Compare(b.timestamp, a.timestamp) })
-	start := l.logStart.Load()
+	start := l.offsets.logStart.Load()
 	for _, x := range list {
 		f, ok, err := x.s.OffsetForTime(x.timestamp, start, block)
 		if err != nil {
@@ -184,7 +184,7 @@ func (l *Log) viewForReading() (*view, error) {
 		l.files.noteUse()
 		return v, nil
 	}
-	return nil, l.readClosed(l.logStart.Load(), l.logEnd.Load())
+	return nil, l.readClosed(l.offsets.logStart.Load(), l.offsets.logEnd.Load())
 }
 
 func (l *Log) readError(v *view, s *segment.Segment, err error) error {
@@ -218,7 +218,7 @@ func (l *Log) EpochAt(offset int64) (epoch int32, err error) {
 // end offset, or (-1, -1) if it is unknown.
 func (l *Log) EpochEnd(epoch int32) (foundEpoch int32, endOffset int64, err error) {
 	foundEpoch, endOffset = -1, -1
-	err = l.withEpochs(func(e *logstate.Epochs) { foundEpoch, endOffset = e.End(epoch, l.logEnd.Load()) })
+	err = l.withEpochs(func(e *logstate.Epochs) { foundEpoch, endOffset = e.End(epoch, l.offsets.logEnd.Load()) })
 	return foundEpoch, endOffset, err
 }
 
@@ -246,11 +246,11 @@ func (l *Log) withOpened(f func(*opened)) error {
 		return nil
 	}
 	phase := l.mu.phase
-	err := l.takeErrLocked()
+	err := l.mu.takeErrLocked()
 	l.mu.Unlock()
 	switch {
 	case phase == phaseGone:
-		return l.goneError()
+		return l.mu.goneError()
 	case err != nil:
 		return err
 	case phase == phaseNone:

@@ -29,14 +29,14 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	if err := l.addRedone(&ls); err != nil {
 		return nil, err
 	}
-	r := l.recordCopy()
-	mark, through, durable := l.syncedTo.Load(), int64(-1), l.files.config.Load().Durable
+	r := l.slot.recordCopy()
+	mark, through, durable := l.offsets.syncedTo.Load(), int64(-1), l.files.config.Load().Durable
 	// The page cache still has everything below the written mark, and the kernel will write it to
 	// the disk.
 	cached, written := false, int64(0)
-	if l.slotTrusted() {
+	if l.slot.isTrusted(l.files.dir.how) {
 		through = min(r.through, r.written)
-		if cached = r.boot != 0 && r.boot == l.dir.boot && !l.dir.tailLost; cached && !durable {
+		if cached = r.boot != 0 && r.boot == l.files.dir.boot && !l.files.dir.tailLost; cached && !durable {
 			written = r.written
 		}
 	}
@@ -51,10 +51,10 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	if len(ls.bases) == 0 {
 		// If all records were deleted, the name of the last, empty segment need not be durable.
 		mark = least
-		if mark > l.logStart.Load() {
+		if mark > l.offsets.logStart.Load() {
 			return nil, &segment.CorruptError{Path: l.files.path(""), Err: fmt.Errorf("%w: no segment, synced up to offset %d", errGone, mark)}
 		}
-		l.reportLostEnd(written, l.logEnd.Load())
+		l.reportLostEnd(written, l.offsets.logEnd.Load())
 		o, err := l.create()
 		if isFull(err) && l.redo == nil {
 			err = errNoSegment
@@ -66,7 +66,7 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	// Therefore all segments that end at or above syncedTo are opened here, even if none of their
 	// batches must be verified.
 	i := len(ls.bases) - 1
-	for i > 0 && ls.bases[i] >= l.syncedTo.Load() {
+	for i > 0 && ls.bases[i] >= l.offsets.syncedTo.Load() {
 		i--
 	}
 	if err := l.addSealed(o, ls, i); err != nil {
@@ -96,9 +96,9 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	}
 	end := o.list.active().NextOffset()
 	l.reportLostEnd(written, end)
-	l.tableMu.Lock()
+	l.slot.mu.Lock()
 	dropped, err := l.dropState(o, 0, end)
-	l.tableMu.Unlock()
+	l.slot.mu.Unlock()
 	if err == nil && dropped { // the files must not return when the log has grown again
 		err = l.files.syncDir()
 	}
@@ -111,15 +111,15 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	// the old files may not be durable then, and they could return beside new records.
 	cutShort := r.through < 0
 	// The new slot takes the place of the old recovery point, so its mark must not be lower.
-	if durable || l.redo != nil || !l.slotTrusted() && l.dir.oldRecoveryPoints[l.files.folder] > 0 {
-		if err := l.syncRecovered(o, dropped || cutShort || ls.bases[len(ls.bases)-1] >= l.syncedTo.Load()); err != nil {
+	if durable || l.redo != nil || !l.slot.isTrusted(l.files.dir.how) && l.files.dir.oldRecoveryPoints[l.files.folder] > 0 {
+		if err := l.syncRecovered(o, dropped || cutShort || ls.bases[len(ls.bases)-1] >= l.offsets.syncedTo.Load()); err != nil {
 			o.abandon()
 			return nil, err
 		}
 	} else if cutShort {
 		if err := l.files.syncDir(); err != nil {
 			o.abandon()
-			return nil, l.dir.fail(err)
+			return nil, l.files.dir.fail(err)
 		}
 	}
 	level := slog.LevelDebug
@@ -138,7 +138,7 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 func (l *Log) syncRecovered(o *opened, names bool) error {
 	for _, s := range o.list.unsynced() {
 		if _, err := s.Flush(); err != nil {
-			return l.dir.fail(err)
+			return l.files.dir.fail(err)
 		}
 	}
 	for i := range o.list.txns {
@@ -148,38 +148,31 @@ func (l *Log) syncRecovered(o *opened, names bool) error {
 		}
 		err := t.Flush(true)
 		if t.inMemory = isFull(err); err != nil && !t.inMemory {
-			return l.dir.fail(err)
+			return l.files.dir.fail(err)
 		}
 	}
-	if !l.slotTrusted() { // until the new slot is synced, only this file names the topic
+	if !l.slot.isTrusted(l.files.dir.how) { // until the new slot is synced, only this file names the topic
 		if err := l.files.syncFile(partitionName); err != nil {
-			return l.dir.fail(err)
+			return l.files.dir.fail(err)
 		}
 		names = true
 	}
 	if names {
-		if err := errors.Join(l.files.syncDir(), l.dir.syncNames()); err != nil {
-			return l.dir.fail(err)
+		if err := errors.Join(l.files.syncDir(), l.files.dir.syncNames()); err != nil {
+			return l.files.dir.fail(err)
 		}
 	}
 	o.list.unflushed, o.namesSynced, o.rootDirty = nil, o.names, false
 	l.mu.Lock()
-	l.setDurable(o.list.active().NextOffset())
+	l.offsets.setDurable(o.list.active().NextOffset())
 	l.mu.Unlock()
 	return nil
-}
-
-// slotTrusted reports whether the table has a valid record of this log.
-func (l *Log) slotTrusted() bool {
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
-	return l.slot >= 0 && l.dir.how != stopKafka && l.dir.how != stopUnknown
 }
 
 // recoverSegments verifies the segments from index i on. The log ends with the first one that does
 // not reach the start of the next.
 func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, cached bool) (total segment.Recovered, err error) {
-	gaps, cleanedTo, err := l.expectsOffsetGaps()
+	gaps, cleanedTo, err := l.slot.expectsOffsetGaps(&l.files)
 	if err != nil {
 		return total, err
 	}
@@ -188,16 +181,14 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 	// folder that was put into this directory, that part is unknown, and the log may have been
 	// compacted. Then each segment may end early.
 	whole := max(mark, cleanedTo)
-	unmarked := !l.slotTrusted()
-	if l.dir.how == stopKafka || l.dir.how == stopUnknown {
+	unmarked := !l.slot.isTrusted(l.files.dir.how)
+	if l.files.dir.how == stopKafka || l.files.dir.how == stopUnknown {
 		whole = math.MaxInt64
-	} else if unmarked && !l.dir.tailLost {
+	} else if unmarked && !l.files.dir.tailLost {
 		whole, gaps = math.MaxInt64, true
-		l.tableMu.Lock()
-		l.record.hasOffsetGaps = true
-		l.tableMu.Unlock()
+		l.slot.setOffsetGaps()
 	} else if unmarked {
-		whole = max(whole, l.dir.oldRecoveryPoints[l.files.folder])
+		whole = max(whole, l.files.dir.oldRecoveryPoints[l.files.folder])
 	}
 	redo := redoReader{l: l}
 	defer redo.close()
@@ -210,7 +201,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		verified := min(max(mark, base), next)
 		ro := segment.RecoverOptions{
 			From:     verified,
-			Durable:  l.syncedTo.Load(),
+			Durable:  l.offsets.syncedTo.Load(),
 			MinEpoch: max(o.lowestEpoch(mark <= base), verifiedEpoch),
 			// Without the table and the checkpoint of the cleaner, only the batches show that a topic
 			// was compacted once. Compaction leaves the last segment alone.
@@ -220,7 +211,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 			CutWithoutCopy: true,
 			// In fsync mode recovered records count as durable. The previous process may have died
 			// after a failed sync, before it could note that.
-			Rewrite: l.dir.tailLost || l.files.config.Load().Durable,
+			Rewrite: l.files.dir.tailLost || l.files.config.Load().Durable,
 		}
 		if l.redo != nil {
 			ro.Redo = segmentRedo{&redo, next}
@@ -229,9 +220,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		s, rec, err := segment.Recover(l.files.path(""), base, l.files.segmentOptions(), ro, func(b record.Batch, _ int64) error {
 			if !gaps && b.Magic() == 2 && b.BaseOffset() > expected {
 				gaps = true
-				l.tableMu.Lock()
-				l.record.hasOffsetGaps = true
-				l.tableMu.Unlock()
+				l.slot.setOffsetGaps()
 			}
 			if expected = b.NextOffset(); expected > verified {
 				verifiedEpoch = max(verifiedEpoch, b.LeaderEpoch())
@@ -280,13 +269,6 @@ func (o *opened) lowestEpoch(wholeSegment bool) int32 {
 	return record.NoLeaderEpoch
 }
 
-// expectsOffsetGaps reports whether offsets may be missing because the log is or was compacted, by
-// Millrace or by Kafka. cleanedTo is the offset up to which it was compacted.
-func (l *Log) expectsOffsetGaps() (gaps bool, cleanedTo int64, err error) {
-	cleanedTo, cleaned, err := l.dir.cleanedTo(l.files.folder)
-	return cleaned || l.files.config.Load().Compacted || l.recordCopy().hasOffsetGaps, cleanedTo, err
-}
-
 // dropSegments renames the segments after an incomplete one. Unsynced records before them were
 // lost, so none of their records was acknowledged as durable. The log files stay for the user until
 // the topic is deleted. Kafka ignores their new names.
@@ -306,7 +288,7 @@ func (l *Log) dropSegments(o *opened, bases []int64, mark int64) error {
 	}
 	// The segments must not return when the log has grown over their offsets.
 	if err := l.files.syncDir(); err != nil {
-		return l.dir.fail(err)
+		return l.files.dir.fail(err)
 	}
 	return nil
 }

@@ -16,12 +16,12 @@ func (l *Log) ReplaceFolder(exchange func(path string) error) error {
 		return err
 	}
 	if err := l.forgetMarks(); err != nil {
-		return l.dir.failUnlessFull(err)
+		return l.files.dir.failUnlessFull(err)
 	}
 	l.files.share.Load().Forget()
 	err := exchange(l.files.path(""))
-	if err := l.dir.fs.SyncDir(l.dir.o.Path); err != nil {
-		return l.dir.fail(err)
+	if err := l.files.dir.fs.SyncDir(l.files.dir.o.Path); err != nil {
+		return l.files.dir.fail(err)
 	}
 	return errors.Join(err, l.open(true))
 }
@@ -29,23 +29,23 @@ func (l *Log) ReplaceFolder(exchange func(path string) error) error {
 // forgetMarks durably removes all that the log directory knows about the files of a closed log. The
 // next open verifies all batches. The caller holds work.
 func (l *Log) forgetMarks() error {
-	if err := l.dir.journal.void(l); err != nil {
+	if err := l.files.dir.journal.void(l); err != nil {
 		return err
 	}
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
-	if err := l.dir.lowerCleaned(l.files.folder, 0); err != nil {
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	if err := l.files.dir.lowerCleaned(l.files.folder, 0); err != nil {
 		return err // nothing has changed, if the disk is full
 	}
 	l.mu.Lock()
 	l.mu.phase = phaseUnknown
-	l.resetLocked(l.logStart.Load())
+	l.offsets.resetLocked(l.offsets.logStart.Load())
 	l.mu.Unlock()
 	l.measured.Store(nil)
-	slot := l.slot
-	l.slot, l.record = -1, l.newRecord()
-	if err := errors.Join(l.dir.table.release(slot), l.dir.table.sync()); err != nil {
-		return l.dir.fail(err)
+	slot := l.slot.index
+	l.slot.clear(&l.files)
+	if err := errors.Join(l.files.dir.table.release(slot), l.files.dir.table.sync()); err != nil {
+		return l.files.dir.fail(err)
 	}
 	return nil
 }

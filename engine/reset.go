@@ -22,26 +22,24 @@ func (l *Log) ResetTo(offset int64) error {
 	}
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	l.mu.Lock()
-	o := l.mu.o
-	l.mu.Unlock()
+	o := l.mu.current()
 	defer l.endCut(o)
 	if err := l.lowerMarks(0, 0); err != nil {
 		return err
 	}
-	if err := l.storeMarks(CompactionMarks{}); err != nil {
+	if err := l.compaction.store(&l.files, CompactionMarks{}); err != nil {
 		return err
 	}
 	l.view.Store(nil) // readers wait, because their job to open the log waits for work
-	l.noteReset()
+	l.compaction.noteReset()
 	if err := l.reset(o, offset); err != nil {
 		return l.invalidate(o, err)
 	}
 	if err := l.note(noteForce); err != nil {
 		return err
 	}
-	if err := l.dir.table.sync(); err != nil {
-		return l.dir.fail(err)
+	if err := l.files.dir.table.sync(); err != nil {
+		return l.files.dir.fail(err)
 	}
 	return nil
 }
@@ -75,12 +73,12 @@ func (l *Log) reset(o *opened, offset int64) error {
 	l.mu.Lock()
 	o.producers.Uncount()
 	l.mu.o = n
-	l.logEnd.Store(offset)
-	l.logStart.Store(offset)
-	l.setDurable(offset)
-	l.highWatermark.Store(offset)
-	l.unstable.Store(math.MaxInt64)
-	l.startMoved.Store(false)
+	l.offsets.logEnd.Store(offset)
+	l.offsets.logStart.Store(offset)
+	l.offsets.setDurable(offset)
+	l.offsets.highWatermark.Store(offset)
+	l.offsets.unstable.Store(math.MaxInt64)
+	l.slot.startMoved.Store(false)
 	l.view.Store(n.list.newView())
 	l.mu.Unlock()
 	l.measured.Store(nil)
@@ -90,8 +88,8 @@ func (l *Log) reset(o *opened, offset int64) error {
 // dropAllState removes the files with producers, leader epochs and sums from a folder without
 // segments. The removal is not durable yet.
 func (l *Log) dropAllState(o *opened) error {
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
 	_, err := l.dropState(o, math.MaxInt64, math.MaxInt64)
 	return errors.Join(err, l.dropSumsAbove(o, 0), l.files.unlink(epochsName))
 }
@@ -124,22 +122,22 @@ func (l *Log) Renew() error {
 	o := l.takeOpen(phaseNone)
 	defer l.flushing.Unlock()
 	if o != nil {
-		l.dir.removeOpen(l)
+		l.files.dir.removeOpen(l)
 		o.abandon()
 	}
 	kept, err := l.moveAside(strayFolderSuffix, nil)
 	if err != nil {
-		return l.dir.failUnlessFull(err)
+		return l.files.dir.failUnlessFull(err)
 	}
 	l.files.logWarn("a damaged replica starts again from its leader; its old folder is kept until you delete it",
-		"kept", l.dir.path(kept))
+		"kept", l.files.dir.path(kept))
 	l.mu.Lock()
 	l.mu.phase, l.mu.err = phaseNone, nil
-	l.resetLocked(0)
+	l.offsets.resetLocked(0)
 	l.mu.Unlock()
-	l.startMoved.Store(false)
+	l.slot.startMoved.Store(false)
 	l.measured.Store(nil)
-	l.noteReset()
+	l.compaction.noteReset()
 	l.files.damaged.Store(false)
 	l.files.failed.Store(nil)
 	return nil
@@ -150,10 +148,10 @@ func (l *Log) Renew() error {
 func (l *Log) invalidate(o *opened, err error) error {
 	l.mu.Lock()
 	l.mu.o, l.mu.phase = nil, phaseUnknown
-	l.logEnd.Store(l.flushedTo.Load())
+	l.offsets.logEnd.Store(l.offsets.flushedTo.Load())
 	l.mu.Unlock()
-	l.awaitNote()
-	l.dir.removeOpen(l)
+	l.slot.awaitNote()
+	l.files.dir.removeOpen(l)
 	o.abandon()
 	return l.files.fail(err)
 }

@@ -19,9 +19,9 @@ import (
 // In a cluster the other replicas have the missing records, so a partition with several replicas is
 // never treated in this way. The caller holds work.
 func (l *Log) adoptOlderCopy() (bool, error) {
-	r := l.recordCopy()
-	sameBoot := r.boot != 0 && r.boot == l.dir.boot
-	if !l.files.config.Load().Alone || l.wasOpen || l.dir.tailLost || !l.slotTrusted() || !r.clean && !sameBoot {
+	r := l.slot.recordCopy()
+	sameBoot := r.boot != 0 && r.boot == l.files.dir.boot
+	if !l.files.config.Load().Alone || l.wasOpen || l.files.dir.tailLost || !l.slot.isTrusted(l.files.dir.how) || !r.clean && !sameBoot {
 		return false, nil
 	}
 	ls, err := l.files.list()
@@ -37,7 +37,7 @@ func (l *Log) adoptOlderCopy() (bool, error) {
 		return false, err
 	}
 	if !whole {
-		info, err := l.dir.fs.Stat(l.files.path(offsetName(last, logSuffix)))
+		info, err := l.files.dir.fs.Stat(l.files.path(offsetName(last, logSuffix)))
 		if err != nil {
 			return false, err
 		}
@@ -49,16 +49,16 @@ func (l *Log) adoptOlderCopy() (bool, error) {
 		return false, nil
 	}
 	// The new marks will say that the copy is durable.
-	if err := l.dir.fs.SyncFS(l.files.path("")); err != nil {
-		return false, l.dir.fail(err)
+	if err := l.files.dir.fs.SyncFS(l.files.path("")); err != nil {
+		return false, l.files.dir.fail(err)
 	}
-	if l.logStart.Load() >= end { // all of the copy was deleted from the log that it replaces
-		l.logStart.Store(first)
-		l.tableMu.Lock()
-		l.record.logStart = first
-		l.tableMu.Unlock()
+	if l.offsets.logStart.Load() >= end { // all of the copy was deleted from the log that it replaces
+		l.offsets.logStart.Store(first)
+		l.slot.mu.Lock()
+		l.slot.record.logStart = first
+		l.slot.mu.Unlock()
 	}
-	l.highWatermark.Store(min(l.highWatermark.Load(), end))
+	l.offsets.highWatermark.Store(min(l.offsets.highWatermark.Load(), end))
 	if err := l.lowerMarks(end, end); err != nil {
 		return false, err
 	}

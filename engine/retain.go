@@ -19,34 +19,32 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 	if err := l.open(false); err != nil {
 		return 0, err
 	}
-	l.mu.Lock()
-	o := l.mu.o
-	l.mu.Unlock()
+	o := l.mu.current()
 	if o == nil {
 		return 0, nil
 	}
-	end := l.logEnd.Load()
+	end := l.offsets.logEnd.Load()
 	n, err := l.countDeletable(o, now, highWatermark)
 	if err != nil {
 		return 0, l.files.readFailed(err)
 	}
-	l.startMoved.Store(n+1 < len(o.list.segments) && o.list.nextBase(n) <= l.logStart.Load())
+	l.slot.startMoved.Store(n+1 < len(o.list.segments) && o.list.nextBase(n) <= l.offsets.logStart.Load())
 	if n < len(o.list.segments) {
 		return n, l.deleteSegments(o, n, now)
 	}
 	// Even the active segment has expired. A new one replaces it first, because it keeps the end of
 	// the log.
 	l.mu.Lock()
-	if l.logEnd.Load() != end {
+	if l.offsets.logEnd.Load() != end {
 		l.mu.Unlock()
 		return n - 1, l.deleteSegments(o, n-1, now) // an append came in between
 	}
 	o.rolling = true
 	l.mu.Unlock()
 	r, err := l.roll()
-	if errors.Is(err, ErrDiskFull) && n == 1 && l.dir.releaseReserve(reserveForMetadata) {
+	if errors.Is(err, ErrDiskFull) && n == 1 && l.files.dir.releaseReserve(reserveForMetadata) {
 		l.mu.Lock()
-		o.rolling = l.logEnd.Load() == end
+		o.rolling = l.offsets.logEnd.Load() == end
 		l.mu.Unlock()
 		if r, err = l.roll(); r == nil && err == nil {
 			return 0, nil // an append came in between
@@ -67,30 +65,27 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 // nothingToRetain decides for closed logs whether retention has work, without opening them. The
 // caller holds work.
 func (l *Log) nothingToRetain(now int64) bool {
-	l.mu.Lock()
-	phase := l.mu.phase
-	l.mu.Unlock()
-	switch phase {
+	switch l.mu.currentPhase() {
 	case phaseNone, phaseGone, phaseUnknown:
 		return true
 	case phaseOpen:
 		return false
 	}
-	c, r := l.files.config.Load(), l.recordCopy()
-	if l.startMoved.Load() {
+	c, r := l.files.config.Load(), l.slot.recordCopy()
+	if l.slot.startMoved.Load() {
 		return false
 	}
 	if c.KeepAll {
 		return true
 	}
 	// An earlier version did not store the age of a segment whose records have no timestamps.
-	expired := c.RetentionMs >= 0 && (l.dir.wall(now)-r.oldest > c.RetentionMs || r.oldest < 0) && r.size > 0
+	expired := c.RetentionMs >= 0 && (l.files.dir.wall(now)-r.oldest > c.RetentionMs || r.oldest < 0) && r.size > 0
 	return !expired && (c.RetentionBytes < 0 || r.size <= c.RetentionBytes)
 }
 
 // countDeletable returns the number of oldest segments that may be deleted, by Kafka's rules.
 func (l *Log) countDeletable(o *opened, now, highWatermark int64) (n int, err error) {
-	now = l.dir.wall(now) // it is compared with timestamps
+	now = l.files.dir.wall(now) // it is compared with timestamps
 	c := l.files.config.Load()
 	total := o.list.size()
 	for i, s := range o.list.segments {
@@ -99,7 +94,7 @@ func (l *Log) countDeletable(o *opened, now, highWatermark int64) (n int, err er
 		if next > highWatermark || last && s.Size() == 0 {
 			break
 		}
-		over := !last && next <= l.logStart.Load()
+		over := !last && next <= l.offsets.logStart.Load()
 		if !over && !c.KeepAll && c.RetentionBytes >= 0 {
 			over = total-s.Size() >= c.RetentionBytes
 		}
@@ -156,19 +151,19 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	defer l.flushing.Unlock()
 	// The deletion is not durable at once. After a power failure the files may be there again, and
 	// then the marks must still be right.
-	if l.syncedTo.Load() < o.list.nextBase(n-1) {
+	if l.offsets.syncedTo.Load() < o.list.nextBase(n-1) {
 		if err := l.flush(); err != nil && !errors.Is(err, ErrDiskFull) {
 			return err // deletions must work on a full disk
 		}
 	}
 	// A recovery drops all segments after an incomplete one. So a segment that could not be synced
 	// must not stay. The first flush of the next segment syncs the folder, and so the deletion.
-	unsynced := l.syncedTo.Load() < o.list.nextBase(n-1)
+	unsynced := l.offsets.syncedTo.Load() < o.list.nextBase(n-1)
 	l.mu.Lock()
 	gone := o.list.drop(n)
 	start := o.list.segments[0].Base()
-	l.logStart.Store(max(l.logStart.Load(), start))
-	if o.epochs.TruncateStart(l.logStart.Load()) {
+	l.offsets.logStart.Store(max(l.offsets.logStart.Load(), start))
+	if o.epochs.TruncateStart(l.offsets.logStart.Load()) {
 		o.epochsDirty = true
 	}
 	l.view.Store(o.list.newView())
@@ -189,16 +184,16 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 			err = s.Close(false)
 		}
 		if err != nil && unsynced {
-			return l.dir.fail(err)
+			return l.files.dir.fail(err)
 		} else if err != nil {
 			return l.files.fail(err)
 		}
-		l.dir.deleteLater(trash{at: at, name: l.files.folder + "/" + offsetName(s.Base(), logSuffix) + deletedSuffix, unlink: s.Delete})
+		l.files.dir.deleteLater(trash{at: at, name: l.files.folder + "/" + offsetName(s.Base(), logSuffix) + deletedSuffix, unlink: s.Delete})
 	}
-	l.tableMu.Lock()
-	_, _ = l.dropState(o, start, l.logEnd.Load()) // files below the start of the log are not used
-	l.tableMu.Unlock()
-	l.files.logInfo("segments deleted", "count", n, "logStart", l.logStart.Load())
+	l.slot.mu.Lock()
+	_, _ = l.dropState(o, start, l.offsets.logEnd.Load()) // files below the start of the log are not used
+	l.slot.mu.Unlock()
+	l.files.logInfo("segments deleted", "count", n, "logStart", l.offsets.logStart.Load())
 	return nil
 }
 
@@ -211,7 +206,7 @@ func (l *Log) DeleteBefore(offset int64) error {
 		return err
 	}
 	l.mu.Lock()
-	if offset > l.logEnd.Load() {
+	if offset > l.offsets.logEnd.Load() {
 		l.mu.Unlock()
 		return wire.OffsetOutOfRange
 	}
@@ -220,9 +215,9 @@ func (l *Log) DeleteBefore(offset int64) error {
 		l.mu.Unlock()
 		return nil // there is no folder, so there are no records
 	}
-	if offset > l.logStart.Load() {
-		l.logStart.Store(offset)
-		l.startMoved.Store(true)
+	if offset > l.offsets.logStart.Load() {
+		l.offsets.logStart.Store(offset)
+		l.slot.startMoved.Store(true)
 		if o.epochs.TruncateStart(offset) {
 			o.epochsDirty = true
 		}
@@ -231,11 +226,11 @@ func (l *Log) DeleteBefore(offset int64) error {
 	if err := l.noteStart(); err != nil {
 		return err
 	}
-	if err := l.dir.table.sync(); err != nil {
-		return l.dir.fail(err)
+	if err := l.files.dir.table.sync(); err != nil {
+		return l.files.dir.fail(err)
 	}
-	l.dir.mu.Lock()
-	l.dir.mu.kafkaChanged = true
-	l.dir.mu.Unlock()
+	l.files.dir.mu.Lock()
+	l.files.dir.mu.kafkaChanged = true
+	l.files.dir.mu.Unlock()
 	return nil
 }

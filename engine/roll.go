@@ -13,15 +13,13 @@ func (l *Log) spareJob() {
 	l.work.Lock()
 	err := l.prepareSpare()
 	l.work.Unlock()
-	l.end(jobSpare, err)
+	l.mu.endJob(jobSpare, err)
 }
 
 // prepareSpare makes a spare that fits the current settings of the topic, unless there is one. The
 // caller holds work.
 func (l *Log) prepareSpare() error {
-	l.mu.Lock()
-	o := l.mu.o
-	l.mu.Unlock()
+	o := l.mu.current()
 	if o == nil || l.files.offline() != nil {
 		return nil
 	}
@@ -51,7 +49,7 @@ func (l *Log) rollJob() {
 	l.work.Lock()
 	list, err := l.roll()
 	l.work.Unlock()
-	l.end(jobRoll, err)
+	l.mu.endJob(jobRoll, err)
 	if list != nil {
 		l.afterRoll(list)
 	}
@@ -74,7 +72,7 @@ func (l *Log) Roll() error {
 	rolled, err := l.roll()
 	l.work.Unlock()
 	if !running {
-		l.end(jobRoll, nil) // Roll returns err itself
+		l.mu.endJob(jobRoll, nil) // Roll returns err itself
 	}
 	if rolled != nil {
 		l.afterRoll(rolled)
@@ -99,7 +97,7 @@ func (l *Log) roll() (*rolled, error) {
 		l.mu.Unlock()
 		return nil, nil
 	}
-	base := l.logEnd.Load()
+	base := l.offsets.logEnd.Load()
 	l.mu.Unlock()
 
 	s, t, err := l.nextSegment(o, base)
@@ -167,7 +165,7 @@ func (l *Log) jitter() int64 {
 	if c.SegmentJitterMs <= 0 {
 		return 0
 	}
-	return int64(l.dir.o.Rand() % uint64(min(c.SegmentJitterMs, c.SegmentMs)))
+	return int64(l.files.dir.o.Rand() % uint64(min(c.SegmentJitterMs, c.SegmentMs)))
 }
 
 func (l *Log) takeSpare(o *opened, base int64) (*segment.Segment, error) {
@@ -203,8 +201,8 @@ func (l *Log) afterRoll(r *rolled) {
 // saveAfterRollIfCurrent calls saveAfterRoll, unless the log was closed, removed or cut since the
 // roll.
 func (l *Log) saveAfterRollIfCurrent(r *rolled) error {
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
 	l.mu.Lock()
 	current := l.mu.o == r.o && !r.o.isCut
 	txns := txnsOf(r.o.list.txns)
@@ -219,7 +217,7 @@ func (l *Log) saveAfterRollIfCurrent(r *rolled) error {
 }
 
 // saveAfterRoll writes the aborted transactions before the producers, because a start does not
-// replay batches that the producers file covers. The caller holds tableMu.
+// replay batches that the producers file covers. The caller holds slot.mu.
 func (l *Log) saveAfterRoll(r *rolled, txns []*index.Txn) error {
 	for _, t := range txns {
 		if err := t.Flush(false); err != nil {

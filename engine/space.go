@@ -89,7 +89,7 @@ func (l *Log) NearlyFull() bool {
 	if l.files.elsewhere.Load() {
 		return l.files.low.Load()
 	}
-	return l.dir.space.low.Load()
+	return l.files.dir.space.low.Load()
 }
 
 // NearlyFull returns the IDs of the directories whose volumes refuse the records of clients.

@@ -44,16 +44,14 @@ func (d *Dir) mayContinue(bytes int64) bool {
 // interruptRecovery counts the bytes of one step of a recovery. It returns errStopping if the
 // recovery is left to the next start. The files are then as after a crash at that step.
 func (l *Log) interruptRecovery(bytes int64) error {
-	if l.dir.mayContinue(bytes) {
+	if l.files.dir.mayContinue(bytes) {
 		return nil
 	}
-	l.mu.Lock()
-	unknown := l.mu.phase == phaseUnknown
-	l.mu.Unlock()
+	unknown := l.mu.currentPhase() == phaseUnknown
 	switch {
 	case !unknown, l.redo != nil: // a clean stop empties the journal
-	case !l.slotTrusted(): // only this start has Kafka's checkpoints for the log
-	case l.dir.tailLost && l.recordCopy().boot == l.dir.boot: // the next start would trust the page cache
+	case !l.slot.isTrusted(l.files.dir.how): // only this start has Kafka's checkpoints for the log
+	case l.files.dir.tailLost && l.slot.recordCopy().boot == l.files.dir.boot: // the next start would trust the page cache
 	default:
 		return errStopping
 	}
@@ -79,16 +77,16 @@ func (d *Dir) syncUnrecovered() {
 
 // postponeRemoval reports whether finishRemovals completes the removal of a log whose folder was
 // just renamed. So a stop needs two syncs for all partitions of a deleted topic, and not two for
-// each. The caller holds tableMu.
-func (l *Log) postponeRemoval() bool {
-	d := l.dir
-	if l.slot < 0 || d.mayContinue(stopSyncCost) || d.forgetCleaned(l.files.folder) != nil {
+// each. The caller holds slot.mu.
+func (ts *tableSlot) postponeRemoval(pf *partitionFiles) bool {
+	d := pf.dir
+	if ts.index < 0 || d.mayContinue(stopSyncCost) || d.forgetCleaned(pf.folder) != nil {
 		return false
 	}
 	d.stop.mu.Lock()
 	defer d.stop.mu.Unlock()
-	d.stop.removed = append(d.stop.removed, l.slot)
-	l.slot, l.record = -1, l.newRecord()
+	d.stop.removed = append(d.stop.removed, ts.index)
+	ts.clear(pf)
 	return true
 }
 

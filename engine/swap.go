@@ -34,30 +34,30 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 	if marker >= 0 {
 		// Producer files from before this marker may contain a transaction as open. Without the
 		// marker, nothing in the log would ever end it.
-		l.tableMu.Lock()
+		l.slot.mu.Lock()
 		_, err := l.dropState(o, marker+1, math.MaxInt64)
-		l.tableMu.Unlock()
+		l.slot.mu.Unlock()
 		if err != nil {
 			return err
 		}
 	}
-	state := l.compactionState()
+	state := l.compaction.current()
 	if removed.RemovedTo > state.RemovedTo {
 		state.RemovedTo = removed.RemovedTo
-		if err := l.writeMarks(state.CompactionMarks); err != nil {
+		if err := l.compaction.write(&l.files, state.CompactionMarks); err != nil {
 			return err
 		}
 	}
 	if err := c.Commit(); errors.Is(err, fs.ErrNotExist) {
 		return errChanged // the new files were removed, and the log is unchanged
 	} else if err != nil {
-		return l.dir.failUnlessFull(err) // a rename that finds no room changes nothing
+		return l.files.dir.failUnlessFull(err) // a rename that finds no room changes nothing
 	}
 	// The new segment is valid now. After an error from here on, the next start completes the swap.
 	next := o.list.segments[at+len(group)].Base()
 	s, t, err := l.files.installCleaned(group, next)
 	if err != nil {
-		return l.dir.fail(err)
+		return l.files.dir.fail(err)
 	}
 	l.mu.Lock()
 	o.list.replace(at, len(group), s, txnIndex{Txn: t})
@@ -66,7 +66,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 		// A reader that gets the new segment must see the removal.
 		state.CompactedTo = max(state.CompactedTo, removed.CompactedTo)
 		state.removals++
-		l.publishCompaction(state)
+		l.compaction.publish(state)
 	}
 	l.view.Store(o.list.newView())
 	l.mu.Unlock()
@@ -76,7 +76,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 		if err := old.Close(false); err != nil {
 			return l.files.fail(err)
 		}
-		l.dir.deleteLater(trash{at: due, name: l.files.folder + "/" + offsetName(old.Base(), logSuffix) + l.files.swapSuffix(), unlink: old.Delete})
+		l.files.dir.deleteLater(trash{at: due, name: l.files.folder + "/" + offsetName(old.Base(), logSuffix) + l.files.swapSuffix(), unlink: old.Delete})
 	}
 	return nil
 }

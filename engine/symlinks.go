@@ -188,7 +188,7 @@ func (d *Dir) unsyncedFolders() (names []string) {
 	}
 	d.mu.Unlock()
 	for _, l := range d.allLogs() {
-		if !l.recordCopy().clean {
+		if !l.slot.recordCopy().clean {
 			names = append(names, l.files.folder)
 		}
 	}

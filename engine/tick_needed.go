@@ -14,8 +14,8 @@ func (d *Dir) NeedsTicks(until int64) bool {
 // needsTicks reports whether an open log waits for a flush by time, or for its turn to be closed.
 func (l *Log) needsTicks() bool {
 	c := l.files.config.Load()
-	if c.FlushMs > 0 && c.FlushMs < l.dir.o.IdleAfter && !c.Durable && l.flushedTo.Load() < l.logEnd.Load() {
+	if c.FlushMs > 0 && c.FlushMs < l.files.dir.o.IdleAfter && !c.Durable && l.offsets.flushedTo.Load() < l.offsets.logEnd.Load() {
 		return true // with a longer time the log is flushed when it is closed
 	}
-	return !l.files.used.Load() && l.dir.now.Load()-l.lastUsed.Load() >= l.dir.o.IdleAfter
+	return !l.files.used.Load() && l.files.dir.now.Load()-l.lastUsed.Load() >= l.files.dir.o.IdleAfter
 }

@@ -383,7 +383,7 @@ func (tr *tracer) state() {
 	for _, p := range o.producers.Sorted() {
 		tr.printf("  %s", printProducer(&p))
 	}
-	if u := l.unstable.Load(); u != math.MaxInt64 {
+	if u := l.offsets.unstable.Load(); u != math.MaxInt64 {
 		tr.printf("  unstable from %d", u)
 	}
 }

@@ -21,7 +21,7 @@ func (d *Dir) needsSearch() bool { return d.o.Pause != nil && d.how != stopFresh
 func (d *Dir) searchTrash() (found []trash) {
 	if _, err := d.fs.Stat(d.path(trashLeftName)); err == nil || d.how != stopClean {
 		for _, l := range d.allLogs() {
-			if !l.onDisk() {
+			if !l.mu.hasFolder() {
 				continue
 			}
 			if !d.mayContinue(stopFileCost) {

@@ -19,14 +19,12 @@ func (l *Log) TruncateTo(offset int64) error {
 	}
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	l.mu.Lock()
-	o := l.mu.o
-	l.mu.Unlock()
-	if o == nil || offset >= l.logEnd.Load() {
+	o := l.mu.current()
+	if o == nil || offset >= l.offsets.logEnd.Load() {
 		return nil
 	}
 	offset = max(offset, o.list.segments[0].Base())
-	if offset < l.logEnd.Load() && offset > o.list.segments[0].Base() {
+	if offset < l.offsets.logEnd.Load() && offset > o.list.segments[0].Base() {
 		h, err := o.list.headerAt(offset)
 		switch {
 		case err == nil:
@@ -43,7 +41,7 @@ func (l *Log) TruncateTo(offset int64) error {
 	if err := l.lowerMarks(offset, mark); err != nil {
 		return err
 	}
-	if err := l.lowerCompactedTo(offset); err != nil {
+	if err := l.compaction.lowerCompactedTo(&l.files, offset); err != nil {
 		return err
 	}
 	l.view.Store(nil) // readers wait, because their job to open the log waits for work
@@ -58,9 +56,9 @@ func (l *Log) endCut(o *opened) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o.isCut = false
-	l.dir.mu.Lock()
-	defer l.dir.mu.Unlock()
-	l.dir.mu.kafkaChanged = true // the checkpoints replace the marks if the table is lost
+	l.files.dir.mu.Lock()
+	defer l.files.dir.mu.Unlock()
+	l.files.dir.mu.kafkaChanged = true // the checkpoints replace the marks if the table is lost
 }
 
 // markBeforeCut returns an offset that the files reach at each step of a truncation. If a gap precedes
@@ -86,29 +84,29 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 	if l.redo != nil {
 		l.redo.spans = nil
 	}
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
-	if err := l.dir.lowerCleaned(l.files.folder, offset); err != nil {
-		return l.dir.failUnlessFull(err)
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	if err := l.files.dir.lowerCleaned(l.files.folder, offset); err != nil {
+		return l.files.dir.failUnlessFull(err)
 	}
-	r := &l.record
+	r := &l.slot.record
 	r.durable, r.written = min(r.durable, mark), min(r.written, mark)
 	r.through, r.snapshot = -1, -1 // a start must look for the newest usable file
 	r.logStart, r.highWatermark = min(r.logStart, offset), min(r.highWatermark, offset)
 	r.clean = false
-	l.notedEnd = -1
+	l.slot.notedEnd = -1
 	l.mu.Lock()
 	if o := l.mu.o; o != nil {
 		o.isCut = true
 	}
-	l.syncedTo.Store(min(l.syncedTo.Load(), mark))
-	l.flushedTo.Store(min(l.flushedTo.Load(), offset))
+	l.offsets.syncedTo.Store(min(l.offsets.syncedTo.Load(), mark))
+	l.offsets.flushedTo.Store(min(l.offsets.flushedTo.Load(), offset))
 	l.mu.Unlock()
-	if err := l.dir.table.write(l.slot, r); err != nil {
-		return l.dir.failUnlessFull(err)
+	if err := l.slot.write(l.files.dir.table); err != nil {
+		return l.files.dir.failUnlessFull(err)
 	}
-	if err := l.dir.table.sync(); err != nil {
-		return l.dir.fail(err)
+	if err := l.files.dir.table.sync(); err != nil {
+		return l.files.dir.fail(err)
 	}
 	return nil
 }
@@ -155,11 +153,11 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 		return err
 	}
 
-	l.tableMu.Lock()
+	l.slot.mu.Lock()
 	_, err = l.dropState(o, 0, offset)
 	err = errors.Join(err, l.dropSumsAbove(o, offset))
 	ls := listing{txns: map[int64]bool{}, snapshots: o.snapshots, sidecars: o.sidecars, sums: o.sums.list}
-	l.tableMu.Unlock()
+	l.slot.mu.Unlock()
 	if err == nil {
 		// The old segments and producer files must not return among the records that are appended
 		// from now on. A power cut may keep these records although they were never synced.
@@ -202,13 +200,13 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 		n.list.unflushed = append(n.list.unflushed, cut)
 	}
 	l.mu.o = n
-	l.logEnd.Store(offset)
-	l.logStart.Store(min(l.logStart.Load(), offset))
-	l.syncedTo.Store(min(l.syncedTo.Load(), offset))
-	l.flushedTo.Store(min(l.flushedTo.Load(), offset))
+	l.offsets.logEnd.Store(offset)
+	l.offsets.logStart.Store(min(l.offsets.logStart.Load(), offset))
+	l.offsets.syncedTo.Store(min(l.offsets.syncedTo.Load(), offset))
+	l.offsets.flushedTo.Store(min(l.offsets.flushedTo.Load(), offset))
 	// n.journaled stays unknown, so the next records are made durable by a sync of the log's own files.
-	l.highWatermark.Store(min(l.highWatermark.Load(), offset))
-	l.unstable.Store(n.producers.Unstable(l.highWatermark.Load()))
+	l.offsets.highWatermark.Store(min(l.offsets.highWatermark.Load(), offset))
+	l.offsets.unstable.Store(n.producers.Unstable(l.offsets.highWatermark.Load()))
 	l.view.Store(n.list.newView())
 	l.mu.Unlock()
 	l.measured.Store(nil)
@@ -229,8 +227,8 @@ func (l *Log) markGapDurable() error {
 	if err != nil {
 		return unlessFull(err)
 	}
-	if err := l.dir.table.sync(); err != nil {
-		return l.dir.fail(err)
+	if err := l.files.dir.table.sync(); err != nil {
+		return l.files.dir.fail(err)
 	}
 	return nil
 }

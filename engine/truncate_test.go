@@ -35,8 +35,8 @@ func TestKillAfterATickInATruncation(t *testing.T) {
 		}
 		var states []*vfs.Mem
 		hooked.call = func() {
-			if l.tableMu.TryLock() { // otherwise the tick waits
-				l.tableMu.Unlock()
+			if l.slot.mu.TryLock() { // otherwise the tick waits
+				l.slot.mu.Unlock()
 				l.tick(w.now, false)
 				must(t, l.NoteSync())
 				states = append(states, mem.CrashClone(rand.New(rand.NewPCG(1, 1)), 100))

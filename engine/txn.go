@@ -24,15 +24,15 @@ func abortedEntry(c logstate.CompletedTxn) index.Aborted {
 // watermark. Without such a transaction it is the high watermark. The result is never below
 // LogStart. LastStable takes no lock while there are no transactions.
 func (l *Log) LastStable(highWatermark int64) int64 {
-	if l.unstable.Load() >= highWatermark {
+	if l.offsets.unstable.Load() >= highWatermark {
 		return highWatermark
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if o := l.mu.o; o != nil {
-		l.unstable.Store(o.producers.Unstable(highWatermark))
+		l.offsets.unstable.Store(o.producers.Unstable(highWatermark))
 	}
-	return min(highWatermark, max(l.unstable.Load(), l.logStart.Load()))
+	return min(highWatermark, max(l.offsets.unstable.Load(), l.offsets.logStart.Load()))
 }
 
 // Producers returns the producers that the log remembers, ordered by ID.
@@ -45,12 +45,12 @@ func (l *Log) Producers() (list []Producer, err error) {
 // after ms before now. It opens no log. For a log that was not open since the start, the time counts
 // from the first call.
 func (l *Log) HasLateTransaction(now, after int64) bool {
-	if l.unstable.Load() == math.MaxInt64 {
+	if l.offsets.unstable.Load() == math.MaxInt64 {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	txns := l.txnsLocked()
+	txns := l.mu.txnsLocked()
 	if o := l.mu.o; o != nil {
 		if len(o.producers.Open) == 0 {
 			return false
@@ -85,7 +85,7 @@ func (l *Log) Aborted(dst []AbortedTxn, from, to int64) ([]AbortedTxn, error) {
 			if !t.unread && !o.list.wantChecksLocked(i, j, from, to) {
 				break
 			}
-			err := l.takeErrLocked()
+			err := l.mu.takeErrLocked()
 			l.mu.Unlock()
 			if err == nil {
 				err = l.request(jobTxns)
@@ -140,9 +140,7 @@ func appendOverlapping(dst []AbortedTxn, t *index.Txn, from, to int64) ([]Aborte
 
 // readTxns reads the indexes of all segments, unless they are in memory. The caller holds work.
 func (l *Log) readTxns() error {
-	l.mu.Lock()
-	o := l.mu.o
-	l.mu.Unlock()
+	o := l.mu.current()
 	if o == nil {
 		return nil
 	}
@@ -168,7 +166,7 @@ func (l *Log) readTxns() error {
 // batches, in memory.
 func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) {
 	base := o.list.segments[i].Base()
-	t, err = index.OpenTxn(l.dir.fs, l.files.path(offsetName(base, txnIndexSuffix)))
+	t, err = index.OpenTxn(l.files.dir.fs, l.files.path(offsetName(base, txnIndexSuffix)))
 	if err == nil {
 		err = checkAborted(t.All(), base)
 	}
@@ -180,9 +178,9 @@ func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) 
 	}
 	l.files.logWarn("transaction index rebuilt", "baseOffset", base, "err", err)
 	// The check gets a state of its own, because the caller holds work and cannot wait for o.checker.
-	l.tableMu.Lock()
+	l.slot.mu.Lock()
 	own := &opened{snapshots: slices.Clone(o.snapshots), sidecars: slices.Clone(o.sidecars)}
-	l.tableMu.Unlock()
+	l.slot.mu.Unlock()
 	c := txnCheck{l: l, o: own, segments: o.list.segments, at: i}
 	entries, err := c.replay(o.list.segments[i].NextOffset())
 	if err == nil && c.damaged {

@@ -32,7 +32,7 @@ type txnIndex struct {
 	mismatch  bool // the index does not match sum, so its entries below checkTo may be wrong
 	inMemory  bool // the index was rebuilt, and its file could not be written yet
 	isCut     bool // a truncation has just cut the segment; see checkState
-	// wantCheck and wantReach are requests of readers to txnsJob.
+	// wantCheck and wantReach are requests of readers to jobTxns.
 	wantCheck, wantReach bool
 	wantFrom             int64 // with wantCheck: the lowest offset that those readers need
 
@@ -112,9 +112,6 @@ func (sl *segmentList) wantChecksLocked(i, j int, from, to int64) bool {
 	return true
 }
 
-// txnsJob reads the transaction indexes of old segments, and does the checks that readers wait for.
-func (l *Log) txnsJob() { l.end(jobTxns, l.checkTxns(false, nil)) }
-
 // CheckTransactions compares all transaction indexes with the batches, unless they are known to be
 // complete, and rebuilds those that are not. A log does this itself for the part that a reader
 // needs. It blocks.
@@ -147,9 +144,7 @@ func (sl *segmentList) hasUncheckedLocked() bool {
 func (l *Log) checkTxns(all bool, step func() error) error {
 	l.work.Lock()
 	err := l.readTxns()
-	l.mu.Lock()
-	o := l.mu.o
-	l.mu.Unlock()
+	o := l.mu.current()
 	l.work.Unlock()
 	if o == nil || err != nil {
 		return err
@@ -236,7 +231,7 @@ func (c *txnCheck) run() (err error) {
 	})
 	l.mu.Unlock()
 	switch {
-	case l.dir.closed.Load():
+	case l.files.dir.closed.Load():
 		return ErrClosed
 	case changed:
 		return errChanged
@@ -249,7 +244,7 @@ func (c *txnCheck) run() (err error) {
 		l.files.logWarn("transaction index rebuilt", "baseOffset", c.t.sum.from,
 			"entries", len(right), "entriesBefore", len(entries))
 		if file == nil {
-			file = index.NewTxn(l.dir.fs, l.files.path(offsetName(c.t.sum.from, txnIndexSuffix)))
+			file = index.NewTxn(l.files.dir.fs, l.files.path(offsetName(c.t.sum.from, txnIndexSuffix)))
 		}
 		l.mu.Lock()
 		o.list.txns[i].Txn, o.list.txns[i].inMemory = file, true
@@ -340,9 +335,9 @@ func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
 // replay returns the transactions that the batches of the segment abort below an offset.
 func (c *txnCheck) replay(to int64) (list []index.Aborted, err error) {
 	l, base := c.l, c.segments[c.at].Base()
-	l.tableMu.Lock()
+	l.slot.mu.Lock()
 	ls := listing{snapshots: slices.Clone(c.o.snapshots), sidecars: slices.Clone(c.o.sidecars)}
-	l.tableMu.Unlock()
+	l.slot.mu.Unlock()
 	ps := new(logstate.Producers)
 	from := l.loadNewest(ps, ls, base, c.segments[0].Base())
 	if last := &c.o.checker; last.replayed != nil && from < last.replayedTo && last.replayedTo <= base {
@@ -404,9 +399,9 @@ func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(re
 		err := c.scanner.Scan(s, next, func(b record.Batch, _ int64) error {
 			l.files.noteUse()
 			switch {
-			case l.dir.closed.Load():
+			case l.files.dir.closed.Load():
 				return ErrClosed
-			case !l.dir.mayContinue(int64(b.Size())):
+			case !l.files.dir.mayContinue(int64(b.Size())):
 				return errStopping
 			case b.BaseOffset() >= to:
 				return errScanned

@@ -119,7 +119,7 @@ func parseAbortSums(b []byte) (list abortSums) {
 
 // savedSums tells what millrace-aborts holds, and when it is written again.
 type savedSums struct {
-	list abortSums // the contents of the file; guarded by Log.tableMu
+	list abortSums // the contents of the file; guarded by Log.slot.mu
 	// activeBase and activeSize describe the last segment at the last call of saveSums.
 	activeBase, activeSize int64
 	changed                bool // an index was checked or replaced since that call
@@ -134,8 +134,8 @@ func (o *opened) sumsDueLocked() bool {
 
 // tickSums writes millrace-aborts for an open log.
 func (l *Log) tickSums(o *opened) {
-	l.tableMu.Lock()
-	defer l.tableMu.Unlock()
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
 	l.mu.Lock()
 	current := l.mu.o == o && l.view.Load() != nil // a log has no view while it is cut
 	l.mu.Unlock()
@@ -148,10 +148,10 @@ func (l *Log) tickSums(o *opened) {
 }
 
 // saveSums writes millrace-aborts if its contents have changed. On a full disk the old file stays.
-// The caller holds tableMu.
+// The caller holds slot.mu.
 func (l *Log) saveSums(o *opened) error {
 	l.mu.Lock()
-	segments, txns, end := o.list.segments, slices.Clone(o.list.txns), l.logEnd.Load()
+	segments, txns, end := o.list.segments, slices.Clone(o.list.txns), l.offsets.logEnd.Load()
 	o.sums.activeBase, o.sums.activeSize, o.sums.changed = o.list.active().Base(), o.list.active().Size(), false
 	l.mu.Unlock()
 	if l.files.topic == metadataTopic || len(segments) == 1 && segments[0].Size() < smallLog {
@@ -168,7 +168,7 @@ func (l *Log) saveSums(o *opened) error {
 	if slices.Equal(list, o.sums.list) {
 		return nil
 	}
-	err := replaceFile(l.dir.fs, l.files.path(AbortSumsName), list.encode(), false)
+	err := replaceFile(l.files.dir.fs, l.files.path(AbortSumsName), list.encode(), false)
 	if err == nil {
 		o.sums.list = list
 	}
@@ -176,7 +176,7 @@ func (l *Log) saveSums(o *opened) error {
 }
 
 // dropSumsAbove removes millrace-aborts if it covers offsets at or above end. Other records will
-// get these offsets. The caller holds tableMu.
+// get these offsets. The caller holds slot.mu.
 func (l *Log) dropSumsAbove(o *opened, end int64) error {
 	if o.sums.list.end() <= end {
 		return nil

@@ -70,7 +70,7 @@ func (l *Log) BeginVerification(producerID int64, epoch int16, sequence int32, e
 			g = Guard(p.TxnGuard)
 			return nil
 		}
-		g, needed = l.txnsLocked().begin(producerID, verification{leaderEpoch: leaderEpoch, epoch: epoch, epochBump: epochBump, lowest: sequence, since: now}), true
+		g, needed = l.mu.txnsLocked().begin(producerID, verification{leaderEpoch: leaderEpoch, epoch: epoch, epochBump: epochBump, lowest: sequence, since: now}), true
 		return nil
 	})
 	return g, needed, err
@@ -89,14 +89,6 @@ func (l *Log) withProducers(f func(ps *logstate.Producers) error) error {
 		return f(new(logstate.Producers))
 	}
 	return cmp.Or(err, result)
-}
-
-// txnsLocked returns the state of transactions. It creates that state if necessary.
-func (l *Log) txnsLocked() *txnState {
-	if l.mu.txns == nil {
-		l.mu.txns = &txnState{byID: map[int64]*verification{}}
-	}
-	return l.mu.txns
 }
 
 func (vs *txnState) begin(producerID int64, v verification) Guard {
@@ -241,14 +233,14 @@ func (l *Log) appendMarkersLocked(ms []Marker, leaderEpoch int32, now int64, err
 				}
 				kept[m.ProducerID] = v
 			}
-			m.Timestamp = l.dir.wall(now)
+			m.Timestamp = l.files.dir.wall(now)
 			b, _ = record.AppendControl(b, m)
 		}
 	}
 	if len(b) == 0 {
 		return a, 0, 0, nil
 	}
-	base := l.logEnd.Load()
+	base := l.offsets.logEnd.Load()
 	if want, err = l.stampAndAppendLocked(o, b, base, leaderEpoch, now, true); err != nil || want&awaitedJobs != 0 {
 		return a, 0, want, err
 	}
@@ -257,7 +249,7 @@ func (l *Log) appendMarkersLocked(ms []Marker, leaderEpoch int32, now int64, err
 			l.mu.txns.byID[id] = v
 		}
 	}
-	return Appended{BaseOffset: base, LastOffset: l.logEnd.Load() - 1, LogAppendTime: record.NoTimestamp, LogStart: l.logStart.Load()}, len(b), want, nil
+	return Appended{BaseOffset: base, LastOffset: l.offsets.logEnd.Load() - 1, LogAppendTime: record.NoTimestamp, LogStart: l.offsets.logStart.Load()}, len(b), want, nil
 }
 
 // CheckMarkers sets errs as AppendMarkers would, and appends nothing.

@@ -1,0 +1,75 @@
+package engine
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+)
+
+// tableSlot is the slot of one log in the table of logs, with the record that is written to it.
+// Its lock is also held while the small files are written that the record relies on.
+type tableSlot struct {
+	mu    sync.Mutex
+	index int32 // -1: the log has no slot
+	// startMoved means that a request has moved LogStart, so whole segments may lie below it.
+	startMoved atomic.Bool
+	record     logRecord
+	// notedEnd is the log end in the last written record. -1: unknown, so the record is written
+	// again.
+	notedEnd int64
+}
+
+// clear sets the state of a log without a slot. The caller holds mu.
+func (ts *tableSlot) clear(pf *partitionFiles) {
+	ts.index, ts.record = -1, logRecord{key: keyOf(pf.folder), id: pf.id, snapshot: -1, oldest: -1, unstable: math.MaxInt64}
+}
+
+// write writes the record, without a sync. The caller holds mu.
+func (ts *tableSlot) write(t *table) error { return t.write(ts.index, &ts.record) }
+
+func (ts *tableSlot) recordCopy() logRecord {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	return ts.record
+}
+
+// isTrusted reports whether the table has a valid record of this log after this kind of stop.
+func (ts *tableSlot) isTrusted(how previousStop) bool {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	return ts.index >= 0 && how != stopKafka && how != stopUnknown
+}
+
+// awaitNote waits for a note in progress. A note may still use a state that the log has dropped.
+func (ts *tableSlot) awaitNote() {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+}
+
+// setOffsetGaps makes the next record say that offsets may be missing.
+func (ts *tableSlot) setOffsetGaps() {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	ts.record.hasOffsetGaps = true
+}
+
+// expectsOffsetGaps reports whether offsets may be missing because the log is or was compacted, by
+// Millrace or by Kafka. cleanedTo is the offset up to which it was compacted.
+func (ts *tableSlot) expectsOffsetGaps(pf *partitionFiles) (gaps bool, cleanedTo int64, err error) {
+	cleanedTo, cleaned, err := pf.dir.cleanedTo(pf.folder)
+	return cleaned || pf.config.Load().Compacted || ts.recordCopy().hasOffsetGaps, cleanedTo, err
+}
+
+// checkMissingStart reports first segments that were deleted by hand. As in Kafka, the remaining
+// records can still be read. In a cluster, the log is replaced by a copy of a complete replica.
+// After a power failure the table may not know about the last retention, so nothing is reported.
+// The caller holds slot.mu.
+func (ts *tableSlot) checkMissingStart(pf *partitionFiles, start, base int64) {
+	r := &ts.record
+	exact := pf.dir.how == stopClean || pf.dir.how == stopCrash && r.boot != 0 && r.boot == pf.dir.boot
+	if exact && start < min(base, r.written) {
+		pf.damaged.Store(true)
+		pf.logWarn("records are missing: the first segment files of the log were deleted",
+			"from", start, "to", base-1)
+	}
+}
