@@ -2,7 +2,6 @@ package engine
 
 import (
 	"errors"
-	"math"
 	"syscall"
 
 	"github.com/millrace/millrace/segment"
@@ -126,7 +125,7 @@ func (l *Log) writableLocked() (o *opened, want job, err error) {
 		l.mu.create = true
 		return nil, jobOpen, nil
 	}
-	if l.mu.o.rolling {
+	if l.mu.o.roller.rolling {
 		return nil, jobRoll, nil
 	}
 	return l.mu.o, 0, nil
@@ -139,11 +138,11 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 	s := o.list.active()
 	config := l.files.config.Load()
 	first := s.Size() == 0
-	if first || o.begun.at == 0 {
-		o.begun.at = now
+	if first || o.roller.begun.at == 0 {
+		o.roller.begun.at = now
 	}
-	if !first && l.files.dir.mustRoll(o, s, b, base, now, config) {
-		o.rolling = true
+	if !first && o.roller.mustRoll(s, b, base, now, config) {
+		o.roller.rolling = true
 		return jobRoll, nil
 	}
 	b.Stamp(base, leaderEpoch)
@@ -161,11 +160,9 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 		return l.refusedLocked(o, s, err)
 	}
 	if first {
-		o.firstTimestamp = b.MaxTimestamp()
+		o.roller.firstTimestamp = b.MaxTimestamp()
 	}
-	if leaderEpoch > o.epochs.Latest() && o.epochs.Assign(leaderEpoch, base) {
-		o.epochsDirty = true
-	}
+	o.epochs.noteBatch(leaderEpoch, base)
 	for more := b; len(more) > 0; more = more[more.Size():] {
 		if more.ProducerID() >= 0 {
 			o.producers.SetClock(now)
@@ -175,11 +172,11 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 	o.changed = true
 	l.offsets.logEnd.Store(next)
 	o.unnoted += int64(len(b))
-	o.unsaved += int64(len(b))
+	o.producerFiles.unsaved += int64(len(b))
 	if o.unnoted >= noteBytes && l.mu.jobs&jobUpdateTable == 0 {
 		want |= jobUpdateTable
 	}
-	if o.spare == nil && l.mu.jobs&jobSpare == 0 && o.pace.nearlyFull(int(s.Size()), min(int(config.SegmentBytes), int(s.Size())+s.Room()), now) {
+	if l.mu.jobs&jobSpare == 0 && o.roller.needsSpareLocked(s, config, now) {
 		want = jobSpare // the next append requests the update of the table
 	}
 	return want, nil
@@ -196,10 +193,10 @@ func (l *Log) refusedLocked(o *opened, s *segment.Segment, err error) (job, erro
 		if s.Size() == 0 {
 			return 0, wire.RecordListTooLarge
 		}
-		o.rolling = true
+		o.roller.rolling = true
 		return jobRoll, nil
 	case errors.Is(err, syscall.EFBIG) && isFull(err) && s.Size() > 0: // such as ulimit -f below segment.bytes
-		o.rolling = true
+		o.roller.rolling = true
 		return jobRoll, nil
 	}
 	return 0, l.files.fail(err)
@@ -212,7 +209,7 @@ func (l *Log) producedLocked(o *opened, b record.Batch) {
 		l.mu.txns.end(b)
 	}
 	done, ended := o.producers.Apply(b)
-	o.noteProducer(b.BaseOffset())
+	o.producerFiles.noteProducer(b.BaseOffset())
 	if ended && done.Aborted {
 		o.list.txns[len(o.list.txns)-1].Append(abortedEntry(done))
 		o.aborts++
@@ -222,43 +219,4 @@ func (l *Log) producedLocked(o *opened, b record.Batch) {
 		// The high watermark also removes finished transactions that no reader needs any more.
 		l.offsets.unstable.Store(o.producers.Unstable(l.offsets.highWatermark.Load()))
 	}
-}
-
-// mustRoll reports whether a batch must begin a new segment. The rules are Kafka's: the size, the
-// age by the timestamps of the records if they have any, and offsets that do not fit an index
-// entry.
-func (d *Dir) mustRoll(o *opened, s *segment.Segment, b record.Batch, base, now int64, c *Config) bool {
-	if s.Size()+int64(len(b)) > int64(c.SegmentBytes) {
-		return true
-	}
-	age := now - o.begun.at
-	if o.firstTimestamp >= 0 {
-		timestamp := b.MaxTimestamp()
-		if timestamp < 0 {
-			timestamp = d.wall(now)
-		}
-		age = timestamp - o.firstTimestamp
-	}
-	if age > c.SegmentMs-o.jitter {
-		return true
-	}
-	return base+int64(b.LastOffsetDelta())-s.Base() > math.MaxInt32
-}
-
-// pace estimates from the recent growth of a segment when it will be full.
-type pace struct {
-	size, at int64 // size, and time in ms, of the last estimate
-	next     int   // size at which the next estimate is made
-}
-
-const spareMs = 5000 // a spare is prepared this many ms before the expected roll
-
-func (p *pace) nearlyFull(size, limit int, now int64) bool {
-	if size < p.next {
-		return false
-	}
-	grown, took, known := float64(int64(size)-p.size), float64(max(1, now-p.at)), p.at != 0
-	p.size, p.at = int64(size), now
-	p.next = size + min(max(limit/64, 1), 1<<20)
-	return known && float64(limit-size)*took <= grown*spareMs
 }

@@ -199,7 +199,8 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	if err := l.files.dir.table.sync(); err != nil {
 		return nil, l.files.dir.fail(err)
 	}
-	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, wall: l.files.dir.wall(now), dirt: dirt, highWatermark: highWatermark, retention: l.files.config.Load().DeleteRetentionMs}
+	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, wall: l.files.dir.wall(now), dirt: dirt, highWatermark: highWatermark}
+	p.retention = l.files.config.Load().DeleteRetentionMs
 	end := slices.IndexFunc(o.list.segments, func(s *segment.Segment) bool { return s.Base() >= dirt.bound })
 	p.segments = o.list.segments[:end:end]
 	p.done.From = dirt.first

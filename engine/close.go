@@ -24,7 +24,7 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 	}
 	l.mu.Lock()
 	o := l.mu.o
-	sumsDue := o != nil && o.sumsDueLocked()
+	sumsDue := o != nil && o.sums.isDueLocked(o.list.active())
 	if o != nil {
 		o.producers.SetClock(now)
 		o.producers.Trim()
@@ -115,7 +115,7 @@ func (l *Log) takeOpen(next phase) *opened {
 	o := l.mu.o
 	l.mu.o = nil
 	if o != nil {
-		l.begun = o.begun
+		l.begun = o.roller.begun
 		l.files.low.Store(false) // Tick checks the volume again when the log is open
 		// LastStable computes this lazily, and cannot do so without the open log. Otherwise readers of
 		// committed records would wait for a transaction that has ended.
@@ -150,9 +150,9 @@ func (l *Log) closeFiles(how closing) error {
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
 	defer o.producers.Clear()
-	complete, err := l.closeSegments(o, how)
+	complete, err := o.closeSegments(how)
 	if err == nil && complete {
-		err = l.writeDown(o, how == closeClean)
+		err = o.writeDown(&l.offsets, how == closeClean)
 		if err == nil && how == closeClean {
 			err = l.finishLocked()
 		}
@@ -180,12 +180,12 @@ func (l *Log) emptyBuffers() error {
 		l.mu.Unlock()
 		return nil
 	}
-	o.rolling = true
+	o.roller.rolling = true
 	l.mu.Unlock()
 	err := l.files.writeOut(o.list.active())
 	if err != nil {
 		l.mu.Lock()
-		o.rolling = false
+		o.roller.rolling = false
 		l.mu.Unlock()
 	}
 	return err
@@ -194,7 +194,7 @@ func (l *Log) emptyBuffers() error {
 // closeSegments closes the segments and the transaction indexes. complete is false if the next open
 // must recover the log, for example because the disk has no room for a transaction index. The caller
 // holds work, flushing and slot.mu.
-func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error) {
+func (o *opened) closeSegments(how closing) (complete bool, first error) {
 	keep := func(err error) {
 		if first == nil && err != nil && !errors.Is(err, fs.ErrNotExist) {
 			first = err
@@ -204,8 +204,8 @@ func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error)
 		o.abandon()
 		return false, nil
 	}
-	if o.spare != nil {
-		keep(o.spare.Discard())
+	if o.roller.spare != nil {
+		keep(o.roller.spare.Discard())
 	}
 	// Retention by time needs the largest timestamp of the first segment while the log is closed.
 	timestamp, err := o.list.segments[0].LargestTimestamp()
@@ -213,13 +213,13 @@ func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error)
 	if damage := (*segment.CorruptError)(nil); !errors.As(err, &damage) {
 		keep(err)
 	}
-	l.slot.record.oldest = timestamp
+	o.slot.record.oldest = timestamp
 	if o.rootDirty && how == closeClean {
-		keep(l.files.dir.syncNames())
+		keep(o.files.dir.syncNames())
 	}
 	complete = true
 	for i := range o.list.txns {
-		keep(l.saveRebuilt(o, i))
+		keep(o.saveRebuilt(i))
 	}
 	if o.aborts > 0 {
 		for _, t := range txnsOf(o.list.txns) {
@@ -239,70 +239,57 @@ func (l *Log) closeSegments(o *opened, how closing) (complete bool, first error)
 		}
 	}
 	if !complete && first == nil && how == closeClean {
-		keep(l.files.syncDir())
+		keep(o.files.syncDir())
 	}
 	return complete, first
 }
 
 // writeDown writes the small files that the next open relies on, and completes the record of the
 // table. The caller holds slot.mu.
-func (l *Log) writeDown(o *opened, sync bool) error {
-	end := l.offsets.logEnd.Load()
+func (o *opened) writeDown(offsets *logOffsets, sync bool) error {
+	end := offsets.logEnd.Load()
 	// The file that note has written is not durable yet. With closeLater a sync of the file system
 	// follows.
-	if o.epochsDirty || o.changed && sync {
-		err := replaceFile(l.files.dir.fs, l.files.path(epochsName), o.epochs.Append(nil), sync)
-		if isFull(err) {
-			err = l.dropOutdatedEpochs(o)
-		}
-		if err != nil {
+	if o.epochs.dirty || o.changed && sync {
+		if err := o.epochs.save(o.files, sync); err != nil {
 			return err
 		}
 	}
 	if sync && (o.changed || o.rootDirty) { // Kafka does not read the table, so only this file tells it the topic
-		if err := l.files.syncFile(partitionName); err != nil {
+		if err := o.files.syncFile(partitionName); err != nil {
 			return err
 		}
 	}
-	if o.changed && o.producersNew < end {
+	if o.changed && o.producerFiles.producersNew < end {
 		list := o.producers.Sorted()
 		bases := o.list.bases()
-		o.capturedAt, o.sinceCapture = end, end
+		o.producerFiles.capturedAt, o.producerFiles.sinceCapture = end, end
 		// Without room for these files, the next open replays the batches since the last ones.
 		// Kafka's snapshot is not written without our file, because it has fewer batches.
-		err := l.saveProducers(o, end, list, bases, sync)
+		err := o.producerFiles.save(end, list, bases, sync)
 		if err == nil {
-			err = l.writeSnapshot(o, end, list, bases, sync)
+			err = o.producerFiles.writeSnapshot(end, list, bases, sync)
 		}
 		if err := unlessFull(err); err != nil {
 			return err
 		}
 	}
-	if err := l.saveSums(o); err != nil {
+	if err := o.saveSums(offsets); err != nil {
 		return err
 	}
-	if sync && (o.changed || o.rootDirty || o.epochsDirty || o.names != o.namesSynced) {
-		if err := l.files.syncDir(); err != nil {
+	if sync && (o.changed || o.rootDirty || o.epochs.dirty || o.names != o.namesSynced) {
+		if err := o.files.syncDir(); err != nil {
 			return err
 		}
 	}
-	r := &l.slot.record
-	r.logStart, r.highWatermark = l.offsets.logStart.Load(), l.HighWatermark()
+	r := &o.slot.record
+	r.logStart, r.highWatermark = offsets.logStart.Load(), offsets.boundedHighWatermark()
 	r.durable, r.written = end, end
-	l.noteStateLocked(o)
+	o.noteStateLocked()
 	r.activeSize, r.size = o.list.active().Size(), o.list.size()
 	r.unstable = o.producers.Unstable(math.MaxInt64)
 	r.clean = true
 	return nil
-}
-
-// dropOutdatedEpochs is for a disk without room for a new file of leader epochs. It syncs the old
-// file if that is right. Otherwise it removes the file, and the next open rebuilds the epochs.
-func (l *Log) dropOutdatedEpochs(o *opened) error {
-	if o.epochsDirty {
-		return l.files.unlink(epochsName)
-	}
-	return l.files.syncFile(epochsName)
 }
 
 // finish marks the log as cleanly closed in the table, after all of it is durable.
@@ -351,8 +338,8 @@ func (l *Log) Remove() error {
 		for _, s := range slices.Backward(o.list.segments) {
 			_ = s.Close(false) // the files are deleted anyway
 		}
-		if o.spare != nil {
-			_ = o.spare.Discard()
+		if o.roller.spare != nil {
+			_ = o.roller.spare.Discard()
 		}
 		o.producers.Clear()
 	}
@@ -421,8 +408,8 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 		return name, err
 	}
 	if unlink != nil {
-		path := l.files.dir.path(name)
-		l.files.dir.deleteLater(trash{at: deadline.After(l.files.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs), name: name, unlink: func() error { return unlink(path) }})
+		path, at := l.files.dir.path(name), deadline.After(l.files.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs)
+		l.files.dir.deleteLater(trash{at: at, name: name, unlink: func() error { return unlink(path) }})
 	}
 	l.files.dir.mu.Lock()
 	l.files.dir.mu.kafkaChanged = true

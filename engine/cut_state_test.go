@@ -203,7 +203,7 @@ func TestARollWritesNoStateOfCutRecords(t *testing.T) {
 	l := w.open().d.Log("t", testID, 0, cutConfig)
 	w.mustAppend(l, batch(1, 10, w.now), 1)
 	w.mustAppend(l, transactional(7, 0, 0, 2, w.now), 1)
-	l.mu.o.rolling = true
+	l.mu.o.roller.rolling = true
 	r, err := l.roll()
 	must(t, err)
 	hooked.call = func() { must(t, l.saveAfterRollIfCurrent(r)) }

@@ -39,7 +39,7 @@ func TestATransactionIndexIsMadeAnewBesideASpare(t *testing.T) {
 	w.spoil("00000000000000000000.txnindex", 0, 0xff)
 
 	l = w.open().d.Log("t", testID, 0, c)
-	for l.mu.o == nil || l.mu.o.spare == nil {
+	for l.mu.o == nil || l.mu.o.roller.spare == nil {
 		w.now += 100
 		w.mustAppend(l, batch(1, 900, w.now), 0)
 		w.pump()

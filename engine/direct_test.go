@@ -57,7 +57,7 @@ func TestBatchesInBuffersAreNotMarkedAsWritten(t *testing.T) {
 		"a new producers file, and a tick after it": func(x *buffered) error {
 			x.add(produced(1, 0, 0, 1, x.now))
 			x.add(produced(1, 0, 1, 1, x.now))
-			x.l.mu.o.unsaved = noteBytes
+			x.l.mu.o.producerFiles.unsaved = noteBytes
 			if err := x.d.Tick(x.now); err != nil {
 				return err
 			}
@@ -66,7 +66,7 @@ func TestBatchesInBuffersAreNotMarkedAsWritten(t *testing.T) {
 			return x.d.Tick(x.now + 1000)
 		},
 		"a roll, before its flush": func(x *buffered) error {
-			x.l.mu.o.rolling, x.inFile = true, x.end()
+			x.l.mu.o.roller.rolling, x.inFile = true, x.end()
 			_, err := x.l.roll()
 			return err
 		},

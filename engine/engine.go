@@ -65,13 +65,21 @@
 // The package starts no goroutines and reads no clock: DirOptions.Go runs the work that blocks, and
 // the time is an argument. Event loops must not call methods that are documented to block.
 //
-// Locks are taken in this order, after opened.checker for the check of a transaction index:
+// Types. Log runs the operations above and takes the locks. Its parts do not refer back to it:
+//   - partitionFiles names and changes the files, and decides what an error of the disk means.
+//   - logState has the phase and the background jobs, and logOffsets the ends and the marks.
+//   - tableSlot is the record in the table of logs, and compactionFile has the marks of compaction.
+//   - recovery reads the files of a closed log and returns an opened.
+//   - opened exists while the files are open. It has the segmentList, the roller, the leaderEpochs,
+//     and the producers with their producerFiles. Readers get a view of the segmentList.
+//
+// Locks are taken in this order, after txnChecker for the check of a transaction index:
 //  1. Log.work, for changes of the list of segments
 //  2. Log.flushing, for one flush at a time
-//  3. Log.slot.mu, for small files and the record in the table
+//  3. tableSlot.mu, for small files and the record in the table
 //  4. Dir.cleaned, for the checkpoint of the cleaner
 //  5. journal.making and journal.writing, for making a journal file and for writing to it
-//  6. Log.mu
+//  6. Log.mu, for logState and opened; the parts of opened have a pointer to this mutex
 //  7. Dir.mu
 //
 // The first five are held during file work. The last two are held for work in memory, and Log.mu

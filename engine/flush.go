@@ -2,7 +2,6 @@ package engine
 
 import (
 	"errors"
-	"math"
 	"slices"
 
 	"github.com/millrace/millrace/index"
@@ -169,16 +168,14 @@ func (l *Log) note(why noteReason) error {
 		return nil
 	}
 	var epochsFile []byte
-	if o.epochsDirty {
+	if o.epochs.dirty {
 		epochsFile = o.epochs.Append(nil)
-		o.epochsDirty = false
+		o.epochs.dirty = false
 	}
-	// A recovery replays the batches that are newer than the producers file. The file is written
-	// again when there are many of them, or when retention deletes the segment in which they begin.
 	var list []logstate.Producer
-	save := o.producersNew < o.list.segments[0].Base() || o.producersNew != math.MaxInt64 && o.unsaved >= int64(max(noteBytes, 8*o.snapshotSize))
+	save := o.producerFiles.isDueLocked(o.list.segments[0].Base())
 	if save {
-		list = o.captureLocked(written)
+		list = o.producerFiles.captureLocked(&o.producers, written)
 	}
 	o.unnoted = 0
 	var txns []*index.Txn
@@ -190,13 +187,13 @@ func (l *Log) note(why noteReason) error {
 	if save {
 		bases = o.list.bases()
 	}
-	active, inFile := o.list.active(), max(l.WrittenTo(), min(o.snapshotAt, written))
+	active, inFile := o.list.active(), max(l.WrittenTo(), min(o.producerFiles.snapshotAt, written))
 	l.mu.Unlock()
 
 	if epochsFile != nil {
 		if err := replaceFile(l.files.dir.fs, l.files.path(epochsName), epochsFile, false); err != nil {
 			l.mu.Lock()
-			o.epochsDirty = true
+			o.epochs.dirty = true
 			l.mu.Unlock()
 			return l.files.fail(err)
 		}
@@ -212,7 +209,7 @@ func (l *Log) note(why noteReason) error {
 			return l.files.fail(err)
 		}
 		inFile = written
-		if err := l.saveProducers(o, written, list, bases, true); err != nil {
+		if err := o.producerFiles.save(written, list, bases, true); err != nil {
 			return l.files.fail(err)
 		}
 	}
@@ -220,7 +217,7 @@ func (l *Log) note(why noteReason) error {
 	r.logStart, r.highWatermark = l.offsets.logStart.Load(), hw
 	r.durable, r.written = syncedTo, inFile
 	l.mu.Lock()
-	l.noteStateLocked(o)
+	o.noteStateLocked()
 	l.mu.Unlock()
 	if err := l.slot.write(l.files.dir.table); err != nil {
 		return l.files.fail(err)

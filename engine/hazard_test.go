@@ -21,18 +21,18 @@ func TestRollBesideANoteLosesNoProducers(t *testing.T) {
 	l.slot.mu.Lock() // note, up to its copy of the producers
 	l.mu.Lock()
 	at := l.offsets.logEnd.Load()
-	list, bases := o.captureLocked(at), o.list.bases()
+	list, bases := o.producerFiles.captureLocked(&o.producers, at), o.list.bases()
 	l.mu.Unlock()
 	between := w.mustAppend(l, produced(2, 0, 0, 1, w.now), 0)
 	l.work.Lock() // a roll, before it writes any files
 	l.mu.Lock()
-	o.rolling = true
+	o.roller.rolling = true
 	l.mu.Unlock()
 	if _, err := l.roll(); err != nil {
 		t.Fatal(err)
 	}
 	l.work.Unlock()
-	if err := l.saveProducers(o, at, list, bases, true); err != nil {
+	if err := o.producerFiles.save(at, list, bases, true); err != nil {
 		t.Fatal(err)
 	}
 	l.slot.mu.Unlock()
@@ -202,7 +202,7 @@ func TestSegmentsAfterATornOneAreKept(t *testing.T) {
 	for range 6 {
 		w.mustAppend(l, batch(1, 390<<10, w.now), 0)
 		l.work.Lock() // rolls without the flush that follows
-		l.mu.o.rolling = true
+		l.mu.o.roller.rolling = true
 		_, err := l.roll()
 		l.work.Unlock()
 		if err != nil {
@@ -476,7 +476,7 @@ func TestATruncationToAnOldSnapshotKeepsAllBatches(t *testing.T) {
 	for sequence := int32(2); sequence < 5; sequence++ {
 		w.mustAppend(l, produced(1, 0, sequence, 1, w.now), 0)
 		o, end := l.mu.o, l.LogEnd()
-		must(t, l.saveProducers(o, end, o.captureLocked(end), o.list.bases(), true))
+		must(t, o.producerFiles.save(end, o.producerFiles.captureLocked(&o.producers, end), o.list.bases(), true))
 	}
 	must(t, l.TruncateTo(2))
 	if a := w.mustAppend(l, produced(1, 0, 0, 1, w.now), 0); !a.Duplicate || a.BaseOffset != 0 {

@@ -150,7 +150,7 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 			size, next = to.at, to.offset
 		}
 		if size > from.at {
-			e := entry{kind: entryRecords, topic: l.files.topic, id: l.files.id, partition: l.files.partition, base: s.Base(), synced: synced, from: from.offset, to: next}
+			e := entry{kind: entryRecords, topic: l.Topic(), id: l.ID(), partition: l.Partition(), base: s.Base(), synced: synced, from: from.offset, to: next}
 			j.buf = e.append(j.buf, int(size-from.at))
 			if err := s.ReadRaw(j.buf[len(j.buf)-int(size-from.at):], from.at); err != nil {
 				if !errors.Is(err, segment.ErrCold) {

@@ -352,17 +352,17 @@ func (j *journal) removeOld() error {
 	return nil
 }
 
-// addRedone adds the segments of the journal whose files did not get to the disk.
-func (l *Log) addRedone(ls *listing) error {
-	if l.redo == nil {
+// addSegments adds the segments of the journal whose files did not get to the disk. x may be nil.
+func (x *redo) addSegments(pf *partitionFiles, ls *listing) error {
+	if x == nil {
 		return nil
 	}
-	for _, s := range l.redo.spans {
+	for _, s := range x.spans {
 		n := len(ls.bases)
 		if n > 0 && s.base <= ls.bases[n-1] || n == 0 && s.synced > s.base {
 			continue
 		}
-		f, err := l.files.dir.fs.OpenFile(l.files.path(offsetName(s.base, logSuffix)), os.O_RDWR|os.O_CREATE, 0o644)
+		f, err := pf.dir.fs.OpenFile(pf.path(offsetName(s.base, logSuffix)), os.O_RDWR|os.O_CREATE, 0o644)
 		if err != nil {
 			return err
 		}
@@ -376,13 +376,14 @@ func (l *Log) addRedone(ls *listing) error {
 
 // redoReader returns the batches of the journal for one recovery.
 type redoReader struct {
-	l    *Log
-	next int    // index of the next span
-	rest []byte // batches that were read and not returned
-	buf  []byte
-	at   int64 // the last offset that was asked for
-	name string
-	file vfs.File
+	dir   *Dir
+	spans []span
+	next  int    // index of the next span
+	rest  []byte // batches that were read and not returned
+	buf   []byte
+	at    int64 // the last offset that was asked for
+	name  string
+	file  vfs.File
 }
 
 // segmentRedo implements segment.Redo for a segment that ends at most at bound.
@@ -400,7 +401,7 @@ func (r *redoReader) batch(at, bound int64) (record.Batch, error) {
 	if at < r.at {
 		r.next, r.rest = 0, nil
 	}
-	if r.next > 0 && r.l.redo.spans[r.next-1].to <= at {
+	if r.next > 0 && r.spans[r.next-1].to <= at {
 		r.rest = nil // batches behind the end offset of an entry do not count
 	}
 	r.at = at
@@ -420,7 +421,7 @@ func (r *redoReader) batch(at, bound int64) (record.Batch, error) {
 			}
 			return b, nil
 		}
-		spans := r.l.redo.spans
+		spans := r.spans
 		for r.next < len(spans) && spans[r.next].to <= at {
 			r.next++
 		}
@@ -437,7 +438,7 @@ func (r *redoReader) batch(at, bound int64) (record.Batch, error) {
 func (r *redoReader) read(s span) (err error) {
 	if r.name != s.file {
 		r.close()
-		if r.file, err = r.l.files.dir.fs.OpenFile(r.l.files.dir.path(s.file), os.O_RDONLY, 0); err != nil {
+		if r.file, err = r.dir.fs.OpenFile(r.dir.path(s.file), os.O_RDONLY, 0); err != nil {
 			return err
 		}
 		r.name = s.file
@@ -483,20 +484,19 @@ func (j *journal) removeFiles() error {
 	return j.d.fs.SyncDir(j.d.o.Path)
 }
 
-// keepRedo writes the batches of the journal to a file beside a damaged log, which cannot take
-// them. So the journal can be used again, and a repair of the log finds them. The caller holds
-// work.
-func (l *Log) keepRedo() error {
-	if l.redo == nil || len(l.redo.spans) == 0 {
-		return l.redone()
+// keep writes the batches of the journal to a file beside a damaged log, which cannot take
+// them. So the journal can be used again, and a repair of the log finds them. x may be nil.
+func (x *redo) keep(pf *partitionFiles) error {
+	if x == nil || len(x.spans) == 0 {
+		return nil
 	}
-	path := l.files.path(offsetName(l.redo.spans[0].from, ".journal.torn"))
-	f, err := l.files.dir.fs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	path := pf.path(offsetName(x.spans[0].from, ".journal.torn"))
+	f, err := pf.dir.fs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
 		return err
 	}
-	r, at := redoReader{l: l}, int64(0)
-	for _, s := range l.redo.spans {
+	r, at := redoReader{dir: pf.dir}, int64(0)
+	for _, s := range x.spans {
 		if err = r.read(s); err != nil {
 			break
 		}
@@ -512,11 +512,11 @@ func (l *Log) keepRedo() error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if err := l.files.syncDir(); err != nil {
+	if err := pf.syncDir(); err != nil {
 		return err
 	}
-	l.files.logWarn("the last records of a damaged log are kept in a file", "path", path)
-	return l.redone()
+	pf.logWarn("the last records of a damaged log are kept in a file", "path", path)
+	return nil
 }
 
 // finishReplay recovers the logs that need the old journal files and that nobody has used, so that

@@ -104,7 +104,7 @@ func rollNow(t *testing.T, w *world, l *Log) {
 	l.work.Lock()
 	defer l.work.Unlock()
 	l.mu.Lock()
-	l.mu.o.rolling = true
+	l.mu.o.roller.rolling = true
 	l.mu.Unlock()
 	if _, err := l.roll(); err != nil {
 		t.Fatal(err)

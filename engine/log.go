@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -64,70 +63,6 @@ type Log struct {
 
 	mu logState
 }
-
-// opened is the state that a log keeps in memory while its files are open. Log.mu guards it, except
-// for fields with another comment.
-type opened struct {
-	list   segmentList
-	epochs logstate.Epochs
-
-	producers logstate.Producers
-	// snapshotAt is the offset in the name of the newest producers file. -1: there were no
-	// producers; noSnapshot: there is no usable file.
-	snapshotAt int64
-	// producersNew is the base offset of the first batch whose producer state is not in that file.
-	// MaxInt64: none.
-	producersNew int64
-	sinceCapture int64 // the same, for the last copy of the producers that was made for writing
-	capturedAt   int64 // end of the log at the time of that copy
-	snapshotSize int   // size in bytes of the producers file
-
-	epochsDirty bool // leader-epoch-checkpoint does not contain the current epochs yet
-	// expiredAt and sealedIdleAt are the times in ms at which Tick last expired producers and
-	// closed old segments.
-	expiredAt, sealedIdleAt int64
-	// flushedAt is the time in ms at which Tick last found no records to flush, or requested a
-	// flush.
-	flushedAt int64
-
-	names         int      // number of changes of file names in the folder
-	namesSynced   int      // how many of these changes are durable
-	rootDirty     bool     // the name of the folder itself is not durable
-	hasOffsetGaps bool     // the table says that offsets may be missing
-	changed       bool     // something was appended since the log was opened
-	isCut         bool     // a truncation has lowered the marks, so the table must not get the old end
-	journaled     position // end of the batches that are durable; the next journal write begins here
-	written       position // end of the batches whose writeback was requested; see journalEarly
-	unnoted       int64    // bytes appended since the record in the table was last written
-	unsaved       int64    // bytes appended since the producers were last written
-	aborts        int      // aborted transactions appended since the log was opened
-	abortsNoted   int      // how many of them are written to their index files; guarded by slot.mu
-	abortsSynced  int      // how many of them are durable; guarded by flushing
-
-	firstTimestamp int64 // timestamp of the first batch in the active segment; -1: none
-	begun          begun // the first append to the active segment
-	jitter         int64 // ms by which the active segment rolls earlier
-	rolling        bool  // appends wait until the roll has happened
-	spare          *segment.Spare
-	pace           pace
-
-	rebuilt []logstate.CompletedTxn // aborted transactions that a replay found, until their indexes are open
-
-	sums savedSums
-	// checker is held while a transaction index is compared with the batches. It keeps the open
-	// transactions at the end of the last replay, so that the next segment needs no snapshot.
-	checker struct {
-		sync.Mutex
-		replayed   *logstate.Producers
-		replayedTo int64
-	}
-
-	// Offsets in the names of the producer files on disk, ascending. Guarded by slot.mu.
-	snapshots, sidecars []int64
-}
-
-// begun tells when a segment got its first batch.
-type begun struct{ base, at int64 } // at is in ms; 0: unknown, or no batch yet
 
 // initialize sets up a new Log with the state that was found when the directory was opened. The
 // caller holds dir.mu.

@@ -237,7 +237,7 @@ func forget(l *Log) {
 func (m *Move) closeSource() (unsettled []logstate.CompletedTxn, err error) {
 	l := m.from
 	l.mu.Lock()
-	l.mu.o.rolling = true // appends wait from here on
+	l.mu.o.roller.rolling = true // appends wait from here on
 	unsettled = slices.Clone(l.mu.o.producers.Done)
 	unstable := l.offsets.unstable.Load()
 	l.mu.Unlock()

@@ -153,7 +153,7 @@ func (x *twoDirs) check(what string, acked map[int64][]byte) {
 		}
 	}
 	if err != nil || found != len(acked) || x.l.Damaged() {
-		x.t.Fatalf("%s: %s has %d of %d acknowledged batches (damaged %v, %v): %s", what, x.l.files.dir.Path(), found, len(acked), x.l.Damaged(), err, x.dump(x.l))
+		x.t.Fatalf("%s: %s has %d of %d acknowledged batches (damaged %v, %v): %s", what, x.l.Dir().Path(), found, len(acked), x.l.Damaged(), err, x.dump(x.l))
 	}
 }
 

@@ -44,7 +44,7 @@ func (l *Log) open(create bool) error {
 	}
 	phase := l.mu.currentPhase()
 	if phase == phaseUnknown {
-		if err := l.interruptRecovery(stopFileCost); err != nil {
+		if err := l.newRecovery().interrupt(stopFileCost); err != nil {
 			return err
 		}
 	}
@@ -61,6 +61,7 @@ func (l *Log) open(create bool) error {
 			l.mu.setPhase(phase)
 		}
 	}
+	rc := l.newRecovery()
 	var o *opened
 	var err error
 	switch phase {
@@ -74,23 +75,23 @@ func (l *Log) open(create bool) error {
 		}
 		o, err = l.create()
 	case phaseClosed:
-		if o, err = l.openClean(true); errors.Is(err, errDoubt) {
+		if o, err = rc.openClean(true); errors.Is(err, errDoubt) {
 			l.files.logWarn("the log does not match its last clean stop", "err", err)
-			o, err = l.recover()
+			o, err = rc.recover()
 		}
 	case phaseUnknown:
 		err = errDoubt
 		if l.redo != nil {
 			// The journal has batches that the files may lack.
 		} else if l.files.dir.how == stopKafka {
-			o, err = l.openClean(false)
+			o, err = rc.openClean(false)
 		} else if l.slot.isTrusted(l.files.dir.how) && l.slot.recordCopy().clean {
-			o, err = l.openClean(true)
+			o, err = rc.openClean(true)
 		}
 		if errors.Is(err, errDoubt) {
 			// Batches that are only in the journal may need space.
 			err = l.files.dir.withReserve(func() (err error) {
-				o, err = l.recover()
+				o, err = rc.recover()
 				return err
 			})
 		}
@@ -106,11 +107,15 @@ func (l *Log) open(create bool) error {
 		return nil
 	}
 	if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
-		o, err = l.recoverAfterDamage(err)
+		o, err = rc.recoverAfterDamage(err)
 	}
 	if err != nil {
 		if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
-			err = errors.Join(err, l.keepRedo())
+			keepErr := l.redo.keep(&l.files)
+			if keepErr == nil {
+				keepErr = l.redone()
+			}
+			err = errors.Join(err, keepErr)
 		}
 		return l.files.fail(err)
 	}
@@ -188,7 +193,7 @@ func (l *Log) create() (*opened, error) {
 	if len(ls.bases) > 0 {
 		return l.adopt()
 	}
-	if err := l.dropLeftState(ls); err != nil {
+	if err := newOpened(&l.files, &l.slot, &l.mu.Mutex).dropLeftState(ls); err != nil {
 		return nil, err
 	}
 	if err := l.files.writeMetadata(); err != nil {
@@ -199,7 +204,7 @@ func (l *Log) create() (*opened, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := l.newOpened()
+	o := newOpened(&l.files, &l.slot, &l.mu.Mutex)
 	o.list.add(s, txnIndex{})
 	o.rootDirty = true // the first flush of the segment also syncs the name of the folder
 	return o, nil
@@ -215,18 +220,12 @@ func (l *Log) adopt() (*opened, error) {
 		return nil, err
 	}
 	if !otherTopic {
-		return l.recover()
+		return l.newRecovery().recover()
 	}
 	l.mu.Lock()
 	l.offsets.resetLocked(end)
 	l.mu.Unlock()
 	return l.create()
-}
-
-func (l *Log) newOpened() *opened {
-	o := &opened{snapshotAt: -1, producersNew: math.MaxInt64, sinceCapture: math.MaxInt64, firstTimestamp: -1}
-	o.producers.SetLimits(l.files.dir.o.MaxProducers, &l.files.dir.producers, l.files.dir.o.AllProducers)
-	return o
 }
 
 // install makes the open log visible. Appends are possible from now on, so the table must not have
@@ -255,16 +254,16 @@ func (l *Log) install(o *opened) error {
 // prepare completes the state of an open log and writes its record to the table.
 func (l *Log) prepare(o *opened) (err error) {
 	if last := len(o.list.txns) - 1; o.list.txns[last].Txn == nil {
-		t, rebuilt, err := l.readTxn(o, last)
+		t, rebuilt, err := o.readTxn(last)
 		if err != nil {
 			return err
 		}
 		o.list.txns[last] = txnIndex{Txn: t, inMemory: rebuilt}
 	}
-	if err = l.ageOf(o); err != nil {
+	if err = o.roller.findAge(o.list.active(), l.begun); err != nil {
 		return err
 	}
-	o.jitter = l.jitter()
+	o.roller.jitter = o.roller.drawJitter()
 	gaps, cleanedTo, err := l.slot.expectsOffsetGaps(&l.files)
 	if err == nil && gaps {
 		err = l.compaction.load(&l.files, cleanedTo, o.list.active().NextOffset(), l.offsets.highWatermark.Load())
@@ -279,14 +278,14 @@ func (l *Log) prepare(o *opened) (err error) {
 		l.slot.index = l.files.dir.table.allocate()
 	}
 	end := o.list.active().NextOffset()
-	if err := l.dropSumsAbove(o, end); err != nil {
+	if err := o.sums.dropAbove(o.files, end); err != nil {
 		return err
 	}
 	r := &l.slot.record
 	l.slot.checkMissingStart(&l.files, l.LogStart(), o.list.segments[0].Base())
 	r.logStart = min(max(l.offsets.logStart.Load(), o.list.segments[0].Base()), end)
 	r.durable, r.written = min(l.offsets.syncedTo.Load(), end), end
-	l.noteStateLocked(o)
+	o.noteStateLocked()
 	if err := l.slot.write(l.files.dir.table); isFull(err) && l.offsets.logStart.Load() <= end {
 		l.slot.notedEnd = -1 // Tick tries again; until then a start recovers more than necessary
 	} else if err != nil {
@@ -300,93 +299,4 @@ func (l *Log) prepare(o *opened) (err error) {
 		}
 	}
 	return nil
-}
-
-// noteStateLocked copies the state of an open log, except for its ends, into the record of the
-// table. The caller holds slot.mu.
-func (l *Log) noteStateLocked(o *opened) {
-	r := &l.slot.record
-	r.through, r.snapshot = min(r.written, o.producersNew), o.snapshotAt
-	if o.snapshotAt == noSnapshot {
-		r.through, r.snapshot = -1, -1 // a start must look for the newest usable file
-	}
-	r.activeBase, r.boot, r.clean = o.list.active().Base(), l.files.dir.boot, false
-	r.unstable = o.producers.Unstable(0)
-	r.startMoved = l.slot.startMoved.Load()
-}
-
-// openClean opens a log after a clean stop. It checks only the end of the last segment. With exact,
-// the record in the table must match, too.
-func (l *Log) openClean(exact bool) (*opened, error) {
-	ls, err := l.files.list()
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, doubt("the folder is gone")
-	}
-	if err != nil {
-		return nil, err
-	}
-	n := len(ls.bases)
-	if n == 0 {
-		return nil, doubt("no segment")
-	}
-	r := l.slot.recordCopy()
-	if exact && ls.bases[n-1] != r.activeBase {
-		return nil, doubt("the last segment is %d, not %d", ls.bases[n-1], r.activeBase)
-	}
-	o := l.newOpened()
-	if err := l.addSealed(o, ls, n-1); err != nil {
-		return nil, err
-	}
-	s, err := segment.Open(l.files.path(""), ls.bases[n-1], l.files.segmentOptions())
-	if err != nil {
-		return nil, doubt("%v", err)
-	}
-	end := s.NextOffset()
-	o.list.add(s, ls.txnIndex(s.Base(), end))
-	if exact && (end != r.written || s.Size() != r.activeSize) {
-		o.abandon()
-		return nil, doubt("the last segment ends at offset %d, position %d, not %d, %d", end, s.Size(), r.written, r.activeSize)
-	}
-	through := int64(-1)
-	if exact {
-		through = r.through
-	}
-	from, err := l.loadState(o, ls, end, through, r.snapshot)
-	if err == nil {
-		err = l.replaySegments(o, from, end)
-	}
-	if err == nil {
-		err = l.checkState(o, from, true)
-	}
-	if err != nil {
-		o.abandon()
-		return nil, err
-	}
-	if !exact {
-		l.offsets.setDurable(end) // Kafka's marker of a clean stop guarantees this
-	}
-	return o, nil
-}
-
-// addSealed adds the first n segments of a listing, which are never appended to. It opens no file.
-func (l *Log) addSealed(o *opened, ls listing, n int) error {
-	for i, base := range ls.bases[:n] {
-		s, err := segment.OpenSealed(l.files.path(""), base, ls.bases[i+1], l.files.segmentOptions())
-		if err != nil {
-			return err
-		}
-		o.list.add(s, ls.txnIndex(base, ls.bases[i+1]))
-	}
-	return nil
-}
-
-// abandon closes the files without writing anything.
-func (o *opened) abandon() {
-	if o.spare != nil {
-		_ = o.spare.Discard() // a start deletes the files if this fails
-	}
-	for _, s := range o.list.segments {
-		_ = s.Close(false) // nothing was written
-	}
-	o.producers.Clear()
 }

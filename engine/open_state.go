@@ -4,56 +4,26 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
-	"slices"
 
-	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
 
 // When a log opens, its leader epochs, producers and transactions come from their files or from the batches.
 
-// loadState loads the epochs and the producers from their files, as far as they are not newer than
-// end. It returns the offset from which batches must be replayed to get the state at end. If
-// through >= 0, the table says that the file snapshot has the state of the producers at through.
-func (l *Log) loadState(o *opened, ls listing, end, through, snapshot int64) (from int64, err error) {
-	o.snapshots, o.sidecars, o.sums.list = ls.snapshots, ls.sidecars, ls.sums
-	if b, err := readFile(l.files.dir.fs, l.files.path(epochsName)); err == nil {
-		if o.epochs, err = logstate.ParseEpochs(b); err == nil && len(b) > 0 && b[len(b)-1] != '\n' {
-			o.epochs, err = logstate.Epochs{}, errors.New("the last line has no end, so its offset may be cut short")
-		}
-		if err != nil {
-			l.files.logWarn("leader epochs rebuilt", "err", err)
-		}
-	} else if !errors.Is(err, fs.ErrNotExist) {
+// loadState loads the epochs, the sums and the producers from their files. The arguments and the
+// result are those of producerFiles.load.
+func (o *opened) loadState(ls listing, end, through, snapshot int64) (from int64, err error) {
+	if err := o.epochs.load(o.files, end); err != nil {
 		return 0, err
 	}
-	if o.epochs.TruncateEnd(end + 1) { // the last epoch may begin at the end of an emptied log
-		o.epochsDirty = true
-	}
-	// After a power cut the record may be older than a deletion of segments. The batches behind through
-	// are then gone, and only a newer file knows their producers.
-	isNewer := func(offset int64) bool { return offset >= ls.bases[0] && offset <= end }
-	if through < ls.bases[0] && (slices.ContainsFunc(ls.sidecars, isNewer) || slices.ContainsFunc(ls.snapshots, isNewer)) {
-		through = -1
-	}
-	from, ok := l.loadNamed(o, end, through, snapshot)
-	if !ok {
-		from = l.loadNewest(&o.producers, ls, end, ls.bases[0])
-		switch {
-		case slices.Contains(ls.sidecars, from):
-			o.snapshotAt = from
-		case o.producers.Len() > 0:
-			o.snapshotAt = noSnapshot // the producers come from Kafka's file
-		}
-	}
-	return from, nil
+	o.sums.list = ls.sums
+	return o.producerFiles.load(&o.producers, ls, end, through, snapshot), nil
 }
 
 // replaySegments updates epochs, producers and transactions with the batches between from and end.
 // It blocks.
-func (l *Log) replaySegments(o *opened, from, end int64) error {
+func (rc *recovery) replaySegments(o *opened, from, end int64) error {
 	next := from
 	for i, s := range o.list.segments {
 		if from >= end || s.Base() >= end || i+1 < len(o.list.segments) && o.list.segments[i+1].Base() <= from {
@@ -64,12 +34,12 @@ func (l *Log) replaySegments(o *opened, from, end int64) error {
 				return nil
 			}
 			if b.BaseOffset() < next { // no checksum covers the base offset
-				return &segment.CorruptError{Path: l.files.path(offsetName(s.Base(), logSuffix)), Position: position,
+				return &segment.CorruptError{Path: rc.files.path(offsetName(s.Base(), logSuffix)), Position: position,
 					Err: fmt.Errorf("a batch begins at offset %d, but the one before it ends at %d", b.BaseOffset(), next)}
 			}
 			next = b.NextOffset()
 			o.replay(b)
-			return l.interruptRecovery(int64(b.Size()))
+			return rc.interrupt(int64(b.Size()))
 		})
 		if err != nil {
 			return err
@@ -80,30 +50,25 @@ func (l *Log) replaySegments(o *opened, from, end int64) error {
 
 // replay updates the state with a batch of the log itself.
 func (o *opened) replay(b record.Batch) {
-	if b.LeaderEpoch() > o.epochs.Latest() && o.epochs.Assign(b.LeaderEpoch(), b.BaseOffset()) {
-		o.epochsDirty = true
-	}
+	o.epochs.noteBatch(b.LeaderEpoch(), b.BaseOffset())
 	if b.ProducerID() < 0 {
 		return
 	}
-	o.noteProducer(b.BaseOffset())
+	o.producerFiles.noteProducer(b.BaseOffset())
 	if done, ended := o.producers.Apply(b); ended && done.Aborted {
 		o.rebuilt = append(o.rebuilt, done)
 	}
 }
 
 // checkState completes the state after a replay that began at from, when all segments are open. It
-// adds the aborted transactions to the indexes of their segments. It also compares the epochs with
-// two batches: the last one before the replay, whose epoch comes from the checkpoint, and the last
-// one of the log. After a power failure the checkpoint may be damaged, so the batches on both sides
-// of each epoch's start are compared, too.
-func (l *Log) checkState(o *opened, from int64, cached bool) error {
+// adds the aborted transactions to the indexes of their segments, and checks the epochs.
+func (o *opened) checkState(logStart, from int64, cached bool) error {
 	for i, s := range o.list.segments {
 		next := o.list.nextBase(i)
 		if next <= from && i+1 < len(o.list.segments) && !o.list.txns[i].isCut {
 			continue // the last index and that of a cut segment may have entries of removed records
 		}
-		t, rebuilt, err := l.readTxn(o, i)
+		t, rebuilt, err := o.readTxn(i)
 		if err != nil {
 			return err
 		}
@@ -121,7 +86,7 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 			sum = abortSums{sum}.of(s.Base(), next)
 		}
 		o.list.txns[i] = txnIndex{unchecked: true, sum: sum, checkTo: below}.withFile(t, rebuilt)
-		if err := l.saveRebuilt(o, i); err != nil {
+		if err := o.saveRebuilt(i); err != nil {
 			return err
 		}
 		// The entries of cut records must not return after a power cut. A start that finds a newer
@@ -134,107 +99,58 @@ func (l *Log) checkState(o *opened, from int64, cached bool) error {
 	}
 	o.rebuilt = nil
 	o.aborts++ // the indexes may differ from their files now
-	looks := []int64{from, o.list.active().NextOffset()}
-	if !cached {
-		for _, start := range o.epochs.Starts() {
-			looks = append(looks, start, start+1)
-		}
-	}
-	var corrupt *segment.CorruptError
-	for i, offset := range looks {
-		first := max(o.list.segments[0].Base(), l.offsets.logStart.Load())
-		if offset <= first || offset > o.list.active().NextOffset() {
-			continue
-		}
-		h, err := o.list.headerAt(offset - 1)
-		if errors.Is(err, errNoBatch) && i == 1 {
-			return l.rebuildEpochs(o) // the log ends with a gap, so no batch confirms the checkpoint
-		}
-		if isGap := errors.Is(err, errNoBatch) || err == nil && h.BaseOffset() >= offset; isGap && !o.epochFitsBeforeGap(first, offset-1) {
-			return l.rebuildEpochs(o)
-		}
-		if errors.Is(err, errNoBatch) || i >= 2 && errors.As(err, &corrupt) {
-			continue // only reads of the damaged part fail
-		}
-		if err != nil {
-			return err
-		}
-		// The checkpoint may lack epochs at its end, because it is older than the log, and at its
-		// start, if LogStart has moved back.
-		if h.LeaderEpoch() >= 0 && (o.epochs.At(max(offset-1, h.BaseOffset())) != h.LeaderEpoch() || o.epochs.At(first) < 0 && o.list.hasEpoch(first)) {
-			l.files.logWarn("leader epochs rebuilt", "offset", offset-1,
-				"leaderEpoch", h.LeaderEpoch(), "checkpoint", o.epochs.String())
-			return l.rebuildEpochs(o)
-		}
-	}
-	return nil
+	return o.epochs.check(o.files, &o.list.view, logStart, from, cached)
 }
 
-// epochFitsBeforeGap reports whether the last batch between first and the missing offset gap has
-// the epoch that o.epochs names. It finds that batch by bisection. A batch that cannot be read
-// fits.
-func (o *opened) epochFitsBeforeGap(first, gap int64) bool {
-	fits := true
-	for low, high := first, gap; low < high; {
-		middle := low + (high-low)/2
-		h, err := o.list.headerAt(middle)
-		if err != nil || h.BaseOffset() > gap {
-			high = middle
-			continue
-		}
-		low, fits = h.NextOffset(), h.LeaderEpoch() < 0 || o.epochs.At(h.LastOffset()) == h.LeaderEpoch()
+// openClean opens a log after a clean stop. It checks only the end of the last segment. With exact,
+// the record in the table must match, too.
+func (rc *recovery) openClean(exact bool) (*opened, error) {
+	ls, err := rc.files.list()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, doubt("the folder is gone")
 	}
-	return fits
-}
-
-// hasEpoch reports whether the batch at offset has a leader epoch. Entries of formats 0 and 1 have
-// none.
-func (v *view) hasEpoch(offset int64) bool {
-	h, err := v.headerAt(offset)
-	return err != nil || h.LeaderEpoch() >= 0
-}
-
-// rebuildEpochs finds the start of each leader epoch by bisection. Epochs never decrease, so this
-// reads only a few dozen headers.
-func (l *Log) rebuildEpochs(o *opened) error {
-	first, end := o.list.segments[0].Base(), o.list.active().NextOffset()
-	o.epochs, o.epochsDirty = logstate.Epochs{}, true
-	if first >= end {
-		return nil
+	if err != nil {
+		return nil, err
 	}
-	newest := int32(math.MaxInt32)
-	if h, err := o.list.headerAt(end - 1); err == nil {
-		newest = h.LeaderEpoch()
-	} else if !errors.Is(err, errNoBatch) {
-		return err
+	n := len(ls.bases)
+	if n == 0 {
+		return nil, doubt("no segment")
 	}
-	for at := first; at < end; {
-		h, err := o.list.headerAt(at)
-		if errors.Is(err, errNoBatch) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		epoch := h.LeaderEpoch()
-		o.epochs.Assign(epoch, max(at, h.BaseOffset()))
-		if epoch >= newest {
-			return nil
-		}
-		low, high := at, end // the epoch at low is still the same, and the one at high is not
-		for high-low > 1 {
-			middle := low + (high-low)/2
-			h, err := o.list.headerAt(middle)
-			switch {
-			case errors.Is(err, errNoBatch) || err == nil && h.LeaderEpoch() > epoch:
-				high = middle
-			case err != nil:
-				return err
-			default:
-				low = middle
-			}
-		}
-		at = high
+	r := rc.slot.recordCopy()
+	if exact && ls.bases[n-1] != r.activeBase {
+		return nil, doubt("the last segment is %d, not %d", ls.bases[n-1], r.activeBase)
 	}
-	return nil
+	o := newOpened(rc.files, rc.slot, &rc.mu.Mutex)
+	if err := o.addSealed(ls, n-1); err != nil {
+		return nil, err
+	}
+	s, err := segment.Open(rc.files.path(""), ls.bases[n-1], rc.files.segmentOptions())
+	if err != nil {
+		return nil, doubt("%v", err)
+	}
+	end := s.NextOffset()
+	o.list.add(s, ls.txnIndex(s.Base(), end))
+	if exact && (end != r.written || s.Size() != r.activeSize) {
+		o.abandon()
+		return nil, doubt("the last segment ends at offset %d, position %d, not %d, %d", end, s.Size(), r.written, r.activeSize)
+	}
+	through := int64(-1)
+	if exact {
+		through = r.through
+	}
+	from, err := o.loadState(ls, end, through, r.snapshot)
+	if err == nil {
+		err = rc.replaySegments(o, from, end)
+	}
+	if err == nil {
+		err = o.checkState(rc.offsets.logStart.Load(), from, true)
+	}
+	if err != nil {
+		o.abandon()
+		return nil, err
+	}
+	if !exact {
+		rc.offsets.setDurable(end) // Kafka's marker of a clean stop guarantees this
+	}
+	return o, nil
 }

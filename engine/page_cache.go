@@ -58,21 +58,23 @@ func (d *Dir) distrustWritten() error {
 }
 
 // recover opens a log after a crash; see recoverAbove.
-func (l *Log) recover() (*opened, error) { return l.recoverAbove(l.files.dir.sameMount || l.wasOpen) }
+func (rc *recovery) recover() (*opened, error) {
+	return rc.recoverAbove(rc.files.dir.sameMount || rc.wasOpen)
+}
 
 // recoverAfterDamage is for a log without other replicas whose recovery has found damage. It
 // succeeds if an older copy has replaced the folder, or if only unsynced records are missing.
 // Otherwise it returns damage. The caller holds work.
-func (l *Log) recoverAfterDamage(damage error) (*opened, error) {
-	if older, err := l.adoptOlderCopy(); err != nil {
+func (rc *recovery) recoverAfterDamage(damage error) (*opened, error) {
+	if older, err := rc.adoptOlderCopy(); err != nil {
 		return nil, err
 	} else if older {
-		return l.recover()
+		return rc.recover()
 	}
-	if r := l.slot.recordCopy(); !l.files.config.Load().Alone || l.wasOpen || r.written <= l.offsets.syncedTo.Load() {
+	if r := rc.slot.recordCopy(); !rc.files.config.Load().Alone || rc.wasOpen || r.written <= rc.offsets.syncedTo.Load() {
 		return nil, damage
 	}
-	o, err := l.recoverAbove(false)
+	o, err := rc.recoverAbove(false)
 	if errors.As(err, new(*segment.CorruptError)) {
 		return nil, damage
 	}
@@ -80,8 +82,9 @@ func (l *Log) recoverAfterDamage(damage error) (*opened, error) {
 }
 
 // reportLostEnd logs that a recovered log ends below its written mark.
-func (l *Log) reportLostEnd(written, end int64) {
+func (rc *recovery) reportLostEnd(written, end int64) {
 	if end < written {
-		l.files.logError("the log has lost its unsynced end without a restart of the machine: its volume may have been mounted again", "ended", written, "ends", end)
+		rc.files.logError("the log has lost its unsynced end without a restart of the machine: its volume may have been mounted again",
+			"ended", written, "ends", end)
 	}
 }

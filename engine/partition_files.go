@@ -36,7 +36,7 @@ type partitionFiles struct {
 	low       atomic.Bool // that other volume is nearly full
 }
 
-// noteUse keeps the files open. It loads first, so that readers do not write to a shared cache line.
+// noteUse keeps the files open. It loads first, so readers do not write to a shared cache line.
 func (pf *partitionFiles) noteUse() {
 	if !pf.used.Load() {
 		pf.used.Store(true)

@@ -6,32 +6,78 @@ import (
 	"io/fs"
 	"math"
 	"slices"
+	"sync"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
 )
 
+// producerFiles writes the producers of an open log to files, and knows which batches are newer
+// than these files. An offset may have two files: Kafka's snapshot, and our own (the sidecar).
+type producerFiles struct {
+	files *partitionFiles
+	mu    *sync.Mutex // Log.mu, which guards the fields unless their comment names another lock
+
+	// snapshotAt is the offset in the name of the newest producers file. -1: there were no
+	// producers; noSnapshot: there is no usable file.
+	snapshotAt int64
+	// producersNew is the base offset of the first batch whose producer state is not in that file.
+	// MaxInt64: none.
+	producersNew int64
+	sinceCapture int64 // the same, for the last copy of the producers that was made for writing
+	capturedAt   int64 // end of the log at the time of that copy
+	snapshotSize int   // size in bytes of the producers file
+	unsaved      int64 // bytes appended since the producers were last written
+
+	// Offsets in the names of the files on disk, ascending. Guarded by tableSlot.mu.
+	snapshots, sidecars []int64
+}
+
+// load loads the producers from a file that is not newer than end. It returns the offset from which
+// batches must be replayed to get the state at end. If through >= 0, the table says that the file
+// snapshot has the state of the producers at through.
+func (f *producerFiles) load(ps *logstate.Producers, ls listing, end, through, snapshot int64) (from int64) {
+	f.snapshots, f.sidecars = ls.snapshots, ls.sidecars
+	// After a power cut the record may be older than a deletion of segments. The batches behind
+	// through are then gone, and only a newer file knows their producers.
+	isNewer := func(offset int64) bool { return offset >= ls.bases[0] && offset <= end }
+	if through < ls.bases[0] && (slices.ContainsFunc(ls.sidecars, isNewer) || slices.ContainsFunc(ls.snapshots, isNewer)) {
+		through = -1
+	}
+	from, ok := f.loadNamed(ps, end, through, snapshot)
+	if !ok {
+		from = f.loadNewest(ps, end, ls.bases[0])
+		switch {
+		case slices.Contains(ls.sidecars, from):
+			f.snapshotAt = from
+		case ps.Len() > 0:
+			f.snapshotAt = noSnapshot // the producers come from Kafka's file
+		}
+	}
+	return from
+}
+
 // loadNamed loads the producers file that the record in the table names. ok is false if the record
 // or the file cannot be used.
-func (l *Log) loadNamed(o *opened, end, through, snapshot int64) (from int64, ok bool) {
+func (f *producerFiles) loadNamed(ps *logstate.Producers, end, through, snapshot int64) (from int64, ok bool) {
 	if through < 0 || through > end {
 		return 0, false
 	}
 	if snapshot < 0 {
-		o.snapshotAt = -1
+		f.snapshotAt = -1
 		return through, true
 	}
-	list, size, err := l.readSidecar(snapshot)
+	list, size, err := f.readSidecar(snapshot)
 	if err != nil {
-		l.files.logWarn("producer state rebuilt", "offset", snapshot, "err", err)
+		f.files.logWarn("producer state rebuilt", "offset", snapshot, "err", err)
 		return 0, false
 	}
-	o.producers.Load(list)
-	o.snapshotAt, o.snapshotSize = snapshot, size
+	ps.Load(list)
+	f.snapshotAt, f.snapshotSize = snapshot, size
 	return through, true
 }
 
-func (l *Log) readSidecar(offset int64) ([]logstate.Producer, int, error) {
-	b, err := readFile(l.files.dir.fs, l.files.path(offsetName(offset, producersSuffix)))
+func (f *producerFiles) readSidecar(offset int64) ([]logstate.Producer, int, error) {
+	b, err := readFile(f.files.dir.fs, f.files.path(offsetName(offset, producersSuffix)))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -45,9 +91,9 @@ func (l *Log) readSidecar(offset int64) ([]logstate.Producer, int, error) {
 // loadNewest loads the newest usable producers file that covers no offset above limit. It prefers
 // our files to Kafka's. Without any file, the state is empty and the batches must be replayed from
 // first.
-func (l *Log) loadNewest(ps *logstate.Producers, ls listing, limit, first int64) (from int64) {
+func (f *producerFiles) loadNewest(ps *logstate.Producers, limit, first int64) (from int64) {
 	ps.Clear()
-	offsets := slices.Concat(ls.sidecars, ls.snapshots)
+	offsets := slices.Concat(f.sidecars, f.snapshots)
 	slices.Sort(offsets)
 	offsets = slices.Compact(offsets)
 	for i := len(offsets) - 1; i >= 0; i-- {
@@ -55,12 +101,12 @@ func (l *Log) loadNewest(ps *logstate.Producers, ls listing, limit, first int64)
 		if offset > limit || offset < first {
 			continue
 		}
-		list, _, err := l.readSidecar(offset)
+		list, _, err := f.readSidecar(offset)
 		// Kafka's file has only the last batch of each producer. After an error of the disk, an
 		// earlier file and a replay are better.
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, logstate.ErrSnapshot) || err != nil && offset == first {
 			var b []byte
-			if b, err = readFile(l.files.dir.fs, l.files.path(offsetName(offset, snapshotSuffix))); err == nil {
+			if b, err = readFile(f.files.dir.fs, f.files.path(offsetName(offset, snapshotSuffix))); err == nil {
 				list, err = logstate.ParseSnapshot(b)
 			}
 		}
@@ -69,98 +115,105 @@ func (l *Log) loadNewest(ps *logstate.Producers, ls listing, limit, first int64)
 			return offset
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
-			l.files.logWarn("producer snapshot ignored", "offset", offset, "err", err)
+			f.files.logWarn("producer snapshot ignored", "offset", offset, "err", err)
 		}
 	}
 	return first
 }
 
 // noteProducer stores that the batch at offset has changed the producers.
-func (o *opened) noteProducer(offset int64) {
-	o.producersNew = min(o.producersNew, offset)
-	o.sinceCapture = min(o.sinceCapture, offset)
+func (f *producerFiles) noteProducer(offset int64) {
+	f.producersNew = min(f.producersNew, offset)
+	f.sinceCapture = min(f.sinceCapture, offset)
+}
+
+// isDueLocked reports whether the file must be written again. A recovery replays the batches that
+// are newer than the file. So it is due when there are many of them, or when retention has deleted
+// the segment in which they begin. first is the base offset of the first segment.
+func (f *producerFiles) isDueLocked(first int64) bool {
+	return f.producersNew < first || f.producersNew != math.MaxInt64 && f.unsaved >= int64(max(noteBytes, 8*f.snapshotSize))
 }
 
 // captureLocked copies the producers at the end of the log, to write them to a file.
-func (o *opened) captureLocked(end int64) []logstate.Producer {
-	o.capturedAt, o.sinceCapture, o.unsaved = end, math.MaxInt64, 0
-	return o.producers.Sorted()
+func (f *producerFiles) captureLocked(ps *logstate.Producers, end int64) []logstate.Producer {
+	f.capturedAt, f.sinceCapture, f.unsaved = end, math.MaxInt64, 0
+	return ps.Sorted()
 }
 
-// saveProducers writes our producers file for an offset. The caller holds slot.mu.
-func (l *Log) saveProducers(o *opened, offset int64, list []logstate.Producer, bases []int64, sync bool) error {
-	if o.snapshotAt >= offset {
+// save writes our producers file for an offset. The caller holds slot.mu.
+func (f *producerFiles) save(offset int64, list []logstate.Producer, bases []int64, sync bool) error {
+	if f.snapshotAt >= offset {
 		return nil // a newer copy was written first
 	}
 	size := 0
 	if len(list) > 0 {
 		b := logstate.AppendProducers(nil, offset, list)
 		size = len(b)
-		if err := replaceFile(l.files.dir.fs, l.files.path(offsetName(offset, producersSuffix)), b, sync); err != nil {
-			l.mu.Lock()
-			o.sinceCapture = o.producersNew
-			l.mu.Unlock()
+		if err := replaceFile(f.files.dir.fs, f.files.path(offsetName(offset, producersSuffix)), b, sync); err != nil {
+			f.mu.Lock()
+			f.sinceCapture = f.producersNew
+			f.mu.Unlock()
 			return err
 		}
-		o.sidecars = insertOffset(o.sidecars, offset)
+		f.sidecars = insertOffset(f.sidecars, offset)
 		// As Kafka does with its snapshots, keep the files at the base offsets of segments, for a
 		// truncation. Also keep the last two, for a start, and each one beside a snapshot of Kafka,
 		// which would otherwise be loaded in its place.
-		for i := len(o.sidecars) - 3; i >= 0; i-- {
-			at := o.sidecars[i]
-			if !slices.Contains(bases, at) && !slices.Contains(o.snapshots, at) && l.files.unlink(offsetName(at, producersSuffix)) == nil {
-				o.sidecars = slices.Delete(o.sidecars, i, i+1)
+		for i := len(f.sidecars) - 3; i >= 0; i-- {
+			at := f.sidecars[i]
+			if !slices.Contains(bases, at) && !slices.Contains(f.snapshots, at) && f.files.unlink(offsetName(at, producersSuffix)) == nil {
+				f.sidecars = slices.Delete(f.sidecars, i, i+1)
 			}
 		}
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	o.snapshotSize, o.producersNew = size, o.sinceCapture
-	if o.capturedAt != offset {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.snapshotSize, f.producersNew = size, f.sinceCapture
+	if f.capturedAt != offset {
 		// The producers were copied again meanwhile, and sinceCapture begins at that later copy.
-		o.producersNew = offset
+		f.producersNew = offset
 	}
-	if o.snapshotAt = offset; size == 0 {
-		o.snapshotAt = -1
+	if f.snapshotAt = offset; size == 0 {
+		f.snapshotAt = -1
 	}
 	return nil
 }
 
 // writeSnapshot writes Kafka's snapshot for an offset. As Kafka does, it keeps the snapshots at the
 // base offsets of segments and the newest one. The caller holds slot.mu.
-func (l *Log) writeSnapshot(o *opened, offset int64, list []logstate.Producer, bases []int64, sync bool) error {
-	if len(list) == 0 && len(o.snapshots) == 0 {
+func (f *producerFiles) writeSnapshot(offset int64, list []logstate.Producer, bases []int64, sync bool) error {
+	if len(list) == 0 && len(f.snapshots) == 0 {
 		return nil // Kafka creates a snapshot itself if there is none
 	}
-	if err := replaceFile(l.files.dir.fs, l.files.path(offsetName(offset, snapshotSuffix)), logstate.AppendSnapshot(nil, list), sync); err != nil {
+	if err := replaceFile(f.files.dir.fs, f.files.path(offsetName(offset, snapshotSuffix)), logstate.AppendSnapshot(nil, list), sync); err != nil {
 		return err
 	}
-	o.snapshots = insertOffset(o.snapshots, offset)
-	o.snapshots = slices.DeleteFunc(o.snapshots, func(at int64) bool {
-		return at < offset && !slices.Contains(bases, at) && l.files.unlink(offsetName(at, snapshotSuffix)) == nil
+	f.snapshots = insertOffset(f.snapshots, offset)
+	f.snapshots = slices.DeleteFunc(f.snapshots, func(at int64) bool {
+		return at < offset && !slices.Contains(bases, at) && f.files.unlink(offsetName(at, snapshotSuffix)) == nil
 	})
 	return nil
 }
 
-// dropState deletes the producer files for offsets outside the range from from to to, inclusive,
+// dropOutside deletes the producer files for offsets outside the range from from to to, inclusive,
 // and reports whether there were any. A file above the end of the log that could not be deleted
 // would count again when the log has grown, with other producers. The caller holds slot.mu.
-func (l *Log) dropState(o *opened, from, to int64) (dropped bool, err error) {
+func (f *producerFiles) dropOutside(from, to int64) (dropped bool, err error) {
 	outside := func(suffix string) func(int64) bool {
 		return func(at int64) bool {
 			// Our file stays as long as Kafka's, which would otherwise be loaded in its place.
-			if at >= from && at <= to || suffix == producersSuffix && slices.Contains(o.snapshots, at) {
+			if at >= from && at <= to || suffix == producersSuffix && slices.Contains(f.snapshots, at) {
 				return false
 			}
-			failure := l.files.unlink(offsetName(at, suffix))
+			failure := f.files.unlink(offsetName(at, suffix))
 			err, dropped = cmp.Or(err, failure), true
 			return failure == nil
 		}
 	}
-	o.snapshots = slices.DeleteFunc(slices.Clone(o.snapshots), outside(snapshotSuffix))
-	o.sidecars = slices.DeleteFunc(slices.Clone(o.sidecars), outside(producersSuffix))
-	if o.snapshotAt >= 0 && !slices.Contains(o.sidecars, o.snapshotAt) {
-		o.snapshotAt = noSnapshot
+	f.snapshots = slices.DeleteFunc(slices.Clone(f.snapshots), outside(snapshotSuffix))
+	f.sidecars = slices.DeleteFunc(slices.Clone(f.sidecars), outside(producersSuffix))
+	if f.snapshotAt >= 0 && !slices.Contains(f.sidecars, f.snapshotAt) {
+		f.snapshotAt = noSnapshot
 	}
 	return dropped, err
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -210,7 +209,7 @@ func (l *Log) Changed(offset int64, err error) {
 // EpochAt returns the leader epoch of the record at offset, or -1 if it is unknown.
 func (l *Log) EpochAt(offset int64) (epoch int32, err error) {
 	epoch = -1
-	err = l.withEpochs(func(e *logstate.Epochs) { epoch = e.At(offset) })
+	err = l.withOpened(func(o *opened) { epoch = o.epochs.At(offset) })
 	return epoch, err
 }
 
@@ -218,19 +217,15 @@ func (l *Log) EpochAt(offset int64) (epoch int32, err error) {
 // end offset, or (-1, -1) if it is unknown.
 func (l *Log) EpochEnd(epoch int32) (foundEpoch int32, endOffset int64, err error) {
 	foundEpoch, endOffset = -1, -1
-	err = l.withEpochs(func(e *logstate.Epochs) { foundEpoch, endOffset = e.End(epoch, l.offsets.logEnd.Load()) })
+	err = l.withOpened(func(o *opened) { foundEpoch, endOffset = o.epochs.End(epoch, l.offsets.logEnd.Load()) })
 	return foundEpoch, endOffset, err
 }
 
 // LatestEpoch returns the leader epoch of the last batch, or -1 in an empty log.
 func (l *Log) LatestEpoch() (epoch int32, err error) {
 	epoch = -1
-	err = l.withEpochs(func(e *logstate.Epochs) { epoch = e.Latest() })
+	err = l.withOpened(func(o *opened) { epoch = o.epochs.Latest() })
 	return epoch, err
-}
-
-func (l *Log) withEpochs(f func(*logstate.Epochs)) error {
-	return l.withOpened(func(o *opened) { f(&o.epochs) })
 }
 
 // withOpened calls f with the state of the open log, under mu. It does not call f for a log that was

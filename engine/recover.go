@@ -17,32 +17,51 @@ var errGone = errors.New("synced records are missing")
 // errNoSegment means that an empty log has no segment, and that the disk has no room for one.
 var errNoSegment = errors.New("no room for the first segment")
 
+// recovery reads the files of a closed log and returns its open state, which Log.install then
+// publishes. openClean is the way after a clean stop, and recover the one after a crash. The
+// caller holds Log.work while it uses a recovery.
+type recovery struct {
+	files   *partitionFiles
+	offsets *logOffsets
+	slot    *tableSlot
+	mu      *logState
+	redo    *redo // batches in the journal; nil: none
+	wasOpen bool  // the log has been open since its directory was opened
+
+	create     func() (*opened, error)        // makes the first segment
+	lowerMarks func(offset, mark int64) error // see Log.lowerMarks
+}
+
+func (l *Log) newRecovery() *recovery {
+	return &recovery{&l.files, &l.offsets, &l.slot, &l.mu, l.redo, l.wasOpen, l.create, l.lowerMarks}
+}
+
 // recoverAbove verifies the batches above the mark, truncates the log behind the last valid one,
 // and updates epochs, producers and transactions. If the log ends below the mark, synced records
 // are missing. That is damage: it is reported, and nothing is cut. With trustCache the mark may be
 // the written one.
-func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
-	ls, err := l.files.list()
+func (rc *recovery) recoverAbove(trustCache bool) (*opened, error) {
+	ls, err := rc.files.list()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if err := l.addRedone(&ls); err != nil {
+	if err := rc.redo.addSegments(rc.files, &ls); err != nil {
 		return nil, err
 	}
-	r := l.slot.recordCopy()
-	mark, through, durable := l.offsets.syncedTo.Load(), int64(-1), l.files.config.Load().Durable
+	r := rc.slot.recordCopy()
+	mark, through, durable := rc.offsets.syncedTo.Load(), int64(-1), rc.files.config.Load().Durable
 	// The page cache still has everything below the written mark, and the kernel will write it to
 	// the disk.
 	cached, written := false, int64(0)
-	if l.slot.isTrusted(l.files.dir.how) {
+	if rc.slot.isTrusted(rc.files.dir.how) {
 		through = min(r.through, r.written)
-		if cached = r.boot != 0 && r.boot == l.files.dir.boot && !l.files.dir.tailLost; cached && !durable {
+		if cached = r.boot != 0 && r.boot == rc.files.dir.boot && !rc.files.dir.tailLost; cached && !durable {
 			written = r.written
 		}
 	}
-	cached = cached && trustCache && !l.files.elsewhere.Load()
+	cached = cached && trustCache && !rc.files.elsewhere.Load()
 	least := mark // the log is damaged if it ends earlier
-	if cached || l.wasOpen || !l.files.config.Load().Alone {
+	if cached || rc.wasOpen || !rc.files.config.Load().Alone {
 		least = max(mark, written)
 	}
 	if cached {
@@ -51,56 +70,56 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	if len(ls.bases) == 0 {
 		// If all records were deleted, the name of the last, empty segment need not be durable.
 		mark = least
-		if mark > l.offsets.logStart.Load() {
-			return nil, &segment.CorruptError{Path: l.files.path(""), Err: fmt.Errorf("%w: no segment, synced up to offset %d", errGone, mark)}
+		if mark > rc.offsets.logStart.Load() {
+			return nil, &segment.CorruptError{Path: rc.files.path(""), Err: fmt.Errorf("%w: no segment, synced up to offset %d", errGone, mark)}
 		}
-		l.reportLostEnd(written, l.offsets.logEnd.Load())
-		o, err := l.create()
-		if isFull(err) && l.redo == nil {
+		rc.reportLostEnd(written, rc.offsets.logEnd.Load())
+		o, err := rc.create()
+		if isFull(err) && rc.redo == nil {
 			err = errNoSegment
 		}
 		return o, err
 	}
-	o := l.newOpened()
+	o := newOpened(rc.files, rc.slot, &rc.mu.Mutex)
 	// A sealed segment that was not flushed may still have space that was allocated ahead.
 	// Therefore all segments that end at or above syncedTo are opened here, even if none of their
 	// batches must be verified.
 	i := len(ls.bases) - 1
-	for i > 0 && ls.bases[i] >= l.offsets.syncedTo.Load() {
+	for i > 0 && ls.bases[i] >= rc.offsets.syncedTo.Load() {
 		i--
 	}
-	if err := l.addSealed(o, ls, i); err != nil {
+	if err := o.addSealed(ls, i); err != nil {
 		return nil, err
 	}
-	from, err := l.loadState(o, ls, max(mark, ls.bases[0]), through, r.snapshot)
+	from, err := o.loadState(ls, max(mark, ls.bases[0]), through, r.snapshot)
 	if err != nil {
 		return nil, err
 	}
 	// epochs that began above the mark are learnt from the batches again
 	o.epochs.TruncateEnd(max(mark, ls.bases[0]))
-	if err := l.replaySegments(o, from, ls.bases[i]); err != nil {
+	if err := rc.replaySegments(o, from, ls.bases[i]); err != nil {
 		o.abandon()
 		return nil, err
 	}
-	rec, err := l.recoverSegments(o, ls, i, mark, from, cached)
+	rec, err := rc.recoverSegments(o, ls, i, mark, from, cached)
 	if err == nil && o.list.active().NextOffset() < least {
-		err = &segment.CorruptError{Path: l.files.path(offsetName(o.list.active().Base(), logSuffix)), Position: rec.Position,
+		err = &segment.CorruptError{Path: rc.files.path(offsetName(o.list.active().Base(), logSuffix)), Position: rec.Position,
 			Err: fmt.Errorf("%w: the log ends at offset %d, synced up to %d", errGone, o.list.active().NextOffset(), least)}
 	}
 	if err == nil {
-		err = l.checkState(o, from, cached)
+		err = o.checkState(rc.offsets.logStart.Load(), from, cached)
 	}
 	if err != nil {
 		o.abandon()
 		return nil, err
 	}
 	end := o.list.active().NextOffset()
-	l.reportLostEnd(written, end)
-	l.slot.mu.Lock()
-	dropped, err := l.dropState(o, 0, end)
-	l.slot.mu.Unlock()
+	rc.reportLostEnd(written, end)
+	rc.slot.mu.Lock()
+	dropped, err := o.producerFiles.dropOutside(0, end)
+	rc.slot.mu.Unlock()
 	if err == nil && dropped { // the files must not return when the log has grown again
-		err = l.files.syncDir()
+		err = rc.files.syncDir()
 	}
 	if err != nil {
 		o.abandon()
@@ -111,15 +130,15 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	// the old files may not be durable then, and they could return beside new records.
 	cutShort := r.through < 0
 	// The new slot takes the place of the old recovery point, so its mark must not be lower.
-	if durable || l.redo != nil || !l.slot.isTrusted(l.files.dir.how) && l.files.dir.oldRecoveryPoints[l.files.folder] > 0 {
-		if err := l.syncRecovered(o, dropped || cutShort || ls.bases[len(ls.bases)-1] >= l.offsets.syncedTo.Load()); err != nil {
+	if durable || rc.redo != nil || !rc.slot.isTrusted(rc.files.dir.how) && rc.files.dir.oldRecoveryPoints[rc.files.folder] > 0 {
+		if err := rc.syncRecovered(o, dropped || cutShort || ls.bases[len(ls.bases)-1] >= rc.offsets.syncedTo.Load()); err != nil {
 			o.abandon()
 			return nil, err
 		}
 	} else if cutShort {
-		if err := l.files.syncDir(); err != nil {
+		if err := rc.files.syncDir(); err != nil {
 			o.abandon()
-			return nil, l.files.dir.fail(err)
+			return nil, rc.files.dir.fail(err)
 		}
 	}
 	level := slog.LevelDebug
@@ -127,7 +146,7 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 	if rec.Scanned > 0 || rec.Cut > 0 {
 		level = slog.LevelInfo
 	}
-	l.files.log(level, "log recovered", "from", mark, "logEnd", end, "replayedFrom", from,
+	rc.files.log(level, "log recovered", "from", mark, "logEnd", end, "replayedFrom", from,
 		"scannedBytes", rec.Scanned, "cutBytes", rec.Cut)
 	return o, nil
 }
@@ -135,10 +154,10 @@ func (l *Log) recoverAbove(trustCache bool) (*opened, error) {
 // syncRecovered makes the recovered records durable before a reader can take them for acknowledged.
 // names means that file names in the folder may not be durable. That includes deleted producer
 // files: if one returned, it would contain producers of records that were cut.
-func (l *Log) syncRecovered(o *opened, names bool) error {
+func (rc *recovery) syncRecovered(o *opened, names bool) error {
 	for _, s := range o.list.unsynced() {
 		if _, err := s.Flush(); err != nil {
-			return l.files.dir.fail(err)
+			return rc.files.dir.fail(err)
 		}
 	}
 	for i := range o.list.txns {
@@ -148,31 +167,31 @@ func (l *Log) syncRecovered(o *opened, names bool) error {
 		}
 		err := t.Flush(true)
 		if t.inMemory = isFull(err); err != nil && !t.inMemory {
-			return l.files.dir.fail(err)
+			return rc.files.dir.fail(err)
 		}
 	}
-	if !l.slot.isTrusted(l.files.dir.how) { // until the new slot is synced, only this file names the topic
-		if err := l.files.syncFile(partitionName); err != nil {
-			return l.files.dir.fail(err)
+	if !rc.slot.isTrusted(rc.files.dir.how) { // until the new slot is synced, only this file names the topic
+		if err := rc.files.syncFile(partitionName); err != nil {
+			return rc.files.dir.fail(err)
 		}
 		names = true
 	}
 	if names {
-		if err := errors.Join(l.files.syncDir(), l.files.dir.syncNames()); err != nil {
-			return l.files.dir.fail(err)
+		if err := errors.Join(rc.files.syncDir(), rc.files.dir.syncNames()); err != nil {
+			return rc.files.dir.fail(err)
 		}
 	}
 	o.list.unflushed, o.namesSynced, o.rootDirty = nil, o.names, false
-	l.mu.Lock()
-	l.offsets.setDurable(o.list.active().NextOffset())
-	l.mu.Unlock()
+	rc.mu.Lock()
+	rc.offsets.setDurable(o.list.active().NextOffset())
+	rc.mu.Unlock()
 	return nil
 }
 
 // recoverSegments verifies the segments from index i on. The log ends with the first one that does
 // not reach the start of the next.
-func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, cached bool) (total segment.Recovered, err error) {
-	gaps, cleanedTo, err := l.slot.expectsOffsetGaps(&l.files)
+func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int64, cached bool) (total segment.Recovered, err error) {
+	gaps, cleanedTo, err := rc.slot.expectsOffsetGaps(rc.files)
 	if err != nil {
 		return total, err
 	}
@@ -181,16 +200,16 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 	// folder that was put into this directory, that part is unknown, and the log may have been
 	// compacted. Then each segment may end early.
 	whole := max(mark, cleanedTo)
-	unmarked := !l.slot.isTrusted(l.files.dir.how)
-	if l.files.dir.how == stopKafka || l.files.dir.how == stopUnknown {
+	unmarked := !rc.slot.isTrusted(rc.files.dir.how)
+	if rc.files.dir.how == stopKafka || rc.files.dir.how == stopUnknown {
 		whole = math.MaxInt64
-	} else if unmarked && !l.files.dir.tailLost {
+	} else if unmarked && !rc.files.dir.tailLost {
 		whole, gaps = math.MaxInt64, true
-		l.slot.setOffsetGaps()
+		rc.slot.setOffsetGaps()
 	} else if unmarked {
-		whole = max(whole, l.files.dir.oldRecoveryPoints[l.files.folder])
+		whole = max(whole, rc.files.dir.oldRecoveryPoints[rc.files.folder])
 	}
-	redo := redoReader{l: l}
+	redo := redoReader{dir: rc.files.dir}
 	defer redo.close()
 	verifiedEpoch := int32(record.NoLeaderEpoch) // an entry of format 0 or 1 does not lower it
 	for ; i < len(ls.bases); i++ {
@@ -201,7 +220,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 		verified := min(max(mark, base), next)
 		ro := segment.RecoverOptions{
 			From:     verified,
-			Durable:  l.offsets.syncedTo.Load(),
+			Durable:  rc.offsets.syncedTo.Load(),
 			MinEpoch: max(o.lowestEpoch(mark <= base), verifiedEpoch),
 			// Without the table and the checkpoint of the cleaner, only the batches show that a topic
 			// was compacted once. Compaction leaves the last segment alone.
@@ -211,16 +230,17 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 			CutWithoutCopy: true,
 			// In fsync mode recovered records count as durable. The previous process may have died
 			// after a failed sync, before it could note that.
-			Rewrite: l.files.dir.tailLost || l.files.config.Load().Durable,
+			Rewrite: rc.files.dir.tailLost || rc.files.config.Load().Durable,
 		}
-		if l.redo != nil {
+		if rc.redo != nil {
+			redo.spans = rc.redo.spans
 			ro.Redo = segmentRedo{&redo, next}
 		}
 		expected := ro.Replay
-		s, rec, err := segment.Recover(l.files.path(""), base, l.files.segmentOptions(), ro, func(b record.Batch, _ int64) error {
+		s, rec, err := segment.Recover(rc.files.path(""), base, rc.files.segmentOptions(), ro, func(b record.Batch, _ int64) error {
 			if !gaps && b.Magic() == 2 && b.BaseOffset() > expected {
 				gaps = true
-				l.slot.setOffsetGaps()
+				rc.slot.setOffsetGaps()
 			}
 			if expected = b.NextOffset(); expected > verified {
 				verifiedEpoch = max(verifiedEpoch, b.LeaderEpoch())
@@ -228,7 +248,7 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 			if b.BaseOffset() >= from {
 				o.replay(b)
 			}
-			return l.interruptRecovery(int64(b.Size()))
+			return rc.interrupt(int64(b.Size()))
 		})
 		if err != nil {
 			return total, err
@@ -241,11 +261,11 @@ func (l *Log) recoverSegments(o *opened, ls listing, i int, mark, from int64, ca
 			break
 		}
 		if s.NextOffset() > next { // no checksum covers the base offset of a batch
-			return total, &segment.CorruptError{Path: l.files.path(offsetName(base, logSuffix)), Position: rec.Position,
+			return total, &segment.CorruptError{Path: rc.files.path(offsetName(base, logSuffix)), Position: rec.Position,
 				Err: fmt.Errorf("the segment ends at offset %d, but the next one begins at %d", s.NextOffset(), next)}
 		}
 		if rec.Cut > 0 || s.NextOffset() < next && (!gaps || next > whole) {
-			return total, l.dropSegments(o, ls.bases[i+1:], mark)
+			return total, rc.dropSegments(o, ls.bases[i+1:], mark)
 		}
 		o.list.txns[len(o.list.txns)-1] = ls.txnIndex(base, next)
 		o.list.seal()
@@ -272,23 +292,23 @@ func (o *opened) lowestEpoch(wholeSegment bool) int32 {
 // dropSegments renames the segments after an incomplete one. Unsynced records before them were
 // lost, so none of their records was acknowledged as durable. The log files stay for the user until
 // the topic is deleted. Kafka ignores their new names.
-func (l *Log) dropSegments(o *opened, bases []int64, mark int64) error {
+func (rc *recovery) dropSegments(o *opened, bases []int64, mark int64) error {
 	if bases[0] < mark {
-		return &segment.CorruptError{Path: l.files.path(offsetName(o.list.active().Base(), logSuffix)), Position: o.list.active().Size(),
+		return &segment.CorruptError{Path: rc.files.path(offsetName(o.list.active().Base(), logSuffix)), Position: o.list.active().Size(),
 			Err: fmt.Errorf("%w: the segment ends at offset %d, synced up to %d", errGone, o.list.active().NextOffset(), mark)}
 	}
-	l.files.logWarn("renamed the segments after an incomplete one", "baseOffsets", slices.Clone(bases))
+	rc.files.logWarn("renamed the segments after an incomplete one", "baseOffsets", slices.Clone(bases))
 	for _, base := range bases {
-		if err := l.files.putAside(base); err != nil {
+		if err := rc.files.putAside(base); err != nil {
 			return err
 		}
 		for _, suffix := range []string{indexSuffix, timeIndexSuffix, txnIndexSuffix} {
-			_ = l.files.unlink(offsetName(base, suffix)) // an index without its log is ignored
+			_ = rc.files.unlink(offsetName(base, suffix)) // an index without its log is ignored
 		}
 	}
 	// The segments must not return when the log has grown over their offsets.
-	if err := l.files.syncDir(); err != nil {
-		return l.files.dir.fail(err)
+	if err := rc.files.syncDir(); err != nil {
+		return rc.files.dir.fail(err)
 	}
 	return nil
 }

@@ -201,7 +201,7 @@ func TestACommitTakesAllSegmentsOfALogOrNone(t *testing.T) {
 	x.pump()
 	x.batches = append(x.batches, batch(1, 10, x.now))
 	x.mustAppend(x.l, x.batches[2], 1) // goes to the page cache
-	x.l.mu.o.rolling = true
+	x.l.mu.o.roller.rolling = true
 	_, err = x.l.roll()
 	must(t, err)
 	for !x.l.mu.o.list.active().Waiting() {

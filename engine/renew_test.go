@@ -18,7 +18,7 @@ func TestRenewWaitsForAWriteToTheTable(t *testing.T) {
 	go func() { renewed <- l.Renew() }()
 	wait.For(t, "Renew to take the open log", func() bool { return l.mu.current() == nil })
 	l.mu.Lock()
-	l.noteStateLocked(o)
+	o.noteStateLocked()
 	l.mu.Unlock()
 	l.slot.mu.Unlock()
 	if err := <-renewed; err != nil || l.LogEnd() != 0 {

@@ -52,7 +52,7 @@ func (l *Log) reset(o *opened, offset int64) error {
 		}
 	}
 	// The state goes first, because a start would take it for that of the new segment.
-	if err := l.dropAllState(o); err != nil {
+	if err := o.dropAllState(); err != nil {
 		return err
 	}
 	t, err := l.files.newTxn(offset)
@@ -67,9 +67,9 @@ func (l *Log) reset(o *opened, offset int64) error {
 	if err := l.files.syncDir(); err != nil {
 		return err
 	}
-	n := l.newOpened()
+	n := newOpened(&l.files, &l.slot, &l.mu.Mutex)
 	n.list.add(s, txnIndex{Txn: t})
-	n.changed, n.names, n.epochsDirty, n.rootDirty, n.spare = true, 1, true, o.rootDirty, o.spare
+	n.changed, n.names, n.epochs.dirty, n.rootDirty, n.roller.spare = true, 1, true, o.rootDirty, o.roller.spare
 	l.mu.Lock()
 	o.producers.Uncount()
 	l.mu.o = n
@@ -87,27 +87,28 @@ func (l *Log) reset(o *opened, offset int64) error {
 
 // dropAllState removes the files with producers, leader epochs and sums from a folder without
 // segments. The removal is not durable yet.
-func (l *Log) dropAllState(o *opened) error {
-	l.slot.mu.Lock()
-	defer l.slot.mu.Unlock()
-	_, err := l.dropState(o, math.MaxInt64, math.MaxInt64)
-	return errors.Join(err, l.dropSumsAbove(o, 0), l.files.unlink(epochsName))
+func (o *opened) dropAllState() error {
+	o.slot.mu.Lock()
+	defer o.slot.mu.Unlock()
+	_, err := o.producerFiles.dropOutside(math.MaxInt64, math.MaxInt64)
+	return errors.Join(err, o.sums.dropAbove(o.files, 0), o.files.unlink(epochsName))
 }
 
 // dropLeftState durably removes the state that an interrupted ResetTo has left in a folder without
 // segments.
-func (l *Log) dropLeftState(ls listing) error {
+func (o *opened) dropLeftState(ls listing) error {
 	if !ls.hasEpochs && len(ls.snapshots)+len(ls.sidecars)+len(ls.txns)+len(ls.sums) == 0 {
 		return nil
 	}
-	err := l.dropAllState(&opened{snapshots: ls.snapshots, sidecars: ls.sidecars, sums: savedSums{list: ls.sums}})
+	o.producerFiles.snapshots, o.producerFiles.sidecars, o.sums.list = ls.snapshots, ls.sidecars, ls.sums
+	err := o.dropAllState()
 	for _, base := range slices.Sorted(maps.Keys(ls.txns)) {
-		err = errors.Join(err, l.files.unlink(offsetName(base, txnIndexSuffix)))
+		err = errors.Join(err, o.files.unlink(offsetName(base, txnIndexSuffix)))
 	}
 	if err != nil {
 		return err
 	}
-	return l.files.syncDir()
+	return o.files.syncDir()
 }
 
 // Renew replaces a damaged log by an empty one. It is for a follower whose leader has all the

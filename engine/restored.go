@@ -18,13 +18,13 @@ import (
 //
 // In a cluster the other replicas have the missing records, so a partition with several replicas is
 // never treated in this way. The caller holds work.
-func (l *Log) adoptOlderCopy() (bool, error) {
-	r := l.slot.recordCopy()
-	sameBoot := r.boot != 0 && r.boot == l.files.dir.boot
-	if !l.files.config.Load().Alone || l.wasOpen || l.files.dir.tailLost || !l.slot.isTrusted(l.files.dir.how) || !r.clean && !sameBoot {
+func (rc *recovery) adoptOlderCopy() (bool, error) {
+	r := rc.slot.recordCopy()
+	sameBoot := r.boot != 0 && r.boot == rc.files.dir.boot
+	if !rc.files.config.Load().Alone || rc.wasOpen || rc.files.dir.tailLost || !rc.slot.isTrusted(rc.files.dir.how) || !r.clean && !sameBoot {
 		return false, nil
 	}
-	ls, err := l.files.list()
+	ls, err := rc.files.list()
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(ls.bases) == 0 {
 		return false, nil
 	}
@@ -32,12 +32,12 @@ func (l *Log) adoptOlderCopy() (bool, error) {
 		return false, err
 	}
 	first, last := ls.bases[0], ls.bases[len(ls.bases)-1]
-	end, whole, err := segment.ExtentWith(l.files.path(""), last, l.files.segmentOptions())
+	end, whole, err := segment.ExtentWith(rc.files.path(""), last, rc.files.segmentOptions())
 	if err != nil {
 		return false, err
 	}
 	if !whole {
-		info, err := l.files.dir.fs.Stat(l.files.path(offsetName(last, logSuffix)))
+		info, err := rc.files.dir.fs.Stat(rc.files.path(offsetName(last, logSuffix)))
 		if err != nil {
 			return false, err
 		}
@@ -49,19 +49,20 @@ func (l *Log) adoptOlderCopy() (bool, error) {
 		return false, nil
 	}
 	// The new marks will say that the copy is durable.
-	if err := l.files.dir.fs.SyncFS(l.files.path("")); err != nil {
-		return false, l.files.dir.fail(err)
+	if err := rc.files.dir.fs.SyncFS(rc.files.path("")); err != nil {
+		return false, rc.files.dir.fail(err)
 	}
-	if l.offsets.logStart.Load() >= end { // all of the copy was deleted from the log that it replaces
-		l.offsets.logStart.Store(first)
-		l.slot.mu.Lock()
-		l.slot.record.logStart = first
-		l.slot.mu.Unlock()
+	if rc.offsets.logStart.Load() >= end { // all of the copy was deleted from the log that it replaces
+		rc.offsets.logStart.Store(first)
+		rc.slot.mu.Lock()
+		rc.slot.record.logStart = first
+		rc.slot.mu.Unlock()
 	}
-	l.offsets.highWatermark.Store(min(l.offsets.highWatermark.Load(), end))
-	if err := l.lowerMarks(end, end); err != nil {
+	rc.offsets.highWatermark.Store(min(rc.offsets.highWatermark.Load(), end))
+	if err := rc.lowerMarks(end, end); err != nil {
 		return false, err
 	}
-	l.files.logError("the log ends earlier than it did when the broker stopped: an older copy has replaced its files. Consumers and producers go on at its end", "ended", r.written, "ends", end)
+	rc.files.logError("the log ends earlier than it did when the broker stopped: an older copy has replaced its files. Consumers and producers go on at its end",
+		"ended", r.written, "ends", end)
 	return true, nil
 }

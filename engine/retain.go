@@ -39,12 +39,12 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 		l.mu.Unlock()
 		return n - 1, l.deleteSegments(o, n-1, now) // an append came in between
 	}
-	o.rolling = true
+	o.roller.rolling = true
 	l.mu.Unlock()
 	r, err := l.roll()
 	if errors.Is(err, ErrDiskFull) && n == 1 && l.files.dir.releaseReserve(reserveForMetadata) {
 		l.mu.Lock()
-		o.rolling = l.offsets.logEnd.Load() == end
+		o.roller.rolling = l.offsets.logEnd.Load() == end
 		l.mu.Unlock()
 		if r, err = l.roll(); r == nil && err == nil {
 			return 0, nil // an append came in between
@@ -137,7 +137,8 @@ func (pf *partitionFiles) warnOfFuture(base, timestamp, now int64) {
 	if warned {
 		return
 	}
-	pf.logWarn("a segment has timestamps in the future: retention by time keeps it, and what follows it, until they have passed", "baseOffset", base, "aheadMs", timestamp-now)
+	pf.logWarn("a segment has timestamps in the future: retention by time keeps it, and what follows it, until they have passed",
+		"baseOffset", base, "aheadMs", timestamp-now)
 }
 
 // deleteSegments removes the first n segments from the log. First it moves LogStart. Then it
@@ -163,9 +164,7 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	gone := o.list.drop(n)
 	start := o.list.segments[0].Base()
 	l.offsets.logStart.Store(max(l.offsets.logStart.Load(), start))
-	if o.epochs.TruncateStart(l.offsets.logStart.Load()) {
-		o.epochsDirty = true
-	}
+	o.epochs.dropBelow(l.offsets.logStart.Load())
 	l.view.Store(o.list.newView())
 	l.mu.Unlock()
 	l.measured.Store(nil)
@@ -191,7 +190,7 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 		l.files.dir.deleteLater(trash{at: at, name: l.files.folder + "/" + offsetName(s.Base(), logSuffix) + deletedSuffix, unlink: s.Delete})
 	}
 	l.slot.mu.Lock()
-	_, _ = l.dropState(o, start, l.offsets.logEnd.Load()) // files below the start of the log are not used
+	_, _ = o.producerFiles.dropOutside(start, l.offsets.logEnd.Load()) // files below the start of the log are not used
 	l.slot.mu.Unlock()
 	l.files.logInfo("segments deleted", "count", n, "logStart", l.offsets.logStart.Load())
 	return nil
@@ -218,9 +217,7 @@ func (l *Log) DeleteBefore(offset int64) error {
 	if offset > l.offsets.logStart.Load() {
 		l.offsets.logStart.Store(offset)
 		l.slot.startMoved.Store(true)
-		if o.epochs.TruncateStart(offset) {
-			o.epochsDirty = true
-		}
+		o.epochs.dropBelow(offset)
 	} // Otherwise retention has moved LogStart further, but that may not be durable yet.
 	l.mu.Unlock()
 	if err := l.noteStart(); err != nil {

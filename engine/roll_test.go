@@ -12,7 +12,7 @@ import (
 func TestSpareIsPreparedWhenTheRollIsNear(t *testing.T) {
 	w := memWorld(t).open()
 	l := w.d.Log("t", testID, 0, Config{SegmentBytes: 64 << 10})
-	spare := func() bool { w.pump(); return l.mu.o.spare != nil }
+	spare := func() bool { w.pump(); return l.mu.o.roller.spare != nil }
 	w.mustAppend(l, batch(1, 900, w.now), 0)
 	for range 10 { // 1 KiB a minute: the segment lasts for an hour
 		w.now += 60_000

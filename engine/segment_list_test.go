@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/segment"
 )
 
-// Each change of the list keeps indexes and unsynced segments in step, and leaves earlier views alone.
+// Each change keeps indexes and unsynced segments in step, and leaves earlier views alone.
 func TestSegmentList(t *testing.T) {
 	options := segment.Options{FS: memWorld(t).fs}
 	open := func(base, next int64) (*segment.Segment, txnIndex) {

@@ -41,17 +41,17 @@ func (d *Dir) mayContinue(bytes int64) bool {
 	return !d.stop.begun.Load() || d.stop.spent.Add(bytes) <= stopAllowance
 }
 
-// interruptRecovery counts the bytes of one step of a recovery. It returns errStopping if the
+// interrupt counts the bytes of one step of a recovery. It returns errStopping if the
 // recovery is left to the next start. The files are then as after a crash at that step.
-func (l *Log) interruptRecovery(bytes int64) error {
-	if l.files.dir.mayContinue(bytes) {
+func (rc *recovery) interrupt(bytes int64) error {
+	if rc.files.dir.mayContinue(bytes) {
 		return nil
 	}
-	unknown := l.mu.currentPhase() == phaseUnknown
+	unknown := rc.mu.currentPhase() == phaseUnknown
 	switch {
-	case !unknown, l.redo != nil: // a clean stop empties the journal
-	case !l.slot.isTrusted(l.files.dir.how): // only this start has Kafka's checkpoints for the log
-	case l.files.dir.tailLost && l.slot.recordCopy().boot == l.files.dir.boot: // the next start would trust the page cache
+	case !unknown, rc.redo != nil: // a clean stop empties the journal
+	case !rc.slot.isTrusted(rc.files.dir.how): // only this start has Kafka's checkpoints for the log
+	case rc.files.dir.tailLost && rc.slot.recordCopy().boot == rc.files.dir.boot: // the next start would trust the page cache
 	default:
 		return errStopping
 	}

@@ -35,7 +35,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 		// Producer files from before this marker may contain a transaction as open. Without the
 		// marker, nothing in the log would ever end it.
 		l.slot.mu.Lock()
-		_, err := l.dropState(o, marker+1, math.MaxInt64)
+		_, err := o.producerFiles.dropOutside(marker+1, math.MaxInt64)
 		l.slot.mu.Unlock()
 		if err != nil {
 			return err

@@ -154,9 +154,9 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	}
 
 	l.slot.mu.Lock()
-	_, err = l.dropState(o, 0, offset)
-	err = errors.Join(err, l.dropSumsAbove(o, offset))
-	ls := listing{txns: map[int64]bool{}, snapshots: o.snapshots, sidecars: o.sidecars, sums: o.sums.list}
+	_, err = o.producerFiles.dropOutside(0, offset)
+	err = errors.Join(err, o.sums.dropAbove(o.files, offset))
+	ls := listing{txns: map[int64]bool{}, snapshots: o.producerFiles.snapshots, sidecars: o.producerFiles.sidecars, sums: o.sums.list}
 	l.slot.mu.Unlock()
 	if err == nil {
 		// The old segments and producer files must not return among the records that are appended
@@ -166,31 +166,30 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	if err != nil {
 		return err
 	}
-	n := l.newOpened()
+	n := newOpened(&l.files, &l.slot, &l.mu.Mutex)
 	n.list = segmentList{view: view{kept}, txns: txns}
 	ls.bases = n.list.bases()
 	l.mu.Lock()
 	o.producers.Uncount() // readers still use the old producers until the new ones are ready
 	l.mu.Unlock()
-	from, err := l.loadState(n, ls, offset, -1, -1)
+	from, err := n.loadState(ls, offset, -1, -1)
 	// The following batches may have an earlier epoch than those that were cut.
 	n.epochs.TruncateEnd(offset)
 	if err == nil {
-		err = l.replaySegments(n, from, offset)
+		err = l.newRecovery().replaySegments(n, from, offset)
 	}
 	if err == nil {
-		err = l.checkState(n, from, true)
+		err = n.checkState(l.offsets.logStart.Load(), from, true)
 	}
 	if err == nil {
-		l.begun = o.begun
-		err = l.ageOf(n)
+		err = n.roller.findAge(n.list.active(), o.roller.begun)
 	}
 	if err != nil {
 		return err
 	}
 	l.mu.Lock()
-	n.changed, n.names, n.epochsDirty, n.rootDirty = true, 1, true, o.rootDirty
-	n.spare, n.sums.changed = o.spare, true
+	n.changed, n.names, n.epochs.dirty, n.rootDirty = true, 1, true, o.rootDirty
+	n.roller.spare, n.sums.changed = o.roller.spare, true
 	for _, s := range o.list.unflushed {
 		if slices.Contains(kept, s) {
 			n.list.unflushed = append(n.list.unflushed, s)

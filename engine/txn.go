@@ -139,24 +139,20 @@ func appendOverlapping(dst []AbortedTxn, t *index.Txn, from, to int64) ([]Aborte
 }
 
 // readTxns reads the indexes of all segments, unless they are in memory. The caller holds work.
-func (l *Log) readTxns() error {
-	o := l.mu.current()
-	if o == nil {
-		return nil
-	}
+func (o *opened) readTxns() error {
 	for i := range o.list.segments { // the list changes only under work
 		if !o.list.txns[i].unread {
 			continue
 		}
-		t, rebuilt, err := l.readTxn(o, i)
+		t, rebuilt, err := o.readTxn(i)
 		if err != nil {
-			return l.files.fail(err)
+			return o.files.fail(err)
 		}
-		l.mu.Lock()
+		o.mu.Lock()
 		o.list.txns[i] = o.list.txns[i].withFile(t, rebuilt)
-		l.mu.Unlock()
-		if err := l.saveRebuilt(o, i); err != nil {
-			return l.files.fail(err)
+		o.mu.Unlock()
+		if err := o.saveRebuilt(i); err != nil {
+			return o.files.fail(err)
 		}
 	}
 	return nil
@@ -164,9 +160,10 @@ func (l *Log) readTxns() error {
 
 // readTxn reads the file of one index. If the file is invalid, the index is rebuilt from the
 // batches, in memory.
-func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) {
+func (o *opened) readTxn(i int) (t *index.Txn, rebuilt bool, err error) {
 	base := o.list.segments[i].Base()
-	t, err = index.OpenTxn(l.files.dir.fs, l.files.path(offsetName(base, txnIndexSuffix)))
+	path := o.files.path(offsetName(base, txnIndexSuffix))
+	t, err = index.OpenTxn(o.files.dir.fs, path)
 	if err == nil {
 		err = checkAborted(t.All(), base)
 	}
@@ -176,15 +173,12 @@ func (l *Log) readTxn(o *opened, i int) (t *index.Txn, rebuilt bool, err error) 
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return t, false, nil
 	}
-	l.files.logWarn("transaction index rebuilt", "baseOffset", base, "err", err)
-	// The check gets a state of its own, because the caller holds work and cannot wait for o.checker.
-	l.slot.mu.Lock()
-	own := &opened{snapshots: slices.Clone(o.snapshots), sidecars: slices.Clone(o.sidecars)}
-	l.slot.mu.Unlock()
-	c := txnCheck{l: l, o: own, segments: o.list.segments, at: i}
+	o.files.logWarn("transaction index rebuilt", "baseOffset", base, "err", err)
+	// The checker is a new one, because the caller holds work and cannot wait for o.checker.
+	c := txnCheck{o: o, checker: new(txnChecker), segments: o.list.segments, at: i}
 	entries, err := c.replay(o.list.segments[i].NextOffset())
 	if err == nil && c.damaged {
-		err = &segment.CorruptError{Path: l.files.path(offsetName(base, txnIndexSuffix)), Err: errors.New("the file is invalid, and damaged batches prevent its rebuilding")}
+		err = &segment.CorruptError{Path: path, Err: errors.New("the file is invalid, and damaged batches prevent its rebuilding")}
 	}
 	t.ReplaceBelow(math.MaxInt64, entries)
 	return t, true, err

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"math"
 	"slices"
+	"sync"
 
 	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/storage/logstate"
@@ -143,8 +144,11 @@ func (sl *segmentList) hasUncheckedLocked() bool {
 // error if the log is closed or cut meanwhile.
 func (l *Log) checkTxns(all bool, step func() error) error {
 	l.work.Lock()
-	err := l.readTxns()
+	var err error
 	o := l.mu.current()
+	if o != nil {
+		err = o.readTxns()
+	}
 	l.work.Unlock()
 	if o == nil || err != nil {
 		return err
@@ -159,9 +163,7 @@ func (l *Log) checkTxns(all bool, step func() error) error {
 				return err
 			}
 		}
-		o.checker.Lock()
-		err := c.run()
-		o.checker.Unlock()
+		err := l.runCheck(c)
 		if errors.Is(err, errChanged) {
 			continue
 		}
@@ -172,10 +174,18 @@ func (l *Log) checkTxns(all bool, step func() error) error {
 	}
 }
 
+// txnChecker is locked while a transaction index is compared with the batches. It keeps the open
+// transactions at the end of the last replay, so that the next segment needs no snapshot.
+type txnChecker struct {
+	sync.Mutex
+	replayed   *logstate.Producers
+	replayedTo int64
+}
+
 // txnCheck is the work on the index of one segment.
 type txnCheck struct {
-	l        *Log
 	o        *opened
+	checker  *txnChecker
 	segments []*segment.Segment // of the log when the check began
 	at       int                // index in segments
 	t        txnIndex
@@ -198,18 +208,16 @@ func (l *Log) nextCheck(o *opened, offset int64, all bool) *txnCheck {
 			t.wantFrom = 0
 		}
 		if t.wantCheck = t.unchecked && (all || t.wantCheck); t.wantCheck || t.wantReach {
-			return &txnCheck{l: l, o: o, segments: o.list.segments, at: i, t: t}
+			return &txnCheck{o: o, checker: &o.checker, segments: o.list.segments, at: i, t: t}
 		}
 	}
 	return nil
 }
 
-// run does the work and publishes the result. The caller holds o.checker.
-func (c *txnCheck) run() (err error) {
-	l, o := c.l, c.o
-	entries := c.t.entries()
-	entries = entries[:searchAborted(entries, c.t.checkTo)]
-	right, onlyEnd := entries, false
+// run returns the right entries in place of the given ones. onlyEnd means that it has checked only
+// those from wantFrom on. The caller holds c.checker.
+func (c *txnCheck) run(entries []index.Aborted) (right []index.Aborted, onlyEnd bool, err error) {
+	right = entries
 	if c.t.wantCheck && !c.t.mismatch && c.t.wantFrom > c.t.sum.to && c.segments[c.at].Size() >= smallLog {
 		var found comparison
 		found, err = c.compare(entries, c.t.wantFrom)
@@ -221,6 +229,16 @@ func (c *txnCheck) run() (err error) {
 	if err == nil && c.t.wantReach && c.t.reach == 0 {
 		c.t.reach, err = c.findReach()
 	}
+	return right, onlyEnd, err
+}
+
+// runCheck runs a check, and publishes its result unless the log has changed meanwhile.
+func (l *Log) runCheck(c *txnCheck) error {
+	c.checker.Lock()
+	defer c.checker.Unlock()
+	o, entries := c.o, c.t.entries()
+	entries = entries[:searchAborted(entries, c.t.checkTo)]
+	right, onlyEnd, err := c.run(entries)
 	l.work.Lock()
 	defer l.work.Unlock()
 	l.mu.Lock()
@@ -264,7 +282,7 @@ func (c *txnCheck) run() (err error) {
 	if !rebuilt {
 		return nil
 	}
-	if err := l.saveRebuilt(o, i); err != nil {
+	if err := o.saveRebuilt(i); err != nil {
 		return l.files.fail(err)
 	}
 	return nil
@@ -334,16 +352,16 @@ func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
 
 // replay returns the transactions that the batches of the segment abort below an offset.
 func (c *txnCheck) replay(to int64) (list []index.Aborted, err error) {
-	l, base := c.l, c.segments[c.at].Base()
-	l.slot.mu.Lock()
-	ls := listing{snapshots: slices.Clone(c.o.snapshots), sidecars: slices.Clone(c.o.sidecars)}
-	l.slot.mu.Unlock()
+	o, base := c.o, c.segments[c.at].Base()
+	o.slot.mu.Lock()
+	files := producerFiles{files: o.files, snapshots: slices.Clone(o.producerFiles.snapshots), sidecars: slices.Clone(o.producerFiles.sidecars)}
+	o.slot.mu.Unlock()
 	ps := new(logstate.Producers)
-	from := l.loadNewest(ps, ls, base, c.segments[0].Base())
-	if last := &c.o.checker; last.replayed != nil && from < last.replayedTo && last.replayedTo <= base {
+	from := files.loadNewest(ps, base, c.segments[0].Base())
+	if last := c.checker; last.replayed != nil && from < last.replayedTo && last.replayedTo <= base {
 		ps, from = last.replayed, last.replayedTo
 	}
-	c.o.checker.replayed = nil
+	c.checker.replayed = nil
 	err = c.scan(c.segments[:c.at+1], from, to, func(b record.Batch) bool {
 		done, ended := ps.Apply(b)
 		if p := ps.Find(b.ProducerID()); p != nil && p.TxnFirst < 0 {
@@ -356,7 +374,7 @@ func (c *txnCheck) replay(to int64) (list []index.Aborted, err error) {
 		return true
 	})
 	if err == nil {
-		c.o.checker.replayed, c.o.checker.replayedTo = ps, to
+		c.checker.replayed, c.checker.replayedTo = ps, to
 	}
 	return list, err
 }
@@ -390,18 +408,18 @@ var errScanned = errors.New("the scan has reached its end")
 // scan calls see for the transactional batches and the markers from one offset to another, until it
 // returns false. After damage it continues with the next segment.
 func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(record.Batch) bool) error {
-	l := c.l
+	pf := c.o.files
 	for _, s := range segments {
 		if s.NextOffset() <= from || from >= to {
 			continue
 		}
 		opened, next := s.Opened(), max(from, s.Base())
 		err := c.scanner.Scan(s, next, func(b record.Batch, _ int64) error {
-			l.files.noteUse()
+			pf.noteUse()
 			switch {
-			case l.files.dir.closed.Load():
+			case pf.dir.closed.Load():
 				return ErrClosed
-			case !l.files.dir.mayContinue(int64(b.Size())):
+			case !pf.dir.mayContinue(int64(b.Size())):
 				return errStopping
 			case b.BaseOffset() >= to:
 				return errScanned
@@ -414,16 +432,16 @@ func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(re
 			return nil
 		})
 		if !opened && s.Sealed() { // a log may have thousands of segments
-			l.mu.Lock()
+			c.o.mu.Lock()
 			s.Idle()
-			l.mu.Unlock()
+			c.o.mu.Unlock()
 		}
 		switch {
 		case errors.Is(err, errScanned):
 			return nil
 		case errors.As(err, new(*segment.CorruptError)):
 			c.damaged = true
-			_ = l.files.readFailed(err) // readers of the damaged part get the error
+			_ = pf.readFailed(err) // readers of the damaged part get the error
 		case err != nil:
 			return err
 		}
@@ -433,7 +451,7 @@ func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(re
 
 // saveRebuilt writes the file of an index that is only in memory. On a full disk the index stays
 // there, and the log tries again when it closes its files. The caller holds work.
-func (l *Log) saveRebuilt(o *opened, i int) error {
+func (o *opened) saveRebuilt(i int) error {
 	if !o.list.txns[i].inMemory {
 		return nil
 	}
@@ -444,8 +462,8 @@ func (l *Log) saveRebuilt(o *opened, i int) error {
 	if err != nil {
 		return err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	o.list.txns[i].inMemory = false
 	o.aborts++ // a flush may have left out an entry that was appended meanwhile
 	o.names++

@@ -7,6 +7,7 @@ import (
 	"sort"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -119,17 +120,16 @@ func parseAbortSums(b []byte) (list abortSums) {
 
 // savedSums tells what millrace-aborts holds, and when it is written again.
 type savedSums struct {
-	list abortSums // the contents of the file; guarded by Log.slot.mu
+	list abortSums // the contents of the file; guarded by tableSlot.mu
 	// activeBase and activeSize describe the last segment at the last call of saveSums.
 	activeBase, activeSize int64
 	changed                bool // an index was checked or replaced since that call
 }
 
-// sumsDueLocked reports whether millrace-aborts is so old that Tick writes it again. A check after
+// isDueLocked reports whether millrace-aborts is so old that Tick writes it again. A check after
 // a crash then reads little more than noteBytes.
-func (o *opened) sumsDueLocked() bool {
-	s := o.list.active()
-	return o.sums.changed || s.Base() != o.sums.activeBase || s.Size()-o.sums.activeSize >= noteBytes
+func (s *savedSums) isDueLocked(active *segment.Segment) bool {
+	return s.changed || active.Base() != s.activeBase || active.Size()-s.activeSize >= noteBytes
 }
 
 // tickSums writes millrace-aborts for an open log.
@@ -142,19 +142,19 @@ func (l *Log) tickSums(o *opened) {
 	if !current || l.files.offline() != nil {
 		return
 	}
-	if err := l.saveSums(o); err != nil {
+	if err := o.saveSums(&l.offsets); err != nil {
 		_ = l.files.fail(err) // the next call on the log returns the error
 	}
 }
 
 // saveSums writes millrace-aborts if its contents have changed. On a full disk the old file stays.
 // The caller holds slot.mu.
-func (l *Log) saveSums(o *opened) error {
-	l.mu.Lock()
-	segments, txns, end := o.list.segments, slices.Clone(o.list.txns), l.offsets.logEnd.Load()
+func (o *opened) saveSums(offsets *logOffsets) error {
+	o.mu.Lock()
+	segments, txns, end := o.list.segments, slices.Clone(o.list.txns), offsets.logEnd.Load()
 	o.sums.activeBase, o.sums.activeSize, o.sums.changed = o.list.active().Base(), o.list.active().Size(), false
-	l.mu.Unlock()
-	if l.files.topic == metadataTopic || len(segments) == 1 && segments[0].Size() < smallLog {
+	o.mu.Unlock()
+	if o.files.topic == metadataTopic || len(segments) == 1 && segments[0].Size() < smallLog {
 		return nil
 	}
 	var list abortSums
@@ -168,19 +168,19 @@ func (l *Log) saveSums(o *opened) error {
 	if slices.Equal(list, o.sums.list) {
 		return nil
 	}
-	err := replaceFile(l.files.dir.fs, l.files.path(AbortSumsName), list.encode(), false)
+	err := replaceFile(o.files.dir.fs, o.files.path(AbortSumsName), list.encode(), false)
 	if err == nil {
 		o.sums.list = list
 	}
 	return unlessFull(err)
 }
 
-// dropSumsAbove removes millrace-aborts if it covers offsets at or above end. Other records will
+// dropAbove removes millrace-aborts if it covers offsets at or above end. Other records will
 // get these offsets. The caller holds slot.mu.
-func (l *Log) dropSumsAbove(o *opened, end int64) error {
-	if o.sums.list.end() <= end {
+func (s *savedSums) dropAbove(pf *partitionFiles, end int64) error {
+	if s.list.end() <= end {
 		return nil
 	}
-	o.sums.list = nil
-	return l.files.unlink(AbortSumsName)
+	s.list = nil
+	return pf.unlink(AbortSumsName)
 }

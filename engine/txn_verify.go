@@ -70,7 +70,8 @@ func (l *Log) BeginVerification(producerID int64, epoch int16, sequence int32, e
 			g = Guard(p.TxnGuard)
 			return nil
 		}
-		g, needed = l.mu.txnsLocked().begin(producerID, verification{leaderEpoch: leaderEpoch, epoch: epoch, epochBump: epochBump, lowest: sequence, since: now}), true
+		v := verification{leaderEpoch: leaderEpoch, epoch: epoch, epochBump: epochBump, lowest: sequence, since: now}
+		g, needed = l.mu.txnsLocked().begin(producerID, v), true
 		return nil
 	})
 	return g, needed, err
@@ -249,7 +250,7 @@ func (l *Log) appendMarkersLocked(ms []Marker, leaderEpoch int32, now int64, err
 			l.mu.txns.byID[id] = v
 		}
 	}
-	return Appended{BaseOffset: base, LastOffset: l.offsets.logEnd.Load() - 1, LogAppendTime: record.NoTimestamp, LogStart: l.offsets.logStart.Load()}, len(b), want, nil
+	return Appended{BaseOffset: base, LastOffset: l.LogEnd() - 1, LogAppendTime: record.NoTimestamp, LogStart: l.LogStart()}, len(b), want, nil
 }
 
 // CheckMarkers sets errs as AppendMarkers would, and appends nothing.
