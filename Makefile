@@ -101,7 +101,7 @@ test: build ## unit and integration tests against the real binary; FULL=1: with 
 # Long tests with a single goroutine, which cannot have data races.
 ALONE = TestSimulatedQuorums|TestCrashAtEveryDirectOperation|TestCleaningMeetsEverything|TestCompactionAgainstModel|TestCrashDuringCompaction|TestRepairInterrupted|TestRandomHistoriesLoseNothing|TestIntervalCoversWhatItPromises|TestTenPerCentAreFound|TestABuildAgainstItselfDoesNotDiffer
 # Packages without goroutines, and tests of the binary, which is built without the race detector.
-SINGLE = test/(e2e|crash)|cmd/.*|internal/(cli|client|web)(/.*)?|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|cluster/(balance|streams)|testing/.*|tools/sim)|bench/(report|internal/).*
+SINGLE = test/(e2e|crash)|examples.*|cmd/.*|internal/(cli|client|web)(/.*)?|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|cluster/(balance|streams)|testing/.*|tools/sim)|bench/(report|internal/).*
 
 CONCURRENT = $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
 
@@ -153,6 +153,8 @@ soak: ## the full figures, 35 minutes: KILLS (200) kills -9 under load and under
 	$(GO) test ./test/compat -tags compat -count=1 -v -run 'TestCompaction|TestProduceDuring|TestPrograms' -timeout 60m -records 200000 -compaction.mib 2048 -compaction.keys 1000000 -compaction.kills 10 -compaction.quiet 28s
 
 COMPAT = $(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat
+# `make test` runs the examples in Go.
+EXAMPLES = $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON:.json=-examples.json)) -- -tags compat -vet=off -count=1 -run '^Test(Python|Java)$$' ./examples
 
 compat: build ## third-party clients and tools against the real binary, compared with Apache Kafka (installs them first)
 	@test/compat/setup.sh
@@ -168,6 +170,7 @@ QUICK_TESTS := $(QUICK_TESTS)|TestDifferen.*|TestStoredAnswers|TestTheLedgerSees
 compat-quick: build ## a share of compat without a Kafka broker: Java, librdkafka, franz-go, Kafka's tools, and the stored answers of Kafka
 	@test/compat/setup.sh quick
 	$(COMPAT) -run '^($(QUICK_TESTS))$$' -parallel 4 -only kcat,franz-go,confluent-kafka -diff.stored -daily-use 0 $(COMPATFLAGS)
+	$(EXAMPLES)
 
 compat-answers: build ## ask a live Kafka, and renew its stored answers in test/compat/testdata/kafka
 	@test/compat/setup.sh quick

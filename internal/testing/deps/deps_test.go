@@ -30,6 +30,7 @@ var packages = []rule{
 	{9, "test/chaos", ""},               // three nodes and clients of other projects, under faults
 	{9, "test/crash", ""},               // kills of the real binary
 	{9, "test/dist", ""},                // packages and images, installed and run
+	{9, "examples", ""},                 // programs for users to copy
 	{9, "internal/testing/mutants", ""}, // removes checks from the code and expects a test to fail
 	{7, "fuzz", "*"},                    // targets for every decoder; `millrace fuzz repro` runs them
 	{7, "internal/tools/sim", "*"},

@@ -16,7 +16,7 @@ import (
 )
 
 // private lists the folders outside internal/ that are no packages for other modules.
-var private = []string{"cmd", "test", "e2e", "compat", "chaos", "crash", "fuzz"}
+var private = []string{"cmd", "test", "e2e", "compat", "chaos", "crash", "fuzz", "examples"}
 
 func isPublic(path string) bool {
 	name, ours := strings.CutPrefix(path, module)
