@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -192,7 +193,7 @@ func (k *Cluster) records(topic string, isolation int8) (all []Record, err error
 		}
 		offset, err := offsetAt(leader, topic, p.Partition, earliest)
 		for end := int64(-1); err == nil && (end < 0 || offset < end); {
-			all, offset, end, err = fetch(leader, topic, p.Partition, offset, isolation, all)
+			all, offset, end, err = appendRecords(leader, topic, p.Partition, offset, isolation, all)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("partition %d: %w", p.Partition, err)
@@ -221,16 +222,11 @@ func offsetAt(leader *node, topic string, partition int32, timestamp int64) (int
 	return p.Offset, refused(p.ErrorCode, nil)
 }
 
-// fetch appends the records from offset on to all. It returns the offset behind them and the end of
-// the partition for this isolation level.
-func fetch(leader *node, topic string, partition int32, offset int64, isolation int8, all []Record) (_ []Record, next, end int64, err error) {
-	q := kmsg.NewPtrFetchRequest()
+// appendRecords appends the records from offset on to all. It returns the offset behind them and the
+// end of the partition for this isolation level.
+func appendRecords(leader *node, topic string, partition int32, offset int64, isolation int8, all []Record) (_ []Record, next, end int64, err error) {
+	q := fetch.One(fetch.Position{Topic: topic, Partition: partition, Offset: offset}, 50<<20, isolation == readCommitted)
 	q.Version = 12 // 13 would need the ID of the topic
-	q.MaxBytes, q.SessionEpoch, q.IsolationLevel = 50<<20, -1, isolation
-	qt, qp := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-	qt.Topic, qp.Partition, qp.FetchOffset, qp.PartitionMaxBytes = topic, partition, offset, 50<<20
-	qt.Partitions = append(qt.Partitions, qp)
-	q.Topics = append(q.Topics, qt)
 	r, err := ask[*kmsg.FetchResponse](leader, q)
 	if err != nil {
 		return all, offset, 0, err
@@ -243,24 +239,12 @@ func fetch(leader *node, topic string, partition int32, offset int64, isolation 
 	if isolation == readCommitted {
 		end = p.LastStableOffset
 	}
-	// A producer is aborted from the first offset of such a transaction up to its marker.
-	pending, aborted := p.AbortedTransactions, map[int64]bool{}
-	for rest := p.RecordBatches; len(rest) > 0; {
-		b, more, err := record.Next(rest)
-		if err != nil {
-			break // the response may end within a batch
-		}
-		rest, next = more, b.NextOffset()
-		for ; len(pending) > 0 && pending[0].FirstOffset < next; pending = pending[1:] {
-			aborted[pending[0].ProducerID] = true
-		}
-		if b.Control() {
-			if m, err := record.ParseControl(b); err == nil && !m.Commit {
-				delete(aborted, m.ProducerID)
-			}
-			continue
-		}
-		if b.Transactional() && aborted[b.ProducerID()] {
+	batches, err := fetch.WithOutcomes(&p, record.Limits{})
+	if err != nil {
+		return all, offset, 0, err
+	}
+	for _, b := range batches {
+		if next = b.NextOffset(); b.Control() || b.Aborted {
 			continue
 		}
 		if err := b.Iterate(record.Limits{}, func(r record.Record) error {

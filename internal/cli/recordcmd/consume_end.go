@@ -8,10 +8,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/fetch"
 )
 
 // skipEmptyEnds stops waiting for partitions without further records before their end. Compaction
@@ -83,22 +83,12 @@ func (r *reading) giveUp(partition part, why error) {
 func (r *reading) nothingBetween(ctx context.Context, topicID [16]byte, partition part, leader int32, next, end int64) (empty bool, err error) {
 	const enough = 1 << 20 // bytes; larger than a sequence of batches without records
 	for next < end {
-		request := kmsg.NewPtrFetchRequest()
-		request.MaxBytes, request.MinBytes = enough, 0
-		if r.flags.committed {
-			request.IsolationLevel = 1
-		}
-		topic := kmsg.NewFetchRequestTopic()
-		topic.Topic, topic.TopicID = partition.topic, topicID
-		one := kmsg.NewFetchRequestTopicPartition()
-		one.Partition, one.FetchOffset, one.PartitionMaxBytes = partition.number, next, enough
-		topic.Partitions = append(topic.Partitions, one)
-		request.Topics = append(request.Topics, topic)
+		request := fetch.One(fetch.Position{Topic: partition.topic, TopicID: topicID, Partition: partition.number, Offset: next}, enough, r.flags.committed)
 		response, err := request.RequestWith(ctx, r.client.Broker(int(leader)))
-		if err != nil || response.ErrorCode != 0 || len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
+		if err != nil || response.ErrorCode != 0 || fetch.Only(response) == nil {
 			return false, err
 		}
-		answer := &response.Topics[0].Partitions[0]
+		answer := fetch.Only(response)
 		if err := kerr.ErrorForCode(answer.ErrorCode); err != nil || answer.HighWatermark < end || r.flags.committed && answer.LastStableOffset < end {
 			return false, err
 		}

@@ -109,6 +109,7 @@ var packages = []rule{
 	{0, "internal/base/textfile", ""}, // encodings and line ends of the files that users write
 	{0, "internal/base/loglevel", ""},
 	{0, "internal/base/notation", ""},
+	{0, "internal/fetch", ""},
 	{0, "internal/metric", ""},
 	{0, "internal/recorder", ""},
 	{0, "internal/base/invariant", ""},

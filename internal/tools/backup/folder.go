@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/internal/security/certs"
 	"github.com/millrace/millrace/internal/tools/migrate"
 	"github.com/millrace/millrace/internal/vfs"
@@ -309,7 +310,7 @@ func (f *folder) eachBatch(p *partition, buf *[]byte, each func(record.Batch) er
 		if *buf, err = f.load(p, &p.Files[i], *buf); err != nil {
 			return err
 		}
-		err = migrate.EachBatch(*buf, p.Files[i].Base, func(b record.Batch) error {
+		err = fetch.EachBatch(*buf, p.Files[i].Base, func(b record.Batch) error {
 			if b.NextOffset() <= p.Start {
 				return nil
 			}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/internal/tools/migrate"
+	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -89,7 +89,7 @@ func (s *saver) compareBatch(ctx context.Context, r *replica, c *partition, f fe
 	var b record.Batch
 	err := f.err
 	if err == nil {
-		err = migrate.EachBatch(f.batches, c.End-1, func(first record.Batch) error {
+		err = fetch.EachBatch(f.batches, c.End-1, func(first record.Batch) error {
 			b = first
 			return errFound
 		})

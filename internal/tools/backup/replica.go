@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/millrace/millrace/internal/tools/migrate"
+	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -19,10 +19,10 @@ const noCut = -1
 // replica is the copy of one partition during a call of Save. While several goroutines run, it
 // belongs to that of its leader.
 //
-// Compaction removes a tombstone or a transaction marker delete.retention.ms after the records to
-// which it applies. A copy with these records must not miss it. So if offsets are missing after the
-// end of an earlier call's copy, the partition is copied again. If they are missing in this call after
-// more than delete.retention.ms, the copy is Suspect until the cluster has shown all its records again.
+// A copy must not miss a tombstone or a transaction marker; internal/fetch has the reason. So if
+// offsets are missing after the end of an earlier call's copy, the partition is copied again. If they
+// are missing in this call after more than delete.retention.ms, the copy is Suspect until the cluster
+// has shown all its records again.
 type replica struct {
 	partition
 	leader, leaderEpoch int32
@@ -122,16 +122,16 @@ func (s *saver) take(ctx context.Context, r *replica, batches []byte, sent time.
 		r.currentAt = sent
 	}
 	added := piece{end: r.End}
-	err := migrate.EachBatch(batches, r.End, func(b record.Batch) error {
+	err := fetch.EachBatch(batches, r.End, func(b record.Batch) error {
 		if b.NextOffset() <= added.end || added.end >= r.goal {
 			return nil
 		}
-		if b.BaseOffset() > added.end || int64(b.Count()) < b.NextOffset()-b.BaseOffset() {
+		if fetch.LacksOffsets(added.end, b) {
 			switch r.holes = true; {
 			case empty, !s.compacts(r): // a repair leaves gaps, too, and the copy may have the removed records
 			case r.currentAt.IsZero():
 				return errRenew
-			case elapsed(r.currentAt).Milliseconds() >= s.source.deleteRetention(ctx, r):
+			case fetch.TombstoneMayBeGone(r.currentAt, s.source.deleteRetention(ctx, r)):
 				r.Suspect = true
 			}
 		}
@@ -154,12 +154,6 @@ func (s *saver) take(ctx context.Context, r *replica, batches []byte, sent time.
 	s.copied.Add(int64(len(added.data)))
 	s.options.Copied(int64(len(added.data)))
 	return nil
-}
-
-// elapsed returns the time since a moment. The monotonic clock stands still while the machine is
-// suspended, and the cluster goes on.
-func elapsed(since time.Time) time.Duration {
-	return max(time.Since(since), time.Since(since.Round(0)))
 }
 
 // clearSuspicion reads a partition again. If the cluster still has all records of the copy, the copy

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/internal/node/export"
 	"github.com/millrace/millrace/internal/tools/migrate"
 	"github.com/millrace/millrace/meta"
@@ -344,33 +346,20 @@ type fetched struct {
 // fetch reads from partitions with the same leader. The results have the order of the list.
 // A quota or a full response leaves a result without batches.
 func (s *source) fetch(ctx context.Context, list []*replica, from func(*replica) (offset int64, maxBytes int32)) []fetched {
-	request, asked := kmsg.NewPtrFetchRequest(), map[partitionID]int{}
-	request.MaxBytes = responseBytes
-	for i, r := range list {
-		if i == 0 || r.TopicID != list[i-1].TopicID {
-			request.Topics = append(request.Topics, kmsg.FetchRequestTopic{Topic: r.Topic, TopicID: r.TopicID})
-		}
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.CurrentLeaderEpoch = r.Number, r.leaderEpoch
-		p.FetchOffset, p.PartitionMaxBytes = from(r)
-		t := &request.Topics[len(request.Topics)-1]
-		t.Partitions, asked[r.id()] = append(t.Partitions, p), i
+	many := fetch.NewMany(responseBytes)
+	for _, r := range list {
+		offset, maxBytes := from(r)
+		many.Add(fetch.Position{Topic: r.Topic, TopicID: r.TopicID, Partition: r.Number, Offset: offset}, maxBytes).CurrentLeaderEpoch = r.leaderEpoch
 	}
-	var topics []kmsg.FetchResponseTopic
-	response, err := s.request(ctx, list[0], request)
-	if err == nil {
-		topics = response.(*kmsg.FetchResponse).Topics
-		err = kerr.ErrorForCode(response.(*kmsg.FetchResponse).ErrorCode)
+	response, err := s.request(ctx, list[0], many.Request)
+	if err != nil {
+		return slices.Repeat([]fetched{{err: err}}, len(list))
 	}
-	results := make([]fetched, len(list))
-	for i := range results {
-		results[i].err = err
-	}
-	for _, t := range topics {
-		for _, p := range t.Partitions {
-			if i, ok := asked[partitionID{t.TopicID, p.Partition}]; ok {
-				results[i] = fetched{p.RecordBatches, kerr.ErrorForCode(p.ErrorCode)}
-			}
+	all := response.(*kmsg.FetchResponse)
+	results := slices.Repeat([]fetched{{err: kerr.ErrorForCode(all.ErrorCode)}}, len(list))
+	for i, p := range many.Partitions(all) {
+		if i >= 0 {
+			results[i] = fetched{p.RecordBatches, kerr.ErrorForCode(p.ErrorCode)}
 		}
 	}
 	return results
@@ -380,33 +369,17 @@ var errStalled = errors.New("the leader sends no records below its end offset")
 
 // scan calls each for the batches that the cluster has between two offsets of a partition.
 func (s *source) scan(ctx context.Context, r *replica, from, to int64, each func(record.Batch) error) error {
-	for movedAt := time.Now(); from < to; {
-		before := from
-		f := s.fetch(ctx, []*replica{r}, func(*replica) (int64, int32) { return from, partitionBytes })[0]
-		if f.err != nil {
-			return f.err
-		}
-		err := migrate.EachBatch(f.batches, from, func(b record.Batch) error {
-			if b.NextOffset() <= from || from >= to {
-				return nil
-			}
-			if from = b.NextOffset(); b.BaseOffset() >= to {
-				return nil
-			}
-			return each(b)
-		})
-		switch {
-		case err != nil:
-			return err
-		case from > before:
-			movedAt = time.Now()
-		case time.Since(movedAt) > s.timeout:
-			return errStalled
-		default:
-			pause(ctx)
-		}
+	read := func(offset int64) ([]byte, error) {
+		f := s.fetch(ctx, []*replica{r}, func(*replica) (int64, int32) { return offset, partitionBytes })[0]
+		return f.batches, f.err
 	}
-	return nil
+	return fetch.Scan(from, to, read, func(idle time.Duration) error {
+		if idle > s.timeout {
+			return errStalled
+		}
+		pause(ctx)
+		return nil
+	}, each)
 }
 
 // deleteRetention returns the delete.retention.ms of a partition's topic, or 0 if it is not known.

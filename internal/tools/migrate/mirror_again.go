@@ -9,18 +9,15 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
 
-// Compaction in the source removes a tombstone or a transaction marker delete.retention.ms after
-// the records to which it applies. A copy that has these records and misses the tombstone or the
-// marker would serve deleted or aborted records for ever.
+// A copy must not miss a tombstone or a transaction marker; internal/fetch has the reason.
 //
 // The mirror notices the danger when offsets are missing behind the end of the copy, and it does
 // not know that the copy was current within delete.retention.ms. It appends nothing then, so the
@@ -35,15 +32,7 @@ const maxCopies = 6
 // end of the copy and the end of b.
 func (p *copied) mayMissRemoval(b record.Batch) bool {
 	end := p.log.LogEnd()
-	missing := b.BaseOffset() > end || b.NextOffset() > end && int64(b.Count()) < b.NextOffset()-b.BaseOffset()
-	return missing && p.log.LogStart() < end && p.isLate(p.currentAt)
-}
-
-// isLate reports whether a tombstone may be gone whose records the source still had at that time.
-func (p *copied) isLate(since time.Time) bool {
-	// The monotonic clock stands still while the machine is suspended, and the source goes on.
-	passed := max(time.Since(since), time.Since(since.Round(0)))
-	return since.IsZero() || passed.Milliseconds() >= p.deleteRetentionMs
+	return fetch.LacksOffsets(end, b) && p.log.LogStart() < end && fetch.TombstoneMayBeGone(p.currentAt, p.deleteRetentionMs)
 }
 
 // mend makes sure that the copy has no record whose tombstone or marker it will never get. end is
@@ -98,7 +87,7 @@ func (m *Mirror) copyAgain(ctx context.Context, p *copied, end int64) (current b
 		err = m.scanSource(ctx, p, p.log.LogStart(), end, func(b record.Batch) error { return m.append(&fresh, b) })
 	}
 	p.epoch = fresh.epoch
-	if current = !p.isLate(began); err == nil && !current {
+	if current = !fetch.TombstoneMayBeGone(began, p.deleteRetentionMs); err == nil && !current {
 		began = time.Now()
 		current, err = m.sourceHasAll(ctx, p, fresh.log)
 	}
@@ -185,37 +174,18 @@ func (r *logReader) read() (record.Batch, error) {
 
 // scanSource calls each for the batches that the source has between two offsets.
 func (m *Mirror) scanSource(ctx context.Context, p *copied, from, to int64, each func(record.Batch) error) error {
-	for from < to {
-		one := kmsg.NewFetchRequestTopicPartition()
-		one.Partition, one.FetchOffset, one.PartitionMaxBytes = p.number, from, mirrorShare
-		t := kmsg.NewFetchRequestTopic()
-		t.Topic, t.TopicID, t.Partitions = p.topic.Name, p.topic.ID, []kmsg.FetchRequestTopicPartition{one}
-		request := newFetchRequest()
-		request.Topics = append(request.Topics, t)
-		response, err := request.RequestWith(ctx, m.options.Source.Broker(int(p.leader)))
-		if err != nil || len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
-			return errSourceChanged // the next fetch of all partitions reports a lasting cause
-		}
-		r, before := &response.Topics[0].Partitions[0], from
-		if kerr.ErrorForCode(r.ErrorCode) != nil || r.HighWatermark < to {
-			return errSourceChanged
-		}
-		err = EachBatch(r.RecordBatches, from, func(b record.Batch) error {
-			if b.NextOffset() <= from || from >= to {
-				return nil
+	read := func(offset int64) ([]byte, error) {
+		many := newFetchRequest()
+		many.Add(p.at(offset), mirrorShare)
+		if response, err := many.Request.RequestWith(ctx, m.options.Source.Broker(int(p.leader))); err == nil {
+			if r := fetch.Only(response); r != nil && r.ErrorCode == 0 && r.HighWatermark >= to {
+				return r.RecordBatches, nil
 			}
-			if from = b.NextOffset(); b.BaseOffset() >= to {
-				return nil
-			}
-			return each(b)
-		})
-		if err != nil {
-			return err
 		}
-		// A quota of the source has emptied the response. The client waits before the next request.
-		if from == before {
-			pause(ctx)
-		}
+		return nil, errSourceChanged // the next fetch of all partitions reports a lasting cause
 	}
-	return nil
+	return fetch.Scan(from, to, read, func(time.Duration) error {
+		pause(ctx) // a quota of the source has emptied the response
+		return nil
+	}, each)
 }

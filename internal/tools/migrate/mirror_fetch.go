@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -82,23 +83,21 @@ func (m *Mirror) readLogEnds(ctx context.Context) error {
 // pause limits the rate of requests to a cluster that is not ready.
 func pause(ctx context.Context) { _ = clock.Sleep(ctx, mirrorPatience) } // the caller checks the context
 
-func newFetchRequest() *kmsg.FetchRequest {
-	request := kmsg.NewPtrFetchRequest()
-	request.MaxBytes, request.MinBytes, request.MaxWaitMillis = mirrorBytes, 1, int32(mirrorPatience.Milliseconds())
-	return request
+func newFetchRequest() *fetch.Many {
+	many := fetch.NewMany(mirrorBytes)
+	many.Request.MinBytes, many.Request.MaxWaitMillis = 1, int32(mirrorPatience.Milliseconds())
+	return many
+}
+
+func (p *copied) at(offset int64) fetch.Position {
+	return fetch.Position{Topic: p.topic.Name, TopicID: p.topic.ID, Partition: p.number, Offset: offset}
 }
 
 // fetch requests the next batches of some partitions from a leader, and appends them.
 func (m *Mirror) fetch(ctx context.Context, leader int32, list []*copied) error {
-	request, sent := newFetchRequest(), time.Now()
-	type place struct {
-		topic     string
-		partition int32
-	}
-	asked, names, at := map[place]*copied{}, map[[16]byte]string{}, map[string]int{}
+	many, sent := newFetchRequest(), time.Now()
 	for _, p := range list {
-		one := kmsg.NewFetchRequestTopicPartition()
-		one.Partition, one.FetchOffset, one.PartitionMaxBytes = p.number, p.log.LogEnd(), mirrorShare
+		one := many.Add(p.at(p.log.LogEnd()), mirrorShare)
 		if one.FetchOffset > max(p.start, p.log.LogStart()) {
 			err := WhenReady(p.log, func() (err error) {
 				// Lets the leader detect that its log has diverged.
@@ -109,18 +108,8 @@ func (m *Mirror) fetch(ctx context.Context, leader int32, list []*copied) error 
 				return fmt.Errorf("%s: %w", p, err)
 			}
 		}
-		i, ok := at[p.topic.Name]
-		if !ok {
-			t := kmsg.NewFetchRequestTopic()
-			t.Topic, t.TopicID = p.topic.Name, p.topic.ID
-			i = len(request.Topics)
-			request.Topics = append(request.Topics, t)
-			at[p.topic.Name], names[p.topic.ID] = i, p.topic.Name
-		}
-		asked[place{p.topic.Name, p.number}] = p
-		request.Topics[i].Partitions = append(request.Topics[i].Partitions, one)
 	}
-	response, err := request.RequestWith(ctx, m.options.Source.Broker(int(leader)))
+	response, err := many.Request.RequestWith(ctx, m.options.Source.Broker(int(leader)))
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -132,22 +121,15 @@ func (m *Mirror) fetch(ctx context.Context, leader int32, list []*copied) error 
 		return fmt.Errorf("broker %d: %w", leader, err)
 	}
 	again := false
-	for i := range response.Topics {
-		t := &response.Topics[i]
-		if t.Topic == "" { // from version 13 on the response has ids instead of names
-			t.Topic = names[t.TopicID]
+	for i, r := range many.Partitions(response) {
+		if i < 0 {
+			return fmt.Errorf("the response of broker %d contains a partition that was not requested", leader)
 		}
-		for j := range t.Partitions {
-			p := asked[place{t.Topic, t.Partitions[j].Partition}]
-			if p == nil {
-				return fmt.Errorf("the response of broker %d contains a partition that was not requested", leader)
-			}
-			err := m.take(ctx, p, &t.Partitions[j], sent)
-			if errors.Is(err, errSourceChanged) {
-				again = true
-			} else if err != nil {
-				return fmt.Errorf("%s: %w", p, err)
-			}
+		err := m.take(ctx, list[i], r, sent)
+		if errors.Is(err, errSourceChanged) {
+			again = true
+		} else if err != nil {
+			return fmt.Errorf("%s: %w", list[i], err)
 		}
 	}
 	if again {
@@ -176,7 +158,7 @@ func (m *Mirror) take(ctx context.Context, p *copied, r *kmsg.FetchResponseTopic
 	if empty {
 		p.currentAt = sent
 	}
-	err := EachBatch(r.RecordBatches, p.log.LogEnd(), func(b record.Batch) error {
+	err := fetch.EachBatch(r.RecordBatches, p.log.LogEnd(), func(b record.Batch) error {
 		if !empty && p.mayMissRemoval(b) {
 			return errMayMiss
 		}
@@ -197,27 +179,6 @@ func (m *Mirror) take(ctx context.Context, p *copied, r *kmsg.FetchResponseTopic
 }
 
 var errMayMiss = errors.New("the copy may miss a tombstone or a marker")
-
-// EachBatch calls each for the whole batches in the response to a fetch from an offset.
-func EachBatch(batches []byte, from int64, each func(record.Batch) error) error {
-	var old record.Upgrader
-	for len(batches) > 0 {
-		b, rest, err := old.Next(batches, record.Limits{})
-		if err == nil {
-			err = b.CheckHeader()
-		} else if !errors.Is(err, record.ErrBatch) {
-			return nil // the last batch is incomplete
-		}
-		if err != nil {
-			return fmt.Errorf("the cluster has sent a damaged batch after offset %d: %w", from, err)
-		}
-		if err := each(b); err != nil {
-			return err
-		}
-		batches, from = rest, b.NextOffset()
-	}
-	return nil
-}
 
 // noteEnd records the end offset of the source, and updates the lag.
 func (p *copied) noteEnd(m *Mirror, highWatermark int64) {

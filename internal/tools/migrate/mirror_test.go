@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -150,10 +151,7 @@ func compactUntil(ctx context.Context, t *testing.T, c *kgo.Client, offsets ...i
 		must(t, c.ProduceSync(ctx, kgo.KeyStringRecord("filler", "v")).FirstErr())
 		gone = true
 		for _, offset := range offsets {
-			one := kmsg.NewFetchRequestTopicPartition()
-			one.FetchOffset, one.PartitionMaxBytes = offset, 1000
-			request := newFetchRequest()
-			request.Topics = []kmsg.FetchRequestTopic{{Topic: "t", TopicID: topics["t"].ID, Partitions: []kmsg.FetchRequestTopicPartition{one}}}
+			request := fetch.One(fetch.Position{Topic: "t", TopicID: topics["t"].ID, Offset: offset}, 1000, false)
 			response, err := request.RequestWith(ctx, c.Broker(1))
 			must(t, err)
 			var b kmsg.RecordBatch

@@ -1,15 +1,12 @@
 package console
 
 import (
-	"errors"
-	"io"
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -46,33 +43,25 @@ func (c *call) fetch(t *kadm.TopicDetail, partition int32, offset int64) ([]fetc
 	if err != nil {
 		return nil, err
 	}
+	all, err := fetch.WithOutcomes(p, recordLimits)
+	if err != nil {
+		return nil, err
+	}
 	var batches []fetched
-	var upgrader record.Upgrader
-	for rest, aborted := p.RecordBatches, p.AbortedTransactions; len(rest) > 0; {
-		var b fetched
-		if b.Batch, rest, err = upgrader.Next(rest, recordLimits); errors.Is(err, io.ErrUnexpectedEOF) {
-			break // a response may end inside a batch
-		} else if err != nil {
-			return nil, err
-		}
-		i := slices.IndexFunc(aborted, func(a kmsg.FetchResponseTopicPartitionAbortedTransaction) bool {
-			return a.ProducerID == b.ProducerID() && a.FirstOffset <= b.LastOffset()
-		})
+	for _, b := range all {
+		state := ""
 		switch {
+		case b.Control() && b.Aborted:
+			state = stateAbortMarker
 		case b.Control():
-			b.state = stateCommitMarker
-			if marker, err := record.ParseControl(b.Batch); err == nil && !marker.Commit {
-				if b.state = stateAbortMarker; i >= 0 {
-					aborted = slices.Delete(aborted, i, i+1)
-				}
-			}
+			state = stateCommitMarker
 		case b.Transactional() && undecided:
-			b.state = stateUndecided
-		case b.Transactional() && i >= 0:
-			b.state = stateAborted
+			state = stateUndecided
+		case b.Aborted:
+			state = stateAborted
 		}
 		if b.NextOffset() > offset {
-			batches = append(batches, b)
+			batches = append(batches, fetched{b.Batch, state})
 		}
 	}
 	return batches, nil
@@ -83,14 +72,7 @@ func (c *call) fetchAt(t *kadm.TopicDetail, partition int32, offset int64, commi
 	if err != nil {
 		return nil, err
 	}
-	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, fetchBytes
-	request := kmsg.NewPtrFetchRequest()
-	request.ReplicaID, request.MaxBytes, request.SessionEpoch = -1, fetchBytes, -1
-	request.Topics = []kmsg.FetchRequestTopic{{Topic: t.Topic, TopicID: t.ID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
-	if committed {
-		request.IsolationLevel = 1
-	}
+	request := fetch.One(fetch.Position{Topic: t.Topic, TopicID: t.ID, Partition: partition, Offset: offset}, fetchBytes, committed)
 	for {
 		var response *kmsg.FetchResponse
 		if c.links != nil {
@@ -104,9 +86,8 @@ func (c *call) fetchAt(t *kadm.TopicDetail, partition int32, offset int64, commi
 		if err != nil {
 			return nil, err
 		}
-		if len(response.Topics) == 1 && len(response.Topics[0].Partitions) == 1 {
-			answer := &response.Topics[0].Partitions[0]
-			return answer, kerr.ErrorForCode(answer.ErrorCode)
+		if p := fetch.Only(response); p != nil {
+			return p, kerr.ErrorForCode(p.ErrorCode)
 		}
 		if response.ThrottleMillis == 0 {
 			return nil, errNotInResponse

@@ -1,0 +1,96 @@
+// Package fetch builds Fetch requests and reads the batches of their responses. It serves the tools
+// that need whole batches, which a consumer does not show. The caller sends the requests.
+package fetch
+
+import (
+	"iter"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Position is an offset in a partition. Requests name the topic by its id from version 13 on.
+type Position struct {
+	Topic     string
+	TopicID   [16]byte
+	Partition int32
+	Offset    int64
+}
+
+func (at Position) request(maxBytes int32) kmsg.FetchRequestTopicPartition {
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.Partition, p.FetchOffset, p.PartitionMaxBytes = at.Partition, at.Offset, maxBytes
+	return p
+}
+
+// One returns a request for one partition that does not wait for records. With committed, the
+// response stops at an open transaction and names the aborted ones.
+func One(at Position, maxBytes int32, committed bool) *kmsg.FetchRequest {
+	request := kmsg.NewPtrFetchRequest()
+	request.MaxBytes = maxBytes
+	request.Topics = []kmsg.FetchRequestTopic{{Topic: at.Topic, TopicID: at.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{at.request(maxBytes)}}}
+	if committed {
+		request.IsolationLevel = 1
+	}
+	return request
+}
+
+// Only returns the partition in the response to a request for one. It is nil if an error or a quota
+// has emptied the response.
+func Only(response *kmsg.FetchResponse) *kmsg.FetchResponseTopicPartition {
+	if len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
+		return nil
+	}
+	return &response.Topics[0].Partitions[0]
+}
+
+// Many is a request for several partitions of one leader.
+type Many struct {
+	Request *kmsg.FetchRequest
+	topics  map[topic]int  // index in Request.Topics, by the name alone and by the id alone
+	added   map[[2]int]int // number of the call of Add, by index of the topic and partition
+}
+
+type topic struct {
+	name string
+	id   [16]byte
+}
+
+// NewMany returns a request without partitions that does not wait for records.
+func NewMany(maxBytes int32) *Many {
+	m := &Many{kmsg.NewPtrFetchRequest(), map[topic]int{}, map[[2]int]int{}}
+	m.Request.MaxBytes = maxBytes
+	return m
+}
+
+// Add adds a partition. The caller may set further fields of the result until the next call.
+func (m *Many) Add(at Position, maxBytes int32) *kmsg.FetchRequestTopicPartition {
+	i, ok := m.topics[topic{name: at.Topic}]
+	if !ok || m.Request.Topics[i].TopicID != at.TopicID {
+		i = len(m.Request.Topics)
+		m.topics[topic{name: at.Topic}], m.topics[topic{id: at.TopicID}] = i, i
+		m.Request.Topics = append(m.Request.Topics, kmsg.FetchRequestTopic{Topic: at.Topic, TopicID: at.TopicID})
+	}
+	m.added[[2]int{i, int(at.Partition)}] = len(m.added)
+	t := &m.Request.Topics[i]
+	t.Partitions = append(t.Partitions, at.request(maxBytes))
+	return &t.Partitions[len(t.Partitions)-1]
+}
+
+// Partitions returns the partitions of a response, each with the number of its call of Add, counted
+// from 0. The number is -1 for a partition that was not requested.
+func (m *Many) Partitions(response *kmsg.FetchResponse) iter.Seq2[int, *kmsg.FetchResponseTopicPartition] {
+	return func(yield func(int, *kmsg.FetchResponseTopicPartition) bool) {
+		for _, t := range response.Topics {
+			i, known := m.topics[topic{t.Topic, t.TopicID}] // a response has either names or ids
+			for j := range t.Partitions {
+				n, ok := m.added[[2]int{i, int(t.Partitions[j].Partition)}]
+				if !known || !ok {
+					n = -1
+				}
+				if !yield(n, &t.Partitions[j]) {
+					return
+				}
+			}
+		}
+	}
+}
