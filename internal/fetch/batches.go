@@ -21,7 +21,7 @@ func EachBatch(batches []byte, from int64, each func(record.Batch) error) error 
 		b, rest, err := old.Next(batches, record.Limits{})
 		if err == nil {
 			err = b.CheckHeader()
-		} else if !errors.Is(err, record.ErrBatch) {
+		} else if errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil // the last batch is incomplete
 		}
 		if err != nil {

@@ -2,9 +2,13 @@ package fetch
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/legacytest"
+	"github.com/millrace/millrace/wire/record"
 )
 
 func TestPartitionsAreFoundByNameAndByID(t *testing.T) {
@@ -27,5 +31,19 @@ func TestPartitionsAreFoundByNameAndByID(t *testing.T) {
 		if want := []int{2, 0, 1, -1, -1, -1}; !slices.Equal(got, want) {
 			t.Errorf("the partitions have the numbers %v, want %v", got, want)
 		}
+	}
+}
+
+// A damaged entry must not count as an incomplete one, which a mirror would fetch again for ever.
+func TestDamageInAnOldFormatIsAnError(t *testing.T) {
+	whole := legacytest.Append(nil, legacytest.Set{Magic: 1}, legacytest.Record{Value: []byte("a")}, legacytest.Record{Offset: 1, Value: []byte("b")})
+	read := 0
+	count := func(record.Batch) error { read++; return nil }
+	if err := EachBatch(whole[:len(whole)-1], 0, count); err != nil || read != 1 {
+		t.Errorf("a response that ends inside the second entry gives %d batches and %v", read, err)
+	}
+	whole[len(whole)-1] ^= 1
+	if err := EachBatch(whole, 0, count); err == nil || !strings.Contains(err.Error(), "damaged batch after offset 1") {
+		t.Errorf("a wrong checksum gives %v", err)
 	}
 }
