@@ -79,11 +79,12 @@ func (s *saver) findUndecided(ctx context.Context) {
 }
 
 // window finds the producers of the older protocol whose transactions a cut may divide. It gets the
-// records of __transaction_state from the beginning of the cut to its end.
+// records that __transaction_state has received while the cut was taken.
 type window struct {
-	// last is PrepareCommit for an id that has decided to commit in the window, and CompleteCommit
-	// for one that has completed an earlier decision.
-	last      map[string]txn.State
+	// last tells for a transactional id when its last commit was decided. PrepareCommit means during
+	// the cut. CompleteCommit means before the cut, which has seen only the end of that commit.
+	last map[string]txn.State
+	// undecided has the ids for which a restore could commit a part of a transaction, or the wrong one.
 	undecided map[string]bool
 
 	first   string // the id and the partitions of the first decision to commit
