@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/base/work"
+	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/internal/vfs"
@@ -15,7 +16,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Fetch, versions 4-18, with and without sessions (fetch_state.go), by topic name and by topic ID.
+// Fetch, versions 4-18, with and without sessions (package fetchsession), by topic name and by topic
+// ID.
 //
 // Each partition is read as a slice of a log file, which the kernel sends. If there are fewer bytes
 // than the client wants, the fetch is parked (fetch_wait.go). A log that is not open and pages that
@@ -66,8 +68,8 @@ type fetch struct {
 	bytes    int           // read in the last pass
 	deadline int64         // end of the client's max wait, in ms on the clock of fetchTimers
 
-	session *session // nil: the fetch has no session
-	create  bool     // the response starts a new session with these partitions
+	session *fetchsession.Session // nil: the fetch has no session
+	create  bool                  // the response starts a new session with these partitions
 
 	parked   replica.Parked
 	timer    work.Timer
@@ -91,9 +93,9 @@ type fetch struct {
 // fetchPart is one partition of the fetch.
 type fetchPart struct {
 	replica.ReadWaiter
-	key     partKey
-	want    fetchWant
-	session *sessionPart // nil: the fetch has no session
+	key     fetchsession.Key
+	want    fetchsession.Want
+	session *fetchsession.Part // nil: the fetch has no session
 	p       *replica.Partition
 	topic   *replica.Topic
 	got     replica.ReadResult
@@ -142,125 +144,32 @@ func (n *Node) handleFetch(c *call) {
 
 // open finds the session of the request and lists the partitions to be read.
 func (s *fetch) open() (wire.Code, error) {
-	count := 0
-	for i := range s.req.Topics {
-		count += len(s.req.Topics[i].Partitions)
-	}
-	if count > maxPartitions {
+	if fetchsession.Requested(&s.req) > maxPartitions {
 		return 0, errTooManyPartitions
 	}
 	cache := s.n.sessions
 	switch epoch := s.req.SessionEpoch; {
 	case s.c.header.Version < 7:
 		s.nameRequested()
-	case epoch == finalEpoch || epoch == initialEpoch:
-		if s.req.SessionID != noSession {
-			cache.end(s.req.SessionID)
+	case epoch == fetchsession.FinalEpoch || epoch == fetchsession.InitialEpoch:
+		if s.req.SessionID != fetchsession.NoSession {
+			cache.End(s.req.SessionID)
 		}
-		s.create = epoch == initialEpoch && !s.longNames()
+		s.create = epoch == fetchsession.InitialEpoch && !fetchsession.HasLongNames(&s.req)
 		s.nameRequested()
 	default:
-		sn := cache.get(s.req.SessionID)
-		if sn == nil {
-			return wire.FetchSessionIDNotFound, nil
-		}
-		return s.continueSession(sn), nil
+		var code wire.Code
+		s.session, code = cache.Continue(&s.req, s.byID, s.n.now(), s.reserve, s.add)
+		return code, nil
 	}
 	s.keepNames()
 	return wire.None, nil
 }
 
-// longNames reports whether the request has a topic name that is too long to exist. Sessions do not
-// store such names.
-func (s *fetch) longNames() bool {
-	for i := range s.req.Topics {
-		if len(s.req.Topics[i].Name) > maxTopicName {
-			return true
-		}
-	}
-	return false
-}
-
-// continueSession applies the changes in the request to its session, and lists the partitions of
-// the session.
-func (s *fetch) continueSession(sn *session) wire.Code {
-	if s.longNames() {
-		return wire.InvalidRequest
-	}
-	change, code := s.update(sn)
-	// After the session's lock is released, because the lock of the cache comes first.
-	if !s.n.sessions.count(sn, change) {
-		return wire.FetchSessionIDNotFound // the client starts again without a session
-	}
-	if code == wire.None && s.session == nil {
-		s.n.sessions.end(sn.id) // a session without partitions ends
-	}
-	return code
-}
-
-// update does the work of continueSession under the session's lock. change is the growth of the
-// session in partitions.
-func (s *fetch) update(sn *session) (change int, code wire.Code) {
-	sn.mu.Lock()
-	defer sn.mu.Unlock()
-	switch {
-	case sn.epoch != s.req.SessionEpoch:
-		return 0, wire.InvalidFetchSessionEpoch
-	case sn.byID != s.byID:
-		return 0, wire.FetchSessionTopicIDError
-	}
-	before, more := len(sn.parts), 0
-	for i := range s.req.Topics {
-		more += len(s.req.Topics[i].Partitions)
-	}
-	if before+more > 2*maxSessionPartitions {
-		return 0, wire.InvalidRequest
-	}
-	for i := range s.req.ForgottenTopics {
-		t := &s.req.ForgottenTopics[i]
-		for _, index := range t.Partitions {
-			sn.remove(partKey{t.Name, t.TopicID, index})
-		}
-	}
-	for i := range s.req.Topics {
-		t := &s.req.Topics[i]
-		for j := range t.Partitions {
-			p := &t.Partitions[j]
-			sn.put(partKey{t.Name, t.TopicID, p.Index}, wantOf(p))
-		}
-	}
-	change = len(sn.parts) - before
-	if len(sn.parts) == 0 {
-		return change, wire.None
-	}
-	sn.epoch = nextSessionEpoch(sn.epoch)
-	sn.lastUsed = s.n.now()
-	s.session = sn
-	s.reserve(len(sn.parts))
-	for sp := sn.order.First(); sp != nil; sp = sp.link.Next() {
-		s.add(sp.partKey, sp.want, sp)
-	}
-	return change, wire.None
-}
-
-func wantOf(p *wire.FetchRequestPartition) fetchWant {
-	return fetchWant{p.FetchOffset, p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.PartitionMaxBytes}
-}
-
 // nameRequested adds the partitions of the request.
 func (s *fetch) nameRequested() {
-	count := 0
-	for i := range s.req.Topics {
-		count += len(s.req.Topics[i].Partitions)
-	}
-	s.reserve(count)
-	for i := range s.req.Topics {
-		t := &s.req.Topics[i]
-		for j := range t.Partitions {
-			p := &t.Partitions[j]
-			s.add(partKey{t.Name, t.TopicID, p.Index}, wantOf(p), nil)
-		}
-	}
+	s.reserve(fetchsession.Requested(&s.req))
+	fetchsession.EachRequested(&s.req, func(key fetchsession.Key, want fetchsession.Want) { s.add(key, want, nil) })
 }
 
 // reserve allocates the parts, which must not move while they wait.
@@ -272,7 +181,7 @@ func (s *fetch) reserve(n int) {
 }
 
 // add adds a partition. sp is its entry in the session, or nil if the fetch has none.
-func (s *fetch) add(key partKey, want fetchWant, sp *sessionPart) {
+func (s *fetch) add(key fetchsession.Key, want fetchsession.Want, sp *fetchsession.Part) {
 	s.parts = s.parts[:len(s.parts)+1]
 	part := &s.parts[len(s.parts)-1]
 	part.key, part.want, part.session = key, want, sp
@@ -284,22 +193,22 @@ func (s *fetch) add(key partKey, want fetchWant, sp *sessionPart) {
 // find looks up the topic and the partition. It replaces a topic name in the frame by that of the
 // table.
 func (s *fetch) find(part *fetchPart) {
-	part.topic, part.err = s.n.topic(part.key.name, part.key.id, s.byID)
+	part.topic, part.err = s.n.topic(part.key.Name, part.key.ID, s.byID)
 	denied := (part.topic != nil || !s.byID) && !s.mayRead(part)
 	if part.topic == nil && denied {
 		part.err = wire.TopicAuthorizationFailed
 		return
 	}
 	if part.err != nil {
-		if part.session != nil && part.session.topicName != "" {
-			part.err = s.n.goneSince(part.session)
+		if part.session != nil && part.session.TopicName != "" {
+			part.err = s.goneSince(part.session)
 		}
 		return
 	}
 	if !s.byID {
-		part.key.name = part.topic.Name
+		part.key.Name = part.topic.Name
 	} else if part.session != nil {
-		part.session.topicName = part.topic.Name
+		part.session.TopicName = part.topic.Name
 	}
 	if denied {
 		part.err = wire.TopicAuthorizationFailed
@@ -309,7 +218,7 @@ func (s *fetch) find(part *fetchPart) {
 		part.err = wire.NotLeaderOrFollower
 		return
 	}
-	part.p, part.err = partitionOf(part.topic, part.key.index)
+	part.p, part.err = partitionOf(part.topic, part.key.Index)
 }
 
 // mayRead reports whether the client may read a topic. Brokers of Apache Kafka need the right to
@@ -318,14 +227,14 @@ func (s *fetch) mayRead(part *fetchPart) bool {
 	if s.c.hasAuthorizer() && s.replicaID() >= 0 {
 		return s.c.allowedOnCluster(meta.OpClusterAction)
 	}
-	return s.c.mayUse(part.topic, part.key.name, mayRead)
+	return s.c.mayUse(part.topic, part.key.Name, mayRead)
 }
 
 // goneSince returns the error for a session's topic ID that was valid before (KIP-516). The topic
 // was deleted, or another topic has its name now.
-func (n *Node) goneSince(sp *sessionPart) error {
-	if t := n.table.Topic(sp.topicName); t != nil {
-		if _, exists := t.Partition(sp.index); exists {
+func (s *fetch) goneSince(sp *fetchsession.Part) error {
+	if t := s.n.table.Topic(sp.TopicName); t != nil {
+		if _, exists := t.Partition(sp.Index); exists {
 			return wire.InconsistentTopicID
 		}
 	}
@@ -428,8 +337,8 @@ func (s *fetch) read(block bool) (wait int, cold, ready bool) {
 			}
 			continue
 		}
-		o.Offset, o.LeaderEpoch, o.LastFetchedEpoch = part.want.offset, part.want.leaderEpoch, part.want.lastFetchedEpoch
-		o.MaxBytes, o.MinOne = min(int(part.want.maxBytes), left), minOne
+		o.Offset, o.LeaderEpoch, o.LastFetchedEpoch = part.want.Offset, part.want.LeaderEpoch, part.want.LastFetchedEpoch
+		o.MaxBytes, o.MinOne = min(int(part.want.MaxBytes), left), minOne
 		if part.nearer = -1; s.rack != "" {
 			part.nearer = part.p.Preferred(s.rack, o.Offset)
 		}
@@ -528,19 +437,19 @@ func (s *fetch) answer() {
 	s.resp.Default()
 	s.resp.ThrottleTimeMs = throttle
 	if s.create && len(s.parts) > 0 {
-		sn := newSession(s.parts, s.byID, s.n.now())
-		if s.n.sessions.add(sn, s.n.now()) {
-			s.resp.SessionID = sn.id
-		}
+		s.startSession()
 	}
 	if s.session == nil {
 		for i := range s.parts {
 			s.addPartition(&s.parts[i])
 		}
-	} else if code := s.addChanged(); code != wire.None {
-		s.release()
-		s.refuse(code)
-		return
+	} else {
+		s.resp.SessionID = s.session.ID()
+		if code := s.session.Respond(s.req.SessionEpoch, s.addChanged); code != wire.None {
+			s.release()
+			s.refuse(code)
+			return
+		}
 	}
 	s.count()
 	c := s.c
@@ -558,6 +467,20 @@ func (s *fetch) answer() {
 	c.send()
 }
 
+// startSession creates a session from the partitions of a full fetch, if the cache has room.
+func (s *fetch) startSession() {
+	sn := fetchsession.New(len(s.parts), s.byID, s.n.now())
+	for i := range s.parts {
+		part := &s.parts[i]
+		if part.session = sn.Put(part.key, part.want); s.byID && part.topic != nil {
+			part.session.TopicName = part.topic.Name
+		}
+	}
+	if s.n.sessions.Add(sn, s.n.now()) {
+		s.resp.SessionID = sn.ID()
+	}
+}
+
 // answerEmpty responds to a client that is over its quota. throttle is in ms. A session stays as it
 // is, and a new one is not created.
 func (s *fetch) answerEmpty(throttle int32) {
@@ -566,7 +489,7 @@ func (s *fetch) answerEmpty(throttle int32) {
 	s.resp.Default()
 	s.resp.ThrottleTimeMs = throttle
 	if s.session != nil {
-		s.resp.SessionID = s.session.id
+		s.resp.SessionID = s.session.ID()
 	}
 	c := s.c
 	r := c.begin()
@@ -576,54 +499,46 @@ func (s *fetch) answerEmpty(throttle int32) {
 }
 
 // addChanged adds the partitions of a session that have changed since the last response.
-func (s *fetch) addChanged() wire.Code {
-	sn := s.session
-	sn.mu.Lock()
-	defer sn.mu.Unlock()
-	s.resp.SessionID = sn.id
-	if sn.epoch != nextSessionEpoch(s.req.SessionEpoch) {
-		// A later fetch of the session has come while this one was parked.
-		return wire.InvalidFetchSessionEpoch
-	}
+func (s *fetch) addChanged() {
 	for i := range s.parts {
 		part := &s.parts[i]
-		now := reported{part.got.HighWatermark, part.got.LogStart}
-		if part.err != nil {
-			now = reported{-1, -1} // the partition is reported again when the error is gone
-		}
-		sp := part.session
-		if part.err == nil && part.got.Slice.Length == 0 && part.got.DivergingEpoch < 0 && part.nearer < 0 && sp.reported == now {
+		sp, now := part.session, part.reported()
+		if part.err == nil && part.got.Slice.Length == 0 && part.got.DivergingEpoch < 0 && part.nearer < 0 && sp.Reported == now {
 			continue
 		}
-		sp.reported = now
+		sp.Reported = now
 		s.addPartition(part)
 		if part.got.Slice.Length > 0 {
-			sn.rotate(sp)
+			s.session.Rotate(sp)
 		}
 	}
-	return wire.None
+}
+
+// reported returns the state of the partition as the response shows it.
+func (part *fetchPart) reported() fetchsession.Reported {
+	if part.err != nil { // the partition is reported again when the error is gone
+		return fetchsession.Reported{HighWatermark: -1, LogStart: -1}
+	}
+	return fetchsession.Reported{HighWatermark: part.got.HighWatermark, LogStart: part.got.LogStart}
 }
 
 // addPartition adds a partition to the response. Consecutive partitions of a topic share one entry.
 func (s *fetch) addPartition(part *fetchPart) {
 	var t *wire.FetchResponseTopic
 	if n := len(s.resp.Topics); n > 0 {
-		if last := &s.resp.Topics[n-1]; last.Name == part.key.name && last.TopicID == part.key.id {
+		if last := &s.resp.Topics[n-1]; last.Name == part.key.Name && last.TopicID == part.key.ID {
 			t = last
 		}
 	}
 	if t == nil {
 		t = s.resp.AddTopic()
-		t.Name, t.TopicID = part.key.name, part.key.id
+		t.Name, t.TopicID = part.key.Name, part.key.ID
 	}
 	if part.session != nil && s.create {
-		part.session.reported = reported{part.got.HighWatermark, part.got.LogStart}
-		if part.err != nil {
-			part.session.reported = reported{-1, -1}
-		}
+		part.session.Reported = part.reported()
 	}
 	rp := t.AddPartition()
-	rp.Index = part.key.index
+	rp.Index = part.key.Index
 	rp.HighWatermark, rp.LastStableOffset, rp.LogStartOffset = -1, -1, -1
 	if part.p != nil {
 		rp.HighWatermark, rp.LastStableOffset, rp.LogStartOffset = part.got.HighWatermark, part.got.LastStable, part.got.LogStart
@@ -719,7 +634,7 @@ func (s *fetch) free() {
 	}
 	for i := range s.parts {
 		part := &s.parts[i]
-		part.key, part.session, part.p, part.topic, part.err = partKey{}, nil, nil, nil, nil
+		part.key, part.session, part.p, part.topic, part.err = fetchsession.Key{}, nil, nil, nil, nil
 	}
 	s.n, s.c, s.parts, s.bytes = nil, nil, s.parts[:0], 0
 	s.session, s.quota, s.rack, s.create, s.timedOut, s.warm, s.earlyUntil = nil, nil, "", false, false, false, 0

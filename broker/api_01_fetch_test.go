@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -404,23 +405,21 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	c := dial(t, n)
-	many := make([]kmsg.FetchRequestTopicPartition, maxSessionPartitions)
+	many := make([]kmsg.FetchRequestTopicPartition, fetchsession.MaxPartitions)
 	for i := range many {
 		many[i] = fetchPartition(int32(i), 0)
 	}
 	var ended bool
-	for range maxCachedPartitions/maxSessionPartitions + 1 {
+	for range fetchsession.MaxCachedPartitions/fetchsession.MaxPartitions + 1 {
 		first := ask[*kmsg.FetchResponse](c, sessionFetch(0, 0, topicWith("t", fetchPartition(0, 0))))
 		next := ask[*kmsg.FetchResponse](c, sessionFetch(first.SessionID, 1, topicWith("u", many...)))
 		ended = ended || wire.Code(next.ErrorCode) == wire.FetchSessionIDNotFound
 	}
-	n.sessions.mu.Lock()
-	remembered := n.sessions.partitions
-	n.sessions.mu.Unlock()
-	if !ended || remembered > maxCachedPartitions {
+	remembered := n.sessions.Partitions()
+	if !ended || remembered > fetchsession.MaxCachedPartitions {
 		t.Errorf("%d partitions are remembered", remembered)
 	}
-	long := ask[*kmsg.FetchResponse](c, sessionFetch(0, 0, topicWith(strings.Repeat("x", maxTopicName+1), fetchPartition(0, 0))))
+	long := ask[*kmsg.FetchResponse](c, sessionFetch(0, 0, topicWith(strings.Repeat("x", fetchsession.MaxTopicName+1), fetchPartition(0, 0))))
 	if long.SessionID != 0 || len(long.Topics) != 1 {
 		t.Errorf("session %d for a name that is too long", long.SessionID)
 	}

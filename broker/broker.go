@@ -37,6 +37,7 @@ import (
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/cluster/txnlink"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/internal/node/upkeep"
@@ -167,7 +168,7 @@ type Node struct {
 	workers        *work.Pools
 	fetchTimers    *work.Timers // deadlines of parked fetches
 	produceTimers  *work.Timers // deadlines of produce requests that wait for acknowledgements
-	sessions       *sessions
+	sessions       *fetchsession.Cache
 	recompressions work.Limiter // produce requests that recompress batches
 	parkedParts    atomic.Int64 // partitions on which parked fetches wait
 	producerIDs    producerIDs  // IDs that the controller has granted to this start
@@ -244,7 +245,7 @@ func Start(o Options) (*Node, error) {
 	n.limits.txnRetryFor = o.Config.Duration("add.partitions.to.txn.retry.backoff.max.ms")
 	n.permissions.configure(o.Config)
 	n.quotas.configure(o.Config)
-	n.sessions = newSessions(o.Config.Int("max.incremental.fetch.session.cache.slots"))
+	n.sessions = fetchsession.NewCache(o.Config.Int("max.incremental.fetch.session.cache.slots"))
 	n.background.stop, n.background.done, n.background.now = make(chan struct{}), make(chan struct{}), make(chan chan struct{})
 	n.background.connected = make(chan struct{}, 1)
 	var err error

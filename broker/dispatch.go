@@ -172,7 +172,7 @@ func (n *Node) serve(c *call, a *api) {
 // the share sessions.
 func (n *Node) Closed(conn *netio.Conn, err error) {
 	if cl, ok := conn.Context.(*client); ok {
-		n.dropParked(cl)
+		cl.dropParked()
 		if cl.share.settings != nil {
 			n.shares.leader.ConnectionClosed(conn.ID())
 		}

@@ -58,7 +58,7 @@ func (s *fetch) checkDue(part *fetchPart, maxBytes int) {
 		return
 	}
 	n := part.got.Slice.Length
-	if cut := n >= maxBytes || n == 0; cut && part.want.offset < part.got.Bound && s.bytes+n >= backlogBytes {
+	if cut := n >= maxBytes || n == 0; cut && part.want.Offset < part.got.Bound && s.bytes+n >= backlogBytes {
 		return
 	}
 	s.early = true
@@ -121,7 +121,7 @@ func (s *fetch) expire() {
 
 // dropParked ends the fetches of a connection that is closed. A fetch that is already resumed ends
 // in resume.
-func (n *Node) dropParked(cl *client) {
+func (cl *client) dropParked() {
 	for s := cl.parked.First(); s != nil; {
 		next := s.link.Next()
 		if s.parked.Disarm() {

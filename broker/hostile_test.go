@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
@@ -276,18 +277,16 @@ func TestHostileManyPartitions(t *testing.T) {
 	c.mustClose()
 
 	// Sessions of many clients with many partitions each: what is remembered is bounded.
-	fetch.Topics[0].Partitions = fetch.Topics[0].Partitions[:maxSessionPartitions]
+	fetch.Topics[0].Partitions = fetch.Topics[0].Partitions[:fetchsession.MaxPartitions]
 	for i := range fetch.Topics[0].Partitions {
 		fetch.Topics[0].Partitions[i] = fetchPartition(int32(i), 0)
 	}
 	fetch.SessionEpoch = 0
-	for range maxCachedPartitions/maxSessionPartitions + effort.Pick(1, 5) {
+	for range fetchsession.MaxCachedPartitions/fetchsession.MaxPartitions + effort.Pick(1, 5) {
 		ask[*kmsg.FetchResponse](dial(t, n), fetch)
 	}
-	n.sessions.mu.Lock()
-	remembered := n.sessions.partitions
-	n.sessions.mu.Unlock()
-	if remembered > maxCachedPartitions {
+	remembered := n.sessions.Partitions()
+	if remembered > fetchsession.MaxCachedPartitions {
 		t.Errorf("%d partitions are remembered", remembered)
 	}
 	nb.end(t)

@@ -7,6 +7,12 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
+// partKey identifies a partition by the name of its topic.
+type partKey struct {
+	name  string
+	index int32
+}
+
 // topic finds a topic by name or by ID. Without a topic it returns the error for the client.
 func (n *Node) topic(name string, id wire.UUID, byID bool) (*replica.Topic, error) {
 	if byID {

@@ -1,16 +1,16 @@
-package broker
+package fetchsession
 
 import (
 	"math"
 	"testing"
 )
 
-func sessionOf(partitions int, created int64) *session {
-	parts := make([]fetchPart, partitions)
-	for i := range parts {
-		parts[i].key = partKey{name: "t", index: int32(i)}
+func sessionOf(partitions int, created int64) *Session {
+	s := New(partitions, false, created)
+	for i := range partitions {
+		s.Put(Key{Name: "t", Index: int32(i)}, Want{})
 	}
-	return newSession(parts, false, created)
+	return s
 }
 
 // If all slots are taken, a new session replaces a stale one, or an old one that is smaller.
@@ -31,14 +31,14 @@ func TestSessionSlots(t *testing.T) {
 		{"in use, young, smaller", 10, now, now, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cache := newSessions(1)
+			cache := NewCache(1)
 			first := sessionOf(5, c.created)
-			if !cache.add(first, c.created) {
+			if !cache.Add(first, c.created) {
 				t.Fatal("no room in an empty cache")
 			}
 			first.lastUsed = c.used
 			second := sessionOf(c.size, now)
-			if got := cache.add(second, now); got != c.fits {
+			if got := cache.Add(second, now); got != c.fits {
 				t.Fatalf("add = %v", got)
 			}
 			if evicted := cache.get(first.id) == nil; evicted != c.fits {
@@ -58,8 +58,8 @@ func TestSessionSlots(t *testing.T) {
 // A session with too many partitions is not cached.
 func TestSessionOfTooManyPartitionsIsNotKept(t *testing.T) {
 	t.Parallel()
-	cache := newSessions(10)
-	if cache.add(sessionOf(maxSessionPartitions+1, 0), 0) {
+	cache := NewCache(10)
+	if cache.Add(sessionOf(MaxPartitions+1, 0), 0) {
 		t.Error("kept")
 	}
 	if cache.partitions != 0 || len(cache.byID) != 0 {
@@ -71,23 +71,23 @@ func TestSessionOfTooManyPartitionsIsNotKept(t *testing.T) {
 // it is removed with all its partitions.
 func TestSessionsThatGrowTooLargeAreForgotten(t *testing.T) {
 	t.Parallel()
-	cache := newSessions(10)
+	cache := NewCache(10)
 	first, second := sessionOf(10, 0), sessionOf(10, 0)
-	if !cache.add(first, 0) || !cache.add(second, 0) {
+	if !cache.Add(first, 0) || !cache.Add(second, 0) {
 		t.Fatal("no room in an empty cache")
 	}
-	if !cache.count(first, maxCachedPartitions-20) {
+	if !cache.count(first, MaxCachedPartitions-20) {
 		t.Error("what fits was refused")
 	}
 	if cache.count(second, 1) || cache.get(second.id) != nil {
 		t.Error("grown beyond all bounds")
 	}
-	if cache.get(first.id) == nil || cache.partitions != maxCachedPartitions-10 {
+	if cache.get(first.id) == nil || cache.partitions != MaxCachedPartitions-10 {
 		t.Errorf("%d partitions are counted for the other session", cache.partitions)
 	}
 	// The end of a session takes back what was counted, whatever it has become meanwhile.
 	clear(first.parts)
-	cache.end(first.id)
+	cache.End(first.id)
 	if !cache.count(first, -5) || cache.partitions != 0 {
 		t.Errorf("%d partitions are counted for nobody", cache.partitions)
 	}
@@ -95,10 +95,10 @@ func TestSessionsThatGrowTooLargeAreForgotten(t *testing.T) {
 
 func TestSessionEpochsWrapToOne(t *testing.T) {
 	t.Parallel()
-	if got := nextSessionEpoch(math.MaxInt32); got != 1 {
+	if got := nextEpoch(math.MaxInt32); got != 1 {
 		t.Errorf("after the largest epoch comes %d", got)
 	}
-	if got := nextSessionEpoch(1); got != 2 {
+	if got := nextEpoch(1); got != 2 {
 		t.Errorf("after 1 comes %d", got)
 	}
 }
@@ -107,13 +107,13 @@ func TestSessionEpochsWrapToOne(t *testing.T) {
 func TestSessionRotation(t *testing.T) {
 	t.Parallel()
 	s := sessionOf(3, 0)
-	s.rotate(s.parts[partKey{name: "t", index: 0}])
-	s.rotate(s.parts[partKey{name: "t", index: 2}])
-	s.remove(partKey{name: "t", index: 1})
-	s.put(partKey{name: "t", index: 7}, fetchWant{})
+	s.Rotate(s.parts[Key{Name: "t", Index: 0}])
+	s.Rotate(s.parts[Key{Name: "t", Index: 2}])
+	s.remove(Key{Name: "t", Index: 1})
+	s.Put(Key{Name: "t", Index: 7}, Want{})
 	var order []int32
 	for sp := s.order.First(); sp != nil; sp = sp.link.Next() {
-		order = append(order, sp.index)
+		order = append(order, sp.Index)
 	}
 	if len(order) != 3 || order[0] != 0 || order[1] != 2 || order[2] != 7 {
 		t.Errorf("order is %v", order)
