@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -29,13 +30,13 @@ func (n *Node) handleCreateTopics(c *call) {
 		topics, denied := c.creatable(newTopics(req))
 		mutations, rules := c.mutationQuota(im, now, 6), n.member.Controller.Rules()
 		topics = slices.DeleteFunc(topics, func(t meta.NewTopic) bool {
-			if mutations.accept(int(t.PartitionCount(rules))) {
+			if mutations.Accept(int(t.PartitionCount(rules))) {
 				return false
 			}
-			denied = append(denied, meta.TopicResult{Name: t.Name, Named: true, Code: wire.ThrottlingQuotaExceeded, Message: quotaExceeded})
+			denied = append(denied, meta.TopicResult{Name: t.Name, Named: true, Code: wire.ThrottlingQuotaExceeded, Message: throttle.Exceeded})
 			return true
 		})
-		c.throttle(mutations.wait())
+		c.throttle(mutations.Wait())
 		rs, results = meta.CreateTopics(im, topics, rules, member.Random64)
 		results = append(results, denied...)
 		if req.ValidateOnly {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -46,22 +47,22 @@ func (n *Node) handleDeleteTopics(c *call) {
 // results.
 func (c *call) withinQuota(im *meta.Image, now int64, rs []meta.Record, results []meta.TopicResult) []meta.Record {
 	mutations := c.mutationQuota(im, now, 5)
-	if mutations.bucket == nil {
+	if !mutations.Limited() {
 		return rs
 	}
 	rs = slices.DeleteFunc(rs, func(r meta.Record) bool {
 		removal, ok := r.(meta.RemoveTopicRecord)
-		if !ok || mutations.accept(len(im.TopicByID(removal.ID).Partitions)) {
+		if !ok || mutations.Accept(len(im.TopicByID(removal.ID).Partitions)) {
 			return false
 		}
 		for i := range results {
 			if results[i].ID == removal.ID {
-				results[i].Code, results[i].Message = wire.ThrottlingQuotaExceeded, quotaExceeded
+				results[i].Code, results[i].Message = wire.ThrottlingQuotaExceeded, throttle.Exceeded
 			}
 		}
 		return true
 	})
-	c.throttle(mutations.wait())
+	c.throttle(mutations.Wait())
 	return rs
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -40,13 +41,13 @@ func (n *Node) handleCreatePartitions(c *call) {
 			if is := im.TopicByName(t.Name); is != nil {
 				added = max(added-len(is.Partitions), 0)
 			}
-			if mutations.accept(added) {
+			if mutations.Accept(added) {
 				return false
 			}
-			denied = append(denied, meta.TopicResult{Name: t.Name, Named: true, Code: wire.ThrottlingQuotaExceeded, Message: quotaExceeded})
+			denied = append(denied, meta.TopicResult{Name: t.Name, Named: true, Code: wire.ThrottlingQuotaExceeded, Message: throttle.Exceeded})
 			return true
 		})
-		c.throttle(mutations.wait())
+		c.throttle(mutations.Wait())
 		rs, results = meta.CreatePartitions(im, may, member.Random64)
 		results = append(results, denied...)
 		if req.ValidateOnly {

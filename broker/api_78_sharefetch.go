@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/shareleader"
+	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -81,7 +82,7 @@ func (n *Node) handleShareFetch(c *call) {
 	quota := c.fetchQuota()
 	f := &shareleader.Fetch{MaxWaitMs: int64(req.MaxWaitMs), MaxRecords: int64(req.MaxRecords), BatchSize: int64(req.BatchSize), Exact: req.ShareAcquireMode == 1}
 	if req.MaxBytes > 0 {
-		f.MaxBytes = fetchLimit(quota, int(min(req.MaxBytes, n.limits.fetchMaxBytes)))
+		f.MaxBytes = throttle.FetchLimit(quota, int(min(req.MaxBytes, n.limits.fetchMaxBytes)))
 	}
 	f.MinBytes = min(int(req.MinBytes), f.MaxBytes)
 	for _, t := range req.ForgottenTopics {
@@ -91,7 +92,7 @@ func (n *Node) handleShareFetch(c *call) {
 	}
 	f.Charge = func(bytes int) {
 		if quota != nil {
-			c.throttled = c.mute(recorder.ConsumerByteRate, quota.Use(n.micros(c.conn), float64(bytes)))
+			c.throttled = c.mute(recorder.ConsumerByteRate, quota.Use(n.microsOn(c.conn), float64(bytes)))
 		}
 	}
 	r.Fetch = f

@@ -466,8 +466,8 @@ func TestAlterConfigsMaxConnections(t *testing.T) {
 func TestMaxConnectionsOfAHost(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "max.connections.per.ip=9", "max.connections.per.ip.overrides=localhost:7,[::1]:3")
-	wait.For(t, "127.0.0.1 to get the limit of localhost", func() bool { return n.connectionsFrom(netip.MustParseAddr("127.0.0.1")) == 7 })
-	if got := n.connectionsFrom(netip.MustParseAddr("::1")); got != 3 {
+	wait.For(t, "127.0.0.1 to get the limit of localhost", func() bool { return n.limits.connectionsFrom(netip.MustParseAddr("127.0.0.1")) == 7 })
+	if got := n.limits.connectionsFrom(netip.MustParseAddr("::1")); got != 3 {
 		t.Errorf("::1 may have %d connections, want the 3 of its address", got)
 	}
 }

@@ -40,6 +40,7 @@ import (
 	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/mover"
+	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/internal/node/upkeep"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/vfs"
@@ -173,7 +174,7 @@ type Node struct {
 	parkedParts    atomic.Int64 // partitions on which parked fetches wait
 	producerIDs    producerIDs  // IDs that the controller has granted to this start
 	permissions    permissions
-	quotas         quotas
+	quotas         *throttle.Limiter
 	limits         limits
 	metrics        *metrics
 	recorder       *recorder.Recorder
@@ -244,7 +245,7 @@ func Start(o Options) (*Node, error) {
 	n.limits.txnPatience = o.Config.Duration("add.partitions.to.txn.retry.backoff.ms")
 	n.limits.txnRetryFor = o.Config.Duration("add.partitions.to.txn.retry.backoff.max.ms")
 	n.permissions.configure(o.Config)
-	n.quotas.configure(o.Config)
+	n.quotas = throttle.New(o.Config, n.fetchTimers)
 	n.sessions = fetchsession.NewCache(o.Config.Int("max.incremental.fetch.session.cache.slots"))
 	n.background.stop, n.background.done, n.background.now = make(chan struct{}), make(chan struct{}), make(chan chan struct{})
 	n.background.connected = make(chan struct{}, 1)
@@ -440,7 +441,8 @@ func (n *Node) listenOptions() netio.Options {
 	}
 	o.TLS, o.Accepted = n.listeners.TLS, n.clientConnected
 	o.Connections = func() int { return int(n.limits.connections.Load()) }
-	o.PerAddress, o.Throttle = n.connectionsFrom, n.limitConnection
+	o.PerAddress = n.limits.connectionsFrom
+	o.Throttle = func(from netip.Addr) time.Duration { return n.quotas.ChargeConnection(n.image(), n.now()*1000, from) }
 	o.PerListener = func(listener string) int { return n.config.ListenerLimit(listener, "max.connections") }
 	o.PerSecond = func(listener string) int {
 		if listener == "" {

@@ -43,3 +43,6 @@ func (c *clocks) wallOn(conn *netio.Conn) int64 {
 	}
 	return conn.Now()
 }
+
+// microsOn is nowOn in microseconds, the unit of quotas.
+func (c *clocks) microsOn(conn *netio.Conn) int64 { return c.nowOn(conn) * 1000 }

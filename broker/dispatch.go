@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/internal/node/export"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/internal/security/acl"
-	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )
@@ -31,12 +31,9 @@ type call struct {
 	kept   bool
 	// caller is the client for which the request is authorized. It is empty without an authorizer.
 	caller acl.Caller
-	// began, beganAt and budget are set if request_percentage applies to the client: the time at which
-	// the handler was called, the same on the clock of the quotas, and the quota. The response may be
-	// sent by any goroutine, which must not read the state of the connection.
-	began     time.Time
-	beganAt   int64 // µs
-	budget    *quota.Bucket
+	// spent is set if request_percentage applies to the client. The response may be sent by any
+	// goroutine, which must not read the state of the connection.
+	spent     throttle.HandlerTime
 	throttled int32 // ms for which the client should wait
 	bodyAt    int   // position of the response's body in reply.Buf
 	// trusted is true for a request that another node sends for itself.
@@ -74,7 +71,7 @@ type client struct {
 	traced  traced
 	auth    login.State
 	rights  rights
-	budgets budgets
+	budgets throttle.Client
 	share   shareClient
 	// id and host are those of the last heartbeat, as groups store them.
 	id, host string
@@ -161,8 +158,8 @@ func (n *Node) serve(c *call, a *api) {
 		n.forward(c)
 		return
 	}
-	if b := c.budgets(); b != nil && b.request != nil {
-		n.timed(c, a, b.request)
+	if b := c.budgets(); b != nil && b.Request != nil {
+		c.timed(a, b.Request)
 		return
 	}
 	a.handle(n, c)
@@ -218,7 +215,7 @@ func (c *call) begin() *netio.Reply {
 // send ends the call and sends its reply.
 func (c *call) send() {
 	r := c.reply
-	if c.throttled > 0 || !c.began.IsZero() {
+	if c.throttled > 0 || c.spent.Bucket != nil {
 		c.tellThrottled()
 	}
 	c.finish()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -56,7 +57,7 @@ func (n *Node) forward(c *call) {
 			return
 		}
 		r := c.reply
-		n.repeatThrottle(c, response)
+		c.throttle(int64(throttle.Read(&c.header, response)) * 1000) // the controller cannot mute the client
 		r.Buf = append(r.Buf, n.withOwnLoggers(c, response)...)
 		c.finish()
 		r.Send()

@@ -41,7 +41,7 @@ func TestQuotaOfAnAddressAppliesToEachOfItsTexts(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	rate := func(from string) float64 {
-		if b := n.quotas.table.FindAddress(n.image(), 0, netip.MustParseAddr(from), n.quotas.burst); b != nil {
+		if b := n.quotas.Address(n.image(), 0, netip.MustParseAddr(from)); b != nil {
 			return b.Rate()
 		}
 		return 0
@@ -72,7 +72,7 @@ func TestAddressOverItsQuotaGetsNoHandshake(t *testing.T) {
 	a := certtest.NewAuthority(t)
 	n := startNode(t, "listeners=SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "ssl.keystore.location="+a.Keystore("node.pem", "node"), "quota.window.num=2")
 	setQuota(t, n, "ip", "::ffff:127.0.0.1", meta.ConnectionCreationRate, 1)
-	n.quotas.table.FindAddress(n.image(), n.now()*1000, netip.MustParseAddr("127.0.0.1"), n.quotas.burst).Use(n.now()*1000, 3600)
+	n.quotas.Address(n.image(), n.now()*1000, netip.MustParseAddr("127.0.0.1")).Use(n.now()*1000, 3600)
 	if c, err := tls.DialWithDialer(&net.Dialer{Timeout: patience}, "tcp", n.Addrs()["SSL"].String(), a.Client("")); err == nil {
 		c.Close()
 		t.Error("the handshake is complete")
@@ -83,7 +83,7 @@ func TestLimitOfAnAddressAppliesToEachOfItsTexts(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "max.connections.per.ip.overrides=::ffff:10.0.0.1:1,[0:0:0:0:0:0:0:1]:2,fe80::1:3")
 	for from, want := range map[string]int{"10.0.0.1": 1, "::1": 2, "fe80::1%eth0": 3} {
-		if got := n.connectionsFrom(netip.MustParseAddr(from)); got != want {
+		if got := n.limits.connectionsFrom(netip.MustParseAddr(from)); got != want {
 			t.Errorf("%s may have %d connections, want %d", from, got, want)
 		}
 	}

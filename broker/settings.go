@@ -81,8 +81,8 @@ func (p *perAddress) with(names map[string]int, log *slog.Logger) *perAddress {
 
 // connectionsFrom returns the limit of connections from a client address. Any goroutine may call
 // it.
-func (n *Node) connectionsFrom(ip netip.Addr) int {
-	limit := n.limits.perAddress.Load()
+func (l *limits) connectionsFrom(ip netip.Addr) int {
+	limit := l.perAddress.Load()
 	if most, ok := limit.others[ip]; ok {
 		return most
 	}

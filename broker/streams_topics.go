@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/cluster/streams"
+	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -44,7 +45,7 @@ func (c *call) createInternalTopics(missing []meta.NewTopic) (problem string) {
 	n := c.node
 	now := n.now()
 	quota := c.mutationQuota(n.image(), now, 0)
-	topics, failures := n.creations.begin(now, missing, func(t *meta.NewTopic) bool { return quota.accept(int(t.Partitions)) })
+	topics, failures := n.creations.begin(now, missing, func(t *meta.NewTopic) bool { return quota.Accept(int(t.Partitions)) })
 	if topics != nil {
 		n.member.Client.CreateStreamsTopics(topics, func(refused map[string]string) { n.creations.end(n.now(), topics, refused) })
 	}
@@ -76,7 +77,7 @@ func (t *topicCreations) begin(now int64, missing []meta.NewTopic, accept func(*
 		case accept(&missing[i]):
 			topics, t.byName[name] = append(topics, missing[i]), creation{running: true, failure: c.failure}
 		default:
-			c.failure = quotaExceeded
+			c.failure = throttle.Exceeded
 		}
 		if c.failure != "" {
 			failures = append(failures, name+" ("+c.failure+")")
