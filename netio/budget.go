@@ -37,7 +37,7 @@ type waiter struct {
 	token bool
 }
 
-// init sets the limit. No machine reaches 1<<60, and twice as much does not overflow.
+// init sets the limit in bytes. It is capped at 1<<60, so that hard can double it without overflow.
 func (b *budget) init(limit int64) { b.limit = min(limit, 1<<60) }
 
 func (b *budget) limitFor(big bool) int64 {

@@ -39,8 +39,9 @@ func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
 	if local.Since <= 0 || local.Since > recorder.Remembered {
 		local.Since = recorder.Remembered
 	}
-	// JSON may encode the names six times as long as the client did. A node that refuses a query
-	// closes its link, which also carries the queries of other users.
+	// Encoding the group names as JSON again can make the query six times as long as the client's.
+	// A node closes the link on a query above MaxQuery, and the queries of other users share that
+	// link. So the nodes are asked for all groups instead, and Select filters them below.
 	if len(Request(&local)) > MaxQuery {
 		local.GroupNames = nil
 	}
