@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/sharelink"
+	"github.com/millrace/millrace/internal/node/logends"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
@@ -119,23 +120,23 @@ func messageOfCode(code wire.Code) wire.NullString {
 func (n *Node) findShareOffsets(groups []shareOffsetsOfGroup, done func()) {
 	type wanted struct {
 		sharelink.Call
-		name partitionName
+		name logends.Partition
 		to   *shareOffset
 	}
 	var all []*wanted
 	var left atomic.Int64
 	left.Store(1)
 	finish := func() {
-		ends := map[partitionName]logEnd{}
+		ends := map[logends.Partition]logends.End{}
 		for _, w := range all {
 			if w.Code == wire.None && w.Result.Start >= 0 {
-				ends[w.name] = logEnd{}
+				ends[w.name] = logends.End{}
 			}
 		}
-		new(logEnds).find(n, ends)
+		n.lags.ends.Find(ends)
 		for _, w := range all {
 			if w.Code == wire.None {
-				w.to.StartOffset, w.to.LeaderEpoch, w.to.Lag = w.Result.Start, w.Result.LeaderEpoch, w.Result.Lag(ends[w.name].offset)
+				w.to.StartOffset, w.to.LeaderEpoch, w.to.Lag = w.Result.Start, w.Result.LeaderEpoch, w.Result.Lag(ends[w.name].Offset)
 			} else if w.Retriable() {
 				w.to.ErrorCode, w.to.ErrorMessage = wire.CoordinatorNotAvailable, messageOfCode(wire.CoordinatorNotAvailable)
 			}
@@ -151,7 +152,7 @@ func (n *Node) findShareOffsets(groups []shareOffsetsOfGroup, done func()) {
 		var calls []*sharelink.Call
 		for _, t := range slices.DeleteFunc(slices.Clone(g.Topics), func(t wire.DescribeShareGroupOffsetsResponseTopic) bool { return t.TopicID.IsZero() }) {
 			for i, p := range t.Partitions {
-				w := &wanted{name: partitionName{t.Name, p.Index}, to: &t.Partitions[i]}
+				w := &wanted{name: logends.Partition{Topic: t.Name, Index: p.Index}, to: &t.Partitions[i]}
 				w.TopicPartition = share.TopicPartition{Topic: t.TopicID, Index: p.Index}
 				all, calls = append(all, w), append(calls, &w.Call)
 			}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"math"
 	"slices"
 	"sync"
@@ -73,7 +74,7 @@ func (n *Node) runBackgroundTasks() {
 		}
 		if now := recorder.Now(); now >= nextSample.Load() {
 			nextSample.Store(math.MaxInt64)
-			n.observer.run(func() { nextSample.Store(now + int64(n.sampleLags()-time.Second/2)) })
+			n.reporter.Go(func(ctx context.Context) { nextSample.Store(now + int64(n.lags.sample(ctx)-time.Second/2)) })
 		}
 		n.lookForStalls(stalls)
 		n.listeners.Tick(time.Now())

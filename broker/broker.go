@@ -40,6 +40,7 @@ import (
 	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/mover"
+	"github.com/millrace/millrace/internal/node/reporter"
 	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/internal/node/upkeep"
 	"github.com/millrace/millrace/internal/recorder"
@@ -178,8 +179,8 @@ type Node struct {
 	limits         limits
 	metrics        *metrics
 	recorder       *recorder.Recorder
-	observer       observer
-	ends           logEnds // ends of partitions of other brokers, for the lag of groups
+	reporter       *reporter.Reporter
+	lags           *groupLags
 
 	background struct {
 		stop chan struct{}
@@ -326,11 +327,11 @@ func (n *Node) open() (err error) {
 	n.registration, n.table = n.member.AddBroker(member.BrokerOptions{
 		Partitions: partitions, Missing: len(n.notFound) > 0, Removed: o.Removed, Soon: n.soon, Visitor: &n.visitor,
 	})
-	n.observer.open(n)
 	n.groups = n.newGroups()
 	n.txnLink = n.newTxnLink()
 	n.transactions = n.newTransactions()
 	n.shares.open(n)
+	n.openReports()
 	if n.quorum, err = n.member.Open(); err != nil {
 		return err
 	}
@@ -556,7 +557,7 @@ func (n *Node) end(clean bool) error {
 	n.scrubber.Stop()
 	close(n.background.stop)
 	<-n.background.done
-	n.observer.stop()
+	n.reporter.Stop()
 	n.shares.stop()
 	n.transactions.Stop()
 	n.groups.Stop()

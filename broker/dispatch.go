@@ -114,7 +114,7 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 		return
 	}
 	if a == nil && header.Key == observe.Key && header.Version == 0 && from == nil {
-		n.handleObserve(conn, reply, header)
+		n.handleObserve(conn, reply, header, body)
 		return
 	}
 	if a == nil || (a.key != apiVersionsKey && (header.Version < a.min || header.Version > a.max)) || a.level > 0 && n.image().Level() < a.level {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/node/logends"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
@@ -139,8 +140,8 @@ func TestARequestSeesWhatWasAcknowledgedBeforeIt(t *testing.T) {
 	})
 	t.Run("the end for the lag of a group", func(t *testing.T) {
 		t.Parallel()
-		ends := map[partitionName]logEnd{{"held", 0}: {}}
-		if new(logEnds).find(holdWrite(t, "a", nil).Node, ends); ends[partitionName{"held", 0}].offset != 2 {
+		ends := map[logends.Partition]logends.End{{Topic: "held"}: {}}
+		if holdWrite(t, "a", nil).Node.lags.ends.Find(ends); ends[logends.Partition{Topic: "held", Index: 0}].Offset != 2 {
 			t.Errorf("%v, want the end 2", ends)
 		}
 	})

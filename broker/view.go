@@ -128,7 +128,7 @@ func (v View) Node() NodeStats {
 	}
 	s.Votes = slices.ContainsFunc(n.member.Controller.Voters(), func(m meta.Node) bool { return m.ID == n.id })
 	s.Busy, s.Uptime = n.server.Busy()
-	n.viewGroupKinds(&s)
+	n.protocols.addStats(&s)
 	n.flusher.Flushes(&s.Flushes)
 	s.Cache = n.cache.Stats()
 	s.Changes = ReplicaChanges{Left: n.metrics.left.Load(), Joined: n.metrics.joined.Load()}

@@ -8,6 +8,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/cluster/sharelink"
+	"github.com/millrace/millrace/internal/node/logends"
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
@@ -56,8 +60,8 @@ type GroupKindStats struct {
 // MemoryStats has the bytes that are in use, and their limit.
 type MemoryStats struct{ Used, Limit int }
 
-func (n *Node) viewGroupKinds(s *NodeStats) {
-	p := &n.protocols
+// addStats sets the counters and the memory of groups.
+func (p *groupProtocols) addStats(s *NodeStats) {
 	for _, kind := range []group.Kind{group.Consumer, group.Share, group.Streams} {
 		s.GroupKinds = append(s.GroupKinds, GroupKindStats{kind.String(), p.counters.Members(kind), p.counters.Assignments(kind), p.counters.Expired(kind)})
 	}
@@ -94,7 +98,7 @@ type GroupList struct {
 func (v View) ListGroups(partitions bool, most int) GroupList {
 	ctx, done := context.WithTimeout(context.Background(), groupPatience)
 	defer done()
-	l := v.n.viewGroups(ctx, partitions, most)
+	l := v.n.lags.list(ctx, partitions, most)
 	if !partitions {
 		l.dropPartitions()
 	}
@@ -116,11 +120,21 @@ func (v View) Groups(partitions bool, most int) (groups []GroupStats, leftOut in
 	return l.Groups, l.LeftOut, !l.Exceeded && l.Silent == 0
 }
 
-func (n *Node) viewGroups(ctx context.Context, partitions bool, most int) (l GroupList) {
-	running := n.groups.Running()
+// groupLags computes the lags of the groups that this broker coordinates, and keeps their history.
+type groupLags struct {
+	image   func() *meta.Image
+	groups  *coord.Groups
+	shares  *sharelink.Link
+	ends    logends.Finder
+	history observe.Lags
+}
+
+// list does the work of View.ListGroups, but always returns the partitions.
+func (gl *groupLags) list(ctx context.Context, partitions bool, most int) (l GroupList) {
+	running := gl.groups.Running()
 	slices.Sort(running)
 	for _, shard := range running {
-		got, code := n.groupsOf(ctx, shard, partitions, most)
+		got, code := gl.groupsOf(ctx, shard, partitions, most)
 		l.Groups, l.LeftOut, most = append(l.Groups, got.groups...), l.LeftOut+got.leftOut, got.most
 		switch {
 		case most < 0:
@@ -131,16 +145,16 @@ func (n *Node) viewGroups(ctx context.Context, partitions bool, most int) (l Gro
 		}
 	}
 	slices.SortFunc(l.Groups, func(a, b GroupStats) int { return strings.Compare(a.Name, b.Name) })
-	n.shares.findProgress(ctx, n.image(), l.Groups)
-	n.lags(l.Groups)
+	gl.findProgress(ctx, l.Groups)
+	gl.setLags(l.Groups)
 	return l
 }
 
 // groupsOf collects the groups of a shard. After an error some of them are missing.
-func (n *Node) groupsOf(ctx context.Context, shard int32, partitions bool, most int) (all groupLook, code wire.Code) {
+func (gl *groupLags) groupsOf(ctx context.Context, shard int32, partitions bool, most int) (all groupLook, code wire.Code) {
 	all.most = most
 	var list []group.Listing
-	code = n.look(ctx, shard, func(s *group.Shard) { list = s.List(group.NewFilter(nil, nil)) })
+	code = gl.look(ctx, shard, func(s *group.Shard) { list = s.List(group.NewFilter(nil, nil)) })
 	if code != wire.None {
 		return all, code
 	}
@@ -148,7 +162,7 @@ func (n *Node) groupsOf(ctx context.Context, shard int32, partitions bool, most 
 		some := list[:min(groupsAtOnce, len(list))]
 		list = list[len(some):]
 		got := groupLook{most: all.most}
-		if code = n.look(ctx, shard, func(s *group.Shard) { got.take(s, some, partitions) }); code != wire.None {
+		if code = gl.look(ctx, shard, func(s *group.Shard) { got.take(s, some, partitions) }); code != wire.None {
 			return all, code
 		}
 		all = groupLook{append(all.groups, got.groups...), all.leftOut + got.leftOut, got.most}
@@ -158,9 +172,9 @@ func (n *Node) groupsOf(ctx context.Context, shard int32, partitions bool, most 
 
 // look calls f on a shard and waits for the end. After an error f may still run, so its results
 // must not be read.
-func (n *Node) look(ctx context.Context, shard int32, f func(s *group.Shard)) wire.Code {
+func (gl *groupLags) look(ctx context.Context, shard int32, f func(s *group.Shard)) wire.Code {
 	answer := make(chan wire.Code, 1)
-	n.groups.SubmitTo(shard, groupTask(0, func(s *group.Shard, _ int64) { f(s) }, func(code wire.Code) { answer <- code }))
+	gl.groups.SubmitTo(shard, groupTask(0, func(s *group.Shard, _ int64) { f(s) }, func(code wire.Code) { answer <- code }))
 	select {
 	case code := <-answer:
 		return code
@@ -220,17 +234,17 @@ func (l *groupLook) take(s *group.Shard, list []group.Listing, partitions bool) 
 	}
 }
 
-// lags computes the lags of groups.
-func (n *Node) lags(groups []GroupStats) {
-	ends := map[partitionName]logEnd{}
+// setLags computes the lags of groups from their offsets.
+func (gl *groupLags) setLags(groups []GroupStats) {
+	ends := map[logends.Partition]logends.End{}
 	for i := range groups {
 		for _, t := range groups[i].Topics {
 			for _, o := range t.Partitions {
-				ends[partitionName{t.Topic, o.Partition}] = logEnd{}
+				ends[logends.Partition{Topic: t.Topic, Index: o.Partition}] = logends.End{}
 			}
 		}
 	}
-	n.ends.find(n, ends)
+	gl.ends.FindOrRecall(ends)
 	for i := range groups {
 		g := &groups[i]
 		for j := range g.Topics {
@@ -242,28 +256,28 @@ func (n *Node) lags(groups []GroupStats) {
 // sum adds up the partitions. If the end of a partition is unknown, the total lag is unknown, too:
 // an autoscaler would take an incomplete sum for less work. A partition without a leader and
 // without a known end is ignored.
-func (t *GroupTopicStats) sum(ends map[partitionName]logEnd) (age time.Duration) {
+func (t *GroupTopicStats) sum(ends map[logends.Partition]logends.End) (age time.Duration) {
 	t.Sum.Lag = -1
 	whole, lag := true, int64(0)
 	for i := range t.Partitions {
 		o := &t.Partitions[i]
 		t.Sum.Offset += min(o.Offset, math.MaxInt64-t.Sum.Offset)
-		end := ends[partitionName{t.Topic, o.Partition}]
-		switch end.offset {
-		case noLeader:
-		case endUnknown:
+		end := ends[logends.Partition{Topic: t.Topic, Index: o.Partition}]
+		switch end.Offset {
+		case logends.NoLeader:
+		case logends.Unknown:
 			whole = false
 		default:
-			if o.Offset > end.offset { // clients may commit any offset
+			if o.Offset > end.Offset { // clients may commit any offset
 				if t.endsBelowCommit == nil {
 					t.endsBelowCommit = map[int32]int64{}
 				}
-				t.endsBelowCommit[o.Partition] = end.offset
+				t.endsBelowCommit[o.Partition] = end.Offset
 			}
-			o.Lag = max(end.offset-o.Offset, 0)
+			o.Lag = max(end.Offset-o.Offset, 0)
 			lag += o.Lag
 			t.Sum.Lag = lag
-			age = max(age, end.age)
+			age = max(age, end.Age)
 		}
 	}
 	if !whole {

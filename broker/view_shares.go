@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/cluster/sharelink"
-	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
 )
@@ -36,12 +35,12 @@ func (s *shares) stats() ShareStats {
 // behind it. The lag then follows as for a committed offset. A partition without a start is left
 // out. So is a whole topic if one of its coordinators does not respond, because its sum would be
 // too low.
-func (s *shares) findProgress(ctx context.Context, im *meta.Image, groups []GroupStats) {
+func (gl *groupLags) findProgress(ctx context.Context, groups []GroupStats) {
 	type answer struct {
 		topic *GroupTopicStats
 		calls []*sharelink.Call
 	}
-	due := 0
+	im, due := gl.image(), 0
 	for i := range groups {
 		if groups[i].shared {
 			due += len(groups[i].Topics)
@@ -57,7 +56,7 @@ func (s *shares) findProgress(ctx context.Context, im *meta.Image, groups []Grou
 				}
 			}
 			a.topic.Partitions = nil
-			s.link.Ask(share.OpSummarize, groups[i].Name, a.calls, func() { answers <- a })
+			gl.shares.Ask(share.OpSummarize, groups[i].Name, a.calls, func() { answers <- a })
 		}
 	}
 	for ; due > 0 && ctx.Err() == nil; due-- {

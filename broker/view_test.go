@@ -163,7 +163,7 @@ func TestGroupsOfASilentCoordinatorAreMissed(t *testing.T) {
 	wait.For(t, "the free coordinator to respond before the time-out", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		l = n.viewGroups(ctx, true, 100)
+		l = n.lags.list(ctx, true, 100)
 		return l.Silent < 2
 	})
 	if len(l.Groups) != 1 || l.Groups[0].Name != at[0] || l.Silent != 1 {
@@ -188,7 +188,7 @@ func TestLag(t *testing.T) {
 		want      int64
 	}{{"t", 0, 0, 2}, {"t", 0, 2, 0}, {"t", 0, 9, 0}, {"t", 1, 0, -1}, {"gone", 0, 0, -1}} {
 		groups := []GroupStats{{Topics: []GroupTopicStats{{Topic: c.topic, Partitions: []OffsetStats{{c.partition, c.offset, -1}}}}}}
-		n.lags(groups)
+		n.lags.setLags(groups)
 		if got := groups[0].Topics[0]; got.Partitions[0].Lag != c.want || got.Sum.Lag != c.want {
 			t.Errorf("%s-%d at %d: %+v, want %d", c.topic, c.partition, c.offset, got, c.want)
 		}

@@ -1,10 +1,13 @@
 package broker
 
 import (
+	"maps"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/node/logends"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -32,14 +35,12 @@ func TestLogEndsDoNotWaitForTheDiskOfTheirLeader(t *testing.T) {
 	for range leader.workers.Cold.Load().Limit {
 		leader.workers.Cold.Go(func() { <-release })
 	}
-	names := make([]partitionName, partitions)
-	for i := range names {
-		names[i] = partitionName{"t", int32(i)}
+	ends := map[logends.Partition]logends.End{}
+	for i := range int32(partitions) {
+		ends[logends.Partition{Topic: "t", Index: i}] = logends.End{}
 	}
-	found := 0
 	wait.For(t, "the ends of all partitions", func() bool { // the leader may not have applied the new topic yet
-		found = 0
-		c.nodes[0].askEnds(map[int32][]partitionName{2: names}, func(partitionName, int64) { found++ })
-		return found == partitions
+		c.nodes[0].lags.ends.Find(ends)
+		return !slices.ContainsFunc(slices.Collect(maps.Values(ends)), func(e logends.End) bool { return e.Offset < 0 })
 	})
 }

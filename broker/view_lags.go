@@ -17,12 +17,12 @@ const (
 	offsetsPerSample = 5000
 )
 
-// sampleLags adds a sample to the history of all groups, and returns the time until the next one.
-func (n *Node) sampleLags() time.Duration {
-	if len(n.groups.Running()) == 0 {
+// sample adds a sample to the history of all groups, and returns the time until the next one.
+func (gl *groupLags) sample(ctx context.Context) time.Duration {
+	if len(gl.groups.Running()) == 0 {
 		return observe.SampleEvery
 	}
-	list, groups := n.observeGroups(n.observer.ctx, true, reportedOffsets, 0)
+	list, groups := gl.withRates(ctx, true, reportedOffsets, 0)
 	offsets := 0
 	for _, g := range groups {
 		for _, t := range g.Topics {
@@ -35,13 +35,13 @@ func (n *Node) sampleLags() time.Duration {
 	return observe.SampleEvery * time.Duration(1+offsets/offsetsPerSample)
 }
 
-// observeGroups returns the groups that this broker coordinates, also with their rates. The list
+// withRates returns the groups that this broker coordinates, also with their rates. The list
 // has all partitions, which count towards most only if partitions is set.
-func (n *Node) observeGroups(ctx context.Context, partitions bool, most int, history time.Duration) (GroupList, []observe.Group) {
+func (gl *groupLags) withRates(ctx context.Context, partitions bool, most int, history time.Duration) (GroupList, []observe.Group) {
 	ctx, done := context.WithTimeout(ctx, groupPatience)
 	defer done()
 	began := time.Now()
-	list := n.viewGroups(ctx, partitions, most)
+	list := gl.list(ctx, partitions, most)
 	if list.Exceeded {
 		return list, nil
 	}
@@ -62,28 +62,29 @@ func (n *Node) observeGroups(ctx context.Context, partitions bool, most int, his
 					topic.Partitions = append(topic.Partitions, c)
 				}
 			}
-			if n.image().TopicByName(t.Topic) != nil {
+			if gl.image().TopicByName(t.Topic) != nil {
 				groups[i].Topics = append(groups[i].Topics, topic)
 			}
 		}
 	}
-	n.observer.lags.Update(groups, began, time.Now(), history)
+	gl.history.Update(groups, began, time.Now(), history)
 	return list, groups
 }
 
-func (n *Node) reportGroups(ctx context.Context, q *observe.Query, r *observe.Report) {
+// report is reporter.Options.Groups.
+func (gl *groupLags) report(ctx context.Context, q *observe.Query, r *observe.Report) {
 	var history time.Duration
 	if q.History {
 		history = q.Since
 	}
-	list, groups := n.observeGroups(ctx, true, reportedOffsets, history)
+	list, groups := gl.withRates(ctx, true, reportedOffsets, history)
 	r.Groups, r.GroupsMissing = q.Select(groups), list.Exceeded || list.Silent > 0
 }
 
 // GroupsInTime returns the result of ListGroups, and the same groups with their rates. SetAges
 // completes them.
 func (v View) GroupsInTime(partitions bool, most int) (GroupList, []observe.Group) {
-	list, groups := v.n.observeGroups(context.Background(), partitions, most, 0)
+	list, groups := v.n.lags.withRates(context.Background(), partitions, most, 0)
 	if !partitions {
 		list.dropPartitions()
 	}
@@ -92,6 +93,4 @@ func (v View) GroupsInTime(partitions bool, most int) (GroupList, []observe.Grou
 
 // SetAges sets the ages of the oldest unread records. The leaders read them from their logs. The
 // call waits for them for at most a second.
-func (v View) SetAges(groups []observe.Group) {
-	v.n.observedCluster().SetAges(v.n.observer.ctx, groups)
-}
+func (v View) SetAges(groups []observe.Group) { v.n.reporter.SetAges(groups) }

@@ -1,0 +1,205 @@
+// Package reporter makes the reports of package observe for one node: its own report, and that of
+// the whole cluster, for which it asks the other nodes.
+package reporter
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/node/timestamps"
+	"github.com/millrace/millrace/internal/recorder"
+	"github.com/millrace/millrace/internal/security/acl"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/netio"
+	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/wire"
+)
+
+// reportLevel is the level of a cluster in which all nodes know the request.
+const reportLevel = 3
+
+// reportsAtOnce limits the reports of the cluster that a node collects for clients at the same
+// time.
+const reportsAtOnce = 4
+
+// Options has the parts of a node that a Reporter uses.
+type Options struct {
+	NodeID   int32
+	Image    func() *meta.Image
+	Table    *replica.Table
+	Recorder *recorder.Recorder
+	Rules    *acl.Authorizer // nil: each client sees everything
+	// Ask sends the request for a report to another node, and returns its response.
+	Ask     func(ctx context.Context, node int32, frame []byte) ([]byte, error)
+	Invalid func() // counts an invalid request
+
+	// These funcs supply the parts of this node's report.
+	Traffic func(q *observe.Query, r *observe.Report)
+	Clients func(ctx context.Context) []observe.Client
+	Groups  func(ctx context.Context, q *observe.Query, r *observe.Report)
+}
+
+// A Reporter makes reports on goroutines of its own. Any goroutine may call its methods.
+type Reporter struct {
+	o          Options
+	timestamps *timestamps.Finder
+	gathering  chan struct{} // has a value for each report that is collected for a client
+
+	ctx     context.Context // ends with Stop
+	cancel  context.CancelFunc
+	mu      sync.Mutex // orders Go and Stop
+	running sync.WaitGroup
+}
+
+// New returns a reporter. It starts no goroutine before its first use.
+func New(o Options) *Reporter {
+	p := &Reporter{o: o, timestamps: timestamps.New(o.Table), gathering: make(chan struct{}, reportsAtOnce)}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	return p
+}
+
+// Go runs f on a goroutine. Stop ends its context and waits for it. Go returns false after Stop.
+func (p *Reporter) Go(f func(ctx context.Context)) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ctx.Err() != nil {
+		return false
+	}
+	p.running.Go(func() { f(p.ctx) })
+	return true
+}
+
+// Stop ends the reports in progress.
+func (p *Reporter) Stop() {
+	p.mu.Lock()
+	p.cancel()
+	p.mu.Unlock()
+	p.running.Wait()
+}
+
+// Serve responds to a request for a report. A client gets that of the cluster. Another node, for
+// which client is nil, gets that of this node. Serve must be called on the event loop.
+func (p *Reporter) Serve(conn *netio.Conn, reply *netio.Reply, header wire.Header, client *acl.Caller) {
+	reply.Keep()
+	report := p.ownReport
+	if client != nil {
+		report = func(ctx context.Context, q *observe.Query) *observe.Report { return p.Gather(ctx, q, client) }
+		conn.Hold() // a client has one request at a time
+	}
+	answer := func(ctx context.Context) {
+		if client != nil {
+			p.gathering <- struct{}{}
+			defer func() { <-p.gathering; conn.Post(conn.Unhold) }()
+		}
+		_, body, _ := wire.DecodeHeader(reply.Frame) // the frame may have moved since it was decoded
+		q, err := observe.DecodeQuery(body)
+		if err == nil {
+			body, err = json.Marshal(report(ctx, q))
+		}
+		if err != nil {
+			p.o.Invalid()
+			reply.Abort(err)
+			return
+		}
+		reply.Buf = append(wire.AppendResponseHeader(reply.Buf, header.Key, header.Version, header.CorrelationID), body...)
+		reply.Send()
+	}
+	if !p.Go(answer) {
+		reply.Abort(netio.ErrShutdown)
+	}
+}
+
+// rightsOf returns what a client may see. nil may see everything.
+func (p *Reporter) rightsOf(who *acl.Caller) observe.Rights {
+	rules, im := p.o.Rules, p.o.Image()
+	if rules == nil || who == nil {
+		return observe.AllRights()
+	}
+	describes := func(on meta.ACLResource) func(string) bool {
+		return func(name string) bool {
+			ok, _ := rules.Allowed(im, who, meta.OpDescribe, on, name)
+			return ok
+		}
+	}
+	cluster := describes(meta.ACLCluster)(meta.ClusterName)
+	return observe.Rights{Principal: who.Principal, Cluster: cluster, Topic: describes(meta.ACLTopic), Group: describes(meta.ACLGroup)}
+}
+
+// Gather returns the report of the whole cluster, as a client may see it. nil sees everything.
+func (p *Reporter) Gather(ctx context.Context, q *observe.Query, who *acl.Caller) *observe.Report {
+	user := p.rightsOf(who)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(p.ctx, cancel)()
+	return p.cluster().Gather(ctx, q, user)
+}
+
+// SetAges sets the ages of the oldest unread records of groups.
+func (p *Reporter) SetAges(groups []observe.Group) { p.cluster().SetAges(p.ctx, groups) }
+
+// cluster returns the way to the reports of all brokers.
+func (p *Reporter) cluster() *observe.Cluster {
+	im := p.o.Image()
+	c := &observe.Cluster{
+		Go: func(f func()) { p.Go(func(context.Context) { f() }) },
+		Leader: func(topic string, partition int32) int32 {
+			if t := im.TopicByName(topic); t != nil && t.Partition(partition) != nil {
+				return t.Partition(partition).Leader
+			}
+			return meta.NoLeader
+		},
+		Ask: func(ctx context.Context, node int32, q *observe.Query) (*observe.Report, error) {
+			if node == p.o.NodeID {
+				return p.ownReport(ctx, q), nil
+			}
+			response, err := p.o.Ask(ctx, node, observe.Request(q))
+			if err != nil {
+				return nil, err
+			}
+			return observe.DecodeResponse(response)
+		},
+	}
+	im.EachBroker(func(b *meta.Broker) bool {
+		switch {
+		case b.ID == p.o.NodeID:
+			c.Serving = append(c.Serving, b.ID)
+		case im.Level() < reportLevel:
+			c.Upgrading, c.Down = true, append(c.Down, b.ID)
+		case b.Fenced:
+			c.Down = append(c.Down, b.ID)
+		default:
+			c.Serving = append(c.Serving, b.ID)
+		}
+		return true
+	})
+	return c
+}
+
+// ownReport returns the report of this node, without any restriction.
+func (p *Reporter) ownReport(ctx context.Context, q *observe.Query) *observe.Report {
+	r := &observe.Report{At: time.Now()}
+	if q.Nodes || q.Topics {
+		p.o.Traffic(q, r)
+	}
+	if q.Slow {
+		r.Slow, r.Pauses = p.o.Recorder.Slow(q.Since), p.o.Recorder.Pauses(q.Since)
+	}
+	if q.Latency {
+		r.Latency = p.o.Recorder.Steps(q.Since)
+	}
+	if q.Clients {
+		r.Clients = p.o.Clients(ctx)
+	}
+	if q.Groups {
+		p.o.Groups(ctx, q, r)
+	}
+	if len(q.Records) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, observe.RecordPatience/2)
+		defer cancel()
+		r.Records = p.timestamps.Find(ctx, q.Records)
+	}
+	return r
+}
