@@ -301,7 +301,7 @@ func (b *metadataAnswer) degraded(p *meta.Partition, ap *wire.MetadataResponsePa
 // its files are damaged. The controller still names this broker as the leader, because the log may
 // be repaired and no other broker has it.
 func (n *Node) damagedAlone(t *meta.Topic, index int32) bool {
-	if !n.dirs.Damaged() || len(t.Partitions[index].Replicas) > 1 {
+	if !n.disks.Data.Damaged() || len(t.Partitions[index].Replicas) > 1 {
 		return false
 	}
 	tp := n.table.TopicByID(t.ID)

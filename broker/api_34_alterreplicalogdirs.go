@@ -90,14 +90,14 @@ func (n *Node) moveReplica(topic string, partition int32, path string) error {
 		return wire.InvalidTopicException
 	}
 	isPath := func(configured string) bool { return absolutePath(configured) == filepath.Clean(path) }
-	i := slices.IndexFunc(n.dirs, func(d *engine.Dir) bool { return isPath(d.Path()) })
+	i := slices.IndexFunc(n.disks.Data, func(d *engine.Dir) bool { return isPath(d.Path()) })
 	switch {
-	case i < 0 && slices.ContainsFunc(n.notFound, isPath):
+	case i < 0 && slices.ContainsFunc(n.disks.NotFound, isPath):
 		return wire.KafkaStorageError
 	case i < 0:
 		return wire.LogDirNotFound
 	}
-	err := n.mover.Alter(topic, partition, n.dirs[i])
+	err := n.mover.Alter(topic, partition, n.disks.Data[i])
 	if t := n.image().TopicByName(topic); codeOf(err) == wire.ReplicaNotAvailable && (t == nil || t.Partition(partition) == nil) {
 		return wire.UnknownTopicOrPartition
 	}
@@ -115,7 +115,7 @@ func absolutePath(path string) string {
 // newMover completes the moves that a crash has interrupted. It is called before any log is used.
 func (n *Node) newMover() *mover.Mover {
 	return mover.New(mover.Options{
-		Dirs:   n.dirs,
+		Dirs:   n.disks.Data,
 		NodeID: n.id,
 		Log:    n.log,
 		Rate:   n.config.MoveRate,

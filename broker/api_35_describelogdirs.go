@@ -53,7 +53,7 @@ func (n *Node) handleDescribeLogDirs(c *call) {
 			d.LogDir, d.IsCordoned = absolutePath(path), n.image().Cordoned(n.id)
 			return d
 		}
-		for _, dir := range n.dirs {
+		for _, dir := range n.disks.Data {
 			d := add(dir.Path())
 			if total, usable, err := dir.Space(); err == nil && dir.Err() == nil {
 				d.TotalBytes, d.UsableBytes = total, usable
@@ -62,7 +62,7 @@ func (n *Node) handleDescribeLogDirs(c *call) {
 				d.ErrorCode = wire.KafkaStorageError
 			}
 		}
-		for _, path := range n.notFound {
+		for _, path := range n.disks.NotFound {
 			add(path).ErrorCode = wire.KafkaStorageError
 		}
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })

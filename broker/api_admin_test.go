@@ -229,7 +229,7 @@ func TestMetadataTopicSelection(t *testing.T) {
 	}
 }
 
-func (a *adminNode) dirClusterID() string { return a.Node.dir.ClusterID() }
+func (a *adminNode) dirClusterID() string { return a.Node.disks.Metadata.ClusterID() }
 
 // A broker without an advertised address has the address that the client has reached. Otherwise it
 // has the advertised address of that listener.

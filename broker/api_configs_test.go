@@ -415,14 +415,14 @@ func TestAlterConfigsProducerExpiry(t *testing.T) {
 		t.Fatal(code)
 	}
 	const hour = 3_600_000
-	if err := a.Node.dir.Tick(time.Now().UnixMilli() + hour); err != nil {
+	if err := a.Node.disks.Metadata.Tick(time.Now().UnixMilli() + hour); err != nil {
 		t.Fatal(err)
 	}
 	if code := produce(50); code != wire.OutOfOrderSequenceNumber {
 		t.Errorf("after an hour of the day allowed: %v", code)
 	}
 	a.mustAlter(ofBroker, "", "producer.id.expiration.ms=60000")
-	if err := a.Node.dir.Tick(time.Now().UnixMilli() + 2*hour); err != nil {
+	if err := a.Node.disks.Metadata.Tick(time.Now().UnixMilli() + 2*hour); err != nil {
 		t.Fatal(err)
 	}
 	if code := produce(50); code != wire.None {

@@ -3,12 +3,10 @@ package broker
 import (
 	"context"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/replica"
@@ -35,8 +33,7 @@ func (n *Node) runBackgroundTasks() {
 		retention = 5 * time.Minute
 	}
 	due := time.Now().Add(firstRetention)
-	stalls := make([]stall, len(n.all))
-	ticking := make([]atomic.Bool, len(n.all))
+	ticking := make([]atomic.Bool, len(n.disks.All))
 	var ticks sync.WaitGroup
 	defer ticks.Wait()
 	defer n.recorder.Stop()
@@ -56,7 +53,7 @@ func (n *Node) runBackgroundTasks() {
 			ticks.Wait()
 		}
 		clients = n.hadClients() || clients
-		for i, d := range n.all {
+		for i, d := range n.disks.All {
 			if ticking[i].Swap(true) {
 				continue // the disk is slow, but the other directories do not wait for it
 			}
@@ -76,14 +73,15 @@ func (n *Node) runBackgroundTasks() {
 			nextSample.Store(math.MaxInt64)
 			n.reporter.Go(func(ctx context.Context) { nextSample.Store(now + int64(n.lags.sample(ctx)-time.Second/2)) })
 		}
-		n.lookForStalls(stalls)
+		// Without heartbeats, other brokers take over the leaderships of a node whose disk has stalled.
+		n.registration.PauseHeartbeats(n.disks.Stalled(n.now()))
 		n.listeners.Tick(time.Now())
 		if now := time.Now(); now.After(due) {
 			due = now.Add(retention)
 			n.retain()
 		}
 		switch {
-		case alone && !clients && !n.disksNeedTicks():
+		case alone && !clients && !n.disks.NeedTicks(n.now()+restingTick.Milliseconds()):
 			wake = n.background.connected
 			tick.Reset(min(max(time.Until(due), time.Second), restingTick))
 		case wake != nil:
@@ -109,14 +107,6 @@ func (n *Node) hadClients() bool {
 	default:
 		return n.server.Stats().Connections > 0
 	}
-}
-
-// disksNeedTicks reports whether a log directory has work that cannot wait for restingTick.
-func (n *Node) disksNeedTicks() bool {
-	return slices.ContainsFunc(n.all, func(d *engine.Dir) bool {
-		_, syncing := d.Syncs() // the disk may have stalled
-		return syncing || d.NeedsTicks(n.now()+restingTick.Milliseconds())
-	})
 }
 
 // Tick does the work that is due each second now, such as the check for free space. It returns when

@@ -38,6 +38,7 @@ import (
 	"github.com/millrace/millrace/internal/cluster/txnlink"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/fetchsession"
+	"github.com/millrace/millrace/internal/node/logdirs"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/internal/node/reporter"
@@ -143,7 +144,7 @@ type Node struct {
 
 	incarnation wire.UUID // random ID of this start
 
-	disks
+	disks        *logdirs.Set
 	entered      atomic.Bool    // Start has registered the broker
 	quorum       *quorum.Quorum // the metadata log; member closes it
 	member       *member.Member
@@ -296,10 +297,10 @@ func (n *Node) open() (err error) {
 	}
 	defer func() {
 		if err != nil {
-			n.interruptFileWork()
+			n.disks.BeginStop()
 			n.workers.Rest.Wait()
 			n.workers.Files.Wait()
-			_ = n.disks.close(false) // the first error is reported
+			_ = n.disks.Close(false) // the first error is reported
 		}
 	}()
 	n.copySettings()
@@ -316,7 +317,7 @@ func (n *Node) open() (err error) {
 	n.mover = n.newMover()
 	partitions := replica.Options{
 		Place:  n.mover.Place,
-		Dirs:   n.dirs,
+		Dirs:   n.disks.Data,
 		NodeID: n.id,
 		Config: n.config.TopicConfig,
 		Flush:  n.flusher,
@@ -325,7 +326,7 @@ func (n *Node) open() (err error) {
 	}
 	n.member = member.New(n.memberOptions())
 	n.registration, n.table = n.member.AddBroker(member.BrokerOptions{
-		Partitions: partitions, Missing: len(n.notFound) > 0, Removed: o.Removed, Soon: n.soon, Visitor: &n.visitor,
+		Partitions: partitions, Missing: len(n.disks.NotFound) > 0, Removed: o.Removed, Soon: n.soon, Visitor: &n.visitor,
 	})
 	n.groups = n.newGroups()
 	n.txnLink = n.newTxnLink()
@@ -350,7 +351,7 @@ func (n *Node) open() (err error) {
 		return notPrepared
 	}
 	n.entered.Store(true)
-	for _, d := range n.all { // directories that failed during the start
+	for _, d := range n.disks.All { // directories that failed during the start
 		if err := d.Err(); err != nil {
 			n.offline(d.Path(), err)
 		}
@@ -394,9 +395,9 @@ func (n *Node) memberOptions() member.Options {
 		Wall:        n.wall,
 		Fatal:       n.options.Fatal,
 		Cancel:      n.options.Cancel,
-		Metadata:    n.dir,
-		All:         n.all,
-		Dirs:        n.dirs,
+		Metadata:    n.disks.Metadata,
+		All:         n.disks.All,
+		Dirs:        n.disks.Data,
 		OnImage:     n.onImage,
 		Clients:     forwarded{n},
 		Admit:       forwarded{n}.admit,
@@ -412,7 +413,7 @@ func (n *Node) memberOptions() member.Options {
 // only the deletion of a topic deletes data.
 func (n *Node) reportStrays() {
 	im := n.image()
-	for _, d := range n.dirs.Partitions() {
+	for _, d := range n.disks.Data.Partitions() {
 		if d.Topic == quorum.Topic {
 			continue
 		}
@@ -514,14 +515,7 @@ func (n *Node) Kill() {
 func (n *Node) stop() {
 	n.stopping.Store(true)
 	n.member.Client.Stop()
-	n.interruptFileWork()
-}
-
-// interruptFileWork leaves long deletions, recoveries and checks to the next start.
-func (n *Node) interruptFileWork() {
-	for _, d := range n.all {
-		d.BeginStop()
-	}
+	n.disks.BeginStop()
 }
 
 // redirectFor is how long a broker continues to answer clients after its leaderships have moved.
@@ -566,7 +560,7 @@ func (n *Node) end(clean bool) error {
 	n.produceTimers.Stop()
 	n.listeners.Close()
 	n.workers.Stop()
-	return errors.Join(err, n.disks.close(clean))
+	return errors.Join(err, n.disks.Close(clean))
 }
 
 // later runs job after replica.LazyAfter ms. The flusher uses it for topics with the durability

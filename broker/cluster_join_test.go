@@ -159,7 +159,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	}
 
 	// The disk of a voter is lost.
-	lost := nodes[2].dir.ID()
+	lost := nodes[2].disks.Metadata.ID()
 	stopNode(t, nodes[2])
 	nodes[2] = nil
 	if err := os.RemoveAll(dirs[2]); err != nil {
@@ -184,7 +184,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	if r := ask[*kmsg.AddRaftVoterResponse](dial(t, nodes[1]), add); r.ErrorCode != 42 {
 		t.Errorf("a directory that is gone votes: %d", r.ErrorCode)
 	}
-	add.VoterDirectoryID = nodes[2].dir.ID()
+	add.VoterDirectoryID = nodes[2].disks.Metadata.ID()
 	if r := ask[*kmsg.AddRaftVoterResponse](dial(t, nodes[1]), add); r.ErrorCode != 0 {
 		t.Fatalf("add: %d %v", r.ErrorCode, r.ErrorMessage)
 	}
@@ -265,6 +265,6 @@ func TestNodesJoinTheVoters(t *testing.T) {
 	start(2)
 	untilImage(t, nodes[0], "the new disk votes", func(im *meta.Image) bool {
 		n := im.Node(3)
-		return n != nil && n.Votes && n.Directory == nodes[2].dir.ID()
+		return n != nil && n.Votes && n.Directory == nodes[2].disks.Metadata.ID()
 	})
 }

@@ -192,8 +192,8 @@ func TestThreeNodesAreOneCluster(t *testing.T) {
 	c.start(0, 1, 2)
 	for _, n := range c.nodes {
 		untilImage(t, n, "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 })
-		if id := n.image().ClusterID(); id != c.nodes[0].image().ClusterID() || id != n.dir.ClusterID() {
-			t.Errorf("node %d: cluster %s, directory of %s", n.id, id, n.dir.ClusterID())
+		if id := n.image().ClusterID(); id != c.nodes[0].image().ClusterID() || id != n.disks.Metadata.ClusterID() {
+			t.Errorf("node %d: cluster %s, directory of %s", n.id, id, n.disks.Metadata.ClusterID())
 		}
 	}
 	leader := c.leader()

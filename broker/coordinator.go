@@ -92,7 +92,7 @@ func newMemberID() string {
 // It may have to read many folders, so it must not run on an event loop.
 func (n *Node) loadGroups() {
 	n.findGroups.Do(func() {
-		for _, d := range n.dirs.Partitions() {
+		for _, d := range n.disks.Data.Partitions() {
 			if d.Topic == meta.OffsetsTopic {
 				n.groups.Load(d.Partition)
 			}

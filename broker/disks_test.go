@@ -39,7 +39,7 @@ func (d *twoDisks) start(t *testing.T, dirs ...string) *Node {
 
 // in returns the partitions of a topic in a directory.
 func in(n *Node, topic, dir string) (partitions []int32) {
-	for _, d := range n.dirs {
+	for _, d := range n.disks.Data {
 		for i := range n.table.Topic(topic).Partitions() {
 			if d.Path() == dir && n.table.Lookup(topic, i).Log().Directory() == d.ID() && !n.table.Lookup(topic, i).Log().Absent() {
 				partitions = append(partitions, i)
@@ -208,7 +208,7 @@ func TestFoldersMovedByHand(t *testing.T) {
 		t.Fatal(err)
 	}
 	n = d.start(t, d.a, d.b)
-	if got := n.image().TopicByName("t").Partitions[1].Directory(1); got != n.dirs[1].ID() {
+	if got := n.image().TopicByName("t").Partitions[1].Directory(1); got != n.disks.Data[1].ID() {
 		t.Errorf("the controller takes the folder to be in %v", got)
 	}
 	for i := range int32(3) {
@@ -297,33 +297,6 @@ func TestANearlyFullVolumeRefusesRecordsAlone(t *testing.T) {
 	disk.free.Store(0)
 	wait.For(t, "there is room again", func() bool { return !n.table.Lookup("t", 0).Log().NearlyFull() })
 	fill(c, "t", 0, "second")
-}
-
-// A disk is stalled if a sync waits and no other one ends. A slow disk is not.
-func TestAStalledDisk(t *testing.T) {
-	t.Parallel()
-	var s stall
-	for _, x := range []struct {
-		at      int64
-		ended   uint64
-		waiting bool
-		want    bool
-	}{
-		{0, 5, false, false},
-		{1000, 5, true, false},
-		{9000, 5, true, false},
-		{9500, 6, true, false}, // slow
-		{19_000, 6, true, false},
-		{19_500, 6, true, true},
-		{60_000, 6, true, true},
-		{61_000, 7, false, false},
-		{99_000, 7, false, false},
-		{99_500, 7, true, false},
-	} {
-		if got := s.look(x.ended, x.waiting, x.at); got != x.want {
-			t.Errorf("at %d ms: stalled %v", x.at, got)
-		}
-	}
 }
 
 // The log directory of a follower on another broker has failed. Every broker reports that replica

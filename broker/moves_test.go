@@ -214,7 +214,7 @@ func TestPreferredDirectoryOfAReplicaToCome(t *testing.T) {
 		t.Errorf("only the partitions %v are in the preferred directory", got)
 	}
 	wait.For(t, "the controller knows", func() bool {
-		return !slices.ContainsFunc(n.image().TopicByName("t").Partitions, func(p meta.Partition) bool { return p.Directory(1) != n.dirs[1].ID() })
+		return !slices.ContainsFunc(n.image().TopicByName("t").Partitions, func(p meta.Partition) bool { return p.Directory(1) != n.disks.Data[1].ID() })
 	})
 }
 
@@ -240,7 +240,7 @@ func TestStartWithoutTheTargetOfAMove(t *testing.T) {
 	t.Parallel()
 	for _, reported := range []bool{true, false} {
 		d, n, c, id := startWithRecords(t)
-		a, b := n.dirs[0].ID(), n.dirs[1].ID()
+		a, b := n.disks.Data[0].ID(), n.disks.Data[1].ID()
 		moveTo(t, c, d.b, "t", wire.None)
 		awaitMoved(t, n, "t", d.b)
 		wait.For(t, "the old folder is retired", func() bool { return foldersLike(d.a, "*-moved") == nil })
@@ -273,12 +273,12 @@ func TestReplicaInAFailedDirectoryLosesItsLeadership(t *testing.T) {
 	t.Parallel()
 	_, n, _, id := startWithRecords(t)
 	if err := n.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		return meta.FailDirectories(im, im.Broker(1), []wire.UUID{n.dirs[1].ID()}, n.member.Controller.Rules()), nil
+		return meta.FailDirectories(im, im.Broker(1), []wire.UUID{n.disks.Data[1].ID()}, n.member.Controller.Rules()), nil
 	}); err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan struct{})
-	n.member.Client.ReportDirectories([]meta.Found{{TopicID: id, Directory: n.dirs[1].ID()}}, func() { close(done) })
+	n.member.Client.ReportDirectories([]meta.Found{{TopicID: id, Directory: n.disks.Data[1].ID()}}, func() { close(done) })
 	<-done
 	if p := n.image().TopicByName("t").Partitions[0]; p.Leader != meta.NoLeader {
 		t.Errorf("the partition is %+v", p)

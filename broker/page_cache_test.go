@@ -71,7 +71,7 @@ func TestWhichBatchesBypassThePageCache(t *testing.T) {
 			wantCode(t, client.produce(produceRequest(9, c.acks, "t", id, 0, batchOf(t, record.None, large(offset)))).ErrorCode, wire.None)
 			check(offset)
 		}
-		if direct := n.cache.Stats().Direct; direct > 0 != c.direct {
+		if direct := n.disks.Cache.Stats().Direct; direct > 0 != c.direct {
 			t.Errorf("%+v: %d bytes were written directly", c, direct)
 		}
 		for offset := int64(0); offset < batches; offset += 4 {

@@ -48,7 +48,7 @@ func (n *Node) copySettings() {
 			}
 		})
 	}
-	for _, d := range n.all {
+	for _, d := range n.disks.All {
 		d.SetProducerExpiry(n.config.Int64("producer.id.expiration.ms"))
 	}
 }

@@ -57,7 +57,7 @@ func (n *Node) newTxnLink() *txnlink.Link {
 // on an event loop.
 func (n *Node) loadTransactions() {
 	n.findTransactions.Do(func() {
-		for _, d := range n.dirs.Partitions() {
+		for _, d := range n.disks.Data.Partitions() {
 			if d.Topic == meta.TransactionsTopic {
 				n.transactions.Load(d.Partition)
 			}

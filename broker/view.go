@@ -27,7 +27,7 @@ func (v View) Unready() string {
 	if v.n.stopping.Load() {
 		return "stopping"
 	}
-	if err := errors.Join(v.n.dir.Err(), v.n.dirs.Err()); err != nil {
+	if err := errors.Join(v.n.disks.Metadata.Err(), v.n.disks.Data.Err()); err != nil {
 		return "the log directory is offline until restart: " + err.Error()
 	}
 	return ""
@@ -118,7 +118,7 @@ func (v View) Node() NodeStats {
 	n := v.n
 	im := n.image()
 	s := NodeStats{
-		ID: n.id, ClusterID: im.ClusterID(), Version: n.options.Version, Durability: n.Durability().String(), TailLost: n.tailLost(),
+		ID: n.id, ClusterID: im.ClusterID(), Version: n.options.Version, Durability: n.Durability().String(), TailLost: n.disks.TailLost(),
 		Controller: n.quorum.Leader(), Metadata: n.quorum.Status(), Topics: im.TopicCount(), Partitions: im.PartitionCount(),
 		Net:              n.server.Stats(),
 		UncleanElections: n.member.Controller.UncleanElections(),
@@ -130,10 +130,10 @@ func (v View) Node() NodeStats {
 	s.Busy, s.Uptime = n.server.Busy()
 	n.protocols.addStats(&s)
 	n.flusher.Flushes(&s.Flushes)
-	s.Cache = n.cache.Stats()
+	s.Cache = n.disks.Cache.Stats()
 	s.Changes = ReplicaChanges{Left: n.metrics.left.Load(), Joined: n.metrics.joined.Load()}
 	s.Changes.Shrinks, s.Changes.Expands = n.table.ISRChanges()
-	for _, dir := range n.all {
+	for _, dir := range n.disks.All {
 		j := dir.JournalStats()
 		s.Journal.Groups += j.Groups
 		s.Journal.Bytes += j.Bytes
@@ -147,7 +147,7 @@ func (v View) Node() NodeStats {
 		}
 		s.Directories = append(s.Directories, d)
 	}
-	for _, path := range n.notFound {
+	for _, path := range n.disks.NotFound {
 		s.Directories = append(s.Directories, DirectoryStats{Path: path, Offline: true, Total: -1, Free: -1})
 	}
 	for _, l := range n.config.Listeners() {

@@ -1,4 +1,4 @@
-package broker
+package logdirs
 
 import (
 	"errors"
@@ -8,26 +8,22 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 )
 
 // explainLost adds the remedy to the error of a log directory without meta.properties: the lines of
 // the missing file, as far as the metadata log of this node has them.
-func (n *Node) explainLost(err error, paths []string) error {
+func (s *Set) explainLost(err error, paths []string) error {
 	var lost *engine.LostIdentityError
 	if !errors.As(err, &lost) {
 		return err
 	}
-	fsys := n.options.FS
-	if fsys == nil {
-		fsys = vfs.OS
-	}
-	cluster, node := "", n.id
+	fsys := s.o.Dir.FS
+	cluster, node := "", s.o.Dir.NodeID
 	for _, path := range paths {
 		if im := quorum.Look(fsys, path); im.ClusterID() != "" {
-			cluster, node = im.ClusterID(), ownerOf(im, lost, n.id)
+			cluster, node = im.ClusterID(), ownerOf(im, lost, s.o.Dir.NodeID)
 			break
 		}
 	}
