@@ -16,9 +16,6 @@ import (
 //   - The empty group ID is a group, as in Kafka.
 //   - The retention time of versions 2-4 is stored, as in Kafka.
 
-// quickCommit is the largest request in bytes that is decided on the event loop.
-const quickCommit = 4 << 10
-
 // commitTask is the state of one request. It is pooled, because commits are as frequent as fetches.
 type commitTask struct {
 	coord.Task[group.Shard]
@@ -56,7 +53,7 @@ func (n *Node) handleOffsetCommit(c *call) {
 		c.fail(errTooManyPartitions)
 		return
 	}
-	t.Bytes, t.Quick = len(c.body), len(c.body) <= quickCommit
+	t.Bytes, t.Quick = len(c.body), len(c.body) <= coord.QuickBytes
 	r, version := &t.req, c.header.Version
 	t.commit = group.CommitRequest{Group: r.GroupID, Member: r.MemberID, Instance: r.GroupInstanceID, Generation: r.GenerationIDOrMemberEpoch,
 		RetentionMs: r.RetentionTimeMs, KnowsGroupIDs: version >= 9, Topics: t.commit.Topics[:0]}

@@ -70,7 +70,7 @@ func (n *Node) handleOffsetFetch(c *call) {
 		s.ask(&s.req.Groups[i])
 	}
 	s.got = make([]*group.FetchResponse, len(s.groups))
-	n.askGroups(s.groups, len(c.body), func(sh *group.Shard, now int64, i int) {
+	n.groups.SubmitEach(n.image(), s.groups, len(c.body), func(sh *group.Shard, now int64, i int) {
 		if s.size.Load() <= maxGroupAnswer && !s.denied[i] { // otherwise the request fails anyway
 			s.got[i] = sh.FetchOffsets(now, &s.asks[i])
 			s.size.Add(int64(fetchedSize(s.got[i])))

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -51,5 +52,5 @@ func (n *Node) handleLeaveGroup(c *call) {
 		answer(wire.InvalidGroupID)
 		return
 	}
-	n.askGroup(req.GroupID, len(c.body), func(s *group.Shard, now int64) { got = s.Leave(now, leave) }, answer)
+	n.groups.Submit(req.GroupID, coord.NewTask(len(c.body), func(s *group.Shard, now int64) { got = s.Leave(now, leave) }, answer))
 }

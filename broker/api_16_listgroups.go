@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -14,7 +15,7 @@ import (
 // state, version 5 also by type.
 //
 //   - The client gets the groups that it may describe. Who may describe the cluster gets all.
-//   - All shards with groups are asked. After a start, loadGroups has to find them first. If a
+//   - All shards with groups are asked. After a start, LoadAll has to find them first. If a
 //     shard is loading, the response is COORDINATOR_LOAD_IN_PROGRESS, as in Kafka.
 
 func (n *Node) handleListGroups(c *call) {
@@ -23,12 +24,12 @@ func (n *Node) handleListGroups(c *call) {
 		c.fail(err)
 		return
 	}
-	if n.groupsFound.Load() {
+	if n.groups.FoundAll() {
 		n.listGroups(c, req)
 		return
 	}
 	n.workers.Cold.Go(func() {
-		n.loadGroups()
+		n.groups.LoadAll(n.disks.Data)
 		n.listGroups(c, req)
 	})
 }
@@ -46,7 +47,7 @@ func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
 	var left atomic.Int32
 	left.Store(int32(len(partitions)))
 	for i, p := range partitions {
-		n.groups.SubmitTo(p, groupTask(0, func(s *group.Shard, _ int64) { lists[i] = s.List(filter) }, func(code wire.Code) {
+		n.groups.SubmitTo(p, coord.NewTask(0, func(s *group.Shard, _ int64) { lists[i] = s.List(filter) }, func(code wire.Code) {
 			if codes[i] = code; left.Add(-1) == 0 {
 				// There may be thousands of groups, so the response is not built on a shard's
 				// goroutine.

@@ -58,7 +58,7 @@ func (n *Node) initTransactional(c *call, req *wire.InitProducerIDRequest) {
 		got = s.InitProducerID(now, r)
 		return got.Code
 	}
-	n.submitAfterPendingTxn(r.TransactionalID, len(c.body), n.limits.txnRetryFor, decide, func(code wire.Code) {
+	n.transactions.SubmitAfterPending(r.TransactionalID, len(c.body), n.limits.txnRetryFor, decide, func(code wire.Code) {
 		switch {
 		case code != got.Code: // the request was not decided
 			answerInitProducerID(c, txn.ProducerResponse{Code: code, ProducerID: -1, ProducerEpoch: -1})

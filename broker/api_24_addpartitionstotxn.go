@@ -61,7 +61,8 @@ func (n *Node) handleAddPartitionsToTxn(c *call) {
 		done(codes)
 		return
 	}
-	n.submitAfterPendingTxn(r.TransactionalID, len(c.body), n.limits.txnPatience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, func(code wire.Code) {
+	add := func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }
+	n.transactions.SubmitAfterPending(r.TransactionalID, len(c.body), n.limits.txnPatience, add, func(code wire.Code) {
 		done(txnlink.SameCode(r.Topics, code))
 	})
 }
@@ -119,7 +120,7 @@ func (n *Node) addPartitionsOfMany(c *call, req *wire.AddPartitionsToTxnRequest)
 			done(codes)
 			continue
 		}
-		n.decideQuestion(q, done)
+		q.Decide(n.transactions, n.limits.txnPatience, done)
 	}
 	one()
 }

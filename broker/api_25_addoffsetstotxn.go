@@ -21,7 +21,7 @@ func (n *Node) handleAddOffsetsToTxn(c *call) {
 		answerAddOffsets(c, code)
 		return
 	}
-	if n.offsetsTopic() != nil {
+	if n.image().TopicByName(meta.OffsetsTopic) != nil {
 		n.addOffsetsToTxn(c, req)
 		return
 	}
@@ -48,7 +48,7 @@ func answerAddOffsets(c *call, code wire.Code) {
 
 func (n *Node) addOffsetsToTxn(c *call, req *wire.AddOffsetsToTxnRequest) {
 	answer := func(code wire.Code) { answerAddOffsets(c, code) }
-	topic := n.offsetsTopic()
+	topic := n.image().TopicByName(meta.OffsetsTopic)
 	if topic == nil {
 		answer(wire.CoordinatorNotAvailable)
 		return
@@ -58,5 +58,6 @@ func (n *Node) addOffsetsToTxn(c *call, req *wire.AddOffsetsToTxnRequest) {
 		Version: min(c.header.Version, 3), TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch,
 		Topics: []txn.TopicPartitions{{Topic: meta.OffsetsTopic, Partitions: []int32{partition}}},
 	}
-	n.submitAfterPendingTxn(r.TransactionalID, len(req.TransactionalID), n.limits.txnPatience, func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }, answer)
+	add := func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }
+	n.transactions.SubmitAfterPending(r.TransactionalID, len(req.TransactionalID), n.limits.txnPatience, add, answer)
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -36,6 +37,6 @@ func (n *Node) handleEndTxn(c *call) {
 	}
 	size := len(c.body)
 	n.transactions.Ends.Pass(func() {
-		n.askTransactions(r.TransactionalID, size, func(s *txn.Shard, now int64) { got = s.End(now, r) }, answer)
+		n.transactions.Submit(r.TransactionalID, coord.TxnTask(size, func(s *txn.Shard, now int64) { got = s.End(now, r) }, answer))
 	})
 }

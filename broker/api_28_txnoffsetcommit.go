@@ -46,7 +46,7 @@ func (n *Node) handleTxnOffsetCommit(c *call) {
 		c.fail(errTooManyPartitions)
 		return
 	}
-	t.Bytes, t.Quick = len(c.body), len(c.body) <= quickCommit
+	t.Bytes, t.Quick = len(c.body), len(c.body) <= coord.QuickBytes
 	t.convert()
 	exists := t.sort(n, version >= 6)
 	switch {

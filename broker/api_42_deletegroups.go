@@ -34,7 +34,7 @@ func (n *Node) handleDeleteGroups(c *call) {
 			decided[i] = wire.GroupAuthorizationFailed
 		}
 	}
-	n.askGroups(ids, len(c.body), func(s *group.Shard, now int64, i int) {
+	n.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, now int64, i int) {
 		if decided[i] == wire.None {
 			changes[i], decided[i] = s.PrepareDelete(now, ids[i])
 		}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -54,7 +55,7 @@ func (n *Node) handleOffsetDelete(c *call) {
 		s.answer(wire.InvalidGroupID)
 		return
 	}
-	n.askGroup(s.req.GroupID, len(c.body), func(sh *group.Shard, now int64) { s.got = sh.DeleteOffsets(now, &s.ask) }, s.answer)
+	n.groups.Submit(s.req.GroupID, coord.NewTask(len(c.body), func(sh *group.Shard, now int64) { s.got = sh.DeleteOffsets(now, &s.ask) }, s.answer))
 }
 
 // sort separates the partitions of a topic that exist from the others.

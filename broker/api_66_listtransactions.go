@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -23,7 +24,7 @@ func (n *Node) handleListTransactions(c *call) {
 		return
 	}
 	n.workers.Cold.Go(func() { // after a start, the shards have to be found first
-		n.loadTransactions()
+		n.transactions.LoadAll(n.disks.Data)
 		n.listTransactions(c, req)
 	})
 }
@@ -67,7 +68,7 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 		}
 	}
 	for i, p := range partitions {
-		n.transactions.SubmitTo(p, txnTask(0, func(s *txn.Shard, now int64) { lists[i] = s.List(now, filter) }, func(code wire.Code) {
+		n.transactions.SubmitTo(p, coord.TxnTask(0, func(s *txn.Shard, now int64) { lists[i] = s.List(now, filter) }, func(code wire.Code) {
 			if codes[i] = code; code != wire.None {
 				lists[i] = nil
 			}

@@ -45,7 +45,7 @@ func (n *Node) handleConsumerGroupHeartbeat(c *call) {
 	}
 	t.client = c.groupClient()
 	// A regular expression may have to be parsed, which is too slow for an event loop.
-	t.Bytes, t.Quick = len(c.body), len(c.body) <= quickCommit && t.req.SubscribedTopicRegex.Value == ""
+	t.Bytes, t.Quick = len(c.body), len(c.body) <= coord.QuickBytes && t.req.SubscribedTopicRegex.Value == ""
 	n.groups.Submit(t.req.GroupID, &t.Task)
 }
 

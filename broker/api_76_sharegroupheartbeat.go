@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -28,7 +29,7 @@ func (n *Node) handleShareGroupHeartbeat(c *call) {
 	c.keep() // for the id of the client
 	client := c.groupClient()
 	var change *group.ShareChange
-	t := groupTask(len(c.body), func(s *group.Shard, now int64) {
+	t := coord.NewTask(len(c.body), func(s *group.Shard, now int64) {
 		change = s.ShareHeartbeat(now, &client, req, resp)
 	}, func(code wire.Code) {
 		if code != wire.None {
@@ -38,7 +39,7 @@ func (n *Node) handleShareGroupHeartbeat(c *call) {
 		}
 		respond()
 	})
-	t.Quick = len(c.body) <= quickCommit
+	t.Quick = len(c.body) <= coord.QuickBytes
 	n.groups.Submit(req.GroupID, t)
 }
 

@@ -29,7 +29,7 @@ func (n *Node) handleShareGroupDescribe(c *call) {
 	}
 	refused := slices.Clone(resp.Groups)
 	var size atomic.Int64
-	n.askGroups(ids, len(c.body), func(s *group.Shard, _ int64, i int) {
+	n.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
 		if g := &resp.Groups[i]; g.ErrorCode == wire.None && size.Load() <= maxGroupAnswer { // otherwise the request fails anyway
 			s.DescribeShareGroup(ids[i], g)
 			size.Add(int64(shareMembersSize(g.Members)))

@@ -43,7 +43,7 @@ func (n *Node) handleStreamsGroupHeartbeat(c *call) {
 	}
 	c.keep()
 	t.c, t.client = c, c.groupClient()
-	t.Bytes, t.Quick = len(c.body), len(c.body) <= quickCommit && t.req.Topology == nil
+	t.Bytes, t.Quick = len(c.body), len(c.body) <= coord.QuickBytes && t.req.Topology == nil
 	t.reset()
 	if t.Quick {
 		t.submit()

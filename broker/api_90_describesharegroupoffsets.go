@@ -49,7 +49,7 @@ func (n *Node) handleDescribeShareGroupOffsets(c *call) {
 		ids[i], resp.Groups[i] = g.GroupID, c.namedShareOffsets(&g)
 	}
 	listsAll := func(i int) bool { return req.Groups[i].Topics == nil && resp.Groups[i].ErrorCode == wire.None }
-	n.askGroups(ids, len(c.body), func(s *group.Shard, _ int64, i int) {
+	n.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
 		if !listsAll(i) || count.Load() > maxPartitions {
 			return
 		}

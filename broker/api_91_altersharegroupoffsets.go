@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
@@ -96,7 +97,7 @@ func refusalMessage(r group.Refusal) wire.NullString {
 func (n *Node) changeShareOffsets(groupID string, bytes int, begin func(s *group.Shard, now int64) (*group.ShareChange, group.Refusal), done func(group.Refusal)) {
 	var change *group.ShareChange
 	var refusal group.Refusal
-	n.askGroup(groupID, bytes, func(s *group.Shard, now int64) { change, refusal = begin(s, now) }, func(code wire.Code) {
+	n.groups.Submit(groupID, coord.NewTask(bytes, func(s *group.Shard, now int64) { change, refusal = begin(s, now) }, func(code wire.Code) {
 		switch {
 		case code != wire.None:
 			done(group.Refusal{Code: code})
@@ -105,5 +106,5 @@ func (n *Node) changeShareOffsets(groupID string, bytes int, begin func(s *group
 		default:
 			n.shares.link.Change(change, nil, func(code wire.Code) { done(group.Refusal{Code: code}) })
 		}
-	})
+	}))
 }

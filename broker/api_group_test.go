@@ -463,10 +463,9 @@ func TestTheFirstListIsWhole(t *testing.T) {
 	for i := range 20 {
 		ask[*kmsg.OffsetCommitResponse](c, commitRequest(8, fmt.Sprint("group-", i), "orders", 0))
 	}
-	wait.For(t, "the search of the start", n.groupsFound.Load)
+	wait.For(t, "the search of the start", n.groups.FoundAll)
 	n.groups.Stop()
-	n.groups, n.findGroups = n.newGroups(), sync.Once{} // as it is when the start begins to look
-	n.groupsFound.Store(false)
+	n.groups = n.newGroups() // as it is when the start begins to look
 	got := ask[*kmsg.ListGroupsResponse](c, kmsg.NewPtrListGroupsRequest())
 	wantCode(t, got.ErrorCode, wire.None)
 	if len(got.Groups) != 20 {

@@ -154,16 +154,13 @@ type Node struct {
 	mover        *mover.Mover  // moves replicas between the log directories
 	visitor      netio.Visitor // lets the goroutines of the flusher send replies
 	groups       *coord.Groups
-	findGroups   sync.Once   // runs loadGroups once
-	groupsFound  atomic.Bool // loadGroups has finished
 	protocols    groupProtocols
 	creations    topicCreations
 	applied      atomic.Pointer[meta.Image] // see appliedImage
 
-	transactions     *coord.Transactions
-	findTransactions sync.Once // runs loadTransactions once
-	txnLink          *txnlink.Link
-	shares           shares
+	transactions *coord.Transactions
+	txnLink      *txnlink.Link
+	shares       shares
 
 	server         *netio.Server
 	listeners      *login.Listeners // certificates and SASL of each listener
@@ -361,9 +358,9 @@ func (n *Node) open() (err error) {
 	n.server.Accept()
 	n.serving.Store(true)
 	// These may have to read many folders, so the start does not wait for them.
-	n.workers.Files.Go(n.loadGroups)
-	n.workers.Files.Go(n.loadTransactions)
-	n.workers.Files.Go(func() { n.shares.load(n) })
+	n.workers.Files.Go(func() { n.groups.LoadAll(n.disks.Data) })
+	n.workers.Files.Go(func() { n.transactions.LoadAll(n.disks.Data) })
+	n.workers.Files.Go(func() { n.shares.coordinator.LoadAll(n.disks.Data) })
 	n.workers.Files.Go(n.reportStrays)
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/coord"
@@ -88,19 +87,6 @@ func newMemberID() string {
 	return string(text[:])
 }
 
-// loadGroups loads the group partitions that have data, so that the sessions of their members run.
-// It may have to read many folders, so it must not run on an event loop.
-func (n *Node) loadGroups() {
-	n.findGroups.Do(func() {
-		for _, d := range n.disks.Data.Partitions() {
-			if d.Topic == meta.OffsetsTopic {
-				n.groups.Load(d.Partition)
-			}
-		}
-		n.groupsFound.Store(true)
-	})
-}
-
 // onImage applies a new cluster image, first to the partitions and then to the groups, which depend
 // on them. It runs on the quorum's goroutine.
 func (n *Node) onImage(old, new *meta.Image) {
@@ -145,66 +131,6 @@ func (n *Node) appliedImage() *meta.Image {
 func (n *Node) registered(im *meta.Image) bool {
 	b := im.Broker(n.id)
 	return b != nil && b.Incarnation == n.incarnation
-}
-
-// offsetsTopic returns the topic __consumer_offsets from the newest image. It returns nil if no
-// group has needed it yet.
-func (n *Node) offsetsTopic() *meta.Topic { return n.image().TopicByName(meta.OffsetsTopic) }
-
-// askGroup lets the shard of a group decide. answer gets None when the result is durable and may be
-// sent.
-func (n *Node) askGroup(groupID string, bytes int, decide func(s *group.Shard, now int64), answer func(code wire.Code)) {
-	n.groups.Submit(groupID, groupTask(bytes, decide, answer))
-}
-
-func groupTask(bytes int, decide func(s *group.Shard, now int64), answer func(code wire.Code)) *coord.Task[group.Shard] {
-	t := &coord.Task[group.Shard]{Bytes: bytes, Answer: answer}
-	t.Decide = func(s *group.Shard, now int64) {
-		decide(s, now)
-		t.Ready()
-	}
-	return t
-}
-
-// askGroups lets the shards of several groups decide. Each shard is asked once, for all its groups.
-// i is an index in ids. done is called when all shards have answered, with one error code for each
-// group.
-func (n *Node) askGroups(ids []string, bytes int, decide func(s *group.Shard, now int64, i int), done func(codes []wire.Code)) {
-	codes := make([]wire.Code, len(ids))
-	topic := n.offsetsTopic()
-	if topic == nil || len(ids) == 0 {
-		for i := range codes {
-			codes[i] = wire.NotCoordinator
-		}
-		done(codes)
-		return
-	}
-	places := map[int32][]int{}
-	for i, id := range ids {
-		p := coord.Partition(id, int32(len(topic.Partitions)))
-		places[p] = append(places[p], i)
-	}
-	var left atomic.Int32
-	left.Store(int32(len(places)))
-	for p, places := range places {
-		n.groups.SubmitTo(p, groupTask(bytes/len(ids)*len(places), func(s *group.Shard, now int64) {
-			for _, i := range places {
-				decide(s, now, i)
-			}
-		}, func(code wire.Code) {
-			for _, i := range places {
-				codes[i] = code
-			}
-			switch {
-			case left.Add(-1) > 0:
-			case len(ids) == 1:
-				done(codes)
-			default:
-				// The response may be long, so it is not encoded on a shard's goroutine.
-				n.workers.Check.Go(func() { done(codes) })
-			}
-		}))
-	}
 }
 
 // distinct returns the names in order, without repetitions.

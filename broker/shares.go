@@ -86,16 +86,6 @@ func (s *shares) open(n *Node) {
 	})
 }
 
-// load loads the partitions of __share_group_state that have data, so that they remove the states
-// of deleted topics. It may have to read many folders, so it must not run on an event loop.
-func (s *shares) load(n *Node) {
-	for _, d := range n.disks.Data.Partitions() {
-		if d.Topic == meta.ShareStateTopic {
-			s.coordinator.Load(d.Partition)
-		}
-	}
-}
-
 // drain answers the waiting fetches, and the requests that wait for the coordinator on this node.
 func (s *shares) drain() {
 	s.leader.Drain()

@@ -174,7 +174,7 @@ func (gl *groupLags) groupsOf(ctx context.Context, shard int32, partitions bool,
 // must not be read.
 func (gl *groupLags) look(ctx context.Context, shard int32, f func(s *group.Shard)) wire.Code {
 	answer := make(chan wire.Code, 1)
-	gl.groups.SubmitTo(shard, groupTask(0, func(s *group.Shard, _ int64) { f(s) }, func(code wire.Code) { answer <- code }))
+	gl.groups.SubmitTo(shard, coord.NewTask(0, func(s *group.Shard, _ int64) { f(s) }, func(code wire.Code) { answer <- code }))
 	select {
 	case code := <-answer:
 		return code

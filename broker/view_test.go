@@ -157,7 +157,7 @@ func TestGroupsOfASilentCoordinatorAreMissed(t *testing.T) {
 		t.Fatalf("both coordinators respond: %+v", l)
 	}
 	busy, free := make(chan struct{}), make(chan struct{})
-	n.groups.SubmitTo(1, groupTask(0, func(*group.Shard, int64) { close(busy); <-free }, func(wire.Code) {}))
+	n.groups.SubmitTo(1, coord.NewTask(0, func(*group.Shard, int64) { close(busy); <-free }, func(wire.Code) {}))
 	<-busy
 	var l GroupList
 	wait.For(t, "the free coordinator to respond before the time-out", func() bool {

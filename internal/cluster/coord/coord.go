@@ -26,6 +26,7 @@ import (
 	"time"
 	"unicode/utf16"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -103,6 +104,8 @@ type runner struct {
 	running sync.WaitGroup
 	turns   turns
 	queued  atomic.Int64 // bytes of the undecided tasks
+	loadAll sync.Once
+	found   atomic.Bool // LoadAll has finished
 
 	mu     sync.Mutex
 	shards map[int32]*shard // by partition
@@ -224,6 +227,23 @@ func (r *runner) Load(partition int32) {
 		r.start(p)
 	}
 }
+
+// LoadAll calls Load for each partition with data in dirs, at its first call. Sessions then expire,
+// transactions end and the states of deleted topics are removed, also without a request. It may have
+// to read many partition directories, so it must not run on an event loop.
+func (r *runner) LoadAll(dirs engine.Dirs) {
+	r.loadAll.Do(func() {
+		for _, d := range dirs.Partitions() {
+			if d.Topic == r.topic {
+				r.Load(d.Partition)
+			}
+		}
+		r.found.Store(true)
+	})
+}
+
+// FoundAll reports whether LoadAll has finished.
+func (r *runner) FoundAll() bool { return r.found.Load() }
 
 // Running returns the partitions with a shard, in no order. Other partitions are empty.
 func (r *runner) Running() []int32 {

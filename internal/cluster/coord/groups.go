@@ -1,6 +1,8 @@
 package coord
 
 import (
+	"sync/atomic"
+
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/meta"
@@ -54,6 +56,47 @@ func NewGroups(o GroupOptions) *Groups {
 	g := &Groups{options: o}
 	g.init(meta.OffsetsTopic, g, o.Options)
 	return g
+}
+
+// SubmitEach lets the shards of several groups in an image decide. Each shard is asked once, for all
+// its groups. i is an index in ids. done is called when all shards have answered, with one error code
+// for each group. GroupOptions.Go must be set.
+func (g *Groups) SubmitEach(im *meta.Image, ids []string, bytes int, decide func(s *group.Shard, now int64, i int), done func(codes []wire.Code)) {
+	codes := make([]wire.Code, len(ids))
+	topic := im.TopicByName(g.topic)
+	if topic == nil || len(ids) == 0 {
+		for i := range codes {
+			codes[i] = wire.NotCoordinator
+		}
+		done(codes)
+		return
+	}
+	places := map[int32][]int{}
+	for i, id := range ids {
+		p := Partition(id, int32(len(topic.Partitions)))
+		places[p] = append(places[p], i)
+	}
+	var left atomic.Int32
+	left.Store(int32(len(places)))
+	for p, places := range places {
+		g.SubmitTo(p, NewTask(bytes/len(ids)*len(places), func(s *group.Shard, now int64) {
+			for _, i := range places {
+				decide(s, now, i)
+			}
+		}, func(code wire.Code) {
+			for _, i := range places {
+				codes[i] = code
+			}
+			switch {
+			case left.Add(-1) > 0:
+			case len(ids) == 1:
+				done(codes)
+			default:
+				// The response may be long, so it is not encoded on a shard's goroutine.
+				g.options.Go(func() { done(codes) })
+			}
+		}))
+	}
 }
 
 // TopicRemoved tells all active shards that a topic was deleted. Copies find out when they become

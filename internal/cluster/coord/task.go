@@ -24,6 +24,19 @@ type Task[S any] struct {
 	job
 }
 
+// QuickBytes is the size of the largest request that an event loop should decide.
+const QuickBytes = 4 << 10
+
+// NewTask returns a task whose result is known when decide returns.
+func NewTask[S any](bytes int, decide func(s *S, now int64), answer func(code wire.Code)) *Task[S] {
+	t := &Task[S]{Bytes: bytes, Answer: answer}
+	t.Decide = func(s *S, now int64) {
+		decide(s, now)
+		t.Ready()
+	}
+	return t
+}
+
 // asJob returns the task in the form in which a shard queues it.
 func (t *Task[S]) asJob() *job {
 	t.task, t.done, t.quick, t.bytes = t, t.Answer, t.Quick, t.Bytes

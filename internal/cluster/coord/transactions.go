@@ -3,6 +3,7 @@ package coord
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/meta"
@@ -64,6 +65,38 @@ func NewTransactions(o TransactionOptions) *Transactions {
 	t := &Transactions{options: o}
 	t.init(meta.TransactionsTopic, t, o.Options)
 	return t
+}
+
+// TxnTask is NewTask for this coordinator. It makes a small request Quick.
+func TxnTask(bytes int, decide func(s *txn.Shard, now int64), answer func(code wire.Code)) *Task[txn.Shard] {
+	task := NewTask(bytes, decide, answer)
+	task.Quick = bytes <= QuickBytes
+	return task
+}
+
+// SubmitAfterPending submits a request that may arrive while the producer's last transaction is still
+// ending. The request waits for that end for at most patience. Otherwise the client would have to
+// repeat the request after each transaction.
+func (t *Transactions) SubmitAfterPending(id string, bytes int, patience time.Duration, decide func(s *txn.Shard, now int64) wire.Code,
+	answer func(code wire.Code)) {
+	result := wire.None
+	task := TxnTask(bytes, nil, func(code wire.Code) {
+		if code == wire.None {
+			code = result
+		}
+		answer(code)
+	})
+	task.Decide = func(s *txn.Shard, now int64) {
+		if result = decide(s, now); result != wire.ConcurrentTransactions {
+			task.Ready()
+			return
+		}
+		s.WhenComplete(now, id, now+patience.Milliseconds(), func(now int64) {
+			result = decide(s, now)
+			task.Ready()
+		})
+	}
+	t.Submit(id, task)
 }
 
 func (t *Transactions) taken(part int) bool {

@@ -166,3 +166,21 @@ func SameCode(topics []txn.TopicPartitions, code wire.Code) []wire.Code {
 	}
 	return codes
 }
+
+// Decide lets the coordinator on this node answer the question. patience is the longest wait for the
+// end of the producer's last transaction.
+func (q *Question) Decide(c *coord.Transactions, patience time.Duration, done func(codes []wire.Code)) {
+	r := &txn.PartitionsRequest{Version: 5, TransactionalID: q.TransactionalID, ProducerID: q.ProducerID, ProducerEpoch: q.ProducerEpoch, Topics: q.Topics}
+	if q.Rules == Adds {
+		add := func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }
+		c.SubmitAfterPending(q.TransactionalID, q.Bytes(), patience, add, func(code wire.Code) { done(SameCode(q.Topics, code)) })
+		return
+	}
+	var codes []wire.Code
+	c.Submit(q.TransactionalID, coord.TxnTask(q.Bytes(), func(s *txn.Shard, _ int64) { codes = s.Verify(r) }, func(code wire.Code) {
+		if code != wire.None {
+			codes = SameCode(q.Topics, code)
+		}
+		done(codes)
+	}))
+}
