@@ -2,7 +2,6 @@ package broker
 
 import (
 	"slices"
-	"sync/atomic"
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/meta"
@@ -12,69 +11,31 @@ import (
 // ShareGroupDescribe, version 1: share groups with their members. A group with partitions of a
 // topic that the client may not describe gets TOPIC_AUTHORIZATION_FAILED.
 
+type describedShares = wire.ShareGroupDescribeResponseGroup
+
 func (n *Node) handleShareGroupDescribe(c *call) {
-	req, version := new(wire.ShareGroupDescribeRequest), c.header.Version
-	if err := req.Decode(version, c.body); err != nil {
+	req := new(wire.ShareGroupDescribeRequest)
+	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
 		return
 	}
-	if len(req.GroupIDs) > maxGroupsNamed {
-		c.fail(errTooManyGroups)
-		return
-	}
-	ids, resp := distinct(req.GroupIDs), new(wire.ShareGroupDescribeResponse)
-	for _, id := range ids {
-		g := resp.AddGroup()
-		g.GroupID, g.ErrorCode = id, c.mayUseShareGroup(meta.OpDescribe, id)
-	}
-	refused := slices.Clone(resp.Groups)
-	var size atomic.Int64
-	n.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
-		if g := &resp.Groups[i]; g.ErrorCode == wire.None && size.Load() <= maxGroupAnswer { // otherwise the request fails anyway
-			s.DescribeShareGroup(ids[i], g)
-			size.Add(int64(shareMembersSize(g.Members)))
-		}
-	}, func(codes []wire.Code) {
-		if size.Load() > maxGroupAnswer {
-			c.fail(errAnswerTooLarge)
-			return
-		}
-		for i := range ids {
-			switch g := &resp.Groups[i]; {
-			case refused[i].ErrorCode != wire.None:
-			case codes[i] != wire.None:
-				*g = refused[i]
-				g.ErrorCode = codes[i]
-			case g.ErrorCode != wire.None:
-			case c.hasAuthorizer() && slices.ContainsFunc(g.Members, c.hidesSharedTopic):
-				*g = refused[i]
-				g.ErrorCode, g.ErrorMessage = wire.TopicAuthorizationFailed, wire.Str("The group has described topic(s) that the client is not authorized to describe.")
-			case req.IncludeAuthorizedOperations:
-				g.AuthorizedOperations = c.operations(meta.ACLGroup, g.GroupID)
-			}
-		}
-		c.respond(func(dst []byte) []byte { return resp.Append(version, dst) })
+	describeGroups(c, req.GroupIDs, req.IncludeAuthorizedOperations, groupDescriber[describedShares]{
+		kind: group.Share,
+		fields: func(g *describedShares) describedFields {
+			return describedFields{&g.GroupID, &g.ErrorCode, &g.ErrorMessage, &g.AuthorizedOperations}
+		},
+		describe: (*group.Shard).DescribeShareGroup, size: shareMembersSize, hiddenMessage: hiddenAssignment,
+		hidesTopic: func(g *describedShares) bool { return slices.ContainsFunc(g.Members, c.hidesSharedTopic) },
+		encode: func(dst []byte, groups []describedShares) []byte {
+			return (&wire.ShareGroupDescribeResponse{Groups: groups}).Append(c.header.Version, dst)
+		},
 	})
 }
 
-// mayUseShareGroup returns the code with which an admin request for a share group is refused, or
-// None.
-func (c *call) mayUseShareGroup(op meta.ACLOperation, groupID string) wire.Code {
-	switch offered := c.node.checkOffered(group.Share); {
-	case offered.Code != wire.None:
-		return offered.Code
-	case !c.allowed(op, meta.ACLGroup, groupID):
-		return wire.GroupAuthorizationFailed
-	case groupID == "":
-		return wire.InvalidGroupID
-	}
-	return wire.None
-}
-
-// shareMembersSize returns the approximate size of members in the response, in bytes.
-func shareMembersSize(members []wire.ShareGroupDescribeResponseMember) (size int) {
-	for i := range members {
-		m := &members[i]
+// shareMembersSize returns the approximate size of a group's members in the response, in bytes.
+func shareMembersSize(g *describedShares) (size int) {
+	for i := range g.Members {
+		m := &g.Members[i]
 		size += 64 + len(m.MemberID) + len(m.RackID.Value) + len(m.ClientID)
 		for _, name := range m.SubscribedTopicNames {
 			size += 2 + len(name)

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"slices"
-	"sync/atomic"
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/meta"
@@ -21,62 +20,30 @@ type describedStreams = wire.StreamsGroupDescribeResponseGroup
 const descriptionNotStored = 1
 
 func (n *Node) handleStreamsGroupDescribe(c *call) {
-	req, version := new(wire.StreamsGroupDescribeRequest), c.header.Version
-	if err := req.Decode(version, c.body); err != nil {
+	req := new(wire.StreamsGroupDescribeRequest)
+	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
 		return
 	}
-	if len(req.GroupIDs) > maxGroupsNamed {
-		c.fail(errTooManyGroups)
-		return
+	encode := func(dst []byte, groups ...describedStreams) []byte {
+		return (&wire.StreamsGroupDescribeResponse{Groups: groups}).Append(c.header.Version, dst)
 	}
-	ids := distinct(req.GroupIDs)
-	resp := new(wire.StreamsGroupDescribeResponse)
-	resp.Default()
-	offered := n.checkOffered(group.Streams)
-	for _, id := range ids {
-		g := resp.AddGroup()
-		switch g.GroupID = id; {
-		case offered.Code != wire.None:
-			g.ErrorCode = offered.Code
-		case !c.allowed(meta.OpDescribe, meta.ACLGroup, id):
-			g.ErrorCode = wire.GroupAuthorizationFailed
-		case id == "":
-			g.ErrorCode = wire.InvalidGroupID
-		}
-	}
-	refused := slices.Clone(resp.Groups)
-	var size atomic.Int64
-	n.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
-		if g := &resp.Groups[i]; g.ErrorCode == wire.None && size.Load() <= maxGroupAnswer { // otherwise the request fails anyway
-			s.DescribeStreamsGroup(ids[i], g)
-			size.Add(int64(len((&wire.StreamsGroupDescribeResponse{Groups: resp.Groups[i : i+1]}).Append(version, nil))))
-		}
-	}, func(codes []wire.Code) {
-		if size.Load() > maxGroupAnswer {
-			c.fail(errAnswerTooLarge)
-			return
-		}
-		for i := range ids {
-			switch g := &resp.Groups[i]; {
-			case refused[i].ErrorCode != wire.None:
-			case codes[i] != wire.None:
-				*g = refused[i]
-				g.ErrorCode = codes[i]
-			case g.ErrorCode != wire.None:
-			case c.hidesTopologyOf(g):
-				*g = refused[i]
-				g.ErrorCode, g.ErrorMessage = wire.TopicAuthorizationFailed, wire.Str("The described group uses topics that the client is not authorized to describe.")
-			default:
-				if req.IncludeAuthorizedOperations {
-					g.AuthorizedOperations = c.operations(meta.ACLGroup, g.GroupID)
-				}
-				if req.IncludeTopologyDescription {
-					g.TopologyDescriptionStatus = descriptionNotStored
+	describeGroups(c, req.GroupIDs, req.IncludeAuthorizedOperations, groupDescriber[describedStreams]{
+		kind: group.Streams,
+		fields: func(g *describedStreams) describedFields {
+			return describedFields{&g.GroupID, &g.ErrorCode, &g.ErrorMessage, &g.AuthorizedOperations}
+		},
+		describe:   (*group.Shard).DescribeStreamsGroup,
+		size:       func(g *describedStreams) int { return len(encode(nil, *g)) },
+		hidesTopic: c.hidesTopologyOf, hiddenMessage: "The described group uses topics that the client is not authorized to describe.",
+		encode: func(dst []byte, groups []describedStreams) []byte {
+			for i := range groups {
+				if req.IncludeTopologyDescription && groups[i].ErrorCode == wire.None {
+					groups[i].TopologyDescriptionStatus = descriptionNotStored
 				}
 			}
-		}
-		c.respond(func(dst []byte) []byte { return resp.Append(version, dst) })
+			return encode(dst, groups...)
+		},
 	})
 }
 
@@ -84,7 +51,7 @@ func (n *Node) handleStreamsGroupDescribe(c *call) {
 func (c *call) hidesTopologyOf(g *describedStreams) bool {
 	hidden := func(topic string) bool { return !c.allowed(meta.OpDescribe, meta.ACLTopic, topic) }
 	hiddenInternal := func(t wire.StreamsGroupDescribeResponseTopicInfo) bool { return hidden(t.Name) }
-	return c.hasAuthorizer() && slices.ContainsFunc(g.Topology.Subtopologies, func(s wire.StreamsGroupDescribeResponseSubtopology) bool {
+	return slices.ContainsFunc(g.Topology.Subtopologies, func(s wire.StreamsGroupDescribeResponseSubtopology) bool {
 		return slices.ContainsFunc(s.SourceTopics, hidden) || slices.ContainsFunc(s.RepartitionSinkTopics, hidden) ||
 			slices.ContainsFunc(s.RepartitionSourceTopics, hiddenInternal) || slices.ContainsFunc(s.StateChangelogTopics, hiddenInternal)
 	})

@@ -77,7 +77,7 @@ func (n *Node) handleDescribeShareGroupOffsets(c *call) {
 
 // namedShareOffsets returns the response for a group with the partitions that the request names.
 func (c *call) namedShareOffsets(asked *wire.DescribeShareGroupOffsetsRequestGroup) shareOffsetsOfGroup {
-	g := shareOffsetsOfGroup{GroupID: asked.GroupID, ErrorCode: c.mayUseShareGroup(meta.OpDescribe, asked.GroupID)}
+	g := shareOffsetsOfGroup{GroupID: asked.GroupID, ErrorCode: c.mayUseGroup(group.Share, meta.OpDescribe, asked.GroupID)}
 	if g.ErrorCode == wire.InvalidGroupID {
 		g.ErrorCode = wire.None // a group without states, as in Kafka
 	}

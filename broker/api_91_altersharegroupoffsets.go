@@ -43,7 +43,7 @@ func (n *Node) handleAlterShareGroupOffsets(c *call) {
 		}
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
-	if code := c.mayUseShareGroup(meta.OpRead, req.GroupID); code != wire.None {
+	if code := c.mayUseGroup(group.Share, meta.OpRead, req.GroupID); code != wire.None {
 		answer(group.Refusal{Code: code})
 		return
 	}

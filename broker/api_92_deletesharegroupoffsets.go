@@ -30,7 +30,7 @@ func (n *Node) handleDeleteShareGroupOffsets(c *call) {
 		}
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
-	if code := c.mayUseShareGroup(meta.OpDelete, req.GroupID); code != wire.None {
+	if code := c.mayUseGroup(group.Share, meta.OpDelete, req.GroupID); code != wire.None {
 		answer(group.Refusal{Code: code})
 		return
 	}
