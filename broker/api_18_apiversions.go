@@ -33,7 +33,7 @@ func (n *Node) answerVersionsBeforeSASL(conn *netio.Conn, reply *netio.Reply, he
 
 // answerAPIVersions reports whether the client gets the versions.
 func (n *Node) answerAPIVersions(c *call) bool {
-	own := apiFor(apiVersionsKey)
+	own := apiFor(wire.KeyApiVersions)
 	resp := new(wire.ApiVersionsResponse)
 	resp.Default()
 	version := c.header.Version

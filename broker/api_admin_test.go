@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
 )
 
 // The tests of the administrative APIs send requests over TCP, which franz-go's kmsg encodes. The
@@ -99,7 +100,7 @@ func roundTrip(conn net.Conn, req kmsg.Request) (kmsg.Response, error) {
 	}
 	body = body[4:]
 	resp := req.ResponseKind()
-	if req.Key() == apiVersionsKey {
+	if req.Key() == wire.KeyApiVersions {
 		if len(body) >= 2 && binary.BigEndian.Uint16(body) == 35 {
 			resp.SetVersion(0)
 		}

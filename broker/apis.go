@@ -1,7 +1,10 @@
 package broker
 
 import (
+	"github.com/millrace/millrace/internal/node/export"
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -19,14 +22,31 @@ type api struct {
 	level     int16 // level of the cluster from which on it is served; 0: always
 	decided   bool  // decided by the leader of the quorum; other nodes forward the request
 	handle    func(n *Node, c *call)
+
+	anyVersion bool // the handler also gets the versions that are not served
+	// before runs before the request is handled or forwarded. If it returns true, it serves the request
+	// later. It may be nil, like the next two.
+	before func(n *Node, c *call, a *api) bool
+	// local reports that one request of a decided API needs no controller.
+	local func(c *call) bool
+	// amend returns the response of the controller with the part that this node decides.
+	amend func(c *call, response []byte) []byte
+}
+
+// ownAPIs has the requests that Kafka lacks, by their key. Each has only version 0. They are not
+// forwarded, recorded or charged to quotas.
+var ownAPIs = map[int16]struct {
+	forNodes bool // also served on the controller listener
+	handle   func(n *Node, conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte)
+}{
+	export.Key:  {handle: (*Node).handleExport},
+	observe.Key: {forNodes: true, handle: (*Node).handleObserve},
 }
 
 // coldBody is the largest body in bytes of a request without records and without partitions to
 // fetch. It is many times the size that clients need. A decoded request may take eight times as
 // much memory, which the budget of netio does not include.
 const coldBody = 8 << 20
-
-const apiVersionsKey = wire.KeyApiVersions
 
 // apis has every API that this broker serves and advertises, by ascending key. Each has the whole
 // range of versions of Kafka 4.4. apiByKey points into it, and is nil for keys that are not served.
@@ -55,7 +75,7 @@ func init() {
 		{key: 15, handle: (*Node).handleDescribeGroups},
 		{key: 16, handle: (*Node).handleListGroups},
 		{key: 17, handle: (*Node).handleSASLHandshake},
-		{key: 18, handle: (*Node).handleAPIVersions},
+		{key: 18, anyVersion: true, handle: (*Node).handleAPIVersions},
 		{key: 19, decided: true, handle: (*Node).handleCreateTopics},
 		{key: 20, decided: true, handle: (*Node).handleDeleteTopics},
 		{key: 21, handle: (*Node).handleDeleteRecords},
@@ -70,14 +90,15 @@ func init() {
 		{key: 30, level: accessLevel, decided: true, handle: (*Node).handleCreateACLs},
 		{key: 31, level: accessLevel, decided: true, handle: (*Node).handleDeleteACLs},
 		{key: 32, handle: (*Node).handleDescribeConfigs},
-		{key: 33, decided: true, handle: (*Node).handleAlterConfigs},
+		{key: 33, decided: true, handle: (*Node).handleAlterConfigs, before: (*Node).checkSettingsFirst},
 		{key: 34, handle: (*Node).handleAlterReplicaLogDirs},
 		{key: 35, handle: (*Node).handleDescribeLogDirs},
 		{key: 36, handle: (*Node).handleSASLAuthenticate},
 		{key: 37, decided: true, handle: (*Node).handleCreatePartitions},
 		{key: 42, handle: (*Node).handleDeleteGroups},
 		{key: 43, decided: true, handle: (*Node).handleElectLeaders},
-		{key: 44, decided: true, handle: (*Node).handleIncrementalAlterConfigs},
+		{key: 44, decided: true, handle: (*Node).handleIncrementalAlterConfigs, before: (*Node).checkSettingsFirst,
+			local: (*call).changesOnlyLoggers, amend: (*call).withOwnLoggers},
 		{key: 45, decided: true, handle: (*Node).handleAlterPartitionReassignments},
 		{key: 46, handle: (*Node).handleListPartitionReassignments},
 		{key: 47, handle: (*Node).handleOffsetDelete},

@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/list"
-	"github.com/millrace/millrace/internal/node/export"
 	"github.com/millrace/millrace/internal/node/login"
-	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/netio"
@@ -109,15 +107,13 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 		return
 	}
 	a := apiFor(header.Key)
-	if a == nil && header.Key == export.Key && header.Version == 0 && !conn.Context.(*client).node {
-		n.handleExport(conn, reply, header, body)
-		return
+	if a == nil && header.Version == 0 && from == nil {
+		if own, ok := ownAPIs[header.Key]; ok && (own.forNodes || !conn.Context.(*client).node) {
+			own.handle(n, conn, reply, header, body)
+			return
+		}
 	}
-	if a == nil && header.Key == observe.Key && header.Version == 0 && from == nil {
-		n.handleObserve(conn, reply, header, body)
-		return
-	}
-	if a == nil || (a.key != apiVersionsKey && (header.Version < a.min || header.Version > a.max)) || a.level > 0 && n.image().Level() < a.level {
+	if a == nil || (!a.anyVersion && (header.Version < a.min || header.Version > a.max)) || a.level > 0 && n.image().Level() < a.level {
 		n.metrics.unknown.Add(1)
 		reply.Abort(fmt.Errorf("%w: key %d version %d", errUnsupported, header.Key, header.Version))
 		return
@@ -151,10 +147,10 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 
 // serve calls the handler of the API, or sends the request to the controller.
 func (n *Node) serve(c *call, a *api) {
-	if (a.key == wire.KeyAlterConfigs || a.key == wire.KeyIncrementalAlterConfigs) && n.checkSettingsFirst(c, a) {
+	if a.before != nil && a.before(n, c, a) {
 		return
 	}
-	if a.decided && !c.client.node && n.quorum.Leader() != n.id && !c.changesOnlyLoggers() {
+	if a.decided && !c.client.node && n.quorum.Leader() != n.id && (a.local == nil || !a.local(c)) {
 		n.forward(c)
 		return
 	}

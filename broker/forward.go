@@ -52,13 +52,17 @@ func (n *Node) forward(c *call) {
 		return
 	}
 	n.member.Client.Forward(frame, c.over, func(response []byte) {
+		a := apiFor(c.header.Key)
 		if response == nil { // this node is the controller, or responds that it is not
-			apiFor(c.header.Key).handle(n, c)
+			a.handle(n, c)
 			return
 		}
 		r := c.reply
 		c.throttle(int64(throttle.Read(&c.header, response)) * 1000) // the controller cannot mute the client
-		r.Buf = append(r.Buf, n.withOwnLoggers(c, response)...)
+		if a.amend != nil {
+			response = a.amend(c, response)
+		}
+		r.Buf = append(r.Buf, response...)
 		c.finish()
 		r.Send()
 	})

@@ -108,7 +108,7 @@ func (n *Node) setLogLevel(level slog.Level, principal string) {
 // changesOnlyLoggers reports whether a request needs no controller, although its API may.
 func (c *call) changesOnlyLoggers() bool {
 	var req wire.IncrementalAlterConfigsRequest
-	return c.header.Key == wire.KeyIncrementalAlterConfigs && req.Decode(c.header.Version, c.body) == nil && onlyLoggers(&req)
+	return req.Decode(c.header.Version, c.body) == nil && onlyLoggers(&req)
 }
 
 func onlyLoggers(req *wire.IncrementalAlterConfigsRequest) bool {
@@ -119,17 +119,14 @@ func onlyLoggers(req *wire.IncrementalAlterConfigsRequest) bool {
 
 // withOwnLoggers applies the changes of loggers in a request that the controller has answered. It
 // returns the response with their results.
-func (n *Node) withOwnLoggers(c *call, response []byte) []byte {
-	if c.header.Key != wire.KeyIncrementalAlterConfigs {
-		return response
-	}
+func (c *call) withOwnLoggers(response []byte) []byte {
 	var req wire.IncrementalAlterConfigsRequest
 	var resp wire.IncrementalAlterConfigsResponse
 	body := len(wire.AppendResponseHeader(nil, c.header.Key, c.header.Version, 0))
 	if len(response) < body || req.Decode(c.header.Version, c.body) != nil || resp.Decode(c.header.Version, response[body:]) != nil || len(resp.Responses) != len(req.Resources) {
 		return response // the controller has refused the whole request
 	}
-	for i, r := range n.alterLoggers(c, &req) {
+	for i, r := range c.node.alterLoggers(c, &req) {
 		resp.Responses[i].ErrorCode, resp.Responses[i].ErrorMessage = r.Code, wire.StrOrNull(r.Message)
 	}
 	return resp.Append(c.header.Version, response[:body:body])
