@@ -1,18 +1,41 @@
 package broker
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net/netip"
 	"slices"
 
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/login"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 )
+
+// advertiser chooses the addresses of brokers that this node tells its clients.
+type advertiser struct {
+	config    *config.Config
+	listeners *login.Listeners
+}
+
+// addressOf returns the address of a broker for the client of a connection. It is the broker's
+// address on the same listener. Only a node that runs alone registers without a host.
+func (a advertiser) addressOf(b *meta.Broker, conn *netio.Conn) (host string, port int32, ok bool) {
+	e := b.Endpoint(conn.Listener())
+	if e == nil {
+		return "", 0, false
+	}
+	if e.Host != "" {
+		return e.Host, int32(e.Port), true
+	}
+	return a.reachedHost(conn), int32(cmp.Or(e.Port, int(conn.LocalAddr().Port()))), true
+}
 
 // reachedHost returns the host that this node tells a client if it advertises none. A name in the
 // setting listeners comes first, as in Kafka. Otherwise it is the address that the client has reached.
 // If the certificate is not valid for that address, it is the name that the client has asked for.
-func (n *Node) reachedHost(conn *netio.Conn) string {
-	for _, l := range n.config.Listeners() {
+func (a advertiser) reachedHost(conn *netio.Conn) string {
+	for _, l := range a.config.Listeners() {
 		if l.Name != conn.Listener() || l.Host == "" {
 			continue
 		}
@@ -21,7 +44,7 @@ func (n *Node) reachedHost(conn *netio.Conn) string {
 		}
 	}
 	address := conn.LocalAddr().Addr().Unmap().String()
-	name, own := conn.ServerName(), n.listeners.TLS(conn.Listener())
+	name, own := conn.ServerName(), a.listeners.TLS(conn.Listener())
 	if name == "" || len(name) > maxHostName || own == nil {
 		return address
 	}

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/meta"
@@ -191,7 +190,7 @@ type metadataAnswer struct {
 
 func (b *metadataAnswer) brokers() {
 	b.image.EachBroker(func(br *meta.Broker) bool {
-		host, port, ok := b.node.advertised(br, b.conn)
+		host, port, ok := b.node.advertiser.addressOf(br, b.conn)
 		if !ok || br.Fenced {
 			return true
 		}
@@ -310,17 +309,4 @@ func (n *Node) damagedAlone(t *meta.Topic, index int32) bool {
 	}
 	p, _ := tp.Partition(index)
 	return p != nil && p.Log().Failed()
-}
-
-// advertised returns the address of a broker for the client of a connection. It is the broker's
-// address on the same listener. Only a node that runs alone registers without a host.
-func (n *Node) advertised(b *meta.Broker, conn *netio.Conn) (host string, port int32, ok bool) {
-	e := b.Endpoint(conn.Listener())
-	if e == nil {
-		return "", 0, false
-	}
-	if e.Host != "" {
-		return e.Host, int32(e.Port), true
-	}
-	return n.reachedHost(conn), int32(cmp.Or(e.Port, int(conn.LocalAddr().Port()))), true
 }

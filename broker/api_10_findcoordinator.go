@@ -152,7 +152,7 @@ func (n *Node) findCoordinator(c *call, keyType int8, topic, key string, err err
 		return f
 	}
 	if b := im.Broker(leader); b != nil && !b.Fenced {
-		if host, port, ok := n.advertised(b, c.conn); ok {
+		if host, port, ok := n.advertiser.addressOf(b, c.conn); ok {
 			f.NodeID, f.Host, f.Port, f.ErrorCode = leader, host, port, wire.None
 		}
 	}

@@ -59,7 +59,7 @@ func (n *Node) answerAPIVersions(c *call) bool {
 	case req.ClusterID.Valid && (req.ClusterID.Value != im.ClusterID() || req.NodeID != n.id):
 		resp.ErrorCode = wire.RebootstrapRequired
 	default:
-		n.fillAPIVersions(resp, im, version)
+		fillAPIVersions(resp, im, version)
 		if req.ClientSoftwareName == observe.Software {
 			resp.APIKeys = append(slices.Clip(resp.APIKeys), wire.ApiVersionsResponseAPIKey{Key: observe.Key})
 		}
@@ -68,7 +68,7 @@ func (n *Node) answerAPIVersions(c *call) bool {
 	return resp.ErrorCode == wire.None
 }
 
-func (n *Node) fillAPIVersions(resp *wire.ApiVersionsResponse, im *meta.Image, version int16) {
+func fillAPIVersions(resp *wire.ApiVersionsResponse, im *meta.Image, version int16) {
 	resp.APIKeys = advertised[min(im.Level(), meta.NewestLevel)] // shared by all responses and never changed
 	if version < 3 {
 		return

@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"sync"
-
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -36,7 +34,7 @@ func (n *Node) handleInitProducerID(c *call) {
 	case id.Valid:
 		n.initTransactional(c, req)
 	default:
-		n.takeProducerID(func(id int64, code wire.Code) { answerInitProducerID(c, idempotentProducer(id, code)) })
+		n.producerIDs.takeWaiting(func(id int64, code wire.Code) { answerInitProducerID(c, idempotentProducer(id, code)) })
 	}
 }
 
@@ -63,7 +61,7 @@ func (n *Node) initTransactional(c *call, req *wire.InitProducerIDRequest) {
 		case code != got.Code: // the request was not decided
 			answerInitProducerID(c, txn.ProducerResponse{Code: code, ProducerID: -1, ProducerEpoch: -1})
 		case code == wire.CoordinatorLoadInProgress:
-			n.awaitProducerIDs(func(code wire.Code) {
+			n.producerIDs.await(func(code wire.Code) {
 				if code != wire.None {
 					answerInitProducerID(c, got)
 					return
@@ -81,87 +79,4 @@ func answerInitProducerID(c *call, r txn.ProducerResponse) {
 	resp.Default()
 	resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = r.Code, r.ProducerID, r.ProducerEpoch
 	c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-}
-
-// producerIDs is the block of IDs that this broker hands out.
-type producerIDs struct {
-	mu      sync.Mutex
-	next    int64                  // next ID to hand out
-	end     int64                  // one past the last ID
-	waiting []func(code wire.Code) // called when there is another block, in order
-	asked   bool                   // another block was requested
-}
-
-// take returns the next ID. ok is false if the block is used up.
-func (p *producerIDs) take() (id int64, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.next == p.end {
-		return 0, false
-	}
-	p.next++
-	return p.next - 1, true
-}
-
-// takeProducerID calls f with an ID that no producer has had.
-func (n *Node) takeProducerID(f func(id int64, code wire.Code)) {
-	if id, ok := n.producerIDs.take(); ok {
-		f(id, wire.None)
-		return
-	}
-	n.awaitProducerIDs(func(code wire.Code) {
-		if code != wire.None {
-			f(-1, code)
-			return
-		}
-		n.takeProducerID(f) // others may have used up the new block
-	})
-}
-
-// nextProducerID returns an ID that no producer has had. If there is none, it requests the next
-// block and returns false.
-func (n *Node) nextProducerID() (id int64, ok bool) {
-	if id, ok = n.producerIDs.take(); !ok {
-		n.awaitProducerIDs(func(wire.Code) {})
-	}
-	return id, ok
-}
-
-// awaitProducerIDs calls f when this broker has IDs, or with the error for the client.
-func (n *Node) awaitProducerIDs(f func(code wire.Code)) {
-	p := &n.producerIDs
-	p.mu.Lock()
-	if p.next < p.end {
-		p.mu.Unlock()
-		f(wire.None)
-		return
-	}
-	p.waiting = append(p.waiting, f)
-	ask := !p.asked
-	p.asked = true
-	p.mu.Unlock()
-	if ask {
-		n.member.Client.GrantProducerIDs(n.producerIDsGranted)
-	}
-}
-
-func (n *Node) producerIDsGranted(first int64, err error) {
-	p, code := &n.producerIDs, wire.None
-	p.mu.Lock()
-	if err == nil {
-		p.next, p.end = first, first+meta.ProducerIDBlock
-	} else {
-		// Producers in Java retry after this code. After others they look for a transaction
-		// coordinator.
-		code = wire.CoordinatorLoadInProgress
-	}
-	waiting := p.waiting
-	p.waiting, p.asked = nil, false
-	p.mu.Unlock()
-	if err != nil {
-		n.log.Error("no producer ids were granted", "err", err)
-	}
-	for _, f := range waiting {
-		f(code)
-	}
 }

@@ -57,7 +57,7 @@ func (n *Node) handleAddPartitionsToTxn(c *call) {
 	mayWrite := func(topic string) bool {
 		return !meta.Internal(topic) && (!c.hasAuthorizer() || c.allowed(meta.OpWrite, meta.ACLTopic, topic))
 	}
-	if codes := n.missingPartitions(r.Topics, mayWrite); codes != nil {
+	if codes := missingPartitions(n.image(), r.Topics, mayWrite); codes != nil {
 		done(codes)
 		return
 	}
@@ -116,7 +116,7 @@ func (n *Node) addPartitionsOfMany(c *call, req *wire.AddPartitionsToTxnRequest)
 			}
 			one()
 		}
-		if codes := n.missingPartitions(q.Topics, nil); codes != nil {
+		if codes := missingPartitions(n.image(), q.Topics, nil); codes != nil {
 			done(codes)
 			continue
 		}
@@ -135,8 +135,7 @@ func countPartitions(topics []txn.TopicPartitions) int {
 
 // missingPartitions returns nil if all partitions exist and the client may write to them, and
 // otherwise a code for each. mayWrite is nil for requests of brokers.
-func (n *Node) missingPartitions(topics []txn.TopicPartitions, mayWrite func(topic string) bool) []wire.Code {
-	im := n.image()
+func missingPartitions(im *meta.Image, topics []txn.TopicPartitions, mayWrite func(topic string) bool) []wire.Code {
 	codes, missing := txnlink.SameCode(topics, wire.OperationNotAttempted), false
 	i := 0
 	for _, t := range topics {

@@ -27,7 +27,7 @@ func (n *Node) handleWriteTxnMarkers(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		return
 	}
-	n.endTxns(req, func(resp *wire.WriteTxnMarkersResponse) {
+	n.markers.endTxns(req, func(resp *wire.WriteTxnMarkersResponse) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	})
 }
@@ -60,7 +60,7 @@ type markerGroup struct {
 
 // endTxns writes the markers of a request to partitions that this broker leads. It calls done once,
 // on any goroutine.
-func (n *Node) endTxns(req *wire.WriteTxnMarkersRequest, done func(*wire.WriteTxnMarkersResponse)) {
+func (w *markerWriter) endTxns(req *wire.WriteTxnMarkersRequest, done func(*wire.WriteTxnMarkersResponse)) {
 	resp := new(wire.WriteTxnMarkersResponse)
 	var groups []*markerGroup
 	byPartition := map[partKey]*markerGroup{}
@@ -100,7 +100,7 @@ func (n *Node) endTxns(req *wire.WriteTxnMarkersRequest, done func(*wire.WriteTx
 		}
 	}
 	for _, g := range groups {
-		n.writeMarkers(g.name, g.index, g.markers, func(codes []wire.Code) {
+		w.write(g.name, g.index, g.markers, func(codes []wire.Code) {
 			for i, code := range codes {
 				*g.codes[i] = code
 			}

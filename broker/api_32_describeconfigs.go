@@ -147,7 +147,7 @@ func (d *configsAnswer) entries(kind int8, name string) ([]config.Entry, *refusa
 		if name == "" {
 			return nil, &refusal{wire.InvalidRequest, "Group name must not be empty"}
 		}
-		return n.groupConfig(n.image(), name).Describe(), nil
+		return groupConfig(n.config, n.image(), name).Describe(), nil
 	case brokerResource:
 		if name == "" {
 			return n.config.DescribeDefault(), nil
@@ -174,7 +174,7 @@ func (d *configsAnswer) entries(kind int8, name string) ([]config.Entry, *refusa
 		case int32(id) != n.id:
 			return nil, &refusal{wire.InvalidRequest, fmt.Sprintf("Unexpected broker id, expected %d but received %d", n.id, id)}
 		}
-		return n.loggerEntries(), nil
+		return n.logger.entries(), nil
 	}
 	return nil, &refusal{wire.InvalidRequest, wire.InvalidRequest.Message()}
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -57,7 +58,7 @@ func (n *Node) handleDescribeLogDirs(c *call) {
 			d := add(dir.Path())
 			if total, usable, err := dir.Space(); err == nil && dir.Err() == nil {
 				d.TotalBytes, d.UsableBytes = total, usable
-				n.listSizes(d, dir, req)
+				(&dirSizes{d, dir, n.table, n.mover}).list(n.image(), req)
 			} else {
 				d.ErrorCode = wire.KafkaStorageError
 			}
@@ -69,14 +70,22 @@ func (n *Node) handleDescribeLogDirs(c *call) {
 	})
 }
 
-// listSizes adds the requested partitions that lie in the directory, each once.
-func (n *Node) listSizes(d *wire.DescribeLogDirsResponseResult, dir *engine.Dir, req *wire.DescribeLogDirsRequest) {
+// dirSizes builds the result of one log directory.
+type dirSizes struct {
+	result *wire.DescribeLogDirsResponseResult
+	dir    *engine.Dir
+	table  *replica.Table
+	mover  *mover.Mover
+}
+
+// list adds the requested partitions that lie in the directory, each once.
+func (s *dirSizes) list(im *meta.Image, req *wire.DescribeLogDirsRequest) {
 	if req.Topics == nil {
-		n.image().EachTopic(func(t *meta.Topic) bool {
-			if tp := n.table.TopicByID(t.ID); tp != nil {
+		im.EachTopic(func(t *meta.Topic) bool {
+			if tp := s.table.TopicByID(t.ID); tp != nil {
 				var rt *wire.DescribeLogDirsResponseTopic
 				for i := range t.Partitions {
-					rt = n.addSize(d, rt, dir, tp, int32(i))
+					rt = s.add(rt, tp, int32(i))
 				}
 			}
 			return true
@@ -86,7 +95,7 @@ func (n *Node) listSizes(d *wire.DescribeLogDirsResponseResult, dir *engine.Dir,
 	wanted, order := map[*replica.Topic]map[int32]bool{}, []*replica.Topic(nil)
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		tp := n.table.Topic(t.Name)
+		tp := s.table.Topic(t.Name)
 		if tp == nil {
 			continue
 		}
@@ -102,27 +111,26 @@ func (n *Node) listSizes(d *wire.DescribeLogDirsResponseResult, dir *engine.Dir,
 		var rt *wire.DescribeLogDirsResponseTopic
 		for index := range tp.Partitions() {
 			if wanted[tp][index] {
-				rt = n.addSize(d, rt, dir, tp, index)
+				rt = s.add(rt, tp, index)
 			}
 		}
 	}
 }
 
-// addSize adds a partition if it lies in the directory or moves there. Before the first partition
+// add adds a partition if it lies in the directory or moves there. Before the first partition
 // it adds the topic.
-func (n *Node) addSize(d *wire.DescribeLogDirsResponseResult, rt *wire.DescribeLogDirsResponseTopic, dir *engine.Dir, tp *replica.Topic,
-	index int32) *wire.DescribeLogDirsResponseTopic {
+func (s *dirSizes) add(rt *wire.DescribeLogDirsResponseTopic, tp *replica.Topic, index int32) *wire.DescribeLogDirsResponseTopic {
 	p, _ := tp.Partition(index)
 	if p == nil {
 		return rt
 	}
-	log, move := p.Log(), n.mover.Future(p)
-	current := !log.Absent() && log.Dir() == dir
-	if !current && (move == nil || move.Target() != dir) {
+	log, move := p.Log(), s.mover.Future(p)
+	current := !log.Absent() && log.Dir() == s.dir
+	if !current && (move == nil || move.Target() != s.dir) {
 		return rt
 	}
 	if rt == nil {
-		rt = d.AddTopic()
+		rt = s.result.AddTopic()
 		rt.Name = tp.Name
 	}
 	rp := rt.AddPartition()

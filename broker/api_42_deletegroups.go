@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/cluster/sharelink"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -58,7 +59,7 @@ func (n *Node) handleDeleteGroups(c *call) {
 			}
 			if r.ErrorCode == wire.None && changes[i] != nil {
 				left.Add(1)
-				n.deleteShareGroup(changes[i], &r.ErrorCode, done)
+				deleteShareGroup(n.shares.link, changes[i], &r.ErrorCode, done)
 			}
 		}
 		done()
@@ -66,8 +67,8 @@ func (n *Node) handleDeleteGroups(c *call) {
 }
 
 // deleteShareGroup deletes the states of a share group, and then the group.
-func (n *Node) deleteShareGroup(change *group.ShareChange, result *wire.Code, done func()) {
-	n.shares.link.Change(change, func(s *group.Shard, now int64) {
+func deleteShareGroup(link *sharelink.Link, change *group.ShareChange, result *wire.Code, done func()) {
+	link.Change(change, func(s *group.Shard, now int64) {
 		for _, p := range change.Partitions {
 			*result = cmp.Or(*result, p.Code)
 		}

@@ -29,7 +29,7 @@ func (n *Node) handleIncrementalAlterConfigs(c *call) {
 		}
 		changes = append(changes, changeOf(r))
 	}
-	loggers := n.alterLoggers(c, req)
+	loggers := n.logger.alter(c, req)
 	respond := func(decided []meta.ResourceResult) {
 		resp := new(wire.IncrementalAlterConfigsResponse)
 		resp.Default()

@@ -28,7 +28,8 @@ func (n *Node) handleDescribeProducers(c *call) {
 					rt.Partitions = append(rt.Partitions, wire.DescribeProducersResponsePartition{PartitionIndex: index, ErrorCode: code, ErrorMessage: wire.Str(code.Message())})
 					continue
 				}
-				rt.Partitions = append(rt.Partitions, n.describeProducers(t.Name, index))
+				list, err := n.producersOf(t.Name, index)
+				rt.Partitions = append(rt.Partitions, describeProducers(index, list, err))
 			}
 			resp.Topics = append(resp.Topics, rt)
 		}
@@ -36,9 +37,8 @@ func (n *Node) handleDescribeProducers(c *call) {
 	})
 }
 
-func (n *Node) describeProducers(topic string, index int32) wire.DescribeProducersResponsePartition {
+func describeProducers(index int32, list []engine.Producer, err error) wire.DescribeProducersResponsePartition {
 	rp := wire.DescribeProducersResponsePartition{PartitionIndex: index}
-	list, err := n.producersOf(topic, index)
 	if err != nil {
 		rp.ErrorCode = readCodeOf(err)
 		rp.ErrorMessage = wire.StrOrNull(messageOf(err))

@@ -51,7 +51,7 @@ func (n *Node) handleConsumerGroupHeartbeat(c *call) {
 
 // check refuses a request without asking its group, in Kafka's order.
 func (t *consumerHeartbeatTask) check(n *Node) group.Refusal {
-	if refusal := n.checkOffered(group.Consumer); refusal.Code != wire.None {
+	if refusal := n.protocols.checkOffered(n.image(), group.Consumer); refusal.Code != wire.None {
 		return refusal
 	}
 	if !t.c.allowed(meta.OpRead, meta.ACLGroup, t.req.GroupID) {

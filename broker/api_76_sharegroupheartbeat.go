@@ -45,7 +45,7 @@ func (n *Node) handleShareGroupHeartbeat(c *call) {
 
 // checkShareHeartbeat refuses a request without asking its group, in Kafka's order.
 func (c *call) checkShareHeartbeat(req *wire.ShareGroupHeartbeatRequest) group.Refusal {
-	switch offered := c.node.checkOffered(group.Share); {
+	switch offered := c.node.protocols.checkOffered(c.node.image(), group.Share); {
 	case offered.Code != wire.None:
 		return offered
 	case !c.allowed(meta.OpRead, meta.ACLGroup, req.GroupID):

@@ -35,7 +35,7 @@ func validShareMemberID(id string) bool {
 // mayShare returns the reason why a member of a share group may not send requests, or nil.
 func (c *call) mayShare(groupID wire.NullString, member string) error {
 	switch {
-	case c.node.checkOffered(group.Share).Code != wire.None:
+	case c.node.protocols.checkOffered(c.node.image(), group.Share).Code != wire.None:
 		return wire.UnsupportedVersion
 	case !groupID.Valid:
 		return wire.InvalidRequest

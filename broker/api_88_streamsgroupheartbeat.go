@@ -74,7 +74,7 @@ func (t *streamsHeartbeatTask) submit() {
 
 // checkStreamsMember refuses a client that cannot be a member of a streams group.
 func (c *call) checkStreamsMember(groupID string) group.Refusal {
-	refusal := c.node.checkOffered(group.Streams)
+	refusal := c.node.protocols.checkOffered(c.node.image(), group.Streams)
 	if refusal.Code == wire.None && !c.allowed(meta.OpRead, meta.ACLGroup, groupID) {
 		refusal.Code = wire.GroupAuthorizationFailed
 	}

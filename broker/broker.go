@@ -136,11 +136,11 @@ func (o Options) withDefaults() Options {
 // effect.
 type Node struct {
 	clocks
-	options  Options
-	config   *config.Config
-	log      *slog.Logger
-	logLevel *slog.LevelVar // the level of log, which clients may change
-	id       int32          // node.id
+	options Options
+	config  *config.Config
+	log     *slog.Logger
+	logger  rootLogger
+	id      int32 // node.id
 
 	incarnation wire.UUID // random ID of this start
 
@@ -159,12 +159,14 @@ type Node struct {
 	applied      atomic.Pointer[meta.Image] // see appliedImage
 
 	transactions *coord.Transactions
+	markers      markerWriter
 	txnLink      *txnlink.Link
 	shares       shares
 
 	server         *netio.Server
 	listeners      *login.Listeners // certificates and SASL of each listener
-	serving        atomic.Bool      // server accepts connections
+	advertiser     advertiser
+	serving        atomic.Bool // server accepts connections
 	workers        *work.Pools
 	fetchTimers    *work.Timers // deadlines of parked fetches
 	produceTimers  *work.Timers // deadlines of produce requests that wait for acknowledgements
@@ -225,7 +227,6 @@ func Start(o Options) (*Node, error) {
 	var logLevel *slog.LevelVar
 	o.Log, logLevel = loglevel.Adjustable(o.Log)
 	n := &Node{
-		logLevel:      logLevel,
 		options:       o,
 		config:        o.Config,
 		log:           o.Log,
@@ -235,8 +236,10 @@ func Start(o Options) (*Node, error) {
 		produceTimers: work.NewTimers(),
 	}
 	_, _ = rand.Read(n.incarnation[:]) // never fails (crypto/rand)
+	n.logger = rootLogger{n.id, n.log, logLevel}
 	n.clocks = clocks{clock.Start(), o.Now, o.skipped}
-	n.metrics, n.recorder = newMetrics(), n.newRecorder()
+	n.recorder = newRecorder(n.id, n.config, n.log)
+	n.metrics = newMetrics(n.recorder)
 	n.recompressions.Max = maxRecompressions
 	n.limits.fetchMaxBytes = int32(o.Config.Int("fetch.max.bytes"))
 	n.limits.openLogs.Most = mostOpenLogs()
@@ -252,6 +255,7 @@ func Start(o Options) (*Node, error) {
 	if n.listeners, err = login.Open(n.loginOptions()); err != nil {
 		return nil, err
 	}
+	n.advertiser = advertiser{n.config, n.listeners}
 	if err = n.open(); err != nil {
 		n.listeners.Close()
 		n.workers.Stop()
@@ -326,7 +330,9 @@ func (n *Node) open() (err error) {
 		Partitions: partitions, Missing: len(n.disks.NotFound) > 0, Removed: o.Removed, Soon: n.soon, Visitor: &n.visitor,
 	})
 	n.groups = n.newGroups()
+	n.markers = markerWriter{n.table, n.groups, n.produceTimers, n.now}
 	n.txnLink = n.newTxnLink()
+	n.producerIDs.grant, n.producerIDs.log = n.member.Client.GrantProducerIDs, n.log
 	n.transactions = n.newTransactions()
 	n.shares.open(n)
 	n.openReports()
@@ -434,7 +440,7 @@ func (n *Node) listenOptions() netio.Options {
 		Budget:      n.memoryBudgets().requests,
 		Shared:      n.options.Shared,
 		Visitor:     &n.visitor,
-		Record:      n.record,
+		Record:      n.metrics.record,
 		Log:         n.log,
 		Fatal:       n.options.Fatal,
 	}

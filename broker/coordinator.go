@@ -59,7 +59,7 @@ func (n *Node) groupOptions() coord.GroupOptions {
 			Members:                 &group.Memory{Max: n.memoryBudgets().members},
 			Offsets:                 &group.Memory{Max: n.memoryBudgets().offsets},
 			Image:                   n.appliedImage,
-			Settings:                n.groupSettings,
+			Settings:                func(kind group.Kind, id string) group.Settings { return groupSettings(c, n.appliedImage(), kind, id) },
 			NewID:                   newMemberID,
 		},
 	}

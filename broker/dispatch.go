@@ -78,11 +78,11 @@ type client struct {
 var errUnsupported = errors.New("the broker does not serve this API key or version")
 
 // Opened is called by netio for a new connection.
-func (n *Node) Opened(c *netio.Conn) { n.listeners.Opened(c, &n.newClient(c).auth) }
+func (n *Node) Opened(c *netio.Conn) { n.listeners.Opened(c, &attachClient(c, n.metrics).auth) }
 
-// newClient creates the state of a connection.
-func (n *Node) newClient(c *netio.Conn) *client {
-	cl := &client{traced: traced{loop: n.recorderOf(c.Loop())}}
+// attachClient creates the state of a connection.
+func attachClient(c *netio.Conn, m *metrics) *client {
+	cl := &client{traced: traced{loop: m.recorderOf(c.Loop())}}
 	c.Context = cl
 	return cl
 }

@@ -122,7 +122,7 @@ type forwarded struct{ *Node }
 
 // Opened is called by netio for a new connection.
 func (f forwarded) Opened(c *netio.Conn) {
-	cl := f.newClient(c)
+	cl := attachClient(c, f.metrics)
 	cl.node = true
 	f.listeners.NodeOpened(c, &cl.auth)
 }

@@ -80,7 +80,7 @@ func describeGroups[G any, P interface {
 
 // mayUseGroup returns the code with which an admin request for a group is refused, or None.
 func (c *call) mayUseGroup(kind group.Kind, op meta.ACLOperation, groupID string) wire.Code {
-	switch offered := c.node.checkOffered(kind); {
+	switch offered := c.node.protocols.checkOffered(c.node.image(), kind); {
 	case offered.Code != wire.None:
 		return offered.Code
 	case !c.allowed(op, meta.ACLGroup, groupID):

@@ -11,8 +11,8 @@ import (
 )
 
 // groupConfig returns the settings of a group in an image.
-func (n *Node) groupConfig(im *meta.Image, groupID string) config.GroupScope {
-	return config.GroupOf(n.config, im.Config(meta.Resource{Type: meta.GroupResource, Name: groupID}))
+func groupConfig(c *config.Config, im *meta.Image, groupID string) config.GroupScope {
+	return config.GroupOf(c, im.Config(meta.Resource{Type: meta.GroupResource, Name: groupID}))
 }
 
 // groupKinds has the feature and the broker's limit of members for each kind of group with epochs.
@@ -22,11 +22,11 @@ var groupKinds = [...]struct{ feature, maxSize string }{
 	group.Streams:  {meta.StreamsVersionFeature, "group.streams.max.size"},
 }
 
-// groupSettings is group.Options.Settings. The coordinator chooses the intervals that nobody has
-// set.
-func (n *Node) groupSettings(kind group.Kind, groupID string) group.Settings {
-	c, prefix := n.groupConfig(n.appliedImage(), groupID), kind.String()
-	s := group.Settings{SessionTimeoutMs: c.Int64(prefix + ".session.timeout.ms"), MaxSize: n.config.Int(groupKinds[kind].maxSize)}
+// groupSettings returns the settings of a group for its coordinator, which chooses the intervals that
+// nobody has set.
+func groupSettings(broker *config.Config, im *meta.Image, kind group.Kind, groupID string) group.Settings {
+	c, prefix := groupConfig(broker, im, groupID), kind.String()
+	s := group.Settings{SessionTimeoutMs: c.Int64(prefix + ".session.timeout.ms"), MaxSize: broker.Int(groupKinds[kind].maxSize)}
 	if name := prefix + ".heartbeat.interval.ms"; c.IsSet(name) {
 		s.HeartbeatIntervalMs = c.Int64(name)
 	}
@@ -64,10 +64,10 @@ func (p *groupProtocols) configure(c *config.Config, o *group.Options) {
 }
 
 // checkOffered returns UNSUPPORTED_VERSION with its reason if clients cannot use a kind of group.
-func (n *Node) checkOffered(kind group.Kind) group.Refusal {
+func (p *groupProtocols) checkOffered(im *meta.Image, kind group.Kind) group.Refusal {
 	why := ""
-	switch im, feature := n.image(), groupKinds[kind].feature; {
-	case im.Feature(feature) > 0 && n.protocols.offered[kind]:
+	switch feature := groupKinds[kind].feature; {
+	case im.Feature(feature) > 0 && p.offered[kind]:
 		return group.Refusal{}
 	case im.Level() < meta.GroupLevel:
 		why = "not all of its brokers are upgraded"

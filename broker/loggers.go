@@ -18,14 +18,21 @@ import (
 // loggerSource is DYNAMIC_BROKER_LOGGER_CONFIG.
 const loggerSource config.Source = 6
 
-// loggerEntries returns the loggers for DescribeConfigs.
-func (n *Node) loggerEntries() []config.Entry {
-	return []config.Entry{{Name: loglevel.Root, Value: loglevel.Name(n.logLevel.Level()), Source: loggerSource}}
+// rootLogger changes the level of the log of a node for clients.
+type rootLogger struct {
+	node  int32
+	log   *slog.Logger
+	level *slog.LevelVar // of log
 }
 
-// alterLoggers applies the changes of loggers in a request. It returns their results by the index
+// entries returns the loggers for DescribeConfigs.
+func (l *rootLogger) entries() []config.Entry {
+	return []config.Entry{{Name: loglevel.Root, Value: loglevel.Name(l.level.Level()), Source: loggerSource}}
+}
+
+// alter applies the changes of loggers in a request. It returns their results by the index
 // of the resource.
-func (n *Node) alterLoggers(c *call, req *wire.IncrementalAlterConfigsRequest) map[int]meta.ResourceResult {
+func (l *rootLogger) alter(c *call, req *wire.IncrementalAlterConfigsRequest) map[int]meta.ResourceResult {
 	times := map[string]int{}
 	for i := range req.Resources {
 		if r := &req.Resources[i]; r.ResourceType == brokerLoggerResource {
@@ -43,12 +50,12 @@ func (n *Node) alterLoggers(c *call, req *wire.IncrementalAlterConfigsRequest) m
 			result.Code = code
 		} else if times[r.ResourceName] > 1 {
 			result.Code, result.Message = wire.InvalidRequest, "Each resource must appear at most once."
-		} else if level, err := n.requestedLevel(r); err != nil {
+		} else if level, err := l.requestedLevel(r); err != nil {
 			result.Code, result.Message = err.code, err.text
 		} else if c.client.node && !c.trusted {
 			result.Code, result.Message = wire.InvalidRequest, "The request was sent to another node than "+r.ResourceName+"."
 		} else if !req.ValidateOnly {
-			n.setLogLevel(level, c.caller.Principal)
+			l.set(level, c.caller.Principal)
 		}
 		results[i] = result
 	}
@@ -56,15 +63,15 @@ func (n *Node) alterLoggers(c *call, req *wire.IncrementalAlterConfigsRequest) m
 }
 
 // requestedLevel returns the level after the changes of a resource. The messages are Kafka's.
-func (n *Node) requestedLevel(r *wire.IncrementalAlterConfigsRequestResource) (slog.Level, *refusal) {
+func (l *rootLogger) requestedLevel(r *wire.IncrementalAlterConfigsRequestResource) (slog.Level, *refusal) {
 	id, err := strconv.ParseInt(r.ResourceName, 10, 32)
 	switch {
 	case err != nil:
 		return 0, &refusal{wire.InvalidRequest, "Node id must be an integer, but it is: " + r.ResourceName}
-	case int32(id) != n.id:
-		return 0, &refusal{wire.InvalidRequest, fmt.Sprintf("Unexpected node id. Expected %d, but received %d", n.id, id)}
+	case int32(id) != l.node:
+		return 0, &refusal{wire.InvalidRequest, fmt.Sprintf("Unexpected node id. Expected %d, but received %d", l.node, id)}
 	}
-	level, named := n.logLevel.Level(), map[string]bool{}
+	level, named := l.level.Level(), map[string]bool{}
 	for _, s := range r.Configs {
 		if named[s.Name] {
 			return 0, &refusal{wire.InvalidRequest, "Error due to duplicate config keys"}
@@ -94,15 +101,15 @@ func (n *Node) requestedLevel(r *wire.IncrementalAlterConfigsRequestResource) (s
 	return level, nil
 }
 
-// setLogLevel changes the level. It logs the change under the lower one of the two levels.
-func (n *Node) setLogLevel(level slog.Level, principal string) {
-	was := n.logLevel.Level()
+// set changes the level. It logs the change under the lower one of the two levels.
+func (l *rootLogger) set(level slog.Level, principal string) {
+	was := l.level.Level()
 	if level == was {
 		return
 	}
-	n.logLevel.Set(min(was, level))
-	n.log.Warn("the log level is changed until the next start", "from", loglevel.Name(was), "to", loglevel.Name(level), "principal", principal)
-	n.logLevel.Set(level)
+	l.level.Set(min(was, level))
+	l.log.Warn("the log level is changed until the next start", "from", loglevel.Name(was), "to", loglevel.Name(level), "principal", principal)
+	l.level.Set(level)
 }
 
 // changesOnlyLoggers reports whether a request needs no controller, although its API may.
@@ -126,7 +133,7 @@ func (c *call) withOwnLoggers(response []byte) []byte {
 	if len(response) < body || req.Decode(c.header.Version, c.body) != nil || resp.Decode(c.header.Version, response[body:]) != nil || len(resp.Responses) != len(req.Resources) {
 		return response // the controller has refused the whole request
 	}
-	for i, r := range c.node.alterLoggers(c, &req) {
+	for i, r := range c.node.logger.alter(c, &req) {
 		resp.Responses[i].ErrorCode, resp.Responses[i].ErrorMessage = r.Code, wire.StrOrNull(r.Message)
 	}
 	return resp.Append(c.header.Version, response[:body:body])

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/work"
+	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -15,23 +16,28 @@ import (
 // behind it for the same connection.
 const markerTimeout = 5_000
 
-// writeMarkers ends transactions on a partition that this broker leads. done is called once, on any
+// markerWriter writes the markers that end transactions.
+type markerWriter struct {
+	table  *replica.Table
+	groups *coord.Groups
+	timers *work.Timers
+	now    func() int64
+}
+
+// write ends transactions on a partition that this broker leads. done is called once, on any
 // goroutine, with a code for each marker. None means that the marker is on all replicas in sync, and
 // for __consumer_offsets that the offsets are valid in the group coordinator.
 //
 // The partition is looked up by name now, because its topic may have been deleted and created again
 // since the transaction began.
-func (n *Node) writeMarkers(topic string, partition int32, ms []engine.Marker, done func(codes []wire.Code)) {
+func (m *markerWriter) write(topic string, partition int32, ms []engine.Marker, done func(codes []wire.Code)) {
 	if topic == meta.OffsetsTopic {
-		n.groups.WriteMarkers(partition, ms, done) // the offsets of the transactions become valid, too
+		m.groups.WriteMarkers(partition, ms, done) // the offsets of the transactions become valid, too
 		return
 	}
-	w := &markerWrite{n: n, ms: ms, errs: make([]error, len(ms)), done: done}
-	t, err := n.topic(topic, wire.UUID{}, false)
-	if err == nil {
-		w.p, err = partitionOf(t, partition)
-	}
-	if err != nil {
+	w := &markerWrite{m: m, ms: ms, errs: make([]error, len(ms)), done: done}
+	var err error
+	if w.p, err = partitionNamed(m.table, topic, partition); err != nil {
 		for i := range w.errs {
 			w.errs[i] = err
 		}
@@ -39,14 +45,14 @@ func (n *Node) writeMarkers(topic string, partition int32, ms []engine.Marker, d
 		return
 	}
 	w.Done, w.timer.Fire = w.written, w.expire
-	n.produceTimers.Add(&w.timer, markerTimeout)
+	m.timers.Add(&w.timer, markerTimeout)
 	w.append()
 }
 
-// A markerWrite is one call of writeMarkers. It appends at most engine.MaxMarkers at once.
+// A markerWrite is one call of markerWriter.write. It appends at most engine.MaxMarkers at once.
 type markerWrite struct {
 	replica.AckWaiter
-	n       *Node
+	m       *markerWriter
 	p       *replica.Partition
 	ms      []engine.Marker
 	errs    []error
@@ -64,7 +70,7 @@ func (w *markerWrite) append() {
 			break
 		}
 		w.end = min(w.next+engine.MaxMarkers, len(w.ms))
-		pending, err := w.p.AppendMarkers(w.ms[w.next:w.end], w.n.now(), w.errs[w.next:w.end], &w.AckWaiter)
+		pending, err := w.p.AppendMarkers(w.ms[w.next:w.end], w.m.now(), w.errs[w.next:w.end], &w.AckWaiter)
 		if err != nil && isWait(err) {
 			w.p.WhenReady(w.append)
 			return
@@ -80,7 +86,7 @@ func (w *markerWrite) append() {
 		}
 		w.next = w.end
 	}
-	w.n.produceTimers.Cancel(&w.timer)
+	w.m.timers.Cancel(&w.timer)
 	w.finish()
 }
 

@@ -13,8 +13,9 @@ import (
 // costs one Observe on the recorder of its event loop, and one or two additions for each partition
 // (replica.Partition.CountProduce). All other counters change only after errors.
 type metrics struct {
-	loops  [netio.MaxLoops]atomic.Pointer[recorder.Loop]
-	closed []atomic.Int64 // requests that closed the connection, by api.row
+	recorder *recorder.Recorder
+	loops    [netio.MaxLoops]atomic.Pointer[recorder.Loop]
+	closed   []atomic.Int64 // requests that closed the connection, by api.row
 	// unknown counts invalid requests, and those with an unsupported API or version.
 	unknown atomic.Int64
 
@@ -26,15 +27,17 @@ type metrics struct {
 	left, joined atomic.Int64 // see ReplicaChanges
 }
 
-func newMetrics() *metrics { return &metrics{closed: make([]atomic.Int64, len(apis))} }
+func newMetrics(r *recorder.Recorder) *metrics {
+	return &metrics{recorder: r, closed: make([]atomic.Int64, len(apis))}
+}
 
 // recorderOf returns the histograms of an event loop. It creates them for the first connection. It
 // runs on that event loop.
-func (n *Node) recorderOf(loop int) *recorder.Loop {
-	l := n.metrics.loops[loop].Load()
+func (m *metrics) recorderOf(loop int) *recorder.Loop {
+	l := m.loops[loop].Load()
 	if l == nil {
-		l = n.recorder.NewLoop()
-		n.metrics.loops[loop].Store(l)
+		l = m.recorder.NewLoop()
+		m.loops[loop].Store(l)
 	}
 	return l
 }

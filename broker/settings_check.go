@@ -3,11 +3,13 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -65,9 +67,10 @@ func (n *Node) checkSettingsFirst(c *call, a *api) bool {
 	conn := c.conn
 	conn.Hold()
 	n.workers.Files.Go(func() {
+		checker := settingsChecker{n.id, n.config, n.listeners, n.log}
 		for i := range changes {
 			if reason := c.refusals.of(changes[i].Resource.Name != ""); *reason == "" {
-				if err := n.checkSettings(&changes[i]); err != nil {
+				if err := checker.check(n.image(), *n.member.Controller.Rules(), &changes[i]); err != nil {
 					*reason = strings.ToValidUTF8(fmt.Sprintf("%.*s", maxRefusal, err), "?")
 				}
 			}
@@ -95,43 +98,49 @@ func brokerChanges(c *call) (changes []meta.ResourceChange) {
 	return slices.DeleteFunc(changes, func(one meta.ResourceChange) bool { return one.Resource.Type != meta.BrokerResource })
 }
 
-// checkSettings returns an error if a change would not have its effect on this broker. Settings
+// settingsChecker checks changes of settings against the state of one broker.
+type settingsChecker struct {
+	id        int32
+	config    *config.Config
+	listeners *login.Listeners
+	log       *slog.Logger
+}
+
+// check returns an error if a change would not have its effect on this broker. Settings
 // that the change does not name are not checked, so that an old mistake prevents no other change.
-func (n *Node) checkSettings(change *meta.ResourceChange) error {
-	if id, err := strconv.ParseInt(change.Resource.Name, 10, 32); err == nil && int32(id) != n.id {
+func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.ResourceChange) error {
+	if id, err := strconv.ParseInt(change.Resource.Name, 10, 32); err == nil && int32(id) != k.id {
 		for _, one := range change.Changes {
 			if one.Op != meta.DeleteConfig && config.OfSecurity(one.Name) {
 				//lint:ignore ST1005 Kafka's wording
-				return fmt.Errorf("Unexpected broker id, expected %d, but received %d: only that broker can check %s", n.id, id, one.Name)
+				return fmt.Errorf("Unexpected broker id, expected %d, but received %d: only that broker can check %s", k.id, id, one.Name)
 			}
 		}
 		return nil
 	}
-	im := n.image()
-	mine, all := im.BrokerConfig(n.id)
-	before := config.WithDynamic(n.config, mine, all)
+	mine, all := im.BrokerConfig(k.id)
+	before := config.WithDynamic(k.config, mine, all)
 	var refusal error
-	rules := *n.member.Controller.Rules()
 	rules.CheckBroker = func(set map[string]string, oneBroker bool) error {
-		was, after := all, config.WithDynamic(n.config, mine, set)
+		was, after := all, config.WithDynamic(k.config, mine, set)
 		if oneBroker {
-			was, after = mine, config.WithDynamic(n.config, set, all)
+			was, after = mine, config.WithDynamic(k.config, set, all)
 		}
 		if refusal = before.CheckDynamic(set, oneBroker); refusal == nil {
-			refusal = n.checkEffects(change, was, set, after)
+			refusal = k.checkEffects(change, was, set, after)
 		}
 		if refusal == nil && oneBroker {
-			refusal = n.listeners.CheckTLS(before, after, change.Changes)
+			refusal = k.listeners.CheckTLS(before, after, change.Changes)
 		}
 		return refusal
 	}
-	meta.AlterConfigs(im, []meta.ResourceChange{*change}, n.id, &rules) // the controller finds its other errors, too
+	meta.AlterConfigs(im, []meta.ResourceChange{*change}, k.id, &rules) // the controller finds its other errors, too
 	return refusal
 }
 
 // checkEffects checks the settings that a change gives a new value. was and set are those of the
 // resource before and after the change.
-func (n *Node) checkEffects(change *meta.ResourceChange, was, set map[string]string, after *config.Config) error {
+func (k *settingsChecker) checkEffects(change *meta.ResourceChange, was, set map[string]string, after *config.Config) error {
 	const mostWarnings = 10
 	warnings := 0
 	for _, one := range change.Changes {
@@ -145,7 +154,7 @@ func (n *Node) checkEffects(change *meta.ResourceChange, was, set map[string]str
 		}
 		if warning != "" && warnings < mostWarnings {
 			warnings++
-			n.log.Warn("a client sets a setting that has no effect", "name", fmt.Sprintf("%.200s", one.Name), "reason", warning)
+			k.log.Warn("a client sets a setting that has no effect", "name", fmt.Sprintf("%.200s", one.Name), "reason", warning)
 		}
 	}
 	return nil

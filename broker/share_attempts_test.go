@@ -285,7 +285,7 @@ func TestAPlannedMoveEndsNoAttempt(t *testing.T) {
 	workerAt := func(node int32) *worker {
 		n := c.nodes[node-1]
 		untilImage(t, n, "the next leader", func(im *meta.Image) bool {
-			return im.TopicByID(id).Partition(0).Leader == node && n.groupConfig(im, "g").Int64("share.delivery.count.limit") == 2
+			return im.TopicByID(id).Partition(0).Leader == node && groupConfig(n.config, im, "g").Int64("share.delivery.count.limit") == 2
 		})
 		return newWorker(t, n, fmt.Sprint("w", node), id)
 	}

@@ -113,7 +113,7 @@ func (c *call) shareSettings(group string) *shareleader.Settings {
 	if known.settings != nil && known.index == im.Index() && known.group == group {
 		return known.settings
 	}
-	g := c.node.groupConfig(im, group)
+	g := groupConfig(c.node.config, im, group)
 	s := &shareleader.Settings{
 		Settings: share.Settings{
 			LockMs:        g.Int64("share.record.lock.duration.ms"),

@@ -39,6 +39,14 @@ func partitionOf(t *replica.Topic, index int32) (*replica.Partition, error) {
 	return p, nil
 }
 
+// partitionNamed is partitionOf for the name of a topic.
+func partitionNamed(table *replica.Table, topic string, index int32) (*replica.Partition, error) {
+	if t := table.Topic(topic); t != nil {
+		return partitionOf(t, index)
+	}
+	return nil, wire.UnknownTopicOrPartition
+}
+
 // hint has the leader of a partition and its address, for responses (KIP-951).
 type hint struct {
 	id, epoch, port int32
@@ -60,7 +68,7 @@ func (n *Node) leaderOf(t *replica.Topic, index int32, conn *netio.Conn) (h hint
 	h.id, h.epoch = p.Leader, p.LeaderEpoch
 	if b := im.Broker(p.Leader); b != nil {
 		h.rack = b.Rack
-		h.host, h.port, _ = n.advertised(b, conn)
+		h.host, h.port, _ = n.advertiser.addressOf(b, conn)
 	}
 	return h, true
 }

@@ -1,9 +1,11 @@
 package broker
 
 import (
+	"log/slog"
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/recorder"
@@ -15,9 +17,9 @@ import (
 // The event loop sets the first and the last marks of a request's trace (netio/trace.go). This file
 // sets those between, and gives the finished trace to the flight recorder.
 
-// newRecorder returns the flight recorder of the node.
-func (n *Node) newRecorder() *recorder.Recorder {
-	o := recorder.Options{Node: n.id, Slow: n.config.Duration("millrace.slow.request.ms"), Log: n.log, APIs: make([]recorder.API, len(apis))}
+// newRecorder returns the flight recorder of a node.
+func newRecorder(node int32, c *config.Config, log *slog.Logger) *recorder.Recorder {
+	o := recorder.Options{Node: node, Slow: c.Duration("millrace.slow.request.ms"), Log: log, APIs: make([]recorder.API, len(apis))}
 	for i := range apis {
 		a := &apis[i]
 		o.APIs[i] = recorder.API{Name: a.name, Appends: a.key == wire.KeyProduce, WaitsFor: a.waitsFor()}
@@ -97,7 +99,7 @@ func (c *call) trace(a *api) {
 }
 
 // record is netio.Options.Record.
-func (n *Node) record(conn *netio.Conn, t *recorder.Trace) {
+func (m *metrics) record(conn *netio.Conn, t *recorder.Trace) {
 	cl := conn.Context.(*client)
 	p, _ := t.Subject.(*replica.Partition)
 	switch key := apis[t.API].key; {
@@ -114,7 +116,7 @@ func (n *Node) record(conn *netio.Conn, t *recorder.Trace) {
 	if !cl.traced.loop.Observe(t) {
 		return
 	}
-	n.recorder.Keep(t, conn.ID(), func(s *recorder.Slow) {
+	m.recorder.Keep(t, conn.ID(), func(s *recorder.Slow) {
 		s.ClientID, s.Principal, s.Address, s.Listener = cl.traced.clientID, cl.principal(), conn.RemoteAddr(), conn.Listener()
 		if t.Error != 0 {
 			s.Error = wire.Code(t.Error).String()

@@ -212,7 +212,7 @@ func TestSlowRequestsAllocateNothing(t *testing.T) {
 		allocations = testing.AllocsPerRun(100, func() {
 			now := recorder.Now()
 			*trace = recorder.Trace{Read: now, Woken: now, Flushed: now + 1e9, Left: now + 1e9, Subject: n.table.Lookup("t", 0), Error: int16(wire.RequestTimedOut)}
-			n.record(conn, trace)
+			n.metrics.record(conn, trace)
 		})
 	})
 	if slow := n.recorder.Slow(time.Hour); allocations != 0 || len(slow) == 0 {

@@ -28,7 +28,7 @@ func (n *Node) newTransactions() *coord.Transactions {
 			IDExpirationMs: c.Int64("transactional.id.expiration.ms"),
 			Version:        func() int16 { return n.image().Feature(meta.TransactionVersionFeature) },
 			Memory:         &txn.Memory{Max: n.memoryBudgets().transactions},
-			NewProducerID:  n.nextProducerID,
+			NewProducerID:  n.producerIDs.takeOrRequest,
 		},
 		AbortMs:  c.Int64("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
 		ExpireMs: c.Int64("transaction.remove.expired.transaction.cleanup.interval.ms"),
@@ -44,7 +44,7 @@ func (n *Node) newTxnLink() *txnlink.Link {
 		Decide: func(q *txnlink.Question, done func([]wire.Code)) {
 			q.Decide(n.transactions, n.limits.txnPatience, done)
 		},
-		Append:        n.writeMarkers,
+		Append:        n.markers.write,
 		SendQuestions: n.member.Links.AskCoordinator,
 		SendMarkers:   n.member.Links.SendMarkers,
 		Unverified:    n.limits.unverified.Load,

@@ -153,9 +153,11 @@ func (v View) Node() NodeStats {
 	for _, l := range n.config.Listeners() {
 		s.Listeners = append(s.Listeners, ListenerStats{l.Name, n.server.ConnectionsOn(l.Name)})
 	}
-	s.Certificates = n.certificates()
+	for _, c := range n.listeners.Certificates() {
+		s.Certificates = append(s.Certificates, ListenerCertificate(c))
+	}
 	im.EachBroker(func(b *meta.Broker) bool {
-		s.Brokers = append(s.Brokers, BrokerStats{b.ID, n.addressOf(b), b.Fenced})
+		s.Brokers = append(s.Brokers, BrokerStats{b.ID, addressOf(b, n.id, n.server), b.Fenced})
 		return true
 	})
 	return s
@@ -163,12 +165,12 @@ func (v View) Node() NodeStats {
 
 // addressOf returns the address of a broker for clients. If it advertises none, that is the address
 // on which it listens.
-func (n *Node) addressOf(b *meta.Broker) string {
+func addressOf(b *meta.Broker, self int32, server *netio.Server) string {
 	for _, e := range b.Endpoints {
 		if e.Host != "" {
 			return e.Host + ":" + strconv.Itoa(e.Port)
 		}
-		if at := n.server.Addr(e.Name); b.ID == n.id && at != (netip.AddrPort{}) {
+		if at := server.Addr(e.Name); b.ID == self && at != (netip.AddrPort{}) {
 			return at.String()
 		}
 	}
@@ -215,12 +217,4 @@ type ListenerCertificate struct {
 	Expires  time.Time
 	// Failed reports that the files have changed and the new certificates cannot be used.
 	Failed bool
-}
-
-// certificates describes the certificates of all listeners with TLS, sorted by listener.
-func (n *Node) certificates() (list []ListenerCertificate) {
-	for _, c := range n.listeners.Certificates() {
-		list = append(list, ListenerCertificate(c))
-	}
-	return list
 }

@@ -215,7 +215,7 @@ func TestChangesOfISRsAreCountedOnce(t *testing.T) {
 	}
 	history := []*meta.Topic{state(0, 1, 1, 2, 3), state(1, 1, 1, 2), state(2, 2, 2), state(3, meta.NoLeader, 2), state(4, 3, 3), state(5, 3, 3, 1, 2)}
 	for self, want := range map[int32]ReplicaChanges{1: {Left: 1}, 2: {Left: 1}, 3: {Left: 1, Joined: 2}} {
-		m := newMetrics()
+		m := newMetrics(nil)
 		for i := range history[1:] {
 			m.countChanges(history[i], history[i+1], self)
 		}
