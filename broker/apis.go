@@ -24,8 +24,8 @@ type api struct {
 	handle    func(n *Node, c *call)
 
 	anyVersion bool // the handler also gets the versions that are not served
-	// before runs before the request is handled or forwarded. If it returns true, it serves the request
-	// later. It may be nil, like the next two.
+	// before runs before the request is handled or forwarded. If it returns true, it serves the
+	// request later. It may be nil, like the next two.
 	before func(n *Node, c *call, a *api) bool
 	// local reports that one request of a decided API needs no controller.
 	local func(c *call) bool

@@ -73,7 +73,7 @@ func (n *Node) runBackgroundTasks() {
 			nextSample.Store(math.MaxInt64)
 			n.reporter.Go(func(ctx context.Context) { nextSample.Store(now + int64(n.lags.sample(ctx)-time.Second/2)) })
 		}
-		// Without heartbeats, other brokers take over the leaderships of a node whose disk has stalled.
+		// Without heartbeats, other brokers take over the leaderships of a stalled disk.
 		n.registration.PauseHeartbeats(n.disks.Stalled(n.now()))
 		n.listeners.Tick(time.Now())
 		if now := time.Now(); now.After(due) {

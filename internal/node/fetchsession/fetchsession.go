@@ -1,6 +1,7 @@
 // Package fetchsession keeps incremental fetch sessions (KIP-227). The broker remembers the
-// partitions that a client fetches. The client sends only changes to that list, and the broker reports
-// only partitions that have changed. A session has an ID and an epoch, which each fetch raises by one.
+// partitions that a client fetches. The client sends only changes to that list, and the broker
+// reports only partitions that have changed. A session has an ID and an epoch, which each fetch
+// raises by one.
 //
 //	session ID  epoch   meaning
 //	any         -1      no session; the session with this ID ends

@@ -90,7 +90,8 @@ func (s *Set) open(paths []string, metadata string) error {
 			continue
 		}
 		if len(d.Partitions()) > 0 {
-			return fmt.Errorf("log directory %s belongs to cluster.id=%s, %s to cluster.id=%s", d.Path(), d.ClusterID(), s.Metadata.Path(), s.Metadata.ClusterID())
+			return fmt.Errorf("log directory %s belongs to cluster.id=%s, %s to cluster.id=%s",
+				d.Path(), d.ClusterID(), s.Metadata.Path(), s.Metadata.ClusterID())
 		}
 		if s.o.InCluster && !s.Metadata.HoldsMetadata() {
 			continue // its ID may show to which cluster the node belongs; the registration changes it
@@ -124,7 +125,8 @@ func (s *Set) openDir(path string) (*engine.Dir, error) {
 	o.Path, o.OnOffline = path, func(err error) { s.o.Offline(path, err) }
 	d, err := engine.OpenDir(o)
 	if err == nil && d.TailLost() {
-		o.Log.Warn("the page cache of the last run is gone: topics that are not in fsync mode may have lost the last records that were acknowledged", "dir", path)
+		o.Log.Warn("the page cache of the last run is gone: topics that are not in fsync mode may have lost the last records that were acknowledged",
+			"dir", path)
 	}
 	return d, err
 }

@@ -164,7 +164,7 @@ func request(names []Partition) []byte {
 	return b
 }
 
-// readResponse calls found for each partition without an error. It stops where the response is invalid.
+// readResponse calls found for each partition without an error. It stops at invalid bytes.
 func readResponse(reply []byte, found func(Partition, int64)) {
 	take := func(n int) []byte {
 		if len(reply) < n {
