@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,10 +15,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 const nodes = 3
+
+// startLimit is the longest wait until a node accepts clients.
+const startLimit = 2 * time.Minute
 
 // cluster consists of three processes, each a broker and a controller, and the links between them.
 type cluster struct {
@@ -56,24 +59,14 @@ func newCluster(dir, millrace, jars string, links bool, more ...string) (*cluste
 		if err != nil {
 			return nil, err
 		}
-		c.nodes[i] = brokerproc.New(c.folder(i), argv...)
+		c.nodes[i] = brokerproc.Listening(c.folder(i), at.Clients[i], argv...)
 	}
 	client, err := kgo.NewClient(append(fastRetries(), kgo.SeedBrokers(at.Clients...))...)
 	if err != nil {
 		return nil, err
 	}
 	c.client, c.admin = client, kadm.NewClient(client)
-	for _, n := range c.nodes {
-		if err := n.Start(); err != nil {
-			return c, err
-		}
-	}
-	for i := range nodes {
-		if err := c.awaitReady(i); err != nil {
-			return c, err
-		}
-	}
-	return c, nil
+	return c, brokerproc.StartAll(context.Background(), startLimit, c.nodes[:]...)
 }
 
 // fastRetries makes a client find new leaders quickly and retry without limit.
@@ -107,8 +100,7 @@ func (c *cluster) kafka(i int, jars string, more []string) ([]string, error) {
 			"-Djava.awt.headless=true", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", jars, class}, args...)
 	}
 	config := filepath.Join(c.folder(i), "server.properties")
-	settings := append(c.at.Settings(i), "process.roles=broker,controller", "advertised.listeners=PLAINTEXT://"+c.at.Clients[i], "controller.listener.names=CONTROLLER",
-		"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT", "log.dirs="+c.data(i), "group.initial.rebalance.delay.ms=0")
+	settings := append(c.at.KafkaSettings(i), "log.dirs="+c.data(i), "group.initial.rebalance.delay.ms=0")
 	if err := os.WriteFile(config, []byte(strings.Join(append(settings, more...), "\n")), 0o644); err != nil {
 		return nil, err
 	}
@@ -123,18 +115,15 @@ func (c *cluster) kafka(i int, jars string, more []string) ([]string, error) {
 func (c *cluster) folder(i int) string { return filepath.Join(c.dir, fmt.Sprintf("node-%d", i+1)) }
 func (c *cluster) data(i int) string   { return filepath.Join(c.folder(i), "data") }
 
-// awaitReady waits until a node accepts clients.
-func (c *cluster) awaitReady(i int) error {
-	return c.nodes[i].Await(context.Background(), 2*time.Minute, brokerproc.Accepts(c.at.Clients[i]))
-}
-
 // stop ends a node with SIGTERM.
 func (c *cluster) stop(i int) error { return c.nodes[i].Stop(time.Minute) }
 
 func (c *cluster) signal(i int, s syscall.Signal) error { return c.nodes[i].Cmd.Process.Signal(s) }
 
 // restart starts a node after kill or stop.
-func (c *cluster) restart(i int) error { return errors.Join(c.nodes[i].Start(), c.awaitReady(i)) }
+func (c *cluster) restart(i int) error {
+	return brokerproc.StartAll(context.Background(), startLimit, c.nodes[i])
+}
 
 // close ends all running nodes.
 func (c *cluster) close() {
@@ -219,19 +208,6 @@ func (c *cluster) outOfSync(topic string) string {
 
 // controller returns the leader of the metadata quorum.
 func (c *cluster) controller() (int, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	topic := kmsg.NewDescribeQuorumRequestTopic()
-	topic.Topic = "__cluster_metadata"
-	topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
-	req.Topics = append(req.Topics, topic)
-	resp, err := req.RequestWith(ctx, c.client)
-	if err != nil {
-		return 0, err
-	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].LeaderID < 1 {
-		return 0, fmt.Errorf("the quorum has no leader now (error code %d)", resp.ErrorCode)
-	}
-	return int(resp.Topics[0].Partitions[0].LeaderID) - 1, nil
+	index, _, err := brokertest.QuorumLeader(c.client, 10*time.Second)
+	return index, err
 }

@@ -106,31 +106,27 @@ func (c *cluster) start(ctx context.Context, binary string, nodes int) (err erro
 				settings = append(settings, "listeners="+listeners)
 			}
 			settings = append(settings, "millrace.admin.listener=off") // three nodes cannot share its port
-			c.nodes = append(c.nodes, brokerproc.New(dir, append([]string{binary, "server", "--data-dir", filepath.Join(dir, "data")}, brokerproc.Options(settings...)...)...))
+			command := append([]string{binary, "server", "--data-dir", filepath.Join(dir, "data")}, brokerproc.Options(settings...)...)
+			c.nodes = append(c.nodes, brokerproc.Listening(dir, at.Clients[i], command...))
 			continue
 		}
 		// The later of two settings applies, so the port of the script is not used.
 		settings = slices.Concat([]string{kafkaScript, "start", dir, "1", "controller.quorum.voters=1@" + at.Controllers[0]}, settings, []string{
 			"listeners=" + listeners + ",CONTROLLER://" + at.Controllers[i], "advertised.listeners=" + listeners,
 			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL", "replica.socket.receive.buffer.bytes=-1"})
-		node := brokerproc.New(dir, settings...)
+		node := brokerproc.Listening(dir, at.Clients[i], settings...)
 		node.Env = append(os.Environ(), "CLUSTER_ID=bWlsbHJhY2UtYmVuY2ghIQ")
 		c.nodes = append(c.nodes, node)
 	}
-	for _, node := range c.nodes {
-		if err := node.Start(); err != nil {
-			return err
-		}
-	}
-	return c.awaitAll(ctx)
+	return c.startNodes(ctx, c.nodes...)
 }
 
-// awaitAll waits until each node knows all brokers.
-func (c *cluster) awaitAll(ctx context.Context) error {
+// startNodes starts some nodes, and waits until each node of the cluster knows all brokers.
+func (c *cluster) startNodes(ctx context.Context, nodes ...*brokerproc.Process) error {
+	if err := brokerproc.StartAll(ctx, startLimit, nodes...); err != nil {
+		return err
+	}
 	for i, node := range c.nodes {
-		if err := node.Await(ctx, startLimit, brokerproc.Accepts(c.addresses[i])); err != nil {
-			return err
-		}
 		err := node.Await(ctx, startLimit, func() bool {
 			client, err := kgo.NewClient(kgo.SeedBrokers(c.addresses[i]))
 			if err != nil {

@@ -89,10 +89,7 @@ func (c *cluster) endLeader(ctx context.Context, kill bool) (longest time.Durati
 	if err := errors.Join(err, <-ended); err != nil {
 		return 0, err
 	}
-	if err := leader.Start(); err != nil {
-		return 0, err
-	}
-	if err := c.awaitAll(ctx); err != nil {
+	if err := c.startNodes(ctx, leader); err != nil {
 		return 0, err
 	}
 	_, err = admin.DeleteTopic(ctx, topic)

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
-// Authority is the certificate authority of a test. Its subject is CN=authority.
+// Authority is the certificate authority of a test.
 type Authority struct {
 	*certs.Authority
 	Dir   string         // directory of all its files
@@ -22,10 +22,13 @@ type Authority struct {
 	t     testing.TB
 }
 
-// NewAuthority creates a certificate authority with a new key.
-func NewAuthority(t testing.TB) *Authority {
+// NewAuthority creates a certificate authority with a new key and the subject CN=authority.
+func NewAuthority(t testing.TB) *Authority { return NewNamedAuthority(t, "authority") }
+
+// NewNamedAuthority is like NewAuthority with another common name.
+func NewNamedAuthority(t testing.TB, name string) *Authority {
 	t.Helper()
-	ca, err := certs.NewAuthority("authority", time.Now())
+	ca, err := certs.NewAuthority(name, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

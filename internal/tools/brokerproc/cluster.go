@@ -53,11 +53,22 @@ func (c Cluster) Settings(i int) []string {
 	if len(c.Clients) == 1 {
 		return []string{id, listeners}
 	}
+	return []string{id, listeners + ",CONTROLLER://" + c.Controllers[i], "controller.quorum.voters=" + c.Voters()}
+}
+
+// KafkaSettings is like Settings for a node of a cluster of Apache Kafka, which has fewer defaults.
+func (c Cluster) KafkaSettings(i int) []string {
+	return append(c.Settings(i), "process.roles=broker,controller", "advertised.listeners=PLAINTEXT://"+c.Clients[i],
+		"controller.listener.names=CONTROLLER", "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT")
+}
+
+// Voters returns the value of controller.quorum.voters with all nodes.
+func (c Cluster) Voters() string {
 	var voters []string
-	for j, address := range c.Controllers {
-		voters = append(voters, fmt.Sprintf("%d@%s", j+1, address))
+	for i, address := range c.Controllers {
+		voters = append(voters, fmt.Sprintf("%d@%s", i+1, address))
 	}
-	return []string{id, listeners + ",CONTROLLER://" + c.Controllers[i], "controller.quorum.voters=" + strings.Join(voters, ",")}
+	return strings.Join(voters, ",")
 }
 
 // Options returns the flags for some settings of the form key=value.

@@ -3,10 +3,7 @@
 //
 //	p := brokerproc.Server(dir, "bin/millrace", "server", "--port", "0", "--data-dir", data)
 //	defer p.Kill()
-//	if err := p.Start(); err != nil {
-//		return err
-//	}
-//	if err := p.Await(ctx, time.Minute, p.Ready); err != nil {
+//	if err := brokerproc.StartAll(ctx, time.Minute, p); err != nil {
 //		return err
 //	}
 //	client, err := kgo.NewClient(kgo.SeedBrokers(p.Kafka))
@@ -37,6 +34,8 @@ type Process struct {
 	Cmd     *exec.Cmd     // the latest start, or nil; ProcessState is valid after Exited is closed
 	Exited  chan struct{} // closed when that process has ended
 
+	ReadyWhen func() bool // the condition of AwaitReady; set by Server and Listening
+
 	dir       string
 	explained atomic.Bool // Kill or Stop has ended the process, or Explain has reported its end
 }
@@ -51,7 +50,14 @@ func New(dir string, command ...string) *Process {
 func Server(dir string, command ...string) *Process {
 	p := New(dir, command...)
 	p.Command = append(p.Command[:len(command):len(command)], "--ports-file", p.portsFile())
+	p.ReadyWhen = p.Ready
 	return p
+}
+
+// Listening is like New for any broker. It is ready when its address for clients accepts a
+// connection.
+func Listening(dir, address string, command ...string) *Process {
+	return &Process{dir: dir, Command: command, Kafka: address, ReadyWhen: Accepts(address)}
 }
 
 func (p *Process) portsFile() string { return filepath.Join(p.dir, "ports.json") }
@@ -111,6 +117,26 @@ func (p *Process) Await(ctx context.Context, limit time.Duration, ready func() b
 		waited += min(time.Since(began), time.Second)
 	}
 	return fmt.Errorf("the broker was not ready within %v; end of its log:\n%s", limit, p.Tail(10))
+}
+
+// AwaitReady waits until the process is ready.
+func (p *Process) AwaitReady(ctx context.Context, limit time.Duration) error {
+	return p.Await(ctx, limit, p.ReadyWhen)
+}
+
+// StartAll starts the processes, and then waits until each one is ready.
+func StartAll(ctx context.Context, limit time.Duration, all ...*Process) error {
+	for _, p := range all {
+		if err := p.Start(); err != nil {
+			return err
+		}
+	}
+	for _, p := range all {
+		if err := p.AwaitReady(ctx, limit); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Ready reports whether a process of Server is ready, and sets its addresses.

@@ -24,7 +24,7 @@ func shell(t *testing.T, script string) *Process {
 // begin starts a process and waits until it is ready.
 func begin(t *testing.T, p *Process) {
 	t.Helper()
-	if err := errors.Join(p.Start(), p.Await(t.Context(), wait.Limit, p.Ready)); err != nil {
+	if err := StartAll(t.Context(), wait.Limit, p); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -76,12 +76,12 @@ func TestOldPortsFileDoesNotCount(t *testing.T) {
 	p := shell(t, `[ -e $1.old ] && exit 7; touch $1.old; `+ready+serve)
 	begin(t, p)
 	p.Kill()
-	mustContain(t, errors.Join(p.Start(), p.Await(t.Context(), wait.Limit, p.Ready)), "did not start", "exit status 7")
+	mustContain(t, StartAll(t.Context(), wait.Limit, p), "did not start", "exit status 7")
 }
 
 func TestAwaitExplainsFailures(t *testing.T) {
 	p := shell(t, `echo no space left; exit 3`)
-	mustContain(t, errors.Join(p.Start(), p.Await(t.Context(), wait.Limit, p.Ready)), "did not start", "exit status 3", "no space left")
+	mustContain(t, StartAll(t.Context(), wait.Limit, p), "did not start", "exit status 3", "no space left")
 
 	slow := shell(t, `echo recovering; `+serve)
 	if err := errors.Join(slow.Start(), slow.Await(t.Context(), wait.Limit, func() bool { return slow.Log() != "" })); err != nil {
