@@ -3,8 +3,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,6 +11,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/host"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // made writes results of one workload with the given CPU times of the broker, and returns their
@@ -30,20 +29,9 @@ func made(t *testing.T, cpu ...time.Duration) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, fmt.Sprint(i, ".json")), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testfile.Write(t, filepath.Join(dir, fmt.Sprint(i, ".json")), text)
 	}
 	return dir
-}
-
-// millrace runs the binary.
-func millrace(t *testing.T, args ...string) (stdout, stderr string, exit int) {
-	c := exec.CommandContext(t.Context(), binary, args...)
-	var out, err strings.Builder
-	c.Stdout, c.Stderr = &out, &err
-	_ = c.Run() // the exit code is in ProcessState
-	return out.String(), err.String(), c.ProcessState.ExitCode()
 }
 
 func TestBenchCompareFailsOnWhatBecameWorse(t *testing.T) {

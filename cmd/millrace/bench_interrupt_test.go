@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 func TestInterruptedBenchPrintsWhatItHasMeasured(t *testing.T) {
@@ -28,12 +29,9 @@ func TestInterruptedBenchPrintsWhatItHasMeasured(t *testing.T) {
 			if out := b.stdout.all.String(); !strings.Contains(out, "INTERRUPTED the run was interrupted after") || !strings.Contains(out, "latency, ms") || strings.Contains(out, "NO:") {
 				t.Fatalf("it prints:\n%s", out)
 			}
-			stored, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			stored := testfile.Read(t, file)
 			var r bench.Result
-			decode(t, string(stored), "", &r)
+			decode(t, stored, "", &r)
 			// The figures are those of the time until the signal, not of the hundred hours.
 			if l := r.Load; !r.Interrupted || r.Sound() || r.Errors > 0 || l.Elapsed > time.Hour || l.Records == 0 || l.Achieved != float64(l.Records)/l.Elapsed.Seconds() ||
 				len(r.Series) > int(l.Elapsed/time.Second)+2 || r.Latency[bench.LatencyProduce] == nil {
@@ -43,9 +41,7 @@ func TestInterruptedBenchPrintsWhatItHasMeasured(t *testing.T) {
 				t.Error("the page does not say that the run was interrupted, or claims a loss")
 			}
 
-			if err := os.WriteFile(goals, []byte(`- {cell: p1, metric: cpu_per_request, limit: "<= 10s", reason: Any run meets it.}`), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testfile.Write(t, goals, `- {cell: p1, metric: cpu_per_request, limit: "<= 10s", reason: Any run meets it.}`)
 			for _, c := range []struct {
 				args []string
 				exit int

@@ -46,7 +46,8 @@ func TestBenchRunOnABrokerOfItsOwn(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(t.TempDir(), "result.json")
-	out, stderr, exit := runWith(t, []string{"TMPDIR=" + dir}, "", "bench", "run", "--name", "thin", "--rate", "500", "--duration", "1s", "--warmup", "200ms", "--size", "100", "-c", "retention.ms=3600000",
+	out, stderr, exit := withEnv(t, []string{"TMPDIR=" + dir}).Run("", "bench", "run", "--name", "thin", "--rate", "500", "--duration", "1s",
+		"--warmup", "200ms", "--size", "100", "-c", "retention.ms=3600000",
 		"--durability", "os", "-o", "json", "--json", file, "--allow-disturbed", "--live", "plain")
 	var r, again bench.Result
 	if err := json.Unmarshal([]byte(out), &r); err != nil {
@@ -75,7 +76,7 @@ func TestBenchRunOnABrokerOfItsOwn(t *testing.T) {
 func TestBenchRunOnARunningBroker(t *testing.T) {
 	t.Parallel()
 	address := startServer(t, t.TempDir()).Kafka
-	mustRun(t, nil, "", "topic", "create", "existing", "-b", address)
+	withEnv(t, nil).Succeed("", "topic", "create", "existing", "-b", address)
 	before, _, _ := millrace(t, "topic", "list", "-b", address, "-o", "name")
 	r, stderr, exit := closedLoop(t, "bench", "run", "-b", address, "--warmup", "100ms", "-P", "2", "-p", "2", "--batch-records", "8", "--consume", "after")
 	countsOrSaysWhy(t, exit, stderr, &r)

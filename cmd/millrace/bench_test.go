@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // The generator runs in the test process, so that the race detector covers it, against a real
@@ -20,9 +22,7 @@ func TestBenchMovesAndVerifiesEveryRecord(t *testing.T) {
 		if err := os.MkdirAll(text, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(text, name), []byte(strings.Repeat(name+"\n\nsome line\n", 1000)), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testfile.Write(t, filepath.Join(text, name), strings.Repeat(name+"\n\nsome line\n", 1000))
 	}
 	in, err := bench.OpenInput(text)
 	if err != nil {
@@ -60,14 +60,8 @@ func TestBenchMovesAndVerifiesEveryRecord(t *testing.T) {
 	}
 
 	// The verification detects a record of another producer in the topic.
-	client, err := kgo.NewClient(kgo.SeedBrokers(kafka), kgo.DefaultProduceTopic(o.Topic))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	if err := client.ProduceSync(t.Context(), kgo.StringRecord("stranger")).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	client := brokertest.Connect(t, kgo.SeedBrokers(kafka), kgo.DefaultProduceTopic(o.Topic))
+	brokertest.Produce(t, client, kgo.StringRecord("stranger"))
 	ledger = bench.NewLedger(o.Partitions)
 	if err := in.Each(func(key, value []byte) error {
 		ledger.Sent(bench.KeyPartition(key, o.Partitions), key, value)

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // decode parses the output of -o json.
@@ -112,10 +113,7 @@ func TestBenchSuiteAndItsGate(t *testing.T) {
 		{"{cell: S2, metric: create, limit: <= 60s, reason: nobody ran it}", cli.ExitUnsound, "undecided S2: create <= 60s, was not run; nobody ran it"},
 		{"{cell: S1, metric: speed, limit: <= 1, reason: no such thing}", cli.ExitUsage, ""},
 	} {
-		goals := filepath.Join(t.TempDir(), "goals.yaml")
-		if err := os.WriteFile(goals, []byte("- "+c.goal+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		goals := testfile.Temp(t, "goals.yaml", "- "+c.goal+"\n")
 		if out, stderr, exit := millrace(t, "bench", "gate", goals, dir); exit != c.exit || !strings.HasPrefix(out, c.out) {
 			t.Errorf("%s: exit code %d, want %d\n%s%s", c.goal, exit, c.exit, out, stderr)
 		}

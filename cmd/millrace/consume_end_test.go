@@ -1,11 +1,9 @@
 package main
 
 import (
-	"context"
 	bits "encoding/binary"
 	"hash/crc32"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // Compaction removes records from a batch and keeps the last offset of the batch. If these were the
@@ -22,31 +20,20 @@ func TestConsumeEndsAtAHole(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	run := func(address, stdin string, args ...string) string {
-		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
-		defer cancel()
-		c := exec.CommandContext(ctx, binary, append(args, "-b", address)...)
-		c.Stdin = strings.NewReader(stdin)
-		out, err := c.CombinedOutput()
-		if err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
-		return string(out)
+		out, said := tool(t, "-b", address).Succeed(stdin, args...)
+		return out + said
 	}
 	server := startServer(t, dir)
 	address := server.Kafka
 	run(address, "", "topic", "create", "holes")
 	run(address, "1\n2\n3\n", "produce", "holes")
-	if err := server.Stop(wait.Limit); err != nil {
-		t.Fatal(err)
-	}
+	server.Stop()
 	log := filepath.Join(dir, "data", "holes-0", "00000000000000000000.log")
 	bytes, err := os.ReadFile(log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(log, withoutLastRecord(t, bytes), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, log, withoutLastRecord(t, bytes))
 	address = startServer(t, dir).Kafka
 	if end := run(address, "", "topic", "describe", "holes"); !strings.Contains(end, "0          1       0      1         1    -    0      3") {
 		t.Fatalf("the end is not 3:\n%s", end)
@@ -66,11 +53,7 @@ func TestConsumeEndsAtDamage(t *testing.T) {
 	dir := t.TempDir()
 	address := startServer(t, dir).Kafka
 	for _, batch := range []string{"1\n", "2\n", "3\n"} {
-		c := exec.Command(binary, "produce", "damaged", "-b", address)
-		c.Stdin = strings.NewReader(batch)
-		if out, err := c.CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
+		tool(t).Succeed(batch, "produce", "damaged", "-b", address)
 	}
 	log, err := os.OpenFile(filepath.Join(dir, "data", "damaged-0", "00000000000000000000.log"), os.O_RDWR, 0)
 	if err != nil {

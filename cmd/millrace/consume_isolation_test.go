@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -9,17 +8,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 func TestConsumeHasAnIsolationLevel(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	server := startServer(t, dir, smallCoordinators...)
-	mustRun(t, nil, "", "topic", "create", "orders", "-b", server.Kafka)
+	withEnv(t, nil).Succeed("", "topic", "create", "orders", "-b", server.Kafka)
 	file := filepath.Join(dir, "client.properties")
-	if err := os.WriteFile(file, []byte("isolation.level=read_committed\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, file, "isolation.level=read_committed\n")
 	expect := func(flags string, exit int, want string) {
 		t.Helper()
 		out, said, code := millrace(t, append([]string{"consume", "orders", "-e", "-b", server.Kafka}, strings.Fields(flags)...)...)

@@ -1,13 +1,10 @@
 package main
 
 import (
-	"bytes"
-	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,79 +14,48 @@ import (
 
 	"github.com/millrace/millrace/internal/base/textfile/textfiletest"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
-// runWith runs the binary with only these variables.
-func runWith(t *testing.T, env []string, stdin string, args ...string) (stdout, stderr string, code int) {
-	t.Helper()
-	c := exec.CommandContext(t.Context(), binary, args...)
-	var out, said bytes.Buffer
-	c.Env, c.Stdin, c.Stdout, c.Stderr = append([]string{}, env...), strings.NewReader(stdin), &out, &said
-	var exit *exec.ExitError
-	if err := c.Run(); err != nil && !errors.As(err, &exit) {
-		t.Fatal(err)
-	}
-	return out.String(), said.String(), c.ProcessState.ExitCode()
-}
-
-// mustRun does the same as runWith, and fails the test unless the exit code is 0.
-func mustRun(t *testing.T, env []string, stdin string, args ...string) (stdout, stderr string) {
-	t.Helper()
-	stdout, stderr, code := runWith(t, env, stdin, args...)
-	if code != 0 {
-		t.Fatalf("%q: exit code %d\n%s%s", args, code, stdout, stderr)
-	}
-	return stdout, stderr
+// withEnv returns the commands of the binary with only these variables.
+func withEnv(t *testing.T, env []string) brokertest.Tool {
+	return brokertest.Tool{T: t, Program: binary, Env: append([]string{}, env...)}
 }
 
 // launchContainer starts a server --container without waiting for it. Its Env is that of its health
 // check, too.
-func launchContainer(t *testing.T, env []string, flags ...string) *brokerproc.Process {
+func launchContainer(t *testing.T, env []string, flags ...string) *brokertest.Node {
 	t.Helper()
-	dir := t.TempDir()
-	p := brokerproc.Server(dir, append([]string{binary, "server"}, flags...)...)
-	p.Env = append([]string{"MILLRACE_CONTAINER=true", "KAFKA_LOG_DIRS=" + filepath.Join(dir, "data"), "KAFKA_MILLRACE_ADMIN_LISTENER=127.0.0.1:0"}, env...)
-	t.Cleanup(p.Kill)
-	if err := p.Start(); err != nil {
-		t.Fatal(err)
-	}
+	data := "KAFKA_LOG_DIRS=" + filepath.Join(t.TempDir(), "data")
+	p := brokertest.NewNode(t, binary, flags...)
+	p.Env = append([]string{"MILLRACE_CONTAINER=true", data, "KAFKA_MILLRACE_ADMIN_LISTENER=127.0.0.1:0"}, env...)
+	p.Start()
 	return p
 }
 
 // awaitContainer waits for the server, and gives the health check the port of the admin listener.
-func awaitContainer(t *testing.T, p *brokerproc.Process) {
-	t.Helper()
-	if err := p.Await(t.Context(), wait.Limit, p.Ready); err != nil {
-		t.Fatal(err)
-	}
-	if p.Admin != "" {
+func awaitContainer(p *brokertest.Node) {
+	p.T.Helper()
+	if p.AwaitReady(); p.Admin != "" {
 		p.Env = append(p.Env, "KAFKA_MILLRACE_ADMIN_LISTENER="+p.Admin)
 	}
 }
 
 // awaitRun repeats a command until it succeeds, and returns its output.
-func awaitRun(t *testing.T, p *brokerproc.Process, env []string, args ...string) (stdout string) {
+func awaitRun(t *testing.T, env []string, args ...string) (stdout string) {
 	t.Helper()
-	var stderr string
-	if err := p.Await(t.Context(), wait.Limit, func() (ok bool) {
-		var code int
-		stdout, stderr, code = runWith(t, env, "", args...)
-		return code == 0
-	}); err != nil {
-		t.Fatalf("%q: %s%v", args, stderr, err)
-	}
+	wait.ForNoError(t, strings.Join(args, " "), func() error {
+		out, said, code := withEnv(t, env).Run("", args...)
+		if stdout = out; code != 0 {
+			return errors.New(said)
+		}
+		return nil
+	})
 	return stdout
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	free, err := brokerproc.FreeAddresses("127.0.0.1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return free[0]
 }
 
 func TestThreeNodesWithBitnamisVariablesAreAClusterWithLogins(t *testing.T) {
@@ -98,7 +64,7 @@ func TestThreeNodesWithBitnamisVariablesAreAClusterWithLogins(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var nodes []*brokerproc.Process
+	var nodes []*brokertest.Node
 	for i := range 3 {
 		nodes = append(nodes, launchContainer(t, []string{
 			fmt.Sprint("KAFKA_CFG_NODE_ID=", i),
@@ -109,52 +75,51 @@ func TestThreeNodesWithBitnamisVariablesAreAClusterWithLogins(t *testing.T) {
 		}))
 	}
 	for _, p := range nodes {
-		awaitContainer(t, p)
+		awaitContainer(p)
 	}
-	if _, said, code := runWith(t, nil, "", "topic", "list", "-b", at.Clients[0]); code != cli.ExitDenied {
+	if _, said, code := withEnv(t, nil).Run("", "topic", "list", "-b", at.Clients[0]); code != cli.ExitDenied {
 		t.Errorf("without a login: exit code %d, %s", code, said)
 	}
 	bob := []string{"MILLRACE_BROKERS=" + at.Clients[0], "MILLRACE_SASL_USER=bob", "MILLRACE_SASL_PASSWORD=b-word"}
-	awaitRun(t, nodes[0], bob, "topic", "create", "orders", "-r", "3", "--sasl-mechanism", "PLAIN")
-	mustRun(t, bob, "hello", "produce", "orders", "--sasl-mechanism", "PLAIN")
-	if got := awaitRun(t, nodes[0], bob, "consume", "orders", "-n", "1", "--sasl-mechanism", "SCRAM-SHA-512"); got != "hello\n" {
+	awaitRun(t, bob, "topic", "create", "orders", "-r", "3", "--sasl-mechanism", "PLAIN")
+	withEnv(t, bob).Succeed("hello", "produce", "orders", "--sasl-mechanism", "PLAIN")
+	if got := awaitRun(t, bob, "consume", "orders", "-n", "1", "--sasl-mechanism", "SCRAM-SHA-512"); got != "hello\n" {
 		t.Errorf("got %q", got)
 	}
-	if got, _ := mustRun(t, nodes[0].Env, "", "healthcheck", "--timeout", "30s"); !strings.Contains(got, "3 brokers") {
+	if got, _ := withEnv(t, nodes[0].Env).Succeed("", "healthcheck", "--timeout", "30s"); !strings.Contains(got, "3 brokers") {
 		t.Errorf("health check: %s", got)
 	}
 	nodes[1].Kill()
 	nodes[2].Kill()
-	if err := nodes[0].Await(t.Context(), wait.Limit, func() bool {
-		_, said, code := runWith(t, nodes[0].Env, "", "healthcheck")
+	nodes[0].Await(wait.Limit, func() bool { // a node without a majority must not stay healthy
+		_, said, code := withEnv(t, nodes[0].Env).Run("", "healthcheck")
 		return code == cli.ExitUnhealthy && strings.Contains(said, "no controller answers")
-	}); err != nil {
-		t.Errorf("a node without a majority stays healthy: %v", err)
-	}
+	})
 }
 
 func TestHealthCheckOfProtectedContainers(t *testing.T) {
 	t.Parallel()
-	ca := newAuthority(t, "ca")
-	trusted := filepath.Join(ca.dir, "ca.pem")
-	key := ca.issue("node", &x509.Certificate{Subject: pkix.Name{CommonName: "node"}, DNSNames: []string{"localhost"}})
-	stores := []string{"KAFKA_SSL_KEYSTORE_LOCATION=" + key, "KAFKA_SSL_TRUSTSTORE_LOCATION=" + trusted, "KAFKA_SSL_CLIENT_AUTH=required"}
+	ca := certtest.NewAuthority(t)
+	key := ca.KeystoreFor("node.pem", pkix.Name{CommonName: "node"}, "localhost")
+	stores := []string{"KAFKA_SSL_KEYSTORE_LOCATION=" + key, "KAFKA_SSL_TRUSTSTORE_LOCATION=" + ca.File, "KAFKA_SSL_CLIENT_AUTH=required"}
 	for name, test := range map[string]struct {
 		protocol          string
 		env, flags, check []string
 		brokers           int
 	}{
-		"TLS":                       {"SSL", stores, nil, nil, 1},
-		"TLS with a certificate":    {"SSL", append(slices.Clip(stores), "KAFKA_MILLRACE_ADMIN_LISTENER=off"), nil, []string{"--tls-ca", trusted, "--tls-cert", key, "--tls-key", key}, 1},
+		"TLS": {"SSL", stores, nil, nil, 1},
+		"TLS with a certificate": {"SSL", append(slices.Clip(stores), "KAFKA_MILLRACE_ADMIN_LISTENER=off"), nil,
+			[]string{"--tls-ca", ca.File, "--tls-cert", key, "--tls-key", key}, 1},
 		"TLS and no admin listener": {"SSL", append(slices.Clip(stores), "KAFKA_MILLRACE_ADMIN_LISTENER=off"), nil, nil, 0},
 		"SASL":                      {"SASL_PLAINTEXT", []string{"KAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-512"}, nil, nil, 1},
 		"secure":                    {"SASL_SSL", nil, []string{"--secure"}, nil, 1},
 		"protected by a flag":       {"PLAINTEXT", nil, []string{"-o", "listener.security.protocol.map=PLAINTEXT:SSL", "-o", "ssl.keystore.location=" + key}, nil, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := launchContainer(t, append(slices.Clip(test.env), "KAFKA_LISTENERS="+test.protocol+"://"+strings.Replace(freeAddress(t), "127.0.0.1", "localhost", 1)), test.flags...)
-			awaitContainer(t, p)
-			out, _ := mustRun(t, p.Env, "", append([]string{"healthcheck", "--timeout", "30s", "-o", "json"}, test.check...)...)
+			address := strings.Replace(brokertest.FreeAddresses(t, "127.0.0.1")[0], "127.0.0.1", "localhost", 1)
+			p := launchContainer(t, append(slices.Clip(test.env), "KAFKA_LISTENERS="+test.protocol+"://"+address), test.flags...)
+			awaitContainer(p)
+			out, _ := withEnv(t, p.Env).Succeed("", append([]string{"healthcheck", "--timeout", "30s", "-o", "json"}, test.check...)...)
 			var health struct {
 				Healthy   bool   `json:"healthy"`
 				ClusterID string `json:"cluster_id"`
@@ -167,7 +132,7 @@ func TestHealthCheckOfProtectedContainers(t *testing.T) {
 				t.Errorf("the file that marks a secure server: %v", err)
 			}
 			p.Kill()
-			if out, _, code := runWith(t, p.Env, "", append([]string{"healthcheck"}, test.check...)...); code != cli.ExitUnhealthy {
+			if out, _, code := withEnv(t, p.Env).Run("", append([]string{"healthcheck"}, test.check...)...); code != cli.ExitUnhealthy {
 				t.Errorf("a stopped broker: exit code %d, %s", code, out)
 			}
 		})
@@ -177,16 +142,16 @@ func TestHealthCheckOfProtectedContainers(t *testing.T) {
 // The rule removes an optional blank. Without the escape it would remove an s.
 func TestAMappingRuleInAVariableHasEscapes(t *testing.T) {
 	t.Parallel()
-	ca := newAuthority(t, "ca")
-	trusted := filepath.Join(ca.dir, "ca.pem")
-	p := launchContainer(t, []string{"KAFKA_LISTENERS=SSL://127.0.0.1:0", "KAFKA_SSL_TRUSTSTORE_LOCATION=" + trusted, "KAFKA_SSL_CLIENT_AUTH=required",
-		"KAFKA_SSL_KEYSTORE_LOCATION=" + ca.issue("node", &x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}),
+	ca := certtest.NewAuthority(t)
+	p := launchContainer(t, []string{"KAFKA_LISTENERS=SSL://127.0.0.1:0", "KAFKA_SSL_TRUSTSTORE_LOCATION=" + ca.File, "KAFKA_SSL_CLIENT_AUTH=required",
+		"KAFKA_SSL_KEYSTORE_LOCATION=" + ca.KeystoreFor("node.pem", pkix.Name{}, "127.0.0.1"),
 		"KAFKA_AUTHORIZER_CLASS_NAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "KAFKA_SUPER_USERS=User:admin",
 		`KAFKA_SSL_PRINCIPAL_MAPPING_RULES=RULE:CN=[\\s]?([a-z]*)/$1/`})
-	awaitContainer(t, p)
+	awaitContainer(p)
 	for user, denied := range map[string]bool{"admin": false, "sadmin": true} {
-		key := ca.issue(user, &x509.Certificate{Subject: pkix.Name{CommonName: user}})
-		if _, said, code := runWith(t, nil, "", "topic", "create", user, "-b", p.Kafka, "--tls-ca", trusted, "--tls-cert", key, "--tls-key", key); (code != 0) != denied || strings.Contains(said, "AUTHORIZATION_FAILED") != denied {
+		key := ca.KeystoreFor(user+".pem", pkix.Name{CommonName: user})
+		if _, said, code := withEnv(t, nil).Run("", "topic", "create", user, "-b", p.Kafka, "--tls-ca", ca.File, "--tls-cert", key,
+			"--tls-key", key); (code != 0) != denied || strings.Contains(said, "AUTHORIZATION_FAILED") != denied {
 			t.Errorf("%s: exit code %d: %s", user, code, said)
 		}
 	}
@@ -194,17 +159,17 @@ func TestAMappingRuleInAVariableHasEscapes(t *testing.T) {
 
 func TestClientsAreToldANameThatTheCertificateHas(t *testing.T) {
 	t.Parallel()
-	ca := newAuthority(t, "ca")
-	key := ca.issue("node", &x509.Certificate{DNSNames: []string{"localhost"}})
+	ca := certtest.NewAuthority(t)
+	key := ca.KeystoreFor("node.pem", pkix.Name{}, "localhost")
 	for _, listener := range []string{"PLAINTEXT://localhost:0", "SSL://localhost:0", "SSL://127.0.0.1:0"} {
 		p := startServer(t, t.TempDir(), "listeners="+listener, "ssl.keystore.location="+key)
 		address := strings.Replace(p.Kafka, "127.0.0.1", "localhost", 1)
 		env := []string{"MILLRACE_BROKERS=" + address}
 		if strings.HasPrefix(listener, "SSL") {
-			env = append(env, "MILLRACE_TLS_CA="+filepath.Join(ca.dir, "ca.pem"))
+			env = append(env, "MILLRACE_TLS_CA="+ca.File)
 		}
-		mustRun(t, env, "hello", "produce", "t")
-		if out, _ := mustRun(t, env, "", "cluster", "info"); !strings.Contains(out, address) {
+		withEnv(t, env).Succeed("hello", "produce", "t")
+		if out, _ := withEnv(t, env).Succeed("", "cluster", "info"); !strings.Contains(out, address) {
 			t.Errorf("%s: the broker is not at %s:\n%s", listener, address, out)
 		}
 		p.Kill()
@@ -217,20 +182,22 @@ func TestLoginsFromFilesInAllForms(t *testing.T) {
 	users := textfiletest.Files(t, "jürgen:"+password+"\nblank:word \n")["UTF-16LE"]
 	p := startServer(t, t.TempDir(), "listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256", "millrace.first.users.file="+users)
 	env := []string{"MILLRACE_BROKERS=" + p.Kafka, "MILLRACE_SASL_USER=jürgen", "MILLRACE_SASL_PASSWORD=" + password}
-	awaitRun(t, p, env, "topic", "list")
+	awaitRun(t, env, "topic", "list")
 	if log := p.Log(); !strings.Contains(log, "begins or ends with a blank") || !strings.Contains(log, "user=blank") {
 		t.Errorf("no warning about the password with a blank:\n%s", log)
 	}
 	for _, file := range textfiletest.Files(t, password+"\n") {
-		mustRun(t, env[:2], "", "topic", "list", "--sasl-password-file", file)
+		withEnv(t, env[:2]).Succeed("", "topic", "list", "--sasl-password-file", file)
 	}
-	mustRun(t, env, textfiletest.Forms("word\n")["UTF-8 with a mark"], "user", "add", "bob", "--password-file", "-")
-	awaitRun(t, p, []string{env[0], "MILLRACE_SASL_PASSWORD=word"}, "topic", "list", "--sasl-user", "bob")
-	if _, said := mustRun(t, env, " word\n", "user", "add", "carol", "--password-file", "-"); !strings.Contains(said, "warning: the password begins or ends with a blank") {
+	withEnv(t, env).Succeed(textfiletest.Forms("word\n")["UTF-8 with a mark"], "user", "add", "bob", "--password-file", "-")
+	awaitRun(t, []string{env[0], "MILLRACE_SASL_PASSWORD=word"}, "topic", "list", "--sasl-user", "bob")
+	if _, said := withEnv(t, env).Succeed(" word\n", "user", "add", "carol", "--password-file", "-"); !strings.Contains(said,
+		"warning: the password begins or ends with a blank") {
 		t.Errorf("no warning: %q", said)
 	}
 
-	if _, said, code := runWith(t, env, "a\nb\n", "topic", "list", "--sasl-password-file", "/dev/stdin"); code != cli.ExitDenied || !strings.Contains(said, "has several lines") {
+	if _, said, code := withEnv(t, env).Run("a\nb\n", "topic", "list", "--sasl-password-file", "/dev/stdin"); code != cli.ExitDenied ||
+		!strings.Contains(said, "has several lines") {
 		t.Errorf("two lines: exit code %d, %s", code, said)
 	}
 
@@ -240,17 +207,18 @@ func TestLoginsFromFilesInAllForms(t *testing.T) {
 	login := "sasl.jaas.config=" + module + "\\\n  username=\"jürgen\" password=\"${file:" + secrets + ":word}\";\n"
 	settings := connection + login + "config.providers=file\nconfig.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider\nregistry.password=${file:/missing:word}\n"
 	for _, file := range textfiletest.Files(t, settings) {
-		mustRun(t, nil, "", "topic", "list", "--command-config", file)
+		withEnv(t, nil).Succeed("", "topic", "list", "--command-config", file)
 	}
-	mustRun(t, nil, settings, "topic", "list", "--command-config", "/dev/stdin") // a pipe is read once
-	if _, said, code := runWith(t, nil, settings, "topic", "list", "--command-config", "/dev/stdin", "-b", "127.0.0.1:1"); code == 0 {
+	withEnv(t, nil).Succeed(settings, "topic", "list", "--command-config", "/dev/stdin") // a pipe is read once
+	if _, said, code := withEnv(t, nil).Run(settings, "topic", "list", "--command-config", "/dev/stdin", "-b", "127.0.0.1:1"); code == 0 {
 		t.Errorf("-b is weaker than the file: %s", said)
 	}
-	if _, said, code := runWith(t, nil, connection+login, "topic", "list", "--command-config", "/dev/stdin"); code != cli.ExitDenied || !strings.Contains(said, "name its provider in config.providers") {
+	if _, said, code := withEnv(t, nil).Run(connection+login, "topic", "list", "--command-config", "/dev/stdin"); code != cli.ExitDenied ||
+		!strings.Contains(said, "name its provider in config.providers") {
 		t.Errorf("without a provider: exit code %d, %s", code, said)
 	}
 	jaas := textfiletest.Files(t, "KafkaClient {\n"+module+"username=\"jürgen\" password=\""+password+"\";\n};\n")["Latin-1"]
-	mustRun(t, []string{"KAFKA_OPTS=-Djava.security.auth.login.config=" + jaas}, connection, "topic", "list", "--command-config", "/dev/stdin")
+	withEnv(t, []string{"KAFKA_OPTS=-Djava.security.auth.login.config=" + jaas}).Succeed(connection, "topic", "list", "--command-config", "/dev/stdin")
 }
 
 func TestClientFilesOfASecureServerFitAUsersFileOfTheUser(t *testing.T) {
@@ -258,12 +226,10 @@ func TestClientFilesOfASecureServerFitAUsersFileOfTheUser(t *testing.T) {
 	const password = `a\b"c $d'ü`
 	dir := t.TempDir()
 	users := textfiletest.Forms("# first: the administrator\nadmin:" + password + "\nbob:word\n")["UTF-16LE"]
-	if err := os.WriteFile(filepath.Join(dir, "millrace-secure-users"), []byte(users), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, filepath.Join(dir, "millrace-secure-users"), users)
 	p := launchContainer(t, []string{"KAFKA_LISTENERS=SASL_SSL://127.0.0.1:0"}, "--secure", "--data-dir", dir)
-	awaitContainer(t, p)
-	awaitRun(t, p, nil, "user", "list", "--command-config", filepath.Join(dir, "client.properties"))
+	awaitContainer(p)
+	awaitRun(t, nil, "user", "list", "--command-config", filepath.Join(dir, "client.properties"))
 	got, err := exec.Command("sh", "-c", `. "$0"; printf %s "$KAFKA_SASL_PASSWORD"`, filepath.Join(dir, "client.env")).Output()
 	if string(got) != password || err != nil {
 		t.Errorf("the shell has the password %q, %v", got, err)
@@ -275,11 +241,11 @@ func TestDataOfNodeOneOpensWithBitnamisNodeID(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	old := startServer(t, dir)
-	mustRun(t, nil, "hello", "produce", "t", "-b", old.Kafka)
+	withEnv(t, nil).Succeed("hello", "produce", "t", "-b", old.Kafka)
 	old.Kill()
 	p := launchContainer(t, []string{"KAFKA_CFG_NODE_ID=0", "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@localhost:9093", "KAFKA_CFG_LISTENERS=PLAINTEXT://127.0.0.1:0"}, "--data-dir", filepath.Join(dir, "data"))
-	awaitContainer(t, p)
-	if got, _ := mustRun(t, nil, "", "consume", "t", "-n", "1", "-b", p.Kafka); got != "hello\n" {
+	awaitContainer(p)
+	if got, _ := withEnv(t, nil).Succeed("", "consume", "t", "-n", "1", "-b", p.Kafka); got != "hello\n" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -2,8 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -11,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -22,11 +21,7 @@ type transactor struct {
 
 func newTransactor(t *testing.T, address, id, topic string) transactor {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(0))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(client.Close)
+	client := brokertest.Connect(t, kgo.SeedBrokers(address), kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(0))
 	return transactor{t, client}
 }
 
@@ -37,9 +32,7 @@ func (p transactor) begin(values ...string) transactor {
 		p.t.Fatal(err)
 	}
 	for _, value := range values {
-		if err := p.client.ProduceSync(p.t.Context(), kgo.StringRecord(value)).FirstErr(); err != nil {
-			p.t.Fatal(err)
-		}
+		brokertest.Produce(p.t, p.client, kgo.StringRecord(value))
 	}
 	return p
 }
@@ -60,20 +53,6 @@ func (p transactor) end(how kgo.TransactionEndTry, marker int64) {
 // smallCoordinators are settings with which the first group and transaction start quickly.
 var smallCoordinators = []string{"transaction.state.log.num.partitions=1", "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
 	"group.initial.rebalance.delay.ms=0"}
-
-func metricsOf(t *testing.T, address string) string {
-	t.Helper()
-	response, err := http.Get("http://" + address + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
-}
 
 // Many clients commit the offset behind the last record that they have returned. The markers and
 // aborted records behind it count in the lag, but nothing is left to read.
@@ -104,7 +83,7 @@ func TestMarkersAndAbortedRecordsAreNotUnread(t *testing.T) {
 		}
 		// The alert MillraceConsumerGroupStalled compares these two series.
 		const labels = `{consumergroup="billing",topic="orders"} `
-		metrics := metricsOf(t, server.Admin)
+		metrics := server.Page("/metrics")
 		if !strings.Contains(metrics, fmt.Sprintln("kafka_consumergroup_lag_sum"+labels+fmt.Sprint(lag))) || strings.Contains(metrics, "millrace_group_catch_up_seconds"+labels+"0\n") == unread {
 			t.Errorf("%s: the metrics differ from the command", state)
 		}
@@ -139,14 +118,10 @@ func TestMarkersAndAbortedRecordsAreNotUnread(t *testing.T) {
 func TestAShareGroupWithARecordBeforeAMarkerHasAnAge(t *testing.T) {
 	t.Parallel()
 	server := startServer(t, t.TempDir(), smallCoordinators...)
-	mustRun(t, nil, "", "topic", "create", "jobs", "-b", server.Kafka)
-	mustRun(t, nil, "", "consume", "jobs", "-g", "workers", "--protocol", "share", "-e", "-b", server.Kafka)
+	withEnv(t, nil).Succeed("", "topic", "create", "jobs", "-b", server.Kafka)
+	withEnv(t, nil).Succeed("", "consume", "jobs", "-g", "workers", "--protocol", "share", "-e", "-b", server.Kafka)
 	newTransactor(t, server.Kafka, "writer", "jobs").begin("held", "done").end(kgo.TryCommit, 2)
-	worker, err := kgo.NewClient(kgo.SeedBrokers(server.Kafka), kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer worker.Close()
+	worker := brokertest.Connect(t, kgo.SeedBrokers(server.Kafka), kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
 	fetches := worker.PollFetches(t.Context())
 	records := fetches.Records()
 	if len(records) != 2 {

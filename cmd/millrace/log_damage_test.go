@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -44,9 +45,7 @@ func damageSecondValue(t *testing.T, pattern string) {
 		t.Fatalf("%s does not have the value", pattern)
 	}
 	content[at] = 'X'
-	if err := os.WriteFile(file, content, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, file, content)
 }
 
 // findText returns the first file that matches a pattern and contains a text, or "".

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -27,14 +28,14 @@ func TestLogCommandsBesideARunningBroker(t *testing.T) {
 		for setting := range strings.FieldsSeq(settings) {
 			args = append(args, "-c", setting)
 		}
-		mustRun(t, nil, "", args...)
+		withEnv(t, nil).Succeed("", args...)
 	}
 	create("stream", "segment.bytes=33554432 retention.bytes=1")
 	create("retained", "segment.bytes=1048576 retention.bytes=3000000")
 	create("compacted", "segment.bytes=1048576 cleanup.policy=compact min.cleanable.dirty.ratio=0.01")
 	create("quiet", "")
 	for _, value := range []string{"first value", "second value", "third value"} {
-		mustRun(t, nil, value+"\n", "produce", "quiet", "-b", server.Kafka)
+		withEnv(t, nil).Succeed(value+"\n", "produce", "quiet", "-b", server.Kafka)
 	}
 
 	ctx, cancel := context.WithCancel(t.Context())
@@ -42,10 +43,8 @@ func TestLogCommandsBesideARunningBroker(t *testing.T) {
 	defer producers.Wait()
 	defer cancel()
 	for topic, size := range map[string]int{"stream": 900_000, "retained": 100_000, "compacted": 100_000} {
-		client, err := kgo.NewClient(kgo.SeedBrokers(server.Kafka), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
-		if err != nil {
-			t.Fatal(err)
-		}
+		client := brokertest.Connect(t, kgo.SeedBrokers(server.Kafka), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
+			kgo.ProducerLinger(0))
 		producers.Go(func() {
 			defer client.Close()
 			value := []byte(strings.Repeat("v", size))

@@ -2,12 +2,11 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // The modules of PLAIN and SCRAM only hand user and password to the Java client, so files in use
@@ -15,16 +14,8 @@ import (
 func TestClientsLogInWithEitherModuleForPasswords(t *testing.T) {
 	t.Parallel()
 	const plain, scram, oauth = "plain.PlainLoginModule", "scram.ScramLoginModule", "oauthbearer.OAuthBearerLoginModule"
-	dir := t.TempDir()
-	write := func(name, text string) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	server := startServer(t, dir, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
-		"millrace.first.users.file="+write("users", "alice:secret\n"),
+	server := startServer(t, t.TempDir(), "listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
+		"millrace.first.users.file="+testfile.Temp(t, "users", "alice:secret\n"),
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security."+plain+` required user_alice="secret";`)
 	for _, c := range []struct {
 		mechanism, module string
@@ -34,14 +25,14 @@ func TestClientsLogInWithEitherModuleForPasswords(t *testing.T) {
 		settings := "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=" + c.mechanism + "\n"
 		run := func(env []string, settings string) {
 			t.Helper()
-			_, said, exit := runWith(t, env, "", "topic", "list", "-b", server.Kafka, "--command-config", write("client.properties", settings))
+			_, said, exit := withEnv(t, env).Run("", "topic", "list", "-b", server.Kafka, "--command-config", testfile.Temp(t, "client.properties", settings))
 			if exit != c.exit || exit != cli.ExitOK && !strings.Contains(said, "does not belong to "+c.mechanism) {
 				t.Errorf("%s with %s, %v: exit code %d\n%s", c.mechanism, c.module, env, exit, said)
 			}
 		}
 		run(nil, settings+"sasl.jaas.config="+line)
 		if c.mechanism != "OAUTHBEARER" {
-			run([]string{"KAFKA_OPTS=-Djava.security.auth.login.config=" + write("jaas.conf", "KafkaClient { "+line+" };")}, settings)
+			run([]string{"KAFKA_OPTS=-Djava.security.auth.login.config=" + testfile.Temp(t, "jaas.conf", "KafkaClient { "+line+" };")}, settings)
 		}
 	}
 }

@@ -1,12 +1,11 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // The packages contain a manual page for each command, made from its help.
@@ -15,12 +14,9 @@ func TestEveryCommandHasAManualPage(t *testing.T) {
 	if code := run(t.Context(), []string{"man", dir}); code != cli.ExitOK {
 		t.Fatalf("exit code %d", code)
 	}
-	text, err := os.ReadFile(filepath.Join(dir, "millrace-group-seek.1"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := testfile.Read(t, dir, "millrace-group-seek.1")
 	for _, want := range []string{".TH MILLRACE-GROUP-SEEK 1", ".SH SYNOPSIS", ".SH EXAMPLES", ".SH OPTIONS", `\-\-dry\-run`, `millrace\-group(1)`} {
-		if !strings.Contains(string(text), want) {
+		if !strings.Contains(text, want) {
 			t.Errorf("the page of millrace group seek has no %q", want)
 		}
 	}

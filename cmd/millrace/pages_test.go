@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/testing/page"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // securityFlags matches the flags that every command for a running broker has in its help.
@@ -54,14 +55,11 @@ func TestPageOfCommandsIsCurrent(t *testing.T) {
 // The examples of the page run in its order against one new broker, and print what the page shows.
 func TestPageOfConceptsShowsRealOutput(t *testing.T) {
 	const path = "../../docs/concepts.md"
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := testfile.Read(t, path)
 	server := startServer(t, t.TempDir())
 	clusterID := regexp.MustCompile(`(?m)^(cluster +)\S{22}$`)
 	commands := 0
-	got := regexp.MustCompile("(?s)```console\n.*?```").ReplaceAllStringFunc(string(text), func(block string) string {
+	got := regexp.MustCompile("(?s)```console\n.*?```").ReplaceAllStringFunc(text, func(block string) string {
 		shown := "```console\n"
 		for line := range strings.Lines(block) {
 			command, isCommand := strings.CutPrefix(line, "$ ")
@@ -91,10 +89,8 @@ func TestPageOfConceptsShowsRealOutput(t *testing.T) {
 		t.Fatalf("%s has no commands", path)
 	}
 	if *rewrite {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	} else if diff := cmp.Diff(string(text), got); diff != "" {
+		testfile.Write(t, path, got)
+	} else if diff := cmp.Diff(text, got); diff != "" {
 		t.Errorf("%s is outdated; run `make generate` (- page, + output):\n%s", path, diff)
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/millrace/millrace/internal/cli/launch"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/legacytest"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
@@ -58,9 +59,9 @@ func TestMain(m *testing.M) {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
-		server := newServerProcess(dir)
+		server := brokerproc.Server(dir, binary, "server", "--port", "0", "--data-dir", filepath.Join(dir, "data"))
 		defer server.Kill()
-		if err := errors.Join(server.Start(), server.Await(context.Background(), wait.Limit, server.Ready)); err != nil {
+		if err := brokerproc.StartAll(context.Background(), wait.Limit, server); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
@@ -86,21 +87,20 @@ func installSelf(path string) error {
 	return os.WriteFile(path, program, 0o755)
 }
 
-// newServerProcess prepares the binary under test as a broker. dir has its data and its log.
-func newServerProcess(dir string, settings ...string) *brokerproc.Process {
-	flags := append([]string{"--port", "0", "--data-dir", filepath.Join(dir, "data")}, brokerproc.Options(settings...)...)
-	return brokerproc.Server(dir, append([]string{binary, "server"}, flags...)...)
+// startServer starts a broker for one test. Its log directory is data in dir.
+func startServer(t *testing.T, dir string, settings ...string) *brokertest.Node {
+	t.Helper()
+	return brokertest.NewNode(t, binary, "--port", "0", "--data-dir", filepath.Join(dir, "data")).Set(settings...).StartAndAwait()
 }
 
-// startServer starts a broker for one test.
-func startServer(t *testing.T, dir string, settings ...string) *brokerproc.Process {
-	t.Helper()
-	p := newServerProcess(dir, settings...)
-	t.Cleanup(p.Kill)
-	if err := errors.Join(p.Start(), p.Await(t.Context(), wait.Limit, p.Ready)); err != nil {
-		t.Fatal(err)
-	}
-	return p
+// tool returns the commands of the binary under test, with further arguments.
+func tool(t *testing.T, args ...string) brokertest.Tool {
+	return brokertest.Tool{T: t, Program: binary}.With(args...)
+}
+
+// millrace runs the binary.
+func millrace(t *testing.T, args ...string) (stdout, stderr string, exit int) {
+	return tool(t).Run("", args...)
 }
 
 // waitForFile waits until a file matches a pattern.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -335,10 +336,7 @@ func demoLeftovers(t *testing.T, tmp string) []string {
 // of the measurement.
 func startDemo(t *testing.T, tmp string) *launched {
 	t.Helper()
-	text := filepath.Join(t.TempDir(), "text")
-	if err := os.WriteFile(text, []byte(strings.Repeat("a line\n", 1000)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	text := testfile.Temp(t, "text", strings.Repeat("a line\n", 1000))
 	d := startCommand(t, []string{"TMPDIR=" + tmp}, "demo", "--input", text, "--duration", "10m", "--progress", "plain")
 	d.run(t)
 	waitForFile(t, filepath.Join(tmp, "millrace-demo-*", "data", "millrace-bench-*"))

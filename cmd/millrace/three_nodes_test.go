@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cli/servercmd"
-	"github.com/millrace/millrace/internal/tools/brokerproc"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 )
 
 // The commands in the help of server start three nodes with replicated topics, and a record
@@ -23,10 +23,7 @@ import (
 func TestThreeNodesInOnePaste(t *testing.T) {
 	t.Parallel()
 	ports := []string{"19092", "29092", "39092", "19093", "29093", "39093", "19644", "29644", "39644"}
-	free, err := brokerproc.FreeAddresses(slices.Repeat([]string{"127.0.0.1"}, len(ports))...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	free := brokertest.FreeAddresses(t, slices.Repeat([]string{"127.0.0.1"}, len(ports))...)
 	help := strings.TrimSpace(servercmd.New().Long)
 	script := help[strings.LastIndex(help, "\n\n")+2:] // the last paragraph
 	for i, port := range ports {

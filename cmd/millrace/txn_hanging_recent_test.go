@@ -4,13 +4,13 @@ package main
 
 import (
 	"fmt"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/brokertest"
 )
 
 // A transaction that is open in a copy without its coordinator hangs at once, whatever its age. A
@@ -23,16 +23,8 @@ func TestRecentTransactionsHangOnlyWithoutACoordinator(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	expect := func(want string, args ...string) {
-		t.Helper()
-		if out, err := exec.Command(binary, args...).CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
-			t.Fatalf("millrace %s: %v; the output does not contain %q:\n%s", strings.Join(args, " "), err, want, out)
-		}
-	}
 	begin := func(address, id string) *kgo.Client {
-		c, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.TransactionalID(id), kgo.DefaultProduceTopic("orders"), kgo.AllowAutoTopicCreation())
-		check(err)
-		t.Cleanup(c.Close)
+		c := brokertest.Connect(t, kgo.SeedBrokers(address), kgo.TransactionalID(id), kgo.DefaultProduceTopic("orders"), kgo.AllowAutoTopicCreation())
 		check(c.BeginTransaction())
 		check(c.ProduceSync(t.Context(), kgo.StringRecord("x")).FirstErr())
 		return c
@@ -40,25 +32,23 @@ func TestRecentTransactionsHangOnlyWithoutACoordinator(t *testing.T) {
 	source, copied := startServer(t, t.TempDir()), t.TempDir()
 	old, _, err := begin(source.Kafka, "old").ProducerID(t.Context())
 	check(err)
-	expect("no transaction hangs", "txn", "abort", "--hanging", "--yes", "-b", source.Kafka)
-	expect("millrace txn abort --hanging", "log", "mirror", "--data-dir", filepath.Join(copied, "data"), "--topic", "orders", "--exit", "-b", source.Kafka)
+	tool(t, "-b", source.Kafka).Must(0, "txn abort --hanging --yes", "no transaction hangs")
+	tool(t, "-b", source.Kafka, "--data-dir", filepath.Join(copied, "data")).Must(0, "log mirror --topic orders --exit", "millrace txn abort --hanging")
 
 	server := startServer(t, copied, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
-	expect("would abort the hanging transaction", "txn", "abort", "--hanging", "--dry-run", "-b", server.Kafka)
+	tool(t, "-b", server.Kafka).Must(0, "txn abort --hanging --dry-run", "would abort the hanging transaction")
 	live := begin(server.Kafka, "live")
 	admin := kadm.NewClient(live)
 	hide := kadm.NewACLs().Allow("User:other").AllowHosts("*").TransactionalIDs("li").ResourcePatternType(kadm.ACLPatternPrefixed).Operations(kadm.OpAll)
 	_, err = admin.CreateACLs(t.Context(), hide)
 	check(err)
-	expect("may not describe every transactional id", "txn", "abort", "--hanging", "--yes", "-b", server.Kafka)
+	tool(t, "-b", server.Kafka).Must(0, "txn abort --hanging --yes", "may not describe every transactional id")
 	_, err = admin.DeleteACLs(t.Context(), hide)
 	check(err)
 
-	expect(fmt.Sprintf("aborted the hanging transaction of producer %d/", old), "txn", "abort", "--hanging", "--yes", "-b", server.Kafka)
+	tool(t, "-b", server.Kafka).Must(0, "txn abort --hanging --yes", fmt.Sprintf("aborted the hanging transaction of producer %d/", old))
 	check(live.EndTransaction(t.Context(), kgo.TryCommit))
-	c, err := kgo.NewClient(kgo.SeedBrokers(server.Kafka), kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	check(err)
-	defer c.Close()
+	c := brokertest.Connect(t, kgo.SeedBrokers(server.Kafka), kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	if records := c.PollRecords(t.Context(), 1).Records(); len(records) != 1 || records[0].Offset != 1 {
 		t.Errorf("a reader of committed records begins with %v, want offset 1", records)
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -22,29 +22,9 @@ func TestHangingTransaction(t *testing.T) {
 	t.Parallel()
 	// As the older clients do, the producer begins a transaction that its coordinator does not know.
 	server := startServer(t, t.TempDir(), "transaction.partition.verification.enable=false", "transaction.max.timeout.ms=1")
-	run := func(exit int, args ...string) string {
-		t.Helper()
-		c := exec.Command(binary, append(args, "-b", server.Kafka)...)
-		out, err := c.CombinedOutput()
-		if c.ProcessState.ExitCode() != exit {
-			t.Fatalf("millrace %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
-		return string(out)
-	}
-	has := func(text string, parts ...string) {
-		t.Helper()
-		for _, part := range parts {
-			if !strings.Contains(text, part) {
-				t.Errorf("the output does not contain %q:\n%s", part, text)
-			}
-		}
-	}
-	run(cli.ExitOK, "topic", "create", "orders", "-p", "2")
-	client, err := kgo.NewClient(kgo.SeedBrokers(server.Kafka))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
+	commands := tool(t, "-b", server.Kafka)
+	commands.Must(cli.ExitOK, "topic create orders -p 2")
+	client := brokertest.Connect(t, kgo.SeedBrokers(server.Kafka))
 	var b record.Builder
 	b.Reset(record.BuildOptions{Transactional: true, Idempotent: true, ProducerID: 4711, ProducerEpoch: 3})
 	b.Add(1_700_000_000_000, nil, []byte("x"))
@@ -57,11 +37,7 @@ func TestHangingTransaction(t *testing.T) {
 	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: "orders", Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: 1, Records: batch}}}}
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(0, 9)
-	old, err := kgo.NewClient(kgo.SeedBrokers(server.Kafka), kgo.MaxVersions(versions))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer old.Close()
+	old := brokertest.Connect(t, kgo.SeedBrokers(server.Kafka), kgo.MaxVersions(versions))
 	answer, err := produce.RequestWith(context.Background(), old)
 	if err == nil {
 		err = kerr.ErrorForCode(answer.Topics[0].Partitions[0].ErrorCode)
@@ -81,19 +57,19 @@ func TestHangingTransaction(t *testing.T) {
 		t.Fatalf("readers get %d records of an open transaction", n)
 	}
 
-	has(run(cli.ExitOK, "txn", "list"), "Hanging  4711/3", "orders:1")
-	has(run(cli.ExitOK, "txn", "list", "--state", "hanging", "-o", "json"), `"state": "Hanging"`, `"producer_id": 4711`, `"coordinator": null`)
-	has(run(cli.ExitUnhealthy, "doctor", "--only", "cluster"), "1 hanging transaction", "producer 4711/3", "millrace txn abort --hanging")
-	has(run(cli.ExitUsage, "txn", "abort", "--hanging"), "would abort the hanging transaction of producer 4711/3", "nothing was aborted")
-	has(run(cli.ExitOK, "txn", "abort", "--hanging", "--topic", "orders:0", "--yes"), "no transaction hangs")
+	commands.Expect(cli.ExitOK, "txn list", "Hanging  4711/3", "orders:1")
+	commands.Expect(cli.ExitOK, "txn list --state hanging -o json", `"state": "Hanging"`, `"producer_id": 4711`, `"coordinator": null`)
+	commands.Expect(cli.ExitUnhealthy, "doctor --only cluster", "1 hanging transaction", "producer 4711/3", "millrace txn abort --hanging")
+	commands.Expect(cli.ExitUsage, "txn abort --hanging", "would abort the hanging transaction of producer 4711/3", "nothing was aborted")
+	commands.Expect(cli.ExitOK, "txn abort --hanging --topic orders:0 --yes", "no transaction hangs")
 	if n := stable(); n != 0 {
 		t.Fatalf("readers get %d records, and nothing was aborted", n)
 	}
-	has(run(cli.ExitOK, "txn", "abort", "--hanging", "--yes"), "aborted the hanging transaction of producer 4711/3")
+	commands.Expect(cli.ExitOK, "txn abort --hanging --yes", "aborted the hanging transaction of producer 4711/3")
 	if n := stable(); n != 2 {
 		t.Errorf("readers get up to offset %d, want 2, the end with the marker", n)
 	}
-	if out := run(cli.ExitOK, "txn", "list", "--state", "hanging"); strings.Contains(out, "4711") {
+	if out := commands.Must(cli.ExitOK, "txn list --state hanging"); strings.Contains(out, "4711") {
 		t.Errorf("it still hangs:\n%s", out)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -84,12 +85,7 @@ func seeds(addr string) kgo.Opt { return kgo.SeedBrokers(strings.Split(addr, ","
 
 func connect(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	c, err := kgo.NewClient(append(append(ownLogin(t), opts...), seeds(addr))...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Close)
-	return c
+	return brokertest.Connect(t, append(append(ownLogin(t), opts...), seeds(addr))...)
 }
 
 func kgoCodec(codec string) kgo.CompressionCodec {

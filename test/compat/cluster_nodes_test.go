@@ -4,13 +4,10 @@ package compat
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
-	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -64,18 +63,11 @@ func newTrio(t *testing.T, kafka bool, settings ...string) *trio {
 		t.Fatal(err)
 	}
 	c.addresses = at.Clients
-	if c.watch, err = brokerproc.FreeAddresses("127.0.0.1", "127.0.0.1", "127.0.0.1"); err != nil {
-		t.Fatal(err)
-	}
+	c.watch = brokertest.FreeAddresses(t, "127.0.0.1", "127.0.0.1", "127.0.0.1")
 	for i := range 3 {
 		c.dirs[i] = t.TempDir()
-		lines := append(append(at.Settings(i),
-			"process.roles=broker,controller", "advertised.listeners=PLAINTEXT://"+at.Clients[i], "controller.listener.names=CONTROLLER",
-			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT", "log.dirs="+c.folder(i, "a")+","+c.folder(i, "b"),
-		), append(soonChecks, settings...)...)
-		if err := os.WriteFile(c.config(i), []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		lines := slices.Concat(at.KafkaSettings(i), []string{"log.dirs=" + c.folder(i, "a") + "," + c.folder(i, "b")}, soonChecks, settings)
+		testfile.Write(t, c.config(i), strings.Join(lines, "\n")+"\n")
 	}
 	return c
 }
@@ -113,9 +105,8 @@ func (c *trio) start(i int) {
 	}
 	host, port, _ := net.SplitHostPort(c.watch[i])
 	jmx := "-Dcom.sun.management.jmxremote."
-	argv := append([]string{"java", "-Xmx400m", "-Djava.rmi.server.hostname=" + host, jmx + "host=" + host, jmx + "port=" + port, jmx + "rmi.port=" + port,
-		jmx + "authenticate=false", jmx + "ssl=false"}, java(kafkaJars, "kafka.Kafka", c.config(i))[2:]...)
-	c.nodes[i] = launch(c.t, brokerproc.New(c.t.TempDir(), argv...), brokerproc.Accepts(c.addresses[i]))
+	c.nodes[i] = newKafka(c.t, c.config(i), c.addresses[i], "-Djava.rmi.server.hostname="+host, jmx+"host="+host, jmx+"port="+port,
+		jmx+"rmi.port="+port, jmx+"authenticate=false", jmx+"ssl=false").StartAndAwait()
 }
 
 // beans lists the MBeans that both brokers report, by type and name.
@@ -154,7 +145,11 @@ func (c *trio) values() (map[string]float64, error) {
 		return sum, nil
 	}
 	for i := range 3 {
-		series, err := c.scrape(i)
+		page, err := brokertest.Page(c.watch[i], "/metrics", 5*time.Second)
+		if err != nil {
+			return nil, err
+		}
+		series, err := brokertest.Series(page)
 		if err != nil {
 			return nil, err
 		}
@@ -170,32 +165,4 @@ func (c *trio) values() (map[string]float64, error) {
 		sum[lagBehind] += series[lagBehind]
 	}
 	return sum, nil
-}
-
-// scrape returns the series of /metrics.
-func (c *trio) scrape(i int) (map[string]float64, error) {
-	ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
-	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.watch[i]+"/metrics", nil)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := http.DefaultClient.Do(r)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("node %d: %s %w", i+1, resp.Status, err)
-	}
-	series := map[string]float64{}
-	for line := range strings.Lines(string(body)) {
-		line = strings.TrimSpace(line)
-		at := strings.LastIndexByte(line, ' ')
-		if v, err := strconv.ParseFloat(line[at+1:], 64); err == nil && !strings.HasPrefix(line, "#") {
-			series[line[:at]] = v
-		}
-	}
-	return series, nil
 }

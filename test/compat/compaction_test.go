@@ -29,6 +29,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -203,7 +204,7 @@ func cleanedUpTo(dir, topic string) (cleaned, active int64) {
 // awaitCleaned waits until everything except the active segment is cleaned.
 func awaitCleaned(t *testing.T, s *server, dir, topic string) {
 	t.Helper()
-	s.await(compactionLimit(), func() bool {
+	s.Await(compactionLimit(), func() bool {
 		cleaned, active := cleanedUpTo(dir, topic)
 		return active > 0 && cleaned == active
 	})
@@ -283,7 +284,7 @@ func TestCompactionLeavesWhatKafkasDoes(t *testing.T) {
 	awaitCleaned(t, kafka, filepath.Join(kafkaDir, "data"), topic)
 	t.Logf("Kafka: cleaned %v after the last batch", time.Since(filled).Round(time.Millisecond))
 	kafkaLast := bury(t, kafka, filepath.Join(kafkaDir, "data"), buried)
-	kafka.stop()
+	kafka.Stop()
 
 	// Millrace begins with a low rate and is killed during the cleaning.
 	slow := append(slices.Clone(quick), fmt.Sprint("log.cleaner.io.max.bytes.per.second=", max(4<<20, *compactionMiB<<20/16)))
@@ -293,7 +294,7 @@ func TestCompactionLeavesWhatKafkasDoes(t *testing.T) {
 	main, _ := fillAll(ours)
 	r := rand.New(rand.NewPCG(3, 3))
 	for kill := range *compactionKills {
-		ours.await(compactionLimit(), func() bool {
+		ours.Await(compactionLimit(), func() bool {
 			at, _ := filepath.Glob(filepath.Join(ourDir, "*-0", "*.cleaned"))
 			if swap, _ := filepath.Glob(filepath.Join(ourDir, "*-0", "*.swap")); kill%2 == 1 {
 				return len(swap) > 0 || len(at) > 0 && r.IntN(20) == 0
@@ -305,11 +306,11 @@ func TestCompactionLeavesWhatKafkasDoes(t *testing.T) {
 		ours = startMillrace(t, ourDir, slow...)
 		readTable(t, ours.Kafka, topic, main)
 	}
-	ours.stop()
+	ours.Stop()
 	ours = startMillrace(t, ourDir, quick...)
 	before := rssAnon(t, ours)
 	began, most := time.Now(), before
-	ours.await(compactionLimit(), func() bool {
+	ours.Await(compactionLimit(), func() bool {
 		most = max(most, rssAnon(t, ours))
 		cleaned, active := cleanedUpTo(ourDir, topic)
 		return cleaned == active
@@ -321,7 +322,7 @@ func TestCompactionLeavesWhatKafkasDoes(t *testing.T) {
 	}
 	ourLast := bury(t, ours, ourDir, buried)
 	readTable(t, ours.Kafka, topic, main)
-	ours.stop()
+	ours.Stop()
 
 	compareSurvivors(t, topic, survivors(t, filepath.Join(kafkaDir, "data", topic+"-0")), survivors(t, filepath.Join(ourDir, topic+"-0")))
 	values := func(list []survivor, below int64) []survivor {
@@ -416,17 +417,7 @@ func compareSurvivors(t *testing.T, topic string, kafka, ours []survivor) {
 
 // rssAnon returns the private memory of a process in bytes.
 func rssAnon(t *testing.T, s *server) int64 {
-	t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.Cmd.Process.Pid))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(b), "RssAnon:")
-	kib, err := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return kib << 10
+	return int64(brokertest.Status(t, s.Pid(), "RssAnon")) << 10
 }
 
 // TestProduceDuringCompaction produces at a fixed rate while three logs are compacted with pauses

@@ -19,6 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -26,7 +27,7 @@ var searchedGiB = flag.Float64("console.gib", 0, "size of the topic that the con
 
 func TestConsoleCancelsASearch(t *testing.T) {
 	s := startMillrace(t, t.TempDir())
-	mustProduce(t, consoleClient(t, s.Kafka, kgo.AllowAutoTopicCreation()), &kgo.Record{Topic: "hay", Value: []byte("a needle")})
+	brokertest.Produce(t, consoleClient(t, s.Kafka, kgo.AllowAutoTopicCreation()), &kgo.Record{Topic: "hay", Value: []byte("a needle")})
 	// The proxy holds the first search, as a large topic would.
 	var held, cancelled atomic.Bool
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Admin})
@@ -68,7 +69,7 @@ func TestConsoleSearchSparesProducers(t *testing.T) {
 		defer tick.Stop()
 		for ; ctx.Err() == nil; <-tick.C {
 			begin := time.Now()
-			mustProduce(t, producer, &kgo.Record{Topic: "live", Value: value})
+			brokertest.Produce(t, producer, &kgo.Record{Topic: "live", Value: value})
 			times = append(times, time.Since(begin))
 		}
 		return times

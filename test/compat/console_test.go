@@ -11,7 +11,6 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"testing"
@@ -19,25 +18,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 func consoleClient(t *testing.T, address string, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(address), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(cl.Close)
-	return cl
-}
-
-func mustProduce(t *testing.T, cl *kgo.Client, records ...*kgo.Record) {
-	t.Helper()
-	if err := cl.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	return brokertest.Connect(t, append(options, kgo.SeedBrokers(address), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 }
 
 // dailyWork finds a record by key, follows a topic, sends a record and resets a group.
@@ -50,7 +39,7 @@ func (p consolePage) dailyWork(cl *kgo.Client) {
 	for i := range 200 {
 		records = append(records, &kgo.Record{Topic: "daily", Key: fmt.Append(nil, "key-", i), Value: fmt.Appendf(nil, `{"n":%d,"id":9007199254740993}`, i)})
 	}
-	mustProduce(t, cl, records...)
+	brokertest.Produce(t, cl, records...)
 	p.press("nav a", "Topics")
 	p.press("td a", "daily")
 	p.expect("[role=status]", "50 records, 150 offsets left")
@@ -65,7 +54,7 @@ func (p consolePage) dailyWork(cl *kgo.Client) {
 	p.expect("[role=status]", "50 records")
 	p.press("button", "Live")
 	p.until(element(".progress", "Following") + " && document.querySelector('td.value')")
-	mustProduce(t, cl, &kgo.Record{Topic: "daily", Value: []byte("arrives live")})
+	brokertest.Produce(t, cl, &kgo.Record{Topic: "daily", Value: []byte("arrives live")})
 	p.expect("tr:first-child td", "arrives live")
 	p.press("button", "Send a record")
 	p.fill("dialog [name=value]", "from the form")
@@ -107,7 +96,8 @@ func TestConsoleOfOneNodeBehindAProxy(t *testing.T) {
 		}
 	}
 	const markup = `<img src=x onerror=alert(1)>`
-	mustProduce(t, cl, &kgo.Record{Topic: "odd", Key: []byte(markup), Value: []byte{0, 1, 0xff}}, &kgo.Record{Topic: "odd", Key: []byte("left\u202eright")},
+	brokertest.Produce(t, cl, &kgo.Record{Topic: "odd", Key: []byte(markup), Value: []byte{0, 1, 0xff}},
+		&kgo.Record{Topic: "odd", Key: []byte("left\u202eright")},
 		&kgo.Record{Topic: "odd", Value: bytes.Repeat([]byte("large"), 10_000_000)})
 	p.visit("")
 	p.expect(".holding", "9,996 more topics")
@@ -143,8 +133,8 @@ func TestConsoleOfTheDemo(t *testing.T) {
 	process := brokerproc.New(t.TempDir(), millrace, "demo", "--brokers", "3", "--console", "--rate", "100", "--durability", "os")
 	process.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
 	printed := regexp.MustCompile(`(?s)cluster after \d+ ms: ([0-9.:]+).*the console is at (\S+)`)
-	demo := launch(t, process, func() bool { return printed.MatchString(process.Log()) })
-	t.Cleanup(demo.stop)
+	process.ReadyWhen = func() bool { return printed.MatchString(process.Log()) }
+	t.Cleanup(brokertest.Adopt(t, process).StartAndAwait().Stop)
 	addresses := printed.FindStringSubmatch(process.Log())
 	p := openConsole(t, addresses[2])
 	p.dailyWork(consoleClient(t, addresses[1]))
@@ -175,10 +165,7 @@ func TestConsoleOfTheDemo(t *testing.T) {
 }
 
 func TestConsoleNeedsALogin(t *testing.T) {
-	users := filepath.Join(t.TempDir(), "users")
-	if err := os.WriteFile(users, []byte("alice:wonderland\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	users := testfile.Temp(t, "users", "alice:wonderland\n")
 	s := startMillrace(t, t.TempDir(), "listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256", "millrace.first.users.file="+users)
 	p := openConsole(t, "http://"+s.Admin+"/")
 	p.fill("[name=user]", "alice")
@@ -189,5 +176,5 @@ func TestConsoleNeedsALogin(t *testing.T) {
 	p.expect("td", "SCRAM-SHA-256")
 	p.press("button", "Log out")
 	p.expect("h1", "Log in")
-	s.stop()
+	s.Stop()
 }

@@ -33,7 +33,7 @@ func TestDamagedKafkaDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	fillAll(ctx, t, kafka.Kafka, len(classes))
-	kafka.stop()
+	kafka.Stop()
 	if _, diagnosis := diagnose(t, data); len(diagnosis) > 0 {
 		t.Fatalf("damage in what Kafka has left: %v", diagnosis)
 	}
@@ -70,7 +70,7 @@ func TestDamagedKafkaDirectory(t *testing.T) {
 			t.Errorf("%s: Kafka serves %d records of %d, want %d", class, got, perPartition, want)
 		}
 	}
-	kafka.stop()
+	kafka.Stop()
 }
 
 // Each transaction has this many records in each partition, followed by a marker.

@@ -368,7 +368,7 @@ func (c *trio) restarts(ctx context.Context) {
 		}
 	}()
 	for i := range 3 {
-		c.nodes[i].restart()
+		c.nodes[i].Restart()
 		if i == 0 { // it leads the topics of the step "old records"
 			c.started = time.Now()
 		}

@@ -8,11 +8,8 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,14 +18,15 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/security/certs"
 	"github.com/millrace/millrace/internal/security/sasl"
-	"github.com/millrace/millrace/internal/tools/brokerproc"
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // issuers are what makes the tokens and certificates of the conversations about logins.
 type issuers struct {
-	authority, foreign *certs.Authority
+	authority, foreign *certtest.Authority
 	key                *ecdsa.PrivateKey // signs tokens; the brokers know its public part
 	other              *ecdsa.PrivateKey
 }
@@ -42,30 +40,20 @@ func newIssuers(t *testing.T) (*issuers, []string) {
 			t.Fatal(err)
 		}
 	}
-	s := &issuers{}
+	s := &issuers{authority: certtest.NewAuthority(t), foreign: certtest.NewAuthority(t)}
 	var err error
-	for _, a := range []**certs.Authority{&s.authority, &s.foreign} {
-		*a, err = certs.NewAuthority("authority", time.Now())
-		check(err)
-	}
 	for _, k := range []**ecdsa.PrivateKey{&s.key, &s.other} {
 		*k, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 		check(err)
 	}
-	keystore, err := s.authority.Issue(pkix.Name{CommonName: "broker"}, []string{"127.0.0.1"}, time.Now())
-	check(err)
 	keys, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: &s.key.PublicKey, KeyID: "1", Algorithm: "ES256", Use: "sig"}}})
 	check(err)
-	dir := t.TempDir()
-	for name, text := range map[string][]byte{"broker.pem": keystore, "ca.pem": s.authority.Public(), "keys.json": keys} {
-		check(os.WriteFile(filepath.Join(dir, name), text, 0o600))
-	}
-	url := "file://" + filepath.Join(dir, "keys.json")
+	url := "file://" + testfile.Temp(t, "keys.json", keys)
 	t.Setenv("JAVA_TOOL_OPTIONS", "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="+url)
 	const security = "org.apache.kafka.common.security."
 	return s, []string{
-		"ssl.keystore.type=PEM", "ssl.keystore.location=" + filepath.Join(dir, "broker.pem"),
-		"ssl.truststore.type=PEM", "ssl.truststore.location=" + filepath.Join(dir, "ca.pem"),
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + s.authority.KeystoreFor("broker.pem", pkix.Name{CommonName: "broker"}, "127.0.0.1"),
+		"ssl.truststore.type=PEM", "ssl.truststore.location=" + s.authority.File,
 		"listener.name.certificate.ssl.client.auth=required",
 		"listener.name.login.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
 		"listener.name.login.plain.sasl.jaas.config=" + security + `plain.PlainLoginModule required user_alice="secret" user_bob="secret";`,
@@ -81,24 +69,16 @@ func newIssuers(t *testing.T) (*issuers, []string) {
 // openListeners adds listeners to a file of kafkaProperties. It returns their addresses by name.
 func openListeners(t *testing.T, config string, names ...string) map[string]string {
 	t.Helper()
-	text, err := os.ReadFile(config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := testfile.Read(t, config)
 	found := map[string]string{}
-	first := "listeners=PLAINTEXT://" + addressIn(string(text)) // also the end of advertised.listeners
+	first := "listeners=PLAINTEXT://" + addressIn(text) // also the end of advertised.listeners
 	all := first
 	for _, name := range names {
-		at, err := brokerproc.FreeAddresses("127.0.0.1")
-		if err != nil {
-			t.Fatal(err)
-		}
+		at := brokertest.FreeAddresses(t, "127.0.0.1")
 		found[name] = at[0]
 		all += "," + name + "://" + at[0]
 	}
-	if err := os.WriteFile(config, []byte(strings.ReplaceAll(string(text), first, all)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, config, strings.ReplaceAll(text, first, all))
 	return found
 }
 
@@ -159,9 +139,7 @@ func (c *talk) note(label, what, value string) {
 
 // attempt logs in over TLS and records the answers.
 func (c *talk) attempt(label string, s *issuers, client sasl.Client) {
-	roots := x509.NewCertPool()
-	roots.AddCert(s.authority.Certificate)
-	conn, err := tls.Dial("tcp", c.side.listeners["LOGIN"], &tls.Config{RootCAs: roots})
+	conn, err := tls.Dial("tcp", c.side.listeners["LOGIN"], &tls.Config{RootCAs: s.authority.Roots})
 	if err != nil {
 		panic(stop("cannot connect: " + err.Error()))
 	}
@@ -303,9 +281,7 @@ func pairs(texts ...string) func(yield func(label, text string) bool) {
 
 // clientCertificates connects to a listener that needs certificates of clients.
 func clientCertificates(c *talk, s *issuers) {
-	roots := x509.NewCertPool()
-	roots.AddCert(s.authority.Certificate)
-	issue := func(a *certs.Authority, at time.Time) []tls.Certificate {
+	issue := func(a *certtest.Authority, at time.Time) []tls.Certificate {
 		text, err := a.Issue(pkix.Name{CommonName: "client"}, nil, at)
 		if err != nil {
 			panic(err)
@@ -329,7 +305,7 @@ func clientCertificates(c *talk, s *issuers) {
 		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 			label, outcome := tls.VersionName(version)+", "+x.label, "served"
 			// The client sends its certificate even if the broker names other authorities.
-			conn, err := tls.Dial("tcp", c.side.listeners["CERTIFICATE"], &tls.Config{RootCAs: roots, MinVersion: version, MaxVersion: version,
+			conn, err := tls.Dial("tcp", c.side.listeners["CERTIFICATE"], &tls.Config{RootCAs: s.authority.Roots, MinVersion: version, MaxVersion: version,
 				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 					if x.own == nil {
 						return new(tls.Certificate), nil

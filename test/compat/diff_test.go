@@ -137,7 +137,7 @@ func acrossARestart(kafka, other *side) (c [2]*talk) {
 		var state stopped
 		c[i] = newTalk("restart", s)
 		c[i].hold(state.before)
-		s.server.restart()
+		s.server.Restart()
 		c[i].hold(state.after)
 	}
 	return c

@@ -159,7 +159,7 @@ func TestDumpTellsDamage(t *testing.T) {
 	s := shelf{topic: "damage", codec: "none"}
 	create(t, broker.Kafka, s.topic, map[string]string{"segment.bytes": "1048576"})
 	fill(t, broker.Kafka, s)
-	broker.stop()
+	broker.Stop()
 	folder := filepath.Join(dir, "damage-0")
 	logs, indexes := segments(t, folder)
 	if len(logs) < 2 {

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -200,9 +201,7 @@ func move(t *testing.T, from, to, id string) {
 	if err != nil || !topicID.Match(p) {
 		t.Fatalf("partition.metadata without topic id: %q, %v", p, err)
 	}
-	if err := os.WriteFile(path, topicID.ReplaceAll(p, []byte("topic_id: "+id)), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, path, topicID.ReplaceAll(p, []byte("topic_id: "+id)))
 }
 
 // ids returns the ids of a broker's topics in the format of partition.metadata.
@@ -235,14 +234,14 @@ func interchange(t *testing.T, transactions bool, from, to func() *server, fromD
 			t.Fatalf("%s: %+v", s.topic, before[s.topic])
 		}
 	}
-	source.stop()
+	source.Stop()
 
 	target := to()
 	for _, s := range shelves(transactions) {
 		create(t, target.Kafka, s.topic, s.config)
 	}
 	known := ids(t, target.Kafka)
-	target.stop()
+	target.Stop()
 	for _, s := range shelves(transactions) {
 		move(t, filepath.Join(fromDir, s.topic+"-0"), filepath.Join(toDir, s.topic+"-0"), known[s.topic])
 	}
@@ -265,8 +264,8 @@ func interchange(t *testing.T, transactions bool, from, to func() *server, fromD
 			}
 		})
 	}
-	target.restart()
-	target.stop()
+	target.Restart()
+	target.Stop()
 }
 
 func TestKafkasFolderIsServedByUs(t *testing.T) {

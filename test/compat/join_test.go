@@ -5,7 +5,6 @@ package compat
 import (
 	"bytes"
 	"crypto/tls"
-	"crypto/x509"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -29,42 +30,29 @@ func TestClientsUseTheFilesOfASecureCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	var dirs [3]string
-	node := func(i int, env string, flags ...string) *brokerproc.Process {
+	node := func(i int, env string, flags ...string) *server {
 		t.Helper()
 		dirs[i] = filepath.Join(t.TempDir(), "data")
-		p := brokerproc.Server(t.TempDir(), append([]string{millrace, "server", "--data-dir", dirs[i]}, flags...)...)
-		p.Command = append(p.Command, brokerproc.Options("listeners=SASL_SSL://"+at.Clients[i]+",CONTROLLER://"+at.Controllers[i], "millrace.admin.listener=off", "default.replication.factor=3")...)
+		p := brokertest.NewNode(t, millrace, append([]string{"--data-dir", dirs[i]}, flags...)...)
+		p.Set("listeners=SASL_SSL://"+at.Clients[i]+",CONTROLLER://"+at.Controllers[i], "millrace.admin.listener=off", "default.replication.factor=3")
 		p.Env = append(os.Environ(), env)
-		if err := p.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			p.Kill()
-			if t.Failed() {
-				t.Logf("output of node %d:\n%s", i+1, p.Tail(40))
-			}
-		})
+		p.Start()
 		return p
 	}
-	settings := at.Settings(0)
-	first := node(0, "", append([]string{"--secure"}, brokerproc.Options(settings[0], settings[2])...)...)
+	first := node(0, "", "--secure", "-o", "node.id=1", "-o", "controller.quorum.voters="+at.Voters())
 	var printed bytes.Buffer
-	if err := first.Await(t.Context(), time.Minute, func() bool {
+	first.Await(time.Minute, func() bool {
 		printed.Reset()
 		return try(t, limit, nil, &printed, nil, millrace, "cluster", "join-token", "--data-dir", dirs[0]) == nil
-	}); err != nil {
-		t.Fatal(err)
-	}
-	nodes := []*brokerproc.Process{first}
+	})
+	nodes := []*server{first}
 	for line := range strings.Lines(printed.String()) {
 		if words := strings.Fields(line); words[0] != "#" {
 			nodes = append(nodes, node(len(nodes), words[0], words[3:]...))
 		}
 	}
 	for _, p := range nodes {
-		if err := p.Await(t.Context(), time.Minute, p.Ready); err != nil {
-			t.Fatal(err)
-		}
+		p.AwaitReady()
 	}
 	if len(nodes) != 3 {
 		t.Fatalf("%d nodes run after the commands:\n%s", len(nodes), printed.String())
@@ -91,15 +79,9 @@ func TestClientsUseTheFilesOfASecureCluster(t *testing.T) {
 		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "=")
 		set[name] = value
 	}
-	ca, err := os.ReadFile(set["KAFKA_SSL_CA_LOCATION"])
-	roots := x509.NewCertPool()
-	if err != nil || !roots.AppendCertsFromPEM(ca) {
-		t.Fatalf("KAFKA_SSL_CA_LOCATION=%s: %v", set["KAFKA_SSL_CA_LOCATION"], err)
-	}
+	roots := certtest.Roots(t, set["KAFKA_SSL_CA_LOCATION"])
 	client := connect(t, set["KAFKA_BOOTSTRAP_SERVERS"], kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(scram.Auth{User: set["KAFKA_SASL_USERNAME"], Pass: set["KAFKA_SASL_PASSWORD"]}.AsSha512Mechanism()))
-	if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("from franz-go")}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	brokertest.Produce(t, client, &kgo.Record{Topic: "orders", Value: []byte("from franz-go")})
 	t.Logf("four clients have written %v after the first start", time.Since(begin).Round(time.Millisecond))
 
 	const want = "from the command line\nfrom Java\nfrom librdkafka\nfrom franz-go\n"

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // After kill -9 some records may be only in Millrace's journal, which Kafka does not know. Kafka
@@ -22,20 +25,15 @@ func TestKafkaRefusesADirectoryWithAJournal(t *testing.T) {
 	c := connect(t, b.Kafka, kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(0))
 	produce := func() {
 		t.Helper()
-		if err := c.ProduceSync(t.Context(), kgo.StringRecord("x")).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		brokertest.Produce(t, c, kgo.StringRecord("x"))
 	}
 	version := func() string {
-		text, err := os.ReadFile(filepath.Join(dir, "meta.properties"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, v, _ := strings.Cut(string(text), "\nversion=")
+		text := testfile.Read(t, dir, "meta.properties")
+		_, v, _ := strings.Cut(text, "\nversion=")
 		return v[:1]
 	}
 	produce()
-	b.await(time.Minute, func() bool { return version() == "2" }) // the journal is made in the background
+	b.Await(time.Minute, func() bool { return version() == "2" }) // the journal is made in the background
 	produce()
 	b.Kill()
 
@@ -45,9 +43,7 @@ func TestKafkaRefusesADirectoryWithAJournal(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := filepath.Join(filepath.Dir(config), "data")
-	if err := os.WriteFile(config, bytes.ReplaceAll(text, []byte("log.dirs="+at), []byte("log.dirs="+dir)), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, config, bytes.ReplaceAll(text, []byte("log.dirs="+at), []byte("log.dirs="+dir)))
 	var said bytes.Buffer
 	if err := try(t, 2*time.Minute, nil, &said, &said, java(kafkaJars, "kafka.Kafka", config)...); err == nil || !strings.Contains(said.String(), "Unknown meta.properties version number 2") {
 		t.Errorf("Kafka starts in a directory with a journal: %v\n%s", err, tail(said.String(), 20))
@@ -57,8 +53,8 @@ func TestKafkaRefusesADirectoryWithAJournal(t *testing.T) {
 		t.Errorf("log export: %v", err)
 	}
 
-	b.start()
-	b.stop()
+	b.StartAndAwait()
+	b.Stop()
 	said.Reset()
 	if err := try(t, time.Minute, nil, &said, &said, java(kafkaJars, "kafka.tools.StorageTool", "info", "-c", config)...); err != nil || !strings.Contains(said.String(), "version=1") || strings.Contains(said.String(), "problem") {
 		t.Errorf("Kafka does not know the directory after a clean stop: %v\n%s", err, &said)

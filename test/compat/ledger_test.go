@@ -9,12 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // lines holds records in the format of the programs in test/compat/clients: timestamp, key, value,
@@ -93,9 +94,7 @@ func (l lines) file(t testing.TB) string {
 		b.WriteString(line)
 		b.WriteByte('\n')
 	}
-	if err := os.WriteFile(path, b.Bytes(), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, path, b.Bytes())
 	return path
 }
 

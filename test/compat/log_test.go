@@ -4,12 +4,13 @@ package compat
 
 import (
 	"bytes"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testing/brokertest"
 )
 
 // The offline tools are compared with Apache Kafka's. DumpLogSegments reads the output of `log
@@ -71,12 +72,9 @@ func TestOfflineTools(t *testing.T) {
 // 0 for intact files and 4 for damaged ones.
 func offline(t *testing.T, exit int, args ...string) string {
 	t.Helper()
-	var out, complaints bytes.Buffer
-	c := exec.CommandContext(t.Context(), millrace, args...)
-	c.Stdout, c.Stderr = &out, &complaints
-	_ = c.Run() // the exit code is checked below
-	if got := c.ProcessState.ExitCode(); got != exit && (exit != -1 || got != 0 && got != 4) {
-		t.Fatalf("millrace %s: exit code %d, want %d\n%s", strings.Join(args, " "), got, exit, complaints.String())
+	out, said, got := brokertest.Tool{T: t, Program: millrace}.Run("", args...)
+	if got != exit && (exit != -1 || got != 0 && got != 4) {
+		t.Fatalf("millrace %s: exit code %d, want %d\n%s", strings.Join(args, " "), got, exit, said)
 	}
-	return out.String()
+	return out
 }

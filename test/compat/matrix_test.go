@@ -82,9 +82,9 @@ func TestEveryClientReadsWhatEveryOtherWrites(t *testing.T) {
 		t.Log("not restarted, and its files not looked at: the broker is not ours")
 		return
 	}
-	broker.restart()
+	broker.Restart()
 	t.Run("consume after a restart", consume)
-	broker.stop()
+	broker.Stop()
 	t.Run("dump", func(t *testing.T) {
 		produced := map[string]int{}
 		for _, l := range loads {

@@ -120,7 +120,7 @@ func TestGroupsMoveWithTheirMembers(t *testing.T) {
 		if len(c.exchanges) > 0 {
 			t.Fatalf("in %s: %s", name, c)
 		}
-		s.stop()
+		s.Stop()
 	}
 	first, ours, last := t.TempDir(), filepath.Join(t.TempDir(), "data"), t.TempDir()
 	visit(startKafka(t, first), "kafka", func(c *talk) {

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -130,7 +131,7 @@ func TestKafkasDirectoryIsImported(t *testing.T) {
 	if len(before.Groups["consumer"]) == 0 || len(before.Groups["classic"]) == 0 || len(before.Settings[all[0].topic]) == 0 {
 		t.Fatalf("Kafka has nothing to compare: %+v", before)
 	}
-	kafka.stop()
+	kafka.Stop()
 
 	run(t, time.Minute, nil, io.Discard, millrace, "log", "import", filepath.Join(kafkaDir, "data"), "--data-dir", ourDir)
 	ours := startMillrace(t, ourDir)
@@ -138,7 +139,7 @@ func TestKafkasDirectoryIsImported(t *testing.T) {
 		t.Fatalf("(-Kafka +Millrace)\n%s", diff)
 	}
 	goOn(t, ours.Kafka, all, before)
-	ours.stop()
+	ours.Stop()
 	run(t, time.Minute, nil, io.Discard, millrace, "log", "verify", ourDir)
 
 	// Kafka's own directory has not changed.
@@ -166,7 +167,7 @@ func TestKafkasDirectoryIsImported(t *testing.T) {
 	if diff := cmp.Diff(written, look(t, ours.Kafka, late, times)); diff != "" {
 		t.Errorf("written before the crash (-Kafka +Millrace)\n%s", diff)
 	}
-	ours.stop()
+	ours.Stop()
 }
 
 func TestOurDirectoryIsExported(t *testing.T) {
@@ -175,7 +176,7 @@ func TestOurDirectoryIsExported(t *testing.T) {
 	all, times := shelves(false), moments()
 	furnish(t, ours.Kafka, all, false)
 	before := survey(t, ours.Kafka, all, times)
-	ours.stop()
+	ours.Stop()
 
 	kafkaProperties(t, kafkaDir)
 	run(t, time.Minute, nil, io.Discard, millrace, "log", "export", filepath.Join(kafkaDir, "data"), "--data-dir", ourDir)
@@ -183,7 +184,7 @@ func TestOurDirectoryIsExported(t *testing.T) {
 	if diff := cmp.Diff(before, survey(t, kafka.Kafka, all, times)); diff != "" {
 		t.Fatalf("(-Millrace +Kafka)\n%s", diff)
 	}
-	kafka.stop()
+	kafka.Stop()
 
 	// The data is moved back, and both brokers continue with it.
 	run(t, time.Minute, nil, io.Discard, millrace, "log", "import", filepath.Join(kafkaDir, "data"), "--data-dir", back)
@@ -192,10 +193,10 @@ func TestOurDirectoryIsExported(t *testing.T) {
 		t.Fatalf("(-before +after it came back)\n%s", diff)
 	}
 	goOn(t, ours.Kafka, all, before)
-	ours.stop()
+	ours.Stop()
 	kafka = startKafka(t, kafkaDir)
 	goOn(t, kafka.Kafka, all, before)
-	kafka.stop()
+	kafka.Stop()
 }
 
 // writeUntil writes to a topic until stop is closed.
@@ -264,15 +265,16 @@ func TestMirrorFollowsKafka(t *testing.T) {
 		writers.Go(func() { writeUntil(t, kafka.Kafka, topic, codec, stop) })
 	}
 	mirror := func() *server {
-		p := brokerproc.New(t.TempDir(), millrace, "log", "mirror", "-b", kafka.Kafka, "--data-dir", ourDir)
-		return launch(t, p, func() bool { return true }) // what it has copied shows whether it runs
+		m := brokertest.Adopt(t, brokerproc.New(t.TempDir(), millrace, "log", "mirror", "-b", kafka.Kafka, "--data-dir", ourDir))
+		m.Start() // what it has copied shows whether it runs
+		return m
 	}
 	grows := func(m *server) {
 		t.Helper()
 		for topic := range loads {
 			folder := filepath.Join(ourDir, topic+"-0")
 			before := wholeBatches(t, folder)
-			m.await(time.Minute, func() bool { return wholeBatches(t, folder) > before+100 })
+			m.Await(time.Minute, func() bool { return wholeBatches(t, folder) > before+100 })
 		}
 	}
 	for range 4 {
@@ -283,14 +285,14 @@ func TestMirrorFollowsKafka(t *testing.T) {
 	m := mirror()
 	all, times := shelves(true), moments()
 	furnish(t, kafka.Kafka, all, true)
-	kafka.restart() // the restart begins a new leader epoch
+	kafka.Restart() // the restart begins a new leader epoch
 	grows(m)
 	close(stop)
 	writers.Wait()
 	before := survey(t, kafka.Kafka, all, times)
-	m.stop()
+	m.Stop()
 	run(t, time.Minute, nil, io.Discard, millrace, "log", "mirror", "-b", kafka.Kafka, "--data-dir", ourDir, "--exit")
-	kafka.stop()
+	kafka.Stop()
 
 	folders, err := filepath.Glob(filepath.Join(kafkaDir, "data", "*-*"))
 	if err != nil {
@@ -315,6 +317,6 @@ func TestMirrorFollowsKafka(t *testing.T) {
 		t.Fatalf("(-Kafka +Millrace)\n%s", diff)
 	}
 	goOn(t, ours.Kafka, all, before)
-	ours.stop()
+	ours.Stop()
 	run(t, time.Minute, nil, io.Discard, millrace, "log", "verify", ourDir)
 }

@@ -207,7 +207,8 @@ func TestPictureBrokerIsKilled(t *testing.T) {
 		var kill sync.WaitGroup
 		kill.Go(func() {
 			p.groups[0].busy(t, 100)
-			broker.crash()
+			broker.Command = append(broker.Command, "--port", itoa(broker.Port()))
+			broker.KillAndRestart()
 		})
 		p.sell(t, 3_000)
 		kill.Wait()

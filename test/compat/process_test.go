@@ -8,90 +8,39 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
-// server is a running broker: Millrace or Kafka.
-type server struct {
-	*brokerproc.Process
-	t     testing.TB
-	ready func() bool
-}
-
-// launch starts a server and waits until it is ready. It is killed at the end of the test if it is
-// still running.
-func launch(t testing.TB, p *brokerproc.Process, ready func() bool) *server {
-	t.Helper()
-	s := &server{p, t, ready}
-	t.Cleanup(func() {
-		s.Kill()
-		if t.Failed() {
-			t.Logf("output of %s:\n%s", s.Command[0], s.Tail(40))
-		}
-	})
-	s.start()
-	return s
-}
-
-func (s *server) start() {
-	s.t.Helper()
-	if err := s.Start(); err != nil {
-		s.t.Fatal(err)
-	}
-	s.await(3*time.Minute, s.ready)
-}
-
-// await waits until a condition is true, while the server runs.
-func (s *server) await(limit time.Duration, condition func() bool) {
-	s.t.Helper()
-	if err := s.Await(s.t.Context(), limit, condition); err != nil {
-		s.t.Fatalf("%s: %v", s.Command[0], err)
-	}
-}
-
-// stop ends the server with SIGTERM and fails the test unless it shuts down cleanly.
-func (s *server) stop() {
-	s.t.Helper()
-	if err := s.Stop(time.Minute); err != nil {
-		s.t.Fatalf("%s: %v", s.Command[0], err)
-	}
-}
-
-func (s *server) restart() {
-	s.t.Helper()
-	s.stop()
-	s.start()
-}
-
-// crash kills a Millrace broker and starts it again on the same port.
-func (s *server) crash() {
-	s.t.Helper()
-	s.Kill()
-	_, port, _ := net.SplitHostPort(s.Kafka)
-	s.Command = append(s.Command, "--port", port)
-	s.start()
-}
+// server is a broker: Millrace or Kafka.
+type server = brokertest.Node
 
 // startMillrace starts the binary under test on dir. The settings have the form key=value.
 func startMillrace(t testing.TB, dir string, settings ...string) *server {
 	t.Helper()
-	return launchMillrace(t, append([]string{"--port", "0", "--data-dir", dir}, brokerproc.Options(settings...)...)...)
+	return brokertest.NewNode(t, millrace, "--port", "0", "--data-dir", dir).Set(settings...).StartAndAwait()
 }
 
 func launchMillrace(t testing.TB, flags ...string) *server {
 	t.Helper()
-	p := brokerproc.Server(t.TempDir(), append([]string{millrace, "server"}, flags...)...)
-	return launch(t, p, p.Ready)
+	return brokertest.NewNode(t, millrace, flags...).StartAndAwait()
+}
+
+// newKafka prepares Apache Kafka with a configuration file. address is that of its clients.
+func newKafka(t testing.TB, config, address string, jvm ...string) *server {
+	command := slices.Concat([]string{"java"}, jvm, java(kafkaJars, "kafka.Kafka", config)[1:])
+	return brokertest.Adopt(t, brokerproc.Listening(t.TempDir(), address, command...))
 }
 
 // startKafka starts Apache Kafka 4.4.0 on dir. It formats a new directory and applies the settings
@@ -102,13 +51,7 @@ func startKafka(t testing.TB, dir string, settings ...string) *server {
 	if _, err := os.Stat(config); errors.Is(err, os.ErrNotExist) {
 		formatKafka(t, kafkaProperties(t, dir, settings...))
 	}
-	text, err := os.ReadFile(config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := brokerproc.New(t.TempDir(), append([]string{"java", "-Xmx512m"}, java(kafkaJars, "kafka.Kafka", config)[1:]...)...)
-	p.Kafka = addressIn(string(text))
-	return launch(t, p, brokerproc.Accepts(p.Kafka))
+	return newKafka(t, config, addressIn(testfile.Read(t, config))).StartAndAwait()
 }
 
 // addressIn returns the address for clients from a file of kafkaProperties.
@@ -121,10 +64,7 @@ func addressIn(properties string) string {
 // kafkaProperties writes the configuration of a broker on dir, for Kafka or for Millrace.
 func kafkaProperties(t testing.TB, dir string, settings ...string) (path string) {
 	t.Helper()
-	at, err := brokerproc.FreeAddresses("127.0.0.1", "127.0.0.1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	at := brokertest.FreeAddresses(t, "127.0.0.1", "127.0.0.1")
 	text := fmt.Sprintf(`process.roles=broker,controller
 node.id=1
 controller.quorum.voters=1@%[2]s
@@ -142,9 +82,7 @@ share.coordinator.state.topic.min.isr=1
 %[4]s
 `, at[0], at[1], filepath.Join(dir, "data"), strings.Join(settings, "\n"))
 	path = filepath.Join(dir, "server.properties")
-	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, path, text)
 	return path
 }
 

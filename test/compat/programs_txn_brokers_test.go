@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -51,11 +52,8 @@ func startTransactional(t *testing.T, more ...string) *txnBrokers {
 		b.nodes = []*server{startKafka(t, t.TempDir(), settings...)}
 		b.addr = b.nodes[0].Kafka
 	default:
-		at, err := brokerproc.NewCluster(1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.nodes = []*server{launchMillrace(t, append([]string{"--data-dir", t.TempDir()}, brokerproc.Options(append(at.Settings(0), settings...)...)...)...)}
+		at := brokertest.Addresses(t, 1)
+		b.nodes = []*server{brokertest.NewNode(t, millrace, "--data-dir", t.TempDir()).Set(at.Settings(0)...).Set(settings...).StartAndAwait()}
 		b.addr = at.Clients[0]
 	}
 	if *peer {
@@ -79,27 +77,22 @@ func (b *txnBrokers) restart() {
 func (b *txnBrokers) interrupt(ctx context.Context, s *server, kill bool) error {
 	if kill {
 		s.Kill()
-	} else if err := s.Stop(time.Minute); err != nil {
+	} else if err := s.Process.Stop(time.Minute); err != nil {
 		return err
 	}
-	return errors.Join(s.Start(), s.Await(ctx, 3*time.Minute, s.ready), s.Await(ctx, 3*time.Minute, func() bool { return b.inSync(ctx) }))
+	return errors.Join(brokerproc.StartAll(ctx, 3*time.Minute, s.Process), s.Process.Await(ctx, 3*time.Minute, func() bool { return allInSync(ctx, b.admin) }))
 }
 
-func (b *txnBrokers) inSync(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+// allInSync reports whether each partition of each topic has a leader and all its replicas in sync.
+func allInSync(ctx context.Context, admin *kadm.Client) bool {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	topics, err := b.admin.ListTopicsWithInternal(ctx)
-	if err != nil || topics.Error() != nil {
-		return false
-	}
-	for _, topic := range topics {
-		for _, p := range topic.Partitions {
-			if p.Leader < 0 || len(p.ISR) < len(p.Replicas) {
-				return false
-			}
-		}
-	}
-	return true
+	topics, err := admin.ListTopicsWithInternal(ctx)
+	behind := err != nil || topics.Error() != nil
+	topics.EachPartition(func(p kadm.PartitionDetail) {
+		behind = behind || p.Err != nil || p.Leader < 0 || len(p.ISR) < len(p.Replicas)
+	})
+	return !behind
 }
 
 // disturb interrupts the brokers until the end of the test: first it restarts each of them, then it

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -69,10 +70,7 @@ func (s *stepper) must(steps ...string) {
 // awaitTxn waits until the last transaction of an id is in the given state.
 func awaitTxn(t *testing.T, addr, id, state string) {
 	t.Helper()
-	c, err := kgo.NewClient(seeds(addr))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := brokertest.Connect(t, seeds(addr))
 	defer c.Close()
 	wait.For(t, id+" in "+state, func() bool {
 		all, err := kadm.NewClient(c).DescribeTransactions(t.Context(), id)
@@ -207,10 +205,7 @@ func committedRecords(t testing.TB, addr, topic string) (all []*kgo.Record) {
 			t.Logf("markers of %s, as partition@offset=type (0 abort, 1 commit): %s", topic, strings.Join(markers, " "))
 		}
 	})
-	c, err := kgo.NewClient(append(ownLogin(t), seeds(addr), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := brokertest.Connect(t, append(ownLogin(t), seeds(addr), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())...)
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), patience())
 	defer cancel()
@@ -324,10 +319,7 @@ func endsOf(t testing.TB, admin *kadm.Client, topic string) (ends kadm.ListedOff
 // meanwhile from time to time.
 func awaitCommitted(t *testing.T, addr, group, topic string, meanwhile func()) {
 	t.Helper()
-	c, err := kgo.NewClient(seeds(addr))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := brokertest.Connect(t, seeds(addr))
 	defer c.Close()
 	admin := kadm.NewClient(c)
 	ends := endsOf(t, admin, topic)
@@ -361,9 +353,7 @@ func sum(t *testing.T, addr, protocol string) {
 			want[account] += amount
 			all = append(all, kgo.KeySliceRecord([]byte(account), binary.BigEndian.AppendUint64(nil, uint64(amount))))
 		}
-		if err := c.ProduceSync(t.Context(), all...).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		brokertest.Produce(t, c, all...)
 	}
 	totals := func() map[string]int64 {
 		got := map[string]int64{}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -38,9 +39,7 @@ inter.broker.listener.name=PLAINTEXT
 controller.listener.names=CONTROLLER
 log.dirs=%[5]s
 `, i+1, controllers[0], clients[i], controllers[i], dirs[i])
-		if err := os.WriteFile(files[i], []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testfile.Write(t, files[i], text)
 	}
 	formatKafka(t, files[0], "--standalone")
 	var nodes []*server
@@ -54,11 +53,8 @@ log.dirs=%[5]s
 		return said.String()
 	}
 	directory := func(i int) string {
-		properties, err := os.ReadFile(filepath.Join(dirs[i], "meta.properties"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return regexp.MustCompile(`directory\.id=(\S+)`).FindStringSubmatch(string(properties))[1]
+		properties := testfile.Read(t, dirs[i], "meta.properties")
+		return regexp.MustCompile(`directory\.id=(\S+)`).FindStringSubmatch(properties)[1]
 	}
 	if said := tool("--bootstrap-server", clients[1], "--command-config", withVersionOne(t, files[1], dirs[1]), "add-controller"); !strings.Contains(said, "Added controller 2 with directory id "+directory(1)) {
 		t.Error(said)
@@ -72,9 +68,9 @@ log.dirs=%[5]s
 			t.Errorf("%s is missing:\n%s", want, said)
 		}
 	}
-	nodes[0].stop()
+	nodes[0].Stop()
 	run(t, time.Minute, nil, io.Discard, millrace, "topic", "create", "alone", "-b", clients[1])
-	nodes[1].stop()
+	nodes[1].Stop()
 }
 
 // withVersionOne returns the configuration for add-controller that docs/compatibility.md describes.

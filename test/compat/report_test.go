@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/report"
 	"github.com/millrace/millrace/bench/trial"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 var screenshots = flag.String("screenshots", "", "folder to keep the screenshots of the benchmark report in")
@@ -43,10 +44,7 @@ func cannedReport(t *testing.T) string {
 	if err := report.Page(&page, d); err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(t.TempDir(), "report.html")
-	if err := os.WriteFile(path, page.Bytes(), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	path := testfile.Temp(t, "report.html", page.Bytes())
 	return "file://" + path
 }
 
@@ -116,9 +114,7 @@ func TestReportInABrowser(t *testing.T) {
 			}
 			shot := b.screenshot()
 			if *screenshots != "" {
-				if err := os.WriteFile(filepath.Join(*screenshots, fmt.Sprintf("report-%d-%s.png", width, scheme)), shot, 0o644); err != nil {
-					t.Fatal(err)
-				}
+				testfile.Write(t, filepath.Join(*screenshots, fmt.Sprintf("report-%d-%s.png", width, scheme)), shot)
 			}
 			picture, err := png.Decode(bytes.NewReader(shot))
 			if err != nil {

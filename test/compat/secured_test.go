@@ -5,23 +5,23 @@ package compat
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
-	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/internal/security/certs"
-	"github.com/millrace/millrace/internal/tools/brokerproc"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"software.sslmate.com/src/go-pkcs12"
+
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 var securedKafka = os.Getenv("MILLRACE_COMPAT_SECURED") == "kafka" // tries the tests of this file on Apache Kafka
@@ -46,9 +46,7 @@ func javaStores(t *testing.T, own, ca string, key []byte) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(own+".p12", p12, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, own+".p12", p12)
 	run(t, limit, nil, nil, "keytool", "-importkeystore", "-noprompt", "-srckeystore", own+".p12", "-srcstorepass", "exported", "-srcalias", "1",
 		"-destkeystore", own+".keystore.jks", "-deststoretype", "JKS", "-deststorepass", "store-secret", "-destkeypass", "key-secret")
 	run(t, limit, nil, nil, "keytool", "-importcert", "-noprompt", "-file", ca, "-alias", "ca", "-keystore", own+".truststore.jks", "-storetype", "JKS", "-storepass", "trust-secret")
@@ -59,33 +57,19 @@ func javaStores(t *testing.T, own, ca string, key []byte) string {
 // node has Java's stores, and several nodes have PEM files.
 func startSecured(t *testing.T, n int, settings ...string) *securedCluster {
 	t.Helper()
-	check := func(err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	a, err := certs.NewAuthority("authority", time.Now())
-	check(err)
+	a := certtest.NewAuthority(t)
 	at, err := brokerproc.NewCluster(n)
-	check(err)
-	dir := t.TempDir()
-	c := &securedCluster{addr: at.Clients[0], ca: filepath.Join(dir, "ca.pem")}
-	check(os.WriteFile(c.ca, a.Public(), 0o600))
-	var voters []string
-	for i, address := range at.Controllers {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, address))
+	if err != nil {
+		t.Fatal(err)
 	}
+	c := &securedCluster{addr: at.Clients[0], ca: a.File}
 	for i, address := range at.Clients {
-		host, _, err := net.SplitHostPort(address)
-		check(err)
-		key, err := a.Issue(pkix.Name{CommonName: fmt.Sprint("broker-", i+1)}, []string{host}, time.Now())
-		check(err)
-		own := filepath.Join(dir, fmt.Sprint(i+1))
-		config := own + ".properties"
-		check(os.WriteFile(own+".pem", key, 0o600))
+		host, _, _ := strings.Cut(address, ":")
+		key := a.KeystoreFor(fmt.Sprint(i+1, ".pem"), pkix.Name{CommonName: fmt.Sprint("broker-", i+1)}, host)
+		own := strings.TrimSuffix(key, ".pem")
 		stores := fmt.Sprintf("ssl.keystore.type=PEM\nssl.keystore.location=%s.pem\nssl.truststore.type=PEM\nssl.truststore.location=%s", own, c.ca)
 		if n == 1 {
-			stores = javaStores(t, own, c.ca, key)
+			stores = javaStores(t, own, c.ca, []byte(testfile.Read(t, key)))
 		}
 		const security = "org.apache.kafka.common.security."
 		login := security + `plain.PlainLoginModule required username="admin" password="admin-secret" user_admin="admin-secret";`
@@ -116,34 +100,23 @@ transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=1
 group.initial.rebalance.delay.ms=0
 %[10]s
-`, i+1, strings.Join(voters, ","), address, at.Controllers[i], stores, login, security, own, n, strings.Join(settings, "\n"))
-		check(os.WriteFile(config, []byte(text), 0o600))
-		p := brokerproc.Server(t.TempDir(), millrace, "server", "--config", config, "-o", "millrace.admin.listener=off")
-		ready := p.Ready
+`, i+1, at.Voters(), address, at.Controllers[i], stores, login, security, own, n, strings.Join(settings, "\n"))
+		config := testfile.Write(t, own+".properties", text)
 		if securedKafka {
 			formatKafka(t, config)
-			p = brokerproc.New(t.TempDir(), append([]string{"java", "-Xmx512m"}, java(kafkaJars, "kafka.Kafka", config)[1:]...)...)
-			p.Kafka, ready = address, brokerproc.Accepts(address)
+			c.nodes = append(c.nodes, newKafka(t, config, address))
+		} else {
+			c.nodes = append(c.nodes, brokertest.NewNode(t, millrace, "--config", config).Set("millrace.admin.listener=off"))
 		}
-		t.Cleanup(p.Kill)
-		check(p.Start())
-		c.nodes = append(c.nodes, &server{p, t, ready})
 	}
-	for _, s := range c.nodes {
-		s.await(3*time.Minute, s.ready)
-	}
+	brokertest.StartAll(c.nodes...)
 	return c
 }
 
 // loginOptions returns the options of a client that logs in over TLS.
 func loginOptions(t testing.TB, ca string, login kgo.Opt) []kgo.Opt {
 	t.Helper()
-	text, err := os.ReadFile(ca)
-	pool := x509.NewCertPool()
-	if err != nil || !pool.AppendCertsFromPEM(text) {
-		t.Fatalf("%s: %v", ca, err)
-	}
-	return []kgo.Opt{kgo.DialTLSConfig(&tls.Config{RootCAs: pool}), login}
+	return []kgo.Opt{kgo.DialTLSConfig(&tls.Config{RootCAs: certtest.Roots(t, ca)}), login}
 }
 
 // ownLogin returns the options with which the clients of this process log in, as the environment says.
@@ -165,20 +138,6 @@ func (c *securedCluster) admin(t *testing.T) *kadm.Client {
 // as returns the environment of a program that logs in as a user.
 func (c *securedCluster) as(user, password, mechanism string) []string {
 	return []string{"KAFKA_USER=" + user, "KAFKA_PASSWORD=" + password, "KAFKA_MECHANISM=" + mechanism, "KAFKA_CA=" + c.ca}
-}
-
-// restart restarts a node and waits until all replicas are in sync.
-func (c *securedCluster) restart(t *testing.T, i int, admin *kadm.Client) {
-	t.Helper()
-	c.nodes[i].restart()
-	c.nodes[i].await(time.Minute, func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		defer cancel()
-		topics, err := admin.ListTopicsWithInternal(ctx)
-		behind := err != nil
-		topics.EachPartition(func(p kadm.PartitionDetail) { behind = behind || p.Err != nil || len(p.ISR) < len(c.nodes) })
-		return !behind
-	})
 }
 
 // TestSecuredPrograms lets each client log in with SCRAM over TLS, at one node and at three. Between
@@ -240,7 +199,8 @@ func securedPrograms(t *testing.T, c *securedCluster, restarted ...int) {
 		p.run(t, c.addr, "produce", "--topic", "own-"+p.name, "--in", sent[p.name].file(t), "--codec", "none", "--idempotent", fmt.Sprint(p.idempotent))
 	})
 	for _, i := range restarted {
-		c.restart(t, i, admin)
+		c.nodes[i].Restart()
+		c.nodes[i].Await(time.Minute, func() bool { return allInSync(t.Context(), admin) })
 	}
 	together(t, func(t *testing.T, p program) {
 		topic, want := "own-"+p.name, sent[p.name]

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -138,11 +139,8 @@ func (m *mortal) kill() {
 func (l *shareLedger) startMember(addr, group, topic string, all *sync.WaitGroup) *mortal {
 	ctx, stop := context.WithCancel(l.t.Context())
 	m := &mortal{stop: stop}
-	cl, err := kgo.NewClient(seeds(addr), kgo.WithContext(ctx), kgo.Dialer(m.dial), kgo.ShareGroup(group), kgo.ConsumeTopics(topic),
+	cl := brokertest.Connect(l.t, seeds(addr), kgo.WithContext(ctx), kgo.Dialer(m.dial), kgo.ShareGroup(group), kgo.ConsumeTopics(topic),
 		kgo.FetchMaxWait(500*time.Millisecond), kgo.MetadataMinAge(100*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))
-	if err != nil {
-		l.t.Fatal(err)
-	}
 	all.Go(func() {
 		defer cl.Close()
 		for ctx.Err() == nil {
@@ -152,16 +150,6 @@ func (l *shareLedger) startMember(addr, group, topic string, all *sync.WaitGroup
 		}
 	})
 	return m
-}
-
-// cpuOf returns the processor time of a running broker.
-func cpuOf(t *testing.T, s *server) time.Duration {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", s.Cmd.Process.Pid))
-	if err != nil {
-		t.Fatal(err)
-	}
-	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
-	return time.Duration(number(fields[11])+number(fields[12])) * 10 * time.Millisecond
 }
 
 // shareLag returns the lag of a group in a topic, or -1 while that of a partition is unknown.
@@ -210,7 +198,7 @@ func TestShareGroupUnderKills(t *testing.T) {
 	l, random := &shareLedger{t: t, records: make([]shareFate, count)}, rand.New(rand.NewPCG(effort.Seed(t), 0))
 	var cpu time.Duration
 	for _, s := range b.nodes {
-		cpu -= cpuOf(t, s)
+		cpu -= brokertest.CPU(t, s.Pid())
 	}
 	var running sync.WaitGroup
 	var alive [members]*mortal
@@ -240,7 +228,7 @@ func TestShareGroupUnderKills(t *testing.T) {
 			continue
 		}
 		s := b.nodes[n/4%len(b.nodes)]
-		cpu += cpuOf(t, s)
+		cpu += brokertest.CPU(t, s.Pid())
 		if err := b.interrupt(ctx, s, true); err != nil {
 			t.Fatal(err)
 		}
@@ -249,7 +237,7 @@ func TestShareGroupUnderKills(t *testing.T) {
 	wait.For(t, "a lag of 0", func() bool { return shareLag(ctx, cl, group, partitions) == 0 })
 	took := time.Since(began)
 	for _, s := range b.nodes {
-		cpu += cpuOf(t, s)
+		cpu += brokertest.CPU(t, s.Pid())
 	}
 
 	archived, deliveries, beyond := deadLetters(t, b, letters), 0, 0

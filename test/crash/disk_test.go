@@ -128,7 +128,7 @@ func (d *disk) back() {
 // powerCut cuts the power of the machine of b, and starts the machine without the broker.
 func (d *disk) powerCut(r *rand.Rand, b *node, torn bool) {
 	d.t.Helper()
-	b.freeze()
+	freeze(b)
 	d.cut(r, torn)
 	b.Kill()
 	d.back()

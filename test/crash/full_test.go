@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -41,9 +42,7 @@ func withoutFreeSpace(t *testing.T, inodes, killed bool) {
 		}
 		fill(t, filepath.Join(at, "ballast"))
 	}
-	if err := os.WriteFile(filepath.Join(at, "ballast"), nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, filepath.Join(at, "ballast"), "")
 	nodes := newNodes(t, []string{filepath.Join(at, "data")})
 	b := nodes[0]
 	restart := func(kill bool) {
@@ -51,13 +50,13 @@ func withoutFreeSpace(t *testing.T, inodes, killed bool) {
 		if kill {
 			b.Kill()
 		} else {
-			b.stop()
+			b.Stop()
 		}
 		exhaust()
-		b.start()
+		b.StartAndAwait()
 		exhaust()
 	}
-	b.start()
+	b.StartAndAwait()
 	createTopic(t, nodes, nil)
 	p := newProducer(t, nodes, [partitions]int64{})
 	p.more(1000)
@@ -73,7 +72,7 @@ func withoutFreeSpace(t *testing.T, inodes, killed bool) {
 			t.Fatal(err)
 		}
 		sent++
-		return sent >= 10 && b.usesJournal()
+		return sent >= 10 && usesJournal(b)
 	})
 
 	restart(killed)
@@ -99,10 +98,10 @@ func withoutFreeSpace(t *testing.T, inodes, killed bool) {
 		t.Fatal("delete the topic: ", err, r.Err)
 	}
 	wait.For(t, "the removal of the files of the deleted topic", func() bool {
-		left, _ := filepath.Glob(filepath.Join(b.dir, topic+"-*"))
+		left, _ := filepath.Glob(filepath.Join(b.Dir, topic+"-*"))
 		return len(left) == 0
 	})
-	b.stop()
+	b.Stop()
 	if strings.Contains(b.Log(), "offline") {
 		t.Error("a full disk took something offline")
 	}

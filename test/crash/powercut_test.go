@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 )
 
@@ -21,12 +22,7 @@ var small = "1048576"
 // fsync.
 func survive(t *testing.T, r *rand.Rand, nodes []*node, n int, strike func(i int)) {
 	t.Helper()
-	for _, b := range nodes {
-		b.launch()
-	}
-	for _, b := range nodes {
-		b.await()
-	}
+	brokertest.StartAll(nodes...)
 	settings := map[string]*string{"segment.bytes": &small}
 	if two := "2"; len(nodes) > 1 {
 		settings["min.insync.replicas"] = &two
@@ -48,9 +44,7 @@ func survive(t *testing.T, r *rand.Rand, nodes []*node, n int, strike func(i int
 	}
 	p.end()
 	records := verify(t, nodes, p.sent)
-	for _, b := range nodes {
-		b.stop()
-	}
+	brokertest.StopAll(nodes...)
 	slices.Sort(took)
 	t.Logf("%d times; %d records acknowledged, each there once and in order; until all serve again: median %s, longest %s", n, records,
 		took[n/2].Round(time.Millisecond), took[n-1].Round(time.Millisecond))
@@ -59,7 +53,7 @@ func survive(t *testing.T, r *rand.Rand, nodes []*node, n int, strike func(i int
 // midRecovery waits for a random time in which a node starts and recovers its logs. On a busy
 // machine the start takes longer, and so does the wait.
 func midRecovery(r *rand.Rand, b *node) {
-	length := min(max(b.startup, 50*time.Millisecond), 250*time.Millisecond)
+	length := min(max(b.Startup, 50*time.Millisecond), 250*time.Millisecond)
 	time.Sleep(time.Duration(r.Float64() * float64(length)))
 }
 
@@ -76,11 +70,11 @@ func TestPowerCuts(t *testing.T) {
 				survive(t, r, nodes, n, func(i int) {
 					d.powerCut(r, nodes[0], i%2 == 1)
 					if i%4 >= 2 { // the second cut hits the recovery from the first one
-						nodes[0].launch()
+						nodes[0].Start()
 						midRecovery(r, nodes[0])
 						d.powerCut(r, nodes[0], i%2 == 1)
 					}
-					nodes[0].start()
+					nodes[0].StartAndAwait()
 				})
 			})
 		})
@@ -103,7 +97,7 @@ func TestPowerCutsOfThree(t *testing.T) {
 		survive(t, r, nodes, n, func(cut int) {
 			hit := r.Perm(3)[:1+r.IntN(3)]
 			for _, i := range hit {
-				nodes[i].freeze()
+				freeze(nodes[i])
 				disks[i].cut(r, cut%2 == 1)
 			}
 			for _, i := range hit {
@@ -112,10 +106,10 @@ func TestPowerCutsOfThree(t *testing.T) {
 			reboot(r)
 			for _, i := range hit {
 				disks[i].back()
-				nodes[i].launch()
+				nodes[i].Start()
 			}
 			for _, i := range hit {
-				nodes[i].await()
+				nodes[i].AwaitReady()
 			}
 		})
 	})
@@ -135,7 +129,7 @@ func TestPowerCutsReplicated(t *testing.T) {
 		r := random(t)
 		d := newDisk(t, "ext4", 512)
 		nodes := newNodes(t, []string{filepath.Join(d.at, "data")})
-		nodes[0].start()
+		nodes[0].StartAndAwait()
 		replicated := "replicated"
 		createTopic(t, nodes, map[string]*string{"segment.bytes": &small, "millrace.durability": &replicated})
 		admin := kadm.NewClient(newClient(t, nodes))
@@ -150,8 +144,8 @@ func TestPowerCutsReplicated(t *testing.T) {
 			at := time.Now()
 			d.powerCut(r, nodes[0], i%2 == 1)
 			p.abandon()
-			nodes[0].start()
-			if told := nodes[0].said("page cache of the last run is gone"); told != i+1 {
+			nodes[0].StartAndAwait()
+			if told := said(nodes[0], "page cache of the last run is gone"); told != i+1 {
 				t.Fatalf("after %d power cuts the broker has told of %d", i+1, told)
 			}
 			ends, err := admin.ListEndOffsets(bounded(t), topic)
@@ -172,7 +166,7 @@ func TestPowerCutsReplicated(t *testing.T) {
 			spans, ages = append(spans, span), append(ages, age)
 		}
 		verify(t, nodes, end)
-		nodes[0].stop()
+		nodes[0].Stop()
 		slices.Sort(spans)
 		slices.Sort(ages)
 		t.Logf("%d power cuts, half of them torn; %d of %d acknowledged records lost, told of each time; they had been acknowledged within: median %s, longest %s; the first of them before the cut: median %s, longest %s",
@@ -215,7 +209,7 @@ func killed(t *testing.T, size, n int) {
 		}
 		if kill%4 >= 2 { // the second kill hits the recovery from the first one
 			for _, i := range hit {
-				nodes[i].launch()
+				nodes[i].Start()
 			}
 			midRecovery(r, nodes[hit[0]])
 			for _, i := range hit {
@@ -223,10 +217,10 @@ func killed(t *testing.T, size, n int) {
 			}
 		}
 		for _, i := range hit {
-			nodes[i].launch()
+			nodes[i].Start()
 		}
 		for _, i := range hit {
-			nodes[i].await()
+			nodes[i].AwaitReady()
 		}
 	})
 	if err := os.RemoveAll(dir); err != nil {

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -22,15 +24,15 @@ const (
 	partitions = 4
 )
 
-// quick makes a client find brokers quickly and retry without limit.
-func quick(nodes []*node, more ...kgo.Opt) []kgo.Opt {
+// newClient returns a client that finds brokers quickly and retries without limit.
+func newClient(t *testing.T, nodes []*node, more ...kgo.Opt) *kgo.Client {
+	t.Helper()
 	var seeds []string
 	for _, n := range nodes {
 		seeds = append(seeds, n.Kafka)
 	}
-	return append([]kgo.Opt{kgo.SeedBrokers(seeds...), kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }), kgo.RequestRetries(1 << 30),
-		kgo.RetryTimeout(10 * time.Minute), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(20 * time.Millisecond), kgo.ProduceRequestTimeout(3 * time.Second),
-		kgo.RequestTimeoutOverhead(2 * time.Second), kgo.AlwaysRetryEOF()}, more...)
+	own := []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.ProduceRequestTimeout(3 * time.Second), kgo.RequestTimeoutOverhead(2 * time.Second), kgo.AlwaysRetryEOF()}
+	return brokertest.Connect(t, slices.Concat(brokertest.FastRetries(), own, more)...)
 }
 
 // bounded returns a context that ends after two minutes. It counts the seconds one by one, so time
@@ -49,16 +51,6 @@ func bounded(t *testing.T) context.Context {
 		cancel(context.DeadlineExceeded)
 	}()
 	return ctx
-}
-
-func newClient(t *testing.T, nodes []*node, more ...kgo.Opt) *kgo.Client {
-	t.Helper()
-	c, err := kgo.NewClient(quick(nodes, more...)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Close)
-	return c
 }
 
 // createTopic creates the topic with a replica on each node.
@@ -193,7 +185,7 @@ func (p *producer) awaitJournals(nodes []*node) {
 	p.slow.Store(true)
 	defer p.slow.Store(false)
 	for _, b := range nodes {
-		wait.For(p.t, "a journal in "+b.dir, b.usesJournal)
+		wait.For(p.t, "a journal in "+b.Dir, func() bool { return usesJournal(b) })
 	}
 }
 

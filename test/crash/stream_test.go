@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -38,24 +39,19 @@ func streamUnderFaults(t *testing.T, kinds []string, faults int) {
 	}
 	// With this budget a log writes directly after 512 KiB, and the buffers are used many times.
 	nodes := newNodes(t, dirs, "millrace.page.cache.bytes=16777216")
-	for _, b := range nodes {
-		b.launch()
-	}
-	for _, b := range nodes {
-		b.await()
-	}
+	brokertest.StartAll(nodes...)
 	segment, inSync := "4000000", strconv.Itoa(min(len(nodes), 2))
 	createTopic(t, nodes, map[string]*string{"segment.bytes": &segment, "min.insync.replicas": &inSync})
 	p := newProducerOf(t, nodes, [partitions]int64{}, largeValue, 100)
 	for i := range faults {
 		hit := r.Perm(len(nodes))[:1+r.IntN(len(nodes))]
-		wait.For(t, "direct writes", nodes[hit[0]].writesDirectly)
+		wait.For(t, "direct writes", func() bool { return writesDirectly(nodes[hit[0]]) })
 		p.more(1 + r.Int64N(200))
 		time.Sleep(time.Duration(r.IntN(2000)) * time.Microsecond) // any moment between two acknowledgements
 		cut := i%3 > 0
 		for _, j := range hit {
 			if cut {
-				nodes[j].freeze()
+				freeze(nodes[j])
 				disks[j].cut(r, i%2 == 1)
 			}
 		}
@@ -69,22 +65,20 @@ func streamUnderFaults(t *testing.T, kinds []string, faults int) {
 			if cut {
 				disks[j].back()
 			}
-			nodes[j].launch()
+			nodes[j].Start()
 		}
 		for _, j := range hit {
-			nodes[j].await()
+			nodes[j].AwaitReady()
 		}
 	}
 	p.end()
 	records := verifyValues(t, nodes, p.sent, largeValue)
-	for _, b := range nodes {
-		b.stop()
-	}
+	brokertest.StopAll(nodes...)
 	t.Logf("%d times; %d records acknowledged, each there once and in order", faults, records)
 }
 
 // writesDirectly reports whether the process has a log file open with O_DIRECT.
-func (n *node) writesDirectly() bool {
+func writesDirectly(n *node) bool {
 	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", n.Cmd.Process.Pid))
 	for _, link := range links {
 		if target, _ := os.Readlink(link); !strings.HasSuffix(target, ".log") {

@@ -48,7 +48,7 @@ func TestFailingSystemCalls(t *testing.T) {
 		}
 		nodes := newNodes(t, []string{filepath.Join(at, "data")})
 		b := nodes[0]
-		b.start()
+		b.StartAndAwait()
 		createTopic(t, nodes, map[string]*string{"segment.bytes": &small})
 		p := newProducer(t, nodes, [partitions]int64{})
 		trace := filepath.Join(t.TempDir(), "trace")
@@ -64,12 +64,12 @@ func TestFailingSystemCalls(t *testing.T) {
 			b.Command = append([]string{"strace", "-D", "-f", "-qq", "--seccomp-bpf", "-o", trace, "-e", "trace=" + call,
 				// counted for each thread; +: also all later calls
 				"-e", fmt.Sprintf("inject=%s:when=%d%s", what, 1+r.IntN(8), []string{"", "+"}[r.IntN(2)])}, plain...)
-			was, before := p.count.Load(), b.said("offline until restart")
-			b.launch()
+			was, before := p.count.Load(), said(b, "offline until restart")
+			b.Start()
 			b.Command = plain
 			// if nothing happens the broker hangs, and the checks below decide
 			wait.For(t, "the effect of the fault", func() bool {
-				return b.Ended() || b.said("offline until restart") > before || p.count.Load() > was+300 || time.Since(b.started) > 3*time.Second
+				return b.Ended() || said(b, "offline until restart") > before || p.count.Load() > was+300 || time.Since(b.Started) > 3*time.Second
 			})
 			if calls, err := os.ReadFile(trace); err != nil {
 				t.Fatal(err)
@@ -78,16 +78,16 @@ func TestFailingSystemCalls(t *testing.T) {
 			}
 			if b.Ended() {
 				ended++
-			} else if b.said("offline until restart") > before {
+			} else if said(b, "offline until restart") > before {
 				offline++
 			}
 			strike(b)
-			b.start()
+			b.StartAndAwait()
 			p.more(1)
 		}
 		p.end()
 		records := verify(t, nodes, p.sent)
-		b.stop()
+		b.Stop()
 		t.Logf("%d lives with a system call that fails, which came up in %d; the broker ended in %d and was offline in %d; then the power went, or only the process; %d records acknowledged, each there once and in order",
 			n, hit, ended, offline, records)
 	})
@@ -136,7 +136,7 @@ func filled(t *testing.T, r *rand.Rand, kind string, most int, first bool) (n in
 	}
 	nodes := newNodes(t, []string{filepath.Join(at, "data")}, "log.retention.check.interval.ms=100", "log.segment.delete.delay.ms=0")
 	b := nodes[0]
-	b.start()
+	b.StartAndAwait()
 	createTopic(t, nodes, map[string]*string{"segment.bytes": &small})
 	p := newProducer(t, nodes, [partitions]int64{})
 	admin := kadm.NewClient(newClient(t, nodes))
@@ -157,7 +157,7 @@ func filled(t *testing.T, r *rand.Rand, kind string, most int, first bool) (n in
 		})
 		if r.IntN(2) == 0 {
 			b.Kill()
-			b.start()
+			b.StartAndAwait()
 		}
 		readable(t, nodes)
 		if !retention {
@@ -185,7 +185,7 @@ func filled(t *testing.T, r *rand.Rand, kind string, most int, first bool) (n in
 	}
 	p.end()
 	records := verify(t, nodes, p.sent)
-	b.stop()
+	b.Stop()
 	t.Logf("filled %d times; %d records there once and in order", n, records)
 	return n
 }

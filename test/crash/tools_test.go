@@ -2,22 +2,11 @@ package crash
 
 import (
 	"encoding/json"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
-)
 
-// tool runs a sub-command of the binary and returns its output and exit code.
-func tool(t *testing.T, args ...string) (out string, code int) {
-	t.Helper()
-	c := exec.Command(millrace, args...)
-	b, err := c.CombinedOutput()
-	if c.ProcessState == nil {
-		t.Fatal(err)
-	}
-	return string(b), c.ProcessState.ExitCode()
-}
+	"github.com/millrace/millrace/internal/testing/brokertest"
+)
 
 // After a power cut, the tools see every acknowledged record, although some are only in the journal
 // of the log directory. Tools that change files ask for a start of the broker first.
@@ -37,8 +26,9 @@ func toolsAfterPowerCuts(t *testing.T, kind string) {
 	d := newDisk(t, kind, 512)
 	data := filepath.Join(d.at, "data")
 	nodes := newNodes(t, []string{data}, "millrace.admin.listener=off")
-	nodes[0].start()
+	nodes[0].StartAndAwait()
 	createTopic(t, nodes, map[string]*string{"segment.bytes": &small})
+	tool := brokertest.Tool{T: t, Program: millrace}.With(data)
 	var sent [partitions]int64
 	for i := range min(*cuts, 10) {
 		p := newProducer(t, nodes, sent)
@@ -54,9 +44,9 @@ func toolsAfterPowerCuts(t *testing.T, kind string) {
 				End       int64  `json:"end_offset"`
 			} `json:"partitions"`
 		}
-		out, code := tool(t, "log", "stat", data, "-o", "json")
-		if err := json.Unmarshal([]byte(out), &stat); err != nil || code != 0 {
-			t.Fatalf("log stat: exit code %d, %v\n%s", code, err, out)
+		out := tool.Must(0, "log stat -o json")
+		if err := json.Unmarshal([]byte(out), &stat); err != nil {
+			t.Fatalf("log stat: %v\n%s", err, out)
 		}
 		for partition, acked := range p.acked {
 			name, want, found := topic+"-"+string(rune('0'+partition)), sent[partition]+int64(len(acked)), len(acked) == 0
@@ -67,10 +57,8 @@ func toolsAfterPowerCuts(t *testing.T, kind string) {
 				t.Errorf("%s: %d records are acknowledged, but log stat shows %+v", name, want, stat.Partitions)
 			}
 		}
-		if out, code := tool(t, "log", "repair", data, "--yes"); code != 1 || !strings.Contains(out, "start the broker once") {
-			t.Errorf("log repair: exit code %d\n%s", code, out)
-		}
-		nodes[0].start()
+		tool.Expect(1, "log repair --yes", "start the broker once")
+		nodes[0].StartAndAwait()
 		ends := endOffsets(t, nodes)
 		for partition, acked := range p.acked {
 			if ends[partition] < sent[partition]+int64(len(acked)) {
@@ -79,8 +67,6 @@ func toolsAfterPowerCuts(t *testing.T, kind string) {
 		}
 		sent = ends
 	}
-	nodes[0].stop()
-	if out, code := tool(t, "log", "verify", data); code != 0 {
-		t.Errorf("after a clean stop log verify has exit code %d\n%s", code, out)
-	}
+	nodes[0].Stop()
+	tool.Expect(0, "log verify") // after a clean stop
 }

@@ -33,35 +33,35 @@ func mountAgain(t *testing.T, kind string) {
 	r, d, mode := random(t), newDisk(t, kind, 512), "os"
 	nodes := newNodes(t, []string{filepath.Join(d.at, "data")})
 	b := nodes[0]
-	b.start()
+	b.StartAndAwait()
 	createTopic(t, nodes, map[string]*string{"millrace.durability": &mode})
 	for round := range 3 {
 		p := newProducer(t, nodes, endOffsets(t, nodes))
 		p.more(300)
 		p.end()
 		// The table of logs is on the disk, and the records are not.
-		b.awaitTable(p.sent)
-		b.freeze()
+		awaitTable(b, p.sent)
+		freeze(b)
 		if round > 0 {
 			d.cut(r, round == 2)
 		}
 		if b.Kill(); round > 0 {
 			d.back()
 		}
-		b.start()
+		b.StartAndAwait()
 		ends := endOffsets(t, nodes)
-		if round == 0 && ends != p.sent || b.said(reported) != round {
-			t.Fatalf("round %d: the logs end at %v of %v, and %d losses are reported", round, ends, p.sent, b.said(reported))
+		if round == 0 && ends != p.sent || said(b, reported) != round {
+			t.Fatalf("round %d: the logs end at %v of %v, and %d losses are reported", round, ends, p.sent, said(b, reported))
 		}
 		verify(t, nodes, ends)
 	}
 }
 
 // awaitTable waits until the table of logs durably has the given ends.
-func (n *node) awaitTable(ends [partitions]int64) {
-	n.t.Helper()
-	path := filepath.Join(n.dir, "millrace-logs")
-	wait.For(n.t, "the ends in the table of logs", func() bool {
+func awaitTable(n *node, ends [partitions]int64) {
+	n.T.Helper()
+	path := filepath.Join(n.Dir, "millrace-logs")
+	wait.For(n.T, "the ends in the table of logs", func() bool {
 		out, _ := exec.Command(millrace, "log", "dump", path).Output()
 		for _, end := range ends {
 			if !strings.Contains(string(out), fmt.Sprintf("written %d,", end)) {
@@ -75,7 +75,7 @@ func (n *node) awaitTable(ends [partitions]int64) {
 		err = errors.Join(f.Sync(), f.Close())
 	}
 	if err != nil {
-		n.t.Fatal(err)
+		n.T.Fatal(err)
 	}
 }
 
@@ -96,7 +96,7 @@ func shareAndFill(t *testing.T, size int) {
 	d := newDisk(t, "xfs", 512)
 	nodes := newNodes(t, []string{filepath.Join(d.at, "data")}, "millrace.page.cache.bytes=16777216")
 	b := nodes[0]
-	b.start()
+	b.StartAndAwait()
 	createTopic(t, nodes, nil)
 	sized := func(offset int64) []byte { return fmt.Appendf(nil, "%0*d", size, offset) }
 	c := newClient(t, nodes, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
@@ -113,25 +113,25 @@ func shareAndFill(t *testing.T, size int) {
 			if err := <-send(); err != nil {
 				t.Fatal(err)
 			}
-			return size > 12<<10 && b.writesDirectly() || size < 12<<10 && b.usesJournal()
+			return size > 12<<10 && writesDirectly(b) || size < 12<<10 && usesJournal(b)
 		})
 		<-send()
-		refusals := b.said("nearly full")
-		b.freeze() // so that the batch comes before the broker has seen the free space
-		d.command(0, []string{"-a", "--reflink=always", b.dir, filepath.Join(d.at, fmt.Sprint("copy", round))}, "cp")
+		refusals := said(b, "nearly full")
+		freeze(b) // so that the batch comes before the broker has seen the free space
+		d.command(0, []string{"-a", "--reflink=always", b.Dir, filepath.Join(d.at, fmt.Sprint("copy", round))}, "cp")
 		fill(t, other)
 		done := send()
 		if err := b.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
 		}
-		wait.For(t, "the next check of the free space", func() bool { return b.Ended() || b.said("nearly full") > refusals })
+		wait.For(t, "the next check of the free space", func() bool { return b.Ended() || said(b, "nearly full") > refusals })
 		if round == 2 && !b.Ended() {
 			fill(t, other)
-			b.stop()
+			b.Stop()
 			fill(t, other)
-			b.start()
+			b.StartAndAwait()
 		}
-		if b.Ended() || b.said("offline") > 0 {
+		if b.Ended() || said(b, "offline") > 0 {
 			t.Fatal("a full disk took something offline")
 		}
 		if err := errors.Join(os.Remove(other), <-done); err != nil {
@@ -139,5 +139,5 @@ func shareAndFill(t *testing.T, size int) {
 		}
 	}
 	verifyValues(t, nodes, sent, sized)
-	b.stop()
+	b.Stop()
 }
