@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -13,13 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // mustSay runs a command that must succeed and print some texts. It returns the output.
 func mustSay(t *testing.T, args []string, texts ...string) string {
 	t.Helper()
-	code, out, said := command(t, "", args...)
+	out, said, code := commands(t).Run("", args...)
 	if code != 0 || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out+said, text) }) {
 		t.Fatalf("%v: exit code %d, want 0 and %q\n%s%s", args, code, texts, out, said)
 	}
@@ -31,7 +31,7 @@ func mustSay(t *testing.T, args []string, texts ...string) string {
 func backUpWithGap(t *testing.T, dir, address, text string) {
 	t.Helper()
 	wait.ForNoError(t, "a backup with a gap", func() error {
-		code, out, said := command(t, "", "backup", dir, "-b", address, "--timeout", "1s")
+		out, said, code := commands(t).Run("", "backup", dir, "-b", address, "--timeout", "1s")
 		if code == 0 {
 			t.Fatalf("exit code 0, want 3 and %q\n%s%s", text, out, said)
 		}
@@ -54,9 +54,7 @@ func startRestored(t *testing.T, backup string, texts ...string) *broker {
 func produceValues(t *testing.T, client *kgo.Client, topic string, values ...string) {
 	t.Helper()
 	for _, value := range values {
-		if err := client.ProduceSync(bounded(t), &kgo.Record{Topic: topic, Key: []byte("key"), Value: []byte(value)}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		brokertest.Produce(t, client, &kgo.Record{Topic: topic, Key: []byte("key"), Value: []byte(value)})
 	}
 }
 
@@ -71,18 +69,18 @@ func wantValues(t *testing.T, address, topic, want string, flags ...string) {
 func TestABackupNamesRecordsAboveTheHighWatermark(t *testing.T) {
 	t.Parallel()
 	c, dir := newThree(t), t.TempDir()
-	c.topic(c.client(), "t", 1, 2)
+	c.topic(c.Client(), "t", 1, 2)
 	c.write("t", "a")
-	c.nodes[1].stop()
+	c.Nodes[1].Stop()
 	c.until(0, "under min ISR")
-	produceValues(t, c.nodes[0].client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()), "t", "b", "c")
-	backUpWithGap(t, dir, c.at.Clients[0], "the records of t-0 from offset 1 to 2")
-	if code, out, _ := command(t, "", "backup", "verify", dir); code != 3 {
+	produceValues(t, c.Nodes[0].Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()), "t", "b", "c")
+	backUpWithGap(t, dir, c.At.Clients[0], "the records of t-0 from offset 1 to 2")
+	if out, _, code := commands(t).Run("", "backup", "verify", dir); code != 3 {
 		t.Errorf("verify: exit code %d\n%s", code, out)
 	}
-	mirror := []string{"log", "mirror", "--data-dir", t.TempDir(), "-b", c.at.Clients[0], "--exit", "--topic", "t"}
+	mirror := []string{"log", "mirror", "--data-dir", t.TempDir(), "-b", c.At.Clients[0], "--exit", "--topic", "t"}
 	wait.ForNoError(t, "a mirror with a gap", func() error {
-		code, out, said := command(t, "", append(mirror, "--timeout", "1s")...)
+		out, said, code := commands(t).Run("", append(mirror, "--timeout", "1s")...)
 		if code == 0 {
 			t.Fatalf("log mirror exits with 0\n%s%s", out, said)
 		}
@@ -90,9 +88,9 @@ func TestABackupNamesRecordsAboveTheHighWatermark(t *testing.T) {
 	})
 	wantValues(t, startRestored(t, dir, "not complete").Kafka, "t", "a")
 	// The commands wait for the follower.
-	c.nodes[1].launch()
+	c.Nodes[1].Start()
 	mustSay(t, append(mirror, "--timeout", wait.Limit.String()), "copied 2 records")
-	mustSay(t, []string{"backup", dir, "-b", c.at.Clients[0], "--timeout", wait.Limit.String()})
+	mustSay(t, []string{"backup", dir, "-b", c.At.Clients[0], "--timeout", wait.Limit.String()})
 	wantValues(t, startRestored(t, dir).Kafka, "t", "a b c")
 }
 
@@ -100,11 +98,9 @@ func TestABackupNamesRecordsAboveTheHighWatermark(t *testing.T) {
 func TestABackupKeepsTheLastCopy(t *testing.T) {
 	t.Parallel()
 	c, dir := prepareThree(t), t.TempDir()
-	for _, b := range c.nodes {
-		b.set("offsets.topic.num.partitions=1", "log.cleaner.backoff.ms=10")
-	}
-	c.start(0, 1, 2)
-	client, address := c.client(), c.at.Clients[0]
+	c.Set("offsets.topic.num.partitions=1", "log.cleaner.backoff.ms=10")
+	c.Start(0, 1, 2)
+	client, address := c.Client(), c.At.Clients[0]
 	admin := kadm.NewClient(client)
 	for _, topic := range []string{"t", "compacted"} {
 		c.topic(client, topic, 3)
@@ -118,23 +114,23 @@ func TestABackupKeepsTheLastCopy(t *testing.T) {
 	offsets.AddOffset("t", 0, 4, -1)
 	wait.ForNoError(t, "a commit", func() error { return admin.CommitAllOffsets(bounded(t), "readers", offsets) })
 
-	c.nodes[2].stop()
+	c.Nodes[2].Stop()
 	backUpWithGap(t, dir, address, "the records of t-0 from offset 1 on")
 	r := startRestored(t, dir, "group readers in t-0 from 4 to 1")
-	produceValues(t, r.client(), "t", "w", "x", "y", "z")
+	produceValues(t, r.Client(), "t", "w", "x", "y", "z")
 	wantValues(t, r.Kafka, "t", "w x y z", "--group", "readers")
 
 	if err := os.RemoveAll(c.dirs[2]); err != nil {
 		t.Fatal(err)
 	}
 	mustSay(t, []string{"cluster", "voter", "remove", "3", "-b", address})
-	c.start(2)
+	c.Start(2)
 	for _, topic := range []string{"t", "compacted"} {
 		mustSay(t, []string{"topic", "alter", topic, "-c", "unclean.leader.election.enable=true", "-b", address})
 	}
 	wait.For(t, "a compaction of the new records", func() bool {
 		produceValues(t, client, "compacted", "new")
-		_, first, _ := command(t, "", "consume", "compacted", "-b", address, "--exit", "-n", "1", "-f", "%o")
+		first, _, _ := commands(t).Run("", "consume", "compacted", "-b", address, "--exit", "-n", "1", "-f", "%o")
 		return first != "" && strings.TrimSpace(first) != "0"
 	})
 	backUpWithGap(t, dir, address, "t-0: the cluster has lost the records from offset 0 on")
@@ -155,10 +151,10 @@ func TestABackupNamesNodesThatDoNotAnswer(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
 	c.until(0, "healthy", "3 brokers")
-	for _, b := range c.nodes[1:] {
+	for _, b := range c.Nodes[1:] {
 		_ = b.Cmd.Process.Kill() // both end before one can be fenced
 	}
-	backUpWithGap(t, t.TempDir(), c.at.Clients[0], "does not answer, and the others have not noticed")
+	backUpWithGap(t, t.TempDir(), c.At.Clients[0], "does not answer, and the others have not noticed")
 }
 
 func wantSetting(t *testing.T, b *broker, resource, name, want string) {
@@ -188,17 +184,14 @@ func TestABackupOfRelease0_3_0IsRestoredAndContinued(t *testing.T) {
 	old, dir := binary.Release(t, "0.3.0"), t.TempDir()
 	runOld := func(args ...string) {
 		t.Helper()
-		if out, err := exec.CommandContext(bounded(t), old, args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
+		brokertest.Tool{T: t, Program: old}.Succeed("", args...)
 	}
 	b := newBroker(t, "--port", "0", "--data-dir", t.TempDir())
-	b.set("log.retention.ms=-1", "millrace.admin.listener=off")
+	b.Set("log.retention.ms=-1", "millrace.admin.listener=off")
 	b.Command[0] = old
-	b.launch()
-	b.await()
+	b.StartAndAwait()
 	runOld("topic", "create", "t", "-b", b.Kafka)
-	produceValues(t, b.client(), "t", "a")
+	produceValues(t, b.Client(), "t", "a")
 	runOld("backup", dir, "-b", b.Kafka)
 
 	mustSay(t, []string{"backup", "verify", dir})
@@ -207,7 +200,7 @@ func TestABackupOfRelease0_3_0IsRestoredAndContinued(t *testing.T) {
 	wantSetting(t, r, "topic/t", "retention.ms", "-1")
 
 	mustSay(t, []string{"backup", dir, "-b", b.Kafka, "-o", "json"}, `"copied_bytes": 0`)
-	produceValues(t, b.client(), "t", "b")
+	produceValues(t, b.Client(), "t", "b")
 	mustSay(t, []string{"backup", dir, "-b", b.Kafka})
 	wantValues(t, startRestored(t, dir, "retention.ms=-1 of the old nodes").Kafka, "t", "a b")
 	// The way back stays open.
@@ -221,11 +214,11 @@ func TestARestoreKeepsTheDefaultMinISR(t *testing.T) {
 	t.Parallel()
 	c, dir := newThree(t), t.TempDir()
 	c.until(0, "healthy", "3 brokers")
-	address := c.at.Clients[0]
+	address := c.At.Clients[0]
 	mustSay(t, []string{"topic", "create", "single", "-r", "1", "-b", address})
 	mustSay(t, []string{"topic", "create", "triple", "-b", address})
 	mustSay(t, []string{"backup", dir, "-b", address})
-	for i, b := range c.nodes {
+	for i, b := range c.Nodes {
 		if b.Kill(); os.RemoveAll(c.dirs[i]) != nil {
 			t.Fatal("cannot delete", c.dirs[i])
 		}
@@ -233,9 +226,9 @@ func TestARestoreKeepsTheDefaultMinISR(t *testing.T) {
 			t.Fatalf("the restore of a cluster without settings sets some:\n%s", out)
 		}
 	}
-	c.start(0, 1, 2)
+	c.Start(0, 1, 2)
 	c.until(0, "healthy", "3 brokers")
-	produceValues(t, c.client(), "single", "a")
+	produceValues(t, c.Client(), "single", "a")
 	if out := mustSay(t, []string{"config", "get", "topic/triple", "min.insync.replicas", "-b", address, "-o", "value"}); strings.TrimSpace(out) != "2" {
 		t.Errorf("min.insync.replicas is %s", out)
 	}
@@ -244,7 +237,7 @@ func TestARestoreKeepsTheDefaultMinISR(t *testing.T) {
 func TestBackupNamesAWrongFlag(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{"backup dir --keep-deleted soon": "--keep-deleted", "backup dir --accept-los": "did you mean --accept-loss", "topik --list": "unknown command"} {
-		if code, _, said := command(t, "", strings.Fields(line)...); code != 2 || !strings.Contains(said, want) {
+		if _, said, code := commands(t).Run("", strings.Fields(line)...); code != 2 || !strings.Contains(said, want) {
 			t.Errorf("%s: exit code %d, want 2 and %q: %s", line, code, want, said)
 		}
 	}
@@ -256,9 +249,9 @@ func TestAMirrorContinuesAfterAFullDisk(t *testing.T) {
 	c.topic("t", 1, "1", 6)
 	fillDisk(t, disk, 5<<20)
 	line := "log mirror --exit --data-dir " + filepath.Join(disk, "copy")
-	c.run(1, line, "hint: free some space")
+	c.Must(1, line, "hint: free some space")
 	if err := os.Remove(filepath.Join(disk, "other")); err != nil {
 		t.Fatal(err)
 	}
-	c.run(0, line, "lag 0 records")
+	c.Must(0, line, "lag 0 records")
 }

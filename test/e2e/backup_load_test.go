@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -63,7 +64,8 @@ func (l *backupLoad) goOn() {
 }
 
 func (l *backupLoad) connect(options ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(slices.Concat(quick(), options, []kgo.Opt{l.c.seeds(), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0)})...)
+	client, err := kgo.NewClient(slices.Concat(brokertest.FastRetries(), options,
+		[]kgo.Opt{l.c.Seeds(), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0)})...)
 	if err != nil {
 		panic(err) // the options are constant
 	}
@@ -122,22 +124,20 @@ func (l *backupLoad) disturb(random *rand.Rand, admin *kadm.Client) {
 	topic, order := []string{"orders", "mid", "out"}[random.IntN(3)], random.Perm(3)
 	var move kadm.AlterPartitionAssignmentsReq
 	move.Assign(topic, random.Int32N(loadPartitions), []int32{int32(order[0] + 1), int32(order[1] + 1)})
-	victim, delay := l.c.nodes[random.IntN(3)], time.Duration(random.IntN(100))*time.Millisecond
+	victim, delay := l.c.Nodes[random.IntN(3)], time.Duration(random.IntN(100))*time.Millisecond
 	wait.ForNoError(l.t, "a move", func() error {
 		r, err := admin.AlterPartitionAssignments(bounded(l.t), move)
 		return errors.Join(err, r.Error())
 	})
 	time.Sleep(delay) // chooses the phase of the backup; every value is valid
-	victim.killAndRestart()
+	victim.KillAndRestart()
 }
 
 // committedByPartition reads a topic up to its end, which must have no open transaction before it.
 func committedByPartition(t *testing.T, seeds kgo.Opt, topic string) (values [loadPartitions][]*kgo.Record) {
 	t.Helper()
-	client, err := kgo.NewClient(append(quick(), seeds, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	client := brokertest.Connect(t, append(brokertest.FastRetries(), seeds, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.KeepControlRecords())...)
 	defer client.Close()
 	left := map[int32]int64{}
 	wait.ForNoError(t, "the ends of "+topic, func() error {
@@ -175,10 +175,7 @@ func checkRestored(t *testing.T, seeds kgo.Opt, before, after acknowledged) {
 	if len(missing) > 0 {
 		t.Errorf("acknowledged orders are missing: %v", missing)
 	}
-	client, err := kgo.NewClient(append(quick(), seeds)...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	client := brokertest.Connect(t, append(brokertest.FastRetries(), seeds)...)
 	defer client.Close()
 	wait.ForNoError(t, "the offset of the group", func() error {
 		offsets, err := kadm.NewClient(client).FetchOffsets(bounded(t), "readers")
@@ -219,11 +216,9 @@ func TestBackupsUnderLoadMovesAndKills(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(uint64(effort.Seed(t)), 0))
 	c, dir := prepareThree(t), t.TempDir()
-	for _, b := range c.nodes {
-		b.set("offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=3")
-	}
-	c.start(0, 1, 2)
-	admin := kadm.NewClient(c.client())
+	c.Set("offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=3")
+	c.Start(0, 1, 2)
+	admin := kadm.NewClient(c.Client())
 	for _, topic := range []string{"orders", "mid", "out"} {
 		createTopic(t, admin, loadPartitions, 2, nil, topic)
 	}
@@ -241,7 +236,7 @@ func TestBackupsUnderLoadMovesAndKills(t *testing.T) {
 		before = l.snapshot()
 		var backup sync.WaitGroup
 		backup.Go(func() {
-			if code, out, said := command(t, "", "backup", dir, "-b", strings.Join(c.at.Clients, ","), "--timeout", wait.Limit.String()); code != 0 {
+			if out, said, code := commands(t).Run("", "backup", dir, "-b", strings.Join(c.At.Clients, ","), "--timeout", wait.Limit.String()); code != 0 {
 				t.Errorf("exit code %d\n%s%s", code, out, said)
 			}
 		})
@@ -255,12 +250,12 @@ func TestBackupsUnderLoadMovesAndKills(t *testing.T) {
 	}
 	stop()
 	workers.Wait()
-	for i, b := range c.nodes {
+	for i, b := range c.Nodes {
 		if b.Kill(); os.RemoveAll(c.dirs[i]) != nil {
 			t.Fatal("cannot delete", c.dirs[i])
 		}
 		mustSay(t, []string{"restore", dir, "--data-dir", c.dirs[i], "--node", strconv.Itoa(i + 1)})
 	}
-	c.start(0, 1, 2)
-	checkRestored(t, c.seeds(), before, l.snapshot())
+	c.Start(0, 1, 2)
+	checkRestored(t, c.Seeds(), before, l.snapshot())
 }

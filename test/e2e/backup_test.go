@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,6 +22,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/millrace/millrace/internal/node/export"
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -30,56 +32,40 @@ import (
 // nodes. Its clients go on with their CA certificate, passwords, permissions and offsets.
 func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 	t.Parallel()
-	c, root := &three{t: t, at: freeCluster(t)}, t.TempDir()
+	c, root := prepareThree(t), t.TempDir()
 	run := func(want int, stdin string, args ...string) string {
 		t.Helper()
-		code, out, said := command(t, stdin, args...)
+		out, said, code := commands(t).Run(stdin, args...)
 		if code != want {
 			t.Fatalf("%v: exit code %d, want %d\n%s%s", args, code, want, out, said)
 		}
 		return out + said
 	}
-	var voters []string
-	for i, address := range c.at.Controllers {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, address))
-	}
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		c.dirs[i] = filepath.Join(root, fmt.Sprint("node", i+1))
-		c.nodes[i] = newBroker(t, "--secure", "--data-dir", c.dirs[i])
-		c.nodes[i].set(fmt.Sprint("node.id=", i+1), "controller.quorum.voters="+strings.Join(voters, ","), "millrace.admin.listener=off",
-			"listeners=SASL_SSL://"+c.at.Clients[i]+",CONTROLLER://"+c.at.Controllers[i], "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2")
+		c.Nodes[i] = newBroker(t, "--secure", "--data-dir", c.dirs[i])
+		c.Nodes[i].Set(fmt.Sprint("node.id=", i+1), "controller.quorum.voters="+c.At.Voters(), "millrace.admin.listener=off",
+			"listeners=SASL_SSL://"+c.At.Clients[i]+",CONTROLLER://"+c.At.Controllers[i], "offsets.topic.num.partitions=2",
+			"transaction.state.log.num.partitions=2")
 	}
-	c.nodes[0].launch()
+	c.Nodes[0].Start()
 	wait.ForNoError(t, "a token", func() error {
-		code, token, said := command(t, "", "cluster", "join-token", "--data-dir", c.dirs[0], "-o", "token")
-		c.nodes[1].Env = append(os.Environ(), "MILLRACE_JOIN="+strings.TrimSpace(token))
-		c.nodes[2].Env = c.nodes[1].Env
+		token, said, code := commands(t).Run("", "cluster", "join-token", "--data-dir", c.dirs[0], "-o", "token")
+		c.Nodes[1].Env = append(os.Environ(), "MILLRACE_JOIN="+strings.TrimSpace(token))
+		c.Nodes[2].Env = c.Nodes[1].Env
 		return errorUnless(code == 0 && said == "", "exit code %d, %s", code, said)
 	})
-	c.start(1, 2)
-	c.nodes[0].await()
+	c.Start(1, 2)
+	c.Nodes[0].AwaitReady()
 
 	// The clients keep their files outside of the data directories.
-	keep := func(name string) (path, text string) {
-		b, err := os.ReadFile(filepath.Join(c.dirs[0], name))
-		if path = filepath.Join(root, name); err != nil || os.WriteFile(path, b, 0o600) != nil {
-			t.Fatal(name, err)
-		}
-		return path, string(b)
-	}
-	properties, _ := keep("client.properties")
-	ca, trusted := keep("millrace-secure-ca.pem")
-	_, users := keep("millrace-secure-users")
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(trusted))
+	keep := func(name string) string { return testfile.Temp(t, name, testfile.Read(t, c.dirs[0], name)) }
+	properties, ca := keep("client.properties"), keep("millrace-secure-ca.pem")
+	users, roots := testfile.Read(t, c.dirs[0], "millrace-secure-users"), certtest.Roots(t, ca)
 	connect := func(user, password string, options ...kgo.Opt) *kgo.Client {
-		cl, err := kgo.NewClient(append(options, c.seeds(), kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()),
+		return brokertest.Connect(t, append(options, c.Seeds(), kgo.DialTLSConfig(&tls.Config{RootCAs: roots}),
+			kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.MetadataMinAge(100*time.Millisecond))...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(cl.Close)
-		return cl
 	}
 	admin := kadm.NewClient(connect("admin", strings.TrimSpace(strings.TrimPrefix(users, "admin:"))))
 	wait.ForNoError(t, "the first user", func() error { _, err := admin.ListTopics(bounded(t)); return err })
@@ -95,10 +81,11 @@ func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 		return errors.Join(user, quota, acls)
 	})
 	alice := func(options ...kgo.Opt) *kgo.Client { return connect("alice", "her password", options...) }
-	asAdmin := []string{"--command-config", properties, "-b", strings.Join(c.at.Clients, ",")}
-	for _, address := range c.at.Clients {
+	asAdmin := []string{"--command-config", properties, "-b", strings.Join(c.At.Clients, ",")}
+	for _, address := range c.At.Clients {
 		wait.ForNoError(t, "the permissions of alice", func() error {
-			code, _, said := command(t, "her password", "topic", "describe", "app-orders", "-b", address, "--tls-ca", ca, "--sasl-user", "alice", "--sasl-password-file", "/dev/stdin")
+			_, said, code := commands(t).Run("her password", "topic", "describe", "app-orders", "-b", address, "--tls-ca", ca, "--sasl-user", "alice",
+				"--sasl-password-file", "/dev/stdin")
 			return errorUnless(code == 0, "%s", said)
 		})
 	}
@@ -153,7 +140,7 @@ func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 		wait.For(t, "the load", func() bool { return t.Failed() || committed.Load() > at+5 && booked.Load() > books+2 })
 	}
 
-	stranger, err := tls.Dial("tcp", c.at.Clients[0], &tls.Config{RootCAs: roots})
+	stranger, err := tls.Dial("tcp", c.At.Clients[0], &tls.Config{RootCAs: roots})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,10 +149,12 @@ func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 		t.Error("a client without a login gets the metadata")
 	}
 	dir := filepath.Join(root, "backup")
-	if said := run(6, "her password", "backup", dir, "-b", c.at.Clients[1], "--tls-ca", ca, "--sasl-user", "alice", "--sasl-password-file", "/dev/stdin"); !strings.Contains(said, "only a super user") {
+	if said := run(6, "her password", "backup", dir, "-b", c.At.Clients[1], "--tls-ca", ca, "--sasl-user", "alice",
+		"--sasl-password-file", "/dev/stdin"); !strings.Contains(said, "only a super user") {
 		t.Errorf("a backup by alice: %s", said)
 	}
-	if said := run(6, "her password", "log", "mirror", "--exit", "--data-dir", filepath.Join(root, "mirror"), "-b", c.at.Clients[1], "--tls-ca", ca, "--sasl-user", "alice", "--sasl-password-file", "/dev/stdin"); !strings.Contains(said, "may lack topics") {
+	if said := run(6, "her password", "log", "mirror", "--exit", "--data-dir", filepath.Join(root, "mirror"), "-b", c.At.Clients[1], "--tls-ca", ca,
+		"--sasl-user", "alice", "--sasl-password-file", "/dev/stdin"); !strings.Contains(said, "may lack topics") {
 		t.Errorf("a mirror by alice: %s", said)
 	}
 	goOn()
@@ -187,21 +176,21 @@ func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 	stop()
 	workers.Wait()
 
-	for i, b := range c.nodes {
+	for i, b := range c.Nodes {
 		b.Kill()
 		if b.Env = nil; os.RemoveAll(c.dirs[i]) != nil {
 			t.Fatal("cannot delete", c.dirs[i])
 		}
 	}
 	run(0, "", "backup", "verify", dir)
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		// The directory stays secured without the flag.
-		c.nodes[i].Command = slices.DeleteFunc(c.nodes[i].Command, func(word string) bool { return word == "--secure" })
+		c.Nodes[i].Command = slices.DeleteFunc(c.Nodes[i].Command, func(word string) bool { return word == "--secure" })
 		run(0, "", "restore", dir, "--data-dir", c.dirs[i], "--node", strconv.Itoa(i+1))
 	}
-	c.start(0, 1, 2)
+	c.Start(0, 1, 2)
 	wait.ForNoError(t, "a healthy cluster", func() error {
-		code, out, said := command(t, "", append([]string{"cluster", "health"}, asAdmin...)...)
+		out, said, code := commands(t).Run("", append([]string{"cluster", "health"}, asAdmin...)...)
 		return errorUnless(code == 0, "%s%s", out, said)
 	})
 	if said := run(0, "", append([]string{"quota", "list", "-o", "json"}, asAdmin...)...); !strings.Contains(said, "77000000") {

@@ -9,15 +9,15 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
@@ -28,46 +28,25 @@ var newcomers = flag.Int("newcomers", 0, "connections without a login in TestACo
 type guarded struct {
 	*broker
 	open, login, sealed string // addresses with PLAINTEXT, SASL_PLAINTEXT and SASL_SSL
-	authority           string // file with the trusted certificate
 	roots               *x509.CertPool
 }
 
 // startGuarded starts a broker with the user alice, whose password is "secret".
 func startGuarded(t testing.TB, settings ...string) *guarded {
 	t.Helper()
-	a, err := certs.NewAuthority("authority", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := certtest.NewAuthority(t)
 	host := brokerproc.IsolatedHost()
-	node, err := a.Issue(pkix.Name{CommonName: "node"}, []string{host}, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	file := func(name string, text []byte) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	at, err := brokerproc.FreeAddresses(host, host, host)
-	if err != nil {
-		t.Fatal(err)
-	}
-	g := &guarded{open: at[0], login: at[1], sealed: at[2], authority: file("ca.pem", a.Public()), roots: x509.NewCertPool()}
-	g.roots.AddCert(a.Certificate)
+	at := brokertest.FreeAddresses(t, host, host, host)
+	g := &guarded{open: at[0], login: at[1], sealed: at[2], roots: a.Roots}
 	g.broker = newBroker(t, "--data-dir", t.TempDir())
-	g.set(append([]string{
+	g.Set(append([]string{
 		fmt.Sprintf("listeners=PLAINTEXT://%s,SASL_PLAINTEXT://%s,SASL_SSL://%s", g.open, g.login, g.sealed),
 		"millrace.admin.listener=127.0.0.1:0",
 		"sasl.enabled.mechanisms=SCRAM-SHA-512",
-		"ssl.keystore.location=" + file("node.pem", node),
-		"millrace.first.users.file=" + file("users", []byte("alice:secret\n")),
+		"ssl.keystore.location=" + a.KeystoreFor("node.pem", pkix.Name{CommonName: "node"}, host),
+		"millrace.first.users.file=" + testfile.Temp(t, "users", "alice:secret\n"),
 	}, settings...)...)
-	g.launch()
-	g.await()
+	g.StartAndAwait()
 	return g
 }
 
@@ -81,13 +60,7 @@ func ask(c net.Conn, request []byte) ([]byte, error) {
 	if _, err := c.Write(request); err != nil {
 		return nil, err
 	}
-	var size [4]byte
-	if _, err := io.ReadFull(c, size[:]); err != nil {
-		return nil, err
-	}
-	body := make([]byte, binary.BigEndian.Uint32(size[:]))
-	_, err := io.ReadFull(c, body)
-	return body, err
+	return readFrame(c, nil)
 }
 
 // say sends a message of a login and returns the answer.
@@ -190,8 +163,8 @@ func TestAConnectionBeforeItsLoginCostsLittle(t *testing.T) {
 			case tc.most > 0:
 				n = min(n, tc.most)
 			}
-			before := g.scrape("/metrics")
-			was := status(t, g.pid(), "RssAnon")
+			before := g.Scrape("/metrics")
+			was := brokertest.Status(t, g.Pid(), "RssAnon")
 			ran, _ := g.scheduled()
 			all := make([]net.Conn, n)
 			defer func() {
@@ -216,7 +189,7 @@ func TestAConnectionBeforeItsLoginCostsLittle(t *testing.T) {
 			}
 			opening.Wait()
 			wait.For(t, "all connections to reach the broker", func() bool {
-				now := g.scrape("/metrics")
+				now := g.Scrape("/metrics")
 				more := func(series string) int { return int(now[series] - before[series]) }
 				if more(`millrace_connections_accepted_total`) >= n && more(`millrace_network_bytes_total{dir="in"}`) >= n*tc.bytes {
 					return true
@@ -224,7 +197,7 @@ func TestAConnectionBeforeItsLoginCostsLittle(t *testing.T) {
 				time.Sleep(100 * time.Millisecond) // each scrape costs the broker memory, too
 				return false
 			})
-			grown := status(t, g.pid(), "RssAnon") - was
+			grown := brokertest.Status(t, g.Pid(), "RssAnon") - was
 			after, _ := g.scheduled()
 			t.Logf("%d connections: %.1f KiB and %v of the processors each", n, float64(grown)/float64(n), (after-ran)/time.Duration(n))
 			if grown > limit*n {

@@ -2,14 +2,13 @@ package e2e
 
 import (
 	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 )
@@ -57,10 +56,7 @@ func TestBenchShardsAreVerifiedTogether(t *testing.T) {
 func TestBenchOfSeveralTopicsAndOfGroupTypes(t *testing.T) {
 	t.Parallel()
 	b := startForBench(t)
-	lines := filepath.Join(t.TempDir(), "lines")
-	if err := os.WriteFile(lines, []byte("one\ntwo\nthree\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	lines := testfile.Temp(t, "lines", "one\ntwo\nthree\n")
 	for _, spec := range []bench.Spec{
 		{Name: "raw", PayloadFile: lines, BatchRecords: 2},
 		{Name: "compressed in advance", Size: "25", Codec: "lz4", Consume: "after"},

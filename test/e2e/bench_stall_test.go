@@ -101,12 +101,12 @@ func stalled(t *testing.T, mode string) (result *bench.Result, stood time.Durati
 	go func() {
 		select {
 		case <-measuring:
-			longest <- halt(ctx, b.pid(), int(length/period))
+			longest <- halt(ctx, b.Pid(), int(length/period))
 		case <-ctx.Done():
 			longest <- 0
 		}
 	}()
-	setup := bench.Setup{Target: bench.Target{Brokers: []string{b.Kafka}}, Pids: []int{b.pid()}, Live: live}
+	setup := bench.Setup{Target: bench.Target{Brokers: []string{b.Kafka}}, Pids: []int{b.Pid()}, Live: live}
 	spec := bench.Spec{Mode: mode, Rate: rate, Warmup: time.Second, Duration: length, BatchRecords: batch}
 	if mode == "kgo" {
 		// Records that have waited are sent together, so that few others are delayed by them.

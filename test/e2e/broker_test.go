@@ -12,16 +12,13 @@ import (
 	"os"
 	"runtime"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
-	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 var millrace string // the binary under test
@@ -42,11 +39,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// broker is one running process of the binary under test.
-type broker struct {
-	*brokerproc.Process
-	t    testing.TB
-	port int // of Kafka, which is the address of its Kafka listener
+type broker = brokertest.Node
+
+// newBroker prepares a server with any flags.
+func newBroker(t testing.TB, flags ...string) *broker {
+	return brokertest.NewNode(t, binary.Path(t), flags...)
 }
 
 // start runs `millrace server` on dir and returns when it is ready. Port 0 takes a free one.
@@ -58,100 +55,21 @@ func start(t testing.TB, dir string, port int, options ...string) *broker {
 // startWith runs the server under a wrapper command such as strace.
 func startWith(t testing.TB, wrapper []string, dir string, port int, options ...string) *broker {
 	t.Helper()
-	b := newBroker(t, "--port", strconv.Itoa(port), "--data-dir", dir)
-	b.set(options...)
+	b := newBroker(t, "--port", strconv.Itoa(port), "--data-dir", dir).Set(options...)
 	b.Command = append(wrapper, b.Command...)
-	b.launch()
-	b.await()
-	return b
+	return b.StartAndAwait()
 }
 
 // startAtFixedAddress starts a server whose address stays the same after restart. No other test can
 // take its port while it is down.
-func startAtFixedAddress(t testing.TB, settings ...string) *broker {
+func startAtFixedAddress(t *testing.T, settings ...string) *broker {
 	t.Helper()
-	at, err := brokerproc.NewIsolatedCluster(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	b := newBroker(t)
-	b.set(append(append(at.Settings(0), "millrace.admin.listener=off"), settings...)...)
-	b.launch()
-	b.await()
-	return b
+	return brokertest.NewCluster(t, binary.Path(t), []string{""}, settings...).Nodes[0].StartAndAwait()
 }
 
-// killAndRestart ends the process with SIGKILL, starts it again and waits until it is ready.
-func (b *broker) killAndRestart() {
-	b.t.Helper()
-	b.Kill()
-	b.launch()
-	b.await()
-}
-
-// newBroker prepares a server with any flags.
-func newBroker(t testing.TB, flags ...string) *broker {
-	t.Helper()
-	b := &broker{t: t, Process: brokerproc.Server(t.TempDir(), append([]string{binary.Path(t), "server"}, flags...)...)}
-	t.Cleanup(func() {
-		b.Kill()
-		if t.Failed() && b.Cmd != nil {
-			t.Logf("end of the log of the broker at %s:\n%s", b.Kafka, b.Tail(30))
-		}
-	})
-	return b
-}
-
-// set adds settings for the next start.
-func (b *broker) set(settings ...string) {
-	b.Command = append(b.Command, brokerproc.Options(settings...)...)
-}
-
-// launch starts a process without waiting until it is ready.
-func (b *broker) launch() {
-	b.t.Helper()
-	if err := b.Start(); err != nil {
-		b.t.Fatal(err)
-	}
-}
-
-// await waits until the broker is ready.
-func (b *broker) await() {
-	b.t.Helper()
-	if err := b.Await(b.t.Context(), wait.Limit, b.Ready); err != nil {
-		b.t.Fatal(err)
-	}
-	_, port, _ := strings.Cut(b.Kafka, ":")
-	b.port, _ = strconv.Atoi(port)
-}
-
-// stop ends the process with SIGTERM and fails the test unless its exit code is 0.
-func (b *broker) stop() {
-	b.t.Helper()
-	if err := b.Stop(wait.Limit); err != nil {
-		b.t.Fatal(err)
-	}
-}
-
-// pid returns the process id of the server, also if it runs under a wrapper.
-func (b *broker) pid() int {
-	pid := b.Cmd.Process.Pid
-	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid))
-	if f := strings.Fields(string(children)); b.Command[0] != millrace && len(f) > 0 {
-		pid, _ = strconv.Atoi(f[0])
-	}
-	return pid
-}
-
-// client returns a franz-go client that is closed at the end of the test.
-func (b *broker) client(opts ...kgo.Opt) *kgo.Client {
-	b.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(b.Kafka)}, opts...)...)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	b.t.Cleanup(cl.Close)
-	return cl
+// commands returns the commands of the binary under test, with further arguments.
+func commands(t testing.TB, args ...string) brokertest.Tool {
+	return brokertest.Tool{T: t, Program: millrace}.With(args...)
 }
 
 // bounded returns a context for a request that must succeed. Its limit only ends a test that hangs.

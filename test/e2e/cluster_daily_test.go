@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
@@ -41,13 +43,13 @@ func restoreDir(t *testing.T, backup, dir string) {
 
 // defaults creates a topic without settings, and returns its replicas and min.insync.replicas.
 func (c *three) defaults(admin *kadm.Client, topic string) (replicas int, least string) {
-	c.t.Helper()
+	c.T.Helper()
 	var r kadm.CreateTopicResponse
-	askController(c.t, "the creation of "+topic, nil, func() (err error) {
+	askController(c.T, "the creation of "+topic, nil, func() (err error) {
 		// Only the answer to the first attempt has the settings, so a repetition needs a new name.
-		for r, err = admin.CreateTopic(bounded(c.t), 1, -1, nil, topic); errors.Is(err, kerr.TopicAlreadyExists); {
+		for r, err = admin.CreateTopic(bounded(c.T), 1, -1, nil, topic); errors.Is(err, kerr.TopicAlreadyExists); {
 			topic += "-again"
-			r, err = admin.CreateTopic(bounded(c.t), 1, -1, nil, topic)
+			r, err = admin.CreateTopic(bounded(c.T), 1, -1, nil, topic)
 		}
 		return err
 	})
@@ -57,45 +59,40 @@ func (c *three) defaults(admin *kadm.Client, topic string) (replicas int, least 
 
 // write produces records with the given values.
 func (c *three) write(topic string, values ...string) {
-	c.t.Helper()
-	client := c.client()
+	c.T.Helper()
+	client := c.Client()
 	defer client.Close()
 	for _, value := range values {
-		if err := client.ProduceSync(bounded(c.t), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr(); err != nil {
-			c.t.Fatal(err)
-		}
+		brokertest.Produce(c.T, client, &kgo.Record{Topic: topic, Value: []byte(value)})
 	}
 }
 
 // expect checks the first records of a topic with one partition.
 func (c *three) expect(topic string, values ...string) {
-	c.t.Helper()
-	client, err := kgo.NewClient(append(quick(), c.seeds(), kgo.ConsumeTopics(topic))...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	c.T.Helper()
+	client := c.Client(kgo.ConsumeTopics(topic))
 	defer client.Close()
 	var got []string
-	for ctx := bounded(c.t); len(got) < len(values) && ctx.Err() == nil; {
+	for ctx := bounded(c.T); len(got) < len(values) && ctx.Err() == nil; {
 		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 	}
 	if !slices.Equal(got, values) {
-		c.t.Fatalf("%s has %q, not %q", topic, got, values)
+		c.T.Fatalf("%s has %q, not %q", topic, got, values)
 	}
 }
 
 // refused starts a node that must end by itself with these words.
 func refused(b *broker, words ...string) {
-	b.t.Helper()
-	b.launch()
+	b.T.Helper()
+	b.Start()
 	select {
 	case <-b.Exited:
 	case <-time.After(wait.Limit):
-		b.t.Fatalf("the node does not end:\n%s", b.Log())
+		b.T.Fatalf("the node does not end:\n%s", b.Log())
 	}
 	for _, w := range words {
 		if !strings.Contains(b.Log(), w) {
-			b.t.Errorf("the node does not say %q:\n%s", w, b.Log())
+			b.T.Errorf("the node does not say %q:\n%s", w, b.Log())
 		}
 	}
 }
@@ -103,21 +100,18 @@ func refused(b *broker, words ...string) {
 // bootstrapped gives the nodes new addresses, at which the first named ones find each other through
 // controller.quorum.bootstrap.servers.
 func (c *three) bootstrapped(named int, settings ...string) {
-	c.at = freeCluster(c.t)
-	for i := range c.nodes {
-		if c.dirs[i] == "" {
-			c.dirs[i] = c.t.TempDir()
-		}
-		c.nodes[i] = c.bootstrappedNode(i, c.dirs[i], c.at, named)
-		c.nodes[i].set(settings...)
+	c.At = brokertest.Addresses(c.T, 3)
+	for i := range c.Nodes {
+		c.Nodes[i] = c.bootstrappedNode(i, c.dirs[i], c.At, named)
+		c.Nodes[i].Set(settings...)
 	}
 }
 
 // bootstrappedNode prepares node i with the listeners of own.
 func (c *three) bootstrappedNode(i int, dir string, own brokerproc.Cluster, named int) *broker {
-	b := newBroker(c.t, "--data-dir", dir)
-	b.set(fmt.Sprint("node.id=", i+1), "listeners=PLAINTEXT://"+own.Clients[i]+",CONTROLLER://"+own.Controllers[i], "millrace.admin.listener=off",
-		"controller.quorum.bootstrap.servers="+strings.Join(c.at.Controllers[:named], ","))
+	b := newBroker(c.T, "--data-dir", dir)
+	b.Set(fmt.Sprint("node.id=", i+1), "listeners=PLAINTEXT://"+own.Clients[i]+",CONTROLLER://"+own.Controllers[i], "millrace.admin.listener=off",
+		"controller.quorum.bootstrap.servers="+strings.Join(c.At.Controllers[:named], ","))
 	return b
 }
 
@@ -126,17 +120,17 @@ func (c *three) bootstrappedNode(i int, dir string, own brokerproc.Cluster, name
 func TestANodeFromABackupCatchesUp(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
-	client := c.client()
-	c.nodes[2].stop()
+	client := c.Client()
+	c.Nodes[2].Stop()
 	backup := copyOfDir(t, c.dirs[2])
-	c.start(2)
+	c.Start(2)
 	c.topic(client, "t", 3, 1, 2)
 	c.write("t", "a", "b")
-	c.nodes[2].stop()
+	c.Nodes[2].Stop()
 	restoreDir(t, backup, c.dirs[2])
-	c.start(2)
+	c.Start(2)
 	c.until(2, "healthy")
-	c.nodes[0].Kill()
+	c.Nodes[0].Kill()
 	c.topic(client, "later", 2, 3)
 	c.write("t", "c")
 	c.expect("t", "a", "b", "c")
@@ -147,24 +141,24 @@ func TestANodeFromABackupCatchesUp(t *testing.T) {
 func TestANodeFromABackupWaitsForTheOneThatKnowsMore(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
-	client := c.client()
-	c.nodes[2].stop()
+	client := c.Client()
+	c.Nodes[2].Stop()
 	backup := copyOfDir(t, c.dirs[2])
-	c.start(2)
-	c.nodes[1].Kill()
+	c.Start(2)
+	c.Nodes[1].Kill()
 	c.topic(client, "t", 3, 1)
 	c.write("t", "a", "b")
-	c.nodes[0].Kill()
-	c.nodes[2].Kill()
+	c.Nodes[0].Kill()
+	c.Nodes[2].Kill()
 	restoreDir(t, backup, c.dirs[2])
-	c.nodes[1].launch()
-	wait.For(t, "the controller listener of node 2", brokerproc.Accepts(c.at.Controllers[1]))
-	patient := slices.Clone(c.nodes[2].Command)
-	c.nodes[2].set("initial.broker.registration.timeout.ms=2500")
-	refused(c.nodes[2], "is a copy", "voters [1]", "millrace.quorum.trust.copy")
-	c.nodes[2].Command = patient
-	c.start(0, 2)
-	c.nodes[1].await()
+	c.Nodes[1].Start()
+	wait.For(t, "the controller listener of node 2", brokerproc.Accepts(c.At.Controllers[1]))
+	patient := slices.Clone(c.Nodes[2].Command)
+	c.Nodes[2].Set("initial.broker.registration.timeout.ms=2500")
+	refused(c.Nodes[2], "is a copy", "voters [1]", "millrace.quorum.trust.copy")
+	c.Nodes[2].Command = patient
+	c.Start(0, 2)
+	c.Nodes[1].AwaitReady()
 	c.expect("t", "a", "b")
 	c.until(2, "healthy")
 }
@@ -173,12 +167,12 @@ func TestANodeFromABackupWaitsForTheOneThatKnowsMore(t *testing.T) {
 func TestATrustedCopyFormsAMajority(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
-	c.nodes[0].Kill()
-	c.nodes[2].Kill()
+	c.Nodes[0].Kill()
+	c.Nodes[2].Kill()
 	restoreDir(t, copyOfDir(t, c.dirs[2]), c.dirs[2])
-	c.nodes[2].set("millrace.quorum.trust.copy=true")
-	c.start(2)
-	c.topic(c.client(), "t", 2, 3)
+	c.Nodes[2].Set("millrace.quorum.trust.copy=true")
+	c.Start(2)
+	c.topic(c.Client(), "t", 2, 3)
 }
 
 // A node that ran alone gets two others by its settings. All three vote, so the cluster outlives the
@@ -193,24 +187,24 @@ func TestANodeThatRanAloneGetsTwoVoters(t *testing.T) {
 			}
 			alone := start(t, c.dirs[0], 0)
 			create(t, alone, "kept", 1, nil)
-			alone.stop()
-			c.start(0)
+			alone.Stop()
+			c.Start(0)
 			if setting == "voters" {
 				const differs = "has 1 voter (1), but controller.quorum.voters of broker 1 names 1,2,3"
 				if c.until(0, differs) {
 					t.Error("cluster health reports a healthy cluster")
 				}
-				if _, said, _ := command(t, "", "doctor", "--only", "cluster", "-b", c.at.Clients[0]); !strings.Contains(said, differs) {
+				if said, _, _ := commands(t).Run("", "doctor", "--only", "cluster", "-b", c.At.Clients[0]); !strings.Contains(said, differs) {
 					t.Errorf("doctor: %s", said)
 				}
 			}
-			c.start(1, 2)
+			c.Start(1, 2)
 			c.until(0, "healthy")
-			c.nodes[0].Kill()
-			if replicas, _ := c.defaults(kadm.NewClient(c.client()), "later"); replicas != 1 {
+			c.Nodes[0].Kill()
+			if replicas, _ := c.defaults(kadm.NewClient(c.Client()), "later"); replicas != 1 {
 				t.Errorf("a cluster that was founded by one node has %d replicas by default", replicas)
 			}
-			c.start(0)
+			c.Start(0)
 			c.until(0, "healthy", "2 partitions")
 		})
 	}
@@ -220,11 +214,11 @@ func TestANodeThatRanAloneGetsTwoVoters(t *testing.T) {
 func TestHealthReportsAQuorumThatSurvivesNoFailure(t *testing.T) {
 	t.Parallel()
 	const weak = "survives no failure of a voter: it has 1 (1)"
-	c := &three{t: t}
+	c := prepareThree(t)
 	c.bootstrapped(1)
-	c.start(0, 1)
+	c.Start(0, 1)
 	c.until(0, "healthy", weak)
-	c.start(2)
+	c.Start(2)
 	if c.until(2, weak) {
 		t.Error("cluster health reports a healthy cluster")
 	}
@@ -236,23 +230,23 @@ func TestAllNodesGetNewAddresses(t *testing.T) {
 	t.Parallel()
 	for _, named := range []int{3, 1} {
 		t.Run(fmt.Sprint(named, " named"), func(t *testing.T) {
-			c := &three{t: t}
+			c := prepareThree(t)
 			const join = "controller.quorum.auto.join.enable=true"
 			c.bootstrapped(named, join)
-			c.start(0, 1, 2)
+			c.Start(0, 1, 2)
 			c.until(0, "healthy")
-			c.topic(c.client(), "t", 1, 2, 3)
+			c.topic(c.Client(), "t", 1, 2, 3)
 			c.write("t", "a")
-			for i, b := range c.nodes {
+			for i, b := range c.Nodes {
 				b.Kill()
 				if named == 3 {
 					c.dirs[i] = copyOfDir(t, c.dirs[i])
 				}
 			}
 			c.bootstrapped(named, join)
-			c.start(0, 1, 2)
+			c.Start(0, 1, 2)
 			c.until(1, "healthy")
-			c.nodes[0].Kill()
+			c.Nodes[0].Kill()
 			c.write("t", "b")
 			c.expect("t", "a", "b")
 		})
@@ -262,25 +256,25 @@ func TestAllNodesGetNewAddresses(t *testing.T) {
 // A copy of a running node, and an empty node with its id, are refused. The cluster does not notice.
 func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 	t.Parallel()
-	c := &three{t: t}
+	c := prepareThree(t)
 	c.bootstrapped(3)
-	c.start(0, 1, 2)
-	c.nodes[2].stop()
+	c.Start(0, 1, 2)
+	c.Nodes[2].Stop()
 	backup := copyOfDir(t, c.dirs[2])
-	c.start(2)
+	c.Start(2)
 	c.until(0, "healthy")
 	quorum := func() string {
-		_, said, _ := command(t, "", "cluster", "info", "-o", "json", "-b", c.at.Clients[0])
-		if !strings.Contains(said, "CONTROLLER://"+c.at.Controllers[2]) {
+		said, _, _ := commands(t).Run("", "cluster", "info", "-o", "json", "-b", c.At.Clients[0])
+		if !strings.Contains(said, "CONTROLLER://"+c.At.Controllers[2]) {
 			t.Fatalf("the quorum does not have the address of the original:\n%s", said)
 		}
 		return said
 	}
 	quorum()
-	refused(c.bootstrappedNode(2, backup, freeCluster(t), 3), "node 3 already runs at "+c.at.Controllers[2], "is a copy")
-	empty := c.bootstrappedNode(2, t.TempDir(), freeCluster(t), 3)
-	empty.set("controller.quorum.auto.join.enable=true")
-	refused(empty, "node 3 already runs at "+c.at.Controllers[2], "its own node.id")
+	refused(c.bootstrappedNode(2, backup, brokertest.Addresses(t, 3), 3), "node 3 already runs at "+c.At.Controllers[2], "is a copy")
+	empty := c.bootstrappedNode(2, t.TempDir(), brokertest.Addresses(t, 3), 3)
+	empty.Set("controller.quorum.auto.join.enable=true")
+	refused(empty, "node 3 already runs at "+c.At.Controllers[2], "its own node.id")
 	quorum()
 	c.until(2, "healthy")
 }
@@ -290,51 +284,41 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 func TestDefaultsOfANewCluster(t *testing.T) {
 	t.Parallel()
 	check := func(c *three, topic string, wantReplicas int, wantLeast string) {
-		c.t.Helper()
-		client, err := kgo.NewClient(kgo.SeedBrokers(c.at.Clients[0]))
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		c.T.Helper()
+		client := brokertest.Connect(c.T, kgo.SeedBrokers(c.At.Clients[0]))
 		defer client.Close()
 		if replicas, least := c.defaults(kadm.NewClient(client), topic); replicas != wantReplicas || least != wantLeast {
-			c.t.Errorf("%s has %d replicas and min.insync.replicas=%s, not %d and %s", topic, replicas, least, wantReplicas, wantLeast)
+			c.T.Errorf("%s has %d replicas and min.insync.replicas=%s, not %d and %s", topic, replicas, least, wantReplicas, wantLeast)
 		}
 	}
 	t.Run("no file", func(t *testing.T) {
 		c := prepareThree(t)
-		for _, b := range c.nodes {
-			b.launch()
+		for _, b := range c.Nodes {
+			b.Start()
 		}
-		c.nodes[0].await()
+		c.Nodes[0].AwaitReady()
 		check(c, "first", 3, "2")
-		if code, _, said := command(t, "", "topic", "create", "single", "-r", "1", "-b", c.at.Clients[0]); code != 0 {
-			t.Fatal(said)
-		}
+		commands(t).Succeed("", "topic", "create", "single", "-r", "1", "-b", c.At.Clients[0])
 		c.write("single", "a")
 		c.until(0, "healthy")
-		for _, b := range c.nodes {
+		for _, b := range c.Nodes {
 			b.Kill()
-			b.set("min.insync.replicas=1")
+			b.Set("min.insync.replicas=1")
 		}
-		c.start(0, 1, 2)
+		c.Start(0, 1, 2)
 		check(c, "explicit", 3, "1")
 	})
 	t.Run("a file", func(t *testing.T) {
 		c := prepareThree(t)
-		file := filepath.Join(t.TempDir(), "server.properties")
-		if err := os.WriteFile(file, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		c.nodes[1].Command = append(c.nodes[1].Command, "--config", file)
-		c.start(0, 1, 2)
+		file := testfile.Temp(t, "server.properties", "")
+		c.Nodes[1].Command = append(c.Nodes[1].Command, "--config", file)
+		c.Start(0, 1, 2)
 		check(c, "first", 1, "1")
 	})
 	t.Run("two replicas", func(t *testing.T) {
 		c := prepareThree(t)
-		for _, b := range c.nodes {
-			b.set("default.replication.factor=2")
-		}
-		c.start(0, 1, 2)
+		c.Set("default.replication.factor=2")
+		c.Start(0, 1, 2)
 		check(c, "first", 2, "1")
 	})
 }

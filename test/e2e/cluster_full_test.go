@@ -2,16 +2,15 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
@@ -21,20 +20,12 @@ import (
 func TestNearlyFullDiskOfALeader(t *testing.T) {
 	t.Parallel()
 	const size = 64 << 20
-	disk := t.TempDir()
-	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, fmt.Sprint("size=", size)); err != nil {
-		t.Skipf("a small file system cannot be mounted: %v", err)
-	}
-	t.Cleanup(func() {
-		if err := unix.Unmount(disk, 0); err != nil {
-			t.Error(err)
-		}
-	})
+	disk := smallDisk(t, size>>20)
 	c := newThree(t, "", "", filepath.Join(disk, "data"))
-	client := c.client()
+	client := c.Client()
 	admin := kadm.NewClient(client)
 	c.topic(client, "t", 3, 1, 2)
-	c.ready(admin, "t")
+	c.AwaitInSync(admin, "t")
 	// The broker may take space meanwhile, so the disk is filled in small files.
 	for i := 0; ; i++ {
 		free, err := vfs.OS.FreeBytes(disk)
@@ -44,20 +35,15 @@ func TestNearlyFullDiskOfALeader(t *testing.T) {
 		if free <= size*4/100 {
 			break
 		}
-		if err := os.WriteFile(filepath.Join(disk, fmt.Sprint("other-", i)), make([]byte, min(free-size*4/100, 256<<10)), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testfile.Write(t, filepath.Join(disk, fmt.Sprint("other-", i)), make([]byte, min(free-size*4/100, 256<<10)))
 	}
 	c.until(0, "of broker 3 is full")
-	said, _ := exec.CommandContext(t.Context(), millrace, "doctor", "-b", c.at.Clients[0]).CombinedOutput() // its exit code is 1
-	if !strings.Contains(string(said), "of broker 3 is full") {
-		t.Errorf("doctor says:\n%s", said)
+	if out, said, _ := commands(t).Run("", "doctor", "-b", c.At.Clients[0]); !strings.Contains(out+said, "of broker 3 is full") {
+		t.Errorf("doctor says:\n%s%s", out, said)
 	}
 	wait.For(t, "the full node to give up its leadership", func() bool {
 		m, err := admin.Metadata(t.Context(), "t")
 		return err == nil && m.Topics["t"].Partitions[0].Leader == 1
 	})
-	if err := client.ProduceSync(bounded(t), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	brokertest.Produce(t, client, &kgo.Record{Topic: "t"})
 }

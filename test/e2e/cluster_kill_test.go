@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -35,12 +36,6 @@ type stream struct {
 	failed  atomic.Pointer[error]
 }
 
-// quick makes a client find new leaders quickly and retry without limit.
-func quick() []kgo.Opt {
-	return []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }), kgo.RequestRetries(1 << 30),
-		kgo.RetryTimeout(10 * time.Minute), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(20 * time.Millisecond)}
-}
-
 // streamRate is the usual number of records a second. Each one costs three brokers a flush.
 var streamRate = effort.Pick(100, 1500)
 
@@ -54,13 +49,9 @@ func resumeStream(t *testing.T, sent []uint64, seeds kgo.Opt, topic string, perS
 	partitions := len(sent)
 	s := &stream{t: t, topic: topic, stop: make(chan struct{}), sent: sent, acked: make([]time.Time, partitions), last: make([]time.Time, partitions),
 		longest: make([]time.Duration, partitions)}
-	var err error
-	s.client, err = kgo.NewClient(append(append(quick(), seeds, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.MaxBufferedRecords(50_000),
-		kgo.ProducerBatchCompression(kgo.NoCompression())), more...)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(s.client.Close)
+	own := []kgo.Opt{seeds, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.MaxBufferedRecords(50_000),
+		kgo.ProducerBatchCompression(kgo.NoCompression())}
+	s.client = brokertest.Connect(t, slices.Concat(brokertest.FastRetries(), own, more)...)
 	s.done.Go(func() {
 		ticks := effort.Pick(50, 500) // per second
 		tick := time.NewTicker(time.Second / time.Duration(ticks))
@@ -154,27 +145,6 @@ func (s *stream) end() {
 	}
 }
 
-// ready waits until all replicas of a topic are in sync, and returns the leader of each partition.
-func (c *three) ready(admin *kadm.Client, topic string) (leaders []int32) {
-	c.t.Helper()
-	wait.ForNoError(c.t, "all replicas in sync", func() error {
-		topics, err := admin.ListTopics(within(c.t, 10*time.Second), topic)
-		if err != nil {
-			return err
-		}
-		said := ""
-		leaders = nil
-		for _, p := range topics[topic].Partitions.Sorted() {
-			if len(p.ISR) != 3 || p.Leader < 0 {
-				said += fmt.Sprintf("partition %d: leader %d, in sync %v; ", p.Partition, p.Leader, p.ISR)
-			}
-			leaders = append(leaders, p.Leader)
-		}
-		return errorUnless(said == "" && len(leaders) > 0, "%d partitions; %s", len(leaders), said)
-	})
-	return leaders
-}
-
 // logs returns the content of a partition's log on a stopped node.
 func logs(t *testing.T, dir, topic string, partition int) []byte {
 	t.Helper()
@@ -206,35 +176,30 @@ func TestKilledLeadersLoseNoRecord(t *testing.T) {
 	for _, durability := range []string{"fsync", "replicated"} {
 		t.Run(durability, func(t *testing.T) {
 			c := newThree(t)
-			client, err := kgo.NewClient(append(quick(), c.seeds())...)
-			if err != nil {
-				t.Fatal(err)
-			}
+			client := c.Client()
 			defer client.Close()
 			admin := kadm.NewClient(client)
 			two := "2"
 			createTopic(t, admin, partitions, 3, map[string]*string{"min.insync.replicas": &two, "millrace.durability": &durability}, "t")
-			s := newStream(t, c.seeds(), "t", partitions, streamRate)
+			s := newStream(t, c.Seeds(), "t", partitions, streamRate)
 			var gaps []time.Duration
 			for kill := range n {
-				leaders := c.ready(admin, "t")
+				all := c.AwaitInSync(admin, "t")
 				p := int32(kill % partitions)
 				s.since(p, time.Now())
-				victim := leaders[p] - 1
+				victim := all[p].Leader - 1
 				at := time.Now()
-				c.nodes[victim].Kill()
+				c.Nodes[victim].Kill()
 				gaps = append(gaps, s.since(p, at).Sub(at))
-				c.start(int(victim))
+				c.Start(int(victim))
 			}
-			c.ready(admin, "t")
+			c.AwaitInSync(admin, "t")
 			s.end()
 			slices.Sort(gaps)
 			t.Logf("%d kills, %d records; from a kill to the next acknowledgement: median %s, longest %s, all %s", n, s.count.Load(), gaps[len(gaps)/2].Round(time.Millisecond),
 				gaps[len(gaps)-1].Round(time.Millisecond), gaps)
-			verify(t, c.nodes[0], "t", s.sent, true)
-			for _, b := range c.nodes {
-				b.stop()
-			}
+			verify(t, c.Nodes[0], "t", s.sent, true)
+			brokertest.StopAll(c.Nodes...)
 			for p := range partitions {
 				want := logs(t, c.dirs[0], "t", p)
 				for i := 1; i < 3; i++ {
@@ -255,13 +220,13 @@ func TestStoppedNodesLoseNoRecord(t *testing.T) {
 	const partitions = 3
 	how := map[string]func(c *three, i int) (back func()){
 		"stopped": func(c *three, i int) func() {
-			c.nodes[i].stop()
-			return func() { c.start(i) }
+			c.Nodes[i].Stop()
+			return func() { c.Start(i) }
 		},
 		"suspended": func(c *three, i int) func() {
 			signal := func(s syscall.Signal) {
-				if err := c.nodes[i].Cmd.Process.Signal(s); err != nil {
-					c.t.Fatal(err)
+				if err := c.Nodes[i].Cmd.Process.Signal(s); err != nil {
+					c.T.Fatal(err)
 				}
 			}
 			signal(syscall.SIGSTOP)
@@ -271,33 +236,28 @@ func TestStoppedNodesLoseNoRecord(t *testing.T) {
 	for name, leave := range how {
 		t.Run(name, func(t *testing.T) {
 			c := newThree(t)
-			client, err := kgo.NewClient(append(quick(), c.seeds(), kgo.RequestTimeoutOverhead(time.Second))...)
-			if err != nil {
-				t.Fatal(err)
-			}
+			client := c.Client(kgo.RequestTimeoutOverhead(time.Second))
 			defer client.Close()
 			admin := kadm.NewClient(client)
 			two := "2"
 			createTopic(t, admin, partitions, 3, map[string]*string{"min.insync.replicas": &two}, "t")
-			s := newStream(t, c.seeds(), "t", partitions, streamRate, kgo.RequestTimeoutOverhead(time.Second), kgo.ProduceRequestTimeout(time.Second))
+			s := newStream(t, c.Seeds(), "t", partitions, streamRate, kgo.RequestTimeoutOverhead(time.Second), kgo.ProduceRequestTimeout(time.Second))
 			var gaps []time.Duration
 			for round := range n {
-				leaders := c.ready(admin, "t")
+				all := c.AwaitInSync(admin, "t")
 				p := int32(round % partitions)
 				s.since(p, time.Now())
 				var back func()
-				gaps = append(gaps, s.quietest(p, func() { back = leave(c, int(leaders[p]-1)) }))
+				gaps = append(gaps, s.quietest(p, func() { back = leave(c, int(all[p].Leader-1)) }))
 				back()
 			}
-			c.ready(admin, "t")
+			c.AwaitInSync(admin, "t")
 			s.end()
 			slices.Sort(gaps)
 			t.Logf("%d rounds, %d records; longest time without an acknowledgement around each: median %s, longest %s", n, s.count.Load(),
 				gaps[len(gaps)/2].Round(time.Millisecond), gaps[len(gaps)-1].Round(time.Millisecond))
-			verify(t, c.nodes[0], "t", s.sent, true)
-			for _, b := range c.nodes {
-				b.stop()
-			}
+			verify(t, c.Nodes[0], "t", s.sent, true)
+			brokertest.StopAll(c.Nodes...)
 		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -22,16 +23,14 @@ func TestLeadershipReturnsAfterRestarts(t *testing.T) {
 		t.Parallel()
 	}
 	c := prepareThree(t)
-	for _, b := range c.nodes {
-		b.set("leader.imbalance.check.interval.seconds=" + effort.Pick("1", "3"))
-	}
-	c.start(0, 1, 2)
-	client := c.client()
+	c.Set("leader.imbalance.check.interval.seconds=" + effort.Pick("1", "3"))
+	c.Start(0, 1, 2)
+	client := c.Client()
 	admin := kadm.NewClient(client)
 	c.topic(client, "t", 1, 2, 3)
 	preferred := func(p kadm.PartitionDetail) bool { return p.Leader == p.Replicas[0] && len(p.ISR) == 3 }
-	c.becomes(admin, "t", "its preferred leader", preferred)
-	s := newStream(t, c.seeds(), "t", 1, streamRate)
+	c.AwaitPartitions(admin, "t", "its preferred leader", preferred)
+	s := newStream(t, c.Seeds(), "t", 1, streamRate)
 	s.since(0, time.Now())
 
 	// All three nodes coordinate groups. Members keep their partitions when the coordinator stops
@@ -43,7 +42,8 @@ func TestLeadershipReturnsAfterRestarts(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	for i := range reading {
-		member, err := kgo.NewClient(append(quick(), c.seeds(), kgo.ConsumerGroup(fmt.Sprint("g", i)), kgo.ConsumeTopics("t"), kgo.AutoCommitInterval(100*time.Millisecond),
+		member, err := kgo.NewClient(append(brokertest.FastRetries(), c.Seeds(), kgo.ConsumerGroup(fmt.Sprint("g", i)), kgo.ConsumeTopics("t"),
+			kgo.AutoCommitInterval(100*time.Millisecond),
 			kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, m map[string][]int32) { joined.Add(int64(len(m))) }),
 			kgo.OnPartitionsRevoked(func(context.Context, *kgo.Client, map[string][]int32) { lost.Add(1) }),
 			kgo.OnPartitionsLost(func(context.Context, *kgo.Client, map[string][]int32) { lost.Add(1) }))...)
@@ -62,13 +62,13 @@ func TestLeadershipReturnsAfterRestarts(t *testing.T) {
 	})
 	for round := range effort.Pick(1, 3) {
 		s.forget(0)
-		c.nodes[0].stop()
+		c.Nodes[0].Stop()
 		s.since(0, time.Now())
 		stop := s.forget(0)
-		c.start(0)
-		c.becomes(admin, "t", "all replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 3 })
+		c.Start(0)
+		c.AwaitPartitions(admin, "t", "all replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 3 })
 		start := s.forget(0)
-		c.becomes(admin, "t", "its preferred leader again", preferred)
+		c.AwaitPartitions(admin, "t", "its preferred leader again", preferred)
 		s.since(0, time.Now())
 		back := s.forget(0)
 		t.Logf("round %d: at most %s without an acknowledgement when the leader stops, %s when it starts, %s when it leads again", round, stop.Round(time.Millisecond),
@@ -89,8 +89,6 @@ func TestLeadershipReturnsAfterRestarts(t *testing.T) {
 	cancel()
 	groups.Wait()
 	s.end()
-	verify(t, c.nodes[0], "t", s.sent, true)
-	for _, b := range c.nodes {
-		b.stop()
-	}
+	verify(t, c.Nodes[0], "t", s.sent, true)
+	brokertest.StopAll(c.Nodes...)
 }

@@ -11,10 +11,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 )
@@ -53,48 +54,41 @@ log.retention.check.interval.ms=300000
 // the others, and no acknowledged record is lost.
 func TestAWipedVoterIsReplaced(t *testing.T) {
 	t.Parallel()
-	c := &three{t: t, at: freeCluster(t)}
-	for i := range c.nodes {
+	c := prepareThree(t)
+	for i := range c.Nodes {
 		c.dirs[i] = filepath.Join(t.TempDir(), "kraft-combined-logs")
-		text := fmt.Sprintf(combined, i+1, strings.Join(c.at.Controllers, ","), c.at.Clients[i], c.at.Controllers[i], c.dirs[i])
-		file := filepath.Join(t.TempDir(), "server.properties")
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		c.nodes[i] = newBroker(t, "--config", file, "-o", "millrace.admin.listener=off")
+		text := fmt.Sprintf(combined, i+1, strings.Join(c.At.Controllers, ","), c.At.Clients[i], c.At.Controllers[i], c.dirs[i])
+		file := testfile.Temp(t, "server.properties", text)
+		c.Nodes[i] = newBroker(t, "--config", file, "-o", "millrace.admin.listener=off")
 	}
-	c.start(0, 1, 2)
-	client, err := kgo.NewClient(append(quick(), c.seeds())...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
+	c.Start(0, 1, 2)
+	client := c.Client()
 	admin := kadm.NewClient(client)
 	two := "2"
 	createTopic(t, admin, 3, 3, map[string]*string{"min.insync.replicas": &two}, "orders")
-	s := newStream(t, c.seeds(), "orders", 3, effort.Pick(100, 500))
+	s := newStream(t, c.Seeds(), "orders", 3, effort.Pick(100, 500))
 	flowing := func() {
 		now := time.Now()
 		for p := range int32(3) {
 			s.since(p, now)
 		}
 	}
-	c.ready(admin, "orders")
+	c.AwaitInSync(admin, "orders")
 	flowing()
 
-	c.nodes[2].Kill()
+	c.Nodes[2].Kill()
 	if err := os.RemoveAll(c.dirs[2]); err != nil {
 		t.Fatal(err)
 	}
-	c.nodes[2].launch()
+	c.Nodes[2].Start()
 	select {
-	case <-c.nodes[2].Exited:
+	case <-c.Nodes[2].Exited:
 	case <-time.After(wait.Limit):
 		t.Fatal("a voter without its disk does not end")
 	}
-	said := regexp.MustCompile(`remove-controller --controller-id 3 --controller-directory-id ([\w-]{22})\)`).FindStringSubmatch(c.nodes[2].Log())
+	said := regexp.MustCompile(`remove-controller --controller-id 3 --controller-directory-id ([\w-]{22})\)`).FindStringSubmatch(c.Nodes[2].Log())
 	if said == nil {
-		t.Fatalf("a voter without its disk does not say what to do:\n%s", c.nodes[2].Log())
+		t.Fatalf("a voter without its disk does not say what to do:\n%s", c.Nodes[2].Log())
 	}
 	c.until(0, "1 broker fenced (3)", "3 partitions under-replicated (orders/0")
 	directory := func(text string) wire.UUID {
@@ -113,14 +107,11 @@ func TestAWipedVoterIsReplaced(t *testing.T) {
 		}
 		return kerr.ErrorForCode(r.ErrorCode)
 	})
-	c.start(2)
-	properties, err := os.ReadFile(filepath.Join(c.dirs[2], "meta.properties"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c.Start(2)
+	properties := testfile.Read(t, c.dirs[2], "meta.properties")
 	add := kmsg.NewPtrAddRaftVoterRequest()
 	add.VoterID, add.TimeoutMillis = 3, 20_000
-	add.VoterDirectoryID = directory(regexp.MustCompile(`directory\.id=(\S+)`).FindStringSubmatch(string(properties))[1])
+	add.VoterDirectoryID = directory(regexp.MustCompile(`directory\.id=(\S+)`).FindStringSubmatch(properties)[1])
 	askController(t, "the addition of the voter", kerr.DuplicateVoter, func() error {
 		r, err := add.RequestWith(bounded(t), client)
 		if err != nil {
@@ -130,14 +121,12 @@ func TestAWipedVoterIsReplaced(t *testing.T) {
 	})
 
 	c.until(0, "healthy")
-	c.nodes[0].Kill()
+	c.Nodes[0].Kill()
 	flowing()
 	createTopic(t, admin, 1, 2, nil, "later")
-	c.start(0)
-	c.ready(admin, "orders")
+	c.Start(0)
+	c.AwaitInSync(admin, "orders")
 	s.end()
-	verify(t, c.nodes[2], "orders", s.sent, true)
-	for _, b := range c.nodes {
-		b.stop()
-	}
+	verify(t, c.Nodes[2], "orders", s.sent, true)
+	brokertest.StopAll(c.Nodes...)
 }

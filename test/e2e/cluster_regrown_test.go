@@ -14,24 +14,24 @@ func TestANodeFromABackupBeforeItsClusterGrew(t *testing.T) {
 	c := prepareThree(t)
 	alone := start(t, c.dirs[0], 0)
 	create(t, alone, "kept", 1, nil)
-	alone.stop()
+	alone.Stop()
 	backup := copyOfDir(t, c.dirs[0])
 	// Without a ballot the node cannot tell that it is a copy, as with a snapshot of its volume.
 	if err := os.RemoveAll(filepath.Join(backup, "millrace-quorum")); err != nil {
 		t.Fatal(err)
 	}
-	c.start(0, 1, 2)
+	c.Start(0, 1, 2)
 	c.until(0, "healthy")
-	c.topic(c.client(), "later", 2, 3, 1)
+	c.topic(c.Client(), "later", 2, 3, 1)
 	c.write("later", "a")
-	c.nodes[0].stop()
+	c.Nodes[0].Stop()
 	restoreDir(t, backup, c.dirs[0])
-	c.start(0)
-	if said := c.nodes[0].Log(); !strings.Contains(said, "another node knows voters that this log lacks") {
+	c.Start(0)
+	if said := c.Nodes[0].Log(); !strings.Contains(said, "another node knows voters that this log lacks") {
 		t.Errorf("the node does not notice that its cluster has grown:\n%s", said)
 	}
 	c.until(0, "healthy")
-	c.nodes[1].Kill()
+	c.Nodes[1].Kill()
 	c.write("later", "b")
 	c.expect("later", "a", "b")
 }

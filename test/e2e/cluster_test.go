@@ -13,17 +13,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
-	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // three is a cluster of three processes.
 type three struct {
-	t     *testing.T
-	at    brokerproc.Cluster
-	dirs  [3]string
-	nodes [3]*broker
+	*brokertest.Cluster
+	dirs [3]string // log directories, also of nodes that the test has replaced
 }
 
 // newThree starts the cluster. dirs are the data directories. Missing and empty names mean new
@@ -31,45 +30,21 @@ type three struct {
 func newThree(t *testing.T, dirs ...string) *three {
 	t.Helper()
 	c := prepareThree(t, dirs...)
-	c.start(0, 1, 2)
+	c.Start(0, 1, 2)
 	return c
 }
 
 // prepareThree is like newThree without starting the processes.
 func prepareThree(t *testing.T, dirs ...string) *three {
 	t.Helper()
-	c := &three{t: t, at: freeCluster(t)}
-	for i := range c.nodes {
-		if c.dirs[i] = t.TempDir(); i < len(dirs) && dirs[i] != "" {
-			c.dirs[i] = dirs[i]
-		}
-		c.nodes[i] = newBroker(t, "--data-dir", c.dirs[i])
-		c.nodes[i].set(append(c.at.Settings(i), "millrace.admin.listener=off")...)
+	c := &three{}
+	copy(c.dirs[:], dirs)
+	c.Cluster = brokertest.NewCluster(t, binary.Path(t), c.dirs[:])
+	for i, b := range c.Nodes {
+		c.dirs[i] = b.Dir
 	}
 	return c
 }
-
-func freeCluster(t *testing.T) brokerproc.Cluster {
-	t.Helper()
-	at, err := brokerproc.NewIsolatedCluster(3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return at
-}
-
-// start starts some nodes and waits until all of them are ready.
-func (c *three) start(nodes ...int) {
-	c.t.Helper()
-	for _, i := range nodes {
-		c.nodes[i].launch()
-	}
-	for _, i := range nodes {
-		c.nodes[i].await()
-	}
-}
-
-func (c *three) seeds() kgo.Opt { return kgo.SeedBrokers(c.at.Clients...) }
 
 // Nodes of a cluster are killed one after the other while topics are created and deleted. No
 // created topic is lost, and no deleted one returns.
@@ -80,11 +55,8 @@ func TestKilledNodesLoseNoTopic(t *testing.T) {
 		n = 2
 	}
 	c := newThree(t)
-	client, err := kgo.NewClient(c.seeds(), kgo.MetadataMinAge(20*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
+	client := brokertest.Connect(t, c.Seeds(), kgo.MetadataMinAge(20*time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
 	admin := kadm.NewClient(client)
 
 	stop := make(chan struct{})
@@ -128,16 +100,13 @@ func TestKilledNodesLoseNoTopic(t *testing.T) {
 		wait.For(t, "another topic", func() bool { return created.Load() > before })
 		i := random.IntN(3)
 		time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond) // kill at a random moment
-		c.nodes[i].Kill()
+		c.Nodes[i].Kill()
 		time.Sleep(time.Duration(random.IntN(500)) * time.Millisecond)
-		c.start(i)
+		c.Start(i)
 	}
 	end()
 	for i := range 3 {
-		one, err := kgo.NewClient(kgo.SeedBrokers(c.at.Clients[i]))
-		if err != nil {
-			t.Fatal(err)
-		}
+		one := brokertest.Connect(t, kgo.SeedBrokers(c.At.Clients[i]))
 		wait.ForNoError(t, "the topics", func() error {
 			topics, err := kadm.NewClient(one).ListTopics(within(t, 5*time.Second))
 			missing, back := "", ""
@@ -159,9 +128,7 @@ func TestKilledNodesLoseNoTopic(t *testing.T) {
 	if len(present) < n {
 		t.Errorf("only %d topics were made", len(present))
 	}
-	for _, b := range c.nodes {
-		b.stop()
-	}
+	brokertest.StopAll(c.Nodes...)
 }
 
 // askController sends a change of the metadata until it has taken effect. A busy machine can cause

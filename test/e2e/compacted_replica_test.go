@@ -3,7 +3,6 @@ package e2e
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,11 +18,9 @@ import (
 func TestReplicaThatWasAwayServesNoDeletedRecord(t *testing.T) {
 	t.Parallel()
 	c := prepareThree(t)
-	for _, n := range c.nodes {
-		n.set("log.cleaner.backoff.ms=10", "log.cleanup.policy=compact", "log.cleaner.delete.retention.ms=1", "log.cleaner.min.cleanable.ratio=0",
-			"log.segment.bytes=1048576", "transaction.state.log.num.partitions=1")
-	}
-	c.start(0, 1, 2)
+	c.Set("log.cleaner.backoff.ms=10", "log.cleanup.policy=compact", "log.cleaner.delete.retention.ms=1", "log.cleaner.min.cleanable.ratio=0",
+		"log.segment.bytes=1048576", "transaction.state.log.num.partitions=1")
+	c.Start(0, 1, 2)
 	ctx := within(t, 2*time.Minute)
 	check := func(err error) {
 		t.Helper()
@@ -32,22 +29,19 @@ func TestReplicaThatWasAwayServesNoDeletedRecord(t *testing.T) {
 		}
 	}
 	connect := func(options ...kgo.Opt) *kgo.Client {
-		client, err := kgo.NewClient(append(append(quick(), options...), c.seeds(), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
-		check(err)
-		t.Cleanup(client.Close)
-		return client
+		return c.Client(append(options, kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 	}
 	plain, txn := connect(), connect(kgo.TransactionalID("x"))
 	put := func(client *kgo.Client, key string, value []byte) {
 		check(client.ProduceSync(ctx, &kgo.Record{Key: []byte(key), Value: value}).FirstErr())
 	}
 	c.topic(plain, "t", 1, 2, 3)
-	c.ready(kadm.NewClient(plain), "t")
+	c.AwaitInSync(kadm.NewClient(plain), "t")
 	put(plain, "kept", []byte("v"))
 	put(plain, "deleted key", []byte("v"))
 	check(txn.BeginTransaction())
 	put(txn, "aborted", []byte("v"))
-	c.nodes[2].stop()
+	c.Nodes[2].Stop()
 
 	check(txn.EndTransaction(ctx, kgo.TryAbort))
 	check(txn.BeginTransaction())
@@ -71,11 +65,9 @@ func TestReplicaThatWasAwayServesNoDeletedRecord(t *testing.T) {
 	compactUntilGone("deleted key")
 	put(plain, "end", []byte("v"))
 
-	c.start(2)
-	c.ready(kadm.NewClient(plain), "t")
-	if out, err := exec.CommandContext(ctx, millrace, "cluster", "move", "t", "--to", "3", "-b", c.at.Clients[0]).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	c.Start(2)
+	c.AwaitInSync(kadm.NewClient(plain), "t")
+	commands(t, "-b", c.At.Clients[0]).Must(0, "cluster move t --to 3")
 	var keys []string
 	for consumer := connect(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted())); !slices.Contains(keys, "end"); {
 		fetches := consumer.PollFetches(ctx)
@@ -86,7 +78,7 @@ func TestReplicaThatWasAwayServesNoDeletedRecord(t *testing.T) {
 		t.Errorf("node 3 serves %q", keys)
 	}
 	for i, want := range []int{0, 0, 1} {
-		if n := strings.Count(c.nodes[i].Log(), "a replica begins anew"); n != want {
+		if n := strings.Count(c.Nodes[i].Log(), "a replica begins anew"); n != want {
 			t.Errorf("node %d has begun anew %d times, want %d", i+1, n, want)
 		}
 	}

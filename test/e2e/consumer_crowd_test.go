@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
@@ -28,13 +29,13 @@ func TestAThousandConsumers(t *testing.T) {
 	effort.OnlyFull(t, "waits for the sessions of killed members")
 	const size = 1000
 	b := startAtFixedAddress(t, "log.dirs="+t.TempDir(), fmt.Sprint("group.consumer.session.timeout.ms=", crowdSession.Milliseconds()))
-	admin := kadm.NewClient(b.client())
+	admin := kadm.NewClient(b.Client())
 	createTopic(t, admin, size, 1, nil, "t")
 	wait.ForNoError(t, "the coordinator", func() error {
 		_, err := admin.FetchOffsets(bounded(t), "crowd")
 		return err
 	})
-	memory := status(t, b.pid(), "RssAnon")
+	memory := brokertest.Status(t, b.Pid(), "RssAnon")
 	c := &consumerCrowd{t: t, addr: b.Kafka, owners: map[int32]*crowdMember{}}
 	defer c.running.Wait()
 	members := make([]*crowdMember, size)
@@ -45,10 +46,10 @@ func TestAThousandConsumers(t *testing.T) {
 	c.awaitOnePartitionEach(size)
 
 	const idle = 5 * time.Second
-	before := cpu(t, b.pid())
+	before := brokertest.CPU(t, b.Pid())
 	time.Sleep(idle)
-	t.Logf("an idle member costs %v of CPU a second, and %d kB with its connection", (cpu(t, b.pid())-before)/size/(idle/time.Second),
-		(status(t, b.pid(), "RssAnon")-memory)/size)
+	t.Logf("an idle member costs %v of CPU a second, and %d kB with its connection", (brokertest.CPU(t, b.Pid())-before)/size/(idle/time.Second),
+		(brokertest.Status(t, b.Pid(), "RssAnon")-memory)/size)
 
 	r := rand.New(rand.NewPCG(uint64(effort.Seed(t)), 0))
 	for round := range 3 {
@@ -62,7 +63,7 @@ func TestAThousandConsumers(t *testing.T) {
 			time.Sleep(10 * time.Millisecond) // the pace of the changes
 		}
 		if round == 1 {
-			b.killAndRestart()
+			b.KillAndRestart()
 		}
 		c.awaitOnePartitionEach(size)
 	}

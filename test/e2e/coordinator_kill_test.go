@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -16,18 +15,14 @@ func TestCoordinatorFailsOver(t *testing.T) {
 	t.Parallel()
 	const partitions = 100
 	c := newThree(t)
-	client, err := kgo.NewClient(append(quick(), c.seeds())...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
+	client := c.Client()
 	admin := kadm.NewClient(client)
 	createTopic(t, admin, partitions, 3, nil, "group-load")
-	at := func(i int) *groupLoad { return &groupLoad{t: t, addr: c.at.Clients[i]} }
+	at := func(i int) *groupLoad { return &groupLoad{t: t, addr: c.At.Clients[i]} }
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.Version, find.CoordinatorKey = 3, "live"
 	at(0).again(at(0).dial(), find, func(r kmsg.Response) int16 { return r.(*kmsg.FindCoordinatorResponse).ErrorCode })
-	c.ready(admin, "__consumer_offsets")
+	c.AwaitInSync(admin, "__consumer_offsets")
 	coordinator := admin.FindGroupCoordinators(bounded(t), "live")["live"]
 	if coordinator.Err != nil {
 		t.Fatal(coordinator.Err)
@@ -49,7 +44,7 @@ func TestCoordinatorFailsOver(t *testing.T) {
 	l.again(l.dial(), commit, func(r kmsg.Response) int16 { return r.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode })
 
 	others := []net.Conn{at((dead + 1) % 3).dial(), at((dead + 2) % 3).dial()}
-	c.nodes[dead].Kill()
+	c.Nodes[dead].Kill()
 	var next net.Conn
 	wait.For(t, "another node to know the member", func() bool {
 		for _, conn := range others {

@@ -2,12 +2,12 @@ package e2e
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -28,8 +28,7 @@ func TestASecureServerLeavesNoCoreDump(t *testing.T) {
 		b := newBroker(t, "--secure", "--port", "0", "--data-dir", dir)
 		b.Command = append(allowed, b.Command...)
 		b.Env = append(os.Environ(), "GOTRACEBACK=")
-		b.launch()
-		b.await()
+		b.StartAndAwait()
 		if err := b.Cmd.Process.Signal(signal); err != nil {
 			t.Fatal(err)
 		}
@@ -44,11 +43,8 @@ func TestASecureServerLeavesNoCoreDump(t *testing.T) {
 		if left, err := os.ReadDir(where); err != nil || len(left) > 0 {
 			t.Errorf("%v: files in the working directory: %v, %v", signal, left, err)
 		}
-		users, err := os.ReadFile(filepath.Join(dir, "millrace-secure-users"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, password, _ := strings.Cut(strings.TrimSpace(string(users)), ":")
+		users := testfile.Read(t, dir, "millrace-secure-users")
+		_, password, _ := strings.Cut(strings.TrimSpace(users), ":")
 		if log := b.Log(); !strings.Contains(log, "goroutine ") || strings.Contains(log, password) {
 			t.Errorf("%v: the log has no stack, or it has the password:\n%s", signal, b.Tail(20))
 		}

@@ -196,7 +196,7 @@ func TestOthersAreServedBesideACrowd(t *testing.T) {
 // measure runs a steady load of small requests on the listener without logins. They do not wait for
 // the disk, whose delays would hide those of the crowd.
 func (g *guarded) measure() *bench.Result {
-	g.t.Helper()
+	g.T.Helper()
 	cmd := exec.Command(millrace, "bench", "run", "-b", g.open, "--rate", "1k/s", "-P", "4", "-p", "4", "--warmup", "1s", "--duration", strconv.Itoa(*crowdSeconds)+"s",
 		"-c", "millrace.durability=os", "--live", "off", "--allow-disturbed", "-o", "json")
 	var said bytes.Buffer
@@ -204,7 +204,7 @@ func (g *guarded) measure() *bench.Result {
 	out, err := cmd.Output()
 	r := new(bench.Result)
 	if e := json.Unmarshal(out, r); e != nil {
-		g.t.Fatalf("bench: %v, %v: %s", err, e, said.String())
+		g.T.Fatalf("bench: %v, %v: %s", err, e, said.String())
 	}
 	return r
 }
@@ -212,11 +212,11 @@ func (g *guarded) measure() *bench.Result {
 // scheduled returns how long the threads of the broker have run, and how long they have waited for a
 // processor.
 func (g *guarded) scheduled() (ran, waited time.Duration) {
-	g.t.Helper()
-	tasks := fmt.Sprintf("/proc/%d/task/", g.pid())
+	g.T.Helper()
+	tasks := fmt.Sprintf("/proc/%d/task/", g.Pid())
 	list, err := os.ReadDir(tasks)
 	if err != nil {
-		g.t.Fatal(err)
+		g.T.Fatal(err)
 	}
 	for _, e := range list {
 		text, err := os.ReadFile(tasks + e.Name() + "/schedstat")
@@ -225,7 +225,7 @@ func (g *guarded) scheduled() (ran, waited time.Duration) {
 		}
 		var r, w time.Duration
 		if _, err := fmt.Sscan(string(text), &r, &w); err != nil {
-			g.t.Fatal(err)
+			g.T.Fatal(err)
 		}
 		ran, waited = ran+r, waited+w
 	}

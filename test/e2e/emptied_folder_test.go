@@ -17,11 +17,9 @@ func TestTheFirstConsumerOfAnEmptiedFolder(t *testing.T) {
 	dir := t.TempDir()
 	b := start(t, dir, 0)
 	for _, args := range [][]string{{"topic", "create", "t"}, {"produce", "t"}} {
-		if _, said, code := tool(t, b.Kafka, "a\n", args...); code != 0 {
-			t.Fatal(said)
-		}
+		commands(t, "-b", b.Kafka).Succeed("a\n", args...)
 	}
-	b.stop()
+	b.Stop()
 	folder := filepath.Join(dir, "t-0")
 	if err := errors.Join(os.RemoveAll(folder), os.Mkdir(folder, 0o755)); err != nil {
 		t.Fatal(err)

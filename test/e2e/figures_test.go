@@ -7,8 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -18,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/testing/brokertest"
 )
 
 var figures = flag.Bool("figures", false, "take the figures of docs/bench.md")
@@ -40,7 +40,7 @@ func TestFigures(t *testing.T) {
 // a client library. The request for the topic creates it.
 func firstProduce(t *testing.T, b *broker, topic string) {
 	t.Helper()
-	c := b.dial()
+	c := dial(b)
 	defer c.Close()
 	meta := kmsg.NewPtrMetadataRequest()
 	meta.Version, meta.AllowAutoTopicCreation = 4, true
@@ -66,7 +66,7 @@ func figureStart(t *testing.T) {
 		b := start(t, dir, 0)
 		firstProduce(t, b, "start")
 		fresh = append(fresh, time.Since(began))
-		b.stop()
+		b.Stop()
 		began = time.Now()
 		b = start(t, dir, 0)
 		firstProduce(t, b, "start")
@@ -77,35 +77,6 @@ func figureStart(t *testing.T) {
 	slices.Sort(again)
 	t.Logf("process start to first acknowledged produce: new directory (topic auto-created) p50 %v max %v; existing p50 %v max %v (n=%d)",
 		fresh[len(fresh)/2], fresh[len(fresh)-1], again[len(again)/2], again[len(again)-1], len(fresh))
-}
-
-func status(t *testing.T, pid int, field string) int {
-	t.Helper()
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, line := range strings.Split(string(data), "\n") {
-		if rest, ok := strings.CutPrefix(line, field+":"); ok {
-			n, _ := strconv.Atoi(strings.Fields(rest)[0])
-			return n
-		}
-	}
-	t.Fatalf("no %s in /proc/%d/status", field, pid)
-	return 0
-}
-
-// cpu returns the processor time of a process. /proc counts it in units of 10 ms.
-func cpu(t *testing.T, pid int) time.Duration {
-	t.Helper()
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := strings.Fields(string(data[strings.LastIndexByte(string(data), ')')+1:]))
-	user, _ := strconv.Atoi(f[11])
-	system, _ := strconv.Atoi(f[12])
-	return time.Duration(user+system) * 10 * time.Millisecond
 }
 
 // exactCPU returns the processor time of the present threads of a process, as the scheduler counts it.
@@ -130,32 +101,32 @@ func figureIdle(t *testing.T) {
 	b := start(t, t.TempDir(), 0)
 	firstProduce(t, b, "idle")
 	awaitRest(t, b)
-	began, woken := exactCPU(t, b.pid()), wakeUps(t, b.pid())
+	began, woken := exactCPU(t, b.Pid()), wakeUps(t, b.Pid())
 	<-time.After(30 * time.Second)
-	t.Logf("idle: RssAnon %d kB, RssFile %d kB, CPU %.3f %% of a core over 30 s, %.1f wake-ups a second", status(t, b.pid(), "RssAnon"),
-		status(t, b.pid(), "RssFile"), 100*(exactCPU(t, b.pid())-began).Seconds()/30, float64(wakeUps(t, b.pid())-woken)/30)
+	t.Logf("idle: RssAnon %d kB, RssFile %d kB, CPU %.3f %% of a core over 30 s, %.1f wake-ups a second", brokertest.Status(t, b.Pid(), "RssAnon"),
+		brokertest.Status(t, b.Pid(), "RssFile"), 100*(exactCPU(t, b.Pid())-began).Seconds()/30, float64(wakeUps(t, b.Pid())-woken)/30)
 }
 
 func figurePartitions(t *testing.T) {
 	dir := t.TempDir()
 	b := start(t, dir, 0)
 	firstProduce(t, b, "warm")
-	rss := status(t, b.pid(), "RssAnon")
-	adm := kadm.NewClient(b.client())
+	rss := brokertest.Status(t, b.Pid(), "RssAnon")
+	adm := kadm.NewClient(b.Client())
 	began := time.Now()
 	if _, err := adm.CreateTopic(bounded(t), 10_000, 1, nil, "many"); err != nil {
 		t.Fatal(err)
 	}
 	created := time.Since(began)
 	<-time.After(time.Second)
-	grown := status(t, b.pid(), "RssAnon") - rss
-	fds, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.pid()))
+	grown := brokertest.Status(t, b.Pid(), "RssAnon") - rss
+	fds, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.Pid()))
 	t.Logf("10,000 partitions created in %v; RssAnon +%d kB (%.2f kB each); %d open files", created, grown, float64(grown)/10_000, len(fds))
 
 	// One record in each partition creates its directory and its file.
 	oneToEach(t, b, "many", 10_000)
 	began = time.Now()
-	b.stop()
+	b.Stop()
 	t.Logf("clean stop with 10,000 open partitions: %v", time.Since(began))
 	var starts []time.Duration
 	for range 5 {
@@ -163,7 +134,7 @@ func figurePartitions(t *testing.T) {
 		b = start(t, dir, 0)
 		firstProduce(t, b, "warm")
 		starts = append(starts, time.Since(began))
-		b.stop()
+		b.Stop()
 	}
 	slices.Sort(starts)
 	t.Logf("start with 10,000 partitions after a clean stop, to the first acknowledged produce: p50 %v max %v", starts[2], starts[4])
@@ -215,7 +186,7 @@ func restarts(t *testing.T, b *broker, dir, topic string, partitions int32, warm
 			dropAll(t, dir)
 		}
 		began := time.Now()
-		b = start(t, dir, b.port)
+		b = start(t, dir, b.Port())
 		firstProduce(t, b, topic)
 		first = append(first, time.Since(began))
 		oneToEach(t, b, topic, partitions)
@@ -236,7 +207,7 @@ func restarts(t *testing.T, b *broker, dir, topic string, partitions int32, warm
 
 // oneToEach sends one record to each partition concurrently.
 func oneToEach(t *testing.T, b *broker, topic string, partitions int32) {
-	cl := b.client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
+	cl := b.Client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
 	for p := range partitions {
 		cl.Produce(t.Context(), &kgo.Record{Partition: p, Value: []byte("x")}, func(_ *kgo.Record, err error) {
 			if err != nil {
@@ -267,7 +238,7 @@ func dropAll(t *testing.T, dir string) {
 // fillRaw writes the given number of bytes to a partition. It sends the same batch of 1 MB
 // repeatedly, with a few requests in flight.
 func fillRaw(t *testing.T, b *broker, topic string, partition int32, size int) {
-	cl := b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.DisableIdempotentWrite(),
+	cl := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.DisableIdempotentWrite(),
 		kgo.MaxProduceRequestsInflightPerBroker(4), kgo.ProducerBatchMaxBytes(1_000_000), kgo.MaxBufferedBytes(8<<20))
 	value := make([]byte, 490_000)
 	for n := 0; n < size; n += len(value) {

@@ -12,8 +12,8 @@ import (
 )
 
 // startIntoFullPipe starts the broker with a stderr that is full, and that is never read.
-func (b *broker) startIntoFullPipe() {
-	t := b.t
+func startIntoFullPipe(b *broker) {
+	t := b.T
 	t.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -43,10 +43,10 @@ func TestAFullPipeOnStderrStallsNothing(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	b := newBroker(t, "--port", "0", "--data-dir", dir)
-	b.startIntoFullPipe()
-	b.await()
+	startIntoFullPipe(b)
+	b.AwaitReady()
 	for range 4 { // the event loops log these connections
-		c := b.dial()
+		c := dial(b)
 		if _, err := c.Write([]byte(strings.Repeat("\x7f", 8))); err != nil {
 			t.Fatal(err)
 		}
@@ -58,13 +58,13 @@ func TestAFullPipeOnStderrStallsNothing(t *testing.T) {
 	firstProduce(t, b, "t")
 
 	second := newBroker(t, "--port", "0", "--data-dir", dir)
-	second.startIntoFullPipe()
+	startIntoFullPipe(second)
 	wait.For(t, "the exit of a second broker on the directory", second.Ended)
 	if code := second.Cmd.ProcessState.ExitCode(); code != 1 {
 		t.Errorf("it exits with %d", code)
 	}
 
-	b.stop()
+	b.Stop()
 	if _, err := os.Stat(dir + "/.kafka_cleanshutdown"); err != nil {
 		t.Errorf("the stop was not clean: %v", err)
 	}

@@ -17,17 +17,16 @@ import (
 func TestOlderReleasesFindTheOffsetsOfGroupsThatChangedTheirProtocol(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t, "--port", "0", "--data-dir", t.TempDir())
-	b.set("offsets.topic.num.partitions=1")
+	b.Set("offsets.topic.num.partitions=1")
 	run := func(program string, use func()) {
 		b.Command[0] = program
-		b.launch()
-		b.await()
+		b.StartAndAwait()
 		use()
-		b.stop()
+		b.Stop()
 	}
 	var groups []string
 	change := func(group string, join kmsg.Request) {
-		client := b.client(kgo.MaxVersions(nil))
+		client := b.Client(kgo.MaxVersions(nil))
 		offsets := kadm.Offsets{}
 		offsets.AddOffset("t", 0, 10, -1)
 		if err := kadm.NewClient(client).CommitAllOffsets(bounded(t), group, offsets); err != nil {
@@ -59,7 +58,7 @@ func TestOlderReleasesFindTheOffsetsOfGroupsThatChangedTheirProtocol(t *testing.
 		change(streams.Group, streams)
 	}
 	findsOffsets := func() {
-		admin := kadm.NewClient(b.client())
+		admin := kadm.NewClient(b.Client())
 		for _, group := range groups {
 			offsets, err := admin.FetchOffsets(bounded(t), group)
 			if at, _ := offsets.Lookup("t", 0); err != nil || at.At != 10 {

@@ -11,16 +11,13 @@ func TestAShareGroupContinuesAcrossReleases(t *testing.T) {
 	t.Parallel()
 	old := releaseBinary(t, "0.3.0")
 	b := newBroker(t, "--port", "0", "--data-dir", t.TempDir())
-	b.set("offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1")
+	b.Set("offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1")
 	for i, program := range []string{old, millrace, old, millrace, millrace} {
 		b.Command[0] = program
-		b.launch()
-		b.await()
+		b.StartAndAwait()
 		value := fmt.Sprintln("record", i)
-		if _, said, code := tool(t, b.Kafka, value, "produce", "jobs"); code != 0 {
-			t.Fatal(said)
-		}
-		if got, said, code := tool(t, b.Kafka, "", "consume", "jobs", "-g", "workers", "--protocol", "share", "-e"); got != value || code != 0 {
+		commands(t, "-b", b.Kafka).Succeed(value, "produce", "jobs")
+		if got, said, code := commands(t, "-b", b.Kafka).Run("", "consume", "jobs", "-g", "workers", "--protocol", "share", "-e"); got != value || code != 0 {
 			t.Fatalf("run %d: the group gets %q, want %q: %s", i, got, value, said)
 		}
 		b.Kill()

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -23,11 +25,9 @@ func TestRelease0_3_0ServesADirectoryWithTrash(t *testing.T) {
 		create(t, b, topic, 1, map[string]string{"segment.bytes": "1048576"})
 		fill(t, b, topic, 5, 600<<10, 1<<20)
 	}
-	b.stop()
+	b.Stop()
 	cleaned := filepath.Join(dir, "kept-0/00000000000000000001.log.cleaned")
-	if err := os.WriteFile(cleaned, nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, cleaned, "")
 	for _, name := range []string{cleaned, filepath.Join(dir, "deleted-0/00000000000000000001.log")} {
 		if err := os.Truncate(name, huge); err != nil {
 			t.Fatal(err)
@@ -42,10 +42,9 @@ func TestRelease0_3_0ServesADirectoryWithTrash(t *testing.T) {
 	}
 	const segment, folder, note = "kept-0/*1.log*.deleted", "*-delete/*1.log*", "millrace-trash"
 
-	b.launch()
-	b.await()
+	b.StartAndAwait()
 	want := committedValues(t, b, "kept") // opens the log
-	if _, err := kadm.NewClient(b.client()).DeleteTopic(bounded(t), "deleted"); err != nil {
+	if _, err := kadm.NewClient(b.Client()).DeleteTopic(bounded(t), "deleted"); err != nil {
 		t.Fatal(err)
 	}
 	wait.For(t, "the removal to begin", func() bool {
@@ -55,7 +54,7 @@ func TestRelease0_3_0ServesADirectoryWithTrash(t *testing.T) {
 			return err == nil && info.Size() < huge
 		})
 	})
-	b.stop()
+	b.Stop()
 	left := trash(segment, folder, note)
 	if len(left) != 3 {
 		t.Fatalf("the stop has left %v", left)
@@ -68,12 +67,9 @@ func TestRelease0_3_0ServesADirectoryWithTrash(t *testing.T) {
 
 	for _, program := range []string{releaseBinary(t, "0.3.0"), millrace} {
 		b.Command[0] = program
-		b.launch()
-		b.await()
-		client := b.client()
-		if err := client.ProduceSync(bounded(t), &kgo.Record{Topic: "kept", Value: []byte(program)}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		b.StartAndAwait()
+		client := b.Client()
+		brokertest.Produce(t, client, &kgo.Record{Topic: "kept", Value: []byte(program)})
 		want = append(want, program)
 		if got := committedValues(t, b, "kept"); !slices.Equal(got, want) {
 			t.Errorf("%s serves %d records, want %d", program, len(got), len(want))
@@ -87,6 +83,6 @@ func TestRelease0_3_0ServesADirectoryWithTrash(t *testing.T) {
 				return errorUnless(len(left) == 0, "%v remain", left)
 			})
 		}
-		b.stop()
+		b.Stop()
 	}
 }

@@ -45,7 +45,7 @@ func TestKillUnderGroups(t *testing.T) {
 		n = min(n, 3)
 	}
 	b := startAtFixedAddress(t, "log.dirs="+t.TempDir())
-	if _, err := kadm.NewClient(b.client()).CreateTopics(bounded(t), firePartitions, 1, nil, "orders"); err != nil {
+	if _, err := kadm.NewClient(b.Client()).CreateTopics(bounded(t), firePartitions, 1, nil, "orders"); err != nil {
 		t.Fatal(err)
 	}
 	f := &groupsUnderFire{t: t, addr: b.Kafka, stop: make(chan struct{})}
@@ -85,7 +85,7 @@ func TestKillUnderGroups(t *testing.T) {
 			return errorUnless(steady > 0 && churning > 0 && commits > 0, "kill %d: %d and %d records, %d commits", kill, steady, churning, commits)
 		})
 		<-time.After(time.Duration(random.Int64N(int64(300 * time.Millisecond)))) // a random moment
-		b.killAndRestart()
+		b.KillAndRestart()
 		if t.Failed() {
 			break
 		}

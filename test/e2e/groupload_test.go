@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -47,7 +48,7 @@ func TestGroupFigures(t *testing.T) {
 	}
 	dir := t.TempDir()
 	b := start(t, dir, 0, settings...)
-	loads := []*groupLoad{newGroupLoad(t, "millrace", b.Kafka, b.pid())}
+	loads := []*groupLoad{newGroupLoad(t, "millrace", b.Kafka, b.Pid())}
 	if *groupPeer != "" {
 		pid, addr, ok := strings.Cut(*groupPeer, "@")
 		n, err := strconv.Atoi(pid)
@@ -126,10 +127,7 @@ func (l *groupLoad) ask(c net.Conn, req kmsg.Request) kmsg.Response {
 	l.t.Helper()
 	c.SetDeadline(time.Now().Add(wait.Limit))
 	defer c.SetDeadline(time.Time{})
-	if _, err := c.Write(frame(1, req)); err != nil {
-		l.t.Fatal(err)
-	}
-	body, err := readFrame(c, nil)
+	body, err := ask(c, frame(1, req))
 	if err != nil {
 		l.t.Fatalf("%T: %v", req, err)
 	}
@@ -253,7 +251,7 @@ func (l *groupLoad) run(kind *loadKind, seconds int) string {
 			}
 		})
 	}
-	before := cpu(l.t, l.pid)
+	before := brokertest.CPU(l.t, l.pid)
 	for k := 0; k < total; {
 		if wait := time.Until(began.Add(time.Duration(k) * interval)); wait > 0 {
 			// the rate of the load; the test does not wait for a result here
@@ -278,7 +276,7 @@ func (l *groupLoad) run(kind *loadKind, seconds int) string {
 	}
 	readers.Wait()
 	took := time.Since(began)
-	used := cpu(l.t, l.pid) - before
+	used := brokertest.CPU(l.t, l.pid) - before
 	slices.Sort(latency)
 	at := func(q float64) time.Duration { return latency[int(q*float64(total-1))].Round(10 * time.Microsecond) }
 	s := fmt.Sprintf("%d %ss in %.2f s (%.0f/s), %d failed; broker CPU %.1f us each, %.2f cores; latency p50 %v p99 %v p99.9 %v max %v", total, kind.name,
@@ -310,15 +308,16 @@ func codeOf(commit bool, body []byte) int16 {
 
 // idle returns the costs of the groups without any requests.
 func (l *groupLoad) idle(seconds int) string {
-	before := cpu(l.t, l.pid)
+	before := brokertest.CPU(l.t, l.pid)
 	time.Sleep(time.Duration(seconds) * time.Second)
-	return fmt.Sprintf("idle: broker CPU %.2f %% of a core, RssAnon %d kB", 100*(cpu(l.t, l.pid)-before).Seconds()/float64(seconds), status(l.t, l.pid, "RssAnon"))
+	return fmt.Sprintf("idle: broker CPU %.2f %% of a core, RssAnon %d kB", 100*(brokertest.CPU(l.t, l.pid)-before).Seconds()/float64(seconds),
+		brokertest.Status(l.t, l.pid, "RssAnon"))
 }
 
 // figureGroupRestart measures a start with the records that the load has left in the offsets topic.
 func figureGroupRestart(t *testing.T, b *broker, dir string, clean bool, settings []string) *broker {
 	if clean {
-		b.stop()
+		b.Stop()
 	} else {
 		b.Kill()
 	}
@@ -330,15 +329,15 @@ func figureGroupRestart(t *testing.T, b *broker, dir string, clean bool, setting
 		}
 	}
 	began := time.Now()
-	again := start(t, dir, b.port, settings...)
+	again := start(t, dir, b.Port(), settings...)
 	ready := time.Since(began)
 	firstProduce(t, again, "first")
 	produced := time.Since(began)
-	l := &groupLoad{t: t, name: "millrace", addr: again.Kafka, pid: again.pid()}
+	l := &groupLoad{t: t, name: "millrace", addr: again.Kafka, pid: again.Pid()}
 	list := kmsg.NewPtrListGroupsRequest()
 	l.again(l.dial(), list, func(r kmsg.Response) int16 { return r.(*kmsg.ListGroupsResponse).ErrorCode })
 	loaded := time.Since(began)
 	t.Logf("restart (clean: %v), %d MB in %d logs of groups: ready %v, first acknowledged produce %v, all groups loaded %v, CPU %v, RssAnon %d kB", clean, bytes>>20,
-		len(logs), ready, produced, loaded, cpu(t, again.pid()), status(t, again.pid(), "RssAnon"))
+		len(logs), ready, produced, loaded, brokertest.CPU(t, again.Pid()), brokertest.Status(t, again.Pid(), "RssAnon"))
 	return again
 }

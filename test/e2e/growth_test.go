@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench/report/chart"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 )
 
 var growthChart = flag.String("growth", "", "measure how costs grow, and draw them into this SVG file")
@@ -50,28 +51,28 @@ func TestGrowth(t *testing.T) {
 			}
 			conns := make([]*net.TCPConn, size.producers)
 			for i := range conns {
-				conns[i] = b.dial()
+				conns[i] = dial(b)
 			}
 			costs.Bars = append(costs.Bars, barOfThree(t, size.name, size.series, func() float64 {
 				const requests = 30_000
-				before := cpu(t, b.pid())
+				before := brokertest.CPU(t, b.Pid())
 				for i := range requests {
 					if got := produceTo(t, conns[i%len(conns)], "load", int32(i%size.written)); got.ErrorCode != 0 {
 						t.Fatalf("%+v", got)
 					}
 				}
-				return (cpu(t, b.pid()) - before).Seconds() * 1000 / requests
+				return (brokertest.CPU(t, b.Pid()) - before).Seconds() * 1000 / requests
 			}))
 			starts.Bars = append(starts.Bars, barOfThree(t, size.name, size.series, func() float64 {
 				began := time.Now()
-				b.stop()
+				b.Stop()
 				t.Logf("clean stop: %v", time.Since(began))
 				began = time.Now()
 				b = start(t, dir, 0)
 				firstProduce(t, b, "load")
 				return time.Since(began).Seconds() * 1000
 			}))
-			b.stop()
+			b.Stop()
 		})
 	}
 	svg := chart.File(&chart.Bars{Figures: []chart.BarFigure{costs, starts}}, 860, "Costs by the size of a broker", "one small record after the other, page cache; median and range of three runs")

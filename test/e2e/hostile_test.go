@@ -22,18 +22,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // dial opens a plain connection to the broker. It is closed at the end of the test.
-func (b *broker) dial() *net.TCPConn {
-	b.t.Helper()
+func dial(b *broker) *net.TCPConn {
+	b.T.Helper()
 	c, err := net.Dial("tcp", b.Kafka)
 	if err != nil {
-		b.t.Fatal(err)
+		b.T.Fatal(err)
 	}
-	b.t.Cleanup(func() { _ = c.Close() })
+	b.T.Cleanup(func() { _ = c.Close() })
 	_ = c.SetDeadline(time.Now().Add(2 * time.Minute))
 	return c.(*net.TCPConn)
 }
@@ -68,15 +69,8 @@ func produceRequest(topic string, attributes int16, count int32, records []byte)
 // roundTrip sends a frame and returns the response without its size field.
 func roundTrip(t *testing.T, c *net.TCPConn, frame []byte) []byte {
 	t.Helper()
-	if _, err := c.Write(frame); err != nil {
-		t.Fatal(err)
-	}
-	size := make([]byte, 4)
-	if _, err := io.ReadFull(c, size); err != nil {
-		t.Fatal(err)
-	}
-	body := make([]byte, binary.BigEndian.Uint32(size))
-	if _, err := io.ReadFull(c, body); err != nil {
+	body, err := ask(c, frame)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return body
@@ -89,10 +83,10 @@ type neighbour struct {
 	done   sync.WaitGroup
 }
 
-func (b *broker) neighbour(topic string) *neighbour {
+func startNeighbour(b *broker, topic string) *neighbour {
 	n := &neighbour{stop: make(chan struct{})}
-	producer := b.client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
-	consumer := b.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
+	producer := b.Client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
+	consumer := b.Client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
 	n.done.Go(func() {
 		for i := 0; ; i++ {
 			select {
@@ -101,17 +95,17 @@ func (b *broker) neighbour(topic string) *neighbour {
 			default:
 			}
 			want := fmt.Sprintf("record %d", i)
-			if err := producer.ProduceSync(bounded(b.t), kgo.StringRecord(want)).FirstErr(); err != nil {
-				b.t.Errorf("the neighbour's produce %d: %v", i, err)
+			if err := producer.ProduceSync(bounded(b.T), kgo.StringRecord(want)).FirstErr(); err != nil {
+				b.T.Errorf("the neighbour's produce %d: %v", i, err)
 				return
 			}
-			fetches := consumer.PollFetches(bounded(b.t))
+			fetches := consumer.PollFetches(bounded(b.T))
 			if err := fetches.Err(); err != nil {
-				b.t.Errorf("the neighbour's fetch %d: %v", i, err)
+				b.T.Errorf("the neighbour's fetch %d: %v", i, err)
 				return
 			}
 			if got := string(fetches.Records()[0].Value); got != want || fetches.NumRecords() != 1 {
-				b.t.Errorf("the neighbour read %q where it wrote %q", got, want)
+				b.T.Errorf("the neighbour read %q where it wrote %q", got, want)
 				return
 			}
 			n.rounds.Add(1)
@@ -162,12 +156,12 @@ func TestHostileFrames(t *testing.T) {
 	create(t, b, "good", 1, nil)
 	create(t, b, "bad", 1, nil)
 	fill(t, b, "good", 0, 0, 1000)
-	good := b.neighbour("good")
+	good := startNeighbour(b, "good")
 	random := rand.New(rand.NewPCG(1, 2))
 
 	t.Run("random", func(t *testing.T) {
 		for range 300 {
-			c := b.dial()
+			c := dial(b)
 			junk := make([]byte, 4+random.IntN(4096))
 			for i := range junk {
 				junk[i] = byte(random.Uint32())
@@ -185,7 +179,7 @@ func TestHostileFrames(t *testing.T) {
 	})
 	t.Run("sizes", func(t *testing.T) {
 		for _, size := range []int32{-1, -1 << 31, 0, 1, 7, 1<<31 - 1, 100<<20 + 1} {
-			c := b.dial()
+			c := dial(b)
 			_, _ = c.Write(binary.BigEndian.AppendUint32(nil, uint32(size)))
 			_, _ = c.Write(make([]byte, 64))
 			_ = c.CloseWrite()
@@ -203,7 +197,7 @@ func TestHostileFrames(t *testing.T) {
 		fetch.Topics = append(fetch.Topics, ft)
 		for _, whole := range [][]byte{produceFrame("bad", 0, 1, []byte{14, 0, 0, 0, 1, 2, 'x', 0}), frame(1, fetch)} {
 			for cut := 5; cut < len(whole); cut++ { // the size field fits the truncated frame
-				c := b.dial()
+				c := dial(b)
 				short := bytes.Clone(whole[:cut])
 				binary.BigEndian.PutUint32(short, uint32(cut-4))
 				_, _ = c.Write(short)
@@ -233,7 +227,7 @@ func TestHostileFrames(t *testing.T) {
 			t.Fatalf("the gzip stream of the test is not valid: %d bytes, %v", n, err)
 		}
 		for codec, bomb := range map[int16][]byte{1: gzipRepeated(zeros, raw>>20), 4: zst.Bytes()} {
-			c := b.dial()
+			c := dial(b)
 			body := roundTrip(t, c, produceFrame("bad", codec, 1, bomb))
 			resp := kmsg.NewPtrProduceResponse()
 			resp.Version = 9
@@ -248,12 +242,12 @@ func TestHostileFrames(t *testing.T) {
 		}
 	})
 	good.end(t)
-	anon := status(t, b.pid(), "RssAnon")
+	anon := brokertest.Status(t, b.Pid(), "RssAnon")
 	t.Logf("RssAnon %d kB after it all", anon)
 	if anon > 192<<10 {
 		t.Errorf("the broker holds %d kB of memory after hostile input, want at most 192 MiB", anon)
 	}
-	b.stop()
+	b.Stop()
 }
 
 // Some clients send single bytes, some never read, and 2,000 are idle. The memory stays within the
@@ -265,18 +259,18 @@ func TestSlowAndIdleClients(t *testing.T) {
 	create(t, b, "good", 1, nil)
 	create(t, b, "big", 1, nil)
 	fill(t, b, "big", 8192, 1000, 900_000)
-	before := status(t, b.pid(), "RssAnon")
+	before := brokertest.Status(t, b.Pid(), "RssAnon")
 	idle := make([]*net.TCPConn, 2000)
 	for i := range idle {
-		idle[i] = b.dial()
+		idle[i] = dial(b)
 	}
-	wait.For(t, "all connections to be accepted", func() bool { return established(t, b.port, false) >= len(idle) })
-	grown := status(t, b.pid(), "RssAnon") - before
+	wait.For(t, "all connections to be accepted", func() bool { return established(t, b.Port(), false) >= len(idle) })
+	grown := brokertest.Status(t, b.Pid(), "RssAnon") - before
 	t.Logf("2,000 idle connections: RssAnon +%d kB", grown)
 	if grown > 16<<10 {
 		t.Errorf("2,000 idle connections cost %d kB, want at most 16 MiB", grown)
 	}
-	good := b.neighbour("good")
+	good := startNeighbour(b, "good")
 	var slow sync.WaitGroup
 	for i := range 32 { // each announces 64 MiB and sends a small part
 		slow.Go(func() {
@@ -310,12 +304,12 @@ func TestSlowAndIdleClients(t *testing.T) {
 	target := good.rounds.Load() + effort.Pick[int64](50, 200)
 	wait.For(t, "progress of the neighbour beside slow clients", func() bool { return good.rounds.Load() >= target || t.Failed() })
 	good.end(t)
-	anon := status(t, b.pid(), "RssAnon")
+	anon := brokertest.Status(t, b.Pid(), "RssAnon")
 	t.Logf("RssAnon %d kB beside slow clients", anon)
 	if anon > 192<<10 {
 		t.Errorf("slow clients make the broker hold %d kB, want at most 192 MiB", anon)
 	}
-	b.stop()
+	b.Stop()
 }
 
 func raiseFiles(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -39,7 +40,7 @@ func awaitRest(t *testing.T, b *broker) {
 	t.Helper()
 	count, since := 0, time.Now()
 	wait.ForNoError(t, "two seconds without a wake-up", func() error {
-		if now := wakeUps(t, b.pid()); now != count {
+		if now := wakeUps(t, b.Pid()); now != count {
 			count, since = now, time.Now()
 		}
 		return errorUnless(time.Since(since) >= 2*time.Second, "%d wake-ups since the start", count)
@@ -50,26 +51,22 @@ func awaitRest(t *testing.T, b *broker) {
 // It closes its clients.
 func useAllCoordinators(t *testing.T, b *broker, topic string) {
 	t.Helper()
-	producer := b.client(kgo.TransactionalID("id"), kgo.DefaultProduceTopic(topic))
+	producer := b.Client(kgo.TransactionalID("id"), kgo.DefaultProduceTopic(topic))
 	defer producer.Close()
 	admin := kadm.NewClient(producer)
 	if _, err := admin.CreateTopic(bounded(t), 20, 1, nil, topic); err != nil {
 		t.Fatal(err)
 	}
-	if _, said, code := tool(t, b.Kafka, "", "config", "set", "group/workers", "share.auto.offset.reset=earliest"); code != 0 {
-		t.Fatal(said)
-	}
+	commands(t, "-b", b.Kafka).Succeed("", "config", "set", "group/workers", "share.auto.offset.reset=earliest")
 	if err := producer.BeginTransaction(); err != nil {
 		t.Fatal(err)
 	}
-	if err := producer.ProduceSync(bounded(t), &kgo.Record{}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	brokertest.Produce(t, producer, &kgo.Record{})
 	if err := producer.EndTransaction(bounded(t), kgo.TryCommit); err != nil {
 		t.Fatal(err)
 	}
 	for _, group := range []kgo.Opt{kgo.ConsumerGroup("readers"), kgo.ShareGroup("workers")} {
-		consumer := b.client(group, kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond))
+		consumer := b.Client(group, kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond))
 		if fetches := consumer.PollFetches(bounded(t)); fetches.NumRecords() != 1 {
 			t.Fatalf("%d records: %v", fetches.NumRecords(), fetches.Err())
 		}
@@ -83,7 +80,7 @@ func TestBrokerWithoutClientsRests(t *testing.T) {
 		t.Parallel()
 		b := start(t, t.TempDir(), 0, "connections.max.idle.ms=200")
 		awaitRest(t, b)
-		c := b.dial()
+		c := dial(b)
 		defer c.Close()
 		if err := ended(c); err != nil {
 			t.Errorf("an idle connection after the rest: %v", err)

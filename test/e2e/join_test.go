@@ -3,13 +3,11 @@ package e2e
 import (
 	"bytes"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/binary"
 	"fmt"
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -18,6 +16,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 )
@@ -70,42 +71,32 @@ func newRecorder(t *testing.T, target string) *recorder {
 	return r
 }
 
-// command runs millrace and returns its exit code and its output.
-func command(t *testing.T, stdin string, args ...string) (code int, stdout, stderr string) {
-	t.Helper()
-	var out, failed strings.Builder
-	c := exec.CommandContext(bounded(t), millrace, args...)
-	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(stdin), &out, &failed
-	_ = c.Run() // the exit code says the same
-	return c.ProcessState.ExitCode(), out.String(), failed.String()
-}
-
 // Three nodes form a secure cluster with one token: the first prints it with the commands for the
 // others. No record can be read between the nodes. Without a login or a certificate, nothing but the
 // APIs of a login answers. A joined node starts again without the token.
 func TestNodesJoinASecureClusterWithAToken(t *testing.T) {
 	t.Parallel()
-	c := &three{t: t, at: freeCluster(t)}
+	c := prepareThree(t)
 	var voters []string
 	var between [3]*recorder
-	for i, address := range c.at.Controllers {
+	for i, address := range c.At.Controllers {
 		between[i] = newRecorder(t, address)
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, between[i].address))
 		c.dirs[i] = filepath.Join(t.TempDir(), "data")
 	}
 	own := func(i int) []string {
-		return []string{"listeners=SASL_SSL://" + c.at.Clients[i] + ",CONTROLLER://" + c.at.Controllers[i], "millrace.admin.listener=off"}
+		return []string{"listeners=SASL_SSL://" + c.At.Clients[i] + ",CONTROLLER://" + c.At.Controllers[i], "millrace.admin.listener=off"}
 	}
-	c.nodes[0] = newBroker(t, "--secure", "--data-dir", c.dirs[0])
-	c.nodes[0].set("node.id=1", "controller.quorum.voters="+strings.Join(voters, ","), "min.insync.replicas=3")
-	c.nodes[0].set(own(0)...)
-	c.nodes[0].launch()
+	c.Nodes[0] = newBroker(t, "--secure", "--data-dir", c.dirs[0])
+	c.Nodes[0].Set("node.id=1", "controller.quorum.voters="+strings.Join(voters, ","), "min.insync.replicas=3")
+	c.Nodes[0].Set(own(0)...)
+	c.Nodes[0].Start()
 
 	// The first node waits for the others, and admits them meanwhile.
 	var code int
 	var text, said string
 	wait.ForNoError(t, "a token", func() error {
-		code, text, said = command(t, "", "cluster", "join-token", "--data-dir", c.dirs[0])
+		text, said, code = commands(t).Run("", "cluster", "join-token", "--data-dir", c.dirs[0])
 		return errorUnless(code == 0 && said == "", "exit code %d, %s", code, said)
 	})
 	token, node := "", 1
@@ -119,36 +110,27 @@ func TestNodesJoinASecureClusterWithAToken(t *testing.T) {
 			t.Fatalf("not the command of a node: %q", line)
 		}
 		b := newBroker(t, append(words[3:], "--data-dir", c.dirs[node])...)
-		b.set("min.insync.replicas=3")
-		b.set(own(node)...)
+		b.Set("min.insync.replicas=3")
+		b.Set(own(node)...)
 		b.Env = append(os.Environ(), words[0])
-		c.nodes[node] = b
+		c.Nodes[node] = b
 		node++
 	}
 	if node != 3 {
 		t.Fatalf("the token is for %d other nodes:\n%s", node-1, text)
 	}
-	for _, b := range c.nodes[1:] {
-		b.launch()
+	for _, b := range c.Nodes[1:] {
+		b.Start()
 	}
-	for _, b := range c.nodes {
-		b.await()
+	for _, b := range c.Nodes {
+		b.AwaitReady()
 	}
 
-	file := func(i int, name string) string {
-		t.Helper()
-		b, err := os.ReadFile(filepath.Join(c.dirs[i], name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(b)
-	}
-	_, password, _ := strings.Cut(strings.TrimSpace(file(2, "millrace-secure-users")), ":")
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(file(2, "millrace-secure-ca.pem")))
+	_, password, _ := strings.Cut(strings.TrimSpace(testfile.Read(t, c.dirs[2], "millrace-secure-users")), ":")
+	roots := certtest.Roots(t, c.dirs[2], "millrace-secure-ca.pem")
 	const marker = "this record must not be readable between the nodes;"
 	value := bytes.Repeat([]byte(marker), 2000)
-	if err := secureProduce(t, roots, "admin", password, &kgo.Record{Topic: "t", Value: value}, c.at.Clients...); err != nil {
+	if err := secureProduce(t, roots, "admin", password, &kgo.Record{Topic: "t", Value: value}, c.At.Clients...); err != nil {
 		t.Fatalf("with the files of a joined node: %v", err)
 	}
 	passed := 0
@@ -163,28 +145,25 @@ func TestNodesJoinASecureClusterWithAToken(t *testing.T) {
 	if passed < 2*len(value) {
 		t.Errorf("only %d bytes passed between the nodes, so the record has fewer than three replicas or took another way", passed)
 	}
-	strangersGetNoAnswer(t, c.at.Clients[1], c.at.Controllers[0])
-	for i := range c.nodes {
+	strangersGetNoAnswer(t, c.At.Clients[1], c.At.Controllers[0])
+	for i := range c.Nodes {
 		if _, err := os.Stat(filepath.Join(c.dirs[i], "millrace-secure-authority.pem")); (err == nil) != (i == 0) {
 			t.Errorf("node %d: the key of the authority: %v", i+1, err)
 		}
-		if log := c.nodes[i].Log(); strings.Contains(log, token) || strings.Contains(log, password) {
+		if log := c.Nodes[i].Log(); strings.Contains(log, token) || strings.Contains(log, password) {
 			t.Errorf("the log of node %d has a secret", i+1)
 		}
 	}
 
 	// The token is used up. The joined node needs it no more, whether the command names it or not.
-	code, _, said = command(t, token, "server", "--join", "-", "--data-dir", filepath.Join(t.TempDir(), "late"), "-o", "node.id=4")
+	_, said, code = commands(t).Run(token, "server", "--join", "-", "--data-dir", filepath.Join(t.TempDir(), "late"), "-o", "node.id=4")
 	if code != 6 || !strings.Contains(said, "has been used") || !strings.Contains(said, "join-token") {
 		t.Errorf("a used token: exit code %d, %s", code, said)
 	}
-	c.nodes[1].stop()
-	c.nodes[1].Env = append(os.Environ(), "MILLRACE_JOIN=/no/such/file")
-	c.nodes[1].launch()
-	c.nodes[1].await()
-	for _, b := range c.nodes {
-		b.stop()
-	}
+	c.Nodes[1].Stop()
+	c.Nodes[1].Env = append(os.Environ(), "MILLRACE_JOIN=/no/such/file")
+	c.Nodes[1].StartAndAwait()
+	brokertest.StopAll(c.Nodes...)
 }
 
 // strangersGetNoAnswer sends each API without a login, and without a certificate.
@@ -224,35 +203,28 @@ func strangersGetNoAnswer(t *testing.T, clients, nodes string) {
 func TestMistakesWithJoinTokens(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
-	alone := newBroker(t, "--secure", "--port", "0", "--data-dir", dir)
-	alone.launch()
-	alone.await()
-	code, _, said := command(t, "", "cluster", "join-token", "--data-dir", dir)
+	alone := newBroker(t, "--secure", "--port", "0", "--data-dir", dir).StartAndAwait()
+	_, said, code := commands(t).Run("", "cluster", "join-token", "--data-dir", dir)
 	if code != 1 || !strings.Contains(said, "runs alone") || !strings.Contains(said, "controller.quorum.bootstrap.servers=") {
 		t.Errorf("a server that runs alone: exit code %d, %s", code, said)
 	}
-	alone.stop()
+	alone.Stop()
 
 	// It starts again as the first node of a cluster, and keeps its data.
-	at := freeCluster(t)
+	at := brokertest.Addresses(t, 3)
 	alone = newBroker(t, "--data-dir", dir)
-	alone.set("controller.quorum.bootstrap.servers="+at.Controllers[0], "listeners=SASL_SSL://"+at.Clients[0]+",CONTROLLER://"+at.Controllers[0], "millrace.admin.listener=off")
-	alone.launch()
-	alone.await()
-	code, token, said := command(t, "", "cluster", "join-token", "--data-dir", dir, "-o", "token")
+	alone.Set("controller.quorum.bootstrap.servers="+at.Controllers[0], "listeners=SASL_SSL://"+at.Clients[0]+",CONTROLLER://"+at.Controllers[0],
+		"millrace.admin.listener=off")
+	alone.StartAndAwait()
+	token, said, code := commands(t).Run("", "cluster", "join-token", "--data-dir", dir, "-o", "token")
 	if code != 0 {
 		t.Fatal(said)
 	}
-	file := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(file, []byte(token[:60]), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := testfile.Temp(t, "token", token[:60])
 	other := filepath.Join(t.TempDir(), "other")
 	late := filepath.Join(t.TempDir(), "late")
-	secured := newBroker(t, "--secure", "--port", "0", "--data-dir", other)
-	secured.launch()
-	secured.await()
-	secured.stop()
+	secured := newBroker(t, "--secure", "--port", "0", "--data-dir", other).StartAndAwait()
+	secured.Stop()
 	for _, test := range []struct{ name, stdin, join, dir, want string }{
 		{"cut", "", token[:60], late, "not complete"},
 		{"cut at the front", "", token[9:], late, "neither a complete join token nor the name of a file"},
@@ -261,13 +233,13 @@ func TestMistakesWithJoinTokens(t *testing.T) {
 		{"empty input", "", "-", late, "not a join token"},
 		{"another cluster", "", token, other, "another secure cluster"},
 	} {
-		code, _, said := command(t, test.stdin, "server", "--join", strings.TrimSpace(test.join), "--data-dir", test.dir)
+		_, said, code := commands(t).Run(test.stdin, "server", "--join", strings.TrimSpace(test.join), "--data-dir", test.dir)
 		if code != 2 || !strings.Contains(said, test.want) || !strings.Contains(said, "hint:") || strings.Contains(said, token[30:50]) {
 			t.Errorf("%s: exit code %d, %s", test.name, code, said)
 		}
 	}
-	alone.stop()
-	code, _, said = command(t, token, "server", "--join", "-", "--data-dir", late)
+	alone.Stop()
+	_, said, code = commands(t).Run(token, "server", "--join", "-", "--data-dir", late)
 	if code != 1 || !strings.Contains(said, at.Controllers[0]) || !strings.Contains(said, "refused") {
 		t.Errorf("the first node is stopped: exit code %d, %s", code, said)
 	}

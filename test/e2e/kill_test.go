@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -60,7 +62,7 @@ func killUnderLoad(t *testing.T, dir string, n int, batch int32, settings ...str
 	const partitions = 4
 	rate := effort.Pick(10e6, 50e6) // bytes per second
 	b := startAtFixedAddress(t, append(settings, "log.dirs="+dir)...)
-	if _, err := kadm.NewClient(b.client()).CreateTopics(bounded(t), partitions, 1, nil, "once", "atleast"); err != nil {
+	if _, err := kadm.NewClient(b.Client()).CreateTopics(bounded(t), partitions, 1, nil, "once", "atleast"); err != nil {
 		t.Fatal(err)
 	}
 	var (
@@ -70,10 +72,9 @@ func killUnderLoad(t *testing.T, dir string, n int, batch int32, settings ...str
 		sent     [2][partitions]uint64
 	)
 	newProducer := func(opts ...kgo.Opt) *kgo.Client {
-		return b.client(append([]kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RequiredAcks(kgo.AllISRAcks()),
-			kgo.MaxBufferedBytes(8 << 20), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(batch), kgo.ProducerLinger(0),
-			kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }), kgo.RequestRetries(1 << 30),
-			kgo.RetryTimeout(10 * time.Minute), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(20 * time.Millisecond)}, opts...)...)
+		own := []kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RequiredAcks(kgo.AllISRAcks()),
+			kgo.MaxBufferedBytes(8 << 20), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(batch), kgo.ProducerLinger(0)}
+		return b.Client(slices.Concat(brokertest.FastRetries(), own, opts)...)
 	}
 	topics := [2]string{"once", "atleast"}
 	producers := [2]*kgo.Client{newProducer(), newProducer(kgo.DisableIdempotentWrite())}
@@ -130,7 +131,7 @@ func killUnderLoad(t *testing.T, dir string, n int, batch int32, settings ...str
 		wait.ForNoError(t, "acknowledgements", func() error {
 			return errorUnless(ackedInAll() >= more, "after kill %d the producers got no further than %d of %d records", kill, ackedInAll()-before, more-before)
 		})
-		b.killAndRestart()
+		b.KillAndRestart()
 	}
 	close(stop)
 	<-done
@@ -152,11 +153,12 @@ func killUnderLoad(t *testing.T, dir string, n int, batch int32, settings ...str
 // in order. With once, records may not be repeated.
 func verify(t *testing.T, b *broker, topic string, sent []uint64, once bool, opts ...kgo.Opt) {
 	t.Helper()
-	ends, err := kadm.NewClient(b.client(opts...)).ListEndOffsets(bounded(t), topic)
+	ends, err := kadm.NewClient(b.Client(opts...)).ListEndOffsets(bounded(t), topic)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cl := b.client(append(opts, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxBytes(16<<20), kgo.FetchMaxPartitionBytes(4<<20))...)
+	cl := b.Client(append(opts, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxBytes(16<<20),
+		kgo.FetchMaxPartitionBytes(4<<20))...)
 	next, offset := make([]uint64, len(sent)), make([]int64, len(sent))
 	ctx := within(t, 5*time.Minute)
 	for left := len(sent); left > 0; {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/testing/legacytest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // The directory of a partition from an old version of Kafka replaces that of a new topic. Clients
@@ -20,7 +21,7 @@ func TestPartitionOfAnOldKafka(t *testing.T) {
 	dir := t.TempDir()
 	b := start(t, dir, 0)
 	create(t, b, topic, 1, map[string]string{"retention.ms": "-1"})
-	b.stop()
+	b.Stop()
 	var log []byte
 	// first format 0, then format 1 with each codec
 	for base := int64(0); base < count; base += 10 {
@@ -38,11 +39,9 @@ func TestPartitionOfAnOldKafka(t *testing.T) {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(folder, "00000000000000000000.log"), log, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testfile.Write(t, filepath.Join(folder, "00000000000000000000.log"), log)
 
-	for life, end := range []func(*broker){(*broker).Kill, (*broker).stop} {
+	for life, end := range []func(*broker){(*broker).Kill, (*broker).Stop} {
 		b = start(t, dir, 0)
 		for _, c := range []struct {
 			at   kgo.Offset
@@ -53,7 +52,7 @@ func TestPartitionOfAnOldKafka(t *testing.T) {
 			{kgo.NewOffset().At(47), 47}, // and of format 1
 			{kgo.NewOffset().AfterMilli(1033), 33},
 		} {
-			cl := b.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: c.at}}))
+			cl := b.Client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: c.at}}))
 			next := c.from
 			for ctx := bounded(t); next < int64(count+life); {
 				fetches := cl.PollFetches(ctx)
@@ -71,7 +70,7 @@ func TestPartitionOfAnOldKafka(t *testing.T) {
 		}
 		next := int64(count + life)
 		r := &kgo.Record{Topic: topic, Key: fmt.Append(nil, "k", next), Value: fmt.Append(nil, "v", next), Timestamp: time.UnixMilli(1000 + next)}
-		if err := b.client().ProduceSync(bounded(t), r).FirstErr(); err != nil || r.Offset != next {
+		if err := b.Client().ProduceSync(bounded(t), r).FirstErr(); err != nil || r.Offset != next {
 			t.Fatalf("produced at %d, want %d: %v", r.Offset, next, err)
 		}
 		end(b)

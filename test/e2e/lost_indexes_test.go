@@ -11,7 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // An aborted record neither returns nor replaces the committed one with its key when an operator
@@ -22,21 +24,19 @@ func TestAbortedRecordsStayHiddenWithoutIndexes(t *testing.T) {
 		end     func(*broker)
 		removed []string
 	}{
-		"stop":             {(*broker).stop, []string{"t-0/*index"}},
+		"stop":             {(*broker).Stop, []string{"t-0/*index"}},
 		"kill, all caches": {(*broker).Kill, []string{"*/*index", "*/leader-epoch-checkpoint", "millrace-logs"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			b := start(t, dir, 0)
 			create(t, b, "t", 1, map[string]string{"segment.bytes": "1048576"})
-			producer := b.client(kgo.TransactionalID("x"))
+			producer := b.Client(kgo.TransactionalID("x"))
 			endTransaction(t, producer, "good", kgo.TryCommit)
 			endTransaction(t, producer, "aborted", kgo.TryAbort)
 			awaitStable(t, b, 4)
 			c.end(b)
-			if out, err := exec.Command(millrace, "log", "verify", dir).CombinedOutput(); err != nil {
-				t.Errorf("log verify: %v\n%s", err, out)
-			}
+			commands(t, dir).Expect(0, "log verify")
 			for _, pattern := range c.removed {
 				removeAll(t, filepath.Join(dir, pattern))
 			}
@@ -45,21 +45,19 @@ func TestAbortedRecordsStayHiddenWithoutIndexes(t *testing.T) {
 			b = start(t, dir, 0, "log.cleaner.backoff.ms=20")
 			compact, ratio := "compact", "0"
 			set := []kadm.AlterConfig{{Name: "cleanup.policy", Value: &compact}, {Name: "min.cleanable.dirty.ratio", Value: &ratio}}
-			if r, err := kadm.NewClient(b.client()).AlterTopicConfigs(bounded(t), set, "t"); err != nil || r[0].Err != nil {
+			if r, err := kadm.NewClient(b.Client()).AlterTopicConfigs(bounded(t), set, "t"); err != nil || r[0].Err != nil {
 				t.Fatal(err, r)
 			}
-			plain := b.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+			plain := b.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
 			for range 2 { // the second record begins a new segment
 				r := &kgo.Record{Topic: "t", Key: make([]byte, 600_000), Value: []byte("large")}
-				if err := plain.ProduceSync(bounded(t), r).FirstErr(); err != nil {
-					t.Fatal(err)
-				}
+				brokertest.Produce(t, plain, r)
 			}
 			wait.For(t, "a compaction", func() bool { return strings.Contains(b.Log(), "log compacted") })
 			if got, want := committedValues(t, b, "t"), []string{"good", "large", "large"}; !slices.Equal(got, want) {
 				t.Errorf("committed records: %v, want %v", got, want)
 			}
-			b.stop()
+			b.Stop()
 		})
 	}
 }
@@ -67,7 +65,7 @@ func TestAbortedRecordsStayHiddenWithoutIndexes(t *testing.T) {
 // awaitStable waits until the markers of all transactions below an offset are in topic t.
 func awaitStable(t *testing.T, b *broker, offset int64) {
 	t.Helper()
-	admin := kadm.NewClient(b.client())
+	admin := kadm.NewClient(b.Client())
 	wait.For(t, "the last stable offset", func() bool {
 		ends, _ := admin.ListCommittedOffsets(bounded(t), "t")
 		end, _ := ends.Lookup("t", 0)
@@ -82,9 +80,9 @@ func TestBackupOfAMovedPartition(t *testing.T) {
 	dir, moved := filepath.Join(root, "data"), filepath.Join(root, "moved")
 	b := start(t, dir, 0)
 	create(t, b, "t", 1, nil)
-	endTransaction(t, b.client(kgo.TransactionalID("x")), "good", kgo.TryCommit)
+	endTransaction(t, b.Client(kgo.TransactionalID("x")), "good", kgo.TryCommit)
 	awaitStable(t, b, 2)
-	b.stop()
+	b.Stop()
 	if err := os.Rename(filepath.Join(dir, "t-0"), moved); err != nil {
 		t.Fatal(err)
 	}
@@ -100,8 +98,7 @@ func TestBackupOfAMovedPartition(t *testing.T) {
 	}
 	linked := backup("-a")
 	refused := newBroker(t, "--port", "0", "--data-dir", linked)
-	refused.launch()
-	if err := refused.Await(t.Context(), wait.Limit, refused.Ready); err == nil || !strings.Contains(refused.Log(), "cp -aL") {
+	if err := brokerproc.StartAll(t.Context(), wait.Limit, refused.Process); err == nil || !strings.Contains(refused.Log(), "cp -aL") {
 		t.Errorf("a broker starts on the links: %v\n%s", err, refused.Log())
 	}
 	if out, err := exec.Command(millrace, "log", "repair", linked, "--yes").CombinedOutput(); err == nil || !strings.Contains(string(out), "cp -aL") {
@@ -112,6 +109,6 @@ func TestBackupOfAMovedPartition(t *testing.T) {
 		if got := committedValues(t, b, "t"); !slices.Equal(got, []string{"good"}) {
 			t.Errorf("%s has %v", dir, got)
 		}
-		b.stop()
+		b.Stop()
 	}
 }

@@ -16,10 +16,10 @@ func TestTheDiskWithTheMetadataLogIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := prepareThree(t)
 	lost, kept := t.TempDir(), t.TempDir()
-	c.nodes[2] = newBroker(t)
-	c.nodes[2].set(append(c.at.Settings(2), "millrace.admin.listener=off", "log.dirs="+lost+","+kept)...)
-	c.start(0, 1, 2)
-	client := c.client()
+	c.Nodes[2] = newBroker(t)
+	c.Nodes[2].Set(append(c.At.Settings(2), "millrace.admin.listener=off", "log.dirs="+lost+","+kept)...)
+	c.Start(0, 1, 2)
+	client := c.Client()
 	admin := kadm.NewClient(client)
 	topics := []string{"a", "b"}
 	for round := range 2 {
@@ -38,7 +38,7 @@ func TestTheDiskWithTheMetadataLogIsReplaced(t *testing.T) {
 		c.topic(client, topic, 3, 1, 2)
 		c.write(topic, topic)
 	}
-	c.nodes[2].stop()
+	c.Nodes[2].Stop()
 	at := slices.IndexFunc(topics, func(topic string) bool { _, err := os.Stat(filepath.Join(kept, topic+"-0")); return err == nil })
 	if _, err := os.Stat(filepath.Join(lost, "millrace-quorum")); err != nil || at < 0 {
 		t.Fatalf("that was no test: the second disk has topic %d, the metadata log: %v", at, err)
@@ -46,13 +46,13 @@ func TestTheDiskWithTheMetadataLogIsReplaced(t *testing.T) {
 	if err := os.RemoveAll(lost); err != nil {
 		t.Fatal(err)
 	}
-	c.start(2)
+	c.Start(2)
 	c.expect(topics[at], topics[at]+"1")
 	if _, err := admin.DeleteTopics(bounded(t), topics[1-at]); err != nil { // its only replica is lost
 		t.Fatal(err)
 	}
 	c.until(2, "healthy")
-	c.nodes[0].Kill()
+	c.Nodes[0].Kill()
 	c.topic(client, "later", 2, 3)
 	c.expect("c", "c")
 	c.expect("d", "d")
@@ -63,14 +63,14 @@ func TestTheMetadataDiskOfAnEmptyNodeIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := prepareThree(t)
 	lost := t.TempDir()
-	c.nodes[2].set("metadata.log.dir=" + lost)
-	c.start(0, 1, 2)
-	c.nodes[2].Kill()
+	c.Nodes[2].Set("metadata.log.dir=" + lost)
+	c.Start(0, 1, 2)
+	c.Nodes[2].Kill()
 	if err := os.RemoveAll(lost); err != nil {
 		t.Fatal(err)
 	}
-	c.start(2)
+	c.Start(2)
 	c.until(2, "healthy")
-	c.nodes[0].Kill()
-	c.topic(c.client(), "later", 2, 3)
+	c.Nodes[0].Kill()
+	c.topic(c.Client(), "later", 2, 3)
 }

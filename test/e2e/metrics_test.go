@@ -1,13 +1,8 @@
 package e2e
 
 import (
-	"bufio"
-	"context"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -17,47 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
-
-// scrape returns the values of a metrics page by series.
-func (b *broker) scrape(path string) map[string]float64 {
-	b.t.Helper()
-	status, body := b.get(path)
-	if status != http.StatusOK {
-		b.t.Fatalf("%s: %d %s", path, status, body)
-	}
-	m := map[string]float64{}
-	for lines := bufio.NewScanner(strings.NewReader(body)); lines.Scan(); {
-		if line := lines.Text(); !strings.HasPrefix(line, "#") {
-			at := strings.LastIndexByte(line, ' ')
-			v, err := strconv.ParseFloat(line[at+1:], 64)
-			if err != nil {
-				b.t.Fatalf("%q: %v", line, err)
-			}
-			m[line[:at]] = v
-		}
-	}
-	return m
-}
-
-func (b *broker) get(path string) (status int, body string) {
-	b.t.Helper()
-	r, err := http.NewRequestWithContext(bounded(b.t), http.MethodGet, "http://"+b.Admin+path, nil)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	resp, err := http.DefaultClient.Do(r)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	return resp.StatusCode, string(text)
-}
 
 // answers counts the responses that a client has received, by API key.
 type answers struct {
@@ -84,7 +41,7 @@ func TestMetricsTellWhatWasDone(t *testing.T) {
 	t.Parallel()
 	b := start(t, t.TempDir(), 0, "offsets.topic.num.partitions=1", "num.partitions=3")
 	seen := &answers{key: map[int16]float64{}}
-	producer := b.client(kgo.DefaultProduceTopic("t"), kgo.WithHooks(seen), kgo.AllowAutoTopicCreation(),
+	producer := b.Client(kgo.DefaultProduceTopic("t"), kgo.WithHooks(seen), kgo.AllowAutoTopicCreation(),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	const records = 3000
 	bytes := 0
@@ -101,7 +58,7 @@ func TestMetricsTellWhatWasDone(t *testing.T) {
 	if err := producer.Flush(bounded(t)); err != nil {
 		t.Fatal(err)
 	}
-	consumer := b.client(kgo.ConsumeTopics("t"), kgo.ConsumerGroup("g"), kgo.DisableAutoCommit(), kgo.WithHooks(seen),
+	consumer := b.Client(kgo.ConsumeTopics("t"), kgo.ConsumerGroup("g"), kgo.DisableAutoCommit(), kgo.WithHooks(seen),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	for got := 0; got < records; {
 		f := consumer.PollFetches(bounded(t))
@@ -119,7 +76,7 @@ func TestMetricsTellWhatWasDone(t *testing.T) {
 		t.Fatal(committed)
 	}
 
-	m := b.scrape("/metrics")
+	m := b.Scrape("/metrics")
 	in := m[`millrace_topic_bytes_total{dir="in",topic="t"}`]
 	for series, want := range map[string]float64{
 		`millrace_topic_records_total{dir="in",topic="t"}`: records,
@@ -154,7 +111,7 @@ func TestMetricsTellWhatWasDone(t *testing.T) {
 	if got := m[`millrace_fsync_seconds_count`]; got < 1 {
 		t.Errorf("%v flushes", got)
 	}
-	detail := b.scrape("/metrics/detail")
+	detail := b.Scrape("/metrics/detail")
 	var sum float64
 	for p := range 3 {
 		sum += detail[fmt.Sprintf(`kafka_topic_partition_current_offset{partition="%d",topic="t"}`, p)]
@@ -162,9 +119,7 @@ func TestMetricsTellWhatWasDone(t *testing.T) {
 	if sum != records {
 		t.Errorf("the partitions have %v records", sum)
 	}
-	if status, body := b.get("/readyz"); status != 200 {
-		t.Errorf("readyz: %d %s", status, body)
-	}
+	b.Page("/readyz") // fails the test unless the status is 200
 }
 
 // The write amplification can be computed from the metrics: bytes that the journal and all files
@@ -173,22 +128,20 @@ func TestMetricsOfWrittenBytes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	b := start(t, dir, 0)
-	client := b.client(kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(0))
+	client := b.Client(kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(0))
 	produce := func() {
 		t.Helper()
-		if err := client.ProduceSync(bounded(t), kgo.StringRecord("x")).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		brokertest.Produce(t, client, kgo.StringRecord("x"))
 	}
 	// The first journal file is made in the background. Until it can be used, each partition is synced
 	// alone.
 	wait.For(t, "the journal", func() bool {
 		produce()
-		return b.scrape("/metrics")["millrace_journal_flushes_total"] > 0
+		return b.Scrape("/metrics")["millrace_journal_flushes_total"] > 0
 	})
-	before := b.scrape("/metrics")
+	before := b.Scrape("/metrics")
 	produce()
-	m := b.scrape("/metrics")
+	m := b.Scrape("/metrics")
 	for name, least := range map[string]float64{"millrace_journal_flushes_total": 1, "millrace_journal_written_bytes_total": 4096, "millrace_disk_written_bytes_total": 4096} {
 		if m[name]-before[name] < least {
 			t.Errorf("%s has grown from %v to %v, want at least %v more", name, before[name], m[name], least)
@@ -224,16 +177,14 @@ kafka_server_replicamanager_isrshrinks_total kafka_server_replicamanager_isrexpa
 func TestNamesThatDashboardsUse(t *testing.T) {
 	t.Parallel()
 	b := start(t, t.TempDir(), 0)
-	if err := b.client(kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation()).ProduceSync(bounded(t), kgo.StringRecord("x")).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	brokertest.Produce(t, b.Client(kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation()), kgo.StringRecord("x"))
 	var offsets kadm.Offsets
 	offsets.Add(kadm.Offset{Topic: "t", At: 0, LeaderEpoch: -1})
-	if _, err := kadm.NewClient(b.client()).CommitOffsets(bounded(t), "g", offsets); err != nil {
+	if _, err := kadm.NewClient(b.Client()).CommitOffsets(bounded(t), "g", offsets); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{"/metrics", "/metrics/detail"} {
-		_, body := b.get(path)
+		body := b.Page(path)
 		for _, name := range dashboardNames {
 			if name == "kafka_topic_partition_leader" && path == "/metrics" {
 				continue // the sum of broker ids has no meaning
@@ -250,7 +201,7 @@ func TestNamesThatDashboardsUse(t *testing.T) {
 func TestStrangersOnTheAdminListener(t *testing.T) {
 	t.Parallel()
 	b := start(t, t.TempDir(), 0)
-	if _, err := kadm.NewClient(b.client()).CreateTopic(bounded(t), 500, 1, nil, "many"); err != nil {
+	if _, err := kadm.NewClient(b.Client()).CreateTopic(bounded(t), 500, 1, nil, "many"); err != nil {
 		t.Fatal(err)
 	}
 	var open []net.Conn
@@ -276,28 +227,19 @@ func TestStrangersOnTheAdminListener(t *testing.T) {
 			_, _ = c.Write([]byte("GET /metrics HTTP/1.1\r\nHost: localhost\r\nX: "))
 		}
 	}
-	cl := b.client(kgo.DefaultProduceTopic("many"))
+	cl := b.Client(kgo.DefaultProduceTopic("many"))
 	for range 100 {
-		if err := cl.ProduceSync(bounded(t), kgo.StringRecord("x")).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		brokertest.Produce(t, cl, kgo.StringRecord("x"))
 	}
 	for _, c := range open {
 		c.Close()
 	}
 	wait.For(t, "an answer of the admin listener", func() bool {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		r, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.Admin+"/readyz", nil)
-		resp, err := http.DefaultClient.Do(r)
-		if err != nil {
-			return false // all connections are in use
-		}
-		resp.Body.Close()
-		return resp.StatusCode == 200
+		_, err := brokertest.Page(b.Admin, "/readyz", 10*time.Second) // all connections may be in use
+		return err == nil
 	})
-	if got := b.scrape("/metrics")[`millrace_topic_records_total{dir="in",topic="many"}`]; got != 100 {
+	if got := b.Scrape("/metrics")[`millrace_topic_records_total{dir="in",topic="many"}`]; got != 100 {
 		t.Errorf("%v records", got)
 	}
-	b.stop()
+	b.Stop()
 }

@@ -2,8 +2,6 @@ package e2e
 
 import (
 	"context"
-	"fmt"
-	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,7 +23,7 @@ func TestKillWhilePartitionsMove(t *testing.T) {
 	b := startAtFixedAddress(t, "log.dirs="+strings.Join(dirs, ","), "log.segment.bytes=1048576", "log.segment.delete.delay.ms=0")
 	patient := []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }), kgo.MetadataMinAge(20 * time.Millisecond),
 		kgo.UnknownTopicRetries(-1), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0)}
-	producer, admin := b.client(patient...), kadm.NewClient(b.client(patient...))
+	producer, admin := b.Client(patient...), kadm.NewClient(b.Client(patient...))
 	if _, err := admin.CreateTopics(bounded(t), partitions, 1, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +64,7 @@ func TestKillWhilePartitionsMove(t *testing.T) {
 		wait.ForNoError(t, "moves and records", func() error {
 			return errorUnless(rounds.Load() >= round && acked.Load() >= records, "after kill %d: %d records, %d rounds of moves", kill, acked.Load(), rounds.Load())
 		})
-		b.killAndRestart()
+		b.KillAndRestart()
 	}
 	stop()
 	all.Wait()
@@ -77,16 +75,8 @@ func TestKillWhilePartitionsMove(t *testing.T) {
 func TestConfigCommandSetsTheLogLevel(t *testing.T) {
 	t.Parallel()
 	b := start(t, t.TempDir(), 0)
-	config := func(args ...string) string {
-		out, err := exec.CommandContext(bounded(t), millrace, append([]string{"config", "-b", b.Kafka}, args...)...).CombinedOutput()
-		return fmt.Sprint(string(out), err)
-	}
-	if said := config("set", "broker-logger/1", "root=DEBUG"); !strings.Contains(said, "INFO") || !strings.HasSuffix(said, "<nil>") {
-		t.Errorf("config set: %s", said)
-	}
-	if said := config("get", "broker-logger/1"); !strings.Contains(said, "DEBUG") {
-		t.Errorf("config get: %s", said)
-	}
+	commands(t, "-b", b.Kafka).Expect(0, "config set broker-logger/1 root=DEBUG", "INFO")
+	commands(t, "-b", b.Kafka).Expect(0, "config get broker-logger/1", "DEBUG")
 	if !strings.Contains(b.Log(), "the log level is changed") {
 		t.Errorf("the log:\n%s", b.Log())
 	}

@@ -2,10 +2,8 @@ package e2e
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,7 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
-	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -62,64 +62,47 @@ super.users=User:admin
 // the death of one. With a wrong password it does not come back, and the logs of both sides say why.
 func TestNodesOfAPlaybookLogInAtEachOther(t *testing.T) {
 	t.Parallel()
-	a, err := certs.NewAuthority("authority", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &three{t: t, at: freeCluster(t)}
-	var voters []string
-	for i, address := range c.at.Controllers {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, address))
-	}
+	a := certtest.NewAuthority(t)
+	c := prepareThree(t)
 	files, texts := [3]string{}, [3]string{}
 	write := func(i int, password string) {
 		t.Helper()
-		if err := os.WriteFile(files[i], []byte(strings.ReplaceAll(texts[i], "JAAS", jaas(password))), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testfile.Write(t, files[i], strings.ReplaceAll(texts[i], "JAAS", jaas(password)))
 	}
-	for i := range c.nodes {
-		key, trusted := c.stores(a, i)
-		texts[i] = strings.NewReplacer("CLIENTS", c.at.Clients[i], "NODES", c.at.Controllers[i], "VOTERS", strings.Join(voters, ","), "NUMBER", fmt.Sprint(i+1),
+	for i := range c.Nodes {
+		key, trusted := c.keystore(a, i), a.File
+		texts[i] = strings.NewReplacer("CLIENTS", c.At.Clients[i], "NODES", c.At.Controllers[i], "VOTERS", c.At.Voters(), "NUMBER", fmt.Sprint(i+1),
 			"KEYSTORE", key, "TRUSTSTORE", trusted, "DIRECTORY", t.TempDir()).Replace(playbook)
 		files[i] = filepath.Join(t.TempDir(), "server.properties")
 		write(i, "admin-secret")
-		c.nodes[i] = newBroker(t, "--config", files[i])
+		c.Nodes[i] = newBroker(t, "--config", files[i])
 	}
-	c.start(0, 1, 2)
+	c.Start(0, 1, 2)
 
-	roots := x509.NewCertPool()
-	roots.AddCert(a.Certificate)
-	client, err := kgo.NewClient(append(quick(), c.seeds(), kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(plain.Auth{User: "admin", Pass: "admin-secret"}.AsMechanism()),
-		kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("t"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
+	client := c.Client(kgo.DialTLSConfig(&tls.Config{RootCAs: a.Roots}), kgo.SASL(plain.Auth{User: "admin", Pass: "admin-secret"}.AsMechanism()),
+		kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("t"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	sent := 0
 	produce := func() {
 		t.Helper()
 		for range 50 {
-			if err := client.ProduceSync(bounded(t), kgo.StringRecord(fmt.Sprint(sent))).FirstErr(); err != nil {
-				t.Fatal(err)
-			}
+			brokertest.Produce(t, client, kgo.StringRecord(fmt.Sprint(sent)))
 			sent++
 		}
 	}
 	produce()
-	c.nodes[0].Kill()
+	c.Nodes[0].Kill()
 	produce()
 
 	write(0, "wrong")
-	c.nodes[0].launch()
+	c.Nodes[0].Start()
 	for i, want := range []string{"Authentication failed: Invalid username or password", "unknown user or wrong password"} {
 		wait.ForNoError(t, "the failed authentication", func() error {
-			return errorUnless(strings.Contains(c.nodes[i].Log(), want), "node %d does not log %q", i+1, want)
+			return errorUnless(strings.Contains(c.Nodes[i].Log(), want), "node %d does not log %q", i+1, want)
 		})
 	}
-	c.nodes[0].Kill()
+	c.Nodes[0].Kill()
 	write(0, "admin-secret")
-	c.start(0)
+	c.Start(0)
 	produce()
 	for next := 0; next < sent; {
 		fetches := client.PollFetches(bounded(t))
@@ -133,11 +116,11 @@ func TestNodesOfAPlaybookLogInAtEachOther(t *testing.T) {
 			next++
 		})
 	}
-	for _, b := range c.nodes {
+	for _, b := range c.Nodes {
 		if strings.Contains(b.Log(), "admin-secret") {
 			t.Error("a log has the password")
 		}
-		b.stop()
+		b.Stop()
 	}
 }
 
@@ -145,25 +128,20 @@ func TestNodesOfAPlaybookLogInAtEachOther(t *testing.T) {
 // and in the end a node without a login gets no answer.
 func TestAClusterChangesToLoginsNodeByNode(t *testing.T) {
 	t.Parallel()
-	a, err := certs.NewAuthority("authority", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := certtest.NewAuthority(t)
 	c := prepareThree(t)
 	logins := [3][]string{}
-	for i, b := range c.nodes {
+	for i, b := range c.Nodes {
 		encrypted := c.tlsBetweenNodes(a, i)
-		b.set(encrypted...)
+		b.Set(encrypted...)
 		logins[i] = append(encrypted, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL", "listener.name.controller.ssl.client.auth=none",
 			"sasl.mechanism.controller.protocol=PLAIN", "listener.name.controller.plain.sasl.jaas.config="+jaas("admin-secret"))
 	}
-	c.start(0, 1, 2)
+	c.Start(0, 1, 2)
 	c.checkNodeCertificates()
 	c.changeNodeByNode(logins)
-	roots := x509.NewCertPool()
-	roots.AddCert(a.Certificate)
-	for _, address := range c.at.Controllers {
-		conn, err := tls.Dial("tcp", address, &tls.Config{RootCAs: roots})
+	for _, address := range c.At.Controllers {
+		conn, err := tls.Dial("tcp", address, &tls.Config{RootCAs: a.Roots})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -175,7 +153,5 @@ func TestAClusterChangesToLoginsNodeByNode(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	for _, b := range c.nodes {
-		b.stop()
-	}
+	brokertest.StopAll(c.Nodes...)
 }

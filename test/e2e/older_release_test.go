@@ -11,7 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // A data directory moves between release 0.1.0 and this one, after clean stops and after
@@ -21,20 +23,19 @@ func TestDirectoryOfThePreviousRelease(t *testing.T) {
 	t.Parallel()
 	const partitions = 8
 	dir, old := t.TempDir(), releaseBinary(t, "0.1.0")
-	kill, stop := func(b *broker) { b.Kill() }, (*broker).stop
+	kill, stop := func(b *broker) { b.Kill() }, (*broker).Stop
 	var sent [partitions]int64
 	run := func(path string, end func(*broker)) {
 		t.Helper()
 		b := newBroker(t, "--port", "0", "--data-dir", dir)
 		b.Command[0] = path
-		b.launch()
-		b.await()
-		client := b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
+		b.StartAndAwait()
+		client := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
 		admin := kadm.NewClient(client)
 		if sent[0] == 0 {
 			create(t, b, "t", partitions, nil)
 		}
-		reader := b.client(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+		reader := b.Client(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		var next [partitions]int64
 		for ctx := bounded(t); next != sent; {
 			fetches := reader.PollFetches(ctx)
@@ -62,9 +63,7 @@ func TestDirectoryOfThePreviousRelease(t *testing.T) {
 				records = append(records, &kgo.Record{Topic: "t", Partition: int32(p), Value: fmt.Append(nil, p, "/", sent[p])})
 				sent[p]++
 			}
-			if err := client.ProduceSync(bounded(t), records...).FirstErr(); err != nil {
-				t.Fatal(err)
-			}
+			brokertest.Produce(t, client, records...)
 		}
 		var offsets kadm.Offsets
 		offsets.Add(kadm.Offset{Topic: "t", At: sent[0], LeaderEpoch: -1})
@@ -80,8 +79,7 @@ func TestDirectoryOfThePreviousRelease(t *testing.T) {
 
 	refused := newBroker(t, "--port", "0", "--data-dir", dir)
 	refused.Command[0] = old
-	refused.launch()
-	if err := refused.Await(t.Context(), wait.Limit, refused.Ready); err == nil || !strings.Contains(err.Error(), `meta.properties: version "2"`) {
+	if err := brokerproc.StartAll(t.Context(), wait.Limit, refused.Process); err == nil || !strings.Contains(err.Error(), `meta.properties: version "2"`) {
 		t.Errorf("release 0.1.0 starts in a directory with a journal: %v", err)
 	}
 

@@ -26,7 +26,7 @@ func TestMorePartitionsThanOpenFiles(t *testing.T) {
 	const files = 800
 	b := startWith(t, []string{"sh", "-c", `ulimit -n 800 && GOMAXPROCS=2 exec "$@"`, "sh"}, t.TempDir(), 0)
 	create(t, b, "many", files, map[string]string{"millrace.durability": "os"})
-	c := b.dial()
+	c := dial(b)
 	defer c.Close()
 	taken := 0
 	for p := range int32(files) {
@@ -42,5 +42,5 @@ func TestMorePartitionsThanOpenFiles(t *testing.T) {
 	if got := produceTo(t, c, "many", 0); got.ErrorCode != 0 || got.BaseOffset != 1 {
 		t.Errorf("an open partition: %+v", got)
 	}
-	b.stop()
+	b.Stop()
 }

@@ -5,22 +5,20 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/brokertest"
 )
 
 // After an acknowledgement with acks=1, another client sees the record, although the default mode
 // shows it only after its flush.
 func TestAClientSeesItsOwnWrite(t *testing.T) {
 	t.Parallel()
-	b := newBroker(t, "--port", "0", "--data-dir", t.TempDir())
-	b.launch()
-	b.await()
+	b := newBroker(t, "--port", "0", "--data-dir", t.TempDir()).StartAndAwait()
 	create(t, b, "t", 1, nil)
-	producer := b.client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(), kgo.ProducerLinger(0))
-	admin := kadm.NewClient(b.client())
+	producer := b.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(), kgo.ProducerLinger(0))
+	admin := kadm.NewClient(b.Client())
 	for end := int64(1); end <= 40; end++ {
-		if err := producer.ProduceSync(bounded(t), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		brokertest.Produce(t, producer, &kgo.Record{Topic: "t"})
 		if end%2 == 0 {
 			ends, err := admin.ListEndOffsets(bounded(t), "t")
 			if got := ends["t"][0]; err != nil || got.Offset != end {
@@ -35,5 +33,5 @@ func TestAClientSeesItsOwnWrite(t *testing.T) {
 			t.Fatalf("the deletion below %d: %+v, %v", end, got, err)
 		}
 	}
-	b.stop()
+	b.Stop()
 }

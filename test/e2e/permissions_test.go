@@ -17,10 +17,7 @@ func TestCommandsGivePermissionsAndQuotas(t *testing.T) {
 	b := start(t, dir, 0, checks, "super.users=User:ANONYMOUS")
 	run := func(stdin string, args ...string) string {
 		t.Helper()
-		out, said, code := tool(t, b.Kafka, stdin, args...)
-		if code != 0 {
-			t.Fatalf("%v: exit code %d: %s", args, code, said)
-		}
+		out, _ := commands(t, "-b", b.Kafka).Succeed(stdin, args...)
 		return out
 	}
 	run("", "topic", "create", "orders")
@@ -41,10 +38,10 @@ func TestCommandsGivePermissionsAndQuotas(t *testing.T) {
 		t.Errorf("quotas after the removal:\n%s", out)
 	}
 
-	b.stop()
+	b.Stop()
 	b = start(t, dir, 0, checks)
 	run("tea\n", "produce", "orders")
-	if out, said, code := tool(t, b.Kafka, "", "consume", "orders", "-e"); code != 6 {
+	if out, said, code := commands(t, "-b", b.Kafka).Run("", "consume", "orders", "-e"); code != 6 {
 		t.Errorf("a client without the right to read gets exit code %d: %s%s", code, out, said)
 	}
 	if log := b.Log(); !strings.Contains(log, "millrace acl add --allow User:ANONYMOUS --operation read --topic orders") {

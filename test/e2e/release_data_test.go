@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -39,18 +39,17 @@ func openDataOf(t *testing.T, release string) {
 		end     func(*broker)
 		removed string
 	}{
-		{"stop", (*broker).stop, ""},
+		{"stop", (*broker).Stop, ""},
 		{"kill", (*broker).Kill, ""},
-		{"stop, no indexes", (*broker).stop, "*index"},
+		{"stop, no indexes", (*broker).Stop, "*index"},
 		{"kill, no transaction indexes", (*broker).Kill, "*.txnindex"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
 			b := newBroker(t, "--port", "0", "--data-dir", dir)
 			b.Command[0] = old
-			b.set("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
-			b.launch()
-			b.await()
+			b.Set("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
+			b.StartAndAwait()
 			want := fillEverything(t, b, dir)
 			settings, newGroups := securitySettings(t, b), ""
 			if release == "0.3.0" {
@@ -60,17 +59,16 @@ func openDataOf(t *testing.T, release string) {
 			c.end(b)
 			if c.removed != "" {
 				removeAll(t, filepath.Join(dir, "t-0", c.removed))
-			} else if out, err := exec.Command(millrace, "log", "verify", dir).CombinedOutput(); err != nil {
-				t.Errorf("log verify: %v\n%s", err, out)
+			} else {
+				commands(t, dir).Expect(0, "log verify")
 			}
 
 			b.Command[0] = millrace
-			b.launch()
-			b.await()
+			b.StartAndAwait()
 			if got := committedValues(t, b, "t"); !slices.Equal(got, want) {
 				t.Errorf("committed records: %v, want %v", got, want)
 			}
-			admin := kadm.NewClient(b.client())
+			admin := kadm.NewClient(b.Client())
 			for group, want := range map[string]int64{"plain": 3, "in-transaction": 1} {
 				offsets, err := admin.FetchOffsets(bounded(t), group)
 				if at, _ := offsets.Lookup("t", 0); err != nil || at.At != want {
@@ -86,26 +84,25 @@ func openDataOf(t *testing.T, release string) {
 				}
 			}
 			// The open transaction hides the last record until a new producer with its id aborts it.
-			endTransaction(t, b.client(kgo.TransactionalID("open")), "after", kgo.TryCommit)
+			endTransaction(t, b.Client(kgo.TransactionalID("open")), "after", kgo.TryCommit)
 			want = append(want, "behind the open transaction", "after")
 			wait.ForNoError(t, "the end of the open transaction", func() error {
 				got := committedValues(t, b, "t")
 				return errorUnless(slices.Equal(got, want), "committed records: %v, want %v", got, want)
 			})
-			b.stop()
+			b.Stop()
 
 			b = newBroker(t, "--data-dir", dir)
-			b.set("listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512", "millrace.admin.listener=off",
+			b.Set("listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512", "millrace.admin.listener=off",
 				"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
-			b.launch()
-			b.await()
-			alice := b.client(kgo.SASL(scram.Auth{User: "alice", Pass: "a long secret"}.AsSha512Mechanism()))
+			b.StartAndAwait()
+			alice := b.Client(kgo.SASL(scram.Auth{User: "alice", Pass: "a long secret"}.AsSha512Mechanism()))
 			for topic, allowed := range map[string]bool{"t": true, "wide": false} {
 				if err := alice.ProduceSync(bounded(t), &kgo.Record{Topic: topic}).FirstErr(); (err == nil) != allowed {
 					t.Errorf("alice writes to %s: %v", topic, err)
 				}
 			}
-			b.stop()
+			b.Stop()
 		})
 	}
 }
@@ -120,16 +117,12 @@ func fillEverything(t *testing.T, b *broker, dir string) (values []string) {
 		{"acl", "add", "--allow", "alice", "--operation", "write", "--topic", "t"},
 		{"quota", "set", "--user", "alice", "producer_byte_rate=1048576"},
 	} {
-		if _, said, code := tool(t, b.Kafka, "a long secret\n", args...); code != 0 {
-			t.Fatalf("%v: %s", args, said)
-		}
+		commands(t, "-b", b.Kafka).Succeed("a long secret\n", args...)
 	}
-	plain := b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	plain := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	produce := func(records ...*kgo.Record) {
 		t.Helper()
-		if err := plain.ProduceSync(bounded(t), records...).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		brokertest.Produce(t, plain, records...)
 	}
 	// Appends to many partitions at once go through the journal.
 	wide := func(more ...*kgo.Record) {
@@ -142,7 +135,7 @@ func fillEverything(t *testing.T, b *broker, dir string) (values []string) {
 		wide()
 	}
 	awaitJournal(t, dir)
-	producer := b.client(kgo.TransactionalID("ended"))
+	producer := b.Client(kgo.TransactionalID("ended"))
 	for i := range 3 { // the keys fill the segments
 		endTransaction(t, producer, fmt.Sprint("aborted ", i), kgo.TryAbort)
 		endTransaction(t, producer, fmt.Sprint("committed ", i), kgo.TryCommit)
@@ -168,7 +161,7 @@ func fillEverything(t *testing.T, b *broker, dir string) (values []string) {
 	if done, err := session.End(bounded(t), kgo.TryCommit); !done || err != nil {
 		t.Fatal(done, err)
 	}
-	beginTransaction(t, b.client(kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute)), "open")
+	beginTransaction(t, b.Client(kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute)), "open")
 	wide(&kgo.Record{Topic: "t", Value: []byte("behind the open transaction")})
 	return values
 }
@@ -176,7 +169,7 @@ func fillEverything(t *testing.T, b *broker, dir string) (values []string) {
 // fillNewGroups lets a consumer group of KIP-848 commit an offset, and gives a share group a start.
 func fillNewGroups(t *testing.T, b *broker) {
 	t.Helper()
-	member := b.client(kgo.ConsumerGroup("modern"), kgo.ServerSideBalancer(), kgo.ConsumeTopics("wide"), kgo.DisableAutoCommit())
+	member := b.Client(kgo.ConsumerGroup("modern"), kgo.ServerSideBalancer(), kgo.ConsumeTopics("wide"), kgo.DisableAutoCommit())
 	defer member.Close()
 	if err := member.CommitRecords(bounded(t), member.PollRecords(bounded(t), 3).Records()...); err != nil {
 		t.Fatal(err)
@@ -192,7 +185,7 @@ func fillNewGroups(t *testing.T, b *broker) {
 // newGroupOffsets returns the kinds and the offsets of the groups of fillNewGroups.
 func newGroupOffsets(t *testing.T, b *broker) string {
 	t.Helper()
-	client := b.client()
+	client := b.Client()
 	committed, err := kadm.NewClient(client).FetchOffsets(bounded(t), "modern")
 	if err != nil || len(committed) == 0 {
 		t.Fatal(committed, err)
@@ -225,7 +218,7 @@ func newGroupOffsets(t *testing.T, b *broker) string {
 func securitySettings(t *testing.T, b *broker) (all string) {
 	t.Helper()
 	for _, kind := range []string{"user", "acl", "quota"} {
-		out, said, code := tool(t, b.Kafka, "", kind, "list", "-o", "json")
+		out, said, code := commands(t, "-b", b.Kafka).Run("", kind, "list", "-o", "json")
 		if code != 0 || !strings.Contains(out, "alice") {
 			t.Fatalf("%s list: %s%s", kind, out, said)
 		}
@@ -240,9 +233,7 @@ func beginTransaction(t *testing.T, producer *kgo.Client, value string) {
 	if err := producer.BeginTransaction(); err != nil {
 		t.Fatal(err)
 	}
-	if err := producer.ProduceSync(bounded(t), &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte(value)}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	brokertest.Produce(t, producer, &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte(value)})
 }
 
 // endTransaction runs such a transaction to its end.
@@ -257,7 +248,8 @@ func endTransaction(t *testing.T, producer *kgo.Client, value string, end kgo.Tr
 // committedValues returns the values that a consumer of committed records gets.
 func committedValues(t *testing.T, b *broker, topic string) (values []string) {
 	t.Helper()
-	consumer := b.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(100*time.Millisecond))
+	consumer := b.Client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
+		kgo.FetchMaxWait(100*time.Millisecond))
 	defer consumer.Close()
 	ends, err := kadm.NewClient(consumer).ListCommittedOffsets(bounded(t), topic)
 	if err != nil || ends.Error() != nil {

@@ -20,14 +20,14 @@ func TestReplicasOfOneBroker(t *testing.T) {
 	ctx := bounded(t)
 	produce := func(b *broker, value string) {
 		t.Helper()
-		cl := b.client(kgo.DefaultProduceTopic("orders"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		cl := b.Client(kgo.DefaultProduceTopic("orders"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		for p := range int32(2) {
 			if err := cl.ProduceSync(ctx, &kgo.Record{Partition: p, Value: []byte(value)}).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	adm := kadm.NewClient(b.client())
+	adm := kadm.NewClient(b.Client())
 	if _, err := adm.CreateTopic(ctx, 2, 1, nil, "orders"); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestReplicasOfOneBroker(t *testing.T) {
 	for id, code := range map[int32]int16{1: kerr.InvalidRequest.Code, 2: kerr.BrokerIDNotRegistered.Code} {
 		remove := kmsg.NewPtrUnregisterBrokerRequest()
 		remove.BrokerID = id
-		if r, err := remove.RequestWith(ctx, b.client()); err != nil || r.ErrorCode != code {
+		if r, err := remove.RequestWith(ctx, b.Client()); err != nil || r.ErrorCode != code {
 			t.Errorf("broker %d is removed: %v, %v", id, r, err)
 		}
 	}
@@ -79,7 +79,7 @@ func TestReplicasOfOneBroker(t *testing.T) {
 
 	b = start(t, dir, 0)
 	produce(b, "killed")
-	ends, err := kadm.NewClient(b.client()).ListEndOffsets(ctx, "orders")
+	ends, err := kadm.NewClient(b.Client()).ListEndOffsets(ctx, "orders")
 	if err != nil || ends.Error() != nil {
 		t.Fatal(err, ends.Error())
 	}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/testing/brokertest"
 )
 
 // A folder that is put back from an older backup while the broker is stopped is served: a
@@ -23,11 +25,9 @@ func TestOlderBackups(t *testing.T) {
 			options := []string{"offsets.topic.num.partitions=1"}
 			life := func(records int, commit int64) {
 				b := start(t, dir, 0, options...)
-				client := b.client(kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation())
+				client := b.Client(kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation())
 				for range records {
-					if err := client.ProduceSync(bounded(t), kgo.StringRecord("x")).FirstErr(); err != nil {
-						t.Fatal(err)
-					}
+					brokertest.Produce(t, client, kgo.StringRecord("x"))
 				}
 				offsets := kadm.Offsets{}
 				offsets.AddOffset("t", 0, commit, -1)
@@ -35,7 +35,7 @@ func TestOlderBackups(t *testing.T) {
 					t.Fatal(err)
 				}
 				client.Close()
-				b.stop()
+				b.Stop()
 			}
 			life(100, 30)
 			backup := t.TempDir()
@@ -49,7 +49,7 @@ func TestOlderBackups(t *testing.T) {
 			}
 
 			b := start(t, dir, 0, options...)
-			client := b.client(kgo.DefaultProduceTopic("t"))
+			client := b.Client(kgo.DefaultProduceTopic("t"))
 			admin := kadm.NewClient(client)
 			ends, err := admin.ListEndOffsets(bounded(t), "t")
 			if at, _ := ends.Lookup("t", 0); err != nil || at.Err != nil || at.Offset != c.end {
@@ -64,7 +64,7 @@ func TestOlderBackups(t *testing.T) {
 				t.Errorf("a record gets offset %d: %v", r.Offset, err)
 			}
 			client.Close()
-			b.stop()
+			b.Stop()
 		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -14,7 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -23,26 +26,13 @@ import (
 func TestASecureServerIsReadyToUse(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	b := newBroker(t, "--secure", "--port", "0", "--data-dir", dir)
-	b.launch()
-	b.await()
+	b := newBroker(t, "--secure", "--port", "0", "--data-dir", dir).StartAndAwait()
 	// local returns the address for clients on this machine, because the server listens everywhere.
 	local := func(b *broker) string {
-		_, port, err := net.SplitHostPort(b.Kafka)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return "127.0.0.1:" + port
+		return fmt.Sprint("127.0.0.1:", b.Port())
 	}
 	address := local(b)
-	file := func(name string) string {
-		t.Helper()
-		text, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
+	file := func(name string) string { return testfile.Read(t, dir, name) }
 	set := map[string]string{}
 	for line := range strings.Lines(file("client.librdkafka")) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
@@ -61,8 +51,7 @@ func TestASecureServerIsReadyToUse(t *testing.T) {
 			t.Errorf("%s: others can read it (%v)", e.Name(), err)
 		}
 	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(file(filepath.Base(set["ssl.ca.location"]))))
+	roots := certtest.Roots(t, dir, filepath.Base(set["ssl.ca.location"]))
 	produce := func(password string) error {
 		return secureProduce(t, roots, set["sasl.username"], password, &kgo.Record{Topic: "t", Value: []byte("x")}, address)
 	}
@@ -89,17 +78,15 @@ func TestASecureServerIsReadyToUse(t *testing.T) {
 	if strings.Contains(b.Log(), password) {
 		t.Error("the log has the password")
 	}
-	b.stop()
+	b.Stop()
 
-	again := newBroker(t, "--port", "0", "--data-dir", dir)
-	again.launch()
-	again.await()
+	again := newBroker(t, "--port", "0", "--data-dir", dir).StartAndAwait()
 	address = local(again)
 	closed()
 	if err := produce(password); err != nil {
 		t.Errorf("after another start: %v", err)
 	}
-	again.stop()
+	again.Stop()
 }
 
 // secureProduce logs in and produces one record, without compression.
@@ -121,31 +108,22 @@ func secureProduce(t *testing.T, roots *x509.CertPool, user, password string, r 
 // Nodes that have the authority and the first user of another one form a secure cluster.
 func TestSecureServersFormACluster(t *testing.T) {
 	t.Parallel()
-	authority, err := certs.NewAuthority("authority", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	authority := certtest.NewAuthority(t)
 	secret, err := authority.Secret()
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := prepareThree(t)
-	for i, b := range c.nodes {
+	for i, b := range c.Nodes {
 		for name, text := range map[string]string{"authority.pem": string(secret), "users": "admin:the password of the test\n"} {
-			if err := os.WriteFile(filepath.Join(c.dirs[i], "millrace-secure-"+name), []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testfile.Write(t, filepath.Join(c.dirs[i], "millrace-secure-"+name), text)
 		}
 		b.Command = append(b.Command, "--secure")
-		b.set("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SSL", "default.replication.factor=3", "min.insync.replicas=3")
+		b.Set("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SSL", "default.replication.factor=3", "min.insync.replicas=3")
 	}
-	c.start(0, 1, 2)
-	roots := x509.NewCertPool()
-	roots.AddCert(authority.Certificate)
+	c.Start(0, 1, 2)
 	wait.ForNoError(t, "a record on all three nodes", func() error {
-		return secureProduce(t, roots, "admin", "the password of the test", &kgo.Record{Topic: "t", Value: []byte("x")}, c.at.Clients...)
+		return secureProduce(t, authority.Roots, "admin", "the password of the test", &kgo.Record{Topic: "t", Value: []byte("x")}, c.At.Clients...)
 	})
-	for _, b := range c.nodes {
-		b.stop()
-	}
+	brokertest.StopAll(c.Nodes...)
 }

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -18,21 +17,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
 	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
-	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
 // documentedSteps returns the settings and commands of a section of docs/security.md, which tells
 // users how to secure a running cluster.
 func documentedSteps(t *testing.T, title string) (steps []string) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, found := strings.Cut(string(page), "\n## "+title+"\n")
+	page := testfile.Read(t, "../../docs/security.md")
+	_, section, found := strings.Cut(page, "\n## "+title+"\n")
 	if !found {
 		t.Fatalf("the page has no section %q", title)
 	}
@@ -73,11 +70,8 @@ type follower struct {
 // follow joins a group. next has the offsets up to which earlier members have read.
 func follow(t *testing.T, topic, group string, next map[int32]int64, opts ...kgo.Opt) *follower {
 	t.Helper()
-	client, err := kgo.NewClient(append(append(quick(), opts...), kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(client.Close)
+	client := brokertest.Connect(t, append(append(brokertest.FastRetries(), opts...), kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 	f := &follower{t: t, client: client, next: next}
 	f.done.Go(func() {
 		for {
@@ -133,61 +127,52 @@ func TestAPlaintextClusterIsSecuredWithoutAStop(t *testing.T) {
 	if len(steps) != 3 {
 		t.Fatalf("the section has %d steps with settings or commands", len(steps))
 	}
-	a, err := certs.NewAuthority("authority", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &three{t: t, at: freeCluster(t)}
+	a := certtest.NewAuthority(t)
+	c := prepareThree(t)
 	var hosts []string
-	for _, address := range c.at.Clients {
+	for _, address := range c.At.Clients {
 		host, _, _ := strings.Cut(address, ":")
 		hosts = append(hosts, host)
 	}
-	secured, err := brokerproc.FreeAddresses(hosts...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	secured := brokertest.FreeAddresses(t, hosts...)
 	var files [3]string
 	var settings [3]properties
 	var own [3]*strings.Replacer // what differs from the example on the page
 	write := func(i int, text string) {
 		t.Helper()
 		settings[i].apply(own[i].Replace(text))
-		if err := os.WriteFile(files[i], []byte(strings.Join(settings[i], "\n")+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testfile.Write(t, files[i], strings.Join(settings[i], "\n")+"\n")
 	}
-	for i := range c.nodes {
-		key, _ := c.stores(a, i)
-		dir := filepath.Dir(key)
-		own[i] = strings.NewReplacer("10.0.0.1:9092", c.at.Clients[i], "10.0.0.1:9093", c.at.Controllers[i], "10.0.0.1:9094", secured[i], "/etc/millrace", dir)
+	for i := range c.Nodes {
+		dir := filepath.Dir(testfile.Temp(t, "node.pem", testfile.Read(t, c.keystore(a, i))))
+		testfile.Write(t, filepath.Join(dir, "ca.pem"), a.Public())
+		own[i] = strings.NewReplacer("10.0.0.1:9092", c.At.Clients[i], "10.0.0.1:9093", c.At.Controllers[i], "10.0.0.1:9094", secured[i], "/etc/millrace", dir)
 		for name, text := range map[string]string{"first-users": "admin:...\n", "shop-password": "shop-secret\n"} {
-			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testfile.Write(t, filepath.Join(dir, name), text)
 		}
 		files[i] = filepath.Join(dir, "server.properties")
-		write(i, strings.Join(append(c.at.Settings(i), "log.dirs="+t.TempDir(), "millrace.admin.listener=off", "default.replication.factor=3", "min.insync.replicas=2", "offsets.topic.num.partitions=3"), "\n"))
-		c.nodes[i] = newBroker(t, "--config", files[i])
-		c.nodes[i].Command[0] = old
+		write(i, strings.Join(append(c.At.Settings(i), "log.dirs="+t.TempDir(), "millrace.admin.listener=off", "default.replication.factor=3",
+			"min.insync.replicas=2", "offsets.topic.num.partitions=3"), "\n"))
+		c.Nodes[i] = newBroker(t, "--config", files[i])
+		c.Nodes[i].Command[0] = old
 	}
-	c.start(0, 1, 2)
+	c.Start(0, 1, 2)
 
-	client := c.client()
+	client := c.Client()
 	admin := kadm.NewClient(client)
 	createTopic(t, admin, 3, 3, nil, "orders")
-	s := newStream(t, c.seeds(), "orders", 3, streamRate)
-	f := follow(t, "orders", "billing", map[int32]int64{}, c.seeds())
+	s := newStream(t, c.Seeds(), "orders", 3, streamRate)
+	f := follow(t, "orders", "billing", map[int32]int64{}, c.Seeds())
 	round := func(change func(i int)) {
 		t.Helper()
-		for i, b := range c.nodes {
-			b.stop()
+		for i, b := range c.Nodes {
+			b.Stop()
 			change(i)
-			c.start(i)
-			c.ready(admin, "orders")
+			c.Start(i)
+			c.AwaitInSync(admin, "orders")
 		}
 	}
-	round(func(i int) { c.nodes[i].Command[0] = millrace })
+	round(func(i int) { c.Nodes[i].Command[0] = millrace })
 	round(func(i int) { write(i, steps[0]) })
 
 	tools := t.TempDir()
@@ -200,37 +185,26 @@ func TestAPlaintextClusterIsSecuredWithoutAStop(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 
-	roots := x509.NewCertPool()
-	roots.AddCert(a.Certificate)
 	as := func(user, password string) []kgo.Opt {
-		return []kgo.Opt{kgo.SeedBrokers(secured...), kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism())}
+		return []kgo.Opt{kgo.SeedBrokers(secured...), kgo.DialTLSConfig(&tls.Config{RootCAs: a.Roots}),
+			kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism())}
 	}
 	shop := as("shop", "shop-secret")
 	s.end()
 	f.end(s.sent)
 	s = resumeStream(t, s.sent, shop[0], "orders", streamRate, shop[1:]...)
 	f = follow(t, "orders", "billing", f.next, shop...)
-	if client, err = kgo.NewClient(append(quick(), as("admin", "...")...)...); err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	admin = kadm.NewClient(client)
+	admin = kadm.NewClient(brokertest.Connect(t, append(brokertest.FastRetries(), as("admin", "...")...)...))
 	round(func(i int) { write(i, steps[2]) })
 	s.end()
 	f.end(s.sent)
 	t.Logf("%d records", s.count.Load())
-	for _, b := range c.nodes {
+	for _, b := range c.Nodes {
 		verify(t, b, "orders", s.sent, true, shop[1:]...)
 	}
-	stranger, err := kgo.NewClient(append(as("shop", "wrong"), kgo.RetryTimeout(5*time.Second))...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stranger.Close()
+	stranger := brokertest.Connect(t, append(as("shop", "wrong"), kgo.RetryTimeout(5*time.Second))...)
 	if err := stranger.Ping(bounded(t)); err == nil {
 		t.Error("a wrong password is accepted")
 	}
-	for _, b := range c.nodes {
-		b.stop()
-	}
+	brokertest.StopAll(c.Nodes...)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -18,17 +19,15 @@ import (
 func TestClusterSlowNamesAPausedFollower(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
-	client := c.client()
+	client := c.Client()
 	c.topic(client, "pay", 1, 2, 3)
 	produce := func() {
-		if err := client.ProduceSync(bounded(t), &kgo.Record{Topic: "pay"}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		brokertest.Produce(t, client, &kgo.Record{Topic: "pay"})
 	}
 	// pause stops a node during a request.
 	pause := func(node int) {
 		produce()
-		pid, resumed := c.nodes[node].pid(), make(chan error)
+		pid, resumed := c.Nodes[node].Pid(), make(chan error)
 		if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +38,7 @@ func TestClusterSlowNamesAPausedFollower(t *testing.T) {
 		}
 	}
 	slow := func(args ...string) string {
-		out, said, _ := tool(t, c.at.Clients[1], "", append([]string{"cluster", "slow", "--limit", "0"}, args...)...)
+		out, said, _ := commands(t, "-b", c.At.Clients[1]).Run("", append([]string{"cluster", "slow", "--limit", "0"}, args...)...)
 		return out + said
 	}
 	wait.ForNoError(t, "the follower to be named", func() error {
@@ -71,14 +70,14 @@ func TestClusterSlowNamesAPausedFollower(t *testing.T) {
 	if out := slow(); !strings.Contains(out, "produce to pay-0 took") || !strings.Contains(out, "waiting for follower 3") {
 		t.Errorf("cluster slow:\n%s", out)
 	}
-	wait.For(t, "a line in the log", func() bool { return strings.Contains(c.nodes[0].Log(), "requests were slow") })
+	wait.For(t, "a line in the log", func() bool { return strings.Contains(c.Nodes[0].Log(), "requests were slow") })
 	wait.ForNoError(t, "the pause of the leader to be named", func() error {
 		pause(0)
 		out := slow("--cause", "machine")
 		return errorUnless(strings.Contains(out, "broker 1 did not run for"), "%s", out)
 	})
 	wait.ForNoError(t, "top to show all brokers", func() error {
-		out, said, _ := tool(t, c.at.Clients[2], "", "top", "--interval", "100ms")
+		out, said, _ := commands(t, "-b", c.At.Clients[2]).Run("", "top", "--interval", "100ms")
 		return errorUnless(strings.HasPrefix(out, "3 brokers, 1 partition, all in sync") && strings.Contains(out, "\npay "), "%s%s", out, said)
 	})
 }

@@ -103,14 +103,14 @@ func millisToFirstRecord(t *testing.T, program, dir string) float64 {
 	b := newBroker(t, "--port", "0", "--data-dir", dir)
 	b.Command[0] = program
 	began := time.Now()
-	b.launch()
-	// await and time.Sleep have steps of a millisecond, which is a tenth of the result.
+	b.Start()
+	// AwaitReady and time.Sleep have steps of a millisecond, which is a tenth of the result.
 	for !b.Ready() && time.Since(began) < time.Second {
 		_ = unix.Nanosleep(&unix.Timespec{Nsec: 200_000}, nil) // a signal only shortens the pause
 	}
-	b.await()
+	b.AwaitReady()
 	firstProduce(t, b, "start")
 	took := time.Since(began)
-	b.stop()
+	b.Stop()
 	return took.Seconds() * 1000
 }

@@ -30,13 +30,12 @@ func TestAStopDoesNotWaitForTheRemovalOfATopic(t *testing.T) {
 	b := start(t, dir, 0, "log.segment.delete.delay.ms=200")
 	create(t, b, "large", 1, map[string]string{"segment.bytes": "1048576"})
 	fill(t, b, "large", 5, 600<<10, 1<<20)
-	b.stop()
+	b.Stop()
 	if err := os.Truncate(dir+"/large-0/00000000000000000001.log", huge); err != nil {
 		t.Fatal(err)
 	}
-	b.launch()
-	b.await()
-	if _, err := kadm.NewClient(b.client()).DeleteTopic(bounded(t), "large"); err != nil {
+	b.StartAndAwait()
+	if _, err := kadm.NewClient(b.Client()).DeleteTopic(bounded(t), "large"); err != nil {
 		t.Fatal(err)
 	}
 	awaitRemoval := func(below int64) {
@@ -46,17 +45,16 @@ func TestAStopDoesNotWaitForTheRemovalOfATopic(t *testing.T) {
 		})
 	}
 	awaitRemoval(huge)
-	b.stop()
+	b.Stop()
 	_, left := deletedLogs(dir)
 	if left < huge/2 {
 		t.Fatalf("the stop has waited for the removal: %d bytes are left", left)
 	}
 
-	b.launch()
-	b.await()
+	b.StartAndAwait()
 	firstProduce(t, b, "small")
 	awaitRemoval(left)
-	b.stop()
+	b.Stop()
 	sizes, _ := deletedLogs(dir)
 	for name := range sizes {
 		if err := os.Truncate(name, 10<<20); err != nil {
@@ -64,8 +62,7 @@ func TestAStopDoesNotWaitForTheRemovalOfATopic(t *testing.T) {
 		}
 	}
 
-	b.launch()
-	b.await()
+	b.StartAndAwait()
 	wait.For(t, "the end of the removal", func() bool {
 		folders, _ := filepath.Glob(dir + "/*-delete") // the pattern is valid
 		return len(folders) == 0

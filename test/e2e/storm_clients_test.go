@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -214,7 +215,7 @@ func clientsStorm(t *testing.T, rounds int, balancer func() kgo.GroupBalancer) {
 		members, partitions, dying = 20, 40, 4
 	}
 	b := start(t, t.TempDir(), 0, "group.min.session.timeout.ms=1000")
-	cl := b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
+	cl := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
 	admin := kadm.NewClient(cl)
 	s := &clientStorm{t: t, topic: "storm", group: "storm", owner: map[int32]*clientMember{}, overlap: map[int32]*clientMember{},
 		consumed: make([]int64, partitions), committed: make([]int64, partitions)}
@@ -282,9 +283,7 @@ func clientsStorm(t *testing.T, rounds int, balancer func() kgo.GroupBalancer) {
 		for p := range int32(partitions) {
 			records = append(records, &kgo.Record{Topic: s.topic, Partition: p, Value: fmt.Appendf(nil, "%d", produced)})
 		}
-		if err := cl.ProduceSync(bounded(t), records...).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		brokertest.Produce(t, cl, records...)
 		produced++
 		wait.ForNoError(t, fmt.Sprint("the end of round ", round), func() error {
 			s.mu.Lock()

@@ -20,7 +20,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -83,7 +85,7 @@ func needStrace(t *testing.T) {
 func traced(t *testing.T, b *broker, f func()) []call {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "trace")
-	cmd := exec.Command("strace", "-f", "-y", "-s", "0", "-o", out, "-p", strconv.Itoa(b.pid()))
+	cmd := exec.Command("strace", "-f", "-y", "-s", "0", "-o", out, "-p", strconv.Itoa(b.Pid()))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	stderr, err := cmd.StderrPipe()
 	if err != nil {
@@ -121,7 +123,7 @@ func create(t *testing.T, b *broker, topic string, partitions int32, config map[
 	for k, v := range config {
 		values[k] = &v
 	}
-	if _, err := kadm.NewClient(b.client()).CreateTopic(bounded(t), partitions, 1, values, topic); err != nil {
+	if _, err := kadm.NewClient(b.Client()).CreateTopic(bounded(t), partitions, 1, values, topic); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -129,7 +131,7 @@ func create(t *testing.T, b *broker, topic string, partitions int32, config map[
 // fill appends n records of the given size to partition 0.
 func fill(t *testing.T, b *broker, topic string, n, size int, batch int32) {
 	t.Helper()
-	cl := b.client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
+	cl := b.Client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.ProducerBatchMaxBytes(batch), kgo.MaxBufferedBytes(32<<20))
 	value := make([]byte, size)
 	failed := make(chan error, 1)
@@ -191,7 +193,7 @@ func TestFetchMovesPayloadOnlyBySendfile(t *testing.T) {
 	b := start(t, t.TempDir(), 0)
 	create(t, b, "big", 1, nil)
 	fill(t, b, "big", 4096, 1000, 900_000)
-	f := fetcher{t, b.client(v12())}
+	f := fetcher{t, b.Client(v12())}
 	// connects, opens the files and warms up
 	if _, err := f.fetch("big", 0, 1, 1<<20, time.Second); err != nil {
 		t.Fatal(err)
@@ -249,11 +251,10 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 	b := start(t, t.TempDir(), 0)
 	create(t, b, "quick", 1, map[string]string{"millrace.durability": "os"})
 	fill(t, b, "quick", 1000, 1000, 100_000) // skips the first allocations, and causes no flush
-	cl := b.client(kgo.DefaultProduceTopic("quick"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	cl := b.Client(kgo.DefaultProduceTopic("quick"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	one := func() {
-		if err := cl.ProduceSync(bounded(t), &kgo.Record{Value: make([]byte, 1000)}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		brokertest.Produce(t, cl, &kgo.Record{Value: make([]byte, 1000)})
 	}
 	one()
 	const requests = 200
@@ -304,7 +305,7 @@ func TestIdleLongPollsWakeNothing(t *testing.T) {
 	var written fetchCounter
 	clients := make([]*kgo.Client, polls)
 	for i := range clients {
-		clients[i] = b.client(v12(), kgo.WithHooks(&written))
+		clients[i] = b.Client(v12(), kgo.WithHooks(&written))
 		if _, err := (fetcher{t, clients[i]}).fetch("quiet", 0, 1, 1000, 0); err != nil {
 			t.Fatal(err)
 		}
@@ -313,7 +314,7 @@ func TestIdleLongPollsWakeNothing(t *testing.T) {
 	for _, cl := range clients {
 		parked.Go(func() { _, _ = (fetcher{t, cl}).fetch("quiet", 1, 1, 1000, 10*time.Minute) })
 	}
-	wait.For(t, "the broker to read the requests", func() bool { return written.Load() == 2*polls && established(t, b.port, true) == 0 })
+	wait.For(t, "the broker to read the requests", func() bool { return written.Load() == 2*polls && established(t, b.Port(), true) == 0 })
 	waiting := traced(t, b, func() { <-time.After(length) })
 	for _, cl := range clients {
 		cl.Close()
@@ -353,12 +354,9 @@ func byName(calls []call) map[string]int {
 // optionally only those with unread bytes.
 func established(t *testing.T, port int, unread bool) (n int) {
 	t.Helper()
-	data, err := os.ReadFile("/proc/net/tcp")
-	if err != nil {
-		t.Fatal(err)
-	}
+	data := testfile.Read(t, "/proc/net/tcp")
 	local := fmt.Sprintf("0100007F:%04X", port)
-	for _, line := range strings.Split(string(data), "\n") {
+	for _, line := range strings.Split(data, "\n") {
 		f := strings.Fields(line)
 		if len(f) < 5 || f[1] != local || f[3] != "01" {
 			continue
@@ -398,7 +396,7 @@ func TestBigLogIsOpenedAndSearchedWithoutReadingIt(t *testing.T) {
 	middle := time.Now().UnixMilli() + 1
 	// The bytes that are read depend on the sizes and timestamps of the last batches, so the speed of
 	// the producer must not choose them.
-	producer := b.client(kgo.DefaultProduceTopic("old"), kgo.ManualFlushing(), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	producer := b.Client(kgo.DefaultProduceTopic("old"), kgo.ManualFlushing(), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	for batch := range int64(250) {
 		for range 4 {
 			producer.Produce(t.Context(), &kgo.Record{Value: make([]byte, 1000), Timestamp: time.UnixMilli(middle + batch)}, nil)
@@ -407,7 +405,7 @@ func TestBigLogIsOpenedAndSearchedWithoutReadingIt(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	b.stop()
+	b.Stop()
 	logs, _ := filepath.Glob(filepath.Join(dir, "old-0", "*.log"))
 	for _, name := range logs {
 		dropCache(t, name)
@@ -415,16 +413,16 @@ func TestBigLogIsOpenedAndSearchedWithoutReadingIt(t *testing.T) {
 
 	out := filepath.Join(t.TempDir(), "trace")
 	b = startWith(t, []string{"strace", "-f", "-y", "-s", "0", "-o", out}, dir, 0)
-	before := faults(t, b.pid())
-	resp, err := kadm.NewClient(b.client()).ListOffsetsAfterMilli(bounded(t), middle, "old")
+	before := brokertest.MajorFaults(t, b.Pid())
+	resp, err := kadm.NewClient(b.Client()).ListOffsetsAfterMilli(bounded(t), middle, "old")
 	if err != nil {
 		t.Fatal(err)
 	}
-	after := faults(t, b.pid())
+	after := brokertest.MajorFaults(t, b.Pid())
 	if o, ok := resp.Lookup("old", 0); !ok || o.Err != nil || o.Offset < records || o.Offset > records+500 {
 		t.Fatalf("the look-up found %+v, want an offset at or just above %d", o, records)
 	}
-	if err := syscall.Kill(b.pid(), syscall.SIGTERM); err != nil {
+	if err := syscall.Kill(b.Pid(), syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	<-b.Exited
@@ -457,16 +455,4 @@ func dropCache(t *testing.T, name string) {
 	if _, _, e := syscall.Syscall6(syscall.SYS_FADVISE64, f.Fd(), 0, 0, dontNeed, 0, 0); e != 0 {
 		t.Fatal(e)
 	}
-}
-
-// faults returns the number of major page faults of a process, which is field 12 of /proc/PID/stat.
-func faults(t *testing.T, pid int) int {
-	t.Helper()
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := strings.Fields(string(data[strings.LastIndexByte(string(data), ')')+1:]))
-	n, _ := strconv.Atoi(f[9])
-	return n
 }

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
 	"encoding/pem"
@@ -10,14 +9,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -116,18 +115,12 @@ transaction.state.log.replication.factor=1
 // the API server. Without the right to read them it says what is missing.
 func TestABrokerStartsWithTheFileOfAnOperator(t *testing.T) {
 	t.Parallel()
-	a, err := certs.NewAuthority("cluster-ca", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := certtest.NewAuthority(t)
 	own := brokerproc.IsolatedHost()
 	issue := func(name string) (key, chain []byte) {
 		t.Helper()
-		text, err := a.Issue(pkix.Name{CommonName: name, Organization: []string{"io.strimzi"}}, []string{own}, time.Now())
-		if err != nil {
-			t.Fatal(err)
-		}
-		block, rest := pem.Decode(text)
+		path := a.KeystoreFor(name+".pem", pkix.Name{CommonName: name, Organization: []string{"io.strimzi"}}, own)
+		block, rest := pem.Decode([]byte(testfile.Read(t, path)))
 		return pem.EncodeToMemory(block), rest
 	}
 	key, chain := issue("k-kafka")
@@ -148,51 +141,36 @@ func TestABrokerStartsWithTheFileOfAnOperator(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	write := func(name, text string) string {
-		t.Helper()
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	at, err := brokerproc.FreeAddresses(own, own, own, own)
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := write("server.properties", strings.NewReplacer("DIRECTORY", dir, "//CONTROLPLANE", "//"+at[0], "//REPLICATION", "//"+at[1], "//CLIENTS", "//"+at[2], "//USERS", "//"+at[3]).Replace(operator))
-	env := append(os.Environ(), "OPERATOR_RACK=zone-a", "KUBERNETES_SERVICE_HOST="+host, "KUBERNETES_SERVICE_PORT="+port, "KUBENAMESPACE="+write("namespace", "other"),
-		"KUBERNETES_CERTS_CA_FILE="+write("ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw}))))
+	at := brokertest.FreeAddresses(t, own, own, own, own)
+	file := testfile.Temp(t, "server.properties", strings.NewReplacer("DIRECTORY", dir, "//CONTROLPLANE", "//"+at[0], "//REPLICATION", "//"+at[1],
+		"//CLIENTS", "//"+at[2], "//USERS", "//"+at[3]).Replace(operator))
+	env := append(os.Environ(), "OPERATOR_RACK=zone-a", "KUBERNETES_SERVICE_HOST="+host, "KUBERNETES_SERVICE_PORT="+port,
+		"KUBENAMESPACE="+testfile.Temp(t, "namespace", "other"),
+		"KUBERNETES_CERTS_CA_FILE="+testfile.Temp(t, "ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw}))))
 
 	b := newBroker(t, "--config", file, "-o", "millrace.admin.listener=off")
-	b.Env = append(env, "KUBERNETES_AUTH_SERVICEACCOUNT_TOKEN="+write("wrong", "another-token"))
-	b.launch()
+	b.Env = append(env, "KUBERNETES_AUTH_SERVICEACCOUNT_TOKEN="+testfile.Temp(t, "wrong", "another-token"))
+	b.Start()
 	<-b.Exited
 	if log := b.Log(); !strings.Contains(log, "listener.name.controlplane-9090.ssl.keystore.key") || !strings.Contains(log, "give it a role with the verb get for secrets") || strings.Contains(log, "another-token") {
 		t.Errorf("without the right to read the secrets:\n%s", log)
 	}
 
 	b = newBroker(t, "--config", file, "-o", "millrace.admin.listener=off")
-	b.Env = append(env, "KUBERNETES_AUTH_SERVICEACCOUNT_TOKEN="+write("token", "the-token"))
-	b.launch()
-	b.await()
+	b.Env = append(env, "KUBERNETES_AUTH_SERVICEACCOUNT_TOKEN="+testfile.Temp(t, "token", "the-token"))
+	b.StartAndAwait()
 	userKey, userChain := issue("cluster-operator")
 	user, err := tls.X509KeyPair(userChain, userKey)
 	if err != nil {
 		t.Fatal(err)
 	}
-	roots := x509.NewCertPool()
-	roots.AddCert(a.Certificate)
-	client, err := kgo.NewClient(kgo.SeedBrokers(at[2]), kgo.DialTLSConfig(&tls.Config{RootCAs: roots, Certificates: []tls.Certificate{user}}), kgo.AllowAutoTopicCreation())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
+	client := brokertest.Connect(t, kgo.SeedBrokers(at[2]), kgo.DialTLSConfig(&tls.Config{RootCAs: a.Roots, Certificates: []tls.Certificate{user}}),
+		kgo.AllowAutoTopicCreation())
 	if err := client.ProduceSync(bounded(t), &kgo.Record{Topic: "t", Value: []byte("x")}).FirstErr(); err != nil {
 		t.Error(err)
 	}
 	if log := b.Log(); strings.Contains(log, "the-token") || strings.Contains(log, "PRIVATE KEY") {
 		t.Errorf("the log has a secret:\n%s", log)
 	}
-	b.stop()
+	b.Stop()
 }

@@ -1,10 +1,7 @@
 package e2e
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -12,56 +9,37 @@ import (
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-// tool runs a command of the binary against a cluster.
-func tool(t *testing.T, brokers, stdin string, args ...string) (out, said string, code int) {
-	t.Helper()
-	c := exec.CommandContext(t.Context(), millrace, append(args, "-b", brokers)...)
-	var stdout, stderr bytes.Buffer
-	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(stdin), &stdout, &stderr
-	var exit *exec.ExitError
-	if err := c.Run(); err != nil && !errors.As(err, &exit) {
-		t.Fatal(err)
-	}
-	return stdout.String(), stderr.String(), c.ProcessState.ExitCode()
-}
-
 // The tools show the leader of the metadata quorum as the controller, whichever node they ask. If a
 // node is missing, they show the data of the others and name the missing part.
 func TestToolsShowWhatIsThere(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
 	const topic = "parts"
-	if _, said, code := tool(t, c.nodes[0].Kafka, "", "topic", "create", topic, "-p", "3", "-r", "1"); code != 0 {
-		t.Fatal(said)
-	}
+	commands(t, "-b", c.Nodes[0].Kafka).Succeed("", "topic", "create", topic, "-p", "3", "-r", "1")
 	for p := range 3 {
-		if _, said, code := tool(t, c.nodes[0].Kafka, fmt.Sprintln("of", p), "produce", topic, "-p", fmt.Sprint(p)); code != 0 {
-			t.Fatal(said)
-		}
+		commands(t, "-b", c.Nodes[0].Kafka).Succeed(fmt.Sprintln("of", p), "produce", topic, "-p", fmt.Sprint(p))
 	}
-	if _, said, code := tool(t, c.nodes[0].Kafka, "", "consume", topic, "-e", "-g", "readers"); code != 0 {
-		t.Fatal(said)
-	}
+	commands(t, "-b", c.Nodes[0].Kafka).Succeed("", "consume", topic, "-e", "-g", "readers")
 	// A busy machine may cause an election. The answers count if there was none between them.
 	var controllers map[string]bool
-	client := c.client()
+	client := c.Client()
 	wait.For(t, "answers without an election between them", func() bool {
-		_, before := c.controller(client)
+		_, before := c.Controller(client)
 		controllers = map[string]bool{}
-		for _, b := range c.nodes {
-			out, _, _ := tool(t, b.Kafka, "", "doctor", "--only", "cluster")
+		for _, b := range c.Nodes {
+			out, _, _ := commands(t, "-b", b.Kafka).Run("", "doctor", "--only", "cluster")
 			for line := range strings.Lines(out) {
 				if f := strings.Fields(line); len(f) == 4 && f[1] == "controller" {
 					controllers[f[3]] = true
 				}
 			}
-			if out, said, code := tool(t, b.Kafka, "", "healthcheck"); code != 0 {
+			if out, said, code := commands(t, "-b", b.Kafka).Run("", "healthcheck"); code != 0 {
 				t.Errorf("%d: %s", code, said)
 			} else {
 				controllers[strings.TrimSpace(out[strings.LastIndex(out, " "):])] = true
 			}
 		}
-		_, after := c.controller(client)
+		_, after := c.Controller(client)
 		return after == before
 	})
 	if len(controllers) != 1 {
@@ -72,8 +50,8 @@ func TestToolsShowWhatIsThere(t *testing.T) {
 	if controllers["1"] {
 		away = 1
 	}
-	rest := c.nodes[2].Kafka
-	out, _, _ := tool(t, rest, "", "topic", "describe", topic)
+	rest := c.Nodes[2].Kafka
+	out, _, _ := commands(t, "-b", rest).Run("", "topic", "describe", topic)
 	partition := ""
 	for line := range strings.Lines(out) {
 		if f := strings.Fields(line); len(f) == 8 && f[1] == fmt.Sprint(away+1) {
@@ -83,41 +61,41 @@ func TestToolsShowWhatIsThere(t *testing.T) {
 	if partition == "" {
 		t.Fatalf("node %d leads nothing:\n%s", away+1, out)
 	}
-	c.nodes[away].Kill()
+	c.Nodes[away].Kill()
 	why := fmt.Sprintf("it has no leader, because broker %d has the only replica and is down", away+1)
 	wait.ForNoError(t, "the node to be fenced", func() error {
-		out, _, _ := tool(t, rest, "", "topic", "describe", topic)
+		out, _, _ := commands(t, "-b", rest).Run("", "topic", "describe", topic)
 		return errorUnless(strings.Contains(out, why), "the partition keeps its leader:\n%s", out)
 	})
 	// The commands run at the same time, because each waits for the missing node.
-	var commands sync.WaitGroup
-	defer commands.Wait()
-	run := func(name string, f func(*testing.T)) { commands.Go(func() { t.Run(name, f) }) }
+	var running sync.WaitGroup
+	defer running.Wait()
+	run := func(name string, f func(*testing.T)) { running.Go(func() { t.Run(name, f) }) }
 	run("produce", func(t *testing.T) {
-		_, said, code := tool(t, rest, "x\n", "produce", topic, "-p", partition, "--timeout", "4s")
+		_, said, code := commands(t, "-b", rest).Run("x\n", "produce", topic, "-p", partition, "--timeout", "4s")
 		if code != 1 || !strings.Contains(said, "note: parts partition "+partition+": "+why) || !strings.Contains(said, "; waiting for up to ") {
 			t.Errorf("exit code %d\n%s", code, said)
 		}
 	})
 	run("topic describe", func(t *testing.T) {
-		out, said, code := tool(t, rest, "", "topic", "describe", topic)
+		out, said, code := commands(t, "-b", rest).Run("", "topic", "describe", topic)
 		if code != 0 || strings.Count(out, "\n"+partition+" ") != 1 || strings.Count(out, why) != 1 || strings.Count(out, "  0      1\n") != 2 {
 			t.Errorf("exit code %d\n%s%s", code, out, said)
 		}
 	})
 	run("consume", func(t *testing.T) {
-		out, said, code := tool(t, rest, "", "consume", topic, "-e")
+		out, said, code := commands(t, "-b", rest).Run("", "consume", topic, "-e")
 		if code != 1 || strings.Count(out, "of ") != 2 || strings.Contains(out, "of "+partition) || !strings.Contains(said, "parts partition "+partition+" was not read: "+why) {
 			t.Errorf("exit code %d, %q\n%s", code, out, said)
 		}
 	})
 	run("group lag --max-lag", func(t *testing.T) {
-		if out, said, code := tool(t, rest, "", "group", "lag", "readers", "--max-lag", "5"); code != 1 || !strings.Contains(said, why) {
+		if out, said, code := commands(t, "-b", rest).Run("", "group", "lag", "readers", "--max-lag", "5"); code != 1 || !strings.Contains(said, why) {
 			t.Errorf("exit code %d\n%s%s", code, out, said)
 		}
 	})
 	run("group lag", func(t *testing.T) {
-		out, said, code := tool(t, rest, "", "group", "lag", "readers")
+		out, said, code := commands(t, "-b", rest).Run("", "group", "lag", "readers")
 		if code != 0 || strings.Count(out, why) != 1 || !strings.Contains(out, "lag 0") {
 			t.Errorf("exit code %d\n%s%s", code, out, said)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -23,23 +24,17 @@ import (
 func TestTransactionCoordinatorKilledBeforeTheMarkers(t *testing.T) {
 	t.Parallel()
 	c := prepareThree(t)
-	for _, b := range c.nodes {
-		b.set("transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=2", "transaction.state.log.min.isr=1")
-	}
-	c.start(0, 1, 2)
-	client := c.client()
+	c.Set("transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=2", "transaction.state.log.min.isr=1")
+	c.Start(0, 1, 2)
+	client := c.Client()
 	admin := kadm.NewClient(client)
 	names := []string{"t1", "t2", "t3"} // each on one node
 	for i, name := range names {
 		c.topic(client, name, int32(i+1))
 	}
 	const id = "killed"
-	producer, err := kgo.NewClient(append(quick(), c.seeds(), kgo.TransactionalID(id), kgo.TransactionTimeout(10*time.Minute),
-		kgo.RequestTimeoutOverhead(time.Second))...) // it may look for the coordinator at the suspended broker
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer producer.Close()
+	producer := c.Client(kgo.TransactionalID(id), kgo.TransactionTimeout(10*time.Minute),
+		kgo.RequestTimeoutOverhead(time.Second)) // it may look for the coordinator at the suspended broker
 	want := 0
 	for round := range effort.Pick(4, 8) {
 		commit, suspend := round%4 != 3, round%2 == 1
@@ -58,7 +53,7 @@ func TestTransactionCoordinatorKilledBeforeTheMarkers(t *testing.T) {
 		}
 		other := 6 - topics["__transaction_state"].Partitions[0].Replicas[0] - topics["__transaction_state"].Partitions[0].Replicas[1]
 		signal := func(s syscall.Signal) {
-			if err := c.nodes[other-1].Cmd.Process.Signal(s); suspend && err != nil {
+			if err := c.Nodes[other-1].Cmd.Process.Signal(s); suspend && err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -74,22 +69,22 @@ func TestTransactionCoordinatorKilledBeforeTheMarkers(t *testing.T) {
 				t.Errorf("round %d: the transaction is in state %s, but a broker has no marker", round, is)
 			}
 		}
-		c.nodes[coordinator-1].Kill()
+		c.Nodes[coordinator-1].Kill()
 		if suspend {
 			signal(syscall.SIGCONT)
 		}
-		c.start(int(coordinator - 1)) // its own partition needs a marker, too
+		c.Start(int(coordinator - 1)) // its own partition needs a marker, too
 		wait.ForNoError(t, "the next coordinator to end the transaction", func() error {
 			is, _ := c.transaction(client, id, 0)
 			return errorUnless(is == "Complete"+decided, "round %d: it is in state %s", round, is)
 		})
-		c.becomes(admin, "__transaction_state", "both replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 2 && p.Leader > 0 })
+		c.AwaitPartitions(admin, "__transaction_state", "both replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 2 && p.Leader > 0 })
 		if commit {
 			want++
 		}
 	}
 	for _, name := range names {
-		if got := committed(t, c.seeds(), admin, name); got != want {
+		if got := committed(t, c.Seeds(), admin, name); got != want {
 			t.Errorf("%s has %d committed records, want %d", name, got, want)
 		}
 	}
@@ -98,16 +93,16 @@ func TestTransactionCoordinatorKilledBeforeTheMarkers(t *testing.T) {
 // transaction returns the state of a transactional id and its coordinator. It asks each node but the
 // suspended one, because clients would ask that, too, and remember dead coordinators.
 func (c *three) transaction(client *kgo.Client, id string, suspended int32) (state string, coordinator int32) {
-	c.t.Helper()
+	c.T.Helper()
 	r := kmsg.NewPtrDescribeTransactionsRequest()
 	r.TransactionalIDs = []string{id}
-	wait.ForNoError(c.t, "a coordinator to describe the transaction", func() error {
+	wait.ForNoError(c.T, "a coordinator to describe the transaction", func() error {
 		last := ""
 		for node := int32(1); node <= 3; node++ {
 			if node == suspended {
 				continue
 			}
-			got, err := client.Broker(int(node)).Request(within(c.t, 5*time.Second), r)
+			got, err := client.Broker(int(node)).Request(within(c.T, 5*time.Second), r)
 			if err != nil {
 				last += err.Error() + "; "
 				continue
@@ -132,11 +127,8 @@ func committed(t *testing.T, seeds kgo.Opt, admin *kadm.Client, topic string) (c
 		t.Fatal(err, ends.Error())
 	}
 	end, _ := ends.Lookup(topic, 0)
-	consumer, err := kgo.NewClient(seeds, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
+	consumer := brokertest.Connect(t, seeds, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	if err != nil {
-		t.Fatal(err)
-	}
 	defer consumer.Close()
 	for next := int64(0); next < end.Offset; {
 		fetches := consumer.PollFetches(bounded(t))

@@ -16,7 +16,7 @@ func TestCellsThatAreNoLoad(t *testing.T) {
 	t.Parallel()
 	b := start(t, t.TempDir(), 0)
 	subject := trial.Subject{
-		Target: bench.Target{Name: "millrace", Brokers: []string{b.Kafka}, Pids: []int{b.pid()}},
+		Target: bench.Target{Name: "millrace", Brokers: []string{b.Kafka}, Pids: []int{b.Pid()}},
 		Start:  []string{"true", "{dir}", "--", millrace, "server", "--data-dir", "{dir}", "--port", "{port}"},
 	}
 	counted := trial.Cell{Name: "P1", What: "single records", Headline: "cpu_per_request", Calls: true, Spec: bench.Spec{Rate: effort.Pick[float64](500, 0), InFlight: effort.Pick(100, 0), // enough requests at any speed

@@ -22,37 +22,37 @@ func TestGroupsChangeTheirProtocolAfterAnUpgrade(t *testing.T) {
 	effort.OnlyFull(t, "restarts three nodes and six members one after the other")
 	t.Parallel()
 	c := prepareThree(t)
-	for _, b := range c.nodes {
+	for _, b := range c.Nodes {
 		b.Command[0] = releaseBinary(t, "0.2.0")
-		b.set("offsets.topic.num.partitions=3", "group.initial.rebalance.delay.ms=0")
+		b.Set("offsets.topic.num.partitions=3", "group.initial.rebalance.delay.ms=0")
 	}
-	c.start(0, 1, 2)
-	client := c.client()
+	c.Start(0, 1, 2)
+	client := c.Client()
 	admin := kadm.NewClient(client)
 	createTopic(t, admin, 6, 3, nil, "t")
-	c.ready(admin, "t")
-	s := newStream(t, c.seeds(), "t", 6, 500)
+	c.AwaitInSync(admin, "t")
+	s := newStream(t, c.Seeds(), "t", 6, 500)
 	g := &changingGroup{t: t, cluster: c, admin: admin, read: map[[2]int64]int{}}
 	for i := range g.members {
 		g.replace(i)
 	}
 	g.await("classic")
 
-	for i, b := range c.nodes {
+	for i, b := range c.Nodes {
 		if i > 0 {
 			got, err := client.Broker(1).RetriableRequest(bounded(t), &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: "early"})
 			if err != nil || wire.Code(got.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode) != wire.UnsupportedVersion {
 				t.Errorf("with %d upgraded nodes: %+v, %v", i, got, err)
 			}
 		}
-		b.stop()
+		b.Stop()
 		b.Command[0] = millrace
-		c.start(i)
-		c.ready(admin, "t")
-		c.ready(admin, "__consumer_offsets")
+		c.Start(i)
+		c.AwaitInSync(admin, "t")
+		c.AwaitInSync(admin, "__consumer_offsets")
 		g.await("classic")
 	}
-	for id := 1; id <= len(c.nodes); id++ {
+	for id := 1; id <= len(c.Nodes); id++ {
 		wait.ForNoError(t, "consumer groups on each node", func() error {
 			got, err := client.Broker(id).RetriableRequest(bounded(t), &kmsg.ConsumerGroupHeartbeatRequest{})
 			return errorUnless(err == nil && wire.Code(got.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode) == wire.InvalidRequest, "%+v, %v", got, err)
@@ -111,7 +111,7 @@ func (g *changingGroup) replace(i int, opts ...kgo.Opt) {
 		g.members[i]()
 	}
 	commit := func(c *kgo.Client) error { return c.CommitUncommittedOffsets(within(g.t, wait.Limit)) }
-	c, err := kgo.NewClient(append(opts, g.cluster.seeds(), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	c, err := kgo.NewClient(append(opts, g.cluster.Seeds(), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.HeartbeatInterval(200*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.OnPartitionsRevoked(func(_ context.Context, c *kgo.Client, _ map[string][]int32) {
 			if err := commit(c); err != nil {
