@@ -65,13 +65,13 @@
 // The package starts no goroutines and reads no clock: DirOptions.Go runs the work that blocks, and
 // the time is an argument. Event loops must not call methods that are documented to block.
 //
-// Types. Log runs the operations above and takes the locks. Its parts do not refer back to it:
+// Types. Log runs the operations above and takes the locks. Its parts need no Log:
 //   - partitionFiles names and changes the files, and decides what an error of the disk means.
 //   - logState has the phase and the background jobs, and logOffsets the ends and the marks.
 //   - tableSlot is the record in the table of logs, and compactionFile has the marks of compaction.
 //   - recovery reads the files of a closed log and returns an opened.
 //   - opened exists while the files are open. It has the segmentList, the roller, the leaderEpochs,
-//     and the producers with their producerFiles. Readers get a view of the segmentList.
+//     the producerFiles and the journalPosition. Readers get a view of the segmentList.
 //
 // Locks are taken in this order, after txnChecker for the check of a transaction index:
 //  1. Log.work, for changes of the list of segments

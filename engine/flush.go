@@ -130,7 +130,7 @@ func (l *Log) flush() error {
 	l.offsets.syncedTo.Store(max(flushed, l.offsets.syncedTo.Load()))
 	if flushed >= l.offsets.flushedTo.Load() {
 		l.offsets.flushedTo.Store(flushed)
-		o.journaled = end
+		o.journal.durable = end
 	}
 	l.mu.Unlock()
 	return nil

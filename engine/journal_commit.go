@@ -24,6 +24,25 @@ type position struct {
 	at      int64
 }
 
+// journalPosition tells how far the journal has followed an open log. Log.mu guards it.
+type journalPosition struct {
+	durable position // end of the batches that are durable; the next journal write begins here
+	written position // end of the batches whose writeback was requested; see journalEarly
+}
+
+// advance notes that the journal has the batches up to end. It reports whether their writeback is
+// due.
+func (p *journalPosition) advance(end position) (due bool) {
+	p.durable = end
+	if p.written.segment != end.segment {
+		p.written = position{segment: end.segment}
+	}
+	if due = end.at-p.written.at >= journalEarly; due {
+		p.written = end
+	}
+	return due
+}
+
 // FlushWay is the way in which the new records of a log become durable.
 type FlushWay uint8
 
@@ -118,11 +137,11 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 		l.mu.Unlock()
 		return true, true
 	}
-	if o == nil || o.journaled.segment == nil || l.files.offline() != nil {
+	if o == nil || o.journal.durable.segment == nil || l.files.offline() != nil {
 		l.mu.Unlock()
 		return true, false
 	}
-	from, synced, segments := o.journaled, l.offsets.syncedTo.Load(), o.list.segments
+	from, synced, segments := o.journal.durable, l.offsets.syncedTo.Load(), o.list.segments
 	to := position{end, o.list.active(), o.list.active().Size()}
 	l.mu.Unlock()
 
@@ -173,14 +192,9 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 func (l *Log) committed(t taken) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.o == t.o && t.o.journaled.segment != nil && t.end.offset >= l.offsets.flushedTo.Load() {
+	if l.mu.o == t.o && t.o.journal.durable.segment != nil && t.end.offset >= l.offsets.flushedTo.Load() {
 		l.offsets.flushedTo.Store(t.end.offset)
-		t.o.journaled = t.end
-		if t.o.written.segment != t.end.segment {
-			t.o.written = position{segment: t.end.segment}
-		}
-		if t.end.at-t.o.written.at >= journalEarly {
-			t.o.written = t.end
+		if t.o.journal.advance(t.end) {
 			l.files.dir.rest(t.end.segment.StartWriteback)
 		}
 	}
@@ -188,11 +202,11 @@ func (l *Log) committed(t taken) bool {
 }
 
 // endLocked returns the end of the log if all of it is durable. The next write begins there.
-func (o *opened) endLocked(l *Log) position {
-	if l.offsets.flushedTo.Load() != l.offsets.logEnd.Load() {
+func (o *opened) endLocked(offsets *logOffsets) position {
+	if offsets.flushedTo.Load() != offsets.logEnd.Load() {
 		return position{}
 	}
-	return position{l.offsets.logEnd.Load(), o.list.active(), o.list.active().Size()}
+	return position{offsets.logEnd.Load(), o.list.active(), o.list.active().Size()}
 }
 
 // write puts the collected entries into the current file and flushes it.

@@ -6,7 +6,7 @@ package engine
 func (l *Log) leaveJournal() error {
 	l.mu.Lock()
 	if o := l.mu.o; o != nil {
-		o.journaled = position{} // no later write takes records that are about to be removed
+		o.journal.durable = position{} // no later write takes records that are about to be removed
 	}
 	l.mu.Unlock()
 	j := &l.files.dir.journal

@@ -239,7 +239,7 @@ func (l *Log) install(o *opened) error {
 	l.offsets.logStart.Store(l.slot.record.logStart)
 	l.offsets.logEnd.Store(l.slot.record.written)
 	l.offsets.setDurable(l.slot.record.durable)
-	o.journaled = o.endLocked(l)
+	o.journal.durable = o.endLocked(&l.offsets)
 	l.offsets.unstable.Store(o.producers.Unstable(l.offsets.highWatermark.Load()))
 	l.mu.o = o
 	l.mu.phase, l.mu.trusted = phaseOpen, false

@@ -20,6 +20,7 @@ type opened struct {
 	epochs        leaderEpochs
 	producers     logstate.Producers
 	producerFiles producerFiles
+	journal       journalPosition
 
 	// expiredAt and sealedIdleAt are the times in ms at which Tick last expired producers and
 	// closed old segments.
@@ -28,18 +29,16 @@ type opened struct {
 	// flush.
 	flushedAt int64
 
-	names         int      // number of changes of file names in the folder
-	namesSynced   int      // how many of these changes are durable
-	rootDirty     bool     // the name of the folder itself is not durable
-	hasOffsetGaps bool     // the table says that offsets may be missing
-	changed       bool     // something was appended since the log was opened
-	isCut         bool     // a truncation has lowered the marks, so the table must not get the old end
-	journaled     position // end of the batches that are durable; the next journal write begins here
-	written       position // end of the batches whose writeback was requested; see journalEarly
-	unnoted       int64    // bytes appended since the record in the table was last written
-	aborts        int      // aborted transactions appended since the log was opened
-	abortsNoted   int      // how many of them are written to their index files; guarded by slot.mu
-	abortsSynced  int      // how many of them are durable; guarded by flushing
+	names         int   // number of changes of file names in the folder
+	namesSynced   int   // how many of these changes are durable
+	rootDirty     bool  // the name of the folder itself is not durable
+	hasOffsetGaps bool  // the table says that offsets may be missing
+	changed       bool  // something was appended since the log was opened
+	isCut         bool  // a truncation has lowered the marks, so the table must not get the old end
+	unnoted       int64 // bytes appended since the record in the table was last written
+	aborts        int   // aborted transactions appended since the log was opened
+	abortsNoted   int   // how many of them are written to their index files; guarded by slot.mu
+	abortsSynced  int   // how many of them are durable; guarded by flushing
 
 	rebuilt []logstate.CompletedTxn // aborted transactions that a replay found, until their indexes are open
 	sums    savedSums

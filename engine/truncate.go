@@ -203,7 +203,7 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	l.offsets.logStart.Store(min(l.offsets.logStart.Load(), offset))
 	l.offsets.syncedTo.Store(min(l.offsets.syncedTo.Load(), offset))
 	l.offsets.flushedTo.Store(min(l.offsets.flushedTo.Load(), offset))
-	// n.journaled stays unknown, so the next records are made durable by a sync of the log's own files.
+	// n.journal stays unknown, so the next records are made durable by a sync of the log's own files.
 	l.offsets.highWatermark.Store(min(l.offsets.highWatermark.Load(), offset))
 	l.offsets.unstable.Store(n.producers.Unstable(l.offsets.highWatermark.Load()))
 	l.view.Store(n.list.newView())
