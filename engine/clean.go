@@ -169,7 +169,7 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	if !l.files.config.Load().Compacted {
 		return nil, nil
 	}
-	o, err := l.openForCleaning()
+	o, err := l.openExisting()
 	if o == nil {
 		return nil, err
 	}
@@ -196,8 +196,8 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	}
 	// A recovery takes batches of the journal only above the mark in the table. So the mark must be
 	// durable before offsets below it disappear.
-	if err := l.files.dir.table.sync(); err != nil {
-		return nil, l.files.dir.fail(err)
+	if err := l.files.dir.syncTable(); err != nil {
+		return nil, err
 	}
 	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, wall: l.files.dir.wall(now), dirt: dirt, highWatermark: highWatermark}
 	p.retention = l.files.config.Load().DeleteRetentionMs
@@ -220,8 +220,8 @@ func (l *Log) noteOffsetGaps() error {
 			l.slot.record.hasOffsetGaps = false // the next call writes it
 			return l.files.dir.failUnlessFull(err)
 		}
-		if err := l.files.dir.table.sync(); err != nil {
-			return l.files.dir.fail(err)
+		if err := l.files.dir.syncTable(); err != nil {
+			return err
 		}
 	}
 	l.hasOffsetGaps.Store(true)
@@ -247,9 +247,8 @@ func (l *Log) offsetGapsJob() {
 // cleanFailed handles an error of a cleaning. Invalid records end only the cleaning. Errors of the
 // disk may take the log or the directory offline.
 func (l *Log) cleanFailed(err error) error {
-	var corrupt *segment.CorruptError
 	switch {
-	case errors.As(err, &corrupt) || errors.Is(err, errPaced) || IsCleanerPaused(err) || errors.Is(err, ErrOffline):
+	case isCorrupt(err) || errors.Is(err, errPaced) || IsCleanerPaused(err) || errors.Is(err, ErrOffline):
 		return err
 	case errors.Is(err, vfs.ErrNoSpace):
 		return ErrDiskFull

@@ -85,20 +85,11 @@ func (l *Log) Cleanable(now, highWatermark int64) (Dirt, error) {
 func (l *Log) openAndMeasure(now, highWatermark int64) (Dirt, error) {
 	l.work.Lock()
 	defer l.work.Unlock()
-	o, err := l.openForCleaning()
+	o, err := l.openExisting()
 	if o == nil {
 		return Dirt{}, err
 	}
 	return l.measure(o, now, highWatermark)
-}
-
-// openForCleaning opens the files of a log. It returns nil if the log is empty. The caller holds
-// work.
-func (l *Log) openForCleaning() (*opened, error) {
-	if err := l.open(false); err != nil {
-		return nil, err
-	}
-	return l.mu.current(), nil
 }
 
 // measure measures an open log. The caller holds work.

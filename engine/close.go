@@ -8,7 +8,6 @@ import (
 	"syscall"
 
 	"github.com/millrace/millrace/internal/base/deadline"
-	"github.com/millrace/millrace/segment"
 )
 
 // producersCheck is the interval in ms at which expired producers are removed, as Kafka's
@@ -210,7 +209,7 @@ func (o *opened) closeSegments(how closing) (complete bool, first error) {
 	// Retention by time needs the largest timestamp of the first segment while the log is closed.
 	timestamp, err := o.list.segments[0].LargestTimestamp()
 	// A damaged segment has no known timestamp.
-	if damage := (*segment.CorruptError)(nil); !errors.As(err, &damage) {
+	if !isCorrupt(err) {
 		keep(err)
 	}
 	o.slot.record.oldest = timestamp
@@ -411,9 +410,7 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 		path, at := l.files.dir.path(name), deadline.After(l.files.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs)
 		l.files.dir.deleteLater(trash{at: at, name: name, unlink: func() error { return unlink(path) }})
 	}
-	l.files.dir.mu.Lock()
-	l.files.dir.mu.kafkaChanged = true
-	l.files.dir.mu.Unlock()
+	l.files.dir.outdateCheckpoints()
 	return name, nil
 }
 

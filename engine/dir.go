@@ -130,6 +130,14 @@ func (d *Dir) Err() error {
 	return nil
 }
 
+// syncTable makes the table of logs durable. An error takes the directory offline.
+func (d *Dir) syncTable() error {
+	if err := d.table.sync(); err != nil {
+		return d.fail(err)
+	}
+	return nil
+}
+
 // fail takes the directory offline until the next start. After a failed sync the contents of the
 // disk are unknown.
 func (d *Dir) fail(err error) error {
@@ -170,8 +178,8 @@ func (d *Dir) Tick(now int64) error {
 			closing++
 		}
 	}
-	if err := d.table.sync(); err != nil {
-		return d.fail(err)
+	if err := d.syncTable(); err != nil {
+		return err
 	}
 	d.journal.tick(now)
 	d.o.Cache.Tick(now)

@@ -68,3 +68,10 @@ func (d *Dir) writeKafkaCheckpoints() error {
 	}
 	return nil
 }
+
+// outdateCheckpoints makes the next Tick write Kafka's checkpoints.
+func (d *Dir) outdateCheckpoints() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.kafkaChanged = true
+}

@@ -82,8 +82,8 @@ func (l *Log) flush() error {
 	// Before the first durable record, the slot must name the topic. partition.metadata is not synced
 	// yet, so after a power cut a later topic with the same name would take the folder for its own.
 	if rootDirty {
-		if err := l.files.dir.table.sync(); err != nil {
-			return l.files.dir.fail(err)
+		if err := l.files.dir.syncTable(); err != nil {
+			return err
 		}
 	}
 	for _, s := range sealed {

@@ -329,8 +329,8 @@ func (l *Log) redone() error {
 	if j.old.left > 0 {
 		return nil
 	}
-	if err := d.table.sync(); err != nil {
-		return d.fail(err)
+	if err := d.syncTable(); err != nil {
+		return err
 	}
 	return j.removeOld()
 }

@@ -6,7 +6,6 @@ import (
 	"math"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
-	"github.com/millrace/millrace/segment"
 )
 
 // leaderEpochs are the leader epochs of a log and the state of their file. Log.mu guards them.
@@ -65,7 +64,6 @@ func (e *leaderEpochs) check(pf *partitionFiles, v *view, logStart, from int64, 
 			looks = append(looks, start, start+1)
 		}
 	}
-	var corrupt *segment.CorruptError
 	for i, offset := range looks {
 		first := max(v.segments[0].Base(), logStart)
 		if offset <= first || offset > v.active().NextOffset() {
@@ -78,7 +76,7 @@ func (e *leaderEpochs) check(pf *partitionFiles, v *view, logStart, from int64, 
 		if isGap := errors.Is(err, errNoBatch) || err == nil && h.BaseOffset() >= offset; isGap && !e.fitsBeforeGap(v, first, offset-1) {
 			return e.rebuild(v)
 		}
-		if errors.Is(err, errNoBatch) || i >= 2 && errors.As(err, &corrupt) {
+		if errors.Is(err, errNoBatch) || i >= 2 && isCorrupt(err) {
 			continue // only reads of the damaged part fail
 		}
 		if err != nil {

@@ -282,8 +282,8 @@ func (m *Move) register(next *Log) error {
 	if err := next.slot.write(to.table); err != nil {
 		return err
 	}
-	if err := to.table.sync(); err != nil {
-		return to.fail(err)
+	if err := to.syncTable(); err != nil {
+		return err
 	}
 	return to.Err()
 }
@@ -388,7 +388,5 @@ func (m *Move) retireSource() {
 		_ = from.fail(err) // the new log does not depend on this directory
 	}
 	forget(l)
-	to.mu.Lock()
-	to.mu.kafkaChanged = true
-	to.mu.Unlock()
+	to.outdateCheckpoints()
 }

@@ -106,11 +106,11 @@ func (l *Log) open(create bool) error {
 		}
 		return nil
 	}
-	if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
+	if isCorrupt(err) {
 		o, err = rc.recoverAfterDamage(err)
 	}
 	if err != nil {
-		if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
+		if isCorrupt(err) {
 			keepErr := l.redo.keep(&l.files)
 			if keepErr == nil {
 				keepErr = l.redone()
@@ -123,6 +123,14 @@ func (l *Log) open(create bool) error {
 		return err
 	}
 	return l.redone()
+}
+
+// openExisting opens the files. It returns nil if the log is empty. The caller holds work.
+func (l *Log) openExisting() (*opened, error) {
+	if err := l.open(false); err != nil {
+		return nil, err
+	}
+	return l.mu.current(), nil
 }
 
 // errDoubt means that the files are not in the state that a clean stop leaves.
@@ -294,9 +302,7 @@ func (l *Log) prepare(o *opened) (err error) {
 	// A power failure has removed records above LogStart. After another one, the old LogStart would
 	// hide the records that are appended from now on.
 	if l.offsets.logStart.Load() > end {
-		if err := l.files.dir.table.sync(); err != nil {
-			return l.files.dir.fail(err)
-		}
+		return l.files.dir.syncTable()
 	}
 	return nil
 }

@@ -6,10 +6,11 @@ import (
 
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // opened is the state that a log keeps in memory while its files are open. Its methods load that
-// state from the files and write it back; they do not change the phase or the offsets of the log.
+// state from the files or the batches and write it back. They change no phase or offset of the log.
 type opened struct {
 	files *partitionFiles
 	slot  *tableSlot
@@ -86,4 +87,68 @@ func (o *opened) abandon() {
 		_ = s.Close(false) // nothing was written
 	}
 	o.producers.Clear()
+}
+
+// loadState loads the epochs, the sums and the producers from their files. The arguments and the
+// result are those of producerFiles.load.
+func (o *opened) loadState(ls listing, end, through, snapshot int64) (from int64, err error) {
+	if err := o.epochs.load(o.files, end); err != nil {
+		return 0, err
+	}
+	o.sums.list = ls.sums
+	return o.producerFiles.load(&o.producers, ls, end, through, snapshot), nil
+}
+
+// replay updates the state with a batch of the log itself.
+func (o *opened) replay(b record.Batch) {
+	o.epochs.noteBatch(b.LeaderEpoch(), b.BaseOffset())
+	if b.ProducerID() < 0 {
+		return
+	}
+	o.producerFiles.noteProducer(b.BaseOffset())
+	if done, ended := o.producers.Apply(b); ended && done.Aborted {
+		o.rebuilt = append(o.rebuilt, done)
+	}
+}
+
+// checkState completes the state after a replay that began at from, when all segments are open. It
+// adds the aborted transactions to the indexes of their segments, and checks the epochs.
+func (o *opened) checkState(logStart, from int64, cached bool) error {
+	for i, s := range o.list.segments {
+		next := o.list.nextBase(i)
+		if next <= from && i+1 < len(o.list.segments) && !o.list.txns[i].isCut {
+			continue // the last index and that of a cut segment may have entries of removed records
+		}
+		t, rebuilt, err := o.readTxn(i)
+		if err != nil {
+			return err
+		}
+		hadCutEntries := searchAborted(t.All(), s.NextOffset()) < len(t.All())
+		t.TruncateTo(from)
+		for _, done := range o.rebuilt {
+			if done.LastOffset >= s.Base() && done.LastOffset < next {
+				t.Append(abortedEntry(done))
+			}
+		}
+		// The replay has covered the offsets from from on. The entries before it come from the file.
+		below := min(from, next)
+		sum := o.list.txns[i].knownSum(s.Base(), below)
+		if sum.to > next {
+			sum = abortSums{sum}.of(s.Base(), next)
+		}
+		o.list.txns[i] = txnIndex{unchecked: true, sum: sum, checkTo: below}.withFile(t, rebuilt)
+		if err := o.saveRebuilt(i); err != nil {
+			return err
+		}
+		// The entries of cut records must not return after a power cut. A start that finds a newer
+		// producers file does not replay their offsets, and readers would drop committed records.
+		if hadCutEntries {
+			if err := unlessFull(t.Flush(true)); err != nil {
+				return err
+			}
+		}
+	}
+	o.rebuilt = nil
+	o.aborts++ // the indexes may differ from their files now
+	return o.epochs.check(o.files, &o.list.view, logStart, from, cached)
 }

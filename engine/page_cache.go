@@ -1,14 +1,12 @@
 package engine
 
 import (
-	"errors"
 	"io/fs"
 	"maps"
 	"slices"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/vfs"
-	"github.com/millrace/millrace/segment"
 )
 
 // After a kill, the records between the marks durable and written are in the page cache. They are
@@ -75,7 +73,7 @@ func (rc *recovery) recoverAfterDamage(damage error) (*opened, error) {
 		return nil, damage
 	}
 	o, err := rc.recoverAbove(false)
-	if errors.As(err, new(*segment.CorruptError)) {
+	if isCorrupt(err) {
 		return nil, damage
 	}
 	return o, err

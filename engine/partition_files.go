@@ -121,14 +121,15 @@ func (pf *partitionFiles) offline() error {
 	return nil
 }
 
+func isCorrupt(err error) bool { return errors.As(err, new(*segment.CorruptError)) }
+
 // fail handles an error of the disk. Damage takes this log offline, a full disk nothing, and any
 // other error the whole directory.
 func (pf *partitionFiles) fail(err error) error {
-	var corrupt *segment.CorruptError
 	switch {
 	case errors.Is(err, ErrOffline), errors.Is(err, errStopping):
 		return err
-	case errors.As(err, &corrupt):
+	case isCorrupt(err):
 		pf.damaged.Store(true)
 		if pf.failed.CompareAndSwap(nil, &failure{err}) {
 			pf.dir.damaged.Store(true)
@@ -148,8 +149,7 @@ func (pf *partitionFiles) fail(err error) error {
 // readFailed handles an error of a read. Damaged records make only reads of their range fail. The
 // records around them can still be read, and appends continue.
 func (pf *partitionFiles) readFailed(err error) error {
-	var corrupt *segment.CorruptError
-	if !errors.As(err, &corrupt) {
+	if !isCorrupt(err) {
 		return pf.fail(err)
 	}
 	if !pf.damaged.Swap(true) {

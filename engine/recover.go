@@ -40,7 +40,7 @@ func (l *Log) newRecovery() *recovery {
 // and updates epochs, producers and transactions. If the log ends below the mark, synced records
 // are missing. That is damage: it is reported, and nothing is cut. With trustCache the mark may be
 // the written one.
-func (rc *recovery) recoverAbove(trustCache bool) (*opened, error) {
+func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 	ls, err := rc.files.list()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -95,10 +95,14 @@ func (rc *recovery) recoverAbove(trustCache bool) (*opened, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer func() {
+		if err != nil {
+			o.abandon()
+		}
+	}()
 	// epochs that began above the mark are learnt from the batches again
 	o.epochs.TruncateEnd(max(mark, ls.bases[0]))
 	if err := rc.replaySegments(o, from, ls.bases[i]); err != nil {
-		o.abandon()
 		return nil, err
 	}
 	rec, err := rc.recoverSegments(o, ls, i, mark, from, cached)
@@ -110,7 +114,6 @@ func (rc *recovery) recoverAbove(trustCache bool) (*opened, error) {
 		err = o.checkState(rc.offsets.logStart.Load(), from, cached)
 	}
 	if err != nil {
-		o.abandon()
 		return nil, err
 	}
 	end := o.list.active().NextOffset()
@@ -122,7 +125,6 @@ func (rc *recovery) recoverAbove(trustCache bool) (*opened, error) {
 		err = rc.files.syncDir()
 	}
 	if err != nil {
-		o.abandon()
 		return nil, err
 	}
 	o.changed, o.names, o.rootDirty = true, 1, true
@@ -132,12 +134,10 @@ func (rc *recovery) recoverAbove(trustCache bool) (*opened, error) {
 	// The new slot takes the place of the old recovery point, so its mark must not be lower.
 	if durable || rc.redo != nil || !rc.slot.isTrusted(rc.files.dir.how) && rc.files.dir.oldRecoveryPoints[rc.files.folder] > 0 {
 		if err := rc.syncRecovered(o, dropped || cutShort || ls.bases[len(ls.bases)-1] >= rc.offsets.syncedTo.Load()); err != nil {
-			o.abandon()
 			return nil, err
 		}
 	} else if cutShort {
 		if err := rc.files.syncDir(); err != nil {
-			o.abandon()
 			return nil, rc.files.dir.fail(err)
 		}
 	}
@@ -146,8 +146,7 @@ func (rc *recovery) recoverAbove(trustCache bool) (*opened, error) {
 	if rec.Scanned > 0 || rec.Cut > 0 {
 		level = slog.LevelInfo
 	}
-	rc.files.log(level, "log recovered", "from", mark, "logEnd", end, "replayedFrom", from,
-		"scannedBytes", rec.Scanned, "cutBytes", rec.Cut)
+	rc.files.log(level, "log recovered", "from", mark, "logEnd", end, "replayedFrom", from, "scannedBytes", rec.Scanned, "cutBytes", rec.Cut)
 	return o, nil
 }
 
@@ -327,4 +326,84 @@ func (pf *partitionFiles) putAside(base int64) error {
 			return err
 		}
 	}
+}
+
+// openClean opens a log after a clean stop. It checks only the end of the last segment. With exact,
+// the record in the table must match, too.
+func (rc *recovery) openClean(exact bool) (*opened, error) {
+	ls, err := rc.files.list()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, doubt("the folder is gone")
+	}
+	if err != nil {
+		return nil, err
+	}
+	n := len(ls.bases)
+	if n == 0 {
+		return nil, doubt("no segment")
+	}
+	r := rc.slot.recordCopy()
+	if exact && ls.bases[n-1] != r.activeBase {
+		return nil, doubt("the last segment is %d, not %d", ls.bases[n-1], r.activeBase)
+	}
+	o := newOpened(rc.files, rc.slot, &rc.mu.Mutex)
+	if err := o.addSealed(ls, n-1); err != nil {
+		return nil, err
+	}
+	s, err := segment.Open(rc.files.path(""), ls.bases[n-1], rc.files.segmentOptions())
+	if err != nil {
+		return nil, doubt("%v", err)
+	}
+	end := s.NextOffset()
+	o.list.add(s, ls.txnIndex(s.Base(), end))
+	if exact && (end != r.written || s.Size() != r.activeSize) {
+		o.abandon()
+		return nil, doubt("the last segment ends at offset %d, position %d, not %d, %d", end, s.Size(), r.written, r.activeSize)
+	}
+	through := int64(-1)
+	if exact {
+		through = r.through
+	}
+	from, err := o.loadState(ls, end, through, r.snapshot)
+	if err == nil {
+		err = rc.replaySegments(o, from, end)
+	}
+	if err == nil {
+		err = o.checkState(rc.offsets.logStart.Load(), from, true)
+	}
+	if err != nil {
+		o.abandon()
+		return nil, err
+	}
+	if !exact {
+		rc.offsets.setDurable(end) // Kafka's marker of a clean stop guarantees this
+	}
+	return o, nil
+}
+
+// replaySegments updates epochs, producers and transactions with the batches between from and end.
+// It blocks.
+func (rc *recovery) replaySegments(o *opened, from, end int64) error {
+	next := from
+	for i, s := range o.list.segments {
+		if from >= end || s.Base() >= end || i+1 < len(o.list.segments) && o.list.segments[i+1].Base() <= from {
+			continue
+		}
+		err := s.Scan(max(from, s.Base()), func(b record.Batch, position int64) error {
+			if b.BaseOffset() < from || b.BaseOffset() >= end {
+				return nil
+			}
+			if b.BaseOffset() < next { // no checksum covers the base offset
+				return &segment.CorruptError{Path: rc.files.path(offsetName(s.Base(), logSuffix)), Position: position,
+					Err: fmt.Errorf("a batch begins at offset %d, but the one before it ends at %d", b.BaseOffset(), next)}
+			}
+			next = b.NextOffset()
+			o.replay(b)
+			return rc.interrupt(int64(b.Size()))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

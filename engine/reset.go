@@ -38,10 +38,7 @@ func (l *Log) ResetTo(offset int64) error {
 	if err := l.note(noteForce); err != nil {
 		return err
 	}
-	if err := l.files.dir.table.sync(); err != nil {
-		return l.files.dir.fail(err)
-	}
-	return nil
+	return l.files.dir.syncTable()
 }
 
 // reset does the work of ResetTo. The caller holds work and flushing.

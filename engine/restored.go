@@ -62,7 +62,7 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 	if err := rc.lowerMarks(end, end); err != nil {
 		return false, err
 	}
-	rc.files.logError("the log ends earlier than it did when the broker stopped: an older copy has replaced its files. Consumers and producers go on at its end",
-		"ended", r.written, "ends", end)
+	rc.files.logError("the log ends earlier than it did when the broker stopped: an older copy has replaced its files. "+
+		"Consumers and producers go on at its end", "ended", r.written, "ends", end)
 	return true, nil
 }

@@ -16,12 +16,9 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 	if l.nothingToRetain(now) {
 		return 0, l.files.offline()
 	}
-	if err := l.open(false); err != nil {
-		return 0, err
-	}
-	o := l.mu.current()
+	o, err := l.openExisting()
 	if o == nil {
-		return 0, nil
+		return 0, err
 	}
 	end := l.offsets.logEnd.Load()
 	n, err := l.countDeletable(o, now, highWatermark)
@@ -223,11 +220,9 @@ func (l *Log) DeleteBefore(offset int64) error {
 	if err := l.noteStart(); err != nil {
 		return err
 	}
-	if err := l.files.dir.table.sync(); err != nil {
-		return l.files.dir.fail(err)
+	if err := l.files.dir.syncTable(); err != nil {
+		return err
 	}
-	l.files.dir.mu.Lock()
-	l.files.dir.mu.kafkaChanged = true
-	l.files.dir.mu.Unlock()
+	l.files.dir.outdateCheckpoints()
 	return nil
 }

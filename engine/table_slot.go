@@ -63,13 +63,12 @@ func (ts *tableSlot) expectsOffsetGaps(pf *partitionFiles) (gaps bool, cleanedTo
 // checkMissingStart reports first segments that were deleted by hand. As in Kafka, the remaining
 // records can still be read. In a cluster, the log is replaced by a copy of a complete replica.
 // After a power failure the table may not know about the last retention, so nothing is reported.
-// The caller holds slot.mu.
+// The caller holds mu.
 func (ts *tableSlot) checkMissingStart(pf *partitionFiles, start, base int64) {
 	r := &ts.record
 	exact := pf.dir.how == stopClean || pf.dir.how == stopCrash && r.boot != 0 && r.boot == pf.dir.boot
 	if exact && start < min(base, r.written) {
 		pf.damaged.Store(true)
-		pf.logWarn("records are missing: the first segment files of the log were deleted",
-			"from", start, "to", base-1)
+		pf.logWarn("records are missing: the first segment files of the log were deleted", "from", start, "to", base-1)
 	}
 }

@@ -56,9 +56,7 @@ func (l *Log) endCut(o *opened) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o.isCut = false
-	l.files.dir.mu.Lock()
-	defer l.files.dir.mu.Unlock()
-	l.files.dir.mu.kafkaChanged = true // the checkpoints replace the marks if the table is lost
+	l.files.dir.outdateCheckpoints() // the checkpoints replace the marks if the table is lost
 }
 
 // markBeforeCut returns an offset that the files reach at each step of a truncation. If a gap precedes
@@ -105,10 +103,7 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 	if err := l.slot.write(l.files.dir.table); err != nil {
 		return l.files.dir.failUnlessFull(err)
 	}
-	if err := l.files.dir.table.sync(); err != nil {
-		return l.files.dir.fail(err)
-	}
-	return nil
+	return l.files.dir.syncTable()
 }
 
 // truncate does the work of TruncateTo. The caller holds work and flushing.
@@ -182,7 +177,8 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 		err = n.checkState(l.offsets.logStart.Load(), from, true)
 	}
 	if err == nil {
-		err = n.roller.findAge(n.list.active(), o.roller.begun)
+		l.begun = o.roller.begun
+		err = n.roller.findAge(n.list.active(), l.begun)
 	}
 	if err != nil {
 		return err
@@ -203,7 +199,7 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	l.offsets.logStart.Store(min(l.offsets.logStart.Load(), offset))
 	l.offsets.syncedTo.Store(min(l.offsets.syncedTo.Load(), offset))
 	l.offsets.flushedTo.Store(min(l.offsets.flushedTo.Load(), offset))
-	// n.journal stays unknown, so the next records are made durable by a sync of the log's own files.
+	// n.journal stays unknown, so a sync of the log's own files makes the next records durable.
 	l.offsets.highWatermark.Store(min(l.offsets.highWatermark.Load(), offset))
 	l.offsets.unstable.Store(n.producers.Unstable(l.offsets.highWatermark.Load()))
 	l.view.Store(n.list.newView())
@@ -226,8 +222,5 @@ func (l *Log) markGapDurable() error {
 	if err != nil {
 		return unlessFull(err)
 	}
-	if err := l.files.dir.table.sync(); err != nil {
-		return l.files.dir.fail(err)
-	}
-	return nil
+	return l.files.dir.syncTable()
 }

@@ -259,8 +259,7 @@ func (l *Log) runCheck(c *txnCheck) error {
 	file := o.list.txns[i].Txn
 	rebuilt := c.t.wantCheck && o.list.txns[i].unchecked && !slices.Equal(right, entries)
 	if rebuilt {
-		l.files.logWarn("transaction index rebuilt", "baseOffset", c.t.sum.from,
-			"entries", len(right), "entriesBefore", len(entries))
+		l.files.logWarn("transaction index rebuilt", "baseOffset", c.t.sum.from, "entries", len(right), "entriesBefore", len(entries))
 		if file == nil {
 			file = index.NewTxn(l.files.dir.fs, l.files.path(offsetName(c.t.sum.from, txnIndexSuffix)))
 		}
@@ -439,7 +438,7 @@ func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(re
 		switch {
 		case errors.Is(err, errScanned):
 			return nil
-		case errors.As(err, new(*segment.CorruptError)):
+		case isCorrupt(err):
 			c.damaged = true
 			_ = pf.readFailed(err) // readers of the damaged part get the error
 		case err != nil:

@@ -73,7 +73,7 @@ var bugs = []bug{
 		`int32(sequence[1]-sequence[0]) > 0`, `int32(sequence[1]-sequence[0]) < 0`, false},
 	{"segments stay behind one that has lost whole batches", "engine/recover.go",
 		`rec.Cut > 0 || s.NextOffset() < next`, `rec.Cut > 0 && s.NextOffset() < next`, false},
-	{"recovery takes a committed transaction for aborted", "engine/open_state.go",
+	{"recovery takes a committed transaction for aborted", "engine/opened.go",
 		`ended && done.Aborted {`, `ended {`, false},
 	{"a producer may have more batches than its window", "internal/storage/logstate/snapshot.go",
 		`p.batches > WindowSize || `, ``, true},
