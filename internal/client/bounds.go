@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/text"
 )
 
@@ -72,9 +73,7 @@ func (cl *Cluster) WithLeaders(ctx context.Context, topics ...string) (kadm.Topi
 		if led || time.Since(begin) > min(ElectionTime, cl.Timeout) {
 			return details, nil
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if clock.Sleep(ctx, 100*time.Millisecond) != nil {
 			return nil, ctx.Err()
 		}
 	}
@@ -88,9 +87,7 @@ func (cl *Cluster) Bounds(ctx context.Context, topics ...string) (Partitions[Bou
 		if err != nil || !moving(all) || time.Since(begin) > min(ElectionTime, cl.Timeout) {
 			return all, err
 		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
+		if clock.Sleep(ctx, 50*time.Millisecond) != nil {
 			return nil, ctx.Err()
 		}
 	}

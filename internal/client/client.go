@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // Cluster is a connection with the queries of this package.
@@ -35,10 +37,8 @@ func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, err
 		if err == nil || !errors.As(err, &kafka) || !kafka.Retriable || kafka == kerr.UnknownTopicOrPartition {
 			return answer, err
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, min(pause, 500*time.Millisecond)) != nil {
 			return answer, err
-		case <-time.After(min(pause, 500*time.Millisecond)):
 		}
 	}
 }

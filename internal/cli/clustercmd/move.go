@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
@@ -285,10 +286,8 @@ func (d *moveDocument) await(ctx context.Context, cl *client.Cluster, limit time
 	}
 	begin, all := time.Now(), slices.Clone(waiting)
 	for pause := 20 * time.Millisecond; len(waiting) > 0; pause = min(2*pause, time.Second) {
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, pause) != nil {
 			return stillMoving(cli.ExitFailed, "interrupted", waiting)
-		case <-time.After(pause):
 		}
 		if time.Since(begin) > limit {
 			return stillMoving(cli.ExitTimeout, "timeout", waiting)

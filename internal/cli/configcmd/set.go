@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/notation"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
@@ -297,10 +298,8 @@ func takeEffect(ctx context.Context, cl *client.Cluster, r client.Resource, befo
 		if err != nil || time.Now().After(deadline) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, 5*time.Millisecond) != nil {
 			return nil
-		case <-time.After(5 * time.Millisecond):
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clusterinfo"
 	"github.com/millrace/millrace/internal/cli/connect"
@@ -426,9 +427,7 @@ func growing(ctx context.Context, cl *client.Cluster, before map[string]int64, e
 	if len(before) == 0 {
 		return check{name, healthy, "every group with a lag has members", ""}
 	}
-	select {
-	case <-time.After(time.Until(first.Add(time.Second))):
-	case <-ctx.Done():
+	if clock.Sleep(ctx, time.Until(first.Add(time.Second))) != nil {
 		return check{name, unknown, "interrupted", ""}
 	}
 	after, unread, err := idleGroups(ctx, cl)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
@@ -58,9 +59,7 @@ The key q ends the view. Without a terminal, or with -o json, the command prints
 		if err != nil {
 			return err
 		}
-		select { // a rate needs two reports
-		case <-time.After(min(watch.Interval, time.Second)):
-		case <-c.Context().Done():
+		if clock.Sleep(c.Context(), min(watch.Interval, time.Second)) != nil { // a rate needs two reports
 			return c.Context().Err()
 		}
 		return watch.Run(c.Context(), *output == "text", func(ctx context.Context, height int) (cli.Frame, error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
@@ -198,10 +199,8 @@ func fence(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction) erro
 		if !errors.Is(err, kerr.ConcurrentTransactions) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, pause) != nil {
 			return errors.New("the coordinator has begun to abort it, and has not finished in time")
-		case <-time.After(pause):
 		}
 	}
 }

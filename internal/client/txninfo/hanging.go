@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 )
@@ -144,10 +145,8 @@ func confirmRecent(ctx context.Context, cl *client.Cluster, suspects map[OpenPro
 	if len(recent) == 0 || !seesAllTransactions(ctx, cl) {
 		return recent, nil
 	}
-	select {
-	case <-ctx.Done():
+	if clock.Sleep(ctx, coordinatorMoveTime) != nil {
 		return nil, ctx.Err()
-	case <-time.After(coordinatorMoveTime):
 	}
 	return nil, dropCoordinated(ctx, cl, suspects)
 }
