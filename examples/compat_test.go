@@ -4,7 +4,6 @@ package examples
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 )
@@ -17,24 +16,22 @@ func TestPython(t *testing.T) {
 		t.Fatal(err)
 	}
 	python := filepath.Join(cache, "millrace-compat", "clients-python", "bin", "python3")
-	if out, err := exec.Command(python, "-m", "pip", "install", "--dry-run", "--no-index", "-r", "python/requirements.txt").CombinedOutput(); err != nil {
-		t.Fatalf("python/requirements.txt does not name the client of test/compat: %v\n%s", err, out)
-	}
+	mustRun(t, "grep", "-xFf", "python/requirements.txt", "../test/compat/clients/python/requirements.txt") // the same version
 	t.Run("producer", func(t *testing.T) { testProducer(t, python, "python/producer.py") })
 	t.Run("group", func(t *testing.T) { testGroup(t, python, "python/group.py") })
 }
 
-// TestJava gets the client from java/pom.xml, as the README does.
+// TestJava gets the client from java/pom.xml, as the README does. It compiles the programs once for
+// all runs.
 func TestJava(t *testing.T) {
 	t.Parallel()
-	jars := t.TempDir()
-	if out, err := exec.Command("mvn", "-q", "-B", "-f", "java", "dependency:copy-dependencies", "-DoutputDirectory="+jars).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	// Without the optimising compiler a short run of the JVM needs much less CPU.
-	java := func(file string) []string {
-		return []string{"java", "-XX:TieredStopAtLevel=1", "-cp", "java:" + jars + "/*", "java/" + file}
-	}
-	t.Run("producer", func(t *testing.T) { testProducer(t, java("Producer.java")...) })
-	t.Run("group", func(t *testing.T) { testGroup(t, java("Group.java")...) })
+	dir := t.TempDir()
+	classPath := "java:" + dir + ":" + dir + "/*"
+	mustRun(t, "mvn", "-q", "-B", "-f", "java", "dependency:copy-dependencies", "-DoutputDirectory="+dir)
+	mustRun(t, "javac", "-J"+shortRun, "-cp", classPath, "-d", dir, "java/Producer.java", "java/Group.java")
+	t.Run("producer", func(t *testing.T) { testProducer(t, "java", shortRun, "-cp", classPath, "Producer") })
+	t.Run("group", func(t *testing.T) { testGroup(t, "java", shortRun, "-cp", classPath, "Group") })
 }
+
+// shortRun turns off the optimising compiler of the JVM, which saves CPU in a short run.
+const shortRun = "-XX:TieredStopAtLevel=1"

@@ -2,6 +2,7 @@
 package examples
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -10,9 +11,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -31,9 +35,7 @@ func TestGo(t *testing.T) {
 	t.Parallel()
 	binary.Path(t) // makes a cached result depend on the sources of the examples
 	dir := t.TempDir()
-	if out, err := exec.Command("go", "build", "-ldflags", "-s -w", "-o", dir, "./go/...").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	mustRun(t, "go", "build", "-ldflags", "-s -w", "-o", dir, "./go/...")
 	t.Run("producer", func(t *testing.T) { testProducer(t, dir+"/producer") })
 	t.Run("group", func(t *testing.T) { testGroup(t, dir+"/group") })
 	t.Run("transaction", func(t *testing.T) { testTransaction(t, dir+"/transaction") })
@@ -68,6 +70,17 @@ func testGroup(t *testing.T, command ...string) {
 	k := startBroker(t)
 	k.Produce("orders", order("alice", "tea"), order("bob", "coffee"))
 
+	// The examples of all languages must share one group, so each needs the assignor of franz-go.
+	var joined atomic.Bool
+	k.CreateTopic("other", 1)
+	other, err := kgo.NewClient(kgo.SeedBrokers(k.Addr()), kgo.ConsumerGroup("kitchen"), kgo.ConsumeTopics("other"),
+		kgo.HeartbeatInterval(50*time.Millisecond), kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { joined.Store(true) }))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	wait.For(t, "another member", joined.Load)
+
 	// A member that cannot handle a record must not commit it.
 	start(t, k, "/dev/full", command...).expectEnd(1, "")
 
@@ -97,10 +110,7 @@ func testTransaction(t *testing.T, command ...string) {
 
 func testQueue(t *testing.T, command ...string) {
 	k := startBroker(t)
-	setting := exec.Command(binary.Path(t), "config", "set", "-b", k.Addr(), "group/couriers", "share.auto.offset.reset=earliest")
-	if out, err := setting.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	mustRun(t, binary.Path(t), "config", "set", "-b", k.Addr(), "group/couriers", "share.auto.offset.reset=earliest")
 	k.Produce("orders", order("alice", "tea"), order("bob", ""), order("carol", "juice"))
 
 	const want = "brought tea to alice\nbrought juice to carol\n"
@@ -117,6 +127,13 @@ func testQueue(t *testing.T, command ...string) {
 	p = start(t, k, "/dev/full", command...)
 	p.await(p.stderr, "released the order of dave after delivery 2")
 	p.interrupt("")
+}
+
+func mustRun(t *testing.T, command ...string) {
+	t.Helper()
+	if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, out)
+	}
 }
 
 func startBroker(t *testing.T) *kafkatest.Cluster {

@@ -29,6 +29,9 @@ def main() -> None:
         "bootstrap.servers": os.environ.get("KAFKA_BROKERS") or "127.0.0.1:9092",
         "group.id": "kitchen",
         "auto.offset.reset": "earliest",  # a new group begins at the first record
+        # Only the moved partitions pause in a rebalance. All members of a group need one common
+        # assignor, and this is the default of franz-go.
+        "partition.assignment.strategy": "cooperative-sticky",
         # The client commits the stored offsets every 5 s, at a rebalance and in close. By default
         # it would store an offset in poll, before the work.
         "enable.auto.offset.store": False,
