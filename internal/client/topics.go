@@ -16,6 +16,16 @@ type TopicPartitions struct {
 	Partitions []int32 `json:"partitions"`
 }
 
+// PartitionsByTopic converts a set of partitions to a list that is sorted by topic. The
+// result is not nil.
+func PartitionsByTopic(set kadm.TopicsSet) []TopicPartitions {
+	list := []TopicPartitions{}
+	for _, t := range set.Sorted() {
+		list = append(list, TopicPartitions{Topic: t.Topic, Partitions: t.Partitions})
+	}
+	return list
+}
+
 // FindTopic returns the metadata of one topic. It never creates the topic.
 func (cl *Cluster) FindTopic(ctx context.Context, name string) (kadm.TopicDetail, error) {
 	topics, err := cl.ListTopicsWithInternal(ctx, name)

@@ -190,12 +190,7 @@ func newACLList() *cobra.Command {
 	f.addResources(c)
 	user := c.Flags().String("user", "", "only ACLs for this user: a name or a principal")
 	cli.CompleteFlag(c, "user", cli.CompleteNothing)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, _ []string, cl *client.Cluster) error {
 		resources := f.resources()
 		if len(resources) == 0 {
 			resources = []resourcePattern{{on: meta.ACLAny}}
@@ -223,7 +218,7 @@ func newACLList() *cobra.Command {
 			return cli.PrintJSON(os.Stdout, document)
 		}
 		return printACLs(document.ACLs)
-	}
+	})
 	return c
 }
 

@@ -63,18 +63,13 @@ func newUserList() *cobra.Command {
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "name")
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, _ []string, cl *client.Cluster) error {
 		users, err := listUsers(c.Context(), cl)
 		if err != nil {
 			return err
 		}
 		return userList{"millrace.user.list/v1", users}.print(*output)
-	}
+	})
 	return c
 }
 
@@ -307,12 +302,7 @@ func newUserDelete() *cobra.Command {
 	output := cli.AddOutput(c, "text", "json")
 	agreed := cli.AddConsent(c)
 	lenient := c.Flags().Bool("if-exists", false, "do not fail if a user does not exist")
-	c.RunE = func(c *cobra.Command, names []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, names []string, cl *client.Cluster) error {
 		names = cli.DistinctNames(names)
 		users, err := listUsers(c.Context(), cl, names...)
 		if err != nil {
@@ -331,7 +321,7 @@ func newUserDelete() *cobra.Command {
 			}
 		}
 		return plan.carryOut(c.Context(), cl, found, *output, agreed)
-	}
+	})
 	return c
 }
 

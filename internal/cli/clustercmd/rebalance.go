@@ -58,12 +58,7 @@ The exit code is 1 if a replica fits on no disk, or if a planned leader cannot b
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	f := addPlanFlags(c, "cancel all moves in progress, and remove the throttle")
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, _ []string, cl *client.Cluster) error {
 		s, err := survey.Take(c.Context(), cl)
 		if err != nil {
 			return err
@@ -76,7 +71,7 @@ The exit code is 1 if a replica fits on no disk, or if a planned leader cannot b
 			return d.print(*f.output, "millrace.cluster.rebalance.cancel/v1")
 		}
 		return f.rebalance(c.Context(), cl, s)
-	}
+	})
 	return c
 }
 

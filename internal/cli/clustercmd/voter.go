@@ -44,12 +44,7 @@ func newVoterList() *cobra.Command {
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, _ []string, cl *client.Cluster) error {
 		v, err := surveyVotes(c.Context(), cl)
 		if err != nil {
 			return err
@@ -74,7 +69,7 @@ func newVoterList() *cobra.Command {
 			rows = append(rows, []string{fmt.Sprint(m.ID), role, state, fmt.Sprint(m.Lag), address})
 		}
 		return cli.PrintTable(os.Stdout, rows)
-	}
+	})
 	return c
 }
 

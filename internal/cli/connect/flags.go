@@ -136,3 +136,15 @@ func (f *Flags) Dial(ctx context.Context, options ...kgo.Opt) (*client.Cluster, 
 	note := func(sentence string) { cli.Tell("note: %s", sentence) }
 	return &client.Cluster{Client: admin, Raw: raw, Timeout: f.Timeout, Security: f.Secured, Note: note}, nil
 }
+
+// WithCluster returns the RunE of a command that has nothing to check before it connects.
+func (f *Flags) WithCluster(run func(*cobra.Command, []string, *client.Cluster) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		cl, err := f.Dial(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		return run(c, args, cl)
+	}
+}

@@ -124,11 +124,13 @@ func Unreachable(brokers []string, err error) error {
 	case errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return cli.NewFailure(cli.ExitFailed, "unreachable", "no broker listens on "+at, "start one with `millrace server`, or use another address with -b HOST:PORT")
+		return cli.NewFailure(cli.ExitFailed, "unreachable", "no broker listens on "+at,
+			"start one with `millrace server`, or use another address with -b HOST:PORT")
 	case errors.As(err, &dns):
 		return cli.NewFailure(cli.ExitFailed, "unreachable", "unknown host: "+dns.Name, "check the address in -b HOST:PORT")
 	case errors.Is(err, context.DeadlineExceeded):
-		return cli.NewFailure(cli.ExitTimeout, "timeout", "no answer from "+at+" in time", "check that it is a Kafka listener without TLS, or wait longer with --timeout")
+		return cli.NewFailure(cli.ExitTimeout, "timeout", "no answer from "+at+" in time",
+			"check that it is a Kafka listener without TLS, or wait longer with --timeout")
 	}
 	return cli.NewFailure(cli.ExitFailed, "unreachable", fmt.Sprintf("cannot connect to %s: %v", at, err), "check that it is a Kafka listener without TLS")
 }

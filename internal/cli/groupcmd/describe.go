@@ -28,12 +28,7 @@ func newDescribe() *cobra.Command {
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
-	c.RunE = func(c *cobra.Command, names []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, names []string, cl *client.Cluster) error {
 		groups, missing, err := groupinfo.Lags(c.Context(), cl, names...)
 		if err != nil {
 			return err
@@ -57,7 +52,7 @@ func newDescribe() *cobra.Command {
 			}
 		}
 		return incomplete(groups, missing)
-	}
+	})
 	return c
 }
 

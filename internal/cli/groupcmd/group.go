@@ -50,12 +50,7 @@ func newList() *cobra.Command {
 	types := c.Flags().StringSlice("type", nil, "only groups of these types: classic, consumer, share, streams")
 	cli.CompleteFlag(c, "state", cli.CompleteOneOf("stable", "empty", "preparingrebalance", "completingrebalance", "assigning", "reconciling", "notready", "dead"))
 	cli.CompleteFlag(c, "type", cli.CompleteOneOf("classic", "consumer", "share", "streams"))
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, _ []string, cl *client.Cluster) error {
 		groups, missing := groupinfo.List(c.Context(), cl)
 		if missing != nil && !client.IsPartial(missing) {
 			return missing
@@ -71,7 +66,7 @@ func newList() *cobra.Command {
 			return err
 		}
 		return missing // the groups of the other brokers were printed
-	}
+	})
 	return c
 }
 

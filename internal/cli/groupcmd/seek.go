@@ -137,21 +137,14 @@ func (f *seekFlags) plan(ctx context.Context, cl *client.Cluster, group string, 
 		return nil, err
 	}
 	meant := client.Partitions[bool]{}
-	switch {
-	case to.named != nil:
-		for topic, ofTopic := range to.named {
-			for partition := range ofTopic {
-				if chosen.Has(topic, partition) {
-					meant.Set(topic, partition, true)
-				}
-			}
-		}
-	case chosen == nil || to.current:
-		for topic, ofTopic := range committed {
-			for partition := range ofTopic {
-				if chosen.Has(topic, partition) {
-					meant.Set(topic, partition, true)
-				}
+	candidates := to.named
+	if candidates == nil && (chosen == nil || to.current) {
+		candidates = committed
+	}
+	for topic, ofTopic := range candidates {
+		for partition := range ofTopic {
+			if chosen.Has(topic, partition) {
+				meant.Set(topic, partition, true)
 			}
 		}
 	}

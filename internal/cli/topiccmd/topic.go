@@ -177,12 +177,7 @@ func newList() *cobra.Command {
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "name")
 	internal := c.Flags().BoolP("internal", "i", false, "include internal topics")
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, _ []string, cl *client.Cluster) error {
 		list := cl.ListTopics
 		if *internal {
 			list = cl.ListTopicsWithInternal
@@ -211,7 +206,7 @@ func newList() *cobra.Command {
 			rows = append(rows, []string{t.Name, strconv.Itoa(t.Partitions), strconv.Itoa(t.Replicas)})
 		}
 		return cli.PrintTable(os.Stdout, rows)
-	}
+	})
 	return c
 }
 
@@ -230,12 +225,7 @@ acknowledged record, so they can become leader.`,
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
 	all := c.Flags().Bool("all", false, "show all settings, not only those that differ from the default")
-	c.RunE = func(c *cobra.Command, args []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, args []string, cl *client.Cluster) error {
 		d, err := describeTopic(c.Context(), cl, args[0])
 		if err != nil {
 			return err
@@ -272,7 +262,7 @@ acknowledged record, so they can become leader.`,
 		}
 		fmt.Println()
 		return cli.PrintTable(os.Stdout, rows)
-	}
+	})
 	return c
 }
 
@@ -345,18 +335,13 @@ func newDelete() *cobra.Command {
 	output := cli.AddOutput(c, "text", "json")
 	agreed := cli.AddConsent(c)
 	lenient := c.Flags().Bool("if-exists", false, "do not fail if a topic does not exist")
-	c.RunE = func(c *cobra.Command, names []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, names []string, cl *client.Cluster) error {
 		plan, err := planTopicDeletions(c.Context(), cl, names, *lenient)
 		if err != nil {
 			return err
 		}
 		return plan.carryOut(c.Context(), cl, *output, agreed, *lenient)
-	}
+	})
 	return c
 }
 

@@ -95,7 +95,7 @@ func (p *txnAborts) findHanging(ctx context.Context, cl *client.Cluster, chosen 
 				}
 			}
 		}
-		if t.Partitions = txninfo.PartitionsByTopic(set); len(set) > 0 {
+		if t.Partitions = client.PartitionsByTopic(set); len(set) > 0 {
 			p.Transactions = append(p.Transactions, t)
 		}
 	}

@@ -44,12 +44,7 @@ isolation.level=read_committed wait there until the transaction ends.`,
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
-	c.RunE = func(c *cobra.Command, ids []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, ids []string, cl *client.Cluster) error {
 		rows, err := knownTransactions(c.Context(), cl, ids)
 		if err != nil {
 			return err
@@ -74,7 +69,7 @@ isolation.level=read_committed wait there until the transaction ends.`,
 			return err
 		}
 		return missing // the other partitions were printed
-	}
+	})
 	return c
 }
 

@@ -87,9 +87,5 @@ func (m *Member) assign(current, target kadm.TopicsSet) {
 
 // sorted returns the partitions of a set in order. The result is not nil.
 func sorted(set kadm.TopicsSet) []client.TopicPartitions {
-	list := []client.TopicPartitions{}
-	for _, t := range set.Sorted() {
-		list = append(list, client.TopicPartitions{Topic: t.Topic, Partitions: t.Partitions})
-	}
-	return slices.DeleteFunc(list, func(t client.TopicPartitions) bool { return len(t.Partitions) == 0 })
+	return slices.DeleteFunc(client.PartitionsByTopic(set), func(t client.TopicPartitions) bool { return len(t.Partitions) == 0 })
 }

@@ -101,7 +101,7 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 	}
 	var all []Transaction
 	for id, t := range rows {
-		t.Partitions = PartitionsByTopic(*places[id])
+		t.Partitions = client.PartitionsByTopic(*places[id])
 		all = append(all, *t)
 	}
 	slices.SortFunc(all, func(a, b Transaction) int { return cmp.Compare(a.ProducerID, b.ProducerID) })

@@ -158,7 +158,8 @@ func Describe(ctx context.Context, cl *client.Cluster, ids []string) ([]Transact
 	var all []Transaction
 	for _, id := range ids {
 		d, ok := answer[id]
-		t := Transaction{ID: id, State: d.State, ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch, Partitions: PartitionsByTopic(d.Topics), Err: d.Err}
+		t := Transaction{ID: id, State: d.State, ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch,
+			Partitions: client.PartitionsByTopic(d.Topics), Err: d.Err}
 		if !ok {
 			t.Err = cmp.Or(err, errors.New("the response of the broker does not contain it"))
 		}
@@ -181,15 +182,6 @@ func (t *Transaction) since(now time.Time, ms int64) {
 	at := time.UnixMilli(ms).UTC()
 	age := max(now.UnixMilli()-ms, 0)
 	t.Since, t.AgeMs = &at, &age
-}
-
-// PartitionsByTopic converts a set of partitions to a list that is sorted by topic.
-func PartitionsByTopic(set kadm.TopicsSet) []client.TopicPartitions {
-	list := []client.TopicPartitions{}
-	for _, t := range set.Sorted() {
-		list = append(list, client.TopicPartitions{Topic: t.Topic, Partitions: t.Partitions})
-	}
-	return list
 }
 
 // Title names the transaction in a message.

@@ -165,7 +165,8 @@ func TestEachCallHasTheRightsOfItsUser(t *testing.T) {
 func TestOldSessionsOfAUserEnd(t *testing.T) {
 	var all sessions
 	now := time.Now()
-	expired, other := all.add(&session{user: &web.User{Name: "carol"}, used: now.Add(-2 * sessionIdle)}), all.add(&session{user: &web.User{Name: "bob"}, used: now})
+	expired := all.add(&session{user: &web.User{Name: "carol"}, used: now.Add(-2 * sessionIdle)})
+	other := all.add(&session{user: &web.User{Name: "bob"}, used: now})
 	var tokens []string
 	for i := range sessionsPerUser + 1 {
 		tokens = append(tokens, all.add(&session{user: &web.User{Name: "alice"}, used: now.Add(time.Duration(i))}))

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clusterinfo"
 	"github.com/millrace/millrace/internal/cli/connect"
+	"github.com/millrace/millrace/internal/client"
 )
 
 // NewHealth returns the command cluster health.
@@ -39,12 +40,7 @@ The new replicas of a move need not be in sync; the command names the move.
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, _ []string, cl *client.Cluster) error {
 		state, err := clusterinfo.Read(c.Context(), cl)
 		if err != nil {
 			return err
@@ -62,6 +58,6 @@ The new replicas of a move need not be in sync; the command names the move.
 			}
 		}
 		return errors.Join(err, h.Failure())
-	}
+	})
 	return c
 }

@@ -65,12 +65,7 @@ on the broker. The exit code is that of millrace cluster health.`,
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json")
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		cl, err := flags.Dial(c.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
+	c.RunE = flags.WithCluster(func(c *cobra.Command, _ []string, cl *client.Cluster) error {
 		info, err := describeCluster(c.Context(), cl)
 		if err != nil {
 			return err
@@ -79,7 +74,7 @@ on the broker. The exit code is that of millrace cluster health.`,
 			return err
 		}
 		return info.Health.Failure()
-	}
+	})
 	return c
 }
 
