@@ -1,5 +1,6 @@
-// Package client has the connections to a running cluster, and the queries that the commands and the
-// console share. It works with any Kafka broker. It prints nothing, and its errors name no remedy.
+// Package client has the connections to a running cluster, and the queries that the commands and
+// the console share. It works with any Kafka broker. It prints nothing, and its errors name no
+// remedy.
 package client
 
 import (

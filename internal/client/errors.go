@@ -26,8 +26,8 @@ const (
 	Unsupported      // the brokers do not have an API
 	NoReports        // the brokers do not have the request of package observe
 	NoCoordinator    // a coordinator is not available, or is loading
-	UnlistedTxns     // transactions are missing in a list, because their partition has no leader
-	UndecidedTxns    // hanging transactions cannot be found, because a partition of transactions has no leader
+	UnlistedTxns     // transactions are missing in a list, because their coordinator is missing
+	UndecidedTxns    // open transactions cannot be judged, because a coordinator is missing
 	UnknownTopic
 	UnknownPartition
 	UnknownGroup
@@ -35,7 +35,7 @@ const (
 	BrokerDown // the broker is registered, but does not run
 )
 
-// Error is an error with a known cause. It wraps no other error, so a request is not repeated for it.
+// Error is an error with a known cause. It wraps no other error, so it causes no retry.
 type Error struct {
 	Kind    Kind
 	Code    string // identifies the error in JSON

@@ -1,5 +1,5 @@
-// Package web has the checks that all routes over HTTP share: of host and origin, and of the login of
-// a Kafka user. Each service below it has its own routes and its own format of errors.
+// Package web has the checks that all routes over HTTP share: of host and origin, and of the login
+// of a Kafka user. Each service below it has its own routes and its own format of errors.
 package web
 
 import (

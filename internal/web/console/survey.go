@@ -27,9 +27,9 @@ func cardOf(p client.PartitionState) partitionCard {
 	return partitionCard{p.Partition, p.Leader, p.Replicas, client.EmptyIfNil(p.ISR), p.Adding()}
 }
 
-// withMoves returns a func that makes the state of a partition, with its move if that adds replicas.
-// The func asks this node for the moves when it first meets a replica that is not in sync. A user
-// who may not list them gets none.
+// withMoves returns a func that makes the state of a partition, with its move if that adds
+// replicas. The func asks this node for the moves when it first meets a replica that is not in
+// sync. A user who may not list them gets none.
 func (c *call) withMoves(ctx context.Context) func(topic string, partition, leader int32, replicas, inSync []int32) client.PartitionState {
 	list := sync.OnceValue(func() map[client.PartitionName]client.Move {
 		moves, _ := client.Moves(ctx, c.cluster.Raw.SeedBrokers()[0]) // after an error the list is empty
