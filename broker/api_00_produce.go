@@ -55,7 +55,7 @@ const maxPartitions = 1 << 17
 // The goroutine that lowers refs to 0 owns the produce. It sends the response and returns the
 // produce to the pool.
 type produce struct {
-	n   *Node
+	n   *brokerHalf
 	c   *call
 	req wire.ProduceRequest
 
@@ -120,7 +120,7 @@ var errTooManyPartitions = errors.New("the request names too many partitions")
 
 func (n *Node) handleProduce(c *call) {
 	s := produces.get((*produce).bind)
-	s.n, s.c, s.now, s.wall = n, c, n.nowOn(c.conn), n.wallOn(c.conn)
+	s.n, s.c, s.now, s.wall = n.broker, c, n.nowOn(c.conn), n.wallOn(c.conn)
 	if err := s.req.Decode(c.header.Version, c.body); err != nil {
 		s.abort(err)
 		return

@@ -172,7 +172,7 @@ func TestProduceRefusals(t *testing.T) {
 			if got.BaseOffset != -1 {
 				t.Errorf("base offset %d of a refused batch", got.BaseOffset)
 			}
-			if end := n.table.Lookup(c.topic, 0).Log().LogEnd(); end != 0 {
+			if end := n.broker.table.Lookup(c.topic, 0).Log().LogEnd(); end != 0 {
 				t.Errorf("log end %d: something was appended", end)
 			}
 		})
@@ -298,7 +298,7 @@ func TestProduceWithTooFewReplicas(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantCode(t, c.produce(produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "b"))).ErrorCode, wire.NotEnoughReplicas)
-	if end := n.table.Lookup("t", 0).Log().LogEnd(); end != 1 {
+	if end := n.broker.table.Lookup("t", 0).Log().LogEnd(); end != 1 {
 		t.Errorf("log end %d", end)
 	}
 	wantCode(t, c.produce(produceRequest(9, 1, "t", id, 0, batchOf(t, record.None, "c"))).ErrorCode, wire.None)
@@ -345,7 +345,7 @@ func TestProduceIdempotence(t *testing.T) {
 	send(1, 3, wire.OutOfOrderSequenceNumber, 0) // a new epoch begins at 0
 	send(1, 0, wire.None, 6)
 	send(0, 6, wire.InvalidProducerEpoch, 0)
-	if end := n.table.Lookup("t", 0).Log().LogEnd(); end != 7 {
+	if end := n.broker.table.Lookup("t", 0).Log().LogEnd(); end != 7 {
 		t.Errorf("log end %d, not 7", end)
 	}
 }

@@ -50,7 +50,7 @@ import (
 // loop does not touch the fetch meanwhile. The fetch returns to the pool with the response, or when
 // a step finds that the connection is closed.
 type fetch struct {
-	n   *Node
+	n   *brokerHalf
 	c   *call
 	req wire.FetchRequest
 
@@ -119,16 +119,16 @@ func (s *fetch) bind() {
 
 func (n *Node) handleFetch(c *call) {
 	s := fetches.get((*fetch).bind)
-	s.n, s.c = n, c
+	s.n, s.c = n.broker, c
 	if err := s.req.Decode(c.header.Version, c.body); err != nil {
 		s.abort(err)
 		return
 	}
 	s.byID = c.header.Version >= 13
 	s.committed = s.req.IsolationLevel == 1
-	s.rack = n.otherRack(s.req.RackID)
+	s.rack = n.broker.otherRack(s.req.RackID)
 	s.quota = c.fetchQuota()
-	s.maxBytes = throttle.FetchLimit(s.quota, int(min(s.req.MaxBytes, n.limits.fetchMaxBytes)))
+	s.maxBytes = throttle.FetchLimit(s.quota, int(min(s.req.MaxBytes, n.broker.limits.fetchMaxBytes)))
 	s.minBytes = min(int(s.req.MinBytes), s.maxBytes)
 	s.deadline = n.fetchTimers.Now() + int64(s.req.MaxWaitMs)
 	code, err := s.open()

@@ -81,7 +81,7 @@ func TestFetchReturnsAcknowledgedRecords(t *testing.T) {
 			fill(c, "t", 0, value(i))
 			wantValues(t, c.fetch(fetchRequest(12, "t", id, 0, int64(i))), value(i))
 		}
-		p := n.table.Lookup("t", 0)
+		p := n.broker.table.Lookup("t", 0)
 		if durability == "fsync" && p.Log().FlushedTo() < p.HighWatermark() {
 			t.Errorf("high watermark %d above what is flushed, %d", p.HighWatermark(), p.Log().FlushedTo())
 		}
@@ -415,7 +415,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 		next := ask[*kmsg.FetchResponse](c, sessionFetch(first.SessionID, 1, topicWith("u", many...)))
 		ended = ended || wire.Code(next.ErrorCode) == wire.FetchSessionIDNotFound
 	}
-	remembered := n.sessions.Partitions()
+	remembered := n.broker.sessions.Partitions()
 	if !ended || remembered > fetchsession.MaxCachedPartitions {
 		t.Errorf("%d partitions are remembered", remembered)
 	}
@@ -464,7 +464,7 @@ func TestFetchReadCommitted(t *testing.T) {
 	id := createTopic(t, n, "t", 1, "millrace.durability", "os")
 	c := dial(t, n)
 	fill(c, "t", 0, "plain") // 0
-	p := n.table.Lookup("t", 0)
+	p := n.broker.table.Lookup("t", 0)
 	yes, no := true, false
 	transaction(t, p, 1, 0, nil) // 1
 	transaction(t, p, 2, 0, nil) // 2
@@ -560,14 +560,14 @@ func TestTooManyParkedPartitions(t *testing.T) {
 	req.MaxWaitMillis = 60_000
 	dial(t, n).send(req)
 	waitParked(t, n, 1)
-	if got := n.parkedParts.Load(); got != 1 {
+	if got := n.broker.parkedParts.Load(); got != 1 {
 		t.Errorf("%d partitions are waited on", got)
 	}
-	n.parkedParts.Add(maxParkedParts - 1)
+	n.broker.parkedParts.Add(maxParkedParts - 1)
 	wantValues(t, c.fetch(req)) // at once
-	n.parkedParts.Add(1 - maxParkedParts)
+	n.broker.parkedParts.Add(1 - maxParkedParts)
 	fill(c, "t", 0, "b")
-	wait.For(t, "the parked fetch to end", func() bool { return n.parkedParts.Load() == 0 })
+	wait.For(t, "the parked fetch to end", func() bool { return n.broker.parkedParts.Load() == 0 })
 }
 
 // A parked fetch ends with its connection and releases everything.

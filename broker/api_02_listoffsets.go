@@ -122,7 +122,7 @@ func (s *listOffsets) one(topic string, rp *wire.ListOffsetsRequestPartition, bl
 	if since, special := minVersion[rp.Timestamp]; rp.Timestamp < 0 && (!special || s.c.header.Version < since) {
 		return notFound, wire.UnsupportedVersion
 	}
-	t, err := s.n.topic(topic, wire.UUID{}, false)
+	t, err := s.n.broker.topic(topic, wire.UUID{}, false)
 	if err != nil {
 		return notFound, err
 	}
@@ -132,7 +132,7 @@ func (s *listOffsets) one(topic string, rp *wire.ListOffsetsRequestPartition, bl
 	}
 	for {
 		at, err := s.offsetIn(p, rp, block)
-		if !block || !isWait(err) || s.n.stopping.Load() {
+		if !block || !isWait(err) || s.n.broker.stopping.Load() {
 			return at, p.Lost(err)
 		}
 		p.Log().Await(nil)

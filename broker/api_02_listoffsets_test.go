@@ -144,7 +144,7 @@ func TestListOffsetsErrors(t *testing.T) {
 		req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
 		wantCode(t, c.list(req).ErrorCode, code)
 	}
-	transaction(t, n.table.Lookup("t", 0), 1, 0, nil)
+	transaction(t, n.broker.table.Lookup("t", 0), 1, 0, nil)
 	for isolation, want := range map[int8]int64{0: 2, 1: 1} {
 		req := listRequest(7, "t", 0, -1)
 		req.IsolationLevel = isolation

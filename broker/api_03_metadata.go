@@ -41,9 +41,9 @@ func (n *Node) handleMetadata(c *call) {
 	}
 	missing := n.missingTopics(c, req)
 	if len(missing) == 0 {
-		if n.member.Client.FailoverPending() {
+		if n.broker.member.Client.FailoverPending() {
 			c.keep()
-			n.member.Client.AfterFailover(func() { n.answerMetadata(c, req, nil) })
+			n.broker.member.Client.AfterFailover(func() { n.answerMetadata(c, req, nil) })
 			return
 		}
 		if req.Topics == nil && c.hasAuthorizer() && n.image().TopicCount() > checkOnLoopTopics {
@@ -53,7 +53,7 @@ func (n *Node) handleMetadata(c *call) {
 		n.answerMetadata(c, req, nil)
 		return
 	}
-	n.member.Client.CreateTopics(missing, func(codes map[string]wire.Code) { n.answerMetadata(c, req, codes) })
+	n.broker.member.Client.CreateTopics(missing, func(codes map[string]wire.Code) { n.answerMetadata(c, req, codes) })
 }
 
 // checkMetadata refuses topic IDs in versions 10 and 11, which have the field but do not support
@@ -190,7 +190,7 @@ type metadataAnswer struct {
 
 func (b *metadataAnswer) brokers() {
 	b.image.EachBroker(func(br *meta.Broker) bool {
-		host, port, ok := b.node.advertiser.addressOf(br, b.conn)
+		host, port, ok := b.node.broker.advertiser.addressOf(br, b.conn)
 		if !ok || br.Fenced {
 			return true
 		}
@@ -303,7 +303,7 @@ func (n *Node) damagedAlone(t *meta.Topic, index int32) bool {
 	if !n.disks.Data.Damaged() || len(t.Partitions[index].Replicas) > 1 {
 		return false
 	}
-	tp := n.table.TopicByID(t.ID)
+	tp := n.broker.table.TopicByID(t.ID)
 	if tp == nil {
 		return false
 	}

@@ -64,7 +64,7 @@ func (n *Node) handleOffsetCommit(c *call) {
 		t.answer(wire.None) // no partition of the request exists
 		return
 	}
-	n.groups.Submit(t.req.GroupID, &t.Task)
+	n.broker.groups.Submit(t.req.GroupID, &t.Task)
 }
 
 // sort separates topics and partitions that exist from the others. It returns false if none exists.
@@ -82,7 +82,7 @@ func (t *commitTask) sort(n *Node, byID bool) bool {
 	member := t.c.allowed(meta.OpRead, meta.ACLGroup, r.GroupID)
 	for i := range r.Topics {
 		rt := &r.Topics[i]
-		topic, err := n.topic(rt.Name, rt.TopicID, byID)
+		topic, err := n.broker.topic(rt.Name, rt.TopicID, byID)
 		switch {
 		case !member:
 			err = wire.GroupAuthorizationFailed

@@ -70,7 +70,7 @@ func (n *Node) handleOffsetFetch(c *call) {
 		s.ask(&s.req.Groups[i])
 	}
 	s.got = make([]*group.FetchResponse, len(s.groups))
-	n.groups.SubmitEach(n.image(), s.groups, len(c.body), func(sh *group.Shard, now int64, i int) {
+	n.broker.groups.SubmitEach(n.image(), s.groups, len(c.body), func(sh *group.Shard, now int64, i int) {
 		if s.size.Load() <= maxGroupAnswer && !s.denied[i] { // otherwise the request fails anyway
 			s.got[i] = sh.FetchOffsets(now, &s.asks[i])
 			s.size.Add(int64(fetchedSize(s.got[i])))
@@ -123,7 +123,7 @@ func (s *offsetFetch) ask(g *wire.OffsetFetchRequestGroup) {
 	for i := range g.Topics {
 		rt := &g.Topics[i]
 		t := group.FetchTopic{Name: rt.Name, ID: rt.TopicID, Partitions: rt.PartitionIndexes}
-		topic, err := s.n.topic(rt.Name, rt.TopicID, s.version >= 10)
+		topic, err := s.n.broker.topic(rt.Name, rt.TopicID, s.version >= 10)
 		switch {
 		case err == nil:
 			t.Name, t.ID = topic.Name, topic.ID
@@ -192,7 +192,7 @@ func (s *offsetFetch) fill(rg *wire.OffsetFetchResponseGroup, i int) {
 			continue
 		}
 		if s.version >= 10 && g.ID.IsZero() {
-			topic, err := s.n.topic(g.Name, g.ID, false)
+			topic, err := s.n.broker.topic(g.Name, g.ID, false)
 			if err != nil {
 				continue
 			}

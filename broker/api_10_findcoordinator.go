@@ -49,14 +49,14 @@ func (n *Node) handleFindCoordinator(c *call) {
 		c.fail(errTooManyGroups)
 		return
 	}
-	im := n.member.Applied() // in a newer image the coordinator may not know its role yet
+	im := n.broker.member.Applied() // in a newer image the coordinator may not know its role yet
 	switch {
 	case !c.findsAny(req):
 		n.answerFindCoordinator(c, req, "", nil)
 	case req.KeyType == groupCoordinator && im.TopicByName(meta.OffsetsTopic) != nil:
 		n.answerFindCoordinator(c, req, meta.OffsetsTopic, nil)
 	case req.KeyType == groupCoordinator:
-		n.member.Client.CreateOffsetsTopic(func(error) { n.answerFindCoordinator(c, req, meta.OffsetsTopic, nil) })
+		n.broker.member.Client.CreateOffsetsTopic(func(error) { n.answerFindCoordinator(c, req, meta.OffsetsTopic, nil) })
 	case req.KeyType == transactionCoordinator && im.Level() < transactionLevel:
 		err := errTransactional
 		if c.header.Version <= 2 {
@@ -66,13 +66,13 @@ func (n *Node) handleFindCoordinator(c *call) {
 	case req.KeyType == transactionCoordinator && im.TopicByName(meta.TransactionsTopic) != nil:
 		n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil)
 	case req.KeyType == transactionCoordinator:
-		n.member.Client.CreateTransactionsTopic(func(error) { n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil) })
+		n.broker.member.Client.CreateTransactionsTopic(func(error) { n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil) })
 	case req.KeyType == shareCoordinator && (c.header.Version < 6 || im.Level() < meta.GroupLevel || !slices.ContainsFunc(req.CoordinatorKeys, isShareKey)):
 		n.answerFindCoordinator(c, req, "", errNoShareKey)
 	case req.KeyType == shareCoordinator && im.TopicByName(meta.ShareStateTopic) != nil:
 		n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil)
 	case req.KeyType == shareCoordinator:
-		n.member.Client.CreateShareStateTopic(func(error) { n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil) })
+		n.broker.member.Client.CreateShareStateTopic(func(error) { n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil) })
 	default:
 		n.answerFindCoordinator(c, req, "", errNoCoordinator)
 	}
@@ -152,7 +152,7 @@ func (n *Node) findCoordinator(c *call, keyType int8, topic, key string, err err
 		return f
 	}
 	if b := im.Broker(leader); b != nil && !b.Fenced {
-		if host, port, ok := n.advertiser.addressOf(b, c.conn); ok {
+		if host, port, ok := n.broker.advertiser.addressOf(b, c.conn); ok {
 			f.NodeID, f.Host, f.Port, f.ErrorCode = leader, host, port, wire.None
 		}
 	}

@@ -58,7 +58,7 @@ func (n *Node) handleJoinGroup(c *call) {
 		p := &r.Protocols[i]
 		t.join.Protocols = append(t.join.Protocols, group.Protocol{Name: p.Name, Metadata: p.Metadata})
 	}
-	n.groups.Submit(r.GroupID, &t.Task)
+	n.broker.groups.Submit(r.GroupID, &t.Task)
 }
 
 func (t *joinTask) decide(s *group.Shard, now int64) {

@@ -48,7 +48,7 @@ func (n *Node) handleHeartbeat(c *call) {
 		t.answer(wire.InvalidGroupID)
 		return
 	}
-	n.groups.Submit(t.req.GroupID, &t.Task)
+	n.broker.groups.Submit(t.req.GroupID, &t.Task)
 }
 
 func (t *heartbeatTask) decide(s *group.Shard, now int64) {

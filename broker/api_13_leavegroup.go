@@ -52,5 +52,5 @@ func (n *Node) handleLeaveGroup(c *call) {
 		answer(wire.InvalidGroupID)
 		return
 	}
-	n.groups.Submit(req.GroupID, coord.NewTask(len(c.body), func(s *group.Shard, now int64) { got = s.Leave(now, leave) }, answer))
+	n.broker.groups.Submit(req.GroupID, coord.NewTask(len(c.body), func(s *group.Shard, now int64) { got = s.Leave(now, leave) }, answer))
 }

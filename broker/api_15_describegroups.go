@@ -28,7 +28,7 @@ func (n *Node) handleDescribeGroups(c *call) {
 	ids := distinct(req.Groups)
 	got := make([]*group.Description, len(ids))
 	exists := make([]bool, len(ids))
-	n.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
+	n.broker.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
 		got[i] = s.Describe(ids[i])
 		_, exists[i] = s.Lookup(ids[i])
 	}, func(codes []wire.Code) {

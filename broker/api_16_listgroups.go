@@ -24,18 +24,18 @@ func (n *Node) handleListGroups(c *call) {
 		c.fail(err)
 		return
 	}
-	if n.groups.FoundAll() {
+	if n.broker.groups.FoundAll() {
 		n.listGroups(c, req)
 		return
 	}
 	n.workers.Cold.Go(func() {
-		n.groups.LoadAll(n.disks.Data)
+		n.broker.groups.LoadAll(n.disks.Data)
 		n.listGroups(c, req)
 	})
 }
 
 func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
-	partitions := n.groups.Running()
+	partitions := n.broker.groups.Running()
 	slices.Sort(partitions)
 	if len(partitions) == 0 {
 		answerListGroups(c, nil, nil)
@@ -47,7 +47,7 @@ func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
 	var left atomic.Int32
 	left.Store(int32(len(partitions)))
 	for i, p := range partitions {
-		n.groups.SubmitTo(p, coord.NewTask(0, func(s *group.Shard, _ int64) { lists[i] = s.List(filter) }, func(code wire.Code) {
+		n.broker.groups.SubmitTo(p, coord.NewTask(0, func(s *group.Shard, _ int64) { lists[i] = s.List(filter) }, func(code wire.Code) {
 			if codes[i] = code; left.Add(-1) == 0 {
 				// There may be thousands of groups, so the response is not built on a shard's
 				// goroutine.

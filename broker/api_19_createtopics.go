@@ -19,16 +19,16 @@ import (
 //   - From version 5 on, the configs in the response are never null, because Kafka's own admin
 //     client fails on null.
 
-func (n *Node) handleCreateTopics(c *call) {
+func (h *controllerHalf) handleCreateTopics(c *call) {
 	req := new(wire.CreateTopicsRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
 		return
 	}
 	var results []meta.TopicResult
-	c.propose(func(im *meta.Image, now int64) (rs []meta.Record, err error) {
+	h.propose(c, func(im *meta.Image, now int64) (rs []meta.Record, err error) {
 		topics, denied := c.creatable(newTopics(req))
-		mutations, rules := c.mutationQuota(im, now, 6), n.member.Controller.Rules()
+		mutations, rules := c.mutationQuota(im, now, 6), h.member.Controller.Rules()
 		topics = slices.DeleteFunc(topics, func(t meta.NewTopic) bool {
 			if mutations.Accept(int(t.PartitionCount(rules))) {
 				return false
@@ -59,8 +59,8 @@ func (n *Node) handleCreateTopics(c *call) {
 		}
 		// A response may have the settings of thousands of topics, so it is not encoded on the
 		// quorum's goroutine.
-		n.workers.Check.Go(func() {
-			resp := n.createTopicsResponse(c, results)
+		h.workers.Check.Go(func() {
+			resp := h.createTopicsResponse(c, results)
 			c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		})
 	})
@@ -101,7 +101,7 @@ func newTopics(req *wire.CreateTopicsRequest) []meta.NewTopic {
 	return topics
 }
 
-func (n *Node) createTopicsResponse(c *call, results []meta.TopicResult) *wire.CreateTopicsResponse {
+func (h *controllerHalf) createTopicsResponse(c *call, results []meta.TopicResult) *wire.CreateTopicsResponse {
 	resp := new(wire.CreateTopicsResponse)
 	resp.Default()
 	for i := range results {
@@ -116,7 +116,7 @@ func (n *Node) createTopicsResponse(c *call, results []meta.TopicResult) *wire.C
 			continue
 		}
 		t.TopicID, t.NumPartitions, t.ReplicationFactor = r.ID, r.Partitions, r.ReplicationFactor
-		for _, e := range n.config.EffectiveTopic(r.Config) {
+		for _, e := range h.config.EffectiveTopic(r.Config) {
 			s := t.AddConfig()
 			s.Name, s.Value, s.ReadOnly, s.ConfigSource, s.IsSensitive = e.Name, entryValue(e), e.ReadOnly, int8(e.Source), e.Sensitive
 		}

@@ -13,23 +13,23 @@ import (
 // The response is sent when the deletion is durable. The files of the partitions are deleted after
 // file.delete.delay.ms.
 
-func (n *Node) handleDeleteTopics(c *call) {
+func (h *controllerHalf) handleDeleteTopics(c *call) {
 	req := new(wire.DeleteTopicsRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
 		return
 	}
 	refs := topicRefs(req, c.header.Version)
-	if !n.config.Bool("delete.topic.enable") {
+	if !h.config.Bool("delete.topic.enable") {
 		code := wire.TopicDeletionDisabled
 		if c.header.Version < 3 { // the code was added in version 3
 			code = wire.InvalidRequest
 		}
-		n.answerDeleteTopics(c, refuseAll(refs, code))
+		h.answerDeleteTopics(c, refuseAll(refs, code))
 		return
 	}
 	var results []meta.TopicResult
-	c.propose(func(im *meta.Image, now int64) (rs []meta.Record, err error) {
+	h.propose(c, func(im *meta.Image, now int64) (rs []meta.Record, err error) {
 		may, denied := c.deletable(im, refs)
 		rs, results = meta.DeleteTopics(im, may)
 		rs = c.withinQuota(im, now, rs, results)
@@ -39,7 +39,7 @@ func (n *Node) handleDeleteTopics(c *call) {
 		if err != nil {
 			results = refuseAll(refs, member.Code(err))
 		}
-		n.answerDeleteTopics(c, results)
+		h.answerDeleteTopics(c, results)
 	})
 }
 
@@ -124,7 +124,7 @@ func refuseAll(refs []meta.TopicRef, code wire.Code) []meta.TopicResult {
 	return results
 }
 
-func (n *Node) answerDeleteTopics(c *call, results []meta.TopicResult) {
+func (h *controllerHalf) answerDeleteTopics(c *call, results []meta.TopicResult) {
 	resp := new(wire.DeleteTopicsResponse)
 	resp.Default()
 	for i := range results {

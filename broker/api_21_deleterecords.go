@@ -118,7 +118,7 @@ func deletions(req *wire.DeleteRecordsRequest) (order []string, offsets map[stri
 }
 
 func (n *Node) deleteRecords(name string, index int32, offset int64) (start int64, err error) {
-	t, err := n.topic(name, wire.UUID{}, false)
+	t, err := n.broker.topic(name, wire.UUID{}, false)
 	if err != nil {
 		return -1, err
 	}
@@ -135,14 +135,14 @@ func (n *Node) deleteRecords(name string, index int32, offset int64) (start int6
 		var flush barrier.Barrier
 		start = -1
 		if err = flush.Add(p); err == nil {
-			if flush.Needed() && !n.stopping.Load() {
+			if flush.Needed() && !n.broker.stopping.Load() {
 				passed := make(chan struct{})
 				flush.Wait(n.fetchTimers, n.now(), func() { close(passed) })
 				<-passed
 			}
 			start, err = p.DeleteRecords(offset)
 		}
-		if !isWait(err) || n.stopping.Load() {
+		if !isWait(err) || n.broker.stopping.Load() {
 			return start, p.Lost(err)
 		}
 		p.Log().Await(nil)

@@ -34,7 +34,7 @@ func (n *Node) handleInitProducerID(c *call) {
 	case id.Valid:
 		n.initTransactional(c, req)
 	default:
-		n.producerIDs.takeWaiting(func(id int64, code wire.Code) { answerInitProducerID(c, idempotentProducer(id, code)) })
+		n.broker.producerIDs.takeWaiting(func(id int64, code wire.Code) { answerInitProducerID(c, idempotentProducer(id, code)) })
 	}
 }
 
@@ -56,12 +56,12 @@ func (n *Node) initTransactional(c *call, req *wire.InitProducerIDRequest) {
 		got = s.InitProducerID(now, r)
 		return got.Code
 	}
-	n.transactions.SubmitAfterPending(r.TransactionalID, len(c.body), n.limits.txnRetryFor, decide, func(code wire.Code) {
+	n.broker.transactions.SubmitAfterPending(r.TransactionalID, len(c.body), n.broker.limits.txnRetryFor, decide, func(code wire.Code) {
 		switch {
 		case code != got.Code: // the request was not decided
 			answerInitProducerID(c, txn.ProducerResponse{Code: code, ProducerID: -1, ProducerEpoch: -1})
 		case code == wire.CoordinatorLoadInProgress:
-			n.producerIDs.await(func(code wire.Code) {
+			n.broker.producerIDs.await(func(code wire.Code) {
 				if code != wire.None {
 					answerInitProducerID(c, got)
 					return

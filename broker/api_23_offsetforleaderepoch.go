@@ -61,7 +61,7 @@ func (s *epochEnds) find(wait bool) {
 }
 
 func (s *epochEnds) one(topic string, rp *wire.OffsetForLeaderEpochRequestPartition, wait bool) (int32, int64, error) {
-	t, err := s.n.topic(topic, wire.UUID{}, false)
+	t, err := s.n.broker.topic(topic, wire.UUID{}, false)
 	if err != nil {
 		return -1, -1, err
 	}
@@ -71,7 +71,7 @@ func (s *epochEnds) one(topic string, rp *wire.OffsetForLeaderEpochRequestPartit
 	}
 	for {
 		epoch, end, err := p.EpochEnd(rp.LeaderEpoch, rp.CurrentLeaderEpoch)
-		if !wait || !isWait(err) || s.n.stopping.Load() {
+		if !wait || !isWait(err) || s.n.broker.stopping.Load() {
 			return epoch, end, p.Lost(err)
 		}
 		p.Log().Await(nil)

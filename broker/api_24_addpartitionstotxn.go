@@ -62,7 +62,7 @@ func (n *Node) handleAddPartitionsToTxn(c *call) {
 		return
 	}
 	add := func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }
-	n.transactions.SubmitAfterPending(r.TransactionalID, len(c.body), n.limits.txnPatience, add, func(code wire.Code) {
+	n.broker.transactions.SubmitAfterPending(r.TransactionalID, len(c.body), n.broker.limits.txnPatience, add, func(code wire.Code) {
 		done(txnlink.SameCode(r.Topics, code))
 	})
 }
@@ -120,7 +120,7 @@ func (n *Node) addPartitionsOfMany(c *call, req *wire.AddPartitionsToTxnRequest)
 			done(codes)
 			continue
 		}
-		q.Decide(n.transactions, n.limits.txnPatience, done)
+		q.Decide(n.broker.transactions, n.broker.limits.txnPatience, done)
 	}
 	one()
 }

@@ -25,7 +25,7 @@ func (n *Node) handleAddOffsetsToTxn(c *call) {
 		n.addOffsetsToTxn(c, req)
 		return
 	}
-	n.member.Client.CreateOffsetsTopic(func(error) { n.addOffsetsToTxn(c, req) })
+	n.broker.member.Client.CreateOffsetsTopic(func(error) { n.addOffsetsToTxn(c, req) })
 }
 
 // mayAddOffsets returns an error code if the client lacks a right.
@@ -59,5 +59,5 @@ func (n *Node) addOffsetsToTxn(c *call, req *wire.AddOffsetsToTxnRequest) {
 		Topics: []txn.TopicPartitions{{Topic: meta.OffsetsTopic, Partitions: []int32{partition}}},
 	}
 	add := func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }
-	n.transactions.SubmitAfterPending(r.TransactionalID, len(req.TransactionalID), n.limits.txnPatience, add, answer)
+	n.broker.transactions.SubmitAfterPending(r.TransactionalID, len(req.TransactionalID), n.broker.limits.txnPatience, add, answer)
 }

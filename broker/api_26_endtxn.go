@@ -36,7 +36,7 @@ func (n *Node) handleEndTxn(c *call) {
 		return
 	}
 	size := len(c.body)
-	n.transactions.Ends.Pass(func() {
-		n.transactions.Submit(r.TransactionalID, coord.TxnTask(size, func(s *txn.Shard, now int64) { got = s.End(now, r) }, answer))
+	n.broker.transactions.Ends.Pass(func() {
+		n.broker.transactions.Submit(r.TransactionalID, coord.TxnTask(size, func(s *txn.Shard, now int64) { got = s.End(now, r) }, answer))
 	})
 }

@@ -27,7 +27,7 @@ func (n *Node) handleWriteTxnMarkers(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		return
 	}
-	n.markers.endTxns(req, func(resp *wire.WriteTxnMarkersResponse) {
+	n.broker.markers.endTxns(req, func(resp *wire.WriteTxnMarkersResponse) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	})
 }

@@ -86,7 +86,7 @@ func (t *txnCommitTask) convert() {
 // offsets.
 func (t *txnCommitTask) verify() {
 	n, version := t.n, t.c.header.Version
-	topic := n.table.Topic(meta.OffsetsTopic)
+	topic := n.broker.table.Topic(meta.OffsetsTopic)
 	if topic == nil {
 		t.answer(wire.NotCoordinator)
 		return
@@ -122,17 +122,17 @@ func (t *txnCommitTask) verify() {
 		rules = txnlink.Verifies
 	}
 	if !needed || rules != txnlink.Adds && !n.config.Bool("transaction.partition.verification.enable") {
-		n.groups.CommitTransactional(index, &t.Task, &t.producer)
+		n.broker.groups.CommitTransactional(index, &t.Task, &t.producer)
 		return
 	}
-	n.txnLink.Verify(&txnlink.Question{TransactionalID: t.txn.TransactionalID, ProducerID: t.producer.ID, ProducerEpoch: t.producer.Epoch, Rules: rules,
+	n.broker.txnLink.Verify(&txnlink.Question{TransactionalID: t.txn.TransactionalID, ProducerID: t.producer.ID, ProducerEpoch: t.producer.Epoch, Rules: rules,
 		Topics: []txn.TopicPartitions{{Topic: meta.OffsetsTopic, Partitions: []int32{index}}},
 		Done: func(codes []wire.Code) {
 			if codes[0] != wire.None {
 				t.answer(codes[0])
 				return
 			}
-			n.groups.CommitTransactional(index, &t.Task, &t.producer)
+			n.broker.groups.CommitTransactional(index, &t.Task, &t.producer)
 		}})
 }
 

@@ -12,7 +12,7 @@ import (
 //     that exists is no error.
 //   - The response is sent when the ACLs are durable and in force on this broker.
 
-func (n *Node) handleCreateACLs(c *call) {
+func (h *controllerHalf) handleCreateACLs(c *call) {
 	req := new(wire.CreateAclsRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -45,10 +45,10 @@ func (n *Node) handleCreateACLs(c *call) {
 			Principal: a.Principal, Host: a.Host, Operation: meta.ACLOperation(a.Operation), Permission: meta.ACLPermission(a.PermissionType)}
 	}
 	var results []meta.ACLResult
-	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		rs, results, err = meta.CreateACLs(im, acls)
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		n.workers.Check.Go(func() { answer(results, err) }) // a long response is not encoded on the quorum's goroutine
+		h.workers.Check.Go(func() { answer(results, err) }) // a long response is not encoded on the quorum's goroutine
 	})
 }

@@ -9,7 +9,7 @@ import (
 // DeleteAcls, versions 1-3: deletes the ACLs that match any of the filters. meta.DeleteACLs
 // decides. The response lists the deleted ACLs by filter.
 
-func (n *Node) handleDeleteACLs(c *call) {
+func (h *controllerHalf) handleDeleteACLs(c *call) {
 	req := new(wire.DeleteAclsRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -48,10 +48,10 @@ func (n *Node) handleDeleteACLs(c *call) {
 			Operation: meta.ACLOperation(f.Operation), Permission: meta.ACLPermission(f.PermissionType)}
 	}
 	var results []meta.ACLMatches
-	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		rs, results, err = meta.DeleteACLs(im, filters)
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		n.workers.Check.Go(func() { answer(results, err) }) // a long response is not encoded on the quorum's goroutine
+		h.workers.Check.Go(func() { answer(results, err) }) // a long response is not encoded on the quorum's goroutine
 	})
 }

@@ -20,7 +20,7 @@ import (
 
 var errTooManyResources = errors.New("the request names too many topics or brokers")
 
-func (n *Node) handleAlterConfigs(c *call) {
+func (h *controllerHalf) handleAlterConfigs(c *call) {
 	req := new(wire.AlterConfigsRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -30,7 +30,7 @@ func (n *Node) handleAlterConfigs(c *call) {
 		c.fail(errTooManyResources)
 		return
 	}
-	n.alterConfigs(c, replacementsOf(req), req.ValidateOnly, func(results []meta.ResourceResult) {
+	h.alterConfigs(c, replacementsOf(req), req.ValidateOnly, func(results []meta.ResourceResult) {
 		resp := new(wire.AlterConfigsResponse)
 		resp.Default()
 		for _, r := range results {
@@ -61,16 +61,16 @@ func resourceOf(kind int8, name string) meta.Resource {
 
 // alterConfigs decides on changed settings. It calls done when they are in force, never on an event
 // loop.
-func (n *Node) alterConfigs(c *call, changes []meta.ResourceChange, validateOnly bool, done func([]meta.ResourceResult)) {
-	self := n.id
+func (h *controllerHalf) alterConfigs(c *call, changes []meta.ResourceChange, validateOnly bool, done func([]meta.ResourceResult)) {
+	self := h.id
 	if c.client.node {
 		self = brokerNamed(changes) // the client has asked that broker, which forwards the request
 	}
 	var results []meta.ResourceResult
-	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		// Permissions come first: the check of a value may tell about settings that the client may not see.
 		may, denied := c.configurable(changes)
-		rs, results = meta.AlterConfigs(im, may, self, c.refusals.addTo(n.member.Controller.Rules()))
+		rs, results = meta.AlterConfigs(im, may, self, c.refusals.addTo(h.member.Controller.Rules()))
 		results = withDenied(results, denied)
 		if validateOnly {
 			rs = nil
@@ -90,7 +90,7 @@ func (n *Node) alterConfigs(c *call, changes []meta.ResourceChange, validateOnly
 			}
 		}
 		// A long response is not encoded on the quorum's goroutine.
-		n.workers.Check.Go(func() { done(results) })
+		h.workers.Check.Go(func() { done(results) })
 	})
 }
 

@@ -97,7 +97,7 @@ func (n *Node) moveReplica(topic string, partition int32, path string) error {
 	case i < 0:
 		return wire.LogDirNotFound
 	}
-	err := n.mover.Alter(topic, partition, n.disks.Data[i])
+	err := n.broker.mover.Alter(topic, partition, n.disks.Data[i])
 	if t := n.image().TopicByName(topic); codeOf(err) == wire.ReplicaNotAvailable && (t == nil || t.Partition(partition) == nil) {
 		return wire.UnknownTopicOrPartition
 	}
@@ -113,12 +113,12 @@ func absolutePath(path string) string {
 }
 
 // newMover completes the moves that a crash has interrupted. It is called before any log is used.
-func (n *Node) newMover() *mover.Mover {
+func (h *brokerHalf) newMover() *mover.Mover {
 	return mover.New(mover.Options{
-		Dirs:   n.disks.Data,
-		NodeID: n.id,
-		Log:    n.log,
-		Rate:   n.config.MoveRate,
-		Report: func(found []meta.Found, done func()) { n.member.Client.ReportDirectories(found, done) },
+		Dirs:   h.disks.Data,
+		NodeID: h.id,
+		Log:    h.log,
+		Rate:   h.config.MoveRate,
+		Report: h.member.Client.ReportDirectories,
 	})
 }

@@ -58,7 +58,7 @@ func (n *Node) handleDescribeLogDirs(c *call) {
 			d := add(dir.Path())
 			if total, usable, err := dir.Space(); err == nil && dir.Err() == nil {
 				d.TotalBytes, d.UsableBytes = total, usable
-				(&dirSizes{d, dir, n.table, n.mover}).list(n.image(), req)
+				(&dirSizes{d, dir, n.broker.table, n.broker.mover}).list(n.image(), req)
 			} else {
 				d.ErrorCode = wire.KafkaStorageError
 			}

@@ -14,7 +14,7 @@ import (
 // Each topic is decided by itself, in meta.CreatePartitions, with the codes and messages of Kafka.
 // The response is sent when the partitions are durable and this broker serves them.
 
-func (n *Node) handleCreatePartitions(c *call) {
+func (h *controllerHalf) handleCreatePartitions(c *call) {
 	req := new(wire.CreatePartitionsRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -33,7 +33,7 @@ func (n *Node) handleCreatePartitions(c *call) {
 		}
 	}
 	var results []meta.TopicResult
-	c.propose(func(im *meta.Image, now int64) (rs []meta.Record, err error) {
+	h.propose(c, func(im *meta.Image, now int64) (rs []meta.Record, err error) {
 		may, denied := c.extendable(topics)
 		mutations := c.mutationQuota(im, now, 3)
 		may = slices.DeleteFunc(may, func(t meta.MorePartitions) bool {
@@ -60,7 +60,7 @@ func (n *Node) handleCreatePartitions(c *call) {
 				results = append(results, meta.TopicResult{Name: topics[i].Name})
 			}
 		}
-		n.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
+		h.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
 			resp := new(wire.CreatePartitionsResponse)
 			resp.Default()
 			for i := range results {

@@ -35,7 +35,7 @@ func (n *Node) handleDeleteGroups(c *call) {
 			decided[i] = wire.GroupAuthorizationFailed
 		}
 	}
-	n.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, now int64, i int) {
+	n.broker.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, now int64, i int) {
 		if decided[i] == wire.None {
 			changes[i], decided[i] = s.PrepareDelete(now, ids[i])
 		}
@@ -59,7 +59,7 @@ func (n *Node) handleDeleteGroups(c *call) {
 			}
 			if r.ErrorCode == wire.None && changes[i] != nil {
 				left.Add(1)
-				deleteShareGroup(n.shares.link, changes[i], &r.ErrorCode, done)
+				deleteShareGroup(n.broker.shares.link, changes[i], &r.ErrorCode, done)
 			}
 		}
 		done()

@@ -13,7 +13,7 @@ import (
 //   - If all partitions are requested, Kafka lists every topic, even those without a result. Here
 //     those are omitted.
 
-func (n *Node) handleElectLeaders(c *call) {
+func (h *controllerHalf) handleElectLeaders(c *call) {
 	req := new(wire.ElectLeadersRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -34,14 +34,14 @@ func (n *Node) handleElectLeaders(c *call) {
 		return
 	}
 	var results []meta.PartitionResult
-	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
-		rs, results, err = meta.ElectLeaders(im, meta.ElectionType(req.ElectionType), topics, n.member.Controller.Rules())
+		rs, results, err = meta.ElectLeaders(im, meta.ElectionType(req.ElectionType), topics, h.member.Controller.Rules())
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		n.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
+		h.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
 			resp := new(wire.ElectLeadersResponse)
 			resp.Default()
 			if err != nil {

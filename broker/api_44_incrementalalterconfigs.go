@@ -11,7 +11,7 @@ import (
 // It works like AlterConfigs. It also sets the log level of the broker that gets the request
 // (loggers.go).
 
-func (n *Node) handleIncrementalAlterConfigs(c *call) {
+func (h *controllerHalf) handleIncrementalAlterConfigs(c *call) {
 	req := new(wire.IncrementalAlterConfigsRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -29,7 +29,7 @@ func (n *Node) handleIncrementalAlterConfigs(c *call) {
 		}
 		changes = append(changes, changeOf(r))
 	}
-	loggers := n.logger.alter(c, req)
+	loggers := h.logger.alter(c, req)
 	respond := func(decided []meta.ResourceResult) {
 		resp := new(wire.IncrementalAlterConfigsResponse)
 		resp.Default()
@@ -48,7 +48,7 @@ func (n *Node) handleIncrementalAlterConfigs(c *call) {
 		respond(nil)
 		return
 	}
-	n.alterConfigs(c, changes, req.ValidateOnly, respond)
+	h.alterConfigs(c, changes, req.ValidateOnly, respond)
 }
 
 // changeOf returns the change of one resource.

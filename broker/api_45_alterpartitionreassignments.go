@@ -14,7 +14,7 @@ import (
 //   - If the request names a partition twice, the first entry counts and the second is refused. In
 //     Kafka the last one counts.
 
-func (n *Node) handleAlterPartitionReassignments(c *call) {
+func (h *controllerHalf) handleAlterPartitionReassignments(c *call) {
 	req := new(wire.AlterPartitionReassignmentsRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -33,14 +33,14 @@ func (n *Node) handleAlterPartitionReassignments(c *call) {
 		return
 	}
 	var results []meta.PartitionResult
-	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
-		rs, results = meta.AlterPartitionReassignments(im, asked, !req.AllowReplicationFactorChange, n.member.Controller.Rules())
+		rs, results = meta.AlterPartitionReassignments(im, asked, !req.AllowReplicationFactorChange, h.member.Controller.Rules())
 		return rs, nil
 	}, func(_ *meta.Image, err error) {
-		n.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
+		h.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
 			resp := new(wire.AlterPartitionReassignmentsResponse)
 			resp.Default()
 			resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange

@@ -55,14 +55,14 @@ func (n *Node) handleOffsetDelete(c *call) {
 		s.answer(wire.InvalidGroupID)
 		return
 	}
-	n.groups.Submit(s.req.GroupID, coord.NewTask(len(c.body), func(sh *group.Shard, now int64) { s.got = sh.DeleteOffsets(now, &s.ask) }, s.answer))
+	n.broker.groups.Submit(s.req.GroupID, coord.NewTask(len(c.body), func(sh *group.Shard, now int64) { s.got = sh.DeleteOffsets(now, &s.ask) }, s.answer))
 }
 
 // sort separates the partitions of a topic that exist from the others.
 func (s *offsetDelete) sort(n *Node, rt *wire.OffsetDeleteRequestTopic) {
 	exist := make([]bool, len(rt.Partitions))
 	t := group.DeleteOffsetsTopic{Name: rt.Name}
-	if topic, err := n.topic(rt.Name, wire.UUID{}, false); err == nil {
+	if topic, err := n.broker.topic(rt.Name, wire.UUID{}, false); err == nil {
 		for j := range rt.Partitions {
 			if _, exist[j] = topic.Partition(rt.Partitions[j].Index); exist[j] {
 				t.Partitions = append(t.Partitions, rt.Partitions[j].Index)

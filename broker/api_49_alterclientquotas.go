@@ -10,7 +10,7 @@ import (
 // by itself, with the codes and messages of Kafka. The quotas are in force on this broker when the
 // response is sent.
 
-func (n *Node) handleAlterClientQuotas(c *call) {
+func (h *controllerHalf) handleAlterClientQuotas(c *call) {
 	req := new(wire.AlterClientQuotasRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -55,14 +55,14 @@ func (n *Node) handleAlterClientQuotas(c *call) {
 		return
 	}
 	var decided []meta.QuotaResult
-	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		rs, decided, err = meta.AlterQuotas(im, changes)
 		if req.ValidateOnly {
 			rs = nil
 		}
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		n.workers.Check.Go(func() { answer(decided, err) }) // a long response is not encoded on the quorum's goroutine
+		h.workers.Check.Go(func() { answer(decided, err) }) // a long response is not encoded on the quorum's goroutine
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 //   - The request contains salted passwords, with which anybody could log in. They are never logged
 //     or stored.
 
-func (n *Node) handleAlterUserScramCredentials(c *call) {
+func (h *controllerHalf) handleAlterUserScramCredentials(c *call) {
 	req := new(wire.AlterUserScramCredentialsRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -35,14 +35,14 @@ func (n *Node) handleAlterUserScramCredentials(c *call) {
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // never fails (crypto/rand)
 	var results []meta.ScramResult
-	c.propose(func(im *meta.Image, _ int64) (rs []meta.Record, _ error) {
+	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, _ error) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
 		rs, results = meta.AlterScramCredentials(im, deletions, upsertions, secret)
 		return rs, nil
 	}, func(_ *meta.Image, err error) {
-		n.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
+		h.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
 			if err != nil {
 				code, message := member.Refusal(err)
 				results = refusedUsers(req, code, message)

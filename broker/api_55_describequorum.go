@@ -15,7 +15,7 @@ import (
 //   - The response has the times at which a voter was last heard and was last caught up. Observers
 //     are listed as long as they are members.
 
-func (n *Node) handleDescribeQuorum(c *call) {
+func (h *controllerHalf) handleDescribeQuorum(c *call) {
 	req := new(wire.DescribeQuorumRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -42,13 +42,13 @@ func (n *Node) handleDescribeQuorum(c *call) {
 		answer()
 		return
 	}
-	n.quorum.Replicas(func(list []quorum.Replica, err error) {
+	h.quorum.Replicas(func(list []quorum.Replica, err error) {
 		if err != nil {
 			resp.ErrorCode, resp.ErrorMessage = wire.NotLeaderOrFollower, wire.Str(err.Error())
 			answer()
 			return
 		}
-		s := n.quorum.Status()
+		s := h.quorum.Status()
 		topic := resp.AddTopic()
 		topic.TopicName = quorum.Topic
 		p := topic.AddPartition()
@@ -62,19 +62,19 @@ func (n *Node) handleDescribeQuorum(c *call) {
 			v.ReplicaID, v.ReplicaDirectoryID, v.LogEndOffset = r.Node, r.Directory, r.LogEnd
 			v.LastFetchTimestamp, v.LastCaughtUpTimestamp = r.Heard, r.CaughtUp
 		}
-		n.describeVoters(resp)
+		h.describeVoters(resp)
 		answer()
 	})
 }
 
 // describeVoters adds the voters with their controller listeners. A node that runs alone has none.
-func (n *Node) describeVoters(resp *wire.DescribeQuorumResponse) {
-	for _, m := range n.member.Controller.Voters() {
+func (h *controllerHalf) describeVoters(resp *wire.DescribeQuorumResponse) {
+	for _, m := range h.member.Controller.Voters() {
 		node := resp.AddNode()
 		node.NodeID = m.ID
 		if m.Port != 0 {
 			l := node.AddListener()
-			l.Name, l.Host, l.Port = n.config.ControllerListener().Name, m.Host, uint16(m.Port)
+			l.Name, l.Host, l.Port = h.config.ControllerListener().Name, m.Host, uint16(m.Port)
 		}
 	}
 }

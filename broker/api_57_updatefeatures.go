@@ -12,7 +12,7 @@ import (
 //     lowered. The other features cannot be changed.
 //   - Up to version 1, the response has a result for each feature.
 
-func (n *Node) handleUpdateFeatures(c *call) {
+func (h *controllerHalf) handleUpdateFeatures(c *call) {
 	req := new(wire.UpdateFeaturesRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
@@ -26,11 +26,11 @@ func (n *Node) handleUpdateFeatures(c *call) {
 			updates[i].Type = meta.SafeDowngrade
 		}
 	}
-	c.propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+	h.propose(c, func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
-		rs, err := meta.UpdateFeatures(im, updates, n.id)
+		rs, err := meta.UpdateFeatures(im, updates, h.id)
 		if req.ValidateOnly {
 			rs = nil
 		}

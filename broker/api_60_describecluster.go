@@ -53,7 +53,7 @@ func (n *Node) describeCluster(c *call, req *wire.DescribeClusterRequest, resp *
 		resp.ClusterAuthorizedOperations = c.clusterOperations()
 	}
 	im.EachBroker(func(br *meta.Broker) bool {
-		host, port, ok := n.advertiser.addressOf(br, c.conn)
+		host, port, ok := n.broker.advertiser.addressOf(br, c.conn)
 		if !ok || br.Fenced && !req.IncludeFencedBrokers {
 			return true
 		}

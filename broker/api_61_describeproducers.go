@@ -63,7 +63,7 @@ func (n *Node) producersOf(topic string, index int32) ([]engine.Producer, error)
 	if why := meta.CheckName(topic); why != "" {
 		return nil, &refusal{wire.InvalidTopicException, why}
 	}
-	t, err := n.topic(topic, wire.UUID{}, false)
+	t, err := n.broker.topic(topic, wire.UUID{}, false)
 	if err != nil {
 		return nil, &refusal{wire.UnknownTopicOrPartition, wire.UnknownTopicOrPartition.Message()}
 	}
@@ -73,7 +73,7 @@ func (n *Node) producersOf(topic string, index int32) ([]engine.Producer, error)
 	}
 	for {
 		list, err := p.Log().Producers()
-		if !isWait(err) || n.stopping.Load() {
+		if !isWait(err) || n.broker.stopping.Load() {
 			return list, p.Lost(err)
 		}
 		p.Log().Await(nil)

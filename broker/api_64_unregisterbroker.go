@@ -13,17 +13,17 @@ import (
 //     partitions are then unavailable until it is restarted.
 //   - The message of a successful response is empty, not null, as in Kafka.
 
-func (n *Node) handleUnregisterBroker(c *call) {
+func (h *controllerHalf) handleUnregisterBroker(c *call) {
 	req := new(wire.UnregisterBrokerRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
 		c.fail(err)
 		return
 	}
-	c.propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+	h.propose(c, func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
-		return meta.UnregisterBroker(im, req.BrokerID, n.member.Controller.Rules())
+		return meta.UnregisterBroker(im, req.BrokerID, h.member.Controller.Rules())
 	}, func(_ *meta.Image, err error) {
 		resp := new(wire.UnregisterBrokerResponse)
 		resp.Default()

@@ -63,7 +63,7 @@ func (n *Node) handleDescribeTransactions(c *call) {
 		}
 	}
 	for p, places := range places {
-		n.transactions.SubmitTo(p, coord.TxnTask(len(c.body), func(s *txn.Shard, _ int64) {
+		n.broker.transactions.SubmitTo(p, coord.TxnTask(len(c.body), func(s *txn.Shard, _ int64) {
 			for _, i := range places {
 				got[i] = s.Describe(ids[i])
 			}

@@ -24,7 +24,7 @@ func (n *Node) handleListTransactions(c *call) {
 		return
 	}
 	n.workers.Cold.Go(func() { // after a start, the shards have to be found first
-		n.transactions.LoadAll(n.disks.Data)
+		n.broker.transactions.LoadAll(n.disks.Data)
 		n.listTransactions(c, req)
 	})
 }
@@ -34,7 +34,7 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 	resp.Default()
 	filter, unknown, code := txn.NewFilter(req.StateFilters, req.ProducerIDFilters, req.DurationFilter, req.TransactionalIDPattern.Value)
 	resp.UnknownStateFilters, resp.ErrorCode = unknown, code
-	partitions := n.transactions.Running()
+	partitions := n.broker.transactions.Running()
 	if code != wire.None {
 		partitions = nil
 	}
@@ -68,7 +68,7 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 		}
 	}
 	for i, p := range partitions {
-		n.transactions.SubmitTo(p, coord.TxnTask(0, func(s *txn.Shard, now int64) { lists[i] = s.List(now, filter) }, func(code wire.Code) {
+		n.broker.transactions.SubmitTo(p, coord.TxnTask(0, func(s *txn.Shard, now int64) { lists[i] = s.List(now, filter) }, func(code wire.Code) {
 			if codes[i] = code; code != wire.None {
 				lists[i] = nil
 			}

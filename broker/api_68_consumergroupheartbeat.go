@@ -46,12 +46,12 @@ func (n *Node) handleConsumerGroupHeartbeat(c *call) {
 	t.client = c.groupClient()
 	// A regular expression may have to be parsed, which is too slow for an event loop.
 	t.Bytes, t.Quick = len(c.body), len(c.body) <= coord.QuickBytes && t.req.SubscribedTopicRegex.Value == ""
-	n.groups.Submit(t.req.GroupID, &t.Task)
+	n.broker.groups.Submit(t.req.GroupID, &t.Task)
 }
 
 // check refuses a request without asking its group, in Kafka's order.
 func (t *consumerHeartbeatTask) check(n *Node) group.Refusal {
-	if refusal := n.protocols.checkOffered(n.image(), group.Consumer); refusal.Code != wire.None {
+	if refusal := n.broker.protocols.checkOffered(n.image(), group.Consumer); refusal.Code != wire.None {
 		return refusal
 	}
 	if !t.c.allowed(meta.OpRead, meta.ACLGroup, t.req.GroupID) {
@@ -62,7 +62,7 @@ func (t *consumerHeartbeatTask) check(n *Node) group.Refusal {
 			return group.Refusal{Code: wire.TopicAuthorizationFailed}
 		}
 	}
-	return group.CheckConsumerHeartbeat(&t.req, t.c.header.Version, n.protocols.assignors)
+	return group.CheckConsumerHeartbeat(&t.req, t.c.header.Version, n.broker.protocols.assignors)
 }
 
 func (t *consumerHeartbeatTask) decide(s *group.Shard, now int64) {

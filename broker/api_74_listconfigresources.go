@@ -46,7 +46,7 @@ func (n *Node) handleListConfigResources(c *call) {
 			continue
 		}
 		im.EachBroker(func(b *meta.Broker) bool {
-			if _, _, reachable := n.advertiser.addressOf(b, c.conn); reachable {
+			if _, _, reachable := n.broker.advertiser.addressOf(b, c.conn); reachable {
 				add(kind, strconv.Itoa(int(b.ID)))
 			}
 			return true

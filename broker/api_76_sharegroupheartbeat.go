@@ -35,17 +35,17 @@ func (n *Node) handleShareGroupHeartbeat(c *call) {
 		if code != wire.None {
 			*resp = wire.ShareGroupHeartbeatResponse{ErrorCode: code}
 		} else if change != nil {
-			n.shares.link.Change(change, nil, func(wire.Code) {})
+			n.broker.shares.link.Change(change, nil, func(wire.Code) {})
 		}
 		respond()
 	})
 	t.Quick = len(c.body) <= coord.QuickBytes
-	n.groups.Submit(req.GroupID, t)
+	n.broker.groups.Submit(req.GroupID, t)
 }
 
 // checkShareHeartbeat refuses a request without asking its group, in Kafka's order.
 func (c *call) checkShareHeartbeat(req *wire.ShareGroupHeartbeatRequest) group.Refusal {
-	switch offered := c.node.protocols.checkOffered(c.node.image(), group.Share); {
+	switch offered := c.broker.protocols.checkOffered(c.node.image(), group.Share); {
 	case offered.Code != wire.None:
 		return offered
 	case !c.allowed(meta.OpRead, meta.ACLGroup, req.GroupID):

@@ -35,7 +35,7 @@ func validShareMemberID(id string) bool {
 // mayShare returns the reason why a member of a share group may not send requests, or nil.
 func (c *call) mayShare(groupID wire.NullString, member string) error {
 	switch {
-	case c.node.protocols.checkOffered(c.node.image(), group.Share).Code != wire.None:
+	case c.broker.protocols.checkOffered(c.node.image(), group.Share).Code != wire.None:
 		return wire.UnsupportedVersion
 	case !groupID.Valid:
 		return wire.InvalidRequest
@@ -82,7 +82,7 @@ func (n *Node) handleShareFetch(c *call) {
 	quota := c.fetchQuota()
 	f := &shareleader.Fetch{MaxWaitMs: int64(req.MaxWaitMs), MaxRecords: int64(req.MaxRecords), BatchSize: int64(req.BatchSize), Exact: req.ShareAcquireMode == 1}
 	if req.MaxBytes > 0 {
-		f.MaxBytes = throttle.FetchLimit(quota, int(min(req.MaxBytes, n.limits.fetchMaxBytes)))
+		f.MaxBytes = throttle.FetchLimit(quota, int(min(req.MaxBytes, n.broker.limits.fetchMaxBytes)))
 	}
 	f.MinBytes = min(int(req.MinBytes), f.MaxBytes)
 	for _, t := range req.ForgottenTopics {
@@ -102,7 +102,7 @@ func (n *Node) handleShareFetch(c *call) {
 		}
 		c.answerShareFetch(resp, code, reportedParts(parts, r.Epoch == share.OpenEpoch))
 	}
-	n.shares.leader.Serve(r)
+	n.broker.shares.leader.Serve(r)
 }
 
 // shareRequest returns the fields that ShareFetch and ShareAcknowledge have in common.
@@ -199,7 +199,7 @@ func shareLeaderOf[E ~nodeEndpoint](c *call, p *shareleader.Part, endpoints *[]E
 	if p.Err != wire.NotLeaderOrFollower && p.AckErr != wire.NotLeaderOrFollower {
 		return none
 	}
-	h, ok := c.node.leaderOf(p.Known, p.Index, c.conn)
+	h, ok := c.broker.leaderOf(p.Known, p.Index, c.conn)
 	if !ok {
 		return wire.ShareAcknowledgeResponseLeader{LeaderID: -1, LeaderEpoch: -1}
 	}

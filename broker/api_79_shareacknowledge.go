@@ -40,7 +40,7 @@ func (n *Node) handleShareAcknowledge(c *call) {
 		}
 		c.answerShareAcknowledge(resp, code, reportedParts(parts, false))
 	}
-	n.shares.leader.Serve(r)
+	n.broker.shares.leader.Serve(r)
 }
 
 func (c *call) answerShareAcknowledge(resp *wire.ShareAcknowledgeResponse, code wire.Code, parts []*shareleader.Part) {

@@ -19,7 +19,7 @@ import (
 //   - A node that runs alone responds with UNSUPPORTED_VERSION, as Kafka does with a fixed set of
 //     voters.
 
-func (n *Node) handleAddRaftVoter(c *call) {
+func (h *controllerHalf) handleAddRaftVoter(c *call) {
 	c.keep()
 	req := new(wire.AddRaftVoterRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
@@ -36,17 +36,17 @@ func (n *Node) handleAddRaftVoter(c *call) {
 		answer(errClusterDenied)
 		return
 	}
-	if n.otherCluster(req.ClusterID) {
+	if h.otherCluster(req.ClusterID) {
 		answer(wire.InconsistentClusterID)
 		return
 	}
 	over := time.Now().Add(time.Duration(max(req.TimeoutMs, 0)) * time.Millisecond)
-	n.member.Controller.AddVoter(req.VoterID, req.VoterDirectoryID, over, answer)
+	h.member.Controller.AddVoter(req.VoterID, req.VoterDirectoryID, over, answer)
 }
 
 // otherCluster reports whether a request names another cluster than that of this node.
-func (n *Node) otherCluster(id wire.NullString) bool {
-	return id.Valid && id.Value != n.image().ClusterID()
+func (h *controllerHalf) otherCluster(id wire.NullString) bool {
+	return id.Valid && id.Value != h.image().ClusterID()
 }
 
 // voterAnswer returns the error code and the message for Kafka's tools.

@@ -15,7 +15,7 @@ import (
 // removeVoterWithin is the longest time for which a request waits for another change of the voters.
 const removeVoterWithin = 10 * time.Second
 
-func (n *Node) handleRemoveRaftVoter(c *call) {
+func (h *controllerHalf) handleRemoveRaftVoter(c *call) {
 	c.keep()
 	req := new(wire.RemoveRaftVoterRequest)
 	if err := req.Decode(c.header.Version, c.body); err != nil {
@@ -32,9 +32,9 @@ func (n *Node) handleRemoveRaftVoter(c *call) {
 		answer(errClusterDenied)
 		return
 	}
-	if n.otherCluster(req.ClusterID) {
+	if h.otherCluster(req.ClusterID) {
 		answer(wire.InconsistentClusterID)
 		return
 	}
-	n.member.Controller.RemoveVoter(req.VoterID, req.VoterDirectoryID, time.Now().Add(removeVoterWithin), answer)
+	h.member.Controller.RemoveVoter(req.VoterID, req.VoterDirectoryID, time.Now().Add(removeVoterWithin), answer)
 }

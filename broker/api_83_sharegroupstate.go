@@ -31,6 +31,6 @@ func (n *Node) handleShareGroupState(c *call) {
 		calls = nil
 		answer()
 	default:
-		n.shares.link.Decide(op, group, calls, answer)
+		n.broker.shares.link.Decide(op, group, calls, answer)
 	}
 }

@@ -69,12 +69,12 @@ func (t *streamsHeartbeatTask) submit() {
 		t.send()
 		return
 	}
-	c.node.groups.Submit(t.req.GroupID, &t.Task)
+	c.broker.groups.Submit(t.req.GroupID, &t.Task)
 }
 
 // checkStreamsMember refuses a client that cannot be a member of a streams group.
 func (c *call) checkStreamsMember(groupID string) group.Refusal {
-	refusal := c.node.protocols.checkOffered(c.node.image(), group.Streams)
+	refusal := c.broker.protocols.checkOffered(c.node.image(), group.Streams)
 	if refusal.Code == wire.None && !c.allowed(meta.OpRead, meta.ACLGroup, groupID) {
 		refusal.Code = wire.GroupAuthorizationFailed
 	}

@@ -49,7 +49,7 @@ func (n *Node) handleDescribeShareGroupOffsets(c *call) {
 		ids[i], resp.Groups[i] = g.GroupID, c.namedShareOffsets(&g)
 	}
 	listsAll := func(i int) bool { return req.Groups[i].Topics == nil && resp.Groups[i].ErrorCode == wire.None }
-	n.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
+	n.broker.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
 		if !listsAll(i) || count.Load() > maxPartitions {
 			return
 		}
@@ -133,7 +133,7 @@ func (n *Node) findShareOffsets(groups []shareOffsetsOfGroup, done func()) {
 				ends[w.name] = logends.End{}
 			}
 		}
-		n.lags.ends.Find(ends)
+		n.broker.lags.ends.Find(ends)
 		for _, w := range all {
 			if w.Code == wire.None {
 				w.to.StartOffset, w.to.LeaderEpoch, w.to.Lag = w.Result.Start, w.Result.LeaderEpoch, w.Result.Lag(ends[w.name].Offset)
@@ -158,7 +158,7 @@ func (n *Node) findShareOffsets(groups []shareOffsetsOfGroup, done func()) {
 			}
 		}
 		left.Add(1)
-		n.shares.link.AskPatiently(share.OpSummarize, g.GroupID, calls, answered)
+		n.broker.shares.link.AskPatiently(share.OpSummarize, g.GroupID, calls, answered)
 	}
 	answered()
 }

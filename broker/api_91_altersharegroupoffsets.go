@@ -79,7 +79,7 @@ func (c *call) shareTopic(name string) (*meta.Topic, wire.Code) {
 	if !c.allowed(meta.OpRead, meta.ACLTopic, name) {
 		return nil, wire.TopicAuthorizationFailed
 	}
-	if t := c.node.appliedImage().TopicByName(name); t != nil {
+	if t := c.broker.appliedImage().TopicByName(name); t != nil {
 		return t, wire.None
 	}
 	return nil, wire.UnknownTopicOrPartition
@@ -97,14 +97,14 @@ func refusalMessage(r group.Refusal) wire.NullString {
 func (n *Node) changeShareOffsets(groupID string, bytes int, begin func(s *group.Shard, now int64) (*group.ShareChange, group.Refusal), done func(group.Refusal)) {
 	var change *group.ShareChange
 	var refusal group.Refusal
-	n.groups.Submit(groupID, coord.NewTask(bytes, func(s *group.Shard, now int64) { change, refusal = begin(s, now) }, func(code wire.Code) {
+	n.broker.groups.Submit(groupID, coord.NewTask(bytes, func(s *group.Shard, now int64) { change, refusal = begin(s, now) }, func(code wire.Code) {
 		switch {
 		case code != wire.None:
 			done(group.Refusal{Code: code})
 		case change == nil:
 			done(refusal)
 		default:
-			n.shares.link.Change(change, nil, func(code wire.Code) { done(group.Refusal{Code: code}) })
+			n.broker.shares.link.Change(change, nil, func(code wire.Code) { done(group.Refusal{Code: code}) })
 		}
 	}))
 }

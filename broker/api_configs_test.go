@@ -281,10 +281,10 @@ func TestDynamicBrokerSettings(t *testing.T) {
 		a.wantSetting(ofTopic, "t", "retention.ms", topic)
 		a.wantSetting(ofTopic, "own", "retention.ms", "1@1")
 		value, _, _ := strings.Cut(topic, "@")
-		if got := fmt.Sprint(a.table.Topic("t").Config().RetentionMs); got != value {
+		if got := fmt.Sprint(a.broker.table.Topic("t").Config().RetentionMs); got != value {
 			t.Errorf("in force: %s, want %s", got, value)
 		}
-		if got := a.table.Topic("own").Config().RetentionMs; got != 1 {
+		if got := a.broker.table.Topic("own").Config().RetentionMs; got != 1 {
 			t.Errorf("in force on a topic with its own: %d", got)
 		}
 	}
@@ -366,7 +366,7 @@ func TestAlterConfigsTakesEffect(t *testing.T) {
 	}
 
 	a.mustAlter(ofTopic, "t", "millrace.durability=os", "min.insync.replicas=2", "retention.bytes=77", "segment.bytes=1048576", "message.timestamp.type=LogAppendTime")
-	if c := a.table.Topic("t").Config(); c.Durability.String() != "os" || c.MinInsyncReplicas != 2 || c.RetentionBytes != 77 || c.SegmentBytes != 1<<20 || !c.LogAppendTime {
+	if c := a.broker.table.Topic("t").Config(); c.Durability.String() != "os" || c.MinInsyncReplicas != 2 || c.RetentionBytes != 77 || c.SegmentBytes != 1<<20 || !c.LogAppendTime {
 		t.Errorf("in force: %+v", c)
 	}
 }
@@ -466,8 +466,8 @@ func TestAlterConfigsMaxConnections(t *testing.T) {
 func TestMaxConnectionsOfAHost(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "max.connections.per.ip=9", "max.connections.per.ip.overrides=localhost:7,[::1]:3")
-	wait.For(t, "127.0.0.1 to get the limit of localhost", func() bool { return n.limits.connectionsFrom(netip.MustParseAddr("127.0.0.1")) == 7 })
-	if got := n.limits.connectionsFrom(netip.MustParseAddr("::1")); got != 3 {
+	wait.For(t, "127.0.0.1 to get the limit of localhost", func() bool { return n.broker.limits.connectionsFrom(netip.MustParseAddr("127.0.0.1")) == 7 })
+	if got := n.broker.limits.connectionsFrom(netip.MustParseAddr("::1")); got != 3 {
 		t.Errorf("::1 may have %d connections, want the 3 of its address", got)
 	}
 }
@@ -489,14 +489,14 @@ func TestAlterConfigsOfTenThousandPartitions(t *testing.T) {
 	a.mustAlter(ofBroker, "", "log.retention.ms=77")
 	took := time.Since(begin)
 	for _, name := range []string{"wide", "narrow-0", "narrow-999"} {
-		if got := a.table.Topic(name).Config().RetentionMs; got != 77 {
+		if got := a.broker.table.Topic(name).Config().RetentionMs; got != 77 {
 			t.Errorf("%s: %d", name, got)
 		}
 	}
 	if effort.Full() && took > 5*time.Second { // it takes milliseconds unless work is done for each partition
 		t.Errorf("it took %v", took)
 	}
-	if one, other := a.table.Topic("narrow-1").Config(), a.table.Topic("narrow-2").Config(); one != other {
+	if one, other := a.broker.table.Topic("narrow-1").Config(), a.broker.table.Topic("narrow-2").Config(); one != other {
 		t.Error("topics without settings of their own do not share theirs")
 	}
 }

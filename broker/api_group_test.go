@@ -463,9 +463,9 @@ func TestTheFirstListIsWhole(t *testing.T) {
 	for i := range 20 {
 		ask[*kmsg.OffsetCommitResponse](c, commitRequest(8, fmt.Sprint("group-", i), "orders", 0))
 	}
-	wait.For(t, "the search of the start", n.groups.FoundAll)
-	n.groups.Stop()
-	n.groups = n.newGroups() // as it is when the start begins to look
+	wait.For(t, "the search of the start", n.broker.groups.FoundAll)
+	n.broker.groups.Stop()
+	n.broker.groups = n.broker.newGroups() // as it is when the start begins to look
 	got := ask[*kmsg.ListGroupsResponse](c, kmsg.NewPtrListGroupsRequest())
 	wantCode(t, got.ErrorCode, wire.None)
 	if len(got.Groups) != 20 {
@@ -630,7 +630,7 @@ func TestGroupSettings(t *testing.T) {
 	}
 	var batch record.Batch
 	for p := range int32(50) {
-		partition := n.table.Lookup("__consumer_offsets", p)
+		partition := n.broker.table.Lookup("__consumer_offsets", p)
 		if partition.Log().LogEnd() == 0 {
 			continue
 		}

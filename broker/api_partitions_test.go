@@ -371,7 +371,7 @@ func TestDeleteRecords(t *testing.T) {
 	}
 	for round := range 2 {
 		for index, want := range []struct{ start, end int64 }{{4, 10}, {5, 5}} {
-			p := a.table.Lookup("d", int32(index))
+			p := a.broker.table.Lookup("d", int32(index))
 			if at, end := bounds(t, a, "d", int32(index)); at != want.start || end != want.end || p == nil {
 				t.Errorf("round %d: partition %d begins at %d and ends at %d, want %+v", round, index, at, end, want)
 			}

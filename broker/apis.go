@@ -21,7 +21,9 @@ type api struct {
 	maxBody   int   // limit of a request's body in bytes; 0: only the limit of a frame
 	level     int16 // level of the cluster from which on it is served; 0: always
 	decided   bool  // decided by the leader of the quorum; other nodes forward the request
-	handle    func(n *Node, c *call)
+	// A row has one handler. control belongs to the controller half, and needs no broker half.
+	handle  func(n *Node, c *call)
+	control func(h *controllerHalf, c *call)
 
 	anyVersion bool // the handler also gets the versions that are not served
 	// before runs before the request is handled or forwarded. If it returns true, it serves the
@@ -75,9 +77,9 @@ func init() {
 		{key: 15, handle: (*Node).handleDescribeGroups},
 		{key: 16, handle: (*Node).handleListGroups},
 		{key: 17, handle: (*Node).handleSASLHandshake},
-		{key: 18, anyVersion: true, handle: (*Node).handleAPIVersions},
-		{key: 19, decided: true, handle: (*Node).handleCreateTopics},
-		{key: 20, decided: true, handle: (*Node).handleDeleteTopics},
+		{key: 18, anyVersion: true, control: (*controllerHalf).handleAPIVersions},
+		{key: 19, decided: true, control: (*controllerHalf).handleCreateTopics},
+		{key: 20, decided: true, control: (*controllerHalf).handleDeleteTopics},
 		{key: 21, handle: (*Node).handleDeleteRecords},
 		{key: 22, handle: (*Node).handleInitProducerID},
 		{key: 23, handle: (*Node).handleOffsetForLeaderEpoch},
@@ -87,30 +89,30 @@ func init() {
 		{key: 27, level: transactionLevel, handle: (*Node).handleWriteTxnMarkers},
 		{key: 28, level: transactionLevel, handle: (*Node).handleTxnOffsetCommit},
 		{key: 29, level: accessLevel, handle: (*Node).handleDescribeACLs},
-		{key: 30, level: accessLevel, decided: true, handle: (*Node).handleCreateACLs},
-		{key: 31, level: accessLevel, decided: true, handle: (*Node).handleDeleteACLs},
+		{key: 30, level: accessLevel, decided: true, control: (*controllerHalf).handleCreateACLs},
+		{key: 31, level: accessLevel, decided: true, control: (*controllerHalf).handleDeleteACLs},
 		{key: 32, handle: (*Node).handleDescribeConfigs},
-		{key: 33, decided: true, handle: (*Node).handleAlterConfigs, before: (*Node).checkSettingsFirst},
+		{key: 33, decided: true, control: (*controllerHalf).handleAlterConfigs, before: (*Node).checkSettingsFirst},
 		{key: 34, handle: (*Node).handleAlterReplicaLogDirs},
 		{key: 35, handle: (*Node).handleDescribeLogDirs},
 		{key: 36, handle: (*Node).handleSASLAuthenticate},
-		{key: 37, decided: true, handle: (*Node).handleCreatePartitions},
+		{key: 37, decided: true, control: (*controllerHalf).handleCreatePartitions},
 		{key: 42, handle: (*Node).handleDeleteGroups},
-		{key: 43, decided: true, handle: (*Node).handleElectLeaders},
-		{key: 44, decided: true, handle: (*Node).handleIncrementalAlterConfigs, before: (*Node).checkSettingsFirst,
+		{key: 43, decided: true, control: (*controllerHalf).handleElectLeaders},
+		{key: 44, decided: true, control: (*controllerHalf).handleIncrementalAlterConfigs, before: (*Node).checkSettingsFirst,
 			local: (*call).changesOnlyLoggers, amend: (*call).withOwnLoggers},
-		{key: 45, decided: true, handle: (*Node).handleAlterPartitionReassignments},
+		{key: 45, decided: true, control: (*controllerHalf).handleAlterPartitionReassignments},
 		{key: 46, handle: (*Node).handleListPartitionReassignments},
 		{key: 47, handle: (*Node).handleOffsetDelete},
 		{key: 48, level: accessLevel, handle: (*Node).handleDescribeClientQuotas},
-		{key: 49, level: accessLevel, decided: true, handle: (*Node).handleAlterClientQuotas},
+		{key: 49, level: accessLevel, decided: true, control: (*controllerHalf).handleAlterClientQuotas},
 		{key: 50, level: accessLevel, handle: (*Node).handleDescribeUserScramCredentials},
-		{key: 51, level: accessLevel, decided: true, handle: (*Node).handleAlterUserScramCredentials},
-		{key: 55, decided: true, handle: (*Node).handleDescribeQuorum},
-		{key: 57, level: transactionLevel, decided: true, handle: (*Node).handleUpdateFeatures},
+		{key: 51, level: accessLevel, decided: true, control: (*controllerHalf).handleAlterUserScramCredentials},
+		{key: 55, decided: true, control: (*controllerHalf).handleDescribeQuorum},
+		{key: 57, level: transactionLevel, decided: true, control: (*controllerHalf).handleUpdateFeatures},
 		{key: 60, handle: (*Node).handleDescribeCluster},
 		{key: 61, level: transactionLevel, handle: (*Node).handleDescribeProducers},
-		{key: 64, decided: true, handle: (*Node).handleUnregisterBroker},
+		{key: 64, decided: true, control: (*controllerHalf).handleUnregisterBroker},
 		{key: 65, level: transactionLevel, handle: (*Node).handleDescribeTransactions},
 		{key: 66, level: transactionLevel, handle: (*Node).handleListTransactions},
 		{key: 68, handle: (*Node).handleConsumerGroupHeartbeat},
@@ -121,8 +123,8 @@ func init() {
 		{key: 77, handle: (*Node).handleShareGroupDescribe},
 		{key: 78, handle: (*Node).handleShareFetch},
 		{key: 79, handle: (*Node).handleShareAcknowledge},
-		{key: 80, decided: true, handle: (*Node).handleAddRaftVoter},
-		{key: 81, decided: true, handle: (*Node).handleRemoveRaftVoter},
+		{key: 80, decided: true, control: (*controllerHalf).handleAddRaftVoter},
+		{key: 81, decided: true, control: (*controllerHalf).handleRemoveRaftVoter},
 		{key: 83, level: meta.GroupLevel, handle: (*Node).handleShareGroupState},
 		{key: 84, level: meta.GroupLevel, handle: (*Node).handleShareGroupState},
 		{key: 85, level: meta.GroupLevel, handle: (*Node).handleShareGroupState},
@@ -146,6 +148,9 @@ func init() {
 		}
 		if a.key != wire.KeyProduce && a.key != wire.KeyFetch {
 			a.maxBody = coldBody
+		}
+		if a.control != nil {
+			a.handle = func(n *Node, c *call) { apiByKey[c.header.Key].control(n.controller, c) }
 		}
 		apiByKey[a.key] = a
 		for level := max(a.level, 1); int(level) < len(advertised); level++ {

@@ -24,41 +24,41 @@ const restingTick = observe.SampleEvery
 // lags. At each log.retention.check.interval.ms it runs retention.
 //
 // A single node without clients rests: it ticks less often until a client connects.
-func (n *Node) runBackgroundTasks() {
-	defer close(n.background.done)
+func (h *brokerHalf) runBackgroundTasks() {
+	defer close(h.background.done)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	retention := n.config.Duration("log.retention.check.interval.ms")
+	retention := h.config.Duration("log.retention.check.interval.ms")
 	if retention <= 0 {
 		retention = 5 * time.Minute
 	}
 	due := time.Now().Add(firstRetention)
-	ticking := make([]atomic.Bool, len(n.disks.All))
+	ticking := make([]atomic.Bool, len(h.disks.All))
 	var ticks sync.WaitGroup
 	defer ticks.Wait()
-	defer n.recorder.Stop()
+	defer h.recorder.Stop()
 	var nextSample atomic.Int64 // on the clock of recorder.Now
 	var wake <-chan struct{}    // nil unless the node rests
-	alone := n.config.Voters() == nil
+	alone := h.config.Voters() == nil
 	for {
 		var asked chan struct{}
 		clients := false
 		select {
-		case <-n.background.stop:
+		case <-h.background.stop:
 			return
 		case <-tick.C:
 		case <-wake:
 			clients = true
-		case asked = <-n.background.now:
+		case asked = <-h.background.now:
 			ticks.Wait()
 		}
-		clients = n.hadClients() || clients
-		for i, d := range n.disks.All {
+		clients = h.hadClients() || clients
+		for i, d := range h.disks.All {
 			if ticking[i].Swap(true) {
 				continue // the disk is slow, but the other directories do not wait for it
 			}
 			ticks.Go(func() {
-				_ = d.Tick(n.now()) // an error takes the directory offline, which is logged there
+				_ = d.Tick(h.now()) // an error takes the directory offline, which is logged there
 				ticking[i].Store(false)
 			})
 		}
@@ -66,23 +66,23 @@ func (n *Node) runBackgroundTasks() {
 			ticks.Wait()
 			close(asked)
 		}
-		if n.recorder.Tick(); !clients {
-			n.recorder.ClientsGone()
+		if h.recorder.Tick(); !clients {
+			h.recorder.ClientsGone()
 		}
 		if now := recorder.Now(); now >= nextSample.Load() {
 			nextSample.Store(math.MaxInt64)
-			n.reporter.Go(func(ctx context.Context) { nextSample.Store(now + int64(n.lags.sample(ctx)-time.Second/2)) })
+			h.reporter.Go(func(ctx context.Context) { nextSample.Store(now + int64(h.lags.sample(ctx)-time.Second/2)) })
 		}
 		// Without heartbeats, other brokers take over the leaderships of a stalled disk.
-		n.registration.PauseHeartbeats(n.disks.Stalled(n.now()))
-		n.listeners.Tick(time.Now())
+		h.registration.PauseHeartbeats(h.disks.Stalled(h.now()))
+		h.listeners.Tick(time.Now())
 		if now := time.Now(); now.After(due) {
 			due = now.Add(retention)
-			n.retain()
+			h.retain()
 		}
 		switch {
-		case alone && !clients && !n.disks.NeedTicks(n.now()+restingTick.Milliseconds()):
-			wake = n.background.connected
+		case alone && !clients && !h.disks.NeedTicks(h.now()+restingTick.Milliseconds()):
+			wake = h.background.connected
 			tick.Reset(min(max(time.Until(due), time.Second), restingTick))
 		case wake != nil:
 			wake = nil
@@ -92,20 +92,20 @@ func (n *Node) runBackgroundTasks() {
 }
 
 // clientConnected ends the rest of the background tasks.
-func (n *Node) clientConnected() {
+func (h *brokerHalf) clientConnected() {
 	select {
-	case n.background.connected <- struct{}{}:
+	case h.background.connected <- struct{}{}:
 	default:
 	}
 }
 
 // hadClients reports whether a client is connected, or has connected since the last call.
-func (n *Node) hadClients() bool {
+func (h *brokerHalf) hadClients() bool {
 	select {
-	case <-n.background.connected:
+	case <-h.background.connected:
 		return true
 	default:
-		return n.server.Stats().Connections > 0
+		return h.server.Stats().Connections > 0
 	}
 }
 
@@ -114,23 +114,23 @@ func (n *Node) hadClients() bool {
 func (n *Node) Tick() {
 	done := make(chan struct{})
 	select {
-	case n.background.now <- done:
+	case n.broker.background.now <- done:
 		<-done
-	case <-n.background.done:
+	case <-n.broker.background.done:
 	}
 }
 
 // retain deletes the segments that the retention settings of their topics no longer keep.
-func (n *Node) retain() {
-	n.table.Each(func(p *replica.Partition) bool {
+func (h *brokerHalf) retain() {
+	h.table.Each(func(p *replica.Partition) bool {
 		select {
-		case <-n.background.stop:
+		case <-h.background.stop:
 			return false
 		default:
 		}
 		// The log reports its deletions, and its failure.
-		if _, err := p.Retain(n.now()); err != nil && !isWait(err) && !p.Log().Failed() && !n.stopping.Load() {
-			n.log.Error("retention has failed", "topic", p.Topic.Name, "partition", p.Index, "err", err)
+		if _, err := p.Retain(h.now()); err != nil && !isWait(err) && !p.Log().Failed() && !h.stopping.Load() {
+			h.log.Error("retention has failed", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 		}
 		return true
 	})

@@ -16,7 +16,7 @@ func TestRetentionLogsADeletionOnce(t *testing.T) {
 	createTopic(t, n, "short", 1, "retention.ms", "3600000")
 	wantCode(t, dial(t, n).produce(produceRequest(9, -1, "short", wire.UUID{}, 0, stamped(t, record.None, clock.now()))).ErrorCode, wire.None)
 	clock.set(2 * time.Hour)
-	n.retain()
+	n.broker.retain()
 	if lines := log.lines("segments", "deleted"); len(lines) != 1 {
 		t.Errorf("the lines about one deletion: %q", lines)
 	}

@@ -84,7 +84,7 @@ func TestCompactedTopicsAreCompacted(t *testing.T) {
 		produceKeyed(t, cl, "compacted", 40*round, 40, 5)
 		produceKeyed(t, cl, "whole", 40*round, 40, 5)
 		cl.Close()
-		p := n.table.Lookup("compacted", 0)
+		p := n.broker.table.Lookup("compacted", 0)
 		wait.For(t, "most records of the compacted topic are gone", func() bool {
 			records, latest := contentOf(t, p)
 			if len(latest) != 5 || latest["key-3"] != value(40*round+39) {
@@ -93,7 +93,7 @@ func TestCompactedTopicsAreCompacted(t *testing.T) {
 			// One record of each key remains, and those of the last two segments.
 			return records <= 15
 		})
-		if records, _ := contentOf(t, n.table.Lookup("whole", 0)); records != 200*(round+1) {
+		if records, _ := contentOf(t, n.broker.table.Lookup("whole", 0)); records != 200*(round+1) {
 			t.Fatalf("%d records are left of a topic that is not compacted", records)
 		}
 		n.Kill()
@@ -112,7 +112,7 @@ func TestCleanupPolicyChangesAtRunTime(t *testing.T) {
 	cl := newClient(t, n)
 	produceKeyed(t, cl, "t", 0, 20, 3)
 	set := func(policy string) { setTopic(t, n, "t", "cleanup.policy", policy) }
-	p := n.table.Lookup("t", 0)
+	p := n.broker.table.Lookup("t", 0)
 	set("compact")
 	wait.For(t, "compaction begins", func() bool { records, _ := contentOf(t, p); return records < 20 })
 	set("delete")
@@ -149,7 +149,7 @@ func TestDamagedPartitionIsLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	n = startNodeIn(t, dir, quickCleaner...)
-	p := n.table.Lookup("good", 0)
+	p := n.broker.table.Lookup("good", 0)
 	wait.For(t, "the good partition is compacted", func() bool {
 		if err := p.Log().Ready(); err != nil {
 			return false
@@ -193,7 +193,7 @@ func TestThrottledCleaningEndsWithTheNode(t *testing.T) {
 		t.Errorf("the stop took %v", took)
 	}
 	n = startNodeIn(t, dir, "log.cleaner.enable=false")
-	p := n.table.Lookup("t", 0)
+	p := n.broker.table.Lookup("t", 0)
 	var r replica.ReadResult
 	for {
 		err := p.Read(&replica.ReadOptions{LeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1, MinOne: true, Block: true}, &r)

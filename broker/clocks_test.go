@@ -121,7 +121,7 @@ func TestRetentionFollowsTheWallClock(t *testing.T) {
 	wantCode(t, c.produce(produceRequest(9, -1, "short", wire.UUID{}, 0, stamped(t, record.None, clock.now()))).ErrorCode, wire.None)
 	for step, want := range []int64{0, 1} {
 		clock.set(time.Duration(step) * 2 * time.Hour)
-		n.retain()
+		n.broker.retain()
 		if start := c.list(listRequest(7, "short", 0, -2)).Offset; start != want {
 			t.Errorf("after %d hours the log starts at %d", 2*step, start)
 		}

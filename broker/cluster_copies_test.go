@@ -72,7 +72,7 @@ func (c *three) sameCopies(name string) {
 	for index := range c.nodes[0].image().TopicByName(name).Partitions {
 		var ps []*replica.Partition
 		for _, n := range c.nodes {
-			ps = append(ps, n.table.Lookup(name, int32(index)))
+			ps = append(ps, n.broker.table.Lookup(name, int32(index)))
 		}
 		what := fmt.Sprintf("all have the same of partition %d", index)
 		wait.ForNoError(c.t, what, func() error {

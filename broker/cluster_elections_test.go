@@ -78,7 +78,7 @@ func TestWhereUncleanElectionsAreAllowed(t *testing.T) {
 	} {
 		set(t, n, step.kind, step.of, uncleanSetting, step.value)
 		im := n.image()
-		if got := n.member.Controller.Rules().Topics(im)(im.TopicByName("t")).Unclean; got != step.want {
+		if got := n.broker.member.Controller.Rules().Topics(im)(im.TopicByName("t")).Unclean; got != step.want {
 			t.Errorf("after a change of %d %q: %v", step.kind, step.of, got)
 		}
 	}

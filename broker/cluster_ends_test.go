@@ -40,7 +40,7 @@ func TestLogEndsDoNotWaitForTheDiskOfTheirLeader(t *testing.T) {
 		ends[logends.Partition{Topic: "t", Index: i}] = logends.End{}
 	}
 	wait.For(t, "the ends of all partitions", func() bool { // the leader may not have applied the new topic yet
-		c.nodes[0].lags.ends.Find(ends)
+		c.nodes[0].broker.lags.ends.Find(ends)
 		return !slices.ContainsFunc(slices.Collect(maps.Values(ends)), func(e logends.End) bool { return e.Offset < 0 })
 	})
 }

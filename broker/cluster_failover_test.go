@@ -23,7 +23,7 @@ func TestMetadataWaitsForAFailover(t *testing.T) {
 	conn, request := dial(t, other), kmsg.NewPtrMetadataRequest()
 	killed := time.Now()
 	c.kill(dead)
-	wait.For(t, "the loss of the node", func() bool { return other.member.Client.FailoverPending() || other.image().Broker(id).Fenced })
+	wait.For(t, "the loss of the node", func() bool { return other.broker.member.Client.FailoverPending() || other.image().Broker(id).Fenced })
 	for _, b := range ask[*kmsg.MetadataResponse](conn, request).Brokers {
 		// On a busy machine the wait may end at its limit.
 		if after := time.Since(killed); b.NodeID == id && after < 500*time.Millisecond {

@@ -120,7 +120,7 @@ func TestAdministrationOfCopies(t *testing.T) {
 		t.Fatal(err, r.Error())
 	}
 	for _, n := range c.nodes {
-		x := n.table.Lookup("t", 1)
+		x := n.broker.table.Lookup("t", 1)
 		wait.For(t, fmt.Sprint("the log of node ", n.id, " to start at 20"), func() bool { return x.Log().LogStart() == 20 })
 	}
 
@@ -135,10 +135,10 @@ func TestAdministrationOfCopies(t *testing.T) {
 	}
 	c.start(away)
 	untilImage(t, c.nodes[0], "all in sync", inSyncEverywhere("t"))
-	restarted := c.nodes[away].table.Lookup("t", 1)
+	restarted := c.nodes[away].broker.table.Lookup("t", 1)
 	wait.For(t, "the log to start at 40 after a restart", func() bool { return restarted.Log().LogStart() == 40 })
 	for _, n := range c.nodes {
-		x := n.table.Lookup("t", 1)
+		x := n.broker.table.Lookup("t", 1)
 		wait.For(t, fmt.Sprint("the log of node ", n.id, " to end at 60"), func() bool { return x.Log().LogEnd() == 60 && x.HighWatermark() == 60 })
 	}
 

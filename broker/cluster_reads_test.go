@@ -42,7 +42,7 @@ func TestFollowersServeTheirRack(t *testing.T) {
 	leader, follower, third, id := c.inRacks("t")
 	atLeader, atFollower := dial(t, leader), dial(t, follower)
 	fill(atLeader, "t", 0, "a", "b")
-	wait.For(t, "the follower to learn the high watermark", func() bool { return follower.table.Lookup("t", 0).HighWatermark() == 2 })
+	wait.For(t, "the follower to learn the high watermark", func() bool { return follower.broker.table.Lookup("t", 0).HighWatermark() == 2 })
 
 	from := func(rack string, offset int64) *kmsg.FetchRequest {
 		r := fetchRequest(16, "", id, 0, offset)

@@ -105,7 +105,7 @@ func (c *three) kill(i int) {
 func untilImage(t *testing.T, n *Node, what string, ready func(im *meta.Image) bool) {
 	t.Helper()
 	wait.ForNoError(t, what, func() error {
-		if im := n.member.Applied(); !ready(im) {
+		if im := n.broker.member.Applied(); !ready(im) {
 			return imageError{n.id, im}
 		}
 		return nil

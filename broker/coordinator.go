@@ -25,30 +25,30 @@ var (
 )
 
 // newGroups creates the group coordinator. It starts no goroutine before its first use.
-func (n *Node) newGroups() *coord.Groups {
-	o := n.groupOptions()
-	n.protocols.configure(n.config, &o.Group)
+func (h *brokerHalf) newGroups() *coord.Groups {
+	o := h.groupOptions()
+	h.protocols.configure(h.config, &o.Group)
 	return coord.NewGroups(o)
 }
 
-func (n *Node) groupOptions() coord.GroupOptions {
-	c := n.config
+func (h *brokerHalf) groupOptions() coord.GroupOptions {
+	c := h.config
 	return coord.GroupOptions{
 		Options: coord.Options{
-			Table:     n.table,
-			Now:       n.now,
-			Wall:      n.wall,
-			Log:       n.log.With("topic", meta.OffsetsTopic),
+			Table:     h.table,
+			Now:       h.now,
+			Wall:      h.wall,
+			Log:       h.log.With("topic", meta.OffsetsTopic),
 			CommitMs:  c.Int64("offsets.commit.timeout.ms"),
 			LoadBytes: c.Int("offsets.load.buffer.size"),
 			Codec:     record.Codec(c.Int("offsets.topic.compression.codec")),
 		},
 		Exists: func(topic string, id wire.UUID) bool {
-			t := n.image().TopicByName(topic) // the table may get a topic later than the leadership of a shard
+			t := h.image().TopicByName(topic) // the table may get a topic later than the leadership of a shard
 			return t != nil && (id.IsZero() || t.ID == id)
 		},
 		ExpireMs: c.Int64("offsets.retention.check.interval.ms"),
-		Go:       n.workers.Check.Go,
+		Go:       h.workers.Check.Go,
 		Group: group.Options{
 			InitialRebalanceDelayMs: orNone(c.Int64("group.initial.rebalance.delay.ms")),
 			MinSessionMs:            orNone(c.Int64("group.min.session.timeout.ms")),
@@ -56,10 +56,10 @@ func (n *Node) groupOptions() coord.GroupOptions {
 			MaxSize:                 c.Int("group.max.size"),
 			MaxMetadataBytes:        int(orNone(c.Int64("offset.metadata.max.bytes"))),
 			OffsetsRetentionMs:      c.Int64("offsets.retention.minutes") * 60_000,
-			Members:                 &group.Memory{Max: n.memoryBudgets().members},
-			Offsets:                 &group.Memory{Max: n.memoryBudgets().offsets},
-			Image:                   n.appliedImage,
-			Settings:                func(kind group.Kind, id string) group.Settings { return groupSettings(c, n.appliedImage(), kind, id) },
+			Members:                 &group.Memory{Max: h.memoryBudgets().members},
+			Offsets:                 &group.Memory{Max: h.memoryBudgets().offsets},
+			Image:                   h.appliedImage,
+			Settings:                func(kind group.Kind, id string) group.Settings { return groupSettings(c, h.appliedImage(), kind, id) },
 			NewID:                   newMemberID,
 		},
 	}
@@ -89,48 +89,48 @@ func newMemberID() string {
 
 // onImage applies a new cluster image, first to the partitions and then to the groups, which depend
 // on them. It runs on the quorum's goroutine.
-func (n *Node) onImage(old, new *meta.Image) {
-	n.shares.leader.LeadersChanging(old, new)
-	n.apply(old, new)
-	n.applied.Store(new)
-	n.shares.leader.LeadersChanged()
-	n.mover.Apply(new)
+func (h *brokerHalf) onImage(old, new *meta.Image) {
+	h.shares.leader.LeadersChanging(old, new)
+	h.apply(old, new)
+	h.applied.Store(new)
+	h.shares.leader.LeadersChanged()
+	h.mover.Apply(new)
 	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
 		if was != nil && is != nil {
-			n.metrics.countChanges(was, is, n.id)
+			h.metrics.countChanges(was, is, h.id)
 		}
 		switch {
 		case was != nil && was.Name == meta.OffsetsTopic, is != nil && is.Name == meta.OffsetsTopic:
-			n.groups.Changed()
+			h.groups.Changed()
 		case was != nil && was.Name == meta.TransactionsTopic, is != nil && is.Name == meta.TransactionsTopic:
-			n.transactions.Changed()
+			h.transactions.Changed()
 		case was != nil && was.Name == meta.ShareStateTopic, is != nil && is.Name == meta.ShareStateTopic:
-			n.shares.coordinator.Changed()
+			h.shares.coordinator.Changed()
 		case is == nil:
-			n.shares.coordinator.TopicRemoved(was.ID)
-			n.groups.TopicRemoved(was.Name, was.ID)
+			h.shares.coordinator.TopicRemoved(was.ID)
+			h.groups.TopicRemoved(was.Name, was.ID)
 		}
 	})
-	if n.registered(new) && !n.registered(old) {
-		n.groups.Changed() // this broker follows partitions only since its registration
-		n.transactions.Changed()
-		n.shares.coordinator.Changed()
+	if h.registered(new) && !h.registered(old) {
+		h.groups.Changed() // this broker follows partitions only since its registration
+		h.transactions.Changed()
+		h.shares.coordinator.Changed()
 	}
 }
 
 // appliedImage returns the newest image whose partitions and settings are in force on this node.
 // It may be older than that of the method image.
-func (n *Node) appliedImage() *meta.Image {
-	if im := n.applied.Load(); im != nil {
+func (h *brokerHalf) appliedImage() *meta.Image {
+	if im := h.applied.Load(); im != nil {
 		return im
 	}
 	return meta.Empty()
 }
 
 // registered reports whether an image has the registration of this start.
-func (n *Node) registered(im *meta.Image) bool {
-	b := im.Broker(n.id)
-	return b != nil && b.Incarnation == n.incarnation
+func (h *brokerHalf) registered(im *meta.Image) bool {
+	b := im.Broker(h.id)
+	return b != nil && b.Incarnation == h.incarnation
 }
 
 // distinct returns the names in order, without repetitions.

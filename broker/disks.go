@@ -17,7 +17,7 @@ const deletionPause = 10 * time.Millisecond
 const reserveBytes = 2 << 20
 
 // openDisks opens the log directories.
-func (n *Node) openDisks() (err error) {
+func (n *common) openDisks() (err error) {
 	o := logdirs.Options{Paths: []string{n.options.DataDir}, InCluster: n.config.Voters() != nil, Offline: n.offline}
 	if n.options.DataDir == "" {
 		o.Paths, o.MetadataPath = n.config.DataDirs(), n.config.String("metadata.log.dir")
@@ -34,9 +34,9 @@ func (n *Node) openDisks() (err error) {
 		NodeID:       n.id,
 		BootID:       n.options.BootID,
 		AllProducers: n.memoryBudgets().producers,
-		OpenLimit:    &n.limits.openLogs,
+		OpenLimit:    &n.openLogs,
 		ReserveBytes: reserveBytes,
-		Cache:        newCache(n.config, n.options.MemoryLimit, n.limits.openLogs.Most),
+		Cache:        newCache(n.config, n.options.MemoryLimit, n.openLogs.Most),
 	}
 	n.disks, err = logdirs.Open(o)
 	return err
@@ -45,7 +45,7 @@ func (n *Node) openDisks() (err error) {
 // offline is called once when a log directory has had an I/O error. Nothing is acknowledged from it
 // until a restart. The node ends if it has the metadata log, or if no directory for partitions is
 // left. The caller may hold any lock.
-func (n *Node) offline(path string, err error) {
+func (n *common) offline(path string, err error) {
 	n.log.Error("a log directory is offline until restart", "dir", path, "err", err)
 	if !n.entered.Load() {
 		return // the end of the start checks all directories again
@@ -55,5 +55,17 @@ func (n *Node) offline(path string, err error) {
 		n.options.Fatal(err)
 		return
 	}
-	n.registration.DirectoryFailed()
+	n.directoryFailed()
+}
+
+// watchDisks ends the start of the node. From now on failed is called for each directory that goes
+// offline without ending the node, also for those that have failed during the start.
+func (n *common) watchDisks(failed func()) {
+	n.directoryFailed = failed
+	n.entered.Store(true)
+	for _, d := range n.disks.All {
+		if err := d.Err(); err != nil {
+			n.offline(d.Path(), err)
+		}
+	}
 }

@@ -40,8 +40,8 @@ func (d *twoDisks) start(t *testing.T, dirs ...string) *Node {
 // in returns the partitions of a topic in a directory.
 func in(n *Node, topic, dir string) (partitions []int32) {
 	for _, d := range n.disks.Data {
-		for i := range n.table.Topic(topic).Partitions() {
-			if d.Path() == dir && n.table.Lookup(topic, i).Log().Directory() == d.ID() && !n.table.Lookup(topic, i).Log().Absent() {
+		for i := range n.broker.table.Topic(topic).Partitions() {
+			if d.Path() == dir && n.broker.table.Lookup(topic, i).Log().Directory() == d.ID() && !n.broker.table.Lookup(topic, i).Log().Absent() {
 				partitions = append(partitions, i)
 			}
 		}
@@ -290,12 +290,12 @@ func TestANearlyFullVolumeRefusesRecordsAlone(t *testing.T) {
 	c := dial(t, n)
 	fill(c, "t", 0, "first")
 	disk.free.Store(1 << 20)
-	wait.For(t, "the node sees it", n.table.Lookup("t", 0).Log().NearlyFull)
+	wait.For(t, "the node sees it", n.broker.table.Lookup("t", 0).Log().NearlyFull)
 	wantCode(t, c.produce(produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "second"))).ErrorCode, wire.KafkaStorageError)
 	wantValues(t, c.fetch(fetchRequest(12, "t", id, 0, 0)), "first")
 	createTopic(t, n, "u", 1)
 	disk.free.Store(0)
-	wait.For(t, "there is room again", func() bool { return !n.table.Lookup("t", 0).Log().NearlyFull() })
+	wait.For(t, "there is room again", func() bool { return !n.broker.table.Lookup("t", 0).Log().NearlyFull() })
 	fill(c, "t", 0, "second")
 }
 

@@ -18,7 +18,8 @@ import (
 // finish ends each call, on any goroutine and at any time. The call returns to the pool then and
 // must not be used any more.
 type call struct {
-	node   *Node
+	node   *common
+	broker *brokerHalf // not for the handlers of the controller half
 	conn   *netio.Conn
 	client *client // state of the connection
 	reply  *netio.Reply
@@ -113,28 +114,11 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 			return
 		}
 	}
-	if a == nil || (!a.anyVersion && (header.Version < a.min || header.Version > a.max)) || a.level > 0 && n.image().Level() < a.level {
-		n.metrics.unknown.Add(1)
-		reply.Abort(fmt.Errorf("%w: key %d version %d", errUnsupported, header.Key, header.Version))
+	c := n.newCall(conn, reply, a, &header, body, from)
+	if c == nil {
 		return
 	}
-	if a.maxBody > 0 && len(body) > a.maxBody {
-		n.metrics.closed[a.row].Add(1)
-		reply.Abort(fmt.Errorf("%s request of %d bytes: the limit of this API is %d", a.name, len(body), a.maxBody))
-		return
-	}
-	c := calls.Get().(*call)
-	c.node, c.conn, c.reply, c.header, c.body = n, conn, reply, header, body
-	c.client, _ = conn.Context.(*client)
-	switch {
-	case from != nil:
-		c.caller = acl.Caller{Principal: from.Principal, Host: from.Host}
-		c.refusals = from.Refusals
-	case c.client.node:
-		c.trusted = true
-	case a.decided || n.permissions.rules != nil:
-		c.caller = c.client.callerOf(c)
-	}
+	c.broker = n.broker
 	// a forwarded request is counted by the broker to which the client has sent it
 	if !c.client.node {
 		c.trace(a)
@@ -145,31 +129,63 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 	n.serve(c, a)
 }
 
+// newCall returns the call for a request. It closes the connection and returns nil if the request is
+// not served. a is nil for an unknown API key.
+func (n *common) newCall(conn *netio.Conn, reply *netio.Reply, a *api, header *wire.Header, body []byte, from *origin) *call {
+	if a == nil || (!a.anyVersion && (header.Version < a.min || header.Version > a.max)) || a.level > 0 && n.image().Level() < a.level {
+		n.metrics.unknown.Add(1)
+		reply.Abort(fmt.Errorf("%w: key %d version %d", errUnsupported, header.Key, header.Version))
+		return nil
+	}
+	if a.maxBody > 0 && len(body) > a.maxBody {
+		n.metrics.closed[a.row].Add(1)
+		reply.Abort(fmt.Errorf("%s request of %d bytes: the limit of this API is %d", a.name, len(body), a.maxBody))
+		return nil
+	}
+	c := calls.Get().(*call)
+	c.node, c.conn, c.reply, c.header, c.body = n, conn, reply, *header, body
+	c.client, _ = conn.Context.(*client)
+	switch {
+	case from != nil:
+		c.caller = acl.Caller{Principal: from.Principal, Host: from.Host}
+		c.refusals = from.Refusals
+	case c.client.node:
+		c.trusted = true
+	case a.decided || n.permissions.rules != nil:
+		c.caller = c.client.callerOf(c)
+	}
+	return c
+}
+
 // serve calls the handler of the API, or sends the request to the controller.
 func (n *Node) serve(c *call, a *api) {
 	if a.before != nil && a.before(n, c, a) {
 		return
 	}
 	if a.decided && !c.client.node && n.quorum.Leader() != n.id && (a.local == nil || !a.local(c)) {
-		n.forward(c)
+		n.controller.forward(c)
 		return
 	}
 	if b := c.budgets(); b != nil && b.Request != nil {
-		c.timed(a, b.Request)
+		n.timed(c, a, b.Request)
 		return
 	}
 	a.handle(n, c)
 }
 
-// Closed is called by netio when a connection has closed. It drops the parked fetches, and ends
-// the share sessions.
+// Closed is called by netio when a connection has closed.
 func (n *Node) Closed(conn *netio.Conn, err error) {
 	if cl, ok := conn.Context.(*client); ok {
-		cl.dropParked()
-		if cl.share.settings != nil {
-			n.shares.leader.ConnectionClosed(conn.ID())
-		}
+		n.broker.connectionClosed(conn, cl)
 		n.listeners.Closed(&cl.auth)
+	}
+}
+
+// connectionClosed drops the parked fetches of a connection, and ends its share sessions.
+func (h *brokerHalf) connectionClosed(conn *netio.Conn, cl *client) {
+	cl.dropParked()
+	if cl.share.settings != nil {
+		h.shares.leader.ConnectionClosed(conn.ID())
 	}
 }
 

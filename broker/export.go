@@ -32,7 +32,7 @@ func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.He
 		return
 	}
 	if request.Pauses {
-		n.transactions.Ends.Pause(request.Pause)
+		n.broker.transactions.Ends.Pause(request.Pause)
 	}
 	if rules != nil && request.Known < 0 {
 		n.log.Info("a backup reads the metadata with the credentials of all users", "principal", principal, "client", conn.RemoteAddr())

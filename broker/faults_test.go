@@ -175,8 +175,8 @@ func TestAFailedFlushIsToldToAllWhoWait(t *testing.T) {
 	for range waiting {
 		correlations = append(correlations, c.send(produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "lost"))))
 	}
-	wait.For(t, "all appended", func() bool { return n.table.Lookup("t", 0).Log().LogEnd() == 1+waiting })
-	if got := n.table.Lookup("t", 0).HighWatermark(); got != 1 {
+	wait.For(t, "all appended", func() bool { return n.broker.table.Lookup("t", 0).Log().LogEnd() == 1+waiting })
+	if got := n.broker.table.Lookup("t", 0).HighWatermark(); got != 1 {
 		t.Fatalf("high watermark %d before the flush", got)
 	}
 	close(gate)
@@ -450,7 +450,7 @@ func TestGroupCommit(t *testing.T) {
 		clients[i] = dial(t, n)
 		correlations[i] = clients[i].send(produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "y")))
 	}
-	log := n.table.Lookup("t", 0).Log()
+	log := n.broker.table.Lookup("t", 0).Log()
 	wait.For(t, "all appended", func() bool { return log.LogEnd() == 2+others })
 	if held := fs.heldSyncs.Load(); held != 1 {
 		t.Errorf("%d syncs of one partition at once", held)
@@ -478,8 +478,8 @@ func TestBackgroundFlushOfTheOtherModes(t *testing.T) {
 	c := dial(t, n)
 	fill(c, "os", 0, "a")
 	fill(c, "replicated", 0, "a")
-	wait.For(t, "the background flush", func() bool { return n.table.Lookup("replicated", 0).Log().FlushedTo() == 1 })
-	if got := n.table.Lookup("os", 0).Log().FlushedTo(); got != 0 {
+	wait.For(t, "the background flush", func() bool { return n.broker.table.Lookup("replicated", 0).Log().FlushedTo() == 1 })
+	if got := n.broker.table.Lookup("os", 0).Log().FlushedTo(); got != 0 {
 		t.Errorf("os: flushed to %d", got)
 	}
 }

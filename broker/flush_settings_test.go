@@ -48,7 +48,7 @@ func TestFlushSettingsApplyBesideDurabilityOS(t *testing.T) {
 					t.Fatalf("code %d", code)
 				}
 			}
-			log := n.table.Lookup("t", 0).Log()
+			log := n.broker.table.Lookup("t", 0).Log()
 			flushed := func() bool { return log.FlushedTo() == 2 }
 			switch test.flushed {
 			case later:

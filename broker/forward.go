@@ -11,7 +11,6 @@ import (
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/meta"
-	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -19,42 +18,41 @@ import (
 // meanwhile, the next leader is asked, because clients expect the brokers to find the controller.
 // The first leader may have decided the request, too. It is then decided twice, as in Kafka: the
 // topic exists already, for example.
-func (c *call) propose(decide func(im *meta.Image, now int64) ([]meta.Record, error), done func(im *meta.Image, err error)) {
-	n := c.node
+func (h *controllerHalf) propose(c *call, decide func(im *meta.Image, now int64) ([]meta.Record, error), done func(im *meta.Image, err error)) {
 	c.keep()
-	n.quorum.Propose(decide, func(im *meta.Image, err error) {
+	h.quorum.Propose(decide, func(im *meta.Image, err error) {
 		switch {
 		case err == nil || member.Code(err) != wire.NotController:
 			done(im, err)
 		case c.client.node:
 			// The request is undecided. The node that has forwarded it sends it again.
 			c.respond(func(dst []byte) []byte { return dst })
-		case !n.member.Client.Repeats(c.over):
+		case !h.member.Client.Repeats(c.over):
 			done(im, err)
 		default:
-			n.forward(c)
+			h.forward(c)
 		}
 	})
 }
 
 // forward sends a client's request to the controller, and its response to the client.
-func (n *Node) forward(c *call) {
+func (h *controllerHalf) forward(c *call) {
 	c.keep()
 	if c.over.IsZero() {
 		c.over = time.Now().Add(member.AskFor)
 	}
 	frame := bytes.Clone(c.reply.Frame)
 	switch {
-	case n.image().Level() >= accessLevel:
+	case h.image().Level() >= accessLevel:
 		frame = (&origin{c.caller.Principal, c.caller.Host, c.refusals}).wrap(frame)
-	case c.hasAuthorizer() && !n.permissions.rules.IsSuper(c.caller.Principal):
+	case c.hasAuthorizer() && !h.permissions.rules.IsSuper(c.caller.Principal):
 		c.fail(errOldController)
 		return
 	}
-	n.member.Client.Forward(frame, c.over, func(response []byte) {
+	h.member.Client.Forward(frame, c.over, func(response []byte) {
 		a := apiFor(c.header.Key)
 		if response == nil { // this node is the controller, or responds that it is not
-			a.handle(n, c)
+			a.control(h, c)
 			return
 		}
 		r := c.reply
@@ -115,30 +113,4 @@ func unwrap(b []byte) (o *origin, frame []byte, err error) {
 		return nil, nil, errOrigin
 	}
 	return o, rest[size:], nil
-}
-
-// forwarded handles the requests of clients that another node has forwarded to this one.
-type forwarded struct{ *Node }
-
-// Opened is called by netio for a new connection.
-func (f forwarded) Opened(c *netio.Conn) {
-	cl := attachClient(c, f.metrics)
-	cl.node = true
-	f.listeners.NodeOpened(c, &cl.auth)
-}
-
-// admit is member.Options.Admit.
-func (f forwarded) admit(conn *netio.Conn, reply *netio.Reply) bool {
-	return f.listeners.AdmitNode(conn, &conn.Context.(*client).auth, reply)
-}
-
-// Frame handles a request of another node, or one of a client that it has forwarded.
-func (f forwarded) Frame(conn *netio.Conn, reply *netio.Reply) {
-	from, frame, err := unwrap(reply.Frame)
-	if err != nil {
-		reply.Abort(err)
-		return
-	}
-	reply.Frame = frame
-	f.Node.frame(conn, reply, from)
 }

@@ -49,7 +49,7 @@ func describeGroups[G any, P interface {
 	}
 	empty := slices.Clone(groups)
 	var size atomic.Int64
-	c.node.groups.SubmitEach(c.node.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
+	c.broker.groups.SubmitEach(c.node.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
 		if g := &groups[i]; *d.fields(g).code == wire.None && size.Load() <= maxGroupAnswer { // otherwise the request fails anyway
 			d.describe(s, ids[i], g)
 			size.Add(int64(d.size(g)))
@@ -80,7 +80,7 @@ func describeGroups[G any, P interface {
 
 // mayUseGroup returns the code with which an admin request for a group is refused, or None.
 func (c *call) mayUseGroup(kind group.Kind, op meta.ACLOperation, groupID string) wire.Code {
-	switch offered := c.node.protocols.checkOffered(c.node.image(), kind); {
+	switch offered := c.broker.protocols.checkOffered(c.node.image(), kind); {
 	case offered.Code != wire.None:
 		return offered.Code
 	case !c.allowed(op, meta.ACLGroup, groupID):

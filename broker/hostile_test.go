@@ -285,7 +285,7 @@ func TestHostileManyPartitions(t *testing.T) {
 	for range fetchsession.MaxCachedPartitions/fetchsession.MaxPartitions + effort.Pick(1, 5) {
 		ask[*kmsg.FetchResponse](dial(t, n), fetch)
 	}
-	remembered := n.sessions.Partitions()
+	remembered := n.broker.sessions.Partitions()
 	if remembered > fetchsession.MaxCachedPartitions {
 		t.Errorf("%d partitions are remembered", remembered)
 	}
@@ -397,7 +397,7 @@ func TestSlowReader(t *testing.T) {
 		frames = append(frames, slow.frame(fetchRequest(12, "t", id, 0, int64(i%10)))...)
 	}
 	go slow.conn.Write(frames)
-	wait.For(t, "the neighbour to get on", func() bool { return n.table.Lookup("neighbour", 0).Log().LogEnd() > 50 })
+	wait.For(t, "the neighbour to get on", func() bool { return n.broker.table.Lookup("neighbour", 0).Log().LogEnd() > 50 })
 	for i := range requests {
 		resp := kmsg.NewPtrFetchResponse()
 		slow.receive(resp, 12, first+int32(i))

@@ -28,7 +28,7 @@ func TestLogsDoNotWaitForAddressesOfHosts(t *testing.T) {
 	defer stopNode(t, n) // before the resolver is put back
 	defer close(answer)
 	for range n.workers.Files.Load().Limit {
-		n.copySettings()
+		n.broker.copySettings()
 	}
 	<-asked
 	done := make(chan struct{})

@@ -60,7 +60,7 @@ func TestLostMetaPropertiesComeBackFromTheMessage(t *testing.T) {
 	}
 	n = tryStart(t, Options{}, dirs, "node.id=7")
 	for partition := range int32(4) {
-		if end := n.table.Lookup("orders", partition).Log().LogEnd(); end != 1 {
+		if end := n.broker.table.Lookup("orders", partition).Log().LogEnd(); end != 1 {
 			t.Errorf("partition %d ends at %d, want 1", partition, end)
 		}
 	}

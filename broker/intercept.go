@@ -47,7 +47,7 @@ func (n *Node) intercept(c *call, a *api) bool {
 		conn.Post(func() {
 			conn.Unhold() // before the handler, which may hold the connection again
 			switch {
-			case n.stopping.Load():
+			case n.broker.stopping.Load():
 				c.fail(netio.ErrShutdown)
 			case f.Response != nil:
 				c.respond(func(dst []byte) []byte { return append(dst, f.Response...) })

@@ -85,7 +85,7 @@ func useEverything(t *testing.T, n *Node, replicas int16, opts ...kgo.Opt) {
 		}
 	}
 	n.Tick()
-	n.retain()
+	n.broker.retain()
 	consumer := newClient(t, n, append(opts, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
 	if err := consumer.CommitRecords(ctx, consume(t, consumer, 3)...); err != nil {
 		t.Fatal(err)
@@ -116,7 +116,7 @@ func TestBudgetsFitTheMemoryLimit(t *testing.T) {
 	for _, limit := range []int64{128 << 20, 512 << 20, 3 << 30} {
 		n := tryStart(t, Options{DataDir: t.TempDir(), MemoryLimit: limit})
 		b := n.memoryBudgets()
-		if all := 2*n.listenOptions().Budget + int64(b.members+b.offsets+b.transactions) + n.cleaner.NextCleaning().KeyBytes; all > limit/4*3 {
+		if all := 2*n.broker.listenOptions().Budget + int64(b.members+b.offsets+b.transactions) + n.broker.cleaner.NextCleaning().KeyBytes; all > limit/4*3 {
 			t.Errorf("clients may use %d bytes of %d", all, limit)
 		}
 	}

@@ -25,7 +25,7 @@ func TestOneLogDirectoryUnderTwoNames(t *testing.T) {
 	fill(c, "t", 1, "two")
 	stopNode(t, n)
 	n = d.start(t, d.b)
-	if got := n.table.TopicByID(id); got == nil || len(n.disks.Data) != 1 || n.table.Lookup("t", 1).Log().LogEnd() != 1 {
+	if got := n.broker.table.TopicByID(id); got == nil || len(n.disks.Data) != 1 || n.broker.table.Lookup("t", 1).Log().LogEnd() != 1 {
 		t.Errorf("after a start with the other name: topic %v", got)
 	}
 	stopNode(t, n)

@@ -46,4 +46,4 @@ func budgetsFor(memory int64, c *config.Config) memoryBudgets {
 }
 
 // memoryBudgets returns the budgets of this node by its present settings.
-func (n *Node) memoryBudgets() memoryBudgets { return budgetsFor(n.options.MemoryLimit, n.config) }
+func (n *common) memoryBudgets() memoryBudgets { return budgetsFor(n.options.MemoryLimit, n.config) }

@@ -53,8 +53,8 @@ func copiesOf(c *rawClient, topic string) string {
 func awaitMoved(t *testing.T, n *Node, topic, dir string) {
 	t.Helper()
 	wait.For(t, "the move to "+dir, func() bool {
-		p := n.table.Lookup(topic, 0)
-		return p.Log().Dir().Path() == dir && n.mover.Future(p) == nil && n.image().TopicByName(topic).Partitions[0].Directory(n.id) == p.Log().Directory()
+		p := n.broker.table.Lookup(topic, 0)
+		return p.Log().Dir().Path() == dir && n.broker.mover.Future(p) == nil && n.image().TopicByName(topic).Partitions[0].Directory(n.id) == p.Log().Directory()
 	})
 }
 
@@ -131,7 +131,7 @@ func TestReplicaMovesWhileClientsWork(t *testing.T) {
 		progress()
 	})
 	wait.For(t, "the deletion of the old folders", func() bool { n.Tick(); return foldersLike(d.a, "t-0*") == nil && len(foldersLike(d.b, "t-0*")) == 1 })
-	end := n.table.Lookup("t", 0).HighWatermark()
+	end := n.broker.table.Lookup("t", 0).HighWatermark()
 	n.Kill()
 	n = d.start(t, d.a, d.b)
 	if got := dial(t, n).fetch(fetchRequest(12, "t", id, 0, end-1)); got.ErrorCode != 0 || got.HighWatermark != end {
@@ -173,7 +173,10 @@ func TestThrottledMoveIsShownCancelledAndResumed(t *testing.T) {
 	one := "1"
 	set(t, n, kmsg.ConfigResourceTypeBroker, "1", moveRate, &one)
 	moveTo(t, c, d.b, "t", wire.None)
-	wait.For(t, "the first byte", func() bool { size, _ := n.mover.Future(n.table.Lookup("t", 0)).Progress(); return size > 0 })
+	wait.For(t, "the first byte", func() bool {
+		size, _ := n.broker.mover.Future(n.broker.table.Lookup("t", 0)).Progress()
+		return size > 0
+	})
 	if got := copiesOf(c, "t"); got != "a b(future)" {
 		t.Errorf("during the move: %s", got)
 	}
@@ -273,12 +276,12 @@ func TestReplicaInAFailedDirectoryLosesItsLeadership(t *testing.T) {
 	t.Parallel()
 	_, n, _, id := startWithRecords(t)
 	if err := n.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		return meta.FailDirectories(im, im.Broker(1), []wire.UUID{n.disks.Data[1].ID()}, n.member.Controller.Rules()), nil
+		return meta.FailDirectories(im, im.Broker(1), []wire.UUID{n.disks.Data[1].ID()}, n.broker.member.Controller.Rules()), nil
 	}); err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan struct{})
-	n.member.Client.ReportDirectories([]meta.Found{{TopicID: id, Directory: n.disks.Data[1].ID()}}, func() { close(done) })
+	n.broker.member.Client.ReportDirectories([]meta.Found{{TopicID: id, Directory: n.disks.Data[1].ID()}}, func() { close(done) })
 	<-done
 	if p := n.image().TopicByName("t").Partitions[0]; p.Leader != meta.NoLeader {
 		t.Errorf("the partition is %+v", p)

@@ -23,25 +23,25 @@ import (
 //   - The request is not recorded, so that an observer does not see itself.
 
 // openReports creates the reporter and the lags of groups, which it reports.
-func (n *Node) openReports() {
-	n.lags = &groupLags{image: n.image, groups: n.groups, shares: n.shares.link,
-		ends: logends.Finder{Image: n.image, Table: n.table, Ask: n.member.Links.Ask, AtOnce: lookOnLoop}}
-	n.reporter = reporter.New(reporter.Options{
-		NodeID: n.id, Image: n.image, Table: n.table, Recorder: n.recorder, Rules: n.permissions.rules,
-		Ask:     n.member.Links.AskForReport,
-		Invalid: func() { n.metrics.unknown.Add(1) },
-		Traffic: n.View().reportTraffic,
-		Clients: func(ctx context.Context) []observe.Client { return reportClients(ctx, n.server, n.id) },
-		Groups:  n.lags.report,
+func (h *brokerHalf) openReports() {
+	h.lags = &groupLags{image: h.image, groups: h.groups, shares: h.shares.link,
+		ends: logends.Finder{Image: h.image, Table: h.table, Ask: h.member.Links.Ask, AtOnce: lookOnLoop}}
+	h.reporter = reporter.New(reporter.Options{
+		NodeID: h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Rules: h.permissions.rules,
+		Ask:     h.member.Links.AskForReport,
+		Invalid: func() { h.metrics.unknown.Add(1) },
+		Traffic: View{h}.reportTraffic,
+		Clients: func(ctx context.Context) []observe.Client { return reportClients(ctx, h.server, h.id) },
+		Groups:  h.lags.report,
 	})
 }
 
 func (n *Node) handleObserve(conn *netio.Conn, reply *netio.Reply, header wire.Header, _ []byte) {
 	switch cl := conn.Context.(*client); {
 	case !cl.node:
-		n.reporter.Serve(conn, reply, header, &acl.Caller{Principal: cl.auth.Principal.String(), Host: conn.RemoteAddr().Addr().Unmap()})
-	case n.serving.Load():
-		n.reporter.Serve(conn, reply, header, nil)
+		n.broker.reporter.Serve(conn, reply, header, &acl.Caller{Principal: cl.auth.Principal.String(), Host: conn.RemoteAddr().Addr().Unmap()})
+	case n.broker.serving.Load():
+		n.broker.reporter.Serve(conn, reply, header, nil)
 	default:
 		reply.Abort(netio.ErrShutdown) // the node is starting
 	}

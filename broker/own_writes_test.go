@@ -117,7 +117,7 @@ func TestARequestSeesWhatWasAcknowledgedBeforeIt(t *testing.T) {
 		req := w.next(10, acking(0, 0, 1))
 		req.MaxWaitMillis = 0
 		correlation := w.send(req)
-		wait.For(t, "the acknowledgement of the first record", func() bool { return h.shares.leader.Stats().Acknowledged[1] == 1 })
+		wait.For(t, "the acknowledgement of the first record", func() bool { return h.broker.shares.leader.Stats().Acknowledged[1] == 1 })
 		h.release()
 		w.expect(correlation, "b/1")
 	})
@@ -141,7 +141,7 @@ func TestARequestSeesWhatWasAcknowledgedBeforeIt(t *testing.T) {
 	t.Run("the end for the lag of a group", func(t *testing.T) {
 		t.Parallel()
 		ends := map[logends.Partition]logends.End{{Topic: "held"}: {}}
-		if holdWrite(t, "a", nil).Node.lags.ends.Find(ends); ends[logends.Partition{Topic: "held", Index: 0}].Offset != 2 {
+		if holdWrite(t, "a", nil).Node.broker.lags.ends.Find(ends); ends[logends.Partition{Topic: "held", Index: 0}].Offset != 2 {
 			t.Errorf("%v, want the end 2", ends)
 		}
 	})

@@ -35,7 +35,7 @@ func transactionalProduce(version int16, id string, topic string, topicID wire.U
 func endTxn(t testing.TB, n *Node, topic string, producer int64, epoch int16, commit bool, version int8) wire.Code {
 	t.Helper()
 	done := make(chan *wire.WriteTxnMarkersResponse, 1)
-	n.markers.endTxns(&wire.WriteTxnMarkersRequest{Markers: []wire.WriteTxnMarkersRequestMarker{{
+	n.broker.markers.endTxns(&wire.WriteTxnMarkersRequest{Markers: []wire.WriteTxnMarkersRequestMarker{{
 		ProducerID: producer, ProducerEpoch: epoch, TransactionResult: commit, TransactionVersion: version,
 		Topics: []wire.WriteTxnMarkersRequestTopic{{Name: topic, PartitionIndexes: []int32{0}}},
 	}}}, func(resp *wire.WriteTxnMarkersResponse) { done <- resp })

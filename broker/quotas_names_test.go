@@ -83,7 +83,7 @@ func TestLimitOfAnAddressAppliesToEachOfItsTexts(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "max.connections.per.ip.overrides=::ffff:10.0.0.1:1,[0:0:0:0:0:0:0:1]:2,fe80::1:3")
 	for from, want := range map[string]int{"10.0.0.1": 1, "::1": 2, "fe80::1%eth0": 3} {
-		if got := n.limits.connectionsFrom(netip.MustParseAddr(from)); got != want {
+		if got := n.broker.limits.connectionsFrom(netip.MustParseAddr(from)); got != want {
 			t.Errorf("%s may have %d connections, want %d", from, got, want)
 		}
 	}

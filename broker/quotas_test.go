@@ -110,7 +110,7 @@ func TestFetchThatHasWaitedIsCharged(t *testing.T) {
 	fetch := fetchRequest(12, "orders", wire.UUID{}, 0, 0)
 	fetch.MaxWaitMillis = int32(patience / time.Millisecond)
 	correlation := c.send(fetch)
-	wait.For(t, "the fetch to wait", func() bool { return n.parkedParts.Load() == 1 })
+	wait.For(t, "the fetch to wait", func() bool { return n.broker.parkedParts.Load() == 1 })
 	c.id = "xyz" // this frame takes the place of the first one
 	c.send(request(kmsg.NewPtrMetadataRequest(), 12, func(r *kmsg.MetadataRequest) {
 		rt := kmsg.NewMetadataRequestTopic()

@@ -249,7 +249,7 @@ func TestCompressionTypeManyPartitions(t *testing.T) {
 			t.Errorf("partition %d: other records", i)
 		}
 	}
-	if left := n.recompressions.Len(); left != 0 {
+	if left := n.broker.recompressions.Len(); left != 0 {
 		t.Errorf("%d requests have a turn or wait for one", left)
 	}
 }
@@ -289,7 +289,7 @@ func TestCompressionTypeClosedConnection(t *testing.T) {
 	wantCode(t, c.produce(produceRequest(9, -1, "t", id, 0, batchOf(t, record.Gzip, "last"))).ErrorCode, wire.None)
 	turns := make(chan struct{})
 	for range maxRecompressions { // all at once: none is lost
-		n.recompressions.Acquire(func() { go func() { turns <- struct{}{} }() })
+		n.broker.recompressions.Acquire(func() { go func() { turns <- struct{}{} }() })
 	}
 	for range maxRecompressions {
 		select {

@@ -67,7 +67,7 @@ func TestTheViewHasTheEndOfAnUnusedPartitionAfterAKill(t *testing.T) {
 		n.Kill()
 		for range 2 {
 			n = startNodeIn(t, dir)
-			wait.For(t, "the recovery", func() bool { return n.table.Lookup("t", 0).Log().LogEnd() == 3 })
+			wait.For(t, "the recovery", func() bool { return n.broker.table.Lookup("t", 0).Log().LogEnd() == 3 })
 			visible := int64(-1)
 			n.View().Topics(false, func(s *TopicStats) { visible = s.Sum.Visible })
 			if visible != 3 {

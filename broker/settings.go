@@ -13,43 +13,46 @@ import (
 
 // apply updates the partitions from one cluster image to the next. It runs on the quorum's
 // goroutine. The settings of the broker come first, because topics take their defaults from them.
-func (n *Node) apply(old, new *meta.Image) {
-	changed := n.applySettings(old, new)
-	n.table.Apply(old, new)
+func (h *brokerHalf) apply(old, new *meta.Image) {
+	changed := h.setDynamic(old, new)
 	if changed {
-		n.table.Reconfigure(new)
+		h.copySettings()
+		h.listeners.Reconfigure()
+	}
+	h.table.Apply(old, new)
+	if changed {
+		h.table.Reconfigure(new)
 	}
 }
 
-// applySettings applies the broker settings of an image. It reports whether any has changed.
-func (n *Node) applySettings(old, new *meta.Image) bool {
+// setDynamic puts the broker settings of an image into the configuration. It reports whether any
+// has changed.
+func (n *common) setDynamic(old, new *meta.Image) bool {
 	mine, all := new.BrokerConfig(n.id)
 	if was, wasAll := old.BrokerConfig(n.id); maps.Equal(was, mine) && maps.Equal(wasAll, all) {
 		return false
 	}
 	n.config.SetDynamic(mine, all)
-	n.copySettings()
-	n.listeners.Reconfigure()
 	return true
 }
 
 // copySettings copies settings to the parts of the node that keep them.
-func (n *Node) copySettings() {
-	n.limits.connections.Store(n.config.Int64("max.connections"))
-	n.limits.unverified.Store(!n.config.Bool("transaction.partition.verification.enable"))
-	most, others, names := n.config.ConnectionsPerIP()
+func (h *brokerHalf) copySettings() {
+	h.limits.connections.Store(h.config.Int64("max.connections"))
+	h.limits.unverified.Store(!h.config.Bool("transaction.partition.verification.enable"))
+	most, others, names := h.config.ConnectionsPerIP()
 	limit := &perAddress{most, others}
-	n.limits.perAddress.Store(limit)
+	h.limits.perAddress.Store(limit)
 	if len(names) > 0 {
 		// No request waits for this pool, and a name server may take seconds.
-		n.workers.Rest.Go(func() {
-			if n.limits.perAddress.Load() == limit { // otherwise the settings have changed since
-				n.limits.perAddress.CompareAndSwap(limit, limit.with(names, n.log))
+		h.workers.Rest.Go(func() {
+			if h.limits.perAddress.Load() == limit { // otherwise the settings have changed since
+				h.limits.perAddress.CompareAndSwap(limit, limit.with(names, h.log))
 			}
 		})
 	}
-	for _, d := range n.disks.All {
-		d.SetProducerExpiry(n.config.Int64("producer.id.expiration.ms"))
+	for _, d := range h.disks.All {
+		d.SetProducerExpiry(h.config.Int64("producer.id.expiration.ms"))
 	}
 }
 

@@ -70,7 +70,7 @@ func (n *Node) checkSettingsFirst(c *call, a *api) bool {
 		checker := settingsChecker{n.id, n.config, n.listeners, n.log}
 		for i := range changes {
 			if reason := c.refusals.of(changes[i].Resource.Name != ""); *reason == "" {
-				if err := checker.check(n.image(), *n.member.Controller.Rules(), &changes[i]); err != nil {
+				if err := checker.check(n.image(), *n.broker.member.Controller.Rules(), &changes[i]); err != nil {
 					*reason = strings.ToValidUTF8(fmt.Sprintf("%.*s", maxRefusal, err), "?")
 				}
 			}

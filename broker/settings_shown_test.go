@@ -22,31 +22,37 @@ var observed = []struct {
 }{
 	{"broker.id", "7", "", func(n *Node) any { return n.id }},
 	{"node.id", "7", "", func(n *Node) any { return n.image().Broker(n.id).ID }},
-	{"connections.max.idle.ms", "70000", "", func(n *Node) any { return n.listenOptions().IdleTimeout.Milliseconds() }},
-	{"fetch.max.bytes", "2048", "", func(n *Node) any { return n.limits.fetchMaxBytes }},
-	{"log.cleaner.backoff.ms", "70", "80", func(n *Node) any { return n.cleaner.Backoff().Milliseconds() }},
+	{"connections.max.idle.ms", "70000", "", func(n *Node) any { return n.broker.listenOptions().IdleTimeout.Milliseconds() }},
+	{"fetch.max.bytes", "2048", "", func(n *Node) any { return n.broker.limits.fetchMaxBytes }},
+	{"log.cleaner.backoff.ms", "70", "80", func(n *Node) any { return n.broker.cleaner.Backoff().Milliseconds() }},
 	{"log.cleaner.threads", "2", "3", func(n *Node) any {
-		return n.config.Int64("log.cleaner.dedupe.buffer.size") / n.cleaner.NextCleaning().KeyBytes
+		return n.config.Int64("log.cleaner.dedupe.buffer.size") / n.broker.cleaner.NextCleaning().KeyBytes
 	}},
-	{"log.cleaner.dedupe.buffer.size", "12582912", "25165824", func(n *Node) any { return n.cleaner.NextCleaning().KeyBytes * n.config.Int64("log.cleaner.threads") }},
-	{"log.cleaner.io.buffer.size", "120000", "240000", func(n *Node) any { return 2 * n.cleaner.NextCleaning().IOBytes * n.config.Int("log.cleaner.threads") }},
-	{"log.cleaner.io.buffer.load.factor", "0.5", "0.6", func(n *Node) any { return n.cleaner.NextCleaning().LoadFactor }},
-	{"offsets.commit.timeout.ms", "1234", "", func(n *Node) any { return n.groupOptions().CommitMs }},
-	{"offsets.load.buffer.size", "123456", "", func(n *Node) any { return n.groupOptions().LoadBytes }},
-	{"offsets.retention.check.interval.ms", "12345", "", func(n *Node) any { return n.groupOptions().ExpireMs }},
-	{"offsets.retention.minutes", "12", "", func(n *Node) any { return n.groupOptions().Group.OffsetsRetentionMs / 60_000 }},
-	{"group.consumer.max.size", "7", "", func(n *Node) any { return groupSettings(n.config, n.appliedImage(), group.Consumer, "g").MaxSize }},
-	{"group.share.max.size", "8", "", func(n *Node) any { return groupSettings(n.config, n.appliedImage(), group.Share, "g").MaxSize }},
-	{"share.coordinator.write.timeout.ms", "2345", "", func(n *Node) any { return n.shareLogOptions().CommitMs }},
-	{"share.coordinator.load.buffer.size", "234567", "", func(n *Node) any { return n.shareLogOptions().LoadBytes }},
-	{"share.coordinator.state.topic.compression.codec", "1", "", func(n *Node) any { return int(n.shareLogOptions().Codec) }},
-	{"group.streams.max.size", "9", "", func(n *Node) any { return groupSettings(n.config, n.appliedImage(), group.Streams, "g").MaxSize }},
-	{"queued.max.request.bytes", "33554432", "", func(n *Node) any { return n.listenOptions().Budget }},
-	{"socket.request.max.bytes", "3145728", "", func(n *Node) any { return n.listenOptions().MaxFrame }},
-	{"max.connection.creation.rate", "70", "80", func(n *Node) any { return n.listenOptions().PerSecond("") }},
-	{"listener.name.plaintext.max.connection.creation.rate", "60", "50", func(n *Node) any { return n.listenOptions().PerSecond("PLAINTEXT") }},
-	{"listener.name.plaintext.max.connections", "60", "50", func(n *Node) any { return n.listenOptions().PerListener("PLAINTEXT") }},
-	{"max.connections", "70", "80", func(n *Node) any { return n.listenOptions().Connections() }},
+	{"log.cleaner.dedupe.buffer.size", "12582912", "25165824", func(n *Node) any {
+		return n.broker.cleaner.NextCleaning().KeyBytes * n.config.Int64("log.cleaner.threads")
+	}},
+	{"log.cleaner.io.buffer.size", "120000", "240000", func(n *Node) any {
+		return 2 * n.broker.cleaner.NextCleaning().IOBytes * n.config.Int("log.cleaner.threads")
+	}},
+	{"log.cleaner.io.buffer.load.factor", "0.5", "0.6", func(n *Node) any { return n.broker.cleaner.NextCleaning().LoadFactor }},
+	{"offsets.commit.timeout.ms", "1234", "", func(n *Node) any { return n.broker.groupOptions().CommitMs }},
+	{"offsets.load.buffer.size", "123456", "", func(n *Node) any { return n.broker.groupOptions().LoadBytes }},
+	{"offsets.retention.check.interval.ms", "12345", "", func(n *Node) any { return n.broker.groupOptions().ExpireMs }},
+	{"offsets.retention.minutes", "12", "", func(n *Node) any { return n.broker.groupOptions().Group.OffsetsRetentionMs / 60_000 }},
+	{"group.consumer.max.size", "7", "", func(n *Node) any {
+		return groupSettings(n.config, n.broker.appliedImage(), group.Consumer, "g").MaxSize
+	}},
+	{"group.share.max.size", "8", "", func(n *Node) any { return groupSettings(n.config, n.broker.appliedImage(), group.Share, "g").MaxSize }},
+	{"share.coordinator.write.timeout.ms", "2345", "", func(n *Node) any { return n.broker.shareLogOptions().CommitMs }},
+	{"share.coordinator.load.buffer.size", "234567", "", func(n *Node) any { return n.broker.shareLogOptions().LoadBytes }},
+	{"share.coordinator.state.topic.compression.codec", "1", "", func(n *Node) any { return int(n.broker.shareLogOptions().Codec) }},
+	{"group.streams.max.size", "9", "", func(n *Node) any { return groupSettings(n.config, n.broker.appliedImage(), group.Streams, "g").MaxSize }},
+	{"queued.max.request.bytes", "33554432", "", func(n *Node) any { return n.broker.listenOptions().Budget }},
+	{"socket.request.max.bytes", "3145728", "", func(n *Node) any { return n.broker.listenOptions().MaxFrame }},
+	{"max.connection.creation.rate", "70", "80", func(n *Node) any { return n.broker.listenOptions().PerSecond("") }},
+	{"listener.name.plaintext.max.connection.creation.rate", "60", "50", func(n *Node) any { return n.broker.listenOptions().PerSecond("PLAINTEXT") }},
+	{"listener.name.plaintext.max.connections", "60", "50", func(n *Node) any { return n.broker.listenOptions().PerListener("PLAINTEXT") }},
+	{"max.connections", "70", "80", func(n *Node) any { return n.broker.listenOptions().Connections() }},
 }
 
 // observedElsewhere lists the other settings, with the tests that change them and check the effect.

@@ -161,7 +161,7 @@ func TestARepeatedInitializationKeepsTheProgress(t *testing.T) {
 	mustSucceed(t, n, &kmsg.InitializeShareGroupStateRequest{GroupID: "g", Topics: []kmsg.InitializeShareGroupStateRequestTopic{{TopicID: id,
 		Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{StateEpoch: 1}}}}})
 	w.conn.Close()
-	wait.For(t, "no share partition in memory", func() bool { return n.shares.leader.Stats().Partitions == 0 })
+	wait.For(t, "no share partition in memory", func() bool { return n.broker.shares.leader.Stats().Partitions == 0 })
 	newWorker(t, n, "next", id).gets("b/1", 2)
 }
 
@@ -197,14 +197,14 @@ func TestOnlyARefusedDeadLetterIsLeftOut(t *testing.T) {
 			w.gets(strings.Repeat(" v/1", len(c.keys))[1:], 100)
 			w.gets("", 0, acking(0, count-1, share.AckReject))
 			wait.For(t, "the end of the dead letters", func() bool {
-				s := n.shares.stats()
+				s := n.broker.shares.stats()
 				return s.DeadLetters+s.LostDeadLetters == count
 			})
 			var offsets []string
 			for _, letter := range lettersIn(t, n, "dlq.jobs", 0) {
 				offsets = append(offsets, strings.Split(letter, "|")[3])
 			}
-			if got, written := strings.Join(offsets, " "), n.shares.stats().DeadLetters; got != c.want || written != int64(len(offsets)) {
+			if got, written := strings.Join(offsets, " "), n.broker.shares.stats().DeadLetters; got != c.want || written != int64(len(offsets)) {
 				t.Errorf("the offsets %q have letters, want %q; %d are counted", got, c.want, written)
 			}
 		})
@@ -220,7 +220,7 @@ func TestARefusedBatchOfDeadLettersIsSentOneByOne(t *testing.T) {
 	createTopic(t, n, "jobs", 1)
 	addBatch(t, n, "jobs", "good", "bad", "good", "good")
 	stored, done := 0, make(chan struct{})
-	w := deadletter.NewWriter(deadletter.Options{NodeID: n.id + 1, Config: n.config, Image: n.image, Table: n.table, Now: n.now, Wall: n.wall, Log: n.log,
+	w := deadletter.NewWriter(deadletter.Options{NodeID: n.id + 1, Config: n.config, Image: n.image, Table: n.broker.table, Now: n.now, Wall: n.wall, Log: n.log,
 		Send: func(_ int32, frame []byte, answer func([]byte)) bool {
 			code := wire.InvalidRecord
 			if !bytes.Contains(frame, []byte("bad")) {
@@ -230,7 +230,7 @@ func TestARefusedBatchOfDeadLettersIsSentOneByOne(t *testing.T) {
 			return true
 		}})
 	defer w.Stop()
-	w.Send(&deadletter.Job{Group: "g", Source: n.table.Lookup("jobs", 0), Letters: []share.DeadLetter{{Range: share.Range{Last: 3}}}, Topic: topic, Copy: true,
+	w.Send(&deadletter.Job{Group: "g", Source: n.broker.table.Lookup("jobs", 0), Letters: []share.DeadLetter{{Range: share.Range{Last: 3}}}, Topic: topic, Copy: true,
 		Cancelled: func() bool { return false }, Done: func() { close(done) }})
 	<-done
 	if written, lost := w.Counts(); stored != 3 || written != 3 || lost != 1 {
@@ -257,7 +257,7 @@ func TestACleanStopEndsNoAttempt(t *testing.T) {
 	}
 	// A worker that fails afterwards uses up the attempts.
 	w.conn.Close()
-	wait.For(t, "no share partition in memory", func() bool { return n.shares.leader.Stats().Partitions == 0 })
+	wait.For(t, "no share partition in memory", func() bool { return n.broker.shares.leader.Stats().Partitions == 0 })
 	newWorker(t, n, "w", id).gets("held/2", 3)
 }
 

@@ -25,64 +25,64 @@ type shares struct {
 }
 
 // shareLogOptions returns the settings for the partitions of __share_group_state.
-func (n *Node) shareLogOptions() coord.Options {
+func (h *brokerHalf) shareLogOptions() coord.Options {
 	return coord.Options{
-		Table:     n.table,
-		Now:       n.now,
-		Wall:      n.wall,
-		Log:       n.log.With("topic", meta.ShareStateTopic),
-		CommitMs:  n.config.Int64("share.coordinator.write.timeout.ms"),
-		LoadBytes: n.config.Int("share.coordinator.load.buffer.size"),
-		Codec:     record.Codec(n.config.Int("share.coordinator.state.topic.compression.codec")),
+		Table:     h.table,
+		Now:       h.now,
+		Wall:      h.wall,
+		Log:       h.log.With("topic", meta.ShareStateTopic),
+		CommitMs:  h.config.Int64("share.coordinator.write.timeout.ms"),
+		LoadBytes: h.config.Int("share.coordinator.load.buffer.size"),
+		Codec:     record.Codec(h.config.Int("share.coordinator.state.topic.compression.codec")),
 	}
 }
 
-func (s *shares) open(n *Node) {
-	c := n.config
-	s.memory.Max = n.memoryBudgets().shares
+func (s *shares) open(h *brokerHalf) {
+	c := h.config
+	s.memory.Max = h.memoryBudgets().shares
 	s.coordinator = coord.NewShares(coord.ShareOptions{
-		Options: n.shareLogOptions(),
+		Options: h.shareLogOptions(),
 		Share: share.Options{UpdatesPerSnapshot: c.Int("share.coordinator.snapshot.update.records.per.snapshot"), Memory: &s.memory,
 			// The table of partitions may get a topic later than the leadership of a shard.
 			Exists: func(p share.TopicPartition) bool {
-				t := n.image().TopicByID(p.Topic)
+				t := h.image().TopicByID(p.Topic)
 				return t != nil && t.Partition(p.Index) != nil
 			}},
-		Go: n.workers.Cold.Go,
+		Go: h.workers.Cold.Go,
 	})
 	s.link = sharelink.New(sharelink.Options{
-		NodeID:      n.id,
-		Image:       n.image,
+		NodeID:      h.id,
+		Image:       h.image,
 		Shares:      s.coordinator,
-		Groups:      n.groups,
-		Log:         n.log,
-		Stopping:    n.stopping.Load,
-		Send:        n.member.Links.AskForShares,
-		CreateTopic: n.member.Client.CreateShareStateTopic,
+		Groups:      h.groups,
+		Log:         h.log,
+		Stopping:    h.stopping.Load,
+		Send:        h.member.Links.AskForShares,
+		CreateTopic: h.member.Client.CreateShareStateTopic,
 	})
 	s.letters = deadletter.NewWriter(deadletter.Options{
-		NodeID:      n.id,
+		NodeID:      h.id,
 		Config:      c,
-		Image:       n.image,
-		Table:       n.table,
-		Now:         n.now,
-		Wall:        n.wall,
-		Log:         n.log,
-		Send:        n.member.Links.AskForShares,
-		CreateTopic: n.member.Client.CreateDeadLetterTopic,
+		Image:       h.image,
+		Table:       h.table,
+		Now:         h.now,
+		Wall:        h.wall,
+		Log:         h.log,
+		Send:        h.member.Links.AskForShares,
+		CreateTopic: h.member.Client.CreateDeadLetterTopic,
 	})
 	s.leader = shareleader.New(shareleader.Options{
-		NodeID:      n.id,
-		Image:       n.image,
-		Table:       n.table,
-		Now:         n.now,
-		Wall:        n.wall,
-		Log:         n.log,
-		Cold:        n.workers.Cold.Go,
+		NodeID:      h.id,
+		Image:       h.image,
+		Table:       h.table,
+		Now:         h.now,
+		Wall:        h.wall,
+		Log:         h.log,
+		Cold:        h.workers.Cold.Go,
 		Ask:         s.link.Ask,
 		SendLetters: s.letters.Send,
 		MaxSessions: c.Int("group.share.max.share.sessions"),
-		MaxBytes:    n.memoryBudgets().shares,
+		MaxBytes:    h.memoryBudgets().shares,
 	})
 }
 
@@ -109,7 +109,7 @@ type shareClient struct {
 // shareSettings returns the settings of a group, whose id may be a view of the frame. It must be
 // called on the event loop.
 func (c *call) shareSettings(group string) *shareleader.Settings {
-	im, known := c.node.appliedImage(), &c.client.share
+	im, known := c.broker.appliedImage(), &c.client.share
 	if known.settings != nil && known.index == im.Index() && known.group == group {
 		return known.settings
 	}

@@ -90,9 +90,9 @@ func (w *worker) gets(want string, records int32, acks ...ackBatchOf) {
 // waits sends a fetch, and returns when the broker has handled it.
 func (w *worker) waits(n *Node, r *kmsg.ShareFetchRequest) int32 {
 	w.t.Helper()
-	waiting := n.shares.leader.Stats().Waiting
+	waiting := n.broker.shares.leader.Stats().Waiting
 	correlation := w.send(r)
-	wait.For(w.t, "the waiting fetch", func() bool { return n.shares.leader.Stats().Waiting > waiting })
+	wait.For(w.t, "the waiting fetch", func() bool { return n.broker.shares.leader.Stats().Waiting > waiting })
 	return correlation
 }
 
@@ -165,7 +165,7 @@ func TestWaitingMembersGetRecordsInTurn(t *testing.T) {
 
 	b.conn.Close()
 	wait.For(t, "no share partition in memory", func() bool {
-		s := n.shares.leader.Stats()
+		s := n.broker.shares.leader.Stats()
 		return s.Sessions == 0 && s.Partitions == 0 && s.Bytes == 0
 	})
 }
@@ -204,7 +204,7 @@ func TestALockTimesOut(t *testing.T) {
 	addBatch(t, n, "quiet", "y")
 	b.gets("y/1", 1)
 	c.gets("y/2", 1)
-	if expired := n.shares.stats().Expired; expired < 2 {
+	if expired := n.broker.shares.stats().Expired; expired < 2 {
 		t.Errorf("%d locks have expired", expired)
 	}
 }
@@ -293,7 +293,7 @@ func TestAbortedRecordsAreNotDelivered(t *testing.T) {
 			t.Fatal(code)
 		}
 	}
-	wait.For(t, "the last marker", func() bool { return n.table.Lookup("jobs", 0).HighWatermark() == 9 })
+	wait.For(t, "the last marker", func() bool { return n.broker.table.Lookup("jobs", 0).HighWatermark() == 9 })
 	w.gets("p0/1 t1/1 p1/1 p2/1", 100)
 }
 
@@ -365,7 +365,7 @@ func TestShareStateEndsWithItsTopic(t *testing.T) {
 	waiting := w.waits(n, w.next(1))
 	deleteTopic(t, n, "jobs")
 	w.expect(waiting, "UNKNOWN_TOPIC_OR_PARTITION")
-	wait.For(t, "no state", func() bool { return n.shares.memory.Used() == 0 })
+	wait.For(t, "no state", func() bool { return n.broker.shares.memory.Used() == 0 })
 	w = newWorker(t, n, "w", queueOn(t, n))
 	addBatch(t, n, "jobs", "new")
 	w.gets("new/1", 1)
@@ -437,7 +437,7 @@ func TestDeadLettersNeedThePermissionOfTheirTopic(t *testing.T) {
 		w.gets("a/1 "+long+"/1", 2)
 		w.gets("", 0, acking(int64(2*i), int64(2*i+1), share.AckReject))
 		wait.For(t, "the end of the dead letters", func() bool {
-			s := n.shares.stats()
+			s := n.broker.shares.stats()
 			return s.DeadLetters+s.LostDeadLetters == int64(2*i+2)
 		})
 		if got := fmt.Sprint(lettersIn(t, n, c.topic, 0)); got != c.want {
@@ -554,7 +554,7 @@ func TestACheckpointCutsTheLogOfTheShareCoordinator(t *testing.T) {
 		r.Topics[0].Partitions[i].StateEpoch = int32(i)
 	}
 	ask[kmsg.Response](c, r)
-	wait.For(t, "a later start of the log", func() bool { return n.table.Lookup(meta.ShareStateTopic, 0).Log().LogStart() > 0 })
+	wait.For(t, "a later start of the log", func() bool { return n.broker.table.Lookup(meta.ShareStateTopic, 0).Log().LogStart() > 0 })
 	n.Kill()
 	newWorker(t, startNodeIn(t, dir, fewShards...), "w", id).gets("a/2 b/1", 2)
 }

@@ -42,12 +42,12 @@ func (c *call) createInternalTopics(missing []meta.NewTopic) (problem string) {
 		}
 		return "Unauthorized to CREATE on topics " + streams.Summary(names) + "."
 	}
-	n := c.node
-	now := n.now()
-	quota := c.mutationQuota(n.image(), now, 0)
-	topics, failures := n.creations.begin(now, missing, func(t *meta.NewTopic) bool { return quota.Accept(int(t.Partitions)) })
+	h := c.broker
+	now := h.now()
+	quota := c.mutationQuota(h.image(), now, 0)
+	topics, failures := h.creations.begin(now, missing, func(t *meta.NewTopic) bool { return quota.Accept(int(t.Partitions)) })
 	if topics != nil {
-		n.member.Client.CreateStreamsTopics(topics, func(refused map[string]string) { n.creations.end(n.now(), topics, refused) })
+		h.member.Client.CreateStreamsTopics(topics, func(refused map[string]string) { h.creations.end(h.now(), topics, refused) })
 	}
 	if failures == nil {
 		return ""

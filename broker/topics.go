@@ -14,14 +14,14 @@ type partKey struct {
 }
 
 // topic finds a topic by name or by ID. Without a topic it returns the error for the client.
-func (n *Node) topic(name string, id wire.UUID, byID bool) (*replica.Topic, error) {
+func (h *brokerHalf) topic(name string, id wire.UUID, byID bool) (*replica.Topic, error) {
 	if byID {
-		if t := n.table.TopicByID(id); t != nil {
+		if t := h.table.TopicByID(id); t != nil {
 			return t, nil
 		}
 		return nil, wire.UnknownTopicID
 	}
-	if t := n.table.Topic(name); t != nil {
+	if t := h.table.Topic(name); t != nil {
 		return t, nil
 	}
 	return nil, wire.UnknownTopicOrPartition
@@ -55,33 +55,33 @@ type hint struct {
 
 // leaderOf returns the leader of a partition in the newest image, with its address for clients of
 // this connection's listener.
-func (n *Node) leaderOf(t *replica.Topic, index int32, conn *netio.Conn) (h hint, ok bool) {
-	im := n.image()
+func (h *brokerHalf) leaderOf(t *replica.Topic, index int32, conn *netio.Conn) (leader hint, ok bool) {
+	im := h.image()
 	mt := im.TopicByID(t.ID)
 	if mt == nil {
-		return h, false
+		return leader, false
 	}
 	p := mt.Partition(index)
 	if p == nil {
-		return h, false
+		return leader, false
 	}
-	h.id, h.epoch = p.Leader, p.LeaderEpoch
+	leader.id, leader.epoch = p.Leader, p.LeaderEpoch
 	if b := im.Broker(p.Leader); b != nil {
-		h.rack = b.Rack
-		h.host, h.port, _ = n.advertiser.addressOf(b, conn)
+		leader.rack = b.Rack
+		leader.host, leader.port, _ = h.advertiser.addressOf(b, conn)
 	}
-	return h, true
+	return leader, true
 }
 
 // otherRack returns the rack of a client if a replica there may be nearer than this broker and
 // replica.selector.class is set (KIP-392). Otherwise it returns "". The string belongs to the
 // image, not to the frame.
-func (n *Node) otherRack(rack string) (other string) {
-	if rack == "" || !n.limits.rackAware {
+func (h *brokerHalf) otherRack(rack string) (other string) {
+	if rack == "" || !h.limits.rackAware {
 		return ""
 	}
-	im := n.image()
-	if b := im.Broker(n.id); b == nil || b.Rack == rack {
+	im := h.image()
+	if b := im.Broker(h.id); b == nil || b.Rack == rack {
 		return ""
 	}
 	im.EachBroker(func(b *meta.Broker) bool {

@@ -173,11 +173,11 @@ func TestAgeOfTheOldestUnreadRecord(t *testing.T) {
 	for partition := range int32(2) {
 		wantCode(t, c.produce(produceRequest(9, -1, "t", wire.UUID{}, partition, stamped(t, record.Gzip, ago(90), ago(70), ago(50)))).ErrorCode, wire.None)
 	}
-	if _, err := n.table.Lookup("t", 1).DeleteRecords(2); err != nil {
+	if _, err := n.broker.table.Lookup("t", 1).DeleteRecords(2); err != nil {
 		t.Fatal(err)
 	}
-	transaction(t, n.table.Lookup("t", 2), 7, 0, nil)
-	transaction(t, n.table.Lookup("t", 2), 7, 0, new(true))
+	transaction(t, n.broker.table.Lookup("t", 2), 7, 0, nil)
+	transaction(t, n.broker.table.Lookup("t", 2), 7, 0, new(true))
 	commit := commitRequest(8, "g", "t", 0, 1, 2)
 	for i := range commit.Topics[0].Partitions {
 		commit.Topics[0].Partitions[i].Offset = 1
@@ -211,7 +211,7 @@ func TestSlowRequestsAllocateNothing(t *testing.T) {
 	onLoops(n, func(conn *netio.Conn) {
 		allocations = testing.AllocsPerRun(100, func() {
 			now := recorder.Now()
-			*trace = recorder.Trace{Read: now, Woken: now, Flushed: now + 1e9, Left: now + 1e9, Subject: n.table.Lookup("t", 0), Error: int16(wire.RequestTimedOut)}
+			*trace = recorder.Trace{Read: now, Woken: now, Flushed: now + 1e9, Left: now + 1e9, Subject: n.broker.table.Lookup("t", 0), Error: int16(wire.RequestTimedOut)}
 			n.metrics.record(conn, trace)
 		})
 	})
@@ -222,7 +222,7 @@ func TestSlowRequestsAllocateNothing(t *testing.T) {
 
 // onLoops calls f for each connection on its event loop.
 func onLoops(n *Node, f func(*netio.Conn)) {
-	loops := n.server.Conns(f)
+	loops := n.broker.server.Conns(f)
 	for range cap(loops) {
 		<-loops
 	}

@@ -13,41 +13,41 @@ import (
 const transactionLevel = 2
 
 // newTransactions creates the transaction coordinator. It starts no goroutine before its first use.
-func (n *Node) newTransactions() *coord.Transactions {
-	c := n.config
+func (h *brokerHalf) newTransactions() *coord.Transactions {
+	c := h.config
 	return coord.NewTransactions(coord.TransactionOptions{
 		Options: coord.Options{
-			Table:     n.table,
-			Now:       n.now,
-			Wall:      n.wall,
-			Log:       n.log.With("topic", meta.TransactionsTopic),
+			Table:     h.table,
+			Now:       h.now,
+			Wall:      h.wall,
+			Log:       h.log.With("topic", meta.TransactionsTopic),
 			LoadBytes: c.Int("transaction.state.log.load.buffer.size"),
 		},
 		Txn: txn.Options{
 			MaxTimeoutMs:   int32(c.Int("transaction.max.timeout.ms")),
 			IDExpirationMs: c.Int64("transactional.id.expiration.ms"),
-			Version:        func() int16 { return n.image().Feature(meta.TransactionVersionFeature) },
-			Memory:         &txn.Memory{Max: n.memoryBudgets().transactions},
-			NewProducerID:  n.producerIDs.takeOrRequest,
+			Version:        func() int16 { return h.image().Feature(meta.TransactionVersionFeature) },
+			Memory:         &txn.Memory{Max: h.memoryBudgets().transactions},
+			NewProducerID:  h.producerIDs.takeOrRequest,
 		},
 		AbortMs:  c.Int64("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
 		ExpireMs: c.Int64("transaction.remove.expired.transaction.cleanup.interval.ms"),
-		Write:    n.txnLink.WriteMarkers,
+		Write:    h.txnLink.WriteMarkers,
 	})
 }
 
 // newTxnLink connects the partitions and the coordinator of this node with those of the cluster.
-func (n *Node) newTxnLink() *txnlink.Link {
+func (h *brokerHalf) newTxnLink() *txnlink.Link {
 	return txnlink.New(txnlink.Options{
-		NodeID: n.id,
-		Image:  n.image,
+		NodeID: h.id,
+		Image:  h.image,
 		Decide: func(q *txnlink.Question, done func([]wire.Code)) {
-			q.Decide(n.transactions, n.limits.txnPatience, done)
+			q.Decide(h.transactions, h.limits.txnPatience, done)
 		},
-		Append:        n.markers.write,
-		SendQuestions: n.member.Links.AskCoordinator,
-		SendMarkers:   n.member.Links.SendMarkers,
-		Unverified:    n.limits.unverified.Load,
-		RetryFor:      n.limits.txnRetryFor,
+		Append:        h.markers.write,
+		SendQuestions: h.member.Links.AskCoordinator,
+		SendMarkers:   h.member.Links.SendMarkers,
+		Unverified:    h.limits.unverified.Load,
+		RetryFor:      h.limits.txnRetryFor,
 	})
 }

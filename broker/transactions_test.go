@@ -279,7 +279,7 @@ func TestDeletedTopicsNeedNoMarker(t *testing.T) {
 	wantCode(t, x.produce(transactionalProduce(12, x.id, "t", id, transactionalBatch(t, x.producer, x.epoch, 0, "a"))).ErrorCode, wire.None)
 	deleteTopic(t, n, "t")
 	done := make(chan []coord.Written, 1)
-	n.txnLink.WriteMarkers([]*txn.Marker{{TransactionalID: x.id, Partitions: []txn.Partition{{Topic: "t"}}}}, 0, func(results []coord.Written) { done <- results })
+	n.broker.txnLink.WriteMarkers([]*txn.Marker{{TransactionalID: x.id, Partitions: []txn.Partition{{Topic: "t"}}}}, 0, func(results []coord.Written) { done <- results })
 	if results := <-done; results[0].Code != wire.None {
 		t.Fatalf("the coordinator gets %v", results[0].Code)
 	}

@@ -17,10 +17,10 @@ import (
 
 // View reads the state and the counters of a node, for metrics and health checks. Any goroutine may
 // use it. It delays no event loop. Only the ages of unread records open logs and read files.
-type View struct{ n *Node }
+type View struct{ n *brokerHalf }
 
 // View returns the view of the node.
-func (n *Node) View() View { return View{n} }
+func (n *Node) View() View { return View{n.broker} }
 
 // Unready returns the reason why clients should not use this node now. It returns "" if they can.
 func (v View) Unready() string {
@@ -118,7 +118,7 @@ func (v View) Node() NodeStats {
 	n := v.n
 	im := n.image()
 	s := NodeStats{
-		ID: n.id, ClusterID: im.ClusterID(), Version: n.options.Version, Durability: n.Durability().String(), TailLost: n.disks.TailLost(),
+		ID: n.id, ClusterID: im.ClusterID(), Version: n.options.Version, Durability: defaultDurability(n.config).String(), TailLost: n.disks.TailLost(),
 		Controller: n.quorum.Leader(), Metadata: n.quorum.Status(), Topics: im.TopicCount(), Partitions: im.PartitionCount(),
 		Net:              n.server.Stats(),
 		UncleanElections: n.member.Controller.UncleanElections(),

@@ -107,7 +107,7 @@ func TestViewOfALogThatIsClosed(t *testing.T) {
 	ask[*kmsg.ProduceResponse](dial(t, n), produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "one", "two")))
 	stopNode(t, n)
 	n = startNodeIn(t, dir)
-	p := n.table.Lookup("t", 0)
+	p := n.broker.table.Lookup("t", 0)
 	if got := n.View().topic("t").Partitions[0]; got.Visible != 2 || got.LogStart != 0 || got.Size == 0 || got.Counts != (Counts{}) {
 		t.Errorf("%+v", got)
 	}
@@ -157,13 +157,13 @@ func TestGroupsOfASilentCoordinatorAreMissed(t *testing.T) {
 		t.Fatalf("both coordinators respond: %+v", l)
 	}
 	busy, free := make(chan struct{}), make(chan struct{})
-	n.groups.SubmitTo(1, coord.NewTask(0, func(*group.Shard, int64) { close(busy); <-free }, func(wire.Code) {}))
+	n.broker.groups.SubmitTo(1, coord.NewTask(0, func(*group.Shard, int64) { close(busy); <-free }, func(wire.Code) {}))
 	<-busy
 	var l GroupList
 	wait.For(t, "the free coordinator to respond before the time-out", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		l = n.lags.list(ctx, true, 100)
+		l = n.broker.lags.list(ctx, true, 100)
 		return l.Silent < 2
 	})
 	if len(l.Groups) != 1 || l.Groups[0].Name != at[0] || l.Silent != 1 {
@@ -188,7 +188,7 @@ func TestLag(t *testing.T) {
 		want      int64
 	}{{"t", 0, 0, 2}, {"t", 0, 2, 0}, {"t", 0, 9, 0}, {"t", 1, 0, -1}, {"gone", 0, 0, -1}} {
 		groups := []GroupStats{{Topics: []GroupTopicStats{{Topic: c.topic, Partitions: []OffsetStats{{c.partition, c.offset, -1}}}}}}
-		n.lags.setLags(groups)
+		n.broker.lags.setLags(groups)
 		if got := groups[0].Topics[0]; got.Partitions[0].Lag != c.want || got.Sum.Lag != c.want {
 			t.Errorf("%s-%d at %d: %+v, want %d", c.topic, c.partition, c.offset, got, c.want)
 		}

@@ -1,0 +1,106 @@
+package broker
+
+import (
+	"crypto/rand"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/base/loglevel"
+	"github.com/millrace/millrace/internal/base/work"
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/logdirs"
+	"github.com/millrace/millrace/internal/node/login"
+	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/recorder"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/quorum"
+	"github.com/millrace/millrace/wire"
+)
+
+// common has the parts of a node that both of its halves use.
+type common struct {
+	clocks
+	options     Options
+	config      *config.Config
+	log         *slog.Logger
+	logger      rootLogger
+	id          int32     // node.id
+	incarnation wire.UUID // random ID of this start
+
+	quorum *quorum.Quorum // the metadata log, which the controller half opens and closes
+
+	disks           *logdirs.Set
+	openLogs        engine.OpenLimit
+	entered         atomic.Bool // the start is complete, and directoryFailed is set
+	directoryFailed func()
+
+	listeners     *login.Listeners // certificates and SASL of each listener
+	workers       *work.Pools
+	fetchTimers   *work.Timers // deadlines of parked fetches and of throttled connections
+	produceTimers *work.Timers // deadlines of produce requests that wait for acknowledgements
+	permissions   permissions
+	quotas        *throttle.Limiter
+	metrics       *metrics
+	recorder      *recorder.Recorder
+}
+
+// newCommon reads the configuration and the certificates. It opens no log directory.
+func newCommon(o Options) (n *common, err error) {
+	o = o.withDefaults()
+	if o.Config == nil {
+		if o.Config, err = config.Text(o.Properties); err != nil {
+			return nil, err
+		}
+	}
+	var logLevel *slog.LevelVar
+	o.Log, logLevel = loglevel.Adjustable(o.Log)
+	n = &common{
+		options:       o,
+		config:        o.Config,
+		log:           o.Log,
+		id:            int32(o.Config.Int("node.id")),
+		workers:       work.NewPools(),
+		fetchTimers:   work.NewTimers(),
+		produceTimers: work.NewTimers(),
+	}
+	_, _ = rand.Read(n.incarnation[:]) // never fails (crypto/rand)
+	n.logger = rootLogger{n.id, n.log, logLevel}
+	n.clocks = clocks{clock.Start(), o.Now, o.skipped}
+	n.recorder = newRecorder(n.id, n.config, n.log)
+	n.metrics = newMetrics(n.recorder)
+	n.openLogs.Most = mostOpenLogs()
+	n.permissions.configure(o.Config)
+	n.quotas = throttle.New(o.Config, n.fetchTimers)
+	n.listeners, err = login.Open(n.loginOptions())
+	return n, err
+}
+
+// loginOptions returns the parts of this node that authentication uses.
+func (n *common) loginOptions() login.Options {
+	return login.Options{
+		Config:         n.config,
+		Log:            n.log,
+		Image:          n.image,
+		Workers:        n.workers,
+		Now:            n.now,
+		NowOn:          n.nowOn,
+		Wall:           n.wall,
+		API:            describeAPI,
+		AnswerVersions: n.answerVersionsBeforeSASL,
+		Join:           n.options.Join,
+	}
+}
+
+// image returns the newest cluster image that this node has applied.
+func (n *common) image() *meta.Image { return n.quorum.Image() }
+
+// release comes after both halves have closed. clean marks the log directories as clean.
+func (n *common) release(clean bool) error {
+	n.fetchTimers.Stop()
+	n.produceTimers.Stop()
+	n.listeners.Close()
+	n.workers.Stop()
+	return n.disks.Close(clean)
+}

@@ -1,0 +1,113 @@
+package broker
+
+import (
+	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/node/login"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/netio"
+	"github.com/millrace/millrace/wire"
+)
+
+// controllerHalf is the part of a node that keeps the metadata of the cluster. It has the quorum, the
+// controller listener, and the APIs with the column control. It also runs without a broker half.
+type controllerHalf struct {
+	*common
+	member *member.Member
+	broker brokerHooks // may be replaced before open
+}
+
+// brokerHooks has the calls of the controller half to the broker half.
+type brokerHooks struct {
+	onImage func(old, new *meta.Image)
+	// frame gets the requests at the controller listener that are not for the controller half.
+	frame  func(conn *netio.Conn, reply *netio.Reply, from *origin)
+	closed func(conn *netio.Conn, cl *client)
+}
+
+// newControllerHalf needs the open log directories. It starts nothing.
+func newControllerHalf(n *common) *controllerHalf {
+	h := &controllerHalf{common: n, broker: brokerHooks{
+		onImage: func(old, new *meta.Image) {
+			if n.setDynamic(old, new) {
+				n.listeners.Reconfigure()
+			}
+		},
+		frame:  func(_ *netio.Conn, reply *netio.Reply, _ *origin) { reply.Abort(errUnsupported) },
+		closed: func(*netio.Conn, *client) {},
+	}}
+	h.member = member.New(member.Options{
+		Config:      h.config,
+		Incarnation: h.incarnation,
+		FS:          h.options.FS,
+		Log:         h.log,
+		Now:         h.now,
+		Wall:        h.wall,
+		Fatal:       h.options.Fatal,
+		Cancel:      h.options.Cancel,
+		Metadata:    h.disks.Metadata,
+		All:         h.disks.All,
+		Dirs:        h.disks.Data,
+		OnImage:     func(old, new *meta.Image) { h.broker.onImage(old, new) },
+		Clients:     h,
+		Admit:       h.admit,
+		TLS:         h.listeners.TLS,
+		Dialer:      h.listeners.Dialer(),
+
+		ReplicateByDefault: h.options.ReplicateByDefault,
+		RaftHeartbeat:      h.options.raftHeartbeat,
+	})
+	return h
+}
+
+// open opens the controller listener and the metadata log, and joins the cluster. That includes the
+// registration of a broker half. After an error nothing stays open.
+func (h *controllerHalf) open() (err error) {
+	if h.quorum, err = h.member.Open(); err != nil {
+		return err
+	}
+	if err = h.member.Join(); err == nil {
+		err = login.CreateFirstUsers(h.config, h.image(), h.log, h.member.Client.CreateFirstUsers)
+	}
+	if err != nil {
+		_ = h.close() // the first error is reported
+	}
+	return err
+}
+
+func (h *controllerHalf) close() error { return h.member.Close() }
+
+// Opened is called by netio for a new connection at the controller listener.
+func (h *controllerHalf) Opened(conn *netio.Conn) {
+	cl := attachClient(conn, h.metrics)
+	cl.node = true
+	h.listeners.NodeOpened(conn, &cl.auth)
+}
+
+// admit is member.Options.Admit.
+func (h *controllerHalf) admit(conn *netio.Conn, reply *netio.Reply) bool {
+	return h.listeners.AdmitNode(conn, &conn.Context.(*client).auth, reply)
+}
+
+// Frame handles a request of another node, or one of a client that it has forwarded.
+func (h *controllerHalf) Frame(conn *netio.Conn, reply *netio.Reply) {
+	from, frame, err := unwrap(reply.Frame)
+	if err != nil {
+		reply.Abort(err)
+		return
+	}
+	reply.Frame = frame
+	header, body, err := wire.DecodeHeader(frame)
+	if a := apiFor(header.Key); err != nil || a == nil || a.control == nil {
+		h.broker.frame(conn, reply, from)
+	} else if c := h.newCall(conn, reply, a, &header, body, from); c != nil {
+		a.control(h, c)
+	}
+}
+
+// Closed is called by netio when a connection at the controller listener has closed.
+func (h *controllerHalf) Closed(conn *netio.Conn, _ error) {
+	if cl, ok := conn.Context.(*client); ok {
+		h.broker.closed(conn, cl)
+		h.listeners.Closed(&cl.auth)
+	}
+}
