@@ -26,15 +26,9 @@ func EngineCleaner(t T, ops []byte) {
 	if len(ops) > 150 {
 		ops = ops[:150]
 	}
-	m := &cleanerModel{world: newEngineWorld(t, vfs.NewMem()), next: map[int64]int32{}, open: map[int64]bool{}, cleaner: len(reused.cleaners) - 1}
-	m.start()
-	for i := 0; i < len(ops); i++ {
-		argument := byte(0)
-		if i+1 < len(ops) {
-			argument = ops[i+1]
-		}
-		m.do(ops[i], argument)
-	}
+	m := &cleanerModel{logModel: newLogModel(t), open: map[int64]bool{}, cleaner: len(reused.cleaners) - 1}
+	m.l = m.world.open(cleanerConfig)
+	eachOperation(ops, m.do)
 	m.must(m.flush())
 	m.clean()
 	m.compare("at the end")
@@ -48,40 +42,12 @@ var reused struct {
 }
 
 type cleanerModel struct {
-	world    *engineWorld
-	l        *engine.Log
-	batches  []record.Batch // with base offset and epoch
-	promised int64
-	next     map[int64]int32
-	open     map[int64]bool
-	cleaner  int // index in reused.cleaners
+	logModel
+	open    map[int64]bool
+	cleaner int // index in reused.cleaners
 }
 
 var cleanerConfig = engine.Config{SegmentBytes: 700, IndexInterval: 100, Compacted: true, KeepAll: true, MinCleanableRatio: -1, DeleteRetentionMs: 100}
-
-func (m *cleanerModel) must(err error) {
-	m.world.t.Helper()
-	if err != nil {
-		m.world.t.Fatal(err)
-	}
-}
-
-func (m *cleanerModel) start() {
-	w := m.world
-	r := rand.New(rand.NewPCG(1, 2))
-	d, err := engine.OpenDir(engine.DirOptions{FS: w.fs, Path: "/data", Go: func(job func()) { w.jobs = append(w.jobs, job) },
-		BootID: fmt.Sprint("boot ", w.boot), Rand: r.Uint64})
-	m.must(err)
-	w.d = d
-	m.l = d.Log("t", engineTopicID, 0, cleanerConfig)
-}
-
-func (m *cleanerModel) end() int64 {
-	if n := len(m.batches); n > 0 {
-		return m.batches[n-1].NextOffset()
-	}
-	return 0
-}
 
 func (m *cleanerModel) flush() error {
 	to, err := m.l.Flush()
@@ -135,7 +101,7 @@ func (m *cleanerModel) do(op, argument byte) {
 		} else {
 			w.fs = w.fs.CrashClone(rand.New(rand.NewPCG(1, 1)), 100)
 		}
-		m.start()
+		m.l = m.world.open(cleanerConfig)
 		m.must(w.retry(m.l.Ready))
 		if end := m.l.LogEnd(); end < m.promised || op == 'k' && end != m.end() {
 			w.t.Fatalf("log end %d after %q, promised %d of %d", end, op, m.promised, m.end())

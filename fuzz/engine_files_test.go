@@ -25,7 +25,7 @@ func engineFiles(f *testing.F) [][]byte {
 	var seeds [][]byte
 	fs := vfs.NewMem()
 	w := newEngineWorld(f, fs)
-	l := w.open()
+	l := w.open(engineConfig)
 	for sequence := range int32(7) {
 		w.append(l, engineBatch(record.BuildOptions{Idempotent: true, ProducerID: int64(sequence % 2), BaseSequence: sequence / 2 * 2}, 2, 10), sequence/3)
 	}

@@ -28,7 +28,7 @@ func newEngineWorld(t T, fs *vfs.Mem) *engineWorld {
 
 var engineConfig = engine.Config{SegmentBytes: 1000, IndexInterval: 200, KeepAll: true}
 
-func (w *engineWorld) open() *engine.Log {
+func (w *engineWorld) open(c engine.Config) *engine.Log {
 	r := rand.New(rand.NewPCG(1, 2))
 	d, err := engine.OpenDir(engine.DirOptions{FS: w.fs, Path: "/data", Go: func(job func()) { w.jobs = append(w.jobs, job) },
 		BootID: fmt.Sprint("boot ", w.boot), Rand: r.Uint64})
@@ -36,7 +36,7 @@ func (w *engineWorld) open() *engine.Log {
 		w.t.Fatal("open:", err)
 	}
 	w.d = d
-	return d.Log("t", engineTopicID, 0, engineConfig)
+	return d.Log("t", engineTopicID, 0, c)
 }
 
 func (w *engineWorld) runJobs() {
@@ -88,39 +88,53 @@ func EngineLog(t T, ops []byte) {
 	if len(ops) > 200 {
 		ops = ops[:200]
 	}
-	m := &engineModel{world: newEngineWorld(t, vfs.NewMem()), next: map[int64]int32{}}
-	m.l = m.world.open()
-	for i := 0; i < len(ops); i++ {
+	m := &engineModel{logModel: newLogModel(t)}
+	m.l = m.world.open(engineConfig)
+	eachOperation(ops, m.do)
+	m.compare("at the end")
+}
+
+// eachOperation calls do for each byte, with the next byte as its argument.
+func eachOperation(ops []byte, do func(op, argument byte)) {
+	for i := range ops {
 		argument := byte(0)
 		if i+1 < len(ops) {
 			argument = ops[i+1]
 		}
-		m.do(ops[i], argument)
+		do(ops[i], argument)
 	}
-	m.compare("at the end")
+}
+
+// logModel has a log and the batches that it must hold.
+type logModel struct {
+	world    *engineWorld
+	l        *engine.Log
+	batches  []record.Batch // with base offset and epoch
+	promised int64
+	next     map[int64]int32
+}
+
+func newLogModel(t T) logModel {
+	return logModel{world: newEngineWorld(t, vfs.NewMem()), next: map[int64]int32{}}
 }
 
 type engineModel struct {
-	world    *engineWorld
-	l        *engine.Log
-	batches  []record.Batch
-	promised int64
-	start    int64
+	logModel
+	start int64
 	// forgotten is the offset below which batches were deleted before a power cut. Repeats of them
 	// need not be recognised.
 	forgotten int64
 	epoch     int32
-	next      map[int64]int32
 }
 
-func (m *engineModel) end() int64 {
+func (m *logModel) end() int64 {
 	if n := len(m.batches); n > 0 {
 		return m.batches[n-1].NextOffset()
 	}
 	return 0
 }
 
-func (m *engineModel) must(err error) {
+func (m *logModel) must(err error) {
 	m.world.t.Helper()
 	if err != nil {
 		m.world.t.Fatal(err)
@@ -177,7 +191,7 @@ func (m *engineModel) do(op, argument byte) {
 		m.must(w.d.Close(true))
 		w.runJobs()
 		m.promised = m.end()
-		m.l = w.open()
+		m.l = w.open(engineConfig)
 		m.compare("after a clean stop")
 	case 'k':
 		w.jobs = nil
@@ -185,7 +199,7 @@ func (m *engineModel) do(op, argument byte) {
 		_ = w.d.Close(false)
 		w.jobs = nil
 		w.fs = clone
-		m.l = w.open()
+		m.l = w.open(engineConfig)
 		m.compare("after a kill")
 	case 'p':
 		w.jobs = nil
@@ -193,7 +207,7 @@ func (m *engineModel) do(op, argument byte) {
 		_ = w.d.Close(false)
 		w.jobs = nil
 		w.fs, w.boot = clone, w.boot+1
-		m.l = w.open()
+		m.l = w.open(engineConfig)
 		m.must(w.retry(m.l.Ready))
 		if m.l.LogEnd() < m.promised {
 			w.t.Fatalf("log end %d after a power cut, promised %d", m.l.LogEnd(), m.promised)

@@ -88,7 +88,7 @@ func CheckConsumerHeartbeat(r *wire.ConsumerGroupHeartbeatRequest, version int16
 }
 
 func (s *Shard) leaveConsumerGroup(now int64, r *wire.ConsumerGroupHeartbeatRequest, resp *wire.ConsumerGroupHeartbeatResponse) Refusal {
-	g, refusal := s.existingConsumerGroup(r.GroupID)
+	g, refusal := existing[*consumerGroup](s, r.GroupID, Consumer)
 	if g != nil {
 		refusal = g.leave(now, &claim{member: r.MemberID, instance: r.InstanceID, epoch: r.MemberEpoch})
 	}
@@ -96,13 +96,6 @@ func (s *Shard) leaveConsumerGroup(now int64, r *wire.ConsumerGroupHeartbeatRequ
 		resp.MemberID, resp.MemberEpoch = wire.Str(r.MemberID), r.MemberEpoch
 	}
 	return refusal
-}
-
-func (s *Shard) existingConsumerGroup(groupID string) (*consumerGroup, Refusal) {
-	if s.groups[groupID] == nil {
-		return nil, refuse(wire.GroupIDNotFound, "Group %s not found.", groupID)
-	}
-	return open[*consumerGroup](s, groupID, Consumer, false, 0)
 }
 
 func (s *Shard) stayInConsumerGroup(now int64, c *Client, r *wire.ConsumerGroupHeartbeatRequest, resp *wire.ConsumerGroupHeartbeatResponse) Refusal {
@@ -245,7 +238,7 @@ func (g *consumerGroup) assignor() string {
 // DescribeConsumerGroup fills the description of a group, which must have its defaults.
 func (s *Shard) DescribeConsumerGroup(groupID string, d *wire.ConsumerGroupDescribeResponseGroup) {
 	d.GroupID = groupID
-	g, refusal := s.existingConsumerGroup(groupID)
+	g, refusal := existing[*consumerGroup](s, groupID, Consumer)
 	if g == nil {
 		d.ErrorCode, d.ErrorMessage = refusal.Code, wire.Str(refusal.Message)
 		return

@@ -143,6 +143,14 @@ type Client struct {
 	MayDescribe func(topic string) bool
 }
 
+// existing returns a group of a kind, without creating it.
+func existing[T epochMembership](s *Shard, groupID string, kind Kind) (m T, refusal Refusal) {
+	if s.groups[groupID] == nil {
+		return m, refuse(wire.GroupIDNotFound, "Group %s not found.", groupID)
+	}
+	return open[T](s, groupID, kind, false, 0)
+}
+
 // open returns the group for a heartbeat. For a joining member it creates the group, or replaces a
 // classic group without members. bytes is the memory that this member needs. A share group does not
 // replace a classic one, because it would not use the offsets.

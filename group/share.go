@@ -63,15 +63,8 @@ func (s *Shard) ShareHeartbeat(now int64, c *Client, r *wire.ShareGroupHeartbeat
 	return change
 }
 
-func (s *Shard) existingShareGroup(groupID string) (*shareGroup, Refusal) {
-	if s.groups[groupID] == nil {
-		return nil, refuse(wire.GroupIDNotFound, "Group %s not found.", groupID)
-	}
-	return open[*shareGroup](s, groupID, Share, false, 0)
-}
-
 func (s *Shard) leaveShareGroup(now int64, r *wire.ShareGroupHeartbeatRequest, resp *wire.ShareGroupHeartbeatResponse) Refusal {
-	g, refusal := s.existingShareGroup(r.GroupID)
+	g, refusal := existing[*shareGroup](s, r.GroupID, Share)
 	if g != nil {
 		refusal = g.leave(now, &claim{member: r.MemberID, epoch: r.MemberEpoch})
 	}
@@ -124,7 +117,7 @@ func (s *Shard) stayInShareGroup(now int64, c *Client, r *wire.ShareGroupHeartbe
 // DescribeShareGroup fills the description of a group, which must have its defaults.
 func (s *Shard) DescribeShareGroup(groupID string, d *wire.ShareGroupDescribeResponseGroup) {
 	d.GroupID = groupID
-	g, refusal := s.existingShareGroup(groupID)
+	g, refusal := existing[*shareGroup](s, groupID, Share)
 	if g == nil {
 		d.ErrorCode, d.ErrorMessage = refusal.Code, wire.Str(refusal.Message)
 		return

@@ -310,7 +310,7 @@ func (s *Shard) AlterShareOffsets(now int64, groupID string, partitions []ShareP
 // DeleteShareOffsets begins to delete the states of a share group without members in some topics.
 // The change has the topics in which the group has states. It is nil if there are none.
 func (s *Shard) DeleteShareOffsets(now int64, groupID string, topics []wire.UUID) (*ShareChange, Refusal) {
-	g, refusal := s.existingShareGroup(groupID)
+	g, refusal := existing[*shareGroup](s, groupID, Share)
 	if g != nil {
 		refusal = g.checkIdle(now)
 	}

@@ -63,7 +63,7 @@ func (g *streamsGroup) endpointTable() *endpointTable {
 // DescribeStreamsGroup fills the description of a group, which must have its defaults.
 func (s *Shard) DescribeStreamsGroup(groupID string, d *wire.StreamsGroupDescribeResponseGroup) {
 	d.GroupID = groupID
-	g, refusal := s.existingStreamsGroup(groupID)
+	g, refusal := existing[*streamsGroup](s, groupID, Streams)
 	if g == nil {
 		d.ErrorCode, d.ErrorMessage = refusal.Code, wire.Str(refusal.Message)
 		return

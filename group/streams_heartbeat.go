@@ -115,15 +115,8 @@ func (s *Shard) StreamsHeartbeat(now int64, c *Client, r *wire.StreamsGroupHeart
 	return missing
 }
 
-func (s *Shard) existingStreamsGroup(groupID string) (*streamsGroup, Refusal) {
-	if s.groups[groupID] == nil {
-		return nil, refuse(wire.GroupIDNotFound, "Group %s not found.", groupID)
-	}
-	return open[*streamsGroup](s, groupID, Streams, false, 0)
-}
-
 func (s *Shard) leaveStreamsGroup(now int64, who *claim, r *streamsRequest, resp *streamsResponse) Refusal {
-	g, refusal := s.existingStreamsGroup(r.GroupID)
+	g, refusal := existing[*streamsGroup](s, r.GroupID, Streams)
 	if g == nil {
 		return refusal
 	}

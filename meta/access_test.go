@@ -21,15 +21,6 @@ func accessImage(t testing.TB) *Image {
 	return im
 }
 
-func applied(t testing.TB, im *Image, rs []Record) *Image {
-	t.Helper()
-	next, err := im.Apply(rs, im.Index()+1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return next
-}
-
 func createACLs(t testing.TB, im *Image, acls ...ACL) *Image {
 	t.Helper()
 	rs, results, err := CreateACLs(im, acls)
@@ -41,7 +32,7 @@ func createACLs(t testing.TB, im *Image, acls ...ACL) *Image {
 			t.Fatalf("%s: %v", &acls[i], r)
 		}
 	}
-	return applied(t, im, rs)
+	return mustApply(t, im, rs)
 }
 
 var anACL = ACL{ACLTopic, LiteralPattern, "orders", "User:app", "*", OpRead, Allow}
@@ -116,7 +107,7 @@ func TestFilterSelectsLikeKafka(t *testing.T) {
 		if got != test.want || err != nil || len(rs) != got || len(results[0].ACLs) != got || len(results[1].ACLs) != got {
 			t.Errorf("%s: %d match and %d are deleted (%v), want %d", test.what, got, len(rs), err, test.want)
 		}
-		if left := applied(t, im, rs).ACLCount(); left != 5-got {
+		if left := mustApply(t, im, rs).ACLCount(); left != 5-got {
 			t.Errorf("%s: %d are left", test.what, left)
 		}
 	}
@@ -174,7 +165,7 @@ func TestQuotasAreSetAndRemoved(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		im = applied(t, im, rs)
+		im = mustApply(t, im, rs)
 		return results
 	}
 	alice := user("alice")
@@ -225,7 +216,7 @@ func TestInvalidQuotasAreRefusedOneByOne(t *testing.T) {
 
 // A node of an older release could not read the records.
 func TestACLsAndQuotasWaitForTheUpgradeOfAllNodes(t *testing.T) {
-	im := applied(t, Empty(), Bootstrap("old"))
+	im := mustApply(t, Empty(), Bootstrap("old"))
 	if _, _, err := CreateACLs(im, []ACL{anACL}); !errors.Is(err, wire.UnsupportedVersion) {
 		t.Errorf("an ACL is created: %v", err)
 	}
@@ -241,7 +232,7 @@ func TestSnapshotHasACLsAndQuotas(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	im = applied(t, im, rs)
+	im = mustApply(t, im, rs)
 	back, err := DecodeSnapshot(im.AppendSnapshot(nil))
 	if err != nil {
 		t.Fatal(err)
@@ -279,7 +270,7 @@ func TestAccessWithoutRoom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	full := *applied(t, im, rs)
+	full := *mustApply(t, im, rs)
 	full.accessBytes = maxAccessBytes - 200
 	large, small := anACL, anACL
 	large.Name, small.Name = strings.Repeat("x", 500), "y"

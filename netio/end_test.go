@@ -98,7 +98,9 @@ func TestHalfCloseWhileHeldHandlesWhatHasArrived(t *testing.T) {
 	c.expectClosed()
 }
 
-func TestAClientThatResetsWhileHalfClosedIsNoticed(t *testing.T) {
+// requestInWork returns a server with one client whose request has no response yet. The channel gets
+// the reason for which the connection closes.
+func requestInWork(t *testing.T) (*Server, *client, *Reply, chan error) {
 	got, closed := make(chan *Reply, 1), make(chan error, 1)
 	s, _ := serve(t, funcs{
 		frame:  func(_ *Conn, r *Reply) { got <- r },
@@ -106,7 +108,11 @@ func TestAClientThatResetsWhileHalfClosedIsNoticed(t *testing.T) {
 	}, nil)
 	c := dial(t, s)
 	c.send([]byte("x"))
-	r := <-got
+	return s, c, <-got, closed
+}
+
+func TestAClientThatResetsWhileHalfClosedIsNoticed(t *testing.T) {
+	_, c, r, closed := requestInWork(t)
 	conn := r.Conn()
 	if err := c.CloseWrite(); err != nil {
 		t.Fatal(err)
@@ -121,14 +127,7 @@ func TestAClientThatResetsWhileHalfClosedIsNoticed(t *testing.T) {
 }
 
 func TestAClientThatClosesWithARequestInWork(t *testing.T) {
-	got, closed := make(chan *Reply, 1), make(chan error, 1)
-	s, _ := serve(t, funcs{
-		frame:  func(_ *Conn, r *Reply) { got <- r },
-		closed: func(_ *Conn, err error) { closed <- err },
-	}, nil)
-	c := dial(t, s)
-	c.send([]byte("x"))
-	r := <-got
+	_, c, r, closed := requestInWork(t)
 	_ = c.Close()
 	r.Send()
 	<-closed
@@ -186,15 +185,7 @@ func TestDrainLetsRepliesLeaveAndReadsNoMore(t *testing.T) {
 }
 
 func TestDrainIsBounded(t *testing.T) {
-	got := make(chan *Reply, 1)
-	closed := make(chan error, 1)
-	s, _ := serve(t, funcs{
-		frame:  func(_ *Conn, r *Reply) { got <- r },
-		closed: func(_ *Conn, err error) { closed <- err },
-	}, nil)
-	c := dial(t, s)
-	c.send([]byte("x"))
-	r := <-got
+	s, c, r, closed := requestInWork(t)
 	if err := s.Drain(50 * time.Millisecond); err == nil || !strings.HasPrefix(err.Error(), "1 connections") {
 		t.Errorf("drain: %v", err)
 	}

@@ -7,26 +7,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // clientPrefixes begin the names of the settings that say how a client connects.
 var clientPrefixes = []string{"bootstrap.", "security.", "sasl.", "ssl."}
 
-// ReadClient returns the settings for the connection from a file of a Kafka client. It reads the file
-// as that of a server, with its config providers. No warning contains a value.
-func ReadClient(file string) (set map[string]string, warnings []string, err error) {
-	text, err := textfile.Read(file)
-	if err != nil {
-		return nil, nil, err
-	}
-	set, _, warnings, err = ParseClient(file, text)
-	return set, warnings, err
-}
-
-// ParseClient is like ReadClient for a text. The name appears in messages. others has the settings
-// that are not about the connection, with their placeholders unchanged.
+// ParseClient returns the settings for the connection from the text of a Kafka client's file. It
+// reads the text as that of a server, with its config providers. The name appears in messages, and no
+// warning contains a value. others has the remaining settings, with their placeholders unchanged.
 func ParseClient(name, text string) (set, others map[string]string, warnings []string, err error) {
 	l := newLoader()
 	list := l.settingsOf(name, l.parse(name, text))

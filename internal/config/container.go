@@ -25,13 +25,8 @@ var inContainer = map[string]string{
 // LoadContainer does the same as Load for a broker in a container. The variables KAFKA_* set
 // properties, as in the images of Apache Kafka, Confluent and Bitnami. They are stronger than the
 // file and weaker than the overrides. Without a name of a file it reads MountedFile or Bitnami's
-// file, if one exists.
-func LoadContainer(file string, environ, overrides []string) (*Config, error) {
-	return LoadContainerWith(nil, file, environ, overrides)
-}
-
-// LoadContainerWith does the same as LoadContainer with other defaults for some settings.
-func LoadContainerWith(defaults map[string]string, file string, environ, overrides []string) (*Config, error) {
+// file, if one exists. defaults replaces the defaults of some settings.
+func LoadContainer(defaults map[string]string, file string, environ, overrides []string) (*Config, error) {
 	_, c, err := loadContainer(newEnvironment("", environ), defaults, file, overrides)
 	return c, err
 }

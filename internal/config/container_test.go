@@ -41,7 +41,7 @@ func TestConfigurationOfContainers(t *testing.T) {
 		{"an unknown variable is no reason to stop", "", "KAFKA_NUM_PARTITION=5 KAFKA_REST_URL=x", "",
 			"num.partitions=1", "KAFKA_NUM_PARTITION: num.partition: unknown setting; did you mean num.partitions?"},
 	} {
-		c2, err := LoadContainer(c.file, strings.Fields(c.environ), strings.Fields(c.overrides))
+		c2, err := LoadContainer(nil, c.file, strings.Fields(c.environ), strings.Fields(c.overrides))
 		if err != nil {
 			t.Errorf("%s: %v", c.name, err)
 			continue
@@ -56,7 +56,7 @@ func TestConfigurationOfContainers(t *testing.T) {
 			t.Errorf("%s: no warning %q in\n%s", c.name, c.warning, all)
 		}
 	}
-	_, err := LoadContainer("", []string{"KAFKA_NUM_PARTITIONS=many"}, nil)
+	_, err := LoadContainer(nil, "", []string{"KAFKA_NUM_PARTITIONS=many"}, nil)
 	if err == nil || !strings.Contains(err.Error(), "KAFKA_NUM_PARTITIONS: num.partitions: not a whole number") {
 		t.Errorf("got %v", err)
 	}

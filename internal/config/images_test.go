@@ -117,7 +117,7 @@ func TestBackslashesInVariablesAreEscapes(t *testing.T) {
 		"line 1\n# line 2\\\\\nline 3":        "line 1\n# line 2\\\nline 3",
 	} {
 		for _, name := range []string{"KAFKA_BROKER_RACK", "KAFKA_CFG_BROKER_RACK"} {
-			c, err := LoadContainer("", []string{name + "=" + raw}, nil)
+			c, err := LoadContainer(nil, "", []string{name + "=" + raw}, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -306,7 +306,7 @@ func TestDataOfAContainerIsInItsVolume(t *testing.T) {
 }
 
 func TestAControllerAddressWithoutAHostIsNotAdvertised(t *testing.T) {
-	c, err := LoadContainer("", lines(bitnamiVoters+"KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093\nKAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093"), nil)
+	c, err := LoadContainer(nil, "", lines(bitnamiVoters+"KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093\nKAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

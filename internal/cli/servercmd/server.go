@@ -92,7 +92,7 @@ func loadConfig(f serverFlags, defaults map[string]string) (*config.Config, erro
 		if f.dataDir != "" { // the data in the directory can decide the node id
 			options = append(slices.Clip(options), "log.dirs="+strings.ReplaceAll(f.dataDir, ",", `\,`))
 		}
-		return config.LoadContainerWith(defaults, f.config, os.Environ(), options)
+		return config.LoadContainer(defaults, f.config, os.Environ(), options)
 	}
 	return config.LoadWith(defaults, f.config, f.options)
 }

@@ -102,17 +102,7 @@ func (g *Groups) SubmitEach(im *meta.Image, ids []string, bytes int, decide func
 // TopicRemoved tells all active shards that a topic was deleted. Copies find out when they become
 // active. It does not block.
 func (g *Groups) TopicRemoved(topic string, id wire.UUID) {
-	for _, s := range g.all() {
-		if _, leads := s.partition.Leads(); !leads {
-			continue
-		}
-		t := &Task[group.Shard]{Answer: func(wire.Code) {}}
-		t.Decide = func(s *group.Shard, now int64) {
-			s.TopicRemoved(now, topic, id)
-			t.Ready()
-		}
-		s.putOwn(t.asJob())
-	}
+	g.tellActive(func(s *group.Shard, now int64) { s.TopicRemoved(now, topic, id) })
 }
 
 func (g *Groups) taken(part int) bool {

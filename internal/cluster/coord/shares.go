@@ -32,20 +32,9 @@ func NewShares(o ShareOptions) *Shares {
 	return s
 }
 
-// TopicRemoved tells all active shards that a topic was deleted. Copies find out when they become
-// active. It does not block.
+// TopicRemoved does the same as Groups.TopicRemoved.
 func (s *Shares) TopicRemoved(id wire.UUID) {
-	for _, shard := range s.all() {
-		if _, leads := shard.partition.Leads(); !leads {
-			continue
-		}
-		t := &Task[share.Shard]{Answer: func(wire.Code) {}}
-		t.Decide = func(states *share.Shard, _ int64) {
-			states.TopicRemoved(id)
-			t.Ready()
-		}
-		shard.putOwn(t.asJob())
-	}
+	s.tellActive(func(states *share.Shard, _ int64) { states.TopicRemoved(id) })
 }
 
 func (s *Shares) taken(part int) bool {

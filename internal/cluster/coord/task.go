@@ -120,3 +120,12 @@ func (c *coordinator[S]) SubmitTo(partition int32, t *Task[S]) {
 	}
 	s.put(t.asJob())
 }
+
+// tellActive lets each shard that this broker leads run decide, as a task that is never refused.
+func (c *coordinator[S]) tellActive(decide func(s *S, now int64)) {
+	for _, s := range c.all() {
+		if _, leads := s.partition.Leads(); leads {
+			s.putOwn(NewTask(0, decide, func(wire.Code) {}).asJob())
+		}
+	}
+}

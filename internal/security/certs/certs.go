@@ -55,9 +55,6 @@ type Material struct {
 	Sum     [sha256.Size]byte // of everything that was read
 }
 
-// HasKey reports whether the settings name a private key.
-func (s *Stores) HasKey() bool { return s.KeyFile != "" || s.Key != "" || s.Chain != "" }
-
 // Load reads the stores.
 func (s *Stores) Load() (*Material, error) {
 	m, sum := new(Material), sha256.New()

@@ -115,12 +115,6 @@ func (m Scram) Credential(salted, salt []byte, iterations int) Credential {
 	}
 }
 
-// NewCredential returns a credential with a random salt.
-func (m Scram) NewCredential(password Secret, iterations int) Credential {
-	salt := NewSalt()
-	return m.Credential(m.Salted(password, salt, iterations), salt, iterations)
-}
-
 // Unknown returns a credential that no password fits, for a user that does not exist. Its salt
 // depends only on the key and the user. So the first answer does not tell whether a user exists.
 func (m Scram) Unknown(key []byte, user string, iterations int) Credential {

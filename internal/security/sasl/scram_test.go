@@ -49,7 +49,8 @@ func TestExchangeOfRFC7677(t *testing.T) {
 
 // users is a server with one user.
 func users(m Scram, name string, password Secret) *ScramServer {
-	known := m.NewCredential(password, MinIterations)
+	salt := NewSalt()
+	known := m.Credential(m.Salted(password, salt, MinIterations), salt, MinIterations)
 	return &ScramServer{Mechanism: m, Lookup: func(user string) (Credential, bool) {
 		if user == name {
 			return known, true

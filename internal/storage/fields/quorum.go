@@ -3,11 +3,8 @@ package fields
 import (
 	"bytes"
 	"fmt"
-	"strconv"
-	"strings"
-	"unicode"
-	"unicode/utf8"
 
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -98,17 +95,9 @@ func (w *walker) metadataRecord() {
 		if problem = err; err != nil {
 			return ""
 		}
-		return printable(meta.Describe(r))
+		return text.Printable(meta.Describe(r))
 	})
 	if problem != nil {
-		w.problem("%s", printable(problem.Error()))
+		w.problem("%s", text.Printable(problem.Error()))
 	}
-}
-
-// printable quotes a text that has control characters.
-func printable(text string) string {
-	if utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return text
-	}
-	return strconv.Quote(text)
 }
