@@ -138,12 +138,8 @@ func (s Spec) WithDefaults() Spec {
 	number(&s.FetchMaxBytes, 1<<20)
 	lasts(&s.Duration, 10*time.Second)
 	lasts(&s.FetchMaxWait, 500*time.Millisecond)
-	if s.Entropy == 0 {
-		s.Entropy = 1
-	}
-	if s.Seed == 0 {
-		s.Seed = 1
-	}
+	s.Entropy = cmp.Or(s.Entropy, 1)
+	s.Seed = cmp.Or(s.Seed, 1)
 	return s
 }
 

@@ -14,6 +14,7 @@
 package group
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/millrace/millrace/internal/base/budget"
@@ -89,30 +90,16 @@ func (s *Shard) wall(now int64) int64 {
 }
 
 func (o Options) withDefaults() Options {
-	if o.InitialRebalanceDelayMs == 0 {
-		o.InitialRebalanceDelayMs = 3000
-	}
+	o.InitialRebalanceDelayMs = cmp.Or(o.InitialRebalanceDelayMs, 3000)
 	o.InitialRebalanceDelayMs = max(o.InitialRebalanceDelayMs, 0)
-	if o.MinSessionMs == 0 {
-		o.MinSessionMs = 6000
-	}
+	o.MinSessionMs = cmp.Or(o.MinSessionMs, 6000)
 	o.MinSessionMs = max(o.MinSessionMs, 0)
-	if o.MaxSessionMs == 0 {
-		o.MaxSessionMs = 1800000
-	}
-	if o.MaxSize == 0 {
-		o.MaxSize = 1<<31 - 1
-	}
-	if o.MaxMetadataBytes == 0 {
-		o.MaxMetadataBytes = 4096
-	}
+	o.MaxSessionMs = cmp.Or(o.MaxSessionMs, 1800000)
+	o.MaxSize = cmp.Or(o.MaxSize, 1<<31-1)
+	o.MaxMetadataBytes = cmp.Or(o.MaxMetadataBytes, 4096)
 	o.MaxMetadataBytes = max(o.MaxMetadataBytes, 0)
-	if o.MaxRecordBytes == 0 {
-		o.MaxRecordBytes = 1048460
-	}
-	if o.MaxGroupBytes == 0 {
-		o.MaxGroupBytes = 16 << 20
-	}
+	o.MaxRecordBytes = cmp.Or(o.MaxRecordBytes, 1048460)
+	o.MaxGroupBytes = cmp.Or(o.MaxGroupBytes, 16<<20)
 	if o.Members == nil {
 		o.Members = &Memory{Max: 256 << 20}
 	}
@@ -130,9 +117,7 @@ func (o Options) withDefaults() Options {
 		o.Counters = new(Counters)
 	}
 	o.Assignors = orDefaultAssignors(o.Assignors)
-	if o.OffsetsRetentionMs == 0 {
-		o.OffsetsRetentionMs = 7 * 24 * 60 * 60 * 1000
-	}
+	o.OffsetsRetentionMs = cmp.Or(o.OffsetsRetentionMs, 7*24*60*60*1000)
 	return o
 }
 

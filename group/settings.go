@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"math"
 	"sync/atomic"
 
@@ -21,12 +22,8 @@ type Settings struct {
 }
 
 func (s Settings) withDefaults() Settings {
-	if s.SessionTimeoutMs == 0 {
-		s.SessionTimeoutMs = 45_000
-	}
-	if s.MaxSize == 0 {
-		s.MaxSize = math.MaxInt32
-	}
+	s.SessionTimeoutMs = cmp.Or(s.SessionTimeoutMs, 45_000)
+	s.MaxSize = cmp.Or(s.MaxSize, math.MaxInt32)
 	return s
 }
 

@@ -28,6 +28,7 @@
 package netio
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -156,27 +157,13 @@ func (o Options) withDefaults() Options {
 	def(&o.MaxFrame, 100<<20)
 	def(&o.MaxQueued, 512)
 	def(&o.flushBudget, 4<<20)
-	if o.IdleTimeout == 0 {
-		o.IdleTimeout = 10 * time.Minute
-	}
-	if o.Budget == 0 {
-		o.Budget = 128 << 20
-	}
-	if o.progressWindow == 0 {
-		o.progressWindow = 10 * time.Second
-	}
-	if o.pressureTime == 0 {
-		o.pressureTime = 5 * time.Second
-	}
-	if o.drainStall == 0 {
-		o.drainStall = 5 * time.Second
-	}
-	if o.maxQueuedBytes == 0 {
-		o.maxQueuedBytes = 4 << 20
-	}
-	if o.burstSize == 0 {
-		o.burstSize = burstSize
-	}
+	o.IdleTimeout = cmp.Or(o.IdleTimeout, 10*time.Minute)
+	o.Budget = cmp.Or(o.Budget, 128<<20)
+	o.progressWindow = cmp.Or(o.progressWindow, 10*time.Second)
+	o.pressureTime = cmp.Or(o.pressureTime, 5*time.Second)
+	o.drainStall = cmp.Or(o.drainStall, 5*time.Second)
+	o.maxQueuedBytes = cmp.Or(o.maxQueuedBytes, 4<<20)
+	o.burstSize = cmp.Or(o.burstSize, burstSize)
 	if o.giveBack == nil && o.Shared {
 		o.giveBack = func() {}
 	}

@@ -21,6 +21,7 @@
 package quorum
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -119,15 +120,9 @@ func (o Options) withDefaults() Options {
 	if o.Fatal == nil {
 		o.Fatal = func(err error) { panic(err) }
 	}
-	if o.Heartbeat == 0 {
-		o.Heartbeat = defaultHeartbeat * time.Millisecond
-	}
-	if o.SnapshotBytes == 0 {
-		o.SnapshotBytes = 4 << 20
-	}
-	if o.SnapshotRecords == 0 {
-		o.SnapshotRecords = 100_000
-	}
+	o.Heartbeat = cmp.Or(o.Heartbeat, defaultHeartbeat*time.Millisecond)
+	o.SnapshotBytes = cmp.Or(o.SnapshotBytes, 4<<20)
+	o.SnapshotRecords = cmp.Or(o.SnapshotRecords, 100_000)
 	return o
 }
 

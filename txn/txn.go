@@ -21,6 +21,7 @@
 package txn
 
 import (
+	"cmp"
 	"math"
 	"strings"
 
@@ -52,15 +53,9 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	if o.MaxTimeoutMs == 0 {
-		o.MaxTimeoutMs = 900000
-	}
-	if o.IDExpirationMs == 0 {
-		o.IDExpirationMs = 7 * 24 * 60 * 60 * 1000
-	}
-	if o.MaxRecordBytes == 0 {
-		o.MaxRecordBytes = 1048460
-	}
+	o.MaxTimeoutMs = cmp.Or(o.MaxTimeoutMs, 900000)
+	o.IDExpirationMs = cmp.Or(o.IDExpirationMs, 7*24*60*60*1000)
+	o.MaxRecordBytes = cmp.Or(o.MaxRecordBytes, 1048460)
 	if o.Memory == nil {
 		o.Memory = &Memory{Max: 256 << 20}
 	}

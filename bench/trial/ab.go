@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,18 +38,10 @@ type AB struct {
 }
 
 func (ab AB) withDefaults() AB {
-	if ab.Blocks == 0 {
-		ab.Blocks = 4
-	}
-	if ab.Again == 0 {
-		ab.Again = ab.Blocks
-	}
-	if ab.Settle == 0 {
-		ab.Settle = 2 * time.Second
-	}
-	if ab.Seed == 0 {
-		ab.Seed = 1
-	}
+	ab.Blocks = cmp.Or(ab.Blocks, 4)
+	ab.Again = cmp.Or(ab.Again, ab.Blocks)
+	ab.Settle = cmp.Or(ab.Settle, 2*time.Second)
+	ab.Seed = cmp.Or(ab.Seed, 1)
 	if ab.Headline == "" {
 		ab.Headline = headline(ab.Spec, len(ab.A.Pids) > 0 && len(ab.B.Pids) > 0)
 	}

@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,15 +99,9 @@ func (s Suite) withDefaults() Suite {
 			s.Blocks = 1
 		}
 	}
-	if s.Again == 0 {
-		s.Again = 4
-	}
-	if s.Settle == 0 {
-		s.Settle = time.Second
-	}
-	if s.Seed == 0 {
-		s.Seed = 1
-	}
+	s.Again = cmp.Or(s.Again, 4)
+	s.Settle = cmp.Or(s.Settle, time.Second)
+	s.Seed = cmp.Or(s.Seed, 1)
 	if s.Configs == nil {
 		s.Configs = func(bench.Target, string) (map[string]string, error) { return nil, nil }
 	}

@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,21 +85,11 @@ const (
 )
 
 func (s Sweep) withDefaults() Sweep {
-	if s.Spec.Rate == 0 {
-		s.Spec.Rate = 1000
-	}
-	if s.Precision == 0 {
-		s.Precision = 0.05
-	}
-	if s.Slack == 0 {
-		s.Slack = 0.05
-	}
-	if s.Highest == 0 {
-		s.Highest = 10e6
-	}
-	if s.Settle == 0 {
-		s.Settle = time.Second
-	}
+	s.Spec.Rate = cmp.Or(s.Spec.Rate, 1000)
+	s.Precision = cmp.Or(s.Precision, 0.05)
+	s.Slack = cmp.Or(s.Slack, 0.05)
+	s.Highest = cmp.Or(s.Highest, 10e6)
+	s.Settle = cmp.Or(s.Settle, time.Second)
 	if s.Progress == nil {
 		s.Progress = func(Step) {}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -92,12 +93,8 @@ func (s *session) steps() []step {
 
 // scaled gives a workload its usual times, or makes it tiny for a small run.
 func (s *session) scaled(spec bench.Spec) bench.Spec {
-	if spec.Duration == 0 {
-		spec.Duration = 4 * time.Second
-	}
-	if spec.Warmup == 0 {
-		spec.Warmup = time.Second
-	}
+	spec.Duration = cmp.Or(spec.Duration, 4*time.Second)
+	spec.Warmup = cmp.Or(spec.Warmup, time.Second)
 	if s.small {
 		spec.Warmup, spec.Duration, spec.Backlog = 100*time.Millisecond, 600*time.Millisecond, min(spec.Backlog, 300e3)
 		if spec.Rate > 1 {

@@ -20,6 +20,7 @@
 package coord
 
 import (
+	"cmp"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -68,21 +69,11 @@ func (o Options) withDefaults() Options {
 	if o.Wall == nil {
 		o.Wall = o.Now
 	}
-	if o.CommitMs == 0 {
-		o.CommitMs = 5_000
-	}
-	if o.LoadBytes == 0 {
-		o.LoadBytes = 1 << 20
-	}
-	if o.BatchBytes == 0 {
-		o.BatchBytes = 1_000_000
-	}
-	if o.loadPatience == 0 {
-		o.loadPatience = time.Second
-	}
-	if o.turnFor == 0 {
-		o.turnFor = 100 * time.Millisecond
-	}
+	o.CommitMs = cmp.Or(o.CommitMs, 5_000)
+	o.LoadBytes = cmp.Or(o.LoadBytes, 1<<20)
+	o.BatchBytes = cmp.Or(o.BatchBytes, 1_000_000)
+	o.loadPatience = cmp.Or(o.loadPatience, time.Second)
+	o.turnFor = cmp.Or(o.turnFor, 100*time.Millisecond)
 	if o.Simulation != nil { // these limits count real time
 		o.loadPatience, o.turnFor = time.Hour, time.Hour
 	}

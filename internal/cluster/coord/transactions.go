@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,12 +53,8 @@ func (t *Transactions) Len() int { return int(t.ids.Load()) }
 // NewTransactions returns Transactions without shards. A shard starts when it is first used, or by
 // Load.
 func NewTransactions(o TransactionOptions) *Transactions {
-	if o.AbortMs == 0 {
-		o.AbortMs = 10_000
-	}
-	if o.ExpireMs == 0 {
-		o.ExpireMs = 3_600_000
-	}
+	o.AbortMs = cmp.Or(o.AbortMs, 10_000)
+	o.ExpireMs = cmp.Or(o.ExpireMs, 3_600_000)
 	if o.Txn.Memory == nil {
 		o.Txn.Memory = &txn.Memory{Max: maxTransactionBytes}
 	}
