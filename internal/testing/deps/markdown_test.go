@@ -18,6 +18,16 @@ const repository = "../../.."
 // markdownFiles returns the text of each Markdown file by its path in the repository.
 func markdownFiles(t *testing.T) map[string]string {
 	t.Helper()
+	files := filesEndingIn(t, ".md")
+	if files["README.md"] == "" || files["docs/README.md"] == "" {
+		t.Fatalf("the README or the index is not among the %d files", len(files))
+	}
+	return files
+}
+
+// filesEndingIn returns the texts of the repository's files with an extension, by their paths.
+func filesEndingIn(t *testing.T, extension string) map[string]string {
+	t.Helper()
 	files := map[string]string{}
 	root := os.DirFS(repository)
 	err := fs.WalkDir(root, ".", func(path string, d fs.DirEntry, err error) error {
@@ -26,7 +36,7 @@ func markdownFiles(t *testing.T) map[string]string {
 			return err
 		case d.IsDir() && (path == "bin" || path == "dist" || d.Name() == "node_modules" || d.Name()[0] == '.' && path != "." && path != ".github"):
 			return fs.SkipDir
-		case d.IsDir() || filepath.Ext(path) != ".md":
+		case d.IsDir() || filepath.Ext(path) != extension:
 			return nil
 		}
 		text, err := fs.ReadFile(root, path)
@@ -35,9 +45,6 @@ func markdownFiles(t *testing.T) map[string]string {
 	})
 	if err != nil {
 		t.Fatal(err)
-	}
-	if files["README.md"] == "" || files["docs/README.md"] == "" {
-		t.Fatalf("the README or the index is not among the %d files", len(files))
 	}
 	return files
 }

@@ -3,10 +3,13 @@ package deps
 import (
 	"bytes"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 func TestPackagesOfTheCommandLineStaySmall(t *testing.T) {
@@ -27,6 +30,43 @@ func TestPackagesOfTheCommandLineStaySmall(t *testing.T) {
 			if n > limit {
 				t.Errorf("%s has %d lines outside tests, and the limit is %d: move a part to a package of its own", dir, n, limit)
 			}
+		}
+	}
+}
+
+// goSources returns the Go files that are neither tests nor generated, by their paths.
+func goSources(t *testing.T) map[string]string {
+	files, generated := filesEndingIn(t, ".go"), regexp.MustCompile(`(?m)^// Code generated .* DO NOT EDIT\.$`)
+	maps.DeleteFunc(files, func(path, text string) bool { return strings.HasSuffix(path, "_test.go") || generated.MatchString(text) })
+	if files["engine/log.go"] == "" {
+		t.Fatalf("engine/log.go is not among the %d files", len(files))
+	}
+	return files
+}
+
+// `make lint` runs this test, too.
+func TestGoFitsItsWidth(t *testing.T) {
+	const limit, tab = 160, 4
+	for path, text := range goSources(t) {
+		for i, line := range strings.Split(text, "\n") {
+			if width := utf8.RuneCountInString(line) + (tab-1)*strings.Count(line, "\t"); width > limit {
+				t.Errorf("%s:%d has %d columns, and %d are allowed", path, i+1, width, limit)
+			}
+		}
+	}
+}
+
+func TestLogAndNodeHaveRoom(t *testing.T) {
+	sources := goSources(t)
+	for dir, name := range map[string]string{"engine": "Log", "broker": "Node"} {
+		n, method := 0, regexp.MustCompile(`(?m)^func \((\w+ )?\*?`+name+`\) `)
+		for path, text := range sources {
+			if filepath.Dir(path) == dir {
+				n += len(method.FindAllString(text, -1))
+			}
+		}
+		if n == 0 || n >= 150 {
+			t.Errorf("%s.%s has %d methods, and must have fewer than 150: give a part of it a type of its own", dir, name, n)
 		}
 	}
 }
