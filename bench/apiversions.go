@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// apiVersionsTimeout limits the time to connect, and the time to answer the request.
+// apiVersionsTimeout limits the time to connect, and the time to respond to the request.
 const apiVersionsTimeout = 10 * time.Second
 
 // apiVersionsRequest is a request for ApiVersions, version 0, as clients send it first.
@@ -32,7 +32,7 @@ func (c connector) to(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-// dialAndAsk opens a connection and waits for the broker to answer an ApiVersions request. The
+// dialAndAsk opens a connection and waits for the broker to respond to an ApiVersions request. The
 // caller closes the connection.
 func dialAndAsk(connect connector, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), apiVersionsTimeout)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// maxChurning limits the number of concurrent connections of the churn. When a broker answers none
-// of them, the remaining connections are opened late, but none is skipped.
+// maxChurning limits the number of concurrent connections of the churn. When a broker responds to
+// none of them, the remaining connections are opened late, but none is skipped.
 const maxChurning = 256
 
 // churn opens connections on a schedule, sends one ApiVersions request on each, and closes it.
@@ -17,7 +17,7 @@ type churn struct {
 	connect connector
 	rate    float64 // connections per second
 
-	opened atomic.Int64 // connections that were opened and answered
+	opened atomic.Int64 // connections that were opened and got a response
 	failed atomic.Int64
 	first  atomic.Pointer[error] // the first failure
 }

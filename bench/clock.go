@@ -47,8 +47,8 @@ func (s span) measured(due time.Duration) bool { return due >= s.from && due < s
 // maxWait is the longest wait of a thread, so that it notices the end of its context.
 const maxWait = 50 * time.Millisecond
 
-// answerTimeout is the time after which an unanswered connection is closed.
-const answerTimeout = 60 * time.Second
+// responseTimeout is the time after which a connection without a response is closed.
+const responseTimeout = 60 * time.Second
 
 // lateSendLimit is how long overdue records are still sent after the end of the schedule.
 const lateSendLimit = 5 * time.Second

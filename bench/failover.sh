@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# failover.sh [N [FOLDER]]: measures how long no broker acknowledges records when the leader of a
+# failover.sh [N [DIR]]: measures how long no broker acknowledges records when the leader of a
 # partition with three replicas is killed, paused, shut down or replaced. It runs N events of each
 # kind (default 50) on three nodes of bin/millrace, and then on three nodes of Apache Kafka with
 # default settings. Both use the same client: plain connections, acks=all, a request to each node
 # every 2 ms (test/chaos/probe.go).
 #
-# It prints a table. FOLDER (default dist/failover) stores all measured times, and a second run adds
+# It prints a table. DIR (default dist/failover) stores all measured times, and a second run adds
 # to them. It takes about an hour, because Kafka needs 9 s to detect a failed broker and several
 # seconds to start one.
 set -euo pipefail

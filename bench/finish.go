@@ -101,7 +101,7 @@ func (r *run) result(w *watch) *Result {
 		res.Invalid = append(res.Invalid, fmt.Sprintf("a record arrived %v before it was due: the clocks of the shards differ, so synchronise them", early.Round(time.Microsecond)))
 	}
 	if away := r.away(); res.Verdict.NotRead > 0 || away {
-		res.GoneAfter = answeredFor(c.series, r.spec.Warmup)
+		res.GoneAfter = respondedFor(c.series, r.spec.Warmup)
 		words := fmt.Sprintf("a broker became unavailable %.0f s after the start of the run", res.GoneAfter)
 		if n := res.Verdict.NotRead; n > 0 {
 			words += fmt.Sprintf("; %d acknowledged records could not be read and may still be on its disk", n)
@@ -121,9 +121,9 @@ func (r *run) away() bool {
 	return slices.ContainsFunc(r.trackers[0], func(t *tracker) bool { return t.end < 0 })
 }
 
-// answeredFor returns the number of seconds, warm-up included, until the last second in which a
+// respondedFor returns the number of seconds, warm-up included, until the last second in which a
 // broker acknowledged or returned records.
-func answeredFor(series []Second, warmup time.Duration) float64 {
+func respondedFor(series []Second, warmup time.Duration) float64 {
 	for i := len(series) - 1; i >= 0; i-- {
 		if series[i].Acked+series[i].Consumed > 0 {
 			return warmup.Seconds() + float64(series[i].Second+1)

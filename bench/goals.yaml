@@ -4,7 +4,7 @@
 # do not depend on the speed of the machine, so their limits are closer. broker/alloc_test.go checks
 # the allocations.
 
-- {cell: P1-64k, metric: calls_per_request, limit: "<= 8", needs: strace, reason: "A large request needs one wake-up, several reads, one write to the log and one reply."}
+- {cell: P1-64k, metric: calls_per_request, limit: "<= 8", needs: strace, reason: "A large request needs one wake-up, several reads, one write to the log and one response."}
 - {cell: P1-64k, metric: cpu_per_gb, limit: "<= 8s", reason: "Kafka needs half of this processor time on such a machine."}
 - {cell: P1-64k, metric: rss_anon, limit: "<= 64 MB", reason: "The goal is at most 64 MB of memory under load."}
 - {cell: P1-64k, metric: throughput, limit: ">= 10 MB/s", reason: "A lower throughput means that requests wait for a timer."}

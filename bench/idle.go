@@ -20,7 +20,7 @@ const (
 // so they cost the generator nothing. closed finds the connections that the broker has closed.
 type idleConns struct{ conns []net.Conn }
 
-// openIdle opens n connections, spread over the brokers. It returns when each one was answered
+// openIdle opens n connections, spread over the brokers. It returns when each one got a response
 // once.
 func openIdle(ctx context.Context, connect connector, brokers []string, n int) (*idleConns, error) {
 	all := &idleConns{conns: make([]net.Conn, n)}

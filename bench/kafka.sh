@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# kafka.sh: compares Apache Kafka, Millrace and the floor on this machine, in alternating runs.
+# kafka.sh: compares Apache Kafka, Millrace and the minimal reference broker on this machine, in alternating runs.
 #
 #   kafka.sh [DIR]                            run the matrix; results in DIR (default dist/bench-matrix), resumable
 #   kafka.sh start DIR PORT [PROPERTY=VALUE]  run one broker with data in DIR; its controller uses PORT+1
@@ -74,7 +74,7 @@ ports() { # prints a free port; the next port is free, too; below the kernel's e
   while port=$((16000 + RANDOM % 16000)); taken "$port" || taken "$((port + 1))"; do :; done
   echo "$port"
 }
-up() { # NAME PORT PID: waits until the broker answers
+up() { # NAME PORT PID: waits until the broker responds
   for _ in $(seq 1 240); do
     "$millrace" topic list -b "127.0.0.1:$2" >/dev/null 2>&1 && return
     kill -0 "$3" 2>/dev/null || break

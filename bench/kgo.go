@@ -78,12 +78,12 @@ func (d *kgoDriver) close() {
 // meter counts the requests of a client through its hooks. Any goroutine of the client may call
 // them.
 type meter struct {
-	requests  atomic.Int64 // answered requests of the given API
+	requests  atomic.Int64 // completed requests of the given API
 	raw, sent atomic.Int64 // bytes of batches before and after compression
 	api       int16
 	classic   atomic.Bool // the client has joined a classic group
 	// receives the time from writing a request to reading its response; may be nil
-	answered func(time.Duration)
+	onResponse func(time.Duration)
 }
 
 var (
@@ -100,8 +100,8 @@ func (m *meter) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e kgo.BrokerE2E) {
 		return
 	}
 	m.requests.Add(1)
-	if m.answered != nil {
-		m.answered(e.DurationE2E())
+	if m.onResponse != nil {
+		m.onResponse(e.DurationE2E())
 	}
 }
 

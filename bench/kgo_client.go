@@ -73,7 +73,7 @@ func (p *kgoProducer) connect() (*kgo.Client, error) {
 		kgo.ProducerBatchMaxBytes(p.batchBytes()),
 		kgo.ProducerBatchCompression(kgoCodecs[p.spec.Codec]),
 		kgo.MaxBufferedRecords(p.window + 1), // never reached, because the window is smaller
-		kgo.RecordDeliveryTimeout(answerTimeout),
+		kgo.RecordDeliveryTimeout(responseTimeout),
 		// After a retriable error the client reads the metadata again. With the default of five
 		// seconds between two reads, one such error of a new topic would stall the start of a run.
 		kgo.MetadataMinAge(50 * time.Millisecond),
@@ -81,7 +81,7 @@ func (p *kgoProducer) connect() (*kgo.Client, error) {
 	}
 	switch {
 	case p.spec.Transactions > 0:
-		opts = append(opts, kgo.TransactionalID(fmt.Sprintf("bench-%x-%d", p.id, p.sentLog.producer)), kgo.TransactionTimeout(answerTimeout))
+		opts = append(opts, kgo.TransactionalID(fmt.Sprintf("bench-%x-%d", p.id, p.sentLog.producer)), kgo.TransactionTimeout(responseTimeout))
 	case !p.spec.Idempotent: // idempotent clients always have five
 		opts = append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(p.spec.InFlight))
 	}

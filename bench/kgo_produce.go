@@ -71,7 +71,7 @@ func newKgoProducer(ctx context.Context, r *run, id int) (*kgoProducer, error) {
 		kinds = append(kinds, commitKind)
 	}
 	p.rec = r.collect.recorder(kinds...)
-	p.meter.answered = func(d time.Duration) {
+	p.meter.onResponse = func(d time.Duration) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if now := p.clock.now(); p.rec.span.measured(now) {
@@ -109,7 +109,7 @@ func (p *kgoProducer) work(ctx context.Context) error {
 	defer runtime.UnlockOSThread()
 	defer preciseSleeps()()
 	// An idempotent client repeats a request without a limit, because it may have been stored.
-	ctx, cancel := context.WithDeadline(ctx, p.clock.zero.Add(p.span.to+lateSendLimit+answerTimeout))
+	ctx, cancel := context.WithDeadline(ctx, p.clock.zero.Add(p.span.to+lateSendLimit+responseTimeout))
 	defer cancel()
 	p.mu.Lock()
 	p.rec.start(p.span, p.clock.now())
@@ -334,7 +334,7 @@ func (p *kgoProducer) tick(ctx context.Context) {
 	}
 }
 
-// awaitAll waits until the client has finished all records. A record fails after answerTimeout.
+// awaitAll waits until the client has finished all records. A record fails after responseTimeout.
 func (p *kgoProducer) awaitAll(ctx context.Context) {
 	if err := p.client.Flush(ctx); err != nil {
 		p.client.Close() // ends the wait for requests that cannot be cancelled

@@ -34,7 +34,7 @@ func (s *Spec) packed() bool {
 }
 
 // packedRecords returns the number of records in all packed batches, or 0 when each batch is built
-// anew.
+// again.
 func (s *Spec) packedRecords() int64 {
 	if !s.packed() {
 		return 0

@@ -14,7 +14,7 @@ import (
 type Part struct {
 	Shard
 	Run string `json:"run"` // the id that all shards share, in hexadecimal
-	// ProducedAt is the time at which the last request was answered, and EndsAt the time at which
+	// ProducedAt is the time at which the last response arrived, and EndsAt the time at which
 	// the consumers learned the end offsets. Both are on the clock that all shards share.
 	ProducedAt time.Duration `json:"produced_at_ns"`
 	EndsAt     time.Duration `json:"ends_at_ns"`

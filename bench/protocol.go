@@ -54,27 +54,27 @@ func appendProduce(p []byte, topic string, acks int16, timeoutMs int32) (frame [
 }
 
 // produced returns the error code in the response to a request with one batch.
-func produced(answer []byte) (correlation int32, err error) {
-	r := fields{p: answer}
+func produced(response []byte) (correlation int32, err error) {
+	r := fields{p: response}
 	correlation = r.int32()
 	if r.int32() != 1 {
-		return correlation, errAnswer
+		return correlation, errResponse
 	}
 	r.string()
 	if r.int32() != 1 {
-		return correlation, errAnswer
+		return correlation, errResponse
 	}
 	r.int32()
 	code := r.int16()
 	r.skip(8 + 8 + 8) // base offset, append time, log start offset
 	r.skip(4)         // throttle
 	if r.bad {
-		return correlation, errAnswer
+		return correlation, errResponse
 	}
 	return correlation, kerr.ErrorForCode(code)
 }
 
-var errAnswer = errors.New("the response cannot be decoded")
+var errResponse = errors.New("the response cannot be decoded")
 
 // fetchSession is the state that broker and consumer keep between fetches (KIP-227). Later fetches
 // send only changes.
@@ -124,8 +124,8 @@ type partitionData struct {
 }
 
 // fetched calls each for every partition in a fetch response.
-func fetched(answer []byte, each func(partitionData)) (correlation, session int32, err error) {
-	r := fields{p: answer}
+func fetched(response []byte, each func(partitionData)) (correlation, session int32, err error) {
+	r := fields{p: response}
 	correlation = r.int32()
 	r.int32() // throttle
 	code := r.int16()
@@ -151,7 +151,7 @@ func fetched(answer []byte, each func(partitionData)) (correlation, session int3
 		}
 	}
 	if r.bad {
-		return correlation, session, fmt.Errorf("fetch: %w", errAnswer)
+		return correlation, session, fmt.Errorf("fetch: %w", errResponse)
 	}
 	return correlation, session, nil
 }

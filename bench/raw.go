@@ -113,12 +113,12 @@ func (d *rawDriver) connectProducer(ctx context.Context, id int32, s *sendLoop) 
 func (d *rawDriver) producerID(ctx context.Context) (int64, int16, error) {
 	request := kmsg.NewPtrInitProducerIDRequest()
 	for {
-		answer, err := request.RequestWith(ctx, d.topic.client)
+		response, err := request.RequestWith(ctx, d.topic.client)
 		if err == nil {
-			err = kerr.ErrorForCode(answer.ErrorCode)
+			err = kerr.ErrorForCode(response.ErrorCode)
 		}
 		if err == nil {
-			return answer.ProducerID, answer.ProducerEpoch, nil
+			return response.ProducerID, response.ProducerEpoch, nil
 		}
 		if !kerr.IsRetriable(err) {
 			return 0, 0, fmt.Errorf("producer id: %w", err)

@@ -155,8 +155,8 @@ func (k *readLink) handleEvents(events uint32) {
 	}
 	if events&^unix.EPOLLOUT != 0 {
 		k.read()
-		if answer, ok := k.next(); ok {
-			k.handleResponse(answer, k.clock.now())
+		if response, ok := k.next(); ok {
+			k.handleResponse(response, k.clock.now())
 		}
 	}
 	if k.broken != nil {
@@ -164,13 +164,13 @@ func (k *readLink) handleEvents(events uint32) {
 	}
 }
 
-func (k *readLink) handleResponse(answer []byte, now time.Duration) {
+func (k *readLink) handleResponse(response []byte, now time.Duration) {
 	k.received = k.received[:0]
 	k.waiting, k.readLoop.now = false, now
-	correlation, session, err := fetched(answer, k.onPartitionFunc)
+	correlation, session, err := fetched(response, k.onPartitionFunc)
 	switch {
-	case errors.Is(err, errAnswer) || correlation != k.correlation:
-		k.fail(fmt.Errorf("fetch: %w", errAnswer))
+	case errors.Is(err, errResponse) || correlation != k.correlation:
+		k.fail(fmt.Errorf("fetch: %w", errResponse))
 	// the broker gave the session's place to another client
 	case errors.Is(err, kerr.FetchSessionIDNotFound) || errors.Is(err, kerr.InvalidFetchSessionEpoch):
 		k.session = fetchSession{}

@@ -61,7 +61,7 @@ type sender struct {
 type sendLink struct {
 	*link
 	sender      *sender
-	inFlight    []inFlightRequest // ring of unanswered requests
+	inFlight    []inFlightRequest // ring of the requests in flight
 	first, n    int
 	correlation int32
 	freed       time.Duration // time at which the full window had room again
@@ -69,7 +69,7 @@ type sendLink struct {
 	errorNoted  bool          // the failure of the link was reported
 }
 
-// inFlightRequest is an unanswered produce request.
+// inFlightRequest is a produce request that awaits its response.
 type inFlightRequest struct {
 	correlation int32
 	partition   int32
@@ -109,7 +109,7 @@ func newSender(r *run, id int32, s *sendLoop) *sender {
 	return p
 }
 
-// work sends until the span ends and every request is answered or has failed.
+// work sends until the span ends and every request has a response or has failed.
 func (s *sendLoop) work(ctx context.Context, sp span) error {
 	s.loop.lockThread()
 	defer s.loop.unlockThread()
@@ -169,7 +169,7 @@ func (p *sender) start(sp span) {
 	}
 }
 
-// finished reports whether all batches were sent and answered.
+// finished reports whether all batches were sent and got a response.
 func (p *sender) finished() bool {
 	if !p.done {
 		return false
@@ -201,8 +201,8 @@ func (p *sender) step(now time.Duration) time.Duration {
 		k.acknowledgeWritten()
 		if k.broken != nil {
 			k.failInFlight()
-		} else if k.n > 0 && now-k.inFlight[k.first].sent > answerTimeout {
-			k.fail(fmt.Errorf("no answer within %v", answerTimeout))
+		} else if k.n > 0 && now-k.inFlight[k.first].sent > responseTimeout {
+			k.fail(fmt.Errorf("no response within %v", responseTimeout))
 			k.failInFlight()
 		}
 	}
@@ -360,19 +360,19 @@ func (k *sendLink) handleEvents(events uint32) {
 	// read again, because the loop may have handled other links since it woke up
 	now := k.sender.clock.now()
 	for k.broken == nil {
-		answer, ok := k.next()
+		response, ok := k.next()
 		if !ok {
 			return
 		}
-		k.handleResponse(answer, now)
+		k.handleResponse(response, now)
 	}
 	k.failInFlight()
 }
 
-func (k *sendLink) handleResponse(answer []byte, now time.Duration) {
-	correlation, err := produced(answer)
-	if k.n == 0 || correlation != k.inFlight[k.first].correlation || err == errAnswer {
-		k.fail(fmt.Errorf("produce: %w", errAnswer))
+func (k *sendLink) handleResponse(response []byte, now time.Duration) {
+	correlation, err := produced(response)
+	if k.n == 0 || correlation != k.inFlight[k.first].correlation || err == errResponse {
+		k.fail(fmt.Errorf("produce: %w", errResponse))
 		return
 	}
 	f := k.pop(now)
@@ -416,7 +416,7 @@ func (k *sendLink) acknowledgeWritten() {
 	}
 }
 
-// failInFlight fails all unanswered requests of a broken link.
+// failInFlight fails all outstanding requests of a broken link.
 func (k *sendLink) failInFlight() {
 	if k.broken == nil {
 		return

@@ -44,7 +44,7 @@ type Result struct {
 	// Shards is the number of shards in a merged result.
 	Shards int `json:"shards,omitempty"`
 
-	// GoneAfter is set when a broker became unavailable: the number of seconds it had answered,
+	// GoneAfter is set when a broker became unavailable: the number of seconds it had responded,
 	// warm-up included.
 	GoneAfter float64 `json:"broker_gone_after_s,omitempty"`
 

@@ -54,8 +54,8 @@ type driver interface {
 	// consume reads until ctx ends. It runs during produce or after it.
 	consume(ctx context.Context) error
 	// produce sends records on the schedule of the run's span. Without a rate it sends as fast as
-	// the broker answers, until the end of the span. It returns when every request is answered or
-	// has failed.
+	// the broker responds, until the end of the span. It returns when every request has a response
+	// or has failed.
 	produce(ctx context.Context) error
 	close()
 }
@@ -81,7 +81,7 @@ type run struct {
 	busiest atomic.Uint64
 	phase   atomic.Value // string; "" while the schedule runs
 	churn   *churn       // may be nil
-	// the time at which the last request was answered, and at which the end offsets were read
+	// the time at which the last response arrived, and at which the end offsets were read
 	producedAt, endsAt time.Duration
 	redelivered        atomic.Int64 // records that a share group delivered again
 	network            networkSamples

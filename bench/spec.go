@@ -17,7 +17,7 @@ type Spec struct {
 	// needs little of the machine. kgo uses franz-go, a real client.
 	Mode string `json:"mode"`
 	// Rate is the number of records a second of all producers together. 0: as fast as the broker
-	// answers.
+	// responds.
 	Rate float64 `json:"rate,omitempty"`
 	// Arrivals is constant, poisson, bursty:N (N records at a time) or trace:FILE. A trace holds
 	// one time a line, in seconds since the start, and is repeated.
@@ -59,7 +59,7 @@ type Spec struct {
 	// due together. In mode kgo it is a maximum.
 	BatchRecords int           `json:"batch_records"`
 	Linger       time.Duration `json:"linger_ns"` // for mode kgo
-	InFlight     int           `json:"in_flight"` // unanswered produce requests of a connection
+	InFlight     int           `json:"in_flight"` // outstanding produce requests of a connection
 	// Transactions is the number of records in each transaction, for mode kgo. A producer commits a
 	// transaction before it begins the next one, and consumers read only committed records. 0: no
 	// transactions.

@@ -20,7 +20,7 @@ type template struct {
 	payload int64     // size of keys and values
 	patched *patchSum // updates the checksum; nil when the records are small
 	packed  bool      // compressed in advance: only the header changes
-	// Codec, builder and coded are used when each batch is compressed anew.
+	// Codec, builder and coded are used when each batch is compressed again.
 	codec   record.Codec
 	builder record.Builder
 	coded   []byte // the frame with the compressed batch

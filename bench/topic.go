@@ -33,8 +33,8 @@ const (
 	leaderTimeout = 30 * time.Second
 	// newTopicDelay is how long a broker may take to learn of a topic that another one has created.
 	newTopicDelay = 3 * time.Second
-	// metadataEvery is the time between two requests for metadata. The client answers from its cache
-	// for that long.
+	// metadataEvery is the time between two requests for metadata. The client responds from its
+	// cache for that long.
 	metadataEvery = 20 * time.Millisecond
 )
 
@@ -223,7 +223,7 @@ func (p *testTopic) offsets(ctx context.Context, ask func(context.Context, ...st
 		if err == nil {
 			break
 		}
-		// a leader may learn of its new topic later than the broker that answered the metadata
+		// a leader may learn of its new topic later than the broker that returned the metadata
 		// request
 		if kerr.IsRetriable(err) {
 			select {
@@ -238,10 +238,10 @@ func (p *testTopic) offsets(ctx context.Context, ask func(context.Context, ...st
 }
 
 // listed returns the offsets of a response by partition. Missing ones are -1.
-func (p *testTopic) listed(answer kadm.ListedOffsets) []int64 {
+func (p *testTopic) listed(response kadm.ListedOffsets) []int64 {
 	offsets := slices.Repeat([]int64{-1}, len(p.leaders))
 	for i, name := range p.names {
-		for _, l := range answer[name] {
+		for _, l := range response[name] {
 			if l.Partition >= 0 && int(l.Partition) < p.partitions() && l.Err == nil {
 				offsets[i*p.partitions()+int(l.Partition)] = l.Offset
 			}

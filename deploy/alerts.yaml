@@ -99,7 +99,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          description: Renew the certificate or its authority, and check `millrace_tls_reload_failed` afterwards.
+          description: Renew the certificate or its CA, and check `millrace_tls_reload_failed` afterwards.
 
       - alert: MillraceTransactionHanging
         expr: sum by (job) (kafka_server_replicamanager_partitionswithlatetransactionscount{job=~".*millrace.*"}) > 0

@@ -31,7 +31,7 @@ x-environment: &environment
   MILLRACE_SASL_PASSWORD_FILE: /etc/millrace/secrets/admin-password
 
 services:
-  # The first run creates the authority and the passwords. Later runs keep them.
+  # The first run creates the CA and the passwords. Later runs keep them.
   secrets:
     image: ${MILLRACE_IMAGE:-millrace}
     command: [cluster, secrets, /var/lib/millrace]

@@ -60,7 +60,7 @@ image-%: binary-linux-% licenses
 	@packaging/image.sh $* millrace dist/millrace-image-$*.tar --build-context build=dist/image/$*/files .
 	@packaging/image.sh $* millrace-testcontainers dist/millrace-testcontainers-$*.tar --build-context shell=dist/image/$*/shell --build-context millrace=dist/image/$*/files packaging/testcontainers
 
-check-dist: ## install, run and remove what `make dist image` has built, in folders and networks of their own
+check-dist: ## install, run and remove what `make dist image` has built, in directories and networks of their own
 	@.ci/need mmdebstrap rpm systemd-analyze=systemd ip=iproute2 curl qemu-aarch64-static=qemu-user-static
 	$(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags dist -vet=off -count=1 -parallel 4 -timeout 15m ./test/dist -skip '^TestDeploy'
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# shell.sh ARCH DIR: unpacks the static shell of Debian for an architecture into a folder. It does not
+# shell.sh ARCH DIR: unpacks the static shell of Debian for an architecture into a directory. It does not
 # change the packages of this machine.
 set -euo pipefail
 arch=$1 dir=$(realpath -m "$2")

@@ -18,7 +18,7 @@ type conn struct {
 	direct direct      // records that are being read into a file
 	fetch  parkedFetch // valid while parked
 	parked bool        // a fetch waits for records; later requests wait behind it
-	// later requests have arrived; the socket is not read until the fetch is answered
+	// later requests have arrived; the socket is not read until the fetch has its response
 	readPaused bool
 }
 
@@ -120,8 +120,8 @@ func (l *loop) frame(c *conn, frame []byte) error {
 	return l.setUp(c, h, body)
 }
 
-// answer appends a response.
-func (q *queue) answer(h wire.Header, body func(dst []byte) []byte) {
+// respond appends a response.
+func (q *queue) respond(h wire.Header, body func(dst []byte) []byte) {
 	at := len(q.buf)
 	q.buf = append(q.buf, 0, 0, 0, 0)
 	q.buf = wire.AppendResponseHeader(q.buf, h.Key, h.Version, h.CorrelationID)

@@ -25,7 +25,7 @@ type want struct {
 	first  bool // the first partition of its topic
 }
 
-// takeFetch answers a fetch or parks it until there are enough records. There are no fetch
+// takeFetch responds to a fetch or parks it until there are enough records. There are no fetch
 // sessions, so every fetch names all its partitions.
 func (l *loop) takeFetch(c *conn, h wire.Header, body []byte) error {
 	req := &l.fetchRequest
@@ -51,17 +51,17 @@ func (l *loop) takeFetch(c *conn, h wire.Header, body []byte) error {
 			f.wants = append(f.wants, want{name, t.TopicID, p.Index, p.FetchOffset, int(p.PartitionMaxBytes), j == 0})
 		}
 	}
-	if !l.answerFetch(c, now) {
+	if !l.respondToFetch(c, now) {
 		c.parked = true
 		l.parked = append(l.parked, c)
 	}
 	return nil
 }
 
-// answerFetch answers a fetch if there are enough records, an error or no time left. It returns
-// false if the fetch must wait.
-func (l *loop) answerFetch(c *conn, now time.Time) bool {
-	f, resp := &c.fetch, &l.fetchAnswer
+// respondToFetch responds to a fetch if there are enough records, an error or no time left. It
+// returns false if the fetch must wait.
+func (l *loop) respondToFetch(c *conn, now time.Time) bool {
+	f, resp := &c.fetch, &l.fetchResponse
 	resp.Default()
 	l.extents = l.extents[:0]
 	var ends [16]int // end of each partition's part of extents
@@ -99,6 +99,6 @@ func (l *loop) answerFetch(c *conn, now time.Time) bool {
 	if total < f.min && !wrong && now.Before(f.deadline) {
 		return false
 	}
-	c.out.answerWith(f.header, resp, &l.holes, l.extents, parts, total)
+	c.out.respondWith(f.header, resp, &l.holes, l.extents, parts, total)
 	return true
 }

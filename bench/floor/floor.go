@@ -1,8 +1,8 @@
 // Package floor is a minimal broker. It shows the best results that a broker for Kafka's protocol
 // could reach on this machine. One epoll loop on one thread reads produce requests, checks the CRC
-// of each batch, writes it to a file and answers. All responses of a wake-up are sent together. The
-// other APIs that a benchmark needs are supported, so a benchmark runs unchanged and verifies every
-// record.
+// of each batch, writes it to a file and responds. All responses of a wake-up are sent together.
+// The other APIs that a benchmark needs are supported, so a benchmark runs unchanged and verifies
+// every record.
 //
 // There is no replication, retention, durability or recovery, and a faulty client may delay others.
 //
@@ -62,7 +62,7 @@ func (o Options) variant() (variant, error) {
 	return variant{}, fmt.Errorf("unknown variant %q: use one of %s", o.Variant, strings.Join(Variants, ", "))
 }
 
-// Serve answers the connections of the listener until ctx ends. It then returns nil. It always
+// Serve serves the connections of the listener until ctx ends. It then returns nil. It always
 // closes the listener.
 func Serve(ctx context.Context, listener net.Listener, o Options) error {
 	defer listener.Close()
@@ -72,7 +72,7 @@ func Serve(ctx context.Context, listener net.Listener, o Options) error {
 	}
 	tcp, ok := listener.(*net.TCPListener)
 	if !ok {
-		return fmt.Errorf("the floor needs a TCP listener, not %s", listener.Addr().Network())
+		return fmt.Errorf("the minimal reference broker needs a TCP listener, not %s", listener.Addr().Network())
 	}
 	dir, err := os.MkdirTemp(o.Dir, "millrace-floor-*")
 	if err != nil {

@@ -33,8 +33,8 @@ type loop struct {
 
 	conns    map[int32]*conn
 	parked   []*conn // connections with a fetch that waits for records
-	again    []*conn // buffer of answerParked
-	appended bool    // records were appended since the last call of answerParked
+	again    []*conn // buffer of respondToParked
+	appended bool    // records were appended since the last call of respondToParked
 	scratch  []byte
 
 	topics    map[string]*topic
@@ -42,12 +42,12 @@ type loop struct {
 	made      int // number of topics created, for unique file names
 	producers int64
 
-	produceRequest wire.ProduceRequest
-	produceAnswer  wire.ProduceResponse
-	fetchRequest   wire.FetchRequest
-	fetchAnswer    wire.FetchResponse
-	holes          []int
-	extents        []extent
+	produceRequest  wire.ProduceRequest
+	produceResponse wire.ProduceResponse
+	fetchRequest    wire.FetchRequest
+	fetchResponse   wire.FetchResponse
+	holes           []int
+	extents         []extent
 }
 
 func newLoop(listener int, address *net.TCPAddr, dir string, h variant) (*loop, error) {
@@ -104,12 +104,12 @@ func (l *loop) run(stopped func() bool) error {
 				}
 			}
 		}
-		l.answerParked()
+		l.respondToParked()
 	}
 	return nil
 }
 
-// waitTimeout returns the time until the first parked fetch must be answered, in milliseconds.
+// waitTimeout returns the time until the first parked fetch needs a response, in milliseconds.
 func (l *loop) waitTimeout() int {
 	switch {
 	case len(l.parked) == 0:
@@ -142,7 +142,7 @@ func (l *loop) accept() {
 	}
 }
 
-// serve reads and answers requests, and sends the responses.
+// serve reads and handles requests, and sends the responses.
 func (l *loop) serve(c *conn, events uint32) {
 	var err error
 	if events&(unix.EPOLLIN|unix.EPOLLHUP|unix.EPOLLERR) != 0 {
@@ -193,8 +193,9 @@ func (l *loop) closeConn(c *conn) {
 	l.removeParked(c)
 }
 
-// answerParked answers the parked fetches that have enough records or have reached their deadline.
-func (l *loop) answerParked() {
+// respondToParked responds to the parked fetches that have enough records or have reached their
+// deadline.
+func (l *loop) respondToParked() {
 	appended := l.appended
 	l.appended = false
 	if len(l.parked) == 0 {
@@ -203,7 +204,7 @@ func (l *loop) answerParked() {
 	now := time.Now()
 	l.again = append(l.again[:0], l.parked...)
 	for _, c := range l.again {
-		if !c.parked || !appended && now.Before(c.fetch.deadline) || !l.answerFetch(c, now) {
+		if !c.parked || !appended && now.Before(c.fetch.deadline) || !l.respondToFetch(c, now) {
 			continue
 		}
 		l.removeParked(c)

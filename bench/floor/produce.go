@@ -22,7 +22,7 @@ func (l *loop) partition(name string, id wire.UUID, byID bool, index int32) *par
 
 // produce appends the batches of a complete request.
 func (l *loop) produce(c *conn, h wire.Header, body []byte) error {
-	req, resp := &l.produceRequest, &l.produceAnswer
+	req, resp := &l.produceRequest, &l.produceResponse
 	if err := req.Decode(h.Version, body); err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (l *loop) produce(c *conn, h wire.Header, body []byte) error {
 		}
 	}
 	if req.Acks != 0 {
-		c.out.answer(h, func(dst []byte) []byte { return resp.Append(h.Version, dst) })
+		c.out.respond(h, func(dst []byte) []byte { return resp.Append(h.Version, dst) })
 	}
 	return nil
 }
@@ -95,7 +95,7 @@ func (l *loop) startDirect(c *conn, data []byte, size int) (rest []byte, ok bool
 	}
 	s, position, err := d.partition.reserve(d.length)
 	if err != nil {
-		return nil, false // the complete request is answered with the error
+		return nil, false // the complete request gets the error as its response
 	}
 	s.retain()
 	d.segment, d.position = s, position
@@ -124,11 +124,11 @@ func (l *loop) readDirect(c *conn) error {
 	return l.process(c, l.scratch[:n-took])
 }
 
-// finishDirect publishes a complete batch and answers the request.
+// finishDirect publishes a complete batch and responds to the request.
 func (l *loop) finishDirect(c *conn) {
 	d := c.direct
 	c.direct = direct{}
-	resp := &l.produceAnswer
+	resp := &l.produceResponse
 	resp.Default()
 	rt := resp.AddTopic()
 	rt.Name, rt.TopicID = d.topic.name, d.topic.id
@@ -148,7 +148,7 @@ func (l *loop) finishDirect(c *conn) {
 	}
 	d.segment.release()
 	if d.acks != 0 {
-		c.out.answer(d.header, func(dst []byte) []byte { return resp.Append(d.header.Version, dst) })
+		c.out.respond(d.header, func(dst []byte) []byte { return resp.Append(d.header.Version, dst) })
 	}
 }
 

@@ -105,9 +105,9 @@ func (q *queue) drop() {
 	q.pieces = nil
 }
 
-// answerWith appends a response that contains parts of files. ends holds the end of each non-empty
+// respondWith appends a response that contains parts of files. ends holds the end of each non-empty
 // partition in extents.
-func (q *queue) answerWith(h wire.Header, resp *wire.FetchResponse, holes *[]int, extents []extent, ends []int, total int) {
+func (q *queue) respondWith(h wire.Header, resp *wire.FetchResponse, holes *[]int, extents []extent, ends []int, total int) {
 	q.close()
 	at := len(q.buf)
 	q.buf = append(q.buf, 0, 0, 0, 0)

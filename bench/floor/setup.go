@@ -32,7 +32,7 @@ func serve[Q request, R response](c *conn, h wire.Header, body []byte, req Q, re
 	}
 	resp.Default()
 	f(req, resp)
-	c.out.answer(h, func(dst []byte) []byte { return resp.Append(h.Version, dst) })
+	c.out.respond(h, func(dst []byte) []byte { return resp.Append(h.Version, dst) })
 	return nil
 }
 
@@ -71,10 +71,11 @@ func (l *loop) setUp(c *conn, h wire.Header, body []byte) error {
 			b.BrokerID, b.Host, b.Port = nodeID, l.address.IP.String(), int32(l.address.Port)
 		})
 	}
-	return fmt.Errorf("the floor does not serve API key %d", h.Key)
+	return fmt.Errorf("the minimal reference broker does not serve API key %d", h.Key)
 }
 
-// apiVersions answers every version, because clients send it before they know the supported ones.
+// apiVersions responds to every version, because clients send it before they know the supported
+// ones.
 func (l *loop) apiVersions(c *conn, h wire.Header, body []byte) error {
 	resp := new(wire.ApiVersionsResponse)
 	resp.Default()
@@ -89,7 +90,7 @@ func (l *loop) apiVersions(c *conn, h wire.Header, body []byte) error {
 		k := resp.AddAPIKey()
 		k.Key, k.MinVersion, k.MaxVersion = a.Key, a.Served, a.Max
 	}
-	c.out.answer(h, func(dst []byte) []byte { return resp.Append(version, dst) })
+	c.out.respond(h, func(dst []byte) []byte { return resp.Append(version, dst) })
 	return nil
 }
 

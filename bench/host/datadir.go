@@ -11,10 +11,10 @@ import (
 // process.
 func DataDir(pids []int) string {
 	for _, pid := range pids {
-		folder := "/proc/" + strconv.Itoa(pid) + "/fd/"
-		files, _ := os.ReadDir(folder)
+		dir := "/proc/" + strconv.Itoa(pid) + "/fd/"
+		files, _ := os.ReadDir(dir)
 		for _, f := range files {
-			if to, err := os.Readlink(folder + f.Name()); err == nil && filepath.Base(to) == ".lock" {
+			if to, err := os.Readlink(dir + f.Name()); err == nil && filepath.Base(to) == ".lock" {
 				// the path of a container's file does not exist here
 				if _, err := os.Stat(to); err == nil {
 					return filepath.Dir(to)

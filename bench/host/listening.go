@@ -149,10 +149,10 @@ func socketOwner(inode string) (pid int, ok bool) {
 		if err != nil {
 			continue
 		}
-		folder := "/proc/" + p.Name() + "/fd/"
-		files, _ := os.ReadDir(folder)
+		dir := "/proc/" + p.Name() + "/fd/"
+		files, _ := os.ReadDir(dir)
 		for _, f := range files {
-			if to, _ := os.Readlink(folder + f.Name()); to == "socket:["+inode+"]" {
+			if to, _ := os.Readlink(dir + f.Name()); to == "socket:["+inode+"]" {
 				return pid, true
 			}
 		}

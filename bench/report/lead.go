@@ -47,7 +47,7 @@ func (c *cell) lead() lead {
 		return l
 	}
 	for _, t := range c.targets {
-		if t.quotable() && !strings.HasPrefix(t.name, "floor") { // a floor is a limit, not a broker
+		if t.quotable() && !strings.HasPrefix(t.name, "floor") { // the reference broker is only a limit
 			l.targets = append(l.targets, t)
 		}
 	}

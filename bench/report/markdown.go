@@ -64,7 +64,7 @@ func markdownSuite(b *strings.Builder, s *trial.SuiteResult) {
 			}
 		}
 		if v := c.Variant["floor"]; v != "" {
-			fmt.Fprintf(b, " Floor: %s.", strings.TrimPrefix(v, "floor/"))
+			fmt.Fprintf(b, " Minimal reference broker: %s.", strings.TrimPrefix(v, "floor/"))
 		}
 		if n := c.Vain(); n > 0 {
 			fmt.Fprintf(b, " Runs repeated: %d.", n)

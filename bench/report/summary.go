@@ -82,7 +82,7 @@ func (c *cell) metric() string {
 // summary shows a table with a row for each workload: its most important figure for each target,
 // and the ratios of the comparisons.
 func summary(p *page, cells []*cell) {
-	var names []string // the compared target, the others, and the floor
+	var names []string // the compared target, the others, and the reference broker
 	var pairs [][2]string
 	add := func(name string) {
 		if !slices.Contains(names, name) {

@@ -93,7 +93,7 @@ func smoke() []Cell {
 }
 
 // matrix contains the cells for the goals. It takes 75 minutes with Millrace, two configurations of
-// Kafka and the floor.
+// Kafka and the minimal reference broker.
 func matrix() []Cell {
 	return slices.Concat(
 		withTimes(time.Second, 4*time.Second,
@@ -154,7 +154,7 @@ func withCalls(c Cell) Cell {
 }
 
 func p1Big() Cell {
-	return Cell{Name: "P1-64k", Title: "Produce at full speed, large batches", What: "produce, 64 KB batches, 1 producer, as fast as it answers", Durability: "os", Headline: "cpu_per_gb", Floor: true,
+	return Cell{Name: "P1-64k", Title: "Produce at full speed, large batches", What: "produce, 64 KB batches, 1 producer, as fast as it responds", Durability: "os", Headline: "cpu_per_gb", Floor: true,
 		Spec: bench.Spec{BatchRecords: 64, Consume: "after"}}
 }
 
@@ -186,7 +186,7 @@ func p2(partitions, producers int) Cell {
 // p3 produces compressed batches as fast as possible. At a low rate the broker would spend much of
 // its processor time on falling asleep and waking up.
 func p3(codec string) Cell {
-	return Cell{Name: "P3-" + codec, Title: "Produce compressed batches, " + codec, What: fmt.Sprintf("produce, %s, packed beforehand, batches of 64 KB before compression, half of it random, as fast as it answers", codec), Durability: "os", Headline: "cpu_per_request",
+	return Cell{Name: "P3-" + codec, Title: "Produce compressed batches, " + codec, What: fmt.Sprintf("produce, %s, packed beforehand, batches of 64 KB before compression, half of it random, as fast as it responds", codec), Durability: "os", Headline: "cpu_per_request",
 		Spec: bench.Spec{Producers: 2, Partitions: 2, BatchRecords: 64, Codec: codec, Entropy: 0.5, Consume: "after"}}
 }
 
@@ -209,7 +209,7 @@ func headerOnly(c Cell) Cell {
 }
 
 func p5(producers, partitions int) Cell {
-	return Cell{Name: fmt.Sprintf("P5-%dc-%dp", producers, partitions), Title: "Records on disk before the answer, " + text.Counted(producers, "producer"),
+	return Cell{Name: fmt.Sprintf("P5-%dc-%dp", producers, partitions), Title: "Records on disk before the acknowledgement, " + text.Counted(producers, "producer"),
 		What: fmt.Sprintf("fsync before each acknowledgement, %s with 1 in flight, %s",
 			text.Counted(producers, "producer"), text.Counted(partitions, "partition")),
 		Durability: "fsync", Headline: "requests", Spec: bench.Spec{Producers: producers, Partitions: partitions, InFlight: 1, Consume: "after"}}
@@ -220,7 +220,7 @@ func p5(producers, partitions int) Cell {
 func t1(records, partitions int) Cell {
 	return Cell{Name: fmt.Sprintf("T1-%dr-%dp", records, partitions),
 		Title: fmt.Sprintf("Transactions of %s on %s", text.Counted(records, "record"), text.Counted(partitions, "partition")),
-		What: fmt.Sprintf("transactions of %s, %s, 8 producers, as fast as the commits are answered",
+		What: fmt.Sprintf("transactions of %s, %s, 8 producers, as fast as the commits are acknowledged",
 			text.Counted(records, "record"), text.Counted(partitions, "partition")),
 		Headline: "transactions", Spec: bench.Spec{Mode: "kgo", Transactions: records, Partitions: partitions, Producers: 8, BatchRecords: max(1, records/partitions), Consume: "after"}}
 }

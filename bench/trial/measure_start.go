@@ -141,11 +141,11 @@ func tryOne(conn net.Conn) (retry bool, err error) {
 	metadata := kmsg.NewPtrMetadataRequest()
 	metadata.Version, metadata.AllowAutoTopicCreation = 9, true
 	metadata.Topics = append(metadata.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
-	answer := kmsg.NewPtrMetadataResponse()
-	if err := exchange(conn, metadata, answer); err != nil {
+	response := kmsg.NewPtrMetadataResponse()
+	if err := exchange(conn, metadata, response); err != nil {
 		return false, err
 	}
-	if len(answer.Topics) != 1 || answer.Topics[0].ErrorCode != 0 || len(answer.Topics[0].Partitions) == 0 || answer.Topics[0].Partitions[0].Leader < 0 {
+	if len(response.Topics) != 1 || response.Topics[0].ErrorCode != 0 || len(response.Topics[0].Partitions) == 0 || response.Topics[0].Partitions[0].Leader < 0 {
 		return true, errors.New("the topic has no leader yet")
 	}
 	batch := kmsg.RecordBatch{PartitionLeaderEpoch: -1, Magic: 2, FirstTimestamp: time.Now().UnixMilli(), ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1,
@@ -174,7 +174,7 @@ func tryOne(conn net.Conn) (retry bool, err error) {
 }
 
 // exchange sends a request of a flexible version and reads the response.
-func exchange(conn net.Conn, request kmsg.Request, answer kmsg.Response) error {
+func exchange(conn net.Conn, request kmsg.Request, response kmsg.Response) error {
 	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID("millrace-bench")).AppendRequest(nil, request, 1)
 	if _, err := conn.Write(frame); err != nil {
 		return err
@@ -191,6 +191,6 @@ func exchange(conn net.Conn, request kmsg.Request, answer kmsg.Response) error {
 	if _, err := io.ReadFull(conn, body); err != nil {
 		return err
 	}
-	answer.SetVersion(request.GetVersion())
-	return answer.ReadFrom(body[5:]) // after the correlation id and the tagged fields
+	response.SetVersion(request.GetVersion())
+	return response.ReadFrom(body[5:]) // after the correlation id and the tagged fields
 }

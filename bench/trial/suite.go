@@ -68,7 +68,8 @@ type SuiteResult struct {
 	Cells   []CellResult `json:"cells"`
 }
 
-// FloorCannot is the reason for leaving a floor out of a cell that it does not support.
+// FloorCannot is the reason for leaving the minimal reference broker out of a cell that it does
+// not support. Result files contain this text.
 const FloorCannot = "a floor cannot do it"
 
 // CellResult is the result of one cell.
@@ -387,7 +388,7 @@ func (s Suite) summarize(c Cell, r *CellResult, in []Subject) {
 			return // the target to compare with was left out
 		}
 		if t.Floor {
-			// a floor never flushes, and neither do the others in these cells
+			// the reference broker never flushes, and neither do the others in these cells
 			r.Durability[t.Name] = r.Durability[judged.Name]
 		}
 		p := &Comparison{Schema: ComparisonSchema, Cell: c.Name, A: t.Name, B: judged.Name, Spec: c.Spec, Seed: s.Seed, Warmed: s.Warm,
@@ -426,7 +427,7 @@ func medians(of []*bench.Result) map[string]float64 {
 	return all
 }
 
-// Subjects groups targets for a suite. Names such as floor/VARIANT become variants of one floor.
+// Subjects groups targets for a suite. Names such as floor/VARIANT become variants of one subject.
 // starts holds the start commands by target name.
 func Subjects(targets []bench.Target, starts map[string][]string) (all []Subject) {
 	for _, t := range targets {

@@ -93,7 +93,7 @@ func TestThreeNodesWithBitnamisVariablesAreAClusterWithLogins(t *testing.T) {
 	nodes[2].Kill()
 	nodes[0].Await(wait.Limit, func() bool { // a node without a majority must not stay healthy
 		_, said, code := withEnv(t, nodes[0].Env).Run("", "healthcheck")
-		return code == cli.ExitUnhealthy && strings.Contains(said, "no controller answers")
+		return code == cli.ExitUnhealthy && strings.Contains(said, "no controller responds")
 	})
 }
 

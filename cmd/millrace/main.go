@@ -95,7 +95,7 @@ func newRoot(args ...string) *cobra.Command {
 Every flag can also be set by an environment variable: MILLRACE_BROKERS sets --brokers.
 
 Exit codes: 0 success; 1 failure; 2 wrong usage, or not confirmed; 3 a check failed; 4 files are damaged, or a benchmark is not
-valid; 5 no answer in time; 6 not authorized; 130 after Ctrl-C.`,
+valid; 5 no response in time; 6 not authorized; 130 after Ctrl-C.`,
 		Example: `  millrace demo                               # start a temporary broker, send real data, verify every record
   millrace server                             # one node on 127.0.0.1:9092, data in ./millrace-data
   echo hello | millrace produce greetings

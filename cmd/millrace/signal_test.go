@@ -265,7 +265,7 @@ func TestConsumeGivesUpOnABrokerThatIsGone(t *testing.T) {
 	c.stdout.wait(t, "one\n")
 	broker.Kill()
 	c.ends(t, cli.ExitTimeout)
-	if got := c.stderr.all.String(); !strings.HasPrefix(got, "millrace: no answer from "+address+" for 1s\n") {
+	if got := c.stderr.all.String(); !strings.HasPrefix(got, "millrace: no response from "+address+" for 1s\n") {
 		t.Errorf("stderr:\n%s", got)
 	}
 }
@@ -293,7 +293,7 @@ func TestSecondInterruptEndsAtOnce(t *testing.T) {
 	if _, err := out.WriteString("second\n"); err != nil {
 		t.Fatal(err)
 	}
-	p.stderr.wait(t, "note: no broker answers") // produce has read the record and waits
+	p.stderr.wait(t, "note: no broker responds") // produce has read the record and waits
 	p.signal(t, syscall.SIGINT)
 	gone := make(chan struct{})
 	go func() { p.ends(t, 130); close(gone) }()
@@ -449,7 +449,7 @@ func TestProduceSaysThatNoBrokerAnswers(t *testing.T) {
 	if _, err := out.WriteString("two\n"); err != nil {
 		t.Fatal(err)
 	}
-	p.stderr.wait(t, "note: no broker answers; waiting for up to")
+	p.stderr.wait(t, "note: no broker responds; waiting for up to")
 	if err := server.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}

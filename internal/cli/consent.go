@@ -42,14 +42,14 @@ func (k *Consent) Given(output, done string) (bool, error) {
 		return true, nil
 	case output != "json" && term.IsTerminal(int(os.Stdin.Fd())):
 		fmt.Fprint(os.Stderr, "type yes to continue: ")
-		answers := make(chan string, 1)
+		lines := make(chan string, 1)
 		go func() { // reading from a terminal cannot be interrupted
-			answer, _ := bufio.NewReader(os.Stdin).ReadString('\n')
-			answers <- answer
+			line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
+			lines <- line
 		}()
 		select {
-		case answer := <-answers:
-			if strings.TrimSpace(answer) == "yes" {
+		case line := <-lines:
+			if strings.TrimSpace(line) == "yes" {
 				return true, nil
 			}
 		case <-k.command.Context().Done():

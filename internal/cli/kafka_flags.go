@@ -27,7 +27,7 @@ var KafkaFlags = map[string]string{
 	"produce --producer-config":   "use the flags of millrace produce --help instead of a file",
 
 	"bench run --num-records": "use --records COUNT with --rate, or --duration LENGTH", "bench run --record-size": "use --size BYTES",
-	"bench run --throughput": "use --rate RATE; without it the run is as fast as the broker answers", "bench run --producer.config": "use --command-config FILE",
+	"bench run --throughput": "use --rate RATE; without it the run is as fast as the broker responds", "bench run --producer.config": "use --command-config FILE",
 	"bench run --producer-props": "use -b HOST:PORT, --acks, --linger and -z, or --command-config FILE", "bench run --messages": "use --backlog BYTES",
 
 	"topic --list": "write millrace topic list", "topic --create": "write millrace topic create NAME",

@@ -160,7 +160,7 @@ type offsetOrError struct {
 
 // offsets returns the first offset at or after a timestamp, in milliseconds, for every partition
 // without an error. It is -1 if there is none. Each leader gets its own request, because with one
-// request of the client a leader that does not answer would delay the others.
+// request of the client a leader that does not respond would delay the others.
 func (cl *Cluster) offsets(ctx context.Context, at int64, all Partitions[Bounds], details kadm.TopicDetails) Partitions[offsetOrError] {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
@@ -183,18 +183,18 @@ func (cl *Cluster) offsets(ctx context.Context, at int64, all Partitions[Bounds]
 	var mu sync.Mutex // protects found
 	for leader, asked := range byLeader {
 		asking.Go(func() {
-			answer, err := cl.offsetsOf(ctx, leader, at, asked)
+			response, err := cl.offsetsOf(ctx, leader, at, asked)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
 				for topic, ofTopic := range asked {
 					for partition := range ofTopic {
-						found.Set(topic, partition, offsetOrError{-1, fmt.Errorf("no answer from its leader, broker %d: %w", leader, err)})
+						found.Set(topic, partition, offsetOrError{-1, fmt.Errorf("no response from its leader, broker %d: %w", leader, err)})
 					}
 				}
 				return
 			}
-			for _, t := range answer.Topics {
+			for _, t := range response.Topics {
 				for _, p := range t.Partitions {
 					found.Set(t.Topic, p.Partition, offsetOrError{p.Offset, kerr.ErrorForCode(p.ErrorCode)})
 				}
@@ -225,7 +225,7 @@ func (cl *Cluster) offsetsOf(ctx context.Context, leader int32, at int64, asked 
 	return request.RequestWith(ctx, cl.Raw.Broker(int(leader)))
 }
 
-// IsPartial reports whether some brokers have answered and others have not.
+// IsPartial reports whether some brokers have responded and others have not.
 func IsPartial(err error) bool {
 	var shards *kadm.ShardErrors
 	return errors.As(err, &shards) && !shards.AllFailed

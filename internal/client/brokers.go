@@ -34,11 +34,11 @@ func (cl *Cluster) AllBrokers(ctx context.Context) (id string, all []BrokerState
 func (cl *Cluster) describeBrokers(ctx context.Context) (id string, all []BrokerState, withFenced bool, err error) {
 	request := kmsg.NewPtrDescribeClusterRequest()
 	request.IncludeFencedBrokers = true
-	answer, err := cl.Raw.Request(ctx, request)
+	raw, err := cl.Raw.Request(ctx, request)
 	if err != nil && !IsUnsupported(err) { // the metadata below lacks the fenced brokers
-		answer, err = cl.askAnyBroker(ctx, request)
+		raw, err = cl.askAnyBroker(ctx, request)
 	}
-	if response, _ := answer.(*kmsg.DescribeClusterResponse); err == nil && response.ErrorCode == 0 && len(response.Brokers) > 0 {
+	if response, _ := raw.(*kmsg.DescribeClusterResponse); err == nil && response.ErrorCode == 0 && len(response.Brokers) > 0 {
 		for _, b := range response.Brokers {
 			all = append(all, BrokerState{ID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Fenced: b.IsFenced})
 		}
@@ -60,8 +60,8 @@ func (cl *Cluster) describeBrokers(ctx context.Context) (id string, all []Broker
 }
 
 // KafkaRelease returns the Kafka release with exactly these APIs, or nil.
-func KafkaRelease(answer *kmsg.ApiVersionsResponse) *string {
-	guess, ok := strings.CutPrefix(kversion.FromApiVersionsResponse(answer).VersionGuess(), "v")
+func KafkaRelease(response *kmsg.ApiVersionsResponse) *string {
+	guess, ok := strings.CutPrefix(kversion.FromApiVersionsResponse(response).VersionGuess(), "v")
 	if !ok {
 		return nil // the APIs are between two releases, or older or newer than all
 	}

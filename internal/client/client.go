@@ -33,13 +33,13 @@ func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, err
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	for pause := 10 * time.Millisecond; ; pause *= 2 {
-		answer, err := ask()
+		response, err := ask()
 		var kafka *kerr.Error
 		if err == nil || !errors.As(err, &kafka) || !kafka.Retriable || kafka == kerr.UnknownTopicOrPartition {
-			return answer, err
+			return response, err
 		}
 		if clock.Sleep(ctx, min(pause, 500*time.Millisecond)) != nil {
-			return answer, err
+			return response, err
 		}
 	}
 }

@@ -15,7 +15,7 @@ type Target struct {
 	Security *Security
 }
 
-// Connect returns a client after a broker has answered, so that a wrong address is reported at
+// Connect returns a client after a broker has responded, so that a wrong address is reported at
 // once. For a login without a mechanism, it may set one in t.Security.
 func (t Target) Connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.Timeout)
@@ -51,12 +51,12 @@ func (t Target) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error
 // firstSeedPatience is the longest time for which a client waits only for its first broker.
 const firstSeedPatience = time.Second
 
-// ping waits for an answer of any broker. Client.Ping asks them in turn, so a machine that is off or
-// frozen would use up the time-out. After a moment ping therefore asks the others, too.
+// ping waits for a response from any broker. Client.Ping asks them in turn, so a machine that is
+// off or frozen would use up the time-out. After a moment ping therefore asks the others, too.
 func (t Target) ping(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	inTurn, answered := make(chan error, 1), make(chan int, len(t.Brokers))
+	inTurn, responded := make(chan error, 1), make(chan int, len(t.Brokers))
 	go func() { inTurn <- client.Ping(ctx) }()
 	select {
 	case err := <-inTurn:
@@ -68,14 +68,14 @@ func (t Target) ping(ctx context.Context, client *kgo.Client) error {
 			request := kmsg.NewPtrMetadataRequest()
 			request.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all
 			if _, err := seed.Request(ctx, request); err == nil {
-				answered <- i + 1
+				responded <- i + 1
 			}
 		}()
 	}
 	select {
 	case err := <-inTurn:
 		return err
-	case i := <-answered:
+	case i := <-responded:
 		if err := client.UpdateSeedBrokers(t.Brokers[i:]...); err != nil {
 			return err
 		}

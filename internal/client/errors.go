@@ -130,7 +130,7 @@ func DialReason(err *net.OpError) string {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "no process listens on " + err.Addr.String()
 	case err.Timeout():
-		return "no answer from " + err.Addr.String()
+		return "no response from " + err.Addr.String()
 	}
 	return err.Error()
 }

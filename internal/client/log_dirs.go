@@ -9,14 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// BrokerDirs is the answer of one broker about its log directories.
+// BrokerDirs is the response of one broker about its log directories.
 type BrokerDirs struct {
 	Broker int32
 	Dirs   []kmsg.DescribeLogDirsResponseDir
 	Err    error
 }
 
-// Gap returns nil if the broker has answered.
+// Gap returns nil if the broker has responded.
 func (b *BrokerDirs) Gap() error {
 	switch {
 	case b.Err == nil:
@@ -31,17 +31,17 @@ func (b *BrokerDirs) Gap() error {
 func (cl *Cluster) AskForLogDirs(ctx context.Context, brokers []int32) []BrokerDirs {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	answers := make([]BrokerDirs, len(brokers))
+	responses := make([]BrokerDirs, len(brokers))
 	var asking sync.WaitGroup
 	for i, id := range brokers {
 		asking.Go(func() {
-			answer, err := cl.Raw.Broker(int(id)).RetriableRequest(ctx, kmsg.NewPtrDescribeLogDirsRequest())
-			if answers[i] = (BrokerDirs{Broker: id, Err: err}); err == nil {
-				response := answer.(*kmsg.DescribeLogDirsResponse)
-				answers[i].Dirs, answers[i].Err = response.Dirs, kerr.ErrorForCode(response.ErrorCode)
+			raw, err := cl.Raw.Broker(int(id)).RetriableRequest(ctx, kmsg.NewPtrDescribeLogDirsRequest())
+			if responses[i] = (BrokerDirs{Broker: id, Err: err}); err == nil {
+				response := raw.(*kmsg.DescribeLogDirsResponse)
+				responses[i].Dirs, responses[i].Err = response.Dirs, kerr.ErrorForCode(response.ErrorCode)
 			}
 		})
 	}
 	asking.Wait()
-	return answers
+	return responses
 }

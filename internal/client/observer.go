@@ -79,19 +79,19 @@ func (o *Observer) connect(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	type answer struct {
+	type response struct {
 		address string
 		err     error
 	}
-	answers := make(chan answer, len(cluster.Brokers))
+	responses := make(chan response, len(cluster.Brokers))
 	for _, b := range cluster.Brokers {
 		go func() {
-			answers <- answer{net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), o.knowsRequest(ctx, b.NodeID)}
+			responses <- response{net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), o.knowsRequest(ctx, b.NodeID)}
 		}()
 	}
 	failed := error(ErrNoReports)
 	for range cluster.Brokers {
-		a := <-answers
+		a := <-responses
 		if a.err == nil {
 			if o.conn, a.err = cmp.Or(o.cl.Security, new(Security)).Connect(ctx, a.address); a.err == nil {
 				return nil
@@ -122,9 +122,9 @@ func ReportGaps(r *observe.Report) (notes []string) {
 	case r.Upgrading:
 		notes = append(notes, "only one broker is shown until all nodes run this release")
 	case len(r.Silent) == 1:
-		notes = append(notes, fmt.Sprintf("broker %d is down or does not answer, so its part is missing", r.Silent[0]))
+		notes = append(notes, fmt.Sprintf("broker %d is down or does not respond, so its part is missing", r.Silent[0]))
 	case len(r.Silent) > 1:
-		notes = append(notes, fmt.Sprintf("brokers %s are down or do not answer, so their part is missing", text.Ranges(r.Silent)))
+		notes = append(notes, fmt.Sprintf("brokers %s are down or do not respond, so their part is missing", text.Ranges(r.Silent)))
 	}
 	if r.GroupsMissing {
 		notes = append(notes, "some lags are missing: a coordinator is loading, or has too many offsets")

@@ -41,7 +41,7 @@ func (s *Security) Probe(ctx context.Context, address string) (*Offer, error) {
 	limitTime(ctx, conn)
 	secure := tls.Client(conn, s.unchecked())
 	if secure.HandshakeContext(ctx) == nil {
-		mechanisms, _ := sasl.Offered(secure) // without an answer there is no login
+		mechanisms, _ := sasl.Offered(secure) // without a response there is no login
 		return &Offer{true, mechanisms}, nil
 	}
 	plain, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)

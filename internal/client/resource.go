@@ -130,12 +130,12 @@ func (cl *Cluster) Settings(ctx context.Context, r Resource) ([]Setting, error) 
 	if len(response.Resources) != 1 {
 		return nil, fmt.Errorf("%s: the response of the broker does not contain it", r)
 	}
-	answer := response.Resources[0]
-	if err := kerr.ErrorForCode(answer.ErrorCode); err != nil {
-		return nil, cl.ResourceError(ctx, r, err, answer.ErrorMessage)
+	described := response.Resources[0]
+	if err := kerr.ErrorForCode(described.ErrorCode); err != nil {
+		return nil, cl.ResourceError(ctx, r, err, described.ErrorMessage)
 	}
 	settings := []Setting{}
-	for _, c := range answer.Configs {
+	for _, c := range described.Configs {
 		s := Setting{c.Name, c.Value, c.Source.String(), nil, strings.ToLower(c.ConfigType.String()), c.ReadOnly, c.IsSensitive}
 		if c.Source == kmsg.ConfigSourceDefaultConfig {
 			s.Default = c.Value

@@ -74,11 +74,11 @@ func (cl *Cluster) NamesForACLs(ctx context.Context, kind kmsg.ACLResourceType) 
 	request := kmsg.NewPtrDescribeACLsRequest()
 	request.ResourceType, request.ResourcePatternType = kind, kmsg.ACLResourcePatternTypeAny
 	request.Operation, request.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	answer, err := cl.askAnyBroker(ctx, request)
+	raw, err := cl.askAnyBroker(ctx, request)
 	if err != nil {
 		return nil, err
 	}
-	response := answer.(*kmsg.DescribeACLsResponse)
+	response := raw.(*kmsg.DescribeACLsResponse)
 	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
 		return nil, err
 	}
@@ -167,11 +167,11 @@ func (cl *Cluster) storedTopics(ctx context.Context) (names []string, unread err
 		}
 	}
 	found := map[string]bool{}
-	for _, answer := range cl.AskForLogDirs(ctx, running) {
-		unread = cmp.Or(unread, answer.Gap())
-		for _, d := range answer.Dirs {
+	for _, response := range cl.AskForLogDirs(ctx, running) {
+		unread = cmp.Or(unread, response.Gap())
+		for _, d := range response.Dirs {
 			if d.ErrorCode != 0 {
-				unread = fmt.Errorf("%s of broker %d has failed and cannot list its topics", d.Dir, answer.Broker)
+				unread = fmt.Errorf("%s of broker %d has failed and cannot list its topics", d.Dir, response.Broker)
 			}
 			for _, t := range d.Topics {
 				found[t.Topic] = true

@@ -154,7 +154,7 @@ func TestABackupNamesNodesThatDoNotAnswer(t *testing.T) {
 	for _, b := range c.Nodes[1:] {
 		_ = b.Cmd.Process.Kill() // both end before one can be fenced
 	}
-	backUpWithGap(t, t.TempDir(), c.At.Clients[0], "does not answer, and the others have not noticed")
+	backUpWithGap(t, t.TempDir(), c.At.Clients[0], "does not respond, and the others have not noticed")
 }
 
 func wantSetting(t *testing.T, b *broker, resource, name, want string) {

@@ -102,9 +102,9 @@ func TestMajorityLostAndBack(t *testing.T) {
 	s.since(0, time.Now())
 	c.Nodes[1].Kill()
 	c.Nodes[2].Kill()
-	c.until(0, "no controller answers")
+	c.until(0, "no controller responds")
 	before := s.count.Load()
-	c.until(0, "no controller answers") // this call takes as long as many acknowledgements
+	c.until(0, "no controller responds") // this call takes as long as many acknowledgements
 	if after := s.count.Load(); after != before {
 		t.Errorf("%d records were acknowledged by one replica of three", after-before)
 	}

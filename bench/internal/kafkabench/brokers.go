@@ -73,7 +73,7 @@ func (s *session) stopBrokers() {
 		for _, node := range c.nodes {
 			node.Kill()
 		}
-		_ = os.RemoveAll(c.dir) // it is in the folder for temporary files
+		_ = os.RemoveAll(c.dir) // it is in the directory for temporary files
 	}
 	s.brokers, s.warmedUp = [2]*cluster{}, false
 }

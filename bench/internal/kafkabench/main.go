@@ -39,7 +39,7 @@ type session struct {
 
 func main() {
 	var s session
-	flag.StringVar(&s.dir, "dir", "dist/bench-kafka", "folder for the results of the steps")
+	flag.StringVar(&s.dir, "dir", "dist/bench-kafka", "directory for the results of the steps")
 	flag.StringVar(&s.binary, "millrace", "bin/millrace", "the binary to measure")
 	flag.StringVar(&s.commit, "commit", "", "the commit of the binary")
 	flag.BoolVar(&s.small, "small", false, "only try the machinery with tiny loads, and write the documents to DIR/page")
@@ -64,7 +64,7 @@ func main() {
 	}
 }
 
-// start describes the run to which the steps in a folder belong.
+// start describes the run to which the steps in a directory belong.
 type start struct {
 	Commit, Date, Machine string
 	Small                 bool

@@ -132,7 +132,7 @@ func (s *Summary) files(root string) (map[string]string, error) {
 }
 
 // Write writes the summary and all files that are made from it below to. It removes everything else
-// from the folder of the summary. The README is read from root.
+// from the directory of the summary. The README is read from root.
 func (s *Summary) Write(root, to string) error {
 	files, err := s.files(root)
 	if err != nil {

@@ -115,7 +115,7 @@ spec:
             - {name: external, containerPort: 9094}
             {{- end }}
             - {name: admin, containerPort: 9644}
-          # /livez also answers during a long recovery, so there is no startup probe.
+          # /livez also responds during a long recovery, so there is no startup probe.
           livenessProbe:
             httpGet: {path: /livez, port: admin}
             periodSeconds: 10

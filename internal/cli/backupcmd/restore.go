@@ -125,7 +125,7 @@ func nextSteps(r *backup.Restored) (lines []string) {
 		}
 	}
 	if r.Backup.Secure && !r.Backup.Authority {
-		lines = append(lines, "  next      if the cluster ran with --secrets DIR, use that flag with the old folder in place of --secure")
+		lines = append(lines, "  next      if the cluster ran with --secrets DIR, use that flag with the old directory in place of --secure")
 	}
 	return append(lines, "  next      "+command)
 }

@@ -28,17 +28,17 @@ func newFloor() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "floor [--cell NAME]... [--variant NAME]...",
 		Short: "Measure the minimum CPU time of a broker on this machine",
-		Long: `The floor is a minimal server on one thread. It reads produce requests, checks the checksums, writes the records to a file and
-answers. It has none of the features that make a broker reliable. There are several variants for writing and sending. The floor
-of a workload is the variant with the lowest CPU time, and a reference for the CPU time of a broker. Every record is verified.`,
+		Long: `The minimal reference broker is a server on one thread. It reads produce requests, checks the checksums, writes the records to a
+file and responds. It has none of the features that make a broker reliable. There are several variants for writing and sending.
+For each workload, the variant with the lowest CPU time is the reference for the CPU time of a broker. Every record is verified.`,
 		Example: `  millrace bench floor
   millrace bench floor --cell P1-64k --variant pwrite+sendfile --variant copy+sendfile`,
 		Args:              cli.Needs(),
 		ValidArgsFunction: cli.CompleteNothing,
 	}
 	f := floorFlags{}
-	end := cli.BeginFlagGroup(c, "Floor")
-	c.Flags().StringArrayVar(&f.cells, "cell", nil, "workload of the suite matrix; repeatable (default: all that the floor supports)")
+	end := cli.BeginFlagGroup(c, "Reference broker")
+	c.Flags().StringArrayVar(&f.cells, "cell", nil, "workload of the suite matrix; repeatable (default: all that the minimal reference broker supports)")
 	c.Flags().StringArrayVar(&f.variants, "variant", nil, "variant for writing and sending; repeatable (default: all)")
 	cli.AddDuration(c, &f.duration, "duration", 3*time.Second, "duration of each measurement")
 	c.Flags().StringVar(&f.dataDir, "data-dir", "", "parent of the temporary data directory (default: the directory for temporary files)")
@@ -64,7 +64,7 @@ type floorFlags struct {
 	live            *string
 }
 
-// floorCells returns the workloads that the floor supports.
+// floorCells returns the workloads that the minimal reference broker supports.
 func floorCells() (names []string) {
 	cells, _ := trial.Cells("matrix") // this suite exists
 	for _, cell := range cells {
@@ -89,7 +89,7 @@ func (f *floorFlags) run(c *cobra.Command, args []string) error {
 	}
 	for _, name := range f.cells {
 		if !slices.Contains(floorCells(), name) {
-			return cli.Usage(c, fmt.Errorf("--cell %s: not supported by the floor (allowed %s)", name, strings.Join(floorCells(), ", ")))
+			return cli.Usage(c, fmt.Errorf("--cell %s: not supported by the minimal reference broker (allowed %s)", name, strings.Join(floorCells(), ", ")))
 		}
 	}
 	if f.duration <= 0 {
@@ -174,7 +174,7 @@ func printFloor(w io.Writer, results []*bench.Result) error {
 		}
 		state, _ := benchrun.StateOf(r)
 		if best[r.Spec.Name] == r {
-			state += ", floor"
+			state += ", lowest"
 		}
 		rows = append(rows, append(row, state))
 	}
@@ -188,7 +188,7 @@ func floorChild(variant, dataDir string, where place) launch.Options {
 
 // newFloorServer is the command that bench floor starts as a child.
 func newFloorServer() *cobra.Command {
-	c := &cobra.Command{Use: "floor-server", Short: "Serve as the floor of bench floor", Hidden: true, Args: cli.Needs()}
+	c := &cobra.Command{Use: "floor-server", Short: "Serve as the minimal reference broker of bench floor", Hidden: true, Args: cli.Needs()}
 	variant := c.Flags().String("variant", "", "one of floor.Variants")
 	port := c.Flags().Int("port", 0, "on 127.0.0.1")
 	portsFile := c.Flags().String("ports-file", "", "written when it is ready")

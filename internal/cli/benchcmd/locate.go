@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/client"
 )
 
-// locate checks that the brokers answer. Unless the user has named processes or metrics, it finds
+// locate checks that the brokers respond. Unless the user has named processes or metrics, it finds
 // the process of each broker on this machine, and the metrics of each Millrace on another one.
 func locate(ctx context.Context, f *connect.Flags, t *bench.Target) error {
 	cl, err := f.Dial(ctx)

@@ -32,7 +32,7 @@ with the command that repeats it and with the limit that it met: broker CPU, dis
 --batch-records, --producers and --partitions if you set them. Without --size or --payload-file it uses values of 1,000 bytes for
 MB/s, and of 100 bytes for records/s.
 
-Each run writes as fast as the broker answers, is verified, and is deleted. Kafka keeps deleted files for a minute, so it needs
+Each run writes as fast as the broker responds, is verified, and is deleted. Kafka keeps deleted files for a minute, so it needs
 disk space for a minute at its peak. The exit code is 3 if records were lost, and 4 if the machine was disturbed.`,
 		Example: `  millrace bench max
   millrace bench max -b kafka-1:9092 -r 3 --warm

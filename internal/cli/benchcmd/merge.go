@@ -85,7 +85,7 @@ of the run, or on those of -b. The exit code is 3 if a shard or a record is miss
 	remove := c.Flags().Bool("delete-topics", false, "delete the topics of the run")
 	brokers := &connect.Flags{}
 	brokers.BrokersFlag = connect.AddBrokers(c, &brokers.Brokers, nil, "brokers for --delete-topics, HOST:PORT,HOST:PORT (default: those of the run)")
-	cli.AddDuration(c, &brokers.Timeout, "timeout", 15*time.Second, "longest wait for an answer")
+	cli.AddDuration(c, &brokers.Timeout, "timeout", 15*time.Second, "longest wait for a response")
 	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
 	connect.AddSecurityFlags(c, &brokers.Security)
 	c.RunE = func(c *cobra.Command, paths []string) error {

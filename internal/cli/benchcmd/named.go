@@ -30,7 +30,7 @@ func addNamedTargets(c *cobra.Command) *namedTargets {
 	t := &namedTargets{client: &connect.Flags{}, ours: map[string]bool{}}
 	c.Flags().StringArrayVar(&t.metrics, "metrics", nil, "`NAME=URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; repeatable")
 	cli.CompleteFlag(c, "metrics", cli.CompleteNothing)
-	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first answer")
+	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first response")
 	c.Flags().StringVar(&t.durability, "durability", "", "durability of the topics on every target: os (page cache) or fsync (default: that of each target)")
 	t.place = addPlaceFlags(c)
 	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
@@ -75,7 +75,7 @@ func (t *namedTargets) with(c *cobra.Command, args []string, f func(context.Cont
 			return err
 		}
 		if strings.HasPrefix(target.Name, "floor") {
-			t.ours[target.Name] = false // the floor has no durability
+			t.ours[target.Name] = false // the reference broker has no durability
 		} else if t.ours[target.Name], err = isMillrace(c.Context(), flags); err != nil {
 			return err
 		}

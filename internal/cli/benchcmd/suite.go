@@ -195,8 +195,8 @@ func (f *suiteFlags) onOne(c *cobra.Command, do onTargets) error {
 	})
 }
 
-// withFloor starts the variants of the floor, if the user wants them. They come first, because the
-// last target is compared with the others.
+// withFloor starts the variants of the reference broker, if the user wants them. They come first,
+// because the last target is compared with the others.
 func (f *suiteFlags) withFloor(ctx context.Context, c *cobra.Command, targets []bench.Target, n *namedTargets, do onTargets) error {
 	if !f.floor {
 		return do(ctx, targets, n)

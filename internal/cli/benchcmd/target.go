@@ -36,7 +36,7 @@ func addTargetFlags(c *cobra.Command) *targetFlags {
 	f := c.Flags()
 	end := cli.BeginFlagGroup(c, workloadflags.GroupTarget)
 	t.client.BrokersFlag = connect.AddBrokers(c, &t.client.Brokers, nil, "a running broker, HOST:PORT,HOST:PORT (default: start a temporary broker)")
-	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first answer")
+	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first response")
 	f.IntSliceVar(&t.pids, "pid", nil, "processes of the broker, to measure their resource usage (default: found by its port on this machine)")
 	f.StringArrayVar(&t.metrics, "metrics", nil, "`URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; one for each broker, as NAME=URL with named brokers")
 	cli.CompleteFlag(c, "metrics", cli.CompleteNothing)

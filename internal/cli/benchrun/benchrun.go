@@ -89,7 +89,7 @@ type Runner struct {
 	Notes   []string // for each result
 	Shard   bench.Shard
 	StartAt time.Time // zero: when the run is ready
-	// Secured says how to connect to a running broker. It is set when the broker has answered.
+	// Secured says how to connect to a running broker. It is set when the broker has responded.
 	Secured **client.Security
 	// Interrupted is that of bench.Setup.
 	Interrupted func(*bench.Result)

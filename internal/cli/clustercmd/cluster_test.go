@@ -38,11 +38,11 @@ func TestHealthNamesWhatIsWrong(t *testing.T) {
 		t.Errorf("%+v: %v, want %q", h, err, want)
 	}
 	s = &clusterinfo.State{QuorumErr: errors.New("nobody leads"), Partitions: s.Partitions[:1]}
-	if h := s.Health(); h.Healthy || h.Sentence() != "no controller answers (nobody leads)" {
+	if h := s.Health(); h.Healthy || h.Sentence() != "no controller responds (nobody leads)" {
 		t.Errorf("%+v", h)
 	}
 	s.QuorumErr = context.DeadlineExceeded
-	if h := s.Health(); h.Sentence() != "no controller answers (the metadata quorum has no leader, or its leader cannot be reached)" || !strings.Contains(cli.Explain(h.Failure()).Hint, "a majority") {
+	if h := s.Health(); h.Sentence() != "no controller responds (the metadata quorum has no leader, or its leader cannot be reached)" || !strings.Contains(cli.Explain(h.Failure()).Hint, "a majority") {
 		t.Errorf("%+v", h)
 	}
 	s.QuorumErr = nil

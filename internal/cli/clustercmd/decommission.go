@@ -291,7 +291,7 @@ func (f *planFlags) keep(ctx context.Context, cl *client.Cluster, s *survey.Clus
 }
 
 // askOther sends a request to a running broker other than a node that leaves. That node may never
-// learn the result of its own removal, so it could not answer.
+// learn the result of its own removal, so it could not respond.
 func askOther(ctx context.Context, cl *client.Cluster, leaving int32, attempt func(context.Context, kmsg.Requestor) error) error {
 	turn := 0
 	return retry.Do(ctx, cl, func(ctx context.Context) error {

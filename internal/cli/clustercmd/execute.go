@@ -30,7 +30,7 @@ const (
 )
 
 // changedAfter is the time after which other replicas than the expected ones are believed. Until then
-// the answer may come from a broker that lags behind the controller.
+// the response may come from a broker that lags behind the controller.
 const changedAfter = 5 * time.Second
 
 // executor carries out plans. It keeps no state that the cluster does not have, so the next command

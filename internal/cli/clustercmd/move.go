@@ -204,15 +204,15 @@ func (f *moveFlags) move(ctx context.Context, cl *client.Cluster, topics client.
 
 // apply starts the moves and waits for them.
 func (f *moveFlags) apply(ctx context.Context, cl *client.Cluster, d *moveDocument, request kadm.AlterPartitionAssignmentsReq) error {
-	answers, err := cl.AlterPartitionAssignments(ctx, request)
+	responses, err := cl.AlterPartitionAssignments(ctx, request)
 	if err != nil {
 		return err
 	}
 	d.Applied = true
 	for i := range d.Partitions {
 		row := &d.Partitions[i]
-		if answer, ok := answers[row.Topic][row.Partition]; ok {
-			row.Error = client.KafkaError(answer.Err, answer.ErrMessage)
+		if response, ok := responses[row.Topic][row.Partition]; ok {
+			row.Error = client.KafkaError(response.Err, response.ErrMessage)
 		}
 	}
 	if f.wait > 0 {

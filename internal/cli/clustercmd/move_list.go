@@ -52,17 +52,17 @@ func (f *moveFlags) cancelMoves(ctx context.Context, cl *client.Cluster, topics 
 		request.CancelAssign(m.Topic, m.Partition)
 	}
 	if len(list) > 0 && !f.dryRun {
-		answers, err := cl.AlterPartitionAssignments(ctx, request)
+		responses, err := cl.AlterPartitionAssignments(ctx, request)
 		if err != nil {
 			return err
 		}
 		d.Applied = true
 		for i := range d.Partitions {
 			row := &d.Partitions[i]
-			answer := answers[row.Topic][row.Partition]
+			response := responses[row.Topic][row.Partition]
 			// The reassignment may have ended meanwhile.
-			if row.Done = answer.Err == nil; !row.Done && !errors.Is(answer.Err, kerr.NoReassignmentInProgress) {
-				row.Error = client.KafkaError(answer.Err, answer.ErrMessage)
+			if row.Done = response.Err == nil; !row.Done && !errors.Is(response.Err, kerr.NoReassignmentInProgress) {
+				row.Error = client.KafkaError(response.Err, response.ErrMessage)
 			}
 		}
 	}

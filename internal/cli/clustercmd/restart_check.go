@@ -75,7 +75,7 @@ type stopEffects struct {
 	fewVoters   bool                   // the quorum needs each of its voters
 	fewReplicas []client.PartitionName // partitions that need each of their replicas
 	unseen      error                  // set if the lists may be incomplete
-	allUp       bool                   // each node has answered
+	allUp       bool                   // each node has responded
 }
 
 func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffects, error) {
@@ -115,7 +115,7 @@ func (d *stopEffects) mayPassLater() bool {
 	return (!d.Safe || d.unseen != nil) && len(d.fewReplicas) == 0 && !lacksPermission
 }
 
-// effectsOfStop counts only intact replicas on nodes that answer. A node or a disk that has just
+// effectsOfStop counts only intact replicas on nodes that respond. A node or a disk that has just
 // failed is still listed as in sync.
 func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least map[string]int) *stopEffects {
 	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.IsUp(id), Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}, DiskFull: []client.PartitionName{}}

@@ -79,13 +79,13 @@ func Read(ctx context.Context, cl *client.Cluster) (*State, error) {
 		configured, s.Gaps.Voters = ConfiguredVoters(ctx, cl, s.Serving())
 		s.VoterProblems = voterProblems(s.Quorum, all, configured)
 	}
-	for _, answer := range cl.AskForLogDirs(ctx, s.Serving()) {
-		s.addLogDirs(answer)
+	for _, response := range cl.AskForLogDirs(ctx, s.Serving()) {
+		s.addLogDirs(response)
 	}
 	return s, ctx.Err()
 }
 
-// isSilence reports whether a broker has not answered.
+// isSilence reports whether a broker has not responded.
 func isSilence(err error) bool {
 	return client.Is(err, client.Timeout) || client.Is(err, client.Unreachable)
 }
@@ -105,16 +105,16 @@ func (s *State) Serving() (ids []int32) {
 func queryVersions(ctx context.Context, cl *client.Cluster, s *State) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	answers, err := cl.ApiVersions(ctx)
+	responses, err := cl.ApiVersions(ctx)
 	if err != nil {
 		return err
 	}
-	s.addVersions(answers)
+	s.addVersions(responses)
 	return nil
 }
 
-func (s *State) addVersions(answers kadm.BrokersApiVersions) {
-	for _, one := range answers.Sorted() {
+func (s *State) addVersions(responses kadm.BrokersApiVersions) {
+	for _, one := range responses.Sorted() {
 		at := slices.IndexFunc(s.Brokers, func(b client.BrokerState) bool { return b.ID == one.NodeID })
 		switch {
 		case one.Err != nil:
@@ -132,7 +132,7 @@ func (s *State) addVersions(answers kadm.BrokersApiVersions) {
 	}
 	// A broker that the controller has fenced since the list of brokers was read is not asked.
 	for i := range s.Brokers {
-		if _, asked := answers[s.Brokers[i].ID]; !asked {
+		if _, asked := responses[s.Brokers[i].ID]; !asked {
 			s.Brokers[i].Fenced = true
 		}
 	}

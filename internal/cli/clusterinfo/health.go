@@ -12,7 +12,7 @@ import (
 // Health lists the problems of a cluster.
 type Health struct {
 	Healthy bool `json:"healthy"`
-	// Controller: the reason why no controller answers, or ""
+	// Controller: the reason why no controller responds, or ""
 	Controller      string                 `json:"controller"`
 	Unreachable     []int32                `json:"unreachable"` // brokers
 	Fenced          []int32                `json:"fenced"`      // brokers without heartbeats
@@ -87,7 +87,7 @@ func (h *Health) problems() []string {
 		}
 	}
 	if h.Controller != "" {
-		all = append(all, "no controller answers ("+h.Controller+")")
+		all = append(all, "no controller responds ("+h.Controller+")")
 	}
 	add(len(h.Unreachable), "broker", "cannot be reached", cli.JoinNumbers(h.Unreachable))
 	add(len(h.Fenced), "broker", "fenced", cli.JoinNumbers(h.Fenced))

@@ -39,7 +39,7 @@ func AddFlags(c *cobra.Command, timeout time.Duration) *Flags {
 	f := &Flags{}
 	f.BrokersFlag = AddBrokers(c, &f.Brokers, []string{"127.0.0.1:9092"}, "bootstrap servers, HOST:PORT,HOST:PORT; also --bootstrap-server")
 	AddSecurityFlags(c, &f.Security)
-	cli.AddDuration(c, &f.Timeout, "timeout", timeout, "longest wait for an answer")
+	cli.AddDuration(c, &f.Timeout, "timeout", timeout, "longest wait for a response")
 	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
 	return f
 }
@@ -70,7 +70,7 @@ func (f *Flags) ReadBrokers() error {
 	return err
 }
 
-// Connect returns a client after a broker has answered, so that a wrong address is reported at
+// Connect returns a client after a broker has responded, so that a wrong address is reported at
 // once.
 func (f *Flags) Connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
 	if f.Timeout <= 0 {

@@ -98,12 +98,12 @@ func explainCertificate(at string, err error) *cli.Failure {
 			f.Hint = "check the clock of this machine"
 		}
 	case errors.As(err, &unknown):
-		issuer := "an unknown authority"
+		issuer := "an unknown certificate authority"
 		if unknown.Cert != nil {
 			issuer = fmt.Sprintf("%q", certs.Issuer(unknown.Cert))
 		}
 		f.Message = fmt.Sprintf("the certificate of %s was issued by %s, which this command does not trust", at, issuer)
-		f.Hint = "add --tls-ca FILE with the certificate of that authority"
+		f.Hint = "add --tls-ca FILE with the certificate of that CA"
 	case errors.As(err, &name):
 		f.Message = name.Error()
 		f.Hint = "connect with one of these names, or give the broker a certificate for " + name.Host
@@ -116,7 +116,7 @@ func explainCertificate(at string, err error) *cli.Failure {
 	return f
 }
 
-// Unreachable explains why no broker has answered.
+// Unreachable explains why no broker has responded.
 func Unreachable(brokers []string, err error) error {
 	at := strings.Join(brokers, ",")
 	var dns *net.DNSError
@@ -129,7 +129,7 @@ func Unreachable(brokers []string, err error) error {
 	case errors.As(err, &dns):
 		return cli.NewFailure(cli.ExitFailed, "unreachable", "unknown host: "+dns.Name, "check the address in -b HOST:PORT")
 	case errors.Is(err, context.DeadlineExceeded):
-		return cli.NewFailure(cli.ExitTimeout, "timeout", "no answer from "+at+" in time",
+		return cli.NewFailure(cli.ExitTimeout, "timeout", "no response from "+at+" in time",
 			"check that it is a Kafka listener without TLS, or wait longer with --timeout")
 	}
 	return cli.NewFailure(cli.ExitFailed, "unreachable", fmt.Sprintf("cannot connect to %s: %v", at, err), "check that it is a Kafka listener without TLS")

@@ -126,7 +126,7 @@ func (d *consoleDemo) forward(w http.ResponseWriter, r *http.Request) {
 			break // the broker may have carried out the change
 		}
 	}
-	http.Error(w, "no broker of the demo has answered", http.StatusBadGateway)
+	http.Error(w, "no broker of the demo has responded", http.StatusBadGateway)
 }
 
 func (d *consoleDemo) adminOf(broker int32) string {

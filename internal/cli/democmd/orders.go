@@ -92,10 +92,10 @@ func (s *orderStream) send(ctx context.Context, n int64) {
 	s.sent++
 	s.mu.Unlock()
 	at := time.Now()
-	s.client.Produce(ctx, &kgo.Record{Key: []byte(o.Customer), Value: value}, func(r *kgo.Record, err error) { s.answered(r, at, err) })
+	s.client.Produce(ctx, &kgo.Record{Key: []byte(o.Customer), Value: value}, func(r *kgo.Record, err error) { s.onResult(r, at, err) })
 }
 
-func (s *orderStream) answered(r *kgo.Record, at time.Time, err error) {
+func (s *orderStream) onResult(r *kgo.Record, at time.Time, err error) {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()

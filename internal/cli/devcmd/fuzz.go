@@ -111,12 +111,12 @@ func (s targetSet) path(name string) string {
 	return name
 }
 
-// writeInput writes an input file into a folder, and returns its path. The name is its hash.
-func writeInput(folder, prefix string, values []any) (string, error) {
+// writeInput writes an input file into a directory, and returns its path. The name is its hash.
+func writeInput(dir, prefix string, values []any) (string, error) {
 	text := input.Append(nil, values)
 	sum := sha256.Sum256(text)
-	path := filepath.Join(folder, prefix+hex.EncodeToString(sum[:8]))
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+	path := filepath.Join(dir, prefix+hex.EncodeToString(sum[:8]))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
 	return path, os.WriteFile(path, text, 0o644)
@@ -202,11 +202,11 @@ contain the records of the file, so use only files with public content.`,
 				if err != nil {
 					return err
 				}
-				folder := filepath.Join(*dir, "Fuzz"+t.Name)
+				into := filepath.Join(*dir, "Fuzz"+t.Name)
 				if *dir == "" {
-					folder = set.path(t.Seeds())
+					into = set.path(t.Seeds())
 				}
-				path, err := writeInput(folder, "", s.Input)
+				path, err := writeInput(into, "", s.Input)
 				if err != nil {
 					return err
 				}

@@ -201,11 +201,11 @@ func (r *repro) shrinkInput(t target, values []any, result *reproResult) (err er
 	if err != nil {
 		return err
 	}
-	folder := filepath.Dir(result.File)
+	dir := filepath.Dir(result.File)
 	if r.set.root != "" {
-		folder = r.set.path(t.Seeds())
+		dir = r.set.path(t.Seeds())
 	}
-	if result.Shrunk, err = writeInput(folder, "shrunk-", small); err != nil {
+	if result.Shrunk, err = writeInput(dir, "shrunk-", small); err != nil {
 		return err
 	}
 	fmt.Fprintf(r.out, "  shrunk in %s to %s\n", cli.Counted(tries, "run"), result.Shrunk)

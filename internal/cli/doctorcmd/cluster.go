@@ -33,7 +33,7 @@ func examineCluster(ctx context.Context, cl *client.Cluster, flags *connect.Flag
 		d.add(check{"broker", broken, cli.Explain(err).Message, "see the log of the broker"})
 		return
 	}
-	d.add(check{"broker", healthy, fmt.Sprintf("%s answers in %s: cluster %s, %s", strings.Join(flags.Brokers, ","), took, m.Cluster, cli.Counted(len(m.Brokers), "broker")), ""})
+	d.add(check{"broker", healthy, fmt.Sprintf("%s responds in %s: cluster %s, %s", strings.Join(flags.Brokers, ","), took, m.Cluster, cli.Counted(len(m.Brokers), "broker")), ""})
 	d.addUnless(controllerCheck(ctx, cl, m))
 	s, stateErr := clusterinfo.Read(ctx, cl)
 	if stateErr != nil {
@@ -81,7 +81,7 @@ func controllerCheck(ctx context.Context, cl *client.Cluster, m kadm.Metadata) (
 	case err != nil && cli.Explain(err).Exit == cli.ExitDenied:
 		return check{name, unknown, cli.Explain(err).Message, ""}, client.Gap("the metadata quorum", err)
 	case err != nil || id < 0:
-		return check{name, broken, "no controller answers, so topics cannot be created or changed", "a majority of the controllers must run and reach each other; see the logs of the controllers"}, nil
+		return check{name, broken, "no controller responds, so topics cannot be created or changed", "a majority of the controllers must run and reach each other; see the logs of the controllers"}, nil
 	}
 	return check{name, healthy, fmt.Sprintf("broker %d", id), ""}, nil
 }
@@ -113,14 +113,14 @@ func listenerCheck(ctx context.Context, cl *client.Cluster, seeds []string, brok
 	return check{name, healthy, strings.Join(there, ", "), ""}
 }
 
-// shortReason returns a short reason why a broker has not answered.
+// shortReason returns a short reason why a broker has not responded.
 func shortReason(err error) string {
 	var dial *net.OpError
 	switch {
 	case errors.As(err, &dial) && dial.Op == "dial":
 		return client.DialReason(dial)
 	case errors.Is(err, context.DeadlineExceeded):
-		return "no answer"
+		return "no response"
 	}
 	return err.Error()
 }
@@ -131,14 +131,14 @@ func apiCheck(ctx context.Context, cl *client.Cluster) check {
 	const name = "api versions"
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	answers, err := cl.ApiVersions(ctx)
+	responses, err := cl.ApiVersions(ctx)
 	if err != nil {
 		return check{name, unknown, cli.Explain(err).Message, ""}
 	}
 	speaks := map[string][]string{}
 	var lacks []string
 	found := ""
-	for _, one := range answers.Sorted() {
+	for _, one := range responses.Sorted() {
 		if one.Err != nil {
 			continue // the check of the listeners reports this error
 		}
@@ -167,7 +167,7 @@ func apiCheck(ctx context.Context, cl *client.Cluster) check {
 		return check{name, doubtful, "the brokers do not support " + strings.Join(lacks, ", "), "some commands fail; upgrade the brokers"}
 	}
 	if found == "" {
-		return check{name, unknown, "no broker answered", ""}
+		return check{name, unknown, "no broker responded", ""}
 	}
 	return check{name, healthy, found, ""}
 }

@@ -221,12 +221,12 @@ func brokerHere(brokers []string) int {
 }
 
 // dataDirsHere returns the data directories of the broker with this process id. Millrace and Kafka
-// keep the file .lock open in each of them, so the answer needs no login.
+// keep the file .lock open in each of them, so the result needs no login.
 func dataDirsHere(pid int) (dirs []string) {
-	folder := fmt.Sprintf("/proc/%d/fd", pid)
-	files, _ := os.ReadDir(folder) // the files of another user's process are not visible
+	dir := fmt.Sprintf("/proc/%d/fd", pid)
+	files, _ := os.ReadDir(dir) // the files of another user's process are not visible
 	for _, file := range files {
-		if path, err := os.Readlink(filepath.Join(folder, file.Name())); err == nil && filepath.Base(path) == ".lock" {
+		if path, err := os.Readlink(filepath.Join(dir, file.Name())); err == nil && filepath.Base(path) == ".lock" {
 			if _, err := os.Stat(path); err == nil { // the broker may run in a container
 				dirs = append(dirs, filepath.Dir(path))
 			}

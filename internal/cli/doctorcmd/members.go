@@ -30,7 +30,7 @@ func internalTopicsCheck(ctx context.Context, cl *client.Cluster, s *clusterinfo
 	case err != nil:
 		return check{name, unknown, cli.Explain(err).Message, ""}
 	case len(s.Serving()) == 0:
-		return check{name, unknown, "no broker answered", ""}
+		return check{name, unknown, "no broker responded", ""}
 	case blocked != nil:
 		return check{name, doubtful, blocked.Sentence(), blocked.Remedy()}
 	}

@@ -199,11 +199,11 @@ func (g *groupDeletion) deleteOffsets(ctx context.Context, cl *client.Cluster) e
 		return nil
 	}
 	if g.share {
-		answer, err := cl.DeleteShareGroupOffsets(ctx, g.Name, set.Topics()...)
-		return cmp.Or(err, answer.Error())
+		response, err := cl.DeleteShareGroupOffsets(ctx, g.Name, set.Topics()...)
+		return cmp.Or(err, response.Error())
 	}
-	answer, err := cl.DeleteOffsets(ctx, g.Name, set)
-	return cmp.Or(err, answer.Error())
+	response, err := cl.DeleteOffsets(ctx, g.Name, set)
+	return cmp.Or(err, response.Error())
 }
 
 func (p *groupDeletions) apply(ctx context.Context, cl *client.Cluster, found []string, onlyOffsets bool) error {
@@ -214,12 +214,12 @@ func (p *groupDeletions) apply(ctx context.Context, cl *client.Cluster, found []
 			errs[g.Name] = g.deleteOffsets(ctx, cl)
 		}
 	} else {
-		answer, err := cl.DeleteGroups(ctx, found...)
+		response, err := cl.DeleteGroups(ctx, found...)
 		if err != nil && !client.IsPartial(err) {
 			return err
 		}
 		for _, name := range found {
-			one, ok := answer[name]
+			one, ok := response[name]
 			if !ok {
 				one.Err = errors.New("the response of the broker does not contain it")
 			}

@@ -144,7 +144,7 @@ func tasksText(tasks []groupinfo.Tasks) string {
 func words(list []string) string { return cmp.Or(strings.Join(list, " "), "-") }
 
 // incomplete returns an error that lists the missing results, or nil. It is called after the other
-// results were printed. missing is the error of brokers that did not answer.
+// results were printed. missing is the error of brokers that did not respond.
 func incomplete(groups []groupinfo.Description, missing error) error {
 	var unknown []string
 	for _, g := range groups {
@@ -153,7 +153,7 @@ func incomplete(groups []groupinfo.Description, missing error) error {
 		}
 	}
 	if missing != nil {
-		unknown = append(unknown, "groups of a broker that did not answer: "+cli.Explain(missing).Message)
+		unknown = append(unknown, "groups of a broker that did not respond: "+cli.Explain(missing).Message)
 	}
 	if len(unknown) == 0 {
 		return nil

@@ -298,10 +298,10 @@ func (p *seekPlan) store(ctx context.Context, cl *client.Cluster) (kadm.OffsetRe
 	if !p.share {
 		return cl.CommitOffsets(ctx, p.Group, offsets)
 	}
-	answer, err := groupinfo.SetStartOffsets(ctx, cl, p.Group, offsets)
+	response, err := groupinfo.SetStartOffsets(ctx, cl, p.Group, offsets)
 	results := kadm.OffsetResponses{}
 	offsets.Each(func(o kadm.Offset) {
-		if failed, ok := answer.Lookup(o.Topic, o.Partition); ok {
+		if failed, ok := response.Lookup(o.Topic, o.Partition); ok {
 			results.Add(kadm.OffsetResponse{Offset: o, Err: failed})
 		}
 	})
@@ -310,7 +310,7 @@ func (p *seekPlan) store(ctx context.Context, cl *client.Cluster) (kadm.OffsetRe
 
 func (p *seekPlan) apply(ctx context.Context, cl *client.Cluster) error {
 	joined := cli.NewFailure(cli.ExitFailed, "non_empty_group", fmt.Sprintf("a member has joined group %q meanwhile", p.Group), "stop its consumers and try again")
-	answer, err := p.store(ctx, cl)
+	response, err := p.store(ctx, cl)
 	if errors.Is(err, kerr.NonEmptyGroup) {
 		return joined
 	} else if err != nil {
@@ -318,7 +318,7 @@ func (p *seekPlan) apply(ctx context.Context, cl *client.Cluster) error {
 	}
 	var failed []string
 	for i, row := range p.Partitions {
-		one, ok := answer.Lookup(row.Topic, row.Partition)
+		one, ok := response.Lookup(row.Topic, row.Partition)
 		if !ok {
 			one.Err = errors.New("the response of the broker does not contain it")
 		}

@@ -219,7 +219,7 @@ func (d *dumping) files(path string, compat bool) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	list, source, err := folders([]string{path})
+	list, source, err := partitionDirs([]string{path})
 	if err != nil {
 		return nil, err
 	}
@@ -347,7 +347,7 @@ type batchRow struct {
 }
 
 func (d *dumping) log(path string) error {
-	folder := filepath.Base(filepath.Dir(path))
+	dir := filepath.Base(filepath.Dir(path))
 	d.beginLog(path)
 	var end int64
 	rest, err := inspect.Batches(d.ctx, d.source, path, math.MinInt64, math.MaxInt64, func(e *inspect.Entry) (err error) {
@@ -356,10 +356,10 @@ func (d *dumping) log(path string) error {
 		}
 		b, sound := e.Header, e.Sound()
 		if d.write != nil {
-			err = d.records(e, folder)
+			err = d.records(e, dir)
 		} else {
 			err = d.batch(&batchRow{
-				folder, b.Magic(), b.BaseOffset(), b.LastOffset(), e.Position, b.Size(), b.Count(), b.Codec().String(), b.LeaderEpoch(), b.MaxTimestamp(), b.LogAppendTime(),
+				dir, b.Magic(), b.BaseOffset(), b.LastOffset(), e.Position, b.Size(), b.Count(), b.Codec().String(), b.LeaderEpoch(), b.MaxTimestamp(), b.LogAppendTime(),
 				b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), b.Transactional(), markerOf(b), max(0, b.DeleteHorizonMs()), sound,
 			})
 		}
@@ -419,16 +419,16 @@ func (d *dumping) batch(r *batchRow) error {
 }
 
 // records prints the records of a batch. Those of coordinators are decoded.
-func (d *dumping) records(e *inspect.Entry, folder string) error {
+func (d *dumping) records(e *inspect.Entry, dir string) error {
 	b, position := e.Header, e.Position
 	if b.Control() {
 		return nil
 	}
-	topic, partition := folder, int64(0)
-	if i := strings.LastIndexByte(folder, '-'); i > 0 {
-		topic = folder[:i]
+	topic, partition := dir, int64(0)
+	if i := strings.LastIndexByte(dir, '-'); i > 0 {
+		topic = dir[:i]
 		// Other directories have no partition number.
-		partition, _ = strconv.ParseInt(folder[i+1:], 10, 32)
+		partition, _ = strconv.ParseInt(dir[i+1:], 10, 32)
 	}
 	err := e.Records(func(r record.Record) error {
 		if r.Offset < d.from || r.Offset >= d.to {
@@ -450,7 +450,7 @@ func (d *dumping) records(e *inspect.Entry, folder string) error {
 		return d.write(one)
 	})
 	if e := new(record.CheckError); errors.As(err, &e) {
-		d.noteDamage(position, false, fmt.Errorf("%s: the batch at offset %d cannot be read: %w", folder, b.BaseOffset(), err))
+		d.noteDamage(position, false, fmt.Errorf("%s: the batch at offset %d cannot be read: %w", dir, b.BaseOffset(), err))
 		return nil // the next batch may be readable
 	}
 	return err

@@ -77,13 +77,13 @@ func (d *dumping) wrongOffset(first, last, position, size int64, old bool) (prob
 	return problem
 }
 
-// isContiguous reports whether the log in a folder is known to have every offset.
-func (d *dumping) isContiguous(folder string) bool {
-	known, asked := d.contiguous[folder]
+// isContiguous reports whether the log in a directory is known to have every offset.
+func (d *dumping) isContiguous(dir string) bool {
+	known, asked := d.contiguous[dir]
 	if !asked {
-		list, files, err := folders([]string{folder})
+		list, files, err := partitionDirs([]string{dir})
 		known = err == nil && len(list) == 1 && inspect.IsContiguous(files, &list[0])
-		d.contiguous[folder] = known
+		d.contiguous[dir] = known
 	}
 	return known
 }
@@ -155,7 +155,7 @@ func (d *dumping) stays(path string, order offsetOrder, printFile func(d *dumpin
 	return !vanished(path)
 }
 
-// inUse reports whether a broker uses the log directory that has a file or a folder.
+// inUse reports whether a broker uses the log directory that contains a path.
 func inUse(path string) bool {
 	path, _ = filepath.Abs(path) // without a working directory the caller has not found the file either
 	dir := filepath.Dir(path)

@@ -20,9 +20,9 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// everyFile prints all files of a directory, and then those of its folders. A file that cannot be
-// read does not end the dump.
-func (d *dumping) everyFile(dir string, withFolders bool) error {
+// everyFile prints all files of a directory, and then those of its subdirectories. A file that
+// cannot be read does not end the dump.
+func (d *dumping) everyFile(dir string, withSubdirs bool) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
@@ -51,10 +51,10 @@ func (d *dumping) everyFile(dir string, withFolders bool) error {
 		var err error
 		switch {
 		case filepath.Base(path) == "lost+found":
-		case withFolders:
+		case withSubdirs:
 			err = d.everyFile(path, false)
 		default:
-			d.skipped = cmpOr(d.skipped, cli.NewFailure(cli.ExitFailed, "unreadable", "folders inside of "+cli.Printable(dir)+" were not printed", "name a log directory or a partition"))
+			d.skipped = cmpOr(d.skipped, cli.NewFailure(cli.ExitFailed, "unreadable", "directories inside of "+cli.Printable(dir)+" were not printed", "name a log directory or a partition"))
 		}
 		if errors.Is(err, fs.ErrNotExist) && vanished(path) && inUse(path) {
 			cli.Tell("note: the broker has removed %s during the dump", cli.Printable(path))
@@ -161,7 +161,7 @@ func hasSummary(path string) bool {
 // walk prints the parts of a file, except for batches outside of the requested offsets. It notes
 // the first invalid field as damage.
 func (d *dumping) walk(path string, printPart func(path string, p *fields.Part) error) error {
-	whole, err := filepath.Abs(path) // the name of the folder tells whether this is the metadata log
+	whole, err := filepath.Abs(path) // the name of the directory tells whether this is the metadata log
 	if err != nil {
 		return err
 	}

@@ -31,11 +31,11 @@ partition to millrace log repair, and the exit code is 4.`,
 	}
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		list, _, err := folders(args)
+		list, _, err := partitionDirs(args)
 		if err != nil {
 			return err
 		}
-		unlock, err := lockFolders(list)
+		unlock, err := lockDirs(list)
 		if err != nil {
 			return err
 		}
@@ -52,7 +52,7 @@ partition to millrace log repair, and the exit code is 4.`,
 				damaged = cmpOr(damaged, cli.NewFailure(cli.ExitDamaged, "damaged", r.Partition+": the log itself is damaged", "millrace log repair shows which records it can save"))
 				continue
 			}
-			if err := repairFolder(c.Context(), r.checked); err != nil {
+			if err := repairPartition(c.Context(), r.checked); err != nil {
 				return fmt.Errorf("%s: %w", r.Partition, err)
 			}
 			for _, name := range r.Caches {

@@ -104,9 +104,9 @@ func (u *unread) failure() error {
 		"the other partitions were read; run the command as the owner of the files, or as root, and with all disks mounted")
 }
 
-// folders returns the partitions in the directories of the arguments, and the file system that
-// shows them with the records that a crash has left in the journal.
-func folders(paths []string) ([]engine.Folder, vfs.FS, error) {
+// partitionDirs returns the partitions in the directories of the arguments, and the file system
+// that shows them with the records that a crash has left in the journal.
+func partitionDirs(paths []string) ([]engine.Folder, vfs.FS, error) {
 	var list []engine.Folder
 	files := vfs.OS
 	named, opened := map[string]bool{}, map[string]bool{}
@@ -142,9 +142,9 @@ func folders(paths []string) ([]engine.Folder, vfs.FS, error) {
 	return list, files, nil
 }
 
-// removedFolders returns the partitions whose folders are missing in the log directories among the
+// removedDirs returns the partitions that are missing in the log directories among the
 // arguments.
-func removedFolders(files vfs.FS, paths []string) (removed []engine.Folder, err error) {
+func removedDirs(files vfs.FS, paths []string) (removed []engine.Folder, err error) {
 	for _, dir := range logDirectories(paths) {
 		some, err := engine.RemovedFolders(files, dir, broker.BootID())
 		if err != nil {
@@ -175,9 +175,9 @@ func withJournal(files vfs.FS, dir string) (vfs.FS, error) {
 	return engine.WithJournal(files, dir)
 }
 
-// lockFolders locks the log directories of the partitions until unlock, so that no broker can start
+// lockDirs locks the log directories of the partitions until unlock, so that no broker can start
 // there. It returns an error if a broker uses one.
-func lockFolders(list []engine.Folder) (unlock func(), err error) {
+func lockDirs(list []engine.Folder) (unlock func(), err error) {
 	var held []io.Closer
 	unlock = func() {
 		for _, c := range held {

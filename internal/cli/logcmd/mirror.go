@@ -26,7 +26,7 @@ func newMirror() *cobra.Command {
 		Long: `The command copies every batch unchanged, with its offsets, timestamps, leader epoch and transaction. It also copies topic ids,
 settings and the committed offsets of groups. It runs until Ctrl-C, or with --exit until it has copied everything that existed
 at its start. After an interruption the next call continues at the end of the copy. If the source has compacted a partition
-beyond that end, the partition may be copied anew. The old copy stays until the new one is complete.
+beyond that end, the partition may be copied again. The old copy stays until the new one is complete.
 
 With --exit the command exits with 3 if a leader has records that stay above its high watermark for --timeout, and with 6 if
 ACLs may hide topics from the user. --topic limits the copy to topics that the user sees.

@@ -67,11 +67,11 @@ records then stop before it. The command lists partitions with such transactions
 	output := cli.AddOutput(c, "table", "json")
 	agreed := cli.AddConsent(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		list, _, err := folders(args)
+		list, _, err := partitionDirs(args)
 		if err != nil {
 			return err
 		}
-		unlock, err := lockFolders(list)
+		unlock, err := lockDirs(list)
 		if err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ records then stop before it. The command lists partitions with such transactions
 		if err != nil {
 			return err
 		}
-		if plan.removed, err = removedFolders(vfs.OS, args); err != nil {
+		if plan.removed, err = removedDirs(vfs.OS, args); err != nil {
 			return err
 		}
 		return cmpOr(plan.run(c.Context(), *output, agreed), plan.removedFailure())
@@ -177,7 +177,7 @@ func (p *repairPlan) run(ctx context.Context, output string, agreed *cli.Consent
 			hint = "mount the disk or restore the target of the link, and try again"
 			continue
 		}
-		if err := repairFolder(ctx, c); err != nil {
+		if err := repairPartition(ctx, c); err != nil {
 			return fmt.Errorf("%s: %w", c.Folder.Path, err)
 		}
 		still, err := damageLeft(ctx, &c.Folder)
@@ -204,7 +204,7 @@ func (p *repairPlan) run(ctx context.Context, output string, agreed *cli.Consent
 	return nil
 }
 
-// removedFailure returns an error for the partitions without a folder, or nil.
+// removedFailure returns an error for the partitions without a directory, or nil.
 func (p *repairPlan) removedFailure() error {
 	var names []string
 	for i := range p.removed {
@@ -213,21 +213,21 @@ func (p *repairPlan) removedFailure() error {
 	if names == nil {
 		return nil
 	}
-	return cli.NewFailure(cli.ExitDamaged, "damaged", "no repair is possible without the folders of "+strings.Join(names, ", "),
+	return cli.NewFailure(cli.ExitDamaged, "damaged", "no repair is possible without the partition directories of "+strings.Join(names, ", "),
 		"put them back; otherwise a broker copies these partitions from other replicas, or begins them again without records")
 }
 
-// repairFolder repairs a partition. If root runs the command, the new files get the owner of the
+// repairPartition repairs a partition. If root runs the command, the new files get the owner of the
 // directory, because the broker has to open them.
-func repairFolder(ctx context.Context, c *inspect.Checked) error {
+func repairPartition(ctx context.Context, c *inspect.Checked) error {
 	err := c.Repair(ctx, vfs.OS)
-	var folder unix.Stat_t
-	if os.Geteuid() != 0 || unix.Stat(c.Folder.Path, &folder) != nil || folder.Uid == 0 {
+	var dir unix.Stat_t
+	if os.Geteuid() != 0 || unix.Stat(c.Folder.Path, &dir) != nil || dir.Uid == 0 {
 		return err
 	}
 	for _, name := range slices.Concat(c.Logs(), c.Caches()) {
 		// The repair may have deleted the file.
-		if cerr := os.Lchown(filepath.Join(c.Folder.Path, name), int(folder.Uid), int(folder.Gid)); !errors.Is(cerr, fs.ErrNotExist) {
+		if cerr := os.Lchown(filepath.Join(c.Folder.Path, name), int(dir.Uid), int(dir.Gid)); !errors.Is(cerr, fs.ErrNotExist) {
 			err = errors.Join(err, cerr)
 		}
 	}
@@ -236,7 +236,7 @@ func repairFolder(ctx context.Context, c *inspect.Checked) error {
 
 // damageLeft checks a partition again and describes the first remaining damage, or returns "".
 func damageLeft(ctx context.Context, f *engine.Folder) (string, error) {
-	list, _, err := folders([]string{f.Path})
+	list, _, err := partitionDirs([]string{f.Path})
 	if err != nil {
 		return "", err
 	}

@@ -51,7 +51,7 @@ UNREADABLE is the number of bytes that are not valid batches. millrace log verif
 	}
 	output := cli.AddOutput(c, "table", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		list, files, err := folders(args)
+		list, files, err := partitionDirs(args)
 		if err != nil {
 			return err
 		}

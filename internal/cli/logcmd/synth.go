@@ -65,7 +65,7 @@ Faults, or all of them with --faults all:
 		if err := inspect.Synth(vfs.OS, args[0], *seed, chosen); err != nil {
 			return err
 		}
-		list, _, err := folders(args)
+		list, _, err := partitionDirs(args)
 		if err != nil {
 			return err
 		}

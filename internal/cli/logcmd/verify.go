@@ -42,7 +42,8 @@ type (
 		Damages   []damageRow           `json:"damages"`
 		// Unread: partitions, or parts of them, that could not be read, with the error
 		Unread []string `json:"unread"`
-		// Skipped: folders in a log directory that were not partitions when the command began
+		// Skipped: subdirectories of a log directory that were not partitions when the command
+		// began
 		Skipped []string `json:"skipped"`
 
 		checked int // partitions of which at least a part was read
@@ -69,7 +70,7 @@ The exit code is 4 if there is damage, and otherwise 1 if a file could not be re
 	}
 	output := cli.AddOutput(c, "table", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		list, files, err := folders(args)
+		list, files, err := partitionDirs(args)
 		if err != nil {
 			return err
 		}
@@ -91,7 +92,7 @@ The exit code is 4 if there is damage, and otherwise 1 if a file could not be re
 				document.add(r.Checked)
 			}
 		}
-		if err := document.addFolders(files, args, list); err != nil {
+		if err := document.addDirs(files, args, list); err != nil {
 			return err
 		}
 		if err := document.addJournals(list); err != nil {
@@ -150,18 +151,19 @@ func verifyAll(ctx context.Context, args []string, list []engine.Folder, files v
 	noteUse() // a broker may have started in the meantime
 	changing := slices.DeleteFunc(slices.Clone(results), func(r *inspect.Result) bool { return !used[filepath.Dir(r.Folder.Path)] })
 	return results, inspect.Confirm(ctx, changing, func() ([]engine.Folder, vfs.FS, error) {
-		return folders(slices.DeleteFunc(slices.Clone(args), vanished))
+		return partitionDirs(slices.DeleteFunc(slices.Clone(args), vanished))
 	})
 }
 
-// addFolders adds the partitions whose folders are gone, and the folders that are not partitions.
-func (d *verifyDocument) addFolders(files vfs.FS, args []string, list []engine.Folder) error {
-	removed, err := removedFolders(files, args)
+// addDirs adds the partitions whose directories are gone, and the directories that are not
+// partitions.
+func (d *verifyDocument) addDirs(files vfs.FS, args []string, list []engine.Folder) error {
+	removed, err := removedDirs(files, args)
 	for i := range removed {
 		f := &removed[i]
 		d.Classes[inspect.MissingSegment]++
 		d.Damages = append(d.Damages, damageRow{File: f.Path, Class: inspect.MissingSegment, From: &f.LogStart, To: &f.Durable,
-			Detail: fmt.Sprintf("the folder is missing, but the log was on disk up to offset %d", f.Durable)})
+			Detail: fmt.Sprintf("the partition directory is missing, but the log was on disk up to offset %d", f.Durable)})
 	}
 	d.Skipped = []string{}
 	partitions := map[string]bool{}
@@ -172,7 +174,7 @@ func (d *verifyDocument) addFolders(files vfs.FS, args []string, list []engine.F
 		if path, lost := lostMetadataLog(dir); lost {
 			d.Classes[inspect.MissingSegment]++
 			d.Damages = append(d.Damages, damageRow{File: path, Class: inspect.MissingSegment, From: new(int64),
-				Detail: "the folder of the metadata log is missing, so the node does not start; restore the node, or empty this log directory"})
+				Detail: "the directory of the metadata log is missing, so the node does not start; restore the node, or empty this log directory"})
 		}
 		entries, _ := os.ReadDir(dir) // the search for the partitions has read it
 		for _, e := range entries {

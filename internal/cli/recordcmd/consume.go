@@ -156,7 +156,7 @@ func (f *consumeFlags) consume(ctx context.Context, flags *connect.Flags, topics
 	r.watched = cli.Interactive(os.Stdout) && cli.Interactive(os.Stderr)
 	options := []kgo.Opt{
 		kgo.WithHooks(&r.pulse),
-		// The broker answers each fetch within this time. So an idle topic does not look like a
+		// The broker responds to each fetch within this time. So an idle topic does not look like a
 		// dead broker, and an idle partition does not delay the others.
 		kgo.FetchMaxWait(min(500*time.Millisecond, flags.Timeout/2+time.Millisecond)),
 	}
@@ -239,7 +239,7 @@ type reading struct {
 }
 
 // connect creates the client. disconnect leaves the group and closes the client. It gives up on a
-// broker that does not answer.
+// broker that does not respond.
 func (r *reading) connect(ctx context.Context, flags *connect.Flags, options []kgo.Opt) (disconnect func(), err error) {
 	lifetime, abort := context.WithCancel(context.WithoutCancel(ctx))
 	kc, err := flags.Connect(ctx, append(options, kgo.WithContext(lifetime))...)
@@ -370,7 +370,7 @@ func (r *reading) read(ctx context.Context) error {
 	}
 }
 
-// poll waits for records. idle is true if none came in time, although the brokers answer.
+// poll waits for records. idle is true if none came in time, although the brokers respond.
 func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err error) {
 	wait := r.timeout
 	if r.flags.exit {
@@ -389,7 +389,7 @@ func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err
 		return fetches, false, nil
 	}
 	if r.pulse.silence() >= r.timeout {
-		return nil, false, cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("no answer from %s for %s", strings.Join(r.brokers, ","), r.timeout), "use a longer --timeout")
+		return nil, false, cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("no response from %s for %s", strings.Join(r.brokers, ","), r.timeout), "use a longer --timeout")
 	}
 	if waits := r.waitsFor(); r.watched && waits != r.told {
 		r.told = waits
@@ -400,9 +400,9 @@ func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err
 
 // waitsFor returns a message for a user at a terminal that explains why there is no output.
 func (r *reading) waitsFor() string {
-	// The broker answers at least every 500 ms, even without records.
+	// The broker responds at least every 500 ms, even without records.
 	if r.pulse.silence() > 1500*time.Millisecond {
-		return "no answer from " + strings.Join(r.brokers, ",") + "; waiting"
+		return "no response from " + strings.Join(r.brokers, ",") + "; waiting"
 	}
 	return "waiting for more records of " + cli.Printable(strings.Join(r.topics, ", ")) + "; stop with Ctrl-C"
 }
@@ -457,7 +457,8 @@ func (r *reading) flushAndCommit(ctx context.Context) error {
 	return r.commit(ctx)
 }
 
-// pulse records the time of the last answer of a broker. The client itself retries without a limit.
+// pulse records the time of the last response from a broker. The client itself retries without a
+// limit.
 type pulse struct{ last atomic.Pointer[time.Time] }
 
 var _ kgo.HookBrokerE2E = (*pulse)(nil)

@@ -18,7 +18,7 @@ import (
 // can remove the last records, or they were aborted, and the client skips both silently. So this
 // function asks the leaders for the next records.
 //
-// A leader that does not answer is asked again after the next wait. If a leader cannot read its
+// A leader that does not respond is asked again after the next wait. If a leader cannot read its
 // disk for the whole timeout, the command ends with an error, because the client would retry
 // without a limit.
 func (r *reading) skipEmptyEnds(ctx context.Context) error {
@@ -88,15 +88,15 @@ func (r *reading) nothingBetween(ctx context.Context, topicID [16]byte, partitio
 		if err != nil || response.ErrorCode != 0 || fetch.Only(response) == nil {
 			return false, err
 		}
-		answer := fetch.Only(response)
-		if err := kerr.ErrorForCode(answer.ErrorCode); err != nil || answer.HighWatermark < end || r.flags.committed && answer.LastStableOffset < end {
+		part := fetch.Only(response)
+		if err := kerr.ErrorForCode(part.ErrorCode); err != nil || part.HighWatermark < end || r.flags.committed && part.LastStableOffset < end {
 			return false, err
 		}
-		if len(answer.RecordBatches) == 0 {
+		if len(part.RecordBatches) == 0 {
 			return true, nil
 		}
 		options := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, IsolationLevel: r.flags.isolationLevel(), Offset: next, Topic: partition.topic, Partition: partition.number}
-		fetched, after := kgo.ProcessFetchPartition(options, answer, kgo.DefaultDecompressor(), nil)
+		fetched, after := kgo.ProcessFetchPartition(options, part, kgo.DefaultDecompressor(), nil)
 		if fetched.Err != nil || after <= next {
 			return false, fetched.Err
 		}

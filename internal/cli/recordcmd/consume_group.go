@@ -96,11 +96,11 @@ func checkProtocol(ctx context.Context, cl *client.Cluster, protocol string) err
 	}
 	request := kmsg.NewPtrApiVersionsRequest()
 	request.ClientSoftwareName, request.ClientSoftwareVersion = "millrace", "1"
-	answer, err := request.RequestWith(ctx, cl.Raw)
+	response, err := request.RequestWith(ctx, cl.Raw)
 	if err != nil {
 		return err
 	}
-	for _, f := range answer.FinalizedFeatures {
+	for _, f := range response.FinalizedFeatures {
 		if f.Name == feature && f.MaxVersionLevel > 0 {
 			return nil
 		}
@@ -178,7 +178,7 @@ func (r *reading) checkAssigned(ctx context.Context) {
 	if !open {
 		return
 	}
-	// Without an answer the partitions so far must do.
+	// Without a response the partitions so far must do.
 	groups, _ := r.cluster.DescribeConsumerGroups(ctx, r.flags.group)
 	g := groups[r.flags.group]
 	id, _ := r.client.GroupMetadata()

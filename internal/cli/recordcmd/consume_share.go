@@ -49,12 +49,12 @@ func (r *reading) setFirstOffsets(ctx context.Context, cl *client.Cluster, exist
 			}
 		}
 	}
-	answer, err := groupinfo.SetStartOffsets(ctx, cl, r.flags.group, first)
+	response, err := groupinfo.SetStartOffsets(ctx, cl, r.flags.group, first)
 	if errors.Is(err, kerr.NonEmptyGroup) {
 		cli.Tell("note: the group has members, so its setting share.auto.offset.reset decides where it starts in new partitions")
 		return nil
 	}
-	if err = errors.Join(err, answer.Error()); err != nil {
+	if err = errors.Join(err, response.Error()); err != nil {
 		return fmt.Errorf("first offsets of group %q: %w", r.flags.group, err)
 	}
 	return nil

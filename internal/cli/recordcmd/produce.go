@@ -250,7 +250,7 @@ reading:
 }
 
 // tellWhyWaiting prints one note if records wait because a partition has no leader, or because no
-// broker answers. The client waits silently.
+// broker responds. The client waits silently.
 func tellWhyWaiting(ctx context.Context, kc *kgo.Client, topic string, acked *atomic.Int64, timeout time.Duration) {
 	tick := time.NewTicker(client.ElectionTime / 4)
 	defer tick.Stop()
@@ -275,7 +275,7 @@ func tellWhyWaiting(ctx context.Context, kc *kgo.Client, topic string, acked *at
 			return
 		}
 		if err != nil {
-			cli.Tell("note: no broker answers; waiting for up to %s more", left())
+			cli.Tell("note: no broker responds; waiting for up to %s more", left())
 			return
 		}
 		for _, p := range details[topic].Partitions.Sorted() {

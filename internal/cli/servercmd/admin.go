@@ -28,7 +28,7 @@ type adminListener struct {
 
 // listenAdmin opens the admin listener. A configured address must be free. If the default port is
 // in use, by another process or by a client listener, the broker runs without an admin listener.
-// secured reports that the server runs with --secure. secrets is the folder of --secrets, or "".
+// secured reports that the server runs with --secure. secrets is the directory of --secrets, or "".
 func listenAdmin(cfg *config.Config, secured bool, secrets string, log *slog.Logger) (*adminListener, error) {
 	at := cfg.Admin()
 	if at.Off {

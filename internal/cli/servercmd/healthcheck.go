@@ -26,9 +26,9 @@ type healthDocument struct {
 func NewHealthcheck() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "healthcheck",
-		Short: "Check that a broker answers and knows its controller; for container probes",
-		Long: `Ask a broker as a client does. The exit code is 0 if the broker answers and knows its controller, else 3. For a user who may not
-describe the cluster, the command says that the controller is not checked, and the exit code is 0 if the broker answers.
+		Short: "Check that a broker responds and knows its controller; for container probes",
+		Long: `Ask a broker as a client does. The exit code is 0 if the broker responds and knows its controller, else 3. For a user who may not
+describe the cluster, the command says that the controller is not checked, and the exit code is 0 if the broker responds.
 
 With --container it needs no login: if the listeners demand TLS or SASL, it asks the admin listener of the container.
 
@@ -58,7 +58,7 @@ offline.`,
 		case *output == "json":
 			return cli.PrintJSON(os.Stdout, health)
 		case health.Brokers == 0:
-			_, err = fmt.Println("healthy: the listener answers; without the admin listener or a login the controller is not checked")
+			_, err = fmt.Println("healthy: the listener responds; without the admin listener or a login the controller is not checked")
 		case health.Controller < 0:
 			_, err = fmt.Printf("healthy: cluster %s, %s; the controller is not checked, because this user may not describe the cluster\n", health.ClusterID, cli.Counted(health.Brokers, "broker"))
 		default:
@@ -69,7 +69,7 @@ offline.`,
 	return c
 }
 
-var errNoController = errors.New("no controller answers")
+var errNoController = errors.New("no controller responds")
 
 // connectError says that no broker has accepted the client.
 type connectError struct{ error }

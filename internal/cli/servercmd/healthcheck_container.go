@@ -27,7 +27,7 @@ const securedMarker = "millrace-secure-node.pem"
 
 // checkContainer checks a server --container with the same environment. The check of an image has
 // no login and does not know the flags of the server. So it uses the first of these ways that is
-// open: a request of a client, /readyz of the admin listener, or the first answer of a protected
+// open: a request of a client, /readyz of the admin listener, or the first response of a protected
 // listener.
 func checkContainer(ctx context.Context, flags *connect.Flags) (*healthDocument, error) {
 	cfg, err := config.PeekContainer(os.Getenv("MILLRACE_CONFIG"), os.Environ())
@@ -43,19 +43,19 @@ func checkContainer(ctx context.Context, flags *connect.Flags) (*healthDocument,
 	if l, ok := listenerFor(cfg, flags.Secured); ok {
 		health, err := askOwnListener(ctx, flags, cfg, l)
 		// Flags of the server may have moved the listener or protected it.
-		var unanswered *connectError
-		if !errors.As(err, &unanswered) || ctx.Err() != nil || flags.Secured.Login || flags.Secured.TLS != nil {
+		var unreachable *connectError
+		if !errors.As(err, &unreachable) || ctx.Err() != nil || flags.Secured.Login || flags.Secured.TLS != nil {
 			return health, err
 		}
 		failed = err
 	}
 	if admin := cfg.Admin(); !admin.Off {
-		if health, answered, err := askAdminListener(ctx, cfg, ownAddress(admin.Listener)); answered {
+		if health, responded, err := askAdminListener(ctx, cfg, ownAddress(admin.Listener)); responded {
 			return health, err
 		}
 	}
 	if len(cfg.Listeners()) == 0 {
-		return nil, errors.New("the admin listener does not answer, and the settings have no valid listener")
+		return nil, errors.New("the admin listener does not respond, and the settings have no valid listener")
 	}
 	address := ownAddress(cfg.Listeners()[0])
 	o, err := flags.Secured.Probe(ctx, address)
@@ -116,8 +116,9 @@ func askOwnListener(ctx context.Context, flags *connect.Flags, cfg *config.Confi
 	}))
 }
 
-// askAdminListener asks /readyz. answered is false if the admin listener of this node is not there.
-func askAdminListener(ctx context.Context, cfg *config.Config, address string) (health *healthDocument, answered bool, err error) {
+// askAdminListener asks /readyz. responded is false if the admin listener of this node is not
+// there.
+func askAdminListener(ctx context.Context, cfg *config.Config, address string) (health *healthDocument, responded bool, err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/readyz?cluster", nil)
 	if err != nil {
 		return nil, false, err

@@ -101,7 +101,7 @@ func (s *clusterSettings) newcomers(known, invited []int32) (list []newcomer) {
 	return list
 }
 
-// admitsNodes returns broker.Options.Join for a secure server that has the key of the authority,
+// admitsNodes returns broker.Options.Join for a secure server that has the key of the CA,
 // and nil for others. dir is the directory with the files of --secure.
 func admitsNodes(dir string, cfg *config.Config, log *slog.Logger, fresh bool) (func([]byte, netip.Addr) ([]byte, error), error) {
 	if dir == "" {
@@ -122,14 +122,14 @@ func admitsNodes(dir string, cfg *config.Config, log *slog.Logger, fresh bool) (
 	}
 	issuer := issuerOf(dir)
 	return func(request []byte, from netip.Addr) ([]byte, error) {
-		answer, refused, err := issuer.Answer(request, from, time.Now())
+		response, refused, err := issuer.Answer(request, from, time.Now())
 		switch {
 		case refused != "":
 			log.Warn("a node may not join the cluster", "from", from, "reason", refused)
 		case err == nil:
 			log.Info("a new node has got a certificate", "from", from)
 		}
-		return answer, err
+		return response, err
 	}, nil
 }
 
@@ -164,7 +164,8 @@ func joinCluster(ctx context.Context, text, dir string, dirs []string, cfg *conf
 			return nil // createIdentity does the rest
 		}
 	}
-	// A token is used up by the answer. So everything that can fail here comes before the request.
+	// A token is used up by the response. So everything that can fail here comes before the
+	// request.
 	var created []string
 	for _, one := range dirs {
 		if _, err := os.Stat(one); errors.Is(err, fs.ErrNotExist) {
@@ -280,7 +281,7 @@ func createJoinToken(ctx context.Context, dir string) (*joinToken, error) {
 	}
 	if _, err := os.Stat(filepath.Join(dir, authorityFile)); errors.Is(err, fs.ErrNotExist) {
 		if _, err := os.Stat(filepath.Join(dir, nodeFile)); err == nil {
-			return nil, cli.NewFailure(cli.ExitFailed, "no_authority", dir+" does not have the private key of the cluster's authority", "run this command on the node that was the first one of the cluster")
+			return nil, cli.NewFailure(cli.ExitFailed, "no_authority", dir+" does not have the private key of the cluster's certificate authority", "run this command on the node that was the first one of the cluster")
 		}
 		return nil, cli.NewFailure(cli.ExitUsage, "not_secure", dir+" is not the directory of a secure server", "name the directory with --data-dir; the server needs --secure")
 	}
@@ -302,7 +303,7 @@ func createJoinToken(ctx context.Context, dir string) (*joinToken, error) {
 	}
 	known, err := membersOf(ctx, dir, s)
 	if err != nil {
-		cli.Tell("note: the server must run when the next node starts, but it does not answer: %v", err)
+		cli.Tell("note: the server must run when the next node starts, but it does not respond: %v", err)
 	}
 	issuer, now := issuerOf(dir), time.Now()
 	list := s.newcomers(known, issuer.Invited(now))

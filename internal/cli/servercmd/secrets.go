@@ -25,7 +25,7 @@ import (
 	"github.com/millrace/millrace/internal/tools/backup"
 )
 
-// Files in the folder of --secrets, which all nodes of a cluster share and never write. The Helm
+// Files in the directory of --secrets, which all nodes of a cluster share and never write. The Helm
 // chart has a Secret with the same keys.
 const (
 	sharedCertificates    = "ca.crt"           // certificates that the nodes trust
@@ -35,33 +35,33 @@ const (
 	sharedMetricsPassword = "metrics-password" // may be missing
 )
 
-// sharedSecrets is the content of the folder of --secrets.
+// sharedSecrets is the content of the directory of --secrets.
 type sharedSecrets struct {
 	authority     *certs.Authority
 	trusted       []byte // PEM text
 	adminPassword string
 }
 
-func readSharedSecrets(folder string, now time.Time) (*sharedSecrets, error) {
-	trusted, err := textfile.Read(filepath.Join(folder, sharedCertificates))
+func readSharedSecrets(dir string, now time.Time) (*sharedSecrets, error) {
+	trusted, err := textfile.Read(filepath.Join(dir, sharedCertificates))
 	if err != nil {
 		return nil, err
 	}
-	key, err := textfile.Read(filepath.Join(folder, sharedKey))
+	key, err := textfile.Read(filepath.Join(dir, sharedKey))
 	if err != nil {
 		return nil, err
 	}
 	s := new(sharedSecrets)
 	if s.authority, s.trusted, err = certs.FindAuthority([]byte(key), []byte(trusted)); err != nil {
-		return nil, fmt.Errorf("%s and %s in %s: %w", sharedKey, sharedCertificates, folder, err)
+		return nil, fmt.Errorf("%s and %s in %s: %w", sharedKey, sharedCertificates, dir, err)
 	}
 	if end := s.authority.Certificate.NotAfter; now.After(end) {
-		return nil, fmt.Errorf("the authority in %s expired on %s", filepath.Join(folder, sharedCertificates), end.Format(time.DateOnly))
+		return nil, fmt.Errorf("the certificate authority in %s expired on %s", filepath.Join(dir, sharedCertificates), end.Format(time.DateOnly))
 	}
-	if s.adminPassword, err = readPassword(filepath.Join(folder, sharedAdminPassword)); err != nil {
+	if s.adminPassword, err = readPassword(filepath.Join(dir, sharedAdminPassword)); err != nil {
 		return nil, err
 	}
-	if _, err := readPassword(filepath.Join(folder, sharedMetricsPassword)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if _, err := readPassword(filepath.Join(dir, sharedMetricsPassword)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	return s, nil
@@ -79,23 +79,23 @@ func readPassword(path string) (string, error) {
 	return text, nil
 }
 
-// metricsPassword returns admin.Options.MetricsPassword for the folder of --secrets, which may be
-// "".
-func metricsPassword(folder string) func() (string, error) {
-	if folder == "" {
+// metricsPassword returns admin.Options.MetricsPassword for the directory of --secrets, which may
+// be "".
+func metricsPassword(dir string) func() (string, error) {
+	if dir == "" {
 		return nil
 	}
-	return func() (string, error) { return readPassword(filepath.Join(folder, sharedMetricsPassword)) }
+	return func() (string, error) { return readPassword(filepath.Join(dir, sharedMetricsPassword)) }
 }
 
 // issueFromSecrets writes the files of a secure server into dir, the first of the data directories.
 // Each start issues a new certificate, because a container has new addresses at each start. The key
-// of the authority stays in the folder of the secrets.
+// of the CA stays in the directory of the secrets.
 func issueFromSecrets(f serverFlags, dir string, dirs []string, cfg *config.Config, log *slog.Logger) error {
 	now := time.Now()
 	s, err := readSharedSecrets(f.secrets, now)
 	if err != nil {
-		return cli.NewFailure(cli.ExitUsage, "secrets", "--secrets: "+err.Error(), "millrace cluster secrets DIR creates such a folder; all nodes need the same one")
+		return cli.NewFailure(cli.ExitUsage, "secrets", "--secrets: "+err.Error(), "millrace cluster secrets DIR creates such a directory; all nodes need the same one")
 	}
 	node, err := s.authority.Issue(pkix.Name{CommonName: nodeName}, append(ownHosts(cfg), f.certificateNames...), now)
 	if err != nil {
@@ -146,11 +146,11 @@ func writeChanged(path string, before, text []byte, mode os.FileMode) error {
 func NewSecrets() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "secrets DIR",
-		Short: "Create the authority and the passwords that the nodes of a secure cluster share",
-		Long: `Create the folder for millrace server --secrets DIR. Nodes with this folder form a secure cluster without join tokens, which
+		Short: "Create the certificate authority and the passwords that the nodes of a secure cluster share",
+		Long: `Create the directory for millrace server --secrets DIR. Nodes with this directory form a secure cluster without join tokens, which
 suits containers. Files that exist stay as they are, so the command can run before each start.
 
-  ca.crt            the certificate of the authority, which clients need
+  ca.crt            the certificate of the CA, which clients need
   ca.key            its private key, with which each node issues its own certificate
   admin-password    the password of the first user, admin
   metrics-user      the user for Prometheus, metrics
@@ -181,13 +181,14 @@ type secretsDocument struct {
 	Created   []string `json:"created"` // names of the new files
 }
 
-// createSharedSecrets creates the missing files of a folder for --secrets, and returns their names.
-func createSharedSecrets(folder string, now time.Time) (created []string, err error) {
-	if err := createPrivate(filepath.Clean(folder)); err != nil {
+// createSharedSecrets creates the missing files of a directory for --secrets, and returns their
+// names.
+func createSharedSecrets(dir string, now time.Time) (created []string, err error) {
+	if err := createPrivate(filepath.Clean(dir)); err != nil {
 		return nil, err
 	}
 	missing := func(name string) bool {
-		_, err := os.Stat(filepath.Join(folder, name))
+		_, err := os.Stat(filepath.Join(dir, name))
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	type file struct {
@@ -215,11 +216,11 @@ func createSharedSecrets(folder string, now time.Time) (created []string, err er
 		if !missing(f.name) {
 			continue
 		}
-		if err := certs.WriteSecret(filepath.Join(folder, f.name), f.text, f.mode); err != nil {
+		if err := certs.WriteSecret(filepath.Join(dir, f.name), f.text, f.mode); err != nil {
 			return nil, err
 		}
 		created = append(created, f.name)
 	}
-	_, err = readSharedSecrets(folder, now)
+	_, err = readSharedSecrets(dir, now)
 	return created, err
 }

@@ -31,8 +31,8 @@ import (
 
 // Files in the first data directory of a server that runs with --secure. Kafka ignores such names.
 const (
-	authorityFile = engine.SecurePrefix + "authority.pem" // private key and certificate of the authority, on the first node only
-	trustedFile   = engine.SecurePrefix + "ca.pem"        // certificate of the authority; not secret
+	authorityFile = engine.SecurePrefix + "authority.pem" // private key and certificate of the CA, on the first node only
+	trustedFile   = engine.SecurePrefix + "ca.pem"        // certificate of the CA; not secret
 	nodeFile      = engine.SecurePrefix + "node.pem"      // private key and certificate of this node
 	usersFile     = engine.SecurePrefix + "users"         // the first user with its password
 	clusterFile   = engine.SecurePrefix + "cluster"       // how other nodes reach the cluster (cluster_join.go)
@@ -46,7 +46,7 @@ const (
 )
 
 // secureSettings are the defaults of a server that runs with --secure. All clients need TLS and a
-// login, and may do what ACLs allow. Other nodes need a certificate of the authority.
+// login, and may do what ACLs allow. Other nodes need a certificate of the CA.
 func secureSettings(dir string) map[string]string {
 	set := map[string]string{
 		"listeners":                                "SASL_SSL://:9092",
@@ -66,7 +66,7 @@ func secureSettings(dir string) map[string]string {
 	return set
 }
 
-// loadSecureConfig loads the configuration for --secure. The first start creates the authority, the
+// loadSecureConfig loads the configuration for --secure. The first start creates the CA, the
 // certificate of this node and the first user. A directory that was secured stays so without the
 // flag, unless there is a configuration file. A server with a join token gets its certificate from
 // another node instead, and one with --secrets issues it. dir is the directory with these files, or
@@ -236,8 +236,8 @@ func ownHosts(cfg *config.Config) []string {
 	return hosts
 }
 
-// clientFiles writes the files with which clients connect. It returns their folder, or "" if they
-// exist already or the server does not run with --secure.
+// clientFiles writes the files with which clients connect. It returns their directory, or "" if
+// they exist already or the server does not run with --secure.
 func clientFiles(cfg *config.Config, address string) (dir string, err error) {
 	users := cfg.String("millrace.first.users.file")
 	dir = filepath.Dir(users)

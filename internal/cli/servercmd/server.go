@@ -294,7 +294,7 @@ func reachable(listener string) string {
 const bannerNotes = 3
 
 // banner prints at most ten lines about the running broker.
-// secured is the folder of new files for clients, or "".
+// secured is the directory of new files for clients, or "".
 func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminListener, at launch.Ports, fresh bool, secured string) {
 	dirs := slices.Clone(cfg.DataDirs())
 	for i, dir := range dirs {
@@ -312,7 +312,7 @@ func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminList
 	durability := node.Durability()
 	var b strings.Builder
 	fmt.Fprintf(&b, "millrace %s, node %d, pid %d\n", cli.Version, cfg.Int("node.id"), os.Getpid())
-	// Someone who starts the server in another folder by mistake looks for the topics.
+	// Someone who starts the server in another directory by mistake looks for the topics.
 	content := "new"
 	if !fresh {
 		content = cli.Counted(node.View().Node().Topics, "topic")

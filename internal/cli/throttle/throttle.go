@@ -76,12 +76,12 @@ func Read(ctx context.Context, cl *client.Cluster, brokers []int32, partitions [
 		if err != nil {
 			return nil, err
 		}
-		for _, answer := range response.Resources {
-			r := client.Resource{Kind: answer.ResourceType, Name: answer.ResourceName}
-			if err := kerr.ErrorForCode(answer.ErrorCode); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+		for _, described := range response.Resources {
+			r := client.Resource{Kind: described.ResourceType, Name: described.ResourceName}
+			if err := kerr.ErrorForCode(described.ErrorCode); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 				t.Unread = client.Gap("the settings of "+cli.Printable(r.String()), err)
 			}
-			for _, c := range answer.Configs {
+			for _, c := range described.Configs {
 				switch {
 				case c.Source.String() != r.OwnSource() || !slices.Contains(names, c.Name) || c.Value != nil && *c.Value == "":
 				case c.Value != nil && strings.Contains(*c.Value, throttleMark):
@@ -172,7 +172,7 @@ func (t *Throttle) setRates(ctx context.Context, rate int64) error {
 		between, within = new(strconv.FormatInt(rate, 10)), new(strconv.FormatInt(rate-1, 10))
 	}
 	err := alterSettings(ctx, t.cl, map[client.Resource]map[string]*string{{Kind: kmsg.ConfigResourceTypeBroker}: {leaderRate: between, followerRate: between, diskRate: within}})
-	t.ownRates = rate != 0 || err != nil // a change without an answer may have taken effect
+	t.ownRates = rate != 0 || err != nil // a change without a response may have taken effect
 	return err
 }
 

@@ -91,15 +91,15 @@ func (d *partitionsDocument) carryOut(ctx context.Context, cl *client.Cluster, o
 		return err
 	}
 	var failed []string
-	for _, answer := range response.Topics {
+	for _, result := range response.Topics {
 		for i := range d.Topics {
-			if err := kerr.ErrorForCode(answer.ErrorCode); err != nil && d.Topics[i].Name == answer.Topic {
+			if err := kerr.ErrorForCode(result.ErrorCode); err != nil && d.Topics[i].Name == result.Topic {
 				message := ""
-				if answer.ErrorMessage != nil {
-					message = *answer.ErrorMessage
+				if result.ErrorMessage != nil {
+					message = *result.ErrorMessage
 				}
 				d.Topics[i].Error = client.KafkaError(err, message)
-				failed = append(failed, answer.Topic+": "+d.Topics[i].Error)
+				failed = append(failed, result.Topic+": "+d.Topics[i].Error)
 			}
 		}
 	}

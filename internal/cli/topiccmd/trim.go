@@ -170,7 +170,7 @@ func (p *trimPlan) apply(ctx context.Context, cl *client.Cluster) error {
 			offsets.AddOffset(row.Topic, row.Partition, row.New, -1)
 		}
 	}
-	answer, err := cl.DeleteRecords(ctx, offsets)
+	response, err := cl.DeleteRecords(ctx, offsets)
 	if err != nil && !client.IsPartial(err) {
 		return err
 	}
@@ -179,7 +179,7 @@ func (p *trimPlan) apply(ctx context.Context, cl *client.Cluster) error {
 		if row.New == row.Start {
 			continue
 		}
-		one, ok := answer.Lookup(row.Topic, row.Partition)
+		one, ok := response.Lookup(row.Topic, row.Partition)
 		if !ok {
 			one.Err = errors.New("the response of the broker does not contain it")
 		}

@@ -195,7 +195,7 @@ func fence(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction) erro
 		if err == nil {
 			err = kerr.ErrorForCode(response.ErrorCode)
 		}
-		// The coordinator answers this until the abort is complete.
+		// The coordinator returns this until the abort is complete.
 		if !errors.Is(err, kerr.ConcurrentTransactions) {
 			return err
 		}
@@ -223,10 +223,10 @@ func writeAborts(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction
 		}
 		one := kadm.TopicsSet{}
 		one.Add(p.Topic, p.Partition)
-		answer, err := cl.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ID, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: max(d.CoordinatorEpoch, 0), Topics: one})
+		response, err := cl.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ID, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: max(d.CoordinatorEpoch, 0), Topics: one})
 		if err == nil {
 			err = errors.New("the response of the broker does not contain it")
-			if r, ok := answer[p.ID].Topics[p.Topic].Partitions[p.Partition]; ok {
+			if r, ok := response[p.ID].Topics[p.Topic].Partitions[p.Partition]; ok {
 				err = r.Err
 			}
 		}

@@ -29,11 +29,11 @@ func describerOf(kind string) describer {
 // describeClassic describes groups with the classic protocol, in which a member assigns the
 // partitions.
 func describeClassic(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) error {
-	answer, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedGroups, error) {
-		answer, err := cl.DescribeGroups(ctx, names...)
-		return answer, errors.Join(err, groupsError(answer, func(g kadm.DescribedGroup) (string, error) { return g.Group, g.Err }))
+	response, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedGroups, error) {
+		response, err := cl.DescribeGroups(ctx, names...)
+		return response, errors.Join(err, groupsError(response, func(g kadm.DescribedGroup) (string, error) { return g.Group, g.Err }))
 	})
-	for _, g := range answer {
+	for _, g := range response {
 		d := Description{Summary: Summary{g.Group, g.State, "", g.ProtocolType, g.Coordinator.NodeID}, Assignor: g.Protocol, Members: []Member{}}
 		for _, m := range g.Members {
 			one := Member{ID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost}
@@ -57,11 +57,11 @@ func describeClassic(ctx context.Context, cl *client.Cluster, names []string, in
 // describeConsumer describes groups with the protocol of KIP-848, in which the broker assigns the
 // partitions.
 func describeConsumer(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) error {
-	answer, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedConsumerGroups, error) {
-		answer, err := cl.DescribeConsumerGroups(ctx, names...)
-		return answer, errors.Join(err, groupsError(answer, func(g kadm.DescribedConsumerGroup) (string, error) { return g.Group, g.Err }))
+	response, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedConsumerGroups, error) {
+		response, err := cl.DescribeConsumerGroups(ctx, names...)
+		return response, errors.Join(err, groupsError(response, func(g kadm.DescribedConsumerGroup) (string, error) { return g.Group, g.Err }))
 	})
-	for _, g := range answer {
+	for _, g := range response {
 		d := Description{Summary: Summary{g.Group, g.State, "", "consumer", g.Coordinator.NodeID}, Assignor: g.AssignorName, Members: []Member{},
 			GroupEpoch: &g.Epoch, AssignmentEpoch: &g.AssignmentEpoch}
 		for _, m := range g.Members {

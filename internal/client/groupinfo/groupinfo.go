@@ -37,7 +37,7 @@ type Summary struct {
 }
 
 // List returns all groups sorted by name. With a partial error it returns the groups of the
-// brokers that answered.
+// brokers that responded.
 func List(ctx context.Context, cl *client.Cluster) ([]Summary, error) {
 	return client.RetryUntilReady(ctx, cl, func() ([]Summary, error) {
 		var groups []Summary
@@ -199,8 +199,8 @@ func hidesGroup(ctx context.Context, cl *client.Cluster, name string) bool {
 	request := kmsg.NewPtrDescribeGroupsRequest()
 	request.Groups = []string{name}
 	for _, b := range cl.Raw.DiscoveredBrokers() {
-		if answer, err := request.RequestWith(ctx, b); err == nil {
-			return len(answer.Groups) == 1 && answer.Groups[0].ErrorCode == kerr.GroupAuthorizationFailed.Code
+		if response, err := request.RequestWith(ctx, b); err == nil {
+			return len(response.Groups) == 1 && response.Groups[0].ErrorCode == kerr.GroupAuthorizationFailed.Code
 		}
 	}
 	return false

@@ -38,10 +38,10 @@ func lacksCoordinator(ctx context.Context, cl *client.Cluster, name string) bool
 	request := kmsg.NewPtrFindCoordinatorRequest()
 	request.CoordinatorKey, request.CoordinatorKeys = name, []string{name}
 	for _, b := range cl.Raw.DiscoveredBrokers() {
-		if answer, err := request.RequestWith(ctx, b); err == nil {
-			code := answer.ErrorCode
-			if len(answer.Coordinators) == 1 {
-				code = answer.Coordinators[0].ErrorCode
+		if response, err := request.RequestWith(ctx, b); err == nil {
+			code := response.ErrorCode
+			if len(response.Coordinators) == 1 {
+				code = response.Coordinators[0].ErrorCode
 			}
 			return code == kerr.CoordinatorNotAvailable.Code
 		}

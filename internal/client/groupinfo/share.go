@@ -11,11 +11,11 @@ import (
 
 // describeShare describes share groups. Several members may have the same partition.
 func describeShare(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) error {
-	answer, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedShareGroups, error) {
-		answer, err := cl.DescribeShareGroups(ctx, names...)
-		return answer, errors.Join(err, groupsError(answer, func(g kadm.DescribedShareGroup) (string, error) { return g.GroupID, g.Err }))
+	response, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedShareGroups, error) {
+		response, err := cl.DescribeShareGroups(ctx, names...)
+		return response, errors.Join(err, groupsError(response, func(g kadm.DescribedShareGroup) (string, error) { return g.GroupID, g.Err }))
 	})
-	for _, g := range answer {
+	for _, g := range response {
 		d := Description{Summary: Summary{g.GroupID, g.GroupState, "", Share, g.Coordinator.NodeID}, Assignor: g.Assignor, Members: []Member{},
 			GroupEpoch: &g.GroupEpoch, AssignmentEpoch: &g.AssignmentEpoch}
 		for _, m := range g.Members {
@@ -34,11 +34,11 @@ func describeShare(ctx context.Context, cl *client.Cluster, names []string, into
 // partition. With an error of a partition it also returns the other partitions.
 func ShareOffsets(ctx context.Context, cl *client.Cluster, group string) (kadm.ShareOffsets, error) {
 	return client.RetryUntilReady(ctx, cl, func() (kadm.ShareOffsets, error) {
-		answer, err := cl.DescribeShareGroupOffsets(ctx, group)
-		if err = errors.Join(err, answer[group].Err); err != nil {
+		response, err := cl.DescribeShareGroupOffsets(ctx, group)
+		if err = errors.Join(err, response[group].Err); err != nil {
 			return nil, err
 		}
-		return answer[group].Offsets, answer[group].Offsets.Error()
+		return response[group].Offsets, response[group].Offsets.Error()
 	})
 }
 
@@ -60,12 +60,12 @@ func StartOffsets(ctx context.Context, cl *client.Cluster, group string) (client
 // SetStartOffsets moves a share group without members, and creates it if it does not exist. The
 // group forgets which records behind the new offsets it has delivered.
 func SetStartOffsets(ctx context.Context, cl *client.Cluster, group string, offsets kadm.Offsets) (kadm.AlterShareGroupOffsetsResponses, error) {
-	answer, err := client.RetryUntilReady(ctx, cl, func() (kadm.AlterShareGroupOffsetsResponses, error) {
-		answer, err := cl.AlterShareGroupOffsets(ctx, group, offsets)
-		return answer, errors.Join(err, answer.Error())
+	response, err := client.RetryUntilReady(ctx, cl, func() (kadm.AlterShareGroupOffsetsResponses, error) {
+		response, err := cl.AlterShareGroupOffsets(ctx, group, offsets)
+		return response, errors.Join(err, response.Error())
 	})
-	if answer != nil {
-		return answer, nil // it has the errors of the partitions
+	if response != nil {
+		return response, nil // it has the errors of the partitions
 	}
 	return nil, err
 }

@@ -30,7 +30,7 @@ type OpenProducer struct {
 
 // FindHanging returns the transactions that are open in partitions and that no coordinator
 // will end (KIP-664), one row for each producer. With a partial error it returns those of the
-// brokers that answered.
+// brokers that responded.
 func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error) {
 	topics, err := cl.ListTopicsWithInternal(ctx)
 	if err != nil {
@@ -187,16 +187,16 @@ func longestTransactionTime(ctx context.Context, cl *client.Cluster) time.Durati
 }
 
 // OpenProducers returns the producers with an open transaction for which the func returns true. The
-// error is partial if only some partitions have not answered.
+// error is partial if only some partitions have not responded.
 func OpenProducers(ctx context.Context, cl *client.Cluster, set kadm.TopicsSet, which func(kadm.DescribedProducer) bool) (map[OpenProducer]kadm.DescribedProducer, error) {
-	answer, err := cl.DescribeProducers(ctx, set)
-	answer.EachPartition(func(p kadm.DescribedProducersPartition) {
+	response, err := cl.DescribeProducers(ctx, set)
+	response.EachPartition(func(p kadm.DescribedProducersPartition) {
 		if err == nil && p.Err != nil && !errors.Is(p.Err, kerr.UnknownTopicOrPartition) {
 			err = partial(fmt.Errorf("the producers of %s: %w", client.PartitionName{Topic: p.Topic, Partition: p.Partition}, p.Err))
 		}
 	})
 	open := map[OpenProducer]kadm.DescribedProducer{}
-	answer.EachProducer(func(p kadm.DescribedProducer) {
+	response.EachProducer(func(p kadm.DescribedProducer) {
 		if p.CurrentTxnStartOffset >= 0 && which(p) {
 			open[OpenProducer{client.PartitionName{Topic: p.Topic, Partition: p.Partition}, p.ProducerID, p.CurrentTxnStartOffset}] = p
 		}
@@ -214,7 +214,7 @@ func dropCoordinated(ctx context.Context, cl *client.Cluster, suspects map[OpenP
 		producers = append(producers, p.ID)
 	}
 	slices.Sort(producers)
-	// Without the answer of a coordinator nobody can say that it does not know a transaction.
+	// Without the response of a coordinator nobody can say that it does not know a transaction.
 	topics, err := cl.WithLeaders(ctx, transactionsTopic)
 	if err == nil {
 		err = missingCoordinator(topics[transactionsTopic])

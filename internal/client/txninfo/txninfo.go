@@ -95,7 +95,7 @@ func (t *Transaction) open() bool {
 }
 
 // List returns the transactional ids in the wanted states, sorted by name, and then the
-// hanging transactions. missing is the error of brokers that did not answer.
+// hanging transactions. missing is the error of brokers that did not respond.
 func List(ctx context.Context, cl *client.Cluster, wanted func(state string) bool) (all []Transaction, missing, err error) {
 	all = []Transaction{}
 	listed, missing := client.RetryUntilReady(ctx, cl, func() (kadm.ListedTransactions, error) { return cl.ListTransactions(ctx, nil, nil) })
@@ -142,22 +142,22 @@ func Describe(ctx context.Context, cl *client.Cluster, ids []string) ([]Transact
 	if len(ids) == 0 {
 		return nil, nil // the client would describe all
 	}
-	answer, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedTransactions, error) {
-		answer, err := cl.DescribeTransactions(ctx, ids...)
+	response, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedTransactions, error) {
+		response, err := cl.DescribeTransactions(ctx, ids...)
 		for _, id := range ids {
-			if err == nil && kerr.IsRetriable(answer[id].Err) {
-				err = answer[id].Err
+			if err == nil && kerr.IsRetriable(response[id].Err) {
+				err = response[id].Err
 			}
 		}
-		return answer, err
+		return response, err
 	})
-	if answer == nil {
+	if response == nil {
 		return nil, err
 	}
 	now := time.Now()
 	var all []Transaction
 	for _, id := range ids {
-		d, ok := answer[id]
+		d, ok := response[id]
 		t := Transaction{ID: id, State: d.State, ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch,
 			Partitions: client.PartitionsByTopic(d.Topics), Err: d.Err}
 		if !ok {

@@ -11,12 +11,12 @@ import (
 // The key of the certificate authority of millrace server --secure never leaves its node over the
 // network. The user gives it to Save or to Restore as a file.
 
-// authorityCommonName is the name of the authority that millrace server --secure creates.
+// authorityCommonName is the name of the CA that millrace server --secure creates.
 const authorityCommonName = "Millrace authority"
 
-const authorityHint = "use the file millrace-secure-authority.pem in the data directory of the cluster's first node; with --secrets, keep that folder and leave out --authority"
+const authorityHint = "use the file millrace-secure-authority.pem in the data directory of the cluster's first node; with --secrets, keep that directory and leave out --authority"
 
-// ownCertificate returns the certificate of a broker if such an authority has issued it, or nil.
+// ownCertificate returns the certificate of a broker if such a CA has issued it, or nil.
 func ownCertificate(chain []*x509.Certificate) []byte {
 	if len(chain) == 0 || chain[0].Issuer.CommonName != authorityCommonName {
 		return nil
@@ -24,7 +24,7 @@ func ownCertificate(chain []*x509.Certificate) []byte {
 	return chain[0].Raw
 }
 
-// checkAuthority returns an error unless the text is the key of the authority that has issued a
+// checkAuthority returns an error unless the text is the key of the CA that has issued a
 // certificate.
 func checkAuthority(text, certificate []byte) error {
 	a, err := certs.ParseAuthority(text)
@@ -45,7 +45,7 @@ func checkAuthority(text, certificate []byte) error {
 }
 
 // readAuthority returns the key in a backup. The error is fs.ErrNotExist if the backup has none.
-func (f *folder) readAuthority(m *manifest) ([]byte, error) {
+func (f *directory) readAuthority(m *manifest) ([]byte, error) {
 	path := filepath.Join(f.path, authorityName)
 	text, err := os.ReadFile(path)
 	if err != nil {

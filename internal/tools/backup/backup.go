@@ -6,7 +6,7 @@
 //
 // A backup is not a data directory like the copy of migrate.Mirror, which deletes and truncates in
 // place. Save only adds bytes, and then replaces the manifest in one step. So the last backup stays
-// valid until the next one is complete. folder.go describes the files.
+// valid until the next one is complete. directory.go describes the files.
 //
 // Save works in passes. Each pass takes a cut, which is the end offset of every partition, and
 // copies up to it. The first pass copies nearly everything. The backup is the last cut, so its
@@ -79,7 +79,7 @@ const (
 // saver is the state of one call of Save.
 type saver struct {
 	options  Options
-	folder   *folder
+	dir      *directory
 	source   *source
 	previous *manifest // the last complete backup, which is empty in a new directory
 	replicas map[partitionID]*replica
@@ -110,10 +110,10 @@ func Save(ctx context.Context, o Options) (*Summary, error) {
 		}
 	}
 	var err error
-	if s.folder, err = createFolder(o.Dir); err != nil {
+	if s.dir, err = createDirectory(o.Dir); err != nil {
 		return nil, err
 	}
-	defer s.folder.close()
+	defer s.dir.close()
 	if err := s.resume(); err != nil {
 		return nil, err
 	}
@@ -121,13 +121,13 @@ func Save(ctx context.Context, o Options) (*Summary, error) {
 	if err = s.copyAll(ctx); err == nil {
 		var m *manifest
 		if m, err = s.commit(); err == nil {
-			summary := s.folder.summarize(m, "millrace.backup/v1")
+			summary := s.dir.summarize(m, "millrace.backup/v1")
 			summary.Copied = s.copied.Load()
 			return summary, nil
 		}
 	}
-	_ = s.checkpoint()  // without it the next call copies more
-	_ = s.folder.tidy() // the first error is reported
+	_ = s.checkpoint() // without it the next call copies more
+	_ = s.dir.tidy()   // the first error is reported
 	return nil, err
 }
 
@@ -140,21 +140,21 @@ func (s *saver) note(format string, args ...any) {
 
 // resume reads the state of the earlier calls.
 func (s *saver) resume() (err error) {
-	if s.previous, err = s.folder.read(manifestName); errors.Is(err, errAbsent) {
+	if s.previous, err = s.dir.read(manifestName); errors.Is(err, errAbsent) {
 		s.previous = &manifest{}
 	} else if err != nil {
 		return err
-	} else if err := s.folder.explain(manifestName, s.previous.decodeMetadata()); err != nil {
+	} else if err := s.dir.explain(manifestName, s.previous.decodeMetadata()); err != nil {
 		return err
 	}
 	last := s.previous
-	if progress, err := s.folder.read(progressName); err == nil {
+	if progress, err := s.dir.read(progressName); err == nil {
 		last = progress
 	}
 	for _, m := range []*manifest{s.previous, last} {
 		if id := s.source.image.ClusterID(); m.ClusterID != "" && m.ClusterID != id {
 			return problem("other_cluster", "use a new directory; a restored cluster has a new id, too",
-				"%s has a backup of the cluster %s, but the brokers belong to the cluster %s", s.folder.path, m.ClusterID, id)
+				"%s has a backup of the cluster %s, but the brokers belong to the cluster %s", s.dir.path, m.ClusterID, id)
 		}
 	}
 	if err := s.checkMetadata(); err != nil {
@@ -164,7 +164,7 @@ func (s *saver) resume() (err error) {
 	for _, p := range last.Partitions {
 		r := &replica{partition: p.clone(), goal: noCut}
 		for i := range p.Files {
-			if err := s.folder.checkSize(p, &p.Files[i]); err != nil {
+			if err := s.dir.checkSize(p, &p.Files[i]); err != nil {
 				s.note("%v; the partition is copied again", err)
 				r.renew()
 				break
@@ -178,7 +178,7 @@ func (s *saver) resume() (err error) {
 			r.earlier = p
 		}
 	}
-	return s.folder.tidy()
+	return s.dir.tidy()
 }
 
 // adopt updates the list of partitions and their leaders from the newest image.
@@ -299,7 +299,7 @@ func (s *saver) state() *manifest {
 
 // checkpoint saves the progress for the next call.
 func (s *saver) checkpoint() error {
-	err := s.folder.write(progressName, s.state())
+	err := s.dir.write(progressName, s.state())
 	s.savedAt = time.Now()
 	return err
 }
@@ -337,14 +337,14 @@ func (s *saver) commit() (*manifest, error) {
 		m.Gaps = append(m.Gaps, "possibly a transaction that was decided before another one in the backup: producers committed during each attempt; upgrade all nodes, run the command closer to them, or pause the producers")
 	}
 	if s.options.Authority != nil {
-		if err := s.folder.replace(authorityName, s.options.Authority); err != nil {
+		if err := s.dir.replace(authorityName, s.options.Authority); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.folder.write(manifestName, m); err != nil {
+	if err := s.dir.write(manifestName, m); err != nil {
 		return nil, err
 	}
-	if err := s.folder.tidy(); err != nil {
+	if err := s.dir.tidy(); err != nil {
 		s.note("files of the earlier backup could not be removed: %v", err)
 	}
 	return m, m.reviveDeleted()
@@ -352,7 +352,7 @@ func (s *saver) commit() (*manifest, error) {
 
 // dropDamaged makes a copy that this call cannot renew fit for a restore.
 func (s *saver) dropDamaged(p *partition) {
-	for _, err := range s.folder.dropDamaged(p) {
+	for _, err := range s.dir.dropDamaged(p) {
 		s.note("%v; the backup keeps the other files of the partition", err)
 	}
 }

@@ -60,7 +60,7 @@ func (s *saver) cut(ctx context.Context) error {
 }
 
 // takesProducers reports whether records above the high watermark may be acknowledged. That is the
-// case with acks=1. The coordinators answer only for records below it.
+// case with acks=1. The coordinators respond only for records below it.
 func (r *replica) takesProducers() bool { return !meta.Internal(r.Topic) }
 
 // readLogEnds sets the field written of the partitions.

@@ -13,7 +13,7 @@ import (
 // but a copy of hard links shares it. That of the directory belongs to one copy.
 
 // acquire locks the backup. how is LOCK_SH or LOCK_EX.
-func (f *folder) acquire(flags, how int) error {
+func (f *directory) acquire(flags, how int) error {
 	inUse := problem("in_use", "wait until that command has ended", "another backup, verify or restore is using %s", f.path)
 	var err error
 	if f.dir, err = os.Open(f.path); err != nil {
@@ -55,7 +55,7 @@ func (f *folder) acquire(flags, how int) error {
 }
 
 // close releases the locks, also after an error of acquire.
-func (f *folder) close() {
+func (f *directory) close() {
 	for _, locked := range []*os.File{f.lock, f.dir} {
 		if locked != nil {
 			_ = locked.Close() // nothing was written

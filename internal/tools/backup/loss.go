@@ -185,7 +185,7 @@ func (s *saver) checkMetadata() error {
 		what += fmt.Sprintf(", and %d more", len(lost)-1)
 	}
 	return problem("cluster_lost", "start the nodes with the newest metadata, or restore this backup; --accept-loss replaces it by the present state of the cluster",
-		"the cluster has returned to older metadata and lacks %s; the earlier backup in %s is unchanged", what, s.folder.path)
+		"the cluster has returned to older metadata and lacks %s; the earlier backup in %s is unchanged", what, s.dir.path)
 }
 
 // diverges reports whether an image cannot follow an earlier one. The epoch of a broker is the

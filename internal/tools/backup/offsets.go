@@ -87,7 +87,7 @@ func (r *restorer) correctOffsets(p *partition) (list []correction, err error) {
 		}
 		delete(open, producerID)
 	}
-	err = r.folder.eachBatch(p, &r.buf, func(b record.Batch) error {
+	err = r.dir.eachBatch(p, &r.buf, func(b record.Batch) error {
 		if b.Control() {
 			// Compaction may have left a marker without its record.
 			if m, err := record.ParseControl(r.decisions.settle(p, b)); err == nil {
@@ -150,7 +150,7 @@ func (r *restorer) correctShares(p *partition) (list []correction, err error) {
 	now := r.shape.backup.Moment.UnixMilli()
 	shard := share.NewShard(share.Options{Exists: func(share.TopicPartition) bool { return true }, Wall: func() int64 { return now }})
 	snapshots := map[schema.ShareStateKey]schema.ShareSnapshotValue{} // the last one of each state
-	err = r.folder.eachBatch(p, &r.buf, func(b record.Batch) error {
+	err = r.dir.eachBatch(p, &r.buf, func(b record.Batch) error {
 		return b.Iterate(record.Limits{}, func(rec record.Record) error {
 			kind, fields, _ := schema.CutInt16(rec.Key)
 			// A record that cannot be read is left to the coordinator, which reports it.

@@ -11,7 +11,7 @@ import (
 
 // A transaction may have read the records of an earlier one that has another coordinator. So the
 // copy of __transaction_state must have exactly the decisions to commit that were made before one
-// instant, although its partitions answer at different times.
+// instant, although its partitions respond at different times.
 //
 // The log ends of these partitions are therefore read in several rounds, one after the other. The
 // ends of a round have the decisions of one instant in two cases:
@@ -92,7 +92,7 @@ func (s *saver) cutDecisions(ctx context.Context) {
 	}
 }
 
-// decisionsKnown reports whether all partitions of __transaction_state have answered in this pass.
+// decisionsKnown reports whether all partitions of __transaction_state have responded in this pass.
 func (s *saver) decisionsKnown() bool {
 	return len(s.sorted(func(r *replica) bool { return r.holdsTransactions() && !r.working() })) == 0
 }

@@ -148,7 +148,7 @@ func (s *saver) take(ctx context.Context, r *replica, batches []byte, sent time.
 	if r.failure = err; len(added.data) == 0 {
 		return nil
 	}
-	if err := s.folder.add(&r.partition, &added); err != nil {
+	if err := s.dir.add(&r.partition, &added); err != nil {
 		return err
 	}
 	s.copied.Add(int64(len(added.data)))
@@ -187,7 +187,7 @@ func (s *saver) renewOversized(ctx context.Context) {
 		return
 	}
 	s.source.readSettings(ctx)
-	// The sizes of a broker that does not answer are missing, and its partitions stay as they are.
+	// The sizes of a broker that does not respond are missing, and its partitions stay as they are.
 	brokers, _ := kadm.NewClient(s.source.client).DescribeAllLogDirs(ctx, nil)
 	for _, r := range large {
 		p, ok := brokers[r.leader].LookupPartition(r.Topic, r.Number)

@@ -53,7 +53,7 @@ type Restored struct {
 
 // restorer is the state of one call of Restore.
 type restorer struct {
-	folder      *folder
+	dir         *directory
 	shape       *shape
 	node        int32
 	image       *meta.Image // of the restored cluster
@@ -68,12 +68,12 @@ type restorer struct {
 // Restore creates the data directory of one node. It checks each file that it reads. After an error
 // the directory is empty.
 func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
-	f, m, err := openFolder(o.Backup)
+	f, m, err := openDirectory(o.Backup)
 	if err != nil {
 		return nil, err
 	}
 	defer f.close()
-	r := &restorer{folder: f, shape: newShape(m, o.Node == Alone), node: o.Node, decisions: newDecisions()}
+	r := &restorer{dir: f, shape: newShape(m, o.Node == Alone), node: o.Node, decisions: newDecisions()}
 	if o.Node == Alone {
 		r.node = r.shape.nodes[0]
 	} else if !slices.Contains(r.shape.nodes, o.Node) {
@@ -110,7 +110,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 		if !slices.Contains(r.stateOf(p).Replicas, r.node) {
 			continue
 		}
-		// The transactional ids begin anew, because the restore ends their transactions.
+		// The transactional ids start without state, because the restore ends their transactions.
 		if result.Partitions++; p.Topic != meta.TransactionsTopic {
 			own, result.Bytes = append(own, p), result.Bytes+p.bytes()
 		}
@@ -156,7 +156,7 @@ func checkSpace(dir string, size int64) error {
 func (r *restorer) readDecisions() error {
 	for _, p := range r.shape.backup.Partitions {
 		if p.Topic == meta.TransactionsTopic {
-			if err := r.folder.eachBatch(p, &r.buf, func(b record.Batch) error { return eachState(b, r.decisions.add) }); err != nil {
+			if err := r.dir.eachBatch(p, &r.buf, func(b record.Batch) error { return eachState(b, r.decisions.add) }); err != nil {
 				return fmt.Errorf("%s: %w", p, err)
 			}
 		}
@@ -185,13 +185,13 @@ func (r *restorer) fill(ctx context.Context, path string, own []*partition, log 
 			return fmt.Errorf("%s: %w", p, err)
 		}
 	}
-	return quorum.Seed(dir, r.node, r.image, r.shape.founders())
+	return quorum.Seed(dir, r.node, r.image, r.shape.initialVoters())
 }
 
 // restorePartition writes the log of a partition. All replicas get the same bytes.
 func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *partition) error {
 	if p.End == 0 {
-		return nil // the first append creates the folder
+		return nil // the first append creates the directory
 	}
 	t := r.image.TopicByID(p.TopicID) // a deleted topic may have another name there
 	c := r.defaults.TopicsUnder(r.image.BrokerConfig(-1))(t.Config)
@@ -224,7 +224,7 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 			return err
 		}
 	}
-	err := r.folder.eachBatch(p, &r.buf, func(b record.Batch) error {
+	err := r.dir.eachBatch(p, &r.buf, func(b record.Batch) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

@@ -49,7 +49,7 @@ func (s *source) readSettings(ctx context.Context) {
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	s.undescribed = map[int32]error{}
-	for _, id := range s.answered {
+	for _, id := range s.responded {
 		asking.Go(func() {
 			values, err := s.describeBroker(ctx, id)
 			mu.Lock()

@@ -87,8 +87,8 @@ func (s *shape) directory(node int32) wire.UUID {
 	return wire.NewUUID(s.random(fmt.Sprint("directory ", node)))
 }
 
-// founders returns the voters for quorum.Seed.
-func (s *shape) founders() (list []meta.Node) {
+// initialVoters returns the voters for quorum.Seed.
+func (s *shape) initialVoters() (list []meta.Node) {
 	if s.alone {
 		return nil
 	}

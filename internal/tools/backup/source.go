@@ -38,9 +38,9 @@ const (
 )
 
 var (
-	errNoLeader = errors.New("the partition has no leader")
-	errNoEnd    = errors.New("the end offset of the partition is not known")
-	errNoAnswer = errors.New("the response of the leader lacks the partition")
+	errNoLeader      = errors.New("the partition has no leader")
+	errNoEnd         = errors.New("the end offset of the partition is not known")
+	errNotInResponse = errors.New("the response of the leader lacks the partition")
 )
 
 // source has the requests to the cluster.
@@ -55,10 +55,10 @@ type source struct {
 	image    *meta.Image
 	snapshot []byte
 	redacted bool
-	// certificate is that of a broker, if the authority of millrace server --secure has issued it.
+	// certificate is that of a broker, if the CA of millrace server --secure has issued it.
 	certificate []byte
 
-	answered []int32 // the brokers that have answered the last request for the metadata
+	responded []int32 // the brokers that have responded to the last request for the metadata
 	// silent has the errors of the other brokers that the metadata does not show as stopped. They may
 	// have acknowledged later changes.
 	silent      map[int32]error
@@ -81,7 +81,7 @@ func (s *source) close() {
 // pause limits the rate of requests to a cluster that is not ready.
 func pause(ctx context.Context) { _ = clock.Sleep(ctx, retryAfter) } // the caller checks the context
 
-// refreshPatiently repeats refresh while the cluster does not answer, at most for the time-out.
+// refreshPatiently repeats refresh while the cluster does not respond, at most for the time-out.
 func (s *source) refreshPatiently(ctx context.Context) error {
 	for began := time.Now(); ; pause(ctx) {
 		err := s.refresh(ctx)
@@ -100,29 +100,29 @@ func (s *source) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	type answer struct {
+	type response struct {
 		address string
 		conn    net.Conn
 		fresh   bool
 		*export.Response
 		err error
 	}
-	answers := make([]answer, len(cluster.Brokers))
+	responses := make([]response, len(cluster.Brokers))
 	var asking sync.WaitGroup
 	for i, b := range cluster.Brokers {
-		a := &answers[i]
+		a := &responses[i]
 		a.address = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 		a.conn = s.conns[a.address]
 		a.fresh = a.conn == nil
 		asking.Go(func() { a.conn, a.Response, a.err = s.export(ctx, a.address, a.conn) })
 	}
 	asking.Wait()
-	var newest *answer
+	var newest *response
 	closed, denied := 0, false
-	s.answered, s.silent = nil, map[int32]error{}
+	s.responded, s.silent = nil, map[int32]error{}
 	err = errors.New("the cluster has no running broker")
-	for i := range answers {
-		a := &answers[i]
+	for i := range responses {
+		a := &responses[i]
 		if a.err != nil {
 			delete(s.conns, a.address)
 			s.silent[cluster.Brokers[i].NodeID] = a.err
@@ -132,7 +132,7 @@ func (s *source) refresh(ctx context.Context) error {
 			}
 			continue
 		}
-		s.answered = append(s.answered, cluster.Brokers[i].NodeID)
+		s.responded = append(s.responded, cluster.Brokers[i].NodeID)
 		if s.conns[a.address] = a.conn; newest == nil || a.Index > newest.Index {
 			newest = a
 		}
@@ -141,7 +141,7 @@ func (s *source) refresh(ctx context.Context) error {
 	case denied:
 		return problem("not_super_user", "log in as a user in super.users of all brokers, such as admin of millrace server --secure",
 			"only a super user may back up the cluster, because the backup has the credentials of all users")
-	case closed > 0 && closed == len(answers):
+	case closed > 0 && closed == len(responses):
 		return problem("unsupported", "upgrade the cluster; millrace log mirror copies the records of Kafka and of earlier releases",
 			"the brokers do not know the request for a backup, so they run Kafka or an earlier release of Millrace")
 	case newest == nil:
@@ -166,7 +166,7 @@ func (s *source) refresh(ctx context.Context) error {
 func (s *source) unseen() (list []string) {
 	s.image.EachBroker(func(b *meta.Broker) bool {
 		if err := s.silent[b.ID]; err != nil && !b.Fenced {
-			list = append(list, fmt.Sprintf("possibly the last changes of the metadata: node %d does not answer, and the others have not noticed that: %v", b.ID, err))
+			list = append(list, fmt.Sprintf("possibly the last changes of the metadata: node %d does not respond, and the others have not noticed that: %v", b.ID, err))
 		} else if err := s.undescribed[b.ID]; err != nil && !b.Fenced {
 			list = append(list, fmt.Sprintf("the settings of node %d: %v", b.ID, err))
 		}
@@ -249,13 +249,13 @@ func (s *source) request(ctx context.Context, r *replica, request kmsg.Request) 
 	}
 	response, err := s.client.Broker(int(r.leader)).Request(ctx, request)
 	if err != nil {
-		return nil, fmt.Errorf("broker %d does not answer: %w", r.leader, err)
+		return nil, fmt.Errorf("broker %d does not respond: %w", r.leader, err)
 	}
 	return response, nil
 }
 
-// offsetAnswer is the part of a response for one partition.
-type offsetAnswer struct {
+// offsetResponse is the part of a response for one partition.
+type offsetResponse struct {
 	topic  string
 	number int32
 	offset int64
@@ -264,7 +264,7 @@ type offsetAnswer struct {
 
 // askLeaders sends a request to the leader of each partition, and calls found once for each
 // partition. The list is sorted by topic. The calls for different leaders run at the same time.
-func (s *source) askLeaders(ctx context.Context, list []*replica, build func([]*replica) kmsg.Request, read func(kmsg.Response) []offsetAnswer, found func(r *replica, offset int64, err error)) {
+func (s *source) askLeaders(ctx context.Context, list []*replica, build func([]*replica) kmsg.Request, read func(kmsg.Response) []offsetResponse, found func(r *replica, offset int64, err error)) {
 	type place struct {
 		topic  string
 		number int32
@@ -277,7 +277,7 @@ func (s *source) askLeaders(ctx context.Context, list []*replica, build func([]*
 		}
 		response, err := s.request(ctx, list[0], build(list))
 		if err == nil {
-			err = errNoAnswer
+			err = errNotInResponse
 			for _, a := range read(response) {
 				if r := asked[place{a.topic, a.number}]; r != nil {
 					delete(asked, place{a.topic, a.number})
@@ -304,13 +304,13 @@ func (s *source) listOffsets(ctx context.Context, list []*replica, timestamp int
 			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, Timestamp: timestamp})
 		}
 		return request
-	}, func(response kmsg.Response) (answers []offsetAnswer) {
+	}, func(response kmsg.Response) (responses []offsetResponse) {
 		for _, t := range response.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
-				answers = append(answers, offsetAnswer{t.Topic, p.Partition, p.Offset, p.ErrorCode})
+				responses = append(responses, offsetResponse{t.Topic, p.Partition, p.Offset, p.ErrorCode})
 			}
 		}
-		return answers
+		return responses
 	}, found)
 }
 
@@ -327,13 +327,13 @@ func (s *source) epochEnds(ctx context.Context, list []*replica, epoch func(*rep
 			t.Partitions = append(t.Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, LeaderEpoch: epoch(r)})
 		}
 		return request
-	}, func(response kmsg.Response) (answers []offsetAnswer) {
+	}, func(response kmsg.Response) (responses []offsetResponse) {
 		for _, t := range response.(*kmsg.OffsetForLeaderEpochResponse).Topics {
 			for _, p := range t.Partitions {
-				answers = append(answers, offsetAnswer{t.Topic, p.Partition, p.EndOffset, p.ErrorCode})
+				responses = append(responses, offsetResponse{t.Topic, p.Partition, p.EndOffset, p.ErrorCode})
 			}
 		}
-		return answers
+		return responses
 	}, found)
 }
 

@@ -48,9 +48,9 @@ func countAccess(im *meta.Image) (n accessCounts) {
 	return n
 }
 
-const lacksAuthority = "the key of the certificate authority; add it with --authority or keep the folder of --secrets, or clients need a new CA certificate"
+const lacksAuthority = "the key of the certificate authority; add it with --authority or keep the directory of --secrets, or clients need a new CA certificate"
 
-func (f *folder) summarize(m *manifest, schema string) *Summary {
+func (f *directory) summarize(m *manifest, schema string) *Summary {
 	im := m.image
 	s := &Summary{Schema: schema, Dir: f.path, ClusterID: m.ClusterID, Moment: m.Moment, Complete: len(m.Gaps) == 0,
 		Topics: im.TopicCount(), Partitions: im.PartitionCount(), Secure: m.Certificate != nil, Lacks: []string{}, Damaged: []string{},
@@ -91,7 +91,7 @@ type Progress func(total int64) (done func(bytes int64))
 // Verify reads all files of a backup and compares them with the manifest. Damaged files with records
 // are in the summary, and are not an error.
 func Verify(ctx context.Context, dir string, progress Progress) (*Summary, error) {
-	f, m, err := openFolder(dir)
+	f, m, err := openDirectory(dir)
 	if err != nil {
 		return nil, err
 	}

@@ -14,8 +14,9 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// stageName is the folder in which a restore writes a data directory. A server refuses a directory
-// that has it and no meta.properties. It lies inside the data directory, which may be a mount point.
+// stageName is the directory in which a restore writes a data directory. A server refuses a
+// directory that has it and no meta.properties. It lies inside the data directory, which may be a
+// mount point.
 const stageName = "unfinished-restore"
 
 // identityName is the file that makes a directory a data directory, so it is moved last.

@@ -25,8 +25,8 @@ import (
 // side. A file system that can clone files shares blocks until one side changes them.
 
 type (
-	// folder is the directory of a partition to copy.
-	folder struct {
+	// partitionDir is the directory of a partition to copy.
+	partitionDir struct {
 		path  string
 		files []file
 		id    wire.UUID // id of the topic, if partition.metadata is missing
@@ -39,7 +39,7 @@ type (
 )
 
 // logs returns the names of the log files, sorted by offset.
-func (f *folder) logs() (names []string) {
+func (f *partitionDir) logs() (names []string) {
 	for _, one := range f.files {
 		if filepath.Ext(one.name) == ".log" {
 			names = append(names, one.name)
@@ -52,7 +52,7 @@ func (f *folder) logs() (names []string) {
 // from log repair, which are not copied. Symbolic links are followed. Anything else that is not a
 // regular file is an error. After an unclean stop the indexes of the newest segment are left out:
 // they have space for 10 MiB each that was allocated ahead, and the recovery creates them again.
-func contents(path string, unclean bool) (f folder, kept int, err error) {
+func contents(path string, unclean bool) (f partitionDir, kept int, err error) {
 	f.path = path
 	entries, err := os.ReadDir(path)
 	if err != nil {
@@ -140,8 +140,8 @@ const block = 4 << 10
 // clone need none.
 func (p *Plan) copySize(dir string) (size int64) {
 	clones := map[uint64]bool{} // by device of the source
-	for i := range p.folders {
-		f := &p.folders[i]
+	for i := range p.partitionDirs {
+		f := &p.partitionDirs[i]
 		size += block
 		for _, one := range f.files {
 			can, known := clones[one.device]
@@ -178,8 +178,8 @@ func (p *Plan) takeAll(ctx context.Context, s *stage) error {
 	}
 	read, end := p.options.Progress("copying", p.bytes())
 	defer end()
-	for i := range p.folders {
-		if err := p.take(ctx, &p.folders[i], filepath.Join(s.path, filepath.Base(p.folders[i].path)), read); err != nil {
+	for i := range p.partitionDirs {
+		if err := p.take(ctx, &p.partitionDirs[i], filepath.Join(s.path, filepath.Base(p.partitionDirs[i].path)), read); err != nil {
 			return err
 		}
 	}
@@ -187,7 +187,7 @@ func (p *Plan) takeAll(ctx context.Context, s *stage) error {
 }
 
 // take copies the directory of a partition.
-func (p *Plan) take(ctx context.Context, f *folder, to string, read func(int64)) error {
+func (p *Plan) take(ctx context.Context, f *partitionDir, to string, read func(int64)) error {
 	if err := os.Mkdir(to, 0o755); err != nil {
 		return err
 	}

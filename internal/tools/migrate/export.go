@@ -65,17 +65,17 @@ func (e *kafkaExport) plan(ctx context.Context) (err error) {
 		return err
 	}
 	for _, t := range e.clusterMetadata.topics {
-		var folders []string
+		var partitionDirs []string
 		for number := range t.Partitions {
-			folder, err := e.find(t, number)
+			partitionDir, err := e.find(t, number)
 			if err != nil {
 				return err
 			}
-			if folder != "" {
-				folders = append(folders, folder)
+			if partitionDir != "" {
+				partitionDirs = append(partitionDirs, partitionDir)
 			}
 		}
-		if err := e.add(t.Name, t.ID, folders); err != nil {
+		if err := e.add(t.Name, t.ID, partitionDirs); err != nil {
 			return err
 		}
 		e.Topics[len(e.Topics)-1].Partitions = len(t.Partitions)
@@ -118,14 +118,14 @@ func (e *kafkaExport) open(path string) error {
 }
 
 // find returns the directory of a partition, or "" if the partition never had a record.
-func (e *kafkaExport) find(t *meta.Topic, number int) (folder string, err error) {
+func (e *kafkaExport) find(t *meta.Topic, number int) (partitionDir string, err error) {
 	p := &t.Partitions[number]
 	at := slices.Index(p.Replicas, e.NodeID)
 	elsewhere := at < 0 || at < len(p.Dirs) && !p.Dirs[at].IsZero()
 	for _, d := range e.dirs {
-		folder, ok, err := d.Partition(t.Name, t.ID, int32(number))
+		partitionDir, ok, err := d.Partition(t.Name, t.ID, int32(number))
 		if ok || err != nil {
-			return folder, err
+			return partitionDir, err
 		}
 		if elsewhere && at >= 0 && p.Dirs[at] == d.ID {
 			elsewhere = false

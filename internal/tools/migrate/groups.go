@@ -48,12 +48,12 @@ func (m *Mirror) readGroupSettings(ctx context.Context) (map[string]map[string]s
 		for _, id := range some {
 			request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: id})
 		}
-		answer, err := request.RequestWith(ctx, m.options.Source)
+		response, err := request.RequestWith(ctx, m.options.Source)
 		if err != nil {
 			return nil, fmt.Errorf("settings of groups: %w", err)
 		}
-		for i := range answer.Resources {
-			all[answer.Resources[i].ResourceName] = m.ownSettings(&answer.Resources[i])
+		for i := range response.Resources {
+			all[response.Resources[i].ResourceName] = m.ownSettings(&response.Resources[i])
 		}
 	}
 	return all, nil
@@ -68,17 +68,17 @@ func (m *Mirror) configuredGroups(ctx context.Context) (ids []string, err error)
 	list := kmsg.NewPtrListConfigResourcesRequest()
 	if slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == list.Key() && k.MaxVersion >= 1 }) {
 		list.ResourceTypes = []int8{int8(meta.GroupResource)}
-		answer, err := list.RequestWith(ctx, m.options.Source)
+		response, err := list.RequestWith(ctx, m.options.Source)
 		if err != nil {
 			return nil, err
 		}
-		for _, r := range answer.ConfigResources {
+		for _, r := range response.ConfigResources {
 			ids = append(ids, r.Name)
 		}
-		if answer.ErrorCode == kerr.UnsupportedVersion.Code { // the source has no settings of groups
+		if response.ErrorCode == kerr.UnsupportedVersion.Code { // the source has no settings of groups
 			return nil, nil
 		}
-		return ids, kerr.ErrorForCode(answer.ErrorCode)
+		return ids, kerr.ErrorForCode(response.ErrorCode)
 	}
 	// Kafka 4.0 has settings for consumer groups, but no list of them. Older releases have neither.
 	if slices.ContainsFunc(versions.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool { return f.Name == meta.GroupVersionFeature }) {

@@ -25,8 +25,8 @@ import (
 type kafkaImport struct {
 	Plan
 	dirs []*kraft.Dir
-	// unstarted means that no Kafka has started on the directories. It would create the folders of
-	// empty partitions.
+	// unstarted means that no Kafka has started on the directories. It would create the partition
+	// directories of empty partitions.
 	unstarted bool
 }
 
@@ -79,12 +79,12 @@ func (i *kafkaImport) plan(ctx context.Context) (err error) {
 			return &Error{"remote_storage", fmt.Sprintf("topic %s has records in Kafka's remote storage, which are not in this directory", t.Name),
 				"copy them from the running Kafka with millrace log mirror, or select other topics with --topic"}
 		}
-		folders, absent, err := i.find(t)
+		partitionDirs, absent, err := i.find(t)
 		if err != nil {
 			return err
 		}
 		missing = append(missing, absent...)
-		if err := i.add(t.Name, t.ID, folders); err != nil {
+		if err := i.add(t.Name, t.ID, partitionDirs); err != nil {
 			return err
 		}
 	}
@@ -167,7 +167,7 @@ func (i *kafkaImport) bootstrap() (*kraft.Metadata, error) {
 
 // find returns the directories of a topic's partitions, and the partitions that are missing or
 // incomplete here.
-func (i *kafkaImport) find(t *meta.Topic) (folders, missing []string, err error) {
+func (i *kafkaImport) find(t *meta.Topic) (partitionDirs, missing []string, err error) {
 	for number := range t.Partitions {
 		p := &t.Partitions[number]
 		name := fmt.Sprintf("%s-%d", t.Name, number)
@@ -182,15 +182,15 @@ func (i *kafkaImport) find(t *meta.Topic) (folders, missing []string, err error)
 		}
 		found := ""
 		for _, d := range i.dirs {
-			folder, ok, err := d.Partition(t.Name, t.ID, int32(number))
+			partitionDir, ok, err := d.Partition(t.Name, t.ID, int32(number))
 			if err != nil {
 				return nil, nil, err
 			}
 			if ok && found != "" {
-				return nil, nil, &Error{"duplicate", found + " and " + folder + " are the same partition", "Kafka cannot start with both: move the outdated one to another place"}
+				return nil, nil, &Error{"duplicate", found + " and " + partitionDir + " are the same partition", "Kafka cannot start with both: move the outdated one to another place"}
 			}
 			if ok {
-				found = folder
+				found = partitionDir
 			}
 		}
 		if found == "" && i.unstarted {
@@ -200,15 +200,15 @@ func (i *kafkaImport) find(t *meta.Topic) (folders, missing []string, err error)
 			missing = append(missing, name+" (no directory)")
 			continue
 		}
-		folders = append(folders, found)
+		partitionDirs = append(partitionDirs, found)
 	}
-	return folders, missing, nil
+	return partitionDirs, missing, nil
 }
 
 // check reads every batch, so that all imported records are readable. After an unclean stop the end
 // of a log may be damaged above the recovery point. The copy is cut there, as by Kafka's recovery.
 func (i *kafkaImport) check(ctx context.Context) error {
-	flushed := map[string]map[string]int64{} // recovery points by directory without a clean stop, and by folder
+	flushed := map[string]map[string]int64{} // recovery points by directory without a clean stop, and by partition directory
 	for _, d := range i.dirs {
 		if d.Clean {
 			continue
@@ -226,8 +226,8 @@ func (i *kafkaImport) check(ctx context.Context) error {
 	}
 	read, end := i.options.Progress("checking", i.bytes())
 	defer end()
-	for n := range i.folders {
-		f := &i.folders[n]
+	for n := range i.partitionDirs {
+		f := &i.partitionDirs[n]
 		points, unclean := flushed[filepath.Dir(f.path)]
 		logs := f.logs()
 		for k, name := range logs {
@@ -248,8 +248,8 @@ func (i *kafkaImport) check(ctx context.Context) error {
 	return nil
 }
 
-func damaged(folder string, err error) error {
-	return &Error{"damaged", err.Error(), "millrace log verify " + folder + " shows the lost offsets, and millrace log repair saves the other records; or select other topics with --topic"}
+func damaged(partitionDir string, err error) error {
+	return &Error{"damaged", err.Error(), "millrace log verify " + partitionDir + " shows the lost offsets, and millrace log repair saves the other records; or select other topics with --topic"}
 }
 
 // make creates the data directory. It writes Kafka's identity files first, then our metadata, and
@@ -326,12 +326,12 @@ func (p *Plan) outcome(stable int64) string {
 	return fmt.Sprintf("consumers of committed records stop at offset %d until millrace txn abort --hanging ends it, because %s was not copied", stable, meta.TransactionsTopic)
 }
 
-// source returns the folder of a partition in the source.
+// source returns the directory of a partition in the source.
 func (i *kafkaImport) source(topic string, partition int) string {
 	name := fmt.Sprintf("%s-%d", topic, partition)
-	at := slices.IndexFunc(i.folders, func(f folder) bool { return filepath.Base(f.path) == name })
+	at := slices.IndexFunc(i.partitionDirs, func(f partitionDir) bool { return filepath.Base(f.path) == name })
 	if at < 0 {
 		return name
 	}
-	return i.folders[at].path
+	return i.partitionDirs[at].path
 }

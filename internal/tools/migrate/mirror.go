@@ -318,7 +318,7 @@ func (m *Mirror) readSettings(ctx context.Context, there *origin) error {
 	if len(there.chosen) == 0 {
 		return nil
 	}
-	answer, err := m.source.DescribeTopicConfigs(ctx, there.chosen...)
+	response, err := m.source.DescribeTopicConfigs(ctx, there.chosen...)
 	if err != nil {
 		return err
 	}
@@ -326,7 +326,7 @@ func (m *Mirror) readSettings(ctx context.Context, there *origin) error {
 	for _, e := range m.cfg.DescribeTopic(nil) {
 		ours[e.Name] = e.Value
 	}
-	for _, t := range answer {
+	for _, t := range response {
 		if t.Err != nil {
 			return fmt.Errorf("settings of %s: %w", t.Name, t.Err)
 		}

@@ -23,7 +23,7 @@ import (
 // not know that the copy was current within delete.retention.ms. It appends nothing then, so the
 // next call notices it again after an interruption. It compares the copy with the source. If the
 // source still has all its records, nothing was missed. Otherwise the partition is copied again
-// into another folder, which replaces the old one when it is complete.
+// into another directory, which replaces the old one when it is complete.
 
 // maxCopies limits the attempts to copy a partition that the source compacts during each of them.
 const maxCopies = 6
@@ -48,7 +48,7 @@ func (m *Mirror) mend(ctx context.Context, p *copied, end int64) error {
 		return err
 	case !same:
 		m.noteOnce("%s: the source was compacted beyond the end of the copy, which may lack tombstones or transaction markers; "+
-			"the copy begins anew, and the old one stays until the new one is complete", p)
+			"the partition is copied again, and the old copy stays until the new one is complete", p)
 	// With a short delete.retention.ms each response would need another comparison.
 	case !p.compared:
 		p.currentAt, p.compared = began, true
@@ -69,7 +69,7 @@ func (m *Mirror) mend(ctx context.Context, p *copied, end int64) error {
 // copyAgain copies the partition up to end, and replaces the old copy. It keeps the old copy and
 // returns false if the new one may have missed a removal, too.
 func (m *Mirror) copyAgain(ctx context.Context, p *copied, end int64) (current bool, err error) {
-	// After an interruption, the next mirror or server deletes a folder with such a name.
+	// After an interruption, the next mirror or server deletes a directory with such a name.
 	path, err := os.MkdirTemp(m.store.dir.Path(), "mirror-0.*-delete")
 	if err != nil {
 		return false, err
@@ -94,7 +94,7 @@ func (m *Mirror) copyAgain(ctx context.Context, p *copied, end int64) (current b
 	if err = errors.Join(err, dir.Close(err == nil && current)); err != nil || !current {
 		return false, err
 	}
-	err = p.log.ReplaceFolder(func(old string) error { return exchangeFolders(filepath.Join(path, p.String()), old) })
+	err = p.log.ReplaceFolder(func(old string) error { return exchangeDirs(filepath.Join(path, p.String()), old) })
 	if err == nil {
 		p.currentAt, p.holes, p.dirty = began, true, 0
 		err = p.log.ExpectHoles()
@@ -102,8 +102,8 @@ func (m *Mirror) copyAgain(ctx context.Context, p *copied, end int64) (current b
 	return true, err
 }
 
-// exchangeFolders gives a folder the name of an old one, which moves to the parent of the first.
-func exchangeFolders(fresh, old string) error {
+// exchangeDirs gives a directory the name of an old one, which moves to the parent of the first.
+func exchangeDirs(fresh, old string) error {
 	err := unix.Renameat2(unix.AT_FDCWD, fresh, unix.AT_FDCWD, old, unix.RENAME_EXCHANGE)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
 		// The file system needs two steps. After a crash between them the next call copies again.

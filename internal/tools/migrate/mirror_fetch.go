@@ -57,7 +57,7 @@ func (m *Mirror) readLogEnds(ctx context.Context) error {
 	for _, p := range m.copies {
 		switch {
 		case !p.waitUntil.IsZero():
-		case meta.Internal(p.topic.Name): // a coordinator answers only for records below the high watermark
+		case meta.Internal(p.topic.Name): // a coordinator responds only for records below the high watermark
 			p.waitUntil = time.Now()
 		default:
 			request.Add(p.topic.Name, p.number, p.sourceEpoch)
@@ -66,11 +66,11 @@ func (m *Mirror) readLogEnds(ctx context.Context) error {
 	if len(request) == 0 {
 		return nil
 	}
-	answers, err := m.source.OffsetForLeaderEpoch(ctx, request)
+	responses, err := m.source.OffsetForLeaderEpoch(ctx, request)
 	for topic, partitions := range request {
 		for number := range partitions {
 			p := m.copies[fmt.Sprintf("%s-%d", topic, number)]
-			if a, ok := answers[topic][number]; ok && a.Err == nil {
+			if a, ok := responses[topic][number]; ok && a.Err == nil {
 				p.written, p.waitUntil = a.EndOffset, time.Now().Add(m.options.Timeout)
 			} else if err == nil {
 				err = fmt.Errorf("the end of the log of %s: %w", p, cmp.Or[error](a.Err, kerr.UnknownTopicOrPartition))
@@ -114,7 +114,7 @@ func (m *Mirror) fetch(ctx context.Context, leader int32, list []*copied) error 
 		return nil
 	}
 	if err != nil {
-		m.noteOnce("broker %d does not answer: %v", leader, err)
+		m.noteOnce("broker %d does not respond: %v", leader, err)
 		return errSourceChanged
 	}
 	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {

@@ -187,7 +187,7 @@ func TestMirrorAfterTombstonesAndMarkersWereRemoved(t *testing.T) {
 		compactUntil(ctx, t, c, put(c, &kgo.Record{Key: []byte("short-lived")}))
 		must(t, txn.BeginTransaction())
 		put(txn, kgo.KeyStringRecord("aborted", "v"))
-		if notes := again(); strings.Contains(notes, "begins anew") {
+		if notes := again(); strings.Contains(notes, "is copied again") {
 			t.Errorf("the source has all records of the copy, and the notes are: %s", notes)
 		}
 

@@ -50,7 +50,7 @@ type (
 		// unclean means that the source has not stopped cleanly, so the copy is recovered.
 		unclean         bool
 		clusterMetadata clusterMetadata
-		folders         []folder
+		partitionDirs   []partitionDir
 		complete        func(context.Context, *stage) error // writes the other files after the copy
 		locks           []io.Closer
 	}
@@ -165,9 +165,9 @@ func readCheckpoint(path string) (entries []checkpointEntry, invalid []string, e
 }
 
 // add adds the directories of a topic to the plan.
-func (p *Plan) add(name string, id wire.UUID, folders []string) error {
-	t := Topic{Name: name, ID: id, Partitions: len(folders)}
-	for _, path := range folders {
+func (p *Plan) add(name string, id wire.UUID, partitionDirs []string) error {
+	t := Topic{Name: name, ID: id, Partitions: len(partitionDirs)}
+	for _, path := range partitionDirs {
 		f, kept, err := contents(path, p.unclean)
 		if err != nil {
 			return err
@@ -182,7 +182,7 @@ func (p *Plan) add(name string, id wire.UUID, folders []string) error {
 		for _, one := range f.files {
 			t.Bytes += one.size
 		}
-		p.folders = append(p.folders, f)
+		p.partitionDirs = append(p.partitionDirs, f)
 	}
 	p.Topics = append(p.Topics, t)
 	return nil

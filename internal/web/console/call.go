@@ -36,7 +36,7 @@ type call struct {
 }
 
 // asUser returns a route that needs a session.
-func (c *Console) asUser(answer func(*call) (any, error)) http.HandlerFunc {
+func (c *Console) asUser(handle func(*call) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s, err := c.sessionOf(r)
 		if err != nil {
@@ -53,7 +53,7 @@ func (c *Console) asUser(answer func(*call) (any, error)) http.HandlerFunc {
 		defer cancel()
 		cluster := &client.Cluster{Client: kadm.NewClient(raw), Raw: raw, Timeout: askPatience}
 		// A route that has written its own response returns neither a value nor an error.
-		if value, err := answer(&call{console: c, session: s, cluster: cluster, ctx: ctx, w: w, r: r}); value != nil || err != nil {
+		if value, err := handle(&call{console: c, session: s, cluster: cluster, ctx: ctx, w: w, r: r}); value != nil || err != nil {
 			Respond(w, value, err, c.hint)
 		}
 	}

@@ -68,7 +68,7 @@ func (c *Console) routes() http.Handler {
 	mux.HandleFunc("POST /console/api/login", c.logIn)
 	mux.HandleFunc("POST /console/api/logout", c.logOut)
 	// Names are in queries and bodies, because proxies change paths. A GET changes nothing.
-	for pattern, answer := range map[string]func(*call) (any, error){
+	for pattern, handle := range map[string]func(*call) (any, error){
 		"GET overview":     (*call).overview,
 		"GET topics":       (*call).topics,
 		"POST topics":      (*call).createTopic,
@@ -87,7 +87,7 @@ func (c *Console) routes() http.Handler {
 		"GET transactions": (*call).transactions,
 		"GET access":       (*call).permissions,
 	} {
-		mux.Handle(strings.Replace(pattern, " ", " /console/api/", 1), c.asUser(answer))
+		mux.Handle(strings.Replace(pattern, " ", " /console/api/", 1), c.asUser(handle))
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c.off != "" || c.login.NeedsTLS(r) {

@@ -117,7 +117,7 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 		problems = append(problems, "the cluster has no controller")
 	}
 	add(down, "broker", "is down", "are down")
-	add(silent, "broker", "does not answer", "do not answer")
+	add(silent, "broker", "does not respond", "do not respond")
 	if offline.all > 0 {
 		problems = append(problems, "there is no leader for "+offline.String())
 	}

@@ -46,8 +46,8 @@ func (c *call) inspect(brokers []brokerCard, topics []topicState, mayDescribeClu
 	ctx, cancel := context.WithTimeout(c.ctx, inspectionPatience)
 	defer cancel()
 	found := &inspection{}
-	for _, answer := range c.cluster.AskForLogDirs(ctx, up) {
-		found.addLogDirs(answer, topics)
+	for _, response := range c.cluster.AskForLogDirs(ctx, up) {
+		found.addLogDirs(response, topics)
 	}
 	var partitions []client.PartitionState
 	for _, t := range topics {
@@ -66,19 +66,19 @@ func (c *call) inspect(brokers []brokerCard, topics []topicState, mayDescribeClu
 }
 
 // addLogDirs leaves out the topics that the user may not describe.
-func (in *inspection) addLogDirs(answer client.BrokerDirs, visible []topicState) {
-	if answer.Err != nil {
-		in.unseen = append(in.unseen, fmt.Sprintf("damage on the disks of broker %d", answer.Broker))
+func (in *inspection) addLogDirs(response client.BrokerDirs, visible []topicState) {
+	if response.Err != nil {
+		in.unseen = append(in.unseen, fmt.Sprintf("damage on the disks of broker %d", response.Broker))
 	}
-	for _, d := range answer.Dirs {
+	for _, d := range response.Dirs {
 		if d.ErrorCode != 0 {
-			in.failed = append(in.failed, fmt.Sprintf("%s of broker %d", d.Dir, answer.Broker))
+			in.failed = append(in.failed, fmt.Sprintf("%s of broker %d", d.Dir, response.Broker))
 		}
 		for _, t := range d.Topics {
 			_, sees := slices.BinarySearchFunc(visible, t.Topic, func(t topicState, name string) int { return strings.Compare(t.name, name) })
 			for _, p := range t.Partitions {
 				if sees && !p.IsFuture && p.OffsetLag < 0 {
-					in.damaged = append(in.damaged, fmt.Sprintf("%s/%d on broker %d", t.Topic, p.Partition, answer.Broker))
+					in.damaged = append(in.damaged, fmt.Sprintf("%s/%d on broker %d", t.Topic, p.Partition, response.Broker))
 				}
 			}
 		}

@@ -77,14 +77,14 @@ func (l *links) authenticate(conn net.Conn, mechanism sasl.Mechanism) error {
 	}
 	steps, message, err := mechanism.Authenticate(l.call.ctx, "")
 	for done := false; err == nil && (!done || len(message) > 0); {
-		answer := kmsg.SASLAuthenticateResponse{Version: 1}
-		if err = l.exchange(conn, &kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: message}, &answer); err == nil {
-			err = kerr.ErrorForCode(answer.ErrorCode)
+		response := kmsg.SASLAuthenticateResponse{Version: 1}
+		if err = l.exchange(conn, &kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: message}, &response); err == nil {
+			err = kerr.ErrorForCode(response.ErrorCode)
 		}
 		if err != nil || done {
 			break
 		}
-		done, message, err = steps.Challenge(slices.Clone(answer.SASLAuthBytes))
+		done, message, err = steps.Challenge(slices.Clone(response.SASLAuthBytes))
 	}
 	return err
 }

@@ -47,7 +47,7 @@ type overview struct {
 // The states of a broker.
 const (
 	brokerUp     = "up"
-	brokerSilent = "silent" // registered, and has not answered
+	brokerSilent = "silent" // registered, and has not responded
 	brokerDown   = "down"
 )
 
@@ -160,7 +160,7 @@ func (c *call) overview() (any, error) {
 }
 
 // picturedGroups describes the groups of the picture, those with members first. A group whose
-// coordinator does not answer is missing; the health of the brokers explains that.
+// coordinator does not respond is missing; the health of the brokers explains that.
 func (c *call) picturedGroups() (groups []groupinfo.Description, more int) {
 	ctx, cancel := context.WithTimeout(c.ctx, groupPatience)
 	defer cancel()

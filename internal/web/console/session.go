@@ -197,8 +197,8 @@ func (all *sessions) closeAll() {
 }
 
 // cookie returns the cookie of a session. Browsers share cookies between the ports of a host, so
-// its name has the node. Without a path it belongs to the folder of the login route, also behind a
-// proxy.
+// its name has the node. Without a path it belongs to the directory of the login route, also behind
+// a proxy.
 func (c *Console) cookie(r *http.Request, token string) *http.Cookie {
 	return &http.Cookie{Name: fmt.Sprint("millrace-session-", c.config.Int("node.id")), Value: token, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 		Secure: r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https"}
@@ -275,16 +275,16 @@ func (c *Console) logOut(w http.ResponseWriter, r *http.Request) {
 // describeSession tells the page whether to show the login form. Before a login it tells nothing
 // else.
 func (c *Console) describeSession(w http.ResponseWriter, r *http.Request) {
-	var answer struct {
+	var response struct {
 		NeedsLogin bool   `json:"needs_login"`
 		User       string `json:"user"`
 		Node       int    `json:"node"`
 		Version    string `json:"version"`
 	}
 	if s, _ := c.sessionOf(r); s != nil { // the other routes report a refusal
-		answer.User, answer.Node, answer.Version = s.user.Name, c.config.Int("node.id"), c.version
+		response.User, response.Node, response.Version = s.user.Name, c.config.Int("node.id"), c.version
 	} else {
-		answer.NeedsLogin = true
+		response.NeedsLogin = true
 	}
-	Respond(w, answer, nil, c.hint)
+	Respond(w, response, nil, c.hint)
 }

@@ -83,7 +83,7 @@ func (w *Workload) translate(f *file) {
 	}
 	switch rate, given := f.number("producerRate", 0, 1e9); {
 	case rate >= unlimitedRate:
-		f.note("producerRate %s is taken as no limit: the producers send as fast as the broker answers", formatNumber(rate))
+		f.note("producerRate %s is taken as no limit: the producers send as fast as the broker responds", formatNumber(rate))
 		set("rate", "producerRate", 0)
 	case rate == 0 && given:
 		set("rate", "producerRate", HighestRate)
@@ -133,7 +133,7 @@ func (w *Workload) translate(f *file) {
 }
 
 // find returns the path of a file that a workload names. The public workloads name their payloads
-// from the parent of their own folder.
+// from the parent of their own directory.
 func (f *file) find(name string) string {
 	dir := filepath.Dir(f.path)
 	for _, base := range []string{dir, filepath.Join(dir, "..")} {

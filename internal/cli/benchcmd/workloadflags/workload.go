@@ -65,14 +65,14 @@ func Add(c *cobra.Command, d bench.Spec) *Flags {
 	f := c.Flags()
 
 	g := cli.BeginFlagGroup(c, groupLoad)
-	f.Var(&w.Rate, "rate", "records a second of all producers, sent on a fixed schedule: 500, 10k/s, 5MB/s; 0 means as fast as the broker answers; with highest, bench run searches the highest rate without a growing backlog")
+	f.Var(&w.Rate, "rate", "records a second of all producers, sent on a fixed schedule: 500, 10k/s, 5MB/s; 0 means as fast as the broker responds; with highest, bench run searches the highest rate without a growing backlog")
 	f.StringVar(&s.Arrivals, "arrivals", d.Arrivals, "schedule: constant, poisson, bursty:N (N at a time), trace:FILE (seconds since the start, one on a line)")
 	cli.AddDuration(c, &s.Warmup, "warmup", d.Warmup, "warm-up; its records are verified, but not measured")
 	cli.AddDuration(c, &s.Duration, "duration", d.Duration, "duration of the measurement")
 	f.Int64Var(&w.records, "records", 0, "send this number of records at --rate, instead of --duration and without a warm-up")
 	f.IntVarP(&s.Producers, "producers", "P", d.Producers, "producers of each topic; each has its own connection and schedule")
 	f.IntVar(&s.BatchRecords, "batch-records", d.BatchRecords, "records in a batch; with mode kgo the largest number")
-	f.IntVar(&s.InFlight, "in-flight", d.InFlight, "most unanswered requests on a connection")
+	f.IntVar(&s.InFlight, "in-flight", d.InFlight, "most outstanding requests on a connection")
 	cli.AddDuration(c, &s.Linger, "linger", 0, "mode kgo: how long a batch waits for more records")
 	f.StringVar(&s.Acks, "acks", d.Acks, "all, 1 or 0")
 	f.BoolVar(&s.Idempotent, "idempotent", false, "use an idempotent producer; needs acks=all")
@@ -217,7 +217,7 @@ func (w *Flags) checkSearch(s *bench.Spec) error {
 	case w.flags.Changed("rate"):
 		return errors.New("--rate highest: " + only)
 	case s.Rate == 0:
-		w.note("the producers send as fast as the broker answers: %s", only)
+		w.note("the producers send as fast as the broker responds: %s", only)
 	}
 	w.Rate.Highest = false
 	return nil

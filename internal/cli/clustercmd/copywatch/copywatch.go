@@ -32,7 +32,7 @@ type Transfer struct {
 
 // Measurement is the state of some transfers at one moment.
 type Measurement struct {
-	copied map[ReplicaName]int64 // bytes; the replicas of nodes that have not answered are missing
+	copied map[ReplicaName]int64 // bytes; the replicas of nodes that have not responded are missing
 	Full   []*TargetDisk         // the disks that cannot take their transfers
 }
 
@@ -73,8 +73,8 @@ func Measure(ctx context.Context, cl *client.Cluster, transfers []Transfer) *Mea
 			asked[id] = append(asked[id], t.PartitionName)
 		}
 	}
-	answers := map[int32]survey.LogDirs{}
-	var mu sync.Mutex // protects answers
+	responses := map[int32]survey.LogDirs{}
+	var mu sync.Mutex // protects responses
 	var asking sync.WaitGroup
 	for id, names := range asked {
 		asking.Go(func() {
@@ -87,12 +87,12 @@ func Measure(ctx context.Context, cl *client.Cluster, transfers []Transfer) *Mea
 			if dirs, err := survey.DescribeDirs(ctx, cl, id, names); err == nil { // the next call may succeed
 				mu.Lock()
 				defer mu.Unlock()
-				answers[id] = dirs
+				responses[id] = dirs
 			}
 		})
 	}
 	asking.Wait()
-	return measurementOf(transfers, answers)
+	return measurementOf(transfers, responses)
 }
 
 // mostAllocatedAhead limits the space that a broker allocates behind the end of a log. Up to this
@@ -100,7 +100,7 @@ func Measure(ctx context.Context, cl *client.Cluster, transfers []Transfer) *Mea
 // yet to use it.
 const mostAllocatedAhead = 96 << 20
 
-func measurementOf(transfers []Transfer, answers map[int32]survey.LogDirs) *Measurement {
+func measurementOf(transfers []Transfer, responses map[int32]survey.LogDirs) *Measurement {
 	m := &Measurement{copied: map[ReplicaName]int64{}}
 	type place struct {
 		node int32
@@ -108,8 +108,8 @@ func measurementOf(transfers []Transfer, answers map[int32]survey.LogDirs) *Meas
 	}
 	disks := map[place]*TargetDisk{}
 	for _, t := range transfers {
-		target, answered := answers[t.Node]
-		if !answered {
+		target, responded := responses[t.Node]
+		if !responded {
 			continue
 		}
 		begun, sources := target.Replicas[t.PartitionName], t.Sources
@@ -119,7 +119,7 @@ func measurementOf(transfers []Transfer, answers map[int32]survey.LogDirs) *Meas
 		m.copied[t.ReplicaName] = begun.Size
 		size := int64(-1)
 		for _, id := range sources {
-			if source, listed := answers[id].Replicas[t.PartitionName]; listed {
+			if source, listed := responses[id].Replicas[t.PartitionName]; listed {
 				size = max(size, source.Size)
 			}
 		}
@@ -183,7 +183,7 @@ func (w *Watch) Check(ctx context.Context, transfers []Transfer, waiting bool) (
 func (w *Watch) judge(m *Measurement, transfers []Transfer, waiting bool, now time.Time) (copied int64, err error) {
 	advanced := waiting || len(transfers) != w.count || len(transfers) == 0
 	for _, t := range transfers {
-		if size, answered := m.copied[t.ReplicaName]; answered && size != w.copied[t.ReplicaName] {
+		if size, responded := m.copied[t.ReplicaName]; responded && size != w.copied[t.ReplicaName] {
 			w.copied[t.ReplicaName], advanced = size, true
 		}
 		copied += min(w.copied[t.ReplicaName], t.Size)

@@ -22,7 +22,7 @@ func NewHealth() *cobra.Command {
 		Long: `The exit code is 3 if a check fails. The message lists each problem with the brokers or partitions. The checks fail in these
 cases:
 
-  controller      no controller answers, or a voter of the metadata quorum is behind
+  controller      no controller responds, or a voter of the metadata quorum is behind
   voters          a node that controller.quorum.voters names lacks its vote, or fewer than three of three or more nodes vote
   broker          it cannot be reached, or it is fenced: the controller receives no heartbeats from it
   log directory   it has failed, is full, or has a damaged partition

@@ -31,7 +31,7 @@ type (
 		Leads      int     `json:"leads"`    // number of partitions
 		Replicas   int     `json:"replicas"` // number of partitions with a replica here
 		Size       *int64  `json:"size_bytes"`
-		Reachable  bool    `json:"reachable"` // it has answered; fenced brokers are not asked
+		Reachable  bool    `json:"reachable"` // it has responded; fenced brokers are not asked
 		Speaks     *string `json:"speaks"`    // the Kafka release with the same APIs, or null
 	}
 	clusterInfo struct {

@@ -24,7 +24,7 @@ type Cluster struct {
 type Node struct {
 	ID           int32
 	Rack         string
-	Up           bool // it is not fenced and has answered
+	Up           bool // it is not fenced and has responded
 	Unregistered bool // only its replicas name it
 	LogDirs
 }

@@ -7,7 +7,7 @@ export const server = { demo: false };
 /** @param {unknown} error @returns {Problem} */
 export function problemOf(error) {
   if (error && typeof error === "object" && "code" in error && typeof error.code === "string") return /** @type {Problem} */ (error);
-  return { code: "offline", message: "This broker does not answer.", hint: "Each broker of the cluster has the same console." };
+  return { code: "offline", message: "This broker does not respond.", hint: "Each broker of the cluster has the same console." };
 }
 
 /** @param {string} route @param {Params} params */
@@ -21,7 +21,7 @@ async function request(url, options) {
   if (response.status === 401 && !url.includes("/login")) dispatchEvent(new Event("loggedout"));
   throw response.headers.get("Content-Type") === "application/json"
     ? await response.json()
-    : { code: "http", message: (await response.text()).slice(0, 500) || `The server answered with status ${response.status}.` };
+    : { code: "http", message: (await response.text()).slice(0, 500) || `The server responded with status ${response.status}.` };
 }
 
 /** @param {string} route @param {Params} [params] @param {AbortSignal} [signal] */

@@ -86,7 +86,7 @@ function brokerCard(b, o, controls) {
   const others = o.topic_count - o.topics.length;
   return html`<div class=${`card broker ${b.state}`} data-card=${name} key=${b.id}>
     <div class="title"><h3>Broker ${b.id}</h3>
-      ${b.controller && badge("", "controller")}${b.state === "down" && badge("bad", "down")}${b.state === "silent" && badge("warn", "does not answer")}
+      ${b.controller && badge("", "controller")}${b.state === "down" && badge("bad", "down")}${b.state === "silent" && badge("warn", "does not respond")}
       ${controls && html`<span class="buttons">
         ${running && demoButton(controls, "Pause", name, { action: "pause", broker: b.id })}
         ${demoButton(controls, running ? "Kill" : "Start", name, { action: running ? "kill" : "start", broker: b.id })}</span>`}
@@ -149,7 +149,7 @@ function useEvents(o) {
       return was !== undefined && was !== value;
     };
     for (const b of o.brokers) {
-      if (changed(`broker ${b.id}`, b.state)) news.push(`Broker ${b.id} ${{ up: "is up again", down: "is down", silent: "does not answer" }[b.state]}.`);
+      if (changed(`broker ${b.id}`, b.state)) news.push(`Broker ${b.id} ${{ up: "is up again", down: "is down", silent: "does not respond" }[b.state]}.`);
       if (b.controller && changed("controller", `${b.id}`)) news.push(`Broker ${b.id} is the new controller.`);
     }
     for (const t of o.topics) {

@@ -21,7 +21,7 @@ function queryOf({ topic, key, text, partition, everywhere, start, at = "" }) {
 }
 
 /**
- * Reads records. The server answers a search every second with the place at which it has stopped.
+ * Reads records. The server responds to a search every second with the place at which it has stopped.
  * @param {ReturnType<typeof queryOf>} query @param {boolean} live @param {number} round a new value reads again
  */
 function useRecords(query, live, round) {

@@ -38,16 +38,16 @@ const fileBytes = 64 << 20
 
 var errAbsent = errors.New("the file does not exist")
 
-// folder is the locked directory of a backup.
-type folder struct {
+// directory holds the files of a backup, and its lock.
+type directory struct {
 	path string
 	dir  *os.File
 	lock *os.File // nil if a reader has found no lock file
 }
 
-// createFolder opens a directory for Save. It creates the directory, or takes an empty one.
-func createFolder(path string) (*folder, error) {
-	f := &folder{path: filepath.Clean(path)}
+// createDirectory opens a directory for Save. It creates the directory, or takes an empty one.
+func createDirectory(path string) (*directory, error) {
+	f := &directory{path: filepath.Clean(path)}
 	if err := f.checkNotFile(); err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func createFolder(path string) (*folder, error) {
 	return f, nil
 }
 
-func (f *folder) checkNotFile() error {
+func (f *directory) checkNotFile() error {
 	if info, err := os.Stat(f.path); err == nil && !info.IsDir() {
 		return problem("no_backup", "name the directory of the backup; unpack an archive first", "%s is a file, but a backup is a directory", f.path)
 	}
@@ -101,9 +101,9 @@ func firstForeign(entries []fs.DirEntry) string {
 	return ""
 }
 
-// openFolder opens a backup for reading. It changes no file, so the medium may be read-only.
-func openFolder(path string) (*folder, *manifest, error) {
-	f := &folder{path: filepath.Clean(path)}
+// openDirectory opens a backup for reading. It changes no file, so the medium may be read-only.
+func openDirectory(path string) (*directory, *manifest, error) {
+	f := &directory{path: filepath.Clean(path)}
 	if err := f.checkNotFile(); err != nil {
 		return nil, nil, err
 	}
@@ -131,7 +131,7 @@ func openFolder(path string) (*folder, *manifest, error) {
 }
 
 // read reads the manifest or the progress.
-func (f *folder) read(name string) (*manifest, error) {
+func (f *directory) read(name string) (*manifest, error) {
 	text, err := os.ReadFile(filepath.Join(f.path, name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, errAbsent
@@ -144,7 +144,7 @@ func (f *folder) read(name string) (*manifest, error) {
 }
 
 // explain adds the remedy to an error in the content of a manifest.
-func (f *folder) explain(name string, err error) error {
+func (f *directory) explain(name string, err error) error {
 	switch path := filepath.Join(f.path, name); {
 	case err == nil:
 		return nil
@@ -156,7 +156,7 @@ func (f *folder) explain(name string, err error) error {
 }
 
 // write replaces the manifest or the progress, after the batches that it covers are durable.
-func (f *folder) write(name string, m *manifest) error {
+func (f *directory) write(name string, m *manifest) error {
 	text, err := m.encode()
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func (f *folder) write(name string, m *manifest) error {
 }
 
 // replace writes a small file durably, and in one step.
-func (f *folder) replace(name string, text []byte) error {
+func (f *directory) replace(name string, text []byte) error {
 	path := filepath.Join(f.path, name)
 	if err := certs.WriteSecret(path+partSuffix, text, 0o600); err != nil {
 		return err
@@ -185,7 +185,7 @@ func (f *folder) replace(name string, text []byte) error {
 	return vfs.OS.SyncDir(f.path)
 }
 
-func (f *folder) pathOf(p *partition, one *file) string {
+func (f *directory) pathOf(p *partition, one *file) string {
 	return filepath.Join(f.path, recordsName, p.String(), one.Name)
 }
 
@@ -207,7 +207,7 @@ func (p *piece) add(b record.Batch) {
 }
 
 // add writes batches behind the end of a partition. After an error the partition is unchanged.
-func (f *folder) add(p *partition, added *piece) error {
+func (f *directory) add(p *partition, added *piece) error {
 	kept := len(p.Files)
 	last := file{Name: fmt.Sprintf("%020d-%016x.log", added.base, rand.Uint64()), Base: added.base}
 	flags := os.O_WRONLY | os.O_CREATE | os.O_EXCL
@@ -233,19 +233,19 @@ func (f *folder) add(p *partition, added *piece) error {
 
 // mayGrow reports whether batches may be added to a file. A file with deleted records gets none, so
 // that it is removed soon. A shared file may have bytes of another backup at its end.
-func (f *folder) mayGrow(p *partition, one *file) bool {
+func (f *directory) mayGrow(p *partition, one *file) bool {
 	return one.Bytes < fileBytes && one.Base >= p.Start && ownFile(f.pathOf(p, one))
 }
 
 // damagedFile returns the error for a file with batches.
-func (f *folder) damagedFile(p *partition, one *file, what string) error {
+func (f *directory) damagedFile(p *partition, one *file, what string) error {
 	return problem("damaged", repairHint, "%s %s (offsets %d to %d of %s)", f.pathOf(p, one), what, one.Base, one.End-1, p)
 }
 
 const repairHint = "take the file from another copy of this backup; or delete it and call millrace backup, which copies its partition again"
 
 // checkSize returns an error if a file is missing or too short.
-func (f *folder) checkSize(p *partition, one *file) error {
+func (f *directory) checkSize(p *partition, one *file) error {
 	info, err := os.Stat(f.pathOf(p, one))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -258,7 +258,7 @@ func (f *folder) checkSize(p *partition, one *file) error {
 
 // dropDamaged removes the files that are missing or too short from a copy, and returns their
 // errors.
-func (f *folder) dropDamaged(p *partition) (dropped []error) {
+func (f *directory) dropDamaged(p *partition) (dropped []error) {
 	p.Files = slices.DeleteFunc(slices.Clone(p.Files), func(one file) bool {
 		err := f.checkSize(p, &one)
 		damaged := errors.As(err, new(*migrate.Error))
@@ -285,7 +285,7 @@ func (f *folder) dropDamaged(p *partition) (dropped []error) {
 }
 
 // load returns the batches of a file after a check of its checksum. It reuses buf.
-func (f *folder) load(p *partition, one *file, buf []byte) ([]byte, error) {
+func (f *directory) load(p *partition, one *file, buf []byte) ([]byte, error) {
 	if err := f.checkSize(p, one); err != nil {
 		return buf, err
 	}
@@ -305,7 +305,7 @@ func (f *folder) load(p *partition, one *file, buf []byte) ([]byte, error) {
 }
 
 // eachBatch calls each for the batches of a partition that have records from its start on.
-func (f *folder) eachBatch(p *partition, buf *[]byte, each func(record.Batch) error) (err error) {
+func (f *directory) eachBatch(p *partition, buf *[]byte, each func(record.Batch) error) (err error) {
 	for i := range p.Files {
 		if *buf, err = f.load(p, &p.Files[i], *buf); err != nil {
 			return err
@@ -323,9 +323,9 @@ func (f *folder) eachBatch(p *partition, buf *[]byte, each func(record.Batch) er
 	return nil
 }
 
-// tidy removes the files and bytes that neither the manifest nor the progress covers. It leaves files
-// with other names alone.
-func (f *folder) tidy() error {
+// tidy removes the files and bytes that neither the manifest nor the progress covers. It leaves
+// files with other names alone.
+func (f *directory) tidy() error {
 	used := map[string]int64{} // sizes by path
 	for _, name := range []string{manifestName, progressName} {
 		m, err := f.read(name)
@@ -348,8 +348,8 @@ func (f *folder) tidy() error {
 			err = errors.Join(err, os.Remove(filepath.Join(f.path, e.Name())))
 		}
 	}
-	folders, _ := os.ReadDir(filepath.Join(f.path, recordsName)) // a backup without records has none
-	for _, e := range folders {
+	dirs, _ := os.ReadDir(filepath.Join(f.path, recordsName)) // a backup without records has none
+	for _, e := range dirs {
 		if e.IsDir() {
 			err = errors.Join(err, tidyPartition(filepath.Join(f.path, recordsName, e.Name()), used))
 		}
