@@ -438,7 +438,7 @@ func (p *pass) end() error {
 		return err
 	}
 	l.compaction.publish(state)
-	if err := l.files.dir.setCleaned(l.files.folder, p.done.To); err != nil {
+	if err := l.files.dir.setCleaned(l.files.dirName, p.done.To); err != nil {
 		return l.cleanFailed(err)
 	}
 	l.measured.Store(nil)

@@ -466,7 +466,7 @@ func TestTruncationIntoAHole(t *testing.T) {
 			t.Fatal(err)
 		}
 		end := l.LogEnd()
-		if cleanedTo, _, _ := w.d.cleanedTo(l.files.folder); cleanedTo > end || end > to {
+		if cleanedTo, _, _ := w.d.cleanedTo(l.files.dirName); cleanedTo > end || end > to {
 			t.Fatalf("truncated to %d: the end is %d, clean to %d", to, end, cleanedTo)
 		}
 		w.flush(l)

@@ -18,8 +18,8 @@ const cleanerOffsetsName = "cleaner-offset-checkpoint"
 type cleanOffsets struct {
 	sync.Mutex // held during file work
 	loaded     bool
-	offsets    logstate.OffsetCheckpoint // by folder name
-	gone       map[string]bool           // removed folders that may still have a line in the file
+	offsets    logstate.OffsetCheckpoint // by directory name
+	gone       map[string]bool           // removed directories that may still have a line in the file
 }
 
 // load reads the file when it is first needed. The caller holds the mutex.
@@ -58,40 +58,40 @@ func (c *cleanOffsets) write(d *Dir) error {
 }
 
 // cleanedTo returns the offset up to which a log was cleaned. ok is false if it was never cleaned.
-func (d *Dir) cleanedTo(folder string) (offset int64, ok bool, err error) {
+func (d *Dir) cleanedTo(dirName string) (offset int64, ok bool, err error) {
 	c := &d.cleaned
 	c.Lock()
 	defer c.Unlock()
 	if err := c.load(d); err != nil {
 		return 0, false, err
 	}
-	offset, ok = c.offsets[folder]
+	offset, ok = c.offsets[dirName]
 	return offset, ok, nil
 }
 
 // setCleaned durably stores the offset up to which a log was cleaned.
-func (d *Dir) setCleaned(folder string, offset int64) error {
+func (d *Dir) setCleaned(dirName string, offset int64) error {
 	c := &d.cleaned
 	c.Lock()
 	defer c.Unlock()
 	if err := c.load(d); err != nil {
 		return err
 	}
-	if was, ok := c.offsets[folder]; ok && was == offset {
+	if was, ok := c.offsets[dirName]; ok && was == offset {
 		return nil
 	}
-	return c.set(d, folder, offset)
+	return c.set(d, dirName, offset)
 }
 
 // set durably changes a line. On a full disk nothing changes, so that the next attempt writes it.
 // The caller holds the mutex.
-func (c *cleanOffsets) set(d *Dir, folder string, offset int64) error {
-	was, known := c.offsets[folder]
-	c.offsets[folder] = offset
+func (c *cleanOffsets) set(d *Dir, dirName string, offset int64) error {
+	was, known := c.offsets[dirName]
+	c.offsets[dirName] = offset
 	err := c.write(d)
 	if isFull(err) {
-		if c.offsets[folder] = was; !known {
-			delete(c.offsets, folder)
+		if c.offsets[dirName] = was; !known {
+			delete(c.offsets, dirName)
 		}
 	}
 	return err
@@ -103,14 +103,14 @@ func (c *cleanOffsets) set(d *Dir, folder string, offset int64) error {
 func (l *Log) ExpectHoles() error {
 	l.work.Lock()
 	defer l.work.Unlock()
-	// The folder must exist, because its creation removes an older line.
+	// The partition directory must exist, because its creation removes an older line.
 	if err := l.open(true); err != nil {
 		return err
 	}
 	l.hasOffsetGaps.Store(true)
-	_, known, err := l.files.dir.cleanedTo(l.files.folder)
+	_, known, err := l.files.dir.cleanedTo(l.files.dirName)
 	if err == nil && !known {
-		err = l.files.dir.setCleaned(l.files.folder, 0)
+		err = l.files.dir.setCleaned(l.files.dirName, 0)
 	}
 	if err != nil {
 		return l.files.fail(err)
@@ -119,48 +119,48 @@ func (l *Log) ExpectHoles() error {
 }
 
 // lowerCleaned durably limits the cleaned offset of a log to offset.
-func (d *Dir) lowerCleaned(folder string, offset int64) error {
+func (d *Dir) lowerCleaned(dirName string, offset int64) error {
 	c := &d.cleaned
 	c.Lock()
 	defer c.Unlock()
 	if err := c.load(d); err != nil {
 		return err
 	}
-	if was, ok := c.offsets[folder]; !ok || was <= offset {
+	if was, ok := c.offsets[dirName]; !ok || was <= offset {
 		return nil
 	}
-	return c.set(d, folder, offset)
+	return c.set(d, dirName, offset)
 }
 
-// forgetCleaned removes the line of a folder that was removed. The file is written before another
-// folder with the same name appears.
-func (d *Dir) forgetCleaned(folder string) error {
+// forgetCleaned removes the line of a partition directory that was removed. The file is written
+// before another directory with the same name appears.
+func (d *Dir) forgetCleaned(dirName string) error {
 	c := &d.cleaned
 	c.Lock()
 	defer c.Unlock()
 	if err := c.load(d); err != nil {
 		return err
 	}
-	if _, ok := c.offsets[folder]; ok {
-		delete(c.offsets, folder)
+	if _, ok := c.offsets[dirName]; ok {
+		delete(c.offsets, dirName)
 		if c.gone == nil {
 			c.gone = map[string]bool{}
 		}
-		c.gone[folder] = true
+		c.gone[dirName] = true
 	}
 	return nil
 }
 
-// beginUncleaned is called before a folder is created. It durably removes the line of an earlier
-// folder with the same name.
-func (d *Dir) beginUncleaned(folder string) error {
-	if err := d.forgetCleaned(folder); err != nil {
+// beginUncleaned is called before a partition directory is created. It durably removes the line of
+// an earlier directory with the same name.
+func (d *Dir) beginUncleaned(dirName string) error {
+	if err := d.forgetCleaned(dirName); err != nil {
 		return err
 	}
 	c := &d.cleaned
 	c.Lock()
 	defer c.Unlock()
-	if !c.gone[folder] {
+	if !c.gone[dirName] {
 		return nil
 	}
 	return c.write(d)

@@ -68,7 +68,7 @@ func (l *Log) Cleanable(now, highWatermark int64) (Dirt, error) {
 	if k := l.measured.Load(); k != nil && k.config == c && k.active == active && l.files.dir.wall(now) < k.until {
 		return k.dirt, nil
 	}
-	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.folder)
+	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.dirName)
 	if err != nil {
 		return Dirt{}, l.files.fail(err)
 	}
@@ -94,7 +94,7 @@ func (l *Log) openAndMeasure(now, highWatermark int64) (Dirt, error) {
 
 // measure measures an open log. The caller holds work.
 func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
-	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.folder)
+	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.dirName)
 	if err != nil {
 		return Dirt{}, l.files.fail(err)
 	}

@@ -123,7 +123,7 @@ func (l *Log) takeOpen(next phase) *opened {
 	if o != nil || next == phaseGone {
 		l.mu.phase = next
 	}
-	if next != phaseClosed { // the folder is deleted or put aside
+	if next != phaseClosed { // the partition directory is deleted or put aside
 		l.files.share.Load().Forget()
 	}
 	l.view.Store(nil)
@@ -315,8 +315,8 @@ func (l *Log) finishLocked() error {
 // partition.
 func (l *Log) Leave() { l.leaving.Store(true) }
 
-// Remove ends the log and renames its folder, which is deleted later. Slices that readers hold stay
-// valid. It blocks.
+// Remove ends the log and renames its partition directory, which is deleted later. Slices that
+// readers hold stay valid. It blocks.
 func (l *Log) Remove() error {
 	l.work.Lock()
 	defer l.work.Unlock()
@@ -329,7 +329,7 @@ func (l *Log) Remove() error {
 			return err
 		}
 	}
-	onDisk := l.mu.hasFolder()
+	onDisk := l.mu.hasDir()
 	o := l.takeOpen(phaseGone)
 	defer l.flushing.Unlock()
 	if o != nil {
@@ -348,11 +348,11 @@ func (l *Log) Remove() error {
 	l.mu.Unlock()
 	var err error
 	if onDisk {
-		_, err = l.moveAside(deleteFolderSuffix, l.files.dir.removeFolder)
+		_, err = l.moveAside(deleteDirSuffix, l.files.dir.removePartitionDir)
 	}
 	l.files.dir.mu.Lock()
-	if l.files.dir.mu.logs[l.files.folder] == l {
-		delete(l.files.dir.mu.logs, l.files.folder)
+	if l.files.dir.mu.logs[l.files.dirName] == l {
+		delete(l.files.dir.mu.logs, l.files.dirName)
 	}
 	delete(l.files.dir.mu.warnedAt, &l.files)
 	l.files.dir.mu.Unlock()
@@ -365,8 +365,8 @@ func (l *Log) Remove() error {
 	return err
 }
 
-// moveAside renames the folder, frees its slot in the table, and returns the new name. If unlink is
-// not nil, it is called later to delete the folder. The caller holds work.
+// moveAside renames the partition directory, frees its slot in the table, and returns the new name.
+// If unlink is not nil, it is called later to delete the directory. The caller holds work.
 func (l *Log) moveAside(suffix string, unlink func(path string) error) (name string, err error) {
 	if err := l.files.dir.journal.forget(l); err != nil {
 		return "", err
@@ -387,7 +387,8 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 	if unlink != nil && l.slot.postponeRemoval(&l.files) {
 		return name, nil
 	}
-	// The folder must not return after a power failure, when its slot no longer names the topic.
+	// The partition directory must not return after a power failure, when its slot no longer names
+	// the topic.
 	if err := l.files.dir.fs.SyncDir(l.files.dir.o.Path); err != nil {
 		return name, err
 	}
@@ -399,7 +400,7 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 		}
 	}
 	l.slot.clear(&l.files)
-	if err := l.files.dir.forgetCleaned(l.files.folder); err != nil {
+	if err := l.files.dir.forgetCleaned(l.files.dirName); err != nil {
 		return name, err
 	}
 	// The marks must not apply to a new topic with the same name.
@@ -414,7 +415,7 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 	return name, nil
 }
 
-// removeInPlace removes the files of a deleted partition whose folder cannot be renamed: it is a
+// removeInPlace removes the files of a deleted partition whose directory cannot be renamed: it is a
 // mount point, or the disk has no room for the new name. What remains is logged: the other
 // partitions of the log directory stay online.
 func (pf *partitionFiles) removeInPlace(cause error) {
@@ -424,6 +425,6 @@ func (pf *partitionFiles) removeInPlace(cause error) {
 		return
 	}
 	if err := pf.dir.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		pf.logWarn("the folder of a deleted partition remains, without its files", "path", path, "err", cause)
+		pf.logWarn("the directory of a deleted partition remains, without its files", "path", path, "err", cause)
 	}
 }

@@ -36,7 +36,7 @@ func TestLogsAreClosedAtTheSameTime(t *testing.T) {
 	for i := range logs {
 		l := w.d.Log(fmt.Sprint("t", i), testID, 0, Config{})
 		if err := w.ready(l); err != nil || l.LogEnd() != 1 {
-			t.Errorf("%s ends at %d: %v", l.files.folder, l.LogEnd(), err)
+			t.Errorf("%s ends at %d: %v", l.files.dirName, l.LogEnd(), err)
 		}
 	}
 }

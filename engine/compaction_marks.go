@@ -22,8 +22,8 @@ type CompactionMarks struct {
 	CompactedTo int64
 }
 
-// The file with the marks is in the folder of the partition, so that it moves with the records. A
-// log that compaction has never changed has none. See "Marks of compaction" in docs/format.md.
+// The file with the marks is in the partition directory, so that it moves with the records. A log
+// that compaction has never changed has none. See "Marks of compaction" in docs/format.md.
 const (
 	marksName   = "millrace-compaction"
 	marksFormat = "version: 0\nremoved_to: %d\ncompacted_to: %d\n"
@@ -128,7 +128,7 @@ func (cf *compactionFile) load(pf *partitionFiles, cleanedTo, end, highWatermark
 	}
 	m, ok := parseCompactionMarks(b)
 	if err == nil && !ok {
-		pf.logWarn("a file is damaged; replicas that are behind will copy the partition anew", "file", marksName)
+		pf.logWarn("a file is damaged; replicas that are behind will copy the partition again", "file", marksName)
 		m = CompactionMarks{RemovedTo: min(highWatermark, end)}
 	}
 	// A cleaning writes the file before the checkpoint. So the file was deleted, or Kafka or an
@@ -180,8 +180,7 @@ func (l *Log) RemovedSince(v Version, offset int64) bool {
 	return s != nil && offset < s.RemovedTo && (v.log != l || v.removals != s.removals)
 }
 
-// ResetSince reports whether the log has begun anew since v, or v is of another log. It takes no
-// lock.
+// ResetSince reports whether the log was reset since v, or v is of another log. It takes no lock.
 func (l *Log) ResetSince(v Version) bool {
 	return v.log != l || v.resets != l.compaction.current().resets
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/segment"
 )
 
-// Dir is a log directory: one folder for each partition, and a few files for all of them.
+// Dir is a log directory: one directory for each partition, and a few files for all of them.
 //
 // OpenDir locks the directory and finds out how the previous process stopped (previousStop). After
 // a clean stop the table of logs is exact, and logs open without recovery. After a crash it holds
@@ -55,7 +55,7 @@ type Dir struct {
 	cleaned           cleanOffsets
 	space             space
 	journal           journal
-	moveFolders       []string                             // names that the start has found; see Dirs.FinishMoves
+	moveDirs          []string                             // names that the start has found; see Dirs.FinishMoves
 	syncs             struct{ begun, ended atomic.Uint64 } // number of syncs of logs
 
 	names struct {
@@ -66,17 +66,17 @@ type Dir struct {
 
 	mu struct {
 		sync.Mutex
-		// folders holds the folders of partitions that have no Log yet. The value is false if the
-		// name exists, but is not a readable folder.
-		folders map[string]bool
-		records map[uint64]found   // records in the table for these folders, by keyOf
-		logs    map[string]*Log    // by folder name
-		configs map[Config]*Config // logs with equal settings share one value
+		// partitionDirs holds the partition directories that have no Log yet. The value is false if
+		// the name exists, but is not a readable directory.
+		partitionDirs map[string]bool
+		records       map[uint64]found   // records in the table for these partition directories, by keyOf
+		logs          map[string]*Log    // by directory name
+		configs       map[Config]*Config // logs with equal settings share one value
 
 		open  []*Log  // logs with open files; the order does not depend on maps
 		dirty []*Log  // logs to recover in the background, in the order of the calls of Dir.Log
 		busy  bool    // a background job recovers one of them
-		trash []trash // files and folders to delete later
+		trash []trash // files and partition directories to delete later
 		// deleting means that a job deletes trash.
 		deleting bool
 
@@ -84,7 +84,7 @@ type Dir struct {
 		// need it, so it takes no room in Log.
 		warnedAt map[*partitionFiles]int64
 
-		// Kafka's checkpoints at the start, for folders that have no Log yet
+		// Kafka's checkpoints at the start, for partition directories that have no Log yet
 		kafka   kafkaCheckpoints
 		kafkaAt int64 // time in ms at which the checkpoints were last written
 		// kafkaWrites is the number of writes to the table at that time. Without later writes the
@@ -205,8 +205,8 @@ func (d *Dir) Tick(now int64) error {
 	return d.Err()
 }
 
-// syncNames makes the names of partition folders durable. Callers that wait while another sync runs
-// share the next one.
+// syncNames makes the names of partition directories durable. Callers that wait while another sync
+// runs share the next one.
 func (d *Dir) syncNames() error {
 	mine := d.names.wanted.Add(1)
 	d.names.Lock()

@@ -38,27 +38,27 @@ func (d *Dir) readKafkaCheckpoints(k *kafkaCheckpoints) {
 	}
 }
 
-// writeKafkaCheckpoints writes Kafka's three checkpoints for all folders, even for those without a
-// Log.
+// writeKafkaCheckpoints writes Kafka's three checkpoints for all partition directories, even for
+// those without a Log.
 func (d *Dir) writeKafkaCheckpoints() error {
 	var k kafkaCheckpoints
-	d.readKafkaCheckpoints(&k) // this keeps the lines of folders without a Log
+	d.readKafkaCheckpoints(&k) // this keeps the lines of partition directories without a Log
 	d.mu.Lock()
 	for _, f := range k.files() {
 		if *f.c == nil {
 			*f.c = logstate.OffsetCheckpoint{}
 		}
-		maps.DeleteFunc(*f.c, func(folder string, _ int64) bool { _, found := d.mu.folders[folder]; return !found })
+		maps.DeleteFunc(*f.c, func(dirName string, _ int64) bool { _, found := d.mu.partitionDirs[dirName]; return !found })
 	}
 	d.mu.Unlock()
 	for _, l := range d.allLogs() {
-		if !l.mu.hasFolder() || l.files.topic == metadataTopic {
+		if !l.mu.hasDir() || l.files.topic == metadataTopic {
 			continue
 		}
-		k.recoveryPoints[l.files.folder] = l.offsets.syncedTo.Load()
-		k.highWatermarks[l.files.folder] = l.HighWatermark()
+		k.recoveryPoints[l.files.dirName] = l.offsets.syncedTo.Load()
+		k.highWatermarks[l.files.dirName] = l.HighWatermark()
 		if start := l.offsets.logStart.Load(); start > 0 {
-			k.logStarts[l.files.folder] = start
+			k.logStarts[l.files.dirName] = start
 		}
 	}
 	for _, f := range k.files() {

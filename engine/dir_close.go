@@ -29,7 +29,7 @@ func (d *Dir) Close(clean bool) error {
 	d.o.Each(len(logs), func(i int) { failed[i] = logs[i].shut(how) })
 	var first error
 	if i := slices.IndexFunc(failed, func(err error) bool { return err != nil }); i >= 0 {
-		first = fmt.Errorf("%s: %w", logs[i].files.folder, failed[i])
+		first = fmt.Errorf("%s: %w", logs[i].files.dirName, failed[i])
 	}
 	if how == closeLater && first == nil {
 		first = d.finishAll()
@@ -92,8 +92,8 @@ func (d *Dir) markClean() error {
 			return d.table.file.Sync()
 		}
 	}
-	for folder := range d.mu.folders {
-		if r, ok := d.mu.records[keyOf(folder)]; ok && !r.clean {
+	for dirName := range d.mu.partitionDirs {
+		if r, ok := d.mu.records[keyOf(dirName)]; ok && !r.clean {
 			return d.table.file.Sync()
 		}
 	}

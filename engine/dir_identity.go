@@ -80,12 +80,12 @@ func (d *Dir) identify(entries []fs.DirEntry) (fresh bool, err error) {
 	return true, writeFile(d.fs, path, d.meta.append(nil))
 }
 
-// lostIdentity returns a LostIdentityError if the directory has the folder of a partition.
+// lostIdentity returns a LostIdentityError if the log directory has a partition directory.
 func (d *Dir) lostIdentity(entries []fs.DirEntry) error {
 	var topics []string
 	ours := false
 	for _, e := range entries {
-		topic, _, ok := logstate.ParseFolderName(e.Name())
+		topic, _, ok := logstate.ParseDirName(e.Name())
 		if !ok || !e.IsDir() {
 			continue
 		}

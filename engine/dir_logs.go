@@ -9,17 +9,17 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Partitions lists the partitions on disk, in the order of their folder names. It leaves out the
+// Partitions lists the partitions on disk, in the order of their directory names. It leaves out the
 // metadata log.
 func (d *Dir) Partitions() []PartitionDir {
 	d.mu.Lock()
-	names := slices.Collect(maps.Keys(d.mu.folders))
+	names := slices.Collect(maps.Keys(d.mu.partitionDirs))
 	ids := make(map[string]wire.UUID, len(names))
 	for _, name := range names {
 		ids[name] = d.mu.records[keyOf(name)].id
 	}
 	for name, l := range d.mu.logs {
-		if l.mu.hasFolder() {
+		if l.mu.hasDir() {
 			names = append(names, name)
 			ids[name] = l.files.id
 		}
@@ -28,13 +28,13 @@ func (d *Dir) Partitions() []PartitionDir {
 	slices.Sort(names)
 	list := make([]PartitionDir, 0, len(names))
 	for _, name := range names {
-		topic, partition, _ := logstate.ParseFolderName(name)
+		topic, partition, _ := logstate.ParseDirName(name)
 		if topic == metadataTopic {
 			continue
 		}
 		p := PartitionDir{Topic: topic, Partition: partition, ID: ids[name]}
 		if p.ID.IsZero() {
-			p.ID = d.folderID(name)
+			p.ID = d.topicIDIn(name)
 		}
 		list = append(list, p)
 	}
@@ -46,19 +46,19 @@ func (d *Dir) Partitions() []PartitionDir {
 // new log. The old one is then removed before the first append to the new one, unless the owner has
 // removed it already.
 func (d *Dir) Log(topic string, id wire.UUID, partition int32, c Config) *Log {
-	folder := logstate.FolderName(topic, partition)
+	dirName := logstate.DirName(topic, partition)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	config := d.internLocked(c)
-	l := d.mu.logs[folder]
+	l := d.mu.logs[dirName]
 	if l != nil && l.files.id == id && !l.leaving.Load() && !l.mu.isGone() {
 		l.files.config.Store(config)
 		return l
 	}
-	l = &Log{files: partitionFiles{dir: d, topic: topic, folder: folder, partition: partition, id: id}, previous: l}
+	l = &Log{files: partitionFiles{dir: d, topic: topic, dirName: dirName, partition: partition, id: id}, previous: l}
 	l.files.config.Store(config)
 	l.initialize(d)
-	d.mu.logs[folder] = l
+	d.mu.logs[dirName] = l
 	return l
 }
 
@@ -140,6 +140,6 @@ func (d *Dir) allLogs() []*Log {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	list := slices.Collect(maps.Values(d.mu.logs))
-	slices.SortFunc(list, func(a, b *Log) int { return strings.Compare(a.files.folder, b.files.folder) })
+	slices.SortFunc(list, func(a, b *Log) int { return strings.Compare(a.files.dirName, b.files.dirName) })
 	return list
 }

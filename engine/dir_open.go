@@ -36,7 +36,7 @@ func OpenDir(o DirOptions) (*Dir, error) {
 	if o.Go == nil || o.Path == "" {
 		return nil, errors.New("engine: DirOptions.Go and Path are required")
 	}
-	if err := makeFolder(o.FS, o.Path); err != nil {
+	if err := makeLogDir(o.FS, o.Path); err != nil {
 		return nil, fmt.Errorf("log directory: %w", err)
 	}
 	lock, err := o.FS.Lock(join(o.Path, lockName))
@@ -68,7 +68,7 @@ func (d *Dir) start() error {
 	if err != nil {
 		return err
 	}
-	if err := d.claimFolders(entries); err != nil {
+	if err := d.claimDirs(entries); err != nil {
 		return err
 	}
 	marker, markerErr := readFile(d.fs, d.path(cleanName))
@@ -88,7 +88,7 @@ func (d *Dir) start() error {
 	d.tailLost = h.lost && d.how != stopFresh || d.how == stopUnknown || d.how == stopCrash && (d.o.BootID == "" || bootTag(h.bootID) != d.boot || remounted)
 	d.mu.logs = map[string]*Log{}
 	d.mu.configs = map[Config]*Config{}
-	d.mu.folders = map[string]bool{}
+	d.mu.partitionDirs = map[string]bool{}
 	if d.how == stopKafka || d.how == stopUnknown {
 		records = nil
 		if err := t.reset(); err != nil {
@@ -138,7 +138,7 @@ func (d *Dir) start() error {
 		d.readKafkaCheckpoints(&k)
 		d.oldRecoveryPoints = k.recoveryPoints
 	}
-	d.o.Log.Info("log directory opened", "path", d.o.Path, "previousStop", d.how.String(), "partitions", len(d.mu.folders))
+	d.o.Log.Info("log directory opened", "path", d.o.Path, "previousStop", d.how.String(), "partitions", len(d.mu.partitionDirs))
 	return nil
 }
 
@@ -158,23 +158,23 @@ func howItStopped(fresh, marked bool, marker []byte, h tableHeader, known bool) 
 	return stopUnknown
 }
 
-// addEntry registers a file or folder that was found in the directory.
+// addEntry registers a file or directory that was found in the log directory.
 func (d *Dir) addEntry(e fs.DirEntry) {
 	name := e.Name()
 	if name == ballastName {
 		d.space.ballast = ballastHeld
 	}
 	link := vfs.IsLink(e)
-	if strings.HasSuffix(name, deleteFolderSuffix) && (e.IsDir() || link) {
-		d.mu.trash = append(d.mu.trash, trash{name: name, unlink: func() error { return d.removeFolder(d.path(name)) }})
+	if strings.HasSuffix(name, deleteDirSuffix) && (e.IsDir() || link) {
+		d.mu.trash = append(d.mu.trash, trash{name: name, unlink: func() error { return d.removePartitionDir(d.path(name)) }})
 		return
 	}
-	if isMoveFolder(name) && (e.IsDir() || link) {
-		d.moveFolders = append(d.moveFolders, name)
+	if isMoveDir(name) && (e.IsDir() || link) {
+		d.moveDirs = append(d.moveDirs, name)
 	}
-	_, _, ok := logstate.ParseFolderName(name)
+	_, _, ok := logstate.ParseDirName(name)
 	if _, known := d.mu.records[keyOf(name)]; ok && (e.IsDir() || link || known) {
-		d.mu.folders[name] = e.IsDir()
+		d.mu.partitionDirs[name] = e.IsDir()
 	}
 }
 

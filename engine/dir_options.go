@@ -32,8 +32,8 @@ type DirOptions struct {
 	// BootID identifies the run of the operating system. "": unknown; then the page cache is not
 	// trusted after a restart.
 	BootID string
-	// Rand returns random numbers for the IDs of directories and of removed folders. nil:
-	// math/rand/v2.
+	// Rand returns random numbers for the IDs of log directories and of removed partition
+	// directories. nil: math/rand/v2.
 	Rand func() uint64
 	// MaxProducers is the number of producers above which a log evicts those that were silent for
 	// five minutes. 0: 20,000. At ten times that number it refuses new ones.

@@ -15,19 +15,19 @@ type Dirs []*Dir
 // errAbsent is the error of a log whose directory was not found at this start.
 var errAbsent = fmt.Errorf("%w: its log directory was not found at this start", ErrOffline)
 
-// Log returns the log of a partition, from the directory that has its folder. For a partition
-// without a folder, in is the directory that the cluster has assigned; if that directory is
-// missing, the log is offline and does not start again elsewhere. If in is zero, the log goes to
-// the directory with the fewest partitions.
+// Log returns the log of a partition, from the log directory that has its partition directory. If
+// none has it, in is the log directory that the cluster has assigned; if that one is missing, the
+// log is offline and does not start again elsewhere. If in is zero, the log goes to the log
+// directory with the fewest partitions.
 func (ds Dirs) Log(topic string, id wire.UUID, partition int32, c Config, in wire.UUID) *Log {
 	if len(ds) == 1 && (in.IsZero() || in == ds[0].ID()) {
 		return ds[0].Log(topic, id, partition, c)
 	}
-	folder := logstate.FolderName(topic, partition)
+	dirName := logstate.DirName(topic, partition)
 	var least *Dir
 	fewest := 0
 	for _, d := range ds {
-		if d.holds(folder, id) {
+		if d.holds(dirName, id) {
 			return d.Log(topic, id, partition, c)
 		}
 		if n := d.count(); d.Err() == nil && (least == nil || n < fewest) {
@@ -93,14 +93,15 @@ func (l *Log) Absent() bool {
 	return f != nil && errors.Is(f.err, errAbsent)
 }
 
-// Replaced reports whether a log with a missing directory was since assigned to another directory,
-// which exists. It also reports the reverse for a log without a folder: its records are then in the
-// missing directory. A start meets that case while it reads older images.
+// Replaced reports whether a log with a missing log directory was since assigned to another log
+// directory, which exists. It also reports the reverse for a log without a partition directory: its
+// records are then in the missing log directory. A start meets that case while it reads older
+// images.
 func (ds Dirs) Replaced(l *Log, in wire.UUID) bool {
 	if ds.with(in) != nil {
 		return l.Absent()
 	}
-	return !in.IsZero() && !l.Absent() && !l.mu.hasFolder()
+	return !in.IsZero() && !l.Absent() && !l.mu.hasDir()
 }
 
 // Dir returns the directory that stores the log.
@@ -109,44 +110,45 @@ func (l *Log) Dir() *Dir { return l.files.dir }
 // Directory returns the ID of the directory that stores the log.
 func (l *Log) Directory() wire.UUID { return l.files.dir.ID() }
 
-// holds reports whether the directory has the folder of exactly this topic, or a log that will
-// create it.
-func (d *Dir) holds(folder string, id wire.UUID) bool {
+// holds reports whether the log directory has the partition directory of exactly this topic, or a
+// log that will create it.
+func (d *Dir) holds(dirName string, id wire.UUID) bool {
 	d.mu.Lock()
-	l, known := d.mu.logs[folder], d.mu.records[keyOf(folder)].id
-	_, onDisk := d.mu.folders[folder]
+	l, known := d.mu.logs[dirName], d.mu.records[keyOf(dirName)].id
+	_, onDisk := d.mu.partitionDirs[dirName]
 	d.mu.Unlock()
 	if l != nil {
 		return l.files.id == id && !l.leaving.Load() && !l.mu.isGone()
 	}
 	if onDisk && known.IsZero() {
-		known = d.folderID(folder)
+		known = d.topicIDIn(dirName)
 	}
 	return onDisk && (known == id || known.IsZero())
 }
 
-// folderID returns the topic ID in partition.metadata, or zero if it cannot be read.
-func (d *Dir) folderID(folder string) (id wire.UUID) {
-	if b, err := readFile(d.fs, d.path(folder, partitionName)); err == nil {
+// topicIDIn returns the topic ID in partition.metadata, or zero if it cannot be read.
+func (d *Dir) topicIDIn(dirName string) (id wire.UUID) {
+	if b, err := readFile(d.fs, d.path(dirName, partitionName)); err == nil {
 		id, _ = parsePartitionMetadata(b)
 	}
 	return id
 }
 
-// count returns the number of partitions in the directory, including those without a folder yet.
+// count returns the number of partitions in the log directory, including those without a partition
+// directory yet.
 func (d *Dir) count() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.mu.folders) + len(d.mu.logs)
+	return len(d.mu.partitionDirs) + len(d.mu.logs)
 }
 
 // HoldsMetadata reports whether the metadata log is in this directory.
 func (d *Dir) HoldsMetadata() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	folder := logstate.FolderName(metadataTopic, 0)
-	_, onDisk := d.mu.folders[folder]
-	return onDisk || d.mu.logs[folder] != nil
+	dirName := logstate.DirName(metadataTopic, 0)
+	_, onDisk := d.mu.partitionDirs[dirName]
+	return onDisk || d.mu.logs[dirName] != nil
 }
 
 // Check returns an error if two directories have the same partition. The user must decide which one
@@ -162,10 +164,10 @@ func (ds Dirs) Check() error {
 	all := map[string]place{}
 	for _, d := range ds {
 		for _, p := range d.Partitions() {
-			name := logstate.FolderName(p.Topic, p.Partition)
+			name := logstate.DirName(p.Topic, p.Partition)
 			other, twice := all[name]
 			if twice && (other.id == p.ID || other.id.IsZero() || p.ID.IsZero()) {
-				return fmt.Errorf("%s lies in %s and in %s: move one of the two folders out of the log directories; of a topic with one replica keep the one with the newer records",
+				return fmt.Errorf("%s lies in %s and in %s: move one of the two partition directories out of the log directories; of a topic with one replica keep the one with the newer records",
 					name, other.dir.o.Path, d.o.Path)
 			}
 			if !twice {

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/internal/storage/logstate"
 )
 
-// Dump prints a small file of a log directory or of a partition's folder as text. It recognises the
-// kind of file by its name. It returns an error for unknown names and invalid contents. Package
+// Dump prints a small file of a log directory or of a partition directory as text. It recognises
+// the kind of file by its name. It returns an error for unknown names and invalid contents. Package
 // segment prints logs and indexes.
 func Dump(dst []byte, name string, content []byte) ([]byte, error) {
 	name = filepath.Base(name)

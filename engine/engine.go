@@ -5,11 +5,11 @@
 // Dir.Tick about once a second and Dir.Close at the end. The following paragraphs describe the
 // operations on a log.
 //
-// Open. A log has no folder before its first append, and no open files while it is not used. Append
-// and Read never open, create or sync a file. They request such work from DirOptions.Go and return
-// ErrWait, and Log.WhenReady tells when to try again.
+// Open. A log has no partition directory before its first append, and no open files while it is not
+// used. Append and Read never open, create or sync a file. They request such work from
+// DirOptions.Go and return ErrWait, and Log.WhenReady tells when to try again.
 //
-//	none ──first append──> open <──use── closed      none: no folder
+//	none ──first append──> open <──use── closed      none: no partition directory
 //	                        ↑ │             ↑        closed: both ends are known, no file is open
 //	    unknown ──recovery──┘ └─────idle────┘        unknown: after a crash, or left by Kafka
 //
@@ -18,9 +18,9 @@
 // await their flush wait in buffers for a direct write; Log.WrittenTo tells where they begin.
 //
 // Flush. Log.FlushedTo is the end of the durable part. Two operations raise it. Log.Sync syncs the
-// segments of one log, and then the folder with the names of new files. Dir.Commit writes the new
-// batches of many logs to the journal and flushes it once; the segments are synced later (see
-// journal.go). Log.Flush calls Sync, and then writes the new marks to the table of logs.
+// segments of one log, and then the partition directory with the names of new files. Dir.Commit
+// writes the new batches of many logs to the journal and flushes it once; the segments are synced
+// later (see journal.go). Log.Flush calls Sync, and then writes the new marks to the table of logs.
 //
 // Roll. A full or old segment is sealed, and appends continue in a new one. Its files are prepared
 // about five seconds before they are needed.
@@ -44,14 +44,15 @@
 // power failure, or a new mount of the volume, it verifies those above syncedTo (page_cache.go).
 // Batches that are only in the journal are written again. The log is cut at the first invalid batch
 // above that mark, and a copy of the removed bytes is kept. Missing records below the mark are
-// damage: they are reported, and nothing is cut. The exception is a folder that an administrator
-// has replaced by an older backup: it is used if the partition has no other replica
+// damage: they are reported, and nothing is cut. The exception is a partition directory that an
+// administrator has replaced by an older backup: it is used if the partition has no other replica
 // (adoptOlderCopy).
 //
-// The table of logs is the file millrace-logs. A start reads it instead of all folders. The comment
-// in table.go describes it. All other state (leader epochs, producers, transactions, indexes) is a
-// cache. It is rebuilt from the batches if it is missing, invalid or older than the log. The file
-// millrace-aborts tells whether a transaction index is complete (see txn_check.go).
+// The table of logs is the file millrace-logs. A start reads it instead of all partition
+// directories. The comment in table.go describes it. All other state (leader epochs, producers,
+// transactions, indexes) is a cache. It is rebuilt from the batches if it is missing, invalid or
+// older than the log. The file millrace-aborts tells whether a transaction index is complete (see
+// txn_check.go).
 //
 // Full disk. While little space is left, Log.NearlyFull is true and the owner refuses producers. An
 // append without space returns ErrDiskFull and changes nothing. Opening, recovering, reading,
@@ -198,9 +199,9 @@ type AbortedTxn struct {
 	ProducerID, FirstOffset int64
 }
 
-// PartitionDir is the folder of a partition on disk.
+// PartitionDir is a partition directory on disk.
 type PartitionDir struct {
 	Topic     string
 	Partition int32
-	ID        wire.UUID // zero if the folder has no readable partition.metadata
+	ID        wire.UUID // zero if the partition directory has no readable partition.metadata
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // Names of Kafka's files and of our own. Kafka ignores unknown files in a log directory, but not
-// unknown folders.
+// unknown directories.
 const (
 	lockName           = ".lock"
 	cleanName          = ".kafka_cleanshutdown"
@@ -42,13 +42,13 @@ const (
 	swapSuffix    = segment.SwapSuffix
 	tmpSuffix     = ".tmp"
 
-	deleteFolderSuffix = "-delete"
-	strayFolderSuffix  = "-stray"
-	futureFolderSuffix = "-future"
+	deleteDirSuffix = "-delete"
+	strayDirSuffix  = "-stray"
+	futureDirSuffix = "-future"
 )
 
-// metadataTopic is the topic of the quorum's log. Its folder is in the log directory, but it is not
-// a partition of the engine's users.
+// metadataTopic is the topic of the quorum's log. Its partition directory is in the log directory,
+// but it is not a partition of the engine's users.
 const metadataTopic = "__cluster_metadata"
 
 // maxSmallFile limits the size of a file that is read whole.
@@ -94,8 +94,8 @@ func writeTemporary(fs vfs.FS, name string, content []byte, sync bool) error {
 	return err
 }
 
-// makeFolder durably creates a log directory and its parents.
-func makeFolder(fs vfs.FS, path string) error {
+// makeLogDir durably creates a log directory and its parents.
+func makeLogDir(fs vfs.FS, path string) error {
 	var missing []string
 	for p := filepath.Clean(path); ; p = filepath.Dir(p) {
 		if _, err := fs.Stat(p); err == nil || p == filepath.Dir(p) {
@@ -135,8 +135,8 @@ func parseOffsetName(name, suffix string) (offset int64, ok bool) {
 	return offset, err == nil && offset >= 0 && digits[0] != '+'
 }
 
-// asideName returns the new name of a folder that is removed. It follows Kafka's pattern, and a
-// long topic name is shortened to keep the name valid.
+// asideName returns the new name of a partition directory that is removed. It follows Kafka's
+// pattern, and a long topic name is shortened to keep the name valid.
 func asideName(topic string, partition int32, id [2]uint64, suffix string) string {
 	tail := fmt.Sprintf("-%d.%016x%016x%s", partition, id[0], id[1], suffix)
 	if max := 255 - len(tail); len(topic) > max {

@@ -144,13 +144,13 @@ func TestFolderNames(t *testing.T) {
 		"orders": "", "orders-": "", "-0": "", "orders-01": "", "orders-+1": "", "orders-99999999999": "", "orders-x": "",
 		"orders-0.0123456789abcdef0123456789abcdef-delete": "", "orders-0.0123-stray": "", "orders-0.0123-future": "",
 	} {
-		topic, partition, ok := logstate.ParseFolderName(name)
-		if got := strings.TrimSpace(topic + " " + strings.TrimPrefix(logstate.FolderName("", partition), "-")); ok != (want != "") || ok && got != want {
+		topic, partition, ok := logstate.ParseDirName(name)
+		if got := strings.TrimSpace(topic + " " + strings.TrimPrefix(logstate.DirName("", partition), "-")); ok != (want != "") || ok && got != want {
 			t.Errorf("%q is %q, %v; want %q", name, got, ok, want)
 		}
 	}
 	long := strings.Repeat("x", 249)
-	if got := asideName(long, 123456, [2]uint64{1, 2}, deleteFolderSuffix); len(got) != 255 || !strings.HasSuffix(got, "-123456.00000000000000010000000000000002-delete") {
+	if got := asideName(long, 123456, [2]uint64{1, 2}, deleteDirSuffix); len(got) != 255 || !strings.HasSuffix(got, "-123456.00000000000000010000000000000002-delete") {
 		t.Errorf("%d bytes: %s", len(got), got)
 	}
 }

@@ -74,13 +74,14 @@ func (l *Log) flush() error {
 	}
 	active, names, rootDirty := o.list.active(), o.names, o.rootDirty
 	end := position{target, active, active.Size()}
-	folderDirty := names != o.namesSynced
+	dirDirty := names != o.namesSynced
 	l.mu.Unlock()
 	l.files.dir.syncs.begun.Add(1)
 	defer l.files.dir.syncs.ended.Add(1)
 
 	// Before the first durable record, the slot must name the topic. partition.metadata is not synced
-	// yet, so after a power cut a later topic with the same name would take the folder for its own.
+	// yet, so after a power cut a later topic with the same name would take the partition directory
+	// for its own.
 	if rootDirty {
 		if err := l.files.dir.syncTable(); err != nil {
 			return err
@@ -106,7 +107,7 @@ func (l *Log) flush() error {
 		}
 	}
 	o.abortsSynced = aborts
-	if folderDirty {
+	if dirDirty {
 		if err := l.files.syncDir(); err != nil {
 			return l.files.syncFailed(err)
 		}

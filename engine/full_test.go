@@ -280,7 +280,7 @@ func TestAnExceededQuotaCountsAsNearlyFull(t *testing.T) {
 	}
 	entries, err := w.fs.ReadDir(w.path)
 	must(t, err)
-	if _, usable, _ := w.d.Space(); !l.NearlyFull() || usable != 0 || strings.Contains(fmt.Sprint(entries), deleteFolderSuffix) {
+	if _, usable, _ := w.d.Space(); !l.NearlyFull() || usable != 0 || strings.Contains(fmt.Sprint(entries), deleteDirSuffix) {
 		t.Errorf("nearly full: %v, usable: %d, files: %v", l.NearlyFull(), usable, entries)
 	}
 	w.makeRoom()
@@ -378,14 +378,14 @@ func TestChangesThatNeedSpaceTakeNothingOffline(t *testing.T) {
 		for range 3 {
 			w.mustAppend(l, oneKey(), 1)
 		}
-		must(t, w.d.setCleaned(l.files.folder, 3))
+		must(t, w.d.setCleaned(l.files.dirName, 3))
 		w.mem().SetCapacity(1)
 		if err := change(l); !errors.Is(err, ErrDiskFull) || w.d.Err() != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		w.makeRoom()
 		must(t, change(l))
-		if to, _, err := w.cut().d.cleanedTo(l.files.folder); to > 1 || err != nil {
+		if to, _, err := w.cut().d.cleanedTo(l.files.dirName); to > 1 || err != nil {
 			t.Errorf("%s: the log counts as cleaned up to %d: %v", name, to, err)
 		}
 	}

@@ -15,12 +15,12 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Folder describes the folder of a partition on disk, and the marks that its log directory has for
-// it. It is for tools that read the files without a broker. Nothing is locked, opened for writing,
-// or repaired.
+// Folder describes a partition directory on disk, and the marks that its log directory has for it.
+// It is for tools that read the files without a broker. Nothing is locked, opened for writing, or
+// repaired.
 type Folder struct {
 	Path      string
-	Name      string // of the folder, such as orders-0
+	Name      string // of the directory, such as orders-0
 	Topic     string // "" if the name is not that of a partition, for example for a copy
 	Partition int32
 	ID        wire.UUID // of the topic; zero if the directory does not know it
@@ -42,7 +42,7 @@ type Folder struct {
 	// indexes may lag behind the batches from Durable on, and the next start completes them.
 	Unclean bool
 	Holes   bool  // offsets may be missing, because the log was compacted
-	Err     error // why the folder cannot be read, or nil
+	Err     error // why the partition directory cannot be read, or nil
 	// MarksErr is the reason why a file with the marks of the log cannot be read, or nil. LogStart
 	// and Durable may then be too low.
 	MarksErr error
@@ -51,32 +51,32 @@ type Folder struct {
 	Swapping bool
 }
 
-// ErrNoLogs means that the path is neither the folder of a partition nor a log directory.
+// ErrNoLogs means that the path is neither a partition directory nor a log directory.
 var ErrNoLogs = errors.New("no partition logs found")
 
-// Look lists the partitions of a log directory, ordered by name. If path is the folder of a
-// partition, it returns only that one. It reads log directories of Kafka and of Millrace. bootID
-// identifies the running operating system, as in DirOptions.
+// Look lists the partitions of a log directory, ordered by name. If path is a partition directory,
+// it returns only that one. It reads log directories of Kafka and of Millrace. bootID identifies
+// the running operating system, as in DirOptions.
 func Look(fsys vfs.FS, path, bootID string) ([]Folder, error) {
 	fsys, path = vfs.OrOS(fsys), filepath.Clean(path)
 	entries, err := fsys.ReadDir(path)
 	if err != nil {
 		return nil, err
 	}
-	if f := listFolder(path, entries); len(f.Bases) > 0 && !hasPartitions(entries) || isPartitionOfLogDir(fsys, path) {
-		f.Topic, f.Partition, _ = logstate.ParseFolderName(f.Name)
+	if f := listPartitionDir(path, entries); len(f.Bases) > 0 && !hasPartitions(entries) || isPartitionOfLogDir(fsys, path) {
+		f.Topic, f.Partition, _ = logstate.ParseDirName(f.Name)
 		readMarks(fsys, filepath.Dir(path), bootID).tell(&f)
 		return []Folder{f}, nil
 	}
 	var list []Folder
 	m := readMarks(fsys, path, bootID)
 	for _, e := range entries {
-		topic, partition, ok := logstate.ParseFolderName(e.Name())
+		topic, partition, ok := logstate.ParseDirName(e.Name())
 		if _, known := m.records[keyOf(e.Name())]; !ok || !e.IsDir() && !vfs.IsLink(e) && !known {
 			continue // only the name of this file looks like a partition
 		}
 		inside, err := fsys.ReadDir(filepath.Join(path, e.Name()))
-		f := listFolder(filepath.Join(path, e.Name()), inside)
+		f := listPartitionDir(filepath.Join(path, e.Name()), inside)
 		f.Err = err
 		f.Topic, f.Partition = topic, partition
 		m.tell(&f)
@@ -89,18 +89,18 @@ func Look(fsys vfs.FS, path, bootID string) ([]Folder, error) {
 }
 
 // hasPartitions reports whether these are the entries of a log directory with partitions. A segment
-// that was copied there does not make it the folder of a partition.
+// that was copied there does not make it a partition directory.
 func hasPartitions(entries []fs.DirEntry) bool {
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == metaName }) &&
 		slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-			_, _, ok := logstate.ParseFolderName(e.Name())
+			_, _, ok := logstate.ParseDirName(e.Name())
 			return ok
 		})
 }
 
 // RemovedFolders returns the partitions that had records in a log directory of Millrace, and whose
-// folders another program has removed. Their names come from the last offset checkpoint. A broker
-// may be using the directory. bootID is that of Look.
+// partition directories another program has removed. Their names come from the last offset
+// checkpoint. A broker may be using the log directory. bootID is that of Look.
 func RemovedFolders(fsys vfs.FS, path, bootID string) (list []Folder, err error) {
 	fsys = vfs.OrOS(fsys)
 	before := readMarks(fsys, path, bootID)
@@ -111,7 +111,7 @@ func RemovedFolders(fsys vfs.FS, path, bootID string) (list []Folder, err error)
 	if err != nil {
 		return nil, err
 	}
-	// A deletion or a move renames the folder before it frees the slot.
+	// A deletion or a move renames the partition directory before it frees the slot.
 	present := map[string]bool{}
 	for _, e := range entries {
 		present[e.Name()], present[strings.TrimSuffix(e.Name(), filepath.Ext(e.Name()))] = true, true
@@ -123,7 +123,7 @@ func RemovedFolders(fsys vfs.FS, path, bootID string) (list []Folder, err error)
 			continue
 		}
 		f := Folder{Path: filepath.Join(path, name), Name: name}
-		f.Topic, f.Partition, _ = logstate.ParseFolderName(name)
+		f.Topic, f.Partition, _ = logstate.ParseDirName(name)
 		if after.tell(&f); f.Durable > f.LogStart {
 			list = append(list, f)
 		}
@@ -131,10 +131,10 @@ func RemovedFolders(fsys vfs.FS, path, bootID string) (list []Folder, err error)
 	return list, nil
 }
 
-// Resolve returns the path of a log directory or of a partition's folder without symbolic links, so
-// that its parent directory is the one with the marks of the partition. If a link in a log
-// directory replaces the folder of a partition, it is kept, because the marks and the lock are in
-// that log directory.
+// Resolve returns the path of a log directory or of a partition directory without symbolic links,
+// so that its parent directory is the one with the marks of the partition. If a link in a log
+// directory replaces a partition directory, it is kept, because the marks and the lock are in that
+// log directory.
 func Resolve(fsys vfs.FS, path string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -144,23 +144,23 @@ func Resolve(fsys vfs.FS, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if folder := filepath.Join(above, filepath.Base(path)); isPartitionOfLogDir(vfs.OrOS(fsys), folder) {
-		return folder, nil
+	if partitionDir := filepath.Join(above, filepath.Base(path)); isPartitionOfLogDir(vfs.OrOS(fsys), partitionDir) {
+		return partitionDir, nil
 	}
 	return filepath.EvalSymlinks(path)
 }
 
 // isPartitionOfLogDir reports whether path has the name of a partition and lies in a log directory.
 func isPartitionOfLogDir(fsys vfs.FS, path string) bool {
-	if _, _, ok := logstate.ParseFolderName(filepath.Base(path)); !ok {
+	if _, _, ok := logstate.ParseDirName(filepath.Base(path)); !ok {
 		return false
 	}
 	_, err := fsys.Stat(filepath.Join(filepath.Dir(path), metaName))
 	return err == nil
 }
 
-// listFolder lists the files in the folder of a partition.
-func listFolder(path string, entries []fs.DirEntry) Folder {
+// listPartitionDir lists the files in a partition directory.
+func listPartitionDir(path string, entries []fs.DirEntry) Folder {
 	f := Folder{Path: path, Name: filepath.Base(path)}
 	for _, e := range entries {
 		f.Swapping = f.Swapping || strings.HasSuffix(e.Name(), logSuffix+swapSuffix)
@@ -224,7 +224,7 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 	return m
 }
 
-// tell copies the marks of a folder into f.
+// tell copies the marks of a partition directory into f.
 func (m marks) tell(f *Folder) {
 	_, cleaned := m.cleaned[f.Name]
 	f.Holes = cleaned || f.Swapping

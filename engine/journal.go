@@ -27,8 +27,8 @@ import (
 // A recovery must not restore batches that were truncated or deleted. So every change of a log
 // other than an append first syncs its files, and then writes a void entry. This entry cancels all
 // earlier entries of the log (leaveJournal). It is written for a truncation, for ResetTo and Renew,
-// for the deletion of a topic, and when the folder of a damaged log is renamed. Retention needs no
-// void entry, because a recovery ignores batches below the first segment. Compaction needs none:
+// for the deletion of a topic, and when the directory of a damaged log is renamed. Retention needs
+// no void entry, because a recovery ignores batches below the first segment. Compaction needs none:
 // before it changes a part of a log, the table of logs durably has a syncedTo above that part, and
 // a recovery ignores entries below it.
 //
@@ -63,9 +63,9 @@ type journal struct {
 	// refusedAt is the sequence of the last write that found no space; 0: none. That write may be
 	// on the disk nevertheless.
 	refusedAt uint64
-	// owed holds removed logs, by folder name, whose void entry found no room on a full disk. The
-	// entry is written before the folder is created again. A crash before that may bring back the
-	// old log, as a crash before its removal would.
+	// owed holds removed logs, by directory name, whose void entry found no room on a full disk.
+	// The entry is written before the partition directory is created again. A crash before that may
+	// bring back the old log, as a crash before its removal would.
 	owed map[string]*Log
 
 	settled atomic.Uint64 // the logs of all writes below this sequence are synced
@@ -128,8 +128,8 @@ func (j *journal) tick(now int64) {
 		j.startSettling()
 	}
 	if len(j.owed) > 0 && !j.d.space.low.Load() {
-		for _, folder := range slices.Sorted(maps.Keys(j.owed))[:min(len(j.owed), journalStep)] {
-			if j.voidOwedLocked(folder) != nil {
+		for _, dirName := range slices.Sorted(maps.Keys(j.owed))[:min(len(j.owed), journalStep)] {
+			if j.voidOwedLocked(dirName) != nil {
 				break // the disk is full, or Tick returns the error
 			}
 		}

@@ -19,8 +19,8 @@ import (
 
 // WithJournal returns the file system for tools that read a log directory after a crash. In it the
 // segments have the batches that are only in the journal, at the places where the next start will
-// write them. Segments and folders that never got to the disk are there, too. Nothing is changed.
-// Without a journal it returns fsys.
+// write them. Segments and partition directories that never got to the disk are there, too. Nothing
+// is changed. Without a journal it returns fsys.
 func WithJournal(fsys vfs.FS, path string) (vfs.FS, error) {
 	d := &Dir{fs: vfs.OrOS(fsys), o: DirOptions{Path: path}}
 	names, err := d.journalNames()
@@ -31,23 +31,23 @@ func WithJournal(fsys vfs.FS, path string) (vfs.FS, error) {
 	if err != nil {
 		return nil, err
 	}
-	j := &journaled{FS: d.fs, segments: map[string]*journaledSegment{}, folders: map[string]bool{}, inside: map[string][]string{}}
+	j := &journaled{FS: d.fs, segments: map[string]*journaledSegment{}, dirs: map[string]bool{}, inside: map[string][]string{}}
 	m := readMarks(d.fs, path, "")
-	for _, folder := range slices.Sorted(maps.Keys(r.logs)) {
-		x := r.logs[folder]
-		f, known := m.records[keyOf(folder)]
+	for _, dirName := range slices.Sorted(maps.Keys(r.logs)) {
+		x := r.logs[dirName]
+		f, known := m.records[keyOf(dirName)]
 		if known = known && m.ours; known && f.id != x.id && !f.id.IsZero() && !x.id.IsZero() {
 			continue // a topic that was deleted
 		}
-		if _, err := d.fs.Stat(d.path(folder)); errors.Is(err, fs.ErrNotExist) {
-			j.folders[d.path(folder)] = true
-			j.inside[filepath.Clean(path)] = append(j.inside[filepath.Clean(path)], d.path(folder))
+		if _, err := d.fs.Stat(d.path(dirName)); errors.Is(err, fs.ErrNotExist) {
+			j.dirs[d.path(dirName)] = true
+			j.inside[filepath.Clean(path)] = append(j.inside[filepath.Clean(path)], d.path(dirName))
 		}
 		for _, s := range x.spans {
 			if known && s.to <= f.durable {
 				continue
 			}
-			if err := j.add(d, folder, s); err != nil {
+			if err := j.add(d, dirName, s); err != nil {
 				return nil, err
 			}
 		}
@@ -101,8 +101,8 @@ func (d *Dir) journalNames() (names []string, err error) {
 type journaled struct {
 	vfs.FS
 	segments map[string]*journaledSegment // by path
-	folders  map[string]bool              // folders that do not exist
-	inside   map[string][]string          // paths of these segments and folders, by the folder above
+	dirs     map[string]bool              // partition directories that do not exist
+	inside   map[string][]string          // paths of these segments and partition directories, by the parent directory
 }
 
 // journaledSegment is the content of a segment that differs from its file.
@@ -121,8 +121,8 @@ type piece struct {
 }
 
 // add puts the batches of a span into their segment.
-func (j *journaled) add(d *Dir, folder string, s span) error {
-	path := segment.Path(d.path(folder), s.base, logSuffix)
+func (j *journaled) add(d *Dir, dirName string, s span) error {
+	path := segment.Path(d.path(dirName), s.base, logSuffix)
 	x := j.segments[path]
 	if x == nil {
 		x = &journaledSegment{next: s.base}
@@ -134,7 +134,7 @@ func (j *journaled) add(d *Dir, folder string, s span) error {
 			x.size = info.Size()
 		}
 		j.segments[path] = x
-		j.inside[d.path(folder)] = append(j.inside[d.path(folder)], path)
+		j.inside[d.path(dirName)] = append(j.inside[d.path(dirName)], path)
 	}
 	if x.gap {
 		return nil
@@ -221,7 +221,7 @@ func (j *journaled) OpenFile(name string, flag int, perm os.FileMode) (vfs.File,
 
 func (j *journaled) Stat(name string) (os.FileInfo, error) {
 	name = filepath.Clean(name)
-	if j.folders[name] {
+	if j.dirs[name] {
 		return journaledInfo{name: filepath.Base(name), dir: true}, nil
 	}
 	x := j.segments[name]
@@ -237,7 +237,7 @@ func (j *journaled) Stat(name string) (os.FileInfo, error) {
 
 func (j *journaled) ReadDir(name string) (entries []os.DirEntry, err error) {
 	name = filepath.Clean(name)
-	if !j.folders[name] {
+	if !j.dirs[name] {
 		if entries, err = j.FS.ReadDir(name); err != nil {
 			return nil, err
 		}

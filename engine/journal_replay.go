@@ -28,7 +28,7 @@ import (
 // replay is the part of the journal that a crash has left.
 type replay struct {
 	files []string         // names, in the order of their writes
-	logs  map[string]*redo // by folder name; a Log takes its value when it is created. Guarded by Dir.mu
+	logs  map[string]*redo // by directory name; a Log takes its value when it is created. Guarded by Dir.mu
 	left  int              // number of logs that were not recovered yet; guarded by journal.writing
 }
 
@@ -39,9 +39,9 @@ type redo struct {
 	number int32
 	last   uint64 // sequence of the last write
 	spans  []span
-	// lacksFolder means that the name of the folder did not get to the disk, and that the disk has
-	// had no room for it since.
-	lacksFolder bool
+	// lacksDir means that the name of the partition directory did not get to the disk, and that the
+	// disk has had no room for it since.
+	lacksDir bool
 }
 
 // span is the place of an entry's batches.
@@ -177,10 +177,10 @@ func (d *Dir) readJournal(names []string) (r replay, last, settled uint64, damag
 
 // add notes an entry.
 func (r *replay) add(name string, e *foundEntry) {
-	folder := logstate.FolderName(e.topic, e.partition)
-	x := r.logs[folder]
+	dirName := logstate.DirName(e.topic, e.partition)
+	x := r.logs[dirName]
 	if x != nil && (e.kind == entryVoid || x.id != e.id) {
-		delete(r.logs, folder)
+		delete(r.logs, dirName)
 		x = nil
 	}
 	if e.kind == entryVoid {
@@ -188,7 +188,7 @@ func (r *replay) add(name string, e *foundEntry) {
 	}
 	if x == nil {
 		x = &redo{id: e.id, topic: e.topic, number: e.partition}
-		r.logs[folder] = x
+		r.logs[dirName] = x
 	}
 	x.last = e.sequence
 	x.spans = append(x.spans, span{name, e.at, e.size, e.base, e.synced, e.from, e.to})
@@ -226,9 +226,9 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 	j.sequence = (last/runStep + 1) * runStep
 	j.settledOnDisk = max(settled, 1)
 	j.settled.Store(j.settledOnDisk)
-	for folder, x := range r.logs {
-		if !d.needsRedo(folder, x) {
-			delete(r.logs, folder)
+	for dirName, x := range r.logs {
+		if !d.needsRedo(dirName, x) {
+			delete(r.logs, dirName)
 		}
 	}
 	r.left = len(r.logs)
@@ -240,11 +240,11 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 }
 
 // needsRedo reports whether a log lacks some of its batches in the journal, as far as the table
-// tells. It creates a folder whose name did not get to the disk.
-func (d *Dir) needsRedo(folder string, x *redo) bool {
-	f, known := d.mu.records[keyOf(folder)]
+// tells. It creates a partition directory whose name did not get to the disk.
+func (d *Dir) needsRedo(dirName string, x *redo) bool {
+	f, known := d.mu.records[keyOf(dirName)]
 	known = known && (f.id == x.id || f.id.IsZero() || x.id.IsZero())
-	durable := max(0, d.mu.kafka.recoveryPoints[folder])
+	durable := max(0, d.mu.kafka.recoveryPoints[dirName])
 	if known {
 		durable = f.durable
 	}
@@ -252,45 +252,45 @@ func (d *Dir) needsRedo(folder string, x *redo) bool {
 	if len(x.spans) == 0 {
 		return false
 	}
-	if _, found := d.mu.folders[folder]; found {
+	if _, found := d.mu.partitionDirs[dirName]; found {
 		return true
 	}
 	first := x.spans[0]
 	if durable > 0 || first.synced != first.base || first.from != first.base {
-		d.o.Log.Warn("the folder of a partition was removed; its last records in the journal are not used", "topic", x.topic, "partition", x.number)
-		d.journal.owe(&Log{files: partitionFiles{topic: x.topic, folder: folder, id: x.id, partition: x.number}})
+		d.o.Log.Warn("the directory of a partition was removed; its last records in the journal are not used", "topic", x.topic, "partition", x.number)
+		d.journal.owe(&Log{files: partitionFiles{topic: x.topic, dirName: dirName, id: x.id, partition: x.number}})
 		return false
 	}
-	x.lacksFolder = true
-	if err := unlessFull(d.restoreFolder(x)); err != nil {
+	x.lacksDir = true
+	if err := unlessFull(d.restorePartitionDir(x)); err != nil {
 		_ = d.fail(err) // each call on a log returns the error
 		return false
 	}
-	d.mu.folders[folder] = true
+	d.mu.partitionDirs[dirName] = true
 	return true
 }
 
-// restoreFolder creates the folder of a log that is only in the journal. x may be nil.
-func (d *Dir) restoreFolder(x *redo) error {
-	if x == nil || !x.lacksFolder {
+// restorePartitionDir creates the directory of a log that is only in the journal. x may be nil.
+func (d *Dir) restorePartitionDir(x *redo) error {
+	if x == nil || !x.lacksDir {
 		return nil
 	}
-	folder := logstate.FolderName(x.topic, x.number)
-	if err := d.fs.MkdirAll(d.path(folder), 0o755); err != nil {
+	dirName := logstate.DirName(x.topic, x.number)
+	if err := d.fs.MkdirAll(d.path(dirName), 0o755); err != nil {
 		return err
 	}
 	if !x.id.IsZero() {
-		if err := replaceFile(d.fs, d.path(folder, partitionName), AppendPartitionMetadata(nil, x.id), false); err != nil {
+		if err := replaceFile(d.fs, d.path(dirName, partitionName), AppendPartitionMetadata(nil, x.id), false); err != nil {
 			return err
 		}
 	}
-	x.lacksFolder = false
+	x.lacksDir = false
 	return nil
 }
 
 // takeRedoLocked gives a new Log its batches of the journal. The caller holds dir.mu.
 func (l *Log) takeRedoLocked() {
-	x := l.files.dir.journal.old.logs[l.files.folder]
+	x := l.files.dir.journal.old.logs[l.files.dirName]
 	if x == nil {
 		return
 	}
@@ -318,8 +318,8 @@ func (l *Log) redone() error {
 	}
 	d, j := l.files.dir, &l.files.dir.journal
 	d.mu.Lock()
-	if j.old.logs[l.files.folder] == l.redo {
-		delete(j.old.logs, l.files.folder)
+	if j.old.logs[l.files.dirName] == l.redo {
+		delete(j.old.logs, l.files.dirName)
 	}
 	d.mu.Unlock()
 	l.redo = nil
@@ -526,11 +526,11 @@ func (d *Dir) finishReplay() {
 	left := slices.Collect(maps.Values(d.journal.old.logs))
 	d.mu.Unlock()
 	slices.SortFunc(left, func(a, b *redo) int {
-		return strings.Compare(logstate.FolderName(a.topic, a.number), logstate.FolderName(b.topic, b.number))
+		return strings.Compare(logstate.DirName(a.topic, a.number), logstate.DirName(b.topic, b.number))
 	})
 	for _, x := range left {
 		d.mu.Lock()
-		l := d.mu.logs[logstate.FolderName(x.topic, x.number)]
+		l := d.mu.logs[logstate.DirName(x.topic, x.number)]
 		d.mu.Unlock()
 		if l == nil {
 			l = d.Log(x.topic, x.id, x.number, Config{Durable: true})

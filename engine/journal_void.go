@@ -36,7 +36,8 @@ func (j *journal) void(l *Log) error {
 	return j.voidLocked(l)
 }
 
-// forget is void for a log whose folder is about to be removed. It needs no free space.
+// forget is void for a log whose partition directory is about to be removed. It needs no free
+// space.
 func (j *journal) forget(l *Log) error {
 	j.writing.Lock()
 	defer j.writing.Unlock()
@@ -58,22 +59,23 @@ func (j *journal) owe(l *Log) {
 	if j.owed == nil {
 		j.owed = map[string]*Log{}
 	}
-	j.owed[l.files.folder] = l
+	j.owed[l.files.dirName] = l
 }
 
-// voidOwed writes the void entry for an earlier log in a folder, if that is still to be done.
-func (j *journal) voidOwed(folder string) error {
+// voidOwed writes the void entry for an earlier log in a partition directory, if that is still to
+// be done.
+func (j *journal) voidOwed(dirName string) error {
 	j.writing.Lock()
 	defer j.writing.Unlock()
-	return j.voidOwedLocked(folder)
+	return j.voidOwedLocked(dirName)
 }
 
-func (j *journal) voidOwedLocked(folder string) error {
-	if l := j.owed[folder]; l != nil {
+func (j *journal) voidOwedLocked(dirName string) error {
+	if l := j.owed[dirName]; l != nil {
 		if err := j.voidLocked(l); err != nil {
 			return err
 		}
-		delete(j.owed, folder)
+		delete(j.owed, dirName)
 	}
 	return nil
 }

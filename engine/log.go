@@ -13,11 +13,11 @@ import (
 
 // Log is the log of one partition.
 //
-// Its state is mu.phase. A new log has no folder (phaseNone) before the first append. A log that
-// was found on the disk is in phaseClosed if the table of logs tells its ends. Otherwise it is in
-// phaseUnknown until a background job has recovered it. The first append or read requests a job
-// that opens the files, and returns ErrWait meanwhile. In phaseOpen, mu.o holds the segments with
-// the leader epochs, the producers and the transactions. If the log is not used for some time,
+// Its state is mu.phase. A new log has no partition directory (phaseNone) before the first append.
+// A log that was found on the disk is in phaseClosed if the table of logs tells its ends. Otherwise
+// it is in phaseUnknown until a background job has recovered it. The first append or read requests
+// a job that opens the files, and returns ErrWait meanwhile. In phaseOpen, mu.o holds the segments
+// with the leader epochs, the producers and the transactions. If the log is not used for some time,
 // Dir.Tick closes its files again. Remove ends the log (phaseGone).
 //
 // Jobs that change the list of segments hold the lock work, so only one of them runs at a time.
@@ -47,13 +47,13 @@ type Log struct {
 
 	// The following fields are guarded by work.
 
-	foreign bool              // the folder on disk belongs to another topic, according to the table
-	ours    bool              // the folder on disk belongs to this topic, according to the table
+	foreign bool              // the partition directory on disk belongs to another topic, according to the table
+	ours    bool              // the partition directory on disk belongs to this topic, according to the table
 	wasOpen bool              // the log has been open since its directory was opened
 	commits writepath.Commits // journal.writing guards it, not work; here it fills padding
 	begun   begun             // the first append to the active segment, kept while the files are closed
-	// previous is an older log with the same name. Its folder must be removed before this log gets
-	// one.
+	// previous is an older log with the same name. Its partition directory must be removed before
+	// this log gets one.
 	previous *Log
 	redo     *redo // batches in the journal that the recovery needs; nil: none
 
@@ -72,12 +72,12 @@ func (l *Log) initialize(d *Dir) {
 	if l.previous != nil {
 		return
 	}
-	readable, found := d.mu.folders[l.files.folder]
+	readable, found := d.mu.partitionDirs[l.files.dirName]
 	if !found {
 		if f, ok := d.mu.records[l.slot.record.key]; ok {
-			// The folder was removed by hand. Its marks do not apply to the records that will be
-			// appended from now on.
-			l.files.logWarn("the folder was removed; the log starts again, empty", "logEnd", f.written, "durable", f.durable)
+			// The partition directory was removed by hand. Its marks do not apply to the records
+			// that will be appended from now on.
+			l.files.logWarn("the partition directory was removed; the log starts again, empty", "logEnd", f.written, "durable", f.durable)
 			// The old marks are removed durably before the first append. After a power failure they
 			// would hide records that were acknowledged since.
 			delete(d.mu.records, l.slot.record.key)
@@ -87,7 +87,7 @@ func (l *Log) initialize(d *Dir) {
 		}
 		return
 	}
-	delete(d.mu.folders, l.files.folder)
+	delete(d.mu.partitionDirs, l.files.dirName)
 	l.mu.phase = phaseUnknown
 	l.offsets.unstable.Store(0) // no transaction counts as finished before the log was opened
 	f, ok := d.mu.records[l.slot.record.key]
@@ -110,15 +110,16 @@ func (l *Log) initialize(d *Dir) {
 			return
 		}
 	} else if ok {
-		// The folder belongs to an earlier topic of this name. Opening the log renames the folder.
-		// Until then the slot stays, because it may be all that names the earlier topic.
+		// The partition directory belongs to an earlier topic of this name. Opening the log renames
+		// the directory. Until then the slot stays, because it may be all that names the earlier
+		// topic.
 		l.slot.index, l.foreign = f.slot, true
 		l.takeRedoLocked()
 	} else {
-		l.offsets.logStart.Store(max(0, d.mu.kafka.logStarts[l.files.folder]))
-		l.offsets.setDurable(max(0, d.mu.kafka.recoveryPoints[l.files.folder]))
+		l.offsets.logStart.Store(max(0, d.mu.kafka.logStarts[l.files.dirName]))
+		l.offsets.setDurable(max(0, d.mu.kafka.recoveryPoints[l.files.dirName]))
 		l.offsets.logEnd.Store(max(l.offsets.logStart.Load(), l.offsets.flushedTo.Load()))
-		l.offsets.highWatermark.Store(max(0, d.mu.kafka.highWatermarks[l.files.folder]))
+		l.offsets.highWatermark.Store(max(0, d.mu.kafka.highWatermarks[l.files.dirName]))
 		l.takeRedoLocked()
 	}
 	d.enqueueLocked(l)
@@ -184,7 +185,8 @@ func (l *Log) Ready() error {
 }
 
 // compareJob compares the last segment of a closed log with the record in the table. If they
-// differ, the folder was replaced, for example from a backup, and the ends of the log are unknown.
+// differ, the partition directory was replaced, for example from a backup, and the ends of the log
+// are unknown.
 func (l *Log) compareJob() {
 	l.work.Lock()
 	r := l.slot.recordCopy()

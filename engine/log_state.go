@@ -28,7 +28,7 @@ type logState struct {
 type phase uint8
 
 const (
-	phaseNone    phase = iota // there is no folder, and the log is empty
+	phaseNone    phase = iota // there is no partition directory, and the log is empty
 	phaseClosed               // the ends are known, and no file is open
 	phaseUnknown              // the files must be read to find the ends
 	phaseOpen
@@ -75,8 +75,8 @@ func (st *logState) setPhase(p phase) {
 	st.phase = p
 }
 
-// hasFolder reports whether the log has a folder.
-func (st *logState) hasFolder() bool {
+// hasDir reports whether the log has a partition directory.
+func (st *logState) hasDir() bool {
 	st.Lock()
 	defer st.Unlock()
 	return st.phase == phaseClosed || st.phase == phaseUnknown || st.phase == phaseOpen

@@ -13,17 +13,17 @@ import (
 
 // Move moves a log to another log directory while the log is in use.
 //
-// Copy writes the segments to <folder>.<ID of the source>-future in the target directory. Appends,
-// reads, truncation, retention and compaction continue meanwhile. Switch then closes the log, so
-// that appends and reads return ErrWait. Each of its steps is durable before the next:
-//  1. The future folder gets the remaining files. The table of the target gets the record of the
+// Copy writes the segments to <name>.<ID of the source>-future in the target log directory.
+// Appends, reads, truncation, retention and compaction continue meanwhile. Switch then closes the
+// log, so that appends and reads return ErrWait. Each of its steps is durable before the next:
+//  1. The future directory gets the remaining files. The table of the target gets the record of the
 //     log. The journal of the source forgets the log.
-//  2. The old folder is renamed to <folder>.<ID of the target>-moved. This commits the move, and a
+//  2. The old directory is renamed to <name>.<ID of the target>-moved. This commits the move, and a
 //     start after a crash continues here (Dirs.FinishMoves).
-//  3. The future folder gets the name of the partition, and a new Log replaces the old one.
+//  3. The future directory gets the name of the partition, and a new Log replaces the old one.
 //
-// So at most one folder has the name of the partition at any time. The old folder stays until the
-// cluster knows the new directory (see Departure).
+// So at most one partition directory has the name of the partition at any time. The old directory
+// stays until the cluster knows the new log directory (see Departure).
 //
 // Any goroutine may call the methods. All of them block, except Progress and Target.
 type Move struct {
@@ -38,14 +38,15 @@ type Move struct {
 	copier
 }
 
-// ErrNameTooLong means that the name of a topic leaves no room for the suffix of a future folder.
+// ErrNameTooLong means that the name of a topic leaves no room for the suffix of a future
+// directory.
 var ErrNameTooLong = errors.New("engine: the name of the topic is too long for a move")
 
 // switchMost is the largest number of bytes that Switch copies while appends wait.
 const switchMost = 16 << 20
 
-// BeginMove creates the future folder of a log in another directory, or empties the one that an
-// interrupted move has left. A log must have at most one move. BeginMove blocks.
+// BeginMove creates the future directory of a log in another log directory, or empties the one that
+// an interrupted move has left. A log must have at most one move. BeginMove blocks.
 func BeginMove(l *Log, to *Dir) (*Move, error) {
 	if !Movable(l.files.topic, l.files.partition) {
 		return nil, ErrNameTooLong
@@ -54,12 +55,12 @@ func BeginMove(l *Log, to *Dir) (*Move, error) {
 		return nil, err
 	}
 	to.mu.Lock()
-	_, taken := to.mu.folders[l.files.folder]
+	_, taken := to.mu.partitionDirs[l.files.dirName]
 	to.mu.Unlock()
 	if taken {
-		return nil, errFolderTaken(to, l.files.folder)
+		return nil, errDirTaken(to, l.files.dirName)
 	}
-	f := &Future{PartitionDir{l.files.topic, l.files.partition, l.files.id}, to, moveFolderName(l.files.folder, l.files.dir.ID(), futureFolderSuffix)}
+	f := &Future{PartitionDir{l.files.topic, l.files.partition, l.files.id}, to, moveDirName(l.files.dirName, l.files.dir.ID(), futureDirSuffix)}
 	if err := to.fs.MkdirAll(f.path(""), 0o755); err != nil {
 		return nil, err
 	}
@@ -81,15 +82,15 @@ func BeginMove(l *Log, to *Dir) (*Move, error) {
 	return m, nil
 }
 
-// Movable reports whether the name of a future folder has room for the whole name of the topic.
+// Movable reports whether the name of a future directory has room for the whole name of the topic.
 // Kafka has the same limit (KAFKA-4893).
 func Movable(topic string, partition int32) bool {
 	const longestName = 255
-	return len(moveFolderName(logstate.FolderName(topic, partition), wire.UUID{}, futureFolderSuffix)) <= longestName
+	return len(moveDirName(logstate.DirName(topic, partition), wire.UUID{}, futureDirSuffix)) <= longestName
 }
 
-func errFolderTaken(d *Dir, folder string) error {
-	return fmt.Errorf("%s exists and belongs to no replica of this broker: move it out of the log directory", d.path(folder))
+func errDirTaken(d *Dir, dirName string) error {
+	return fmt.Errorf("%s exists and belongs to no replica of this broker: move it out of the log directory", d.path(dirName))
 }
 
 // checkRoom returns ErrDiskFull if more bytes would take the space that a volume keeps free. So a
@@ -111,7 +112,7 @@ func (m *Move) Progress() (size, offsetLag int64) {
 	return m.size.Load(), max(0, m.from.LogEnd()-max(m.copiedTo.Load(), m.from.LogStart()))
 }
 
-// Cancel deletes the future folder. It does nothing if Switch has committed the move.
+// Cancel deletes the future directory. It does nothing if Switch has committed the move.
 func (m *Move) Cancel() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -123,7 +124,7 @@ func (m *Move) Cancel() error {
 	return m.future.Discard()
 }
 
-// Close ends the move and leaves the future folder, which the next start finds.
+// Close ends the move and leaves the future directory, which the next start finds.
 func (m *Move) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -193,19 +194,19 @@ func (m *Move) Switch(replace func(handOver func() *Log)) (gone *Departure, copi
 // The log counts as leaving until handOver, so that Dir.Log does not return it.
 func (m *Move) reserve() (*Log, error) {
 	l, to := m.from, m.future.dir
-	next := &Log{files: partitionFiles{dir: to, topic: l.Topic(), folder: l.files.folder, partition: l.Partition(), id: l.ID()}, ours: true}
+	next := &Log{files: partitionFiles{dir: to, topic: l.Topic(), dirName: l.files.dirName, partition: l.Partition(), id: l.ID()}, ours: true}
 	next.slot.clear(&next.files)
 	next.files.config.Store(l.files.config.Load())
 	next.leaving.Store(true)
 	next.work.Lock()
 	to.mu.Lock()
 	defer to.mu.Unlock()
-	other := to.mu.logs[l.files.folder]
-	if _, taken := to.mu.folders[l.files.folder]; taken || other != nil {
+	other := to.mu.logs[l.files.dirName]
+	if _, taken := to.mu.partitionDirs[l.files.dirName]; taken || other != nil {
 		next.work.Unlock()
-		return nil, errFolderTaken(to, l.files.folder)
+		return nil, errDirTaken(to, l.files.dirName)
 	}
-	to.mu.logs[l.files.folder] = next
+	to.mu.logs[l.files.dirName] = next
 	return next, nil
 }
 
@@ -226,8 +227,8 @@ func forget(l *Log) {
 	l.mu.setPhase(phaseGone)
 	l.files.dir.mu.Lock()
 	defer l.files.dir.mu.Unlock()
-	if l.files.dir.mu.logs[l.files.folder] == l {
-		delete(l.files.dir.mu.logs, l.files.folder)
+	if l.files.dir.mu.logs[l.files.dirName] == l {
+		delete(l.files.dir.mu.logs, l.files.dirName)
 	}
 	l.files.dir.mu.kafkaChanged = true
 }
@@ -251,26 +252,27 @@ func (m *Move) closeSource() (unsettled []logstate.CompletedTxn, err error) {
 	return unsettled, l.leaveJournal()
 }
 
-// register durably writes the state that the target directory keeps outside the folder of a log.
+// register durably writes the state that the target log directory keeps outside the directory of a
+// log.
 func (m *Move) register(next *Log) error {
 	l, to := m.from, next.files.dir
 	// The journal of the target may still have batches of an earlier replica of this partition.
-	if err := to.journal.voidOwed(l.files.folder); err != nil {
+	if err := to.journal.voidOwed(l.files.dirName); err != nil {
 		return err
 	}
-	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.folder)
+	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.dirName)
 	if err != nil {
 		return err
 	}
 	if cleaned {
-		err = to.setCleaned(l.files.folder, cleanedTo)
+		err = to.setCleaned(l.files.dirName, cleanedTo)
 	} else {
-		err = to.beginUncleaned(l.files.folder)
+		err = to.beginUncleaned(l.files.dirName)
 	}
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(to.dropRecord(l.files.folder), to.finishRemovals()); err != nil {
+	if err := errors.Join(to.dropRecord(l.files.dirName), to.finishRemovals()); err != nil {
 		return err
 	}
 	r := l.slot.recordCopy()
@@ -288,12 +290,12 @@ func (m *Move) register(next *Log) error {
 	return to.Err()
 }
 
-// commit renames the old folder, and then the future one. If the target fails in between, the move
-// is committed and the new log is offline until the next start.
+// commit renames the old directory, and then the future one. If the target fails in between, the
+// move is committed and the new log is offline until the next start.
 func (m *Move) commit() (*Departure, error) {
 	l, from, to := m.from, m.from.files.dir, m.future.dir
 	gone := &Departure{PartitionDir: m.future.PartitionDir, To: to.ID(), dir: from, delay: l.files.config.Load().FileDeleteDelayMs}
-	gone.name = moveFolderName(l.files.folder, gone.To, movedFolderSuffix)
+	gone.name = moveDirName(l.files.dirName, gone.To, movedDirSuffix)
 	if err := from.withReserve(func() error { return from.fs.Rename(l.files.path(""), from.path(gone.name)) }); err != nil {
 		if isUnreachable(err) || isFull(err) {
 			return nil, err
@@ -305,7 +307,7 @@ func (m *Move) commit() (*Departure, error) {
 	if err := from.syncNames(); err != nil {
 		return nil, err
 	}
-	err := to.fs.Rename(m.future.path(""), to.path(l.files.folder))
+	err := to.fs.Rename(m.future.path(""), to.path(l.files.dirName))
 	if isFull(err) {
 		if err := from.fs.Rename(from.path(gone.name), l.files.path("")); err != nil {
 			return nil, from.fail(err)
@@ -384,7 +386,7 @@ func (m *Move) retireSource() {
 	err := from.table.release(l.slot.index)
 	l.slot.clear(&l.files)
 	l.slot.mu.Unlock()
-	if err = errors.Join(err, from.forgetCleaned(l.files.folder), from.table.sync()); err != nil {
+	if err = errors.Join(err, from.forgetCleaned(l.files.dirName), from.table.sync()); err != nil {
 		_ = from.fail(err) // the new log does not depend on this directory
 	}
 	forget(l)

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/segment"
 )
 
-// copier is the state of the copy in a future folder. Move.mu guards it.
+// copier is the state of the copy in a future directory. Move.mu guards it.
 //
 // Published bytes of a segment never change. Truncation, compaction and a recovery make new Segment
 // values. So a copy stays valid while its Segment is in the log.
@@ -31,7 +31,7 @@ type copier struct {
 	buf      []byte
 }
 
-// segmentCopy tells how much of a segment is in the future folder.
+// segmentCopy tells how much of a segment is in the future directory.
 type segmentCopy struct {
 	segment *segment.Segment
 	size    int64 // copied bytes of the log file
@@ -294,7 +294,7 @@ func (m *Move) completeSealed() error {
 	return nil
 }
 
-// copyFile durably copies a whole file into the future folder.
+// copyFile durably copies a whole file into the future directory.
 func (m *Move) copyFile(name string, size int64) error {
 	src, err := m.from.files.dir.fs.OpenFile(m.from.files.path(name), os.O_RDONLY, 0)
 	if err != nil {
@@ -311,8 +311,8 @@ func (m *Move) copyFile(name string, size int64) error {
 	return errors.Join(dst.Sync(), dst.Close())
 }
 
-// copyRest makes the future folder a durable copy of the folder of the closed log. The caller holds
-// work.
+// copyRest makes the future directory a durable copy of the directory of the closed log. The caller
+// holds work.
 func (m *Move) copyRest() error {
 	l, to := m.from, m.future.dir
 	logFiles, complete := map[string]*segmentCopy{}, map[string]fileVersion{}
@@ -369,7 +369,7 @@ func (m *Move) copyRest() error {
 	return to.fs.SyncDir(m.future.path(""))
 }
 
-// isTemporary reports whether a file in the folder of a log is about to be deleted, or is still
+// isTemporary reports whether a file in the directory of a log is about to be deleted, or is still
 // being written.
 func isTemporary(name string) bool {
 	switch filepath.Ext(name) {

@@ -157,7 +157,7 @@ func (x *twoDirs) check(what string, acked map[int64][]byte) {
 	}
 }
 
-func (x *twoDirs) folders(path string) (names []string) {
+func (x *twoDirs) partitionDirs(path string) (names []string) {
 	entries, _ := x.fs.ReadDir(path)
 	for _, e := range entries {
 		if e.IsDir() {
@@ -201,7 +201,7 @@ func TestMoveSurvivesAFaultAtEachStep(t *testing.T) {
 						return nil
 					}
 					// Other tests cover single faults of the ordinary work on a log.
-					if !fault.forever && !strings.Contains(name, futureFolderSuffix) && strings.Count(name, "/") > 2 {
+					if !fault.forever && !strings.Contains(name, futureDirSuffix) && strings.Count(name, "/") > 2 {
 						return nil
 					}
 					if n := count.Add(1); n == at || n > at && fault.forever {
@@ -305,7 +305,7 @@ func TestMoveKeepsTheStateOfTheLog(t *testing.T) {
 	}
 	x.now += 60_000
 	x.tick()
-	if a, b := x.folders("/a"), x.folders("/b"); len(a) != 0 || len(b) != 1 {
+	if a, b := x.partitionDirs("/a"), x.partitionDirs("/b"); len(a) != 0 || len(b) != 1 {
 		t.Errorf("folders %v and %v", a, b)
 	}
 }
@@ -335,7 +335,7 @@ func TestMoveEndsWhenTheTargetFillsOrTheLogIsRemoved(t *testing.T) {
 		}
 		x.mem().SetCapacity(0)
 		x.tick()
-		if left := x.folders("/b"); len(left) > 0 || x.dirs[1].Err() != nil {
+		if left := x.partitionDirs("/b"); len(left) > 0 || x.dirs[1].Err() != nil {
 			t.Errorf("%v: the target has %v, %v", want, left, x.dirs[1].Err())
 		}
 		if want == ErrDiskFull {

@@ -27,8 +27,8 @@ func (l *Log) openJob() {
 	}
 }
 
-// open opens the files of a log in any phase. If the log has no folder, it creates one only if
-// create is set. The caller holds work.
+// open opens the files of a log in any phase. If the log has no partition directory, it creates one
+// only if create is set. The caller holds work.
 func (l *Log) open(create bool) error {
 	if err := l.files.offline(); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (l *Log) open(create bool) error {
 		}
 	}
 	if phase == phaseClosed || phase == phaseUnknown {
-		if err := l.files.dir.withReserve(func() error { return l.files.dir.restoreFolder(l.redo) }); err != nil {
+		if err := l.files.dir.withReserve(func() error { return l.files.dir.restorePartitionDir(l.redo) }); err != nil {
 			return l.files.fail(err)
 		}
 		otherTopic, err := l.checkMetadata()
@@ -140,9 +140,9 @@ func doubt(format string, a ...any) error {
 	return fmt.Errorf("%w: %s", errDoubt, fmt.Sprintf(format, a...))
 }
 
-// checkMetadata compares partition.metadata with the topic ID. The folder of another topic with the
-// same name is renamed and not deleted. If the disk has no room for a missing file, the next open
-// writes it.
+// checkMetadata compares partition.metadata with the topic ID. The directory of another topic with
+// the same name is renamed and not deleted. If the disk has no room for a missing file, the next
+// open writes it.
 func (l *Log) checkMetadata() (otherTopic bool, err error) {
 	b, err := readFile(l.files.dir.fs, l.files.path(partitionName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -169,8 +169,8 @@ func (l *Log) checkMetadata() (otherTopic bool, err error) {
 	case l.files.id.IsZero() || id == l.files.id:
 		return false, nil
 	}
-	l.files.logWarn("renamed the folder of another topic with this name", "topicId", id.String())
-	if _, err := l.moveAside(strayFolderSuffix, nil); err != nil {
+	l.files.logWarn("renamed the partition directory of another topic with this name", "topicId", id.String())
+	if _, err := l.moveAside(strayDirSuffix, nil); err != nil {
 		return false, err
 	}
 	l.foreign = false
@@ -180,15 +180,16 @@ func (l *Log) checkMetadata() (otherTopic bool, err error) {
 	return true, nil
 }
 
-// create makes the folder and the first segment. They are durable after the first flush.
+// create makes the partition directory and the first segment. They are durable after the first
+// flush.
 func (l *Log) create() (*opened, error) {
 	if err := l.files.dir.finishRemovals(); err != nil {
 		return nil, err
 	}
-	if err := l.files.dir.journal.voidOwed(l.files.folder); err != nil {
+	if err := l.files.dir.journal.voidOwed(l.files.dirName); err != nil {
 		return nil, err
 	}
-	if err := l.files.dir.beginUncleaned(l.files.folder); err != nil {
+	if err := l.files.dir.beginUncleaned(l.files.dirName); err != nil {
 		return nil, err
 	}
 	if err := l.files.dir.fs.MkdirAll(l.files.path(""), 0o755); err != nil {
@@ -214,13 +215,13 @@ func (l *Log) create() (*opened, error) {
 	}
 	o := newOpened(&l.files, &l.slot, &l.mu.Mutex)
 	o.list.add(s, txnIndex{})
-	o.rootDirty = true // the first flush of the segment also syncs the name of the folder
+	o.rootDirty = true // the first flush of the segment also syncs the name of the partition directory
 	return o, nil
 }
 
-// adopt opens a folder that has appeared since the start, or that belongs to a deleted topic whose
-// files could not be removed. A folder of another topic is renamed, and the log gets a folder of
-// its own. The caller holds work.
+// adopt opens a partition directory that has appeared since the start, or that belongs to a deleted
+// topic whose files could not be removed. A directory of another topic is renamed, and the log gets
+// a directory of its own. The caller holds work.
 func (l *Log) adopt() (*opened, error) {
 	end := l.offsets.logEnd.Load()
 	otherTopic, err := l.checkMetadata()

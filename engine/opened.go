@@ -30,9 +30,9 @@ type opened struct {
 	// flush.
 	flushedAt int64
 
-	names         int   // number of changes of file names in the folder
+	names         int   // number of changes of file names in the partition directory
 	namesSynced   int   // how many of these changes are durable
-	rootDirty     bool  // the name of the folder itself is not durable
+	rootDirty     bool  // the name of the partition directory itself is not durable
 	hasOffsetGaps bool  // the table says that offsets may be missing
 	changed       bool  // something was appended since the log was opened
 	isCut         bool  // a truncation has lowered the marks, so the table must not get the old end

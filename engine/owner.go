@@ -11,14 +11,14 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// OwnerName is a file with the absolute path of a log directory. It lies in that directory, and in
-// each folder of a partition that is a symbolic link. A copy of the directory that has kept the
-// links has the same IDs as the original, so only the path tells the two apart.
+// OwnerName is a file with the absolute path of a log directory. It lies in that log directory, and
+// in each partition directory that is a symbolic link. A copy of the log directory that has kept
+// the links has the same IDs as the original, so only the path tells the two apart.
 const OwnerName = "millrace-owner"
 
 // SharedFilesError means that a symbolic link leads to files of another log directory.
 type SharedFilesError struct {
-	Path  string // the folder or segment in this directory
+	Path  string // the partition directory or segment in this log directory
 	Owner string // the same in the other one
 }
 
@@ -27,8 +27,8 @@ func (e *SharedFilesError) Error() string {
 		"copy a data directory with cp -aL or rsync -aL, which follow links; if the other directory is not needed any more, rename it", e.Path, e.Owner)
 }
 
-// CheckLinks returns a *SharedFilesError if a log directory shares a folder or a segment with the
-// directory that owns it. It changes nothing.
+// CheckLinks returns a *SharedFilesError if a log directory shares a partition directory or a
+// segment with the log directory that owns it. It changes nothing.
 func CheckLinks(fsys vfs.FS, path string) error {
 	fsys = vfs.OrOS(fsys)
 	entries, err := fsys.ReadDir(path)
@@ -39,9 +39,9 @@ func CheckLinks(fsys vfs.FS, path string) error {
 	return err
 }
 
-// claimFolders refuses a directory with links into another one. Otherwise it stores its own path as
-// that of the owner.
-func (d *Dir) claimFolders(entries []fs.DirEntry) error {
+// claimDirs refuses a log directory with links into another one. Otherwise it stores its own path
+// as that of the owner.
+func (d *Dir) claimDirs(entries []fs.DirEntry) error {
 	unclaimed, err := checkOwners(d.fs, d.o.Path, entries)
 	if err != nil || len(unclaimed) == 0 {
 		return err
@@ -53,36 +53,38 @@ func (d *Dir) claimFolders(entries []fs.DirEntry) error {
 	if err != nil {
 		return nil // a file system that the operating system does not know has no links
 	}
-	for _, folder := range unclaimed {
+	for _, partitionDir := range unclaimed {
 		// A start must succeed on a full disk, and with a partition on a read-only one.
-		_ = replaceFile(d.fs, join(folder, OwnerName), []byte(own+"\n"), false)
+		_ = replaceFile(d.fs, join(partitionDir, OwnerName), []byte(own+"\n"), false)
 	}
 	return nil
 }
 
-// checkOwners does the work of CheckLinks. It also returns the folders that do not name this
-// directory as their owner. It reads the folders of partitions only in a new copy of a directory.
+// checkOwners does the work of CheckLinks. It also returns the partition directories that do not
+// name this log directory as their owner. It reads the partition directories only in a new copy of
+// a log directory.
 func checkOwners(fsys vfs.FS, path string, entries []fs.DirEntry) (unclaimed []string, err error) {
 	self, err := fsys.Stat(path)
 	if err != nil || vfs.Device(self) == 0 { // vfs.Mem has no devices and no links
 		return nil, err
 	}
-	// otherOwner returns the owner of a folder if that is another directory, and it still exists.
-	otherOwner := func(folder string) string {
-		b, _ := readFile(fsys, join(folder, OwnerName))
+	// otherOwner returns the owner of a partition directory if that is another log directory, and
+	// it still exists.
+	otherOwner := func(partitionDir string) string {
+		b, _ := readFile(fsys, join(partitionDir, OwnerName))
 		owner := strings.TrimRight(string(b), "\r\n")
 		info, err := fsys.Stat(owner)
 		if err == nil && os.SameFile(info, self) {
 			return ""
 		}
-		if unclaimed = append(unclaimed, folder); err != nil {
+		if unclaimed = append(unclaimed, partitionDir); err != nil {
 			return ""
 		}
 		return owner
 	}
 	original := otherOwner(path)
 	for _, e := range entries {
-		if _, _, ok := logstate.ParseFolderName(e.Name()); !e.IsDir() || !ok && !strings.HasSuffix(e.Name(), deleteFolderSuffix) {
+		if _, _, ok := logstate.ParseDirName(e.Name()); !e.IsDir() || !ok && !strings.HasSuffix(e.Name(), deleteDirSuffix) {
 			continue
 		}
 		owners := []string{original, ""}
@@ -101,8 +103,8 @@ func checkOwners(fsys vfs.FS, path string, entries []fs.DirEntry) (unclaimed []s
 	return unclaimed, nil
 }
 
-// checkApart returns a *SharedFilesError if two folders are the same, or if a linked segment of the
-// first one is also in the second.
+// checkApart returns a *SharedFilesError if two partition directories are the same, or if a linked
+// segment of the first one is also in the second.
 func checkApart(fsys vfs.FS, ours, theirs string) error {
 	same := func(name string) error {
 		a, aerr := fsys.Stat(join(ours, name))
@@ -115,7 +117,7 @@ func checkApart(fsys vfs.FS, ours, theirs string) error {
 	if err := same(""); err != nil {
 		return err
 	}
-	entries, _ := fsys.ReadDir(ours) // a folder that cannot be read takes only its log offline
+	entries, _ := fsys.ReadDir(ours) // a partition directory that cannot be read takes only its log offline
 	for _, e := range entries {
 		if vfs.IsLink(e) {
 			if err := same(e.Name()); err != nil {

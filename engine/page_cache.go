@@ -18,8 +18,8 @@ import (
 // unsynced records. If some are missing, a log without other replicas loses its end. Any other log
 // counts as damaged, because the cluster was told that this node has lost nothing.
 
-// mountOf returns one number for the mounts of a log directory and of the folders that its entries
-// link to. 0 means unknown.
+// mountOf returns one number for the mounts of a log directory and of the partition directories
+// that its entries link to. 0 means unknown.
 func mountOf(fsys vfs.FS, path string, entries []fs.DirEntry) uint64 {
 	sum := vfs.Mount(fsys, path)
 	seen := map[uint64]bool{sum: true}
@@ -27,7 +27,7 @@ func mountOf(fsys vfs.FS, path string, entries []fs.DirEntry) uint64 {
 		if sum == 0 || !vfs.IsLink(e) {
 			continue
 		}
-		if _, _, ok := logstate.ParseFolderName(e.Name()); !ok {
+		if _, _, ok := logstate.ParseDirName(e.Name()); !ok {
 			continue
 		}
 		if other := vfs.Mount(fsys, join(path, e.Name())); !seen[other] {
@@ -61,8 +61,8 @@ func (rc *recovery) recover() (*opened, error) {
 }
 
 // recoverAfterDamage is for a log without other replicas whose recovery has found damage. It
-// succeeds if an older copy has replaced the folder, or if only unsynced records are missing.
-// Otherwise it returns damage. The caller holds work.
+// succeeds if an older copy has replaced the partition directory, or if only unsynced records are
+// missing. Otherwise it returns damage. The caller holds work.
 func (rc *recovery) recoverAfterDamage(damage error) (*opened, error) {
 	if older, err := rc.adoptOlderCopy(); err != nil {
 		return nil, err

@@ -21,7 +21,7 @@ import (
 type partitionFiles struct {
 	dir       *Dir
 	topic     string
-	folder    string // name in the log directory
+	dirName   string // name in the log directory
 	partition int32
 	id        wire.UUID
 	swaps     int32 // number of times that compaction has replaced segments; guarded by Log.work
@@ -55,7 +55,7 @@ func (pf *partitionFiles) logError(msg string, args ...any) { pf.log(slog.LevelE
 // syncDir makes the names of the files durable.
 func (pf *partitionFiles) syncDir() error { return pf.dir.fs.SyncDir(pf.path("")) }
 
-func (pf *partitionFiles) path(name string) string { return pf.dir.path(pf.folder, name) }
+func (pf *partitionFiles) path(name string) string { return pf.dir.path(pf.dirName, name) }
 
 func (pf *partitionFiles) segmentOptions() segment.Options {
 	c := pf.config.Load()
@@ -85,7 +85,7 @@ func (pf *partitionFiles) writeMetadata() error {
 	return replaceFile(pf.dir.fs, pf.path(partitionName), AppendPartitionMetadata(nil, pf.id), false)
 }
 
-// syncFile syncs a file in the folder of the log, if it exists.
+// syncFile syncs a file in the directory of the log, if it exists.
 func (pf *partitionFiles) syncFile(name string) error {
 	f, err := pf.dir.fs.OpenFile(pf.path(name), os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -178,7 +178,7 @@ func (pf *partitionFiles) writeOut(s *segment.Segment) error {
 	return nil
 }
 
-// listing lists the files in the folder of a partition. Offsets are ascending.
+// listing lists the files in a partition directory. Offsets are ascending.
 type listing struct {
 	bases     []int64        // base offsets of the segments
 	txns      map[int64]bool // base offsets of the segments with a transaction index
@@ -188,8 +188,8 @@ type listing struct {
 	hasEpochs bool           // there is a leader-epoch-checkpoint
 }
 
-// list reads the folder of the log. It also completes or removes files that a crash, a deletion or
-// a compaction has left.
+// list reads the directory of the log. It also completes or removes files that a crash, a deletion
+// or a compaction has left.
 func (pf *partitionFiles) list() (ls listing, err error) {
 	ls.txns = map[int64]bool{}
 	entries, err := pf.dir.fs.ReadDir(pf.path(""))

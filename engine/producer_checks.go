@@ -96,7 +96,7 @@ func hasNextSequence(p *logstate.Producer, epoch int16, first int32) bool {
 // checkMarker decides whether the coordinator may end a transaction of p, which is nil for an
 // unknown producer. With an epoch for each transaction, a marker with the current epoch is late: it
 // would end the next transaction. But if no transaction is open, it is the repetition of a marker
-// whose answer was lost. The last epoch is used for several markers.
+// whose response was lost. The last epoch is used for several markers.
 func checkMarker(p *logstate.Producer, m *Marker) error {
 	switch {
 	case p == nil:

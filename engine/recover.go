@@ -132,7 +132,7 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 	// the old files may not be durable then, and they could return beside new records.
 	cutShort := r.through < 0
 	// The new slot takes the place of the old recovery point, so its mark must not be lower.
-	if durable || rc.redo != nil || !rc.slot.isTrusted(rc.files.dir.how) && rc.files.dir.oldRecoveryPoints[rc.files.folder] > 0 {
+	if durable || rc.redo != nil || !rc.slot.isTrusted(rc.files.dir.how) && rc.files.dir.oldRecoveryPoints[rc.files.dirName] > 0 {
 		if err := rc.syncRecovered(o, dropped || cutShort || ls.bases[len(ls.bases)-1] >= rc.offsets.syncedTo.Load()); err != nil {
 			return nil, err
 		}
@@ -151,8 +151,8 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 }
 
 // syncRecovered makes the recovered records durable before a reader can take them for acknowledged.
-// names means that file names in the folder may not be durable. That includes deleted producer
-// files: if one returned, it would contain producers of records that were cut.
+// names means that file names in the partition directory may not be durable. That includes deleted
+// producer files: if one returned, it would contain producers of records that were cut.
 func (rc *recovery) syncRecovered(o *opened, names bool) error {
 	for _, s := range o.list.unsynced() {
 		if _, err := s.Flush(); err != nil {
@@ -196,8 +196,8 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 	}
 	// A segment normally begins where the previous one has ended. Compaction may leave a segment
 	// that ends earlier, but only in the part that is known to be durable. For a log of Kafka, or a
-	// folder that was put into this directory, that part is unknown, and the log may have been
-	// compacted. Then each segment may end early.
+	// partition directory that was put into this log directory, that part is unknown, and the log
+	// may have been compacted. Then each segment may end early.
 	whole := max(mark, cleanedTo)
 	unmarked := !rc.slot.isTrusted(rc.files.dir.how)
 	if rc.files.dir.how == stopKafka || rc.files.dir.how == stopUnknown {
@@ -206,7 +206,7 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 		whole, gaps = math.MaxInt64, true
 		rc.slot.setOffsetGaps()
 	} else if unmarked {
-		whole = max(whole, rc.files.dir.oldRecoveryPoints[rc.files.folder])
+		whole = max(whole, rc.files.dir.oldRecoveryPoints[rc.files.dirName])
 	}
 	redo := redoReader{dir: rc.files.dir}
 	defer redo.close()
@@ -333,7 +333,7 @@ func (pf *partitionFiles) putAside(base int64) error {
 func (rc *recovery) openClean(exact bool) (*opened, error) {
 	ls, err := rc.files.list()
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, doubt("the folder is gone")
+		return nil, doubt("the partition directory is gone")
 	}
 	if err != nil {
 		return nil, err

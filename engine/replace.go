@@ -2,10 +2,11 @@ package engine
 
 import "errors"
 
-// ReplaceFolder exchanges the folder of the log for another complete copy of the partition. It
-// closes the files and calls exchange with the path of the folder. Then it recovers the folder that
-// is at this path, also after an error of exchange. LogStart stays. If exchange is atomic, a start
-// after a crash finds one of the two copies whole. No append may run at the same time. It blocks.
+// ReplaceFolder exchanges the directory of the log for another complete copy of the partition. It
+// closes the files and calls exchange with the path of the partition directory. Then it recovers
+// the directory that is at this path, also after an error of exchange. LogStart stays. If exchange
+// is atomic, a start after a crash finds one of the two copies whole. No append may run at the same
+// time. It blocks.
 func (l *Log) ReplaceFolder(exchange func(path string) error) error {
 	l.work.Lock()
 	defer l.work.Unlock()
@@ -34,7 +35,7 @@ func (l *Log) forgetMarks() error {
 	}
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
-	if err := l.files.dir.lowerCleaned(l.files.folder, 0); err != nil {
+	if err := l.files.dir.lowerCleaned(l.files.dirName, 0); err != nil {
 		return err // nothing has changed, if the disk is full
 	}
 	l.mu.Lock()

@@ -98,8 +98,9 @@ func (d *Dir) withReserve(do func() error) error {
 	}
 }
 
-// renamingFS uses the reserve if a folder needs another block for a new name. A series of renames,
-// such as that of a compaction, cannot stop in the middle without taking the directory offline.
+// renamingFS uses the reserve if a directory needs another block for a new name. A series of
+// renames, such as that of a compaction, cannot stop in the middle without taking the log directory
+// offline.
 type renamingFS struct {
 	vfs.FS
 	d *Dir

@@ -82,8 +82,8 @@ func (l *Log) reset(o *opened, offset int64) error {
 	return nil
 }
 
-// dropAllState removes the files with producers, leader epochs and sums from a folder without
-// segments. The removal is not durable yet.
+// dropAllState removes the files with producers, leader epochs and sums from a partition directory
+// without segments. The removal is not durable yet.
 func (o *opened) dropAllState() error {
 	o.slot.mu.Lock()
 	defer o.slot.mu.Unlock()
@@ -91,8 +91,8 @@ func (o *opened) dropAllState() error {
 	return errors.Join(err, o.sums.dropAbove(o.files, 0), o.files.unlink(epochsName))
 }
 
-// dropLeftState durably removes the state that an interrupted ResetTo has left in a folder without
-// segments.
+// dropLeftState durably removes the state that an interrupted ResetTo has left in a partition
+// directory without segments.
 func (o *opened) dropLeftState(ls listing) error {
 	if !ls.hasEpochs && len(ls.snapshots)+len(ls.sidecars)+len(ls.txns)+len(ls.sums) == 0 {
 		return nil
@@ -109,7 +109,7 @@ func (o *opened) dropLeftState(ls listing) error {
 }
 
 // Renew replaces a damaged log by an empty one. It is for a follower whose leader has all the
-// records. The old folder is kept under a name that a start does not take for a partition. It
+// records. The old directory is kept under a name that a start does not take for a partition. It
 // blocks.
 func (l *Log) Renew() error {
 	l.work.Lock()
@@ -123,11 +123,11 @@ func (l *Log) Renew() error {
 		l.files.dir.removeOpen(l)
 		o.abandon()
 	}
-	kept, err := l.moveAside(strayFolderSuffix, nil)
+	kept, err := l.moveAside(strayDirSuffix, nil)
 	if err != nil {
 		return l.files.dir.failUnlessFull(err)
 	}
-	l.files.logWarn("a damaged replica starts again from its leader; its old folder is kept until you delete it",
+	l.files.logWarn("a damaged replica starts again from its leader; its old directory is kept until you delete it",
 		"kept", l.files.dir.path(kept))
 	l.mu.Lock()
 	l.mu.phase, l.mu.err = phaseNone, nil

@@ -7,9 +7,10 @@ import (
 	"github.com/millrace/millrace/segment"
 )
 
-// adoptOlderCopy prepares a log for another recovery if an older copy has replaced its folder while
-// the broker was stopped. As in Kafka, the copy can then be used, and the marks are lowered to its
-// end. It returns false if a crash or a disk may have lost the records. The log then stays offline.
+// adoptOlderCopy prepares a log for another recovery if an older copy has replaced its partition
+// directory while the broker was stopped. As in Kafka, the copy can then be used, and the marks are
+// lowered to its end. It returns false if a crash or a disk may have lost the records. The log then
+// stays offline.
 //
 // A log that was closed cleanly is complete on the disk, and after a kill the page cache still has
 // all of it. Neither can lose whole batches and the space behind them. A copy of a running broker

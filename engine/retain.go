@@ -155,7 +155,8 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 		}
 	}
 	// A recovery drops all segments after an incomplete one. So a segment that could not be synced
-	// must not stay. The first flush of the next segment syncs the folder, and so the deletion.
+	// must not stay. The first flush of the next segment syncs the partition directory, and so the
+	// deletion.
 	unsynced := l.offsets.syncedTo.Load() < o.list.nextBase(n-1)
 	l.mu.Lock()
 	gone := o.list.drop(n)
@@ -171,7 +172,7 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	at := deadline.After(now, l.files.config.Load().FileDeleteDelayMs)
 	for _, s := range gone {
 		err := s.Retire(deletedSuffix)
-		if isFull(err) { // a longer name may need another block of the folder
+		if isFull(err) { // a longer name may need another block of the partition directory
 			if err = s.Delete(); err == nil {
 				continue
 			}
@@ -184,7 +185,7 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 		} else if err != nil {
 			return l.files.fail(err)
 		}
-		l.files.dir.deleteLater(trash{at: at, name: l.files.folder + "/" + offsetName(s.Base(), logSuffix) + deletedSuffix, unlink: s.Delete})
+		l.files.dir.deleteLater(trash{at: at, name: l.files.dirName + "/" + offsetName(s.Base(), logSuffix) + deletedSuffix, unlink: s.Delete})
 	}
 	l.slot.mu.Lock()
 	_, _ = o.producerFiles.dropOutside(start, l.offsets.logEnd.Load()) // files below the start of the log are not used
@@ -209,7 +210,7 @@ func (l *Log) DeleteBefore(offset int64) error {
 	o := l.mu.o
 	if o == nil {
 		l.mu.Unlock()
-		return nil // there is no folder, so there are no records
+		return nil // there is no partition directory, so there are no records
 	}
 	if offset > l.offsets.logStart.Load() {
 		l.offsets.logStart.Store(offset)

@@ -13,7 +13,8 @@ import (
 // with little such work is still closed without any. The next start does the rest.
 const (
 	stopAllowance = 64 << 20 // bytes that are still freed or read
-	// stopFileCost is the part of the allowance that a file, a folder or a log takes beside its bytes.
+	// stopFileCost is the part of the allowance that a file, a directory or a log takes beside its
+	// bytes.
 	stopFileCost = 128 << 10
 	stopSyncCost = 1 << 20 // the same for the syncs of one removed log
 )
@@ -28,7 +29,8 @@ type stopState struct {
 	spent atomic.Int64 // part of stopAllowance
 
 	mu sync.Mutex // held during the syncs of finishRemovals
-	// removed has the slots of logs whose folders were renamed for their deletion, but not durably.
+	// removed has the slots of logs whose partition directories were renamed for their deletion,
+	// but not durably.
 	removed []int32
 }
 
@@ -75,12 +77,12 @@ func (d *Dir) syncUnrecovered() {
 	}
 }
 
-// postponeRemoval reports whether finishRemovals completes the removal of a log whose folder was
-// just renamed. So a stop needs two syncs for all partitions of a deleted topic, and not two for
-// each. The caller holds slot.mu.
+// postponeRemoval reports whether finishRemovals completes the removal of a log whose partition
+// directory was just renamed. So a stop needs two syncs for all partitions of a deleted topic, and
+// not two for each. The caller holds slot.mu.
 func (ts *tableSlot) postponeRemoval(pf *partitionFiles) bool {
 	d := pf.dir
-	if ts.index < 0 || d.mayContinue(stopSyncCost) || d.forgetCleaned(pf.folder) != nil {
+	if ts.index < 0 || d.mayContinue(stopSyncCost) || d.forgetCleaned(pf.dirName) != nil {
 		return false
 	}
 	d.stop.mu.Lock()
@@ -91,8 +93,8 @@ func (ts *tableSlot) postponeRemoval(pf *partitionFiles) bool {
 }
 
 // finishRemovals frees the slots of postponed removals, in the order of Log.moveAside. It is called
-// before a log gets a folder, because the old marks must not apply to a new topic with the same
-// name. The next start finds the folders.
+// before a log gets a partition directory, because the old marks must not apply to a new topic with
+// the same name. The next start finds the directories.
 func (d *Dir) finishRemovals() error {
 	d.stop.mu.Lock()
 	defer d.stop.mu.Unlock()

@@ -321,7 +321,7 @@ func TestAStopSyncsRemovedLogsTogether(t *testing.T) {
 		w.pump()
 		entries, _ := w.fs.ReadDir(w.path)
 		for _, e := range entries {
-			if strings.HasSuffix(e.Name(), deleteFolderSuffix) {
+			if strings.HasSuffix(e.Name(), deleteDirSuffix) {
 				t.Fatalf("%s is left", e.Name())
 			}
 		}

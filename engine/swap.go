@@ -76,7 +76,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 		if err := old.Close(false); err != nil {
 			return l.files.fail(err)
 		}
-		l.files.dir.deleteLater(trash{at: due, name: l.files.folder + "/" + offsetName(old.Base(), logSuffix) + l.files.swapSuffix(), unlink: old.Delete})
+		l.files.dir.deleteLater(trash{at: due, name: l.files.dirName + "/" + offsetName(old.Base(), logSuffix) + l.files.swapSuffix(), unlink: old.Delete})
 	}
 	return nil
 }

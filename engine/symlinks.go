@@ -11,15 +11,15 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// The folder of a partition, or single files in it, may be on another volume than the log
-// directory, by a symbolic link or a mounted volume. Normal file access works without special code.
-// But operations on a whole volume, such as a sync or a check of the free space, must include these
+// A partition directory, or single files in it, may be on another volume than the log directory, by
+// a symbolic link or a mounted volume. Normal file access works without special code. But
+// operations on a whole volume, such as a sync or a check of the free space, must include these
 // other volumes.
 
-// isUnreachable reports whether a folder or a file exists but cannot be read: a link without a
-// target, a file in place of a folder, or missing permission. A folder that cannot be renamed,
-// because it is a mount point, counts, too. The log is then offline, and no other log takes its
-// name.
+// isUnreachable reports whether a directory or a file exists but cannot be read: a link without a
+// target, a file in place of a directory, or missing permission. A partition directory that cannot
+// be renamed, because it is a mount point, counts, too. The log is then offline, and no other log
+// takes its name.
 func isUnreachable(err error) bool {
 	for _, reason := range []error{vfs.ErrNoTarget, syscall.ELOOP, syscall.ENOTDIR, syscall.EISDIR, syscall.EBUSY, syscall.EXDEV, fs.ErrPermission} {
 		if errors.Is(err, reason) {
@@ -51,8 +51,8 @@ func (pf *partitionFiles) unreachable(err error) error {
 	return pf.failed.Load().err
 }
 
-// noteOtherVolume stores whether the folder or a file in it is on another volume than the log
-// directory.
+// noteOtherVolume stores whether the partition directory or a file in it is on another volume than
+// the log directory.
 func (pf *partitionFiles) noteOtherVolume(entries []fs.DirEntry) {
 	elsewhere := pf.dir.otherVolume(pf.path(""))
 	for _, e := range entries {
@@ -67,8 +67,8 @@ func (d *Dir) otherVolume(path string) bool {
 	return err == nil && vfs.Device(info) != d.device
 }
 
-// syncVolumes syncs the volume of the log directory, and all other volumes that hold folders or
-// files of partitions. It reads the folders of all logs that were not closed cleanly.
+// syncVolumes syncs the volume of the log directory, and all other volumes that hold directories or
+// files of partitions. It reads the directories of all logs that were not closed cleanly.
 func (d *Dir) syncVolumes() error {
 	if err := d.fs.SyncFS(d.o.Path); err != nil || d.device == 0 {
 		return err
@@ -81,21 +81,21 @@ func (d *Dir) syncVolumes() error {
 		}
 		return nil
 	}
-	for _, folder := range d.unsyncedFolders() {
-		info, err := d.fs.Stat(d.path(folder))
+	for _, dirName := range d.unsyncedDirs() {
+		info, err := d.fs.Stat(d.path(dirName))
 		if err != nil {
-			continue // an unreachable folder has no new data to sync
+			continue // an unreachable directory has no new data to sync
 		}
-		if err := sync(d.path(folder), info); err != nil {
+		if err := sync(d.path(dirName), info); err != nil {
 			return err
 		}
-		entries, _ := d.fs.ReadDir(d.path(folder)) // as above
+		entries, _ := d.fs.ReadDir(d.path(dirName)) // as above
 		for _, e := range entries {
 			if !vfs.IsLink(e) || !strings.HasSuffix(e.Name(), logSuffix) {
 				continue
 			}
 			if info, err := e.Info(); err == nil {
-				if err := sync(d.path(folder, e.Name()), info); err != nil {
+				if err := sync(d.path(dirName, e.Name()), info); err != nil {
 					return err
 				}
 			}
@@ -104,10 +104,10 @@ func (d *Dir) syncVolumes() error {
 	return nil
 }
 
-// removeFolder deletes the folder of a partition. If files in it are symbolic links, their targets
-// are deleted, too. If the folder itself is a link, the files of the partition are deleted from its
-// target, and the target folder if it is then empty.
-func (d *Dir) removeFolder(path string) error {
+// removePartitionDir deletes a partition directory. If files in it are symbolic links, their
+// targets are deleted, too. If the directory itself is a link, the files of the partition are
+// deleted from its target, and the target directory if it is then empty.
+func (d *Dir) removePartitionDir(path string) error {
 	if err := d.removeFiles(path); err != nil {
 		return err
 	}
@@ -117,8 +117,8 @@ func (d *Dir) removeFolder(path string) error {
 	return d.fs.RemoveAll(path)
 }
 
-// removeFiles removes the files of a partition from a folder. partition.metadata is the last one,
-// so after a crash no new topic takes the remaining files for its own.
+// removeFiles removes the files of a partition from a directory. partition.metadata is the last
+// one, so after a crash no new topic takes the remaining files for its own.
 func (d *Dir) removeFiles(path string) error {
 	entries, err := d.fs.ReadDir(path)
 	if err != nil && !isUnreachable(err) {
@@ -166,8 +166,8 @@ func (d *Dir) checkVolumes(logs []*Log) {
 	}
 }
 
-// isPartitionFile reports whether Kafka or Millrace writes files with this name into the folder of
-// a partition.
+// isPartitionFile reports whether Kafka or Millrace writes files with this name into a partition
+// directory.
 func isPartitionFile(name string) bool {
 	if len(name) > 20 && name[20] == '.' {
 		_, ok := parseOffsetName(name[:20]+logSuffix, logSuffix)
@@ -177,11 +177,11 @@ func isPartitionFile(name string) bool {
 		strings.HasPrefix(name, AbortSumsName) || strings.HasPrefix(name, OwnerName)
 }
 
-// unsyncedFolders returns the folders of all logs that were not closed cleanly. The files of the
+// unsyncedDirs returns the directories of all logs that were not closed cleanly. The files of the
 // others are durable.
-func (d *Dir) unsyncedFolders() (names []string) {
+func (d *Dir) unsyncedDirs() (names []string) {
 	d.mu.Lock()
-	for name := range d.mu.folders {
+	for name := range d.mu.partitionDirs {
 		if !d.mu.records[keyOf(name)].clean {
 			names = append(names, name)
 		}
@@ -189,7 +189,7 @@ func (d *Dir) unsyncedFolders() (names []string) {
 	d.mu.Unlock()
 	for _, l := range d.allLogs() {
 		if !l.slot.recordCopy().clean {
-			names = append(names, l.files.folder)
+			names = append(names, l.files.dirName)
 		}
 	}
 	slices.Sort(names)

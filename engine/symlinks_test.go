@@ -287,7 +287,7 @@ func TestAFolderOfAnotherTopicIsNotTakenWhileRunning(t *testing.T) {
 	if got := w.dump(l); got != "0-0/0" {
 		t.Errorf("the log has %q", got)
 	}
-	aside, err := filepath.Glob(filepath.Join(w.path, "t-0.*"+strayFolderSuffix, "*"+logSuffix))
+	aside, err := filepath.Glob(filepath.Join(w.path, "t-0.*"+strayDirSuffix, "*"+logSuffix))
 	if err != nil || len(aside) != 1 {
 		t.Errorf("the other topic's records are at %v: %v", aside, err)
 	}

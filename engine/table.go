@@ -57,7 +57,7 @@ const (
 
 // logRecord is the record of a log in the table. Offsets are exclusive ends unless they are starts.
 type logRecord struct {
-	key           uint64 // hash of the folder's name; 0: the slot is free
+	key           uint64 // hash of the directory's name; 0: the slot is free
 	id            wire.UUID
 	logStart      int64
 	highWatermark int64
@@ -80,11 +80,11 @@ type logRecord struct {
 	startMoved           bool
 }
 
-// keyOf returns the FNV-1a hash of a folder's name, which is never 0.
-func keyOf(folder string) uint64 {
+// keyOf returns the FNV-1a hash of a directory's name, which is never 0.
+func keyOf(dirName string) uint64 {
 	h := uint64(14695981039346656037)
-	for i := range len(folder) {
-		h = (h ^ uint64(folder[i])) * 1099511628211
+	for i := range len(dirName) {
+		h = (h ^ uint64(dirName[i])) * 1099511628211
 	}
 	return max(h, 1)
 }

@@ -21,7 +21,7 @@ type tableSlot struct {
 
 // clear sets the state of a log without a slot. The caller holds mu.
 func (ts *tableSlot) clear(pf *partitionFiles) {
-	ts.index, ts.record = -1, logRecord{key: keyOf(pf.folder), id: pf.id, snapshot: -1, oldest: -1, unstable: math.MaxInt64}
+	ts.index, ts.record = -1, logRecord{key: keyOf(pf.dirName), id: pf.id, snapshot: -1, oldest: -1, unstable: math.MaxInt64}
 }
 
 // write writes the record, without a sync. The caller holds mu.
@@ -56,7 +56,7 @@ func (ts *tableSlot) setOffsetGaps() {
 // expectsOffsetGaps reports whether offsets may be missing because the log is or was compacted, by
 // Millrace or by Kafka. cleanedTo is the offset up to which it was compacted.
 func (ts *tableSlot) expectsOffsetGaps(pf *partitionFiles) (gaps bool, cleanedTo int64, err error) {
-	cleanedTo, cleaned, err := pf.dir.cleanedTo(pf.folder)
+	cleanedTo, cleaned, err := pf.dir.cleanedTo(pf.dirName)
 	return cleaned || pf.config.Load().Compacted || ts.recordCopy().hasOffsetGaps, cleanedTo, err
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/segment"
 )
 
-// trash is a segment or a folder that is deleted later.
+// trash is a segment or a partition directory that is deleted later.
 //
 // Retention finds the segments of several minutes at once. A file system that discards freed blocks
 // keeps the disk busy with them for seconds, and every flush waits. So one job deletes them, frees
@@ -21,7 +21,7 @@ import (
 // which finds it by the suffixes of the names (trash_left.go).
 type trash struct {
 	at     int64  // ms
-	name   string // of the log file or the folder, relative to the directory
+	name   string // of the log file or the partition directory, relative to the log directory
 	unlink func() error
 }
 
@@ -29,7 +29,7 @@ type trash struct {
 // keep up with any rate of appends.
 const trashLate = 60_000
 
-// deleteLater adds a segment or a folder to those that Tick deletes.
+// deleteLater adds a segment or a partition directory to those that Tick deletes.
 func (d *Dir) deleteLater(t trash) {
 	d.mu.Lock()
 	d.mu.trash = append(d.mu.trash, t)
@@ -51,7 +51,7 @@ func (pf *partitionFiles) discardSegment(s *segment.Segment) error {
 	if s.Retire(suffix) != nil || s.Close(false) != nil {
 		return s.Delete()
 	}
-	pf.dir.deleteLater(trash{name: pf.folder + "/" + offsetName(s.Base(), logSuffix) + suffix, unlink: s.Delete})
+	pf.dir.deleteLater(trash{name: pf.dirName + "/" + offsetName(s.Base(), logSuffix) + suffix, unlink: s.Delete})
 	return nil
 }
 
@@ -67,7 +67,7 @@ func (pf *partitionFiles) discardCleaned(base int64) bool {
 	if pf.dir.fs.Rename(pf.path(name+cleanedSuffix), pf.path(deleted)) != nil {
 		return false
 	}
-	pf.dir.deleteLater(pf.dir.fileAsTrash(pf.folder + "/" + deleted))
+	pf.dir.deleteLater(pf.dir.fileAsTrash(pf.dirName + "/" + deleted))
 	return true
 }
 
@@ -160,8 +160,9 @@ func (d *Dir) deleteAll(due []trash, began int64) {
 	}
 }
 
-// eraseAll erases a file, or the files of the segments in a folder. It returns false if a stop has
-// interrupted it. It ignores errors, because trash.unlink then meets and reports them.
+// eraseAll erases a file, or the files of the segments in a partition directory. It returns false
+// if a stop has interrupted it. It ignores errors, because trash.unlink then meets and reports
+// them.
 func (d *Dir) eraseAll(path string, freed func(bytes int64) bool) bool {
 	if info, err := d.fs.Stat(path); err != nil || !info.IsDir() {
 		return d.erase(path, freed)
@@ -189,10 +190,10 @@ func (d *Dir) erase(path string, freed func(bytes int64) bool) bool {
 	if err != nil {
 		return true
 	}
-	folder, name := filepath.Split(path)
+	partitionDir, name := filepath.Split(path)
 	if stem, _, isLog := strings.Cut(name, logSuffix); isLog && d.freesInSteps(info.Size()) {
 		// A slow reader may still open the old name, and must not find a part of the file there.
-		if unknown := folder + stem + logSuffix + d.uniqueDeletedSuffix(); d.fs.Rename(path, unknown) == nil {
+		if unknown := partitionDir + stem + logSuffix + d.uniqueDeletedSuffix(); d.fs.Rename(path, unknown) == nil {
 			return vfs.Erase(d.fs, unknown, freed)
 		}
 	}

@@ -7,21 +7,22 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// A stop or a crash leaves trash behind. The start finds deleted folders in the directory. Deleted
-// segments lie in the folders of their partitions, which a start does not read. So the first
-// deletion searches all folders, unless the last stop was clean and has not left trashLeftName.
+// A stop or a crash leaves trash behind. The start finds deleted directories in the log directory.
+// Deleted segments lie in the directories of their partitions, which a start does not read. So the
+// first deletion searches all partition directories, unless the last stop was clean and has not
+// left trashLeftName.
 
 // trashLeftName is an empty file. It tells that a clean stop has left deleted segments.
 const trashLeftName = "millrace-trash"
 
-// needsSearch reports whether the folders may have trash of an earlier process.
+// needsSearch reports whether the partition directories may have trash of an earlier process.
 func (d *Dir) needsSearch() bool { return d.o.Pause != nil && d.how != stopFresh && !d.searched.Load() }
 
-// searchTrash returns the deleted files in the folders of all logs. A stop may interrupt it.
+// searchTrash returns the deleted files in the directories of all logs. A stop may interrupt it.
 func (d *Dir) searchTrash() (found []trash) {
 	if _, err := d.fs.Stat(d.path(trashLeftName)); err == nil || d.how != stopClean {
 		for _, l := range d.allLogs() {
-			if !l.mu.hasFolder() {
+			if !l.mu.hasDir() {
 				continue
 			}
 			if !d.mayContinue(stopFileCost) {
@@ -30,7 +31,7 @@ func (d *Dir) searchTrash() (found []trash) {
 			entries, _ := d.fs.ReadDir(l.files.path("")) // an open of the log reports the error
 			for _, e := range entries {
 				if isDeletedFile(e) {
-					found = append(found, d.fileAsTrash(l.files.folder+"/"+e.Name()))
+					found = append(found, d.fileAsTrash(l.files.dirName+"/"+e.Name()))
 				}
 			}
 		}
@@ -55,7 +56,7 @@ func (pf *partitionFiles) discardLeftover(e fs.DirEntry) bool {
 		return false
 	}
 	if isDeletedFile(e) {
-		pf.dir.deleteLater(pf.dir.fileAsTrash(pf.folder + "/" + e.Name()))
+		pf.dir.deleteLater(pf.dir.fileAsTrash(pf.dirName + "/" + e.Name()))
 		return true
 	}
 	base, cleaned := parseOffsetName(e.Name(), logSuffix+cleanedSuffix)

@@ -84,7 +84,7 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 	}
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
-	if err := l.files.dir.lowerCleaned(l.files.folder, offset); err != nil {
+	if err := l.files.dir.lowerCleaned(l.files.dirName, offset); err != nil {
 		return l.files.dir.failUnlessFull(err)
 	}
 	r := &l.slot.record

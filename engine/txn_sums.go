@@ -20,8 +20,8 @@ import (
 // is a cache, too, and is never synced. Offsets that it does not cover are compared with the
 // batches when a reader needs them (see txn_check.go).
 const (
-	// AbortSumsName is the name of that file in the folder of a partition. A tool that changes
-	// segments or transaction indexes removes it.
+	// AbortSumsName is the name of that file in a partition directory. A tool that changes segments
+	// or transaction indexes removes it.
 	AbortSumsName = "millrace-aborts"
 
 	abortSumsMagic  = 0x4d52_6162 // "MRab"

@@ -11,7 +11,7 @@ import (
 
 // A transaction begins in a partition with its first batch. Before that batch the leader asks the
 // transaction coordinator whether the partition belongs to the transaction (KIP-890). A marker may
-// be written between the answer and the batch. That batch would then begin a transaction that
+// be written between the response and the batch. That batch would then begin a transaction that
 // nobody ends. Therefore BeginVerification returns a Guard before the leader asks, and the append
 // has to present it. A marker or a batch of the same producer makes the guard invalid.
 

@@ -68,7 +68,7 @@ func Stop() error {
 // probe is an ApiVersions request with the correlation id 77.
 var probe = []byte{0, 0, 0, 14, 0, 18, 0, 0, 0, 0, 0, 77, 0, 4, 'f', 'u', 'z', 'z'}
 
-// BrokerFrame sends two frames on one connection. The broker must answer or close the connection,
+// BrokerFrame sends two frames on one connection. The broker must respond or close the connection,
 // and go on serving other connections.
 func BrokerFrame(t T, a, b []byte) {
 	addr := targetAddr(t)
@@ -85,7 +85,7 @@ func BrokerFrame(t T, a, b []byte) {
 	}
 	if _, err := conn.Write(p); err == nil {
 		conn.(*net.TCPConn).CloseWrite()
-		// The input may be a long poll, so do not wait for its answer.
+		// The input may be a long poll, so do not wait for its response.
 		conn.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 		io.Copy(io.Discard, conn)
 	}
@@ -100,9 +100,9 @@ func BrokerFrame(t T, a, b []byte) {
 	}
 	var head [8]byte
 	if _, err := io.ReadFull(other, head[:]); err != nil {
-		t.Fatal(errors.Join(errors.New("another connection got no answer"), err))
+		t.Fatal(errors.Join(errors.New("another connection got no response"), err))
 	}
 	if got := binary.BigEndian.Uint32(head[4:]); got != 77 {
-		t.Fatalf("another connection got the answer to request %d", got)
+		t.Fatalf("another connection got the response to request %d", got)
 	}
 }

@@ -59,7 +59,7 @@ var Targets = []Target{
 	{"Feed", "passes any bytes to a connection, in pieces of any size", "stream step", nil},
 	{"FileValues", "decodes any index or small file; the values must be those of docs/format.md, and each byte in one field", "input", compare.FileValues},
 	{"GroupRecord", "replays any record of __consumer_offsets; another codec must read the same values", "key value", GroupRecord},
-	{"GroupRequests", "sends any sequence of requests to a group coordinator; a follower must have the same state, and each request one answer", "key value requests", GroupRequests},
+	{"GroupRequests", "sends any sequence of requests to a group coordinator; a follower must have the same state, and each request one response", "key value requests", GroupRequests},
 	{"IndexLookup", "looks up an offset in any index file; the result must equal that of a linear search", "entries base target size", IndexLookup},
 	{"Iterator", "writes records and reads them back with each codec", "codec count data", Iterator},
 	{"JAASLine", "parses any text as a JAAS line and as a JAAS file; written again, it must have the same options", "text", JAASLine},
@@ -73,7 +73,7 @@ var Targets = []Target{
 	{"KraftRecord", "decodes any record of Kafka's metadata log; written again, it must be the same", "record", nil},
 	{"LegacyDecode", "reads any message sets of formats 0 and 1; the records must be the same as in a batch of format 2", "bytes", LegacyDecode},
 	{"LegacyRecords", "reads any entry of format 0 or 1; the second reader must return the same records", "input", compare.LegacyRecords},
-	{"LoginFrames", "sends two frames and a request for metadata without a login; that request must get no answer", "first second", LoginFrames},
+	{"LoginFrames", "sends two frames and a request for metadata without a login; that request must get no response", "first second", LoginFrames},
 	{"Messages", "decodes any message between voters; encoded again, it must be accepted", "body", nil},
 	{"MetaRecord", "decodes any record of the metadata log, and applies it completely or not at all", "record", MetaRecord},
 	{"MetaSnapshot", "decodes any snapshot of the cluster image; encoding it must give an equal snapshot", "snapshot", MetaSnapshot},
@@ -192,7 +192,7 @@ func limitsTime(flags *flag.FlagSet) bool {
 	return limits
 }
 
-// hangLimit ends the wait for a broker that does not answer. It is far above what a busy machine
+// hangLimit ends the wait for a broker that does not respond. It is far above what a busy machine
 // needs.
 const hangLimit = 90 * time.Second
 

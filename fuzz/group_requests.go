@@ -51,13 +51,13 @@ func (w *groupWorld) text(n int) []byte {
 	return b
 }
 
-func (w *groupWorld) expectAnswer(what string) (answered func()) {
+func (w *groupWorld) expectResponse(what string) (responded func()) {
 	n := w.asked
 	w.asked++
 	w.open[n] = what
 	return func() {
 		if _, ok := w.open[n]; !ok {
-			w.t.Fatalf("%s is answered twice", what)
+			w.t.Fatalf("%s gets two responses", what)
 		}
 		delete(w.open, n)
 	}
@@ -75,9 +75,9 @@ func (w *groupWorld) join() {
 		}
 		r.Protocols = append(r.Protocols, p)
 	}
-	answered := w.expectAnswer("join")
+	responded := w.expectResponse("join")
 	w.s.Join(w.now, r, func(a *group.JoinResponse) {
-		answered()
+		responded()
 		if a.Member != "" && (a.Code == wire.None || a.Code == wire.MemberIDRequired) {
 			w.members = append(w.members, a.Member)
 		}
@@ -103,8 +103,8 @@ func (w *groupWorld) step() {
 		for range w.byte() % 4 {
 			r.Assignments = append(r.Assignments, group.Assignment{Member: w.member(), Data: w.text(w.byte() % 30)})
 		}
-		answered := w.expectAnswer("sync")
-		w.s.Sync(w.now, r, func(*group.SyncResponse) { answered() })
+		responded := w.expectResponse("sync")
+		w.s.Sync(w.now, r, func(*group.SyncResponse) { responded() })
 	case 5:
 		r := &group.HeartbeatRequest{Group: w.group(), Member: w.member(), Instance: w.instance()}
 		r.Generation = w.generation(r.Group)
@@ -188,7 +188,7 @@ func (w *groupWorld) follow() {
 
 // GroupRequests sends any sequence of requests to a coordinator that has replayed any record.
 // Nothing must panic, the follower must have the state of the coordinator, and each waiting request
-// must be answered exactly once.
+// must get exactly one response.
 func GroupRequests(t T, key, value, in []byte) {
 	defer budget(t, len(value)+len(in), 4<<20)()
 	w := &groupWorld{t: t, in: in, open: map[int]string{}, members: []string{"m", "n"}, now: 1_000_000}
@@ -213,6 +213,6 @@ func GroupRequests(t T, key, value, in []byte) {
 	}
 	w.follow()
 	if len(w.open) > 0 {
-		t.Fatalf("never answered: %v\n%s", w.open, w.s)
+		t.Fatalf("no response to: %v\n%s", w.open, w.s)
 	}
 }

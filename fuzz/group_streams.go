@@ -74,7 +74,7 @@ func (w *streamsWorld) apply(rs ...meta.Record) {
 	w.image = im
 }
 
-// setTopic deletes a topic, and creates it anew if it shall have partitions.
+// setTopic deletes a topic, and creates it again if it shall have partitions.
 func (w *streamsWorld) setTopic(name string, partitions int32) {
 	if t := w.image.TopicByName(name); t != nil {
 		w.apply(meta.RemoveTopicRecord{ID: t.ID})
@@ -193,7 +193,7 @@ func (w *streamsWorld) pass(ms int64) {
 	}
 }
 
-// resize creates the source anew, as a reset of the application would.
+// resize creates the source again, as a reset of the application would.
 func (w *streamsWorld) resize(partitions int32) {
 	w.setTopic("r", 0)
 	w.setTopic("log", 0)

@@ -117,7 +117,7 @@ func quotedJAAS(s string) string {
 }
 
 // LoginFrames sends any two frames and then a request for metadata on a connection to a listener with
-// SASL. The broker must close the connection before it answers that request.
+// SASL. The broker must close the connection before it responds to that request.
 func LoginFrames(t T, a, b []byte) {
 	conn, err := net.Dial("tcp", loginAddr(t))
 	if err != nil {
@@ -140,7 +140,7 @@ func LoginFrames(t T, a, b []byte) {
 		var head [8]byte
 		if _, err := io.ReadFull(conn, head[:]); err != nil {
 			if timeout, ok := err.(net.Error); ok && timeout.Timeout() {
-				t.Fatal("the broker neither answers nor closes the connection")
+				t.Fatal("the broker neither responds nor closes the connection")
 			}
 			return
 		}

@@ -6,13 +6,13 @@ import (
 	"sync/atomic"
 )
 
-// budget limits the memory that frames and unsent replies of all connections hold together.
+// budget limits the memory that frames and unsent responses of all connections hold together.
 //
 // A connection that gathers a frame asks first, with tryAdd, and waits when there is no room. Some
 // bytes cannot be refused: bytes that the transport has already read, frames that the handler
-// keeps, and replies. They are added in any case. A connection that adds such bytes above the limit
-// is paused, and closed above twice the limit. Frames larger than firstFrame may use three quarters
-// of the limit, so that small requests pass while large ones wait.
+// keeps, and responses. They are added in any case. A connection that adds such bytes above the
+// limit is paused, and closed above twice the limit. Frames larger than firstFrame may use three
+// quarters of the limit, so that small requests pass while large ones wait.
 //
 // There is no deadlock. When unfinished frames fill all memory, the first connection in the queue
 // gets the token. Its frame may grow to its full size above the limit. The token is free again when

@@ -31,7 +31,7 @@ type Conn struct {
 	muted    bool  // by Mute
 	paused   bool  // the transport does not read
 	waiting  bool  // for the budget
-	draining bool  // no further frame is read; the connection closes after its last reply
+	draining bool  // no further frame is read; the connection closes after its last response
 	fin      bool  // our side is shut down; bytes from the client are dropped
 	// half is set when the client has shut down its side. fd is then a duplicate of our own
 	// (halfclose.go).
@@ -126,7 +126,7 @@ func (c *Conn) maxFrame() int {
 // to the same loop, one at a time.
 func (c *Conn) Post(f func()) { c.loop.post(f) }
 
-// Close closes the connection after the current call from the loop returns. Finished replies are
+// Close closes the connection after the current call from the loop returns. Finished responses are
 // sent if that needs no waiting. Loop only.
 func (c *Conn) Close(err error) {
 	if c.dead || c.closing {
@@ -182,7 +182,7 @@ func (c *Conn) destroy() {
 	}
 }
 
-// teardown releases everything that the connection holds. Replies that are still in work find it
+// teardown releases everything that the connection holds. Responses that are still in work find it
 // dead and release their memory then.
 func (c *Conn) teardown(err error) {
 	if c.dead {
@@ -252,5 +252,5 @@ func (c *Conn) resume() {
 	}
 }
 
-// owes reports whether the client still has a reply to get.
+// owes reports whether the client still has a response to get.
 func (c *Conn) owes() bool { return c.out.slots > 0 || c.tls.pending() || c.in.pending() }

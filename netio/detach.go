@@ -22,8 +22,8 @@ func (*detachment) Error() string { return ErrDetached.Error() }
 // Detach gives the connection away. take gets it after the loop has released it and Handler.Closed
 // has been called. If it has closed before, take gets an error.
 //
-// Bytes that the client has sent after the current frame are lost, and replies that have not left
-// are not sent. So the client must wait for the first answer of the new owner. take runs on the
+// Bytes that the client has sent after the current frame are lost, and responses that have not left
+// are not sent. So the client must wait for the first response of the new owner. take runs on the
 // loop and must not block. Loop only.
 func (c *Conn) Detach(take func(net.Conn, error)) {
 	if c.dead || c.closing {

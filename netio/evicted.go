@@ -1,8 +1,8 @@
 package netio
 
-// A reply may wait long for a slow client. Its slices hold no memory meanwhile: their buffers are
-// used again, and their pages may be given back. So a connection that has waited checks each part of
-// a slice before it sends it, and a goroutine reads the parts that are gone.
+// A response may wait long for a slow client. Its slices hold no memory meanwhile: their buffers
+// are used again, and their pages may be evicted. So a connection that has waited checks each part
+// of a slice before it sends it, and a goroutine reads the parts that are gone.
 
 // loadStep is the number of bytes of a slice that are checked or read together.
 const loadStep = 1 << 20
@@ -28,7 +28,7 @@ func (c *Conn) evicted(in *insert, off int) bool {
 // part then counts as loaded in any case, so the send makes progress or finds the error.
 func (c *Conn) load(in *insert, off int) {
 	part := in.slice.Part(off, min(in.slice.Length-off, loadStep))
-	part.Pin.TryRetain() // the reply holds the pin, so this succeeds
+	part.Pin.TryRetain() // the Reply holds the pin, so this succeeds
 	in.loaded, in.loadedAt = off+part.Length, c.out.stalls
 	c.out.loading = true
 	loads := c.loop.server.loads

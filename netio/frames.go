@@ -78,7 +78,7 @@ func (c *Conn) take(p []byte, more bool) {
 	}
 	p = c.parse(p)
 	for len(p) > 0 && c.out.full && !c.held && !c.waiting && !c.closing {
-		// The replies to these frames fill the queue. Sending them avoids a pause.
+		// The responses to these frames fill the queue. Sending them avoids a pause.
 		if c.flush(); c.blocked() {
 			break
 		}
@@ -170,7 +170,7 @@ func (c *Conn) dispatch(frame, own []byte, token bool) {
 		poison(frame)
 	}
 	if !r.kept {
-		// Another goroutine may already have the reply, and must not see a frame that was not kept.
+		// Another goroutine may already have the Reply, and must not see a frame that was not kept.
 		r.Frame = nil
 		if own != nil {
 			r.frame = nil

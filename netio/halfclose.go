@@ -9,14 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A client may shut down its side after its last request and still wait for replies. gnet closes
+// A client may shut down its side after its last request and still wait for responses. gnet closes
 // such a connection at once. So the connection duplicates its descriptor before gnet closes it, and
-// lives on without gnet until its replies have left. The loop sends them. poll reports when the
+// lives on without gnet until its responses have left. The loop sends them. poll reports when the
 // socket is writable, and when the client has gone.
 //
 // A client that has shut down its side looks the same as one that has closed. Only the first byte
 // sent to it shows the difference. A request that waits, such as a long poll, therefore keeps a
-// closed connection until it is answered, for at most halfCloseTimeoutSeconds.
+// closed connection until it has a response, for at most halfCloseTimeoutSeconds.
 
 const halfCloseTimeoutSeconds = 10
 
@@ -53,7 +53,7 @@ func (c *Conn) linger() error {
 	return nil
 }
 
-// lingered closes a half-closed connection whose replies have all left.
+// lingered closes a half-closed connection whose responses have all left.
 func (c *Conn) lingered() {
 	if !c.owes() {
 		c.Close(io.EOF)
@@ -74,8 +74,8 @@ func (c *Conn) watchHalf(events uint32) {
 	}
 }
 
-// drain begins the end of the connection. No further frame is read, and it closes when its replies
-// have left.
+// drain begins the end of the connection. No further frame is read, and it closes when its
+// responses have left.
 func (c *Conn) drain() {
 	if c.dead || c.closing || c.draining {
 		return
@@ -88,9 +88,9 @@ func (c *Conn) drain() {
 	c.pause()
 }
 
-// drained shuts down our side after the last reply. Closing a socket with unread requests would
-// reset the connection, and the client's kernel may then drop replies that are on their way. So the
-// client sees the end first and closes.
+// drained shuts down our side after the last response. Closing a socket with unread requests would
+// reset the connection, and the client's kernel may then drop responses that are on their way. So
+// the client sees the end first and closes.
 func (c *Conn) drained() {
 	switch {
 	case c.out.slots > 0 || c.tls.pending() || c.fin:

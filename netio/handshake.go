@@ -59,10 +59,10 @@ var (
 
 // handshake is one handshake in work.
 type handshake struct {
-	all      *handshakes
-	nc       *net.TCPConn
-	cut      bool // closed to make room
-	answered bool // the server has sent something
+	all       *handshakes
+	nc        *net.TCPConn
+	cut       bool // closed to make room
+	responded bool // the server has sent something
 	// since is the time at which the handshake began to wait for its client, moved back by all earlier
 	// waits. So a client that sends byte after byte counts as silent. It is zero while the handshake
 	// computes, or waits for its turn.
@@ -220,7 +220,7 @@ func (a *acceptor) secure(n newcomer) bool {
 				enrolment{c, result}.follow()
 				return
 			}
-		} else if one.answered || closed != nil { // a health check only connects and closes
+		} else if one.responded || closed != nil { // a health check only connects and closes
 			a.suspects.note(c.remote, failureScore)
 		}
 		n.refuse(cmp.Or(closed, err))

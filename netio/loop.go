@@ -11,7 +11,7 @@ import (
 // loop is one event loop: its connections, and the inbox through which other goroutines reach them.
 //
 // A loop works in passes. A pass begins with an event, such as bytes on a socket or a call of wake.
-// It ends when the inbox is empty, all finished replies have been sent, and all connections that
+// It ends when the inbox is empty, all finished responses have been sent, and all connections that
 // can continue or close have done so.
 //
 // Waking a sleeping loop costs a write, a switch of threads and two calls of epoll. That is more
@@ -43,7 +43,7 @@ type loop struct {
 	armed      map[uint64]*Conn // connections registered with poll, by ID
 	visits     []*loop          // loops to visit at the end of the pass
 	spare      []item
-	dirty      []*Conn // connections with finished replies to send
+	dirty      []*Conn // connections with finished responses to send
 	ready      []*Conn // connections that can continue with bytes that have arrived
 	closing    []*Conn
 	event      bool  // an event of a connection began the pass
@@ -54,8 +54,8 @@ type loop struct {
 	buffers    buffers
 	replies    []*Reply // free list
 	send       sendScratch
-	// Buffers for connections with TLS, allocated at the first use: decrypted requests, replies to
-	// encrypt, and encrypted replies.
+	// Buffers for connections with TLS, allocated at the first use: decrypted requests, responses
+	// to encrypt, and encrypted responses.
 	plain, unsealed, sealed []byte
 	began                   int64     // start of the pass on the clock of recorder.Now
 	woken                   time.Time // the same moment
@@ -77,13 +77,13 @@ const (
 	MaxLoops = 1 << loopBits // largest number of loops of a server
 
 	maxFreeReplies = 4096
-	keepReplyBuf   = 16 << 10 // largest Buf that a free reply keeps
+	keepReplyBuf   = 16 << 10 // largest Buf that a free Reply keeps
 )
 
 // waker makes a loop run a pass soon. Any goroutine may call it.
 type waker interface{ wake() }
 
-// item is one task for a loop: a finished reply, a func, a visit, or a socket that is writable
+// item is one task for a loop: a finished response, a func, a visit, or a socket that is writable
 // again.
 type item struct {
 	reply  *Reply
@@ -289,7 +289,7 @@ func (l *loop) handle(items []item) {
 	l.spare = items[:0]
 }
 
-// runDueWork sends finished replies, continues with bytes that have arrived, and closes
+// runDueWork sends finished responses, continues with bytes that have arrived, and closes
 // connections.
 func (l *loop) runDueWork() {
 	for {
@@ -306,7 +306,7 @@ func (l *loop) runDueWork() {
 		}
 		l.ready = emptied(l.ready)
 		if len(l.dirty)+len(l.ready) > 0 {
-			continue // finished replies leave before any connection closes
+			continue // finished responses leave before any connection closes
 		}
 		if l.closeSome(); len(l.dirty)+len(l.ready) == 0 {
 			return
@@ -339,7 +339,7 @@ func emptied(list []*Conn) []*Conn {
 	return list[:0]
 }
 
-// finished handles a reply that the handler has finished.
+// finished handles a response that the handler has finished.
 func (l *loop) finished(r *Reply) {
 	c := r.conn
 	if c.dead {
@@ -349,11 +349,11 @@ func (l *loop) finished(r *Reply) {
 	err := r.err
 	if r.outcome != aborted {
 		if err = r.seal(); err != nil {
-			l.server.log.Error("reply too large", "client", c.RemoteAddr(), "err", err)
+			l.server.log.Error("response too large", "client", c.RemoteAddr(), "err", err)
 		}
 	}
 	if err != nil || r.outcome == aborted {
-		r.done, r.left, r.outcome = true, 0, aborted // later replies are not sent
+		r.done, r.left, r.outcome = true, 0, aborted // later responses are not sent
 		c.Close(err)
 		c.setDirty()
 		return
@@ -378,7 +378,7 @@ func (l *loop) removeConn(c *Conn) {
 	l.conns = l.conns[:end]
 }
 
-// newReply adds a reply at the end of the connection's order.
+// newReply adds a Reply at the end of the connection's order.
 func (l *loop) newReply(c *Conn) *Reply {
 	var r *Reply
 	if n := len(l.replies); n > 0 {
@@ -394,7 +394,7 @@ func (l *loop) newReply(c *Conn) *Reply {
 	return r
 }
 
-// recycle releases everything that a reply holds, and puts the reply on the free list.
+// recycle releases everything that a Reply holds, and puts it on the free list.
 func (l *loop) recycle(r *Reply) {
 	r.releaseSlices()
 	if r.frame != nil {

@@ -14,5 +14,5 @@ func (c *Conn) Unmute() {
 }
 
 // Framing reports whether Handler.Frame has not returned yet for this request. Any goroutine may
-// call it before the reply is finished.
+// call it before the response is finished.
 func (r *Reply) Framing() bool { return r.state.Load() == framing }

@@ -1,5 +1,5 @@
 // Package netio serves framed requests over TCP. It runs the event loops, finds the frames, keeps
-// replies in the order of the requests, and has the kernel send slices of files.
+// responses in the order of the requests, and has the kernel send slices of files.
 //
 // A server is made by [Listen] with a [Handler]. The handler gets each request as a [Reply], fills
 // it, and calls [Reply.Send], on any goroutine.
@@ -9,20 +9,21 @@
 //	0        4
 //	| size   | payload, size bytes |     size: big-endian int32, >= 0
 //
-// A loop works in passes: it wakes, handles everything that is due, sends the finished replies, and
-// sleeps. Each connection belongs to one event loop for life. Only a pass of that loop touches its
-// frames, its reply slots, and its queue of bytes and file slices. A pass runs on the goroutine of
-// the loop, or on another goroutine in its place (see loop.go). Other goroutines reach a connection
-// through the inbox of its loop. Replies leave at the end of a pass, many in one system call.
+// A loop works in passes: it wakes, handles everything that is due, sends the finished responses,
+// and sleeps. Each connection belongs to one event loop for life. Only a pass of that loop touches
+// its frames, its response slots, and its queue of bytes and file slices. A pass runs on the
+// goroutine of the loop, or on another goroutine in its place (see loop.go). Other goroutines reach
+// a connection through the inbox of its loop. Responses leave at the end of a pass, many in one
+// system call.
 //
 // The event loops come from the library gnet, and only gnet*.go import it. With Options.Shared
 // there is a goroutine for each connection instead (shared.go). gnet lacks four things that this
 // package adds: a signal when a socket is writable again (writable.go), a pause in reading
-// (gnet.go), answers to a client that has shut down its side (halfclose.go), and survival when
+// (gnet.go), responses to a client that has shut down its side (halfclose.go), and survival when
 // descriptors run out (accept.go).
 //
 // The memory that clients can make the server use is bounded. One budget covers the frames and
-// unsent replies of all connections (budget.go). MaxQueued bounds the requests of one connection,
+// unsent responses of all connections (budget.go). MaxQueued bounds the requests of one connection,
 // and MaxConnections the connections. Connections that are idle for IdleTimeout or slower than a
 // minimum rate are closed (sweep.go).
 package netio
@@ -97,10 +98,10 @@ type Options struct {
 	// IdleTimeout closes a connection that has neither traffic nor a request in work. Default 10
 	// minutes; below 0: never.
 	IdleTimeout time.Duration
-	// Budget limits the bytes of frames and unsent replies of all connections. Default 128 MiB.
+	// Budget limits the bytes of frames and unsent responses of all connections. Default 128 MiB.
 	// budget.go says which bytes may exceed it.
 	Budget int64
-	// MaxQueued limits the requests of one connection that are in work or whose reply is unsent.
+	// MaxQueued limits the requests of one connection that are in work or whose response is unsent.
 	// Reading pauses at the limit. Default 512.
 	MaxQueued int
 	// Shared means that the process has other work than this server, such as a Go test with clients.
@@ -109,9 +110,9 @@ type Options struct {
 	Shared bool
 	// Visitor runs passes of sleeping loops on other goroutines. nil: none.
 	Visitor *Visitor
-	// Record gets the trace of each request with Trace.On when its reply has left. While a client does
-	// not read, it gets the oldest reply at each sweep, with Trace.Unfinished. It runs on the event loop,
-	// and must not keep t.
+	// Record gets the trace of each request with Trace.On when its response has left. While a
+	// client does not read, it gets the oldest response at each sweep, with Trace.Unfinished. It
+	// runs on the event loop, and must not keep t.
 	Record func(c *Conn, t *recorder.Trace)
 	Log    *slog.Logger // default slog.Default
 	// Fatal is called once, on its own goroutine, when the server has ended by itself. Default:
@@ -126,7 +127,7 @@ type Options struct {
 	pressureTime time.Duration
 	// how long Drain waits for a client that does not read; default 5 s
 	drainStall time.Duration
-	// maxQueuedBytes is the size of unsent replies at which reading from a connection pauses;
+	// maxQueuedBytes is the size of unsent responses at which reading from a connection pauses;
 	// default 4 MiB.
 	maxQueuedBytes int64
 	// burstSize is how many connections must open or close in one burst before memory is returned;
@@ -141,9 +142,9 @@ type Options struct {
 const (
 	progressBytes = 1 << 10
 
-	// A connection is closed when its unsent replies exceed maxQueuedBytes by this factor. It sends
-	// requests faster than it reads replies, and a pause cannot stop the requests that have already
-	// arrived.
+	// A connection is closed when its unsent responses exceed maxQueuedBytes by this factor. It
+	// sends requests faster than it reads responses, and a pause cannot stop the requests that have
+	// already arrived.
 	hardQueueFactor = 16
 )
 
@@ -206,8 +207,8 @@ var (
 	ErrShutdown = errors.New("the server is stopping")
 	ErrIdle     = errors.New("no traffic for the idle time-out")
 	ErrSlow     = errors.New("the client sends or reads too slowly")
-	ErrQueue    = errors.New("the client does not read its replies")
-	ErrMemory   = errors.New("the budget of memory for requests and replies is spent")
+	ErrQueue    = errors.New("the client does not read its responses")
+	ErrMemory   = errors.New("the budget of memory for requests and responses is spent")
 )
 
 // FrameSizeError is a frame whose announced size is negative or above Options.MaxFrame.
@@ -336,9 +337,9 @@ func (s *Server) Accept() { s.accept.start() }
 // Addr returns the address of a listener, or the zero value if there is none with this name.
 func (s *Server) Addr(listener string) netip.AddrPort { return s.accept.addr(listener) }
 
-// Drain stops accepting and reading, sends the replies of all requests in work, and then closes the
-// connections. After timeout it closes the rest and returns an error with their number. A client
-// that does not read its replies is closed sooner. Close must still be called.
+// Drain stops accepting and reading, sends the responses of all requests in work, and then closes
+// the connections. After timeout it closes the rest and returns an error with their number. A
+// client that does not read its responses is closed sooner. Close must still be called.
 func (s *Server) Drain(timeout time.Duration) error {
 	s.accept.close()
 	s.drain.Lock()
@@ -382,7 +383,7 @@ func (s *Server) closedOne(n int64) {
 	}
 }
 
-// Close closes all connections at once and waits for the loops to end. Replies that are finished
+// Close closes all connections at once and waits for the loops to end. Responses that are finished
 // later only release their memory.
 func (s *Server) Close() error {
 	s.closeOnce.Do(func() {

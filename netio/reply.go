@@ -11,16 +11,16 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// Reply is a request with the place of its reply in the order of its connection. Replies are
-// pooled, so do not use one after Send, Discard or Abort.
+// Reply is a request with the place of its response in the order of its connection. A Reply is
+// pooled, so do not use it after Send, Discard or Abort.
 type Reply struct {
 	// Frame is the payload of the request. It is valid during Handler.Frame, and after Keep until
-	// the reply is finished.
+	// the response is finished.
 	Frame []byte
-	// Buf is the reply. It starts with 4 bytes for the size. Append header and body.
+	// Buf is the response. It starts with 4 bytes for the size. Append header and body.
 	Buf     []byte
 	Context any // owned by the handler
-	// Took gets the time from the wake-up that brought the request until the reply has left. The
+	// Took gets the time from the wake-up that brought the request until the response has left. The
 	// handler may set it during Handler.Frame. nil: no measurement.
 	Took *metric.Histogram
 	// Trace has the times of the request. If the handler sets Trace.On, Options.Record gets it.
@@ -36,15 +36,15 @@ type Reply struct {
 	kept  bool
 	lost  bool   // set by Lose
 	token bool   // the frame may exceed the budget
-	frame []byte // the buffer of Frame if the reply owns it; charged to the budget
+	frame []byte // the buffer of Frame if the Reply owns it; charged to the budget
 
-	// Progress of sending. The loop owns these fields after the reply is done.
+	// Progress of sending. The loop owns these fields after the response is done.
 	done bool
 	left int // bytes not yet sent
 	pos  position
 }
 
-// insert is a slice of a file within a reply.
+// insert is a slice of a file within a response.
 type insert struct {
 	at       int // Buf[:at] is sent before it
 	slice    vfs.Slice
@@ -69,8 +69,8 @@ const (
 )
 
 const (
-	framing uint32 = iota // Handler.Frame has not returned; the loop checks the reply afterwards
-	open                  // the loop must be told when the reply is finished
+	framing uint32 = iota // Handler.Frame has not returned; the loop checks the Reply afterwards
+	open                  // the loop must be told when the response is finished
 	finished
 )
 
@@ -79,7 +79,7 @@ const sizeBytes = 4
 // Conn returns the connection of the request.
 func (r *Reply) Conn() *Conn { return r.conn }
 
-// Keep makes Frame valid until the reply is finished. Frame may move. Loop only, during
+// Keep makes Frame valid until the response is finished. Frame may move. Loop only, during
 // Handler.Frame.
 func (r *Reply) Keep() {
 	invariant.Check(r.state.Load() == framing, "Keep outside of Frame")
@@ -95,7 +95,7 @@ func (r *Reply) Keep() {
 	}
 }
 
-// Insert puts bytes of a file between Buf[:at] and Buf[at:]. Positions must ascend. The reply owns
+// Insert puts bytes of a file between Buf[:at] and Buf[at:]. Positions must ascend. The Reply owns
 // s from now on and releases it once.
 func (r *Reply) Insert(at int, s vfs.Slice) {
 	if n := len(r.inserts); at < sizeBytes || n > 0 && at < r.inserts[n-1].at || s.Length < 0 {
@@ -104,20 +104,20 @@ func (r *Reply) Insert(at int, s vfs.Slice) {
 	r.inserts = append(r.inserts, insert{at: at, slice: s})
 }
 
-// Send finishes the reply. It leaves after the replies to all earlier requests. Call it once, on
-// any goroutine.
+// Send finishes the response. It leaves after the responses to all earlier requests. Call it once,
+// on any goroutine.
 func (r *Reply) Send() { r.finish(sent, nil) }
 
-// Discard finishes the request without a reply. Call it once, on any goroutine.
+// Discard finishes the request without a response. Call it once, on any goroutine.
 func (r *Reply) Discard() { r.finish(discarded, nil) }
 
 // Abort finishes the request by closing its connection. Call it once, on any goroutine.
 func (r *Reply) Abort(err error) { r.finish(aborted, err) }
 
-// Lose makes Send close the connection instead, as if the reply was lost on its way. Loop only.
+// Lose makes Send close the connection instead, as if the response was lost on its way. Loop only.
 func (r *Reply) Lose() { r.lost = true }
 
-var errLost = errors.New("the reply is lost on purpose")
+var errLost = errors.New("the response is lost on purpose")
 
 func (r *Reply) finish(o outcome, err error) {
 	l := r.conn.loop
@@ -129,17 +129,17 @@ func (r *Reply) finish(o outcome, err error) {
 		r.Trace.Finished = recorder.Now()
 	}
 	switch r.state.Swap(finished) {
-	// The loop checks the reply when Handler.Frame returns, even if another goroutine has finished
+	// The loop checks the Reply when Handler.Frame returns, even if another goroutine has finished
 	// it before.
 	case framing:
 	case open:
 		l.push(item{reply: r})
 	default:
-		panic("netio: a reply was finished twice")
+		panic("netio: a Reply was finished twice")
 	}
 }
 
-// seal writes the size into the reply and makes it ready to be sent.
+// seal writes the size into the response and makes it ready to be sent.
 func (r *Reply) seal() error {
 	r.done = true
 	if r.outcome != sent {
@@ -149,14 +149,14 @@ func (r *Reply) seal() error {
 	size := len(r.Buf)
 	for i := range r.inserts {
 		if r.inserts[i].at > len(r.Buf) {
-			panic(fmt.Sprintf("netio: Insert at %d into a reply of %d bytes", r.inserts[i].at, len(r.Buf)))
+			panic(fmt.Sprintf("netio: Insert at %d into a response of %d bytes", r.inserts[i].at, len(r.Buf)))
 		}
 		size += r.inserts[i].slice.Length
 	}
 	r.left, r.Trace.BytesOut = size, int32(size)
 	size -= sizeBytes
 	if size < 0 || size > 1<<31-1 {
-		return fmt.Errorf("a reply of %d bytes does not fit a frame", size)
+		return fmt.Errorf("a response of %d bytes does not fit a frame", size)
 	}
 	r.Buf[0], r.Buf[1], r.Buf[2], r.Buf[3] = byte(size>>24), byte(size>>16), byte(size>>8), byte(size)
 	return nil

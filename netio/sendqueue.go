@@ -11,11 +11,12 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// outbound holds the requests of a connection in order, from the oldest whose reply has not left.
-// Nothing else writes to the socket. gnet's own outbound buffer stays empty, so there is one order.
+// outbound holds the requests of a connection in order, from the oldest whose response has not
+// left. Nothing else writes to the socket. gnet's own outbound buffer stays empty, so there is one
+// order.
 //
 //	head                                    tail
-//	done, half sent -> done -> in work -> done        replies before the first one in work may leave
+//	done, half sent -> done -> in work -> done    responses before the first one in work may leave
 //
 // As few system calls as possible send them. Bytes and small slices go in one sendmsg, larger
 // slices by sendfile. When the socket is full, or when the connection has used its share for now,
@@ -24,7 +25,7 @@ type outbound struct {
 	head, tail *Reply
 	slots      int32
 	stalls     uint32 // since the queue was last empty; see evicted
-	queued     int64  // bytes of Buf of finished replies that have not left
+	queued     int64  // bytes of Buf of finished responses that have not left
 	charged    int64  // part of queued that the budget has been charged for
 	full       bool   // reading pauses until half of the queue has left
 	dirty      bool   // on the loop's list of connections to flush
@@ -41,7 +42,7 @@ type outbound struct {
 // costs a page fault for each 64 KiB, and a quarter more CPU for each byte.
 //
 // The pages of a slice are in memory when netio gets it, because the readers in replica load them.
-// They are checked again if the reply has waited for its client (evicted.go).
+// They are checked again if the response has waited for its client (evicted.go).
 const inlineSlice = 32 << 10
 
 const maxVector = 256
@@ -86,7 +87,7 @@ func (c *Conn) setDirty() {
 	}
 }
 
-// flush sends the replies that may leave.
+// flush sends the responses that may leave.
 func (c *Conn) flush() {
 	o := &c.out
 	if c.dead || o.cut {
@@ -199,7 +200,7 @@ func (c *Conn) sendSome(budget int) (n int, again bool, err error) {
 	return n, true, nil
 }
 
-// gather fills the vector with replies that may leave. It ends at a slice that needs sendfile
+// gather fills the vector with responses that may leave. It ends at a slice that needs sendfile
 // (file), at a full vector, or at budget bytes.
 func (c *Conn) gather(s *sendScratch, budget int) (vec, total int, file *insert) {
 	add := func(b []byte) {
@@ -305,7 +306,7 @@ func (r *Reply) unsent() ([]byte, *insert) {
 func (c *Conn) advance(n int, path *sliced) {
 	for n > 0 {
 		r := c.out.head
-		if r.left == 0 { // discarded between two replies that were sent
+		if r.left == 0 { // discarded between two responses that were sent
 			c.out.pop(c)
 			continue
 		}
@@ -419,7 +420,7 @@ func (c *Conn) writable(events uint32) {
 	}
 }
 
-// drop releases all finished replies. Replies in work find the connection dead later.
+// drop releases all finished responses. Responses in work find the connection dead later.
 func (o *outbound) drop(c *Conn) {
 	c.traceStall()
 	for r := o.head; r != nil; {

@@ -124,7 +124,7 @@ func (c *Conn) overdue() error {
 		}
 		return nil
 	case c.draining && c.out.stalled && now-max(c.active, c.since) > s.ticks(s.options.drainStall):
-		return ErrSlow // it does not read the replies that Drain waits for
+		return ErrSlow // it does not read the responses that Drain waits for
 	case c.half && now-c.since > s.ticks(halfCloseTimeoutSeconds*time.Second):
 		return ErrSlow
 	}
@@ -143,8 +143,8 @@ func (c *Conn) overdue() error {
 }
 
 // sitsOn returns the memory that a connection has held for pressureTime with too little progress.
-// It returns 0 if the client cannot help it, because the connection is paused or waits for an
-// answer.
+// It returns 0 if the client cannot help it, because the connection is paused or waits for a
+// response.
 func (c *Conn) sitsOn() int64 {
 	least := max(int64(pressureRate*c.loop.server.every/time.Second), 1)
 	var m int64

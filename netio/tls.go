@@ -19,7 +19,7 @@ import (
 // network. The event loop drives it without waiting:
 //
 //	socket -> ciphertext -> socket.in -> conn.Read -> Conn.take -> frames
-//	replies -> conn.Write -> socket.out -> socket
+//	responses -> conn.Write -> socket.out -> socket
 //
 // When socket.in is empty, Read gets errNoBytes. That error is temporary, so crypto/tls keeps the
 // part of a record that it has, and continues with it at the next call. Write always takes
@@ -33,7 +33,7 @@ type session struct {
 }
 
 const (
-	// sealAtOnce is how many bytes of replies are encrypted for one system call. With the headers
+	// sealAtOnce is how many bytes of responses are encrypted for one system call. With the headers
 	// of their records they fill two of the kernel's largest packets, which have less than 64 KiB.
 	// A connection whose client does not read holds as many bytes.
 	sealAtOnce = 126 << 10
@@ -108,7 +108,7 @@ func (s *socket) Read(p []byte) (n int, err error) {
 func (s *socket) Write(p []byte) (int, error) {
 	switch {
 	case s.shaking != nil:
-		s.shaking.answered = true
+		s.shaking.responded = true
 		return s.shaking.waitFor(s.direct.Write, p)
 	case s.direct != nil:
 		return s.direct.Write(p)
@@ -204,7 +204,7 @@ func (c *Conn) unseal(p []byte) {
 		c.unsealed(err)
 	}
 	if len(t.socket.out) > 0 {
-		c.setDirty() // an alert, or the answer to a new key
+		c.setDirty() // an alert, or the response to a new key
 	}
 }
 
@@ -246,7 +246,7 @@ func (c *Conn) unsealed(err error) {
 	}
 }
 
-// sendSealed encrypts up to about budget bytes of the replies that may leave, and sends them. n
+// sendSealed encrypts up to about budget bytes of the responses that may leave, and sends them. n
 // counts encrypted bytes.
 func (c *Conn) sendSealed(budget int) (n int, again bool, err error) {
 	t, l, o := c.tls, c.loop, &c.out
@@ -259,7 +259,7 @@ func (c *Conn) sendSealed(budget int) (n int, again bool, err error) {
 	if l.unsealed == nil {
 		l.unsealed = make([]byte, sealAtOnce)
 	}
-	taken := c.copyReplies(l.unsealed[:min(budget, sealAtOnce)])
+	taken := c.copyResponses(l.unsealed[:min(budget, sealAtOnce)])
 	if taken == 0 && len(t.socket.out) == 0 {
 		return 0, false, nil
 	}
@@ -309,9 +309,9 @@ func sendNow(fd int, p []byte) (int, error) {
 	}
 }
 
-// copyReplies copies bytes of the replies that may leave. It reads slices of files from the page
-// cache, because their readers have loaded them.
-func (c *Conn) copyReplies(to []byte) (n int) {
+// copyResponses copies bytes of the responses that may leave. It reads slices of files from the
+// page cache, because their readers have loaded them.
+func (c *Conn) copyResponses(to []byte) (n int) {
 	for r := c.out.head; r != nil && r.done && r.outcome != aborted && n < len(to); r = r.next {
 		if r.left == 0 {
 			continue

@@ -12,12 +12,12 @@ func (c *Conn) traceArrival(r *Reply, size int) {
 	}
 }
 
-// traceDeparture records the oldest request of the connection, whose reply has left.
+// traceDeparture records the oldest request of the connection, whose response has left.
 func (c *Conn) traceDeparture(r *Reply) {
 	t := &r.Trace
 	t.Ready, t.Left, t.Stalled = max(t.Ready, t.Handled, t.Finished), c.loop.now(), c.out.stalls > 0
 	if r.next != nil {
-		r.next.Trace.Ready = t.Ready // the next reply could not leave before
+		r.next.Trace.Ready = t.Ready // the next response could not leave before
 	}
 	if r.Took != nil {
 		r.Took.Observe(t.Left - t.Woken)
@@ -27,8 +27,8 @@ func (c *Conn) traceDeparture(r *Reply) {
 	}
 }
 
-// traceStall records the reply that waits for a client which does not read. Otherwise such a client
-// would leave no trace before it reads again.
+// traceStall records the response that waits for a client which does not read. Otherwise such a
+// client would leave no trace before it reads again.
 func (c *Conn) traceStall() {
 	r, record := c.out.head, c.loop.server.options.Record
 	if !c.out.stalled || r == nil || !r.done || !r.Trace.On || record == nil {

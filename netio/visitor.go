@@ -2,16 +2,16 @@ package netio
 
 import "sync"
 
-// Visitor runs passes of sleeping loops on other goroutines that have just finished replies, for
-// example after a sync. Such replies leave at once, without a wake-up and a switch of threads. The
-// zero value is ready. A Visitor serves one server.
+// Visitor runs passes of sleeping loops on other goroutines that have just finished responses, for
+// example after a sync. Such responses leave at once, without a wake-up and a switch of threads.
+// The zero value is ready. A Visitor serves one server.
 type Visitor struct {
 	mu     sync.Mutex
 	inside int    // number of goroutines between Begin and End
 	asked  []item // visits and funcs, done by any goroutine in End
 }
 
-// Begin announces that the calling goroutine will finish replies, and will not block before End.
+// Begin announces that the calling goroutine will finish responses, and will not block before End.
 func (v *Visitor) Begin() {
 	v.mu.Lock()
 	v.inside++

@@ -21,14 +21,14 @@ import (
 //     them needs a removed tombstone. The leader also has the marker of its open transaction, if any.
 //     This lets a new replica continue after a restart, and with another leader.
 //
-// Otherwise the follower begins anew. The leader then has more committed records than the follower.
-// The follower still waits until neither broker sees it in the ISR or the ELR.
+// Otherwise the follower is copied again. The leader then has more committed records than the
+// follower. The follower still waits until neither broker sees it in the ISR or the ELR.
 //
 // A follower stores the leader's marks before it gets records from the compacted part. So it knows of
 // all tombstones that it lacks when it becomes the leader.
 //
 // The leader keeps the tombstones and markers that a live follower has not got yet (keepFrom). So a
-// slow copy does not begin anew. A compaction that was already running may still remove one. The
+// slow copy does not start over. A compaction that was already running may still remove one. The
 // sender notices that, and the follower has to subscribe again.
 //
 // Brokers of earlier releases ignore the report, and send none. They get no frame of the kind
@@ -116,20 +116,20 @@ func (p *Partition) hasBatchAt(offset int64) (bool, error) {
 	return length > 0 && base == offset, err
 }
 
-// answerCompactionLocked completes the answer to a follower whose log is a prefix of this one. It
+// addCompactionLocked completes the response to a follower whose log is a prefix of this one. It
 // returns false if the follower has to change its log first.
-func (p *Partition) answerCompactionLocked(f *follower, c *compactionCheck, answer *peer.Header) bool {
+func (p *Partition) addCompactionLocked(f *follower, c *compactionCheck, response *peer.Header) bool {
 	f.copying, f.logEnd = true, 0
 	switch m := p.mu.state; {
 	case c.outdated && (p.mu.leading.inMaximalISR(f.id) || contains(m.ELR, f.id) || m.Recovering || p.Log().Damaged()):
-		answer.Kind, answer.Code = peer.Compacted, wire.ReplicaNotAvailable
+		response.Kind, response.Code = peer.Compacted, wire.ReplicaNotAvailable
 	case c.outdated:
-		answer.Kind, answer.Code, answer.BaseOffset = peer.Compacted, wire.OffsetOutOfRange, answer.LogStart
+		response.Kind, response.Code, response.BaseOffset = peer.Compacted, wire.OffsetOutOfRange, response.LogStart
 	case c.change:
-		answer.Kind, answer.LogStart, answer.HighWatermark = peer.Compacted, c.marks.RemovedTo, c.marks.CompactedTo
+		response.Kind, response.LogStart, response.HighWatermark = peer.Compacted, c.marks.RemovedTo, c.marks.CompactedTo
 	default:
 		if c.reported {
-			answer.Detail = peer.CompactionChecked
+			response.Detail = peer.CompactionChecked
 		}
 		return true
 	}
@@ -153,7 +153,7 @@ func (p *Partition) compacted(f *following, h *peer.Header) {
 		if wait {
 			return errNotYet
 		}
-		p.table.o.Log.Warn("a replica begins anew: it may have missed tombstones or transaction markers that compaction has removed from its leader",
+		p.table.o.Log.Warn("a replica is copied again: it may have missed tombstones or transaction markers that compaction has removed from its leader",
 			"topic", p.Topic.Name, "partition", p.Index, "logEnd", p.Log().LogEnd(), "leader", m.Leader, "leaderEpoch", f.leaderEpoch)
 		return p.resetTo(h.BaseOffset)
 	}, asked)
@@ -162,8 +162,8 @@ func (p *Partition) compacted(f *following, h *peer.Header) {
 // errNotYet means that the log was not changed, and that the follower subscribes again later.
 var errNotYet = errors.New("replica: the cluster still counts on this replica")
 
-// isOutdatedAndCounted reports whether the replica has to begin anew, but is in the ISR or the ELR.
-// The heartbeats report it like a damaged one, so that the controller removes it there.
+// isOutdatedAndCounted reports whether the replica has to be copied again, but is in the ISR or the
+// ELR. The heartbeats report it like a damaged one, so that the controller removes it there.
 func (p *Partition) isOutdatedAndCounted(self int32) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -287,15 +287,15 @@ func (x *trio) compare(id int32) {
 	}
 }
 
-func (x *trio) begunAnew(id int32) int {
-	return strings.Count(x.nodes[id].logged.String(), "begins anew")
+func (x *trio) copiedAgain(id int32) int {
+	return strings.Count(x.nodes[id].logged.String(), "is copied again")
 }
 
 func (x *trio) expectBegunAnew(id int32, times int) {
 	x.t.Helper()
 	x.copy(id, everything)
 	x.compare(id)
-	if x.begunAnew(id) != times || strings.Contains(x.nodes[id].logged.String(), "ERROR") {
+	if x.copiedAgain(id) != times || strings.Contains(x.nodes[id].logged.String(), "ERROR") {
 		x.t.Errorf("broker %d should begin anew %d times, and says: %s", id, times, &x.nodes[id].logged)
 	}
 }
@@ -456,7 +456,7 @@ func TestReplicasOfACompactedLogAgree(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it has a single goroutine")
 	}
-	begunAnew := 0
+	copiedAgain := 0
 	for seed := range uint64(16) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			x, r := newTrio(t), rand.New(rand.NewPCG(seed, 0))
@@ -495,10 +495,10 @@ func TestReplicasOfACompactedLogAgree(t *testing.T) {
 			}
 			x.elect(1 + x.leader%3)
 			x.elect(1 + x.leader%3)
-			begunAnew += x.begunAnew(1) + x.begunAnew(2) + x.begunAnew(3)
+			copiedAgain += x.copiedAgain(1) + x.copiedAgain(2) + x.copiedAgain(3)
 		})
 	}
-	if begunAnew == 0 {
+	if copiedAgain == 0 {
 		t.Error("no replica has begun anew")
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // diverge cuts the log back to the offset below which both logs may be the same, as far as this
-// answer shows. The next subscription continues from there (KIP-279).
+// response shows. The next subscription continues from there (KIP-279).
 func (p *Partition) diverge(f *following, h *peer.Header) {
 	p.changeLog(f, h, func(h *peer.Header) error {
 		p.mu.Lock()
@@ -49,7 +49,7 @@ func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error)
 	}
 	logEnd, highWatermark := p.Log().LogEnd(), p.highWatermark.Load()
 	switch {
-	case to >= logEnd: // a cut there would change nothing, and the leader would answer the same again
+	case to >= logEnd: // a cut there would change nothing, and the leader would send the same response again
 		f.state = halted
 		p.table.o.Log.Error("replica halted: its leader reports different records, but only beyond the end of this log", "topic", p.Topic.Name, "partition", p.Index,
 			"leaderEpoch", f.leaderEpoch, "agreement", to, "highWatermark", highWatermark, "logEnd", logEnd)
@@ -71,8 +71,8 @@ func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error)
 	return to, nil
 }
 
-// restart begins the log anew at the start of the leader's log, because the leader has deleted the
-// records that would come next. The high watermark moves there, too (KAFKA-9491).
+// restart empties the log and continues at the start of the leader's log, because the leader has
+// deleted the records that would come next. The high watermark moves there, too (KAFKA-9491).
 func (p *Partition) restart(f *following, h *peer.Header) {
 	p.changeLog(f, h, func(h *peer.Header) error {
 		if h.BaseOffset < p.Log().LogEnd() && p.Log().LogStart() < p.Log().LogEnd() {

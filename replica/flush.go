@@ -106,7 +106,7 @@ func (p *Partition) FlushSoon() {
 }
 
 // flush syncs the files of the partition, outside the event loops. It covers all records that were
-// appended before it began. The waiting requests get their answers before the log notes the sync.
+// appended before it began. The waiting requests get their responses before the log notes the sync.
 func (p *Partition) flush() {
 	p.beginFlush()
 	began := p.table.o.Flush.o.Clock()
@@ -127,7 +127,7 @@ func (p *Partition) beginFlush() {
 	p.mu.Unlock()
 }
 
-// endFlush answers the requests whose records are durable now.
+// endFlush responds to the requests whose records are durable now.
 func (p *Partition) endFlush(err error) {
 	var wake woken
 	var done *AckWaiter

@@ -24,8 +24,8 @@ type FlusherOptions struct {
 	// Clock returns nanoseconds, to measure how long flushes take. nil means that nothing is
 	// measured.
 	Clock func() int64
-	// Begin is called after a flush, before the requests that waited for it get their answers. End
-	// is called after these answers.
+	// Begin is called after a flush, before the requests that waited for it get their responses.
+	// End is called after these responses.
 	Begin func()
 	End   func()
 }

@@ -18,9 +18,9 @@ import (
 // The follower finds its place in the leader's log in these steps:
 //
 //  1. ask sends a Subscribe with the end of this log and its last leader epoch.
-//  2. If the leader answers Diverge, the log is cut to where both logs may agree (cut.go). If it
-//     answers OutOfRange, the log begins anew where the leader's log starts. After Compacted it
-//     stores marks or begins anew (compacted.go). Then step 1 follows.
+//  2. If the leader responds with Diverge, the log is cut to where both logs may agree (cut.go). If
+//     it responds with OutOfRange, the log is copied again from where the leader's log starts.
+//     After Compacted it stores marks or is copied again (compacted.go). Then step 1 follows.
 //  3. After Subscribed, this log is a prefix of the leader's, and the state is streaming. receive
 //     appends the records that arrive, and ackLocked reports the progress.
 //  4. After a gap, an error or the end of the stream, the state is waiting, and step 1 follows:
@@ -39,7 +39,7 @@ type following struct {
 	trimming            bool  // trim is deleting the records that the leader has deleted
 	known               bool  // it has subscribed: the leader knows the end of this log
 	incomplete          bool  // the log ends below the CompactedTo that it has from a leader
-	outdated            bool  // the log has to begin anew, but may not yet
+	outdated            bool  // the log has to be copied again, but may not yet
 	leaderHighWatermark int64 // may be above the end of this log
 	leaderLogStart      int64
 	// lastFailure says why the last records were not appended. It is empty if they were.
@@ -128,7 +128,7 @@ func (p *Partition) isCurrentLocked(f *following, h *peer.Header, states ...foll
 	return false
 }
 
-// subscribed handles the answer that the log is a prefix of the leader's. The leader's high
+// subscribed handles the response that the log is a prefix of the leader's. The leader's high
 // watermark applies to this log only from here on (KAFKA-14704).
 func (p *Partition) subscribed(f *following, h *peer.Header) {
 	var wake woken
@@ -392,7 +392,7 @@ func (p *Partition) trim(f *following) {
 		if err := p.onCurrentLog(func() error { return p.Log().DeleteBefore(to) }); err != nil {
 			p.table.o.Log.Error("cannot delete the records that the leader has deleted", "topic", p.Topic.Name, "partition", p.Index, "offset", to, "err", err)
 			p.mu.Lock()
-			// The answer to a new subscription tries again. An idle leader sends no other frame.
+			// The response to a new subscription tries again. An idle leader sends no other frame.
 			if f.trimming = false; p.mu.following == f && f.state == streaming {
 				f.state, f.failedTwice = waiting, true
 				f.held, f.heldBytes = nil, 0

@@ -9,7 +9,7 @@ import (
 )
 
 // ISRChange is a change of the ISR that a leader asks the controller for. The code that delivers it
-// passes the answer to Partition.ISRAnswered.
+// passes the response to Partition.ISRAnswered.
 type ISRChange struct {
 	meta.ISRChange
 	Of     *Partition
@@ -73,7 +73,7 @@ func (p *Partition) proposeLocked(isr []meta.Member, wake *woken) {
 }
 
 // tick removes the followers from the ISR that have been behind for longer than LagMax, and repeats
-// a request that got no answer. It also repeats a flush that has found the disk full, because
+// a request that got no response. It also repeats a flush that has found the disk full, because
 // perhaps no append follows.
 func (p *Partition) tick(now int64) {
 	var wake woken

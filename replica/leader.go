@@ -16,8 +16,8 @@ import (
 // A follower gets records and joins the ISR in these steps:
 //
 //  1. It subscribes on the stream that a Sender serves. compareLocked compares its last leader
-//     epoch and the end of its log with this log. If they differ, the answer says where it
-//     has to cut its log, and it subscribes again.
+//     epoch and the end of its log with this log. If they differ, the response says where it has to
+//     cut its log, and it subscribes again.
 //  2. If the follower's log is a prefix of this one, the Sender sends the records from its end on,
 //     without a wait for the acknowledgements.
 //  3. Each acknowledgement moves the progress of the follower (acked), and may raise the high
@@ -187,7 +187,7 @@ func (l *leading) notifyHighWatermark(wake *woken) {
 }
 
 // early is a subscription that arrived before the image that makes this broker the leader. It is
-// answered when the image arrives, so that no follower has to ask again after an election.
+// completed when the image arrives, so that no follower has to ask again after an election.
 type early struct {
 	sub *subscription
 	at  *peer.Position
@@ -197,7 +197,7 @@ type early struct {
 // maxEarly is larger than the number of replicas. Further subscriptions are refused.
 const maxEarly = 16
 
-// errEarly means that the next image answers the subscription.
+// errEarly means that the next image decides the subscription.
 var errEarly = errors.New("replica: a subscription in a leader epoch that is not known yet")
 
 // keepEarlyLocked keeps a subscription that arrived early. It replaces an older one of the same
@@ -221,28 +221,28 @@ func (p *Partition) keepEarlyLocked(sub *subscription, at *peer.Position, now in
 	return true
 }
 
-// subscribe compares a follower's position with the log and returns the answer. If ok is true, the
-// follower gets the records from the end of its log on. start and first are the results of
+// subscribe compares a follower's position with the log and returns the response. If ok is true,
+// the follower gets the records from the end of its log on. start and first are the results of
 // firstBatch: a follower gets whole batches, also when the log starts inside one.
-func (p *Partition) subscribe(sub *subscription, at *peer.Position, start, first, now int64) (answer peer.Header, ok bool, err error) {
+func (p *Partition) subscribe(sub *subscription, at *peer.Position, start, first, now int64) (response peer.Header, ok bool, err error) {
 	var wake woken
 	p.mu.Lock()
 	c := p.Topic.Config()
 	if sub.leaderEpoch > p.LeaderEpoch() && !p.removed() && p.keepEarlyLocked(sub, at, now, &wake) {
 		p.mu.Unlock()
 		wake.fire()
-		return answer, false, errEarly
+		return response, false, errEarly
 	}
 	flush, err := p.openLocked()
 	if err != nil {
 		p.mu.Unlock()
-		return answer, false, err
+		return response, false, err
 	}
-	answer, ok, err = p.compareLocked(sub, at, start, first, &wake)
+	response, ok, err = p.compareLocked(sub, at, start, first, &wake)
 	var done *AckWaiter
 	if ok {
 		f := p.mu.leading.follower(sub.sender.o.Follower)
-		// The follower acknowledges the answer at once, and tells then how much it has written.
+		// The follower acknowledges the response at once, and tells then how much it has written.
 		f.sub, f.subscribed, f.logEnd, f.writtenTo, f.flushedTo = sub, true, at.LogEnd, at.FlushedTo, at.FlushedTo
 		p.updateLagLocked(f, c, now)
 		p.extendISRLocked(c, &wake)
@@ -252,78 +252,78 @@ func (p *Partition) subscribe(sub *subscription, at *peer.Position, start, first
 	p.flushUnlocked(flush)
 	done.finish()
 	wake.fire()
-	return answer, ok, err
+	return response, ok, err
 }
 
 // compareLocked is the leader's part of the truncation by leader epochs (KIP-101, KIP-279). The
 // records of a follower do not count until its last epoch ends where it ends in this log.
-func (p *Partition) compareLocked(sub *subscription, at *peer.Position, start, first int64, wake *woken) (answer peer.Header, ok bool, err error) {
+func (p *Partition) compareLocked(sub *subscription, at *peer.Position, start, first int64, wake *woken) (response peer.Header, ok bool, err error) {
 	epoch := p.LeaderEpoch()
-	answer = peer.Header{Kind: peer.Refused, Handle: sub.handle, LeaderEpoch: epoch}
+	response = peer.Header{Kind: peer.Refused, Handle: sub.handle, LeaderEpoch: epoch}
 	switch {
 	case p.removed():
-		answer.Code = wire.UnknownTopicID
+		response.Code = wire.UnknownTopicID
 	case sub.leaderEpoch < epoch:
-		answer.Code = wire.FencedLeaderEpoch
+		response.Code = wire.FencedLeaderEpoch
 	case sub.leaderEpoch > epoch:
-		answer.Code = wire.UnknownLeaderEpoch
+		response.Code = wire.UnknownLeaderEpoch
 	case !p.leads() || p.mu.leading == nil || !p.mu.epochStartSet:
-		answer.Code = wire.NotLeaderOrFollower
+		response.Code = wire.NotLeaderOrFollower
 	}
-	if answer.Code != wire.None {
-		return answer, false, nil
+	if response.Code != wire.None {
+		return response, false, nil
 	}
 	f := p.mu.leading.follower(sub.sender.o.Follower)
 	if f == nil {
 		// A newer image, which this broker does not have yet, may have made it a replica.
-		answer.Code = wire.UnknownLeaderEpoch
-		return answer, false, nil
+		response.Code = wire.UnknownLeaderEpoch
+		return response, false, nil
 	}
 	if !sub.newer(f.brokerEpoch, f.handle) {
-		answer.Code = wire.StaleBrokerEpoch
-		return answer, false, nil
+		response.Code = wire.StaleBrokerEpoch
+		return response, false, nil
 	}
 	// Its earlier reports are void: its log may have been cut or lost since.
 	f.end(wake)
 	f.subscribed = false
-	answer.LogStart = p.Log().LogStart()
-	answer.HighWatermark = p.highWatermark.Load()
+	response.LogStart = p.Log().LogStart()
+	response.HighWatermark = p.highWatermark.Load()
 	empty, found, end := at.LastFetchedEpoch < 0, at.LastFetchedEpoch, p.Log().LogEnd()
 	if !empty {
 		found, end, err = p.epochEndLocked(at.LastFetchedEpoch)
 	}
-	if err == nil && answer.LogStart != start {
+	if err == nil && response.LogStart != start {
 		err = ErrWait // records were deleted since firstBatch
 	}
 	if err != nil {
-		return answer, false, err
+		return response, false, err
 	}
 	// This comes after the last ErrWait, because the same subscription is then tried again.
 	f.brokerEpoch, f.handle = sub.sender.o.BrokerEpoch, sub.handle
 	if at.LogEnd < first || at.LogEnd == first && !empty || at.LogEnd > first && at.LogEnd < p.Log().LogEnd() && empty {
 		// The log no longer has any of its records, so they may be of another history. Or it has no
 		// records and its log ends inside a batch, after an unclean election.
-		answer.Kind, answer.BaseOffset = peer.OutOfRange, first
-		return answer, false, nil
+		response.Kind, response.BaseOffset = peer.OutOfRange, first
+		return response, false, nil
 	}
-	if at.LogEnd > first && at.LogEnd <= answer.LogStart {
+	if at.LogEnd > first && at.LogEnd <= response.LogStart {
 		// Its log ends inside a batch of this log, so its last batch is a different one. The epochs
 		// in this log do not go back that far.
-		answer.Kind, answer.BaseOffset, answer.Detail = peer.Diverge, first, max(at.LastFetchedEpoch, 0)
-		return answer, false, nil
+		response.Kind, response.BaseOffset, response.Detail = peer.Diverge, first, max(at.LastFetchedEpoch, 0)
+		return response, false, nil
 	}
 	if found < at.LastFetchedEpoch || end < at.LogEnd {
-		answer.Kind, answer.BaseOffset, answer.Detail = peer.Diverge, end, max(found, 0)
+		response.Kind, response.BaseOffset, response.Detail = peer.Diverge, end, max(found, 0)
 		if found < at.LastFetchedEpoch && end <= sub.compaction.compactedTo {
-			answer.Code = wire.OffsetOutOfRange
+			response.Code = wire.OffsetOutOfRange
 		}
-		return answer, false, nil
+		return response, false, nil
 	}
-	if !p.answerCompactionLocked(f, &sub.compaction, &answer) {
-		return answer, false, nil
+	if !p.addCompactionLocked(f, &sub.compaction, &response) {
+		return response, false, nil
 	}
-	answer.Kind, answer.BaseOffset = peer.Subscribed, p.mu.epochStart
-	return answer, true, nil
+	response.Kind, response.BaseOffset = peer.Subscribed, p.mu.epochStart
+	return response, true, nil
 }
 
 // epochEndLocked returns the largest epoch up to epoch that has records in this log, and its end.

@@ -43,7 +43,7 @@ func (p *Partition) OffsetFor(timestamp int64, currentLeaderEpoch int32, committ
 	switch timestamp {
 	case LatestTimestamp:
 		if !final {
-			// A new leader must not answer a smaller latest offset than the old leader did.
+			// A new leader must not return a smaller latest offset than the old leader did.
 			return nowhere, wire.OffsetNotAvailable
 		}
 		return Located{end, -1, int32(role >> roleBits)}, nil

@@ -167,7 +167,7 @@ func (p *Partition) wakeReadersLocked(wake *woken) {
 	}
 }
 
-// enough is the answer of bytesBetween when the size is not cheap to find. The fetch wakes and
+// enough is the result of bytesBetween when the size is not cheap to find. The fetch wakes and
 // reads.
 const enough = 1 << 40
 

@@ -48,8 +48,8 @@ type Options struct {
 	Log *slog.Logger
 	// LagMax is how long, in ms, a follower may be behind and stay in the ISR. 0 means 30,000.
 	LagMax int64
-	// Place returns the directory of a replica without a folder, which the image assigns to the
-	// directory in. It must not block. nil: the image decides.
+	// Place returns the log directory of a replica without a partition directory, which the image
+	// assigns to the log directory in. It must not block. nil: the image decides.
 	Place func(topic *Topic, partition int32, in wire.UUID) wire.UUID
 
 	// Follow is called once for each broker that leads a partition followed here. It opens a stream
@@ -57,7 +57,7 @@ type Options struct {
 	// leaves Follow and AlterISR nil.
 	Follow func(r *Receiver)
 	// AlterISR sends a change of the ISR to the controller. The controller gets it within AskMax or
-	// never. The answer goes to Partition.ISRAnswered. AlterISR must not block.
+	// never. The response goes to Partition.ISRAnswered. AlterISR must not block.
 	AlterISR func(change *ISRChange)
 	AskMax   int64 // ms; 0 means LagMax
 	// Incarnation identifies this start of the broker. While a broker starts, it sees images that
@@ -338,8 +338,8 @@ func (t *Table) receiver(leader int32) *Receiver {
 }
 
 // Tick removes slow followers from the ISR of the partitions that this broker leads. It repeats
-// changes of the ISR that got no answer, and updates Damaged. It is called about once a second with
-// the time in ms.
+// changes of the ISR that got no response, and updates Damaged. It is called about once a second
+// with the time in ms.
 func (t *Table) Tick(now int64) {
 	t.mu.Lock()
 	all := append([]*Partition(nil), t.replicated...)
@@ -469,7 +469,7 @@ func (t *Table) unlist(p *Partition) {
 func (t *Table) removeLog(p *Partition) {
 	t.o.Go(func() {
 		if err := p.removeCurrentLog(); err != nil {
-			t.o.Log.Error("cannot remove the folder of a partition", "topic", p.Topic.Name, "partition", p.Index, "err", err)
+			t.o.Log.Error("cannot remove the directory of a partition", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 		}
 	})
 }

@@ -76,7 +76,7 @@ type subscription struct {
 	handle      uint32
 	leaderEpoch int32
 	held        bool            // under throttle.mu: it waits for the next refill
-	compaction  compactionCheck // written before the subscription is answered
+	compaction  compactionCheck // written before the subscription gets its response
 
 	// Guarded by Sender.mu.
 	streaming bool
@@ -173,7 +173,7 @@ func (s *Sender) subscribe(h *peer.Header, at *peer.Position, now int64) {
 		sub.p, _ = tp.Partition(at.Partition)
 	}
 	if sub.p == nil {
-		s.answer(&peer.Header{Kind: peer.Refused, Code: wire.UnknownTopicID, Handle: h.Handle, LeaderEpoch: h.LeaderEpoch}, nil)
+		s.respond(&peer.Header{Kind: peer.Refused, Code: wire.UnknownTopicID, Handle: h.Handle, LeaderEpoch: h.LeaderEpoch}, nil)
 		return
 	}
 	s.mu.Lock()
@@ -183,17 +183,17 @@ func (s *Sender) subscribe(h *peer.Header, at *peer.Position, now int64) {
 	s.trySubscribe(sub, at, now)
 }
 
-// trySubscribe asks the partition for the answer to a subscription. It runs again after background
-// work of the log.
+// trySubscribe asks the partition for the response to a subscription. It runs again after
+// background work of the log.
 func (s *Sender) trySubscribe(sub *subscription, at *peer.Position, now int64) {
 	start, first, err := sub.p.firstBatch(at)
-	var answer peer.Header
+	var response peer.Header
 	var ok bool
 	if err == nil {
 		sub.compaction, err = sub.p.checkCompaction(at)
 	}
 	if err == nil {
-		answer, ok, err = sub.p.subscribe(sub, at, start, first, now)
+		response, ok, err = sub.p.subscribe(sub, at, start, first, now)
 	}
 	switch {
 	case errors.Is(err, ErrWait):
@@ -202,20 +202,21 @@ func (s *Sender) trySubscribe(sub *subscription, at *peer.Position, now int64) {
 	case errors.Is(err, errEarly):
 		return
 	case err != nil:
-		answer = peer.Header{Kind: peer.Refused, Code: wire.KafkaStorageError, Handle: sub.handle, LeaderEpoch: sub.leaderEpoch}
+		response = peer.Header{Kind: peer.Refused, Code: wire.KafkaStorageError, Handle: sub.handle, LeaderEpoch: sub.leaderEpoch}
 	}
 	if !ok {
-		s.answer(&answer, nil)
+		s.respond(&response, nil)
 		return
 	}
 	s.mu.Lock()
-	sub.next, sub.sentHighWatermark, sub.sentLogStart = at.LogEnd, answer.HighWatermark, answer.LogStart
+	sub.next, sub.sentHighWatermark, sub.sentLogStart = at.LogEnd, response.HighWatermark, response.LogStart
 	s.mu.Unlock()
-	s.answer(&answer, sub)
+	s.respond(&response, sub)
 }
 
-// answer queues the answer to a subscription. If sub is not nil, records may follow the answer.
-func (s *Sender) answer(h *peer.Header, sub *subscription) {
+// respond queues the response to a subscription. If sub is not nil, records may follow the
+// response.
+func (s *Sender) respond(h *peer.Header, sub *subscription) {
 	var wake woken
 	s.mu.Lock()
 	accepted := sub
@@ -382,8 +383,8 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for {
-		// The answers that were queued while pull ran without the lock go first: records must not
-		// arrive before the answer to their subscription.
+		// The responses that were queued while pull ran without the lock go first: records must not
+		// arrive before the response to their subscription.
 		dst = append(dst, s.mu.out...)
 		s.mu.out = s.mu.out[:0]
 		if s.mu.ready.len() == 0 || s.mu.inFlight >= streamWindow {

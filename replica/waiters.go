@@ -36,7 +36,7 @@ type AckTimes struct {
 const NoFollower = -1
 
 // ackQueue holds waiters in the order of their appends. That is also the order of their ends,
-// except for duplicates: these are answered a little late.
+// except for duplicates: these get their response a little late.
 type ackQueue struct {
 	first, last *AckWaiter
 	unflushed   *AckWaiter // the first waiter without Times.Flushed

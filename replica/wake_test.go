@@ -68,7 +68,7 @@ func TestSubscriptionThatEndsBeforeItsAnswer(t *testing.T) {
 	x.settle()
 	sub := x.partition(1).mu.leading.followers[0].sub
 	x.sender.drop(sub)
-	x.sender.answer(&peer.Header{Kind: peer.Subscribed, Handle: sub.handle}, sub)
+	x.sender.respond(&peer.Header{Kind: peer.Subscribed, Handle: sub.handle}, sub)
 	done := x.append(10)
 	x.settle()
 	x.receiver.Tick()

@@ -35,7 +35,7 @@ type CacheOptions struct {
 //   - the rest, for older pages that a lagging reader has still to read
 //
 // The cache counts the pages itself and does not ask the kernel, which may evict them at any time.
-// It does not count the last 64 KiB of each open log, and never gives back pages of indexes.
+// It does not count the last 64 KiB of each open log, and never evicts pages of indexes.
 type Cache struct {
 	o    CacheOptions
 	ring *direct.Ring
@@ -126,7 +126,7 @@ type CacheStats struct {
 	Budget  int64
 	Pages   int64 // counted as being in the page cache
 	Buffers int64 // memory of the buffers of direct writes
-	Dropped int64 // given back since the start
+	Dropped int64 // evicted since the start
 	Direct  int64 // written directly since the start
 }
 
@@ -141,8 +141,8 @@ func (c *Cache) Stats() CacheStats {
 	return CacheStats{c.o.Bytes, held, c.ring.Memory(), c.dropped.Load(), c.ring.Written()}
 }
 
-// Tick gives back the pages that have reached the disk meanwhile, and frees unused
-// buffers. The owner calls it about once a second. now is in ms. It blocks.
+// Tick evicts the pages that have reached the disk meanwhile, and frees unused buffers. The owner
+// calls it about once a second. now is in ms. It blocks.
 func (c *Cache) Tick(now int64) {
 	if c == nil {
 		return
@@ -240,7 +240,7 @@ func (c *Cache) added(n int64, run func(job func())) {
 }
 
 // countRead adds pages that were read from the disk, and that a reader gets now. The parts of the
-// segment that this process has written and not given back belong to the window.
+// segment that this process has written and not evicted belong to the window.
 func (s *Segment) countRead(from, to int64) { s.countReadWith(from, to, s.o.Rest) }
 
 // countReadWith is countRead with the function that runs a sweep.

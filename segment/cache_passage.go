@@ -5,7 +5,7 @@ import "github.com/millrace/millrace/internal/vfs"
 // Work that goes through whole files must stay in the budget, too. It has two ways:
 //   - A scan of a segment of an open log calls CountScanned. Its pages then count as those of a reader
 //     of old data, and the window stays.
-//   - A Passage gives back all pages behind it. It is for copies, and for files without readers.
+//   - A Passage evicts all pages behind it. It is for copies, and for files without readers.
 
 // A Passage counts the pages of a file that is read or written from its front to its end, and gives
 // them back in steps. A nil Passage does nothing. One goroutine uses it, and all methods block.
@@ -43,14 +43,14 @@ func (p *Passage) Advance(position int64) error {
 	return nil
 }
 
-// Close gives back the pages from the last step to the end of the file. Unsynced ones stay.
+// Close evicts the pages from the last step to the end of the file. Unsynced ones stay.
 func (p *Passage) Close() {
 	if p != nil && p.to > p.from {
 		p.drop(p.to + largestFolio)
 	}
 }
 
-// drop gives back the counted pages, and others up to end.
+// drop evicts the counted pages, and others up to end.
 func (p *Passage) drop(end int64) {
 	from := p.from - p.from%largestFolio
 	if end > from { // a length of 0 would mean the whole file
@@ -71,8 +71,8 @@ func (p *Passage) leave() (from int64) {
 const scanStep = 256 << 10
 
 // CountScanned counts the pages of a range of the log file that the caller has read for work in the
-// background. The caller gives back pages that are over the budget, so that no scan outruns the
-// sweeps. It blocks.
+// background. The caller evicts pages that are over the budget, so that no scan outruns the sweeps.
+// It blocks.
 func (s *Segment) CountScanned(from, to int64) {
 	if s.o.Cache == nil {
 		return

@@ -131,7 +131,7 @@ func (r *readers) lowest(now int64) (number int64, ok bool) {
 	return r.cursors[0].from, true
 }
 
-// aheadPages were read ahead for a reader. They are given back if it does not come.
+// aheadPages were read ahead for a reader. They are evicted if it does not come.
 type aheadPages struct {
 	pages
 	knownTo int64 // ms

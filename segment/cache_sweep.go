@@ -19,7 +19,7 @@ const (
 	maxReadRanges = 16 << 10
 )
 
-// sweep gives back the pages that are over the budget. One sweep runs at a time.
+// sweep evicts the pages that are over the budget. One sweep runs at a time.
 func (c *Cache) sweep() {
 	c.mu.Lock()
 	c.mu.added = 0
@@ -61,7 +61,7 @@ func (c *Cache) sweep() {
 }
 
 // planLocked returns the number of written bytes that each share keeps. The logs with the most pages
-// give back first, so a stream does not evict the pages of quiet topics.
+// lose their pages first, so a stream does not evict the pages of quiet topics.
 func (c *Cache) planLocked() []int64 {
 	now := c.now.Load()
 	keep := make([]int64, len(c.mu.shares))
@@ -124,8 +124,8 @@ func (sh *CacheShare) takeOldestLocked(drop []pages, keep int64) []pages {
 	return drop
 }
 
-// Forget removes all pages of the log from the count. The owner calls it when the folder of the log
-// is deleted, moved or replaced. Otherwise these pages would keep their part of the window.
+// Forget removes all pages of the log from the count. The owner calls it when the directory of the
+// log is deleted, moved or replaced. Otherwise these pages would keep their part of the window.
 func (sh *CacheShare) Forget() {
 	all := func(pages) int64 { return 0 }
 	sh.forget(all, all)

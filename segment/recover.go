@@ -113,7 +113,7 @@ type recovery struct {
 	w    *builder
 	out  Recovered
 
-	cachedFrom int64 // position from which the verified pages were not given back
+	cachedFrom int64 // position from which the verified pages were not evicted
 
 	short bool // the file ends inside a batch
 	// epochBefore is the leader epoch of the last batch below From, or MinEpoch if there is none.

@@ -16,7 +16,7 @@ type Header struct {
 //
 // In flexible versions the header ends with tagged fields. Kafka has never defined one, so they are
 // skipped. The client id is not compact in any version. For an unknown API or version, only the
-// common part of the header is read, and body is the rest. So a newer client gets an answer to its
+// common part of the header is read, and body is the rest. So a newer client gets a response to its
 // ApiVersions request.
 func DecodeHeader(frame []byte) (h Header, body []byte, err error) {
 	d := newDecoder(frame)
@@ -41,8 +41,8 @@ func DecodeHeader(frame []byte) (h Header, body []byte, err error) {
 // AppendResponseHeader appends the beginning of each response after its size.
 func AppendResponseHeader(dst []byte, key, version int16, correlationID int32) []byte {
 	dst = appendInt32(dst, correlationID)
-	// A client reads the answer to ApiVersions before it knows the versions of the broker, so that
-	// header never changes.
+	// A client reads the response to ApiVersions before it knows the versions of the broker, so
+	// that header never changes.
 	if version >= flexibleFrom(key) && key != KeyApiVersions {
 		dst = append(dst, 0)
 	}

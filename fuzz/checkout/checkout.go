@@ -36,11 +36,11 @@ func Root() string {
 // Target is a fuzz test in the source.
 type Target struct {
 	Name    string // without the prefix Fuzz
-	Package string // its folder below the top directory
+	Package string // its directory below the top directory
 	Comment string // the comment above the test, on one line
 }
 
-// Seeds returns the folder of the target's input files, below the top directory.
+// Seeds returns the directory of the target's input files, below the top directory.
 func (t Target) Seeds() string { return filepath.Join(t.Package, "testdata", "fuzz", "Fuzz"+t.Name) }
 
 // Targets returns all targets of a checkout, sorted by name.

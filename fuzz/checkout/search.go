@@ -34,7 +34,7 @@ func (r Result) HardlyRan(length time.Duration) bool {
 }
 
 // Search runs go test -fuzz on a target for some time, and copies its output to w. The interesting
-// inputs are kept below the folder corpus.
+// inputs are kept below the directory corpus.
 func (b *Builder) Search(ctx context.Context, t Target, length time.Duration, corpus string, w io.Writer) (Result, error) {
 	wall := length
 	if b.CountsCPU {
@@ -107,7 +107,7 @@ func readProgress(out io.Reader, w io.Writer) (r Result) {
 	}
 }
 
-// Corpus returns the folder in which go test -fuzz keeps its interesting inputs.
+// Corpus returns the directory in which go test -fuzz keeps its interesting inputs.
 func Corpus(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOCACHE").Output()
 	if err != nil {

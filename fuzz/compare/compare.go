@@ -1,4 +1,4 @@
-// Package compare holds the fuzz targets that find wrong answers in the storage format. Each one
+// Package compare holds the fuzz targets that find wrong results in the storage format. Each one
 // gives its input to the broker's code and to a second implementation of docs/format.md. Both must
 // accept and refuse alike, and return the same values.
 //
@@ -101,7 +101,7 @@ func (m memFiles) write(t T, name string, content []byte) {
 	must(t, f.Close())
 }
 
-// all returns the names of the files in the directory and in its folders.
+// all returns the names of the files in the directory and in its subdirectories.
 func (m memFiles) all(t T) (names []string) {
 	must(t, fs.WalkDir(m, ".", func(name string, e fs.DirEntry, err error) error {
 		if err == nil && !e.IsDir() {

@@ -58,17 +58,17 @@ func DirectoryDamage(t T, input []byte) {
 // checksTransactions reports whether a start must notice all damage in the transaction indexes. Without
 // a hash, it does not check a transaction that began in an earlier segment.
 func (w *world) checksTransactions(edited []string, stoppedCleanly bool) bool {
-	count := func(names []string, folder, suffix string) (n int) {
+	count := func(names []string, prefix, suffix string) (n int) {
 		for _, name := range names {
-			if strings.HasPrefix(name, folder) && strings.HasSuffix(name, suffix) {
+			if strings.HasPrefix(name, prefix) && strings.HasSuffix(name, suffix) {
 				n++
 			}
 		}
 		return n
 	}
 	return !slices.ContainsFunc(w.partitions[:], func(p *partition) bool {
-		hasHashes := stoppedCleanly && count(edited, p.folder(), "millrace-aborts") == 0
-		return count(edited, p.folder(), ".txnindex") > 0 && !hasHashes && count(w.files.all(w.t), p.folder(), ".log") > 1
+		hasHashes := stoppedCleanly && count(edited, p.dirName(), "millrace-aborts") == 0
+		return count(edited, p.dirName(), ".txnindex") > 0 && !hasHashes && count(w.files.all(w.t), p.dirName(), ".log") > 1
 	})
 }
 
@@ -125,14 +125,14 @@ func (w *world) startAfterDamage(onlyCaches, checksTransactions bool) {
 			err = w.retry(func() error { _, err := p.log.Producers(); return err }) // opens the log
 		}
 		if err != nil && !p.log.Damaged() && !errors.As(err, new(*segment.CorruptError)) && errs[i] == nil && !want[i].HasUnseenDamage {
-			t.Fatalf("%s does not open, and is not called damaged: %v", p.folder(), err)
+			t.Fatalf("%s does not open, and is not called damaged: %v", p.dirName(), err)
 		}
 		if errs[i] == nil && want[i].HasUnseenDamage {
 			_, _ = w.read(p.log, want[i].Start, want[i].End, 1<<20) // any result, but no panic
 			continue
 		}
 		if (err == nil) != (errs[i] == nil) {
-			t.Fatalf("%s opens with the error %v, but the second reader says: %v", p.folder(), err, errs[i])
+			t.Fatalf("%s opens with the error %v, but the second reader says: %v", p.dirName(), err, errs[i])
 		}
 		if err != nil {
 			continue

@@ -281,7 +281,7 @@ func compareCompactionMarks(t T, content []byte) {
 	}
 	w := newWorld(t, firstIsCompacted)
 	p := w.partitions[0]
-	w.files.write(t, p.folder()+"/millrace-compaction", content)
+	w.files.write(t, p.dirName()+"/millrace-compaction", content)
 	must(t, w.appendRecords(p, record.BuildOptions{}, 0))
 	got, err := p.log.CompactionMarks()
 	must(t, err)

@@ -13,9 +13,9 @@ import (
 
 // Bits in the first byte of an input of OwnerFile.
 const (
-	sharesFolder  = 1 << iota // the partition is a link to the same folder in both directories
-	sharesSegment             // only its segment is such a link
-	ownerInFolder             // the file lies in the folder of the partition
+	sharesDir           = 1 << iota // the partition is a link to the same target in both log directories
+	sharesSegment                   // only its segment is such a link
+	ownerInPartitionDir             // the file lies in the directory of the partition
 )
 
 // OwnerFile checks a copy of a directory with any content of millrace-owner. The copy must be refused
@@ -36,20 +36,20 @@ func OwnerFile(t T, input []byte) {
 	must(t, os.Mkdir(volume, 0o755))
 	must(t, os.WriteFile(filepath.Join(volume, segmentName), nil, 0o644))
 	for _, dir := range []string{original, copied} {
-		folder := filepath.Join(dir, "a-0")
+		partitionDir := filepath.Join(dir, "a-0")
 		must(t, os.Mkdir(dir, 0o755))
-		if options&sharesFolder != 0 {
-			must(t, os.Symlink(volume, folder))
+		if options&sharesDir != 0 {
+			must(t, os.Symlink(volume, partitionDir))
 			continue
 		}
-		must(t, os.Mkdir(folder, 0o755))
+		must(t, os.Mkdir(partitionDir, 0o755))
 		if options&sharesSegment != 0 {
-			must(t, os.Symlink(filepath.Join(volume, segmentName), filepath.Join(folder, segmentName)))
+			must(t, os.Symlink(filepath.Join(volume, segmentName), filepath.Join(partitionDir, segmentName)))
 		}
 	}
-	place, isShared := copied, options&(sharesFolder|sharesSegment) != 0
-	if options&ownerInFolder != 0 {
-		place, isShared = filepath.Join(copied, "a-0"), options&sharesFolder != 0
+	place, isShared := copied, options&(sharesDir|sharesSegment) != 0
+	if options&ownerInPartitionDir != 0 {
+		place, isShared = filepath.Join(copied, "a-0"), options&sharesDir != 0
 	}
 	must(t, os.WriteFile(filepath.Join(place, engine.OwnerName), []byte(content), 0o644))
 

@@ -77,11 +77,11 @@ type partition struct {
 	deleted int64 // records below this offset may have been deleted
 	epoch   int32
 	hasGaps bool
-	// wasSynced means that a sync has made records durable in the folder.
+	// wasSynced means that a sync has made records durable in the partition directory.
 	wasSynced bool
 }
 
-func (p *partition) folder() string { return p.topic.Name + "-0" }
+func (p *partition) dirName() string { return p.topic.Name + "-0" }
 
 // forgetFrom removes the records from offset on.
 func (p *partition) forgetFrom(offset int64) {
@@ -285,11 +285,11 @@ func (w *world) do(op, argument byte) (err error) {
 			err = l.Remove()
 		} else if !p.wasSynced {
 			// Mem may keep any unsynced record at once. The kernel writes it later than the next tick
-			// syncs the slot, which names the topic of the folder.
+			// syncs the slot, which names the topic of the partition directory.
 			err = w.dir.Tick(w.now)
 		}
 		if err != nil {
-			p.deleted = math.MaxInt64 // the topic stays, but its folder may be gone
+			p.deleted = math.MaxInt64 // the topic stays, but its partition directory may be gone
 			return err
 		}
 		p.forgetFrom(0)

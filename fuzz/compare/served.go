@@ -29,18 +29,18 @@ func (w *world) compareWithScript(p *partition, log *secondreader.Log, kept int6
 	records, err := log.Records(log.End)
 	must(w.t, err)
 	if log.HasUnseenDamage || log.Start > p.deleted && len(records) > 0 && !p.hasGaps {
-		w.t.Fatalf("%s begins at %d, and records were deleted below %d; damaged: %v", p.folder(), log.Start, p.deleted, log.HasUnseenDamage)
+		w.t.Fatalf("%s begins at %d, and records were deleted below %d; damaged: %v", p.dirName(), log.Start, p.deleted, log.HasUnseenDamage)
 	}
 	for _, r := range records {
 		if want := p.appended[r.Offset]; r.Timestamp != want.Timestamp || !sameBytes(r.Key, want.Key) || !sameBytes(r.Value, want.Value) {
-			w.t.Fatalf("%s has the record %+v, but %+v was appended", p.folder(), r, want)
+			w.t.Fatalf("%s has the record %+v, but %+v was appended", p.dirName(), r, want)
 		}
 	}
 	for offset := max(p.deleted, log.Start); offset < kept; offset++ {
 		_, wasAppended := p.appended[offset]
 		isThere := slices.ContainsFunc(log.Batches, func(b secondreader.Batch) bool { return b.Base() <= offset && offset < b.End() })
 		if wasAppended && !isThere && (!p.topic.Compact || offset >= p.visible) {
-			w.t.Fatalf("%s has lost offset %d; it ends at %d, and had to keep all below %d", p.folder(), offset, log.End, kept)
+			w.t.Fatalf("%s has lost offset %d; it ends at %d, and had to keep all below %d", p.dirName(), offset, log.End, kept)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (w *world) read(l *engine.Log, offset, bound int64, maxBytes int) ([]byte, 
 // that have readable offsets, or the error of a fetch.
 func (w *world) compareBatches(p *partition, want *secondreader.Log) ([]secondreader.Batch, error) {
 	if got := [2]int64{p.log.LogStart(), p.log.LogEnd()}; got != [2]int64{want.Start, want.End} {
-		w.t.Fatalf("%s has the offsets %d to %d, but the second reader finds %d to %d", p.folder(), got[0], got[1], want.Start, want.End)
+		w.t.Fatalf("%s has the offsets %d to %d, but the second reader finds %d to %d", p.dirName(), got[0], got[1], want.Start, want.End)
 	}
 	batches := slices.DeleteFunc(slices.Clone(want.Batches), func(b secondreader.Batch) bool { return b.End() <= want.Start })
 	next := want.Start
@@ -81,13 +81,13 @@ func (w *world) compareBatches(p *partition, want *secondreader.Log) ([]secondre
 			return nil, err
 		}
 		if len(got) < len(b) || !bytes.HasPrefix(slices.Concat(expected...), got) {
-			w.t.Fatalf("a fetch of %s at offset %d returns\n%x, but the second reader finds\n%x", p.folder(), offset, got, expected)
+			w.t.Fatalf("a fetch of %s at offset %d returns\n%x, but the second reader finds\n%x", p.dirName(), offset, got, expected)
 		}
 		next = b.End()
 	}
 	got, err := w.read(p.log, next, want.End, 1000)
 	if len(got) > 0 {
-		w.t.Fatalf("a fetch of %s behind the last batch, at offset %d, returns %x", p.folder(), next, got)
+		w.t.Fatalf("a fetch of %s behind the last batch, at offset %d, returns %x", p.dirName(), next, got)
 	}
 	return batches, err
 }
@@ -96,7 +96,7 @@ func (w *world) compareBatches(p *partition, want *secondreader.Log) ([]secondre
 func (w *world) compareTransactions(p *partition, want *secondreader.Log, batches []secondreader.Batch) {
 	must(w.t, w.retry(func() error { _, err := p.log.Producers(); return err })) // opens the log
 	stable := p.log.LastStable(want.End)
-	mustEqual(w.t, "the last stable offset of "+p.folder(), stable, want.LastStable(want.End))
+	mustEqual(w.t, "the last stable offset of "+p.dirName(), stable, want.LastStable(want.End))
 	committed, err := want.CommittedRecords(want.End)
 	must(w.t, err)
 	middle := (want.Start + stable) / 2
@@ -130,12 +130,13 @@ func (w *world) compareTransactions(p *partition, want *secondreader.Log, batche
 			}
 		}
 		if !slices.Equal(got, expected) {
-			w.t.Fatalf("%s from %d to %d has the aborted transactions %v and so the committed offsets %v, want %v", p.folder(), from, to, aborted, got, expected)
+			w.t.Fatalf("%s from %d to %d has the aborted transactions %v and so the committed offsets %v, want %v", p.dirName(), from, to, aborted, got, expected)
 		}
 	}
 }
 
-// compareLookups compares what the caches answer with the batches: epochs, timestamps and producers.
+// compareLookups compares the results of the caches with the batches: epochs, timestamps and
+// producers.
 func (w *world) compareLookups(p *partition, want *secondreader.Log, batches []secondreader.Batch) {
 	lastBatch := map[int64]record.Batch{}
 	var records []secondreader.Record
@@ -143,7 +144,7 @@ func (w *world) compareLookups(p *partition, want *secondreader.Log, batches []s
 		epoch, err := p.log.EpochAt(b.End() - 1)
 		must(w.t, err)
 		if epoch != b.LeaderEpoch() {
-			w.t.Fatalf("the leader epoch of %s at offset %d is %d, want %d", p.folder(), b.End()-1, epoch, b.LeaderEpoch())
+			w.t.Fatalf("the leader epoch of %s at offset %d is %d, want %d", p.dirName(), b.End()-1, epoch, b.LeaderEpoch())
 		}
 		if b.ProducerID() >= 0 && !record.Batch(b).Control() {
 			lastBatch[b.ProducerID()] = record.Batch(b)
@@ -166,7 +167,7 @@ func (w *world) compareLookups(p *partition, want *secondreader.Log, batches []s
 		b, at := lastBatch[id], slices.IndexFunc(producers, func(known engine.Producer) bool { return known.ID == id })
 		if b != nil && (at < 0 || producers[at].LastOffset != b.LastOffset() || producers[at].LastSequence != b.LastSequence()) ||
 			at >= 0 && producers[at].Last && producers[at].LastOffset >= want.End {
-			w.t.Fatalf("%s has the producers %+v, but the last batch of producer %d is %x", p.folder(), producers, id, b)
+			w.t.Fatalf("%s has the producers %+v, but the last batch of producer %d is %x", p.dirName(), producers, id, b)
 		}
 	}
 }

@@ -15,7 +15,7 @@ type ending int
 const (
 	killed          ending = iota // all remains, and is still not synced
 	nothingUnsynced               // this and the following ones are power cuts
-	someFiles                     // each file, and the names in each folder, remain completely or not at all
+	someFiles                     // each file, and the names in each directory, remain completely or not at all
 	someSectors
 	mostSectors
 	onlyTable // the marks in the table of logs remain, and no other unsynced data
@@ -38,13 +38,13 @@ func crash(disk *vfs.Mem, how ending, r *rand.Rand) (*vfs.Mem, error) {
 	return disk.CrashClone(r, 0), err
 }
 
-func syncSome(disk *vfs.Mem, folder string, keeps func(name string) bool) error {
-	entries, err := disk.ReadDir(folder)
-	if err == nil && keeps(folder) {
-		err = disk.SyncDir(folder)
+func syncSome(disk *vfs.Mem, dir string, keeps func(name string) bool) error {
+	entries, err := disk.ReadDir(dir)
+	if err == nil && keeps(dir) {
+		err = disk.SyncDir(dir)
 	}
 	for i := 0; i < len(entries) && err == nil; i++ {
-		name := path.Join(folder, entries[i].Name())
+		name := path.Join(dir, entries[i].Name())
 		if entries[i].IsDir() {
 			err = syncSome(disk, name, keeps)
 		} else if keeps(name) {
@@ -66,7 +66,7 @@ type change struct {
 
 func (c change) isOfJournal() bool { return strings.Contains(c.name, "millrace-journal-") }
 
-// isOfLog reports whether the file is in the folder of a partition.
+// isOfLog reports whether the file is in a partition directory.
 func (c change) isOfLog() bool { return strings.Count(c.name, "/") == 3 }
 
 // watchedDisk reports each change after it has happened. Unlike the hook of vfs.Mem, the func may

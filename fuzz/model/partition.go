@@ -30,7 +30,7 @@ type partition struct {
 	highWatermark int64
 	start         int64 // records below this offset may be missing
 	deleted       int64 // a request has deleted the records below this offset, so they must not return
-	resetTo       int64 // the offset at which the log has begun anew
+	resetTo       int64 // the offset at which the log was reset
 	// isChanging means that an operation removes the end of the log, so its marks promise nothing.
 	isChanging bool
 	revision   int64 // the number of operations that have removed records
@@ -87,7 +87,7 @@ func (p *partition) endAt(end int64) {
 
 // recoveredTo takes the end of the log that a start has found.
 func (p *partition) recoveredTo(w *world, end int64) {
-	// The folder of a log without durable records may be missing, so an empty log may begin at 0
+	// The directory of a log without durable records may be missing, so an empty log may begin at 0
 	// again.
 	if end < p.written && (end > 0 || p.written > p.resetTo) {
 		w.failf("%v ends at %d, but the records below %d were acknowledged", p, end, p.written)

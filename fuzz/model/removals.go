@@ -30,7 +30,7 @@ type limit struct {
 
 // segmentBases returns the base offsets of the segments of a log.
 func (w *world) segmentBases(p *partition) (bases []int64) {
-	entries, _ := w.disk.ReadDir(path.Join(p.log.Dir().Path(), p.String())) // an empty log has no folder
+	entries, _ := w.disk.ReadDir(path.Join(p.log.Dir().Path(), p.String())) // an empty log has no partition directory
 	for _, e := range entries {
 		if digits, isLog := strings.CutSuffix(e.Name(), ".log"); isLog {
 			if base, err := strconv.ParseInt(digits, 10, 64); err == nil {

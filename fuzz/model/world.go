@@ -524,7 +524,7 @@ func (w *world) open(p *partition) error {
 		return err
 	}
 	if p.start == math.MaxInt64 { // the records of an interrupted removal may return until the next flush
-		_ = w.disk.SyncDir(path.Join(l.Dir().Path(), p.String())) // the folder may be missing
+		_ = w.disk.SyncDir(path.Join(l.Dir().Path(), p.String())) // the partition directory may be missing
 		_ = w.disk.SyncDir(l.Dir().Path())
 	}
 	p.recoveredTo(w, l.LogEnd())

@@ -44,7 +44,7 @@ func (e *SetupError) Error() string {
 
 func (e *SetupError) Unwrap() error { return e.err }
 
-// closed reports whether the other node has closed the connection without an answer. It may be
+// closed reports whether the other node has closed the connection without a response. It may be
 // stopping.
 func (e *SetupError) closed() bool {
 	return errors.Is(e.err, io.EOF) || errors.Is(e.err, syscall.ECONNRESET) || errors.Is(e.err, syscall.EPIPE)

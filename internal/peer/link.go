@@ -20,10 +20,10 @@ import (
 
 // Bounds of a link.
 const (
-	// largest message or answer in bytes; a snapshot of the metadata may be large
+	// largest message or response in bytes; a snapshot of the metadata may be large
 	MaxMessage   = 256 << 20
 	maxQueued    = 64 << 20 // bytes that wait for the connection, beside a single larger message
-	maxAsked     = 4096     // outstanding answers
+	maxAsked     = 4096     // outstanding responses
 	dialTimeout  = 2 * time.Second
 	writeTimeout = 10 * time.Second
 	redialAfter  = 50 * time.Millisecond
@@ -40,13 +40,13 @@ const (
 	ackTimeout = 2 * time.Second
 )
 
-// Errors of a message without an answer.
+// Errors of a message without a response.
 var (
 	// the message was not sent
 	ErrUnreachable = errors.New("peer: the other node cannot be reached now")
 	// the message may have been handled
-	ErrLost    = errors.New("peer: the connection was lost before the answer came")
-	errUnasked = errors.New("peer: an answer to nothing that was asked")
+	ErrLost    = errors.New("peer: the connection was lost before the response came")
+	errUnasked = errors.New("peer: a response to nothing that was asked")
 	errQueue   = fmt.Errorf("%w: %d bytes wait for it already", ErrUnreachable, maxQueued)
 )
 
@@ -57,14 +57,15 @@ type LinkOptions struct {
 	// Refused is called on the link's goroutine when the host refuses a connection, so that the
 	// process there has ended. It may be nil.
 	Refused func()
-	// AnswerWithin is the time after which a missing answer breaks the connection. Otherwise a frozen
-	// process, whose kernel still acknowledges, could hold a message forever. 0: there is no limit.
+	// AnswerWithin is the time after which a missing response breaks the connection. Otherwise a
+	// frozen process, whose kernel still acknowledges, could hold a message forever. 0: there is no
+	// limit.
 	AnswerWithin time.Duration
 }
 
 // Link sends messages to another node. Each is a frame: its size as 4 bytes, big-endian, and the
-// message. Some messages are answered, in their order. A link keeps one connection and replaces it
-// when it breaks. Messages to an unreachable node are not stored.
+// message. Some messages get a response, in their order. A link keeps one connection and replaces
+// it when it breaks. Messages to an unreachable node are not stored.
 type Link struct {
 	o    LinkOptions
 	ctx  context.Context
@@ -78,13 +79,13 @@ type Link struct {
 		lostAt time.Time // when the last lasting connection ended
 		queue  []sending
 		queued int // bytes
-		asked  []func(answer []byte, err error)
+		asked  []func(response []byte, err error)
 	}
 }
 
 type sending struct {
 	message []byte
-	answer  func(answer []byte, err error) // nil for a message without an answer
+	done    func(response []byte, err error) // nil for a message without a response
 }
 
 // Open returns a link and starts to connect.
@@ -120,23 +121,23 @@ func (l *Link) LostWithin(d time.Duration) bool {
 	return l.mu.conn == nil && time.Since(l.mu.lostAt) < d
 }
 
-// Send sends a message without an answer. The message may be lost. The link owns it from now on.
+// Send sends a message without a response. The message may be lost. The link owns it from now on.
 // Send never waits.
 func (l *Link) Send(message []byte) { _ = l.enqueue(sending{message: message}) }
 
-// Ask sends a message and calls answer once, with the answer or with an error. answer runs on a
-// goroutine of the link, or at once on that of the caller. The link owns the message, and answer
-// owns its argument. Ask never waits.
-func (l *Link) Ask(message []byte, answer func(answer []byte, err error)) {
+// Ask sends a message and calls done once, with the response or with an error. done runs on a
+// goroutine of the link, or at once on that of the caller. The link owns the message, and done owns
+// its argument. Ask never waits.
+func (l *Link) Ask(message []byte, done func(response []byte, err error)) {
 	if within := l.o.AnswerWithin; within > 0 {
-		late, then := time.AfterFunc(within, l.Reset), answer
-		answer = func(b []byte, err error) {
+		late, then := time.AfterFunc(within, l.Reset), done
+		done = func(b []byte, err error) {
 			late.Stop()
 			then(b, err)
 		}
 	}
-	if err := l.enqueue(sending{message, answer}); err != nil {
-		answer(nil, err)
+	if err := l.enqueue(sending{message, done}); err != nil {
+		done(nil, err)
 	}
 }
 
@@ -146,7 +147,7 @@ func (l *Link) enqueue(s sending) error {
 	switch {
 	case l.mu.conn == nil:
 		return ErrUnreachable
-	case l.mu.queued > 0 && l.mu.queued+len(s.message) > maxQueued, s.answer != nil && len(l.mu.asked)+len(l.mu.queue) >= maxAsked:
+	case l.mu.queued > 0 && l.mu.queued+len(s.message) > maxQueued, s.done != nil && len(l.mu.asked)+len(l.mu.queue) >= maxAsked:
 		return errQueue
 	}
 	l.mu.queue = append(l.mu.queue, s)
@@ -211,8 +212,8 @@ func (l *Link) serve(conn net.Conn) {
 	l.mu.Lock()
 	list := l.mu.asked
 	for _, s := range l.mu.queue {
-		if s.answer != nil {
-			list = append(list, s.answer)
+		if s.done != nil {
+			list = append(list, s.done)
 		}
 	}
 	l.mu.conn, l.mu.queue, l.mu.queued, l.mu.asked = nil, nil, 0, nil
@@ -220,8 +221,8 @@ func (l *Link) serve(conn net.Conn) {
 		l.mu.lostAt = now
 	}
 	l.mu.Unlock()
-	for _, answer := range list {
-		answer(nil, ErrLost)
+	for _, done := range list {
+		done(nil, ErrLost)
 	}
 }
 
@@ -268,15 +269,15 @@ func joined(frames net.Buffers) (list net.Buffers) {
 	return append(list, small)
 }
 
-// take empties the queue. The link waits for the answers from now on.
+// take empties the queue. The link waits for the responses from now on.
 func (l *Link) take() []sending {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	queue := l.mu.queue
 	l.mu.queue, l.mu.queued = nil, 0
 	for _, s := range queue {
-		if s.answer != nil {
-			l.mu.asked = append(l.mu.asked, s.answer)
+		if s.done != nil {
+			l.mu.asked = append(l.mu.asked, s.done)
 		}
 	}
 	return queue
@@ -291,30 +292,30 @@ func (l *Link) read(conn net.Conn) error {
 		}
 		size := binary.BigEndian.Uint32(head[:])
 		if size > MaxMessage {
-			return fmt.Errorf("peer: an answer of %d bytes, at most %d are possible", size, MaxMessage)
+			return fmt.Errorf("peer: a response of %d bytes, at most %d are possible", size, MaxMessage)
 		}
 		var body buffer
 		if _, err := io.CopyN(&body, r, int64(size)); err != nil {
 			return err
 		}
-		answer := l.due()
-		if answer == nil {
+		done := l.due()
+		if done == nil {
 			return errUnasked
 		}
-		answer(body, nil)
+		done(body, nil)
 	}
 }
 
-// due returns the func that gets the next answer.
-func (l *Link) due() func(answer []byte, err error) {
+// due returns the func that gets the next response.
+func (l *Link) due() func(response []byte, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.mu.asked) == 0 {
 		return nil
 	}
-	answer := l.mu.asked[0]
+	done := l.mu.asked[0]
 	l.mu.asked = l.mu.asked[1:]
-	return answer
+	return done
 }
 
 // buffer grows as bytes arrive. The announced size does not allocate memory.

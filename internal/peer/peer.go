@@ -1,12 +1,12 @@
-// Package peer connects brokers with each other. A [Link] carries messages and answers. A [Stream]
-// carries the records of partitions from a leader to a follower.
+// Package peer connects brokers with each other. A [Link] carries messages and responses. A
+// [Stream] carries the records of partitions from a leader to a follower.
 //
 // The follower opens a stream and identifies itself (Hello). It subscribes to each partition with
 // the end of its log and the epoch of its last record (Subscribe). The leader compares them with
-// its own log. It answers Subscribed, or tells the follower how to change its log first (Diverge,
-// OutOfRange, Compacted), or Refused. After Subscribed the leader sends batches from its log
-// (Data), several ahead of the follower's cumulative acknowledgements (Ack). Each Data frame has
-// the high watermark. Marks carry it when there is no data.
+// its own log. It responds with Subscribed, or tells the follower how to change its log first
+// (Diverge, OutOfRange, Compacted), or Refused. After Subscribed the leader sends batches from its
+// log (Data), several ahead of the follower's cumulative acknowledgements (Ack). Each Data frame
+// has the high watermark. Marks carry it when there is no data.
 //
 // A handle names one subscription. The follower chooses a larger one each time. So frames of an
 // earlier subscription, which may belong to an old leader epoch or to a log that was truncated
@@ -39,8 +39,8 @@ const (
 	Heartbeat // both: nothing else was sent for a while
 	// Leader, only to a follower that has reported its Compaction. Without a Code, the follower
 	// stores LogStart as its RemovedTo and HighWatermark as its CompactedTo. With a Code it may have
-	// missed a tombstone or a marker: after OffsetOutOfRange it begins anew at BaseOffset, and after
-	// ReplicaNotAvailable it asks again later.
+	// missed a tombstone or a marker: after OffsetOutOfRange it is copied again from BaseOffset,
+	// and after ReplicaNotAvailable it asks again later.
 	Compacted
 	lastKind = Compacted
 )

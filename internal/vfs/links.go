@@ -46,7 +46,7 @@ func (osFS) ReadDir(name string) ([]os.DirEntry, error) {
 		if e.Type()&fs.ModeSymlink == 0 {
 			continue
 		}
-		// Without a target the entry stays a link, which is neither a file nor a folder.
+		// Without a target the entry stays a link, which is neither a file nor a directory.
 		if info, err := os.Stat(filepath.Join(name, e.Name())); err == nil {
 			entries[i] = linked{fs.FileInfoToDirEntry(info)}
 		}
@@ -68,7 +68,7 @@ func (osFS) MkdirAll(name string, perm os.FileMode) error {
 }
 
 // Remove removes the target of a link before the link itself. After a crash in between, the link
-// can be removed again. A folder that is not empty stays, as without a link.
+// can be removed again. A directory that is not empty stays, as without a link.
 func (osFS) Remove(name string) error {
 	if _, err := os.Readlink(name); err == nil {
 		if target, err := filepath.EvalSymlinks(name); err == nil {
@@ -82,8 +82,8 @@ func (osFS) Remove(name string) error {
 
 func (osFS) SetModTime(name string, t time.Time) error { return os.Chtimes(name, t, t) }
 
-// missing converts an fs.ErrNotExist to ErrNoTarget if the name, or its folder, is a link without a
-// target.
+// missing converts an fs.ErrNotExist to ErrNoTarget if the name, or its directory, is a link
+// without a target.
 func missing(name string, err error) error {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -18,11 +18,11 @@ import (
 )
 
 // Mem is a file system in memory that knows which data is durable. Sync makes the content of a file
-// durable, and SyncDir the names in a folder. Nothing else does.
+// durable, and SyncDir the names in a directory. Nothing else does.
 //
 // After a power cut, each sector and each file size that was not durable may be old or new, in any
 // combination. In some files whole blocks are old or new, so that large writes can survive, too. In
-// a folder the last changes of names may be missing. They reach the disk in their order, as on
+// a directory the last changes of names may be missing. They reach the disk in their order, as on
 // every file system with a journal. Data written through a mapping, or to a file opened with
 // Direct, follows the same rules as data of WriteAt.
 //
@@ -60,7 +60,7 @@ type memNode struct {
 	stored  bool      // a mapping may have stored bytes anywhere
 	written time.Time // set by SetModTime, because there is no clock
 
-	// The fields of a folder.
+	// The fields of a directory.
 	live    map[string]*memNode
 	synced  map[string]*memNode
 	pending []memOp // changes since the last SyncDir
@@ -77,8 +77,8 @@ func (s *span) add(from, to int) {
 	*s = span{min(s.from, from), max(s.to, to)}
 }
 
-// memOp is a change of a folder. The name gets node, or disappears if node is nil. After a rename,
-// old is the previous name.
+// memOp is a change of a directory. The name gets node, or disappears if node is nil. After a
+// rename, old is the previous name.
 type memOp struct {
 	name, old string
 	node      *memNode
@@ -110,7 +110,7 @@ func (m *Mem) SetCapacity(bytes int64) {
 	m.capacity = bytes
 }
 
-// SetInodes limits the number of files and folders. The creation of another one fails with
+// SetInodes limits the number of files and directories. The creation of another one fails with
 // ErrNoSpace. 0 means no limit.
 func (m *Mem) SetInodes(n int) {
 	m.mu.Lock()
@@ -343,8 +343,8 @@ func (m *Mem) ask(op, name string) error {
 	return nil
 }
 
-// find returns the node of a name, its folder and the last element of the name. The nodes are nil
-// if they do not exist.
+// find returns the node of a name, its directory and the last element of the name. The nodes are
+// nil if they do not exist.
 func (m *Mem) find(name string) (n, parent *memNode, last string) {
 	n = m.root
 	for elem := range elements(name) {

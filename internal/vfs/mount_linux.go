@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Mount returns a number that changes when the file system of a path is mounted anew, and so loses
+// Mount returns a number that changes when the file system of a path is mounted again, and so loses
 // its page cache. The number is valid until the operating system restarts. 0 means unknown.
 func Mount(fsys FS, path string) uint64 {
 	info, err := fsys.Stat(path)
@@ -32,9 +32,9 @@ const (
 	mountWithoutVolume
 )
 
-// mountOf prefers the folder that the kernel creates in /sys/fs for each mounted file system. Its
-// inode number is new for each mount of the device, and is the same in all containers. The ID of a
-// mount also changes with each new container, although the page cache survives that.
+// mountOf prefers the directory that the kernel creates in /sys/fs for each mounted file system.
+// Its inode number is new for each mount of the device, and is the same in all containers. The ID
+// of a mount also changes with each new container, although the page cache survives that.
 func mountOf(path string, device uint64) uint64 {
 	var fs unix.Statfs_t
 	if unix.Statfs(path, &fs) != nil {

@@ -58,7 +58,7 @@ func (osFS) Rename(oldName, newName string) error { return refusal(os.Rename(old
 func (osFS) Link(oldName, newName string) error   { return refusal(os.Link(oldName, newName)) }
 
 func (fs osFS) SyncDir(name string) error {
-	// os.Open would make six system calls for Go's poller, which does not support folders.
+	// os.Open would make six system calls for Go's poller, which does not support directories.
 	d, err := fs.OpenFile(name, unix.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err

@@ -66,17 +66,18 @@ type FS interface {
 	OpenFile(name string, flag int, perm os.FileMode) (File, error)
 	MkdirAll(name string, perm os.FileMode) error
 	Remove(name string) error
-	// RemoveAll removes a folder with its content. It does not follow links.
+	// RemoveAll removes a directory with its content. It does not follow links.
 	RemoveAll(name string) error
 	Rename(oldName, newName string) error
 	// Link gives a file a second name. It returns an error if the name exists.
 	Link(oldName, newName string) error
-	// ReadDir lists a folder, sorted by name.
+	// ReadDir lists a directory, sorted by name.
 	ReadDir(name string) ([]os.DirEntry, error)
 	Stat(name string) (os.FileInfo, error)
 	// SetModTime sets the time of the last write that Stat returns.
 	SetModTime(name string, t time.Time) error
-	// SyncDir makes the changes of a folder durable: names that were created, renamed or removed.
+	// SyncDir makes the changes of a directory durable: names that were created, renamed or
+	// removed.
 	SyncDir(name string) error
 	// SyncFS makes everything durable that was written to the file system of name, both files and
 	// names.

@@ -1,5 +1,5 @@
 // Gen writes the codecs of package wire from the definitions in wire/messages. The package comment
-// of wire explains the notation. Run it with go generate in the folder wire. From
+// of wire explains the notation. Run it with go generate in the directory wire. From
 // messages/00_produce.msg it writes zz_00_produce.go. From all definitions together it writes
 // zz_apis.go, and the table for the tests in wiretest/zz_messages.go. It also writes the codecs of
 // stored records in internal/storage/schema.
@@ -45,27 +45,27 @@ func run(dir string) error {
 	return nil
 }
 
-// generated returns the paths of the existing zz_ files, relative to the wire folder.
+// generated returns the paths of the existing zz_ files, relative to the wire directory.
 func generated(dir string) (names []string, err error) {
-	for _, folder := range []string{".", schemaFolder} {
-		found, err := filepath.Glob(filepath.Join(dir, folder, "zz_*.go"))
+	for _, subdir := range []string{".", schemaDir} {
+		found, err := filepath.Glob(filepath.Join(dir, subdir, "zz_*.go"))
 		if err != nil {
 			return nil, err
 		}
 		for _, name := range found {
-			names = append(names, filepath.Join(folder, filepath.Base(name)))
+			names = append(names, filepath.Join(subdir, filepath.Base(name)))
 		}
 	}
 	return names, nil
 }
 
-// generate returns the content of all generated files by their path from the wire folder.
+// generate returns the content of all generated files by their path from the wire directory.
 func generate(dir string) (map[string][]byte, error) {
 	files, err := generateAPIs(dir)
 	if err != nil {
 		return nil, err
 	}
-	names, err := filepath.Glob(filepath.Join(dir, schemaFolder, "records", "*.msg"))
+	names, err := filepath.Glob(filepath.Join(dir, schemaDir, "records", "*.msg"))
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func generate(dir string) (map[string][]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if files[filepath.Join(schemaFolder, outputName(name))], err = emitRecords(filepath.Base(name), records); err != nil {
+		if files[filepath.Join(schemaDir, outputName(name))], err = emitRecords(filepath.Base(name), records); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -90,7 +90,7 @@ func outputName(path string) string {
 	return "zz_" + strings.TrimSuffix(filepath.Base(path), ".msg") + ".go"
 }
 
-// generateAPIs returns the generated files of the wire folder itself.
+// generateAPIs returns the generated files of the wire directory itself.
 func generateAPIs(dir string) (map[string][]byte, error) {
 	names, err := filepath.Glob(filepath.Join(dir, "messages", "*.msg"))
 	if err != nil {

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// schemaFolder is the package with the stored records, relative to the folder wire. Its package
+// schemaDir is the package with the stored records, relative to the directory wire. Its package
 // comment explains their notation.
-const schemaFolder = "../internal/storage/schema"
+const schemaDir = "../internal/storage/schema"
 
 // parseRecords reads a file with definitions of stored records. Each becomes an api whose request
 // is the record.

@@ -180,7 +180,7 @@ var ErrOffsetDeltas = errors.New(reasonOffsetsNotAdjacent)
 //
 // In cases that no known client produces, Check is stricter than Kafka. A length below -1 is not
 // null, and nothing may follow a gzip or lz4 stream, because only the Java consumer can read such
-// batches. Records that cannot be decompressed give INVALID_RECORD, where Kafka answers
+// batches. Records that cannot be decompressed give INVALID_RECORD, where Kafka responds with
 // UNKNOWN_SERVER_ERROR.
 func (b Batch) Check(o *CheckOptions) error {
 	if err := b.checkShape(); err != nil {
@@ -296,7 +296,7 @@ func (b Batch) checkRecords(o *CheckOptions, block []byte) error {
 		base, largest = b.BaseTimestamp(), NoTimestamp
 		appendTime    = b.LogAppendTime()
 		bad           *CheckError
-		countAnew     bool
+		recount       bool
 	)
 	count := b.Count()
 	for i := range count {
@@ -313,7 +313,7 @@ func (b Batch) checkRecords(o *CheckOptions, block []byte) error {
 			if b.Codec() != None && !o.Rewritten {
 				return refuse(codeInvalidRecord, "%s: record %d has %d", reasonOffsetsNotAdjacent, i, offsetDelta)
 			}
-			countAnew = !o.Rewritten
+			recount = !o.Rewritten
 		}
 		ts := base + delta
 		if appendTime {
@@ -332,7 +332,7 @@ func (b Batch) checkRecords(o *CheckOptions, block []byte) error {
 	if bad != nil {
 		return bad
 	}
-	if countAnew {
+	if recount {
 		return ErrOffsetDeltas
 	}
 	if count > 0 {

@@ -32,7 +32,7 @@ type Part struct {
 	// Batch is the complete batch of format 2 that the part belongs to, or nil. Its checksum may be
 	// wrong.
 	Batch record.Batch
-	// Folder is the name of the partition's folder for the parts inside an entry of the journal.
+	// Folder is the name of the partition directory for the parts inside an entry of the journal.
 	Folder string
 }
 
@@ -136,7 +136,7 @@ func Walk(path string, content []byte, fn func(*Part) error) error {
 	case Text:
 		w.text()
 	case Log:
-		w.metadata = filepath.Base(filepath.Dir(path)) == metadataFolder
+		w.metadata = filepath.Base(filepath.Dir(path)) == metadataDirName
 		w.batches()
 	case OffsetIndex:
 		w.index(8, i32("relativeOffset"), i32("position"))

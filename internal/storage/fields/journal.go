@@ -104,12 +104,12 @@ func (w *walker) entry() bool {
 		}
 		partition := int32(w.read(u8("topicLength"), zero(2), uuid("topicId"), i32("partition")))
 		w.read(i64("segmentBase"), i64("synced"), i64("from"), i64("to"))
-		w.folder = fmt.Sprintf("%s-%d", w.take(int64(topicLength), "topic", quoted), partition)
-		w.metadata = w.folder == metadataFolder
+		w.dirName = fmt.Sprintf("%s-%d", w.take(int64(topicLength), "topic", quoted), partition)
+		w.metadata = w.dirName == metadataDirName
 		w.depth++
 		w.batches()
 		w.depth--
-		w.folder = ""
+		w.dirName = ""
 	})
 	return valid
 }

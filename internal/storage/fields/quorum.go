@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	metadataFolder = "__cluster_metadata-0"
-	decisionKey    = 1 // key of an entry of the metadata log whose value has metadata records
+	metadataDirName = "__cluster_metadata-0"
+	decisionKey     = 1 // key of an entry of the metadata log whose value has metadata records
 
 	ballotPage    = 4096
 	ballotMagic   = "MRQUORM\x01"

@@ -22,7 +22,7 @@ type walker struct {
 	err     error
 
 	batch    record.Batch // see Part
-	folder   string       // see Part
+	dirName  string       // see Part
 	metadata bool         // the batches belong to the metadata log
 	// searchBudget is the number of bytes that checksums may still cover in the search for a
 	// valid structure. It keeps the time linear for any content.
@@ -37,7 +37,7 @@ func (w *walker) more() bool { return w.at < w.end && !w.stopped && w.err == nil
 // begin ends the current part and starts another one.
 func (w *walker) begin(name string) {
 	w.flush()
-	w.part = Part{Name: name, Depth: w.depth, Fields: w.part.Fields, Batch: w.batch, Folder: w.folder}
+	w.part = Part{Name: name, Depth: w.depth, Fields: w.part.Fields, Batch: w.batch, Folder: w.dirName}
 }
 
 func (w *walker) flush() {

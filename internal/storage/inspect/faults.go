@@ -115,7 +115,7 @@ func Faults() (classes []Class, what []string) {
 
 // Spoil damages a partition of Millrace or Kafka in one way, at a place that r chooses. The
 // partition must have several segments and the file that is to be damaged.
-func Spoil(fs vfs.FS, folder string, class Class, r *rand.Rand) error {
+func Spoil(fs vfs.FS, dir string, class Class, r *rand.Rand) error {
 	var f *fault
 	for i := range faults {
 		if faults[i].class == class {
@@ -125,19 +125,19 @@ func Spoil(fs vfs.FS, folder string, class Class, r *rand.Rand) error {
 	if f == nil {
 		return fmt.Errorf("no such fault")
 	}
-	found, err := engine.Look(fs, folder, "")
+	found, err := engine.Look(fs, dir, "")
 	if err != nil {
 		return err
 	}
 	bases := found[0].Bases
 	if f.file != nil {
-		return spoilFile(fs, folder, f, r)
+		return spoilFile(fs, dir, f, r)
 	}
 	base := bases[len(bases)/2]
 	if f.last {
 		base = bases[len(bases)-1]
 	}
-	path := segment.Path(folder, base, ".log")
+	path := segment.Path(dir, base, ".log")
 	b, err := readSmall(fs, path)
 	if err != nil {
 		return err
@@ -158,7 +158,7 @@ func Spoil(fs vfs.FS, folder string, class Class, r *rand.Rand) error {
 	}
 	if list = f.log(r, list, i); list == nil {
 		for _, suffix := range []string{".log", ".index", ".timeindex", ".txnindex"} {
-			if err := fs.Remove(segment.Path(folder, base, suffix)); err != nil && !os.IsNotExist(err) {
+			if err := fs.Remove(segment.Path(dir, base, suffix)); err != nil && !os.IsNotExist(err) {
 				return err
 			}
 		}
@@ -171,17 +171,17 @@ func Spoil(fs vfs.FS, folder string, class Class, r *rand.Rand) error {
 	if err := write(fs, path, out); err != nil || !f.moves {
 		return err
 	}
-	return segment.Reindex(folder, base, int64(len(out)), segment.Options{FS: fs, IndexInterval: 2048})
+	return segment.Reindex(dir, base, int64(len(out)), segment.Options{FS: fs, IndexInterval: 2048})
 }
 
 // spoilFile damages the last small file with the fault's name that is not empty.
-func spoilFile(fs vfs.FS, folder string, f *fault, r *rand.Rand) error {
-	entries, err := fs.ReadDir(folder)
+func spoilFile(fs vfs.FS, dir string, f *fault, r *rand.Rand) error {
+	entries, err := fs.ReadDir(dir)
 	if err != nil {
 		return err
 	}
 	for i := len(entries) - 1; i >= 0; i-- {
-		path := filepath.Join(folder, entries[i].Name())
+		path := filepath.Join(dir, entries[i].Name())
 		if name := entries[i].Name(); name != f.name && filepath.Ext(name) != f.name {
 			continue
 		}

@@ -57,7 +57,7 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 		return err
 	}
 	if c.noLogFile {
-		if err := write(fsys, segment.Path(r.folder, c.segments[0].base, ".log"), nil); err != nil {
+		if err := write(fsys, segment.Path(r.dir, c.segments[0].base, ".log"), nil); err != nil {
 			return err
 		}
 	}
@@ -73,7 +73,7 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 		case !s.reindex:
 			continue
 		}
-		if err := segment.Reindex(r.folder, s.base, size, segment.Options{FS: fsys}); err != nil {
+		if err := segment.Reindex(r.dir, s.base, size, segment.Options{FS: fsys}); err != nil {
 			return err
 		}
 	}
@@ -82,18 +82,18 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 			return err
 		}
 	}
-	return fsys.SyncDir(r.folder)
+	return fsys.SyncDir(r.dir)
 }
 
 type repair struct {
-	ctx    context.Context
-	fs     vfs.FS
-	folder string
+	ctx context.Context
+	fs  vfs.FS
+	dir string
 }
 
 // log writes a log again, keeps the damaged one, and returns the new size.
 func (r *repair) log(s *checkedSegment) (size int64, err error) {
-	path := segment.Path(r.folder, s.base, ".log")
+	path := segment.Path(r.dir, s.base, ".log")
 	if size, err = r.write(path, s); err != nil {
 		return 0, err
 	}
@@ -109,11 +109,11 @@ func (r *repair) log(s *checkedSegment) (size int64, err error) {
 	}
 	// An index of the damaged log would be wrong for the new one. A missing index is made again.
 	for _, suffix := range []string{".index", ".timeindex"} {
-		if err := r.fs.Remove(segment.Path(r.folder, s.base, suffix)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := r.fs.Remove(segment.Path(r.dir, s.base, suffix)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
 		}
 	}
-	if err := r.fs.SyncDir(r.folder); err != nil {
+	if err := r.fs.SyncDir(r.dir); err != nil {
 		return 0, err
 	}
 	return size, r.fs.Rename(path+newSuffix, path)
@@ -175,7 +175,7 @@ func (c *piece) write(ctx context.Context, b []byte, put func([]byte) error) err
 
 // small replaces or removes a small file.
 func (r *repair) small(f smallFile) error {
-	path := filepath.Join(r.folder, f.name)
+	path := filepath.Join(r.dir, f.name)
 	if f.content == nil {
 		if err := r.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

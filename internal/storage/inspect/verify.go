@@ -751,7 +751,7 @@ func (v *verifier) end() {
 	}
 	if v.out.noLogFile && len(v.out.Folder.Bases) == 1 {
 		v.report(Damage{File: v.path, Class: MissingSegment, From: v.out.Folder.LogStart, To: durable,
-			Detail: fmt.Sprintf("the folder has no log file, but the log was on disk up to offset %d", durable)})
+			Detail: fmt.Sprintf("the partition directory has no log file, but the log was on disk up to offset %d", durable)})
 	} else if v.next < durable && len(v.out.Folder.Bases) > 0 {
 		v.report(Damage{File: v.path, Position: int64(v.lastWhole), Class: LostTail, From: v.next, To: durable,
 			Detail: fmt.Sprintf("the log ends at offset %d, but it was on disk up to %d", v.next, durable)})

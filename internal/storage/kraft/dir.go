@@ -172,21 +172,21 @@ func (d *Dir) Close() error {
 	return d.lock.Close()
 }
 
-// PartitionName is the file with the topic ID in the folder of a partition.
+// PartitionName is the file with the topic ID in a partition directory.
 const PartitionName = "partition.metadata"
 
-// Partition returns the folder of a partition. ok means that the folder is in this directory and
-// belongs to the topic with this ID. A folder without the file with the ID belongs to the topic in
-// its name.
-func (d *Dir) Partition(topic string, id wire.UUID, partition int32) (folder string, ok bool, err error) {
-	folder = filepath.Join(d.Path, fmt.Sprintf("%s-%d", topic, partition))
-	b, err := os.ReadFile(filepath.Join(folder, PartitionName))
+// Partition returns the directory of a partition. ok means that it is in this log directory and
+// belongs to the topic with this ID. A directory without the file with the ID belongs to the topic
+// in its name.
+func (d *Dir) Partition(topic string, id wire.UUID, partition int32) (partitionDir string, ok bool, err error) {
+	partitionDir = filepath.Join(d.Path, fmt.Sprintf("%s-%d", topic, partition))
+	b, err := os.ReadFile(filepath.Join(partitionDir, PartitionName))
 	if errors.Is(err, os.ErrNotExist) {
-		_, err = vfs.OS.ReadDir(folder)
+		_, err = vfs.OS.ReadDir(partitionDir)
 		if errors.Is(err, os.ErrNotExist) {
-			return folder, false, nil
+			return partitionDir, false, nil
 		}
-		return folder, err == nil, err
+		return partitionDir, err == nil, err
 	}
-	return folder, err == nil && strings.Contains(string(b), "topic_id: "+id.String()), err
+	return partitionDir, err == nil && strings.Contains(string(b), "topic_id: "+id.String()), err
 }

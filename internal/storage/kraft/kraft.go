@@ -18,7 +18,7 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// Folder is the folder of the metadata log in a log directory.
+// Folder is the directory of the metadata log in a log directory.
 const Folder = meta.MetadataTopic + "-0"
 
 // Metadata is the content of a directory's metadata log.
@@ -35,8 +35,8 @@ var ErrNone = errors.New("there is no metadata log")
 // Read reads the newest snapshot in a log directory, and the log after it. If Kafka has not stopped
 // cleanly, the log ends before the first batch that is not valid, as in Kafka's own recovery.
 func Read(dir string) (*Metadata, error) {
-	folder := filepath.Join(dir, Folder)
-	entries, err := os.ReadDir(folder)
+	metadataDir := filepath.Join(dir, Folder)
+	entries, err := os.ReadDir(metadataDir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, ErrNone
 	}
@@ -62,7 +62,7 @@ func Read(dir string) (*Metadata, error) {
 	from := l.next
 	if snapshot != "" {
 		l.next = 0 // offsets in a snapshot count its records
-		if err := l.load(filepath.Join(folder, snapshot)); err != nil {
+		if err := l.load(filepath.Join(metadataDir, snapshot)); err != nil {
 			return nil, err
 		}
 	}
@@ -72,9 +72,9 @@ func Read(dir string) (*Metadata, error) {
 			continue
 		}
 		if base > l.next {
-			return nil, fmt.Errorf("%s: the metadata from offset %d to %d is missing", folder, l.next, base)
+			return nil, fmt.Errorf("%s: the metadata from offset %d to %d is missing", metadataDir, l.next, base)
 		}
-		err := l.load(filepath.Join(folder, fmt.Sprintf("%020d.log", base)))
+		err := l.load(filepath.Join(metadataDir, fmt.Sprintf("%020d.log", base)))
 		if errors.As(err, new(batchError)) && !clean && i == len(logs)-1 {
 			err = l.apply()
 		}

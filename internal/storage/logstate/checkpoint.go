@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// OffsetCheckpoint maps folder names to offsets. docs/format.md has the layout of its file under
+// OffsetCheckpoint maps directory names to offsets. docs/format.md has the layout of its file under
 // "Offset checkpoints".
 type OffsetCheckpoint map[string]int64
 
@@ -50,24 +50,24 @@ func ParseOffsetCheckpoint(b []byte) (OffsetCheckpoint, error) {
 		if err1 != nil || err2 != nil || partition < 0 {
 			return nil, fmt.Errorf("%w: line %q", errCheckpoint, line)
 		}
-		c[FolderName(f[0], int32(partition))] = offset
+		c[DirName(f[0], int32(partition))] = offset
 	}
 	return c, nil
 }
 
-// Append writes the checkpoint, sorted by folder name. It leaves out names that are not names of
-// partition folders.
+// Append writes the checkpoint, sorted by directory name. It leaves out names that are not names of
+// partition directories.
 func (c OffsetCheckpoint) Append(dst []byte) []byte {
 	names := make([]string, 0, len(c))
 	for name := range c {
-		if _, _, ok := ParseFolderName(name); ok {
+		if _, _, ok := ParseDirName(name); ok {
 			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
 	dst = fmt.Appendf(dst, "0\n%d\n", len(names))
 	for _, name := range names {
-		topic, partition, _ := ParseFolderName(name)
+		topic, partition, _ := ParseDirName(name)
 		dst = fmt.Appendf(dst, "%s %d %d\n", topic, partition, c[name])
 	}
 	return dst

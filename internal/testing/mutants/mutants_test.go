@@ -266,7 +266,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"	if f.end == 0 && f.last != 0 && j.settledOnDisk <= f.last {\n",
 		"	if false {\n"},
 	{"a void entry that found no room is written before the folder returns", "engine TestRemovalOnAFullDiskIsVoidedLater", "engine/open.go",
-		"	if err := l.files.dir.journal.voidOwed(l.files.folder); err != nil {\n",
+		"	if err := l.files.dir.journal.voidOwed(l.files.dirName); err != nil {\n",
 		"	if err := error(nil); err != nil {\n"},
 	{"nothing is acknowledged after a failed sync", "engine TestFailedSyncTakesTheDirectoryOffline", "engine/partition_files.go",
 		"\treturn pf.dir.fail(err)\n}\n\n// writeOut writes",

@@ -15,7 +15,7 @@ const (
 const journalName = `^millrace-journal-[0-9a-fA-F]{16}$`
 
 type journalEntry struct {
-	folder                        string
+	dirName                       string
 	void                          bool
 	topic                         ID
 	segmentBase, synced, from, to int64
@@ -84,14 +84,14 @@ func (d *Directory) readJournal(directory ID) {
 
 func (d *Directory) addEntries(entries []journalEntry) {
 	for _, e := range entries {
-		list := d.journal[e.folder]
+		list := d.journal[e.dirName]
 		if e.void || len(list) > 0 && list[0].topic != e.topic {
 			list = nil
 		}
 		if !e.void {
 			list = append(list, e)
 		}
-		d.journal[e.folder] = list
+		d.journal[e.dirName] = list
 	}
 }
 
@@ -141,7 +141,7 @@ func readEntry(b []byte) (e journalEntry, valid bool) {
 	}
 	topic := string(b[60:topicEnd])
 	e = journalEntry{
-		folder: folderName(topic, int32(i32(b, 24))), void: kind == 2, topic: ID(b[8:]),
+		dirName: dirName(topic, int32(i32(b, 24))), void: kind == 2, topic: ID(b[8:]),
 		segmentBase: i64(b, 28), synced: i64(b, 36), from: i64(b, 44), to: i64(b, 52),
 		batches: b[topicEnd:length],
 	}

@@ -49,7 +49,7 @@ type recovery struct {
 	*Directory
 	log          *Log
 	topic        Topic
-	folder       string
+	dirName      string
 	slot         slot
 	hasSlot      bool
 	redo         []journalEntry
@@ -65,7 +65,7 @@ type recovery struct {
 // Recover returns the log of a partition, or an error that wraps ErrDamaged.
 func (d *Directory) Recover(topic Topic, partition int32) (*Log, error) {
 	r := &recovery{Directory: d, log: &Log{}, topic: topic, verifiedEpoch: -1}
-	r.folder = folderName(topic.Name, partition)
+	r.dirName = dirName(topic.Name, partition)
 	if !r.findMarks() || r.isStray() {
 		return &Log{}, nil
 	}
@@ -95,21 +95,22 @@ func damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrDamaged, fmt.Sprintf(format, args...))
 }
 
-// findMarks is step 3. It returns false if the log is empty because its folder is missing.
+// findMarks is step 3. It returns false if the log is empty because its partition directory is
+// missing.
 func (r *recovery) findMarks() bool {
-	s, found := r.slots[hashFNV(r.folder)]
+	s, found := r.slots[hashFNV(r.dirName)]
 	if found && idsMatch(s.topic, r.topic.ID) {
 		r.slot, r.hasSlot, r.log.Start, r.synced = s, true, s.logStart, s.durable
 	} else if !r.slotsCount() {
-		r.log.Start = OffsetCheckpoint(r.read("log-start-offset-checkpoint"))[r.folder]
-		r.synced = OffsetCheckpoint(r.read("recovery-point-offset-checkpoint"))[r.folder]
+		r.log.Start = OffsetCheckpoint(r.read("log-start-offset-checkpoint"))[r.dirName]
+		r.synced = OffsetCheckpoint(r.read("recovery-point-offset-checkpoint"))[r.dirName]
 	}
-	for _, e := range r.journal[r.folder] {
+	for _, e := range r.journal[r.dirName] {
 		if idsMatch(e.topic, r.topic.ID) && e.to > r.synced {
 			r.redo = append(r.redo, e)
 		}
 	}
-	if _, err := fs.Stat(r.files, r.folder); err != nil {
+	if _, err := fs.Stat(r.files, r.dirName); err != nil {
 		if r.synced != 0 || len(r.redo) == 0 ||
 			r.redo[0].synced != r.redo[0].from || r.redo[0].from != r.redo[0].segmentBase {
 			return false
@@ -125,13 +126,13 @@ func (r *recovery) findMarks() bool {
 	return true
 }
 
-// isStray reports whether the folder belongs to another topic.
+// isStray reports whether the partition directory belongs to another topic.
 func (r *recovery) isStray() bool {
-	if _, err := fs.Stat(r.files, r.folder); err != nil {
-		return false // step 3 has begun an empty folder of this topic
+	if _, err := fs.Stat(r.files, r.dirName); err != nil {
+		return false // step 3 has begun an empty directory of this topic
 	}
-	s, found := r.slots[hashFNV(r.folder)]
-	lines := strings.Split(string(r.read(r.folder+"/partition.metadata"))+"\n", "\n")
+	s, found := r.slots[hashFNV(r.dirName)]
+	lines := strings.Split(string(r.read(r.dirName+"/partition.metadata"))+"\n", "\n")
 	text, hasPrefix := strings.CutPrefix(strings.TrimSpace(lines[1]), "topic_id: ")
 	if id, err := parseID(text); strings.TrimSpace(lines[0]) == "version: 0" && hasPrefix && err == nil {
 		return r.topic.ID != ID{} && id != r.topic.ID && !(found && s.topic == r.topic.ID)
@@ -139,12 +140,13 @@ func (r *recovery) isStray() bool {
 	return found && !r.hasSlot
 }
 
-// offsetNames returns the files of the folder that match the pattern, by the offset in their name.
+// offsetNames returns the files of the partition directory that match the pattern, by the offset in
+// their name.
 func (r *recovery) offsetNames(pattern string) map[int64][]byte {
 	files := map[int64][]byte{}
-	for _, name := range r.names(r.folder, pattern) {
+	for _, name := range r.names(r.dirName, pattern) {
 		if offset, err := strconv.ParseInt(name[:20], 10, 64); err == nil {
-			files[offset] = r.read(r.folder + "/" + name)
+			files[offset] = r.read(r.dirName + "/" + name)
 		}
 	}
 	return files
@@ -233,7 +235,7 @@ func allZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
 
 // takeBatches is step 5.
 func (r *recovery) takeBatches(bases []int64) error {
-	cleaned, wasCleaned := OffsetCheckpoint(r.read("cleaner-offset-checkpoint"))[r.folder]
+	cleaned, wasCleaned := OffsetCheckpoint(r.read("cleaner-offset-checkpoint"))[r.dirName]
 	r.gaps = r.topic.Compact || r.slot.gaps || wasCleaned
 	gapsBelow := max(r.mark, cleaned)
 	if !r.slotsCount() {
@@ -241,7 +243,7 @@ func (r *recovery) takeBatches(bases []int64) error {
 	} else if !r.hasSlot && !r.TailLost {
 		gapsBelow, r.gaps = infinite, true
 	} else if !r.hasSlot {
-		gapsBelow = max(gapsBelow, OffsetCheckpoint(r.read("recovery-point-offset-checkpoint"))[r.folder])
+		gapsBelow = max(gapsBelow, OffsetCheckpoint(r.read("recovery-point-offset-checkpoint"))[r.dirName])
 	}
 	first := 0
 	for i, base := range bases {

@@ -34,7 +34,7 @@ type Directory struct {
 	bootTag uint32
 	stop    previousStop
 	slots   map[uint64]slot
-	journal map[string][]journalEntry // by the name of the partition's folder
+	journal map[string][]journalEntry // by the name of the partition directory
 }
 
 type previousStop int
@@ -100,9 +100,9 @@ func (d *Directory) read(name string) []byte {
 	return content
 }
 
-// names returns the sorted names in a folder that match the pattern.
-func (d *Directory) names(folder, pattern string) (names []string) {
-	entries, _ := fs.ReadDir(d.files, folder)
+// names returns the sorted names in a directory that match the pattern.
+func (d *Directory) names(dirName, pattern string) (names []string) {
+	entries, _ := fs.ReadDir(d.files, dirName)
 	for _, entry := range entries {
 		if compiled(pattern).MatchString(entry.Name()) {
 			names = append(names, entry.Name())
@@ -156,8 +156,8 @@ func CheckpointLines(content []byte, words int) (entries [][]string, valid bool)
 	return entries, true
 }
 
-// OffsetCheckpoint returns the offsets of a checkpoint by the names of the partitions' folders.
-// It returns nil for an invalid file.
+// OffsetCheckpoint returns the offsets of a checkpoint by the names of partition directories. It
+// returns nil for an invalid file.
 func OffsetCheckpoint(content []byte) map[string]int64 {
 	entries, valid := CheckpointLines(content, 3)
 	if !valid {
@@ -170,12 +170,12 @@ func OffsetCheckpoint(content []byte) map[string]int64 {
 		if errPartition != nil || errOffset != nil || partition < 0 {
 			return nil
 		}
-		offsets[folderName(words[0], int32(partition))] = max(offset, 0)
+		offsets[dirName(words[0], int32(partition))] = max(offset, 0)
 	}
 	return offsets
 }
 
-func folderName(topic string, partition int32) string {
+func dirName(topic string, partition int32) string {
 	return fmt.Sprintf("%s-%d", topic, partition)
 }
 

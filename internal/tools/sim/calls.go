@@ -18,7 +18,7 @@ type call struct {
 	from, to *node          // from is nil for a client
 	sender   *replica.Table // identifies the life of from
 	receiver *replica.Table // the same for to, when the request has arrived
-	work     func(c *call)  // runs on the broker, which calls reply once
+	work     func(c *call)  // runs on the broker, which calls respond once
 	done     func(ok bool)  // runs at the sender; without ok there is no response
 	late     bool           // the request may arrive after the sender has given up
 	phase    callPhase
@@ -31,11 +31,11 @@ type callPhase uint8
 const (
 	sent callPhase = iota
 	working
-	answered
+	responded
 	broken
 )
 
-// ask sends a request. The response is in variables that work sets before reply.
+// ask sends a request. The response is in variables that work sets before respond.
 func (w *world) ask(from, to *node, late bool, work func(c *call), done func(ok bool)) {
 	c := &call{w: w, from: from, to: to, late: late, work: work, done: done, until: w.now + clientLimit}
 	if from != nil {
@@ -52,10 +52,10 @@ func (c *call) delay() {
 	}
 }
 
-// reply sends the response.
-func (c *call) reply() {
+// respond sends the response.
+func (c *call) respond() {
 	if c.phase == working && c.to.up && c.to.table == c.receiver {
-		c.phase = answered
+		c.phase = responded
 		c.delay()
 	}
 }
@@ -75,7 +75,7 @@ func (w *world) deliverCall() bool {
 		return c.phase != working && c.arrives <= w.now || c.phase == working && c.done == nil || w.now > c.until
 	})
 	c := w.calls[i]
-	if c.done != nil && w.now > c.until && (c.phase != answered || c.arrives > w.now) {
+	if c.done != nil && w.now > c.until && (c.phase != responded || c.arrives > w.now) {
 		w.tell("a request to %d is given up", c.to.id)
 		done := c.done
 		if c.done = nil; c.phase != sent || !c.late {
@@ -98,13 +98,13 @@ func (w *world) deliverCall() bool {
 		}
 		c.phase, c.receiver = working, c.to.table
 		c.work(c)
-	case answered, broken:
-		if c.arrives > w.now || c.phase == answered && c.cut(w, c.to, c.from) || c.from != nil && c.from.up && !c.from.runs() {
+	case responded, broken:
+		if c.arrives > w.now || c.phase == responded && c.cut(w, c.to, c.from) || c.from != nil && c.from.up && !c.from.runs() {
 			return false
 		}
 		w.forget(i)
 		if c.done != nil && (c.from == nil || c.from.up && c.from.table == c.sender) {
-			c.done(c.phase == answered && w.r.IntN(20) > 0)
+			c.done(c.phase == responded && w.r.IntN(20) > 0)
 		}
 	case working:
 		if c.done != nil {

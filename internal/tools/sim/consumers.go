@@ -76,14 +76,14 @@ func (c *consumers) act() bool {
 	return true
 }
 
-// ask sends a request of a member, and calls done if the coordinator has answered it. A deposed
+// ask sends a request of a member, and calls done if the coordinator has responded. A deposed
 // coordinator is not asked: as in Kafka, it may repeat an old assignment until it learns of that.
 func (c *consumers) ask(m *groupMember, to *node, decide func(s *group.Shard, now int64), done func()) {
 	w, code := c.w, wire.NotCoordinator
 	m.busy = true
 	w.ask(nil, to, false, func(x *call) {
 		if p := w.leading(meta.OffsetsTopic, 0); p == nil || p != x.to.table.Lookup(meta.OffsetsTopic, 0) {
-			x.reply()
+			x.respond()
 			return
 		}
 		t := &coord.Task[group.Shard]{Quick: w.r.IntN(2) == 0}
@@ -93,7 +93,7 @@ func (c *consumers) ask(m *groupMember, to *node, decide func(s *group.Shard, no
 		}
 		t.Answer = func(is wire.Code) {
 			code = is
-			x.reply()
+			x.respond()
 		}
 		x.to.coordinators.groups.SubmitTo(0, t)
 	}, func(ok bool) {
@@ -126,7 +126,7 @@ func (c *consumers) heartbeat(m *groupMember, to *node) {
 		switch {
 		case m.leaving: // also if an earlier attempt has removed it
 			c.replace(m)
-		case got.code == wire.FencedMemberEpoch: // after two lost answers
+		case got.code == wire.FencedMemberEpoch: // after two lost responses
 			m.epoch, m.owned = 0, nil
 		case got.code != wire.None:
 			c.w.fail("consumers: %s gets %s at epoch %d", m.id, got.code.String(), m.epoch)

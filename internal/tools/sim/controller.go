@@ -15,11 +15,11 @@ const sessionTimeout = 2000 // ms
 // controller makes the decisions of package meta without a quorum. They are final at once, and
 // brokers learn of them late.
 type controller struct {
-	w        *world
-	images   []*meta.Image
-	rules    meta.Rules
-	sessions *meta.Sessions
-	answers  []*request // on their way to the brokers
+	w         *world
+	images    []*meta.Image
+	rules     meta.Rules
+	sessions  *meta.Sessions
+	responses []*request // on their way to the brokers
 }
 
 // request is a leader's change of the ISR, on its way to the controller or back.
@@ -282,7 +282,8 @@ func (c *controller) reassign() {
 	c.commit("reassignment", rs...)
 }
 
-// serve decides a request that has arrived. A request may arrive twice, and its answer may be lost.
+// serve decides a request that has arrived. A request may arrive twice, and its response may be
+// lost.
 func (c *controller) serve() {
 	n := c.w.anyNode()
 	if len(n.requests) == 0 {
@@ -294,12 +295,12 @@ func (c *controller) serve() {
 		n.requests = append(n.requests[:i:i], n.requests[i+1:]...)
 	}
 	late := c.w.now-ask.at > lagMax // the connection has given up
-	answer := *ask
-	answer.known = !late && (c.w.healing || c.w.r.IntN(10) > 0)
-	if answer.known || !late && c.w.r.IntN(2) == 0 {
-		answer.code = c.decide(ask)
+	response := *ask
+	response.known = !late && (c.w.healing || c.w.r.IntN(10) > 0)
+	if response.known || !late && c.w.r.IntN(2) == 0 {
+		response.code = c.decide(ask)
 	}
-	c.answers = append(c.answers, &answer)
+	c.responses = append(c.responses, &response)
 }
 
 func (c *controller) decide(ask *request) wire.Code {
@@ -315,20 +316,20 @@ func (c *controller) decide(ask *request) wire.Code {
 	return results[0].Code
 }
 
-// answer delivers an answer of the controller.
-func (w *world) answer() {
+// deliverResponse delivers a response of the controller.
+func (w *world) deliverResponse() {
 	c := &w.controller
-	if len(c.answers) == 0 {
+	if len(c.responses) == 0 {
 		return
 	}
-	i := w.r.IntN(len(c.answers))
-	a := c.answers[i]
+	i := w.r.IntN(len(c.responses))
+	a := c.responses[i]
 	if a.n.paused > w.now {
 		return
 	}
-	c.answers = append(c.answers[:i:i], c.answers[i+1:]...)
+	c.responses = append(c.responses[:i:i], c.responses[i+1:]...)
 	if a.n.runs() && a.n.table == a.table {
-		w.tell("leader %d has the answer %s, known %v", a.n.id, a.code, a.known)
+		w.tell("leader %d has the response %s, known %v", a.n.id, a.code, a.known)
 		a.change.Of.ISRAnswered(a.change, a.code, a.known)
 	}
 }

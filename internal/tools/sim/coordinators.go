@@ -134,7 +134,7 @@ func (c *coordinators) decide(id string, patience int64, decide func(s *txn.Shar
 // it for a producer with an epoch for each transaction.
 func (c *coordinators) verify(r *txn.PartitionsRequest, adds bool, began int64, done func(code wire.Code)) {
 	w := c.n.w
-	answered := func(code wire.Code) {
+	respond := func(code wire.Code) {
 		switch {
 		case !c.alive():
 			return
@@ -158,21 +158,21 @@ func (c *coordinators) verify(r *txn.PartitionsRequest, adds bool, began int64, 
 	leader, _ := c.n.leaderOf(meta.TransactionsTopic, statePartition(r.TransactionalID))
 	switch leader {
 	case meta.NoLeader:
-		answered(wire.CoordinatorNotAvailable)
+		respond(wire.CoordinatorNotAvailable)
 	case c.n.id:
-		ask(c, answered)
+		ask(c, respond)
 	default:
 		var code wire.Code
 		w.ask(c.n, w.node(leader), true, func(x *call) {
 			ask(x.to.coordinators, func(is wire.Code) {
 				code = is
-				x.reply()
+				x.respond()
 			})
 		}, func(ok bool) {
 			if !ok {
 				code = wire.NetworkException
 			}
-			answered(code)
+			respond(code)
 		})
 	}
 }
@@ -338,7 +338,7 @@ func (c *coordinators) sendMarkers(at txn.Partition, ms []engine.Marker, done fu
 	w.ask(c.n, w.node(leader), late, func(x *call) {
 		x.to.coordinators.endTransactions(at, ms, func(are []wire.Code) {
 			codes = are
-			x.reply()
+			x.respond()
 		})
 	}, func(ok bool) {
 		if !ok {

@@ -70,7 +70,7 @@ func (w *world) fault() {
 }
 
 // victim returns a broker for a fault that removes data. Half of the time it is one that a leader
-// wants to add to the ISR, so that the answer may concern an earlier life.
+// wants to add to the ISR, so that the response may concern an earlier life.
 func (w *world) victim() *node {
 	if w.r.IntN(2) == 0 {
 		for _, n := range w.nodes {

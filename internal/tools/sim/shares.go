@@ -106,7 +106,7 @@ func (s *shares) ask(l *shareLeader, to *node, op share.Op, arg share.State, don
 		}
 		t.Answer = func(is wire.Code) {
 			code = is
-			x.reply()
+			x.respond()
 		}
 		x.to.coordinators.shares.SubmitTo(0, t)
 	}, func(ok bool) {

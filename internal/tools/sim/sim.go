@@ -295,7 +295,7 @@ func (w *world) step() {
 	case x < 900:
 		w.controller.serve()
 	case x < 930:
-		w.answer()
+		w.deliverResponse()
 	case x < 960:
 		w.tick()
 	case x < 975:

@@ -302,7 +302,7 @@ func (c *transactor) ask(t *transactions, topic string, partition int32, late bo
 	t.w.ask(nil, t.w.node(leader), late, func(x *call) {
 		work(x.to.coordinators, func(is wire.Code) {
 			code = is
-			x.reply()
+			x.respond()
 		})
 	}, func(ok bool) {
 		c.busy = false

@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// FolderName returns Kafka's name for the folder of a partition.
-func FolderName(topic string, partition int32) string {
+// DirName returns Kafka's name for a partition directory.
+func DirName(topic string, partition int32) string {
 	return topic + "-" + strconv.Itoa(int(partition))
 }
 
-// ParseFolderName is the inverse of FolderName. ok is false for other names, such as those of
-// folders that end with -delete, -stray or -future.
-func ParseFolderName(name string) (topic string, partition int32, ok bool) {
+// ParseDirName is the inverse of DirName. ok is false for other names, such as those that end with
+// -delete, -stray or -future.
+func ParseDirName(name string) (topic string, partition int32, ok bool) {
 	i := strings.LastIndexByte(name, '-')
 	if i <= 0 || i == len(name)-1 {
 		return "", 0, false
