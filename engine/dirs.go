@@ -167,7 +167,8 @@ func (ds Dirs) Check() error {
 			name := logstate.DirName(p.Topic, p.Partition)
 			other, twice := all[name]
 			if twice && (other.id == p.ID || other.id.IsZero() || p.ID.IsZero()) {
-				return fmt.Errorf("%s lies in %s and in %s: move one of the two partition directories out of the log directories; of a topic with one replica keep the one with the newer records",
+				return fmt.Errorf("%s lies in %s and in %s: move one of the two partition directories out of the log directories; "+
+					"of a topic with one replica keep the one with the newer records",
 					name, other.dir.o.Path, d.o.Path)
 			}
 			if !twice {

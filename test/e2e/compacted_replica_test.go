@@ -78,8 +78,8 @@ func TestReplicaThatWasAwayServesNoDeletedRecord(t *testing.T) {
 		t.Errorf("node 3 serves %q", keys)
 	}
 	for i, want := range []int{0, 0, 1} {
-		if n := strings.Count(c.Nodes[i].Log(), "a replica begins anew"); n != want {
-			t.Errorf("node %d has begun anew %d times, want %d", i+1, n, want)
+		if n := strings.Count(c.Nodes[i].Log(), "a replica is copied again"); n != want {
+			t.Errorf("node %d was copied again %d times, want %d", i+1, n, want)
 		}
 	}
 }

@@ -74,7 +74,7 @@ func onlyMetadata(path string) bool {
 	found := false
 	for _, e := range entries {
 		switch name := e.Name(); {
-		case name == Folder:
+		case name == DirName:
 			found = true
 		case strings.HasSuffix(name, "-offset-checkpoint"), strings.Contains(name, "-") && !isFile(filepath.Join(path, name)):
 			return false // it has partitions, or had some

@@ -49,7 +49,7 @@ func TestRefusals(t *testing.T) {
 			}
 			partitions, err := filepath.Glob(filepath.Join(dir, "*-[0-9]"))
 			for _, folder := range partitions {
-				if filepath.Base(folder) != Folder {
+				if filepath.Base(folder) != DirName {
 					err = errors.Join(err, os.RemoveAll(folder))
 				}
 			}

@@ -64,7 +64,7 @@ func FuzzKraftLog(f *testing.F) {
 	f.Add(file)
 	f.Add(file[:len(file)-3])
 	dir := f.TempDir()
-	log, clean := filepath.Join(dir, Folder, "00000000000000000000.log"), filepath.Join(dir, CleanName)
+	log, clean := filepath.Join(dir, DirName, "00000000000000000000.log"), filepath.Join(dir, CleanName)
 	if err := errors.Join(os.Mkdir(filepath.Dir(log), 0o755), os.Symlink(log, filepath.Join(dir, BootstrapName))); err != nil {
 		f.Fatal(err)
 	}

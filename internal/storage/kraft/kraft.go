@@ -18,8 +18,8 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// Folder is the directory of the metadata log in a log directory.
-const Folder = meta.MetadataTopic + "-0"
+// DirName is the name of the metadata log's directory in a log directory.
+const DirName = meta.MetadataTopic + "-0"
 
 // Metadata is the content of a directory's metadata log.
 type Metadata struct {
@@ -35,7 +35,7 @@ var ErrNone = errors.New("there is no metadata log")
 // Read reads the newest snapshot in a log directory, and the log after it. If Kafka has not stopped
 // cleanly, the log ends before the first batch that is not valid, as in Kafka's own recovery.
 func Read(dir string) (*Metadata, error) {
-	metadataDir := filepath.Join(dir, Folder)
+	metadataDir := filepath.Join(dir, DirName)
 	entries, err := os.ReadDir(metadataDir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, ErrNone

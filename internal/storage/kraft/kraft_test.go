@@ -82,7 +82,7 @@ func TestReadsWhatKafkaWrote(t *testing.T) {
 		t.Error(diff)
 	}
 	// The log alone, from its first record on, says the same.
-	if err := os.Remove(filepath.Join(dir, Folder, "00000000000000000143-0000000005.checkpoint")); err != nil {
+	if err := os.Remove(filepath.Join(dir, DirName, "00000000000000000143-0000000005.checkpoint")); err != nil {
 		t.Fatal(err)
 	}
 	whole, err := Read(dir)
@@ -138,10 +138,10 @@ func TestBootstrapIsRead(t *testing.T) {
 // directory has a metadata log of these bytes.
 func directory(t *testing.T, log []byte) string {
 	dir := t.TempDir()
-	if err := os.Mkdir(filepath.Join(dir, Folder), 0o755); err != nil {
+	if err := os.Mkdir(filepath.Join(dir, DirName), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, Folder, "00000000000000000000.log"), log, 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, DirName, "00000000000000000000.log"), log, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	return dir

@@ -141,12 +141,12 @@ func (e *kafkaExport) find(t *meta.Topic, number int) (partitionDir string, err 
 func (e *kafkaExport) metadata(ctx context.Context) (*meta.Image, error) {
 	path := ""
 	for _, d := range e.dirs {
-		if _, err := os.Stat(filepath.Join(d.Path, kraft.Folder)); err == nil {
+		if _, err := os.Stat(filepath.Join(d.Path, kraft.DirName)); err == nil {
 			path = d.Path
 		}
 	}
 	if path == "" {
-		return nil, &Error{"no_metadata", strings.Join(e.From, ", ") + ": there is no " + kraft.Folder + ", which has the list of topics", "it is in the first of log.dirs; add this directory"}
+		return nil, &Error{"no_metadata", strings.Join(e.From, ", ") + ": there is no " + kraft.DirName + ", which has the list of topics", "it is in the first of log.dirs; add this directory"}
 	}
 	scratch, err := os.MkdirTemp("", "millrace-export-")
 	if err != nil {
@@ -162,11 +162,11 @@ func (e *kafkaExport) metadata(ctx context.Context) (*meta.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	log, _, err := contents(filepath.Join(path, kraft.Folder), false)
+	log, _, err := contents(filepath.Join(path, kraft.DirName), false)
 	if err != nil {
 		return nil, err
 	}
-	if err := new(Plan).take(ctx, &log, filepath.Join(scratch, kraft.Folder), func(int64) {}); err != nil {
+	if err := new(Plan).take(ctx, &log, filepath.Join(scratch, kraft.DirName), func(int64) {}); err != nil {
 		return nil, err
 	}
 	s, err := openStore(scratch, e.NodeID, e.ClusterID, e.options.Log)

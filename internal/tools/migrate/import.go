@@ -136,11 +136,11 @@ func (i *kafkaImport) open() (metadata *kraft.Metadata, err error) {
 		}
 	}
 	if metadata == nil && i.dirs[0].ZooKeeper {
-		return nil, &Error{"zookeeper", strings.Join(i.From, ", ") + ": there is no " + kraft.Folder + ", so this Kafka has its metadata in ZooKeeper, or in another of its log.dirs",
+		return nil, &Error{"zookeeper", strings.Join(i.From, ", ") + ": there is no " + kraft.DirName + ", so this Kafka has its metadata in ZooKeeper, or in another of its log.dirs",
 			"use all of the node's log.dirs; for a cluster with ZooKeeper use millrace log mirror while it runs, or migrate it to KRaft with Kafka 3.9 first"}
 	}
 	if metadata == nil {
-		return nil, &Error{"no_metadata", strings.Join(i.From, ", ") + ": there is no " + kraft.Folder + ", which has the list of topics",
+		return nil, &Error{"no_metadata", strings.Join(i.From, ", ") + ": there is no " + kraft.DirName + ", which has the list of topics",
 			"it is in the first of log.dirs, or in metadata.log.dir; add this directory"}
 	}
 	return metadata, nil
