@@ -23,8 +23,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// brokerHalf is the part of a node that stores records and serves clients. It has the partitions, the
-// coordinators, the listeners for clients and the upkeep of the logs.
+// brokerHalf is the part of a node that stores records and serves clients. It has the partitions,
+// the coordinators, the listeners for clients and the upkeep of the logs.
 //
 // The start calls prepare and open, then opens the controller half, and calls accept last.
 type brokerHalf struct {
@@ -98,8 +98,8 @@ func newBrokerHalf(n *common) *brokerHalf {
 	return h
 }
 
-// prepare binds the listeners and starts the event loops, which accept no connections yet. It may run
-// at the same time as open.
+// prepare binds the listeners and starts the event loops, which accept no connections yet. It may
+// run at the same time as open.
 func (h *brokerHalf) prepare(clients netio.Handler) (err error) {
 	h.server, err = netio.Prepare(h.listenOptions(), clients)
 	return err
@@ -133,8 +133,8 @@ func (h *brokerHalf) listenOptions() netio.Options {
 	return o
 }
 
-// open creates the partitions and the coordinators, and adds the broker to a member that is not open
-// yet. The parts stay idle until accept, so a start that fails before need not call close.
+// open creates the partitions and the coordinators, and adds the broker to a member that is not
+// open yet. The parts stay idle until accept, so a start that fails before need not call close.
 func (h *brokerHalf) open(m *member.Member) {
 	h.member = m
 	h.copySettings()

@@ -8,8 +8,9 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// controllerHalf is the part of a node that keeps the metadata of the cluster. It has the quorum, the
-// controller listener, and the APIs with the column control. It also runs without a broker half.
+// controllerHalf is the part of a node that keeps the metadata of the cluster. It has the quorum,
+// the controller listener, and the APIs with the column control. It also runs without a broker
+// half.
 type controllerHalf struct {
 	*common
 	member *member.Member

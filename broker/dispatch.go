@@ -129,8 +129,8 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 	n.serve(c, a)
 }
 
-// newCall returns the call for a request. It closes the connection and returns nil if the request is
-// not served. a is nil for an unknown API key.
+// newCall returns the call for a request. It closes the connection and returns nil if the request
+// is not served. a is nil for an unknown API key.
 func (n *common) newCall(conn *netio.Conn, reply *netio.Reply, a *api, header *wire.Header, body []byte, from *origin) *call {
 	if a == nil || (!a.anyVersion && (header.Version < a.min || header.Version > a.max)) || a.level > 0 && n.image().Level() < a.level {
 		n.metrics.unknown.Add(1)

@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// findQuorum returns the founders when this node is a member of an existing quorum, or when all nodes
-// can create a new one. It is quorum.Options.Found.
+// findQuorum returns the founders when this node is a member of an existing quorum, or when all
+// nodes can create a new one. It is quorum.Options.Found.
 func (m *Member) findQuorum() ([]meta.Node, error) {
 	s := &m.locator.search
 	over := time.After(m.o.Config.Duration("initial.broker.registration.timeout.ms"))

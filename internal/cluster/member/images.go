@@ -7,7 +7,8 @@ import (
 	"github.com/millrace/millrace/meta"
 )
 
-// images has the newest image that is in force on this node, and the calls that wait for later ones.
+// images has the newest image that is in force on this node, and the calls that wait for later
+// ones.
 type images struct {
 	applied atomic.Pointer[meta.Image]
 	waiting struct {

@@ -189,8 +189,8 @@ func (m *Member) Open() (q *quorum.Quorum, err error) {
 	return m.quorum, err
 }
 
-// Join makes the node take part in the quorum, and registers its broker. If there is no cluster yet,
-// it creates one. In a cluster it waits for a majority of the voters, and until the broker is
+// Join makes the node take part in the quorum, and registers its broker. If there is no cluster
+// yet, it creates one. In a cluster it waits for a majority of the voters, and until the broker is
 // unfenced, at most for initial.broker.registration.timeout.ms.
 func (m *Member) Join() error {
 	if !m.alone {
@@ -292,7 +292,8 @@ func (m *Member) fatal(err error) {
 	m.o.Fatal(err)
 }
 
-// Resign hands the leadership of the quorum to another voter, if this node has it, and waits for that.
+// Resign hands the leadership of the quorum to another voter, if this node has it, and waits for
+// that.
 func (m *Member) Resign() {
 	if m.alone {
 		return

@@ -23,8 +23,8 @@ type search struct {
 	// heard gets each answer that comes while the quorum is open.
 	heard func(who *quorum.Introduction, address string)
 
-	// These fields belong to Member.findQuorum. keeps is the cluster whose partitions the node still has, or "".
-	// Such a node has lost the directory with its metadata log.
+	// These fields belong to Member.findQuorum. keeps is the cluster whose partitions the node
+	// still has, or "". Such a node has lost the directory with its metadata log.
 	keeps   string
 	applied bool // the node has found a quorum and has asked for its admission
 

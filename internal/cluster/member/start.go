@@ -12,7 +12,8 @@ import (
 	"github.com/millrace/millrace/meta"
 )
 
-// start is the state of this start of the node: the epochs of its broker, and why its waits end early.
+// start is the state of this start of the node: the epochs of its broker, and why its waits end
+// early.
 type start struct {
 	*local
 	images *images
