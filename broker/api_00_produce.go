@@ -45,7 +45,7 @@ const maxPartitions = 1 << 17
 // file work first (Partition.WhenReady), and a question to the transaction coordinator (verify). The
 // connection is held meanwhile. Each event posts a func to the event loop, which continues with
 // append. During these steps the produce belongs to the event loop, or to the one goroutine that
-// checks its batches or takes the answer.
+// checks its batches or takes the response.
 //
 // With acks=all the request then waits for its batches. AckWaiter.Done reports each of them on any
 // goroutine, and the timer calls expire when the client's time-out has passed.
@@ -90,7 +90,7 @@ type produceItem struct {
 	batch        record.Batch // a view of the frame, unless recompressed is set
 	recompressed bool         // batch is the worker's copy
 	// needsRecount: the offset deltas of the records are wrong (record.ErrOffsetDeltas), so the
-	// batch has to be written anew with its own codec.
+	// batch has to be written again with its own codec.
 	needsRecount bool
 	appended     engine.Appended
 	guard        engine.Guard // of the first batch of a transaction
@@ -526,7 +526,7 @@ func (s *produce) completeOne() {
 		s.refs.Add(-1) // this is never the last reference, because the caller still holds one
 	}
 	if s.refs.Add(-1) == 0 {
-		s.answer()
+		s.respond()
 	}
 }
 
@@ -542,12 +542,12 @@ func (s *produce) expire() {
 		}
 	}
 	if s.refs.Add(-1) == 0 {
-		s.answer()
+		s.respond()
 	}
 }
 
-// answer sends the response and returns the produce to the pool. It runs on any goroutine.
-func (s *produce) answer() {
+// respond sends the response and returns the produce to the pool. It runs on any goroutine.
+func (s *produce) respond() {
 	c := s.c
 	s.count()
 	if s.req.Acks == 0 && s.refusedNothing() {

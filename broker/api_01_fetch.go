@@ -286,14 +286,14 @@ func (s *fetch) step() {
 			}
 			continue
 		case ready || s.timedOut || s.n.stopping.Load() || s.n.parkedParts.Load()+int64(len(s.parts)) > maxParkedParts:
-			s.answer()
+			s.respond()
 			return
 		}
 		if s.park() {
 			return
 		}
 	}
-	s.answer() // the partitions grow faster than the fetch can be parked, so there is data to send
+	s.respond() // the partitions grow faster than the fetch can be parked, so there is data to send
 }
 
 // resume continues the fetch after any wait. It runs on the event loop.
@@ -310,7 +310,7 @@ func (s *fetch) resume() {
 	warm := s.warm
 	switch s.warm = false; {
 	case warm && !s.early:
-		s.answer()
+		s.respond()
 	case warm && s.awaitAcknowledged():
 	default:
 		s.step()
@@ -428,11 +428,11 @@ func (part *fetchPart) release() {
 	part.got.Slice = vfs.Slice{}
 }
 
-// answer sends the response. It runs on the event loop.
-func (s *fetch) answer() {
+// respond sends the response. It runs on the event loop.
+func (s *fetch) respond() {
 	throttle, empty := s.c.chargeFetch(s.quota, s.bytes)
 	if empty {
-		s.answerEmpty(throttle)
+		s.respondEmpty(throttle)
 		return
 	}
 	s.resp.Default()
@@ -482,9 +482,9 @@ func (s *fetch) startSession() {
 	}
 }
 
-// answerEmpty responds to a client that is over its quota. throttle is in ms. A session stays as it
-// is, and a new one is not created.
-func (s *fetch) answerEmpty(throttle int32) {
+// respondEmpty responds to a client that is over its quota. throttle is in ms. A session stays as
+// it is, and a new one is not created.
+func (s *fetch) respondEmpty(throttle int32) {
 	s.trace(wire.None)
 	s.release()
 	s.resp.Default()

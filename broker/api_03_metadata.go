@@ -43,17 +43,17 @@ func (n *Node) handleMetadata(c *call) {
 	if len(missing) == 0 {
 		if n.broker.member.Client.FailoverPending() {
 			c.keep()
-			n.broker.member.Client.AfterFailover(func() { n.answerMetadata(c, req, nil) })
+			n.broker.member.Client.AfterFailover(func() { n.respondMetadata(c, req, nil) })
 			return
 		}
 		if req.Topics == nil && c.hasAuthorizer() && n.image().TopicCount() > checkOnLoopTopics {
-			n.workers.Check.Go(func() { n.answerMetadata(c, req, nil) })
+			n.workers.Check.Go(func() { n.respondMetadata(c, req, nil) })
 			return
 		}
-		n.answerMetadata(c, req, nil)
+		n.respondMetadata(c, req, nil)
 		return
 	}
-	n.broker.member.Client.CreateTopics(missing, func(codes map[string]wire.Code) { n.answerMetadata(c, req, codes) })
+	n.broker.member.Client.CreateTopics(missing, func(codes map[string]wire.Code) { n.respondMetadata(c, req, codes) })
 }
 
 // checkMetadata refuses topic IDs in versions 10 and 11, which have the field but do not support
@@ -109,10 +109,10 @@ func (n *Node) missingTopics(c *call, req *wire.MetadataRequest) []string {
 	return slices.Compact(names)
 }
 
-// answerMetadata sends the response. It may run on any goroutine. codes has the errors of topics
+// respondMetadata sends the response. It may run on any goroutine. codes has the errors of topics
 // that could not be created.
-func (n *Node) answerMetadata(c *call, req *wire.MetadataRequest, codes map[string]wire.Code) {
-	b := metadataAnswer{node: n, call: c, conn: c.conn, version: c.header.Version, image: n.image(), operations: req.IncludeTopicAuthorizedOperations}
+func (n *Node) respondMetadata(c *call, req *wire.MetadataRequest, codes map[string]wire.Code) {
+	b := metadataBuilder{node: n, call: c, conn: c.conn, version: c.header.Version, image: n.image(), operations: req.IncludeTopicAuthorizedOperations}
 	b.resp.Default()
 	b.brokers()
 	if id := b.image.ClusterID(); id != "" {
@@ -174,8 +174,8 @@ func (n *Node) answerMetadata(c *call, req *wire.MetadataRequest, codes map[stri
 	c.respond(func(dst []byte) []byte { return b.resp.Append(b.version, dst) })
 }
 
-// metadataAnswer builds a response from one image.
-type metadataAnswer struct {
+// metadataBuilder builds a response from one image.
+type metadataBuilder struct {
 	node       *Node
 	call       *call
 	conn       *netio.Conn
@@ -188,7 +188,7 @@ type metadataAnswer struct {
 	dirs [][]wire.UUID
 }
 
-func (b *metadataAnswer) brokers() {
+func (b *metadataBuilder) brokers() {
 	b.image.EachBroker(func(br *meta.Broker) bool {
 		host, port, ok := b.node.broker.advertiser.addressOf(br, b.conn)
 		if !ok || br.Fenced {
@@ -201,14 +201,14 @@ func (b *metadataAnswer) brokers() {
 	})
 }
 
-func (b *metadataAnswer) reachable(id int32) bool {
+func (b *metadataBuilder) reachable(id int32) bool {
 	_, ok := slices.BinarySearch(b.alive, id)
 	return ok
 }
 
 // online reports whether the client can reach the broker of a replica, and whether the replica's
 // log directory works.
-func (b *metadataAnswer) online(p *meta.Partition, replica int) bool {
+func (b *metadataBuilder) online(p *meta.Partition, replica int) bool {
 	at, ok := slices.BinarySearch(b.alive, p.Replicas[replica])
 	if !ok || len(b.dirs[at]) == 0 || replica >= len(p.Dirs) || p.Dirs[replica].IsZero() {
 		return ok
@@ -218,7 +218,7 @@ func (b *metadataAnswer) online(p *meta.Partition, replica int) bool {
 
 // denied adds a topic that the client may not describe or create. It has the name or the ID of the
 // request, and nothing that tells whether the topic exists.
-func (b *metadataAnswer) denied(asked *wire.MetadataRequestTopic, byID bool) *wire.MetadataResponseTopic {
+func (b *metadataBuilder) denied(asked *wire.MetadataRequestTopic, byID bool) *wire.MetadataResponseTopic {
 	a := b.resp.AddTopic()
 	a.ErrorCode = wire.TopicAuthorizationFailed
 	if byID {
@@ -229,7 +229,7 @@ func (b *metadataAnswer) denied(asked *wire.MetadataRequestTopic, byID bool) *wi
 	return a
 }
 
-func (b *metadataAnswer) absent(name string, codes map[string]wire.Code) {
+func (b *metadataBuilder) absent(name string, codes map[string]wire.Code) {
 	a := b.resp.AddTopic()
 	a.Name, a.IsInternal, a.ErrorCode = wire.Str(name), meta.Internal(name), wire.UnknownTopicOrPartition
 	if meta.CheckName(name) != "" {
@@ -243,7 +243,7 @@ func (b *metadataAnswer) absent(name string, codes map[string]wire.Code) {
 	}
 }
 
-func (b *metadataAnswer) topic(t *meta.Topic) {
+func (b *metadataBuilder) topic(t *meta.Topic) {
 	a := b.resp.AddTopic()
 	a.Name, a.TopicID, a.IsInternal = wire.Str(t.Name), t.ID, meta.Internal(t.Name)
 	if b.operations {
@@ -254,7 +254,7 @@ func (b *metadataAnswer) topic(t *meta.Topic) {
 	}
 }
 
-func (b *metadataAnswer) partition(ap *wire.MetadataResponsePartition, t *meta.Topic, index int32) {
+func (b *metadataBuilder) partition(ap *wire.MetadataResponsePartition, t *meta.Topic, index int32) {
 	p := &t.Partitions[index]
 	ap.Index, ap.LeaderID, ap.LeaderEpoch = index, p.Leader, p.LeaderEpoch
 	ap.ReplicaNodes, ap.ISRNodes = p.Replicas, p.ISR // encoded only, never changed
@@ -274,7 +274,7 @@ func (b *metadataAnswer) partition(ap *wire.MetadataResponsePartition, t *meta.T
 
 // degraded fills in a partition with offline replicas. Version 0 lists only replicas whose broker
 // the client can reach.
-func (b *metadataAnswer) degraded(p *meta.Partition, ap *wire.MetadataResponsePartition) {
+func (b *metadataBuilder) degraded(p *meta.Partition, ap *wire.MetadataResponsePartition) {
 	unreachable := func(id int32) bool { return !b.reachable(id) }
 	for i, id := range p.Replicas {
 		if !b.online(p, i) {

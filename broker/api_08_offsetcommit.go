@@ -33,7 +33,7 @@ var commitTasks statePool[commitTask]
 
 // bind sets the funcs of a new commitTask. They stay when it returns to the pool.
 func (t *commitTask) bind() {
-	t.Decide, t.Answer = t.decide, t.answer
+	t.Decide, t.Respond = t.decide, t.respond
 }
 
 func (n *Node) handleOffsetCommit(c *call) {
@@ -61,7 +61,7 @@ func (n *Node) handleOffsetCommit(c *call) {
 		t.commit.RetentionMs = -1
 	}
 	if !t.sort(n, version >= 10) {
-		t.answer(wire.None) // no partition of the request exists
+		t.respond(wire.None) // no partition of the request exists
 		return
 	}
 	n.broker.groups.Submit(t.req.GroupID, &t.Task)
@@ -115,7 +115,7 @@ func (t *commitTask) decide(s *group.Shard, now int64) {
 	t.Ready()
 }
 
-func (t *commitTask) answer(code wire.Code) {
+func (t *commitTask) respond(code wire.Code) {
 	t.fill(code)
 	c := t.c
 	r := c.begin()

@@ -71,11 +71,11 @@ func (n *Node) handleOffsetFetch(c *call) {
 	}
 	s.got = make([]*group.FetchResponse, len(s.groups))
 	n.broker.groups.SubmitEach(n.image(), s.groups, len(c.body), func(sh *group.Shard, now int64, i int) {
-		if s.size.Load() <= maxGroupAnswer && !s.denied[i] { // otherwise the request fails anyway
+		if s.size.Load() <= maxGroupResponse && !s.denied[i] { // otherwise the request fails anyway
 			s.got[i] = sh.FetchOffsets(now, &s.asks[i])
 			s.size.Add(int64(fetchedSize(s.got[i])))
 		}
-	}, s.answer)
+	}, s.respond)
 }
 
 // fetchedSize returns the approximate size of a group's offsets in a response, in bytes.
@@ -143,9 +143,9 @@ func (s *offsetFetch) ask(g *wire.OffsetFetchRequestGroup) {
 	s.refused = append(s.refused, refused)
 }
 
-func (s *offsetFetch) answer(codes []wire.Code) {
-	if s.size.Load() > maxGroupAnswer {
-		s.c.fail(errAnswerTooLarge)
+func (s *offsetFetch) respond(codes []wire.Code) {
+	if s.size.Load() > maxGroupResponse {
+		s.c.fail(errResponseTooLarge)
 		return
 	}
 	resp := new(wire.OffsetFetchResponse)

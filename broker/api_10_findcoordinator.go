@@ -52,34 +52,34 @@ func (n *Node) handleFindCoordinator(c *call) {
 	im := n.broker.member.Applied() // in a newer image the coordinator may not know its role yet
 	switch {
 	case !c.findsAny(req):
-		n.answerFindCoordinator(c, req, "", nil)
+		n.respondFindCoordinator(c, req, "", nil)
 	case req.KeyType == groupCoordinator && im.TopicByName(meta.OffsetsTopic) != nil:
-		n.answerFindCoordinator(c, req, meta.OffsetsTopic, nil)
+		n.respondFindCoordinator(c, req, meta.OffsetsTopic, nil)
 	case req.KeyType == groupCoordinator:
-		n.broker.member.Client.CreateOffsetsTopic(func(error) { n.answerFindCoordinator(c, req, meta.OffsetsTopic, nil) })
+		n.broker.member.Client.CreateOffsetsTopic(func(error) { n.respondFindCoordinator(c, req, meta.OffsetsTopic, nil) })
 	case req.KeyType == transactionCoordinator && im.Level() < transactionLevel:
 		err := errTransactional
 		if c.header.Version <= 2 {
 			err = errTransactionalForGood
 		}
-		n.answerFindCoordinator(c, req, "", err)
+		n.respondFindCoordinator(c, req, "", err)
 	case req.KeyType == transactionCoordinator && im.TopicByName(meta.TransactionsTopic) != nil:
-		n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil)
+		n.respondFindCoordinator(c, req, meta.TransactionsTopic, nil)
 	case req.KeyType == transactionCoordinator:
-		n.broker.member.Client.CreateTransactionsTopic(func(error) { n.answerFindCoordinator(c, req, meta.TransactionsTopic, nil) })
+		n.broker.member.Client.CreateTransactionsTopic(func(error) { n.respondFindCoordinator(c, req, meta.TransactionsTopic, nil) })
 	case req.KeyType == shareCoordinator && (c.header.Version < 6 || im.Level() < meta.GroupLevel || !slices.ContainsFunc(req.CoordinatorKeys, isShareKey)):
-		n.answerFindCoordinator(c, req, "", errNoShareKey)
+		n.respondFindCoordinator(c, req, "", errNoShareKey)
 	case req.KeyType == shareCoordinator && im.TopicByName(meta.ShareStateTopic) != nil:
-		n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil)
+		n.respondFindCoordinator(c, req, meta.ShareStateTopic, nil)
 	case req.KeyType == shareCoordinator:
-		n.broker.member.Client.CreateShareStateTopic(func(error) { n.answerFindCoordinator(c, req, meta.ShareStateTopic, nil) })
+		n.broker.member.Client.CreateShareStateTopic(func(error) { n.respondFindCoordinator(c, req, meta.ShareStateTopic, nil) })
 	default:
-		n.answerFindCoordinator(c, req, "", errNoCoordinator)
+		n.respondFindCoordinator(c, req, "", errNoCoordinator)
 	}
 }
 
-// answerFindCoordinator answers with the leaders of partitions of an internal topic, or with err.
-func (n *Node) answerFindCoordinator(c *call, req *wire.FindCoordinatorRequest, topic string, err error) {
+// respondFindCoordinator responds with the leaders of partitions of an internal topic, or with err.
+func (n *Node) respondFindCoordinator(c *call, req *wire.FindCoordinatorRequest, topic string, err error) {
 	resp := new(wire.FindCoordinatorResponse)
 	resp.Default()
 	if c.header.Version < 4 {

@@ -34,15 +34,15 @@ func (n *Node) handleJoinGroup(c *call) {
 		return
 	}
 	t.Bytes = len(c.body)
-	t.Decide, t.Answer = t.decide, t.answer
+	t.Decide, t.Respond = t.decide, t.respond
 	r := &t.req
 	if !c.allowed(meta.OpRead, meta.ACLGroup, r.GroupID) {
 		r.MemberID = "" // as in Kafka
-		t.answer(wire.GroupAuthorizationFailed)
+		t.respond(wire.GroupAuthorizationFailed)
 		return
 	}
 	if r.GroupID == "" {
-		t.answer(wire.InvalidGroupID)
+		t.respond(wire.InvalidGroupID)
 		return
 	}
 	t.join = group.JoinRequest{
@@ -70,7 +70,7 @@ func (t *joinTask) decide(s *group.Shard, now int64) {
 	t.join, t.req.Protocols = group.JoinRequest{}, nil
 }
 
-func (t *joinTask) answer(code wire.Code) {
+func (t *joinTask) respond(code wire.Code) {
 	resp := new(wire.JoinGroupResponse)
 	resp.Default()
 	if code != wire.None {

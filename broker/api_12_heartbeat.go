@@ -28,7 +28,7 @@ var heartbeatTasks statePool[heartbeatTask]
 
 // bind sets the funcs of a new heartbeatTask. They stay when it returns to the pool.
 func (t *heartbeatTask) bind() {
-	t.Decide, t.Answer, t.Quick = t.decide, t.answer, true
+	t.Decide, t.Respond, t.Quick = t.decide, t.respond, true
 }
 
 func (n *Node) handleHeartbeat(c *call) {
@@ -41,11 +41,11 @@ func (n *Node) handleHeartbeat(c *call) {
 	}
 	t.Bytes = len(c.body)
 	if !c.allowed(meta.OpRead, meta.ACLGroup, t.req.GroupID) {
-		t.answer(wire.GroupAuthorizationFailed)
+		t.respond(wire.GroupAuthorizationFailed)
 		return
 	}
 	if t.req.GroupID == "" {
-		t.answer(wire.InvalidGroupID)
+		t.respond(wire.InvalidGroupID)
 		return
 	}
 	n.broker.groups.Submit(t.req.GroupID, &t.Task)
@@ -57,7 +57,7 @@ func (t *heartbeatTask) decide(s *group.Shard, now int64) {
 	t.Ready()
 }
 
-func (t *heartbeatTask) answer(code wire.Code) {
+func (t *heartbeatTask) respond(code wire.Code) {
 	switch code {
 	case wire.None:
 		code = t.code

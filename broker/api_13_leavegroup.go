@@ -26,7 +26,7 @@ func (n *Node) handleLeaveGroup(c *call) {
 		leave.Members = append(leave.Members, group.LeavingMember{Member: req.Members[i].MemberID, Instance: req.Members[i].GroupInstanceID})
 	}
 	var got *group.LeaveResponse
-	answer := func(code wire.Code) {
+	respond := func(code wire.Code) {
 		resp := new(wire.LeaveGroupResponse)
 		resp.Default()
 		if code != wire.None {
@@ -45,12 +45,12 @@ func (n *Node) handleLeaveGroup(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(version, dst) })
 	}
 	if !c.allowed(meta.OpRead, meta.ACLGroup, req.GroupID) {
-		answer(wire.GroupAuthorizationFailed)
+		respond(wire.GroupAuthorizationFailed)
 		return
 	}
 	if req.GroupID == "" {
-		answer(wire.InvalidGroupID)
+		respond(wire.InvalidGroupID)
 		return
 	}
-	n.broker.groups.Submit(req.GroupID, coord.NewTask(len(c.body), func(s *group.Shard, now int64) { got = s.Leave(now, leave) }, answer))
+	n.broker.groups.Submit(req.GroupID, coord.NewTask(len(c.body), func(s *group.Shard, now int64) { got = s.Leave(now, leave) }, respond))
 }

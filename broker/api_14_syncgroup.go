@@ -31,17 +31,17 @@ func (n *Node) handleSyncGroup(c *call) {
 		return
 	}
 	t.Bytes = len(c.body)
-	t.Decide, t.Answer = t.decide, t.answer
+	t.Decide, t.Respond = t.decide, t.respond
 	r := &t.req
 	switch {
 	case t.version >= 5 && (!r.ProtocolType.Valid || !r.ProtocolName.Valid):
-		t.answer(wire.InconsistentGroupProtocol)
+		t.respond(wire.InconsistentGroupProtocol)
 		return
 	case !c.allowed(meta.OpRead, meta.ACLGroup, r.GroupID):
-		t.answer(wire.GroupAuthorizationFailed)
+		t.respond(wire.GroupAuthorizationFailed)
 		return
 	case r.GroupID == "":
-		t.answer(wire.InvalidGroupID)
+		t.respond(wire.InvalidGroupID)
 		return
 	}
 	t.sync = group.SyncRequest{Group: r.GroupID, Member: r.MemberID, Instance: r.GroupInstanceID, Generation: r.GenerationID,
@@ -61,7 +61,7 @@ func (t *syncTask) decide(s *group.Shard, now int64) {
 	t.sync, t.req = group.SyncRequest{}, wire.SyncGroupRequest{}
 }
 
-func (t *syncTask) answer(code wire.Code) {
+func (t *syncTask) respond(code wire.Code) {
 	resp := new(wire.SyncGroupResponse)
 	resp.Default()
 	if code == wire.CoordinatorLoadInProgress {

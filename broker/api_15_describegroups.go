@@ -44,8 +44,8 @@ func (n *Node) handleDescribeGroups(c *call) {
 			if g.ErrorCode = codes[i]; codes[i] != wire.None {
 				continue
 			}
-			if size += describeGroup(g, got[i], version); size > maxGroupAnswer {
-				c.fail(errAnswerTooLarge)
+			if size += describeGroup(g, got[i], version); size > maxGroupResponse {
+				c.fail(errResponseTooLarge)
 				return
 			}
 			if g.ErrorCode != wire.None && exists[i] {

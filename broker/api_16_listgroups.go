@@ -38,7 +38,7 @@ func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
 	partitions := n.broker.groups.Running()
 	slices.Sort(partitions)
 	if len(partitions) == 0 {
-		answerListGroups(c, nil, nil)
+		respondListGroups(c, nil, nil)
 		return
 	}
 	// Created once, because it may have very many names.
@@ -51,13 +51,13 @@ func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
 			if codes[i] = code; left.Add(-1) == 0 {
 				// There may be thousands of groups, so the response is not built on a shard's
 				// goroutine.
-				n.workers.Check.Go(func() { answerListGroups(c, lists, codes) })
+				n.workers.Check.Go(func() { respondListGroups(c, lists, codes) })
 			}
 		}))
 	}
 }
 
-func answerListGroups(c *call, lists [][]group.Listing, codes []wire.Code) {
+func respondListGroups(c *call, lists [][]group.Listing, codes []wire.Code) {
 	resp := new(wire.ListGroupsResponse)
 	resp.Default()
 	all := c.allowedSilently(meta.OpDescribe, meta.ACLCluster, meta.ClusterName)

@@ -22,17 +22,17 @@ import (
 //     Features that Millrace lacks are neither supported nor finalized.
 //   - The request of package observe is listed only for the client software observe.Software.
 
-func (h *controllerHalf) handleAPIVersions(c *call) { h.answerAPIVersions(c) }
+func (h *controllerHalf) handleAPIVersions(c *call) { h.respondAPIVersions(c) }
 
-// answerVersionsBeforeSASL is login.Options.AnswerVersions.
-func (n *common) answerVersionsBeforeSASL(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) bool {
+// respondVersionsBeforeSASL is login.Options.RespondVersions.
+func (n *common) respondVersionsBeforeSASL(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) bool {
 	c := calls.Get().(*call)
 	c.node, c.conn, c.client, c.reply, c.header, c.body = n, conn, conn.Context.(*client), reply, header, body
-	return n.answerAPIVersions(c)
+	return n.respondAPIVersions(c)
 }
 
-// answerAPIVersions reports whether the client gets the versions.
-func (n *common) answerAPIVersions(c *call) bool {
+// respondAPIVersions reports whether the client gets the versions.
+func (n *common) respondAPIVersions(c *call) bool {
 	own := apiFor(wire.KeyApiVersions)
 	resp := new(wire.ApiVersionsResponse)
 	resp.Default()

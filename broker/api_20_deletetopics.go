@@ -25,7 +25,7 @@ func (h *controllerHalf) handleDeleteTopics(c *call) {
 		if c.header.Version < 3 { // the code was added in version 3
 			code = wire.InvalidRequest
 		}
-		h.answerDeleteTopics(c, refuseAll(refs, code))
+		h.respondDeleteTopics(c, refuseAll(refs, code))
 		return
 	}
 	var results []meta.TopicResult
@@ -39,7 +39,7 @@ func (h *controllerHalf) handleDeleteTopics(c *call) {
 		if err != nil {
 			results = refuseAll(refs, member.Code(err))
 		}
-		h.answerDeleteTopics(c, results)
+		h.respondDeleteTopics(c, results)
 	})
 }
 
@@ -124,7 +124,7 @@ func refuseAll(refs []meta.TopicRef, code wire.Code) []meta.TopicResult {
 	return results
 }
 
-func (h *controllerHalf) answerDeleteTopics(c *call, results []meta.TopicResult) {
+func (h *controllerHalf) respondDeleteTopics(c *call, results []meta.TopicResult) {
 	resp := new(wire.DeleteTopicsResponse)
 	resp.Default()
 	for i := range results {

@@ -48,7 +48,7 @@ func (n *Node) handleDeleteRecords(c *call) {
 		}
 	}
 	if len(d.parts) == 0 {
-		d.answer()
+		d.respond()
 		return
 	}
 	d.left.Store(int64(len(d.parts)))
@@ -90,13 +90,13 @@ func (d *recordsDeletion) one() {
 	rp.LowWatermark, rp.ErrorCode = start, codeOf(err)
 	switch left := d.left.Add(-1); {
 	case left == 0:
-		d.answer()
+		d.respond()
 	case left >= deletionsAtOnce: // the running ones continue with the rest
 		d.n.workers.Cold.Go(d.one)
 	}
 }
 
-func (d *recordsDeletion) answer() {
+func (d *recordsDeletion) respond() {
 	d.c.respond(func(dst []byte) []byte { return d.resp.Append(d.c.header.Version, dst) })
 }
 

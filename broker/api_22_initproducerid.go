@@ -26,15 +26,15 @@ func (n *Node) handleInitProducerID(c *call) {
 	id := req.TransactionalID
 	switch {
 	case !id.Valid && !c.mayProduce():
-		answerInitProducerID(c, txn.ProducerResponse{Code: wire.ClusterAuthorizationFailed, ProducerID: -1, ProducerEpoch: -1})
+		respondInitProducerID(c, txn.ProducerResponse{Code: wire.ClusterAuthorizationFailed, ProducerID: -1, ProducerEpoch: -1})
 	case id.Valid && !c.allowed(meta.OpWrite, meta.ACLTransactionalID, id.Value):
-		answerInitProducerID(c, txn.ProducerResponse{Code: wire.TransactionalIDAuthorizationFailed, ProducerID: -1, ProducerEpoch: -1})
+		respondInitProducerID(c, txn.ProducerResponse{Code: wire.TransactionalIDAuthorizationFailed, ProducerID: -1, ProducerEpoch: -1})
 	case (req.ProducerID < 0) != (req.ProducerEpoch < 0), id.Valid && (id.Value == "" || n.image().Level() < transactionLevel):
-		answerInitProducerID(c, txn.ProducerResponse{Code: wire.InvalidRequest, ProducerID: -1, ProducerEpoch: -1})
+		respondInitProducerID(c, txn.ProducerResponse{Code: wire.InvalidRequest, ProducerID: -1, ProducerEpoch: -1})
 	case id.Valid:
 		n.initTransactional(c, req)
 	default:
-		n.broker.producerIDs.takeWaiting(func(id int64, code wire.Code) { answerInitProducerID(c, idempotentProducer(id, code)) })
+		n.broker.producerIDs.takeWaiting(func(id int64, code wire.Code) { respondInitProducerID(c, idempotentProducer(id, code)) })
 	}
 }
 
@@ -59,22 +59,22 @@ func (n *Node) initTransactional(c *call, req *wire.InitProducerIDRequest) {
 	n.broker.transactions.SubmitAfterPending(r.TransactionalID, len(c.body), n.broker.limits.txnRetryFor, decide, func(code wire.Code) {
 		switch {
 		case code != got.Code: // the request was not decided
-			answerInitProducerID(c, txn.ProducerResponse{Code: code, ProducerID: -1, ProducerEpoch: -1})
+			respondInitProducerID(c, txn.ProducerResponse{Code: code, ProducerID: -1, ProducerEpoch: -1})
 		case code == wire.CoordinatorLoadInProgress:
 			n.broker.producerIDs.await(func(code wire.Code) {
 				if code != wire.None {
-					answerInitProducerID(c, got)
+					respondInitProducerID(c, got)
 					return
 				}
 				n.initTransactional(c, req)
 			})
 		default:
-			answerInitProducerID(c, got)
+			respondInitProducerID(c, got)
 		}
 	})
 }
 
-func answerInitProducerID(c *call, r txn.ProducerResponse) {
+func respondInitProducerID(c *call, r txn.ProducerResponse) {
 	resp := new(wire.InitProducerIDResponse)
 	resp.Default()
 	resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = r.Code, r.ProducerID, r.ProducerEpoch

@@ -67,7 +67,7 @@ func (n *Node) handleAddPartitionsToTxn(c *call) {
 	})
 }
 
-// addPartitionsOfMany answers a request of another broker.
+// addPartitionsOfMany responds to a request of another broker.
 func (n *Node) addPartitionsOfMany(c *call, req *wire.AddPartitionsToTxnRequest) {
 	resp := new(wire.AddPartitionsToTxnResponse)
 	resp.Default()

@@ -18,7 +18,7 @@ func (n *Node) handleAddOffsetsToTxn(c *call) {
 		return
 	}
 	if code := c.mayAddOffsets(req); code != wire.None {
-		answerAddOffsets(c, code)
+		respondAddOffsets(c, code)
 		return
 	}
 	if n.image().TopicByName(meta.OffsetsTopic) != nil {
@@ -39,7 +39,7 @@ func (c *call) mayAddOffsets(req *wire.AddOffsetsToTxnRequest) wire.Code {
 	return wire.None
 }
 
-func answerAddOffsets(c *call, code wire.Code) {
+func respondAddOffsets(c *call, code wire.Code) {
 	resp := new(wire.AddOffsetsToTxnResponse)
 	resp.Default()
 	resp.ErrorCode = code
@@ -47,10 +47,10 @@ func answerAddOffsets(c *call, code wire.Code) {
 }
 
 func (n *Node) addOffsetsToTxn(c *call, req *wire.AddOffsetsToTxnRequest) {
-	answer := func(code wire.Code) { answerAddOffsets(c, code) }
+	respond := func(code wire.Code) { respondAddOffsets(c, code) }
 	topic := n.image().TopicByName(meta.OffsetsTopic)
 	if topic == nil {
-		answer(wire.CoordinatorNotAvailable)
+		respond(wire.CoordinatorNotAvailable)
 		return
 	}
 	partition := coord.Partition(req.GroupID, int32(len(topic.Partitions)))
@@ -59,5 +59,5 @@ func (n *Node) addOffsetsToTxn(c *call, req *wire.AddOffsetsToTxnRequest) {
 		Topics: []txn.TopicPartitions{{Topic: meta.OffsetsTopic, Partitions: []int32{partition}}},
 	}
 	add := func(s *txn.Shard, now int64) wire.Code { return s.AddPartitions(now, r) }
-	n.broker.transactions.SubmitAfterPending(r.TransactionalID, len(req.TransactionalID), n.broker.limits.txnPatience, add, answer)
+	n.broker.transactions.SubmitAfterPending(r.TransactionalID, len(req.TransactionalID), n.broker.limits.txnPatience, add, respond)
 }

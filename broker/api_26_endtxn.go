@@ -22,7 +22,7 @@ func (n *Node) handleEndTxn(c *call) {
 	}
 	r := &txn.EndRequest{Version: c.header.Version, TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch, Commit: req.Committed}
 	var got txn.ProducerResponse
-	answer := func(code wire.Code) {
+	respond := func(code wire.Code) {
 		if code != wire.None {
 			got = txn.ProducerResponse{Code: code, ProducerID: -1, ProducerEpoch: -1}
 		}
@@ -32,11 +32,11 @@ func (n *Node) handleEndTxn(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if !c.allowed(meta.OpWrite, meta.ACLTransactionalID, r.TransactionalID) {
-		answer(wire.TransactionalIDAuthorizationFailed)
+		respond(wire.TransactionalIDAuthorizationFailed)
 		return
 	}
 	size := len(c.body)
 	n.broker.transactions.Ends.Pass(func() {
-		n.broker.transactions.Submit(r.TransactionalID, coord.TxnTask(size, func(s *txn.Shard, now int64) { got = s.End(now, r) }, answer))
+		n.broker.transactions.Submit(r.TransactionalID, coord.TxnTask(size, func(s *txn.Shard, now int64) { got = s.End(now, r) }, respond))
 	})
 }

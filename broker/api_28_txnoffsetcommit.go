@@ -32,7 +32,7 @@ type txnCommitTask struct {
 
 func (n *Node) handleTxnOffsetCommit(c *call) {
 	t := &txnCommitTask{n: n}
-	t.c, t.Decide, t.Answer = c, t.decide, t.answer
+	t.c, t.Decide, t.Respond = c, t.decide, t.respond
 	version := c.header.Version
 	if err := t.txn.Decode(version, c.body); err != nil {
 		c.fail(err)
@@ -54,11 +54,11 @@ func (n *Node) handleTxnOffsetCommit(c *call) {
 		for i := range t.codes {
 			t.codes[i] = wire.TransactionalIDAuthorizationFailed
 		}
-		t.answer(wire.None)
+		t.respond(wire.None)
 	case !exists:
-		t.answer(wire.None) // no partition of the request exists
+		t.respond(wire.None) // no partition of the request exists
 	case t.txn.GroupID == "":
-		t.answer(wire.InvalidGroupID)
+		t.respond(wire.InvalidGroupID)
 	default:
 		t.verify()
 	}
@@ -88,13 +88,13 @@ func (t *txnCommitTask) verify() {
 	n, version := t.n, t.c.header.Version
 	topic := n.broker.table.Topic(meta.OffsetsTopic)
 	if topic == nil {
-		t.answer(wire.NotCoordinator)
+		t.respond(wire.NotCoordinator)
 		return
 	}
 	index := coord.Partition(t.txn.GroupID, topic.Partitions())
 	p, err := partitionOf(topic, index)
 	if err != nil {
-		t.answer(wire.NotCoordinator)
+		t.respond(wire.NotCoordinator)
 		return
 	}
 	guard, needed, err := p.BeginVerification(t.producer.ID, t.producer.Epoch, record.NoSequence, version >= 5, n.now())
@@ -104,13 +104,13 @@ func (t *txnCommitTask) verify() {
 		p.WhenReady(t.verify)
 		return
 	case errors.Is(err, wire.InvalidProducerEpoch):
-		t.answer(wire.InvalidProducerEpoch)
+		t.respond(wire.InvalidProducerEpoch)
 		return
 	case errors.Is(err, wire.NotLeaderOrFollower):
-		t.answer(wire.NotCoordinator)
+		t.respond(wire.NotCoordinator)
 		return
 	default:
-		t.answer(wire.CoordinatorNotAvailable)
+		t.respond(wire.CoordinatorNotAvailable)
 		return
 	}
 	t.producer.Guard = uint64(guard)
@@ -129,18 +129,18 @@ func (t *txnCommitTask) verify() {
 		Topics: []txn.TopicPartitions{{Topic: meta.OffsetsTopic, Partitions: []int32{index}}},
 		Done: func(codes []wire.Code) {
 			if codes[0] != wire.None {
-				t.answer(codes[0])
+				t.respond(codes[0])
 				return
 			}
 			n.broker.groups.CommitTransactional(index, &t.Task, &t.producer)
 		}})
 }
 
-func (t *txnCommitTask) answer(code wire.Code) {
+func (t *txnCommitTask) respond(code wire.Code) {
 	c := t.c
 	version := c.header.Version
 	if code == wire.NotEnoughReplicas || code == wire.CoordinatorLoadInProgress && version < 2 {
-		code = wire.CoordinatorNotAvailable // the first one means that no transaction coordinator has answered
+		code = wire.CoordinatorNotAvailable // the first one means that no transaction coordinator has responded
 	}
 	t.fill(code)
 	resp := new(wire.TxnOffsetCommitResponse)

@@ -11,11 +11,11 @@ import (
 //
 //   - Without authorizer.class.name the response is SECURITY_DISABLED, as in Kafka.
 
-// maxACLAnswer limits the ACLs in a response. A cluster may have several times as many, and the
-// client can ask for them by resource.
-const maxACLAnswer = 200_000
+// maxACLsInResponse limits the ACLs in a response. A cluster may have several times as many, and
+// the client can ask for them by resource.
+const maxACLsInResponse = 200_000
 
-var errManyACLs error = &refusal{wire.PolicyViolation, fmt.Sprintf("More than %d access control lists match: ask for one resource type, name or principal at a time.", maxACLAnswer)}
+var errManyACLs error = &refusal{wire.PolicyViolation, fmt.Sprintf("More than %d access control lists match: ask for one resource type, name or principal at a time.", maxACLsInResponse)}
 
 func (n *Node) handleDescribeACLs(c *call) {
 	req := new(wire.DescribeAclsRequest)
@@ -30,7 +30,7 @@ func (n *Node) handleDescribeACLs(c *call) {
 	}
 	resp := new(wire.DescribeAclsResponse)
 	resp.Default()
-	answer := func(err error) {
+	respond := func(err error) {
 		resp.ErrorMessage = wire.Str("") // as in Kafka
 		if err != nil {
 			resp.Resources = nil
@@ -39,14 +39,14 @@ func (n *Node) handleDescribeACLs(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if err := c.mayManageACLs(meta.OpDescribe); err != nil {
-		answer(err)
+		respond(err)
 		return
 	}
 	n.workers.Check.Go(func() { // there may be very many ACLs
 		var last *wire.DescribeAclsResponseResource
 		count := 0
 		n.image().EachMatchingACL(&filter, func(a *meta.ACL) bool {
-			if count++; count > maxACLAnswer {
+			if count++; count > maxACLsInResponse {
 				return false
 			}
 			if last == nil || last.ResourceType != int8(a.Resource) || last.PatternType != int8(a.Pattern) || last.ResourceName != a.Name {
@@ -57,11 +57,11 @@ func (n *Node) handleDescribeACLs(c *call) {
 			x.Principal, x.Host, x.Operation, x.PermissionType = a.Principal, a.Host, int8(a.Operation), int8(a.Permission)
 			return true
 		})
-		if count > maxACLAnswer {
-			answer(errManyACLs)
+		if count > maxACLsInResponse {
+			respond(errManyACLs)
 			return
 		}
-		answer(nil)
+		respond(nil)
 	})
 }
 

@@ -18,7 +18,7 @@ func (h *controllerHalf) handleCreateACLs(c *call) {
 		c.fail(err)
 		return
 	}
-	answer := func(results []meta.ACLResult, err error) {
+	respond := func(results []meta.ACLResult, err error) {
 		resp := new(wire.CreateAclsResponse)
 		resp.Default()
 		for i := range req.Creations {
@@ -35,7 +35,7 @@ func (h *controllerHalf) handleCreateACLs(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if err := c.mayManageACLs(meta.OpAlter); err != nil {
-		answer(nil, err)
+		respond(nil, err)
 		return
 	}
 	acls := make([]meta.ACL, len(req.Creations))
@@ -49,6 +49,6 @@ func (h *controllerHalf) handleCreateACLs(c *call) {
 		rs, results, err = meta.CreateACLs(im, acls)
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		h.workers.Check.Go(func() { answer(results, err) }) // a long response is not encoded on the quorum's goroutine
+		h.workers.Check.Go(func() { respond(results, err) }) // a long response is not encoded on the quorum's goroutine
 	})
 }

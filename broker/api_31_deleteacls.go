@@ -15,7 +15,7 @@ func (h *controllerHalf) handleDeleteACLs(c *call) {
 		c.fail(err)
 		return
 	}
-	answer := func(results []meta.ACLMatches, err error) {
+	respond := func(results []meta.ACLMatches, err error) {
 		resp := new(wire.DeleteAclsResponse)
 		resp.Default()
 		for i := range req.Filters {
@@ -37,7 +37,7 @@ func (h *controllerHalf) handleDeleteACLs(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if err := c.mayManageACLs(meta.OpAlter); err != nil {
-		answer(nil, err)
+		respond(nil, err)
 		return
 	}
 	filters := make([]meta.ACLFilter, len(req.Filters))
@@ -52,6 +52,6 @@ func (h *controllerHalf) handleDeleteACLs(c *call) {
 		rs, results, err = meta.DeleteACLs(im, filters)
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		h.workers.Check.Go(func() { answer(results, err) }) // a long response is not encoded on the quorum's goroutine
+		h.workers.Check.Go(func() { respond(results, err) }) // a long response is not encoded on the quorum's goroutine
 	})
 }

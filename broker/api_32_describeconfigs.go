@@ -28,9 +28,9 @@ const (
 	groupResource        = 32
 )
 
-// maxConfigsAnswer limits the response in bytes, and the work for it. Eight bytes of a request can
-// ask for 350 settings with their documentation.
-const maxConfigsAnswer = 32 << 20
+// maxConfigsResponse limits the response in bytes, and the work for it. Eight bytes of a request
+// can ask for 350 settings with their documentation.
+const maxConfigsResponse = 32 << 20
 
 func (n *Node) handleDescribeConfigs(c *call) {
 	req := new(wire.DescribeConfigsRequest)
@@ -41,7 +41,7 @@ func (n *Node) handleDescribeConfigs(c *call) {
 	// A request may name thousands of resources with 350 settings each, so it is not processed on
 	// the event loop.
 	n.workers.Check.Go(func() {
-		d := configsAnswer{node: n, call: c, synonyms: req.IncludeSynonyms, docs: req.IncludeDocumentation}
+		d := configsBuilder{node: n, call: c, synonyms: req.IncludeSynonyms, docs: req.IncludeDocumentation}
 		d.resp.Default()
 		for i := range req.Resources {
 			d.describe(&req.Resources[i])
@@ -65,8 +65,8 @@ func (c *call) mayConfigure(op meta.ACLOperation, kind int8, name string) wire.C
 	return wire.None
 }
 
-// configsAnswer builds a response.
-type configsAnswer struct {
+// configsBuilder builds a response.
+type configsBuilder struct {
 	node           *Node
 	call           *call
 	synonyms, docs bool // requested by the client
@@ -75,11 +75,11 @@ type configsAnswer struct {
 	broker         []config.Entry // the settings of this broker, after their first use
 }
 
-func (d *configsAnswer) describe(resource *wire.DescribeConfigsRequestResource) {
+func (d *configsBuilder) describe(resource *wire.DescribeConfigsRequestResource) {
 	result := d.resp.AddResult()
 	d.size += 16 + len(resource.ResourceName)
 	result.ResourceType, result.ResourceName = resource.ResourceType, resource.ResourceName
-	if d.size > maxConfigsAnswer {
+	if d.size > maxConfigsResponse {
 		result.ErrorCode, result.ErrorMessage = wire.PolicyViolation, wire.Str("The response would be too large: request fewer resources at a time.")
 		return
 	}
@@ -108,7 +108,7 @@ func (d *configsAnswer) describe(resource *wire.DescribeConfigsRequestResource) 
 	}
 }
 
-func (d *configsAnswer) add(result *wire.DescribeConfigsResponseResult, e *config.Entry) {
+func (d *configsBuilder) add(result *wire.DescribeConfigsResponseResult, e *config.Entry) {
 	s := result.AddConfig()
 	s.Name, s.Value, s.ReadOnly = e.Name, entryValue(*e), e.ReadOnly
 	s.ConfigSource, s.IsSensitive, s.ConfigType = int8(e.Source), e.Sensitive, int8(e.Type)
@@ -131,7 +131,7 @@ func (d *configsAnswer) add(result *wire.DescribeConfigsResponseResult, e *confi
 }
 
 // entries returns the settings of a resource in the order of their names.
-func (d *configsAnswer) entries(kind int8, name string) ([]config.Entry, *refusal) {
+func (d *configsBuilder) entries(kind int8, name string) ([]config.Entry, *refusal) {
 	n := d.node
 	switch kind {
 	case topicResource:

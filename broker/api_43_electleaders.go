@@ -49,7 +49,7 @@ func (h *controllerHalf) handleElectLeaders(c *call) {
 				resp.ErrorCode = code
 				results = allRefused(topics, results, code, message)
 			}
-			answerElections(resp, topics, results)
+			addElectionResults(resp, topics, results)
 			c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		})
 	})
@@ -73,8 +73,8 @@ func allRefused(topics []meta.TopicPartitions, results []meta.PartitionResult, c
 	return results
 }
 
-// answerElections adds the results of the partitions to the response, grouped by topic.
-func answerElections(resp *wire.ElectLeadersResponse, topics []meta.TopicPartitions, results []meta.PartitionResult) {
+// addElectionResults adds the results of the partitions to the response, grouped by topic.
+func addElectionResults(resp *wire.ElectLeadersResponse, topics []meta.TopicPartitions, results []meta.PartitionResult) {
 	add := func(topic string, count int) {
 		t := resp.AddResult()
 		t.Topic = topic

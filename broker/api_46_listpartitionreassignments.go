@@ -30,7 +30,7 @@ func (n *Node) handleListPartitionReassignments(c *call) {
 		return
 	}
 	if !c.allowedOnCluster(meta.OpDescribe) {
-		answerReassignmentsDenied(c, req)
+		respondReassignmentsDenied(c, req)
 		return
 	}
 	// A cluster may have very many partitions, so they are not listed on the event loop.
@@ -50,9 +50,9 @@ func (n *Node) handleListPartitionReassignments(c *call) {
 	})
 }
 
-// answerReassignmentsDenied repeats the partitions of the request without their replicas, as Kafka
+// respondReassignmentsDenied repeats the partitions of the request without their replicas, as Kafka
 // does.
-func answerReassignmentsDenied(c *call, req *wire.ListPartitionReassignmentsRequest) {
+func respondReassignmentsDenied(c *call, req *wire.ListPartitionReassignmentsRequest) {
 	resp := new(wire.ListPartitionReassignmentsResponse)
 	resp.Default()
 	resp.ErrorCode, resp.ErrorMessage = wire.ClusterAuthorizationFailed, wire.Str(wire.ClusterAuthorizationFailed.Message())

@@ -38,7 +38,7 @@ func (n *Node) handleOffsetDelete(c *call) {
 		return
 	}
 	if !c.allowed(meta.OpDelete, meta.ACLGroup, s.req.GroupID) {
-		s.answer(wire.GroupAuthorizationFailed)
+		s.respond(wire.GroupAuthorizationFailed)
 		return
 	}
 	s.ask.Group = s.req.GroupID
@@ -52,10 +52,10 @@ func (n *Node) handleOffsetDelete(c *call) {
 		s.sort(n, rt)
 	}
 	if s.req.GroupID == "" {
-		s.answer(wire.InvalidGroupID)
+		s.respond(wire.InvalidGroupID)
 		return
 	}
-	n.broker.groups.Submit(s.req.GroupID, coord.NewTask(len(c.body), func(sh *group.Shard, now int64) { s.got = sh.DeleteOffsets(now, &s.ask) }, s.answer))
+	n.broker.groups.Submit(s.req.GroupID, coord.NewTask(len(c.body), func(sh *group.Shard, now int64) { s.got = sh.DeleteOffsets(now, &s.ask) }, s.respond))
 }
 
 // sort separates the partitions of a topic that exist from the others.
@@ -77,7 +77,7 @@ func (s *offsetDelete) sort(n *Node, rt *wire.OffsetDeleteRequestTopic) {
 	s.place, s.exist = append(s.place, place), append(s.exist, exist)
 }
 
-func (s *offsetDelete) answer(code wire.Code) {
+func (s *offsetDelete) respond(code wire.Code) {
 	resp := new(wire.OffsetDeleteResponse)
 	resp.Default()
 	if code == wire.None {

@@ -27,14 +27,14 @@ func (n *Node) handleDescribeClientQuotas(c *call) {
 	}
 	resp := new(wire.DescribeClientQuotasResponse)
 	resp.Default()
-	answer := func() { c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) }) }
+	respond := func() { c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) }) }
 	refuse := func(err error) {
 		resp.ErrorCode, resp.ErrorMessage = codeOf(err), wire.Str(messageOr(err))
-		answer()
+		respond()
 	}
 	if !c.allowedOnCluster(meta.OpDescribeConfigs) {
 		resp.ErrorCode = wire.ClusterAuthorizationFailed
-		answer()
+		respond()
 		return
 	}
 	filter, err := quotaFilterOf(req)
@@ -60,7 +60,7 @@ func (n *Node) handleDescribeClientQuotas(c *call) {
 			}
 			return true
 		})
-		answer()
+		respond()
 	})
 }
 

@@ -29,7 +29,7 @@ func (h *controllerHalf) handleAlterClientQuotas(c *call) {
 		}
 		changes = append(changes, change)
 	}
-	answer := func(decided []meta.QuotaResult, err error) {
+	respond := func(decided []meta.QuotaResult, err error) {
 		resp := new(wire.AlterClientQuotasResponse)
 		resp.Default()
 		for i := range req.Entries {
@@ -51,7 +51,7 @@ func (h *controllerHalf) handleAlterClientQuotas(c *call) {
 	}
 	if !c.allowedOnCluster(meta.OpAlterConfigs) {
 		clear(results)
-		answer(nil, errClusterDenied)
+		respond(nil, errClusterDenied)
 		return
 	}
 	var decided []meta.QuotaResult
@@ -62,7 +62,7 @@ func (h *controllerHalf) handleAlterClientQuotas(c *call) {
 		}
 		return rs, err
 	}, func(_ *meta.Image, err error) {
-		h.workers.Check.Go(func() { answer(decided, err) }) // a long response is not encoded on the quorum's goroutine
+		h.workers.Check.Go(func() { respond(decided, err) }) // a long response is not encoded on the quorum's goroutine
 	})
 }
 

@@ -23,10 +23,10 @@ func (h *controllerHalf) handleDescribeQuorum(c *call) {
 	}
 	resp := new(wire.DescribeQuorumResponse)
 	resp.Default()
-	answer := func() { c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) }) }
+	respond := func() { c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) }) }
 	if !c.allowedOnCluster(meta.OpDescribe) {
 		resp.ErrorCode, resp.ErrorMessage = wire.ClusterAuthorizationFailed, wire.Str(wire.ClusterAuthorizationFailed.Message())
-		answer()
+		respond()
 		return
 	}
 	if t := req.Topics; len(t) != 1 || t[0].TopicName != quorum.Topic || len(t[0].Partitions) != 1 || t[0].Partitions[0].PartitionIndex != 0 {
@@ -39,13 +39,13 @@ func (h *controllerHalf) handleDescribeQuorum(c *call) {
 				p.ErrorMessage = wire.Str(wire.UnknownTopicOrPartition.Message())
 			}
 		}
-		answer()
+		respond()
 		return
 	}
 	h.quorum.Replicas(func(list []quorum.Replica, err error) {
 		if err != nil {
 			resp.ErrorCode, resp.ErrorMessage = wire.NotLeaderOrFollower, wire.Str(err.Error())
-			answer()
+			respond()
 			return
 		}
 		s := h.quorum.Status()
@@ -63,7 +63,7 @@ func (h *controllerHalf) handleDescribeQuorum(c *call) {
 			v.LastFetchTimestamp, v.LastCaughtUpTimestamp = r.Heard, r.CaughtUp
 		}
 		h.describeVoters(resp)
-		answer()
+		respond()
 	})
 }
 

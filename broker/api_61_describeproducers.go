@@ -7,7 +7,7 @@ import (
 )
 
 // DescribeProducers, version 0: the producers that a partition remembers, and their open
-// transactions. Every replica answers for itself, because tools compare them.
+// transactions. Every replica responds for itself, because tools compare them.
 
 func (n *Node) handleDescribeProducers(c *call) {
 	c.keep()

@@ -33,8 +33,8 @@ func (n *Node) handleDescribeTransactions(c *call) {
 		size := 0
 		for i := range got {
 			got[i].Topics = slices.DeleteFunc(slices.Clone(got[i].Topics), func(t txn.TopicPartitions) bool { return !c.allowedSilently(meta.OpDescribe, meta.ACLTopic, t.Topic) })
-			if size += describeTransaction(resp.AddState(), &got[i]); size > maxGroupAnswer {
-				c.fail(errAnswerTooLarge)
+			if size += describeTransaction(resp.AddState(), &got[i]); size > maxGroupResponse {
+				c.fail(errResponseTooLarge)
 				return
 			}
 		}

@@ -28,7 +28,7 @@ type consumerHeartbeatTask struct {
 var consumerHeartbeatTasks statePool[consumerHeartbeatTask]
 
 // bind sets the funcs of a new task. They stay when it returns to the pool.
-func (t *consumerHeartbeatTask) bind() { t.Decide, t.Answer = t.decide, t.answer }
+func (t *consumerHeartbeatTask) bind() { t.Decide, t.Respond = t.decide, t.respond }
 
 func (n *Node) handleConsumerGroupHeartbeat(c *call) {
 	t := consumerHeartbeatTasks.get((*consumerHeartbeatTask).bind)
@@ -40,7 +40,7 @@ func (n *Node) handleConsumerGroupHeartbeat(c *call) {
 	}
 	if refusal := t.check(n); refusal.Code != wire.None {
 		t.resp.ErrorCode, t.resp.ErrorMessage = refusal.Code, wire.StrOrNull(refusal.Message)
-		t.answer(wire.None)
+		t.respond(wire.None)
 		return
 	}
 	t.client = c.groupClient()
@@ -70,7 +70,7 @@ func (t *consumerHeartbeatTask) decide(s *group.Shard, now int64) {
 	t.Ready()
 }
 
-func (t *consumerHeartbeatTask) answer(code wire.Code) {
+func (t *consumerHeartbeatTask) respond(code wire.Code) {
 	if code != wire.None {
 		t.resp = wire.ConsumerGroupHeartbeatResponse{ErrorCode: code}
 	}

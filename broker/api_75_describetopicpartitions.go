@@ -30,7 +30,7 @@ func (n *Node) handleDescribeTopicPartitions(c *call) {
 	// A request may name very many topics, so it is not processed on the event loop.
 	n.workers.Check.Go(func() {
 		d := topicsPage{
-			metadata: metadataAnswer{node: n, call: c, conn: c.conn, version: apiFor(wire.KeyMetadata).max, image: n.image()},
+			metadata: metadataBuilder{node: n, call: c, conn: c.conn, version: apiFor(wire.KeyMetadata).max, image: n.image()},
 			left:     max(1, min(int(req.ResponsePartitionLimit), n.config.Int("max.request.partition.size.limit"))),
 		}
 		d.resp.Default()
@@ -42,7 +42,7 @@ func (n *Node) handleDescribeTopicPartitions(c *call) {
 
 // topicsPage builds a response.
 type topicsPage struct {
-	metadata metadataAnswer // knows the brokers and the states of partitions
+	metadata metadataBuilder // knows the brokers and the states of partitions
 	resp     wire.DescribeTopicPartitionsResponse
 	left     int // partitions that still fit
 }

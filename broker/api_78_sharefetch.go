@@ -70,7 +70,7 @@ func (n *Node) handleShareFetch(c *call) {
 		err = wire.InvalidRequest
 	}
 	if err != nil {
-		c.answerShareFetch(resp, codeOf(err), nil)
+		c.respondShareFetch(resp, codeOf(err), nil)
 		return
 	}
 	r := c.shareRequest(req.GroupID.Value, req.MemberID.Value, req.ShareSessionEpoch, req.IsRenewAck)
@@ -100,7 +100,7 @@ func (n *Node) handleShareFetch(c *call) {
 		if code == wire.None {
 			resp.AcquisitionLockTimeoutMs = int32(r.Settings.LockMs)
 		}
-		c.answerShareFetch(resp, code, reportedParts(parts, r.Epoch == share.OpenEpoch))
+		c.respondShareFetch(resp, code, reportedParts(parts, r.Epoch == share.OpenEpoch))
 	}
 	n.broker.shares.leader.Serve(r)
 }
@@ -141,7 +141,7 @@ func reportedParts(parts []shareleader.Part, all bool) (reported []*shareleader.
 	return reported
 }
 
-func (c *call) answerShareFetch(resp *wire.ShareFetchResponse, code wire.Code, parts []*shareleader.Part) {
+func (c *call) respondShareFetch(resp *wire.ShareFetchResponse, code wire.Code, parts []*shareleader.Part) {
 	resp.ErrorCode = code
 	var t *wire.ShareFetchResponseTopic
 	for _, p := range parts {

@@ -25,7 +25,7 @@ func (n *Node) handleShareAcknowledge(c *call) {
 	}
 	resp := new(wire.ShareAcknowledgeResponse)
 	if err := c.mayShare(req.GroupID, req.MemberID.Value); err != nil {
-		c.answerShareAcknowledge(resp, codeOf(err), nil)
+		c.respondShareAcknowledge(resp, codeOf(err), nil)
 		return
 	}
 	r := c.shareRequest(req.GroupID.Value, req.MemberID.Value, req.ShareSessionEpoch, req.IsRenewAck)
@@ -38,12 +38,12 @@ func (n *Node) handleShareAcknowledge(c *call) {
 		if code == wire.None {
 			resp.AcquisitionLockTimeoutMs = int32(r.Settings.LockMs)
 		}
-		c.answerShareAcknowledge(resp, code, reportedParts(parts, false))
+		c.respondShareAcknowledge(resp, code, reportedParts(parts, false))
 	}
 	n.broker.shares.leader.Serve(r)
 }
 
-func (c *call) answerShareAcknowledge(resp *wire.ShareAcknowledgeResponse, code wire.Code, parts []*shareleader.Part) {
+func (c *call) respondShareAcknowledge(resp *wire.ShareAcknowledgeResponse, code wire.Code, parts []*shareleader.Part) {
 	resp.ErrorCode = code
 	var t *wire.ShareAcknowledgeResponseTopic
 	for _, p := range parts {

@@ -26,22 +26,22 @@ func (h *controllerHalf) handleAddRaftVoter(c *call) {
 		c.fail(err)
 		return
 	}
-	answer := func(err error) {
+	respond := func(err error) {
 		resp := new(wire.AddRaftVoterResponse)
 		resp.Default()
-		resp.ErrorCode, resp.ErrorMessage = voterAnswer(err)
+		resp.ErrorCode, resp.ErrorMessage = voterError(err)
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if !c.allowedOnCluster(meta.OpAlter) {
-		answer(errClusterDenied)
+		respond(errClusterDenied)
 		return
 	}
 	if h.otherCluster(req.ClusterID) {
-		answer(wire.InconsistentClusterID)
+		respond(wire.InconsistentClusterID)
 		return
 	}
 	over := time.Now().Add(time.Duration(max(req.TimeoutMs, 0)) * time.Millisecond)
-	h.member.Controller.AddVoter(req.VoterID, req.VoterDirectoryID, over, answer)
+	h.member.Controller.AddVoter(req.VoterID, req.VoterDirectoryID, over, respond)
 }
 
 // otherCluster reports whether a request names another cluster than that of this node.
@@ -49,8 +49,8 @@ func (h *controllerHalf) otherCluster(id wire.NullString) bool {
 	return id.Valid && id.Value != h.image().ClusterID()
 }
 
-// voterAnswer returns the error code and the message for Kafka's tools.
-func voterAnswer(err error) (wire.Code, wire.NullString) {
+// voterError returns the error code and the message for Kafka's tools.
+func voterError(err error) (wire.Code, wire.NullString) {
 	if err == nil {
 		return wire.None, wire.NullString{}
 	}

@@ -22,19 +22,19 @@ func (h *controllerHalf) handleRemoveRaftVoter(c *call) {
 		c.fail(err)
 		return
 	}
-	answer := func(err error) {
+	respond := func(err error) {
 		resp := new(wire.RemoveRaftVoterResponse)
 		resp.Default()
-		resp.ErrorCode, resp.ErrorMessage = voterAnswer(err)
+		resp.ErrorCode, resp.ErrorMessage = voterError(err)
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if !c.allowedOnCluster(meta.OpAlter) {
-		answer(errClusterDenied)
+		respond(errClusterDenied)
 		return
 	}
 	if h.otherCluster(req.ClusterID) {
-		answer(wire.InconsistentClusterID)
+		respond(wire.InconsistentClusterID)
 		return
 	}
-	h.member.Controller.RemoveVoter(req.VoterID, req.VoterDirectoryID, time.Now().Add(removeVoterWithin), answer)
+	h.member.Controller.RemoveVoter(req.VoterID, req.VoterDirectoryID, time.Now().Add(removeVoterWithin), respond)
 }

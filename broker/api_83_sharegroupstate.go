@@ -18,7 +18,7 @@ func (n *Node) handleShareGroupState(c *call) {
 		c.fail(err)
 		return
 	}
-	answer := func() {
+	respond := func() {
 		c.respond(func(dst []byte) []byte { return sharelink.AppendResponse(dst, op, version, calls) })
 	}
 	switch {
@@ -26,11 +26,11 @@ func (n *Node) handleShareGroupState(c *call) {
 		for _, call := range calls {
 			call.Code, call.Message = wire.ClusterAuthorizationFailed, wire.ClusterAuthorizationFailed.Message()
 		}
-		answer()
-	case group == "": // Kafka answers without partitions
+		respond()
+	case group == "": // Kafka responds without partitions
 		calls = nil
-		answer()
+		respond()
 	default:
-		n.broker.shares.link.Decide(op, group, calls, answer)
+		n.broker.shares.link.Decide(op, group, calls, respond)
 	}
 }

@@ -32,7 +32,7 @@ type streamsHeartbeatTask struct {
 var streamsHeartbeatTasks statePool[streamsHeartbeatTask]
 
 // bind sets the funcs of a new task. They stay when it returns to the pool.
-func (t *streamsHeartbeatTask) bind() { t.Decide, t.Answer = t.decide, t.answer }
+func (t *streamsHeartbeatTask) bind() { t.Decide, t.Respond = t.decide, t.respond }
 
 func (n *Node) handleStreamsGroupHeartbeat(c *call) {
 	t := streamsHeartbeatTasks.get((*streamsHeartbeatTask).bind)
@@ -86,7 +86,7 @@ func (t *streamsHeartbeatTask) decide(s *group.Shard, now int64) {
 	t.Ready()
 }
 
-func (t *streamsHeartbeatTask) answer(code wire.Code) {
+func (t *streamsHeartbeatTask) respond(code wire.Code) {
 	switch {
 	case code != wire.None:
 		t.reset()

@@ -61,7 +61,7 @@ func (n *Node) handleDescribeShareGroupOffsets(c *call) {
 		})
 	}, func(codes []wire.Code) {
 		if count.Load() > maxPartitions {
-			c.fail(errAnswerTooLarge)
+			c.fail(errResponseTooLarge)
 			return
 		}
 		for i, code := range codes {
@@ -143,7 +143,7 @@ func (n *Node) findShareOffsets(groups []shareOffsetsOfGroup, done func()) {
 		}
 		done()
 	}
-	answered := func() {
+	onResponse := func() {
 		if left.Add(-1) == 0 {
 			n.workers.Cold.Go(finish) // it waits for other leaders
 		}
@@ -158,7 +158,7 @@ func (n *Node) findShareOffsets(groups []shareOffsetsOfGroup, done func()) {
 			}
 		}
 		left.Add(1)
-		n.broker.shares.link.AskPatiently(share.OpSummarize, g.GroupID, calls, answered)
+		n.broker.shares.link.AskPatiently(share.OpSummarize, g.GroupID, calls, onResponse)
 	}
-	answered()
+	onResponse()
 }

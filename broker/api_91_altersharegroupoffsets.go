@@ -28,7 +28,7 @@ func (n *Node) handleAlterShareGroupOffsets(c *call) {
 	}
 	var partitions []group.SharePartition
 	places := map[share.TopicPartition]int{} // in partitions
-	answer := func(refusal group.Refusal) {
+	respond := func(refusal group.Refusal) {
 		if refusal.Code != wire.None {
 			*resp = wire.AlterShareGroupOffsetsResponse{ErrorCode: refusal.Code, ErrorMessage: refusalMessage(refusal)}
 		}
@@ -44,7 +44,7 @@ func (n *Node) handleAlterShareGroupOffsets(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if code := c.mayUseGroup(group.Share, meta.OpRead, req.GroupID); code != wire.None {
-		answer(group.Refusal{Code: code})
+		respond(group.Refusal{Code: code})
 		return
 	}
 	for _, named := range req.Topics {
@@ -71,7 +71,7 @@ func (n *Node) handleAlterShareGroupOffsets(c *call) {
 	}
 	n.changeShareOffsets(req.GroupID, len(c.body), func(s *group.Shard, now int64) (*group.ShareChange, group.Refusal) {
 		return s.AlterShareOffsets(now, req.GroupID, partitions)
-	}, answer)
+	}, respond)
 }
 
 // shareTopic returns a topic in which the client wants to change offsets, or the error code.

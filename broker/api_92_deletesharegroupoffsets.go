@@ -22,7 +22,7 @@ func (n *Node) handleDeleteShareGroupOffsets(c *call) {
 		return
 	}
 	var change *group.ShareChange
-	answer := func(refusal group.Refusal) {
+	respond := func(refusal group.Refusal) {
 		if refusal.Code != wire.None {
 			*resp = wire.DeleteShareGroupOffsetsResponse{ErrorCode: refusal.Code, ErrorMessage: refusalMessage(refusal)}
 		} else {
@@ -31,7 +31,7 @@ func (n *Node) handleDeleteShareGroupOffsets(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if code := c.mayUseGroup(group.Share, meta.OpDelete, req.GroupID); code != wire.None {
-		answer(group.Refusal{Code: code})
+		respond(group.Refusal{Code: code})
 		return
 	}
 	var ids []wire.UUID
@@ -45,7 +45,7 @@ func (n *Node) handleDeleteShareGroupOffsets(c *call) {
 	n.changeShareOffsets(req.GroupID, len(c.body), func(s *group.Shard, now int64) (_ *group.ShareChange, refusal group.Refusal) {
 		change, refusal = s.DeleteShareOffsets(now, req.GroupID, ids)
 		return change, refusal
-	}, answer)
+	}, respond)
 }
 
 // reportDeletedTopics sets the results of the topics that exist. change is nil if none has states.

@@ -981,7 +981,7 @@ func TestDescribeConfigsIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	body := make([]byte, binary.BigEndian.Uint32(size[:]))
-	if len(body) > 2*maxConfigsAnswer {
+	if len(body) > 2*maxConfigsResponse {
 		t.Fatalf("%d bytes answer %d", len(body), len(frame))
 	}
 	if _, err := io.ReadFull(conn, body); err != nil {

@@ -20,7 +20,7 @@ const firstRetention = 30 * time.Second
 const restingTick = observe.SampleEvery
 
 // runBackgroundTasks does the periodic work. Each second it updates recovery points, closes idle
-// files, looks for disks that do not answer, and drives the flight recorder and the samples of
+// files, looks for disks that do not respond, and drives the flight recorder and the samples of
 // lags. At each log.retention.check.interval.ms it runs retention.
 //
 // A single node without clients rests: it ticks less often until a client connects.

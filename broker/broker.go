@@ -62,12 +62,13 @@ type Options struct {
 	Intercept func(*Request) Fate
 	// Cancel ends a start that waits for other nodes, when it is closed.
 	Cancel <-chan struct{}
-	// Join answers the request of a new node for a certificate, which comes over the controller
+	// Join responds to the request of a new node for a certificate, which comes over the controller
 	// listener from anybody who can reach it. An error closes the connection. It may be called on
 	// several goroutines. nil: this node gives no certificates.
-	Join func(request []byte, from netip.Addr) (answer []byte, err error)
-	// ReplicateByDefault applies when a cluster is founded with three or more voters that all set it.
-	// The defaults of that cluster are then three replicas and min.insync.replicas=2, on all its nodes.
+	Join func(request []byte, from netip.Addr) (response []byte, err error)
+	// ReplicateByDefault applies when a cluster is created with three or more voters that all set
+	// it. The defaults of that cluster are then three replicas and min.insync.replicas=2, on all
+	// its nodes.
 	ReplicateByDefault bool
 
 	skipped func() int64 // ms that a test adds to the monotonic clock
@@ -111,8 +112,8 @@ func (o Options) withDefaults() Options {
 // computations. The background tasks, the cleaner and the scrubber have one goroutine each, and so
 // have the heartbeats of a cluster.
 //
-// Shutdown first gives leadership to other brokers. It then answers the parked fetches, lets the
-// other requests finish, flushes all logs and marks the directories as clean. It leaves long
+// Shutdown first gives leadership to other brokers. It then responds to the parked fetches, lets
+// the other requests finish, flushes all logs and marks the directories as clean. It leaves long
 // background work to the next start. Kill does none of that. Only the first call of either has an
 // effect.
 type Node struct {
@@ -201,9 +202,9 @@ func defaultDurability(settings *config.Config) Durability {
 	return c.Durability
 }
 
-// Shutdown stops the node cleanly. It answers parked fetches, lets other requests finish, flushes
-// all logs and marks the directories as clean. The deadline of ctx limits the wait for requests;
-// the default is 10 seconds.
+// Shutdown stops the node cleanly. It responds to parked fetches, lets other requests finish,
+// flushes all logs and marks the directories as clean. The deadline of ctx limits the wait for
+// requests; the default is 10 seconds.
 func (n *Node) Shutdown(ctx context.Context) error {
 	var err error
 	n.ended.Do(func() {

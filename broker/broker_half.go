@@ -34,7 +34,7 @@ type brokerHalf struct {
 	table        *replica.Table
 	flusher      *replica.Flusher
 	mover        *mover.Mover  // moves replicas between the log directories
-	visitor      netio.Visitor // lets the goroutines of the flusher send replies
+	visitor      netio.Visitor // lets the goroutines of the flusher send responses
 	groups       *coord.Groups
 	protocols    groupProtocols
 	creations    topicCreations
@@ -175,7 +175,7 @@ func (h *brokerHalf) accept() {
 	h.mover.Start(h.table)
 	h.server.Accept()
 	h.serving.Store(true)
-	// These may have to read many folders, so the start does not wait for them.
+	// These may have to read many directories, so the start does not wait for them.
 	h.workers.Files.Go(func() { h.groups.LoadAll(h.disks.Data) })
 	h.workers.Files.Go(func() { h.transactions.LoadAll(h.disks.Data) })
 	h.workers.Files.Go(func() { h.shares.coordinator.LoadAll(h.disks.Data) })
@@ -192,8 +192,8 @@ func (h *brokerHalf) accept() {
 	h.scrubber = upkeep.StartScrubber(h.table)
 }
 
-// reportStrays logs the folders of partitions that do not belong to this broker. They stay, because
-// only the deletion of a topic deletes data.
+// reportStrays logs the directories of partitions that do not belong to this broker. They stay,
+// because only the deletion of a topic deletes data.
 func (h *brokerHalf) reportStrays() {
 	im := h.image()
 	for _, d := range h.disks.Data.Partitions() {
@@ -202,13 +202,13 @@ func (h *brokerHalf) reportStrays() {
 		}
 		t := im.TopicByName(d.Topic)
 		if t == nil || (d.ID != (wire.UUID{}) && d.ID != t.ID) || t.Partition(d.Partition) == nil || !slices.Contains(t.Partition(d.Partition).Replicas, h.id) {
-			h.log.Warn("a partition folder belongs to no topic of this cluster, or to other brokers; it is left unchanged",
+			h.log.Warn("a partition directory belongs to no topic of this cluster, or to other brokers; it is left unchanged",
 				"topic", d.Topic, "partition", d.Partition)
 		}
 	}
 }
 
-// drain gives the leaderships to other brokers, and answers the requests that have arrived.
+// drain gives the leaderships to other brokers, and responds to the requests that have arrived.
 func (h *brokerHalf) drain(timeout time.Duration) error {
 	h.shares.leader.HandOver() // first, because the share coordinator may need this replica
 	moved := h.registration.Leave(timeout / 2)
@@ -219,18 +219,18 @@ func (h *brokerHalf) drain(timeout time.Duration) error {
 	h.fetchTimers.FireAll()
 	h.shares.drain()
 	h.transactions.Stop()
-	h.groups.Stop() // requests that wait for a rebalance are answered
+	h.groups.Stop() // requests that wait for a rebalance get their responses
 	return h.server.Drain(timeout)
 }
 
-// redirectFor is how long a broker continues to answer clients after its leaderships have moved.
-// The clients learn the new leaders from it. Without that, a client that has just been sent here
-// would lose its connection before the first response, which some clients take for missing TLS.
-// Kafka's broker waits up to two seconds.
+// redirectFor is how long a broker continues to respond to clients after its leaderships have
+// moved. The clients learn the new leaders from it. Without that, a client that has just been sent
+// here would lose its connection before the first response, which some clients take for missing
+// TLS. Kafka's broker waits up to two seconds.
 const redirectFor = 500 * time.Millisecond
 
-// redirectClients continues to answer clients for a while, if another broker serves. It returns at
-// once if this node has never had a connection, because then no client has its address.
+// redirectClients continues to respond to clients for a while, if another broker serves. It returns
+// at once if this node has never had a connection, because then no client has its address.
 func (h *brokerHalf) redirectClients(timeout time.Duration) {
 	if h.server.Stats().Accepted == 0 {
 		return

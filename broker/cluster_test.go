@@ -411,7 +411,7 @@ func TestAMinorityGivesUp(t *testing.T) {
 	if n, err := Start(Options{Config: o, DataDir: c.dirs[0]}); err == nil {
 		n.Kill()
 		t.Fatal("it serves")
-	} else if v := o.Voters(); !strings.Contains(err.Error(), "no answer from "+v[1].Address()+", "+v[2].Address()) {
+	} else if v := o.Voters(); !strings.Contains(err.Error(), "no response from "+v[1].Address()+", "+v[2].Address()) {
 		t.Error(err)
 	}
 	cancel := make(chan struct{})

@@ -80,16 +80,16 @@ func newCommon(o Options) (n *common, err error) {
 // loginOptions returns the parts of this node that authentication uses.
 func (n *common) loginOptions() login.Options {
 	return login.Options{
-		Config:         n.config,
-		Log:            n.log,
-		Image:          n.image,
-		Workers:        n.workers,
-		Now:            n.now,
-		NowOn:          n.nowOn,
-		Wall:           n.wall,
-		API:            describeAPI,
-		AnswerVersions: n.answerVersionsBeforeSASL,
-		Join:           n.options.Join,
+		Config:          n.config,
+		Log:             n.log,
+		Image:           n.image,
+		Workers:         n.workers,
+		Now:             n.now,
+		NowOn:           n.nowOn,
+		Wall:            n.wall,
+		API:             describeAPI,
+		RespondVersions: n.respondVersionsBeforeSASL,
+		Join:            n.options.Join,
 	}
 }
 

@@ -15,13 +15,13 @@ import (
 
 // Limits of requests that name many groups, and of their responses in bytes.
 const (
-	maxGroupsNamed = 64 << 10
-	maxGroupAnswer = 64 << 20
+	maxGroupsNamed   = 64 << 10
+	maxGroupResponse = 64 << 20
 )
 
 var (
-	errTooManyGroups  = fmt.Errorf("the request names more than %d groups", maxGroupsNamed)
-	errAnswerTooLarge = fmt.Errorf("the response would be larger than %d MiB: request fewer groups at a time", maxGroupAnswer>>20)
+	errTooManyGroups    = fmt.Errorf("the request names more than %d groups", maxGroupsNamed)
+	errResponseTooLarge = fmt.Errorf("the response would be larger than %d MiB: request fewer groups at a time", maxGroupResponse>>20)
 )
 
 // newGroups creates the group coordinator. It starts no goroutine before its first use.

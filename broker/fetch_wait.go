@@ -8,7 +8,7 @@ import "github.com/millrace/millrace/replica"
 // data, the timer, or the end of the connection.
 
 // maxParkedParts limits the partitions on which all parked fetches together wait. Beyond it, a
-// fetch is answered with the data that there is. A waiting partition takes ten times the memory of
+// fetch returns the data that there is. A waiting partition takes ten times the memory of
 // its entry in the request, and netio's budget for frames does not include it.
 const maxParkedParts = 1 << 20
 

@@ -50,13 +50,13 @@ func describeGroups[G any, P interface {
 	empty := slices.Clone(groups)
 	var size atomic.Int64
 	c.broker.groups.SubmitEach(c.node.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
-		if g := &groups[i]; *d.fields(g).code == wire.None && size.Load() <= maxGroupAnswer { // otherwise the request fails anyway
+		if g := &groups[i]; *d.fields(g).code == wire.None && size.Load() <= maxGroupResponse { // otherwise the request fails anyway
 			d.describe(s, ids[i], g)
 			size.Add(int64(d.size(g)))
 		}
 	}, func(codes []wire.Code) {
-		if size.Load() > maxGroupAnswer {
-			c.fail(errAnswerTooLarge)
+		if size.Load() > maxGroupResponse {
+			c.fail(errResponseTooLarge)
 			return
 		}
 		for i, id := range ids {

@@ -124,7 +124,7 @@ func onlyLoggers(req *wire.IncrementalAlterConfigsRequest) bool {
 	})
 }
 
-// withOwnLoggers applies the changes of loggers in a request that the controller has answered. It
+// withOwnLoggers applies the changes of loggers in a request that the controller has handled. It
 // returns the response with their results.
 func (c *call) withOwnLoggers(response []byte) []byte {
 	var req wire.IncrementalAlterConfigsRequest

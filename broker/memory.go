@@ -4,7 +4,7 @@ import "github.com/millrace/millrace/internal/config"
 
 // memoryBudgets are the limits of the memory that clients can make a node use, in bytes.
 type memoryBudgets struct {
-	requests     int64 // frames and unsent replies; up to twice as much is in use
+	requests     int64 // frames and unsent responses; up to twice as much is in use
 	members      int   // of all groups
 	offsets      int
 	transactions int

@@ -18,7 +18,7 @@ type produceTxn struct {
 	question      txnlink.Question
 }
 
-// txnRulesOf returns the rules by which the coordinator answers to a version of Produce.
+// txnRulesOf returns the rules by which the coordinator responds to a version of Produce.
 func txnRulesOf(version int16) txnlink.Rules {
 	switch {
 	case version >= 12:

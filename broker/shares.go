@@ -86,7 +86,8 @@ func (s *shares) open(h *brokerHalf) {
 	})
 }
 
-// drain answers the waiting fetches, and the requests that wait for the coordinator on this node.
+// drain responds to the waiting fetches, and the requests that wait for the coordinator on this
+// node.
 func (s *shares) drain() {
 	s.leader.Drain()
 	s.coordinator.Stop()

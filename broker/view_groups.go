@@ -173,10 +173,10 @@ func (gl *groupLags) groupsOf(ctx context.Context, shard int32, partitions bool,
 // look calls f on a shard and waits for the end. After an error f may still run, so its results
 // must not be read.
 func (gl *groupLags) look(ctx context.Context, shard int32, f func(s *group.Shard)) wire.Code {
-	answer := make(chan wire.Code, 1)
-	gl.groups.SubmitTo(shard, coord.NewTask(0, func(s *group.Shard, _ int64) { f(s) }, func(code wire.Code) { answer <- code }))
+	result := make(chan wire.Code, 1)
+	gl.groups.SubmitTo(shard, coord.NewTask(0, func(s *group.Shard, _ int64) { f(s) }, func(code wire.Code) { result <- code }))
 	select {
-	case code := <-answer:
+	case code := <-result:
 		return code
 	case <-ctx.Done():
 		return wire.RequestTimedOut

@@ -36,7 +36,7 @@ func (s *shares) stats() ShareStats {
 // out. So is a whole topic if one of its coordinators does not respond, because its sum would be
 // too low.
 func (gl *groupLags) findProgress(ctx context.Context, groups []GroupStats) {
-	type answer struct {
+	type result struct {
 		topic *GroupTopicStats
 		calls []*sharelink.Call
 	}
@@ -46,23 +46,23 @@ func (gl *groupLags) findProgress(ctx context.Context, groups []GroupStats) {
 			due += len(groups[i].Topics)
 		}
 	}
-	answers := make(chan answer, due)
+	results := make(chan result, due)
 	for i := range groups {
 		for j := 0; groups[i].shared && j < len(groups[i].Topics); j++ {
-			a := answer{topic: &groups[i].Topics[j]}
+			a := result{topic: &groups[i].Topics[j]}
 			if t := im.TopicByName(a.topic.Topic); t != nil {
 				for _, p := range a.topic.Partitions {
 					a.calls = append(a.calls, &sharelink.Call{TopicPartition: share.TopicPartition{Topic: t.ID, Index: p.Partition}})
 				}
 			}
 			a.topic.Partitions = nil
-			gl.shares.Ask(share.OpSummarize, groups[i].Name, a.calls, func() { answers <- a })
+			gl.shares.Ask(share.OpSummarize, groups[i].Name, a.calls, func() { results <- a })
 		}
 	}
 	for ; due > 0 && ctx.Err() == nil; due-- {
 		select {
 		case <-ctx.Done():
-		case a := <-answers:
+		case a := <-results:
 			a.topic.Partitions, a.topic.done = progressOf(a.calls)
 		}
 	}

@@ -29,7 +29,7 @@ func JoinToken(t T, text string) {
 func JoinRequest(t T, request []byte) {
 	defer budget(t, len(request), 1<<20)()
 	i := &join.Issuer{Authority: "none", Invitations: "none/join-"}
-	response, refused, err := i.Answer(request, netip.MustParseAddr("127.0.0.1"), time.Now())
+	response, refused, err := i.Respond(request, netip.MustParseAddr("127.0.0.1"), time.Now())
 	if err == nil && (refused == "" || strings.Contains(string(response), "Chain")) {
 		t.Fatalf("%q gets the response %s", request, response)
 	}

@@ -125,10 +125,10 @@ func (g *classicGroup) vote(protocols []Protocol, by int) {
 	}
 }
 
-// remove removes a member, and answers its waiting requests with UNKNOWN_MEMBER_ID.
+// remove removes a member, and responds to its waiting requests with UNKNOWN_MEMBER_ID.
 func (s *Shard) remove(g *classicGroup, m *member) {
-	m.answerJoin(refusedJoin("", wire.UnknownMemberID))
-	m.answerSync(&SyncResponse{Code: wire.UnknownMemberID})
+	m.respondToJoin(refusedJoin("", wire.UnknownMemberID))
+	m.respondToSync(&SyncResponse{Code: wire.UnknownMemberID})
 	s.synced(m)
 	s.timers.Cancel(&m.session)
 	g.charge(-m.size())

@@ -68,8 +68,8 @@ func (s *Shard) upgrade(now int64, c *classicGroup) Refusal {
 	}
 	c.endClassic()
 	for _, m := range c.members {
-		m.answerJoin(refusedJoin(m.id, wire.RebalanceInProgress))
-		m.answerSync(&SyncResponse{Code: wire.RebalanceInProgress})
+		m.respondToJoin(refusedJoin(m.id, wire.RebalanceInProgress))
+		m.respondToSync(&SyncResponse{Code: wire.RebalanceInProgress})
 	}
 	g := c.becomeKind(Consumer).(*consumerGroup)
 	g.writeEpoch(epoch, 0)
@@ -93,9 +93,9 @@ func (g *consumerGroup) mayDowngrade() bool {
 
 // downgrade makes a classic group of a group that has only classic members, unless that would fail
 // the next request of a member. The caller tries again after each JoinGroup and SyncGroup. joiner is
-// the member whose JoinGroup is not answered yet, or nil. The members rebalance if rebalance is set,
-// or if one is not at its target. A group that does not fit the record of a classic group stays as
-// it is.
+// the member whose JoinGroup has no response yet, or nil. The members rebalance if rebalance is
+// set, or if one is not at its target. A group that does not fit the record of a classic group
+// stays as it is.
 func (g *consumerGroup) downgrade(now int64, joiner *consumerMember, rebalance bool) {
 	if !g.mayDowngrade() {
 		return
@@ -143,7 +143,7 @@ func (g *consumerGroup) classicAssignment(m *consumerMember) []byte {
 	return appendAssignment(nil, m.data.protocols[0].Metadata, g.shard.image(), m.assigned)
 }
 
-// joinClassic answers a JoinGroup at once, because the member waits for no other one.
+// joinClassic responds to a JoinGroup at once, because the member waits for no other one.
 func (g *consumerGroup) joinClassic(now int64, r *JoinRequest) *JoinResponse {
 	s, protocols := g.shard, distinct(r.Protocols)
 	if s.options.NoUpgrade && s.options.NoDowngrade || r.ProtocolType != consumerProtocol || g.commonProtocol(protocols) == "" {
@@ -186,12 +186,12 @@ func (g *consumerGroup) joinClassic(now int64, r *JoinRequest) *JoinResponse {
 	}
 	g.step(now, m, slotsOfNames(s.image(), sub.owned, 0), true)
 	s.timers.Plan(&m.deadline, now+int64(m.rebalanceTimeoutMs)) // for its sync
-	answer := &JoinResponse{Generation: m.epoch, Member: m.id, ProtocolType: wire.Str(consumerProtocol), ProtocolName: wire.Str(m.data.protocols[0].Name)}
+	resp := &JoinResponse{Generation: m.epoch, Member: m.id, ProtocolType: wire.Str(consumerProtocol), ProtocolName: wire.Str(m.data.protocols[0].Name)}
 	// Only a static member that replaces the last one with the new protocol causes no rebalance.
 	if g.downgrade(now, m, !changesProtocol); g.released {
-		answer.ProtocolName = s.classic(g.id).protocol
+		resp.ProtocolName = s.classic(g.id).protocol
 	}
-	return answer
+	return resp
 }
 
 // subscriptionHash covers the members and their topics, but not the choice of the assignor.
@@ -227,9 +227,9 @@ func (g *consumerGroup) syncClassic(now int64, r *SyncRequest) *SyncResponse {
 		g.startDeadline(now, m) // for its join
 		return &SyncResponse{Code: wire.RebalanceInProgress}
 	}
-	answer := &SyncResponse{ProtocolType: r.ProtocolType, ProtocolName: r.ProtocolName, Assignment: g.classicAssignment(m)}
+	resp := &SyncResponse{ProtocolType: r.ProtocolType, ProtocolName: r.ProtocolName, Assignment: g.classicAssignment(m)}
 	g.downgrade(now, nil, true)
-	return answer
+	return resp
 }
 
 // heartbeatClassic also runs the assignor, because the group may have no other members.
@@ -250,7 +250,7 @@ func (g *consumerGroup) heartbeatClassic(now int64, r *HeartbeatRequest) wire.Co
 
 // leaveClassic removes members of both protocols, because operators remove members by LeaveGroup.
 func (g *consumerGroup) leaveClassic(now int64, r *LeaveRequest) *LeaveResponse {
-	answer := &LeaveResponse{Members: make([]LeftMember, len(r.Members))}
+	resp := &LeaveResponse{Members: make([]LeftMember, len(r.Members))}
 	var leaving []*consumerMember
 	seen := map[*consumerMember]bool{}
 	for i, l := range r.Members {
@@ -259,7 +259,7 @@ func (g *consumerGroup) leaveClassic(now int64, r *LeaveRequest) *LeaveResponse 
 			id = static.id
 		}
 		m, refusal := g.identify(id, l.Instance)
-		answer.Members[i] = LeftMember{l.Member, l.Instance, refusal.Code}
+		resp.Members[i] = LeftMember{l.Member, l.Instance, refusal.Code}
 		if m != nil && !seen[m] {
 			leaving, seen[m] = append(leaving, m), true
 		}
@@ -267,5 +267,5 @@ func (g *consumerGroup) leaveClassic(now int64, r *LeaveRequest) *LeaveResponse 
 	if len(leaving) > 0 {
 		g.fence(now, leaving...)
 	}
-	return answer
+	return resp
 }

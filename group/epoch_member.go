@@ -114,7 +114,7 @@ func (g *epochGroup[D]) admit(c *claim) (*epochMember[D], Refusal) {
 	}
 	how := "greater"
 	if c.epoch < m.epoch {
-		// The answer with the new epoch may have been lost.
+		// The response with the new epoch may have been lost.
 		if c.epoch == m.previousEpoch && (!g.types.exclusive || c.owned != nil && c.owned.within(m.assigned)) {
 			return m, Refusal{}
 		}
@@ -201,7 +201,7 @@ func (g *epochGroup[D]) remove(m *epochMember[D]) {
 	}
 }
 
-// prolong starts the session of a member anew.
+// prolong starts the session of a member again.
 func (g *epochGroup[D]) prolong(now int64, m *epochMember[D]) {
 	session := int64(m.classicSessionMs)
 	if session == 0 {

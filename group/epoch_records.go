@@ -269,7 +269,7 @@ func (g *epochGroup[D]) setTarget(id string, target slots) {
 }
 
 // setProgress applies the record of a member's assignment. A phase of a later release counts as
-// waiting or revoking, so the next heartbeat computes the step anew.
+// waiting or revoking, so the next heartbeat computes the step again.
 func (g *epochGroup[D]) setProgress(id string, p progress) {
 	m := g.member(id)
 	if len(p.revoked) > 0 {

@@ -139,7 +139,7 @@ var noMemory = Refusal{wire.CoordinatorNotAvailable, "The coordinator has no mem
 type Client struct {
 	ID, Host string
 	// MayDescribe reports whether the client may see a topic. A worker may call it after the request
-	// is answered. nil: it may see all.
+	// gets its response. nil: it may see all.
 	MayDescribe func(topic string) bool
 }
 
@@ -283,7 +283,7 @@ func (g *epochGroup[D]) tidyUp() {}
 
 func (g *epochGroup[D]) departed(int64) {}
 
-// loaded starts all timers anew. It mends decisions that a failover has cut short: it removes the
+// loaded starts all timers again. It mends decisions that a failover has cut short: it removes the
 // rest of a member, and has a member without a target assigned.
 func (g *epochGroup[D]) loaded(now int64) {
 	for _, m := range slices.Clone(g.order) {

@@ -7,10 +7,10 @@
 //
 // A [Shard] holds all groups of one partition of __consumer_offsets. It is pure. It gets the time
 // and random ids as arguments. After each call, TakeRecords returns the records to append to the
-// offsets partition. Answers come as results or through funcs. The caller holds each answer back
-// until the records that were emitted before it are durable, so that no answer reports a change
-// that a crash can undo. If the records cannot become durable, the caller drops the shard and
-// replays the partition into a new one. Nothing is rolled back here.
+// offsets partition. Responses come as results or through funcs. The caller holds each response
+// back until the records that were emitted before it are durable, so that no response reports a
+// change that a crash can undo. If the records cannot become durable, the caller drops the shard
+// and replays the partition into a new one. Nothing is rolled back here.
 package group
 
 import (
@@ -74,7 +74,7 @@ const (
 	newMemberJoinMs = 5 * 60 * 1000
 	// maxPending limits the ids of one group that were given to clients and not yet used.
 	maxPending = 4096
-	// maxMemberID is the longest member id that an answer can carry.
+	// maxMemberID is the longest member id that a response can carry.
 	maxMemberID = 1<<15 - 1
 	// minRetryMs is the shortest time between two attempts of a rebalance that no member has
 	// joined.
@@ -183,7 +183,7 @@ func (s *Shard) create(since int64, id string) *classicGroup {
 	return g.becomeClassic(since)
 }
 
-// become replaces the membership of the group. No answer may be waiting.
+// become replaces the membership of the group. No response may be waiting.
 func (g *group) become(m membership) {
 	if g.membership != nil {
 		g.membership.release()
@@ -192,7 +192,7 @@ func (g *group) become(m membership) {
 	g.membership = m
 }
 
-// drop removes the group from the shard. No answer may be waiting.
+// drop removes the group from the shard. No response may be waiting.
 func (s *Shard) drop(g *group) {
 	g.become(nil)
 	s.members.Charge(-groupBytes(g.id))

@@ -6,12 +6,12 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// refusedJoin returns an answer without a generation.
+// refusedJoin returns a response without a generation.
 func refusedJoin(member string, code wire.Code) *JoinResponse {
 	return &JoinResponse{Code: code, Generation: -1, Member: member}
 }
 
-// joined returns the answer that describes the generation to a member.
+// joined returns the response that describes the generation to a member.
 func (g *classicGroup) joined(m *member) *JoinResponse {
 	r := &JoinResponse{Generation: g.generation, ProtocolType: g.protocolType, ProtocolName: g.protocol, Leader: g.leader, Member: m.id}
 	if m.id == g.leader {
@@ -167,7 +167,7 @@ func (s *Shard) joinKnown(now int64, g *classicGroup, r *JoinRequest, protocols 
 	m := g.byID[r.Member]
 	switch g.state {
 	case CompletingRebalance:
-		// The client repeats its join, because the answer may have been lost.
+		// The client repeats its join, because the response may have been lost.
 		if m.matches(protocols) {
 			done(g.joined(m))
 			return
@@ -221,8 +221,8 @@ func (s *Shard) update(g *classicGroup, m *member, r *JoinRequest, protocols []P
 // generation and its assignment stay.
 func (s *Shard) replace(now int64, g *classicGroup, m *member, id string, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
 	leader := g.leader
-	m.answerJoin(refusedJoin(m.id, wire.FencedInstanceID))
-	m.answerSync(&SyncResponse{Code: wire.FencedInstanceID})
+	m.respondToJoin(refusedJoin(m.id, wire.FencedInstanceID))
+	m.respondToSync(&SyncResponse{Code: wire.FencedInstanceID})
 	delete(g.byID, m.id)
 	if g.leader == m.id {
 		g.leader = id
@@ -242,15 +242,15 @@ func (s *Shard) replace(now int64, g *classicGroup, m *member, id string, r *Joi
 		}
 		g.subscribe()
 		s.emitGroup(g.id, g.value())
-		answer := g.joined(m)
+		resp := g.joined(m)
 		if r.CanSkipAssignment {
-			answer.SkipAssignment = m.id == g.leader
+			resp.SkipAssignment = m.id == g.leader
 		} else {
 			// Older clients cannot skip the assignment. They do when another member appears as
 			// leader.
-			answer.Leader, answer.Members = leader, nil
+			resp.Leader, resp.Members = leader, nil
 		}
-		done(answer)
+		done(resp)
 		return
 	case CompletingRebalance:
 		// The leader may know the old id and would assign partitions to it.
@@ -358,7 +358,7 @@ func (s *Shard) complete(now int64, g *classicGroup) {
 		m.mustSync()
 		s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
 		if m.join != nil {
-			m.answerJoin(g.joined(m))
+			m.respondToJoin(g.joined(m))
 		}
 	}
 	s.timers.Plan(&g.rebalance, now+g.rebalanceTimeoutMs())

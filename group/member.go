@@ -7,8 +7,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// member is a member of a group. It owns its bytes and never changes them, because answers refer to
-// them.
+// member is a member of a group. It owns its bytes and never changes them, because responses refer
+// to them.
 type member struct {
 	group                *classicGroup
 	id                   string
@@ -19,9 +19,9 @@ type member struct {
 	protocols            []Protocol
 	assignment           []byte
 
-	// its first join is not answered yet, so it has no id for heartbeats
+	// its first join has no response yet, so it has no id for heartbeats
 	isNew    bool
-	unsynced bool                // its join was answered, and it has not synced in this generation
+	unsynced bool                // its join got a response, and it has not synced in this generation
 	join     func(*JoinResponse) // waits for the next generation
 	sync     func(*SyncResponse) // waits for the leader's assignment
 
@@ -58,8 +58,8 @@ func (m *member) matches(protocols []Protocol) bool {
 	return true
 }
 
-// answerJoin answers the waiting join, if there is one.
-func (m *member) answerJoin(r *JoinResponse) {
+// respondToJoin responds to the waiting join, if there is one.
+func (m *member) respondToJoin(r *JoinResponse) {
 	if m.join == nil {
 		return
 	}
@@ -70,16 +70,16 @@ func (m *member) answerJoin(r *JoinResponse) {
 }
 
 // waitToJoin keeps the func of a join until the generation is complete. If the client has sent a
-// second join on another connection, the first one is answered with an error, so that it does not
+// second join on another connection, the first one gets an error, so that it does not
 // wait forever.
 func (m *member) waitToJoin(done func(*JoinResponse)) {
-	m.answerJoin(refusedJoin(m.id, wire.RebalanceInProgress))
+	m.respondToJoin(refusedJoin(m.id, wire.RebalanceInProgress))
 	m.join = done
 	m.group.joining++
 }
 
-// answerSync answers the waiting sync, and reports whether there was one.
-func (m *member) answerSync(r *SyncResponse) bool {
+// respondToSync responds to the waiting sync, and reports whether there was one.
+func (m *member) respondToSync(r *SyncResponse) bool {
 	if m.sync == nil {
 		return false
 	}

@@ -188,26 +188,26 @@ func (s *Shard) FetchOffsets(now int64, r *FetchRequest) *FetchResponse {
 		}
 	}
 	if r.All {
-		answer := &FetchResponse{}
+		resp := &FetchResponse{}
 		for _, topic := range slices.Sorted(maps.Keys(offsets)) {
 			t := FetchedTopic{Name: topic}
 			for _, p := range slices.Sorted(maps.Keys(offsets[topic])) {
 				t.Partitions = append(t.Partitions, offsets[topic][p].fetched(p, wire.UUID{}, unstable[topic][p]))
 			}
-			answer.Topics = append(answer.Topics, t)
+			resp.Topics = append(resp.Topics, t)
 		}
-		return answer
+		return resp
 	}
-	answer := &FetchResponse{Topics: make([]FetchedTopic, len(r.Topics))}
+	resp := &FetchResponse{Topics: make([]FetchedTopic, len(r.Topics))}
 	for i := range r.Topics {
 		t := &r.Topics[i]
 		partitions := make([]FetchedPartition, len(t.Partitions))
 		for j, p := range t.Partitions {
 			partitions[j] = offsets[t.Name][p].fetched(p, t.ID, unstable[t.Name][p])
 		}
-		answer.Topics[i] = FetchedTopic{t.Name, t.ID, partitions}
+		resp.Topics[i] = FetchedTopic{t.Name, t.ID, partitions}
 	}
-	return answer
+	return resp
 }
 
 // fetched returns the offset for a client that names the topic with an id. An offset of an earlier
@@ -302,10 +302,10 @@ func (s *Shard) DeleteOffsets(now int64, r *DeleteOffsetsRequest) *DeleteOffsets
 	if code := g.membership.checkDeleteOffsets(); code != wire.None {
 		return &DeleteOffsetsResponse{Code: code}
 	}
-	answer := &DeleteOffsetsResponse{Topics: make([]wire.Code, len(r.Topics))}
+	resp := &DeleteOffsetsResponse{Topics: make([]wire.Code, len(r.Topics))}
 	for i, t := range r.Topics {
 		if g.membership.wants(t.Name) {
-			answer.Topics[i] = wire.GroupSubscribedToTopic
+			resp.Topics[i] = wire.GroupSubscribedToTopic
 			continue
 		}
 		offsets := g.offsets[t.Name]
@@ -316,7 +316,7 @@ func (s *Shard) DeleteOffsets(now int64, r *DeleteOffsetsRequest) *DeleteOffsets
 		}
 		g.tidy(t.Name)
 	}
-	return answer
+	return resp
 }
 
 // TopicRemoved removes the offsets of a deleted topic from all groups, both those with its id and

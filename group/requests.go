@@ -7,8 +7,8 @@ import (
 )
 
 // Requests are views, and the shard copies the strings and bytes that it keeps. The receiver of an
-// answer owns it, but must not change its bytes (metadata, assignments), which belong to the shard.
-// An answer may refer to strings of its request, which must live as long.
+// response owns it, but must not change its bytes (metadata, assignments), which belong to the
+// shard. A response may refer to strings of its request, which must live as long.
 
 // Protocol is an assignment strategy that a member supports, with its data for the leader. For
 // consumers the data is the subscription.
@@ -54,8 +54,8 @@ type JoinedMember struct {
 
 // SyncRequest asks for the assignment of the generation. The leader's request brings the
 // assignments of all members. Versions 5 and later must name protocol type and name (KIP-559). If
-// one is null, the handler answers INCONSISTENT_GROUP_PROTOCOL without calling the shard, as Kafka
-// does.
+// one is null, the handler responds with INCONSISTENT_GROUP_PROTOCOL without calling the shard, as
+// Kafka does.
 type SyncRequest struct {
 	Group, Member              string
 	Instance                   wire.NullString
@@ -124,7 +124,7 @@ type CommitRequest struct {
 	Topics        []CommitTopic
 	// Producer is set for TxnOffsetCommit: the offsets become valid when its transaction is
 	// committed (KIP-447). The shard keeps the pointer. All records of the request are one batch.
-	// The handler answers an empty group id with INVALID_GROUP_ID.
+	// The handler responds to an empty group id with INVALID_GROUP_ID.
 	Producer *Producer
 }
 

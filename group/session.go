@@ -32,8 +32,8 @@ func (s *Shard) prolong(now int64, m *member) {
 	s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
 }
 
-// expire ends the session of a member. A member that waits for an answer cannot send heartbeats, so
-// it stays, except in its first join.
+// expire ends the session of a member. A member that waits for a response cannot send heartbeats,
+// so it stays, except in its first join.
 func (m *member) expire(s *Shard, now int64) {
 	if !m.isNew && (m.join != nil || m.sync != nil) {
 		return
@@ -71,21 +71,21 @@ func (s *Shard) Leave(now int64, r *LeaveRequest) *LeaveResponse {
 		return g.leaveClassic(now, r)
 	}
 	g := s.classic(r.Group)
-	answer := &LeaveResponse{Members: make([]LeftMember, len(r.Members))}
+	resp := &LeaveResponse{Members: make([]LeftMember, len(r.Members))}
 	left := false
 	for i, l := range r.Members {
 		code := wire.UnknownMemberID
 		if g != nil {
 			code = s.leave(g, l)
 		}
-		answer.Members[i] = LeftMember{l.Member, l.Instance, code}
+		resp.Members[i] = LeftMember{l.Member, l.Instance, code}
 		left = left || code == wire.None
 	}
 	if left && g.state != Empty {
 		s.prepareOrComplete(now, g)
 		s.emitDeparture(g)
 	}
-	return answer
+	return resp
 }
 
 func (s *Shard) leave(g *classicGroup, l LeavingMember) wire.Code {

@@ -87,7 +87,7 @@ func (s *Shard) stayInShareGroup(now int64, c *Client, r *wire.ShareGroupHeartbe
 	if m != nil {
 		info, was = m.memberInfo, m.data
 	}
-	// The members do not report their partitions. An older epoch shows that an answer was lost.
+	// The members do not report their partitions. An older epoch shows that a response was lost.
 	behind := m == nil || m.epoch != r.MemberEpoch
 	info, topics := info.updated(c, wire.NullString{}, r.RackID, -1), was.updated(r.SubscribedTopicNames)
 	if m == nil || info != m.memberInfo || topics != was {

@@ -15,7 +15,7 @@ import (
 type endpointTable struct {
 	rows []wire.StreamsGroupHeartbeatResponseEndpointPartitions // not nil
 	// version is a hash of the rows, or 0 without rows. A client sends it back, and gets the rows when
-	// it differs. Kafka has a counter here, which begins anew after a failover.
+	// it differs. Kafka has a counter here, which restarts after a failover.
 	version int32
 }
 

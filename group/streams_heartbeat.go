@@ -242,8 +242,8 @@ func (g *streamsGroup) checkTopology(t *streams.Topology) Refusal {
 }
 
 // checkOwned refuses tasks that the topology does not have. The member may still hold such a task
-// after a source topic was created anew with fewer partitions. After a lost response it may report a
-// standby task that has become active.
+// after a source topic was created again with fewer partitions. After a lost response it may report
+// a standby task that has become active.
 func (g *streamsGroup) checkOwned(m *streamsMember, owned slots) Refusal {
 	if len(owned) == 0 || !g.ready() {
 		return Refusal{}

@@ -25,7 +25,7 @@ func (s *Shard) Sync(now int64, r *SyncRequest, done func(*SyncResponse)) {
 		return
 	}
 	// the connection of an earlier sync was given up
-	m.answerSync(&SyncResponse{Code: wire.RebalanceInProgress})
+	m.respondToSync(&SyncResponse{Code: wire.RebalanceInProgress})
 	m.sync = done
 	if m.id == g.leader {
 		s.assign(now, g, r.Assignments)
@@ -84,18 +84,18 @@ func (s *Shard) assign(now int64, g *classicGroup, assignments []Assignment) {
 	g.turn(now, Stable)
 	for _, m := range g.members {
 		if m.sync != nil {
-			m.answerSync(g.assigned(m))
+			m.respondToSync(g.assigned(m))
 			s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
 		}
 	}
 }
 
-// refuseSyncs answers all waiting syncs with an error. The sessions of their members start again,
-// because they were not checked meanwhile.
+// refuseSyncs responds to all waiting syncs with an error. The sessions of their members start
+// again, because they were not checked meanwhile.
 func (s *Shard) refuseSyncs(now int64, g *classicGroup, code wire.Code) {
 	for _, m := range g.members {
 		m.assign(nil)
-		if m.answerSync(&SyncResponse{Code: code}) {
+		if m.respondToSync(&SyncResponse{Code: code}) {
 			s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
 		}
 	}

@@ -38,7 +38,7 @@ func (s *Shard) emitDeparture(g *classicGroup) {
 }
 
 // unfinishedValue returns the record of a group that rebalances. It leaves out members whose first
-// join is not answered, because their clients may not know their ids.
+// join has no response, because their clients may not know their ids.
 func (g *classicGroup) unfinishedValue() *groupValue {
 	v := g.value()
 	v.Members = slices.DeleteFunc(v.Members, func(m memberValue) bool { return g.byID[m.ID].isNew })

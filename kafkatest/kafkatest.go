@@ -118,9 +118,9 @@ func (k *Cluster) Restart(brokers ...int) {
 // PowerCut cuts the power of all machines and starts the brokers again. Exactly the data that was
 // not synced is lost.
 //
-// By default nothing that a broker has acknowledged is lost, because it syncs before it answers. A
-// topic with the setting millrace.durability=os behaves like a topic of Apache Kafka, whose
-// acknowledged records can be lost:
+// By default nothing that a broker has acknowledged is lost, because it syncs before it
+// acknowledges. A topic with the setting millrace.durability=os behaves like a topic of Apache
+// Kafka, whose acknowledged records can be lost:
 //
 //	k.CreateTopic("orders", 1, "millrace.durability=os")
 func (k *Cluster) PowerCut() {

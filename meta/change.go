@@ -85,7 +85,7 @@ func (c *change) record() (r PartitionChangeRecord, ok bool) {
 	}
 	r = PartitionChangeRecord{TopicID: c.topic.ID, Number: c.number, Leader: LeaderUnchanged, Unclean: dirty}
 	// A new leader epoch also begins when a replica is removed. Otherwise the removed replica could
-	// still answer in the present epoch.
+	// still respond in the present epoch.
 	if leader != c.was.Leader || !covers(c.replicas, c.was.Replicas) {
 		r.Leader = leader
 	}

@@ -27,7 +27,7 @@ type Replica struct {
 	LeaderEpoch int32
 }
 
-// HeartbeatAnswer is the answer to a heartbeat. Send it only after the records that were returned
+// HeartbeatAnswer is the response to a heartbeat. Send it only after the records that were returned
 // with it are in the log.
 type HeartbeatAnswer struct {
 	CaughtUp bool // the broker has applied its own registration

@@ -7,7 +7,7 @@ import (
 )
 
 // Node is a member of the metadata quorum: a voter or an observer. It is immutable. The image has
-// nodes once the founders of the cluster have been recorded. A single node has none.
+// nodes once the initial voters of the cluster have been recorded. A single node has none.
 type Node struct {
 	ID int32
 	// Raft is the id of the node in Raft. It differs for each directory, so a node that lost its
@@ -53,18 +53,18 @@ func (im *Image) VoterCount() (count int) {
 
 // WriteFounders returns the records that name the first voters of a cluster. It returns none if the
 // image already has members.
-func WriteFounders(im *Image, founders []Node) (rs []Record) {
+func WriteFounders(im *Image, initialVoters []Node) (rs []Record) {
 	if im.NodeCount() > 0 {
 		return nil
 	}
-	for _, n := range founders {
+	for _, n := range initialVoters {
 		rs = append(rs, NodeRecord{n})
 	}
 	return rs
 }
 
-// errUnwritten refuses requests that arrive before the founders have been recorded. The caller
-// repeats them.
+// errUnwritten refuses requests that arrive before the initial voters have been recorded. The
+// caller repeats them.
 var errUnwritten = refused(wire.NotController, "The first voters of the metadata quorum have not been recorded yet")
 
 // AdmitNode adds a node to the metadata quorum as an observer, or records its new address.

@@ -36,8 +36,8 @@ const (
 )
 
 // ballot is the state that a voter must not forget: the newest term that it knows, its vote in that
-// term, and an index up to which all entries were committed. It also holds the founders of the
-// quorum and their directories.
+// term, and an index up to which all entries were committed. It also holds the initial voters of
+// the quorum and their directories.
 type ballot struct {
 	term, vote, commit uint64
 	// voters is ordered by id, except for the last one if the owner joined later.
@@ -55,11 +55,11 @@ type voterID struct {
 	directory wire.UUID
 }
 
-// founders returns the voters with which the log begins.
-func (b *ballot) founders() (list []meta.Node) {
+// initialVoters returns the voters with which the log begins.
+func (b *ballot) initialVoters() (list []meta.Node) {
 	for _, v := range b.voters {
 		if v.id >= 0 {
-			list = append(list, founder(v.id, v.directory))
+			list = append(list, initialVoter(v.id, v.directory))
 		}
 	}
 	return list
@@ -68,13 +68,13 @@ func (b *ballot) founders() (list []meta.Node) {
 // owner returns the Raft id and the directory of the given node, if this is its ballot. ok is false
 // if the ballot belongs to another node.
 func (b *ballot) owner(node int32) (id uint64, directory wire.UUID, ok bool) {
-	// A founder that has lost its disk occurs twice; the last entry counts.
+	// An initial voter that has lost its disk occurs twice; the last entry counts.
 	for _, v := range slices.Backward(b.voters) {
 		switch v.id {
 		case ^node:
 			return RaftID(node, v.directory), v.directory, true
 		case node:
-			return founderID(node), v.directory, true
+			return initialVoterID(node), v.directory, true
 		}
 	}
 	return 0, directory, false

@@ -13,7 +13,7 @@ import (
 )
 
 // Limits in bytes of one decision, of a group of decisions that share a flush, and of all
-// uncommitted decisions of a leader. A batch must fit into a segment, and an answer must not wait
+// uncommitted decisions of a leader. A batch must fit into a segment, and a response must not wait
 // for ever longer groups.
 const (
 	maxProposalBytes = 16 << 20
@@ -87,7 +87,7 @@ type decision struct {
 	began int64
 }
 
-// waiting is a decided proposal. Its answer waits until the entry at index is applied.
+// waiting is a decided proposal. Its response waits until the entry at index is applied.
 type waiting struct {
 	index uint64
 	done  func(im *meta.Image, err error)
@@ -149,7 +149,7 @@ func (v *voter) decide() bool {
 		v.waiting = append(v.waiting, waiting{v.last, p.done, err})
 	}
 	v.inbox = append(v.inbox[:0:0], v.inbox[n:]...)
-	v.answer() // answer proposals without records
+	v.respond() // respond to proposals without records
 	return n > 0 || stated
 }
 
@@ -267,8 +267,8 @@ func (v *voter) ownDecision(e *raftpb.Entry) (d decision, ok bool) {
 	return d, true
 }
 
-// answer calls the done funcs of the proposals whose entries are applied, in order.
-func (v *voter) answer() {
+// respond calls the done funcs of the proposals whose entries are applied, in order.
+func (v *voter) respond() {
 	n := 0
 	for n < len(v.waiting) && v.waiting[n].index <= v.applied {
 		n++

@@ -267,7 +267,7 @@ func (d *disk) cut(oldest snapshotName, now int64) error {
 // install replaces the log by a snapshot from the leader. The snapshot is durable before the log is
 // reset.
 func (d *disk) install(s snapshot) (size int64, err error) {
-	if err = d.store.makeFolder(); err != nil { // the log may have no directory yet
+	if err = d.store.makeDir(); err != nil { // the log may have no directory yet
 		return 0, err
 	}
 	if size, _, err = d.store.write(s); err != nil {

@@ -10,17 +10,17 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Introduction is the answer of a node to another node that looks for its quorum.
+// Introduction is the response of a node to another node that looks for its quorum.
 type Introduction struct {
 	Node      int32
 	Directory wire.UUID
 	ClusterID string      // "" before the cluster has an id that other nodes know
-	Founders  []meta.Node // founders of its quorum; nil if the node is looking for one, too
-	Nodes     []meta.Node // present members of that quorum; nil: the founders
-	// Sees lists the nodes that answered at the configured addresses. It is nil until all have
-	// answered.
+	Founders  []meta.Node // initial voters of its quorum; nil if the node is looking for one, too
+	Nodes     []meta.Node // present members of that quorum; nil: the initial voters
+	// Sees lists the nodes that responded at the configured addresses. It is nil until all have
+	// responded.
 	Sees []meta.Node
-	// Incarnation identifies the process that answers. It is zero in older releases.
+	// Incarnation identifies the process that responds. It is zero in older releases.
 	Incarnation wire.UUID `json:",omitzero"`
 	// Replicates states that the node wants a new cluster to keep three replicas by default.
 	Replicates bool `json:",omitempty"`
@@ -39,21 +39,21 @@ func (a *Introduction) Member(node int32) *meta.Node {
 }
 
 // FindQuorum finds the quorum of a node that does not belong to one yet. asked holds the configured
-// addresses, and answers the latest answer from each, or nil. The result is nil if it is too early
-// to decide. Then the node asks again. The nodes that answered are stored in me.Sees, for other
-// nodes that ask.
+// addresses, and responses has the latest response from each, or nil. The result is nil if it is
+// too early to decide. Then the node asks again. The nodes that responded are stored in me.Sees,
+// for other nodes that ask.
 //
-// If an answer names a quorum, the node joins it. A new quorum is founded by all configured nodes,
-// under three conditions: all have answered, none belongs to a quorum, and each sees the same nodes
-// with the same directories. So nodes with the same configured addresses never found two quorums,
-// even if some restart or lose their disks meanwhile. A founder stores the result, and reports it
-// from then on, also after a crash.
-func FindQuorum(me *Introduction, asked []string, answers []*Introduction) (*Introduction, error) {
+// If a response names a quorum, the node joins it. A new quorum is created by all configured nodes,
+// under three conditions: all have responded, none belongs to a quorum, and each sees the same
+// nodes with the same directories. So nodes with the same configured addresses never found two
+// quorums, even if some restart or lose their disks meanwhile. An initial voter stores the result,
+// and reports it from then on, also after a crash.
+func FindQuorum(me *Introduction, asked []string, responses []*Introduction) (*Introduction, error) {
 	me.Sees = nil
 	var found *Introduction
 	at := ""
-	sees := make([]meta.Node, 0, len(answers))
-	for i, a := range answers {
+	sees := make([]meta.Node, 0, len(responses))
+	for i, a := range responses {
 		switch {
 		case a == nil:
 			continue
@@ -63,7 +63,7 @@ func FindQuorum(me *Introduction, asked []string, answers []*Introduction) (*Int
 		case a.ClusterID != "" && found.ClusterID != "" && a.ClusterID != found.ClusterID:
 			return nil, fmt.Errorf("%s belongs to the cluster %s, and %s to the cluster %s: configure the nodes of one cluster only", at, found.ClusterID, asked[i], a.ClusterID)
 		}
-		n := founder(a.Node, a.Directory)
+		n := initialVoter(a.Node, a.Directory)
 		n.Host = asked[i]
 		sees = append(sees, n)
 	}
@@ -81,9 +81,9 @@ func FindQuorum(me *Introduction, asked []string, answers []*Introduction) (*Int
 	}
 	me.Sees = sees
 	if !slices.ContainsFunc(sees, func(n meta.Node) bool { return n.Directory == me.Directory }) {
-		return nil, nil // the configured nodes found the quorum without this node
+		return nil, nil // the configured nodes create the quorum without this node
 	}
-	for _, a := range answers {
+	for _, a := range responses {
 		if a.Directory != me.Directory && !slices.EqualFunc(a.Sees, sees, sameNode) {
 			return nil, nil
 		}

@@ -106,7 +106,7 @@ func TestNodesThatCannotFoundOne(t *testing.T) {
 	if err := others(Introduction{Node: 2, Directory: wire.UUID{2}}, Introduction{Node: 2, Directory: wire.UUID{3}}); err == nil || !strings.Contains(err.Error(), "b:1 and c:1 are both node 2") {
 		t.Errorf("two nodes with one id: %v", err)
 	}
-	founders := []meta.Node{founder(2, wire.UUID{2})}
+	founders := []meta.Node{initialVoter(2, wire.UUID{2})}
 	if err := others(Introduction{Node: 2, ClusterID: "x", Founders: founders}, Introduction{Node: 3, ClusterID: "y", Founders: founders}); err == nil ||
 		!strings.Contains(err.Error(), "b:1 belongs to the cluster x, and c:1 to the cluster y") {
 		t.Errorf("two clusters: %v", err)

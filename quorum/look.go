@@ -12,7 +12,7 @@ import (
 // Look returns the image that results from the metadata log in a log directory, as far as the log
 // can be read. It changes no file. Without a metadata log the image is empty.
 func Look(fsys vfs.FS, dir string) *meta.Image {
-	store := &snapshots{fs: fsys, folder: folder(dir)}
+	store := &snapshots{fs: fsys, dir: partitionDir(dir)}
 	at := snapshot{image: meta.Empty()}
 	names, _ := store.list() // unreadable files are skipped
 	for _, name := range names {
@@ -23,7 +23,7 @@ func Look(fsys vfs.FS, dir string) *meta.Image {
 			}
 		}
 	}
-	entries, _ := fsys.ReadDir(store.folder)
+	entries, _ := fsys.ReadDir(store.dir)
 	var segments []string
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), ".log") {

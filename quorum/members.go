@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Members of the quorum are voters and observers. A leader records the founders in the image.
+// Members of the quorum are voters and observers. A leader records the initial voters in the image.
 // Before that, the ballot names them. A decision that changes the members is an entry of its own
 // kind, because Raft must know the change. It is a raftpb.ConfChange with the records as its
 // context. It changes one member, and the next change must wait until it is applied.
@@ -21,22 +21,22 @@ import (
 // in progress. The proposal may be repeated at once.
 var ErrMembersChange = errors.New("quorum: another change of the members of the metadata quorum is not finished yet")
 
-// founderID returns the Raft id of a founder. These ids begin at 1.
-func founderID(node int32) uint64 { return uint64(node) + 1 }
+// initialVoterID returns the Raft id of an initial voter. These ids begin at 1.
+func initialVoterID(node int32) uint64 { return uint64(node) + 1 }
 
-// RaftID returns the Raft id of a member that is not a founder. The id depends on the directory. So
-// a voter that has lost its disk returns under a new id, and its old votes and log position do not
-// count for it.
+// RaftID returns the Raft id of a member that is not an initial voter. The id depends on the
+// directory. So a voter that has lost its disk returns under a new id, and its old votes and log
+// position do not count for it.
 func RaftID(node int32, directory wire.UUID) uint64 {
-	return uint64(binary.BigEndian.Uint32(directory[:])|1<<31)<<32 | founderID(node)
+	return uint64(binary.BigEndian.Uint32(directory[:])|1<<31)<<32 | initialVoterID(node)
 }
 
 // nodeID returns the node id for a Raft id, or NoLeader for 0.
 func nodeID(id uint64) int32 { return int32(uint32(id)) - 1 }
 
-// founder returns a founder as a member of its quorum.
-func founder(node int32, directory wire.UUID) meta.Node {
-	return meta.Node{ID: node, Raft: founderID(node), Directory: directory, Votes: true}
+// initialVoter returns an initial voter as a member of its quorum.
+func initialVoter(node int32, directory wire.UUID) meta.Node {
+	return meta.Node{ID: node, Raft: initialVoterID(node), Directory: directory, Votes: true}
 }
 
 // membersOf returns all members according to an image.
@@ -46,7 +46,7 @@ func (v *voter) membersOf(im *meta.Image) (list []meta.Node) {
 		return true
 	})
 	if list == nil {
-		return v.disk.ballot.ballot.founders()
+		return v.disk.ballot.ballot.initialVoters()
 	}
 	return list
 }

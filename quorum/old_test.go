@@ -57,7 +57,7 @@ func writeOld(t *testing.T, fs *vfs.Mem, decisions, snapshotAfter int, roll bool
 			t.Fatal(err)
 		}
 		if i+1 == snapshotAfter {
-			f, err := fs.OpenFile(filepath.Join(folder(dataDir), fmt.Sprintf("%020d-%010d.checkpoint", im.Index()+1, 1)), os.O_CREATE|os.O_RDWR, 0o644)
+			f, err := fs.OpenFile(filepath.Join(partitionDir(dataDir), fmt.Sprintf("%020d-%010d.checkpoint", im.Index()+1, 1)), os.O_CREATE|os.O_RDWR, 0o644)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -12,8 +12,8 @@
 // proposals that have queued while it was busy. It decides them in order, each on the image that
 // results from the previous one, and appends a batch for each. One fdatasync makes all of them
 // durable, while the followers write them, too. Then the leader publishes the last image and
-// answers the proposals. So an answered or published decision is always committed. A decision
-// without an answer may be lost.
+// responds to the proposals. So an acknowledged or published decision is always committed. A
+// decision without a response may be lost.
 //
 // Snapshots of the image limit the part of the log that a start must replay. The two newest are
 // kept, with the log after the older one. So one damaged snapshot costs time, but no data. The
@@ -73,9 +73,9 @@ type Options struct {
 	// Fatal is called when the metadata log has failed and the process must end. nil: panic.
 	Fatal func(error)
 
-	// Found returns the founders of the quorum that this node belongs to, with their directories.
-	// Open calls it if the directory does not belong to a quorum yet, and waits for it. It is
-	// needed only with a Transport.
+	// Found returns the initial voters of the quorum that this node belongs to, with their
+	// directories. Open calls it if the directory does not belong to a quorum yet, and waits for
+	// it. It is needed only with a Transport.
 	Found func() ([]meta.Node, error)
 	// HasPartitions reports whether the node has partitions on its disks. Without a metadata log it
 	// has then lost one, and may have voted before. nil: it has none.
@@ -85,7 +85,7 @@ type Options struct {
 	// others joined. nil: no node does.
 	OthersVote func(cluster string) bool
 	// TrustCopy states that the directory has the last state of this node, even if it is a copy. The
-	// node then votes without the answers of all other voters.
+	// node then votes without the responses of all other voters.
 	TrustCopy bool
 
 	// Heartbeat is the interval of the leader's heartbeats. An election follows after 6 to 12
@@ -148,10 +148,10 @@ func (o *Options) send() func(to int32, message []byte) {
 
 // Quorum is the metadata log of this node.
 type Quorum struct {
-	options  Options
-	voter    *voter
-	founders []meta.Node
-	began    time.Time
+	options       Options
+	voter         *voter
+	initialVoters []meta.Node
+	began         time.Time
 
 	wake    chan struct{} // holds one value if there is work for the goroutine
 	stopped chan struct{} // closed when the goroutine has ended
@@ -193,7 +193,7 @@ func Open(o Options) (*Quorum, error) {
 	if err != nil {
 		return nil, err
 	}
-	q.voter, q.founders = v, v.disk.ballot.ballot.founders()
+	q.voter, q.initialVoters = v, v.disk.ballot.ballot.initialVoters()
 	if im := q.Image(); im.Index() >= 0 {
 		o.OnImage(meta.Empty(), im)
 	}
@@ -208,7 +208,7 @@ func (q *Quorum) Image() *meta.Image { return q.voter.status.image.Load() }
 func (q *Quorum) RaftID() uint64 { return q.voter.id }
 
 // Founders returns the first voters of the quorum. The metadata log begins with them.
-func (q *Quorum) Founders() []meta.Node { return q.founders }
+func (q *Quorum) Founders() []meta.Node { return q.initialVoters }
 
 // Propose queues a decision. Any goroutine may call it, and it does not block.
 //

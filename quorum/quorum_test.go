@@ -404,7 +404,7 @@ func TestSnapshotsBoundTheLog(t *testing.T) {
 	if start := n.q.voter.disk.log.LogStart(); start != list[1].next {
 		t.Errorf("the log begins at %d, the older snapshot ends at %d", start, list[1].next)
 	}
-	entries, err := fs.ReadDir(folder(dataDir))
+	entries, err := fs.ReadDir(partitionDir(dataDir))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -431,7 +431,7 @@ func TestSnapshotsBoundTheLog(t *testing.T) {
 	if _, err := reopen(clone(fs)); err != nil {
 		t.Fatal(err)
 	}
-	newest, oldest := filepath.Join(folder(dataDir), names[0]), filepath.Join(folder(dataDir), names[1])
+	newest, oldest := filepath.Join(partitionDir(dataDir), names[0]), filepath.Join(partitionDir(dataDir), names[1])
 
 	damaged := clone(fs)
 	flip(t, damaged, newest)
@@ -485,7 +485,7 @@ func TestSnapshotsFailSoftly(t *testing.T) {
 	if n.q.Image().Hash() != want {
 		t.Error("another image came back")
 	}
-	entries, err := fs.ReadDir(folder(dataDir))
+	entries, err := fs.ReadDir(partitionDir(dataDir))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -612,10 +612,10 @@ func TestAnotherClustersLogIsRefused(t *testing.T) {
 func TestKafkasDirectoryIsRefused(t *testing.T) {
 	// Represents the first batch of a new leader.
 	_, control := record.AppendControl(nil, record.Marker{Timestamp: 1})
-	folderOf := func(fs *vfs.Mem) string {
+	dirOf := func(fs *vfs.Mem) string {
 		n := mustStart(t, fs, Options{})
 		n.stop(true)
-		return folder(dataDir)
+		return partitionDir(dataDir)
 	}
 	write := func(fs *vfs.Mem, name string) {
 		if err := fs.MkdirAll(filepath.Dir(name), 0o755); err != nil {
@@ -632,7 +632,7 @@ func TestKafkasDirectoryIsRefused(t *testing.T) {
 	}
 	for _, file := range []string{"00000000000000000000.log", "00000000000000000007-0000000002.checkpoint"} {
 		fs := vfs.NewMem()
-		write(fs, filepath.Join(folderOf(fs), file))
+		write(fs, filepath.Join(dirOf(fs), file))
 		if n, err := start(t, fs, Options{}); !errors.Is(err, ErrKafka) {
 			t.Errorf("%s: %v", file, err)
 			if n != nil {

@@ -17,13 +17,13 @@ import (
 // the log lacks. A recovery has these steps:
 //
 //  1. The voter asks all other voters for their terms and the ends of their logs. It does not vote
-//     until all have answered.
-//  2. It enters a term above all answers. Each of its forgotten votes went to one of these voters,
-//     so it has never voted in that term. The leader steps down, and its successor does not count on
-//     the forgotten acknowledgements.
+//     until all have responded.
+//  2. It enters a term above all responses. Each of its forgotten votes went to one of these
+//     voters, so it has never voted in that term. The leader steps down, and its successor does not
+//     count on the forgotten acknowledgements.
 //  3. It votes only for a candidate whose log is as complete as those of all other voters.
-//  4. The recovery ends when it has applied an entry of a term above the answers. Its log then has
-//     all committed entries again.
+//  4. The recovery ends when it has applied an entry of a term above the responses. Its log then
+//     has all committed entries again.
 //
 // The question is a pre-vote for term 1, which changes nothing in its receiver. Older releases
 // refuse it with their term, and tell the end of their log in their own pre-votes.
@@ -35,7 +35,7 @@ type recovery struct {
 	ends         map[uint64]entryID // by Raft id: the last entry of the member's log
 }
 
-// recoveryContext marks the question of a recovery and its answer.
+// recoveryContext marks the question of a recovery and its response.
 var recoveryContext = []byte("recovery")
 
 // entryID identifies an entry of the log.
@@ -90,7 +90,7 @@ func (v *voter) beginRecovery(why string) {
 	v.recovery = &recovery{began: -1, fence: v.term, heard: map[uint64]bool{}, ends: map[uint64]entryID{}}
 	v.disk.ballot.copied = true
 	v.status.restored.Store(true)
-	v.o.Log.Warn("this directory may be an older copy; the node does not vote until all other voters have answered", "dir", v.o.Path, "why", why)
+	v.o.Log.Warn("this directory may be an older copy; the node does not vote until all other voters have responded", "dir", v.o.Path, "why", why)
 }
 
 // witnesses returns the members that a recovery must hear. These are the other voters. Without a
@@ -151,13 +151,13 @@ func (v *voter) tickRecovery() {
 		v.status.awaited.Store(&silent)
 		if silent != nil && !r.warned && v.now-r.began >= 4*v.election() {
 			r.warned = true
-			v.o.Log.Warn("this node does not vote until these voters have answered, because its directory is a copy", "voters", silent)
+			v.o.Log.Warn("this node does not vote until these voters have responded, because its directory is a copy", "voters", silent)
 		}
 	}
 	v.advanceRecovery()
 }
 
-// advanceRecovery enters the new term, or ends the recovery, when all witnesses have answered.
+// advanceRecovery enters the new term, or ends the recovery, when all witnesses have responded.
 func (v *voter) advanceRecovery() {
 	if !v.heardAll() {
 		return
@@ -276,8 +276,8 @@ func (q *Quorum) Restored() bool { return q.voter.status.restored.Load() }
 // The copy lacks the records of that run.
 func (q *Quorum) OwnsEpoch(epoch int64) bool { return epoch < q.voter.status.ownEnd }
 
-// Awaited returns the voters without whose answers this node does not vote, because it is Restored.
-// Any goroutine may call it.
+// Awaited returns the voters without whose responses this node does not vote, because it is
+// Restored. Any goroutine may call it.
 func (q *Quorum) Awaited() []int32 {
 	if list := q.voter.status.awaited.Load(); list != nil {
 		return *list

@@ -255,7 +255,7 @@ func TestTheFirstVoterRemembersThatOthersVote(t *testing.T) {
 		s.until("the members have changed", func() bool { return done })
 	}
 	step(func(then func()) {
-		s.settled(func(im *meta.Image) bool { return im.NodeCount() > 0 }, func(im *meta.Image) ([]meta.Record, error) { return meta.WriteFounders(im, s.founders), nil }, then)
+		s.settled(func(im *meta.Image) bool { return im.NodeCount() > 0 }, func(im *meta.Image) ([]meta.Record, error) { return meta.WriteFounders(im, s.initialVoters), nil }, then)
 	})
 	early := first.v.disk.ballot.ballot
 	for range 2 {

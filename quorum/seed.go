@@ -11,23 +11,24 @@ import (
 )
 
 // Seed creates the metadata log of a new cluster that begins with an image, in a new directory. All
-// nodes of the cluster must get the same image and the same founders, with their directories. The
-// image must have no members, because the first leader records them with their addresses. founders
-// is nil for a node that runs alone. A node that is not a founder joins as an observer.
+// nodes of the cluster must get the same image and the same initial voters, with their directories.
+// The image must have no members, because the first leader records them with their addresses.
+// initialVoters is nil for a node that runs alone. A node that is not an initial voter joins as an
+// observer.
 //
 // The directory counts as a copy, because its node may have voted in another directory from the same
-// seed. So the node votes only after all other voters have answered.
-func Seed(dir *engine.Dir, node int32, im *meta.Image, founders []meta.Node) error {
+// seed. So the node votes only after all other voters have responded.
+func Seed(dir *engine.Dir, node int32, im *meta.Image, initialVoters []meta.Node) error {
 	first := snapshot{next: 1, term: firstTerm, image: im}
 	if err := metadataLog(dir).ResetTo(first.next); err != nil {
 		return err
 	}
-	store := snapshots{fs: vfs.OS, folder: folder(dir.Path())}
-	if _, _, err := store.write(first); err != nil || founders == nil {
+	store := snapshots{fs: vfs.OS, dir: partitionDir(dir.Path())}
+	if _, _, err := store.write(first); err != nil || initialVoters == nil {
 		return err
 	}
 	b := ballot{term: first.term, commit: uint64(first.next)}
-	for _, m := range founders {
+	for _, m := range initialVoters {
 		b.voters = append(b.voters, voterID{m.ID, m.Directory})
 	}
 	slices.SortFunc(b.voters, func(a, b voterID) int { return cmp.Compare(a.id, b.id) })

@@ -55,12 +55,12 @@ type sim struct {
 	snapshots int // installed snapshots
 	deaths    int
 
-	founders  []meta.Node
-	replacing bool // a disk is lost, and its node does not vote again yet
-	joined    int  // number of nodes and disks that joined
-	promoted  int
-	demoted   int
-	lost      int // number of lost disks of voters
+	initialVoters []meta.Node
+	replacing     bool // a disk is lost, and its node does not vote again yet
+	joined        int  // number of nodes and disks that joined
+	promoted      int
+	demoted       int
+	lost          int // number of lost disks of voters
 }
 
 type simNode struct {
@@ -122,9 +122,9 @@ func newSim(t testing.TB, seed uint64, voters int) *sim {
 	}
 	for range voters {
 		n := s.add()
-		f := founder(n.id, n.newDisk())
+		f := initialVoter(n.id, n.newDisk())
 		f.Host, f.Port = "node", 1
-		s.founders = append(s.founders, f)
+		s.initialVoters = append(s.initialVoters, f)
 	}
 	if voters == 1 {
 		s.nodes[0].o.Transport = nil // a single node
@@ -138,7 +138,7 @@ func (s *sim) add() *simNode {
 	n := &simNode{s: s, at: i, id: int32(i), rand: rand.New(rand.NewPCG(s.seed, 100+uint64(i)))}
 	n.o = Options{
 		Path: dataDir, NodeID: n.id, Rand: n.rand.Uint64,
-		Found:           func() ([]meta.Node, error) { return s.founders, nil },
+		Found:           func() ([]meta.Node, error) { return s.initialVoters, nil },
 		Now:             func() int64 { return 1_700_000_000_000 + s.now },
 		OnImage:         func(_, _ *meta.Image) {},
 		Fatal:           func(err error) { n.s.note("node %d ends: %v", n.id, err) },
@@ -607,7 +607,7 @@ func (s *sim) operate() {
 	}
 	im := leader.v.image
 	if im.NodeCount() == 0 {
-		s.settled(func(im *meta.Image) bool { return im.NodeCount() > 0 }, func(im *meta.Image) ([]meta.Record, error) { return meta.WriteFounders(im, s.founders), nil }, again)
+		s.settled(func(im *meta.Image) bool { return im.NodeCount() > 0 }, func(im *meta.Image) ([]meta.Record, error) { return meta.WriteFounders(im, s.initialVoters), nil }, again)
 		return
 	}
 	var voters, observers []meta.Node
@@ -620,7 +620,7 @@ func (s *sim) operate() {
 		return true
 	})
 	switch kind := s.rand.IntN(4); {
-	case kind == 0 && len(s.nodes) < len(s.founders)+2:
+	case kind == 0 && len(s.nodes) < len(s.initialVoters)+2:
 		n := s.add()
 		n.out = true
 		s.admit(n, n.newDisk(), again)

@@ -66,11 +66,11 @@ func decodeSnapshot(b []byte) (s snapshot, err error) {
 
 // snapshots reads and writes the snapshot files of a metadata log.
 type snapshots struct {
-	fs     vfs.FS
-	folder string
+	fs  vfs.FS
+	dir string
 }
 
-func folder(dir string) string { return filepath.Join(dir, Topic+"-0") }
+func partitionDir(dir string) string { return filepath.Join(dir, Topic+"-0") }
 
 // snapshotName is the content of a snapshot's file name.
 type snapshotName struct {
@@ -91,7 +91,7 @@ func parseSnapshotName(name string) (n snapshotName, ok bool) {
 
 // list returns the snapshots, newest first.
 func (s *snapshots) list() ([]snapshotName, error) {
-	entries, err := s.fs.ReadDir(s.folder)
+	entries, err := s.fs.ReadDir(s.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -108,23 +108,23 @@ func (s *snapshots) list() ([]snapshotName, error) {
 	return names, nil
 }
 
-// makeFolder creates the directory of the log durably.
-func (s *snapshots) makeFolder() error {
-	if err := s.fs.MkdirAll(s.folder, 0o755); err != nil {
+// makeDir creates the directory of the log durably.
+func (s *snapshots) makeDir() error {
+	if err := s.fs.MkdirAll(s.dir, 0o755); err != nil {
 		return err
 	}
-	return s.fs.SyncDir(filepath.Dir(s.folder))
+	return s.fs.SyncDir(filepath.Dir(s.dir))
 }
 
 // clear removes incomplete snapshots.
 func (s *snapshots) clear() error {
-	entries, err := s.fs.ReadDir(s.folder)
+	entries, err := s.fs.ReadDir(s.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), snapshotSuffix+partSuffix) {
-			err = errors.Join(err, s.fs.Remove(filepath.Join(s.folder, e.Name())))
+			err = errors.Join(err, s.fs.Remove(filepath.Join(s.dir, e.Name())))
 		}
 	}
 	return err
@@ -154,7 +154,7 @@ func (s *snapshots) load() (newest snapshot, size int64, damage []error, err err
 			err = fmt.Errorf("its content is that of %s", snapshotName{found.next, found.term})
 		}
 		if err != nil {
-			damage = append(damage, fmt.Errorf("snapshot %s: %w", filepath.Join(s.folder, name.String()), err))
+			damage = append(damage, fmt.Errorf("snapshot %s: %w", filepath.Join(s.dir, name.String()), err))
 			continue
 		}
 		return found, int64(len(b)), damage, nil
@@ -163,7 +163,7 @@ func (s *snapshots) load() (newest snapshot, size int64, damage []error, err err
 }
 
 func (s *snapshots) read(name string) ([]byte, error) {
-	f, err := s.fs.OpenFile(filepath.Join(s.folder, name), os.O_RDONLY, 0)
+	f, err := s.fs.OpenFile(filepath.Join(s.dir, name), os.O_RDONLY, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +187,7 @@ func (s *snapshots) write(of snapshot) (size int64, oldest snapshotName, err err
 	name := snapshotName{of.next, of.term}.String()
 	if err := s.writePart(name+partSuffix, b); err != nil {
 		// On a full disk the part holds the space that the log needs. A start removes it, too.
-		_ = s.fs.Remove(filepath.Join(s.folder, name+partSuffix))
+		_ = s.fs.Remove(filepath.Join(s.dir, name+partSuffix))
 		return 0, oldest, err
 	}
 	back, err := s.read(name + partSuffix)
@@ -197,10 +197,10 @@ func (s *snapshots) write(of snapshot) (size int64, oldest snapshotName, err err
 	if !bytes.Equal(back, b) {
 		return 0, oldest, fmt.Errorf("snapshot %s: the bytes read back differ from those written", name)
 	}
-	if err := s.fs.Rename(filepath.Join(s.folder, name+partSuffix), filepath.Join(s.folder, name)); err != nil {
+	if err := s.fs.Rename(filepath.Join(s.dir, name+partSuffix), filepath.Join(s.dir, name)); err != nil {
 		return 0, oldest, err
 	}
-	if err := s.fs.SyncDir(s.folder); err != nil {
+	if err := s.fs.SyncDir(s.dir); err != nil {
 		return 0, oldest, err
 	}
 	names, err := s.list()
@@ -209,7 +209,7 @@ func (s *snapshots) write(of snapshot) (size int64, oldest snapshotName, err err
 	}
 	for len(names) > snapshotsKept {
 		last := len(names) - 1
-		if err := s.fs.Remove(filepath.Join(s.folder, names[last].String())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := s.fs.Remove(filepath.Join(s.dir, names[last].String())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, oldest, err
 		}
 		names = names[:last]
@@ -221,7 +221,7 @@ func (s *snapshots) write(of snapshot) (size int64, oldest snapshotName, err err
 }
 
 func (s *snapshots) writePart(name string, b []byte) error {
-	f, err := s.fs.OpenFile(filepath.Join(s.folder, name), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o644)
+	f, err := s.fs.OpenFile(filepath.Join(s.dir, name), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o644)
 	if err != nil {
 		return err
 	}

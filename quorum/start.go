@@ -52,7 +52,7 @@ func (v *voter) start() error {
 		return err
 	}
 	committed := min(max(d.ballot.ballot.commit, uint64(newest.next), old), d.last())
-	if v.sole || d.ballot.ballot.term == 0 && len(d.ballot.ballot.founders()) == 1 && d.ballot.ballot.founders()[0].Raft == v.id {
+	if v.sole || d.ballot.ballot.term == 0 && len(d.ballot.ballot.initialVoters()) == 1 && d.ballot.ballot.initialVoters()[0].Raft == v.id {
 		committed = d.last() // a voter that has never asked for votes was alone
 	}
 	if committed, err = v.provenCommit(committed); err != nil {
@@ -67,8 +67,8 @@ func (v *voter) start() error {
 	return v.startAsCopy()
 }
 
-// identify finds the founders and the Raft id of this voter. An empty directory first has to find
-// its quorum. A directory with a log but without a ballot belonged to a single node.
+// identify finds the initial voters and the Raft id of this voter. An empty directory first has to
+// find its quorum. A directory with a log but without a ballot belonged to a single node.
 func (v *voter) identify(empty bool) error {
 	b, own := &v.disk.ballot, voterID{v.o.NodeID, v.o.Dir.ID()}
 	switch {
@@ -76,11 +76,11 @@ func (v *voter) identify(empty bool) error {
 	case v.sole || !empty:
 		b.ballot.voters = []voterID{own}
 	default:
-		founders, err := v.o.Found()
+		initialVoters, err := v.o.Found()
 		if err != nil {
 			return err
 		}
-		for _, m := range founders {
+		for _, m := range initialVoters {
 			b.ballot.voters = append(b.ballot.voters, voterID{m.ID, m.Directory})
 		}
 		slices.SortFunc(b.ballot.voters, func(a, b voterID) int { return cmp.Compare(a.id, b.id) })
@@ -88,10 +88,10 @@ func (v *voter) identify(empty bool) error {
 			b.ballot.voters = append(b.ballot.voters, voterID{^own.id, own.directory})
 		}
 		if len(b.ballot.voters) > maxVoters {
-			return fmt.Errorf("%d nodes would found the quorum, but at most %d are possible", len(founders), maxVoters-1)
+			return fmt.Errorf("%d nodes would create the quorum, but at most %d are possible", len(initialVoters), maxVoters-1)
 		}
 		b.copied = v.o.HasPartitions != nil && v.o.HasPartitions() && !v.o.TrustCopy
-		// This node must give the same answer to all later requests, also after a crash.
+		// This node must give the same response to all later requests, also after a crash.
 		if err := b.save(b.ballot); err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ func (v *voter) alignLog(newest snapshot, damage []error) error {
 	}
 	if known := d.ballot.ballot.commit; known > uint64(max(end, next)) {
 		return fmt.Errorf("%w: it ends at offset %d, and all below offset %d was committed. Restore the directory %s. Without it this node must not vote. "+
-			"To begin anew, start in an empty directory; records that only this node had are then lost", errLost, max(end, next), known, d.store.folder)
+			"To start again, start in an empty directory; records that only this node had are then lost", errLost, max(end, next), known, d.store.dir)
 	}
 	switch {
 	case end >= next:

@@ -69,7 +69,7 @@ type contact struct {
 	heard, caughtUp int64
 }
 
-// noteContact records an answer to the leader.
+// noteContact records a response to the leader.
 func (v *voter) noteContact(m *raftpb.Message) {
 	c := v.contacts[m.GetFrom()]
 	if c == nil {

@@ -77,7 +77,7 @@ func TestThreeQuorums(t *testing.T) {
 			t.Fatal(err)
 		}
 		dirs, disks = append(dirs, dir), append(disks, fs)
-		founders = append(founders, founder(id, dir.ID()))
+		founders = append(founders, initialVoter(id, dir.ID()))
 	}
 	for i, id := range ids {
 		q, err := Open(Options{Dir: dirs[i], FS: disks[i], Path: dataDir, NodeID: id, Transport: w, Found: func() ([]meta.Node, error) { return founders, nil }, Heartbeat: 25 * time.Millisecond,

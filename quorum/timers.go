@@ -18,7 +18,7 @@ import (
 const (
 	defaultHeartbeat = 75 // ms
 	electionBeats    = 6  // heartbeats
-	// snapshotBeats is the number of heartbeats until a snapshot without an answer counts as lost.
+	// snapshotBeats is the number of heartbeats until a snapshot without a response counts as lost.
 	snapshotBeats = 20
 	// successionDelay is the time in ms between the candidates that may follow a dead leader.
 	successionDelay = 15
@@ -47,7 +47,7 @@ func (t *timers) resetElectionTimer() {
 }
 
 // tick tells the voter the time in ms, from a clock that never goes back. A leader makes up for
-// missed ticks, for example after a long sync or a suspended process. It received no answers in
+// missed ticks, for example after a long sync or a suspended process. It received no responses in
 // that time. So a leader that was away for too long steps down before it does anything else.
 func (v *voter) tick(now int64) {
 	defer v.recoverRaftPanic()

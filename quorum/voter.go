@@ -16,9 +16,9 @@ import (
 // voter is a member of the metadata quorum: Raft, the log, the image that results from the
 // committed part of the log, and the open decisions of a leader. It has no goroutine and no clock.
 // Its driver is Quorum or a simulator. The driver tells it the time and passes it messages, and
-// then calls runDueWork. When that returns, all results are durable, sent and answered.
+// then calls runDueWork. When that returns, all results are durable, sent and acknowledged.
 //
-//	tick, step, propose ──> Raft ──Ready──> persist ──> send ──> apply ──> publish, answer
+//	tick, step, propose ──> Raft ──Ready──> persist ──> send ──> apply ──> publish, respond
 //	                          ↑ append, Propose │
 //	                          └──── decide <────┘   queued proposals share the flush
 //
@@ -81,7 +81,7 @@ func openVoter(o *Options, env environment) (*voter, error) {
 	}
 	v.disk = &disk{
 		log:          metadataLog(o.Dir),
-		store:        snapshots{fs: o.FS, folder: folder(o.Path)},
+		store:        snapshots{fs: o.FS, dir: partitionDir(o.Path)},
 		ballot:       ballotFile{fs: o.FS, path: o.Path, identify: env.identify},
 		await:        env.await,
 		makeSnapshot: v.raftSnapshot,
@@ -206,7 +206,8 @@ func (v *voter) persist() bool {
 	return true
 }
 
-// finish applies the committed entries, tells Raft that its work is done, and answers proposals.
+// finish applies the committed entries, tells Raft that its work is done, and responds to
+// proposals.
 func (v *voter) finish() {
 	rd, old := v.ready, v.image
 	for _, e := range rd.CommittedEntries {
@@ -224,7 +225,7 @@ func (v *voter) finish() {
 		}
 	}
 	v.publish(old)
-	v.answer()
+	v.respond()
 	if !v.leads {
 		v.abandonDecisions()
 	}

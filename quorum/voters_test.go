@@ -172,13 +172,13 @@ func TestALostLogIsRefused(t *testing.T) {
 		s.decided()
 		n := s.nodes[0]
 		fs := n.fs.CrashClone(rand.New(rand.NewPCG(1, 1)), 100)
-		if err := fs.RemoveAll(folder(dataDir)); err != nil {
+		if err := fs.RemoveAll(partitionDir(dataDir)); err != nil {
 			t.Fatal(err)
 		}
 		o := Options{NodeID: n.id, Transport: n.o.Transport}
 		if q, err := openOn(t, fs, o); err == nil {
 			t.Errorf("%d voters: it starts, at offset %d", voters, q.applied)
-		} else if !errors.Is(err, errLost) || !strings.Contains(err.Error(), folder(dataDir)) {
+		} else if !errors.Is(err, errLost) || !strings.Contains(err.Error(), partitionDir(dataDir)) {
 			t.Errorf("%d voters: %v", voters, err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// End commits or aborts the transaction of a producer. From version 5 on, the answer has the
+// End commits or aborts the transaction of a producer. From version 5 on, the response has the
 // producer id and epoch for the next transaction.
 func (s *Shard) End(now int64, r *EndRequest) ProducerResponse {
 	t := s.ids[r.TransactionalID]
@@ -57,7 +57,7 @@ func (s *Shard) endWithNextEpoch(now int64, t *transaction, r *EndRequest) Produ
 	case r.ProducerID != t.producerID && !replaced:
 		code = wire.InvalidProducerIDMapping
 	case (raised || replaced) && t.endedWithEpoch():
-		if t.state != complete(r.Commit) { // else the answer was lost, and the client gets it again
+		if t.state != complete(r.Commit) { // else the response was lost, and the client gets it again
 			code = wire.InvalidTxnState
 		}
 	case r.ProducerEpoch != t.producerEpoch:

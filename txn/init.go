@@ -74,7 +74,7 @@ func (s *Shard) nextProducer(t *transaction, r *InitRequest) wire.Code {
 	switch r.ProducerEpoch {
 	case t.producerEpoch:
 		return s.raiseEpoch(t)
-	case t.lastEpoch: // the answer to the same request was lost; the producer gets it again
+	case t.lastEpoch: // the response to the same request was lost; the producer gets it again
 		return wire.None
 	}
 	return fencedCode(r.Version >= 4)

@@ -7,7 +7,7 @@ import "github.com/millrace/millrace/wire"
 // client knows.
 
 // InitRequest asks for the producer id and epoch of a transactional id (InitProducerId). The
-// handler answers requests without a transactional id itself.
+// handler responds to requests without a transactional id itself.
 type InitRequest struct {
 	Version         int16
 	TransactionalID string
@@ -20,7 +20,7 @@ type InitRequest struct {
 }
 
 // ProducerResponse has the producer id and epoch for the next transaction. Both are -1 if Code is
-// not None, and in answers to EndTxn before version 5.
+// not None, and in responses to EndTxn before version 5.
 type ProducerResponse struct {
 	Code          wire.Code
 	ProducerID    int64

@@ -6,7 +6,7 @@
 // A [Shard] holds all transactional ids of one partition of __transaction_state. It is pure. It
 // gets the time and new producer ids from its caller. After each call, TakeRecords returns the
 // records to append to that partition, and TakeMarkers the markers to write to the partitions of
-// transactions. The caller holds each answer and each marker back until the records that were
+// transactions. The caller holds each response and each marker back until the records that were
 // emitted before it are durable. If the records cannot become durable, the caller drops the shard
 // and replays the partition into a new one. Nothing is rolled back here.
 //
@@ -16,8 +16,8 @@
 //	               └────> PrepareAbort  ──> CompleteAbort  ──> Ongoing or Empty
 //
 // A Prepare record is the decision. From then on the outcome is certain, and the client has its
-// answer. Complete follows when all partitions have their marker. Between the two, requests of the
-// producer get CONCURRENT_TRANSACTIONS, and the client repeats them.
+// response. Complete follows when all partitions have their marker. Between the two, requests of
+// the producer get CONCURRENT_TRANSACTIONS, and the client repeats them.
 package txn
 
 import (
@@ -110,8 +110,8 @@ type transaction struct {
 	id string
 	value
 	// lastEpoch is the epoch that the producer had before the current one. A request with it may
-	// be the repetition of a request whose answer was lost. -1: no repetition is expected. It is
-	// not in the records.
+	// be the repetition of a request whose response was lost. -1: no repetition is expected. It
+	// is not in the records.
 	lastEpoch int16
 	writing   *writing  // the markers that are not written yet, in a Prepare state
 	waiters   []*waiter // requests that wait for the end of the transaction

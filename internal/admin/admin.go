@@ -2,10 +2,10 @@
 // /livez and /readyz, and Go's profiles over HTTP. It reads a broker.View and changes nothing. The
 // console shares the listener, and guards its routes itself.
 //
-// It listens before the broker starts, so that /livez answers during the recovery of a log. Without
-// requests it costs one goroutine that waits for connections. The cost of requests is bounded: the
-// number of connections, their headers and times are limited here. Options.Series limits the size
-// of a metrics answer, and one such answer is gathered at a time.
+// It listens before the broker starts, so that /livez responds during the recovery of a log.
+// Without requests it costs one goroutine that waits for connections. The cost of requests is
+// bounded: the number of connections, their headers and times are limited here. Options.Series
+// limits the size of a metrics response, and one such response is gathered at a time.
 package admin
 
 import (
@@ -40,7 +40,7 @@ type Options struct {
 	// MetricsPassword returns the password of MetricsUser. It is called for each login, so a new
 	// password needs no restart. nil, or an error: only the users of the cluster can log in.
 	MetricsPassword func() (string, error)
-	// Series limits the series of topics and partitions in an answer, and also those of groups.
+	// Series limits the series of topics and partitions in a response, and also those of groups.
 	Series int
 	Log    *slog.Logger
 }
@@ -49,7 +49,7 @@ const (
 	maxConnections = 32
 	maxHeaderBytes = 16 << 10
 	headerTime     = 5 * time.Second  // time for the headers of a request to arrive
-	writeTime      = 20 * time.Second // time for an answer to be sent
+	writeTime      = 20 * time.Second // time for a response to be sent
 	// time between two requests; longer than the usual minute between two scrapes
 	idleTime = 90 * time.Second
 )
@@ -138,7 +138,7 @@ func (s *Server) ShowConsole(c Console) { s.console.Store(&c) }
 // Stopping makes /readyz report that the broker is stopping.
 func (s *Server) Stopping() { s.stopping.Store(true) }
 
-// Close ends the listener and all answers in progress.
+// Close ends the listener and all responses in progress.
 func (s *Server) Close() error {
 	err := s.http.Close()
 	s.ended.Wait()
@@ -158,7 +158,7 @@ func (s *Server) routes() *http.ServeMux {
 	return mux
 }
 
-// guard limits the time of each answer and refuses requests with a body. On loopback it also
+// guard limits the time of each response and refuses requests with a body. On loopback it also
 // refuses requests for other host names. It applies Options.Login to all routes but those of the
 // console.
 func (s *Server) guard(next http.Handler) http.Handler {
@@ -169,7 +169,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			return
 		}
 		if s.options.Loopback && !local(r.Host) {
-			http.Error(w, "this listener only answers requests for localhost", http.StatusMisdirectedRequest)
+			http.Error(w, "this listener only responds to requests for localhost", http.StatusMisdirectedRequest)
 			return
 		}
 		if r.ContentLength != 0 {
@@ -187,7 +187,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 	})
 }
 
-// setWriteTime sets the time that an answer has from now on.
+// setWriteTime sets the time that a response has from now on.
 func setWriteTime(w http.ResponseWriter, d time.Duration) {
 	// Fails only when the connection is closed.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(d))

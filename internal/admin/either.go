@@ -9,7 +9,7 @@ import (
 )
 
 // either is a listener that takes connections with and without TLS on one port. Health checks have
-// no certificate of the authority, and scrapers on other machines must not send passwords in clear
+// no certificate of the CA, and scrapers on other machines must not send passwords in clear
 // text.
 type either struct {
 	net.Listener

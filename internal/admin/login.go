@@ -28,7 +28,8 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// admitted reports whether a server with Options.Login serves the request. If not, it has answered.
+// admitted reports whether a server with Options.Login serves the request. If not, it has
+// responded.
 func (s *Server) admitted(w http.ResponseWriter, r *http.Request) bool {
 	peer, _ := netip.ParseAddrPort(r.RemoteAddr) // an invalid address is not on loopback
 	from := peer.Addr().Unmap()

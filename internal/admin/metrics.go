@@ -15,13 +15,13 @@ import (
 	"github.com/prometheus/common/expfmt"
 )
 
-// metrics answers scrapes.
+// metrics responds to scrapes.
 //
-// One answer is gathered at a time, and completely before any of it is sent. So a slow reader
-// delays only its own answer. Options.Series limits the size of an answer.
+// One response is gathered at a time, and completely before any of it is sent. So a slow reader
+// delays only its own response. Options.Series limits the size of a response.
 //
-// Prometheus' package expfmt encodes the answer. Its package client_golang is only the reference of
-// the tests: linked into the binary, it makes each start 7 % slower.
+// Prometheus' package expfmt encodes the response. Its package client_golang is only the reference
+// of the tests: linked into the binary, it makes each start 7 % slower.
 type metrics struct {
 	server *Server
 
@@ -29,10 +29,10 @@ type metrics struct {
 	scrape scrape
 }
 
-func (m *metrics) serve(w http.ResponseWriter, r *http.Request)       { m.answer(w, r, false) }
-func (m *metrics) serveDetail(w http.ResponseWriter, r *http.Request) { m.answer(w, r, true) }
+func (m *metrics) serve(w http.ResponseWriter, r *http.Request)       { m.respond(w, r, false) }
+func (m *metrics) serveDetail(w http.ResponseWriter, r *http.Request) { m.respond(w, r, true) }
 
-func (m *metrics) answer(w http.ResponseWriter, r *http.Request, detail bool) {
+func (m *metrics) respond(w http.ResponseWriter, r *http.Request, detail bool) {
 	if m.server.view.Load() == nil {
 		respond(w, http.StatusServiceUnavailable, m.server.unready())
 		return
@@ -42,7 +42,8 @@ func (m *metrics) answer(w http.ResponseWriter, r *http.Request, detail bool) {
 	_, _ = w.Write(body)       // the client may have gone
 }
 
-// body returns the answer in the format and encoding that the request accepts, and sets its headers.
+// body returns the response in the format and encoding that the request accepts, and sets its
+// headers.
 func (m *metrics) body(header http.Header, r *http.Request, detail bool) []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -100,7 +100,7 @@ func network(out *sink, n *broker.NodeStats, from, now *moment) {
 	out.counter("millrace_fetch_path_total", path, float64(s.Sendfile.Slices), "path", "sendfile")
 	out.counter("millrace_fetch_path_total", path, float64(s.Copied.Slices), "path", "copy")
 	out.counter("millrace_socket_stalls_total", "Times a client's socket was full.", float64(s.Stalls))
-	out.gauge("millrace_request_memory_bytes", "Memory of requests and of answers that have not been sent, as counted against queued.max.request.bytes.", float64(s.Reserved))
+	out.gauge("millrace_request_memory_bytes", "Memory of requests and of responses that have not been sent, as counted against queued.max.request.bytes.", float64(s.Reserved))
 	out.gauge("millrace_request_memory_waiters", "Connections that are not read because that memory is used up.", float64(s.BudgetWaiters))
 	out.counter("millrace_loop_wakeups_total", "Times event loops were woken.", float64(s.Passes))
 	for i, busy := range n.Busy {

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/recorder"
 )
 
-const requestSeconds = "Time from the wake-up that read a request until its answer was sent (total), and the phases of that time, which add up to it."
+const requestSeconds = "Time from the wake-up that read a request until its response was sent (total), and the phases of that time, which add up to it."
 
 // phasesOf returns the phases that requests of an API can have, without Throttle.
 func phasesOf(api string) []recorder.Phase {

@@ -57,13 +57,13 @@ func readText(path string) string {
 	return string(text)
 }
 
-// openFiles counts the entries of /proc/self/fd. Since Linux 6.2 the size of that folder is their
-// number, which saves a listing of many thousand names.
-func openFiles(folder string) (n int, ok bool) {
-	if info, err := os.Stat(folder); err == nil && info.Size() > 0 {
+// openFiles counts the entries of /proc/self/fd. Since Linux 6.2 the size of that directory is
+// their number, which saves a listing of many thousand names.
+func openFiles(dir string) (n int, ok bool) {
+	if info, err := os.Stat(dir); err == nil && info.Size() > 0 {
 		return int(info.Size()), true
 	}
-	f, err := os.Open(folder)
+	f, err := os.Open(dir)
 	if err != nil {
 		return 0, false
 	}

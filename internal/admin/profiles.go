@@ -33,7 +33,7 @@ func profiles(mux *http.ServeMux) {
 	}
 }
 
-// programName answers in place of the command line, whose arguments may have passwords and tokens.
+// programName responds in place of the command line, whose arguments may have passwords and tokens.
 func programName(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = w.Write([]byte(os.Args[0])) // the client may have gone

@@ -8,8 +8,8 @@ import (
 // requests writes the counters of requests by API.
 func (s *scrape) requests(out *sink, apis []broker.APIStats, from, now *moment) {
 	const (
-		total   = "Requests answered, by the first error code of the answer (only Produce and Fetch; NONE for others). CLOSED counts requests answered by closing the connection."
-		counted = "Requests answered."
+		total   = "Completed requests, by the first error code of the response (only Produce and Fetch; NONE for others). CLOSED counts requests that ended with the closing of the connection."
+		counted = "Completed requests."
 	)
 	for i := range apis {
 		a := &apis[i]
@@ -26,8 +26,8 @@ func (s *scrape) requests(out *sink, apis []broker.APIStats, from, now *moment) 
 			out.counter("millrace_requests_total", total, float64(n), "api", name, "error", code)
 			none -= n
 		}
-		// An error is counted a moment before its answer is sent. Without max the counter could go
-		// down.
+		// An error is counted a moment before its response is sent. Without max the counter could
+		// go down.
 		s.none[name] = max(s.none[name], none)
 		out.counter("millrace_requests_total", total, float64(s.none[name]), "api", name, "error", "NONE")
 		out.histogram("millrace_request_seconds", requestSeconds, &a.Took, "api", name, "phase", "total")
@@ -42,9 +42,9 @@ func (s *scrape) requests(out *sink, apis []broker.APIStats, from, now *moment) 
 
 // mbean writes the quantiles of Kafka's TotalTimeMs for the window.
 func mbean(out *sink, request string, a *broker.APIStats, from, now *moment) {
-	const help = "Time from the wake-up that read a request until its answer was sent, in milliseconds, over the last minutes."
+	const help = "Time from the wake-up that read a request until its response was sent, in milliseconds, over the last minutes."
 	quantiles(out, "kafka_network_requestmetrics_totaltimems", help, request, from.recent(now, a.Name))
-	out.counter("kafka_network_requestmetrics_totaltimems_count", "Requests answered.", float64(a.Took.Count()), "request", request)
+	out.counter("kafka_network_requestmetrics_totaltimems_count", "Completed requests.", float64(a.Took.Count()), "request", request)
 }
 
 // quantiles writes a histogram as the JMX exporter writes one of Kafka.

@@ -8,13 +8,13 @@ import (
 	"github.com/millrace/millrace/internal/node/observe"
 )
 
-// scrape makes the series of one answer at a time.
+// scrape makes the series of one response at a time.
 type scrape struct {
 	view   broker.View
 	log    *slog.Logger
 	series int // Options.Series
 	window window
-	warned map[string]extent // how far the last answer was reduced
+	warned map[string]extent // how far the last response was reduced
 	none   map[string]int64  // requests without an error, by API
 	sum    steady            // the counters of all topics
 }
@@ -48,7 +48,7 @@ func (s *scrape) collect(out *sink, detail bool) {
 	s.groups(out, detail)
 }
 
-// extent says how detailed an answer is.
+// extent says how detailed a response is.
 type extent int
 
 const (
@@ -124,22 +124,22 @@ func (s *scrape) groups(out *sink, detail bool) {
 	s.lagInTime(out, &list, timed, show == byPartition)
 	out.gauge("millrace_groups_left_out", "Groups that are not shown because of the length of their names or the number of their offsets.", float64(list.LeftOut))
 	out.gauge("millrace_groups_silent_partitions", "Partitions of __consumer_offsets whose coordinator has not responded in time. Their groups are not shown.", float64(list.Silent))
-	out.gauge("millrace_groups_lag_age_seconds", "Age of the oldest partition end that a lag was computed with; 0 while all leaders answer.", age.Seconds())
+	out.gauge("millrace_groups_lag_age_seconds", "Age of the oldest partition end that a lag was computed with; 0 while all leaders respond.", age.Seconds())
 	s.leftOut(out, "groups", detail, show, "groups", len(list.Groups))
 }
 
-// leftOut reports that an answer has less detail than requested. The answer itself has a metric for
-// that. The log gets a line when the detail has become less.
+// leftOut reports that a response has less detail than requested. The response itself has a metric
+// for that. The log gets a line when the detail has become less.
 func (s *scrape) leftOut(out *sink, of string, detail bool, show extent, args ...any) {
 	asked, path := byTopic, "/metrics"
 	if detail {
 		asked, path = byPartition, "/metrics/detail"
 	}
-	out.gauge("millrace_metrics_reduced", "By how many steps millrace.metrics.cardinality.limit has reduced this answer: from partitions to topics, from topics to all together.",
+	out.gauge("millrace_metrics_reduced", "By how many steps millrace.metrics.cardinality.limit has reduced this response: from partitions to topics, from topics to all together.",
 		float64(show-asked), "of", of)
 	if was := s.warned[of+path]; show-asked > was {
 		by := map[extent]string{byTopic: "topic", together: "nothing"}[show]
-		s.log.Warn("an answer has less detail than requested, because of millrace.metrics.cardinality.limit",
+		s.log.Warn("a response has less detail than requested, because of millrace.metrics.cardinality.limit",
 			append([]any{"path", path, "of", of, "limit", s.series, "shown by", by}, args...)...)
 	}
 	s.warned[of+path] = show - asked

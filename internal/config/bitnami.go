@@ -12,7 +12,7 @@ import (
 )
 
 // Bitnami's image takes Kafka's settings from variables KAFKA_CFG_*. It has variables of its own for
-// users and certificates, and copies the folder bitnamiMounted into bitnamiConfig at its start.
+// users and certificates, and copies the directory bitnamiMounted into bitnamiConfig at its start.
 const (
 	bitnamiPrefix  = "KAFKA_CFG_"
 	bitnamiMounted = "/bitnami/kafka/config"
@@ -68,7 +68,8 @@ func (e environment) isBitnami() bool {
 	return e.variables["ALLOW_PLAINTEXT_LISTENER"] != ""
 }
 
-// bitnamiFile returns the path of a file in one of Bitnami's folders for the configuration, or "".
+// bitnamiFile returns the path of a file in one of Bitnami's directories for the configuration, or
+// "".
 func (e environment) bitnamiFile(name string) string {
 	return firstFile(e.path(cmp.Or(e.variables["KAFKA_MOUNTED_CONF_DIR"], bitnamiMounted), name), e.path(bitnamiConfig, name))
 }
@@ -159,7 +160,7 @@ func (l *loader) keepNodeID() {
 	delete(l.set, "controller.quorum.voters")
 }
 
-// readBitnamiStores uses the files in the folder certs, unless the settings name other stores.
+// readBitnamiStores uses the files in the directory certs, unless the settings name other stores.
 func (l *loader) readBitnamiStores() {
 	file := func(name string) string { return l.env.bitnamiFile(filepath.Join("certs", name)) }
 	isSet := func(names ...string) bool {

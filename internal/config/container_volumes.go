@@ -28,7 +28,7 @@ func (l *loader) chooseDataDir() {
 	volume := l.env.usualVolume(mounts)
 	if single, set := l.set["log.dir"]; set && l.set["log.dirs"].source == Default {
 		// The images of Confluent and Bitnami always set log.dirs, which is stronger. Their users
-		// take KAFKA_LOG_DIR for the folder of the log files.
+		// take KAFKA_LOG_DIR for the directory of the log files.
 		if volume == "" && isBelow(single.text, mounts) && !hasData(l.env.path(ownVolume)) {
 			l.set["log.dirs"] = single
 		} else {

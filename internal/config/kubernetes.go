@@ -78,8 +78,8 @@ var serviceAccount = [...]struct{ variable, path string }{
 
 const (
 	apiServerTimeout = 10 * time.Second
-	// maxResource is the size of the largest answer that is read, in bytes. Kubernetes limits a secret
-	// to 1 MiB.
+	// maxResource is the size of the largest response that is read, in bytes. Kubernetes limits a
+	// secret to 1 MiB.
 	maxResource = 8 << 20
 )
 
@@ -133,7 +133,7 @@ func readResource(resource, name string) (map[string]string, error) {
 	return resourceValues(resource, response)
 }
 
-// resourceValues returns the values in the answer of the API server.
+// resourceValues returns the values in the response of the API server.
 func resourceValues(resource string, response *http.Response) (map[string]string, error) {
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResource+1))
 	switch {
@@ -142,11 +142,11 @@ func resourceValues(resource string, response *http.Response) (map[string]string
 	case response.StatusCode == http.StatusNotFound:
 		return nil, errors.New("the API server of Kubernetes has no such resource")
 	case response.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("the API server of Kubernetes answers %s", response.Status)
+		return nil, fmt.Errorf("the API server of Kubernetes responds with %s", response.Status)
 	case err != nil:
 		return nil, err
 	case len(text) > maxResource:
-		return nil, fmt.Errorf("the answer of the API server has more than %d bytes", maxResource)
+		return nil, fmt.Errorf("the response of the API server has more than %d bytes", maxResource)
 	}
 	if resource == "configmaps" {
 		var found struct{ Data map[string]string }
@@ -155,7 +155,7 @@ func resourceValues(resource string, response *http.Response) (map[string]string
 	}
 	var found struct{ Data map[string][]byte } // base64 in JSON
 	if err := json.Unmarshal(text, &found); err != nil {
-		return nil, errors.New("the answer of the API server cannot be decoded")
+		return nil, errors.New("the response of the API server cannot be decoded")
 	}
 	values := map[string]string{}
 	for key, value := range found.Data {

@@ -77,7 +77,7 @@ func TestValuesComeFromKubernetes(t *testing.T) {
 		"${secrets:kafka/node-3:none}":                                   "error: it has no such key",
 		"${secrets:kafka/none:x}":                                        "error: Kubernetes has no such resource",
 		"${secrets:kafka/forbidden:x}":                                   "error: give it a role with the verb get for secrets",
-		"${secrets:kafka/moved:x}":                                       "error: answers 302",
+		"${secrets:kafka/moved:x}":                                       "error: responds with 302",
 		"${secrets:kafka/html:x}":                                        "error: cannot be decoded",
 		"${secrets:kafka/../../nodes:x}":                                 "error: expected NAMESPACE/NAME:KEY",
 	} {

@@ -8,7 +8,7 @@ import (
 // DefaultReplicas is default.replication.factor in a cluster that replicates by default.
 const DefaultReplicas = 3
 
-// replicated has the defaults of a cluster that was founded with three or more voters and without a
+// replicated has the defaults of a cluster that was created with three or more voters and without a
 // configuration file. An acknowledged record then survives the loss of one node.
 var replicated = map[string]string{
 	"default.replication.factor":    strconv.Itoa(DefaultReplicas),

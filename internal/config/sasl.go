@@ -21,7 +21,7 @@ type SASL struct {
 	KeysTLS map[string]string
 	// Lifetimes has the longest session in ms by mechanism; 0: no limit.
 	Lifetimes map[string]int64
-	// FailureDelay is the time in ms before a failed login is answered.
+	// FailureDelay is the time in ms before the response to a failed login.
 	FailureDelay int64
 	MaxRequest   int // largest request before the login, in bytes
 	Warnings     []string

@@ -9,7 +9,7 @@ import (
 )
 
 // Durability is millrace.durability. It tells how safe a batch is when a request with acks=all is
-// answered.
+// acknowledged.
 type Durability uint8
 
 const (
@@ -21,9 +21,9 @@ const (
 // Sentence describes the durability of an acknowledged batch, for banners and reports.
 func (d Durability) Sentence() string {
 	return [...]string{
-		"acks=all is answered after fdatasync on every in-sync replica",
-		"acks=all is answered from the page cache of every in-sync replica; a flush begins within 50 ms",
-		"acks=all is answered from the page cache of every in-sync replica, flushed by the operating system",
+		"acks=all is acknowledged after fdatasync on every in-sync replica",
+		"acks=all is acknowledged from the page cache of every in-sync replica; a flush begins within 50 ms",
+		"acks=all is acknowledged from the page cache of every in-sync replica, flushed by the operating system",
 	}[d]
 }
 

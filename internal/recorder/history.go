@@ -17,7 +17,7 @@ const StepLength = 10 * time.Second
 // stepAPIs are the values of Step.API. The last one stands for all other APIs.
 var stepAPIs = [...]string{"Produce", "Fetch", "Other"}
 
-// Step has the histograms of the requests that one node has answered during StepLength.
+// Step has the histograms of the requests that one node has completed during StepLength.
 type Step struct {
 	Node int32  `json:"node"`
 	At   int64  `json:"at"`  // start, in ms since 1970

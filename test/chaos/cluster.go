@@ -47,7 +47,7 @@ func newCluster(dir, millrace, jars string, links bool, more ...string) (*cluste
 		c.links = map[[2]int]*link{}
 	}
 	for i := range nodes {
-		if err := os.MkdirAll(c.folder(i), 0o755); err != nil {
+		if err := os.MkdirAll(c.nodeDir(i), 0o755); err != nil {
 			return nil, err
 		}
 		var argv []string
@@ -59,7 +59,7 @@ func newCluster(dir, millrace, jars string, links bool, more ...string) (*cluste
 		if err != nil {
 			return nil, err
 		}
-		c.nodes[i] = brokerproc.Listening(c.folder(i), at.Clients[i], argv...)
+		c.nodes[i] = brokerproc.Listening(c.nodeDir(i), at.Clients[i], argv...)
 	}
 	client, err := kgo.NewClient(append(fastRetries(), kgo.SeedBrokers(at.Clients...))...)
 	if err != nil {
@@ -99,7 +99,7 @@ func (c *cluster) kafka(i int, jars string, more []string) ([]string, error) {
 		return append([]string{"java", "-Xms512m", "-Xmx512m", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
 			"-Djava.awt.headless=true", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", jars, class}, args...)
 	}
-	config := filepath.Join(c.folder(i), "server.properties")
+	config := filepath.Join(c.nodeDir(i), "server.properties")
 	settings := append(c.at.KafkaSettings(i), "log.dirs="+c.data(i), "group.initial.rebalance.delay.ms=0")
 	if err := os.WriteFile(config, []byte(strings.Join(append(settings, more...), "\n")), 0o644); err != nil {
 		return nil, err
@@ -111,9 +111,9 @@ func (c *cluster) kafka(i int, jars string, more []string) ([]string, error) {
 	return java("kafka.Kafka", config), nil
 }
 
-// folder has the log, the configuration and the data of a node.
-func (c *cluster) folder(i int) string { return filepath.Join(c.dir, fmt.Sprintf("node-%d", i+1)) }
-func (c *cluster) data(i int) string   { return filepath.Join(c.folder(i), "data") }
+// nodeDir has the log, the configuration and the data of a node.
+func (c *cluster) nodeDir(i int) string { return filepath.Join(c.dir, fmt.Sprintf("node-%d", i+1)) }
+func (c *cluster) data(i int) string    { return filepath.Join(c.nodeDir(i), "data") }
 
 // stop ends a node with SIGTERM.
 func (c *cluster) stop(i int) error { return c.nodes[i].Stop(time.Minute) }

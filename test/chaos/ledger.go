@@ -134,7 +134,7 @@ func (w *worker) step(step string) error {
 type result int
 
 const (
-	unknown   result = iota // a commit was sent, and the writer failed or was killed before the answer
+	unknown   result = iota // a commit was sent, and the writer failed or was killed before the response
 	didAbort                // no commit was sent
 	didCommit               // the commit was acknowledged
 )
@@ -207,7 +207,7 @@ func (l *ledger) write(lib library, name string, chance *rand.Rand) {
 }
 
 // transact runs a transaction, and reports whether the writer can go on. A writer that is to die is
-// killed before one of its steps, or while it waits for the answer to the last one.
+// killed before one of its steps, or while it waits for the response to the last one.
 func (l *ledger) transact(w *worker, t *transaction, abort, die bool, chance *rand.Rand) bool {
 	steps := []string{"begin"}
 	for _, p := range t.partitions {
@@ -358,7 +358,7 @@ func runLedger(h *history, kills int, seed uint64, each int, dir, binary, jars s
 	for _, t := range l.done {
 		results[t.result]++
 	}
-	say("%d transactions of %d writers: %d committed, %d aborted, %d without an answer; %d committed records, %d copied; %d anomalies",
+	say("%d transactions of %d writers: %d committed, %d aborted, %d without a response; %d committed records, %d copied; %d anomalies",
 		len(l.done), each*len(libs), results[didCommit], results[didAbort], results[unknown], count(written), count(copied), len(anomalies))
 	return anomalies, l.err
 }

@@ -38,16 +38,16 @@ type probe struct {
 type gap struct {
 	old int
 	// time of the event or of the old leader's last acknowledgement, whichever is later
-	from     time.Time
-	to       time.Time     // first acknowledgement of another node
-	answered chan struct{} // closed when to is set
+	from      time.Time
+	to        time.Time     // first acknowledgement of another node
+	responded chan struct{} // closed when to is set
 }
 
 // startGap starts a measurement.
 func (p *probe) startGap(old int) *gap {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.gap = &gap{old: old, from: time.Now(), answered: make(chan struct{})}
+	p.gap = &gap{old: old, from: time.Now(), responded: make(chan struct{})}
 	return p.gap
 }
 
@@ -62,14 +62,14 @@ func (p *probe) acknowledged(i int) {
 		g.from = now
 	default:
 		g.to = now
-		close(g.answered)
+		close(g.responded)
 	}
 }
 
 // length waits until another node acknowledges, and returns the length of the gap.
 func (g *gap) length(limit time.Duration) (time.Duration, error) {
 	select {
-	case <-g.answered:
+	case <-g.responded:
 		return g.to.Sub(g.from), nil
 	case <-time.After(limit):
 		return 0, fmt.Errorf("no other node than %d acknowledged within %s", g.old+1, limit)

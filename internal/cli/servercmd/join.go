@@ -122,7 +122,7 @@ func admitsNodes(dir string, cfg *config.Config, log *slog.Logger, fresh bool) (
 	}
 	issuer := issuerOf(dir)
 	return func(request []byte, from netip.Addr) ([]byte, error) {
-		response, refused, err := issuer.Answer(request, from, time.Now())
+		response, refused, err := issuer.Respond(request, from, time.Now())
 		switch {
 		case refused != "":
 			log.Warn("a node may not join the cluster", "from", from, "reason", refused)

@@ -1,17 +1,17 @@
 // Package coord runs the coordinators of groups and transactions on their internal topics. It loads
 // a partition of such a topic into the state machine of the coordinator (group.Shard, txn.Shard),
-// lets it decide requests, appends the records that it emits, and answers.
+// lets it decide requests, appends the records that it emits, and responds.
 //
 // Each partition in use has a goroutine and a bounded inbox. One goroutine at a time uses the state
 // machine. It works in rounds:
 //
 //	inbox --> Decide, each with the same now --> records of all --> one batch --> Partition.Append
-//	--> durable --> Answer, all
+//	--> durable --> Respond, all
 //
 // While a batch is being committed, the next round is decided and its records are collected. So one
-// flush carries all commits that have arrived since the last one. An answer leaves only when all
+// flush carries all commits that have arrived since the last one. A response leaves only when all
 // records that were emitted before it are durable. That also holds for heartbeats, and for the
-// markers of transactions. If nothing has to be appended, answers leave at once.
+// markers of transactions. If nothing has to be appended, responses leave at once.
 //
 // Nothing is rolled back. If an append fails or waits too long for its replicas, the state is
 // dropped, its clients are told to repeat their requests, and the log is replayed into a new state.
@@ -287,7 +287,7 @@ func (r *runner) all() []*shard {
 }
 
 // Stop ends all shards and waits for them, except in a simulation. Requests whose records were
-// appended are still answered. The others are told to repeat. Later tasks are refused.
+// appended still get their responses. The others are told to repeat. Later tasks are refused.
 func (r *runner) Stop() {
 	r.mu.Lock()
 	r.closed = true

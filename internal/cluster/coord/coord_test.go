@@ -355,7 +355,7 @@ func TestTheInboxIsBounded(t *testing.T) {
 	if n := w.groups.queued.Load(); n != 0 {
 		t.Errorf("%d bytes are queued when all is decided", n)
 	}
-	w.groups.Submit("g", &Task[group.Shard]{Bytes: maxQueuedBytes + 1, Answer: func(code wire.Code) { large.code = code; close(large.done) }})
+	w.groups.Submit("g", &Task[group.Shard]{Bytes: maxQueuedBytes + 1, Respond: func(code wire.Code) { large.code = code; close(large.done) }})
 	if code := large.wait(t); code != wire.CoordinatorNotAvailable {
 		t.Errorf("a task of more than all bytes: %v", code)
 	}
@@ -377,7 +377,7 @@ func TestQuickTasksAreDecidedWhereTheyComeIn(t *testing.T) {
 	for range 100 {
 		idle()
 		r := &result{done: make(chan struct{})}
-		task := &Task[group.Shard]{Quick: true, Answer: func(code wire.Code) { r.code = code; close(r.done) }}
+		task := &Task[group.Shard]{Quick: true, Respond: func(code wire.Code) { r.code = code; close(r.done) }}
 		task.Decide = func(*group.Shard, int64) { task.Ready() }
 		w.groups.Submit("g", task)
 		if !r.answered() { // its goroutine may be up, from a wake-up that was late
@@ -548,13 +548,13 @@ func TestShardsShareTheRoomForTasks(t *testing.T) {
 	hold := make(chan struct{})
 	for i := range int32(2) {
 		held := make(chan struct{})
-		task := &Task[group.Shard]{Answer: func(wire.Code) {}}
+		task := &Task[group.Shard]{Respond: func(wire.Code) {}}
 		task.Decide = func(*group.Shard, int64) { close(held); <-hold; task.Ready() }
 		w.groups.SubmitTo(i, task)
 		<-held
 	}
 	for i := range int32(3) {
-		task := &Task[group.Shard]{Bytes: maxQueuedBytes / 2, Answer: func(code wire.Code) { codes <- code }}
+		task := &Task[group.Shard]{Bytes: maxQueuedBytes / 2, Respond: func(code wire.Code) { codes <- code }}
 		task.Decide = func(*group.Shard, int64) { task.Ready() }
 		w.groups.SubmitTo(i%2, task)
 	}

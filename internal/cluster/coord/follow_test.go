@@ -315,7 +315,7 @@ func TestLoadThatWaitsForReplicas(t *testing.T) {
 	w.apply(meta.PartitionChangeRecord{TopicID: offsetsTopicID, Number: int32(stuck), Leader: meta.LeaderUnchanged, ISR: []int32{1}})
 	ask := func(partition int) *result {
 		r := &result{done: make(chan struct{})}
-		task := &Task[group.Shard]{Answer: func(code wire.Code) { r.code = code; close(r.done) }}
+		task := &Task[group.Shard]{Respond: func(code wire.Code) { r.code = code; close(r.done) }}
 		task.Decide = func(*group.Shard, int64) { task.Ready() }
 		w.groups.SubmitTo(int32(partition), task)
 		return r

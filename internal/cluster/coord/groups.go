@@ -59,8 +59,8 @@ func NewGroups(o GroupOptions) *Groups {
 }
 
 // SubmitEach lets the shards of several groups in an image decide. Each shard is asked once, for all
-// its groups. i is an index in ids. done is called when all shards have answered, with one error code
-// for each group. GroupOptions.Go must be set.
+// its groups. i is an index in ids. done is called when all shards have responded, with one error
+// code for each group. GroupOptions.Go must be set.
 func (g *Groups) SubmitEach(im *meta.Image, ids []string, bytes int, decide func(s *group.Shard, now int64, i int), done func(codes []wire.Code)) {
 	codes := make([]wire.Code, len(ids))
 	topic := im.TopicByName(g.topic)
@@ -130,7 +130,7 @@ func (g *Groups) newState(s *shard) state {
 
 // resume calls f in a round of the shard, unless the shard has dropped this state meanwhile.
 func (s *groupState) resume(in *shard, f func(now int64)) {
-	t := &Task[group.Shard]{Answer: func(wire.Code) {}}
+	t := &Task[group.Shard]{Respond: func(wire.Code) {}}
 	t.Decide = func(current *group.Shard, now int64) {
 		if current == s.Shard {
 			f(now)

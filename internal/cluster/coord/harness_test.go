@@ -250,7 +250,7 @@ func (r *result) answered() bool {
 // ask submits a task that is ready once it is decided.
 func (w *world) ask(groupID string, decide func(s *group.Shard, now int64)) *result {
 	r := &result{done: make(chan struct{})}
-	t := &Task[group.Shard]{Answer: func(code wire.Code) { r.code = code; close(r.done) }, Quick: w.asked.Add(1)%2 == 0 && !w.slow}
+	t := &Task[group.Shard]{Respond: func(code wire.Code) { r.code = code; close(r.done) }, Quick: w.asked.Add(1)%2 == 0 && !w.slow}
 	t.Decide = func(s *group.Shard, now int64) {
 		decide(s, now)
 		t.Ready()
@@ -286,7 +286,7 @@ func (w *world) committed(groupID string) (offset int64) {
 // join asks for membership in version 0, whose new members need not come back with their id.
 func (w *world) join(groupID, member string, got **group.JoinResponse) *result {
 	r := &result{done: make(chan struct{})}
-	t := &Task[group.Shard]{Answer: func(code wire.Code) { r.code = code; close(r.done) }}
+	t := &Task[group.Shard]{Respond: func(code wire.Code) { r.code = code; close(r.done) }}
 	t.Decide = func(s *group.Shard, now int64) {
 		s.Join(now, &group.JoinRequest{Group: groupID, Member: member, ClientID: "c", ClientHost: "/h", SessionTimeoutMs: 30_000, RebalanceTimeoutMs: 60_000,
 			ProtocolType: "consumer", Protocols: []group.Protocol{{Name: "range", Metadata: []byte{0}}}}, func(resp *group.JoinResponse) {

@@ -41,7 +41,7 @@ type loader struct {
 }
 
 // load returns when this broker leads the partition and the log is replayed to its end. All of it
-// is durable then, so that answers may report it.
+// is durable then, so that responses may report it.
 func (s *shard) load() error {
 	l := &loader{s: s, ready: make(chan struct{}, 1)}
 	l.parked.Wake = l.signal
@@ -67,8 +67,8 @@ func (s *shard) setLoading(is bool) {
 	s.inbox.Unlock()
 }
 
-// loadIsLate answers the waiting tasks of a slow load, and makes later ones fail at once. After a
-// failure clients are still told to look for another coordinator, because the end of the log may
+// loadIsLate responds to the waiting tasks of a slow load, and makes later ones fail at once. After
+// a failure clients are still told to look for another coordinator, because the end of the log may
 // wait for replicas that only another broker can reach.
 func (s *shard) loadIsLate() {
 	var queued taskList
@@ -238,7 +238,7 @@ func (l *loader) replay() error {
 			l.s.await(nil, nil, 0)
 		case errors.Is(err, wire.OffsetOutOfRange), r.DivergingEpoch >= 0:
 			// The start of the log was unknown before the log was open. Or the log was started
-			// anew, or an unclean election has removed replayed records.
+			// again, or an unclean election has removed replayed records.
 			l.restart()
 		case err != nil:
 			return err

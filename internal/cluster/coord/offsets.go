@@ -15,7 +15,7 @@ import (
 // valid in the coordinator before the transaction is complete (KAFKA-17507).
 //
 // The partition may refuse a batch or a marker because of the producer's epoch. The state of a
-// shard cannot be undone, so the shard asks the partition before it decides. The answer holds until
+// shard cannot be undone, so the shard asks the partition before it decides. The result holds until
 // the append, because a task waits while records or markers of its producers are not appended yet.
 
 // errRefused means that the partition has refused what it had allowed before.
@@ -77,10 +77,10 @@ func (g *Groups) writeMarkers(partition int32, ms []engine.Marker, codes []wire.
 		}
 		t.Ready()
 	}
-	t.Answer = func(code wire.Code) {
+	t.Respond = func(code wire.Code) {
 		if code != wire.None {
 			// The transaction coordinator repeats the markers. It does not know the codes with which
-			// groups answer.
+			// groups respond.
 			for i := range codes {
 				codes[i] = wire.NotLeaderOrFollower
 			}
@@ -104,7 +104,7 @@ func refusal(err error, other wire.Code) wire.Code {
 	return other
 }
 
-// refuse ends a task inside Decide without a result. Answer gets the code.
+// refuse ends a task inside Decide without a result. Respond gets the code.
 func (t *job) refuse(code wire.Code) {
 	t.refused = code
 	t.Ready()

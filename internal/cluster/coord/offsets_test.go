@@ -31,7 +31,7 @@ func (w *world) commitIn(id int64, epoch int16, groupID string, offset int64) *r
 		p.Log().Await(nil)
 	}
 	r := &result{done: make(chan struct{})}
-	t := &Task[group.Shard]{Answer: func(code wire.Code) { r.code = code; close(r.done) }, Quick: w.asked.Add(1)%2 == 0 && !w.slow}
+	t := &Task[group.Shard]{Respond: func(code wire.Code) { r.code = code; close(r.done) }, Quick: w.asked.Add(1)%2 == 0 && !w.slow}
 	of := &group.Producer{ID: id, Epoch: epoch, Guard: uint64(guard)}
 	t.Decide = func(s *group.Shard, now int64) {
 		s.Commit(now, &group.CommitRequest{Group: groupID, Generation: -1, RetentionMs: -1, Producer: of, Topics: []group.CommitTopic{{Name: "t",
@@ -215,7 +215,7 @@ func TestACommitAfterItsMarkerIsRefused(t *testing.T) {
 	}
 	answers(t, wire.None, w.end(0, 7, 0, false)) // the transaction has timed out
 	r := &result{done: make(chan struct{})}
-	task := &Task[group.Shard]{Answer: func(code wire.Code) { r.code = code; close(r.done) }}
+	task := &Task[group.Shard]{Respond: func(code wire.Code) { r.code = code; close(r.done) }}
 	task.Decide = func(*group.Shard, int64) {
 		t.Error("the commit was decided")
 		task.Ready()

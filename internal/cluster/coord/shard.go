@@ -36,7 +36,7 @@ var (
 //
 // One goroutine at a time runs the shard. Its own goroutine loads the log, waits for timers and
 // handles failures. Any other goroutine may run one round when it brings a quick task or the result
-// of a batch and finds the shard idle. So an event loop answers heartbeats itself, and a commit
+// of a batch and finds the shard idle. So an event loop responds to heartbeats itself, and a commit
 // changes the goroutine once, to the flush and back.
 type shard struct {
 	runner    *runner
@@ -51,7 +51,7 @@ type shard struct {
 		tasks   taskList
 		count   int
 		loading bool
-		// refuse is the code with which new tasks are answered at once. None: they are accepted.
+		// refuse is the code with which new tasks are refused at once. None: they are accepted.
 		refuse    wire.Code
 		batchDone bool // the batch in progress is durable, or has failed with err
 		err       error
@@ -69,7 +69,7 @@ type shard struct {
 	pause time.Duration
 
 	queue    taskList // accepted, not decided
-	waiting  taskList // decided, answer not known yet: joins and syncs
+	waiting  taskList // decided, response not known yet: joins and syncs
 	pending  round    // decided, not appended
 	inFlight round    // appended (in part while phase is appending), not durable
 	phase    phase
@@ -88,10 +88,10 @@ type shard struct {
 
 // round is the result of tasks that were decided together.
 type round struct {
-	records []keyValue
-	bytes   int
-	next    int // earlier records have been appended
-	answers taskList
+	records   []keyValue
+	bytes     int
+	next      int // earlier records have been appended
+	responses taskList
 	// writers are the producers of transactional records and markers that are not appended yet
 	writers map[int64]struct{}
 }
@@ -119,7 +119,7 @@ func (r *round) add(x keyValue) {
 }
 
 // afterDurable calls f when the records so far are durable, or with an error code if they are lost.
-func (r *round) afterDurable(f func(code wire.Code)) { r.answers.push(&job{done: f}) }
+func (r *round) afterDurable(f func(code wire.Code)) { r.responses.push(&job{done: f}) }
 
 func (r *round) writes(producerID int64) {
 	if r.writers == nil {
@@ -169,9 +169,10 @@ func (s *shard) putOwn(t *job) {
 	}
 }
 
-// put queues a task. It answers the task at once if there is no room or if the shard is not active.
+// put queues a task. It responds to the task at once if there is no room or if the shard is not
+// active.
 func (s *shard) put(t *job) {
-	quick := t.quick // a queued task may be answered and reused by another goroutine at once
+	quick := t.quick // a queued task may get its response and be reused by another goroutine at once
 	s.inbox.Lock()
 	code := s.inbox.refuse
 	if code == wire.None && (s.inbox.count >= maxQueued || !s.runner.makeRoom(t)) {
@@ -186,7 +187,7 @@ func (s *shard) put(t *job) {
 	s.inbox.Unlock()
 	switch {
 	case code != wire.None:
-		t.answer(code)
+		t.respond(code)
 	case first && quick:
 		s.step()
 	case first:
@@ -194,7 +195,8 @@ func (s *shard) put(t *job) {
 	}
 }
 
-// refuse answers the queued tasks and all later ones with code. With None it accepts tasks again.
+// refuse responds to the queued tasks and all later ones with code. With None it accepts tasks
+// again.
 func (s *shard) refuse(code wire.Code) {
 	var queued taskList
 	s.inbox.Lock()
@@ -225,7 +227,7 @@ func (s *shard) takeClientsLocked() (l taskList) {
 	return l
 }
 
-// refuseClients answers clients that asked while this broker led the partition. It drops the
+// refuseClients responds to clients that asked while this broker led the partition. It drops the
 // broker's own tasks, which the next leader does, and forgets earlier failures.
 func (s *shard) refuseClients() {
 	s.inbox.Lock()
@@ -244,11 +246,11 @@ func (r *runner) makeRoom(t *job) bool {
 	return true
 }
 
-// refuseTasks answers undecided tasks with an error.
+// refuseTasks responds to undecided tasks with an error.
 func (r *runner) refuseTasks(l *taskList, code wire.Code) {
 	for t := l.Pop(); t != nil; t = l.Pop() {
 		r.queued.Add(int64(-t.bytes))
-		t.answer(code)
+		t.respond(code)
 	}
 }
 
@@ -372,7 +374,7 @@ func (s *shard) due() int64 {
 	return at
 }
 
-// late gives up a batch that has waited too long. Its replicas may never answer.
+// late gives up a batch that has waited too long. Its replicas may never respond.
 func (s *shard) late() bool {
 	// Cancel returns false when the batch has just finished.
 	if s.phase == idle || s.now < s.lateAt || s.phase == committing && !s.partition.Cancel(&s.ack) {
@@ -382,7 +384,7 @@ func (s *shard) late() bool {
 	return true
 }
 
-// takeInbox accepts new tasks, and answers those of a finished batch.
+// takeInbox accepts new tasks, and responds to those of a finished batch.
 func (s *shard) takeInbox() error {
 	s.inbox.Lock()
 	if s.queue.Empty() {
@@ -405,7 +407,7 @@ func (s *shard) finishBatch(err error) error {
 	}
 	s.pause = 0
 	s.inFlight.clear()
-	s.inFlight.answers.answer(wire.None)
+	s.inFlight.responses.respond(wire.None)
 	return nil
 }
 
@@ -435,8 +437,8 @@ func (s *shard) decide() {
 	}
 }
 
-// dispatch appends the collected records if no batch is in progress. It answers tasks that need no
-// batch.
+// dispatch appends the collected records if no batch is in progress. It responds to tasks that need
+// no batch.
 func (s *shard) dispatch() error {
 	if s.phase == appending {
 		if err := s.append(); err != nil {
@@ -452,9 +454,9 @@ func (s *shard) dispatch() error {
 		s.lateAt = deadline.After(s.now, s.runner.o.CommitMs)
 		return s.append()
 	case s.phase == idle:
-		s.pending.answers.answer(wire.None)
+		s.pending.responses.respond(wire.None)
 	case len(s.pending.records) == 0:
-		s.inFlight.answers.Join(&s.pending.answers.List)
+		s.inFlight.responses.Join(&s.pending.responses.List)
 	}
 	return nil
 }
@@ -554,16 +556,16 @@ func (s *shard) sleep() {
 	}
 }
 
-// drop removes the state of the shard, and answers all waiting clients with an error.
+// drop removes the state of the shard, and responds to all waiting clients with an error.
 func (s *shard) drop(err error) {
 	s.awaitInFlight()
 	s.runner.turns.end(s)
 	code := codeOf(err)
 	s.refuse(code)
 	s.runner.refuseTasks(&s.queue, code)
-	s.inFlight.answers.answer(code)
-	s.pending.answers.answer(code)
-	s.waiting.answer(code)
+	s.inFlight.responses.respond(code)
+	s.pending.responses.respond(code)
+	s.waiting.respond(code)
 	s.inFlight.clear()
 	s.pending.clear()
 	if s.state != nil { // nil after a failed load
@@ -572,8 +574,8 @@ func (s *shard) drop(err error) {
 	s.state, s.scratch, s.armed = nil, nil, 0
 }
 
-// awaitInFlight waits for the batch in progress, which may still become durable and be answered.
-// Afterwards no batch is in progress.
+// awaitInFlight waits for the batch in progress, which may still become durable and be
+// acknowledged. Afterwards no batch is in progress.
 func (s *shard) awaitInFlight() {
 	patience, at := time.NewTimer(lastWait), s.after(lastWait)
 	defer patience.Stop()
@@ -583,7 +585,7 @@ func (s *shard) awaitInFlight() {
 		s.inbox.batchDone, s.inbox.err = false, nil
 		s.inbox.Unlock()
 		if down {
-			_ = s.finishBatch(err) // drop answers the clients
+			_ = s.finishBatch(err) // drop responds to the clients
 			break
 		}
 		if s.await(nil, patience, at) == isLate && s.partition.Cancel(&s.ack) {

@@ -6,15 +6,15 @@ import (
 )
 
 // Task is one request to a coordinator whose state machine has the type S, such as group.Shard. Its
-// owner embeds it and sets Decide and Answer. Between Submit and Answer, only Decide may use it.
+// owner embeds it and sets Decide and Respond. Between Submit and Respond, only Decide may use it.
 type Task[S any] struct {
 	// Decide runs on the goroutine that runs the shard. It passes the request to the shard, keeps
 	// the result, and calls Ready. Or it leaves a func with the shard that calls Ready later.
 	Decide func(s *S, now int64)
-	// Answer is called once, on any goroutine, and must not block. With None the result that Decide
-	// kept may be sent. With another code the request was not decided, or its result is lost.
-	// Decide may have run or not.
-	Answer func(code wire.Code)
+	// Respond is called once, on any goroutine, and must not block. With None the result that
+	// Decide kept may be sent. With another code the request was not decided, or its result is
+	// lost. Decide may have run or not.
+	Respond func(code wire.Code)
 	// Quick tasks are decided at once on the caller's goroutine, such as an event loop, if the
 	// shard is idle.
 	Quick bool
@@ -28,8 +28,8 @@ type Task[S any] struct {
 const QuickBytes = 4 << 10
 
 // NewTask returns a task whose result is known when decide returns.
-func NewTask[S any](bytes int, decide func(s *S, now int64), answer func(code wire.Code)) *Task[S] {
-	t := &Task[S]{Bytes: bytes, Answer: answer}
+func NewTask[S any](bytes int, decide func(s *S, now int64), respond func(code wire.Code)) *Task[S] {
+	t := &Task[S]{Bytes: bytes, Respond: respond}
 	t.Decide = func(s *S, now int64) {
 		decide(s, now)
 		t.Ready()
@@ -39,7 +39,7 @@ func NewTask[S any](bytes int, decide func(s *S, now int64), answer func(code wi
 
 // asJob returns the task in the form in which a shard queues it.
 func (t *Task[S]) asJob() *job {
-	t.task, t.done, t.quick, t.bytes = t, t.Answer, t.Quick, t.Bytes
+	t.task, t.done, t.quick, t.bytes = t, t.Respond, t.Quick, t.Bytes
 	return &t.job
 }
 
@@ -54,7 +54,7 @@ type job struct {
 
 	shard *shard
 	own   bool // a task of the broker itself, which is never refused
-	waits bool // on the shard's list of undecided answers
+	waits bool // on the shard's list of undecided responses
 	ready bool
 	// producers are those whose state in the partition the task depends on
 	producers []int64
@@ -73,7 +73,7 @@ func (t *job) Ready() {
 		t.waits = false
 		t.shard.waiting.Remove(&t.link)
 	}
-	t.shard.pending.answers.push(t)
+	t.shard.pending.responses.push(t)
 }
 
 // taskList has tasks in the order of their arrival.
@@ -81,18 +81,18 @@ type taskList struct{ list.List[job] }
 
 func (l *taskList) push(t *job) { l.PushBack(t, &t.link) }
 
-// answer answers all tasks of the list, which is empty afterwards.
-func (l *taskList) answer(code wire.Code) {
+// respond responds to all tasks of the list, which is empty afterwards.
+func (l *taskList) respond(code wire.Code) {
 	for t := l.Pop(); t != nil; t = l.Pop() {
-		t.answer(code)
+		t.respond(code)
 	}
 }
 
-func (t *job) answer(code wire.Code) {
+func (t *job) respond(code wire.Code) {
 	if code == wire.None {
 		code = t.refused
 	}
-	// the owner may reuse the task inside Answer
+	// the owner may reuse the task inside Respond
 	t.shard, t.ready, t.waits, t.refused = nil, false, false, wire.None
 	t.done(code)
 }
@@ -101,11 +101,11 @@ func (t *job) answer(code wire.Code) {
 type coordinator[S any] struct{ runner }
 
 // Submit gives a task to the shard of a key, such as a group or a transactional id. It never
-// blocks. Answer may be called before it returns.
+// blocks. Respond may be called before it returns.
 func (c *coordinator[S]) Submit(id string, t *Task[S]) {
 	topic := c.o.Table.Topic(c.topic)
 	if topic == nil || topic.Partitions() == 0 {
-		t.asJob().answer(wire.NotCoordinator)
+		t.asJob().respond(wire.NotCoordinator)
 		return
 	}
 	c.SubmitTo(Partition(id, topic.Partitions()), t)
@@ -115,7 +115,7 @@ func (c *coordinator[S]) Submit(id string, t *Task[S]) {
 func (c *coordinator[S]) SubmitTo(partition int32, t *Task[S]) {
 	s, code := c.shard(partition)
 	if s == nil {
-		t.asJob().answer(code)
+		t.asJob().respond(code)
 		return
 	}
 	s.put(t.asJob())

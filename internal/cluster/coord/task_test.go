@@ -23,9 +23,9 @@ func TestAnswerMayReuseItsTask(t *testing.T) {
 	answers := make(chan wire.Code, 2)
 	task := &Task[group.Shard]{}
 	task.Decide = func(*group.Shard, int64) { task.Ready() }
-	task.Answer = func(code wire.Code) {
+	task.Respond = func(code wire.Code) {
 		answers <- code
-		task.Answer = func(code wire.Code) { answers <- code }
+		task.Respond = func(code wire.Code) { answers <- code }
 		w.groups.Submit("g", task)
 	}
 	var submitting sync.WaitGroup

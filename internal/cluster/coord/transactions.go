@@ -65,8 +65,8 @@ func NewTransactions(o TransactionOptions) *Transactions {
 }
 
 // TxnTask is NewTask for this coordinator. It makes a small request Quick.
-func TxnTask(bytes int, decide func(s *txn.Shard, now int64), answer func(code wire.Code)) *Task[txn.Shard] {
-	task := NewTask(bytes, decide, answer)
+func TxnTask(bytes int, decide func(s *txn.Shard, now int64), respond func(code wire.Code)) *Task[txn.Shard] {
+	task := NewTask(bytes, decide, respond)
 	task.Quick = bytes <= QuickBytes
 	return task
 }
@@ -75,13 +75,13 @@ func TxnTask(bytes int, decide func(s *txn.Shard, now int64), answer func(code w
 // ending. The request waits for that end for at most patience. Otherwise the client would have to
 // repeat the request after each transaction.
 func (t *Transactions) SubmitAfterPending(id string, bytes int, patience time.Duration, decide func(s *txn.Shard, now int64) wire.Code,
-	answer func(code wire.Code)) {
+	respond func(code wire.Code)) {
 	result := wire.None
 	task := TxnTask(bytes, nil, func(code wire.Code) {
 		if code == wire.None {
 			code = result
 		}
-		answer(code)
+		respond(code)
 	})
 	task.Decide = func(s *txn.Shard, now int64) {
 		if result = decide(s, now); result != wire.ConcurrentTransactions {
@@ -164,7 +164,7 @@ func (s *txnState) endTransaction(int64, bool) {}
 
 func (s *txnState) machine() any { return s.Shard }
 
-// emit sends markers like answers: when the records that were emitted before are durable. If they
+// emit sends markers like responses: when the records that were emitted before are durable. If they
 // are lost, the next coordinator decides about the transaction.
 func (s *txnState) emit(r *round) {
 	if n := s.Len(); n != s.ids {
@@ -194,7 +194,7 @@ func (s *txnState) markersWritten(results []Written) {
 	if !first {
 		return
 	}
-	t := &Task[txn.Shard]{Answer: func(wire.Code) {}, Quick: true}
+	t := &Task[txn.Shard]{Respond: func(wire.Code) {}, Quick: true}
 	t.Decide = func(now *txn.Shard, at int64) {
 		s.written.Lock()
 		list := s.written.list

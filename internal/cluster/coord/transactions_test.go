@@ -65,7 +65,7 @@ func (r *registrar) crash() {
 
 func (r *registrar) decide(decide func(s *txn.Shard, now int64)) *result {
 	done := &result{done: make(chan struct{})}
-	t := &Task[txn.Shard]{Answer: func(code wire.Code) { done.code = code; close(done.done) }, Quick: r.asked.Add(1)%2 == 0}
+	t := &Task[txn.Shard]{Respond: func(code wire.Code) { done.code = code; close(done.done) }, Quick: r.asked.Add(1)%2 == 0}
 	t.Decide = func(s *txn.Shard, now int64) {
 		decide(s, now)
 		t.Ready()
@@ -155,7 +155,7 @@ func TestMarkersAfterAChangeOfTheCoordinator(t *testing.T) {
 	done.wait(t)
 	old := r.takeMarkers()
 	waits := &result{done: make(chan struct{})}
-	task := &Task[txn.Shard]{Answer: func(code wire.Code) { waits.code = code; close(waits.done) }}
+	task := &Task[txn.Shard]{Respond: func(code wire.Code) { waits.code = code; close(waits.done) }}
 	task.Decide = func(s *txn.Shard, now int64) { s.WhenComplete(now, "id", now+60_000, func(int64) { task.Ready() }) }
 	r.transactions.Submit("id", task)
 	r.state() // the task is decided

@@ -31,9 +31,9 @@ type Options struct {
 	Now    func() int64 // ms on a monotonic clock
 	Wall   func() int64 // ms since 1970
 	Log    *slog.Logger
-	// Send sends a request to another node. answer gets the response, or nil after a failure. If
-	// the node is unknown, Send returns false and does not call answer.
-	Send func(node int32, frame []byte, answer func(response []byte)) bool
+	// Send sends a request to another node. onResponse gets the response, or nil after a failure.
+	// If the node is unknown, Send returns false and does not call onResponse.
+	Send func(node int32, frame []byte, onResponse func(response []byte)) bool
 	// CreateTopic creates a topic that accepts dead letters. done runs when this node has it.
 	CreateTopic func(name string, done func(error))
 }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	probeWithin = time.Second            // time in which a node must answer the question who it is
+	probeWithin = time.Second            // time in which a node must respond to the question who it is
 	probeEvery  = 200 * time.Millisecond // shortest time between two probes of a candidate
 	maxProbes   = 64                     // probes that run at the same time
 )
@@ -23,7 +23,7 @@ const (
 // locator finds members at other addresses than the metadata log has. The log cannot get new
 // addresses before the voters have found each other. Introductions and announcements of other nodes
 // supply candidates, which may be outdated or belong to a copy of a node. So a candidate is used only
-// if the member answers there, and no longer at its present address.
+// if the member responds there, and no longer at its present address.
 //
 // The locator also knows the address of this node, and keeps the links at the newest addresses.
 type locator struct {
@@ -47,7 +47,7 @@ type locator struct {
 	}
 }
 
-// location is an address at which a member has answered.
+// location is an address at which a member has responded.
 type location struct {
 	at config.Voter
 	// recorded is the address in the metadata log at that time. The location ends when it changes.
@@ -105,7 +105,7 @@ func (l *locator) sameCluster(who *quorum.Introduction) bool {
 	return own == "" || who.ClusterID == "" || who.ClusterID == own
 }
 
-// noteIntroduction takes the addresses in the answer of a configured node as candidates.
+// noteIntroduction takes the addresses in the response of a configured node as candidates.
 func (l *locator) noteIntroduction(who *quorum.Introduction, address string) {
 	if l.sameCluster(who) {
 		for i := range who.Nodes {
@@ -154,11 +154,11 @@ func (l *locator) consider(candidate config.Voter) {
 
 // locate uses a candidate if the member has moved there.
 func (l *locator) locate(candidate config.Voter, present *nodeLinks) {
-	answers := func(address string) bool {
+	responds := func(address string) bool {
 		who := l.probe(address)
 		return who != nil && who.Node == candidate.ID && who.Founders != nil && l.sameCluster(who)
 	}
-	if !answers(candidate.Address()) || present != nil && answers(present.address) {
+	if !responds(candidate.Address()) || present != nil && responds(present.address) {
 		return
 	}
 	l.mu.Lock()
@@ -248,7 +248,7 @@ func (l *locator) selfAsMember(raftID uint64) (self meta.Node, ok bool) {
 	if l.o.Config.AdvertisedController().Name != "" {
 		return self, ok
 	}
-	// The founders are recorded with their configured addresses, which may be names.
+	// The initial voters are recorded with their configured addresses, which may be names.
 	var recorded config.Voter
 	if l.quorumOpen.Load() {
 		recorded = addressOf(l.image().Node(l.id))
@@ -261,7 +261,7 @@ func (l *locator) selfAsMember(raftID uint64) (self meta.Node, ok bool) {
 
 // connectNodes keeps connections to all members of the quorum. Their addresses come from the
 // configuration, then from the locator, then from the metadata log. While the log has none, they are
-// those at which nodes have answered to the search.
+// those at which nodes have responded to the search.
 func (l *locator) connectNodes() {
 	im := l.image()
 	if located := l.changed.Swap(false); im.NodeCount() == 0 {

@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// findQuorum returns the founders when this node is a member of an existing quorum, or when all
-// nodes can create a new one. It is quorum.Options.Found.
+// findQuorum returns the initial voters when this node is a member of an existing quorum, or when
+// all nodes can create a new one. It is quorum.Options.Found.
 func (m *Member) findQuorum() ([]meta.Node, error) {
 	s := &m.locator.search
 	over := time.After(m.o.Config.Duration("initial.broker.registration.timeout.ms"))
@@ -34,7 +34,7 @@ func (m *Member) findQuorum() ([]meta.Node, error) {
 		select {
 		case <-quiet:
 			if silent := s.silent(); len(silent) > 0 {
-				m.o.Log.Info("waiting for nodes that have not answered; a new cluster begins when all named nodes run", "nodes", strings.Join(silent, ","))
+				m.o.Log.Info("waiting for nodes that have not responded; a new cluster begins when all named nodes run", "nodes", strings.Join(silent, ","))
 			}
 		default:
 		}
@@ -153,7 +153,7 @@ func (m *Member) mayVote() bool {
 
 // requestVote asks the controller to make this node a voter, if it is due a vote. That is so with
 // automatic joins, after the loss of its metadata disk, and if it is named as a voter but the cluster
-// was founded without it. In the last two cases a vote that an operator removes stays removed until
+// was created without it. In the last two cases a vote that an operator removes stays removed until
 // a restart.
 func (m *Member) requestVote() {
 	self := m.image().Node(m.id)
@@ -167,7 +167,7 @@ func (m *Member) requestVote() {
 	case m.hasVoted || !m.mayVote():
 		return
 	case m.replacesVoter:
-	case !m.isFounder() && m.locator.search.names(m.id):
+	case !m.isInitialVoter() && m.locator.search.names(m.id):
 		request.IfNamed = true
 	default:
 		return

@@ -40,7 +40,7 @@ type Broker struct {
 	replication *replication
 
 	paused      atomic.Bool // no heartbeats are sent
-	heardLeader atomic.Bool // the controller has answered a heartbeat since the last look
+	heardLeader atomic.Bool // the controller has responded to a heartbeat since the last look
 	leaving     atomic.Bool // the broker asks for permission to shut down
 	removed     atomic.Bool // the controller has unregistered this running broker
 	mayLeave    chan struct{}

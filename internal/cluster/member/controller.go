@@ -95,20 +95,20 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 	}
 }
 
-// tick does the periodic work of the controller. It founds the cluster, fences brokers
+// tick does the periodic work of the controller. It creates the cluster, fences brokers
 // without heartbeats, and holds the elections that are due.
 func (c *Controller) tick() {
 	im := c.image()
 	if im.ClusterID() == "" || im.NodeCount() == 0 {
-		if founders, ok := c.founders(); ok {
-			id, defaults := c.o.Metadata.ClusterID(), c.foundingDefaults(founders)
+		if initialVoters, ok := c.initialVoters(); ok {
+			id, defaults := c.o.Metadata.ClusterID(), c.initialDefaults(initialVoters)
 			c.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 				if im.ClusterID() == "" {
 					// A new cluster has the newest level at once. Nodes of earlier releases cannot join it.
 					rs = append(meta.Bootstrap(id), meta.RaiseLevelAlone(im)...)
 					rs = append(rs, defaults...)
 				}
-				return append(rs, meta.WriteFounders(im, founders)...), nil
+				return append(rs, meta.WriteFounders(im, initialVoters)...), nil
 			}, func(*meta.Image, error) {}) // the next heartbeat checks the result
 		}
 		return
@@ -135,9 +135,9 @@ func (c *Controller) raiseLevel() {
 	}, func(*meta.Image, error) {}) // the next heartbeat checks the result
 }
 
-// founders returns the first members of the quorum with their addresses. ok is false while an
+// initialVoters returns the first members of the quorum with their addresses. ok is false while an
 // address is unknown.
-func (c *Controller) founders() (list []meta.Node, ok bool) {
+func (c *Controller) initialVoters() (list []meta.Node, ok bool) {
 	at := map[int32]config.Voter{}
 	for _, v := range c.o.Config.Voters() {
 		at[v.ID] = v
@@ -154,10 +154,10 @@ func (c *Controller) founders() (list []meta.Node, ok bool) {
 	return list, true
 }
 
-// foundingDefaults returns the records for the defaults of a new cluster with these founders. All
-// founders must want them, which those of older releases never do.
-func (c *Controller) foundingDefaults(founders []meta.Node) []meta.Record {
-	if len(founders) < config.DefaultReplicas || !c.wantsReplicas() || !c.search.allWantReplicas() {
+// initialDefaults returns the records for the defaults of a new cluster with these initial voters.
+// All initial voters must want them, which those of older releases never do.
+func (c *Controller) initialDefaults(initialVoters []meta.Node) []meta.Record {
+	if len(initialVoters) < config.DefaultReplicas || !c.wantsReplicas() || !c.search.allWantReplicas() {
 		return nil
 	}
 	return meta.ReplicateByDefault()
@@ -206,8 +206,8 @@ func (c *Controller) decideHeartbeat(h *meta.Heartbeat, b *controllerResponse, d
 		if err := meta.CheckNotRemoved(im, h.Broker, h.Epoch); err != nil {
 			return nil, err
 		}
-		rs, answer, err := meta.BrokerHeartbeat(im, c.sessions.Sessions, h, c.Rules())
-		b.Heartbeat = &answer
+		rs, resp, err := meta.BrokerHeartbeat(im, c.sessions.Sessions, h, c.Rules())
+		b.Heartbeat = &resp
 		return rs, err
 	}, done)
 }

@@ -57,18 +57,18 @@ func (br *Broker) sendHeartbeats(to func(voter int32) bool) {
 		Broker: br.id, Epoch: br.start.epoch.Load(), Offset: br.image().Index(), WantShutdown: br.leaving.Load(),
 		Failed: br.o.Dirs.Failed(), Damaged: br.table.Damaged(), Full: br.o.Dirs.NearlyFull(), Level: meta.NewestLevel,
 	}}
-	message, onReply := request.encode(), br.onHeartbeatReply
-	br.client.controller.decideRequest(request, onReply)
+	message, onResponse := request.encode(), br.onHeartbeatResponse
+	br.client.controller.decideRequest(request, onResponse)
 	br.image().EachNode(func(other *meta.Node) bool {
 		if l := br.client.links.to(other.ID); l != nil && other.Votes && to(other.ID) {
-			askOver(l.ask, message, onReply)
+			askOver(l.ask, message, onResponse)
 		}
 		return true
 	})
 }
 
-// onHeartbeatReply handles the response to a heartbeat.
-func (br *Broker) onHeartbeatReply(b *controllerResponse) {
+// onHeartbeatResponse handles the response to a heartbeat.
+func (br *Broker) onHeartbeatResponse(b *controllerResponse) {
 	if b.Code == wire.BrokerIDNotRegistered {
 		br.onRemoved()
 	}

@@ -40,13 +40,13 @@ func Introduce(ctx context.Context, d *peer.Dialer, address string, timeout time
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > maxIntroduction {
-		return nil, fmt.Errorf("an answer of %d bytes, and at most %d are read", n, maxIntroduction)
+		return nil, fmt.Errorf("a response of %d bytes, and at most %d are read", n, maxIntroduction)
 	}
-	reply, a := make([]byte, n), new(controllerResponse)
-	if _, err := io.ReadFull(conn, reply); err != nil {
+	response, a := make([]byte, n), new(controllerResponse)
+	if _, err := io.ReadFull(conn, response); err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(reply, a); err != nil {
+	if err := json.Unmarshal(response, a); err != nil {
 		return nil, err
 	}
 	if a.Who == nil {

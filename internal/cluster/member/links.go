@@ -33,10 +33,10 @@ type nodeLinks struct {
 	reports            reportLink
 }
 
-// answerWithin is the time in which a node answers requests of the transaction coordinator. It is longer
-// than the waits for replicas there. After that they are repeated, to another node if the partitions
-// have a new leader.
-const answerWithin = 15 * time.Second
+// respondWithin is the time in which a node responds to requests of the transaction coordinator. It
+// is longer than the waits for replicas there. After that they are repeated, to another node if the
+// partitions have a new leader.
+const respondWithin = 15 * time.Second
 
 func (l *nodeLinks) close() {
 	l.raft.Close()
@@ -61,9 +61,9 @@ func (ls *Links) connect(at map[int32]config.Voter) {
 			raft:    peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, Refused: func() { ls.died(id) }}),
 			ask:     peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer}),
 
-			markers:   peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: answerWithin}),
-			questions: peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: answerWithin}),
-			shares:    peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: answerWithin}),
+			markers:   peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: respondWithin}),
+			questions: peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: respondWithin}),
+			shares:    peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: respondWithin}),
 		}
 	}
 	ls.all.Store(&all)
@@ -117,33 +117,33 @@ func (ls *Links) dialStream(broker int32) (net.Conn, error) {
 	return askForStream(l.address, ls.dialer)
 }
 
-// Ask sends a client's request to another broker. answer gets the response, or nil after an error.
-// It reports false, and does not call answer, if the broker is unknown.
-func (ls *Links) Ask(broker int32, frame []byte, answer func(response []byte)) bool {
+// Ask sends a client's request to another broker. onResponse gets the response, or nil after an
+// error. It reports false, and does not call onResponse, if the broker is unknown.
+func (ls *Links) Ask(broker int32, frame []byte, onResponse func(response []byte)) bool {
 	l := ls.to(broker)
-	return l != nil && ask(l.ask, frame, answer)
+	return l != nil && ask(l.ask, frame, onResponse)
 }
 
 // SendMarkers is Ask for markers of transactions.
-func (ls *Links) SendMarkers(broker int32, frame []byte, answer func(response []byte)) bool {
+func (ls *Links) SendMarkers(broker int32, frame []byte, onResponse func(response []byte)) bool {
 	l := ls.to(broker)
-	return l != nil && ask(l.markers, frame, answer)
+	return l != nil && ask(l.markers, frame, onResponse)
 }
 
 // AskCoordinator is Ask for questions to the transaction coordinator on another node.
-func (ls *Links) AskCoordinator(broker int32, frame []byte, answer func(response []byte)) bool {
+func (ls *Links) AskCoordinator(broker int32, frame []byte, onResponse func(response []byte)) bool {
 	l := ls.to(broker)
-	return l != nil && ask(l.questions, frame, answer)
+	return l != nil && ask(l.questions, frame, onResponse)
 }
 
 // AskForShares is Ask for requests to the share coordinator on another node, and for dead letters.
-func (ls *Links) AskForShares(broker int32, frame []byte, answer func(response []byte)) bool {
+func (ls *Links) AskForShares(broker int32, frame []byte, onResponse func(response []byte)) bool {
 	l := ls.to(broker)
-	return l != nil && ask(l.shares, frame, answer)
+	return l != nil && ask(l.shares, frame, onResponse)
 }
 
-func ask(l *peer.Link, frame []byte, answer func(response []byte)) bool {
-	l.Ask(frame, func(response []byte, _ error) { answer(response) })
+func ask(l *peer.Link, frame []byte, onResponse func(response []byte)) bool {
+	l.Ask(frame, func(response []byte, _ error) { onResponse(response) })
 	return true
 }
 
@@ -162,16 +162,16 @@ func askForStream(address string, dialer *peer.Dialer) (net.Conn, error) {
 	}
 	ask := binary.BigEndian.AppendUint32(nil, 2)
 	ask = binary.BigEndian.AppendUint16(ask, uint16(streamKey))
-	var answer [len(streamTaken)]byte
+	var onResponse [len(streamTaken)]byte
 	err = conn.SetDeadline(time.Now().Add(streamTimeout))
 	if err == nil {
 		_, err = conn.Write(ask)
 	}
 	if err == nil {
-		_, err = io.ReadFull(conn, answer[:])
+		_, err = io.ReadFull(conn, onResponse[:])
 	}
-	if err == nil && answer != streamTaken {
-		err = fmt.Errorf("unexpected response to a request for a stream: %x", answer)
+	if err == nil && onResponse != streamTaken {
+		err = fmt.Errorf("unexpected response to a request for a stream: %x", onResponse)
 	}
 	if err == nil {
 		err = conn.SetDeadline(time.Time{})

@@ -47,8 +47,8 @@ func (l controllerListener) Frame(c *netio.Conn, r *netio.Reply) {
 			r.Abort(fmt.Errorf("a request of another node cannot be decoded: %w", err))
 			return
 		}
-		l.decide(a, c, func(answer *controllerResponse) {
-			b, err := json.Marshal(answer)
+		l.decide(a, c, func(resp *controllerResponse) {
+			b, err := json.Marshal(resp)
 			if err != nil {
 				r.Abort(err)
 				return

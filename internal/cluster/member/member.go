@@ -96,7 +96,7 @@ type local struct {
 // image returns the newest cluster image of this node. Options.OnImage may still be running for it.
 func (n *local) image() *meta.Image { return n.quorum.Image() }
 
-// holdsPartitions reports whether a log directory has the folder of a partition.
+// holdsPartitions reports whether a log directory has the directory of a partition.
 func (n *local) holdsPartitions() bool { return len(n.o.Dirs.Partitions()) > 0 }
 
 // wantsReplicas reports whether this node wants a new cluster to keep three replicas by default. With
@@ -110,7 +110,7 @@ func (n *local) wantsReplicas() bool {
 	return n.o.ReplicateByDefault && (c.Source(factor) == config.Default || c.Int(factor) >= config.DefaultReplicas)
 }
 
-func (n *local) isFounder() bool {
+func (n *local) isInitialVoter() bool {
 	return slices.ContainsFunc(n.quorum.Founders(), func(f meta.Node) bool { return f.ID == n.id })
 }
 
@@ -238,7 +238,7 @@ func (m *Member) run() {
 		if count%contactEvery == 0 {
 			m.keepInTouch(m.broker.lostContact())
 		} else if count < contactEvery {
-			m.locator.search.ask() // finds out at which configured address this node answers
+			m.locator.search.ask() // finds out at which configured address this node responds
 		}
 		if leader == m.id {
 			m.Controller.tick()
@@ -265,7 +265,7 @@ func (m *Member) onImage(old, new *meta.Image) {
 	m.images.wakeWaiters(new)
 }
 
-// listen opens the controller listener. Until the quorum is open, it only answers the question
+// listen opens the controller listener. Until the quorum is open, it only responds to the question
 // which node this is.
 func (m *Member) listen() (err error) {
 	l := m.o.Config.ControllerListener()

@@ -56,7 +56,7 @@ func (br *Broker) register() error {
 	if err := br.start.wait("the admission of this broker", br.unfencedIn, over); err != nil {
 		return err
 	}
-	return br.awaitFounders()
+	return br.awaitInitialVoters()
 }
 
 // sendRegistration sends the registration until the controller accepts it, and waits until this node
@@ -253,13 +253,14 @@ func (br *Broker) movedReplicas(im *meta.Image) (found []meta.Found) {
 	return found
 }
 
-// foundersWithin limits the time for which a founder waits for the other brokers of a new cluster.
-const foundersWithin = 5 * time.Second
+// initialVotersWithin limits the time for which an initial voter waits for the other brokers of a
+// new cluster.
+const initialVotersWithin = 5 * time.Second
 
-// awaitFounders waits at the first start of a founder until three brokers serve. A topic that a client
-// creates earlier would get fewer replicas than the default.
-func (br *Broker) awaitFounders() error {
-	if !br.image().ReplicatesByDefault() || br.start.previousEpoch >= 0 || br.quorum.Restored() || !br.isFounder() {
+// awaitInitialVoters waits at the first start of an initial voter until three brokers serve. A
+// topic that a client creates earlier would get fewer replicas than the default.
+func (br *Broker) awaitInitialVoters() error {
+	if !br.image().ReplicatesByDefault() || br.start.previousEpoch >= 0 || br.quorum.Restored() || !br.isInitialVoter() {
 		return nil
 	}
 	done := make(chan struct{})
@@ -273,7 +274,7 @@ func (br *Broker) awaitFounders() error {
 		})
 		return serving >= config.DefaultReplicas
 	}, func() { close(done) })
-	if _, err := await(br.start, done, time.After(foundersWithin)); err != errTimeout {
+	if _, err := await(br.start, done, time.After(initialVotersWithin)); err != errTimeout {
 		return err
 	}
 	br.o.Log.Warn("fewer than three brokers have started; until then new topics get fewer replicas")

@@ -40,24 +40,24 @@ func (r *reportLink) close() {
 // AskForReport sends a request of package observe to another broker and waits for the response. It
 // waits for a connection, too, until ctx ends.
 func (ls *Links) AskForReport(ctx context.Context, broker int32, frame []byte) ([]byte, error) {
-	type answer struct {
+	type result struct {
 		response []byte
 		err      error
 	}
 	for {
 		var link *peer.Link
 		if l := ls.to(broker); l != nil {
-			link = l.reports.open(peer.LinkOptions{Address: l.address, Dialer: *ls.dialer, AnswerWithin: answerWithin})
+			link = l.reports.open(peer.LinkOptions{Address: l.address, Dialer: *ls.dialer, AnswerWithin: respondWithin})
 		}
 		if link == nil {
 			return nil, errNoMember
 		}
-		answered := make(chan answer, 1)
-		link.Ask(frame, func(response []byte, err error) { answered <- answer{response, err} })
+		results := make(chan result, 1)
+		link.Ask(frame, func(response []byte, err error) { results <- result{response, err} })
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case a := <-answered:
+		case a := <-results:
 			if !errors.Is(a.err, peer.ErrUnreachable) {
 				return a.response, a.err
 			}

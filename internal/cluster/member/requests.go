@@ -47,7 +47,8 @@ type controllerRequest struct {
 	// FirstUsers become the users of a cluster that has never had any. Nodes of release 0.1.0 do
 	// not know this request. It is sent at level 2 of the cluster.
 	FirstUsers []meta.ScramUpsertion `json:",omitempty"`
-	// A request with Who asks a node for its identity. It is answered even before there is a quorum.
+	// A request with Who asks a node for its identity. It gets a response even before there is a
+	// quorum.
 	Who bool `json:",omitempty"`
 }
 
@@ -92,10 +93,10 @@ func (a *controllerRequest) encode() []byte {
 // askOver sends an encoded controllerRequest to another node. Without a valid response done gets
 // NOT_CONTROLLER, and the result is unknown.
 func askOver(l *peer.Link, message []byte, done func(*controllerResponse)) {
-	l.Ask(keyed(askKey, message), func(reply []byte, err error) {
+	l.Ask(keyed(askKey, message), func(response []byte, err error) {
 		b := new(controllerResponse)
 		if err == nil {
-			err = json.Unmarshal(reply, b)
+			err = json.Unmarshal(response, b)
 		}
 		if err != nil {
 			b = &controllerResponse{Code: wire.NotController, Message: err.Error()}

@@ -15,12 +15,12 @@ import (
 )
 
 // search finds the nodes at the configured addresses of the metadata quorum. A node needs it until
-// the metadata log tells it the other nodes, and whenever they do not answer at the recorded
+// the metadata log tells it the other nodes, and whenever they do not respond at the recorded
 // addresses.
 type search struct {
 	*local
 	links []*peer.Link // connections to named, in the same order
-	// heard gets each answer that comes while the quorum is open.
+	// heard gets each response that comes while the quorum is open.
 	heard func(who *quorum.Introduction, address string)
 
 	// These fields belong to Member.findQuorum. keeps is the cluster whose partitions the node
@@ -30,9 +30,9 @@ type search struct {
 
 	mu struct {
 		sync.Mutex
-		me      quorum.Introduction
-		answers []*quorum.Introduction
-		seen    string // host of this node as another node sees it
+		me        quorum.Introduction
+		responses []*quorum.Introduction
+		seen      string // host of this node as another node sees it
 	}
 }
 
@@ -45,7 +45,7 @@ func (s *search) open() {
 	for _, address := range s.named {
 		s.links = append(s.links, peer.Open(peer.LinkOptions{Address: address, Dialer: s.o.Dialer}))
 	}
-	s.mu.answers = make([]*quorum.Introduction, len(s.links))
+	s.mu.responses = make([]*quorum.Introduction, len(s.links))
 }
 
 func (s *search) close() {
@@ -69,22 +69,22 @@ func (s *search) ask() {
 	}
 }
 
-// store keeps the answer from the configured address with that index. seen may be empty.
+// store keeps the response from the configured address with that index. seen may be empty.
 func (s *search) store(i int, who *quorum.Introduction, seen string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.answers[i] = who
+	s.mu.responses[i] = who
 	// This node may see itself at a loopback address, so the view of another node is preferred.
 	if seen != "" && (s.mu.seen == "" || who.Node != s.id) {
 		s.mu.seen = seen
 	}
 }
 
-// ownAddress returns the configured address at which this process has answered.
+// ownAddress returns the configured address at which this process has responded.
 func (s *search) ownAddress() (at config.Voter, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, a := range s.mu.answers {
+	for i, a := range s.mu.responses {
 		if a != nil && a.Incarnation == s.o.Incarnation {
 			at = s.o.Config.Voters()[i]
 			at.ID = s.id
@@ -95,23 +95,23 @@ func (s *search) ownAddress() (at config.Voter, ok bool) {
 }
 
 // names reports whether the configuration names a node, by its id or by an address at which it has
-// answered.
+// responded.
 func (s *search) names(id int32) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, v := range s.o.Config.Voters() {
-		if a := s.mu.answers[i]; v.ID == id || v.ID == config.AnyNode && a != nil && a.Node == id {
+		if a := s.mu.responses[i]; v.ID == id || v.ID == config.AnyNode && a != nil && a.Node == id {
 			return true
 		}
 	}
 	return false
 }
 
-// allWantReplicas reports whether no answer is against three replicas by default.
+// allWantReplicas reports whether no response is against three replicas by default.
 func (s *search) allWantReplicas() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !slices.ContainsFunc(s.mu.answers, func(a *quorum.Introduction) bool { return a != nil && !a.Replicates })
+	return !slices.ContainsFunc(s.mu.responses, func(a *quorum.Introduction) bool { return a != nil && !a.Replicates })
 }
 
 // introduction returns the introduction of this node while it looks for its quorum.
@@ -122,11 +122,11 @@ func (s *search) introduction() *quorum.Introduction {
 	return &me
 }
 
-// addAddresses adds the addresses of the nodes that have answered.
+// addAddresses adds the addresses of the nodes that have responded.
 func (s *search) addAddresses(all map[int32]config.Voter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, a := range s.mu.answers {
+	for i, a := range s.mu.responses {
 		if a != nil {
 			v := s.o.Config.Voters()[i]
 			v.ID = a.Node
@@ -135,11 +135,11 @@ func (s *search) addAddresses(all map[int32]config.Voter) {
 	}
 }
 
-// silent returns the addresses without an answer.
+// silent returns the addresses without a response.
 func (s *search) silent() (list []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, a := range s.mu.answers {
+	for i, a := range s.mu.responses {
 		if a == nil {
 			list = append(list, s.named[i])
 		}
@@ -147,14 +147,14 @@ func (s *search) silent() (list []string) {
 	return list
 }
 
-// look decides on the answers so far. via is the connection to the node whose introduction was
+// look decides on the responses so far. via is the connection to the node whose introduction was
 // chosen.
 func (s *search) look() (found *quorum.Introduction, via *peer.Link, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	found, err = quorum.FindQuorum(&s.mu.me, s.named, s.mu.answers)
+	found, err = quorum.FindQuorum(&s.mu.me, s.named, s.mu.responses)
 	if s.mustRejoin() && err == nil {
-		s.mu.me.Sees = nil // so no other node founds a cluster with this one
+		s.mu.me.Sees = nil // so no other node creates a cluster with this one
 		if found == nil || found.ClusterID == "" {
 			return nil, nil, nil
 		}
@@ -162,7 +162,7 @@ func (s *search) look() (found *quorum.Introduction, via *peer.Link, err error) 
 			return nil, nil, fmt.Errorf("the log directories hold partitions of the cluster %s, but the configured nodes belong to the cluster %s", s.keeps, found.ClusterID)
 		}
 	}
-	for i, a := range s.mu.answers {
+	for i, a := range s.mu.responses {
 		if a == found && found != nil {
 			via = s.links[i]
 		}
@@ -193,8 +193,8 @@ func (s *search) timeoutError(refusal *string) error {
 			s.keeps, strings.Join(s.named, ", "))
 	}
 	if silent := s.silent(); len(silent) > 0 {
-		return fmt.Errorf("no answer from %s within initial.broker.registration.timeout.ms: a new cluster is founded when all nodes that are named (%s) answer", strings.Join(silent, ", "),
+		return fmt.Errorf("no response from %s within initial.broker.registration.timeout.ms: a new cluster is created when all nodes that are named (%s) respond", strings.Join(silent, ", "),
 			strings.Join(s.named, ", "))
 	}
-	return fmt.Errorf("the nodes at %s answer, but they have founded no cluster within initial.broker.registration.timeout.ms: they must all name the same nodes", strings.Join(s.named, ", "))
+	return fmt.Errorf("the nodes at %s respond, but they have created no cluster within initial.broker.registration.timeout.ms: they must all name the same nodes", strings.Join(s.named, ", "))
 }

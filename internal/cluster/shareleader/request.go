@@ -245,7 +245,8 @@ func (r *Request) listAcknowledgedLocked() {
 	}
 }
 
-// errNotLoaded is Kafka's answer to acknowledgements for a partition that nobody has fetched here.
+// errNotLoaded is Kafka's response to acknowledgements for a partition that nobody has fetched
+// here.
 var errNotLoaded = &share.Error{Code: wire.UnknownTopicOrPartition, Message: wire.UnknownTopicOrPartition.Message()}
 
 // add adds a partition and looks it up. The result is valid until the next call.
@@ -288,7 +289,7 @@ func (r *Request) step() {
 		r.cancelled.Store(true)
 	}
 	waits := r.mayWait()
-	if r.visit(); !waits || r.records > 0 || r.needsAnswer() {
+	if r.visit(); !waits || r.records > 0 || r.mustRespond() {
 		r.finish()
 		return
 	}
@@ -309,10 +310,10 @@ func (r *Request) mayWait() bool {
 	return r.Fetch != nil && r.Fetch.MaxWaitMs > 0 && !r.expired.Load() && !r.cancelled.Load() && !r.l.stopping.Load()
 }
 
-// needsAnswer reports whether a fetch without records responds before its time is over. That is so
+// mustRespond reports whether a fetch without records responds before its time is over. That is so
 // if the client has to find another leader, or if no partition is left to wait for. After other
 // errors the client would ask again without a pause.
-func (r *Request) needsAnswer() bool {
+func (r *Request) mustRespond() bool {
 	healthy := false
 	for i := range r.parts {
 		part := &r.parts[i]

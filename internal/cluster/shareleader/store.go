@@ -59,9 +59,9 @@ type attempt struct {
 	then  func(share.State)
 }
 
-func (a *attempt) send() { a.p.l.o.Ask(a.op, a.p.key.Group, a.calls[:], a.answered) }
+func (a *attempt) send() { a.p.l.o.Ask(a.op, a.p.key.Group, a.calls[:], a.onResponse) }
 
-func (a *attempt) answered() {
+func (a *attempt) onResponse() {
 	p, c := a.p, &a.call
 	if c.Code == wire.None {
 		a.then(c.Result)

@@ -79,7 +79,7 @@ func (l *Link) Change(c *group.ShareChange, then func(s *group.Shard, now int64)
 			}
 			t.Ready()
 		}
-		t.Answer = func(code wire.Code) {
+		t.Respond = func(code wire.Code) {
 			if code == wire.None {
 				code = outcome
 			}

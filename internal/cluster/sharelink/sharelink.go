@@ -2,7 +2,7 @@
 // on this node or on another one. Nodes exchange the requests of Kafka's brokers, with the API keys
 // 83 to 87.
 //
-// The package starts no goroutine. Its callbacks run on the goroutine that delivers the answer.
+// The package starts no goroutine. Its callbacks run on the goroutine that delivers the response.
 package sharelink
 
 import (
@@ -25,9 +25,9 @@ type Options struct {
 	Log    *slog.Logger
 	// Stopping reports that the node shuts down. No request is repeated then.
 	Stopping func() bool
-	// Send sends a request to another node. answer gets the response, or nil after a failure. If
-	// the node is unknown, Send returns false and does not call answer.
-	Send func(node int32, frame []byte, answer func(response []byte)) bool
+	// Send sends a request to another node. onResponse gets the response, or nil after a failure.
+	// If the node is unknown, Send returns false and does not call onResponse.
+	Send func(node int32, frame []byte, onResponse func(response []byte)) bool
 	// CreateTopic creates __share_group_state. done runs when this node has it, or after a failure.
 	CreateTopic func(done func(error))
 }
@@ -120,12 +120,12 @@ func (l *Link) route(op share.Op, group string, calls []*Call, done func()) {
 			l.Decide(op, group, calls, done)
 			return
 		}
-		answer := func(response []byte) {
+		onResponse := func(response []byte) {
 			readResponse(op, response, calls)
 			done()
 		}
-		if !l.o.Send(leader, requestFrame(op, group, calls), answer) {
-			answer(nil)
+		if !l.o.Send(leader, requestFrame(op, group, calls), onResponse) {
+			onResponse(nil)
 		}
 	})
 }
@@ -155,7 +155,7 @@ func (l *Link) Decide(op share.Op, group string, calls []*Call, done func()) {
 			}
 			t.Ready()
 		}
-		t.Answer = func(code wire.Code) {
+		t.Respond = func(code wire.Code) {
 			if code != wire.None {
 				fail(calls, code)
 			}

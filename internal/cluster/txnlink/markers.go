@@ -103,8 +103,8 @@ func report(list []pendingMarker, codes []wire.Code) {
 	}
 }
 
-// markersAnswered passes the response of another node to the coordinator.
-func markersAnswered(list []pendingMarker, response []byte) {
+// onMarkersResponse passes the response of another node to the coordinator.
+func onMarkersResponse(list []pendingMarker, response []byte) {
 	report(list, readMarkerCodes(response, list))
 }
 

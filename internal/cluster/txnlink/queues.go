@@ -12,8 +12,8 @@ type queues[T any] struct {
 	maxItems int         // in one request
 	size     func(T) int // approximate bytes of an item in a request
 	frame    func(items []T) []byte
-	// answered is called once for each request. response is nil if the request has failed.
-	answered func(items []T, response []byte)
+	// handle is called once for each request. response is nil if the request has failed.
+	handle func(items []T, response []byte)
 
 	mu sync.Mutex
 	// waiting has an entry, which may be empty, for each node with a request in flight.
@@ -40,12 +40,12 @@ func (q *queues[T]) sendNext(node int32) {
 	if len(items) == 0 {
 		return
 	}
-	answer := func(response []byte) {
-		q.answered(items, response)
+	onResponse := func(response []byte) {
+		q.handle(items, response)
 		q.sendNext(node)
 	}
-	if !q.send(node, q.frame(items), answer) {
-		answer(nil)
+	if !q.send(node, q.frame(items), onResponse) {
+		onResponse(nil)
 	}
 }
 
@@ -63,7 +63,7 @@ func (q *queues[T]) take(node int32) []T {
 	case 0:
 		delete(q.waiting, node)
 	case len(waiting):
-		q.waiting[node] = nil // frees the array when the request is answered
+		q.waiting[node] = nil // frees the array when the request has its response
 	default:
 		q.waiting[node] = waiting[count:]
 	}

@@ -3,7 +3,7 @@
 // the markers that end a transaction to the leaders (WriteMarkers). The other side may be this node
 // or another one.
 //
-// The package starts no goroutine. Its callbacks run on the goroutine that delivers the answer.
+// The package starts no goroutine. Its callbacks run on the goroutine that delivers the response.
 package txnlink
 
 import (
@@ -16,16 +16,17 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Send sends a request to another node and returns without waiting. answer gets the response, or
-// nil after a failure. If the node is unknown, Send returns false and does not call answer.
-type Send func(node int32, frame []byte, answer func(response []byte)) bool
+// Send sends a request to another node and returns without waiting. onResponse gets the response,
+// or nil after a failure. If the node is unknown, Send returns false and does not call onResponse.
+type Send func(node int32, frame []byte, onResponse func(response []byte)) bool
 
 // Options has the parts of a node that a Link uses. No func may block.
 type Options struct {
 	NodeID int32
 	Image  func() *meta.Image // returns the newest cluster image
 
-	// Decide lets the coordinator on this node answer a question, with a code for each partition.
+	// Decide lets the coordinator on this node respond to a question, with a code for each
+	// partition.
 	Decide func(q *Question, done func(codes []wire.Code))
 	// Append writes markers to a partition that this node leads. done gets a code for each marker.
 	Append func(topic string, partition int32, ms []engine.Marker, done func(codes []wire.Code))
@@ -52,8 +53,8 @@ type Link struct {
 // New returns a link. It sends nothing before its first use.
 func New(o Options) *Link {
 	l := &Link{o: o}
-	l.questions = queues[*Question]{send: o.SendQuestions, maxItems: questionsAtOnce, size: (*Question).Bytes, frame: questionFrame, answered: l.questionsAnswered}
-	l.markers = queues[pendingMarker]{send: o.SendMarkers, maxItems: markersAtOnce, size: pendingMarker.bytes, frame: markerFrame, answered: markersAnswered}
+	l.questions = queues[*Question]{send: o.SendQuestions, maxItems: questionsAtOnce, size: (*Question).Bytes, frame: questionFrame, handle: l.onQuestionsResponse}
+	l.markers = queues[pendingMarker]{send: o.SendMarkers, maxItems: markersAtOnce, size: pendingMarker.bytes, frame: markerFrame, handle: onMarkersResponse}
 	return l
 }
 

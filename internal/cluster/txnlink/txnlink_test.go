@@ -36,8 +36,8 @@ func TestOneRequestToANodeIsInFlight(t *testing.T) {
 			}
 			return 1
 		},
-		frame:    func(items []byte) []byte { return items },
-		answered: func(items, response []byte) { answered = append(answered, string(items)+string(response)) },
+		frame:  func(items []byte) []byte { return items },
+		handle: func(items, response []byte) { answered = append(answered, string(items)+string(response)) },
 	}
 	q.add(1, 'a')
 	q.add(1, []byte("bcdeLf")...)

@@ -62,9 +62,9 @@ func (l *Link) Verify(q *Question) {
 	}
 	switch leader {
 	case meta.NoLeader:
-		l.answer(q, SameCode(q.Topics, wire.CoordinatorNotAvailable))
+		l.respond(q, SameCode(q.Topics, wire.CoordinatorNotAvailable))
 	case l.o.NodeID:
-		l.o.Decide(q, func(codes []wire.Code) { l.answer(q, codes) })
+		l.o.Decide(q, func(codes []wire.Code) { l.respond(q, codes) })
 	default:
 		l.questions.add(leader, q)
 	}
@@ -79,17 +79,17 @@ func (q *Question) Bytes() int {
 	return n
 }
 
-// questionsAnswered passes the response of another node to the questions of its request.
-func (l *Link) questionsAnswered(qs []*Question, response []byte) {
+// onQuestionsResponse passes the response of another node to the questions of its request.
+func (l *Link) onQuestionsResponse(qs []*Question, response []byte) {
 	resp := new(wire.AddPartitionsToTxnResponse)
 	body := nodeResponse(response)
 	valid := body != nil && resp.Decode(5, body) == nil && resp.ErrorCode == wire.None && len(resp.Transactions) == len(qs)
 	for i, q := range qs {
 		codes := SameCode(q.Topics, wire.NetworkException)
 		if valid {
-			readAnswer(&resp.Transactions[i], q, codes)
+			readCodes(&resp.Transactions[i], q, codes)
 		}
-		l.answer(q, codes)
+		l.respond(q, codes)
 	}
 }
 
@@ -106,8 +106,8 @@ func questionFrame(qs []*Question) []byte {
 	return req.Append(5, nodeRequest(wire.KeyAddPartitionsToTxn, 5))
 }
 
-// readAnswer sets the codes of a question. The response has the order of the request.
-func readAnswer(t *wire.AddPartitionsToTxnResponseTransaction, q *Question, codes []wire.Code) {
+// readCodes sets the codes of a question. The response has the order of the request.
+func readCodes(t *wire.AddPartitionsToTxnResponseTransaction, q *Question, codes []wire.Code) {
 	i := 0
 	for _, topic := range t.Topics {
 		for _, p := range topic.Partitions {
@@ -119,9 +119,9 @@ func readAnswer(t *wire.AddPartitionsToTxnResponseTransaction, q *Question, code
 	}
 }
 
-// answer gives the client's codes to the request, or asks again. While the last transaction of a
+// respond gives the client's codes to the request, or asks again. While the last transaction of a
 // producer ends, its next one has to wait, and these clients do not expect an error.
-func (l *Link) answer(q *Question, codes []wire.Code) {
+func (l *Link) respond(q *Question, codes []wire.Code) {
 	if q.Rules == Adds && len(codes) > 0 && codes[0] == wire.ConcurrentTransactions && time.Since(q.began) < l.o.RetryFor {
 		l.Verify(q)
 		return
@@ -167,8 +167,8 @@ func SameCode(topics []txn.TopicPartitions, code wire.Code) []wire.Code {
 	return codes
 }
 
-// Decide lets the coordinator on this node answer the question. patience is the longest wait for the
-// end of the producer's last transaction.
+// Decide lets the coordinator on this node respond to the question. patience is the longest wait
+// for the end of the producer's last transaction.
 func (q *Question) Decide(c *coord.Transactions, patience time.Duration, done func(codes []wire.Code)) {
 	r := &txn.PartitionsRequest{Version: 5, TransactionalID: q.TransactionalID, ProducerID: q.ProducerID, ProducerEpoch: q.ProducerEpoch, Topics: q.Topics}
 	if q.Rules == Adds {

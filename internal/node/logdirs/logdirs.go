@@ -148,7 +148,7 @@ func (s *Set) findMetadata(wanted *engine.Dir, missing error) error {
 	switch {
 	case at >= 0 && wanted != nil && wanted != s.All[at]:
 		return fmt.Errorf("metadata.log.dir is %s, but the metadata log lies in %s: set it to that directory, "+
-			"or move the folder __cluster_metadata-0 and the file millrace-quorum",
+			"or move the directory __cluster_metadata-0 and the file millrace-quorum",
 			wanted.Path(), s.All[at].Path())
 	case at >= 0:
 	case missing != nil:
@@ -159,7 +159,7 @@ func (s *Set) findMetadata(wanted *engine.Dir, missing error) error {
 			return err
 		}
 	case len(s.All) > 1 && len(s.Data.Partitions()) > 0:
-		return fmt.Errorf("the log directories hold partitions, but none holds the metadata log (folder __cluster_metadata-0): is a disk not mounted?")
+		return fmt.Errorf("the log directories hold partitions, but none holds the metadata log (directory __cluster_metadata-0): is a disk not mounted?")
 	default:
 		at = max(0, slices.Index(s.All, wanted))
 	}

@@ -42,10 +42,10 @@ type End struct {
 type Finder struct {
 	Image func() *meta.Image
 	Table *replica.Table
-	// Ask sends a request to a broker. It returns false if it will not call answer.
-	Ask func(broker int32, frame []byte, answer func(response []byte)) bool
-	// AtOnce is the number of partitions in one request. The event loop of the leader must answer so
-	// many at once. For more it would need a worker, which may be waiting for a disk, and the
+	// Ask sends a request to a broker. It returns false if it will not call onResponse.
+	Ask func(broker int32, frame []byte, onResponse func(response []byte)) bool
+	// AtOnce is the number of partitions in one request. The event loop of the leader must respond
+	// so many at once. For more it would need a worker, which may be waiting for a disk, and the
 	// responses to ISR changes on the same link would wait, too.
 	AtOnce int
 
@@ -111,10 +111,10 @@ func (f *Finder) ask(of map[int32][]Partition, found func(Partition, int64)) {
 	for _, names := range of {
 		due += (len(names) + f.AtOnce - 1) / f.AtOnce
 	}
-	answers := make(chan []byte, due)
+	responses := make(chan []byte, due)
 	for leader, names := range of {
 		for some := range slices.Chunk(names, f.AtOnce) {
-			if !f.Ask(leader, request(some), func(reply []byte) { answers <- reply }) {
+			if !f.Ask(leader, request(some), func(response []byte) { responses <- response }) {
 				due--
 			}
 		}
@@ -123,8 +123,8 @@ func (f *Finder) ask(of map[int32][]Partition, found func(Partition, int64)) {
 	defer over.Stop()
 	for ; due > 0; due-- {
 		select {
-		case reply := <-answers:
-			readResponse(reply, found)
+		case response := <-responses:
+			readResponse(response, found)
 		case <-over.C:
 			return
 		}
@@ -165,23 +165,23 @@ func request(names []Partition) []byte {
 }
 
 // readResponse calls found for each partition without an error. It stops at invalid bytes.
-func readResponse(reply []byte, found func(Partition, int64)) {
+func readResponse(response []byte, found func(Partition, int64)) {
 	take := func(n int) []byte {
-		if len(reply) < n {
-			reply = nil
+		if len(response) < n {
+			response = nil
 			return make([]byte, n)
 		}
-		b := reply[:n]
-		reply = reply[n:]
+		b := response[:n]
+		response = response[n:]
 		return b
 	}
 	order := binary.BigEndian
 	take(4) // correlation ID
-	for topics := order.Uint32(take(4)); topics > 0 && len(reply) > 0; topics-- {
+	for topics := order.Uint32(take(4)); topics > 0 && len(response) > 0; topics-- {
 		name := string(take(int(order.Uint16(take(2)))))
-		for partitions := order.Uint32(take(4)); partitions > 0 && len(reply) > 0; partitions-- {
+		for partitions := order.Uint32(take(4)); partitions > 0 && len(response) > 0; partitions-- {
 			p := take(4 + 2 + 8 + 8) // index, error, timestamp, offset
-			if offset := int64(order.Uint64(p[14:])); order.Uint16(p[4:]) == 0 && offset >= 0 && reply != nil {
+			if offset := int64(order.Uint64(p[14:])); order.Uint16(p[4:]) == 0 && offset >= 0 && response != nil {
 				found(Partition{name, int32(order.Uint32(p))}, offset)
 			}
 		}

@@ -4,13 +4,13 @@ import "sync"
 
 // delays spreads the events of many connections over time. The zero value is ready.
 type delays struct {
-	mu       sync.Mutex
-	answered int64 // latest planned answer to a failed authentication, in ms
-	limited  int64 // latest end of a time limit that was given, in ms
+	mu           sync.Mutex
+	lastResponse int64 // latest planned response to a failed authentication, in ms
+	limited      int64 // latest end of a time limit that was given, in ms
 }
 
 const (
-	// failurePause is the shortest time in ms between the answers to two failed authentications.
+	// failurePause is the shortest time in ms between the responses to two failed authentications.
 	// Most clients with a wrong password connect again at once. A thousand of them would need a
 	// processor of the broker, although each waits for connection.failed.authentication.delay.ms.
 	failurePause = 5
@@ -19,13 +19,13 @@ const (
 	maxFailurePause = 5000
 )
 
-// failureDelay returns the delay in ms of the answer to an authentication that has failed now.
+// failureDelay returns the delay in ms of the response to an authentication that has failed now.
 // least is the delay of the listener.
 func (d *delays) failureDelay(now, least int64) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.answered = now + min(max(least, d.answered+failurePause-now), max(least, maxFailurePause))
-	return d.answered - now
+	d.lastResponse = now + min(max(least, d.lastResponse+failurePause-now), max(least, maxFailurePause))
+	return d.lastResponse - now
 }
 
 // timeLimit returns the time in ms that a new connection gets to authenticate. That is

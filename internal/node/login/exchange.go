@@ -25,8 +25,8 @@ import (
 // closes the connection without a response, as in Kafka. So nothing but these three APIs can be
 // reached without authentication.
 //
-// A failed authentication is answered after a delay, and the connection closes then. Until then it
-// is not read.
+// A failed authentication gets its response after a delay, and the connection closes then. Until
+// then it is not read.
 //
 // A session may have an end, see sasl.Session and connections.max.reauth.ms. The client then
 // authenticates again on the live connection (KIP-368), with the same mechanism and user. After the
@@ -48,8 +48,8 @@ type saslConn struct {
 	// checked is the index of the image in which the credential was last seen.
 	checked int64
 
-	// timer closes the connection if the client does not authenticate, and later delays the answer
-	// to a failed authentication.
+	// timer closes the connection if the client does not authenticate, and later delays the
+	// response to a failed authentication.
 	timer   work.Timer
 	onTimer func() // runs on the event loop when the timer fires
 }
@@ -127,7 +127,7 @@ func (ls *Listeners) admit(conn *netio.Conn, st *State, reply *netio.Reply) bool
 	q := &saslRequest{reply: reply, header: header, headers: true}
 	switch {
 	case header.Key == wire.KeyApiVersions && l.state == awaitsAny:
-		if ls.o.AnswerVersions(conn, reply, header, body) {
+		if ls.o.RespondVersions(conn, reply, header, body) {
 			l.state = awaitsHandshake
 		}
 	case header.Key == wire.KeySaslHandshake && l.state != awaitsMessage:
@@ -250,23 +250,23 @@ func (ls *Listeners) step(conn *netio.Conn, st *State, q *saslRequest, message [
 		return
 	}
 	if l.mechanism != sasl.OAuthBearer {
-		answer, done, err := l.server.Step(message)
-		ls.stepped(conn, st, q, answer, done, err)
+		response, done, err := l.server.Step(message)
+		ls.stepped(conn, st, q, response, done, err)
 		return
 	}
 	message = bytes.Clone(message)
 	conn.Hold()
 	ls.o.Workers.Check.Go(func() {
-		answer, done, err := l.server.Step(message)
+		response, done, err := l.server.Step(message)
 		conn.Post(func() {
 			conn.Unhold()
-			ls.stepped(conn, st, q, answer, done, err)
+			ls.stepped(conn, st, q, response, done, err)
 		})
 	})
 }
 
-// stepped sends the answer of the mechanism.
-func (ls *Listeners) stepped(conn *netio.Conn, st *State, q *saslRequest, answer []byte, done bool, err error) {
+// stepped sends the response of the mechanism.
+func (ls *Listeners) stepped(conn *netio.Conn, st *State, q *saslRequest, response []byte, done bool, err error) {
 	l := st.sasl
 	now := ls.o.NowOn(conn)
 	var session sasl.Session
@@ -305,13 +305,13 @@ func (ls *Listeners) stepped(conn *netio.Conn, st *State, q *saslRequest, answer
 		}
 	}
 	if !q.headers {
-		q.reply.Buf = append(q.reply.Buf, answer...)
+		q.reply.Buf = append(q.reply.Buf, response...)
 		q.reply.Send()
 		return
 	}
 	resp := new(wire.SaslAuthenticateResponse)
 	resp.Default()
-	resp.ErrorMessage, resp.AuthBytes, resp.SessionLifetimeMs = wire.Str(""), answer, lifetime // not null, as in Kafka
+	resp.ErrorMessage, resp.AuthBytes, resp.SessionLifetimeMs = wire.Str(""), response, lifetime // not null, as in Kafka
 	q.respond(func(version int16, dst []byte) []byte { return resp.Append(version, dst) })
 	q.reply.Send()
 }
@@ -336,8 +336,8 @@ func (q *saslRequest) refuse(l *saslConn, err error) {
 }
 
 // refuseOrder closes the connection after a request that is not allowed now. During the exchange of
-// messages Kafka first answers with ILLEGAL_SASL_STATE. Here only the APIs of an authentication get
-// that answer, because no other request is decoded before authentication.
+// messages Kafka first responds with ILLEGAL_SASL_STATE. Here only the APIs of an authentication
+// get that response, because no other request is decoded before authentication.
 func (ls *Listeners) refuseOrder(conn *netio.Conn, st *State, q *saslRequest) {
 	l := st.sasl
 	name, _, _ := ls.o.API(q.header.Key)
@@ -382,7 +382,7 @@ func (ls *Listeners) failAuthentication(conn *netio.Conn, st *State, q *saslRequ
 			return
 		}
 		q.reply.Send()
-		conn.Post(func() { conn.Close(err) }) // the reply is sent first
+		conn.Post(func() { conn.Close(err) }) // the response is sent first
 	}
 	ls.timers.Add(&l.timer, ls.delays.failureDelay(ls.timers.Now(), l.listener.delay))
 }
@@ -390,7 +390,7 @@ func (ls *Listeners) failAuthentication(conn *netio.Conn, st *State, q *saslRequ
 // netioSize is the number of bytes at the start of a reply that netio fills.
 const netioSize = 4
 
-// stopTimer cancels the timer of a connection. If the answer to a failed authentication waits for
+// stopTimer cancels the timer of a connection. If the response to a failed authentication waits for
 // the timer, it is sent now, so that its reply is released.
 func (ls *Listeners) stopTimer(l *saslConn) {
 	if onTimer := l.onTimer; onTimer != nil {

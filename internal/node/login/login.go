@@ -35,11 +35,12 @@ type Options struct {
 
 	// API returns the name and the versions of an API. The name is empty if the node lacks the API.
 	API func(key int16) (name string, minVersion, maxVersion int16)
-	// AnswerVersions answers an ApiVersions request that precedes the authentication. It reports
-	// whether the client has got the versions.
-	AnswerVersions func(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) bool
-	// Join answers the request of a new node for a certificate. nil: new nodes are not admitted.
-	Join func(request []byte, from netip.Addr) (answer []byte, err error)
+	// RespondVersions responds to an ApiVersions request that precedes the authentication. It
+	// reports whether the client has got the versions.
+	RespondVersions func(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) bool
+	// Join responds to the request of a new node for a certificate. nil: new nodes are not
+	// admitted.
+	Join func(request []byte, from netip.Addr) (response []byte, err error)
 }
 
 // Listeners has the security of all listeners of a node. A method that takes a State must be called
@@ -48,7 +49,7 @@ type Listeners struct {
 	o      Options
 	byName map[string]*securedListener // the map does not change after Open
 
-	timers       *work.Timers // time limits of authentications, and delayed answers
+	timers       *work.Timers // time limits of authentications, and delayed responses
 	delays       delays
 	providers    *providers
 	nodeFailures nodeFailures

@@ -40,19 +40,19 @@ func (ls *Listeners) limitNewcomer(c *netio.Conn, st *State) {
 	st.sasl = ls.newSASLConn(c, newcomers)
 }
 
-// answerNewcomer passes the request of a new node to Options.Join, which works with files. Each
+// respondToNewcomer passes the request of a new node to Options.Join, which works with files. Each
 // connection has one request, so that no client can keep the workers busy with many.
-func (ls *Listeners) answerNewcomer(reply *netio.Reply) {
+func (ls *Listeners) respondToNewcomer(reply *netio.Reply) {
 	reply.Conn().Hold()
 	reply.Keep()
 	request, from := reply.Frame, reply.Conn().RemoteAddr().Addr()
 	ls.o.Workers.Files.Go(func() {
-		answer, err := ls.o.Join(request, from)
+		response, err := ls.o.Join(request, from)
 		if err != nil {
 			reply.Abort(err)
 			return
 		}
-		reply.Buf = append(reply.Buf, answer...)
+		reply.Buf = append(reply.Buf, response...)
 		reply.Send()
 	})
 }

@@ -37,7 +37,7 @@ func (ls *Listeners) AdmitNode(conn *netio.Conn, st *State, reply *netio.Reply) 
 		return true
 	}
 	if st.sasl.listener == newcomers {
-		ls.answerNewcomer(reply)
+		ls.respondToNewcomer(reply)
 		return false
 	}
 	if key := keyOf(reply.Frame); st.sasl.state == awaitsAny && key != wire.KeySaslHandshake && key != wire.KeyApiVersions {

@@ -17,7 +17,7 @@ type saslListener struct {
 	rules      sasl.TokenRules // of OAUTHBEARER
 	keys       *tokenKeys      // nil without OAUTHBEARER, and for unsigned tokens
 	lifetimes  map[string]int64
-	delay      int64 // of the answer to a failed authentication, in ms
+	delay      int64 // of the response to a failed authentication, in ms
 	maxFrame   int   // largest request before authentication, in bytes
 
 	allowed []string // principals that may authenticate; nil: all users

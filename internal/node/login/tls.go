@@ -34,7 +34,7 @@ func (ls *Listeners) buildTLS(s *listenerSecurity, loaded loadedStores) (err err
 }
 
 // restrictNodes lets only super users connect to the controller listener if there is an authorizer.
-// Clients often have certificates of the same authority. A peer of that listener has all
+// Clients often have certificates of the same CA. A peer of that listener has all
 // permissions, and the ACLs are in the log that this listener carries. With SASL the user is
 // checked instead (config.SASL).
 func (ls *Listeners) restrictNodes(s *listenerSecurity) error {

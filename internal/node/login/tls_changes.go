@@ -89,14 +89,14 @@ func (ls *Listeners) checkStores(l *securedListener, next *listenerSecurity, sto
 	}
 	old := next.tls.material
 	if old.Trusted != nil && material.Trusted == nil {
-		return errors.New("the truststore cannot be removed, because the listener would then trust the authorities of the system")
+		return errors.New("the truststore cannot be removed, because the listener would then trust the certificate authorities of the system")
 	}
 	if err := next.mayReplace(material); err != nil {
 		return err
 	}
 	// The other nodes still have stores like the old ones.
 	if next.listener.Name == ls.o.Config.ControllerListener().Name && old.Trusts(old) && (!old.Trusts(material) || !material.Trusts(old)) {
-		return errors.New("the old and the new certificate of this node must be trusted by both truststores; add the new authority to the truststores of all nodes first")
+		return errors.New("the old and the new certificate of this node must be trusted by both truststores; add the new certificate authority to the truststores of all nodes first")
 	}
 	loaded := loadedStores{stores, material}
 	if err := ls.buildTLS(next, loaded); err != nil {

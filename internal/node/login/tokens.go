@@ -211,7 +211,7 @@ func readKeys(ctx context.Context, url string, tls map[string]string) ([]byte, e
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the server answered %s", response.Status)
+		return nil, fmt.Errorf("the server responded with %s", response.Status)
 	}
 	return readLimited(response.Body)
 }

@@ -4,8 +4,8 @@
 // replicas, one after the other, at the permitted rate. engine.Move does the file work and explains
 // why a crash is harmless.
 //
-// The controller learns the new directory after the move. Until the image names it, the old folder
-// stays as an engine.Departure, and Place uses it to correct the image.
+// The controller learns the new directory after the move. Until the image names it, the old
+// directory stays as an engine.Departure, and Place uses it to correct the image.
 //
 // A move that a stop has interrupted begins again after the next start.
 package mover
@@ -57,7 +57,8 @@ type Mover struct {
 		preferred  map[name]*engine.Dir // for replicas that do not exist yet
 		placed     map[name]placement   // replicas that were created in their preferred directory
 		departures map[name][]*engine.Departure
-		// stranded holds the folders of moves that cannot continue, because their replica is offline.
+		// stranded holds the directories of moves that cannot continue, because their replica is
+		// offline.
 		stranded  []*engine.Future
 		changed   bool // the image or the departures have changed since the last comparison
 		reporting bool // a call of Options.Report is not done
@@ -102,7 +103,7 @@ func (m *Mover) Start(table *replica.Table) {
 	go m.run()
 }
 
-// Stop ends the goroutine of Start. The folders of unfinished moves stay for the next start.
+// Stop ends the goroutine of Start. The directories of unfinished moves stay for the next start.
 func (m *Mover) Stop() {
 	close(m.stop)
 	<-m.done
@@ -231,7 +232,7 @@ func (m *Mover) Copying(p *replica.Partition) bool {
 	return m.mu.current == p
 }
 
-// resume begins the moves again whose folders the start has found. The caller holds changing.
+// resume begins the moves again whose directories the start has found. The caller holds changing.
 func (m *Mover) resume() {
 	for _, f := range m.futures {
 		p := m.table.Lookup(f.Topic, f.Partition)
@@ -240,7 +241,8 @@ func (m *Mover) resume() {
 		case p == nil || !f.Of(p.Topic.Name, p.Topic.ID, p.Index) || m.moveOf(p) != nil:
 			err = f.Discard()
 		case p.Log().Failed():
-			// The folder stays: the move may be committed in a directory that this start has not found.
+			// The directory stays: the move may be committed in a directory that this start has not
+			// found.
 			m.o.Log.Warn("the move of an offline partition does not continue; its copy is kept and may be incomplete",
 				"topic", f.Topic, "partition", f.Partition, "to", f.Dir().Path())
 			m.mu.Lock()
@@ -273,7 +275,7 @@ func (m *Mover) discardStranded() {
 	m.mu.Unlock()
 	for _, f := range gone {
 		m.changing.Lock()
-		// A move of a new replica may use the same folder.
+		// A move of a new replica may use the same directory.
 		if p := m.table.Lookup(f.Topic, f.Partition); p == nil || m.moveOf(p) == nil {
 			if err := f.Discard(); err != nil && !errors.Is(err, engine.ErrOffline) {
 				m.o.Log.Warn("the copy of a partition cannot be deleted", "topic", f.Topic, "partition", f.Partition, "dir", f.Dir().Path(), "err", err)

@@ -103,8 +103,8 @@ func (m *Mover) assignedLocked(key name) (id, dir wire.UUID, ok bool) {
 	return t.ID, p.Directory(m.o.NodeID), slices.Contains(p.Replicas, m.o.NodeID)
 }
 
-// reconcile reports the directories that the image lacks. It deletes the old folders of replicas
-// whose directory the image has.
+// reconcile reports the directories that the image lacks. It deletes the old directories of
+// replicas whose directory the image has.
 func (m *Mover) reconcile() {
 	found, stored := m.compare()
 	if len(found) > 0 {
@@ -133,7 +133,7 @@ func (m *Mover) reconcile() {
 func (m *Mover) compare() (found []meta.Found, stored []*engine.Departure) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// report notes a directory that differs from the image. The folder counts if there is one,
+	// report notes a directory that differs from the image. The directory counts if there is one,
 	// because an operator may have moved it while the node was stopped.
 	report := func(key name, id, assigned, expected wire.UUID) (differs bool) {
 		if p := m.table.Lookup(key.topic, key.partition); p != nil && p.Topic.ID == id && !p.Log().Absent() {

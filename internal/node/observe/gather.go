@@ -60,11 +60,11 @@ func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
 }
 
 // askAll asks the nodes at the same time, and calls take for each report that comes in time. It
-// returns the nodes without a complete answer.
+// returns the nodes without a complete response.
 func (c *Cluster) askAll(ctx context.Context, patience time.Duration, queries map[int32][]*Query, take func(*Report)) (silent []int32) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	type answer struct {
+	type result struct {
 		node   int32
 		report *Report // nil after an error
 	}
@@ -72,18 +72,18 @@ func (c *Cluster) askAll(ctx context.Context, patience time.Duration, queries ma
 	for node, list := range queries {
 		due, missing[node] = due+len(list), len(list)
 	}
-	answers := make(chan answer, due)
+	results := make(chan result, due)
 	for node, list := range queries {
 		c.Go(func() {
 			for _, q := range list {
 				report, _ := c.Ask(ctx, node, q) // the node counts as silent, whatever the reason
-				answers <- answer{node, report}
+				results <- result{node, report}
 			}
 		})
 	}
 	for ; due > 0 && ctx.Err() == nil; due-- {
 		select {
-		case a := <-answers:
+		case a := <-results:
 			if a.report != nil {
 				missing[a.node]--
 				take(a.report)

@@ -82,7 +82,7 @@ func (l *Lags) Update(groups []Group, began, now time.Time, history time.Duratio
 func (s *lagSeries) update(partitions []Committed, now time.Time) {
 	s.seen = now
 	if slices.ContainsFunc(partitions, func(p Committed) bool { return p.Lag < 0 }) {
-		return // a leader has not answered
+		return // a leader has not responded
 	}
 	ends := make([]partitionEnds, 0, len(partitions))
 	s.now.at, s.now.lag = recorder.At(now), 0

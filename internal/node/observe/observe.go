@@ -48,7 +48,7 @@ func (q *Query) Select(groups []Group) []Group {
 // Report is the state of one node, or of the cluster.
 type Report struct {
 	At time.Time `json:"at"`
-	// Silent has the brokers that are down or have not answered in time. Their part is missing.
+	// Silent has the brokers that are down or have not responded in time. Their part is missing.
 	Silent []int32 `json:"silent,omitempty"`
 	// Upgrading reports that the cluster has nodes of an earlier release, so only one node was
 	// asked.

@@ -89,7 +89,7 @@ func (p *Reporter) Serve(conn *netio.Conn, reply *netio.Reply, header wire.Heade
 		report = func(ctx context.Context, q *observe.Query) *observe.Report { return p.Gather(ctx, q, client) }
 		conn.Hold() // a client has one request at a time
 	}
-	answer := func(ctx context.Context) {
+	respond := func(ctx context.Context) {
 		if client != nil {
 			p.gathering <- struct{}{}
 			defer func() { <-p.gathering; conn.Post(conn.Unhold) }()
@@ -107,7 +107,7 @@ func (p *Reporter) Serve(conn *netio.Conn, reply *netio.Reply, header wire.Heade
 		reply.Buf = append(wire.AppendResponseHeader(reply.Buf, header.Key, header.Version, header.CorrelationID), body...)
 		reply.Send()
 	}
-	if !p.Go(answer) {
+	if !p.Go(respond) {
 		reply.Abort(netio.ErrShutdown)
 	}
 }

@@ -26,7 +26,7 @@ type Limiter struct {
 }
 
 // New returns a limiter. Its timers end the pauses of connections. A shutdown must fire them, so that
-// requests which have arrived are answered.
+// requests which have arrived get their responses.
 func New(c *config.Config, timers *work.Timers) *Limiter {
 	// The limit of 100 years keeps sums of a burst and a time from overflowing.
 	micros := func(seconds int64) int64 { return min(seconds, 100*365*24*3600) * 1e6 }

@@ -27,8 +27,8 @@ const (
 // does not move keeps no file open and no page in memory.
 type Finder struct {
 	table *replica.Table
-	// turn is full during a search, so that a disk which does not answer blocks one goroutine. Its
-	// holder owns the cache.
+	// turn is full during a search, so that a disk which does not respond blocks one goroutine.
+	// Its holder owns the cache.
 	turn       chan struct{}
 	newer, old map[place]result
 }

@@ -34,7 +34,7 @@ type Cleaner struct {
 	done  chan struct{}
 	ended chan cleaning // receives each cleaning when it has finished
 
-	busy        map[folder]bool
+	busy        map[partitionDir]bool
 	uncleanable map[*replica.Partition]bool // partitions with an error that remains until a restart
 	throttle    throttle
 }
@@ -44,15 +44,15 @@ type cleaning struct {
 	err error
 }
 
-// folder identifies the directory of a partition. When a topic is deleted during a cleaning,
+// partitionDir identifies the directory of a partition. When a topic is deleted during a cleaning,
 // another topic with the same name may be created before the cleaning ends. Its logs must wait,
 // because the new files would have the same names.
-type folder struct {
+type partitionDir struct {
 	topic string
 	index int32
 }
 
-func folderOf(p *replica.Partition) folder { return folder{p.Topic.Name, p.Index} }
+func dirOf(p *replica.Partition) partitionDir { return partitionDir{p.Topic.Name, p.Index} }
 
 // StartCleaner starts the goroutine of a cleaner.
 func StartCleaner(o CleanerOptions) *Cleaner {
@@ -63,7 +63,7 @@ func StartCleaner(o CleanerOptions) *Cleaner {
 
 func newCleaner(o CleanerOptions) *Cleaner {
 	c := &Cleaner{o: o, stop: make(chan struct{}), done: make(chan struct{}), ended: make(chan cleaning)}
-	c.busy, c.uncleanable = map[folder]bool{}, map[*replica.Partition]bool{}
+	c.busy, c.uncleanable = map[partitionDir]bool{}, map[*replica.Partition]bool{}
 	c.throttle.stop = c.stop
 	return c
 }
@@ -121,7 +121,7 @@ func (c *Cleaner) next() bool {
 			return false
 		default:
 		}
-		if !p.Topic.Config().CleanupCompact || c.busy[folderOf(p)] || c.uncleanable[p] || c.o.Copying(p) {
+		if !p.Topic.Config().CleanupCompact || c.busy[dirOf(p)] || c.uncleanable[p] || c.o.Copying(p) {
 			return true
 		}
 		dirt, err := p.Cleanable(c.o.Now())
@@ -135,7 +135,7 @@ func (c *Cleaner) next() bool {
 	if dirtiest == nil {
 		return false
 	}
-	c.busy[folderOf(dirtiest)] = true
+	c.busy[dirOf(dirtiest)] = true
 	engineCleaner := engine.NewCleaner(c.NextCleaning())
 	go func() {
 		_, err := dirtiest.Clean(engineCleaner, c.o.Now())
@@ -159,7 +159,7 @@ func (c *Cleaner) NextCleaning() engine.CleanerOptions {
 
 // finished handles a cleaning that has finished.
 func (c *Cleaner) finished(e cleaning) {
-	delete(c.busy, folderOf(e.p))
+	delete(c.busy, dirOf(e.p))
 	if e.err != nil {
 		c.failed(e.p, e.err)
 	}

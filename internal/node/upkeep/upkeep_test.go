@@ -92,7 +92,7 @@ func newNode(t *testing.T, settings string) *node {
 func TestOneCleaningPerFolder(t *testing.T) {
 	n := newNode(t, "")
 	c, before := newCleaner(n.CleanerOptions), n.p.Log().Size()
-	c.busy[folder{"t", 0}] = true
+	c.busy[partitionDir{"t", 0}] = true
 	if c.next() {
 		t.Fatal("two cleanings in one folder")
 	}

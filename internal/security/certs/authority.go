@@ -22,17 +22,17 @@ type Authority struct {
 	key         crypto.Signer
 }
 
-// Years for which new certificates are valid. Nobody renews the authority of a small cluster, and
+// Years for which new certificates are valid. Nobody renews the CA of a small cluster, and
 // its nodes get new certificates from it.
 const (
-	authorityYears = 30
-	nodeYears      = 10
+	caYears   = 30
+	nodeYears = 10
 )
 
 // clockSkew is how far the clocks of clients may be behind.
 const clockSkew = time.Hour
 
-// NewAuthority creates an authority with a new private key.
+// NewAuthority creates a CA with a new private key.
 func NewAuthority(name string, now time.Time) (*Authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -40,7 +40,7 @@ func NewAuthority(name string, now time.Time) (*Authority, error) {
 	}
 	a := &Authority{key: key}
 	a.Certificate, err = a.sign(&x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, NotBefore: now.Add(-clockSkew), NotAfter: now.AddDate(authorityYears, 0, 0),
+		Subject: pkix.Name{CommonName: name}, NotBefore: now.Add(-clockSkew), NotAfter: now.AddDate(caYears, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}, key.Public())
 	return a, err
@@ -59,8 +59,8 @@ func ParseAuthority(text []byte) (*Authority, error) {
 	return &Authority{Certificate: one.Leaf, key: key}, nil
 }
 
-// FindAuthority returns the authority that a private key belongs to. Both arguments are PEM text.
-// There are several certificates while a cluster changes to a new authority. trusted has all of
+// FindAuthority returns the CA that a private key belongs to. Both arguments are PEM text.
+// There are several certificates while a cluster changes to a new CA. trusted has all of
 // them, without any other text.
 func FindAuthority(key, certificates []byte) (a *Authority, trusted []byte, err error) {
 	list, skipped, err := pemCertificates(certificates)
@@ -86,7 +86,7 @@ func FindAuthority(key, certificates []byte) (a *Authority, trusted []byte, err 
 // Key returns the private key as PEM text.
 func (a *Authority) Key() ([]byte, error) { return keyText(a.key) }
 
-// Public returns the certificate of the authority as PEM text. Clients trust it.
+// Public returns the certificate of the CA as PEM text. Clients trust it.
 func (a *Authority) Public() []byte { return certificateText(a.Certificate) }
 
 // Secret returns the private key and the certificate as PEM text.
@@ -96,7 +96,7 @@ func (a *Authority) Secret() ([]byte, error) {
 }
 
 // Issue creates a private key with a certificate, for a server and for a client. The result is PEM
-// text with the certificate of the authority at the end. hosts are names and addresses.
+// text with the certificate of the CA at the end. hosts are names and addresses.
 func (a *Authority) Issue(subject pkix.Name, hosts []string, now time.Time) ([]byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -111,7 +111,7 @@ func (a *Authority) Issue(subject pkix.Name, hosts []string, now time.Time) ([]b
 }
 
 // certify creates the certificate for the public key of a server and client. The result is PEM text
-// with the certificate of the authority at the end.
+// with the certificate of the CA at the end.
 func (a *Authority) certify(key crypto.PublicKey, subject pkix.Name, hosts []string, now time.Time) ([]byte, error) {
 	c := &x509.Certificate{
 		Subject: subject, NotBefore: now.Add(-clockSkew), NotAfter: now.AddDate(nodeYears, 0, 0),
@@ -140,7 +140,7 @@ func split(hosts []string) (names []string, addresses []net.IP) {
 	return names, addresses
 }
 
-// sign creates the certificate for a key. The authority's own is signed by itself.
+// sign creates the certificate for a key. The CA's own is signed by itself.
 func (a *Authority) sign(c *x509.Certificate, key crypto.PublicKey) (*x509.Certificate, error) {
 	var err error
 	if c.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120)); err != nil {

@@ -229,12 +229,12 @@ func (s *Stores) Identities(b []byte) ([]tls.Certificate, error) {
 const maxKeys = 1000
 
 // usableIdentities opens the keys of a store. It skips kinds of keys that TLS cannot use if there
-// are others. TLS takes the first key that suits the client, so the keys of authorities come last.
+// are others. TLS takes the first key that suits the client, so the keys of CAs come last.
 func usableIdentities(count int, open func(i int) (tls.Certificate, error)) ([]tls.Certificate, error) {
 	if count > maxKeys {
 		return nil, fmt.Errorf("it has %d private keys; the limit is %d", count, maxKeys)
 	}
-	var servers, authorities []tls.Certificate
+	var servers, cas []tls.Certificate
 	none := errNoKey
 	for i := range count {
 		switch one, err := open(i); {
@@ -243,15 +243,15 @@ func usableIdentities(count int, open func(i int) (tls.Certificate, error)) ([]t
 		case err != nil:
 			return nil, err
 		case one.Leaf.IsCA:
-			authorities = append(authorities, one)
+			cas = append(cas, one)
 		default:
 			servers = append(servers, one)
 		}
 	}
-	if len(servers)+len(authorities) == 0 {
+	if len(servers)+len(cas) == 0 {
 		return nil, none
 	}
-	return slices.Concat(servers, authorities), nil
+	return slices.Concat(servers, cas), nil
 }
 
 // Trusted reads the certificates of a truststore.
@@ -260,7 +260,7 @@ func Trusted(b []byte, password string) ([]*x509.Certificate, error) {
 	return list, err
 }
 
-// readTrusted also returns the errors of the certificates that it skips. A bundle of authorities may
+// readTrusted also returns the errors of the certificates that it skips. A bundle of CAs may
 // have old certificates that Java accepts and Go does not.
 func readTrusted(b []byte, password string) (list []*x509.Certificate, skipped []error, err error) {
 	switch formatOf(b) {

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Request asks an authority on another machine for a certificate. The private key stays here.
+// Request asks a CA on another machine for a certificate. The private key stays here.
 type Request struct {
 	DER []byte // a PKCS#10 request, which is not secret
 	key *ecdsa.PrivateKey
@@ -33,8 +33,8 @@ func NewRequest(hosts []string) (*Request, error) {
 	return &Request{DER: der, key: key}, err
 }
 
-// Sign answers a Request. The names of the request apply, and hosts are added. Everything else is
-// chosen here, so that a request cannot ask for another authority or for another subject.
+// Sign responds to a Request. The names of the request apply, and hosts are added. Everything else
+// is chosen here, so that a request cannot ask for another CA or for another subject.
 func (a *Authority) Sign(request []byte, subject pkix.Name, hosts []string, now time.Time) (chain []byte, err error) {
 	asked, err := x509.ParseCertificateRequest(request)
 	if err != nil {
@@ -55,8 +55,8 @@ func (a *Authority) Sign(request []byte, subject pkix.Name, hosts []string, now 
 	return a.certify(asked.PublicKey, subject, all, now)
 }
 
-// Identity joins the private key of the request with the answer of Authority.Sign. The result is PEM
-// text, as that of Authority.Issue. authority is the fingerprint of the authority that is expected.
+// Identity joins the private key of the request with the result of Authority.Sign. The result is
+// PEM text, as that of Authority.Issue. authority is the fingerprint of the CA that is expected.
 func (r *Request) Identity(chain []byte, authority [sha256.Size]byte) (identity, trusted []byte, err error) {
 	list, _, err := pemCertificates(chain)
 	if err != nil {
@@ -74,7 +74,7 @@ func (r *Request) Identity(chain []byte, authority [sha256.Size]byte) (identity,
 	return append(append(key, certificateText(list[0])...), trusted...), trusted, err
 }
 
-// Fingerprint identifies the certificate of an authority.
+// Fingerprint identifies the certificate of a CA.
 func Fingerprint(c *x509.Certificate) [sha256.Size]byte { return sha256.Sum256(c.Raw) }
 
 // FingerprintOf returns the fingerprint of the first certificate in a PEM text.
@@ -86,11 +86,11 @@ func FingerprintOf(text []byte) (sum [sha256.Size]byte, err error) {
 	return Fingerprint(list[0]), nil
 }
 
-// ErrAuthority is a certificate of another authority than the expected one.
-var ErrAuthority = errors.New("the certificate is from another authority")
+// ErrAuthority is a certificate of another CA than the expected one.
+var ErrAuthority = errors.New("the certificate is from another certificate authority")
 
-// CheckIssuer checks that the first certificate of a chain is valid and that the authority with the
-// fingerprint has signed it. It returns the certificate of the authority, which is in the chain.
+// CheckIssuer checks that the first certificate of a chain is valid and that the CA with the
+// fingerprint has signed it. It returns the certificate of the CA, which is in the chain.
 func CheckIssuer(chain []*x509.Certificate, authority [sha256.Size]byte) (root *x509.Certificate, err error) {
 	for _, c := range chain[1:] {
 		if Fingerprint(c) == authority {
@@ -106,13 +106,13 @@ func CheckIssuer(chain []*x509.Certificate, authority [sha256.Size]byte) (root *
 	return root, nil
 }
 
-// Pinned returns the configuration for a connection to a server of the authority with the
+// Pinned returns the configuration for a connection to a server of the CA with the
 // fingerprint. The name of the server does not count. protocol is the application protocol (ALPN).
 func Pinned(authority [sha256.Size]byte, protocol string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		NextProtos: []string{protocol},
-		// CheckIssuer does the checks, because only the fingerprint of the authority is known.
+		// CheckIssuer does the checks, because only the fingerprint of the CA is known.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			_, err := CheckIssuer(s.PeerCertificates, authority)
@@ -121,7 +121,7 @@ func Pinned(authority [sha256.Size]byte, protocol string) *tls.Config {
 	}
 }
 
-// Newcomers returns the configuration with which a server of the authority talks to clients that
+// Newcomers returns the configuration with which a server of the CA talks to clients that
 // have no certificate yet. It accepts only the application protocol.
 func Newcomers(server *tls.Config, protocol string) *tls.Config {
 	return &tls.Config{Certificates: server.Certificates, MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, SessionTicketsDisabled: true}

@@ -19,7 +19,7 @@ var keywords = map[string]string{
 // knows other keywords.
 func Subject(c *x509.Certificate) string { return nameText(c.RawSubject) }
 
-// Issuer returns the name of the authority that has signed the certificate.
+// Issuer returns the name of the CA that has signed the certificate.
 func Issuer(c *x509.Certificate) string { return nameText(c.RawIssuer) }
 
 // nameText formats a DER-encoded name. It returns "" if the name is damaged, which x509 has excluded.

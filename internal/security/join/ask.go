@@ -21,18 +21,18 @@ const (
 	// about 20 bytes for each address of the node.
 	MaxRequest = 64 << 10
 
-	maxAnswer = 1 << 20
-	askFor    = 10 * time.Second // for each address
+	maxResponse = 1 << 20
+	askFor      = 10 * time.Second // for each address
 )
 
 // Identity is what a new node gets.
 type Identity struct {
-	Node    []byte // PEM text: private key, certificate, certificate of the authority
-	Trusted []byte // PEM text: certificate of the authority
+	Node    []byte // PEM text: private key, certificate, certificate of the CA
+	Trusted []byte // PEM text: certificate of the CA
 	Users   []byte // first users of the cluster; empty if the first node does not have the file any more
 }
 
-// RefusedError is the answer of a node that does not admit this one.
+// RefusedError is the response of a node that does not admit this one.
 type RefusedError struct{ Reason string }
 
 func (e *RefusedError) Error() string { return e.Reason }
@@ -71,11 +71,11 @@ func Ask(ctx context.Context, t *Token, hosts []string) (*Identity, error) {
 
 var (
 	errOther = errors.New("it belongs to another cluster than the join token")
-	errLater = errors.New("it does not admit new nodes: it has no private key of the authority, or an older release of Millrace")
+	errLater = errors.New("it does not admit new nodes: it has no private key of the certificate authority, or an older release of Millrace")
 )
 
 // exchange sends the request to one address.
-func exchange(ctx context.Context, t *Token, address string, message []byte) (*answer, error) {
+func exchange(ctx context.Context, t *Token, address string, message []byte) (*response, error) {
 	ctx, cancel := context.WithTimeout(ctx, askFor)
 	defer cancel()
 	dialer := tls.Dialer{Config: certs.Pinned(t.Authority, Protocol)}
@@ -93,15 +93,15 @@ func exchange(ctx context.Context, t *Token, address string, message []byte) (*a
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // ends reads and writes
 	defer stop()
-	reply, err := ask(conn, message)
+	body, err := ask(conn, message)
 	if ctx.Err() != nil {
 		err = ctx.Err()
 	}
 	if err != nil {
 		return nil, err
 	}
-	a := new(answer)
-	return a, json.Unmarshal(reply, a)
+	a := new(response)
+	return a, json.Unmarshal(body, a)
 }
 
 // ask sends a frame and returns the next one.
@@ -114,10 +114,10 @@ func ask(conn net.Conn, message []byte) ([]byte, error) {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(size[:])
-	if n > maxAnswer {
-		return nil, fmt.Errorf("an answer of %d bytes, and at most %d are read", n, maxAnswer)
+	if n > maxResponse {
+		return nil, fmt.Errorf("a response of %d bytes, and at most %d are read", n, maxResponse)
 	}
-	reply := make([]byte, n)
-	_, err := io.ReadFull(conn, reply)
-	return reply, err
+	body := make([]byte, n)
+	_, err := io.ReadFull(conn, body)
+	return body, err
 }

@@ -21,9 +21,9 @@ import (
 )
 
 // Issuer gives certificates to new nodes. It reads its files at each call, so one process may create
-// tokens while another answers new nodes.
+// tokens while another responds to new nodes.
 type Issuer struct {
-	Authority string // file with the private key and the certificate of the authority
+	Authority string // file with the private key and the certificate of the CA
 	// Users is the file with the first users of the cluster. The new node may be the one that creates
 	// them. The file may be missing.
 	Users string
@@ -31,7 +31,7 @@ type Issuer struct {
 	Invitations string
 	Node        pkix.Name // subject of the nodes
 
-	answering sync.Mutex
+	admitMu sync.Mutex
 }
 
 // Valid is how long a token admits nodes.
@@ -53,14 +53,14 @@ type admission struct {
 	At   time.Time  `json:"at"`
 }
 
-// request and answer are the messages of the exchange. The nodes exchange them as JSON, each after
-// its size in 4 bytes, so the names of the fields must stay.
+// request and response are the messages of the exchange. The nodes exchange them as JSON, each
+// after its size in 4 bytes, so the names of the fields must stay.
 type (
 	request struct {
 		Secret  []byte
 		Request []byte // certs.Request.DER
 	}
-	answer struct {
+	response struct {
 		Refused string `json:",omitempty"` // the reason and the remedy, for the user
 		Chain   []byte `json:",omitempty"` // PEM text
 		Users   []byte `json:",omitempty"` // content of Issuer.Users
@@ -134,27 +134,27 @@ func readInvitation(path string) (*invitation, error) {
 	return one, json.Unmarshal(text, one)
 }
 
-// Answer handles the request of a new node. note describes it for the log. It returns an error if the
-// request is not from a node of Millrace.
-func (i *Issuer) Answer(message []byte, from netip.Addr, now time.Time) (reply []byte, note string, err error) {
+// Respond handles the request of a new node. note describes it in the log. It returns an error if
+// the request is not from a node of Millrace.
+func (i *Issuer) Respond(message []byte, from netip.Addr, now time.Time) (body []byte, note string, err error) {
 	q := new(request)
 	if err := json.Unmarshal(message, q); err != nil {
 		return nil, "", errors.New("the request to join the cluster cannot be decoded")
 	}
-	a := new(answer)
+	a := new(response)
 	if err := i.admit(q, a, from.Unmap().WithZone(""), now); err != nil {
-		a = &answer{Refused: err.Error()}
+		a = &response{Refused: err.Error()}
 	}
-	reply, err = json.Marshal(a)
-	return reply, a.Refused, err
+	body, err = json.Marshal(a)
+	return body, a.Refused, err
 }
 
 // another is the remedy for a token that admits nobody.
 const another = "create another one with millrace cluster join-token on the first node"
 
-func (i *Issuer) admit(q *request, a *answer, from netip.Addr, now time.Time) error {
-	i.answering.Lock()
-	defer i.answering.Unlock()
+func (i *Issuer) admit(q *request, a *response, from netip.Addr, now time.Time) error {
+	i.admitMu.Lock()
+	defer i.admitMu.Unlock()
 	path := i.path(q.Secret)
 	one, err := readInvitation(path)
 	switch {
@@ -170,7 +170,7 @@ func (i *Issuer) admit(q *request, a *answer, from netip.Addr, now time.Time) er
 	}
 	authority, err := i.authority()
 	if err != nil {
-		return fmt.Errorf("the first node cannot use the key of the authority: %w", err)
+		return fmt.Errorf("the first node cannot use the key of the certificate authority: %w", err)
 	}
 	// The address is that at which the other nodes see the new one, perhaps behind a NAT.
 	if a.Chain, err = authority.Sign(q.Request, i.Node, []string{from.String()}, now); err != nil {

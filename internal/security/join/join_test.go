@@ -82,7 +82,7 @@ func serve(t *testing.T, i *Issuer, a *certs.Authority, config *tls.Config) (add
 			if _, err := io.ReadFull(io.TeeReader(conn, received), size[:]); err == nil {
 				message := make([]byte, binary.BigEndian.Uint32(size[:]))
 				_, _ = io.ReadFull(io.TeeReader(conn, received), message)
-				if reply, _, err := i.Answer(message, here, start); err == nil {
+				if reply, _, err := i.Respond(message, here, start); err == nil {
 					_, _ = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(reply))), reply...))
 				}
 			}
@@ -192,7 +192,7 @@ func TestRefusedTokens(t *testing.T) {
 	}
 	two := invite(2, start)
 	for n, want := range []string{"", "", "has been used, by 127.0.0.1 at "} {
-		if err := i.admit(from(two), new(answer), here, start); (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "join-token")) {
+		if err := i.admit(from(two), new(response), here, start); (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "join-token")) {
 			t.Errorf("use %d of a token for two nodes: %v", n+1, err)
 		}
 	}
@@ -203,15 +203,15 @@ func TestRefusedTokens(t *testing.T) {
 		{invite(1, start.Add(-Valid)), "has expired at "},
 		{&Token{Authority: certs.Fingerprint(a.Certificate)}, "does not know the join token"},
 	} {
-		if err := i.admit(from(test.token), new(answer), here, start); err == nil || !strings.Contains(err.Error(), test.want) || !strings.Contains(err.Error(), "join-token") {
+		if err := i.admit(from(test.token), new(response), here, start); err == nil || !strings.Contains(err.Error(), test.want) || !strings.Contains(err.Error(), "join-token") {
 			t.Errorf("got %v, want %q", err, test.want)
 		}
 	}
 	one := invite(1, start)
-	if err := i.admit(&request{Secret: one.Secret[:], Request: []byte("x")}, new(answer), here, start); err == nil {
+	if err := i.admit(&request{Secret: one.Secret[:], Request: []byte("x")}, new(response), here, start); err == nil {
 		t.Error("a request that is none gets a certificate")
 	}
-	if err := i.admit(from(one), new(answer), here, start); err != nil {
+	if err := i.admit(from(one), new(response), here, start); err != nil {
 		t.Errorf("after a request that was not valid: %v", err)
 	}
 	// Old files are removed, new ones stay.

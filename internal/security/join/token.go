@@ -1,15 +1,15 @@
 // Package join admits new nodes to a secure cluster. A node that has the private key of the
-// cluster's authority creates a token. The new node sends the token and a certificate request, and
+// cluster's CA creates a token. The new node sends the token and a certificate request, and
 // gets its certificate:
 //
-//	token, err := issuer.Invite(addresses, nodes, now)   // on a node with the authority
-//	answer := issuer.Answer(request, from, now)          // there, for each new node
+//	token, err := issuer.Invite(addresses, nodes, now)   // on a node with the CA
+//	response := issuer.Respond(request, from, now)       // there, for each new node
 //	identity, err := join.Ask(ctx, token, hosts)         // on the new node
 //
 // The exchange uses the controller listener of the first node, which all nodes can reach. The
 // application protocol (ALPN) tells such a connection from those of the nodes, which show
 // certificates. The new node sends the secret of the token only after the other side has proved with
-// its certificate that it belongs to the authority in the token. The keys of both sides stay where
+// its certificate that it belongs to the CA in the token. The keys of both sides stay where
 // they are.
 package join
 
@@ -22,9 +22,9 @@ import (
 
 // Token admits new nodes to a cluster for a short time.
 type Token struct {
-	Authority [sha256.Size]byte // fingerprint of the certificate of the cluster's authority
+	Authority [sha256.Size]byte // fingerprint of the certificate of the cluster's CA
 	Secret    [secretSize]byte
-	Addresses []string // controller listeners, host:port; one of them answers
+	Addresses []string // controller listeners, host:port; one of them responds
 }
 
 const (

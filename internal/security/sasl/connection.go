@@ -44,11 +44,11 @@ func Login(conn io.ReadWriter, c Client) error {
 	}
 	message, err := c.Step(nil)
 	for err == nil {
-		answer, refused := authenticate(conn, message)
+		response, refused := authenticate(conn, message)
 		if refused != nil {
 			return refused
 		}
-		if message, err = c.Step(answer); err == nil && c.Done() {
+		if message, err = c.Step(response); err == nil && c.Done() {
 			return nil
 		}
 	}
@@ -96,15 +96,15 @@ func authenticate(conn io.ReadWriter, message []byte) ([]byte, error) {
 	if n := r.int16(); n > 0 {
 		text = string(r.take(int(n)))
 	}
-	answer := r.take(int(r.int32()))
+	response := r.take(int(r.int32()))
 	if r.err == nil && code != 0 {
 		return nil, &LoginError{Code: code, Message: text}
 	}
-	return answer, r.err
+	return response, r.err
 }
 
-// maxAnswer is the largest answer of a server in bytes.
-const maxAnswer = 1 << 20
+// maxResponse is the largest response of a server in bytes.
+const maxResponse = 1 << 20
 
 // exchange sends a request and returns the body of its response.
 func exchange(conn io.ReadWriter, key uint16, body []byte) (*reader, error) {
@@ -119,17 +119,17 @@ func exchange(conn io.ReadWriter, key uint16, body []byte) (*reader, error) {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(size[:])
-	if n < 4 || n > maxAnswer {
-		return nil, fmt.Errorf("the answer has a size of %d bytes, so the server does not speak Kafka's protocol here", n)
+	if n < 4 || n > maxResponse {
+		return nil, fmt.Errorf("the response has a size of %d bytes, so the server does not speak Kafka's protocol here", n)
 	}
-	answer := make([]byte, n)
-	if _, err := io.ReadFull(conn, answer); err != nil {
+	response := make([]byte, n)
+	if _, err := io.ReadFull(conn, response); err != nil {
 		return nil, err
 	}
-	return &reader{b: answer[4:]}, nil
+	return &reader{b: response[4:]}, nil
 }
 
-// reader reads the fields of an answer and keeps its first error.
+// reader reads the fields of a response and keeps its first error.
 type reader struct {
 	b   []byte
 	err error
@@ -137,7 +137,7 @@ type reader struct {
 
 func (r *reader) take(n int) []byte {
 	if n < 0 || n > len(r.b) {
-		r.err, r.b = errors.New("the answer of the server is too short"), nil
+		r.err, r.b = errors.New("the response of the server is too short"), nil
 		return nil
 	}
 	p := r.b[:n]

@@ -14,8 +14,8 @@ const maxToken = 64 << 10
 //
 //	n,[a=authorization id],^Aauth=Bearer TOKEN^A[key=value^A ...]^A
 //
-// An invalid token gets a JSON object as answer. The client confirms it with ^A, and the login has
-// failed then.
+// An invalid token gets a JSON object as response. The client confirms it with ^A, and the login
+// has failed then.
 type OAuthServer struct {
 	// Verify checks a token. Its error has the reason for the log, without the token.
 	Verify  func(token Secret) (Session, error)
@@ -51,7 +51,7 @@ func (s *OAuthServer) Step(message []byte) ([]byte, bool, error) {
 
 const separator = "\x01"
 
-// invalidToken is the answer to every token that is not valid. It does not tell the reason.
+// invalidToken is the response to every token that is not valid. It does not tell the reason.
 const invalidToken = `{"status":"invalid_token"}`
 
 func parseBearer(message []byte) (token Secret, authorize string, err error) {
@@ -132,10 +132,10 @@ func (c *OAuthClient) Step(message []byte) ([]byte, error) {
 		c.done = true
 		return nil, nil
 	}
-	var answer struct{ Status string }
-	if json.Unmarshal(message, &answer) != nil || answer.Status == "" {
-		answer.Status = "unknown reason"
+	var response struct{ Status string }
+	if json.Unmarshal(message, &response) != nil || response.Status == "" {
+		response.Status = "unknown reason"
 	}
-	c.refused = answer.Status
+	c.refused = response.Status
 	return []byte(separator), nil
 }

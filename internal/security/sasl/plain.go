@@ -77,10 +77,10 @@ type PlainClient struct {
 // Mechanism returns the name of the mechanism.
 func (c *PlainClient) Mechanism() string { return Plain }
 
-// Done reports whether the server has answered.
+// Done reports whether the server has responded.
 func (c *PlainClient) Done() bool { return c.done }
 
-// Step returns the message with user and password. The answer of the server is empty.
+// Step returns the message with user and password. The response of the server is empty.
 func (c *PlainClient) Step([]byte) ([]byte, error) {
 	if c.sent {
 		c.done = true

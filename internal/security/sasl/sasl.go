@@ -25,10 +25,10 @@ var Mechanisms = []string{Plain, ScramSHA256, ScramSHA512, OAuthBearer}
 
 // Server is the side of the broker in one login.
 type Server interface {
-	// Step takes a message of the client and returns the answer. The login has succeeded when done
-	// is true. An error ends it; its text is for the log of the broker, and Refusal.Client has the text
-	// for the client.
-	Step(message []byte) (answer []byte, done bool, err error)
+	// Step takes a message of the client and returns the response. The login has succeeded when
+	// done is true. An error ends it; its text is for the log of the broker, and Refusal.Client has
+	// the text for the client.
+	Step(message []byte) (response []byte, done bool, err error)
 	// Session returns the identity after a successful login.
 	Session() Session
 }
@@ -46,7 +46,7 @@ type Client interface {
 	// Step takes a message of the server and returns the next message. The first call has no
 	// message. The client must also have seen the last message of the server, which may hold the
 	// proof that the server knows the password.
-	Step(message []byte) (answer []byte, err error)
+	Step(message []byte) (response []byte, err error)
 	// Done reports whether the client has accepted the last message of the server.
 	Done() bool
 }

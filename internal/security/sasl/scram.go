@@ -116,7 +116,7 @@ func (m Scram) Credential(salted, salt []byte, iterations int) Credential {
 }
 
 // Unknown returns a credential that no password fits, for a user that does not exist. Its salt
-// depends only on the key and the user. So the first answer does not tell whether a user exists.
+// depends only on the key and the user. So the first response does not tell whether a user exists.
 func (m Scram) Unknown(key []byte, user string, iterations int) Credential {
 	none := make([]byte, m.Size())
 	return Credential{Salt: saltText(m.mac(key, m.String()+" "+user)), StoredKey: none, ServerKey: none, Iterations: iterations}
@@ -178,11 +178,11 @@ func (s *ScramServer) Step(message []byte) ([]byte, bool, error) {
 	s.state++
 	switch s.state {
 	case 1:
-		answer, err := s.begin(string(message))
-		return answer, false, err
+		response, err := s.begin(string(message))
+		return response, false, err
 	case 2:
-		answer, err := s.finish(string(message))
-		return answer, err == nil, err
+		response, err := s.finish(string(message))
+		return response, err == nil, err
 	}
 	return nil, false, refuse("a SCRAM message came after the last one")
 }

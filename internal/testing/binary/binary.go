@@ -65,8 +65,8 @@ func given() string {
 	return os.Getenv(variable)
 }
 
-// recordInputs reads the variable, the attributes of the binary and the folders of the module. The
-// go command logs these reads, and uses a cached result only while all of them are unchanged.
+// recordInputs reads the variable, the attributes of the binary and the directories of the module.
+// The go command logs these reads, and uses a cached result only while all of them are unchanged.
 var recordInputs = sync.OnceValue(func() error {
 	if path := given(); path != "" {
 		if _, err := os.Stat(path); err != nil {
@@ -79,7 +79,7 @@ var recordInputs = sync.OnceValue(func() error {
 	}
 	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.IsDir() || path == root {
-			return nil // a folder that another test has just removed is no source
+			return nil // a directory that another test has just removed is no source
 		}
 		if name := entry.Name(); strings.HasPrefix(name, ".") || name == "bin" || name == "dist" || name == "testdata" || name == "node_modules" {
 			return filepath.SkipDir
@@ -88,7 +88,8 @@ var recordInputs = sync.OnceValue(func() error {
 	})
 })
 
-// startDir is the folder of the package under test. A test may change the working directory later.
+// startDir is the directory of the package under test. A test may change the working directory
+// later.
 var startDir, _ = os.Getwd()
 
 func moduleRoot() (string, error) {
@@ -112,7 +113,8 @@ func build(root, output string) error {
 	return nil
 }
 
-// withLock runs f while no other process or goroutine works on path. It creates the folder of path.
+// withLock runs f while no other process or goroutine works on path. It creates the directory of
+// path.
 func withLock(path string, f func() error) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err

@@ -91,7 +91,7 @@ func (c *consumers) ask(m *groupMember, to *node, decide func(s *group.Shard, no
 			decide(s, now)
 			t.Ready()
 		}
-		t.Answer = func(is wire.Code) {
+		t.Respond = func(is wire.Code) {
 			code = is
 			x.respond()
 		}

@@ -111,7 +111,7 @@ func statePartition(id string) int32 { return coord.Partition(id, statePartition
 func (c *coordinators) decide(id string, patience int64, decide func(s *txn.Shard, now int64) wire.Code, done func(code wire.Code)) {
 	result := wire.None
 	t := &coord.Task[txn.Shard]{Quick: c.n.w.r.IntN(2) == 0}
-	t.Answer = func(code wire.Code) {
+	t.Respond = func(code wire.Code) {
 		if code == wire.None {
 			code = result
 		}
@@ -266,7 +266,7 @@ func (c *coordinators) commitOffset(s *step, done func(code wire.Code)) {
 			}
 			t.Ready()
 		}
-		t.Answer = func(code wire.Code) {
+		t.Respond = func(code wire.Code) {
 			if code == wire.None {
 				code = result
 			}

@@ -104,7 +104,7 @@ func (s *shares) ask(l *shareLeader, to *node, op share.Op, arg share.State, don
 			result, refusal = states.Do(op, share.Key{Group: "share", TopicPartition: share.TopicPartition{Topic: dataTopicID()}}, &arg)
 			t.Ready()
 		}
-		t.Answer = func(is wire.Code) {
+		t.Respond = func(is wire.Code) {
 			code = is
 			x.respond()
 		}

@@ -130,7 +130,7 @@ func (t *transactions) lookAtOffset(o *owner) {
 		got = s.FetchOffsets(at, &group.FetchRequest{Group: o.id, RequireStable: true, Topics: []group.FetchTopic{{Name: dataTopic, Partitions: []int32{0}}}})
 		x.Ready()
 	}
-	x.Answer = func(code wire.Code) {
+	x.Respond = func(code wire.Code) {
 		if code != wire.None || got.Topics[0].Partitions[0].Code != wire.None {
 			return
 		}
@@ -161,7 +161,7 @@ func (t *transactions) describe(o *owner) {
 		state = s.Describe(o.id).State
 		x.Ready()
 	}
-	x.Answer = func(code wire.Code) {
+	x.Respond = func(code wire.Code) {
 		o.asking = false
 		o.over = code == wire.None && state != txn.Ongoing && state != txn.PrepareCommit && state != txn.PrepareAbort
 	}
