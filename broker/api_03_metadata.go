@@ -26,12 +26,7 @@ import (
 //   - A topic that the client may not describe is omitted from a list of all topics. By name or ID
 //     it gets TOPIC_AUTHORIZATION_FAILED, whether it exists or not.
 
-func (n *Node) handleMetadata(c *call) {
-	req := new(wire.MetadataRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleMetadata(c *call, req *wire.MetadataRequest) {
 	if c.header.Version == 0 && len(req.Topics) == 0 {
 		req.Topics = nil
 	}

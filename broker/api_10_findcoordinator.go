@@ -39,12 +39,7 @@ var (
 	errNoShareKey    error = &refusal{wire.InvalidRequest, ""}
 )
 
-func (n *Node) handleFindCoordinator(c *call) {
-	req := new(wire.FindCoordinatorRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleFindCoordinator(c *call, req *wire.FindCoordinatorRequest) {
 	if len(req.CoordinatorKeys) > maxGroupsNamed {
 		c.fail(errTooManyGroups)
 		return

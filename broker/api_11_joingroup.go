@@ -19,7 +19,6 @@ import (
 
 type joinTask struct {
 	coord.Task[group.Shard]
-	n       *Node
 	c       *call
 	version int16
 	req     wire.JoinGroupRequest
@@ -28,7 +27,7 @@ type joinTask struct {
 }
 
 func (n *Node) handleJoinGroup(c *call) {
-	t := &joinTask{n: n, c: c, version: c.header.Version}
+	t := &joinTask{c: c, version: c.header.Version}
 	if err := t.req.Decode(t.version, c.body); err != nil {
 		c.fail(err)
 		return

@@ -15,12 +15,8 @@ import (
 //   - A group that the request names twice has one entry in the response, because that may be
 //     long.
 
-func (n *Node) handleDescribeGroups(c *call) {
-	req, version := new(wire.DescribeGroupsRequest), c.header.Version
-	if err := req.Decode(version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDescribeGroups(c *call, req *wire.DescribeGroupsRequest) {
+	version := c.header.Version
 	if len(req.Groups) > maxGroupsNamed {
 		c.fail(errTooManyGroups)
 		return

@@ -18,12 +18,7 @@ import (
 //   - All shards with groups are asked. After a start, LoadAll has to find them first. If a
 //     shard is loading, the response is COORDINATOR_LOAD_IN_PROGRESS, as in Kafka.
 
-func (n *Node) handleListGroups(c *call) {
-	req, version := new(wire.ListGroupsRequest), c.header.Version
-	if err := req.Decode(version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleListGroups(c *call, req *wire.ListGroupsRequest) {
 	if n.broker.groups.FoundAll() {
 		n.listGroups(c, req)
 		return

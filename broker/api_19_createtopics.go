@@ -19,12 +19,7 @@ import (
 //   - From version 5 on, the configs in the response are never null, because Kafka's own admin
 //     client fails on null.
 
-func (h *controllerHalf) handleCreateTopics(c *call) {
-	req := new(wire.CreateTopicsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleCreateTopics(c *call, req *wire.CreateTopicsRequest) {
 	var results []meta.TopicResult
 	h.propose(c, func(im *meta.Image, now int64) (rs []meta.Record, err error) {
 		topics, denied := c.creatable(newTopics(req))

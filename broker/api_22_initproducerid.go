@@ -17,12 +17,7 @@ import (
 //   - From version 3 on, the request may have an ID and an epoch, which belong to transactions. An
 //     idempotent producer that sends them gets a new ID, as in Kafka.
 
-func (n *Node) handleInitProducerID(c *call) {
-	req := new(wire.InitProducerIDRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleInitProducerID(c *call, req *wire.InitProducerIDRequest) {
 	id := req.TransactionalID
 	switch {
 	case !id.Valid && !c.mayProduce():

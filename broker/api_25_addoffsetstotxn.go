@@ -11,12 +11,7 @@ import (
 // the transaction they are the partition of __consumer_offsets to which the group belongs. The group
 // need not exist.
 
-func (n *Node) handleAddOffsetsToTxn(c *call) {
-	req := new(wire.AddOffsetsToTxnRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleAddOffsetsToTxn(c *call, req *wire.AddOffsetsToTxnRequest) {
 	if code := c.mayAddOffsets(req); code != wire.None {
 		respondAddOffsets(c, code)
 		return

@@ -12,12 +12,7 @@ import (
 //     that exists is no error.
 //   - The response is sent when the ACLs are durable and in force on this broker.
 
-func (h *controllerHalf) handleCreateACLs(c *call) {
-	req := new(wire.CreateAclsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleCreateACLs(c *call, req *wire.CreateAclsRequest) {
 	respond := func(results []meta.ACLResult, err error) {
 		resp := new(wire.CreateAclsResponse)
 		resp.Default()

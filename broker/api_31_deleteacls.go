@@ -9,12 +9,7 @@ import (
 // DeleteAcls, versions 1-3: deletes the ACLs that match any of the filters. meta.DeleteACLs
 // decides. The response lists the deleted ACLs by filter.
 
-func (h *controllerHalf) handleDeleteACLs(c *call) {
-	req := new(wire.DeleteAclsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleDeleteACLs(c *call, req *wire.DeleteAclsRequest) {
 	respond := func(results []meta.ACLMatches, err error) {
 		resp := new(wire.DeleteAclsResponse)
 		resp.Default()

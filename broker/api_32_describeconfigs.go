@@ -32,12 +32,7 @@ const (
 // can ask for 350 settings with their documentation.
 const maxConfigsResponse = 32 << 20
 
-func (n *Node) handleDescribeConfigs(c *call) {
-	req := new(wire.DescribeConfigsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDescribeConfigs(c *call, req *wire.DescribeConfigsRequest) {
 	// A request may name thousands of resources with 350 settings each, so it is not processed on
 	// the event loop.
 	n.workers.Check.Go(func() {

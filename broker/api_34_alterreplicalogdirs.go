@@ -20,12 +20,7 @@ import (
 //   - A directory without room for the replica gets KAFKA_STORAGE_ERROR. Kafka begins such a move.
 //   - Of several directories for one partition the last one counts.
 
-func (n *Node) handleAlterReplicaLogDirs(c *call) {
-	req := new(wire.AlterReplicaLogDirsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleAlterReplicaLogDirs(c *call, req *wire.AlterReplicaLogDirsRequest) {
 	count := len(req.Dirs)
 	for i := range req.Dirs {
 		for j := range req.Dirs[i].Topics {

@@ -23,12 +23,7 @@ import (
 //   - The size of a partition is that of its segments, open or not. The metadata log is not
 //     listed, as in Kafka.
 
-func (n *Node) handleDescribeLogDirs(c *call) {
-	req := new(wire.DescribeLogDirsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDescribeLogDirs(c *call, req *wire.DescribeLogDirsRequest) {
 	count := 0
 	for i := range req.Topics {
 		count += 1 + len(req.Topics[i].Partitions)

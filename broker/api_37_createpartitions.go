@@ -14,12 +14,7 @@ import (
 // Each topic is decided by itself, in meta.CreatePartitions, with the codes and messages of Kafka.
 // The response is sent when the partitions are durable and this broker serves them.
 
-func (h *controllerHalf) handleCreatePartitions(c *call) {
-	req := new(wire.CreatePartitionsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleCreatePartitions(c *call, req *wire.CreatePartitionsRequest) {
 	if len(req.Topics) > maxPartitions {
 		c.fail(errTooManyResources)
 		return

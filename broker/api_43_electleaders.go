@@ -13,12 +13,7 @@ import (
 //   - If all partitions are requested, Kafka lists every topic, even those without a result. Here
 //     those are omitted.
 
-func (h *controllerHalf) handleElectLeaders(c *call) {
-	req := new(wire.ElectLeadersRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleElectLeaders(c *call, req *wire.ElectLeadersRequest) {
 	var topics []meta.TopicPartitions // nil: all
 	count := 0
 	if req.TopicPartitions != nil {

@@ -11,12 +11,7 @@ import (
 // It works like AlterConfigs. It also sets the log level of the broker that gets the request
 // (loggers.go).
 
-func (h *controllerHalf) handleIncrementalAlterConfigs(c *call) {
-	req := new(wire.IncrementalAlterConfigsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleIncrementalAlterConfigs(c *call, req *wire.IncrementalAlterConfigsRequest) {
 	if len(req.Resources) > maxPartitions {
 		c.fail(errTooManyResources)
 		return

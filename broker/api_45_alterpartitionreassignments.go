@@ -14,12 +14,7 @@ import (
 //   - If the request names a partition twice, the first entry counts and the second is refused. In
 //     Kafka the last one counts.
 
-func (h *controllerHalf) handleAlterPartitionReassignments(c *call) {
-	req := new(wire.AlterPartitionReassignmentsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleAlterPartitionReassignments(c *call, req *wire.AlterPartitionReassignmentsRequest) {
 	var asked []meta.PartitionReassignment
 	for i := range req.Topics {
 		t := &req.Topics[i]

@@ -10,12 +10,7 @@ import (
 // by itself, with the codes and messages of Kafka. The quotas are in force on this broker when the
 // response is sent.
 
-func (h *controllerHalf) handleAlterClientQuotas(c *call) {
-	req := new(wire.AlterClientQuotasRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleAlterClientQuotas(c *call, req *wire.AlterClientQuotasRequest) {
 	changes := make([]meta.QuotaChange, 0, len(req.Entries))
 	results := make([]meta.QuotaResult, len(req.Entries)) // errors of entities that have no valid form
 	for i := range req.Entries {

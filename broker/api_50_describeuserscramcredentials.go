@@ -17,12 +17,7 @@ const maxUsersNamed = 100_000
 
 var errTooManyUsers = fmt.Errorf("the request names more than %d users", maxUsersNamed)
 
-func (n *Node) handleDescribeUserScramCredentials(c *call) {
-	req := new(wire.DescribeUserScramCredentialsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDescribeUserScramCredentials(c *call, req *wire.DescribeUserScramCredentialsRequest) {
 	if len(req.Users) > maxUsersNamed {
 		c.fail(errTooManyUsers)
 		return

@@ -14,12 +14,7 @@ import (
 //   - The request contains salted passwords, with which anybody could log in. They are never logged
 //     or stored.
 
-func (h *controllerHalf) handleAlterUserScramCredentials(c *call) {
-	req := new(wire.AlterUserScramCredentialsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleAlterUserScramCredentials(c *call, req *wire.AlterUserScramCredentialsRequest) {
 	if len(req.Deletions)+len(req.Upsertions) > maxUsersNamed {
 		c.fail(errTooManyUsers)
 		return

@@ -12,12 +12,7 @@ import (
 //     lowered. The other features cannot be changed.
 //   - Up to version 1, the response has a result for each feature.
 
-func (h *controllerHalf) handleUpdateFeatures(c *call) {
-	req := new(wire.UpdateFeaturesRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleUpdateFeatures(c *call, req *wire.UpdateFeaturesRequest) {
 	updates := make([]meta.FeatureUpdate, len(req.FeatureUpdates))
 	for i := range updates {
 		u := &req.FeatureUpdates[i]

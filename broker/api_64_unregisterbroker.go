@@ -13,12 +13,7 @@ import (
 //     partitions are then unavailable until it is restarted.
 //   - The message of a successful response is empty, not null, as in Kafka.
 
-func (h *controllerHalf) handleUnregisterBroker(c *call) {
-	req := new(wire.UnregisterBrokerRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleUnregisterBroker(c *call, req *wire.UnregisterBrokerRequest) {
 	h.propose(c, func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied

@@ -17,12 +17,7 @@ import (
 //   - All shards are asked. If one is loading, the response is COORDINATOR_LOAD_IN_PROGRESS, as in
 //     Kafka.
 
-func (n *Node) handleListTransactions(c *call) {
-	req := new(wire.ListTransactionsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleListTransactions(c *call, req *wire.ListTransactionsRequest) {
 	n.workers.Cold.Go(func() { // after a start, the shards have to be found first
 		n.broker.transactions.LoadAll(n.disks.Data)
 		n.listTransactions(c, req)

@@ -17,12 +17,7 @@ import (
 //   - The lists of eligible leaders are never null, because Kafka's own admin client fails on
 //     null.
 
-func (n *Node) handleDescribeTopicPartitions(c *call) {
-	req := new(wire.DescribeTopicPartitionsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDescribeTopicPartitions(c *call, req *wire.DescribeTopicPartitionsRequest) {
 	if len(req.Topics) > maxPartitions {
 		c.fail(errTooManyPartitions)
 		return

@@ -14,12 +14,8 @@ import (
 //   - A partition is assigned when the share coordinator has a state for it. The response does not
 //     wait for that, and asks for the next heartbeat soon.
 
-func (n *Node) handleShareGroupHeartbeat(c *call) {
-	req, resp := new(wire.ShareGroupHeartbeatRequest), new(wire.ShareGroupHeartbeatResponse)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleShareGroupHeartbeat(c *call, req *wire.ShareGroupHeartbeatRequest) {
+	resp := new(wire.ShareGroupHeartbeatResponse)
 	respond := func() { c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) }) }
 	if refusal := c.checkShareHeartbeat(req); refusal.Code != wire.None {
 		resp.ErrorCode, resp.ErrorMessage = refusal.Code, wire.StrOrNull(refusal.Message)

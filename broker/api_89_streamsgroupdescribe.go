@@ -19,12 +19,7 @@ type describedStreams = wire.StreamsGroupDescribeResponseGroup
 // descriptionNotStored is a value of TopologyDescriptionStatus.
 const descriptionNotStored = 1
 
-func (n *Node) handleStreamsGroupDescribe(c *call) {
-	req := new(wire.StreamsGroupDescribeRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleStreamsGroupDescribe(c *call, req *wire.StreamsGroupDescribeRequest) {
 	encode := func(dst []byte, groups ...describedStreams) []byte {
 		return (&wire.StreamsGroupDescribeResponse{Groups: groups}).Append(c.header.Version, dst)
 	}

@@ -25,12 +25,7 @@ type (
 	shareOffset         = wire.DescribeShareGroupOffsetsResponsePartition
 )
 
-func (n *Node) handleDescribeShareGroupOffsets(c *call) {
-	req := new(wire.DescribeShareGroupOffsetsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDescribeShareGroupOffsets(c *call, req *wire.DescribeShareGroupOffsetsRequest) {
 	var count atomic.Int64 // partitions in the response
 	for _, g := range req.Groups {
 		for _, t := range g.Topics {

@@ -12,12 +12,8 @@ import (
 // forgets the states of its records there. It creates a missing group. If the request names a
 // partition twice, the last offset counts.
 
-func (n *Node) handleAlterShareGroupOffsets(c *call) {
-	req, resp := new(wire.AlterShareGroupOffsetsRequest), new(wire.AlterShareGroupOffsetsResponse)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleAlterShareGroupOffsets(c *call, req *wire.AlterShareGroupOffsetsRequest) {
+	resp := new(wire.AlterShareGroupOffsetsResponse)
 	count := 0
 	for i := range req.Topics {
 		count += 1 + len(req.Topics[i].Partitions)

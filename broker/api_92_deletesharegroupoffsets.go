@@ -11,12 +11,8 @@ import (
 // DeleteShareGroupOffsets, version 0: deletes the states of a share group without members in whole
 // topics. The next member starts there as share.auto.offset.reset says.
 
-func (n *Node) handleDeleteShareGroupOffsets(c *call) {
-	req, resp := new(wire.DeleteShareGroupOffsetsRequest), new(wire.DeleteShareGroupOffsetsResponse)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDeleteShareGroupOffsets(c *call, req *wire.DeleteShareGroupOffsetsRequest) {
+	resp := new(wire.DeleteShareGroupOffsetsResponse)
 	if len(req.Topics) > maxPartitions {
 		c.fail(errTooManyPartitions)
 		return

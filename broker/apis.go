@@ -66,60 +66,60 @@ func init() {
 		{key: 0, handle: (*Node).handleProduce},
 		{key: 1, handle: (*Node).handleFetch},
 		{key: 2, handle: (*Node).handleListOffsets},
-		{key: 3, handle: (*Node).handleMetadata},
+		{key: 3, handle: decoded((*Node).handleMetadata)},
 		{key: 8, handle: (*Node).handleOffsetCommit},
 		{key: 9, handle: (*Node).handleOffsetFetch},
-		{key: 10, handle: (*Node).handleFindCoordinator},
+		{key: 10, handle: decoded((*Node).handleFindCoordinator)},
 		{key: 11, handle: (*Node).handleJoinGroup},
 		{key: 12, handle: (*Node).handleHeartbeat},
 		{key: 13, handle: (*Node).handleLeaveGroup},
 		{key: 14, handle: (*Node).handleSyncGroup},
-		{key: 15, handle: (*Node).handleDescribeGroups},
-		{key: 16, handle: (*Node).handleListGroups},
+		{key: 15, handle: decoded((*Node).handleDescribeGroups)},
+		{key: 16, handle: decoded((*Node).handleListGroups)},
 		{key: 17, handle: (*Node).handleSASLHandshake},
 		{key: 18, anyVersion: true, control: (*controllerHalf).handleAPIVersions},
-		{key: 19, decided: true, control: (*controllerHalf).handleCreateTopics},
+		{key: 19, decided: true, control: decoded((*controllerHalf).handleCreateTopics)},
 		{key: 20, decided: true, control: (*controllerHalf).handleDeleteTopics},
 		{key: 21, handle: (*Node).handleDeleteRecords},
-		{key: 22, handle: (*Node).handleInitProducerID},
+		{key: 22, handle: decoded((*Node).handleInitProducerID)},
 		{key: 23, handle: (*Node).handleOffsetForLeaderEpoch},
 		{key: 24, level: transactionLevel, handle: (*Node).handleAddPartitionsToTxn},
-		{key: 25, level: transactionLevel, handle: (*Node).handleAddOffsetsToTxn},
+		{key: 25, level: transactionLevel, handle: decoded((*Node).handleAddOffsetsToTxn)},
 		{key: 26, level: transactionLevel, handle: (*Node).handleEndTxn},
 		{key: 27, level: transactionLevel, handle: (*Node).handleWriteTxnMarkers},
 		{key: 28, level: transactionLevel, handle: (*Node).handleTxnOffsetCommit},
 		{key: 29, level: accessLevel, handle: (*Node).handleDescribeACLs},
-		{key: 30, level: accessLevel, decided: true, control: (*controllerHalf).handleCreateACLs},
-		{key: 31, level: accessLevel, decided: true, control: (*controllerHalf).handleDeleteACLs},
-		{key: 32, handle: (*Node).handleDescribeConfigs},
+		{key: 30, level: accessLevel, decided: true, control: decoded((*controllerHalf).handleCreateACLs)},
+		{key: 31, level: accessLevel, decided: true, control: decoded((*controllerHalf).handleDeleteACLs)},
+		{key: 32, handle: decoded((*Node).handleDescribeConfigs)},
 		{key: 33, decided: true, control: (*controllerHalf).handleAlterConfigs, before: (*Node).checkSettingsFirst},
-		{key: 34, handle: (*Node).handleAlterReplicaLogDirs},
-		{key: 35, handle: (*Node).handleDescribeLogDirs},
+		{key: 34, handle: decoded((*Node).handleAlterReplicaLogDirs)},
+		{key: 35, handle: decoded((*Node).handleDescribeLogDirs)},
 		{key: 36, handle: (*Node).handleSASLAuthenticate},
-		{key: 37, decided: true, control: (*controllerHalf).handleCreatePartitions},
+		{key: 37, decided: true, control: decoded((*controllerHalf).handleCreatePartitions)},
 		{key: 42, handle: (*Node).handleDeleteGroups},
-		{key: 43, decided: true, control: (*controllerHalf).handleElectLeaders},
-		{key: 44, decided: true, control: (*controllerHalf).handleIncrementalAlterConfigs, before: (*Node).checkSettingsFirst,
+		{key: 43, decided: true, control: decoded((*controllerHalf).handleElectLeaders)},
+		{key: 44, decided: true, control: decoded((*controllerHalf).handleIncrementalAlterConfigs), before: (*Node).checkSettingsFirst,
 			local: (*call).changesOnlyLoggers, amend: (*call).withOwnLoggers},
-		{key: 45, decided: true, control: (*controllerHalf).handleAlterPartitionReassignments},
+		{key: 45, decided: true, control: decoded((*controllerHalf).handleAlterPartitionReassignments)},
 		{key: 46, handle: (*Node).handleListPartitionReassignments},
 		{key: 47, handle: (*Node).handleOffsetDelete},
 		{key: 48, level: accessLevel, handle: (*Node).handleDescribeClientQuotas},
-		{key: 49, level: accessLevel, decided: true, control: (*controllerHalf).handleAlterClientQuotas},
-		{key: 50, level: accessLevel, handle: (*Node).handleDescribeUserScramCredentials},
-		{key: 51, level: accessLevel, decided: true, control: (*controllerHalf).handleAlterUserScramCredentials},
+		{key: 49, level: accessLevel, decided: true, control: decoded((*controllerHalf).handleAlterClientQuotas)},
+		{key: 50, level: accessLevel, handle: decoded((*Node).handleDescribeUserScramCredentials)},
+		{key: 51, level: accessLevel, decided: true, control: decoded((*controllerHalf).handleAlterUserScramCredentials)},
 		{key: 55, decided: true, control: (*controllerHalf).handleDescribeQuorum},
-		{key: 57, level: transactionLevel, decided: true, control: (*controllerHalf).handleUpdateFeatures},
+		{key: 57, level: transactionLevel, decided: true, control: decoded((*controllerHalf).handleUpdateFeatures)},
 		{key: 60, handle: (*Node).handleDescribeCluster},
 		{key: 61, level: transactionLevel, handle: (*Node).handleDescribeProducers},
-		{key: 64, decided: true, control: (*controllerHalf).handleUnregisterBroker},
+		{key: 64, decided: true, control: decoded((*controllerHalf).handleUnregisterBroker)},
 		{key: 65, level: transactionLevel, handle: (*Node).handleDescribeTransactions},
-		{key: 66, level: transactionLevel, handle: (*Node).handleListTransactions},
+		{key: 66, level: transactionLevel, handle: decoded((*Node).handleListTransactions)},
 		{key: 68, handle: (*Node).handleConsumerGroupHeartbeat},
 		{key: 69, handle: (*Node).handleConsumerGroupDescribe},
 		{key: 74, handle: (*Node).handleListConfigResources},
-		{key: 75, handle: (*Node).handleDescribeTopicPartitions},
-		{key: 76, handle: (*Node).handleShareGroupHeartbeat},
+		{key: 75, handle: decoded((*Node).handleDescribeTopicPartitions)},
+		{key: 76, handle: decoded((*Node).handleShareGroupHeartbeat)},
 		{key: 77, handle: (*Node).handleShareGroupDescribe},
 		{key: 78, handle: (*Node).handleShareFetch},
 		{key: 79, handle: (*Node).handleShareAcknowledge},
@@ -131,10 +131,10 @@ func init() {
 		{key: 86, level: meta.GroupLevel, handle: (*Node).handleShareGroupState},
 		{key: 87, level: meta.GroupLevel, handle: (*Node).handleShareGroupState},
 		{key: 88, handle: (*Node).handleStreamsGroupHeartbeat},
-		{key: 89, handle: (*Node).handleStreamsGroupDescribe},
-		{key: 90, handle: (*Node).handleDescribeShareGroupOffsets},
-		{key: 91, handle: (*Node).handleAlterShareGroupOffsets},
-		{key: 92, handle: (*Node).handleDeleteShareGroupOffsets},
+		{key: 89, handle: decoded((*Node).handleStreamsGroupDescribe)},
+		{key: 90, handle: decoded((*Node).handleDescribeShareGroupOffsets)},
+		{key: 91, handle: decoded((*Node).handleAlterShareGroupOffsets)},
+		{key: 92, handle: decoded((*Node).handleDeleteShareGroupOffsets)},
 		{key: 93, handle: (*Node).handleStreamsGroupTopologyDescriptionUpdate},
 	}
 	for i := range apis {
@@ -156,6 +156,23 @@ func init() {
 		for level := max(a.level, 1); int(level) < len(advertised); level++ {
 			advertised[level] = append(advertised[level], wire.ApiVersionsResponseAPIKey{Key: a.key, MinVersion: a.advertMin, MaxVersion: a.max})
 		}
+	}
+}
+
+// decoded returns a handler that decodes the request for handle, and closes the connection after an
+// invalid one. It allocates the request, so a handler that keeps its request on the stack or in a
+// larger state calls Decode itself.
+func decoded[H, R any, P interface {
+	*R
+	Decode(version int16, body []byte) error
+}](handle func(H, *call, P)) func(H, *call) {
+	return func(h H, c *call) {
+		req := P(new(R))
+		if err := req.Decode(c.header.Version, c.body); err != nil {
+			c.fail(err)
+			return
+		}
+		handle(h, c, req)
 	}
 }
 
