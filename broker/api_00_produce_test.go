@@ -307,17 +307,7 @@ func TestProduceWithTooFewReplicas(t *testing.T) {
 
 // idempotent builds a batch of an idempotent producer.
 func idempotent(t testing.TB, producer int64, epoch int16, sequence int32, values ...string) []byte {
-	t.Helper()
-	var w record.Builder
-	w.Reset(record.BuildOptions{Idempotent: true, ProducerID: producer, ProducerEpoch: epoch, BaseSequence: sequence})
-	for _, v := range values {
-		w.Add(time.Now().UnixMilli(), nil, []byte(v))
-	}
-	out, _, err := w.Build(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return out
+	return batchWith(t, record.BuildOptions{Idempotent: true, ProducerID: producer, ProducerEpoch: epoch, BaseSequence: sequence}, values)
 }
 
 // A duplicate of one of the last five batches gets the original offset. Gaps and old epochs are

@@ -642,10 +642,7 @@ func TestCreateTopicsSettingsTakeEffect(t *testing.T) {
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("small", 1, 1, "max.message.bytes=200"), newTopic("usual", 1, 1))
 	for round := range 2 {
-		client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
-		if err != nil {
-			t.Fatal(err)
-		}
+		client := newClient(t, a.Node, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
 		ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 		value := make([]byte, 1000)
 		if err := client.ProduceSync(ctx, &kgo.Record{Topic: "small", Value: value}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
@@ -1042,22 +1039,28 @@ func TestDescribeCluster(t *testing.T) {
 	}
 }
 
-// An invalid frame closes its own connection and no other.
-func TestAdminAPIsCloseOnGarbage(t *testing.T) {
-	t.Parallel()
-	a := startAdminNode(t)
-	for _, req := range []kmsg.Request{metadataRequest(12, false, "x"), createRequest(7, newTopic("x", 1, 1)), describeRequest(4, 2, "x"), kmsg.NewPtrInitProducerIDRequest()} {
+// wantCloseWhenCut sends each request without its last bytes, and expects the connection to close.
+func (a *adminNode) wantCloseWhenCut(requests ...kmsg.Request) {
+	a.t.Helper()
+	for _, req := range requests {
 		frame := kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)
 		cut := frame[:len(frame)-3]
 		binary.BigEndian.PutUint32(cut, uint32(len(cut)-4))
 		conn := a.dial()
 		if _, err := conn.Write(cut); err != nil {
-			t.Fatal(err)
+			a.t.Fatal(err)
 		}
 		if n, err := conn.Read(make([]byte, 1)); err != io.EOF && !strings.Contains(fmt.Sprint(err), "reset") {
-			t.Errorf("%s cut short: %d bytes, %v", kmsg.NameForKey(req.Key()), n, err)
+			a.t.Errorf("%s cut short: %d bytes, %v", kmsg.NameForKey(req.Key()), n, err)
 		}
 	}
+}
+
+// An invalid frame closes its own connection and no other.
+func TestAdminAPIsCloseOnGarbage(t *testing.T) {
+	t.Parallel()
+	a := startAdminNode(t)
+	a.wantCloseWhenCut(metadataRequest(12, false, "x"), createRequest(7, newTopic("x", 1, 1)), describeRequest(4, 2, "x"), kmsg.NewPtrInitProducerIDRequest())
 	if a.image().TopicCount() != 0 {
 		t.Error("a topic was created")
 	}
@@ -1070,14 +1073,9 @@ func TestAdminAPIsCloseOnGarbage(t *testing.T) {
 func TestAdminClient(t *testing.T) {
 	t.Parallel()
 	a := startAdminNode(t)
-	client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
+	client := newClient(t, a.Node)
 	admin := kadm.NewClient(client)
-	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
-	defer cancel()
+	ctx := testContext(t)
 	if created, err := admin.CreateTopic(ctx, 3, 1, map[string]*string{"retention.ms": kadm.StringPtr("7")}, "life"); err != nil || created.Err != nil {
 		t.Fatal(created, err)
 	}

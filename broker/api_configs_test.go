@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -316,14 +314,10 @@ func TestAlterConfigsTakesEffect(t *testing.T) {
 	a.mustCreate(newTopic("t", 1, 1), newTopic("u", 1, 1))
 	produce := func(topic string, r *kgo.Record) error {
 		t.Helper()
-		client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		client := newClient(t, a.Node, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
 			kgo.DisableIdempotentWrite(), kgo.RecordRetries(0))
-		if err != nil {
-			t.Fatal(err)
-		}
 		defer client.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
-		defer cancel()
+		ctx := testContext(t)
 		return client.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: r.Value, Timestamp: r.Timestamp}).FirstErr()
 	}
 	kilobyte, old := &kgo.Record{Value: make([]byte, 1000)}, time.Now().Add(-time.Hour)
@@ -377,13 +371,8 @@ func TestAlterConfigsReleasesWaitingProduce(t *testing.T) {
 	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("t", 1, 1, "millrace.durability=os"))
-	client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
+	client := newClient(t, a.Node)
+	ctx := testContext(t)
 	for _, mode := range []string{"fsync", "replicated", "os", "fsync"} {
 		a.mustAlter(ofBroker, "", "millrace.durability="+mode)
 		a.mustAlter(ofTopic, "t", "-millrace.durability")
@@ -537,18 +526,7 @@ func TestAlterConfigsClosesOnGarbage(t *testing.T) {
 	legacy := kmsg.NewPtrAlterConfigsRequest()
 	legacy.SetVersion(2)
 	legacy.Resources = append(legacy.Resources, kmsg.NewAlterConfigsRequestResource())
-	for _, req := range []kmsg.Request{incrementalRequest, legacy} {
-		frame := kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)
-		cut := frame[:len(frame)-3]
-		binary.BigEndian.PutUint32(cut, uint32(len(cut)-4))
-		conn := a.dial()
-		if _, err := conn.Write(cut); err != nil {
-			t.Fatal(err)
-		}
-		if n, err := conn.Read(make([]byte, 1)); err != io.EOF && !strings.Contains(fmt.Sprint(err), "reset") {
-			t.Errorf("%s cut short: %d bytes, %v", kmsg.NameForKey(req.Key()), n, err)
-		}
-	}
+	a.wantCloseWhenCut(incrementalRequest, legacy)
 	a.wantSetting(ofBroker, "", "message.max.bytes", "none")
 
 	many := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -563,14 +541,8 @@ func TestAlterConfigsClosesOnGarbage(t *testing.T) {
 func TestAlterConfigsClient(t *testing.T) {
 	t.Parallel()
 	a := startAdminNode(t)
-	client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	admin := kadm.NewClient(client)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
+	admin := kadm.NewClient(newClient(t, a.Node))
+	ctx := testContext(t)
 	a.mustCreate(newTopic("t", 1, 1))
 	value := func(s string) *string { return &s }
 	if rs, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: value("7")}, {Op: kadm.AppendConfig, Name: "cleanup.policy", Value: value("compact")}}, "t"); err != nil || rs[0].Err != nil {

@@ -1,11 +1,8 @@
 package broker
 
 import (
-	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"path/filepath"
 	"runtime"
@@ -98,13 +95,9 @@ func TestCreatePartitionsServed(t *testing.T) {
 	a.mustCreate(newTopic("p", 1, 1))
 	produce := func(partition int32) {
 		t.Helper()
-		client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-		if err != nil {
-			t.Fatal(err)
-		}
+		client := newClient(t, a.Node, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		defer client.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
-		defer cancel()
+		ctx := testContext(t)
 		if err := client.ProduceSync(ctx, &kgo.Record{Topic: "p", Partition: partition, Value: []byte("x")}).FirstErr(); err != nil {
 			t.Errorf("partition %d: %v", partition, err)
 		}
@@ -234,13 +227,8 @@ func TestDescribeTopicPartitionsWithoutLeader(t *testing.T) {
 // fillTopic produces count records of 1,000 bytes, each in its own batch.
 func fillTopic(t *testing.T, a *adminNode, topic string, partition int32, count int) {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
+	client := newClient(t, a.Node, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	ctx := testContext(t)
 	for i := range count {
 		if err := client.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: partition, Value: slices.Repeat([]byte{byte('a' + i%26)}, 1000)}).FirstErr(); err != nil {
 			t.Fatal(err)
@@ -420,13 +408,8 @@ func TestDeleteRecordsLeavesRoomForOthers(t *testing.T) {
 // bounds asks for a partition's bounds over the network.
 func bounds(t *testing.T, a *adminNode, topic string, partition int32) (start, end int64) {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
+	client := newClient(t, a.Node)
+	ctx := testContext(t)
 	admin := kadm.NewClient(client)
 	starts, err := admin.ListStartOffsets(ctx, topic)
 	if err != nil {
@@ -457,14 +440,8 @@ func TestPartitionsAdminClient(t *testing.T) {
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("life", 1, 1))
 	fillTopic(t, a, "life", 0, 3)
-	client, err := kgo.NewClient(kgo.SeedBrokers(a.addr.String()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	admin := kadm.NewClient(client)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
+	admin := kadm.NewClient(newClient(t, a.Node))
+	ctx := testContext(t)
 	if rs, err := admin.UpdatePartitions(ctx, 4, "life"); err != nil || rs["life"].Err != nil {
 		t.Fatal(rs, err)
 	}
@@ -508,18 +485,7 @@ func TestPartitionsAPIsCloseOnGarbage(t *testing.T) {
 	records := kmsg.NewPtrDeleteRecordsRequest()
 	records.SetVersion(2)
 	records.Topics = append(records.Topics, kmsg.NewDeleteRecordsRequestTopic())
-	for _, req := range []kmsg.Request{parts, describe, dirs, records} {
-		frame := kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)
-		cut := frame[:len(frame)-3]
-		binary.BigEndian.PutUint32(cut, uint32(len(cut)-4))
-		conn := a.dial()
-		if _, err := conn.Write(cut); err != nil {
-			t.Fatal(err)
-		}
-		if n, err := conn.Read(make([]byte, 1)); err != io.EOF && !strings.Contains(fmt.Sprint(err), "reset") {
-			t.Errorf("%s cut short: %d bytes, %v", kmsg.NameForKey(req.Key()), n, err)
-		}
-	}
+	a.wantCloseWhenCut(parts, describe, dirs, records)
 	if got := len(a.image().TopicByName("p").Partitions); got != 1 {
 		t.Errorf("%d partitions", got)
 	}

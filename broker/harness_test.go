@@ -134,9 +134,11 @@ type rawClient struct {
 	next int32
 }
 
-func dial(t testing.TB, n *Node) *rawClient {
+func dial(t testing.TB, n *Node) *rawClient { return dialAddress(t, n.testAddr()) }
+
+func dialAddress(t testing.TB, address string) *rawClient {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", n.testAddr(), patience)
+	conn, err := net.DialTimeout("tcp", address, patience)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,9 +223,13 @@ func ask[R kmsg.Response](c *rawClient, req kmsg.Request) R {
 
 // batchOf builds a batch of values without keys.
 func batchOf(t testing.TB, codec record.Codec, values ...string) []byte {
+	return batchWith(t, record.BuildOptions{Codec: codec}, values)
+}
+
+func batchWith(t testing.TB, o record.BuildOptions, values []string) []byte {
 	t.Helper()
 	var b record.Builder
-	b.Reset(record.BuildOptions{Codec: codec})
+	b.Reset(o)
 	now := time.Now().UnixMilli()
 	for _, v := range values {
 		b.Add(now, nil, []byte(v))

@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,15 +29,7 @@ import (
 )
 
 // dialLogin connects to the listener with SASL, without a login.
-func dialLogin(t testing.TB, n *Node) *rawClient {
-	t.Helper()
-	conn, err := net.DialTimeout("tcp", n.loginAddr(), patience)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close() })
-	return &rawClient{t: t, conn: conn, id: "raw"}
-}
+func dialLogin(t testing.TB, n *Node) *rawClient { return dialAddress(t, n.loginAddr()) }
 
 // logIn logs in with PLAIN and returns the answer.
 func (c *rawClient) logIn(user string) *kmsg.SASLAuthenticateResponse {

@@ -103,12 +103,7 @@ func TestClientsLogIn(t *testing.T) {
 // loginClient returns a client of the listener LOGIN.
 func loginClient(t testing.TB, n *Node, m franz.Mechanism, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(n.loginAddr()), kgo.SASL(m), kgo.AllowAutoTopicCreation()}, opts...)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(cl.Close)
-	return cl
+	return newClient(t, n, append([]kgo.Opt{kgo.SeedBrokers(n.loginAddr()), kgo.SASL(m), kgo.AllowAutoTopicCreation()}, opts...)...)
 }
 
 var loginPeer = flag.String("login.peer", "", "address of a listener of Apache Kafka: hold the conversations of TestLoginsAreAnsweredAsByKafka with it")

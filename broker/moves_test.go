@@ -297,11 +297,7 @@ func TestOffsetsOfGroupsMove(t *testing.T) {
 	n := start()
 	createTopic(t, n, "t", 1)
 	c := coordinated(t, n)
-	cl, err := kgo.NewClient(kgo.SeedBrokers(n.testAddr()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cl.Close()
+	cl := newClient(t, n)
 	for i, dir := range []string{d.a, d.b, d.a, d.b} {
 		moveTo(t, c, dir, meta.OffsetsTopic, wire.None)
 		var offsets kadm.Offsets

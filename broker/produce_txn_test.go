@@ -12,17 +12,7 @@ import (
 
 // transactionalBatch builds a batch of a transaction.
 func transactionalBatch(t testing.TB, producer int64, epoch int16, sequence int32, values ...string) []byte {
-	t.Helper()
-	var w record.Builder
-	w.Reset(record.BuildOptions{Transactional: true, Idempotent: true, ProducerID: producer, ProducerEpoch: epoch, BaseSequence: sequence})
-	for _, v := range values {
-		w.Add(time.Now().UnixMilli(), nil, []byte(v))
-	}
-	out, _, err := w.Build(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return out
+	return batchWith(t, record.BuildOptions{Transactional: true, Idempotent: true, ProducerID: producer, ProducerEpoch: epoch, BaseSequence: sequence}, values)
 }
 
 func transactionalProduce(version int16, id string, topic string, topicID wire.UUID, batch []byte) *kmsg.ProduceRequest {
