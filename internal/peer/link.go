@@ -57,10 +57,10 @@ type LinkOptions struct {
 	// Refused is called on the link's goroutine when the host refuses a connection, so that the
 	// process there has ended. It may be nil.
 	Refused func()
-	// AnswerWithin is the time after which a missing response breaks the connection. Otherwise a
+	// ResponseTimeout is the time after which a missing response breaks the connection. Otherwise a
 	// frozen process, whose kernel still acknowledges, could hold a message forever. 0: there is no
 	// limit.
-	AnswerWithin time.Duration
+	ResponseTimeout time.Duration
 }
 
 // Link sends messages to another node. Each is a frame: its size as 4 bytes, big-endian, and the
@@ -129,7 +129,7 @@ func (l *Link) Send(message []byte) { _ = l.enqueue(sending{message: message}) }
 // goroutine of the link, or at once on that of the caller. The link owns the message, and done owns
 // its argument. Ask never waits.
 func (l *Link) Ask(message []byte, done func(response []byte, err error)) {
-	if within := l.o.AnswerWithin; within > 0 {
+	if within := l.o.ResponseTimeout; within > 0 {
 		late, then := time.AfterFunc(within, l.Reset), done
 		done = func(b []byte, err error) {
 			late.Stop()

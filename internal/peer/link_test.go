@@ -228,7 +228,7 @@ func TestAQueueIsBounded(t *testing.T) {
 // while, so that its sender can turn to another node.
 func TestAFrozenNodeLosesItsRequests(t *testing.T) {
 	o := newOther(t, "127.0.0.1:0")
-	l := Open(LinkOptions{Address: o.listener.Addr().String(), AnswerWithin: 20 * time.Millisecond})
+	l := Open(LinkOptions{Address: o.listener.Addr().String(), ResponseTimeout: 20 * time.Millisecond})
 	defer l.Close()
 	o.accept()
 	select {

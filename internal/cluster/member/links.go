@@ -61,9 +61,9 @@ func (ls *Links) connect(at map[int32]config.Voter) {
 			raft:    peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, Refused: func() { ls.died(id) }}),
 			ask:     peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer}),
 
-			markers:   peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: respondWithin}),
-			questions: peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: respondWithin}),
-			shares:    peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, AnswerWithin: respondWithin}),
+			markers:   peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, ResponseTimeout: respondWithin}),
+			questions: peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, ResponseTimeout: respondWithin}),
+			shares:    peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, ResponseTimeout: respondWithin}),
 		}
 	}
 	ls.all.Store(&all)

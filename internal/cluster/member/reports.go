@@ -47,7 +47,7 @@ func (ls *Links) AskForReport(ctx context.Context, broker int32, frame []byte) (
 	for {
 		var link *peer.Link
 		if l := ls.to(broker); l != nil {
-			link = l.reports.open(peer.LinkOptions{Address: l.address, Dialer: *ls.dialer, AnswerWithin: respondWithin})
+			link = l.reports.open(peer.LinkOptions{Address: l.address, Dialer: *ls.dialer, ResponseTimeout: respondWithin})
 		}
 		if link == nil {
 			return nil, errNoMember
