@@ -59,6 +59,14 @@ func FlagError(c *cobra.Command, err error) error {
 	return f
 }
 
+// Family completes a command that only has sub-commands. Without arguments it prints its help.
+func Family(c *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
+	c.Args = SubcommandsOnly
+	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
+	c.AddCommand(subcommands...)
+	return c
+}
+
 // SubcommandsOnly is the Args of a command that only has sub-commands.
 func SubcommandsOnly(c *cobra.Command, args []string) error {
 	if len(args) == 0 || args[0] == "help" {

@@ -53,6 +53,13 @@ func CompleteNothing(*cobra.Command, []string, string) ([]string, cobra.ShellCom
 	return nil, cobra.ShellCompDirectiveNoFileComp
 }
 
+// CompleteNoFiles sets CompleteNothing as the completion of flags.
+func CompleteNoFiles(c *cobra.Command, flags ...string) {
+	for _, flag := range flags {
+		CompleteFlag(c, flag, CompleteNothing)
+	}
+}
+
 // CompleteOneOf completes one of several fixed words.
 func CompleteOneOf(words ...string) cobra.CompletionFunc {
 	return func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {

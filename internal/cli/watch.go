@@ -27,8 +27,7 @@ func AddWatch(c *cobra.Command, interval time.Duration, countHelp string) *Watch
 	w := new(Watch)
 	AddDuration(c, &w.Interval, "interval", interval, "time between two updates")
 	c.Flags().IntVarP(&w.Count, "count", "n", 0, countHelp)
-	CompleteFlag(c, "interval", CompleteNothing)
-	CompleteFlag(c, "count", CompleteNothing)
+	CompleteNoFiles(c, "interval", "count")
 	return w
 }
 

@@ -22,7 +22,7 @@ import (
 
 // NewACL returns the command acl.
 func NewACL() *cobra.Command {
-	c := &cobra.Command{
+	return cli.Family(&cobra.Command{
 		Use:   "acl",
 		Short: "List, add and remove the permissions of users (access control lists)",
 		Long: `Permissions apply when the brokers have the setting authorizer.class.name. A user then may do what an ACL allows, unless another
@@ -30,11 +30,7 @@ ACL denies it. The users in super.users may do everything.`,
 		Example: `  millrace acl list
   millrace acl add --allow app --operation read --topic orders --group payment
   millrace acl remove --allow app --topic orders`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newACLList(), newACLAdd(), newACLRemove())
-	return c
+	}, newACLList(), newACLAdd(), newACLRemove())
 }
 
 type (
@@ -123,9 +119,7 @@ func (f *aclFlags) addRest(c *cobra.Command) {
 	c.Flags().StringSliceVar(&f.hosts, "host", nil, "addresses or networks of the client, such as 10.0.0.0/8 (default every address)")
 	c.Flags().BoolVar(&f.prefixed, "prefixed", false, "the names are prefixes: orders covers orders-eu, too")
 	cli.CompleteFlag(c, "operation", cli.CompleteOneOf(aclOperations()...))
-	for _, name := range []string{"allow", "deny", "host"} {
-		cli.CompleteFlag(c, name, cli.CompleteNothing)
-	}
+	cli.CompleteNoFiles(c, "allow", "deny", "host")
 }
 
 // principal adds the type to a name without one.
@@ -189,7 +183,7 @@ func newACLList() *cobra.Command {
 	f := new(aclFlags)
 	f.addResources(c)
 	user := c.Flags().String("user", "", "only ACLs for this user: a name or a principal")
-	cli.CompleteFlag(c, "user", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "user")
 	c.RunE = flags.WithCluster(func(c *cobra.Command, _ []string, cl *client.Cluster) error {
 		resources := f.resources()
 		if len(resources) == 0 {

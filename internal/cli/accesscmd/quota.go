@@ -34,17 +34,13 @@ ID, then of the user, then of the client ID. A default gives each user or client
 
 // NewQuota returns the command quota.
 func NewQuota() *cobra.Command {
-	c := &cobra.Command{
+	return cli.Family(&cobra.Command{
 		Use:   "quota",
 		Short: "List, set and remove limits for the rates of users, clients and addresses",
 		Example: `  millrace quota list
   millrace quota set --user app producer_byte_rate=10485760
   millrace quota remove --user app`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newQuotaList(), newQuotaSet(), newQuotaRemove())
-	return c
+	}, newQuotaList(), newQuotaSet(), newQuotaRemove())
 }
 
 type (

@@ -24,17 +24,13 @@ import (
 
 // NewUser returns the command user.
 func NewUser() *cobra.Command {
-	c := &cobra.Command{
+	return cli.Family(&cobra.Command{
 		Use:   "user",
 		Short: "List, add and delete users that log in with a password (SCRAM)",
 		Example: `  millrace user list
   millrace user add alice
   millrace user delete alice`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newUserList(), newUserAdd(), newUserDelete())
-	return c
+	}, newUserList(), newUserAdd(), newUserDelete())
 }
 
 type (
@@ -153,7 +149,7 @@ password itself never leaves this machine: the broker gets a value that is deriv
 	iterations := c.Flags().Int("iterations", sasl.DefaultIterations, "more iterations slow down the search for a stolen password, and each login")
 	replace := c.Flags().Bool("replace", false, "change the password if the user exists")
 	cli.CompleteFlag(c, "mechanism", cli.CompleteOneOf(sasl.ScramSHA256, sasl.ScramSHA512))
-	cli.CompleteFlag(c, "iterations", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "iterations")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		mechanisms := []sasl.Scram{sasl.SHA512, sasl.SHA256}
 		if *only != "" {

@@ -38,7 +38,7 @@ is above the restored records is lowered to their end. Start the nodes with the 
 	}
 	dir := c.Flags().String("data-dir", "./millrace-data", "data directory to create")
 	node := c.Flags().Int32("node", 0, "`ID` of the node of the saved cluster (default: a single node with all partitions)")
-	cli.CompleteFlag(c, "node", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "node")
 	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure (default: the one in the backup)")
 	keepAll := c.Flags().Bool("keep-all", false, "turn off the retention of all topics, to read an old backup; use it for all nodes or for none")
 	output := cli.AddOutput(c, "text", "json")

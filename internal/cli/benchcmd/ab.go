@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -60,9 +59,7 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 	live := benchrun.AddLive(c)
 	end()
 	cli.CompleteFlag(c, "headline", metricNames)
-	for _, name := range strings.Fields("blocks again settle") {
-		cli.CompleteFlag(c, name, cli.CompleteNothing)
-	}
+	cli.CompleteNoFiles(c, "blocks", "again", "settle")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		if ab.Spec, err = w.Workload(c, &targets.client.Security); err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 
 // New returns the command bench.
 func New() *cobra.Command {
-	c := &cobra.Command{
+	c := cli.Family(&cobra.Command{
 		Use:   "bench",
 		Short: "Measure and compare brokers with Kafka's protocol, and verify every record",
 		Long: `The first example starts a temporary broker and needs nothing else. To measure a running broker, add -b HOST:PORT. It can be
@@ -38,10 +38,7 @@ disturbed if pauses of 10 ms (100 ms on a machine without idle CPU) took more th
   millrace bench max
   millrace bench ab kafka=127.0.0.1:9092 millrace=127.0.0.1:9192 --rate 10k/s
   millrace bench suite short`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newRun(), newMax(), newSweep(), newAB(), newMerge(), newCompare(), newReport())
+	}, newRun(), newMax(), newSweep(), newAB(), newMerge(), newCompare(), newReport())
 	c.AddCommand(linuxCommands()...)
 	return c
 }

@@ -50,7 +50,7 @@ For each workload, the variant with the lowest CPU time is the reference for the
 	end()
 	cli.CompleteFlag(c, "cell", cli.CompleteOneOf(floorCells()...))
 	cli.CompleteFlag(c, "variant", cli.CompleteOneOf(floor.Variants...))
-	cli.CompleteFlag(c, "duration", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "duration")
 	c.RunE = func(c *cobra.Command, args []string) error { return f.run(c, args) }
 	return c
 }

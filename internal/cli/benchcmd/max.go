@@ -59,8 +59,7 @@ disk space for a minute at its peak. The exit code is 3 if records were lost, an
 	out.addFileFlags(c)
 	live := benchrun.AddLive(c)
 	end()
-	cli.CompleteFlag(c, "runs", cli.CompleteNothing)
-	cli.CompleteFlag(c, "settle", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "runs", "settle")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		spec, err := w.Workload(c, &target.client.Security)
 		if err != nil {

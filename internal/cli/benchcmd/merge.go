@@ -31,8 +31,7 @@ func addShardFlags(c *cobra.Command) *shardFlags {
 	c.Flags().StringVar(&s.shard, "shard", "", "run part `I/N` of the workload, from 0/N on; each part gets the same other flags")
 	c.Flags().StringVar(&s.startAt, "start-at", "", "`TIME` of the first record: seconds since 1970, or 2026-01-31T19:30:00Z")
 	end()
-	cli.CompleteFlag(c, "shard", cli.CompleteNothing)
-	cli.CompleteFlag(c, "start-at", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "shard", "start-at")
 	return s
 }
 
@@ -86,7 +85,7 @@ of the run, or on those of -b. The exit code is 3 if a shard or a record is miss
 	brokers := &connect.Flags{}
 	brokers.BrokersFlag = connect.AddBrokers(c, &brokers.Brokers, nil, "brokers for --delete-topics, HOST:PORT,HOST:PORT (default: those of the run)")
 	cli.AddDuration(c, &brokers.Timeout, "timeout", 15*time.Second, "longest wait for a response")
-	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "timeout")
 	connect.AddSecurityFlags(c, &brokers.Security)
 	c.RunE = func(c *cobra.Command, paths []string) error {
 		objectives, err := parseSLOs(c, *slos)

@@ -29,11 +29,11 @@ type namedTargets struct {
 func addNamedTargets(c *cobra.Command) *namedTargets {
 	t := &namedTargets{client: &connect.Flags{}, ours: map[string]bool{}}
 	c.Flags().StringArrayVar(&t.metrics, "metrics", nil, "`NAME=URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; repeatable")
-	cli.CompleteFlag(c, "metrics", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "metrics")
 	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first response")
 	c.Flags().StringVar(&t.durability, "durability", "", "durability of the topics on every target: os (page cache) or fsync (default: that of each target)")
 	t.place = addPlaceFlags(c)
-	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "timeout")
 	cli.CompleteFlag(c, "durability", cli.CompleteOneOf("os", "fsync"))
 	return t
 }

@@ -20,8 +20,7 @@ func addPlaceFlags(c *cobra.Command) *placeFlags {
 	p := &placeFlags{}
 	c.Flags().StringVar(&p.server, "server-cpus", "", "processors of a broker on this machine: 0, 0,2 or 0-3 (default: all)")
 	c.Flags().StringVar(&p.client, "client-cpus", "", "processors of the load generator (default: all)")
-	cli.CompleteFlag(c, "server-cpus", cli.CompleteNothing)
-	cli.CompleteFlag(c, "client-cpus", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "server-cpus", "client-cpus")
 	return p
 }
 

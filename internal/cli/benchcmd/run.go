@@ -46,7 +46,7 @@ and bench merge adds their results.`,
 	addWarm(c, &warm)
 	live := benchrun.AddLive(c)
 	end()
-	cli.CompleteFlag(c, "name", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "name")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var startAt time.Time
 		var err error

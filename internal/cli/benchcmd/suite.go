@@ -61,9 +61,7 @@ lost, reordered or changed, and 4 if a workload has no valid result.`,
 	c.Flags().BoolVar(&f.allowDisturbed, "allow-disturbed", false, "exit 0 if the machine was disturbed; the results stay marked")
 	f.live = benchrun.AddLive(c)
 	end()
-	for _, name := range strings.Fields("blocks again settle target start") {
-		cli.CompleteFlag(c, name, cli.CompleteNothing)
-	}
+	cli.CompleteNoFiles(c, "blocks", "again", "settle", "target", "start")
 	cli.CompleteFlag(c, "cell", func(_ *cobra.Command, args []string, _ string) (names []string, directive cobra.ShellCompDirective) {
 		cells, _ := trial.Cells(suiteName(args))
 		for _, cell := range cells {

@@ -63,9 +63,7 @@ or a disturbed machine ended the search.`,
 	resume := c.Flags().Bool("resume", false, "continue with the results in --dir")
 	live := benchrun.AddLive(c)
 	end()
-	for _, name := range strings.Fields("rates precision highest settle name") {
-		cli.CompleteFlag(c, name, cli.CompleteNothing)
-	}
+	cli.CompleteNoFiles(c, "rates", "precision", "highest", "settle", "name")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		if sweep.Spec, err = sweptWorkload(c, w, &target.client.Security, sweep.Rates); err != nil {
 			return err

@@ -39,14 +39,13 @@ func addTargetFlags(c *cobra.Command) *targetFlags {
 	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first response")
 	f.IntSliceVar(&t.pids, "pid", nil, "processes of the broker, to measure their resource usage (default: found by its port on this machine)")
 	f.StringArrayVar(&t.metrics, "metrics", nil, "`URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; one for each broker, as NAME=URL with named brokers")
-	cli.CompleteFlag(c, "metrics", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "metrics")
 	f.StringVar(&t.durability, "durability", "fsync", "millrace.durability of the temporary broker: fsync, replicated or os")
 	f.StringVar(&t.dataDir, "data-dir", "", "parent of the temporary broker's data directory (default: the directory for temporary files)")
 	t.place = addPlaceFlags(c)
 	end()
 	connect.AddSecurityFlags(c, &t.client.Security)
-	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
-	cli.CompleteFlag(c, "pid", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "timeout", "pid")
 	cli.CompleteFlag(c, "durability", cli.CompleteOneOf("fsync", "replicated", "os"))
 	return t
 }

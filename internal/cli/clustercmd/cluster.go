@@ -11,17 +11,15 @@ import (
 
 // New returns the command cluster. more are sub-commands from other packages.
 func New(more ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{
+	c := cli.Family(&cobra.Command{
 		Use:   "cluster",
 		Short: "Show a cluster and its health; move partitions; take nodes out",
 		Example: `  millrace cluster info
   millrace cluster health
   millrace cluster rebalance --throttle 50MB/s
   millrace cluster decommission 2`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(status.NewInfo(), status.NewHealth(), status.NewSlow(), status.NewPartitions(), newMove(), newRebalance(), newDecommission(), newVoter(), newRestartCheck())
+	}, status.NewInfo(), status.NewHealth(), status.NewSlow(), status.NewPartitions(),
+		newMove(), newRebalance(), newDecommission(), newVoter(), newRestartCheck())
 	c.AddCommand(more...)
 	return c
 }

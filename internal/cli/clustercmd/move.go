@@ -63,8 +63,7 @@ this applies to all partitions. --list shows the moves in progress. --cancel can
 	cli.AddDuration(c, &f.wait, "wait", time.Hour, "longest wait for the copies; 0 returns after the start of the move")
 	addThrottle(c, &f.throttle)
 	cli.CompleteFlag(c, "to", connect.Complete(status.EveryBroker))
-	cli.CompleteFlag(c, "replicas", cli.CompleteNothing)
-	cli.CompleteFlag(c, "wait", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "replicas", "wait")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		f.output = *output
 		to, err := f.check(args)

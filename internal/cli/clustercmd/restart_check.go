@@ -41,7 +41,7 @@ The command changes nothing. Stop only one node after each check. --wait ends at
 	output := cli.AddOutput(c, "text", "json")
 	var wait time.Duration
 	cli.AddDuration(c, &wait, "wait", 0, "repeat the check for this time until it passes")
-	cli.CompleteFlag(c, "wait", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "wait")
 	c.RunE = withNode(flags, func(ctx context.Context, cl *client.Cluster, id int32) error {
 		begin := time.Now()
 		d, err := checkRestart(ctx, cl, id)

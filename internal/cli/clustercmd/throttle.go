@@ -27,7 +27,7 @@ type throttleFlag struct {
 
 func addThrottle(c *cobra.Command, f *throttleFlag) {
 	c.Flags().Var(f, "throttle", "most bytes a second that each node sends or receives for the copies, such as 50MB/s; off means no limit")
-	cli.CompleteFlag(c, "throttle", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "throttle")
 }
 
 func (*throttleFlag) Type() string { return "rate" }

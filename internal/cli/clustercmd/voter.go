@@ -17,15 +17,13 @@ import (
 )
 
 func newVoter() *cobra.Command {
-	c := &cobra.Command{
+	c := cli.Family(&cobra.Command{
 		Use:   "voter",
 		Short: "List, add and remove voters of the metadata quorum",
 		Example: `  millrace cluster voter list
   millrace cluster voter add 4
   millrace cluster voter remove 2`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
+	})
 	c.AddCommand(newVoterList(),
 		newVoterChange("add", "Give a vote to a running node", `The node must run as an observer. It gets the vote when it has caught up with the metadata log. Three or five voters are best: an
 even number survives no more failures than the odd number below it.`, giveVote),

@@ -16,17 +16,13 @@ import (
 
 // New returns the command config.
 func New() *cobra.Command {
-	c := &cobra.Command{
+	return cli.Family(&cobra.Command{
 		Use:   "config",
 		Short: "Show, change and compare settings of topics, brokers and groups",
 		Example: `  millrace config get topic/orders
   millrace config set topic/orders retention.ms=3600000
   millrace config diff broker/1`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newGet(), newSet(), newDiff())
-	return c
+	}, newGet(), newSet(), newDiff())
 }
 
 func newGet() *cobra.Command {

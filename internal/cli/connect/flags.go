@@ -40,7 +40,7 @@ func AddFlags(c *cobra.Command, timeout time.Duration) *Flags {
 	f.BrokersFlag = AddBrokers(c, &f.Brokers, []string{"127.0.0.1:9092"}, "bootstrap servers, HOST:PORT,HOST:PORT; also --bootstrap-server")
 	AddSecurityFlags(c, &f.Security)
 	cli.AddDuration(c, &f.Timeout, "timeout", timeout, "longest wait for a response")
-	cli.CompleteFlag(c, "timeout", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "timeout")
 	return f
 }
 
@@ -53,7 +53,7 @@ func AddBrokers(c *cobra.Command, brokers *[]string, usual []string, help string
 		}
 		return pflag.NormalizedName(name)
 	})
-	cli.CompleteFlag(c, "brokers", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "brokers")
 	return c.Flags().Lookup("brokers")
 }
 

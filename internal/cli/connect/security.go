@@ -55,7 +55,7 @@ func AddSecurityFlags(c *cobra.Command, s *SecurityFlags) {
 		f.Annotations = map[string][]string{cli.FlagGroupAnnotation: {cli.SecurityFlagGroup}}
 		c.Flags().AddFlag(f)
 	})
-	cli.CompleteFlag(c, "sasl-user", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "sasl-user")
 	cli.CompleteFlag(c, "sasl-mechanism", cli.CompleteOneOf(sasl.Mechanisms...))
 }
 

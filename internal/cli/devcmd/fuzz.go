@@ -22,18 +22,14 @@ import (
 
 // NewFuzz returns the command fuzz.
 func NewFuzz() *cobra.Command {
-	c := &cobra.Command{
+	return cli.Family(&cobra.Command{
 		Use:   "fuzz",
 		Short: "Fuzz the storage format, the protocol and the log; reproduce failures",
 		Long: `A target runs a piece of code with arbitrary bytes and checks the result. go test -fuzz writes each input that fails to a small
 text file. repro runs such a file again, and run searches for more. In a checkout of the source, all commands build and test that
 source. Elsewhere they use the targets in this binary. FUZZING.md has the threat model and explains how to add a target.`,
 		Example: "  millrace fuzz list\n  millrace fuzz repro fuzz/testdata/fuzz/FuzzEngineLog/killed-after-a-deletion",
-		Args:    cli.SubcommandsOnly,
-		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newFuzzList(), newFuzzRepro(), newFuzzCorpusAdd(), newFuzzRun())
-	return c
+	}, newFuzzList(), newFuzzRepro(), newFuzzCorpusAdd(), newFuzzRun())
 }
 
 func targetNames() (names []string) {

@@ -27,7 +27,7 @@ if an input fails, or if a target has tried fewer than 10 new inputs a second or
 	}
 	var length time.Duration
 	cli.AddDuration(c, &length, "time", time.Minute, "duration for each target")
-	cli.CompleteFlag(c, "time", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "time")
 	corpus := c.Flags().String("corpus", "", "directory that keeps the interesting inputs (default: in the cache of go)")
 	c.ValidArgsFunction = func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return targetNames(), cobra.ShellCompDirectiveNoFileComp

@@ -19,17 +19,13 @@ import (
 
 // NewSim returns the command sim.
 func NewSim() *cobra.Command {
-	c := &cobra.Command{
+	return cli.Family(&cobra.Command{
 		Use:   "sim",
 		Short: "Simulate clusters with faults, and check that no data is lost",
 		Long: `The simulation runs the code of the broker for replication, the controller and logs. Disks are in memory, and the network and
 the clock are simulated. The seed decides all events, so the same seed gives the same run on every machine.`,
 		Example: "  millrace sim run --seed 42\n  millrace sim run --hours 2",
-		Args:    cli.SubcommandsOnly,
-		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newSimRun())
-	return c
+	}, newSimRun())
 }
 
 // simDocument has the schema millrace.sim/v1.

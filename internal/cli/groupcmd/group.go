@@ -17,17 +17,13 @@ import (
 
 // New returns the command group.
 func New() *cobra.Command {
-	c := &cobra.Command{
+	return cli.Family(&cobra.Command{
 		Use:   "group",
 		Short: "List, describe and delete groups; show lag; change offsets",
 		Example: `  millrace group list
   millrace group lag payment
   millrace group seek payment --to earliest --topic orders`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newList(), newDescribe(), newLag(), newSeek(), newDelete())
-	return c
+	}, newList(), newDescribe(), newLag(), newSeek(), newDelete())
 }
 
 type groupList struct {

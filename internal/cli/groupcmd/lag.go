@@ -120,7 +120,7 @@ group, or a topic of a group without members; name the groups and use --topic th
 	output := cli.AddOutput(c, "table", "json", "csv")
 	topics := connect.AddTopicFilter(c)
 	limit := c.Flags().Int64("max-lag", -1, "exit 3 if the lag of a partition is larger; -1 means no limit")
-	cli.CompleteFlag(c, "max-lag", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "max-lag")
 	watching := c.Flags().BoolP("watch", "w", false, "update the result until q or Ctrl-C")
 	watch := cli.AddWatch(c, 2*time.Second, "end --watch after this many updates; 0 means never")
 	c.RunE = func(c *cobra.Command, names []string) error {

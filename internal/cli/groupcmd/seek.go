@@ -78,7 +78,7 @@ For a share group the command sets the start offsets. The group then delivers al
 	c.Flags().BoolVar(&f.create, "create", false, "create the group if it does not exist")
 	c.Flags().BoolVar(&f.share, "share", false, "with --create: create a share group")
 	cli.CompleteFlag(c, "to", cli.CompleteOneOf("earliest", "latest", "current", "@-1h"))
-	cli.CompleteFlag(c, "by", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "by")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if n := len(slices.DeleteFunc([]bool{f.to != "", c.Flags().Changed("by"), f.file != ""}, func(set bool) bool { return !set })); n != 1 {
 			return cli.Usage(c, errors.New("use one of --to, --by and --from-file"))

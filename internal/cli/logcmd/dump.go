@@ -85,8 +85,7 @@ damage. As in Kafka's tool, a wrong checksum only prints "isvalid: false".`,
 	compat := c.Flags().Bool("compat", false, "print the same lines as kafka-dump-log.sh")
 	all := c.Flags().Bool("all", false, "print every file of a directory, not only the logs")
 	hex := c.Flags().Bool("hex", false, "print each byte with the name of its field; implies --all")
-	cli.CompleteFlag(c, "format", cli.CompleteNothing)
-	cli.CompleteFlag(c, "offset", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "format", "offset")
 	output := cli.AddOutput(c, "table", "jsonl")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		d := &dumping{ctx: c.Context(), out: bufio.NewWriterSize(os.Stdout, 64<<10), output: *output, all: *all || *hex, hex: *hex, contiguous: map[string]bool{}}

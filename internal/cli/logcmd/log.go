@@ -26,17 +26,14 @@ import (
 
 // New returns the command log.
 func New() *cobra.Command {
-	c := &cobra.Command{
+	c := cli.Family(&cobra.Command{
 		Use:   "log",
 		Short: "Inspect, repair and copy the files of partitions",
 		Long: `These commands read and repair the files of partitions, those of Millrace and of Apache Kafka. They need no broker. DIR is a log
 directory (log.dirs) or the directory of one partition in it.`,
 		Example: `  millrace log verify /var/lib/kafka/data
   millrace log stat ./millrace-data/orders-0`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newDump(), newVerify(), newRepair(), newIndex(), newStat(), newSynth())
+	}, newDump(), newVerify(), newRepair(), newIndex(), newStat(), newSynth())
 	c.AddCommand(newImport(), newExport(), newMirror())
 	for _, sub := range c.Commands() {
 		run := sub.RunE

@@ -18,7 +18,7 @@ import (
 // addMovedTopics adds the flag --topic to a command without a broker.
 func addMovedTopics(c *cobra.Command) *[]string {
 	topics := c.Flags().StringArrayP("topic", "t", nil, "only this topic; repeatable (default: all topics and the offsets of groups)")
-	cli.CompleteFlag(c, "topic", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "topic")
 	return topics
 }
 

@@ -43,7 +43,7 @@ Faults, or all of them with --faults all:
 	}
 	seed := c.Flags().Uint64("seed", 1, "seed of the random content")
 	faults := c.Flags().StringSlice("faults", nil, "faults to write, each in its own partition")
-	cli.CompleteFlag(c, "seed", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "seed")
 	cli.CompleteFlag(c, "faults", cli.CompleteOneOf(append([]string{"all"}, names...)...))
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {

@@ -98,9 +98,7 @@ are not UTF-8.`,
 	cli.CompleteFlag(c, "group", connect.Complete(connect.EveryGroup))
 	cli.CompleteFlag(c, "protocol", cli.CompleteOneOf(protocols...))
 	cli.CompleteFlag(c, "isolation-level", cli.CompleteOneOf(readUncommitted, readCommitted))
-	cli.CompleteFlag(c, "count", cli.CompleteNothing)
-	cli.CompleteFlag(c, "partitions", cli.CompleteNothing)
-	cli.CompleteFlag(c, "format", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "count", "partitions", "format")
 	c.RunE = func(c *cobra.Command, topics []string) error {
 		topics = slices.Compact(slices.Sorted(slices.Values(topics)))
 		from, err := client.ParsePosition(f.offset, time.Now())

@@ -46,8 +46,7 @@ change.`,
 	more := c.Flags().IntP("num", "n", 0, "number of partitions to add to each topic")
 	total := c.Flags().Int("total", 0, "new number of partitions of each topic")
 	dryRun := c.Flags().Bool("dry-run", false, "only validate the change")
-	cli.CompleteFlag(c, "num", cli.CompleteNothing)
-	cli.CompleteFlag(c, "total", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "num", "total")
 	c.RunE = func(c *cobra.Command, names []string) error {
 		if (*more > 0) == (*total > 0) || *more < 0 || *total < 0 {
 			return cli.Usage(c, errors.New("use one of -n and --total, with a number above 0"))

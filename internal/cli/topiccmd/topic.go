@@ -26,17 +26,13 @@ import (
 
 // New returns the command topic. alter is its sub-command that changes settings.
 func New(alter *cobra.Command) *cobra.Command {
-	c := &cobra.Command{
+	return cli.Family(&cobra.Command{
 		Use:   "topic",
 		Short: "Create, list, describe, alter, trim and delete topics",
 		Example: `  millrace topic create orders -p 6 -c retention.ms=3600000
   millrace topic list
   millrace topic describe orders`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newCreate(), newList(), newDescribe(), alter, newAddPartitions(), newTrim(), newDelete())
-	return c
+	}, newCreate(), newList(), newDescribe(), alter, newAddPartitions(), newTrim(), newDelete())
 }
 
 // The documents of -o json.
@@ -125,8 +121,7 @@ func newCreate() *cobra.Command {
 	replicas := c.Flags().Int16P("replicas", "r", -1, "replicas of each partition; -1 uses default.replication.factor of the broker")
 	settings := c.Flags().StringArrayP("config", "c", nil, "topic setting, key=value; repeatable")
 	lenient := c.Flags().Bool("if-not-exists", false, "do not fail if a topic exists")
-	cli.CompleteFlag(c, "partitions", cli.CompleteNothing)
-	cli.CompleteFlag(c, "replicas", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "partitions", "replicas")
 	cli.CompleteFlag(c, "config", connect.TopicSettings("="))
 	c.RunE = func(c *cobra.Command, names []string) error {
 		configs := map[string]*string{}

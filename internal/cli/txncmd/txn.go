@@ -20,17 +20,13 @@ import (
 
 // New returns the command txn.
 func New() *cobra.Command {
-	c := &cobra.Command{
+	return cli.Family(&cobra.Command{
 		Use:   "txn",
 		Short: "List, describe and abort transactions; find hanging ones",
 		Example: `  millrace txn list
   millrace txn describe payment-1
   millrace txn abort --hanging`,
-		Args: cli.SubcommandsOnly,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(newList(), newDescribe(), newAbort())
-	return c
+	}, newList(), newDescribe(), newAbort())
 }
 
 type txnList struct {
@@ -62,7 +58,7 @@ AGE is the time since the start of an open transaction. For a hanging one it is 
 	cli.CompleteFlag(c, "state", cli.CompleteOneOf(txnStates...))
 	var older time.Duration
 	cli.AddDuration(c, &older, "older-than", 0, "only transactions that are open for longer")
-	cli.CompleteFlag(c, "older-than", cli.CompleteNothing)
+	cli.CompleteNoFiles(c, "older-than")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		for _, s := range *states {
 			if !cli.EmptyOrContains(txnStates, s) {

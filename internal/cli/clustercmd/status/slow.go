@@ -67,9 +67,7 @@ A user who may not describe the cluster sees only the own requests. docs/latency
 	c.Flags().StringVar(&f.cause, "cause", "", "list only this cause: "+strings.Join(recorder.CauseNames(), ", "))
 	c.Flags().IntVar(&f.limit, "limit", 20, "most requests in the list; 0 means all")
 	cli.CompleteFlag(c, "cause", cli.CompleteOneOf(recorder.CauseNames()...))
-	for _, name := range []string{"since", "topic", "limit"} {
-		cli.CompleteFlag(c, name, cli.CompleteNothing)
-	}
+	cli.CompleteNoFiles(c, "since", "topic", "limit")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		switch f.cause = strings.ToLower(f.cause); {
 		case since <= 0 || since > recorder.Remembered:
