@@ -22,6 +22,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,12 +50,8 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	if o.Partitions == 0 {
-		o.Partitions = 6
-	}
-	if o.Workers == 0 {
-		o.Workers = max(1, runtime.GOMAXPROCS(0)/2)
-	}
+	o.Partitions = cmp.Or(o.Partitions, 6)
+	o.Workers = cmp.Or(o.Workers, max(1, runtime.GOMAXPROCS(0)/2))
 	o.Workers = min(o.Workers, o.Partitions)
 	if o.Progress == nil {
 		o.Progress = func(Progress) {}
@@ -124,10 +121,7 @@ func Durability(ctx context.Context, o Options) (string, error) {
 		return "", err
 	}
 	found, err := all.On(o.Topic, nil)
-	if err == nil {
-		err = found.Err
-	}
-	if err != nil {
+	if err = cmp.Or(err, found.Err); err != nil {
 		return "", err
 	}
 	flushMessages := "unknown"

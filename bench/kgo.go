@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -45,13 +44,7 @@ func (d *kgoDriver) connect(ctx context.Context) error {
 }
 
 func (d *kgoDriver) produce(ctx context.Context) error {
-	errs := make([]error, len(d.producers))
-	var running sync.WaitGroup
-	for i, p := range d.producers {
-		running.Go(func() { errs[i] = p.work(ctx) })
-	}
-	running.Wait()
-	return errors.Join(errs...)
+	return workAll(d.producers, func(p *kgoProducer) error { return p.work(ctx) })
 }
 
 func (d *kgoDriver) consume(ctx context.Context) error {

@@ -158,20 +158,19 @@ func (d *rawDriver) connectConsumer(ctx context.Context, c consumer, l *readLoop
 func (d *rawDriver) produce(ctx context.Context) error { return d.send(ctx, d.span) }
 
 func (d *rawDriver) send(ctx context.Context, sp span) error {
-	errs := make([]error, len(d.senders))
-	var running sync.WaitGroup
-	for i, s := range d.senders {
-		running.Go(func() { errs[i] = s.work(ctx, sp) })
-	}
-	running.Wait()
-	return errors.Join(errs...)
+	return workAll(d.senders, func(s *sendLoop) error { return s.work(ctx, sp) })
 }
 
 func (d *rawDriver) consume(ctx context.Context) error {
-	errs := make([]error, len(d.readers))
+	return workAll(d.readers, func(l *readLoop) error { return l.work(ctx, d.span) })
+}
+
+// workAll calls work for all workers at the same time, and returns their errors.
+func workAll[W any](workers []W, work func(W) error) error {
+	errs := make([]error, len(workers))
 	var running sync.WaitGroup
-	for i, l := range d.readers {
-		running.Go(func() { errs[i] = l.work(ctx, d.span) })
+	for i, w := range workers {
+		running.Go(func() { errs[i] = work(w) })
 	}
 	running.Wait()
 	return errors.Join(errs...)

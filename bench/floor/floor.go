@@ -10,6 +10,7 @@
 package floor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,9 +51,7 @@ type variant struct {
 }
 
 func (o Options) variant() (variant, error) {
-	if o.Variant == "" {
-		o.Variant = Variants[0]
-	}
+	o.Variant = cmp.Or(o.Variant, Variants[0])
 	for _, v := range Variants {
 		if v == o.Variant {
 			write, send, _ := strings.Cut(v, "+")

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -22,7 +23,7 @@ type Filesystem struct {
 
 // String returns a short description.
 func (f Filesystem) String() string {
-	switch s := or(f.Type, "an unknown file system"); f.Journal {
+	switch s := cmp.Or(f.Type, "an unknown file system"); f.Journal {
 	case "":
 		return s
 	case "none":

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"runtime"
@@ -52,9 +53,7 @@ func Read(dir string) Fingerprint {
 	}
 	total, _ := line(setting("/proc/meminfo"), "MemTotal:")
 	f.Memory = number(total) << 10
-	if dir == "" {
-		dir = "."
-	}
+	dir = cmp.Or(dir, ".")
 	f.Data = filesystem(dir)
 	f.Costs = measure(dir)
 	return f
@@ -114,7 +113,8 @@ func (f Fingerprint) String() string {
 	if f.Virtual {
 		kind = " (virtual)"
 	}
-	return fmt.Sprintf("%d x %s%s, %.0f GiB, %s, data on %s, %s", f.Cores, or(f.CPU, "unknown processor"), kind, float64(f.Memory)/(1<<30), f.Kernel, f.Data, or(f.Congestion, "unknown congestion control"))
+	return fmt.Sprintf("%d x %s%s, %.0f GiB, %s, data on %s, %s", f.Cores, cmp.Or(f.CPU, "unknown processor"), kind, float64(f.Memory)/(1<<30),
+		f.Kernel, f.Data, cmp.Or(f.Congestion, "unknown congestion control"))
 }
 
 // Table describes the machine in a table for people.
@@ -124,25 +124,18 @@ func (f Fingerprint) Table() string {
 	row := func(what, format string, args ...any) { fmt.Fprintf(w, what+"\t"+format+"\n", args...) }
 	below := "none seen"
 	if f.Virtual {
-		below = or(f.Hypervisor, "yes")
+		below = cmp.Or(f.Hypervisor, "yes")
 	}
 	row("kernel", "%s", f.Kernel)
-	row("processor", "%d x %s", f.Cores, or(f.CPU, "unknown"))
+	row("processor", "%d x %s", f.Cores, cmp.Or(f.CPU, "unknown"))
 	row("hypervisor", "%s", below)
-	row("memory", "%.1f GiB, transparent huge pages %s", float64(f.Memory)/(1<<30), or(f.HugePages, "unknown"))
-	row("clock", "%s, frequency governor %s", or(f.Clock, "unknown"), or(f.Governor, "not visible"))
-	row("network", "congestion control %s, somaxconn %d", or(f.Congestion, "unknown"), f.Somaxconn)
+	row("memory", "%.1f GiB, transparent huge pages %s", float64(f.Memory)/(1<<30), cmp.Or(f.HugePages, "unknown"))
+	row("clock", "%s, frequency governor %s", cmp.Or(f.Clock, "unknown"), cmp.Or(f.Governor, "not visible"))
+	row("network", "congestion control %s, somaxconn %d", cmp.Or(f.Congestion, "unknown"), f.Somaxconn)
 	row("data", "%s: %s, read-ahead %s", f.Data.Path, f.Data, f.Data.readAhead())
-	row("mounted", "%s", or(f.Data.Options, "unknown"))
+	row("mounted", "%s", cmp.Or(f.Data.Options, "unknown"))
 	row("costs", "%s", f.Costs)
 	row("generator", "%s, GOMAXPROCS %d", f.Go, f.Procs)
 	_ = w.Flush() // writing to memory cannot fail
 	return out.String()
-}
-
-func or(s, otherwise string) string {
-	if s == "" {
-		return otherwise
-	}
-	return s
 }

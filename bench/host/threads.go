@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"os"
 	"strconv"
 	"strings"
@@ -173,8 +174,5 @@ func threadCPU(pid int, task string) (time.Duration, error) {
 // The kernel limits names to 15 bytes.
 func group(name string) string {
 	short := strings.TrimRight(strings.TrimSpace(name), "0123456789-_#:/. ")
-	if short == "" {
-		return name
-	}
-	return short
+	return cmp.Or(short, name)
 }

@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -71,10 +72,8 @@ type value struct {
 }
 
 func put(all []unit, u unit) []unit {
-	for _, is := range all {
-		if is == u {
-			return all
-		}
+	if slices.Contains(all, u) {
+		return all
 	}
 	return append(all, u)
 }

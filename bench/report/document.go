@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -110,9 +111,7 @@ func (d *Document) cells() ([]*cell, error) {
 	}
 	for _, comparison := range d.Comparisons {
 		of := &bench.Result{Spec: comparison.Spec}
-		if of.Spec.Name == "" {
-			of.Spec.Name = comparison.Cell
-		}
+		of.Spec.Name = cmp.Or(of.Spec.Name, comparison.Cell)
 		cellName, _ := name(of)
 		same := func(c *cell) bool {
 			return c.name == cellName && (len(c.targets) == 0 || workload(c.targets[0].example.Spec) == workload(of.Spec))

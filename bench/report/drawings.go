@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -80,7 +81,7 @@ func (c *cell) subtitle() string {
 	s += fmt.Sprintf(", %s, %s a batch, %s, acks=%s.", valuesOf(&r.Spec),
 		text.Counted(r.Spec.BatchRecords, "record"), text.Counted(r.Spec.Partitions, "partition"), r.Spec.Acks)
 	for _, t := range c.targets {
-		s += fmt.Sprintf(" %s: durability %s, %s.", t.name, orNone(t.first().Target.Durability), text.Counted(len(t.runs), "run"))
+		s += fmt.Sprintf(" %s: durability %s, %s.", t.name, cmp.Or(t.first().Target.Durability, "-"), text.Counted(len(t.runs), "run"))
 		if t.saturated() > 0 {
 			s += fmt.Sprintf(" %s was SATURATED: its latencies only show the length of its queue.", t.name)
 		}

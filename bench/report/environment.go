@@ -2,6 +2,7 @@ package report
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -92,7 +93,7 @@ func configurations(p *page, results []*bench.Result) {
 	line := func(setting string, read func(*bench.Result) string) []any {
 		cells := []any{setting}
 		for _, r := range targets {
-			cells = append(cells, orNone(read(r)))
+			cells = append(cells, cmp.Or(read(r), "-"))
 		}
 		return cells
 	}
@@ -132,13 +133,6 @@ func configurations(p *page, results []*bench.Result) {
 		p.grid(cell, 2, []string{"field", "value"}, body)
 		p.put(`</details>`)
 	}
-}
-
-func orNone(text string) string {
-	if text == "" {
-		return "-"
-	}
-	return text
 }
 
 // flat returns the fields of a document in order. Names of nested fields contain their path.

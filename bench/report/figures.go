@@ -35,7 +35,6 @@ type use struct {
 	anon, file   figure // bytes at the end
 	peak         figure // highest anonymous memory, in bytes
 	written      figure // bytes written to the block layer
-	switches     figure // context switches per second
 	unit, verb   string // for perRequest: request or fetch, acknowledged or fetched
 	threads      []thread
 	elapsed, cpu time.Duration
@@ -55,12 +54,12 @@ func usage(r *bench.Result) use {
 	}
 	threads := map[string]time.Duration{}
 	var user time.Duration
-	var anon, file, peak, written, switches int64
+	var anon, file, peak, written int64
 	for _, b := range r.Brokers {
 		u.elapsed = max(u.elapsed, b.Elapsed)
 		user += b.User
 		anon, file, peak = anon+b.Anon, file+b.File, peak+b.PeakAnon
-		written, switches = written+b.WrittenBytes, switches+b.Voluntary+b.Involuntary
+		written += b.WrittenBytes
 		for name, took := range b.Threads {
 			threads[name] += took
 		}
@@ -76,7 +75,7 @@ func usage(r *bench.Result) use {
 	u.user = per(user.Seconds(), u.cpu.Seconds())
 	u.perGigabyte, u.perRequest, u.perRecord = each(bytes, 1e9), each(requests, 1e6), each(records, 1e6)
 	u.anon, u.file, u.peak = figure{float64(anon), true}, figure{float64(file), true}, figure{float64(peak), true}
-	u.written, u.switches = figure{float64(written), true}, per(float64(switches), u.elapsed.Seconds())
+	u.written = figure{float64(written), true}
 	for _, name := range slices.Sorted(maps.Keys(threads)) {
 		u.threads = append(u.threads, thread{name, threads[name].Seconds() / u.elapsed.Seconds()})
 	}

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -220,10 +221,7 @@ func (l lead) conditions() string {
 	var when []string
 	for _, t := range l.targets {
 		promise, _, _ := strings.Cut(t.first().Target.Durability, " (") // the rest explains the word
-		if promise == "" {
-			promise = "unknown"
-		}
-		when = append(when, promise)
+		when = append(when, cmp.Or(promise, "unknown"))
 	}
 	for _, t := range l.targets {
 		if t.cold() {

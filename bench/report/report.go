@@ -4,6 +4,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -86,13 +87,7 @@ func name(r *bench.Result) (cell, target string) {
 		}
 		cell += "-" + r.Spec.Size
 	}
-	if target == "" {
-		target = r.Target.Software
-	}
-	if target == "" {
-		target = strings.Join(r.Target.Brokers, ",")
-	}
-	return cell, target
+	return cell, cmp.Or(target, r.Target.Software, strings.Join(r.Target.Brokers, ","))
 }
 
 // titleOf returns the name of a workload for a reader.
@@ -146,10 +141,7 @@ func measured(r *bench.Result) string {
 
 // durabilityText describes when a record was acknowledged in this run.
 func durabilityText(r *bench.Result) string {
-	durability := r.Target.Durability
-	if durability == "" {
-		durability = "unknown"
-	}
+	durability := cmp.Or(r.Target.Durability, "unknown")
 	replication := "the cluster's default replication"
 	if n := r.Spec.ReplicationFactor; n > 0 {
 		replication = text.Counted(n, "replica")

@@ -56,10 +56,7 @@ func (k *knees) objective() (what string, of func(*bench.Result) float64, limit 
 		}
 	}
 	return plainWords(which + "." + quantile.name), func(r *bench.Result) float64 {
-		d := r.Latency[which]
-		if d == nil {
-			d = r.Latency[bench.LatencyProduce]
-		}
+		d := cmp.Or(r.Latency[which], r.Latency[bench.LatencyProduce])
 		if d == nil {
 			return 0
 		}

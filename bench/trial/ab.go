@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/millrace/millrace/bench"
@@ -111,11 +112,8 @@ func (ab AB) spec(target int, seed uint64) bench.Spec {
 
 func merged(a, b map[string]string) map[string]string {
 	all := map[string]string{}
-	for _, m := range []map[string]string{a, b} {
-		for k, v := range m {
-			all[k] = v
-		}
-	}
+	maps.Copy(all, a)
+	maps.Copy(all, b)
 	return all
 }
 

@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -72,9 +73,7 @@ func withTimes(warmup, duration time.Duration, cells ...Cell) []Cell {
 	for i := range cells {
 		if spec := &cells[i].Spec; cells[i].Kind == LoadKind {
 			spec.Duration = duration
-			if spec.Warmup == 0 {
-				spec.Warmup = warmup
-			}
+			spec.Warmup = cmp.Or(spec.Warmup, warmup)
 		}
 	}
 	return cells

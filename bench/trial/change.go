@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -138,10 +139,7 @@ func (c *Changes) cells(all []*bench.Result, side string) cells {
 			}
 			continue
 		}
-		name := r.Spec.Name
-		if name == "" {
-			name = "run"
-		}
+		name := cmp.Or(r.Spec.Name, "run")
 		if r.Target.Name != "" {
 			name += "@" + r.Target.Name
 		}
@@ -157,10 +155,7 @@ func (c *Changes) cells(all []*bench.Result, side string) cells {
 func (f *cells) mergeTargets() {
 	by := map[string][]*bench.Result{}
 	for _, rs := range f.results {
-		name := rs[0].Spec.Name
-		if name == "" {
-			name = "run"
-		}
+		name := cmp.Or(rs[0].Spec.Name, "run")
 		by[name] = append(by[name], rs...)
 	}
 	f.results = by

@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -89,9 +90,7 @@ type climb struct {
 
 // Do runs the search.
 func (m Max) Do(ctx context.Context) (*Peaks, error) {
-	if m.Runs == 0 {
-		m.Runs = 22
-	}
+	m.Runs = cmp.Or(m.Runs, 22)
 	if m.Progress == nil {
 		m.Progress = func(Step) {}
 	}
@@ -171,12 +170,8 @@ func (c *climb) specOf(s shape) (spec bench.Spec, err error) {
 	if spec = c.spec; spec.BatchRecords == 0 {
 		spec.BatchRecords, err = spec.RecordsIn(min(s[0], 1_000_000))
 	}
-	if spec.Producers == 0 {
-		spec.Producers = s[1]
-	}
-	if spec.Partitions == 0 {
-		spec.Partitions = max(s[2], spec.Consumers)
-	}
+	spec.Producers = cmp.Or(spec.Producers, s[1])
+	spec.Partitions = cmp.Or(spec.Partitions, max(s[2], spec.Consumers))
 	return spec.WithDefaults(), err
 }
 

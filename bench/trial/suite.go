@@ -187,12 +187,7 @@ func (r *SuiteResult) withoutResults() *SuiteResult {
 
 // Intact reports whether all cells passed the verification.
 func (r *SuiteResult) Intact() bool {
-	for _, c := range r.Cells {
-		if c.Lost {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(r.Cells, func(c CellResult) bool { return c.Lost })
 }
 
 // Sound reports whether no run failed and each target has figures for each cell, unless it was left

@@ -46,8 +46,7 @@ func FlagError(c *cobra.Command, err error) error {
 	}
 	f := Usage(c, err)
 	f.Message = parsing().ReplaceAllString(f.Message, "")
-	var unknown *pflag.NotExistError
-	if errors.As(err, &unknown) && len(unknown.GetSpecifiedName()) > 1 {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && len(unknown.GetSpecifiedName()) > 1 {
 		var names []string
 		c.Flags().VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })
 		if hint := KafkaHint(c.CommandPath(), unknown.GetSpecifiedName()); hint != "" {

@@ -76,8 +76,7 @@ func (f *Failure) DeniedIfAll(lines []string) *Failure {
 
 // Usage converts an error to a failure with ExitUsage. A Failure is returned unchanged.
 func Usage(c *cobra.Command, err error) *Failure {
-	var f *Failure
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*Failure](err); ok {
 		return f
 	}
 	return NewFailure(ExitUsage, "usage", err.Error(), "see "+c.CommandPath()+" --help")

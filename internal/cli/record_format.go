@@ -125,8 +125,7 @@ func writeEnvelope(out io.Writer, r *kgo.Record) error {
 		if b == nil {
 			return nil
 		}
-		s := string(b)
-		return &s
+		return new(string(b))
 	}
 	e := envelope{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, TSType: "create", TS: r.Timestamp.UnixMilli(), Key: text(r.Key), Payload: text(r.Value)}
 	if r.Attrs.TimestampType() == 1 {

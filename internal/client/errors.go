@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -154,6 +155,14 @@ func CodeError(code int16, message *string) error {
 	return &codeError{err, *message}
 }
 
+// OrEmpty returns an optional string of a response, or "" if it is null.
+func OrEmpty(text *string) string {
+	if text == nil {
+		return ""
+	}
+	return *text
+}
+
 // KafkaError returns Kafka's name of an error with the message of the broker.
 func KafkaError(err error, message string) string {
 	if err == nil {
@@ -163,8 +172,5 @@ func KafkaError(err error, message string) string {
 	if !errors.As(err, &known) {
 		return err.Error()
 	}
-	if message == "" {
-		message = known.Description
-	}
-	return known.Message + ": " + message
+	return known.Message + ": " + cmp.Or(message, known.Description)
 }

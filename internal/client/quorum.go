@@ -48,12 +48,8 @@ func (cl *Cluster) DescribeQuorum(ctx context.Context) (*kmsg.DescribeQuorumResp
 	if err != nil {
 		return nil, nil, err
 	}
-	message := ""
-	if response.ErrorMessage != nil {
-		message = *response.ErrorMessage
-	}
 	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
-		return nil, nil, fmt.Errorf("%w: %s", err, message)
+		return nil, nil, fmt.Errorf("%w: %s", err, OrEmpty(response.ErrorMessage))
 	}
 	if len(response.Topics) == 0 || len(response.Topics[0].Partitions) == 0 {
 		return nil, nil, errors.New("the response about the metadata quorum is empty")
@@ -87,8 +83,7 @@ func (cl *Cluster) Quorum(ctx context.Context) (*QuorumState, error) {
 	row := func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) Voter {
 		r := Voter{ID: v.ReplicaID, LogEnd: v.LogEndOffset, Lag: q.LogEnd - max(v.LogEndOffset, 0), Endpoints: []string{}, Directory: v.ReplicaDirectoryID}
 		if now > 0 && v.LastCaughtUpTimestamp > 0 {
-			ago := max(0, now-v.LastCaughtUpTimestamp)
-			r.CaughtUp = &ago
+			r.CaughtUp = new(max(0, now-v.LastCaughtUpTimestamp))
 		}
 		for _, node := range response.Nodes {
 			for _, l := range node.Listeners {

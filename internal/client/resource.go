@@ -209,11 +209,7 @@ func (cl *Cluster) ResourceError(ctx context.Context, r Resource, err error, mes
 	if err == kerr.UnknownTopicOrPartition && r.Kind == kmsg.ConfigResourceTypeTopic {
 		return cl.NoSuchTopic(ctx, r.Name)
 	}
-	text := ""
-	if message != nil {
-		text = *message
-	}
-	return Classify(err).WithMessage("%s: %s", r, KafkaError(err, text))
+	return Classify(err).WithMessage("%s: %s", r, KafkaError(err, OrEmpty(message)))
 }
 
 // SettingsChange returns the part of a request that sets values, and deletes those that are nil.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"maps"
 	"slices"
 )
 
@@ -20,12 +21,7 @@ func (c Selection) Has(topic string, partition int32) bool {
 
 // Names returns the topics in alphabetical order.
 func (c Selection) Names() []string {
-	var names []string
-	for name := range c {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Keys(c))
 }
 
 // AddSelected adds the partitions of a selection. It returns an error if one of them does not exist.

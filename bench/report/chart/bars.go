@@ -1,6 +1,9 @@
 package chart
 
-import "math"
+import (
+	"cmp"
+	"math"
+)
 
 // Bars compares the resource usage of targets. Each figure has its own axis, which begins at 0.
 type Bars struct{ Figures []BarFigure }
@@ -43,9 +46,7 @@ func (f Bars) draw(c *canvas) float64 {
 		for _, b := range g.Bars {
 			most = max(most, b.Value, b.High)
 		}
-		if most == 0 {
-			most = 1
-		}
+		most = cmp.Or(most, 1)
 		for _, b := range g.Bars {
 			at := func(v float64) float64 { return label + v/most*(c.width-label-room) }
 			c.text(label-8, c.top+13, "end", "quiet", fit(b.Name, label-8))

@@ -3,6 +3,7 @@ package chart
 import (
 	"fmt"
 	"math"
+	"strings"
 )
 
 // Curve shows latency by percentile. Each further nine has the same width on the axis, so the tail
@@ -109,14 +110,7 @@ func (f Curve) draw(c *canvas) float64 {
 
 // percentileNumber formats the number of a percentile.
 func percentileNumber(v float64) string {
-	text := fmt.Sprintf("%.4f", v)
-	for text[len(text)-1] == '0' {
-		text = text[:len(text)-1]
-	}
-	if text[len(text)-1] == '.' {
-		text = text[:len(text)-1]
-	}
-	return text
+	return strings.TrimSuffix(strings.TrimRight(fmt.Sprintf("%.4f", v), "0"), ".")
 }
 
 // yAxis draws the lines and labels of a vertical axis.

@@ -1,6 +1,7 @@
 package accesscmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -165,10 +166,7 @@ func listQuotas(ctx context.Context, cl *client.Cluster, entity map[string]*stri
 	for _, e := range response.Entries {
 		row := quotaRow{Quotas: map[string]float64{}}
 		for _, part := range e.Entity {
-			name := part.Name
-			if name == nil {
-				name = kmsg.StringPtr(defaultName)
-			}
+			name := cmp.Or(part.Name, kmsg.StringPtr(defaultName))
 			switch part.Type {
 			case meta.QuotaUser:
 				row.User = name
@@ -333,10 +331,7 @@ func alterQuotas(ctx context.Context, flags *connect.Flags, entity map[string]*s
 		part := kmsg.NewAlterClientQuotasRequestEntryEntity()
 		part.Type, part.Name = kind, entity[kind]
 		entry.Entity = append(entry.Entity, part)
-		name := entity[kind]
-		if name == nil {
-			name = kmsg.StringPtr(defaultName)
-		}
+		name := cmp.Or(entity[kind], kmsg.StringPtr(defaultName))
 		switch kind {
 		case meta.QuotaUser:
 			document.User = name

@@ -259,12 +259,8 @@ func alterUser(ctx context.Context, cl *client.Cluster, request *kmsg.AlterUserS
 	}
 	r := response.Results[0]
 	if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-		text := ""
-		if r.ErrorMessage != nil {
-			text = *r.ErrorMessage
-		}
 		f := cli.Explain(err)
-		return cli.NewFailure(f.Exit, f.Code, fmt.Sprintf("user %q: %s", r.User, client.KafkaError(err, text)), f.Hint)
+		return cli.NewFailure(f.Exit, f.Code, fmt.Sprintf("user %q: %s", r.User, client.KafkaError(err, client.OrEmpty(r.ErrorMessage))), f.Hint)
 	}
 	return nil
 }

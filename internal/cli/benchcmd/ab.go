@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,9 +79,7 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 				return cli.Usage(c, fmt.Errorf("--headline: %w", err))
 			}
 		}
-		if ab.Again == 0 {
-			ab.Again = -1 // 0 is the default of trial.AB
-		}
+		ab.Again = cmp.Or(ab.Again, -1) // 0 is the default of trial.AB
 		if ab.Files, err = resultDir(c, *dir, *resume); err != nil {
 			return err
 		}
@@ -111,7 +110,7 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 			}
 		}
 		if err != nil {
-			return trialFailure(c, err)
+			return trialFailure(err)
 		}
 		result.Command = runner.Command
 		if *output == "json" {
@@ -155,7 +154,7 @@ func resultDir(c *cobra.Command, dir string, resume bool) (*trial.Files, error) 
 }
 
 // trialFailure converts an error of a trial to a failure with its exit code.
-func trialFailure(c *cobra.Command, err error) error {
+func trialFailure(err error) error {
 	var lost *trial.VerificationError
 	var unequal *trial.UnequalDurabilityError
 	switch {

@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -83,7 +84,8 @@ func printChanges(w io.Writer, c *trial.Changes) error {
 		if ch.P > 0 {
 			p = fmt.Sprintf("%.2g", ch.P)
 		}
-		rows = append(rows, []string{ch.Cell, ch.Metric, orNone(ch.Unit), figure(ch.Old), figure(ch.New), fmt.Sprintf("%+.1f%%", 100*ch.Change), fmt.Sprintf("%d+%d", ch.OldN, ch.NewN), p})
+		rows = append(rows, []string{ch.Cell, ch.Metric, cmp.Or(ch.Unit, "-"), figure(ch.Old), figure(ch.New),
+			fmt.Sprintf("%+.1f%%", 100*ch.Change), fmt.Sprintf("%d+%d", ch.OldN, ch.NewN), p})
 	}
 	if err := cli.PrintTable(w, rows); err != nil {
 		return err
@@ -92,13 +94,6 @@ func printChanges(w io.Writer, c *trial.Changes) error {
 		fmt.Fprintln(w)
 	}
 	return printJudged(w, c.Judged, c.Notes)
-}
-
-func orNone(unit string) string {
-	if unit == "" {
-		return "-"
-	}
-	return unit
 }
 
 // printJudged prints the outcome of each demand, and the notes.

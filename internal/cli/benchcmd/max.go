@@ -109,7 +109,7 @@ disk space for a minute at its peak. The exit code is 3 if records were lost, an
 			return err
 		})
 		if err != nil {
-			return trialFailure(c, err)
+			return trialFailure(err)
 		}
 		peaks.Command = asTyped(c, args)
 		for _, r := range []*bench.Result{peaks.Bytes.Result, peaks.Records.Result} {

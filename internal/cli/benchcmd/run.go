@@ -116,7 +116,7 @@ and bench merge adds their results.`,
 			err = benchrun.WriteFile(*hlog, func(w io.Writer) error { return bench.WriteHlog(w, result) })
 		}
 		if err != nil {
-			return trialFailure(c, err)
+			return trialFailure(err)
 		}
 		return out.writeJudged(result, objectives)
 	}

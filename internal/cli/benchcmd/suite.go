@@ -3,6 +3,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -92,9 +93,7 @@ type suiteFlags struct {
 func (f *suiteFlags) run(c *cobra.Command, args []string) (err error) {
 	s := &f.suite
 	s.Name = suiteName(args)
-	if s.Again == 0 {
-		s.Again = -1 // 0 is the default of trial.Suite
-	}
+	s.Again = cmp.Or(s.Again, -1) // 0 is the default of trial.Suite
 	if s.Cells, err = chosenCells(s.Name, f.cells); err != nil {
 		return cli.Usage(c, err)
 	}
@@ -135,7 +134,7 @@ func (f *suiteFlags) run(c *cobra.Command, args []string) (err error) {
 		}
 	}
 	if err != nil {
-		return trialFailure(c, err)
+		return trialFailure(err)
 	}
 	return f.judge(found)
 }

@@ -98,7 +98,7 @@ or a disturbed machine ended the search.`,
 			err = cmp.Or(err, out.writeSweeps(all, runner.Command, *dir))
 		}
 		if err != nil {
-			return trialFailure(c, err)
+			return trialFailure(err)
 		}
 		for _, found := range all {
 			err = cmp.Or(err, sweptOutcome(found, len(sweep.Rates) > 0))

@@ -2,6 +2,7 @@
 package benchrun
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -113,10 +114,7 @@ func (r *Runner) Run(ctx context.Context, t bench.Target, spec bench.Spec) (*ben
 
 // title describes the workload on one line.
 func title(target string, s bench.Spec) string {
-	text := s.Name
-	if text == "" {
-		text = "workload"
-	}
+	text := cmp.Or(s.Name, "workload")
 	if target != "" {
 		text = target + " " + text
 	}

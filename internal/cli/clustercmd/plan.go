@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -230,10 +231,7 @@ func (p *plan) print(rate int64) error {
 	}
 	rows := [][]string{{"NODE", "RACK", "STATE", "REPLICAS", "LEADS", "SIZE"}}
 	for _, n := range p.Nodes {
-		rack := n.Rack
-		if rack == "" {
-			rack = "-"
-		}
+		rack := cmp.Or(n.Rack, "-")
 		rows = append(rows, []string{fmt.Sprint(n.ID), rack, n.State, count(n.Before.Replicas, n.After.Replicas), count(n.Before.Leads, n.After.Leads),
 			change(cli.SizeOf(n.Before.Bytes), cli.SizeOf(n.After.Bytes))})
 	}

@@ -86,10 +86,7 @@ func (d settingsDocument) print(output string) error {
 		return cli.PrintJSON(os.Stdout, d)
 	case "properties", "value":
 		for _, s := range d.Settings {
-			line := ""
-			if s.Value != nil {
-				line = *s.Value
-			}
+			line := client.OrEmpty(s.Value)
 			if output == "properties" {
 				if s.Value == nil {
 					continue

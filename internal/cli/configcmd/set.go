@@ -335,6 +335,5 @@ func (a alteration) valueAfter(settings []client.Setting, before *string) *strin
 			items = append(items[:at:at], items[at+1:]...)
 		}
 	}
-	value := strings.Join(items, ",")
-	return &value
+	return new(strings.Join(items, ","))
 }

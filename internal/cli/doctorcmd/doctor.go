@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -210,10 +209,7 @@ func (f *doctorFlags) examine(ctx context.Context, flags *connect.Flags, d *doct
 // is not visible.
 func brokerHere(brokers []string) int {
 	for _, address := range brokers {
-		if _, _, err := net.SplitHostPort(address); err != nil {
-			address = net.JoinHostPort(address, "9092")
-		}
-		if pid, ok := host.Listening(address); ok {
+		if pid, ok := host.Listening(client.WithPort(address)); ok {
 			return pid
 		}
 	}

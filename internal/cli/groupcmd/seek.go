@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"slices"
@@ -148,10 +149,7 @@ func (f *seekFlags) plan(ctx context.Context, cl *client.Cluster, group string, 
 			}
 		}
 	}
-	names := chosen.Names()
-	for topic := range meant {
-		names = append(names, topic)
-	}
+	names := slices.AppendSeq(chosen.Names(), maps.Keys(meant))
 	slices.Sort(names)
 	all, err := cl.Bounds(ctx, slices.Compact(names)...)
 	if err != nil {

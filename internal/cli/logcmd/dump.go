@@ -4,6 +4,7 @@ package logcmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -115,7 +116,7 @@ damage. As in Kafka's tool, a wrong checksum only prints "isvalid: false".`,
 			return errors.Join(err, d.out.Flush())
 		}
 		if err := d.out.Flush(); err != nil || d.damaged == nil {
-			return cmpOr(err, cmpOr(d.missed.failure(), d.skipped))
+			return cmp.Or(err, d.missed.failure(), d.skipped)
 		}
 		if d.damageInField {
 			return cli.NewFailure(cli.ExitDamaged, "damaged", d.damaged.Error(), "a crash may leave one incomplete write; docs/format.md says what a start does with this file")
@@ -159,7 +160,8 @@ func (d *dumping) run(paths []string, compat bool) error {
 			} else {
 				err = d.checkedFile(path, func(d *dumping) error { return d.titledFile(path, info) })
 				if fields.KindOf(path) == fields.Unknown {
-					d.skipped = cmpOr(d.skipped, cli.NewFailure(cli.ExitFailed, "unreadable", cli.Printable(path)+" does not have the name of a file in a log directory",
+					d.skipped = cmp.Or[error](d.skipped, cli.NewFailure(cli.ExitFailed, "unreadable",
+						cli.Printable(path)+" does not have the name of a file in a log directory",
 						"the name tells the format: give the file a name such as 00000000000000000000.log"))
 				}
 			}
@@ -184,7 +186,7 @@ func (d *dumping) run(paths []string, compat bool) error {
 				fmt.Fprintln(os.Stderr, "Ignoring unknown file "+file)
 			}
 			if errors.Is(err, inspect.ErrInvalid) || errors.Is(err, vfs.ErrNoTarget) {
-				d.damaged = cmpOr(d.damaged, err)
+				d.damaged = cmp.Or(d.damaged, err)
 			} else if errors.Is(err, fs.ErrPermission) {
 				d.missed.list = append(d.missed.list, err.Error())
 			} else if err != nil {
@@ -199,13 +201,6 @@ func (d *dumping) run(paths []string, compat bool) error {
 // negative offsets.
 func (d *dumping) leavesOut(b record.Batch) bool {
 	return (b.LastOffset() < d.from || b.BaseOffset() >= d.to) && (d.from != 0 || d.to != math.MaxInt64)
-}
-
-func cmpOr(a, b error) error {
-	if a != nil {
-		return a
-	}
-	return b
 }
 
 // files returns the file itself, or the logs of the partitions in a directory. With compat it

@@ -4,6 +4,7 @@ package logcmd
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -110,7 +111,7 @@ func (d *dumping) checkedFile(path string, printFile func(d *dumping) error) err
 		return nil
 	}
 	// The flush also keeps the order of stdout and stderr on a terminal.
-	if fatal := cmpOr(d.ctx.Err(), d.out.Flush()); fatal != nil {
+	if fatal := cmp.Or(d.ctx.Err(), d.out.Flush()); fatal != nil {
 		return fatal
 	}
 	// Further damage does not change the result, so it is not worth the wait.

@@ -4,6 +4,7 @@ package logcmd
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
@@ -54,7 +55,8 @@ func (d *dumping) everyFile(dir string, withSubdirs bool) error {
 		case withSubdirs:
 			err = d.everyFile(path, false)
 		default:
-			d.skipped = cmpOr(d.skipped, cli.NewFailure(cli.ExitFailed, "unreadable", "directories inside of "+cli.Printable(dir)+" were not printed", "name a log directory or a partition"))
+			d.skipped = cmp.Or[error](d.skipped, cli.NewFailure(cli.ExitFailed, "unreadable",
+				"directories inside of "+cli.Printable(dir)+" were not printed", "name a log directory or a partition"))
 		}
 		if errors.Is(err, fs.ErrNotExist) && vanished(path) && inUse(path) {
 			cli.Tell("note: the broker has removed %s during the dump", cli.Printable(path))
@@ -73,7 +75,7 @@ func (d *dumping) leftOver(path string, info fs.FileInfo) error {
 	if err == nil || errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if fatal := cmpOr(d.ctx.Err(), d.out.Flush()); fatal != nil {
+	if fatal := cmp.Or(d.ctx.Err(), d.out.Flush()); fatal != nil {
 		return fatal
 	}
 	cli.Tell("note: %s; a broker does not read this file", cli.Printable(err.Error()))
@@ -85,14 +87,14 @@ func (d *dumping) continueAfter(err error) error {
 	if err == nil {
 		return nil
 	}
-	if fatal := cmpOr(d.ctx.Err(), d.out.Flush()); fatal != nil {
+	if fatal := cmp.Or(d.ctx.Err(), d.out.Flush()); fatal != nil {
 		return fatal
 	}
 	cli.Tell("%s", cli.Printable(err.Error()))
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) {
-		d.skipped = cmpOr(d.skipped, err)
+		d.skipped = cmp.Or(d.skipped, err)
 	} else {
-		d.damaged = cmpOr(d.damaged, errors.New(cli.Printable(err.Error())))
+		d.damaged = cmp.Or(d.damaged, errors.New(cli.Printable(err.Error())))
 	}
 	return nil
 }
@@ -182,7 +184,7 @@ func (d *dumping) walk(path string, printPart func(path string, p *fields.Part) 
 					d.noteDamage(int64(f.Position), true, fmt.Errorf("%s: position %d, %s: %s", cli.Printable(path), f.Position, f.Name, f.Problem))
 				}
 			}
-			return cmpOr(printPart(path, p), d.ctx.Err())
+			return cmp.Or(printPart(path, p), d.ctx.Err())
 		})
 	})
 }

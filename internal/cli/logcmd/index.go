@@ -3,6 +3,7 @@
 package logcmd
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -49,7 +50,8 @@ partition to millrace log repair, and the exit code is 4.`,
 		for i := range plan.Partitions {
 			r := &plan.Partitions[i]
 			if len(r.Logs) > 0 || r.checked.Unlinked() {
-				damaged = cmpOr(damaged, cli.NewFailure(cli.ExitDamaged, "damaged", r.Partition+": the log itself is damaged", "millrace log repair shows which records it can save"))
+				damaged = cmp.Or[error](damaged, cli.NewFailure(cli.ExitDamaged, "damaged", r.Partition+": the log itself is damaged",
+					"millrace log repair shows which records it can save"))
 				continue
 			}
 			if err := repairPartition(c.Context(), r.checked); err != nil {
@@ -60,7 +62,7 @@ partition to millrace log repair, and the exit code is 4.`,
 			}
 		}
 		if *output == "json" {
-			return cmpOr(cli.PrintJSON(os.Stdout, document), damaged)
+			return cmp.Or(cli.PrintJSON(os.Stdout, document), damaged)
 		}
 		for _, name := range document.Written {
 			fmt.Println(name)

@@ -3,6 +3,7 @@
 package logcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/quorum"
@@ -86,7 +88,7 @@ records then stop before it. The command lists partitions with such transactions
 		if plan.removed, err = removedDirs(vfs.OS, args); err != nil {
 			return err
 		}
-		return cmpOr(plan.run(c.Context(), *output, agreed), plan.removedFailure())
+		return cmp.Or(plan.run(c.Context(), *output, agreed), plan.removedFailure())
 	}
 	return c
 }
@@ -132,18 +134,11 @@ func planRepair(ctx context.Context, list []engine.Folder) (*repairPlan, error) 
 			return nil, c.Unread[0]
 		}
 		if len(c.Damages) > 0 {
-			plan.Partitions = append(plan.Partitions, repairRow{c.Folder.Name, c.Counts, emptyNotNull(c.Lost()), emptyNotNull(c.Logs()), emptyNotNull(c.Caches()), emptyNotNull(c.Open), c})
+			plan.Partitions = append(plan.Partitions, repairRow{c.Folder.Name, c.Counts,
+				client.EmptyIfNil(c.Lost()), client.EmptyIfNil(c.Logs()), client.EmptyIfNil(c.Caches()), client.EmptyIfNil(c.Open), c})
 		}
 	}
 	return plan, nil
-}
-
-// emptyNotNull returns an empty list for nil, so that JSON has [] instead of null.
-func emptyNotNull[T any](list []T) []T {
-	if list == nil {
-		return []T{}
-	}
-	return list
 }
 
 func (p *repairPlan) run(ctx context.Context, output string, agreed *cli.Consent) error {

@@ -3,6 +3,7 @@
 package logcmd
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -75,7 +76,7 @@ UNREADABLE is the number of bytes that are not valid batches. millrace log verif
 			})
 		}
 		end()
-		return cmpOr(document.print(*output), missed.failure())
+		return cmp.Or(document.print(*output), missed.failure())
 	}
 	return c
 }
@@ -85,8 +86,7 @@ func moment(ms int64) *time.Time {
 	if ms < 0 {
 		return nil
 	}
-	t := time.UnixMilli(ms).UTC()
-	return &t
+	return new(time.UnixMilli(ms).UTC())
 }
 
 func orNever(t *time.Time) string {
@@ -106,10 +106,7 @@ func (d logStatList) print(output string) error {
 		if r.Unread > 0 {
 			unread = fmt.Sprint(r.Unread)
 		}
-		codecs := strings.Join(slices.Sorted(maps.Keys(r.Codecs)), ",")
-		if codecs == "" {
-			codecs = "-"
-		}
+		codecs := cmp.Or(strings.Join(slices.Sorted(maps.Keys(r.Codecs)), ","), "-")
 		rows = append(rows, []string{r.Partition, fmt.Sprint(r.Segments), cli.SizeOf(r.Bytes), fmt.Sprint(r.Start), fmt.Sprint(r.End), cli.Thousands(r.Batches),
 			cli.Thousands(r.Records), codecs, fmt.Sprintf("%.1f", r.Ratio), fmt.Sprint(r.Producers), orNever(r.Earliest), orNever(r.Latest), unread})
 	}

@@ -3,6 +3,7 @@
 package logcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -98,9 +100,9 @@ The exit code is 4 if there is damage, and otherwise 1 if a file could not be re
 		if err := document.addJournals(list); err != nil {
 			return err
 		}
-		document.Unread = emptyNotNull(missed.list)
+		document.Unread = client.EmptyIfNil(missed.list)
 		if err := document.print(*output); err != nil || len(document.Damages) == 0 {
-			return cmpOr(err, missed.failure())
+			return cmp.Or(err, missed.failure())
 		}
 		for _, one := range missed.list {
 			fmt.Fprintln(os.Stderr, "note: not checked: "+one)

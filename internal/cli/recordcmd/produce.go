@@ -239,8 +239,7 @@ reading:
 		err = flushErr
 	}
 	d.Records, d.Bytes, d.Failed = records.Load(), sent.Load(), lost.Load()
-	var badLine *cli.Failure
-	if errors.As(err, &badLine) && badLine.Code == "no_key" && d.Records > 0 {
+	if badLine, ok := errors.AsType[*cli.Failure](err); ok && badLine.Code == "no_key" && d.Records > 0 {
 		badLine.Message += "; " + "sent before it: " + cli.Counted(int(d.Records), "record")
 	}
 	if first := firstErr.Load(); first != nil {

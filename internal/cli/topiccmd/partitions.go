@@ -93,11 +93,7 @@ func (d *partitionsDocument) carryOut(ctx context.Context, cl *client.Cluster, o
 	for _, result := range response.Topics {
 		for i := range d.Topics {
 			if err := kerr.ErrorForCode(result.ErrorCode); err != nil && d.Topics[i].Name == result.Topic {
-				message := ""
-				if result.ErrorMessage != nil {
-					message = *result.ErrorMessage
-				}
-				d.Topics[i].Error = client.KafkaError(err, message)
+				d.Topics[i].Error = client.KafkaError(err, client.OrEmpty(result.ErrorMessage))
 				failed = append(failed, result.Topic+": "+d.Topics[i].Error)
 			}
 		}

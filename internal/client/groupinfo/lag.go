@@ -150,8 +150,7 @@ func (p *PartitionLag) compare(b client.Bounds) {
 	if p.Committed == nil {
 		return
 	}
-	lag := max(0, b.End-*p.Committed)
-	p.Lag = &lag
+	p.Lag = new(max(0, b.End-*p.Committed))
 	switch {
 	case *p.Committed < b.Start:
 		p.Note = fmt.Sprintf("deleted without being read: %s", text.Counted(int(b.Start-*p.Committed), "offset"))

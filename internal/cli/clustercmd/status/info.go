@@ -120,8 +120,7 @@ func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, err
 		}
 	}
 	if groups, err := groupinfo.List(ctx, cl); err == nil {
-		n := len(groups)
-		info.Groups = &n
+		info.Groups = new(len(groups))
 	}
 	return info, nil
 }
