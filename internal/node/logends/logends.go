@@ -44,7 +44,7 @@ type Finder struct {
 	Table *replica.Table
 	// Ask sends a request to a broker. It returns false if it will not call onResponse.
 	Ask func(broker int32, frame []byte, onResponse func(response []byte)) bool
-	// AtOnce is the number of partitions in one request. The event loop of the leader must respond
+	// AtOnce is the number of partitions in one request. The event loop of the leader must handle
 	// so many at once. For more it would need a worker, which may be waiting for a disk, and the
 	// responses to ISR changes on the same link would wait, too.
 	AtOnce int
