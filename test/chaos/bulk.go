@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -73,11 +72,11 @@ func (b *bulk) write(process int, chance *rand.Rand) error {
 // copy runs a copier, which is killed and started again. The first one keeps its place in the group.
 func (b *bulk) copy(process int, chance *rand.Rand) error {
 	for first := true; !b.ending.Load(); first = false {
-		flags := []string{"-bootstrap", strings.Join(b.c.at.Clients, ","), "-id", fmt.Sprint("bulk-copier-", process)}
+		args := []string{"bulk-copier", "-bootstrap", strings.Join(b.c.at.Clients, ","), "-id", fmt.Sprint("bulk-copier-", process)}
 		if process == 0 {
-			flags = append(flags, "-instance", "first")
+			args = append(args, "-instance", "first")
 		}
-		w, err := b.program.start("bulk-copier", flags...)
+		w, err := b.program.start(args...)
 		if err != nil {
 			return err
 		}
@@ -298,11 +297,7 @@ func runBulk(h *history, total int64, seed uint64, each int, limit time.Duration
 	}
 	for _, r := range []*committedReader{original, copied} {
 		for p := range int32(partitions) {
-			var dirs []string
-			for i := range nodes {
-				dirs = append(dirs, filepath.Join(c.data(i), fmt.Sprintf("%s-%d", r.topic, p)))
-			}
-			if err := sameBelow(dirs, r.at(p).next); err != nil {
+			if err := sameBelow(c.replicaDirs(r.topic, p), r.at(p).next); err != nil {
 				anomalies = append(anomalies, "diverged: "+err.Error())
 			}
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -85,22 +86,13 @@ func (o order) String() string { return fmt.Sprintf("order %d of %s", o.Seq, o.P
 
 func (o order) customer() int64 { return o.Seq * 7 % customers }
 
-func offsets(of map[int64]order) []int64 {
-	all := make([]int64, 0, len(of))
-	for o := range of {
-		all = append(all, o)
-	}
-	slices.Sort(all)
-	return all
-}
-
 // checkStored returns the location of each order.
 func (v *verdict) checkStored(at stored, made map[string]int64) map[order]place {
 	where := map[order]place{}
 	home := map[int64]int32{}
 	for p, of := range at {
 		last := map[string]int64{}
-		for _, offset := range offsets(of) {
+		for _, offset := range slices.Sorted(maps.Keys(of)) {
 			o, here := of[offset], place{p, offset}
 			if n, ok := made[o.Producer]; !ok || o.Seq < 0 || o.Seq >= n {
 				v.say("invented", "%s has %s, but the producer sent only %d", here, o, n)
@@ -155,7 +147,7 @@ func (v *verdict) checkRead(events []event, at stored, groups []string) {
 	}
 	for _, g := range groups {
 		for p, of := range at {
-			for _, offset := range offsets(of) {
+			for _, offset := range slices.Sorted(maps.Keys(of)) {
 				if here := (place{p, offset}); !seen[g][here] {
 					v.say("unread", "%s has not read %s (%s)", g, of[offset], here)
 				}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -61,7 +62,7 @@ func newCluster(dir, millrace, jars string, links bool, more ...string) (*cluste
 		}
 		c.nodes[i] = brokerproc.Listening(c.nodeDir(i), at.Clients[i], argv...)
 	}
-	client, err := kgo.NewClient(append(fastRetries(), kgo.SeedBrokers(at.Clients...))...)
+	client, err := c.newClient()
 	if err != nil {
 		return nil, err
 	}
@@ -210,4 +211,26 @@ func (c *cluster) outOfSync(topic string) string {
 func (c *cluster) controller() (int, error) {
 	index, _, err := brokertest.QuorumLeader(c.client, 10*time.Second)
 	return index, err
+}
+
+// newClient returns a client of all nodes that retries quickly.
+func (c *cluster) newClient(more ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(slices.Concat(fastRetries(), []kgo.Opt{kgo.SeedBrokers(c.at.Clients...)}, more)...)
+}
+
+// endOffsets returns the high watermarks of a topic. It fails if a partition has an error.
+func (c *cluster) endOffsets(ctx context.Context, topic string) (kadm.ListedOffsets, error) {
+	ends, err := c.admin.ListEndOffsets(ctx, topic)
+	if err := cmp.Or(err, ends.Error()); err != nil {
+		return nil, fmt.Errorf("list the end offsets: %w", err)
+	}
+	return ends, nil
+}
+
+// replicaDirs returns the directories of a partition on all nodes.
+func (c *cluster) replicaDirs(topic string, partition int32) (dirs []string) {
+	for i := range nodes {
+		dirs = append(dirs, filepath.Join(c.data(i), fmt.Sprintf("%s-%d", topic, partition)))
+	}
+	return dirs
 }

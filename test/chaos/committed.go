@@ -35,8 +35,8 @@ func readCommitted(c *cluster, topic string, see func(partition int32, value []b
 	for p := range int32(partitions) {
 		from[p] = kgo.NewOffset().At(0)
 	}
-	client, err := kgo.NewClient(append(fastRetries(), kgo.SeedBrokers(c.at.Clients...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))...)
+	client, err := c.newClient(kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))
 	if err != nil {
 		return nil, err
 	}
@@ -96,12 +96,9 @@ func (r *committedReader) total() (n int64) {
 func (r *committedReader) reachEnd(limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	ends, err := r.c.admin.ListEndOffsets(ctx, r.topic)
-	if err == nil {
-		err = ends.Error()
-	}
+	ends, err := r.c.endOffsets(ctx, r.topic)
 	if err != nil {
-		return fmt.Errorf("list the end offsets: %w", err)
+		return err
 	}
 	var left []string
 	if waitFor(limit, func() bool {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -51,10 +52,7 @@ func failover(args []string) error {
 	if err != nil {
 		return err
 	}
-	path := *samples
-	if path == "" {
-		path = filepath.Join(dir, "samples")
-	}
+	path := cmp.Or(*samples, filepath.Join(dir, "samples"))
 	end := time.Now().Add(*limit)
 	if *commits {
 		name += ", commits"
@@ -197,10 +195,7 @@ func (c *cluster) setPreferredLeader(topic string, i int) error {
 	var req kadm.AlterPartitionAssignmentsReq
 	req.Assign(topic, 0, []int32{int32(i + 1), int32((i+1)%nodes + 1), int32((i+2)%nodes + 1)})
 	got, err := c.admin.AlterPartitionAssignments(ctx, req)
-	if err == nil {
-		err = got.Error()
-	}
-	if err != nil {
+	if err := cmp.Or(err, got.Error()); err != nil {
 		return fmt.Errorf("make node %d the preferred leader: %w", i+1, err)
 	}
 	return waitFor(time.Minute, func() bool {

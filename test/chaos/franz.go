@@ -27,7 +27,7 @@ type franz struct {
 func startFranz(h *history, c *cluster, period time.Duration, groups ...string) (*franz, error) {
 	f := &franz{h: h, c: c, period: period, closing: make(chan struct{})}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
-	producer, err := kgo.NewClient(append(fastRetries(), kgo.SeedBrokers(c.at.Clients...), kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(5*time.Millisecond))...)
+	producer, err := c.newClient(kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(5*time.Millisecond))
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"os"
@@ -91,9 +92,7 @@ func (h *history) add(e event) {
 	if err == nil {
 		_, err = h.buf.Write(append(line, '\n'))
 	}
-	if h.err == nil {
-		h.err = err
-	}
+	h.err = cmp.Or(h.err, err)
 }
 
 // count returns the number of events of a kind.

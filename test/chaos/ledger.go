@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -79,8 +80,8 @@ type worker struct {
 	stderr bytes.Buffer
 }
 
-func (l library) start(command string, flags ...string) (*worker, error) {
-	argv := append(append(append([]string{}, l.argv...), command), flags...)
+func (l library) start(args ...string) (*worker, error) {
+	argv := slices.Concat(l.argv, args)
 	w := &worker{cmd: exec.CommandContext(context.Background(), argv[0], argv[1:]...), lines: make(chan string, 1024)}
 	w.cmd.Stderr = &w.stderr
 	w.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -375,12 +376,9 @@ func count(of map[int32][]string) (n int) {
 func committedLines(c *cluster, topic string) (map[int32][]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	ends, err := c.admin.ListEndOffsets(ctx, topic)
-	if err == nil {
-		err = ends.Error()
-	}
+	ends, err := c.endOffsets(ctx, topic)
 	if err != nil {
-		return nil, fmt.Errorf("list the end offsets: %w", err)
+		return nil, err
 	}
 	from, left := map[int32]kgo.Offset{}, map[int32]int64{}
 	ends.Each(func(o kadm.ListedOffset) {
@@ -388,8 +386,8 @@ func committedLines(c *cluster, topic string) (map[int32][]string, error) {
 			from[o.Partition], left[o.Partition] = kgo.NewOffset().At(0), o.Offset
 		}
 	})
-	client, err := kgo.NewClient(append(fastRetries(), kgo.SeedBrokers(c.at.Clients...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))...)
+	client, err := c.newClient(kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -91,10 +92,7 @@ func run(flags string, seed uint64, dir string, kafka bool, faults func(h *histo
 		jars = kafkaJars()
 	}
 	anomalies, err := faults(h, dir, jars, say)
-	if closed := h.close(); err == nil {
-		err = closed
-	}
-	if err != nil {
+	if err := cmp.Or(err, h.close()); err != nil {
 		anomalies = append(anomalies, err.Error())
 	}
 	if len(anomalies) > 0 {
@@ -166,11 +164,7 @@ func runFaults(h *history, kills int, seed uint64, dir, binary, jars string, say
 	}
 	anomalies = append(anomalies, check(h.all(), at, groups)...)
 	for p, end := range high {
-		var dirs []string
-		for i := range nodes {
-			dirs = append(dirs, filepath.Join(c.data(i), fmt.Sprintf("%s-%d", topic, p)))
-		}
-		if err := sameBelow(dirs, end); err != nil {
+		if err := sameBelow(c.replicaDirs(topic, p), end); err != nil {
 			anomalies = append(anomalies, "diverged: "+err.Error())
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -166,9 +167,7 @@ func (n *nemesis) reassign(partition int32, order []int) error {
 		var req kadm.AlterPartitionAssignmentsReq
 		req.Assign(topic, partition, replicas)
 		got, err := n.c.admin.AlterPartitionAssignments(ctx, req)
-		if err == nil {
-			err = got.Error()
-		}
+		err = cmp.Or(err, got.Error())
 		cancel()
 		if err == nil {
 			err = n.arrived(partition, len(replicas))

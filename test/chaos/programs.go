@@ -1,14 +1,10 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"fmt"
 	"io"
-	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 )
 
@@ -27,33 +23,22 @@ import (
 //	committed PARTITION NEXT
 //	trouble REASON
 type program struct {
-	name   string
-	cmd    *exec.Cmd
-	stdin  io.WriteCloser
-	stderr bytes.Buffer // valid after ended is closed
-	ended  chan struct{}
-	err    error // valid after ended is closed
+	name    string
+	*worker // its stderr is valid after ended is closed
+	ended   chan struct{}
+	err     error // valid after ended is closed
 }
 
 // startProgram starts a client and adds its output to the history.
 func startProgram(h *history, name string, argv ...string) (*program, error) {
-	p := &program{name: name, cmd: exec.Command(argv[0], argv[1:]...), ended: make(chan struct{})}
-	p.cmd.Stderr = &p.stderr
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	stdout, err := p.cmd.StdoutPipe()
-	if err == nil {
-		p.stdin, err = p.cmd.StdinPipe()
-	}
-	if err == nil {
-		err = p.cmd.Start()
-	}
+	w, err := library{name, argv}.start()
 	if err != nil {
-		return nil, fmt.Errorf("start %s: %w", name, err)
+		return nil, err
 	}
+	p := &program{name: name, worker: w, ended: make(chan struct{})}
 	go func() {
-		lines := bufio.NewScanner(stdout)
-		for lines.Scan() {
-			e, err := parse(lines.Text())
+		for line := range w.lines {
+			e, err := parse(line)
 			if err != nil {
 				e = event{Kind: failed, Who: name, Note: err.Error()}
 			}

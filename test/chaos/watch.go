@@ -11,7 +11,7 @@ import (
 
 // watch records the high watermarks of all partitions until ctx ends.
 func watch(ctx context.Context, h *history, c *cluster) error {
-	client, err := kgo.NewClient(append(fastRetries(), kgo.SeedBrokers(c.at.Clients...))...)
+	client, err := c.newClient()
 	if err != nil {
 		return err
 	}
@@ -45,12 +45,9 @@ func watch(ctx context.Context, h *history, c *cluster) error {
 func final(c *cluster) (stored, map[int32]int64, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	ends, err := c.admin.ListEndOffsets(ctx, topic)
-	if err == nil {
-		err = ends.Error()
-	}
+	ends, err := c.endOffsets(ctx, topic)
 	if err != nil {
-		return nil, nil, fmt.Errorf("list the end offsets: %w", err)
+		return nil, nil, err
 	}
 	at, high, from := stored{}, map[int32]int64{}, map[int32]kgo.Offset{}
 	left := int64(0)
@@ -58,7 +55,7 @@ func final(c *cluster) (stored, map[int32]int64, error) {
 		at[o.Partition], high[o.Partition], from[o.Partition] = map[int64]order{}, o.Offset, kgo.NewOffset().At(0)
 		left += o.Offset
 	})
-	client, err := kgo.NewClient(append(fastRetries(), kgo.SeedBrokers(c.at.Clients...), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))...)
+	client, err := c.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))
 	if err != nil {
 		return nil, nil, err
 	}
