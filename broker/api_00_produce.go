@@ -607,8 +607,7 @@ func (s *produce) explain(rp *wire.ProduceResponsePartition, it *produceItem) {
 			rp.LogStartOffset = it.p.Log().LogStart()
 		}
 	}
-	var check *record.CheckError
-	if errors.As(it.err, &check) && len(check.Records) > 0 {
+	if check, ok := errors.AsType[*record.CheckError](it.err); ok && len(check.Records) > 0 {
 		explainRecords(rp, it, check)
 	}
 	if rp.ErrorCode != wire.NotLeaderOrFollower || it.topic == nil {

@@ -122,11 +122,7 @@ func (s *listOffsets) one(topic string, rp *wire.ListOffsetsRequestPartition, bl
 	if since, special := minVersion[rp.Timestamp]; rp.Timestamp < 0 && (!special || s.c.header.Version < since) {
 		return notFound, wire.UnsupportedVersion
 	}
-	t, err := s.n.broker.topic(topic, wire.UUID{}, false)
-	if err != nil {
-		return notFound, err
-	}
-	p, err := partitionOf(t, rp.Index)
+	p, err := partitionNamed(s.n.broker.table, topic, rp.Index)
 	if err != nil {
 		return notFound, err
 	}

@@ -71,8 +71,6 @@ func (t *syncTask) respond(code wire.Code) {
 		t.got = &group.SyncResponse{Code: code}
 	}
 	resp.ErrorCode, resp.ProtocolType, resp.ProtocolName, resp.Assignment = t.got.Code, t.got.ProtocolType, t.got.ProtocolName, t.got.Assignment
-	if resp.Assignment == nil {
-		resp.Assignment = []byte{}
-	}
+	resp.Assignment = emptyNotNull(resp.Assignment)
 	t.c.respond(func(dst []byte) []byte { return resp.Append(t.version, dst) })
 }

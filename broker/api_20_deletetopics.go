@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/internal/cluster/member"
@@ -132,10 +133,7 @@ func (h *controllerHalf) respondDeleteTopics(c *call, results []meta.TopicResult
 		t.Name = wire.NullString{Value: r.Name, Valid: r.Named || c.header.Version < 6}
 		t.TopicID, t.ErrorCode = r.ID, r.Code
 		if r.Code != wire.None {
-			t.ErrorMessage = wire.Str(r.Message)
-			if r.Message == "" {
-				t.ErrorMessage = wire.Str(r.Code.Message())
-			}
+			t.ErrorMessage = wire.Str(cmp.Or(r.Message, r.Code.Message()))
 		}
 	}
 	c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })

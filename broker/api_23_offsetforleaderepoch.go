@@ -61,11 +61,7 @@ func (s *epochEnds) find(wait bool) {
 }
 
 func (s *epochEnds) one(topic string, rp *wire.OffsetForLeaderEpochRequestPartition, wait bool) (int32, int64, error) {
-	t, err := s.n.broker.topic(topic, wire.UUID{}, false)
-	if err != nil {
-		return -1, -1, err
-	}
-	p, err := partitionOf(t, rp.Index)
+	p, err := partitionNamed(s.n.broker.table, topic, rp.Index)
 	if err != nil {
 		return -1, -1, err
 	}

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -23,8 +22,7 @@ func (h *controllerHalf) handleCreateACLs(c *call, req *wire.CreateAclsRequest) 
 			case i < len(results) && results[i].Code != wire.None:
 				r.ErrorCode, r.ErrorMessage = results[i].Code, wire.Str(results[i].Message)
 			case err != nil:
-				code, message := member.Refusal(err)
-				r.ErrorCode, r.ErrorMessage = code, wire.Str(message)
+				r.ErrorCode, r.ErrorMessage = controllerError(err)
 			}
 		}
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })

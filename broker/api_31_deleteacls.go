@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -17,8 +16,7 @@ func (h *controllerHalf) handleDeleteACLs(c *call, req *wire.DeleteAclsRequest) 
 			r := resp.AddFilterResult()
 			switch {
 			case err != nil:
-				code, message := member.Refusal(err)
-				r.ErrorCode, r.ErrorMessage = code, wire.Str(message)
+				r.ErrorCode, r.ErrorMessage = controllerError(err)
 			case results[i].Code != wire.None:
 				r.ErrorCode, r.ErrorMessage = results[i].Code, wire.Str(results[i].Message)
 			default:

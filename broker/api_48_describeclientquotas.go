@@ -28,10 +28,6 @@ func (n *Node) handleDescribeClientQuotas(c *call) {
 	resp := new(wire.DescribeClientQuotasResponse)
 	resp.Default()
 	respond := func() { c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) }) }
-	refuse := func(err error) {
-		resp.ErrorCode, resp.ErrorMessage = codeOf(err), wire.Str(messageOr(err))
-		respond()
-	}
 	if !c.allowedOnCluster(meta.OpDescribeConfigs) {
 		resp.ErrorCode = wire.ClusterAuthorizationFailed
 		respond()
@@ -39,7 +35,8 @@ func (n *Node) handleDescribeClientQuotas(c *call) {
 	}
 	filter, err := quotaFilterOf(req)
 	if err != nil {
-		refuse(err)
+		resp.ErrorCode, resp.ErrorMessage = codeOf(err), wire.Str(messageOr(err))
+		respond()
 		return
 	}
 	resp.ErrorMessage = wire.Str("") // as in Kafka

@@ -42,13 +42,14 @@ func (n *Node) handleDescribeUserScramCredentials(c *call, req *wire.DescribeUse
 
 // describeScramUsers adds the requested users to the response.
 func describeScramUsers(im *meta.Image, req *wire.DescribeUserScramCredentialsRequest, resp *wire.DescribeUserScramCredentialsResponse) {
-	add := func(user string, cs []meta.ScramCredential) {
+	add := func(user string, cs []meta.ScramCredential) *wire.DescribeUserScramCredentialsResponseResult {
 		r := resp.AddResult()
 		r.User, r.ErrorMessage = user, wire.Str("")
 		for i := range cs {
 			info := r.AddCredentialInfo()
 			info.Mechanism, info.Iterations = cs[i].Mechanism, cs[i].Iterations
 		}
+		return r
 	}
 	if len(req.Users) == 0 {
 		im.EachScramUser(func(user string, cs []meta.ScramCredential) bool {
@@ -67,12 +68,10 @@ func describeScramUsers(im *meta.Image, req *wire.DescribeUserScramCredentialsRe
 		case times[user] == 0: // the result covers all occurrences
 			continue
 		case times[user] > 1:
-			add(user, nil)
-			r := &resp.Results[len(resp.Results)-1]
+			r := add(user, nil)
 			r.ErrorCode, r.ErrorMessage = wire.DuplicateResource, wire.Str("Cannot describe SCRAM credentials for the same user twice in a single request: "+user)
 		case cs == nil:
-			add(user, nil)
-			r := &resp.Results[len(resp.Results)-1]
+			r := add(user, nil)
 			r.ErrorCode, r.ErrorMessage = wire.ResourceNotFound, wire.Str("Attempt to describe a user credential that does not exist: "+user)
 		default:
 			add(user, cs)

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -34,8 +33,7 @@ func (h *controllerHalf) handleUpdateFeatures(c *call, req *wire.UpdateFeaturesR
 		resp := new(wire.UpdateFeaturesResponse)
 		resp.Default()
 		if err != nil {
-			code, message := member.Refusal(err)
-			resp.ErrorCode, resp.ErrorMessage = code, wire.Str(message)
+			resp.ErrorCode, resp.ErrorMessage = controllerError(err)
 		} else if c.header.Version <= 1 {
 			for _, u := range updates {
 				resp.AddResult().Feature = u.Name

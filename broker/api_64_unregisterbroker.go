@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -24,8 +23,7 @@ func (h *controllerHalf) handleUnregisterBroker(c *call, req *wire.UnregisterBro
 		resp.Default()
 		resp.ErrorMessage = wire.Str("")
 		if err != nil {
-			code, message := member.Refusal(err)
-			resp.ErrorCode, resp.ErrorMessage = code, wire.Str(message)
+			resp.ErrorCode, resp.ErrorMessage = controllerError(err)
 		}
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	})

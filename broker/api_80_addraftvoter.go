@@ -3,7 +3,6 @@ package broker
 import (
 	"time"
 
-	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -29,7 +28,7 @@ func (h *controllerHalf) handleAddRaftVoter(c *call) {
 	respond := func(err error) {
 		resp := new(wire.AddRaftVoterResponse)
 		resp.Default()
-		resp.ErrorCode, resp.ErrorMessage = voterError(err)
+		resp.ErrorCode, resp.ErrorMessage = controllerError(err)
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if !c.allowedOnCluster(meta.OpAlter) {
@@ -47,13 +46,4 @@ func (h *controllerHalf) handleAddRaftVoter(c *call) {
 // otherCluster reports whether a request names another cluster than that of this node.
 func (h *controllerHalf) otherCluster(id wire.NullString) bool {
 	return id.Valid && id.Value != h.image().ClusterID()
-}
-
-// voterError returns the error code and the message for Kafka's tools.
-func voterError(err error) (wire.Code, wire.NullString) {
-	if err == nil {
-		return wire.None, wire.NullString{}
-	}
-	code, message := member.Refusal(err)
-	return code, wire.Str(message)
 }

@@ -25,7 +25,7 @@ func (h *controllerHalf) handleRemoveRaftVoter(c *call) {
 	respond := func(err error) {
 		resp := new(wire.RemoveRaftVoterResponse)
 		resp.Default()
-		resp.ErrorCode, resp.ErrorMessage = voterError(err)
+		resp.ErrorCode, resp.ErrorMessage = controllerError(err)
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if !c.allowedOnCluster(meta.OpAlter) {

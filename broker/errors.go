@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -29,12 +30,10 @@ func codeOf(err error) wire.Code {
 	if err == nil {
 		return wire.None
 	}
-	var code wire.Code
-	if errors.As(err, &code) {
+	if code, ok := errors.AsType[wire.Code](err); ok {
 		return code
 	}
-	var check *record.CheckError
-	if errors.As(err, &check) {
+	if check, ok := errors.AsType[*record.CheckError](err); ok {
 		return wire.Code(check.Code)
 	}
 	var corrupt *segment.CorruptError
@@ -88,3 +87,13 @@ func messageOf(err error) string {
 
 func isWait(err error) bool { return errors.Is(err, engine.ErrWait) }
 func isCold(err error) bool { return errors.Is(err, segment.ErrCold) }
+
+// controllerError returns the error code and the message of a response for an error of the
+// controller.
+func controllerError(err error) (wire.Code, wire.NullString) {
+	if err == nil {
+		return wire.None, wire.NullString{}
+	}
+	code, message := member.Refusal(err)
+	return code, wire.Str(message)
+}

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/wire"
@@ -103,9 +104,7 @@ func (g *classicGroup) add(m *member) {
 	if len(g.members) == 0 {
 		g.protocolType.Valid = true
 	}
-	if g.leader == "" {
-		g.leader = m.id
-	}
+	g.leader = cmp.Or(g.leader, m.id)
 	g.members = append(g.members, m)
 	g.byID[m.id] = m
 	if m.instance.Valid {

@@ -3,7 +3,9 @@
 package kafkatest
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -76,12 +78,7 @@ func Start(t testing.TB, options ...Option) *Cluster {
 // Addr returns the address of the first broker that runs, as host:port. Clients find the other
 // brokers by themselves.
 func (k *Cluster) Addr() string {
-	for _, n := range k.nodes {
-		if n.broker != nil {
-			return n.client.addr
-		}
-	}
-	return k.nodes[0].client.addr
+	return cmp.Or(k.up(), k.nodes[0]).client.addr
 }
 
 // Addrs returns the addresses of all brokers, in the order of their IDs. They stay the same when
@@ -168,16 +165,9 @@ func (k *Cluster) choose(ids []int) []*node {
 // needMajority ends the test if the brokers could not start, because too many others are down.
 func (k *Cluster) needMajority(starting []*node) {
 	k.t.Helper()
-	up := map[*node]bool{}
-	for _, n := range k.nodes {
-		up[n] = n.broker != nil
-	}
-	for _, n := range starting {
-		up[n] = true
-	}
 	count := 0
-	for _, is := range up {
-		if is {
+	for _, n := range k.nodes {
+		if n.broker != nil || slices.Contains(starting, n) {
 			count++
 		}
 	}

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -59,9 +60,7 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 		return e.setConfig(r)
 	case BrokerRegistrationRecord:
 		b := r.Broker
-		if b.Epoch == 0 {
-			b.Epoch = offset
-		}
+		b.Epoch = cmp.Or(b.Epoch, offset)
 		e.brokers = e.brokers.put(b.ID, &b)
 	case BrokerFenceRecord:
 		return e.changeBroker(r.ID, r.Epoch, func(b *Broker) { b.Fenced = r.Fenced })

@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"cmp"
+
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/metric"
 )
@@ -13,10 +15,7 @@ func (s *scrape) requests(out *sink, apis []broker.APIStats, from, now *moment) 
 	)
 	for i := range apis {
 		a := &apis[i]
-		name := a.Name
-		if name == "" {
-			name = "UNKNOWN"
-		}
+		name := cmp.Or(a.Name, "UNKNOWN")
 		none := a.Took.Count()
 		out.counter("millrace_requests_total", total, float64(a.Closed), "api", name, "error", "CLOSED")
 		if a.Name == "" {

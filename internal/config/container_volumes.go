@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"os"
 	"slices"
 	"strings"
@@ -61,9 +62,7 @@ func (e environment) usualVolume(mounts []string) (dir string) {
 		if hasData(e.path(v.dir)) {
 			return v.dir
 		}
-		if dir == "" {
-			dir = v.dir
-		}
+		dir = cmp.Or(dir, v.dir)
 	}
 	return dir
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -177,10 +178,7 @@ func (l *loader) err() error { return errors.Join(l.errs...) }
 
 // fail records a mistake in a setting, with the place where it was set.
 func (l *loader) fail(name, format string, args ...any) {
-	where := l.set[name].where
-	if where == "" {
-		where = "default"
-	}
+	where := cmp.Or(l.set[name].where, "default")
 	// Keeps the message on one line.
 	message := strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", `\n`)
 	l.errs = append(l.errs, fmt.Errorf("%s: %s: %s", where, name, message))

@@ -1,6 +1,7 @@
 package recorder
 
 import (
+	"cmp"
 	"encoding/binary"
 	"maps"
 	"slices"
@@ -79,9 +80,7 @@ func (h *history) advance(r *Recorder, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	begun := now.Truncate(StepLength).UnixMilli()
-	if h.begun == 0 {
-		h.begun = begun
-	}
+	h.begun = cmp.Or(h.begun, begun)
 	if begun == h.begun {
 		return
 	}

@@ -22,6 +22,8 @@ package coord
 import (
 	"cmp"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -240,11 +242,7 @@ func (r *runner) FoundAll() bool { return r.found.Load() }
 func (r *runner) Running() []int32 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	all := make([]int32, 0, len(r.shards))
-	for i := range r.shards {
-		all = append(all, i)
-	}
-	return all
+	return slices.AppendSeq(make([]int32, 0, len(r.shards)), maps.Keys(r.shards))
 }
 
 // Changed makes all shards check whether this broker still leads their partition, and starts those
@@ -279,11 +277,7 @@ func (r *runner) giveRoom() {
 func (r *runner) all() []*shard {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	all := make([]*shard, 0, len(r.shards))
-	for _, s := range r.shards {
-		all = append(all, s)
-	}
-	return all
+	return slices.AppendSeq(make([]*shard, 0, len(r.shards)), maps.Values(r.shards))
 }
 
 // Stop ends all shards and waits for them, except in a simulation. Requests whose records were

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/group"
@@ -42,9 +43,7 @@ type Groups struct {
 
 // NewGroups returns Groups without shards. A shard starts when it is first used, or by Load.
 func NewGroups(o GroupOptions) *Groups {
-	if o.ExpireMs == 0 {
-		o.ExpireMs = 600_000
-	}
+	o.ExpireMs = cmp.Or(o.ExpireMs, 600_000)
 	o.ExpireMs = min(o.ExpireMs, maxExpireMs)
 	if o.Group.Members == nil {
 		o.Group.Members = &group.Memory{Max: maxMemberBytes}

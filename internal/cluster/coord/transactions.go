@@ -78,10 +78,7 @@ func (t *Transactions) SubmitAfterPending(id string, bytes int, patience time.Du
 	respond func(code wire.Code)) {
 	result := wire.None
 	task := TxnTask(bytes, nil, func(code wire.Code) {
-		if code == wire.None {
-			code = result
-		}
-		respond(code)
+		respond(cmp.Or(code, result))
 	})
 	task.Decide = func(s *txn.Shard, now int64) {
 		if result = decide(s, now); result != wire.ConcurrentTransactions {

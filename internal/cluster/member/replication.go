@@ -82,11 +82,7 @@ func (r *replication) start(f, after func()) {
 		after()
 		return
 	}
-	r.group.Add(1)
-	go func() {
-		defer r.group.Done()
-		f()
-	}()
+	r.group.Go(f)
 }
 
 // follow keeps a stream to a leader open, until close. It is replica.Options.Follow.

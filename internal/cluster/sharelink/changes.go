@@ -1,6 +1,7 @@
 package sharelink
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -80,10 +81,7 @@ func (l *Link) Change(c *group.ShareChange, then func(s *group.Shard, now int64)
 			t.Ready()
 		}
 		t.Respond = func(code wire.Code) {
-			if code == wire.None {
-				code = outcome
-			}
-			done(code)
+			done(cmp.Or(code, outcome))
 		}
 		l.o.Groups.Submit(c.Group, t)
 	})

@@ -1,6 +1,8 @@
 package txnlink
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/meta"
@@ -133,10 +135,7 @@ func markerFrame(list []pendingMarker) []byte {
 // readMarkerCodes returns the code of each marker. The response has the order of the request. A
 // marker without a code is written again.
 func readMarkerCodes(response []byte, list []pendingMarker) []wire.Code {
-	codes := make([]wire.Code, len(list))
-	for i := range codes {
-		codes[i] = wire.NetworkException
-	}
+	codes := slices.Repeat([]wire.Code{wire.NetworkException}, len(list))
 	resp, body := new(wire.WriteTxnMarkersResponse), nodeResponse(response)
 	if body == nil || resp.Decode(2, body) != nil {
 		return codes

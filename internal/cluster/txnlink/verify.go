@@ -1,6 +1,7 @@
 package txnlink
 
 import (
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/coord"
@@ -160,11 +161,7 @@ func SameCode(topics []txn.TopicPartitions, code wire.Code) []wire.Code {
 	for i := range topics {
 		n += len(topics[i].Partitions)
 	}
-	codes := make([]wire.Code, n)
-	for i := range codes {
-		codes[i] = code
-	}
-	return codes
+	return slices.Repeat([]wire.Code{code}, n)
 }
 
 // Decide lets the coordinator on this node respond to the question. patience is the longest wait

@@ -5,6 +5,7 @@ package upkeep
 import (
 	"errors"
 	"log/slog"
+	"maps"
 	"time"
 
 	"github.com/millrace/millrace/engine"
@@ -110,11 +111,7 @@ func (c *Cleaner) Backoff() time.Duration {
 func (c *Cleaner) next() bool {
 	var dirtiest *replica.Partition
 	var most float64
-	for p := range c.uncleanable {
-		if p.Removed() {
-			delete(c.uncleanable, p)
-		}
-	}
+	maps.DeleteFunc(c.uncleanable, func(p *replica.Partition, _ bool) bool { return p.Removed() })
 	c.o.Table.Each(func(p *replica.Partition) bool {
 		select {
 		case <-c.stop:

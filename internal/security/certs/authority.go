@@ -146,10 +146,7 @@ func (a *Authority) sign(c *x509.Certificate, key crypto.PublicKey) (*x509.Certi
 	if c.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120)); err != nil {
 		return nil, err
 	}
-	parent := a.Certificate
-	if parent == nil {
-		parent = c
-	}
+	parent := cmp.Or(a.Certificate, c)
 	der, err := x509.CreateCertificate(rand.Reader, c, parent, key, a.key)
 	if err != nil {
 		return nil, err

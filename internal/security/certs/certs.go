@@ -162,8 +162,7 @@ func readStore(path string) ([]byte, error) {
 	if len(b) > maxStore {
 		return nil, fmt.Errorf("it has more than %d MiB, the limit for a store", maxStore>>20)
 	}
-	var on *os.PathError
-	if errors.As(err, &on) {
+	if on, ok := errors.AsType[*os.PathError](err); ok {
 		err = on.Err
 	}
 	return b, err

@@ -109,9 +109,7 @@ type jksReader struct {
 
 func (r *jksReader) take(n int) []byte {
 	if r.err != nil || n < 0 || n > len(r.rest) {
-		if r.err == nil {
-			r.err = errJKSCut
-		}
+		r.err = cmp.Or(r.err, errJKSCut)
 		return nil
 	}
 	p := r.rest[:n:n]

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/asn1"
 	"encoding/hex"
@@ -55,9 +56,7 @@ func writeAttribute(b *strings.Builder, kind string, v asn1.RawValue) {
 	text, ok := stringValue(v)
 	keyword := keywords[kind]
 	if keyword == "" || !ok {
-		if keyword == "" {
-			keyword = kind
-		}
+		keyword = cmp.Or(keyword, kind)
 		b.WriteString(keyword + "=#" + hex.EncodeToString(v.FullBytes))
 		return
 	}

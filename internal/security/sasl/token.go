@@ -1,6 +1,7 @@
 package sasl
 
 import (
+	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -147,10 +148,7 @@ func (r *TokenRules) check(c *claims, all map[string]json.RawMessage, now time.T
 			return s, fmt.Errorf("its audience is %s, expected one of %q", quoted(strings.Join(got, ",")), r.Audience)
 		}
 	}
-	claim := r.UserClaim
-	if claim == "" {
-		claim = "sub"
-	}
+	claim := cmp.Or(r.UserClaim, "sub")
 	if json.Unmarshal(all[claim], &s.User) != nil || strings.TrimSpace(s.User) == "" {
 		return Session{}, fmt.Errorf("it has no user: the claim %q is missing or not a text", claim)
 	}
