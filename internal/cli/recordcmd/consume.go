@@ -313,7 +313,7 @@ func (r *reading) findEnds(ctx context.Context, chosen []part, committed client.
 			continue
 		}
 		begin := begins[p.topic][p.number]
-		if at, ok := committed[p.topic][p.number]; ok {
+		if at, ok := committed[p.topic][p.number]; ok && (at <= b.End || !r.beyondLog(ctx, p, at)) {
 			begin = at
 		}
 		if b.Start < b.End && begin < b.End {
@@ -358,6 +358,9 @@ func (r *reading) read(ctx context.Context) error {
 			}
 			r.client.AllowRebalance()
 			continue
+		}
+		if err := r.resumeAfterLoss(ctx, fetches); err != nil {
+			return err
 		}
 		done, err := r.print(fetches)
 		if err := errors.Join(err, r.flushAndCommit(ctx)); err != nil || done {
@@ -431,6 +434,13 @@ func (r *reading) print(fetches kgo.Fetches) (done bool, err error) {
 	for _, e := range fetches.Errors() {
 		if errors.Is(e.Err, kerr.OffsetOutOfRange) {
 			return false, cli.NewFailure(cli.ExitFailed, "offset_out_of_range", fmt.Sprintf("%s partition %d has no offset %s", e.Topic, e.Partition, r.flags.offset), "millrace topic describe shows the first and the last offset")
+		}
+		if loss, ok := errors.AsType[*kgo.ErrDataLoss](e.Err); ok {
+			if r.flags.group != "" {
+				continue // see resumeAfterLoss
+			}
+			return false, cli.NewFailure(cli.ExitFailed, "lost_records", describeLoss(loss),
+				fmt.Sprintf("to read the records that replace them, use -p %d -o %d", loss.Partition, loss.ResetTo))
 		}
 		if errors.Is(e.Err, context.DeadlineExceeded) {
 			continue
