@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -47,15 +48,9 @@ type Cleaner struct {
 
 // NewCleaner returns a cleaner. It allocates memory when a cleaning begins.
 func NewCleaner(o CleanerOptions) *Cleaner {
-	if o.KeyBytes == 0 {
-		o.KeyBytes = 128 << 20
-	}
-	if o.LoadFactor == 0 {
-		o.LoadFactor = 0.9
-	}
-	if o.IOBytes == 0 {
-		o.IOBytes = 256 << 10
-	}
+	o.KeyBytes = cmp.Or(o.KeyBytes, 128<<20)
+	o.LoadFactor = cmp.Or(o.LoadFactor, 0.9)
+	o.IOBytes = cmp.Or(o.IOBytes, 256<<10)
 	if o.Pace == nil {
 		o.Pace = func(int) error { return nil }
 	}

@@ -94,8 +94,7 @@ func (k *sink) copy(group []*segment.Segment) error {
 				write = k.legacy
 			}
 			if err := write(b, last); err != nil {
-				var bad *record.CheckError
-				if errors.As(err, &bad) {
+				if errors.As(err, new(*record.CheckError)) {
 					err = p.corrupt(s, position, err)
 				}
 				return err

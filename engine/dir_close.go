@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -45,16 +46,7 @@ func (d *Dir) Close(clean bool) error {
 		d.closeTrash()
 	}
 	d.journal.close()
-	if err := d.table.file.Close(); first == nil {
-		first = err
-	}
-	if err := d.lock.Close(); first == nil {
-		first = err
-	}
-	if first == nil {
-		first = d.Err()
-	}
-	return first
+	return cmp.Or(first, d.table.file.Close(), d.lock.Close(), d.Err())
 }
 
 // syncEach is the largest number of open logs that a clean stop syncs file by file. For more logs,

@@ -1,8 +1,10 @@
 package engine
 
 import (
+	"cmp"
 	"log/slog"
 	"math"
+	"math/rand/v2"
 
 	"github.com/millrace/millrace/internal/vfs"
 )
@@ -63,9 +65,7 @@ type DirOptions struct {
 }
 
 func (o DirOptions) withDefaults() DirOptions {
-	if o.FS == nil {
-		o.FS = vfs.OS
-	}
+	o.FS = vfs.OrOS(o.FS)
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
@@ -77,23 +77,15 @@ func (o DirOptions) withDefaults() DirOptions {
 		}
 	}
 	if o.Rand == nil {
-		o.Rand = defaultRandom
+		o.Rand = rand.Uint64
 	}
-	if o.MaxProducers == 0 {
-		o.MaxProducers = 20_000
-	}
-	if o.AllProducers == 0 {
-		o.AllProducers = 500_000
-	}
-	if o.BudgetPercent == 0 {
-		o.BudgetPercent = 5
-	}
+	o.MaxProducers = cmp.Or(o.MaxProducers, 20_000)
+	o.AllProducers = cmp.Or(o.AllProducers, 500_000)
+	o.BudgetPercent = cmp.Or(o.BudgetPercent, 5)
 	if o.OpenLimit == nil {
 		o.OpenLimit = &OpenLimit{Most: math.MaxInt64}
 	}
-	if o.IdleAfter == 0 {
-		o.IdleAfter = 60_000
-	}
+	o.IdleAfter = cmp.Or(o.IdleAfter, 60_000)
 	return o
 }
 

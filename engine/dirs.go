@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire"
@@ -79,12 +80,7 @@ func (ds Dirs) Failed() (ids []wire.UUID) {
 // Damaged reports whether a log of these directories went offline since the start because its files
 // are damaged. It is cheaper than a check of all logs.
 func (ds Dirs) Damaged() bool {
-	for _, d := range ds {
-		if d.damaged.Load() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(ds, func(d *Dir) bool { return d.damaged.Load() })
 }
 
 // Absent reports whether the log is offline because its directory is missing.

@@ -88,6 +88,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"math"
 
@@ -148,38 +149,18 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.SegmentBytes == 0 {
-		c.SegmentBytes = 1 << 30
-	}
-	if c.SegmentMs == 0 {
-		c.SegmentMs = 7 * 24 * 60 * 60 * 1000
-	}
-	if c.SegmentIndexBytes == 0 {
-		c.SegmentIndexBytes = 10 << 20
-	}
-	if c.IndexInterval == 0 {
-		c.IndexInterval = 4096
-	}
-	if c.RetentionMs == 0 {
-		c.RetentionMs = 7 * 24 * 60 * 60 * 1000
-	}
-	if c.RetentionBytes == 0 {
-		c.RetentionBytes = -1
-	}
-	if c.FileDeleteDelayMs == 0 {
-		c.FileDeleteDelayMs = 60_000
-	}
+	c.SegmentBytes = cmp.Or(c.SegmentBytes, 1<<30)
+	c.SegmentMs = cmp.Or(c.SegmentMs, 7*24*60*60*1000)
+	c.SegmentIndexBytes = cmp.Or(c.SegmentIndexBytes, 10<<20)
+	c.IndexInterval = cmp.Or(c.IndexInterval, 4096)
+	c.RetentionMs = cmp.Or(c.RetentionMs, 7*24*60*60*1000)
+	c.RetentionBytes = cmp.Or(c.RetentionBytes, -1)
+	c.FileDeleteDelayMs = cmp.Or(c.FileDeleteDelayMs, 60_000)
 	c.FileDeleteDelayMs = max(0, c.FileDeleteDelayMs)
-	if c.DeleteRetentionMs == 0 {
-		c.DeleteRetentionMs = 24 * 60 * 60 * 1000
-	}
+	c.DeleteRetentionMs = cmp.Or(c.DeleteRetentionMs, 24*60*60*1000)
 	c.DeleteRetentionMs = max(0, c.DeleteRetentionMs)
-	if c.MaxCompactionLag == 0 {
-		c.MaxCompactionLag = math.MaxInt64
-	}
-	if c.MinCleanableRatio == 0 {
-		c.MinCleanableRatio = 0.5
-	}
+	c.MaxCompactionLag = cmp.Or(c.MaxCompactionLag, math.MaxInt64)
+	c.MinCleanableRatio = cmp.Or(c.MinCleanableRatio, 0.5)
 	c.MinCleanableRatio = max(0, c.MinCleanableRatio)
 	return c
 }

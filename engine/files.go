@@ -1,8 +1,8 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -85,9 +85,7 @@ func writeTemporary(fs vfs.FS, name string, content []byte, sync bool) error {
 	if err == nil && sync {
 		err = f.Sync()
 	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
+	err = cmp.Or(err, f.Close())
 	if isFull(err) {
 		_ = fs.Remove(tmp) // the next attempt uses the same name
 	}
@@ -139,10 +137,7 @@ func parseOffsetName(name, suffix string) (offset int64, ok bool) {
 // pattern, and a long topic name is shortened to keep the name valid.
 func asideName(topic string, partition int32, id [2]uint64, suffix string) string {
 	tail := fmt.Sprintf("-%d.%016x%016x%s", partition, id[0], id[1], suffix)
-	if max := 255 - len(tail); len(topic) > max {
-		topic = topic[:max]
-	}
-	return topic + tail
+	return topic[:min(len(topic), 255-len(tail))] + tail
 }
 
 // AppendPartitionMetadata writes partition.metadata, which ends without a line feed.
@@ -248,7 +243,5 @@ func parseCleanMarker(b []byte) (starts uint64, ours bool) {
 	starts, err := strconv.ParseUint(strings.TrimSpace(digits), 10, 64)
 	return starts, err == nil
 }
-
-var defaultRandom = rand.Uint64
 
 func join(parts ...string) string { return filepath.Join(parts...) }

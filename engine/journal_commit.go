@@ -122,9 +122,7 @@ func (l *Log) Commit() (flushedTo int64, err error) {
 // begin starts an empty write.
 func (j *journal) begin() {
 	j.buf = extend(j.buf[:0], writeHeaderSize)
-	for i := range j.taken {
-		j.taken[i] = taken{}
-	}
+	clear(j.taken)
 	j.taken = j.taken[:0]
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -318,9 +319,7 @@ func (m *Move) copyRest() error {
 	logFiles, complete := map[string]*segmentCopy{}, map[string]fileVersion{}
 	for _, c := range m.copies {
 		logFiles[offsetName(c.segment.Base(), logSuffix)] = c
-		for name, version := range c.complete {
-			complete[name] = version
-		}
+		maps.Copy(complete, c.complete)
 	}
 	entries, err := l.files.dir.fs.ReadDir(l.files.path(""))
 	if err != nil {

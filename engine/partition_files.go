@@ -209,7 +209,7 @@ func (pf *partitionFiles) list() (ls listing, err error) {
 		if e.IsDir() || pf.discardLeftover(e) {
 			continue
 		}
-		if strings.HasSuffix(name, deletedSuffix) || strings.HasSuffix(name, cleanedSuffix) || strings.HasSuffix(name, tmpSuffix) || segment.IsLeftover(name) {
+		if isTemporary(name) {
 			if err := pf.removeLeftover(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return ls, err
 			}

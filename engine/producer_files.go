@@ -96,8 +96,7 @@ func (f *producerFiles) loadNewest(ps *logstate.Producers, limit, first int64) (
 	offsets := slices.Concat(f.sidecars, f.snapshots)
 	slices.Sort(offsets)
 	offsets = slices.Compact(offsets)
-	for i := len(offsets) - 1; i >= 0; i-- {
-		offset := offsets[i]
+	for _, offset := range slices.Backward(offsets) {
 		if offset > limit || offset < first {
 			continue
 		}

@@ -21,12 +21,8 @@ import (
 // be renamed, because it is a mount point, counts, too. The log is then offline, and no other log
 // takes its name.
 func isUnreachable(err error) bool {
-	for _, reason := range []error{vfs.ErrNoTarget, syscall.ELOOP, syscall.ENOTDIR, syscall.EISDIR, syscall.EBUSY, syscall.EXDEV, fs.ErrPermission} {
-		if errors.Is(err, reason) {
-			return true
-		}
-	}
-	return false
+	reasons := []error{vfs.ErrNoTarget, syscall.ELOOP, syscall.ENOTDIR, syscall.EISDIR, syscall.EBUSY, syscall.EXDEV, fs.ErrPermission}
+	return slices.ContainsFunc(reasons, func(reason error) bool { return errors.Is(err, reason) })
 }
 
 // Unreachable reports whether the log is offline because its files cannot be reached. The files may

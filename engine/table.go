@@ -174,10 +174,7 @@ func (h *tableHeader) encode() []byte {
 	if h.lost {
 		b[42] |= flagLost
 	}
-	boot := h.bootID
-	if len(boot) > maxBootID {
-		boot = boot[:maxBootID]
-	}
+	boot := h.bootID[:min(len(h.bootID), maxBootID)]
 	b[43] = byte(len(boot))
 	copy(b[44:], boot)
 	if 44+len(boot) <= tableMountAt {

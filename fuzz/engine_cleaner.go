@@ -23,9 +23,7 @@ func EngineCleaner(t T, ops []byte) {
 	reused.Lock()
 	defer reused.Unlock()
 	defer budget(t, len(ops), 512<<20)()
-	if len(ops) > 150 {
-		ops = ops[:150]
-	}
+	ops = ops[:min(len(ops), 150)]
 	m := &cleanerModel{logModel: newLogModel(t), open: map[int64]bool{}, cleaner: len(reused.cleaners) - 1}
 	m.l = m.world.open(cleanerConfig)
 	eachOperation(ops, m.do)

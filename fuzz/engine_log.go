@@ -85,9 +85,7 @@ func engineBatch(o record.BuildOptions, n, size int) record.Batch {
 // must always be recognised.
 func EngineLog(t T, ops []byte) {
 	defer budget(t, len(ops), 512<<20)()
-	if len(ops) > 200 {
-		ops = ops[:200]
-	}
+	ops = ops[:min(len(ops), 200)]
 	m := &engineModel{logModel: newLogModel(t)}
 	m.l = m.world.open(engineConfig)
 	eachOperation(ops, m.do)

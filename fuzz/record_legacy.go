@@ -1,6 +1,7 @@
 package fuzz
 
 import (
+	"bytes"
 	"encoding/binary"
 	"hash/crc32"
 	"io"
@@ -40,7 +41,7 @@ func LegacyDecode(t T, p []byte) {
 		}
 		var records []record.Record
 		err = b.Iterate(limits, func(r record.Record) error {
-			r.Key, r.Value = clone(r.Key), clone(r.Value)
+			r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
 			records = append(records, r)
 			return nil
 		})
@@ -68,12 +69,4 @@ func LegacyDecode(t T, p []byte) {
 			t.Fatalf("%d of %d records, %v", i, len(records), err)
 		}
 	}
-}
-
-// clone returns a copy of p. It is nil only if p is nil.
-func clone(p []byte) []byte {
-	if p == nil {
-		return nil
-	}
-	return append(make([]byte, 0, len(p)), p...)
 }

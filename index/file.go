@@ -2,6 +2,7 @@ package index
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -50,11 +51,7 @@ func (f *file) with(flag int, do func(vfs.File) error) error {
 	if err != nil {
 		return err
 	}
-	err = do(h)
-	if cerr := h.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	return cmp.Or(do(h), h.Close())
 }
 
 // openWrite maps the file for appending. It keeps the first keep entries and cuts the rest. limit

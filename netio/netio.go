@@ -149,15 +149,10 @@ const (
 )
 
 func (o Options) withDefaults() Options {
-	def := func(p *int, v int) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	def(&o.Loops, sleep.Cores())
-	def(&o.MaxFrame, 100<<20)
-	def(&o.MaxQueued, 512)
-	def(&o.flushBudget, 4<<20)
+	o.Loops = cmp.Or(o.Loops, sleep.Cores())
+	o.MaxFrame = cmp.Or(o.MaxFrame, 100<<20)
+	o.MaxQueued = cmp.Or(o.MaxQueued, 512)
+	o.flushBudget = cmp.Or(o.flushBudget, 4<<20)
 	o.IdleTimeout = cmp.Or(o.IdleTimeout, 10*time.Minute)
 	o.Budget = cmp.Or(o.Budget, 128<<20)
 	o.progressWindow = cmp.Or(o.progressWindow, 10*time.Second)

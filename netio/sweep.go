@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -175,12 +176,8 @@ func (l *loop) noteClosed(c *Conn, err error) {
 
 // quiet reports whether err is a usual end of a connection.
 func quiet(err error) bool {
-	for _, normal := range []error{io.EOF, ErrShutdown, ErrIdle, ErrDetached, unix.ECONNRESET, unix.EPIPE} {
-		if errors.Is(err, normal) {
-			return true
-		}
-	}
-	return err == nil
+	normal := []error{io.EOF, ErrShutdown, ErrIdle, ErrDetached, unix.ECONNRESET, unix.EPIPE}
+	return err == nil || slices.ContainsFunc(normal, func(target error) bool { return errors.Is(err, target) })
 }
 
 // limiter bounds the log lines that clients can cause.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/peer"
@@ -121,7 +122,7 @@ func (p *Partition) hasBatchAt(offset int64) (bool, error) {
 func (p *Partition) addCompactionLocked(f *follower, c *compactionCheck, response *peer.Header) bool {
 	f.copying, f.logEnd = true, 0
 	switch m := p.mu.state; {
-	case c.outdated && (p.mu.leading.inMaximalISR(f.id) || contains(m.ELR, f.id) || m.Recovering || p.Log().Damaged()):
+	case c.outdated && (p.mu.leading.inMaximalISR(f.id) || slices.Contains(m.ELR, f.id) || m.Recovering || p.Log().Damaged()):
 		response.Kind, response.Code = peer.Compacted, wire.ReplicaNotAvailable
 	case c.outdated:
 		response.Kind, response.Code, response.BaseOffset = peer.Compacted, wire.OffsetOutOfRange, response.LogStart
@@ -147,7 +148,7 @@ func (p *Partition) compacted(f *following, h *peer.Header) {
 	p.changeLog(f, h, func(h *peer.Header) error {
 		p.mu.Lock()
 		self, m := p.table.o.NodeID, p.mu.state
-		wait := h.Code != wire.OffsetOutOfRange || p.mu.following != f || contains(m.ISR, self) || contains(m.ELR, self)
+		wait := h.Code != wire.OffsetOutOfRange || p.mu.following != f || slices.Contains(m.ISR, self) || slices.Contains(m.ELR, self)
 		f.outdated = wait
 		p.mu.Unlock()
 		if wait {
@@ -168,7 +169,7 @@ func (p *Partition) isOutdatedAndCounted(self int32) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f, m := p.mu.following, p.mu.state
-	return f != nil && f.outdated && (contains(m.ISR, self) || contains(m.ELR, self))
+	return f != nil && f.outdated && (slices.Contains(m.ISR, self) || slices.Contains(m.ELR, self))
 }
 
 // forgetSourceMarks lowers the marks of an incomplete copy to its end. They describe the records of

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/wire"
@@ -106,7 +107,7 @@ func (p *Partition) replaceDamaged(self int32) (counted bool) {
 	switch {
 	case p.mu.cutting || p.removed():
 		return false
-	case m.Leader == self || contains(m.ISR, self) || contains(m.ELR, self) || f != nil && f.known:
+	case m.Leader == self || slices.Contains(m.ISR, self) || slices.Contains(m.ELR, self) || f != nil && f.known:
 		return true
 	case f == nil:
 		return false // without a leader nobody has the records

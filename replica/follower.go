@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
@@ -120,12 +121,7 @@ func (p *Partition) isCurrentLocked(f *following, h *peer.Header, states ...foll
 	if p.mu.following != f || f.handle != h.Handle || f.leaderEpoch != h.LeaderEpoch || p.removed() {
 		return false
 	}
-	for _, s := range states {
-		if f.state == s {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(states, f.state)
 }
 
 // subscribed handles the response that the log is a prefix of the leader's. The leader's high

@@ -24,7 +24,9 @@
 package replica
 
 import (
+	"cmp"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -126,12 +128,8 @@ func (t *Topic) Partitions() int32 { return int32(len(*t.partitions.Load())) }
 
 // NewTable returns an empty table.
 func NewTable(o Options) *Table {
-	if o.LagMax == 0 {
-		o.LagMax = 30_000
-	}
-	if o.AskMax == 0 {
-		o.AskMax = o.LagMax
-	}
+	o.LagMax = cmp.Or(o.LagMax, 30_000)
+	o.AskMax = cmp.Or(o.AskMax, o.LagMax)
 	return &Table{o: o, registered: o.Incarnation.IsZero(), receivers: map[int32]*Receiver{}}
 }
 
@@ -249,12 +247,8 @@ func merged[K comparable, V any](old *map[K]V, add map[K]V) *map[K]V {
 		return &add
 	}
 	m := make(map[K]V, len(*old)+len(add))
-	for k, v := range *old {
-		m[k] = v
-	}
-	for k, v := range add {
-		m[k] = v
-	}
+	maps.Copy(m, *old)
+	maps.Copy(m, add)
 	return &m
 }
 
@@ -287,7 +281,7 @@ func (t *Table) change(e *edits, is *meta.Topic, im *meta.Image) {
 	copy(have, published)
 	for i := range is.Partitions {
 		m := &is.Partitions[i]
-		if !contains(m.Replicas, t.o.NodeID) {
+		if !slices.Contains(m.Replicas, t.o.NodeID) {
 			if have[i] != nil {
 				t.removeReassigned(have[i], m, im)
 				have[i] = nil
@@ -474,15 +468,6 @@ func (t *Table) removeLog(p *Partition) {
 	})
 }
 
-func contains(ids []int32, id int32) bool {
-	for _, x := range ids {
-		if x == id {
-			return true
-		}
-	}
-	return false
-}
-
 // engineConfig converts Kafka's settings to those of package engine. There a zero selects the
 // default, while a zero of Kafka means "at once" or "nothing".
 func engineConfig(c *config.TopicConfig) engine.Config {
@@ -508,20 +493,10 @@ func engineConfig(c *config.TopicConfig) engine.Config {
 		// Records of the active segment are not compacted, so it has to be rolled in time.
 		e.SegmentMs = min(e.SegmentMs, c.MaxCompactionLagMs)
 	}
-	if e.DeleteRetentionMs == 0 {
-		e.DeleteRetentionMs = -1
-	}
-	if e.MinCleanableRatio == 0 {
-		e.MinCleanableRatio = -1
-	}
-	if e.RetentionMs == 0 {
-		e.RetentionMs = 1
-	}
-	if e.RetentionBytes == 0 {
-		e.RetentionBytes = 1
-	}
-	if e.FileDeleteDelayMs == 0 {
-		e.FileDeleteDelayMs = -1
-	}
+	e.DeleteRetentionMs = cmp.Or(e.DeleteRetentionMs, -1)
+	e.MinCleanableRatio = cmp.Or(e.MinCleanableRatio, -1)
+	e.RetentionMs = cmp.Or(e.RetentionMs, 1)
+	e.RetentionBytes = cmp.Or(e.RetentionBytes, 1)
+	e.FileDeleteDelayMs = cmp.Or(e.FileDeleteDelayMs, -1)
 	return e
 }

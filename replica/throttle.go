@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -136,7 +137,7 @@ func planThrottle(im *meta.Image, self int32, previous *throttlePlan) *throttleP
 				continue
 			}
 			for _, id := range p.Replicas {
-				if _, limited := plan.followers[id]; limited && !contains(p.ISR, id) && !contains(leaders[id], p.Leader) && l.has(int32(i), id) {
+				if _, limited := plan.followers[id]; limited && !slices.Contains(p.ISR, id) && !slices.Contains(leaders[id], p.Leader) && l.has(int32(i), id) {
 					leaders[id] = append(leaders[id], p.Leader)
 				}
 			}

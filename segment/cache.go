@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 
@@ -94,18 +95,10 @@ const (
 
 // NewCache returns an empty cache. It takes no memory before a segment writes directly.
 func NewCache(o CacheOptions) *Cache {
-	if o.BufferBytes == 0 {
-		o.BufferBytes = min(o.Bytes/4, 32<<20)
-	}
-	if o.BatchBytes == 0 {
-		o.BatchBytes = writepath.Large
-	}
-	if o.StreamBytes == 0 {
-		o.StreamBytes = o.BufferBytes / 8
-	}
-	if o.DirectFiles == 0 {
-		o.DirectFiles = 256
-	}
+	o.BufferBytes = cmp.Or(o.BufferBytes, min(o.Bytes/4, 32<<20))
+	o.BatchBytes = cmp.Or(o.BatchBytes, writepath.Large)
+	o.StreamBytes = cmp.Or(o.StreamBytes, o.BufferBytes/8)
+	o.DirectFiles = cmp.Or(o.DirectFiles, 256)
 	c := &Cache{o: o, ring: direct.NewRing(o.BufferBytes, o.DirectFiles), window: o.Bytes / 2, mostRead: min(o.Bytes/8, 256<<20)}
 	// Pages are written while a sweep is due or runs, and while their flush runs.
 	c.most = max(c.window, o.Bytes-o.BufferBytes-c.mostRead-o.Bytes/8)

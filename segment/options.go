@@ -62,9 +62,7 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	if o.FS == nil {
-		o.FS = vfs.OS
-	}
+	o.FS = vfs.OrOS(o.FS)
 	if o.Go == nil {
 		o.Go = func(job func()) { job() }
 	}

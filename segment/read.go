@@ -328,8 +328,7 @@ func (r *reader) seek(offset int64) (int64, error) {
 }
 
 func isCorrupt(err error) bool {
-	var corrupt *CorruptError
-	return errors.As(err, &corrupt)
+	return errors.As(err, new(*CorruptError))
 }
 
 // walk returns the first batch between position and end whose last offset is at least offset, or

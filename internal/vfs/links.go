@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -125,9 +126,7 @@ func (f osFS) ownCopy(name string) (err error) {
 	if err == nil {
 		err = syncError(to.Sync())
 	}
-	if cerr := to.Close(); err == nil {
-		err = cerr
-	}
+	err = cmp.Or(err, to.Close())
 	if err == nil {
 		err = os.Rename(tmp, name)
 	}

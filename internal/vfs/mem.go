@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"io/fs"
@@ -605,10 +606,7 @@ func (n *memNode) syncAll() {
 func (m *Mem) TotalBytes(string) (int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.capacity == 0 {
-		return 1 << 40, nil
-	}
-	return m.capacity, nil
+	return cmp.Or(m.capacity, 1<<40), nil
 }
 
 func (m *Mem) FreeBytes(string) (int64, error) {

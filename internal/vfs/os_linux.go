@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -67,10 +68,7 @@ func (fs osFS) SyncDir(name string) error {
 	if err != nil {
 		err = syncError(&os.PathError{Op: "sync", Path: name, Err: err})
 	}
-	if cerr := d.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	return cmp.Or(err, d.Close())
 }
 
 // SyncFS reports the write errors of the whole file system since the last report (Linux 5.8 or
@@ -83,10 +81,7 @@ func (osFS) SyncFS(name string) error {
 	if err = unix.Syncfs(int(d.Fd())); err != nil {
 		err = syncError(&os.PathError{Op: "syncfs", Path: name, Err: err})
 	}
-	if cerr := d.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	return cmp.Or(err, d.Close())
 }
 
 func (osFS) FreeBytes(name string) (int64, error) {

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -61,10 +62,7 @@ func (p *Pin) Close() error {
 	if p.mapping != nil {
 		err = p.mapping.Unmap()
 	}
-	if cerr := p.file.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	return cmp.Or(err, p.file.Close())
 }
 
 // Slice is a range of a pinned file. It is passed by value and needs no allocation. The bytes in

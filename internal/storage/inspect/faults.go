@@ -2,11 +2,13 @@ package inspect
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/index"
@@ -116,15 +118,11 @@ func Faults() (classes []Class, what []string) {
 // Spoil damages a partition of Millrace or Kafka in one way, at a place that r chooses. The
 // partition must have several segments and the file that is to be damaged.
 func Spoil(fs vfs.FS, dir string, class Class, r *rand.Rand) error {
-	var f *fault
-	for i := range faults {
-		if faults[i].class == class {
-			f = &faults[i]
-		}
-	}
-	if f == nil {
+	at := slices.IndexFunc(faults, func(f fault) bool { return f.class == class })
+	if at < 0 {
 		return fmt.Errorf("no such fault")
 	}
+	f := &faults[at]
 	found, err := engine.Look(fs, dir, "")
 	if err != nil {
 		return err
@@ -164,10 +162,7 @@ func Spoil(fs vfs.FS, dir string, class Class, r *rand.Rand) error {
 		}
 		return nil
 	}
-	var out []byte
-	for _, one := range list {
-		out = append(out, one...)
-	}
+	out := slices.Concat(list...)
 	if err := write(fs, path, out); err != nil || !f.moves {
 		return err
 	}
@@ -206,8 +201,5 @@ func write(fs vfs.FS, path string, b []byte) error {
 	if _, err = f.WriteAt(b, 0); err == nil {
 		err = f.Sync()
 	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	return cmp.Or(err, f.Close())
 }

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"encoding/binary"
 	"hash/fnv"
 	"time"
 )
@@ -28,11 +29,7 @@ func Play(ctx context.Context, o Options, span time.Duration) (Sum, error) {
 		if err != nil {
 			return all, err
 		}
-		var b [8]byte
-		for i := range b {
-			b[i] = byte(r.Hash >> (8 * i))
-		}
-		hash.Write(b[:])
+		hash.Write(binary.LittleEndian.AppendUint64(nil, r.Hash))
 		all.add(&r)
 	}
 	all.Hash = hash.Sum64()
