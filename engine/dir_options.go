@@ -66,6 +66,9 @@ type DirOptions struct {
 
 func (o DirOptions) withDefaults() DirOptions {
 	o.FS = vfs.OrOS(o.FS)
+	if o.Rest == nil {
+		o.Rest = o.Go
+	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}

@@ -59,18 +59,17 @@ func (ds Dirs) with(id wire.UUID) *Dir {
 
 // Working returns the IDs of the directories that have not failed.
 func (ds Dirs) Working() (ids []wire.UUID) {
-	for _, d := range ds {
-		if d.Err() == nil {
-			ids = append(ids, d.ID())
-		}
-	}
-	return ids
+	return ds.idsOf(func(d *Dir) bool { return d.Err() == nil })
 }
 
 // Failed returns the IDs of the directories that have failed since the start.
 func (ds Dirs) Failed() (ids []wire.UUID) {
+	return ds.idsOf(func(d *Dir) bool { return d.Err() != nil })
+}
+
+func (ds Dirs) idsOf(matches func(*Dir) bool) (ids []wire.UUID) {
 	for _, d := range ds {
-		if d.Err() != nil {
+		if matches(d) {
 			ids = append(ids, d.ID())
 		}
 	}

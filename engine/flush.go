@@ -261,6 +261,6 @@ func (l *Log) flushIfDue(now int64) {
 	}
 	l.mu.Unlock()
 	if due {
-		l.files.dir.rest(func() { _, _ = l.Flush() }) // after an error the next append finds the log offline
+		l.files.dir.o.Rest(func() { _, _ = l.Flush() }) // after an error the next append finds the log offline
 	}
 }

@@ -193,7 +193,7 @@ func (l *Log) committed(t taken) bool {
 	if l.mu.o == t.o && t.o.journal.durable.segment != nil && t.end.offset >= l.offsets.flushedTo.Load() {
 		l.offsets.flushedTo.Store(t.end.offset)
 		if t.o.journal.advance(t.end) {
-			l.files.dir.rest(t.end.segment.StartWriteback)
+			l.files.dir.o.Rest(t.end.segment.StartWriteback)
 		}
 	}
 	return l.offsets.flushedTo.Load() >= t.end.offset

@@ -29,16 +29,7 @@ func (j *journal) startSettling() {
 		return
 	}
 	j.settling = true
-	j.d.rest(j.settle)
-}
-
-// rest runs a job of low priority.
-func (d *Dir) rest(job func()) {
-	if d.o.Rest == nil {
-		d.o.Go(job)
-		return
-	}
-	d.o.Rest(job)
+	j.d.o.Rest(j.settle)
 }
 
 // settle syncs the logs of the full files, and makes the files free. Each log is synced once for
@@ -62,7 +53,7 @@ func (j *journal) settle() {
 		n := min(len(logs), journalStep)
 		err := j.syncLogs(logs[:n])
 		if logs = logs[n:]; err == nil && len(logs) > 0 {
-			j.d.rest(step)
+			j.d.o.Rest(step)
 			return
 		}
 		if err == nil {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/base/diskspace"
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire"
 )
@@ -97,7 +98,7 @@ func errDirTaken(d *Dir, dirName string) error {
 // move never makes the target refuse its producers.
 func checkRoom(d *Dir, bytes int64) error {
 	total, free, err := d.Space()
-	if kept := keptFree(total); err == nil && free-bytes < kept {
+	if kept := diskspace.KeptFree(total); err == nil && free-bytes < kept {
 		err = fmt.Errorf("%w: %s has %d bytes free and keeps %d of them free, but the move needs %d more", ErrDiskFull, d.o.Path, free, kept, bytes)
 	}
 	return err

@@ -94,16 +94,8 @@ func (l *Log) NearlyFull() bool {
 
 // NearlyFull returns the IDs of the directories whose volumes refuse the records of clients.
 func (ds Dirs) NearlyFull() (ids []wire.UUID) {
-	for _, d := range ds {
-		if d.space.low.Load() {
-			ids = append(ids, d.ID())
-		}
-	}
-	return ids
+	return ds.idsOf(func(d *Dir) bool { return d.space.low.Load() })
 }
-
-// keptFree returns the number of bytes that are kept free on a volume of the given size.
-func keptFree(total int64) int64 { return diskspace.KeptFree(total) }
 
 // probe finds out whether the volume accepts a new file, if an operation has found no space.
 func (d *Dir) probe() {
@@ -132,7 +124,7 @@ func (d *Dir) checkSpace() (free int64) {
 	if err != nil {
 		return 0 // a volume with an error fails at the next sync
 	}
-	kept := keptFree(total)
+	kept := diskspace.KeptFree(total)
 	size := min(kept/ballastPart, ballastMost)
 	own := int64(0)
 	if d.space.ballast == ballastHeld {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/millrace/millrace/internal/base/diskspace"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -151,7 +152,7 @@ func (d *Dir) checkVolumes(logs []*Log) {
 		if err != nil || ferr != nil {
 			continue // as for the log directory
 		}
-		kept := keptFree(total)
+		kept := diskspace.KeptFree(total)
 		low := free < kept
 		l.mu.Lock()
 		news := l.mu.o == o && low != l.files.low.Swap(low)

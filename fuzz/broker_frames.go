@@ -73,9 +73,7 @@ var probe = []byte{0, 0, 0, 14, 0, 18, 0, 0, 0, 0, 0, 77, 0, 4, 'f', 'u', 'z', '
 func BrokerFrame(t T, a, b []byte) {
 	addr := targetAddr(t)
 	conn, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(hangLimit))
 	var p []byte
@@ -90,9 +88,7 @@ func BrokerFrame(t T, a, b []byte) {
 		io.Copy(io.Discard, conn)
 	}
 	other, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer other.Close()
 	other.SetDeadline(time.Now().Add(hangLimit))
 	if _, err := other.Write(probe); err != nil {

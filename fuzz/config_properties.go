@@ -30,9 +30,7 @@ func ConfigProperties(t T, text string) {
 		fmt.Fprintf(&escaped, "\\u%04x", unit)
 	}
 	c, err := config.Parse("f", configLoopback+"broker.rack="+escaped.String(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if got, want := c.String("broker.rack"), strings.TrimSpace(text); got != want {
 		t.Fatalf("broker.rack is %q, want %q", got, want)
 	}

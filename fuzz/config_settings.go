@@ -14,9 +14,7 @@ var settings = sync.OnceValues(func() (*config.Config, error) { return config.Lo
 func Settings(t T, name, text string) {
 	defer budget(t, len(name)+len(text), 16<<20)()
 	base, err := settings()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	set := map[string]string{name: text}
 	if _, err := base.TopicConfig(set); err == nil {
 		for _, e := range base.DescribeTopic(set) {

@@ -134,9 +134,7 @@ func (m *logModel) end() int64 {
 
 func (m *logModel) must(err error) {
 	m.world.t.Helper()
-	if err != nil {
-		m.world.t.Fatal(err)
-	}
+	must(m.world.t, err)
 }
 
 func (m *engineModel) do(op, argument byte) {

@@ -152,6 +152,13 @@ func (t *Target) Run(input []any) (found string) {
 	return ""
 }
 
+func must(t T, err error) {
+	if err != nil {
+		t.Helper()
+		t.Fatal(err)
+	}
+}
+
 // budget limits the cost of an input. The returned func fails the target if it has used too much
 // since the call. The limit for allocations is bytes plus 64 for each byte of input. If limitsTime
 // is true, the thread may also use only 250 ms of CPU time, and 1 ms for each KiB of input.

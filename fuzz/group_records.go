@@ -16,9 +16,7 @@ func GroupRecord(t T, key, value []byte) {
 	defer budget(t, len(key)+len(value), 4<<20)()
 	fresh := func() *group.Shard {
 		s := group.New(group.Options{})
-		if err := s.Replay([]byte{0, 1, 0, 1, 'g', 0, 1, 't', 0, 0, 0, 9}, append([]byte{0, 3}, make([]byte, 22)...)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.Replay([]byte{0, 1, 0, 1, 'g', 0, 1, 't', 0, 0, 0, 9}, append([]byte{0, 3}, make([]byte, 22)...)))
 		return s
 	}
 	_ = group.Record{Key: key, Value: value}.String()

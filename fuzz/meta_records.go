@@ -58,9 +58,7 @@ func MetaRecord(t T, b []byte) {
 		t.Fatalf("%s decodes to %s after encoding: %v", meta.Describe(r), meta.Describe(again), err)
 	}
 	base, err := metaBase()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	before := base.String()
 	next, err := base.Apply([]meta.Record{r}, base.Index()+1)
 	if base.String() != before {

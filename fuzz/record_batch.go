@@ -150,9 +150,7 @@ func batchAround(t T, codec byte, count int32, block []byte) record.Batch {
 	w.Reset(record.BuildOptions{})
 	w.Add(recordNow, nil, nil)
 	_, b, err := w.Build(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	b = append(b[:record.HeaderSize:record.HeaderSize], block...)
 	length := len(b) - 12
 	b[8], b[9], b[10], b[11] = byte(length>>24), byte(length>>16), byte(length>>8), byte(length)
@@ -199,16 +197,12 @@ func Iterator(t T, codec byte, count uint16, data []byte) {
 		w.Add(r.ts, r.key, r.value, r.headers...)
 	}
 	_, b, err := w.Build([]byte("prefix"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if got, rest, err := record.Next(b); err != nil || len(rest) != 0 || !bytes.Equal(got, b) {
 		t.Fatal(err)
 	}
 	before := bytes.Clone(b)
-	if err := b.Check(&record.CheckOptions{Now: recordNow, TimestampBeforeMax: 1<<63 - 1, TimestampAfterMax: 1<<63 - 1}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, b.Check(&record.CheckOptions{Now: recordNow, TimestampBeforeMax: 1<<63 - 1, TimestampAfterMax: 1<<63 - 1}))
 	if !bytes.Equal(before, b) {
 		t.Fatal("Check rewrote a good batch")
 	}

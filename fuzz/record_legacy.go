@@ -29,9 +29,7 @@ func LegacyDecode(t T, p []byte) {
 		}
 		rest = after
 		binary.BigEndian.PutUint32(b[12:], crc32.ChecksumIEEE(b[16:]))
-		if err := b.CheckSum(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, b.CheckSum())
 		h, ok := record.LegacyHeader(b, new([record.HeaderSize]byte))
 		if !ok || h.Size() != len(b) || h.LastOffset() != b.LastOffset() || h.MaxTimestamp() != b.MaxTimestamp() || h.Magic() != b.Magic() {
 			t.Fatalf("header %x of %x", h, b)

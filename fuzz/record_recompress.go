@@ -66,8 +66,6 @@ func recordsOf(t T, b record.Batch) (rs []record.Record) {
 		rs = append(rs, r)
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return rs
 }

@@ -74,9 +74,7 @@ var tokenKeys = sync.OnceValues(func() (*sasl.Keys, error) {
 func SASLToken(t T, token string) {
 	defer budget(t, len(token), 1<<20)()
 	keys, err := tokenKeys()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	rules := sasl.TokenRules{}
 	if s, err := rules.Verify(keys, sasl.Secret(token), time.Unix(1_800_000_000, 0)); err == nil {
 		t.Fatalf("%q logs in as %q", token, s.User)
@@ -120,9 +118,7 @@ func quotedJAAS(s string) string {
 // SASL. The broker must close the connection before it responds to that request.
 func LoginFrames(t T, a, b []byte) {
 	conn, err := net.Dial("tcp", loginAddr(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(hangLimit))
 	const correlation = 0x6d657461

@@ -15,15 +15,11 @@ import (
 func put(t T, fs vfs.FS, name string, b []byte) {
 	t.Helper()
 	h, err := fs.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := h.WriteAt(b, 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, h.Close())
 }
 
 // SegmentRecover recovers a segment with any content in its three files. The result must be a log
@@ -45,9 +41,7 @@ func SegmentRecover(t T, log, offsets, times []byte, from int64, fix bool) {
 		}
 	}
 	m := vfs.NewMem()
-	if err := m.MkdirAll("/d", 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, m.MkdirAll("/d", 0o755))
 	put(t, m, segment.Path("/d", 0, ".log"), log)
 	put(t, m, segment.Path("/d", 0, ".index"), offsets)
 	put(t, m, segment.Path("/d", 0, ".timeindex"), times)
@@ -89,9 +83,7 @@ func SegmentRecover(t T, log, offsets, times []byte, from int64, fix bool) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.Close(true); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Close(true))
 	if from > 0 {
 		return // bytes before from are not verified
 	}
@@ -99,9 +91,7 @@ func SegmentRecover(t T, log, offsets, times []byte, from int64, fix bool) {
 	if err != nil || s.NextOffset() != got.NextOffset || s.Size() != got.Position {
 		t.Fatalf("clean open: %v", err)
 	}
-	if err := s.Close(false); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Close(false))
 	_, again, err := segment.Recover("/d", 0, o, segment.RecoverOptions{}, nil)
 	if err != nil || again.NextOffset != got.NextOffset || again.Position != got.Position || again.Cut != 0 {
 		t.Fatalf("again: %+v, %v; first %+v", again, err, got)

@@ -15,9 +15,7 @@ func TxnRecord(t T, key, value []byte) {
 	defer budget(t, len(key)+len(value), 4<<20)()
 	fresh := func() *txn.Shard {
 		s := txn.New(txn.Options{NewProducerID: func() (int64, bool) { return 7, true }})
-		if err := s.Replay([]byte{0, 0, 0, 1, 'a'}, append(make([]byte, 17), make([]byte, 20)...)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.Replay([]byte{0, 0, 0, 1, 'a'}, append(make([]byte, 17), make([]byte, 20)...)))
 		return s
 	}
 	_ = txn.Record{Key: key, Value: value}.String()

@@ -181,8 +181,7 @@ func (c *Conn) overBudget() {
 	switch used := b.used.Load(); {
 	case used <= b.limit || c.dead || c.closing:
 	case used > b.hard():
-		c.out.cut = true
-		c.Close(ErrMemory)
+		c.abort(ErrMemory)
 	case !c.waiting:
 		c.wait(0)
 	}

@@ -136,6 +136,12 @@ func (c *Conn) Close(err error) {
 	c.loop.closing = append(c.loop.closing, c)
 }
 
+// abort closes the connection like Close, but sends nothing more.
+func (c *Conn) abort(err error) {
+	c.out.cut = true
+	c.Close(err)
+}
+
 // opened is the first call for a connection on its loop.
 func (c *Conn) opened(fd int, sock any) {
 	l := c.loop

@@ -30,8 +30,7 @@ func (c *Conn) Detach(take func(net.Conn, error)) {
 		take(nil, net.ErrClosed)
 		return
 	}
-	c.out.cut = true // only the new owner writes from now on
-	c.Close(&detachment{take})
+	c.abort(&detachment{take}) // only the new owner writes from now on
 }
 
 // duplicate returns the socket as a new connection in Go's poller. The transport still holds its

@@ -63,8 +63,7 @@ func (c *Conn) lingered() {
 // watchHalf handles an event on a half-closed connection, and registers it again.
 func (c *Conn) watchHalf(events uint32) {
 	if events&(unix.EPOLLERR|unix.EPOLLHUP) != 0 {
-		c.out.cut = true
-		c.Close(io.EOF)
+		c.abort(io.EOF)
 		return
 	}
 	if !c.out.stalled {

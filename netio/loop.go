@@ -440,8 +440,7 @@ func (l *loop) drain() {
 // cut closes all remaining connections.
 func (l *loop) cut() {
 	for _, c := range l.conns {
-		c.out.cut = true
-		c.Close(ErrShutdown)
+		c.abort(ErrShutdown)
 	}
 }
 

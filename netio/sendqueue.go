@@ -103,8 +103,7 @@ func (c *Conn) flush() {
 			n, again, err := send(c, budget)
 			o.bytes += int64(n)
 			if err != nil {
-				o.cut = true
-				c.Close(err)
+				c.abort(err)
 				break
 			}
 			if !again {
@@ -140,8 +139,7 @@ func (c *Conn) settleQueue() {
 	}
 	switch {
 	case o.queued >= opt.maxQueuedBytes*hardQueueFactor && o.slots > 1 && o.stalled:
-		o.cut = true
-		c.Close(ErrQueue)
+		c.abort(ErrQueue)
 		return
 	case int(o.slots) >= opt.MaxQueued || o.queued >= opt.maxQueuedBytes:
 		o.full = true
@@ -257,8 +255,7 @@ func (c *Conn) gather(s *sendScratch, budget int) (vec, total int, file *insert)
 			}
 			m, err := in.slice.ReadAt(s.file[:min(rest, len(s.file))], p.within)
 			if m == 0 {
-				c.out.cut = true
-				c.Close(fmt.Errorf("read a slice to send: %w", err))
+				c.abort(fmt.Errorf("read a slice to send: %w", err))
 				return vec, total, nil
 			}
 			add(s.file[:m])
@@ -406,8 +403,7 @@ func (c *Conn) stall() {
 	c.out.stalls++
 	c.loop.counters.stalls++
 	if err := c.loop.server.poll.arm(c, unix.EPOLLOUT); err != nil {
-		c.out.cut = true
-		c.Close(err)
+		c.abort(err)
 	}
 }
 

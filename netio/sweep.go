@@ -88,8 +88,7 @@ func (l *loop) sweep() {
 	pressure := s.budget.waiting.Load() > 0
 	for _, c := range l.conns {
 		if err := c.overdue(); err != nil {
-			c.out.cut = true
-			c.Close(err)
+			c.abort(err)
 			continue
 		}
 		c.traceStall()
@@ -103,8 +102,7 @@ func (l *loop) sweep() {
 		c.in.sweptBytes, c.out.swept = c.in.bytes, c.out.bytes
 	}
 	if worst != nil {
-		worst.out.cut = true
-		worst.Close(fmt.Errorf("%w: %w", ErrMemory, ErrSlow))
+		worst.abort(fmt.Errorf("%w: %w", ErrMemory, ErrSlow))
 	}
 	l.buffers.trim()
 	if n := len(l.replies); n > 64 {

@@ -334,8 +334,7 @@ func (c *Conn) copyResponses(to []byte) (n int) {
 			}
 			m, err := readSlice(in.slice, to[n:min(len(to), n+in.slice.Length-p.within)], p.within)
 			if m == 0 {
-				c.out.cut = true
-				c.Close(fmt.Errorf("read a slice to send: %w", err))
+				c.abort(fmt.Errorf("read a slice to send: %w", err))
 				return 0
 			}
 			n, p.within = n+m, p.within+m

@@ -100,14 +100,7 @@ func (p *Partition) fence(currentLeaderEpoch int32, followers bool, role *int64)
 	if *role&roleLeads == 0 && !(followers && *role&roleFollows != 0) {
 		return wire.NotLeaderOrFollower
 	}
-	if p.opened.Load() {
-		return nil
-	}
-	p.mu.Lock()
-	flush, err := p.openLocked()
-	p.mu.Unlock()
-	p.flushUnlocked(flush)
-	return err
+	return p.Open()
 }
 
 // Wait parks w until more can be read than the last Read found; r is the result of that. It returns

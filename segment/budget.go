@@ -33,8 +33,8 @@ func (b *Budget) take(want, least int64) int64 {
 	}
 }
 
-// give returns n reserved bytes.
-func (b *Budget) give(n int64) {
+// Release returns n reserved bytes.
+func (b *Budget) Release(n int64) {
 	if b != nil {
 		b.inUse.Add(-n)
 	}
@@ -48,11 +48,8 @@ func (b *Budget) Reserve(n int64, needed bool) bool {
 		least = n
 	}
 	if granted := b.take(n, least); granted < n {
-		b.give(granted)
+		b.Release(granted)
 		return false
 	}
 	return true
 }
-
-// Release returns bytes that Reserve has taken.
-func (b *Budget) Release(n int64) { b.give(n) }

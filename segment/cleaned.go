@@ -207,15 +207,10 @@ func SwapEnd(dir string, base int64, o Options) (next int64, err error) {
 	s.size.Store(size)
 	next = base
 	err = s.withWholeLog(func(r *reader) error {
-		for at := int64(0); at < r.limit; {
-			b, err := r.header(at)
-			if err != nil {
-				return err
-			}
+		return r.eachHeader(0, func(b record.Batch, _ int64) error {
 			next = b.NextOffset()
-			at += int64(b.Size())
-		}
-		return nil
+			return nil
+		})
 	})
 	return next, err
 }

@@ -80,7 +80,7 @@ func (s *Segment) finishLocked() error {
 	if err != nil {
 		return err
 	}
-	if err := s.trimLocked(f, true); err != nil {
+	if err := s.trimLocked(f); err != nil {
 		return s.fail(err)
 	}
 	return nil
@@ -96,7 +96,7 @@ func (s *Segment) completeLocked() error {
 		return err
 	}
 	if !s.files.trimmed {
-		if err := s.trimLocked(f, true); err != nil {
+		if err := s.trimLocked(f); err != nil {
 			return s.fail(err)
 		}
 	}

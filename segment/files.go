@@ -88,7 +88,7 @@ const never = math.MaxInt64
 
 // release drops the reference of the owner and returns the reserved bytes to the budget.
 func (f *files) release(o *Options) {
-	o.Budget.give(f.held)
+	o.Budget.Release(f.held)
 	f.held = 0
 	f.pin.Release()
 }

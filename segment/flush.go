@@ -52,7 +52,7 @@ func (s *Segment) beginFlush(next int64, sealed bool) (*files, error) {
 		return nil, err
 	}
 	if sealed && !s.files.trimmed {
-		if err := s.trimLocked(f, true); err != nil {
+		if err := s.trimLocked(f); err != nil {
 			return nil, s.fail(err)
 		}
 	}

@@ -113,11 +113,7 @@ func (s *Segment) readEnd() (next int64, err error) {
 	s.stamps.known, s.stamps.max, s.stamps.offset = true, timestamp, offset
 	next = s.base
 	err = s.withLog(func(r *reader) error {
-		for at := position; at < r.limit; {
-			b, err := r.header(at)
-			if err != nil {
-				return err
-			}
+		return r.eachHeader(position, func(b record.Batch, at int64) error {
 			if b.BaseOffset() < next {
 				return r.corrupt(at, fmt.Errorf("offset %d where %d was expected", b.BaseOffset(), next))
 			}
@@ -125,17 +121,28 @@ func (s *Segment) readEnd() (next int64, err error) {
 			if t := stampOf(b); t > s.stamps.max {
 				s.stamps.max, s.stamps.offset = t, b.LastOffset()
 			}
-			size := b.Size()
-			if at+int64(size) == r.limit && size <= checkedLast {
-				if err := r.checkWhole(at, size); err != nil {
-					return err
-				}
+			if size := b.Size(); at+int64(size) == r.limit && size <= checkedLast {
+				return r.checkWhole(at, size)
 			}
-			at += int64(size)
-		}
-		return nil
+			return nil
+		})
 	})
 	return next, err
+}
+
+// eachHeader calls fn with the header and the position of each batch from at to the limit.
+func (r *reader) eachHeader(at int64, fn func(b record.Batch, at int64) error) error {
+	for at < r.limit {
+		b, err := r.header(at)
+		if err == nil {
+			err = fn(b, at)
+		}
+		if err != nil {
+			return err
+		}
+		at += int64(b.Size())
+	}
+	return nil
 }
 
 // checkWhole reads a batch and verifies its checksum.
@@ -411,19 +418,7 @@ func (s *Segment) rebuild() error {
 	if err != nil {
 		return err
 	}
-	err = s.withWholeLog(func(r *reader) error {
-		for at := int64(0); at < r.limit; {
-			b, err := r.header(at)
-			if err != nil {
-				return err
-			}
-			if err := w.add(b, at); err != nil {
-				return err
-			}
-			at += int64(b.Size())
-		}
-		return nil
-	})
+	err = s.withWholeLog(func(r *reader) error { return r.eachHeader(0, w.add) })
 	return errors.Join(err, w.end(true))
 }
 

@@ -170,7 +170,7 @@ func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr,
 	if wants&wantSeal != 0 && !s.files.trimmed {
 		f, err := s.openLocked()
 		if err == nil {
-			err = s.trimLocked(f, true)
+			err = s.trimLocked(f)
 		}
 		if err != nil {
 			_ = s.fail(err)
@@ -186,7 +186,7 @@ func (s *Segment) endIdle(f *files) {
 	if s.files.closed || s.files.trimmed || s.open.Load() != nil {
 		return
 	}
-	if err := s.trimLocked(f, true); err != nil {
+	if err := s.trimLocked(f); err != nil {
 		_ = s.fail(err)
 		return
 	}
@@ -231,7 +231,7 @@ func (s *Segment) openLocked() (*files, error) {
 func (s *Segment) step(f *files, need, smallest int64) error {
 	size, room := s.size.Load(), f.room.Load()
 	if used := f.held - max(0, room-size); used > 0 {
-		s.o.Budget.give(used) // the log has grown into this space
+		s.o.Budget.Release(used) // the log has grown into this space
 		f.held -= used
 	}
 	least := max(0, need-room)
@@ -289,7 +289,7 @@ func (s *Segment) allocate(f *files, room, want, least int64) (int64, error) {
 	f.allocating.Store(grant > zeroStep)
 	defer f.allocating.Store(false)
 	if err := f.log.Allocate(room, grant); err != nil {
-		s.o.Budget.give(grant)
+		s.o.Budget.Release(grant)
 		if errors.Is(err, vfs.ErrNoSpace) {
 			// ext4 keeps what a failed call has allocated, which is all the free space.
 			_ = f.log.Truncate(room)
@@ -323,11 +323,11 @@ func (s *Segment) writeback(f *files) {
 	f.writebackAt.Store(boundary + writebackStep)
 }
 
-// trimLocked cuts the log and the indexes to their contents. If final is set, it first adds the
-// last entry of the time index, from which retention and look-ups learn the largest timestamp. No
-// append runs. A file system that copies on write may need space to shorten a file. After
-// vfs.ErrNoSpace, Close and the Flush of a sealed segment try again. The caller holds s.files.
-func (s *Segment) trimLocked(f *files, final bool) (err error) {
+// trimLocked cuts the log and the indexes to their contents. It first adds the last entry of the
+// time index, from which retention and look-ups learn the largest timestamp. No append runs. A file
+// system that copies on write may need space to shorten a file. After vfs.ErrNoSpace, Close and the
+// Flush of a sealed segment try again. The caller holds s.files.
+func (s *Segment) trimLocked(f *files) (err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
 	if f.direct != nil {
 		if err := f.direct.Finish(); err != nil {
@@ -347,39 +347,37 @@ func (s *Segment) trimLocked(f *files, final bool) (err error) {
 	if err != nil {
 		return err
 	}
-	s.o.Budget.give(f.held)
+	s.o.Budget.Release(f.held)
 	f.held = 0
 	if !f.readOnly {
-		err = s.trimIndexes(f, final)
+		err = s.trimIndexes(f)
 	}
 	if f.readOnly || errors.Is(err, vfs.ErrNoSpace) {
 		copied := f.indexes().inMemory()
 		if err = reserve(copied.times); err == nil {
-			err = s.trimIndexes(copied, final)
+			err = s.trimIndexes(copied)
 		}
 		if err == nil {
 			err = s.storeIndexes(copied.indexes())
 		}
 	}
-	if err == nil && final {
+	if err == nil {
 		s.files.trimmed = s.sealed.Load()
 	}
 	return err
 }
 
 // trimIndexes does the work of trimLocked for the indexes.
-func (s *Segment) trimIndexes(f *files, final bool) error {
-	if final {
-		s.stamps.Lock()
-		timestamp, at := s.stamps.max, s.stamps.offset
-		s.stamps.Unlock()
-		if err := f.times.Grow(f.times.Len() + 1); err != nil {
-			return err
-		}
-		if err := f.addLastTime(timestamp, at); err != nil {
-			return err
-		}
-		s.idleTimes.Store(int32(f.times.Len()))
+func (s *Segment) trimIndexes(f *files) error {
+	s.stamps.Lock()
+	timestamp, at := s.stamps.max, s.stamps.offset
+	s.stamps.Unlock()
+	if err := f.times.Grow(f.times.Len() + 1); err != nil {
+		return err
 	}
+	if err := f.addLastTime(timestamp, at); err != nil {
+		return err
+	}
+	s.idleTimes.Store(int32(f.times.Len()))
 	return errors.Join(f.offsets.Trim(), f.times.Trim())
 }

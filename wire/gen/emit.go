@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"go/format"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -152,14 +154,7 @@ func (t *typ) base() *typ {
 
 // holes reports whether st contains records. Encoding it then reports the positions of the records.
 func holes(st *structure) bool {
-	for _, inner := range structures(st) {
-		for _, f := range inner.fields {
-			if inner.response && f.typ.kind == "records" {
-				return true
-			}
-		}
-	}
-	return false
+	return hasField(st, func(in *structure, f *field) bool { return in.response && f.typ.kind == "records" })
 }
 
 // condition returns the Go expression that is true for the versions of s. Other versions than those
@@ -187,6 +182,18 @@ func (e *emitter) flex(s span) string {
 		return c
 	}
 	return "flex"
+}
+
+// ifFlexible emits the code of f for the flexible versions of st.
+func (e *emitter) ifFlexible(st *structure, f func()) {
+	switch e.flex(st.in) {
+	case "true":
+		f()
+	case "flex":
+		e.p("if flex {")
+		f()
+		e.p("}")
+	}
 }
 
 // body writes the output of f. If that uses the variable flex, its declaration comes first.
@@ -356,17 +363,10 @@ func (e *emitter) reset(st *structure, f *field) string {
 	case "uuid":
 		return x + " = UUID{}"
 	case "bool":
-		return x + " = " + or(f.def, "false")
+		return x + " = " + cmp.Or(f.def, "false")
 	default:
-		return x + " = " + or(f.def, "0")
+		return x + " = " + cmp.Or(f.def, "0")
 	}
-}
-
-func or(s, otherwise string) string {
-	if s == "" {
-		return otherwise
-	}
-	return s
 }
 
 func (e *emitter) setDefaults(st *structure) {
@@ -390,14 +390,14 @@ func (e *emitter) setDefaults(st *structure) {
 
 // keeps reports whether st contains slices, whose capacity is used again.
 func keeps(st *structure) bool {
-	for _, inner := range structures(st) {
-		for _, f := range inner.fields {
-			if f.typ.kind == "array" {
-				return true
-			}
-		}
-	}
-	return false
+	return hasField(st, func(_ *structure, f *field) bool { return f.typ.kind == "array" })
+}
+
+// hasField reports whether a field of st, or of a structure inside it, matches.
+func hasField(st *structure, matches func(in *structure, f *field) bool) bool {
+	return slices.ContainsFunc(structures(st), func(in *structure) bool {
+		return slices.ContainsFunc(in.fields, func(f *field) bool { return matches(in, f) })
+	})
 }
 
 // dropMuch writes the statement that frees the slices of a message that have become too large.

@@ -26,21 +26,13 @@ func (e *emitter) decode(st *structure) {
 			}
 			e.when(f.in, st.in, func() { e.read(st, f) }, e.reset(st, f))
 		}
-		flexible := e.flex(st.in)
-		if flexible == "false" {
-			return
-		}
-		if flexible == "flex" {
-			e.p("if flex {")
-		}
-		if tagged {
-			e.readTags(st)
-		} else {
-			e.p("d.skipTags()")
-		}
-		if flexible == "flex" {
-			e.p("}")
-		}
+		e.ifFlexible(st, func() {
+			if tagged {
+				e.readTags(st)
+			} else {
+				e.p("d.skipTags()")
+			}
+		})
 	})
 	e.p("}\n")
 }
@@ -191,12 +183,5 @@ func (e *emitter) minSize(st *structure) {
 
 // element reports whether st is the element of an array, so that its size is needed.
 func (e *emitter) element(st *structure) bool {
-	for _, in := range structures(e.root(st)) {
-		for _, f := range in.fields {
-			if f.typ.kind == "array" && f.typ.base().strct == st {
-				return true
-			}
-		}
-	}
-	return false
+	return hasField(e.root(st), func(_ *structure, f *field) bool { return f.typ.kind == "array" && f.typ.base().strct == st })
 }

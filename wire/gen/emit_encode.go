@@ -1,6 +1,9 @@
 package main
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 func (e *emitter) appendRoot(st *structure) {
 	if holes(st) {
@@ -30,17 +33,7 @@ func (e *emitter) encode(st *structure) {
 			}
 			e.when(f.in, st.in, func() { e.write(st, f) }, "")
 		}
-		flexible := e.flex(st.in)
-		if flexible == "false" {
-			return
-		}
-		if flexible == "flex" {
-			e.p("if flex {")
-		}
-		e.writeTags(st, tagged)
-		if flexible == "flex" {
-			e.p("}")
-		}
+		e.ifFlexible(st, func() { e.writeTags(st, tagged) })
 	})
 	if withHoles {
 		e.p("return dst, holes\n}\n")
@@ -107,7 +100,7 @@ func (e *emitter) set(st *structure, f *field) string {
 		}
 		return x
 	default:
-		return x + " != " + or(f.def, "0")
+		return x + " != " + cmp.Or(f.def, "0")
 	}
 }
 

@@ -236,10 +236,7 @@ func (p *parser) fields(st *structure, depth int) error {
 		f.doc, above = strings.Join(above, " "), nil
 		st.fields = append(st.fields, f)
 
-		base := f.typ
-		for base.kind == "array" {
-			base = base.elem
-		}
+		base := f.typ.base()
 		if base.kind != "struct" {
 			continue
 		}

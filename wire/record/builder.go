@@ -70,15 +70,15 @@ func (w *Builder) addAt(offsetDelta int32, timestamp int64, key, value []byte, h
 	for _, h := range headers {
 		size += varintSize(int64(len(h.Key))) + len(h.Key) + nullableSize(h.Value)
 	}
-	p := appendVarint(w.records, int64(size))
+	p := binary.AppendVarint(w.records, int64(size))
 	p = append(p, 0)
-	p = appendVarint(p, delta)
-	p = appendVarint(p, int64(offsetDelta))
+	p = binary.AppendVarint(p, delta)
+	p = binary.AppendVarint(p, int64(offsetDelta))
 	p = appendNullable(p, key)
 	p = appendNullable(p, value)
-	p = appendVarint(p, int64(len(headers)))
+	p = binary.AppendVarint(p, int64(len(headers)))
 	for _, h := range headers {
-		p = appendVarint(p, int64(len(h.Key)))
+		p = binary.AppendVarint(p, int64(len(h.Key)))
 		p = append(p, h.Key...)
 		p = appendNullable(p, h.Value)
 	}
@@ -97,7 +97,7 @@ func appendNullable(dst, b []byte) []byte {
 	if b == nil {
 		return append(dst, 1) // -1
 	}
-	return append(appendVarint(dst, int64(len(b))), b...)
+	return append(binary.AppendVarint(dst, int64(len(b))), b...)
 }
 
 // Count returns the number of records.
@@ -114,7 +114,7 @@ func (w *Builder) Build(dst []byte) (out []byte, b Batch, err error) {
 		return dst, nil, errors.New("record: no records in the batch")
 	}
 	at := len(dst)
-	dst = grow(dst, HeaderSize+len(w.records))[:at+HeaderSize]
+	dst = slices.Grow(dst, HeaderSize+len(w.records))[:at+HeaderSize]
 	if dst, err = w.compress(dst); err != nil {
 		return dst[:at], nil, fmt.Errorf("record: %s: %w", w.o.Codec, err)
 	}
@@ -178,9 +178,6 @@ func (w *Builder) compress(dst []byte) ([]byte, error) {
 	}
 	return dst, errors.New("unknown codec")
 }
-
-// grow makes room for n bytes behind dst. The length of dst stays.
-func grow(dst []byte, n int) []byte { return slices.Grow(dst, n) }
 
 type header struct {
 	baseOffset                  int64

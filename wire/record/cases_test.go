@@ -77,15 +77,15 @@ func deltas(deltas ...int64) (p []byte) {
 }
 
 func appendRecord(dst []byte, timestampDelta, offsetDelta int64, key, value []byte) []byte {
-	body := appendVarint([]byte{0}, timestampDelta)
-	body = appendVarint(body, offsetDelta)
+	body := binary.AppendVarint([]byte{0}, timestampDelta)
+	body = binary.AppendVarint(body, offsetDelta)
 	body = appendNullable(body, key)
 	body = appendNullable(body, value)
 	return frameRecord(dst, append(body, 0))
 }
 
 func frameRecord(dst, body []byte) []byte {
-	return append(appendVarint(dst, int64(len(body))), body...)
+	return append(binary.AppendVarint(dst, int64(len(body))), body...)
 }
 
 func gzipped(p []byte) []byte {
@@ -248,15 +248,15 @@ func verdicts(t testing.TB) []verdict {
 		{name: "record cut short", payload: wrap(None, 1, records(1)[:20]), code: codeInvalidRecord},
 		{name: "record length 0", payload: wrap(None, 1, []byte{0}), code: codeInvalidRecord},
 		{name: "record length -1", payload: wrap(None, 1, []byte{1, 0, 0, 0, 1, 1, 0}), code: codeInvalidRecord},
-		{name: "record length 2^31-1", payload: wrap(None, 1, append(appendVarint(nil, 1<<31-1), records(1)[1:]...)), code: codeInvalidRecord},
+		{name: "record length 2^31-1", payload: wrap(None, 1, append(binary.AppendVarint(nil, 1<<31-1), records(1)[1:]...)), code: codeInvalidRecord},
 		{name: "record length overlong", payload: wrap(None, 1, append([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, records(1)[1:]...)), code: codeInvalidRecord, kafka: unknownServerError},
 		{name: "record longer than its fields", payload: wrap(None, 1, frameRecord(nil, []byte{0, 0, 0, 1, 1, 0, 9, 9})), code: codeInvalidRecord},
 		{name: "key length beyond the record", payload: wrap(None, 1, frameRecord(nil, []byte{0, 0, 0, 100, 1, 0})), code: codeInvalidRecord},
 		{name: "key length -2", payload: wrap(None, 1, frameRecord(nil, []byte{0, 0, 0, 3, 1, 0})), code: codeInvalidRecord, kafka: accepted},
 		{name: "header count -1", payload: wrap(None, 1, frameRecord(nil, []byte{0, 0, 0, 1, 1, 1})), code: codeInvalidRecord},
-		{name: "header count 1000", payload: wrap(None, 1, frameRecord(nil, append([]byte{0, 0, 0, 1, 1}, appendVarint(nil, 1000)...))), code: codeInvalidRecord},
+		{name: "header count 1000", payload: wrap(None, 1, frameRecord(nil, append([]byte{0, 0, 0, 1, 1}, binary.AppendVarint(nil, 1000)...))), code: codeInvalidRecord},
 		{name: "header without key", payload: wrap(None, 1, frameRecord(nil, []byte{0, 0, 0, 1, 1, 2, 1, 1})), code: codeInvalidRecord},
-		{name: "header count 1000 in gzip", payload: wrap(Gzip, 1, gzipped(frameRecord(nil, append([]byte{0, 0, 0, 1, 1}, appendVarint(nil, 1000)...)))), code: codeInvalidRecord},
+		{name: "header count 1000 in gzip", payload: wrap(Gzip, 1, gzipped(frameRecord(nil, append([]byte{0, 0, 0, 1, 1}, binary.AppendVarint(nil, 1000)...)))), code: codeInvalidRecord},
 		{name: "more records than declared in gzip", payload: wrap(Gzip, 1, gzipped(records(2))), code: codeInvalidRecord},
 		{name: "fewer records than declared in gzip", payload: wrap(Gzip, 3, gzipped(records(2))), code: codeInvalidRecord},
 		{name: "gzip with a tail", payload: wrap(Gzip, 2, append(gzipped(records(2)), 1, 2, 3)), code: codeInvalidRecord, kafka: accepted},

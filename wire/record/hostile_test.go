@@ -111,7 +111,7 @@ func TestMaxRawIsExact(t *testing.T) {
 // Wrong lengths and counts cause no allocation.
 func TestLiesAllocateNothing(t *testing.T) {
 	xerial := append([]byte(xerialMagic), 0, 0, 0, 1, 0, 0, 0, 1)
-	giant := appendVarint(nil, math.MaxInt32)
+	giant := binary.AppendVarint(nil, math.MaxInt32)
 	for name, b := range map[string]Batch{
 		"snappy of 2 GiB":           wrap(Snappy, 1, append(binary.AppendUvarint(nil, math.MaxInt32), 0, 'x')),
 		"snappy of 4 GiB":           wrap(Snappy, 1, append(binary.AppendUvarint(nil, math.MaxUint32), 0, 'x')),
@@ -135,9 +135,9 @@ func TestLiesAllocateNothing(t *testing.T) {
 		"record of 2 GiB":           wrap(None, 1, append(bytes.Clone(giant), records(1)...)),
 		"record of 2 GiB in gzip":   wrap(Gzip, 1, gzipped(append(bytes.Clone(giant), records(1)...))),
 		"value of 2 GiB":            wrap(None, 1, frameRecord(nil, append(append([]byte{0, 0, 0, 1}, giant...), 0))),
-		"value of 2 GiB in gzip":    wrap(Gzip, 1, gzipped(append(appendVarint(nil, 1<<30), append(append([]byte{0, 0, 0, 1}, giant...), 0)...))),
+		"value of 2 GiB in gzip":    wrap(Gzip, 1, gzipped(append(binary.AppendVarint(nil, 1<<30), append(append([]byte{0, 0, 0, 1}, giant...), 0)...))),
 		"2^31-1 headers":            wrap(None, 1, frameRecord(nil, append([]byte{0, 0, 0, 1, 1}, giant...))),
-		"2^31-1 headers in gzip":    wrap(Gzip, 1, gzipped(append(appendVarint(nil, 1<<30), append([]byte{0, 0, 0, 1, 1}, giant...)...))),
+		"2^31-1 headers in gzip":    wrap(Gzip, 1, gzipped(append(binary.AppendVarint(nil, 1<<30), append([]byte{0, 0, 0, 1, 1}, giant...)...))),
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := limits()

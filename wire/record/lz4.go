@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/binary"
 	"io"
+	"slices"
 
 	"github.com/pierrec/lz4/v4"
 )
@@ -331,7 +332,7 @@ func appendLZ4Header(dst []byte) []byte {
 // it is.
 func appendLZ4Block(dst, p []byte, compress func(src, dst []byte) (int, error)) []byte {
 	at := len(dst)
-	dst = grow(dst, 4+lz4.CompressBlockBound(len(p)))
+	dst = slices.Grow(dst, 4+lz4.CompressBlockBound(len(p)))
 	size, err := compress(p, dst[at+4:cap(dst)])
 	length := uint32(size)
 	if err != nil || size == 0 || size >= len(p) {

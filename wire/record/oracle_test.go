@@ -299,7 +299,7 @@ func TestVarints(t *testing.T) {
 		for _, d := range []int64{-1, 0, 1} {
 			v := int64(1)<<bit + d
 			for _, v := range []int64{v, -v} {
-				p := appendVarint(nil, v)
+				p := binary.AppendVarint(nil, v)
 				if want := kbin.AppendVarlong(nil, v); !bytes.Equal(p, want) || varintSize(v) != len(want) {
 					t.Errorf("%d is written as %x, want %x", v, p, want)
 				}

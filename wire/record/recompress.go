@@ -91,9 +91,9 @@ func (b Batch) copyRecords(d *deflater, o *RecompressOptions) (base int64, err e
 		}
 		var head [1 + 3*maxVarint]byte
 		delta := time - base
-		p := appendVarint(head[:0], 1+int64(varintSize(delta))+int64(varintSize(int64(i)))+s.left)
-		p = appendVarint(append(p, 0), delta)
-		p = appendVarint(p, int64(i))
+		p := binary.AppendVarint(head[:0], 1+int64(varintSize(delta))+int64(varintSize(int64(i)))+s.left)
+		p = binary.AppendVarint(append(p, 0), delta)
+		p = binary.AppendVarint(p, int64(i))
 		d.put(p)
 		for s.left > 0 && !s.failed {
 			if len(c.win) == 0 && !c.refill() {

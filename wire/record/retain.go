@@ -1,8 +1,10 @@
 package record
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 )
 
 // NoHorizon is the delete horizon of a batch without one.
@@ -90,7 +92,7 @@ func (r *Retainer) sift(b Batch, maxRaw int64, n *Retained, keep func(offset int
 		n.Kept++
 		tombstone = tombstone || rec.Value == nil
 		largest = max(largest, rec.Timestamp)
-		r.kept = appendVarint(r.kept, int64(len(it.raw)))
+		r.kept = binary.AppendVarint(r.kept, int64(len(it.raw)))
 		r.kept = append(r.kept, it.raw...)
 	}
 	return tombstone, largest, it.Err()
@@ -115,15 +117,15 @@ func (r *Retainer) rebuild(dst []byte, b Batch, count int, horizon, largest int6
 		}
 		rest := body[1+m:]
 		delta = timestamp - base
-		records = appendVarint(records, int64(1+varintSize(delta)+len(rest)))
+		records = binary.AppendVarint(records, int64(1+varintSize(delta)+len(rest)))
 		records = append(records, body[0])
-		records = appendVarint(records, delta)
+		records = binary.AppendVarint(records, delta)
 		records = append(records, rest...)
 	}
 	r.w.records = records
 	r.w.o.Codec = b.Codec()
 	at := len(dst)
-	dst = grow(dst, HeaderSize+len(records))[:at+HeaderSize]
+	dst = slices.Grow(dst, HeaderSize+len(records))[:at+HeaderSize]
 	dst, err := r.w.compress(dst)
 	if err == nil && len(dst)-at > math.MaxInt32 {
 		err = fmt.Errorf("batch larger than 2 GiB")

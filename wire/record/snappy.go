@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/binary"
 	"io"
+	"slices"
 
 	"github.com/klauspost/compress/s2"
 )
@@ -181,7 +182,7 @@ func appendSnappyHeader(dst []byte) []byte {
 
 func appendSnappyBlock(dst, p []byte) []byte {
 	at := len(dst)
-	dst = grow(dst, 4+s2.MaxEncodedLen(len(p)))
+	dst = slices.Grow(dst, 4+s2.MaxEncodedLen(len(p)))
 	block := s2.EncodeSnappy(dst[at+4:cap(dst)], p)
 	binary.BigEndian.PutUint32(dst[at:at+4], uint32(len(block)))
 	return dst[:at+4+len(block)]

@@ -55,18 +55,7 @@ func longVarlong(p []byte) (v int64, n int) {
 func unzigzag32(u uint32) int32 { return int32(u>>1) ^ -int32(u&1) }
 func unzigzag64(u uint64) int64 { return int64(u>>1) ^ -int64(u&1) }
 
-// appendVarint appends v as a zigzag varint. An int32 and an int64 of the same value have the same
-// bytes.
-func appendVarint(dst []byte, v int64) []byte {
-	u := uint64(v)<<1 ^ uint64(v>>63)
-	for u >= 0x80 {
-		dst = append(dst, byte(u)|0x80)
-		u >>= 7
-	}
-	return append(dst, byte(u))
-}
-
-// varintSize returns the number of bytes that appendVarint writes.
+// varintSize returns the number of bytes that binary.AppendVarint writes.
 func varintSize(v int64) int {
 	n := 1
 	for u := uint64(v)<<1 ^ uint64(v>>63); u >= 0x80; u >>= 7 {

@@ -10,13 +10,8 @@ import (
 // CheckLog reads every batch of a log file. It returns ErrInvalid at a position where a consumer
 // could not continue. It calls read with the number of bytes after each batch.
 func CheckLog(ctx context.Context, fs vfs.FS, path string, read func(n int64)) error {
-	m, err := openMapped(fs, path)
-	if err != nil {
-		return err
-	}
-	defer m.close()
-	return guarded(path, func() error {
-		for p := m.b; len(p) > 0; {
+	return Content(fs, path, func(content []byte) error {
+		for p := content; len(p) > 0; {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
@@ -30,7 +25,7 @@ func CheckLog(ctx context.Context, fs vfs.FS, path string, read func(n int64)) e
 				return nil // space allocated ahead of the tail
 			}
 			if err != nil {
-				return fmt.Errorf("%s: %w at position %d: %w", path, ErrInvalid, len(m.b)-len(p), err)
+				return fmt.Errorf("%s: %w at position %d: %w", path, ErrInvalid, len(content)-len(p), err)
 			}
 			read(int64(e.Header.Size()))
 			p = rest

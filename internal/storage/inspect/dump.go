@@ -19,13 +19,8 @@ import (
 // the first bytes that are not a batch. It returns how many bytes follow there, without space
 // allocated ahead of the tail. An entry is valid only during the call of fn.
 func Batches(ctx context.Context, fs vfs.FS, path string, from, to int64, fn func(e *Entry) error) (rest int64, err error) {
-	m, err := openMapped(fs, path)
-	if err != nil {
-		return 0, err
-	}
-	defer m.close()
-	err = guarded(path, func() error {
-		p := m.b
+	err = Content(fs, path, func(content []byte) error {
+		p := content
 		for {
 			e, rest, err := next(p)
 			if err != nil {
@@ -35,7 +30,7 @@ func Batches(ctx context.Context, fs vfs.FS, path string, from, to int64, fn fun
 				return err
 			}
 			if e.Header.LastOffset() >= from && e.Header.BaseOffset() < to {
-				e.Position = int64(len(m.b) - len(p))
+				e.Position = int64(len(content) - len(p))
 				if err := fn(&e); err != nil {
 					return err
 				}
@@ -67,14 +62,9 @@ func Indexed(fs vfs.FS, path string, fn func(offset, value int64) error) error {
 	if err != nil {
 		return err
 	}
-	m, err := openMapped(fs, path)
-	if err != nil {
-		return err
-	}
-	defer m.close()
-	return guarded(path, func() error {
+	return Content(fs, path, func(content []byte) error {
 		if filepath.Ext(path) == ".timeindex" {
-			x := index.TimesIn(base, m.b)
+			x := index.TimesIn(base, content)
 			for i := range x.Len() {
 				timestamp, offset := x.At(i)
 				if err := fn(offset, timestamp); err != nil {
@@ -83,7 +73,7 @@ func Indexed(fs vfs.FS, path string, fn func(offset, value int64) error) error {
 			}
 			return nil
 		}
-		x := index.OffsetsIn(base, m.b)
+		x := index.OffsetsIn(base, content)
 		for i := range x.Len() {
 			if err := fn(x.At(i)); err != nil {
 				return err
@@ -312,14 +302,9 @@ func compatIndex(w *bufio.Writer, fs vfs.FS, path string) error {
 	if err != nil {
 		return err
 	}
-	m, err := openMapped(fs, path)
-	if err != nil {
-		return err
-	}
-	defer m.close()
-	return guarded(path, func() error {
+	return Content(fs, path, func(content []byte) error {
 		if filepath.Ext(path) == ".timeindex" {
-			x := index.Times{Base: base, Entries: m.b}
+			x := index.Times{Base: base, Entries: content}
 			for i := range x.Len() {
 				timestamp, offset := x.At(i)
 				if offset == base && i > 0 {
@@ -329,7 +314,7 @@ func compatIndex(w *bufio.Writer, fs vfs.FS, path string) error {
 			}
 			return nil
 		}
-		x := index.Offsets{Base: base, Entries: m.b}
+		x := index.Offsets{Base: base, Entries: content}
 		if x.Len() == 0 {
 			fmt.Fprintf(w, "%s is empty.\n", path)
 		}

@@ -72,13 +72,7 @@ func ReadStat(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n in
 }
 
 func (s *Stat) segment(ctx context.Context, fs vfs.FS, path string, producers map[int64]struct{}, read func(int64)) error {
-	m, err := openMapped(fs, path)
-	if err != nil {
-		return err
-	}
-	defer m.close()
-	return guarded(path, func() error {
-		rest := m.b
+	return Content(fs, path, func(rest []byte) error {
 		for {
 			e, behind, err := next(rest)
 			if err != nil {

@@ -390,15 +390,7 @@ func (v *verifier) segment(base, nextBase int64) error {
 	if v.out.noLogFile && base == v.out.Folder.Bases[0] {
 		return v.walk(nil)
 	}
-	m, err := openMapped(v.fs, v.path)
-	if err != nil {
-		return err
-	}
-	defer m.close()
-	if err := guarded(v.path, func() error { return v.walk(m.b) }); err != nil {
-		return err
-	}
-	return nil
+	return Content(v.fs, v.path, v.walk)
 }
 
 func (v *verifier) walk(b []byte) error {
@@ -674,13 +666,9 @@ func (v *verifier) hasOffsetGaps() bool {
 	}
 	v.looked = true
 	for _, base := range v.out.Folder.Bases {
-		path := segment.Path(v.out.Folder.Path, base, ".log")
-		m, err := openMapped(v.fs, path)
-		if err != nil {
-			continue
-		}
-		_ = guarded(path, func() error { // a page that cannot be read is reported by walk
-			for rest := m.b; !v.compacted; {
+		// walk reports a file or a page that cannot be read.
+		_ = Content(v.fs, segment.Path(v.out.Folder.Path, base, ".log"), func(rest []byte) error {
+			for !v.compacted {
 				e, behind, err := next(rest)
 				if err != nil {
 					break
@@ -691,7 +679,6 @@ func (v *verifier) hasOffsetGaps() bool {
 			}
 			return nil
 		})
-		m.close()
 		if v.compacted {
 			break
 		}

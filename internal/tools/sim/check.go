@@ -3,7 +3,6 @@ package sim
 import (
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/millrace/millrace/engine"
@@ -167,17 +166,16 @@ func (c *checker) look(n *node) {
 	if n.given && log.FlushedTo() > n.flushed {
 		c.w.fail("failed sync: broker %d counts %d as flushed, and its disk failed at %d", n.id, log.FlushedTo(), n.flushed)
 	}
-	if epoch, leads := p.Leads(); true {
-		if epoch < s.leaderEpoch {
-			c.w.fail("leader epochs: broker %d went from leader epoch %d to %d", n.id, s.leaderEpoch, epoch)
+	epoch, leads := p.Leads()
+	if epoch < s.leaderEpoch {
+		c.w.fail("leader epochs: broker %d went from leader epoch %d to %d", n.id, s.leaderEpoch, epoch)
+	}
+	s.leaderEpoch = epoch
+	if leads {
+		if other, ok := c.leaders[epoch]; ok && other != n.id {
+			c.w.fail("leader epochs: brokers %d and %d lead in epoch %d", other, n.id, epoch)
 		}
-		s.leaderEpoch = epoch
-		if leads {
-			if other, ok := c.leaders[epoch]; ok && other != n.id {
-				c.w.fail("leader epochs: brokers %d and %d lead in epoch %d", other, n.id, epoch)
-			}
-			c.leaders[epoch] = n.id
-		}
+		c.leaders[epoch] = n.id
 	}
 	if log.Ready() != nil {
 		s.doubt = s.doubt || s.known
@@ -255,10 +253,9 @@ func read(log *engine.Log, from, to int64) (list []place, err error) {
 		if err != nil {
 			return nil, err
 		}
-		b := make([]byte, s.Length)
-		_, err = s.ReadAt(b, 0)
+		b, err := copyOf(s)
 		s.Release()
-		if err != nil && err != io.EOF {
+		if err != nil {
 			return nil, err
 		}
 		if len(b) == 0 {

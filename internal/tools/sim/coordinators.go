@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -52,6 +53,15 @@ func (c *coordinators) now() int64 {
 }
 
 func (c *coordinators) alive() bool { return c.n.up && c.n.table == c.table }
+
+// whenReady calls again when p is ready, unless the broker has crashed meanwhile.
+func (c *coordinators) whenReady(p *replica.Partition, again func()) {
+	p.WhenReady(func() {
+		if c.alive() {
+			again()
+		}
+	})
+}
 
 // load begins to replay the partitions on the disk, and learn follows a change of the image, as the
 // broker does.
@@ -112,10 +122,7 @@ func (c *coordinators) decide(id string, patience int64, decide func(s *txn.Shar
 	result := wire.None
 	t := &coord.Task[txn.Shard]{Quick: c.n.w.r.IntN(2) == 0}
 	t.Respond = func(code wire.Code) {
-		if code == wire.None {
-			code = result
-		}
-		done(code)
+		done(cmp.Or(code, result))
 	}
 	t.Decide = func(s *txn.Shard, now int64) {
 		if result = decide(s, now); result != wire.ConcurrentTransactions || patience == 0 {
@@ -183,11 +190,6 @@ var passing = []wire.Code{wire.CoordinatorLoadInProgress, wire.CoordinatorNotAva
 // produce appends a batch of a transaction, as the broker does for a Produce request.
 func (c *coordinators) produce(s *step, done func(code wire.Code)) {
 	w := c.n.w
-	again := func() {
-		if c.alive() {
-			c.produce(s, done)
-		}
-	}
 	p := c.table.Lookup(dataTopic, s.partition)
 	if p == nil {
 		done(wire.NotLeaderOrFollower)
@@ -196,7 +198,7 @@ func (c *coordinators) produce(s *step, done func(code wire.Code)) {
 	g, needed, err := p.BeginVerification(s.producerID, s.epoch, s.sequence, s.adds, w.now)
 	switch {
 	case errors.Is(err, replica.ErrWait):
-		p.WhenReady(again)
+		c.whenReady(p, func() { c.produce(s, done) })
 	case err != nil:
 		done(c.codeOf(err))
 	case !needed:
@@ -218,11 +220,7 @@ func (c *coordinators) append(p *replica.Partition, s *step, g engine.Guard, don
 	ack := &replica.AckWaiter{Done: func(_ *replica.AckWaiter, err error) { done(c.codeOf(err)) }}
 	a, pending, err := p.Append(slices.Clone(s.batch), replica.AppendOptions{All: true, Now: c.n.w.now, Guard: g}, ack)
 	if errors.Is(err, replica.ErrWait) {
-		p.WhenReady(func() {
-			if c.alive() {
-				c.append(p, s, g, done)
-			}
-		})
+		c.whenReady(p, func() { c.append(p, s, g, done) })
 		return
 	}
 	if err == nil {
@@ -244,11 +242,7 @@ func (c *coordinators) commitOffset(s *step, done func(code wire.Code)) {
 	g, needed, err := p.BeginVerification(s.producerID, s.epoch, record.NoSequence, s.adds, w.now)
 	switch {
 	case errors.Is(err, replica.ErrWait):
-		p.WhenReady(func() {
-			if c.alive() {
-				c.commitOffset(s, done)
-			}
-		})
+		c.whenReady(p, func() { c.commitOffset(s, done) })
 		return
 	case err != nil:
 		done(c.codeOf(err))
@@ -267,10 +261,7 @@ func (c *coordinators) commitOffset(s *step, done func(code wire.Code)) {
 			t.Ready()
 		}
 		t.Respond = func(code wire.Code) {
-			if code == wire.None {
-				code = result
-			}
-			done(code)
+			done(cmp.Or(code, result))
 		}
 		c.groups.CommitTransactional(0, t, producer)
 	}
@@ -369,11 +360,7 @@ func (c *coordinators) endTransactions(at txn.Partition, ms []engine.Marker, don
 	}
 	pending, err := p.AppendMarkers(ms, c.n.w.now, errs, &replica.AckWaiter{Done: func(_ *replica.AckWaiter, err error) { finish(err) }})
 	if errors.Is(err, replica.ErrWait) {
-		p.WhenReady(func() {
-			if c.alive() {
-				c.endTransactions(at, ms, done)
-			}
-		})
+		c.whenReady(p, func() { c.endTransactions(at, ms, done) })
 		return
 	}
 	if err == nil {

@@ -78,12 +78,9 @@ func (w *world) moveIdle() {
 
 // inSync reports whether each partition has a leader and all its replicas.
 func (w *world) inSync() bool {
-	for _, p := range w.controller.partitions() {
-		if len(p.ISR) != len(p.Replicas) || p.Leader == meta.NoLeader || p.Reassignment != nil {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(w.controller.partitions(), func(p *meta.Partition) bool {
+		return len(p.ISR) != len(p.Replicas) || p.Leader == meta.NoLeader || p.Reassignment != nil
+	})
 }
 
 // settled reports whether every replica runs, is in sync, and knows that everything is committed.

@@ -211,10 +211,8 @@ func (t *transactions) checkWaits() {
 
 // settled reports whether no transaction is open and everything was read.
 func (t *transactions) settled() bool {
-	for _, o := range t.owners {
-		if !o.over {
-			return false
-		}
+	if slices.ContainsFunc(t.owners, func(o *owner) bool { return !o.over }) {
+		return false
 	}
 	for i := range t.readers {
 		if p := t.w.leading(dataTopic, int32(i)); p == nil || t.readers[i].position != p.Log().LogEnd() {
