@@ -130,7 +130,8 @@ func (w *world) compareTransactions(p *partition, want *secondreader.Log, batche
 			}
 		}
 		if !slices.Equal(got, expected) {
-			w.t.Fatalf("%s from %d to %d has the aborted transactions %v and so the committed offsets %v, want %v", p.dirName(), from, to, aborted, got, expected)
+			w.t.Fatalf("%s from %d to %d has the aborted transactions %v and so the committed offsets %v, want %v",
+				p.dirName(), from, to, aborted, got, expected)
 		}
 	}
 }
