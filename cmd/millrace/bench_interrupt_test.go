@@ -20,7 +20,7 @@ func TestInterruptedBenchPrintsWhatItHasMeasured(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			file, page, goals := filepath.Join(dir, "p1.json"), filepath.Join(dir, "p1.html"), filepath.Join(dir, "goals.yaml")
-			b := startCommand(t, nil, "bench", "run", "--mode", mode, "--name", "p1", "--rate", "200", "--warmup", "100ms", "--duration", "100h",
+			b := startCommand(t, nil, "bench", "run", "--mode", mode, "--name", "p1", "--rate", "200", "--warmup", "100ms", "--duration", "2h",
 				"--live", "plain", "--json", file, "--html", page)
 			b.run(t)
 			b.stderr.wait(t, "s, measure ")
@@ -32,7 +32,7 @@ func TestInterruptedBenchPrintsWhatItHasMeasured(t *testing.T) {
 			stored := testfile.Read(t, file)
 			var r bench.Result
 			decode(t, stored, "", &r)
-			// The figures are those of the time until the signal, not of the hundred hours.
+			// The figures are those of the time until the signal, not of the two hours.
 			if l := r.Load; !r.Interrupted || r.Sound() || r.Errors > 0 || l.Elapsed > time.Hour || l.Records == 0 || l.Achieved != float64(l.Records)/l.Elapsed.Seconds() ||
 				len(r.Series) > int(l.Elapsed/time.Second)+2 || r.Latency[bench.LatencyProduce] == nil {
 				t.Errorf("interrupted %v, %d errors, %d seconds, %+v", r.Interrupted, r.Errors, len(r.Series), l)
