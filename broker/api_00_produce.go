@@ -70,7 +70,7 @@ type produce struct {
 	named    bool // the response contains a topic name that is a view of the frame
 
 	needsRecompression bool // at least one batch has to be recompressed
-	recompressing      bool // the request counts in Node.recompressions
+	recompressing      bool // the request counts in brokerHalf.recompressions
 
 	txn produceTxn
 

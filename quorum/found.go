@@ -45,7 +45,7 @@ func (a *Introduction) Member(node int32) *meta.Node {
 //
 // If a response names a quorum, the node joins it. A new quorum is created by all configured nodes,
 // under three conditions: all have responded, none belongs to a quorum, and each sees the same
-// nodes with the same directories. So nodes with the same configured addresses never found two
+// nodes with the same directories. So nodes with the same configured addresses never create two
 // quorums, even if some restart or lose their disks meanwhile. An initial voter stores the result,
 // and reports it from then on, also after a crash.
 func FindQuorum(me *Introduction, asked []string, responses []*Introduction) (*Introduction, error) {

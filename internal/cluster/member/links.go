@@ -162,16 +162,16 @@ func askForStream(address string, dialer *peer.Dialer) (net.Conn, error) {
 	}
 	ask := binary.BigEndian.AppendUint32(nil, 2)
 	ask = binary.BigEndian.AppendUint16(ask, uint16(streamKey))
-	var onResponse [len(streamTaken)]byte
+	var response [len(streamTaken)]byte
 	err = conn.SetDeadline(time.Now().Add(streamTimeout))
 	if err == nil {
 		_, err = conn.Write(ask)
 	}
 	if err == nil {
-		_, err = io.ReadFull(conn, onResponse[:])
+		_, err = io.ReadFull(conn, response[:])
 	}
-	if err == nil && onResponse != streamTaken {
-		err = fmt.Errorf("unexpected response to a request for a stream: %x", onResponse)
+	if err == nil && response != streamTaken {
+		err = fmt.Errorf("unexpected response to a request for a stream: %x", response)
 	}
 	if err == nil {
 		err = conn.SetDeadline(time.Time{})
