@@ -63,3 +63,14 @@ func TestTheControllerHalfStartsAlone(t *testing.T) {
 	c.send(kmsg.NewPtrListGroupsRequest()) // an API of the broker half
 	c.mustClose()
 }
+
+// forward calls the column control if this node becomes the controller meanwhile, or finds none. A
+// decided API without that column would panic only then.
+func TestDecidedAPIsBelongToTheControllerHalf(t *testing.T) {
+	t.Parallel()
+	for _, a := range apis {
+		if a.decided && a.control == nil {
+			t.Errorf("%s is decided, so its handler must be in the column control", a.name)
+		}
+	}
+}
