@@ -51,6 +51,11 @@ func testProducer(t *testing.T, command ...string) {
 	// These are the partitions that Kafka's Java client chooses for the keys.
 	expectRecords(t, k.Records("orders"), "0 bob coffee", "0 carol juice", "1 alice cake: two", "1 alice tea")
 
+	p = start(t, k, "", command...)
+	p.send(strings.Repeat("long ", 100_000) + "\n")
+	p.input.Close()
+	p.expectEnd(0, "1 acknowledged, 0 failed\n")
+
 	refused := k.Fail(kafkatest.Produce, "TOPIC_AUTHORIZATION_FAILED")
 	p = start(t, k, "", command...)
 	p.send("bob:soup\n")

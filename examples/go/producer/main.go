@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"math"
 	"os"
 	"os/signal"
 	"strings"
@@ -44,7 +45,7 @@ func run() error {
 	var acknowledged, failed atomic.Int64
 	onResult := func(record *kgo.Record, err error) {
 		if err != nil {
-			log.Printf("%q was not acknowledged: %v", record.Value, err)
+			log.Printf("%.80q was not acknowledged: %v", record.Value, err)
 			failed.Add(1)
 			stop()
 			return
@@ -76,6 +77,7 @@ func run() error {
 // goroutine reads the lines, because a context cannot interrupt a read.
 func forEachLine(ctx context.Context, handle func(line string)) error {
 	input := bufio.NewScanner(os.Stdin)
+	input.Buffer(nil, math.MaxInt) // the client refuses a record that is too large; the default is 64 KiB
 	lines := make(chan string)
 	go func() {
 		defer close(lines)
