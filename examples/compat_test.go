@@ -3,9 +3,14 @@
 package examples
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/kafkatest"
 )
 
 // TestPython uses the client that `test/compat/setup.sh quick` installs.
@@ -19,6 +24,23 @@ func TestPython(t *testing.T) {
 	mustRun(t, "grep", "-xFf", "python/requirements.txt", "../test/compat/clients/python/requirements.txt") // the same version
 	t.Run("producer", func(t *testing.T) { testProducer(t, python, "python/producer.py") })
 	t.Run("group", func(t *testing.T) { testGroup(t, python, "python/group.py") })
+	t.Run("second Ctrl-C", func(t *testing.T) { testSecondInterrupt(t, python, "python/group.py") })
+}
+
+// Without a broker, librdkafka waits 45 s for its last commit. A second Ctrl-C ends that wait.
+func testSecondInterrupt(t *testing.T, command ...string) {
+	k := startBroker(t)
+	k.Fail(kafkatest.OffsetCommit, "COORDINATOR_LOAD_IN_PROGRESS")
+	k.Produce("orders", order("alice", "tea"))
+	p := start(t, k, "", command...)
+	const want = "partition 0, offset 0: alice ordered tea\n"
+	p.await(p.stdout, want)
+	k.Kill(1)
+	_ = p.cmd.Process.Signal(os.Interrupt)                     // expectEnd reports a process that has ended
+	uncaught := regexp.MustCompile(`SigCgt:\s\w+[014589cd]\n`) // SIGINT is the bit 0x2
+	wait.For(t, "the end of the handler", func() bool { return uncaught.MatchString(p.read(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))) })
+	_ = p.cmd.Process.Signal(os.Interrupt)
+	p.expectEnd(-1, want)
 }
 
 // TestJava gets the client from java/pom.xml, as the README does. It compiles the programs once for

@@ -22,8 +22,14 @@ def handle(message: Message) -> None:
 def main() -> None:
     # A signal only sets a flag. KeyboardInterrupt could interrupt the work on a record.
     stopping = threading.Event()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: stopping.set())
+
+    def on_signal(number: int, _frame: object) -> None:
+        stopping.set()
+        # A second Ctrl-C ends the process at once. Without a broker, close waits for its commit.
+        signal.signal(number, signal.SIG_DFL)
+
+    signal.signal(signal.SIGINT, on_signal)
+    signal.signal(signal.SIGTERM, on_signal)
 
     consumer = Consumer({
         "bootstrap.servers": os.environ.get("KAFKA_BROKERS") or "127.0.0.1:9092",
