@@ -8,7 +8,7 @@ ROUNDS      ?= 200
 HOURS       ?= 2
 VERSION     := $(shell cat cmd/millrace/version.txt)
 # In a source archive git has written the commit into archive.txt.
-COMMIT      := $(shell [ -e .git ] && git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null || grep -v '[$$]' cmd/millrace/archive.txt)
+COMMIT      := $(shell [ -e .git ] && git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null || grep -v '[$$]' cmd/millrace/archive.txt | cut -c-7)
 LDFLAGS     := -s -w -X main.version=$(VERSION) -X main.commit=$(COMMIT)
 export CGO_ENABLED ?= 0
 # The tests get these flags, too, so that they reuse the packages compiled for the binary. The linker would drop DWARF anyway.

@@ -49,7 +49,7 @@ func commitString() string {
 func commitOfSource(archive string, info *debug.BuildInfo) string {
 	const short, inPseudoVersion = 7, 12 // lengths of a hash
 	if !strings.Contains(archive, "$") {
-		return strings.TrimSpace(archive)
+		return fmt.Sprintf("%.*s", short, strings.TrimSpace(archive)) // git chooses the length by the size of the repository
 	}
 	settings := map[string]string{}
 	for _, s := range info.Settings {

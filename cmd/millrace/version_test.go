@@ -28,6 +28,7 @@ func TestEachKindOfSourceTellsItsCommit(t *testing.T) {
 	for _, c := range []struct{ name, archive, module, revision, modified, want string }{
 		{"clone", placeholder, "(devel)", hash, "false", "1a2b3c4"},
 		{"changed clone", placeholder, "(devel)", hash, "true", "1a2b3c4-dirty"},
+		{"archive of a large repository", "76543210\n", "(devel)", "", "", "7654321"},
 		{"archive in another clone", "7654321\n", "(devel)", hash, "true", "7654321"},
 		{"go install of a commit", placeholder, "v0.0.0-20260102030405-1a2b3c4d5e6f", "", "", "1a2b3c4"},
 		{"go install of a tag", placeholder, "v0.4.0-rc.1", "", "", ""},
