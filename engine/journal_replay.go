@@ -226,8 +226,8 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 	j.sequence = (last/runStep + 1) * runStep
 	j.settledOnDisk = max(settled, 1)
 	j.settled.Store(j.settledOnDisk)
-	for dirName, x := range r.logs {
-		if !d.needsRedo(dirName, x) {
+	for _, dirName := range slices.Sorted(maps.Keys(r.logs)) { // in a fixed order, so that a seed can be replayed
+		if !d.needsRedo(dirName, r.logs[dirName]) {
 			delete(r.logs, dirName)
 		}
 	}

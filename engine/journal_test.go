@@ -73,6 +73,30 @@ func TestOneFlushCoversManyPartitions(t *testing.T) {
 	}
 }
 
+// A start creates lost partition directories in the order of their names.
+func TestLostDirectoriesReturnInAFixedOrder(t *testing.T) {
+	w := journalWorld(t)
+	var logs []*Log
+	var want, got []string
+	for i := range 20 {
+		l := w.d.Log(fmt.Sprint("t", 10+i), testID, 0, Config{Durable: true})
+		w.mustAppend(l, batch(1, 10, w.now), 1)
+		logs, want = append(logs, l), append(want, l.files.path(""))
+	}
+	w.commit(logs...)
+	w = newWorld(t, w.mem().CrashClone(rand.New(rand.NewPCG(1, 2)), 0), w.path)
+	w.boot = "boot-2"
+	w.mem().SetHook(func(op, name string) error {
+		if op == "mkdir" && slices.Contains(want, name) {
+			got = append(got, name)
+		}
+		return nil
+	})
+	if w.open(); !slices.Equal(got, want) {
+		t.Errorf("created %v, want %v", got, want)
+	}
+}
+
 func containsLine(b []byte, line string) bool {
 	return slices.Contains(strings.Split(string(b), "\n"), line)
 }
