@@ -72,6 +72,8 @@ type Slice struct {
 	Pin      *Pin
 	Position int64 // position in the file
 	Length   int
+	// Asked means that the kernel has just reported the whole range as cached.
+	Asked bool
 }
 
 // Release drops the reference to the file.
