@@ -1,0 +1,47 @@
+package writepath
+
+import "testing"
+
+func TestALogAloneSyncsItsFilesAfterALargeCommit(t *testing.T) {
+	var c Commits
+	if !c.Journal(Large, true) || c.Journal(Large+1, false) {
+		t.Fatal("the limit is not Large")
+	}
+	for i := range OwnAfterLarge {
+		if !c.Journal(1, false) || c.Journal(1, true) {
+			t.Fatalf("small commit %d: the journal must take it only beside another log", i)
+		}
+	}
+	if !c.Journal(1, true) {
+		t.Error("the log does not return to the journal")
+	}
+}
+
+func TestDirectWritesFollowTheCredit(t *testing.T) {
+	limits := Limits{Batch: 100, Credit: 1600}
+	var s Stream
+	for _, step := range []struct {
+		what                      string
+		batches, bytes            int
+		mayWait                   bool
+		lagged                    int64
+		starts, continues, spills bool
+	}{
+		{"almost a stream", 15, 100, true, 0, false, true, false},
+		{"a stream", 2, 100, true, 0, true, true, false},
+		{"some small batches", SmallBatches - 1, 99, true, 0, false, true, false},
+		{"one more", 1, 99, true, 0, false, false, false},
+		{"a stream again", 16, 100, true, 0, true, true, false},
+		{"a batch that may not wait", 1, 100, false, 0, false, false, false},
+		{"a lagging reader", 1, 100, true, 1 << 30, false, false, true},
+		{"its debt has a limit", 16*(largestDebt+1) - 1, 100, true, 0, true, true, false},
+	} {
+		var spills bool
+		for range step.batches {
+			spills = s.Append(limits, step.bytes, step.mayWait, step.lagged)
+		}
+		if s.Starts(limits) != step.starts || s.Continues() != step.continues || spills != step.spills {
+			t.Errorf("%s: starts %v, continues %v, spills %v", step.what, s.Starts(limits), s.Continues(), spills)
+		}
+	}
+}
