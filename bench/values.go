@@ -20,8 +20,10 @@ const filler = `{"time":"2024-05-17T08:31:59Z","level":"info","service":"checkou
 // for a word.
 var shapes = map[string][]string{
 	"json": {
-		`{"time":"2026-05-1#T1#:##:##.###Z","service":"~","event":"~.~","user":"@@@@@@@@-@@@@-4@@@-9@@@-@@@@@@@@@@@@","amount":##.##,"tags":["~","~"],"note":"~ ~ ~ ~"}`,
-		`{"time":"2026-05-1#T1#:##:##.###Z","service":"~","event":"~.failed","user":"@@@@@@@@-@@@@-4@@@-9@@@-@@@@@@@@@@@@","retry":#,"cause":{"code":5##,"text":"~ ~ ~ ~ ~"}}`,
+		`{"time":"2026-05-1#T1#:##:##.###Z","service":"~","event":"~.~","user":"@@@@@@@@-@@@@-4@@@-9@@@-@@@@@@@@@@@@",` +
+			`"amount":##.##,"tags":["~","~"],"note":"~ ~ ~ ~"}`,
+		`{"time":"2026-05-1#T1#:##:##.###Z","service":"~","event":"~.failed","user":"@@@@@@@@-@@@@-4@@@-9@@@-@@@@@@@@@@@@",` +
+			`"retry":#,"cause":{"code":5##,"text":"~ ~ ~ ~ ~"}}`,
 		`{"time":"2026-05-1#T1#:##:##.###Z","service":"~","event":"page.view","session":"@@@@@@@@@@@@@@@@","path":"/~/~/####","took_ms":###,"cached":true}`,
 	},
 	"log": {

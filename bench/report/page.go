@@ -91,7 +91,8 @@ func (d *Document) data(p *page) error {
 	if err != nil {
 		return err
 	}
-	p.put(`<section id="data"><h2>Data</h2><p>This page contains the result files with their histograms as JSON, in the element <code>#raw</code>. <button type="button" id="download" hidden>Save them as a file</button></p>`)
+	p.put(`<section id="data"><h2>Data</h2><p>This page contains the result files with their histograms as JSON, in the element <code>#raw</code>. ` +
+		`<button type="button" id="download" hidden>Save them as a file</button></p>`)
 	p.put(`<p class="quiet">The last run began at %s.</p></section><script type="application/json" id="raw">%s</script>`, d.newest().UTC().Format("2006-01-02 15:04:05 UTC"), markup(text))
 	return nil
 }

@@ -125,7 +125,8 @@ func (c *cell) notes(p *page) {
 			p.put(`<p class="note"><b>%s</b>: %s.</p>`, t.name, measured(r))
 		}
 		if r := t.first(); r.Load.Asked == 0 {
-			p.put(`<p class="note"><b>%s</b>: without a rate, each record waits for the previous ones (closed loop). A stall then hides the records that it delayed, so these latencies are lower than at a fixed rate.</p>`, t.name)
+			p.put(`<p class="note"><b>%s</b>: without a rate, each record waits for the previous ones (closed loop). `+
+				`A stall then hides the records that it delayed, so these latencies are lower than at a fixed rate.</p>`, t.name)
 		}
 	}
 }

@@ -47,8 +47,8 @@ func NewProduce() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "produce TOPIC [FILE...] [-k KEY | -K DELIMITER] [-H key=value]... [-p PARTITION] [-z CODEC]",
 		Short: "Send each line of stdin, or whole files, as records",
-		Long: `Send each line of stdin as a record, or each FILE as one record. The key decides the partition, as in the Java client. Without a key the client fills a
-batch for one partition, and then goes on to another partition. The exit code is 1 if a record was not acknowledged.`,
+		Long: `Send each line of stdin as a record, or each FILE as one record. The key decides the partition, as in the Java client. Without a key the
+client fills a batch for one partition, and then goes on to another partition. The exit code is 1 if a record was not acknowledged.`,
 		Example: `  echo hello | millrace produce greetings
   millrace produce orders -K : < orders.txt          # key:value
   tail -f app.log | millrace produce logs -k web-1 -H env=prod -z zstd`,
