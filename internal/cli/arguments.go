@@ -24,10 +24,8 @@ func Needs(names ...string) cobra.PositionalArgs {
 		if len(args) > len(names) && !many {
 			return fmt.Errorf("unexpected argument %q", args[len(names)])
 		}
-		for _, arg := range args {
-			if arg == "" {
-				return fmt.Errorf("empty argument")
-			}
+		if slices.Contains(args, "") {
+			return fmt.Errorf("empty argument")
 		}
 		return nil
 	}

@@ -143,20 +143,18 @@ func flagUsages(flags *pflag.FlagSet) (text string) {
 	// The flags of the command itself come before those for TLS and the login, which many commands
 	// have.
 	order = slices.DeleteFunc(order, func(name string) bool { return name == SecurityFlagGroup })
-	var b strings.Builder
-	if security := groups[SecurityFlagGroup]; security != nil {
-		defer func() { text += "\n" + SecurityFlagGroup + ":\n" + security.FlagUsagesWrapped(helpWidth) }()
-	}
-	if len(order) == 0 {
-		return "Flags:\n" + groups[""].FlagUsages()
-	}
 	for _, name := range order {
-		b.WriteString(name + ":\n" + groups[name].FlagUsagesWrapped(helpWidth) + "\n")
+		text += name + ":\n" + groups[name].FlagUsagesWrapped(helpWidth) + "\n"
 	}
-	if rest := groups[""]; rest != nil {
-		b.WriteString("Other flags:\n" + rest.FlagUsages())
+	if rest := groups[""]; len(order) == 0 {
+		text = "Flags:\n" + rest.FlagUsages()
+	} else if rest != nil {
+		text += "Other flags:\n" + rest.FlagUsages()
 	}
-	return b.String()
+	if security := groups[SecurityFlagGroup]; security != nil {
+		text += "\n" + SecurityFlagGroup + ":\n" + security.FlagUsagesWrapped(helpWidth)
+	}
+	return text
 }
 
 // SecurityFlagGroup is the title of the flags for TLS and SASL in a help text.

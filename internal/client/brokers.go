@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -57,6 +58,15 @@ func (cl *Cluster) describeBrokers(ctx context.Context) (id string, all []Broker
 	}
 	slices.SortFunc(all, func(a, b BrokerState) int { return cmp.Compare(a.ID, b.ID) })
 	return id, all, withFenced, nil
+}
+
+// BrokerIDs returns the ids of the running brokers in order, as the names of their resources.
+func (cl *Cluster) BrokerIDs(ctx context.Context) (ids []string, err error) {
+	brokers, err := cl.ListBrokers(ctx)
+	for _, id := range brokers.NodeIDs() {
+		ids = append(ids, fmt.Sprint(id))
+	}
+	return ids, err
 }
 
 // KafkaRelease returns the Kafka release with exactly these APIs, or nil.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -113,10 +113,7 @@ func (cl *Cluster) Partitions(ctx context.Context, topics ...string) ([]Partitio
 
 // Compare orders partitions by topic, and then by number.
 func (n PartitionName) Compare(other PartitionName) int {
-	if c := strings.Compare(n.Topic, other.Topic); c != 0 {
-		return c
-	}
-	return int(n.Partition - other.Partition)
+	return cmp.Or(strings.Compare(n.Topic, other.Topic), cmp.Compare(n.Partition, other.Partition))
 }
 
 // EmptyIfNil converts nil to an empty list. In the results nil means that the brokers do not return
@@ -140,16 +137,12 @@ func (cl *Cluster) partitionsOfMetadata(ctx context.Context, topics ...string) (
 		if t.Err != nil && !errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
 			return nil, fmt.Errorf("%s: %w", t.Topic, t.Err)
 		}
-		all = append(all, statesOf(t)...)
+		for _, p := range t.Partitions.Sorted() {
+			all = append(all, PartitionState{PartitionName: PartitionName{t.Topic, p.Partition}, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
+				Replicas: p.Replicas, ISR: p.ISR, Err: p.Err})
+		}
 	}
 	return all, nil
-}
-
-func statesOf(t kadm.TopicDetail) (all []PartitionState) {
-	for _, p := range t.Partitions.Sorted() {
-		all = append(all, PartitionState{PartitionName: PartitionName{t.Topic, p.Partition}, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, Err: p.Err})
-	}
-	return all
 }
 
 // MinISR returns min.insync.replicas of the topics of the partitions. A value that nobody has set
@@ -212,14 +205,18 @@ func TopicsOf(all []PartitionState) []string {
 
 // FormatPartitions formats the first few partitions of a list.
 func FormatPartitions(list []PartitionName) string {
-	const shown = 5
 	var names []string
-	for i, p := range list {
-		if i == shown && len(list) > shown+1 {
-			names = append(names, fmt.Sprintf("and %d more", len(list)-shown))
-			break
-		}
+	for _, p := range list {
 		names = append(names, p.String())
+	}
+	return FirstFew(names)
+}
+
+// FirstFew joins names. Of a long list it shows five, and the number of the others.
+func FirstFew(names []string) string {
+	const shown = 5
+	if len(names) > shown+1 {
+		return fmt.Sprintf("%s, and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
 	}
 	return strings.Join(names, ", ")
 }

@@ -131,14 +131,21 @@ func (q *QuorumState) Behind() []int32 {
 	return ids
 }
 
+// VoterIDs returns the ids of the voters in order.
+func (q *QuorumState) VoterIDs() (ids []int32) {
+	for _, v := range q.Voters {
+		ids = append(ids, v.ID)
+	}
+	return ids
+}
+
 // Sentence describes the quorum on one line.
 func (q *QuorumState) Sentence() string {
-	var voters []int32
 	var lag int64
 	for _, v := range q.Voters {
-		voters, lag = append(voters, v.ID), max(lag, v.Lag)
+		lag = max(lag, v.Lag)
 	}
-	s := fmt.Sprintf("%d, epoch %d; voters %s", q.Leader, q.Epoch, text.JoinNumbers(voters))
+	s := fmt.Sprintf("%d, epoch %d; voters %s", q.Leader, q.Epoch, text.JoinNumbers(q.VoterIDs()))
 	if len(q.Voters) > 1 {
 		s += ", largest lag " + text.Counted(int(lag), "record")
 	}

@@ -154,6 +154,16 @@ func (cl *Cluster) Settings(ctx context.Context, r Resource) ([]Setting, error) 
 	return settings, nil
 }
 
+// ValueOf returns the value of one setting. It returns "" if the resource does not have it, or if
+// the settings cannot be read.
+func (cl *Cluster) ValueOf(ctx context.Context, r Resource, name string) string {
+	settings, _ := cl.Settings(ctx, r) // after an error the list is empty
+	if at := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == name }); at >= 0 {
+		return OrEmpty(settings[at].Value)
+	}
+	return ""
+}
+
 // topicDefault returns Kafka's default of a topic setting. Brokers do not return it if the default
 // comes from a broker setting with another unit.
 func topicDefault(name string) *string {
@@ -186,16 +196,9 @@ func (cl *Cluster) CheckBrokerExists(ctx context.Context, r Resource) error {
 	if r.Kind != kmsg.ConfigResourceTypeBroker && r.Kind != kmsg.ConfigResourceTypeBrokerLogger || r.Name == "" {
 		return nil
 	}
-	brokers, err := cl.ListBrokers(ctx)
-	if err != nil {
+	ids, err := cl.BrokerIDs(ctx)
+	if err != nil || slices.Contains(ids, r.Name) {
 		return err
-	}
-	var ids []string
-	for _, id := range brokers.NodeIDs() {
-		ids = append(ids, fmt.Sprint(id))
-	}
-	if slices.Contains(ids, r.Name) {
-		return nil
 	}
 	if _, all, err := cl.AllBrokers(ctx); err == nil && slices.ContainsFunc(all, func(b BrokerState) bool { return fmt.Sprint(b.ID) == r.Name }) {
 		return NewError(BrokerDown, "broker_away", "broker %s does not run, and only this broker can return its settings (running: %s)",

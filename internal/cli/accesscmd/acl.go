@@ -254,19 +254,11 @@ func listACLs(ctx context.Context, cl *client.Cluster, request *kmsg.DescribeACL
 
 // aclError returns the error of a response about ACLs, or nil.
 func aclError(code int16, message *string) error {
-	err := kerr.ErrorForCode(code)
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, kerr.SecurityDisabled):
+	if code == kerr.SecurityDisabled.Code {
 		return cli.NewFailure(cli.ExitFailed, "security_disabled", "the brokers do not check permissions, so there are no ACLs",
 			"set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users on each broker")
-	case message != nil && *message != "" && !errors.Is(err, kerr.ClusterAuthorizationFailed):
-		f := cli.Explain(err)
-		f.Message = client.KafkaError(err, *message)
-		return f
 	}
-	return err
+	return responseError(code, message)
 }
 
 func newACLAdd() *cobra.Command {

@@ -45,13 +45,16 @@ func NewQuota() *cobra.Command {
 }
 
 type (
-	// quotaRow has the quotas of an entity. A name is null if the entity has none of that type, and
+	// entityNames identifies an entity. A name is null if the entity has none of that type, and
 	// "<default>" for the default.
+	entityNames struct {
+		User     *string `json:"user"`
+		ClientID *string `json:"client_id"`
+		IP       *string `json:"ip"`
+	}
 	quotaRow struct {
-		User     *string            `json:"user"`
-		ClientID *string            `json:"client_id"`
-		IP       *string            `json:"ip"`
-		Quotas   map[string]float64 `json:"quotas"`
+		entityNames
+		Quotas map[string]float64 `json:"quotas"`
 	}
 	quotaList struct {
 		Schema string     `json:"schema"`
@@ -61,6 +64,18 @@ type (
 
 // defaultName stands for the default in place of a name, as in Kafka's tools.
 const defaultName = "<default>"
+
+// set sets the name of one type. nil means the default.
+func (e *entityNames) set(kind string, name *string) {
+	switch name = cmp.Or(name, new(defaultName)); kind {
+	case meta.QuotaUser:
+		e.User = name
+	case meta.QuotaClientID:
+		e.ClientID = name
+	case meta.QuotaIP:
+		e.IP = name
+	}
+}
 
 // quotaFlags name the clients of a quota.
 type quotaFlags struct{ user, client, ip string }
@@ -159,22 +174,14 @@ func listQuotas(ctx context.Context, cl *client.Cluster, entity map[string]*stri
 	if err != nil {
 		return nil, err
 	}
-	if err := quotaError(response.ErrorCode, response.ErrorMessage); err != nil {
+	if err := responseError(response.ErrorCode, response.ErrorMessage); err != nil {
 		return nil, err
 	}
 	rows := []quotaRow{}
 	for _, e := range response.Entries {
 		row := quotaRow{Quotas: map[string]float64{}}
 		for _, part := range e.Entity {
-			name := cmp.Or(part.Name, kmsg.StringPtr(defaultName))
-			switch part.Type {
-			case meta.QuotaUser:
-				row.User = name
-			case meta.QuotaClientID:
-				row.ClientID = name
-			case meta.QuotaIP:
-				row.IP = name
-			}
+			row.set(part.Type, part.Name)
 		}
 		for _, v := range e.Values {
 			row.Quotas[v.Key] = v.Value
@@ -187,7 +194,8 @@ func listQuotas(ctx context.Context, cl *client.Cluster, entity map[string]*stri
 	return rows, nil
 }
 
-func quotaError(code int16, message *string) error {
+// responseError returns the error of a response about quotas or ACLs, or nil.
+func responseError(code int16, message *string) error {
 	err := kerr.ErrorForCode(code)
 	if err == nil || message == nil || *message == "" || errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return err
@@ -204,11 +212,9 @@ type (
 		After  *float64 `json:"after"`
 	}
 	quotaChanges struct {
-		Schema   string        `json:"schema"`
-		User     *string       `json:"user"`
-		ClientID *string       `json:"client_id"`
-		IP       *string       `json:"ip"`
-		Changes  []quotaChange `json:"changes"`
+		Schema string `json:"schema"`
+		entityNames
+		Changes []quotaChange `json:"changes"`
 	}
 )
 
@@ -233,14 +239,12 @@ func newQuotaSet() *cobra.Command {
 		}
 		var ops []kmsg.AlterClientQuotasRequestEntryOp
 		for _, text := range args {
-			op := kmsg.NewAlterClientQuotasRequestEntryOp()
 			key, value, ok := strings.Cut(text, "=")
 			n, err := strconv.ParseFloat(value, 64)
 			if !ok || key == "" || err != nil {
 				return cli.Usage(c, fmt.Errorf("%s: expected KEY=NUMBER, such as producer_byte_rate=1048576", text))
 			}
-			op.Key, op.Value = key, n
-			ops = append(ops, op)
+			ops = append(ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Value: n})
 		}
 		return alterQuotas(c.Context(), flags, entity, ops, "millrace.quota.set/v1", *output)
 	}
@@ -286,9 +290,7 @@ func newQuotaRemove() *cobra.Command {
 		}
 		var ops []kmsg.AlterClientQuotasRequestEntryOp
 		for _, key := range keys {
-			op := kmsg.NewAlterClientQuotasRequestEntryOp()
-			op.Key, op.Remove = key, true
-			ops = append(ops, op)
+			ops = append(ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Remove: true})
 		}
 		return alterQuotas(c.Context(), flags, entity, ops, "millrace.quota.remove/v1", *output)
 	}
@@ -331,15 +333,7 @@ func alterQuotas(ctx context.Context, flags *connect.Flags, entity map[string]*s
 		part := kmsg.NewAlterClientQuotasRequestEntryEntity()
 		part.Type, part.Name = kind, entity[kind]
 		entry.Entity = append(entry.Entity, part)
-		name := cmp.Or(entity[kind], kmsg.StringPtr(defaultName))
-		switch kind {
-		case meta.QuotaUser:
-			document.User = name
-		case meta.QuotaClientID:
-			document.ClientID = name
-		case meta.QuotaIP:
-			document.IP = name
-		}
+		document.set(kind, entity[kind])
 	}
 	entry.Ops = ops
 	request.Entries = append(request.Entries, entry)
@@ -348,7 +342,7 @@ func alterQuotas(ctx context.Context, flags *connect.Flags, entity map[string]*s
 		return err
 	}
 	for _, e := range response.Entries {
-		err := quotaError(e.ErrorCode, e.ErrorMessage)
+		err := responseError(e.ErrorCode, e.ErrorMessage)
 		if err == nil {
 			continue
 		}

@@ -2,6 +2,7 @@
 package accesscmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -352,10 +353,7 @@ func (p *userDeletions) carryOut(ctx context.Context, cl *client.Cluster, found 
 			return err
 		}
 	}
-	if err != nil {
-		return err
-	}
-	return cli.AllFailures(failed)
+	return cmp.Or(err, cli.AllFailures(failed))
 }
 
 // deleteUser removes every credential of a user.

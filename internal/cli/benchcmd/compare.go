@@ -44,8 +44,9 @@ better. The exit code is 3 if one of them applies or a new result was not verifi
 		var sides [2][]*bench.Result
 		for i, path := range args {
 			var err error
-			if sides[i], err = readResults(path); err != nil {
-				return err
+			if sides[i], err = trial.ReadResults(path); err != nil {
+				return cli.NewFailure(cli.ExitFailed, "no_result", err.Error(),
+					"use files of `millrace bench run --json FILE` or `millrace bench suite --dir DIR`")
 			}
 		}
 		changes, err := trial.Compare(sides[0], sides[1], demands)
@@ -63,18 +64,6 @@ better. The exit code is 3 if one of them applies or a new result was not verifi
 		return outcome(changes.Judged)
 	}
 	return c
-}
-
-// readResults reads result files, and all result files in directories.
-func readResults(paths ...string) (all []*bench.Result, err error) {
-	for _, path := range paths {
-		some, err := trial.ReadResults(path)
-		if err != nil {
-			return nil, cli.NewFailure(cli.ExitFailed, "no_result", err.Error(), "use files of `millrace bench run --json FILE` or `millrace bench suite --dir DIR`")
-		}
-		all = append(all, some...)
-	}
-	return all, nil
 }
 
 func printChanges(w io.Writer, c *trial.Changes) error {

@@ -129,12 +129,11 @@ func (f *floorFlags) run(c *cobra.Command, args []string) error {
 		}
 	}
 	if *f.out.output != "text" {
-		return f.out.write(results...)
+		err = f.out.store(results)
+	} else if err = printFloor(os.Stdout, results); err == nil {
+		err = f.out.files(results)
 	}
-	if err := printFloor(os.Stdout, results); err != nil {
-		return err
-	}
-	if err := f.out.files(results); err != nil {
+	if err != nil {
 		return err
 	}
 	return f.out.judge(results)

@@ -48,16 +48,14 @@ func (t *namedTargets) with(c *cobra.Command, args []string, f func(context.Cont
 		return err
 	}
 	var targets []bench.Target
-	names := map[string]bool{}
 	for _, arg := range args {
 		target, err := trial.ParseTarget(arg)
 		if err != nil {
 			return cli.Usage(c, err)
 		}
-		if names[target.Name] {
+		if slices.ContainsFunc(targets, func(t bench.Target) bool { return t.Name == target.Name }) {
 			return cli.Usage(c, fmt.Errorf("there are two targets with the name %s", target.Name))
 		}
-		names[target.Name] = true
 		targets = append(targets, target)
 	}
 	for _, text := range t.metrics {

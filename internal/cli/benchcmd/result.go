@@ -60,14 +60,6 @@ func (r *resultFlags) check(c *cobra.Command) error {
 	return benchrun.CheckFiles(c, map[string]string{"json": r.json, "html": r.html})
 }
 
-// write prints and stores results, and returns an error if one of them is not valid.
-func (r *resultFlags) write(results ...*bench.Result) error {
-	if err := r.store(results); err != nil {
-		return err
-	}
-	return r.judge(results)
-}
-
 // store prints results and writes the result files.
 func (r *resultFlags) store(results []*bench.Result) error {
 	if err := r.print(os.Stdout, results); err != nil {
@@ -183,7 +175,7 @@ func parseSLOs(c *cobra.Command, texts []string) (all []trial.SLO, err error) {
 	return all, nil
 }
 
-// writeJudged is like write, and also judges objectives. A failure of the verification comes first.
+// writeJudged stores a result, and judges it and the objectives. A failed verification comes first.
 func (r *resultFlags) writeJudged(result *bench.Result, objectives []trial.SLO) error {
 	if err := r.store([]*bench.Result{result}); err != nil {
 		return err

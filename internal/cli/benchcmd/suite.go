@@ -147,19 +147,15 @@ func chosenCells(suite string, names []string) ([]trial.Cell, error) {
 	}
 	var some []trial.Cell
 	var all []string
+	for _, cell := range cells {
+		all = append(all, cell.Name)
+	}
 	for _, name := range names {
-		found := false
-		for _, cell := range cells {
-			if cell.Name == name {
-				some, found = append(some, cell), true
-			}
-		}
-		if !found {
-			for _, cell := range cells {
-				all = append(all, cell.Name)
-			}
+		at := slices.Index(all, name)
+		if at < 0 {
 			return nil, fmt.Errorf("--cell %s: not in suite %s (allowed %s)", name, suite, strings.Join(all, ", "))
 		}
+		some = append(some, cells[at])
 	}
 	return some, nil
 }

@@ -16,7 +16,6 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
-	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 	"github.com/millrace/millrace/internal/cli/clusterinfo"
 	"github.com/millrace/millrace/internal/cli/connect"
@@ -43,7 +42,7 @@ exist yet, such as __consumer_offsets before the first group.
   millrace cluster decommission 2 --throttle 50MB/s
   millrace cluster decommission 2 --cancel`,
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: connect.Complete(status.EveryBroker),
+		ValidArgsFunction: connect.Complete(connect.EveryBroker),
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	f := addPlanFlags(c, "keep the node: cancel its moves, and remove the throttle and the cordon")
@@ -148,11 +147,10 @@ func checkInternalTopics(ctx context.Context, cl *client.Cluster, s *survey.Clus
 			}
 		}
 	}
-	var blocked *clusterinfo.BlockedTopics
-	if err := retry.Do(ctx, cl, func(ctx context.Context) (err error) {
-		blocked, err = clusterinfo.FindBlockedTopics(ctx, cl, s.Partitions, without(s.Running(), leaving), brokers, open)
-		return err
-	}); err != nil {
+	blocked, err := retry.Get(ctx, cl, func(ctx context.Context) (*clusterinfo.BlockedTopics, error) {
+		return clusterinfo.FindBlockedTopics(ctx, cl, s.Partitions, without(s.Running(), leaving), brokers, open)
+	})
+	if err != nil {
 		return cli.NoVerdict(fmt.Sprintf("it is unknown whether the internal topics can be created without node %d", leaving), client.Gap("the settings of the brokers", err))
 	}
 	if blocked == nil {

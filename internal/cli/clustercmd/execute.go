@@ -358,14 +358,10 @@ func lasts(since *time.Time, holds bool) time.Duration {
 	return time.Since(*since)
 }
 
-func serves(brokers []client.BrokerState, id int32) bool {
-	return slices.ContainsFunc(brokers, func(b client.BrokerState) bool { return b.ID == id && !b.Fenced })
-}
-
 // obstacleOf returns the reason why a move cannot advance, or "".
 func obstacleOf(m plannedMove, state *client.PartitionState, brokers []client.BrokerState) string {
 	for _, id := range m.added() {
-		if !serves(brokers, id) {
+		if !slices.ContainsFunc(brokers, func(b client.BrokerState) bool { return b.ID == id && !b.Fenced }) {
 			return fmt.Sprintf("node %d is down, so it cannot get a replica of %s", id, m.PartitionName)
 		}
 	}

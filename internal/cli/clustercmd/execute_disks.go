@@ -97,11 +97,8 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 		var rest []diskMove
 		var transfers []copywatch.Transfer
 		for id, moves := range byBroker(e.pendingDisks) {
-			var dirs survey.LogDirs
-			if err := retry.Do(ctx, e.cl, func(ctx context.Context) (err error) {
-				dirs, err = dirsOf(ctx, e.cl, id, moves)
-				return err
-			}); err != nil {
+			dirs, err := retry.Get(ctx, e.cl, func(ctx context.Context) (survey.LogDirs, error) { return dirsOf(ctx, e.cl, id, moves) })
+			if err != nil {
 				return fmt.Errorf("node %d: %w", id, err)
 			}
 			var due []diskMove

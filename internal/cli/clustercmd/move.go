@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -62,7 +63,7 @@ this applies to all partitions. --list shows the moves in progress. --cancel can
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print the plan")
 	cli.AddDuration(c, &f.wait, "wait", time.Hour, "longest wait for the copies; 0 returns after the start of the move")
 	addThrottle(c, &f.throttle)
-	cli.CompleteFlag(c, "to", connect.Complete(status.EveryBroker))
+	cli.CompleteFlag(c, "to", connect.Complete(connect.EveryBroker))
 	cli.CompleteNoFiles(c, "replicas", "wait")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		f.output = *output
@@ -159,10 +160,7 @@ func (f *moveFlags) move(ctx context.Context, cl *client.Cluster, topics client.
 	if err != nil {
 		return err
 	}
-	count := len(to)
-	if f.replicas > 0 {
-		count = f.replicas
-	}
+	count := cmp.Or(f.replicas, len(to))
 	d := moveDocument{Schema: "millrace.cluster.move/v1", Partitions: []moveRow{}}
 	request := kadm.AlterPartitionAssignmentsReq{}
 	for i := range all {
@@ -357,24 +355,13 @@ func cancelWithoutRoom(ctx context.Context, cl *client.Cluster, waiting []*moveR
 
 // collectFinished records the result of the moves that are over, and returns the others.
 func collectFinished(ctx context.Context, cl *client.Cluster, waiting []*moveRow, over map[client.PartitionName]bool) (rest []*moveRow, err error) {
-	topics := map[string]bool{}
-	var names []string
-	for name := range over {
-		if !topics[name.Topic] {
-			topics[name.Topic] = true
-			names = append(names, name.Topic)
-		}
-	}
-	states, err := cl.Partitions(ctx, names...)
+	states, err := statesOf(ctx, cl, slices.Collect(maps.Keys(over)))
 	if err != nil {
 		return nil, err
 	}
-	now := map[client.PartitionName][]int32{}
-	for i := range states {
-		now[states[i].PartitionName] = states[i].Replicas
-	}
 	for _, row := range waiting {
-		if !over[row.PartitionName] || !row.settle(now[row.PartitionName], time.Now()) {
+		now := cmp.Or(states[row.PartitionName], new(client.PartitionState)) // a deleted partition has no replicas
+		if !over[row.PartitionName] || !row.settle(now.Replicas, time.Now()) {
 			rest = append(rest, row)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -47,8 +46,7 @@ func (f *moveFlags) cancelMoves(ctx context.Context, cl *client.Cluster, topics 
 	d := moveDocument{Schema: "millrace.cluster.move.cancel/v1", Partitions: []moveRow{}}
 	request := kadm.AlterPartitionAssignmentsReq{}
 	for _, m := range list {
-		back := slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool { return slices.Contains(m.Adding, id) })
-		d.Partitions = append(d.Partitions, moveRow{PartitionName: m.PartitionName, From: m.Replicas, To: back})
+		d.Partitions = append(d.Partitions, moveRow{PartitionName: m.PartitionName, From: m.Replicas, To: without(m.Replicas, m.Adding...)})
 		request.CancelAssign(m.Topic, m.Partition)
 	}
 	if len(list) > 0 && !f.dryRun {

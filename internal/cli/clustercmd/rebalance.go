@@ -147,10 +147,8 @@ func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey
 // the earlier leaders for a moment.
 func awaitLeaders(ctx context.Context, cl *client.Cluster, preferred []client.PartitionName) (all []client.PartitionState, uneven, err error) {
 	for begin := time.Now(); ; {
-		if err := retry.Do(ctx, cl, func(ctx context.Context) (err error) {
-			all, err = cl.Partitions(ctx)
-			return err
-		}); err != nil {
+		all, err = retry.Get(ctx, cl, func(ctx context.Context) ([]client.PartitionState, error) { return cl.Partitions(ctx) })
+		if err != nil {
 			return nil, nil, err
 		}
 		if uneven = unevenLeaders(all, preferred); uneven == nil || time.Since(begin) > metadataLag {
@@ -180,16 +178,13 @@ func unevenLeaders(all []client.PartitionState, preferred []client.PartitionName
 
 // conclude prints the document, or the last line if err is nil. It returns err.
 func (f *planFlags) conclude(document any, err error, line string) error {
-	var failed error
 	if *f.output == "json" {
-		failed = cli.PrintJSON(os.Stdout, document)
-	} else if line != "" && err == nil {
-		failed = cli.PrintLine(line)
+		return cmp.Or(err, cli.PrintJSON(os.Stdout, document))
 	}
-	if err != nil {
+	if err != nil || line == "" {
 		return err
 	}
-	return failed
+	return cli.PrintLine(line)
 }
 
 // offlineCopies returns the partitions without a leader that the plan would copy.
@@ -239,7 +234,9 @@ func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *surv
 		return nil, err
 	}
 	d.gaps = []error{cl.HiddenTopics(ctx), t.Unread}
-	noteForeignRates(t)
+	if t.HasForeignRates() {
+		cli.Tell("note: all brokers have a throttle without the mark of these commands, which stays; millrace config get brokers shows it")
+	}
 	for _, n := range s.Nodes {
 		if !n.Up && leaving == noNode {
 			cli.Tell("note: node %d is down; it continues its moves between disks, if it has any, when it starts", n.ID)

@@ -13,7 +13,6 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
-	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
@@ -35,7 +34,7 @@ The command changes nothing. Stop only one node after each check. --wait ends at
 		Example: `  millrace cluster restart-check 2
   millrace cluster restart-check 2 --wait 10m && ssh node2 systemctl restart millrace`,
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: connect.Complete(status.EveryBroker),
+		ValidArgsFunction: connect.Complete(connect.EveryBroker),
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")

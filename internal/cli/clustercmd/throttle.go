@@ -51,19 +51,10 @@ func (f *throttleFlag) Set(text string) (err error) {
 	return nil
 }
 
-func readThrottle(ctx context.Context, cl *client.Cluster, s *survey.Cluster) (t *throttle.Throttle, err error) {
-	err = retry.Do(ctx, cl, func(ctx context.Context) error {
-		t, err = throttle.Read(ctx, cl, s.Running(), s.Partitions)
-		return err
+func readThrottle(ctx context.Context, cl *client.Cluster, s *survey.Cluster) (*throttle.Throttle, error) {
+	return retry.Get(ctx, cl, func(ctx context.Context) (*throttle.Throttle, error) {
+		return throttle.Read(ctx, cl, s.Running(), s.Partitions)
 	})
-	return t, err
-}
-
-// noteForeignRates tells why --cancel leaves the rates of all brokers.
-func noteForeignRates(t *throttle.Throttle) {
-	if t.HasForeignRates() {
-		cli.Tell("note: all brokers have a throttle without the mark of these commands, which stays; millrace config get brokers shows it")
-	}
 }
 
 // newExecutor returns the executor for a plan. Without the flag, it keeps the throttle that a killed

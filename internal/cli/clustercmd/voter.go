@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
@@ -85,7 +84,7 @@ func newVoterChange(verb, short, long string, change func(context.Context, *clie
 		Long:              long,
 		Example:           "  millrace cluster voter " + verb + " 4\n  millrace cluster voter " + verb + " 4 -o json | jq '.voters[].id'",
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: connect.Complete(status.EveryBroker),
+		ValidArgsFunction: connect.Complete(connect.EveryBroker),
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
@@ -109,15 +108,11 @@ func newVoterChange(verb, short, long string, change func(context.Context, *clie
 		if *output == "json" {
 			return v.printJSON("millrace.cluster.voter." + verb + "/v1")
 		}
-		var voters []int32
-		for _, m := range v.Voters {
-			voters = append(voters, m.ID)
-		}
 		has := "has no vote"
 		if v.votes(id) {
 			has = "votes"
 		}
-		return cli.PrintLine(fmt.Sprintf("node %d %s; the voters are %s", id, has, cli.JoinNumbers(voters)))
+		return cli.PrintLine(fmt.Sprintf("node %d %s; the voters are %s", id, has, cli.JoinNumbers(v.VoterIDs())))
 	})
 	return c
 }

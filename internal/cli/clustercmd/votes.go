@@ -25,15 +25,8 @@ type votes struct {
 
 // readVotes returns the quorum. It has no members if the brokers do not have the API.
 func readVotes(ctx context.Context, cl *client.Cluster, s *survey.Cluster) (*votes, error) {
-	v := &votes{survey: s}
-	err := retry.Do(ctx, cl, func(ctx context.Context) (err error) {
-		v.QuorumState, err = cl.Quorum(ctx)
-		return err
-	})
-	if v.QuorumState == nil {
-		v.QuorumState = new(client.QuorumState)
-	}
-	return v, err
+	q, err := retry.Get(ctx, cl, cl.Quorum)
+	return &votes{cmp.Or(q, new(client.QuorumState)), s}, err
 }
 
 // surveyVotes returns the quorum with a new survey of the nodes.
@@ -55,9 +48,7 @@ func (v *votes) member(id int32) *client.Voter {
 	return nil
 }
 
-func (v *votes) votes(id int32) bool {
-	return slices.ContainsFunc(v.Voters, func(m client.Voter) bool { return m.ID == id })
-}
+func (v *votes) votes(id int32) bool { return slices.Contains(v.VoterIDs(), id) }
 
 // runs reports whether a voter takes part in the quorum. A controller of Kafka need not be a broker.
 func (v *votes) runs(m client.Voter) bool {
@@ -115,13 +106,7 @@ func mayVote(ctx context.Context, cl *client.Cluster, id int32) bool {
 func settingOf(ctx context.Context, cl *client.Cluster, id int32, name string) string {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	settings, _ := cl.Settings(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(id)}) // no setting is found after an error
-	for _, s := range settings {
-		if s.Name == name && s.Value != nil {
-			return *s.Value
-		}
-	}
-	return ""
+	return cl.ValueOf(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(id)}, name)
 }
 
 // successors chooses the candidates that get a vote when a voter leaves, so that an odd number of at

@@ -62,9 +62,7 @@ func (s *State) Health() Health {
 	}
 	gaps := []error{s.Gaps.Quorum, s.Gaps.Topics, s.Gaps.MinISR, s.Gaps.Disks}
 	// The setting tells whether a broker without a vote should have one.
-	if s.Gaps.Voters != nil && slices.ContainsFunc(s.Brokers, func(b client.BrokerState) bool {
-		return !slices.ContainsFunc(s.Quorum.Voters, func(v client.Voter) bool { return v.ID == b.ID })
-	}) {
+	if s.Gaps.Voters != nil && slices.ContainsFunc(s.Brokers, func(b client.BrokerState) bool { return !slices.Contains(s.Quorum.VoterIDs(), b.ID) }) {
 		gaps = append(gaps, s.Gaps.Voters)
 	} else if s.Gaps.Voters != nil {
 		h.Notes = append(h.Notes, "each broker votes, but "+cli.Explain(s.Gaps.Voters).Message)

@@ -76,10 +76,8 @@ func idsOfVoters(list string) (ids []int32) {
 // voterProblems compares the voters with the settings of the brokers and with the size of the
 // cluster.
 func voterProblems(q *client.QuorumState, brokers []int32, configured map[int32][]int32) (problems []VoterProblem) {
-	var voters, differ []int32
-	for _, v := range q.Voters {
-		voters = append(voters, v.ID)
-	}
+	voters := q.VoterIDs()
+	var differ []int32
 	for _, id := range brokers {
 		if named, ok := configured[id]; ok && !slices.Equal(named, voters) {
 			differ = append(differ, id)

@@ -2,7 +2,6 @@ package configcmd
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/millrace/millrace/internal/cli/connect"
@@ -48,13 +47,7 @@ func everyResource(ctx context.Context, cl *client.Cluster, args []string, word 
 	case "group":
 		names = connect.EveryGroup(ctx, cl, args, word)
 	case "broker", "broker-logger":
-		brokers, err := cl.ListBrokers(ctx)
-		if err != nil {
-			return nil
-		}
-		for _, id := range brokers.NodeIDs() {
-			names = append(names, fmt.Sprint(id))
-		}
+		names = connect.EveryBroker(ctx, cl, args, word)
 	}
 	for _, name := range names {
 		words = append(words, kind+"/"+name)

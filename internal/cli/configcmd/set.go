@@ -225,8 +225,8 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 	}
 	known := before
 	if r.Name == "" { // brokers return the value for all brokers only for the resource that has it
-		if brokers, err := cl.ListBrokers(ctx); err == nil && len(brokers) > 0 {
-			if one, err := cl.Settings(ctx, client.Resource{Kind: r.Kind, Name: fmt.Sprint(brokers.NodeIDs()[0])}); err == nil {
+		if ids, _ := cl.BrokerIDs(ctx); len(ids) > 0 {
+			if one, err := cl.Settings(ctx, client.Resource{Kind: r.Kind, Name: ids[0]}); err == nil {
 				known = one
 			}
 		}

@@ -74,6 +74,12 @@ func EveryTopic(ctx context.Context, cl *client.Cluster, _ []string, _ string) [
 	return topics.Names()
 }
 
+// EveryBroker is the WordSource for the ids of brokers.
+func EveryBroker(ctx context.Context, cl *client.Cluster, _ []string, _ string) []string {
+	ids, _ := cl.BrokerIDs(ctx) // after an error the list is empty
+	return ids
+}
+
 // TopicSettings completes the names of topic settings with a suffix. It uses the settings that
 // Millrace knows, because the topic may not exist yet.
 func TopicSettings(suffix string) cobra.CompletionFunc {

@@ -144,11 +144,11 @@ func (s *SecurityFlags) readTLS(set map[string]string) error {
 	}
 	if s.cert != "" {
 		delete(set, "ssl.keystore.location")
-		chain, err := pemBlocks(s.cert, func(kind string) bool { return strings.Contains(kind, "CERTIFICATE") })
+		chain, err := pemBlocks(s.cert, "CERTIFICATE")
 		if err != nil {
 			return wrongSecurity("--tls-cert: %v", err)
 		}
-		key, err := pemBlocks(s.key, func(kind string) bool { return strings.Contains(kind, "PRIVATE KEY") })
+		key, err := pemBlocks(s.key, "PRIVATE KEY")
 		if err != nil {
 			return wrongSecurity("--tls-key: %v", err)
 		}
@@ -158,20 +158,15 @@ func (s *SecurityFlags) readTLS(set map[string]string) error {
 	return nil
 }
 
-// pemBlocks returns the wanted parts of a PEM file. Certificate and key may be in one file.
-func pemBlocks(path string, wanted func(kind string) bool) (string, error) {
+// pemBlocks returns the parts of one kind in a PEM file. Certificate and key may be in one file.
+func pemBlocks(path, kind string) (string, error) {
 	decoded, err := textfile.Read(path)
 	if err != nil {
 		return "", err
 	}
-	text := []byte(decoded)
 	var found []byte
-	for {
-		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
-			break
-		}
-		if wanted(block.Type) {
+	for block, rest := pem.Decode([]byte(decoded)); block != nil; block, rest = pem.Decode(rest) {
+		if strings.Contains(block.Type, kind) {
 			found = append(found, pem.EncodeToMemory(block)...)
 		}
 	}

@@ -240,7 +240,7 @@ func replicationCheck(s *clusterinfo.State) check {
 		}
 	}
 	if single = slices.Compact(single); len(single) > 0 {
-		return check{name, doubtful, fmt.Sprintf("only one replica of %s: %s", cli.Counted(len(single), "topic"), firstOf(single)), "create topics with -r 3, and set default.replication.factor=3"}
+		return check{name, doubtful, fmt.Sprintf("only one replica of %s: %s", cli.Counted(len(single), "topic"), client.FirstFew(single)), "create topics with -r 3, and set default.replication.factor=3"}
 	}
 	return check{name, healthy, "every topic has more than one replica", ""}
 }
@@ -268,15 +268,8 @@ func logDirCheck(s *clusterinfo.State) check {
 	for i, d := range troubles {
 		found[i] = fmt.Sprintf("%s of broker %d %s", d.Path, d.Broker, d.What)
 	}
-	return check{name, broken, firstOf(found), "free some space on a full disk, or reduce the retention; the log of the broker tells about other problems"}
-}
-
-func firstOf(names []string) string {
-	const shown = 5
-	if len(names) > shown+1 {
-		return strings.Join(names[:shown], ", ") + fmt.Sprintf(", and %d more", len(names)-shown)
-	}
-	return strings.Join(names, ", ")
+	return check{name, broken, client.FirstFew(found),
+		"free some space on a full disk, or reduce the retention; the log of the broker tells about other problems"}
 }
 
 // minInSync finds partitions that refuse records with acks=all.
@@ -453,9 +446,9 @@ func grown(before, after map[string]int64, took time.Duration) check {
 	slices.Sort(stopped)
 	switch {
 	case len(grew) > 0:
-		return check{name, doubtful, fmt.Sprintf("no members, and the lag grew within %s: %s", took, firstOf(grew)), "start the consumers, or delete the groups with millrace group delete"}
+		return check{name, doubtful, fmt.Sprintf("no members, and the lag grew within %s: %s", took, client.FirstFew(grew)), "start the consumers, or delete the groups with millrace group delete"}
 	case len(stopped) > 0:
-		return check{name, healthy, fmt.Sprintf("groups with a constant lag and no members: %s", firstOf(stopped)), ""}
+		return check{name, healthy, fmt.Sprintf("groups with a constant lag and no members: %s", client.FirstFew(stopped)), ""}
 	}
 	return check{name, healthy, "every group with a lag has members", ""}
 }

@@ -35,10 +35,10 @@ func transactionCheck(ctx context.Context, cl *client.Cluster) (c check, gap err
 	}
 	switch {
 	case len(lost) > 0:
-		return check{name, broken, fmt.Sprintf("%s, so consumers of committed records wait: %s", cli.Counted(len(lost), "hanging transaction"), firstOf(lost)),
-			"abort them: millrace txn abort --hanging"}, nil
+		return check{name, broken, fmt.Sprintf("%s, so consumers of committed records wait: %s", cli.Counted(len(lost), "hanging transaction"),
+			client.FirstFew(lost)), "abort them: millrace txn abort --hanging"}, nil
 	case len(late) > 0:
-		return check{name, broken, fmt.Sprintf("%s longer than the time-out: %s", cli.Counted(len(late), "transaction")+" open", firstOf(late)),
+		return check{name, broken, fmt.Sprintf("%s longer than the time-out: %s", cli.Counted(len(late), "transaction")+" open", client.FirstFew(late)),
 			"their markers wait for partitions without a leader; millrace cluster partitions --offline lists them"}, nil
 	case missing != nil:
 		return check{name, unknown, cli.Explain(missing).Message, ""}, client.Gap("some transactions", missing)

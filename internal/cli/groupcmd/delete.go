@@ -98,7 +98,6 @@ func planGroupDeletions(ctx context.Context, cl *client.Cluster, names []string,
 		if err != nil {
 			return nil, err
 		}
-		deletion := groupDeletion{Name: name, Found: true, State: groups[0].State, Offsets: []client.TopicPartitions{}, share: share}
 		goes := kadm.TopicsSet{}
 		for topic, ofTopic := range committed {
 			for partition := range ofTopic {
@@ -107,13 +106,10 @@ func planGroupDeletions(ctx context.Context, cl *client.Cluster, names []string,
 				}
 			}
 		}
-		for _, t := range goes.Sorted() {
-			deletion.Offsets = append(deletion.Offsets, client.TopicPartitions{Topic: t.Topic, Partitions: t.Partitions})
-		}
 		if chosen != nil && len(goes) == 0 && !lenient {
 			return nil, cli.NewFailure(cli.ExitFailed, "no_committed_offset", fmt.Sprintf("group %q has no committed offset in the topics of --topic", name), "millrace group lag shows its committed offsets")
 		}
-		plan.Groups = append(plan.Groups, deletion)
+		plan.Groups = append(plan.Groups, groupDeletion{Name: name, Found: true, State: groups[0].State, Offsets: client.PartitionsByTopic(goes), share: share})
 	}
 	return plan, nil
 }

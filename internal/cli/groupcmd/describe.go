@@ -172,14 +172,10 @@ func checkIdle(d groupinfo.Description, what string) error {
 		return cli.NewFailure(cli.ExitFailed, "non_empty_group", fmt.Sprintf("group %q is in state %s and cannot be %s now", d.Name, d.State, what), "stop its consumers and try again")
 	}
 	var names []string
-	for i, m := range d.Members {
-		if i == 5 && len(d.Members) > 6 {
-			names = append(names, fmt.Sprintf("and %d more", len(d.Members)-i))
-			break
-		}
+	for _, m := range d.Members {
 		names = append(names, m.DisplayName())
 	}
 	return cli.NewFailure(cli.ExitFailed, "non_empty_group",
-		fmt.Sprintf("group %q has %s and cannot be %s: %s", d.Name, cli.Counted(len(d.Members), "member"), what, strings.Join(names, ", ")),
+		fmt.Sprintf("group %q has %s and cannot be %s: %s", d.Name, cli.Counted(len(d.Members), "member"), what, client.FirstFew(names)),
 		"stop these members first; a killed member leaves the group after session.timeout.ms")
 }

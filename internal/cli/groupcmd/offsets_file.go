@@ -2,6 +2,7 @@ package groupcmd
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/csv"
 	"encoding/json"
 	"errors"
@@ -72,16 +73,14 @@ func parseOffsetsJSON(text []byte, group string) (client.Partitions[int64], erro
 	}
 	offsets := client.Partitions[int64]{}
 	for _, row := range all {
-		for _, at := range []*int64{row.New, row.Offset, row.Committed} {
-			if at == nil {
-				continue
-			}
-			if row.Topic == "" || row.Partition < 0 || *at < 0 {
-				return nil, fmt.Errorf("topic %q, partition %d, offset %d: not a valid position", row.Topic, row.Partition, *at)
-			}
-			offsets.Set(row.Topic, row.Partition, *at)
-			break
+		at := cmp.Or(row.New, row.Offset, row.Committed)
+		if at == nil {
+			continue
 		}
+		if row.Topic == "" || row.Partition < 0 || *at < 0 {
+			return nil, fmt.Errorf("topic %q, partition %d, offset %d: not a valid position", row.Topic, row.Partition, *at)
+		}
+		offsets.Set(row.Topic, row.Partition, *at)
 	}
 	return offsets, nil
 }
@@ -121,10 +120,8 @@ func parseOffsetsCSV(text []byte, group string) (client.Partitions[int64], error
 		if i, ok := columns["group"]; ok && field("group") != group && (i >= len(row) || csvtext.Plain(row[i]) != group) {
 			continue
 		}
-		if field("offset") == "" || field("offset") == "-" {
-			if len(row) > columns["offset"] {
-				continue // there is no committed offset
-			}
+		if (field("offset") == "" || field("offset") == "-") && len(row) > columns["offset"] {
+			continue // there is no committed offset
 		}
 		partition, err := strconv.ParseInt(field("partition"), 10, 32)
 		offset, err2 := strconv.ParseInt(field("offset"), 10, 64)

@@ -160,9 +160,6 @@ func (f *seekFlags) plan(ctx context.Context, cl *client.Cluster, group string, 
 			return nil, err
 		}
 	}
-	if len(meant) == 0 {
-		return nil, nothingToSeek(group, chosen, to)
-	}
 	limited := client.Partitions[client.Bounds]{}
 	for topic, ofTopic := range meant {
 		for partition := range ofTopic {
@@ -205,7 +202,7 @@ func (f *seekFlags) plan(ctx context.Context, cl *client.Cluster, group string, 
 				}
 				at = plus(*row.Committed, f.by)
 			}
-			if row.New, row.Note = at, ""; !to.current {
+			if row.New = at; !to.current {
 				row.New, row.Note = b.Clamp(at)
 			}
 			plan.Partitions = append(plan.Partitions, row)

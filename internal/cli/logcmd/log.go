@@ -172,6 +172,14 @@ func withJournal(files vfs.FS, dir string) (vfs.FS, error) {
 	return engine.WithJournal(files, dir)
 }
 
+// parentDirs returns the log directories of the partitions, without repetitions.
+func parentDirs(list []engine.Folder) (dirs []string) {
+	for i := range list {
+		dirs = append(dirs, filepath.Dir(list[i].Path))
+	}
+	return cli.DistinctNames(dirs)
+}
+
 // lockDirs locks the log directories of the partitions until unlock, so that no broker can start
 // there. It returns an error if a broker uses one.
 func lockDirs(list []engine.Folder) (unlock func(), err error) {
@@ -181,13 +189,7 @@ func lockDirs(list []engine.Folder) (unlock func(), err error) {
 			_ = c.Close()
 		}
 	}
-	seen := map[string]bool{}
-	for i := range list {
-		dir := filepath.Dir(list[i].Path)
-		if seen[dir] {
-			continue
-		}
-		seen[dir] = true
+	for _, dir := range parentDirs(list) {
 		lock := filepath.Join(dir, ".lock")
 		if _, err := os.Stat(lock); errors.Is(err, fs.ErrNotExist) {
 			continue // a copy that no broker has used

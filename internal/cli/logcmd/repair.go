@@ -95,13 +95,7 @@ records then stop before it. The command lists partitions with such transactions
 
 // checkLinks refuses a copy of a data directory whose links lead to the files of the original.
 func checkLinks(list []engine.Folder) error {
-	seen := map[string]bool{}
-	for i := range list {
-		dir := filepath.Dir(list[i].Path)
-		if seen[dir] {
-			continue
-		}
-		seen[dir] = true
+	for _, dir := range parentDirs(list) {
 		if err := engine.CheckLinks(vfs.OS, dir); errors.As(err, new(*engine.SharedFilesError)) {
 			return cli.NewFailure(cli.ExitFailed, "shared_files", err.Error(), "")
 		}

@@ -52,15 +52,13 @@ Faults, or all of them with --faults all:
 			wanted = names
 		}
 		var chosen []inspect.Class
-		for _, name := range wanted {
+		for _, name := range cli.DistinctNames(wanted) {
 			if !slices.Contains(names, name) {
 				f := cli.Usage(c, fmt.Errorf("--faults %s: unknown fault", name))
 				f.Hint = cli.DidYouMean(name, names, f.Hint)
 				return f
 			}
-			if !slices.Contains(chosen, inspect.Class(name)) {
-				chosen = append(chosen, inspect.Class(name))
-			}
+			chosen = append(chosen, inspect.Class(name))
 		}
 		if err := inspect.Synth(vfs.OS, args[0], *seed, chosen); err != nil {
 			return err

@@ -165,18 +165,11 @@ const usualBatch = 1_000_000
 // for it, and would send larger batches or refuse records that the topic accepts.
 func largestBatch(ctx context.Context, cl *client.Cluster, topic string) int32 {
 	const least, most = 512, 64 << 20 // least is a limit of the client, most limits the memory
-	settings, err := cl.Settings(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeTopic, Name: topic})
+	n, err := strconv.ParseInt(cl.ValueOf(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeTopic, Name: topic}, "max.message.bytes"), 10, 64)
 	if err != nil {
 		return usualBatch // the topic does not exist yet, or the user may not see its settings
 	}
-	for _, s := range settings {
-		if s.Name == "max.message.bytes" && s.Value != nil {
-			if n, err := strconv.ParseInt(*s.Value, 10, 64); err == nil {
-				return int32(min(max(n, least), most))
-			}
-		}
-	}
-	return usualBatch
+	return int32(min(max(n, least), most))
 }
 
 // send sends each line as a record until the end of the input, an interrupt or a failed record. In

@@ -212,14 +212,14 @@ func writeAborts(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction
 	for _, of := range t.Partitions {
 		set.Add(of.Topic, of.Partitions...)
 	}
-	open, err := txninfo.OpenProducers(ctx, cl, set, func(p kadm.DescribedProducer) bool { return p.ProducerID == t.ProducerID })
+	open, err := txninfo.OpenProducers(ctx, cl, set)
 	if err != nil {
 		return err
 	}
 	var failed []string
 	for p, d := range open {
 		if !slices.Contains(t.Starts, p) {
-			continue // the producer has begun another transaction since the plan
+			continue // it is another producer, or a transaction that has begun since the plan
 		}
 		one := kadm.TopicsSet{}
 		one.Add(p.Topic, p.Partition)

@@ -101,7 +101,7 @@ func withProducers(ctx context.Context, cl *client.Cluster, rows []txninfo.Trans
 	}
 	var open map[txninfo.OpenProducer]kadm.DescribedProducer
 	if len(set) > 0 {
-		open, missing = txninfo.OpenProducers(ctx, cl, set, func(kadm.DescribedProducer) bool { return true })
+		open, missing = txninfo.OpenProducers(ctx, cl, set)
 	}
 	type place struct {
 		client.PartitionName

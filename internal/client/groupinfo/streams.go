@@ -68,9 +68,7 @@ func streamsGroup(ctx context.Context, cl *client.Cluster, name string) (d Descr
 		return d, err
 	}
 	d = Description{Summary: Summary{name, g.State, "", Streams, coordinator}, Members: []Member{}, GroupEpoch: &g.Epoch, AssignmentEpoch: &g.AssignmentEpoch}
-	if g.AssignorName != nil {
-		d.Assignor = *g.AssignorName
-	}
+	d.Assignor = client.OrEmpty(g.AssignorName)
 	sources := map[string][]string{}
 	var all []string
 	if g.Topology != nil {

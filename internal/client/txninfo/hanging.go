@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/meta"
 )
 
 // maxTransactionTime is the default of transaction.max.timeout.ms.
@@ -41,14 +42,14 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 		return nil, nil // the client would ask for all partitions
 	}
 	now := time.Now()
-	suspects, missing := OpenProducers(ctx, cl, set, func(kadm.DescribedProducer) bool { return true })
+	suspects, missing := OpenProducers(ctx, cl, set)
 	if errors.Is(missing, kerr.TopicAuthorizationFailed) {
 		// The producers need the right to read. A partition without an open transaction needs no
 		// look.
 		if set = withOpenTransactions(ctx, cl, set); len(set) == 0 {
 			return nil, nil
 		}
-		suspects, missing = OpenProducers(ctx, cl, set, func(kadm.DescribedProducer) bool { return true })
+		suspects, missing = OpenProducers(ctx, cl, set)
 	}
 	if len(suspects) == 0 || missing != nil && !client.IsPartial(missing) {
 		return nil, missing
@@ -68,7 +69,7 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 	if len(again) == 0 {
 		return nil, missing
 	}
-	still, err := OpenProducers(ctx, cl, again, func(kadm.DescribedProducer) bool { return true })
+	still, err := OpenProducers(ctx, cl, again)
 	if err != nil && !client.IsPartial(err) {
 		return nil, err
 	}
@@ -154,8 +155,8 @@ func confirmRecent(ctx context.Context, cl *client.Cluster, suspects map[OpenPro
 // seesAllTransactions reports whether the lists of transactions are complete for this user. A
 // broker silently leaves out the transactional ids that the user may not describe.
 func seesAllTransactions(ctx context.Context, cl *client.Cluster) bool {
-	topics, err := cl.ListTopicsWithInternal(ctx, transactionsTopic)
-	if err == nil && errors.Is(topics[transactionsTopic].Err, kerr.UnknownTopicOrPartition) {
+	topics, err := cl.ListTopicsWithInternal(ctx, meta.TransactionsTopic)
+	if err == nil && errors.Is(topics[meta.TransactionsTopic].Err, kerr.UnknownTopicOrPartition) {
 		return true // there is no coordinator
 	}
 	ids, err := cl.NamesForACLs(ctx, kmsg.ACLResourceTypeTransactionalId)
@@ -169,26 +170,17 @@ func seesAllTransactions(ctx context.Context, cl *client.Cluster) bool {
 // longestTransactionTime returns the largest transaction.max.timeout.ms of the brokers.
 func longestTransactionTime(ctx context.Context, cl *client.Cluster) time.Duration {
 	longest := time.Duration(0)
-	if brokers, err := cl.ListBrokers(ctx); err == nil {
-		for _, id := range brokers.NodeIDs() {
-			settings, err := cl.Settings(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(id)})
-			if err != nil {
-				continue
-			}
-			for _, s := range settings {
-				if s.Name == "transaction.max.timeout.ms" && s.Value != nil {
-					ms, _ := strconv.Atoi(*s.Value)
-					longest = max(longest, time.Duration(ms)*time.Millisecond)
-				}
-			}
-		}
+	ids, _ := cl.BrokerIDs(ctx) // after an error the list is empty
+	for _, id := range ids {
+		ms, _ := strconv.Atoi(cl.ValueOf(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: id}, "transaction.max.timeout.ms"))
+		longest = max(longest, time.Duration(ms)*time.Millisecond)
 	}
 	return cmp.Or(longest, maxTransactionTime)
 }
 
-// OpenProducers returns the producers with an open transaction for which the func returns true. The
-// error is partial if only some partitions have not responded.
-func OpenProducers(ctx context.Context, cl *client.Cluster, set kadm.TopicsSet, which func(kadm.DescribedProducer) bool) (map[OpenProducer]kadm.DescribedProducer, error) {
+// OpenProducers returns the producers with an open transaction. The error is partial if only some
+// partitions have not responded.
+func OpenProducers(ctx context.Context, cl *client.Cluster, set kadm.TopicsSet) (map[OpenProducer]kadm.DescribedProducer, error) {
 	response, err := cl.DescribeProducers(ctx, set)
 	response.EachPartition(func(p kadm.DescribedProducersPartition) {
 		if err == nil && p.Err != nil && !errors.Is(p.Err, kerr.UnknownTopicOrPartition) {
@@ -197,7 +189,7 @@ func OpenProducers(ctx context.Context, cl *client.Cluster, set kadm.TopicsSet, 
 	})
 	open := map[OpenProducer]kadm.DescribedProducer{}
 	response.EachProducer(func(p kadm.DescribedProducer) {
-		if p.CurrentTxnStartOffset >= 0 && which(p) {
+		if p.CurrentTxnStartOffset >= 0 {
 			open[OpenProducer{client.PartitionName{Topic: p.Topic, Partition: p.Partition}, p.ProducerID, p.CurrentTxnStartOffset}] = p
 		}
 	})
@@ -215,9 +207,9 @@ func dropCoordinated(ctx context.Context, cl *client.Cluster, suspects map[OpenP
 	}
 	slices.Sort(producers)
 	// Without the response of a coordinator nobody can say that it does not know a transaction.
-	topics, err := cl.WithLeaders(ctx, transactionsTopic)
+	topics, err := cl.WithLeaders(ctx, meta.TransactionsTopic)
 	if err == nil {
-		err = missingCoordinator(topics[transactionsTopic])
+		err = missingCoordinator(topics[meta.TransactionsTopic])
 	}
 	if err != nil {
 		return err
@@ -244,18 +236,14 @@ func dropCoordinated(ctx context.Context, cl *client.Cluster, suspects map[OpenP
 	return nil
 }
 
-// transactionsTopic has the state of all transactions. The leader of each partition coordinates
-// those in it.
-const transactionsTopic = "__transaction_state"
-
-// missingCoordinator returns an error if a partition of that topic has no leader. Its transactions
-// are in no list of a broker, and some of them may be committed already. An abort marker would tear
-// them.
+// missingCoordinator returns an error if a partition of the topic of transactions has no leader,
+// which would coordinate the transactions in it. They are in no list of a broker, and some of them
+// may be committed already. An abort marker would tear them.
 func missingCoordinator(topic kadm.TopicDetail) error {
 	for _, p := range topic.Partitions.Sorted() {
 		if p.Leader < 0 {
 			return client.NewError(client.UndecidedTxns, "no_coordinator", "nobody knows which transactions hang: %s:%d: %v",
-				transactionsTopic, p.Partition, client.NoLeader(p))
+				meta.TransactionsTopic, p.Partition, client.NoLeader(p))
 		}
 	}
 	return nil

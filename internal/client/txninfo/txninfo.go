@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/meta"
 )
 
 // Transaction is a transactional id with its current or last transaction, or a hanging transaction.
@@ -121,7 +122,7 @@ func List(ctx context.Context, cl *client.Cluster, wanted func(state string) boo
 		}
 	}
 	// No broker lists the transactions of a partition without a leader.
-	coordinators, _ := cl.Partitions(ctx, transactionsTopic) // the user need not see this topic
+	coordinators, _ := cl.Partitions(ctx, meta.TransactionsTopic) // the user need not see this topic
 	if at := slices.IndexFunc(coordinators, func(p client.PartitionState) bool { return p.Offline() }); at >= 0 && missing == nil {
 		missing = partial(client.NewError(client.UnlistedTxns, "no_coordinator", "transactions may be missing, because %s has no leader",
 			coordinators[at].PartitionName))

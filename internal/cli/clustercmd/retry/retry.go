@@ -16,6 +16,15 @@ import (
 // Patience returns the time for which a long command waits for a controller or a node that is away.
 func Patience(cl *client.Cluster) time.Duration { return 4 * cl.Timeout }
 
+// Get is like Do for an attempt with a result. It returns the result of the last attempt.
+func Get[T any](ctx context.Context, cl *client.Cluster, attempt func(context.Context) (T, error)) (result T, err error) {
+	err = Do(ctx, cl, func(ctx context.Context) error {
+		result, err = attempt(ctx)
+		return err
+	})
+	return result, err
+}
+
 // Do repeats an attempt while it fails for a reason that a restart or an election explains. The
 // attempt must be safe to repeat.
 func Do(ctx context.Context, cl *client.Cluster, attempt func(context.Context) error) error {

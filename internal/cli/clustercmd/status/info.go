@@ -1,5 +1,5 @@
 // Package status has the sub-commands of cluster that only show its state. It also has the selection
-// of partitions and the completion of broker ids, which the other sub-commands use too.
+// of partitions, which the other sub-commands use too.
 package status
 
 import (

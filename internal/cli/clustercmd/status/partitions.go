@@ -48,7 +48,7 @@ partition is listed if one of them applies. With these flags the exit code is 6 
 	}
 	leader := c.Flags().Int32("leader", -1, "only partitions that this broker leads")
 	filter := connect.AddTopicFilter(c)
-	cli.CompleteFlag(c, "leader", connect.Complete(EveryBroker))
+	cli.CompleteFlag(c, "leader", connect.Complete(connect.EveryBroker))
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		topics, err := filter.Parse(c)
 		if err != nil {
@@ -72,16 +72,11 @@ partition is listed if one of them applies. With these flags the exit code is 6 
 			return err
 		}
 		list := []partitionDetail{}
+		byState := *wanted["offline"] || *wanted["under-min-isr"] || *wanted["under-replicated"]
 		for i := range all {
 			d := detailOf(all[i], least)
-			some, applies := false, false
-			for _, state := range d.State {
-				applies = applies || *wanted[state]
-			}
-			for _, on := range wanted {
-				some = some || *on
-			}
-			if (applies || !some) && (!byLeader || d.Leader == *leader) {
+			applies := slices.ContainsFunc(d.State, func(state string) bool { return *wanted[state] })
+			if (applies || !byState) && (!byLeader || d.Leader == *leader) {
 				list = append(list, d)
 			}
 		}
@@ -90,7 +85,7 @@ partition is listed if one of them applies. With these flags the exit code is 6 
 		}
 		// A list of the partitions with a problem is a verdict on the others.
 		var gaps []error
-		if topics == nil && (*wanted["offline"] || *wanted["under-min-isr"] || *wanted["under-replicated"]) {
+		if topics == nil && byState {
 			gaps = append(gaps, cl.HiddenTopics(c.Context()))
 		}
 		if *wanted["under-min-isr"] {
@@ -105,9 +100,7 @@ partition is listed if one of them applies. With these flags the exit code is 6 
 
 func detailOf(p client.PartitionState, least map[string]int) partitionDetail {
 	d := partitionDetail{PartitionName: p.PartitionName, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: client.EmptyIfNil(p.Replicas), ISR: client.EmptyIfNil(p.ISR), ELR: p.ELR, LastKnownELR: p.LastKnownELR, State: []string{}}
-	if p.Move != nil {
-		d.Adding = p.Move.Adding
-	}
+	d.Adding = p.Adding()
 	for _, state := range []struct {
 		name string
 		is   bool
@@ -163,17 +156,4 @@ func ChosenPartitions(ctx context.Context, cl *client.Cluster, topics client.Sel
 		}
 	}
 	return slices.DeleteFunc(all, func(p client.PartitionState) bool { return !topics.Has(p.Topic, p.Partition) }), nil
-}
-
-// EveryBroker completes the ids of brokers.
-func EveryBroker(ctx context.Context, cl *client.Cluster, _ []string, _ string) []string {
-	brokers, err := cl.ListBrokers(ctx)
-	if err != nil {
-		return nil
-	}
-	var ids []string
-	for _, id := range brokers.NodeIDs() {
-		ids = append(ids, fmt.Sprint(id))
-	}
-	return ids
 }

@@ -78,9 +78,7 @@ func Nodes(ctx context.Context, cl *client.Cluster) (id string, nodes []Node, er
 	var all sync.WaitGroup
 	for i, b := range brokers {
 		n := &nodes[i]
-		if n.ID = b.ID; b.Rack != nil {
-			n.Rack = *b.Rack
-		}
+		n.ID, n.Rack = b.ID, client.OrEmpty(b.Rack)
 		if !b.Fenced {
 			all.Go(func() {
 				n.LogDirs, errs[i] = DescribeDirs(ctx, cl, n.ID, nil)
