@@ -14,13 +14,8 @@ import (
 // The response is sent when the deletion is durable. The files of the partitions are deleted after
 // file.delete.delay.ms.
 
-func (h *controllerHalf) handleDeleteTopics(c *call) {
-	req := new(wire.DeleteTopicsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
-	refs := topicRefs(req, c.header.Version)
+func (h *controllerHalf) handleDeleteTopics(c *call, req *wire.DeleteTopicsRequest) {
+	refs := topicRefs(req)
 	if !h.config.Bool("delete.topic.enable") {
 		code := wire.TopicDeletionDisabled
 		if c.header.Version < 3 { // the code was added in version 3
@@ -102,13 +97,10 @@ func (c *call) deletable(im *meta.Image, refs []meta.TopicRef) (may []meta.Topic
 	return may, denied
 }
 
-func topicRefs(req *wire.DeleteTopicsRequest, version int16) []meta.TopicRef {
-	var refs []meta.TopicRef
-	if version < 6 {
-		for _, name := range req.TopicNames {
-			refs = append(refs, meta.TopicRef{Name: name, Named: true})
-		}
-		return refs
+// topicRefs returns the topics of a request. It has TopicNames up to version 5, and then Topics.
+func topicRefs(req *wire.DeleteTopicsRequest) (refs []meta.TopicRef) {
+	for _, name := range req.TopicNames {
+		refs = append(refs, meta.TopicRef{Name: name, Named: true})
 	}
 	for i := range req.Topics {
 		t := &req.Topics[i]

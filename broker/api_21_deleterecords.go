@@ -21,12 +21,7 @@ import (
 //   - Clients cannot delete records of internal topics, or of topics that are only compacted
 //     (POLICY_VIOLATION).
 
-func (n *Node) handleDeleteRecords(c *call) {
-	req := new(wire.DeleteRecordsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDeleteRecords(c *call, req *wire.DeleteRecordsRequest) {
 	count := 0
 	for i := range req.Topics {
 		count += 1 + len(req.Topics[i].Partitions)

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/millrace/millrace/meta"
@@ -17,12 +18,7 @@ const maxACLsInResponse = 200_000
 
 var errManyACLs error = &refusal{wire.PolicyViolation, fmt.Sprintf("More than %d access control lists match: ask for one resource type, name or principal at a time.", maxACLsInResponse)}
 
-func (n *Node) handleDescribeACLs(c *call) {
-	req := new(wire.DescribeAclsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDescribeACLs(c *call, req *wire.DescribeAclsRequest) {
 	filter := meta.ACLFilter{
 		Resource: meta.ACLResource(req.ResourceTypeFilter), Pattern: meta.ACLPattern(req.PatternTypeFilter),
 		Name: req.ResourceNameFilter, Principal: req.PrincipalFilter, Host: req.HostFilter,
@@ -83,9 +79,4 @@ func (c *call) mayManageACLs(op meta.ACLOperation) error {
 }
 
 // messageOr returns the message of an error for users, or that of its code.
-func messageOr(err error) string {
-	if text := messageOf(err); text != "" {
-		return text
-	}
-	return codeOf(err).Message()
-}
+func messageOr(err error) string { return cmp.Or(messageOf(err), codeOf(err).Message()) }

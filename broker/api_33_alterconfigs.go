@@ -20,12 +20,7 @@ import (
 
 var errTooManyResources = errors.New("the request names too many topics or brokers")
 
-func (h *controllerHalf) handleAlterConfigs(c *call) {
-	req := new(wire.AlterConfigsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleAlterConfigs(c *call, req *wire.AlterConfigsRequest) {
 	if len(req.Resources) > maxPartitions {
 		c.fail(errTooManyResources)
 		return

@@ -32,9 +32,9 @@ func (n *Node) handleDescribeLogDirs(c *call, req *wire.DescribeLogDirsRequest) 
 		c.fail(errTooManyPartitions)
 		return
 	}
+	resp := new(wire.DescribeLogDirsResponse)
+	resp.Default()
 	if !c.allowedOnCluster(meta.OpDescribe) {
-		resp := new(wire.DescribeLogDirsResponse)
-		resp.Default()
 		resp.ErrorCode = wire.ClusterAuthorizationFailed
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		return
@@ -42,8 +42,6 @@ func (n *Node) handleDescribeLogDirs(c *call, req *wire.DescribeLogDirsRequest) 
 	// The request reads the file system and may list very many partitions, so it is not processed
 	// on the event loop.
 	n.workers.Cold.Go(func() {
-		resp := new(wire.DescribeLogDirsResponse)
-		resp.Default()
 		add := func(path string) *wire.DescribeLogDirsResponseResult {
 			d := resp.AddResult()
 			d.LogDir, d.IsCordoned = absolutePath(path), n.image().Cordoned(n.id)

@@ -18,12 +18,7 @@ import (
 //   - The message of version 3 is for errors that the code does not explain. Like Kafka, this API
 //     has none.
 
-func (n *Node) handleDeleteGroups(c *call) {
-	req, version := new(wire.DeleteGroupsRequest), c.header.Version
-	if err := req.Decode(version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDeleteGroups(c *call, req *wire.DeleteGroupsRequest) {
 	if len(req.GroupsNames) > maxGroupsNamed {
 		c.fail(errTooManyGroups)
 		return
@@ -48,7 +43,7 @@ func (n *Node) handleDeleteGroups(c *call) {
 		left.Store(1)
 		done := func() {
 			if left.Add(-1) == 0 {
-				c.respond(func(dst []byte) []byte { return resp.Append(version, dst) })
+				c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 			}
 		}
 		for i, id := range ids {

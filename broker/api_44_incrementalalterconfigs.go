@@ -18,11 +18,9 @@ func (h *controllerHalf) handleIncrementalAlterConfigs(c *call, req *wire.Increm
 	}
 	changes := make([]meta.ResourceChange, 0, len(req.Resources))
 	for i := range req.Resources {
-		r := &req.Resources[i]
-		if r.ResourceType == brokerLoggerResource {
-			continue
+		if r := &req.Resources[i]; r.ResourceType != brokerLoggerResource {
+			changes = append(changes, changeOf(r))
 		}
-		changes = append(changes, changeOf(r))
 	}
 	loggers := h.logger.alter(c, req)
 	respond := func(decided []meta.ResourceResult) {

@@ -9,12 +9,7 @@ import (
 // request names partitions or asks for all. Unknown partitions, and those that do not move, are
 // omitted.
 
-func (n *Node) handleListPartitionReassignments(c *call) {
-	req := new(wire.ListPartitionReassignmentsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleListPartitionReassignments(c *call, req *wire.ListPartitionReassignmentsRequest) {
 	var topics []meta.TopicPartitions // nil: all
 	count := 0
 	if req.Topics != nil {

@@ -19,12 +19,7 @@ const (
 	matchSpecified = 2
 )
 
-func (n *Node) handleDescribeClientQuotas(c *call) {
-	req := new(wire.DescribeClientQuotasRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDescribeClientQuotas(c *call, req *wire.DescribeClientQuotasRequest) {
 	resp := new(wire.DescribeClientQuotasResponse)
 	resp.Default()
 	respond := func() { c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) }) }

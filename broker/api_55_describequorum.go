@@ -15,12 +15,7 @@ import (
 //   - The response has the times at which a voter was last heard and was last caught up. Observers
 //     are listed as long as they are members.
 
-func (h *controllerHalf) handleDescribeQuorum(c *call) {
-	req := new(wire.DescribeQuorumRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleDescribeQuorum(c *call, req *wire.DescribeQuorumRequest) {
 	resp := new(wire.DescribeQuorumResponse)
 	resp.Default()
 	respond := func() { c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) }) }

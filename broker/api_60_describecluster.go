@@ -19,12 +19,7 @@ const (
 
 var endpointNames = [...]string{brokerEndpoints: "BROKER", controllerEndpoints: "CONTROLLER"}
 
-func (n *Node) handleDescribeCluster(c *call) {
-	req := new(wire.DescribeClusterRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDescribeCluster(c *call, req *wire.DescribeClusterRequest) {
 	resp := new(wire.DescribeClusterResponse)
 	resp.Default()
 	own := int8(brokerEndpoints)

@@ -15,12 +15,7 @@ import (
 
 var errTooManyIDs = fmt.Errorf("the request names more than %d transactional ids", maxGroupsNamed)
 
-func (n *Node) handleDescribeTransactions(c *call) {
-	req := new(wire.DescribeTransactionsRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleDescribeTransactions(c *call, req *wire.DescribeTransactionsRequest) {
 	if len(req.TransactionalIDs) > maxGroupsNamed {
 		c.fail(errTooManyIDs)
 		return

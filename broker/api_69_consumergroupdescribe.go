@@ -17,12 +17,7 @@ import (
 
 type describedConsumers = wire.ConsumerGroupDescribeResponseGroup
 
-func (n *Node) handleConsumerGroupDescribe(c *call) {
-	req := new(wire.ConsumerGroupDescribeRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleConsumerGroupDescribe(c *call, req *wire.ConsumerGroupDescribeRequest) {
 	describeGroups(c, req.GroupIDs, req.IncludeAuthorizedOperations, groupDescriber[describedConsumers]{
 		kind: group.Consumer,
 		fields: func(g *describedConsumers) describedFields {

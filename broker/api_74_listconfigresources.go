@@ -19,12 +19,7 @@ const clientMetricsResource = 16
 
 var resourceTypes = []int8{topicResource, brokerResource, brokerLoggerResource, clientMetricsResource, groupResource}
 
-func (n *Node) handleListConfigResources(c *call) {
-	req := new(wire.ListConfigResourcesRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleListConfigResources(c *call, req *wire.ListConfigResourcesRequest) {
 	resp := new(wire.ListConfigResourcesResponse)
 	resp.Default()
 	types := req.ResourceTypes

@@ -13,12 +13,7 @@ import (
 
 type describedShares = wire.ShareGroupDescribeResponseGroup
 
-func (n *Node) handleShareGroupDescribe(c *call) {
-	req := new(wire.ShareGroupDescribeRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleShareGroupDescribe(c *call, req *wire.ShareGroupDescribeRequest) {
 	describeGroups(c, req.GroupIDs, req.IncludeAuthorizedOperations, groupDescriber[describedShares]{
 		kind: group.Share,
 		fields: func(g *describedShares) describedFields {

@@ -31,19 +31,21 @@ func (h *controllerHalf) handleAddRaftVoter(c *call) {
 		resp.ErrorCode, resp.ErrorMessage = controllerError(err)
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
-	if !c.allowedOnCluster(meta.OpAlter) {
-		respond(errClusterDenied)
-		return
-	}
-	if h.otherCluster(req.ClusterID) {
-		respond(wire.InconsistentClusterID)
+	if err := c.mayChangeVoters(req.ClusterID); err != nil {
+		respond(err)
 		return
 	}
 	over := time.Now().Add(time.Duration(max(req.TimeoutMs, 0)) * time.Millisecond)
 	h.member.Controller.AddVoter(req.VoterID, req.VoterDirectoryID, over, respond)
 }
 
-// otherCluster reports whether a request names another cluster than that of this node.
-func (h *controllerHalf) otherCluster(id wire.NullString) bool {
-	return id.Valid && id.Value != h.image().ClusterID()
+// mayChangeVoters returns the error for a client that lacks the right, or names another cluster.
+func (c *call) mayChangeVoters(clusterID wire.NullString) error {
+	switch {
+	case !c.allowedOnCluster(meta.OpAlter):
+		return errClusterDenied
+	case clusterID.Valid && clusterID.Value != c.node.image().ClusterID():
+		return wire.InconsistentClusterID
+	}
+	return nil
 }

@@ -3,7 +3,6 @@ package broker
 import (
 	"time"
 
-	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -28,12 +27,8 @@ func (h *controllerHalf) handleRemoveRaftVoter(c *call) {
 		resp.ErrorCode, resp.ErrorMessage = controllerError(err)
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
-	if !c.allowedOnCluster(meta.OpAlter) {
-		respond(errClusterDenied)
-		return
-	}
-	if h.otherCluster(req.ClusterID) {
-		respond(wire.InconsistentClusterID)
+	if err := c.mayChangeVoters(req.ClusterID); err != nil {
+		respond(err)
 		return
 	}
 	h.member.Controller.RemoveVoter(req.VoterID, req.VoterDirectoryID, time.Now().Add(removeVoterWithin), respond)

@@ -11,12 +11,7 @@ import (
 //   - The plugin is a Java class, so there is none. The response is that of Kafka without a plugin.
 //     No heartbeat asks a client for this request.
 
-func (n *Node) handleStreamsGroupTopologyDescriptionUpdate(c *call) {
-	req := new(wire.StreamsGroupTopologyDescriptionUpdateRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (n *Node) handleStreamsGroupTopologyDescriptionUpdate(c *call, req *wire.StreamsGroupTopologyDescriptionUpdateRequest) {
 	refusal := c.checkStreamsMember(req.GroupID)
 	if refusal.Code == wire.None {
 		refusal = group.Refusal{Code: wire.UnsupportedVersion, Message: "The broker has no streams group topology description plugin configured."}
