@@ -2,10 +2,10 @@ package bench
 
 import "time"
 
-// clock measures time since the start of a run. Due times, latencies and the window all use it.
-type clock struct{ zero time.Time }
+// runClock measures time since the start of a run. Due times, latencies and the window all use it.
+type runClock struct{ zero time.Time }
 
-func (c clock) now() time.Duration { return time.Since(c.zero) }
+func (c runClock) now() time.Duration { return time.Since(c.zero) }
 
 // never is later than every time in a run.
 const never = time.Duration(1<<63 - 1)

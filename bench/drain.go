@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // drainTimeout is how long the drain waits while no record arrives.
@@ -55,10 +57,8 @@ func (r *run) finalEnds(ctx context.Context) (ends []int64, err error) {
 		if err != nil || r.setup.Shard.Count <= 1 || slices.Equal(before, ends) {
 			return ends, err
 		}
-		select {
-		case <-time.After(quietTime):
-		case <-ctx.Done():
-			return ends, ctx.Err()
+		if err := clock.Sleep(ctx, quietTime); err != nil {
+			return ends, err
 		}
 	}
 }

@@ -20,8 +20,6 @@ type kgoDriver struct {
 	consumers []*kgoConsumer
 }
 
-func newKgoDriver(r *run) *kgoDriver { return &kgoDriver{run: r} }
-
 func (d *kgoDriver) connect(ctx context.Context) error {
 	if err := d.prepareGroups(ctx); err != nil {
 		return err

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // joinTimeout limits the time until every member has its partitions.
@@ -129,12 +131,10 @@ func (d *kgoDriver) pauseShares(ctx context.Context) error {
 	for _, c := range d.consumers {
 		c.client.PauseFetchTopics(c.topicName)
 	}
-	select {
-	case <-time.After(d.spec.FetchMaxWait + 100*time.Millisecond):
-		return nil
-	case <-ctx.Done():
+	if clock.Sleep(ctx, d.spec.FetchMaxWait+100*time.Millisecond) != nil {
 		return context.Cause(ctx)
 	}
+	return nil
 }
 
 func (d *kgoDriver) joined() bool {

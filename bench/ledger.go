@@ -121,15 +121,12 @@ func (l *Ledger) Came(partition int32, offset int64, key, value []byte) {
 	defer p.mu.Unlock()
 	p.found.Consumed++
 	h := hash(key, value)
-	if offset <= p.lastOffset {
-		if p.missing[h] == 0 {
-			p.found.Duplicated++
-			p.found.example("partition %d: offset %d arrived again after offset %d", partition, offset, p.lastOffset)
-			return
-		}
-	} else {
-		p.lastOffset = offset
+	if offset <= p.lastOffset && p.missing[h] == 0 {
+		p.found.Duplicated++
+		p.found.example("partition %d: offset %d arrived again after offset %d", partition, offset, p.lastOffset)
+		return
 	}
+	p.lastOffset = max(p.lastOffset, offset)
 	if p.next < len(p.sent) && p.sent[p.next] == h {
 		p.next++
 		return

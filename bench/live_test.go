@@ -8,7 +8,7 @@ import (
 // A run that ends early has empty seconds up to its planned end. They must not be reported.
 func TestFutureSecondsAreNotReported(t *testing.T) {
 	var told []int
-	r := &run{clock: clock{time.Now().Add(-90 * time.Second)}, setup: Setup{Live: func(l Live) { told = append(told, l.Second.Second) }}}
+	r := &run{clock: runClock{time.Now().Add(-90 * time.Second)}, setup: Setup{Live: func(l Live) { told = append(told, l.Second.Second) }}}
 	r.phase.Store("")
 	r.span = span{begin: 0, from: 0, to: time.Hour}
 	tell, stop := r.publish()

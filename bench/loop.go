@@ -16,7 +16,7 @@ import (
 // time.Sleep is often 0.5 ms late on a busy machine, and that delay would be counted as latency of
 // the broker.
 type loop struct {
-	clock  clock
+	clock  runClock
 	epoll  int
 	timer  int
 	armed  time.Duration // time at which the timer expires; never: it is not armed
@@ -34,7 +34,7 @@ type loop struct {
 // minTimerWait is the shortest wait for which the timer is set.
 const minTimerWait = 10 * time.Microsecond
 
-func newLoop(c clock) (*loop, error) {
+func newLoop(c runClock) (*loop, error) {
 	l := &loop{clock: c, armed: never}
 	var err error
 	if l.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {

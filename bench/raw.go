@@ -13,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // rawDriver is the driver of mode raw. It needs little processor time: it sends batches that were
@@ -123,9 +125,7 @@ func (d *rawDriver) producerID(ctx context.Context) (int64, int16, error) {
 		if !kerr.IsRetriable(err) {
 			return 0, 0, fmt.Errorf("producer id: %w", err)
 		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
+		if clock.Sleep(ctx, 50*time.Millisecond) != nil {
 			return 0, 0, fmt.Errorf("producer id: %w", errors.Join(ctx.Err(), err))
 		}
 	}

@@ -99,7 +99,7 @@ func sendTo(t *testing.T, s Spec, leaders ...*leader) (*run, *collector) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &run{spec: s, workload: words, id: 7, clock: clock{time.Now()}, collect: newCollector(), topic: &testTopic{names: []string{"topic"}}, sentLogs: newSentLogs(s.Producers, s.Partitions)}
+	r := &run{spec: s, workload: words, id: 7, clock: runClock{time.Now()}, collect: newCollector(), topic: &testTopic{names: []string{"topic"}}, sentLogs: newSentLogs(s.Producers, s.Partitions)}
 	for _, l := range leaders {
 		r.topic.leaders = append(r.topic.leaders, l.address)
 	}

@@ -66,7 +66,7 @@ type run struct {
 	workload *workload // of the spec; each worker draws from its own copy
 	setup    Setup
 	id       uint64
-	clock    clock
+	clock    runClock
 	span     span // set before produce and consume begin
 	topic    *testTopic
 
@@ -127,7 +127,7 @@ func Run(ctx context.Context, s Setup, spec Spec) (res *Result, err error) {
 	if spec.Rate == 0 {
 		spec.Rate = words.arrivals.Rate() // the rate of a trace
 	}
-	r := &run{spec: spec, workload: words, setup: s, id: rand.Uint64(), clock: clock{time.Now()}, collect: newCollector()}
+	r := &run{spec: spec, workload: words, setup: s, id: rand.Uint64(), clock: runClock{time.Now()}, collect: newCollector()}
 	if err := r.planStart(); err != nil {
 		return nil, err
 	}
@@ -200,7 +200,7 @@ func (r *run) driver() driver {
 	if r.spec.Mode == "raw" {
 		return newRawDriver(r)
 	}
-	return newKgoDriver(r)
+	return &kgoDriver{run: r}
 }
 
 // setPhase reports the phase. During drive, publish reports it once a second.

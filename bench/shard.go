@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // Shard is one of several generators that run one workload together. They write to the same topics,
@@ -125,10 +127,5 @@ func (r *run) awaitStart(ctx context.Context) error {
 		return err
 	}
 	r.setPhase("waiting")
-	select {
-	case <-time.After(-r.clock.now()):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return clock.Sleep(ctx, -r.clock.now())
 }

@@ -19,7 +19,6 @@ const (
 // sizes is a distribution of the sizes of values. It is immutable. Goroutines draw concurrently,
 // each with its own source.
 type sizes struct {
-	fixed         int
 	median, sigma float64 // lognormal if sigma is above 0
 	drawn         []int32 // sizes from a file
 	mean          float64
@@ -42,7 +41,7 @@ func parseSizes(text string) (*sizes, error) {
 	if err := checkSize(float64(n)); err != nil {
 		return nil, fmt.Errorf("size %q: %w", text, err)
 	}
-	return &sizes{fixed: int(n), mean: float64(n), largest: int(n)}, nil
+	return &sizes{mean: float64(n), largest: int(n)}, nil
 }
 
 func checkSize(n float64) error {
@@ -115,7 +114,7 @@ func (d *sizes) Draw(r *rand.Rand) int {
 	case d.sigma > 0:
 		return d.at(r.NormFloat64())
 	}
-	return d.fixed
+	return d.largest // the only size
 }
 
 // Mean returns the expected value.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -93,31 +94,16 @@ type Spec struct {
 
 // WithDefaults replaces zero values by their defaults.
 func (s Spec) WithDefaults() Spec {
-	set := func(p *string, v string) {
-		if *p == "" {
-			*p = v
-		}
-	}
-	number := func(p *int, v int) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	lasts := func(p *time.Duration, v time.Duration) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	set(&s.Mode, usualMode)
-	set(&s.Arrivals, "constant")
+	s.Mode = cmp.Or(s.Mode, usualMode)
+	s.Arrivals = cmp.Or(s.Arrivals, "constant")
 	if s.PayloadFile != "" {
 		s.Size = "lines"
 	}
-	set(&s.Size, "1000")
-	set(&s.Keys, "none")
-	set(&s.Codec, "none")
-	set(&s.Acks, "all")
-	set(&s.Consume, "live")
+	s.Size = cmp.Or(s.Size, "1000")
+	s.Keys = cmp.Or(s.Keys, "none")
+	s.Codec = cmp.Or(s.Codec, "none")
+	s.Acks = cmp.Or(s.Acks, "all")
+	s.Consume = cmp.Or(s.Consume, "live")
 	if s.Data == "random" { // earlier results have no such field
 		s.Data = ""
 	}
@@ -127,17 +113,17 @@ func (s Spec) WithDefaults() Spec {
 	if s.Topics == 1 {
 		s.Topics = 0
 	}
-	number(&s.Partitions, 1)
-	number(&s.ReplicationFactor, -1)
-	number(&s.Producers, 1)
-	number(&s.BatchRecords, 1)
-	number(&s.InFlight, 5)
-	number(&s.Groups, 1)
-	number(&s.Consumers, 1)
-	number(&s.FetchMinBytes, 1)
-	number(&s.FetchMaxBytes, 1<<20)
-	lasts(&s.Duration, 10*time.Second)
-	lasts(&s.FetchMaxWait, 500*time.Millisecond)
+	s.Partitions = cmp.Or(s.Partitions, 1)
+	s.ReplicationFactor = cmp.Or(s.ReplicationFactor, -1)
+	s.Producers = cmp.Or(s.Producers, 1)
+	s.BatchRecords = cmp.Or(s.BatchRecords, 1)
+	s.InFlight = cmp.Or(s.InFlight, 5)
+	s.Groups = cmp.Or(s.Groups, 1)
+	s.Consumers = cmp.Or(s.Consumers, 1)
+	s.FetchMinBytes = cmp.Or(s.FetchMinBytes, 1)
+	s.FetchMaxBytes = cmp.Or(s.FetchMaxBytes, 1<<20)
+	s.Duration = cmp.Or(s.Duration, 10*time.Second)
+	s.FetchMaxWait = cmp.Or(s.FetchMaxWait, 500*time.Millisecond)
 	s.Entropy = cmp.Or(s.Entropy, 1)
 	s.Seed = cmp.Or(s.Seed, 1)
 	return s
@@ -146,10 +132,8 @@ func (s Spec) WithDefaults() Spec {
 // Validate returns an error for each setting that cannot be run, with the limit and the remedy.
 func (s Spec) Validate() error {
 	one := func(what, value string, of ...string) error {
-		for _, o := range of {
-			if value == o {
-				return nil
-			}
+		if slices.Contains(of, value) {
+			return nil
 		}
 		return fmt.Errorf("%s %q: want one of %s", what, value, strings.Join(of, ", "))
 	}

@@ -265,4 +265,4 @@ func (ts *templates) take(first int64) *template {
 }
 
 // unixMs converts a time of the run to milliseconds since 1970, as records carry it.
-func (c clock) unixMs(at time.Duration) int64 { return c.zero.UnixMilli() + at.Milliseconds() }
+func (c runClock) unixMs(at time.Duration) int64 { return c.zero.UnixMilli() + at.Milliseconds() }

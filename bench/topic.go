@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // testTopic holds the topics that a run writes and reads, with their leaders and a description of
@@ -182,9 +184,7 @@ func (p *testTopic) findLeaders(ctx context.Context, named bool, partitions int)
 				return nil
 			}
 		}
-		select {
-		case <-time.After(metadataEvery):
-		case <-ctx.Done():
+		if clock.Sleep(ctx, metadataEvery) != nil {
 			return context.Cause(ctx)
 		}
 	}
@@ -214,27 +214,17 @@ func (p *testTopic) ends(ctx context.Context) ([]int64, error) {
 func (p *testTopic) offsets(ctx context.Context, ask func(context.Context, ...string) (kadm.ListedOffsets, error)) ([]int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience(len(p.leaders)))
 	defer cancel()
-	var listed kadm.ListedOffsets
 	for {
-		var err error
-		if listed, err = ask(ctx, p.names...); err == nil {
-			err = listed.Error()
-		}
+		listed, err := ask(ctx, p.names...)
 		if err == nil {
-			break
+			err = listed.Error()
 		}
 		// a leader may learn of its new topic later than the broker that returned the metadata
 		// request
-		if kerr.IsRetriable(err) {
-			select {
-			case <-time.After(20 * time.Millisecond):
-				continue
-			case <-ctx.Done():
-			}
+		if !kerr.IsRetriable(err) || clock.Sleep(ctx, 20*time.Millisecond) != nil {
+			return p.listed(listed), wrap("offsets", err)
 		}
-		return p.listed(listed), fmt.Errorf("offsets: %w", err)
 	}
-	return p.listed(listed), nil
 }
 
 // listed returns the offsets of a response by partition. Missing ones are -1.

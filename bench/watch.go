@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench/host"
+	"github.com/millrace/millrace/internal/base/clock"
 )
 
 // watch measures the resource usage of the brokers and the generator in the window, and the delays
@@ -36,12 +37,7 @@ func (r *run) watch(ctx context.Context) *watch {
 		defer close(w.done)
 		var remote sync.WaitGroup
 		defer remote.Wait()
-		wait := func(until time.Duration) {
-			select {
-			case <-time.After(until - r.clock.now()):
-			case <-ctx.Done():
-			}
-		}
+		wait := func(until time.Duration) { _ = clock.Sleep(ctx, until-r.clock.now()) }
 		var mu sync.Mutex // guards the results of the scrapes
 		for _, url := range r.setup.Target.Metrics {
 			remote.Go(func() {

@@ -27,7 +27,6 @@ type Goal struct {
 	Reason string `yaml:"reason"`
 
 	metric Metric
-	least  bool // the limit is a minimum
 	value  float64
 }
 
@@ -65,16 +64,14 @@ func (g *Goal) read() (err error) {
 	if g.metric, err = MetricNamed(g.Metric); err != nil {
 		return err
 	}
-	text, most := strings.CutPrefix(g.Limit, "<=")
-	if !most {
-		text, g.least = strings.CutPrefix(g.Limit, ">=")
-	}
-	if !most && !g.least {
+	least := strings.HasPrefix(g.Limit, ">=")
+	if !least && !strings.HasPrefix(g.Limit, "<=") {
 		return fmt.Errorf("limit %q: want <= or >= and a value", g.Limit)
 	}
-	if g.least != g.metric.Higher {
+	if least != g.metric.Higher {
 		return fmt.Errorf("limit %q: %s is better when it is %s", g.Limit, g.Metric, direction(g.metric))
 	}
+	text := g.Limit[len(">="):]
 	if g.Against == "" {
 		g.value, err = g.metric.parse(text)
 		return err
@@ -93,7 +90,7 @@ func (g *Goal) read() (err error) {
 }
 
 func (g *Goal) holds(v float64) bool {
-	if g.least {
+	if g.metric.Higher {
 		return v >= g.value
 	}
 	return v <= g.value

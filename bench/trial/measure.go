@@ -3,7 +3,6 @@ package trial
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/millrace/millrace/bench"
@@ -33,10 +32,9 @@ func measureStart(ctx context.Context, s Subject, r *bench.Result) error {
 		if err != nil {
 			return fmt.Errorf("start of %s: %w", s.Name, err)
 		}
-		took = append(took, float64(d)/float64(time.Millisecond))
+		took = append(took, milliseconds(d))
 		r.Target.Durability = durability
 	}
-	slices.Sort(took)
 	r.Figures["first_ack"] = median(took)
 	return nil
 }
