@@ -64,14 +64,10 @@ func (k *Cluster) Rebalance(group string) {
 		case kind == "share" || kind == "streams":
 			return permanent{fmt.Errorf("it is a %s group: start and stop another member instead", kind)}
 		}
-		d := newest(kmsg.NewPtrDescribeGroupsRequest())
-		d.Groups = []string{group}
-		r, err := ask[*kmsg.DescribeGroupsResponse](n, d)
-		if err != nil {
-			return err
-		}
-		g := &r.Groups[0]
+		g, err := classicGroup(n, group)
 		switch {
+		case err != nil:
+			return err
 		case len(g.Members) == 0:
 			return fmt.Errorf("the group has no members (state %s)", g.State)
 		case g.State != "Stable":
@@ -103,12 +99,15 @@ func (k *Cluster) comeAndGo(n *node, g *kmsg.DescribeGroupsResponseGroup) error 
 		joined <- err
 	}()
 	k.until("begin the rebalance of "+g.Group, func() error {
-		state, err := k.groupState(n, g.Group)
-		// The whole rebalance may pass between two requests. The new member then has its response.
-		if err == nil && state == "Stable" && len(joined) == 0 {
-			err = errors.New("the new member has not joined yet")
+		now, err := classicGroup(n, g.Group)
+		if err != nil {
+			return err
 		}
-		return err
+		// The whole rebalance may pass between two requests. The new member then has its response.
+		if now.ErrorCode == 0 && now.State == "Stable" && len(joined) == 0 {
+			return errors.New("the new member has not joined yet")
+		}
+		return refused(now.ErrorCode, nil)
 	})
 	leave := newest(kmsg.NewPtrLeaveGroupRequest())
 	leave.Group = g.Group
@@ -135,14 +134,13 @@ func (k *Cluster) takeAndRelease(n *node, group string) error {
 	q.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	heartbeat := func() error {
 		r, err := ask[*kmsg.ConsumerGroupHeartbeatResponse](n, q)
-		if err == nil && r.ErrorCode == 0 {
+		if err != nil {
+			return err
+		}
+		if r.ErrorCode == 0 {
 			q.MemberEpoch = r.MemberEpoch
-			return nil
 		}
-		if err == nil {
-			err = final(refused(r.ErrorCode, r.ErrorMessage))
-		}
-		return err
+		return final(refused(r.ErrorCode, r.ErrorMessage))
 	}
 	k.until("take partitions from the members of "+group, func() error {
 		if err := heartbeat(); err != nil {
@@ -175,14 +173,14 @@ func stableConsumerGroup(n *node, group string) (*kmsg.ConsumerGroupDescribeResp
 	}
 }
 
-func (k *Cluster) groupState(n *node, group string) (string, error) {
+func classicGroup(n *node, group string) (*kmsg.DescribeGroupsResponseGroup, error) {
 	d := newest(kmsg.NewPtrDescribeGroupsRequest())
 	d.Groups = []string{group}
 	r, err := ask[*kmsg.DescribeGroupsResponse](n, d)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	return r.Groups[0].State, refused(r.Groups[0].ErrorCode, nil)
+	return &r.Groups[0], nil
 }
 
 // WaitForGroup waits until a group has committed the end of every partition of a topic. For a share

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -179,7 +178,6 @@ func (k *Cluster) needMajority(starting []*node) {
 // start starts brokers at the same time, because each waits for a majority.
 func (k *Cluster) start(nodes []*node) {
 	k.t.Helper()
-	var failed sync.Map
 	each(nodes, func(n *node) {
 		o := broker.Options{
 			Properties: k.propertiesOf(n),
@@ -192,14 +190,10 @@ func (k *Cluster) start(nodes []*node) {
 		}
 		b, err := broker.Start(o)
 		if err != nil {
-			failed.Store(n.id, err)
+			k.t.Errorf("kafkatest: broker %d does not start: %v", n.id, err)
 			return
 		}
 		n.broker = b
-	})
-	failed.Range(func(id, err any) bool {
-		k.t.Errorf("kafkatest: broker %d does not start: %v", id, err)
-		return true
 	})
 	if k.t.Failed() {
 		k.t.FailNow()
@@ -240,10 +234,7 @@ func (k *Cluster) until(what string, try func() error) {
 		if err == nil {
 			return
 		}
-		if p, ok := err.(permanent); ok || time.Now().After(over) {
-			if ok {
-				err = p.error
-			}
+		if _, ok := err.(permanent); ok || time.Now().After(over) {
 			k.t.Fatalf("kafkatest: %s: %v", what, err)
 		}
 		time.Sleep(pause)
