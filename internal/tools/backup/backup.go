@@ -278,7 +278,7 @@ func (s *saver) pass(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, r := range s.sorted(func(r *replica) bool { return r.failure == nil }) {
+	for _, r := range s.sorted((*replica).working) {
 		if r.Suspect {
 			s.clearSuspicion(ctx, r)
 		}

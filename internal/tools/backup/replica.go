@@ -67,10 +67,9 @@ func (s *saver) setGoal(r *replica, end int64, err error) {
 		return
 	}
 	r.Settled, r.goal = r.goal, end
-	switch {
-	case r.Suspect, r.sourceStart >= r.End, end < r.End:
+	if r.Suspect || r.sourceStart >= r.End || end < r.End {
 		r.renew()
-	default:
+	} else {
 		r.dropBefore(r.sourceStart)
 	}
 }

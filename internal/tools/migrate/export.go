@@ -187,10 +187,7 @@ func (e *kafkaExport) make(ctx context.Context, s *stage) error {
 	if err := e.completeLogs(ctx, s.path, id); err != nil {
 		return err
 	}
-	var records []meta.Record
-	for _, piece := range e.clusterMetadata.records(e.NodeID, id) {
-		records = append(records, piece...)
-	}
+	records := slices.Concat(e.clusterMetadata.records(e.NodeID, id)...)
 	first, err := kraft.Bootstrap(records, time.Now().UnixMilli())
 	if err != nil {
 		return err

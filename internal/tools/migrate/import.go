@@ -193,14 +193,11 @@ func (i *kafkaImport) find(t *meta.Topic) (partitionDirs, missing []string, err 
 				found = partitionDir
 			}
 		}
-		if found == "" && i.unstarted {
-			continue
-		}
-		if found == "" {
+		if found != "" {
+			partitionDirs = append(partitionDirs, found)
+		} else if !i.unstarted {
 			missing = append(missing, name+" (no directory)")
-			continue
 		}
-		partitionDirs = append(partitionDirs, found)
 	}
 	return partitionDirs, missing, nil
 }

@@ -34,16 +34,11 @@ var errSourceChanged = errors.New("look again")
 // copied that existed at the start.
 func (m *Mirror) follow(ctx context.Context, leader int32, list []*copied, more func() bool, exit bool) error {
 	for first := 0; more(); first = (first + 1) % len(list) {
-		// The first partition rotates, because a full response leaves out the last ones.
-		ask := append(list[first:len(list):len(list)], list[:first]...)
-		done := true
-		for _, p := range list {
-			done = done && p.done()
-		}
-		if exit && done {
+		if exit && !slices.ContainsFunc(list, func(p *copied) bool { return !p.done() }) {
 			return nil
 		}
-		if err := m.fetch(ctx, leader, ask); err != nil {
+		// The first partition rotates, because a full response leaves out the last ones.
+		if err := m.fetch(ctx, leader, slices.Concat(list[first:], list[:first])); err != nil {
 			return err
 		}
 	}
