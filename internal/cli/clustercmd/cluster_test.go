@@ -8,8 +8,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clusterinfo"
@@ -83,19 +81,5 @@ func TestMovesThatMakeNoSense(t *testing.T) {
 	to, err := (&moveFlags{to: []string{"3", "1"}, replicas: 2}).check([]string{"t"})
 	if diff := cmp.Diff([]int32{3, 1}, to); err != nil || diff != "" {
 		t.Error(err, diff)
-	}
-}
-
-func TestElectionRefusals(t *testing.T) {
-	for _, c := range []struct {
-		err  error
-		want string
-	}{
-		{kerr.PreferredLeaderNotAvailable, "PREFERRED_LEADER_NOT_AVAILABLE: the broker of the preferred replica is down, its disk is full, or the replica is not in sync"},
-		{kerr.UnknownTopicOrPartition, "UNKNOWN_TOPIC_OR_PARTITION: gone"},
-	} {
-		if got := electionRefusal(kadm.ElectLeadersResult{Err: c.err, ErrMessage: "gone"}); got != c.want {
-			t.Errorf("%q, want %q", got, c.want)
-		}
 	}
 }

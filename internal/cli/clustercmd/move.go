@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
+	"github.com/millrace/millrace/internal/cli/clustercmd/leaders"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
@@ -82,7 +83,7 @@ this applies to all partitions. --list shows the moves in progress. --cancel can
 		defer cl.Close()
 		switch ctx := c.Context(); {
 		case f.leaders:
-			return f.electPreferred(ctx, cl, topics)
+			return leaders.Elect(ctx, cl, topics, f.dryRun, f.output)
 		case f.list:
 			return f.showMoves(ctx, cl, topics)
 		case f.cancel:
