@@ -53,31 +53,26 @@ func progressOf(v *schema.ConsumerGroupAssignmentValue) progress {
 }
 
 func (g *consumerGroup) apply(k *recordKey, value []byte) error {
-	switch {
-	case k.recordType == schema.TypeConsumerRegex:
+	switch k.recordType {
+	case schema.TypeConsumerRegex:
 		return g.applyRegex(k.name, value)
-	case k.recordType == schema.TypeConsumerPartitions:
+	case schema.TypeConsumerPartitions:
 		g.hasOldTopics = value != nil
-	case value != nil && k.recordType == schema.TypeConsumerGroup:
-		var v schema.ConsumerGroupMetadataValue
-		if err := decodeValue(value, &v); err != nil {
-			return err
-		}
+		return nil
+	}
+	decoded, err := decodeRecord(k, value)
+	if err != nil {
+		return err
+	}
+	switch v := decoded.(type) {
+	case *schema.ConsumerGroupMetadataValue:
 		g.setEpoch(v.Epoch, v.MetadataHash)
-	case value != nil && k.recordType == schema.TypeConsumerMember:
-		var v schema.ConsumerGroupMemberValue
-		if err := decodeValue(value, &v); err != nil {
-			return err
-		}
-		g.applyMember(k.name, &v)
-	case value != nil && k.recordType == schema.TypeConsumerAssignment:
-		var v schema.ConsumerGroupAssignmentValue
-		if err := decodeValue(value, &v); err != nil {
-			return err
-		}
-		g.setProgress(k.name, progressOf(&v))
+	case *schema.ConsumerGroupMemberValue:
+		g.applyMember(k.name, v)
+	case *schema.ConsumerGroupAssignmentValue:
+		g.setProgress(k.name, progressOf(v))
 	default:
-		return g.applyCommon(k, value)
+		g.applyCommon(k, decoded)
 	}
 	return nil
 }

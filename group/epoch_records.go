@@ -95,6 +95,16 @@ func decodeValue(b []byte, v recordValue) error {
 	return nil
 }
 
+// decodeRecord returns the value of a record as the struct of its type, or nil for a tombstone.
+func decodeRecord(k *recordKey, value []byte) (recordValue, error) {
+	if value == nil {
+		return nil, nil
+	}
+	l, _ := layoutOf(k.recordType)
+	v := l.value()
+	return v, decodeValue(value, v)
+}
+
 // replayEpochRecord applies a record of a consumer, share or streams group. A value makes the group
 // one of its kind, because compaction may have removed the records that came first.
 func (s *Shard) replayEpochRecord(k *recordKey, value []byte) error {
@@ -104,7 +114,7 @@ func (s *Shard) replayEpochRecord(k *recordKey, value []byte) error {
 	l, _ := layoutOf(k.recordType)
 	m := find[epochMembership](s, k.group)
 	if m == nil || m.kind() != l.kind {
-		if value == nil || newEpochMembership(l.kind, &group{}) == nil {
+		if value == nil {
 			return nil
 		}
 		if err := decodeValue(value, l.value()); err != nil {
@@ -184,25 +194,23 @@ func (g *epochGroup[D]) targetValue(target slots) []byte {
 
 // applyCommon applies the records that need no code of the kind: the tombstones of the five types,
 // the assignment epoch, and a target of topic partitions.
-func (g *epochGroup[D]) applyCommon(k *recordKey, value []byte) error {
-	switch m := g.members[k.name]; {
-	case value != nil && k.recordType == g.types.targetEpoch:
-		var v schema.TargetAssignmentMetadataValue
-		if err := decodeValue(value, &v); err != nil {
-			return err
-		}
+func (g *epochGroup[D]) applyCommon(k *recordKey, value recordValue) {
+	switch v := value.(type) {
+	case nil:
+		g.applyTombstone(k)
+	case *schema.TargetAssignmentMetadataValue:
 		g.targetEpoch, g.targetAt = max(v.AssignmentEpoch, firstEpoch), v.AssignmentTimestamp
-	case value != nil && k.recordType == g.types.target:
-		var v schema.TargetAssignmentValue
-		if err := decodeValue(value, &v); err != nil {
-			return err
-		}
+	case *schema.TargetAssignmentValue:
 		var list []slot
 		for _, t := range v.Topics {
 			list = appendSlots(list, slot{set: topicSet(t.TopicID)}, t.Partitions, nil)
 		}
 		g.setTarget(k.name, sortSlots(list))
-	case value != nil:
+	}
+}
+
+func (g *epochGroup[D]) applyTombstone(k *recordKey) {
+	switch m := g.members[k.name]; {
 	case k.recordType == g.types.epoch:
 		g.shard.dissolve(g.group)
 	case k.recordType == g.types.targetEpoch:
@@ -220,7 +228,6 @@ func (g *epochGroup[D]) applyCommon(k *recordKey, value []byte) error {
 		m.hasProgress = false
 		g.dropIfGone(m)
 	}
-	return nil
 }
 
 // setEpoch applies the record of the group.

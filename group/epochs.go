@@ -104,19 +104,6 @@ type epochMembership interface {
 	writeEpoch(epoch int32, hash uint64)
 }
 
-// newEpochMembership returns a membership without members, or nil for a classic group.
-func newEpochMembership(kind Kind, g *group) epochMembership {
-	switch kind {
-	case Consumer:
-		return newConsumerGroup(g)
-	case Share:
-		return newShareGroup(g)
-	case Streams:
-		return newStreamsGroup(g)
-	}
-	return nil
-}
-
 func (g *epochGroup[D]) init(of *group, r rules[D], types *recordTypes) {
 	*g = epochGroup[D]{group: of, rules: r, types: types, epoch: firstEpoch, targetEpoch: firstEpoch,
 		members: map[string]*epochMember[D]{}, changedAt: longAgo, assignedAt: longAgo}
@@ -183,8 +170,15 @@ func open[T epochMembership](s *Shard, groupID string, kind Kind, joins bool, by
 }
 
 // becomeKind gives the group a membership of a kind with epochs, without members.
-func (g *group) becomeKind(kind Kind) epochMembership {
-	m := newEpochMembership(kind, g)
+func (g *group) becomeKind(kind Kind) (m epochMembership) {
+	switch kind {
+	case Consumer:
+		m = newConsumerGroup(g)
+	case Share:
+		m = newShareGroup(g)
+	case Streams:
+		m = newStreamsGroup(g)
+	}
 	g.become(m)
 	g.charge(epochGroupOverhead)
 	return m

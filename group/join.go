@@ -118,15 +118,11 @@ func (s *Shard) joinNew(now int64, g *classicGroup, r *JoinRequest, protocols []
 		done(refusedJoin("", wire.UnknownServerError))
 		return
 	}
-	if r.Instance.Valid {
-		if old := g.byInstance[r.Instance.Value]; old != nil {
-			s.replace(now, g, old, id, r, protocols, done)
-		} else {
-			s.addMember(now, g, id, r, protocols, done)
-		}
+	if old := g.byInstance[r.Instance.Value]; r.Instance.Valid && old != nil {
+		s.replace(now, g, old, id, r, protocols, done)
 		return
 	}
-	if !r.RequireKnownMemberID {
+	if r.Instance.Valid || !r.RequireKnownMemberID {
 		s.addMember(now, g, id, r, protocols, done)
 		return
 	}
@@ -233,13 +229,9 @@ func (s *Shard) replace(now int64, g *classicGroup, m *member, id string, r *Joi
 	s.synced(m)
 	g.byID[id] = m
 	s.update(g, m, r, protocols)
-	s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
+	s.prolong(now, m)
 
-	switch g.state {
-	case Stable:
-		if g.selectProtocol() != g.protocol.Value || !s.fits(g, g.value()) {
-			break
-		}
+	if g.state == Stable && g.selectProtocol() == g.protocol.Value && s.fits(g, g.value()) {
 		g.subscribe()
 		s.emitGroup(g.id, g.value())
 		resp := g.joined(m)
@@ -252,12 +244,8 @@ func (s *Shard) replace(now int64, g *classicGroup, m *member, id string, r *Joi
 		}
 		done(resp)
 		return
-	case CompletingRebalance:
-		// The leader may know the old id and would assign partitions to it.
-		m.waitToJoin(done)
-		s.prepare(now, g)
-		return
 	}
+	// In CompletingRebalance the leader may know the old id and would assign partitions to it.
 	m.waitToJoin(done)
 	s.prepareOrComplete(now, g)
 }
@@ -268,12 +256,12 @@ func (s *Shard) fits(g *classicGroup, v *groupValue) bool {
 }
 
 // prepareOrComplete starts a rebalance. If one is in progress, it checks whether all members have
-// joined.
+// joined. A group that was empty keeps waiting for new members.
 func (s *Shard) prepareOrComplete(now int64, g *classicGroup) {
-	if g.state == PreparingRebalance {
-		s.maybeComplete(now, g)
-	} else {
+	if g.state != PreparingRebalance {
 		s.prepare(now, g)
+	} else if g.previous != Empty && g.allJoined() {
+		s.complete(now, g)
 	}
 }
 
@@ -297,14 +285,6 @@ func (s *Shard) prepare(now int64, g *classicGroup) {
 		s.complete(now, g)
 	} else {
 		s.timers.Plan(&g.rebalance, now+g.rebalanceTimeoutMs())
-	}
-}
-
-// maybeComplete ends the wait for joins when all members have joined. A group that was empty keeps
-// waiting for new members.
-func (s *Shard) maybeComplete(now int64, g *classicGroup) {
-	if g.state == PreparingRebalance && g.previous != Empty && g.allJoined() {
-		s.complete(now, g)
 	}
 }
 
@@ -356,7 +336,7 @@ func (s *Shard) complete(now int64, g *classicGroup) {
 	s.emitUnfinished(g)
 	for _, m := range g.members {
 		m.mustSync()
-		s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
+		s.prolong(now, m)
 		if m.join != nil {
 			m.respondToJoin(g.joined(m))
 		}

@@ -2,6 +2,7 @@ package group
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/wire"
@@ -47,15 +48,7 @@ func (m *member) metadata(protocol string) []byte {
 
 // matches reports whether the protocols are those of the member's last join.
 func (m *member) matches(protocols []Protocol) bool {
-	if len(protocols) != len(m.protocols) {
-		return false
-	}
-	for i, p := range protocols {
-		if p.Name != m.protocols[i].Name || !bytes.Equal(p.Metadata, m.protocols[i].Metadata) {
-			return false
-		}
-	}
-	return true
+	return slices.EqualFunc(protocols, m.protocols, func(a, b Protocol) bool { return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata) })
 }
 
 // respondToJoin responds to the waiting join, if there is one.

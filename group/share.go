@@ -181,34 +181,27 @@ func (g *shareGroup) progressValue(p *progress) []byte {
 }
 
 func (g *shareGroup) apply(k *recordKey, value []byte) error {
-	switch {
-	case k.recordType == schema.TypeSharePartitions:
+	if k.recordType == schema.TypeSharePartitions {
 		return g.applyStates(value)
-	case value != nil && k.recordType == schema.TypeShareGroup:
-		var v schema.ShareGroupMetadataValue
-		if err := decodeValue(value, &v); err != nil {
-			return err
-		}
+	}
+	decoded, err := decodeRecord(k, value)
+	if err != nil {
+		return err
+	}
+	switch v := decoded.(type) {
+	case *schema.ShareGroupMetadataValue:
 		g.setEpoch(v.Epoch, v.MetadataHash)
-	case value != nil && k.recordType == schema.TypeShareMember:
-		var v schema.ShareGroupMemberValue
-		if err := decodeValue(value, &v); err != nil {
-			return err
-		}
+	case *schema.ShareGroupMemberValue:
 		topics := g.useList(g.group, v.SubscribedTopicNames)
 		g.setMember(k.name, memberInfo{rack: v.RackID, clientID: v.ClientID, clientHost: v.ClientHost}, topics, topics.hash, 0)
-	case value != nil && k.recordType == schema.TypeShareAssignment:
-		var v schema.ShareGroupAssignmentValue
-		if err := decodeValue(value, &v); err != nil {
-			return err
-		}
+	case *schema.ShareGroupAssignmentValue:
 		var list []slot
 		for _, t := range v.Assigned {
 			list = appendSlots(list, slot{set: topicSet(t.TopicID)}, t.Partitions, nil)
 		}
 		g.setProgress(k.name, progress{epoch: v.MemberEpoch, previousEpoch: v.PreviousMemberEpoch, assigned: sortSlots(list)})
 	default:
-		return g.applyCommon(k, value)
+		g.applyCommon(k, decoded)
 	}
 	return nil
 }

@@ -100,11 +100,9 @@ func (g *streamsGroup) apply(k *recordKey, value []byte) error {
 			g.setReport(k.name, taskReport{})
 		}
 		g.endpoints = nil
-		return g.applyCommon(k, nil)
 	}
-	l, _ := layoutOf(k.recordType)
-	decoded := l.value()
-	if err := decodeValue(value, decoded); err != nil {
+	decoded, err := decodeRecord(k, value)
+	if err != nil {
 		return err
 	}
 	switch v := decoded.(type) {
@@ -125,7 +123,7 @@ func (g *streamsGroup) apply(k *recordKey, value []byte) error {
 		}
 		g.setProgress(k.name, p)
 	default:
-		return g.applyCommon(k, value)
+		g.applyCommon(k, decoded)
 	}
 	return nil
 }

@@ -1,13 +1,10 @@
 package group
 
 import (
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/millrace/millrace/internal/storage/schema"
 )
 
 // consumerProtocol is the protocol type of consumers. A broker can read only their metadata.
@@ -19,28 +16,16 @@ const consumerProtocol = "consumer"
 //	| version 2 | topics: count 4 | topic: length 2, bytes | ...
 //	| user data: length 4 (-1: null), bytes |
 func addSubscription(topics map[string]struct{}, metadata []byte) bool {
-	if len(metadata) < 6 {
-		return false
-	}
-	count, b := int(int32(binary.BigEndian.Uint32(metadata[2:]))), metadata[6:]
-	if count < 0 || count > len(b) {
-		return false
-	}
-	for range count {
-		size, rest, err := schema.CutInt16(b)
-		if err != nil || size < 0 || int(size) > len(rest) {
-			return false
+	r := protocolReader{rest: metadata}
+	r.int16()
+	for range r.count(2) {
+		name := r.take(r.int16())
+		if _, ok := topics[string(name)]; !ok { // the look-up allocates no string
+			topics[string(name)] = struct{}{}
 		}
-		if _, ok := topics[string(rest[:size])]; !ok { // the look-up allocates no string
-			topics[string(rest[:size])] = struct{}{}
-		}
-		b = rest[size:]
 	}
-	if len(b) < 4 {
-		return false
-	}
-	userData := int(int32(binary.BigEndian.Uint32(b)))
-	return -1 <= userData && userData <= len(b)-4
+	r.userData()
+	return !r.failed
 }
 
 // subscriptionText returns the metadata of a member as text: the topics of a consumer, or the

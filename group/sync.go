@@ -85,7 +85,7 @@ func (s *Shard) assign(now int64, g *classicGroup, assignments []Assignment) {
 	for _, m := range g.members {
 		if m.sync != nil {
 			m.respondToSync(g.assigned(m))
-			s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
+			s.prolong(now, m)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func (s *Shard) refuseSyncs(now int64, g *classicGroup, code wire.Code) {
 	for _, m := range g.members {
 		m.assign(nil)
 		if m.respondToSync(&SyncResponse{Code: code}) {
-			s.timers.Plan(&m.session, now+int64(m.sessionTimeoutMs))
+			s.prolong(now, m)
 		}
 	}
 }
