@@ -262,8 +262,8 @@ func listItems(text string) []string {
 
 // tooLarge returns a message if the settings of a resource exceed a limit, or "".
 func tooLarge(set map[string]string) string {
-	for _, name := range slices.Sorted(maps.Keys(set)) {
-		if len(set[name]) > maxConfigValue {
+	for _, value := range set {
+		if len(value) > maxConfigValue {
 			return fmt.Sprintf("The configuration value cannot be added because it exceeds the maximum value size of %d bytes.", maxConfigValue)
 		}
 	}

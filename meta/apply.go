@@ -97,10 +97,7 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 	case TailLostRecord:
 		e.raiseLeaderEpochs(r.Broker)
 	case DurableRecord:
-		e.durableSince = offset
-		if r.Since != 0 {
-			e.durableSince = r.Since
-		}
+		e.durableSince = cmp.Or(r.Since, offset)
 	case ScramCredentialRecord:
 		e.setScram(r)
 	case RemoveScramCredentialRecord:

@@ -94,10 +94,7 @@ func (c *change) record() (r PartitionChangeRecord, ok bool) {
 	r.ISR = changed(c.was.ISR, c.isr)
 	r.ELR = changed(c.was.ELR, c.elr)
 	r.LastKnownELR = changed(c.was.LastKnownELR, c.lastKnown(leader))
-	var moving Reassignment
-	if c.was.Reassignment != nil {
-		moving = *c.was.Reassignment
-	}
+	moving := c.was.moving()
 	r.Adding, r.Removing = changed(moving.Adding, c.adding), changed(moving.Removing, c.removing)
 	if r.Replicas != nil || c.wiped {
 		r.Dirs = c.dirs()

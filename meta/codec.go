@@ -106,10 +106,7 @@ func AppendRecord(dst []byte, r Record) []byte {
 		dst = binary.AppendVarint(dst, int64(p.LeaderEpoch))
 		dst = binary.AppendVarint(dst, int64(p.PartitionEpoch))
 		if version >= 1 {
-			var moving Reassignment
-			if p.Reassignment != nil {
-				moving = *p.Reassignment
-			}
+			moving := p.moving()
 			dst = appendIDs(dst, moving.Adding)
 			dst = appendIDs(dst, moving.Removing)
 			dst = appendUUIDs(dst, p.Dirs)

@@ -92,7 +92,7 @@ func CreateTopics(im *Image, topics []NewTopic, rules *Rules, rand Rand) ([]Reco
 	var total int64
 	for i := range topics {
 		times[topics[i].Name]++
-		total += topics[i].partitions(rules)
+		total += topics[i].PartitionCount(rules)
 	}
 	collisionKeys := map[string]string{} // keys of the topics that this request creates
 	room := maxAllConfigBytes - im.configBytes
@@ -126,12 +126,9 @@ func CreateTopics(im *Image, topics []NewTopic, rules *Rules, rand Rand) ([]Reco
 	return records, results
 }
 
-// PartitionCount returns the number of partitions that the request asks for.
-func (t *NewTopic) PartitionCount(rules *Rules) int64 { return t.partitions(rules) }
-
-// partitions returns the number of partitions that the request asks for. The request may still be
-// invalid.
-func (t *NewTopic) partitions(rules *Rules) int64 {
+// PartitionCount returns the number of partitions that the request asks for. The request may still
+// be invalid.
+func (t *NewTopic) PartitionCount(rules *Rules) int64 {
 	switch {
 	case len(t.Assignments) > 0:
 		return int64(len(t.Assignments))
@@ -323,14 +320,11 @@ func RegisterBroker(im *Image, b Broker) ([]Record, error) {
 
 // LoseTail returns the record for a broker that has lost unsynced records. It returns none if the
 // broker leads nothing.
-func LoseTail(im *Image, broker int32) (rs []Record) {
-	im.EachTopic(func(t *Topic) bool {
-		if slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Leader == broker }) {
-			rs = []Record{TailLostRecord{broker}}
-		}
-		return rs == nil
-	})
-	return rs
+func LoseTail(im *Image, broker int32) []Record {
+	if !im.leads(broker) {
+		return nil
+	}
+	return []Record{TailLostRecord{broker}}
 }
 
 // MetadataVersion is the level of the feature metadata.version. It is that of Kafka 4.4 (4.4-IV2).

@@ -20,10 +20,7 @@ func DecodeRecord(b []byte) (Record, error) {
 		return nil, fmt.Errorf("meta: a record of kind %d has version %d; this build knows %d", k, version, k.newest())
 	}
 	d := &decoder{b: b[2:]}
-	r, err := d.record(k, version)
-	if err != nil {
-		return nil, err
-	}
+	r := d.record(k, version)
 	if d.err == nil && len(d.b) > 0 {
 		d.err = fmt.Errorf("meta: %d unexpected bytes after a record of kind %d", len(d.b), k)
 	}
@@ -33,10 +30,10 @@ func DecodeRecord(b []byte) (Record, error) {
 	return r, nil
 }
 
-func (d *decoder) record(k kind, version byte) (Record, error) {
+func (d *decoder) record(k kind, version byte) Record {
 	switch k {
 	case kindTopic:
-		return TopicRecord{Name: d.string(), ID: d.uuid()}, nil
+		return TopicRecord{Name: d.string(), ID: d.uuid()}
 	case kindPartition:
 		r := PartitionRecord{TopicID: d.uuid(), Number: d.int32(), Partition: Partition{
 			Replicas: d.ids(), ISR: d.ids(), ELR: d.ids(), LastKnownELR: d.ids(),
@@ -46,19 +43,19 @@ func (d *decoder) record(k kind, version byte) (Record, error) {
 			p.Reassignment = reassignment(d.ids(), d.ids())
 			p.Dirs, p.LastUncleanEpoch, p.Recovering = d.uuids(), d.int32(), d.flag()
 		}
-		return r, nil
+		return r
 	case kindPartitionChange:
 		r := PartitionChangeRecord{TopicID: d.uuid(), Number: d.int32(), Leader: d.int32(),
 			Replicas: d.ids(), ISR: d.ids(), ELR: d.ids(), LastKnownELR: d.ids()}
 		if version >= 1 {
 			r.Adding, r.Removing, r.Dirs, r.Unclean, r.Recovered = d.ids(), d.ids(), d.uuids(), d.flag(), d.flag()
 		}
-		return r, nil
+		return r
 	case kindRemoveTopic:
-		return RemoveTopicRecord{ID: d.uuid()}, nil
+		return RemoveTopicRecord{ID: d.uuid()}
 	case kindConfig:
 		return ConfigRecord{Resource: Resource{Type: ResourceType(d.byte()), Name: d.string()},
-			Name: d.string(), Value: d.string(), Remove: d.flag()}, nil
+			Name: d.string(), Value: d.string(), Remove: d.flag()}
 	case kindBrokerRegistration:
 		b := Broker{ID: d.int32(), Epoch: d.int64(), Incarnation: d.uuid()}
 		for n := d.length(4); n > 0 && d.err == nil; n-- { // an endpoint takes at least 4 bytes
@@ -68,41 +65,42 @@ func (d *decoder) record(k kind, version byte) (Record, error) {
 		if version >= 1 {
 			b.ShutdownOffset, b.Directories = d.int64(), d.uuids()
 		}
-		return BrokerRegistrationRecord{b}, nil
+		return BrokerRegistrationRecord{b}
 	case kindBrokerFence:
-		return BrokerFenceRecord{ID: d.int32(), Epoch: d.int64(), Fenced: d.flag()}, nil
+		return BrokerFenceRecord{ID: d.int32(), Epoch: d.int64(), Fenced: d.flag()}
 	case kindProducerIDs:
-		return ProducerIDsRecord{Broker: d.int32(), BrokerEpoch: d.int64(), Next: d.int64()}, nil
+		return ProducerIDsRecord{Broker: d.int32(), BrokerEpoch: d.int64(), Next: d.int64()}
 	case kindFeatureLevel:
-		return FeatureLevelRecord{Name: d.string(), Level: d.int16()}, nil
+		return FeatureLevelRecord{Name: d.string(), Level: d.int16()}
 	case kindCluster:
-		return ClusterRecord{ID: d.string()}, nil
+		return ClusterRecord{ID: d.string()}
 	case kindTailLost:
-		return TailLostRecord{Broker: d.int32()}, nil
+		return TailLostRecord{Broker: d.int32()}
 	case kindBrokerShutdown:
-		return BrokerShutdownRecord{ID: d.int32(), Epoch: d.int64()}, nil
+		return BrokerShutdownRecord{ID: d.int32(), Epoch: d.int64()}
 	case kindUnregisterBroker:
-		return UnregisterBrokerRecord{ID: d.int32(), Epoch: d.int64()}, nil
+		return UnregisterBrokerRecord{ID: d.int32(), Epoch: d.int64()}
 	case kindDurable:
-		return DurableRecord{Since: d.int64()}, nil
+		return DurableRecord{Since: d.int64()}
 	case kindNode:
-		return NodeRecord{Node{ID: d.int32(), Raft: uint64(d.int64()), Directory: d.uuid(), Host: d.string(), Port: int(d.int32()), Votes: d.flag()}}, nil
+		return NodeRecord{Node{ID: d.int32(), Raft: uint64(d.int64()), Directory: d.uuid(), Host: d.string(), Port: int(d.int32()), Votes: d.flag()}}
 	case kindRemoveNode:
-		return RemoveNodeRecord{ID: d.int32()}, nil
+		return RemoveNodeRecord{ID: d.int32()}
 	case kindScramCredential:
 		return ScramCredentialRecord{d.string(), ScramCredential{Mechanism: int8(d.byte()), Iterations: d.int32(),
-			Salt: d.bytes(), StoredKey: d.bytes(), ServerKey: d.bytes()}}, nil
+			Salt: d.bytes(), StoredKey: d.bytes(), ServerKey: d.bytes()}}
 	case kindRemoveScram:
-		return RemoveScramCredentialRecord{User: d.string(), Mechanism: int8(d.byte())}, nil
+		return RemoveScramCredentialRecord{User: d.string(), Mechanism: int8(d.byte())}
 	case kindScramSecret:
-		return ScramSecretRecord{d.bytes()}, nil
+		return ScramSecretRecord{d.bytes()}
 	case kindACL:
 		return ACLRecord{ACL{Resource: ACLResource(d.byte()), Pattern: ACLPattern(d.byte()), Name: d.string(), Principal: d.string(), Host: d.string(),
-			Operation: ACLOperation(d.byte()), Permission: ACLPermission(d.byte())}, d.flag()}, nil
+			Operation: ACLOperation(d.byte()), Permission: ACLPermission(d.byte())}, d.flag()}
 	case kindQuota:
-		return QuotaRecord{QuotaEntity{User: d.quotaName(), ClientID: d.quotaName(), IP: d.quotaName()}, d.string(), d.float64(), d.flag()}, nil
+		return QuotaRecord{QuotaEntity{User: d.quotaName(), ClientID: d.quotaName(), IP: d.quotaName()}, d.string(), d.float64(), d.flag()}
 	}
-	return nil, fmt.Errorf("meta: this build does not know records of kind %d", k)
+	d.fail(fmt.Errorf("meta: this build does not know records of kind %d", k))
+	return nil
 }
 
 var (

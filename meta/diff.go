@@ -12,37 +12,7 @@ func EachTopicChange(old, new *Image, f func(was, is *Topic)) {
 	if old == nil {
 		old = Empty()
 	}
-	diff(old.ids, new.ids, f)
-}
-
-// cursor walks over a sorted map by entry or by chunk.
-type cursor struct {
-	chunks    [][]entry[wire.UUID, *Topic]
-	chunk, at int
-}
-
-func (c *cursor) done() bool { return c.chunk == len(c.chunks) }
-
-func (c *cursor) entry() *entry[wire.UUID, *Topic] { return &c.chunks[c.chunk][c.at] }
-
-func (c *cursor) next() {
-	if c.at++; c.at == len(c.chunks[c.chunk]) {
-		c.chunk, c.at = c.chunk+1, 0
-	}
-}
-
-// shares reports whether both cursors are at the beginning of the same chunk. Chunks never change,
-// so all entries are equal.
-func (c *cursor) shares(d *cursor) bool {
-	if c.at != 0 || d.at != 0 {
-		return false
-	}
-	a, b := c.chunks[c.chunk], d.chunks[d.chunk]
-	return &a[0] == &b[0] && len(a) == len(b)
-}
-
-func diff(old, new sorted[wire.UUID, *Topic], f func(was, is *Topic)) {
-	a, b := cursor{chunks: old.chunks}, cursor{chunks: new.chunks}
+	a, b := cursor{chunks: old.ids.chunks}, cursor{chunks: new.ids.chunks}
 	for !a.done() || !b.done() {
 		if !a.done() && !b.done() && a.shares(&b) {
 			a.chunk, b.chunk = a.chunk+1, b.chunk+1
@@ -72,4 +42,30 @@ func diff(old, new sorted[wire.UUID, *Topic], f func(was, is *Topic)) {
 			b.next()
 		}
 	}
+}
+
+// cursor walks over a sorted map by entry or by chunk.
+type cursor struct {
+	chunks    [][]entry[wire.UUID, *Topic]
+	chunk, at int
+}
+
+func (c *cursor) done() bool { return c.chunk == len(c.chunks) }
+
+func (c *cursor) entry() *entry[wire.UUID, *Topic] { return &c.chunks[c.chunk][c.at] }
+
+func (c *cursor) next() {
+	if c.at++; c.at == len(c.chunks[c.chunk]) {
+		c.chunk, c.at = c.chunk+1, 0
+	}
+}
+
+// shares reports whether both cursors are at the beginning of the same chunk. Chunks never change,
+// so all entries are equal.
+func (c *cursor) shares(d *cursor) bool {
+	if c.at != 0 || d.at != 0 {
+		return false
+	}
+	a, b := c.chunks[c.chunk], d.chunks[d.chunk]
+	return &a[0] == &b[0] && len(a) == len(b)
 }

@@ -244,11 +244,7 @@ func (t *Topic) Partition(p int32) *Partition {
 // The leader and the controller must use the same number. Otherwise the controller could call a
 // replica eligible that the leader no longer waits for.
 func (p *Partition) MinISR(configured int) int {
-	n := len(p.Replicas)
-	if p.Reassignment != nil {
-		n -= len(p.Reassignment.Adding)
-	}
-	return max(1, min(configured, n))
+	return max(1, min(configured, len(p.Replicas)-len(p.moving().Adding)))
 }
 
 // active reports whether the broker is registered and may lead partitions and be in sync.

@@ -85,10 +85,7 @@ func (s *listPool) apply(p Partition, r *PartitionChangeRecord) Partition {
 		}
 	}
 	if r.Adding != nil || r.Removing != nil {
-		var moving Reassignment
-		if p.Reassignment != nil {
-			moving = *p.Reassignment
-		}
+		moving := p.moving()
 		if r.Adding != nil {
 			moving.Adding = s.share(r.Adding)
 		}
@@ -116,6 +113,14 @@ func reassignment(adding, removing []int32) *Reassignment {
 		return nil
 	}
 	return &Reassignment{adding, removing}
+}
+
+// moving returns the reassignment in progress, or an empty one.
+func (p *Partition) moving() Reassignment {
+	if p.Reassignment == nil {
+		return Reassignment{}
+	}
+	return *p.Reassignment
 }
 
 // check returns an error if Dirs and Replicas differ in length. Decisions read them side by side.

@@ -94,16 +94,9 @@ func createPartitions(im *Image, t *MorePartitions, pool *listPool, rand Rand) (
 func placeMore(im *Image, assignments [][]int32, first, factor int, pool *listPool) ([]Partition, TopicResult) {
 	placed := make([]Partition, len(assignments))
 	for i, replicas := range assignments {
-		if result := checkReplicas(im, replicas, nil); result.Code != wire.None {
+		var result TopicResult
+		if placed[i], result = placeOn(im, replicas, first+i, factor, pool); result.Code != wire.None {
 			return nil, result
-		}
-		if len(replicas) != factor {
-			return nil, refuse(wire.InvalidReplicaAssignment, "The manual partition assignment includes a partition with %d replica(s), but this is not "+
-				"consistent with previous partitions, which have %d replica(s).", len(replicas), factor)
-		}
-		placed[i] = newPartition(im, pool.share(replicas), pool)
-		if placed[i].Leader == NoLeader {
-			return nil, refuse(wire.InvalidReplicaAssignment, "All brokers specified in the manual partition assignment for partition %d are fenced or in controlled shutdown.", first+i)
 		}
 	}
 	return placed, TopicResult{}

@@ -60,21 +60,14 @@ func placeByHand(im *Image, t *NewTopic, pool *listPool) ([]Partition, TopicResu
 	placed := make([]Partition, len(t.Assignments))
 	done := make([]bool, len(placed))
 	seen := make(map[int32]bool, len(placed))
-	for i, a := range t.Assignments {
+	for _, a := range t.Assignments {
 		if seen[a.Partition] {
 			return nil, refuse(wire.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
 		}
 		seen[a.Partition] = true
-		if result := checkReplicas(im, a.Replicas, nil); result.Code != wire.None {
+		p, result := placeOn(im, a.Replicas, int(a.Partition), len(t.Assignments[0].Replicas), pool)
+		if result.Code != wire.None {
 			return nil, result
-		}
-		if factor := len(t.Assignments[0].Replicas); i > 0 && len(a.Replicas) != factor {
-			return nil, refuse(wire.InvalidReplicaAssignment, "The manual partition assignment includes a partition with %d replica(s), but this is not "+
-				"consistent with previous partitions, which have %d replica(s).", len(a.Replicas), factor)
-		}
-		p := newPartition(im, pool.share(a.Replicas), pool)
-		if p.Leader == NoLeader {
-			return nil, refuse(wire.InvalidReplicaAssignment, "All brokers specified in the manual partition assignment for partition %d are fenced or in controlled shutdown.", a.Partition)
 		}
 		if a.Partition >= 0 && int(a.Partition) < len(placed) {
 			placed[a.Partition], done[a.Partition] = p, true
@@ -84,6 +77,22 @@ func placeByHand(im *Image, t *NewTopic, pool *listPool) ([]Partition, TopicResu
 		return nil, refuse(wire.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence")
 	}
 	return placed, TopicResult{}
+}
+
+// placeOn returns a new partition on replicas that a client has chosen. It needs factor replicas.
+func placeOn(im *Image, replicas []int32, number, factor int, pool *listPool) (p Partition, result TopicResult) {
+	if result = checkReplicas(im, replicas, nil); result.Code != wire.None {
+		return p, result
+	}
+	if len(replicas) != factor {
+		return p, refuse(wire.InvalidReplicaAssignment, "The manual partition assignment includes a partition with %d replica(s), but this is not "+
+			"consistent with previous partitions, which have %d replica(s).", len(replicas), factor)
+	}
+	if p = newPartition(im, pool.share(replicas), pool); p.Leader == NoLeader {
+		return p, refuse(wire.InvalidReplicaAssignment, "All brokers specified in the manual partition assignment for partition %d "+
+			"are fenced or in controlled shutdown.", number)
+	}
+	return p, result
 }
 
 // checkReplicas checks replicas that a client has chosen. present are those that the partition has.

@@ -96,14 +96,10 @@ func (s *Sessions) Expired(im *Image, now int64) (id int32, ok bool) {
 		if b.Fenced {
 			return true
 		}
-		x := s.brokers[b.ID]
-		switch {
-		case x == nil || x.epoch != b.Epoch:
+		if x := s.brokers[b.ID]; x == nil || x.epoch != b.Epoch {
 			ok = now-s.began >= s.timeout
-		default:
-			if ok = now-x.contact >= x.timeout; ok {
-				x.expired = now
-			}
+		} else if ok = now-x.contact >= x.timeout; ok {
+			x.expired = now
 		}
 		id = b.ID
 		return !ok

@@ -1,5 +1,7 @@
 package meta
 
+import "slices"
+
 // Topic settings that the controller itself uses.
 const (
 	minISRSetting     = "min.insync.replicas"
@@ -16,7 +18,7 @@ const (
 // then on. It may still take records acknowledged earlier. So the image remembers the offset of
 // that change, and compares it with the registration of a broker that returns after a power cut.
 func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
-	if !setsAny(settings, minISRSetting, durabilitySetting) {
+	if !slices.ContainsFunc(settings, changesMinISROrDurability) {
 		return nil
 	}
 	next, err := im.Apply(settings, im.Index()+1)
@@ -44,15 +46,7 @@ func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 	return rs
 }
 
-func setsAny(settings []Record, names ...string) bool {
-	for _, r := range settings {
-		if c, ok := r.(ConfigRecord); ok {
-			for _, name := range names {
-				if c.Name == name {
-					return true
-				}
-			}
-		}
-	}
-	return false
+func changesMinISROrDurability(r Record) bool {
+	c, ok := r.(ConfigRecord)
+	return ok && (c.Name == minISRSetting || c.Name == durabilitySetting)
 }

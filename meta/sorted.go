@@ -90,29 +90,23 @@ func (s sorted[K, V]) put(k K, v V) sorted[K, V] {
 	if found {
 		changed := slices.Clone(old)
 		changed[at].value = v
-		chunks := slices.Clone(s.chunks)
-		chunks[chunk] = changed
-		return sorted[K, V]{chunks: chunks, count: s.count}
+		return s.replaced(chunk, s.count, changed)
 	}
-	grown := make([]entry[K, V], 0, len(old)+1)
-	grown = append(grown, old[:at]...)
-	grown = append(grown, entry[K, V]{k, v})
-	grown = append(grown, old[at:]...)
+	grown := slices.Concat(old[:at], []entry[K, V]{{k, v}}, old[at:])
 	if len(grown) <= maxChunk {
-		chunks := slices.Clone(s.chunks)
-		chunks[chunk] = grown
-		return sorted[K, V]{chunks: chunks, count: s.count + 1}
+		return s.replaced(chunk, s.count+1, grown)
 	}
 	// Keys often arrive in ascending order. Then the full chunk stays full and a new one begins.
 	cut := len(grown) / 2
 	if chunk == len(s.chunks)-1 && at == len(old) {
 		cut = len(grown) - 1
 	}
-	chunks := make([][]entry[K, V], 0, len(s.chunks)+1)
-	chunks = append(chunks, s.chunks[:chunk]...)
-	chunks = append(chunks, slices.Clone(grown[:cut]), slices.Clone(grown[cut:]))
-	chunks = append(chunks, s.chunks[chunk+1:]...)
-	return sorted[K, V]{chunks: chunks, count: s.count + 1}
+	return s.replaced(chunk, s.count+1, slices.Clone(grown[:cut]), slices.Clone(grown[cut:]))
+}
+
+// replaced returns a map of count entries in which some chunks, or none, take the place of one.
+func (s sorted[K, V]) replaced(chunk, count int, by ...[]entry[K, V]) sorted[K, V] {
+	return sorted[K, V]{chunks: slices.Concat(s.chunks[:chunk], by, s.chunks[chunk+1:]), count: count}
 }
 
 // remove returns a map without k.
@@ -123,15 +117,9 @@ func (s sorted[K, V]) remove(k K) sorted[K, V] {
 	}
 	old := s.chunks[chunk]
 	if len(old) == 1 {
-		chunks := make([][]entry[K, V], 0, len(s.chunks)-1)
-		chunks = append(append(chunks, s.chunks[:chunk]...), s.chunks[chunk+1:]...)
-		return sorted[K, V]{chunks: chunks, count: s.count - 1}
+		return s.replaced(chunk, s.count-1)
 	}
-	less := make([]entry[K, V], 0, len(old)-1)
-	less = append(append(less, old[:at]...), old[at+1:]...)
-	chunks := slices.Clone(s.chunks)
-	chunks[chunk] = less
-	return sorted[K, V]{chunks: chunks, count: s.count - 1}
+	return s.replaced(chunk, s.count-1, slices.Concat(old[:at], old[at+1:]))
 }
 
 // mapped returns a map in which every value v is replaced by f(v).
