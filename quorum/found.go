@@ -1,7 +1,6 @@
 package quorum
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -92,5 +91,5 @@ func FindQuorum(me *Introduction, asked []string, responses []*Introduction) (*I
 }
 
 func sameNode(a, b meta.Node) bool {
-	return a.ID == b.ID && bytes.Equal(a.Directory[:], b.Directory[:])
+	return a.ID == b.ID && a.Directory == b.Directory
 }

@@ -99,7 +99,7 @@ func changesMembers(records []meta.Record) bool {
 // confChange returns the change of the members between the tail and the image next, in the form
 // that Raft uses. It is nil if the members stay the same.
 func (v *voter) confChange(next *meta.Image) (*raftpb.ConfChange, error) {
-	was, is := map[uint64]bool{}, map[uint64]bool{} // value: whether the member votes
+	was := map[uint64]bool{} // value: whether the member votes
 	for _, m := range v.membersOf(v.tail) {
 		was[m.Raft] = m.Votes
 	}
@@ -110,8 +110,9 @@ func (v *voter) confChange(next *meta.Image) (*raftpb.ConfChange, error) {
 		count++
 	}
 	for _, m := range v.membersOf(next) {
-		is[m.Raft] = m.Votes
-		if voted, member := was[m.Raft]; member && voted == m.Votes {
+		voted, member := was[m.Raft]
+		delete(was, m.Raft)
+		if member && voted == m.Votes {
 			continue
 		}
 		if m.Votes {
@@ -120,10 +121,8 @@ func (v *voter) confChange(next *meta.Image) (*raftpb.ConfChange, error) {
 			add(raftpb.ConfChangeAddLearnerNode, m.Raft)
 		}
 	}
-	for id := range was {
-		if _, member := is[id]; !member {
-			add(raftpb.ConfChangeRemoveNode, id)
-		}
+	for id := range was { // the members that next lacks
+		add(raftpb.ConfChangeRemoveNode, id)
 	}
 	switch {
 	case count == 0:

@@ -247,11 +247,8 @@ func (v *voter) die(err error) {
 func (v *voter) recoverRaftPanic() {
 	switch p := recover().(type) {
 	case nil:
-	case raftPanic:
-		v.die(p)
-		v.failAll(v.dead)
-	case *storageError:
-		v.die(p)
+	case raftPanic, *storageError:
+		v.die(p.(error))
 		v.failAll(v.dead)
 	default:
 		panic(p)

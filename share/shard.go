@@ -1,6 +1,7 @@
 package share
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -77,9 +78,7 @@ func NewShard(o Options) *Shard {
 	if o.Memory == nil {
 		o.Memory = &Memory{Max: 256 << 20}
 	}
-	if o.CheckpointBytes == 0 {
-		o.CheckpointBytes = 8 << 20
-	}
+	o.CheckpointBytes = cmp.Or(o.CheckpointBytes, 8<<20)
 	return &Shard{options: o, states: map[Key]*entry{}, account: budget.NewAccount(&o.Memory.usage, &o.Memory.Max)}
 }
 
