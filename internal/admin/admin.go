@@ -99,7 +99,7 @@ func serve(l net.Listener, o Options) *Server {
 		ReadHeaderTimeout: headerTime, // no ReadTimeout: it would end a long profile
 		IdleTimeout:       idleTime,
 		MaxHeaderBytes:    maxHeaderBytes,
-		ErrorLog:          slog.NewLogLogger(quiet{s.options.Log.Handler()}, slog.LevelDebug),
+		ErrorLog:          slog.NewLogLogger(s.options.Log.Handler(), slog.LevelDebug), // any client can cause these errors
 	}
 	s.ended.Go(func() {
 		if err := s.http.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
@@ -107,13 +107,6 @@ func serve(l net.Listener, o Options) *Server {
 		}
 	})
 	return s
-}
-
-// quiet logs the errors of net/http as debugging, because any client can cause them.
-type quiet struct{ slog.Handler }
-
-func (q quiet) Enabled(ctx context.Context, level slog.Level) bool {
-	return q.Handler.Enabled(ctx, slog.LevelDebug)
 }
 
 // Addr returns the address of the listener.

@@ -61,11 +61,8 @@ const (
 // topics.
 func (s *scrape) topics(out *sink, node *broker.NodeStats, detail bool) broker.PartitionStats {
 	show := byTopic
-	if detail {
+	if detail && node.Partitions*seriesOfPartition+node.Topics*seriesOfTopic <= s.series {
 		show = byPartition
-	}
-	if show == byPartition && node.Partitions*seriesOfPartition+node.Topics*seriesOfTopic > s.series {
-		show = byTopic
 	}
 	if node.Topics*(seriesOfTopic+seriesOfPartition) > s.series {
 		show = together
@@ -80,8 +77,7 @@ func (s *scrape) topics(out *sink, node *broker.NodeStats, detail bool) broker.P
 		}
 		topic(out, t)
 		if show == byTopic {
-			sum := t.Sum
-			partition(out, t.Name, "", &sum)
+			partition(out, t.Name, "", &t.Sum)
 			return
 		}
 		for i := range t.Partitions {

@@ -43,19 +43,15 @@ func (w *window) since(now moment) moment {
 		w.kept[0] = moment{} // for the garbage collector
 		w.kept = w.kept[1:]
 	}
-	var from moment
-	if len(w.kept) > 0 {
-		from = w.kept[0]
-	} else {
+	if len(w.kept) == 0 {
 		// This is the start of the process. The records that the metadata log had then were not
 		// appended since.
 		w.kept = append(w.kept, moment{logEnd: now.logEnd})
-		from = w.kept[0]
 	}
 	if now.at-w.kept[len(w.kept)-1].at >= windowStep {
 		w.kept = append(w.kept, now)
 	}
-	return from
+	return w.kept[0]
 }
 
 // recent returns the counts of an API since the moment.
