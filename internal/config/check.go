@@ -55,7 +55,7 @@ func (s *Setting) check(text string) error {
 		}
 	case List:
 		for _, item := range splitList(text) {
-			if s.OneOf != nil && (text != "" || !s.Null) && !slices.Contains(s.OneOf, item) {
+			if s.OneOf != nil && !slices.Contains(s.OneOf, item) {
 				return fmt.Errorf("not an allowed value (got %q, allowed any of %s)", item, s.Allowed())
 			}
 		}
@@ -140,17 +140,15 @@ func splitList(text string) []string {
 	return items
 }
 
-// suggest returns the setting with the most similar name, or "".
-func suggest(name string, tables ...[]Setting) string {
+// suggest returns the broker setting with the most similar name, or "".
+func suggest(name string) string {
 	if len(name) > 200 {
 		return "" // no name, but a text without line ends
 	}
 	best, distance := "", max(2, len(name)/5)+1
-	for _, table := range tables {
-		for i := range table {
-			if d := text.Distance(name, table[i].Name, distance); d < distance {
-				best, distance = table[i].Name, d
-			}
+	for i := range Broker {
+		if d := text.Distance(name, Broker[i].Name, distance); d < distance {
+			best, distance = Broker[i].Name, d
 		}
 	}
 	return best

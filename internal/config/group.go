@@ -215,9 +215,7 @@ func ResetDuration(text string) (ms int64, err error) {
 	sum := 0.0
 	for i, unit := range []float64{1: 24 * hours, 3: hours, 4: minutes, 5: 1000} {
 		n, _ := strconv.ParseFloat(strings.Replace(m[i], ",", ".", 1), 64) // 0 for a missing part
-		if unit != 0 {
-			sum += n * unit
-		}
+		sum += n * unit
 	}
 	return int64(math.Round(min(sum, 1<<62))), nil
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -50,22 +51,18 @@ func kubernetesProvider(resource string) func(params map[string]string) (func(pa
 
 // joinValues returns the values whose keys match a pattern, such as *.crt, in the order of the keys.
 func joinValues(values map[string]string, pattern, separator string) (string, error) {
-	var keys []string
-	for key := range values {
+	var matching []string
+	for _, key := range slices.Sorted(maps.Keys(values)) {
 		if ok, err := path.Match(pattern, key); err != nil {
 			return "", fmt.Errorf("the key is not a valid pattern")
 		} else if ok {
-			keys = append(keys, key)
+			matching = append(matching, values[key])
 		}
 	}
-	if keys == nil {
+	if matching == nil {
 		return "", errors.New("it has no such key")
 	}
-	slices.Sort(keys)
-	for i, key := range keys {
-		keys[i] = values[key]
-	}
-	return strings.Join(keys, separator), nil
+	return strings.Join(matching, separator), nil
 }
 
 // serviceAccount has the files in which Kubernetes puts the identity of a pod. The variables name

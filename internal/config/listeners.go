@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -25,13 +26,7 @@ func (l Listener) TLS() bool { return strings.HasSuffix(l.Protocol, "SSL") }
 func (l Listener) SASL() bool { return strings.HasPrefix(l.Protocol, "SASL_") }
 
 // Address returns host:port.
-func (l Listener) Address() string {
-	host := l.Host
-	if strings.Contains(host, ":") {
-		host = "[" + host + "]"
-	}
-	return host + ":" + strconv.Itoa(l.Port)
-}
+func (l Listener) Address() string { return net.JoinHostPort(l.Host, strconv.Itoa(l.Port)) }
 
 // Loopback reports whether only this machine can reach the listener.
 func (l Listener) Loopback() bool {
@@ -60,7 +55,7 @@ func ofListener(name string) bool {
 // the largest number if the listener has no limit of its own.
 func (c *Config) ListenerLimit(listener, name string) int {
 	st := c.state.Load()
-	key := "listener.name." + strings.ToLower(listener) + "." + name
+	key := listenerPrefix(listener) + name
 	text := st.set[key].text
 	if own, ok := st.dynamic[0].set[key]; ok && setting(name).refusal(own) == "" {
 		text = strings.TrimSpace(own)

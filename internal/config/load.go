@@ -196,9 +196,6 @@ func (l *loader) warn(format string, args ...any) {
 
 // put checks a value and stores it.
 func (l *loader) put(name, text, where string) {
-	at := func(format string, args ...any) {
-		l.errs = append(l.errs, fmt.Errorf("%s: %s: %s", where, printable(name), fmt.Sprintf(format, args...)))
-	}
 	s := lookup(Broker, name)
 	if s == nil {
 		l.putUnknown(name, text, where)
@@ -209,7 +206,7 @@ func (l *loader) put(name, text, where string) {
 		if before, _, found := strings.Cut(text, " #"); found && s.check(before) == nil {
 			err = fmt.Errorf("%w; put the comment on a line of its own", err)
 		}
-		at("%s", err)
+		l.errs = append(l.errs, fmt.Errorf("%s: %s: %s", where, name, err))
 		return
 	}
 	l.warnSuspicious(s, text, where)

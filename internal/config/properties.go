@@ -68,13 +68,10 @@ func logicalLine(text string, line int) (logical, rest string, next int) {
 	}
 	var joined strings.Builder
 	part := logical
-	for endsInBackslash(part) && rest != "" {
+	for endsInBackslash(part) {
 		joined.WriteString(part[:len(part)-1])
 		part, rest, next = naturalLine(rest, next)
 		part = strings.TrimLeft(part, " \t\f")
-	}
-	if endsInBackslash(part) { // the last line of the text
-		part = part[:len(part)-1]
 	}
 	joined.WriteString(part)
 	return joined.String(), rest, next

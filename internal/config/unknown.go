@@ -69,7 +69,7 @@ func explainUnknown(name string) (mistake, why string) {
 	if name == "message.timestamp.difference.max.ms" {
 		return "unknown setting; did you mean " + timestampDifference + "?", ""
 	}
-	if s := suggest(name, Broker); s != "" {
+	if s := suggest(name); s != "" {
 		return fmt.Sprintf("unknown setting; did you mean %s?", s), ""
 	}
 	if names := similarNames(name); names != nil {

@@ -56,7 +56,8 @@ func (st *state) missingProtection(key, text string) string {
 		return "a listener with TLS or SASL"
 	}
 	// A typing error in the name of a security setting leaves its default in force.
-	if s := lookup(Broker, suggest(key, Broker)); s != nil && s.Support == Honoured && text != "" && text != s.Default && st.set[s.Name].source != StaticBroker {
+	s := lookup(Broker, suggest(key))
+	if s != nil && s.Support == Honoured && text != "" && text != s.Default && st.set[s.Name].source != StaticBroker {
 		if strings.HasPrefix(s.Name, "ssl.") && st.uses(Listener.TLS) || strings.HasPrefix(s.Name, "sasl.") && st.uses(Listener.SASL) {
 			return "a value of " + s.Name
 		}

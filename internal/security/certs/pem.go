@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/ed25519"
-	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/asn1"
@@ -204,13 +201,6 @@ func fits(key any, c *x509.Certificate) bool {
 	if !ok {
 		return false
 	}
-	switch public := signer.Public().(type) {
-	case *rsa.PublicKey:
-		return public.Equal(c.PublicKey)
-	case *ecdsa.PublicKey:
-		return public.Equal(c.PublicKey)
-	case ed25519.PublicKey:
-		return public.Equal(c.PublicKey)
-	}
-	return false
+	public, ok := signer.Public().(interface{ Equal(crypto.PublicKey) bool })
+	return ok && public.Equal(c.PublicKey)
 }

@@ -101,11 +101,7 @@ func pool(list []*x509.Certificate) *x509.CertPool {
 // verify checks the certificates of a server.
 func (o *Outgoing) verify(chain []*x509.Certificate, host string) error {
 	leaf := chain[0]
-	v := x509.VerifyOptions{Roots: o.roots, Intermediates: x509.NewCertPool()}
-	for _, c := range chain[1:] {
-		v.Intermediates.AddCert(c)
-	}
-	if _, err := leaf.Verify(v); err != nil {
+	if _, err := leaf.Verify(x509.VerifyOptions{Roots: o.roots, Intermediates: pool(chain[1:])}); err != nil {
 		return err
 	}
 	if !o.name || leaf.VerifyHostname(host) == nil {

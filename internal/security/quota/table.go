@@ -55,7 +55,6 @@ const idleFor = 3600 * 1e6
 // default client ID. The table copies the names, so they may be views of a request.
 func (t *Table) Find(im *meta.Image, now int64, key, user, client string, burst int64) *Bucket {
 	a := account{key: key}
-	rate, found := 0.0, false
 	named := func(s string) meta.QuotaName { return meta.QuotaName{Kind: meta.QuotaNamed, Name: s} }
 	unnamed, absent := meta.QuotaName{Kind: meta.QuotaDefault}, meta.QuotaName{}
 	for _, e := range [...]meta.QuotaEntity{
@@ -63,20 +62,17 @@ func (t *Table) Find(im *meta.Image, now int64, key, user, client string, burst 
 		{User: unnamed, ClientID: named(client)}, {User: unnamed, ClientID: unnamed}, {User: unnamed, ClientID: absent},
 		{ClientID: named(client)}, {ClientID: unnamed},
 	} {
-		if rate, found = im.Quotas(&e)[key]; found {
+		if rate, found := im.Quotas(&e)[key]; found {
 			if e.User != absent {
 				a.user, a.byUser = user, true
 			}
 			if e.ClientID != absent {
 				a.client, a.byClient = client, true
 			}
-			break
+			return t.bucket(a, now, rate, burst)
 		}
 	}
-	if !found {
-		return nil
-	}
-	return t.bucket(a, now, rate, burst)
+	return nil
 }
 
 // FindAddress returns the bucket for the connections of an address, or nil if it has no quota.

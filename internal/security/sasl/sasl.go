@@ -84,24 +84,9 @@ func escapeName(name string) string {
 
 // unescapeName decodes a user name. ok is false if an equals sign does not begin =2C or =3D.
 func unescapeName(name string) (_ string, ok bool) {
-	if !strings.Contains(name, "=") {
-		return name, true
+	if strings.Count(name, "=") != strings.Count(name, "=2C")+strings.Count(name, "=3D") {
+		return "", false
 	}
-	var b strings.Builder
-	for {
-		before, after, found := strings.Cut(name, "=")
-		b.WriteString(before)
-		if !found {
-			return b.String(), true
-		}
-		switch {
-		case strings.HasPrefix(after, "2C"):
-			b.WriteByte(',')
-		case strings.HasPrefix(after, "3D"):
-			b.WriteByte('=')
-		default:
-			return "", false
-		}
-		name = after[2:]
-	}
+	// =3D comes last, because its result may look like the start of =2C.
+	return strings.ReplaceAll(strings.ReplaceAll(name, "=2C", ","), "=3D", "="), true
 }
