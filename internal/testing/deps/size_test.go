@@ -37,7 +37,9 @@ func TestPackagesOfTheCommandLineStaySmall(t *testing.T) {
 // goSources returns the Go files that are neither tests nor generated, by their paths.
 func goSources(t *testing.T) map[string]string {
 	files, generated := filesEndingIn(t, ".go"), regexp.MustCompile(`(?m)^// Code generated .* DO NOT EDIT\.$`)
-	maps.DeleteFunc(files, func(path, text string) bool { return strings.HasSuffix(path, "_test.go") || generated.MatchString(text) })
+	maps.DeleteFunc(files, func(path, text string) bool {
+		return strings.HasSuffix(path, "_test.go") || generated.MatchString(text)
+	})
 	if files["engine/log.go"] == "" {
 		t.Fatalf("engine/log.go is not among the %d files", len(files))
 	}
