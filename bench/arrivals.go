@@ -47,7 +47,8 @@ func readTrace(path string) (*arrivals, error) {
 	last := 0.0
 	for i, s := range seconds {
 		if !(s >= last && s <= 1e6) {
-			return nil, fmt.Errorf("trace file %s, number %d: %v must be between the previous number, %v, and 1000000 seconds; sort the file and use the times since its start", path, i+1, s, last)
+			return nil, fmt.Errorf("trace file %s, number %d: %v must be between the previous number, %v, and 1000000 seconds; "+
+				"sort the file and use the times since its start", path, i+1, s, last)
 		}
 		last = s
 	}

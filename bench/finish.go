@@ -98,7 +98,8 @@ func (r *run) result(w *watch) *Result {
 	}
 	if early := c.whole.early; early > 0 {
 		res.ClocksDiffer = true
-		res.Invalid = append(res.Invalid, fmt.Sprintf("a record arrived %v before it was due: the clocks of the shards differ, so synchronise them", early.Round(time.Microsecond)))
+		res.Invalid = append(res.Invalid,
+			fmt.Sprintf("a record arrived %v before it was due: the clocks of the shards differ, so synchronise them", early.Round(time.Microsecond)))
 	}
 	if away := r.away(); res.Verdict.NotRead > 0 || away {
 		res.GoneAfter = respondedFor(c.series, r.spec.Warmup)
@@ -154,11 +155,13 @@ func (r *Result) judge() {
 	l := &r.Load
 	if slip, produce := r.Latency[LatencySlip], r.Latency[LatencyProduce]; slip != nil && produce != nil {
 		if limit := mayBeLate(produce.P99); slip.P99 > limit {
-			r.Invalid = append(r.Invalid, fmt.Sprintf("the generator was late by %.3g ms at p99 (limit %.3g ms): give it more processor time or lower the rate", slip.P99, limit))
+			r.Invalid = append(r.Invalid,
+				fmt.Sprintf("the generator was late by %.3g ms at p99 (limit %.3g ms): give it more processor time or lower the rate", slip.P99, limit))
 		}
 	}
 	if r.Busy > busyLimit {
-		r.Invalid = append(r.Invalid, fmt.Sprintf("a thread of the generator was busy %.0f %% of the window: the broker may be faster than measured", 100*r.Busy))
+		r.Invalid = append(r.Invalid,
+			fmt.Sprintf("a thread of the generator was busy %.0f %% of the window: the broker may be faster than measured", 100*r.Busy))
 	}
 	if l.Asked == 0 || l.Failed > 0 {
 		return

@@ -33,7 +33,8 @@ var hlogTags = [2]string{LatencyProduce, LatencyEndToEnd}
 // in milliseconds.
 func WriteHlog(w io.Writer, r *Result) error {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "#[Histogram log format version 1.3]\n#[StartTime: %.3f (seconds since epoch), %s]\n", float64(r.Started.UnixMilli())/1000, r.Started.UTC().Format(time.RFC3339))
+	fmt.Fprintf(&b, "#[Histogram log format version 1.3]\n#[StartTime: %.3f (seconds since epoch), %s]\n",
+		float64(r.Started.UnixMilli())/1000, r.Started.UTC().Format(time.RFC3339))
 	b.WriteString("\"StartTimestamp\",\"Interval_Length\",\"Interval_Max\",\"Interval_Compressed_Histogram\"\n")
 	line := func(k int, from, length time.Duration, longest float64, coded string) {
 		if coded != "" {

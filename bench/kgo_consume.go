@@ -24,7 +24,8 @@ type kgoConsumer struct {
 }
 
 func newKgoConsumer(ctx context.Context, r *run, id consumer) (*kgoConsumer, error) {
-	c := &kgoConsumer{run: r, topicName: r.topic.names[id.topic], trackers: r.trackersOf(id), rec: r.collect.recorder(endToEndKind, catchUpKind), meter: meter{api: wire.KeyFetch}}
+	c := &kgoConsumer{run: r, topicName: r.topic.names[id.topic], trackers: r.trackersOf(id),
+		rec: r.collect.recorder(endToEndKind, catchUpKind), meter: meter{api: wire.KeyFetch}}
 	opts := []kgo.Opt{
 		kgo.FetchMaxWait(r.spec.FetchMaxWait),
 		kgo.FetchMinBytes(int32(r.spec.FetchMinBytes)),

@@ -57,7 +57,8 @@ type pendingRecord struct {
 
 func newKgoProducer(ctx context.Context, r *run, id int) (*kgoProducer, error) {
 	draw := r.workload.numbered(r.spec.Seed, id)
-	p := &kgoProducer{run: r, sentLog: r.sentLogs[id], turn: id * r.spec.BatchRecords, draw: draw, values: draw.values(r.spec), meter: meter{api: wire.KeyProduce}}
+	p := &kgoProducer{run: r, sentLog: r.sentLogs[id], turn: id * r.spec.BatchRecords, draw: draw,
+		values: draw.values(r.spec), meter: meter{api: wire.KeyProduce}}
 	p.topicName = r.topic.names[id/r.spec.Producers]
 	draw.takeLines(id, r.producers())
 	if r.spec.Rate > 0 {

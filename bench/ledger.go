@@ -54,7 +54,8 @@ func (v Verdict) String() string {
 	if v.Intact() {
 		return fmt.Sprintf("every one of %d records came back once, in order, unchanged", v.Sent)
 	}
-	text := fmt.Sprintf("%d sent, %d consumed: %d lost, %d duplicated, %d out of order, %d corrupted, %d not acknowledged", v.Sent, v.Consumed, v.Lost, v.Duplicated, v.Reordered, v.Corrupted, v.Failed)
+	text := fmt.Sprintf("%d sent, %d consumed: %d lost, %d duplicated, %d out of order, %d corrupted, %d not acknowledged",
+		v.Sent, v.Consumed, v.Lost, v.Duplicated, v.Reordered, v.Corrupted, v.Failed)
 	if v.NotRead > 0 {
 		text += fmt.Sprintf(", %d not read", v.NotRead)
 	}

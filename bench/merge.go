@@ -84,7 +84,8 @@ func inOrder(shards []*Result) ([]*Result, error) {
 		case r.Part == nil || r.Part.Count < 2:
 			return nil, errors.New("a result is not that of a shard: start all parts with --shard I/N and the same --start-at")
 		case r.Part.Run != first.Part.Run || r.Part.Count != first.Part.Count:
-			return nil, fmt.Errorf("shards %v and %v belong to different runs: they need the same workload and the same start time", first.Part.Shard, r.Part.Shard)
+			return nil, fmt.Errorf("shards %v and %v belong to different runs: they need the same workload and the same start time",
+				first.Part.Shard, r.Part.Shard)
 		case r.Target.ClusterID != first.Target.ClusterID:
 			return nil, fmt.Errorf("shards %v and %v have measured different clusters", first.Part.Shard, r.Part.Shard)
 		case r.Spec.Producers < 1 || r.Spec.Partitions < 1 || r.Part.Index < 0 || r.Part.Index >= r.Part.Count:

@@ -63,7 +63,8 @@ func (n Needs) Check(room host.Room, replicas int) error {
 	case room.Files > 0 && n.Connections > room.Files:
 		why = append(why, fmt.Sprintf("it needs %s connections, and this process may open %s files (ulimit -n)", connections, text.Thousands(room.Files)))
 	case room.Ports > 0 && n.Connections > room.Ports:
-		why = append(why, fmt.Sprintf("it needs %s connections to a broker, and there are %s local ports (net.ipv4.ip_local_port_range)", connections, text.Thousands(room.Ports)))
+		why = append(why, fmt.Sprintf("it needs %s connections to a broker, and there are %s local ports (net.ipv4.ip_local_port_range)",
+			connections, text.Thousands(room.Ports)))
 	}
 	if room.Memory > 0 && n.Memory > room.Memory {
 		why = append(why, fmt.Sprintf("the generator needs %s of memory, and there are %s", text.Size(n.Memory), text.Size(room.Memory)))

@@ -115,7 +115,8 @@ func checkLedger(s Spec, parts []*Part) (v Verdict, err error) {
 				return v, fmt.Errorf("the ledger of shard %v does not fit the workload", p.Shard)
 			}
 			read[at] = true
-			t := &tracker{group: one.Group, topic: one.Partition / s.Partitions, topics: s.Topics, partition: int32(one.Partition % s.Partitions), found: one.Found}
+			t := &tracker{group: one.Group, topic: one.Partition / s.Partitions, topics: s.Topics,
+				partition: int32(one.Partition % s.Partitions), found: one.Found}
 			// Records that were acknowledged after the shard had stopped reading are not lost.
 			if !one.ToEnd || p.EndsAt < producedAt {
 				t.end = -1

@@ -400,7 +400,8 @@ func (k *sendLink) acknowledge(f inFlightRequest, now time.Duration) {
 
 func (k *sendLink) failRequest(f inFlightRequest, err error) {
 	p := k.sender
-	p.errors.note("producer %d, partition %d: records %d to %d were not acknowledged: %v", p.sentLog.producer, f.partition, f.first, f.first+int64(f.records)-1, err)
+	p.errors.note("producer %d, partition %d: records %d to %d were not acknowledged: %v",
+		p.sentLog.producer, f.partition, f.first, f.first+int64(f.records)-1, err)
 	p.sentLog.failed(f.partition, f.first, f.records)
 	p.rec.failed(f.records)
 }

@@ -64,7 +64,8 @@ func parseLognormal(text, rest string) (*sizes, error) {
 	case !two || err1 != nil || err2 != nil:
 		return nil, fmt.Errorf("size %q: want lognormal:MEDIAN:SIGMA, for example lognormal:1000:0.5", text)
 	case !(median >= smallestDrawn && median <= largestDrawn):
-		return nil, fmt.Errorf("size %q: the median must be between %d and %d bytes, which are also the limits of the drawn sizes", text, smallestDrawn, largestDrawn)
+		return nil, fmt.Errorf("size %q: the median must be between %d and %d bytes, which are also the limits of the drawn sizes",
+			text, smallestDrawn, largestDrawn)
 	case !(sigma > 0 && sigma <= 4):
 		return nil, fmt.Errorf("size %q: sigma must be above 0 and at most 4; for a fixed size give only the number", text)
 	}

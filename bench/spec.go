@@ -155,7 +155,8 @@ func (s Spec) Validate() error {
 		{s.Duration <= 0 || s.Warmup < 0, "duration must be more than 0, warm-up not negative"},
 		{!(s.Entropy >= 0 && s.Entropy <= 1), "entropy must be between 0 and 1"},
 		{s.Data != "" && s.Data != "random" && s.Entropy != 1, "an entropy needs random data"},
-		{s.PayloadFile != "" && (s.Data != "" && s.Data != "random" || s.Entropy != 1), "the lines of a payload file are sent unchanged: omit data and entropy"},
+		{s.PayloadFile != "" && (s.Data != "" && s.Data != "random" || s.Entropy != 1),
+			"the lines of a payload file are sent unchanged: omit data and entropy"},
 		{s.Topics < 0, "topics must be at least 1"},
 		{s.Topics > 1 && s.Topic != "", "a run with several topics creates them itself: omit the name of the topic"},
 		{float64(s.topics())*float64(s.Producers) > mostProducers, fmt.Sprintf("a run has at most %d producers in all topics together", mostProducers)},
@@ -175,7 +176,8 @@ func (s Spec) Validate() error {
 		{s.Transactions > 0 && s.Backlog > 0, "a backlog cannot be produced in transactions"},
 		{s.Consumers > s.Partitions && s.GroupType != "share", "there are more consumers than partitions: some would be idle"},
 		{s.Rate == 0 && s.Arrivals != "constant" && !strings.HasPrefix(s.Arrivals, "trace:"), "arrivals need a rate, except for a trace, which has its own"},
-		{s.Partitions < 1 || s.Producers < 1 || s.BatchRecords < 1 || s.InFlight < 1 || s.Groups < 1 || s.Consumers < 1, "partitions, producers, records of a batch, requests in flight, groups and consumers must be at least 1"},
+		{s.Partitions < 1 || s.Producers < 1 || s.BatchRecords < 1 || s.InFlight < 1 || s.Groups < 1 || s.Consumers < 1,
+			"partitions, producers, records of a batch, requests in flight, groups and consumers must be at least 1"},
 	} {
 		if c.bad {
 			errs = append(errs, errors.New(c.say))
@@ -183,7 +185,8 @@ func (s Spec) Validate() error {
 	}
 	w, err := newWorkload(s, 0)
 	if err == nil && s.Mode == "raw" && w.sizes.Mean()*float64(s.BatchRecords) > largestBatch {
-		err = fmt.Errorf("a batch of %d records of %.0f bytes exceeds the limit of %d bytes: use fewer or smaller records", s.BatchRecords, w.sizes.Mean(), largestBatch)
+		err = fmt.Errorf("a batch of %d records of %.0f bytes exceeds the limit of %d bytes: use fewer or smaller records",
+			s.BatchRecords, w.sizes.Mean(), largestBatch)
 	}
 	return errors.Join(append(errs, err)...)
 }

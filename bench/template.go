@@ -175,7 +175,8 @@ func (t *template) ready(s *batchFields, seal *sealer) ([]byte, error) {
 // compressed encodes the batch again, because a compressed batch cannot be patched.
 func (t *template) compressed(s *batchFields) ([]byte, error) {
 	t.builder.Reset(record.BuildOptions{
-		Codec: t.codec, LeaderEpoch: record.NoLeaderEpoch, Idempotent: s.producerID >= 0, ProducerID: s.producerID, ProducerEpoch: s.producerEpoch, BaseSequence: s.sequence,
+		Codec: t.codec, LeaderEpoch: record.NoLeaderEpoch, Idempotent: s.producerID >=
+			0, ProducerID: s.producerID, ProducerEpoch: s.producerEpoch, BaseSequence: s.sequence,
 	})
 	for i := range t.records {
 		r := &t.records[i]

@@ -217,7 +217,8 @@ func (s *offsetFetch) flatten(resp *wire.OffsetFetchResponse) {
 		t.Name = from.Name
 		for j := range from.Partitions {
 			q, p := &from.Partitions[j], t.AddPartition()
-			p.Index, p.CommittedOffset, p.CommittedLeaderEpoch, p.Metadata, p.ErrorCode = q.Index, q.CommittedOffset, q.CommittedLeaderEpoch, q.Metadata, q.ErrorCode
+			p.Index, p.CommittedOffset, p.CommittedLeaderEpoch, p.Metadata, p.ErrorCode =
+				q.Index, q.CommittedOffset, q.CommittedLeaderEpoch, q.Metadata, q.ErrorCode
 		}
 	}
 	if g.ErrorCode == wire.None || s.version >= 2 {

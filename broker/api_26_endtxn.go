@@ -20,7 +20,9 @@ func (n *Node) handleEndTxn(c *call) {
 		c.fail(err)
 		return
 	}
-	r := &txn.EndRequest{Version: c.header.Version, TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch, Commit: req.Committed}
+	r := &txn.EndRequest{
+		Version: c.header.Version, TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch, Commit: req.Committed,
+	}
 	var got txn.ProducerResponse
 	respond := func(code wire.Code) {
 		if code != wire.None {

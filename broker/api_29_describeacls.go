@@ -16,7 +16,9 @@ import (
 // the client can ask for them by resource.
 const maxACLsInResponse = 200_000
 
-var errManyACLs error = &refusal{wire.PolicyViolation, fmt.Sprintf("More than %d access control lists match: ask for one resource type, name or principal at a time.", maxACLsInResponse)}
+var errManyACLs error = &refusal{
+	wire.PolicyViolation, fmt.Sprintf("More than %d access control lists match: ask for one resource type, name or principal at a time.", maxACLsInResponse),
+}
 
 func (n *Node) handleDescribeACLs(c *call, req *wire.DescribeAclsRequest) {
 	filter := meta.ACLFilter{

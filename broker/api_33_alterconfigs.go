@@ -42,7 +42,9 @@ func replacementsOf(req *wire.AlterConfigsRequest) []meta.ResourceChange {
 	changes := make([]meta.ResourceChange, len(req.Resources))
 	for i := range req.Resources {
 		r := &req.Resources[i]
-		changes[i] = meta.ResourceChange{Resource: resourceOf(r.ResourceType, r.ResourceName), Replace: true, Changes: make([]meta.ConfigChange, len(r.Configs))}
+		changes[i] = meta.ResourceChange{
+			Resource: resourceOf(r.ResourceType, r.ResourceName), Replace: true, Changes: make([]meta.ConfigChange, len(r.Configs)),
+		}
 		for j, s := range r.Configs {
 			changes[i].Changes[j] = meta.ConfigChange{Name: s.Name, Value: s.Value.Value, Null: !s.Value.Valid}
 		}

@@ -69,7 +69,8 @@ func describeScramUsers(im *meta.Image, req *wire.DescribeUserScramCredentialsRe
 			continue
 		case times[user] > 1:
 			r := add(user, nil)
-			r.ErrorCode, r.ErrorMessage = wire.DuplicateResource, wire.Str("Cannot describe SCRAM credentials for the same user twice in a single request: "+user)
+			r.ErrorCode, r.ErrorMessage =
+				wire.DuplicateResource, wire.Str("Cannot describe SCRAM credentials for the same user twice in a single request: "+user)
 		case cs == nil:
 			r := add(user, nil)
 			r.ErrorCode, r.ErrorMessage = wire.ResourceNotFound, wire.Str("Attempt to describe a user credential that does not exist: "+user)

@@ -32,7 +32,8 @@ func (n *Node) handleDescribeCluster(c *call, req *wire.DescribeClusterRequest) 
 		resp.ErrorMessage = wire.Str(fmt.Sprintf("Unsupported endpoint type %d", asked))
 	case asked != own:
 		resp.ErrorCode = wire.MismatchedEndpointType
-		resp.ErrorMessage = wire.Str(fmt.Sprintf("The request was sent to an endpoint of type %s, but we wanted an endpoint of type %s", endpointNames[own], endpointNames[asked]))
+		resp.ErrorMessage = wire.Str(fmt.Sprintf("The request was sent to an endpoint of type %s, but we wanted an endpoint of type %s",
+			endpointNames[own], endpointNames[asked]))
 	case own == controllerEndpoints:
 		n.describeControllers(resp)
 	default:

@@ -25,7 +25,8 @@ func (n *Node) handleDescribeProducers(c *call) {
 			for _, index := range t.PartitionIndexes {
 				if denied {
 					code := wire.TopicAuthorizationFailed
-					rt.Partitions = append(rt.Partitions, wire.DescribeProducersResponsePartition{PartitionIndex: index, ErrorCode: code, ErrorMessage: wire.Str(code.Message())})
+					rt.Partitions = append(rt.Partitions,
+						wire.DescribeProducersResponsePartition{PartitionIndex: index, ErrorCode: code, ErrorMessage: wire.Str(code.Message())})
 					continue
 				}
 				list, err := n.producersOf(t.Name, index)

@@ -27,7 +27,8 @@ func (n *Node) handleDescribeTransactions(c *call, req *wire.DescribeTransaction
 		resp.Default()
 		size := 0
 		for i := range got {
-			got[i].Topics = slices.DeleteFunc(slices.Clone(got[i].Topics), func(t txn.TopicPartitions) bool { return !c.allowedSilently(meta.OpDescribe, meta.ACLTopic, t.Topic) })
+			got[i].Topics = slices.DeleteFunc(slices.Clone(got[i].Topics),
+				func(t txn.TopicPartitions) bool { return !c.allowedSilently(meta.OpDescribe, meta.ACLTopic, t.Topic) })
 			if size += describeTransaction(resp.AddState(), &got[i]); size > maxGroupResponse {
 				c.fail(errResponseTooLarge)
 				return

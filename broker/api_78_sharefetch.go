@@ -76,11 +76,14 @@ func (n *Node) handleShareFetch(c *call) {
 	r := c.shareRequest(req.GroupID.Value, req.MemberID.Value, req.ShareSessionEpoch, req.IsRenewAck)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			r.Named = append(r.Named, shareleader.Named{TopicPartition: share.TopicPartition{Topic: t.TopicID, Index: p.Index}, Acks: acksOf(p.AcknowledgementBatches)})
+			r.Named = append(r.Named,
+				shareleader.Named{TopicPartition: share.TopicPartition{Topic: t.TopicID, Index: p.Index}, Acks: acksOf(p.AcknowledgementBatches)})
 		}
 	}
 	quota := c.fetchQuota()
-	f := &shareleader.Fetch{MaxWaitMs: int64(req.MaxWaitMs), MaxRecords: int64(req.MaxRecords), BatchSize: int64(req.BatchSize), Exact: req.ShareAcquireMode == 1}
+	f := &shareleader.Fetch{
+		MaxWaitMs: int64(req.MaxWaitMs), MaxRecords: int64(req.MaxRecords), BatchSize: int64(req.BatchSize), Exact: req.ShareAcquireMode == 1,
+	}
 	if req.MaxBytes > 0 {
 		f.MaxBytes = throttle.FetchLimit(quota, int(min(req.MaxBytes, n.broker.limits.fetchMaxBytes)))
 	}

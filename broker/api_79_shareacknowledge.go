@@ -31,7 +31,8 @@ func (n *Node) handleShareAcknowledge(c *call) {
 	r := c.shareRequest(req.GroupID.Value, req.MemberID.Value, req.ShareSessionEpoch, req.IsRenewAck)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			r.Named = append(r.Named, shareleader.Named{TopicPartition: share.TopicPartition{Topic: t.TopicID, Index: p.Index}, Acks: acksOf(p.AcknowledgementBatches)})
+			r.Named = append(r.Named,
+				shareleader.Named{TopicPartition: share.TopicPartition{Topic: t.TopicID, Index: p.Index}, Acks: acksOf(p.AcknowledgementBatches)})
 		}
 	}
 	r.Done = func(code wire.Code, parts []shareleader.Part) {

@@ -90,7 +90,9 @@ func refusalMessage(r group.Refusal) wire.NullString {
 }
 
 // changeShareOffsets lets a group begin a change of its states, and runs the change to its end.
-func (n *Node) changeShareOffsets(groupID string, bytes int, begin func(s *group.Shard, now int64) (*group.ShareChange, group.Refusal), done func(group.Refusal)) {
+func (n *Node) changeShareOffsets(
+	groupID string, bytes int, begin func(s *group.Shard, now int64) (*group.ShareChange, group.Refusal), done func(group.Refusal),
+) {
 	var change *group.ShareChange
 	var refusal group.Refusal
 	n.broker.groups.Submit(groupID, coord.NewTask(bytes, func(s *group.Shard, now int64) { change, refusal = begin(s, now) }, func(code wire.Code) {

@@ -74,7 +74,8 @@ func messageOf(err error) string {
 	case errors.Is(err, engine.ErrTooManyOpen):
 		return "Too many partitions of the broker are in use at the same time. Raise its limit of open files (ulimit -n) and vm.max_map_count."
 	case errors.Is(err, engine.ErrTooManyProducers):
-		return "Too many new producers have written to this partition or its log directory within five minutes. Reuse producers, or set enable.idempotence=false for short-lived ones."
+		return "Too many new producers have written to this partition or its log directory within five minutes. " +
+			"Reuse producers, or set enable.idempotence=false for short-lived ones."
 	case errors.Is(err, engine.ErrDiskFull):
 		return "The disk of the log directory is full, except for the space that is reserved for other files."
 	case errors.Is(err, replica.ErrDamaged):

@@ -67,7 +67,8 @@ func (h *controllerHalf) forward(c *call) {
 }
 
 // errOldController is the reason for which a connection is closed.
-var errOldController = errors.New("the cluster has nodes of an older release, which cannot check the permissions of clients: only super users may change the cluster until all nodes are upgraded")
+var errOldController = errors.New("the cluster has nodes of an older release, which cannot check the permissions of clients: " +
+	"only super users may change the cluster until all nodes are upgraded")
 
 // origin is the identity of the client whose request is forwarded. The nodes exchange it as JSON, so
 // the names of the fields must stay.

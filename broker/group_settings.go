@@ -35,7 +35,8 @@ func groupSettings(broker *config.Config, im *meta.Image, kind group.Kind, group
 	}
 	if kind == group.Streams {
 		s.Streams = group.StreamsSettings{Standbys: int(c.Int64("streams.num.standby.replicas")), InitialDelayMs: c.Int64("streams.initial.rebalance.delay.ms"),
-			RequiredTags: strings.Join(c.List("streams.rack.aware.assignment.tags"), ","), TaskOffsetIntervalMs: int32(c.Int64("streams.task.offset.interval.ms")),
+			RequiredTags:          strings.Join(c.List("streams.rack.aware.assignment.tags"), ","),
+			TaskOffsetIntervalMs:  int32(c.Int64("streams.task.offset.interval.ms")),
 			AcceptableRecoveryLag: c.Int64("streams.acceptable.recovery.lag")}
 	}
 	return s

@@ -95,7 +95,9 @@ func (l *rootLogger) requestedLevel(r *wire.IncrementalAlterConfigsRequestResour
 		case op == meta.DeleteConfig:
 			return 0, &refusal{wire.InvalidRequest, "Removing the log level of the root logger is not allowed"}
 		case !known:
-			return 0, &refusal{wire.InvalidConfig, fmt.Sprintf("Cannot set the log level of root to %s as it is not a supported log level. Valid log levels are %s", s.Value.Value, loglevel.Names)}
+			return 0, &refusal{wire.InvalidConfig,
+				fmt.Sprintf("Cannot set the log level of root to %s as it is not a supported log level. Valid log levels are %s",
+					s.Value.Value, loglevel.Names)}
 		}
 	}
 	return level, nil
@@ -130,7 +132,8 @@ func (c *call) withOwnLoggers(response []byte) []byte {
 	var req wire.IncrementalAlterConfigsRequest
 	var resp wire.IncrementalAlterConfigsResponse
 	body := len(wire.AppendResponseHeader(nil, c.header.Key, c.header.Version, 0))
-	if len(response) < body || req.Decode(c.header.Version, c.body) != nil || resp.Decode(c.header.Version, response[body:]) != nil || len(resp.Responses) != len(req.Resources) {
+	if len(response) < body || req.Decode(c.header.Version, c.body) != nil ||
+		resp.Decode(c.header.Version, response[body:]) != nil || len(resp.Responses) != len(req.Resources) {
 		return response // the controller has refused the whole request
 	}
 	for i, r := range c.node.logger.alter(c, &req) {

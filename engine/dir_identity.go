@@ -30,7 +30,8 @@ func (e *LostIdentityError) Error() string {
 	if len(e.Topics) == 0 {
 		return metaName + " is missing, and the metadata of a cluster is here"
 	}
-	return fmt.Sprintf("%s is missing, and partitions of %d topics are here (%s)", metaName, len(e.Topics), strings.Join(e.Topics[:min(len(e.Topics), 5)], ", "))
+	return fmt.Sprintf("%s is missing, and partitions of %d topics are here (%s)",
+		metaName, len(e.Topics), strings.Join(e.Topics[:min(len(e.Topics), 5)], ", "))
 }
 
 // identify reads meta.properties, or formats an empty directory.

@@ -82,7 +82,8 @@ func Look(fsys vfs.FS, path, bootID string) ([]Folder, error) {
 		m.tell(&f)
 		list = append(list, f)
 	}
-	if !slices.ContainsFunc(list, func(f Folder) bool { return len(f.Bases) > 0 || f.Err != nil }) && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == metaName }) {
+	if !slices.ContainsFunc(list, func(f Folder) bool { return len(f.Bases) > 0 || f.Err != nil }) &&
+		!slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == metaName }) {
 		return nil, fmt.Errorf("%s: %w", path, ErrNoLogs)
 	}
 	return list, nil

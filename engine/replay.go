@@ -186,7 +186,9 @@ func exportProducers(list []logstate.Producer) []Producer {
 	for i := range list {
 		p := &list[i]
 		b, ok := p.Last()
-		out = append(out, Producer{p.ID, p.Epoch, p.CoordinatorEpoch, p.LastTimestamp, p.TxnFirst, ok, b.FirstSequence(), b.LastSequence, b.LastOffset, b.OffsetDelta, b.Timestamp})
+		out = append(out, Producer{
+			p.ID, p.Epoch, p.CoordinatorEpoch, p.LastTimestamp, p.TxnFirst, ok, b.FirstSequence(), b.LastSequence, b.LastOffset, b.OffsetDelta, b.Timestamp,
+		})
 	}
 	return out
 }

@@ -158,7 +158,8 @@ func (d *Dir) checkVolumes(logs []*Log) {
 		news := l.mu.o == o && low != l.files.low.Swap(low)
 		l.mu.Unlock()
 		if news && low {
-			d.o.Log.Error("the volume of a partition is nearly full: producers of the partition are refused until there is room", "path", path, "free", free, "kept", kept, "size", total)
+			d.o.Log.Error("the volume of a partition is nearly full: producers of the partition are refused until there is room",
+				"path", path, "free", free, "kept", kept, "size", total)
 		}
 	}
 }
@@ -170,7 +171,8 @@ func isPartitionFile(name string) bool {
 		_, ok := parseOffsetName(name[:20]+logSuffix, logSuffix)
 		return ok
 	}
-	return strings.HasPrefix(name, epochsName) || strings.HasPrefix(name, partitionName) || strings.HasPrefix(name, marksName) || strings.HasPrefix(name, "next.") ||
+	return strings.HasPrefix(name, epochsName) || strings.HasPrefix(name, partitionName) ||
+		strings.HasPrefix(name, marksName) || strings.HasPrefix(name, "next.") ||
 		strings.HasPrefix(name, AbortSumsName) || strings.HasPrefix(name, OwnerName)
 }
 

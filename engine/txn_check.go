@@ -333,7 +333,8 @@ func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
 		if found, err = c.compare(entries, c.t.sum.to); err != nil {
 			return nil, err
 		}
-		if next := c.at + 1; !found.transactional && !c.damaged && c.t.sum.to == c.t.sum.from && next < len(c.segments) && c.t.checkTo == c.segments[next].Base() {
+		if next := c.at + 1; !found.transactional && !c.damaged && c.t.sum.to == c.t.sum.from &&
+			next < len(c.segments) && c.t.checkTo == c.segments[next].Base() {
 			c.t.reach = c.t.checkTo
 		}
 	}

@@ -40,7 +40,8 @@ func targetAddr(t T) string {
 		if c, target.err = config.Load("", []string{
 			"listeners=PLAINTEXT://127.0.0.1:0,LOGIN://127.0.0.1:0", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT",
 			"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "connection.failed.authentication.delay.ms=0",
-			`listener.name.login.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="` + string(password()) + `";`,
+			`listener.name.login.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="` +
+				string(password()) + `";`,
 		}); target.err != nil {
 			return
 		}

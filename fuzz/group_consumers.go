@@ -68,13 +68,17 @@ func ConsumerProtocol(t T, subscription, assignment []byte) {
 	defer budget(t, len(subscription)+len(assignment), 4<<20)()
 	s := group.New(group.Options{Image: groupTopics, InitialRebalanceDelayMs: -1, NewID: func() string { return "1" }})
 	s.Loaded(0)
-	s.Join(0, &group.JoinRequest{Group: "g", SessionTimeoutMs: 10_000, ProtocolType: "consumer", Protocols: []group.Protocol{{Name: "range", Metadata: subscription}}},
+	s.Join(0, &group.JoinRequest{
+		Group: "g", SessionTimeoutMs: 10_000, ProtocolType: "consumer", Protocols: []group.Protocol{{Name: "range", Metadata: subscription}},
+	},
 		func(*group.JoinResponse) {})
 	s.Advance(0)
-	s.Sync(0, &group.SyncRequest{Group: "g", Member: "-1", Generation: 1, Assignments: []group.Assignment{{Member: "-1", Data: assignment}}}, func(*group.SyncResponse) {})
+	s.Sync(0, &group.SyncRequest{Group: "g", Member: "-1", Generation: 1, Assignments: []group.Assignment{{Member: "-1", Data: assignment}}},
+		func(*group.SyncResponse) {})
 	var resp wire.ConsumerGroupHeartbeatResponse
 	stable := s.Describe("g").State == group.Stable
-	if s.ConsumerHeartbeat(0, &group.Client{}, &wire.ConsumerGroupHeartbeatRequest{GroupID: "g", MemberID: "new"}, &resp); resp.ErrorCode != wire.None || !stable {
+	if s.ConsumerHeartbeat(0, &group.Client{}, &wire.ConsumerGroupHeartbeatRequest{GroupID: "g", MemberID: "new"}, &resp); resp.ErrorCode != wire.None ||
+		!stable {
 		return
 	}
 	var d wire.ConsumerGroupDescribeResponseGroup

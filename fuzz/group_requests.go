@@ -65,7 +65,8 @@ func (w *groupWorld) expectResponse(what string) (responded func()) {
 
 func (w *groupWorld) join() {
 	r := &group.JoinRequest{Group: w.group(), Member: w.member(), Instance: w.instance(), ClientID: "c", ClientHost: "/h",
-		SessionTimeoutMs: int32(w.byte()) * 100, RebalanceTimeoutMs: int32(w.byte()-10) * 100, ProtocolType: []string{"consumer", "consumer", "x", ""}[w.byte()%4]}
+		SessionTimeoutMs: int32(w.byte()) * 100, RebalanceTimeoutMs: int32(w.byte()-10) * 100,
+		ProtocolType: []string{"consumer", "consumer", "x", ""}[w.byte()%4]}
 	flags := w.byte()
 	r.RequireKnownMemberID, r.CanSkipAssignment = flags&1 != 0, flags&2 != 0
 	for range w.byte() % 4 {
@@ -116,11 +117,15 @@ func (w *groupWorld) step() {
 		}
 		w.s.Leave(w.now, r)
 	case 7:
-		r := &group.CommitRequest{Group: w.group(), Member: w.member(), Instance: w.instance(), RetentionMs: int64(w.byte()) - 1, KnowsGroupIDs: w.byte()%2 == 0}
+		r := &group.CommitRequest{
+			Group: w.group(), Member: w.member(), Instance: w.instance(), RetentionMs: int64(w.byte()) - 1, KnowsGroupIDs: w.byte()%2 == 0,
+		}
 		r.Generation = w.generation(r.Group) - int32(w.byte()%2)*10
 		for range w.byte() % 3 {
 			r.Topics = append(r.Topics, group.CommitTopic{Name: []string{"t", "u", ""}[w.byte()%3], ID: wire.UUID{byte(w.byte() % 3)},
-				Partitions: []group.CommitPartition{{Partition: int32(w.byte()%4) - 1, Offset: int64(w.byte()) - 1, Metadata: wire.Str(string(w.text(w.byte() % 20)))}}})
+				Partitions: []group.CommitPartition{{
+					Partition: int32(w.byte()%4) - 1, Offset: int64(w.byte()) - 1, Metadata: wire.Str(string(w.text(w.byte() % 20))),
+				}}})
 		}
 		w.s.Commit(w.now, r)
 	case 8:
@@ -144,7 +149,9 @@ func (w *groupWorld) step() {
 			Producer: &group.Producer{ID: int64(w.byte() % 3)}}
 		for range w.byte() % 3 {
 			r.Topics = append(r.Topics, group.CommitTopic{Name: []string{"t", "u", ""}[w.byte()%3], ID: wire.UUID{byte(w.byte() % 3)},
-				Partitions: []group.CommitPartition{{Partition: int32(w.byte() % 3), Offset: int64(w.byte()) - 1, Metadata: wire.Str(string(w.text(w.byte() % 20)))}}})
+				Partitions: []group.CommitPartition{{
+					Partition: int32(w.byte() % 3), Offset: int64(w.byte()) - 1, Metadata: wire.Str(string(w.text(w.byte() % 20))),
+				}}})
 		}
 		w.s.Commit(w.now, r)
 	case 13:
@@ -192,7 +199,8 @@ func (w *groupWorld) follow() {
 func GroupRequests(t T, key, value, in []byte) {
 	defer budget(t, len(value)+len(in), 4<<20)()
 	w := &groupWorld{t: t, in: in, open: map[int]string{}, members: []string{"m", "n"}, now: 1_000_000}
-	o := group.Options{MinSessionMs: 100, InitialRebalanceDelayMs: int64(w.byte()) * 10, MaxSize: w.byte() % 8, MaxRecordBytes: w.byte() * 20, MaxMetadataBytes: 10,
+	o := group.Options{MinSessionMs: 100, InitialRebalanceDelayMs: int64(w.byte()) * 10,
+		MaxSize: w.byte() % 8, MaxRecordBytes: w.byte() * 20, MaxMetadataBytes: 10,
 		MaxGroupBytes: w.byte() * 10, OffsetsRetentionMs: 20_000, NewID: func() string { w.ids++; return fmt.Sprint(w.ids) }}
 	o.Image = groupTopics
 	w.s, w.follower = group.New(o), group.New(o)

@@ -137,7 +137,8 @@ func (w *streamsWorld) beat(c *streamThread, lost bool) {
 		for role, tasks := range c.owned {
 			for _, t := range tasks {
 				lists[role] = append(lists[role], wire.StreamsGroupHeartbeatRequestTaskIDs(t))
-				r.TaskOffsets = append(r.TaskOffsets, wire.StreamsGroupHeartbeatRequestTaskOffset{SubtopologyID: t.SubtopologyID, Partition: t.Partitions[0], Offset: w.now})
+				r.TaskOffsets = append(r.TaskOffsets,
+					wire.StreamsGroupHeartbeatRequestTaskOffset{SubtopologyID: t.SubtopologyID, Partition: t.Partitions[0], Offset: w.now})
 			}
 		}
 		r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = lists[0], lists[1], lists[2]

@@ -21,8 +21,9 @@ func metaSeeds() []meta.Record {
 		meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: "orders"}, Name: "retention.ms", Value: "1"},
 		meta.PartitionRecord{TopicID: id, Partition: meta.Partition{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}},
 		meta.PartitionChangeRecord{TopicID: id, Leader: meta.NoLeader, ISR: []int32{}, ELR: []int32{1}},
-		meta.PartitionRecord{TopicID: id, Number: 1, Partition: meta.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{1}, Leader: 1, LeaderEpoch: 2, LastUncleanEpoch: 2,
-			Recovering: true, Dirs: []wire.UUID{{1}, {}, {3}}, Reassignment: &meta.Reassignment{Adding: []int32{3}, Removing: []int32{2}}}},
+		meta.PartitionRecord{TopicID: id, Number: 1,
+			Partition: meta.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{1}, Leader: 1, LeaderEpoch: 2, LastUncleanEpoch: 2,
+				Recovering: true, Dirs: []wire.UUID{{1}, {}, {3}}, Reassignment: &meta.Reassignment{Adding: []int32{3}, Removing: []int32{2}}}},
 		meta.PartitionChangeRecord{TopicID: id, Number: 1, Leader: 2, Replicas: []int32{1, 3}, ISR: []int32{3}, Adding: []int32{}, Removing: []int32{},
 			Dirs: []wire.UUID{{1}, {3}}, Unclean: true},
 		meta.BrokerRegistrationRecord{Broker: meta.Broker{ID: 2, Epoch: 7, Incarnation: id, ShutdownOffset: 6, Directories: []wire.UUID{{2}}}},
@@ -34,8 +35,11 @@ func metaSeeds() []meta.Record {
 		meta.RemoveNodeRecord{ID: 2},
 		meta.ProducerIDsRecord{Broker: 1, BrokerEpoch: 2, Next: 1000},
 		meta.ConfigRecord{Resource: meta.Resource{Type: meta.BrokerResource}, Name: "a", Value: "b"},
-		meta.ACLRecord{ACL: meta.ACL{Resource: meta.ACLTopic, Pattern: meta.PrefixedPattern, Name: "o", Principal: "User:a", Host: "*", Operation: meta.OpRead, Permission: meta.Allow}},
-		meta.QuotaRecord{Entity: meta.QuotaEntity{User: meta.QuotaName{Kind: meta.QuotaNamed, Name: "a"}, ClientID: meta.QuotaName{Kind: meta.QuotaDefault}}, Key: "producer_byte_rate", Value: 1024},
+		meta.ACLRecord{ACL: meta.ACL{
+			Resource: meta.ACLTopic, Pattern: meta.PrefixedPattern, Name: "o", Principal: "User:a", Host: "*", Operation: meta.OpRead, Permission: meta.Allow,
+		}},
+		meta.QuotaRecord{Entity: meta.QuotaEntity{User: meta.QuotaName{Kind: meta.QuotaNamed, Name: "a"}, ClientID: meta.QuotaName{Kind: meta.QuotaDefault}},
+			Key: "producer_byte_rate", Value: 1024},
 		meta.RemoveTopicRecord{ID: id})
 }
 

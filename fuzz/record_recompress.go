@@ -49,7 +49,8 @@ func Recompress(t T, codec byte, count uint16, how byte, block []byte) {
 	if !reflect.DeepEqual(recordsOf(t, b), recordsOf(t, got)) {
 		t.Fatal("other records")
 	}
-	if got.LastOffsetDelta() != b.LastOffsetDelta() || got.Count() != b.Count() || got.MaxTimestamp() != b.MaxTimestamp() || got.BaseSequence() != b.BaseSequence() {
+	if got.LastOffsetDelta() != b.LastOffsetDelta() || got.Count() != b.Count() ||
+		got.MaxTimestamp() != b.MaxTimestamp() || got.BaseSequence() != b.BaseSequence() {
 		t.Fatalf("header %x of %x", got[:record.HeaderSize], b[:record.HeaderSize])
 	}
 }

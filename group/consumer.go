@@ -168,7 +168,9 @@ func ownedSlots(topics []wire.ConsumerGroupHeartbeatRequestTopicPartitions) slot
 
 // update stores the fields of a heartbeat if they differ from those of the member. old is the
 // result of admit.
-func (g *consumerGroup) update(old *consumerMember, id string, c *Client, r *wire.ConsumerGroupHeartbeatRequest) (m *consumerMember, resubscribed bool, refusal Refusal) {
+func (g *consumerGroup) update(
+	old *consumerMember, id string, c *Client, r *wire.ConsumerGroupHeartbeatRequest,
+) (m *consumerMember, resubscribed bool, refusal Refusal) {
 	var info memberInfo
 	was := consumerData{topics: noTopics}
 	if old != nil {

@@ -57,7 +57,8 @@ func (s *Shard) upgrade(now int64, c *classicGroup) Refusal {
 		}
 		info := memberInfo{instance: m.instance, rack: sub.rack, clientID: m.clientID, clientHost: m.clientHost,
 			rebalanceTimeoutMs: m.rebalanceTimeoutMs, classicSessionMs: max(m.sessionTimeoutMs, 1)}
-		x := converted{m.id, consumerMemberValue(info, consumerData{topics: noTopics.updated(sub.topics), protocols: m.protocols}), slotsOfNames(im, assigned, c.generation)}
+		x := converted{m.id, consumerMemberValue(info, consumerData{topics: noTopics.updated(sub.topics), protocols: m.protocols}),
+			slotsOfNames(im, assigned, c.generation)}
 		if len(c.id)+len(m.id)+max(len(x.value), x.owned.recordBytes())+64 > s.options.MaxRecordBytes {
 			return cannot("a member is too large for a record")
 		}
@@ -108,7 +109,8 @@ func (g *consumerGroup) downgrade(now int64, joiner *consumerMember, rebalance b
 	}) {
 		return
 	}
-	v := &groupValue{ProtocolType: consumerProtocol, Generation: generation, Protocol: wire.Str(protocol), Leader: wire.Str(g.order[0].id), StateSince: s.wall(now)}
+	v := &groupValue{ProtocolType: consumerProtocol, Generation: generation, Protocol: wire.Str(protocol),
+		Leader: wire.Str(g.order[0].id), StateSince: s.wall(now)}
 	for _, m := range g.order {
 		v.Members = append(v.Members, memberValue{ID: m.id, Instance: m.instance, ClientID: m.clientID, ClientHost: m.clientHost,
 			RebalanceTimeoutMs: m.rebalanceTimeoutMs, SessionTimeoutMs: m.classicSessionMs,

@@ -30,7 +30,8 @@ func consumerMemberValue(info memberInfo, data consumerData) []byte {
 func (g *consumerGroup) progressValue(p *progress) []byte {
 	topics := func(some slots) (list []schema.ConsumerGroupAssignmentValueTopic) {
 		for run := range some.runs() {
-			list = append(list, schema.ConsumerGroupAssignmentValueTopic{TopicID: topicID(run[0].set), Partitions: run.partitions(), AssignmentEpochs: run.epochs()})
+			list = append(list,
+				schema.ConsumerGroupAssignmentValueTopic{TopicID: topicID(run[0].set), Partitions: run.partitions(), AssignmentEpochs: run.epochs()})
 		}
 		return list
 	}

@@ -67,7 +67,8 @@ func checkRegex(pattern string) Refusal {
 		return refuse(wire.InvalidRegularExpression, "SubscribedTopicRegex `%.200s` is not a valid regular expression: %s.", pattern, e.Code)
 	}
 	if steps := regexSteps(parsed); steps > maxRegexSteps {
-		return refuse(wire.InvalidRegularExpression, "SubscribedTopicRegex `%.200s` has %d instructions, more than the limit of %d. Use fewer counted repetitions.",
+		return refuse(wire.InvalidRegularExpression,
+			"SubscribedTopicRegex `%.200s` has %d instructions, more than the limit of %d. Use fewer counted repetitions.",
 			pattern, steps, maxRegexSteps)
 	}
 	return Refusal{}

@@ -98,7 +98,8 @@ func (g *epochGroup[D]) admit(c *claim) (*epochMember[D], Refusal) {
 	if c.epoch == joinEpoch {
 		if m := g.byInstance[c.instance.Value]; c.instance.Valid && m != nil {
 			if m.epoch != awayEpoch && m.classicSessionMs == 0 && m.id != c.member {
-				return nil, refuse(wire.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
+				return nil, refuse(wire.UnreleasedInstanceID,
+					"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 					c.member, c.instance.Value, m.id)
 			}
 			return m, Refusal{}

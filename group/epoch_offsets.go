@@ -10,7 +10,9 @@ func (g *epochGroup[D]) checkCommit(_ int64, r *CommitRequest) wire.Code {
 
 // checkCommitWith is checkCommit with a func that tells whether a member has held a partition since
 // an epoch.
-func (g *epochGroup[D]) checkCommitWith(r *CommitRequest, holds func(m *epochMember[D], epoch int32, topic string, id wire.UUID, partition int32) bool) wire.Code {
+func (g *epochGroup[D]) checkCommitWith(
+	r *CommitRequest, holds func(m *epochMember[D], epoch int32, topic string, id wire.UUID, partition int32) bool,
+) wire.Code {
 	transactional := r.Producer != nil
 	if r.Generation < 0 && len(g.members) == 0 || transactional && r.Generation == -1 && r.Member == "" && !r.Instance.Valid {
 		return wire.None
@@ -63,7 +65,9 @@ func (g *epochGroup[D]) checkFetch(r *FetchRequest) wire.Code {
 }
 
 // checkFetchWith is checkFetch with the func of checkCommitWith.
-func (g *epochGroup[D]) checkFetchWith(r *FetchRequest, holds func(m *epochMember[D], epoch int32, topic string, id wire.UUID, partition int32) bool) wire.Code {
+func (g *epochGroup[D]) checkFetchWith(
+	r *FetchRequest, holds func(m *epochMember[D], epoch int32, topic string, id wire.UUID, partition int32) bool,
+) wire.Code {
 	if !r.Member.Valid || r.Member.Value == "" && r.MemberEpoch < 0 {
 		return wire.None
 	}

@@ -18,7 +18,8 @@ func (s *Shard) String() string {
 }
 
 func (g *classicGroup) print(b *strings.Builder) {
-	fmt.Fprintf(b, "%s: %s since=%d generation=%d type=%s protocol=%s", g.id, g.state, g.stateSince, g.generation, nullText(g.protocolType), nullText(g.protocol))
+	fmt.Fprintf(b, "%s: %s since=%d generation=%d type=%s protocol=%s",
+		g.id, g.state, g.stateSince, g.generation, nullText(g.protocolType), nullText(g.protocol))
 	if g.leader != "" {
 		fmt.Fprintf(b, " leader=%s", g.leader)
 	}

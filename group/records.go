@@ -259,7 +259,8 @@ func (c *committed) String() string {
 
 func (v *groupValue) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "generation=%d type=%q protocol=%s leader=%s since=%d", v.Generation, v.ProtocolType, nullText(v.Protocol), nullText(v.Leader), v.StateSince)
+	fmt.Fprintf(&b, "generation=%d type=%q protocol=%s leader=%s since=%d",
+		v.Generation, v.ProtocolType, nullText(v.Protocol), nullText(v.Leader), v.StateSince)
 	for i := range v.Members {
 		m := &v.Members[i]
 		fmt.Fprintf(&b, "\n\t%s", m.ID)

@@ -169,7 +169,9 @@ func (g *shareGroup) epochValue(epoch int32, hash uint64) []byte {
 }
 
 func (g *shareGroup) memberValue(info memberInfo, topics *topicList) []byte {
-	return encodeValue(&schema.ShareGroupMemberValue{RackID: info.rack, ClientID: info.clientID, ClientHost: info.clientHost, SubscribedTopicNames: topics.names})
+	return encodeValue(&schema.ShareGroupMemberValue{
+		RackID: info.rack, ClientID: info.clientID, ClientHost: info.clientHost, SubscribedTopicNames: topics.names,
+	})
 }
 
 func (g *shareGroup) progressValue(p *progress) []byte {

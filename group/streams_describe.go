@@ -108,7 +108,9 @@ func describeTopology(l *streams.Layout) *wire.StreamsGroupDescribeResponseTopol
 	}
 	internal := func(topics []streams.InternalTopic) (list []wire.StreamsGroupDescribeResponseTopicInfo) {
 		for i := range topics {
-			info := wire.StreamsGroupDescribeResponseTopicInfo{Name: topics[i].Name, NumPartitions: l.Partitions(&topics[i]), ReplicationFactor: topics[i].ReplicationFactor}
+			info := wire.StreamsGroupDescribeResponseTopicInfo{
+				Name: topics[i].Name, NumPartitions: l.Partitions(&topics[i]), ReplicationFactor: topics[i].ReplicationFactor,
+			}
 			for _, c := range topics[i].Configs {
 				info.TopicConfigs = append(info.TopicConfigs, wire.StreamsGroupDescribeResponseKeyValue(c))
 			}

@@ -97,7 +97,9 @@ func malformedStreamsHeartbeat(r *streamsRequest) string {
 // must have its defaults. The request must have passed CheckStreamsHeartbeat.
 //
 // It returns the internal topics that the group lacks. The caller creates them if the client may.
-func (s *Shard) StreamsHeartbeat(now int64, c *Client, r *wire.StreamsGroupHeartbeatRequest, resp *wire.StreamsGroupHeartbeatResponse) (missing []meta.NewTopic) {
+func (s *Shard) StreamsHeartbeat(
+	now int64, c *Client, r *wire.StreamsGroupHeartbeatRequest, resp *wire.StreamsGroupHeartbeatResponse,
+) (missing []meta.NewTopic) {
 	resp.Status = []wire.StreamsGroupHeartbeatResponseStatus{}
 	who := claim{member: r.MemberID, instance: r.InstanceID, epoch: r.MemberEpoch}
 	if r.ActiveTasks != nil {
@@ -185,7 +187,8 @@ func (s *Shard) stayInStreamsGroup(now int64, c *Client, who *claim, r *streamsR
 
 func (s *Shard) checkTopologySize(groupID string, t *streams.Topology) Refusal {
 	if size := len(groupID) + len(encodeValue(t.Record())) + 4; size > s.options.MaxRecordBytes {
-		return refuse(wire.StreamsInvalidTopology, "The topology takes %d bytes in its record, more than the limit of %d. Split the application.", size, s.options.MaxRecordBytes)
+		return refuse(wire.StreamsInvalidTopology, "The topology takes %d bytes in its record, more than the limit of %d. Split the application.",
+			size, s.options.MaxRecordBytes)
 	}
 	if size, limit := t.Size(), s.options.MaxGroupBytes/2; size > limit {
 		return refuse(wire.StreamsInvalidTopology, "The topology takes %d bytes of memory, more than the limit of %d. Split the application.", size, limit)
@@ -336,7 +339,8 @@ func (g *streamsGroup) addStatuses(now int64, m *streamsMember, resp *streamsRes
 		add(status.Code, status.Detail)
 	}
 	if g.shutdownBy != "" {
-		add(streams.ShutdownApplication, fmt.Sprintf("Streams group member %s encountered a fatal error and requested a shutdown for the entire application.", g.shutdownBy))
+		add(streams.ShutdownApplication,
+			fmt.Sprintf("Streams group member %s encountered a fatal error and requested a shutdown for the entire application.", g.shutdownBy))
 	}
 	if c.Streams.RequiredTags == "" {
 		return

@@ -20,14 +20,16 @@ func (g *streamsGroup) epochValue(epoch int32, hash uint64) []byte {
 	c := &g.config().Streams
 	v.LastAssignmentConfigs = []schema.StreamsGroupMetadataValueKeyValue{{Key: "num.standby.replicas", Value: strconv.Itoa(c.Standbys)}}
 	if c.RequiredTags != "" {
-		v.LastAssignmentConfigs = append(v.LastAssignmentConfigs, schema.StreamsGroupMetadataValueKeyValue{Key: "rack.aware.assignment.tags", Value: c.RequiredTags})
+		v.LastAssignmentConfigs = append(v.LastAssignmentConfigs,
+			schema.StreamsGroupMetadataValueKeyValue{Key: "rack.aware.assignment.tags", Value: c.RequiredTags})
 	}
 	return encodeValue(&v)
 }
 
 func (g *streamsGroup) memberValue(info memberInfo, data streamsData) []byte {
 	return encodeValue(&schema.StreamsGroupMemberValue{InstanceID: info.instance, RackID: info.rack, ClientID: info.clientID, ClientHost: info.clientHost,
-		RebalanceTimeoutMs: info.rebalanceTimeoutMs, TopologyEpoch: data.topologyEpoch, ProcessID: data.process, UserEndpoint: data.endpoint, ClientTags: data.tags})
+		RebalanceTimeoutMs: info.rebalanceTimeoutMs, TopologyEpoch: data.topologyEpoch, ProcessID: data.process,
+		UserEndpoint: data.endpoint, ClientTags: data.tags})
 }
 
 // taskLists returns one list for each role. element makes the entry for the tasks of a subtopology.

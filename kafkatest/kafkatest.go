@@ -171,7 +171,8 @@ func (k *Cluster) needMajority(starting []*node) {
 		}
 	}
 	if most := len(k.nodes)/2 + 1; count < most {
-		k.t.Fatalf("kafkatest: a cluster of %d brokers works when %d of them run: restart %d at the same time, such as Restart(1, 2)", len(k.nodes), most, most-count+len(starting))
+		k.t.Fatalf("kafkatest: a cluster of %d brokers works when %d of them run: restart %d at the same time, such as Restart(1, 2)",
+			len(k.nodes), most, most-count+len(starting))
 	}
 }
 

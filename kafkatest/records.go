@@ -263,7 +263,8 @@ func appendRecords(leader *node, topic string, partition int32, offset int64, is
 }
 
 func decode(r record.Record, partition int) Record {
-	out := Record{Key: string(r.Key), Value: string(r.Value), Tombstone: r.Value == nil, Partition: partition, Offset: r.Offset, Time: time.UnixMilli(r.Timestamp)}
+	out := Record{Key: string(r.Key), Value: string(r.Value), Tombstone: r.Value == nil,
+		Partition: partition, Offset: r.Offset, Time: time.UnixMilli(r.Timestamp)}
 	for _, h := range r.Headers {
 		out.Headers = append(out.Headers, Header{h.Key, string(h.Value)})
 	}

@@ -14,10 +14,12 @@ const maxAccessBytes = 64 << 20
 // accessLevel is the level of a cluster whose nodes can all read users, ACLs and quotas.
 const accessLevel = 2
 
-var errOldNodes = refused(wire.UnsupportedVersion, "The cluster still has nodes of an older release, which cannot read access control lists and quotas. Upgrade all nodes first.")
+var errOldNodes = refused(wire.UnsupportedVersion,
+	"The cluster still has nodes of an older release, which cannot read access control lists and quotas. Upgrade all nodes first.")
 
 // noRoomForAccess is the message when the limit is reached.
-var noRoomForAccess = fmt.Sprintf("The access control lists and quotas of the cluster may take %d bytes together, and there is no room for more: remove some first.", maxAccessBytes)
+var noRoomForAccess = fmt.Sprintf(
+	"The access control lists and quotas of the cluster may take %d bytes together, and there is no room for more: remove some first.", maxAccessBytes)
 
 // maxACLsPerRequest is the maximum number of ACLs that one request may create or delete. It is
 // Kafka's limit, and bounds the batch of a decision.
@@ -129,7 +131,8 @@ func DeleteACLs(im *Image, filters []ACLFilter) ([]Record, []ACLMatches, error) 
 		}
 	}
 	if broad*im.ACLCount() > maxFilterWork {
-		return nil, nil, refused(wire.PolicyViolation, "%d filters are too many for the %d access control lists of the cluster: send fewer at once, or give each one a resource type, a name and a pattern type.", broad, im.ACLCount())
+		return nil, nil, refused(wire.PolicyViolation, "%d filters are too many for the %d access control lists of the cluster: "+
+			"send fewer at once, or give each one a resource type, a name and a pattern type.", broad, im.ACLCount())
 	}
 	results := make([]ACLMatches, len(filters))
 	var records []Record

@@ -16,7 +16,8 @@ func (im *Image) ReplicatesByDefault() bool { return im.Feature(ReplicationFeatu
 // assumes.
 func checkDefaults(im *Image, r *Registration) error {
 	if im.ReplicatesByDefault() && !r.KnowsDefaults {
-		return refused(wire.UnsupportedVersion, "Broker %d runs an older release than the one that created the cluster, and does not know its defaults. Start the broker with the newer release", r.Broker.ID)
+		return refused(wire.UnsupportedVersion, "Broker %d runs an older release than the one that created the cluster, and does not know its defaults. "+
+			"Start the broker with the newer release", r.Broker.ID)
 	}
 	return nil
 }

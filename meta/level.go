@@ -69,7 +69,8 @@ func raiseTo(im *Image, level int16) []Record {
 // checkLevel refuses a broker whose release cannot read all records of the cluster.
 func checkLevel(im *Image, r *Registration) error {
 	if level := max(1, r.Level); level < im.Level() {
-		return refused(wire.UnsupportedVersion, "Broker %d runs a release of level %d, but the cluster has level %d since all of its brokers were upgraded. Start the broker with the newer release",
+		return refused(wire.UnsupportedVersion, "Broker %d runs a release of level %d, but the cluster has level %d since all of its brokers were upgraded. "+
+			"Start the broker with the newer release",
 			r.Broker.ID, level, im.Level())
 	}
 	return nil

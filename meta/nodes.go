@@ -78,7 +78,8 @@ func AdmitNode(im *Image, n Node, replaces bool) ([]Record, error) {
 	case im.NodeCount() == 0:
 		return nil, errUnwritten
 	case n.ID < 0 || n.Raft == 0 || n.Directory.IsZero() || n.Host == "" || n.Port <= 0:
-		return nil, refused(wire.InvalidRequest, "Node %d at %s:%d with directory %s cannot be a member of the metadata quorum", n.ID, n.Host, n.Port, n.Directory)
+		return nil, refused(wire.InvalidRequest, "Node %d at %s:%d with directory %s cannot be a member of the metadata quorum",
+			n.ID, n.Host, n.Port, n.Directory)
 	case was == nil:
 		n.Votes = false
 		return []Record{NodeRecord{n}}, nil
@@ -100,9 +101,11 @@ func AdmitNode(im *Image, n Node, replaces bool) ([]Record, error) {
 
 // LostVoter returns the message for a voter that comes back with another directory.
 func LostVoter(was *Node, directory wire.UUID) string {
-	return fmt.Sprintf("Node %d votes in the metadata quorum with directory %s, but now has directory %s. Its votes were in the old one, so it cannot continue as a voter. "+
-		"If the disk is lost for good, run `millrace cluster voter remove %[1]d`, start this node again, and run `millrace cluster voter add %[1]d` "+
-		"(with Kafka's tools: kafka-metadata-quorum.sh remove-controller --controller-id %[1]d --controller-directory-id %[2]s)", was.ID, was.Directory, directory)
+	return fmt.Sprintf(
+		"Node %d votes in the metadata quorum with directory %s, but now has directory %s. Its votes were in the old one, so it cannot continue as a voter. "+
+			"If the disk is lost for good, run `millrace cluster voter remove %[1]d`, start this node again, and run `millrace cluster voter add %[1]d` "+
+			"(with Kafka's tools: kafka-metadata-quorum.sh remove-controller --controller-id %[1]d --controller-directory-id %[2]s)",
+		was.ID, was.Directory, directory)
 }
 
 // AddVoter turns an observer into a voter.
@@ -114,7 +117,8 @@ func AddVoter(im *Image, id int32, directory wire.UUID) ([]Record, error) {
 	case n != nil && n.Votes:
 		return nil, refused(wire.DuplicateVoter, "The voter id for node %d with directory %s is already part of the set of voters", id, n.Directory)
 	case n == nil || n.Directory != directory:
-		return nil, refused(wire.InvalidRequest, "Node %d with directory %s does not follow the metadata quorum. Start the node before you add it as a voter", id, directory)
+		return nil, refused(wire.InvalidRequest, "Node %d with directory %s does not follow the metadata quorum. Start the node before you add it as a voter",
+			id, directory)
 	}
 	voter := *n
 	voter.Votes = true

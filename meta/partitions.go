@@ -63,7 +63,8 @@ func createPartitions(im *Image, t *MorePartitions, pool *listPool, rand Rand) (
 	more := int(t.Count) - have
 	switch {
 	case Internal(t.Name):
-		return nil, refuse(wire.InvalidTopicException, "The number of partitions of the internal topic %s cannot be changed, because its records would then be looked up in the wrong partitions.", t.Name)
+		return nil, refuse(wire.InvalidTopicException,
+			"The number of partitions of the internal topic %s cannot be changed, because its records would then be looked up in the wrong partitions.", t.Name)
 	case more == 0:
 		return nil, refuse(wire.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case more < 0:

@@ -51,7 +51,9 @@ func AlterPartitionReassignments(im *Image, asked []PartitionReassignment, sameF
 	return rs, results
 }
 
-func reassign(im *Image, ask *PartitionReassignment, sameFactor bool, topics func(*Topic) TopicRules, chooser *directoryChooser) (PartitionChangeRecord, bool, *Refusal) {
+func reassign(
+	im *Image, ask *PartitionReassignment, sameFactor bool, topics func(*Topic) TopicRules, chooser *directoryChooser,
+) (PartitionChangeRecord, bool, *Refusal) {
 	var none PartitionChangeRecord
 	t := im.TopicByName(ask.Topic)
 	if t == nil {
@@ -115,7 +117,8 @@ func (c *change) revert() *Refusal {
 	case c.rules.Unclean:
 		return nil
 	case keep == 0:
-		return refused(wire.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because it would require an unclean leader election.", c.topic.Name, c.number)
+		return refused(wire.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
+			c.topic.Name, c.number)
 	case keep < minISR && keep < have:
 		return refused(wire.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because only %d of its old replicas have all "+
 			"records, of the %d that min.insync.replicas asks for.", c.topic.Name, c.number, keep, minISR)

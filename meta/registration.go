@@ -50,7 +50,8 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 	}
 	b := r.Broker
 	if b.ID < 0 || b.Incarnation.IsZero() {
-		return nil, refused(wire.InvalidRegistration, "Broker %d with incarnation %s: the id must not be negative, the incarnation not zero", b.ID, b.Incarnation)
+		return nil, refused(wire.InvalidRegistration, "Broker %d with incarnation %s: the id must not be negative, the incarnation not zero",
+			b.ID, b.Incarnation)
 	}
 	if err := checkLevel(im, r); err != nil {
 		return nil, err
@@ -70,7 +71,8 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 	if again {
 		// Replicas in a removed directory would have to be checked.
 		if !slices.Equal(was.Directories, b.Directories) {
-			return nil, refused(wire.InvalidRegistration, "Broker %d has other directories than when its incarnation %s registered. Restart the broker to change them", b.ID, b.Incarnation)
+			return nil, refused(wire.InvalidRegistration,
+				"Broker %d has other directories than when its incarnation %s registered. Restart the broker to change them", b.ID, b.Incarnation)
 		}
 		b.Epoch, b.Fenced, b.ShutdownOffset = was.Epoch, was.Fenced, was.ShutdownOffset
 		if was.sameAs(&b) {

@@ -124,7 +124,8 @@ func (e *engine) attachLoop(l *loop) error {
 func pollerOf(handle gnet.EventLoop) (fd int, hasTasks *int32, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			fd, err = -1, fmt.Errorf("gnet %s is built in another way than %s, for which netio is written: eventloop.poller.fd and wakeupCall: %v", loadedGnet(), gnetVersion, p)
+			fd, err = -1, fmt.Errorf("gnet %s is built in another way than %s, for which netio is written: eventloop.poller.fd and wakeupCall: %v",
+				loadedGnet(), gnetVersion, p)
 		}
 	}()
 	poller := reflect.Indirect(reflect.ValueOf(handle)).FieldByName("poller").Elem()

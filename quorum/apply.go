@@ -76,7 +76,8 @@ func (v *voter) apply(e *raftpb.Entry) error {
 	}
 	if change != nil {
 		v.raft.ApplyConfChange(change)
-		v.o.Log.Info("the members of the metadata quorum change", "voters", nodeIDs(v.voterIDs()), "node", nodeID(change.GetNodeId()), "change", change.GetType().String())
+		v.o.Log.Info("the members of the metadata quorum change", "voters", nodeIDs(v.voterIDs()),
+			"node", nodeID(change.GetNodeId()), "change", change.GetType().String())
 	}
 	v.since.bytes += int64(bytes)
 	v.since.records += int64(records)
@@ -95,7 +96,8 @@ func (v *voter) compare(value []byte) error {
 		return err // this voter started after that entry and has no such image
 	}
 	if mine := v.hashPoint.image.Hash(); mine != hash {
-		return fmt.Errorf("the image after entry %d has the hash %016x here and %016x on the leader: voters that applied the same log differ", index, mine, hash)
+		return fmt.Errorf("the image after entry %d has the hash %016x here and %016x on the leader: voters that applied the same log differ",
+			index, mine, hash)
 	}
 	return nil
 }

@@ -60,7 +60,8 @@ func FindQuorum(me *Introduction, asked []string, responses []*Introduction) (*I
 		case found == nil:
 			found, at = a, asked[i]
 		case a.ClusterID != "" && found.ClusterID != "" && a.ClusterID != found.ClusterID:
-			return nil, fmt.Errorf("%s belongs to the cluster %s, and %s to the cluster %s: configure the nodes of one cluster only", at, found.ClusterID, asked[i], a.ClusterID)
+			return nil, fmt.Errorf("%s belongs to the cluster %s, and %s to the cluster %s: configure the nodes of one cluster only",
+				at, found.ClusterID, asked[i], a.ClusterID)
 		}
 		n := initialVoter(a.Node, a.Directory)
 		n.Host = asked[i]

@@ -189,7 +189,8 @@ func Open(o Options) (*Quorum, error) {
 		wake:    make(chan struct{}, 1),
 		stopped: make(chan struct{}),
 	}
-	v, err := openVoter(&q.options, environment{await: func(l *engine.Log) { l.Await(nil) }, send: o.send(), takeProposals: q.takeProposals, clock: q.clock, identify: fileIdentity})
+	v, err := openVoter(&q.options,
+		environment{await: func(l *engine.Log) { l.Await(nil) }, send: o.send(), takeProposals: q.takeProposals, clock: q.clock, identify: fileIdentity})
 	if err != nil {
 		return nil, err
 	}

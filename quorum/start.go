@@ -98,7 +98,8 @@ func (v *voter) identify(empty bool) error {
 	}
 	id, directory, ok := b.ballot.owner(own.id)
 	if !ok || directory != own.directory {
-		return fmt.Errorf("%s belongs to the directory with the id %s, and this is %s of node %d: one of the two was copied from elsewhere, or node.id has changed",
+		return fmt.Errorf(
+			"%s belongs to the directory with the id %s, and this is %s of node %d: one of the two was copied from elsewhere, or node.id has changed",
 			ballotName, directory, own.directory, own.id)
 	}
 	v.id = id
@@ -144,7 +145,8 @@ func (v *voter) startRaft(committed uint64) error {
 	only := len(v.voterIDs()) == 1 && v.votes()
 	switch {
 	case v.sole && (!only || len(v.members) > 1):
-		return fmt.Errorf("this node is one of %d members, but the configuration names no others: set controller.quorum.bootstrap.servers or controller.quorum.voters", len(v.members))
+		return fmt.Errorf("this node is one of %d members, but the configuration names no others: "+
+			"set controller.quorum.bootstrap.servers or controller.quorum.voters", len(v.members))
 	case v.sole:
 		// There is no other voter, so this one may be elected again in the last term of its log. A
 		// new term would have to be stored first, and would delay the start.
@@ -155,7 +157,8 @@ func (v *voter) startRaft(committed uint64) error {
 		b.term, b.vote = lastTerm, v.id
 	default:
 		return fmt.Errorf("the log has term %d, but %s ends at term %d: this voter has lost its latest votes. "+
-			"Restore %s from a backup, or start with an empty directory in its place; records that only this directory had are then lost", lastTerm, ballotName, b.term, v.o.Path)
+			"Restore %s from a backup, or start with an empty directory in its place; records that only this directory had are then lost",
+			lastTerm, ballotName, b.term, v.o.Path)
 	}
 	v.term = b.term
 	d.hard = &raftpb.HardState{Term: new(b.term), Vote: new(b.vote), Commit: new(committed)}

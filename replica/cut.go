@@ -52,7 +52,8 @@ func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error)
 	switch {
 	case to >= logEnd: // a cut there would change nothing, and the leader would send the same response again
 		f.state = halted
-		p.table.o.Log.Error("replica halted: its leader reports different records, but only beyond the end of this log", "topic", p.Topic.Name, "partition", p.Index,
+		p.table.o.Log.Error("replica halted: its leader reports different records, but only beyond the end of this log",
+			"topic", p.Topic.Name, "partition", p.Index,
 			"leaderEpoch", f.leaderEpoch, "agreement", to, "highWatermark", highWatermark, "logEnd", logEnd)
 		return -1, nil
 	case to < highWatermark && h.Code == wire.OffsetOutOfRange && h.BaseOffset >= highWatermark:

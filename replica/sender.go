@@ -325,7 +325,8 @@ func (s *Sender) acked(e *peer.Entry, buffered bool, now int64) error {
 	s.mu.Unlock()
 	wake.fire()
 	if !sub.p.acked(sub, e.End, e.Other, buffered, now) {
-		return fmt.Errorf("%w: broker %d acknowledges offset %d of %s-%d, which is above the end of the log", peer.ErrFrame, s.o.Follower, e.End, sub.p.Topic.Name, sub.p.Index)
+		return fmt.Errorf("%w: broker %d acknowledges offset %d of %s-%d, which is above the end of the log",
+			peer.ErrFrame, s.o.Follower, e.End, sub.p.Topic.Name, sub.p.Index)
 	}
 	return nil
 }

@@ -351,7 +351,8 @@ func (c *recovery) redo(epoch int32) (record.Batch, error) {
 		return nil, err
 	}
 	if checkSum(b) != nil || b.LeaderEpoch() < epoch || b.LastOffset()-c.s.base > math.MaxInt32 {
-		c.s.o.Log.Warn("a batch of the journal does not fit into the log", "path", c.s.name(), "offset", b.BaseOffset(), "leaderEpoch", b.LeaderEpoch(), "after", epoch)
+		c.s.o.Log.Warn("a batch of the journal does not fit into the log", "path", c.s.name(),
+			"offset", b.BaseOffset(), "leaderEpoch", b.LeaderEpoch(), "after", epoch)
 		return nil, nil
 	}
 	if err := c.w.add(b, c.out.Position); err != nil {

@@ -36,7 +36,8 @@ func Prepare(dir string, o Options) (*Spare, error) {
 func (sp *Spare) Fits(o Options) bool {
 	o = o.withDefaults()
 	is := &sp.s.o
-	return is.MaxBytes == o.MaxBytes && is.MaxIndexBytes == o.MaxIndexBytes && is.IndexInterval == o.IndexInterval && is.Durable == o.Durable && is.Cache == o.Cache
+	return is.MaxBytes == o.MaxBytes && is.MaxIndexBytes == o.MaxIndexBytes && is.IndexInterval == o.IndexInterval &&
+		is.Durable == o.Durable && is.Cache == o.Cache
 }
 
 // Take turns the spare into the segment with the given base offset. It blocks for three renames.

@@ -118,7 +118,9 @@ var (
 	errReadUninitialized   = &Error{wire.InvalidRequest, "Read operation on uninitialized share partition not allowed."}
 	errWriteUninitialized  = &Error{wire.InvalidRequest, "Write operation on uninitialized share partition not allowed."}
 	errTooManyRanges       = &Error{wire.InvalidRequest, "The state of the share partition does not fit into a record of 1 MB."}
-	errNoMemory            = &Error{wire.CoordinatorNotAvailable, "The states of share groups fill their memory on this broker. Delete share groups that are not in use."}
+	errNoMemory            = &Error{
+		wire.CoordinatorNotAvailable, "The states of share groups fill their memory on this broker. Delete share groups that are not in use.",
+	}
 )
 
 func refusal(code wire.Code) *Error { return &Error{code, code.Message()} }

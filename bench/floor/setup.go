@@ -58,18 +58,20 @@ func (l *loop) setUp(c *conn, h wire.Header, body []byte) error {
 	case wire.KeyListOffsets:
 		return serve(c, h, body, new(wire.ListOffsetsRequest), new(wire.ListOffsetsResponse), l.listOffsets)
 	case wire.KeyInitProducerID:
-		return serve(c, h, body, new(wire.InitProducerIDRequest), new(wire.InitProducerIDResponse), func(_ *wire.InitProducerIDRequest, resp *wire.InitProducerIDResponse) {
-			l.producers++
-			resp.ProducerID = l.producers
-		})
+		return serve(c, h, body, new(wire.InitProducerIDRequest), new(wire.InitProducerIDResponse),
+			func(_ *wire.InitProducerIDRequest, resp *wire.InitProducerIDResponse) {
+				l.producers++
+				resp.ProducerID = l.producers
+			})
 	case wire.KeyDescribeConfigs:
 		return serve(c, h, body, new(wire.DescribeConfigsRequest), new(wire.DescribeConfigsResponse), l.describeConfigs)
 	case wire.KeyDescribeCluster:
-		return serve(c, h, body, new(wire.DescribeClusterRequest), new(wire.DescribeClusterResponse), func(_ *wire.DescribeClusterRequest, resp *wire.DescribeClusterResponse) {
-			resp.ClusterID, resp.ControllerID = clusterID, nodeID
-			b := resp.AddBroker()
-			b.BrokerID, b.Host, b.Port = nodeID, l.address.IP.String(), int32(l.address.Port)
-		})
+		return serve(c, h, body, new(wire.DescribeClusterRequest), new(wire.DescribeClusterResponse),
+			func(_ *wire.DescribeClusterRequest, resp *wire.DescribeClusterResponse) {
+				resp.ClusterID, resp.ControllerID = clusterID, nodeID
+				b := resp.AddBroker()
+				b.BrokerID, b.Host, b.Port = nodeID, l.address.IP.String(), int32(l.address.Port)
+			})
 	}
 	return fmt.Errorf("the minimal reference broker does not serve API key %d", h.Key)
 }

@@ -62,7 +62,8 @@ func Disturbed(m Machine, known []Usage, l Lateness) []string {
 		say("hiccups were not measured: the timer failed")
 	case float64(lost) > MaxLost*float64(l.Elapsed):
 		say("a sleeping thread was delayed by %v in total and by %v at most (limit %v in %v, counting delays from %v)",
-			lost.Round(time.Millisecond), l.Longest.Round(time.Millisecond), time.Duration(MaxLost*float64(l.Elapsed)).Round(100*time.Microsecond), l.Elapsed.Round(100*time.Millisecond), length)
+			lost.Round(time.Millisecond), l.Longest.Round(time.Millisecond), time.Duration(MaxLost*float64(l.Elapsed)).Round(100*time.Microsecond),
+			l.Elapsed.Round(100*time.Millisecond), length)
 	}
 	return found
 }

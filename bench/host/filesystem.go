@@ -64,7 +64,9 @@ func filesystem(dir string) Filesystem {
 	_, jbd2 := os.Stat("/proc/fs/jbd2")
 	logs, _ := filepath.Glob("/proc/fs/jbd2/" + name + "-*")
 	f.Journal = journal(m, setting("/proc/fs/ext4/"+name+"/options"), jbd2 == nil, len(logs) > 0)
-	for _, path := range []string{"/sys/class/bdi/" + number, "/sys/class/bdi/" + m.number, "/sys/dev/block/" + m.number + "/queue", "/sys/dev/block/" + m.number + "/../queue"} {
+	for _, path := range []string{
+		"/sys/class/bdi/" + number, "/sys/class/bdi/" + m.number, "/sys/dev/block/" + m.number + "/queue", "/sys/dev/block/" + m.number + "/../queue",
+	} {
 		if kb, err := strconv.ParseInt(setting(path+"/read_ahead_kb"), 10, 64); err == nil {
 			f.ReadAhead = &kb
 			break

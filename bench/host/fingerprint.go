@@ -75,7 +75,8 @@ type Costs struct {
 
 // String returns all costs in one line.
 func (c Costs) String() string {
-	return fmt.Sprintf("timer late by %.0f/%.0f us (p50/p99), system call %.0f ns, page touch %.0f ns, memcpy %.1f GB/s, loopback round trip %.0f us, fdatasync %.0f/%.0f us",
+	return fmt.Sprintf(
+		"timer late by %.0f/%.0f us (p50/p99), system call %.0f ns, page touch %.0f ns, memcpy %.1f GB/s, loopback round trip %.0f us, fdatasync %.0f/%.0f us",
 		c.Timer, c.TimerP99, c.Syscall, c.PageTouch, c.Memcpy, c.Loopback, c.Sync, c.SyncP99)
 }
 

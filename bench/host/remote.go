@@ -93,5 +93,6 @@ func (s Scraped) Since(first Scraped, window time.Duration) (Usage, error) {
 		return Usage{}, fmt.Errorf("metrics of %s: the process was restarted", s.url)
 	}
 	cores := float64(s.cpu-first.cpu) / float64(s.at.Sub(first.at))
-	return Usage{Metrics: s.url, Elapsed: window, User: time.Duration(cores * float64(window)), Anon: s.resident, PeakAnon: max(s.resident, first.resident)}, nil
+	return Usage{Metrics: s.url, Elapsed: window, User: time.Duration(cores * float64(window)),
+		Anon: s.resident, PeakAnon: max(s.resident, first.resident)}, nil
 }

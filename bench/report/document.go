@@ -64,7 +64,8 @@ func (d *Document) cells() ([]*cell, error) {
 			cells = append(cells, in)
 		}
 		for _, t := range in.targets {
-			if a := t.example; t.name == targetName && a.Target.Durability == r.Target.Durability && a.Target.Software == r.Target.Software && a.Version == r.Version {
+			if a := t.example; t.name == targetName && a.Target.Durability == r.Target.Durability &&
+				a.Target.Software == r.Target.Software && a.Version == r.Version {
 				return t
 			}
 		}

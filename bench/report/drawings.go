@@ -44,7 +44,9 @@ func Drawings(d Document) (all []Drawing, err error) {
 			continue
 		}
 		under := c.subtitle()
-		for _, of := range []struct{ key, file, title string }{{bench.LatencyEndToEnd, "e2e", "end-to-end latency"}, {bench.LatencyProduce, "produce", "produce latency"}} {
+		for _, of := range []struct{ key, file, title string }{
+			{bench.LatencyEndToEnd, "e2e", "end-to-end latency"}, {bench.LatencyProduce, "produce", "produce latency"},
+		} {
 			if f, any := percentileCurve(c, of.key); any {
 				add(c.name, of.file, f, c.heading()+": "+of.title+" by percentile", under)
 			}

@@ -31,7 +31,9 @@ func findings(p *page, of *trial.Comparison) {
 		return // the top of the page has the reasons
 	}
 	if f, any := forest(of); any {
-		p.figure(of.B+" compared with "+of.A, fmt.Sprintf("Figures of %s divided by those of %s in the same pair of runs, with confidence intervals. An interval that contains 1 shows no significant difference.", of.B, of.A), f, 340, 619)
+		p.figure(of.B+" compared with "+of.A,
+			fmt.Sprintf("Figures of %s divided by those of %s in the same pair of runs, with confidence intervals. "+
+				"An interval that contains 1 shows no significant difference.", of.B, of.A), f, 340, 619)
 	}
 	var body [][]any
 	for _, m := range of.Metrics {

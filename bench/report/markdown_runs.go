@@ -90,7 +90,8 @@ func markdownComparison(b *strings.Builder, c *trial.Comparison) {
 	if !withoutVerdict(c) {
 		rows := [][]string{{"figure", c.A, c.B, c.B + " / " + c.A, "pairs", "difference"}}
 		for _, m := range c.Metrics {
-			rows = append(rows, []string{metricWords(m.Metric), withUnit(m.A, m.Unit), withUnit(m.B, m.Unit), withUnit(m.Ratio, ""), fmt.Sprint(m.N), string(m.Difference)})
+			rows = append(rows,
+				[]string{metricWords(m.Metric), withUnit(m.A, m.Unit), withUnit(m.B, m.Unit), withUnit(m.Ratio, ""), fmt.Sprint(m.N), string(m.Difference)})
 		}
 		markdownTable(b, rows)
 	}
@@ -167,7 +168,8 @@ func JUnit(w io.Writer, judged []trial.Judged) error {
 		}
 		fmt.Fprintf(&cases, "  <testcase classname=\"%s\" name=\"%s\">%s</testcase>\n", xml(j.Cell), xml(j.Demand), inner)
 	}
-	_, err := fmt.Fprintf(w, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=\"millrace bench\" tests=\"%d\" failures=\"%d\" errors=\"%d\" skipped=\"%d\">\n%s</testsuite>\n",
+	_, err := fmt.Fprintf(w, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"+
+		"<testsuite name=\"millrace bench\" tests=\"%d\" failures=\"%d\" errors=\"%d\" skipped=\"%d\">\n%s</testsuite>\n",
 		len(judged), count[trial.Failed], count[trial.Undecided], count[trial.Skipped], cases.String())
 	return err
 }

@@ -21,7 +21,8 @@ func Page(w io.Writer, d Document) error {
 	}
 	var p page
 	title := d.title(cells)
-	p.put(`<!doctype html><html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width,initial-scale=1"><title>%s</title>`, title)
+	p.put(`<!doctype html><html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width,initial-scale=1"><title>%s</title>`,
+		title)
 	p.put(`<link rel="icon" href="data:,"><style>%s%s</style></head><body><header>`, markup(chart.Style(":root")), markup(pageStyle))
 	p.put(`<p class="kind">Benchmark report</p>`)
 	d.lead(cells).put(&p, &d)
@@ -46,7 +47,8 @@ func Page(w io.Writer, d Document) error {
 	p.put(`</header><main>`)
 	if f, any := forestOfCells(d.Comparisons); any {
 		p.put(`<section id="all"><h2>All workloads</h2>`)
-		p.figure("Headline metric of each workload", "Ratio with its confidence interval. An interval that contains 1 shows no significant difference.", f, 340, 900)
+		p.figure("Headline metric of each workload",
+			"Ratio with its confidence interval. An interval that contains 1 shows no significant difference.", f, 340, 900)
 		p.put(`</section>`)
 	}
 	for i, k := range d.knees() {
@@ -93,7 +95,8 @@ func (d *Document) data(p *page) error {
 	}
 	p.put(`<section id="data"><h2>Data</h2><p>This page contains the result files with their histograms as JSON, in the element <code>#raw</code>. ` +
 		`<button type="button" id="download" hidden>Save them as a file</button></p>`)
-	p.put(`<p class="quiet">The last run began at %s.</p></section><script type="application/json" id="raw">%s</script>`, d.newest().UTC().Format("2006-01-02 15:04:05 UTC"), markup(text))
+	p.put(`<p class="quiet">The last run began at %s.</p></section><script type="application/json" id="raw">%s</script>`,
+		d.newest().UTC().Format("2006-01-02 15:04:05 UTC"), markup(text))
 	return nil
 }
 

@@ -70,10 +70,13 @@ func (c *cell) section(p *page, i int) {
 	if len(c.targets) == 1 {
 		c.resources(p)
 	} else if f, any := bars(c); any {
-		p.figure("Resource usage of the brokers", "A whisker shows the range of all runs. The kernel can reclaim the memory of mapped files at any time.", f, 340, 620)
+		p.figure("Resource usage of the brokers",
+			"A whisker shows the range of all runs. The kernel can reclaim the memory of mapped files at any time.", f, 340, 620)
 	}
 	if len(c.targets) > 1 {
-		for _, of := range []struct{ key, name string }{{bench.LatencyEndToEnd, "End-to-end latency by percentile"}, {bench.LatencyProduce, "Produce latency by percentile"}} {
+		for _, of := range []struct{ key, name string }{
+			{bench.LatencyEndToEnd, "End-to-end latency by percentile"}, {bench.LatencyProduce, "Produce latency by percentile"},
+		} {
 			if f, any := percentileCurve(c, of.key); any {
 				explained := log
 				if len(c.targets[0].runs) > 1 {
@@ -143,7 +146,8 @@ func (c *cell) overTime(p *page) {
 	if shown == 0 {
 		return
 	}
-	const explained = "Darker fields contain more records, on a logarithmic scale. The line shows the p99 of each second, and the dotted line the maximum. Delays of the machine itself are below."
+	const explained = "Darker fields contain more records, on a logarithmic scale. " +
+		"The line shows the p99 of each second, and the dotted line the maximum. Delays of the machine itself are below."
 	if len(all) == 1 {
 		p.figure("Over time", explained, all[0], 340, 640, 1240)
 		return

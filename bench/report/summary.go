@@ -116,7 +116,8 @@ func summary(p *page, cells []*cell) {
 		if known, ok := trial.CellNamed(c.name); ok {
 			what = known.What
 		}
-		row := []any{markup(fmt.Sprintf(`<a href="#c%d">%s</a> <span class="under">%s</span><span class="quiet what">%s</span>`, i, escape(c.title()), escape(plainWords(c.metricOrNone())), escape(what)))}
+		row := []any{markup(fmt.Sprintf(`<a href="#c%d">%s</a> <span class="under">%s</span><span class="quiet what">%s</span>`,
+			i, escape(c.title()), escape(plainWords(c.metricOrNone())), escape(what)))}
 		for _, name := range names {
 			at := slices.IndexFunc(c.targets, func(t *target) bool { return t.name == name })
 			if at < 0 {
@@ -243,7 +244,8 @@ func (d *Document) soundness(p *page, cells []*cell) {
 	}
 	if n := len(bad) - disturbed; n > 0 {
 		class = "bad"
-		words = append(words, some(n, runs, "does", "do")+" not describe the broker: requests failed, the run was interrupted, or the load generator was the limit.")
+		words = append(words,
+			some(n, runs, "does", "do")+" not describe the broker: requests failed, the run was interrupted, or the load generator was the limit.")
 	}
 	if saturated > 0 {
 		words = append(words, some(saturated, runs, "was", "were")+" too fast for the broker, which could not keep up.")
@@ -283,8 +285,10 @@ func overview(p *page, cells []*cell) {
 				continue // a start or the creation of a topic
 			}
 			median := func(read func(*bench.Result) figure) figure { f, _, _ := t.of(read); return f }
-			row := []any{markup(fmt.Sprintf(`<a href="#c%d">%s</a>`, i, escape(c.title()))), markup(fmt.Sprintf(`<span class="dot d%d"></span>%s`, t.series%chart.Series, escape(t.name))),
-				median(func(r *bench.Result) figure { return figure{r.Load.Achieved, true} }).whole(), median(func(r *bench.Result) figure { return figure{r.Load.MegabytesASecond, true} })}
+			row := []any{markup(fmt.Sprintf(`<a href="#c%d">%s</a>`, i, escape(c.title()))),
+				markup(fmt.Sprintf(`<span class="dot d%d"></span>%s`, t.series%chart.Series, escape(t.name))),
+				median(func(r *bench.Result) figure { return figure{r.Load.Achieved, true} }).whole(),
+				median(func(r *bench.Result) figure { return figure{r.Load.MegabytesASecond, true} })}
 			h, there := headline(r)
 			for _, q := range percentiles[:4] {
 				switch {
@@ -295,7 +299,8 @@ func overview(p *page, cells []*cell) {
 					row = append(row, quantile(t.merged[h.key].of, q))
 				}
 			}
-			body = append(body, append(row, median(func(r *bench.Result) figure { return usage(r).cores }), median(func(r *bench.Result) figure { return usage(r).perGigabyte }),
+			body = append(body, append(row, median(func(r *bench.Result) figure { return usage(r).cores }),
+				median(func(r *bench.Result) figure { return usage(r).perGigabyte }),
 				median(func(r *bench.Result) figure { return usage(r).perRequest }), median(func(r *bench.Result) figure { return usage(r).anon }).size()))
 		}
 	}
@@ -304,7 +309,8 @@ func overview(p *page, cells []*cell) {
 	}
 	p.put(`<details><summary>All figures of all workloads</summary>`)
 	defer p.put(`</details>`)
-	p.grid("Latency in ms, end to end if it was measured, else produce", 2, []string{"workload", "target", "records/s", "MB/s", "p50", "p99", "p99.9", "processors busy", "CPU s/GB", "CPU µs/request", "memory"}, body)
+	p.grid("Latency in ms, end to end if it was measured, else produce", 2,
+		[]string{"workload", "target", "records/s", "MB/s", "p50", "p99", "p99.9", "processors busy", "CPU s/GB", "CPU µs/request", "memory"}, body)
 }
 
 // quantile returns a cell of a latency table.

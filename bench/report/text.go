@@ -135,7 +135,8 @@ func verified(r *bench.Result) (word, format, sums string) {
 		sums += text.Counted(r.Errors, "error") + " of requests; "
 	}
 	if v := r.Verdict; r.Interrupted {
-		found := fmt.Sprintf("not to the end, so lost records are unknown; %d duplicated, %d out of order, %d corrupted", v.Duplicated, v.Reordered, v.Corrupted)
+		found := fmt.Sprintf("not to the end, so lost records are unknown; %d duplicated, %d out of order, %d corrupted",
+			v.Duplicated, v.Reordered, v.Corrupted)
 		_, sums, _ = strings.Cut(sums, " = ") // the records in flight are neither acked nor failed
 		return "verified", "%s", sums + found + strings.Join(append([]string{""}, v.Examples...), "\n            ")
 	}
@@ -260,6 +261,7 @@ func saturated(r *bench.Result) []string {
 		return []string{fmt.Sprintf("the warm-up left a queue of %s, which is in the latencies; try a longer --warmup or a lower --rate",
 			text.Counted(l.Records-l.Due, "record"))}
 	}
-	return []string{fmt.Sprintf("%s of %s requested records/s, with the maximum number of requests in flight; the latencies are those of a queue, so try --rate %.0f/s",
+	return []string{fmt.Sprintf(
+		"%s of %s requested records/s, with the maximum number of requests in flight; the latencies are those of a queue, so try --rate %.0f/s",
 		rate(r, r.Load.Records).whole(), text.Thousands(int64(r.Load.Asked+0.5)), 0.7*r.Load.Achieved)}
 }

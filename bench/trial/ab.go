@@ -81,14 +81,16 @@ func (ab AB) Do(ctx context.Context) (*Comparison, error) {
 	if err := ab.Files.ready(); err != nil {
 		return nil, err
 	}
-	c := &Comparison{Schema: ComparisonSchema, Started: time.Now().UTC(), Cell: ab.Spec.Name, A: ab.A.Name, B: ab.B.Name, Spec: ab.Spec, Seed: ab.Seed, Warmed: ab.Warm}
+	c := &Comparison{Schema: ComparisonSchema, Started: time.Now().UTC(), Cell: ab.Spec.Name,
+		A: ab.A.Name, B: ab.B.Name, Spec: ab.Spec, Seed: ab.Seed, Warmed: ab.Warm}
 	if err := ab.probe(ctx, c); err != nil {
 		return nil, err
 	}
 	if ab.Warm {
 		ab.Run = Warming(ab.Run, ab.Progress)
 	}
-	b := blocks{cell: ab.Spec.Name, targets: []bench.Target{ab.A, ab.B}, run: ab.Run, n: ab.Blocks, retries: ab.Again, allow: ab.AllowDisturbed, settle: ab.Settle, seed: ab.Seed,
+	b := blocks{cell: ab.Spec.Name, targets: []bench.Target{ab.A, ab.B}, run: ab.Run, n: ab.Blocks,
+		retries: ab.Again, allow: ab.AllowDisturbed, settle: ab.Settle, seed: ab.Seed,
 		files: ab.Files, progress: ab.Progress, spec: ab.spec}
 	c.Segments, err = b.do(ctx)
 	if err != nil {

@@ -54,7 +54,9 @@ func Cells(suite string) ([]Cell, error) {
 // Suites returns the names of all suites.
 func Suites() []string { return slices.Sorted(maps.Keys(suites)) }
 
-var suites = map[string]func() []Cell{"short": short, "smoke": smoke, "matrix": matrix, "fsync": durable, "replicas": replicas, "sustained": sustained, "transactions": transactional}
+var suites = map[string]func() []Cell{
+	"short": short, "smoke": smoke, "matrix": matrix, "fsync": durable, "replicas": replicas, "sustained": sustained, "transactions": transactional,
+}
 
 // CellNamed returns the workload of any suite that has this name.
 func CellNamed(name string) (c Cell, known bool) {
@@ -153,39 +155,47 @@ func withCalls(c Cell) Cell {
 }
 
 func p1Big() Cell {
-	return Cell{Name: "P1-64k", Title: "Produce at full speed, large batches", What: "produce, 64 KB batches, 1 producer, as fast as it responds", Durability: "os", Headline: "cpu_per_gb", Floor: true,
+	return Cell{Name: "P1-64k", Title: "Produce at full speed, large batches", What: "produce, 64 KB batches, 1 producer, as fast as it responds",
+		Durability: "os", Headline: "cpu_per_gb", Floor: true,
 		Spec: bench.Spec{BatchRecords: 64, Consume: "after"}}
 }
 
 func p1Medium() Cell {
-	return Cell{Name: "P1-16k", Title: "Produce at full speed, medium batches", What: "produce, 16 KB batches, 4 producers, 4 partitions", Durability: "os", Headline: "cpu_per_request", Floor: true,
+	return Cell{Name: "P1-16k", Title: "Produce at full speed, medium batches", What: "produce, 16 KB batches, 4 producers, 4 partitions",
+		Durability: "os", Headline: "cpu_per_request", Floor: true,
 		Spec: bench.Spec{BatchRecords: 16, Producers: 4, Partitions: 4, Consume: "after"}}
 }
 
 func p1Single() Cell {
-	return Cell{Name: "P1-1k", Title: "Produce single records at full speed", What: "produce, 1 KB records one a batch, 8 producers, 5 in flight", Durability: "os", Headline: "cpu_per_request", Floor: true,
+	return Cell{Name: "P1-1k", Title: "Produce single records at full speed", What: "produce, 1 KB records one a batch, 8 producers, 5 in flight",
+		Durability: "os", Headline: "cpu_per_request", Floor: true,
 		Spec: bench.Spec{Producers: 8, Partitions: 8, Consume: "after"}}
 }
 
 func p1Lone() Cell {
-	return Cell{Name: "P1-1k-depth1", Title: "Produce one record after the other", What: "produce, 1 KB records one a batch, 1 producer, 1 in flight", Durability: "os", Headline: "cpu_per_request", Floor: true,
+	return Cell{Name: "P1-1k-depth1", Title: "Produce one record after the other", What: "produce, 1 KB records one a batch, 1 producer, 1 in flight",
+		Durability: "os", Headline: "cpu_per_request", Floor: true,
 		Spec: bench.Spec{InFlight: 1, Consume: "after"}}
 }
 
 func p1Small() Cell {
-	return Cell{Name: "P1-100b", Title: "Produce tiny records", What: "produce, 100-byte records, 16 KB batches, 16 partitions", Durability: "os", Headline: "cpu_per_million", Floor: true,
+	return Cell{Name: "P1-100b", Title: "Produce tiny records", What: "produce, 100-byte records, 16 KB batches, 16 partitions",
+		Durability: "os", Headline: "cpu_per_million", Floor: true,
 		Spec: bench.Spec{Size: "100", BatchRecords: 160, Producers: 4, Partitions: 16, Consume: "after"}}
 }
 
 func p2(partitions, producers int) Cell {
-	return Cell{Name: fmt.Sprintf("P2-%dp-%dc", partitions, producers), Title: "Many producers and partitions", What: fmt.Sprintf("small keyed batches, %d producers, %d partitions", producers, partitions), Durability: "os", Headline: "cpu_per_request",
+	return Cell{Name: fmt.Sprintf("P2-%dp-%dc", partitions, producers), Title: "Many producers and partitions",
+		What: fmt.Sprintf("small keyed batches, %d producers, %d partitions", producers, partitions), Durability: "os", Headline: "cpu_per_request",
 		Spec: bench.Spec{Keys: "uniform:100000", Producers: producers, Partitions: partitions, Consume: "after"}}
 }
 
 // p3 produces compressed batches as fast as possible. At a low rate the broker would spend much of
 // its processor time on falling asleep and waking up.
 func p3(codec string) Cell {
-	return Cell{Name: "P3-" + codec, Title: "Produce compressed batches, " + codec, What: fmt.Sprintf("produce, %s, packed beforehand, batches of 64 KB before compression, half of it random, as fast as it responds", codec), Durability: "os", Headline: "cpu_per_request",
+	return Cell{Name: "P3-" + codec, Title: "Produce compressed batches, " + codec,
+		What: fmt.Sprintf("produce, %s, packed beforehand, batches of 64 KB before compression, half of it random, as fast as it responds",
+			codec), Durability: "os", Headline: "cpu_per_request",
 		Spec: bench.Spec{Producers: 2, Partitions: 2, BatchRecords: 64, Codec: codec, Entropy: 0.5, Consume: "after"}}
 }
 
@@ -208,7 +218,8 @@ func headerOnly(c Cell) Cell {
 }
 
 func p5(producers, partitions int) Cell {
-	return Cell{Name: fmt.Sprintf("P5-%dc-%dp", producers, partitions), Title: "Records on disk before the acknowledgement, " + text.Counted(producers, "producer"),
+	return Cell{Name: fmt.Sprintf("P5-%dc-%dp", producers, partitions),
+		Title: "Records on disk before the acknowledgement, " + text.Counted(producers, "producer"),
 		What: fmt.Sprintf("fsync before each acknowledgement, %s with 1 in flight, %s",
 			text.Counted(producers, "producer"), text.Counted(partitions, "partition")),
 		Durability: "fsync", Headline: "requests", Spec: bench.Spec{Producers: producers, Partitions: partitions, InFlight: 1, Consume: "after"}}
@@ -221,11 +232,14 @@ func t1(records, partitions int) Cell {
 		Title: fmt.Sprintf("Transactions of %s on %s", text.Counted(records, "record"), text.Counted(partitions, "partition")),
 		What: fmt.Sprintf("transactions of %s, %s, 8 producers, as fast as the commits are acknowledged",
 			text.Counted(records, "record"), text.Counted(partitions, "partition")),
-		Headline: "transactions", Spec: bench.Spec{Mode: "kgo", Transactions: records, Partitions: partitions, Producers: 8, BatchRecords: max(1, records/partitions), Consume: "after"}}
+		Headline: "transactions", Spec: bench.Spec{
+			Mode: "kgo", Transactions: records, Partitions: partitions, Producers: 8, BatchRecords: max(1, records/partitions), Consume: "after",
+		}}
 }
 
 func l1(rate float64, batch int) Cell {
-	c := Cell{Name: fmt.Sprintf("L1-%.0fk", rate/1000), Title: fmt.Sprintf("Steady %.0f,000 records/s", rate/1000), What: fmt.Sprintf("end to end, open loop, %.0f records/s", rate), Durability: "os", Headline: "e2e.p99.9",
+	c := Cell{Name: fmt.Sprintf("L1-%.0fk", rate/1000), Title: fmt.Sprintf("Steady %.0f,000 records/s", rate/1000),
+		What: fmt.Sprintf("end to end, open loop, %.0f records/s", rate), Durability: "os", Headline: "e2e.p99.9",
 		Spec: bench.Spec{Rate: rate, BatchRecords: batch, Producers: 4, Partitions: 4}}
 	if batch > 1 {
 		c.Name += fmt.Sprintf("-%db", batch)
@@ -257,19 +271,23 @@ func withOwnDurability(c Cell) Cell {
 // that at the first record. Apache Kafka creates about 300 partitions a second on two processors,
 // so 4,096 partitions would cause a backlog that it never clears.
 func l2Partitions() Cell {
-	return Cell{Name: "L2-512p", Title: "Steady load over 512 partitions", What: "as L1-10k, keyed over 512 partitions", Durability: "os", Headline: "e2e.p99.9",
+	return Cell{Name: "L2-512p", Title: "Steady load over 512 partitions",
+		What: "as L1-10k, keyed over 512 partitions", Durability: "os", Headline: "e2e.p99.9",
 		Spec: bench.Spec{Rate: 10_000, Producers: 4, Partitions: 512, Keys: "uniform:1000000", Warmup: 6 * time.Second}}
 }
 
 func l2Retention() Cell {
-	return Cell{Name: "L2-retention", Title: "Steady load while old records are deleted", What: "as L1-10k, segments of 1 MiB, the oldest deleted", Durability: "os", Headline: "e2e.p99.9",
+	return Cell{Name: "L2-retention", Title: "Steady load while old records are deleted",
+		What: "as L1-10k, segments of 1 MiB, the oldest deleted", Durability: "os", Headline: "e2e.p99.9",
 		Spec: bench.Spec{Rate: 10_000, Producers: 4, Partitions: 4, TopicConfigs: map[string]string{"segment.bytes": "1048576", "retention.bytes": "8388608"}}}
 }
 
 // lasting writes 50 MB/s, and deletes the oldest segments above 2 GB.
 func lasting(durability, suffix string) Cell {
-	return Cell{Name: "L3-" + durability + suffix, Title: "Sustained 50 MB/s, " + durability, What: "end to end, 50,000 records/s in batches of 16, at most 2 GB kept, " + durability, Durability: durability, Headline: "e2e.p99.9",
-		Spec: bench.Spec{Rate: 50_000, BatchRecords: 16, Producers: 4, Partitions: 4, TopicConfigs: map[string]string{"segment.bytes": "134217728", "retention.bytes": "536870912"}}}
+	return Cell{Name: "L3-" + durability + suffix, Title: "Sustained 50 MB/s, " + durability,
+		What: "end to end, 50,000 records/s in batches of 16, at most 2 GB kept, " + durability, Durability: durability, Headline: "e2e.p99.9",
+		Spec: bench.Spec{Rate: 50_000, BatchRecords: 16, Producers: 4, Partitions: 4,
+			TopicConfigs: map[string]string{"segment.bytes": "134217728", "retention.bytes": "536870912"}}}
 }
 
 func r20MB(durability string) Cell {
@@ -301,18 +319,21 @@ func c1() Cell {
 }
 
 func c2() Cell {
-	return Cell{Name: "C2-2g", Title: "Catching up with 2 GB", What: "2 GB to catch up with, in the page cache, 1 MiB a fetch, while 1,000 records/s come", Durability: "os", Headline: "cpu_per_gb_out", Floor: true,
+	return Cell{Name: "C2-2g", Title: "Catching up with 2 GB", What: "2 GB to catch up with, in the page cache, 1 MiB a fetch, while 1,000 records/s come",
+		Durability: "os", Headline: "cpu_per_gb_out", Floor: true,
 		Spec: bench.Spec{Rate: 1000, Partitions: 4, Producers: 4, Consumers: 2, Backlog: 2e9}}
 }
 
 func start() Cell {
-	return Cell{Name: "S1", Title: "Start of the broker", What: "from starting the process to the first acknowledged record", Kind: StartKind, Headline: "first_ack"}
+	return Cell{Name: "S1", Title: "Start of the broker", What: "from starting the process to the first acknowledged record",
+		Kind: StartKind, Headline: "first_ack"}
 }
 
 // partitions has 1,000 partitions in the suite short, because Apache Kafka creates only a few
 // hundred a second.
 func partitions(n int) Cell {
-	c := Cell{Name: "S2", Title: fmt.Sprintf("A topic with %d partitions", n), What: fmt.Sprintf("%d partitions in one topic: until each has a leader, then deleted", n), Kind: PartitionsKind, Headline: "create",
+	c := Cell{Name: "S2", Title: fmt.Sprintf("A topic with %d partitions", n),
+		What: fmt.Sprintf("%d partitions in one topic: until each has a leader, then deleted", n), Kind: PartitionsKind, Headline: "create",
 		Spec: bench.Spec{Partitions: n}}
 	if n < 10_000 {
 		c.Name += fmt.Sprintf("-%dp", n)
@@ -321,7 +342,8 @@ func partitions(n int) Cell {
 }
 
 func topics() Cell {
-	return Cell{Name: "S3", What: fmt.Sprintf("%d topics with one partition, created one after the other", topicsMade), Kind: TopicsKind, Headline: "create_topic"}
+	return Cell{Name: "S3", What: fmt.Sprintf("%d topics with one partition, created one after the other", topicsMade),
+		Kind: TopicsKind, Headline: "create_topic"}
 }
 
 // idle has a warm-up that covers the opening of the connections and the garbage collection after
@@ -333,7 +355,8 @@ func idle(connections int) Cell {
 }
 
 func churn(perSecond float64) Cell {
-	return Cell{Name: "Z1-churn", Title: "Steady load while clients come and go", What: fmt.Sprintf("as L1-10k while %.0f connections a second come and go", perSecond), Durability: "os", Headline: "e2e.p99.9",
+	return Cell{Name: "Z1-churn", Title: "Steady load while clients come and go",
+		What: fmt.Sprintf("as L1-10k while %.0f connections a second come and go", perSecond), Durability: "os", Headline: "e2e.p99.9",
 		Spec: bench.Spec{Rate: 10_000, Producers: 4, Partitions: 4, Churn: perSecond}}
 }
 

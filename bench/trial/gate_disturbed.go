@@ -7,7 +7,8 @@ import "strings"
 func (c *CellResult) countedFigure(target string, m Metric, unused bool) (float64, bool) {
 	var v []float64
 	for _, s := range c.Segments {
-		if s.Target != target || s.Result == nil || s.Result.Errors > 0 || !s.Result.Verdict.Intact() || s.Result.Part != nil || s.Result.ClocksDiffer || !s.Used && !unused {
+		if s.Target != target || s.Result == nil || s.Result.Errors > 0 || !s.Result.Verdict.Intact() ||
+			s.Result.Part != nil || s.Result.ClocksDiffer || !s.Used && !unused {
 			continue
 		}
 		if one, ok := m.Rough(s.Result); ok {

@@ -27,7 +27,8 @@ const partitionsTimeout = 3 * time.Minute
 func measurePartitions(ctx context.Context, s Subject, spec bench.Spec, r *bench.Result) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*partitionsTimeout)
 	defer cancel()
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.Brokers...), kgo.ClientID("millrace-bench"), kgo.RequestTimeoutOverhead(partitionsTimeout), kgo.MetadataMinAge(10*time.Millisecond))
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.Brokers...), kgo.ClientID("millrace-bench"),
+		kgo.RequestTimeoutOverhead(partitionsTimeout), kgo.MetadataMinAge(10*time.Millisecond))
 	if err != nil {
 		return err
 	}

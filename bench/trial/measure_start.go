@@ -145,10 +145,12 @@ func tryOne(conn net.Conn) (retry bool, err error) {
 	if err := exchange(conn, metadata, response); err != nil {
 		return false, err
 	}
-	if len(response.Topics) != 1 || response.Topics[0].ErrorCode != 0 || len(response.Topics[0].Partitions) == 0 || response.Topics[0].Partitions[0].Leader < 0 {
+	if len(response.Topics) != 1 || response.Topics[0].ErrorCode != 0 || len(response.Topics[0].Partitions) == 0 ||
+		response.Topics[0].Partitions[0].Leader < 0 {
 		return true, errors.New("the topic has no leader yet")
 	}
-	batch := kmsg.RecordBatch{PartitionLeaderEpoch: -1, Magic: 2, FirstTimestamp: time.Now().UnixMilli(), ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1,
+	batch := kmsg.RecordBatch{PartitionLeaderEpoch: -1, Magic: 2, FirstTimestamp: time.Now().UnixMilli(),
+		ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1,
 		// length, attributes, deltas, null key, value of one byte, no headers
 		Records: []byte{14, 0, 0, 0, 1, 2, 'x', 0}}
 	batch.MaxTimestamp = batch.FirstTimestamp

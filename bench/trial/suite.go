@@ -218,7 +218,8 @@ func (c *CellResult) Vain() (n int) {
 
 // cell runs one cell. It returns only errors of ctx. Other errors are in the result.
 func (s Suite) cell(ctx context.Context, c Cell) (CellResult, error) {
-	r := CellResult{Cell: c.Name, What: c.What, Headline: c.Headline, Left: map[string]string{}, Durability: map[string]string{}, Figures: map[string]map[string]float64{}}
+	r := CellResult{Cell: c.Name, What: c.What, Headline: c.Headline, Left: map[string]string{},
+		Durability: map[string]string{}, Figures: map[string]map[string]float64{}}
 	var in []Subject
 	var specs []bench.Spec
 	for _, t := range s.Targets {

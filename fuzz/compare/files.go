@@ -202,7 +202,8 @@ func compareSnapshot(t T, content []byte) {
 		last, hasBatch := p.Last()
 		mustEqual(t, "the producer has a batch", hasBatch, i32(e, 10) >= 0 && i64(e, 14) >= 0 && i32(e, 22) >= 0)
 		if hasBatch {
-			mustEqual(t, "its batch", last, logstate.PastBatch{LastSequence: i32(e, 10), LastOffset: i64(e, 14), OffsetDelta: i32(e, 22), Timestamp: i64(e, 26)})
+			mustEqual(t, "its batch", last,
+				logstate.PastBatch{LastSequence: i32(e, 10), LastOffset: i64(e, 14), OffsetDelta: i32(e, 22), Timestamp: i64(e, 26)})
 		}
 	}
 }

@@ -141,7 +141,9 @@ const (
 const tombstone = 16
 
 func (w *world) build(p *partition, producer int64, argument byte) record.Batch {
-	o := record.BuildOptions{Idempotent: producer > 0, ProducerID: producer, ProducerEpoch: p.producerEpochs[producer], Transactional: producer == 1 || producer == 2}
+	o := record.BuildOptions{
+		Idempotent: producer > 0, ProducerID: producer, ProducerEpoch: p.producerEpochs[producer], Transactional: producer == 1 || producer == 2,
+	}
 	if producer > 0 {
 		known, _ := p.log.Producers() // the append returns the error, too
 		if i := slices.IndexFunc(known, func(k engine.Producer) bool { return k.ID == producer && k.Epoch == o.ProducerEpoch && k.Last }); i >= 0 {

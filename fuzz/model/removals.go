@@ -67,7 +67,8 @@ func (w *world) newCleaning(p *partition, keepFrom int64, producers []engine.Pro
 	}
 	_, unfinished := p.lastStable()
 	c := &cleaning{now: w.now, horizon: w.now + max(p.config.DeleteRetentionMs, 0), keepFrom: keepFrom, producers: producers,
-		limits: []limit{{"the active segment", active}, {"the high watermark", p.highWatermark}, {"an unfinished transaction", unfinished}, {"min.compaction.lag.ms", young}}}
+		limits: []limit{{"the active segment", active}, {"the high watermark", p.highWatermark},
+			{"an unfinished transaction", unfinished}, {"min.compaction.lag.ms", young}}}
 	if !p.config.Compacted {
 		c.limits = append(c.limits, limit{"cleanup.policy", 0})
 	}

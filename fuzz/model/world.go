@@ -388,7 +388,9 @@ func (w *world) fork(how ending) *world {
 	disk, err := crash(w.disk, how, w.random)
 	w.must(err)
 	next := &world{history: w.history, disk: disk, current: w.current, valueSize: w.valueSize, now: w.now, boot: w.boot, lossIsUnreported: w.lossIsUnreported}
-	next.past = ", after " + [endings]string{"a kill", "a power cut", "a power cut that keeps some files", "a power cut that keeps some sectors", "a power cut that keeps most sectors", "a power cut that keeps the table"}[how]
+	next.past = ", after " +
+		[endings]string{"a kill", "a power cut", "a power cut that keeps some files", "a power cut that keeps some sectors",
+			"a power cut that keeps most sectors", "a power cut that keeps the table"}[how]
 	if w.plan.changes > 0 {
 		next.past += fmt.Sprint(" at change ", w.plan.changes, " of an operation")
 	}

@@ -38,7 +38,8 @@ func consumers(out *sink, g *broker.GroupStats, partitions bool) {
 func offset(out *sink, group, topic, partition string, o *broker.OffsetStats, alone bool) {
 	const current, lag = "Committed offset.", "Records from the committed offset to the first that consumers may not see yet; never negative."
 	if partition == "" {
-		out.gauge("kafka_consumergroup_current_offset_sum", "Committed offsets of the topic, added up.", float64(o.Offset), "consumergroup", group, "topic", topic)
+		out.gauge("kafka_consumergroup_current_offset_sum", "Committed offsets of the topic, added up.",
+			float64(o.Offset), "consumergroup", group, "topic", topic)
 		if o.Lag >= 0 {
 			out.gauge("kafka_consumergroup_lag_sum", "Lag of the partitions of the topic, added up.", float64(o.Lag), "consumergroup", group, "topic", topic)
 		}

@@ -14,7 +14,8 @@ import (
 // meanings are those of Prometheus' client for Go. runtime.ReadMemStats has most of these values,
 // too, but it stops all goroutines.
 var fromRuntime = [...]struct{ name, help, sumOf string }{
-	{"go_gc_gogc_percent", "Growth of the heap that starts a garbage collection: GOGC, by default 100. With GOGC=off it is the largest uint64.", "/gc/gogc:percent"},
+	{"go_gc_gogc_percent", "Growth of the heap that starts a garbage collection: GOGC, by default 100. With GOGC=off it is the largest uint64.",
+		"/gc/gogc:percent"},
 	{"go_gc_gomemlimit_bytes", "Memory limit of the Go runtime. Without a limit it is the largest int64.", "/gc/gomemlimit:bytes"},
 	{"go_memstats_alloc_bytes", "Bytes of heap objects that have not been freed.", heapObjects},
 	{"go_memstats_alloc_bytes_total", "Bytes that have been allocated on the heap, freed or not.", "/gc/heap/allocs:bytes"},

@@ -14,11 +14,13 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.gauge("millrace_durability_info", "1, with the durability mode of topics that do not set their own.", 1, "mode", n.Durability)
 	out.gauge("millrace_cluster_brokers", "Brokers of the cluster that are registered.", float64(len(n.Brokers)))
 	for _, b := range n.Brokers {
-		out.gauge("millrace_broker_fenced", "1 when this registered broker of the cluster is stopped or cannot reach the controller, else 0.", truth(b.Fenced), "id", number(b.ID))
+		out.gauge("millrace_broker_fenced", "1 when this registered broker of the cluster is stopped or cannot reach the controller, else 0.",
+			truth(b.Fenced), "id", number(b.ID))
 	}
 	out.gauge("millrace_controller_active", "1 when this node is the controller, else 0.", truth(n.Controller == n.ID))
 
-	const partitions = "Partitions that this broker leads, by state; one may have several. The active controller reports those of the cluster without a leader as offline."
+	const partitions = "Partitions that this broker leads, by state; one may have several. " +
+		"The active controller reports those of the cluster without a leader as offline."
 	out.gauge("millrace_partitions", partitions, float64(all.Led), "state", "leader")
 	out.gauge("millrace_partitions", partitions, float64(all.UnderReplicated), "state", "under_replicated")
 	out.gauge("millrace_partitions", partitions, float64(all.UnderMinISR), "state", "under_min_isr")
@@ -33,7 +35,8 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.gauge("millrace_raft_log_end_offset", "End of the metadata log; all below it is durable and applied.", float64(n.Metadata.LogEnd))
 	out.histogram("millrace_raft_commit_seconds", "Time from a decision of the controller until it is durable.", &n.Metadata.Commits)
 
-	out.gauge("millrace_log_tail_lost", "1 when this start may have lost records, as after a power cut or with a damaged journal; else 0. In fsync mode a power cut loses no acknowledged record.", truth(n.TailLost))
+	out.gauge("millrace_log_tail_lost", "1 when this start may have lost records, as after a power cut or with a damaged journal; "+
+		"else 0. In fsync mode a power cut loses no acknowledged record.", truth(n.TailLost))
 	for _, d := range n.Directories {
 		out.gauge("millrace_log_directory_offline", "1 when the log directory is offline after an I/O error, else 0.", truth(d.Offline), "directory", d.Path)
 		if d.Total >= 0 {
@@ -41,23 +44,29 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 			out.gauge("millrace_disk_free_bytes", "Bytes of that volume that are free for the broker.", float64(d.Free), "directory", d.Path)
 		}
 	}
-	out.histogram("millrace_fsync_seconds", "Duration of the flushes of partitions; one flush covers everything appended before it, often of many partitions.", &n.Flushes)
+	out.histogram("millrace_fsync_seconds", "Duration of the flushes of partitions; one flush covers everything appended before it, often of many partitions.",
+		&n.Flushes)
 	out.counter("millrace_journal_flushes_total", "Flushes of the journal, which makes appends to many partitions durable together.", float64(n.Journal.Groups))
 	out.counter("millrace_journal_written_bytes_total", "Bytes written to the journal.", float64(n.Journal.Bytes))
-	out.gauge("millrace_page_cache_budget_bytes", "The budget for records in memory, from millrace.page.cache.bytes; 0 if it is switched off.", float64(n.Cache.Budget))
+	out.gauge("millrace_page_cache_budget_bytes", "The budget for records in memory, from millrace.page.cache.bytes; 0 if it is switched off.",
+		float64(n.Cache.Budget))
 	out.gauge("millrace_page_cache_bytes", "Bytes of records that the broker has put into the page cache and not given back.", float64(n.Cache.Pages))
 	out.counter("millrace_page_cache_dropped_bytes_total", "Bytes of the page cache that the broker has given back.", float64(n.Cache.Dropped))
-	out.gauge("millrace_direct_buffer_bytes", "Memory of the buffers for appends that bypass the page cache; 0 while they are not in use.", float64(n.Cache.Buffers))
+	out.gauge("millrace_direct_buffer_bytes", "Memory of the buffers for appends that bypass the page cache; 0 while they are not in use.",
+		float64(n.Cache.Buffers))
 	out.counter("millrace_direct_written_bytes_total", "Bytes of records that have bypassed the page cache.", float64(n.Cache.Direct))
 	if _, written, ok := diskBytes(); ok {
-		out.counter("millrace_disk_written_bytes_total", "Bytes that the process has written to disks, the journal included. Divided by the bytes that came in, they are the write amplification.", float64(written))
+		out.counter("millrace_disk_written_bytes_total", "Bytes that the process has written to disks, the journal included. "+
+			"Divided by the bytes that came in, they are the write amplification.", float64(written))
 	}
 	const waiting = "Requests that wait: fetches for bytes or a timeout, produce requests for the high watermark."
 	out.gauge("millrace_purgatory_size", waiting, float64(n.ParkedFetches), "api", "Fetch")
 	out.gauge("millrace_purgatory_size", waiting, float64(n.WaitingProduces), "api", "Produce")
 	out.gauge("millrace_producers", "Idempotent producers that the open partitions remember, counted once for each partition.", float64(n.Producers.Remembered))
-	out.counter("millrace_producers_evicted_total", "Producers that a partition has forgotten before their expiry, because there were too many. A later retry of such a producer is written twice.", float64(n.Producers.Evicted))
-	out.counter("millrace_producers_refused_total", "Batches of new producers that were refused, because too many producers had written within five minutes.", float64(n.Producers.Refused))
+	out.counter("millrace_producers_evicted_total", "Producers that a partition has forgotten before their expiry, because there were too many. "+
+		"A later retry of such a producer is written twice.", float64(n.Producers.Evicted))
+	out.counter("millrace_producers_refused_total", "Batches of new producers that were refused, because too many producers had written within five minutes.",
+		float64(n.Producers.Refused))
 	shareGroups(out, &n.Shares)
 	out.gauge("millrace_transactional_ids", "Transactional ids that this broker coordinates.", float64(n.TransactionalIDs))
 	groupKinds(out, n)
@@ -66,16 +75,21 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 // groupKinds writes the series of the group coordinator that do not grow with the number of groups.
 func groupKinds(out *sink, n *broker.NodeStats) {
 	for _, k := range n.GroupKinds {
-		out.gauge("millrace_group_members", "Members of the consumer, share or streams groups that this broker coordinates.", float64(k.Members), "type", k.Kind)
-		out.counter("millrace_group_assignments_total", "Target assignments that this broker has computed. A steady rise shows members that come and go.", float64(k.Assignments), "type", k.Kind)
-		out.counter("millrace_group_members_expired_total", "Members that were removed because their session or their rebalance time-out had ended.", float64(k.Expired), "type", k.Kind)
+		out.gauge("millrace_group_members", "Members of the consumer, share or streams groups that this broker coordinates.",
+			float64(k.Members), "type", k.Kind)
+		out.counter("millrace_group_assignments_total", "Target assignments that this broker has computed. A steady rise shows members that come and go.",
+			float64(k.Assignments), "type", k.Kind)
+		out.counter("millrace_group_members_expired_total", "Members that were removed because their session or their rebalance time-out had ended.",
+			float64(k.Expired), "type", k.Kind)
 	}
 	for _, m := range []struct {
 		use string
 		broker.MemoryStats
 	}{{"members", n.GroupMemory}, {"offsets", n.OffsetMemory}} {
-		out.gauge("millrace_group_memory_bytes", "Memory of the members, or of the committed offsets, of the groups that this broker coordinates.", float64(m.Used), "use", m.use)
-		out.gauge("millrace_group_memory_limit_bytes", "Limit of that memory. At the limit new groups, members and offsets are refused.", float64(m.Limit), "use", m.use)
+		out.gauge("millrace_group_memory_bytes", "Memory of the members, or of the committed offsets, of the groups that this broker coordinates.",
+			float64(m.Used), "use", m.use)
+		out.gauge("millrace_group_memory_limit_bytes", "Limit of that memory. At the limit new groups, members and offsets are refused.",
+			float64(m.Limit), "use", m.use)
 	}
 }
 
@@ -85,8 +99,10 @@ func network(out *sink, n *broker.NodeStats, from, now *moment) {
 		out.gauge("millrace_connections", "Connections that are open.", float64(l.Connections), "listener", l.Name)
 	}
 	for _, c := range n.Certificates {
-		out.gauge("millrace_tls_certificate_expiry_seconds", "Time until the certificate of the listener expires.", time.Until(c.Expires).Seconds(), "listener", c.Listener)
-		out.gauge("millrace_tls_reload_failed", "1 when the files of the certificates have changed and the new ones cannot be used, else 0.", truth(c.Failed), "listener", c.Listener)
+		out.gauge("millrace_tls_certificate_expiry_seconds", "Time until the certificate of the listener expires.",
+			time.Until(c.Expires).Seconds(), "listener", c.Listener)
+		out.gauge("millrace_tls_reload_failed", "1 when the files of the certificates have changed and the new ones cannot be used, else 0.",
+			truth(c.Failed), "listener", c.Listener)
 	}
 	s := &n.Net
 	out.counter("millrace_connections_accepted_total", "Connections accepted.", float64(s.Accepted))
@@ -100,7 +116,8 @@ func network(out *sink, n *broker.NodeStats, from, now *moment) {
 	out.counter("millrace_fetch_path_total", path, float64(s.Sendfile.Slices), "path", "sendfile")
 	out.counter("millrace_fetch_path_total", path, float64(s.Copied.Slices), "path", "copy")
 	out.counter("millrace_socket_stalls_total", "Times a client's socket was full.", float64(s.Stalls))
-	out.gauge("millrace_request_memory_bytes", "Memory of requests and of responses that have not been sent, as counted against queued.max.request.bytes.", float64(s.Reserved))
+	out.gauge("millrace_request_memory_bytes", "Memory of requests and of responses that have not been sent, as counted against queued.max.request.bytes.",
+		float64(s.Reserved))
 	out.gauge("millrace_request_memory_waiters", "Connections that are not read because that memory is used up.", float64(s.BudgetWaiters))
 	out.counter("millrace_loop_wakeups_total", "Times event loops were woken.", float64(s.Passes))
 	for i, busy := range n.Busy {

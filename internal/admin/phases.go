@@ -31,7 +31,8 @@ func phases(out *sink, from, now *moment, detail bool) {
 		for _, p := range phasesOf(api) {
 			out.histogram("millrace_request_seconds", requestSeconds, &c.Phases[p], "api", api, "phase", p.String())
 		}
-		out.counter("millrace_request_throttle_seconds_total", "Time for which quotas have made clients wait after their requests.", float64(c.Phases[recorder.Throttle].Sum)/1e9, "api", api)
+		out.counter("millrace_request_throttle_seconds_total", "Time for which quotas have made clients wait after their requests.",
+			float64(c.Phases[recorder.Throttle].Sum)/1e9, "api", api)
 		recent := c
 		if earlier := from.phases[api]; earlier != nil {
 			recent = c.Since(earlier)
@@ -63,10 +64,12 @@ func kafkaPhases(out *sink, request string, c *recorder.Counts) {
 // slow writes the counts of the flight recorder.
 func slow(out *sink, t recorder.Totals) {
 	for c := recorder.Follower; c < recorder.Collector; c++ {
-		out.counter("millrace_slow_requests_total", "Requests that have lost millrace.slow.request.ms or more, by the cause of their longest phase.", float64(t.Requests[c]), "cause", c.String())
+		out.counter("millrace_slow_requests_total", "Requests that have lost millrace.slow.request.ms or more, by the cause of their longest phase.",
+			float64(t.Requests[c]), "cause", c.String())
 	}
 	for _, c := range []recorder.Cause{recorder.Collector, recorder.Machine} {
-		out.counter("millrace_paused_seconds_total", "Time in which the process did not run, measured while producers write.", t.Paused[c].Seconds(), "cause", c.String())
+		out.counter("millrace_paused_seconds_total", "Time in which the process did not run, measured while producers write.",
+			t.Paused[c].Seconds(), "cause", c.String())
 	}
 }
 
@@ -85,7 +88,8 @@ func (s *scrape) lagInTime(out *sink, list *broker.GroupList, groups []observe.G
 			series += seriesOfGroupTopic + timeSeriesOfGroupTopic + len(t.Partitions)*(seriesOfGroupPartition+timeSeriesOfGroupPartition)
 		}
 	}
-	out.gauge("millrace_groups_times_left_out", "1 when millrace.metrics.cardinality.limit leaves no room for the ages and rates of groups, else 0.", truth(series > s.series))
+	out.gauge("millrace_groups_times_left_out", "1 when millrace.metrics.cardinality.limit leaves no room for the ages and rates of groups, else 0.",
+		truth(series > s.series))
 	if series > s.series {
 		return
 	}
@@ -121,6 +125,7 @@ func groupTopicInTime(out *sink, group string, t *observe.GroupTopic, partitions
 		if observe.Worse(p.Trend, observe.CatchingUp) > 0 {
 			left = math.Inf(1)
 		}
-		out.gauge("millrace_group_catch_up_seconds", "Time until the group has caught up at these rates; 0 while it keeps up, and +Inf if its lag does not shrink.", left, "consumergroup", group, "topic", t.Topic)
+		out.gauge("millrace_group_catch_up_seconds", "Time until the group has caught up at these rates; "+
+			"0 while it keeps up, and +Inf if its lag does not shrink.", left, "consumergroup", group, "topic", t.Topic)
 	}
 }

@@ -18,7 +18,8 @@ const ticksPerSecond = 100
 func process(out *sink) {
 	var usage unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &usage) == nil {
-		out.counter("process_cpu_seconds_total", "CPU time of the process, in its own code and in the kernel.", float64(usage.Utime.Nano()+usage.Stime.Nano())/1e9)
+		out.counter("process_cpu_seconds_total", "CPU time of the process, in its own code and in the kernel.",
+			float64(usage.Utime.Nano()+usage.Stime.Nano())/1e9)
 	}
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) == nil {

@@ -10,7 +10,8 @@ import (
 // requests writes the counters of requests by API.
 func (s *scrape) requests(out *sink, apis []broker.APIStats, from, now *moment) {
 	const (
-		total   = "Completed requests, by the first error code of the response (only Produce and Fetch; NONE for others). CLOSED counts requests that ended with the closing of the connection."
+		total = "Completed requests, by the first error code of the response (only Produce and Fetch; NONE for others). " +
+			"CLOSED counts requests that ended with the closing of the connection."
 		counted = "Completed requests."
 	)
 	for i := range apis {

@@ -38,7 +38,8 @@ func (s *scrape) collect(out *sink, detail bool) {
 	from := s.window.since(now)
 	all := s.topics(out, &node, detail)
 	native(out, &node, &all)
-	out.gauge("millrace_replicas_out_of_sync", "Replicas on this broker that are not in the ISR, without those that a reassignment adds and those without a leader.", float64(s.view.ReplicasOutOfSync()))
+	out.gauge("millrace_replicas_out_of_sync", "Replicas on this broker that are not in the ISR, "+
+		"without those that a reassignment adds and those without a leader.", float64(s.view.ReplicasOutOfSync()))
 	network(out, &node, &from, &now)
 	s.requests(out, apis, &from, &now)
 	phases(out, &from, &now, detail)
@@ -118,8 +119,10 @@ func (s *scrape) groups(out *sink, detail bool) {
 		age = max(age, list.Groups[i].LagAge)
 	}
 	s.lagInTime(out, &list, timed, show == byPartition)
-	out.gauge("millrace_groups_left_out", "Groups that are not shown because of the length of their names or the number of their offsets.", float64(list.LeftOut))
-	out.gauge("millrace_groups_silent_partitions", "Partitions of __consumer_offsets whose coordinator has not responded in time. Their groups are not shown.", float64(list.Silent))
+	out.gauge("millrace_groups_left_out", "Groups that are not shown because of the length of their names or the number of their offsets.",
+		float64(list.LeftOut))
+	out.gauge("millrace_groups_silent_partitions", "Partitions of __consumer_offsets whose coordinator has not responded in time. Their groups are not shown.",
+		float64(list.Silent))
 	out.gauge("millrace_groups_lag_age_seconds", "Age of the oldest partition end that a lag was computed with; 0 while all leaders respond.", age.Seconds())
 	s.leftOut(out, "groups", detail, show, "groups", len(list.Groups))
 }
@@ -131,7 +134,8 @@ func (s *scrape) leftOut(out *sink, of string, detail bool, show extent, args ..
 	if detail {
 		asked, path = byPartition, "/metrics/detail"
 	}
-	out.gauge("millrace_metrics_reduced", "By how many steps millrace.metrics.cardinality.limit has reduced this response: from partitions to topics, from topics to all together.",
+	out.gauge("millrace_metrics_reduced",
+		"By how many steps millrace.metrics.cardinality.limit has reduced this response: from partitions to topics, from topics to all together.",
 		float64(show-asked), "of", of)
 	if was := s.warned[of+path]; show-asked > was {
 		by := map[extent]string{byTopic: "topic", together: "nothing"}[show]

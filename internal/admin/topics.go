@@ -16,7 +16,8 @@ func topic(out *sink, t *broker.TopicStats) {
 	traffic(out, t.Name, &t.Sum.Counts)
 	compatible(out, t.Name, &t.Sum.Counts)
 	if n := t.Sum.Led + t.Sum.Leaderless; n > 0 {
-		out.gauge("kafka_topic_partitions", "Partitions of the topic that this broker leads. The active controller adds those without a leader.", float64(n), "topic", t.Name)
+		out.gauge("kafka_topic_partitions", "Partitions of the topic that this broker leads. The active controller adds those without a leader.",
+			float64(n), "topic", t.Name)
 	}
 }
 
@@ -71,7 +72,8 @@ func partition(out *sink, topic, index string, p *broker.PartitionStats) {
 	put("kafka_topic_partition_replicas", "Replicas.", int64(p.Replicas))
 	put("kafka_topic_partition_in_sync_replica", "Replicas in sync.", int64(p.InISR))
 	put("kafka_topic_partition_under_replicated_partition", "1 when replicas are not in sync.", int64(p.OutOfSync))
-	put("kafka_topic_partition_leader_is_preferred", "1 when the first replica leads the partition; for a topic, when this is true of all partitions.", int64(p.Preferred))
+	put("kafka_topic_partition_leader_is_preferred", "1 when the first replica leads the partition; for a topic, when this is true of all partitions.",
+		int64(p.Preferred))
 	if index != "" && p.Led > 0 {
 		put("kafka_topic_partition_leader", "Broker that leads the partition.", int64(p.Leader))
 	}

@@ -69,7 +69,8 @@ func (f *RecordFormat) layout(out io.Writer) (func(*kgo.Record) error, error) {
 			if f.Several {
 				topic = r.Topic + " "
 			}
-			_, err := fmt.Fprintf(out, "%s%s %s%d/%d%s %s%s%s %s\n", dim, r.Timestamp.UTC().Format("2006-01-02T15:04:05.000Z"), topic, r.Partition, r.Offset, plain, bold, keyText(r.Key), plain, value)
+			_, err := fmt.Fprintf(out, "%s%s %s%d/%d%s %s%s%s %s\n",
+				dim, r.Timestamp.UTC().Format("2006-01-02T15:04:05.000Z"), topic, r.Partition, r.Offset, plain, bold, keyText(r.Key), plain, value)
 			return err
 		}, nil
 	}
@@ -127,7 +128,8 @@ func writeEnvelope(out io.Writer, r *kgo.Record) error {
 		}
 		return new(string(b))
 	}
-	e := envelope{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, TSType: "create", TS: r.Timestamp.UnixMilli(), Key: text(r.Key), Payload: text(r.Value)}
+	e := envelope{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, TSType: "create",
+		TS: r.Timestamp.UnixMilli(), Key: text(r.Key), Payload: text(r.Value)}
 	if r.Attrs.TimestampType() == 1 {
 		e.TSType = "logappend"
 	}

@@ -44,13 +44,16 @@ var bitnamiAliases = []string{"advertised.listeners", "auto.create.topics.enable
 	"transaction.state.log.min.isr", "transaction.state.log.replication.factor"}
 
 // bitnamiOldNames has the variables of old images with their settings.
-var bitnamiOldNames = map[string]string{"KAFKA_LOGS_DIRS": "log.dirs", "KAFKA_SEGMENT_BYTES": "log.segment.bytes", "KAFKA_MAX_MESSAGE_BYTES": "message.max.bytes"}
+var bitnamiOldNames = map[string]string{
+	"KAFKA_LOGS_DIRS": "log.dirs", "KAFKA_SEGMENT_BYTES": "log.segment.bytes", "KAFKA_MAX_MESSAGE_BYTES": "message.max.bytes",
+}
 
 // bitnamiListenerNames restores the underscore in the two names of listeners that Bitnami knows.
 var bitnamiListenerNames = strings.NewReplacer("name.sasl.ssl.", "name.sasl_ssl.", "name.sasl.plaintext.", "name.sasl_plaintext.")
 
 func isBitnamiVariable(name string) bool {
-	return slices.Contains(bitnamiVariables, name) || slices.Contains(bitnamiVariables, strings.TrimSuffix(name, "_FILE")) || bitnamiClientAuth().MatchString(name)
+	return slices.Contains(bitnamiVariables, name) || slices.Contains(bitnamiVariables, strings.TrimSuffix(name, "_FILE")) ||
+		bitnamiClientAuth().MatchString(name)
 }
 
 // isBitnamiName reports whether only Bitnami's image takes a setting from this variable.
@@ -128,7 +131,9 @@ func (l *loader) dropZooKeeper() {
 	if !isBitnamiName(l.set[connect].where) {
 		return
 	}
-	for _, name := range []string{"broker.id", "node.id", "default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor"} {
+	for _, name := range []string{
+		"broker.id", "node.id", "default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor",
+	} {
 		if parseWhole(l.set[name].text) > 1 {
 			return
 		}

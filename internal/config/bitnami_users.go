@@ -107,7 +107,8 @@ func (l *loader) bitnamiClients() (users []FirstUser) {
 		l.warn("everybody can log in as %s with the default password of Bitnami's image; set KAFKA_CLIENT_PASSWORDS", printable(names[0]))
 	}
 	if len(names) != len(passwords) {
-		l.failAt("KAFKA_CLIENT_PASSWORDS", "each of KAFKA_CLIENT_USERS needs one password (got %d users and %d passwords); commas, semicolons and blanks separate them", len(names), len(passwords))
+		l.failAt("KAFKA_CLIENT_PASSWORDS", "each of KAFKA_CLIENT_USERS needs one password (got %d users and %d passwords); "+
+			"commas, semicolons and blanks separate them", len(names), len(passwords))
 		return nil
 	}
 	for i, name := range names {

@@ -22,7 +22,8 @@ func ParseClient(name, text string) (set, others map[string]string, warnings []s
 	// Other settings may refer to secrets that only the application can read.
 	others = map[string]string{}
 	list = slices.DeleteFunc(list, func(v setText) bool {
-		if strings.HasPrefix(v.key, "config.providers") || slices.ContainsFunc(clientPrefixes, func(prefix string) bool { return strings.HasPrefix(v.key, prefix) }) {
+		if strings.HasPrefix(v.key, "config.providers") ||
+			slices.ContainsFunc(clientPrefixes, func(prefix string) bool { return strings.HasPrefix(v.key, prefix) }) {
 			return false
 		}
 		others[v.key] = strings.TrimSpace(v.text)
@@ -33,7 +34,8 @@ func ParseClient(name, text string) (set, others map[string]string, warnings []s
 	for _, v := range list {
 		l.errs = append(l.errs, v.mistake)
 		if reference().MatchString(v.text) {
-			warnings = append(warnings, fmt.Sprintf("%s: %s: it seems to have a placeholder that was not replaced; name its provider in config.providers", v.where, printable(v.key)))
+			warnings = append(warnings,
+				fmt.Sprintf("%s: %s: it seems to have a placeholder that was not replaced; name its provider in config.providers", v.where, printable(v.key)))
 		}
 		set[v.key] = strings.TrimSpace(v.text)
 	}

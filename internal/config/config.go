@@ -352,7 +352,8 @@ func (c *Config) Ineffective() []string {
 	var names []string
 	st := c.state.Load()
 	for name, v := range st.set {
-		if s, base := brokerSetting(name); s != nil && v.source != Default && (s.Support == NoEffect || base != name && !ofListener(base)) && st.unusedProtection(name, v.text) == "" {
+		if s, base := brokerSetting(name); s != nil && v.source != Default && (s.Support == NoEffect || base != name && !ofListener(base)) &&
+			st.unusedProtection(name, v.text) == "" {
 			names = append(names, name)
 		}
 	}

@@ -105,7 +105,8 @@ func (l *loader) deriveListeners() {
 		if listeners := l.preview().listeners; len(listeners) > 0 {
 			first = listeners[0]
 		}
-		l.warn("clients are told the address of this container; for clients outside of its network publish port %d and set KAFKA_ADVERTISED_LISTENERS=%s://localhost:%[1]d", cmp.Or(first.Port, 9092), first.Name)
+		l.warn("clients are told the address of this container; "+
+			"for clients outside of its network publish port %d and set KAFKA_ADVERTISED_LISTENERS=%s://localhost:%[1]d", cmp.Or(first.Port, 9092), first.Name)
 		return
 	}
 	if l.set["listeners"].source != Default {

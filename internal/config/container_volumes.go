@@ -44,7 +44,8 @@ func (l *loader) chooseDataDir() {
 		l.warn("the volume for %s is not used, because %s has data; to use it, stop the container and move the data there", volume, ownVolume)
 	case asked.source == Default:
 		l.set["log.dirs"] = value{volume, "", Default}
-	case isBitnamiName(asked.where) && hasData(l.env.path(ownVolume)) && !slices.Contains(dirs, ownVolume) && !slices.ContainsFunc(dirs, func(dir string) bool { return hasData(l.env.path(dir)) }):
+	case isBitnamiName(asked.where) && hasData(l.env.path(ownVolume)) && !slices.Contains(dirs, ownVolume) &&
+		!slices.ContainsFunc(dirs, func(dir string) bool { return hasData(l.env.path(dir)) }):
 		// A release that did not read Bitnami's variables has written the data.
 		l.warn("%s has no effect, because %s has data; to use it, stop the container and move the data there", asked.where, ownVolume)
 		l.set["log.dirs"] = value{ownVolume, "", Default}

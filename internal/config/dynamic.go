@@ -36,9 +36,12 @@ var perListener = []string{"ssl.key.password", "ssl.keystore.certificate.chain",
 
 // quotas has the broker settings that can only be set at run time.
 var quotas = []Setting{
-	{Name: "follower.replication.throttled.rate", Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide, Doc: "Most bytes a second that this broker receives for replicas that are out of sync and listed in follower.replication.throttled.replicas."},
-	{Name: "leader.replication.throttled.rate", Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide, Doc: "Most bytes a second that this broker sends to replicas that are out of sync, of partitions that leader.replication.throttled.replicas lists."},
-	{Name: moveRate, Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide, Doc: "Most bytes a second that this broker copies between its log directories."},
+	{Name: "follower.replication.throttled.rate", Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide,
+		Doc: "Most bytes a second that this broker receives for replicas that are out of sync and listed in follower.replication.throttled.replicas."},
+	{Name: "leader.replication.throttled.rate", Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide,
+		Doc: "Most bytes a second that this broker sends to replicas that are out of sync, of partitions that leader.replication.throttled.replicas lists."},
+	{Name: moveRate, Type: Long, Default: "9223372036854775807", Max: maxLong, Update: ClusterWide,
+		Doc: "Most bytes a second that this broker copies between its log directories."},
 }
 
 // IsThrottle reports whether a name is one of the rates that a broker accepts only at run time.

@@ -93,7 +93,8 @@ func readResource(resource, name string) (map[string]string, error) {
 	}
 	host := os.Getenv("KUBERNETES_SERVICE_HOST")
 	if host == "" {
-		return nil, errors.New("this provider works only in a pod of Kubernetes, which sets KUBERNETES_SERVICE_HOST; elsewhere write the secrets into files and use org.apache.kafka.common.config.provider.DirectoryConfigProvider")
+		return nil, errors.New("this provider works only in a pod of Kubernetes, which sets KUBERNETES_SERVICE_HOST; " +
+			"elsewhere write the secrets into files and use org.apache.kafka.common.config.provider.DirectoryConfigProvider")
 	}
 	var account [len(serviceAccount)]string // token, certificates, namespace
 	for i, file := range serviceAccount {
@@ -112,7 +113,8 @@ func readResource(resource, name string) (map[string]string, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), apiServerTimeout)
 	defer cancel()
-	address := fmt.Sprintf("https://%s/api/v1/namespaces/%s/%s/%s", net.JoinHostPort(host, cmp.Or(os.Getenv("KUBERNETES_SERVICE_PORT"), "443")), cmp.Or(part[1], account[2]), resource, part[2])
+	address := fmt.Sprintf("https://%s/api/v1/namespaces/%s/%s/%s",
+		net.JoinHostPort(host, cmp.Or(os.Getenv("KUBERNETES_SERVICE_PORT"), "443")), cmp.Or(part[1], account[2]), resource, part[2])
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, err
@@ -121,7 +123,8 @@ func readResource(resource, name string) (map[string]string, error) {
 	request.Header.Set("Accept", "application/json")
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	defer transport.CloseIdleConnections()
-	client := http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // another server must not get the token
+	// another server must not get the token
+	client := http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	response, err := client.Do(request)
 	if err != nil {
 		return nil, err

@@ -98,7 +98,8 @@ func (l *loader) listeners(st *state, get func(string) string) {
 		}
 		security[name] = protocol
 	}
-	if _, custom := l.set["listener.security.protocol.map"]; !custom && !hasListener(get("listeners"), protected) && !slices.ContainsFunc(controllers, func(name string) bool { return slices.Contains(protected, name) }) {
+	if _, custom := l.set["listener.security.protocol.map"]; !custom && !hasListener(get("listeners"), protected) &&
+		!slices.ContainsFunc(controllers, func(name string) bool { return slices.Contains(protected, name) }) {
 		for _, name := range controllers { // Kafka does the same in this case
 			if _, ok := security[name]; !ok {
 				security[name] = "PLAINTEXT"
@@ -112,7 +113,8 @@ func (l *loader) listeners(st *state, get func(string) string) {
 		// listeners is not configured, so the node listens where the other voters expect it.
 		l.set["listeners"] = value{fmt.Sprintf("%s,%s://%s", get("listeners"), controllers[0], st.voters[own].Address()), "", Default}
 	}
-	if own < 0 && st.controls && len(st.voters) > 0 && st.voters[0].ID == AnyNode && len(controllers) > 0 && l.set["listeners"].source == Default && !hasListener(get("listeners"), controllers) {
+	if own < 0 && st.controls && len(st.voters) > 0 && st.voters[0].ID == AnyNode && len(controllers) > 0 &&
+		l.set["listeners"].source == Default && !hasListener(get("listeners"), controllers) {
 		// The same is only possible if the node listens on all addresses, because it does not know
 		// which of the named nodes it is. They usually have the same port.
 		if first, err := parseListener(splitList(get("listeners"))[0]); err == nil && first.Everywhere() {
@@ -135,10 +137,13 @@ func (l *loader) listeners(st *state, get func(string) string) {
 			l.warnings = append(l.warnings, fmt.Sprintf("%s is not opened: a single node is its own controller", one))
 			continue
 		}
-		if !insecure && one.Protocol == "PLAINTEXT" && one.Everywhere() && slices.ContainsFunc(st.advertised, func(o Listener) bool { return o.Name == one.Name && o.Loopback() }) {
+		if !insecure && one.Protocol == "PLAINTEXT" && one.Everywhere() &&
+			slices.ContainsFunc(st.advertised, func(o Listener) bool { return o.Name == one.Name && o.Loopback() }) {
 			// This is the case in the file that Kafka ships: clients on other machines cannot use
 			// the advertised address.
-			l.warnings = append(l.warnings, fmt.Sprintf("%s is advertised on a loopback address, so it listens on 127.0.0.1 only; to open it to other machines, set millrace.allow.insecure=true", one))
+			l.warnings = append(l.warnings,
+				fmt.Sprintf("%s is advertised on a loopback address, so it listens on 127.0.0.1 only; "+
+					"to open it to other machines, set millrace.allow.insecure=true", one))
 			one.Host = "127.0.0.1"
 		}
 		if one.Protocol == "PLAINTEXT" && !one.Loopback() && !insecure {
@@ -169,18 +174,22 @@ func (l *loader) listeners(st *state, get func(string) string) {
 			}
 		}
 		if one := st.controller; one.Protocol == "PLAINTEXT" && !one.Loopback() && !insecure {
-			l.fail("listener.security.protocol.map", "this node opens a listener for the other nodes beside %s, and other machines could reach it without TLS; write %s:SSL, or set millrace.allow.insecure=true", st.listeners[0], one.Name)
+			l.fail("listener.security.protocol.map", "this node opens a listener for the other nodes beside %s, "+
+				"and other machines could reach it without TLS; write %s:SSL, or set millrace.allow.insecure=true", st.listeners[0], one.Name)
 		}
 	case len(controllers) == 0:
 		l.fail("controller.listener.names", "a node of a cluster needs a controller listener; set its name, such as CONTROLLER")
 	case st.controller.Name == "" && own < 0:
-		l.fail("listeners", "a controller of a cluster needs a controller listener (got %q, none of controller.listener.names=%s); add %s://host:port, the address in controller.quorum.bootstrap.servers of the other nodes, or set process.roles=broker",
+		l.fail("listeners", "a controller of a cluster needs a controller listener (got %q, none of controller.listener.names=%s); "+
+			"add %s://host:port, the address in controller.quorum.bootstrap.servers of the other nodes, or set process.roles=broker",
 			get("listeners"), get("controller.listener.names"), controllers[0])
 	case st.controller.Name == "":
-		l.fail("listeners", "a voter needs a controller listener (got %q, none of controller.listener.names=%s); add %s://%s, the address of node %d in controller.quorum.voters",
+		l.fail("listeners", "a voter needs a controller listener (got %q, none of controller.listener.names=%s); "+
+			"add %s://%s, the address of node %d in controller.quorum.voters",
 			get("listeners"), get("controller.listener.names"), controllers[0], st.voters[own].Address(), st.voters[own].ID)
 	case own >= 0 && st.controller.Port != st.voters[own].Port:
-		l.warnings = append(l.warnings, fmt.Sprintf("the other nodes connect to this one at %s (controller.quorum.voters), but its controller listener is %s", st.voters[own].Address(), st.controller.Address()))
+		l.warnings = append(l.warnings, fmt.Sprintf("the other nodes connect to this one at %s (controller.quorum.voters), but its controller listener is %s",
+			st.voters[own].Address(), st.controller.Address()))
 	}
 
 	for _, one := range st.advertised {

@@ -347,8 +347,10 @@ func (l *loader) checkCombinations(st *state, get func(string) string) {
 	if keys, threads := st.int64("log.cleaner.dedupe.buffer.size"), max(st.int64("log.cleaner.threads"), 1); keys/threads < 1<<20 {
 		warn("log.cleaner.dedupe.buffer.size", "%d bytes for %d threads: compaction is slow with less than 1048576 bytes per thread", keys, threads)
 	}
-	if st.controls && len(st.voters) > 0 && st.voters[0].ID != AnyNode && !slices.ContainsFunc(st.voters, func(v Voter) bool { return strconv.Itoa(int(v.ID)) == get("node.id") }) {
-		l.warnings = append(l.warnings, fmt.Sprintf("node %s is not in controller.quorum.voters: it joins the cluster as an observer, without a vote", get("node.id")))
+	if st.controls && len(st.voters) > 0 && st.voters[0].ID != AnyNode &&
+		!slices.ContainsFunc(st.voters, func(v Voter) bool { return strconv.Itoa(int(v.ID)) == get("node.id") }) {
+		l.warnings = append(l.warnings,
+			fmt.Sprintf("node %s is not in controller.quorum.voters: it joins the cluster as an observer, without a vote", get("node.id")))
 	}
 }
 
@@ -371,7 +373,8 @@ func (l *loader) finish() *state {
 		l.fail("process.roles", "a node without the broker role is not supported (got %q, allowed broker,controller or broker)", get("process.roles"))
 	}
 	if st.voters = l.voters(get); st.voters == nil && !st.controls {
-		l.fail("process.roles", "this node has no controller: add the role controller, or set controller.quorum.bootstrap.servers=host:port (got %q)", get("process.roles"))
+		l.fail("process.roles", "this node has no controller: add the role controller, or set controller.quorum.bootstrap.servers=host:port (got %q)",
+			get("process.roles"))
 	}
 	for _, name := range []string{"default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor"} {
 		v, set := l.set[name]

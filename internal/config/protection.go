@@ -20,7 +20,8 @@ func (l *loader) protection(st *state) {
 		if s == nil || v.source == Default {
 			continue
 		}
-		if base != name && slices.Contains(listenerLimits, base) && !slices.ContainsFunc(st.listeners, func(o Listener) bool { return name == listenerPrefix(o.Name)+base }) {
+		if base != name && slices.Contains(listenerLimits, base) &&
+			!slices.ContainsFunc(st.listeners, func(o Listener) bool { return name == listenerPrefix(o.Name)+base }) {
 			l.ignore(name, "there is no listener of that name")
 		}
 		if why := st.unusedProtection(name, v.text); why != "" {
@@ -56,7 +57,8 @@ func (l *loader) betweenBrokers(st *state) {
 	}
 	one, controller := st.listeners[at], st.controller
 	if st.voters != nil && (one.TLS() && !controller.TLS() || one.SASL() && controller.Protocol == "PLAINTEXT") {
-		l.fail(by, "the brokers replicate over the controller listener, and %s is %s; give it a protocol with TLS, as %s has (%s)", controller.Name, controller.Protocol, one.Name, one.Protocol)
+		l.fail(by, "the brokers replicate over the controller listener, and %s is %s; give it a protocol with TLS, as %s has (%s)",
+			controller.Name, controller.Protocol, one.Name, one.Protocol)
 	}
 }
 

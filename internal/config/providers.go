@@ -91,7 +91,8 @@ func newProvider(name string, defined map[string]string) (find func(path, key st
 	}
 	create := providerClasses[class]
 	if create == nil {
-		return nil, fmt.Errorf("the class %s is not supported; mount the secrets as files and use org.apache.kafka.common.config.provider.DirectoryConfigProvider", printable(class))
+		return nil, fmt.Errorf("the class %s is not supported; "+
+			"mount the secrets as files and use org.apache.kafka.common.config.provider.DirectoryConfigProvider", printable(class))
 	}
 	params := map[string]string{}
 	for key, text := range defined {

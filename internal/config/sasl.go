@@ -135,7 +135,8 @@ func (set *SASL) nodes(s Scope) error {
 	case "GSSAPI":
 		return wrong(ofNodes, "GSSAPI (Kerberos), Kafka's default, is not supported; write %s=PLAIN and %s=%s", ofNodes, own.key(jaasLine), nodeExample)
 	case sasl.ScramSHA256, sasl.ScramSHA512:
-		return wrong(ofNodes, "%s is not possible between nodes: its users are in the metadata log, which a node gets over this listener only after its login; use PLAIN", m)
+		return wrong(ofNodes,
+			"%s is not possible between nodes: its users are in the metadata log, which a node gets over this listener only after its login; use PLAIN", m)
 	default:
 		return wrong(ofNodes, "%q is not supported between nodes (allowed PLAIN)", m)
 	}
@@ -159,7 +160,9 @@ func (set *SASL) nodes(s Scope) error {
 		return err
 	}
 	if set.Users[set.User] != set.Password {
-		set.Warnings = append(set.Warnings, fmt.Sprintf("nodes with the same line as this one cannot log in here: %s has no user_%s with the password of this node", own.key(jaasLine), set.User))
+		set.Warnings = append(set.Warnings,
+			fmt.Sprintf("nodes with the same line as this one cannot log in here: %s has no user_%s with the password of this node",
+				own.key(jaasLine), set.User))
 	}
 	if a := s.state.authorizer; a.Enabled {
 		if me := "User:" + set.User; !slices.Contains(a.SuperUsers, me) {
@@ -183,7 +186,8 @@ var bearerHandlers = []string{
 
 func (set *SASL) bearer(s Scope, login *sasl.JAAS) error {
 	if class := s.String(handler); class != "" && !slices.Contains(bearerHandlers, class) {
-		return wrong(s.key(handler), "the class %s is not supported; tokens are checked with %s, sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience", class, keysURL)
+		return wrong(s.key(handler), "the class %s is not supported; "+
+			"tokens are checked with %s, sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience", class, keysURL)
 	}
 	if err := s.checkValidator(); err != nil {
 		return err
@@ -215,16 +219,20 @@ func (set *SASL) bearer(s Scope, login *sasl.JAAS) error {
 		if login.Get("unsecuredValidatorRequiredScope") != "" {
 			return wrong(s.key(jaasLine), "unsecuredValidatorRequiredScope is not supported, because the scopes of tokens are not checked; remove it")
 		}
-		set.Warnings = append(set.Warnings, "everybody can log in as any user, because "+unsigned+"=true accepts tokens without a signature; use it for development only")
+		set.Warnings = append(set.Warnings,
+			"everybody can log in as any user, because "+unsigned+"=true accepts tokens without a signature; use it for development only")
 		return nil
 	case set.KeysURL == "":
-		return wrong(keysURL, "OAUTHBEARER needs the keys of the provider, such as https://id.example.com/keys or file:/etc/millrace/keys.json; for development, %s=true accepts tokens without a signature", unsigned)
+		return wrong(keysURL, "OAUTHBEARER needs the keys of the provider, such as https://id.example.com/keys or file:/etc/millrace/keys.json; "+
+			"for development, %s=true accepts tokens without a signature", unsigned)
 	case scheme != "http" && scheme != "https" && scheme != "file":
 		return wrong(keysURL, "expected a URL that begins with https:, http: or file:")
 	case set.Tokens.Issuer == "" && !s.Bool("sasl.oauthbearer.allow.unverified.issuer"):
-		return wrong("sasl.oauthbearer.expected.issuer", "OAUTHBEARER needs the issuer of the tokens; sasl.oauthbearer.allow.unverified.issuer=true accepts any")
+		return wrong("sasl.oauthbearer.expected.issuer",
+			"OAUTHBEARER needs the issuer of the tokens; sasl.oauthbearer.allow.unverified.issuer=true accepts any")
 	case len(set.Tokens.Audience) == 0 && !s.Bool("sasl.oauthbearer.allow.unverified.audience"):
-		return wrong("sasl.oauthbearer.expected.audience", "OAUTHBEARER needs the audience of the tokens; sasl.oauthbearer.allow.unverified.audience=true accepts any")
+		return wrong("sasl.oauthbearer.expected.audience",
+			"OAUTHBEARER needs the audience of the tokens; sasl.oauthbearer.allow.unverified.audience=true accepts any")
 	}
 	return nil
 }
@@ -257,7 +265,8 @@ func (l *loader) sasl(st *state) {
 		}
 	}
 	if _, set := l.set[jaasLine]; set && len(all) > 0 {
-		l.warnings = append(l.warnings, fmt.Sprintf("%s: %s has no effect without a prefix, as in Kafka; write listener.name.NAME.MECHANISM.%s, such as listener.name.%s.plain.%s",
-			l.set[jaasLine].where, jaasLine, jaasLine, strings.ToLower(all[0].Name), jaasLine))
+		l.warnings = append(l.warnings,
+			fmt.Sprintf("%s: %s has no effect without a prefix, as in Kafka; write listener.name.NAME.MECHANISM.%s, such as listener.name.%s.plain.%s",
+				l.set[jaasLine].where, jaasLine, jaasLine, strings.ToLower(all[0].Name), jaasLine))
 	}
 }

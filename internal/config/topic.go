@@ -103,7 +103,8 @@ func (t TopicConfig) with(set map[string]string) (TopicConfig, error) {
 	}
 	mistakes = append(unknown, mistakes...) // Kafka checks the names first
 	if t.MinCompactionLagMs > t.MaxCompactionLagMs {
-		message := fmt.Sprintf("conflict topic config setting min.compaction.lag.ms (%d) > max.compaction.lag.ms (%d)", t.MinCompactionLagMs, t.MaxCompactionLagMs)
+		message := fmt.Sprintf("conflict topic config setting min.compaction.lag.ms (%d) > max.compaction.lag.ms (%d)",
+			t.MinCompactionLagMs, t.MaxCompactionLagMs)
 		mistakes = append(mistakes, refused(message))
 	}
 	if _, asked := set["millrace.batch.validation"]; asked && t.HeaderOnly && t.CleanupCompact {

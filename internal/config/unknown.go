@@ -24,19 +24,28 @@ var ignoredNames = []struct {
 	{"Millrace does not store passwords in dynamic settings", []string{"password.encoder."}},
 	{"there are no delegation tokens", []string{"delegation.token.master.key"}},
 	{"leadership moves back at any imbalance, as in Kafka 4", []string{"leader.imbalance.per.broker.percentage"}},
-	{"it is internal to Kafka", []string{"auto.include.jmx.reporter", "controller.performance.", "eligible.leader.replicas.enable", "group.consumer.assignor.offload.enable",
-		"group.consumer.regex.refresh.interval.ms", "group.coordinator.new.enable", "group.share.assignor.offload.enable", "group.share.dlq.manager.class.name", "group.share.enable",
-		"group.share.initialize.retry.interval.ms", "group.share.persister.class.name", "group.streams.acceptable.recovery.lag", "group.streams.assignor.offload.enable",
-		"group.streams.max.warmup.replicas", "group.streams.min.task.offset.interval.ms", "group.streams.num.warmup.replicas", "group.streams.task.offset.interval.ms",
-		"internal.", "kafka.csv.metrics.", "log.cleaner.hash.algorithm", "log.initial.task.delay.ms", "producer.id.expiration.check.interval.ms",
-		"remote.log.index.file.cache.ttl.ms", "remote.log.manager.task.retry.", "server.max.startup.time.ms", "share.coordinator.cold.partition.snapshot.interval.ms",
-		"share.coordinator.state.topic.prune.interval.ms", "unclean.leader.election.interval.ms", "unstable."}},
-	{"it is for a plug-in or another program", []string{"rlmm.config.", "rsm.config.", "log4j", "kafka.logger", "confluent.", "metrics.jmx.", "metrics.context.",
-		"config.storage.", "offset.storage.", "status.storage.", "offset.flush.", "topic.creation.", "create.topics", "client.quota.callback.", "cruise.control.", "strimzi.", "create.topic.policy."}},
+	{"it is internal to Kafka",
+		[]string{"auto.include.jmx.reporter", "controller.performance.", "eligible.leader.replicas.enable", "group.consumer.assignor.offload.enable",
+			"group.consumer.regex.refresh.interval.ms", "group.coordinator.new.enable", "group.share.assignor.offload.enable",
+			"group.share.dlq.manager.class.name", "group.share.enable",
+			"group.share.initialize.retry.interval.ms", "group.share.persister.class.name",
+			"group.streams.acceptable.recovery.lag", "group.streams.assignor.offload.enable",
+			"group.streams.max.warmup.replicas", "group.streams.min.task.offset.interval.ms",
+			"group.streams.num.warmup.replicas", "group.streams.task.offset.interval.ms",
+			"internal.", "kafka.csv.metrics.", "log.cleaner.hash.algorithm", "log.initial.task.delay.ms", "producer.id.expiration.check.interval.ms",
+			"remote.log.index.file.cache.ttl.ms", "remote.log.manager.task.retry.", "server.max.startup.time.ms",
+			"share.coordinator.cold.partition.snapshot.interval.ms",
+			"share.coordinator.state.topic.prune.interval.ms", "unclean.leader.election.interval.ms", "unstable."}},
+	{"it is for a plug-in or another program",
+		[]string{"rlmm.config.", "rsm.config.", "log4j", "kafka.logger", "confluent.", "metrics.jmx.", "metrics.context.",
+			"config.storage.", "offset.storage.", "status.storage.", "offset.flush.", "topic.creation.", "create.topics",
+			"client.quota.callback.", "cruise.control.", "strimzi.", "create.topic.policy."}},
 	// Settings of clients. Names that are similar to a broker setting are left out, because they
 	// may be typing errors.
-	{"it is for clients", []string{"allow.auto.create.topics", "bootstrap.controllers", "bootstrap.servers", "delivery.timeout.ms", "client.id", "client.rack", "consumer.", "fetch.max.wait.ms", "fetch.min.bytes", "group.id", "heartbeat.interval.ms", "max.partition.fetch.bytes",
-		"max.poll.interval.ms", "max.request.size", "metadata.max.age.ms", "metadata.max.idle.ms", "producer.", "receive.buffer.bytes", "retry.backoff.max.ms", "retry.backoff.ms",
+	{"it is for clients", []string{"allow.auto.create.topics", "bootstrap.controllers", "bootstrap.servers", "delivery.timeout.ms", "client.id", "client.rack",
+		"consumer.", "fetch.max.wait.ms", "fetch.min.bytes", "group.id", "heartbeat.interval.ms", "max.partition.fetch.bytes",
+		"max.poll.interval.ms", "max.request.size", "metadata.max.age.ms", "metadata.max.idle.ms", "producer.",
+		"receive.buffer.bytes", "retry.backoff.max.ms", "retry.backoff.ms",
 		"sasl.mechanism", "security.protocol", "send.buffer.bytes", "session.timeout.ms", "transaction.timeout.ms", "transactional.id"}},
 }
 
@@ -53,7 +62,8 @@ const noSuchSetting = "Kafka brokers have no such setting"
 // explainUnknown returns a message for a name that is not in the table of settings: either a
 // mistake, or the reason why the name has no effect. Both are empty for names that finish handles.
 func explainUnknown(name string) (mistake, why string) {
-	if s, base := brokerSetting(name); s != nil && base != name || slices.Contains(oldAddressNames, name) || slices.Contains(authorizerNames, name) || name == timestampDifference || strings.HasPrefix(name, providerPrefix) {
+	if s, base := brokerSetting(name); s != nil && base != name || slices.Contains(oldAddressNames, name) ||
+		slices.Contains(authorizerNames, name) || name == timestampDifference || strings.HasPrefix(name, providerPrefix) {
 		return "", "" // finish and resolve handle these names
 	}
 	for _, p := range ignoredNames {
@@ -126,8 +136,10 @@ func (i ignored) String() string {
 // applyOldNames applies settings of older Kafka versions that would change the result if they were
 // ignored.
 func (l *loader) applyOldNames(st *state) {
-	if _, zookeeper := l.set["zookeeper.connect"]; zookeeper && l.set["process.roles"].source != StaticBroker && st.voters == nil && l.set["zookeeper.connect"].text != "" {
-		l.fail("zookeeper.connect", "Millrace does not use ZooKeeper; for a single broker set process.roles=broker,controller, for a cluster set controller.quorum.voters=id@host:port,...")
+	if _, zookeeper := l.set["zookeeper.connect"]; zookeeper && l.set["process.roles"].source != StaticBroker &&
+		st.voters == nil && l.set["zookeeper.connect"].text != "" {
+		l.fail("zookeeper.connect", "Millrace does not use ZooKeeper; "+
+			"for a single broker set process.roles=broker,controller, for a cluster set controller.quorum.voters=id@host:port,...")
 	}
 	if limit, ok := l.set[timestampDifference]; ok {
 		for _, name := range []string{"log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"} {
@@ -135,7 +147,8 @@ func (l *loader) applyOldNames(st *state) {
 				l.set[name] = limit
 			}
 		}
-		l.warnings = append(l.warnings, limit.where+": "+timestampDifference+" is now called log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms")
+		l.warnings = append(l.warnings,
+			limit.where+": "+timestampDifference+" is now called log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms")
 	}
 	for _, m := range []struct {
 		now        string

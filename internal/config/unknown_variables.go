@@ -48,9 +48,11 @@ func (st *state) missingProtection(key, text string) string {
 		return "an authorizer"
 	case (lists("SSL", "SASL_SSL") || switchesOn("ssl", "tls")) && !st.uses(Listener.TLS):
 		return "TLS"
-	case (lists("SASL_SSL", "SASL_PLAINTEXT") || named("sasl", "mechanism", "mechanisms") && (lists(sasl.Mechanisms...) || lists("GSSAPI")) || strings.Contains(text, "LoginModule") || switchesOn("sasl")) && !st.uses(Listener.SASL):
+	case (lists("SASL_SSL", "SASL_PLAINTEXT") || named("sasl", "mechanism", "mechanisms") && (lists(sasl.Mechanisms...) || lists("GSSAPI")) ||
+		strings.Contains(text, "LoginModule") || switchesOn("sasl")) && !st.uses(Listener.SASL):
 		return "authentication"
-	case upper == "REQUIRED" && named("ssl", "tls", "auth", "authentication") && !st.uses(func(o Listener) bool { return o.TLS() && st.scope(o.Name).String("ssl.client.auth") == "required" }):
+	case upper == "REQUIRED" && named("ssl", "tls", "auth", "authentication") &&
+		!st.uses(func(o Listener) bool { return o.TLS() && st.scope(o.Name).String("ssl.client.auth") == "required" }):
 		return "certificates of clients"
 	case slices.ContainsFunc(items, st.lacksProtocol):
 		return "a listener with TLS or SASL"

@@ -53,7 +53,8 @@ func (e environment) properties() []setText {
 	bitnami := e.isBitnami()
 	for _, name := range slices.Sorted(maps.Keys(e.variables)) {
 		rest, ok := strings.CutPrefix(name, "KAFKA_")
-		if !ok || rest == "" || slices.Contains(notProperties, name) || ofKubernetes(rest, e.variables[name]) || isSecretVariable(name) || isBitnamiVariable(name) {
+		if !ok || rest == "" || slices.Contains(notProperties, name) || ofKubernetes(rest, e.variables[name]) ||
+			isSecretVariable(name) || isBitnamiVariable(name) {
 			continue
 		}
 		rest, hasPrefix := strings.CutPrefix(rest, "CFG_")

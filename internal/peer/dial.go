@@ -59,7 +59,9 @@ func (e *SetupError) unknownStep() bool {
 }
 
 // Dial connects to host:port. control is as in net.Dialer and may be nil.
-func (d *Dialer) Dial(ctx context.Context, address string, timeout time.Duration, control func(network, address string, c syscall.RawConn) error) (net.Conn, error) {
+func (d *Dialer) Dial(
+	ctx context.Context, address string, timeout time.Duration, control func(network, address string, c syscall.RawConn) error,
+) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := d.connect(ctx, address, control)

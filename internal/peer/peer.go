@@ -46,7 +46,9 @@ const (
 )
 
 func (k Kind) String() string {
-	names := [...]string{"none", "hello", "subscribe", "subscribed", "diverge", "out of range", "refused", "data", "ack", "marks", "nack", "heartbeat", "compacted"}
+	names := [...]string{
+		"none", "hello", "subscribe", "subscribed", "diverge", "out of range", "refused", "data", "ack", "marks", "nack", "heartbeat", "compacted",
+	}
 	if int(k) < len(names) {
 		return names[k]
 	}

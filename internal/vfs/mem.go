@@ -170,7 +170,8 @@ func (n *memNode) copy(clones map[*memNode]*memNode) *memNode {
 	if c := clones[n]; c != nil || n == nil {
 		return c
 	}
-	c := &memNode{dir: n.dir, durable: slices.Clone(n.durable), given: slices.Clone(n.given), torn: n.torn, written: n.written, changed: n.changed, zerosAt: n.zerosAt, stored: n.stored}
+	c := &memNode{dir: n.dir, durable: slices.Clone(n.durable), given: slices.Clone(n.given), torn: n.torn,
+		written: n.written, changed: n.changed, zerosAt: n.zerosAt, stored: n.stored}
 	clones[n] = c
 	if !n.dir {
 		c.data = make([]byte, len(n.data))

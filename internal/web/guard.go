@@ -49,7 +49,8 @@ func (g Guard) Protect(next http.Handler) http.Handler {
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
 		if name := hostOf(r); !knownHost(g.Hosts, name) {
-			g.Refuse(w, fmt.Sprintf("The %s does not respond to requests for the host name %q. If that is its name, add it to %s.", g.Service, name, g.HostsSetting),
+			g.Refuse(w,
+				fmt.Sprintf("The %s does not respond to requests for the host name %q. If that is its name, add it to %s.", g.Service, name, g.HostsSetting),
 				http.StatusMisdirectedRequest)
 			return
 		}

@@ -57,7 +57,8 @@ func (b *bulk) write(process int, chance *rand.Rand) error {
 		if chance.IntN(5) == 0 {
 			ids++
 		}
-		w, err := b.program.start("bulk-writers", "-bootstrap", strings.Join(b.c.at.Clients, ","), "-first", fmt.Sprint(process*b.writers), "-writers", fmt.Sprint(b.writers),
+		w, err := b.program.start("bulk-writers", "-bootstrap", strings.Join(b.c.at.Clients, ","),
+			"-first", fmt.Sprint(process*b.writers), "-writers", fmt.Sprint(b.writers),
 			"-life", fmt.Sprint(life), "-ids", fmt.Sprint(ids), fmt.Sprintf("-older=%t", process%4 == 3), "-seed", fmt.Sprint(chance.Uint64()))
 		if err != nil {
 			return err
@@ -208,7 +209,9 @@ func (b *bulk) killBrokers(chance *rand.Rand, total int64, end time.Time) (kills
 	return kills, nil
 }
 
-func runBulk(h *history, total int64, seed uint64, each int, limit time.Duration, dir, binary, jars string, say func(string, ...any)) (anomalies []string, err error) {
+func runBulk(
+	h *history, total int64, seed uint64, each int, limit time.Duration, dir, binary, jars string, say func(string, ...any),
+) (anomalies []string, err error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -275,7 +278,8 @@ func runBulk(h *history, total int64, seed uint64, each int, limit time.Duration
 	if err := errors.Join(noneOpen(c), copied.reachEnd(2*time.Minute)); err != nil { // with the last transactions of the copiers
 		anomalies = append(anomalies, "hanging: "+err.Error())
 	}
-	if out, err := exec.Command(binary, "txn", "list", "--bootstrap-server", c.at.Clients[0], "--state", "ongoing,preparecommit,prepareabort,hanging", "-o", "name").CombinedOutput(); jars == "" && (err != nil || len(out) > 0) {
+	if out, err := exec.Command(binary, "txn", "list", "--bootstrap-server", c.at.Clients[0],
+		"--state", "ongoing,preparecommit,prepareabort,hanging", "-o", "name").CombinedOutput(); jars == "" && (err != nil || len(out) > 0) {
 		anomalies = append(anomalies, fmt.Sprintf("hanging: millrace txn list: %v\n%s", err, out))
 	}
 	// What the readers have got during the faults is still there.
@@ -302,7 +306,9 @@ func runBulk(h *history, total int64, seed uint64, each int, limit time.Duration
 			}
 		}
 	}
-	say("%s in %s, %.0f/s, with %d kills of brokers and %d of clients", b.tally, took.Round(time.Second), float64(b.tally.finished())/took.Seconds(), kills, b.clients.Load())
-	say("%d committed records, %d copied; three logs for each of %d partitions compared; %d anomalies", original.total(), copied.total(), 2*partitions, len(anomalies))
+	say("%s in %s, %.0f/s, with %d kills of brokers and %d of clients",
+		b.tally, took.Round(time.Second), float64(b.tally.finished())/took.Seconds(), kills, b.clients.Load())
+	say("%d committed records, %d copied; three logs for each of %d partitions compared; %d anomalies",
+		original.total(), copied.total(), 2*partitions, len(anomalies))
 	return anomalies, errors.Join(failed[:]...)
 }

@@ -24,8 +24,10 @@ import (
 // patientRetries makes a client retry without limit. Its requests keep long time-outs: in the older
 // protocol, a late EndTxn that was given up may end the next transaction (KAFKA-17754).
 func patientRetries(bootstrap string) []kgo.Opt {
-	return []kgo.Opt{kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.RequestRetries(1 << 30),
-		kgo.RetryTimeout(10 * time.Minute), kgo.MetadataMinAge(100 * time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionTimeout(transactionTimeout)}
+	return []kgo.Opt{kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.RequestRetries(1 << 30),
+		kgo.RetryTimeout(10 * time.Minute), kgo.MetadataMinAge(100 * time.Millisecond),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionTimeout(transactionTimeout)}
 }
 
 // bulkWriters runs the writers of a process until its input ends. It prints the report of each
@@ -123,7 +125,8 @@ func bulkCopier(args []string) error {
 	id := f.String("id", "", "transactional id")
 	instance := f.String("instance", "", "group.instance.id")
 	_ = f.Parse(args)
-	options := append(patientRetries(*bootstrap), kgo.TransactionalID(*id), kgo.ConsumerGroup(copies), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	options := append(patientRetries(*bootstrap), kgo.TransactionalID(*id), kgo.ConsumerGroup(copies),
+		kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(time.Second))
 	if *instance != "" {
 		options = append(options, kgo.InstanceID(*instance))

@@ -72,8 +72,10 @@ func newCluster(dir, millrace, jars string, links bool, more ...string) (*cluste
 
 // fastRetries makes a client find new leaders quickly and retry without limit.
 func fastRetries() []kgo.Opt {
-	return []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.RequestRetries(1 << 30), kgo.RetryTimeout(10 * time.Minute),
-		kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProduceRequestTimeout(3 * time.Second), kgo.RequestTimeoutOverhead(2 * time.Second)}
+	return []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
+		kgo.RequestRetries(1 << 30), kgo.RetryTimeout(10 * time.Minute),
+		kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProduceRequestTimeout(3 * time.Second),
+		kgo.RequestTimeoutOverhead(2 * time.Second)}
 }
 
 // millrace returns the command line of a node. With links, the node reaches each of the others

@@ -119,7 +119,8 @@ func (r *committedReader) reachEnd(limit time.Duration) error {
 func (r *committedReader) differences(other *committedReader, what string) (found []string) {
 	for p := range int32(partitions) {
 		if a, b := r.at(p), other.at(p); a.records != b.records || a.sum != b.sum {
-			found = append(found, fmt.Sprintf("%s partition %d got %d records with checksum %08x, not %d with %08x", what, p, b.records, b.sum, a.records, a.sum))
+			found = append(found,
+				fmt.Sprintf("%s partition %d got %d records with checksum %08x, not %d with %08x", what, p, b.records, b.sum, a.records, a.sum))
 		}
 	}
 	return found

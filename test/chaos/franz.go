@@ -77,7 +77,8 @@ func (f *franz) join(group string) error {
 			}
 		}
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(f.c.at.Clients...), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.MetadataMinAge(50*time.Millisecond),
+	client, err := kgo.NewClient(kgo.SeedBrokers(f.c.at.Clients...), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
+		kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.Balancers(kgo.RangeBalancer()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond),
 		kgo.OnPartitionsAssigned(tell(assigned)), kgo.OnPartitionsRevoked(tell(revoked)), kgo.OnPartitionsLost(tell(revoked)))

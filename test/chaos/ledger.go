@@ -60,12 +60,14 @@ func libraries(dir string, say func(string, ...any)) (all []library, err error) 
 	}
 	if complete := filepath.Join(cache(), "kafka-4.4.0", ".complete"); exists(complete) {
 		classes := filepath.Join(dir, "classes")
-		javac := exec.CommandContext(context.Background(), "javac", "-nowarn", "-d", classes, "-cp", kafkaJars(), filepath.Join(clients, "java", "Transactions.java"))
+		javac := exec.CommandContext(context.Background(), "javac", "-nowarn", "-d", classes,
+			"-cp", kafkaJars(), filepath.Join(clients, "java", "Transactions.java"))
 		if out, err := javac.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("javac: %w\n%s", err, out)
 		}
-		all = append(all, library{"java", []string{"java", "-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
-			"-cp", classes + ":" + kafkaJars(), "compat.Transactions"}})
+		all = append(all,
+			library{"java", []string{"java", "-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
+				"-cp", classes + ":" + kafkaJars(), "compat.Transactions"}})
 	} else {
 		say("SKIPPED: the Java client, because %s is missing; install it with test/compat/setup.sh", complete)
 	}
@@ -247,7 +249,8 @@ func (l *ledger) transact(w *worker, t *transaction, abort, die bool, chance *ra
 // copy runs one copier. It is killed every few seconds.
 func (l *ledger) copy(lib library, chance *rand.Rand) {
 	for !l.ending.Load() {
-		w, err := lib.start("pipe", "--bootstrap", strings.Join(l.c.at.Clients, ","), "--topic", topic, "--to", copies, "--group", copies, "--id", "copier-"+lib.name,
+		w, err := lib.start("pipe", "--bootstrap", strings.Join(l.c.at.Clients, ","), "--topic", topic,
+			"--to", copies, "--group", copies, "--id", "copier-"+lib.name,
 			"--every", "100", "--abort", "7")
 		if err != nil {
 			l.fail(err)

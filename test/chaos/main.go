@@ -96,7 +96,8 @@ func run(flags string, seed uint64, dir string, kafka bool, faults func(h *histo
 		anomalies = append(anomalies, err.Error())
 	}
 	if len(anomalies) > 0 {
-		return fmt.Errorf("%s\nThe history, the logs and the data are in %s. To repeat the faults, use %s -seed %d", strings.Join(anomalies, "\n"), dir, flags, seed)
+		return fmt.Errorf("%s\nThe history, the logs and the data are in %s. To repeat the faults, use %s -seed %d",
+			strings.Join(anomalies, "\n"), dir, flags, seed)
 	}
 	return os.RemoveAll(dir)
 }
@@ -168,7 +169,8 @@ func runFaults(h *history, kills int, seed uint64, dir, binary, jars string, say
 			anomalies = append(anomalies, "diverged: "+err.Error())
 		}
 	}
-	say("%d orders sent by %d producers, %d acknowledged, %d stored, %d read by %d groups; %d commits; three logs for each of %d partitions compared; %d anomalies",
+	say("%d orders sent by %d producers, %d acknowledged, %d stored, %d read by %d groups; %d commits; "+
+		"three logs for each of %d partitions compared; %d anomalies",
 		ordersMade(h), len(clients), h.count(acked), total, h.count(read), len(groups), h.count(committed), len(high), len(anomalies))
 	return anomalies, nil
 }
@@ -251,12 +253,14 @@ func startClients(h *history, c *cluster, dir string, say func(string, ...any)) 
 	}
 	if complete := filepath.Join(cache(), "kafka-4.4.0", ".complete"); exists(complete) {
 		classes := filepath.Join(dir, "classes")
-		build := exec.CommandContext(context.Background(), "javac", "-nowarn", "-d", classes, "-cp", kafkaJars(), filepath.Join("test", "chaos", "clients", "Shop.java"))
+		build := exec.CommandContext(context.Background(), "javac", "-nowarn", "-d", classes,
+			"-cp", kafkaJars(), filepath.Join("test", "chaos", "clients", "Shop.java"))
 		if out, err := build.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("javac: %w\n%s", err, out)
 		}
 		arguments = append(arguments[:3:3], groups[2:]...)
-		argv := []string{"java", "-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp", classes + ":" + kafkaJars(), "Shop"}
+		argv := []string{"java", "-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+			"-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp", classes + ":" + kafkaJars(), "Shop"}
 		p, err := startProgram(h, "java", append(argv, arguments...)...)
 		if err != nil {
 			return nil, err

@@ -108,7 +108,8 @@ type tally struct {
 }
 
 func newTally(writers int) *tally {
-	return &tally{v: verdict{times: map[string]int{}}, lives: map[life][]outcome{}, last: map[lane]uint64{}, seen: make([]time.Time, writers), counts: map[result]int64{}}
+	return &tally{v: verdict{times: map[string]int{}}, lives: map[life][]outcome{}, last: map[lane]uint64{},
+		seen: make([]time.Time, writers), counts: map[result]int64{}}
 }
 
 // of returns the outcome of a transaction, which changes until the next call.
@@ -224,6 +225,7 @@ func (t *tally) String() string {
 	var times metric.Counts
 	t.times.AddTo(&times)
 	ms := func(q float64) int64 { return time.Duration(times.Quantile(q)).Milliseconds() }
-	return fmt.Sprintf("%d transactions of %d writers (%d committed, %d aborted; p50 %d ms, p99 %d ms; longest time without a commit %s)", t.counts[didCommit]+t.counts[didAbort],
+	return fmt.Sprintf("%d transactions of %d writers (%d committed, %d aborted; p50 %d ms, p99 %d ms; longest time without a commit %s)",
+		t.counts[didCommit]+t.counts[didAbort],
 		len(t.seen), t.counts[didCommit], t.counts[didAbort], ms(0.5), ms(0.99), t.gap.Round(time.Millisecond))
 }

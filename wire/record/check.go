@@ -255,7 +255,8 @@ func (o *CheckOptions) describe(ts int64, i int32) string {
 	if o.LogAppendTime || ts == NoTimestamp {
 		return reasonProducerLogAppend
 	}
-	return fmt.Sprintf("Timestamp %d of message with offset %d is out of range. The timestamp should be within [%d, %d]", ts, i, o.Now-o.TimestampBeforeMax, deadline.After(o.Now, o.TimestampAfterMax))
+	return fmt.Sprintf("Timestamp %d of message with offset %d is out of range. The timestamp should be within [%d, %d]",
+		ts, i, o.Now-o.TimestampBeforeMax, deadline.After(o.Now, o.TimestampAfterMax))
 }
 
 // checkTimestamps checks the timestamps in the header. It is used if the records are not read.

@@ -61,7 +61,8 @@ func (b Batch) tooLarge(o RecompressOptions) error {
 	if o.Codec == None {
 		stored = "uncompressed"
 	}
-	return refuse(codeMessageTooLarge, "record batch of %d bytes would be larger than max.message.bytes=%d: the topic's compression.type is %s", len(b), o.MaxBytes, stored)
+	return refuse(codeMessageTooLarge, "record batch of %d bytes would be larger than max.message.bytes=%d: the topic's compression.type is %s",
+		len(b), o.MaxBytes, stored)
 }
 
 // copyRecords passes every record to d. It returns the time of the first record, which is the base

@@ -78,7 +78,9 @@ func (r *Retainer) Retain(dst []byte, b Batch, o RetainOptions, keep func(offset
 const keptRecords = 4 << 20
 
 // sift reads the records and copies those that stay.
-func (r *Retainer) sift(b Batch, maxRaw int64, n *Retained, keep func(offset int64, key []byte, hasValue bool) bool) (tombstone bool, largest int64, err error) {
+func (r *Retainer) sift(
+	b Batch, maxRaw int64, n *Retained, keep func(offset int64, key []byte, hasValue bool) bool,
+) (tombstone bool, largest int64, err error) {
 	r.kept, largest = r.kept[:0], NoTimestamp
 	it := &r.it
 	it.Reset(b, Limits{MaxRaw: maxRaw})

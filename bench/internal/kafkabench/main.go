@@ -88,7 +88,9 @@ func (s *session) run(ctx context.Context) error {
 	if first.Commit != s.commit || first.Small != s.small {
 		return fmt.Errorf("%s has steps of commit %s (small: %v): remove it, or choose another DIR", s.dir, first.Commit, first.Small)
 	}
-	all := &summary.Summary{Schema: summary.Schema, Commit: first.Commit, Date: first.Date, Machine: first.Machine, Small: s.small, Tables: map[string]*summary.Table{}}
+	all := &summary.Summary{
+		Schema: summary.Schema, Commit: first.Commit, Date: first.Date, Machine: first.Machine, Small: s.small, Tables: map[string]*summary.Table{},
+	}
 	defer s.stopBrokers()
 	steps := s.steps()
 	for _, name := range s.only {
@@ -116,7 +118,8 @@ func (s *session) run(ctx context.Context) error {
 		}
 		for _, row := range part.Rows {
 			if len(row.Pairs) == 0 {
-				log.Printf("warning: no pair of runs has the figure %q, because a broker fell behind or had too few requests; remove %s-%s.json to measure it again", row.Label, st.table, st.name)
+				log.Printf("warning: no pair of runs has the figure %q, because a broker fell behind or had too few requests; "+
+					"remove %s-%s.json to measure it again", row.Label, st.table, st.name)
 			}
 		}
 		if all.Tables[st.table] == nil {

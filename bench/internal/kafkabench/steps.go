@@ -34,10 +34,12 @@ func (s *session) steps() []step {
 	smallBacklog.Size, smallBacklog.BatchRecords, smallBacklog.Rate, smallBacklog.Backlog = "100", 2500, 10_000, 500e6
 	compressed.Codec, compressed.Data = "lz4", "json"
 	replicated := bench.Spec{Rate: 20_000, BatchRecords: 64, Producers: 3, Partitions: 3, ReplicationFactor: 3}
-	shared := bench.Spec{Mode: "kgo", GroupProtocol: true, GroupType: "share", Rate: 1000, BatchRecords: 100, Partitions: 4, Consumers: 4, Backlog: 400e6, Duration: 8 * time.Second}
+	shared := bench.Spec{Mode: "kgo", GroupProtocol: true, GroupType: "share", Rate: 1000, BatchRecords: 100,
+		Partitions: 4, Consumers: 4, Backlog: 400e6, Duration: 8 * time.Second}
 	latencies := func(id string) []figure {
 		return []figure{
-			metric("e2e.p50", "5,000 single records/s, produce to consume, p50"), metric("e2e.p99", "5,000 single records/s, produce to consume, p99").quoted(id),
+			metric("e2e.p50", "5,000 single records/s, produce to consume, p50"),
+			metric("e2e.p99", "5,000 single records/s, produce to consume, p99").quoted(id),
 			metric("e2e.p99.9", "5,000 single records/s, produce to consume, p99.9"), metric("cpu_per_request", "5,000 single records/s, CPU per record"),
 		}
 	}
@@ -49,7 +51,8 @@ func (s *session) steps() []step {
 		s.load("defaults", "latency", load{spec: single}, latencies("latency")...),
 		s.load("defaults", "cpu", load{spec: bulk}, cpuPerGB.quoted("cpu")),
 		s.load("defaults", "compressed", load{spec: compressed}, metric("cpu_per_gb", "CPU per GB of JSON at 50 MB/s, with lz4")),
-		s.load("defaults", "memory", load{spec: bench.Spec{Rate: 1, Duration: 2 * time.Second}, idle: true}, metric("rss_anon", "private memory when idle, after load").quoted("memory")),
+		s.load("defaults", "memory", load{spec: bench.Spec{Rate: 1, Duration: 2 * time.Second}, idle: true},
+			metric("rss_anon", "private memory when idle, after load").quoted("memory")),
 		{"curve", "rates", 1, s.curve},
 		s.peak("cache", 1, load{durability: "os"}, false),
 		s.load("cache", "latency", load{spec: single, durability: "os"}, latencies("")...),
@@ -59,7 +62,8 @@ func (s *session) steps() []step {
 	for _, producers := range []int{1, 64} {
 		spec := bench.Spec{Producers: producers, Partitions: min(producers, 16), InFlight: 1, Consume: "after"}
 		who := "single records, " + text.Counted(producers, "producer")
-		all = append(all, s.load("disk", strconv.Itoa(producers), load{spec: spec, durability: "fsync"}, recordRate(who+", one in flight"), metric("produce.p99", who+", p99")))
+		all = append(all, s.load("disk", strconv.Itoa(producers), load{spec: spec, durability: "fsync"},
+			recordRate(who+", one in flight"), metric("produce.p99", who+", p99")))
 	}
 	for _, records := range []int{1, 100} {
 		spec := bench.Spec{Mode: "kgo", Transactions: records, Partitions: 10, Producers: 8, BatchRecords: max(1, records/10), Consume: "after"}
@@ -74,9 +78,12 @@ func (s *session) steps() []step {
 		s.load("tls", "produce", load{spec: bulk, durability: "os", secure: true}, cpuPerGB, metric("produce.p99", "p99 of produce at 50 MB/s")),
 		s.load("tls", "consume", load{spec: backlog, durability: "os", secure: true}, metric("cpu_per_gb_out", "CPU per GB consumed")),
 		{"groups", "rebalance", 1, s.rebalance},
-		s.load("groups", "share", load{spec: shared}, catchUp("share group, 4 members, rate", "records/s", 1000), metric("cpu_per_gb_out", "share group, CPU per GB")),
-		s.load("growth", "wide", load{spec: wide}, metric("e2e.p99", "5,000 single records/s on 512 partitions, p99"), metric("cpu_per_request", "5,000 single records/s on 512 partitions, CPU per record")),
-		s.load("growth", "connections", load{spec: bench.Spec{Rate: 1, Idle: pick(s, 10_000, 20), Duration: 2 * time.Second}, idle: true}, metric("rss_anon", "private memory with 10,000 idle connections")),
+		s.load("groups", "share", load{spec: shared}, catchUp("share group, 4 members, rate", "records/s", 1000),
+			metric("cpu_per_gb_out", "share group, CPU per GB")),
+		s.load("growth", "wide", load{spec: wide}, metric("e2e.p99", "5,000 single records/s on 512 partitions, p99"),
+			metric("cpu_per_request", "5,000 single records/s on 512 partitions, CPU per record")),
+		s.load("growth", "connections", load{spec: bench.Spec{Rate: 1, Idle: pick(s, 10_000, 20), Duration: 2 * time.Second}, idle: true},
+			metric("rss_anon", "private memory with 10,000 idle connections")),
 		{"growth", "partitions", 1, s.partitions},
 		{"defaults", "start", 0, s.starts},
 		s.load("replicas", "latency", load{spec: replicated}, metric("e2e.p50", "20 MB/s in batches of 64, produce to consume, p50"),
@@ -181,7 +188,8 @@ func (s *session) peak(table string, nodes int, l load, both bool) step {
 			}
 			best := bytes[kind]
 			t.Notes = append(t.Notes, fmt.Sprintf("%s has its peak of produce with batches of %s, %s and %s. The limit: %s.", names[kind],
-				text.Counted(best.BatchRecords, "record"), text.Counted(best.Producers, "producer"), text.Counted(best.Partitions, "partition"), peaks.Bytes.Limit))
+				text.Counted(best.BatchRecords, "record"), text.Counted(best.Producers,
+					"producer"), text.Counted(best.Partitions, "partition"), peaks.Bytes.Limit))
 		}
 		first := metric("throughput", "peak produce")
 		if !both {
@@ -199,8 +207,9 @@ func (s *session) peak(table string, nodes int, l load, both bool) step {
 
 func (s *session) curve(ctx context.Context) (t summary.Table, err error) {
 	sweep := trial.Sweep{
-		Spec:  s.scaled(bench.Spec{BatchRecords: pick(s, 16, 1), Producers: 4, Partitions: 4}),
-		Rates: pick(s, []float64{5e3, 10e3, 20e3, 50e3, 100e3, 150e3, 200e3, 300e3, 400e3, 600e3}, []float64{100, 200, 400}), Settle: pick(s, time.Second, time.Millisecond),
+		Spec: s.scaled(bench.Spec{BatchRecords: pick(s, 16, 1), Producers: 4, Partitions: 4}),
+		Rates: pick(s, []float64{5e3, 10e3, 20e3, 50e3, 100e3, 150e3, 200e3, 300e3, 400e3, 600e3},
+			[]float64{100, 200, 400}), Settle: pick(s, time.Second, time.Millisecond),
 		AllowDisturbed: s.small,
 		Run: func(ctx context.Context, target bench.Target, spec bench.Spec) (*bench.Result, error) {
 			return s.brokers[slices.Index(names[:], target.Name)].run(ctx, spec, false)
@@ -216,7 +225,9 @@ func (s *session) curve(ctx context.Context) (t summary.Table, err error) {
 		c := summary.Curve{Knee: found.Knee, Bounded: found.Bounded}
 		for _, p := range found.Curve() {
 			_, cold := p.Result.Compiling()
-			c.Points = append(c.Points, summary.Point{Rate: p.Rate, P99: p.Latency().P99, KeptUp: p.Held, Disturbed: cold || len(p.Result.Disturbed) > 0, Invalid: len(p.Result.Invalid) > 0})
+			c.Points = append(c.Points, summary.Point{
+				Rate: p.Rate, P99: p.Latency().P99, KeptUp: p.Held, Disturbed: cold || len(p.Result.Disturbed) > 0, Invalid: len(p.Result.Invalid) > 0,
+			})
 		}
 		t.Curves = append(t.Curves, c)
 	}

@@ -55,7 +55,8 @@ func (f Bars) draw(c *canvas) float64 {
 			}
 			from := 0.0
 			for i, p := range b.Parts {
-				c.rect(at(from), c.top+2, at(from+p.Value)-at(from), 14, series(b.Series)+" part"+string(rune('0'+min(i, 4))), b.Name+", "+p.Name+": "+g.Label(p.Value))
+				c.rect(at(from), c.top+2, at(from+p.Value)-at(from), 14, series(b.Series)+" part"+string(rune('0'+min(i, 4))),
+					b.Name+", "+p.Name+": "+g.Label(p.Value))
 				from += p.Value
 			}
 			end := at(b.Value)

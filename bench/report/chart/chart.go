@@ -41,8 +41,9 @@ func File(of Chart, width int, title, subtitle string) string {
 	c.top += 8
 	height := of.draw(c) + 2*margin
 	c.WriteString("</g>")
-	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]s" width="%[1]d" height="%[2]s" role="img"><title>%[3]s</title><desc>%[4]s</desc>`+
-		`<style>%[5]s</style><rect class="paper" x="0.5" y="0.5" width="%[6]d" height="%[7]s" rx="8"/>%[8]s</svg>`+"\n",
+	return fmt.Sprintf(
+		`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]s" width="%[1]d" height="%[2]s" role="img"><title>%[3]s</title><desc>%[4]s</desc>`+
+			`<style>%[5]s</style><rect class="paper" x="0.5" y="0.5" width="%[6]d" height="%[7]s" rx="8"/>%[8]s</svg>`+"\n",
 		width, px(height), html.EscapeString(title), html.EscapeString(subtitle), Style(":root"), width-1, px(height-1), c.String())
 }
 

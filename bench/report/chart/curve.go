@@ -102,7 +102,8 @@ func (f Curve) draw(c *canvas) float64 {
 	}
 	for _, l := range f.Lines {
 		for _, p := range l.Marks {
-			c.circle(at(p).x, at(p).y, 3.5, series(l.Series), fmt.Sprintf("%s: p%s is %s", l.Name, percentileNumber(100*(1-math.Pow(10, -p.Nines))), Millis(p.Millis)))
+			c.circle(at(p).x, at(p).y, 3.5, series(l.Series),
+				fmt.Sprintf("%s: p%s is %s", l.Name, percentileNumber(100*(1-math.Pow(10, -p.Nines))), Millis(p.Millis)))
 		}
 	}
 	return floor + bottom

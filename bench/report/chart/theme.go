@@ -34,21 +34,27 @@ func colours(paper, ink, quiet, rule, good, bad string, series, heat []string) s
 func Style(root string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s{color-scheme:light dark;%s}", root, colours("#ffffff", "#1b2129", "#57606a", "#d5dbe2", "#0a7d5a", "#b3261e", seriesLight, heatLight))
-	fmt.Fprintf(&b, "@media(prefers-color-scheme:dark){%s{%s}}", root, colours("#12171e", "#e4e9ef", "#9aa5b1", "#303944", "#4cc9a0", "#ff8a80", seriesDark, heatDark))
+	fmt.Fprintf(&b, "@media(prefers-color-scheme:dark){%s{%s}}",
+		root, colours("#12171e", "#e4e9ef", "#9aa5b1", "#303944", "#4cc9a0", "#ff8a80", seriesDark, heatDark))
 	b.WriteString("svg text{font:12px system-ui,-apple-system,'Segoe UI',Roboto,sans-serif;font-variant-numeric:tabular-nums;fill:var(--ink)}" +
 		"svg .title{font-size:15px;font-weight:600}svg .quiet{fill:var(--quiet)}svg .strong{font-weight:600}" +
 		"svg .paper{fill:var(--paper);stroke:var(--rule)}" +
 		"svg path{fill:none;stroke-linejoin:round;stroke-linecap:round}" +
-		"svg .grid{stroke:var(--rule)}svg .faint{stroke:var(--rule);stroke-opacity:.5}svg .axis{stroke:var(--quiet)}svg .faint-axis{stroke:var(--quiet);stroke-opacity:.5}svg .mark{stroke:var(--ink);stroke-width:1.5}" +
+		"svg .grid{stroke:var(--rule)}svg .faint{stroke:var(--rule);stroke-opacity:.5}svg .axis{stroke:var(--quiet)}svg " +
+		".faint-axis{stroke:var(--quiet);stroke-opacity:.5}svg .mark{stroke:var(--ink);stroke-width:1.5}" +
 		"svg .limit{stroke:var(--bad);stroke-dasharray:6 4}svg .limit-text{fill:var(--bad)}" +
 		"svg .curve{stroke-width:2}svg .member{stroke-width:1;stroke-opacity:.3}svg .tail{stroke-width:1.5;stroke-dasharray:1 4}" +
-		"svg .thin{stroke-width:1.5}svg .dotted{stroke-dasharray:2 3}svg .over{stroke:var(--ink);stroke-width:1.2}svg .quiet-line{stroke:var(--quiet);stroke-width:1}svg .area.quiet-line{fill:var(--quiet)}" +
+		"svg .thin{stroke-width:1.5}svg .dotted{stroke-dasharray:2 3}svg .over{stroke:var(--ink);stroke-width:1.2}svg " +
+		".quiet-line{stroke:var(--quiet);stroke-width:1}svg .area.quiet-line{fill:var(--quiet)}" +
 		"svg .asked{stroke:var(--quiet);stroke-width:1.5;stroke-dasharray:4 3}svg .area{stroke:none;fill-opacity:.18}" +
 		"svg .hit{fill:transparent}svg .hit:hover{fill:var(--ink);fill-opacity:.08}" +
 		"svg .good{fill:var(--good);stroke:var(--good)}svg .bad{fill:var(--bad);stroke:var(--bad)}svg .open{fill:var(--paper);stroke:var(--quiet)}" +
-		"svg text.good,svg text.bad,svg text.open{stroke:none}svg text.open{fill:var(--quiet)}svg text.halo{paint-order:stroke;stroke:var(--paper);stroke-width:5px}svg .whisker{stroke:var(--ink);stroke-width:1.5}")
+		"svg text.good,svg text.bad,svg text.open{stroke:none}svg text.open{fill:var(--quiet)}svg " +
+		"text.halo{paint-order:stroke;stroke:var(--paper);stroke-width:5px}svg .whisker{stroke:var(--ink);stroke-width:1.5}")
 	for i := range Series {
-		fmt.Fprintf(&b, "svg path.s%[1]d{stroke:var(--s%[1]d)}svg path.area.s%[1]d,svg rect.s%[1]d,svg circle.s%[1]d{stroke:none;fill:var(--s%[1]d)}svg .hollow.s%[1]d{fill:var(--paper);stroke:var(--s%[1]d);stroke-width:2}", i)
+		fmt.Fprintf(&b,
+			"svg path.s%[1]d{stroke:var(--s%[1]d)}svg path.area.s%[1]d,svg rect.s%[1]d,svg circle.s%[1]d{stroke:none;fill:var(--s%[1]d)}svg "+
+				".hollow.s%[1]d{fill:var(--paper);stroke:var(--s%[1]d);stroke-width:2}", i)
 	}
 	for i, dash := range []string{"", "7 3", "2 3", "9 3 2 3", "4 4", "12 4"} {
 		if dash != "" {

@@ -70,7 +70,8 @@ func parseDate(text string, now time.Time) (time.Time, error) {
 		if regexp.MustCompile(`^\d{1,2}[-/.]\d{1,2}[-/.]\d{2,4}\b`).MatchString(text) {
 			return time.Time{}, fmt.Errorf("the order of day and month in %s is not clear; write year-month-day, as in 2026-01-31", text)
 		}
-		return time.Time{}, errors.New("expected milliseconds or seconds since 1970, a time such as 2026-01-31 19:30 (UTC), yesterday, or a time ago such as -1h30m or -7d")
+		return time.Time{},
+			errors.New("expected milliseconds or seconds since 1970, a time such as 2026-01-31 19:30 (UTC), yesterday, or a time ago such as -1h30m or -7d")
 	}
 	zone, err := parseZone(strings.TrimSpace(part[13]))
 	if err != nil {
@@ -152,7 +153,8 @@ func at(wall time.Time, zone *time.Location, wholeDay bool) (time.Time, error) {
 		}
 		return time.Time{}, fmt.Errorf("clocks go forward on this day and %s does not exist; did you mean %s?", wall.Format("15:04"), next.Format(layout))
 	}
-	return time.Time{}, fmt.Errorf("clocks go back on this day and %s occurs twice; did you mean %s or %s?", wall.Format("15:04"), found[0].Format(layout), found[1].Format(layout))
+	return time.Time{}, fmt.Errorf("clocks go back on this day and %s occurs twice; did you mean %s or %s?",
+		wall.Format("15:04"), found[0].Format(layout), found[1].Format(layout))
 }
 
 // spanUnits are the units of a duration. They include those of Go.

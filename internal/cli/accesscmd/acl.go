@@ -219,7 +219,8 @@ func newACLList() *cobra.Command {
 // sortACLs sorts the rows, and removes repetitions of those that several filters match.
 func sortACLs(rows []aclRow) []aclRow {
 	slices.SortFunc(rows, func(a, b aclRow) int {
-		return cmp.Or(strings.Compare(a.Resource, b.Resource), strings.Compare(a.Name, b.Name), strings.Compare(a.Pattern, b.Pattern), strings.Compare(a.Principal, b.Principal),
+		return cmp.Or(strings.Compare(a.Resource, b.Resource), strings.Compare(a.Name, b.Name),
+			strings.Compare(a.Pattern, b.Pattern), strings.Compare(a.Principal, b.Principal),
 			strings.Compare(a.Permission, b.Permission), strings.Compare(a.Operation, b.Operation), strings.Compare(a.Host, b.Host))
 	})
 	return slices.Compact(rows)
@@ -245,8 +246,9 @@ func listACLs(ctx context.Context, cl *client.Cluster, request *kmsg.DescribeACL
 	var rows []aclRow
 	for _, r := range response.Resources {
 		for _, a := range r.ACLs {
-			rows = append(rows, rowOf(&meta.ACL{Resource: meta.ACLResource(r.ResourceType), Pattern: meta.ACLPattern(r.ResourcePatternType), Name: r.ResourceName,
-				Principal: a.Principal, Host: a.Host, Operation: meta.ACLOperation(a.Operation), Permission: meta.ACLPermission(a.PermissionType)}))
+			rows = append(rows,
+				rowOf(&meta.ACL{Resource: meta.ACLResource(r.ResourceType), Pattern: meta.ACLPattern(r.ResourcePatternType), Name: r.ResourceName,
+					Principal: a.Principal, Host: a.Host, Operation: meta.ACLOperation(a.Operation), Permission: meta.ACLPermission(a.PermissionType)}))
 		}
 	}
 	return rows, nil
@@ -327,7 +329,9 @@ func (f *aclFlags) combinations(resources []resourcePattern, ops []meta.ACLOpera
 			for _, user := range users {
 				for _, op := range ops {
 					for _, host := range hosts {
-						acls = append(acls, meta.ACL{Resource: r.on, Pattern: r.pattern, Name: *r.name, Principal: principal(user), Host: host, Operation: op, Permission: permission})
+						acls = append(acls, meta.ACL{
+							Resource: r.on, Pattern: r.pattern, Name: *r.name, Principal: principal(user), Host: host, Operation: op, Permission: permission,
+						})
 					}
 				}
 			}

@@ -189,7 +189,8 @@ func listQuotas(ctx context.Context, cl *client.Cluster, entity map[string]*stri
 		rows = append(rows, row)
 	}
 	slices.SortFunc(rows, func(a, b quotaRow) int {
-		return slices.Compare([]string{nameOrDash(a.User), nameOrDash(a.ClientID), nameOrDash(a.IP)}, []string{nameOrDash(b.User), nameOrDash(b.ClientID), nameOrDash(b.IP)})
+		return slices.Compare([]string{nameOrDash(a.User), nameOrDash(a.ClientID), nameOrDash(a.IP)},
+			[]string{nameOrDash(b.User), nameOrDash(b.ClientID), nameOrDash(b.IP)})
 	})
 	return rows, nil
 }
@@ -299,7 +300,9 @@ func newQuotaRemove() *cobra.Command {
 
 // alterQuotas changes the quotas of an entity and prints the old and new values. Without ops it
 // removes all quotas.
-func alterQuotas(ctx context.Context, flags *connect.Flags, entity map[string]*string, ops []kmsg.AlterClientQuotasRequestEntryOp, schema, output string) error {
+func alterQuotas(
+	ctx context.Context, flags *connect.Flags, entity map[string]*string, ops []kmsg.AlterClientQuotasRequestEntryOp, schema, output string,
+) error {
 	cl, err := flags.Dial(ctx)
 	if err != nil {
 		return err

@@ -64,7 +64,8 @@ records that the backup has. The backup keeps them until a call has --accept-los
 		}
 		defer source.Close()
 		bar := newProgress("copied")
-		o := backup.Options{Source: source, Connect: flags.Secured.Connect, Timeout: flags.Timeout, Dir: args[0], Authority: key, AcceptLoss: *acceptLoss, Note: bar.note, Copied: bar.add}
+		o := backup.Options{Source: source, Connect: flags.Secured.Connect, Timeout: flags.Timeout, Dir: args[0],
+			Authority: key, AcceptLoss: *acceptLoss, Note: bar.note, Copied: bar.add}
 		if c.Flags().Changed("keep-deleted") {
 			o.KeepDeleted = &keepDeleted
 		}
@@ -115,7 +116,8 @@ func addAuthority(c *cobra.Command, help string) (read func() ([]byte, error)) {
 		}
 		key, err := textfile.Read(*path)
 		if err != nil {
-			return nil, cli.NewFailure(cli.ExitUsage, "authority", "--authority: "+err.Error(), "the file is millrace-secure-authority.pem in the data directory of the cluster's first node")
+			return nil, cli.NewFailure(cli.ExitUsage, "authority", "--authority: "+err.Error(),
+				"the file is millrace-secure-authority.pem in the data directory of the cluster's first node")
 		}
 		return []byte(key), nil
 	}
@@ -136,7 +138,8 @@ func report(s *backup.Summary, output, headline string) error {
 		return cli.NewFailure(cli.ExitDamaged, "damaged", "the backup has "+cli.Counted(len(s.Damaged), "damaged file"),
 			"take these files from another copy of the backup; or delete them and call millrace backup, which copies their partitions again")
 	case len(s.Lost) > 0:
-		return cli.NewFailure(cli.ExitUnhealthy, "incomplete", "the cluster has lost records of "+cli.Counted(len(s.Lost), "partition")+"; the backup may have their last copy",
+		return cli.NewFailure(cli.ExitUnhealthy,
+			"incomplete", "the cluster has lost records of "+cli.Counted(len(s.Lost), "partition")+"; the backup may have their last copy",
 			"restore the backup to another directory, or copy it with cp -al; then call millrace backup with --accept-loss")
 	case !s.Complete:
 		return cli.NewFailure(cli.ExitUnhealthy, "incomplete", "the backup is not complete; it can be restored with the records that it has",
@@ -158,7 +161,8 @@ func describe(s *backup.Summary) []string {
 	lines := []string{
 		"  moment    " + moment + s.Moment.Format("2006-01-02T15:04:05.000Z07:00"),
 		fmt.Sprintf("  cluster   %s, node ids %s", s.ClusterID, text.Ranges(s.Nodes)),
-		fmt.Sprintf("  records   %s in %s with %s, and the offsets of all groups", cli.SizeOf(s.Bytes), cli.Counted(s.Topics, "topic"), cli.Counted(s.Partitions, "partition")),
+		fmt.Sprintf("  records   %s in %s with %s, and the offsets of all groups",
+			cli.SizeOf(s.Bytes), cli.Counted(s.Topics, "topic"), cli.Counted(s.Partitions, "partition")),
 		"  access    " + access,
 		"  lacks     the configuration files of the nodes, and the files that they name",
 	}

@@ -43,7 +43,8 @@ is above the restored records is lowered to their end. Start the nodes with the 
 	keepAll := c.Flags().Bool("keep-all", false, "turn off the retention of all topics, to read an old backup; use it for all nodes or for none")
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, KeepAll: *keepAll, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, KeepAll: *keepAll,
+			Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 		if c.Flags().Changed("node") {
 			o.Node = *node
 		}
@@ -67,7 +68,8 @@ is above the restored records is lowered to their end. Start the nodes with the 
 		if *output == "json" {
 			return cli.PrintJSON(os.Stdout, r)
 		}
-		headline := fmt.Sprintf("restored node %d to %s: %s, %s; new cluster id %s", r.NodeID, r.DataDir, cli.Counted(r.Partitions, "partition"), cli.SizeOf(r.Bytes), r.ClusterID)
+		headline := fmt.Sprintf("restored node %d to %s: %s, %s; new cluster id %s",
+			r.NodeID, r.DataDir, cli.Counted(r.Partitions, "partition"), cli.SizeOf(r.Bytes), r.ClusterID)
 		return printLines(slices.Concat([]string{headline}, describe(r.Backup), changes(r, *keepAll), nextSteps(r)))
 	}
 	return c
@@ -80,14 +82,17 @@ func changes(r *backup.Restored, keepAll bool) (lines []string) {
 		if l.Share {
 			kind = "share group"
 		}
-		lines = append(lines, fmt.Sprintf("the offset of %s %s in %s-%d from %d to %d, where the restored records end", kind, l.Group, l.Topic, l.Partition, l.From, l.To))
+		lines = append(lines,
+			fmt.Sprintf("the offset of %s %s in %s-%d from %d to %d, where the restored records end", kind, l.Group, l.Topic, l.Partition, l.From, l.To))
 	}
 	lines = listed("  lowered   ", lines)
 	for _, name := range slices.Sorted(maps.Keys(r.Settings.Topics)) {
 		lines = append(lines, fmt.Sprintf("  set       %s=%s of the old nodes, on the topics without their own value", name, r.Settings.Topics[name]))
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Settings.Cluster)) {
-		lines = append(lines, fmt.Sprintf("  set       %s=%s for all brokers, because the backup lacks the settings of the old nodes; millrace config set brokers changes it", name, r.Settings.Cluster[name]))
+		lines = append(lines,
+			fmt.Sprintf("  set       %s=%s for all brokers, because the backup lacks the settings of the old nodes; millrace config set brokers changes it",
+				name, r.Settings.Cluster[name]))
 	}
 	if slices.Contains(r.Settings.Start, "log.cleaner.enable=false") {
 		lines = append(lines, "  note      log.cleaner.enable=false keeps the old values in compacted topics; leave it out when they may be removed")
@@ -96,7 +101,9 @@ func changes(r *backup.Restored, keepAll bool) (lines []string) {
 		return append(lines, "  set       retention.ms=-1 and retention.bytes=-1 on all topics")
 	}
 	if days := int(time.Since(r.Backup.Moment).Hours() / 24); days > 0 {
-		lines = append(lines, fmt.Sprintf("  note      the backup is %s old; retention deletes expired records 30 s after the start, unless you restore with --keep-all", cli.Counted(days, "day")))
+		lines = append(lines,
+			fmt.Sprintf("  note      the backup is %s old; retention deletes expired records 30 s after the start, unless you restore with --keep-all",
+				cli.Counted(days, "day")))
 	}
 	return lines
 }
@@ -121,7 +128,8 @@ func nextSteps(r *backup.Restored) (lines []string) {
 		command += " -o controller.quorum.voters=" + strings.Join(voters, ",")
 		lines = append(lines, fmt.Sprintf("  next      restore each of the nodes %s from this backup, and start all of them", text.Ranges(r.Nodes)))
 		if r.Backup.Secure && !r.Backup.Authority {
-			lines = append(lines, "  next      without --secrets, start one node first, and copy its new millrace-secure-authority.pem to the other data directories")
+			lines = append(lines,
+				"  next      without --secrets, start one node first, and copy its new millrace-secure-authority.pem to the other data directories")
 		}
 	}
 	if r.Backup.Secure && !r.Backup.Authority {

@@ -122,7 +122,8 @@ The exit code is 0 if there is a verdict, which can be "no difference". It is 3 
 			err = benchrun.WriteReport(*html, report.Document{Comparisons: []*trial.Comparison{result}})
 		}
 		if err == nil && !result.Sound() {
-			err = cli.NewFailure(cli.ExitUnsound, "unsound", "too few valid blocks for a verdict", "use more --blocks, a lower --rate, or a machine without other load")
+			err = cli.NewFailure(cli.ExitUnsound, "unsound", "too few valid blocks for a verdict",
+				"use more --blocks, a lower --rate, or a machine without other load")
 		}
 		return err
 	}

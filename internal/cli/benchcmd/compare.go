@@ -113,7 +113,8 @@ func outcome(judged []trial.Judged) error {
 	}
 	switch {
 	case len(failed) > 0:
-		return cli.NewFailure(cli.ExitUnhealthy, "not_met", strconv.Itoa(len(failed))+" of "+cli.Counted(len(judged), "demand")+" failed: "+strings.Join(failed, "\n  "), "")
+		return cli.NewFailure(cli.ExitUnhealthy,
+			"not_met", strconv.Itoa(len(failed))+" of "+cli.Counted(len(judged), "demand")+" failed: "+strings.Join(failed, "\n  "), "")
 	case len(undecided) > 0:
 		return cli.NewFailure(cli.ExitUnsound, "undecided", "the results are not sufficient: "+strings.Join(undecided, "\n  "), "")
 	}

@@ -26,7 +26,8 @@ func locate(ctx context.Context, f *connect.Flags, t *bench.Target) error {
 	defer cl.Close()
 	for _, url := range t.Metrics {
 		if _, err := host.Scrape(ctx, url); err != nil {
-			return cli.NewFailure(cli.ExitFailed, "no_metrics", "--"+err.Error(), "give the URL of metrics in the format of Prometheus, such as http://HOST:9644/metrics")
+			return cli.NewFailure(cli.ExitFailed, "no_metrics", "--"+err.Error(),
+				"give the URL of metrics in the format of Prometheus, such as http://HOST:9644/metrics")
 		}
 	}
 	all, err := client.RetryUntilReady(ctx, cl, func() (kadm.BrokerDetails, error) { return cl.ListBrokers(ctx) })
@@ -54,7 +55,8 @@ func locate(ctx context.Context, f *connect.Flags, t *bench.Target) error {
 	}
 	switch n := len(t.Addresses); {
 	case n == 0:
-		cli.Tell("note: found no process of %s on this machine, so the resource usage of the broker is not measured; --metrics URL reads it from its metrics", t.Brokers[0])
+		cli.Tell("note: found no process of %s on this machine, so the resource usage of the broker is not measured; --metrics URL reads it from its metrics",
+			t.Brokers[0])
 	case n < len(all):
 		cli.Tell("note: the resource usage of %d of %d brokers is measured; --metrics URL for each broker reads it from their metrics", n, len(all))
 	}

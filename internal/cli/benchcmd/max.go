@@ -129,7 +129,8 @@ func repeating(c *cobra.Command, r *bench.Result, running bool) []string {
 	}
 	for _, word := range asTyped(c, nil)[len(strings.Fields(c.CommandPath())):] {
 		name, _, _ := strings.Cut(strings.TrimPrefix(word, "--"), "=")
-		if group := c.Flags().Lookup(name).Annotations[cli.FlagGroupAnnotation]; slices.Contains(kept, name) || name == "driver" || slices.Contains(group, cli.SecurityFlagGroup) {
+		if group := c.Flags().Lookup(name).Annotations[cli.FlagGroupAnnotation]; slices.Contains(kept, name) ||
+			name == "driver" || slices.Contains(group, cli.SecurityFlagGroup) {
 			line = append(line, word)
 		}
 	}

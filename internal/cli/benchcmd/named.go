@@ -28,7 +28,8 @@ type namedTargets struct {
 
 func addNamedTargets(c *cobra.Command) *namedTargets {
 	t := &namedTargets{client: &connect.Flags{}, ours: map[string]bool{}}
-	c.Flags().StringArrayVar(&t.metrics, "metrics", nil, "`NAME=URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; repeatable")
+	c.Flags().StringArrayVar(&t.metrics, "metrics", nil,
+		"`NAME=URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; repeatable")
 	cli.CompleteNoFiles(c, "metrics")
 	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first response")
 	c.Flags().StringVar(&t.durability, "durability", "", "durability of the topics on every target: os (page cache) or fsync (default: that of each target)")

@@ -44,7 +44,8 @@ func (p place) put(t *bench.Target) (undo func(), err error) {
 		}
 	}
 	if len(p.server) > 0 && len(t.Pids) == 0 {
-		return undo, cli.NewFailure(cli.ExitUsage, "usage", "--server-cpus: found no process of the broker on this machine", "set one with --pid, if the command has this flag")
+		return undo, cli.NewFailure(cli.ExitUsage, "usage", "--server-cpus: found no process of the broker on this machine",
+			"set one with --pid, if the command has this flag")
 	}
 	for _, pid := range t.Pids {
 		u, err := launch.Pin(pid, p.server)

@@ -86,7 +86,9 @@ and bench merge adds their results.`,
 		if run, err := w.Begin(spec, *out.output); !run {
 			return err
 		}
-		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Keep: *keep, Secured: &target.client.Secured, Notes: w.Notes, Shard: w.Shard, StartAt: startAt}
+		runner := benchrun.Runner{
+			Live: *live, Command: asTyped(c, args), Keep: *keep, Secured: &target.client.Secured, Notes: w.Notes, Shard: w.Shard, StartAt: startAt,
+		}
 		run := w.WithRoom(runOf(&runner, warm))
 		if w.Rate.Highest {
 			run = trial.Sustaining(run, runner.Step)

@@ -45,13 +45,16 @@ lost, reordered or changed, and 4 if a workload has no valid result.`,
 	var f suiteFlags
 	end := cli.BeginFlagGroup(c, "Suite")
 	c.Flags().StringArrayVar(&f.cells, "cell", nil, "run only this workload of the suite; repeatable")
-	c.Flags().IntVar(&f.suite.Blocks, "blocks", 0, "repetitions of each workload; with several targets each repetition has two runs (default 1; 2 with several targets)")
+	c.Flags().IntVar(&f.suite.Blocks, "blocks", 0,
+		"repetitions of each workload; with several targets each repetition has two runs (default 1; 2 with several targets)")
 	c.Flags().IntVar(&f.suite.Again, "again", 4, "most repeats of disturbed or invalid runs of a workload; -1 for none")
 	cli.AddDuration(c, &f.suite.Settle, "settle", time.Second, "pause before each run")
 	c.Flags().BoolVar(&f.suite.Warm, "warm", false, "warm up the brokers first, for a JVM: at least a minute, and until the CPU time of a request is stable")
-	c.Flags().StringArrayVar(&f.targets, "target", nil, "a running broker, NAME=HOST:PORT; repeatable; of the targets floor/VARIANT each workload uses the best")
+	c.Flags().StringArrayVar(&f.targets, "target", nil,
+		"a running broker, NAME=HOST:PORT; repeatable; of the targets floor/VARIANT each workload uses the best")
 	c.Flags().BoolVar(&f.floor, "floor", false, "also compare with all variants of bench floor")
-	c.Flags().StringArrayVar(&f.starts, "start", nil, "NAME=COMMAND that starts the target in the foreground, with {dir} and {port} in it; needed by workloads that start brokers")
+	c.Flags().StringArrayVar(&f.starts, "start", nil,
+		"NAME=COMMAND that starts the target in the foreground, with {dir} and {port} in it; needed by workloads that start brokers")
 	end()
 	f.own = addTargetFlags(c)
 	end = cli.BeginFlagGroup(c, workloadflags.GroupResult)

@@ -151,7 +151,8 @@ func printSwept(w io.Writer, s *trial.Swept) error {
 	slices.SortStableFunc(points, func(a, b trial.Point) int { return cmp.Compare(a.Rate, b.Rate) })
 	for _, p := range points {
 		r := p.Result
-		row := []string{cli.Thousands(int64(p.Rate + 0.5)), cli.Thousands(int64(r.Load.Achieved + 0.5)), fmt.Sprintf("%.1f", r.Load.MegabytesASecond), "-", "-", "-", "-", "-", "no", p.Why}
+		row := []string{cli.Thousands(int64(p.Rate + 0.5)), cli.Thousands(int64(r.Load.Achieved + 0.5)),
+			fmt.Sprintf("%.1f", r.Load.MegabytesASecond), "-", "-", "-", "-", "-", "no", p.Why}
 		d := r.Latency[bench.LatencyEndToEnd]
 		if d == nil || d.Count == 0 {
 			d = r.Latency[bench.LatencyProduce]
@@ -185,7 +186,8 @@ func printSwept(w io.Writer, s *trial.Swept) error {
 func sweptOutcome(s *trial.Swept, listed bool) error {
 	switch {
 	case s.Bounded == "generator" || s.Bounded == "disturbance", listed && slices.ContainsFunc(s.Curve(), func(p trial.Point) bool { return p.Vain }):
-		return cli.NewFailure(cli.ExitUnsound, "unsound", "not every rate has a valid result: "+s.Words, "use fewer or larger requests, more processors for the generator, or a machine without other load")
+		return cli.NewFailure(cli.ExitUnsound, "unsound", "not every rate has a valid result: "+s.Words,
+			"use fewer or larger requests, more processors for the generator, or a machine without other load")
 	case s.Highest == 0:
 		return cli.NewFailure(cli.ExitUnhealthy, "not_met", s.Words, "begin with a lower --rate, or relax the --slo")
 	}

@@ -38,7 +38,8 @@ func addTargetFlags(c *cobra.Command) *targetFlags {
 	t.client.BrokersFlag = connect.AddBrokers(c, &t.client.Brokers, nil, "a running broker, HOST:PORT,HOST:PORT (default: start a temporary broker)")
 	cli.AddDuration(c, &t.client.Timeout, "timeout", 15*time.Second, "longest wait for the first response")
 	f.IntSliceVar(&t.pids, "pid", nil, "processes of the broker, to measure their resource usage (default: found by its port on this machine)")
-	f.StringArrayVar(&t.metrics, "metrics", nil, "`URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; one for each broker, as NAME=URL with named brokers")
+	f.StringArrayVar(&t.metrics, "metrics", nil,
+		"`URL` with the Prometheus metrics of a broker on another machine, for its CPU time and memory; one for each broker, as NAME=URL with named brokers")
 	cli.CompleteNoFiles(c, "metrics")
 	f.StringVar(&t.durability, "durability", "fsync", "millrace.durability of the temporary broker: fsync, replicated or os")
 	f.StringVar(&t.dataDir, "data-dir", "", "parent of the temporary broker's data directory (default: the directory for temporary files)")
@@ -77,7 +78,9 @@ func (t *targetFlags) with(c *cobra.Command, f func(context.Context, bench.Targe
 	}
 	for _, flag := range ownOnly {
 		if c.Flags().Changed(flag) {
-			return cli.Usage(c, fmt.Errorf("--%s applies to a temporary broker and cannot be used with -b; to set the durability of topics, use -c millrace.durability=os", flag))
+			return cli.Usage(c,
+				fmt.Errorf("--%s applies to a temporary broker and cannot be used with -b; to set the durability of topics, use -c millrace.durability=os",
+					flag))
 		}
 	}
 	if fromEnvironment(t.client.Brokers) {
@@ -134,8 +137,9 @@ func (t *targetFlags) withOwn(c *cobra.Command, where place, f func(context.Cont
 	if t.three {
 		return t.withThree(c, where, f)
 	}
-	o := launch.Options{Name: "bench", Parent: t.dataDir, CPUs: where.server, Args: []string{"server", "-o", "millrace.durability=" + t.durability, "-o", "log.segment.delete.delay.ms=500",
-		"-o", "log.retention.check.interval.ms=5000"}}
+	o := launch.Options{Name: "bench", Parent: t.dataDir, CPUs: where.server,
+		Args: []string{"server", "-o", "millrace.durability=" + t.durability, "-o", "log.segment.delete.delay.ms=500",
+			"-o", "log.retention.check.interval.ms=5000"}}
 	return launch.WithBroker(c.Context(), o, func(ctx context.Context, own *launch.Broker) error {
 		return f(ctx, own.Target(benchrun.TemporaryBrokerName))
 	})
@@ -145,7 +149,8 @@ func (t *targetFlags) withOwn(c *cobra.Command, where place, f func(context.Cont
 func (t *targetFlags) withThree(c *cobra.Command, where place, f func(context.Context, bench.Target) error) (err error) {
 	// If the reader of the output ends, this process must still stop the brokers.
 	signal.Ignore(syscall.SIGPIPE)
-	own, err := launch.StartCluster(c.Context(), launch.Options{Name: "bench", Parent: t.dataDir, CPUs: where.server, Args: []string{"millrace.durability=" + t.durability, "log.segment.delete.delay.ms=500"}}, false)
+	own, err := launch.StartCluster(c.Context(), launch.Options{Name: "bench", Parent: t.dataDir, CPUs: where.server,
+		Args: []string{"millrace.durability=" + t.durability, "log.segment.delete.delay.ms=500"}}, false)
 	if own != nil {
 		before := cli.AtSecondSignal
 		cli.AtSecondSignal = func() { own.KillAndRemove(); before() }

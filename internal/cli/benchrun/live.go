@@ -51,7 +51,8 @@ func (v *liveView) render(l bench.Live, width int, coloured bool) []string {
 	if v.open {
 		asked = cli.Thousands(int64(s.Asked+0.5)) + "/s requested"
 	}
-	lines = append(lines, cli.Truncate(fmt.Sprintf("rate      %s, %s/s done, %.1f MB/s, backlog %s", asked, cli.Thousands(s.Acked), float64(s.Bytes)/1e6, cli.Thousands(s.Backlog)), width))
+	lines = append(lines, cli.Truncate(fmt.Sprintf("rate      %s, %s/s done, %.1f MB/s, backlog %s",
+		asked, cli.Thousands(s.Acked), float64(s.Bytes)/1e6, cli.Thousands(s.Backlog)), width))
 	for _, row := range []struct {
 		name string
 		ms   map[string]float64

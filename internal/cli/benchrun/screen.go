@@ -27,7 +27,8 @@ const plainEvery = 5 * time.Second
 
 // AddLive adds the flag --live, whose value belongs in Runner.Live.
 func AddLive(c *cobra.Command) *string {
-	mode := c.Flags().String("live", "auto", "progress of the run; auto: a live view on a terminal, else plain; plain: one line every five seconds; off: none, which saves CPU time")
+	mode := c.Flags().String("live", "auto",
+		"progress of the run; auto: a live view on a terminal, else plain; plain: one line every five seconds; off: none, which saves CPU time")
 	cli.CompleteFlag(c, "live", cli.CompleteOneOf("auto", "plain", "off"))
 	return mode
 }

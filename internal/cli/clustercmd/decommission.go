@@ -113,14 +113,17 @@ func (f *planFlags) prepareDeparture(ctx context.Context, cl *client.Cluster, v 
 	if err != nil {
 		return nil, nil, err
 	}
-	d := &decommissionDocument{planDocument: planDocument{Schema: "millrace.cluster.decommission/v1", plan: p}, Node: id, Votes: v.votes(id), NewVoters: []int32{}}
+	d := &decommissionDocument{
+		planDocument: planDocument{Schema: "millrace.cluster.decommission/v1", plan: p}, Node: id, Votes: v.votes(id), NewVoters: []int32{},
+	}
 	if d.Votes {
 		d.NewVoters = client.EmptyIfNil(v.successors(id, v.candidates(ctx, cl, id)))
 		if err := v.checkRemoval(id, d.NewVoters); err != nil {
 			return nil, nil, err
 		}
 		if left := len(v.Voters) - 1 + len(d.NewVoters); left < 3 {
-			p.Notes = append(p.Notes, fmt.Sprintf("no observer can take the vote, so the metadata quorum will have %s and survive no failure", cli.Counted(left, "voter")))
+			p.Notes = append(p.Notes,
+				fmt.Sprintf("no observer can take the vote, so the metadata quorum will have %s and survive no failure", cli.Counted(left, "voter")))
 		}
 	}
 	if err := checkInternalTopics(ctx, cl, v.survey, id); err != nil {
@@ -151,7 +154,8 @@ func checkInternalTopics(ctx context.Context, cl *client.Cluster, s *survey.Clus
 		return clusterinfo.FindBlockedTopics(ctx, cl, s.Partitions, without(s.Running(), leaving), brokers, open)
 	})
 	if err != nil {
-		return cli.NoVerdict(fmt.Sprintf("it is unknown whether the internal topics can be created without node %d", leaving), client.Gap("the settings of the brokers", err))
+		return cli.NoVerdict(fmt.Sprintf("it is unknown whether the internal topics can be created without node %d", leaving),
+			client.Gap("the settings of the brokers", err))
 	}
 	if blocked == nil {
 		return nil
@@ -203,7 +207,8 @@ func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, v *vot
 	if err != nil {
 		failure := *cli.Explain(err)
 		if cordoned {
-			failure.Hint = strings.TrimPrefix(fmt.Sprintf("%s; node %d stays cordoned until millrace cluster decommission %[2]d ends or gets --cancel", failure.Hint, id), "; ")
+			failure.Hint = strings.TrimPrefix(fmt.Sprintf("%s; node %d stays cordoned until millrace cluster decommission %[2]d ends or gets --cancel",
+				failure.Hint, id), "; ")
 		}
 		return &failure
 	}
@@ -337,7 +342,8 @@ func unregister(ctx context.Context, cl *client.Cluster, id int32) error {
 	})
 	if errors.Is(err, kerr.InvalidRequest) {
 		return cli.NewFailure(cli.ExitFailed, "still_running", fmt.Sprintf("the controller does not unregister node %d: %v", id, err),
-			fmt.Sprintf("a node without a cordon, or with topics that this user cannot see, stays while it runs; if millrace cluster info shows a super user no replicas on node %d, stop it and run the command again", id))
+			fmt.Sprintf("a node without a cordon, or with topics that this user cannot see, stays while it runs; "+
+				"if millrace cluster info shows a super user no replicas on node %d, stop it and run the command again", id))
 	}
 	return err
 }

@@ -252,7 +252,8 @@ func reassign(ctx context.Context, cl *client.Cluster, moves []plannedMove, canc
 	}
 	for _, t := range response.Topics {
 		for _, p := range t.Partitions {
-			if err := client.CodeError(p.ErrorCode, p.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) && !errors.Is(err, kerr.NoReassignmentInProgress) {
+			if err := client.CodeError(p.ErrorCode, p.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) &&
+				!errors.Is(err, kerr.NoReassignmentInProgress) {
 				return fmt.Errorf("%s: %w", client.PartitionName{Topic: t.Topic, Partition: p.Partition}, err)
 			}
 		}

@@ -59,7 +59,8 @@ func alterDirs(ctx context.Context, cl *client.Cluster, id int32, moves []diskMo
 		for _, p := range t.Partitions {
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil && !errors.Is(err, kerr.ReplicaNotAvailable) && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 				f := cli.Explain(err)
-				return cli.NewFailure(f.Exit, f.Code, fmt.Sprintf("node %d cannot move %s to another disk: %s", id, client.PartitionName{Topic: t.Topic, Partition: p.Partition}, f.Message),
+				return cli.NewFailure(f.Exit, f.Code,
+					fmt.Sprintf("node %d cannot move %s to another disk: %s", id, client.PartitionName{Topic: t.Topic, Partition: p.Partition}, f.Message),
 					"the log of that node has the reason, such as a full disk")
 			}
 		}
@@ -115,7 +116,8 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 					continue
 				case future.Dir == m.To:
 				case requests[m] == mostRequests:
-					return cli.NewFailure(cli.ExitFailed, "disk_move", fmt.Sprintf("node %d gives up the move of %s to %s", id, m.PartitionName, m.To), "the log of that node has the reason")
+					return cli.NewFailure(cli.ExitFailed, "disk_move", fmt.Sprintf("node %d gives up the move of %s to %s", id, m.PartitionName, m.To),
+						"the log of that node has the reason")
 				default:
 					requests[m]++
 					due = append(due, m)

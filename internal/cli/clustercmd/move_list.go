@@ -31,7 +31,8 @@ func (f *moveFlags) showMoves(ctx context.Context, cl *client.Cluster, topics cl
 	}
 	rows := [][]string{{"TOPIC", "PARTITION", "REPLICAS", "ADDING", "REMOVING", "ISR"}}
 	for _, p := range list {
-		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), cli.JoinNumbers(p.Replicas), cli.NumbersOrDash(p.Adding), cli.NumbersOrDash(p.Removing), cli.NumbersOrDash(p.InSync)})
+		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), cli.JoinNumbers(p.Replicas),
+			cli.NumbersOrDash(p.Adding), cli.NumbersOrDash(p.Removing), cli.NumbersOrDash(p.InSync)})
 	}
 	return cli.PrintTable(os.Stdout, rows)
 }

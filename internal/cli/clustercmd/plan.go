@@ -83,7 +83,8 @@ func makePlan(s *survey.Cluster, leaving int32) (*plan, error) {
 	if few := (*balance.TooFewNodesError)(nil); errors.As(err, &few) {
 		name := client.PartitionName{Topic: few.Topic, Partition: few.Partition}
 		return nil, cli.NewFailure(cli.ExitFailed, "too_few_nodes",
-			fmt.Sprintf("%s has %s, and no other node can take the one of node %d: each has a replica already, is down or is cordoned", name, cli.Counted(few.Replicas, "replica"), leaving),
+			fmt.Sprintf("%s has %s, and no other node can take the one of node %d: each has a replica already, is down or is cordoned",
+				name, cli.Counted(few.Replicas, "replica"), leaving),
 			"add or start a node first, or give the topic fewer replicas with millrace cluster move")
 	}
 	if err != nil {

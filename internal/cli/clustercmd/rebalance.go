@@ -93,7 +93,8 @@ func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey
 		}
 	}
 	if name, n := lostReplica(s); n != nil {
-		return cli.NewFailure(cli.ExitFailed, "disk_failed", fmt.Sprintf("a log directory of node %d has failed with the replica of %s, and a plan for the whole cluster needs all replicas", n.ID, name),
+		return cli.NewFailure(cli.ExitFailed, "disk_failed",
+			fmt.Sprintf("a log directory of node %d has failed with the replica of %s, and a plan for the whole cluster needs all replicas", n.ID, name),
 			fmt.Sprintf("replace the disk and restart the node, or take it out with millrace cluster decommission %d", n.ID))
 	}
 	p, err := makePlan(s, noNode)
@@ -101,7 +102,8 @@ func (f *planFlags) rebalance(ctx context.Context, cl *client.Cluster, s *survey
 		return err
 	}
 	if offline := offlineCopies(s, p); len(offline) > 0 {
-		return cli.NewFailure(cli.ExitFailed, "offline", "partitions without a leader cannot be copied: "+client.FormatPartitions(offline), "millrace doctor --only cluster shows the cause")
+		return cli.NewFailure(cli.ExitFailed, "offline", "partitions without a leader cannot be copied: "+client.FormatPartitions(offline),
+			"millrace doctor --only cluster shows the cause")
 	}
 	e, err := f.throttle.newExecutor(ctx, cl, s, p)
 	if err != nil {
@@ -172,7 +174,8 @@ func unevenLeaders(all []client.PartitionState, preferred []client.PartitionName
 	if names == nil {
 		return nil
 	}
-	return cli.NewFailure(cli.ExitFailed, "leaders_uneven", "the replicas are in place, but the leaders are not balanced: the first replica does not lead "+client.FormatPartitions(names),
+	return cli.NewFailure(cli.ExitFailed,
+		"leaders_uneven", "the replicas are in place, but the leaders are not balanced: the first replica does not lead "+client.FormatPartitions(names),
 		"millrace cluster move --leaders tries again and names the reason, such as a full disk or a replica that is not in sync")
 }
 

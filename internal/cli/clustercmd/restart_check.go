@@ -117,7 +117,8 @@ func (d *stopEffects) mayPassLater() bool {
 // effectsOfStop counts only intact replicas on nodes that respond. A node or a disk that has just
 // failed is still listed as in sync.
 func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least map[string]int) *stopEffects {
-	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.IsUp(id), Offline: []client.PartitionName{}, UnderMinISR: []client.PartitionName{}, DiskFull: []client.PartitionName{}}
+	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.IsUp(id), Offline: []client.PartitionName{},
+		UnderMinISR: []client.PartitionName{}, DiskFull: []client.PartitionName{}}
 	if running, down := v.others(id); v.votes(id) && 2*len(running) <= len(v.Voters) {
 		d.Quorum = fmt.Sprintf("the metadata quorum would lose its majority: %d of %s would run", len(running), cli.Counted(len(v.Voters), "voter"))
 		if d.fewVoters = len(v.Voters) < 3; len(down) > 0 {
@@ -169,10 +170,12 @@ func (d *stopEffects) finish(output string) (err error) {
 		reasons = append(reasons, fmt.Sprintf("%s would go offline (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.Offline)))
 	}
 	if n := len(d.UnderMinISR); n > 0 {
-		reasons = append(reasons, fmt.Sprintf("%s would refuse records with acks=all (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.UnderMinISR)))
+		reasons = append(reasons,
+			fmt.Sprintf("%s would refuse records with acks=all (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.UnderMinISR)))
 	}
 	if n := len(d.DiskFull); n > 0 {
-		reasons = append(reasons, fmt.Sprintf("%s would have only replicas on full disks (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.DiskFull)))
+		reasons = append(reasons,
+			fmt.Sprintf("%s would have only replicas on full disks (%s)", cli.Counted(n, "partition"), client.FormatPartitions(d.DiskFull)))
 	}
 	if d.unseen != nil {
 		reasons = append(reasons, d.unseen.Error())

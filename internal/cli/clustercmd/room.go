@@ -27,7 +27,8 @@ func (p *plan) fit(s *survey.Cluster, nodes []balance.Node, before, after []bala
 	switch {
 	case len(misfits) == 0:
 	case leaving != noNode:
-		return cli.NewFailure(cli.ExitFailed, "no_room", describeMisfit(misfits[0])+", and no other node can take it", "free some space, or add a node or a larger disk")
+		return cli.NewFailure(cli.ExitFailed, "no_room", describeMisfit(misfits[0])+", and no other node can take it",
+			"free some space, or add a node or a larger disk")
 	default:
 		p.Notes = append(p.Notes, fmt.Sprintf("the plan leaves out %s for lack of room", cli.Counted(len(misfits), "move")))
 		p.noRoom = cli.NewFailure(cli.ExitFailed, "no_room", "the cluster does not get balanced: "+describeMisfit(misfits[0]),
@@ -58,7 +59,8 @@ func checkShares(s *survey.Cluster, before, after []balance.Partition) error {
 	}
 	for _, n := range s.Nodes {
 		if n.Room >= 0 && more[n.ID] > n.Room {
-			return cli.NewFailure(cli.ExitFailed, "no_room", fmt.Sprintf("node %d would get %s more, but has room for %s", n.ID, cli.SizeOf(more[n.ID]), cli.SizeOf(n.Room)), roomRemedy(n.ID))
+			return cli.NewFailure(cli.ExitFailed,
+				"no_room", fmt.Sprintf("node %d would get %s more, but has room for %s", n.ID, cli.SizeOf(more[n.ID]), cli.SizeOf(n.Room)), roomRemedy(n.ID))
 		}
 	}
 	return nil

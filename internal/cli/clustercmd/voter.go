@@ -24,9 +24,11 @@ func newVoter() *cobra.Command {
   millrace cluster voter remove 2`,
 	})
 	c.AddCommand(newVoterList(),
-		newVoterChange("add", "Give a vote to a running node", `The node must run as an observer. It gets the vote when it has caught up with the metadata log. Three or five voters are best: an
+		newVoterChange("add", "Give a vote to a running node",
+			`The node must run as an observer. It gets the vote when it has caught up with the metadata log. Three or five voters are best: an
 even number survives no more failures than the odd number below it.`, giveVote),
-		newVoterChange("remove", "Take the vote from a node, which stays a broker", `The node may be dead. The command refuses if no majority of the other voters runs. To take the node out of the cluster, use millrace
+		newVoterChange("remove", "Take the vote from a node, which stays a broker",
+			`The node may be dead. The command refuses if no majority of the other voters runs. To take the node out of the cluster, use millrace
 cluster decommission.`, takeVote))
 	return c
 }
@@ -122,9 +124,11 @@ func giveVote(ctx context.Context, cl *client.Cluster, v *votes, id int32) error
 	case v.votes(id):
 		return nil
 	case n != nil && !n.Up:
-		return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and a voter that does not run weakens the quorum", id), "start the node first")
+		return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and a voter that does not run weakens the quorum", id),
+			"start the node first")
 	case n != nil && !mayVote(ctx, cl, id):
-		return cli.NewFailure(cli.ExitFailed, "not_a_controller", fmt.Sprintf("node %d does not have the controller role", id), "restart it with process.roles=broker,controller")
+		return cli.NewFailure(cli.ExitFailed, "not_a_controller", fmt.Sprintf("node %d does not have the controller role", id),
+			"restart it with process.roles=broker,controller")
 	}
 	return addVoter(ctx, cl, v.survey, id, noNode)
 }

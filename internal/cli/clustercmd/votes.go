@@ -77,10 +77,12 @@ func (v *votes) checkRemoval(id int32, successors []int32) error {
 	running, down := v.others(id)
 	switch running = append(running, successors...); {
 	case len(running)+len(down) == 0:
-		return cli.NewFailure(cli.ExitFailed, "would_lose_quorum", fmt.Sprintf("node %d is the only voter of the metadata quorum", id), "start another node, and give it a vote with millrace cluster voter add")
+		return cli.NewFailure(cli.ExitFailed, "would_lose_quorum", fmt.Sprintf("node %d is the only voter of the metadata quorum", id),
+			"start another node, and give it a vote with millrace cluster voter add")
 	case len(running) <= len(down):
 		return cli.NewFailure(cli.ExitFailed, "would_lose_quorum",
-			fmt.Sprintf("without node %d the metadata quorum would have no majority (other voters that run: %s; that are down: %s)", id, cli.NumbersOrDash(running), cli.JoinNumbers(down)),
+			fmt.Sprintf("without node %d the metadata quorum would have no majority (other voters that run: %s; that are down: %s)",
+				id, cli.NumbersOrDash(running), cli.JoinNumbers(down)),
 			fmt.Sprintf("start node %d, or take it out first with millrace cluster decommission %[1]d", down[0]))
 	}
 	return nil
@@ -138,10 +140,12 @@ func addVoter(ctx context.Context, cl *client.Cluster, s *survey.Cluster, id, le
 	}
 	m := v.member(id)
 	if m == nil {
-		return cli.NewFailure(cli.ExitFailed, "not_an_observer", fmt.Sprintf("node %d does not follow the metadata quorum", id), "start the node with the settings that name the voters")
+		return cli.NewFailure(cli.ExitFailed, "not_an_observer", fmt.Sprintf("node %d does not follow the metadata quorum", id),
+			"start the node with the settings that name the voters")
 	}
 	request := kmsg.NewPtrAddRaftVoterRequest()
-	request.ClusterID, request.VoterID, request.VoterDirectoryID, request.TimeoutMillis = &s.ClusterID, id, m.Directory, int32(min(cl.Timeout.Milliseconds()/2, 60_000))
+	request.ClusterID, request.VoterID, request.VoterDirectoryID, request.TimeoutMillis =
+		&s.ClusterID, id, m.Directory, int32(min(cl.Timeout.Milliseconds()/2, 60_000))
 	return askOther(ctx, cl, leaving, func(ctx context.Context, broker kmsg.Requestor) error {
 		response, err := request.RequestWith(ctx, broker)
 		if err != nil || response.ErrorCode == kerr.DuplicateVoter.Code {

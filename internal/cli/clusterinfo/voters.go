@@ -106,7 +106,8 @@ func voterProblems(q *client.QuorumState, brokers []int32, configured map[int32]
 	nodes := slices.Concat(brokers, voters)
 	slices.Sort(nodes)
 	if count := len(slices.Compact(nodes)); len(voters) < 3 && count > 1 {
-		p := VoterProblem{Text: fmt.Sprintf("the metadata quorum survives no failure of a voter: it has %d (%s), and needs 3", len(voters), cli.JoinNumbers(voters)), Fix: add}
+		p := VoterProblem{Text: fmt.Sprintf("the metadata quorum survives no failure of a voter: it has %d (%s), and needs 3",
+			len(voters), cli.JoinNumbers(voters)), Fix: add}
 		if p.harmless = count < 3; p.harmless {
 			p.Fix = "add a third node, and " + add
 		}

@@ -124,7 +124,8 @@ func findSetting(r client.Resource, settings []client.Setting, name string) (*cl
 		}
 		names = append(names, s.Name)
 	}
-	return nil, cli.NewFailure(cli.ExitFailed, "unknown_setting", fmt.Sprintf("setting %[2]q of %[1]s does not exist", r, name), cli.DidYouMean(name, names, fmt.Sprintf("millrace config get %s --all shows all settings", r)))
+	return nil, cli.NewFailure(cli.ExitFailed, "unknown_setting", fmt.Sprintf("setting %[2]q of %[1]s does not exist", r, name),
+		cli.DidYouMean(name, names, fmt.Sprintf("millrace config get %s --all shows all settings", r)))
 }
 
 const resourceHelp = `RESOURCE is topic/NAME, broker/ID, brokers (the defaults for all brokers), group/NAME, client-metrics/NAME or broker-logger/ID.`

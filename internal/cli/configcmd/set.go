@@ -137,7 +137,9 @@ made or none. With --dry-run the broker only validates the changes. Settings tha
 }
 
 // alterAndPrint changes the settings of resources and prints the old and new values.
-func alterAndPrint(ctx context.Context, cl *client.Cluster, schema string, resources []client.Resource, changes []alteration, dryRun bool, output string) error {
+func alterAndPrint(
+	ctx context.Context, cl *client.Cluster, schema string, resources []client.Resource, changes []alteration, dryRun bool, output string,
+) error {
 	document := resourceChanges{Schema: schema, Applied: !dryRun, Resources: []resourceChange{}}
 	var failed *cli.Failure
 	for _, r := range resources {
@@ -178,7 +180,8 @@ func (d resourceChanges) print() error {
 			continue
 		}
 		for _, c := range r.Changes {
-			if _, err := fmt.Printf("%s%s: %s %s -> %s\n", would, r.Resource, c.Name, client.DisplayValue(c.Before, c.Sensitive), client.DisplayValue(c.After, c.Sensitive)); err != nil {
+			if _, err := fmt.Printf("%s%s: %s %s -> %s\n",
+				would, r.Resource, c.Name, client.DisplayValue(c.Before, c.Sensitive), client.DisplayValue(c.After, c.Sensitive)); err != nil {
 				return err
 			}
 		}

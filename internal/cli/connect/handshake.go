@@ -35,11 +35,14 @@ func explainHandshake(ctx context.Context, s *client.Security, brokers []string,
 	var record tls.RecordHeaderError
 	switch {
 	case kafka == kerr.SaslAuthenticationFailed && s.Mechanism == sasl.OAuthBearer:
-		return cli.NewFailure(cli.ExitDenied, "login_refused", "the broker refused the token", "check that it has not expired, and that its issuer and audience are those of sasl.oauthbearer.expected.*; the log of the broker has the reason")
+		return cli.NewFailure(cli.ExitDenied, "login_refused", "the broker refused the token",
+			"check that it has not expired, and that its issuer and audience are those of sasl.oauthbearer.expected.*; the log of the broker has the reason")
 	case kafka == kerr.SaslAuthenticationFailed:
-		return cli.NewFailure(cli.ExitDenied, "login_refused", fmt.Sprintf("the broker refused the login of user %q: the user does not exist, or the password is wrong", s.User),
+		return cli.NewFailure(cli.ExitDenied,
+			"login_refused", fmt.Sprintf("the broker refused the login of user %q: the user does not exist, or the password is wrong", s.User),
 			"check --sasl-user and the password; millrace user list shows the users with SCRAM")
-	case kafka != kerr.UnsupportedSaslMechanism && kafka != kerr.IllegalSaslState && !errors.As(err, &early) && !errors.As(err, &record) && !errors.Is(err, io.EOF) && !strings.Contains(err.Error(), "invalid response size"):
+	case kafka != kerr.UnsupportedSaslMechanism && kafka != kerr.IllegalSaslState && !errors.As(err, &early) && !errors.As(err, &record) &&
+		!errors.Is(err, io.EOF) && !strings.Contains(err.Error(), "invalid response size"):
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)

@@ -157,14 +157,16 @@ func (m *clusterDemo) begin(ctx context.Context) (err error) {
 	if err = errors.Join(err, created.Err); err != nil {
 		return fmt.Errorf("topic %s: %w", ordersTopic, err)
 	}
-	if err := waitUntil(ctx, "wait for the leaders and replicas of the topic", func() (bool, error) { _, ok, err := m.leaders(ctx); return ok, err }); err != nil {
+	if err := waitUntil(ctx, "wait for the leaders and replicas of the topic",
+		func() (bool, error) { _, ok, err := m.leaders(ctx); return ok, err }); err != nil {
 		return err
 	}
 	leaders, _, err := m.leaders(ctx)
 	if err != nil {
 		return err
 	}
-	m.story.tell("topic %s: %d partitions with 3 replicas each, leaders %s; acks=all with min.insync.replicas=2, %s", ordersTopic, ordersPartitions, cli.JoinNumbers(leaders), m.flags.durability)
+	m.story.tell("topic %s: %d partitions with 3 replicas each, leaders %s; acks=all with min.insync.replicas=2, %s",
+		ordersTopic, ordersPartitions, cli.JoinNumbers(leaders), m.flags.durability)
 	m.story.tell("an idempotent producer sends %s orders a second of %d customers; the key is the customer", cli.ShortNumber(m.flags.rate), ordersCustomers)
 	return nil
 }
@@ -263,7 +265,8 @@ func (m *clusterDemo) brokerDies(ctx context.Context) error {
 		}); err != nil {
 			return err
 		}
-		m.story.tell("leader of partition %d: %d -> %d after %s; next order acknowledged after %s", move.Partition, move.From, move.To, ms(move.After), ms(move.Acknowledged))
+		m.story.tell("leader of partition %d: %d -> %d after %s; next order acknowledged after %s",
+			move.Partition, move.From, move.To, ms(move.After), ms(move.Acknowledged))
 	}
 	return nil
 }
@@ -339,7 +342,8 @@ func (m *clusterDemo) brokerReturns(ctx context.Context) error {
 		return err
 	}
 	m.d.Return.Ready = time.Since(begin)
-	if err := waitUntil(ctx, fmt.Sprintf("wait until the replicas of broker %d are in sync", id), func() (bool, error) { _, ok, err := m.leaders(ctx); return ok, err }); err != nil {
+	if err := waitUntil(ctx, fmt.Sprintf("wait until the replicas of broker %d are in sync", id),
+		func() (bool, error) { _, ok, err := m.leaders(ctx); return ok, err }); err != nil {
 		return err
 	}
 	m.d.Return.InSync = time.Since(begin)

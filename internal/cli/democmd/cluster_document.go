@@ -82,13 +82,16 @@ func (d *demoClusterDocument) print(w io.Writer) error {
 	o := &d.Orders
 	const indent = 9
 	width := cli.TerminalWidth(os.Stdout)
-	if _, err := fmt.Fprintln(w, cli.Fit(fmt.Sprintf("\norders   %s sent, %s acknowledged, %s in the topic; the longest wait for an acknowledgement was %s\n", cli.Thousands(o.Sent), cli.Thousands(o.Acknowledged),
-		cli.Thousands(o.InTopic), ms(o.Longest)), width, indent)); err != nil {
+	if _, err := fmt.Fprintln(w,
+		cli.Fit(fmt.Sprintf("\norders   %s sent, %s acknowledged, %s in the topic; the longest wait for an acknowledgement was %s\n",
+			cli.Thousands(o.Sent), cli.Thousands(o.Acknowledged),
+			cli.Thousands(o.InTopic), ms(o.Longest)), width, indent)); err != nil {
 		return err
 	}
 	rows := [][]string{{"GROUP", "MEMBERS", "PROCESSED", "REDELIVERED", "LOST", "DUPLICATE OR OUT OF ORDER"}}
 	for _, g := range d.Groups {
-		rows = append(rows, []string{g.Group, fmt.Sprint(len(g.Members)), cli.Thousands(g.Processed), cli.Thousands(g.Again), cli.Thousands(g.Lost + g.Unreadable), cli.Thousands(g.Twice)})
+		rows = append(rows, []string{g.Group, fmt.Sprint(len(g.Members)), cli.Thousands(g.Processed),
+			cli.Thousands(g.Again), cli.Thousands(g.Lost + g.Unreadable), cli.Thousands(g.Twice)})
 	}
 	if err := cli.PrintTable(w, rows); err != nil {
 		return err

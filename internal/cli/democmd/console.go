@@ -53,7 +53,8 @@ type visitorRequest struct {
 func (m *clusterDemo) serveConsole(ctx context.Context) error {
 	listener, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", m.flags.port))
 	if err != nil {
-		return cli.NewFailure(cli.ExitFailed, "port_in_use", "the console cannot listen: "+err.Error(), "use another port with --port N; --port 0 chooses a free port")
+		return cli.NewFailure(cli.ExitFailed, "port_in_use", "the console cannot listen: "+err.Error(),
+			"use another port with --port N; --port 0 chooses a free port")
 	}
 	defer listener.Close()
 	if err := m.begin(ctx); err != nil {

@@ -162,7 +162,8 @@ func (f *demoFlags) run(ctx context.Context) (err error) {
 		err = f.report(d.Latency)
 	}
 	if err == nil && !d.Verified.Intact() {
-		err = cli.NewFailure(cli.ExitUnhealthy, "verification", "the verification failed: "+d.Verified.String()+"\n  "+strings.Join(d.Verified.Examples, "\n  "), "")
+		err = cli.NewFailure(cli.ExitUnhealthy,
+			"verification", "the verification failed: "+d.Verified.String()+"\n  "+strings.Join(d.Verified.Examples, "\n  "), "")
 	}
 	return err
 }
@@ -190,8 +191,9 @@ func (f *demoFlags) measure(ctx context.Context, broker *launch.Broker, in *benc
 
 	settle(ctx, broker.Dir)
 	spec := bench.Spec{Name: "demo", Rate: f.rate, Warmup: min(f.length/5, 2*time.Second), Duration: f.length, Partitions: f.partitions}.WithDefaults()
-	latency := benchrun.Runner{Live: f.progress, Command: []string{"millrace", "bench", "run", "--name=demo", "--rate=" + cli.ShortNumber(f.rate), "--warmup=" + spec.Warmup.String(),
-		"--duration=" + f.length.String(), fmt.Sprint("--partitions=", f.partitions), "--durability=" + f.durability}}
+	latency := benchrun.Runner{Live: f.progress,
+		Command: []string{"millrace", "bench", "run", "--name=demo", "--rate=" + cli.ShortNumber(f.rate), "--warmup=" + spec.Warmup.String(),
+			"--duration=" + f.length.String(), fmt.Sprint("--partitions=", f.partitions), "--durability=" + f.durability}}
 	if d.Latency, err = latency.Run(ctx, broker.Target(benchrun.TemporaryBrokerName), spec); err != nil {
 		return err
 	}

@@ -40,7 +40,8 @@ func (d *demoDocument) print(w io.Writer) error {
 		fmt.Fprintf(&b, "%-11s %s\n", name, fmt.Sprintf(format, args...))
 	}
 	phase := func(name string, p *bench.Phase) {
-		row(name, "%s records, %.1f MB in %.1f s: %s records/s, %.1f MB/s (%s requests of %s records)", cli.Thousands(p.Records), float64(p.Bytes)/1e6, p.Elapsed.Seconds(),
+		row(name, "%s records, %.1f MB in %.1f s: %s records/s, %.1f MB/s (%s requests of %s records)",
+			cli.Thousands(p.Records), float64(p.Bytes)/1e6, p.Elapsed.Seconds(),
 			cli.Thousands(int64(p.RecordsPerSecond())), p.MegabytesPerSecond(), cli.Thousands(p.Requests), cli.Thousands(p.Records/max(p.Requests, 1)))
 	}
 	row("input", "%s, %s", d.Input, cli.Counted(d.Files, "file"))
@@ -57,7 +58,8 @@ func (d *demoDocument) print(w io.Writer) error {
 	}
 	l := d.Latency
 	b.WriteString("\n")
-	row("latency", "in ms at %s records/s (%s achieved), %s bytes each, one in a batch, encoded in advance (mode raw), from the scheduled time of each record; broker and clients share %s",
+	row("latency", "in ms at %s records/s (%s achieved), %s bytes each, one in a batch, encoded in advance (mode raw), "+
+		"from the scheduled time of each record; broker and clients share %s",
 		cli.Thousands(int64(l.Load.Asked+0.5)), cli.Thousands(int64(l.Load.Achieved+0.5)), l.Spec.Size, cli.Counted(runtime.NumCPU(), "processor"))
 	const indent = 12
 	text := cli.Fit(b.String(), cli.TerminalWidth(os.Stdout), indent)

@@ -56,7 +56,8 @@ func (g *orderGroup) startMember(ctx context.Context, name string, seeds []strin
 	m := &orderMember{name: name, group: g, ended: make(chan struct{})}
 	kc, err := kgo.NewClient(append(demoClient(g.name+"-"+name, seeds),
 		kgo.Dialer(m.wires.dial), kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(ordersTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.SessionTimeout(demoSession), kgo.HeartbeatInterval(200*time.Millisecond), kgo.RebalanceTimeout(5*time.Second), kgo.FetchMaxWait(250*time.Millisecond),
+		kgo.SessionTimeout(demoSession), kgo.HeartbeatInterval(200*time.Millisecond), kgo.RebalanceTimeout(
+			5*time.Second), kgo.FetchMaxWait(250*time.Millisecond),
 		kgo.AutoCommitMarks(), kgo.AutoCommitInterval(500*time.Millisecond),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, got map[string][]int32) { g.moved(got, "", m.name) }),
 		kgo.OnPartitionsRevoked(func(ctx context.Context, c *kgo.Client, gone map[string][]int32) {

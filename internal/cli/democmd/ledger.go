@@ -90,6 +90,7 @@ func (p *groupProof) wrong(acknowledged int64) string {
 	if p.Processed == acknowledged && p.Lost == 0 && p.Twice == 0 && p.Unreadable == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s processed %s of %s orders: %s lost, %s duplicate or out of order, %s unreadable", p.Group, cli.Thousands(p.Processed), cli.Thousands(acknowledged),
+	return fmt.Sprintf("%s processed %s of %s orders: %s lost, %s duplicate or out of order, %s unreadable",
+		p.Group, cli.Thousands(p.Processed), cli.Thousands(acknowledged),
 		cli.Thousands(p.Lost), cli.Thousands(p.Twice), cli.Thousands(p.Unreadable))
 }

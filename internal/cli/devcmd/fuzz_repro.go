@@ -97,7 +97,8 @@ go test runs it from then on. Elsewhere it writes it beside FILE.`,
 		if err != nil || failed == 0 {
 			return err
 		}
-		return cli.NewFailure(cli.ExitUnhealthy, "target_failed", fmt.Sprintf("%d of %s failed", failed, cli.Counted(len(files), "input")), "FUZZING.md explains how to report it")
+		return cli.NewFailure(cli.ExitUnhealthy, "target_failed", fmt.Sprintf("%d of %s failed", failed, cli.Counted(len(files), "input")),
+			"FUZZING.md explains how to report it")
 	}
 	return c
 }
@@ -263,7 +264,8 @@ func showInput(w io.Writer, names []string, input []any) {
 			} else if record.CRC32C(batch[21:]) != batch.CRC() {
 				state = "wrong checksum"
 			}
-			fmt.Fprintf(w, "    %08x  a batch of %s, offsets %d to %d, %d records, %v: %s\n", len(b)-len(rest), cli.Counted(len(batch), "byte"), batch.BaseOffset(), batch.LastOffset(),
+			fmt.Fprintf(w, "    %08x  a batch of %s, offsets %d to %d, %d records, %v: %s\n",
+				len(b)-len(rest), cli.Counted(len(batch), "byte"), batch.BaseOffset(), batch.LastOffset(),
 				batch.Count(), batch.Codec(), state)
 			rest = after
 		}

@@ -75,17 +75,21 @@ if an input fails, or if a target has tried fewer than 10 new inputs a second or
 			switch {
 			case r.Failed && r.File != "":
 				verdict = "FAILED"
-				err = cli.NewFailure(cli.ExitUnhealthy, "target_failed", t.Name+" has failed", "shrink the input with `millrace fuzz repro --shrink "+set.path(r.File)+"`")
+				err = cli.NewFailure(cli.ExitUnhealthy, "target_failed", t.Name+" has failed",
+					"shrink the input with `millrace fuzz repro --shrink "+set.path(r.File)+"`")
 			case r.Failed:
 				verdict = "FAILED"
-				err = cli.NewFailure(cli.ExitUnhealthy, "target_failed", t.Name+" fails before it searches", "the output names the seed; files are in "+set.path(t.Seeds()))
+				err = cli.NewFailure(cli.ExitUnhealthy, "target_failed", t.Name+" fails before it searches",
+					"the output names the seed; files are in "+set.path(t.Seeds()))
 			case r.HardlyRan(length):
 				verdict = "TOO FEW INPUTS"
-				err = cli.NewFailure(cli.ExitUnhealthy, "target_hardly_ran", fmt.Sprintf("%s has tried only %s in %v", t.Name, cli.Counted(r.Tried, "new input"), length),
+				err = cli.NewFailure(cli.ExitUnhealthy,
+					"target_hardly_ran", fmt.Sprintf("%s has tried only %s in %v", t.Name, cli.Counted(r.Tried, "new input"), length),
 					"the corpus runs first; set a longer --time, or use an idle machine")
 			}
 			failure = cmp.Or(failure, err)
-			fmt.Printf("%s: %s; %s after %d of the corpus; coverage %d bits, %d of them new\n", t.Name, verdict, cli.Counted(r.Tried, "new input"), r.Known, r.Coverage, r.Coverage-r.KnownCoverage)
+			fmt.Printf("%s: %s; %s after %d of the corpus; coverage %d bits, %d of them new\n",
+				t.Name, verdict, cli.Counted(r.Tried, "new input"), r.Known, r.Coverage, r.Coverage-r.KnownCoverage)
 		}
 		return failure
 	}

@@ -121,13 +121,17 @@ func printSim(w io.Writer, all *sim.Sum, took time.Duration, v *sim.Violation, l
 		}
 	}
 	simulated := time.Duration(all.Simulated) * time.Millisecond
-	_, err := fmt.Fprintf(w, "simulated %s in %.1f s, %.0f times real time; %s, %s, trace hash %016x\n%s acknowledged, %s read; %s, %s, %s, %s, %s, %s, %s, %s\n",
-		simulated.Round(time.Millisecond), took.Seconds(), simulated.Seconds()/took.Seconds(), cli.Counted(all.Worlds, "world"), cli.Counted(all.Events, "event"), all.Hash,
-		cli.Thousands(int64(all.Acked))+" batches", cli.Counted(int(all.Read), "record"), cli.Counted(int(all.Epochs), "leader epoch"), cli.Thousands(int64(all.Crashes))+" crashes",
+	_, err := fmt.Fprintf(w,
+		"simulated %s in %.1f s, %.0f times real time; %s, %s, trace hash %016x\n%s acknowledged, %s read; %s, %s, %s, %s, %s, %s, %s, %s\n",
+		simulated.Round(time.Millisecond), took.Seconds(), simulated.Seconds()/took.Seconds(),
+		cli.Counted(all.Worlds, "world"), cli.Counted(all.Events, "event"), all.Hash,
+		cli.Thousands(int64(all.Acked))+" batches", cli.Counted(int(all.Read), "record"), cli.Counted(int(all.Epochs),
+			"leader epoch"), cli.Thousands(int64(all.Crashes))+" crashes",
 		cli.Counted(all.Disks, "lost disk"), cli.Counted(all.Errors, "disk error"), cli.Counted(all.Full, "full disk"), cli.Counted(all.Pauses, "pause"),
 		cli.Counted(all.Moves, "reassignment"), cli.Thousands(int64(all.Cuts))+" logs cut")
 	if done := all.TxnsCommitted + all.TxnsAborted + all.TxnsLeft; err == nil && done > 0 {
-		_, err = fmt.Fprintf(w, "%s committed, %s aborted, %s left by their producers\n", cli.Counted(all.TxnsCommitted, "transaction"), cli.Thousands(int64(all.TxnsAborted)), cli.Thousands(int64(all.TxnsLeft)))
+		_, err = fmt.Fprintf(w, "%s committed, %s aborted, %s left by their producers\n",
+			cli.Counted(all.TxnsCommitted, "transaction"), cli.Thousands(int64(all.TxnsAborted)), cli.Thousands(int64(all.TxnsLeft)))
 	}
 	return err
 }

@@ -33,7 +33,8 @@ func examineCluster(ctx context.Context, cl *client.Cluster, flags *connect.Flag
 		d.add(check{"broker", broken, cli.Explain(err).Message, "see the log of the broker"})
 		return
 	}
-	d.add(check{"broker", healthy, fmt.Sprintf("%s responds in %s: cluster %s, %s", strings.Join(flags.Brokers, ","), took, m.Cluster, cli.Counted(len(m.Brokers), "broker")), ""})
+	d.add(check{"broker", healthy,
+		fmt.Sprintf("%s responds in %s: cluster %s, %s", strings.Join(flags.Brokers, ","), took, m.Cluster, cli.Counted(len(m.Brokers), "broker")), ""})
 	d.addUnless(controllerCheck(ctx, cl, m))
 	s, stateErr := clusterinfo.Read(ctx, cl)
 	if stateErr != nil {
@@ -81,7 +82,8 @@ func controllerCheck(ctx context.Context, cl *client.Cluster, m kadm.Metadata) (
 	case err != nil && cli.Explain(err).Exit == cli.ExitDenied:
 		return check{name, unknown, cli.Explain(err).Message, ""}, client.Gap("the metadata quorum", err)
 	case err != nil || id < 0:
-		return check{name, broken, "no controller responds, so topics cannot be created or changed", "a majority of the controllers must run and reach each other; see the logs of the controllers"}, nil
+		return check{name, broken, "no controller responds, so topics cannot be created or changed",
+			"a majority of the controllers must run and reach each other; see the logs of the controllers"}, nil
 	}
 	return check{name, healthy, fmt.Sprintf("broker %d", id), ""}, nil
 }
@@ -108,7 +110,8 @@ func listenerCheck(ctx context.Context, cl *client.Cluster, seeds []string, brok
 	case len(wrong) > 0:
 		return check{name, broken, strings.Join(wrong, "; "), "set advertised.listeners of that broker to an address that clients can reach"}
 	case slices.ContainsFunc(seeds, func(s string) bool { return !client.IsLoopback(s) }) && slices.ContainsFunc(there, client.IsLoopback):
-		return check{name, doubtful, strings.Join(there, ", ") + ": clients on other machines cannot use a loopback address", "set advertised.listeners to an address that clients can reach"}
+		return check{name, doubtful, strings.Join(there, ", ") + ": clients on other machines cannot use a loopback address",
+			"set advertised.listeners to an address that clients can reach"}
 	}
 	return check{name, healthy, strings.Join(there, ", "), ""}
 }
@@ -213,12 +216,15 @@ func examinePartitions(d *doctor, s *clusterinfo.State) {
 	h := client.AssessPartitions(s.Partitions, nil)
 	offline := check{"offline partitions", healthy, "none of " + cli.Thousands(int64(len(s.Partitions))), ""}
 	if n := len(h.Offline); n > 0 {
-		offline = check{offline.Name, broken, fmt.Sprintf("%s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.Offline)), "start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run and one logs a corrupt log without another replica, stop it and see millrace log repair; otherwise no replica is known to be complete, and only an unclean election helps"}
+		offline = check{offline.Name, broken, fmt.Sprintf("%s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.Offline)),
+			"start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run and one logs a corrupt log without another " +
+				"replica, stop it and see millrace log repair; otherwise no replica is known to be complete, and only an unclean election helps"}
 	}
 	d.addUnless(offline, s.Gaps.Topics)
 	inSync := check{"replicas in sync", healthy, "all", ""}
 	if n := len(h.UnderReplicated); n > 0 {
-		inSync = check{inSync.Name, doubtful, fmt.Sprintf("not all replicas of %s: %s", cli.Counted(n, "partition"), client.FormatPartitions(h.UnderReplicated)), "check whether a broker is down, or has a slow disk or network"}
+		inSync = check{inSync.Name, doubtful, fmt.Sprintf("not all replicas of %s: %s",
+			cli.Counted(n, "partition"), client.FormatPartitions(h.UnderReplicated)), "check whether a broker is down, or has a slow disk or network"}
 	} else if len(h.Moving) > 0 {
 		inSync.Found = "all except the new ones of " + client.FormatMoves(h.Moving)
 	}
@@ -240,7 +246,8 @@ func replicationCheck(s *clusterinfo.State) check {
 		}
 	}
 	if single = slices.Compact(single); len(single) > 0 {
-		return check{name, doubtful, fmt.Sprintf("only one replica of %s: %s", cli.Counted(len(single), "topic"), client.FirstFew(single)), "create topics with -r 3, and set default.replication.factor=3"}
+		return check{name, doubtful, fmt.Sprintf("only one replica of %s: %s", cli.Counted(len(single), "topic"), client.FirstFew(single)),
+			"create topics with -r 3, and set default.replication.factor=3"}
 	}
 	return check{name, healthy, "every topic has more than one replica", ""}
 }
@@ -289,9 +296,13 @@ func minInSync(all []client.PartitionState, least map[string]int) check {
 	}
 	switch {
 	case len(below) > 0:
-		return check{name, broken, fmt.Sprintf("too few in-sync replicas for acks=all: %s (%s)", cli.Counted(len(below), "partition"), client.FormatPartitions(below)), "start the brokers that are down"}
+		return check{name, broken, fmt.Sprintf("too few in-sync replicas for acks=all: %s (%s)",
+			cli.Counted(len(below), "partition"), client.FormatPartitions(below)), "start the brokers that are down"}
 	case len(never) > 0:
-		return check{name, broken, fmt.Sprintf("larger than the number of replicas, so acks=all gets fewer copies than it asks for, or fails on an old Kafka: %s (%s)", cli.Counted(len(never), "partition"), client.FormatPartitions(never)), "add replicas with millrace cluster move, or reduce it: millrace config set topic/NAME min.insync.replicas=1"}
+		return check{name, broken,
+			fmt.Sprintf("larger than the number of replicas, so acks=all gets fewer copies than it asks for, or fails on an old Kafka: %s (%s)",
+				cli.Counted(len(never), "partition"), client.FormatPartitions(never)),
+			"add replicas with millrace cluster move, or reduce it: millrace config set topic/NAME min.insync.replicas=1"}
 	}
 	return check{name, healthy, "every partition has enough in-sync replicas", ""}
 }
@@ -357,7 +368,8 @@ func roundTripCheck(ctx context.Context, cl *client.Cluster, flags *connect.Flag
 		defer cancel()
 		_, _ = cl.DeleteTopic(after, topic) // a remaining topic does not disturb the next run
 	}()
-	kc, err := flags.Connect(ctx, kgo.DefaultProduceTopic(topic), kgo.ConsumeTopics(topic), kgo.RecordDeliveryTimeout(flags.Timeout), kgo.UnknownTopicRetries(10))
+	kc, err := flags.Connect(ctx, kgo.DefaultProduceTopic(topic), kgo.ConsumeTopics(topic),
+		kgo.RecordDeliveryTimeout(flags.Timeout), kgo.UnknownTopicRetries(10))
 	if err != nil {
 		return fail("cannot connect", err)
 	}
@@ -381,7 +393,8 @@ func roundTripCheck(ctx context.Context, cl *client.Cluster, flags *connect.Flag
 		}
 		for _, r := range fetches.Records() {
 			if r.Offset == written.Offset {
-				return []check{{name, healthy, fmt.Sprintf("written and acknowledged in %s, read after %s", acked.Round(100*time.Microsecond), since(begin)), ""}, skew(clock, r.Timestamp, begin, acked)}
+				return []check{{name, healthy, fmt.Sprintf("written and acknowledged in %s, read after %s", acked.Round(100*time.Microsecond), since(begin)),
+					""}, skew(clock, r.Timestamp, begin, acked)}
 			}
 		}
 	}
@@ -446,7 +459,8 @@ func grown(before, after map[string]int64, took time.Duration) check {
 	slices.Sort(stopped)
 	switch {
 	case len(grew) > 0:
-		return check{name, doubtful, fmt.Sprintf("no members, and the lag grew within %s: %s", took, client.FirstFew(grew)), "start the consumers, or delete the groups with millrace group delete"}
+		return check{name, doubtful, fmt.Sprintf("no members, and the lag grew within %s: %s", took, client.FirstFew(grew)),
+			"start the consumers, or delete the groups with millrace group delete"}
 	case len(stopped) > 0:
 		return check{name, healthy, fmt.Sprintf("groups with a constant lag and no members: %s", client.FirstFew(stopped)), ""}
 	}

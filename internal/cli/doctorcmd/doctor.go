@@ -158,7 +158,8 @@ func (d *doctor) conclude() error {
 		if err := cli.PrintJSON(os.Stdout, d.document); err != nil {
 			return err
 		}
-	} else if _, err := fmt.Printf("\n%d ok, %s, %d failed, %d skipped\n", count[healthy], cli.Counted(count[doubtful], "warning"), count[broken], count[unknown]); err != nil {
+	} else if _, err := fmt.Printf("\n%d ok, %s, %d failed, %d skipped\n",
+		count[healthy], cli.Counted(count[doubtful], "warning"), count[broken], count[unknown]); err != nil {
 		return err
 	}
 	if len(failed) > 0 {

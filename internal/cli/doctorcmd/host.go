@@ -141,7 +141,8 @@ func swappiness(text, swaps string) check {
 	case strings.Count(swaps, "\n") == 0:
 		return check{"vm.swappiness", healthy, "no swap space", ""}
 	case n > 10:
-		return check{"vm.swappiness", doubtful, fmt.Sprintf("%d: the kernel may swap out the broker in favour of the page cache", n), "sysctl -w vm.swappiness=1, and the same line in /etc/sysctl.d/"}
+		return check{"vm.swappiness", doubtful, fmt.Sprintf("%d: the kernel may swap out the broker in favour of the page cache", n),
+			"sysctl -w vm.swappiness=1, and the same line in /etc/sysctl.d/"}
 	}
 	return check{"vm.swappiness", healthy, text, ""}
 }
@@ -219,7 +220,8 @@ func fileSystemCheck(magic int64) check {
 	case unix.OVERLAYFS_SUPER_MAGIC:
 		return check{"file system", doubtful, "overlay: all data is deleted with the container", "mount a volume there"}
 	case unix.NFS_SUPER_MAGIC, 0xff534d42 /* cifs */, 0xfe534d42 /* smb2 */, unix.V9FS_MAGIC, unix.FUSE_SUPER_MAGIC:
-		return check{"file system", doubtful, "a network or user-space file system: fsync and memory maps may not be reliable", "use a local disk with ext4 or xfs"}
+		return check{"file system", doubtful, "a network or user-space file system: fsync and memory maps may not be reliable",
+			"use a local disk with ext4 or xfs"}
 	}
 	return check{"file system", unknown, fmt.Sprintf("unknown type (%#x)", uint32(magic)), ""}
 }

@@ -37,5 +37,6 @@ func fallingBehind(groups []observe.Group) []check {
 	if behind == nil {
 		return nil
 	}
-	return []check{{"slow consumers", doubtful, client.FirstFew(behind), "millrace group describe shows the partitions and their members; add members, or make them faster"}}
+	return []check{{"slow consumers", doubtful, client.FirstFew(behind),
+		"millrace group describe shows the partitions and their members; add members, or make them faster"}}
 }

@@ -93,7 +93,8 @@ func placementCheck(s *clusterinfo.State) check {
 		for _, many := range s.Brokers {
 			sameRack := few.Rack == nil && many.Rack == nil || few.Rack != nil && many.Rack != nil && *few.Rack == *many.Rack
 			if !few.Fenced && sameRack && replicas[many.ID] > 2*replicas[few.ID]+4 {
-				return check{name, doubtful, fmt.Sprintf("broker %d has %s, and broker %d has %d", few.ID, cli.Counted(replicas[few.ID], "replica"), many.ID, replicas[many.ID]),
+				return check{name, doubtful,
+					fmt.Sprintf("broker %d has %s, and broker %d has %d", few.ID, cli.Counted(replicas[few.ID], "replica"), many.ID, replicas[many.ID]),
 					"millrace cluster rebalance spreads them"}
 			}
 		}

@@ -107,7 +107,8 @@ func planGroupDeletions(ctx context.Context, cl *client.Cluster, names []string,
 			}
 		}
 		if chosen != nil && len(goes) == 0 && !lenient {
-			return nil, cli.NewFailure(cli.ExitFailed, "no_committed_offset", fmt.Sprintf("group %q has no committed offset in the topics of --topic", name), "millrace group lag shows its committed offsets")
+			return nil, cli.NewFailure(cli.ExitFailed, "no_committed_offset", fmt.Sprintf("group %q has no committed offset in the topics of --topic", name),
+				"millrace group lag shows its committed offsets")
 		}
 		plan.Groups = append(plan.Groups, groupDeletion{Name: name, Found: true, State: groups[0].State, Offsets: client.PartitionsByTopic(goes), share: share})
 	}
@@ -118,7 +119,8 @@ func planGroupDeletions(ctx context.Context, cl *client.Cluster, names []string,
 func checkWholeTopics(group string, chosen client.Selection) error {
 	for _, topic := range chosen.Names() {
 		if chosen[topic] != nil {
-			return cli.NewFailure(cli.ExitFailed, "wrong_group_type", fmt.Sprintf("%q is a share group, which can only lose the offsets of whole topics", group),
+			return cli.NewFailure(cli.ExitFailed,
+				"wrong_group_type", fmt.Sprintf("%q is a share group, which can only lose the offsets of whole topics", group),
 				"use --topic "+cli.Printable(topic)+" without partitions, or move the partitions with millrace group seek")
 		}
 	}

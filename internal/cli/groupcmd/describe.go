@@ -158,7 +158,8 @@ func incomplete(groups []groupinfo.Description, missing error) error {
 	if len(unknown) == 0 {
 		return nil
 	}
-	f := cli.NewFailure(cli.ExitFailed, "incomplete", "the result is incomplete: "+strings.Join(unknown, "\n          "), "millrace cluster health shows the problems of brokers and partitions")
+	f := cli.NewFailure(cli.ExitFailed, "incomplete", "the result is incomplete: "+strings.Join(unknown, "\n          "),
+		"millrace cluster health shows the problems of brokers and partitions")
 	return f.DeniedIfAll(unknown)
 }
 
@@ -169,7 +170,8 @@ func checkIdle(d groupinfo.Description, what string) error {
 		return nil
 	}
 	if len(d.Members) == 0 {
-		return cli.NewFailure(cli.ExitFailed, "non_empty_group", fmt.Sprintf("group %q is in state %s and cannot be %s now", d.Name, d.State, what), "stop its consumers and try again")
+		return cli.NewFailure(cli.ExitFailed, "non_empty_group", fmt.Sprintf("group %q is in state %s and cannot be %s now", d.Name, d.State, what),
+			"stop its consumers and try again")
 	}
 	var names []string
 	for _, m := range d.Members {

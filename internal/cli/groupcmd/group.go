@@ -42,9 +42,11 @@ func newList() *cobra.Command {
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "table", "json", "name")
-	states := c.Flags().StringSlice("state", nil, "only groups in these states: stable, empty, preparingrebalance, completingrebalance, assigning, reconciling, notready, dead")
+	states := c.Flags().StringSlice("state", nil,
+		"only groups in these states: stable, empty, preparingrebalance, completingrebalance, assigning, reconciling, notready, dead")
 	types := c.Flags().StringSlice("type", nil, "only groups of these types: classic, consumer, share, streams")
-	cli.CompleteFlag(c, "state", cli.CompleteOneOf("stable", "empty", "preparingrebalance", "completingrebalance", "assigning", "reconciling", "notready", "dead"))
+	cli.CompleteFlag(c,
+		"state", cli.CompleteOneOf("stable", "empty", "preparingrebalance", "completingrebalance", "assigning", "reconciling", "notready", "dead"))
 	cli.CompleteFlag(c, "type", cli.CompleteOneOf("classic", "consumer", "share", "streams"))
 	c.RunE = flags.WithCluster(func(c *cobra.Command, _ []string, cl *client.Cluster) error {
 		groups, missing := groupinfo.List(c.Context(), cl)

@@ -35,7 +35,8 @@ partitions of the group (in), and committed by it (out). Kafka and earlier relea
 func lagRows(partitions []groupinfo.PartitionLag) [][]string {
 	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "START", "END", "LAG", "MEMBER", "AGE", "NOTE"}}
 	for _, p := range partitions {
-		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), cli.OrDash(p.Committed), cli.OrDash(p.Start), cli.OrDash(p.End), cli.OrDash(p.Lag), cmp.Or(p.Member, "-"), ageText(p.AgeMs), p.Note})
+		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), cli.OrDash(p.Committed), cli.OrDash(p.Start),
+			cli.OrDash(p.End), cli.OrDash(p.Lag), cmp.Or(p.Member, "-"), ageText(p.AgeMs), p.Note})
 	}
 	return rows
 }
@@ -232,7 +233,8 @@ func (d lagDocument) print(out io.Writer, output string, detailed bool) error {
 		w.Row("group", "topic", "partition", "committed_offset", "start_offset", "end_offset", "lag")
 		for _, g := range d.Groups {
 			for _, p := range g.Partitions {
-				w.Row(csvtext.Text(g.Name), csvtext.Text(p.Topic), fmt.Sprint(p.Partition), orEmpty(p.Committed), orEmpty(p.Start), orEmpty(p.End), orEmpty(p.Lag))
+				w.Row(csvtext.Text(g.Name), csvtext.Text(p.Topic), fmt.Sprint(p.Partition), orEmpty(p.Committed),
+					orEmpty(p.Start), orEmpty(p.End), orEmpty(p.Lag))
 			}
 		}
 		return w.Flush()
@@ -251,7 +253,8 @@ func (d lagDocument) print(out io.Writer, output string, detailed bool) error {
 		if i > 0 {
 			fmt.Fprintln(out)
 		}
-		if _, err := fmt.Fprintf(out, "%s  %s, %s, lag %s\n%s", cli.Printable(g.Name), g.State, cli.Counted(g.Members, "member"), cli.OrDash(g.Lag), progressLines(g.Progress)); err != nil {
+		if _, err := fmt.Fprintf(out, "%s  %s, %s, lag %s\n%s",
+			cli.Printable(g.Name), g.State, cli.Counted(g.Members, "member"), cli.OrDash(g.Lag), progressLines(g.Progress)); err != nil {
 			return err
 		}
 		if len(g.Partitions) > 0 {

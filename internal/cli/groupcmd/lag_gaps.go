@@ -15,7 +15,8 @@ func (q *lagQuery) unseen(ctx context.Context, d lagDocument, chosen client.Sele
 	if limit < 0 {
 		return nil
 	}
-	return cli.NoVerdict(fmt.Sprintf("it is unknown whether each lag is within %d", limit), d.unknownLags(), q.hiddenOffsets(ctx, d, chosen), q.unlistedGroups(ctx))
+	return cli.NoVerdict(fmt.Sprintf("it is unknown whether each lag is within %d", limit),
+		d.unknownLags(), q.hiddenOffsets(ctx, d, chosen), q.unlistedGroups(ctx))
 }
 
 // unknownLags returns a gap if a partition with a committed offset has not told its end.

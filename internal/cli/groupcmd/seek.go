@@ -198,7 +198,8 @@ func (f *seekFlags) plan(ctx context.Context, cl *client.Cluster, group string, 
 				at = *row.Committed
 			case f.to == "":
 				if row.Committed == nil {
-					return nil, cli.NewFailure(cli.ExitFailed, "no_committed_offset", fmt.Sprintf("%s partition %d has no committed offset to move from", topic, partition), "set one with --to")
+					return nil, cli.NewFailure(cli.ExitFailed,
+						"no_committed_offset", fmt.Sprintf("%s partition %d has no committed offset to move from", topic, partition), "set one with --to")
 				}
 				at = plus(*row.Committed, f.by)
 			}
@@ -240,7 +241,8 @@ func (f *seekFlags) committed(ctx context.Context, cl *client.Cluster, group str
 	case err != nil:
 		return nil, false, err
 	case f.share && groups[0].Type != groupinfo.Share:
-		return nil, false, cli.NewFailure(cli.ExitFailed, "wrong_group_type", fmt.Sprintf("%q is a %s group and not a share group", group, groups[0].Type), "leave out --share, or use another name")
+		return nil, false, cli.NewFailure(cli.ExitFailed, "wrong_group_type", fmt.Sprintf("%q is a %s group and not a share group", group, groups[0].Type),
+			"leave out --share, or use another name")
 	case f.to == "current": // changes nothing, so members are allowed
 	default:
 		if err := checkIdle(groups[0], "moved"); err != nil {
@@ -253,12 +255,15 @@ func (f *seekFlags) committed(ctx context.Context, cl *client.Cluster, group str
 
 func nothingToSeek(group string, chosen client.Selection, to target) error {
 	if to.named != nil {
-		return cli.NewFailure(cli.ExitFailed, "no_offsets", fmt.Sprintf("the file has no offset for group %q in the selected topics", group), "expected lines: topic,partition,offset or group,topic,partition,offset")
+		return cli.NewFailure(cli.ExitFailed, "no_offsets", fmt.Sprintf("the file has no offset for group %q in the selected topics", group),
+			"expected lines: topic,partition,offset or group,topic,partition,offset")
 	}
 	if chosen != nil {
-		return cli.NewFailure(cli.ExitFailed, "no_committed_offset", fmt.Sprintf("group %q has no committed offset in the topics of --topic", group), "set one with --to start")
+		return cli.NewFailure(cli.ExitFailed, "no_committed_offset", fmt.Sprintf("group %q has no committed offset in the topics of --topic", group),
+			"set one with --to start")
 	}
-	return cli.NewFailure(cli.ExitFailed, "no_committed_offset", fmt.Sprintf("group %q has no committed offset in any existing topic", group), "select topics with --topic")
+	return cli.NewFailure(cli.ExitFailed, "no_committed_offset", fmt.Sprintf("group %q has no committed offset in any existing topic", group),
+		"select topics with --topic")
 }
 
 // carryOut prints the plan, asks for confirmation and commits the offsets.
@@ -304,7 +309,8 @@ func (p *seekPlan) store(ctx context.Context, cl *client.Cluster) (kadm.OffsetRe
 }
 
 func (p *seekPlan) apply(ctx context.Context, cl *client.Cluster) error {
-	joined := cli.NewFailure(cli.ExitFailed, "non_empty_group", fmt.Sprintf("a member has joined group %q meanwhile", p.Group), "stop its consumers and try again")
+	joined := cli.NewFailure(cli.ExitFailed, "non_empty_group", fmt.Sprintf("a member has joined group %q meanwhile", p.Group),
+		"stop its consumers and try again")
 	response, err := p.store(ctx, cl)
 	if errors.Is(err, kerr.NonEmptyGroup) {
 		return joined

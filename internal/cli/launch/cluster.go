@@ -35,7 +35,8 @@ func StartCluster(ctx context.Context, o Options, keep bool) (*Cluster, error) {
 		if err := os.Mkdir(own, 0o755); err != nil {
 			return d, err
 		}
-		settings := append(cluster.Settings(i), "millrace.admin.listener=off", "default.replication.factor=3", "min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=4")
+		settings := append(cluster.Settings(i), "millrace.admin.listener=off", "default.replication.factor=3",
+			"min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=4")
 		c, err := newBroker(own, append([]string{"server"}, brokerproc.Options(append(settings, o.Args...)...)...)...)
 		if err != nil {
 			return d, err

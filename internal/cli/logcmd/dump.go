@@ -89,7 +89,8 @@ damage. As in Kafka's tool, a wrong checksum only prints "isvalid: false".`,
 	cli.CompleteNoFiles(c, "format", "offset")
 	output := cli.AddOutput(c, "table", "jsonl")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		d := &dumping{ctx: c.Context(), out: bufio.NewWriterSize(os.Stdout, 64<<10), output: *output, all: *all || *hex, hex: *hex, contiguous: map[string]bool{}}
+		d := &dumping{ctx: c.Context(), out: bufio.NewWriterSize(os.Stdout, 64<<10), output: *output,
+			all: *all || *hex, hex: *hex, contiguous: map[string]bool{}}
 		var err error
 		if d.from, d.to, err = parseOffsets(*offsets); err != nil {
 			return cli.Usage(c, fmt.Errorf("--offset %s: %w", *offsets, err))
@@ -119,7 +120,8 @@ damage. As in Kafka's tool, a wrong checksum only prints "isvalid: false".`,
 			return cmp.Or(err, d.missed.failure(), d.skipped)
 		}
 		if d.damageInField {
-			return cli.NewFailure(cli.ExitDamaged, "damaged", d.damaged.Error(), "a crash may leave one incomplete write; docs/format.md says what a start does with this file")
+			return cli.NewFailure(cli.ExitDamaged, "damaged", d.damaged.Error(),
+				"a crash may leave one incomplete write; docs/format.md says what a start does with this file")
 		}
 		return cli.NewFailure(cli.ExitDamaged, "damaged", d.damaged.Error(), "millrace log verify shows the damage and the lost offsets")
 	}
@@ -353,7 +355,8 @@ func (d *dumping) log(path string) error {
 			err = d.records(e, dir)
 		} else {
 			err = d.batch(&batchRow{
-				dir, b.Magic(), b.BaseOffset(), b.LastOffset(), e.Position, b.Size(), b.Count(), b.Codec().String(), b.LeaderEpoch(), b.MaxTimestamp(), b.LogAppendTime(),
+				dir, b.Magic(), b.BaseOffset(), b.LastOffset(), e.Position, b.Size(), b.Count(), b.Codec().String(),
+				b.LeaderEpoch(), b.MaxTimestamp(), b.LogAppendTime(),
 				b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), b.Transactional(), markerOf(b), max(0, b.DeleteHorizonMs()), sound,
 			})
 		}
@@ -361,12 +364,15 @@ func (d *dumping) log(path string) error {
 			d.noteDamage(e.Position, false, fmt.Errorf("%s: the batch at offset %d has a wrong checksum", cli.Printable(path), b.BaseOffset()))
 		}
 		if problem := d.wrongOffset(b.BaseOffset(), b.LastOffset(), e.Position, int64(b.Size()), e.Old != nil); problem != "" {
-			d.noteDamage(e.Position, false, fmt.Errorf("%s: the batch at position %d has offset %d, but %s", cli.Printable(path), e.Position, b.BaseOffset(), problem))
+			d.noteDamage(e.Position, false,
+				fmt.Errorf("%s: the batch at position %d has offset %d, but %s", cli.Printable(path), e.Position, b.BaseOffset(), problem))
 		}
 		return err
 	})
 	if err == nil && rest > 0 {
-		err = &inspect.InvalidError{Position: end, Err: fmt.Errorf("%s: %w begin %d bytes before its end; --hex prints the batches behind them", path, inspect.ErrInvalid, rest)}
+		err = &inspect.InvalidError{
+			Position: end, Err: fmt.Errorf("%s: %w begin %d bytes before its end; --hex prints the batches behind them", path, inspect.ErrInvalid, rest),
+		}
 	}
 	return err
 }
@@ -407,7 +413,8 @@ func (d *dumping) batch(r *batchRow) error {
 	if !r.Sound {
 		producer += " WRONG CHECKSUM"
 	}
-	_, err := fmt.Fprintf(d.out, layout, cli.Printable(r.Partition), fmt.Sprintf("%d-%d", r.BaseOffset, r.LastOffset), r.Position, r.Size, r.Records, r.Codec, r.LeaderEpoch,
+	_, err := fmt.Fprintf(d.out, layout, cli.Printable(r.Partition), fmt.Sprintf("%d-%d", r.BaseOffset, r.LastOffset),
+		r.Position, r.Size, r.Records, r.Codec, r.LeaderEpoch,
 		millis(r.MaxTimestamp), strings.TrimSpace(producer))
 	return err
 }

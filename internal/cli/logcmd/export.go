@@ -35,7 +35,8 @@ controller.quorum.voters.`,
 			return err
 		}
 		defer p.Close()
-		next := fmt.Sprintf("next: start Kafka with log.dirs=%s node.id=%d process.roles=broker,controller controller.quorum.voters=%d@HOST:PORT", p.To, p.NodeID, p.NodeID)
+		next := fmt.Sprintf("next: start Kafka with log.dirs=%s node.id=%d process.roles=broker,controller controller.quorum.voters=%d@HOST:PORT",
+			p.To, p.NodeID, p.NodeID)
 		return carryOutMove(c.Context(), p, *output, "exported", next, *dryRun)
 	}
 	return c

@@ -125,7 +125,8 @@ func partitionDirs(paths []string) ([]engine.Folder, vfs.FS, error) {
 		found, err := engine.Look(files, path, broker.BootID())
 		switch {
 		case errors.Is(err, engine.ErrNoLogs):
-			return nil, nil, cli.NewFailure(cli.ExitFailed, "no_log", path+" has no partitions", "use a log directory (log.dirs), or the directory of a partition in it, such as orders-0")
+			return nil, nil, cli.NewFailure(cli.ExitFailed, "no_log", path+" has no partitions",
+				"use a log directory (log.dirs), or the directory of a partition in it, such as orders-0")
 		case err != nil:
 			return nil, nil, err
 		}

@@ -55,7 +55,8 @@ old cluster any more.`,
 		}
 		defer cl.Close()
 		note := func(text string) { printNotes([]string{text}) }
-		m, err := migrate.OpenMirror(c.Context(), migrate.MirrorOptions{Source: cl.Raw, Timeout: flags.Timeout, Dir: filepath.Clean(*dir), Topics: *chosen, Log: warnings(), Note: note})
+		m, err := migrate.OpenMirror(c.Context(),
+			migrate.MirrorOptions{Source: cl.Raw, Timeout: flags.Timeout, Dir: filepath.Clean(*dir), Topics: *chosen, Log: warnings(), Note: note})
 		if err != nil {
 			return err
 		}
@@ -95,7 +96,8 @@ func unreadable(r *migrate.MirrorResult) error {
 		return nil
 	}
 	return cli.NewFailure(cli.ExitUnhealthy, "incomplete",
-		fmt.Sprintf("the copy lacks records above the high watermark in %s, first in %s-%d from offset %d on", cli.Counted(len(list), "partition"), list[0].Topic, list[0].Partition, list[0].End),
+		fmt.Sprintf("the copy lacks records above the high watermark in %s, first in %s-%d from offset %d on",
+			cli.Counted(len(list), "partition"), list[0].Topic, list[0].Partition, list[0].End),
 		"producers with acks=1 may have written them while too few replicas were in sync; start the missing brokers, and call the command again")
 }
 
@@ -121,7 +123,8 @@ func showMirror(m *migrate.Mirror) (stop func()) {
 				return
 			case now := <-clock.C:
 				records, bytes, behind := m.Progress()
-				line := fmt.Sprintf("copied %s records, %s, %s/s; lag %s", cli.Thousands(records), cli.SizeOf(bytes), cli.SizeOf(int64(float64(bytes-before)/now.Sub(shown).Seconds())), cli.Thousands(behind))
+				line := fmt.Sprintf("copied %s records, %s, %s/s; lag %s",
+					cli.Thousands(records), cli.SizeOf(bytes), cli.SizeOf(int64(float64(bytes-before)/now.Sub(shown).Seconds())), cli.Thousands(behind))
 				if person {
 					fmt.Fprint(os.Stderr, "\r\033[K"+line)
 				} else {
@@ -138,6 +141,7 @@ func printMirror(r *migrate.MirrorResult, output string) error {
 	if output == "json" {
 		return cli.PrintJSON(os.Stdout, r)
 	}
-	_, err := fmt.Printf("copied %s records, %s, to %s: %s, lag %s\n", cli.Thousands(r.Records), cli.SizeOf(r.Bytes), r.To, cli.Counted(len(r.Partitions), "partition"), cli.Counted(int(r.Behind), "record"))
+	_, err := fmt.Printf("copied %s records, %s, to %s: %s, lag %s\n",
+		cli.Thousands(r.Records), cli.SizeOf(r.Bytes), r.To, cli.Counted(len(r.Partitions), "partition"), cli.Counted(int(r.Behind), "record"))
 	return err
 }

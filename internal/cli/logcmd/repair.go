@@ -115,10 +115,12 @@ func planRepair(ctx context.Context, list []engine.Folder) (*repairPlan, error) 
 	defer end()
 	for i := range list {
 		if dir := filepath.Dir(list[i].Path); engine.HasJournal(vfs.OS, dir) {
-			return nil, cli.NewFailure(cli.ExitFailed, "journal", dir+": a crash has left records in the journal that are not in the files of the partitions yet", "start the broker once, and stop it with SIGTERM")
+			return nil, cli.NewFailure(cli.ExitFailed, "journal", dir+
+				": a crash has left records in the journal that are not in the files of the partitions yet", "start the broker once, and stop it with SIGTERM")
 		}
 		if list[i].Swapping {
-			return nil, cli.NewFailure(cli.ExitFailed, "compaction", list[i].Path+": a compaction was interrupted, and some segments are not in place yet", "start the broker once to complete it")
+			return nil, cli.NewFailure(cli.ExitFailed, "compaction", list[i].Path+": a compaction was interrupted, and some segments are not in place yet",
+				"start the broker once to complete it")
 		}
 		c, err := inspect.Verify(ctx, vfs.OS, &list[i], read)
 		if err != nil {
@@ -270,7 +272,8 @@ func (p *repairPlan) print() error {
 	}
 	for _, r := range p.Partitions {
 		if n := len(r.Open); n > 0 {
-			fmt.Fprintf(os.Stderr, "note: %s has %s without an end, the first one from offset %d on; consumers of committed records stop there\n", r.Partition, cli.Counted(n, "transaction"), r.Open[0])
+			fmt.Fprintf(os.Stderr, "note: %s has %s without an end, the first one from offset %d on; consumers of committed records stop there\n",
+				r.Partition, cli.Counted(n, "transaction"), r.Open[0])
 		}
 	}
 	return nil

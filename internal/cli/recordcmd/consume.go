@@ -149,8 +149,11 @@ are not UTF-8.`,
 }
 
 // consume prints records until the user stops it, or --count or the end of the topic is reached.
-func (f *consumeFlags) consume(ctx context.Context, flags *connect.Flags, topics []string, from client.Position, write func(*kgo.Record) error, out *bufio.Writer) (err error) {
-	r := &reading{flags: f, topics: topics, from: from, timeout: flags.Timeout, brokers: flags.Brokers, write: write, out: out, ends: map[part]int64{}, next: map[part]int64{}, leaderless: map[part]time.Time{}}
+func (f *consumeFlags) consume(
+	ctx context.Context, flags *connect.Flags, topics []string, from client.Position, write func(*kgo.Record) error, out *bufio.Writer,
+) (err error) {
+	r := &reading{flags: f, topics: topics, from: from, timeout: flags.Timeout, brokers: flags.Brokers, write: write,
+		out: out, ends: map[part]int64{}, next: map[part]int64{}, leaderless: map[part]time.Time{}}
 	r.watched = cli.Interactive(os.Stdout) && cli.Interactive(os.Stderr)
 	options := []kgo.Opt{
 		kgo.WithHooks(&r.pulse),
@@ -335,7 +338,8 @@ func (r *reading) missing() error {
 	for _, err := range r.unread {
 		all = append(all, err.Error())
 	}
-	return cli.NewFailure(cli.ExitFailed, "not_read", strings.Join(all, "\n          "), "millrace topic describe shows the partitions; read the missing ones later with -o and -p")
+	return cli.NewFailure(cli.ExitFailed, "not_read", strings.Join(all, "\n          "),
+		"millrace topic describe shows the partitions; read the missing ones later with -o and -p")
 }
 
 func (r *reading) read(ctx context.Context) error {
@@ -390,7 +394,8 @@ func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err
 		return fetches, false, nil
 	}
 	if r.pulse.silence() >= r.timeout {
-		return nil, false, cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("no response from %s for %s", strings.Join(r.brokers, ","), r.timeout), "use a longer --timeout")
+		return nil, false, cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("no response from %s for %s", strings.Join(r.brokers, ","), r.timeout),
+			"use a longer --timeout")
 	}
 	if waits := r.waitsFor(); r.watched && waits != r.told {
 		r.told = waits
@@ -433,7 +438,8 @@ func (r *reading) print(fetches kgo.Fetches) (done bool, err error) {
 	}
 	for _, e := range fetches.Errors() {
 		if errors.Is(e.Err, kerr.OffsetOutOfRange) {
-			return false, cli.NewFailure(cli.ExitFailed, "offset_out_of_range", fmt.Sprintf("%s partition %d has no offset %s", e.Topic, e.Partition, r.flags.offset), "millrace topic describe shows the first and the last offset")
+			return false, cli.NewFailure(cli.ExitFailed, "offset_out_of_range", fmt.Sprintf("%s partition %d has no offset %s",
+				e.Topic, e.Partition, r.flags.offset), "millrace topic describe shows the first and the last offset")
 		}
 		if loss, ok := errors.AsType[*kgo.ErrDataLoss](e.Err); ok {
 			if r.flags.group != "" {
@@ -450,7 +456,8 @@ func (r *reading) print(fetches kgo.Fetches) (done bool, err error) {
 		}
 		var kafka *kerr.Error
 		if next := r.nextOf(part{e.Topic, e.Partition}); next > 0 && !errors.As(e.Err, &kafka) {
-			return false, cli.NewFailure(cli.ExitFailed, "damaged_records", fmt.Sprintf("%s partition %d cannot be read from offset %d on: %v", e.Topic, e.Partition, next, e.Err), "to read the records after the damage, use -o with a later offset")
+			return false, cli.NewFailure(cli.ExitFailed, "damaged_records", fmt.Sprintf("%s partition %d cannot be read from offset %d on: %v",
+				e.Topic, e.Partition, next, e.Err), "to read the records after the damage, use -o with a later offset")
 		}
 		return false, fmt.Errorf("%s partition %d: %w", e.Topic, e.Partition, e.Err)
 	}

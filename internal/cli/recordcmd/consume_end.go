@@ -59,7 +59,8 @@ func (r *reading) skipEmptyEnds(ctx context.Context) error {
 				r.unreadable = time.Now()
 			}
 			if time.Since(r.unreadable) >= r.timeout {
-				return cli.NewFailure(cli.ExitFailed, "storage_error", fmt.Sprintf("%s: broker %d could not read from offset %d on for %s: %v", number, p.Leader, next, r.timeout, err),
+				return cli.NewFailure(cli.ExitFailed,
+					"storage_error", fmt.Sprintf("%s: broker %d could not read from offset %d on for %s: %v", number, p.Leader, next, r.timeout, err),
 					"millrace cluster health shows the damage; to read the records after the damage, use -o with a later offset")
 			}
 		}
@@ -95,7 +96,9 @@ func (r *reading) nothingBetween(ctx context.Context, topicID [16]byte, partitio
 		if len(part.RecordBatches) == 0 {
 			return true, nil
 		}
-		options := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, IsolationLevel: r.flags.isolationLevel(), Offset: next, Topic: partition.topic, Partition: partition.number}
+		options := kgo.ProcessFetchPartitionOpts{
+			KeepControlRecords: true, IsolationLevel: r.flags.isolationLevel(), Offset: next, Topic: partition.topic, Partition: partition.number,
+		}
 		fetched, after := kgo.ProcessFetchPartition(options, part, kgo.DefaultDecompressor(), nil)
 		if fetched.Err != nil || after <= next {
 			return false, fetched.Err

@@ -75,7 +75,8 @@ func (r *reading) prepareGroup(ctx context.Context, flags *connect.Flags) error 
 	}
 	// A classic member may take an empty streams group over. No other change of the type is possible.
 	if kind != "" && (kind == groupinfo.Share) != (f.protocol == groupinfo.Share) || kind == groupinfo.Streams && f.protocol == groupinfo.Consumer {
-		return cli.NewFailure(cli.ExitFailed, "wrong_group_type", fmt.Sprintf("%q is a %s group, which cannot be joined with --protocol %s", f.group, kind, f.protocol), "use another name for the group")
+		return cli.NewFailure(cli.ExitFailed, "wrong_group_type", fmt.Sprintf("%q is a %s group, which cannot be joined with --protocol %s",
+			f.group, kind, f.protocol), "use another name for the group")
 	}
 	if f.protocol == groupinfo.Share && f.isolation != "" {
 		return cli.NewFailure(cli.ExitUsage, "usage", "--isolation-level cannot be used with a share group, because the group has one level for all members",

@@ -83,7 +83,8 @@ client fills a batch for one partition, and then goes on to another partition. T
 			return cli.Usage(c, errors.New("-K applies to the lines of stdin and cannot be used with FILE"))
 		}
 		largest := int32(usualBatch)
-		kc, err := flags.Connect(c.Context(), append(options, kgo.DefaultProduceTopic(args[0]), kgo.RecordDeliveryTimeout(flags.Timeout), kgo.ProducerBatchMaxBytesFn(func(string) int32 { return largest }))...)
+		kc, err := flags.Connect(c.Context(), append(options, kgo.DefaultProduceTopic(args[0]), kgo.RecordDeliveryTimeout(flags.Timeout),
+			kgo.ProducerBatchMaxBytesFn(func(string) int32 { return largest }))...)
 		if err != nil {
 			return err
 		}
@@ -129,7 +130,8 @@ func (f *produceFlags) options(c *cobra.Command) ([]kgo.Opt, []kgo.RecordHeader,
 		return nil, nil, cli.Usage(c, errors.New("-k and -K cannot be used together"))
 	}
 	codecs := map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
+		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	}
 	codec, ok := codecs[f.codec]
 	if !ok {
@@ -174,7 +176,9 @@ func largestBatch(ctx context.Context, cl *client.Cluster, topic string) int32 {
 
 // send sends each line as a record until the end of the input, an interrupt or a failed record. In
 // each case it sends all lines that were read.
-func (f *produceFlags) send(c *cobra.Command, kc *kgo.Client, lines <-chan []byte, readErr <-chan error, headers []kgo.RecordHeader, d *produceDocument, timeout time.Duration) error {
+func (f *produceFlags) send(
+	c *cobra.Command, kc *kgo.Client, lines <-chan []byte, readErr <-chan error, headers []kgo.RecordHeader, d *produceDocument, timeout time.Duration,
+) error {
 	ctx := c.Context()
 	var firstErr atomic.Pointer[error]
 	failed := make(chan struct{})

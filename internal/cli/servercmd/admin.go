@@ -39,11 +39,14 @@ func listenAdmin(cfg *config.Config, secured bool, secrets string, log *slog.Log
 			continue
 		}
 		if at.Asked && l.Host == at.Host {
-			return nil, cli.NewFailure(cli.ExitUsage, "config", fmt.Sprintf("the admin listener and %s have the same address", l), "set millrace.admin.listener to another address, or to off")
+			return nil, cli.NewFailure(cli.ExitUsage, "config", fmt.Sprintf("the admin listener and %s have the same address", l),
+				"set millrace.admin.listener to another address, or to off")
 		}
 		if !at.Asked {
-			note := fmt.Sprintf("metrics are off: listener %[2]s has port %[1]d of the admin listener; set millrace.admin.listener to another address", at.Port, l.Name)
-			log.Warn("metrics and health checks are off, because a client listener has the port of the admin listener", "address", at.Address(), "listener", l.String())
+			note := fmt.Sprintf("metrics are off: listener %[2]s has port %[1]d of the admin listener; set millrace.admin.listener to another address",
+				at.Port, l.Name)
+			log.Warn("metrics and health checks are off, because a client listener has the port of the admin listener",
+				"address", at.Address(), "listener", l.String())
 			return &adminListener{note: note}, nil
 		}
 	}

@@ -60,7 +60,8 @@ offline.`,
 		case health.Brokers == 0:
 			_, err = fmt.Println("healthy: the listener responds; without the admin listener or a login the controller is not checked")
 		case health.Controller < 0:
-			_, err = fmt.Printf("healthy: cluster %s, %s; the controller is not checked, because this user may not describe the cluster\n", health.ClusterID, cli.Counted(health.Brokers, "broker"))
+			_, err = fmt.Printf("healthy: cluster %s, %s; the controller is not checked, because this user may not describe the cluster\n",
+				health.ClusterID, cli.Counted(health.Brokers, "broker"))
 		default:
 			_, err = fmt.Printf("healthy: cluster %s, %s, controller %d\n", health.ClusterID, cli.Counted(health.Brokers, "broker"), health.Controller)
 		}

@@ -33,7 +33,8 @@ import (
 
 // issuerOf returns the issuer of certificates for the directory of a secure server.
 func issuerOf(dir string) *join.Issuer {
-	return &join.Issuer{Authority: filepath.Join(dir, authorityFile), Users: filepath.Join(dir, usersFile), Invitations: filepath.Join(dir, inviteFiles), Node: pkix.Name{CommonName: nodeName}}
+	return &join.Issuer{Authority: filepath.Join(dir, authorityFile), Users: filepath.Join(dir, usersFile),
+		Invitations: filepath.Join(dir, inviteFiles), Node: pkix.Name{CommonName: nodeName}}
 }
 
 // clusterSettings say how other nodes reach the cluster. Each start of a secure server writes them
@@ -143,7 +144,8 @@ func joinCluster(ctx context.Context, text, dir string, dirs []string, cfg *conf
 		if joined { // a repeated start needs no token
 			return nil
 		}
-		return cli.NewFailure(cli.ExitUsage, "join_token", "--join: "+err.Error(), "millrace cluster join-token on the first node prints a token, and the command for this node")
+		return cli.NewFailure(cli.ExitUsage, "join_token", "--join: "+err.Error(),
+			"millrace cluster join-token on the first node prints a token, and the command for this node")
 	}
 	for _, name := range []string{trustedFile, authorityFile} {
 		text, err := os.ReadFile(filepath.Join(dir, name))
@@ -158,7 +160,8 @@ func joinCluster(ctx context.Context, text, dir string, dirs []string, cfg *conf
 			return fmt.Errorf("%s: %w", filepath.Join(dir, name), err)
 		}
 		if own != token.Authority {
-			return cli.NewFailure(cli.ExitUsage, "join_other_cluster", "--join: "+dir+" belongs to another secure cluster than the join token", "use an empty directory with --data-dir, or start without --join")
+			return cli.NewFailure(cli.ExitUsage, "join_other_cluster", "--join: "+dir+" belongs to another secure cluster than the join token",
+				"use an empty directory with --data-dir, or start without --join")
 		}
 		if joined || name == authorityFile {
 			return nil // createIdentity does the rest
@@ -189,7 +192,8 @@ func joinCluster(ctx context.Context, text, dir string, dirs []string, cfg *conf
 	case errors.As(err, &refused):
 		return cli.NewFailure(cli.ExitDenied, "join_refused", "the cluster does not admit this node: "+refused.Reason, "")
 	case err != nil:
-		return cli.NewFailure(cli.ExitFailed, "join", "cannot join the cluster: "+err.Error(), "the first node must run, and this machine must reach the port of its controller listener; compare the clocks, too")
+		return cli.NewFailure(cli.ExitFailed, "join", "cannot join the cluster: "+err.Error(),
+			"the first node must run, and this machine must reach the port of its controller listener; compare the clocks, too")
 	}
 	if len(one.Users) > 0 {
 		if err := certs.WriteSecret(filepath.Join(dir, usersFile), one.Users, 0o600); err != nil {
@@ -281,9 +285,11 @@ func createJoinToken(ctx context.Context, dir string) (*joinToken, error) {
 	}
 	if _, err := os.Stat(filepath.Join(dir, authorityFile)); errors.Is(err, fs.ErrNotExist) {
 		if _, err := os.Stat(filepath.Join(dir, nodeFile)); err == nil {
-			return nil, cli.NewFailure(cli.ExitFailed, "no_authority", dir+" does not have the private key of the cluster's certificate authority", "run this command on the node that was the first one of the cluster")
+			return nil, cli.NewFailure(cli.ExitFailed, "no_authority", dir+" does not have the private key of the cluster's certificate authority",
+				"run this command on the node that was the first one of the cluster")
 		}
-		return nil, cli.NewFailure(cli.ExitUsage, "not_secure", dir+" is not the directory of a secure server", "name the directory with --data-dir; the server needs --secure")
+		return nil, cli.NewFailure(cli.ExitUsage, "not_secure", dir+" is not the directory of a secure server",
+			"name the directory with --data-dir; the server needs --secure")
 	}
 	text, err := os.ReadFile(filepath.Join(dir, clusterFile))
 	s := new(clusterSettings)
@@ -291,7 +297,8 @@ func createJoinToken(ctx context.Context, dir string) (*joinToken, error) {
 		err = json.Unmarshal(text, s)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, cli.NewFailure(cli.ExitFailed, "not_started", "this release has not started the server of "+dir+" yet", "start it with millrace server --secure, and call this command again")
+		return nil, cli.NewFailure(cli.ExitFailed, "not_started", "this release has not started the server of "+dir+" yet",
+			"start it with millrace server --secure, and call this command again")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", filepath.Join(dir, clusterFile), err)
@@ -299,7 +306,8 @@ func createJoinToken(ctx context.Context, dir string) (*joinToken, error) {
 	if len(s.Nodes) == 0 {
 		host, _ := os.Hostname() // the user may have to write another name, anyway
 		return nil, cli.NewFailure(cli.ExitFailed, "runs_alone", "the server runs alone, so it has no port for other nodes",
-			fmt.Sprintf("start it again with -o controller.quorum.bootstrap.servers=%s:9093, where %[1]s is the name or address at which the other machines reach this one; its data stays", host))
+			fmt.Sprintf("start it again with -o controller.quorum.bootstrap.servers=%s:9093, "+
+				"where %[1]s is the name or address at which the other machines reach this one; its data stays", host))
 	}
 	known, err := membersOf(ctx, dir, s)
 	if err != nil {
@@ -364,7 +372,8 @@ func (t *joinToken) print(output string) error {
 	if len(t.Nodes) > 1 {
 		where = "Run on each machine its command:"
 	}
-	lines := []string{fmt.Sprintf("# The token admits %s until %s, and is secret. %s", cli.Counted(len(t.Nodes), "node"), t.Expires.Local().Format("15:04"), where)}
+	lines := []string{fmt.Sprintf("# The token admits %s until %s, and is secret. %s",
+		cli.Counted(len(t.Nodes), "node"), t.Expires.Local().Format("15:04"), where)}
 	for _, n := range t.Nodes {
 		if n.Address != "" {
 			lines = append(lines, fmt.Sprintf("# node %d, %s", n.Node, n.Address))

@@ -94,7 +94,8 @@ func (f *serverFlags) rememberPlace(dir string, cfg *config.Config, log *slog.Lo
 // ended, a supervisor would start it again, and it would join as a new broker.
 func awaitSwitchOff(ctx context.Context, dir string, log *slog.Logger) {
 	if _, err := os.Stat(filepath.Join(dir, authorityFile)); dir != "" && err == nil {
-		log.Warn("this node has the key with which new nodes join; copy it into the data directory of another node before you erase this one", "file", filepath.Join(dir, authorityFile))
+		log.Warn("this node has the key with which new nodes join; copy it into the data directory of another node before you erase this one",
+			"file", filepath.Join(dir, authorityFile))
 	}
 	log.Info("this node has left the cluster and serves nothing; switch it off")
 	<-ctx.Done()

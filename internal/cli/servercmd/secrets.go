@@ -95,7 +95,8 @@ func issueFromSecrets(f serverFlags, dir string, dirs []string, cfg *config.Conf
 	now := time.Now()
 	s, err := readSharedSecrets(f.secrets, now)
 	if err != nil {
-		return cli.NewFailure(cli.ExitUsage, "secrets", "--secrets: "+err.Error(), "millrace cluster secrets DIR creates such a directory; all nodes need the same one")
+		return cli.NewFailure(cli.ExitUsage, "secrets", "--secrets: "+err.Error(),
+			"millrace cluster secrets DIR creates such a directory; all nodes need the same one")
 	}
 	node, err := s.authority.Issue(pkix.Name{CommonName: nodeName}, append(ownHosts(cfg), f.certificateNames...), now)
 	if err != nil {
@@ -110,10 +111,12 @@ func issueFromSecrets(f serverFlags, dir string, dirs []string, cfg *config.Conf
 	trustedBefore, _ := os.ReadFile(filepath.Join(dir, trustedFile)) // missing at the first start
 	usersBefore, _ := os.ReadFile(filepath.Join(dir, usersFile))
 	if trustedBefore != nil && !bytes.Contains(trustedBefore, s.authority.Public()) {
-		log.Warn("the certificate authority has changed since the last start; nodes and clients that do not trust the new one will refuse this node", "secrets", f.secrets)
+		log.Warn("the certificate authority has changed since the last start; nodes and clients that do not trust the new one will refuse this node",
+			"secrets", f.secrets)
 	}
 	if usersBefore != nil && !bytes.Equal(usersBefore, users) && string(usersBefore) != backup.RestoredUsers {
-		log.Warn("the password in the secrets has changed since the last start, but the cluster keeps the one that it has", "user", firstUser, "remedy", "millrace user add "+firstUser+" --replace")
+		log.Warn("the password in the secrets has changed since the last start, but the cluster keeps the one that it has",
+			"user", firstUser, "remedy", "millrace user add "+firstUser+" --replace")
 	}
 	if !bytes.Equal(trustedBefore, s.trusted) || !bytes.Equal(usersBefore, users) {
 		_ = os.Remove(filepath.Join(dir, environmentFile)) // clientFiles then writes its files again

@@ -74,9 +74,11 @@ func secureSettings(dir string) map[string]string {
 func loadSecureConfig(ctx context.Context, f serverFlags, log *slog.Logger) (cfg *config.Config, dir string, err error) {
 	switch {
 	case f.secrets != "" && f.join != "":
-		return nil, "", cli.NewFailure(cli.ExitUsage, "usage", "--secrets and --join cannot be combined", "a node with the secrets of its cluster needs no token")
+		return nil, "", cli.NewFailure(cli.ExitUsage, "usage", "--secrets and --join cannot be combined",
+			"a node with the secrets of its cluster needs no token")
 	case f.secrets == "" && f.certificateNames != nil:
-		return nil, "", cli.NewFailure(cli.ExitUsage, "usage", "--certificate-name needs --secrets", "without it the certificate has the names in listeners and advertised.listeners")
+		return nil, "", cli.NewFailure(cli.ExitUsage, "usage", "--certificate-name needs --secrets",
+			"without it the certificate has the names in listeners and advertised.listeners")
 	}
 	f.secure = f.secure || f.join != "" || f.secrets != ""
 	cfg, wrong := loadConfig(f, nil) // the configuration may be valid only with the defaults of --secure
@@ -108,7 +110,8 @@ func loadSecureConfig(ctx context.Context, f serverFlags, log *slog.Logger) (cfg
 	}
 	for _, l := range cfg.Listeners() {
 		if l.Protocol != "SASL_SSL" {
-			return nil, "", fmt.Errorf("--secure: the listener %s has the protocol %s; write SASL_SSL://%s, or give it SASL_SSL in listener.security.protocol.map", l.Name, l.Protocol, l.Address())
+			return nil, "", fmt.Errorf("--secure: the listener %s has the protocol %s; "+
+				"write SASL_SSL://%s, or give it SASL_SSL in listener.security.protocol.map", l.Name, l.Protocol, l.Address())
 		}
 	}
 	if cfg.String("authorizer.class.name") == "" {
@@ -156,7 +159,8 @@ func createIdentity(dir string, dirs []string, cfg *config.Config) error {
 		authority, err = certs.ParseAuthority(text)
 	} else if errors.Is(err, fs.ErrNotExist) {
 		if _, err := os.Stat(filepath.Join(dir, trustedFile)); err == nil {
-			return cli.NewFailure(cli.ExitFailed, "join_interrupted", dir+" belongs to a secure cluster, but has no certificate for this node", "the start with a join token was interrupted: create another token with millrace cluster join-token on the first node")
+			return cli.NewFailure(cli.ExitFailed, "join_interrupted", dir+" belongs to a secure cluster, but has no certificate for this node",
+				"the start with a join token was interrupted: create another token with millrace cluster join-token on the first node")
 		}
 		authority, err = certs.NewAuthority("Millrace authority", now)
 	}
@@ -293,7 +297,8 @@ export KAFKA_SASL_MECHANISM=SCRAM-SHA-512
 export KAFKA_SASL_USERNAME=%[5]s
 export KAFKA_SASL_PASSWORD=%[6]s
 export KAFKA_SSL_CA_LOCATION=%[7]s
-`, environmentFile, address, shellWord(filepath.Join(dir, propertiesFile)), shellWord(filepath.Join(dir, librdkafkaFile)), shellValue(user), shellValue(password), shellWord(trusted)),
+`, environmentFile, address, shellWord(filepath.Join(dir, propertiesFile)), shellWord(filepath.Join(dir, librdkafkaFile)),
+			shellValue(user), shellValue(password), shellWord(trusted)),
 	}
 	for _, name := range []string{propertiesFile, librdkafkaFile, environmentFile} { // the last one marks all as complete
 		if err := certs.WriteSecret(filepath.Join(dir, name), []byte(files[name]), 0o600); err != nil {

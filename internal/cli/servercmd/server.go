@@ -45,7 +45,8 @@ type serverFlags struct {
 func New() *cobra.Command {
 	var f serverFlags
 	c := &cobra.Command{
-		Use:   "server [--config FILE] [--data-dir DIR] [--port N] [--ports-file FILE] [--container] [--secure] [--join TOKEN] [--secrets DIR] [-o key=value]...",
+		Use: "server [--config FILE] [--data-dir DIR] [--port N] [--ports-file FILE] [--container] " +
+			"[--secure] [--join TOKEN] [--secrets DIR] [-o key=value]...",
 		Short: "Run a broker",
 		Long: `Run a broker in the foreground. Without a configuration file it is a single node on 127.0.0.1:9092. It creates topics on first
 use and stores its data in ./millrace-data. SIGTERM or Ctrl-C shuts it down and exits 0. A second signal stops it at once; the
@@ -66,13 +67,19 @@ the voters runs. Three nodes on this machine, with three replicas of each topic,
 	c.Flags().StringVar(&f.dataDir, "data-dir", "", "data directory (default: log.dirs of the configuration, else ./millrace-data)")
 	c.Flags().IntVar(&f.port, "port", -1, "port of the client listener; 0 gives all listeners free ports (default: as configured, else 9092)")
 	c.Flags().Lookup("port").DefValue = "0" // hides the default in the help
-	c.Flags().StringVar(&f.portsFile, "ports-file", "", "file that is written when the broker is ready: {\"kafka\": \"127.0.0.1:PORT\", \"admin\": \"127.0.0.1:PORT\", \"pid\": N}")
+	c.Flags().StringVar(&f.portsFile,
+		"ports-file", "", "file that is written when the broker is ready: {\"kafka\": \"127.0.0.1:PORT\", \"admin\": \"127.0.0.1:PORT\", \"pid\": N}")
 	c.Flags().StringArrayVarP(&f.options, "option", "o", nil, "a setting, key=value; overrides the configuration file; repeatable")
-	c.Flags().BoolVar(&f.container, "container", false, "run as in a container: listen on all addresses, and take settings from the variables KAFKA_*, as the images of Apache Kafka, Confluent and Bitnami do")
-	c.Flags().BoolVar(&f.secure, "secure", false, "admit only clients with TLS and a login, on all addresses; the first start makes the certificates and a user, and says how to connect")
-	c.Flags().StringVar(&f.join, "join", "", "`TOKEN` of millrace cluster join-token, with which the first start joins a secure cluster; or a file with it, or - for the standard input. Others can see arguments, but not MILLRACE_JOIN")
-	c.Flags().StringVar(&f.secrets, "secrets", "", "`DIR` of millrace cluster secrets, which all nodes share; implies --secure, needs no join token, and issues the certificate of this node at each start")
-	c.Flags().StringSliceVar(&f.certificateNames, "certificate-name", nil, "further `NAME` or address for the certificate that --secrets issues, such as that of a load balancer; repeatable")
+	c.Flags().BoolVar(&f.container, "container", false,
+		"run as in a container: listen on all addresses, and take settings from the variables KAFKA_*, as the images of Apache Kafka, Confluent and Bitnami do")
+	c.Flags().BoolVar(&f.secure, "secure", false,
+		"admit only clients with TLS and a login, on all addresses; the first start makes the certificates and a user, and says how to connect")
+	c.Flags().StringVar(&f.join, "join", "", "`TOKEN` of millrace cluster join-token, with which the first start joins a secure cluster; "+
+		"or a file with it, or - for the standard input. Others can see arguments, but not MILLRACE_JOIN")
+	c.Flags().StringVar(&f.secrets, "secrets", "", "`DIR` of millrace cluster secrets, which all nodes share; "+
+		"implies --secure, needs no join token, and issues the certificate of this node at each start")
+	c.Flags().StringSliceVar(&f.certificateNames, "certificate-name", nil,
+		"further `NAME` or address for the certificate that --secrets issues, such as that of a load balancer; repeatable")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		stderr := newLogOutput(os.Stderr)
 		err := serve(c.Context(), f, c.Flags().Changed("port"), stderr)
@@ -268,13 +275,16 @@ func startFailure(cfg *config.Config, err error) error {
 	switch {
 	case errors.As(err, &path) && errors.Is(err, fs.ErrPermission):
 		// Usual for directories that are mounted into a container, and for the service
-		return cli.NewFailure(cli.ExitFailed, "data_dir_permission", err.Error(), fmt.Sprintf("user %d must be able to write there: chown -R %[1]d:%d DIRECTORY", os.Geteuid(), os.Getegid()))
+		return cli.NewFailure(cli.ExitFailed, "data_dir_permission", err.Error(),
+			fmt.Sprintf("user %d must be able to write there: chown -R %[1]d:%d DIRECTORY", os.Geteuid(), os.Getegid()))
 	case errors.As(err, &lost):
 		return cli.NewFailure(cli.ExitFailed, "data_dir_incomplete", err.Error(), "")
 	case strings.Contains(err.Error(), "it belongs to node.id="):
-		return cli.NewFailure(cli.ExitFailed, "start", err.Error(), "start the node with the settings of its last start, such as -o node.id=N and -o controller.quorum.voters=...")
+		return cli.NewFailure(cli.ExitFailed, "start", err.Error(),
+			"start the node with the settings of its last start, such as -o node.id=N and -o controller.quorum.voters=...")
 	case errors.Is(err, vfs.ErrLocked):
-		return cli.NewFailure(cli.ExitFailed, "data_dir_in_use", err.Error(), "another server uses this directory: stop it, or use another directory with --data-dir")
+		return cli.NewFailure(cli.ExitFailed, "data_dir_in_use", err.Error(),
+			"another server uses this directory: stop it, or use another directory with --data-dir")
 	case errors.Is(err, engine.ErrForeign), errors.Is(err, quorum.ErrKafka):
 		return cli.NewFailure(cli.ExitFailed, "data_dir_foreign", err.Error(), "use an empty or new directory with --data-dir")
 	}

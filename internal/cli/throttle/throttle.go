@@ -125,7 +125,8 @@ func (t *Throttle) HasForeignRates() bool {
 func (t *Throttle) CheckFree(topics map[string]bool) error {
 	for _, r := range slices.SortedFunc(maps.Keys(t.foreign), func(a, b client.Resource) int { return strings.Compare(a.String(), b.String()) }) {
 		if r.Kind == kmsg.ConfigResourceTypeBroker || topics[r.Name] {
-			return cli.NewFailure(cli.ExitFailed, "foreign_throttle", fmt.Sprintf("%s already has %s, which this command has not set and does not replace", r, t.foreign[r]),
+			return cli.NewFailure(cli.ExitFailed,
+				"foreign_throttle", fmt.Sprintf("%s already has %s, which this command has not set and does not replace", r, t.foreign[r]),
 				fmt.Sprintf("run the command without --throttle, or remove the setting: millrace config set %s --delete %s", r, t.foreign[r]))
 		}
 	}
@@ -141,7 +142,9 @@ func (t *Throttle) Set(ctx context.Context, rate int64, topics map[string]Replic
 	changes := map[client.Resource]map[string]*string{}
 	for topic, replicas := range topics {
 		t.marked[topic] = true
-		changes[client.Resource{Kind: kmsg.ConfigResourceTypeTopic, Name: topic}] = map[string]*string{leaderReplicas: list(replicas.Sources), followerReplicas: list(replicas.Targets)}
+		changes[client.Resource{Kind: kmsg.ConfigResourceTypeTopic, Name: topic}] = map[string]*string{
+			leaderReplicas: list(replicas.Sources), followerReplicas: list(replicas.Targets),
+		}
 	}
 	if err := alterSettings(ctx, t.cl, changes); err != nil {
 		return err
@@ -171,7 +174,8 @@ func (t *Throttle) setRates(ctx context.Context, rate int64) error {
 	if rate != 0 {
 		between, within = new(strconv.FormatInt(rate, 10)), new(strconv.FormatInt(rate-1, 10))
 	}
-	err := alterSettings(ctx, t.cl, map[client.Resource]map[string]*string{{Kind: kmsg.ConfigResourceTypeBroker}: {leaderRate: between, followerRate: between, diskRate: within}})
+	err := alterSettings(ctx, t.cl,
+		map[client.Resource]map[string]*string{{Kind: kmsg.ConfigResourceTypeBroker}: {leaderRate: between, followerRate: between, diskRate: within}})
 	t.ownRates = rate != 0 || err != nil // a change without a response may have taken effect
 	return err
 }

@@ -106,7 +106,8 @@ func (d *document) topics() section {
 	w := []int{-28, 10, 9, 9, 9, 9}
 	s := section{heading: cells(w, "TOPIC", "PARTITIONS", "RECORDS/S", "IN/S", "OUT/S", "SIZE")}
 	for _, t := range d.Topics {
-		s.rows = append(s.rows, row{text: cells(w, t.Name, short(float64(t.Partitions)), short(t.RecordsIn), size(t.BytesIn), size(t.BytesOut), size(float64(t.Size)))})
+		s.rows = append(s.rows,
+			row{text: cells(w, t.Name, short(float64(t.Partitions)), short(t.RecordsIn), size(t.BytesIn), size(t.BytesOut), size(float64(t.Size)))})
 	}
 	return s
 }
@@ -124,7 +125,8 @@ func (d *document) groups() section {
 		if g.Over > 0 {
 			in, out = short(g.In), short(g.Out)
 		}
-		s.rows = append(s.rows, row{cells(w, g.Name, short(float64(g.Members)), short(float64(g.Lag)), age, in, out, cmp.Or(g.Verdict(), "-")), g.Trend == observe.FallingBehind})
+		s.rows = append(s.rows,
+			row{cells(w, g.Name, short(float64(g.Members)), short(float64(g.Lag)), age, in, out, cmp.Or(g.Verdict(), "-")), g.Trend == observe.FallingBehind})
 	}
 	return s
 }

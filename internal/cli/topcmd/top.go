@@ -128,10 +128,12 @@ func newDocument(before, now *observe.Report) *document {
 	rates := observe.Between(before, now)
 	d := &document{
 		Schema: "millrace.top/v1", At: now.At, Total: rates.Total, Brokers: []brokerRow{}, Topics: []topicRow{}, Groups: []groupRow{}, Slow: []slowRow{},
-		Clients: append([]observe.ClientRate{}, rates.Clients...), Silent: append([]int32{}, now.Silent...), Notes: append([]string{}, client.ReportGaps(now)...),
+		Clients: append([]observe.ClientRate{}, rates.Clients...), Silent: append([]int32{},
+			now.Silent...), Notes: append([]string{}, client.ReportGaps(now)...),
 	}
 	for _, n := range now.Nodes {
-		row := brokerRow{ID: n.ID, Controller: n.Controller, Leaders: n.Leaders, UnderReplicated: n.UnderReplicated, Offline: n.Offline, Connections: n.Connections, DiskFree: n.DiskFree}
+		row := brokerRow{ID: n.ID, Controller: n.Controller, Leaders: n.Leaders, UnderReplicated: n.UnderReplicated,
+			Offline: n.Offline, Connections: n.Connections, DiskFree: n.DiskFree}
 		if r, ok := rates.Nodes[n.ID]; ok {
 			row.Rate, row.Busy, row.Produce, row.Fetch = r.Rate, r.Busy, recorder.QuantilesOf(r.Produce), recorder.QuantilesOf(r.Fetch)
 		}

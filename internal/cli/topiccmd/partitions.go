@@ -67,7 +67,9 @@ change.`,
 				after = len(t.Partitions) + *more
 			}
 			if after <= len(t.Partitions) {
-				return cli.NewFailure(cli.ExitFailed, "invalid_partitions", fmt.Sprintf("%s already has %s; --total %d would add none", name, cli.Counted(len(t.Partitions), "partition"), after), "the number of partitions cannot be reduced; use a larger number, or create a new topic")
+				return cli.NewFailure(cli.ExitFailed, "invalid_partitions", fmt.Sprintf("%s already has %s; --total %d would add none",
+					name, cli.Counted(len(t.Partitions), "partition"), after),
+					"the number of partitions cannot be reduced; use a larger number, or create a new topic")
 			}
 			document.Topics = append(document.Topics, partitionsResult{Name: name, Before: len(t.Partitions), After: after})
 		}

@@ -233,7 +233,8 @@ acknowledged record, so they can become leader.`,
 		}
 		rows := [][]string{{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "ELR", "START", "END"}}
 		for _, p := range d.Partitions {
-			row := []string{fmt.Sprint(p.Partition), client.LeaderText(p.Leader), fmt.Sprint(p.LeaderEpoch), cli.JoinNumbers(p.Replicas), cli.NumbersOrDash(p.ISR), cli.NumbersOrDash(p.ELR), fmt.Sprint(p.Start), fmt.Sprint(p.End)}
+			row := []string{fmt.Sprint(p.Partition), client.LeaderText(p.Leader), fmt.Sprint(p.LeaderEpoch), cli.JoinNumbers(p.Replicas),
+				cli.NumbersOrDash(p.ISR), cli.NumbersOrDash(p.ELR), fmt.Sprint(p.Start), fmt.Sprint(p.End)}
 			if p.Error != "" {
 				row = append(row[:len(row)-2], "-", "-", p.Error)
 			}
@@ -280,7 +281,8 @@ func describeTopic(ctx context.Context, cl *client.Cluster, name string) (*topic
 	}
 	d := &topicDescription{Schema: "millrace.topic.describe/v1", Name: name, ID: wire.UUID(t.ID).String(), Internal: t.IsInternal}
 	for _, p := range states {
-		row := partitionRow{Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: client.EmptyIfNil(p.ISR), ELR: p.ELR, LastELR: p.LastKnownELR, Start: -1, End: -1}
+		row := partitionRow{Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas,
+			ISR: client.EmptyIfNil(p.ISR), ELR: p.ELR, LastELR: p.LastKnownELR, Start: -1, End: -1}
 		b, ok := all[name][p.Partition]
 		if !ok {
 			b.Err = errors.New("the response has no offsets for it")
@@ -384,7 +386,8 @@ func (p *topicDeletions) carryOut(ctx context.Context, cl *client.Cluster, outpu
 		if t.Unknown > 0 {
 			more = " and those of " + cli.Counted(t.Unknown, "partition") + " without a leader"
 		}
-		if _, err := fmt.Printf("would delete %s: %s, up to %s%s\n", cli.Printable(t.Name), cli.Counted(t.Partitions, "partition"), cli.Counted(int(t.Records), "record"), more); err != nil {
+		if _, err := fmt.Printf("would delete %s: %s, up to %s%s\n",
+			cli.Printable(t.Name), cli.Counted(t.Partitions, "partition"), cli.Counted(int(t.Records), "record"), more); err != nil {
 			return err
 		}
 	}

@@ -136,7 +136,8 @@ func (p *trimPlan) carryOut(ctx context.Context, cl *client.Cluster, output stri
 	if output == "table" {
 		rows := [][]string{{"TOPIC", "PARTITION", "START", "NEW START", "END", "DELETED", "NOTE"}}
 		for _, row := range p.Partitions {
-			rows = append(rows, []string{row.Topic, fmt.Sprint(row.Partition), fmt.Sprint(row.Start), fmt.Sprint(row.New), fmt.Sprint(row.End), fmt.Sprint(row.New - row.Start), row.Note})
+			rows = append(rows, []string{row.Topic, fmt.Sprint(row.Partition), fmt.Sprint(row.Start), fmt.Sprint(row.New),
+				fmt.Sprint(row.End), fmt.Sprint(row.New - row.Start), row.Note})
 		}
 		if err := cli.PrintTable(os.Stdout, rows); err != nil {
 			return err

@@ -113,10 +113,12 @@ func (p *txnAborts) findOpen(ctx context.Context, cl *client.Cluster, ids []stri
 		case "Ongoing":
 			p.Transactions = append(p.Transactions, t)
 		case "PrepareCommit", "PrepareAbort":
-			return cli.NewFailure(cli.ExitFailed, "transaction_ends", fmt.Sprintf("the transaction of %q is in state %s: its outcome is decided, and its markers are being written", t.ID, t.State),
+			return cli.NewFailure(cli.ExitFailed, "transaction_ends",
+				fmt.Sprintf("the transaction of %q is in state %s: its outcome is decided, and its markers are being written", t.ID, t.State),
 				"millrace cluster health shows partitions without a leader, for which the markers wait")
 		default:
-			return cli.NewFailure(cli.ExitFailed, "no_open_transaction", fmt.Sprintf("%q has no open transaction: its state is %s", t.ID, t.State), "millrace txn list --state ongoing shows the open ones")
+			return cli.NewFailure(cli.ExitFailed, "no_open_transaction", fmt.Sprintf("%q has no open transaction: its state is %s", t.ID, t.State),
+				"millrace txn list --state ongoing shows the open ones")
 		}
 	}
 	return nil
@@ -223,7 +225,8 @@ func writeAborts(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction
 		}
 		one := kadm.TopicsSet{}
 		one.Add(p.Topic, p.Partition)
-		response, err := cl.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ID, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: max(d.CoordinatorEpoch, 0), Topics: one})
+		response, err := cl.WriteTxnMarkers(ctx,
+			kadm.TxnMarkers{ProducerID: p.ID, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: max(d.CoordinatorEpoch, 0), Topics: one})
 		if err == nil {
 			err = errors.New("the response of the broker does not contain it")
 			if r, ok := response[p.ID].Topics[p.Topic].Partitions[p.Partition]; ok {

@@ -49,7 +49,8 @@ func List(ctx context.Context, cl *client.Cluster) ([]Summary, error) {
 				response := shard.Resp.(*kmsg.ListGroupsResponse)
 				err = kerr.ErrorForCode(response.ErrorCode)
 				for _, g := range response.Groups {
-					groups = append(groups, Summary{g.Group, cmp.Or(g.GroupState, "Unknown"), cmp.Or(strings.ToLower(g.GroupType), Classic), g.ProtocolType, shard.Meta.NodeID})
+					groups = append(groups,
+						Summary{g.Group, cmp.Or(g.GroupState, "Unknown"), cmp.Or(strings.ToLower(g.GroupType), Classic), g.ProtocolType, shard.Meta.NodeID})
 				}
 			}
 			if err != nil {

@@ -82,7 +82,8 @@ func observed(d *Description) observe.Group {
 			g.Topics = append(g.Topics, observe.GroupTopic{Topic: p.Topic})
 		}
 		t := &g.Topics[len(g.Topics)-1]
-		t.Partitions = append(t.Partitions, observe.Committed{Partition: p.Partition, Offset: *p.End - *p.Lag, Lag: *p.Lag, Age: -time.Duration(min(*p.Lag, 1))})
+		t.Partitions = append(t.Partitions,
+			observe.Committed{Partition: p.Partition, Offset: *p.End - *p.Lag, Lag: *p.Lag, Age: -time.Duration(min(*p.Lag, 1))})
 	}
 	return g
 }

@@ -19,7 +19,8 @@ func describeShare(ctx context.Context, cl *client.Cluster, names []string, into
 		d := Description{Summary: Summary{g.GroupID, g.GroupState, "", Share, g.Coordinator.NodeID}, Assignor: g.Assignor, Members: []Member{},
 			GroupEpoch: &g.GroupEpoch, AssignmentEpoch: &g.AssignmentEpoch}
 		for _, m := range g.Members {
-			d.Members = append(d.Members, Member{ID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch, Assignment: sorted(m.Assignment)})
+			d.Members = append(d.Members,
+				Member{ID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch, Assignment: sorted(m.Assignment)})
 		}
 		if g.Err != nil {
 			d.fail(g.Err)

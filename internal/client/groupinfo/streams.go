@@ -96,7 +96,8 @@ func streamsGroup(ctx context.Context, cl *client.Cluster, name string) (d Descr
 		return set
 	}
 	for _, m := range g.Members {
-		thread := &Thread{Process: m.ProcessID, Active: tasks(m.Assignment.ActiveTasks), Standby: tasks(slices.Concat(m.Assignment.StandbyTasks, m.Assignment.WarmupTasks))}
+		thread := &Thread{Process: m.ProcessID, Active: tasks(m.Assignment.ActiveTasks),
+			Standby: tasks(slices.Concat(m.Assignment.StandbyTasks, m.Assignment.WarmupTasks))}
 		if e := m.UserEndpoint; e != nil {
 			thread.Endpoint = net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
 		}

@@ -132,7 +132,9 @@ const coordinatorMoveTime = time.Second
 // confirmRecent takes a second look at the suspects whose last record is younger than
 // transaction.max.timeout.ms, because their producers may be alive. It drops those that a
 // coordinator knows. It returns those whose coordinator may be hidden from this user.
-func confirmRecent(ctx context.Context, cl *client.Cluster, suspects map[OpenProducer]kadm.DescribedProducer, now time.Time) (undecided map[OpenProducer]bool, err error) {
+func confirmRecent(
+	ctx context.Context, cl *client.Cluster, suspects map[OpenProducer]kadm.DescribedProducer, now time.Time,
+) (undecided map[OpenProducer]bool, err error) {
 	if len(suspects) == 0 {
 		return nil, nil
 	}

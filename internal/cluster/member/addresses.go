@@ -174,7 +174,8 @@ func (l *locator) checkNotRunningAt(address string) error {
 		return nil
 	}
 	if who.Directory == l.o.Metadata.ID() {
-		return fmt.Errorf("node %d already runs at %s, and %s is a copy of its directory: stop that node first, or start with an empty directory and another node.id",
+		return fmt.Errorf(
+			"node %d already runs at %s, and %s is a copy of its directory: stop that node first, or start with an empty directory and another node.id",
 			l.id, address, l.o.Metadata.Path())
 	}
 	return fmt.Errorf("node %d already runs at %s: each node needs its own node.id", l.id, address)

@@ -159,7 +159,8 @@ func (s *search) look() (found *quorum.Introduction, via *peer.Link, err error) 
 			return nil, nil, nil
 		}
 		if found.ClusterID != s.keeps {
-			return nil, nil, fmt.Errorf("the log directories hold partitions of the cluster %s, but the configured nodes belong to the cluster %s", s.keeps, found.ClusterID)
+			return nil, nil, fmt.Errorf("the log directories hold partitions of the cluster %s, but the configured nodes belong to the cluster %s",
+				s.keeps, found.ClusterID)
 		}
 	}
 	for i, a := range s.mu.responses {
@@ -187,14 +188,18 @@ func (s *search) timeoutError(refusal *string) error {
 	case refusal != nil:
 		return errors.New("the controller did not admit this node within initial.broker.registration.timeout.ms: " + *refusal)
 	case s.applied:
-		return errors.New("no controller admitted this node within initial.broker.registration.timeout.ms: a majority of the voters must run, without the vote of a lost directory")
+		return errors.New("no controller admitted this node within initial.broker.registration.timeout.ms: " +
+			"a majority of the voters must run, without the vote of a lost directory")
 	case s.mustRejoin():
-		return fmt.Errorf("the log directories hold partitions of the cluster %s but no metadata log, and no node at %s had one within initial.broker.registration.timeout.ms: is a disk not mounted?",
+		return fmt.Errorf("the log directories hold partitions of the cluster %s but no metadata log, "+
+			"and no node at %s had one within initial.broker.registration.timeout.ms: is a disk not mounted?",
 			s.keeps, strings.Join(s.named, ", "))
 	}
 	if silent := s.silent(); len(silent) > 0 {
-		return fmt.Errorf("no response from %s within initial.broker.registration.timeout.ms: a new cluster is created when all nodes that are named (%s) respond", strings.Join(silent, ", "),
+		return fmt.Errorf("no response from %s within initial.broker.registration.timeout.ms: "+
+			"a new cluster is created when all nodes that are named (%s) respond", strings.Join(silent, ", "),
 			strings.Join(s.named, ", "))
 	}
-	return fmt.Errorf("the nodes at %s respond, but they have created no cluster within initial.broker.registration.timeout.ms: they must all name the same nodes", strings.Join(s.named, ", "))
+	return fmt.Errorf("the nodes at %s respond, but they have created no cluster within initial.broker.registration.timeout.ms: "+
+		"they must all name the same nodes", strings.Join(s.named, ", "))
 }

@@ -17,7 +17,9 @@ const voterEvery = 50 * time.Millisecond
 const voterLag = 1000
 
 // errAlone is the response of a node without other nodes to changes of the voters.
-var errAlone = &meta.Refusal{Code: wire.UnsupportedVersion, Message: "This node runs alone, so it cannot have other voters: start it with controller.quorum.bootstrap.servers"}
+var errAlone = &meta.Refusal{
+	Code: wire.UnsupportedVersion, Message: "This node runs alone, so it cannot have other voters: start it with controller.quorum.bootstrap.servers",
+}
 
 // Voters returns the voters of the metadata quorum. A node that runs alone is its own voter, whose
 // address is empty.

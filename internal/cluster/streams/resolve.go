@@ -153,7 +153,8 @@ func (l *Layout) copartition(s *Subtopology, count PartitionCount) *Status {
 				l.internal[topic.Name] = partitions
 			} else if n := count(topic.Name); n != partitions {
 				return status(IncorrectlyPartitionedTopics,
-					"Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.", n, topic.Name, partitions)
+					"Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.",
+					n, topic.Name, partitions)
 			}
 		}
 	}
@@ -169,7 +170,8 @@ func (l *Layout) compareInternalTopics(existing PartitionCount) *Status {
 			if found := existing(topic.Name); found == 0 {
 				missing = append(missing, topic)
 			} else if found != topic.Partitions {
-				return status(IncorrectlyPartitionedTopics, "Existing topic %s has different number of partitions: expected %d, found %d", topic.Name, topic.Partitions, found)
+				return status(IncorrectlyPartitionedTopics, "Existing topic %s has different number of partitions: expected %d, found %d",
+					topic.Name, topic.Partitions, found)
 			}
 		}
 	}

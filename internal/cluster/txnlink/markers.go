@@ -144,7 +144,8 @@ func readMarkerCodes(response []byte, list []pendingMarker) []wire.Code {
 	for _, m := range resp.Markers {
 		for _, t := range m.Topics {
 			for _, p := range t.Partitions {
-				if i < len(list) && m.ProducerID == list[i].marker.ProducerID && list[i].partition() == (txn.Partition{Topic: t.Name, Partition: p.PartitionIndex}) {
+				if i < len(list) && m.ProducerID == list[i].marker.ProducerID &&
+					list[i].partition() == (txn.Partition{Topic: t.Name, Partition: p.PartitionIndex}) {
 					codes[i] = p.ErrorCode
 				}
 				i++

@@ -53,7 +53,9 @@ type Link struct {
 // New returns a link. It sends nothing before its first use.
 func New(o Options) *Link {
 	l := &Link{o: o}
-	l.questions = queues[*Question]{send: o.SendQuestions, maxItems: questionsAtOnce, size: (*Question).Bytes, frame: questionFrame, handle: l.onQuestionsResponse}
+	l.questions = queues[*Question]{
+		send: o.SendQuestions, maxItems: questionsAtOnce, size: (*Question).Bytes, frame: questionFrame, handle: l.onQuestionsResponse,
+	}
 	l.markers = queues[pendingMarker]{send: o.SendMarkers, maxItems: markersAtOnce, size: pendingMarker.bytes, frame: markerFrame, handle: onMarkersResponse}
 	return l
 }

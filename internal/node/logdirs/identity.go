@@ -38,7 +38,8 @@ func (s *Set) explainLost(err error, paths []string) error {
 		lines = append(lines, "cluster.id=ID")
 		where = "\nID is the cluster.id in the meta.properties of another log directory or node; `millrace cluster info` shows it, too"
 	}
-	return fmt.Errorf("%w. Nothing is lost: create %s with these lines, and start again\n  %s%s", err, filepath.Join(lost.Path, "meta.properties"), strings.Join(lines, "\n  "), where)
+	return fmt.Errorf("%w. Nothing is lost: create %s with these lines, and start again\n  %s%s",
+		err, filepath.Join(lost.Path, "meta.properties"), strings.Join(lines, "\n  "), where)
 }
 
 // ownerOf returns the ID of the broker to which the log directory belonged.

@@ -246,7 +246,8 @@ func (ls *Listeners) authenticate(conn *netio.Conn, st *State, q *saslRequest, b
 func (ls *Listeners) step(conn *netio.Conn, st *State, q *saslRequest, message []byte) {
 	l := st.sasl
 	if l.state == refusesMessage {
-		ls.failAuthentication(conn, st, q, fmt.Errorf("login failed: the client logged in with %s before and cannot change to %s", l.sessionMechanism, l.mechanism))
+		ls.failAuthentication(conn, st, q,
+			fmt.Errorf("login failed: the client logged in with %s before and cannot change to %s", l.sessionMechanism, l.mechanism))
 		return
 	}
 	if l.mechanism != sasl.OAuthBearer {

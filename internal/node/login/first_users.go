@@ -47,7 +47,9 @@ func CreateFirstUsers(c *config.Config, im *meta.Image, log *slog.Logger, create
 	}
 	first := make([]meta.ScramUpsertion, len(users))
 	for i, u := range users {
-		first[i] = meta.ScramUpsertion{User: u.Name, Mechanism: int8(u.Mechanism), Iterations: int32(u.Iterations), Salt: u.Salt, SaltedPassword: []byte(u.Salted)}
+		first[i] = meta.ScramUpsertion{
+			User: u.Name, Mechanism: int8(u.Mechanism), Iterations: int32(u.Iterations), Salt: u.Salt, SaltedPassword: []byte(u.Salted),
+		}
 	}
 	if path != "" {
 		log = log.With("file", path)

@@ -15,7 +15,8 @@ import (
 )
 
 // errNodeUnauthenticated closes the connection of a node that does not authenticate.
-var errNodeUnauthenticated = errors.New("login failed: the other node does not log in; its controller listener needs the same protocol in listener.security.protocol.map")
+var errNodeUnauthenticated = errors.New(
+	"login failed: the other node does not log in; its controller listener needs the same protocol in listener.security.protocol.map")
 
 // NodeOpened is Opened for a connection to the controller listener.
 func (ls *Listeners) NodeOpened(conn *netio.Conn, st *State) {
@@ -89,7 +90,8 @@ func (ls *Listeners) noteNodeFailure(err *peer.SetupError) {
 	f.mu.Unlock()
 	args := []any{"err", err}
 	if refused := (*sasl.LoginError)(nil); errors.As(err, &refused) && wire.Code(refused.Code) == wire.SASLAuthenticationFailed {
-		args = append(args, "remedy", fmt.Sprintf("compare listener.name.%s.plain.sasl.jaas.config of both nodes", strings.ToLower(ls.o.Config.ControllerListener().Name)))
+		args = append(args,
+			"remedy", fmt.Sprintf("compare listener.name.%s.plain.sasl.jaas.config of both nodes", strings.ToLower(ls.o.Config.ControllerListener().Name)))
 	}
 	ls.o.Log.Warn("the connection to another node has failed", args...)
 }

@@ -47,8 +47,9 @@ func (ls *Listeners) newSASLListener(s config.Scope) (*saslListener, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &saslListener{mechanisms: set.Mechanisms, lifetimes: map[string]int64{}, delay: set.FailureDelay, maxFrame: frameLimit(set.MaxRequest, maxPasswordFrame),
-		allowed: set.Allowed, user: set.User, password: set.Password}
+	l := &saslListener{mechanisms: set.Mechanisms, lifetimes: map[string]int64{}, delay: set.FailureDelay,
+		maxFrame: frameLimit(set.MaxRequest, maxPasswordFrame),
+		allowed:  set.Allowed, user: set.User, password: set.Password}
 	for _, m := range set.Mechanisms {
 		l.lifetimes[m] = set.Lifetimes[m]
 		switch m {

@@ -43,7 +43,8 @@ func (ls *Listeners) restrictNodes(s *listenerSecurity) error {
 		return nil
 	}
 	if s.tls.config.ClientAuth != tls.RequireAndVerifyClientCert {
-		return fmt.Errorf("the other nodes must show certificates, because there is an authorizer; set listener.name.%s.ssl.client.auth=required", strings.ToLower(s.listener.Name))
+		return fmt.Errorf("the other nodes must show certificates, because there is an authorizer; set listener.name.%s.ssl.client.auth=required",
+			strings.ToLower(s.listener.Name))
 	}
 	s.tls.nodes = rights.SuperUsers
 	own := s.principalOf(s.tls.material.Identities[0].Leaf).String()

@@ -96,7 +96,8 @@ func (ls *Listeners) checkStores(l *securedListener, next *listenerSecurity, sto
 	}
 	// The other nodes still have stores like the old ones.
 	if next.listener.Name == ls.o.Config.ControllerListener().Name && old.Trusts(old) && (!old.Trusts(material) || !material.Trusts(old)) {
-		return errors.New("the old and the new certificate of this node must be trusted by both truststores; add the new certificate authority to the truststores of all nodes first")
+		return errors.New("the old and the new certificate of this node must be trusted by both truststores; " +
+			"add the new certificate authority to the truststores of all nodes first")
 	}
 	loaded := loadedStores{stores, material}
 	if err := ls.buildTLS(next, loaded); err != nil {
@@ -118,7 +119,8 @@ func (ls *Listeners) takeOver(l *securedListener, loaded *loadedStores) error {
 			return err
 		}
 		l.failed.Store(false)
-		ls.o.Log.Info("took over new certificates", "listener", next.listener.Name, "subject", certs.Subject(loaded.material.Identities[0].Leaf), "expires", loaded.material.Expiry())
+		ls.o.Log.Info("took over new certificates", "listener", next.listener.Name,
+			"subject", certs.Subject(loaded.material.Identities[0].Leaf), "expires", loaded.material.Expiry())
 		return nil
 	})
 }
@@ -168,7 +170,8 @@ func (ls *Listeners) applyStoredTrust(next *listenerSecurity) error {
 	t.material = &certs.Material{Identities: t.material.Identities, Trusted: []*x509.Certificate{}}
 	trust := certs.Stores{TrustFile: set.TrustFile, TrustPassword: set.TrustPassword, Trusted: set.Trusted}
 	if read, err := trust.Load(); err != nil {
-		ls.o.Log.Error("no client certificate is accepted until the truststore that was set at run time can be read", "listener", next.listener.Name, "err", err)
+		ls.o.Log.Error("no client certificate is accepted until the truststore that was set at run time can be read",
+			"listener", next.listener.Name, "err", err)
 	} else {
 		t.material.Trusted = append(t.material.Trusted, read.Trusted...)
 	}

@@ -138,7 +138,8 @@ func (k *tokenKeys) fetch() {
 	}
 	if err != nil {
 		if !k.failing {
-			k.log.Error("the keys for tokens cannot be read from sasl.oauthbearer.jwks.endpoint.url; logins with OAUTHBEARER fail, or use the earlier keys", "url", plainURL(k.url), "err", err)
+			k.log.Error("the keys for tokens cannot be read from sasl.oauthbearer.jwks.endpoint.url; logins with OAUTHBEARER fail, or use the earlier keys",
+				"url", plainURL(k.url), "err", err)
 		}
 		k.failing = true
 		return
@@ -177,7 +178,8 @@ func clientFor(provider *neturl.URL, settings map[string]string) (*http.Client, 
 	if err != nil {
 		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
 	}
-	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: out.To(provider.Hostname()), DisableKeepAlives: true}}, nil
+	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: out.To(provider.Hostname()), DisableKeepAlives: true}},
+		nil
 }
 
 func readKeys(ctx context.Context, url string, tls map[string]string) ([]byte, error) {

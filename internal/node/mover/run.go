@@ -97,7 +97,8 @@ func (m *Mover) step(x *move, most int64) int64 {
 		if copied, err = copied+more, switchErr; err == nil {
 			m.addDeparture(gone)
 			m.forget(x)
-			m.o.Log.Info("a partition has moved to another log directory", "topic", p.Topic.Name, "partition", p.Index, "from", gone.Dir().Path(), "to", x.Target().Path())
+			m.o.Log.Info("a partition has moved to another log directory", "topic", p.Topic.Name,
+				"partition", p.Index, "from", gone.Dir().Path(), "to", x.Target().Path())
 			return copied
 		}
 	}
@@ -105,7 +106,8 @@ func (m *Mover) step(x *move, most int64) int64 {
 		return copied
 	}
 	if !errors.Is(err, engine.ErrClosed) { // otherwise the replica was deleted
-		m.o.Log.Error("the move of a partition has failed; it stays in its log directory", "topic", p.Topic.Name, "partition", p.Index, "to", x.Target().Path(), "err", err)
+		m.o.Log.Error("the move of a partition has failed; it stays in its log directory", "topic", p.Topic.Name,
+			"partition", p.Index, "to", x.Target().Path(), "err", err)
 	}
 	if p.Log().Dir().Err() != nil {
 		// The copy may be all that is left of a failed disk. The next start decides about it.

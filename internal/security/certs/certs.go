@@ -197,7 +197,8 @@ var (
 	errNoPass = errors.New("a PKCS12 store needs its password")
 
 	errNoCertificates = errors.New("it has no trusted certificates; add them with keytool -importcert")
-	errNotMarked      = errors.New("it has certificates that are not marked as trusted, as openssl writes them; Java ignores those, too: add them with keytool -importcert, or use a PEM file")
+	errNotMarked      = errors.New("it has certificates that are not marked as trusted, as openssl writes them; " +
+		"Java ignores those, too: add them with keytool -importcert, or use a PEM file")
 )
 
 // Identities reads the private keys of a store with their chains.

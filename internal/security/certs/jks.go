@@ -88,7 +88,8 @@ func ParseJKS(b []byte, password string) (*JKS, error) {
 				store.Trusted = append(store.Trusted, c)
 			}
 		case kind == 3:
-			r.err = errors.New("the JCEKS store has a secret key, which is a serialized Java object; convert the store with keytool -importkeystore -deststoretype PKCS12")
+			r.err = errors.New(
+				"the JCEKS store has a secret key, which is a serialized Java object; convert the store with keytool -importkeystore -deststoretype PKCS12")
 		default:
 			r.err = fmt.Errorf("the JKS store has an entry of the unknown kind %d", kind)
 		}

@@ -163,7 +163,8 @@ func openPKCS8(der []byte, password string) (any, error) {
 
 var (
 	errKeyPassword      = errors.New("the private key is encrypted; set ssl.key.password")
-	errWrongKeyPassword = errors.New("the private key cannot be decrypted: ssl.key.password is wrong, or its encryption is not supported (openssl pkcs8 -topk8 converts it)")
+	errWrongKeyPassword = errors.New(
+		"the private key cannot be decrypted: ssl.key.password is wrong, or its encryption is not supported (openssl pkcs8 -topk8 converts it)")
 )
 
 var errKeyKind = errors.New("the private key must be RSA, Ed25519, or EC on P-256, P-384 or P-521")

@@ -39,7 +39,8 @@ func Server(get Settings, m *Material) (c *tls.Config, warnings []string, err er
 	}
 	warnings, err = versions(get, c)
 	if len(m.Skipped) > 0 {
-		warnings = append(warnings, fmt.Sprintf("certificates of the truststore cannot be read and are not trusted: %d, such as %v", len(m.Skipped), m.Skipped[0]))
+		warnings = append(warnings,
+			fmt.Sprintf("certificates of the truststore cannot be read and are not trusted: %d, such as %v", len(m.Skipped), m.Skipped[0]))
 	}
 	return c, warnings, err
 }

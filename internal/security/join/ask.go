@@ -48,7 +48,8 @@ func Ask(ctx context.Context, t *Token, hosts []string) (*Identity, error) {
 		return nil, err
 	}
 	if len(message) > MaxRequest {
-		return nil, fmt.Errorf("the request for a certificate has %d bytes, and at most %d are allowed: this machine has %d names and addresses", len(message), MaxRequest, len(hosts))
+		return nil, fmt.Errorf("the request for a certificate has %d bytes, and at most %d are allowed: this machine has %d names and addresses",
+			len(message), MaxRequest, len(hosts))
 	}
 	var failed []error
 	for _, address := range t.Addresses {

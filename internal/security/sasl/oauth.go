@@ -43,7 +43,8 @@ func (s *OAuthServer) Step(message []byte) ([]byte, bool, error) {
 	if authorize != "" && authorize != session.User {
 		return nil, false, &Refusal{
 			Reason: "user " + quoted(session.User) + " asks to act as " + quoted(authorize),
-			Client: fmt.Sprintf("Authentication failed: Client requested an authorization id (%.100s) that is different from the token's principal name (%.100s)", authorize, session.User)}
+			Client: fmt.Sprintf("Authentication failed: "+
+				"Client requested an authorization id (%.100s) that is different from the token's principal name (%.100s)", authorize, session.User)}
 	}
 	s.session = session
 	return []byte{}, true, nil

@@ -52,7 +52,9 @@ func (s *PlainServer) Step(message []byte) ([]byte, bool, error) {
 	case user == "":
 		return nil, false, &Refusal{Reason: "the PLAIN message has no user", Client: "Authentication failed: username not specified"}
 	case password == "":
-		return nil, false, &Refusal{Reason: "the PLAIN message has no password for user " + quoted(user), Client: "Authentication failed: password not specified"}
+		return nil, false, &Refusal{
+			Reason: "the PLAIN message has no password for user " + quoted(user), Client: "Authentication failed: password not specified",
+		}
 	case !s.Passwords.check(user, password):
 		return nil, false, &Refusal{
 			Reason: "unknown user or wrong password: " + quoted(user),

@@ -235,7 +235,8 @@ func (c *offsetCursor) see(b record.Batch, position int) {
 			break
 		}
 		if at < int64(position) || offset < b.LastOffset() && (b.Magic() == 2 || offset < b.BaseOffset()) || c.open > 0 {
-			c.failed = fmt.Errorf("entry %d: offset %d at position %d, the log has %d-%d at position %d", c.at, offset, at, b.BaseOffset(), b.LastOffset(), position)
+			c.failed = fmt.Errorf("entry %d: offset %d at position %d, the log has %d-%d at position %d",
+				c.at, offset, at, b.BaseOffset(), b.LastOffset(), position)
 			return
 		}
 		c.open = offset
@@ -370,7 +371,8 @@ func (c *txnCursor) see(v *verifier, a index.Aborted) {
 
 func (c *txnCursor) lacks(v *verifier, a index.Aborted) {
 	v.endsMissing = true
-	c.wrong = fmt.Errorf("the log has a transaction of producer %d that began at offset %d and was aborted at %d, but the index does not", a.ProducerID, a.FirstOffset, a.LastOffset)
+	c.wrong = fmt.Errorf("the log has a transaction of producer %d that began at offset %d and was aborted at %d, but the index does not",
+		a.ProducerID, a.FirstOffset, a.LastOffset)
 }
 
 func (c *txnCursor) end(v *verifier) error {

@@ -93,7 +93,8 @@ func Small(fs vfs.FS, path string) ([]byte, error) {
 		}
 		var out []byte
 		for _, a := range t {
-			out = fmt.Appendf(out, "producer %d, transaction from %d, aborted at %d, last stable offset %d\n", a.ProducerID, a.FirstOffset, a.LastOffset, a.LastStable)
+			out = fmt.Appendf(out, "producer %d, transaction from %d, aborted at %d, last stable offset %d\n",
+				a.ProducerID, a.FirstOffset, a.LastOffset, a.LastStable)
 		}
 		return out, nil
 	}
@@ -151,7 +152,8 @@ func Compat(ctx context.Context, w *bufio.Writer, fs vfs.FS, path string) error 
 	case ".txnindex":
 		list, err := openTxns(fs, path)
 		for _, a := range list {
-			fmt.Fprintf(w, "version: 0 producerId: %d firstOffset: %d lastOffset: %d lastStableOffset: %d\n", a.ProducerID, a.FirstOffset, a.LastOffset, a.LastStable)
+			fmt.Fprintf(w, "version: 0 producerId: %d firstOffset: %d lastOffset: %d lastStableOffset: %d\n",
+				a.ProducerID, a.FirstOffset, a.LastOffset, a.LastStable)
 		}
 		return err
 	case ".snapshot":
@@ -222,7 +224,8 @@ func compatBatch(w *bufio.Writer, e *Entry) {
 	fmt.Fprintf(w, "baseOffset: %d lastOffset: %d count: %d baseSequence: %d lastSequence: %d producerId: %d producerEpoch: %d partitionLeaderEpoch: %d "+
 		"isTransactional: %v isControl: %v deleteHorizonMs: %s position: %d %s: %d size: %d magic: %d compresscodec: %s crc: %d isvalid: %v\n",
 		b.BaseOffset(), b.LastOffset(), b.Count(), b.BaseSequence(), b.LastSequence(), b.ProducerID(), b.ProducerEpoch(), b.LeaderEpoch(),
-		b.Transactional(), b.Control(), optional(b.DeleteHorizonMs()), e.Position, timestampType(b), b.MaxTimestamp(), len(b), b.Magic(), b.Codec(), b.CRC(), e.Sound())
+		b.Transactional(), b.Control(), optional(b.DeleteHorizonMs()), e.Position, timestampType(b),
+		b.MaxTimestamp(), len(b), b.Magic(), b.Codec(), b.CRC(), e.Sound())
 }
 
 // compatOld prints an entry of format 0 or 1 and its records.
@@ -279,7 +282,8 @@ func compatRecord(w *bufio.Writer, b record.Batch, r *record.Record) {
 	if sequence >= 0 {
 		sequence = record.AddSequence(sequence, int32(r.Offset-b.BaseOffset()))
 	}
-	fmt.Fprintf(w, "| offset: %d %s: %d keySize: %d valueSize: %d sequence: %d headerKeys: [", r.Offset, timestampType(b), r.Timestamp, lengthOf(r.Key), lengthOf(r.Value), sequence)
+	fmt.Fprintf(w, "| offset: %d %s: %d keySize: %d valueSize: %d sequence: %d headerKeys: [",
+		r.Offset, timestampType(b), r.Timestamp, lengthOf(r.Key), lengthOf(r.Value), sequence)
 	for i, h := range r.Headers {
 		if i > 0 {
 			w.WriteByte(',')
@@ -342,7 +346,8 @@ func compatSnapshot(w *bufio.Writer, fs vfs.FS, path string) error {
 		fmt.Fprintf(w, "producerId: %d producerEpoch: %d coordinatorEpoch: %d currentTxnFirstOffset: %s lastTimestamp: %d",
 			p.ID, p.Epoch, p.CoordinatorEpoch, optional(p.TxnFirst), p.LastTimestamp)
 		if p.Last {
-			fmt.Fprintf(w, " firstSequence: %d lastSequence: %d lastOffset: %d offsetDelta: %d timestamp: %d", p.FirstSequence, p.LastSequence, p.LastOffset, p.OffsetDelta, p.Timestamp)
+			fmt.Fprintf(w, " firstSequence: %d lastSequence: %d lastOffset: %d offsetDelta: %d timestamp: %d",
+				p.FirstSequence, p.LastSequence, p.LastOffset, p.OffsetDelta, p.Timestamp)
 		}
 		w.WriteByte('\n')
 	}

@@ -41,9 +41,10 @@ var faults = []fault{
 		record.Batch(b).Stamp(record.Batch(b).NextOffset(), record.Batch(b).LeaderEpoch())
 		return append(list, b[:len(b)/2])
 	}},
-	{class: LostTail, what: "the last batch is missing, which was on disk", last: true, moves: true, log: func(_ *rand.Rand, list []record.Batch, _ int) []record.Batch {
-		return list[:len(list)-1]
-	}},
+	{class: LostTail, what: "the last batch is missing, which was on disk", last: true, moves: true,
+		log: func(_ *rand.Rand, list []record.Batch, _ int) []record.Batch {
+			return list[:len(list)-1]
+		}},
 	{class: BitFlip, what: "one wrong bit", log: func(r *rand.Rand, list []record.Batch, i int) []record.Batch {
 		list[i][coveredAt+r.IntN(len(list[i])-coveredAt)] ^= 1 << r.IntN(8)
 		return list
@@ -104,7 +105,8 @@ var faults = []fault{
 	{class: BadCheckpoint, what: "leader epochs that begin elsewhere", name: "leader-epoch-checkpoint", file: func(*rand.Rand, []byte) []byte {
 		return []byte("0\n2\n0 0\n2 5\n")
 	}},
-	{class: BadMetadata, what: "a partition.metadata that was cut off", name: "partition.metadata", file: func(_ *rand.Rand, b []byte) []byte { return b[:len(b)/2] }},
+	{class: BadMetadata, what: "a partition.metadata that was cut off", name: "partition.metadata",
+		file: func(_ *rand.Rand, b []byte) []byte { return b[:len(b)/2] }},
 }
 
 // Faults returns the classes that Synth can produce, with a description of each.

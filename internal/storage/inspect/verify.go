@@ -281,7 +281,8 @@ func (v *verifier) reportDamaged(class Class, from, to int, format string, a ...
 
 // keep adds a range of the log file to the repaired log.
 func (v *verifier) keep(from, to int) {
-	if n := len(v.pieces); n > 0 && v.pieces[n-1].to == int64(from) && v.pieces[n-1].first == v.pieces[n-1].next && v.pieces[n-1].patches == nil && v.patches == nil {
+	if n := len(v.pieces); n > 0 && v.pieces[n-1].to == int64(from) && v.pieces[n-1].first == v.pieces[n-1].next &&
+		v.pieces[n-1].patches == nil && v.patches == nil {
 		v.pieces[n-1].to = int64(to)
 		return
 	}
@@ -508,7 +509,8 @@ func (v *verifier) unreadable(b record.Batch, at, to int) {
 	case zeros(p):
 		v.reportDamaged(Zeros, at, to, "%d zero bytes between two batches", len(p))
 	case b != nil && len(b) == len(p):
-		v.reportDamaged(Checksum, at, to, "the batch of %s has checksum %08x, its bytes %08x", span(b.BaseOffset(), b.NextOffset()), b.CRC(), record.CRC32C(b[coveredAt:]))
+		v.reportDamaged(Checksum, at, to, "the batch of %s has checksum %08x, its bytes %08x",
+			span(b.BaseOffset(), b.NextOffset()), b.CRC(), record.CRC32C(b[coveredAt:]))
 	default:
 		v.reportDamaged(Checksum, at, to, "%d bytes are not a batch", len(p))
 	}
@@ -533,7 +535,8 @@ func (v *verifier) begins(at int, from int64) bool {
 		return false
 	}
 	b := record.Batch(p)
-	return b.Magic() == 2 && b.Size() >= record.HeaderSize && b.BaseOffset() >= max(from, v.base) && b.BaseOffset()-v.base <= math.MaxInt32 && b.LastOffsetDelta() >= 0
+	return b.Magic() == 2 && b.Size() >= record.HeaderSize && b.BaseOffset() >= max(from, v.base) &&
+		b.BaseOffset()-v.base <= math.MaxInt32 && b.LastOffsetDelta() >= 0
 }
 
 // resume returns the position of the first whole batch at or after a position, or the end of the

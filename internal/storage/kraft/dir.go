@@ -53,7 +53,8 @@ func Open(path string) (*Dir, error) {
 	marker, err := os.ReadFile(filepath.Join(path, CleanName))
 	switch {
 	case d.Journal:
-		err = fmt.Errorf("%s was last used by Millrace, and a crash has left records in its journal: start `millrace server` on it once, and stop it with SIGTERM", path)
+		err = fmt.Errorf(
+			"%s was last used by Millrace, and a crash has left records in its journal: start `millrace server` on it once, and stop it with SIGTERM", path)
 	case errors.Is(err, os.ErrNotExist):
 		d.Clean, err = onlyMetadata(path), nil
 	case err == nil && strings.Contains(string(marker), `"millrace"`):

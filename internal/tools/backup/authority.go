@@ -14,7 +14,8 @@ import (
 // authorityCommonName is the name of the CA that millrace server --secure creates.
 const authorityCommonName = "Millrace authority"
 
-const authorityHint = "use the file millrace-secure-authority.pem in the data directory of the cluster's first node; with --secrets, keep that directory and leave out --authority"
+const authorityHint = "use the file millrace-secure-authority.pem in the data directory of the cluster's first node; " +
+	"with --secrets, keep that directory and leave out --authority"
 
 // ownCertificate returns the certificate of a broker if such a CA has issued it, or nil.
 func ownCertificate(chain []*x509.Certificate) []byte {
@@ -32,7 +33,8 @@ func checkAuthority(text, certificate []byte) error {
 		return problem("authority", authorityHint, "the file of the certificate authority is not valid: %v", err)
 	}
 	if certificate == nil {
-		return problem("authority", "leave out --authority, and keep your own keys with the configuration", "the cluster has no certificates of millrace server --secure")
+		return problem("authority", "leave out --authority, and keep your own keys with the configuration",
+			"the cluster has no certificates of millrace server --secure")
 	}
 	c, err := x509.ParseCertificate(certificate)
 	if err == nil {

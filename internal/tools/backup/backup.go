@@ -334,7 +334,8 @@ func (s *saver) commit() (*manifest, error) {
 	}
 	m.Gaps = append(m.Gaps, s.source.unseen()...)
 	if s.unordered && decisionsKnown {
-		m.Gaps = append(m.Gaps, "possibly a transaction that was decided before another one in the backup: producers committed during each attempt; upgrade all nodes, run the command closer to them, or pause the producers")
+		m.Gaps = append(m.Gaps, "possibly a transaction that was decided before another one in the backup: producers committed during each attempt; "+
+			"upgrade all nodes, run the command closer to them, or pause the producers")
 	}
 	if s.options.Authority != nil {
 		if err := s.dir.replace(authorityName, s.options.Authority); err != nil {

@@ -61,7 +61,8 @@ func createDirectory(path string) (*directory, error) {
 	// A copy of a backup may lack the empty lock file.
 	_, foreign := f.read(manifestName)
 	if name := firstForeign(entries); name != "" && foreign != nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == lockName }) {
-		return nil, problem("not_empty", "use a new or empty directory, or the directory of an earlier backup", "%s is not a backup and not empty: it contains %s", f.path, name)
+		return nil, problem("not_empty", "use a new or empty directory, or the directory of an earlier backup",
+			"%s is not a backup and not empty: it contains %s", f.path, name)
 	}
 	if err := os.Chmod(f.path, 0o700); err != nil {
 		return nil, fmt.Errorf("a backup has credentials, so only its owner may read it: %w", err)
@@ -114,7 +115,8 @@ func openDirectory(path string) (*directory, *manifest, error) {
 	m, err := f.read(manifestName)
 	switch {
 	case errors.Is(err, errAbsent) && f.lock != nil:
-		err = problem("unfinished", "call millrace backup with this directory again; it continues the copy", "%s has no %s, so no backup in it was finished", f.path, manifestName)
+		err = problem("unfinished", "call millrace backup with this directory again; it continues the copy",
+			"%s has no %s, so no backup in it was finished", f.path, manifestName)
 	case errors.Is(err, errAbsent):
 		err = problem("no_backup", "name the directory that millrace backup has written", "%s is not a backup: it has no %s", f.path, manifestName)
 	case err == nil:

@@ -184,7 +184,8 @@ func (s *saver) checkMetadata() error {
 	if len(lost) > 1 {
 		what += fmt.Sprintf(", and %d more", len(lost)-1)
 	}
-	return problem("cluster_lost", "start the nodes with the newest metadata, or restore this backup; --accept-loss replaces it by the present state of the cluster",
+	return problem("cluster_lost",
+		"start the nodes with the newest metadata, or restore this backup; --accept-loss replaces it by the present state of the cluster",
 		"the cluster has returned to older metadata and lacks %s; the earlier backup in %s is unchanged", what, s.dir.path)
 }
 

@@ -150,7 +150,8 @@ func checkSpace(dir string, size int64) error {
 	if err != nil || size <= free {
 		return err
 	}
-	return problem("no_space", "free some space, or use a directory on a larger volume", "%s has %s of free space, but the records need %s", filepath.Dir(dir), text.Size(free), text.Size(size))
+	return problem("no_space", "free some space, or use a directory on a larger volume", "%s has %s of free space, but the records need %s",
+		filepath.Dir(dir), text.Size(free), text.Size(size))
 }
 
 func (r *restorer) readDecisions() error {
@@ -246,7 +247,9 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 		if open.TxnFirst < 0 {
 			continue
 		}
-		_, b := record.AppendControl(nil, record.Marker{Commit: r.decisions.commits(open), ProducerID: open.ID, ProducerEpoch: open.Epoch, CoordinatorEpoch: max(open.CoordinatorEpoch, 0), Timestamp: now})
+		_, b := record.AppendControl(nil, record.Marker{
+			Commit: r.decisions.commits(open), ProducerID: open.ID, ProducerEpoch: open.Epoch, CoordinatorEpoch: max(open.CoordinatorEpoch, 0), Timestamp: now,
+		})
 		// The old cluster may have had other records at this offset, so the marker has a new epoch.
 		b.Stamp(l.LogEnd(), r.stateOf(p).LeaderEpoch-1)
 		if err := add(b); err != nil {

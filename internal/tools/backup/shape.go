@@ -135,7 +135,8 @@ func (s *shape) image() (*meta.Image, error) {
 			}
 		case meta.PartitionRecord:
 			if r.Partition.LeaderEpoch > math.MaxInt32-2*epochDistance {
-				return nil, fmt.Errorf("a partition of topic %s has the leader epoch %d, which leaves no room for a restore", old.TopicByID(r.TopicID).Name, r.Partition.LeaderEpoch)
+				return nil, fmt.Errorf("a partition of topic %s has the leader epoch %d, which leaves no room for a restore",
+					old.TopicByID(r.TopicID).Name, r.Partition.LeaderEpoch)
 			}
 			r.Partition = s.place(&r.Partition, directories)
 			records = append(records, r)

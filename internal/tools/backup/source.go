@@ -147,7 +147,8 @@ func (s *source) refresh(ctx context.Context) error {
 	case newest == nil:
 		return err
 	case s.image != nil && cluster.Cluster != s.image.ClusterID():
-		return problem("other_cluster", "call the command again", "the brokers now belong to the cluster %s instead of %s", cluster.Cluster, s.image.ClusterID())
+		return problem("other_cluster", "call the command again", "the brokers now belong to the cluster %s instead of %s",
+			cluster.Cluster, s.image.ClusterID())
 	case newest.Index <= s.index:
 		return nil
 	}
@@ -166,7 +167,8 @@ func (s *source) refresh(ctx context.Context) error {
 func (s *source) unseen() (list []string) {
 	s.image.EachBroker(func(b *meta.Broker) bool {
 		if err := s.silent[b.ID]; err != nil && !b.Fenced {
-			list = append(list, fmt.Sprintf("possibly the last changes of the metadata: node %d does not respond, and the others have not noticed that: %v", b.ID, err))
+			list = append(list,
+				fmt.Sprintf("possibly the last changes of the metadata: node %d does not respond, and the others have not noticed that: %v", b.ID, err))
 		} else if err := s.undescribed[b.ID]; err != nil && !b.Fenced {
 			list = append(list, fmt.Sprintf("the settings of node %d: %v", b.ID, err))
 		}
@@ -264,7 +266,9 @@ type offsetResponse struct {
 
 // askLeaders sends a request to the leader of each partition, and calls found once for each
 // partition. The list is sorted by topic. The calls for different leaders run at the same time.
-func (s *source) askLeaders(ctx context.Context, list []*replica, build func([]*replica) kmsg.Request, read func(kmsg.Response) []offsetResponse, found func(r *replica, offset int64, err error)) {
+func (s *source) askLeaders(ctx context.Context, list []*replica, build func(
+	[]*replica,
+) kmsg.Request, read func(kmsg.Response) []offsetResponse, found func(r *replica, offset int64, err error)) {
 	type place struct {
 		topic  string
 		number int32
@@ -301,7 +305,8 @@ func (s *source) listOffsets(ctx context.Context, list []*replica, timestamp int
 				request.Topics = append(request.Topics, kmsg.ListOffsetsRequestTopic{Topic: r.Topic})
 			}
 			t := &request.Topics[len(request.Topics)-1]
-			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, Timestamp: timestamp})
+			t.Partitions = append(t.Partitions,
+				kmsg.ListOffsetsRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, Timestamp: timestamp})
 		}
 		return request
 	}, func(response kmsg.Response) (responses []offsetResponse) {
@@ -324,7 +329,8 @@ func (s *source) epochEnds(ctx context.Context, list []*replica, epoch func(*rep
 				request.Topics = append(request.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: r.Topic})
 			}
 			t := &request.Topics[len(request.Topics)-1]
-			t.Partitions = append(t.Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, LeaderEpoch: epoch(r)})
+			t.Partitions = append(t.Partitions,
+				kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, LeaderEpoch: epoch(r)})
 		}
 		return request
 	}, func(response kmsg.Response) (responses []offsetResponse) {

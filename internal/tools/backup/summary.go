@@ -71,7 +71,8 @@ func (f *directory) summarize(m *manifest, schema string) *Summary {
 		s.Lacks = append(s.Lacks, "the SCRAM users and the passwords in broker settings: only super users get them, and the cluster has no authorizer")
 	}
 	if len(m.Undecided) > 0 {
-		s.Lacks = append(s.Lacks, fmt.Sprintf("the outcome of the last transaction of %s, which may be committed in only some partitions", strings.Join(m.Undecided, ", ")))
+		s.Lacks = append(s.Lacks,
+			fmt.Sprintf("the outcome of the last transaction of %s, which may be committed in only some partitions", strings.Join(m.Undecided, ", ")))
 	}
 	s.Lacks = append(s.Lacks, m.Gaps...)
 	return s

@@ -62,7 +62,8 @@ func (t *target) prepare() error {
 		return err
 	}
 	if name := firstForeign(slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.Name() == stageName })); name != "" {
-		return problem("not_empty", "a restore replaces no files: use a new directory, or move the contents of this one away", "%s is not empty: it contains %s", t.path, name)
+		return problem("not_empty", "a restore replaces no files: use a new directory, or move the contents of this one away",
+			"%s is not empty: it contains %s", t.path, name)
 	}
 	if err := os.RemoveAll(t.stage); err != nil {
 		return err

@@ -73,7 +73,9 @@ func contents(path string, unclean bool) (f partitionDir, kept int, err error) {
 			return f, 0, err
 		}
 		if !info.Mode().IsRegular() {
-			return f, 0, &Error{"not_a_file", path + " is not a regular file and does not belong in the directory of a partition", "move it to another place, and try again"}
+			return f, 0, &Error{
+				"not_a_file", path + " is not a regular file and does not belong in the directory of a partition", "move it to another place, and try again",
+			}
 		}
 		f.files = append(f.files, file{e.Name(), info.Size(), vfs.Device(info)})
 	}

@@ -132,7 +132,8 @@ func (e *kafkaExport) find(t *meta.Topic, number int) (partitionDir string, err 
 		}
 	}
 	if elsewhere {
-		return "", &Error{"not_here", fmt.Sprintf("%s-%d is not in %s", t.Name, number, strings.Join(e.From, ", ")), "use one --data-dir for each of the node's log.dirs"}
+		return "", &Error{"not_here", fmt.Sprintf("%s-%d is not in %s", t.Name, number, strings.Join(e.From, ", ")),
+			"use one --data-dir for each of the node's log.dirs"}
 	}
 	return "", nil
 }
@@ -146,7 +147,8 @@ func (e *kafkaExport) metadata(ctx context.Context) (*meta.Image, error) {
 		}
 	}
 	if path == "" {
-		return nil, &Error{"no_metadata", strings.Join(e.From, ", ") + ": there is no " + kraft.DirName + ", which has the list of topics", "it is in the first of log.dirs; add this directory"}
+		return nil, &Error{"no_metadata", strings.Join(e.From, ", ") + ": there is no " + kraft.DirName + ", which has the list of topics",
+			"it is in the first of log.dirs; add this directory"}
 	}
 	scratch, err := os.MkdirTemp("", "millrace-export-")
 	if err != nil {

@@ -46,7 +46,8 @@ func (m *Mirror) readGroupSettings(ctx context.Context) (map[string]map[string]s
 	for some := range slices.Chunk(ids, 1000) {
 		request := kmsg.NewPtrDescribeConfigsRequest()
 		for _, id := range some {
-			request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: id})
+			request.Resources = append(request.Resources,
+				kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: id})
 		}
 		response, err := request.RequestWith(ctx, m.options.Source)
 		if err != nil {

@@ -117,7 +117,8 @@ func (i *kafkaImport) open() (metadata *kraft.Metadata, err error) {
 		i.dirs, i.locks = append(i.dirs, d), append(i.locks, d)
 		i.unclean = i.unclean || !d.Clean
 		if first := i.dirs[0]; d.ClusterID != first.ClusterID || d.NodeID != first.NodeID {
-			return nil, &Error{"kafka_dir", fmt.Sprintf("%s belongs to node %d of cluster %s, but %s to node %d of cluster %s", first.Path, first.NodeID, first.ClusterID, d.Path, d.NodeID, d.ClusterID),
+			return nil, &Error{"kafka_dir", fmt.Sprintf("%s belongs to node %d of cluster %s, but %s to node %d of cluster %s",
+				first.Path, first.NodeID, first.ClusterID, d.Path, d.NodeID, d.ClusterID),
 				"use the log.dirs of a single node"}
 		}
 		m, err := kraft.Read(path)
@@ -136,7 +137,8 @@ func (i *kafkaImport) open() (metadata *kraft.Metadata, err error) {
 		}
 	}
 	if metadata == nil && i.dirs[0].ZooKeeper {
-		return nil, &Error{"zookeeper", strings.Join(i.From, ", ") + ": there is no " + kraft.DirName + ", so this Kafka has its metadata in ZooKeeper, or in another of its log.dirs",
+		return nil, &Error{"zookeeper", strings.Join(i.From, ", ") + ": there is no " + kraft.DirName +
+			", so this Kafka has its metadata in ZooKeeper, or in another of its log.dirs",
 			"use all of the node's log.dirs; for a cluster with ZooKeeper use millrace log mirror while it runs, or migrate it to KRaft with Kafka 3.9 first"}
 	}
 	if metadata == nil {
@@ -187,7 +189,8 @@ func (i *kafkaImport) find(t *meta.Topic) (partitionDirs, missing []string, err 
 				return nil, nil, err
 			}
 			if ok && found != "" {
-				return nil, nil, &Error{"duplicate", found + " and " + partitionDir + " are the same partition", "Kafka cannot start with both: move the outdated one to another place"}
+				return nil, nil, &Error{"duplicate", found + " and " + partitionDir + " are the same partition",
+					"Kafka cannot start with both: move the outdated one to another place"}
 			}
 			if ok {
 				found = partitionDir
@@ -246,7 +249,8 @@ func (i *kafkaImport) check(ctx context.Context) error {
 }
 
 func damaged(partitionDir string, err error) error {
-	return &Error{"damaged", err.Error(), "millrace log verify " + partitionDir + " shows the lost offsets, and millrace log repair saves the other records; or select other topics with --topic"}
+	return &Error{"damaged", err.Error(),
+		"millrace log verify " + partitionDir + " shows the lost offsets, and millrace log repair saves the other records; or select other topics with --topic"}
 }
 
 // make creates the data directory. It writes Kafka's identity files first, then our metadata, and
@@ -320,7 +324,8 @@ func (p *Plan) outcome(stable int64) string {
 	if slices.ContainsFunc(p.clusterMetadata.topics, func(t *meta.Topic) bool { return t.Name == meta.TransactionsTopic }) {
 		return "the server commits or aborts it, as Kafka would"
 	}
-	return fmt.Sprintf("consumers of committed records stop at offset %d until millrace txn abort --hanging ends it, because %s was not copied", stable, meta.TransactionsTopic)
+	return fmt.Sprintf("consumers of committed records stop at offset %d until millrace txn abort --hanging ends it, because %s was not copied",
+		stable, meta.TransactionsTopic)
 }
 
 // source returns the directory of a partition in the source.

@@ -21,7 +21,9 @@ type clusterMetadata struct {
 
 // metadataOf returns the metadata of the chosen topics, or of all topics if chosen is nil. refused
 // returns the reason why a setting cannot be copied, or "". These reasons are in notes.
-func metadataOf(im *meta.Image, node int32, chosen []string, refused func(kind meta.ResourceType, name, value string) string) (c clusterMetadata, notes []string, err error) {
+func metadataOf(
+	im *meta.Image, node int32, chosen []string, refused func(kind meta.ResourceType, name, value string) string,
+) (c clusterMetadata, notes []string, err error) {
 	filter := func(kind meta.ResourceType, of string, settings map[string]string) map[string]string {
 		kept := maps.Clone(settings)
 		for _, name := range slices.Sorted(maps.Keys(settings)) {
@@ -88,7 +90,9 @@ func topicRecords(t *meta.Topic, node int32, directory wire.UUID) []meta.Record 
 	records := appendSettings([]meta.Record{meta.TopicRecord{Name: t.Name, ID: t.ID}}, meta.Resource{Type: meta.TopicResource, Name: t.Name}, t.Config)
 	here := []int32{node}
 	for i := range t.Partitions {
-		p := meta.Partition{Replicas: here, ISR: here, Leader: node, LeaderEpoch: t.Partitions[i].LeaderEpoch + 1, PartitionEpoch: t.Partitions[i].PartitionEpoch + 1}
+		p := meta.Partition{
+			Replicas: here, ISR: here, Leader: node, LeaderEpoch: t.Partitions[i].LeaderEpoch + 1, PartitionEpoch: t.Partitions[i].PartitionEpoch + 1,
+		}
 		if !directory.IsZero() {
 			p.Dirs = []wire.UUID{directory}
 		}

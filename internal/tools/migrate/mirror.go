@@ -187,7 +187,8 @@ func (m *Mirror) Run(ctx context.Context, exit bool) error {
 		}
 		if there != nil {
 			if err := m.round(ctx, exit); errors.Is(err, engine.ErrDiskFull) {
-				return &Error{"no_space", "the disk of the copy is full: " + err.Error(), "free some space and call the command again; it continues at the end of the copy"}
+				return &Error{"no_space", "the disk of the copy is full: " + err.Error(),
+					"free some space and call the command again; it continues at the end of the copy"}
 			} else if err != nil {
 				return err
 			}
@@ -336,7 +337,8 @@ func (m *Mirror) readSettings(ctx context.Context, there *origin) error {
 				there.deleteRetentionMs[t.Name], _ = strconv.ParseInt(c.MaybeValue(), 10, 64)
 			}
 			// Without the default of the source's brokers, the copy might remove records that they keep.
-			if own, known := ours[c.Key]; c.Source != kmsg.ConfigSourceDynamicTopicConfig && (!known || c.Value == nil || KeepingMost(c.Key, own, *c.Value) == own) {
+			if own, known := ours[c.Key]; c.Source != kmsg.ConfigSourceDynamicTopicConfig &&
+				(!known || c.Value == nil || KeepingMost(c.Key, own, *c.Value) == own) {
 				continue
 			}
 			if _, err := m.cfg.TopicConfig(map[string]string{c.Key: c.MaybeValue()}); err != nil {
@@ -483,7 +485,8 @@ type (
 func (m *Mirror) Result() *MirrorResult {
 	r := &MirrorResult{"millrace.log.mirror/v1", m.store.dir.Path(), m.records.Load(), m.bytes.Load(), m.behind.Load(), []MirroredPartition{}}
 	for _, p := range m.copies {
-		r.Partitions = append(r.Partitions, MirroredPartition{p.topic.Name, p.number, p.log.LogStart(), p.log.LogEnd(), p.behind, max(p.written-max(p.end, p.log.LogEnd()), 0)})
+		r.Partitions = append(r.Partitions,
+			MirroredPartition{p.topic.Name, p.number, p.log.LogStart(), p.log.LogEnd(), p.behind, max(p.written-max(p.end, p.log.LogEnd()), 0)})
 	}
 	slices.SortFunc(r.Partitions, func(a, b MirroredPartition) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))

@@ -62,7 +62,8 @@ func (m *Mirror) mend(ctx context.Context, p *copied, end int64) error {
 			return err
 		}
 	}
-	return &Error{"compacted_meanwhile", fmt.Sprintf("the source has compacted %s during each of %d copies, which took longer than its delete.retention.ms of %d", p, maxCopies, p.deleteRetentionMs),
+	return &Error{"compacted_meanwhile", fmt.Sprintf(
+		"the source has compacted %s during each of %d copies, which took longer than its delete.retention.ms of %d", p, maxCopies, p.deleteRetentionMs),
 		"raise delete.retention.ms of the topic in the source, or stop its producers, and call log mirror again"}
 }
 

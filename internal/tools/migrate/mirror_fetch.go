@@ -284,7 +284,8 @@ func (m *Mirror) reposition(ctx context.Context, p *copied) error {
 	switch here := p.log.LogEnd(); {
 	case here < start:
 		if here > p.log.LogStart() {
-			m.noteOnce("%s: records %d to %d were deleted in the source cluster before they were copied; the copy begins again at offset %d", p, here, start-1, start)
+			m.noteOnce("%s: records %d to %d were deleted in the source cluster before they were copied; the copy begins again at offset %d",
+				p, here, start-1, start)
 		}
 		return p.log.ResetTo(start)
 	case here > end:
@@ -296,7 +297,8 @@ func (m *Mirror) reposition(ctx context.Context, p *copied) error {
 
 // bounds returns the start and end offset of a partition in the source.
 func (m *Mirror) bounds(ctx context.Context, p *copied) (start, end int64, err error) {
-	for offset, list := range map[*int64]func(context.Context, ...string) (kadm.ListedOffsets, error){&start: m.source.ListStartOffsets, &end: m.source.ListEndOffsets} {
+	for offset, list := range map[*int64]func(context.Context, ...string) (kadm.ListedOffsets, error){&start: m.source.ListStartOffsets,
+		&end: m.source.ListEndOffsets} {
 		all, err := list(ctx, p.topic.Name)
 		if err != nil {
 			return 0, 0, err

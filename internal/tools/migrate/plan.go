@@ -177,7 +177,8 @@ func (p *Plan) add(name string, id wire.UUID, partitionDirs []string) error {
 			p.Notes = append(p.Notes, fmt.Sprintf("%s has no %s; according to its name it belongs to topic %s", path, kraft.PartitionName, name))
 		}
 		if kept > 0 {
-			p.Notes = append(p.Notes, fmt.Sprintf("%s: the copy leaves out %s from an earlier millrace log repair", filepath.Base(path), text.Counted(kept, "damaged log")))
+			p.Notes = append(p.Notes,
+				fmt.Sprintf("%s: the copy leaves out %s from an earlier millrace log repair", filepath.Base(path), text.Counted(kept, "damaged log")))
 		}
 		for _, one := range f.files {
 			t.Bytes += one.size

@@ -78,7 +78,9 @@ func checkTarget(c string, path string) (clean string, err error) {
 		return path, err
 	}
 	if here.Dev != above.Dev {
-		return path, &Error{"mount_point", path + " is a mount point, which cannot be replaced", "use a directory in it, such as " + filepath.Join(path, "data")}
+		return path, &Error{
+			"mount_point", path + " is a mount point, which cannot be replaced", "use a directory in it, such as " + filepath.Join(path, "data"),
+		}
 	}
 	return path, nil
 }

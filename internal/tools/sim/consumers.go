@@ -140,7 +140,8 @@ func (c *consumers) heartbeat(m *groupMember, to *node) {
 // consumerHeartbeat sends all fields, so each response has the assignment.
 func consumerHeartbeat(s *group.Shard, now int64, m *groupMember) assignment {
 	r := &wire.ConsumerGroupHeartbeatRequest{GroupID: group.Consumer.String(), MemberID: m.id, MemberEpoch: m.epoch, RebalanceTimeoutMs: math.MaxInt32,
-		SubscribedTopicNames: []string{dataTopic}, TopicPartitions: []wire.ConsumerGroupHeartbeatRequestTopicPartitions{{TopicID: dataTopicID(), Partitions: m.owned}}}
+		SubscribedTopicNames: []string{dataTopic},
+		TopicPartitions:      []wire.ConsumerGroupHeartbeatRequestTopicPartitions{{TopicID: dataTopicID(), Partitions: m.owned}}}
 	var resp wire.ConsumerGroupHeartbeatResponse
 	s.ConsumerHeartbeat(now, &group.Client{}, r, &resp)
 	got := assignment{code: resp.ErrorCode, epoch: resp.MemberEpoch}

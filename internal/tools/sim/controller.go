@@ -56,7 +56,9 @@ func (c *controller) changeMode() {
 	if isFsync(c.newest().TopicByName(topicName)) {
 		mode = []string{"replicated", "os"}[c.w.r.IntN(2)]
 	}
-	change := meta.ResourceChange{Resource: meta.Resource{Type: meta.TopicResource, Name: topicName}, Changes: []meta.ConfigChange{{Name: modeSetting, Value: mode}}}
+	change := meta.ResourceChange{
+		Resource: meta.Resource{Type: meta.TopicResource, Name: topicName}, Changes: []meta.ConfigChange{{Name: modeSetting, Value: mode}},
+	}
 	rs, results := meta.AlterConfigs(c.newest(), []meta.ResourceChange{change}, 1, &c.rules)
 	if results[0].Code != wire.None {
 		c.w.fail("controller: change of the mode: %+v", results[0])
@@ -149,7 +151,8 @@ func (c *controller) commit(what string, rs ...meta.Record) {
 	c.images = append(c.images, im)
 	if t := im.TopicByName(topicName); t != nil {
 		p := t.Partition(0)
-		c.w.tell("controller: %s: image %d, leader %d, epoch %d/%d, replicas %v, ISR %v, eligible %v", what, c.image(), p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.ISR, p.ELR)
+		c.w.tell("controller: %s: image %d, leader %d, epoch %d/%d, replicas %v, ISR %v, eligible %v",
+			what, c.image(), p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.ISR, p.ELR)
 		if c.w.transactions != nil {
 			c.tellChanges(old, im)
 		}
@@ -169,7 +172,8 @@ func (c *controller) tellChanges(old, im *meta.Image) {
 		}
 		for i := range is.Partitions {
 			if a, p := was.Partition(int32(i)), is.Partition(int32(i)); a.PartitionEpoch != p.PartitionEpoch || a.LeaderEpoch != p.LeaderEpoch {
-				c.w.tell("%s-%d has leader %d, epoch %d/%d, replicas %v, ISR %v, eligible %v", is.Name, i, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.ISR, p.ELR)
+				c.w.tell("%s-%d has leader %d, epoch %d/%d, replicas %v, ISR %v, eligible %v",
+					is.Name, i, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.ISR, p.ELR)
 			}
 		}
 	})

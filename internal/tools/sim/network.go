@@ -168,7 +168,8 @@ func (c *conn) deliver(down bool) bool {
 		w.fail("a frame on its way: %v", err)
 		return true
 	}
-	w.tell("%d -> %d %s handle %d epoch %d at %d, high watermark %d, detail %d", from.id, to.id, h.Kind, h.Handle, h.LeaderEpoch, h.BaseOffset, h.HighWatermark, h.Detail)
+	w.tell("%d -> %d %s handle %d epoch %d at %d, high watermark %d, detail %d",
+		from.id, to.id, h.Kind, h.Handle, h.LeaderEpoch, h.BaseOffset, h.HighWatermark, h.Detail)
 	body := frame[peer.HeaderSize:]
 	switch {
 	case to == c.follower:

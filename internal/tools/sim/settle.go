@@ -70,7 +70,8 @@ func (w *world) moveIdle() {
 	all := w.controller.partition().Replicas
 	last := w.node(all[len(all)-1])
 	for _, replicas := range [][]int32{all[:len(all)-1], all} {
-		rs, _ := meta.AlterPartitionReassignments(w.controller.newest(), []meta.PartitionReassignment{{Topic: topicName, Replicas: replicas}}, false, &w.controller.rules)
+		rs, _ := meta.AlterPartitionReassignments(w.controller.newest(),
+			[]meta.PartitionReassignment{{Topic: topicName, Replicas: replicas}}, false, &w.controller.rules)
 		w.controller.commit("reassignment of the idle partition", rs...)
 		w.runUntil(invariant, func() bool { return w.settled() && (last.partition() != nil) == slices.Contains(replicas, last.id) })
 	}
@@ -99,7 +100,8 @@ func (w *world) settled() bool {
 	for _, id := range p.Replicas {
 		n := w.node(id)
 		// The end of a log that was not recovered yet is only a lower limit.
-		if q := n.partition(); !n.up || q == nil || q.Log().Ready() != nil || q.HighWatermark() != q.Log().LogEnd() || q.Log().LogEnd() != leader.Log().LogEnd() ||
+		if q := n.partition(); !n.up || q == nil || q.Log().Ready() != nil || q.HighWatermark() != q.Log().LogEnd() ||
+			q.Log().LogEnd() != leader.Log().LogEnd() ||
 			q.Log().LogStart() < leader.Log().LogStart() || !w.check.unclean && q.Log().LogEnd() != w.check.committedEnd() {
 			return false
 		}
@@ -138,7 +140,8 @@ func (w *world) state() string {
 			continue
 		}
 		epoch, leads := p.Leads()
-		s += fmt.Sprintf(" broker %d up %v, epoch %d, leads %v, high watermark %d, log [%d,%d);", n.id, n.up, epoch, leads, p.HighWatermark(), p.Log().LogStart(), p.Log().LogEnd())
+		s += fmt.Sprintf(" broker %d up %v, epoch %d, leads %v, high watermark %d, log [%d,%d);",
+			n.id, n.up, epoch, leads, p.HighWatermark(), p.Log().LogStart(), p.Log().LogEnd())
 	}
 	return s
 }

@@ -55,7 +55,9 @@ type shareLeader struct {
 // shareOptions makes snapshots and checkpoints frequent.
 func shareOptions(n *node, o coord.Options) coord.ShareOptions {
 	return coord.ShareOptions{Options: o,
-		Share: share.Options{UpdatesPerSnapshot: 4, CheckpointBytes: 1, Memory: &share.Memory{Max: 1 << 20}, Exists: func(share.TopicPartition) bool { return true }},
+		Share: share.Options{
+			UpdatesPerSnapshot: 4, CheckpointBytes: 1, Memory: &share.Memory{Max: 1 << 20}, Exists: func(share.TopicPartition) bool { return true },
+		},
 		Go: func(job func()) {
 			n.w.sum.Checkpoints++
 			n.jobs = append(n.jobs, job)

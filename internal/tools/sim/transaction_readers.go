@@ -86,7 +86,8 @@ func (t *transactions) committed(n *node, partition int32, b record.Batch) {
 		t.w.fail("transactions: broker %d has a batch at %d of partition %d that nobody has sent", n.id, b.BaseOffset(), partition)
 		return
 	case !s.of.asked:
-		t.w.fail("transactions: a consumer reads a record of transaction %d from broker %d, at %d of partition %d, which was not committed", s.of.number, n.id, b.BaseOffset(), partition)
+		t.w.fail("transactions: a consumer reads a record of transaction %d from broker %d, at %d of partition %d, which was not committed",
+			s.of.number, n.id, b.BaseOffset(), partition)
 	case s.of.fenced:
 		t.w.fail("fencing: a producer has begun transaction %d after it was fenced, and has committed it", s.of.number)
 	case s.read:
@@ -204,7 +205,8 @@ func (t *transactions) checkWaits() {
 	}
 	for i := range t.readers {
 		if p := t.w.leading(dataTopic, int32(i)); p != nil && p.Log().LastStable(p.HighWatermark()) < p.HighWatermark() {
-			t.w.fail("liveness: for %d ms readers of partition %d wait at offset %d for the end of a transaction", t.w.now-t.inSyncSince, i, p.Log().LastStable(p.HighWatermark()))
+			t.w.fail("liveness: for %d ms readers of partition %d wait at offset %d for the end of a transaction",
+				t.w.now-t.inSyncSince, i, p.Log().LastStable(p.HighWatermark()))
 		}
 	}
 }

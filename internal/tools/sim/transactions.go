@@ -163,7 +163,8 @@ func (t *transactions) newProducerID() (int64, bool) {
 
 // join adds a new producer.
 func (t *transactions) join(o *owner) {
-	t.clients = append(t.clients, &transactor{owner: o, timeout: 200 + int32(t.w.r.IntN(maxTimeoutMs-200)), modern: t.w.r.IntN(3) > 0, producerID: -1, epoch: -1})
+	t.clients = append(t.clients,
+		&transactor{owner: o, timeout: 200 + int32(t.w.r.IntN(maxTimeoutMs-200)), modern: t.w.r.IntN(3) > 0, producerID: -1, epoch: -1})
 }
 
 // oldProducer is the record of a producer whose epochs are nearly used up.
@@ -292,7 +293,9 @@ func (t *transactions) replace() {
 }
 
 // ask sends a request to the broker that leads a partition, as any broker knows it.
-func (c *transactor) ask(t *transactions, topic string, partition int32, late bool, work func(at *coordinators, done func(code wire.Code)), then func(code wire.Code)) {
+func (c *transactor) ask(
+	t *transactions, topic string, partition int32, late bool, work func(at *coordinators, done func(code wire.Code)), then func(code wire.Code),
+) {
 	leader, _ := t.w.anyNode().leaderOf(topic, partition)
 	if leader == meta.NoLeader {
 		return
@@ -470,7 +473,9 @@ func (c *transactor) send(t *transactions, s *step) {
 		topic, partition, work = meta.OffsetsTopic, 0, (*coordinators).commitOffset
 	} else if s.batch == nil {
 		s.sequence = c.next[s.partition]
-		s.batch, s.count = t.w.build(record.BuildOptions{Transactional: true, Idempotent: true, ProducerID: c.producerID, ProducerEpoch: c.epoch, BaseSequence: s.sequence})
+		s.batch, s.count = t.w.build(record.BuildOptions{
+			Transactional: true, Idempotent: true, ProducerID: c.producerID, ProducerEpoch: c.epoch, BaseSequence: s.sequence,
+		})
 	}
 	s.tried, s.of.sent = true, true
 	// Offsets have no sequences. In the older protocol a late one can get into the next

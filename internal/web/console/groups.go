@@ -103,7 +103,8 @@ func (c *call) group() (any, error) {
 	slices.SortFunc(g.Members, func(a, b groupinfo.Member) int {
 		return cmp.Or(cmp.Compare(a.ClientID, b.ClientID), cmp.Compare(a.ID, b.ID))
 	})
-	page := groupPage{Summary: g.Summary, Assignor: g.Assignor, Progress: progressIn(report, name), Topics: []string{}, History: []lagHistory{}, Members: listOf(g.Members)}
+	page := groupPage{Summary: g.Summary, Assignor: g.Assignor, Progress: progressIn(report, name),
+		Topics: []string{}, History: []lagHistory{}, Members: listOf(g.Members)}
 	known := client.Partitions[observe.Committed]{}
 	for _, observed := range report.Groups {
 		for _, t := range observed.Topics {

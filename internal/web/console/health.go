@@ -133,7 +133,8 @@ func assess(brokers []brokerCard, hasController bool, topics []topicState, group
 	add(behind, "group", "is falling behind", "are falling behind")
 	add(stalled, "group", "is not reading", "are not reading")
 	if len(problems) == 0 && len(moves) > 0 {
-		return health{"good", "All is well: every partition has a leader, and all replicas are in sync except the new ones of " + client.FormatMoves(moves) + "."}
+		return health{"good",
+			"All is well: every partition has a leader, and all replicas are in sync except the new ones of " + client.FormatMoves(moves) + "."}
 	}
 	if len(problems) == 0 {
 		return health{"good", "All is well: every partition has a leader, and all replicas are in sync."}

@@ -74,7 +74,8 @@ func (c *call) acls() (rows [][]string, err error) {
 	word := func(s fmt.Stringer) string { return strings.ReplaceAll(strings.ToLower(s.String()), "_", " ") }
 	for _, r := range response.Resources {
 		for _, a := range r.ACLs {
-			rows = append(rows, []string{a.Principal, word(a.PermissionType), word(a.Operation), word(r.ResourceType), r.ResourceName, word(r.ResourcePatternType), a.Host})
+			rows = append(rows,
+				[]string{a.Principal, word(a.PermissionType), word(a.Operation), word(r.ResourceType), r.ResourceName, word(r.ResourcePatternType), a.Host})
 		}
 	}
 	return rows, nil

@@ -230,7 +230,8 @@ func (o *overview) addGroups(groups []groupinfo.Description, topics []topicState
 				member.Count += len(assigned.Partitions)
 				member.Assignment = append(member.Assignment, assigned)
 				for _, index := range assigned.Partitions {
-					if all := topics[i].partitions; index >= 0 && int(index) < len(all) && all[index].Leader >= 0 && !slices.Contains(card.Brokers, all[index].Leader) {
+					if all := topics[i].partitions; index >= 0 && int(index) < len(all) && all[index].Leader >= 0 &&
+						!slices.Contains(card.Brokers, all[index].Leader) {
 						card.Brokers = append(card.Brokers, all[index].Leader)
 					}
 				}

@@ -303,7 +303,9 @@ func (c *call) send() (any, error) {
 	}
 	request := kmsg.NewPtrProduceRequest()
 	request.Acks, request.TimeoutMillis = -1, int32(askPatience.Milliseconds())
-	request.Topics = []kmsg.ProduceRequestTopic{{Topic: t.Topic, TopicID: t.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}}}
+	request.Topics = []kmsg.ProduceRequestTopic{{
+		Topic: t.Topic, TopicID: t.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}},
+	}}
 	response, err := request.RequestWith(c.ctx, c.cluster.Raw.Broker(leader))
 	if err != nil {
 		return nil, err

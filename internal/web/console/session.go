@@ -153,7 +153,8 @@ func (all *sessions) add(s *session) (token string) {
 	if all.byToken == nil {
 		all.byToken = map[[sha256.Size]byte]*session{}
 	}
-	newestFirst := slices.SortedFunc(maps.Keys(all.byToken), func(a, b [sha256.Size]byte) int { return all.byToken[b].lastUse().Compare(all.byToken[a].lastUse()) })
+	newestFirst := slices.SortedFunc(maps.Keys(all.byToken),
+		func(a, b [sha256.Size]byte) int { return all.byToken[b].lastUse().Compare(all.byToken[a].lastUse()) })
 	ofUser := 1
 	for _, key := range newestFirst {
 		other := all.byToken[key]

@@ -107,7 +107,9 @@ const JavaBatchBytes = 16384
 // JavaClient returns the settings with which the OpenMessaging Benchmark runs by default: those of
 // the Java client of Kafka 4, in a classic consumer group.
 func JavaClient() map[string]string {
-	return map[string]string{"acks": "all", "enable.idempotence": "true", "linger.ms": "5", "batch.size": strconv.Itoa(JavaBatchBytes), "group.protocol": "classic"}
+	return map[string]string{
+		"acks": "all", "enable.idempotence": "true", "linger.ms": "5", "batch.size": strconv.Itoa(JavaBatchBytes), "group.protocol": "classic",
+	}
 }
 
 // TranslateClient translates the settings of Kafka's clients. source names their file.

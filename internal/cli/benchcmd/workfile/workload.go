@@ -173,7 +173,8 @@ func (w *Workload) readOwn(f *file) {
 		if !ok {
 			own.fail(flag, "the value is missing")
 		}
-		if whole, fraction, _ := strings.Cut(value, "."); strings.Trim(value, "0123456789.") == "" && (len(fraction) == 3 && whole != "0" || len(whole) > 1 && whole[0] == '0') {
+		if whole, fraction, _ := strings.Cut(value, "."); strings.Trim(value, "0123456789.") == "" &&
+			(len(fraction) == 3 && whole != "0" || len(whole) > 1 && whole[0] == '0') {
 			own.fail(flag, "%q is ambiguous; write it without separators and leading zeros", value)
 		}
 		if is, known := truth(value); known {

@@ -76,7 +76,8 @@ func (w *Flags) PrintWorkload(out io.Writer, s bench.Spec, output string) error 
 			Notes   []string    `json:"notes,omitempty"`
 		}{s, w.Rate.Highest, needs, notes})
 	}
-	estimate := fmt.Sprintf("The generator needs %s and %s of memory.", cli.Counted(int(min(needs.Connections, 1<<31-1)), "connection"), cli.SizeOf(needs.Memory))
+	estimate := fmt.Sprintf("The generator needs %s and %s of memory.",
+		cli.Counted(int(min(needs.Connections, 1<<31-1)), "connection"), cli.SizeOf(needs.Memory))
 	if needs.Disk > 0 {
 		estimate += fmt.Sprintf(" Each replica needs %s of disk or more.", cli.SizeOf(needs.Disk))
 	}

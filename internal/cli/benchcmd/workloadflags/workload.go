@@ -65,7 +65,8 @@ func Add(c *cobra.Command, d bench.Spec) *Flags {
 	f := c.Flags()
 
 	g := cli.BeginFlagGroup(c, groupLoad)
-	f.Var(&w.Rate, "rate", "records a second of all producers, sent on a fixed schedule: 500, 10k/s, 5MB/s; 0 means as fast as the broker responds; with highest, bench run searches the highest rate without a growing backlog")
+	f.Var(&w.Rate, "rate", "records a second of all producers, sent on a fixed schedule: 500, 10k/s, 5MB/s; 0 means as fast as the broker responds; "+
+		"with highest, bench run searches the highest rate without a growing backlog")
 	f.StringVar(&s.Arrivals, "arrivals", d.Arrivals, "schedule: constant, poisson, bursty:N (N at a time), trace:FILE (seconds since the start, one on a line)")
 	cli.AddDuration(c, &s.Warmup, "warmup", d.Warmup, "warm-up; its records are verified, but not measured")
 	cli.AddDuration(c, &s.Duration, "duration", d.Duration, "duration of the measurement")
@@ -85,13 +86,15 @@ func Add(c *cobra.Command, d bench.Spec) *Flags {
 	f.StringVar(&s.Keys, "keys", d.Keys, "distribution of N keys: none, uniform:N, zipf:N:S")
 	f.StringVar(&s.Data, "data", "random", "contents of the values: random, generated json, log or source text, or file:PATH for the bytes of a file")
 	f.StringVar(&s.PayloadFile, "payload-file", "", "send the lines of this `FILE` unchanged, in turn; a header of each record has the data for verification")
-	f.Float64Var(&s.Entropy, "entropy", d.Entropy, "random share of a value, above 0 and up to 1; the rest repeats. It determines the compression ratio, which is in the result")
+	f.Float64Var(&s.Entropy, "entropy", d.Entropy,
+		"random share of a value, above 0 and up to 1; the rest repeats. It determines the compression ratio, which is in the result")
 	f.StringVarP(&s.Codec, "compression", "z", d.Codec, "none, gzip, snappy, lz4 or zstd")
 	f.Uint64Var(&s.Seed, "seed", d.Seed, "seed of all random data")
 	g()
 
 	g = cli.BeginFlagGroup(c, groupReading)
-	f.IntVar(&s.Groups, "groups", d.Groups, "consumer groups of each topic; each reads and verifies every record. With 0 the records are verified after the run")
+	f.IntVar(&s.Groups, "groups", d.Groups,
+		"consumer groups of each topic; each reads and verifies every record. With 0 the records are verified after the run")
 	f.IntVarP(&s.Consumers, "consumers", "C", d.Consumers, "consumers in each group")
 	f.BoolVar(&s.GroupProtocol, "group-protocol", false, "mode kgo: join a consumer group; otherwise the partitions are assigned directly")
 	f.StringVar(&s.GroupType, "group-type", "", "join a group of this type: classic, consumer (KIP-848) or share (KIP-932); implies --mode kgo")
@@ -132,8 +135,9 @@ func Add(c *cobra.Command, d bench.Spec) *Flags {
 	cli.CompleteFlag(c, "compression", cli.CompleteOneOf("none", "gzip", "snappy", "lz4", "zstd"))
 	cli.CompleteFlag(c, "consume", cli.CompleteOneOf("live", "after"))
 	cli.CompleteFlag(c, "config", connect.TopicSettings("="))
-	for _, name := range strings.Fields("rate records topics warmup duration producers batch-records in-flight linger transactions entropy seed size groups consumers " +
-		"fetch-max-wait fetch-min-bytes fetch-max-bytes backlog idle-connections churn topic partitions replicas") {
+	for _, name := range strings.Fields(
+		"rate records topics warmup duration producers batch-records in-flight linger transactions entropy seed size groups consumers " +
+			"fetch-max-wait fetch-min-bytes fetch-max-bytes backlog idle-connections churn topic partitions replicas") {
 		cli.CompleteFlag(c, name, cli.CompleteNothing)
 	}
 	return w

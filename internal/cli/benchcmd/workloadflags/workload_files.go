@@ -141,7 +141,8 @@ func (w *Flags) reconcile(s *bench.Spec) error {
 		w.note("each group has %s instead of %d, because the others would get no partition", cli.Counted(s.Partitions, "consumer"), s.Consumers)
 		s.Consumers = s.Partitions
 	}
-	if clients := float64(s.Topics) * float64(s.Producers+s.Groups*s.Consumers) / float64(max(1, w.Shard.Count)); clients > mostKgoClients && w.Translated["mode"] && !w.Fixed["group-type"] && UsualSpec().Mode == "raw" {
+	if clients := float64(s.Topics) * float64(s.Producers+s.Groups*s.Consumers) / float64(max(1, w.Shard.Count)); clients > mostKgoClients &&
+		w.Translated["mode"] && !w.Fixed["group-type"] && UsualSpec().Mode == "raw" {
 		w.note("%s clients run in mode raw, which needs less memory; --mode kgo uses real clients", cli.Thousands(int64(clients)))
 		s.Mode = "raw"
 	}

@@ -49,7 +49,8 @@ func (d *TargetDisk) Sentence() string {
 	if d.room == 0 {
 		return fmt.Sprintf("%s of node %d is nearly full", d.dir, d.node)
 	}
-	return fmt.Sprintf("%s of node %d would be nearly full: it has room for %s, and the copies need %s more", d.dir, d.node, cli.SizeOf(d.room), cli.SizeOf(d.need))
+	return fmt.Sprintf("%s of node %d would be nearly full: it has room for %s, and the copies need %s more",
+		d.dir, d.node, cli.SizeOf(d.room), cli.SizeOf(d.need))
 }
 
 // Failure returns nil if each transfer has room.
@@ -58,7 +59,8 @@ func (m *Measurement) Failure() error {
 		return nil
 	}
 	d := m.Full[0]
-	return cli.NewFailure(cli.ExitFailed, "no_room", fmt.Sprintf("cannot move %s: %s", client.FormatPartitions(d.Partitions), d.Sentence()), "free some space, or add a node")
+	return cli.NewFailure(cli.ExitFailed, "no_room", fmt.Sprintf("cannot move %s: %s", client.FormatPartitions(d.Partitions), d.Sentence()),
+		"free some space, or add a node")
 }
 
 // sourcePatience limits the wait for the present size at a source. The planned size replaces it.
@@ -195,6 +197,7 @@ func (w *Watch) judge(m *Measurement, transfers []Transfer, waiting bool, now ti
 		return copied, err
 	}
 	t := transfers[0]
-	return copied, cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("the copy of %s on node %d has not advanced for %s", t.PartitionName, t.Node, w.limit.Round(time.Second)),
+	return copied, cli.NewFailure(cli.ExitTimeout,
+		"timeout", fmt.Sprintf("the copy of %s on node %d has not advanced for %s", t.PartitionName, t.Node, w.limit.Round(time.Second)),
 		"millrace cluster health and the log of that node may have the reason, and a longer --timeout waits longer")
 }

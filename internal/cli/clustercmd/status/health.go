@@ -52,7 +52,8 @@ The new replicas of a move need not be in sync; the command names the move.
 				clusterinfo.Health
 			}{"millrace.cluster.health/v1", h})
 		} else if h.Healthy {
-			_, err = fmt.Printf("healthy: %s; %s, %s\n", h.Sentence(), cli.Counted(len(state.Brokers), "broker"), cli.Counted(len(state.Partitions), "partition"))
+			_, err = fmt.Printf("healthy: %s; %s, %s\n",
+				h.Sentence(), cli.Counted(len(state.Brokers), "broker"), cli.Counted(len(state.Partitions), "partition"))
 			for _, note := range h.Notes {
 				cli.Tell("note: %s", note)
 			}

@@ -87,7 +87,8 @@ func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, err
 	if err != nil {
 		return nil, err
 	}
-	info := &clusterInfo{Schema: "millrace.cluster.info/v1", ClusterID: s.ID, Controller: m.Controller, Quorum: s.Quorum, Features: s.Features, Brokers: []brokerRow{},
+	info := &clusterInfo{Schema: "millrace.cluster.info/v1", ClusterID: s.ID, Controller: m.Controller,
+		Quorum: s.Quorum, Features: s.Features, Brokers: []brokerRow{},
 		Partitions: len(s.Partitions), Health: s.Health()}
 	switch {
 	case s.QuorumErr != nil, s.Hidden && len(s.Brokers) > 1:
@@ -112,7 +113,8 @@ func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, err
 	}
 	for _, b := range s.Brokers {
 		info.Brokers = append(info.Brokers, brokerRow{
-			ID: b.ID, Host: b.Host, Port: b.Port, Rack: b.Rack, Controller: b.ID == info.Controller, Fenced: b.Fenced, Leads: leads[b.ID], Replicas: replicas[b.ID], Size: b.Size,
+			ID: b.ID, Host: b.Host, Port: b.Port, Rack: b.Rack, Controller: b.ID ==
+				info.Controller, Fenced: b.Fenced, Leads: leads[b.ID], Replicas: replicas[b.ID], Size: b.Size,
 			Reachable: b.APIs > 0, Speaks: b.Release,
 		})
 		if b.APIs > 0 {
@@ -153,7 +155,8 @@ func (i *clusterInfo) print(output string) error {
 		controller = fmt.Sprint(i.Controller)
 	}
 	if _, err := fmt.Printf("cluster     %s\ncontroller  %s\nprotocol    %s\ncontent     %s and %d internal, %s, %s\nhealth      %s\n\n",
-		i.ClusterID, controller, speaks, cli.Counted(i.Topics, "topic"), i.Internal, cli.Counted(i.Partitions, "partition"), groups, i.Health.Sentence()); err != nil {
+		i.ClusterID, controller, speaks, cli.Counted(i.Topics, "topic"), i.Internal, cli.Counted(i.Partitions,
+			"partition"), groups, i.Health.Sentence()); err != nil {
 		return err
 	}
 	rows := [][]string{{"BROKER", "ADDRESS", "RACK", "LEADS", "REPLICAS", "SIZE", "ROLE"}}
@@ -172,7 +175,8 @@ func (i *clusterInfo) print(output string) error {
 			}
 		}
 		slices.Sort(role)
-		rows = append(rows, []string{fmt.Sprint(b.ID), fmt.Sprintf("%s:%d", b.Host, b.Port), rack, fmt.Sprint(b.Leads), fmt.Sprint(b.Replicas), size, strings.Join(role, ", ")})
+		rows = append(rows,
+			[]string{fmt.Sprint(b.ID), fmt.Sprintf("%s:%d", b.Host, b.Port), rack, fmt.Sprint(b.Leads), fmt.Sprint(b.Replicas), size, strings.Join(role, ", ")})
 	}
 	return cli.PrintTable(os.Stdout, rows)
 }

@@ -99,7 +99,8 @@ partition is listed if one of them applies. With these flags the exit code is 6 
 }
 
 func detailOf(p client.PartitionState, least map[string]int) partitionDetail {
-	d := partitionDetail{PartitionName: p.PartitionName, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: client.EmptyIfNil(p.Replicas), ISR: client.EmptyIfNil(p.ISR), ELR: p.ELR, LastKnownELR: p.LastKnownELR, State: []string{}}
+	d := partitionDetail{PartitionName: p.PartitionName, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: client.EmptyIfNil(p.Replicas),
+		ISR: client.EmptyIfNil(p.ISR), ELR: p.ELR, LastKnownELR: p.LastKnownELR, State: []string{}}
 	d.Adding = p.Adding()
 	for _, state := range []struct {
 		name string
@@ -127,7 +128,8 @@ func printPartitions(list []partitionDetail, output string) error {
 		} else if len(p.Adding) > 0 {
 			state = "moving"
 		}
-		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), client.LeaderText(p.Leader), cli.JoinNumbers(p.Replicas), cli.NumbersOrDash(p.ISR), cli.NumbersOrDash(p.ELR), state})
+		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), client.LeaderText(p.Leader),
+			cli.JoinNumbers(p.Replicas), cli.NumbersOrDash(p.ISR), cli.NumbersOrDash(p.ELR), state})
 	}
 	return cli.PrintTable(os.Stdout, rows)
 }

@@ -105,7 +105,8 @@ A user who may not describe the cluster sees only the own requests. docs/latency
 const shownPauses = 5
 
 func (f *slowFilter) document(r *observe.Report) *slowDocument {
-	d := &slowDocument{Schema: "millrace.cluster.slow/v1", Requests: []slowRow{}, Pauses: []pauseRow{}, Silent: append([]int32{}, r.Silent...), Restricted: r.Restricted}
+	d := &slowDocument{Schema: "millrace.cluster.slow/v1", Requests: []slowRow{}, Pauses: []pauseRow{},
+		Silent: append([]int32{}, r.Silent...), Restricted: r.Restricted}
 	for _, s := range r.Slow {
 		switch {
 		case f.topic != "" && s.Topic != f.topic, f.cause != "" && s.Cause.String() != f.cause:

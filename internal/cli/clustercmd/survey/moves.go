@@ -36,7 +36,8 @@ func ListMoves(ctx context.Context, cl *client.Cluster, topics client.Selection)
 	for _, t := range response.Topics {
 		for _, p := range t.Partitions {
 			if topics.Has(t.Topic, p.Partition) {
-				list = append(list, Move{client.PartitionName{Topic: t.Topic, Partition: p.Partition}, client.EmptyIfNil(p.Replicas), client.EmptyIfNil(p.AddingReplicas), client.EmptyIfNil(p.RemovingReplicas), []int32{}})
+				list = append(list, Move{client.PartitionName{Topic: t.Topic, Partition: p.Partition}, client.EmptyIfNil(p.Replicas),
+					client.EmptyIfNil(p.AddingReplicas), client.EmptyIfNil(p.RemovingReplicas), []int32{}})
 				names = append(names, t.Topic)
 			}
 		}

@@ -135,7 +135,8 @@ func (s *Cluster) NoSuchNode(id int32) error {
 	for _, n := range s.Nodes {
 		ids = append(ids, n.ID)
 	}
-	return cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("node %d is not in the cluster, which has the nodes %s", id, cli.JoinNumbers(ids)), "millrace cluster info shows all nodes")
+	return cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("node %d is not in the cluster, which has the nodes %s", id, cli.JoinNumbers(ids)),
+		"millrace cluster info shows all nodes")
 }
 
 // RacksOf returns the number of racks of some nodes.

@@ -46,7 +46,8 @@ func produce(f contract.Flags) error {
 	defer p.Close()
 	topic := f["topic"]
 	for _, r := range records {
-		m := &kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &topic, Partition: kafka.PartitionAny}, Key: r.Key, Value: r.Value, Timestamp: time.UnixMilli(r.Timestamp)}
+		m := &kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &topic, Partition: kafka.PartitionAny},
+			Key: r.Key, Value: r.Value, Timestamp: time.UnixMilli(r.Timestamp)}
 		for _, h := range r.Headers {
 			m.Headers = append(m.Headers, kafka.Header{Key: h.Name, Value: h.Value})
 		}
@@ -72,7 +73,9 @@ func produce(f contract.Flags) error {
 }
 
 func record(m *kafka.Message) contract.Record {
-	r := contract.Record{Partition: int(m.TopicPartition.Partition), Offset: int64(m.TopicPartition.Offset), Timestamp: m.Timestamp.UnixMilli(), Key: m.Key, Value: m.Value}
+	r := contract.Record{
+		Partition: int(m.TopicPartition.Partition), Offset: int64(m.TopicPartition.Offset), Timestamp: m.Timestamp.UnixMilli(), Key: m.Key, Value: m.Value,
+	}
 	for _, h := range m.Headers {
 		r.Headers = append(r.Headers, contract.Header{Name: h.Key, Value: h.Value})
 	}
@@ -368,7 +371,8 @@ func transact(f contract.Flags) error {
 		if err := p.BeginTransaction(); err != nil {
 			return err
 		}
-		if err := p.Produce(&kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &topic, Partition: kafka.PartitionAny}, Value: []byte("in a transaction")}, nil); err != nil {
+		if err := p.Produce(&kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &topic, Partition: kafka.PartitionAny},
+			Value: []byte("in a transaction")}, nil); err != nil {
 			return err
 		}
 		return p.CommitTransaction(ctx)

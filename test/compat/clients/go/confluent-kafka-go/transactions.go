@@ -37,7 +37,9 @@ func deliver(p *kafka.Producer, all ...*kafka.Message) (err error) {
 }
 
 func steps(f contract.Flags) error {
-	p, err := kafka.NewProducer(secured(kafka.ConfigMap{"bootstrap.servers": f["bootstrap"], "transactional.id": f["id"], "transaction.timeout.ms": f.Int("timeout"), "message.timeout.ms": f.Int("timeout")}))
+	p, err := kafka.NewProducer(secured(kafka.ConfigMap{
+		"bootstrap.servers": f["bootstrap"], "transactional.id": f["id"], "transaction.timeout.ms": f.Int("timeout"), "message.timeout.ms": f.Int("timeout"),
+	}))
 	if err != nil {
 		return err
 	}
@@ -89,7 +91,8 @@ func pipe(f contract.Flags) error {
 			at := m.TopicPartition
 			at.Offset++
 			ends[at.Partition] = at
-			all = append(all, &kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &to, Partition: at.Partition}, Key: m.Key, Value: m.Value, Headers: m.Headers, Timestamp: m.Timestamp})
+			all = append(all, &kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &to, Partition: at.Partition},
+				Key: m.Key, Value: m.Value, Headers: m.Headers, Timestamp: m.Timestamp})
 		}
 		if len(all) == 0 {
 			continue
@@ -103,7 +106,8 @@ func pipe(f contract.Flags) error {
 			return err
 		}
 		send := func() error {
-			return errors.Join(p.BeginTransaction(), deliver(p, all...), within(func(ctx context.Context) error { return p.SendOffsetsToTransaction(ctx, offsets, member) }))
+			return errors.Join(p.BeginTransaction(), deliver(p, all...),
+				within(func(ctx context.Context) error { return p.SendOffsetsToTransaction(ctx, offsets, member) }))
 		}
 		if piping.Aborts() {
 			if err := errors.Join(send(), within(p.AbortTransaction)); err != nil {

@@ -37,5 +37,7 @@ func Librdkafka() map[string]string {
 	if l == nil {
 		return nil
 	}
-	return map[string]string{"security.protocol": "SASL_SSL", "sasl.mechanism": l.Mechanism, "sasl.username": l.User, "sasl.password": l.Password, "ssl.ca.location": l.CA}
+	return map[string]string{
+		"security.protocol": "SASL_SSL", "sasl.mechanism": l.Mechanism, "sasl.username": l.User, "sasl.password": l.Password, "ssl.ca.location": l.CA,
+	}
 }

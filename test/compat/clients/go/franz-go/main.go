@@ -127,8 +127,10 @@ func consume(f contract.Flags) error {
 		return err
 	}
 	opts := []kgo.Opt{
-		kgo.ConsumerGroup(f["group"]), kgo.ConsumeTopics(f["topic"]), kgo.Balancers(balancer(f["assignor"])), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.SessionTimeout(6 * time.Second), kgo.HeartbeatInterval(time.Second), kgo.MetadataMinAge(250 * time.Millisecond),
+		kgo.ConsumerGroup(f["group"]), kgo.ConsumeTopics(f["topic"]), kgo.Balancers(balancer(f["assignor"])),
+		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.SessionTimeout(6 * time.Second),
+		kgo.HeartbeatInterval(time.Second), kgo.MetadataMinAge(250 * time.Millisecond),
 		kgo.MetadataMaxAge(time.Second),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, now map[string][]int32) {
 			for topic, ps := range now {
@@ -200,7 +202,8 @@ func commitError(resp *kmsg.OffsetCommitResponse) error {
 // moved reports that the group has started, or will start, a new generation without this member. A
 // later commit or the next owner makes up for it.
 func moved(err error) bool {
-	return errors.Is(err, kerr.RebalanceInProgress) || errors.Is(err, kerr.IllegalGeneration) || errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.StaleMemberEpoch)
+	return errors.Is(err, kerr.RebalanceInProgress) || errors.Is(err, kerr.IllegalGeneration) ||
+		errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.StaleMemberEpoch)
 }
 
 // pollError ignores the error for a subscribed topic that does not exist yet.

@@ -18,7 +18,8 @@ func isolation(f contract.Flags) kgo.Opt {
 }
 
 func steps(f contract.Flags) error {
-	c, err := dial(f, kgo.TransactionalID(f["id"]), kgo.TransactionTimeout(time.Duration(f.Int("timeout"))*time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	c, err := dial(f, kgo.TransactionalID(f["id"]), kgo.TransactionTimeout(time.Duration(f.Int("timeout"))*time.Millisecond),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return err
 	}
@@ -54,7 +55,8 @@ func steps(f contract.Flags) error {
 
 func pipe(f contract.Flags) error {
 	s, err := kgo.NewGroupTransactSession(to(f, kgo.TransactionalID(f["id"]), kgo.TransactionTimeout(20*time.Second),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ConsumerGroup(f["group"]), kgo.ConsumeTopics(f["topic"]), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ConsumerGroup(f["group"]), kgo.ConsumeTopics(
+			f["topic"]), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(), kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(time.Second),
 		kgo.MetadataMinAge(250*time.Millisecond))...)
 	if err != nil {
@@ -74,7 +76,8 @@ func pipe(f contract.Flags) error {
 		}
 		var failed kgo.FirstErrPromise
 		fetches.EachRecord(func(r *kgo.Record) {
-			s.Produce(ctx, &kgo.Record{Topic: f["to"], Partition: r.Partition, Key: r.Key, Value: r.Value, Headers: r.Headers, Timestamp: r.Timestamp}, failed.Promise())
+			s.Produce(ctx,
+				&kgo.Record{Topic: f["to"], Partition: r.Partition, Key: r.Key, Value: r.Value, Headers: r.Headers, Timestamp: r.Timestamp}, failed.Promise())
 		})
 		if err := failed.Err(); err != nil {
 			return err

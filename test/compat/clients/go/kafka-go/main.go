@@ -30,7 +30,8 @@ func produce(f contract.Flags) error {
 		return err
 	}
 	w := &kafka.Writer{
-		Transport: transport, Addr: kafka.TCP(f["bootstrap"]), Topic: f["topic"], Balancer: &kafka.Hash{}, RequiredAcks: kafka.RequireAll, BatchTimeout: 5 * time.Millisecond, BatchSize: 500,
+		Transport: transport, Addr: kafka.TCP(f["bootstrap"]), Topic: f["topic"], Balancer: &kafka.Hash{},
+		RequiredAcks: kafka.RequireAll, BatchTimeout: 5 * time.Millisecond, BatchSize: 500,
 		Compression: map[string]kafka.Compression{"gzip": kafka.Gzip, "snappy": kafka.Snappy, "lz4": kafka.Lz4, "zstd": kafka.Zstd}[f["codec"]],
 	}
 	all := make([]kafka.Message, len(records))
@@ -103,7 +104,8 @@ func consume(f contract.Flags) error {
 		balancer = kafka.RoundRobinGroupBalancer{}
 	}
 	r := kafka.NewReader(kafka.ReaderConfig{
-		Dialer: dialer, Brokers: []string{f["bootstrap"]}, GroupID: f["group"], Topic: f["topic"], GroupBalancers: []kafka.GroupBalancer{balancer}, StartOffset: kafka.FirstOffset,
+		Dialer: dialer, Brokers: []string{f["bootstrap"]}, GroupID: f["group"], Topic: f["topic"],
+		GroupBalancers: []kafka.GroupBalancer{balancer}, StartOffset: kafka.FirstOffset,
 		SessionTimeout: 6 * time.Second, HeartbeatInterval: time.Second, MaxWait: 200 * time.Millisecond, JoinGroupBackoff: 200 * time.Millisecond,
 		WatchPartitionChanges: true, PartitionWatchInterval: time.Second, Logger: kafka.LoggerFunc(told),
 	})
@@ -220,7 +222,9 @@ func seek(f contract.Flags) error {
 		if at < 0 {
 			continue
 		}
-		r := kafka.NewReader(kafka.ReaderConfig{Dialer: dialer, Brokers: []string{f["bootstrap"]}, Topic: topic, Partition: p.ID, MaxWait: 200 * time.Millisecond})
+		r := kafka.NewReader(kafka.ReaderConfig{
+			Dialer: dialer, Brokers: []string{f["bootstrap"]}, Topic: topic, Partition: p.ID, MaxWait: 200 * time.Millisecond,
+		})
 		if err := r.SetOffset(at); err != nil {
 			return err
 		}

@@ -128,7 +128,8 @@ func without(ps []int, p int) []int {
 
 func consume(f contract.Flags) error {
 	args := []string{
-		"-G", f["group"], "-u", "-b", f["bootstrap"], "-f", format, "-X", "auto.offset.reset=earliest", "-X", "session.timeout.ms=6000", "-X", "heartbeat.interval.ms=1000",
+		"-G", f["group"], "-u", "-b", f["bootstrap"], "-f", format,
+		"-X", "auto.offset.reset=earliest", "-X", "session.timeout.ms=6000", "-X", "heartbeat.interval.ms=1000",
 		"-X", "check.crcs=true", "-X", "topic.metadata.refresh.interval.ms=1000", "-X", "auto.commit.interval.ms=3600000",
 	}
 	if f["count"] != "0" {
