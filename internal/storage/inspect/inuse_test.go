@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +34,13 @@ func sample(t *testing.T, seed uint64, classes ...Class) *vfs.Mem {
 	return m
 }
 
+// emptyPools drops the pooled zstd decoders. One that was made in a synctest bubble has a channel of
+// that bubble, and its use anywhere else ends the process.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC() // a sync.Pool keeps its items through one collection
+}
+
 // Each reading sees another state of the files, and the last state stays. nil is a deleted partition.
 func TestOnlyFindingsThatStayAreDamage(t *testing.T) {
 	for _, c := range []struct {
@@ -51,6 +59,7 @@ func TestOnlyFindingsThatStayAreDamage(t *testing.T) {
 		{"a deletion", []*vfs.Mem{sample(t, 1, MissingSegment), nil}, nil, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
+			defer emptyPools()
 			first := check(t, c.states[0], plainFolder)
 			r, later := &Result{Folder: first.Folder, Checked: first}, c.states
 			err := Confirm(t.Context(), []*Result{r}, func() ([]engine.Folder, vfs.FS, error) {
