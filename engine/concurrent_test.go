@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -157,4 +158,31 @@ func readSome(l *Log, at int64) (next int64, err error) {
 		at, p = b.NextOffset(), rest
 	}
 	return at, nil
+}
+
+// A follower may truncate its log while the start lists the partitions, or while a new cluster image
+// asks for the log. The end of a truncation takes Dir.mu under Log.mu.
+func TestATruncationBesideCallsOfItsDirectory(t *testing.T) {
+	for name, call := range map[string]func(d *Dir){
+		"Partitions": func(d *Dir) { d.Partitions() },
+		"Log":        func(d *Dir) { d.Log("t", testID, 0, Config{}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			d, err := OpenDir(memWorld(t).options())
+			if err != nil {
+				t.Fatal(err)
+			}
+			l, o := d.Log("t", testID, 0, Config{}), new(opened)
+			var calls, ended atomic.Int32
+			for _, step := range []func(){func() { l.endCut(o) }, func() { call(d); calls.Add(1) }} {
+				go func() {
+					for calls.Load() < 20_000 {
+						step()
+					}
+					ended.Add(1)
+				}()
+			}
+			wait.For(t, "the end of both goroutines", func() bool { return ended.Load() == 2 })
+		})
+	}
 }

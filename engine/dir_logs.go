@@ -18,13 +18,14 @@ func (d *Dir) Partitions() []PartitionDir {
 	for _, name := range names {
 		ids[name] = d.mu.records[keyOf(name)].id
 	}
-	for name, l := range d.mu.logs {
+	logs := slices.Collect(maps.Values(d.mu.logs))
+	d.mu.Unlock() // Log.mu comes before Dir.mu
+	for _, l := range logs {
 		if l.mu.hasDir() {
-			names = append(names, name)
-			ids[name] = l.files.id
+			names = append(names, l.files.dirName)
+			ids[l.files.dirName] = l.files.id
 		}
 	}
-	d.mu.Unlock()
 	slices.Sort(names)
 	list := make([]PartitionDir, 0, len(names))
 	for _, name := range names {
@@ -48,10 +49,14 @@ func (d *Dir) Partitions() []PartitionDir {
 func (d *Dir) Log(topic string, id wire.UUID, partition int32, c Config) *Log {
 	dirName := logstate.DirName(topic, partition)
 	d.mu.Lock()
+	known := d.mu.logs[dirName]
+	d.mu.Unlock() // Log.mu comes before Dir.mu
+	gone := known != nil && known.mu.isGone()
+	d.mu.Lock()
 	defer d.mu.Unlock()
 	config := d.internLocked(c)
 	l := d.mu.logs[dirName]
-	if l != nil && l.files.id == id && !l.leaving.Load() && !l.mu.isGone() {
+	if l != nil && l.files.id == id && !l.leaving.Load() && (l != known || !gone) {
 		l.files.config.Store(config)
 		return l
 	}
