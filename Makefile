@@ -33,7 +33,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-page bench-sustained growth compat console compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-against bench-page bench-sustained growth compat console compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-15s %s\n", $$1, $$2}'
@@ -76,12 +76,16 @@ gate: build ## nine workloads against the limits in bench/goals*.yaml, which sui
 	@$(BIN) bench gate --allow-disturbed bench/goals-replicas.yaml dist/gate/replicas
 	$(GO) test ./broker -vet=off -count=1 -v -run TestTheRecorderCostsLittleCPU -alone
 
-bench-kafka: build ## measure every table of BENCHMARKS.md beside Apache Kafka and write the page; an hour, resumable; SMALL=1 DIR=folder: only try it there
+bench-kafka: build ## measure every table of BENCHMARKS.md beside Apache Kafka and write the page; 20 minutes, resumable; SMALL=1 DIR=folder: only try it there
 	@test/compat/setup.sh kafka
 	@$(GO) run ./bench/internal/kafkabench -millrace $(BIN) -commit '$(COMMIT)' -dir $(or $(DIR),dist/bench-kafka$(if $(SMALL),-small)) $(if $(SMALL),-small) -steps '$(STEPS)'
 
-bench-page: ## write BENCHMARKS.md, its charts and the figures of the README from the stored summary
-	@$(GO) run ./bench/internal/kafkabench -page
+bench-against: build ## compare this build with OLD=binary in the main workloads of bench-kafka; 9 minutes; STEPS="everyday java-keys" PAIRS=N
+	@test/compat/setup.sh kafka
+	@$(GO) run ./bench/internal/kafkabench -millrace $(BIN) -old '$(or $(OLD),$(error name a binary of Millrace with OLD=path))' $(if $(SMALL),-small) -steps '$(STEPS)' -pairs $(or $(PAIRS),0)
+
+bench-page: ## write BENCHMARKS.md, its chart and the figures of the README from the stored summary, or from the finished steps in DIR=folder
+	@$(GO) run ./bench/internal/kafkabench $(if $(DIR),-partial -dir $(DIR),-page)
 
 bench-sustained: build ## 50 MB/s for ten minutes in each durability mode; memory and latency must not grow; needs 20 GB of disk
 	@rm -rf dist/sustained; mkdir -p dist

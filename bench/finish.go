@@ -85,7 +85,7 @@ func (r *run) result(w *watch) *Result {
 	res.Verdict = Verdict{Failed: res.Load.Failed, Examples: r.errors.mu.first}
 	for _, group := range r.trackers {
 		for _, t := range group {
-			if r.setup.Shard.Count > 1 {
+			if r.setup.Shard.Count > 1 || r.setup.Unread {
 				res.Verdict.Add(t.found)
 			} else {
 				res.Verdict.Add(t.verdict(partOf(r.sentLogs, t.topic, r.spec.Producers)))

@@ -4,6 +4,7 @@
 #   kafka.sh [DIR]                            run the matrix; results in DIR (default dist/bench-matrix), resumable
 #   kafka.sh start DIR PORT [PROPERTY=VALUE]  run one broker with data in DIR; its controller uses PORT+1
 #   kafka.sh format DIR PORT [PROPERTY=VALUE] prepare DIR for start; the nodes of a cluster need the same CLUSTER_ID
+#   kafka.sh java ARGUMENT...                 run Java with the jars of Kafka
 #
 # Kafka takes part twice: with default settings, and tuned for two processors (socket buffers chosen
 # by the kernel, fewer threads). Each has a heap of 1 GiB and the garbage collector of its own start
@@ -45,6 +46,8 @@ case ${1:-} in start | format)
   [ $# -ge 3 ] || { sed -n '4,6p' "$0" >&2; exit 2; }
   kafka "$@"
   exit ;;
+java)
+  exec java -Dorg.slf4j.simpleLogger.defaultLogLevel=error -cp "$lib/*" "${@:2}" ;;
 esac
 
 out=${1:-dist/bench-matrix}

@@ -27,6 +27,11 @@ type Setup struct {
 	// plain connection.
 	Connect func(ctx context.Context, address string) (net.Conn, error)
 	Keep    bool // do not delete the topic
+	// Append allows records in Spec.Topic. The run reads only its own. It needs mode raw.
+	Append bool
+	// Unread ends the run without reading its records, for a topic whose retention deletes them.
+	// Nothing is verified, and the verdict has only the failed records. Spec.Consume must be after.
+	Unread bool
 	// Shard selects a part of the workload, and needs StartAt. Merge adds the results of all parts.
 	Shard Shard
 	// StartAt is the time of the first record. Zero: when the run is ready.
@@ -119,6 +124,9 @@ func Run(ctx context.Context, s Setup, spec Spec) (res *Result, err error) {
 	spec = spec.WithDefaults()
 	if err := spec.Validate(); err != nil {
 		return nil, err
+	}
+	if s.Append && spec.Mode != "raw" || s.Unread && spec.Consume != "after" {
+		return nil, errors.New("a run that appends needs mode raw, and a run that leaves its records unread needs consume after")
 	}
 	words, err := newWorkload(spec, 0)
 	if err != nil {
@@ -246,10 +254,13 @@ func (r *run) drive(outer context.Context, d driver) (*watch, error) {
 	err := d.produce(ctx)
 	r.producedAt = r.clock.now()
 	r.setPhase("drain")
+	if r.setup.Unread {
+		stop() // the consumers end at once
+	}
 	if r.spec.Consume == "after" {
 		go consume()
 	}
-	if err == nil {
+	if err == nil && !r.setup.Unread {
 		r.drain(ctx)
 	}
 	stop()

@@ -61,7 +61,7 @@ func openTestTopic(ctx context.Context, r *run) (_ *testTopic, err error) {
 	if err := p.findLeaders(ctx, r.spec.Topic != "", r.spec.Partitions); err != nil {
 		return p, err
 	}
-	if err := p.findStarts(ctx, r.setup.Shard.Count > 1 && r.spec.Topic == ""); err != nil {
+	if err := p.findStarts(ctx, r.setup.Shard.Count > 1 && r.spec.Topic == "", r.setup.Append); err != nil {
 		return p, err
 	}
 	return p, p.describe(ctx, o)
@@ -190,8 +190,9 @@ func (p *testTopic) findLeaders(ctx context.Context, named bool, partitions int)
 	}
 }
 
-// findStarts checks that the topics are empty, unless other shards may have begun their backlog.
-func (p *testTopic) findStarts(ctx context.Context, shared bool) error {
+// findStarts checks that the topics are empty, unless other shards may have begun their backlog
+// or the run may append.
+func (p *testTopic) findStarts(ctx context.Context, shared, mayAppend bool) error {
 	starts, err := p.offsets(ctx, p.admin.ListStartOffsets)
 	if err != nil || shared {
 		p.starts = starts
@@ -200,7 +201,7 @@ func (p *testTopic) findStarts(ctx context.Context, shared bool) error {
 	if p.starts, err = p.ends(ctx); err != nil {
 		return err
 	}
-	if !slices.Equal(starts, p.starts) {
+	if !mayAppend && !slices.Equal(starts, p.starts) {
 		return fmt.Errorf("topic %s is not empty: use an empty topic, or omit it to use a temporary one", p.names[0])
 	}
 	return nil

@@ -48,9 +48,7 @@ func Disturbed(m Machine, known []Usage, l Lateness) []string {
 	for i := range known {
 		ours += known[i].CPU()
 	}
-	// Interrupts and kernel threads are not counted, because they mostly work for the broker and
-	// the generator.
-	if share := float64(m.User+m.System-m.Kernel-ours) / capacity; share > MaxOthers {
+	if share := float64(m.Others(ours)) / capacity; share > MaxOthers {
 		say("other processes used %.1f %% of the processors' time (limit %g %%)", 100*share, 100*MaxOthers)
 	}
 	lost, length := l.Lost, Hiccup

@@ -32,6 +32,21 @@ type Machine struct {
 // Capacity returns the available processor time in the window.
 func (m *Machine) Capacity() time.Duration { return m.Elapsed * time.Duration(m.Cores) }
 
+// Stolen returns the share of the available processor time that the hypervisor took.
+func (m *Machine) Stolen() float64 { return float64(m.Steal) / float64(max(m.Capacity(), 1)) }
+
+// Busy returns the time in which the processors were neither idle nor stolen. The kernel measures
+// idle time exactly. It only samples User and System at its ticks, so they are far off for a load
+// that has the rhythm of the ticks.
+func (m *Machine) Busy() time.Duration { return m.Capacity() - m.Idle - m.Steal }
+
+// Others returns the processor time of all processes except the known ones, which used the given
+// time. Interrupts and kernel threads are not counted, because they mostly work for the broker and
+// the generator. The result is the lower of two estimates, see Busy.
+func (m *Machine) Others(known time.Duration) time.Duration {
+	return min(m.User+m.System, m.Busy()) - m.Kernel - known
+}
+
 // readMachine returns the totals since the machine was started.
 func readMachine() Machine {
 	var m Machine

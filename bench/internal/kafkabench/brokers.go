@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -27,11 +29,16 @@ import (
 
 // Indexes of the brokers in a pair.
 const (
-	kafka = iota
+	other = iota // Kafka, or an older build
 	millrace
 )
 
-var names = [2]string{"Kafka", "Millrace"}
+// Settings of both brokers that differ from the defaults. Files are deleted within the run that has
+// written them.
+const (
+	deleteDelay       = 100 * time.Millisecond
+	retentionInterval = time.Second
+)
 
 // kafkaScript starts Apache Kafka from the jars that test/compat/setup.sh installs.
 const kafkaScript = "bench/kafka.sh"
@@ -41,7 +48,10 @@ const startLimit = 5 * time.Minute
 
 // cluster is one or three brokers of one kind.
 type cluster struct {
-	kind      int
+	name      string
+	binary    string // of Millrace; "": Kafka
+	started   time.Time
+	warm      bool // it has had its first warm-up
 	dir       string
 	nodes     []*brokerproc.Process
 	addresses []string
@@ -50,23 +60,34 @@ type cluster struct {
 	trust         *tls.Config
 }
 
-// needBrokers makes sure that both kinds run with the given number of nodes. 0 stops them.
+func (c *cluster) isKafka() bool { return c.binary == "" }
+
+// needBrokers selects the clusters with the given number of nodes, and starts them if they do not
+// run. Single brokers stay idle beside the steps of three, so that Kafka needs no second warm-up.
 func (s *session) needBrokers(ctx context.Context, nodes int) error {
-	if s.brokers[kafka] != nil && len(s.brokers[kafka].nodes) == nodes {
+	if nodes != 3 {
+		s.stopBrokers(3)
+	}
+	var running bool
+	if s.brokers, running = s.running[nodes]; running || nodes == 0 {
 		return nil
 	}
-	s.stopBrokers()
-	for kind := 0; nodes > 0 && kind < len(s.brokers); kind++ {
-		s.brokers[kind] = &cluster{kind: kind}
-		if err := s.brokers[kind].start(ctx, s.binary, nodes); err != nil {
-			return fmt.Errorf("start %s: %w", names[kind], err)
+	for kind := range s.brokers {
+		s.brokers[kind] = &cluster{name: s.names()[kind], binary: s.binaries()[kind]}
+	}
+	s.running[nodes] = s.brokers
+	for _, c := range s.brokers {
+		if err := c.start(ctx, nodes); err != nil {
+			return fmt.Errorf("start %s: %w", c.name, err)
 		}
+		c.started = time.Now()
 	}
 	return nil
 }
 
-func (s *session) stopBrokers() {
-	for _, c := range s.brokers {
+// stopBrokers ends the clusters with the given number of nodes.
+func (s *session) stopBrokers(nodes int) {
+	for _, c := range s.running[nodes] {
 		if c == nil {
 			continue
 		}
@@ -75,10 +96,20 @@ func (s *session) stopBrokers() {
 		}
 		_ = os.RemoveAll(c.dir) // it is in the directory for temporary files
 	}
-	s.brokers, s.warmedUp = [2]*cluster{}, false
+	delete(s.running, nodes)
 }
 
-func (c *cluster) start(ctx context.Context, binary string, nodes int) (err error) {
+// stopAll ends every process of the session.
+func (s *session) stopAll() {
+	if s.java != nil {
+		s.java.stop()
+		s.java = nil
+	}
+	s.stopBrokers(1)
+	s.stopBrokers(3)
+}
+
+func (c *cluster) start(ctx context.Context, nodes int) (err error) {
 	if c.dir, err = os.MkdirTemp("", "millrace-bench-kafka-"); err != nil {
 		return err
 	}
@@ -93,27 +124,30 @@ func (c *cluster) start(ctx context.Context, binary string, nodes int) (err erro
 			return err
 		}
 		listeners := "PLAINTEXT://" + at.Clients[i]
-		settings := append(at.Settings(i), "log.segment.delete.delay.ms=500")
+		settings := at.Settings(i)
 		if nodes == 1 {
 			if err := c.makeCertificate(filepath.Join(dir, "node.pem")); err != nil {
 				return err
 			}
 			listeners += ",SSL://" + c.secureAddress
-			settings = append(settings[:1], settings[2], "ssl.keystore.type=PEM", "ssl.keystore.location="+filepath.Join(dir, "node.pem"))
+			settings = append(settings[:1], "ssl.keystore.type=PEM", "ssl.keystore.location="+filepath.Join(dir, "node.pem"))
 		}
-		if c.kind == millrace {
+		settings = append(settings, fmt.Sprint("log.segment.delete.delay.ms=", deleteDelay.Milliseconds()),
+			fmt.Sprint("log.retention.check.interval.ms=", retentionInterval.Milliseconds()))
+		if !c.isKafka() {
 			if nodes == 1 {
 				settings = append(settings, "listeners="+listeners)
 			}
 			settings = append(settings, "millrace.admin.listener=off") // three nodes cannot share its port
-			command := append([]string{binary, "server", "--data-dir", filepath.Join(dir, "data")}, brokerproc.Options(settings...)...)
+			command := append([]string{c.binary, "server", "--data-dir", filepath.Join(dir, "data")}, brokerproc.Options(settings...)...)
 			c.nodes = append(c.nodes, brokerproc.Listening(dir, at.Clients[i], command...))
 			continue
 		}
 		// The later of two settings applies, so the port of the script is not used.
 		settings = slices.Concat([]string{kafkaScript, "start", dir, "1", "controller.quorum.voters=1@" + at.Controllers[0]}, settings, []string{
 			"listeners=" + listeners + ",CONTROLLER://" + at.Controllers[i], "advertised.listeners=" + listeners,
-			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL", "replica.socket.receive.buffer.bytes=-1"})
+			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL", "replica.socket.receive.buffer.bytes=-1",
+			"log.initial.task.delay.ms=1000"})
 		node := brokerproc.Listening(dir, at.Clients[i], settings...)
 		node.Env = append(os.Environ(), "CLUSTER_ID=bWlsbHJhY2UtYmVuY2ghIQ")
 		c.nodes = append(c.nodes, node)
@@ -168,40 +202,29 @@ func (c *cluster) makeCertificate(path string) error {
 }
 
 func (c *cluster) target() bench.Target {
-	t := bench.Target{Name: names[c.kind], Brokers: c.addresses}
+	t := bench.Target{Name: c.name, Brokers: c.addresses}
 	for _, node := range c.nodes {
 		t.Pids = append(t.Pids, node.Cmd.Process.Pid)
 	}
 	return t
 }
 
-// run runs a workload, and returns an error unless all its records were verified.
-func (c *cluster) run(ctx context.Context, spec bench.Spec, secure bool) (*bench.Result, error) {
-	setup := bench.Setup{Target: c.target()}
-	if secure {
+// run runs a workload, and returns an error if a request or the verification failed.
+func (c *cluster) run(ctx context.Context, l load, setup bench.Setup) (*bench.Result, error) {
+	setup.Target, l.spec.TopicConfigs = c.target(), c.topicConfigs(l)
+	if l.secure {
 		dialer := &tls.Dialer{Config: c.trust}
 		setup.Target.Brokers, setup.Client = []string{c.secureAddress}, []kgo.Opt{kgo.Dialer(dialer.DialContext)}
 		setup.Connect = func(ctx context.Context, address string) (net.Conn, error) {
 			return dialer.DialContext(ctx, "tcp", address)
 		}
 	}
-	r, err := bench.Run(ctx, setup, spec)
+	r, err := bench.Run(ctx, setup, l.spec)
 	if err == nil && (!r.Verdict.Intact() || r.Errors > 0) {
 		err = fmt.Errorf("%d requests failed; %v: %q", r.Errors, r.Verdict, r.Verdict.Examples)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", names[c.kind], err)
+		return nil, fmt.Errorf("%s: %w", c.name, err)
 	}
 	return r, nil
-}
-
-// durable returns a workload whose topics have the durability os or fsync. "" keeps the default.
-func (c *cluster) durable(spec bench.Spec, durability string) bench.Spec {
-	switch {
-	case durability == "os" && c.kind == millrace:
-		spec.TopicConfigs = map[string]string{"millrace.durability": "os"}
-	case durability == "fsync" && c.kind == kafka:
-		spec.TopicConfigs = map[string]string{"flush.messages": "1"}
-	}
-	return spec
 }

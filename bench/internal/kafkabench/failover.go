@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -12,14 +14,14 @@ import (
 	"github.com/millrace/millrace/bench/internal/summary"
 )
 
-// failover measures the end of a leader, by kill -9 or else by SIGTERM.
-func (s *session) failover(ctx context.Context, label string, kill bool) (t summary.Table, err error) {
-	t.Rows, err = s.inTurns(ctx, []summary.Row{{Label: label, Unit: "ms"}}, func(kind int) (sample, error) {
+// failover measures the end of a leader by kill -9.
+func (s *session) failover(ctx context.Context) (t summary.Table, err error) {
+	t.Rows, err = s.inTurns(ctx, fewPairs, []summary.Row{{Label: "`kill -9` of the leader", Unit: "ms"}}, func(kind int) (sample, error) {
 		ctx, cancel := context.WithTimeout(ctx, startLimit)
 		defer cancel()
-		longest, err := s.brokers[kind].endLeader(ctx, kill)
+		longest, err := s.brokers[kind].killLeader(ctx)
 		if err != nil {
-			return sample{}, fmt.Errorf("%s: %w", names[kind], err)
+			return sample{}, fmt.Errorf("%s: %w", s.names()[kind], err)
 		}
 		return sample{values: []float64{longest.Seconds() * 1000}}, nil
 	})
@@ -30,9 +32,9 @@ func (s *session) failover(ctx context.Context, label string, kill bool) (t summ
 // seconds after it has read them, which would delay only a producer that has just started.
 const settleTime = 6 * time.Second
 
-// endLeader ends the leader of a new partition, and returns the longest wait of a record. It starts
-// the node again afterwards.
-func (c *cluster) endLeader(ctx context.Context, kill bool) (longest time.Duration, err error) {
+// killLeader kills the leader of a new partition, and returns the wait of the next record. It
+// starts the node again afterwards.
+func (c *cluster) killLeader(ctx context.Context) (longest time.Duration, err error) {
 	topic := fmt.Sprint("failover-", time.Now().UnixNano())
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.addresses...), kgo.DefaultProduceTopic(topic))
 	if err != nil {
@@ -71,22 +73,10 @@ func (c *cluster) endLeader(ctx context.Context, kill bool) (longest time.Durati
 	if err != nil || partition.Leader < 1 || len(partition.ISR) != len(c.nodes) {
 		return 0, errors.Join(fmt.Errorf("before the failover the leader is %d, and %v are in sync", partition.Leader, partition.ISR), err)
 	}
-	leader, ended := c.nodes[partition.Leader-1], make(chan error, 1)
-	go func() {
-		if kill {
-			leader.Kill()
-			ended <- nil
-		} else {
-			ended <- leader.Stop(startLimit)
-		}
-	}()
-	// The last record is sent after the process has ended, so only a new leader can acknowledge it.
+	leader := c.nodes[partition.Leader-1]
+	leader.Kill()
 	longest = 0
-	for last := false; !last && err == nil; {
-		last = len(ended) > 0
-		err = send()
-	}
-	if err := errors.Join(err, <-ended); err != nil {
+	if err := send(); err != nil {
 		return 0, err
 	}
 	if err := c.startNodes(ctx, leader); err != nil {

@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -35,36 +37,34 @@ type reading struct {
 }
 
 // rebalance measures the time from a join, and from a leave, until the new owner of a partition has
-// read a record. The figure of a run is the median of its events.
+// read a record.
 func (s *session) rebalance(ctx context.Context) (t summary.Table, err error) {
-	members, events := pick(s, 100, 3), pick(s, 3, 1)
+	members := pick(s, 100, 3)
 	rows := []summary.Row{{Label: "a member joins 100 others", Unit: "ms"}, {Label: "a member leaves 100 others", Unit: "ms"}}
-	t.Rows, err = s.inTurns(ctx, rows, func(kind int) (sample, error) {
+	t.Rows, err = s.inTurns(ctx, fewPairs, rows, func(kind int) (sample, error) {
 		ctx, cancel := context.WithTimeout(ctx, startLimit)
 		defer cancel()
 		g := &group{brokers: s.brokers[kind].addresses, name: fmt.Sprint("group-", time.Now().UnixNano()), partitions: 2 * members, last: map[int32]reading{}}
 		// The pause spreads the events over Kafka's interval of heartbeats.
-		joins, leaves, err := g.measure(ctx, members, events, pick(s, 5*time.Second, time.Millisecond))
+		join, leave, err := g.measure(ctx, members, pick(s, 5*time.Second, time.Millisecond))
 		if err != nil {
-			return sample{}, fmt.Errorf("%s: %w", names[kind], err)
+			return sample{}, fmt.Errorf("%s: %w", s.names()[kind], err)
 		}
-		slices.Sort(joins)
-		slices.Sort(leaves)
-		return sample{values: []float64{joins[events/2], leaves[events/2]}}, nil
+		return sample{values: []float64{join, leave}}, nil
 	})
 	return t, err
 }
 
-// measure returns the time of each join and each leave in ms. A random pause precedes each event.
-func (g *group) measure(ctx context.Context, members, events int, longestPause time.Duration) (joins, leaves []float64, err error) {
+// measure returns the time of a join and of a leave in ms. A random pause precedes each event.
+func (g *group) measure(ctx context.Context, members int, longestPause time.Duration) (joined, left float64, err error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(g.brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
-		return nil, nil, err
+		return 0, 0, err
 	}
 	defer client.Close()
 	admin := kadm.NewClient(client)
 	if _, err := admin.CreateTopic(ctx, int32(g.partitions), -1, nil, g.name); err != nil {
-		return nil, nil, err
+		return 0, 0, err
 	}
 	defer func() {
 		for _, m := range g.members {
@@ -87,14 +87,13 @@ func (g *group) measure(ctx context.Context, members, events int, longestPause t
 		g.members = g.members[:members]
 		return nil
 	}
-	for i := 0; err == nil && i < events; i++ {
-		var join, left float64
-		if join, err = g.timeEvent(ctx, longestPause, g.join); err == nil {
-			left, err = g.timeEvent(ctx, longestPause, leave)
-		}
-		joins, leaves = append(joins, join), append(leaves, left)
+	if err == nil {
+		joined, err = g.timeEvent(ctx, longestPause, g.join)
 	}
-	return joins, leaves, err
+	if err == nil {
+		left, err = g.timeEvent(ctx, longestPause, leave)
+	}
+	return joined, left, err
 }
 
 // join adds a member. A member asks for a new partition only after its running fetch, so the

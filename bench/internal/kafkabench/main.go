@@ -1,8 +1,13 @@
+//go:build linux
+
 // Kafkabench measures every table of BENCHMARKS.md beside Apache Kafka, and writes the documents.
 // `make bench-kafka` runs it in the root of the repository.
 //
 // The run consists of steps. Each step measures both brokers in turns and stores its rows in a
 // file, so an interrupted run continues with the next step. All steps must be of one build.
+//
+// With -old it compares two builds of Millrace instead, and only prints the tables. `make
+// bench-against` runs that.
 package main
 
 import (
@@ -13,7 +18,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log"
-	"maps"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -28,35 +32,56 @@ import (
 
 // session holds what all steps share.
 type session struct {
-	dir      string // for the results of the steps
-	binary   string
-	commit   string
-	small    bool
-	only     []string    // names of tables or of steps; empty: all
-	brokers  [2]*cluster // Kafka and Millrace; nil before the first step that needs them
-	warmedUp bool        // Kafka has had its first, long warm-up
+	dir    string // for the results of the steps
+	binary string
+	old    string // a binary of Millrace that takes the place of Kafka, or ""
+	commit string
+	small  bool
+	pairs  int      // of each step; 0: its own number
+	only   []string // names of tables or of steps; empty: all
+
+	running map[int][2]*cluster // by the number of nodes
+	brokers [2]*cluster         // of the current step
+	java    *javaClients        // nil before the first step that needs them
+}
+
+func (s *session) binaries() [2]string { return [2]string{s.old, s.binary} }
+
+func (s *session) names() [2]string {
+	if s.old != "" {
+		return [2]string{"old", "new"}
+	}
+	return summary.Brokers
 }
 
 func main() {
-	var s session
+	s := session{running: map[int][2]*cluster{}}
 	flag.StringVar(&s.dir, "dir", "dist/bench-kafka", "directory for the results of the steps")
 	flag.StringVar(&s.binary, "millrace", "bin/millrace", "the binary to measure")
+	flag.StringVar(&s.old, "old", "", "compare with this binary of Millrace instead of Kafka, and store nothing")
+	flag.IntVar(&s.pairs, "pairs", 0, "pairs of runs in each step; 0: 4 or 6, as the step has it")
 	flag.StringVar(&s.commit, "commit", "", "the commit of the binary")
 	flag.BoolVar(&s.small, "small", false, "only try the machinery with tiny loads, and write the documents to DIR/page")
-	only := flag.String("steps", "", "measure only these tables or steps, such as groups or groups-share, and print them")
+	only := flag.String("steps", "", "measure only these tables or steps, such as java or java-keys, and print them")
 	pageOnly := flag.Bool("page", false, "measure nothing, and write the documents from the stored summary")
+	partial := flag.Bool("partial", false, "measure nothing, and write the documents from the steps that are in DIR")
 	flag.Parse()
 	s.only = strings.Fields(*only)
 	log.SetFlags(log.Ltime)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var err error
-	if *pageOnly {
+	switch {
+	case s.pairs < 0:
+		err = errors.New("the number of pairs must not be negative")
+	case *pageOnly:
 		var stored *summary.Summary
 		if stored, err = summary.Read("."); err == nil {
 			err = stored.Write(".", ".")
 		}
-	} else {
+	case *partial:
+		err = s.writeDocuments()
+	default:
 		err = s.run(ctx)
 	}
 	if err != nil {
@@ -70,7 +95,9 @@ type start struct {
 	Small                 bool
 }
 
-func (s *session) run(ctx context.Context) error {
+// begin notes the commit and the machine in the directory, or checks that its steps are of this
+// commit.
+func (s *session) begin() error {
 	if s.commit == "" || !s.small && len(s.only) == 0 && strings.HasSuffix(s.commit, "-dirty") {
 		return fmt.Errorf("the page names one commit, and the binary is of %q: commit the changes first", s.commit)
 	}
@@ -82,63 +109,102 @@ func (s *session) run(ctx context.Context) error {
 		machine := fmt.Sprintf("%s, %s. An fdatasync of 4 KiB takes %.0f us", f, f.Go, f.Costs.Sync)
 		return start{s.commit, time.Now().UTC().Format(time.DateOnly), machine, s.small}, nil
 	})
-	if err != nil {
-		return err
-	}
-	if first.Commit != s.commit || first.Small != s.small {
+	if err == nil && (first.Commit != s.commit || first.Small != s.small) {
 		return fmt.Errorf("%s has steps of commit %s (small: %v): remove it, or choose another DIR", s.dir, first.Commit, first.Small)
 	}
-	all := &summary.Summary{
-		Schema: summary.Schema, Commit: first.Commit, Date: first.Date, Machine: first.Machine, Small: s.small, Tables: map[string]*summary.Table{},
-	}
-	defer s.stopBrokers()
+	return err
+}
+
+// selected returns the steps that the user has named, or all.
+func (s *session) selected() ([]step, error) {
 	steps := s.steps()
 	for _, name := range s.only {
 		if !slices.ContainsFunc(steps, func(st step) bool { return st.is(name) }) {
-			return fmt.Errorf("there is no table and no step %s", name)
+			var known []string
+			for _, st := range steps {
+				known = append(known, st.table+"-"+st.name)
+			}
+			return nil, fmt.Errorf("there is no table and no step %s: the steps are %s", name, strings.Join(known, " "))
 		}
 	}
-	steps = slices.DeleteFunc(steps, func(st step) bool { return len(s.only) > 0 && !slices.ContainsFunc(s.only, st.is) })
+	return slices.DeleteFunc(steps, func(st step) bool { return len(s.only) > 0 && !slices.ContainsFunc(s.only, st.is) }), nil
+}
+
+func (s *session) run(ctx context.Context) error {
+	steps, err := s.selected()
+	if err == nil && s.old == "" {
+		err = s.begin()
+	}
+	if err != nil {
+		return err
+	}
+	defer s.stopAll()
+	var all summary.Table
 	var failures []error
 	for i, st := range steps {
-		part, err := stored(filepath.Join(s.dir, st.table+"-"+st.name+".json"), func() (summary.Table, error) {
-			log.Printf("step %d of %d: %s, %s", i+1, len(steps), st.table, st.name)
-			if err := s.needBrokers(ctx, st.nodes); err != nil {
-				return summary.Table{}, err
-			}
-			return st.measure(ctx)
-		})
+		log.Printf("step %d of %d: %s-%s", i+1, len(steps), st.table, st.name)
+		part, err := s.measureStep(ctx, st)
 		if err != nil {
 			if failures = append(failures, fmt.Errorf("%s-%s: %w", st.table, st.name, err)); ctx.Err() != nil {
 				break
 			}
 			log.Print(failures[len(failures)-1])
-			s.stopBrokers() // the other steps continue with new brokers
+			s.stopAll() // the other steps continue with new brokers
+		}
+		all.Add(part)
+	}
+	fmt.Printf("%s\n%s", all.Markdown(s.names()), all.UsageMarkdown(s.names()))
+	switch {
+	case s.old != "" || len(s.only) > 0:
+		return errors.Join(failures...)
+	case len(failures) > 0:
+		return fmt.Errorf("%w\nthe same command continues with the missing steps, and `make bench-page DIR=%s` writes the documents without them",
+			errors.Join(failures...), s.dir)
+	}
+	return s.writeDocuments()
+}
+
+// measureStep returns the rows of a step. Beside Kafka it measures a step only once.
+func (s *session) measureStep(ctx context.Context, st step) (summary.Table, error) {
+	measure := func() (summary.Table, error) {
+		if err := s.needBrokers(ctx, st.nodes); err != nil {
+			return summary.Table{}, err
+		}
+		return st.measure(ctx)
+	}
+	if s.old != "" {
+		return measure()
+	}
+	return stored(s.fileOf(st), measure)
+}
+
+func (s *session) fileOf(st step) string { return filepath.Join(s.dir, st.table+"-"+st.name+".json") }
+
+// writeDocuments writes the summary and the documents from the steps in the directory.
+func (s *session) writeDocuments() error {
+	first, err := stored(filepath.Join(s.dir, "start.json"), func() (start, error) { return start{}, fmt.Errorf("%s has no steps", s.dir) })
+	if err != nil {
+		return err
+	}
+	all := &summary.Summary{
+		Schema: summary.Schema, Commit: first.Commit, Date: first.Date, Machine: first.Machine, Small: first.Small, Tables: map[string]*summary.Table{},
+	}
+	for _, st := range s.steps() {
+		part, err := stored(s.fileOf(st), func() (summary.Table, error) { return summary.Table{}, fs.ErrNotExist })
+		if errors.Is(err, fs.ErrNotExist) {
+			log.Printf("the page lacks the step %s-%s", st.table, st.name)
 			continue
 		}
-		for _, row := range part.Rows {
-			if len(row.Pairs) == 0 {
-				log.Printf("warning: no pair of runs has the figure %q, because a broker fell behind or had too few requests; "+
-					"remove %s-%s.json to measure it again", row.Label, st.table, st.name)
-			}
+		if err != nil {
+			return err
 		}
 		if all.Tables[st.table] == nil {
 			all.Tables[st.table] = &summary.Table{}
 		}
-		t := all.Tables[st.table]
-		t.Rows, t.Notes, t.Curves = slices.Concat(t.Rows, part.Rows), slices.Concat(t.Notes, part.Notes), slices.Concat(t.Curves, part.Curves)
-	}
-	if len(failures) > 0 {
-		return fmt.Errorf("%w\nthe finished steps are in %s, and the same command continues with the others", errors.Join(failures...), s.dir)
-	}
-	if len(s.only) > 0 {
-		for _, name := range slices.Sorted(maps.Keys(all.Tables)) {
-			fmt.Printf("%s\n%s\n", name, all.Tables[name].Markdown())
-		}
-		return nil
+		all.Tables[st.table].Add(part)
 	}
 	to := "."
-	if s.small {
+	if first.Small {
 		to = filepath.Join(s.dir, "page")
 	}
 	log.Printf("writing %s", filepath.Join(to, "BENCHMARKS.md"))

@@ -1,41 +1,61 @@
+//go:build linux
+
 package main
 
 import (
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
+	"time"
 
+	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/host"
 	"github.com/millrace/millrace/bench/internal/summary"
 )
 
-func TestTurnsRepeatAndMark(t *testing.T) {
+func TestTurnsKeepEveryRun(t *testing.T) {
+	var order []int
+	rows, err := new(session).inTurns(t.Context(), 4, make([]summary.Row, 2), func(kind int) (sample, error) {
+		order = append(order, kind)
+		value := float64(len(order))
+		return sample{[]float64{value, value}, map[int]bool{0: len(order) == 1, 1: kind == millrace}}, nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "[0 1 1 0 0 1 1 0] [[1 2] [4 3] [5 6] [8 7]] [false false] [false true]"
+	if got := fmt.Sprint(order, rows[1].Pairs, rows[0].Invalid, rows[1].Invalid); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestOnlyWorkOfOthersDisturbsARow(t *testing.T) {
 	for name, c := range map[string]struct {
-		spoil func(run, kind int) sample
-		runs  int
-		want  string // pairs, disturbed, invalid
+		stolen [2][4]time.Duration // in percent
+		others time.Duration
+		want   string // follows, disturbed
 	}{
-		"quiet":                {func(int, int) sample { return sample{} }, 8, "4 false [false false]"},
-		"disturbed once":       {func(run, _ int) sample { return sample{disturbed: run == 2} }, 9, "4 false [false false]"},
-		"always disturbed":     {func(int, int) sample { return sample{disturbed: true} }, 11, "4 true [false false]"},
-		"one pair is invalid":  {func(run, _ int) sample { return sample{invalid: run <= 4} }, 11, "3 false [false false]"},
-		"only this row":        {func(_, kind int) sample { return sample{limited: map[int]bool{0: kind == kafka}} }, 8, "4 false [true false]"},
-		"one broker's invalid": {func(_, kind int) sample { return sample{invalid: kind == millrace} }, 11, "4 false [false true]"},
+		"quiet":              {want: "[false false] false"},
+		"one broker's steal": {stolen: [2][4]time.Duration{{0, 1, 0, 0}, {7, 12, 9, 8}}, want: "[false true] false"},
+		"steal of both":      {stolen: [2][4]time.Duration{{9, 8, 9, 7}, {7, 12, 9, 8}}, want: "[true true] false"},
+		"a neighbour":        {stolen: [2][4]time.Duration{{0, 20, 0, 0}, {0, 15, 0, 0}}, want: "[false false] true"},
+		"another process":    {others: 10, want: "[false false] true"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			runs := 0
-			rows, err := new(session).inTurns(t.Context(), make([]summary.Row, 1), func(kind int) (sample, error) {
-				runs++
-				one := c.spoil(runs, kind)
-				one.values = []float64{float64(1 + kind)}
-				return one, nil
-			})
-			r := rows[0]
-			if got := fmt.Sprint(len(r.Pairs), r.Disturbed, r.Invalid); err != nil || got != c.want || runs != c.runs || r.Pairs[1] != [2]float64{1, 2} {
-				t.Errorf("%s: %s after %d runs (%v), want %s after %d", name, got, runs, err, c.want, c.runs)
+		var results [2][]*bench.Result
+		for kind, runs := range c.stolen {
+			for _, stolen := range runs {
+				broker := host.Usage{User: 40, Threads: map[string]time.Duration{"C2 CompilerThre": 10}}
+				results[kind] = append(results[kind], &bench.Result{
+					Brokers: []host.Usage{broker}, Own: host.Usage{User: 20}, Machine: host.Machine{Elapsed: 50, Cores: 2, User: 60 + c.others, Steal: stolen},
+				})
 			}
-		})
+		}
+		u, disturbed := usageOf("x", results)
+		if got := fmt.Sprint(u.Follows, disturbed); got != c.want || math.Abs(u.Broker[other]-0.3) > 1e-9 {
+			t.Errorf("%s: %s with a share of %v, want %s with 0.3", name, got, u.Broker[other], c.want)
+		}
 	}
 }
 

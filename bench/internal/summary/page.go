@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/bench/trial"
-	"github.com/millrace/millrace/internal/base/text"
 )
 
 // pageText is BENCHMARKS.md with a line {{NAME}} for each table and for each generated paragraph.
@@ -21,31 +20,31 @@ var pageText string
 
 var placeholder = regexp.MustCompile(`(?m)^\{\{([a-z]+)\}\}\n`)
 
-// brokers are the names of the columns, in the order of a pair.
-var brokers = [2]string{"Kafka", "Millrace"}
+// Brokers are the names of the columns, in the order of a pair.
+var Brokers = [2]string{"Kafka", "Millrace"}
 
 // Quoted lists the rows that the README repeats, by their ids.
-var Quoted = []string{"peak", "latency", "cpu", "memory", "start"}
+var Quoted = []string{"median", "p99", "cpu", "peak", "memory", "start"}
 
-func (s *Summary) page() (string, error) {
-	rows, err := s.quoted()
-	if err != nil {
-		return "", err
-	}
+// notMeasured takes the place of a table whose steps have not run.
+const notMeasured = "This run did not measure the table.\n"
+
+func (s *Summary) page() (page string, err error) {
 	unused := maps.Clone(s.Tables)
-	page := placeholder.ReplaceAllStringFunc(pageText, func(line string) string {
+	page = placeholder.ReplaceAllStringFunc(pageText, func(line string) string {
 		switch name := strings.Trim(line, "{}\n"); name {
 		case "lead":
-			return s.lead(rows)
+			return s.lead()
 		case "machine":
 			return wrap(s.Machine+".", "")
+		case "usage":
+			return s.all().UsageMarkdown(Brokers)
 		default:
 			if s.Tables[name] == nil {
-				err = errors.Join(err, fmt.Errorf("the summary has no table %s", name))
-				return line
+				return notMeasured
 			}
 			delete(unused, name)
-			return s.Tables[name].Markdown()
+			return s.Tables[name].Markdown(Brokers)
 		}
 	})
 	for name := range unused {
@@ -54,30 +53,33 @@ func (s *Summary) page() (string, error) {
 	return page, err
 }
 
-// quoted returns the rows of Quoted.
-func (s *Summary) quoted() (rows []Row, err error) {
-	for _, id := range Quoted {
-		at := -1
-		if t := s.Tables["defaults"]; t != nil {
-			at = slices.IndexFunc(t.Rows, func(r Row) bool { return r.ID == id })
+// all returns the content of all tables, in the order of the page.
+func (s *Summary) all() *Table {
+	all := new(Table)
+	for _, name := range placeholder.FindAllStringSubmatch(pageText, -1) {
+		if t := s.Tables[name[1]]; t != nil {
+			all.Add(*t)
 		}
-		if at < 0 {
-			return nil, fmt.Errorf("the table defaults has no row %s", id)
-		}
-		rows = append(rows, s.Tables["defaults"].Rows[at])
 	}
-	if t := s.Tables["curve"]; t == nil || len(t.Curves) != len(brokers) {
-		return nil, errors.New("the summary has no curve for each broker")
-	}
-	return rows, nil
+	return all
 }
 
-// lead returns the first paragraphs.
-func (s *Summary) lead(quoted []Row) string {
-	peak, latency := quoted[0], quoted[1]
-	lead := wrap(fmt.Sprintf("With default settings one node of Millrace takes %s, and one of Apache Kafka 4.4 takes %s. At 5,000 records/s, "+
-		"99 %% arrive within %s; with Kafka, %s.", peak.cell(1), peak.cell(0), latency.cell(1), latency.cell(0)), "")
-	lead += "\n" + wrap(fmt.Sprintf("Every figure is from one run of `make bench-kafka` with commit %s on %s.", s.Commit, s.Date), "")
+// quoted returns the rows of Quoted that have an interval and describe the brokers.
+func (s *Summary) quoted() (rows []Row) {
+	all := s.all().Rows
+	for _, id := range Quoted {
+		if at := slices.IndexFunc(all, func(r Row) bool { return r.ID == id }); at >= 0 {
+			if _, interval, _ := all[at].ratio(); interval != nil && all[at].Invalid == [2]bool{} {
+				rows = append(rows, all[at])
+			}
+		}
+	}
+	return rows
+}
+
+// lead returns the paragraph that names the run.
+func (s *Summary) lead() string {
+	lead := wrap(fmt.Sprintf("Every figure is from one run of `make bench-kafka` with commit %s on %s.", s.Commit, s.Date), "")
 	if s.Small {
 		lead += "\n**This run had SMALL=1. Its figures mean nothing.**\n"
 	}
@@ -136,7 +138,7 @@ func (r *Row) label() string {
 }
 
 // verdict returns the cells with the ratio, its interval and the better broker.
-func (r *Row) verdict() []string {
+func (r *Row) verdict(brokers [2]string) []string {
 	ratio, interval, ok := r.ratio()
 	switch {
 	case !ok:
@@ -165,13 +167,10 @@ func markdown(rows [][]string) string {
 }
 
 // Markdown returns the table with its remarks.
-func (t *Table) Markdown() string {
+func (t *Table) Markdown(brokers [2]string) string {
 	rows := [][]string{{"figure", brokers[0], brokers[1], "ratio", "from", "to", "better"}}
 	for _, r := range t.Rows {
-		rows = append(rows, append([]string{r.label(), r.cell(0), r.cell(1)}, r.verdict()...))
-	}
-	if len(t.Curves) > 0 {
-		rows = t.curveRows()
+		rows = append(rows, append([]string{r.label(), r.cell(0), r.cell(1)}, r.verdict(brokers)...))
 	}
 	table := markdown(rows)
 	for i, note := range t.Notes {
@@ -183,38 +182,21 @@ func (t *Table) Markdown() string {
 	return table
 }
 
-func (t *Table) curveRows() [][]string {
-	rows := [][]string{{"records/s", brokers[0] + ", p99", brokers[1] + ", p99"}}
-	for i, first := range t.Curves[0].Points {
-		row := []string{text.Thousands(int64(first.Rate))}
-		for _, c := range t.Curves {
-			row = append(row, c.Points[i].cell())
+// UsageMarkdown returns the table with the usage of the processors.
+func (t *Table) UsageMarkdown(brokers [2]string) string {
+	if len(t.Usage) == 0 {
+		return ""
+	}
+	rows := [][]string{{"load", brokers[0], "machine", "stolen", brokers[1], "machine", "stolen", "stolen time follows"}}
+	follows := map[[2]bool]string{{false, false}: "-", {true, false}: brokers[0], {false, true}: brokers[1], {true, true}: "both"}
+	for _, u := range t.Usage {
+		row := []string{u.Label}
+		for i := range brokers {
+			row = append(row, fmt.Sprintf("%.0f %%", 100*u.Broker[i]), fmt.Sprintf("%.0f %%", 100*u.Machine[i]), fmt.Sprintf("%.1f %%", 100*u.Stolen[i]))
 		}
-		rows = append(rows, row)
+		rows = append(rows, append(row, follows[u.Follows]))
 	}
-	knees := []string{"knee"}
-	for _, c := range t.Curves {
-		knee := format(c.Knee, "records/s")
-		if c.Bounded != "broker" && c.Knee > 0 {
-			knee = "at least " + knee
-		}
-		knees = append(knees, knee)
-	}
-	return append(rows, knees)
-}
-
-func (p Point) cell() string {
-	cell := format(p.P99, "ms")
-	if !p.KeptUp {
-		cell = "fell behind"
-	}
-	if p.Invalid {
-		return cell + invalidMark
-	}
-	if p.Disturbed {
-		return cell + disturbedMark
-	}
-	return cell
+	return markdown(rows)
 }
 
 // inReadme returns a README with a new section "Figures".
@@ -225,23 +207,16 @@ func (s *Summary) inReadme(readme string) (string, error) {
 	if !found {
 		return "", errors.New("README.md has no section Figures before another section")
 	}
-	quoted, err := s.quoted()
-	if err != nil {
-		return "", err
-	}
-	rows := [][]string{{"default settings, in turns on one machine", "Apache Kafka 4.4", "Millrace"}}
-	below := "The chart has batches of 16 records and one run for each rate, so it differs from the row of single records. " +
-		"Millrace acknowledges a record when it is on disk, and Kafka when it is in the page cache."
-	for _, r := range quoted {
-		rows = append(rows, []string{r.label(), r.cell(0), r.cell(1)})
+	rows := [][]string{{"default settings, in turns on one machine", "Apache Kafka 4.4", "Millrace", "ratio", "from", "to"}}
+	for _, r := range s.quoted() {
+		rows = append(rows, append([]string{r.label(), r.cell(0), r.cell(1)}, r.verdict(Brokers)[:3]...))
 	}
 	table := markdown(rows)
+	below := "The load of 50 MB/s has batches of 16 KiB, and its times are from produce to consume. The last two columns are the 95 % interval " +
+		"of the ratio. Millrace acknowledges a record when it is on disk, and Kafka when it is in the page cache."
 	if strings.Contains(table, disturbedMark) {
-		below += " A row with" + disturbedMark + " has disturbed runs."
-	}
-	if strings.Contains(table, invalidMark) {
-		below += " At a figure with" + invalidMark + " the load generator was the limit."
+		below += " Other work disturbed a row with" + disturbedMark + "."
 	}
 	below += " [BENCHMARKS.md](BENCHMARKS.md) has the machine, the method and all other rows, also those in which Kafka is better."
-	return before + heading + table + "\n![p99 from produce to consume, by rate](" + curveChart + ")\n\n" + wrap(below, "") + "\n## " + after, nil
+	return before + heading + table + "\n![The figures of the table as bars](" + defaultsChart + ")\n\n" + wrap(below, "") + "\n## " + after, nil
 }

@@ -1,5 +1,5 @@
 // Package summary holds the figures of one run beside Apache Kafka, and makes the documents from
-// them: BENCHMARKS.md, the figures in the README, and the charts. page.txt has the text of
+// them: BENCHMARKS.md, the figures in the README, and the chart. page.txt has the text of
 // BENCHMARKS.md.
 package summary
 
@@ -17,7 +17,7 @@ import (
 )
 
 // Schema is the version of the file.
-const Schema = "millrace.bench.summary/v1"
+const Schema = "millrace.bench.summary/v2"
 
 // Path is the place of the summary in the repository.
 const Path = "bench/results/summary.json"
@@ -35,9 +35,14 @@ type Summary struct {
 
 // Table has the rows of one table, and remarks below it.
 type Table struct {
-	Rows   []Row    `json:"rows,omitempty"`
-	Notes  []string `json:"notes,omitempty"`
-	Curves []Curve  `json:"curves,omitempty"` // of Kafka and Millrace; they replace the rows
+	Rows  []Row    `json:"rows,omitempty"`
+	Notes []string `json:"notes,omitempty"`
+	Usage []Usage  `json:"usage,omitempty"` // of each workload; the page has one table for all
+}
+
+// Add appends the content of another table.
+func (t *Table) Add(part Table) {
+	t.Rows, t.Notes, t.Usage = append(t.Rows, part.Rows...), append(t.Notes, part.Notes...), append(t.Usage, part.Usage...)
 }
 
 // Row is one figure of both brokers.
@@ -48,27 +53,19 @@ type Row struct {
 	Higher bool   `json:"higher_is_better,omitempty"`
 	// Pairs has the figures of Kafka and Millrace in each pair of runs.
 	Pairs [][2]float64 `json:"pairs"`
-	// Disturbed is set if a run stayed disturbed, or if Kafka was still compiling.
+	// Disturbed is set if other processes, or a neighbour on the hypervisor, took processor time.
 	Disturbed bool `json:"disturbed,omitempty"`
-	// Invalid says for each broker whether the generator was the limit. It is only set if no pair
-	// was valid, because the row otherwise has only the valid pairs.
+	// Invalid says for each broker whether the generator was the limit in most of its runs.
 	Invalid [2]bool `json:"invalid,omitzero"`
 }
 
-// Curve is the latency of one broker by rate.
-type Curve struct {
-	Knee    float64 `json:"knee_per_second"`
-	Bounded string  `json:"bounded_by"` // see trial.Swept
-	Points  []Point `json:"points"`
-}
-
-// Point is one rate of a curve.
-type Point struct {
-	Rate      float64 `json:"rate"`
-	P99       float64 `json:"p99_ms"`
-	KeptUp    bool    `json:"kept_up"`
-	Disturbed bool    `json:"disturbed,omitempty"`
-	Invalid   bool    `json:"invalid,omitempty"`
+// Usage has the mean shares of all processors' time in the runs of a workload, for each broker.
+type Usage struct {
+	Label   string     `json:"label"`
+	Broker  [2]float64 `json:"broker"`
+	Machine [2]float64 `json:"machine"` // all processes, the kernel and the interrupts
+	Stolen  [2]float64 `json:"stolen"`
+	Follows [2]bool    `json:"stolen_follows"` // see trial.StealFollows
 }
 
 // mean returns the geometric mean of a broker's figures, or 0 without any.
@@ -83,9 +80,9 @@ func (r *Row) mean(broker int) float64 {
 	return math.Exp(sum / float64(len(r.Pairs)))
 }
 
-// ratio returns Millrace's figure divided by Kafka's. ok is false if no pair is valid.
+// ratio returns Millrace's figure divided by Kafka's. ok is false without any pair.
 func (r *Row) ratio() (ratio float64, interval *trial.Interval, ok bool) {
-	if len(r.Pairs) == 0 || r.Invalid != [2]bool{} {
+	if len(r.Pairs) == 0 {
 		return 0, nil, false
 	}
 	var ratios []float64
@@ -127,7 +124,7 @@ func (s *Summary) files(root string) (map[string]string, error) {
 	if files["README.md"], err = s.inReadme(string(readme)); err != nil {
 		return nil, err
 	}
-	files[curveChart], files[defaultsChart] = s.drawCurve(), s.drawDefaults()
+	files[defaultsChart] = s.drawDefaults()
 	return files, nil
 }
 

@@ -14,6 +14,9 @@ import (
 const repository = "../../.."
 
 func TestTablesAreThoseOfTheSummary(t *testing.T) {
+	if old, _ := os.ReadFile(filepath.Join(repository, Path)); strings.Contains(string(old), "summary/v1") {
+		t.Skip("the summary has other tables than page.txt: make bench-kafka replaces it")
+	}
 	s, err := Read(repository)
 	if errors.Is(err, fs.ErrNotExist) {
 		t.Skip("there is no summary: make bench-kafka writes it")
@@ -31,17 +34,14 @@ func invented() *Summary {
 	pairs := [][2]float64{{100, 50}, {110, 54}, {90, 46}, {101, 50}}
 	s := &Summary{Schema: Schema, Commit: "abc1234", Date: "2026-01-31", Machine: strings.Repeat("a machine ", 30), Tables: map[string]*Table{}}
 	for _, name := range placeholder.FindAllStringSubmatch(pageText, -1) {
-		if name[1] != "lead" && name[1] != "machine" {
+		if name[1] != "lead" && name[1] != "machine" && name[1] != "usage" {
 			s.Tables[name[1]] = &Table{Rows: []Row{{Label: "a time", Unit: "ms", Pairs: pairs}}}
 		}
 	}
 	for _, id := range Quoted {
-		s.Tables["defaults"].Rows = append(s.Tables["defaults"].Rows, Row{ID: id, Label: "the " + id, Unit: "MB/s", Higher: true, Pairs: pairs})
+		s.Tables["everyday"].Rows = append(s.Tables["everyday"].Rows, Row{ID: id, Label: "the " + id, Unit: "MB/s", Higher: true, Pairs: pairs})
 	}
-	s.Tables["curve"] = &Table{Curves: []Curve{
-		{Knee: 1000, Bounded: "broker", Points: []Point{{Rate: 1000, P99: 2, KeptUp: true}, {Rate: 2000, P99: 900}}},
-		{Knee: 2000, Bounded: "range", Points: []Point{{Rate: 1000, P99: 1, KeptUp: true, Disturbed: true}, {Rate: 2000, P99: 1.5, KeptUp: true}}},
-	}}
+	s.Tables["everyday"].Usage = []Usage{{Label: "a load", Stolen: [2]float64{0, 0.09}, Follows: [2]bool{false, true}}}
 	return s
 }
 
@@ -76,15 +76,15 @@ func TestAnEditedFigureIsFound(t *testing.T) {
 func TestRowsNameOnlyAWinnerThatTheRunsShow(t *testing.T) {
 	clear := [][2]float64{{100, 50}, {110, 54}, {90, 46}, {101, 50}}
 	for want, r := range map[string]Row{
-		"| x | 100 ms | 49.9 ms | 0.499 | 0.486 | 0.513 | Millrace |":  {Unit: "ms", Pairs: clear},
-		"| x \\* | 100 /s | 49.9 /s | 0.499 | 0.486 | 0.513 | Kafka |": {Unit: "/s", Pairs: clear, Higher: true, Disturbed: true},
-		"| x | 100 ms | 49.9 ms † | - | - | - | - |":                   {Unit: "ms", Pairs: clear, Invalid: [2]bool{false, true}},
-		"| x | 2.00 s | 50.0 ms | 0.025 | - | - | - |":                 {Unit: "ms", Pairs: [][2]float64{{2000, 50}}},
+		"| x | 100 ms | 49.9 ms | 0.499 | 0.486 | 0.513 | Millrace |":   {Unit: "ms", Pairs: clear},
+		"| x \\* | 100 /s | 49.9 /s | 0.499 | 0.486 | 0.513 | Kafka |":  {Unit: "/s", Pairs: clear, Higher: true, Disturbed: true},
+		"| x | 100 ms | 49.9 ms † | 0.499 | 0.486 | 0.513 | Millrace |": {Unit: "ms", Pairs: clear, Invalid: [2]bool{false, true}},
+		"| x | 2.00 s | 50.0 ms | 0.025 | - | - | - |":                  {Unit: "ms", Pairs: [][2]float64{{2000, 50}}},
 		" | neither |":                  {Unit: "ms", Pairs: [][2]float64{{1, 2}, {2, 1}, {1, 2}, {2, 1}}},
 		"| x | - | - | - | - | - | - |": {Unit: "ms"},
 	} {
 		r.Label = "x"
-		if got := (&Table{Rows: []Row{r}}).Markdown(); !strings.HasSuffix(got, want+"\n") {
+		if got := (&Table{Rows: []Row{r}}).Markdown(Brokers); !strings.HasSuffix(got, want+"\n") {
 			t.Errorf("got\n%swant %s", got, want)
 		}
 	}
@@ -92,9 +92,33 @@ func TestRowsNameOnlyAWinnerThatTheRunsShow(t *testing.T) {
 
 func TestEveryTableHasItsPlace(t *testing.T) {
 	s := invented()
-	s.Tables["more"] = s.Tables["tls"]
-	delete(s.Tables, "tls")
-	if _, err := s.page(); err == nil || !strings.Contains(err.Error(), "no table tls") || !strings.Contains(err.Error(), "no place for the table more") {
+	s.Tables["more"] = s.Tables["java"]
+	if _, err := s.page(); err == nil || !strings.Contains(err.Error(), "no place for the table more") {
 		t.Error(err)
+	}
+}
+
+func TestAPartOfTheStepsMakesAPage(t *testing.T) {
+	s := invented()
+	delete(s.Tables, "java")
+	page, err := s.page()
+	if err != nil || strings.Count(page, notMeasured) != 1 || !strings.Contains(page, "| 9.0 % | Millrace |") {
+		t.Errorf("%v:\n%s", err, page)
+	}
+}
+
+func TestTheReadmeQuotesOnlyRowsWithAnInterval(t *testing.T) {
+	s := invented()
+	rows := s.Tables["everyday"].Rows[1:] // in the order of Quoted
+	rows[0].Pairs, rows[1].Invalid[0] = rows[0].Pairs[:3], true
+	files, err := s.files(repository)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, id := range Quoted {
+		inTable, inChart := strings.Contains(files["README.md"], "| the "+id+" |"), strings.Contains(files[defaultsChart], "The "+id)
+		if want := i > 1; inTable != want || inChart != want {
+			t.Errorf("%s is in the table: %v, in the chart: %v, want %v", id, inTable, inChart, want)
+		}
 	}
 }

@@ -1,0 +1,99 @@
+//go:build linux
+
+package main
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/internal/summary"
+	"github.com/millrace/millrace/bench/trial"
+)
+
+// figure is a row with the way from a result to its value. The label of the row is appended to that
+// of the workload.
+type figure struct {
+	summary.Row
+	of func(*bench.Result) float64
+	// limited reports whether the generator was the limit of this figure. It may be nil.
+	limited func(*bench.Result) bool
+}
+
+// quoted marks a figure as one of the README's.
+func (f figure) quoted(id string) figure {
+	f.ID = id
+	return f
+}
+
+// metric returns the figure of one of trial's metrics.
+func metric(name, label string) figure {
+	m, err := trial.MetricNamed(name)
+	if err != nil {
+		panic(err)
+	}
+	f := figure{Row: summary.Row{Label: label, Unit: m.Unit, Higher: m.Higher}, of: func(r *bench.Result) float64 {
+		v, _ := m.Rough(r)
+		return v
+	}}
+	if m.Higher {
+		f.limited = generatorBusy
+	}
+	return f
+}
+
+func generatorBusy(r *bench.Result) bool { return r.Busy > 0.95 }
+
+// generatorBehind reports whether the generator sent half of the records over 1 ms late. A pause of
+// the machine delays fewer records.
+func generatorBehind(r *bench.Result) bool {
+	slip := r.Latency[bench.LatencySlip]
+	return generatorBusy(r) || slip != nil && slip.P50 > 1
+}
+
+// latency returns a percentile of the time from produce to consume. A run in which the broker fell
+// behind has it too, because leaving that run out would favour the broker.
+func latency(label string, of func(*bench.Distribution) float64) figure {
+	return figure{summary.Row{Label: label, Unit: "ms"}, func(r *bench.Result) float64 {
+		if d := r.Latency[bench.LatencyEndToEnd]; d != nil {
+			return of(d)
+		}
+		return 0
+	}, generatorBehind}
+}
+
+// compilerCPU returns the time of the JIT compiler of the brokers. No figure includes it, because a
+// broker that has run for hours does not compile.
+func compilerCPU(r *bench.Result) time.Duration {
+	share, _ := r.Compiling()
+	return time.Duration(share * float64(r.BrokerCPU()))
+}
+
+func brokerCPU(r *bench.Result) time.Duration { return r.BrokerCPU() - compilerCPU(r) }
+
+// machineCPU includes the generator, the threads of the kernel and the interrupts. The time that
+// is stolen from an idle processor also counts as idle, so the known threads are the lower limit.
+func machineCPU(r *bench.Result) time.Duration {
+	return max(r.Machine.Busy(), r.BrokerCPU()+r.Own.CPU()+r.Machine.Kernel) - compilerCPU(r)
+}
+
+// cpuPer returns a CPU time divided by an amount of work.
+func cpuPer(label, unit string, cpu func(*bench.Result) time.Duration, work func(*bench.Load) float64) figure {
+	return figure{Row: summary.Row{Label: label, Unit: unit}, of: func(r *bench.Result) float64 {
+		if work(&r.Load) == 0 {
+			return 0
+		}
+		return cpu(r).Seconds() / work(&r.Load)
+	}}
+}
+
+func gigabytes(l *bench.Load) float64 { return float64(l.Bytes) / 1e9 }
+
+var (
+	median       = latency("median", func(d *bench.Distribution) float64 { return d.P50 })
+	p99          = latency("p99", func(d *bench.Distribution) float64 { return d.P99 })
+	rate         = metric("throughput", "rate")
+	cpuPerGB     = cpuPer("CPU per GB", "s", brokerCPU, gigabytes)
+	machinePerGB = cpuPer("machine's CPU per GB", "s", machineCPU, gigabytes)
+	cpuPerGBRead = cpuPer("CPU per GB", "s", brokerCPU, func(l *bench.Load) float64 { return float64(l.FetchedBytes) / 1e9 })
+	cpuPerRecord = cpuPer("CPU per record", "us", brokerCPU, func(l *bench.Load) float64 { return float64(l.Records) / 1e6 })
+)

@@ -1,0 +1,125 @@
+//go:build linux
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log"
+	"time"
+
+	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/internal/summary"
+	"github.com/millrace/millrace/bench/trial"
+)
+
+// valueBytes is the size of the values of all workloads.
+const valueBytes = 1000
+
+// load is a workload for both brokers.
+type load struct {
+	label      string // begins the labels of its rows; "": the brokers are idle
+	spec       bench.Spec
+	durability string // os or fsync for both; "": the default of each
+	secure     bool
+	java       bool // Kafka's Java clients make the load
+	keys       int  // number of different keys of the Java producer; 0: no keys
+}
+
+// steady reports whether all runs of a broker append to one topic. Its partitions are then past the
+// costs of their first records, and no files are deleted between the runs.
+func (l *load) steady() bool { return l.label != "" && l.spec.Rate > 0 && l.spec.Backlog == 0 }
+
+// scaled gives a workload its usual times, or makes it tiny for a small run.
+func (s *session) scaled(spec bench.Spec) bench.Spec {
+	spec.Duration = cmp.Or(spec.Duration, 1500*time.Millisecond)
+	spec.Warmup = cmp.Or(spec.Warmup, 300*time.Millisecond)
+	if s.small {
+		spec.Warmup, spec.Duration, spec.Backlog = 50*time.Millisecond, 300*time.Millisecond, min(spec.Backlog, 300e3)
+		spec.Rate, spec.BatchRecords = min(spec.Rate, 400), min(spec.BatchRecords, 2)
+	}
+	return spec
+}
+
+// measureLoad warms up both brokers with a workload, and runs it in turns.
+func (s *session) measureLoad(ctx context.Context, l load, figures []figure) (t summary.Table, err error) {
+	l.spec = s.scaled(l.spec)
+	pairs := manyPairs
+	if l.label == "" || s.old != "" && !l.steady() {
+		pairs = fewPairs
+	}
+	if l.steady() {
+		free := freeBytes()
+		var remove func() error
+		if l.spec.Topic, remove, err = createTopic(ctx, l, s.brokers[:]...); err != nil {
+			return t, err
+		}
+		defer func() { err = errors.Join(err, remove(), awaitDeletion(ctx, free)) }()
+	}
+	if l.java {
+		if s.java == nil {
+			if s.java, err = startJava(ctx); err != nil {
+				return t, err
+			}
+		}
+		defer func() { err = errors.Join(err, s.java.closeClients()) }()
+	}
+	for _, c := range s.brokers {
+		if err := s.warm(ctx, c, l); err != nil {
+			return t, err
+		}
+	}
+	return s.measure(ctx, l.label, pairs, figures, func(kind int) (*bench.Result, error) { return s.runLoad(ctx, s.brokers[kind], l) })
+}
+
+// runLoad runs a workload once. If the run has a topic of its own, it waits until its files are
+// gone.
+func (s *session) runLoad(ctx context.Context, c *cluster, l load) (*bench.Result, error) {
+	if l.java {
+		return s.java.run(c, l.spec, l.keys)
+	}
+	free := freeBytes()
+	r, err := c.run(ctx, l, bench.Setup{Append: l.spec.Topic != ""})
+	if err == nil && l.spec.Topic == "" {
+		err = awaitDeletion(ctx, free)
+	}
+	return r, err
+}
+
+// warm runs a workload before it is measured. Kafka repeats it until its JIT compiler is quiet, or
+// up to a limit. The first warm-up of a process has a higher limit.
+func (s *session) warm(ctx context.Context, c *cluster, l load) error {
+	if l.label == "" {
+		if c.warm {
+			return nil
+		}
+		l = load{spec: s.scaled(everyday)} // the figures are of brokers that have had load
+	}
+	if s.small || !c.isKafka() && c.warm && !l.steady() {
+		return nil
+	}
+	l.spec.Warmup, l.spec.Duration = 0, 3*time.Second
+	if l.spec.Partitions >= 100 { // each partition gets 4 MB
+		l.spec.Duration = 8 * time.Second
+	}
+	if l.spec.ReplicationFactor > 1 {
+		l.spec.Duration += trial.ReplicatedWarmup
+	}
+	limit := 6 * time.Second
+	if !c.warm {
+		limit = 40 * time.Second
+	}
+	c.warm = true
+	for began := time.Now(); ; {
+		r, err := s.runLoad(ctx, c, l)
+		if err != nil || !c.isKafka() {
+			return err
+		}
+		share, _ := r.Compiling()
+		log.Printf("  warm-up: Kafka's compiler used %.1f %% of its CPU time", 100*share)
+		if share < 0.03 || time.Since(began) > limit {
+			return nil
+		}
+	}
+}
