@@ -33,7 +33,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-against bench-page bench-sustained growth compat console compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-against bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-15s %s\n", $$1, $$2}'
@@ -91,6 +91,12 @@ bench-sustained: build ## 50 MB/s for ten minutes in each durability mode; memor
 	@rm -rf dist/sustained; mkdir -p dist
 	@env -u MILLRACE_BROKERS $(BIN) bench suite sustained --again -1 --allow-disturbed --dir dist/sustained || [ $$? = 4 ]
 	@$(BIN) bench gate bench/goals-sustained.yaml dist/sustained
+
+bench-soak: build ## three nodes for MINUTES (60) at RATE MB/s (50), with retention, compaction and changing groups; nothing may drift; needs 9 GB in DIR (dist/soak)
+	@$(GO) run ./bench/internal/soak -millrace $(BIN) -commit '$(COMMIT)' -length '$(or $(MINUTES),60)m' -rate '$(or $(RATE),50)' -dir '$(or $(DIR),dist/soak)'
+
+bench-soak-page: ## write docs/soak.md and its chart from the stored result; FROM=dist/soak/soak.json stores that result first
+	@$(GO) run ./bench/internal/soak -page '$(or $(FROM),bench/results/soak.json)'
 
 growth: ## measure CPU and start by partitions, connections and bytes, and draw docs/growth.svg
 	$(GO) test ./test/e2e -count=1 -v -run TestGrowth -timeout 30m -growth $(CURDIR)/docs/growth.svg
