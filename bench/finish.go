@@ -149,12 +149,19 @@ const (
 // Both are p99 values in ms.
 func mayBeLate(produce float64) float64 { return max(slipFloor, slipShare*produce) }
 
+// pausesExplain reports whether the generator was late because the hypervisor paused the machine.
+// Such pauses delay the broker as well, and make the run disturbed. A generator that lacks
+// processor time is late for most records, or for longer than all pauses together.
+func (r *Result) pausesExplain(slip *Distribution) bool {
+	return r.Machine.Stolen() > host.MaxSteal && slip.P50 <= slipFloor && slip.P99 <= r.Machine.Steal.Seconds()*1000
+}
+
 // judge decides whether the figures describe the broker. It checks that the generator kept its
 // schedule and had processor time to spare.
 func (r *Result) judge() {
 	l := &r.Load
 	if slip, produce := r.Latency[LatencySlip], r.Latency[LatencyProduce]; slip != nil && produce != nil {
-		if limit := mayBeLate(produce.P99); slip.P99 > limit {
+		if limit := mayBeLate(produce.P99); slip.P99 > limit && !r.pausesExplain(slip) {
 			r.Invalid = append(r.Invalid,
 				fmt.Sprintf("the generator was late by %.3g ms at p99 (limit %.3g ms): give it more processor time or lower the rate", slip.P99, limit))
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/millrace/millrace/bench/host"
 )
 
 // The histogram in a result file can be decoded. Merging two of them gives the same result as
@@ -155,11 +157,17 @@ func TestJudge(t *testing.T) {
 		slip, produce, busy   float64
 		achieved, peakBacklog float64 // of 1000 requested
 		due                   int64   // 0: as requested
+		medianSlip            float64
+		stolen                time.Duration // of 20 s
 		invalid               string
 		saturated             bool
 	}{
 		{name: "fine", slip: 0.9, produce: 2, busy: 0.5, achieved: 1000},
 		{name: "late", slip: 1.1, produce: 2, busy: 0.5, achieved: 1000, invalid: "late by 1.1 ms"},
+		{name: "paused by the hypervisor", slip: 6, produce: 9, achieved: 1000, stolen: 2 * time.Second},
+		{name: "late, with little stolen time", slip: 6, produce: 9, achieved: 1000, stolen: 100 * time.Millisecond, invalid: "late by 6 ms"},
+		{name: "paused, and mostly late", slip: 6, medianSlip: 2, produce: 9, achieved: 1000, stolen: 2 * time.Second, invalid: "late by 6 ms"},
+		{name: "late for longer than the pauses", slip: 400, produce: 500, achieved: 1000, stolen: 300 * time.Millisecond, invalid: "late by 400 ms"},
 		{name: "late, which is little here", slip: 4, produce: 50, achieved: 1000},
 		{name: "busy", slip: 0.1, produce: 2, busy: 0.96, achieved: 1000, invalid: "busy 96 %"},
 		{name: "the broker is slow", slip: 0.1, produce: 900, achieved: 900, peakBacklog: 1000, saturated: true},
@@ -177,6 +185,7 @@ func TestJudge(t *testing.T) {
 		case -1:
 			r.Load.Due = 0
 		}
+		r.Latency[LatencySlip].P50, r.Machine = c.medianSlip, host.Machine{Elapsed: 10 * time.Second, Cores: 2, Steal: c.stolen}
 		r.judge()
 		if got := strings.Join(r.Invalid, "; "); r.Saturated != c.saturated || (got == "") != (c.invalid == "") || !strings.Contains(got, c.invalid) {
 			t.Errorf("%s: invalid %q, saturated %v", c.name, got, r.Saturated)

@@ -26,6 +26,7 @@ func TestDisturbed(t *testing.T) {
 		{"stolen", func(m *Machine, _ []Usage, _ *Lateness) { m.Steal = 210 * time.Millisecond }, []string{"took 1.1 %", "limit 1 %"}},
 		{"stolen a little", func(m *Machine, _ []Usage, _ *Lateness) { m.Steal = 190 * time.Millisecond }, nil},
 		{"others", func(m *Machine, _ []Usage, _ *Lateness) { m.User += 500 * time.Millisecond }, []string{"used 7.5 %", "limit 5 %"}},
+		{"ticks that hit the load", func(m *Machine, _ []Usage, _ *Lateness) { m.User, m.Idle = 9*time.Second, 10500*time.Millisecond }, nil},
 		{"held up", func(_ *Machine, _ []Usage, l *Lateness) {
 			l.Lost, l.Longest = 30*time.Millisecond, 30*time.Millisecond
 		}, []string{"30ms in total", "limit 20ms in 10s"}},

@@ -83,7 +83,8 @@ func (ab AB) Do(ctx context.Context) (*Comparison, error) {
 	}
 	c := &Comparison{Schema: ComparisonSchema, Started: time.Now().UTC(), Cell: ab.Spec.Name,
 		A: ab.A.Name, B: ab.B.Name, Spec: ab.Spec, Seed: ab.Seed, Warmed: ab.Warm}
-	if err := ab.probe(ctx, c); err != nil {
+	stolen := map[string]bool{}
+	if err := ab.probe(ctx, c, stolen); err != nil {
 		return nil, err
 	}
 	if ab.Warm {
@@ -91,7 +92,7 @@ func (ab AB) Do(ctx context.Context) (*Comparison, error) {
 	}
 	b := blocks{cell: ab.Spec.Name, targets: []bench.Target{ab.A, ab.B}, run: ab.Run, n: ab.Blocks,
 		retries: ab.Again, allow: ab.AllowDisturbed, settle: ab.Settle, seed: ab.Seed,
-		files: ab.Files, progress: ab.Progress, spec: ab.spec}
+		files: ab.Files, progress: ab.Progress, spec: ab.spec, stolen: stolen}
 	c.Segments, err = b.do(ctx)
 	if err != nil {
 		return c, err
@@ -120,8 +121,9 @@ func merged(a, b map[string]string) map[string]string {
 }
 
 // probe runs half a second of the workload against each target. It finds errors that would prevent
-// the comparison after several minutes. Its figures are not used.
-func (ab AB) probe(ctx context.Context, c *Comparison) error {
+// the comparison after several minutes. Its figures are not used, but it notes the targets that
+// have stolen time.
+func (ab AB) probe(ctx context.Context, c *Comparison, stolen map[string]bool) error {
 	for i, t := range []bench.Target{ab.A, ab.B} {
 		s := ab.spec(i, ab.Seed)
 		s.Warmup, s.Duration, s.Backlog, s.Idle, s.Churn = 0, 500*time.Millisecond, 0, 0, 0
@@ -132,7 +134,7 @@ func (ab AB) probe(ctx context.Context, c *Comparison) error {
 		if !r.Verdict.Intact() {
 			return &VerificationError{Target: t.Name, Verdict: r.Verdict}
 		}
-		c.Durability[i], c.Version = r.Target.Durability, r.Version
+		c.Durability[i], c.Version, stolen[t.Name] = r.Target.Durability, r.Version, hasSteal(r)
 	}
 	if !ab.UnequalDurability && !sameDurability(c.Durability[0], c.Durability[1]) {
 		return &UnequalDurabilityError{A: c.A, B: c.B, ModeA: c.Durability[0], ModeB: c.Durability[1]}

@@ -44,6 +44,10 @@ type blocks struct {
 	seed     uint64
 	files    *Files // nil: keep results only in memory
 	progress func(Step)
+	// stolen says for each target whether the hypervisor took time in an earlier run. Stolen time
+	// that returns is taken as a cost of the target, which a repeat would have again or would hide.
+	// nil: stolen time always makes a run unusable.
+	stolen map[string]bool
 }
 
 // do returns all runs, used or not. It ends at the first run that fails or does not pass the
@@ -89,7 +93,11 @@ func (b *blocks) block(ctx context.Context, block int) (segments []Segment, err 
 			if err != nil {
 				return segments, &runError{s.Target, fmt.Errorf("%s, block %d, segment %d: %w", s.Target, block, s.Place, err)}
 			}
-			s.Why, s.Used = rejections(s.Result), usable(s.Result, b.allow) && s.Result.Verdict.Intact()
+			ownSteal := b.stolen[s.Target] && onlyStolen(s.Result)
+			s.Why, s.Used = rejections(s.Result), (ownSteal || usable(s.Result, b.allow)) && s.Result.Verdict.Intact()
+			if b.stolen != nil {
+				b.stolen[s.Target] = b.stolen[s.Target] || hasSteal(s.Result)
+			}
 			segments = append(segments, s)
 			step.Result = s.Result
 			b.progress(step)

@@ -1,6 +1,44 @@
 package trial
 
-import "github.com/millrace/millrace/bench/host"
+import (
+	"fmt"
+
+	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/host"
+)
+
+func hasSteal(r *bench.Result) bool { return r.Machine.Stolen() > host.MaxSteal }
+
+// onlyStolen reports whether nothing but the hypervisor speaks against a run.
+func onlyStolen(r *bench.Result) bool {
+	others := r.Machine.Others(r.BrokerCPU() + r.Own.CPU())
+	return hasSteal(r) && r.Errors == 0 && len(r.Invalid) == 0 && !r.Interrupted && float64(others) <= host.MaxOthers*float64(r.Machine.Capacity())
+}
+
+// noteSteal adds a note on the stolen time of the pairs and on its likely cause.
+func (c *Comparison) noteSteal() {
+	var pairs [][2]float64
+	for _, pair := range c.Pairs() {
+		pairs = append(pairs, [2]float64{pair[0].Machine.Stolen(), pair[1].Machine.Stolen()})
+	}
+	if NeighbourStole(pairs) {
+		c.Notes = append(c.Notes, "some runs had much more stolen time than the others of their broker, which points to a neighbour on the hypervisor")
+	}
+	follows, cause := StealFollows(pairs), ""
+	switch {
+	case follows[0] && follows[1]:
+		cause = "both brokers cause that, or a neighbour is busy all the time"
+	case follows[0]:
+		cause = "that follows " + c.A + " and counts as its cost"
+	case follows[1]:
+		cause = "that follows " + c.B + " and counts as its cost"
+	default:
+		return
+	}
+	usual := usualSteal(pairs)
+	c.Notes = append(c.Notes, fmt.Sprintf("the hypervisor usually took %.1f %% of the processors' time with %s and %.1f %% with %s: %s",
+		100*usual[0], c.A, 100*usual[1], c.B, cause))
+}
 
 // StealFollows reports for two targets whether the stolen time comes with their runs. Each pair has
 // the shares of the processors' time that the hypervisor took in two runs that were close in time.

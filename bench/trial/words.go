@@ -66,6 +66,7 @@ func (c *Comparison) notes() {
 	if disturbed > 0 {
 		c.Notes = append(c.Notes, fmt.Sprintf("disturbed runs that were used nevertheless: %d", disturbed))
 	}
+	c.noteSteal()
 	for _, t := range []string{c.A, c.B} {
 		if share := c.compiling(t); share > 0 {
 			c.Notes = append(c.Notes, fmt.Sprintf("%s was cold: its JIT compiler used %.0f %% of its CPU time; --warm waits for the compiler", t, 100*share))

@@ -40,8 +40,8 @@ func awaitDeletion(ctx context.Context, free int64) error {
 	return nil
 }
 
-// diskRate returns the MB/s that the disk takes from four threads. Each appends to its own file
-// with direct writes of 4 MiB, and flushes at the end.
+// diskRate returns the MB/s that the disk takes from four threads. Each fills its own file with
+// direct writes of 4 MiB, and flushes at the end.
 func diskRate(ctx context.Context, d time.Duration) (float64, error) {
 	free := freeBytes()
 	dir, err := os.MkdirTemp("", "millrace-bench-disk-")
@@ -64,6 +64,7 @@ func diskRate(ctx context.Context, d time.Duration) (float64, error) {
 				errs[i] = err
 				return
 			}
+			_ = syscall.Fallocate(int(f.Fd()), 0, 0, 1<<30) // without it the writes allocate the space
 			for err == nil && time.Since(began) < d {
 				_, err = f.Write(block)
 				written.Add(int64(len(block)))

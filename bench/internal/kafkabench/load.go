@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/host"
 	"github.com/millrace/millrace/bench/internal/summary"
 	"github.com/millrace/millrace/bench/trial"
 )
@@ -100,26 +101,48 @@ func (s *session) warm(ctx context.Context, c *cluster, l load) error {
 		return nil
 	}
 	l.spec.Warmup, l.spec.Duration = 0, 3*time.Second
-	if l.spec.Partitions >= 100 { // each partition gets 4 MB
-		l.spec.Duration = 8 * time.Second
+	if l.spec.Partitions >= 100 { // each partition gets some MB
+		l.spec.Duration = 7500 * time.Millisecond
+	}
+	if l.spec.Backlog > 0 {
+		l.spec.Duration = time.Second
 	}
 	if l.spec.ReplicationFactor > 1 {
 		l.spec.Duration += trial.ReplicatedWarmup
 	}
-	limit := 6 * time.Second
+	runs := 2 // a burst or a backlog takes long to verify and to delete
+	if l.steady() || l.spec.Transactions > 0 {
+		runs = int(15 * time.Second / l.spec.Duration)
+	}
 	if !c.warm {
-		limit = 40 * time.Second
+		runs *= 3
 	}
 	c.warm = true
-	for began := time.Now(); ; {
+	for range runs {
 		r, err := s.runLoad(ctx, c, l)
 		if err != nil || !c.isKafka() {
 			return err
 		}
 		share, _ := r.Compiling()
 		log.Printf("  warm-up: Kafka's compiler used %.1f %% of its CPU time", 100*share)
-		if share < 0.03 || time.Since(began) > limit {
-			return nil
+		if share < 0.05 {
+			break
+		}
+	}
+	return nil
+}
+
+// awaitIdle waits up to a second until the brokers rest. Kafka's compiler goes on after a run, and
+// would disturb the next one.
+func (c *cluster) awaitIdle() {
+	for range 20 {
+		sampler, cores := host.StartSampler(c.target().Pids, 0), 0.0
+		time.Sleep(50 * time.Millisecond)
+		for _, used := range sampler.Stop() {
+			cores += used.Cores()
+		}
+		if cores < 0.5 {
+			return
 		}
 	}
 }

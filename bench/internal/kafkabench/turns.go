@@ -74,6 +74,9 @@ func (s *session) measure(ctx context.Context, label string, pairs int, figures 
 	var results [2][]*bench.Result
 	rows, err := s.inTurns(ctx, pairs, rows, func(kind int) (one sample, err error) {
 		syscall.Sync() // the dirty pages of one broker must not be written in the run of the other
+		if label != "" {
+			s.brokers[other].awaitIdle()
+		}
 		r, err := run(kind)
 		if err != nil {
 			return one, err

@@ -28,6 +28,8 @@ pairs of adjacent runs, and prints ratios with confidence intervals. It gives no
 with a disturbed machine, or with the generator as the bottleneck, is reported and repeated. No figure comes from a run in which
 the generator was the bottleneck, also with --allow-disturbed. A JVM that is still compiling is named; --warm waits for it.
 
+Time that the hypervisor takes in several runs of a broker counts as its cost. Those runs are used, and a note says so.
+
 Both brokers must give the same durability for an acknowledgement. --durability os (page cache) or fsync sets it for the topics:
 millrace.durability in Millrace, flush.messages in other brokers. With --unequal-durability the brokers keep their own settings,
 and the headline says so.
