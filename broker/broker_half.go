@@ -143,7 +143,7 @@ func (h *brokerHalf) open(m *member.Member) {
 		Next:  h.workers.Flush.Next,
 		Rest:  h.workers.Rest.Go,
 		Later: h.later,
-		Soon:  h.soon,
+		Soon:  h.afterReads,
 		Clock: recorder.Now,
 		Begin: h.visitor.Begin,
 		End:   h.visitor.End,
@@ -283,3 +283,5 @@ func (h *brokerHalf) later(job func()) {
 
 // soon is netio's Server.Soon, also before the node has a server.
 func (h *brokerHalf) soon(f func()) bool { return h.serving.Load() && h.server.Soon(f) }
+
+func (h *brokerHalf) afterReads(f func()) bool { return h.serving.Load() && h.server.AfterReads(f) }

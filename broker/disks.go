@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/node/logdirs"
+	"github.com/millrace/millrace/internal/recorder"
 )
 
 // deletionPause follows each 4 MiB that a deletion frees. That makes about 400 MB in a second.
@@ -25,6 +26,7 @@ func (n *common) openDisks() (err error) {
 	o.Opening = n.workers.Files.AllowOneMore // each directory has one job that deletes, and that job sleeps
 	o.Dir = engine.DirOptions{
 		Wall:         n.wall,
+		Clock:        recorder.Now,
 		FS:           n.options.FS,
 		Go:           n.workers.Files.Go,
 		Rest:         n.workers.Rest.Go,

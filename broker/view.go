@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"net/netip"
 	"slices"
@@ -137,6 +138,7 @@ func (v View) Node() NodeStats {
 		j := dir.JournalStats()
 		s.Journal.Groups += j.Groups
 		s.Journal.Bytes += j.Bytes
+		s.Journal.Budget = min(cmp.Or(s.Journal.Budget, j.Budget), j.Budget)
 		remembered, evicted, refused := dir.ProducerCounts()
 		s.Producers.Remembered += remembered
 		s.Producers.Evicted += evicted

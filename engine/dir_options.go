@@ -62,6 +62,9 @@ type DirOptions struct {
 	// Wall returns ms since 1970, for timestamps, retention and compaction. Time-outs use the
 	// arguments called now, which should come from a monotonic clock. nil: now is used for both.
 	Wall func() int64
+	// Clock returns ns of a monotonic clock, to measure the writes of the journal. While they are
+	// delayed, the journal takes fewer bytes. nil: it always takes the most.
+	Clock func() int64
 }
 
 func (o DirOptions) withDefaults() DirOptions {
@@ -78,6 +81,9 @@ func (o DirOptions) withDefaults() DirOptions {
 				do(i)
 			}
 		}
+	}
+	if o.Clock == nil {
+		o.Clock = func() int64 { return 0 }
 	}
 	if o.Rand == nil {
 		o.Rand = rand.Uint64

@@ -40,7 +40,7 @@ func (l *Log) NoteSync() error {
 }
 
 // WrittenTo returns the offset below which the records survive kill -9. It is LogEnd, unless batches
-// that await their flush are still in the buffers of DirOptions.Cache.
+// that await their flush are in the buffers of DirOptions.Cache. Flushed ones may be only in the journal.
 func (l *Log) WrittenTo() int64 {
 	// The end is loaded first, so the view has its segment. A roll writes the buffers out.
 	end := l.offsets.logEnd.Load()
@@ -188,7 +188,10 @@ func (l *Log) note(why noteReason) error {
 	if save {
 		bases = o.list.bases()
 	}
-	active, inFile := o.list.active(), max(l.WrittenTo(), min(o.producerFiles.snapshotAt, written))
+	active, inFile := o.list.active(), written
+	if active.Waiting() { // FlushedTo may be higher, but its last batches may be only in the journal
+		inFile = min(max(syncedTo, l.slot.record.written, o.producerFiles.snapshotAt), written)
+	}
 	l.mu.Unlock()
 
 	if epochsFile != nil {

@@ -12,14 +12,15 @@ import (
 
 // The journal makes appends to many logs durable with one write and one flush.
 //
-// A batch of a topic with the durability fsync is written to its segment, and is then only in the
-// page cache. Commit reads the new batches of several logs back and puts them into a journal file
-// with one journal write. From then on they are durable, and FlushedTo of each log covers them. The
-// segments are synced later, in the background (settle), and syncedTo follows. A journal file is
-// reused once all its logs are synced, and then the table of logs.
+// A batch of a topic with the durability fsync is appended to its segment, and is then only in the
+// page cache or in buffers. Commit copies the new batches of several logs into a journal file with
+// one journal write. From then on they are durable, and FlushedTo of each log covers them. The
+// segments are written and synced later, in the background (settle), and syncedTo follows. A journal
+// file is reused once all its logs are synced, and then the table of logs. So even after kill -9 the
+// journal may have the only copy of durable batches.
 //
-// Commit never waits for room in the journal. If there is none, or if a log has many new bytes, the
-// caller syncs the files of the log.
+// Commit never waits for room in the journal. If there is none, or if the new bytes of a log exceed
+// the budget, the caller syncs the files of the log.
 //
 // After a crash, each log takes its batches from the journal while it verifies its segments (see
 // journal_replay.go).
@@ -57,6 +58,7 @@ type journal struct {
 	marked   bool   // meta.properties says that there may be a journal
 	buf      []byte
 	taken    []taken
+	budget   writepath.Budget
 	// settledOnDisk is the value of settled in the newest write on the disk. A recovery looks at
 	// all writes from there on.
 	settledOnDisk uint64
@@ -78,16 +80,17 @@ type journal struct {
 
 // Sizes in bytes.
 const (
-	journalBlock      = vfs.Block       // writes begin at a multiple of this
-	journalEach       = writepath.Large // most new bytes of a log that a write takes
-	journalWriteLimit = 1 << 20         // largest write
-	journalFirst      = int64(1 << 20)  // size of the first two files; each following one is four times as large,
-	journalMost       = 8 << 20         // up to this size
-	journalFiles      = 9               // most files
-	// journalEarly is the number of new bytes of a log after which the kernel is asked to write
-	// them to the segment. If megabytes are written at once, the flushes of the journal wait for
-	// them.
-	journalEarly = 128 << 10
+	journalBlock      = vfs.Block      // writes begin at a multiple of this
+	journalLeastRoom  = 16 << 10       // a file with less room is full
+	journalWriteLimit = 1 << 20        // largest write
+	journalFirst      = int64(1 << 20) // size of the first two files; each following one is four times as large,
+	journalMost       = 8 << 20        // up to this size
+	journalFiles      = 9              // most files
+	// journalEarly is the number of new bytes of a log after which they are written to the segment.
+	// If megabytes are written at once, the flushes of the journal wait for them.
+	journalEarly = 256 << 10
+	// journalPerLog is the size of the full files, for each log in them, at which the logs are synced.
+	journalPerLog = 512 << 10
 	// journalStep is the number of logs that one job syncs in the background.
 	journalStep = 32
 )
@@ -106,12 +109,13 @@ type JournalStats struct {
 	Bytes  uint64 // bytes of these writes
 	Voids  uint64 // writes with a void entry
 	Synced uint64 // syncs of logs in the background
+	Budget int64  // most new bytes of one log that a write takes now
 }
 
 // JournalStats returns the counters of the journal.
 func (d *Dir) JournalStats() JournalStats {
 	j := &d.journal
-	return JournalStats{j.writes.Load(), j.bytes.Load(), j.voids.Load(), j.synced.Load()}
+	return JournalStats{j.writes.Load(), j.bytes.Load(), j.voids.Load(), j.synced.Load(), j.budget.Bytes()}
 }
 
 // tick syncs the logs of a file that is in use for long, and repeats work that has failed.
@@ -121,6 +125,7 @@ func (j *journal) tick(now int64) {
 	}
 	j.writing.Lock()
 	defer j.writing.Unlock()
+	j.budget.Renew(j.d.o.Clock())
 	if f := j.current; f != nil && f.first != 0 && now-f.since >= journalIdle {
 		j.retire()
 	}

@@ -43,29 +43,28 @@ func (p *journalPosition) advance(end position) (due bool) {
 	return due
 }
 
-// FlushWay is the way in which the new records of a log become durable.
-type FlushWay uint8
-
-const (
-	// FlushOwn is Sync: the records are in the page cache, and the log syncs its files.
-	FlushOwn FlushWay = iota
-	// FlushJournal is Dir.Commit, together with other logs. Appends continue until it begins, so only
-	// then can it tell whether the journal takes the new bytes.
-	FlushJournal
-	// FlushDirect is Sync, too, but the records wait in buffers: only the flush brings them into the
-	// file.
-	FlushDirect
-)
-
-// NextFlush returns the way of the next flush. It takes no lock.
-func (l *Log) NextFlush() FlushWay {
-	switch {
-	case l.LogEnd() > l.WrittenTo():
-		return FlushDirect
-	case l.files.config.Load().Durable:
-		return FlushJournal
+// SharesFlush reports whether the next flush should be Dir.Commit, together with other logs.
+// Otherwise it is Sync. Appends continue until a commit begins, so it may still refuse the log.
+func (l *Log) SharesFlush() bool {
+	if !l.files.config.Load().Durable {
+		return false
 	}
-	return FlushOwn
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	o := l.mu.o
+	if o == nil || o.journal.durable.segment != o.list.active() {
+		return true
+	}
+	return l.fitsBudgetLocked(o.list.active().Size() - o.journal.durable.at)
+}
+
+// fitsBudgetLocked reports whether the journal takes so many new bytes of the log.
+func (l *Log) fitsBudgetLocked(bytes int64) bool {
+	fits := bytes <= l.files.dir.journal.budget.Bytes()
+	if !fits {
+		l.commits.NoteLarge()
+	}
+	return fits
 }
 
 // Commit makes everything durable that was appended to the logs before the call, with one flush for
@@ -77,26 +76,26 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 	clear(committed)
 	j.writing.Lock()
 	defer j.writing.Unlock()
-	for next := 0; next < len(logs); next++ {
+	for next, need := 0, 0; next < len(logs); {
 		if err := d.Err(); err != nil {
 			return err
 		}
-		room := j.room()
+		room := j.room(need)
 		if room == 0 {
 			return nil
 		}
 		j.begin()
 		for ; next < len(logs); next++ {
-			fits, done := j.take(logs[next], next, min(room, journalWriteLimit), len(logs) == 1)
-			if !fits {
-				break
+			if need, committed[next] = j.take(logs[next], next, min(room, journalWriteLimit), len(logs) == 1); need > 0 {
+				break // this log begins the next write
 			}
-			committed[next] = done
 		}
 		if len(j.taken) == 0 {
-			continue // the files of the log that does not fit are synced
+			if j.current.end == 0 { // not even an empty file has room for this log
+				next, need = next+1, 0
+			}
+			continue
 		}
-		next-- // this log begins the next write
 		if err := j.write(); err != nil {
 			return unlessFull(err) // the files of the logs may need no new block
 		}
@@ -126,40 +125,36 @@ func (j *journal) begin() {
 	j.taken = j.taken[:0]
 }
 
-// take adds the new batches of a log to the write. fits is false if the write would get larger than
-// most bytes. done means that the log has nothing new. alone means that the commit has one log.
-func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
+// take adds the new batches of a log to the write. If the write would get larger than most bytes, need
+// is the size of a write with this log alone. done means that the log has nothing new. alone means
+// that the commit has one log.
+func (j *journal) take(l *Log, at, most int, alone bool) (need int, done bool) {
 	l.mu.Lock()
 	o, end := l.mu.o, l.offsets.logEnd.Load()
 	if l.offsets.flushedTo.Load() >= end {
 		l.mu.Unlock()
-		return true, true
+		return 0, true
 	}
 	if o == nil || o.journal.durable.segment == nil || l.files.offline() != nil {
 		l.mu.Unlock()
-		return true, false
+		return 0, false
 	}
 	from, synced, segments := o.journal.durable, l.offsets.syncedTo.Load(), o.list.segments
 	to := position{end, o.list.active(), o.list.active().Size()}
+	first, bytes := len(segments)-1, -from.at
+	for ; first >= 0; first-- {
+		if bytes += segments[first].Size(); segments[first] == from.segment {
+			break
+		}
+	}
+	takes := first >= 0 && l.fitsBudgetLocked(bytes) && l.commits.Journal(alone)
 	l.mu.Unlock()
-
-	first := len(segments) - 1
-	for first >= 0 && segments[first] != from.segment {
-		first--
-	}
-	if first < 0 {
-		return true, false
-	}
-	bytes := -from.at
-	for _, s := range segments[first:] {
-		bytes += s.Size()
-	}
-	if !l.commits.Journal(bytes, alone) {
-		return true, false
+	if !takes {
+		return 0, false
 	}
 	start := len(j.buf)
-	if start+int(bytes)+(len(segments)-first)*(entryHeader+len(l.files.topic)) > most {
-		return false, false
+	if size := int(bytes) + (len(segments)-first)*(entryHeader+len(l.files.topic)); start+size > most {
+		return writeHeaderSize + size, false
 	}
 	for _, s := range segments[first:] {
 		size, next := s.Size(), s.NextOffset()
@@ -174,7 +169,7 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 					_ = l.files.fail(err) // the sync of the files returns it
 				}
 				j.buf = j.buf[:start]
-				return true, false
+				return 0, false
 			}
 		}
 		from.offset, from.at = next, 0
@@ -182,7 +177,7 @@ func (j *journal) take(l *Log, at, most int, alone bool) (fits, done bool) {
 	if len(j.buf) > start { // only now, because a later segment may have been unreadable
 		j.taken = append(j.taken, taken{l, o, to, at})
 	}
-	return true, false
+	return 0, false
 }
 
 // committed moves the mark of a log after its write is durable. It returns false if the log needs a
@@ -247,6 +242,7 @@ func (j *journal) restate(f *journalFile) error {
 // affects no earlier write, and the next one takes its place.
 func (j *journal) put(f *journalFile, b []byte, settled uint64) error {
 	j.d.syncs.begun.Add(1)
+	began := j.d.o.Clock()
 	_, err := f.file.WriteAt(b, f.end) // the file is open with vfs.Dsync
 	j.d.syncs.ended.Add(1)
 	if err != nil {
@@ -256,6 +252,7 @@ func (j *journal) put(f *journalFile, b []byte, settled uint64) error {
 		}
 		return j.d.fail(fmt.Errorf("journal: %w", err))
 	}
+	j.budget.Wrote(began, j.d.o.Clock())
 	if f.first == 0 {
 		f.first, f.since = j.sequence, j.d.now.Load()
 	}

@@ -22,13 +22,14 @@ type journalFile struct {
 	head  []byte // the first block of the file
 }
 
-// room returns the number of bytes that a write may have, or 0 if no file has room.
-func (j *journal) room() int {
+// room returns the number of bytes that a write may have, or 0 if no file has room. It leaves a
+// file that is in use if that has less than need.
+func (j *journal) room(need int) int {
 	for {
 		f := j.current
 		if f != nil {
 			// The end of each file is kept for void entries.
-			if room := f.size - max(f.size/16, journalBlock) - f.end; room >= journalEach+journalBlock {
+			if room := f.size - max(f.size/16, journalBlock) - f.end; room >= journalLeastRoom && (room >= int64(need) || f.end == 0) {
 				if len(j.free) == 0 && f.end > f.size/2 {
 					j.want()
 				}

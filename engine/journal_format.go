@@ -160,8 +160,8 @@ type writeScanner struct {
 	from      int64
 }
 
-// largestWrite is the limit for the size of a write.
-const largestWrite = journalWriteLimit + 2*journalEach
+// largestWrite is the largest write that a recovery reads. Earlier releases have the same limit.
+const largestWrite = journalWriteLimit + 24<<10
 
 // bytes returns the part of the file from at on that is needed to parse a write there.
 func (s *writeScanner) bytes(at int64) ([]byte, error) {

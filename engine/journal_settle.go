@@ -18,7 +18,7 @@ func (j *journal) settlingIsDue() bool {
 	}
 	// The free files take the writes that come during the syncs.
 	last := (j.files >= journalFiles || j.failed.Load() != 0) && 2*free < full
-	return last || full >= max(journalMost, int64(logs)*journalEarly)
+	return last || full >= max(journalMost, int64(logs)*journalPerLog)
 }
 
 // startSettling requests a job that syncs the logs of the full files. The caller holds writing.
@@ -115,7 +115,7 @@ func (j *journal) syncLogs(logs []*Log) error {
 	return nil
 }
 
-// startWriteback asks the kernel to write what was not synced.
+// startWriteback begins to write what was not synced.
 func (l *Log) startWriteback() {
 	if l.mu.isGone() || l.offsets.syncedTo.Load() >= l.offsets.flushedTo.Load() {
 		return
@@ -131,8 +131,7 @@ func (l *Log) settle() error {
 		return nil
 	}
 	if _, err := l.Sync(); err != nil && l.files.dir.Err() == nil && l.files.offline() != nil {
-		l.syncOffline()
-		return nil
+		return l.syncOffline()
 	} else if err != nil {
 		return err
 	}
@@ -155,14 +154,18 @@ func (l *Log) settle() error {
 }
 
 // syncOffline syncs the segments of a log that is offline alone, so that the next start finds what
-// was appended before. If they cannot be reached, nothing more can be done for them.
-func (l *Log) syncOffline() {
+// was appended before. If they cannot be reached, nothing more can be done for them. On a full disk
+// it returns ErrDiskFull, because batches may still wait in buffers.
+func (l *Log) syncOffline() error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	for _, s := range l.mu.unsynced() {
-		if _, err := s.Flush(); err != nil {
+		if _, err := s.Flush(); isFull(err) && s.Waiting() {
+			return ErrDiskFull
+		} else if err != nil {
 			l.files.logError("the last records of an offline log may be lost", "err", err)
-			return
+			break
 		}
 	}
+	return nil
 }

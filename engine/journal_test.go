@@ -121,7 +121,7 @@ func TestABusyLogAloneBypassesTheJournal(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.pump()
-	got := []uint64{writes(10, busy), writes(journalEach, busy), writes(10, busy, other)}
+	got := []uint64{writes(10, busy), writes(writepath.FullBudget, busy), writes(10, busy, other)}
 	for range writepath.OwnAfterLarge + 1 {
 		got = append(got, writes(10, busy))
 	}

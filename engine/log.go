@@ -50,7 +50,7 @@ type Log struct {
 	foreign bool              // the partition directory on disk belongs to another topic, according to the table
 	ours    bool              // the partition directory on disk belongs to this topic, according to the table
 	wasOpen bool              // the log has been open since its directory was opened
-	commits writepath.Commits // journal.writing guards it, not work; here it fills padding
+	commits writepath.Commits // mu guards it, not work; here it fills padding
 	begun   begun             // the first append to the active segment, kept while the files are closed
 	// previous is an older log with the same name. Its partition directory must be removed before
 	// this log gets one.

@@ -11,8 +11,12 @@ func (d *Dir) NeedsTicks(until int64) bool {
 	return d.Err() == nil && (needed || slices.ContainsFunc(d.openLogs(), (*Log).needsTicks))
 }
 
-// needsTicks reports whether an open log waits for a flush by time, or for its turn to be closed.
+// needsTicks reports whether an open log waits for a flush by time, for the writing of its buffers, or
+// for its turn to be closed.
 func (l *Log) needsTicks() bool {
+	if v := l.view.Load(); v != nil && v.active().Waiting() {
+		return true
+	}
 	c := l.files.config.Load()
 	if c.FlushMs > 0 && c.FlushMs < l.files.dir.o.IdleAfter && !c.Durable && l.offsets.flushedTo.Load() < l.offsets.logEnd.Load() {
 		return true // with a longer time the log is flushed when it is closed

@@ -62,7 +62,8 @@ const (
 type transport interface {
 	pause(*Conn) error // stops calls of feed until resume
 	resume(*Conn) error
-	close(*Conn) // calls Conn.detached at once
+	close(*Conn)     // calls Conn.detached at once
+	hasEvents() bool // whether a socket is ready to be read
 }
 
 // ID is unique during the life of the server.

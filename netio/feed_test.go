@@ -16,6 +16,7 @@ import (
 type nowhere struct{}
 
 func (nowhere) wake()              {}
+func (nowhere) hasEvents() bool    { return false }
 func (nowhere) pause(*Conn) error  { return nil }
 func (nowhere) resume(*Conn) error { return nil }
 func (nowhere) close(c *Conn)      { c.detached(nil) }

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"runtime/debug"
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/panjf2000/gnet/v2"
 	"golang.org/x/sys/unix"
@@ -240,7 +241,14 @@ func (g *gnetLoop) watch(fd int, events uint32) error {
 	return nil
 }
 
-// pause implements transport, as do the next two.
+// hasEvents implements transport, as do the next three. It calls poll, because epoll_wait would take
+// the event of gnet's tasks away.
+func (g *gnetLoop) hasEvents() bool {
+	fds, now := [1]unix.PollFd{{Fd: int32(g.epoll), Events: unix.POLLIN}}, unix.Timespec{}
+	n, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&fds)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)
+	return errno == 0 && n > 0
+}
+
 func (g *gnetLoop) pause(c *Conn) error { return g.watch(c.fd, 0) }
 
 func (g *gnetLoop) resume(c *Conn) error { return g.watch(c.fd, unix.EPOLLIN|unix.EPOLLPRI) }

@@ -43,8 +43,10 @@ type loop struct {
 	armed      map[uint64]*Conn // connections registered with poll, by ID
 	visits     []*loop          // loops to visit at the end of the pass
 	spare      []item
-	dirty      []*Conn // connections with finished responses to send
-	ready      []*Conn // connections that can continue with bytes that have arrived
+	late       []func() // see AfterReads
+	lateAsked  bool     // a pass that runs late has been requested
+	dirty      []*Conn  // connections with finished responses to send
+	ready      []*Conn  // connections that can continue with bytes that have arrived
 	closing    []*Conn
 	event      bool  // an event of a connection began the pass
 	current    *Conn // the connection of that event
@@ -88,6 +90,7 @@ type waker interface{ wake() }
 type item struct {
 	reply  *Reply
 	f      func()
+	late   bool // f waits for the sockets that are ready
 	visit  *loop
 	id     uint64
 	events uint32
@@ -123,6 +126,27 @@ func (l *loop) requestVisit() bool { return l.server.handOver(item{visit: l}) }
 // Soon runs f at the end of the current pass of any loop, or at the end of a visitor's work. It
 // returns false and does not run f when none is awake. f must not block.
 func (s *Server) Soon(f func()) bool { return s.handOver(item{f: f}) }
+
+// AfterReads is Soon, but the loop first reads the other sockets that are ready. So f comes once for
+// all requests that have arrived together.
+func (s *Server) AfterReads(f func()) bool { return s.handOver(item{f: f, late: true}) }
+
+// runLate runs the funcs of AfterReads at the end of a pass, unless more events are waiting. Then it
+// requests another pass, which the transport runs behind these events.
+func (l *loop) runLate() {
+	if l.event && !l.lateAsked && l.transport.hasEvents() {
+		l.lateAsked = true
+		l.waker.wake()
+	}
+	if l.event && l.lateAsked {
+		return
+	}
+	for _, f := range l.late {
+		f()
+	}
+	clear(l.late)
+	l.late, l.lateAsked = l.late[:0], false
+}
 
 // handOver gives an item to a loop or a visitor that is awake.
 func (s *Server) handOver(it item) bool {
@@ -213,6 +237,9 @@ func (l *loop) end() {
 		return
 	}
 	l.work()
+	if len(l.late) > 0 {
+		l.runLate()
+	}
 	l.closePass()
 	l.depth--
 	l.turn.Unlock()
@@ -275,6 +302,8 @@ func (l *loop) handle(items []item) {
 		switch it := &items[i]; {
 		case it.reply != nil:
 			l.finished(it.reply)
+		case it.late && l.event:
+			l.late = append(l.late, it.f)
 		case it.f != nil:
 			it.f()
 		case it.visit != nil:
@@ -456,6 +485,7 @@ func (l *loop) stop() {
 		c.closing, c.closeErr = true, ErrShutdown
 		c.teardown(ErrShutdown)
 	}
+	l.runLate()
 	l.inbox.Lock()
 	l.inbox.stopped = true
 	l.handleStoppedLocked()

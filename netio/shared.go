@@ -107,6 +107,8 @@ func (g *sharedLoop) run() {
 	}
 }
 
+func (g *sharedLoop) hasEvents() bool { return false }
+
 func (g *sharedLoop) pause(*Conn) error { return nil } // read looks at Conn.paused
 
 func (g *sharedLoop) resume(c *Conn) error {

@@ -5,11 +5,11 @@ import (
 	"github.com/millrace/millrace/internal/config"
 )
 
-// This file decides when a partition is flushed. The log names the way (engine.Log.NextFlush), and
-// the Flusher has a queue for each way. A flush is started under Partition.mu and queued after unlock.
+// This file decides when a partition is flushed. The Flusher has a queue for each kind of flush. A
+// flush is started under Partition.mu and queued after unlock.
 
-// hasBuffered reports whether the log has records that only a flush brings into its file.
-func (p *Partition) hasBuffered() bool { return p.Log().NextFlush() == engine.FlushDirect }
+// hasBuffered reports whether the log has records that survive kill -9 only after a flush.
+func (p *Partition) hasBuffered() bool { return p.Log().LogEnd() > p.Log().WrittenTo() }
 
 // unflushedLocked starts a flush if a durable topic has records that are not flushed, or any topic
 // has records in buffers. If it returns true, the caller queues the flush after unlock.
@@ -32,11 +32,11 @@ func (p *Partition) flushUnlocked(started bool) {
 // no request waits for them. Partitions with the same load are due at the same moment, and four
 // flushes at once kept both processors busy for 15 to 30 ms.
 func (p *Partition) queueFlush() {
-	switch way := p.Log().NextFlush(); {
-	case way == engine.FlushDirect:
-		p.table.o.Flush.direct(p)
-	case way == engine.FlushJournal:
+	switch {
+	case p.Log().SharesFlush():
 		p.flushBatch.Load().add(p)
+	case p.hasBuffered():
+		p.table.o.Flush.direct(p)
 	case p.Topic.Config().Durability == config.OS:
 		p.table.o.Flush.o.Rest(p.flushJob)
 	default:

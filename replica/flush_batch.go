@@ -10,9 +10,10 @@ import (
 // at a time takes all of them, and one flush of the journal covers them (engine.Dir.Commit).
 // Partitions that are added meanwhile wait for the next flush. So a slow disk gets larger flushes.
 type flushBatch struct {
-	f   *Flusher
-	dir *engine.Dir
-	run func() // commit as a value
+	f     *Flusher
+	dir   *engine.Dir
+	run   func() // commit as a value
+	start func() // gives run to a worker
 
 	mu      sync.Mutex
 	next    []*Partition
@@ -35,20 +36,21 @@ func (f *Flusher) batchOf(dir *engine.Dir) *flushBatch {
 		}
 	}
 	b := &flushBatch{f: f, dir: dir}
-	b.run = b.commit
+	b.run, b.start = b.commit, func() { f.o.Go(b.run) }
 	f.mu.batches = append(f.mu.batches, b)
 	return b
 }
 
-// add queues a partition for the next flush.
+// add queues a partition for the next flush, which begins when the requests that have arrived together
+// are appended.
 func (b *flushBatch) add(p *Partition) {
 	b.mu.Lock()
 	b.next = append(b.next, p)
 	begin := !b.running
 	b.running = true
 	b.mu.Unlock()
-	if begin {
-		b.f.o.Go(b.run)
+	if begin && !b.f.o.Soon(b.start) {
+		b.start()
 	}
 }
 

@@ -83,8 +83,8 @@ func NewFlusher(o FlusherOptions) *Flusher {
 	return f
 }
 
-// direct queues the flush of a partition whose batches wait in buffers. The journal takes no such
-// batches. The flush begins when the requests that have arrived together are appended, because it
+// direct queues the flush of a partition with more batches in buffers than the journal takes.
+// The flush begins when the requests that have arrived together are appended, because it
 // costs more CPU than receiving several batches of 64 KiB.
 func (f *Flusher) direct(p *Partition) {
 	f.mu.Lock()

@@ -15,10 +15,10 @@ type CacheOptions struct {
 	Bytes int64
 	// BufferBytes is the size of the buffers. 0: a quarter of Bytes, and at most 32 MiB.
 	BufferBytes int64
-	// BatchBytes is the size from which a batch counts as large. 0: 12 KiB.
+	// BatchBytes is the size from which a batch counts as large. 0: 2 KiB.
 	BatchBytes int
-	// StreamBytes is the amount of large batches after which a segment writes directly. 0: an
-	// eighth of the buffers.
+	// StreamBytes is the amount of large batches after which a segment writes directly. 0: a
+	// 128th of the buffers, and an eighth after its direct writes have ended.
 	StreamBytes int64
 	// DirectFiles limits the segments that write directly. Each needs a second descriptor. 0: 256.
 	DirectFiles int
@@ -38,8 +38,9 @@ type CacheOptions struct {
 // The cache counts the pages itself and does not ask the kernel, which may evict them at any time.
 // It does not count the last 64 KiB of each open log, and never evicts pages of indexes.
 type Cache struct {
-	o    CacheOptions
-	ring *direct.Ring
+	o      CacheOptions
+	ring   *direct.Ring
+	limits writepath.Limits
 	// window and most limit the written pages, without and with those for lagging readers.
 	window, most int64
 	mostRead     int64
@@ -96,13 +97,14 @@ const (
 // NewCache returns an empty cache. It takes no memory before a segment writes directly.
 func NewCache(o CacheOptions) *Cache {
 	o.BufferBytes = cmp.Or(o.BufferBytes, min(o.Bytes/4, 32<<20))
-	o.BatchBytes = cmp.Or(o.BatchBytes, writepath.Large)
-	o.StreamBytes = cmp.Or(o.StreamBytes, o.BufferBytes/8)
 	o.DirectFiles = cmp.Or(o.DirectFiles, 256)
 	c := &Cache{o: o, ring: direct.NewRing(o.BufferBytes, o.DirectFiles), window: o.Bytes / 2, mostRead: min(o.Bytes/8, 256<<20)}
 	// Pages are written while a sweep is due or runs, and while their flush runs.
 	c.most = max(c.window, o.Bytes-o.BufferBytes-c.mostRead-o.Bytes/8)
 	c.sweepJob = c.sweep
+	c.limits = writepath.Limits{
+		Batch: cmp.Or(o.BatchBytes, writepath.Buffered), Credit: cmp.Or(o.StreamBytes, o.BufferBytes/8), First: cmp.Or(o.StreamBytes, o.BufferBytes/128),
+	}
 	return c
 }
 

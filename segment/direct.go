@@ -10,9 +10,12 @@ import (
 
 // A segment writes its appends on one of two paths. Usually each append is a pwrite into the page
 // cache. During a stream of large batches for which a flush follows anyway, the appends go to the
-// buffers of the Cache, and the flush writes them directly (package direct).
-// writepath.Stream chooses between them. One batch that must survive kill -9 before its flush ends the
-// direct path, and so does a pause of the appends.
+// buffers of the Cache, and are written directly (package direct). writepath.Stream chooses between
+// them. One batch that must survive kill -9 before its flush ends the direct path, and so does a pause
+// of the appends.
+//
+// Flush writes the buffers out. If the owner makes the batches durable in a journal instead, they wait
+// until StartWriteback, until the buffers need their space, or for one or two ticks.
 //
 // A background job changes the path. Appends continue while it starts the direct path. They wait
 // while it ends it, because the page cache must not get ahead of the bytes in the buffers. A write
@@ -69,14 +72,13 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 	}
 	refused := f.path.Load() == pathDirect && f.direct.Refused()
 	mayWait := forFlush && f.allocates && !refused && c.ring.Fits(len(b)) && direct.BlockEnd(end) <= f.room.Load()
-	limits := writepath.Limits{Batch: c.o.BatchBytes, Credit: c.o.StreamBytes}
-	if spills := f.stream.Append(limits, len(b), mayWait, lagged); spills != sh.spills.Load() {
+	if spills := f.stream.Append(c.limits, len(b), mayWait, lagged); spills != sh.spills.Load() {
 		sh.spills.Store(spills)
 	}
 
 	switch f.path.Load() {
 	case pathCached:
-		if f.stream.Starts(limits) {
+		if f.stream.Starts(c.limits) {
 			f.path.Store(pathStarting)
 			s.work.want(wantPath)
 		}
@@ -84,7 +86,7 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 	case pathStarting:
 		return false, nil
 	case pathRefused:
-		f.stream = writepath.Stream{}
+		f.stream.End()
 		f.path.Store(pathCached)
 		return false, nil
 	case pathDirect:
@@ -102,9 +104,15 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 	return false, s.work.wait(wantPath, 0)
 }
 
-// tickDirect ends the direct path of a segment that gets no more appends. Few segments may write
-// directly at the same time, and a consumer keeps a quiet log open.
-func (s *Segment) tickDirect(f *files, paused bool) {
+// writeOutLater is the job that package direct requests for batches that have waited for long.
+func (s *Segment) writeOutLater() {
+	s.o.Rest(func() { _ = s.WriteOut() }) // the next append returns the error, or ends the direct path
+}
+
+// tickDirect writes the batches that were there at the last tick. It ends the direct path of a segment
+// that gets no more appends. Few segments may write directly at the same time, and a consumer keeps a
+// quiet log open.
+func (s *Segment) tickDirect(f *files, lastSize int64, paused bool) {
 	if f.path.Load() != pathDirect && f.path.Load() != pathStopping {
 		return
 	}
@@ -113,6 +121,8 @@ func (s *Segment) tickDirect(f *files, paused bool) {
 		f.stream = writepath.Stream{}
 		f.path.CompareAndSwap(pathDirect, pathStopping)
 		s.work.want(wantPath)
+	} else {
+		f.direct.RequestUpTo(lastSize)
 	}
 }
 

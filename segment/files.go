@@ -125,7 +125,7 @@ func (s *Segment) openFiles(mode openMode, offsets, times int) (_ *files, err er
 		return nil, err
 	}
 	if write && s.o.Durable && s.o.Cache != nil {
-		f.direct = direct.NewFile(f.log, s.o.Cache.cache.ring)
+		f.direct = direct.NewFile(f.log, s.o.Cache.cache.ring, s.writeOutLater)
 		f.log = f.direct
 	}
 	defer func() {

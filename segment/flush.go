@@ -78,13 +78,16 @@ func (s *Segment) syncIndexes() error {
 	return nil
 }
 
-// StartWriteback asks the kernel to write everything that was appended, and does not wait for that.
-// A later Flush then finds less to write. It guarantees nothing.
+// StartWriteback begins to write everything that was appended, so that a later Flush finds less to
+// write. It guarantees nothing. It blocks while it writes batches from the buffers.
 func (s *Segment) StartWriteback() {
 	f := s.open.Load()
 	if f == nil || !f.pin.TryRetain() {
 		return
 	}
 	defer f.pin.Release()
-	f.log.StartWriteback(0, s.size.Load())
+	_ = s.writeOut(f) // the next append or Flush returns the error
+	if f.path.Load() != pathDirect {
+		f.log.StartWriteback(0, s.size.Load())
+	}
 }

@@ -40,6 +40,7 @@ func (s *Segment) Tick(now int64) {
 	if f == nil {
 		return
 	}
+	lastSize := f.quietSize
 	if size := s.size.Load(); size != f.quietSize {
 		f.quietSize, f.quietSince = size, now
 	}
@@ -47,5 +48,5 @@ func (s *Segment) Tick(now int64) {
 	if paused {
 		f.pausedAt.Store(f.quietSize)
 	}
-	s.tickDirect(f, paused)
+	s.tickDirect(f, lastSize, paused)
 }

@@ -423,7 +423,8 @@ func (s *Segment) EndOf(slice vfs.Slice) (end int64, ok bool) {
 }
 
 // ReadRaw reads len(p) bytes of the log file from position on. They must lie below Size. It returns
-// ErrCold while the files are closed, and for bytes that have bypassed the page cache or left it.
+// ErrCold while the files are closed, and for bytes that are neither all in the page cache nor all in
+// the buffers.
 func (s *Segment) ReadRaw(p []byte, position int64) (err error) {
 	f := s.open.Load()
 	if f == nil || !f.pin.TryRetain() {
@@ -431,7 +432,10 @@ func (s *Segment) ReadRaw(p []byte, position int64) (err error) {
 	}
 	defer f.pin.Release()
 	if position < f.coldBelow.Load() || f.buffered(position, int64(len(p))) {
-		return ErrCold
+		if f.direct == nil || !f.direct.Copy(p, position) {
+			return ErrCold
+		}
+		return nil
 	}
 	size := s.size.Load()
 	if position >= f.hot(size) && position+int64(len(p)) <= min(size, int64(len(f.b))) {

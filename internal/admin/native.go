@@ -48,6 +48,8 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 		&n.Flushes)
 	out.counter("millrace_journal_flushes_total", "Flushes of the journal, which makes appends to many partitions durable together.", float64(n.Journal.Groups))
 	out.counter("millrace_journal_written_bytes_total", "Bytes written to the journal.", float64(n.Journal.Bytes))
+	out.gauge("millrace_journal_budget_bytes", "The most new bytes of a partition that a flush of the journal takes; it falls while a disk is the limit.",
+		float64(n.Journal.Budget))
 	out.gauge("millrace_page_cache_budget_bytes", "The budget for records in memory, from millrace.page.cache.bytes; 0 if it is switched off.",
 		float64(n.Cache.Budget))
 	out.gauge("millrace_page_cache_bytes", "Bytes of records that the broker has put into the page cache and not given back.", float64(n.Cache.Pages))

@@ -34,7 +34,7 @@ func newAppender(t *testing.T, fs vfs.FS, name string, ring *Ring) *appender {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &appender{File: NewFile(h, ring), t: t, fs: fs, name: name}
+	a := &appender{File: NewFile(h, ring, func() {}), t: t, fs: fs, name: name}
 	t.Cleanup(func() { _ = a.Close() })
 	if err := a.Start(fs, name); errors.Is(err, vfs.ErrNotSupported) {
 		t.Skip("the file system has no direct writes")
@@ -230,7 +230,7 @@ func TestRefusedBytesWaitUntilTheyAreWrittenOrDiscarded(t *testing.T) {
 func TestTheNumberOfDescriptorsIsLimited(t *testing.T) {
 	fs, ring := vfs.NewMem(), NewRing(8*block, 1)
 	a := newAppender(t, fs, "/a", ring)
-	second := NewFile(a.File.File, ring)
+	second := NewFile(a.File.File, ring, func() {})
 	if err := second.Start(fs, "/a"); err != errTooManyFiles {
 		t.Fatalf("the second file: %v", err)
 	}

@@ -28,6 +28,9 @@ var (
 type File struct {
 	vfs.File
 	ring *Ring
+	// later makes the owner call WriteOut soon, on another goroutine. requested is set until then.
+	later     func()
+	requested atomic.Bool
 
 	// The bytes between from and to may have pieces. They are written under ring.mu.
 	from, to atomic.Int64
@@ -55,8 +58,11 @@ type File struct {
 // maxVector is the largest number of pieces in one write.
 const maxVector = vfs.MaxVector
 
-// NewFile returns a file that reads and writes through file until Start is called.
-func NewFile(file vfs.File, ring *Ring) *File { return &File{File: file, ring: ring} }
+// NewFile returns a file that reads and writes through file until Start is called. After a call of
+// later the owner calls WriteOut. An Append to any file of the ring may call later, so it must not block.
+func NewFile(file vfs.File, ring *Ring, later func()) *File {
+	return &File{File: file, ring: ring, later: later}
+}
 
 var _ vfs.Buffers = (*File)(nil)
 
@@ -151,6 +157,7 @@ func (f *File) Append(b []byte, position int64) error {
 			return fmt.Errorf("read the last block: %w", err)
 		}
 	}
+	f.ring.requestOld()
 	p, blocks := f.ring.reserve(f, position, end)
 	if p == nil {
 		return ErrNoRoom
@@ -191,12 +198,20 @@ func (f *File) evictLocked(p *piece) bool {
 // Waiting reports whether appended bytes are not in the file yet. They would not survive kill -9.
 func (f *File) Waiting() bool { return f.written.Load() < f.to.Load() }
 
+// RequestUpTo asks the owner for a WriteOut if bytes below position are waiting.
+func (f *File) RequestUpTo(position int64) {
+	if f.written.Load() < position && f.Waiting() && !f.requested.Swap(true) {
+		f.later()
+	}
+}
+
 // WriteOut writes all bytes that were appended before the call. They are durable only after a Sync,
 // because the disk has a cache. After vfs.ErrNoSpace the bytes keep waiting, and the next call
 // tries again. Even allocated space may be refused, for example if a copy of the file shares its
 // blocks. Any other error is final, and is a *vfs.SyncError: readers may have seen the bytes.
 // WriteOut blocks, and may run at the same time as Append.
 func (f *File) WriteOut() error {
+	f.requested.Store(false)
 	target := f.to.Load()
 	if f.written.Load() >= target {
 		return nil
@@ -304,6 +319,19 @@ func (f *File) Borrow(position, limit int64) vfs.Loan {
 	p := list[0]
 	start := blockStart(p.from)
 	return vfs.NewLoan(f.ring.blocksOf(p)[position-start:min(p.to, limit)-start], &p.loans)
+}
+
+// Copy fills p with the bytes from position on. It returns false unless the ring has all of them.
+func (f *File) Copy(p []byte, position int64) bool {
+	for limit := position + int64(len(p)); len(p) > 0; {
+		loan := f.Borrow(limit-int64(len(p)), limit)
+		if loan.Bytes == nil {
+			return false
+		}
+		p = p[copy(p, loan.Bytes):]
+		loan.Return()
+	}
+	return true
 }
 
 // ReadAt reads from the ring where it has the bytes, and otherwise from the file.

@@ -49,6 +49,7 @@ type Ring struct {
 	pieces []piece    // by their first block
 	oldest int        // first block of the oldest piece
 	used   int        // blocks from there on that belong to pieces
+	young  int        // blocks at the end of those, whose pieces requestOld has not seen
 	active bool       // a piece was made since the last Trim
 }
 
@@ -102,6 +103,25 @@ func (r *Ring) Trim() {
 	vfs.FreeMemory(unused)
 }
 
+// requestOld asks for the writing of the pieces in the older half of the ring. Otherwise one piece of
+// a quiet file would keep all files out of the ring when its space is needed.
+func (r *Ring) requestOld() {
+	for {
+		r.mu.Lock()
+		if r.young <= r.blocks/2 {
+			r.mu.Unlock()
+			return
+		}
+		p := &r.pieces[(r.oldest+r.used-r.young)%r.blocks]
+		f, to := p.file, p.to
+		r.young -= int(p.blocks)
+		r.mu.Unlock()
+		if f != nil {
+			f.RequestUpTo(to)
+		}
+	}
+}
+
 // reserve returns a new piece and its blocks, or nil if older pieces cannot make room.
 func (r *Ring) reserve(f *File, from, to int64) (*piece, []byte) {
 	n := int((BlockEnd(to) - blockStart(from)) / block)
@@ -129,7 +149,7 @@ func (r *Ring) reserve(f *File, from, to int64) (*piece, []byte) {
 
 func (r *Ring) addLocked(f *File, from, to int64, blocks int) *piece {
 	first := (r.oldest + r.used) % r.blocks
-	r.used += blocks
+	r.used, r.young = r.used+blocks, r.young+blocks
 	r.taken.Add(int64(blocks) * block)
 	p := &r.pieces[first]
 	p.file, p.from, p.to, p.first, p.blocks = f, from, to, int32(first), int32(blocks)
@@ -145,6 +165,7 @@ func (r *Ring) freeLocked(n int) bool {
 		}
 		p.file = nil
 		r.oldest, r.used = (r.oldest+int(p.blocks))%r.blocks, r.used-int(p.blocks)
+		r.young = min(r.young, r.used)
 	}
 	return true
 }

@@ -1,14 +1,9 @@
 // Package writepath has the rules that choose how appends reach the disk. It is pure: segment and
 // engine report what is appended, and do what the rules say. ARCHITECTURE.md has a table of the ways.
 //
-// Small durable appends of many logs share a write of the journal. A stream of large ones goes to
-// buffers, which its flush writes directly. All others go to the page cache and get a sync of their
-// own file.
+// There are two independent choices. An append goes to the page cache or to buffers (Stream). A flush
+// is a write of the journal, which many logs share, or a sync of the log's own file (Budget, Commits).
 package writepath
-
-// Large is the size in bytes from which a flush of its own costs less than a second write of the
-// bytes in the journal.
-const Large = 12 << 10
 
 // OwnAfterLarge is the number of small commits of a single log that sync its files after a large one.
 // Under such a load the next large commit would soon write their bytes again.
@@ -19,22 +14,29 @@ type Commits struct {
 	own int8 // small commits that still sync the files of the log
 }
 
-// Journal reports whether the journal takes the new bytes of the log. alone means that no other log
-// would share the write.
-func (c *Commits) Journal(bytes int64, alone bool) bool {
-	switch {
-	case bytes > Large:
-		c.own = OwnAfterLarge
-		return false
-	case alone && c.own > 0:
+// NoteLarge notes that the log has more new bytes than the journal takes.
+func (c *Commits) NoteLarge() { c.own = OwnAfterLarge }
+
+// Journal reports whether the journal takes new bytes that are within its budget. alone means that no
+// other log would share the write.
+func (c *Commits) Journal(alone bool) bool {
+	if alone && c.own > 0 {
 		c.own--
 		return false
 	}
 	return true
 }
 
-// SmallBatches is the number of small batches in a row that empty a full credit.
-const SmallBatches = 16
+// Buffered is the size in bytes from which a batch is worth a place in the buffers, where it takes
+// whole blocks.
+const Buffered = 2 << 10
+
+// A small batch lowers the credit by smallBatchCost, or by 1/SmallBatches of a full credit if that is
+// less.
+const (
+	SmallBatches   = 16
+	smallBatchCost = 8 << 10 // the most that it takes in the buffers
+)
 
 // A lagging reader keeps the log in the page cache if it reads at least 1/laggedWeight of what is
 // appended. It may pause for largestDebt full credits.
@@ -44,17 +46,21 @@ const (
 )
 
 // Stream decides whether a segment writes directly. It keeps a credit in bytes. Large batches raise
-// it, and a full credit starts the direct writes. Small batches lower it, because the journal makes
-// them durable faster. So do readers that lag behind the buffers, because they would have to read from
-// the disk. An empty credit ends the direct writes.
+// it, and enough credit starts the direct writes. Small batches lower it, because they waste the
+// buffers. So do readers that lag behind the buffers, because they would have to read from the disk.
+// An empty credit ends the direct writes.
 type Stream struct {
 	credit int64
+	ended  bool // direct writes have ended or were refused before
 }
 
 // Limits are the sizes of a Stream in bytes.
 type Limits struct {
 	Batch  int   // size from which a batch counts as large
 	Credit int64 // size of a full credit
+	// First is the credit for the first start. Later starts need a full one, because appends wait
+	// during each end.
+	First int64
 }
 
 // Append counts a batch, and the bytes that lagging readers have read since the last one. A batch
@@ -71,16 +77,18 @@ func (s *Stream) Append(l Limits, bytes int, mayWait bool, lagged int64) (spills
 		s.credit = min(s.credit+int64(bytes), l.Credit)
 		return s.credit < 0
 	default:
-		s.credit = max(s.credit-l.Credit/SmallBatches, min(s.credit, 0))
+		s.credit = max(s.credit-min(smallBatchCost, l.Credit/SmallBatches), min(s.credit, 0))
 	}
 	return false
 }
 
 // Starts reports whether direct writes should begin.
-func (s *Stream) Starts(l Limits) bool { return s.credit == l.Credit }
+func (s *Stream) Starts(l Limits) bool {
+	return s.credit == l.Credit || !s.ended && s.credit >= l.First
+}
 
 // Continues reports whether direct writes that have begun should go on.
 func (s *Stream) Continues() bool { return s.credit > 0 }
 
 // End empties the credit. A debt to lagging readers stays.
-func (s *Stream) End() { s.credit = min(s.credit, 0) }
+func (s *Stream) End() { s.credit, s.ended = min(s.credit, 0), true }
