@@ -27,6 +27,7 @@ type faultyFS struct {
 	word      string
 	failSync  atomic.Bool
 	failRead  atomic.Bool
+	hideFd    atomic.Bool // all reads from the disk go through ReadAt, and none through sendfile
 	fullSync  atomic.Bool
 	noSpace   atomic.Bool
 	gate      atomic.Pointer[chan struct{}] // syncs wait until it is closed
@@ -84,6 +85,13 @@ func (f *faultyFile) ReadAt(p []byte, off int64) (int, error) {
 	n, err := f.File.ReadAt(p, off)
 	f.fs.reads.Add(int64(n))
 	return n, err
+}
+
+func (f *faultyFile) Fd() int {
+	if f.fs.hideFd.Load() {
+		return -1
+	}
+	return f.File.Fd()
 }
 
 func (f *faultyFile) Map(n int64, o vfs.MapOptions) (vfs.Mapping, error) {
@@ -500,6 +508,7 @@ func TestColdRangesAreWarmedOffTheLoop(t *testing.T) {
 	}
 	fill(c, "t", 0, want...)
 	fs.cold.Store(true)
+	fs.hideFd.Store(true)
 	before := fs.reads.Load()
 	wantValues(t, c.fetch(fetchRequest(12, "t", id, 0, 0)), want...)
 	if got := fs.reads.Load() - before; got > 64<<10 { // the look-up may read a little

@@ -3,7 +3,6 @@ package vfs
 import (
 	"cmp"
 	"io"
-	"sync"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/base/invariant"
@@ -168,22 +167,4 @@ func (s Slice) Resident() bool {
 		at = end
 	}
 	return true
-}
-
-const warmStep = 128 << 10
-
-var warmBuffers = sync.Pool{New: func() any { return new([warmStep]byte) }}
-
-// Warm reads the range into the page cache. It uses pread, because a page fault in the mapping
-// would block the scheduler slot, and a system call does not. It waits for the disk, so an event
-// loop must not call it.
-func (s Slice) Warm() error {
-	buf := warmBuffers.Get().(*[warmStep]byte)
-	defer warmBuffers.Put(buf)
-	for off := 0; off < s.Length; off += warmStep {
-		if _, err := s.ReadAt(buf[:], off); err != nil && err != io.EOF {
-			return err
-		}
-	}
-	return nil
 }
