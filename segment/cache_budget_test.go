@@ -71,6 +71,45 @@ func TestReadAheadStaysInTheBudget(t *testing.T) {
 	}
 }
 
+// A reader of a backlog waits for the disk once, and few of its reads start a job.
+func TestReadAheadLoadsLargeSteps(t *testing.T) {
+	const fetch, fetches = 512 << 10, 24 // a step has two fetches
+	for _, tc := range []struct {
+		name   string
+		budget int64
+		jobs   int
+	}{
+		{"a large budget", 1 << 30, 1 + fetches/2},
+		{"a budget of less than a step", 8 * (fetch + largeBatch), fetches},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			s := newStream(t, worlds(t)[0], NewCache(CacheOptions{Bytes: tc.budget}), false)
+			s.grow(16 * mib)
+			f := s.open.Load()
+			s.dropPages(0, s.Size())
+			if s.cached(0, s.Size()) > 0 {
+				t.Skip("the file system keeps its pages")
+			}
+			// Only the read-ahead of the segment is measured, not that of the kernel.
+			if err := unix.Fadvise(f.log.Fd(), 0, 0, unix.FADV_RANDOM); err != nil {
+				t.Fatal(err)
+			}
+			jobs := 0
+			s.o.Go, s.o.Rest = func(job func()) { jobs++; job() }, func(func()) {}
+			for i := range fetches {
+				slice, err := s.Slice(s.batches[i*fetch/largeBatch].BaseOffset(), math.MaxInt64, fetch, true, i == 0)
+				if err != nil {
+					t.Fatalf("fetch %d: %v", i, err)
+				}
+				slice.Release()
+			}
+			if jobs > tc.jobs {
+				t.Errorf("%d jobs for %d fetches, want at most %d", jobs, fetches, tc.jobs)
+			}
+		})
+	}
+}
+
 func TestAScanIsCountedAndLeavesTheWindow(t *testing.T) {
 	c := smallCache()
 	s := newStream(t, worlds(t)[0], c, false)

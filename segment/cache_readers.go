@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -166,28 +167,39 @@ func (s *Segment) countAhead(start, end int64, want int) int {
 
 // readAhead loads the bytes behind a large slice in the background, while its reader sends it. It
 // also counts the pages of the slice. It is called for files from which a reader has missed pages.
-func (s *Segment) readAhead(f *files, slice vfs.Slice, size int64) {
-	const least, most = 256 << 10, 4 << 20
+// waited means that this slice had to be read from the disk.
+//
+// The file is divided into steps of up to twice the size of the slice. A reader that enters a step
+// starts the load of the next one. Each job and each wait for the disk wakes threads, and that
+// costs more CPU than the pages do. So the steps are large, and most slices start no job.
+func (s *Segment) readAhead(f *files, slice vfs.Slice, size int64, waited bool) {
+	const least, most = 256 << 10, 2 << 20 // sizes of a step
 	end := slice.Position + int64(slice.Length)
-	next := vfs.Slice{Pin: f.pin, Position: end, Length: int(min(2*int64(slice.Length), most, f.hot(size)-end))}
-	if next.Length < least {
-		next.Length = 0
+	step := min(int64(1)<<bits.Len(uint(slice.Length)), most)
+	want := int(min((end/step+2)*step, f.hot(size)) - end)
+	if step < least || want < least {
+		want = 0
 	}
+	next := vfs.Slice{Pin: f.pin, Position: end, Length: want}
 	if s.o.Cache != nil {
-		next.Length = s.countAhead(slice.Position, end, next.Length)
+		next.Length = s.countAhead(slice.Position, end, want)
 		s.countRead(slice.Position, end)
 	}
-	if next.Length < least || f.readingAhead.Swap(true) {
+	// If the budget allows less than is wanted, the loaded bytes may end before the next step.
+	due := waited || slice.Position/step != end/step || next.Length < want
+	if !due || next.Length < least || f.readingAhead.Swap(true) {
 		return
 	}
 	f.pin.TryRetain() // slice holds the pin, so this succeeds
 	s.o.Go(func() {
 		defer next.Release()
 		defer f.readingAhead.Store(false)
-		for at := 0; at < next.Length; at += least {
-			if part := next.Part(at, min(least, next.Length-at)); !part.Resident() && part.Warm() != nil {
+		for at := 0; at < next.Length; {
+			part := next.Part(at, min(int(step-(end+int64(at))%step), next.Length-at))
+			if !part.Resident() && part.Warm() != nil {
 				return // the reader gets the error when it comes here
 			}
+			at += part.Length
 		}
 	})
 }

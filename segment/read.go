@@ -70,10 +70,11 @@ func (s *Segment) Slice(offset, bound int64, maxBytes int, minOne, block bool) (
 		return vfs.Slice{}, s.damage(err)
 	}
 	slice := vfs.Slice{Pin: f.pin, Position: start, Length: int(end - start), Asked: warm >= end}
+	waited := false
 	if hot := s.trustedFrom(f, size); start < hot && warm < min(end, hot) {
 		cold := slice
 		cold.Length = int(min(end, hot) - start)
-		if !cold.Resident() {
+		if waited = !cold.Resident(); waited {
 			f.missed.Store(true)
 			err = ErrCold
 			if block {
@@ -89,7 +90,7 @@ func (s *Segment) Slice(offset, bound int64, maxBytes int, minOne, block bool) (
 		s.noteReader(start, end)
 	}
 	if f.missed.Load() && start < f.hot(size) && slice.Fd() >= 0 {
-		s.readAhead(f, slice, size)
+		s.readAhead(f, slice, size, waited)
 	}
 	return slice, nil
 }
