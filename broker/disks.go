@@ -10,7 +10,8 @@ import (
 	"github.com/millrace/millrace/internal/recorder"
 )
 
-// deletionPause follows each 4 MiB that a deletion frees. That makes about 400 MB in a second.
+// deletionPause follows each 4 MiB that a deletion frees at a moderate load. That makes at most
+// 400 MB in a second.
 const deletionPause = 10 * time.Millisecond
 
 // reserveBytes is the space that each log directory holds for a start and for deletions on a disk

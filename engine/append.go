@@ -171,6 +171,7 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 	}
 	o.changed = true
 	l.offsets.logEnd.Store(next)
+	l.files.dir.appended.Add(int64(len(b)))
 	o.unnoted += int64(len(b))
 	o.producerFiles.unsaved += int64(len(b))
 	if o.unnoted >= noteBytes && l.mu.jobs&jobUpdateTable == 0 {

@@ -57,6 +57,7 @@ type Dir struct {
 	journal           journal
 	moveDirs          []string                             // names that the start has found; see Dirs.FinishMoves
 	syncs             struct{ begun, ended atomic.Uint64 } // number of syncs of logs
+	appended          atomic.Int64                         // bytes appended to all logs since the start
 
 	names struct {
 		sync.Mutex

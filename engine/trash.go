@@ -17,17 +17,13 @@ import (
 //
 // Retention finds the segments of several minutes at once. A file system that discards freed blocks
 // keeps the disk busy with them for seconds, and every flush waits. So one job deletes them, frees
-// their space in small steps, and pauses in between. A stop leaves the rest to the next start,
-// which finds it by the suffixes of the names (trash_left.go).
+// their space in steps, and pauses in between (trash_pace.go). A stop leaves the rest to the next
+// start, which finds it by the suffixes of the names (trash_left.go).
 type trash struct {
 	at     int64  // ms
 	name   string // of the log file or the partition directory, relative to the log directory
 	unlink func() error
 }
-
-// trashLate is the time in ms after which a deletion that is due makes no more pauses. So deletions
-// keep up with any rate of appends.
-const trashLate = 60_000
 
 // deleteLater adds a segment or a partition directory to those that Tick deletes.
 func (d *Dir) deleteLater(t trash) {
@@ -133,22 +129,13 @@ func (d *Dir) closeTrash() {
 
 // deleteAll deletes trash, and puts back what a stop does not wait for. began is the time in ms.
 func (d *Dir) deleteAll(due []trash, began int64) {
-	var unpaused int64 // bytes that were freed since the last pause
+	pace := &trashPace{dir: d, appended: d.appended.Load()}
 	for i, t := range due {
-		since := t.at
-		if since < d.firstTick.Load() { // it had no delay, or was added before the time was known
-			since = began
+		pace.dueAt = t.at
+		if t.at < d.firstTick.Load() { // it had no delay, or was added before the time was known
+			pace.dueAt = began
 		}
-		freed := func(bytes int64) bool {
-			if unpaused += bytes; unpaused >= vfs.EraseStep {
-				unpaused = 0
-				if !d.closed.Load() && !d.stop.begun.Load() && !d.space.low.Load() && d.now.Load()-since < trashLate {
-					d.o.Pause()
-				}
-			}
-			return d.mayContinue(bytes)
-		}
-		if d.o.Pause != nil && !d.eraseAll(d.path(t.name), freed) {
+		if d.o.Pause != nil && !d.eraseAll(d.path(t.name), pace) {
 			d.mu.Lock()
 			d.mu.trash = append(d.mu.trash, due[i:]...)
 			d.mu.Unlock()
@@ -163,9 +150,9 @@ func (d *Dir) deleteAll(due []trash, began int64) {
 // eraseAll erases a file, or the files of the segments in a partition directory. It returns false
 // if a stop has interrupted it. It ignores errors, because trash.unlink then meets and reports
 // them.
-func (d *Dir) eraseAll(path string, freed func(bytes int64) bool) bool {
+func (d *Dir) eraseAll(path string, pace *trashPace) bool {
 	if info, err := d.fs.Stat(path); err != nil || !info.IsDir() {
-		return d.erase(path, freed)
+		return d.erase(path, pace)
 	}
 	if !d.mayContinue(stopFileCost) {
 		return false
@@ -174,7 +161,7 @@ func (d *Dir) eraseAll(path string, freed func(bytes int64) bool) bool {
 	for _, e := range entries {
 		name := e.Name()
 		ofSegment := isPartitionFile(name) && (name[0] >= '0' && name[0] <= '9' || strings.Contains(name, logSuffix))
-		if ofSegment && !e.IsDir() && !d.erase(join(path, name), freed) {
+		if ofSegment && !e.IsDir() && !d.erase(join(path, name), pace) {
 			return false
 		}
 	}
@@ -182,7 +169,7 @@ func (d *Dir) eraseAll(path string, freed func(bytes int64) bool) bool {
 }
 
 // erase removes a file, a large log file in steps. It returns false if a stop has interrupted it.
-func (d *Dir) erase(path string, freed func(bytes int64) bool) bool {
+func (d *Dir) erase(path string, pace *trashPace) bool {
 	if !d.mayContinue(stopFileCost) {
 		return false
 	}
@@ -194,10 +181,10 @@ func (d *Dir) erase(path string, freed func(bytes int64) bool) bool {
 	if stem, _, isLog := strings.Cut(name, logSuffix); isLog && d.freesInSteps(info.Size()) {
 		// A slow reader may still open the old name, and must not find a part of the file there.
 		if unknown := partitionDir + stem + logSuffix + d.uniqueDeletedSuffix(); d.fs.Rename(path, unknown) == nil {
-			return vfs.Erase(d.fs, unknown, freed)
+			return vfs.Erase(d.fs, unknown, pace)
 		}
 	}
 	_ = d.fs.Remove(path)
-	freed(info.Size())
+	pace.Freed(info.Size())
 	return true
 }

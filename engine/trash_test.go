@@ -1,7 +1,10 @@
 package engine
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/internal/vfs"
@@ -85,4 +88,74 @@ func TestOneJobDeletesAtATime(t *testing.T) {
 	if w.pump(); deleted != 4 {
 		t.Errorf("%d of 4 deletions after a clean stop", deleted)
 	}
+}
+
+// Appends continue while a step waits for the disk.
+func TestDeletionKeepsUpWithAppends(t *testing.T) {
+	skipIfShort(t)
+	const steps = 20
+	for _, tc := range []struct {
+		name        string
+		perStep     int64
+		truncations int
+	}{
+		{"a moderate load", vfs.EraseStep / 4, steps},
+		{"a stream", 3 * vfs.EraseStep, 6}, // one small step, and then steps of four units
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			fs := &truncationSpy{FS: vfs.OS}
+			w := newWorld(t, fs, t.TempDir())
+			o, pauses := w.options(), 0
+			o.Pause = func() { pauses++ }
+			var err error
+			w.d, err = OpenDir(o)
+			must(t, err)
+			defer w.close()
+			must(t, w.d.Tick(w.now))
+			l := w.d.Log("t", testID, 0, Config{})
+			w.mustAppend(l, batch(1, 100, w.now), 1)
+			w.pump()
+
+			name := "t-0/" + offsetName(7, logSuffix) + deletedSuffix
+			must(t, errors.Join(os.WriteFile(w.d.path(name), nil, 0o644), os.Truncate(w.d.path(name), steps*vfs.EraseStep)))
+			truncations := 0
+			fs.truncated = func() {
+				if truncations++; truncations <= tc.truncations {
+					w.mustAppend(l, batch(1, int(tc.perStep), w.now), 1)
+				}
+			}
+			w.d.deleteAll([]trash{w.d.fileAsTrash(name)}, w.now)
+			wantPauses := steps
+			if tc.perStep > vfs.EraseStep {
+				wantPauses = 0
+			}
+			if truncations != tc.truncations || pauses != wantPauses {
+				t.Errorf("%d steps and %d pauses, want %d and %d", truncations, pauses, tc.truncations, wantPauses)
+			}
+		})
+	}
+}
+
+// truncationSpy calls truncated after each truncation of a deleted file.
+type truncationSpy struct {
+	vfs.FS
+	truncated func()
+}
+
+type spiedTrash struct {
+	vfs.File
+	fs *truncationSpy
+}
+
+func (s *truncationSpy) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
+	f, err := s.FS.OpenFile(name, flag, perm)
+	if err != nil || !strings.HasSuffix(name, deletedSuffix) {
+		return f, err
+	}
+	return spiedTrash{f, s}, nil
+}
+
+func (f spiedTrash) Truncate(size int64) error {
+	defer f.fs.truncated()
+	return f.File.Truncate(size)
 }

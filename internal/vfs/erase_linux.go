@@ -6,26 +6,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// EraseStep is the number of bytes that Erase frees at once. It is a multiple of the largest folio
-// of the page cache. The kernel zeroes the end of a folio that is cut, although a socket may still
-// have to send it.
+// EraseStep is the unit in which Erase frees bytes. It is a multiple of the largest folio of the
+// page cache. The kernel zeroes the end of a folio that is cut, although a socket may still have to
+// send it.
 var EraseStep = max(4<<20, int64(os.Getpagesize())*int64(os.Getpagesize())/8)
 
-// Erase frees the space of a file in steps, and then removes it. No reader may know its name. After
-// each step it calls freed with the number of bytes. A file system that discards freed blocks makes
-// every flush wait for them, so steps keep these waits short.
+// A Pace determines the steps of Erase.
+type Pace interface {
+	// Step returns the number of bytes that the next step should free. A step ends at a multiple of
+	// EraseStep, and frees at least one byte.
+	Step() int64
+	// Freed is called after each step. It reports whether Erase may continue.
+	Freed(bytes int64) bool
+}
+
+// Erase frees the space of a file in steps, and then removes it. No reader may know its name. A
+// file system that discards freed blocks makes every flush wait for them, so steps keep these waits
+// short.
 //
-// If freed returns false, so does Erase, and the rest of the file stays. A file that has other
+// If Freed returns false, so does Erase, and the rest of the file stays. A file that has other
 // names, or that anybody has open, is only removed. So is a file that cannot be cut.
-func Erase(fsys FS, name string, freed func(bytes int64) bool) (finished bool) {
+func Erase(fsys FS, name string, pace Pace) (finished bool) {
 	if f, err := fsys.OpenFile(name, os.O_RDWR, 0); err == nil {
 		defer f.Close()
 		for size := unusedSize(f.Fd()); size > 0; {
-			rest := (size - 1) / EraseStep * EraseStep
+			rest := max(0, size-max(1, pace.Step())) / EraseStep * EraseStep
 			if f.Truncate(rest) != nil {
 				break
 			}
-			if !freed(size-rest) && rest > 0 {
+			if !pace.Freed(size-rest) && rest > 0 {
 				return false
 			}
 			size = rest
