@@ -188,7 +188,23 @@ func (s *fetch) add(key fetchsession.Key, want fetchsession.Want, sp *fetchsessi
 	part.key, part.want, part.session = key, want, sp
 	part.p, part.topic, part.err, part.nearer, part.due = nil, nil, nil, -1, -1
 	part.aborted = part.aborted[:0]
-	s.find(part)
+	if n := len(s.parts); n == 1 || !part.findAs(&s.parts[n-2]) {
+		s.find(part)
+	}
+}
+
+// findAs is find for a partition of the same topic as an earlier one that the client may read. It
+// returns false for any other.
+func (part *fetchPart) findAs(earlier *fetchPart) bool {
+	if earlier.p == nil || part.key.ID != earlier.key.ID || part.key.Name != earlier.key.Name {
+		return false
+	}
+	part.topic, part.key.Name = earlier.topic, earlier.key.Name
+	if part.session != nil {
+		part.session.TopicName = earlier.session.TopicName
+	}
+	part.p, part.err = partitionOf(part.topic, part.key.Index)
+	return true
 }
 
 // find looks up the topic and the partition. It replaces a topic name in the frame by that of the
