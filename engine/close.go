@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"math"
@@ -132,8 +133,8 @@ func (l *Log) takeOpen(next phase) *opened {
 
 // closeFiles closes the files if they are open. The caller holds work.
 func (l *Log) closeFiles(how closing) error {
-	if l.files.offline() != nil {
-		how = closeAway
+	if how != closeAway && l.files.offline() != nil {
+		return l.closeOffline()
 	}
 	if how != closeAway {
 		if err := l.emptyBuffers(); isFull(err) && !l.files.dir.closed.Load() {
@@ -167,6 +168,19 @@ func (l *Log) closeFiles(how closing) error {
 		return l.files.fail(err)
 	}
 	return nil
+}
+
+// closeOffline closes the files of an offline log. It first syncs the batches that are durable only
+// in the journal, which cannot reach a closed log and which a clean stop removes. If that fails, the
+// log stays open, or the stop is not clean. The caller holds work.
+func (l *Log) closeOffline() (err error) {
+	if l.files.dir.Err() == nil && l.offsets.syncedTo.Load() < l.offsets.flushedTo.Load() {
+		err = l.syncOffline()
+	}
+	if err != nil && !l.files.dir.closed.Load() {
+		return err
+	}
+	return cmp.Or(err, l.closeFiles(closeAway))
 }
 
 // emptyBuffers makes appends wait, and writes the batches that are in buffers. After an error

@@ -1,7 +1,9 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 )
 
@@ -66,7 +68,7 @@ func (j *journal) settle() {
 
 // reuse makes files free whose logs are synced. err is the error of the syncs.
 func (j *journal) reuse(full []*journalFile, err error) {
-	if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) {
+	if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) && !errors.Is(err, errOnlyInJournal) {
 		_ = j.d.fail(err) // the next commit returns it
 	}
 	j.writing.Lock()
@@ -153,19 +155,27 @@ func (l *Log) settle() error {
 	return l.NoteSync()
 }
 
+// errOnlyInJournal means that the files of an offline log refuse batches that the journal has made
+// durable. The journal files must then stay, at the longest until the next start reads them.
+var errOnlyInJournal = fmt.Errorf("%w: its files refuse its last records, so the journal keeps them", ErrOffline)
+
 // syncOffline syncs the segments of a log that is offline alone, so that the next start finds what
-// was appended before. If they cannot be reached, nothing more can be done for them. On a full disk
-// it returns ErrDiskFull, because batches may still wait in buffers.
+// was appended before. It returns errOnlyInJournal if batches stay in the buffers, or if the disk is
+// full. After another error nothing more can be done for the segment.
 func (l *Log) syncOffline() error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
+	var lost error
 	for _, s := range l.mu.unsynced() {
-		if _, err := s.Flush(); isFull(err) && s.Waiting() {
-			return ErrDiskFull
-		} else if err != nil {
-			l.files.logError("the last records of an offline log may be lost", "err", err)
-			break
+		_ = l.files.writeOut(s) // this may use the reserve; Flush returns the error
+		_, err := s.Flush()
+		if isFull(err) || s.Waiting() {
+			return errOnlyInJournal
 		}
+		lost = cmp.Or(lost, err)
+	}
+	if lost != nil {
+		l.files.logError("the last records of an offline log may be lost", "err", lost)
 	}
 	return nil
 }

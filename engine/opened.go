@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"fmt"
 	"math"
 	"sync"
 
@@ -85,10 +84,6 @@ func (o *opened) abandon() {
 		_ = o.roller.spare.Discard() // a start deletes the files if this fails
 	}
 	for _, s := range o.list.segments {
-		// The journal may have the only other copy of batches in the buffers, and only a start reads it.
-		if err := o.files.writeOut(s); isFull(err) {
-			_ = o.files.dir.fail(fmt.Errorf("%s has records that the full disk refuses: free some space and restart", o.files.dirName))
-		}
 		_ = s.Close(false) // nothing was written
 	}
 	o.producers.Clear()
