@@ -220,6 +220,7 @@ func (d *dumping) files(path string, compat bool) ([]string, error) {
 		return nil, err
 	}
 	d.source = source
+	noteRunning(parentDirs(list)...)
 	var files []string
 	for i := range list {
 		if list[i].Err != nil {
@@ -249,6 +250,9 @@ func (d *dumping) single(path string) (files []string, err error) {
 	whole, err := filepath.Abs(path)
 	if err != nil {
 		return nil, err
+	}
+	if filepath.Ext(path) == ".log" {
+		noteRunning(filepath.Dir(filepath.Dir(whole)))
 	}
 	if d.source, err = withJournal(vfs.OS, filepath.Dir(filepath.Dir(whole))); d.source != vfs.OS {
 		path = whole // the journal knows the segments by this path

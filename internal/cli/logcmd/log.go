@@ -164,13 +164,23 @@ func logDirectories(paths []string) (dirs []string) {
 	return dirs
 }
 
-// withJournal adds the journal of a log directory to a file system. A running broker has written
-// all its records to the segments, too, so its journal is not read.
+// withJournal adds the journal of a log directory to a file system. The journal of a running broker
+// is not read, because the broker overwrites it meanwhile; see noteRunning.
 func withJournal(files vfs.FS, dir string) (vfs.FS, error) {
 	if vfs.Locked(filepath.Join(dir, ".lock")) {
 		return files, nil
 	}
 	return engine.WithJournal(files, dir)
+}
+
+// noteRunning says for each log directory with a running broker that its segment files may lack
+// acknowledged batches.
+func noteRunning(dirs ...string) {
+	for _, dir := range dirs {
+		if vfs.Locked(filepath.Join(dir, ".lock")) && engine.HasJournal(vfs.OS, dir) {
+			fmt.Fprintf(os.Stderr, "note: a broker is using %s, so the records of the last two seconds may not be shown\n", cli.Printable(dir))
+		}
+	}
 }
 
 // parentDirs returns the log directories of the partitions, without repetitions.

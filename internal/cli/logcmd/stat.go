@@ -56,6 +56,7 @@ UNREADABLE is the number of bytes that are not valid batches. millrace log verif
 		if err != nil {
 			return err
 		}
+		noteRunning(parentDirs(list)...)
 		document := logStatList{"millrace.log.stat/v1", []logStatRow{}}
 		read, end := readingBar("reading", list)
 		var missed unread
