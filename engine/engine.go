@@ -14,8 +14,8 @@
 //	    unknown ──recovery──┘ └─────idle────┘        unknown: after a crash, or left by Kafka
 //
 // Append. Log.Append checks the sequence of the producer, writes base offset and leader epoch into
-// the batch, and writes the batch to the last segment. With DirOptions.Cache, large batches that
-// await their flush wait in buffers for a direct write; Log.WrittenTo tells where they begin.
+// the batch, and writes the batch to the last segment. With DirOptions.Cache, batches that await
+// their flush may wait in buffers for a direct write. Log.WrittenTo tells which survive kill -9.
 //
 // Flush. Log.FlushedTo is the end of the durable part. Two operations raise it. Log.Sync syncs the
 // segments of one log, and then the partition directory with the names of new files. Dir.Commit
