@@ -254,7 +254,7 @@ func crashCompaction(t *testing.T, seed uint64, op int, log *bytes.Buffer) (_ cr
 	fs.SetHook(nil)
 	// The buffers of this cleaner hold the whole log and all its keys.
 	c := NewCleaner(CleanerOptions{IOBytes: 16 << 10, KeyBytes: 256 * keySlotSize})
-	return crashed{n <= op, func(keep int, kept bool) error {
+	return crashed{n <= op, false, func(keep int, kept bool) error {
 		next := newWorld(t, fs.CrashClone(rand.New(rand.NewPCG(seed, uint64(op))), keep), "/data")
 		if log != nil {
 			next.log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))

@@ -77,6 +77,13 @@ func (h *history) live(w *world, l *Log, r *rand.Rand, steps int) {
 			if h.direct && r.IntN(2) == 0 {
 				w.pump()
 			}
+			if h.direct && r.IntN(2) == 0 { // the journal takes the batch from its buffer
+				to, err := l.Commit()
+				if err != nil {
+					return
+				}
+				h.promised = max(h.promised, to)
+			}
 		case k < 14:
 			// Topics with the durability fsync use the journal most of the time.
 			sync := l.Flush
@@ -345,10 +352,13 @@ func crashAtEveryOperation(t *testing.T, direct bool) {
 		t.Fatal("this one crash:", crashOnce(t, seed, op, direct).restart(keep, kept))
 	}
 	every := crashSized(29, 2, 2)
-	var states atomic.Int64
+	var states, onlyInJournal atomic.Int64
 	forCrashSeeds(t, 4, func(seed uint64) error {
 		for op := 0; ; op += every {
 			c := crashOnce(t, seed, op, direct)
+			if c.onlyInJournal {
+				onlyInJournal.Add(1)
+			}
 			for mode, keep := range []int{0, 30, 70, 100, 100} {
 				kept := mode == 4 // the process was killed, and the operating system still runs
 				if err := c.restart(keep, kept); err != nil {
@@ -361,9 +371,12 @@ func crashAtEveryOperation(t *testing.T, direct bool) {
 			}
 		}
 	})
-	t.Logf("%d crashes", states.Load())
+	t.Logf("%d crashes; in %d runs only the journal had durable batches", states.Load(), onlyInJournal.Load())
 	if direct && directRuns.Load() == 0 {
 		t.Error("no run has written directly")
+	}
+	if direct && onlyInJournal.Load() == 0 {
+		t.Error("no crash came while only the journal had durable batches")
 	}
 }
 
@@ -372,7 +385,8 @@ var directRuns atomic.Int64
 
 // crashed is a run that has stopped at an operation of the file system.
 type crashed struct {
-	ended bool // the run was complete before that operation
+	ended         bool // the run was complete before that operation
+	onlyInJournal bool // a segment file lacks durable batches
 	// restart starts and checks a copy of the files, with keep percent of the unsynced data. With kept
 	// the operating system still runs.
 	restart func(keep int, kept bool) error
@@ -402,9 +416,20 @@ func crashOnce(t *testing.T, seed uint64, op int, direct bool) crashed {
 		options.Cache = segment.NewCache(segment.CacheOptions{Bytes: 1 << 20, BufferBytes: 64 << 10, BatchBytes: 1, StreamBytes: 1})
 		defer options.Cache.Close()
 	}
+	onlyInJournal := false
 	if d, err := OpenDir(options); err == nil {
 		w.d = d
-		h.live(w, d.Log("t", testID, 0, config), rand.New(rand.NewPCG(seed, 77)), 40)
+		l := d.Log("t", testID, 0, config)
+		if direct { // most histories are too short to make a journal file
+			d.journal.missed = true
+			d.journal.tick(w.now)
+			w.pump()
+		}
+		h.live(w, l, rand.New(rand.NewPCG(seed, 77)), 40)
+		if n > op {
+			fs.SetHook(nil)
+			onlyInJournal = w.onlyInJournal(l)
+		}
 		if direct && n <= op && options.Cache.Stats().Direct > 0 {
 			directRuns.Add(1)
 		}
@@ -420,7 +445,7 @@ func crashOnce(t *testing.T, seed uint64, op int, direct bool) crashed {
 	if direct {
 		config.Durable = op%3 > 0
 	}
-	return crashed{n <= op, func(keep int, kept bool) error {
+	return crashed{n <= op, onlyInJournal, func(keep int, kept bool) error {
 		return startAgain(t, fs.CrashClone(rand.New(rand.NewPCG(seed, uint64(op))), keep), config, h, kept)
 	}}
 }

@@ -510,8 +510,8 @@ func TestWhenTheLogsOfTheJournalAreSynced(t *testing.T) {
 		due              bool
 	}{
 		{4, 1, 0, true},
-		{256, 3, 0, false},
-		{256, 4, 0, true},
+		{4 * journalMost / journalPerLog, 3, 0, false},
+		{4 * journalMost / journalPerLog, 4, 0, true},
 		{5000, journalFiles - 3, 3, false},
 		{5000, journalFiles - 2, 2, true},
 	} {

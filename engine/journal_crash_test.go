@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -34,7 +36,7 @@ func (ts *topics) open(w *world) {
 func (ts *topics) renew(w *world, i int) error {
 	old := ts.logs[i]
 	ts.ids[i][0]++
-	ts.past[i] = &history{next: map[int64]int32{}}
+	ts.past[i] = &history{next: map[int64]int32{}, direct: ts.past[i].direct}
 	if err := old.Remove(); err != nil {
 		return err
 	}
@@ -79,7 +81,12 @@ func (ts *topics) live(w *world, r *rand.Rand, rounds int) {
 
 // The power fails at each operation on the file system while several logs share a journal with
 // small files, which are used again and again. After the start, each log has what was promised.
-func TestJournalCrashAtEveryOperation(t *testing.T) {
+func TestJournalCrashAtEveryOperation(t *testing.T) { journalCrashes(t, false) }
+
+// The same holds while the journal takes the batches from the buffers, which the logs share, too.
+func TestJournalCrashWithBuffers(t *testing.T) { journalCrashes(t, true) }
+
+func journalCrashes(t *testing.T, direct bool) {
 	if *crashOne != "" {
 		var seed uint64
 		var op, keep int
@@ -87,13 +94,16 @@ func TestJournalCrashAtEveryOperation(t *testing.T) {
 		if _, err := fmt.Sscanf(*crashOne, "%d,%d,%d,%t", &seed, &op, &keep, &kept); err != nil {
 			t.Fatal(err)
 		}
-		t.Fatal("this one crash:", journalCrash(t, seed, op, new(atomic.Int64)).restart(keep, kept))
+		t.Fatal("this one crash:", journalCrash(t, seed, op, direct, new(atomic.Int64)).restart(keep, kept))
 	}
 	every := crashSized(401, 37, 11)
-	var states, redone atomic.Int64
+	var states, redone, onlyInJournal atomic.Int64
 	forCrashSeeds(t, 4, func(seed uint64) error {
 		for op := int(seed % uint64(every)); ; op += every {
-			c := journalCrash(t, seed, op, &redone)
+			c := journalCrash(t, seed, op, direct, &redone)
+			if c.onlyInJournal {
+				onlyInJournal.Add(1)
+			}
 			for mode, keep := range []int{0, 50, 100, 100} {
 				kept := mode == 3 // the process was killed, and the operating system still runs
 				if err := c.restart(keep, kept); err != nil {
@@ -109,17 +119,20 @@ func TestJournalCrashAtEveryOperation(t *testing.T) {
 	if redone.Load() < states.Load()/2 {
 		t.Errorf("%d logs took batches from the journal in %d crashes", redone.Load(), states.Load())
 	}
-	t.Logf("%d crashes, %d logs took batches from the journal", states.Load(), redone.Load())
+	if direct && onlyInJournal.Load() == 0 {
+		t.Error("no crash came while only the journal had durable batches")
+	}
+	t.Logf("%d crashes, %d logs took batches from the journal; in %d runs no segment file had them", states.Load(), redone.Load(), onlyInJournal.Load())
 }
 
 // In this history a truncation cuts an abort marker, the log rolls, and the power fails.
 func TestAnAbortThatWasCutDoesNotReturn(t *testing.T) {
-	must(t, journalCrash(t, 20261276, 387, new(atomic.Int64)).restart(100, false))
+	must(t, journalCrash(t, 20261276, 387, false, new(atomic.Int64)).restart(100, false))
 }
 
 // journalCrash runs until operation op fails, and all later ones with it. Each restart adds the
 // number of logs that took batches from the journal to redone.
-func journalCrash(t *testing.T, seed uint64, op int, redone *atomic.Int64) crashed {
+func journalCrash(t *testing.T, seed uint64, op int, direct bool, redone *atomic.Int64) crashed {
 	w := memWorld(t)
 	n := 0
 	w.mem().SetHook(func(kind, name string) error {
@@ -136,16 +149,25 @@ func journalCrash(t *testing.T, seed uint64, op int, redone *atomic.Int64) crash
 	})
 	ts := &topics{config: Config{SegmentBytes: 1500, IndexInterval: 100, RetentionBytes: 4000, Durable: true, Alone: true}}
 	for i := range ts.ids {
-		ts.ids[i], ts.past[i] = testID, &history{next: map[int64]int32{}}
+		ts.ids[i], ts.past[i] = testID, &history{next: map[int64]int32{}, direct: direct}
 	}
-	if d, err := OpenDir(w.options()); err == nil {
+	options := w.options()
+	if direct {
+		ts.config.SegmentBytes, ts.config.RetentionBytes = 10_000, 20_000
+		options.Cache = segment.NewCache(segment.CacheOptions{Bytes: 1 << 20, BufferBytes: 128 << 10, BatchBytes: 1, StreamBytes: 1})
+		defer options.Cache.Close()
+	}
+	onlyInJournal := false
+	if d, err := OpenDir(options); err == nil {
 		w.d = d
 		ts.open(w)
 		ts.live(w, rand.New(rand.NewPCG(seed, 78)), 40)
+		w.mem().SetHook(nil)
+		onlyInJournal = slices.ContainsFunc(ts.logs[:], w.onlyInJournal)
 	}
 	w.jobs = nil
 	w.mem().SetHook(nil)
-	return crashed{n <= op, func(keep int, kept bool) (err error) {
+	return crashed{n <= op, onlyInJournal, func(keep int, kept bool) (err error) {
 		ts := *ts // a life replaces the histories, and does not change the old ones
 		r := rand.New(rand.NewPCG(seed, uint64(op)))
 		left := w.mem().CrashClone(r, keep)

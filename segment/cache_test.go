@@ -121,8 +121,12 @@ func TestAStreamBypassesThePageCache(t *testing.T) {
 		if found, ok, err := s.OffsetForTime(1000+last, 0, false); !ok || found.Offset != last {
 			t.Errorf("the waiting batch by its time: %+v, %v", found, err)
 		}
-		if err := s.ReadRaw(make([]byte, 10), s.Size()-10); err != ErrCold {
-			t.Errorf("the journal reads waiting bytes: %v", err)
+		raw := make([]byte, largeBatch+1000) // from two pieces
+		if err := s.ReadRaw(raw, s.Size()-int64(len(raw))); err != nil || !bytes.HasSuffix(s.bytes(), raw) {
+			t.Errorf("the journal does not get the waiting bytes: %v", err)
+		}
+		if err := s.ReadRaw(make([]byte, 3*mib), s.Size()-3*mib); err != ErrCold {
+			t.Errorf("the journal reads bytes that have left the buffers: %v", err)
 		}
 		for offset := last; offset >= 0; offset -= 7 {
 			s.read(offset, mib)
@@ -138,7 +142,7 @@ func TestWhatEndsTheDirectPath(t *testing.T) {
 		"one batch that is acknowledged before its flush": func(s *stream) { s.add(largeBatch, false) },
 		"a batch of more than a quarter of the buffers":   func(s *stream) { s.add(mib, true) },
 		"small batches": func(s *stream) {
-			for range writepath.SmallBatches {
+			for range 2 * writepath.SmallBatches { // each takes 8 KiB from the credit of 256 KiB
 				s.add(100, true)
 			}
 		},
@@ -295,8 +299,40 @@ func TestTheJournalNeverGetsZerosForBatchesInBuffers(t *testing.T) {
 		t.Errorf("the pages from %d on count as cached, although direct writes end at %d", f.coldBelow.Load(), s.Size())
 	}
 	f.coldBelow.Store(0)
-	if err := s.ReadRaw(make([]byte, largeBatch), s.Size()-largeBatch); err != ErrCold {
-		t.Errorf("a read of a batch that is not in the file: %v", err)
+	raw := make([]byte, largeBatch)
+	if err := s.ReadRaw(raw, s.Size()-largeBatch); err != nil || !bytes.HasSuffix(s.bytes(), raw) {
+		t.Errorf("a read of a batch that is not in the file returns other bytes: %v", err)
+	}
+}
+
+// Without a Flush, a batch stays in the buffers for at most two ticks, even while more batches come.
+func TestTicksWriteTheBatchesThatHaveWaited(t *testing.T) {
+	s := newStream(t, worlds(t)[1], smallCache(), true)
+	s.grow(mib)
+	s.Tick(1000)
+	s.add(largeBatch, true)
+	if s.Tick(2000); !s.Waiting() {
+		t.Fatal("a tick has written a new batch")
+	}
+	waited := s.bytes()
+	s.add(largeBatch, true)
+	if s.Tick(3000); !bytes.HasPrefix(readFile(t, s.o.FS, s.name()), waited) {
+		t.Error("the file lacks a batch after two ticks")
+	}
+	if s.add(largeBatch, true); !s.Waiting() {
+		t.Error("the ticks have ended the direct path")
+	}
+}
+
+func TestAQuietSegmentDoesNotKeepOthersOutOfTheBuffers(t *testing.T) {
+	w, c := worlds(t)[0], smallCache()
+	quiet, busy := newStream(t, w, c, true), newStream(t, w, c, true)
+	quiet.grow(mib)
+	busy.grow(mib)
+	quiet.add(largeBatch, true)
+	before := c.Stats().Direct
+	if busy.grow(4 * mib); quiet.Waiting() || c.Stats().Direct-before < 4*mib {
+		t.Errorf("%d bytes of 4 MiB were written directly; the quiet segment waits: %v", c.Stats().Direct-before, quiet.Waiting())
 	}
 }
 

@@ -25,6 +25,10 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			a truncation of records in the journal
 			a direct write
 			a kill with batches in the buffers
+			a kill while only the journal has acknowledged batches
+			a power cut while only the journal has acknowledged batches
+			a power cut that keeps some sectors while only the journal has acknowledged batches
+			a power cut that keeps most sectors while only the journal has acknowledged batches
 			an acknowledged append behind batches in the buffers
 			an append during a direct write
 			an append during the sync of a segment

@@ -64,7 +64,7 @@ func durabilitySeeds() (s seeds) {
 	s.add(fsync|largeSegments, "z255 "+strings.Repeat("a s * ", 14), "w|a w")
 
 	// Small commits follow one that is too large for the journal.
-	s.add(fsync|probesAlways, journaled+"z255 a a j z0 * b7", "|n1 B")
+	s.add(fsync|probesAlways|largeSegments, journaled+"z255 l17 j z0 * b7", "|n1 B")
 	// The journal begins behind records that an earlier mode or process has left unsynced.
 	s.add(probesAlways, "a f a * n1 M0 "+journaled+"n0 M0 a j a j", "|k|x10 k|r a k|u a")
 
@@ -113,6 +113,9 @@ func durabilitySeeds() (s seeds) {
 	// Direct writes: the buffers wrap, fill and are shared, and the path ends in each possible way.
 	s.add(fsync|directWrites|probesAlways, stream+"* k a j", "|a192|r|r a|u|x10|T A x10|M1 a|z0 l20|t200|t200 l4 j|x255 w x255 w x255 w|q|l30|l30 j|v j|v r|H255 x60 R")
 	s.add(fsync|directWrites|probesAlways, "z* l3 j n1 l3 j B l3 n0 l3 B l20 j1 H255 d3 l9 j l9 k", "1|40|100|127|200")
+	// Only the journal has acknowledged batches. The buffers are written later, or never.
+	s.add(fsync|directWrites|largeJournalFiles, stream+"j a j * a j k a j",
+		"k|p|p4|p8|p12|M1 x10 k|M1 x10 p8|v r|v u|v q|v t200|v x110 w|x10 x10 v w|H255 d255 k|n1 z40 l9 j l9 j k|F192 r|F192 u|F192 q|F192 t200|x110 F192 w k|E0 s")
 	// Batches below the size that starts the direct writes follow a stream.
 	s.add(fsync|directWrites, stream+"z0 * k", "a209|a17 a209|a17 a17 j p|a17 a17 l2 j p")
 	s.add(fsync|directWrites, stream+"M1 * k", "x10|T A x10 x10")

@@ -382,15 +382,29 @@ func (w *world) observe(betweenOperations bool) {
 	}
 }
 
+var endingNames = [endings]string{"a kill", "a power cut", "a power cut that keeps some files", "a power cut that keeps some sectors",
+	"a power cut that keeps most sectors", "a power cut that keeps the table"}
+
+// isOnlyInJournal reports whether the last segment file of a partition lacks durable batches.
+func (w *world) isOnlyInJournal(p *partition) bool {
+	if !w.has(directWrites) || !w.isRunning || p.log == nil || p.isChanging {
+		return false
+	}
+	bases := w.segmentBases(p)
+	if len(bases) == 0 {
+		return false
+	}
+	next, _, err := segment.Extent(w.disk, path.Join(p.log.Dir().Path(), p.String()), bases[len(bases)-1])
+	return err == nil && next < p.durable
+}
+
 // fork returns the world that an end of the process would leave now. It is not started yet.
 func (w *world) fork(how ending) *world {
 	w.observe(false)
 	disk, err := crash(w.disk, how, w.random)
 	w.must(err)
 	next := &world{history: w.history, disk: disk, current: w.current, valueSize: w.valueSize, now: w.now, boot: w.boot, lossIsUnreported: w.lossIsUnreported}
-	next.past = ", after " +
-		[endings]string{"a kill", "a power cut", "a power cut that keeps some files", "a power cut that keeps some sectors",
-			"a power cut that keeps most sectors", "a power cut that keeps the table"}[how]
+	next.past = ", after " + endingNames[how]
 	if w.plan.changes > 0 {
 		next.past += fmt.Sprint(" at change ", w.plan.changes, " of an operation")
 	}
@@ -399,6 +413,9 @@ func (w *world) fork(how ending) *world {
 		p.batches, p.log, p.move = slices.Clone(p.batches), nil, nil
 		if how == killed && p.written < p.end && !p.isChanging {
 			w.reach("a kill with batches in the buffers")
+		}
+		if w.reached != nil && w.isOnlyInJournal(old) {
+			w.reach(endingNames[how] + " while only the journal has acknowledged batches")
 		}
 		if how != killed {
 			next.lossIsUnreported = next.lossIsUnreported || w.isRunning && p.written > p.durable

@@ -11,13 +11,15 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/logtest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // streamRound is the number of faults on one set of disks, which have room for about 25.
 const streamRound = 10
 
-// Kills and power cuts hit nodes while their batches bypass the page cache.
+// Kills and power cuts hit nodes while their batches bypass the page cache. Half of them come
+// while acknowledged batches are only in the journal.
 func TestStreamsSurvive(t *testing.T) {
 	needDisks(t)
 	t.Parallel()
@@ -48,6 +50,10 @@ func streamUnderFaults(t *testing.T, kinds []string, faults int) {
 		wait.For(t, "direct writes", func() bool { return writesDirectly(nodes[hit[0]]) })
 		p.more(1 + r.Int64N(200))
 		time.Sleep(time.Duration(r.IntN(2000)) * time.Microsecond) // any moment between two acknowledgements
+		if i%6 < 3 { // a kill, a torn power cut and a plain one
+			p.awaitJournals(nodes[hit[0] : hit[0]+1])
+			freezeWhileOnlyInJournal(t, nodes[hit[0]])
+		}
 		cut := i%3 > 0
 		for _, j := range hit {
 			if cut {
@@ -75,6 +81,19 @@ func streamUnderFaults(t *testing.T, kinds []string, faults int) {
 	records := verifyValues(t, nodes, p.sent, largeValue)
 	brokertest.StopAll(nodes...)
 	t.Logf("%d times; %d records acknowledged, each there once and in order", faults, records)
+}
+
+// freezeWhileOnlyInJournal stops the process at a moment when its journal has batches that the
+// segment files lack.
+func freezeWhileOnlyInJournal(t *testing.T, n *node) {
+	t.Helper()
+	wait.For(t, "batches that only the journal has", func() bool {
+		if freeze(n); logtest.OnlyInJournal(t, n.Dir) {
+			return true
+		}
+		_ = n.Cmd.Process.Signal(syscall.SIGCONT) // the wait fails if the process has ended
+		return false
+	})
 }
 
 // writesDirectly reports whether the process has a log file open with O_DIRECT.

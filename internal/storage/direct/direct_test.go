@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -252,5 +253,44 @@ func TestAStreamAllocatesNothing(t *testing.T) {
 	}
 	if n := testing.AllocsPerRun(50, round); n != 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+// An owner that writes only when it is asked never finds the ring full, wherever the pieces wrap. It
+// is asked once for all its waiting pieces, and not before they are in the older half.
+func TestOldPiecesAreRequestedBeforeTheirSpaceIsNeeded(t *testing.T) {
+	r, fs, ring := rand.New(rand.NewPCG(effort.Seed(t), 2)), vfs.NewMem(), NewRing(64*block, 3)
+	var files, asked []*appender
+	waitingSince := map[*appender]int64{} // Taken before the oldest waiting piece
+	for i := range 3 {
+		a := newAppender(t, fs, fmt.Sprint("/", i), ring)
+		a.later = func() {
+			if age := ring.Taken() - waitingSince[a]; age <= ring.Size()/2 || slices.Contains(asked, a) {
+				t.Fatalf("%s is asked twice, or after only %d bytes", a.name, age)
+			}
+			asked = append(asked, a)
+		}
+		files = append(files, a)
+	}
+	for i := range 500 {
+		a := files[max(0, r.IntN(40)-37)] // two files are quiet
+		if !a.Waiting() {
+			waitingSince[a] = ring.Taken()
+		}
+		a.must(a.add(1 + r.IntN(3*block)))
+		if i%3 == 0 { // the job comes a little later
+			for _, a := range asked {
+				a.must(a.WriteOut())
+			}
+			asked = nil
+		}
+		if i == 250 { // the ring begins again
+			for _, a := range files {
+				a.must(a.WriteOut())
+			}
+			asked = nil
+			ring.Trim()
+			ring.Trim()
+		}
 	}
 }

@@ -4,21 +4,22 @@ import "testing"
 
 func TestALogAloneSyncsItsFilesAfterALargeCommit(t *testing.T) {
 	var c Commits
-	if !c.Journal(Large, true) || c.Journal(Large+1, false) {
-		t.Fatal("the limit is not Large")
+	if !c.Journal(true) {
+		t.Fatal("the journal refuses a log that had no large commit")
 	}
+	c.NoteLarge()
 	for i := range OwnAfterLarge {
-		if !c.Journal(1, false) || c.Journal(1, true) {
+		if !c.Journal(false) || c.Journal(true) {
 			t.Fatalf("small commit %d: the journal must take it only beside another log", i)
 		}
 	}
-	if !c.Journal(1, true) {
+	if !c.Journal(true) {
 		t.Error("the log does not return to the journal")
 	}
 }
 
 func TestDirectWritesFollowTheCredit(t *testing.T) {
-	limits := Limits{Batch: 100, Credit: 1600}
+	limits := Limits{Batch: 100, Credit: 1600, First: 1600}
 	var s Stream
 	for _, step := range []struct {
 		what                      string
@@ -43,5 +44,34 @@ func TestDirectWritesFollowTheCredit(t *testing.T) {
 		if s.Starts(limits) != step.starts || s.Continues() != step.continues || spills != step.spills {
 			t.Errorf("%s: starts %v, continues %v, spills %v", step.what, s.Starts(limits), s.Continues(), spills)
 		}
+	}
+}
+
+func TestOnlyTheFirstStartIsEarly(t *testing.T) {
+	limits := Limits{Batch: 100, Credit: 1600, First: 300}
+	var s Stream
+	for start, want := range []int{3, 16, 16} {
+		batches := 0
+		for ; !s.Starts(limits) && batches < 100; batches++ {
+			s.Append(limits, 100, true, 0)
+		}
+		if batches != want {
+			t.Errorf("start %d comes after %d batches, want %d", start, batches, want)
+		}
+		s.End()
+	}
+}
+
+// A large credit carries many small batches, such as the markers between medium ones.
+func TestASmallBatchCostsAtMostItsBlocks(t *testing.T) {
+	limits := Limits{Batch: 100, Credit: 100 * smallBatchCost}
+	var s Stream
+	s.Append(limits, int(limits.Credit), true, 0)
+	batches := 0
+	for ; s.Continues() && batches < 1000; batches++ {
+		s.Append(limits, 99, true, 0)
+	}
+	if batches != 100 {
+		t.Errorf("%d small batches end the direct writes, want 100", batches)
 	}
 }

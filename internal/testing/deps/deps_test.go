@@ -34,6 +34,7 @@ var packages = []rule{
 	{9, "internal/testing/mutants", ""}, // removes checks from the code and expects a test to fail
 	{7, "fuzz", "*"},                    // targets for every decoder; `millrace fuzz repro` runs them
 	{7, "internal/tools/sim", "*"},
+	{7, "internal/testing/logtest", "*"},
 	{9, "cmd/millrace", "*"},
 	{8, "internal/cli/accesscmd", commandImports},
 	{8, "internal/cli/backupcmd", commandImports},

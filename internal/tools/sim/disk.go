@@ -1,11 +1,16 @@
 package sim
 
 import (
+	"fmt"
 	"math"
+	"path"
+	"slices"
 	"strings"
 	"syscall"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
 )
 
 // fill makes a broker's disk full.
@@ -109,11 +114,28 @@ func (n *node) crash() {
 	if p := n.partition(); p != nil && p.Log().WrittenTo() < p.Log().LogEnd() {
 		n.w.sum.BuffersLost++
 	}
+	if n.isOnlyInJournal() {
+		n.w.sum.OnlyInJournal++
+	}
 	n.w.check.remember(n)
 	n.off(n.disk.CrashClone(n.w.r, keep))
 	if cut {
 		n.boots++
 	}
+}
+
+// isOnlyInJournal reports whether a segment file lacks durable batches, which wait in the buffers.
+func (n *node) isOnlyInJournal() bool {
+	p := n.partition()
+	if p == nil || n.arming || n.broken { // a read would meet the failure of the disk
+		return false
+	}
+	list, err := engine.Look(n.disk, path.Join(n.dir.Path(), fmt.Sprint(p.Log().Topic(), "-", p.Log().Partition())), "")
+	if err != nil || len(list) == 0 || len(list[0].Bases) == 0 {
+		return false
+	}
+	next, _, err := segment.Extent(n.disk, list[0].Path, slices.Max(list[0].Bases))
+	return err == nil && next < p.Log().FlushedTo()
 }
 
 // finish runs the remaining background jobs of a broker.

@@ -55,6 +55,7 @@ func (s *Sum) add(r *Result) {
 	s.Unclean += r.Unclean
 	s.Cuts += r.Cuts
 	s.BuffersLost += r.BuffersLost
+	s.OnlyInJournal += r.OnlyInJournal
 	s.ModeChanges += r.ModeChanges
 	s.TxnsCommitted += r.TxnsCommitted
 	s.TxnsAborted += r.TxnsAborted

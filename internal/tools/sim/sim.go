@@ -79,7 +79,9 @@ type Result struct {
 	Cuts       int `json:"logs_cut"` // truncated logs without acknowledged records
 	// BuffersLost counts the crashes at which batches waited for their direct write.
 	BuffersLost int `json:"buffers_lost"`
-	ModeChanges int `json:"mode_changes"` // of millrace.durability
+	// OnlyInJournal counts the crashes at which a segment file lacked durable batches.
+	OnlyInJournal int `json:"only_in_journal"`
+	ModeChanges   int `json:"mode_changes"` // of millrace.durability
 	// Committed and aborted transactions, and those whose producer has died or was fenced.
 	TxnsCommitted int `json:"transactions_committed"`
 	TxnsAborted   int `json:"transactions_aborted"`

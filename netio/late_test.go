@@ -1,0 +1,51 @@
+package netio
+
+import (
+	"slices"
+	"testing"
+)
+
+// readySockets is a transport that reports whether other sockets are ready.
+type readySockets struct {
+	nowhere
+	ready bool
+}
+
+func (r *readySockets) hasEvents() bool { return r.ready }
+
+func TestAfterReadsComesOnceBehindTheReadySockets(t *testing.T) {
+	s, l, _, _ := twoLoops()
+	sockets, alarm := &readySockets{}, &sleeper{}
+	l.transport, l.waker = sockets, alarm
+	requests, pending := 0, false
+	var flushes []int // the number of requests at each flush
+	request := func(moreAreReady bool) {
+		sockets.ready = moreAreReady
+		l.beginEvent(nil)
+		if requests++; !pending {
+			pending = s.AfterReads(func() { flushes, pending = append(flushes, requests), false })
+		}
+		l.end()
+	}
+	expect := func(when string, wakes int, want ...int) {
+		t.Helper()
+		if !slices.Equal(flushes, want) || alarm.woken != wakes {
+			t.Fatalf("%s: flushes after %v requests, and %d wake-ups; want %v and %d", when, flushes, alarm.woken, want, wakes)
+		}
+	}
+	request(false)
+	expect("one socket", 0, 1)
+	for round := range 2 {
+		before := slices.Clone(flushes)
+		request(true)
+		request(true)
+		request(false)
+		expect("three sockets", round+1, before...)
+		sockets.ready = true // sockets that are always ready do not delay the flush again
+		l.pass()
+		expect("the requested pass", round+1, append(before, requests)...)
+	}
+	request(true)
+	l.stop()
+	expect("a stop before the requested pass", 3, 1, 4, 7, 8)
+}
