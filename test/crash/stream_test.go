@@ -50,7 +50,8 @@ func streamUnderFaults(t *testing.T, kinds []string, faults int) {
 		wait.For(t, "direct writes", func() bool { return writesDirectly(nodes[hit[0]]) })
 		p.more(1 + r.Int64N(200))
 		time.Sleep(time.Duration(r.IntN(2000)) * time.Microsecond) // any moment between two acknowledgements
-		if i%6 < 3 { // a kill, a torn power cut and a plain one
+		// This is true for a kill, a torn power cut and a plain one.
+		if i%6 < 3 {
 			p.awaitJournals(nodes[hit[0] : hit[0]+1])
 			freezeWhileOnlyInJournal(t, nodes[hit[0]])
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/logtest"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -43,15 +44,17 @@ func TestBatchesThatOnlyTheJournalHas(t *testing.T) {
 					t.Fatal("the segment files have all batches after each kill")
 				}
 				b.StartAndAwait()
-				sent = produceMedium(t, b, sent, 2)
-				awaitJournal(t, dir)
+				wait.For(t, "a write to the journal", func() bool {
+					sent = produceMedium(t, b, sent, 1)
+					return b.Scrape("/metrics")["millrace_journal_flushes_total"] > 0
+				})
 				sent = produceMedium(t, b, sent, 40)
 				if program == millrace {
 					commands(t, dir).Expect(0, "log verify", "a broker is using")
 					commands(t, dir).Expect(0, "log stat", "last two seconds")
 					commands(t, filepath.Join(dir, "t-0")).Expect(0, "log dump", "last two seconds")
 				}
-				sent = produceMedium(t, b, sent, 7)
+				sent = produceMedium(t, b, sent, 7+lives)
 				b.Kill()
 			}
 			commands(t, dir).Expect(0, "log verify")
