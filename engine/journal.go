@@ -125,7 +125,7 @@ func (j *journal) tick(now int64) {
 	}
 	j.writing.Lock()
 	defer j.writing.Unlock()
-	j.budget.Renew(j.d.o.Clock())
+	j.budget.Review(j.d.o.Clock(), j.d.appended.Load())
 	if f := j.current; f != nil && f.first != 0 && now-f.since >= journalIdle {
 		j.retire()
 	}

@@ -278,6 +278,12 @@ func TestTheJournalTakesLessWhileItsWritesAreDelayed(t *testing.T) {
 	for range 3 {
 		expect("with delays", 16<<10, true)
 	}
+	must(t, w.d.Tick(w.now))
+	for range 3 {
+		expect("with delays", 16<<10, false)
+	}
+	clock += 3 * delay // the disk takes as much as before
+	must(t, w.d.Tick(w.now))
 	expect("with delays", writepath.LeastBudget, false)
 	if got := w.d.JournalStats().Budget; got != writepath.LeastBudget {
 		t.Errorf("the budget is %d", got)

@@ -147,7 +147,7 @@ func (j *journal) take(l *Log, at, most int, alone bool) (need int, done bool) {
 			break
 		}
 	}
-	takes := first >= 0 && l.fitsBudgetLocked(bytes) && l.commits.Journal(alone)
+	takes := first >= 0 && l.fitsBudgetLocked(bytes) && l.commits.Journal(bytes, alone)
 	l.mu.Unlock()
 	if !takes {
 		return 0, false
@@ -252,7 +252,7 @@ func (j *journal) put(f *journalFile, b []byte, settled uint64) error {
 		}
 		return j.d.fail(fmt.Errorf("journal: %w", err))
 	}
-	j.budget.Wrote(began, j.d.o.Clock())
+	j.budget.Wrote(j.d.o.Clock() - began)
 	if f.first == 0 {
 		f.first, f.since = j.sequence, j.d.now.Load()
 	}

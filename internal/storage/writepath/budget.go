@@ -6,36 +6,44 @@ import "sync/atomic"
 const (
 	// FullBudget holds the five requests of 16 KiB that a Java producer has in flight. For more bytes
 	// a sync of the log's own file costs little more CPU time than their second copy.
-	FullBudget = 128 << 10
-	// LeastBudget applies while the disk is the limit. A sync of fewer bytes writes about as much in
-	// metadata and repeated blocks as the journal does, and in twice as many requests.
-	LeastBudget = 32 << 10
+	FullBudget = 96 << 10
+	// LeastBudget applies while the bandwidth of the disk is the limit. A sync of fewer bytes writes
+	// more in metadata and repeated blocks than the journal does.
+	LeastBudget = 12 << 10
 )
 
 // Times in ns.
 const (
-	budgetWindow = 500e6 // writes are judged together for this time
-	budgetHold   = 5e9   // time with LeastBudget before FullBudget is tried again
 	// usualDelay is what a write may take beyond the fastest one before it counts as delayed.
 	usualDelay = 500e3
+	// The least budget holds for shortestHold, and twice as long after each further trial. A trial
+	// that fails has delayed the producers, so the next one waits for longestHold.
+	shortestHold = 8e9
+	longestHold  = 128e9
 )
 
-// Budget limits the bytes that are written twice. It shrinks when the bandwidth of the disk is the
-// limit: then the writes of the journal are delayed for a third of the time. Delays count from the
-// fastest write, so a disk whose flushes are always slow keeps the full budget. There the journal
-// saves the most. The zero value is ready.
+// Budget limits the bytes that are written twice.
+//
+// The disk is the limit if the writes of the journal are delayed for a third of the time. Delays count
+// from the fastest write, so flushes that are always slow are no such sign. The budget then shrinks
+// on trial, for one interval between reviews. A disk that limits bytes now takes more appends, and the
+// budget stays small. A disk that limits requests takes fewer, and the full budget returns.
+//
+// The zero value is ready. Any goroutine may call Bytes, and one at a time the other methods.
 type Budget struct {
 	shrunk atomic.Bool
 
-	// The following fields belong to the caller of Wrote and Renew.
+	fastest  int64 // duration of the fastest write; 0: none yet
+	delayed  int64 // sum of the delays since the last review
+	reviewed int64 // time of the last review
+	appended int64 // argument of the last review
 
-	fastest   int64 // duration of the fastest write; 0: none yet
-	began     int64 // start of the window
-	delayed   int64 // sum of the delays in the window
+	fullRate  float64 // bytes per ns before the running trial; 0: there is none
+	hold      int64   // duration of the last hold; 0: the disk has kept up since
 	heldUntil int64
 }
 
-// Bytes returns the budget. Any goroutine may call it.
+// Bytes returns the budget.
 func (b *Budget) Bytes() int64 {
 	if b.shrunk.Load() {
 		return LeastBudget
@@ -43,26 +51,38 @@ func (b *Budget) Bytes() int64 {
 	return FullBudget
 }
 
-// Wrote notes a write of the journal by its times in ns.
-func (b *Budget) Wrote(began, ended int64) {
-	took := max(ended-began, 1)
-	if b.fastest == 0 || took < b.fastest {
+// Wrote notes the duration of a write of the journal in ns.
+func (b *Budget) Wrote(took int64) {
+	if took = max(took, 1); b.fastest == 0 || took < b.fastest {
 		b.fastest = took
 	}
-	if began-b.began >= budgetWindow {
-		b.began, b.delayed = began, 0
-	}
-	if b.delayed += max(took-b.fastest-usualDelay, 0); 3*b.delayed >= budgetWindow {
-		b.heldUntil = ended + budgetHold
-		b.shrunk.Store(true)
-	}
-	b.Renew(ended)
+	b.delayed += max(took-b.fastest-usualDelay, 0)
 }
 
-// Renew restores the full budget if no write was delayed for long enough. The owner calls it from
-// time to time, because with the least budget there may be no write at all.
-func (b *Budget) Renew(now int64) {
-	if b.shrunk.Load() && now >= b.heldUntil {
+// Review sets the budget. The owner calls it about once a second. now is in ns, and appended is the
+// number of bytes that all logs on the disk have got so far.
+func (b *Budget) Review(now, appended int64) {
+	elapsed := now - b.reviewed
+	if elapsed <= 0 {
+		return
+	}
+	rate, limited := float64(appended-b.appended)/float64(elapsed), 3*b.delayed >= elapsed
+	b.reviewed, b.appended, b.delayed = now, appended, 0
+	switch {
+	case b.fullRate > 0:
+		b.hold = min(max(2*b.hold, shortestHold), longestHold)
+		if rate < 0.9*b.fullRate {
+			b.hold = longestHold
+			b.shrunk.Store(false)
+		}
+		b.fullRate, b.heldUntil = 0, now+b.hold
+	case now < b.heldUntil:
+	case b.shrunk.Load():
 		b.shrunk.Store(false)
+	case limited && rate > 0:
+		b.fullRate = rate
+		b.shrunk.Store(true)
+	default:
+		b.hold = 0
 	}
 }

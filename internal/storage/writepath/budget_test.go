@@ -1,60 +1,64 @@
 package writepath
 
 import (
+	"strings"
 	"testing"
-	"time"
 )
 
-// disk gives a Budget the times of its writes.
-type disk struct {
-	Budget
-	now time.Duration
-}
+// second is what a disk does in one second: the duration of each write of the journal, and the bytes
+// that it takes.
+type second struct{ took, bytes int64 }
 
-// write repeats a write and a pause for the given time.
-func (d *disk) write(took, pause, all time.Duration) {
-	for end := d.now + all; d.now < end; d.now += took + pause {
-		d.Wrote(int64(d.now), int64(d.now+took))
+// budgets runs a disk for some seconds, and returns F for each with the full budget and l for the others.
+func budgets(seconds int, disk func(at int, full bool) second) string {
+	var b Budget
+	var out strings.Builder
+	b.Wrote(disk(-1, true).took)
+	appended := int64(0)
+	for at := range seconds {
+		full := b.Bytes() == FullBudget
+		out.WriteString(map[bool]string{true: "F", false: "l"}[full])
+		s := disk(at, full)
+		for range 1e9 / s.took {
+			b.Wrote(s.took)
+		}
+		appended += s.bytes
+		b.Review(int64(at+1)*1e9, appended)
 	}
+	return out.String()
 }
 
-func TestOnlyDelayedWritesShrinkTheBudget(t *testing.T) {
-	const us, ms = time.Microsecond, time.Millisecond
-	for _, c := range []struct {
-		name               string
-		first, took, pause time.Duration
-		want               int64
+func TestTheBudgetFollowsTheDisk(t *testing.T) {
+	idle, n := second{200e3, 1e6}, strings.Repeat
+	// limited is a disk that is the limit while busy says so, and then takes one of two rates.
+	limited := func(withFull, withLeast int64, busy func(at int) bool) func(int, bool) second {
+		return func(at int, full bool) second {
+			switch {
+			case at < 0 || !busy(at):
+				return idle
+			case full:
+				return second{3e6, withFull}
+			}
+			return second{3e6, withLeast}
+		}
+	}
+	always := func(int) bool { return true }
+	for name, c := range map[string]struct {
+		disk func(int, bool) second
+		want string
 	}{
-		{"a fast disk that is always busy", 200 * us, 600 * us, 0, FullBudget},
-		{"a disk that is always slow", 10 * ms, 10 * ms, 0, FullBudget},
-		{"a slow first write", 10 * ms, 200 * us, 0, FullBudget},
-		{"delays for a fifth of the time", 200 * us, 10 * ms, 40 * ms, FullBudget},
-		{"delays for half of the time", 200 * us, 10 * ms, 10 * ms, LeastBudget},
+		"fast":         {func(int, bool) second { return second{300e3, 100e6} }, n("F", 20)},
+		"always slow":  {func(int, bool) second { return second{8e6, 10e6} }, n("F", 20)},
+		"bytes":        {limited(60e6, 100e6, always), "F" + n("l", 9) + "F" + n("l", 17) + "F" + n("l", 33) + "F"},
+		"requests":     {limited(60e6, 30e6, always), "Fl" + n("F", 128) + "lF"},
+		"a paced load": {limited(70e6, 70e6, always), "F" + n("l", 9) + "F"},
+		"two bursts":   {limited(60e6, 100e6, func(at int) bool { return at < 4 || at >= 14 }), "F" + n("l", 9) + n("F", 5) + n("l", 9) + "F"},
 	} {
-		d := &disk{now: time.Hour}
-		d.write(c.first, 0, c.first)
-		if d.write(c.took, c.pause, 3*time.Second); d.Bytes() != c.want {
-			t.Errorf("%s: the budget is %d, want %d", c.name, d.Bytes(), c.want)
+		if got := budgets(len(c.want), c.disk); got != c.want {
+			t.Errorf("%s:\n got %s\nwant %s", name, got, c.want)
 		}
 	}
-}
-
-func TestTheBudgetReturnsAfterTheLastDelay(t *testing.T) {
-	for name, pass := range map[string]func(d *disk, all time.Duration){
-		"with fast writes": func(d *disk, all time.Duration) { d.write(time.Millisecond, 0, all) },
-		"without writes": func(d *disk, all time.Duration) {
-			d.now += all
-			d.Renew(int64(d.now))
-		},
-	} {
-		d := &disk{now: time.Hour}
-		d.write(time.Millisecond, 0, time.Second)
-		d.write(20*time.Millisecond, 0, 2*budgetHold)
-		if pass(d, budgetHold-2*budgetWindow); d.Bytes() != LeastBudget {
-			t.Errorf("%s: the budget returns too early", name)
-		}
-		if pass(d, 4*budgetWindow); d.Bytes() != FullBudget {
-			t.Errorf("%s: the budget does not return", name)
-		}
+	if got := budgets(700, limited(60e6, 100e6, always)); !strings.Contains(got, n("F"+n("l", 129), 3)) {
+		t.Errorf("the hold has no limit: %s", got)
 	}
 }

@@ -9,6 +9,10 @@ package writepath
 // Under such a load the next large commit would soon write their bytes again.
 const OwnAfterLarge = 4
 
+// largestAlone is the most bytes that the journal takes of a single log. For a batch of 64 KiB its
+// write costs as much CPU time as a sync of the log's own file.
+const largestAlone = 48 << 10
+
 // Commits is the history of the commits of one log.
 type Commits struct {
 	own int8 // small commits that still sync the files of the log
@@ -19,8 +23,11 @@ func (c *Commits) NoteLarge() { c.own = OwnAfterLarge }
 
 // Journal reports whether the journal takes new bytes that are within its budget. alone means that no
 // other log would share the write.
-func (c *Commits) Journal(alone bool) bool {
-	if alone && c.own > 0 {
+func (c *Commits) Journal(bytes int64, alone bool) bool {
+	switch {
+	case alone && bytes > largestAlone:
+		return false
+	case alone && c.own > 0:
 		c.own--
 		return false
 	}

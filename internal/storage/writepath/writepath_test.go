@@ -4,17 +4,24 @@ import "testing"
 
 func TestALogAloneSyncsItsFilesAfterALargeCommit(t *testing.T) {
 	var c Commits
-	if !c.Journal(true) {
+	if !c.Journal(100, true) {
 		t.Fatal("the journal refuses a log that had no large commit")
 	}
 	c.NoteLarge()
 	for i := range OwnAfterLarge {
-		if !c.Journal(false) || c.Journal(true) {
+		if !c.Journal(100, false) || c.Journal(100, true) {
 			t.Fatalf("small commit %d: the journal must take it only beside another log", i)
 		}
 	}
-	if !c.Journal(true) {
+	if !c.Journal(100, true) {
 		t.Error("the log does not return to the journal")
+	}
+}
+
+func TestTheJournalTakesLessOfALogAlone(t *testing.T) {
+	var c Commits
+	if !c.Journal(largestAlone, true) || c.Journal(largestAlone+1, true) || !c.Journal(FullBudget, false) {
+		t.Error("only a log beside others may have more than largestAlone")
 	}
 }
 
