@@ -274,6 +274,8 @@ func TestTheJournalTakesLessWhileItsWritesAreDelayed(t *testing.T) {
 	w.pump()
 	expect("at first", writepath.FullBudget-100, true)
 	expect("at first", writepath.FullBudget, false)
+	clock += time.Second
+	must(t, w.d.Tick(w.now))
 	delay = 100 * time.Millisecond
 	for range 3 {
 		expect("with delays", 16<<10, true)

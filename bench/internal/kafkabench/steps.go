@@ -33,7 +33,7 @@ func (s *session) steps() []step {
 	java := bench.Spec{Rate: 20_000, Partitions: 12}
 	single := bench.Spec{Rate: 5000, Producers: 4, Partitions: 4}
 	backlog := bench.Spec{Rate: 1000, BatchRecords: 250, Producers: 4, Partitions: 4, Consumers: 2, Backlog: 600e6, Duration: time.Second}
-	replicated := bench.Spec{Rate: 20_000, BatchRecords: 64, Producers: 3, Partitions: 3, ReplicationFactor: 3}
+	replicated := bench.Spec{Rate: 20_000, BatchRecords: 16, Producers: 3, Partitions: 3, ReplicationFactor: 3}
 	fullSpeed := func(records int) bench.Spec {
 		return bench.Spec{BatchRecords: records, Producers: 4, Partitions: 4, Consume: "after", Duration: time.Second}
 	}
