@@ -49,3 +49,37 @@ func TestAfterReadsComesOnceBehindTheReadySockets(t *testing.T) {
 	l.stop()
 	expect("a stop before the requested pass", 3, 1, 4, 7, 8)
 }
+
+// Requests arrive on three sockets while the loop is busy. The first one asks for a flush.
+func TestOneFlushFollowsTheRequestsOfAllReadySockets(t *testing.T) {
+	busy, release, flushes := make(chan struct{}), make(chan struct{}), make(chan int, 1)
+	requests := 0
+	s, _ := serve(t, funcs{frame: func(c *Conn, r *Reply) {
+		switch string(r.Frame) {
+		case "block":
+			close(busy)
+			<-release
+		case "request":
+			if requests++; requests == 1 && !c.loop.server.AfterReads(func() { flushes <- requests }) {
+				flushes <- 0
+			}
+		}
+		echo(c, r)
+	}}, func(o *Options) { o.Loops, o.Shared = 1, false })
+	var clients []*client
+	for range 4 {
+		c := dial(t, s)
+		c.send([]byte("hello"))
+		c.expect([]byte("hello"))
+		clients = append(clients, c)
+	}
+	clients[0].send([]byte("block"))
+	<-busy
+	for _, c := range clients[1:] {
+		c.send([]byte("request"))
+	}
+	close(release)
+	if got := <-flushes; got != 3 {
+		t.Errorf("the flush comes after %d of 3 requests", got)
+	}
+}
