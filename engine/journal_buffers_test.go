@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -209,20 +210,24 @@ func TestARefusedTruncationOfBuffersLeavesTheDirectoryOnline(t *testing.T) {
 func TestALogThatDoesNotFitTheRestOfAJournalFile(t *testing.T) {
 	for _, c := range []struct {
 		name      string
-		size      int
-		committed bool
-	}{{"the next file takes it", 40 << 10, true}, {"no file takes it", 70 << 10, false}} {
+		sizes     []int
+		committed []bool
+	}{
+		{"the next file takes it", []int{10, 40 << 10, 10}, []bool{true, true, true}},
+		{"it is the first log", []int{40 << 10, 10, 10}, []bool{true, true, true}},
+		{"no file takes it", []int{10, 70 << 10, 10}, []bool{true, false, true}},
+	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := journalWorld(t)
 			var logs []*Log
-			for _, topic := range []string{"before", "large", "behind"} {
+			for _, topic := range []string{"a", "b", "c"} {
 				logs = append(logs, w.d.Log(topic, testID, 0, Config{Durable: true}))
 			}
 			for _, size := range []int{30 << 10, 10} { // the second commit requests another file
 				w.mustAppend(logs[0], batch(1, size, w.now), 1)
 				w.commit(logs[0])
 			}
-			for i, size := range []int{10, c.size, 10} {
+			for i, size := range c.sizes {
 				w.mustAppend(logs[i], batch(1, size, w.now), 1)
 			}
 			w.d.journal.writing.Lock()
@@ -230,7 +235,7 @@ func TestALogThatDoesNotFitTheRestOfAJournalFile(t *testing.T) {
 			w.d.journal.writing.Unlock()
 			w.pump()
 			done := make([]bool, 3)
-			if err := w.d.Commit(logs, done); err != nil || !done[0] || done[1] != c.committed || !done[2] {
+			if err := w.d.Commit(logs, done); err != nil || !slices.Equal(done, c.committed) {
 				t.Fatalf("committed: %v, %v", done, err)
 			}
 			after := w.cut()
