@@ -3,8 +3,10 @@ package broker
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -72,4 +74,42 @@ func TestADamagedReplicaIsFetchedAgain(t *testing.T) {
 	if want := map[bool]int{false: 1, true: 2}[leader == 0]; kept(leader) != want {
 		t.Errorf("%d damaged folders kept of %d", kept(leader), want)
 	}
+}
+
+// A node with a damaged journal may lack acknowledged records, also of a topic with the durability
+// fsync. It must not lead while another replica is eligible, because that one would drop them.
+func TestANodeWithADamagedJournalDoesNotLead(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	c.start(0, 1, 2)
+	mustCreateCopies(t, c.nodes[1], copies("t", 1))
+	p, _ := c.administer("t")
+	sent := []int{0}
+	wait.For(t, "three writes to the journal", func() bool {
+		c.produce(p, sent, 1)
+		return c.nodes[0].disks.Metadata.JournalStats().Groups >= 3
+	})
+	c.sameCopies("t")
+	c.kill(2)
+	untilImage(t, c.nodes[0], "two in sync", func(im *meta.Image) bool { return len(im.TopicByName("t").Partitions[0].ISR) == 2 })
+	c.kill(1)
+	c.kill(0)
+
+	journal := filepath.Join(c.dirs[0], "millrace-journal-0000000000000001")
+	b, err := os.ReadFile(journal)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b[60] ^= 1 // in the first write
+	if err := os.WriteFile(journal, b, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	c.start(0, 2)
+	if x := c.nodes[0].image().TopicByName("t").Partitions[0]; slices.Contains(x.ISR, 1) || slices.Contains(x.ELR, 1) {
+		t.Fatalf("node 1 may lead without node 2: %+v", x)
+	}
+	c.start(1)
+	untilImage(t, c.nodes[0], "all in sync", inSyncEverywhere("t"))
+	c.sameCopies("t")
+	c.readBack("t", sent)
 }

@@ -38,6 +38,8 @@ type Dir struct {
 	boot   uint32 // identifies the run of the operating system
 	// tailLost means that unsynced records of the previous process may be lost.
 	tailLost bool
+	// journalDamaged means that durable records of the previous process may be lost, too.
+	journalDamaged bool
 	// sameMount means that the volume is known to have stayed mounted since the previous start.
 	sameMount bool
 	// oldRecoveryPoints is Kafka's checkpoint if tailLost is set. It replaces the slots that a power

@@ -186,6 +186,10 @@ func (d *Dir) Clean() bool { return d.how == stopFresh || d.how == stopClean || 
 // did not survive, and after a failed sync.
 func (d *Dir) TailLost() bool { return d.tailLost }
 
+// JournalWasDamaged reports whether this start has found a damaged journal. Then even logs with
+// Config.Durable may have lost flushed records.
+func (d *Dir) JournalWasDamaged() bool { return d.journalDamaged }
+
 // SyncTail makes the records durable that a crashed process has left in the page cache. It blocks,
 // and may wait for other files on the volume.
 func (d *Dir) SyncTail() error {

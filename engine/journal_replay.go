@@ -220,7 +220,7 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 		return err
 	}
 	if damaged {
-		d.tailLost = true
+		d.tailLost, d.journalDamaged = true, true
 		d.o.Log.Error("the journal is damaged: the last records that were acknowledged may be lost", "path", d.o.Path)
 	}
 	j.sequence = (last/runStep + 1) * runStep

@@ -28,8 +28,8 @@ type Registration struct {
 	// that are not in Broker.Directories may come back with it.
 	Missing bool `json:",omitempty"`
 
-	// Copied states that the directories are copies that were not made after a clean stop. The previous
-	// incarnation may have acknowledged more records since.
+	// Copied states that the directories are copies that were not made after a clean stop, or that a
+	// journal is damaged. The previous incarnation may have acknowledged records that they lack.
 	Copied bool `json:",omitempty"`
 
 	Level int16 `json:",omitempty"` // newest level that the broker knows; 0 in release 0.1.0
@@ -136,6 +136,7 @@ func checkDirectories(im *Image, b *Broker) error {
 //   - A replica in an older copy of the directory, or in a new directory, does not have them.
 //   - A replica in a copy from the previous incarnation may lack them. It stays eligible only if no
 //     other replica is, so that a cluster whose nodes were all copied after a crash has leaders.
+//     The same applies to the replicas of a broker with a damaged journal.
 //
 // If the directory of a replica is unknown, all directories of the broker must still be there.
 func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Record {

@@ -114,6 +114,7 @@ func (br *Broker) registration() (*meta.Registration, error) {
 	r := &meta.Registration{ClusterID: br.o.Metadata.ClusterID(), Broker: b, PreviousEpoch: br.start.previousEpoch, Level: meta.NewestLevel}
 	r.Intact, r.KnowsDefaults = !br.tailLost(), true
 	r.Copied = br.quorum.Restored() && slices.ContainsFunc(br.o.All, func(d *engine.Dir) bool { return !d.Clean() })
+	r.Copied = r.Copied || slices.ContainsFunc(br.o.All, (*engine.Dir).JournalWasDamaged)
 	r.Broker.Directories = br.o.Dirs.Working()
 	r.Missing = br.options.Missing || len(br.o.Dirs.Working()) < len(br.o.Dirs)
 	return r, nil
