@@ -320,7 +320,7 @@ func (a *acceptor) survive(l *listener, err error) {
 func (l *listener) rest() { time.Sleep(20 * time.Millisecond) }
 
 func (l *listener) takeReserve() {
-	fd, err := unix.Open("/dev/null", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open("/dev/null", unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		fd = -1
 	}

@@ -62,8 +62,10 @@ const (
 type transport interface {
 	pause(*Conn) error // stops calls of feed until resume
 	resume(*Conn) error
-	close(*Conn)     // calls Conn.detached at once
-	hasEvents() bool // whether a socket is ready to be read
+	close(*Conn) // calls Conn.detached at once
+	// runLateAfterEvents calls loop.runLate behind the events that are waiting. Without any it returns
+	// false and does nothing.
+	runLateAfterEvents() bool
 }
 
 // ID is unique during the life of the server.

@@ -15,11 +15,11 @@ import (
 // nowhere is a transport, a waker and a peer that does not exist: frames are fed by hand.
 type nowhere struct{}
 
-func (nowhere) wake()              {}
-func (nowhere) hasEvents() bool    { return false }
-func (nowhere) pause(*Conn) error  { return nil }
-func (nowhere) resume(*Conn) error { return nil }
-func (nowhere) close(c *Conn)      { c.detached(nil) }
+func (nowhere) wake()                    {}
+func (nowhere) runLateAfterEvents() bool { return false }
+func (nowhere) pause(*Conn) error        { return nil }
+func (nowhere) resume(*Conn) error       { return nil }
+func (nowhere) close(c *Conn)            { c.detached(nil) }
 
 // feedAll feeds a stream to a connection in pieces and returns the frames that come of it, and why
 // it was closed, if it was. Some frames hold the connection, some are kept: as their first byte

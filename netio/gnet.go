@@ -211,12 +211,19 @@ func (g *gnetLoop) wake() {
 // Run implements gnet.Runnable. It runs after wake.
 func (g *gnetLoop) Run(context.Context) error {
 	g.loop.pass()
-	if !g.input.Frequent() && !g.poked {
-		// A task cannot call await. A byte for the sentinel makes the loop call it next.
-		g.poked = true
-		_, _ = g.sentinel.Write(oneByte[:]) // after an error gnet waits by itself
+	if !g.input.Frequent() {
+		g.poke() // a task cannot call await; after an error gnet waits by itself
 	}
 	return nil
+}
+
+// poke causes an event of the sentinel, unless one is waiting. It returns false after an error.
+func (g *gnetLoop) poke() bool {
+	if !g.poked {
+		_, err := g.sentinel.Write(oneByte[:])
+		g.poked = err == nil
+	}
+	return g.poked
 }
 
 var oneByte [1]byte
@@ -241,12 +248,13 @@ func (g *gnetLoop) watch(fd int, events uint32) error {
 	return nil
 }
 
-// hasEvents implements transport, as do the next three. It calls poll, because epoll_wait would take
-// the event of gnet's tasks away.
-func (g *gnetLoop) hasEvents() bool {
+// runLateAfterEvents implements transport, as do the next three. It calls poll, because
+// epoll_wait would take the event of gnet's tasks away. epoll reports sockets in the order in which
+// they became ready, so the sentinel comes last.
+func (g *gnetLoop) runLateAfterEvents() bool {
 	fds, now := [1]unix.PollFd{{Fd: int32(g.epoll), Events: unix.POLLIN}}, unix.Timespec{}
 	n, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&fds)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)
-	return errno == 0 && n > 0
+	return errno == 0 && n > 0 && g.poke()
 }
 
 func (g *gnetLoop) pause(c *Conn) error { return g.watch(c.fd, 0) }
@@ -286,6 +294,7 @@ func (e *events) OnTraffic(conn gnet.Conn) gnet.Action {
 	case sentinel:
 		g := c.loop.transport.(*gnetLoop)
 		g.poked = false
+		g.loop.runLate()
 		g.await()
 	}
 	return gnet.None

@@ -9,14 +9,20 @@ import (
 type readySockets struct {
 	nowhere
 	ready bool
+	asked int
 }
 
-func (r *readySockets) hasEvents() bool { return r.ready }
+func (r *readySockets) runLateAfterEvents() bool {
+	if r.ready {
+		r.asked++
+	}
+	return r.ready
+}
 
 func TestAfterReadsComesOnceBehindTheReadySockets(t *testing.T) {
 	s, l, _, _ := twoLoops()
-	sockets, alarm := &readySockets{}, &sleeper{}
-	l.transport, l.waker = sockets, alarm
+	sockets := &readySockets{}
+	l.transport = sockets
 	requests, pending := 0, false
 	var flushes []int // the number of requests at each flush
 	request := func(moreAreReady bool) {
@@ -29,8 +35,8 @@ func TestAfterReadsComesOnceBehindTheReadySockets(t *testing.T) {
 	}
 	expect := func(when string, wakes int, want ...int) {
 		t.Helper()
-		if !slices.Equal(flushes, want) || alarm.woken != wakes {
-			t.Fatalf("%s: flushes after %v requests, and %d wake-ups; want %v and %d", when, flushes, alarm.woken, want, wakes)
+		if !slices.Equal(flushes, want) || sockets.asked != wakes {
+			t.Fatalf("%s: flushes after %v requests, and %d wake-ups; want %v and %d", when, flushes, sockets.asked, want, wakes)
 		}
 	}
 	request(false)
@@ -42,12 +48,12 @@ func TestAfterReadsComesOnceBehindTheReadySockets(t *testing.T) {
 		request(false)
 		expect("three sockets", round+1, before...)
 		sockets.ready = true // sockets that are always ready do not delay the flush again
-		l.pass()
-		expect("the requested pass", round+1, append(before, requests)...)
+		l.runLate()
+		expect("the requested call", round+1, append(before, requests)...)
 	}
 	request(true)
 	l.stop()
-	expect("a stop before the requested pass", 3, 1, 4, 7, 8)
+	expect("a stop before the requested call", 3, 1, 4, 7, 8)
 }
 
 // Requests arrive on three sockets while the loop is busy. The first one asks for a flush.

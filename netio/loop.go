@@ -36,6 +36,10 @@ type loop struct {
 
 	working atomic.Bool // a pass is running on the loop's own goroutine
 	depth   int         // nesting of calls from the transport; owned by the loop's own goroutine
+	// late has the funcs of AfterReads, and lateAsked means that the transport will run them. The
+	// loop's own goroutine owns both.
+	late      []func()
+	lateAsked bool
 
 	turn       sync.Mutex // turn is held during a pass. The fields below belong to its holder.
 	away       bool       // the holder is a visitor and not the loop's own goroutine
@@ -43,10 +47,8 @@ type loop struct {
 	armed      map[uint64]*Conn // connections registered with poll, by ID
 	visits     []*loop          // loops to visit at the end of the pass
 	spare      []item
-	late       []func() // see AfterReads
-	lateAsked  bool     // a pass that runs late has been requested
-	dirty      []*Conn  // connections with finished responses to send
-	ready      []*Conn  // connections that can continue with bytes that have arrived
+	dirty      []*Conn // connections with finished responses to send
+	ready      []*Conn // connections that can continue with bytes that have arrived
 	closing    []*Conn
 	event      bool  // an event of a connection began the pass
 	current    *Conn // the connection of that event
@@ -131,16 +133,8 @@ func (s *Server) Soon(f func()) bool { return s.handOver(item{f: f}) }
 // all requests that have arrived together.
 func (s *Server) AfterReads(f func()) bool { return s.handOver(item{f: f, late: true}) }
 
-// runLate runs the funcs of AfterReads at the end of a pass, unless more events are waiting. Then it
-// requests another pass, which the transport runs behind these events.
+// runLate runs the funcs of AfterReads. Only the loop's own goroutine calls it.
 func (l *loop) runLate() {
-	if l.event && !l.lateAsked && l.transport.hasEvents() {
-		l.lateAsked = true
-		l.waker.wake()
-	}
-	if l.event && l.lateAsked {
-		return
-	}
 	for _, f := range l.late {
 		f()
 	}
@@ -237,8 +231,10 @@ func (l *loop) end() {
 		return
 	}
 	l.work()
-	if len(l.late) > 0 {
-		l.runLate()
+	if len(l.late) > 0 && !l.lateAsked {
+		if l.lateAsked = l.transport.runLateAfterEvents(); !l.lateAsked {
+			l.runLate()
+		}
 	}
 	l.closePass()
 	l.depth--

@@ -107,7 +107,7 @@ func (g *sharedLoop) run() {
 	}
 }
 
-func (g *sharedLoop) hasEvents() bool { return false }
+func (g *sharedLoop) runLateAfterEvents() bool { return false }
 
 func (g *sharedLoop) pause(*Conn) error { return nil } // read looks at Conn.paused
 
