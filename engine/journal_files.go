@@ -154,11 +154,15 @@ func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile
 		return nil, errNoBudget
 	}
 	name := j.d.path(journalName(number))
+	var markers []string
 	defer func() {
-		if err != nil {
-			_ = j.d.fs.Remove(name) // the first error is returned
-			j.d.budget.Release(size)
+		if err == nil {
+			return
 		}
+		if j.d.removeMarkers(markers...) == nil {
+			_ = j.d.fs.Remove(name) // the first error is returned
+		}
+		j.d.budget.Release(size)
 	}()
 	direct, step := vfs.Direct, 64<<10
 	f, err := j.d.fs.OpenFile(name, os.O_RDWR|os.O_CREATE|direct, 0o644)
@@ -174,6 +178,10 @@ func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile
 		return nil, err
 	}
 	if err := j.d.fs.SyncDir(j.d.o.Path); err != nil {
+		return nil, err
+	}
+	markers = append(markers, markerName(number))
+	if err := j.d.createMarker(number); err != nil {
 		return nil, err
 	}
 	if f, err = j.d.fs.OpenFile(name, os.O_RDWR|direct|vfs.Dsync, 0o644); err != nil {

@@ -23,11 +23,11 @@ import (
 // is changed. Without a journal it returns fsys.
 func WithJournal(fsys vfs.FS, path string) (vfs.FS, error) {
 	d := &Dir{fs: vfs.OrOS(fsys), o: DirOptions{Path: path}}
-	names, err := d.journalNames()
-	if len(names) == 0 || err != nil {
+	ls, err := d.findJournal()
+	if len(ls.files) == 0 || err != nil {
 		return fsys, err
 	}
-	r, _, _, _, err := d.readJournal(names)
+	r, _, _, _, err := d.readJournal(ls.files)
 	if err != nil {
 		return nil, err
 	}
@@ -59,42 +59,40 @@ func WithJournal(fsys vfs.FS, path string) (vfs.FS, error) {
 // the files of the partitions yet.
 func HasJournal(fsys vfs.FS, path string) bool {
 	d := &Dir{fs: vfs.OrOS(fsys), o: DirOptions{Path: path}}
-	names, err := d.journalNames()
-	return len(names) > 0 && err == nil
+	ls, err := d.findJournal()
+	return len(ls.files) > 0 && err == nil
 }
 
 // JournalDamaged reports whether the next start will find the journal of a log directory damaged.
 // Acknowledged records may then be lost. An incomplete last write is not damage.
 func JournalDamaged(fsys vfs.FS, path string) (bool, error) {
 	d := &Dir{fs: vfs.OrOS(fsys), o: DirOptions{Path: path}}
-	names, err := d.journalNames()
-	if len(names) == 0 || err != nil {
+	ls, err := d.findJournal()
+	if err != nil {
 		return false, err
 	}
-	_, _, _, damaged, err := d.readJournal(names)
-	return damaged, err
+	_, _, _, damaged, err := d.readJournal(ls.files)
+	return damaged || len(ls.missing) > 0, err
 }
 
-// journalNames lists the files of the journal. As for a start, they count in both versions of
+// findJournal lists the files of the journal. As for a start, they count in both versions of
 // meta.properties.
-func (d *Dir) journalNames() (names []string, err error) {
+func (d *Dir) findJournal() (ls journalListing, err error) {
 	b, err := readFile(d.fs, d.path(metaName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+		return ls, nil
 	}
 	if err != nil {
-		return nil, err
+		return ls, err
 	}
 	if d.meta, err = parseMetaProperties(b); err != nil {
-		return nil, nil // for example a directory of Kafka with another version
+		return ls, nil // for example a directory of Kafka with another version
 	}
 	entries, err := d.fs.ReadDir(d.o.Path)
-	for _, e := range entries {
-		if _, ok := parseJournalName(e.Name()); ok {
-			names = append(names, e.Name())
-		}
+	if err != nil {
+		return ls, err
 	}
-	return names, err
+	return d.listJournal(entries)
 }
 
 // journaled is a file system with the batches of a journal in the segments.

@@ -27,9 +27,10 @@ import (
 
 // replay is the part of the journal that a crash has left.
 type replay struct {
-	files []string         // names, in the order of their writes
-	logs  map[string]*redo // by directory name; a Log takes its value when it is created. Guarded by Dir.mu
-	left  int              // number of logs that were not recovered yet; guarded by journal.writing
+	files   []string // names, in the order of their writes
+	markers []string
+	logs    map[string]*redo // by directory name; a Log takes its value when it is created. Guarded by Dir.mu
+	left    int              // number of logs that were not recovered yet; guarded by journal.writing
 }
 
 // redo holds the places of the batches of one log.
@@ -199,26 +200,29 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 	j := &d.journal
 	j.d, j.sequence = d, 1
 	j.marked = d.meta.version == versionJournal
-	var names []string
-	for _, e := range entries {
-		if number, ok := parseJournalName(e.Name()); ok {
-			names = append(names, e.Name())
-			j.number = max(j.number, number)
-		}
+	ls, err := d.listJournal(entries)
+	if err != nil {
+		return err
 	}
+	j.number = ls.number
 	if j.marked {
 		// A killed process may have removed files a moment ago (see removeOld).
 		if err := d.fs.SyncDir(d.o.Path); err != nil {
 			return err
 		}
 	}
-	if len(names) == 0 {
-		return nil
+	if len(ls.missing) > 0 {
+		d.tailLost, d.journalDamaged = true, true
+		d.o.Log.Error("files of the journal are missing or empty: the last records that were acknowledged may be lost", "path", d.o.Path, "files", ls.missing)
 	}
-	r, last, settled, damaged, err := d.readJournal(names)
+	if len(ls.files) == 0 {
+		return d.removeMarkers(ls.markers...)
+	}
+	r, last, settled, damaged, err := d.readJournal(ls.files)
 	if err != nil {
 		return err
 	}
+	r.markers = ls.markers
 	if damaged {
 		d.tailLost, d.journalDamaged = true, true
 		d.o.Log.Error("the journal is damaged: the last records that were acknowledged may be lost", "path", d.o.Path)
@@ -339,6 +343,9 @@ func (l *Log) redone() error {
 // after a power cut, logs that were cut since would take old batches from them. The caller holds
 // writing, unless the directory is still being opened.
 func (j *journal) removeOld() error {
+	if err := j.d.removeMarkers(j.old.markers...); err != nil {
+		return j.d.fail(err)
+	}
 	for _, name := range j.old.files {
 		if err := j.d.fs.Remove(j.d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -347,7 +354,7 @@ func (j *journal) removeOld() error {
 	if err := j.d.fs.SyncDir(j.d.o.Path); err != nil {
 		return j.d.fail(err)
 	}
-	j.old.files = nil
+	j.old.files, j.old.markers = nil, nil
 	j.noteSettled()
 	return nil
 }
@@ -465,15 +472,20 @@ func (j *journal) removeFiles() error {
 	if err != nil {
 		return err
 	}
+	ls, err := j.d.listJournal(entries)
+	if err == nil {
+		err = j.d.removeMarkers(ls.markers...)
+	}
+	if err != nil {
+		return err
+	}
 	var runs []journalRun
-	for _, e := range entries {
-		if _, ok := parseJournalName(e.Name()); ok {
-			first, err := firstSequence(j.d.fs, j.d.path(e.Name()))
-			if err != nil {
-				return err
-			}
-			runs = append(runs, journalRun{name: e.Name(), first: first})
+	for _, name := range ls.files {
+		first, err := firstSequence(j.d.fs, j.d.path(name))
+		if err != nil {
+			return err
 		}
+		runs = append(runs, journalRun{name: name, first: first})
 	}
 	slices.SortStableFunc(runs, func(a, b journalRun) int { return cmp.Compare(a.first, b.first) })
 	for _, x := range runs {

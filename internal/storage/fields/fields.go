@@ -94,7 +94,7 @@ func KindOf(path string) Kind {
 	switch {
 	case strings.HasPrefix(name, "millrace-secure-"):
 		return Secret
-	case strings.HasPrefix(name, "millrace-reserve-"):
+	case strings.HasPrefix(name, "millrace-reserve-"), strings.HasPrefix(name, "millrace-needed-"):
 		return Space
 	case strings.HasSuffix(name, "-offset-checkpoint"):
 		return Text

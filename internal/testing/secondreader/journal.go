@@ -39,7 +39,10 @@ func (c chain) first() uint64      { return c.writes[0].sequence }
 func (c chain) last() journalWrite { return c.writes[len(c.writes)-1] }
 
 // readJournal is step 2 of the recovery.
-func (d *Directory) readJournal(directory ID) {
+func (d *Directory) readJournal(directory ID, version2 bool) {
+	for _, marker := range d.names(".", `^millrace-needed-[0-9a-fA-F]{16}$`) {
+		d.JournalDamaged = d.JournalDamaged || version2 && len(d.read(strings.Replace(marker, "needed", "journal", 1))) == 0
+	}
 	var chains []chain
 	var rests [][]byte
 	var settled, newest uint64

@@ -63,7 +63,7 @@ func compiled(pattern string) *regexp.Regexp {
 // Open reads the files that all logs of a directory share. bootID is that of the recovering system.
 func Open(files fs.FS, bootID string) (*Directory, error) {
 	d := &Directory{files: files, bootTag: bootTag(bootID)}
-	id, err := directoryID(d.read("meta.properties"))
+	id, version, err := directoryID(d.read("meta.properties"))
 	if err != nil {
 		return nil, fmt.Errorf("meta.properties: %w", err)
 	}
@@ -84,7 +84,7 @@ func Open(files fs.FS, bootID string) (*Directory, error) {
 	if d.slotsCount() {
 		d.slots = tableSlots(table)
 	}
-	d.readJournal(id)
+	d.readJournal(id, version == "2")
 	d.TailLost = d.stop == stopUnknown || header.lost || d.JournalDamaged ||
 		d.stop == stopCrash && !d.isPresentBoot(bootTag(header.bootID))
 	return d, nil
@@ -112,22 +112,22 @@ func (d *Directory) names(dirName, pattern string) (names []string) {
 }
 
 // directoryID returns directory.id of meta.properties.
-func directoryID(content []byte) (ID, error) {
+func directoryID(content []byte) (id ID, version string, err error) {
 	values := map[string]string{}
 	for line := range strings.Lines(string(content)) {
 		key, value, _ := strings.Cut(line, "=")
 		values[strings.TrimSpace(key)] = strings.ReplaceAll(strings.TrimSpace(value), `\`, "")
 	}
 	if v := values["version"]; v != "1" && v != "2" {
-		return ID{}, fmt.Errorf("unknown version %q", v)
+		return id, "", fmt.Errorf("unknown version %q", v)
 	}
 	if values["node.id"] == "" || values["cluster.id"] == "" {
-		return ID{}, errors.New("node.id or cluster.id is missing")
+		return id, "", errors.New("node.id or cluster.id is missing")
 	}
 	if text, found := values["directory.id"]; found {
-		return parseID(text)
+		id, err = parseID(text)
 	}
-	return ID{}, nil
+	return id, values["version"], err
 }
 
 func parseID(text string) (ID, error) {

@@ -1,0 +1,49 @@
+package engine
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestAStartNoticesAMissingJournalFile(t *testing.T) {
+	remove := func(x *buffered) { must(t, x.fs.Remove(x.d.path(journalName(1)))) }
+	for name, c := range map[string]struct {
+		change  func(x *buffered)
+		damaged bool
+	}{
+		"intact":  {func(*buffered) {}, false},
+		"removed": {remove, true},
+		"emptied": {func(x *buffered) {
+			f, err := x.fs.OpenFile(x.d.path(journalName(1)), os.O_RDWR|os.O_TRUNC, 0)
+			must(t, err)
+			must(t, f.Close())
+		}, true},
+		"an earlier release has stopped cleanly since": {func(x *buffered) {
+			remove(x)
+			must(t, x.d.writeVersion(versionKafka))
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newCommitted(t)
+			must(t, x.d.Close(false))
+			x.pump()
+			c.change(x)
+			if damaged, err := JournalDamaged(x.fs, x.path); err != nil || damaged != c.damaged {
+				t.Errorf("the tools find damage: %v, %v", damaged, err)
+			}
+			x.open()
+			if x.d.JournalWasDamaged() != c.damaged {
+				t.Errorf("the start finds damage: %v", !c.damaged)
+			}
+			x.close()
+			entries, err := x.fs.ReadDir(x.path)
+			must(t, err)
+			for _, e := range entries {
+				if strings.HasPrefix(e.Name(), markerPrefix) {
+					t.Errorf("a clean stop leaves %s", e.Name())
+				}
+			}
+		})
+	}
+}
