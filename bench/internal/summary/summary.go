@@ -128,14 +128,10 @@ func (s *Summary) files(root string) (map[string]string, error) {
 	return files, nil
 }
 
-// Write writes the summary and all files that are made from it below to. It removes everything else
-// from the directory of the summary. The README is read from root.
+// Write writes the summary and all files that are made from it below to. The README is read from root.
 func (s *Summary) Write(root, to string) error {
 	files, err := s.files(root)
 	if err != nil {
-		return err
-	}
-	if err := os.RemoveAll(filepath.Join(to, filepath.Dir(Path))); err != nil {
 		return err
 	}
 	for path, content := range files {

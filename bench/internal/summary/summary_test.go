@@ -14,9 +14,6 @@ import (
 const repository = "../../.."
 
 func TestTablesAreThoseOfTheSummary(t *testing.T) {
-	if old, _ := os.ReadFile(filepath.Join(repository, Path)); strings.Contains(string(old), "summary/v1") {
-		t.Skip("the summary has other tables than page.txt: make bench-kafka replaces it")
-	}
 	s, err := Read(repository)
 	if errors.Is(err, fs.ErrNotExist) {
 		t.Skip("there is no summary: make bench-kafka writes it")
@@ -70,6 +67,17 @@ func TestAnEditedFigureIsFound(t *testing.T) {
 		if stale, _ := Stale(root); !slices.Contains(stale, name) {
 			t.Errorf("a changed figure in %s is not found: %v", name, stale)
 		}
+	}
+}
+
+func TestThePageLeavesOtherResultsAlone(t *testing.T) {
+	root := t.TempDir()
+	other := filepath.Join(root, filepath.Dir(Path), "soak.json")
+	if err := errors.Join(os.MkdirAll(filepath.Dir(other), 0o755), os.WriteFile(other, nil, 0o644), invented().Write(repository, root)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(other); err != nil {
+		t.Error(err)
 	}
 }
 
