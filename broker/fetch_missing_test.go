@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -108,4 +109,31 @@ func TestASessionTellsADeletedTopicFromOneThatWasCreatedAgain(t *testing.T) {
 	want(wire.UnknownTopicOrPartition, wire.UnknownTopicOrPartition, wire.UnknownTopicID)
 	createTopic(t, n, "t", 1)
 	want(wire.InconsistentTopicID, wire.UnknownTopicOrPartition, wire.UnknownTopicID)
+}
+
+// A partition skips the look-up and the check of rights only behind a readable one of its own topic.
+func TestAFetchReusesOnlyTheLookUpOfTheSameReadableTopic(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	id := createTopic(t, n, "t", 2)
+	topic := n.broker.table.Topic("t")
+	first, err := partitionOf(topic, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		earlier fetchPart
+		key     fetchsession.Key
+		reuses  bool
+	}{
+		"the same name": {fetchPart{key: fetchsession.Key{Name: "t"}, topic: topic, p: first}, fetchsession.Key{Name: "t", Index: 1}, true},
+		"another name":  {fetchPart{key: fetchsession.Key{Name: "t"}, topic: topic, p: first}, fetchsession.Key{Name: "secret", Index: 1}, false},
+		"another id":    {fetchPart{key: fetchsession.Key{ID: wire.UUID(id)}, topic: topic, p: first}, fetchsession.Key{ID: wire.UUID{1}, Index: 1}, false},
+		"a refused one": {fetchPart{key: fetchsession.Key{Name: "t"}, topic: topic}, fetchsession.Key{Name: "t", Index: 1}, false},
+	} {
+		part := fetchPart{key: c.key}
+		if reuses := part.findAs(&c.earlier); reuses != c.reuses || (part.p != nil) != c.reuses || part.p == first {
+			t.Errorf("%s: reuses the look-up: %v, partition %p", name, reuses, part.p)
+		}
+	}
 }

@@ -22,8 +22,8 @@ type journalFile struct {
 	head  []byte // the first block of the file
 }
 
-// room returns the number of bytes that a write may have, or 0 if no file has room. It leaves a
-// file that is in use if that has less than need.
+// room returns the number of bytes that a write may have, or 0 if no file has room. It continues
+// in the next file if the current one is partly used and has fewer than need bytes left.
 func (j *journal) room(need int) int {
 	for {
 		f := j.current

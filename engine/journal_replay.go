@@ -27,8 +27,8 @@ import (
 
 // replay is the part of the journal that a crash has left.
 type replay struct {
-	files   []string // names, in the order of their writes
-	markers []string
+	files   []string         // names, in the order of their writes
+	markers []string         // names of the markers that the start has found
 	logs    map[string]*redo // by directory name; a Log takes its value when it is created. Guarded by Dir.mu
 	left    int              // number of logs that were not recovered yet; guarded by journal.writing
 }

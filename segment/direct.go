@@ -109,9 +109,9 @@ func (s *Segment) writeOutLater() {
 	s.o.Rest(func() { _ = s.WriteOut() }) // the next append returns the error, or ends the direct path
 }
 
-// tickDirect writes the batches that were there at the last tick. It ends the direct path of a segment
-// that gets no more appends. Few segments may write directly at the same time, and a consumer keeps a
-// quiet log open.
+// tickDirect requests the writing of the batches below lastSize, the size at the previous tick. It
+// ends the direct path of a segment that gets no more appends. Few segments may write directly at the
+// same time, and a consumer keeps a quiet log open.
 func (s *Segment) tickDirect(f *files, lastSize int64, paused bool) {
 	if f.path.Load() != pathDirect && f.path.Load() != pathStopping {
 		return
