@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 )
@@ -44,7 +45,7 @@ func addresses(t *testing.T, count int) (list []string) {
 	t.Helper()
 	subnet := fmt.Sprintf("127.%d.%d", 1+os.Getpid()%250, clusters.Add(1)%250)
 	for i := range count {
-		l, err := net.Listen("tcp", fmt.Sprintf("%s.%d:0", subnet, 2+i))
+		l, err := tcpport.Listen(fmt.Sprintf("%s.%d:0", subnet, 2+i))
 		if err != nil {
 			t.Fatal(err)
 		}

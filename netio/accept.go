@@ -1,7 +1,6 @@
 package netio
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -14,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/base/tcpport"
 )
 
 // acceptor accepts connections with one goroutine for each listener.
@@ -37,7 +38,7 @@ type acceptor struct {
 
 type listener struct {
 	name    string
-	tcp     *net.TCPListener
+	tcp     *tcpport.Listener
 	addr    netip.AddrPort
 	reserve int // -1 when it is lost
 	open    atomic.Int64
@@ -81,13 +82,11 @@ func (a *acceptor) bind(s *Server) error {
 				return err
 			},
 		}
-		config.SetMultipathTCP(false)
-		ln, err := config.Listen(context.Background(), "tcp", net.JoinHostPort(o.Host, strconv.Itoa(o.Port)))
+		tcp, err := tcpport.ListenWith(config, net.JoinHostPort(o.Host, strconv.Itoa(o.Port)))
 		if err != nil {
 			a.close()
 			return fmt.Errorf("listener %q: %w", o.Name, err)
 		}
-		tcp := ln.(*net.TCPListener)
 		l := &listener{name: o.Name, tcp: tcp, addr: addrPort(tcp.Addr()), reserve: -1}
 		l.takeReserve()
 		a.listeners = append(a.listeners, l)

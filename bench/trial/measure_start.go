@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
@@ -81,12 +82,12 @@ const startTopic = "millrace-bench-start"
 // freePorts returns a free port. The next port is also free, because some brokers need two.
 func freePorts() (int, error) {
 	for range 100 {
-		first, err := net.Listen("tcp", "127.0.0.1:0")
+		first, err := tcpport.Listen("127.0.0.1:0")
 		if err != nil {
 			return 0, err
 		}
 		port := first.Addr().(*net.TCPAddr).Port
-		next, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port+1)))
+		next, err := tcpport.Listen(net.JoinHostPort("127.0.0.1", strconv.Itoa(port+1)))
 		first.Close()
 		if err == nil {
 			next.Close()

@@ -9,7 +9,6 @@
 package admin
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -23,6 +22,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/web"
 )
 
@@ -74,10 +74,7 @@ type Server struct {
 // Listen opens the port and serves. Until Show is called, /readyz reports that the broker is
 // starting.
 func Listen(o Options) (*Server, error) {
-	var config net.ListenConfig
-	// Without this the kernel is asked for multipath TCP, which costs time at the start.
-	config.SetMultipathTCP(false)
-	l, err := config.Listen(context.Background(), "tcp", net.JoinHostPort(o.Host, strconv.Itoa(o.Port)))
+	l, err := tcpport.Listen(net.JoinHostPort(o.Host, strconv.Itoa(o.Port)))
 	if err != nil {
 		return nil, fmt.Errorf("admin listener: %w", err)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
@@ -45,7 +46,7 @@ func startTrio(t *testing.T, settings ...string) *trio {
 	// No connection uses these addresses as its source, so none takes the port of a node that is
 	// down.
 	for i := range 6 {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:0", 2+i%3))
+		l, err := tcpport.Listen(fmt.Sprintf("127.0.0.%d:0", 2+i%3))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,10 +3,11 @@ package admin
 import (
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/base/tcpport"
 )
 
 // echoConsole tells what it has received.
@@ -21,7 +22,7 @@ func (echoConsole) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func TestConsoleGetsBodiesAndKnowsOfTLS(t *testing.T) {
 	node, trust := startSecure(t)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := tcpport.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

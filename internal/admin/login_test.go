@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/testing/certtest"
 	"github.com/millrace/millrace/internal/testing/testfile"
@@ -48,7 +49,7 @@ func startSecure(t *testing.T) (*broker.Node, *tls.Config) {
 func TestOtherMachinesNeedTLSAndALogin(t *testing.T) {
 	node, trust := startSecure(t)
 	open := func(wrap func(net.Listener) net.Listener) string {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := tcpport.Listen("127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -65,7 +66,7 @@ func TestARestartedVoterWaitsUntilTheOthersReachIt(t *testing.T) {
 	c.await("the node is down", map[string]float64{`millrace_broker_fenced{id="3"}`: 2})
 	var free [2]net.Listener
 	for i := range free {
-		l, err := net.Listen("tcp", "127.0.0.5:0")
+		l, err := tcpport.Listen("127.0.0.5:0")
 		if err != nil {
 			t.Fatal(err)
 		}

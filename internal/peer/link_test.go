@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -24,7 +25,7 @@ type other struct {
 
 func newOther(t *testing.T, address string) *other {
 	t.Helper()
-	l, err := net.Listen("tcp", address)
+	l, err := tcpport.Listen(address)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/certtest"
 	"github.com/millrace/millrace/internal/testing/testfile"
@@ -33,7 +34,7 @@ type recorder struct {
 // newRecorder starts a recorder. It ends with the test.
 func newRecorder(t *testing.T, target string) *recorder {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := tcpport.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"net"
 	"net/netip"
 	"os"
 	"os/signal"
@@ -25,6 +24,7 @@ import (
 	"github.com/millrace/millrace/internal/base/cgroup"
 	"github.com/millrace/millrace/internal/base/loglevel"
 	"github.com/millrace/millrace/internal/base/sleep"
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/launch"
 	"github.com/millrace/millrace/internal/config"
@@ -252,7 +252,7 @@ func checkPorts(cfg *config.Config) error {
 		if l.Port == 0 {
 			continue
 		}
-		probe, err := net.Listen("tcp", l.Address())
+		probe, err := tcpport.Listen(l.Address())
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -88,7 +89,7 @@ func (x *replicas) start(id int32) {
 	if b.dir, err = engine.OpenDir(engine.DirOptions{Path: x.t.TempDir(), Go: b.jobs.Go, NodeID: id}); err != nil {
 		x.t.Fatal(err)
 	}
-	if b.listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+	if b.listener, err = tcpport.Listen("127.0.0.1:0"); err != nil {
 		x.t.Fatal(err)
 	}
 	follow := func(r *replica.Receiver) { b.replication.follow(r) }
@@ -386,7 +387,7 @@ func BenchmarkReplicatedAppend(b *testing.B) {
 // A follower may close its connection before the leader has turned it into a stream. The kernel
 // does not know its address any more then.
 func TestFollowerGoneAtOnce(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := tcpport.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -144,6 +144,7 @@ var packages = []rule{
 	{0, "internal/base/deadline", ""},
 	{0, "internal/base/diskspace", ""},
 	{0, "internal/base/sleep", ""},
+	{0, "internal/base/tcpport", ""},
 	{0, "internal/base/stack", ""},
 	{0, "internal/base/budget", ""},
 	{0, "internal/base/list", ""},

@@ -2,10 +2,11 @@ package brokerproc
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"strings"
 	"sync/atomic"
+
+	"github.com/millrace/millrace/internal/base/tcpport"
 )
 
 // Cluster has the addresses of the nodes of a cluster. The node with the id i+1 has index i.
@@ -82,7 +83,7 @@ func Options(settings ...string) (flags []string) {
 // FreeAddresses returns a free address on each of the hosts. The addresses differ.
 func FreeAddresses(hosts ...string) (addresses []string, err error) {
 	for _, host := range hosts {
-		l, err := net.Listen("tcp", host+":0")
+		l, err := tcpport.Listen(host + ":0")
 		if err != nil {
 			return nil, err
 		}

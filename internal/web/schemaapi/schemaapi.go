@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/schemas"
@@ -70,9 +71,7 @@ func Listen(o Options) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", config.SchemasListener, err)
 	}
-	var lc net.ListenConfig
-	lc.SetMultipathTCP(false) // asking the kernel for it costs time at the start
-	l, err := lc.Listen(context.Background(), "tcp", at.Address())
+	l, err := tcpport.Listen(at.Address())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrListen, err)
 	}
