@@ -33,6 +33,9 @@ func metaSeeds() []meta.Record {
 		meta.NodeRecord{Node: meta.Node{ID: 1, Raft: 2, Directory: id, Host: "h", Port: 9093, Votes: true}},
 		meta.NodeRecord{Node: meta.Node{ID: 2, Raft: 1 << 40, Directory: id}},
 		meta.RemoveNodeRecord{ID: 2},
+		meta.BrokerRegistrationRecord{Broker: meta.Broker{ID: 3, Incarnation: id, InterBroker: "SSL", Defaults: map[string]string{"a": "1", "b": ""}}},
+		meta.ControllerRegistrationRecord{Controller: meta.Controller{ID: 4, Incarnation: id, Level: 6}},
+		meta.UnregisterControllerRecord{ID: 4},
 		meta.ProducerIDsRecord{Broker: 1, BrokerEpoch: 2, Next: 1000},
 		meta.ConfigRecord{Resource: meta.Resource{Type: meta.BrokerResource}, Name: "a", Value: "b"},
 		meta.ACLRecord{ACL: meta.ACL{

@@ -71,6 +71,15 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 			return err
 		}
 		e.brokers = e.brokers.remove(r.ID)
+	case ControllerRegistrationRecord:
+		c := r.Controller
+		c.Epoch = cmp.Or(c.Epoch, offset)
+		e.controllers = e.controllers.put(c.ID, &c)
+	case UnregisterControllerRecord:
+		if !e.controllers.has(r.ID) {
+			return fmt.Errorf("no controller %d is registered", r.ID)
+		}
+		e.controllers = e.controllers.remove(r.ID)
 	case NodeRecord:
 		e.nodes = e.nodes.put(r.Node.ID, &r.Node)
 	case RemoveNodeRecord:

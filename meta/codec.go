@@ -3,7 +3,9 @@ package meta
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -40,13 +42,18 @@ const (
 	kindRemoteTime         kind = 25
 	kindRemoteForget       kind = 26
 	kindBucketMark         kind = 27
+
+	kindControllerRegistration kind = 28
+	kindUnregisterController   kind = 29
 )
 
 // newest returns the latest version of this kind that the code knows.
 func (k kind) newest() byte {
 	switch k {
-	case kindPartition, kindPartitionChange, kindBrokerRegistration:
+	case kindPartition, kindPartitionChange:
 		return 1
+	case kindBrokerRegistration:
+		return 2
 	}
 	return 0
 }
@@ -62,6 +69,9 @@ func versionOf(r Record) byte {
 	case PartitionChangeRecord:
 		newer = r.Adding != nil || r.Removing != nil || r.Dirs != nil || r.Unclean || r.Recovered
 	case BrokerRegistrationRecord:
+		if r.Broker.InterBroker != "" || len(r.Broker.Defaults) > 0 {
+			return 2
+		}
 		newer = r.Broker.ShutdownOffset != 0 || r.Broker.Directories != nil
 	}
 	if newer {
@@ -160,6 +170,17 @@ func AppendRecord(dst []byte, r Record) []byte {
 			dst = binary.AppendVarint(dst, b.ShutdownOffset)
 			dst = appendUUIDs(dst, b.Directories)
 		}
+		if version >= 2 {
+			dst = binary.AppendUvarint(appendString(dst, b.InterBroker), uint64(len(b.Defaults)))
+			for _, name := range slices.Sorted(maps.Keys(b.Defaults)) {
+				dst = appendString(appendString(dst, name), b.Defaults[name])
+			}
+		}
+	case ControllerRegistrationRecord:
+		c := &r.Controller
+		dst = append(appendVarints(dst, int64(c.ID), c.Epoch, int64(c.Level)), c.Incarnation[:]...)
+	case UnregisterControllerRecord:
+		dst = binary.AppendVarint(dst, int64(r.ID))
 	case BrokerFenceRecord:
 		dst = binary.AppendVarint(dst, int64(r.ID))
 		dst = binary.AppendVarint(dst, r.Epoch)

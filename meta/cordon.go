@@ -44,10 +44,10 @@ func (im *Image) drained(id int32) bool {
 	return drained
 }
 
-// CheckNotRemoved returns an error if the broker that registered with this epoch has been
+// CheckNotRemoved returns an error if the node that registered with this epoch has been
 // unregistered since. An image from before the registration cannot tell, and gives no error.
 func CheckNotRemoved(im *Image, id int32, epoch int64) error {
-	if im.Broker(id) == nil && epoch > 0 && epoch <= im.Index() {
+	if im.Broker(id) == nil && im.Controller(id) == nil && epoch > 0 && epoch <= im.Index() {
 		return refused(wire.BrokerIDNotRegistered, "Broker %d has been removed from the cluster", id)
 	}
 	return nil

@@ -65,7 +65,14 @@ func (d *decoder) record(k kind, version byte) Record {
 		if version >= 1 {
 			b.ShutdownOffset, b.Directories = d.int64(), d.uuids()
 		}
+		if version >= 2 {
+			b.InterBroker, b.Defaults = d.string(), d.settings()
+		}
 		return BrokerRegistrationRecord{b}
+	case kindControllerRegistration:
+		return ControllerRegistrationRecord{Controller{ID: d.int32(), Epoch: d.int64(), Level: d.int16(), Incarnation: d.uuid()}}
+	case kindUnregisterController:
+		return UnregisterControllerRecord{ID: d.int32()}
 	case kindBrokerFence:
 		return BrokerFenceRecord{ID: d.int32(), Epoch: d.int64(), Fenced: d.flag()}
 	case kindProducerIDs:
@@ -229,6 +236,18 @@ func (d *decoder) string() string { return string(d.take(d.length(1))) }
 
 // bytes returns a copy, which is never nil.
 func (d *decoder) bytes() []byte { return append([]byte{}, d.take(d.length(1))...) }
+
+// settings reads names with their values. It returns nil if there are none.
+func (d *decoder) settings() (m map[string]string) {
+	for n := d.length(2); n > 0 && d.err == nil; n-- {
+		if m == nil {
+			m = map[string]string{}
+		}
+		name := d.string()
+		m[name] = d.string()
+	}
+	return m
+}
 
 // count reads the length of a list whose items take at least size bytes each. ok is false for nil.
 func (d *decoder) count(size int) (n int, ok bool) {

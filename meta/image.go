@@ -30,6 +30,7 @@ type Image struct {
 	clusterID      string
 	features       sorted[string, int16]
 	brokers        sorted[int32, *Broker]
+	controllers    sorted[int32, *Controller]
 	nodes          sorted[int32, *Node]
 	topics         sorted[string, *Topic]
 	ids            sorted[wire.UUID, *Topic] // the topics of the field topics, by id
@@ -107,6 +108,12 @@ type Broker struct {
 	// that the broker is not stopping.
 	ShutdownOffset int64
 	Directories    []wire.UUID
+	// InterBroker is the name of the listener at which other brokers reach this one. It is empty if
+	// they use its controller listener.
+	InterBroker string
+	// Defaults has the settings of its file that a node with only the controller role adopts. It is nil
+	// if the broker has not reported them, as below ControllerLevel.
+	Defaults map[string]string
 }
 
 // Endpoint is the address of one listener of a broker. If Host is empty, the broker advertises the

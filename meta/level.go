@@ -12,18 +12,31 @@ import "github.com/millrace/millrace/wire"
 //	3  consumer, share and streams groups, and the settings of groups
 //	4  segments in a bucket
 //	5  requests of the schema registry between nodes
+//	6  nodes with only the controller role, replication over the listener between brokers, delegation
+//	   tokens, subscriptions to the metrics of clients, changed listeners, cordons of directories
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.
 const (
 	// NewestLevel is the level of this release.
-	NewestLevel int16 = 5
+	NewestLevel int16 = 6
 	// GroupLevel is the level from which a cluster has the groups of Kafka 4.
 	GroupLevel int16 = 3
 	// BucketLevel is the level from which topics can keep segments in a bucket.
 	BucketLevel int16 = 4
 	// SchemaLevel is the level from which nodes forward the requests of the schema registry.
 	SchemaLevel int16 = 5
+	// ControllerLevel is the level from which a node can have only the controller role, and brokers can
+	// replicate over the listener between brokers.
+	ControllerLevel int16 = 6
+	// TokenLevel is the level from which a cluster has delegation tokens.
+	TokenLevel int16 = 6
+	// TelemetryLevel is the level from which a cluster has subscriptions to the metrics of clients.
+	TelemetryLevel int16 = 6
+	// ListenerLevel is the level from which the listeners of a broker can change at run time.
+	ListenerLevel int16 = 6
+	// CordonLevel is the level from which single log directories can be cordoned.
+	CordonLevel int16 = 6
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )
@@ -32,11 +45,11 @@ const (
 func (im *Image) Level() int16 { return max(1, im.Feature(LevelFeature)) }
 
 // RaiseLevel returns the records that raise the level of the cluster to that of its oldest release.
-// It returns none while the release of a node is unknown: each registered broker and each member of
-// the quorum must have reported its level since it started. From then on BrokerRegistration refuses
-// older releases.
+// It returns none while the release of a node is unknown. Each registered broker must have reported
+// its level since it started, and each other member of the quorum must be a registered controller.
+// From then on BrokerRegistration and RegisterController refuse older releases.
 func RaiseLevel(im *Image, s *Sessions) []Record {
-	if im.Level() >= NewestLevel || im.brokers.count == 0 {
+	if im.Level() >= NewestLevel || im.brokers.count+im.controllers.count == 0 {
 		return nil
 	}
 	level := NewestLevel
@@ -52,7 +65,9 @@ func RaiseLevel(im *Image, s *Sessions) []Record {
 		return level > im.Level()
 	})
 	im.EachNode(func(n *Node) bool {
-		if im.Broker(n.ID) == nil {
+		if c := im.Controller(n.ID); c != nil {
+			level = min(level, c.Level)
+		} else if im.Broker(n.ID) == nil {
 			level = 0
 		}
 		return level > im.Level()
@@ -78,6 +93,14 @@ func NeedLevel(im *Image, level int16) ([]Record, bool) {
 		return nil, false
 	}
 	return raiseTo(im, level), true
+}
+
+// ReachableLevel returns the highest level for which NeedLevel reports true.
+func (im *Image) ReachableLevel() int16 {
+	if im.hasOneNode() {
+		return max(im.Level(), NewestLevel)
+	}
+	return im.Level()
 }
 
 func (im *Image) hasOneNode() bool { return im.brokers.count <= 1 && im.NodeCount() <= 1 }

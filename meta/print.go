@@ -68,6 +68,10 @@ func Describe(r Record) string {
 			return fmt.Sprintf("durable since=%d", r.Since)
 		}
 		return "durable"
+	case ControllerRegistrationRecord:
+		return fmt.Sprintf("register %s", &r.Controller)
+	case UnregisterControllerRecord:
+		return fmt.Sprintf("unregister controller=%d", r.ID)
 	case NodeRecord:
 		return r.Node.String()
 	case RemoveNodeRecord:
@@ -120,6 +124,10 @@ func (im *Image) String() string {
 	})
 	im.EachBroker(func(br *Broker) bool {
 		fmt.Fprintf(&b, "%s\n", br)
+		return true
+	})
+	im.EachController(func(c *Controller) bool {
+		fmt.Fprintf(&b, "%s\n", c)
 		return true
 	})
 	im.EachNode(func(m *Node) bool {
@@ -213,6 +221,10 @@ func (br *Broker) String() string {
 	if len(br.Directories) > 0 {
 		fmt.Fprintf(&b, " dirs=%v", br.Directories)
 	}
+	if br.InterBroker != "" {
+		fmt.Fprintf(&b, " interBroker=%s", br.InterBroker)
+	}
+	b.WriteString(settings(br.Defaults))
 	return b.String()
 }
 

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 
@@ -10,8 +11,8 @@ import (
 // Registration is the request of a broker to join the cluster.
 type Registration struct {
 	ClusterID string
-	// Broker holds ID, Incarnation, Endpoints, Rack and Directories. The controller sets the other
-	// fields.
+	// Broker holds ID, Incarnation, Endpoints, Rack, Directories, InterBroker and Defaults. The
+	// controller sets the other fields.
 	Broker Broker
 
 	// PreviousEpoch is the broker epoch of the previous incarnation, as stored in the log
@@ -59,6 +60,15 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 	if err := checkDefaults(im, r); err != nil {
 		return nil, err
 	}
+	var first []Record
+	if b.InterBroker != "" {
+		var ok bool
+		if first, ok = NeedLevel(im, ControllerLevel); !ok {
+			return nil, LevelTooLow(im.Level(), "Replication over inter.broker.listener.name")
+		}
+	} else if im.Level() < ControllerLevel {
+		b.Defaults = nil
+	}
 	was := im.Broker(b.ID)
 	again := was != nil && was.Incarnation == b.Incarnation
 	if was != nil && !again && was.ShutdownOffset == 0 && s.live(was, now) {
@@ -78,10 +88,13 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 		if was.sameAs(&b) {
 			return nil, nil
 		}
-		return []Record{BrokerRegistrationRecord{b}}, nil
+		return append(first, BrokerRegistrationRecord{b}), nil
+	}
+	if im.Controller(b.ID) != nil { // the node has got the broker role
+		first = append(first, UnregisterControllerRecord{b.ID})
 	}
 	b.Epoch, b.Fenced, b.ShutdownOffset = 0, true, 0
-	return append(changesOnReturn(im, was, r, rules), BrokerRegistrationRecord{b}), nil
+	return slices.Concat(first, changesOnReturn(im, was, r, rules), []Record{BrokerRegistrationRecord{b}}), nil
 }
 
 // CheckNoOtherProcess returns an error if the broker with that id runs in another incarnation. A copy
@@ -94,7 +107,7 @@ func CheckNoOtherProcess(im *Image, s *Sessions, id int32, incarnation wire.UUID
 }
 
 func (b *Broker) sameAs(other *Broker) bool {
-	return b.Rack == other.Rack && slices.Equal(b.Endpoints, other.Endpoints)
+	return b.Rack == other.Rack && slices.Equal(b.Endpoints, other.Endpoints) && b.InterBroker == other.InterBroker && maps.Equal(b.Defaults, other.Defaults)
 }
 
 // firstDirectory is the lowest valid directory id. Kafka reserves the 100 ids below it for states
@@ -178,7 +191,7 @@ func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Re
 // The cordon ends with the registration, so that a new broker with the same id gets replicas.
 func UnregisterBroker(im *Image, id int32, rules *Rules) ([]Record, error) {
 	b := im.Broker(id)
-	if n := im.Node(id); b == nil && n != nil && !n.Votes { // it was unregistered while it had a vote
+	if n := im.Node(id); b == nil && n != nil && !n.Votes && im.Controller(id) == nil { // it was unregistered while it had a vote
 		return []Record{RemoveNodeRecord{id}}, nil
 	}
 	if b == nil {
@@ -187,13 +200,20 @@ func UnregisterBroker(im *Image, id int32, rules *Rules) ([]Record, error) {
 	if !b.Fenced && !im.drained(id) {
 		return nil, refused(wire.InvalidRequest, "Broker %d is running: it can be unregistered when it has been stopped, and is fenced", id)
 	}
-	eligible := func(p *Partition) bool { return contains(p.ELR, id) }
-	rs := im.sweep(rules, noLimit, eligible, func(c *change) { c.lost = id })
+	rs := removeBroker(im, b, rules)
 	if n := im.Node(id); n != nil && !n.Votes { // a voter is removed by RemoveVoter
 		rs = append(rs, RemoveNodeRecord{id})
 	}
+	return rs, nil
+}
+
+// removeBroker returns the records that end the registration of a broker.
+func removeBroker(im *Image, b *Broker, rules *Rules) []Record {
+	id := b.ID
+	eligible := func(p *Partition) bool { return contains(p.ELR, id) }
+	rs := im.sweep(rules, noLimit, eligible, func(c *change) { c.lost = id })
 	if im.Cordoned(id) {
 		rs = append(rs, ConfigRecord{Resource: Resource{BrokerResource, strconv.Itoa(int(id))}, Name: cordonSetting, Remove: true})
 	}
-	return append(rs, UnregisterBrokerRecord{id, b.Epoch}), nil
+	return append(rs, UnregisterBrokerRecord{id, b.Epoch})
 }

@@ -59,6 +59,10 @@ func (im *Image) eachRecord(f func(Record)) {
 		f(BrokerRegistrationRecord{*b})
 		return true
 	})
+	im.EachController(func(c *Controller) bool {
+		f(ControllerRegistrationRecord{*c})
+		return true
+	})
 	im.EachNode(func(m *Node) bool {
 		f(NodeRecord{*m})
 		return true

@@ -38,6 +38,10 @@ const (
 	KeyDescribeLogDirs                       int16 = 35
 	KeySaslAuthenticate                      int16 = 36
 	KeyCreatePartitions                      int16 = 37
+	KeyCreateDelegationToken                 int16 = 38
+	KeyRenewDelegationToken                  int16 = 39
+	KeyExpireDelegationToken                 int16 = 40
+	KeyDescribeDelegationToken               int16 = 41
 	KeyDeleteGroups                          int16 = 42
 	KeyElectLeaders                          int16 = 43
 	KeyIncrementalAlterConfigs               int16 = 44
@@ -57,6 +61,8 @@ const (
 	KeyListTransactions                      int16 = 66
 	KeyConsumerGroupHeartbeat                int16 = 68
 	KeyConsumerGroupDescribe                 int16 = 69
+	KeyGetTelemetrySubscriptions             int16 = 71
+	KeyPushTelemetry                         int16 = 72
 	KeyListConfigResources                   int16 = 74
 	KeyDescribeTopicPartitions               int16 = 75
 	KeyShareGroupHeartbeat                   int16 = 76
@@ -76,6 +82,7 @@ const (
 	KeyAlterShareGroupOffsets                int16 = 91
 	KeyDeleteShareGroupOffsets               int16 = 92
 	KeyStreamsGroupTopologyDescriptionUpdate int16 = 93
+	KeyUnregisterController                  int16 = 94
 )
 
 // APIs lists the APIs that have a definition, by ascending key.
@@ -114,6 +121,10 @@ var APIs = []API{
 	{Key: 35, Name: "DescribeLogDirs", Min: 1, Max: 5, Served: 1, Flexible: 2},
 	{Key: 36, Name: "SaslAuthenticate", Min: 0, Max: 2, Served: 0, Flexible: 2},
 	{Key: 37, Name: "CreatePartitions", Min: 0, Max: 3, Served: 0, Flexible: 2},
+	{Key: 38, Name: "CreateDelegationToken", Min: 1, Max: 3, Served: 1, Flexible: 2},
+	{Key: 39, Name: "RenewDelegationToken", Min: 1, Max: 2, Served: 1, Flexible: 2},
+	{Key: 40, Name: "ExpireDelegationToken", Min: 1, Max: 2, Served: 1, Flexible: 2},
+	{Key: 41, Name: "DescribeDelegationToken", Min: 1, Max: 3, Served: 1, Flexible: 2},
 	{Key: 42, Name: "DeleteGroups", Min: 0, Max: 3, Served: 0, Flexible: 2},
 	{Key: 43, Name: "ElectLeaders", Min: 0, Max: 2, Served: 0, Flexible: 2},
 	{Key: 44, Name: "IncrementalAlterConfigs", Min: 0, Max: 1, Served: 0, Flexible: 1},
@@ -133,6 +144,8 @@ var APIs = []API{
 	{Key: 66, Name: "ListTransactions", Min: 0, Max: 2, Served: 0, Flexible: 0},
 	{Key: 68, Name: "ConsumerGroupHeartbeat", Min: 0, Max: 1, Served: 0, Flexible: 0},
 	{Key: 69, Name: "ConsumerGroupDescribe", Min: 0, Max: 1, Served: 0, Flexible: 0},
+	{Key: 71, Name: "GetTelemetrySubscriptions", Min: 0, Max: 0, Served: 0, Flexible: 0},
+	{Key: 72, Name: "PushTelemetry", Min: 0, Max: 0, Served: 0, Flexible: 0},
 	{Key: 74, Name: "ListConfigResources", Min: 0, Max: 1, Served: 0, Flexible: 0},
 	{Key: 75, Name: "DescribeTopicPartitions", Min: 0, Max: 0, Served: 0, Flexible: 0},
 	{Key: 76, Name: "ShareGroupHeartbeat", Min: 1, Max: 1, Served: 1, Flexible: 0},
@@ -152,4 +165,5 @@ var APIs = []API{
 	{Key: 91, Name: "AlterShareGroupOffsets", Min: 0, Max: 0, Served: 0, Flexible: 0},
 	{Key: 92, Name: "DeleteShareGroupOffsets", Min: 0, Max: 0, Served: 0, Flexible: 0},
 	{Key: 93, Name: "StreamsGroupTopologyDescriptionUpdate", Min: 0, Max: 0, Served: 0, Flexible: 0},
+	{Key: 94, Name: "UnregisterController", Min: 0, Max: 0, Served: 0, Flexible: 0},
 }

@@ -11,16 +11,19 @@ const (
 	tieringEnabled = "remote.log.storage.system.enable"
 )
 
-func (st *state) hasBucket() bool { return st.set[Bucket].text != "" }
+func (st *state) hasBucket() bool {
+	return st.set[Bucket].text != "" || strings.EqualFold(st.adopted[tieringEnabled], "true")
+}
 
 // bucket makes Kafka's switch for tiered storage agree with millrace.bucket.
-func (l *loader) bucket(get func(string) string) {
+func (l *loader) bucket(st *state, get func(string) string) {
 	_, isSet := l.set[tieringEnabled]
 	switch has, enabled := get(Bucket) != "", strings.EqualFold(get(tieringEnabled), "true"); {
 	case has && !isSet:
 		l.set[tieringEnabled] = value{"true", l.set[Bucket].where, l.set[Bucket].source}
 	case has && !enabled:
 		l.fail(tieringEnabled, "it is false, but %s is set: remove one of the two", Bucket)
+	case !has && enabled && st.controllerOnly: // the brokers have the bucket
 	case !has && enabled:
 		l.fail(tieringEnabled, "tiered storage needs a bucket: set %s=s3://name/prefix; Kafka's plug-ins and their buckets cannot be used", Bucket)
 	case !has:

@@ -132,7 +132,10 @@ type state struct {
 	// it is not configured.
 	advertisedController Listener
 	voters               []Voter
-	controls             bool // process.roles contains controller
+	controls             bool              // process.roles contains controller
+	controllerOnly       bool              // process.roles lacks broker
+	adopted              map[string]string // see AdoptDefaults
+	interBroker          InterBroker
 	admin                Admin
 	schemas              Schemas
 	authorizer           Authorizer
@@ -166,6 +169,9 @@ func (st *state) get(s *Setting) (text string, null bool, source Source) {
 		if text, ok := st.dynamic[i].of(s); ok {
 			return text, false, st.dynamic[i].source
 		}
+	}
+	if text, ok := st.adopted[name]; ok {
+		return text, false, StaticBroker
 	}
 	if v, ok := st.set[name]; ok {
 		return v.text, false, v.source
@@ -250,13 +256,13 @@ func (c *Config) Set(name, text string) error {
 	c.changing.Lock()
 	defer c.changing.Unlock()
 	was := c.state.Load()
-	l := loader{set: maps.Clone(was.set)}
+	l := loader{set: maps.Clone(was.set), borrowed: was.interBroker.Borrowed}
 	l.put(name, text, "-o")
 	st := l.finish()
 	if err := l.err(); err != nil {
 		return err
 	}
-	st.dynamic = was.dynamic
+	st.dynamic, st.adopted = was.dynamic, was.adopted
 	st.topic = st.topicDefaults()
 	c.state.Store(st)
 	return nil
@@ -271,6 +277,9 @@ func (c *Config) SetPort(port int) error {
 	c.changing.Lock()
 	defer c.changing.Unlock()
 	st := *c.state.Load()
+	if port != 0 && st.controllerOnly {
+		return fmt.Errorf("port %d: a node without the broker role has no listener for clients", port)
+	}
 	if port != 0 && len(st.listeners) != 1 {
 		return fmt.Errorf("port %d: there are %d client listeners; set their ports in listeners", port, len(st.listeners))
 	}
@@ -357,8 +366,8 @@ func (c *Config) Ineffective() []string {
 	var names []string
 	st := c.state.Load()
 	for name, v := range st.set {
-		if s, base := brokerSetting(name); s != nil && v.source != Default && (s.Support == NoEffect || base != name && !ofListener(base)) &&
-			st.unusedProtection(name, v.text) == "" {
+		if s, base := brokerSetting(name); s != nil && v.source != Default &&
+			(s.Support == NoEffect || base != name && !ofListener(base) || st.unusedBetweenBrokers(name)) && st.unusedProtection(name, v.text) == "" {
 			names = append(names, name)
 		}
 	}

@@ -101,6 +101,9 @@ func (l *loader) setDefault(name, text, where string) {
 // configured. Apache Kafka's image does the same.
 func (l *loader) deriveListeners() {
 	advertised := l.set["advertised.listeners"].text
+	if advertised == "" && l.preview().controllerOnly {
+		return
+	}
 	if advertised == "" {
 		first := Listener{Name: "PLAINTEXT", Port: 9092}
 		if listeners := l.preview().listeners; len(listeners) > 0 {

@@ -16,7 +16,7 @@ const protocolMap = "listener.security.protocol.map"
 // Compose files often protect only that one, because Kafka replicates over it. Millrace replicates
 // over the controller listener. All nodes come to the same result from the same variables.
 //
-// If the settings have no login for the node, nothing changes, and betweenBrokers refuses them.
+// If the settings have no login for the node, nothing changes, and InterBroker.Required applies.
 func (l *loader) protectReplication() {
 	st := l.preview()
 	brokers, ok := st.interBrokerListener()
@@ -55,22 +55,15 @@ func (l *loader) protectReplication() {
 		return strings.EqualFold(strings.TrimSpace(name), controller.Name)
 	})
 	l.set[protocolMap] = value{strings.Join(append(pairs, controller.Name+":"+protocol), ","), l.set[protocolMap].where, source}
-	l.warn("%s uses %s with the settings of %s, because the nodes replicate over the controller listener", controller.Name, protocol, brokers.Name)
-}
-
-// interBrokerListener returns the listener over which Kafka would replicate.
-func (st *state) interBrokerListener() (Listener, bool) {
-	name := strings.ToUpper(cmp.Or(st.set["inter.broker.listener.name"].text, st.set["security.inter.broker.protocol"].text))
-	at := slices.IndexFunc(st.listeners, func(o Listener) bool { return o.Name == name })
-	if at < 0 {
-		return Listener{}, false
+	l.borrowed = true
+	if st.controls {
+		l.warn("%s uses %s with the settings of %s, because the nodes replicate over the controller listener", controller.Name, protocol, brokers.Name)
 	}
-	return st.listeners[at], true
 }
 
 // interBrokerMechanism returns the mechanism with which Kafka's brokers would log in at each other.
 func (st *state) interBrokerMechanism() string {
-	return strings.ToUpper(cmp.Or(st.set["sasl.mechanism.inter.broker.protocol"].text, sasl.Plain))
+	return strings.ToUpper(cmp.Or(st.set[interBrokerMechanism].text, sasl.Plain))
 }
 
 // interBrokerLogin returns a JAAS line for the controller listener with the user that Kafka's brokers

@@ -24,8 +24,6 @@ func TestWhatAsksForProtectionIsRefusedOrNamed(t *testing.T) {
 		{"inter.broker.listener.name=INTERNAL", "INTERNAL is not a listener for clients", ""},
 		{"inter.broker.listener.name=SSL", "SSL is not a listener for clients", ""},
 		{"inter.broker.listener.name=CONTROLLER", "CONTROLLER is not a listener for clients", ""},
-		{"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT\ninter.broker.listener.name=PLAINTEXT\ncontroller.quorum.voters=1@localhost:9093,2@localhost:9094",
-			"the brokers replicate over the controller listener, and CONTROLLER is PLAINTEXT", ""},
 		{"listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT\nssl.client.auth=required", "for a SASL_SSL listener write listener.name.NAME.ssl.client.auth", ""},
 		{"authorizer.class.name=io.strimzi.kafka.oauth.server.authorizer.KeycloakAuthorizer", "Java classes cannot be loaded", ""},
 		{"authorizer.class.name=kafka.security.authorizer.AclAuthorizer", "", "using org.apache.kafka.metadata.authorizer.StandardAuthorizer"},

@@ -281,7 +281,7 @@ func TestReplicationOfContainersIsProtected(t *testing.T) {
 			want: "node=SASL_SSL controller_user:c-word"},
 		{name: "Bitnami", variables: bitnamiLogins + bitnamiVoters + bitnamiAlice + "KAFKA_INTER_BROKER_PASSWORD=i-word\nKAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=OUTER:PLAINTEXT,CONTROLLER:PLAINTEXT,INNER:SASL_PLAINTEXT",
 			want: "node=SASL_PLAINTEXT user:i-word\nusers CONTROLLER=user:i-word"},
-		{name: "no login for the node", variables: cluster + "KAFKA_INTER_BROKER_LISTENER_NAME=OUTER", files: files, refused: "the brokers replicate over the controller listener"},
+		{name: "no login for the node", variables: cluster + "KAFKA_INTER_BROKER_LISTENER_NAME=OUTER", files: files, refused: "the brokers replicate over OUTER, because CONTROLLER has less protection"},
 		{name: "nothing to protect", variables: cluster + "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=OUTER:SSL,CONTROLLER:PLAINTEXT,INNER:PLAINTEXT", want: "node=PLAINTEXT"},
 	})
 }

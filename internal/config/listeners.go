@@ -109,6 +109,9 @@ func (l *loader) listeners(st *state, get func(string) string) {
 
 	// -1 if this node is not a voter, or the voters' ids are unknown
 	own := slices.IndexFunc(st.voters, func(v Voter) bool { return strconv.Itoa(int(v.ID)) == get("node.id") })
+	if st.controllerOnly && len(controllers) > 0 && l.set["listeners"].source == Default {
+		l.set["listeners"] = value{defaultControllerListener(get("listeners"), controllers, st.voters, own), "", Default}
+	}
 	if own >= 0 && len(controllers) > 0 && l.set["listeners"].source == Default && !hasListener(get("listeners"), controllers) {
 		// listeners is not configured, so the node listens where the other voters expect it.
 		l.set["listeners"] = value{fmt.Sprintf("%s,%s://%s", get("listeners"), controllers[0], st.voters[own].Address()), "", Default}
@@ -157,13 +160,18 @@ func (l *loader) listeners(st *state, get func(string) string) {
 			}
 			continue
 		}
+		if st.controllerOnly {
+			l.fail("listeners", "%s is a listener for clients, which a node without the broker role does not have; "+
+				"remove it, or add its name to controller.listener.names", one)
+			continue
+		}
 		st.listeners = append(st.listeners, one)
 	}
-	if len(st.listeners) == 0 && len(l.errs) == 0 {
+	if len(st.listeners) == 0 && len(l.errs) == 0 && !st.controllerOnly {
 		l.fail("listeners", "there is no listener for clients, only for controllers (got %q); add PLAINTEXT://host:port", get("listeners"))
 	}
 
-	switch needsOwnListener := own >= 0 || st.controls && len(st.voters) > 0 && st.voters[0].ID == AnyNode; {
+	switch needsOwnListener := own >= 0 || st.controllerOnly || st.controls && len(st.voters) > 0 && st.voters[0].ID == AnyNode; {
 	case st.voters == nil || len(l.errs) > 0:
 	case !needsOwnListener && st.controller.Name == "": // the node sends its address to the others
 		st.controller = Listener{Name: "CONTROLLER", Host: st.listeners[0].Host, Protocol: "PLAINTEXT"}
@@ -207,6 +215,27 @@ func (l *loader) listeners(st *state, get func(string) string) {
 		}
 		return slices.Contains(controllers, o.Name)
 	})
+}
+
+// defaultControllerListener returns the setting listeners of a node with only the controller role that
+// does not configure it. text is the default for brokers, and own is the node's index in voters, or -1.
+func defaultControllerListener(text string, controllers []string, voters []Voter, own int) string {
+	items := splitList(text)
+	for _, item := range items {
+		if hasListener(item, controllers) {
+			return item
+		}
+	}
+	if own >= 0 {
+		return controllers[0] + "://" + voters[own].Address()
+	}
+	if first, err := parseListener(items[0]); err == nil && first.Everywhere() && len(voters) > 0 {
+		return fmt.Sprintf("%s://:%d", controllers[0], voters[0].Port) // the controllers usually have the same port
+	}
+	if len(voters) == 1 && voters[0].ID == AnyNode {
+		return controllers[0] + "://" + voters[0].Address()
+	}
+	return controllers[0] + "://127.0.0.1:9093"
 }
 
 // hasListener reports whether the list of listeners contains one of the names.

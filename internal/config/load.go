@@ -170,6 +170,7 @@ type loader struct {
 	ignored  []ignored
 
 	container  bool
+	borrowed   bool        // protectReplication has changed the controller listener
 	env        environment // empty for a program that runs a node by itself
 	firstUsers []FirstUser
 }
@@ -371,14 +372,7 @@ func (l *loader) finish() *state {
 		l.set["node.id"] = old
 	}
 	get := func(name string) string { text, _, _ := st.get(setting(name)); return text }
-	st.controls = slices.Contains(splitList(get("process.roles")), "controller")
-	if !slices.Contains(splitList(get("process.roles")), "broker") {
-		l.fail("process.roles", "a node without the broker role is not supported (got %q, allowed broker,controller or broker)", get("process.roles"))
-	}
-	if st.voters = l.voters(get); st.voters == nil && !st.controls {
-		l.fail("process.roles", "this node has no controller: add the role controller, or set controller.quorum.bootstrap.servers=host:port (got %q)",
-			get("process.roles"))
-	}
+	l.roles(st, get)
 	for _, name := range []string{"default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor"} {
 		v, set := l.set[name]
 		if factor, err := strconv.Atoi(v.text); set && err == nil && factor > 1 && st.voters == nil {
@@ -394,7 +388,7 @@ func (l *loader) finish() *state {
 	l.admin(st, get)
 	l.schemas(st, get)
 	l.warnOfGroups(st)
-	l.bucket(get)
+	l.bucket(st, get)
 	if len(l.errs) == 0 {
 		st.topic = st.topicDefaults()
 	}

@@ -31,9 +31,6 @@ var reasons = []struct{ title, names, why string }{
 			"`broker.session.timeout.ms` sets how soon a silent broker is fenced."},
 	{"Replication", `^(replica\.|num\.replica\.fetchers|request\.timeout\.ms|socket\.connection\.)|replication\.quota\.`,
 		"Millrace replicates with its own protocol, which has no fetchers. Its time-outs and the windows of its throttles are not configurable."},
-	{"Listener between brokers", `inter\.broker\.`,
-		"The nodes use the controller listener for all their traffic. The start fails if these settings ask for a protection that this listener lacks. " +
-			"In a container they [give it that protection](containers.md#protection-between-nodes)."},
 	{"Sockets", `^socket\.`, "Millrace leaves the buffers and the backlog of sockets to the operating system."},
 	{"Start and stop", `^(controlled\.shutdown\.enable|early\.start\.listeners)$`,
 		"A broker serves clients only when it is ready. It always hands its leaderships over before it stops."},

@@ -33,35 +33,6 @@ func (l *loader) protection(st *state) {
 	}
 }
 
-// betweenBrokers checks the settings of Kafka's connections between brokers. Millrace's nodes use
-// the controller listener for all their traffic, so that listener must give the same protection.
-func (l *loader) betweenBrokers(st *state) {
-	const listener, protocol = "inter.broker.listener.name", "security.inter.broker.protocol"
-	text := func(name string) string { text, _, _ := st.get(setting(name)); return text }
-	asked, by := text(protocol), protocol
-	name := strings.ToUpper(text(listener))
-	if name != "" {
-		by = listener
-	} else if name = asked; name == "PLAINTEXT" {
-		return
-	}
-	at := slices.IndexFunc(st.listeners, func(o Listener) bool { return o.Name == name })
-	switch {
-	case len(l.errs) > 0: // a refused listener is not missing
-		return
-	case at < 0:
-		l.fail(by, "%s is not a listener for clients (allowed one of %s)", name, text("listeners"))
-		return
-	case by == listener && l.set[protocol].text != "":
-		l.warnings = append(l.warnings, l.set[protocol].where+": "+protocol+" has no effect together with "+listener)
-	}
-	one, controller := st.listeners[at], st.controller
-	if st.voters != nil && (one.TLS() && !controller.TLS() || one.SASL() && controller.Protocol == "PLAINTEXT") {
-		l.fail(by, "the brokers replicate over the controller listener, and %s is %s; give it a protocol with TLS, as %s has (%s)",
-			controller.Name, controller.Protocol, one.Name, one.Protocol)
-	}
-}
-
 // openToNodes warns if the controller listener has TLS and still admits everybody. Whoever connects
 // there may read and change everything.
 func (l *loader) openToNodes(st *state) {

@@ -31,15 +31,15 @@ func (v Voter) String() string {
 }
 
 // voters returns the nodes through which this one finds the metadata quorum. It returns nil if this
-// node is the only voter.
-func (l *loader) voters(get func(string) string) []Voter {
+// node is the only voter and a broker.
+func (l *loader) voters(get func(string) string, controllerOnly bool) []Voter {
 	const fixed, servers = "controller.quorum.voters", "controller.quorum.bootstrap.servers"
 	voters := l.named(fixed, get(fixed), "id@host:port", parseVoter)
 	if len(voters) == 0 {
 		return l.named(servers, get(servers), "host:port", func(text string) (Voter, error) { return parseVoterAddress(AnyNode, text) })
 	}
 	slices.SortFunc(voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
-	if len(voters) == 1 && strconv.Itoa(int(voters[0].ID)) == get("node.id") {
+	if len(voters) == 1 && strconv.Itoa(int(voters[0].ID)) == get("node.id") && !controllerOnly {
 		return nil
 	}
 	return voters

@@ -139,6 +139,12 @@ var names = sync.OnceValue(func() map[string][]string {
 		"HostFilter":                  {"Host"},
 		"FilterResults":               {"Results"},
 		"AssignorName":                {"Assignor"},
+		"IssueTimestampMs":            {"IssueTimestamp"},
+		"ExpiryTimestampMs":           {"ExpiryTimestamp"},
+		"MaxTimestampMs":              {"MaxTimestamp"},
+		"RenewPeriodMs":               {"RenewTimeMillis"},
+		"ExpiryTimePeriodMs":          {"ExpiryPeriodMillis"},
+		"Tokens":                      {"TokenDetails"},
 	}
 })
 

@@ -279,6 +279,38 @@ var Messages = []Message{
 		},
 	},
 	{
+		Key: 38, Name: "CreateDelegationToken", Min: 1, Max: 3, Views: false,
+		Request:  func() Request { return new(wire.CreateDelegationTokenRequest) },
+		Response: func() any { return new(wire.CreateDelegationTokenResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.CreateDelegationTokenResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 39, Name: "RenewDelegationToken", Min: 1, Max: 2, Views: false,
+		Request:  func() Request { return new(wire.RenewDelegationTokenRequest) },
+		Response: func() any { return new(wire.RenewDelegationTokenResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.RenewDelegationTokenResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 40, Name: "ExpireDelegationToken", Min: 1, Max: 2, Views: false,
+		Request:  func() Request { return new(wire.ExpireDelegationTokenRequest) },
+		Response: func() any { return new(wire.ExpireDelegationTokenResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.ExpireDelegationTokenResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 41, Name: "DescribeDelegationToken", Min: 1, Max: 3, Views: false,
+		Request:  func() Request { return new(wire.DescribeDelegationTokenRequest) },
+		Response: func() any { return new(wire.DescribeDelegationTokenResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.DescribeDelegationTokenResponse).Append(version, dst), nil
+		},
+	},
+	{
 		Key: 42, Name: "DeleteGroups", Min: 0, Max: 3, Views: false,
 		Request:  func() Request { return new(wire.DeleteGroupsRequest) },
 		Response: func() any { return new(wire.DeleteGroupsResponse) },
@@ -428,6 +460,22 @@ var Messages = []Message{
 		Response: func() any { return new(wire.ConsumerGroupDescribeResponse) },
 		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
 			return r.(*wire.ConsumerGroupDescribeResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 71, Name: "GetTelemetrySubscriptions", Min: 0, Max: 0, Views: false,
+		Request:  func() Request { return new(wire.GetTelemetrySubscriptionsRequest) },
+		Response: func() any { return new(wire.GetTelemetrySubscriptionsResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.GetTelemetrySubscriptionsResponse).Append(version, dst), nil
+		},
+	},
+	{
+		Key: 72, Name: "PushTelemetry", Min: 0, Max: 0, Views: false,
+		Request:  func() Request { return new(wire.PushTelemetryRequest) },
+		Response: func() any { return new(wire.PushTelemetryResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.PushTelemetryResponse).Append(version, dst), nil
 		},
 	},
 	{
@@ -582,6 +630,14 @@ var Messages = []Message{
 			return r.(*wire.StreamsGroupTopologyDescriptionUpdateResponse).Append(version, dst), nil
 		},
 	},
+	{
+		Key: 94, Name: "UnregisterController", Min: 0, Max: 0, Views: false,
+		Request:  func() Request { return new(wire.UnregisterControllerRequest) },
+		Response: func() any { return new(wire.UnregisterControllerResponse) },
+		Append: func(r any, version int16, dst []byte) ([]byte, []int) {
+			return r.(*wire.UnregisterControllerResponse).Append(version, dst), nil
+		},
+	},
 }
 
 // nullable has the arrays and bytes of requests that may be null in some version.
@@ -593,6 +649,7 @@ var nullable = map[string]bool{
 	"DescribeConfigsRequestResource.ConfigurationKeys":     true,
 	"DescribeLogDirsRequest.Topics":                        true,
 	"CreatePartitionsRequestTopic.Assignments":             true,
+	"DescribeDelegationTokenRequest.Owners":                true,
 	"ElectLeadersRequest.TopicPartitions":                  true,
 	"AlterPartitionReassignmentsRequestPartition.Replicas": true,
 	"ListPartitionReassignmentsRequest.Topics":             true,

@@ -1,0 +1,103 @@
+package config
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/internal/security/sasl"
+)
+
+const (
+	interBrokerName      = "inter.broker.listener.name"
+	interBrokerProtocol  = "security.inter.broker.protocol"
+	interBrokerMechanism = "sasl.mechanism.inter.broker.protocol"
+)
+
+// InterBroker describes the listener over which Kafka's brokers reach each other. Millrace's brokers
+// use their controller listeners for that, with two exceptions: this listener is Required, or the
+// cluster was created by nodes with only the controller role.
+type InterBroker struct {
+	Listener string // empty if the settings name none, and on a node without other brokers
+	// Required reports that the listener has a protection which the controller listener lacks.
+	Required bool
+	// Borrowed reports that the controller listener of a node without the controller role is protected
+	// only by protectReplication. Nodes with only the controller role do not have that protection.
+	Borrowed bool
+}
+
+// InterBrokerOf returns the listener between brokers.
+func InterBrokerOf(c *Config) InterBroker { return c.state.Load().interBroker }
+
+// interBrokerListener returns the listener over which Kafka would replicate, if the settings name one.
+func (st *state) interBrokerListener() (Listener, bool) {
+	name := strings.ToUpper(cmp.Or(st.set[interBrokerName].text, st.set[interBrokerProtocol].text))
+	at := slices.IndexFunc(st.listeners, func(o Listener) bool { return o.Name == name })
+	if at < 0 {
+		return Listener{}, false
+	}
+	return st.listeners[at], true
+}
+
+// betweenBrokers checks the settings of the connections between brokers.
+func (l *loader) betweenBrokers(st *state) {
+	by := interBrokerName
+	if l.set[by].text == "" {
+		by = interBrokerProtocol
+	}
+	name := strings.ToUpper(l.set[by].text)
+	one, ok := st.interBrokerListener()
+	switch {
+	case len(l.errs) > 0: // a refused listener is not missing
+		return
+	case name == "", st.controllerOnly: // Kafka's controllers often have the settings of brokers
+		return
+	case !ok && by == interBrokerProtocol && name == "PLAINTEXT":
+		return
+	case !ok:
+		text, _, _ := st.get(setting("listeners"))
+		l.fail(by, "%s is not a listener for clients (allowed one of %s)", name, text)
+		return
+	case by == interBrokerName && l.set[interBrokerProtocol].text != "":
+		l.warn("%s: %s has no effect together with %s", l.set[interBrokerProtocol].where, interBrokerProtocol, interBrokerName)
+	}
+	if st.voters == nil {
+		return
+	}
+	controller := st.controller
+	st.interBroker = InterBroker{
+		Listener: one.Name,
+		Required: one.TLS() && !controller.TLS() || one.SASL() && controller.Protocol == "PLAINTEXT",
+		Borrowed: l.borrowed && !st.controls,
+	}
+	if !st.interBroker.Required || !one.SASL() {
+		return
+	}
+	if _, _, err := st.scope(one.Name).BrokerLogin(); err != nil {
+		e := err.(*settingError)
+		l.fail(e.name, "the brokers replicate over %s, because %s has less protection: %s", one.Name, controller.Name, e.text)
+	}
+}
+
+// BrokerLogin returns the login of this broker at the same listener of other brokers. No error contains
+// a secret.
+func (s Scope) BrokerLogin() (user string, password sasl.Secret, err error) {
+	if m := strings.ToUpper(s.String(interBrokerMechanism)); m != sasl.Plain {
+		return "", "", wrong(interBrokerMechanism, "%q is not supported between brokers (allowed PLAIN)", m)
+	}
+	own := s.Mechanism(sasl.Plain)
+	line, err := own.login(sasl.Plain)
+	if err != nil {
+		return "", "", err
+	}
+	if line == nil || line.Get("username") == "" || line.Get("password") == "" {
+		return "", "", wrong(own.key(jaasLine), "it needs the username and the password with which this broker logs in at the others; write: %s", nodeExample)
+	}
+	return string(line.Get("username")), line.Get("password"), nil
+}
+
+// unusedBetweenBrokers reports whether name is a setting of the listener between brokers, and the node
+// probably does not replicate over it. A node without the controller role cannot know that.
+func (st *state) unusedBetweenBrokers(name string) bool {
+	return st.controls && !st.interBroker.Required && (name == interBrokerName || name == interBrokerProtocol || name == interBrokerMechanism)
+}
