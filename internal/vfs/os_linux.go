@@ -113,13 +113,26 @@ func (osFS) Lock(name string) (io.Closer, error) {
 		err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
 	}
 	if err != nil {
-		_ = f.Close()
+		_ = CloseLocked(f)
 		if errors.Is(err, unix.EWOULDBLOCK) || errors.Is(err, unix.EACCES) {
 			err = ErrLocked
 		}
 		return nil, &os.PathError{Op: "lock", Path: name, Err: err}
 	}
-	return f, nil
+	return lockedFile{f}, nil
+}
+
+type lockedFile struct{ f *os.File }
+
+func (l lockedFile) Close() error { return CloseLocked(l.f) }
+
+// CloseLocked releases the locks of an open file description and closes the file. Close alone leaves
+// them to a child process that another goroutine starts, which has the descriptor until its exec.
+func CloseLocked(f *os.File) error {
+	// A file without one of the locks needs no release of it, so the errors do not matter.
+	_ = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_UNLCK})
+	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN)
+	return f.Close()
 }
 
 // Locked reports whether a process of Millrace or Kafka holds the lock on a file. It takes no lock.

@@ -170,7 +170,7 @@ func (d *Dir) Close() error {
 	if d.lock == nil {
 		return nil
 	}
-	return d.lock.Close()
+	return vfs.CloseLocked(d.lock)
 }
 
 // PartitionName is the file with the topic ID in a partition directory.

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/vfs"
 )
 
 // A directory has two locks. That of the lock file works between machines and with earlier releases,
@@ -44,7 +46,7 @@ func (f *directory) acquire(flags, how int) error {
 	if err := os.Remove(path); err != nil {
 		return err
 	}
-	_ = f.lock.Close() // nothing was written
+	_ = vfs.CloseLocked(f.lock) // nothing was written
 	if f.lock, err = os.OpenFile(path, flags, 0o600); err != nil {
 		return err
 	}
@@ -58,7 +60,7 @@ func (f *directory) acquire(flags, how int) error {
 func (f *directory) close() {
 	for _, locked := range []*os.File{f.lock, f.dir} {
 		if locked != nil {
-			_ = locked.Close() // nothing was written
+			_ = vfs.CloseLocked(locked) // nothing was written
 		}
 	}
 }

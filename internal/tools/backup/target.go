@@ -46,7 +46,7 @@ func openTarget(path, backup string) (t *target, err error) {
 		return nil, err
 	}
 	if err := t.prepare(); err != nil {
-		_ = t.lock.Close() // nothing was written
+		_ = vfs.CloseLocked(t.lock) // nothing was written
 		return nil, err
 	}
 	return t, nil
@@ -126,5 +126,5 @@ func (t *target) close() {
 	if !t.moving {
 		_ = os.RemoveAll(t.stage) // the next restore removes them, too
 	}
-	_ = t.lock.Close() // nothing was written to it
+	_ = vfs.CloseLocked(t.lock) // nothing was written to it
 }

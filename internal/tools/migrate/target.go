@@ -33,7 +33,7 @@ func newStage(target string) (*stage, error) {
 		return nil, err
 	}
 	if err := unix.Flock(int(s.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		_ = s.lock.Close()
+		_ = vfs.CloseLocked(s.lock)
 		return nil, fmt.Errorf("%s is being written by another process", s.path)
 	}
 	left, err := os.ReadDir(s.path) // left over from an interrupted command
@@ -45,7 +45,7 @@ func newStage(target string) (*stage, error) {
 
 // finish syncs the directory and gives it its final name.
 func (s *stage) finish() error {
-	defer s.lock.Close()
+	defer vfs.CloseLocked(s.lock)
 	if err := vfs.OS.SyncFS(s.path); err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (s *stage) finish() error {
 // abandon removes the directory.
 func (s *stage) abandon() {
 	_ = os.RemoveAll(s.path) // the next command removes the files, too
-	_ = s.lock.Close()
+	_ = vfs.CloseLocked(s.lock)
 }
 
 // checkTarget checks that the target is empty or does not exist.
