@@ -87,7 +87,12 @@ func (h *controllerHalf) alterConfigs(c *call, changes []meta.ResourceChange, va
 			}
 		}
 		// A long response is not encoded on the quorum's goroutine.
-		h.workers.Check.Go(func() { done(results) })
+		respond := func() { h.workers.Check.Go(func() { done(results) }) }
+		if err != nil {
+			respond()
+		} else {
+			c.afterFollowUp(respond)
+		}
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/node/cordon"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -18,6 +19,8 @@ import (
 //     the cluster lacks the partition. The replica is created in that directory if it comes before
 //     the next start.
 //   - A directory without room for the replica gets KAFKA_STORAGE_ERROR. Kafka begins such a move.
+//   - A cordoned directory gets INVALID_REPLICA_ASSIGNMENT, unless it has the replica. So a move out
+//     of it can be cancelled, which Kafka refuses.
 //   - Of several directories for one partition the last one counts.
 
 func (n *Node) handleAlterReplicaLogDirs(c *call, req *wire.AlterReplicaLogDirsRequest) {
@@ -84,7 +87,7 @@ func (n *Node) moveReplica(topic string, partition int32, path string) error {
 	if !engine.Movable(topic, partition) {
 		return wire.InvalidTopicException
 	}
-	isPath := func(configured string) bool { return absolutePath(configured) == filepath.Clean(path) }
+	isPath := func(configured string) bool { return cordon.Absolute(configured) == filepath.Clean(path) }
 	i := slices.IndexFunc(n.disks.Data, func(d *engine.Dir) bool { return isPath(d.Path()) })
 	switch {
 	case i < 0 && slices.ContainsFunc(n.disks.NotFound, isPath):
@@ -99,21 +102,14 @@ func (n *Node) moveReplica(topic string, partition int32, path string) error {
 	return err
 }
 
-// absolutePath returns the name by which clients know a log directory.
-func absolutePath(path string) string {
-	if absolute, err := filepath.Abs(path); err == nil {
-		return absolute
-	}
-	return path
-}
-
 // newMover completes the moves that a crash has interrupted. It is called before any log is used.
 func (h *brokerHalf) newMover() *mover.Mover {
 	return mover.New(mover.Options{
-		Dirs:   h.disks.Data,
-		NodeID: h.id,
-		Log:    h.log,
-		Rate:   h.config.MoveRate,
-		Report: h.member.Client.ReportDirectories,
+		Dirs:     h.disks.Data,
+		NodeID:   h.id,
+		Log:      h.log,
+		Rate:     h.config.MoveRate,
+		Cordoned: h.cordons.Has,
+		Report:   h.member.Client.ReportDirectories,
 	})
 }

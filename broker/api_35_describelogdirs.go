@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/node/cordon"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -15,7 +16,7 @@ import (
 //     partitions.
 //   - A partition that moves between directories is also listed in its target, with is_future_key.
 //     Its offset lag there is an estimate.
-//   - All directories of a cordoned broker are cordoned.
+//   - A directory is cordoned if cordoned.log.dirs names it.
 //   - Null means every topic. An empty list means none, so the response has only the sizes of the
 //     volumes. Partitions that this broker lacks are ignored.
 //   - The offset lag of a damaged partition is -1, which Kafka uses for an unknown lag. `millrace
@@ -44,7 +45,7 @@ func (n *Node) handleDescribeLogDirs(c *call, req *wire.DescribeLogDirsRequest) 
 	n.workers.Cold.Go(func() {
 		add := func(path string) *wire.DescribeLogDirsResponseResult {
 			d := resp.AddResult()
-			d.LogDir, d.IsCordoned = absolutePath(path), n.image().Cordoned(n.id)
+			d.LogDir, d.IsCordoned = cordon.Absolute(path), n.broker.cordons.Has(path)
 			return d
 		}
 		for _, dir := range n.disks.Data {

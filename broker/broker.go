@@ -176,6 +176,9 @@ func (n *Node) open() (err error) {
 			_ = n.disks.Close(false) // the first error is reported
 		}
 	}()
+	if err = n.broker.readCordons(); err != nil {
+		return err
+	}
 	n.controller = newControllerHalf(n.common)
 	n.controller.broker = brokerHooks{onImage: n.broker.onImage, frame: n.frame, closed: n.broker.connectionClosed}
 	n.broker.open(n.controller.member)

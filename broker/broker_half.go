@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/cluster/txnlink"
+	"github.com/millrace/millrace/internal/node/cordon"
 	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/internal/node/reporter"
@@ -34,7 +35,8 @@ type brokerHalf struct {
 	registration *member.Broker
 	table        *replica.Table
 	flusher      *replica.Flusher
-	mover        *mover.Mover  // moves replicas between the log directories
+	mover        *mover.Mover // moves replicas between the log directories
+	cordons      *cordon.Dirs
 	tier         *tier.Service // nil without a bucket
 	visitor      netio.Visitor // lets the goroutines of the flusher send responses
 	groups       *coord.Groups
@@ -136,6 +138,12 @@ func (h *brokerHalf) listenOptions() netio.Options {
 	return o
 }
 
+// readCordons resolves cordoned.log.dirs of the configuration file. It comes before open.
+func (h *brokerHalf) readCordons() (err error) {
+	h.cordons, err = cordon.New(cordon.Options{NodeID: h.id, Config: h.config, FS: h.options.FS, Dirs: h.disks.Data, NotFound: h.disks.NotFound})
+	return err
+}
+
 // open creates the partitions and the coordinators, and adds the broker to a member that is not
 // open yet. The parts stay idle until accept, so a start that fails before need not call close.
 func (h *brokerHalf) open(m *member.Member) {
@@ -166,6 +174,7 @@ func (h *brokerHalf) open(m *member.Member) {
 	}
 	h.registration, h.table = h.member.AddBroker(member.BrokerOptions{
 		Partitions: partitions, Missing: len(h.disks.NotFound) > 0, Removed: h.options.Removed, Soon: h.soon, Visitor: &h.visitor,
+		Cordons: h.cordons.Report,
 	})
 	h.groups = h.newGroups()
 	h.markers = markerWriter{h.table, h.groups, h.produceTimers, h.now}
@@ -179,6 +188,7 @@ func (h *brokerHalf) open(m *member.Member) {
 
 // accept begins to serve clients, and starts the background work.
 func (h *brokerHalf) accept() {
+	h.cordons.Warn(h.image(), h.log)
 	h.mover.Start(h.table)
 	h.server.Accept()
 	h.serving.Store(true)

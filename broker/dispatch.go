@@ -43,6 +43,9 @@ type call struct {
 	// refusals is the result of checkSettingsFirst, on this node or on the one that has forwarded the
 	// request. nil: it has not run.
 	refusals *settingsRefusals
+	// followUp runs between the controller's decision on changed settings and the response, never on
+	// an event loop. nil: the response is sent at once.
+	followUp func(respond func())
 }
 
 var calls = sync.Pool{New: func() any { return new(call) }}
@@ -207,6 +210,15 @@ func (c *call) keep() {
 	if header, body, err := wire.DecodeHeader(after); err == nil {
 		c.header, c.body = header, body
 	}
+}
+
+// afterFollowUp calls respond when followUp is done.
+func (c *call) afterFollowUp(respond func()) {
+	if c.followUp == nil {
+		respond()
+		return
+	}
+	c.followUp(respond)
 }
 
 // respond sends the response header and the body that the func appends.

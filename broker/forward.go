@@ -61,8 +61,10 @@ func (h *controllerHalf) forward(c *call) {
 			response = a.amend(c, response)
 		}
 		r.Buf = append(r.Buf, response...)
-		c.finish()
-		r.Send()
+		c.afterFollowUp(func() {
+			c.finish()
+			r.Send()
+		})
 	})
 }
 

@@ -96,6 +96,9 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	if c := n.recorder.Counts(apiByKey[wire.KeyFetch].row); c != nil {
 		node.Fetch = c.Latency
 	}
+	if q.Directories {
+		node.Directories = v.reportDirectories()
+	}
 	r.Nodes = []observe.Node{node}
 }
 

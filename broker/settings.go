@@ -19,6 +19,9 @@ func (h *brokerHalf) apply(old, new *meta.Image) {
 		h.copySettings()
 		h.listeners.Reconfigure()
 	}
+	if changed && h.cordons.Apply(new) {
+		h.registration.ReportCordons(new, func() {})
+	}
 	h.table.Apply(old, new)
 	if changed {
 		h.table.Reconfigure(new)

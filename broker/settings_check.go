@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/cordon"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -23,6 +24,8 @@ import (
 type settingsRefusals struct {
 	OneBroker  string `json:",omitempty"`
 	AllBrokers string `json:",omitempty"`
+	// CheckedBy is the id of that broker in decimal. Releases up to 0.3.0 leave it out.
+	CheckedBy string `json:",omitempty"`
 }
 
 // maxRefusal is the longest reason in bytes. With its escapes in JSON it must fit into maxOrigin.
@@ -41,6 +44,7 @@ func (r *settingsRefusals) addTo(rules *meta.Rules) *meta.Rules {
 		return rules
 	}
 	with := *rules
+	with.CheckedCordonsOf = r.CheckedBy
 	with.CheckBroker = func(set map[string]string, oneBroker bool) error {
 		err := rules.CheckBroker(set, oneBroker)
 		if reason := *r.of(oneBroker); err == nil && reason != "" {
@@ -63,11 +67,13 @@ func (n *Node) checkSettingsFirst(c *call, a *api) bool {
 		return false
 	}
 	c.keep()
-	c.refusals = new(settingsRefusals)
+	c.refusals = &settingsRefusals{CheckedBy: strconv.Itoa(int(n.id))}
+	// The client may create a topic next, so the controller must know a changed cordon by then.
+	c.followUp = func(respond func()) { n.broker.registration.ReportCordons(n.image(), respond) }
 	conn := c.conn
 	conn.Hold()
 	n.workers.Files.Go(func() {
-		checker := settingsChecker{n.id, n.config, n.listeners, n.log}
+		checker := settingsChecker{n.id, n.config, n.listeners, n.broker.cordons, n.log}
 		for i := range changes {
 			if reason := c.refusals.of(changes[i].Resource.Name != ""); *reason == "" {
 				if err := checker.check(n.image(), *n.broker.member.Controller.Rules(), &changes[i]); err != nil {
@@ -103,6 +109,7 @@ type settingsChecker struct {
 	id        int32
 	config    *config.Config
 	listeners *login.Listeners
+	cordons   *cordon.Dirs
 	log       *slog.Logger
 }
 
@@ -128,6 +135,9 @@ func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.R
 		}
 		if refusal = before.CheckDynamic(set, oneBroker); refusal == nil {
 			refusal = k.checkEffects(change, was, set, after)
+		}
+		if refusal == nil && oneBroker {
+			refusal = k.cordons.Check(before, after)
 		}
 		if refusal == nil && oneBroker {
 			refusal = k.listeners.CheckTLS(before, after, change.Changes)

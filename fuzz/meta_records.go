@@ -27,6 +27,7 @@ func metaSeeds() []meta.Record {
 		meta.PartitionChangeRecord{TopicID: id, Number: 1, Leader: 2, Replicas: []int32{1, 3}, ISR: []int32{3}, Adding: []int32{}, Removing: []int32{},
 			Dirs: []wire.UUID{{1}, {3}}, Unclean: true},
 		meta.BrokerRegistrationRecord{Broker: meta.Broker{ID: 2, Epoch: 7, Incarnation: id, ShutdownOffset: 6, Directories: []wire.UUID{{2}}}},
+		meta.BrokerRegistrationRecord{Broker: meta.Broker{ID: 2, Epoch: 7, Incarnation: id, Directories: []wire.UUID{{2}, {3}}, Cordoned: []wire.UUID{{3}}}},
 		meta.BrokerShutdownRecord{ID: 2, Epoch: 7},
 		meta.UnregisterBrokerRecord{ID: 2, Epoch: 7},
 		meta.DurableRecord{Since: 3},

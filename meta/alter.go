@@ -121,6 +121,12 @@ func alterResource(im *Image, c *ResourceChange, self int32, rules *Rules, room 
 			return nil, refuseResource(c.Resource, wire.InvalidConfig, "%s", refusal)
 		}
 	}
+	if resource.Type == BrokerResource && resource.Name != "" {
+		var refusal string
+		if first, refusal = checkCordonChange(im, resource, was, set, rules); refusal != "" {
+			return nil, refuseResource(c.Resource, wire.InvalidConfig, "%s", refusal)
+		}
+	}
 	if grows := settingsSize(set) - settingsSize(was); grows > 0 && grows > *room {
 		return nil, refuseResource(c.Resource, wire.PolicyViolation, noRoomForSettings, maxAllConfigBytes, grows)
 	} else {

@@ -69,7 +69,7 @@ func versionOf(r Record) byte {
 	case PartitionChangeRecord:
 		newer = r.Adding != nil || r.Removing != nil || r.Dirs != nil || r.Unclean || r.Recovered
 	case BrokerRegistrationRecord:
-		if r.Broker.InterBroker != "" || len(r.Broker.Defaults) > 0 {
+		if r.Broker.InterBroker != "" || len(r.Broker.Defaults) > 0 || r.Broker.Cordoned != nil {
 			return 2
 		}
 		newer = r.Broker.ShutdownOffset != 0 || r.Broker.Directories != nil
@@ -175,6 +175,7 @@ func AppendRecord(dst []byte, r Record) []byte {
 			for _, name := range slices.Sorted(maps.Keys(b.Defaults)) {
 				dst = appendString(appendString(dst, name), b.Defaults[name])
 			}
+			dst = appendUUIDs(dst, b.Cordoned)
 		}
 	case ControllerRegistrationRecord:
 		c := &r.Controller

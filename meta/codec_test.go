@@ -52,6 +52,8 @@ var goldenRecords = []struct {
 		"0301 " + testIDHex + " 02 03 0208 00 00 00 01 020a 02" + testIDHex + " 00 01"},
 	{BrokerRegistrationRecord{Broker{ID: 1, Epoch: 7, Incarnation: testID, ShutdownOffset: 21, Directories: []wire.UUID{testID}}},
 		"0601 02 0e " + testIDHex + " 00 00 00 2a 02" + testIDHex},
+	{BrokerRegistrationRecord{Broker{ID: 1, Epoch: 7, Incarnation: testID, Directories: []wire.UUID{testID}, Cordoned: []wire.UUID{testID}}},
+		"0602 02 0e " + testIDHex + " 00 00 00 00 02" + testIDHex + " 00 00 02" + testIDHex},
 	{BrokerShutdownRecord{1, 77}, "0c00 02 9a01"},
 	{UnregisterBrokerRecord{1, 77}, "0d00 02 9a01"},
 	{DurableRecord{}, "0e00 00"},

@@ -33,6 +33,9 @@ type Rules struct {
 	ListConfig  func(kind ResourceType, name string) (def string, list, known bool)
 	// CheckGroup checks the resulting settings of a group. If it is nil, all settings are allowed.
 	CheckGroup func(set map[string]string) error
+	// CheckedCordonsOf is the id of the broker, in decimal, that has compared the paths in the request
+	// with its log directories. The cordons of other brokers can only shrink, or become *.
+	CheckedCordonsOf string
 }
 
 // MaxPartitionsPerRequest is the maximum number of partitions that one request may create. It is

@@ -7,14 +7,99 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// cordonSetting is the dynamic setting of a broker that takes no new replicas (KIP-1066). The only
-// supported value is "*", which stands for all its log directories.
-const cordonSetting = "cordoned.log.dirs"
+const (
+	// CordonSetting names the log directories of a broker that take no new replicas (KIP-1066).
+	CordonSetting = "cordoned.log.dirs"
+	// AllDirectories is the value of CordonSetting for all log directories. The controller reads it
+	// from the dynamic settings. The broker resolves any other value, and sends a CordonReport.
+	AllDirectories = "*"
+)
 
-// Cordoned reports whether the broker takes no new replicas. It keeps the replicas that it has.
-func (im *Image) Cordoned(id int32) bool {
+// DynamicCordon returns the value of CordonSetting that was set at run time for a broker, or nil.
+func (im *Image) DynamicCordon(id int32) *string {
 	own, _ := im.BrokerConfig(id)
-	return strings.TrimSpace(own[cordonSetting]) == "*"
+	if text, set := own[CordonSetting]; set {
+		return &text
+	}
+	return nil
+}
+
+// SameCordon reports whether two results of DynamicCordon are equal.
+func SameCordon(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+
+func cordonsAll(setting *string) bool {
+	return setting != nil && strings.TrimSpace(*setting) == AllDirectories
+}
+
+// Cordoned reports whether the broker takes no new replicas, because all its working log directories
+// are cordoned. It keeps the replicas that it has.
+func (im *Image) Cordoned(id int32) bool {
+	b := im.Broker(id)
+	return cordonsAll(im.DynamicCordon(id)) || b != nil && len(b.Cordoned) > 0 && len(b.uncordoned()) == 0
+}
+
+// uncordoned returns the working directories that take new replicas.
+func (b *Broker) uncordoned() []wire.UUID {
+	if len(b.Cordoned) == 0 {
+		return b.Directories
+	}
+	return slices.DeleteFunc(slices.Clone(b.Directories), func(dir wire.UUID) bool { return slices.Contains(b.Cordoned, dir) })
+}
+
+// CordonReport has the cordoned log directories of a running broker.
+type CordonReport struct {
+	Broker      int32
+	Incarnation wire.UUID
+	Setting     *string // the result of DynamicCordon that the broker has resolved
+	Directories []wire.UUID
+}
+
+// ChangeCordons returns the records for a report, or nil if it changes nothing. It ignores a report of
+// another incarnation or about another value of the setting, and one in a cluster below CordonLevel.
+// The broker repeats its report while the image differs from it.
+func ChangeCordons(im *Image, r *CordonReport) []Record {
+	b := im.Broker(r.Broker)
+	if b == nil || b.Incarnation != r.Incarnation || slices.Equal(b.Cordoned, r.Directories) {
+		return nil
+	}
+	// The dynamic value * needs no report, so that it does not raise the level of a single node.
+	if !SameCordon(r.Setting, im.DynamicCordon(b.ID)) || cordonsAll(r.Setting) {
+		return nil
+	}
+	rs, ok := NeedLevel(im, CordonLevel)
+	if !ok {
+		return nil
+	}
+	now := *b
+	if now.Cordoned = nil; len(r.Directories) > 0 {
+		now.Cordoned = slices.Clone(r.Directories)
+	}
+	return append(rs, BrokerRegistrationRecord{now})
+}
+
+// registeredCordons returns the cordoned directories for the registration of a new incarnation.
+func registeredCordons(im *Image, b *Broker) []wire.UUID {
+	if im.Level() < CordonLevel || cordonsAll(im.DynamicCordon(b.ID)) || len(b.Cordoned) == 0 {
+		return nil
+	}
+	return b.Cordoned
+}
+
+// checkCordonChange decides on paths that a change of a broker's settings adds to CordonSetting. It
+// returns the records that must precede the change, or a refusal.
+func checkCordonChange(im *Image, broker Resource, was, set map[string]string, rules *Rules) (first []Record, refusal string) {
+	added := without(distinctItems(listItems(set[CordonSetting])), listItems(was[CordonSetting]))
+	if len(added) == 0 || slices.Equal(added, []string{AllDirectories}) {
+		return nil, ""
+	}
+	if rules.CheckedCordonsOf != broker.Name {
+		return nil, "When updating cordoned.log.dirs via controllers,  the new value must be a subset of the current configuration value." // Kafka's
+	}
+	first, ok := NeedLevel(im, CordonLevel)
+	if !ok {
+		return nil, "Single log directories can be cordoned when all nodes of the cluster are upgraded. Until then cordoned.log.dirs takes only *."
+	}
+	return first, ""
 }
 
 // checkUncordoned refuses new replicas on cordoned brokers. The message is Kafka's.
@@ -28,7 +113,7 @@ func checkUncordoned(im *Image, added []int32) TopicResult {
 // onlyCordons reports whether the change touches nothing but the cordon. Any broker may pass such a
 // change on, so that a broker can be cordoned while it is down.
 func (c *ResourceChange) onlyCordons() bool {
-	return !c.Replace && len(c.Changes) == 1 && c.Changes[0].Name == cordonSetting
+	return !c.Replace && len(c.Changes) == 1 && c.Changes[0].Name == CordonSetting
 }
 
 // drained reports whether the broker is cordoned, and has neither a replica nor a vote.

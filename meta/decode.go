@@ -66,7 +66,7 @@ func (d *decoder) record(k kind, version byte) Record {
 			b.ShutdownOffset, b.Directories = d.int64(), d.uuids()
 		}
 		if version >= 2 {
-			b.InterBroker, b.Defaults = d.string(), d.settings()
+			b.InterBroker, b.Defaults, b.Cordoned = d.string(), d.settings(), d.uuids()
 		}
 		return BrokerRegistrationRecord{b}
 	case kindControllerRegistration:

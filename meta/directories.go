@@ -7,7 +7,7 @@ import (
 )
 
 // directoryChooser chooses the directory of a new replica on its broker. Like Kafka, it takes the
-// one with the fewest replicas.
+// one with the fewest replicas among those without a cordon.
 type directoryChooser struct {
 	// held counts the replicas in each directory. It is nil until a broker has several directories.
 	held map[wire.UUID]int
@@ -19,10 +19,14 @@ func (r *directoryChooser) choose(im *Image, id int32) wire.UUID {
 	if b == nil || len(b.Directories) == 0 {
 		return wire.UUID{}
 	}
-	return r.chooseFrom(im, b.Directories)
+	return r.chooseFrom(im, b)
 }
 
-func (r *directoryChooser) chooseFrom(im *Image, directories []wire.UUID) wire.UUID {
+func (r *directoryChooser) chooseFrom(im *Image, b *Broker) wire.UUID {
+	directories := b.uncordoned()
+	if len(directories) == 0 { // the broker has the replica already, and has lost its directory
+		directories = b.Directories
+	}
 	if len(directories) == 1 {
 		return directories[0]
 	}

@@ -108,6 +108,8 @@ type Broker struct {
 	// that the broker is not stopping.
 	ShutdownOffset int64
 	Directories    []wire.UUID
+	// Cordoned lists the directories that take no new replicas. See Image.Cordoned.
+	Cordoned []wire.UUID `json:",omitempty"`
 	// InterBroker is the name of the listener at which other brokers reach this one. It is empty if
 	// they use its controller listener.
 	InterBroker string

@@ -221,6 +221,9 @@ func (br *Broker) String() string {
 	if len(br.Directories) > 0 {
 		fmt.Fprintf(&b, " dirs=%v", br.Directories)
 	}
+	if len(br.Cordoned) > 0 {
+		fmt.Fprintf(&b, " cordoned=%v", br.Cordoned)
+	}
 	if br.InterBroker != "" {
 		fmt.Fprintf(&b, " interBroker=%s", br.InterBroker)
 	}

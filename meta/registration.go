@@ -11,8 +11,8 @@ import (
 // Registration is the request of a broker to join the cluster.
 type Registration struct {
 	ClusterID string
-	// Broker holds ID, Incarnation, Endpoints, Rack, Directories, InterBroker and Defaults. The
-	// controller sets the other fields.
+	// Broker holds ID, Incarnation, Endpoints, Rack, Directories, Cordoned, InterBroker and
+	// Defaults. The controller sets the other fields.
 	Broker Broker
 
 	// PreviousEpoch is the broker epoch of the previous incarnation, as stored in the log
@@ -84,7 +84,7 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 			return nil, refused(wire.InvalidRegistration,
 				"Broker %d has other directories than when its incarnation %s registered. Restart the broker to change them", b.ID, b.Incarnation)
 		}
-		b.Epoch, b.Fenced, b.ShutdownOffset = was.Epoch, was.Fenced, was.ShutdownOffset
+		b.Epoch, b.Fenced, b.ShutdownOffset, b.Cordoned = was.Epoch, was.Fenced, was.ShutdownOffset, was.Cordoned
 		if was.sameAs(&b) {
 			return nil, nil
 		}
@@ -93,7 +93,7 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 	if im.Controller(b.ID) != nil { // the node has got the broker role
 		first = append(first, UnregisterControllerRecord{b.ID})
 	}
-	b.Epoch, b.Fenced, b.ShutdownOffset = 0, true, 0
+	b.Epoch, b.Fenced, b.ShutdownOffset, b.Cordoned = 0, true, 0, registeredCordons(im, &b)
 	return slices.Concat(first, changesOnReturn(im, was, r, rules), []Record{BrokerRegistrationRecord{b}}), nil
 }
 
@@ -160,7 +160,7 @@ func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Re
 	leave := leaveISR(im, b.ID)
 	var chooser directoryChooser
 	// Only the returning broker needs a directory, because no other broker gets a new replica.
-	directory := func(int32) wire.UUID { return chooser.chooseFrom(im, b.Directories) }
+	directory := func(int32) wire.UUID { return chooser.chooseFrom(im, b) }
 	return im.sweep(rules, noLimit, func(p *Partition) bool { return contains(p.Replicas, b.ID) }, func(c *change) {
 		leave(c)
 		// The returning broker may be the one that has all records.
@@ -212,8 +212,8 @@ func removeBroker(im *Image, b *Broker, rules *Rules) []Record {
 	id := b.ID
 	eligible := func(p *Partition) bool { return contains(p.ELR, id) }
 	rs := im.sweep(rules, noLimit, eligible, func(c *change) { c.lost = id })
-	if im.Cordoned(id) {
-		rs = append(rs, ConfigRecord{Resource: Resource{BrokerResource, strconv.Itoa(int(id))}, Name: cordonSetting, Remove: true})
+	if im.DynamicCordon(id) != nil {
+		rs = append(rs, ConfigRecord{Resource: Resource{BrokerResource, strconv.Itoa(int(id))}, Name: CordonSetting, Remove: true})
 	}
 	return append(rs, UnregisterBrokerRecord{id, b.Epoch})
 }

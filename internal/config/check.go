@@ -29,8 +29,8 @@ func (s *Setting) check(text string) error {
 	if s.Support == Refused && !strings.EqualFold(text, s.Default) && (text != "" || !s.Null) {
 		return fmt.Errorf("not supported: %s (got %q, allowed %q)", s.Why, text, s.Default)
 	}
-	if s.Name == cordon && text != "" {
-		return fmt.Errorf("not supported at the start (got %q): cordon the running broker with millrace config set broker/ID '%s=*'", text, cordon)
+	if s.Name == cordon && mixesAllWithPaths(text) {
+		return fmt.Errorf("* cannot be combined with other entries (got %q, allowed * or entries of log.dirs)", text)
 	}
 	switch s.Type {
 	case Boolean:

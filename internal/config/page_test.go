@@ -62,7 +62,7 @@ func (r row) change() string {
 	switch {
 	case r.ofTopic, r.ofGroup && r.Support != Refused:
 		return "dynamic"
-	case IsThrottle(r.Name), r.Name == cordon:
+	case IsThrottle(r.Name):
 		return "only dynamic"
 	case r.Update == ReadOnly, fixed[r.Name], r.Name == "config.providers", r.Support == Refused, r.Support == NoEffect && OfSecurity(r.Name):
 		return "static"

@@ -91,8 +91,8 @@ var Broker = []Setting{
 	{Name: "controller.quota.window.size.seconds", Type: Int, Default: "1", Min: 1, Max: maxInt, Doc: "Length of one window for the rate of topic changes."},
 	{Name: "controller.socket.timeout.ms", Type: Int, Default: "30000", Min: minInt, Max: maxInt,
 		Support: NoEffect, Doc: "Socket time-out between controller and brokers."},
-	{Name: "cordoned.log.dirs", Type: List, Update: PerBroker, Doc: "With *, the broker gets no new replicas and asks for no vote. " +
-		"millrace cluster decommission sets it. It can be set only at run time, and paths of single directories are refused."},
+	{Name: "cordoned.log.dirs", Type: List, Update: PerBroker, Doc: "Entries of log.dirs that get no new replicas, or * for all of them. " +
+		"A broker without another log directory gets no new replicas and asks for no vote. millrace cluster disk and cluster decommission set it."},
 	{Name: "create.topic.policy.class.name", Type: Class, Null: true, Support: Refused, Why: "Java classes cannot be loaded",
 		Doc: "Java class that decides which topics may be created."},
 	{Name: "default.replication.factor", Type: Int, Default: "1", Min: minInt, Max: maxInt, Doc: "Replication factor of a topic that is created without one."},

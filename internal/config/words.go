@@ -91,17 +91,16 @@ var throttled = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^[0-9]+:[0-9]+$`)
 })
 
-// cordon is the setting of a broker that gets no new replicas. The controller reads it from the
-// metadata log, so a value in a file would have no effect.
+// cordon is the setting that names log directories without new replicas. The broker compares its
+// paths with log.dirs, because that needs the file system.
 const cordon = "cordoned.log.dirs"
+
+func mixesAllWithPaths(list string) bool { return list != "*" && slices.Contains(splitList(list), "*") }
 
 // badItem returns Kafka's message for an invalid list, or "".
 func (s *Setting) badItem(text string) string {
 	if text == "" {
 		return ""
-	}
-	if s.Name == cordon && text != "*" {
-		return fmt.Sprintf("Invalid value %s for configuration %s: only * is supported, which cordons all log directories of the broker", text, s.Name)
 	}
 	items := strings.Split(text, ",")
 	for i := range items {
@@ -111,6 +110,9 @@ func (s *Setting) badItem(text string) string {
 		if s.OneOf != nil && !slices.Contains(s.OneOf, items[i]) {
 			return fmt.Sprintf("Invalid value %s for configuration %s: String must be one of: %s", items[i], s.Name, strings.Join(s.OneOf, ", "))
 		}
+	}
+	if s.Name == cordon && mixesAllWithPaths(text) {
+		return "requirement failed: When cordoned.log.dirs is set to *, it must not contain other values"
 	}
 	if strings.HasSuffix(s.Name, ".replication.throttled.replicas") && text != "*" {
 		for _, item := range items {

@@ -20,6 +20,8 @@ type BrokerOptions struct {
 	Partitions replica.Options
 	Missing    bool   // a configured log directory could not be opened
 	Removed    func() // called when the running broker has been unregistered; may be nil
+	// Cordons returns the cordoned log directories. It must not block. nil: there are none.
+	Cordons func() meta.CordonReport
 	// Soon runs f at the end of the current pass of an event loop for clients. It returns false if
 	// none is running. nil: no event loop ever runs f.
 	Soon    func(f func()) bool
@@ -45,6 +47,8 @@ type Broker struct {
 	removed     atomic.Bool // the controller has unregistered this running broker
 	mayLeave    chan struct{}
 	leaveOne    sync.Once
+
+	reportsCordons atomic.Bool // repeatCordons waits for a response
 }
 
 // AddBroker gives the node a broker, and returns it with its table of partitions. It must be called

@@ -83,6 +83,8 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 			return meta.MoveReplicas(im, a.From, a.Found, c.Rules())
 		}, decided)
+	case a.Cordons != nil:
+		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeCordons(im, a.Cordons), nil }, decided)
 	case a.Admit != nil:
 		c.decideAdmission(a, decided)
 	case a.FirstUsers != nil:

@@ -35,6 +35,7 @@ func (br *Broker) tick(count int, leader int32) {
 		return
 	}
 	br.sendHeartbeats(func(voter int32) bool { return getsHeartbeat(voter, leader, count, br.session) })
+	br.repeatCordons()
 	br.table.Refill(br.o.Now())
 	if count%ticksEvery == 0 {
 		br.table.Tick(br.o.Now())

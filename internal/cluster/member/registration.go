@@ -115,7 +115,7 @@ func (br *Broker) registration() (*meta.Registration, error) {
 	r.Intact, r.KnowsDefaults = !br.tailLost(), true
 	r.Copied = br.quorum.Restored() && slices.ContainsFunc(br.o.All, func(d *engine.Dir) bool { return !d.Clean() })
 	r.Copied = r.Copied || slices.ContainsFunc(br.o.All, (*engine.Dir).JournalWasDamaged)
-	r.Broker.Directories = br.o.Dirs.Working()
+	r.Broker.Directories, r.Broker.Cordoned = br.o.Dirs.Working(), br.cordons().Directories
 	r.Missing = br.options.Missing || len(br.o.Dirs.Working()) < len(br.o.Dirs)
 	return r, nil
 }
@@ -165,6 +165,9 @@ func (br *Broker) registerAlone() error {
 		return append(rs, mine...), err
 	}, func(_ *meta.Image, err error) { result <- err })
 	if err := <-result; err != nil {
+		return err
+	}
+	if err := br.registerCordonsAlone(); err != nil {
 		return err
 	}
 	if len(b.Directories) > 0 {

@@ -28,6 +28,8 @@ type Options struct {
 	NodeID int32
 	Log    *slog.Logger
 	Rate   func() int64 // returns the most bytes a second that all moves together may copy
+	// Cordoned reports whether the directory with this path takes no new replicas. It must not block.
+	Cordoned func(path string) bool
 	// Report tells the controller the directories of replicas. It must not block. It calls done
 	// when the image has them, or when it gives up.
 	Report func(found []meta.Found, done func())
@@ -62,6 +64,8 @@ type Mover struct {
 		stranded  []*engine.Future
 		changed   bool // the image or the departures have changed since the last comparison
 		reporting bool // a call of Options.Report is not done
+		started   bool // Start was called
+		turn      int  // counts the directories that avoidCordonLocked has tried
 	}
 }
 
@@ -100,6 +104,9 @@ func (m *Mover) Start(table *replica.Table) {
 	m.changing.Lock()
 	m.table = table
 	m.changing.Unlock()
+	m.mu.Lock()
+	m.mu.started = true
+	m.mu.Unlock()
 	go m.run()
 }
 
@@ -123,7 +130,8 @@ func (m *Mover) signal() {
 
 // Alter moves a replica to a directory. It cancels a move to any other directory, so the present
 // directory of the replica only cancels. If this node has no such replica, Alter remembers the
-// directory for it and returns wire.ReplicaNotAvailable. The topic may be a view of a frame. Alter
+// directory for it and returns wire.ReplicaNotAvailable. A cordoned directory gets
+// wire.InvalidReplicaAssignment, unless it has the replica. The topic may be a view of a frame. Alter
 // blocks.
 func (m *Mover) Alter(topic string, partition int32, to *engine.Dir) error {
 	if err := to.Err(); err != nil {
@@ -136,6 +144,9 @@ func (m *Mover) Alter(topic string, partition int32, to *engine.Dir) error {
 	}
 	m.resume()
 	p := m.table.Lookup(topic, partition)
+	if m.o.Cordoned(to.Path()) && (p == nil || p.Log().Dir() != to) {
+		return wire.InvalidReplicaAssignment
+	}
 	if p == nil {
 		m.prefer(topic, partition, to)
 		return wire.ReplicaNotAvailable

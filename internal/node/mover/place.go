@@ -49,8 +49,13 @@ func (m *Mover) Place(topic *replica.Topic, partition int32, in wire.UUID) wire.
 	}
 	dir := m.mu.preferred[key]
 	delete(m.mu.preferred, key)
-	if p, _ := topic.Partition(partition); dir == nil || dir.Err() != nil || p != nil {
+	if p, _ := topic.Partition(partition); p != nil {
 		return in
+	}
+	if dir == nil || !m.takesReplicas(dir) {
+		if dir = m.avoidCordonLocked(in); dir == nil {
+			return in
+		}
 	}
 	m.mu.placed[key] = placement{id: topic.ID, dir: dir.ID()}
 	return dir.ID()

@@ -25,7 +25,7 @@ func (m *Mover) run() {
 		late := now.Sub(looked) >= pause
 		if late {
 			looked = now
-			m.cancelRemoved()
+			m.cancelUnwanted()
 		}
 		if m.takeChanged() || late {
 			m.reconcile()
@@ -51,12 +51,16 @@ func (m *Mover) run() {
 	}
 }
 
-// cancelRemoved ends the moves of deleted replicas.
-func (m *Mover) cancelRemoved() {
+// cancelUnwanted ends the moves of deleted replicas, and those to cordoned directories.
+func (m *Mover) cancelUnwanted() {
 	for _, x := range m.pending() {
 		if x.partition.Removed() {
 			m.changing.Lock()
 			m.cancel(x)
+			m.changing.Unlock()
+		} else if m.o.Cordoned(x.Target().Path()) {
+			m.changing.Lock()
+			m.cancelIfCordoned(x)
 			m.changing.Unlock()
 		}
 	}
@@ -89,7 +93,7 @@ func (m *Mover) step(x *move, most int64) int64 {
 	m.changing.Lock()
 	defer m.changing.Unlock()
 	p := x.partition
-	if m.moveOf(p) != x {
+	if m.moveOf(p) != x || m.cancelIfCordoned(x) {
 		return copied // the move was cancelled
 	}
 	if err == nil {

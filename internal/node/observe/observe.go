@@ -25,6 +25,8 @@ type Query struct {
 	Latency bool `json:"latency,omitempty"`
 	Groups  bool `json:"groups,omitempty"`
 	Buckets bool `json:"buckets,omitempty"`
+	// Directories adds the log directories to Nodes.
+	Directories bool `json:"directories,omitempty"`
 	// CheckBuckets makes each node with Buckets send a request to its bucket first.
 	CheckBuckets bool `json:"check_buckets,omitempty"`
 
@@ -97,6 +99,8 @@ type Node struct {
 	Offline         int   `json:"offline"`   // partitions without a leader; the controller counts them
 	DiskFree        int64 `json:"disk_free"` // bytes, of the fullest log directory; -1: unknown
 	DiskSize        int64 `json:"disk_size"`
+	// Directories is set for Query.Directories. Releases up to 0.3.0 leave it out.
+	Directories []Directory `json:"directories,omitempty"`
 	// Produce and Fetch have the times of requests, without the wait of a fetch for records.
 	Produce metric.Counts `json:"produce"`
 	Fetch   metric.Counts `json:"fetch"`
