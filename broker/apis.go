@@ -138,6 +138,7 @@ func init() {
 		{key: 91, handle: decoded((*Node).handleAlterShareGroupOffsets)},
 		{key: 92, handle: decoded((*Node).handleDeleteShareGroupOffsets)},
 		{key: 93, handle: decoded((*Node).handleStreamsGroupTopologyDescriptionUpdate)},
+		{key: 94, decided: true, control: decoded((*controllerHalf).handleUnregisterController), local: (*call).belowControllerLevel},
 	}
 	for i := range apis {
 		a := &apis[i]

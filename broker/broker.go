@@ -102,7 +102,8 @@ func (o Options) withDefaults() Options {
 // lock.
 //
 // A node has a controller half and a broker half, which own the state. The methods of Node dispatch
-// the requests of clients, and handle those APIs that need the broker half.
+// the requests of clients, and handle those APIs that need the broker half. On a node with only the
+// controller role that half has no listener and is never registered, so it stays empty.
 //
 // Start opens the log directories, the table of partitions and the metadata log. Meanwhile another
 // goroutine creates the listeners. Start then registers the broker, and accepts connections last.
@@ -180,7 +181,7 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	n.controller = newControllerHalf(n.common)
-	n.controller.broker = brokerHooks{onImage: n.broker.onImage, frame: n.frame, closed: n.broker.connectionClosed}
+	n.controller.broker = brokerHooks{onImage: n.broker.onImage, frame: n.frameOfNode, closed: n.broker.connectionClosed}
 	n.broker.open(n.controller.member)
 	if err = n.controller.open(); err != nil {
 		return err
@@ -192,7 +193,7 @@ func (n *Node) open() (err error) {
 	return err
 }
 
-// Addrs returns the address of each listener by its name.
+// Addrs returns the address of each listener for clients by its name.
 func (n *Node) Addrs() map[string]netip.AddrPort {
 	m := map[string]netip.AddrPort{}
 	for _, l := range n.config.Listeners() {

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/cluster/txnlink"
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/cordon"
 	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/internal/node/mover"
@@ -115,7 +116,7 @@ func (h *brokerHalf) listenOptions() netio.Options {
 		MaxFrame:    h.config.Int("socket.request.max.bytes"),
 		IdleTimeout: h.config.Duration("connections.max.idle.ms"),
 		Budget:      h.memoryBudgets().requests,
-		Shared:      h.options.Shared,
+		Shared:      h.options.Shared || config.ControllerOnly(h.config), // without listeners, no loop needs a processor
 		Visitor:     &h.visitor,
 		Record:      h.metrics.record,
 		Log:         h.log,
@@ -173,8 +174,8 @@ func (h *brokerHalf) open(m *member.Member) {
 		partitions.Remote = h.tier.Reader()
 	}
 	h.registration, h.table = h.member.AddBroker(member.BrokerOptions{
-		Partitions: partitions, Missing: len(h.disks.NotFound) > 0, Removed: h.options.Removed, Soon: h.soon, Visitor: &h.visitor,
-		Cordons: h.cordons.Report,
+		Cordons:    h.cordons.Report,
+		Partitions: partitions, Missing: len(h.disks.NotFound) > 0, Soon: h.soon, Visitor: &h.visitor,
 	})
 	h.groups = h.newGroups()
 	h.markers = markerWriter{h.table, h.groups, h.produceTimers, h.now}

@@ -17,7 +17,7 @@ var ErrNoBucket = errors.New("millrace.bucket is not set")
 
 // newTier returns the tiered storage, or nil for a node without a bucket. It starts nothing.
 func (h *brokerHalf) newTier() *tier.Service {
-	if h.config.String(config.Bucket) == "" {
+	if h.config.String(config.Bucket) == "" || config.ControllerOnly(h.config) {
 		return nil
 	}
 	return tier.NewOnNode(tier.Options{
@@ -25,7 +25,7 @@ func (h *brokerHalf) newTier() *tier.Service {
 		FS:        h.options.FS,
 		Dirs:      h.disks.Data,
 		Commit:    h.member.Client.ChangeRemote,
-		Controls:  func() bool { return h.quorum.Leader() == h.id },
+		Controls:  h.actsForController,
 		Now:       h.now,
 		Wall:      h.wall,
 		Log:       h.log,
@@ -33,9 +33,14 @@ func (h *brokerHalf) newTier() *tier.Service {
 	})
 }
 
+// actsForController reports whether this broker does the controller's work in the bucket.
+func (h *brokerHalf) actsForController() bool {
+	return h.image().ActingBroker(h.quorum.Leader()) == h.id
+}
+
 // checkBucket returns an error if this node could not read the records of an image.
 func (h *brokerHalf) checkBucket(im *meta.Image) error {
-	if h.tier != nil || im.RemoteSegments() == 0 {
+	if h.tier != nil || im.RemoteSegments() == 0 || config.ControllerOnly(h.config) {
 		return nil
 	}
 	topic := ""

@@ -48,12 +48,16 @@ func newControllerHalf(n *common) *controllerHalf {
 		Metadata:    h.disks.Metadata,
 		All:         h.disks.All,
 		Dirs:        h.disks.Data,
-		OnImage:     func(old, new *meta.Image) { h.broker.onImage(old, new) },
+		OnImage:     func(old, new *meta.Image) { h.listeners.NoteImage(new); h.broker.onImage(old, new) },
 		Clients:     h,
 		Admit:       h.admit,
 		TLS:         h.listeners.TLS,
 		Dialer:      h.listeners.Dialer(),
+		Removed:     h.options.Removed,
 
+		BrokerDialer:       h.listeners.BrokerDialer,
+		CheckBrokerLogin:   h.listeners.CheckBrokerLogin,
+		LessProtected:      h.listeners.ControllerLessProtected,
 		ReplicateByDefault: h.options.ReplicateByDefault,
 		RaftHeartbeat:      h.options.raftHeartbeat,
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/list"
+	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/internal/security/acl"
@@ -70,6 +71,7 @@ type client struct {
 	parked list.List[fetch] // fetches that wait for bytes; dropped when the connection closes
 	// node reports that the other end is another node, which forwards requests to the controller.
 	node    bool
+	peer    bool // the node is a broker at a listener for clients
 	traced  traced
 	auth    login.State
 	rights  rights
@@ -95,10 +97,17 @@ func attachClient(c *netio.Conn, m *metrics) *client {
 // connection on an unknown API key or version. Only ApiVersions gets a response in every version,
 // because clients use it to learn the versions.
 func (n *Node) Frame(conn *netio.Conn, reply *netio.Reply) {
-	if !n.listeners.Admit(conn, &conn.Context.(*client).auth, reply) {
-		return
+	switch cl := conn.Context.(*client); {
+	case cl.peer:
+		if !n.controller.member.TakeStream(conn, reply) {
+			n.controller.Frame(conn, reply)
+		}
+	case !n.listeners.Admit(conn, &cl.auth, reply):
+	case member.IsPeerGreeting(reply.Frame):
+		n.broker.admitPeer(conn, reply)
+	default:
+		n.frame(conn, reply, nil)
 	}
-	n.frame(conn, reply, nil)
 }
 
 // frame does the work of Frame after authentication. from is the client of a request that another

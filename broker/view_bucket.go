@@ -65,7 +65,7 @@ func (v View) bucketState() *observe.Bucket {
 	for _, l := range s.Losses {
 		b.Losses = append(b.Losses, observe.Loss(l))
 	}
-	if s.Backup != nil && n.quorum.Leader() == n.id {
+	if s.Backup != nil && n.actsForController() {
 		if b.Backup = (&observe.Backup{Exists: s.Backup.At != 0, Problem: s.Backup.Problem}); b.Backup.Exists {
 			b.Backup.Age = max(time.Since(time.UnixMilli(s.Backup.At)), 0)
 		}

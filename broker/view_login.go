@@ -20,7 +20,13 @@ var (
 	ErrDenied = errors.New("the user may not describe the cluster")
 )
 
-func (v View) firstListener() string { return v.n.config.Listeners()[0].Name }
+// firstListener returns the controller listener on a node without the broker role.
+func (v View) firstListener() string {
+	if all := v.n.config.Listeners(); len(all) > 0 {
+		return all[0].Name
+	}
+	return v.n.config.ControllerListener().Name
+}
 
 // TLS returns the current configuration of the first listener for clients, or nil if it has no TLS.
 // The caller must not change it.

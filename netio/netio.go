@@ -182,7 +182,6 @@ func (o Options) validate() error {
 			errs = append(errs, fmt.Errorf("netio: "+format, a...))
 		}
 	}
-	bad(len(o.Listeners) == 0, "no listener")
 	bad(o.Loops < 1 || o.Loops > MaxLoops, "%d loops: must be 1 to %d", o.Loops, MaxLoops)
 	bad(o.MaxFrame < 1 || o.MaxFrame > 1<<31-1, "largest frame of %d bytes: must be 1 to 2147483647", o.MaxFrame)
 	bad(o.MaxConnections < 0, "%d connections", o.MaxConnections)

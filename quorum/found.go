@@ -23,6 +23,10 @@ type Introduction struct {
 	Incarnation wire.UUID `json:",omitzero"`
 	// Replicates states that the node wants a new cluster to keep three replicas by default.
 	Replicates bool `json:",omitempty"`
+	// ControllerOnly states that the node lacks the broker role.
+	ControllerOnly bool `json:",omitempty"`
+	// Level is meta.Image.ReachableLevel of its cluster. It is 0 in releases below level 6.
+	Level int16 `json:",omitempty"`
 }
 
 // Member returns the entry of a node among the members of the introduced quorum, or nil.

@@ -256,7 +256,7 @@ func (c *Config) Set(name, text string) error {
 	c.changing.Lock()
 	defer c.changing.Unlock()
 	was := c.state.Load()
-	l := loader{set: maps.Clone(was.set), borrowed: was.interBroker.Borrowed}
+	l := loader{set: maps.Clone(was.set), borrowed: was.interBroker}
 	l.put(name, text, "-o")
 	st := l.finish()
 	if err := l.err(); err != nil {

@@ -55,8 +55,9 @@ func (l *loader) protectReplication() {
 		return strings.EqualFold(strings.TrimSpace(name), controller.Name)
 	})
 	l.set[protocolMap] = value{strings.Join(append(pairs, controller.Name+":"+protocol), ","), l.set[protocolMap].where, source}
-	l.borrowed = true
-	if st.controls {
+	if !st.controls { // the controllers may lack this protection
+		l.borrowed = InterBroker{BorrowedTLS: addTLS, BorrowedLogin: addLogin}
+	} else {
 		l.warn("%s uses %s with the settings of %s, because the nodes replicate over the controller listener", controller.Name, protocol, brokers.Name)
 	}
 }

@@ -21,10 +21,13 @@ type InterBroker struct {
 	Listener string // empty if the settings name none, and on a node without other brokers
 	// Required reports that the listener has a protection which the controller listener lacks.
 	Required bool
-	// Borrowed reports that the controller listener of a node without the controller role is protected
-	// only by protectReplication. Nodes with only the controller role do not have that protection.
-	Borrowed bool
+	// BorrowedTLS and BorrowedLogin are the protections that protectReplication has added to the controller
+	// listener of a node without the controller role. Nodes with only that role do not have them.
+	BorrowedTLS, BorrowedLogin bool
 }
+
+// Borrowed reports whether the controller listener has a borrowed protection.
+func (b InterBroker) Borrowed() bool { return b.BorrowedTLS || b.BorrowedLogin }
 
 // InterBrokerOf returns the listener between brokers.
 func InterBrokerOf(c *Config) InterBroker { return c.state.Load().interBroker }
@@ -66,9 +69,9 @@ func (l *loader) betweenBrokers(st *state) {
 	}
 	controller := st.controller
 	st.interBroker = InterBroker{
-		Listener: one.Name,
-		Required: one.TLS() && !controller.TLS() || one.SASL() && controller.Protocol == "PLAINTEXT",
-		Borrowed: l.borrowed && !st.controls,
+		Listener:    one.Name,
+		Required:    one.TLS() && !controller.TLS() || one.SASL() && controller.Protocol == "PLAINTEXT",
+		BorrowedTLS: l.borrowed.BorrowedTLS, BorrowedLogin: l.borrowed.BorrowedLogin,
 	}
 	if !st.interBroker.Required || !one.SASL() {
 		return

@@ -170,7 +170,7 @@ type loader struct {
 	ignored  []ignored
 
 	container  bool
-	borrowed   bool        // protectReplication has changed the controller listener
+	borrowed   InterBroker // has the fields that protectReplication sets
 	env        environment // empty for a program that runs a node by itself
 	firstUsers []FirstUser
 }

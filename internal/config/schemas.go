@@ -31,6 +31,12 @@ type Schemas struct {
 func (c *Config) Schemas() Schemas { return c.state.Load().schemas }
 
 func (l *loader) schemas(st *state, get func(string) string) {
+	if v := l.set[SchemasListener]; st.controllerOnly {
+		if v.text != "" && v.text != "off" {
+			l.warn("%s has no effect on a node without the broker role: the schema registry runs on brokers", SchemasListener)
+		}
+		return
+	}
 	text := get(SchemasListener)
 	if strings.EqualFold(text, "off") {
 		for _, name := range []string{SchemasHosts, schemasCompatibility} {

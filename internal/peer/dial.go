@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"crypto/tls"
+	"encoding/binary"
 	"errors"
 	"io"
 	"net"
@@ -10,10 +11,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/security/sasl"
+	"github.com/millrace/millrace/wire"
 )
 
-// Dialer connects to the controller listeners of other nodes. The zero value connects without TLS
-// and without a login.
+// Dialer connects to other nodes. The zero value connects without TLS and without a login.
 type Dialer struct {
 	// TLS returns the configuration for a host. nil, also as a result: the connection has no TLS.
 	TLS func(host string) *tls.Config
@@ -22,6 +23,9 @@ type Dialer struct {
 	// Plain reports whether a node that does not have TLS or logins yet is reached without them. nil:
 	// it is not.
 	Plain func() bool
+	// Greeting is a frame that follows the login. Its response must be empty, and is otherwise the text
+	// of a refusal. nil: none is sent.
+	Greeting []byte
 	// Failed is called when a node was reached and has refused the TLS handshake or the login. Any
 	// goroutine may call it. It may be nil.
 	Failed func(*SetupError)
@@ -101,26 +105,58 @@ func (d *Dialer) connect(ctx context.Context, address string, control func(netwo
 			conn = secure
 		}
 	}
-	if d.Login == nil {
-		return conn, nil
-	}
-	if client := d.Login(); client != nil {
-		if err := logIn(ctx, conn, client); err != nil {
-			_ = closeNow(conn)
-			return nil, &SetupError{Address: address, login: true, err: err}
-		}
+	if err := d.logIn(ctx, conn); err != nil {
+		_ = closeNow(conn)
+		return nil, &SetupError{Address: address, login: true, err: err}
 	}
 	return conn, nil
 }
 
-// logIn logs in within the time limit of ctx.
-func logIn(ctx context.Context, conn net.Conn, client sasl.Client) error {
+// logIn logs in and sends the greeting within the time limit of ctx, as far as d has them.
+func (d *Dialer) logIn(ctx context.Context, conn net.Conn) (err error) {
+	var client sasl.Client
+	if d.Login != nil {
+		client = d.Login()
+	}
+	if client == nil && d.Greeting == nil {
+		return nil
+	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // ends reads and writes
-	err := sasl.Login(conn, client)
+	if client != nil {
+		err = sasl.Login(conn, client)
+	}
+	if err == nil && d.Greeting != nil {
+		err = greet(conn, d.Greeting)
+	}
 	if !stop() { // the connection cannot be used any more
 		return ctx.Err()
 	}
 	return err
+}
+
+// maxRefusal is the longest response to a greeting, in bytes.
+const maxRefusal = 4096
+
+func greet(conn net.Conn, greeting []byte) error {
+	if _, err := conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(greeting))), greeting...)); err != nil {
+		return err
+	}
+	var size [4]byte
+	if _, err := io.ReadFull(conn, size[:]); err != nil {
+		return err
+	}
+	n := binary.BigEndian.Uint32(size[:])
+	if n == 0 {
+		return nil
+	}
+	if n > maxRefusal {
+		return errors.New("the listener has another security protocol than that of this node")
+	}
+	refusal := make([]byte, n)
+	if _, err := io.ReadFull(conn, refusal); err != nil {
+		return err
+	}
+	return &sasl.LoginError{Code: int16(wire.ClusterAuthorizationFailed), Message: string(refusal)}
 }
 
 // closeNow closes a connection. A TLS connection is closed without its last message, because that

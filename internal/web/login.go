@@ -32,6 +32,9 @@ var (
 // ErrWrongPassword is the error of a failed login.
 var ErrWrongPassword = errors.New("the user does not exist, or the password is wrong")
 
+// ErrNoListener is returned by NewLogin on a node with only the controller role.
+var ErrNoListener = errors.New("this node has only the controller role; use a broker")
+
 // loginPause follows each failed login. One password is checked at a time.
 const loginPause = 100 * time.Millisecond
 
@@ -49,6 +52,9 @@ type Login struct {
 // insecure lets other machines use it without a login, and without TLS.
 func NewLogin(node Node, cfg *config.Config, loopback, insecure bool) (*Login, error) {
 	listeners := cfg.Listeners()
+	if len(listeners) == 0 {
+		return nil, ErrNoListener
+	}
 	l := &Login{Listener: listeners[0].Name, node: node, insecure: insecure, checking: make(chan struct{}, 1)}
 	withPassword := slices.IndexFunc(listeners, func(l config.Listener) bool { return node.TakesPasswords(l.Name) && !node.NeedsCertificate(l.Name) })
 	switch {

@@ -208,7 +208,10 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) e
 	}
 	admin.show(node, cfg)
 	f.rememberPlace(secured, cfg, log)
-	at := launch.Ports{Kafka: node.Addrs()[cfg.Listeners()[0].Name].String(), Admin: admin.address(), PID: os.Getpid()}
+	at := launch.Ports{Admin: admin.address(), PID: os.Getpid()}
+	if !config.ControllerOnly(cfg) {
+		at.Kafka = node.Addrs()[cfg.Listeners()[0].Name].String()
+	}
 	at.Schemas = node.View().Schemas().Address
 	files, err := clientFiles(cfg, at.Kafka)
 	if err != nil {
@@ -343,6 +346,9 @@ func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminList
 	for _, l := range cfg.Listeners() {
 		listeners = append(listeners, l.Name+"://"+node.Addrs()[l.Name].String())
 	}
+	if config.ControllerOnly(cfg) {
+		listeners = append(listeners, cfg.ControllerListener().String())
+	}
 	if at.Admin != "" {
 		listeners = append(listeners, "http://"+at.Admin+"/metrics")
 	}
@@ -362,10 +368,14 @@ func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminList
 	if at.Schemas != "" {
 		fmt.Fprintf(&b, "  schemas     %s\n", schemasURL(node, at.Schemas))
 	}
-	if url := cfg.String(config.Bucket); url != "" {
+	if url := cfg.String(config.Bucket); url != "" && !config.ControllerOnly(cfg) {
 		fmt.Fprintf(&b, "  bucket      %s, for topics with remote.storage.enable=true\n", url)
 	}
-	fmt.Fprintf(&b, "  durability  %s: %s\n", durability, durability.Sentence())
+	if config.ControllerOnly(cfg) {
+		b.WriteString("  role        controller: it holds no partitions, and clients connect to the brokers\n")
+	} else {
+		fmt.Fprintf(&b, "  durability  %s: %s\n", durability, durability.Sentence())
+	}
 	notes := cfg.Warnings()
 	if admin.note != "" {
 		notes = append([]string{admin.note}, notes...)
@@ -383,12 +393,13 @@ func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminList
 	if address := reachable(at.Kafka); address != "127.0.0.1:9092" {
 		where = " -b " + address
 	}
-	if secured != "" {
+	switch {
+	case config.ControllerOnly(cfg):
+	case secured != "":
 		fmt.Fprintf(&b, "  clients     log in as %s with %s\n", firstUser, filepath.Join(secured, propertiesFile))
 		fmt.Fprintf(&b, "  next        . %s; echo hello | millrace produce greetings\n", shellWord(filepath.Join(secured, environmentFile)))
-		_, _ = io.WriteString(w, cli.Fit(b.String(), cli.TerminalWidth(os.Stderr), 12)) // the broker runs even if stderr is closed
-		return
+	default:
+		fmt.Fprintf(&b, "  next        echo hello | millrace produce greetings%s\n", where)
 	}
-	fmt.Fprintf(&b, "  next        echo hello | millrace produce greetings%s\n", where)
 	_, _ = io.WriteString(w, cli.Fit(b.String(), cli.TerminalWidth(os.Stderr), 12)) // the broker runs even if stderr is closed
 }

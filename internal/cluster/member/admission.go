@@ -2,6 +2,7 @@ package member
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -64,6 +65,10 @@ func (m *Member) enter(found *quorum.Introduction, via *peer.Link) (ok bool, err
 	if was != nil && was.Directory == m.o.Metadata.ID() {
 		return true, nil
 	}
+	if found.ClusterID != "" && found.Level < m.neededLevel() { // as a member it would keep the level from rising
+		return false, fmt.Errorf("this node needs a cluster of level %d, for process.roles=controller or for replication over inter.broker.listener.name: "+
+			"upgrade and start all other nodes first", m.neededLevel())
+	}
 	if was != nil && was.Port != 0 && !s.applied {
 		if err := m.locator.checkNotRunningAt(addressOf(was).Address()); err != nil {
 			return false, err
@@ -81,7 +86,7 @@ func (m *Member) enter(found *quorum.Introduction, via *peer.Link) (ok bool, err
 		return false, nil
 	}
 	s.applied = true
-	request := &controllerRequest{Admit: &self, Replaces: replaces, Incarnation: m.o.Incarnation}
+	request := &controllerRequest{Admit: &self, Replaces: replaces, Incarnation: m.o.Incarnation, Level: m.neededLevel()}
 	result := make(chan *controllerResponse, 1)
 	askOver(via, request.encode(), func(a *controllerResponse) { result <- a })
 	a, err := await(m.start, result, time.After(AskFor))
@@ -136,7 +141,7 @@ func (m *Member) onAnnounced(b *controllerResponse) {
 	case wire.InvalidVoterKey:
 		m.start.abort(b.err())
 	case wire.BrokerIDNotRegistered:
-		m.broker.onRemoved()
+		m.role.onRemoved()
 	case wire.DuplicateBrokerRegistration:
 		m.start.lastRefusal.Store(&b.Message) // the session of the previous process may still end
 	}

@@ -1,7 +1,6 @@
 package member
 
 import (
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
-	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/replica"
 )
 
@@ -18,10 +16,9 @@ import (
 type BrokerOptions struct {
 	// Partitions are the options of the table of partitions. AddBroker sets those for replication.
 	Partitions replica.Options
-	Missing    bool   // a configured log directory could not be opened
-	Removed    func() // called when the running broker has been unregistered; may be nil
 	// Cordons returns the cordoned log directories. It must not block. nil: there are none.
 	Cordons func() meta.CordonReport
+	Missing bool // a configured log directory could not be opened
 	// Soon runs f at the end of the current pass of an event loop for clients. It returns false if
 	// none is running. nil: no event loop ever runs f.
 	Soon    func(f func()) bool
@@ -52,13 +49,18 @@ type Broker struct {
 }
 
 // AddBroker gives the node a broker, and returns it with its table of partitions. It must be called
-// before Open. Join then registers the broker, and Close ends its streams.
+// before Open. Join then registers the broker, and Close ends its streams. The broker of a node with only
+// the controller role is never registered, so its table gets no replicas.
 func (m *Member) AddBroker(o BrokerOptions) (*Broker, *replica.Table) {
 	br := &Broker{local: m.local, options: o, start: m.start, client: m.Client, address: m.locator.address, mayLeave: make(chan struct{})}
 	br.session = deadline.Milliseconds(br.o.Config.Int64("broker.session.timeout.ms"))
 	if p := &o.Partitions; !br.alone {
 		p.LagMax, p.AskMax = br.o.Config.Int64("replica.lag.time.max.ms"), alterWithin
-		p.Follow = func(r *replica.Receiver) { br.replication.follow(r) }
+		p.Follow = func(r *replica.Receiver) {
+			if !br.controllerOnly { // an old image may have replicas from the node's time as a broker
+				br.replication.follow(r)
+			}
+		}
 		p.Incarnation = br.o.Incarnation
 		p.AlterISR = (&isrChanges{client: br.client, epoch: br.start.epoch.Load}).add
 	}
@@ -80,7 +82,9 @@ func (m *Member) AddBroker(o BrokerOptions) (*Broker, *replica.Table) {
 
 		FollowerReads: br.o.Config.String("replica.selector.class") != "",
 	})
-	m.broker = br
+	if !br.controllerOnly {
+		m.role = br
+	}
 	return br, br.table
 }
 
@@ -105,8 +109,8 @@ func (br *Broker) DirectoryFailed() {
 	}, func(*meta.Image, error) {})
 }
 
-// brokerRole is what a Member needs of the broker of its node: a *Broker, or noBroker.
-type brokerRole interface {
+// role is the part of a Member that depends on process.roles: a *Broker, or a *controllerRole.
+type role interface {
 	register() error              // the last step of Join
 	started() bool                // the start waits for no further tick
 	tick(count int, leader int32) // is called each heartbeatEvery
@@ -115,17 +119,3 @@ type brokerRole interface {
 	acceptStream(c *netio.Conn)
 	closeStreams()
 }
-
-// noBroker is the brokerRole of a node that is only a controller.
-type noBroker struct{ *start }
-
-func (n noBroker) register() error {
-	return n.awaitCluster(time.After(n.o.Config.Duration("initial.broker.registration.timeout.ms")))
-}
-
-func (n noBroker) started() bool            { return n.image().ClusterID() != "" }
-func (n noBroker) lostContact() bool        { return n.quorum.Leader() == quorum.NoLeader }
-func (noBroker) acceptStream(c *netio.Conn) { c.Close(errors.New("this node has no partitions")) }
-func (noBroker) tick(int, int32)            {}
-func (noBroker) onRemoved()                 {}
-func (noBroker) closeStreams()              {}

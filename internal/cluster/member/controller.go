@@ -46,7 +46,9 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 	}
 	switch {
 	case a.Register != nil:
-		c.decideRegistration(a.Register, decided)
+		c.decideRegistration(a.Register, a.Epoch, decided)
+	case a.Controller != nil:
+		c.decideController(a, decided)
 	case a.Heartbeat != nil:
 		c.decideHeartbeat(a.Heartbeat, b, decided)
 	case a.Grant != nil:
@@ -111,7 +113,7 @@ func (c *Controller) tick() {
 			c.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 				if im.ClusterID() == "" {
 					// A new cluster has its level at once. Nodes of earlier releases cannot join it.
-					rs = append(meta.Bootstrap(id), meta.FirstLevel(im, len(initialVoters))...)
+					rs = append(meta.Bootstrap(id), c.firstLevel(im, len(initialVoters))...)
 					rs = append(rs, defaults...)
 				}
 				return append(rs, meta.WriteFounders(im, initialVoters)...), nil
@@ -130,6 +132,15 @@ func (c *Controller) tick() {
 		c.fence(id, "no heartbeat came in time")
 	}
 	c.elections.hold(c, im, time.Now())
+}
+
+// firstLevel returns the records for the level of a new cluster with this number of voters.
+func (c *Controller) firstLevel(im *meta.Image, voters int) []meta.Record {
+	if voters > 1 || c.neededLevel() == 0 {
+		return meta.FirstLevel(im, voters)
+	}
+	rs, _ := meta.NeedLevel(im, c.neededLevel()) // a new cluster has no other node
+	return rs
 }
 
 // raiseLevel raises the level of the cluster when all nodes know the newest one.
@@ -162,11 +173,14 @@ func (c *Controller) initialVoters() (list []meta.Node, ok bool) {
 
 // initialDefaults returns the records for the defaults of a new cluster with these initial voters.
 // All initial voters must want them, which those of older releases never do.
-func (c *Controller) initialDefaults(initialVoters []meta.Node) []meta.Record {
-	if len(initialVoters) < config.DefaultReplicas || !c.wantsReplicas() || !c.search.allWantReplicas() {
-		return nil
+func (c *Controller) initialDefaults(initialVoters []meta.Node) (rs []meta.Record) {
+	if len(initialVoters) >= config.DefaultReplicas && c.wantsReplicas() && c.search.all(func(a *quorum.Introduction) bool { return a.Replicates }) {
+		rs = meta.ReplicateByDefault()
 	}
-	return meta.ReplicateByDefault()
+	if c.controllerOnly && c.search.all(func(a *quorum.Introduction) bool { return a.ControllerOnly }) {
+		rs = append(rs, meta.CreateSeparate()...)
+	}
+	return rs
 }
 
 // fence fences a broker, if this node is the controller.
@@ -218,12 +232,20 @@ func (c *Controller) decideHeartbeat(h *meta.Heartbeat, b *controllerResponse, d
 	}, done)
 }
 
-// decideRegistration registers a broker, if this node is the controller.
-func (c *Controller) decideRegistration(r *meta.Registration, done func(*meta.Image, error)) {
+// decideRegistration registers a broker, if this node is the controller. With an epoch, the request only
+// changes the registration that has it.
+func (c *Controller) decideRegistration(r *meta.Registration, epoch int64, done func(*meta.Image, error)) {
 	c.quorum.Propose(func(im *meta.Image, now int64) ([]meta.Record, error) {
+		was := im.Broker(r.Broker.ID)
+		if epoch > 0 && (was == nil || was.Epoch != epoch) {
+			return nil, wire.StaleBrokerEpoch
+		}
+		if err := c.checkAuthorizer(&r.Broker); err != nil {
+			return nil, err
+		}
 		c.sessions.Lock()
 		defer c.sessions.Unlock()
-		if was := im.Broker(r.Broker.ID); was != nil && slices.Equal(was.Directories, r.Broker.Directories) {
+		if was != nil && was.Incarnation != r.Broker.Incarnation && slices.Equal(was.Directories, r.Broker.Directories) {
 			// The sender has locked the directory, so the previous process has ended.
 			c.sessions.Forget(r.Broker.ID)
 		}
@@ -243,6 +265,9 @@ func (c *Controller) decideAdmission(a *controllerRequest, done func(*meta.Image
 		rs, err := meta.AdmitNode(im, *a.Admit, a.Replaces)
 		if len(rs) == 0 {
 			return nil, err
+		}
+		if raise, _ := meta.NeedLevel(im, a.Level); raise != nil { // with a second node it could not rise
+			rs = append(raise, rs...)
 		}
 		c.sessions.Lock()
 		defer c.sessions.Unlock()

@@ -40,6 +40,9 @@ func (br *Broker) tick(count int, leader int32) {
 	if count%ticksEvery == 0 {
 		br.table.Tick(br.o.Now())
 	}
+	if count%contactEvery == 0 {
+		br.reportDefaults()
+	}
 }
 
 // getsHeartbeat reports whether a voter gets the heartbeat with this number. Each voter may lead next
@@ -89,8 +92,8 @@ func (br *Broker) onRemoved() {
 	}
 	br.o.Log.Warn("this node has been removed from the cluster; a new start joins it as a new broker")
 	br.leaveOne.Do(func() { close(br.mayLeave) })
-	if br.options.Removed != nil {
-		br.options.Removed()
+	if br.o.Removed != nil {
+		br.o.Removed()
 	}
 }
 
@@ -101,7 +104,7 @@ func (br *Broker) PauseHeartbeats(paused bool) { br.paused.Store(paused) }
 // Leave asks the controller to move the leaderships of this broker, and waits for that. It reports
 // whether the controller has moved them to other brokers.
 func (br *Broker) Leave(timeout time.Duration) (moved bool) {
-	if br.alone {
+	if br.alone || br.controllerOnly {
 		return false
 	}
 	br.leaving.Store(true)

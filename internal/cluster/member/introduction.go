@@ -61,6 +61,7 @@ func (l *locator) introduction() *quorum.Introduction {
 	im := l.image()
 	me := &quorum.Introduction{Node: l.id, Directory: l.o.Metadata.ID(), ClusterID: im.ClusterID(), Founders: l.quorum.Founders()}
 	me.Incarnation, me.Replicates = l.o.Incarnation, l.wantsReplicas()
+	me.ControllerOnly, me.Level = l.controllerOnly, im.ReachableLevel()
 	moved := map[int32]config.Voter{}
 	l.addLocations(im, moved)
 	if self, ok := l.selfAsMember(0); ok {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,9 @@ type Links struct {
 	dialer *peer.Dialer
 	died   func(id int32) // is called when the address of a node refuses connections
 	all    atomic.Pointer[map[int32]*nodeLinks]
+	// brokers has the connections to the listeners that brokers have registered for each other.
+	brokers atomic.Pointer[map[int32]*nodeLinks]
+	closing sync.WaitGroup // of replaced elements of brokers
 }
 
 // nodeLinks are the connections to one other node. Raft has its own, so that requests do not delay
@@ -27,7 +31,10 @@ type Links struct {
 // share groups, whose responses may wait for replicas, have connections of their own.
 type nodeLinks struct {
 	address            string
-	raft, ask          *peer.Link
+	listener           string // name of a listener for clients; "" for the controller listener
+	dialer             *peer.Dialer
+	raft               *peer.Link // nil at a listener for clients
+	ask                *peer.Link
 	markers, questions *peer.Link
 	shares             *peer.Link
 	reports            lazyLink
@@ -39,8 +46,22 @@ type nodeLinks struct {
 // partitions have a new leader.
 const respondWithin = 15 * time.Second
 
+// newLinks opens all connections but that for Raft.
+func newLinks(address string, dialer *peer.Dialer) *nodeLinks {
+	l := &nodeLinks{address: address, dialer: dialer, ask: peer.Open(peer.LinkOptions{Address: address, Dialer: *dialer})}
+	l.markers, l.questions, l.shares = peer.Open(l.patient()), peer.Open(l.patient()), peer.Open(l.patient())
+	return l
+}
+
+// patient returns the options of a link whose responses may wait for replicas.
+func (l *nodeLinks) patient() peer.LinkOptions {
+	return peer.LinkOptions{Address: l.address, Dialer: *l.dialer, ResponseTimeout: respondWithin}
+}
+
 func (l *nodeLinks) close() {
-	l.raft.Close()
+	if l.raft != nil {
+		l.raft.Close()
+	}
 	l.ask.Close()
 	l.markers.Close()
 	l.questions.Close()
@@ -60,15 +81,8 @@ func (ls *Links) connect(at map[int32]config.Voter) {
 			all[id] = l
 			continue
 		}
-		all[id] = &nodeLinks{
-			address: address,
-			raft:    peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, Refused: func() { ls.died(id) }}),
-			ask:     peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer}),
-
-			markers:   peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, ResponseTimeout: respondWithin}),
-			questions: peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, ResponseTimeout: respondWithin}),
-			shares:    peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, ResponseTimeout: respondWithin}),
-		}
+		all[id] = newLinks(address, ls.dialer)
+		all[id].raft = peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, Refused: func() { ls.died(id) }})
 	}
 	ls.all.Store(&all)
 	for id, l := range old {
@@ -85,6 +99,13 @@ func (ls *Links) close() {
 	for _, l := range *ls.all.Load() {
 		l.close()
 	}
+}
+
+func (ls *Links) closeBrokers() {
+	for _, l := range *ls.brokers.Load() {
+		l.close()
+	}
+	ls.closing.Wait()
 }
 
 // These keys mark the frames that only nodes send to each other. Kafka has no APIs with such
@@ -111,38 +132,38 @@ func keyed(key int16, message []byte) []byte {
 
 var errNoMember = errors.New("it is not a member of the metadata quorum")
 
-// dialStream connects to the controller listener of another node and turns the connection into a
-// stream. It is replicationOptions.Dial.
+// dialStream connects to another broker and turns the connection into a stream. It is
+// replicationOptions.Dial.
 func (ls *Links) dialStream(broker int32) (net.Conn, error) {
-	l := ls.to(broker)
+	l := ls.toBroker(broker)
 	if l == nil {
 		return nil, fmt.Errorf("broker %d: %w", broker, errNoMember)
 	}
-	return askForStream(l.address, ls.dialer)
+	return askForStream(l.address, l.dialer)
 }
 
 // Ask sends a client's request to another broker. onResponse gets the response, or nil after an
 // error. It reports false, and does not call onResponse, if the broker is unknown.
 func (ls *Links) Ask(broker int32, frame []byte, onResponse func(response []byte)) bool {
-	l := ls.to(broker)
+	l := ls.toBroker(broker)
 	return l != nil && ask(l.ask, frame, onResponse)
 }
 
 // SendMarkers is Ask for markers of transactions.
 func (ls *Links) SendMarkers(broker int32, frame []byte, onResponse func(response []byte)) bool {
-	l := ls.to(broker)
+	l := ls.toBroker(broker)
 	return l != nil && ask(l.markers, frame, onResponse)
 }
 
 // AskCoordinator is Ask for questions to the transaction coordinator on another node.
 func (ls *Links) AskCoordinator(broker int32, frame []byte, onResponse func(response []byte)) bool {
-	l := ls.to(broker)
+	l := ls.toBroker(broker)
 	return l != nil && ask(l.questions, frame, onResponse)
 }
 
 // AskForShares is Ask for requests to the share coordinator on another node, and for dead letters.
 func (ls *Links) AskForShares(broker int32, frame []byte, onResponse func(response []byte)) bool {
-	l := ls.to(broker)
+	l := ls.toBroker(broker)
 	return l != nil && ask(l.shares, frame, onResponse)
 }
 
@@ -152,8 +173,8 @@ const schemaLinks = 5
 // AskForSchemas sends a request of the schema registry to another broker, over one of its connections.
 // done is that of peer.Link.Ask. The first request opens the connection and gets peer.ErrUnreachable.
 func (ls *Links) AskForSchemas(broker int32, connection int, frame []byte, done func(response []byte, err error)) {
-	if l := ls.to(broker); l != nil {
-		if link := l.schemas[connection].open(peer.LinkOptions{Address: l.address, Dialer: *ls.dialer, ResponseTimeout: respondWithin}); link != nil {
+	if l := ls.toBroker(broker); l != nil {
+		if link := l.schemas[connection].open(l.patient()); link != nil {
 			link.Ask(frame, done)
 			return
 		}
@@ -172,8 +193,7 @@ const streamTimeout = time.Second
 // streamTaken is the response to a request for a stream: an empty frame.
 var streamTaken = [4]byte{}
 
-// askForStream connects to the controller listener of another node and turns the connection into a
-// stream.
+// askForStream connects to another broker and turns the connection into a stream.
 func askForStream(address string, dialer *peer.Dialer) (net.Conn, error) {
 	conn, err := dialer.Dial(context.Background(), address, streamTimeout, nil)
 	if err != nil {

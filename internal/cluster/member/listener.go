@@ -3,6 +3,7 @@ package member
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/millrace/millrace/meta"
@@ -57,12 +58,19 @@ func (l controllerListener) Frame(c *netio.Conn, r *netio.Reply) {
 			r.Send()
 		})
 	case streamKey:
-		r.Discard()
-		l.m.broker.acceptStream(c)
+		if less := l.m.o.LessProtected; less != nil && less() {
+			r.Abort(ErrLessProtected)
+			return
+		}
+		l.m.TakeStream(c, r)
 	default:
 		l.m.o.Clients.Frame(c, r)
 	}
 }
+
+// ErrLessProtected closes a connection that asks for records at a controller listener with less protection
+// than the listener between brokers.
+var ErrLessProtected = errors.New("this broker serves records only at its listener between brokers, which has more protection")
 
 // errNoQuorum is the response to requests that come before this node has found its quorum.
 var errNoQuorum = &meta.Refusal{Code: wire.NotController, Message: "this node is not a member of a metadata quorum yet"}

@@ -3,7 +3,7 @@
 // has a broker, the package registers it and replicates its partitions.
 //
 //	m := member.New(options)
-//	b, table := m.AddBroker(o)        // a node that is only a controller leaves this out
+//	b, table := m.AddBroker(o)        // a node that is only a controller may leave this out
 //	q, err := m.Open()                // listens, finds the other nodes, opens the metadata log
 //	err = m.Join()                    // takes part in the quorum, and registers the broker
 //	...
@@ -22,7 +22,8 @@
 // The nodes talk over their controller listeners (listener.go): Raft messages, heartbeats every 100
 // ms, requests that only the controller can decide (requests.go), client requests that belong to
 // the controller (client.go), and streams of replicated records (replication.go). Every voter
-// gets every heartbeat, so a new controller knows at once which brokers live.
+// gets every heartbeat, so a new controller knows at once which brokers live. Brokers may use another
+// listener among themselves (inter_broker.go).
 //
 // These goroutines belong to a Member: one for the heartbeats, two for each stream, and those of
 // its links and of its listener. The metadata log has its own (package quorum).
@@ -59,6 +60,8 @@ type Options struct {
 	// Cancel ends a start that waits for other nodes, when it is closed. nil: such a start ends only
 	// with its time limit.
 	Cancel <-chan struct{}
+	// Removed is called when the running node has been unregistered. It may be nil.
+	Removed func()
 
 	Metadata *engine.Dir   // directory of the metadata log
 	All      []*engine.Dir // all log directories
@@ -80,6 +83,12 @@ type Options struct {
 	// TLS returns the configuration of the controller listener. nil, also as a result: it has no TLS.
 	TLS    func(listener string) *tls.Config
 	Dialer peer.Dialer // for connections to the controller listeners of other nodes
+	// BrokerDialer returns the dialer for a listener for clients of other brokers. CheckBrokerLogin
+	// returns an error if this broker has no login there.
+	BrokerDialer     func(listener string) peer.Dialer
+	CheckBrokerLogin func(listener string) error
+	// LessProtected reports whether the controller listener must refuse streams. nil: it never does.
+	LessProtected func() bool
 }
 
 // local has the facts about this node that all parts read. Only Open and Join change them.
@@ -88,6 +97,8 @@ type local struct {
 	id    int32    // node.id
 	named []string // configured addresses of the quorum
 	alone bool     // the configuration names no other nodes
+
+	controllerOnly bool // the node lacks the broker role
 
 	quorum     *quorum.Quorum
 	quorumOpen atomic.Bool // the quorum is open, so the node takes part in it
@@ -124,7 +135,7 @@ type Member struct {
 	start   *start
 	images  images
 	locator *locator
-	broker  brokerRole
+	role    role
 	server  *netio.Server // the controller listener
 
 	replacesVoter bool // this start has taken the place of a voter whose disk is lost
@@ -137,7 +148,7 @@ type Member struct {
 
 // New returns the membership of a node. It starts nothing.
 func New(o Options) *Member {
-	n := &local{o: o, id: int32(o.Config.Int("node.id")), alone: o.Config.Voters() == nil}
+	n := &local{o: o, id: int32(o.Config.Int("node.id")), alone: o.Config.Voters() == nil, controllerOnly: config.ControllerOnly(o.Config)}
 	for _, v := range o.Config.Voters() {
 		n.named = append(n.named, v.Address())
 	}
@@ -151,8 +162,9 @@ func New(o Options) *Member {
 	m.Client = &Client{local: n, links: m.Links, images: &m.images}
 	m.Controller = &Controller{local: n, search: &m.locator.search, repeats: m.Client.Repeats}
 	m.Controller.sessions.Sessions = m.Controller.newSessions()
-	m.Client.controller, m.Links.died, m.broker = m.Controller, m.Controller.onNodeDied, noBroker{m.start}
+	m.Client.controller, m.Links.died, m.role = m.Controller, m.Controller.onNodeDied, &controllerRole{start: m.start, client: m.Client}
 	m.Links.all.Store(&map[int32]*nodeLinks{})
+	m.Links.brokers.Store(&map[int32]*nodeLinks{})
 	return m
 }
 
@@ -196,6 +208,8 @@ func (m *Member) Join() error {
 	if !m.alone {
 		if b := m.image().Broker(m.id); b != nil && m.quorum.OwnsEpoch(b.Epoch) {
 			m.start.previousEpoch = b.Epoch
+		} else if c := m.image().Controller(m.id); c != nil && m.controllerOnly {
+			m.start.previousEpoch = c.Epoch
 		}
 		if err := m.locator.checkNotRunning(); err != nil {
 			return err
@@ -204,7 +218,7 @@ func (m *Member) Join() error {
 		m.quorumOpen.Store(true)
 		m.running.Go(m.run)
 	}
-	return m.broker.register()
+	return m.role.register()
 }
 
 // run does the periodic work of all parts, each heartbeatEvery.
@@ -220,7 +234,7 @@ func (m *Member) run() {
 			return
 		case <-tick.C:
 		}
-		if !entered && m.broker.started() {
+		if !entered && m.role.started() {
 			tick.Reset(heartbeatEvery)
 			entered = true
 		}
@@ -236,14 +250,14 @@ func (m *Member) run() {
 			m.requestVote()
 		}
 		if count%contactEvery == 0 {
-			m.keepInTouch(m.broker.lostContact())
+			m.keepInTouch(m.role.lostContact())
 		} else if count < contactEvery {
 			m.locator.search.ask() // finds out at which configured address this node responds
 		}
 		if leader == m.id {
 			m.Controller.tick()
 		}
-		m.broker.tick(count, leader)
+		m.role.tick(count, leader)
 	}
 }
 
@@ -258,6 +272,11 @@ func (m *Member) Applied() *meta.Image { return m.images.applied.Load() }
 func (m *Member) onImage(old, new *meta.Image) {
 	if new.ReplicatesByDefault() && !old.ReplicatesByDefault() {
 		m.o.Config.ReplicateByDefault()
+	}
+	if m.controllerOnly {
+		m.adoptDefaults(old, new)
+	} else if !m.alone {
+		m.Links.connectBrokers(new, m.id, m.o.BrokerDialer)
 	}
 	m.o.OnImage(old, new)
 	m.images.applied.Store(new)
@@ -317,12 +336,13 @@ func (m *Member) Close() (err error) {
 			err = m.server.Close()
 		}
 		m.locator.close()
-		m.broker.closeStreams()
+		m.role.closeStreams()
 		m.Links.close()
 		m.locator.search.close()
 		if m.quorum != nil {
 			err = errors.Join(err, m.quorum.Close())
 		}
+		m.Links.closeBrokers() // no further image can add any
 	})
 	return err
 }

@@ -30,11 +30,11 @@ func (br *Broker) register() error {
 	if err := <-synced; err != nil {
 		return err
 	}
-	if err := br.sendRegistration(time.After(wait)); err != nil {
+	if err := br.client.registerWith(br.start, "broker", time.After(wait), br.registration); err != nil {
 		return err
 	}
 	if found := br.movedReplicas(br.image()); found != nil {
-		b, err := br.askDuringStart(&controllerRequest{Found: found, From: br.id}, nil)
+		b, err := br.client.askDuringStart(br.start, &controllerRequest{Found: found, From: br.id}, nil)
 		if err != nil {
 			return err
 		}
@@ -53,23 +53,23 @@ func (br *Broker) register() error {
 		return err
 	}
 	br.start.epoch.Store(br.image().Broker(br.id).Epoch)
+	br.compareDurability(br.image())
 	if err := br.start.wait("the admission of this broker", br.unfencedIn, over); err != nil {
 		return err
 	}
 	return br.awaitInitialVoters()
 }
 
-// sendRegistration sends the registration until the controller accepts it, and waits until this node
-// has applied it.
-func (br *Broker) sendRegistration(over <-chan time.Time) error {
-	const what = "the registration of this broker"
+// registerWith sends a registration until the controller accepts it, and waits until this node has
+// applied it. request gets a current image. role is for messages.
+func (c *Client) registerWith(s *start, role string, over <-chan time.Time, request func(*meta.Image) (*controllerRequest, error)) error {
 	for {
 		// The empty request makes this node catch up. Only then does it know whether it was restored.
-		b, err := br.askDuringStart(&controllerRequest{}, over)
+		b, err := c.askDuringStart(s, &controllerRequest{}, over)
 		if err == nil && b.Code == wire.None {
-			var r *meta.Registration
-			if r, err = br.registration(); err == nil {
-				b, err = br.askDuringStart(&controllerRequest{Register: r}, over)
+			var a *controllerRequest
+			if a, err = request(c.image()); err == nil {
+				b, err = c.askDuringStart(s, a, over)
 			}
 		}
 		switch {
@@ -77,15 +77,15 @@ func (br *Broker) sendRegistration(over <-chan time.Time) error {
 		case b.Code == wire.None:
 			return nil
 		case b.Code == wire.DuplicateBrokerRegistration:
-			br.start.lastRefusal.Store(&b.Message)
-			_, err = await(br.start, time.After(heartbeatEvery), over)
+			s.lastRefusal.Store(&b.Message)
+			_, err = await(s, time.After(heartbeatEvery), over)
 		case b.Code != wire.NotController:
-			return fmt.Errorf("the controller refused to register this broker: %w", b.err())
+			return fmt.Errorf("the controller refused to register this %s: %w", role, b.err())
 		default:
-			_, err = await(br.start, time.After(askAgain), over)
+			_, err = await(s, time.After(askAgain), over)
 		}
 		if err == errTimeout {
-			return br.start.timeoutError(what)
+			return s.timeoutError("the registration of this " + role)
 		}
 		if err != nil {
 			return err
@@ -94,15 +94,19 @@ func (br *Broker) sendRegistration(over <-chan time.Time) error {
 }
 
 // askDuringStart is askController for a start, which waits for the response.
-func (br *Broker) askDuringStart(a *controllerRequest, over <-chan time.Time) (*controllerResponse, error) {
+func (c *Client) askDuringStart(s *start, a *controllerRequest, over <-chan time.Time) (*controllerResponse, error) {
 	result := make(chan *controllerResponse, 1)
-	br.client.askController(a, func(b *controllerResponse) { result <- b })
-	return await(br.start, result, over)
+	c.askController(a, func(b *controllerResponse) { result <- b })
+	return await(s, result, over)
 }
 
 // registration returns the registration of this broker for the controller.
-func (br *Broker) registration() (*meta.Registration, error) {
+func (br *Broker) registration(im *meta.Image) (_ *controllerRequest, err error) {
 	b := br.self()
+	if b.InterBroker, err = br.interBroker(im); err != nil {
+		return nil, err
+	}
+	b.Defaults = br.defaults()
 	for i, e := range b.Endpoints {
 		if e.Host == "" { // the other brokers have to tell clients this address
 			b.Endpoints[i].Host = br.hostForOthers(e.Name)
@@ -117,7 +121,46 @@ func (br *Broker) registration() (*meta.Registration, error) {
 	r.Copied = r.Copied || slices.ContainsFunc(br.o.All, (*engine.Dir).JournalWasDamaged)
 	r.Broker.Directories, r.Broker.Cordoned = br.o.Dirs.Working(), br.cordons().Directories
 	r.Missing = br.options.Missing || len(br.o.Dirs.Working()) < len(br.o.Dirs)
-	return r, nil
+	return &controllerRequest{Register: r}, nil
+}
+
+// defaults returns meta.Broker.Defaults.
+func (br *Broker) defaults() map[string]string {
+	values := config.BrokerDefaults(br.o.Config)
+	if br.o.Config.Authorizer().Enabled {
+		values[authorizerSetting] = br.o.Config.String(authorizerSetting)
+	}
+	return values
+}
+
+// compareDurability warns if the file of another broker has another durability. A leader with fsync
+// waits for flushes that such a follower does not make.
+func (br *Broker) compareDurability(im *meta.Image) {
+	const name = "millrace.durability"
+	if _, shared := im.BrokerConfig(br.id); shared[name] != "" {
+		return
+	}
+	own := config.BrokerDefaults(br.o.Config)[name]
+	im.EachBroker(func(b *meta.Broker) bool {
+		other := cmp.Or(b.Defaults[name], own)
+		if other != own {
+			br.o.Log.Warn("brokers have different values of "+name+", so requests with acks=all may time out", "here", own, "broker", b.ID, "there", other,
+				"remedy", "set it for all brokers at once: millrace config set brokers "+name+"="+own)
+		}
+		return other == own
+	})
+}
+
+// reportDefaults completes a registration that was made below meta.ControllerLevel.
+func (br *Broker) reportDefaults() {
+	im := br.image()
+	self := im.Broker(br.id)
+	if self == nil || self.Incarnation != br.o.Incarnation || self.Defaults != nil || im.Level() < meta.ControllerLevel {
+		return
+	}
+	r := &meta.Registration{ClusterID: im.ClusterID(), Broker: *self, Level: meta.NewestLevel, KnowsDefaults: true}
+	r.Broker.Defaults = br.defaults()
+	br.client.askControllerOnce(&controllerRequest{Register: r, Epoch: self.Epoch}, func(*controllerResponse) {}) // the next call checks the result
 }
 
 // hostForOthers returns the host of a listener without an advertised address. That is the host on
@@ -261,10 +304,11 @@ func (br *Broker) movedReplicas(im *meta.Image) (found []meta.Found) {
 // new cluster.
 const initialVotersWithin = 5 * time.Second
 
-// awaitInitialVoters waits at the first start of an initial voter until three brokers serve. A
-// topic that a client creates earlier would get fewer replicas than the default.
+// awaitInitialVoters waits at the first start of an initial voter until three brokers serve. So do
+// all brokers of separate controllers. A topic that a client creates earlier would get fewer replicas than the default.
 func (br *Broker) awaitInitialVoters() error {
-	if !br.image().ReplicatesByDefault() || br.start.previousEpoch >= 0 || br.quorum.Restored() || !br.isInitialVoter() {
+	if !br.image().ReplicatesByDefault() || br.start.previousEpoch >= 0 || br.quorum.Restored() ||
+		!br.isInitialVoter() && !br.image().CreatedSeparate() {
 		return nil
 	}
 	done := make(chan struct{})

@@ -46,8 +46,8 @@ func (ls *Links) AskForReport(ctx context.Context, broker int32, frame []byte) (
 	}
 	for {
 		var link *peer.Link
-		if l := ls.to(broker); l != nil {
-			link = l.reports.open(peer.LinkOptions{Address: l.address, Dialer: *ls.dialer, ResponseTimeout: respondWithin})
+		if l := ls.toBroker(broker); l != nil {
+			link = l.reports.open(l.patient())
 		}
 		if link == nil {
 			return nil, errNoMember

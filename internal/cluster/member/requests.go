@@ -31,6 +31,8 @@ type controllerRequest struct {
 	Schemas string `json:",omitempty"`
 	// Remote is a change of the lists of segments in the bucket. Nodes know it from level 4 on.
 	Remote *meta.RemoteChange `json:",omitempty"`
+	// Controller registers a node with only the controller role. Nodes know it from level 6 on.
+	Controller *meta.Controller `json:",omitempty"`
 	// Found has the replicas on the broker From that lie in another log directory than the image
 	// says.
 	Found []meta.Found `json:",omitempty"`
@@ -42,8 +44,10 @@ type controllerRequest struct {
 	// Incarnation and Cluster identify the sender of Admit. Older releases leave them empty.
 	Incarnation wire.UUID `json:",omitzero"`
 	Cluster     string    `json:",omitempty"`
-	// Epoch is the broker epoch of the sender of Admit, if it has registered since its start.
+	// Epoch is the broker epoch of the sender of Admit or Register, if it has registered since its start.
 	Epoch int64 `json:",omitempty"`
+	// Level is the level of the cluster that the sender of Admit needs.
+	Level int16 `json:",omitempty"`
 	// Replaces allows Admit to replace a voter with the same node ID, whose directory is lost.
 	Replaces bool `json:",omitempty"`
 	// Join is a member that becomes a voter when its log is complete.

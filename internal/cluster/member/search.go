@@ -41,7 +41,8 @@ const askServersEvery = 20 * time.Millisecond
 
 // open connects to the configured addresses.
 func (s *search) open() {
-	s.mu.me = quorum.Introduction{Node: s.id, Directory: s.o.Metadata.ID(), Incarnation: s.o.Incarnation, Replicates: s.wantsReplicas()}
+	s.mu.me = quorum.Introduction{Node: s.id, Directory: s.o.Metadata.ID(), Incarnation: s.o.Incarnation, Replicates: s.wantsReplicas(),
+		ControllerOnly: s.controllerOnly}
 	for _, address := range s.named {
 		s.links = append(s.links, peer.Open(peer.LinkOptions{Address: address, Dialer: s.o.Dialer}))
 	}
@@ -107,11 +108,11 @@ func (s *search) names(id int32) bool {
 	return false
 }
 
-// allWantReplicas reports whether no response is against three replicas by default.
-func (s *search) allWantReplicas() bool {
+// all reports whether every response so far has the property.
+func (s *search) all(has func(*quorum.Introduction) bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !slices.ContainsFunc(s.mu.responses, func(a *quorum.Introduction) bool { return a != nil && !a.Replicates })
+	return !slices.ContainsFunc(s.mu.responses, func(a *quorum.Introduction) bool { return a != nil && !has(a) })
 }
 
 // introduction returns the introduction of this node while it looks for its quorum.

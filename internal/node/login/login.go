@@ -53,6 +53,7 @@ type Listeners struct {
 	delays       delays
 	providers    *providers
 	nodeFailures nodeFailures
+	founders     atomic.Int32 // foundersUnknown, or the roles of the nodes that have created the cluster
 
 	lastLook time.Time   // for new certificates; Tick owns it
 	renewing atomic.Bool // a job looks for new certificates
@@ -100,6 +101,8 @@ type State struct {
 	// Principal is the identity of the other end. It is Anonymous until SASL has established one.
 	Principal Principal
 	sasl      *saslConn // nil on a listener without SASL
+	// unprotected reports that a node has left out the TLS or the login of the controller listener.
+	unprotected bool
 }
 
 // Opened sets the state of a new connection. With SASL it starts the time limit for the

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/security/join"
 	"github.com/millrace/millrace/internal/security/sasl"
@@ -25,6 +26,7 @@ func (ls *Listeners) NodeOpened(conn *netio.Conn, st *State) {
 		ls.limitNewcomer(conn, st)
 		return
 	}
+	st.unprotected = ls.o.Config.ControllerListener().TLS() && !conn.TLS()
 	if st.sasl != nil && ls.unprotectedNodes() {
 		// The other node may not use SASL yet, so the limits of time and size do not apply.
 		ls.stopTimer(st.sasl)
@@ -34,6 +36,10 @@ func (ls *Listeners) NodeOpened(conn *netio.Conn, st *State) {
 
 // AdmitNode is Admit for a connection to the controller listener.
 func (ls *Listeners) AdmitNode(conn *netio.Conn, st *State, reply *netio.Reply) bool {
+	if st.unprotected && config.InterBrokerOf(ls.o.Config).Borrowed() && !ls.unprotectedNodes() { // it came before the first image
+		reply.Abort(errBorrowedProtection)
+		return false
+	}
 	if st.sasl == nil {
 		return true
 	}
@@ -46,7 +52,7 @@ func (ls *Listeners) AdmitNode(conn *netio.Conn, st *State, reply *netio.Reply) 
 			reply.Abort(errNodeUnauthenticated)
 			return false
 		}
-		st.sasl = nil
+		st.sasl, st.unprotected = nil, true
 		return true
 	}
 	return ls.admit(conn, st, reply)
@@ -55,12 +61,13 @@ func (ls *Listeners) AdmitNode(conn *netio.Conn, st *State, reply *netio.Reply) 
 // Dialer returns the dialer for connections to other nodes. It uses the certificates and the
 // password that are current at each attempt.
 func (ls *Listeners) Dialer() peer.Dialer {
-	return peer.Dialer{TLS: ls.tlsToNode, Login: ls.peerSASLClient, Plain: ls.unprotectedNodes, Failed: ls.noteNodeFailure}
+	failed := func(err *peer.SetupError) { ls.noteNodeFailure(ls.o.Config.ControllerListener().Name, err) }
+	return peer.Dialer{TLS: ls.tlsToNode, Login: ls.peerSASLClient, Plain: ls.unprotectedNodes, Failed: failed}
 }
 
 // peerSASLClient returns the client that authenticates this node to another, or nil without SASL.
 func (ls *Listeners) peerSASLClient() sasl.Client {
-	if s := ls.securityOf(ls.o.Config.ControllerListener().Name); s != nil && s.sasl != nil {
+	if s := ls.securityOf(ls.o.Config.ControllerListener().Name); s != nil && s.sasl != nil && !ls.skips(config.InterBrokerOf(ls.o.Config).BorrowedLogin) {
 		return &sasl.PlainClient{User: s.sasl.user, Password: s.sasl.password}
 	}
 	return nil
@@ -75,7 +82,7 @@ type nodeFailures struct {
 
 // noteNodeFailure logs a failed handshake or authentication at another node, each kind once in a
 // minute.
-func (ls *Listeners) noteNodeFailure(err *peer.SetupError) {
+func (ls *Listeners) noteNodeFailure(listener string, err *peer.SetupError) {
 	f, now, kind := &ls.nodeFailures, ls.o.Now(), fmt.Sprintf("%s %T", err.Address, err.Unwrap())
 	f.mu.Lock()
 	last, again := f.logged[kind]
@@ -91,21 +98,29 @@ func (ls *Listeners) noteNodeFailure(err *peer.SetupError) {
 	args := []any{"err", err}
 	if refused := (*sasl.LoginError)(nil); errors.As(err, &refused) && wire.Code(refused.Code) == wire.SASLAuthenticationFailed {
 		args = append(args,
-			"remedy", fmt.Sprintf("compare listener.name.%s.plain.sasl.jaas.config of both nodes", strings.ToLower(ls.o.Config.ControllerListener().Name)))
+			"remedy", fmt.Sprintf("compare listener.name.%s.plain.sasl.jaas.config of both nodes", strings.ToLower(listener)))
 	}
 	ls.o.Log.Warn("the connection to another node has failed", args...)
 }
 
 // tlsToNode returns the configuration for a connection to the controller listener of another node.
 func (ls *Listeners) tlsToNode(host string) *tls.Config {
-	if s := ls.securityOf(ls.o.Config.ControllerListener().Name); s != nil && s.tls != nil {
+	if ls.skips(config.InterBrokerOf(ls.o.Config).BorrowedTLS) {
+		return nil
+	}
+	return ls.tlsTo(ls.o.Config.ControllerListener().Name, host)
+}
+
+// tlsTo returns the configuration for a connection to a listener of another node, or nil without TLS.
+func (ls *Listeners) tlsTo(listener, host string) *tls.Config {
+	if s := ls.securityOf(listener); s != nil && s.tls != nil {
 		return s.tls.outgoing.To(host)
 	}
 	return nil
 }
 
 // unprotectedNodes reports whether the nodes also accept connections without TLS and SASL. That is
-// the case while a cluster migrates to them.
+// the case while a cluster migrates to them, and if the controllers may lack a borrowed protection.
 func (ls *Listeners) unprotectedNodes() bool {
-	return ls.o.Config.Bool("millrace.controller.allow.plaintext")
+	return ls.o.Config.Bool("millrace.controller.allow.plaintext") || config.InterBrokerOf(ls.o.Config).Borrowed() && ls.founders.Load() != foundersCombined
 }

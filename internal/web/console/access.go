@@ -21,6 +21,9 @@ To turn it on, do one of these:
 	offByMechanism = `The console is off: clients of this cluster log in with certificates or tokens, and the console needs a password.
 
 To turn it on, add a listener with SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN that does not require a client certificate.`
+	offByRole = `The console is off: this node has only the controller role.
+
+Open the console of a broker. It shows the whole cluster.`
 	needsTLS = `The console takes passwords from other machines only with TLS: use https:// at this address.
 
 That needs TLS on the first listener for clients, whose certificate the console shows. Behind a proxy that ends TLS, set
@@ -36,6 +39,8 @@ func decideAccess(view broker.View, cfg *config.Config) (login *web.Login, off s
 	login, err := web.NewLogin(view, cfg, cfg.Admin().Loopback(), mode == "insecure")
 	if errors.Is(err, web.ErrNoPasswords) {
 		return nil, offByMechanism
+	} else if errors.Is(err, web.ErrNoListener) {
+		return nil, offByRole
 	} else if err != nil {
 		return nil, offByAddress
 	}
