@@ -21,6 +21,7 @@ import (
 //   - Versions below 4 must not get supported features whose lowest level is 0 (KAFKA-17492).
 //     Features that Millrace lacks are neither supported nor finalized.
 //   - The request of package observe is listed only for the client software observe.Software.
+//   - The APIs of client telemetry are listed only while a subscription exists.
 
 func (h *controllerHalf) handleAPIVersions(c *call) { h.respondAPIVersions(c) }
 
@@ -60,6 +61,7 @@ func (n *common) respondAPIVersions(c *call) bool {
 		resp.ErrorCode = wire.RebootstrapRequired
 	default:
 		fillAPIVersions(resp, im, version)
+		c.client.noteSoftware(req.ClientSoftwareName, req.ClientSoftwareVersion)
 		if req.ClientSoftwareName == observe.Software {
 			resp.APIKeys = append(slices.Clip(resp.APIKeys), wire.ApiVersionsResponseAPIKey{Key: observe.Key})
 		}
@@ -70,6 +72,9 @@ func (n *common) respondAPIVersions(c *call) bool {
 
 func fillAPIVersions(resp *wire.ApiVersionsResponse, im *meta.Image, version int16) {
 	resp.APIKeys = advertised[min(im.Level(), meta.NewestLevel)] // shared by all responses and never changed
+	if !im.HasSubscriptions() {
+		resp.APIKeys = withoutTelemetry(resp.APIKeys)
+	}
 	if version < 3 {
 		return
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// DescribeConfigs, versions 1-4: the current settings of topics, brokers and groups, with the
-// source of each value.
+// DescribeConfigs, versions 1-4: the current settings of topics, brokers, subscriptions and groups,
+// with the source of each value.
 //
 //   - Without names, null or an empty list, the response has all settings. Unknown names are
 //     ignored.
@@ -18,13 +18,14 @@ import (
 //     "" stands for the defaults of all brokers that were set at run time.
 //   - A response has at most about 32 MiB. Resources beyond that are refused, and the client can
 //     ask for them again.
-//   - Client metrics have no settings here and are refused.
+//   - A subscription that does not exist has the defaults.
 //   - A broker has one logger, root (loggers.go).
 
 const (
 	topicResource        = 2
 	brokerResource       = 4
 	brokerLoggerResource = 8
+	subscriptionResource = 16
 	groupResource        = 32
 )
 
@@ -138,6 +139,11 @@ func (d *configsBuilder) entries(kind int8, name string) ([]config.Entry, *refus
 			return nil, &refusal{wire.UnknownTopicOrPartition, ""}
 		}
 		return n.config.DescribeTopic(t.Config), nil
+	case subscriptionResource:
+		if name == "" {
+			return nil, &refusal{wire.InvalidRequest, "Client metrics subscription name must not be empty"}
+		}
+		return config.DescribeSubscription(n.image().Config(resourceOf(kind, name))), nil
 	case groupResource:
 		if name == "" {
 			return nil, &refusal{wire.InvalidRequest, "Group name must not be empty"}

@@ -9,14 +9,13 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// AlterConfigs, versions 0-2: replaces all settings of topics, brokers and groups. Settings that
-// the request does not name return to their default.
+// AlterConfigs, versions 0-2: replaces all settings of topics, brokers, subscriptions and groups.
+// Settings that the request does not name return to their default.
 //
 //   - meta.AlterConfigs decides, with the codes and messages of Kafka. The response is sent when
 //     the change is durable and in force.
 //   - A resource that the request names twice is refused twice. Kafka 4.4 never responds to such a
 //     request.
-//   - Client metrics have no settings here, so their resource type is refused as unknown.
 
 var errTooManyResources = errors.New("the request names too many topics or brokers")
 

@@ -5,8 +5,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// IncrementalAlterConfigs, versions 0-1: sets and removes single settings of topics, brokers and
-// groups, and changes lists.
+// IncrementalAlterConfigs, versions 0-1: sets and removes single settings of topics, brokers,
+// subscriptions and groups, and changes lists.
 //
 // It works like AlterConfigs. It also sets the log level of the broker that gets the request
 // (loggers.go).

@@ -12,12 +12,10 @@ import (
 //
 //   - Version 0 lists only the subscriptions to client metrics. In version 1 an empty list of types
 //     means all types.
-//   - A group is listed if it has settings of its own. Client metrics have no settings here.
+//   - A group is listed if it has settings of its own.
 //   - As in Kafka, the right to describe the settings of the cluster shows all topics.
 
-const clientMetricsResource = 16
-
-var resourceTypes = []int8{topicResource, brokerResource, brokerLoggerResource, clientMetricsResource, groupResource}
+var resourceTypes = []int8{topicResource, brokerResource, brokerLoggerResource, subscriptionResource, groupResource}
 
 func (n *Node) handleListConfigResources(c *call, req *wire.ListConfigResourcesRequest) {
 	resp := new(wire.ListConfigResourcesResponse)
@@ -28,7 +26,9 @@ func (n *Node) handleListConfigResources(c *call, req *wire.ListConfigResourcesR
 		types, resp.ErrorCode = nil, wire.ClusterAuthorizationFailed
 	case slices.ContainsFunc(types, func(kind int8) bool { return !slices.Contains(resourceTypes, kind) }):
 		types, resp.ErrorCode = nil, wire.UnsupportedVersion
-	case len(types) == 0 && c.header.Version > 0:
+	case c.header.Version == 0:
+		types = []int8{subscriptionResource}
+	case len(types) == 0:
 		types = resourceTypes
 	}
 	add := func(kind int8, name string) {
@@ -49,6 +49,12 @@ func (n *Node) handleListConfigResources(c *call, req *wire.ListConfigResourcesR
 	}
 	// There may be very many topics, so they are not listed on the event loop.
 	n.workers.Check.Go(func() {
+		if slices.Contains(types, subscriptionResource) {
+			im.EachSubscription(func(name string, _ map[string]string) bool {
+				add(subscriptionResource, name)
+				return true
+			})
+		}
 		if slices.Contains(types, groupResource) {
 			im.EachConfiguredGroup(func(id string) { add(groupResource, id) })
 		}

@@ -139,7 +139,8 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 		{8, "x", "root=INFO", 42, "Node id must be an integer, but it is: x"},
 		{32, "g", "consumer.session.timeout.ms=50000", 0, ""},
 		{32, "", "consumer.session.timeout.ms=50000", 42, "Default group resources are not allowed."},
-		{16, "c", "interval.ms=50000", 42, fmt.Sprintf(unknownType, 16)},
+		{16, "c", "interval.ms=50000", 0, ""},
+		{16, "c", "interval.ms=5", 42, "Invalid value 5 for interval.ms, interval must be between 100 and 3600000 (1 hour)"},
 		{77, "x", "a=b", 42, fmt.Sprintf(unknownType, 77)},
 	} {
 		r := a.alterConfigs(incremental(c.kind, c.name, strings.Fields(c.changes)...))[0]

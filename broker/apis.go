@@ -119,6 +119,8 @@ func init() {
 		{key: 66, level: transactionLevel, handle: decoded((*Node).handleListTransactions)},
 		{key: 68, handle: (*Node).handleConsumerGroupHeartbeat},
 		{key: 69, handle: decoded((*Node).handleConsumerGroupDescribe)},
+		{key: 71, handle: decoded((*Node).handleGetTelemetrySubscriptions)},
+		{key: 72, handle: (*Node).handlePushTelemetry},
 		{key: 74, handle: decoded((*Node).handleListConfigResources)},
 		{key: 75, handle: decoded((*Node).handleDescribeTopicPartitions)},
 		{key: 76, handle: decoded((*Node).handleShareGroupHeartbeat)},

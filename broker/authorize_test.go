@@ -118,6 +118,8 @@ func request[R kmsg.Request](r R, version int16, set func(R)) kmsg.Request {
 var free = map[int16]string{
 	wire.KeyApiVersions:     "clients send it before anything else",
 	wire.KeyDescribeCluster: "only the list of allowed operations depends on the client",
+	71:                      "GetTelemetrySubscriptions: Kafka checks no ACL",
+	72:                      "PushTelemetry: Kafka checks no ACL",
 	17:                      "SaslHandshake: the client has no identity yet",
 	36:                      "SaslAuthenticate: the client has no identity yet",
 }

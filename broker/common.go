@@ -75,6 +75,7 @@ func newCommon(o Options) (n *common, err error) {
 	n.clocks = clocks{clock.Start(), o.Now, o.skipped}
 	n.recorder = newRecorder(n.id, n.config, n.log)
 	n.metrics = newMetrics(n.recorder)
+	n.metrics.telemetry = n.newTelemetry()
 	n.openLogs.Most = mostOpenLogs()
 	n.permissions.configure(o.Config)
 	n.quotas = throttle.New(o.Config, n.fetchTimers)

@@ -79,6 +79,7 @@ type client struct {
 	share   shareClient
 	// id and host are those of the last heartbeat, as groups store them.
 	id, host string
+	software string // name and version from ApiVersions, for client telemetry
 }
 
 var errUnsupported = errors.New("the broker does not serve this API key or version")

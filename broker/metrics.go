@@ -3,6 +3,7 @@ package broker
 import (
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/node/telemetry"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/replica"
@@ -13,9 +14,10 @@ import (
 // costs one Observe on the recorder of its event loop, and one or two additions for each partition
 // (replica.Partition.CountProduce). All other counters change only after errors.
 type metrics struct {
-	recorder *recorder.Recorder
-	loops    [netio.MaxLoops]atomic.Pointer[recorder.Loop]
-	closed   []atomic.Int64 // requests that closed the connection, by api.row
+	recorder  *recorder.Recorder
+	telemetry *telemetry.Collector
+	loops     [netio.MaxLoops]atomic.Pointer[recorder.Loop]
+	closed    []atomic.Int64 // requests that closed the connection, by api.row
 	// unknown counts invalid requests, and those with an unsupported API or version.
 	unknown atomic.Int64
 

@@ -28,12 +28,13 @@ func (h *brokerHalf) openReports() {
 		ends: logends.Finder{Image: h.image, Table: h.table, Ask: h.member.Links.Ask, AtOnce: lookOnLoop}}
 	h.reporter = reporter.New(reporter.Options{
 		NodeID: h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Rules: h.permissions.rules,
-		Ask:     h.member.Links.AskForReport,
-		Invalid: func() { h.metrics.unknown.Add(1) },
-		Traffic: View{h}.reportTraffic,
-		Clients: func(ctx context.Context) []observe.Client { return reportClients(ctx, h.server, h.id) },
-		Groups:  h.lags.report,
-		Bucket:  View{h}.reportBucket,
+		Ask:       h.member.Links.AskForReport,
+		Invalid:   func() { h.metrics.unknown.Add(1) },
+		Traffic:   View{h}.reportTraffic,
+		Clients:   func(ctx context.Context) []observe.Client { return reportClients(ctx, h.server, h.id) },
+		Groups:    h.lags.report,
+		Bucket:    View{h}.reportBucket,
+		Telemetry: h.reportTelemetry,
 	})
 }
 

@@ -22,6 +22,7 @@ func (h *brokerHalf) apply(old, new *meta.Image) {
 	if changed && h.cordons.Apply(new) {
 		h.registration.ReportCordons(new, func() {})
 	}
+	h.metrics.telemetry.Apply(new)
 	h.table.Apply(old, new)
 	if changed {
 		h.table.Reconfigure(new)

@@ -63,6 +63,7 @@ var observedElsewhere = map[string]string{
 	"controller.quota.window.num":                                 "broker/TestClientThatCreatesManyPartitionsIsRefused",
 	"controller.quota.window.size.seconds":                        "broker/TestClientThatCreatesManyPartitionsIsRefused",
 	"millrace.page.cache.bytes":                                   "broker/TestWhichBatchesBypassThePageCache",
+	"telemetry.max.bytes":                                         "broker/TestPushAboveTheLimitIsRefusedAndTheClientGoesOn",
 	"quota.window.num":                                            "broker/TestProducerOverItsQuotaIsNotReadForAWhile",
 	"quota.window.size.seconds":                                   "broker/TestProducerOverItsQuotaIsNotReadForAWhile",
 	"auto.leader.rebalance.enable":                                "internal/cluster/member/TestLeadershipReturns",

@@ -8,6 +8,8 @@ import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/node/telemetry"
+	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/replica"
@@ -33,7 +35,8 @@ func (a *api) waitsFor() recorder.Cause {
 	case wire.KeyFetch, wire.KeyShareFetch, wire.KeyJoinGroup, wire.KeySyncGroup, wire.KeySaslAuthenticate:
 		return recorder.None // for records, for other members, or on purpose after a wrong password
 	case wire.KeyProduce, wire.KeyListOffsets, wire.KeyDeleteRecords, wire.KeyOffsetForLeaderEpoch, wire.KeyDescribeLogDirs,
-		wire.KeyAlterReplicaLogDirs, wire.KeyDescribeProducers, wire.KeyWriteTxnMarkers, wire.KeyDescribeConfigs, wire.KeyDescribeTopicPartitions:
+		wire.KeyAlterReplicaLogDirs, wire.KeyDescribeProducers, wire.KeyWriteTxnMarkers, wire.KeyDescribeConfigs, wire.KeyDescribeTopicPartitions,
+		wire.KeyPushTelemetry:
 		return recorder.Worker
 	case wire.KeyMetadata, wire.KeyFindCoordinator: // they may create topics
 		return recorder.Controller
@@ -57,6 +60,7 @@ type clientUse struct {
 	writes, reads     recentTopics
 	of                login.Principal
 	principal         string // the text of of
+	tallies           telemetry.Connection
 }
 
 // recentTopics has the newest topics first.
@@ -108,10 +112,16 @@ func (m *metrics) record(conn *netio.Conn, t *recorder.Trace) {
 		u := cl.use()
 		u.bytesIn += int64(t.BytesIn)
 		u.writes.add(p)
+		if m.telemetry.Active() {
+			m.countForTelemetry(conn, cl, verdict.Producer, t)
+		}
 	case key == wire.KeyFetch || key == wire.KeyShareFetch:
 		u := cl.use()
 		u.bytesOut += int64(t.BytesOut)
 		u.reads.add(p)
+		if m.telemetry.Active() {
+			m.countForTelemetry(conn, cl, verdict.Consumer, t)
+		}
 	}
 	if !cl.traced.loop.Observe(t) {
 		return

@@ -112,6 +112,8 @@ var Targets = []Target{
 	{"StreamsGroup", "lets the threads of a streams group join, leave and fail; no task may run twice, and each must run in the end",
 		"operations", StreamsGroup},
 	{"StreamsTopology", "joins a streams group with any request; an accepted topology must survive a failover", "body", StreamsTopology},
+	{"TelemetryPush", "decodes any metrics of a client with each codec; the limits must hold, and OpenTelemetry's decoder must find the same numbers",
+		"codec metrics", TelemetryPush},
 	{"TxnRecord", "replays any record of __transaction_state; another codec must read the same values, and each transaction must end", "key value", TxnRecord},
 	{"WireFrame", "decodes any frame from a client: header and body", "frame", WireFrame},
 	{"WireRequest", "decodes any body for each API and version with limited memory; another codec must read the same values", "api version body", WireRequest},

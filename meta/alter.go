@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -111,6 +112,8 @@ func alterResource(im *Image, c *ResourceChange, self int32, rules *Rules, room 
 		code := wire.InvalidConfig
 		if resource.Type == BrokerResource {
 			code = wire.InvalidRequest
+		} else if own, ok := errors.AsType[wire.Code](err); ok && resource.Type == SubscriptionResource {
+			code = own
 		}
 		return nil, refuseResource(c.Resource, code, "%s", err)
 	}
@@ -125,6 +128,12 @@ func alterResource(im *Image, c *ResourceChange, self int32, rules *Rules, room 
 		var refusal string
 		if first, refusal = checkCordonChange(im, resource, was, set, rules); refusal != "" {
 			return nil, refuseResource(c.Resource, wire.InvalidConfig, "%s", refusal)
+		}
+	}
+	if resource.Type == SubscriptionResource && len(set) > 0 {
+		var ok bool
+		if first, ok = NeedLevel(im, TelemetryLevel); !ok {
+			return nil, refuseResource(c.Resource, wire.UnsupportedVersion, "Client telemetry is available when all nodes of the cluster are upgraded.")
 		}
 	}
 	if grows := settingsSize(set) - settingsSize(was); grows > 0 && grows > *room {
@@ -151,7 +160,7 @@ func (c *ResourceChange) check() ResourceResult {
 	if len(nulls) > 0 {
 		return refuseResource(c.Resource, wire.InvalidRequest, "Null value not supported for : %s", strings.Join(nulls, ","))
 	}
-	if c.Resource.Type != TopicResource && c.Resource.Type != BrokerResource && c.Resource.Type != GroupResource {
+	if !slices.Contains([]ResourceType{TopicResource, BrokerResource, SubscriptionResource, GroupResource}, c.Resource.Type) {
 		return refuseResource(c.Resource, wire.InvalidRequest, "Unknown resource type %d", c.Resource.Type)
 	}
 	return ResourceResult{Resource: c.Resource}
@@ -165,6 +174,8 @@ func existing(im *Image, r Resource) ResourceResult {
 		return refuseResource(r, wire.InvalidRequest, "Default group resources are not allowed.")
 	case r.Type == GroupResource && im.Level() < GroupLevel:
 		return refuseResource(r, wire.UnsupportedVersion, "Groups can have settings when all brokers of the cluster are upgraded.")
+	case r.Type == SubscriptionResource && r.Name == "":
+		return refuseResource(r, wire.InvalidRequest, "Subscription name can't be empty")
 	case r.Type != TopicResource:
 		return ResourceResult{Resource: r}
 	}
@@ -329,6 +340,8 @@ func (r *Rules) check(resource Resource, set map[string]string) error {
 		return r.CheckBroker(set, resource.Name != "")
 	case resource.Type == GroupResource && r.CheckGroup != nil:
 		return r.CheckGroup(set)
+	case resource.Type == SubscriptionResource && r.CheckSubscription != nil:
+		return r.CheckSubscription(set)
 	}
 	return nil
 }

@@ -36,6 +36,8 @@ type Rules struct {
 	// CheckedCordonsOf is the id of the broker, in decimal, that has compared the paths in the request
 	// with its log directories. The cordons of other brokers can only shrink, or become *.
 	CheckedCordonsOf string
+	// CheckSubscription does the same for a subscription. Its error may wrap a wire.Code.
+	CheckSubscription func(set map[string]string) error
 }
 
 // MaxPartitionsPerRequest is the maximum number of partitions that one request may create. It is

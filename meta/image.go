@@ -135,11 +135,13 @@ type ResourceType int8
 const (
 	TopicResource  ResourceType = 2
 	BrokerResource ResourceType = 4
-	GroupResource  ResourceType = 32
+	// SubscriptionResource is a subscription to the metrics of clients. Kafka calls it client-metrics.
+	SubscriptionResource ResourceType = 16
+	GroupResource        ResourceType = 32
 )
 
-// Resource is a topic, broker or group that has settings. For a broker Name is its id in decimal.
-// An empty Name stands for the defaults of all brokers.
+// Resource is a topic, broker, subscription or group that has settings. For a broker Name is its id
+// in decimal. An empty Name stands for the defaults of all brokers.
 type Resource struct {
 	Type ResourceType
 	Name string

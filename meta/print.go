@@ -249,6 +249,8 @@ func (r Resource) String() string {
 		return "brokers (default)"
 	case r.Type == BrokerResource:
 		return "broker " + r.Name
+	case r.Type == SubscriptionResource:
+		return "client-metrics " + r.Name
 	case r.Type == GroupResource:
 		return "group " + r.Name
 	}

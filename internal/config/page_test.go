@@ -20,8 +20,8 @@ var reasons = []struct{ title, names, why string }{
 	{"Tiered storage", `^(log\.)?(remote|local)\.|\.tiered\.`, "[Tiered storage](bucket.md) is built in. It loads no plug-ins, and has a fixed number of workers."},
 	{"Kerberos and delegation tokens", `^(sasl\.kerberos|delegation\.token)\.`, "Kerberos and delegation tokens are not built."},
 	{"Two-phase commit", `^transaction\.two\.phase\.`, "Two-phase commit (KIP-939) is not built."},
-	{"Reporters and client telemetry", `^(kafka\.metrics|metrics?|telemetry)\.`,
-		"Millrace serves its [metrics](metrics.md) over HTTP and loads no reporters. Client telemetry (KIP-714) is not built."},
+	{"Reporters", `^(kafka\.metrics|metrics?)\.`,
+		"Millrace serves its [metrics](metrics.md) over HTTP and loads no reporters. [Client telemetry](telemetry.md) needs none."},
 	{"Threads and queues", `^(background\.threads|num\..*threads|group\.coordinator\.|queued\.max\.requests)|\.purgatory\.`,
 		"These settings size parts of Kafka that Millrace does not have. It runs one event loop for each processor and sizes its workers itself."},
 	{"Checkpoints and allocation of files", `checkpoint\.interval\.ms$|preallocate$`,
@@ -52,7 +52,7 @@ var authorizerSettings = map[string]Setting{
 // row is a setting on the page.
 type row struct {
 	Setting
-	ofTopic, ofGroup bool
+	ofTopic, ofGroup, ofSubscription bool
 }
 
 func (r row) withoutEffect() bool { return r.Support == NoEffect || slices.Contains(detected, r.Name) }
@@ -60,7 +60,7 @@ func (r row) withoutEffect() bool { return r.Support == NoEffect || slices.Conta
 // change says when the setting can change.
 func (r row) change() string {
 	switch {
-	case r.ofTopic, r.ofGroup && r.Support != Refused:
+	case r.ofTopic, r.ofSubscription, r.ofGroup && r.Support != Refused:
 		return "dynamic"
 	case IsThrottle(r.Name):
 		return "only dynamic"
@@ -81,6 +81,8 @@ func (r row) item() string {
 		kind = "topic, " + kind
 	} else if r.ofGroup {
 		kind = "group, " + kind
+	} else if r.ofSubscription {
+		kind = "client-metrics, " + kind
 	}
 	value := "default `" + r.Default + "`"
 	if r.Null || r.Default == "" {
@@ -149,6 +151,9 @@ func allRows(t *testing.T) (rows []row) {
 		}
 		rows = append(rows, row{Setting: s.Setting, ofGroup: true})
 	}
+	for _, s := range subscriptionSettings {
+		rows = append(rows, row{Setting: s, ofSubscription: true})
+	}
 	slices.SortStableFunc(rows, func(a, b row) int { return strings.Compare(a.Name, b.Name) })
 	return rows
 }
@@ -176,6 +181,7 @@ func TestPageOfSettingsIsCurrent(t *testing.T) {
 	take("## Settings of Millrace", "", func(r row) bool { return works(r) && strings.HasPrefix(r.Name, "millrace.") })
 	take("## Topic settings", "", func(r row) bool { return works(r) && r.ofTopic })
 	take("## Group settings", "", func(r row) bool { return works(r) && r.ofGroup })
+	take("## Subscription settings", "", func(r row) bool { return r.ofSubscription })
 	take("## Broker settings", "", works)
 	take("## Refused settings", "Only the default is accepted, because it would be unsafe to ignore another value.", func(r row) bool { return r.Support == Refused })
 	b.WriteString("\n## Settings without effect\nThese settings are accepted, so that a file for Kafka loads unchanged.\n")

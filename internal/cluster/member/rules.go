@@ -25,12 +25,19 @@ func (c *Controller) Rules() *meta.Rules {
 		Full:        c.sessions.FullDisks(),
 		CheckBroker: c.o.Config.CheckDynamic,
 		ListConfig: func(kind meta.ResourceType, name string) (def string, list, known bool) {
-			if kind == meta.GroupResource {
+			switch kind {
+			case meta.GroupResource:
 				return config.ListGroupSetting(name)
+			case meta.SubscriptionResource:
+				return config.ListSubscriptionSetting(name)
 			}
 			return config.ListSetting(kind == meta.TopicResource, name)
 		},
 		CheckGroup: func(set map[string]string) error { return config.GroupOf(c.o.Config, set).Check() },
+		CheckSubscription: func(set map[string]string) error {
+			_, err := config.ParseSubscription(set)
+			return err
+		},
 	}
 }
 

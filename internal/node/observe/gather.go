@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -52,6 +53,7 @@ func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
 	}
 	all.Silent = append(all.Silent, c.askAll(ctx, reportPatience, queries, all.add)...)
 	all.Groups = q.Select(all.Groups)
+	all.Subscribed, all.Telemetry, all.TelemetryParts = len(all.TelemetryParts) > 0, verdict.Join(all.TelemetryParts), nil
 	all.sort()
 	all.restrict(user)
 	if q.Ages {
@@ -109,6 +111,7 @@ func (r *Report) add(other *Report) {
 	r.Latency = append(r.Latency, other.Latency...)
 	r.Groups = append(r.Groups, other.Groups...)
 	r.Buckets = append(r.Buckets, other.Buckets...)
+	r.TelemetryParts = append(r.TelemetryParts, other.TelemetryParts...)
 	r.GroupsMissing = r.GroupsMissing || other.GroupsMissing
 }
 

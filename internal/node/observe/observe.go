@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/metric"
+	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -27,6 +28,8 @@ type Query struct {
 	Buckets bool `json:"buckets,omitempty"`
 	// Directories adds the log directories to Nodes.
 	Directories bool `json:"directories,omitempty"`
+	// Telemetry asks for the metrics that clients push, beside the time of the brokers.
+	Telemetry bool `json:"telemetry,omitempty"`
 	// CheckBuckets makes each node with Buckets send a request to its bucket first.
 	CheckBuckets bool `json:"check_buckets,omitempty"`
 
@@ -75,6 +78,12 @@ type Report struct {
 	Buckets []Bucket         `json:"buckets,omitempty"` // by node
 	// GroupsMissing reports that a coordinator is loading, or has more offsets than a report takes.
 	GroupsMissing bool `json:"groups_missing,omitempty"`
+
+	// The report of a node has its part if a subscription to the metrics of clients exists. The report
+	// of the cluster has Subscribed and the rows that are made from all parts, the slowest first.
+	TelemetryParts []verdict.Part `json:"telemetry_parts,omitempty"`
+	Subscribed     bool           `json:"subscribed,omitempty"`
+	Telemetry      []verdict.Row  `json:"telemetry,omitempty"`
 }
 
 // Traffic counts the records of clients since the start of a broker.

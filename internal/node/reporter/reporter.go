@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/timestamps"
+	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
@@ -37,10 +38,11 @@ type Options struct {
 	Invalid func() // counts an invalid request
 
 	// These funcs supply the parts of this node's report.
-	Traffic func(q *observe.Query, r *observe.Report)
-	Clients func(ctx context.Context) []observe.Client
-	Groups  func(ctx context.Context, q *observe.Query, r *observe.Report)
-	Bucket  func(ctx context.Context, check bool) observe.Bucket
+	Traffic   func(q *observe.Query, r *observe.Report)
+	Clients   func(ctx context.Context) []observe.Client
+	Groups    func(ctx context.Context, q *observe.Query, r *observe.Report)
+	Bucket    func(ctx context.Context, check bool) observe.Bucket
+	Telemetry func() []verdict.Part // none without a subscription
 }
 
 // A Reporter makes reports on goroutines of its own. Any goroutine may call its methods.
@@ -193,6 +195,9 @@ func (p *Reporter) ownReport(ctx context.Context, q *observe.Query) *observe.Rep
 	}
 	if q.Clients {
 		r.Clients = p.o.Clients(ctx)
+	}
+	if q.Telemetry {
+		r.TelemetryParts = p.o.Telemetry()
 	}
 	if q.Groups {
 		p.o.Groups(ctx, q, r)

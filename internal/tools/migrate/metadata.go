@@ -57,6 +57,10 @@ func metadataOf(
 			c.groups[id] = filter(meta.GroupResource, fmt.Sprintf("group %q", id), im.Config(groupResource(id)))
 		})
 	}
+	im.EachSubscription(func(name string, _ map[string]string) bool {
+		notes = append(notes, fmt.Sprintf("the subscription %q to client metrics was not copied: create it again with kafka-client-metrics.sh", name))
+		return true
+	})
 	c.nextProducer = FirstProducerID(im.NextProducerID(), time.Now())
 	return c, notes, nil
 }
