@@ -307,6 +307,7 @@ func guardedRequests(t *testing.T) map[int16][]guarded {
 		61: {{"", request(kmsg.NewPtrDescribeProducersRequest(), 0, func(r *kmsg.DescribeProducersRequest) {
 			r.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: testTopic, Partitions: []int32{0}}}
 		}), []right{onTopic(meta.OpRead)}}},
+		94: {{"", request(kmsg.NewPtrUnregisterControllerRequest(), 0, func(r *kmsg.UnregisterControllerRequest) { r.ControllerID = 77 }), []right{onCluster(meta.OpAlter)}}},
 		64: {{"", request(kmsg.NewPtrUnregisterBrokerRequest(), 0, func(r *kmsg.UnregisterBrokerRequest) { r.BrokerID = 99 }), []right{onCluster(meta.OpAlter)}}},
 		65: {{"", request(kmsg.NewPtrDescribeTransactionsRequest(), 0, func(r *kmsg.DescribeTransactionsRequest) { r.TransactionalIDs = []string{testTxn} }), []right{onTxn(meta.OpDescribe)}}},
 		66: {{"", request(kmsg.NewPtrListTransactionsRequest(), 0, func(*kmsg.ListTransactionsRequest) {}), []right{{meta.OpDescribe, meta.ACLTransactionalID, testTxn, wire.None}}}},
