@@ -27,7 +27,27 @@ type Cluster struct {
 // a new directory.
 func NewCluster(t *testing.T, program string, dirs []string, settings ...string) *Cluster {
 	t.Helper()
-	c := &Cluster{T: t, At: Addresses(t, len(dirs))}
+	return newCluster(t, program, Addresses(t, len(dirs)), dirs, settings)
+}
+
+// NewSeparateCluster is like NewCluster for nodes with one role, on new directories. The brokers have
+// the first indexes. All nodes get the settings.
+func NewSeparateCluster(t *testing.T, program string, brokers, controllers int, settings ...string) *Cluster {
+	t.Helper()
+	return newCluster(t, program, Addresses(t, brokers+controllers).Separate(controllers), make([]string, brokers+controllers), settings)
+}
+
+// Brokers returns the nodes that have the broker role.
+func (c *Cluster) Brokers() []*Node {
+	return slices.Clip(c.Nodes[:min(len(c.At.Clients), len(c.Nodes))])
+}
+
+// Controllers returns the nodes that have only the controller role.
+func (c *Cluster) Controllers() []*Node { return c.Nodes[len(c.Brokers()):] }
+
+func newCluster(t *testing.T, program string, at brokerproc.Cluster, dirs, settings []string) *Cluster {
+	t.Helper()
+	c := &Cluster{T: t, At: at}
 	for i, dir := range dirs {
 		if dir == "" {
 			dir = t.TempDir()
@@ -129,8 +149,9 @@ func (c *Cluster) AwaitPartitions(admin *kadm.Client, topic, what string, is fun
 	return all
 }
 
-// AwaitInSync waits until each partition of a topic has a leader, and all nodes in its ISR.
+// AwaitInSync waits until each partition of a topic has a leader, and all brokers in its ISR.
 func (c *Cluster) AwaitInSync(admin *kadm.Client, topic string) []kadm.PartitionDetail {
 	c.T.Helper()
-	return c.AwaitPartitions(admin, topic, "all replicas in sync", func(p kadm.PartitionDetail) bool { return p.Leader >= 0 && len(p.ISR) == len(c.Nodes) })
+	brokers := len(c.Nodes) - (len(c.At.Controllers) - len(c.At.Clients))
+	return c.AwaitPartitions(admin, topic, "all replicas in sync", func(p kadm.PartitionDetail) bool { return p.Leader >= 0 && len(p.ISR) == brokers })
 }

@@ -3,16 +3,28 @@ package brokerproc
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/base/tcpport"
 )
 
-// Cluster has the addresses of the nodes of a cluster. The node with the id i+1 has index i.
+// Cluster has the addresses of the nodes of a cluster. The node with the id i+1 has index i. Nodes
+// with only the controller role follow the brokers, and have no address for clients.
 type Cluster struct {
 	Clients, Controllers []string // HOST:PORT
 }
+
+// Separate returns the cluster in which the last n nodes have only the controller role. They are its
+// voters, and the others have only the broker role.
+func (c Cluster) Separate(n int) Cluster {
+	c.Clients = slices.Clip(c.Clients[:len(c.Controllers)-n])
+	return c
+}
+
+// IsSeparate reports whether each node of the cluster has one role.
+func (c Cluster) IsSeparate() bool { return len(c.Clients) < len(c.Controllers) }
 
 // NewCluster finds free addresses for n nodes. Every node has its own loopback address. No
 // connection starts there, so none can take the port of a stopped node.
@@ -48,26 +60,37 @@ func IsolatedHost() string {
 }
 
 // Settings returns the settings that make a broker node i of the cluster. A single node needs no
-// controller listener.
+// controller listener. The brokers of separate controllers replicate over their listener for clients.
 func (c Cluster) Settings(i int) []string {
-	id, listeners := fmt.Sprint("node.id=", i+1), "listeners=PLAINTEXT://"+c.Clients[i]
-	if len(c.Clients) == 1 {
+	id, voters := fmt.Sprint("node.id=", i+1), "controller.quorum.voters="+c.Voters()
+	if i >= len(c.Clients) {
+		return []string{id, "listeners=CONTROLLER://" + c.Controllers[i], voters, "process.roles=controller"}
+	}
+	listeners := "listeners=PLAINTEXT://" + c.Clients[i]
+	if len(c.Controllers) <= 1 {
 		return []string{id, listeners}
 	}
-	return []string{id, listeners + ",CONTROLLER://" + c.Controllers[i], "controller.quorum.voters=" + c.Voters()}
+	settings := []string{id, listeners + ",CONTROLLER://" + c.Controllers[i], voters}
+	if c.IsSeparate() {
+		settings = append(settings, "process.roles=broker", "inter.broker.listener.name=PLAINTEXT")
+	}
+	return settings
 }
 
 // KafkaSettings is like Settings for a node of a cluster of Apache Kafka, which has fewer defaults.
+// The node has both roles.
 func (c Cluster) KafkaSettings(i int) []string {
 	return append(c.Settings(i), "process.roles=broker,controller", "advertised.listeners=PLAINTEXT://"+c.Clients[i],
 		"controller.listener.names=CONTROLLER", "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT")
 }
 
-// Voters returns the value of controller.quorum.voters with all nodes.
+// Voters returns the value of controller.quorum.voters: the separate controllers, or else all nodes.
 func (c Cluster) Voters() string {
 	var voters []string
 	for i, address := range c.Controllers {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, address))
+		if !c.IsSeparate() || i >= len(c.Clients) {
+			voters = append(voters, fmt.Sprintf("%d@%s", i+1, address))
+		}
 	}
 	return strings.Join(voters, ",")
 }

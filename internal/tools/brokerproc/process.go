@@ -29,7 +29,7 @@ import (
 type Process struct {
 	Command []string      // program and arguments
 	Env     []string      // environment; nil: that of this process
-	Kafka   string        // address for clients, HOST:PORT; set by Ready
+	Kafka   string        // address for clients, HOST:PORT, or "" on a controller; set by Ready
 	Admin   string        // address of the admin listener, or ""; set by Ready
 	Schemas string        // address of the schema registry, or ""; set by Ready
 	Cmd     *exec.Cmd     // the latest start, or nil; ProcessState is valid after Exited is closed
@@ -146,8 +146,11 @@ func (p *Process) Ready() bool {
 	if err != nil {
 		return false
 	}
-	var ports struct{ Kafka, Admin, Schemas string }
-	if json.Unmarshal(text, &ports) != nil || ports.Kafka == "" {
+	var ports struct {
+		Kafka, Admin, Schemas string
+		PID                   int
+	}
+	if json.Unmarshal(text, &ports) != nil || ports.Kafka == "" && ports.PID == 0 {
 		return false
 	}
 	p.Kafka, p.Admin, p.Schemas = ports.Kafka, ports.Admin, ports.Schemas
