@@ -137,6 +137,9 @@ func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.R
 			refusal = k.checkEffects(change, was, set, after)
 		}
 		if refusal == nil && oneBroker {
+			refusal = k.listeners.CheckKeytabs(before, after)
+		}
+		if refusal == nil && oneBroker {
 			refusal = k.cordons.Check(before, after)
 		}
 		if refusal == nil && oneBroker {

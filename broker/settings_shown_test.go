@@ -141,6 +141,8 @@ var observedElsewhere = map[string]string{
 	"remote.log.manager.copy.max.bytes.per.second":                "broker/TestTransfersKeepToTheirRates",
 	"remote.log.manager.fetch.max.bytes.per.second":               "broker/TestTransfersKeepToTheirRates",
 	"remote.log.storage.system.enable":                            "internal/config/TestKafkasSwitchFollowsTheBucket",
+	"sasl.kerberos.principal.to.local.rules":                      "broker/TestKerberosLogins",
+	"sasl.kerberos.service.name":                                  "internal/config/TestKerberosSettings",
 	"sasl.jaas.config":                                            "broker/TestUsersOfPlainChangeAtRunTime",
 	"sasl.mechanism.controller.protocol":                          "internal/config/TestNodesLogInWithTheirOwnJAASLine",
 	"sasl.oauthbearer.expected.audience":                          "broker/TestTokensLogIn",

@@ -59,8 +59,11 @@ type NodeStats struct {
 	Listeners []ListenerStats
 	// Certificates has the listeners with TLS, sorted by name.
 	Certificates []ListenerCertificate
-	Busy         []time.Duration // of each event loop
-	Uptime       time.Duration
+	// Keytabs has the listeners with GSSAPI, and Logins the SASL authentications, sorted by listener.
+	Keytabs []ListenerKeytab
+	Logins  []LoginStats
+	Busy    []time.Duration // of each event loop
+	Uptime  time.Duration
 
 	Directories     []DirectoryStats
 	ParkedFetches   int
@@ -158,6 +161,12 @@ func (v View) Node() NodeStats {
 	for _, c := range n.listeners.Certificates() {
 		s.Certificates = append(s.Certificates, ListenerCertificate(c))
 	}
+	for _, k := range n.listeners.Keytabs() {
+		s.Keytabs = append(s.Keytabs, ListenerKeytab(k))
+	}
+	for _, c := range n.listeners.Counts() {
+		s.Logins = append(s.Logins, LoginStats(c))
+	}
 	im.EachBroker(func(b *meta.Broker) bool {
 		s.Brokers = append(s.Brokers, BrokerStats{b.ID, addressOf(b, n.id, n.server), b.Fenced})
 		return true
@@ -211,6 +220,20 @@ func (v View) APIs() []APIStats {
 		}
 	}
 	return append(all, APIStats{Closed: m.unknown.Load()})
+}
+
+// ListenerKeytab describes the keytab of a listener with GSSAPI.
+type ListenerKeytab struct {
+	Listener string
+	Failed   bool // the file cannot be used; the listener has its earlier keys, or none
+}
+
+// LoginStats counts the SASL authentications with one mechanism at one listener, since the start.
+type LoginStats struct {
+	Listener string
+	// Mechanism is "none" for clients that have failed before they named an enabled mechanism.
+	Mechanism         string
+	Succeeded, Failed int64
 }
 
 // ListenerCertificate describes the certificate of a listener with TLS.

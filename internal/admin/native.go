@@ -106,6 +106,14 @@ func network(out *sink, n *broker.NodeStats, from, now *moment) {
 		out.gauge("millrace_tls_reload_failed", "1 when the files of the certificates have changed and the new ones cannot be used, else 0.",
 			truth(c.Failed), "listener", c.Listener)
 	}
+	for _, k := range n.Keytabs {
+		out.gauge("millrace_kerberos_keytab_failed", "1 when the keytab of the listener cannot be used, else 0.", truth(k.Failed), "listener", k.Listener)
+	}
+	for _, l := range n.Logins {
+		const logins = "SASL logins, also repeated ones on a live connection."
+		out.counter("millrace_logins_total", logins, float64(l.Succeeded), "listener", l.Listener, "mechanism", l.Mechanism, "result", "succeeded")
+		out.counter("millrace_logins_total", logins, float64(l.Failed), "listener", l.Listener, "mechanism", l.Mechanism, "result", "failed")
+	}
 	s := &n.Net
 	out.counter("millrace_connections_accepted_total", "Connections accepted.", float64(s.Accepted))
 	out.counter("millrace_connections_refused_total", "Connections refused because of a limit or a lack of file descriptors.", float64(s.Refused))

@@ -59,9 +59,10 @@ func (c catalogue) add(text string) {
 	}
 }
 
-// scrapeEverything scrapes a broker with a tiered topic and a group, and a broker with TLS. A cluster and
-// transactions add values, but no metrics.
+// scrapeEverything scrapes a broker with a tiered topic and a group, one with TLS and one with Kerberos.
+// A cluster and transactions add values, but no metrics.
 func scrapeEverything(t *testing.T) catalogue {
+	t.Setenv("KRB5_CONFIG", os.DevNull)
 	plain := show(t, Options{}, "millrace.bucket=file://"+t.TempDir())
 	plain.createTiered("orders")
 	plain.produce("orders", 1)
@@ -76,11 +77,13 @@ func scrapeEverything(t *testing.T) catalogue {
 	node, _ := startSecure(t)
 	secure := listen(t, io.Discard, Options{})
 	secure.Show(node.View())
+	kerberos := show(t, Options{}, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=GSSAPI,SCRAM-SHA-512",
+		`listener.name.sasl_plaintext.gssapi.sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="none" principal="a";`)
 
 	c := catalogue{}
 	// A scrape leaves a group out if its coordinator answers late.
 	wait.For(t, "a scrape with the lag of the group", func() bool {
-		for _, server := range []*Server{plain.server, secure} {
+		for _, server := range []*Server{plain.server, secure, kerberos.server} {
 			for _, path := range []string{"/metrics", "/metrics/detail"} {
 				status, text := get(t, server, path)
 				if status != http.StatusOK {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/kerberos"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
@@ -24,6 +25,8 @@ type Security struct {
 	Mechanism string // "": the best one that the broker offers
 	User      string
 	Secret    sasl.Secret // password or token
+	// Kerberos has the tickets of GSSAPI, which all connections share. It is nil for other mechanisms.
+	Kerberos *kerberos.Initiator
 }
 
 // Options returns the options of a client for this mechanism.
@@ -58,14 +61,16 @@ func (s *Security) Connect(ctx context.Context, address string) (conn net.Conn, 
 		return conn, err
 	}
 	limitTime(ctx, conn)
-	if err := sasl.Login(conn, s.own()); err != nil {
+	if err := sasl.Login(conn, s.own(ctx, address)); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return conn, conn.SetDeadline(time.Time{})
 }
 
-func (s *Security) own() sasl.Client {
+func (s *Security) own(ctx context.Context, address string) sasl.Client {
 	switch s.Mechanism {
+	case sasl.GSSAPI:
+		return s.Kerberos.Client(ctx, hostOf(address))
 	case sasl.Plain:
 		return &sasl.PlainClient{User: s.User, Password: s.Secret}
 	case sasl.OAuthBearer:
@@ -80,6 +85,8 @@ func (s *Security) own() sasl.Client {
 func (s *Security) SASL() franz.Mechanism {
 	auth := scram.Auth{User: s.User, Pass: string(s.Secret)}
 	switch s.Mechanism {
+	case sasl.GSSAPI:
+		return gssapi{s.Kerberos}
 	case sasl.Plain:
 		return plain.Auth{User: s.User, Pass: string(s.Secret)}.AsMechanism()
 	case sasl.OAuthBearer:

@@ -22,6 +22,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/internal/security/kerberos/krbconfig"
 )
 
 // Type is the type of a setting. The numbers are those of DescribeConfigs.
@@ -139,6 +141,7 @@ type state struct {
 	admin                Admin
 	schemas              Schemas
 	authorizer           Authorizer
+	kerberos             krbconfig.Environment
 	topic                TopicConfig // the settings of a topic that has none of its own
 }
 

@@ -92,6 +92,8 @@ func describeContainer(t *testing.T, c *Config, key string) string {
 			list = append(list, name+":"+string(password))
 		}
 		slices.Sort(list)
+	case strings.HasPrefix(key, "kerberos "):
+		return describeKerberos(t, c, strings.TrimPrefix(key, "kerberos "))
 	case key == "first":
 		for _, u := range FirstUsersOf(c) {
 			list = append(list, u.Name+":"+string(u.Password))

@@ -76,7 +76,8 @@ func (e environment) jaasLogin(path string, choose func(sasl.JAASFile) (*sasl.JA
 }
 
 // readJAASFile takes the JAAS lines that the settings lack from the file. A listener uses the section
-// name.KafkaServer, or else KafkaServer. Only PLAIN needs a line, so only its errors stop the start.
+// name.KafkaServer, or else KafkaServer. Only the errors of PLAIN stop the start, and those of GSSAPI
+// if the listener has no other mechanism.
 func (l *loader) readJAASFile(path string) {
 	if path == "" {
 		return
@@ -94,7 +95,7 @@ func (l *loader) readJAASFile(path string) {
 			switch {
 			case err == nil:
 				l.set[scope.key(jaasLine)] = value{login.Line(), path, Default}
-			case m == sasl.Plain:
+			case m == sasl.Plain, m == sasl.GSSAPI && len(st.mechanismsOf(one)) == 1:
 				l.errs = append(l.errs, fmt.Errorf("%s: listener %s: %w", jaasProperty, one.Name, err))
 			}
 		}

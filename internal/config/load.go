@@ -360,7 +360,7 @@ func (l *loader) checkCombinations(st *state, get func(string) string) {
 
 // finish checks settings that depend on each other, and derives the state that is read often.
 func (l *loader) finish() *state {
-	st := &state{set: l.set}
+	st := &state{set: l.set, kerberos: l.env.kerberos()}
 	old, hasOld := l.set["broker.id"]
 	id, hasID := l.set["node.id"]
 	switch {

@@ -75,6 +75,9 @@ func (st *state) unusedProtection(name, text string) string {
 		if !st.uses(func(o Listener) bool { return concerned(o) && o.SASL() }) {
 			return "it protects nothing: no listener authenticates clients with it"
 		}
+		if strings.HasPrefix(s.Name, "sasl.kerberos.") && !st.uses(func(o Listener) bool { return concerned(o) && st.enablesKerberos(o) }) {
+			return "no listener has the mechanism GSSAPI"
+		}
 	case strings.HasPrefix(s.Name, "delegation.token."):
 		return "there are no delegation tokens"
 	}

@@ -19,6 +19,8 @@ type SASL struct {
 	KeysRefresh time.Duration
 	// KeysTLS has the options ssl.* of the JAAS line. As in Kafka they apply to an https KeysURL.
 	KeysTLS map[string]string
+	// Kerberos has the settings of GSSAPI; nil without this mechanism.
+	Kerberos *Kerberos
 	// Lifetimes has the longest session in ms by mechanism; 0: no limit.
 	Lifetimes map[string]int64
 	// FailureDelay is the time in ms before the response to a failed login.
@@ -66,14 +68,15 @@ func (s Scope) SASL() (*SASL, error) {
 		case slices.Contains(set.Mechanisms, m):
 		case slices.Contains(sasl.Mechanisms, m):
 			set.Mechanisms = append(set.Mechanisms, m)
-		case m == "GSSAPI":
-			set.Warnings = append(set.Warnings, "GSSAPI (Kerberos) in sasl.enabled.mechanisms is not supported, so clients cannot use it")
 		default:
 			return nil, wrong(mechanisms, "%q is not supported (allowed %s)", m, strings.Join(sasl.Mechanisms, ", "))
 		}
 	}
 	if len(set.Mechanisms) == 0 {
 		return nil, wrong(mechanisms, "the listener needs a mechanism (got %q, allowed %s)", s.String(mechanisms), strings.Join(sasl.Mechanisms, ", "))
+	}
+	if err := set.gssapi(s); err != nil {
+		return nil, err
 	}
 	for _, m := range set.Mechanisms {
 		own := s.Mechanism(m)

@@ -48,7 +48,7 @@ func (st *state) missingProtection(key, text string) string {
 		return "an authorizer"
 	case (lists("SSL", "SASL_SSL") || switchesOn("ssl", "tls")) && !st.uses(Listener.TLS):
 		return "TLS"
-	case (lists("SASL_SSL", "SASL_PLAINTEXT") || named("sasl", "mechanism", "mechanisms") && (lists(sasl.Mechanisms...) || lists("GSSAPI")) ||
+	case (lists("SASL_SSL", "SASL_PLAINTEXT") || named("sasl", "mechanism", "mechanisms") && lists(sasl.Mechanisms...) ||
 		strings.Contains(text, "LoginModule") || switchesOn("sasl")) && !st.uses(Listener.SASL):
 		return "authentication"
 	case upper == "REQUIRED" && named("ssl", "tls", "auth", "authentication") &&

@@ -25,7 +25,7 @@ type Node interface {
 
 // NewLogin returns these errors for a service that must stay off.
 var (
-	ErrNoPasswords = errors.New("clients of this cluster log in with certificates or tokens")
+	ErrNoPasswords = errors.New("clients of this cluster log in with certificates, tokens or Kerberos")
 	ErrExposed     = errors.New("other machines can reach this address, and the cluster has no login")
 )
 

@@ -13,6 +13,7 @@
 #   quick      the clients of `make compat-quick`
 #   browser    Chromium, axe-core and the jars
 #   s3         the S3 servers rclone and SeaweedFS, from conda-forge; without micromamba their tests skip
+#   kerberos   MIT's KDC with its tools, and GSSAPI for kcat
 #   schemas    the jars, and the serializers that use a schema registry
 #   checkers   the type checkers of `make lint`, and the libraries whose types they read
 #   downloads  all downloads of quick and checkers; it compiles nothing
@@ -125,6 +126,22 @@ checkers() {
 
 browser() { package chromium chromium; npm_packages checkers-node "$here/checkers/package.json"; }
 
+# The tests start a KDC of their own, so the services of the packages are switched off again. A KDC
+# that was installed before is left alone.
+kerberos() {
+  local PATH=$PATH:/usr/sbin pair service
+  package kinit krb5-user
+  for pair in krb5kdc=krb5-kdc kadmin.local=krb5-admin-server; do
+    command -v "${pair%=*}" >/dev/null && continue
+    service=${pair#*=}
+    package "${pair%=*}" "$service"
+    local sudo=(); [ "$(id -u)" = 0 ] || sudo=(sudo -n)
+    "${sudo[@]}" service "$service" stop >/dev/null 2>&1 || true
+    "${sudo[@]}" update-rc.d "$service" disable >/dev/null 2>&1 || true
+  done
+  compgen -G '/usr/lib/*/sasl2/libgssapiv2.so' >/dev/null || package no-gssapi-module libsasl2-modules-gssapi-mit
+}
+
 kafka() {
   package javac default-jdk-headless
   jars 4.4.0 kafka_2.13 kafka-tools kafka-streams connect-runtime
@@ -134,15 +151,16 @@ case ${1:-all} in
   kafka) kafka ;;
   chaos) kafka; clients_python ;;
   s3) s3_all ;;
+  kerberos) kerberos ;;
   checkers) checkers ;;
   schemas) kafka; clients_python; serializers ;;
   browser) browser; kafka ;;
-  downloads) package kcat kcat; go_modules; kafka; checkers; s3_quick ;;
-  quick) package kcat kcat; kafka; clients_python; s3_quick; go_modules; build_go 0 ./franz-go ./kcat ;;
+  downloads) package kcat kcat; kerberos; go_modules; kafka; checkers; s3_quick ;;
+  quick) package kcat kcat; kerberos; kafka; clients_python; s3_quick; go_modules; build_go 0 ./franz-go ./kcat ;;
   all)
-    package kcat kcat; browser; kafka; clients_node; clients_python; s3_all; go_modules
+    package kcat kcat; kerberos; browser; kafka; clients_node; clients_python; s3_all; go_modules
     build_go 0 ./franz-go ./kcat ./sarama ./kafka-go
     package gcc gcc; [ -e /usr/include/stdlib.h ] || package no-c-headers libc6-dev
     build_go 1 ./confluent-kafka-go; serializers ;;
-  *) echo "compat: there is no part $1; the parts are kafka, chaos, quick, browser, s3, schemas, checkers and downloads" >&2; exit 2 ;;
+  *) echo "compat: there is no part $1; the parts are kafka, chaos, quick, browser, s3, kerberos, schemas, checkers and downloads" >&2; exit 2 ;;
 esac

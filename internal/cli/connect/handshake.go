@@ -29,6 +29,9 @@ func explainHandshake(ctx context.Context, s *client.Security, brokers []string,
 	if f := explainCertificate(at, err); f != nil {
 		return f
 	}
+	if f := explainKerberos(s, err); f != nil {
+		return f
+	}
 	var kafka *kerr.Error
 	errors.As(err, &kafka)
 	var early *kgo.ErrFirstReadEOF
@@ -64,14 +67,14 @@ func compare(s *client.Security, address string, o *client.Offer) *cli.Failure {
 		f.Message += ", and this command connects without TLS"
 		f.Hint = "add --tls-ca FILE with the certificate authority of the brokers, or --tls if the system trusts it"
 		if o.Mechanisms != nil && !s.Login {
-			f.Hint += "; and --sasl-user USER"
+			f.Hint += "; and " + loginFlag(o)
 		}
 	case !o.TLS && s.TLS != nil:
 		f.Message += ", and this command connects with TLS"
 		f.Hint = "use the port of a listener with TLS, or leave out the --tls flags"
 	case o.Mechanisms != nil && !s.Login:
 		f.Message += ", and this command does not log in"
-		f.Hint = "add --sasl-user USER, or --command-config FILE"
+		f.Hint = "add " + loginFlag(o) + ", or --command-config FILE"
 	case o.Mechanisms == nil && s.Login:
 		f.Message += ", and this command wants to log in"
 		f.Hint = "use the port of a listener with SASL, or leave out the --sasl flags"
@@ -82,6 +85,14 @@ func compare(s *client.Security, address string, o *client.Offer) *cli.Failure {
 		return nil
 	}
 	return f
+}
+
+// loginFlag returns the flag with which a command logs in at a listener with SASL.
+func loginFlag(o *client.Offer) string {
+	if slices.Equal(o.Mechanisms, []string{sasl.GSSAPI}) {
+		return "--sasl-mechanism GSSAPI after kinit, or --sasl-keytab FILE"
+	}
+	return "--sasl-user USER"
 }
 
 // explainCertificate returns the failure for an error about a certificate, or nil.

@@ -197,7 +197,7 @@ func (f *RegistryFlags) secure(to *registryServer, u *url.URL, others map[string
 		}
 		if s := f.kafka.Secured; s.Login && s.Mechanism == sasl.OAuthBearer {
 			to.login = "Bearer " + string(s.Secret)
-		} else if s.Login {
+		} else if s.Login && s.Kerberos == nil { // the registry takes no Kerberos ticket
 			to.login = basicLogin(s.User, s.Secret)
 		}
 	}

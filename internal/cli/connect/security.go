@@ -26,6 +26,7 @@ import (
 type SecurityFlags struct {
 	File                          string // in the format of Kafka's clients
 	user, passwordFile, mechanism string
+	keytab, service               string // of Kerberos
 	tls                           bool
 	ca, cert, key                 string
 	silent                        bool // do not ask for a password
@@ -46,7 +47,9 @@ func AddSecurityFlags(c *cobra.Command, s *SecurityFlags) {
 	flags.StringVar(&s.File, "command-config", "", "`FILE` with the settings of a Kafka client: bootstrap.servers, security.protocol, sasl.*, ssl.*")
 	flags.StringVar(&s.user, "sasl-user", "", "`USER` to log in as; the password comes from "+PasswordVariable+", --sasl-password-file or the terminal")
 	flags.StringVar(&s.passwordFile, "sasl-password-file", "", "`FILE` with the password")
-	flags.StringVar(&s.mechanism, "sasl-mechanism", "", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER (default: SCRAM, as the broker offers it)")
+	flags.StringVar(&s.mechanism, "sasl-mechanism", "", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI (default: SCRAM, as the broker offers it)")
+	flags.StringVar(&s.keytab, "sasl-keytab", "", "keytab `FILE` for GSSAPI, instead of the ticket of kinit; --sasl-user chooses among its principals")
+	flags.StringVar(&s.service, "sasl-service", "", "`NAME` in the brokers' Kerberos principals NAME/HOST (default kafka)")
 	flags.BoolVar(&s.tls, "tls", false, "connect with TLS; the other --tls flags imply it")
 	flags.StringVar(&s.ca, "tls-ca", "", "`FILE` with the certificates to trust (default: those of the system)")
 	flags.StringVar(&s.cert, "tls-cert", "", "`FILE` with the certificate of this client")
@@ -56,6 +59,7 @@ func AddSecurityFlags(c *cobra.Command, s *SecurityFlags) {
 		c.Flags().AddFlag(f)
 	})
 	cli.CompleteNoFiles(c, "sasl-user")
+	cli.CompleteNoFiles(c, "sasl-service")
 	cli.CompleteFlag(c, "sasl-mechanism", cli.CompleteOneOf(sasl.Mechanisms...))
 }
 
@@ -68,6 +72,7 @@ func securityOf(c *cobra.Command) SecurityFlags {
 		return ""
 	}
 	return SecurityFlags{File: text("command-config"), user: text("sasl-user"), passwordFile: text("sasl-password-file"), mechanism: text("sasl-mechanism"),
+		keytab: text("sasl-keytab"), service: text("sasl-service"),
 		tls: text("tls") == "true", ca: text("tls-ca"), cert: text("tls-cert"), key: text("tls-key"), silent: true}
 }
 
@@ -115,7 +120,7 @@ func (s *SecurityFlags) Read() (*client.Security, error) {
 	if security.TLS, err = s.outgoing(set); err != nil {
 		return nil, err
 	}
-	return security, s.readLogin(security)
+	return security, s.readLogin(security, set)
 }
 
 // outgoing reads the certificates that the settings and the flags name. It returns nil without TLS.
@@ -196,13 +201,17 @@ func fromProperties(to *client.Security, set map[string]string) error {
 		return nil
 	}
 	to.Login, to.Mechanism = true, strings.ToUpper(set["sasl.mechanism"])
-	if to.Mechanism == "" {
-		return errors.New("sasl.mechanism is missing; Kafka's default, GSSAPI, is not supported")
+	usual := to.Mechanism == ""
+	if usual {
+		to.Mechanism = sasl.GSSAPI
 	}
 	if line := set["sasl.jaas.config"]; line != "" {
 		login, err := sasl.ParseJAAS(line)
 		if err == nil {
 			err = login.CheckClient(to.Mechanism)
+		}
+		if err != nil && usual && login != nil {
+			return errors.New("sasl.mechanism is missing, and sasl.jaas.config does not belong to Kafka's default, GSSAPI")
 		}
 		if err != nil {
 			return fmt.Errorf("sasl.jaas.config: %w", err)
@@ -213,14 +222,23 @@ func fromProperties(to *client.Security, set map[string]string) error {
 }
 
 // readLogin takes user and password from the flags, the environment and the terminal.
-func (s *SecurityFlags) readLogin(to *client.Security) error {
+func (s *SecurityFlags) readLogin(to *client.Security, set map[string]string) error {
 	if s.user != "" && s.user != to.User {
 		to.User, to.Secret = s.user, ""
 	}
 	if s.mechanism != "" {
 		to.Mechanism = strings.ToUpper(s.mechanism)
 	}
-	to.Login = to.Login || s.user != "" || s.mechanism != ""
+	if s.keytab != "" || s.service != "" {
+		if s.mechanism != "" && to.Mechanism != sasl.GSSAPI {
+			return wrongSecurity("--sasl-keytab and --sasl-service belong to the mechanism GSSAPI, not to %s", to.Mechanism)
+		}
+		to.Mechanism = sasl.GSSAPI
+	}
+	to.Login = to.Login || s.user != "" || to.Mechanism != ""
+	if to.Mechanism == sasl.GSSAPI {
+		return s.readKerberos(to, set)
+	}
 	if to.Login && to.User == "" && to.Mechanism != sasl.OAuthBearer && slices.Contains(sasl.Mechanisms, to.Mechanism) {
 		login, err := config.ClientLogin(to.Mechanism)
 		if err != nil {

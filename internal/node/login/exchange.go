@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/internal/base/work"
+	"github.com/millrace/millrace/internal/security/kerberos"
 	"github.com/millrace/millrace/internal/security/sasl"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -119,6 +120,10 @@ func (ls *Listeners) admit(conn *netio.Conn, st *State, reply *netio.Reply) bool
 		ls.step(conn, st, &saslRequest{reply: reply}, reply.Frame)
 		return false
 	}
+	if kerberos.IsFirstMessage(reply.Frame) {
+		reply.Abort(errBareTicket)
+		return false
+	}
 	header, body, err := wire.DecodeHeader(reply.Frame)
 	if err != nil {
 		reply.Abort(fmt.Errorf("%w: the client may lack security.protocol=SASL_PLAINTEXT or SASL_SSL", err))
@@ -218,7 +223,7 @@ func (ls *Listeners) handshake(conn *netio.Conn, st *State, q *saslRequest, body
 
 // unsupportedMechanism returns the error for the log. It names the setting of the client.
 func unsupportedMechanism(name string, enabled []string) error {
-	if name == "GSSAPI" {
+	if name == sasl.GSSAPI {
 		return fmt.Errorf("login failed: the client uses GSSAPI, the default of Java clients; set its sasl.mechanism to one of %s", strings.Join(enabled, ", "))
 	}
 	if len(name) > 40 {
@@ -241,8 +246,8 @@ func (ls *Listeners) authenticate(conn *netio.Conn, st *State, q *saslRequest, b
 	ls.step(conn, st, q, req.AuthBytes)
 }
 
-// step gives a message to the mechanism. A token is verified on a worker, because a signature takes
-// too long for the event loop.
+// step gives a message to the mechanism. Tokens and tickets are verified on a worker, because that
+// takes too long for the event loop.
 func (ls *Listeners) step(conn *netio.Conn, st *State, q *saslRequest, message []byte) {
 	l := st.sasl
 	if l.state == refusesMessage {
@@ -250,7 +255,7 @@ func (ls *Listeners) step(conn *netio.Conn, st *State, q *saslRequest, message [
 			fmt.Errorf("login failed: the client logged in with %s before and cannot change to %s", l.sessionMechanism, l.mechanism))
 		return
 	}
-	if l.mechanism != sasl.OAuthBearer {
+	if l.mechanism != sasl.OAuthBearer && l.mechanism != sasl.GSSAPI {
 		response, done, err := l.server.Step(message)
 		ls.stepped(conn, st, q, response, done, err)
 		return
@@ -293,6 +298,7 @@ func (ls *Listeners) stepped(conn *netio.Conn, st *State, q *saslRequest, respon
 	if done {
 		l.session, l.sessionMechanism, l.server, l.state = session, l.mechanism, nil, authenticated
 		l.checked = -1
+		ls.counts.add(conn.Listener(), l.mechanism, true)
 		var limited bool
 		lifetime, limited = l.listener.lifetime(l.mechanism, session, conn.Now())
 		if l.expires = 0; limited {
@@ -304,6 +310,10 @@ func (ls *Listeners) stepped(conn *netio.Conn, st *State, q *saslRequest, respon
 			l.onTimer = nil
 			conn.LimitFrame(0)
 		}
+	}
+	if !q.headers && done && l.mechanism == sasl.GSSAPI { // the client expects no further message
+		q.reply.Discard()
+		return
 	}
 	if !q.headers {
 		q.reply.Buf = append(q.reply.Buf, response...)
@@ -317,9 +327,10 @@ func (ls *Listeners) stepped(conn *netio.Conn, st *State, q *saslRequest, respon
 	q.reply.Send()
 }
 
-// refuse appends the response to a failed message. It tells the client no more than Kafka does.
+// refuse appends the response to a failed message. Only a Refusal tells the client the cause.
 func (q *saslRequest) refuse(l *saslConn, err error) {
-	if !q.headers {
+	refusal := new(sasl.Refusal)
+	if errors.As(err, &refusal); !q.headers || refusal.Transient {
 		return
 	}
 	verb := "authentication"
@@ -327,7 +338,7 @@ func (q *saslRequest) refuse(l *saslConn, err error) {
 		verb = "re-authentication"
 	}
 	text := fmt.Sprintf("Authentication failed during %s due to invalid credentials with SASL mechanism %s", verb, l.mechanism)
-	if refusal := (*sasl.Refusal)(nil); errors.As(err, &refusal) && refusal.Client != "" {
+	if refusal.Client != "" {
 		text = refusal.Client
 	}
 	resp := new(wire.SaslAuthenticateResponse)
@@ -371,6 +382,7 @@ func (ls *Listeners) refuseOrder(conn *netio.Conn, st *State, q *saslRequest) {
 func (ls *Listeners) failAuthentication(conn *netio.Conn, st *State, q *saslRequest, err error) {
 	l := st.sasl
 	conn.LoginFailed()
+	ls.counts.add(conn.Listener(), l.mechanism, false)
 	l.state, l.server = failed, nil
 	conn.Hold()
 	if !l.repeated { // the time limit of the authentication uses the same timer

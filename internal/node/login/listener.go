@@ -67,6 +67,9 @@ func (ls *Listeners) newSecurity(l config.Listener) (*listenerSecurity, error) {
 		if s.sasl, err = ls.newSASLListener(s.settings); err != nil {
 			return nil, err
 		}
+		if err := s.sasl.loadKeytab(); err != nil {
+			return nil, err
+		}
 	}
 	if !l.TLS() {
 		return s, nil

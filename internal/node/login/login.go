@@ -54,6 +54,8 @@ type Listeners struct {
 	providers    *providers
 	nodeFailures nodeFailures
 	founders     atomic.Int32 // foundersUnknown, or the roles of the nodes that have created the cluster
+	keytabs      keytabs
+	counts       counts
 
 	lastLook time.Time   // for new certificates; Tick owns it
 	renewing atomic.Bool // a job looks for new certificates
@@ -76,14 +78,15 @@ func (ls *Listeners) Close() {
 	ls.providers.close()
 }
 
-// Tick starts the periodic work that is due: the look for new certificates, and the requests for
-// the keys of OAuth providers. One goroutine calls it each second.
+// Tick starts the periodic work that is due: the look for new certificates and keytabs, and the
+// requests for the keys of OAuth providers. One goroutine calls it each second.
 func (ls *Listeners) Tick(now time.Time) {
 	if now.Sub(ls.lastLook) >= lookForCertificates && !ls.renewing.Swap(true) {
 		ls.lastLook = now
 		ls.o.Workers.Rest.Go(func() { // the files may be on a slow disk
 			defer ls.renewing.Store(false)
 			ls.RenewCertificates()
+			ls.RenewKeytabs()
 		})
 	}
 	ls.providers.refresh(now)

@@ -16,6 +16,7 @@ type saslListener struct {
 	passwords  *sasl.Passwords // users of PLAIN
 	rules      sasl.TokenRules // of OAUTHBEARER
 	keys       *tokenKeys      // nil without OAUTHBEARER, and for unsigned tokens
+	gssapi     *gssapiListener // nil without GSSAPI
 	lifetimes  map[string]int64
 	delay      int64 // of the response to a failed authentication, in ms
 	maxFrame   int   // largest request before authentication, in bytes
@@ -26,7 +27,7 @@ type saslListener struct {
 	password sasl.Secret
 }
 
-// Largest requests before authentication, in bytes. Tokens are longer than passwords.
+// Largest requests before authentication, in bytes. Tokens and tickets are longer than passwords.
 const (
 	maxPasswordFrame = 16 << 10
 	maxTokenFrame    = 64 << 10
@@ -55,6 +56,8 @@ func (ls *Listeners) newSASLListener(s config.Scope) (*saslListener, error) {
 		switch m {
 		case sasl.Plain:
 			l.passwords = sasl.NewPasswords(set.Users)
+		case sasl.GSSAPI:
+			l.maxFrame, l.gssapi = frameLimit(set.MaxRequest, maxTokenFrame), ls.newGSSAPIListener(set.Kerberos)
 		case sasl.OAuthBearer:
 			l.maxFrame = frameLimit(set.MaxRequest, maxTokenFrame)
 			l.rules = set.Tokens
@@ -105,6 +108,9 @@ func (ls *Listeners) newSASLServer(s *saslListener, mechanism string) sasl.Serve
 	if mechanism == sasl.Plain {
 		return &sasl.PlainServer{Passwords: s.passwords}
 	}
+	if mechanism == sasl.GSSAPI {
+		return ls.newAcceptor(s.gssapi)
+	}
 	return &sasl.OAuthServer{Verify: s.verify}
 }
 
@@ -143,7 +149,7 @@ func (ls *Listeners) AcceptsPassword(listener, user, password string) bool {
 // TakesPasswords reports whether a listener has PLAIN or SCRAM.
 func (ls *Listeners) TakesPasswords(listener string) bool {
 	s := ls.securityOf(listener)
-	return s != nil && s.sasl != nil && slices.ContainsFunc(s.sasl.mechanisms, func(m string) bool { return m != sasl.OAuthBearer })
+	return s != nil && s.sasl != nil && slices.ContainsFunc(s.sasl.mechanisms, func(m string) bool { return m != sasl.OAuthBearer && m != sasl.GSSAPI })
 }
 
 // TakesTokens reports whether a listener has OAUTHBEARER.

@@ -46,6 +46,7 @@ const (
 	plainModule = "PlainLoginModule"
 	scramModule = "ScramLoginModule"
 	oauthModule = "OAuthBearerLoginModule"
+	krb5Module  = "Krb5LoginModule"
 )
 
 // modules maps the Java classes to their mechanisms. SCRAM has two.
@@ -53,6 +54,7 @@ var modules = map[string]string{
 	"org.apache.kafka.common.security.plain.PlainLoginModule":             plainModule,
 	"org.apache.kafka.common.security.scram.ScramLoginModule":             scramModule,
 	"org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule": oauthModule,
+	"com.sun.security.auth.module.Krb5LoginModule":                        krb5Module,
 }
 
 // Example returns a valid JAAS line for a mechanism on a listener. Errors show it.
@@ -62,6 +64,8 @@ func Example(mechanism string) string {
 		return `org.apache.kafka.common.security.plain.PlainLoginModule required username="broker" password="..." user_broker="..." user_alice="...";`
 	case ScramSHA256, ScramSHA512:
 		return `org.apache.kafka.common.security.scram.ScramLoginModule required;`
+	case GSSAPI:
+		return `com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab="..." principal="kafka/HOST@REALM";`
 	}
 	return `org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;`
 }
@@ -262,13 +266,13 @@ func (l *JAAS) Check(mechanism string) error {
 		want = scramModule
 	case OAuthBearer:
 		want = oauthModule
+	case GSSAPI:
+		want = krb5Module
 	}
 	if got := modules[l.Module]; got == want && want != "" {
 		return nil
 	}
 	switch {
-	case strings.HasSuffix(l.Module, "Krb5LoginModule"):
-		return fmt.Errorf("%s belongs to GSSAPI, which is not supported; use one of %s", l.Module, strings.Join(Mechanisms, ", "))
 	case strings.HasSuffix(l.Module, "JndiLoginModule") || strings.HasSuffix(l.Module, "LdapLoginModule"):
 		return fmt.Errorf("%s is not allowed, because it runs code that a remote server names", l.Module)
 	case modules[l.Module] == "":

@@ -62,7 +62,7 @@ func TestExamplesAreValidJAASLines(t *testing.T) {
 
 func TestLoginModulesThatDoNotFit(t *testing.T) {
 	for module, why := range map[string]string{
-		"com.sun.security.auth.module.Krb5LoginModule":            "GSSAPI",
+		"com.sun.security.auth.module.Krb5LoginModule":            "does not belong to PLAIN",
 		"com.sun.security.auth.module.JndiLoginModule":            "not allowed",
 		"org.apache.kafka.common.security.scram.ScramLoginModule": "does not belong to PLAIN",
 		"com.example.Login": "unknown",

@@ -1,5 +1,6 @@
 // Package sasl has the SASL mechanisms with which clients log in: PLAIN, SCRAM-SHA-256,
 // SCRAM-SHA-512 and OAUTHBEARER, for both sides, and the JAAS lines that configure them in Kafka.
+// Both sides of GSSAPI are in the package kerberos.
 //
 // A login is a short exchange of messages. Both sides are state machines without input and output:
 // each Step takes the message of the other side and returns the next one. The package starts no
@@ -18,10 +19,11 @@ const (
 	ScramSHA256 = "SCRAM-SHA-256"
 	ScramSHA512 = "SCRAM-SHA-512"
 	OAuthBearer = "OAUTHBEARER"
+	GSSAPI      = "GSSAPI" // Kerberos
 )
 
-// Mechanisms lists all mechanisms of this package.
-var Mechanisms = []string{Plain, ScramSHA256, ScramSHA512, OAuthBearer}
+// Mechanisms lists all supported mechanisms.
+var Mechanisms = []string{Plain, ScramSHA256, ScramSHA512, OAuthBearer, GSSAPI}
 
 // Server is the side of the broker in one login.
 type Server interface {
@@ -57,6 +59,9 @@ type Refusal struct {
 	Reason string
 	// Client is the text for the client. It is empty when the client must not learn the cause.
 	Client string
+	// Transient says that another attempt may succeed. The connection then closes without a
+	// response, because Java's client never tries again after an authentication error.
+	Transient bool
 }
 
 func (r *Refusal) Error() string { return r.Reason }

@@ -128,12 +128,14 @@ var packages = []rule{
 	{0, "wire", ""},
 	{0, "internal/storage/schema", ""},
 	{0, "internal/config", ""},
-	{0, "internal/security/sasl", ""},  // the mechanisms with which clients log in, pure
+	{0, "internal/security/sasl", ""}, // the mechanisms with which clients log in, pure
+	{0, "internal/security/kerberos", ""},
 	{0, "internal/security/certs", ""}, // private keys and certificates, names of clients
 	{1, "internal/security/join", ""},  // tokens and certificates for new nodes
 	{0, "internal/base/csvtext", ""},
 	{0, "internal/base/text", ""},     // numbers in the messages of commands
 	{0, "internal/base/textfile", ""}, // encodings and line ends of the files that users write
+	{0, "internal/base/javaregexp", ""},
 	{0, "internal/base/loglevel", ""},
 	{0, "internal/base/notation", ""},
 	{0, "internal/fetch", ""},
@@ -159,6 +161,7 @@ var packages = []rule{
 	{0, "internal/testing/binary", ""},
 	{0, "internal/testing/brokertest", ""},
 	{0, "internal/testing/certtest", ""},
+	{0, "internal/testing/kerberostest", ""},
 	{0, "internal/testing/testfile", ""},
 	{0, "internal/testing/tiertest", ""}, // the life of a tiered cluster, for test/e2e and test/compat
 	{0, "internal/testing/effort", ""},

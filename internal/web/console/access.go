@@ -18,7 +18,7 @@ To turn it on, do one of these:
   - Set millrace.admin.listener=127.0.0.1:9644, so that only this machine can reach it.
   - For tests, set millrace.console=insecure. In a container that is the variable KAFKA_MILLRACE_CONSOLE=insecure.
     Everybody who can reach this address can then read and write all records.`
-	offByMechanism = `The console is off: clients of this cluster log in with certificates or tokens, and the console needs a password.
+	offByMechanism = `The console is off: clients of this cluster log in with certificates, tokens or Kerberos, and the console needs a password.
 
 To turn it on, add a listener with SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN that does not require a client certificate.`
 	offByRole = `The console is off: this node has only the controller role.

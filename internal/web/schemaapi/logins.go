@@ -73,8 +73,8 @@ func newLogins(o Options, loopback bool) (*logins, error) {
 	case err == nil && passwords.Required:
 		l.passwords = passwords
 	case l.required && l.tokens == "" && l.certificates == "":
-		return nil, errors.New("the schema registry takes a password, a token or a certificate, but the listeners need both SASL and a certificate; " +
-			"add a listener that needs one of them")
+		return nil, errors.New("the schema registry takes a password, a token or a certificate, but the listeners need Kerberos, " +
+			"or both SASL and a certificate; add the mechanism SCRAM-SHA-512, or a listener that needs only one of the three")
 	}
 	if l.required && !loopback && !l.plain && l.encryption == "" {
 		return nil, errors.New("other machines would send their passwords to the schema registry without TLS; " +
