@@ -76,6 +76,7 @@ func (h *brokerHalf) runBackgroundTasks() {
 		// Without heartbeats, other brokers take over the leaderships of a stalled disk.
 		h.registration.PauseHeartbeats(h.disks.Stalled(h.now()))
 		h.listeners.Tick(time.Now())
+		h.clientListeners.Tick(time.Now())
 		h.metrics.telemetry.Tick()
 		if h.tier != nil {
 			h.tier.Tick()

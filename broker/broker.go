@@ -187,7 +187,10 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	<-prepared
-	if err = cmp.Or(notPrepared, n.broker.checkBucket(n.image())); err != nil {
+	if err = cmp.Or(notPrepared, n.broker.checkBucket(n.image())); err == nil {
+		err = n.broker.clientListeners.Start()
+	}
+	if err != nil {
 		_ = n.controller.close() // the first error is reported
 	}
 	return err

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/cordon"
 	"github.com/millrace/millrace/internal/node/fetchsession"
+	"github.com/millrace/millrace/internal/node/listen"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/internal/node/reporter"
 	"github.com/millrace/millrace/internal/node/tier"
@@ -50,6 +51,8 @@ type brokerHalf struct {
 	txnLink      *txnlink.Link
 	shares       shares
 	schemas      schemaRegistry
+
+	clientListeners *listen.Service
 
 	server         *netio.Server
 	advertiser     advertiser
@@ -93,6 +96,7 @@ type limits struct {
 // newBrokerHalf starts nothing and needs no log directory.
 func newBrokerHalf(n *common) *brokerHalf {
 	h := &brokerHalf{common: n, advertiser: advertiser{n.config, n.listeners}}
+	h.clientListeners = h.newClientListeners()
 	h.recompressions.Max = maxRecompressions
 	h.limits.fetchMaxBytes = int32(h.config.Int("fetch.max.bytes"))
 	h.limits.rackAware = h.config.String("replica.selector.class") != ""
@@ -107,7 +111,7 @@ func newBrokerHalf(n *common) *brokerHalf {
 // prepare binds the listeners and starts the event loops, which accept no connections yet. It may
 // run at the same time as open.
 func (h *brokerHalf) prepare(clients netio.Handler) (err error) {
-	h.server, err = netio.Prepare(h.listenOptions(), clients)
+	h.server, err = h.clientListeners.Prepare(h.listenOptions(), clients)
 	return err
 }
 
@@ -132,9 +136,6 @@ func (h *brokerHalf) listenOptions() netio.Options {
 			return h.config.Int("max.connection.creation.rate")
 		}
 		return h.config.ListenerLimit(listener, "max.connection.creation.rate")
-	}
-	for _, l := range h.config.Listeners() {
-		o.Listeners = append(o.Listeners, netio.Listener{Name: l.Name, Host: l.Host, Port: l.Port})
 	}
 	return o
 }
@@ -174,8 +175,9 @@ func (h *brokerHalf) open(m *member.Member) {
 		partitions.Remote = h.tier.Reader()
 	}
 	h.registration, h.table = h.member.AddBroker(member.BrokerOptions{
-		Cordons:    h.cordons.Report,
-		Partitions: partitions, Missing: len(h.disks.NotFound) > 0, Soon: h.soon, Visitor: &h.visitor,
+		OpenListeners: h.clientListeners.Open,
+		Cordons:       h.cordons.Report,
+		Partitions:    partitions, Missing: len(h.disks.NotFound) > 0, Soon: h.soon, Visitor: &h.visitor,
 	})
 	h.groups = h.newGroups()
 	h.markers = markerWriter{h.table, h.groups, h.produceTimers, h.now}
@@ -281,6 +283,7 @@ func (h *brokerHalf) stop() {
 
 // close ends the listeners, the background work and the coordinators. stop or drain comes first.
 func (h *brokerHalf) close() error {
+	h.clientListeners.Stop()
 	err := h.server.Close()
 	h.mover.Stop()
 	h.cleaner.Stop()

@@ -83,6 +83,7 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	if i := slices.IndexFunc(s.Brokers, func(b BrokerStats) bool { return b.ID == n.id }); i >= 0 {
 		node.Address = s.Brokers[i].Address
 	}
+	node.ListenerFailure = s.ListenerFailure
 	for _, busy := range s.Busy {
 		node.Busy += busy / time.Duration(len(s.Busy))
 	}

@@ -18,6 +18,7 @@ func (h *brokerHalf) apply(old, new *meta.Image) {
 	if changed {
 		h.copySettings()
 		h.listeners.Reconfigure()
+		h.clientListeners.Changed()
 	}
 	if changed && h.cordons.Apply(new) {
 		h.registration.ReportCordons(new, func() {})

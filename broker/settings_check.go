@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/cordon"
+	"github.com/millrace/millrace/internal/node/listen"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -44,7 +45,7 @@ func (r *settingsRefusals) addTo(rules *meta.Rules) *meta.Rules {
 		return rules
 	}
 	with := *rules
-	with.CheckedCordonsOf = r.CheckedBy
+	with.CheckedBy = r.CheckedBy
 	with.CheckBroker = func(set map[string]string, oneBroker bool) error {
 		err := rules.CheckBroker(set, oneBroker)
 		if reason := *r.of(oneBroker); err == nil && reason != "" {
@@ -68,12 +69,15 @@ func (n *Node) checkSettingsFirst(c *call, a *api) bool {
 	}
 	c.keep()
 	c.refusals = &settingsRefusals{CheckedBy: strconv.Itoa(int(n.id))}
-	// The client may create a topic next, so the controller must know a changed cordon by then.
-	c.followUp = func(respond func()) { n.broker.registration.ReportCordons(n.image(), respond) }
+	// The client may use a new listener or create a topic next, so the controller must know changed
+	// listeners and cordons by then.
+	c.followUp = func(respond func()) {
+		n.broker.clientListeners.AfterChange(func() { n.broker.registration.ReportCordons(n.image(), respond) })
+	}
 	conn := c.conn
 	conn.Hold()
 	n.workers.Files.Go(func() {
-		checker := settingsChecker{n.id, n.config, n.listeners, n.broker.cordons, n.log}
+		checker := settingsChecker{n.id, n.config, n.listeners, n.broker.clientListeners, n.broker.cordons, n.log}
 		for i := range changes {
 			if reason := c.refusals.of(changes[i].Resource.Name != ""); *reason == "" {
 				if err := checker.check(n.image(), *n.broker.member.Controller.Rules(), &changes[i]); err != nil {
@@ -109,6 +113,7 @@ type settingsChecker struct {
 	id        int32
 	config    *config.Config
 	listeners *login.Listeners
+	sockets   *listen.Service
 	cordons   *cordon.Dirs
 	log       *slog.Logger
 }
@@ -133,7 +138,11 @@ func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.R
 		if oneBroker {
 			was, after = mine, config.WithDynamic(k.config, set, all)
 		}
-		if refusal = before.CheckDynamic(set, oneBroker); refusal == nil {
+		listeners := &listen.Change{Before: before, After: after, Named: change.Changes, Image: im}
+		if refusal = before.CheckDynamic(set, oneBroker); refusal == nil && oneBroker {
+			refusal = listeners.Plan()
+		}
+		if refusal == nil {
 			refusal = k.checkEffects(change, was, set, after)
 		}
 		if refusal == nil && oneBroker {
@@ -141,6 +150,9 @@ func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.R
 		}
 		if refusal == nil && oneBroker {
 			refusal = k.cordons.Check(before, after)
+		}
+		if refusal == nil && oneBroker {
+			refusal = k.sockets.Check(listeners)
 		}
 		if refusal == nil && oneBroker {
 			refusal = k.listeners.CheckTLS(before, after, change.Changes)

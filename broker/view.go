@@ -57,6 +57,8 @@ type NodeStats struct {
 
 	Net       netio.Stats
 	Listeners []ListenerStats
+	// ListenerFailure is the reason why the listeners that were set at run time are not in force, or "".
+	ListenerFailure string
 	// Certificates has the listeners with TLS, sorted by name.
 	Certificates []ListenerCertificate
 	// Keytabs has the listeners with GSSAPI, and Logins the SASL authentications, sorted by listener.
@@ -158,6 +160,7 @@ func (v View) Node() NodeStats {
 	for _, l := range n.config.Listeners() {
 		s.Listeners = append(s.Listeners, ListenerStats{l.Name, n.server.ConnectionsOn(l.Name)})
 	}
+	s.ListenerFailure = n.clientListeners.Failure()
 	for _, c := range n.listeners.Certificates() {
 		s.Certificates = append(s.Certificates, ListenerCertificate(c))
 	}

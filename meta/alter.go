@@ -92,7 +92,7 @@ func alterResource(im *Image, c *ResourceChange, self int32, rules *Rules, room 
 		switch {
 		case err != nil:
 			return nil, refuseResource(c.Resource, wire.InvalidRequest, "Node id must be an integer, but it is: %s", resource.Name)
-		case int32(id) != self && !(c.onlyCordons() && im.Broker(int32(id)) != nil):
+		case int32(id) != self && !(c.onlyCordons() && im.Broker(int32(id)) != nil) && !c.onlyDeletesListeners():
 			return nil, refuseResource(c.Resource, wire.InvalidRequest, "Unexpected broker id, expected %d, but received %s", self, resource.Name)
 		}
 		resource.Name = strconv.Itoa(int(id)) // "01" means broker 1
@@ -128,6 +128,11 @@ func alterResource(im *Image, c *ResourceChange, self int32, rules *Rules, room 
 		var refusal string
 		if first, refusal = checkCordonChange(im, resource, was, set, rules); refusal != "" {
 			return nil, refuseResource(c.Resource, wire.InvalidConfig, "%s", refusal)
+		}
+		if level, code, refusal := checkListeners(im, resource, was, set, rules); code != wire.None {
+			return nil, refuseResource(c.Resource, code, "%s", refusal)
+		} else if first == nil {
+			first = level
 		}
 	}
 	if resource.Type == SubscriptionResource && len(set) > 0 {

@@ -33,11 +33,12 @@ type Rules struct {
 	ListConfig  func(kind ResourceType, name string) (def string, list, known bool)
 	// CheckGroup checks the resulting settings of a group. If it is nil, all settings are allowed.
 	CheckGroup func(set map[string]string) error
-	// CheckedCordonsOf is the id of the broker, in decimal, that has compared the paths in the request
-	// with its log directories. The cordons of other brokers can only shrink, or become *.
-	CheckedCordonsOf string
 	// CheckSubscription does the same for a subscription. Its error may wrap a wire.Code.
 	CheckSubscription func(set map[string]string) error
+	// CheckedBy is the id of the broker, in decimal, that has checked the request against its log
+	// directories and its listeners. The cordons of other brokers can only shrink, or become *. Their
+	// listeners can only return to the configuration file.
+	CheckedBy string
 }
 
 // MaxPartitionsPerRequest is the maximum number of partitions that one request may create. It is

@@ -92,7 +92,7 @@ func checkCordonChange(im *Image, broker Resource, was, set map[string]string, r
 	if len(added) == 0 || slices.Equal(added, []string{AllDirectories}) {
 		return nil, ""
 	}
-	if rules.CheckedCordonsOf != broker.Name {
+	if rules.CheckedBy != broker.Name {
 		return nil, "When updating cordoned.log.dirs via controllers,  the new value must be a subset of the current configuration value." // Kafka's
 	}
 	first, ok := NeedLevel(im, CordonLevel)

@@ -197,7 +197,7 @@ func TestPathsOfACordonNeedTheirBrokerAndTheLevel(t *testing.T) {
 		broker := Resource{BrokerResource, "1"}
 		im := followedBy(t, cordonCluster(t, c.level), []Record{ConfigRecord{Resource: broker, Name: CordonSetting, Value: "/a,/b"}})
 		change := ResourceChange{Resource: broker, Changes: []ConfigChange{{Name: CordonSetting, Value: c.value}}}
-		if _, results := AlterConfigs(im, []ResourceChange{change}, 1, &Rules{CheckedCordonsOf: c.checkedBy}); results[0].Code != c.want {
+		if _, results := AlterConfigs(im, []ResourceChange{change}, 1, &Rules{CheckedBy: c.checkedBy}); results[0].Code != c.want {
 			t.Errorf("%+v: %+v", c, results[0])
 		}
 	}

@@ -2,14 +2,11 @@ package netio
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"net"
 	"net/netip"
-	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -24,9 +21,8 @@ import (
 // the client, closes the client at once, and takes the descriptor back.
 type acceptor struct {
 	server     *Server
-	listeners  []*listener
-	once       sync.Once
-	running    sync.WaitGroup
+	listeners  atomic.Pointer[[]*listener]
+	running    sync.WaitGroup // delayed closes of refused connections
 	handshakes handshakes
 	suspects   suspects
 	pace       pace // of all listeners together
@@ -34,11 +30,16 @@ type acceptor struct {
 		sync.Mutex
 		next int
 	}
+
+	changing        sync.Mutex // held while listeners are started, stopped or replaced
+	started, closed bool       // under changing
 }
 
 type listener struct {
 	name    string
-	tcp     *tcpport.Listener
+	tcp     *tcpport.Listener // nil after stop
+	running sync.WaitGroup    // its goroutine
+	removed atomic.Bool       // a connection that reaches its loop from now on is closed
 	addr    netip.AddrPort
 	reserve int // -1 when it is lost
 	open    atomic.Int64
@@ -69,55 +70,44 @@ func fileLimit(raise bool) int {
 func (a *acceptor) bind(s *Server) error {
 	a.server = s
 	a.handshakes.init()
-	for _, o := range s.options.Listeners {
-		config := net.ListenConfig{
-			// The listening socket gets keep-alive below. Its connections inherit it, which saves
-			// three system calls each.
-			KeepAlive: -1,
-			Control: func(_, _ string, raw syscall.RawConn) error {
-				var err error
-				if cerr := raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1) }); cerr != nil {
-					return cerr
-				}
-				return err
-			},
-		}
-		tcp, err := tcpport.ListenWith(config, net.JoinHostPort(o.Host, strconv.Itoa(o.Port)))
-		if err != nil {
-			a.close()
-			return fmt.Errorf("listener %q: %w", o.Name, err)
-		}
-		l := &listener{name: o.Name, tcp: tcp, addr: addrPort(tcp.Addr()), reserve: -1}
-		l.takeReserve()
-		a.listeners = append(a.listeners, l)
-	}
-	return nil
+	all, err := a.bindInPlaceOf(nil, s.options.Listeners)
+	a.listeners.Store(&all)
+	return err
 }
 
 func (a *acceptor) start() {
-	for _, l := range a.listeners {
-		a.running.Go(func() { a.run(l) })
+	a.changing.Lock()
+	defer a.changing.Unlock()
+	a.started = true
+	for _, l := range a.all() {
+		a.serve(l)
 	}
 }
 
 // close stops accepting and waits until each accepted connection has reached its loop. It may be
 // called more than once.
 func (a *acceptor) close() {
-	a.once.Do(func() {
-		for _, l := range a.listeners {
-			_ = l.tcp.Close() // ends run
+	a.changing.Lock()
+	defer a.changing.Unlock()
+	if a.closed {
+		return
+	}
+	a.closed = true
+	for _, l := range a.all() {
+		if l.tcp != nil {
+			_ = l.tcp.Close() // no further handshake begins
 		}
-		a.handshakes.stop()
-		a.running.Wait()
-		a.handshakes.running.Wait()
-		for _, l := range a.listeners {
-			l.dropReserve()
-		}
-	})
+	}
+	a.handshakes.stop()
+	for _, l := range a.all() {
+		l.stop()
+	}
+	a.running.Wait()
+	a.handshakes.running.Wait()
 }
 
 func (a *acceptor) addr(name string) netip.AddrPort {
-	for _, l := range a.listeners {
+	for _, l := range a.all() {
 		if l.name == name {
 			return l.addr
 		}

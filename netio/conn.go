@@ -154,7 +154,7 @@ func (c *Conn) opened(fd int, sock any) {
 	l.addConn(c)
 	l.idle.Store(false)
 	l.server.handler.Opened(c)
-	if l.draining {
+	if l.draining || c.listener.removed.Load() {
 		c.Close(ErrShutdown)
 	}
 }

@@ -127,6 +127,8 @@ type Options struct {
 	pressureTime time.Duration
 	// how long Drain waits for a client that does not read; default 5 s
 	drainStall time.Duration
+	// how long the requests of a removed listener may take; default removalGrace
+	removalGrace time.Duration
 	// maxQueuedBytes is the size of unsent responses at which reading from a connection pauses;
 	// default 4 MiB.
 	maxQueuedBytes int64
@@ -158,6 +160,7 @@ func (o Options) withDefaults() Options {
 	o.progressWindow = cmp.Or(o.progressWindow, 10*time.Second)
 	o.pressureTime = cmp.Or(o.pressureTime, 5*time.Second)
 	o.drainStall = cmp.Or(o.drainStall, 5*time.Second)
+	o.removalGrace = cmp.Or(o.removalGrace, removalGrace)
 	o.maxQueuedBytes = cmp.Or(o.maxQueuedBytes, 4<<20)
 	o.burstSize = cmp.Or(o.burstSize, burstSize)
 	if o.giveBack == nil && o.Shared {

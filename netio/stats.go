@@ -109,7 +109,7 @@ func (s *Server) Busy() (loops []time.Duration, uptime time.Duration) {
 
 // ConnectionsOn returns the number of open connections of a listener.
 func (s *Server) ConnectionsOn(name string) int64 {
-	for _, l := range s.accept.listeners {
+	for _, l := range s.accept.all() {
 		if l.name == name {
 			return l.open.Load()
 		}

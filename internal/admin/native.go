@@ -100,6 +100,7 @@ func network(out *sink, n *broker.NodeStats, from, now *moment) {
 	for _, l := range n.Listeners {
 		out.gauge("millrace_connections", "Connections that are open.", float64(l.Connections), "listener", l.Name)
 	}
+	out.gauge("millrace_listener_change_failed", "1 while the listeners that were set at run time are not in force, else 0.", truth(n.ListenerFailure != ""))
 	for _, c := range n.Certificates {
 		out.gauge("millrace_tls_certificate_expiry_seconds", "Time until the certificate of the listener expires.",
 			time.Until(c.Expires).Seconds(), "listener", c.Listener)

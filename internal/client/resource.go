@@ -89,6 +89,7 @@ type Setting struct {
 	Type      string  `json:"type"`
 	ReadOnly  bool    `json:"read_only"`
 	Sensitive bool    `json:"sensitive"`
+	InFile    *string `json:"-"` // the value in the configuration file of a broker, or nil
 }
 
 // Own reports whether the value is not the default of Kafka.
@@ -115,15 +116,20 @@ func (s Setting) From() string {
 
 // Settings returns the settings of a resource, sorted by name.
 func (cl *Cluster) Settings(ctx context.Context, r Resource) ([]Setting, error) {
+	if err := cl.CheckBrokerExists(ctx, r); err != nil {
+		return nil, err
+	}
+	return cl.SettingsFrom(ctx, cl.Raw, r)
+}
+
+// SettingsFrom is Settings with a request to a certain broker.
+func (cl *Cluster) SettingsFrom(ctx context.Context, broker kmsg.Requestor, r Resource) ([]Setting, error) {
 	request := kmsg.NewPtrDescribeConfigsRequest()
 	request.IncludeSynonyms = true
 	one := kmsg.NewDescribeConfigsRequestResource()
 	one.ResourceType, one.ResourceName = r.Kind, r.Name
 	request.Resources = append(request.Resources, one)
-	if err := cl.CheckBrokerExists(ctx, r); err != nil {
-		return nil, err
-	}
-	response, err := request.RequestWith(ctx, cl.Raw)
+	response, err := request.RequestWith(ctx, broker)
 	if err != nil {
 		return nil, err
 	}
@@ -136,11 +142,14 @@ func (cl *Cluster) Settings(ctx context.Context, r Resource) ([]Setting, error) 
 	}
 	settings := []Setting{}
 	for _, c := range described.Configs {
-		s := Setting{c.Name, c.Value, c.Source.String(), nil, strings.ToLower(c.ConfigType.String()), c.ReadOnly, c.IsSensitive}
+		s := Setting{c.Name, c.Value, c.Source.String(), nil, strings.ToLower(c.ConfigType.String()), c.ReadOnly, c.IsSensitive, nil}
 		if c.Source == kmsg.ConfigSourceDefaultConfig {
 			s.Default = c.Value
 		}
 		for _, synonym := range c.ConfigSynonyms {
+			if synonym.Source == kmsg.ConfigSourceStaticBrokerConfig && synonym.Name == c.Name {
+				s.InFile = synonym.Value
+			}
 			if synonym.Source == kmsg.ConfigSourceDefaultConfig && synonym.Value != nil && s.Default == nil {
 				s.Default = InUnitOf(c.Name, synonym.Name, *synonym.Value)
 			}

@@ -129,6 +129,7 @@ type state struct {
 	dynamic    [2]layer // set at run time: for this broker, for all brokers
 	listeners  []Listener
 	advertised []Listener
+	changes    listenerChanges
 	controller Listener // the listener for the other nodes of the cluster
 	// advertisedController is the address of the controller listener that other nodes use; empty if
 	// it is not configured.
@@ -168,6 +169,9 @@ func setting(name string) *Setting {
 // get returns the value in force as it is written.
 func (st *state) get(s *Setting) (text string, null bool, source Source) {
 	name := idName(s.Name)
+	if text, ok := st.changes.text(name); ok {
+		return text, false, DynamicBroker
+	}
 	for i := range st.dynamic {
 		if text, ok := st.dynamic[i].of(s); ok {
 			return text, false, st.dynamic[i].source
@@ -338,7 +342,7 @@ func (c *Config) DataDirs() []string {
 }
 
 // Listeners returns the listeners for clients in the order of the configuration, without the
-// controller listener.
+// controller listener. They can change at run time.
 func (c *Config) Listeners() []Listener { return c.state.Load().listeners }
 
 // AdvertisedListeners returns the configured advertised addresses. If it is empty, each client is

@@ -14,20 +14,18 @@ type layer struct {
 }
 
 // of returns the value of a setting, if it can be set at run time in this layer and is valid. Other
-// values are ignored: they may come from a node with another version of the table.
+// values are ignored: they may come from a node with another version of the table. Listeners are in
+// force only after UseListeners.
 func (l *layer) of(s *Setting) (text string, ok bool) {
 	if len(l.set) == 0 {
 		return "", false
 	}
 	text, ok = l.set[s.Name]
-	if !ok || s.Update == ReadOnly || fixed[s.Name] || s.Update == PerBroker && l.source != DynamicBroker || s.refusal(text) != "" {
+	if !ok || s.Update == ReadOnly || IsListenerSetting(s.Name) || s.Update == PerBroker && l.source != DynamicBroker || s.refusal(text) != "" {
 		return "", false
 	}
 	return strings.TrimSpace(text), true
 }
-
-// fixed has the settings that can change at run time in Kafka, but not in Millrace.
-var fixed = map[string]bool{"listeners": true, "listener.security.protocol.map": true}
 
 // perListener has the settings that can change at run time only for a single listener, with the
 // listener's prefix.
@@ -120,7 +118,7 @@ func (c *Config) CheckDynamic(set map[string]string, oneBroker bool) error {
 		switch {
 		case s == nil:
 			continue
-		case base == name && (s.Update == ReadOnly || fixed[name]):
+		case base == name && s.Update == ReadOnly:
 			readOnly = append(readOnly, name)
 		case slices.Contains(perListener, name):
 			security = append(security, name)
@@ -157,6 +155,7 @@ var threadPools = []string{"background.threads", "num.io.threads", "num.network.
 func (c *Config) checkWhole(set map[string]string, oneBroker bool) error {
 	was := c.state.Load()
 	is := *was
+	is.listeners = was.fileListeners().Listeners // the change may be for another broker
 	if oneBroker {
 		is.dynamic[0] = layer{set, DynamicBroker}
 	} else {

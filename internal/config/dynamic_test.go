@@ -71,7 +71,7 @@ func TestDynamicMistakesAreToldInKafkasWords(t *testing.T) {
 		{settings{"log.retention.ms": "5", "max.connections": "100", "nope": "x"}, "<nil>", ""},
 		{settings{"num.partitions": "4"}, "Cannot update these configs dynamically: [num.partitions]", ""},
 		{settings{"num.partitions": "1", "node.id": "5", "log.retention.ms": "5"}, "Cannot update these configs dynamically: [node.id, num.partitions]", ""},
-		{settings{"listeners": "PLAINTEXT://:1"}, "Cannot update these configs dynamically: [listeners]", ""},
+		{settings{"listeners": "PLAINTEXT://:1"}, "<nil>", "Cannot update these configs at default cluster level, broker id must be specified: [listeners]"},
 		{settings{"ssl.key.password": "x"}, "These security configs can be dynamically updated only per-listener using the listener prefix: [ssl.key.password]", ""},
 		{settings{"listener.name.plaintext.ssl.key.password": "x"}, "<nil>",
 			"Cannot update these configs at default cluster level, broker id must be specified: [listener.name.plaintext.ssl.key.password]"},

@@ -54,7 +54,7 @@ func (st *state) withoutEffect(name, text string) (why string) {
 			return mistake
 		}
 		return "unknown setting"
-	case base != name && (s.Update == ReadOnly || fixed[base]):
+	case base != name && (s.Update == ReadOnly || IsListenerSetting(base)):
 		return atStart
 	case base != name:
 		if why := st.unusedPrefix(name, base); why != "" {

@@ -65,7 +65,7 @@ func (r row) change() string {
 		return "dynamic"
 	case IsThrottle(r.Name):
 		return "only dynamic"
-	case r.Update == ReadOnly, fixed[r.Name], r.Name == "config.providers", r.Support == Refused, r.Support == NoEffect && OfSecurity(r.Name):
+	case r.Update == ReadOnly, r.Name == "config.providers", r.Support == Refused, r.Support == NoEffect && OfSecurity(r.Name):
 		return "static"
 	case slices.Contains(perListener, r.Name):
 		return "dynamic per listener"

@@ -18,7 +18,7 @@ var Broker = []Setting{
 		Doc: "Longest pause between tries to add a partition to a transaction on behalf of the broker."},
 	{Name: "add.partitions.to.txn.retry.backoff.ms", Type: Int, Default: "20", Min: 1, Max: maxInt,
 		Doc: "First pause between tries to add a partition to a transaction on behalf of the broker."},
-	{Name: "advertised.listeners", Type: List, Null: true, Doc: "Addresses that clients are told to connect to; " +
+	{Name: "advertised.listeners", Type: List, Null: true, Update: PerBroker, Doc: "Addresses that clients are told to connect to; " +
 		"when it is not set, each client is told the host name in listeners, or else the address it has reached."},
 	{Name: "alter.config.policy.class.name", Type: Class, Null: true, Support: Refused, Why: "Java classes cannot be loaded",
 		Doc: "Java class that decides which configuration changes are allowed."},

@@ -25,9 +25,11 @@ const bodyTimeout = 15 * time.Second
 
 // Guard protects the routes of a service from other web sites.
 type Guard struct {
-	Service      string   // the name of the service in messages
-	Hosts        []string // the host names that the service has besides localhost
-	HostsSetting string   // the setting that adds host names
+	Service string   // the name of the service in messages
+	Hosts   []string // the host names that the service has besides localhost
+	// Listeners is the configuration whose Kafka listeners add their host names. It may be nil.
+	Listeners    *config.Config
+	HostsSetting string // the setting that adds host names
 	// Refuse sends an error in the format of the service. http.Error sends plain text.
 	Refuse func(w http.ResponseWriter, message string, status int)
 }
@@ -48,7 +50,7 @@ func (g Guard) Protect(next http.Handler) http.Handler {
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
-		if name := hostOf(r); !knownHost(g.Hosts, name) {
+		if name := hostOf(r); !knownHost(g.Hosts, name) && !g.namesListener(name) {
 			g.Refuse(w,
 				fmt.Sprintf("The %s does not respond to requests for the host name %q. If that is its name, add it to %s.", g.Service, name, g.HostsSetting),
 				http.StatusMisdirectedRequest)
@@ -64,6 +66,12 @@ func (g Guard) Protect(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// namesListener reports whether a Kafka listener has a host name now. It may have got it at run time.
+func (g Guard) namesListener(name string) bool {
+	return g.Listeners != nil && name != "" && slices.ContainsFunc(slices.Concat(g.Listeners.Listeners(), g.Listeners.AdvertisedListeners()),
+		func(l config.Listener) bool { return strings.EqualFold(l.Host, name) })
 }
 
 func hostOf(r *http.Request) string {

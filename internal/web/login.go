@@ -74,6 +74,11 @@ func NewLogin(node Node, cfg *config.Config, loopback, insecure bool) (*Login, e
 	return l, nil
 }
 
+// NoLogin returns a login without a listener. It is required, and accepts no password.
+func NoLogin(node Node) *Login {
+	return &Login{Required: true, node: node, checking: make(chan struct{}, 1)}
+}
+
 // NeedsTLS reports whether a request must be refused, because a password would cross the network
 // without encryption.
 func (l *Login) NeedsTLS(r *http.Request) bool {

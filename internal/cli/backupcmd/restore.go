@@ -107,6 +107,9 @@ func changes(r *backup.Restored, keepAll bool) (lines []string) {
 			fmt.Sprintf("  set       %s=%s for all brokers, because the backup lacks the settings of the old nodes; millrace config set brokers changes it",
 				name, r.Settings.Cluster[name]))
 	}
+	for _, setting := range r.Settings.Listeners {
+		lines = append(lines, "  left out  "+setting+"; the node takes its listeners from its configuration")
+	}
 	if s := r.Backup; s.Kind == backup.Full {
 		var off []string
 		for _, topic := range s.TieredTopics {

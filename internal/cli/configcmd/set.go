@@ -1,6 +1,7 @@
 package configcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,7 +109,8 @@ key=value sets a value. key+=value adds to a list, and key-=value removes from i
 made or none. With --dry-run the broker only validates the changes. Settings that end in .ms or .bytes take units, such as 7d or 1GiB.`,
 		Example: `  millrace config set topic/orders retention.ms=3600000 cleanup.policy+=compact
   millrace config set topic/orders --delete retention.ms
-  millrace config set brokers log.retention.ms=86400000 --dry-run`,
+  millrace config set brokers log.retention.ms=86400000 --dry-run
+  millrace config set broker/1 listeners+=LOCAL://127.0.0.1:9094 listener.security.protocol.map+=LOCAL:PLAINTEXT`,
 		Args:              cli.Needs("RESOURCE", "[CHANGE...]"),
 		ValidArgsFunction: connect.Complete(resourceThenSettings("=")),
 	}
@@ -192,7 +194,15 @@ func (d resourceChanges) print() error {
 // alter changes the settings of one resource. After a dry run the result has the expected values.
 func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes []alteration, dryRun bool) (resourceChange, error) {
 	done := resourceChange{Resource: r.String(), Changes: []settingChange{}}
-	before, err := cl.Settings(ctx, r)
+	var broker kmsg.Requestor = cl.Raw
+	var before []client.Setting
+	var err error
+	if changesListeners(r, changes) {
+		broker, before, err = reachBroker(ctx, cl, r, changes)
+		changes = withWholeLists(changes, before)
+	} else {
+		before, err = cl.Settings(ctx, r)
+	}
 	if err != nil {
 		return done, err
 	}
@@ -209,7 +219,7 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 		one.Configs = append(one.Configs, c)
 	}
 	request.Resources = append(request.Resources, one)
-	response, err := request.RequestWith(ctx, cl.Raw)
+	response, err := request.RequestWith(ctx, broker)
 	if err != nil {
 		return done, err
 	}
@@ -238,14 +248,14 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 	known = slices.DeleteFunc(slices.Clone(known), func(s client.Setting) bool { return s.Sensitive && s.Type == "unknown" })
 	after := before
 	if !dryRun {
-		after = takeEffect(ctx, cl, r, before, changes)
+		after = takeEffect(ctx, cl, broker, r, before, changes)
 	}
 	for _, a := range changes {
 		c := settingChange{Name: a.name}
 		// Brokers list a throttle, or the setting of a single listener, only while it is set. The
 		// same holds for some group settings, and brokers refuse unknown ones.
 		unlisted := strings.HasPrefix(a.name, "listener.name.") || config.IsThrottle(a.name) || r.Kind == kmsg.ConfigResourceTypeGroupConfig
-		if _, err := findSetting(r, known, a.name); err != nil && !unlisted {
+		if _, err := findSetting(r, known, a.name); err != nil && !unlisted && !config.IsListenerSetting(a.name) {
 			cli.Tell("note: %s has no known setting %q; %s", r, a.name, cli.Explain(err).Hint)
 		}
 		if a.withoutEffect(r, known) {
@@ -293,7 +303,14 @@ func (a alteration) needsTiering(settings []client.Setting, all []alteration) bo
 
 // takeEffect waits until the broker returns the new values. The broker applies a change shortly
 // after the controller has accepted it.
-func takeEffect(ctx context.Context, cl *client.Cluster, r client.Resource, before []client.Setting, changes []alteration) []client.Setting {
+func takeEffect(
+	ctx context.Context, cl *client.Cluster, broker kmsg.Requestor, r client.Resource, before []client.Setting, changes []alteration,
+) []client.Setting {
+	if changesListeners(r, changes) { // the listener of this connection may be closed now
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+	}
 	shows := func(after []client.Setting, a alteration) bool {
 		s, err := findSetting(r, after, a.name)
 		if a.op == kmsg.IncrementalAlterConfigOpDelete {
@@ -307,7 +324,7 @@ func takeEffect(ctx context.Context, cl *client.Cluster, r client.Resource, befo
 		return err == nil && (s.Sensitive || equal(s.Value, a.valueAfter(before, was)))
 	}
 	for deadline := time.Now().Add(min(cl.Timeout, 2*time.Second)); ; {
-		after, err := cl.Settings(ctx, r)
+		after, err := cl.SettingsFrom(ctx, broker, r)
 		if err == nil && !slices.ContainsFunc(changes, func(a alteration) bool { return !shows(after, a) }) {
 			return after
 		}
@@ -326,7 +343,7 @@ func (a alteration) valueAfter(settings []client.Setting, before *string) *strin
 	case kmsg.IncrementalAlterConfigOpDelete:
 		for _, s := range settings {
 			if s.Name == a.name {
-				return s.Default
+				return cmp.Or(s.InFile, s.Default)
 			}
 		}
 		return nil

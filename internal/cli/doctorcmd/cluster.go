@@ -48,6 +48,9 @@ func examineCluster(ctx context.Context, cl *client.Cluster, flags *connect.Flag
 	watched, unread, idleErr := idleGroups(ctx, cl) // the groups are checked again after the other checks
 	first := time.Now()
 	d.add(listenerCheck(ctx, cl, flags.Brokers, m.Brokers))
+	for _, c := range changedListenerChecks(ctx, cl) {
+		d.add(c)
+	}
 	d.add(apiCheck(ctx, cl))
 	d.add(brokerSettings(ctx, cl, m.Brokers, "auto.create.topics.enable", "true", "automatic topics",
 		"a typing error in a name creates a topic", "set auto.create.topics.enable=false in server.properties, and use millrace topic create"))

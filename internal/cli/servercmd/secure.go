@@ -114,6 +114,7 @@ func loadSecureConfig(ctx context.Context, f serverFlags, log *slog.Logger) (cfg
 				"write SASL_SSL://%s, or give it SASL_SSL in listener.security.protocol.map", l.Name, l.Protocol, l.Address())
 		}
 	}
+	config.RequireSecureListeners(cfg)
 	if cfg.String("authorizer.class.name") == "" {
 		return nil, "", errors.New("--secure needs an authorizer: remove authorizer.class.name from the configuration")
 	}

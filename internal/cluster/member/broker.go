@@ -19,6 +19,9 @@ type BrokerOptions struct {
 	// Cordons returns the cordoned log directories. It must not block. nil: there are none.
 	Cordons func() meta.CordonReport
 	Missing bool // a configured log directory could not be opened
+	// OpenListeners is called in a cluster before the registration, when this node has the current
+	// settings. An error ends the start. It may be nil.
+	OpenListeners func() error
 	// Soon runs f at the end of the current pass of an event loop for clients. It returns false if
 	// none is running. nil: no event loop ever runs f.
 	Soon    func(f func()) bool
@@ -44,6 +47,8 @@ type Broker struct {
 	removed     atomic.Bool // the controller has unregistered this running broker
 	mayLeave    chan struct{}
 	leaveOne    sync.Once
+
+	endpointsUnknown atomic.Bool // the last request of UpdateEndpoints has had no result
 
 	reportsCordons atomic.Bool // repeatCordons waits for a response
 }

@@ -87,6 +87,8 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 		}, decided)
 	case a.Cordons != nil:
 		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeCordons(im, a.Cordons), nil }, decided)
+	case a.Endpoints != nil:
+		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeEndpoints(im, a.Endpoints) }, decided)
 	case a.Admit != nil:
 		c.decideAdmission(a, decided)
 	case a.FirstUsers != nil:

@@ -102,18 +102,18 @@ func (c *Client) askDuringStart(s *start, a *controllerRequest, over <-chan time
 
 // registration returns the registration of this broker for the controller.
 func (br *Broker) registration(im *meta.Image) (_ *controllerRequest, err error) {
+	if open := br.options.OpenListeners; open != nil {
+		if err := open(); err != nil {
+			return nil, err
+		}
+	}
 	b := br.self()
 	if b.InterBroker, err = br.interBroker(im); err != nil {
 		return nil, err
 	}
 	b.Defaults = br.defaults()
-	for i, e := range b.Endpoints {
-		if e.Host == "" { // the other brokers have to tell clients this address
-			b.Endpoints[i].Host = br.hostForOthers(e.Name)
-		}
-		if e.Port == 0 {
-			return nil, fmt.Errorf("listener %s: port 0 is not allowed in a cluster, because the other brokers tell clients the port", e.Name)
-		}
+	if err := br.completeEndpoints(b.Endpoints); err != nil {
+		return nil, err
 	}
 	r := &meta.Registration{ClusterID: br.o.Metadata.ClusterID(), Broker: b, PreviousEpoch: br.start.previousEpoch, Level: meta.NewestLevel}
 	r.Intact, r.KnowsDefaults = !br.tailLost(), true

@@ -39,6 +39,8 @@ type controllerRequest struct {
 	From  int32        `json:",omitempty"`
 	// Cordons has the cordoned log directories of a broker. Nodes know it from level 6 on.
 	Cordons *meta.CordonReport `json:",omitempty"`
+	// Endpoints has the changed listeners of a running broker. Nodes know it from level 6 on.
+	Endpoints *meta.EndpointChange `json:",omitempty"`
 	// Admit is a node that becomes a member of the quorum, or has a new address.
 	Admit *meta.Node `json:",omitempty"`
 	// Incarnation and Cluster identify the sender of Admit. Older releases leave them empty.

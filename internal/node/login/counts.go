@@ -60,7 +60,7 @@ func (ls *Listeners) Counts() []Count {
 // saslListeners returns the listeners with SASL by their names.
 func (ls *Listeners) saslListeners() map[string]*saslListener {
 	found := map[string]*saslListener{}
-	for name, l := range ls.byName {
+	for name, l := range ls.byName() {
 		if s := l.current.Load().sasl; s != nil {
 			found[name] = s
 		}

@@ -1,6 +1,7 @@
 package login
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -39,13 +40,14 @@ type securedListener struct {
 
 // openSecurity reads the certificates of all listeners.
 func (ls *Listeners) openSecurity() error {
-	ls.byName = map[string]*securedListener{}
+	open := map[string]*securedListener{}
+	ls.secured.Store(&securedListeners{open: open})
 	all := ls.o.Config.Listeners()
 	if l := ls.o.Config.ControllerListener(); l.Name != "" {
 		all = append(slices.Clip(all), l)
 	}
 	for _, l := range all {
-		s, err := ls.newSecurity(l)
+		s, err := ls.newSecurity(ls.o.Config, l)
 		if err != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, err)
 		}
@@ -54,14 +56,14 @@ func (ls *Listeners) openSecurity() error {
 		}
 		one := new(securedListener)
 		one.current.Store(s)
-		ls.byName[l.Name] = one
+		open[l.Name] = one
 	}
 	return nil
 }
 
-// newSecurity builds the security of a listener from the settings in force.
-func (ls *Listeners) newSecurity(l config.Listener) (*listenerSecurity, error) {
-	s := &listenerSecurity{listener: l, settings: config.ScopeOf(ls.o.Config, l.Name)}
+// newSecurity builds the security of a listener from the settings in c.
+func (ls *Listeners) newSecurity(c *config.Config, l config.Listener) (*listenerSecurity, error) {
+	s := &listenerSecurity{listener: l, settings: config.ScopeOf(c, l.Name)}
 	if l.SASL() {
 		var err error
 		if s.sasl, err = ls.newSASLListener(s.settings); err != nil {
@@ -82,9 +84,10 @@ func (ls *Listeners) newSecurity(l config.Listener) (*listenerSecurity, error) {
 	return s, ls.buildTLS(s, loadedStores{stores, material})
 }
 
-// securityOf returns the current security of a listener, or nil if there is no such listener.
+// securityOf returns the current security of a listener, or nil if there has never been one.
 func (ls *Listeners) securityOf(listener string) *listenerSecurity {
-	if l := ls.byName[listener]; l != nil {
+	all := ls.secured.Load()
+	if l := cmp.Or(all.open[listener], all.removed[listener]); l != nil {
 		return l.current.Load()
 	}
 	return nil

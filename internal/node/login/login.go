@@ -10,6 +10,7 @@ package login
 import (
 	"log/slog"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,8 +47,9 @@ type Options struct {
 // Listeners has the security of all listeners of a node. A method that takes a State must be called
 // on the event loop of that connection.
 type Listeners struct {
-	o      Options
-	byName map[string]*securedListener // the map does not change after Open
+	o             Options
+	secured       atomic.Pointer[securedListeners]
+	reconfiguring sync.Mutex // held by Reconfigure
 
 	timers       *work.Timers // time limits of authentications, and delayed responses
 	delays       delays
@@ -95,6 +97,8 @@ func (ls *Listeners) Tick(now time.Time) {
 // Reconfigure applies the settings that were changed at run time to new connections. It reads no
 // file, so the quorum's goroutine may call it.
 func (ls *Listeners) Reconfigure() {
+	ls.reconfiguring.Lock()
+	defer ls.reconfiguring.Unlock()
 	ls.changeSASL()
 	ls.changeTLS()
 }

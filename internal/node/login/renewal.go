@@ -20,7 +20,7 @@ const lookForCertificates = 10 * time.Second
 // RenewCertificates looks for changed files of certificates, and takes them over. Connections that
 // are open keep their keys.
 func (ls *Listeners) RenewCertificates() {
-	for name, l := range ls.byName {
+	for name, l := range ls.byName() {
 		if s := l.current.Load(); s.tls != nil {
 			if err := ls.renew(l, s); err != nil {
 				l.failed.Store(true)
@@ -119,7 +119,7 @@ type Certificate struct {
 
 // Certificates describes the certificates of all listeners with TLS, sorted by listener.
 func (ls *Listeners) Certificates() (list []Certificate) {
-	for name, l := range ls.byName {
+	for name, l := range ls.byName() {
 		if s := l.current.Load(); s.tls != nil {
 			list = append(list, Certificate{name, s.tls.material.Expiry(), l.failed.Load()})
 		}

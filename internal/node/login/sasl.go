@@ -71,8 +71,8 @@ func (ls *Listeners) newSASLListener(s config.Scope) (*saslListener, error) {
 
 // changeSASL applies SASL settings that were changed at run time. Sessions go on.
 func (ls *Listeners) changeSASL() {
-	for name, l := range ls.byName {
-		if l.current.Load().sasl == nil {
+	for name, l := range ls.byName() {
+		if l.current.Load().sasl == nil || config.IsAbandoned(ls.o.Config, name) {
 			continue
 		}
 		settings := config.ScopeOf(ls.o.Config, name)
@@ -170,10 +170,11 @@ func (ls *Listeners) TokenPrincipal(listener string, token sasl.Secret) (Princip
 // PasswordMechanism returns a SASL mechanism of a listener that accepts the password, or "". It
 // tries all of them, so its time does not show which one that is.
 func (ls *Listeners) PasswordMechanism(listener, user, password string) (found string) {
-	s := ls.securityOf(listener).sasl
-	if s == nil {
+	security := ls.securityOf(listener)
+	if security == nil || security.sasl == nil {
 		return ""
 	}
+	s := security.sasl
 	for _, mechanism := range s.mechanisms {
 		accepted := false
 		if m, ok := sasl.ScramOf(mechanism); ok {

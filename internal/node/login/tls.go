@@ -129,7 +129,11 @@ func (ls *Listeners) TLS(listener string) *tls.Config {
 // ClientTLS returns a new configuration for a client of a listener with TLS on another node. It has
 // no certificate and resumes no session, so the client cannot get the principal of this node.
 func (ls *Listeners) ClientTLS(listener, host string) *tls.Config {
-	config := ls.securityOf(listener).tls.outgoing.To(host).Clone()
+	s := ls.securityOf(listener)
+	if s.tls == nil { // a listener without TLS has replaced it meanwhile
+		return &tls.Config{ServerName: host}
+	}
+	config := s.tls.outgoing.To(host).Clone()
 	config.Certificates, config.GetClientCertificate, config.ClientSessionCache = nil, nil, nil
 	return config
 }

@@ -46,10 +46,12 @@ func (s *listenerSecurity) tlsValues() (values [len(tlsSettings)]string) {
 // CheckTLS returns an error if a listener cannot serve with the configuration after a change. As in
 // Kafka, a change that names a store with its present value makes the listener read the file again.
 func (ls *Listeners) CheckTLS(before, after *config.Config, changes []meta.ConfigChange) error {
-	for _, name := range slices.Sorted(maps.Keys(ls.byName)) {
-		l := ls.byName[name]
+	open := ls.byName()
+	for _, name := range slices.Sorted(maps.Keys(open)) {
+		l := open[name]
 		now := l.current.Load()
-		if now.tls == nil {
+		stays := name == after.ControllerListener().Name || slices.ContainsFunc(after.Listeners(), func(o config.Listener) bool { return o.Name == name })
+		if now.tls == nil || !stays {
 			continue
 		}
 		was, next := now.under(before), now.under(after)
@@ -128,9 +130,9 @@ func (ls *Listeners) takeOver(l *securedListener, loaded *loadedStores) error {
 // changeTLS applies the TLS settings that were changed at run time, for new connections. It runs on
 // the quorum's goroutine.
 func (ls *Listeners) changeTLS() {
-	for name, l := range ls.byName {
+	for name, l := range ls.byName() {
 		now := l.current.Load()
-		if now.tls == nil {
+		if now.tls == nil || config.IsAbandoned(ls.o.Config, name) {
 			continue
 		}
 		var err error
@@ -150,7 +152,7 @@ func (ls *Listeners) ApplyStoredTLS() {
 	for range 2 { // a content counts at the second look
 		ls.RenewCertificates()
 	}
-	for name, l := range ls.byName {
+	for name, l := range ls.byName() {
 		if l.current.Load().tls != nil && name != ls.o.Config.ControllerListener().Name {
 			_ = l.change(ls.applyStoredTrust) // it never fails
 		}

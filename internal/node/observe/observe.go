@@ -110,6 +110,8 @@ type Node struct {
 	DiskSize        int64 `json:"disk_size"`
 	// Directories is set for Query.Directories. Releases up to 0.3.0 leave it out.
 	Directories []Directory `json:"directories,omitempty"`
+	// ListenerFailure is the reason why the listeners that were set at run time are not in force.
+	ListenerFailure string `json:"listener_failure,omitempty"`
 	// Produce and Fetch have the times of requests, without the wait of a fetch for records.
 	Produce metric.Counts `json:"produce"`
 	Fetch   metric.Counts `json:"fetch"`

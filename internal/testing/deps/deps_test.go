@@ -83,6 +83,7 @@ var packages = []rule{
 	{5, "internal/node/timestamps", "replica internal/node/observe"},
 	{5, "internal/node/mover", "replica engine meta"},
 	{5, "internal/node/cordon", "engine meta"},
+	{5, "internal/node/listen", "internal/node/login meta netio"},
 	{5, "internal/node/login", "meta netio internal/peer internal/security/join"},
 	{5, "internal/node/fetchsession", ""},
 	{5, "internal/node/logdirs", "quorum engine meta"},

@@ -155,12 +155,23 @@ type Kept struct {
 	Cluster map[string]string `json:"cluster"`
 	// Start has the settings that the nodes need at their start, as name=value.
 	Start []string `json:"start"`
+	// Listeners has the listeners that were set at run time, as "broker/1 name=value". The restore
+	// leaves them out, because their addresses are those of the old nodes.
+	Listeners []string `json:"listeners,omitempty"`
 }
 
 // keepRecords adds the settings of the saved nodes to the image of a restored cluster, as far as a
 // node without a file would have other values. keepAll also turns retention off.
 func (s *shape) keepRecords(im *meta.Image, defaults *config.Config) (*meta.Image, Kept, error) {
-	kept, saved := Kept{map[string]string{}, map[string]string{}, []string{}}, s.backup.Settings.merged()
+	kept, saved := Kept{Topics: map[string]string{}, Cluster: map[string]string{}, Start: []string{}}, s.backup.Settings.merged()
+	for _, id := range s.nodes {
+		own, _ := s.backup.image.BrokerConfig(id)
+		for _, name := range config.ListenerSettings {
+			if value, set := own[name]; set {
+				kept.Listeners = append(kept.Listeners, fmt.Sprintf("broker/%d %s=%s", id, name, value))
+			}
+		}
+	}
 	var records []meta.Record
 	if len(saved) == 0 { // an earlier release has made the backup
 		if _, shared := im.BrokerConfig(s.nodes[0]); shared["log.retention.ms"] == "" {

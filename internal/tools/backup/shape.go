@@ -162,8 +162,9 @@ func (s *shape) keeps(r *meta.ConfigRecord) bool {
 	if r.Resource.Type != meta.BrokerResource || r.Resource.Name == "" {
 		return true
 	}
-	// The cordoned directories are those of the old node.
-	return r.Name != "cordoned.log.dirs" && slices.ContainsFunc(s.nodes, func(id int32) bool { return strconv.Itoa(int(id)) == r.Resource.Name })
+	// The cordoned directories and the addresses are those of the old node.
+	return r.Name != "cordoned.log.dirs" && !meta.IsListenerSetting(r.Name) &&
+		slices.ContainsFunc(s.nodes, func(id int32) bool { return strconv.Itoa(int(id)) == r.Resource.Name })
 }
 
 // place returns the first state of a partition. A reassignment in progress is cancelled.

@@ -60,6 +60,8 @@ func (e *kafkaExport) plan(ctx context.Context) (err error) {
 		switch {
 		case strings.HasPrefix(name, "millrace."):
 			return "Kafka has no such setting"
+		case meta.IsListenerSetting(name):
+			return "the listeners of the copy come from its configuration file"
 		case name == tieredSetting:
 			return "Kafka cannot use the bucket, so the copy keeps its records on disk"
 		}

@@ -63,6 +63,9 @@ func (i *kafkaImport) plan(ctx context.Context) (err error) {
 		case meta.GroupResource:
 			err = checkGroupSetting(cfg, name, value)
 		default:
+			if config.IsListenerSetting(name) {
+				return "the listeners of the copy come from its configuration file"
+			}
 			err = cfg.CheckDynamic(set, true)
 		}
 		if err == nil {

@@ -30,6 +30,21 @@ That needs TLS on the first listener for clients, whose certificate the console 
 millrace.console=insecure.`
 )
 
+// access is the result of decideAccess.
+type access struct {
+	login *web.Login // nil while the console is off
+	off   string     // the reason why the console is off, or ""
+}
+
+// login returns the login for the listeners in force. A change of them may switch the console off
+// during a request, which then finds a login that admits nobody.
+func (c *Console) login() *web.Login {
+	if a := c.access(); a.login != nil {
+		return a.login
+	}
+	return web.NoLogin(c.view)
+}
+
 // decideAccess returns the login of the console, or the reason why the console is off.
 func decideAccess(view broker.View, cfg *config.Config) (login *web.Login, off string) {
 	mode := cfg.String("millrace.console")

@@ -26,8 +26,7 @@ type Console struct {
 	config  *config.Config
 	version string
 	hint    Hints
-	login   *web.Login // nil while the console is off
-	off     string     // the reason why the console is off, or ""
+	access  func() access // it follows the listeners
 	handler func() http.Handler
 
 	sessions sessions
@@ -39,15 +38,20 @@ type Console struct {
 func New(view broker.View, cfg *config.Config, version string, hint Hints) *Console {
 	c := &Console{view: view, config: cfg, version: version, hint: hint, reading: make(slots, 2), searching: make(slots, 1)}
 	c.sessions.anonymous.user = new(web.User)
-	c.login, c.off = decideAccess(view, cfg)
-	c.handler = sync.OnceValue(func() http.Handler {
-		return Guard(web.HostNames(cfg, cfg.Admin().Host, cfg.List("millrace.console.hosts")), c.routes())
+	c.access = web.FollowListeners(cfg, func() (a access) {
+		a.login, a.off = decideAccess(view, cfg)
+		return a
+	})
+	routes := sync.OnceValue(c.routes)
+	c.handler = web.FollowListeners(cfg, func() http.Handler {
+		c.sessions.anonymous.disconnect() // its client has the addresses of the old listeners
+		return Guard(web.HostNames(cfg, cfg.Admin().Host, cfg.List("millrace.console.hosts")), routes())
 	})
 	return c
 }
 
 // Off returns the reason why the console is off, with the remedy. It returns "" if it is on.
-func (c *Console) Off() string { return c.off }
+func (c *Console) Off() string { return c.access().off }
 
 // Serves reports whether a request belongs to the console. Clients that do not ask for HTML get the
 // text of the admin listener at /.
@@ -93,8 +97,8 @@ func (c *Console) routes() http.Handler {
 		mux.Handle(strings.Replace(pattern, " ", " /console/api/", 1), c.asUser(handle))
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if c.off != "" || c.login.NeedsTLS(r) {
-			http.Error(w, cmp.Or(c.off, needsTLS), http.StatusForbidden)
+		if a := c.access(); a.off != "" || a.login.NeedsTLS(r) {
+			http.Error(w, cmp.Or(a.off, needsTLS), http.StatusForbidden)
 			return
 		}
 		mux.ServeHTTP(w, r)

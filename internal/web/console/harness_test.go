@@ -51,7 +51,7 @@ func (p page) with(alter func(*http.Request)) page {
 
 func (p page) client(options ...kgo.Opt) *kgo.Client {
 	p.t.Helper()
-	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(p.node.Addrs()[p.console.login.Listener].String()))...)
+	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(p.node.Addrs()[p.console.login().Listener].String()))...)
 	check(p.t, err)
 	p.t.Cleanup(cl.Close)
 	return cl

@@ -50,7 +50,7 @@ func (l *links) connect(broker int) (net.Conn, error) {
 		if int(b.NodeID) != broker {
 			continue
 		}
-		conn, err := c.console.view.Dial(c.ctx, c.console.login.Listener, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))))
+		conn, err := c.console.view.Dial(c.ctx, c.console.login().Listener, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))))
 		if err != nil {
 			return nil, err
 		}

@@ -122,7 +122,7 @@ func (s *session) connect(c *Console) (*kgo.Client, error) {
 			}
 			ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 			defer cancel()
-			return c.view.Dial(ctx, c.login.Listener, address)
+			return c.view.Dial(ctx, c.login().Listener, address)
 		}),
 	}
 	if mechanism := s.saslMechanism(); mechanism != nil {
@@ -218,12 +218,12 @@ func (c *Console) tokenOf(r *http.Request) string {
 // sessionOf returns the session of a request. A session ends with its user, and with its password.
 func (c *Console) sessionOf(r *http.Request) (*session, error) {
 	s := &c.sessions.anonymous
-	if c.login.Required {
+	if c.login().Required {
 		token := c.tokenOf(r)
 		if s = c.sessions.find(token); s == nil {
 			return nil, loginFailure("log in first")
 		}
-		if time.Since(s.lastUse()) > sessionIdle || !c.login.StillValid(s.user) {
+		if time.Since(s.lastUse()) > sessionIdle || !c.login().StillValid(s.user) {
 			c.sessions.remove(token)
 			return nil, loginFailure("the session has ended; log in again")
 		}
@@ -249,14 +249,14 @@ func loginFailure(message string) error {
 func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
 	var given struct{ User, Password string }
 	err := ReadJSON(w, r, 4<<10, &given)
-	if err == nil && !c.login.Required {
+	if err == nil && !c.login().Required {
 		err = invalid("this cluster has no login")
 	}
 	if err != nil {
 		Respond(w, nil, err, c.hint)
 		return
 	}
-	user, err := c.login.Verify(r.Context(), given.User, given.Password)
+	user, err := c.login().Verify(r.Context(), given.User, given.Password)
 	if errors.Is(err, web.ErrWrongPassword) {
 		err = loginFailure(err.Error())
 	} else if err == nil {

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -30,6 +31,7 @@ const (
 type logins struct {
 	node      web.Node
 	listeners *login.Listeners
+	refusal   error // the listeners allow no safe login, so all requests are refused
 	required  bool
 	plain     bool // other machines may log in without TLS
 
@@ -83,6 +85,44 @@ func newLogins(o Options, loopback bool) (*logins, error) {
 	return l, nil
 }
 
+// followLogins returns the logins for the Kafka listeners that are in force at each call.
+func followLogins(o Options) func() *logins {
+	return web.FollowListeners(o.Config, func() *logins {
+		l, err := newLogins(o, o.Config.Schemas().Loopback())
+		if err != nil {
+			o.Log.Error("the schema registry refuses all requests, because the listeners have changed", "err", err)
+			return &logins{refusal: err}
+		}
+		return l
+	})
+}
+
+// CheckLogins returns an error if the registry could not serve with other Kafka listeners.
+func CheckLogins(c *config.Config, node web.Node, listeners *login.Listeners) error {
+	if !c.Schemas().On {
+		return nil
+	}
+	if _, err := newLogins(Options{Config: c, Node: plannedNode{node, listeners}, Listeners: listeners}, c.Schemas().Loopback()); err != nil {
+		return fmt.Errorf("%s: %w", config.SchemasListener, err)
+	}
+	return nil
+}
+
+// plannedNode is a node with listeners that are not in force yet.
+type plannedNode struct {
+	web.Node
+	listeners *login.Listeners
+}
+
+func (n plannedNode) TakesPasswords(listener string) bool {
+	return n.listeners.TakesPasswords(listener)
+}
+
+func (n plannedNode) NeedsCertificate(listener string) bool {
+	own := n.listeners.TLS(listener)
+	return own != nil && own.ClientAuth == tls.RequireAndVerifyClientCert
+}
+
 // tlsConfig returns the configuration for a handshake, which follows renewed certificates. It does
 // not require a certificate, because a client may log in another way.
 func (l *logins) tlsConfig() *tls.Config {
@@ -90,6 +130,9 @@ func (l *logins) tlsConfig() *tls.Config {
 		return nil
 	}
 	c := l.listeners.TLS(l.encryption).Clone()
+	if c == nil { // a listener without TLS has just replaced it
+		return nil
+	}
 	if c.ClientAuth = tls.NoClientCert; l.certificates != "" {
 		c.ClientAuth = tls.VerifyClientCertIfGiven
 	}
@@ -98,6 +141,9 @@ func (l *logins) tlsConfig() *tls.Config {
 
 // principalOf authenticates a request.
 func (l *logins) principalOf(r *http.Request) (string, *schemas.Error) {
+	if l.refusal != nil {
+		return "", schemas.Errorf(http.StatusServiceUnavailable, "The schema registry is off: %v.", l.refusal)
+	}
 	if l.required && !l.plain && r.TLS == nil && !web.Peer(r).IsLoopback() {
 		return "", schemas.Errorf(http.StatusForbidden, "The schema registry serves other machines only with TLS: use https:// at this address.")
 	}

@@ -7,6 +7,7 @@ package schemaapi
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -51,7 +52,7 @@ type Options struct {
 // Server is the listener of the schema registry.
 type Server struct {
 	o        Options
-	logins   *logins
+	logins   func() *logins // they follow the Kafka listeners
 	listener net.Listener
 	http     http.Server
 	ended    sync.WaitGroup
@@ -67,18 +68,18 @@ var ErrListen = errors.New("the schema registry cannot listen")
 // Listen binds the port of millrace.schemas.listener. Connections wait until Accept.
 func Listen(o Options) (*Server, error) {
 	at := o.Config.Schemas()
-	logins, err := newLogins(o, at.Loopback())
-	if err != nil {
+	if _, err := newLogins(o, at.Loopback()); err != nil {
 		return nil, fmt.Errorf("%s: %w", config.SchemasListener, err)
 	}
 	l, err := tcpport.Listen(at.Address())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrListen, err)
 	}
-	s := &Server{o: o, logins: logins, lists: make(chan struct{}, listsAtOnce)}
-	s.listener = web.OptionalTLS(web.LimitConnections(l, maxConnections), logins.tlsConfig)
+	s := &Server{o: o, logins: followLogins(o), lists: make(chan struct{}, listsAtOnce)}
+	s.listener = web.OptionalTLS(web.LimitConnections(l, maxConnections), func() *tls.Config { return s.logins().tlsConfig() })
 	guard := web.Guard{
 		Service: "schema registry", Hosts: web.HostNames(o.Config, at.Host, o.Config.List(config.SchemasHosts)), HostsSetting: config.SchemasHosts,
+		Listeners: o.Config,
 		Refuse: func(w http.ResponseWriter, message string, status int) {
 			s.refuse(w, schemas.Errorf(status, "%s", message))
 		},
@@ -138,10 +139,11 @@ func (s *Server) For(who acl.Caller) http.Handler {
 
 func (s *Server) serveClient(w http.ResponseWriter, r *http.Request) {
 	r = web.WithTLSState(r)
-	principal, refusal := s.logins.principalOf(r)
+	logins := s.logins()
+	principal, refusal := logins.principalOf(r)
 	if refusal != nil {
 		if refusal.Code == http.StatusUnauthorized {
-			s.logins.challenge(w.Header())
+			logins.challenge(w.Header())
 		}
 		s.refuse(w, refusal)
 		return
