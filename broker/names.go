@@ -33,6 +33,7 @@ type (
 	ReportQuery      = observe.Query
 	Report           = observe.Report
 	ReportNode       = observe.Node
+	ReportDirectory  = observe.Directory
 	ReportTopic      = observe.Topic
 	ReportClient     = observe.Client
 	ReportRecord     = observe.Record

@@ -93,6 +93,7 @@ type NodeStats struct {
 type DirectoryStats struct {
 	Path        string
 	Offline     bool
+	Cordoned    bool  // it gets no new replicas
 	Total, Free int64 // bytes of its volume; -1: unknown
 }
 
@@ -148,14 +149,14 @@ func (v View) Node() NodeStats {
 		s.Producers.Remembered += remembered
 		s.Producers.Evicted += evicted
 		s.Producers.Refused += refused
-		d := DirectoryStats{Path: dir.Path(), Offline: dir.Err() != nil, Total: -1, Free: -1}
+		d := DirectoryStats{Path: dir.Path(), Offline: dir.Err() != nil, Cordoned: n.cordons.Has(dir.Path()), Total: -1, Free: -1}
 		if total, usable, err := dir.Space(); err == nil {
 			d.Total, d.Free = total, usable
 		}
 		s.Directories = append(s.Directories, d)
 	}
 	for _, path := range n.disks.NotFound {
-		s.Directories = append(s.Directories, DirectoryStats{Path: path, Offline: true, Total: -1, Free: -1})
+		s.Directories = append(s.Directories, DirectoryStats{Path: path, Offline: true, Cordoned: n.cordons.Has(path), Total: -1, Free: -1})
 	}
 	for _, l := range n.config.Listeners() {
 		s.Listeners = append(s.Listeners, ListenerStats{l.Name, n.server.ConnectionsOn(l.Name)})

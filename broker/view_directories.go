@@ -22,7 +22,7 @@ func (v View) reportDirectories() (all []observe.Directory) {
 					d.Strays++
 				case !e.IsDir():
 					d.Journal = d.Journal || strings.HasPrefix(name, "millrace-journal-")
-					d.Certificates = d.Certificates || strings.HasPrefix(name, "millrace-secure-")
+					d.Certificates = d.Certificates || strings.HasPrefix(name, engine.SecurePrefix)
 				}
 			}
 		}

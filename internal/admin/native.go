@@ -39,6 +39,8 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 		"else 0. In fsync mode a power cut loses no acknowledged record.", truth(n.TailLost))
 	for _, d := range n.Directories {
 		out.gauge("millrace_log_directory_offline", "1 when the log directory is offline after an I/O error, else 0.", truth(d.Offline), "directory", d.Path)
+		out.gauge("millrace_log_directory_cordoned", "1 when the log directory is cordoned and gets no new replicas, else 0.", truth(d.Cordoned),
+			"directory", d.Path)
 		if d.Total >= 0 {
 			out.gauge("millrace_disk_size_bytes", "Size of the volume that holds the log directory.", float64(d.Total), "directory", d.Path)
 			out.gauge("millrace_disk_free_bytes", "Bytes of that volume that are free for the broker.", float64(d.Free), "directory", d.Path)

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/clustercmd/disks"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 )
 
@@ -19,7 +20,7 @@ func New(more ...*cobra.Command) *cobra.Command {
   millrace cluster rebalance --throttle 50MB/s
   millrace cluster decommission 2`,
 	}, status.NewInfo(), status.NewHealth(), status.NewSlow(), status.NewPartitions(),
-		newMove(), newRebalance(), newDecommission(), newVoter(), newRestartCheck())
+		newMove(), newRebalance(), newDecommission(), disks.New(), newVoter(), newRestartCheck())
 	c.AddCommand(more...)
 	return c
 }

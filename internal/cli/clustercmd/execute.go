@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
+	"github.com/millrace/millrace/internal/cli/clustercmd/diskmove"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 	"github.com/millrace/millrace/internal/cli/throttle"
@@ -45,7 +46,7 @@ type executor struct {
 	places   map[copywatch.ReplicaName]string // the planned directories of new replicas
 	// The moves that may be in progress. A failure cancels them.
 	pending      []plannedMove
-	pendingDisks []diskMove
+	pendingDisks []diskmove.Move
 }
 
 // run carries out a plan. After a failure or an interruption it cancels the moves in progress. In each
@@ -96,7 +97,7 @@ func (e *executor) steps(ctx context.Context, p *plan) error {
 	if err := e.await(ctx); err != nil {
 		return err
 	}
-	arrivals := map[client.PartitionName][]diskMove{}
+	arrivals := map[client.PartitionName][]diskmove.Move{}
 	for _, m := range p.DiskMoves {
 		if m.From == "" {
 			arrivals[m.PartitionName] = append(arrivals[m.PartitionName], m)
@@ -117,7 +118,11 @@ func (e *executor) steps(ctx context.Context, p *plan) error {
 		}
 	}
 	for wave := range slices.Chunk(p.DiskMoves, wavePartitions) {
-		if err := e.moveBetweenDisks(ctx, wave); err != nil {
+		err := e.limit(ctx, nil, wave)
+		if err == nil {
+			e.pendingDisks, err = diskmove.Carry(ctx, e.cl, wave, e.newWatch(), e.progress)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -155,7 +160,7 @@ func namesOf(moves []plannedMove) (names []client.PartitionName) {
 }
 
 // limit puts the throttle on the given moves.
-func (e *executor) limit(ctx context.Context, moves []plannedMove, disks []diskMove) error {
+func (e *executor) limit(ctx context.Context, moves []plannedMove, disks []diskmove.Move) error {
 	if !e.limited {
 		return retry.Do(ctx, e.cl, e.throttle.Remove)
 	}
@@ -188,7 +193,7 @@ func throttledReplicas(moves []plannedMove) map[string]throttle.Replicas {
 }
 
 // start begins a wave, unless another client has changed one of its partitions since the plan.
-func (e *executor) start(ctx context.Context, wave []plannedMove, arrivals map[client.PartitionName][]diskMove) error {
+func (e *executor) start(ctx context.Context, wave []plannedMove, arrivals map[client.PartitionName][]diskmove.Move) error {
 	begin := time.Now()
 	if err := retry.Do(ctx, e.cl, func(ctx context.Context) error {
 		states, err := statesOf(ctx, e.cl, namesOf(wave))
@@ -211,12 +216,12 @@ func (e *executor) start(ctx context.Context, wave []plannedMove, arrivals map[c
 	if err := e.limit(ctx, wave, nil); err != nil {
 		return err
 	}
-	var places []diskMove
+	var places []diskmove.Move
 	for _, m := range wave {
 		places = append(places, arrivals[m.PartitionName]...)
 	}
-	for id, moves := range byBroker(places) {
-		_ = alterDirs(ctx, e.cl, id, moves) // only a wish: moveBetweenDisks corrects the directory later
+	for id, moves := range diskmove.ByBroker(places) {
+		_ = diskmove.Request(ctx, e.cl, id, moves) // only a wish: diskmove.Carry corrects the directory later
 	}
 	e.pending = wave
 	return retry.Do(ctx, e.cl, func(ctx context.Context) error { return reassign(ctx, e.cl, wave, false) })
@@ -262,14 +267,14 @@ func reassign(ctx context.Context, cl *client.Cluster, moves []plannedMove, canc
 }
 
 // cancelAll cancels moves between nodes and between disks.
-func cancelAll(ctx context.Context, cl *client.Cluster, moves []plannedMove, disks []diskMove) error {
+func cancelAll(ctx context.Context, cl *client.Cluster, moves []plannedMove, disks []diskmove.Move) error {
 	for some := range slices.Chunk(moves, wavePartitions) {
 		if err := retry.Do(ctx, cl, func(ctx context.Context) error { return reassign(ctx, cl, some, true) }); err != nil {
 			return err
 		}
 	}
-	for id, moves := range byBroker(disks) {
-		if err := cancelDiskMoves(ctx, cl, id, moves); err != nil {
+	for id, moves := range diskmove.ByBroker(disks) {
+		if err := diskmove.Cancel(ctx, cl, id, moves); err != nil {
 			cli.Tell("note: node %d continues its moves between disks: %s", id, cli.Explain(err).Message)
 		}
 	}
@@ -431,7 +436,7 @@ func transfersOf(moves []plannedMove, places map[copywatch.ReplicaName]string) (
 }
 
 // placesOf returns the planned directories of replicas that come from other nodes.
-func placesOf(moves []diskMove) map[copywatch.ReplicaName]string {
+func placesOf(moves []diskmove.Move) map[copywatch.ReplicaName]string {
 	places := map[copywatch.ReplicaName]string{}
 	for _, m := range moves {
 		if m.From == "" {

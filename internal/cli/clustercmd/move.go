@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
+	"github.com/millrace/millrace/internal/cli/clustercmd/diskmove"
 	"github.com/millrace/millrace/internal/cli/clustercmd/leaders"
 	"github.com/millrace/millrace/internal/cli/clustercmd/status"
 	"github.com/millrace/millrace/internal/cli/connect"
@@ -63,7 +64,7 @@ this applies to all partitions. --list shows the moves in progress. --cancel can
 	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel the moves in progress and restore the old replicas")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print the plan")
 	cli.AddDuration(c, &f.wait, "wait", time.Hour, "longest wait for the copies; 0 returns after the start of the move")
-	addThrottle(c, &f.throttle)
+	f.throttle.AddTo(c, throttleHelp)
 	cli.CompleteFlag(c, "to", connect.Complete(connect.EveryBroker))
 	cli.CompleteNoFiles(c, "replicas", "wait")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -112,7 +113,7 @@ func (f *moveFlags) check(args []string) (to []int32, err error) {
 		return nil, fmt.Errorf("-r %d: expected a number from 1 to the number of brokers in --to", f.replicas)
 	case f.wait < 0:
 		return nil, errors.New("--wait must not be less than 0")
-	case f.throttle.rate > 0 && (len(f.to) == 0 || f.wait == 0):
+	case f.throttle.Rate > 0 && (len(f.to) == 0 || f.wait == 0):
 		return nil, errors.New("--throttle needs --to, and a --wait above 0, because the command removes the throttle at the end of the move")
 	}
 	for _, text := range f.to {
@@ -187,13 +188,13 @@ func (f *moveFlags) move(ctx context.Context, cl *client.Cluster, topics client.
 	if f.dryRun || len(request) == 0 {
 		return d.finish(f.output, f.dryRun)
 	}
-	for id, moves := range byBroker(places) {
-		_ = alterDirs(ctx, cl, id, moves) // only a wish: await watches the disk that the broker takes
+	for id, moves := range diskmove.ByBroker(places) {
+		_ = diskmove.Request(ctx, cl, id, moves) // only a wish: await watches the disk that the broker takes
 	}
-	if f.throttle.rate == 0 {
+	if f.throttle.Rate == 0 {
 		return f.apply(ctx, cl, &d, request)
 	}
-	if err := d.setThrottle(ctx, cl, f.throttle.rate); err != nil {
+	if err := d.setThrottle(ctx, cl, f.throttle.Rate); err != nil {
 		return err
 	}
 	err = f.apply(ctx, cl, &d, request)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
+	"github.com/millrace/millrace/internal/cli/clustercmd/diskmove"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/cluster/balance"
@@ -25,14 +26,14 @@ type (
 		Nodes []nodeChange `json:"nodes"`
 		// Continued are moves in progress, which end first. Reverted are moves in progress that are
 		// cancelled, because their target is down or leaves.
-		Continued []plannedMove `json:"continued"`
-		Reverted  []plannedMove `json:"reverted"`
-		Moves     []plannedMove `json:"moves"`
-		DiskMoves []diskMove    `json:"disk_moves"`
-		Elections int           `json:"elections"` // partitions that get another leader
-		Copies    int           `json:"replicas_to_copy"`
-		Bytes     int64         `json:"bytes_to_copy"`
-		Notes     []string      `json:"notes"`
+		Continued []plannedMove   `json:"continued"`
+		Reverted  []plannedMove   `json:"reverted"`
+		Moves     []plannedMove   `json:"moves"`
+		DiskMoves []diskmove.Move `json:"disk_moves"`
+		Elections int             `json:"elections"` // partitions that get another leader
+		Copies    int             `json:"replicas_to_copy"`
+		Bytes     int64           `json:"bytes_to_copy"`
+		Notes     []string        `json:"notes"`
 
 		preferred []client.PartitionName // partitions that the first replica leads in the end
 		noRoom    error                  // set if a rebalance leaves out moves, because no disk can take them
@@ -55,13 +56,6 @@ type (
 		To   []int32 `json:"to"`
 		Size int64   `json:"size_bytes"` // of one replica
 	}
-	diskMove struct {
-		client.PartitionName
-		Broker int32  `json:"broker"`
-		From   string `json:"from"` // empty for a replica that comes from another node
-		To     string `json:"to"`
-		Size   int64  `json:"size_bytes"`
-	}
 )
 
 // added returns the nodes that get a replica.
@@ -69,7 +63,7 @@ func (m *plannedMove) added() []int32 { return without(m.To, m.From...) }
 
 // makePlan plans the whole cluster, or with a leaving node only the replicas of that one.
 func makePlan(s *survey.Cluster, leaving int32) (*plan, error) {
-	p := &plan{Continued: []plannedMove{}, Reverted: []plannedMove{}, Moves: []plannedMove{}, DiskMoves: []diskMove{}, Notes: []string{}}
+	p := &plan{Continued: []plannedMove{}, Reverted: []plannedMove{}, Moves: []plannedMove{}, DiskMoves: []diskmove.Move{}, Notes: []string{}}
 	before := make([]balance.Partition, len(s.Partitions))
 	for i := range s.Partitions {
 		before[i] = p.settled(s, &s.Partitions[i], leaving)
@@ -114,7 +108,7 @@ func (p *plan) settled(s *survey.Cluster, state *client.PartitionState, leaving 
 		if n := s.Node(id); n != nil {
 			dir = n.Replicas[name].Dir
 			if future, moving := n.Futures[name]; moving {
-				p.DiskMoves, dir = append(p.DiskMoves, diskMove{name, id, dir, future.Dir, part.Size}), future.Dir
+				p.DiskMoves, dir = append(p.DiskMoves, diskmove.Move{PartitionName: name, Broker: id, From: dir, To: future.Dir, Size: part.Size}), future.Dir
 			}
 		}
 		part.Disks = append(part.Disks, dir)
@@ -129,7 +123,7 @@ func (p *plan) compare(s *survey.Cluster, before, after []balance.Partition, lea
 	for i, n := range s.Nodes {
 		p.Nodes[i], loads[n.ID] = nodeChange{ID: n.ID, Rack: n.Rack, State: stateOfNode(&n, leaving)}, &p.Nodes[i]
 	}
-	begun := map[copywatch.ReplicaName]diskMove{}
+	begun := map[copywatch.ReplicaName]diskmove.Move{}
 	for _, m := range p.DiskMoves {
 		begun[copywatch.ReplicaName{PartitionName: m.PartitionName, Node: m.Broker}] = m
 	}
@@ -167,7 +161,7 @@ func (p *plan) compare(s *survey.Cluster, before, after []balance.Partition, lea
 				from = m.From
 			}
 			if from != to || moving {
-				p.DiskMoves = append(p.DiskMoves, diskMove{name, id, from, to, is.Size})
+				p.DiskMoves = append(p.DiskMoves, diskmove.Move{PartitionName: name, Broker: id, From: from, To: to, Size: is.Size})
 			}
 		}
 	}
@@ -248,7 +242,7 @@ func (p *plan) print(rate int64) error {
 	add(len(p.Continued), "continue %s in progress", cli.Counted(len(p.Continued), "move"))
 	add(len(p.Reverted), "cancel %s in progress whose target is down or leaves", cli.Counted(len(p.Reverted), "move"))
 	add(p.Copies, "copy %s with %s, %s", cli.Counted(p.Copies, "replica"), cli.SizeOf(p.Bytes), p.pace(rate))
-	within := len(slices.DeleteFunc(slices.Clone(p.DiskMoves), func(m diskMove) bool { return m.From == "" }))
+	within := len(slices.DeleteFunc(slices.Clone(p.DiskMoves), func(m diskmove.Move) bool { return m.From == "" }))
 	add(within, "  %s of them between the disks of a node", cli.Thousands(int64(within)))
 	add(p.Elections, "change the leader of %s", cli.Counted(p.Elections, "partition"))
 	for _, note := range p.Notes {

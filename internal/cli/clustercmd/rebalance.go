@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/clustercmd/diskmove"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 	"github.com/millrace/millrace/internal/cli/connect"
@@ -28,7 +29,7 @@ type planFlags struct {
 
 func addPlanFlags(c *cobra.Command, cancelHelp string) *planFlags {
 	f := &planFlags{output: cli.AddOutput(c, "text", "json"), consent: cli.AddConsent(c)}
-	addThrottle(c, &f.throttle)
+	f.throttle.AddTo(c, throttleHelp)
 	c.Flags().BoolVar(&f.cancel, "cancel", false, cancelHelp)
 	return f
 }
@@ -45,8 +46,8 @@ func newRebalance() *cobra.Command {
 		Long: `Plan for all topics, including the internal ones, and move as few replicas as possible. Each partition keeps its number of replicas,
 and gets them in as many racks as possible. As far as the racks allow, the nodes end with the same number of replicas and of leaders,
 within one. Large replicas are traded for small ones if the bytes of two nodes differ by more than a tenth and more than 64 MiB.
-The disks of each node are evened out in the same way. A cordoned node keeps what it has. The command works on Kafka, too.
-The exit code is 1 if a replica fits on no disk, or if a planned leader cannot be elected.
+The disks of each node are evened out in the same way. A cordoned node keeps what it has, and a cordoned disk gets nothing.
+The command works on Kafka, too. The exit code is 1 if a replica fits on no disk, or if a planned leader cannot be elected.
 
 ` + interruptionHelp + "\n\n" + cli.ConsentHelp,
 		Example: `  millrace cluster rebalance --dry-run
@@ -203,12 +204,12 @@ func offlineCopies(s *survey.Cluster, p *plan) (names []client.PartitionName) {
 
 // cancelDocument is the result of --cancel.
 type cancelDocument struct {
-	Schema    string        `json:"schema"`
-	Applied   bool          `json:"applied"`
-	Moves     []plannedMove `json:"moves"`
-	DiskMoves []diskMove    `json:"disk_moves"`
-	Throttle  bool          `json:"throttle_removed"`
-	Cordon    bool          `json:"cordon_removed"`
+	Schema    string          `json:"schema"`
+	Applied   bool            `json:"applied"`
+	Moves     []plannedMove   `json:"moves"`
+	DiskMoves []diskmove.Move `json:"disk_moves"`
+	Throttle  bool            `json:"throttle_removed"`
+	Cordon    bool            `json:"cordon_removed"`
 
 	gaps []error
 }
@@ -216,7 +217,7 @@ type cancelDocument struct {
 // cancelMoves cancels all moves in progress, or those away from a leaving node. It removes the
 // throttle if no move is left.
 func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *survey.Cluster, leaving int32) (*cancelDocument, error) {
-	d := &cancelDocument{Applied: !f.consent.DryRun, Moves: []plannedMove{}, DiskMoves: []diskMove{}}
+	d := &cancelDocument{Applied: !f.consent.DryRun, Moves: []plannedMove{}, DiskMoves: []diskmove.Move{}}
 	others := false
 	for _, state := range s.Partitions {
 		name := state.PartitionName
@@ -228,7 +229,8 @@ func (f *planFlags) cancelMoves(ctx context.Context, cl *client.Cluster, s *surv
 		for _, id := range state.Replicas {
 			n := s.Node(id)
 			if future, moving := n.Futures[name]; moving && leaving == noNode {
-				d.DiskMoves = append(d.DiskMoves, diskMove{name, id, n.Replicas[name].Dir, future.Dir, n.Replicas[name].Size})
+				now := n.Replicas[name]
+				d.DiskMoves = append(d.DiskMoves, diskmove.Move{PartitionName: name, Broker: id, From: now.Dir, To: future.Dir, Size: now.Size})
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/clustercmd/diskmove"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/cluster/balance"
@@ -87,7 +88,7 @@ func (p *plan) reserveForBegunCopies(s *survey.Cluster, nodes []balance.Node) {
 
 // findRoom returns an error unless each new replica of the command move has room on a disk of its
 // broker. It returns the disks for the brokers on which the choice matters, and sets the sizes.
-func (d *moveDocument) findRoom(ctx context.Context, cl *client.Cluster) (places []diskMove, err error) {
+func (d *moveDocument) findRoom(ctx context.Context, cl *client.Cluster) (places []diskmove.Move, err error) {
 	if !slices.ContainsFunc(d.Partitions, func(row moveRow) bool { return len(without(row.To, row.From...)) > 0 }) {
 		return nil, nil
 	}
@@ -115,7 +116,7 @@ func (d *moveDocument) findRoom(ctx context.Context, cl *client.Cluster) (places
 		for _, id := range without(row.To, row.From...) {
 			n, dir := s.Node(id), after[i].Disk(id)
 			if dir != "" && slices.ContainsFunc(n.Usable, func(other string) bool { return n.RoomIn(other) <= incoming[id] }) {
-				places = append(places, diskMove{row.PartitionName, id, "", dir, row.size})
+				places = append(places, diskmove.Move{PartitionName: row.PartitionName, Broker: id, To: dir, Size: row.size})
 			}
 		}
 	}

@@ -3,15 +3,9 @@ package clustercmd
 import (
 	"cmp"
 	"context"
-	"errors"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/millrace/millrace/internal/base/clock"
-	"github.com/millrace/millrace/internal/base/notation"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
@@ -20,36 +14,9 @@ import (
 )
 
 // throttleFlag is the value of --throttle.
-type throttleFlag struct {
-	given bool
-	rate  int64 // bytes a second; 0 means no limit
-}
+type throttleFlag struct{ throttle.Flag }
 
-func addThrottle(c *cobra.Command, f *throttleFlag) {
-	c.Flags().Var(f, "throttle", "most bytes a second that each node sends or receives for the copies, such as 50MB/s; off means no limit")
-	cli.CompleteNoFiles(c, "throttle")
-}
-
-func (*throttleFlag) Type() string { return "rate" }
-
-func (f *throttleFlag) String() string {
-	if !f.given {
-		return ""
-	}
-	return strconv.FormatInt(f.rate, 10)
-}
-
-func (f *throttleFlag) Set(text string) (err error) {
-	f.given, f.rate = true, 0
-	if text = strings.ToLower(text); text == "off" {
-		return nil
-	}
-	// A smaller number is a forgotten unit, with which no move would end.
-	if f.rate, err = notation.ParseSize(strings.TrimSuffix(text, "/s")); err != nil || f.rate < 1000 {
-		return errors.New("expected off, or a rate of at least 1kB/s, such as 50MB/s or 1GiB/s")
-	}
-	return nil
-}
+const throttleHelp = "most bytes a second that each node sends or receives for the copies, such as 50MB/s; off means no limit"
 
 func readThrottle(ctx context.Context, cl *client.Cluster, s *survey.Cluster) (*throttle.Throttle, error) {
 	return retry.Get(ctx, cl, func(ctx context.Context) (*throttle.Throttle, error) {
@@ -64,8 +31,8 @@ func (f *throttleFlag) newExecutor(ctx context.Context, cl *client.Cluster, s *s
 	if err != nil {
 		return nil, err
 	}
-	e := &executor{cl: cl, throttle: t, limited: f.rate > 0, rate: f.rate}
-	if !f.given && t.IsSet() {
+	e := &executor{cl: cl, throttle: t, limited: f.Rate > 0, rate: f.Rate}
+	if !f.Given && t.IsSet() {
 		e.limited, e.rate = true, t.Rate
 		if p.Copies > 0 {
 			p.Notes = append(p.Notes, "the throttle of an earlier command stays in force; --throttle changes it")

@@ -21,7 +21,8 @@ type State struct {
 	Hidden        bool
 	Brokers       []client.BrokerState
 	VoterProblems []VoterProblem
-	Cordoned      []int32 // brokers that get no new replicas
+	Cordoned      []int32            // brokers that get no new replicas
+	CordonedDirs  map[int32][]string // the cordoned log directories of each broker
 	Unreachable   []int32
 	Partitions    []client.PartitionState
 	MinISR        map[string]int // min.insync.replicas of the topics

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/diskspace"
 	"github.com/millrace/millrace/internal/cli"
@@ -27,6 +26,18 @@ type DiskTrouble struct {
 	What   string `json:"what"`
 }
 
+// DirectoryCordons describes each cordoned log directory of a broker that still gets new replicas.
+func (s *State) DirectoryCordons() (sentences []string) {
+	for _, b := range s.Brokers {
+		for _, path := range s.CordonedDirs[b.ID] {
+			if !slices.Contains(s.Cordoned, b.ID) {
+				sentences = append(sentences, fmt.Sprintf("%s of broker %d is cordoned and gets no new partitions", path, b.ID))
+			}
+		}
+	}
+	return sentences
+}
+
 // addLogDirs adds the size, the problems and the moves of the log directories of one broker. A
 // broker without this API adds nothing.
 func (s *State) addLogDirs(b client.BrokerDirs) {
@@ -38,8 +49,13 @@ func (s *State) addLogDirs(b client.BrokerDirs) {
 	}
 	size := new(int64)
 	s.Brokers[slices.IndexFunc(s.Brokers, func(one client.BrokerState) bool { return one.ID == b.Broker })].Size = size
-	if len(b.Dirs) > 0 && !slices.ContainsFunc(b.Dirs, func(d kmsg.DescribeLogDirsResponseDir) bool { return !d.IsCordoned }) {
-		s.Cordoned = append(s.Cordoned, b.Broker)
+	if paths, all := b.Cordons(); len(paths) > 0 {
+		if s.CordonedDirs == nil {
+			s.CordonedDirs = map[int32][]string{}
+		}
+		if s.CordonedDirs[b.Broker] = paths; all {
+			s.Cordoned = append(s.Cordoned, b.Broker)
+		}
 	}
 	for _, d := range b.Dirs {
 		trouble := func(what string) { s.Disks = append(s.Disks, DiskTrouble{b.Broker, d.Dir, what}) }

@@ -62,6 +62,7 @@ func (s *State) Health() Health {
 	for _, id := range s.Cordoned {
 		h.Notes = append(h.Notes, fmt.Sprintf("broker %d is cordoned and gets no new partitions", id))
 	}
+	h.Notes = append(h.Notes, s.DirectoryCordons()...)
 	for _, f := range observe.AssessBuckets(s.Buckets) {
 		if f.Problem {
 			h.Bucket = append(h.Bucket, f)

@@ -75,12 +75,16 @@ func votersCheck(s *clusterinfo.State) check {
 	return check{name, doubtful, strings.Join(found, "; "), problems[0].Fix}
 }
 
-// placementCheck finds cordoned brokers, and brokers with far fewer replicas than another one.
+// placementCheck finds cordoned brokers and disks, and brokers with far fewer replicas than another one.
 func placementCheck(s *clusterinfo.State) check {
 	const name = "placement"
 	if len(s.Cordoned) > 0 {
 		return check{name, doubtful, fmt.Sprintf("a cordon keeps new partitions away from broker %s", cli.JoinNumbers(s.Cordoned)),
 			fmt.Sprintf("finish with millrace cluster decommission %d, or keep the broker with --cancel", s.Cordoned[0])}
+	}
+	if cordons := s.DirectoryCordons(); len(cordons) > 0 {
+		return check{name, doubtful, strings.Join(cordons, "; "),
+			"finish with millrace cluster disk drain, or keep the disk with millrace cluster disk uncordon"}
 	}
 	replicas := map[int32]int{}
 	for i := range s.Partitions {

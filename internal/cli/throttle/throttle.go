@@ -43,10 +43,11 @@ type Throttle struct {
 	Slowest int64
 	Unread  error // the gap if some settings could not be read
 
-	cl       *client.Cluster
-	marked   map[string]bool            // topics with the mark
-	ownRates bool                       // the rates have their mark
-	foreign  map[client.Resource]string // resources with a throttle of somebody else, and one of its settings
+	cl        *client.Cluster
+	marked    map[string]bool            // topics with the mark
+	ownRates  bool                       // the rates have their mark
+	diskRates map[client.Resource]int64  // rates between disks of single brokers; 0 if the broker hides it
+	foreign   map[client.Resource]string // resources with a throttle of somebody else, and one of its settings
 }
 
 // Replicas lists the replicas of one topic as partition:broker.
@@ -54,7 +55,7 @@ type Replicas struct{ Sources, Targets []string }
 
 // Read returns the throttle of the cluster. brokers are those that run.
 func Read(ctx context.Context, cl *client.Cluster, brokers []int32, partitions []client.PartitionState) (*Throttle, error) {
-	t := &Throttle{cl: cl, marked: map[string]bool{}, foreign: map[client.Resource]string{}}
+	t := &Throttle{cl: cl, marked: map[string]bool{}, foreign: map[client.Resource]string{}, diskRates: map[client.Resource]int64{}}
 	all := client.Resource{Kind: kmsg.ConfigResourceTypeBroker}
 	resources := []client.Resource{all}
 	for _, id := range brokers {
@@ -99,6 +100,8 @@ func Read(ctx context.Context, cl *client.Cluster, brokers []int32, partitions [
 					}
 					if r == all {
 						rates[c.Name] = rate
+					} else if c.Name == diskRate {
+						t.diskRates[r] = rate
 					}
 				}
 			}

@@ -147,7 +147,7 @@ func (c *Dirs) Warn(im *meta.Image, log *slog.Logger) {
 	s := c.state.Load()
 	for _, entry := range s.unknown {
 		log.Warn("an entry of cordoned.log.dirs names no log directory, and has no effect", "entry", entry,
-			"remedy", fmt.Sprintf("millrace cluster disk uncordon %d %s", c.o.NodeID, entry))
+			"remedy", fmt.Sprintf("millrace cluster disk uncordon %d '%s'", c.o.NodeID, entry))
 	}
 	if _, ok := meta.NeedLevel(im, meta.CordonLevel); !ok && s.dynamic == nil && len(s.ids) == len(c.o.Dirs) {
 		log.Warn("the configuration file cordons all log directories, but this broker gets new replicas until all nodes are upgraded",

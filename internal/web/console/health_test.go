@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -65,6 +66,16 @@ func TestHealthNamesATopicThatRefusesRecords(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestOverviewShowsCordons(t *testing.T) {
+	start(t).expect(http.StatusOK, `"cordons":null`, "overview", nil)
+	start(t, "cordoned.log.dirs=*").expect(http.StatusOK, `"all":true`, "overview", nil)
+	found := &inspection{}
+	found.addLogDirs(client.BrokerDirs{Broker: 2, Dirs: []kmsg.DescribeLogDirsResponseDir{{Dir: "/a"}, {Dir: "/b", IsCordoned: true}}}, nil)
+	if got := found.cordons[2]; got.All || len(got.Dirs) != 1 || got.Dirs[0] != "/b" {
+		t.Errorf("one of two directories: %+v", got)
+	}
 }
 
 func TestHealthNamesDamage(t *testing.T) {

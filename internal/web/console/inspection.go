@@ -24,6 +24,13 @@ type inspection struct {
 	failed  []string // log directories, as "PATH of broker ID"
 	damaged []string // replicas, as "TOPIC/PARTITION on broker ID"
 	unseen  []string
+	cordons map[int32]cordons // by broker
+}
+
+// cordons has the log directories of a broker that get no new replicas.
+type cordons struct {
+	Dirs []string `json:"dirs"`
+	All  bool     `json:"all"` // the broker has no other working directory
 }
 
 // inspect returns a recent inspection. The caller must not change it.
@@ -69,6 +76,12 @@ func (c *call) inspect(brokers []brokerCard, topics []topicState, mayDescribeClu
 func (in *inspection) addLogDirs(response client.BrokerDirs, visible []topicState) {
 	if response.Err != nil {
 		in.unseen = append(in.unseen, fmt.Sprintf("damage on the disks of broker %d", response.Broker))
+	}
+	if paths, all := response.Cordons(); len(paths) > 0 {
+		if in.cordons == nil {
+			in.cordons = map[int32]cordons{}
+		}
+		in.cordons[response.Broker] = cordons{paths, all}
 	}
 	for _, d := range response.Dirs {
 		if d.ErrorCode != 0 {

@@ -60,6 +60,7 @@ type brokerCard struct {
 	ProduceP99 time.Duration `json:"produce_p99_ns"` // 0 without requests
 	DiskFree   int64         `json:"disk_free"`
 	DiskSize   int64         `json:"disk_size"` // 0: unknown
+	Cordons    *cordons      `json:"cordons"`   // null without a cordon
 	Others     roles         `json:"others"`    // in the topics that the picture leaves out
 }
 
@@ -149,6 +150,11 @@ func (c *call) overview() (any, error) {
 	// A topic may be created or deleted between the counts.
 	hidesTopics := c.console.config.Authorizer().Enabled && len(topics) < min(existing, node.Topics)
 	found := c.inspect(o.Brokers, topics, !report.Restricted)
+	for i := range o.Brokers {
+		if c, has := found.cordons[o.Brokers[i].ID]; has {
+			o.Brokers[i].Cordons = &c
+		}
+	}
 	o.Health = assess(o.Brokers, node.Controller >= 0, topics, report.Groups, found).withBuckets(report.Buckets)
 	o.Health = o.Health.without(append(unseenIn(report, hidesTopics), found.unseen...))
 	if report.Upgrading {

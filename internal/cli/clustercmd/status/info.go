@@ -22,17 +22,19 @@ import (
 
 type (
 	brokerRow struct {
-		ID         int32   `json:"id"`
-		Host       string  `json:"host"`
-		Port       int32   `json:"port"`
-		Rack       *string `json:"rack"`
-		Controller bool    `json:"controller"`
-		Fenced     bool    `json:"fenced"`
-		Leads      int     `json:"leads"`    // number of partitions
-		Replicas   int     `json:"replicas"` // number of partitions with a replica here
-		Size       *int64  `json:"size_bytes"`
-		Reachable  bool    `json:"reachable"` // it has responded; fenced brokers are not asked
-		Speaks     *string `json:"speaks"`    // the Kafka release with the same APIs, or null
+		ID           int32    `json:"id"`
+		Host         string   `json:"host"`
+		Port         int32    `json:"port"`
+		Rack         *string  `json:"rack"`
+		Controller   bool     `json:"controller"`
+		Fenced       bool     `json:"fenced"`
+		Cordoned     bool     `json:"cordoned"` // it gets no new replicas
+		CordonedDirs []string `json:"cordoned_dirs"`
+		Leads        int      `json:"leads"`    // number of partitions
+		Replicas     int      `json:"replicas"` // number of partitions with a replica here
+		Size         *int64   `json:"size_bytes"`
+		Reachable    bool     `json:"reachable"` // it has responded; fenced brokers are not asked
+		Speaks       *string  `json:"speaks"`    // the Kafka release with the same APIs, or null
 	}
 	clusterInfo struct {
 		Schema     string              `json:"schema"`
@@ -116,6 +118,7 @@ func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, err
 			ID: b.ID, Host: b.Host, Port: b.Port, Rack: b.Rack, Controller: b.ID ==
 				info.Controller, Fenced: b.Fenced, Leads: leads[b.ID], Replicas: replicas[b.ID], Size: b.Size,
 			Reachable: b.APIs > 0, Speaks: b.Release,
+			Cordoned: slices.Contains(s.Cordoned, b.ID), CordonedDirs: client.EmptyIfNil(s.CordonedDirs[b.ID]),
 		})
 		if b.APIs > 0 {
 			info.Speaks, info.APIs = b.Release, b.APIs
@@ -175,6 +178,11 @@ func (i *clusterInfo) print(output string) error {
 			}
 		}
 		slices.Sort(role)
+		if b.Cordoned {
+			role = append(role, "cordoned")
+		} else if len(b.CordonedDirs) > 0 {
+			role = append(role, cli.Counted(len(b.CordonedDirs), "disk")+" cordoned")
+		}
 		rows = append(rows,
 			[]string{fmt.Sprint(b.ID), fmt.Sprintf("%s:%d", b.Host, b.Port), rack, fmt.Sprint(b.Leads), fmt.Sprint(b.Replicas), size, strings.Join(role, ", ")})
 	}

@@ -3,6 +3,7 @@ package survey
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,15 +14,25 @@ import (
 
 // LogDirs describes the log directories of a broker.
 type LogDirs struct {
-	Usable   []string         // those that take replicas
-	Cordoned bool             // all of them are cordoned
-	Failed   bool             // one of them has failed, so its replicas are not listed
-	Room     int64            // bytes that the usable ones can take; -1 if unknown
-	Rooms    map[string]int64 // the same for each directory that tells its size
-	Full     map[string]bool  // the directories in which the broker refuses producers
-	Damaged  map[client.PartitionName]bool
-	Replicas map[client.PartitionName]ReplicaCopy
-	Futures  map[client.PartitionName]ReplicaCopy // copies on their way to another directory
+	All []LogDir // sorted by path
+	// HasCordons reports that the broker has the version of the API that shows cordons.
+	HasCordons bool
+	Usable     []string         // those that take replicas
+	Cordoned   bool             // all of them are cordoned
+	Failed     bool             // one of them has failed, so its replicas are not listed
+	Room       int64            // bytes that the usable ones can take; -1 if unknown
+	Rooms      map[string]int64 // the same for each directory that tells its size
+	Full       map[string]bool  // the directories in which the broker refuses producers
+	Damaged    map[client.PartitionName]bool
+	Replicas   map[client.PartitionName]ReplicaCopy
+	Futures    map[client.PartitionName]ReplicaCopy // copies on their way to another directory
+}
+
+// LogDir is one log directory.
+type LogDir struct {
+	Path             string
+	Cordoned, Failed bool
+	Total, Free      int64 // bytes of its volume; -1 if unknown
 }
 
 // ReplicaCopy is the directory of a replica, and its size in bytes.
@@ -74,7 +85,9 @@ func DescribeDirs(ctx context.Context, cl *client.Cluster, id int32, only []clie
 	}
 	dirs := LogDirs{Replicas: map[client.PartitionName]ReplicaCopy{}, Futures: map[client.PartitionName]ReplicaCopy{},
 		Rooms: map[string]int64{}, Full: map[string]bool{}, Damaged: map[client.PartitionName]bool{}}
+	dirs.HasCordons = response.Version >= 5
 	for _, d := range response.Dirs {
+		dirs.All = append(dirs.All, LogDir{d.Dir, d.IsCordoned, d.ErrorCode != 0, d.TotalBytes, d.UsableBytes})
 		for _, t := range d.Topics {
 			for _, p := range t.Partitions {
 				name, list := client.PartitionName{Topic: t.Topic, Partition: p.Partition}, dirs.Replicas
@@ -100,6 +113,7 @@ func DescribeDirs(ctx context.Context, cl *client.Cluster, id int32, only []clie
 		}
 	}
 	slices.Sort(dirs.Usable)
+	slices.SortFunc(dirs.All, func(a, b LogDir) int { return strings.Compare(a.Path, b.Path) })
 	dirs.Cordoned = dirs.Cordoned && len(dirs.Usable) == 0
 	return dirs, nil
 }

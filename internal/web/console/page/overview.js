@@ -87,6 +87,7 @@ function brokerCard(b, o, controls) {
   return html`<div class=${`card broker ${b.state}`} data-card=${name} key=${b.id}>
     <div class="title"><h3>Broker ${b.id}</h3>
       ${b.controller && badge("", "controller")}${b.state === "down" && badge("bad", "down")}${b.state === "silent" && badge("warn", "does not respond")}
+      ${b.cordons?.all && badge("warn", "cordoned")}
       ${controls && html`<span class="buttons">
         ${running && demoButton(controls, "Pause", name, { action: "pause", broker: b.id })}
         ${demoButton(controls, running ? "Kill" : "Start", name, { action: running ? "kill" : "start", broker: b.id })}</span>`}
@@ -94,7 +95,8 @@ function brokerCard(b, o, controls) {
     <p class="facts"><span>${visible(b.address)}</span>
       ${b.rate && html`<span>${byteRate(b.rate.bytes_in)} in</span><span>${byteRate(b.rate.bytes_out)} out</span>`}
       ${b.produce_p99_ns > 0 && html`<span>p99 ${duration(b.produce_p99_ns)}</span>`}
-      ${Number(b.disk_size) > 0 && html`<span>${bytes(b.disk_free)} free</span>`}</p>
+      ${Number(b.disk_size) > 0 && html`<span>${bytes(b.disk_free)} free</span>`}
+      ${b.cordons && !b.cordons.all && b.cordons.dirs.map((dir) => html`<span>${visible(dir)} cordoned</span>`)}</p>
     ${o.topics.map((t) => {
       const roles = t.roles[b.id];
       return roles && html`<div class=${`holding ${hueOf(o, t.name)}`}>${topicLink(t.name)}<span class="chips">

@@ -17,6 +17,7 @@ interface Roles { leaders: number; followers: number; behind: number }
 interface BrokerCard {
   id: number; address: string; state: "up" | "silent" | "down"; controller: boolean; rate: Rate | null;
   produce_p99_ns: number; disk_free: Int; disk_size: Int; others: Roles;
+  cordons: { dirs: string[]; all: boolean } | null;
 }
 interface TopicCard { name: string; partitions: Partition[] | null; roles: Record<number, Roles | undefined> }
 interface ClientCard { id: string; host: string; bytes: number; topics: string[]; brokers: number[] }

@@ -1,4 +1,5 @@
-package clustercmd
+// Package diskmove begins, awaits and cancels moves of replicas between the log directories of a broker.
+package diskmove
 
 import (
 	"context"
@@ -17,8 +18,18 @@ import (
 	"github.com/millrace/millrace/internal/client"
 )
 
-func byBroker(moves []diskMove) map[int32][]diskMove {
-	brokers := map[int32][]diskMove{}
+// Move is a replica with its planned log directory.
+type Move struct {
+	client.PartitionName
+	Broker int32  `json:"broker"`
+	From   string `json:"from"` // empty for a replica that comes from another node
+	To     string `json:"to"`
+	Size   int64  `json:"size_bytes"`
+}
+
+// ByBroker returns the moves of each broker.
+func ByBroker(moves []Move) map[int32][]Move {
+	brokers := map[int32][]Move{}
 	for _, m := range moves {
 		brokers[m.Broker] = append(brokers[m.Broker], m)
 	}
@@ -26,7 +37,7 @@ func byBroker(moves []diskMove) map[int32][]diskMove {
 }
 
 // dirsOf returns the log directories of a broker with the replicas of some of its moves.
-func dirsOf(ctx context.Context, cl *client.Cluster, id int32, moves []diskMove) (survey.LogDirs, error) {
+func dirsOf(ctx context.Context, cl *client.Cluster, id int32, moves []Move) (survey.LogDirs, error) {
 	var names []client.PartitionName
 	for _, m := range moves {
 		names = append(names, m.PartitionName)
@@ -34,9 +45,9 @@ func dirsOf(ctx context.Context, cl *client.Cluster, id int32, moves []diskMove)
 	return survey.DescribeDirs(ctx, cl, id, names)
 }
 
-// alterDirs asks a broker to move replicas to the directories To. For a replica that it does not have
+// Request asks a broker to move replicas to the directories To. For a replica that it does not have
 // yet, the broker remembers the directory.
-func alterDirs(ctx context.Context, cl *client.Cluster, id int32, moves []diskMove) error {
+func Request(ctx context.Context, cl *client.Cluster, id int32, moves []Move) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	targets := map[string][]client.PartitionName{}
@@ -58,20 +69,26 @@ func alterDirs(ctx context.Context, cl *client.Cluster, id int32, moves []diskMo
 	for _, t := range response.Topics {
 		for _, p := range t.Partitions {
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil && !errors.Is(err, kerr.ReplicaNotAvailable) && !errors.Is(err, kerr.UnknownTopicOrPartition) {
-				f := cli.Explain(err)
-				return cli.NewFailure(f.Exit, f.Code,
-					fmt.Sprintf("node %d cannot move %s to another disk: %s", id, client.PartitionName{Topic: t.Topic, Partition: p.Partition}, f.Message),
-					"the log of that node has the reason, such as a full disk")
+				return refusal(id, client.PartitionName{Topic: t.Topic, Partition: p.Partition}, err)
 			}
 		}
 	}
 	return nil
 }
 
-// cancelDiskMoves cancels the moves that are still in progress, by naming the present directory.
-func cancelDiskMoves(ctx context.Context, cl *client.Cluster, id int32, moves []diskMove) error {
+func refusal(id int32, name client.PartitionName, err error) error {
+	f := cli.Explain(err)
+	reason, hint := f.Message, "the log of that node has the reason, such as a full disk"
+	if errors.Is(err, kerr.InvalidReplicaAssignment) {
+		reason, hint = "that log directory is cordoned", "millrace cluster disk list shows the cordons"
+	}
+	return cli.NewFailure(f.Exit, f.Code, fmt.Sprintf("node %d cannot move %s to another disk: %s", id, name, reason), hint)
+}
+
+// Cancel cancels the moves that are still in progress, by naming the present directory.
+func Cancel(ctx context.Context, cl *client.Cluster, id int32, moves []Move) error {
 	dirs, err := dirsOf(ctx, cl, id, moves)
-	var back []diskMove
+	var back []Move
 	for _, m := range moves {
 		if _, moving := dirs.Futures[m.PartitionName]; moving {
 			m.To = dirs.Replicas[m.PartitionName].Dir
@@ -81,42 +98,38 @@ func cancelDiskMoves(ctx context.Context, cl *client.Cluster, id int32, moves []
 	if len(back) == 0 {
 		return err
 	}
-	return alterDirs(ctx, cl, id, back)
+	return Request(ctx, cl, id, back)
 }
 
-// moveBetweenDisks brings replicas into their planned directories, and waits for that.
-func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error {
-	if err := e.limit(ctx, nil, wave); err != nil {
-		return err
-	}
+// Carry brings replicas into their planned directories, and waits for that. With an error it returns
+// the moves that may be in progress.
+func Carry(ctx context.Context, cl *client.Cluster, pending []Move, watch *copywatch.Watch, progress *copywatch.Progress) ([]Move, error) {
 	// A broker may give a move up, and a listing may miss the moment at which a move ends.
 	const mostRequests = 3
-	requests := map[diskMove]int{}
-	e.pendingDisks = wave
-	watch := e.newWatch()
+	requests := map[Move]int{}
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
-		var rest []diskMove
+		var rest []Move
 		var transfers []copywatch.Transfer
-		for id, moves := range byBroker(e.pendingDisks) {
-			dirs, err := retry.Get(ctx, e.cl, func(ctx context.Context) (survey.LogDirs, error) { return dirsOf(ctx, e.cl, id, moves) })
+		for id, moves := range ByBroker(pending) {
+			dirs, err := retry.Get(ctx, cl, func(ctx context.Context) (survey.LogDirs, error) { return dirsOf(ctx, cl, id, moves) })
 			if err != nil {
-				return fmt.Errorf("node %d: %w", id, err)
+				return pending, fmt.Errorf("node %d: %w", id, err)
 			}
-			var due []diskMove
+			var due []Move
 			for _, m := range moves {
 				replica, exists := dirs.Replicas[m.PartitionName]
 				future, moving := dirs.Futures[m.PartitionName]
 				switch {
 				case !moving && (!exists || replica.Dir == m.To):
 					if m.From != "" && exists {
-						e.progress.Complete(1, m.Size)
+						progress.Complete(1, m.Size)
 					} else if m.From != "" {
-						e.progress.Drop(1, m.Size)
+						progress.Drop(1, m.Size)
 					}
 					continue
 				case future.Dir == m.To:
 				case requests[m] == mostRequests:
-					return cli.NewFailure(cli.ExitFailed, "disk_move", fmt.Sprintf("node %d gives up the move of %s to %s", id, m.PartitionName, m.To),
+					return pending, cli.NewFailure(cli.ExitFailed, "disk_move", fmt.Sprintf("node %d gives up the move of %s to %s", id, m.PartitionName, m.To),
 						"the log of that node has the reason")
 				default:
 					requests[m]++
@@ -126,21 +139,21 @@ func (e *executor) moveBetweenDisks(ctx context.Context, wave []diskMove) error 
 				rest, transfers = append(rest, m), append(transfers, copywatch.Transfer{ReplicaName: name, Dir: m.To, Size: m.Size})
 			}
 			if len(due) > 0 {
-				if err := retry.Do(ctx, e.cl, func(ctx context.Context) error { return alterDirs(ctx, e.cl, id, due) }); err != nil {
-					return err
+				if err := retry.Do(ctx, cl, func(ctx context.Context) error { return Request(ctx, cl, id, due) }); err != nil {
+					return pending, err
 				}
 			}
 		}
-		if e.pendingDisks = rest; len(rest) == 0 {
-			return nil
+		if pending = rest; len(rest) == 0 {
+			return nil, nil
 		}
 		partial, err := watch.Check(ctx, transfers, false)
 		if err != nil {
-			return err
+			return pending, err
 		}
-		e.progress.Show(partial)
+		progress.Show(partial)
 		if err := clock.Sleep(ctx, pause); err != nil {
-			return err
+			return pending, err
 		}
 	}
 }
