@@ -122,6 +122,10 @@ var free = map[int16]string{
 	72:                      "PushTelemetry: Kafka checks no ACL",
 	17:                      "SaslHandshake: the client has no identity yet",
 	36:                      "SaslAuthenticate: the client has no identity yet",
+	38:                      "CreateDelegationToken needs a login; TestDelegationTokensInACluster has it",
+	39:                      "RenewDelegationToken needs a login; TestDelegationTokensInACluster has it",
+	40:                      "ExpireDelegationToken needs a login; TestDelegationTokensInACluster has it",
+	41:                      "DescribeDelegationToken needs a login; TestDelegationTokensInACluster has it",
 }
 
 // guardedRequests has at least one row for each API that is not free.

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/node/throttle"
 	"github.com/millrace/millrace/internal/node/tier"
 	"github.com/millrace/millrace/internal/recorder"
+	"github.com/millrace/millrace/internal/security/delegation"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/wire"
@@ -43,6 +44,7 @@ type common struct {
 	fetchTimers   *work.Timers // deadlines of parked fetches and of throttled connections
 	produceTimers *work.Timers // deadlines of produce requests that wait for acknowledgements
 	permissions   permissions
+	tokens        *delegation.Tokens
 	quotas        *throttle.Limiter
 	metrics       *metrics
 	recorder      *recorder.Recorder
@@ -78,6 +80,7 @@ func newCommon(o Options) (n *common, err error) {
 	n.metrics.telemetry = n.newTelemetry()
 	n.openLogs.Most = mostOpenLogs()
 	n.permissions.configure(o.Config)
+	n.tokens = newTokens(o.Config)
 	n.quotas = throttle.New(o.Config, n.fetchTimers)
 	n.listeners, err = login.Open(n.loginOptions())
 	return n, err
@@ -90,6 +93,7 @@ func (n *common) loginOptions() login.Options {
 		Log:             n.log,
 		Image:           n.image,
 		Workers:         n.workers,
+		Delegation:      n.tokens,
 		Now:             n.now,
 		NowOn:           n.nowOn,
 		Wall:            n.wall,

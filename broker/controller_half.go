@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/node/login"
+	"github.com/millrace/millrace/internal/security/delegation"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -15,6 +16,8 @@ type controllerHalf struct {
 	*common
 	member *member.Member
 	broker brokerHooks // may be replaced before open
+
+	tokenSweeper *delegation.Sweeper // nil without delegation tokens
 }
 
 // brokerHooks has the calls of the controller half to the broker half.
@@ -71,6 +74,7 @@ func (h *controllerHalf) open() (err error) {
 		return err
 	}
 	if err = h.member.Join(); err == nil {
+		h.startTokenSweeps()
 		err = login.CreateFirstUsers(h.config, h.image(), h.log, h.member.Client.CreateFirstUsers)
 	}
 	if err != nil {
@@ -79,7 +83,10 @@ func (h *controllerHalf) open() (err error) {
 	return err
 }
 
-func (h *controllerHalf) close() error { return h.member.Close() }
+func (h *controllerHalf) close() error {
+	h.tokenSweeper.Stop()
+	return h.member.Close()
+}
 
 // Opened is called by netio for a new connection at the controller listener.
 func (h *controllerHalf) Opened(conn *netio.Conn) {

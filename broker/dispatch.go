@@ -47,6 +47,8 @@ type call struct {
 	// followUp runs between the controller's decision on changed settings and the response, never on
 	// an event loop. nil: the response is sent at once.
 	followUp func(respond func())
+	// tokenRefusal is the result of refuseTokenRequest.
+	tokenRefusal error
 }
 
 var calls = sync.Pool{New: func() any { return new(call) }}

@@ -113,6 +113,10 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 		return e.removeScram(r)
 	case ScramSecretRecord:
 		e.scramSecret = r.Secret
+	case TokenRecord:
+		return e.tokens.put(r.Token)
+	case RemoveTokenRecord:
+		return e.tokens.remove(r.ID)
 	case ACLRecord:
 		return e.changeACL(r, offset)
 	case QuotaRecord:

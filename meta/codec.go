@@ -42,6 +42,8 @@ const (
 	kindRemoteTime         kind = 25
 	kindRemoteForget       kind = 26
 	kindBucketMark         kind = 27
+	kindToken              kind = 30
+	kindRemoveToken        kind = 31
 
 	kindControllerRegistration kind = 28
 	kindUnregisterController   kind = 29
@@ -228,6 +230,10 @@ func AppendRecord(dst []byte, r Record) []byte {
 		dst = append(dst, byte(r.Mechanism))
 	case ScramSecretRecord:
 		dst = appendBytes(dst, r.Secret)
+	case TokenRecord:
+		dst = r.Token.append(dst)
+	case RemoveTokenRecord:
+		dst = appendString(dst, r.ID)
 	case ACLRecord:
 		a := &r.ACL
 		dst = append(dst, byte(a.Resource), byte(a.Pattern))

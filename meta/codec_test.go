@@ -64,6 +64,8 @@ var goldenRecords = []struct {
 		"1100 02616c 02 8040 020102 0103 020405"},
 	{RemoveScramCredentialRecord{"al", 1}, "1200 02616c 01"},
 	{ScramSecretRecord{[]byte{7, 8}}, "1300 020708"},
+	{TokenRecord{Token{"t", testID, "o", "r", []string{"a", "b"}, 1, 2, 3}}, "1e00 0174" + testIDHex + "016f 0172 02 0161 0162 02 04 06"},
+	{RemoveTokenRecord{"t"}, "1f00 0174"},
 	{ACLRecord{ACL{ACLTopic, PrefixedPattern, "t", "User:a", "*", OpRead, Allow}, false}, "1400 0204 0174 06557365723a61 012a 0303 00"},
 	{ACLRecord{ACL{ACLCluster, LiteralPattern, "kafka-cluster", "User:*", "10.0.0.0/8", OpTwoPhaseCommit, Deny}, true},
 		"1400 0403 0d6b61666b612d636c7573746572 06557365723a2a 0a31302e302e302e302f38 0f02 01"},

@@ -100,6 +100,10 @@ func (d *decoder) record(k kind, version byte) Record {
 		return RemoveScramCredentialRecord{User: d.string(), Mechanism: int8(d.byte())}
 	case kindScramSecret:
 		return ScramSecretRecord{d.bytes()}
+	case kindToken:
+		return TokenRecord{d.token()}
+	case kindRemoveToken:
+		return RemoveTokenRecord{d.string()}
 	case kindACL:
 		return ACLRecord{ACL{Resource: ACLResource(d.byte()), Pattern: ACLPattern(d.byte()), Name: d.string(), Principal: d.string(), Host: d.string(),
 			Operation: ACLOperation(d.byte()), Permission: ACLPermission(d.byte())}, d.flag()}

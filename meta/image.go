@@ -45,6 +45,7 @@ type Image struct {
 	partitions   int                               // number of partitions of all topics
 	scram        sorted[string, []ScramCredential] // by user
 	scramSecret  []byte
+	tokens       tokenState
 	configBytes  int
 	accessBytes  int // approximate size of the ACLs and quotas in memory
 	// Offsets of the last records that have changed the ACLs and the quotas.

@@ -82,6 +82,10 @@ func Describe(r Record) string {
 		return fmt.Sprintf("remove scram user=%q %s", r.User, sasl.Scram(r.Mechanism))
 	case ScramSecretRecord:
 		return r.String()
+	case TokenRecord:
+		return r.Token.String()
+	case RemoveTokenRecord:
+		return fmt.Sprintf("remove token %q", r.ID)
 	case ACLRecord:
 		if r.Remove {
 			return "remove acl " + r.ACL.String()
@@ -140,6 +144,10 @@ func (im *Image) String() string {
 	})
 	im.EachScramUser(func(user string, cs []ScramCredential) bool {
 		fmt.Fprintf(&b, "user %q %v\n", user, cs)
+		return true
+	})
+	im.EachToken(func(t *Token) bool {
+		fmt.Fprintln(&b, t)
 		return true
 	})
 	im.EachTopic(func(t *Topic) bool {

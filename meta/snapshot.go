@@ -86,6 +86,10 @@ func (im *Image) eachRecord(f func(Record)) {
 		}
 		return true
 	})
+	im.EachToken(func(t *Token) bool {
+		f(TokenRecord{*t})
+		return true
+	})
 	im.EachTopic(func(t *Topic) bool {
 		f(TopicRecord{t.Name, t.ID})
 		eachSetting(Resource{TopicResource, t.Name}, t.Config, f)

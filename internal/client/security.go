@@ -27,6 +27,8 @@ type Security struct {
 	Secret    sasl.Secret // password or token
 	// Kerberos has the tickets of GSSAPI, which all connections share. It is nil for other mechanisms.
 	Kerberos *kerberos.Initiator
+	// Delegated says that User and Secret are the id and the HMAC of a delegation token.
+	Delegated bool
 }
 
 // Options returns the options of a client for this mechanism.
@@ -76,14 +78,22 @@ func (s *Security) own(ctx context.Context, address string) sasl.Client {
 	case sasl.OAuthBearer:
 		return &sasl.OAuthClient{Token: s.Secret}
 	case sasl.ScramSHA256:
-		return &sasl.ScramClient{Scram: sasl.SHA256, User: s.User, Password: s.Secret}
+		return s.scram(sasl.SHA256)
 	}
-	return &sasl.ScramClient{Scram: sasl.SHA512, User: s.User, Password: s.Secret}
+	return s.scram(sasl.SHA512)
+}
+
+func (s *Security) scram(m sasl.Scram) sasl.Client {
+	c := &sasl.ScramClient{Scram: m, User: s.User, Password: s.Secret}
+	if s.Delegated {
+		c.Extension = sasl.TokenExtension
+	}
+	return c
 }
 
 // SASL returns the mechanism of the login for the client library.
 func (s *Security) SASL() franz.Mechanism {
-	auth := scram.Auth{User: s.User, Pass: string(s.Secret)}
+	auth := scram.Auth{User: s.User, Pass: string(s.Secret), IsToken: s.Delegated}
 	switch s.Mechanism {
 	case sasl.GSSAPI:
 		return gssapi{s.Kerberos}

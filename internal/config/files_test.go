@@ -35,7 +35,8 @@ func TestWhatAsksForProtectionIsRefusedOrNamed(t *testing.T) {
 		{"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT\nlistener.name.other.ssl.client.auth=required", "", "listener.name.other.ssl.client.auth (it protects nothing: no listener uses TLS with it)"},
 		{"listener.name.plaintext.ssl.client.auth=required", "", "listener.name.plaintext.ssl.client.auth (it protects nothing"},
 		{"sasl.enabled.mechanisms=SCRAM-SHA-512\nconnections.max.reauth.ms=1000", "", "connections.max.reauth.ms, sasl.enabled.mechanisms (it protects nothing: no listener authenticates"},
-		{"delegation.token.secret.key=secret", "", "delegation.token.secret.key (there are no delegation tokens)"},
+		{"delegation.token.secret.key=secret", "", "clients cannot log in with delegation tokens, because no listener has SCRAM"},
+		{"delegation.token.expiry.time.ms=5", "", "delegation.token.expiry.time.ms (there are no delegation tokens without delegation.token.secret.key)"},
 		{"quota.producer.default=1000", "", "quota.producer.default (Kafka ignores it"},
 	} {
 		c, err := load(t, kraft+test.lines)

@@ -19,7 +19,6 @@ var reasons = []struct{ title, names, why string }{
 	{"Streams groups", `^group\.streams\.`, "Streams groups have the one assignor `sticky`, and Java classes cannot be loaded."},
 	{"Tiered storage", `^(log\.)?(remote|local)\.|\.tiered\.`, "[Tiered storage](bucket.md) is built in. It loads no plug-ins, and has a fixed number of workers."},
 	{"Renewal of Kerberos tickets", `^sasl\.kerberos\.`, "A node asks for a [Kerberos](kerberos.md) ticket when it needs one, and never runs kinit."},
-	{"Delegation tokens", `^delegation\.token\.`, "Delegation tokens are not built."},
 	{"Two-phase commit", `^transaction\.two\.phase\.`, "Two-phase commit (KIP-939) is not built."},
 	{"Reporters", `^(kafka\.metrics|metrics?)\.`,
 		"Millrace serves its [metrics](metrics.md) over HTTP and loads no reporters. [Client telemetry](telemetry.md) needs none."},

@@ -13,6 +13,7 @@ import (
 func (l *loader) protection(st *state) {
 	l.betweenBrokers(st)
 	l.openToNodes(st)
+	l.warnOfTokens(st)
 	for _, name := range slices.Sorted(maps.Keys(l.set)) {
 		v := l.set[name]
 		l.checkPlugins(st, name, v.text)
@@ -78,8 +79,8 @@ func (st *state) unusedProtection(name, text string) string {
 		if strings.HasPrefix(s.Name, "sasl.kerberos.") && !st.uses(func(o Listener) bool { return concerned(o) && st.enablesKerberos(o) }) {
 			return "no listener has the mechanism GSSAPI"
 		}
-	case strings.HasPrefix(s.Name, "delegation.token."):
-		return "there are no delegation tokens"
+	case strings.HasPrefix(s.Name, "delegation.token.") && st.set[TokenKey].text == "":
+		return "there are no delegation tokens without " + TokenKey
 	}
 	return ""
 }

@@ -22,7 +22,7 @@ var ignoredNames = []struct {
 	{"commits are always acknowledged by every replica in sync", []string{"offsets.commit.required.acks"}},
 	{"Kafka ignores it since 3.0", []string{"quota.producer.default", "quota.consumer.default"}},
 	{"Millrace does not store passwords in dynamic settings", []string{"password.encoder."}},
-	{"there are no delegation tokens", []string{"delegation.token.master.key"}},
+	{"Kafka 4 reads only " + TokenKey, []string{"delegation.token.master.key"}},
 	{"leadership moves back at any imbalance, as in Kafka 4", []string{"leader.imbalance.per.broker.percentage"}},
 	{"it is internal to Kafka",
 		[]string{"auto.include.jmx.reporter", "controller.performance.", "eligible.leader.replicas.enable", "group.consumer.assignor.offload.enable",

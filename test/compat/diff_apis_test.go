@@ -12,6 +12,7 @@ var apiConversations = []talking{
 	{name: "handshake", alone: true, speak: handshake},
 	{name: "cluster", alone: true, speak: cluster},
 	{name: "frames", speak: frames},
+	{name: "tokens", speak: tokensInPlaintext},
 }
 
 func apiVersions(name, version string) *kmsg.ApiVersionsRequest {
@@ -20,9 +21,8 @@ func apiVersions(name, version string) *kmsg.ApiVersionsRequest {
 	return r
 }
 
-// later lists the APIs of Kafka's listener that are not compared: delegation tokens, changes of
-// voters, and the removal of a controller.
-var later = []int16{38, 39, 40, 41, 80, 81, 94}
+// later lists the APIs of Kafka's listener that are not compared: changes of voters.
+var later = []int16{80, 81}
 
 // handshake compares ApiVersions in all its versions and forms. The APIs in later are removed from
 // Kafka's list.

@@ -26,6 +26,7 @@ var secured = []string{
 	"super.users=User:main;User:ANONYMOUS",
 	"auto.create.topics.enable=true",
 	"offsets.topic.num.partitions=4",
+	"delegation.token.secret.key=secret",
 }
 
 // TestDifferentialPermissions sends each API as a user with too few rights, to Apache Kafka 4.4 and
@@ -50,14 +51,15 @@ func TestDifferentialPermissions(t *testing.T) {
 	other := newSide(t, "millrace", launchMillrace(t, "--config", config), "main", "poor")
 	other.listeners = listeners
 	for key := range other.versions {
-		if !slices.Contains(withoutIdentity, key) && !slices.Contains(streamsKeys, key) && !slices.Contains(shareKeys, key) && !slices.ContainsFunc(requestsOf("t", "g", new(writer)), func(r guardedRequest) bool { return r.req.Key() == key }) {
+		if !slices.Contains(withoutIdentity, key) && !slices.Contains(streamsKeys, key) && !slices.Contains(shareKeys, key) && !slices.Contains(tokenKeys, key) && !slices.ContainsFunc(requestsOf("t", "g", new(writer)), func(r guardedRequest) bool { return r.req.Key() == key }) {
 			t.Errorf("%s is not compared: requestsOf needs a request", kmsg.NameForKey(key))
 		}
 	}
 	other.versions = stored.versions(t, kafka)
 	only := regexp.MustCompile(*onlySpeak)
 	for _, said := range append(permissionConversations,
-		talking{name: "logins", speak: func(c *talk) { logins(c, s) }}, talking{name: "certificates", speak: func(c *talk) { clientCertificates(c, s) }}) {
+		talking{name: "logins", speak: func(c *talk) { logins(c, s) }}, talking{name: "certificates", speak: func(c *talk) { clientCertificates(c, s) }},
+		talking{name: "tokens", speak: func(c *talk) { delegationTokens(c, s) }}) {
 		if !only.MatchString(said.name) {
 			continue
 		}
@@ -86,6 +88,10 @@ func permissionExplanations() explanationTable {
 		{at: `.* UpdateFeatures v1, .*ErrorMessage`, kafka: `"NONE"`, other: "null", why: "A successful UpdateFeatures up to version 1 has no error message. Kafka writes NONE."},
 		{in: "logins", at: `SCRAM-SHA-\d+ of (an unknown user|a user without this mechanism|a PLAIN user): message [12]`,
 			why: "A SCRAM login of an unknown user fails at its end, as with a wrong password. In Kafka it fails at once, which tells who exists."},
+		{in: "tokens", at: `.*for a group: .*`,
+			why: "The owner of a delegation token must have the type `User`. Kafka takes any type, and the token then logs in as the user of that name."},
+		{in: "tokens", at: `SCRAM-SHA-512 with an expired token: .*`,
+			why: "An expired delegation token is refused at the login. Kafka accepts it until its next sweep, and then closes the connection."},
 		{in: "logins", at: `OAUTHBEARER of another scheme: message 1`, kafka: "the connection was closed", other: "58 .*",
 			why: "A token of another scheme gets a response. Kafka has an internal error."},
 	}

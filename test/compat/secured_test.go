@@ -234,3 +234,9 @@ func TestSecuredTools(t *testing.T) {
 	c := startSecured(t, 1, "connections.max.reauth.ms=3000")
 	javaSteps(t, "rights", c.addr, c.as("admin", "admin-secret", "PLAIN")...)
 }
+
+// TestSecuredTokens manages a delegation token with Kafka's tool, and logs in with Java clients.
+func TestSecuredTokens(t *testing.T) {
+	c := startSecured(t, 1, "delegation.token.secret.key=secret")
+	javaSteps(t, "tokens", c.addr, c.as("admin", "admin-secret", "PLAIN")...)
+}

@@ -40,6 +40,9 @@ func explainHandshake(ctx context.Context, s *client.Security, brokers []string,
 	case kafka == kerr.SaslAuthenticationFailed && s.Mechanism == sasl.OAuthBearer:
 		return cli.NewFailure(cli.ExitDenied, "login_refused", "the broker refused the token",
 			"check that it has not expired, and that its issuer and audience are those of sasl.oauthbearer.expected.*; the log of the broker has the reason")
+	case kafka == kerr.SaslAuthenticationFailed && s.Delegated:
+		return cli.NewFailure(cli.ExitDenied, "login_refused", "the broker refused the delegation token",
+			"check that it has not expired, that username is its id, and that password is its HMAC in base64; the log of the broker has the reason")
 	case kafka == kerr.SaslAuthenticationFailed:
 		return cli.NewFailure(cli.ExitDenied,
 			"login_refused", fmt.Sprintf("the broker refused the login of user %q: the user does not exist, or the password is wrong", s.User),

@@ -216,15 +216,21 @@ func fromProperties(to *client.Security, set map[string]string) error {
 		if err != nil {
 			return fmt.Errorf("sasl.jaas.config: %w", err)
 		}
-		to.User, to.Secret = string(login.Get("username")), login.Get("password")
+		takeLogin(to, login)
 	}
 	return nil
+}
+
+// takeLogin takes the user or the delegation token from the options of a login module.
+func takeLogin(to *client.Security, login *sasl.JAAS) {
+	to.User, to.Secret = string(login.Get("username")), login.Get("password")
+	to.Delegated = strings.EqualFold(string(login.Get(sasl.TokenExtension)), "true")
 }
 
 // readLogin takes user and password from the flags, the environment and the terminal.
 func (s *SecurityFlags) readLogin(to *client.Security, set map[string]string) error {
 	if s.user != "" && s.user != to.User {
-		to.User, to.Secret = s.user, ""
+		to.User, to.Secret, to.Delegated = s.user, "", to.Delegated && to.User == ""
 	}
 	if s.mechanism != "" {
 		to.Mechanism = strings.ToUpper(s.mechanism)
@@ -245,7 +251,7 @@ func (s *SecurityFlags) readLogin(to *client.Security, set map[string]string) er
 			return wrongSecurity("the JAAS file of KAFKA_OPTS: %v", err)
 		}
 		if login != nil {
-			to.User, to.Secret = string(login.Get("username")), login.Get("password")
+			takeLogin(to, login)
 		}
 	}
 	switch {
@@ -253,6 +259,8 @@ func (s *SecurityFlags) readLogin(to *client.Security, set map[string]string) er
 		return nil
 	case to.Mechanism != "" && !slices.Contains(sasl.Mechanisms, to.Mechanism):
 		return wrongSecurity("the mechanism %s is not supported (allowed %s)", to.Mechanism, strings.Join(sasl.Mechanisms, ", "))
+	case to.Delegated && to.Mechanism != sasl.ScramSHA256 && to.Mechanism != sasl.ScramSHA512:
+		return wrongSecurity("a delegation token (tokenauth=true) needs SCRAM-SHA-256 or SCRAM-SHA-512, not %s", to.Mechanism)
 	case to.User == "" && to.Mechanism != sasl.OAuthBearer:
 		return wrongSecurity("the login with %s needs a user: --sasl-user", to.Mechanism)
 	case s.passwordFile != "":

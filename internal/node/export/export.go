@@ -102,6 +102,8 @@ func isSecret(r meta.Record) bool {
 	switch r := r.(type) {
 	case meta.ScramCredentialRecord, meta.ScramSecretRecord:
 		return true
+	case meta.TokenRecord: // with its digest a client could try keys
+		return true
 	case meta.ConfigRecord:
 		if r.Resource.Type != meta.BrokerResource {
 			return false

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/security/kerberos"
 	"github.com/millrace/millrace/internal/security/sasl"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )
@@ -48,6 +49,7 @@ type saslConn struct {
 	began            int64 // start of the last repeated authentication, on the same clock
 	// checked is the index of the image in which the credential was last seen.
 	checked int64
+	token   *meta.Token // of the session, in that image; nil if it has none
 
 	// timer closes the connection if the client does not authenticate, and later delays the
 	// response to a failed authentication.
@@ -109,6 +111,9 @@ func (ls *Listeners) admit(conn *netio.Conn, st *State, reply *netio.Reply) bool
 		case l.expires != 0 && now >= l.expires:
 			reply.Abort(errSessionExpired)
 			return false
+		case l.session.TokenID != "" && !ls.tokenIsValid(l, conn.Now()):
+			reply.Abort(errTokenEnded)
+			return false
 		case !ls.stillExists(l):
 			reply.Abort(errUserRemoved)
 			return false
@@ -157,7 +162,7 @@ func keyOf(frame []byte) int16 {
 // until they disconnect.
 func (ls *Listeners) stillExists(l *saslConn) bool {
 	m, scram := sasl.ScramOf(l.sessionMechanism)
-	if !scram {
+	if !scram || l.session.TokenID != "" {
 		return true // a node authenticates at the controller listener before there is an image
 	}
 	im := ls.o.Image()
@@ -255,7 +260,7 @@ func (ls *Listeners) step(conn *netio.Conn, st *State, q *saslRequest, message [
 			fmt.Errorf("login failed: the client logged in with %s before and cannot change to %s", l.sessionMechanism, l.mechanism))
 		return
 	}
-	if l.mechanism != sasl.OAuthBearer && l.mechanism != sasl.GSSAPI {
+	if l.mechanism != sasl.OAuthBearer && l.mechanism != sasl.GSSAPI && !namesToken(message) {
 		response, done, err := l.server.Step(message)
 		ls.stepped(conn, st, q, response, done, err)
 		return

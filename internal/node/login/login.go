@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/security/delegation"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -29,6 +30,8 @@ type Options struct {
 	// it.
 	Image   func() *meta.Image
 	Workers *work.Pools // verify tokens and read files
+	// Delegation has the key for logins with delegation tokens.
+	Delegation *delegation.Tokens
 
 	Now   func() int64            // monotonic time in ms
 	NowOn func(*netio.Conn) int64 // the same, when the event loop of the connection woke up

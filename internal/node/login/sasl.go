@@ -103,7 +103,8 @@ func (s *saslListener) lifetime(mechanism string, session sasl.Session, now int6
 // newSASLServer returns the broker's side of a mechanism, for one authentication.
 func (ls *Listeners) newSASLServer(s *saslListener, mechanism string) sasl.Server {
 	if m, ok := sasl.ScramOf(mechanism); ok {
-		return &sasl.ScramServer{Mechanism: m, Lookup: func(user string) (sasl.Credential, bool) { return ls.scramCredential(m, user) }}
+		return &sasl.ScramServer{Mechanism: m, LookupToken: ls.tokenLookup(m),
+			Lookup: func(user string) (sasl.Credential, bool) { return ls.scramCredential(m, user) }}
 	}
 	if mechanism == sasl.Plain {
 		return &sasl.PlainServer{Passwords: s.passwords}

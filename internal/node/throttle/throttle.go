@@ -190,6 +190,8 @@ var throttleFirst = map[int16]int16{
 	wire.KeyWriteTxnMarkers: never, wire.KeySaslHandshake: never, wire.KeySaslAuthenticate: never,
 	wire.KeyInitializeShareGroupState: never, wire.KeyReadShareGroupState: never, wire.KeyWriteShareGroupState: never,
 	wire.KeyDeleteShareGroupState: never, wire.KeyReadShareGroupStateSummary: never,
+	wire.KeyCreateDelegationToken: never, wire.KeyRenewDelegationToken: never, // see endsWithThrottle
+	wire.KeyExpireDelegationToken: never, wire.KeyDescribeDelegationToken: never,
 	wire.KeyListOffsets: 2, wire.KeyMetadata: 3, wire.KeyOffsetCommit: 3, wire.KeyOffsetFetch: 3, wire.KeyFindCoordinator: 1, wire.KeyJoinGroup: 2,
 	wire.KeyHeartbeat: 1, wire.KeyLeaveGroup: 1, wire.KeySyncGroup: 1, wire.KeyDescribeGroups: 1, wire.KeyListGroups: 1,
 }
@@ -197,11 +199,25 @@ var throttleFirst = map[int16]int16{
 const never = 1<<15 - 1
 
 // Write puts a throttle time in ms into the encoded body of the response to a request, if the body
-// begins with that field.
+// begins or ends with that field.
 func Write(request *wire.Header, body []byte, ms int32) {
 	if request.Version >= throttleFirst[request.Key] && len(body) >= 4 {
 		binary.BigEndian.PutUint32(body, uint32(ms))
+	} else if tail := endsWithThrottle(request); tail > 0 && len(body) >= tail {
+		binary.BigEndian.PutUint32(body[len(body)-tail:], uint32(ms))
 	}
+}
+
+// endsWithThrottle returns the distance of the throttle time from the end of the response, or 0. The
+// responses about delegation tokens have it as their last field.
+func endsWithThrottle(request *wire.Header) int {
+	switch {
+	case request.Key < wire.KeyCreateDelegationToken || request.Key > wire.KeyDescribeDelegationToken:
+		return 0
+	case request.Version >= 2:
+		return 4 + 1 // an empty list of tagged fields follows
+	}
+	return 4
 }
 
 // Read returns the throttle time in ms of an encoded response with its header, or 0.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/wiretest"
 )
 
@@ -32,6 +33,23 @@ func TestThrottleTimeHasItsPlaceInEachResponse(t *testing.T) {
 			}
 			if ms, _ := x.Throttle(); ms != 258 {
 				t.Errorf("%s v%d: the throttle time is %d", m.Name, version, ms)
+			}
+		}
+	}
+}
+
+func TestThrottleTimeEndsTheResponsesAboutTokens(t *testing.T) {
+	t.Parallel()
+	for key := int16(wire.KeyCreateDelegationToken); key <= wire.KeyDescribeDelegationToken; key++ {
+		resp := kmsg.ResponseForKey(key)
+		for version := int16(1); version <= resp.MaxVersion(); version++ {
+			resp.SetVersion(version)
+			resp.(kmsg.SetThrottleResponse).SetThrottle(0)
+			body := resp.AppendTo(nil)
+			Write(&wire.Header{Key: key, Version: version}, body, 258)
+			err := resp.ReadFrom(body)
+			if ms, _ := resp.(kmsg.ThrottleResponse).Throttle(); err != nil || ms != 258 {
+				t.Errorf("key %d v%d: the throttle time is %d, %v", key, version, ms, err)
 			}
 		}
 	}

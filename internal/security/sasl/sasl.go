@@ -40,6 +40,10 @@ type Session struct {
 	User string
 	// Expires is the time in ms since 1970 at which the credential ends; 0: never.
 	Expires int64
+	// TokenID is the id of the delegation token with which the client has logged in, or "".
+	TokenID string
+	// OfNode reports that ScramServer.LookupNode has provided the credential.
+	OfNode bool
 }
 
 // Client is the side of the client in one login.

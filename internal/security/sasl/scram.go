@@ -143,6 +143,14 @@ func saltText(random []byte) []byte {
 // maxScram is the largest message in bytes.
 const maxScram = 16 << 10
 
+// Extensions of the first SCRAM message, which count with the value true.
+const (
+	// TokenExtension says that the user is the id of a delegation token (KIP-48).
+	TokenExtension = "tokenauth"
+	// NodeExtension says that the client is a node, whose user is in the settings of the server.
+	NodeExtension = "millracenode"
+)
+
 // ScramServer is a login with SCRAM (RFC 5802), without channel binding:
 //
 //	C: n,,n=user,r=nonce
@@ -154,8 +162,13 @@ type ScramServer struct {
 	// Lookup returns the credential of a user. For an unknown user it returns that of Scram.Unknown
 	// and false.
 	Lookup func(user string) (c Credential, known bool)
+	// LookupToken returns the credential and the session of a delegation token, for a client with
+	// TokenExtension. nil: such clients are refused.
+	LookupToken func(id string) (Credential, Session, error)
+	// LookupNode precedes Lookup for a client with NodeExtension. It may be nil.
+	LookupNode func(user string) (c Credential, known bool)
 
-	user       string
+	session    Session
 	known      bool
 	credential Credential
 	header     string // GS2 header of the first message
@@ -168,7 +181,7 @@ type ScramServer struct {
 }
 
 // Session returns the user.
-func (s *ScramServer) Session() Session { return Session{User: s.user} }
+func (s *ScramServer) Session() Session { return s.session }
 
 // Step handles the first and then the final message of the client.
 func (s *ScramServer) Step(message []byte) ([]byte, bool, error) {
@@ -192,22 +205,40 @@ func (s *ScramServer) begin(message string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.lookUp(&first); err != nil {
+		return nil, err
+	}
 	if first.authorize != "" && first.authorize != first.user {
 		return nil, &Refusal{
-			Reason: "user " + quoted(first.user) + " asks to act as " + quoted(first.authorize),
+			Reason: "user " + quoted(s.session.User) + " asks to act as " + quoted(first.authorize),
 			Client: "Authentication failed: Client requested an authorization id that is different from username"}
 	}
-	if strings.EqualFold(first.extensions["tokenauth"], "true") {
-		return nil, refuse("the client logs in with a delegation token, which this broker does not support")
-	}
-	s.user, s.header, s.bare = first.user, first.header, first.bare
-	s.credential, s.known = s.Lookup(s.user)
+	s.header, s.bare = first.header, first.bare
 	if s.more == "" {
 		s.more = rand.Text()
 	}
 	s.own, s.nonce = first.nonce, first.nonce+s.more
 	s.first = fmt.Sprintf("r=%s,s=%s,i=%d", s.nonce, base64.StdEncoding.EncodeToString(s.credential.Salt), s.credential.Iterations)
 	return []byte(s.first), nil
+}
+
+// lookUp finds the credential and the session for the first message.
+func (s *ScramServer) lookUp(first *clientFirst) (err error) {
+	if first.has(TokenExtension) {
+		if s.LookupToken == nil {
+			return refuse("the client logs in with a delegation token, which this listener does not take")
+		}
+		s.credential, s.session, err = s.LookupToken(first.user)
+		s.known = err == nil
+		return err
+	}
+	if s.LookupNode != nil && first.has(NodeExtension) {
+		s.credential, s.known = s.LookupNode(first.user)
+	}
+	if s.session = (Session{User: first.user, OfNode: s.known}); !s.known {
+		s.credential, s.known = s.Lookup(first.user)
+	}
+	return nil
 }
 
 func (s *ScramServer) finish(message string) ([]byte, error) {
@@ -238,7 +269,10 @@ func (s *ScramServer) finish(message string) ([]byte, error) {
 	key := s.Mechanism.mac(s.credential.StoredKey, signed)
 	subtle.XORBytes(key, key, proof)
 	if subtle.ConstantTimeCompare(s.Mechanism.hash(key), s.credential.StoredKey) != 1 || !s.known {
-		return nil, refuse("unknown user or wrong password: %s", quoted(s.user))
+		if s.session.TokenID != "" {
+			return nil, refuse("wrong secret for a delegation token of %s; the password is the HMAC in base64", quoted(s.session.User))
+		}
+		return nil, refuse("unknown user or wrong password: %s", quoted(s.session.User))
 	}
 	signature := s.Mechanism.mac(s.credential.ServerKey, signed)
 	return []byte("v=" + base64.StdEncoding.EncodeToString(signature)), nil
@@ -252,6 +286,11 @@ type clientFirst struct {
 	user       string
 	nonce      string
 	extensions map[string]string
+}
+
+// has reports whether an extension has the value true.
+func (f *clientFirst) has(extension string) bool {
+	return strings.EqualFold(f.extensions[extension], "true")
 }
 
 func parseClientFirst(message string) (f clientFirst, err error) {
@@ -321,6 +360,8 @@ type ScramClient struct {
 	Scram    Scram
 	User     string
 	Password Secret
+	// Extension is TokenExtension, NodeExtension or "".
+	Extension string
 
 	nonce  string
 	bare   string
@@ -350,6 +391,9 @@ func (c *ScramClient) Step(message []byte) ([]byte, error) {
 			c.nonce = rand.Text()
 		}
 		c.bare = "n=" + escapeName(c.User) + ",r=" + c.nonce
+		if c.Extension != "" {
+			c.bare += "," + c.Extension + "=true"
+		}
 		return []byte("n,," + c.bare), nil
 	case 2:
 		return c.prove(string(message))

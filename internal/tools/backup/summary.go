@@ -84,7 +84,8 @@ func (f *folder) summarize(m *manifest, schema string) *Summary {
 		s.Lacks = append(s.Lacks, lacksAuthority)
 	}
 	if m.Redacted {
-		s.Lacks = append(s.Lacks, "the SCRAM users and the passwords in broker settings: only super users get them, and the cluster has no authorizer")
+		s.Lacks = append(s.Lacks,
+			"the SCRAM users, the delegation tokens and the passwords in broker settings: only super users get them, and the cluster has no authorizer")
 	}
 	if len(m.Undecided) > 0 {
 		s.Lacks = append(s.Lacks,

@@ -36,6 +36,7 @@ final class Steps {
         Map.entry("tools", Tools::run),
         Map.entry("disks", Disks::run),
         Map.entry("rights", Rights::run),
+        Map.entry("tokens", Tokens::run),
         Map.entry("words", Words::run),
         Map.entry("threads", Threads::run),
         Map.entry("shares", Shares::run),

@@ -1,0 +1,79 @@
+package broker
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/login"
+	"github.com/millrace/millrace/internal/security/delegation"
+	"github.com/millrace/millrace/internal/security/sasl"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// The requests for delegation tokens need a connection with a login or a certificate, and not one
+// with a token. Only the client's broker knows that, so it forwards no other request. They are
+// advertised from meta.GroupLevel on, because a single node rises further only for its first token.
+
+func newTokens(c *config.Config) *delegation.Tokens {
+	return delegation.New(sasl.Secret(c.String(config.TokenKey)), c.Int64("delegation.token.expiry.time.ms"), c.Int64("delegation.token.max.lifetime.ms"))
+}
+
+// errTokenLevel is the refusal in a cluster whose controller may not know these requests.
+var errTokenLevel = &meta.Refusal{Code: wire.UnsupportedVersion, Message: "Delegation tokens need this release on every node of the cluster"}
+
+// refuseTokenRequest is api.before for the requests that change tokens. A request that must not be
+// forwarded gets its refusal from the handler of this node.
+func (n *Node) refuseTokenRequest(c *call, a *api) bool {
+	if !c.client.auth.MayManageTokens() {
+		c.tokenRefusal = wire.DelegationTokenRequestNotAllowed
+	} else if _, ok := meta.NeedLevel(n.image(), meta.TokenLevel); !ok {
+		c.tokenRefusal = errTokenLevel
+	} else {
+		return false
+	}
+	a.handle(n, c)
+	return true
+}
+
+// proposeForToken lets the quorum decide a request that changes a token, and calls done with the
+// result. It logs the message of a refusal, because the responses have only a code.
+func (h *controllerHalf) proposeForToken(c *call, decide func(*meta.Image) ([]meta.Record, error), done func(wire.Code)) {
+	decided := func(_ *meta.Image, err error) {
+		if err == nil {
+			done(wire.None)
+			return
+		}
+		var refusal *meta.Refusal
+		if errors.As(err, &refusal) && h.permissions.denials.first(h.now(), denial{principal: c.caller.Principal, name: refusal.Code.String()}) {
+			h.log.Warn("a request for a delegation token was refused", "principal", c.caller.Principal, "err", refusal)
+		}
+		done(member.Code(err))
+	}
+	switch {
+	case c.tokenRefusal != nil:
+		decided(nil, c.tokenRefusal)
+	case c.trusted: // the request has come to the controller listener without a client's identity
+		decided(nil, wire.DelegationTokenRequestNotAllowed)
+	default:
+		h.propose(c, func(im *meta.Image, _ int64) ([]meta.Record, error) { return decide(im) }, decided)
+	}
+}
+
+// userName returns the name of the client's principal, for a request that the controller decides.
+func (c *call) userName() string {
+	if _, name, ok := strings.Cut(c.caller.Principal, ":"); ok {
+		return name
+	}
+	return login.Anonymous.Name
+}
+
+// startTokenSweeps starts the removal of expired tokens, unless the node has nothing to do with
+// tokens.
+func (h *controllerHalf) startTokenSweeps() {
+	if h.tokens.Enabled() || h.image().TokenCount() > 0 {
+		h.tokenSweeper = delegation.StartSweeper(h.quorum, h.wall, h.config.Duration("delegation.token.expiry.check.interval.ms"))
+	}
+}
