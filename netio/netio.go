@@ -114,7 +114,10 @@ type Options struct {
 	// client does not read, it gets the oldest response at each sweep, with Trace.Unfinished. It
 	// runs on the event loop, and must not keep t.
 	Record func(c *Conn, t *recorder.Trace)
-	Log    *slog.Logger // default slog.Default
+	// Expected reports whether the error that has closed a connection needs no warning in the log. It
+	// runs on the event loop, and may be nil.
+	Expected func(client netip.AddrPort, err error) bool
+	Log      *slog.Logger // default slog.Default
 	// Fatal is called once, on its own goroutine, when the server has ended by itself. Default:
 	// panic.
 	Fatal func(error)
@@ -211,8 +214,11 @@ var (
 // FrameSizeError is a frame whose announced size is negative or above Options.MaxFrame.
 type FrameSizeError struct{ Size, Limit int }
 
+// IsTLS reports whether the client has begun a TLS handshake, whose first bytes are 22, 3 and 1.
+func (e *FrameSizeError) IsTLS() bool { return e.Size>>16 == recordTypeHandshake<<8|3 }
+
 func (e *FrameSizeError) Error() string {
-	if e.Size>>16 == recordTypeHandshake<<8|3 { // the first bytes of TLS are 22, 3 and 1
+	if e.IsTLS() {
 		return "the client speaks TLS, but this listener does not: set security.protocol in the client"
 	}
 	return fmt.Sprintf("frame of %d bytes; the limit is %d", e.Size, e.Limit)

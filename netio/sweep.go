@@ -166,7 +166,7 @@ func (c *Conn) sitsOn() int64 {
 // noteClosed logs the reason for which a connection has closed, unless it is a usual one.
 func (l *loop) noteClosed(c *Conn, err error) {
 	s := l.server
-	if quiet(err) {
+	if quiet(err) || s.options.Expected != nil && s.options.Expected(c.RemoteAddr(), err) {
 		return
 	}
 	s.noise.warn("connection closed", "client", c.RemoteAddr(), "listener", c.listener.name, "err", err)

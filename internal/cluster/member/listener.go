@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
@@ -105,4 +107,24 @@ func keyOf(frame []byte) int16 {
 		return -1
 	}
 	return int16(frame[0])<<8 | int16(frame[1])
+}
+
+// expectedErrors returns netio.Options.Expected for the controller listener.
+//
+//   - Other nodes send requests while this one is still starting, and repeat them.
+//   - A new broker in a container first tries the TLS of the listener between brokers at a separate
+//     controller (config.InterBroker.BorrowedTLS). The log has such attempts once in a minute, because
+//     they may also come from a wrong setting.
+func (n *local) expectedErrors() func(netip.AddrPort, error) bool {
+	var next atomic.Int64 // time of the next line in the log
+	return func(from netip.AddrPort, err error) bool {
+		if size, ok := errors.AsType[*netio.FrameSizeError](err); !ok || !size.IsTLS() || !n.controllerOnly {
+			return errors.Is(err, errNoQuorum)
+		}
+		if now, at := n.o.Now(), next.Load(); now >= at && next.CompareAndSwap(at, now+60_000) {
+			n.o.Log.Info("a node has tried TLS, which the controller listener does not have; a new broker in a container then goes on without it",
+				"from", from.Addr())
+		}
+		return true
+	}
 }

@@ -299,10 +299,19 @@ func (m *Member) listen() (err error) {
 		Shared:      true,
 		TLS:         m.o.TLS,
 		Unencrypted: func(string) bool { return m.o.Dialer.Plain != nil && m.o.Dialer.Plain() },
+		Expected:    m.expectedErrors(),
 		Log:         m.o.Log,
 		Fatal:       m.fatal,
 	}, controllerListener{m})
 	return err
+}
+
+// ListenAddress returns the address of the controller listener, or "" for a node that runs alone.
+func (m *Member) ListenAddress() string {
+	if m.alone {
+		return ""
+	}
+	return m.server.Addr(m.o.Config.ControllerListener().Name).String()
 }
 
 // fatal is called when the metadata log or the controller listener has failed.
