@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/wire"
@@ -63,8 +65,16 @@ func (h *controllerHalf) handleDescribeQuorum(c *call, req *wire.DescribeQuorumR
 }
 
 // describeVoters adds the voters with their controller listeners. A node that runs alone has none.
+// Separate controllers without a vote follow, because no other request tells a client their address.
 func (h *controllerHalf) describeVoters(resp *wire.DescribeQuorumResponse) {
-	for _, m := range h.member.Controller.Voters() {
+	im, members := h.image(), h.member.Controller.Voters()
+	im.EachNode(func(m *meta.Node) bool {
+		if im.Controller(m.ID) != nil && !slices.ContainsFunc(members, func(v meta.Node) bool { return v.ID == m.ID }) {
+			members = append(members, *m)
+		}
+		return true
+	})
+	for _, m := range members {
 		node := resp.AddNode()
 		node.NodeID = m.ID
 		if m.Port != 0 {

@@ -8,9 +8,9 @@ import (
 )
 
 // DescribeCluster, versions 0-2: the cluster ID and the nodes. Most of Kafka's tools send it first.
-// From version 1 on, a controller listener responds with the voters of the metadata quorum
-// (--bootstrap-controller). Only nodes of a cluster have such a listener. From version 2 on, the
-// request may ask for fenced brokers, too.
+// From version 1 on, a controller listener responds with the voters of the metadata quorum and the
+// separate controllers (--bootstrap-controller). Only nodes of a cluster have such a listener. From
+// version 2 on, the request may ask for fenced brokers, too.
 
 const (
 	brokerEndpoints     = 1
@@ -63,7 +63,7 @@ func (n *Node) describeControllers(resp *wire.DescribeClusterResponse) {
 	im := n.image()
 	resp.ClusterID, resp.ControllerID, resp.EndpointType = im.ClusterID(), n.quorum.Leader(), controllerEndpoints
 	im.EachNode(func(m *meta.Node) bool {
-		if m.Votes {
+		if m.Votes || im.Controller(m.ID) != nil {
 			b := resp.AddBroker()
 			b.BrokerID, b.Host, b.Port = m.ID, m.Host, int32(m.Port)
 		}

@@ -80,6 +80,9 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 		ID: n.id, Controller: s.Controller == n.id, Uptime: s.Uptime, Traffic: traffic(&all.Counts), Connections: s.Net.Connections,
 		Leaders: all.Led, Replicas: all.Here, UnderReplicated: all.UnderReplicated, Offline: all.Leaderless, DiskFree: -1,
 	}
+	if im := n.image(); im.Controller(s.Controller) != nil && im.ActingBroker(s.Controller) == n.id {
+		node.Offline = leaderlessIn(im) // a report has only brokers
+	}
 	if i := slices.IndexFunc(s.Brokers, func(b BrokerStats) bool { return b.ID == n.id }); i >= 0 {
 		node.Address = s.Brokers[i].Address
 	}

@@ -44,6 +44,11 @@ type NodeStats struct {
 	// and the page cache of a log directory was gone.
 	TailLost bool
 
+	// Roles is the setting process.roles: broker, controller or broker,controller.
+	Roles string
+	// Controllers has the nodes of the cluster with only the controller role.
+	Controllers []ControllerStats
+
 	Brokers    []BrokerStats
 	Controller int32
 	Metadata   quorum.Status
@@ -134,6 +139,7 @@ func (v View) Node() NodeStats {
 		TransactionalIDs: n.transactions.Len(), FailedVerifications: n.txnLink.FailedVerifications(),
 	}
 	s.Votes = slices.ContainsFunc(n.member.Controller.Voters(), func(m meta.Node) bool { return m.ID == n.id })
+	s.Roles, s.Controllers = v.roles(), controllersIn(im)
 	s.Busy, s.Uptime = n.server.Busy()
 	n.protocols.addStats(&s)
 	n.flusher.Flushes(&s.Flushes)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
@@ -29,14 +30,29 @@ func (v View) firstListener() string {
 }
 
 // TLS returns the current configuration of the first listener for clients, or nil if it has no TLS.
-// The caller must not change it.
-func (v View) TLS() *tls.Config { return v.n.listeners.TLS(v.firstListener()) }
+// The caller must not change it. A node with only the controller role has the certificate of its
+// controller listener, but does not ask for that of a node.
+func (v View) TLS() *tls.Config {
+	c := v.n.listeners.TLS(v.firstListener())
+	if c != nil && config.ControllerOnly(v.n.config) {
+		c = c.Clone()
+		c.ClientAuth, c.VerifyConnection, c.GetConfigForClient = tls.NoClientCert, nil, nil
+	}
+	return c
+}
 
 // Admit returns nil if the user can log in with this password at the first listener for clients,
-// and may describe the cluster. It computes for some milliseconds, for unknown users as well.
+// and may describe the cluster. A node with only the controller role accepts the users with SCRAM. It
+// computes for some milliseconds, for unknown users as well.
 func (v View) Admit(user, password string, from netip.Addr) error {
 	n := v.n
-	if !n.listeners.AcceptsPassword(v.firstListener(), user, password) {
+	var accepted bool
+	if config.ControllerOnly(n.config) {
+		accepted = n.listeners.AcceptsStoredPassword(user, password)
+	} else {
+		accepted = n.listeners.AcceptsPassword(v.firstListener(), user, password)
+	}
+	if !accepted {
 		return ErrLogin
 	}
 	if rules := n.permissions.rules; rules != nil {

@@ -50,9 +50,10 @@ groups:
           description: Find the partitions in the log of the controller, and tell the owners of their topics.
 
       - alert: MillraceBucketBacklogFillsDisk
-        # Followers keep the backlog of all leaders, so the sum is compared with the fullest disk.
+        # Followers keep the backlog of all leaders, so the sum is compared with the fullest disk of a broker.
         expr: |
-          sum by (job) (deriv(millrace_bucket_backlog_bytes[15m])) * 7200 > min by (job) (millrace_disk_free_bytes)
+          sum by (job) (deriv(millrace_bucket_backlog_bytes[15m])) * 7200
+          > min by (job) (millrace_disk_free_bytes unless on (job, instance) millrace_roles_info{roles="controller"})
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -74,6 +75,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Broker {{ $labels.id }} of {{ $labels.job }} is down, or cannot reach the controller."
+          description: Start the node, or take it out with `millrace cluster decommission` if it is lost for good.
+
+      - alert: MillraceControllerDown
+        expr: max by (job, id) (millrace_controller_down) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Controller {{ $labels.id }} of {{ $labels.job }} is down, or cannot reach the active controller."
           description: Start the node, or take it out with `millrace cluster decommission` if it is lost for good.
 
       - alert: MillraceScrapeFailing

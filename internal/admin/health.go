@@ -38,7 +38,9 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	// The client may have gone.
-	_ = json.NewEncoder(w).Encode(map[string]any{"node": node.ID, "cluster_id": node.ClusterID, "controller": node.Controller, "brokers": brokers})
+	_ = json.NewEncoder(w).Encode(map[string]any{
+		"node": node.ID, "roles": node.Roles, "cluster_id": node.ClusterID, "controller": node.Controller, "brokers": brokers,
+	})
 }
 
 // fromThisMachine reports whether a request comes from loopback, or from the address that it went

@@ -19,24 +19,9 @@ func mbeans(out *sink, n *broker.NodeStats, all *broker.PartitionStats, from, no
 	out.gauge("kafka_controller_kafkacontroller_globalpartitioncount", "Partitions of the cluster.", float64(n.Partitions))
 	out.counter("kafka_controller_controllerstats_uncleanleaderelections_total", uncleanElections, float64(n.UncleanElections))
 
-	out.gauge("kafka_server_replicamanager_leadercount", "Partitions that this broker leads.", float64(all.Led))
-	out.gauge("kafka_server_replicamanager_partitioncount", "Partitions that this broker has a replica of.", float64(all.Here))
-	out.gauge("kafka_server_replicamanager_underreplicatedpartitions", "Partitions led here with replicas that are not in sync.", float64(all.UnderReplicated))
-	out.gauge("kafka_server_replicamanager_underminisrpartitioncount", "Partitions led here whose ISR is smaller than min.insync.replicas.",
-		float64(all.UnderMinISR))
-	out.gauge("kafka_server_replicamanager_atminisrpartitioncount", "Partitions led here whose ISR is as large as min.insync.replicas asks for.",
-		float64(all.AtMinISR))
-	out.gauge("kafka_server_replicamanager_partitionswithlatetransactionscount",
-		"Partitions led here with a transaction that its coordinator should have ended.", float64(all.LateTransaction))
-	out.gauge("kafka_server_replicamanager_offlinereplicacount", "Replicas here that cannot be used.", float64(all.Unusable))
-	out.counter("kafka_server_replicamanager_isrshrinks_total", "Times this broker has taken replicas out of an ISR because they had fallen behind.",
-		float64(n.Changes.Shrinks))
-	out.counter("kafka_server_replicamanager_isrexpands_total", "Times this broker has taken a replica into an ISR.", float64(n.Changes.Expands))
-	out.gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that are offline after an I/O error.", float64(n.Offline()))
-
-	out.counter("kafka_server_addpartitionstotxnmanager_verificationfailurerate_total",
-		"Partitions that the transaction coordinator has not confirmed when a producer wrote to them.", float64(n.FailedVerifications))
-
+	if n.IsBroker() { // dashboards count brokers by these series, which Kafka's controllers lack
+		replicaManager(out, n, all)
+	}
 	for _, l := range n.Listeners {
 		out.gauge("kafka_server_socket_server_metrics_connection_count", "Connections that are open.", float64(l.Connections), "listener", l.Name)
 	}
@@ -54,6 +39,26 @@ func mbeans(out *sink, n *broker.NodeStats, all *broker.PartitionStats, from, no
 		out.gauge("kafka_server_kafkaserver_linux_disk_write_bytes", "Bytes that the process has written to disks.", float64(written))
 	}
 	raft(out, n, from, now)
+}
+
+func replicaManager(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
+	out.gauge("kafka_server_replicamanager_leadercount", "Partitions that this broker leads.", float64(all.Led))
+	out.gauge("kafka_server_replicamanager_partitioncount", "Partitions that this broker has a replica of.", float64(all.Here))
+	out.gauge("kafka_server_replicamanager_underreplicatedpartitions", "Partitions led here with replicas that are not in sync.", float64(all.UnderReplicated))
+	out.gauge("kafka_server_replicamanager_underminisrpartitioncount", "Partitions led here whose ISR is smaller than min.insync.replicas.",
+		float64(all.UnderMinISR))
+	out.gauge("kafka_server_replicamanager_atminisrpartitioncount", "Partitions led here whose ISR is as large as min.insync.replicas asks for.",
+		float64(all.AtMinISR))
+	out.gauge("kafka_server_replicamanager_partitionswithlatetransactionscount",
+		"Partitions led here with a transaction that its coordinator should have ended.", float64(all.LateTransaction))
+	out.gauge("kafka_server_replicamanager_offlinereplicacount", "Replicas here that cannot be used.", float64(all.Unusable))
+	out.counter("kafka_server_replicamanager_isrshrinks_total", "Times this broker has taken replicas out of an ISR because they had fallen behind.",
+		float64(n.Changes.Shrinks))
+	out.counter("kafka_server_replicamanager_isrexpands_total", "Times this broker has taken a replica into an ISR.", float64(n.Changes.Expands))
+	out.gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that are offline after an I/O error.", float64(n.Offline()))
+
+	out.counter("kafka_server_addpartitionstotxnmanager_verificationfailurerate_total",
+		"Partitions that the transaction coordinator has not confirmed when a producer wrote to them.", float64(n.FailedVerifications))
 }
 
 func raft(out *sink, n *broker.NodeStats, from, now *moment) {

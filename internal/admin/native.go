@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/broker"
@@ -11,7 +12,7 @@ const uncleanElections = "Leaders elected that may lack acknowledged records, wh
 // native writes the state and the counters of the node under Millrace's own names.
 func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.gauge("millrace_build_info", "1, with the version of the binary.", 1, "version", n.Version)
-	out.gauge("millrace_durability_info", "1, with the durability mode of topics that do not set their own.", 1, "mode", n.Durability)
+	out.gauge("millrace_roles_info", "1, with the roles of this node.", 1, "roles", n.Roles)
 	out.gauge("millrace_cluster_brokers", "Brokers of the cluster that are registered.", float64(len(n.Brokers)))
 	for _, b := range n.Brokers {
 		out.gauge("millrace_broker_fenced", "1 when this registered broker of the cluster is stopped or cannot reach the controller, else 0.",
@@ -21,13 +22,16 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 
 	const partitions = "Partitions that this broker leads, by state; one may have several. " +
 		"The active controller reports those of the cluster without a leader as offline."
-	out.gauge("millrace_partitions", partitions, float64(all.Led), "state", "leader")
-	out.gauge("millrace_partitions", partitions, float64(all.UnderReplicated), "state", "under_replicated")
-	out.gauge("millrace_partitions", partitions, float64(all.UnderMinISR), "state", "under_min_isr")
-	out.gauge("millrace_partitions", partitions, float64(all.AtMinISR), "state", "at_min_isr")
+	if n.IsBroker() {
+		out.gauge("millrace_durability_info", "1, with the durability mode of topics that do not set their own.", 1, "mode", n.Durability)
+		out.gauge("millrace_partitions", partitions, float64(all.Led), "state", "leader")
+		out.gauge("millrace_partitions", partitions, float64(all.UnderReplicated), "state", "under_replicated")
+		out.gauge("millrace_partitions", partitions, float64(all.UnderMinISR), "state", "under_min_isr")
+		out.gauge("millrace_partitions", partitions, float64(all.AtMinISR), "state", "at_min_isr")
+		out.counter("millrace_isr_shrinks_total", "Times a replica has left the ISR of a partition that this broker leads.", float64(n.Changes.Left))
+		out.counter("millrace_isr_expands_total", "Times a replica has joined the ISR of a partition that this broker leads.", float64(n.Changes.Joined))
+	}
 	out.gauge("millrace_partitions", partitions, float64(all.Leaderless), "state", "offline")
-	out.counter("millrace_isr_shrinks_total", "Times a replica has left the ISR of a partition that this broker leads.", float64(n.Changes.Left))
-	out.counter("millrace_isr_expands_total", "Times a replica has joined the ISR of a partition that this broker leads.", float64(n.Changes.Joined))
 	out.counter("millrace_unclean_elections_total", uncleanElections, float64(n.UncleanElections))
 
 	out.gauge("millrace_raft_leader", "Node that leads the metadata quorum.", float64(n.Metadata.Leader))
@@ -74,6 +78,14 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	shareGroups(out, &n.Shares)
 	out.gauge("millrace_transactional_ids", "Transactional ids that this broker coordinates.", float64(n.TransactionalIDs))
 	groupKinds(out, n)
+}
+
+// controllers writes the state of the separate controllers, which only the active controller knows.
+func controllers(out *sink, all []broker.ControllerStats, silent []int32) {
+	for _, c := range all {
+		out.gauge("millrace_controller_down", "1 when the active controller has not heard from this node with only the controller role for 3 s, else 0. "+
+			"Only the active controller reports it.", truth(slices.Contains(silent, c.ID)), "id", number(c.ID))
+	}
 }
 
 // groupKinds writes the series of the group coordinator that do not grow with the number of groups.

@@ -59,8 +59,8 @@ func (c catalogue) add(text string) {
 	}
 }
 
-// scrapeEverything scrapes a broker with a tiered topic and a group, one with TLS and one with Kerberos.
-// A cluster and transactions add values, but no metrics.
+// scrapeEverything scrapes a broker with a tiered topic and a group, one with TLS, one with Kerberos,
+// and a controller. Further nodes and transactions add values, but no metrics.
 func scrapeEverything(t *testing.T) catalogue {
 	t.Setenv("KRB5_CONFIG", os.DevNull)
 	plain := show(t, Options{}, "millrace.bucket=file://"+t.TempDir())
@@ -80,10 +80,13 @@ func scrapeEverything(t *testing.T) catalogue {
 	kerberos := show(t, Options{}, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=GSSAPI,SCRAM-SHA-512",
 		`listener.name.sasl_plaintext.gssapi.sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="none" principal="a";`)
 
+	controller := listen(t, io.Discard, Options{})
+	controller.Show(startController(t).View())
+
 	c := catalogue{}
 	// A scrape leaves a group out if its coordinator answers late.
 	wait.For(t, "a scrape with the lag of the group", func() bool {
-		for _, server := range []*Server{plain.server, secure, kerberos.server} {
+		for _, server := range []*Server{plain.server, secure, kerberos.server, controller} {
 			for _, path := range []string{"/metrics", "/metrics/detail"} {
 				status, text := get(t, server, path)
 				if status != http.StatusOK {

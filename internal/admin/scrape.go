@@ -42,8 +42,13 @@ func (s *scrape) collect(out *sink, detail bool) {
 	}
 	all := s.topics(out, &node, backlogsOf(tiering), detail)
 	native(out, &node, &all)
-	out.gauge("millrace_replicas_out_of_sync", "Replicas on this broker that are not in the ISR, "+
-		"without those that a reassignment adds and those without a leader.", float64(s.view.ReplicasOutOfSync()))
+	if node.IsBroker() {
+		out.gauge("millrace_replicas_out_of_sync", "Replicas on this broker that are not in the ISR, "+
+			"without those that a reassignment adds and those without a leader.", float64(s.view.ReplicasOutOfSync()))
+	}
+	if silent, known := s.view.SilentControllers(); known {
+		controllers(out, node.Controllers, silent)
+	}
 	network(out, &node, &from, &now)
 	s.requests(out, apis, &from, &now)
 	phases(out, &from, &now, detail)

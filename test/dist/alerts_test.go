@@ -206,8 +206,8 @@ func TestDeployEachAlertFiresOnItsFault(t *testing.T) {
 	}, "CertificateExpiring")
 
 	for _, name := range regexp.MustCompile(`alert: Millrace(\w+)`).FindAllStringSubmatch(readText(t, deployFolder, "alerts.yaml"), -1) {
-		// These nodes have no bucket. testdata/alerts.yaml has the cases of its alerts.
-		if !fired[name[1]] && !strings.HasPrefix(name[1], "Bucket") {
+		// This cluster has no bucket and no separate controllers. testdata/alerts.yaml has the cases of their alerts.
+		if !fired[name[1]] && !strings.HasPrefix(name[1], "Bucket") && name[1] != "ControllerDown" {
 			t.Errorf("no fault has fired %s", name[1])
 		}
 	}

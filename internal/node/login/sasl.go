@@ -168,6 +168,22 @@ func (ls *Listeners) TokenPrincipal(listener string, token sasl.Secret) (Princip
 	return User(session.User), err
 }
 
+// AcceptsStoredPassword reports whether the cluster has a SCRAM credential of the user with this
+// password. It needs no listener.
+func (ls *Listeners) AcceptsStoredPassword(user, password string) (accepted bool) {
+	for _, mechanism := range []string{sasl.ScramSHA256, sasl.ScramSHA512} {
+		m, _ := sasl.ScramOf(mechanism)
+		accepted = ls.matchesCredential(m, user, password) || accepted
+	}
+	return accepted
+}
+
+func (ls *Listeners) matchesCredential(m sasl.Scram, user, password string) bool {
+	want, known := ls.scramCredential(m, user)
+	got := m.Credential(m.Salted(sasl.Secret(password), want.Salt, want.Iterations), want.Salt, want.Iterations)
+	return subtle.ConstantTimeCompare(got.StoredKey, want.StoredKey) == 1 && known
+}
+
 // PasswordMechanism returns a SASL mechanism of a listener that accepts the password, or "". It
 // tries all of them, so its time does not show which one that is.
 func (ls *Listeners) PasswordMechanism(listener, user, password string) (found string) {
@@ -179,9 +195,7 @@ func (ls *Listeners) PasswordMechanism(listener, user, password string) (found s
 	for _, mechanism := range s.mechanisms {
 		accepted := false
 		if m, ok := sasl.ScramOf(mechanism); ok {
-			want, known := ls.scramCredential(m, user)
-			got := m.Credential(m.Salted(sasl.Secret(password), want.Salt, want.Iterations), want.Salt, want.Iterations)
-			accepted = subtle.ConstantTimeCompare(got.StoredKey, want.StoredKey) == 1 && known
+			accepted = ls.matchesCredential(m, user, password)
 		} else if mechanism == sasl.Plain {
 			_, accepted, _ = (&sasl.PlainServer{Passwords: s.passwords}).Step([]byte("\x00" + user + "\x00" + password))
 		}

@@ -58,6 +58,8 @@ type Report struct {
 	At time.Time `json:"at"`
 	// Silent has the brokers that are down or have not responded in time. Their part is missing.
 	Silent []int32 `json:"silent,omitempty"`
+	// Controllers has the nodes with only the controller role, for Query.Nodes. They are not asked.
+	Controllers []int32 `json:"controllers,omitempty"`
 	// Upgrading reports that the cluster has nodes of an earlier release, so only one node was
 	// asked.
 	Upgrading bool `json:"upgrading,omitempty"`
@@ -105,7 +107,7 @@ type Node struct {
 	Leaders         int   `json:"leaders"`
 	Replicas        int   `json:"replicas"`
 	UnderReplicated int   `json:"under_replicated"`
-	Offline         int   `json:"offline"`   // partitions without a leader; the controller counts them
+	Offline         int   `json:"offline"`   // partitions without a leader; one broker counts them
 	DiskFree        int64 `json:"disk_free"` // bytes, of the fullest log directory; -1: unknown
 	DiskSize        int64 `json:"disk_size"`
 	// Directories is set for Query.Directories. Releases up to 0.3.0 leave it out.

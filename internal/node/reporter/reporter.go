@@ -137,7 +137,14 @@ func (p *Reporter) Gather(ctx context.Context, q *observe.Query, who *acl.Caller
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
-	return p.cluster().Gather(ctx, q, user)
+	r := p.cluster().Gather(ctx, q, user)
+	if q.Nodes && user.Cluster {
+		p.o.Image().EachController(func(c *meta.Controller) bool {
+			r.Controllers = append(r.Controllers, c.ID)
+			return true
+		})
+	}
+	return r
 }
 
 // SetAges sets the ages of the oldest unread records of groups.

@@ -156,3 +156,20 @@ tests:
           - {labels: '{alertname="MillraceBucketObjectsLost"}', value: 1}
           - {labels: '{alertname="MillraceBucketSegmentsNearLimit"}', value: 1}
           - {labels: '{alertname="MillraceBucketBackupOld"}', value: 1}
+
+  - name: a separate controller stays down, and the small disk of another one takes no backlog
+    interval: 1m
+    input_series:
+      - {series: 'millrace_controller_active{job="millrace", instance="c0"}', values: 1+0x40}
+      - {series: 'millrace_controller_down{job="millrace", instance="c0", id="9000"}', values: 0+0x40}
+      - {series: 'millrace_controller_down{job="millrace", instance="c0", id="9001"}', values: 0+0x9 1+0x30}
+      - {series: 'millrace_roles_info{job="millrace", instance="c0", roles="controller"}', values: 1+0x40}
+      - {series: 'millrace_disk_free_bytes{job="millrace", instance="c0", directory="/d"}', values: 1e9+0x40}
+      - {series: 'millrace_roles_info{job="millrace", instance="n0", roles="broker"}', values: 1+0x40}
+      - {series: 'millrace_disk_free_bytes{job="millrace", instance="n0", directory="/d"}', values: 1e12+0x40}
+      - {series: 'millrace_bucket_backlog_bytes{job="millrace", instance="n0"}', values: 0+6e7x40}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m, exp_samples: []}
+      - expr: count by (alertname, id) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="MillraceControllerDown", id="9001"}', value: 1}]
