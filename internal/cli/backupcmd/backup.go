@@ -184,9 +184,13 @@ func describe(s *backup.Summary) []string {
 	if s.Authority {
 		access += ", the key of the certificate authority"
 	}
+	nodes := text.Ranges(s.Nodes)
+	if len(s.Controllers) > 0 {
+		nodes += "; separate controllers: " + text.Ranges(s.Controllers)
+	}
 	lines := []string{
 		"  moment    " + moment + s.Moment.Format("2006-01-02T15:04:05.000Z07:00"),
-		fmt.Sprintf("  cluster   %s, node ids %s", s.ClusterID, text.Ranges(s.Nodes)),
+		fmt.Sprintf("  cluster   %s, node ids %s", s.ClusterID, nodes),
 		fmt.Sprintf("  records   %s in %s with %s, and the offsets of all groups",
 			cli.SizeOf(s.Bytes+s.Referred), cli.Counted(s.Topics, "topic"), cli.Counted(s.Partitions, "partition")),
 	}

@@ -23,10 +23,13 @@ import (
 // NewRestore returns the command restore.
 func NewRestore() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "restore DIR|URL [--data-dir DIR] [--node ID] [--cluster ID] [--bucket URL] [--authority FILE] [--keep-all]",
+		Use:   "restore DIR|URL [--data-dir DIR] [--node ID] [--combined] [--cluster ID] [--bucket URL] [--authority FILE] [--keep-all]",
 		Short: "Create the data directory of a node from a backup",
 		Long: `Without --node the data directory is that of a single node with all partitions. With --node it is that of one node of the saved
 cluster. Restore each node from the same backup, and then start all of them. Their addresses may be new.
+
+Separate controllers are restored like brokers, and get no partitions. With --combined only the brokers are restored, and some of
+them vote.
 
 The data directory must be new or empty. Transactions that were open at the moment of the backup are aborted. The restored
 cluster has a new id, so its backups need a new directory. In a bucket they get a folder of their own. If a bucket has the
@@ -45,12 +48,13 @@ is above the restored records is lowered to their end. Start the nodes with the 
 	dir := c.Flags().String("data-dir", "./millrace-data", "data directory to create")
 	node := c.Flags().Int32("node", 0, "`ID` of the node of the saved cluster (default: a single node with all partitions)")
 	cli.CompleteNoFiles(c, "node")
+	combined := c.Flags().Bool("combined", false, "restore a cluster without its separate controllers; use it for all brokers or for none")
 	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure (default: the one in the backup)")
 	keepAll := c.Flags().Bool("keep-all", false, "turn off the retention of all topics, to read an old backup; use it for all nodes or for none")
 	place := addPlaceToRead(c)
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, KeepAll: *keepAll,
+		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, KeepAll: *keepAll, Combined: *combined,
 			Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 		if c.Flags().Changed("node") {
 			o.Node = *node
@@ -58,6 +62,8 @@ is above the restored records is lowered to their end. Start the nodes with the 
 		switch {
 		case *node < 0:
 			return cli.Usage(c, fmt.Errorf("--node %d: the id of a node is not negative", *node))
+		case *combined && o.Node == backup.Alone:
+			return cli.Usage(c, errors.New("--combined needs --node; a single node has both roles anyway"))
 		case *dir == "":
 			return cli.Usage(c, errors.New("--data-dir is empty"))
 		}
@@ -153,13 +159,20 @@ func nextSteps(c *cobra.Command, r *backup.Restored) (lines []string) {
 	if r.Backup.Secure {
 		command += " --secure"
 	}
-	if r.Backup.Kind == backup.Referring {
+	controller := slices.Contains(r.Controllers, r.NodeID)
+	if r.Backup.Kind == backup.Referring && !controller {
 		command += bucketArguments(c, r.Backup.Bucket)
 	}
 	if r.NodeID != 1 || len(r.Nodes) > 1 {
 		command += fmt.Sprintf(" -o node.id=%d", r.NodeID)
 	}
-	for _, setting := range r.Settings.Start {
+	settings := r.Settings.Start
+	if controller {
+		settings = []string{"process.roles=controller"}
+	} else if len(r.Controllers) > 0 && !slices.Contains(r.Voters, r.NodeID) {
+		command += " -o process.roles=broker"
+	}
+	for _, setting := range settings {
 		command += " -o " + setting
 	}
 	if len(r.Nodes) > 1 {
@@ -169,6 +182,9 @@ func nextSteps(c *cobra.Command, r *backup.Restored) (lines []string) {
 		}
 		command += " -o controller.quorum.voters=" + strings.Join(voters, ",")
 		lines = append(lines, fmt.Sprintf("  next      restore each of the nodes %s from this backup, and start all of them", text.Ranges(r.Nodes)))
+		if len(r.Controllers) < len(r.Backup.Controllers) {
+			lines = append(lines, "  next      use --combined for each of them, and start them with process.roles=broker,controller, the default")
+		}
 		if r.Backup.Secure && !r.Backup.Authority {
 			lines = append(lines,
 				"  next      without --secrets, start one node first, and copy its new millrace-secure-authority.pem to the other data directories")

@@ -33,6 +33,8 @@ type RestoreOptions struct {
 	Segments *Bucket
 	DataDir  string // a new or empty directory
 	Node     int32  // id of a node of the saved cluster, or Alone
+	// Combined leaves separate controllers out, and lets brokers vote. All nodes need the same value.
+	Combined bool
 	// Authority is the key of the certificate authority, as PEM text. nil: that of the backup, if any.
 	Authority []byte
 	KeepAll   bool         // turns retention off; all nodes of a cluster need the same value
@@ -42,17 +44,18 @@ type RestoreOptions struct {
 
 // Restored describes a restored data directory. Its JSON fields are the output of the command.
 type Restored struct {
-	Schema     string    `json:"schema"`
-	DataDir    string    `json:"data_dir"`
-	NodeID     int32     `json:"node_id"`
-	ClusterID  string    `json:"cluster_id"` // the new id
-	Nodes      []int32   `json:"nodes"`
-	Voters     []int32   `json:"voters"`
-	Partitions int       `json:"partitions"`
-	Bytes      int64     `json:"bytes"`
-	Backup     *Summary  `json:"backup"`
-	Settings   Kept      `json:"settings"`
-	Lowered    []Lowered `json:"lowered_offsets"`
+	Schema      string    `json:"schema"`
+	DataDir     string    `json:"data_dir"`
+	NodeID      int32     `json:"node_id"`
+	ClusterID   string    `json:"cluster_id"` // the new id
+	Nodes       []int32   `json:"nodes"`
+	Voters      []int32   `json:"voters"`
+	Controllers []int32   `json:"controllers"` // the nodes with only the controller role
+	Partitions  int       `json:"partitions"`
+	Bytes       int64     `json:"bytes"`
+	Backup      *Summary  `json:"backup"`
+	Settings    Kept      `json:"settings"`
+	Lowered     []Lowered `json:"lowered_offsets"`
 }
 
 // restorer is the state of one call of Restore.
@@ -79,6 +82,12 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 	}
 	defer f.close()
 	r := &restorer{dir: f, shape: newShape(m, o.Node == Alone), node: o.Node, decisions: newDecisions()}
+	if o.Combined && slices.Contains(r.shape.controllers, o.Node) {
+		return nil, problem("unknown_node", "restore only the brokers, or leave out --combined",
+			"node %d was a controller, and --combined restores only the brokers %s", o.Node, text.Ranges(r.shape.brokers()))
+	} else if o.Combined {
+		r.shape.combine()
+	}
 	if o.Node == Alone {
 		r.node = r.shape.nodes[0]
 	} else if !slices.Contains(r.shape.nodes, o.Node) {
@@ -110,7 +119,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 		return nil, err
 	}
 	result := &Restored{Schema: "millrace.restore/v1", DataDir: filepath.Clean(o.DataDir), NodeID: r.node, ClusterID: r.image.ClusterID(),
-		Nodes: r.shape.nodes, Voters: r.shape.voters, Backup: f.summarize(m, "millrace.backup/v1"), Settings: kept}
+		Nodes: r.shape.nodes, Voters: r.shape.voters, Controllers: r.shape.controllers, Backup: f.summarize(m, "millrace.backup/v1"), Settings: kept}
 	// A lost object cannot be copied again, so it must not keep all other records from their
 	// restore.
 	r.references.describe(result.Backup)

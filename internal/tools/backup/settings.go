@@ -185,6 +185,9 @@ func (s *shape) keepRecords(im *meta.Image, defaults *config.Config) (*meta.Imag
 			return true
 		})
 	}
+	if hasSeparateVoters(s.backup.image) { // the value in the files of the brokers had no effect
+		delete(saved, "unclean.leader.election.enable")
+	}
 	if s.keepAll {
 		saved["log.cleaner.enable"], saved["offsets.retention.minutes"] = "false", "2147483647"
 	}
@@ -200,7 +203,7 @@ func (s *shape) keepRecords(im *meta.Image, defaults *config.Config) (*meta.Imag
 		if name == "millrace.batch.validation" || name == "min.insync.replicas" && s.alone {
 			continue
 		}
-		for _, id := range s.nodes {
+		for _, id := range s.brokers() {
 			if under := defaults.TopicsUnder(im.BrokerConfig(id)); under(nil) != under(map[string]string{name: value}) {
 				kept.Topics[name] = value
 			}

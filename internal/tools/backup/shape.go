@@ -47,6 +47,12 @@ func nodesOf(im *meta.Image) (nodes, voters []int32) {
 	return nodes, voters
 }
 
+// controllersOf returns the nodes of a cluster that have only the controller role.
+func controllersOf(im *meta.Image) []int32 {
+	nodes, _ := nodesOf(im)
+	return append([]int32{}, slices.DeleteFunc(nodes, func(id int32) bool { return im.Controller(id) == nil })...)
+}
+
 // shape is the cluster that is restored from a backup. It depends only on the backup and its
 // segments, so the restores of all nodes agree on it without contact.
 //
@@ -57,20 +63,50 @@ type shape struct {
 	alone         bool // one node has all partitions
 	keepAll       bool // retention is turned off
 	nodes, voters []int32
-	losses        string // what the bucket has lost of the backup
+	controllers   []int32 // the nodes with only the controller role
+	losses        string  // what the bucket has lost of the backup
 }
 
 // aloneID is the id of a single node that is restored from several. It is the default of node.id.
 const aloneID = 1
 
 func newShape(m *manifest, alone bool) *shape {
-	s := &shape{backup: m}
+	s := &shape{backup: m, controllers: controllersOf(m.image)}
 	s.nodes, s.voters = nodesOf(m.image)
 	if alone && len(s.nodes) != 1 {
-		s.nodes, s.voters = []int32{aloneID}, []int32{aloneID}
+		s.nodes, s.voters, s.controllers = []int32{aloneID}, []int32{aloneID}, []int32{}
 	}
 	s.alone = len(s.nodes) == 1
 	return s
+}
+
+// brokers returns the nodes that have the broker role.
+func (s *shape) brokers() []int32 {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(id int32) bool { return slices.Contains(s.controllers, id) })
+}
+
+// combine leaves the separate controllers out. As many brokers vote as nodes did, but at least three
+// and an odd number, if there are enough. Brokers that had a vote come first.
+func (s *shape) combine() {
+	if len(s.controllers) == 0 {
+		return
+	}
+	brokers := s.brokers()
+	count := min(len(brokers), max(len(s.voters), 3))
+	if count > 2 && count%2 == 0 {
+		count--
+	}
+	hadNoVote := func(id int32) bool { return !slices.Contains(s.voters, id) }
+	inOrder := slices.Concat(slices.DeleteFunc(slices.Clone(brokers), hadNoVote),
+		slices.DeleteFunc(slices.Clone(brokers), func(id int32) bool { return !hadNoVote(id) }))
+	s.nodes, s.voters, s.controllers = brokers, slices.Sorted(slices.Values(inOrder[:count])), []int32{}
+	s.alone = len(s.nodes) == 1
+}
+
+// hasSeparateVoters reports whether all voters of a cluster have only the controller role.
+func hasSeparateVoters(im *meta.Image) bool {
+	_, voters := nodesOf(im)
+	return !slices.ContainsFunc(voters, func(id int32) bool { return im.Controller(id) == nil })
 }
 
 // revision rises when a release restores other data from the same backup.
@@ -108,7 +144,9 @@ func (s *shape) image() (*meta.Image, error) {
 		meta.ProducerIDsRecord{Broker: -1, BrokerEpoch: -1, Next: migrate.FirstProducerID(old.NextProducerID(), s.backup.Moment)},
 	}
 	directories := map[int32]wire.UUID{}
-	for _, id := range s.nodes {
+	// Each node registers its roles, listeners and defaults at its start. Those of the old nodes would
+	// count for decisions until then.
+	for _, id := range s.brokers() {
 		directories[id] = s.directory(id)
 		if s.alone {
 			continue
@@ -121,10 +159,11 @@ func (s *shape) image() (*meta.Image, error) {
 	}
 	for _, r := range old.Records() {
 		switch r := r.(type) {
-		case meta.ClusterRecord, meta.ProducerIDsRecord, meta.BrokerRegistrationRecord, meta.NodeRecord, meta.DurableRecord:
+		case meta.ClusterRecord, meta.ProducerIDsRecord, meta.BrokerRegistrationRecord, meta.ControllerRegistrationRecord, meta.NodeRecord, meta.DurableRecord:
 		case meta.RemoteListRecord, meta.BucketMarkRecord: // withLists adds those that the backup needs
 		case meta.FeatureLevelRecord:
-			if !s.alone || r.Name != meta.ReplicationFeature {
+			// Nodes with both roles replicate over their controller listeners.
+			if (!s.alone || r.Name != meta.ReplicationFeature) && (len(s.controllers) > 0 || r.Name != meta.SeparateFeature) {
 				records = append(records, r)
 			}
 		case meta.ConfigRecord:

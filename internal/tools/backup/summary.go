@@ -20,21 +20,22 @@ type Summary struct {
 	ClusterID string `json:"cluster_id"`
 	// Moment is the time before which all acknowledged records, offsets and changes are in the backup,
 	// unless Complete is false.
-	Moment     time.Time `json:"moment"`
-	Complete   bool      `json:"complete"`
-	Nodes      []int32   `json:"nodes"`
-	Voters     []int32   `json:"voters"`
-	Topics     int       `json:"topics"`
-	Partitions int       `json:"partitions"`
-	Bytes      int64     `json:"bytes"`
-	Copied     int64     `json:"copied_bytes"` // written by this call
-	Users      int       `json:"users"`
-	ACLs       int       `json:"acls"`
-	Quotas     int       `json:"quotas"`
-	Secure     bool      `json:"secure"`    // the nodes ran with --secure
-	Authority  bool      `json:"authority"` // the key of their certificate authority is in the backup
-	Lacks      []string  `json:"lacks"`
-	Damaged    []string  `json:"damaged"` // the files that Verify has found damaged
+	Moment      time.Time `json:"moment"`
+	Complete    bool      `json:"complete"`
+	Nodes       []int32   `json:"nodes"`
+	Voters      []int32   `json:"voters"`
+	Controllers []int32   `json:"controllers"` // the nodes with only the controller role
+	Topics      int       `json:"topics"`
+	Partitions  int       `json:"partitions"`
+	Bytes       int64     `json:"bytes"`
+	Copied      int64     `json:"copied_bytes"` // written by this call
+	Users       int       `json:"users"`
+	ACLs        int       `json:"acls"`
+	Quotas      int       `json:"quotas"`
+	Secure      bool      `json:"secure"`    // the nodes ran with --secure
+	Authority   bool      `json:"authority"` // the key of their certificate authority is in the backup
+	Lacks       []string  `json:"lacks"`
+	Damaged     []string  `json:"damaged"` // the files that Verify has found damaged
 	// Lost has the partitions whose copies stay, because the cluster has lost records of them.
 	Lost    []string       `json:"lost"`
 	Deleted []DeletedTopic `json:"deleted_topics"`
@@ -72,6 +73,7 @@ func (f *folder) summarize(m *manifest, schema string) *Summary {
 		s.Kind = Referring
 	}
 	s.Nodes, s.Voters = nodesOf(im)
+	s.Controllers = controllersOf(im)
 	for _, p := range m.Partitions {
 		if s.Bytes, s.Referred = s.Bytes+p.bytes(), s.Referred+p.referredBytes(); p.Lost != "" {
 			s.Lost = append(s.Lost, p.String())

@@ -56,6 +56,10 @@ func (e *kafkaExport) plan(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if im.Controller(e.NodeID) != nil {
+		return &Error{"controller", fmt.Sprintf("%s belongs to node %d, which has only the controller role and no partitions", e.From[0], e.NodeID),
+			copyOfCluster}
+	}
 	refused := func(_ meta.ResourceType, name, _ string) string {
 		switch {
 		case strings.HasPrefix(name, "millrace."):
@@ -91,6 +95,9 @@ func (e *kafkaExport) plan(ctx context.Context) (err error) {
 	}
 	return nil
 }
+
+// copyOfCluster is the remedy for the directory of a node of a cluster.
+const copyOfCluster = "log export only supports the directory of a single node, not of a cluster; millrace backup and restore make one from a cluster"
 
 const tieredSetting = "remote.storage.enable"
 
@@ -210,7 +217,7 @@ func (e *kafkaExport) metadata(ctx context.Context) (*meta.Image, error) {
 	}
 	s, err := openStore(scratch, e.NodeID, e.ClusterID, e.options.Log)
 	if err != nil {
-		return nil, &Error{"no_metadata", path + ": " + err.Error(), "log export only supports the directory of a single node, not of a cluster"}
+		return nil, &Error{"no_metadata", path + ": " + err.Error(), copyOfCluster}
 	}
 	defer s.abandon()
 	return s.quorum.Image(), nil
