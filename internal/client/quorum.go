@@ -24,6 +24,8 @@ type QuorumState struct {
 	LogEnd    int64   `json:"log_end_offset"`
 	Voters    []Voter `json:"voters"`
 	Observers []Voter `json:"observers"`
+
+	hasTimes bool // the leader tells when it has heard the members; Kafka does from 3.3 on
 }
 
 // Voter is the state of one replica of the metadata log.
@@ -35,16 +37,22 @@ type Voter struct {
 	Endpoints []string `json:"endpoints"`
 	// Directory is the id of the log directory with its votes. A change of the voters must name it.
 	Directory [16]byte `json:"-"`
+	// Heard is the age of its last message to the leader. It is nil if this leader has had none.
+	Heard *time.Duration `json:"-"`
 }
 
 // DescribeQuorum returns the state of the metadata quorum from its leader.
 func (cl *Cluster) DescribeQuorum(ctx context.Context) (*kmsg.DescribeQuorumResponse, *kmsg.DescribeQuorumResponseTopicPartition, error) {
+	return describeQuorum(ctx, cl.Raw)
+}
+
+func describeQuorum(ctx context.Context, broker kmsg.Requestor) (*kmsg.DescribeQuorumResponse, *kmsg.DescribeQuorumResponseTopicPartition, error) {
 	request := kmsg.NewPtrDescribeQuorumRequest()
 	topic := kmsg.NewDescribeQuorumRequestTopic()
 	topic.Topic = meta.MetadataTopic
 	topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
 	request.Topics = append(request.Topics, topic)
-	response, err := request.RequestWith(ctx, cl.Raw)
+	response, err := request.RequestWith(ctx, broker)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -65,7 +73,11 @@ func (cl *Cluster) DescribeQuorum(ctx context.Context) (*kmsg.DescribeQuorumResp
 func (cl *Cluster) Quorum(ctx context.Context) (*QuorumState, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	response, p, err := cl.DescribeQuorum(ctx)
+	return readQuorum(ctx, cl.Raw)
+}
+
+func readQuorum(ctx context.Context, broker kmsg.Requestor) (*QuorumState, error) {
+	response, p, err := describeQuorum(ctx, broker)
 	if IsUnsupported(err) {
 		return nil, nil
 	}
@@ -80,10 +92,14 @@ func (cl *Cluster) Quorum(ctx context.Context) (*QuorumState, error) {
 			now = v.LastCaughtUpTimestamp // the time of the leader itself is its current time
 		}
 	}
+	q.hasTimes = now > 0
 	row := func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) Voter {
 		r := Voter{ID: v.ReplicaID, LogEnd: v.LogEndOffset, Lag: q.LogEnd - max(v.LogEndOffset, 0), Endpoints: []string{}, Directory: v.ReplicaDirectoryID}
 		if now > 0 && v.LastCaughtUpTimestamp > 0 {
 			r.CaughtUp = new(max(0, now-v.LastCaughtUpTimestamp))
+		}
+		if now > 0 && v.LastFetchTimestamp > 0 {
+			r.Heard = new(time.Duration(max(0, now-v.LastFetchTimestamp)) * time.Millisecond)
 		}
 		for _, node := range response.Nodes {
 			for _, l := range node.Listeners {

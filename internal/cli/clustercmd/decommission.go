@@ -33,6 +33,9 @@ func newDecommission() *cobra.Command {
   3. Copy its replicas to other nodes, including those of internal topics.
   4. Unregister it. A node that runs then closes its listeners, and may be switched off.
 
+A node with only the controller role has no replicas, so it needs only the steps 2 and 4. Its vote goes to another such node, if one
+runs as an observer. A dead controller must be taken out, too, because it keeps the level of the cluster from rising.
+
 The command refuses if a partition of the node has no leader, if too few nodes or too little space would be left for the replicas, or
 if no majority of the remaining voters runs. It also refuses if too few nodes would be left to create an internal topic that does not
 exist yet, such as __consumer_offsets before the first group.
@@ -42,7 +45,7 @@ exist yet, such as __consumer_offsets before the first group.
   millrace cluster decommission 2 --throttle 50MB/s
   millrace cluster decommission 2 --cancel`,
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: connect.Complete(connect.EveryBroker),
+		ValidArgsFunction: connect.Complete(connect.EveryNode),
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	f := addPlanFlags(c, "keep the node: cancel its moves, and remove the throttle and the cordon")
@@ -51,12 +54,13 @@ exist yet, such as __consumer_offsets before the first group.
 		if err != nil {
 			return err
 		}
-		s := v.survey
-		if s.Node(id) == nil && v.member(id) == nil {
-			return s.NoSuchNode(id)
-		}
-		if f.cancel {
-			return f.keep(ctx, cl, s, id)
+		switch err := v.checkExists(id); {
+		case err != nil:
+			return err
+		case f.cancel:
+			return f.keep(ctx, cl, v.survey, id)
+		case v.survey.Node(id) == nil:
+			return f.decommissionController(ctx, cl, v, id)
 		}
 		return f.decommission(ctx, cl, v, id)
 	})
@@ -113,24 +117,33 @@ func (f *planFlags) prepareDeparture(ctx context.Context, cl *client.Cluster, v 
 	if err != nil {
 		return nil, nil, err
 	}
-	d := &decommissionDocument{
-		planDocument: planDocument{Schema: "millrace.cluster.decommission/v1", plan: p}, Node: id, Votes: v.votes(id), NewVoters: []int32{},
-	}
-	if d.Votes {
-		d.NewVoters = client.EmptyIfNil(v.successors(id, v.candidates(ctx, cl, id)))
-		if err := v.checkRemoval(id, d.NewVoters); err != nil {
-			return nil, nil, err
-		}
-		if left := len(v.Voters) - 1 + len(d.NewVoters); left < 3 {
-			p.Notes = append(p.Notes,
-				fmt.Sprintf("no observer can take the vote, so the metadata quorum will have %s and survive no failure", cli.Counted(left, "voter")))
-		}
+	d, err := v.planVotes(ctx, cl, id, p)
+	if err != nil {
+		return nil, nil, err
 	}
 	if err := checkInternalTopics(ctx, cl, v.survey, id); err != nil {
 		return nil, nil, err
 	}
 	e, err := f.throttle.newExecutor(ctx, cl, v.survey, p)
 	return d, e, err
+}
+
+// planVotes adds the changes of the voters to the plan for a leaving node.
+func (v *votes) planVotes(ctx context.Context, cl *client.Cluster, id int32, p *plan) (*decommissionDocument, error) {
+	d := &decommissionDocument{
+		planDocument: planDocument{Schema: "millrace.cluster.decommission/v1", plan: p}, Node: id, Votes: v.votes(id), NewVoters: []int32{},
+	}
+	if d.Votes {
+		d.NewVoters = client.EmptyIfNil(v.successors(id, v.candidates(ctx, cl, id)))
+		if err := v.checkRemoval(id, d.NewVoters); err != nil {
+			return nil, err
+		}
+		if left := len(v.Voters) - 1 + len(d.NewVoters); left < 3 {
+			p.Notes = append(p.Notes,
+				fmt.Sprintf("no observer can take the vote, so the metadata quorum will have %s and survive no failure", cli.Counted(left, "voter")))
+		}
+	}
+	return d, nil
 }
 
 // checkSeesAllReplicas returns an error if a topic may be hidden. Its replica on the leaving node
@@ -169,7 +182,7 @@ func surveyAll(ctx context.Context, cl *client.Cluster) (*votes, error) {
 	if err != nil {
 		return nil, err
 	}
-	return readVotes(ctx, cl, s)
+	return readMembers(ctx, cl, s)
 }
 
 func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, v *votes, id int32) error {
@@ -212,13 +225,19 @@ func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, v *vot
 		}
 		return &failure
 	}
+	return f.concludeDeparture(ctx, cl, d, s, s.IsUp(id))
+}
+
+// concludeDeparture prints the result for a node that has left.
+func (f *planFlags) concludeDeparture(ctx context.Context, cl *client.Cluster, d *decommissionDocument, s *survey.Cluster, wasUp bool) error {
+	id := d.Node
 	configured, _ := clusterinfo.ConfiguredVoters(ctx, cl, without(s.Running(), id)) // only a note depends on it
 	if d.Votes || slices.ContainsFunc(slices.Collect(maps.Values(configured)), func(named []int32) bool { return slices.Contains(named, id) }) {
 		if d.Setting = votersSetting(ctx, cl, len(configured) > 0); d.Setting != "" {
 			cli.Tell("note: a node with an empty disk finds the cluster only through its settings; before their next start, give all nodes %s", d.Setting)
 		}
 	}
-	if !s.IsUp(id) {
+	if !wasUp {
 		return f.conclude(d, nil, fmt.Sprintf("node %d has left the cluster; do not start it again, or it joins as a new node", id))
 	}
 	return f.conclude(d, nil, fmt.Sprintf("node %d has left the cluster, and may be switched off", id))
@@ -239,19 +258,8 @@ func (d *decommissionDocument) lastSteps() string {
 // leaves the quorum without a reserve while the replicas are copied.
 func (d *decommissionDocument) carryOut(ctx context.Context, e *executor, s *survey.Cluster) error {
 	cl, id := e.cl, d.Node
-	for _, successor := range d.NewVoters {
-		if err := addVoter(ctx, cl, s, successor, id); err != nil {
-			return err
-		}
-	}
-	if d.Votes {
-		if err := removeVoter(ctx, cl, id); err != nil {
-			return err
-		}
-		added, err := refillVoters(ctx, cl, id)
-		if d.NewVoters = append(d.NewVoters, added...); err != nil {
-			return err
-		}
+	if err := d.handOverVote(ctx, cl, s); err != nil {
+		return err
 	}
 	// A node without a cordon may have got new partitions since the plan.
 	for p := d.plan; ; {
@@ -272,6 +280,24 @@ func (d *decommissionDocument) carryOut(ctx context.Context, e *executor, s *sur
 			return err
 		}
 	}
+}
+
+// handOverVote gives votes to the successors of a leaving voter, and removes its own.
+func (d *decommissionDocument) handOverVote(ctx context.Context, cl *client.Cluster, s *survey.Cluster) error {
+	if !d.Votes {
+		return nil
+	}
+	for _, successor := range d.NewVoters {
+		if err := addVoter(ctx, cl, s, successor, d.Node); err != nil {
+			return err
+		}
+	}
+	if err := removeVoter(ctx, cl, d.Node); err != nil {
+		return err
+	}
+	added, err := refillVoters(ctx, cl, d.Node)
+	d.NewVoters = append(d.NewVoters, added...)
+	return err
 }
 
 // keep takes a decommission back. Replicas that have moved, and the vote, do not return.

@@ -61,9 +61,15 @@ type (
 // added returns the nodes that get a replica.
 func (m *plannedMove) added() []int32 { return without(m.To, m.From...) }
 
+// emptyPlan returns a plan whose lists are empty in JSON, and not null.
+func emptyPlan() *plan {
+	return &plan{Nodes: []nodeChange{}, Continued: []plannedMove{}, Reverted: []plannedMove{}, Moves: []plannedMove{}, DiskMoves: []diskmove.Move{},
+		Notes: []string{}}
+}
+
 // makePlan plans the whole cluster, or with a leaving node only the replicas of that one.
 func makePlan(s *survey.Cluster, leaving int32) (*plan, error) {
-	p := &plan{Continued: []plannedMove{}, Reverted: []plannedMove{}, Moves: []plannedMove{}, DiskMoves: []diskmove.Move{}, Notes: []string{}}
+	p := emptyPlan()
 	before := make([]balance.Partition, len(s.Partitions))
 	for i := range s.Partitions {
 		before[i] = p.settled(s, &s.Partitions[i], leaving)

@@ -22,7 +22,7 @@ func surveyOf(count int32, partitions []client.PartitionState, down ...int32) *s
 }
 
 func votesOf(s *survey.Cluster, voters ...int32) *votes {
-	v := &votes{&client.QuorumState{Leader: voters[0]}, s}
+	v := &votes{QuorumState: &client.QuorumState{Leader: voters[0]}, survey: s}
 	for _, id := range voters {
 		v.Voters = append(v.Voters, client.Voter{ID: id})
 	}

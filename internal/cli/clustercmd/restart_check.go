@@ -28,13 +28,16 @@ func newRestartCheck() *cobra.Command {
   a partition refuses records with acks=all, because fewer than min.insync.replicas stay in sync
   a partition refuses all records, because its other replicas are on full disks
 
+For a node with only the controller role, only the quorum matters. Such a node counts as running if the leader of the quorum hears from
+it during the check.
+
 The command changes nothing. Stop only one node after each check. --wait ends at once if a partition has too few replicas to pass.
 
 ` + cli.GapsHelp,
 		Example: `  millrace cluster restart-check 2
   millrace cluster restart-check 2 --wait 10m && ssh node2 systemctl restart millrace`,
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: connect.Complete(connect.EveryBroker),
+		ValidArgsFunction: connect.Complete(connect.EveryNode),
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
@@ -73,6 +76,7 @@ type stopEffects struct {
 
 	fewVoters   bool                   // the quorum needs each of its voters
 	fewReplicas []client.PartitionName // partitions that need each of their replicas
+	controller  bool                   // the node is not a broker
 	unseen      error                  // set if the lists may be incomplete
 	allUp       bool                   // each node has responded
 }
@@ -82,8 +86,11 @@ func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffec
 	if err != nil {
 		return nil, err
 	}
-	if v.survey.Node(id) == nil && v.member(id) == nil {
-		return nil, v.survey.NoSuchNode(id)
+	if err := v.checkExists(id); err != nil {
+		return nil, err
+	}
+	if v.survey.Node(id) == nil && v.isUp(id) { // before 4.0, Kafka does not list a broker that is down
+		return effectsOfStop(id, v, nil, nil), nil
 	}
 	var partitions []client.PartitionState
 	var least map[string]int
@@ -117,8 +124,8 @@ func (d *stopEffects) mayPassLater() bool {
 // effectsOfStop counts only intact replicas on nodes that respond. A node or a disk that has just
 // failed is still listed as in sync.
 func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least map[string]int) *stopEffects {
-	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.survey.IsUp(id), Offline: []client.PartitionName{},
-		UnderMinISR: []client.PartitionName{}, DiskFull: []client.PartitionName{}}
+	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.isUp(id), Offline: []client.PartitionName{},
+		UnderMinISR: []client.PartitionName{}, DiskFull: []client.PartitionName{}, controller: v.survey.Node(id) == nil}
 	if running, down := v.others(id); v.votes(id) && 2*len(running) <= len(v.Voters) {
 		d.Quorum = fmt.Sprintf("the metadata quorum would lose its majority: %d of %s would run", len(running), cli.Counted(len(v.Voters), "voter"))
 		if d.fewVoters = len(v.Voters) < 3; len(down) > 0 {
@@ -154,6 +161,10 @@ func (d *stopEffects) finish(output string) (err error) {
 	switch {
 	case output == "json":
 		err = cli.PrintJSON(os.Stdout, d)
+	case d.Safe && d.controller && d.Running:
+		err = cli.PrintLine(fmt.Sprintf("node %d can be stopped: the quorum keeps its majority, and a controller has no partitions", d.Node))
+	case d.Safe && d.controller:
+		err = cli.PrintLine(fmt.Sprintf("node %d can be stopped: it does not take part in the quorum now", d.Node))
 	case d.Safe && !d.Running:
 		err = cli.PrintLine(fmt.Sprintf("node %d can be stopped: it does not serve clients now", d.Node))
 	case d.Safe:

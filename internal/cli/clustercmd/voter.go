@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
@@ -25,9 +26,9 @@ func newVoter() *cobra.Command {
 	})
 	c.AddCommand(newVoterList(),
 		newVoterChange("add", "Give a vote to a running node",
-			`The node must run as an observer. It gets the vote when it has caught up with the metadata log. Three or five voters are best: an
-even number survives no more failures than the odd number below it.`, giveVote),
-		newVoterChange("remove", "Take the vote from a node, which stays a broker",
+			`The node must run as an observer, and have the controller role. It gets the vote when it has caught up with the metadata log. Three
+or five voters are best: an even number survives no more failures than the odd number below it.`, giveVote),
+		newVoterChange("remove", "Take the vote from a node, which stays in the cluster",
 			`The node may be dead. The command refuses if no majority of the other voters runs. To take the node out of the cluster, use millrace
 cluster decommission.`, takeVote))
 	return c
@@ -37,7 +38,7 @@ func newVoterList() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "list",
 		Short:   "List the voters and observers",
-		Long:    "LAG is the number of records of the metadata log that the node lacks.",
+		Long:    "LAG is the number of records of the metadata log that the node lacks. BROKER is no for a node with only the controller role.",
 		Example: "  millrace cluster voter list\n  millrace cluster voter list -o json | jq '.voters[].id'",
 		Args:    cli.Needs(),
 	}
@@ -51,7 +52,7 @@ func newVoterList() *cobra.Command {
 		if *output == "json" {
 			return v.printJSON("millrace.cluster.voter.list/v1")
 		}
-		rows := [][]string{{"NODE", "ROLE", "STATE", "LAG", "ADDRESS"}}
+		rows := [][]string{{"NODE", "ROLE", "STATE", "LAG", "ADDRESS", "BROKER"}}
 		for _, m := range slices.Concat(v.Voters, v.Observers) {
 			role, state, address := "observer", "down", "-"
 			if m.ID == v.Leader {
@@ -65,7 +66,11 @@ func newVoterList() *cobra.Command {
 			if len(m.Endpoints) > 0 {
 				address = m.Endpoints[0]
 			}
-			rows = append(rows, []string{fmt.Sprint(m.ID), role, state, fmt.Sprint(m.Lag), address})
+			broker := "yes"
+			if v.survey.Node(m.ID) == nil {
+				broker = "no"
+			}
+			rows = append(rows, []string{fmt.Sprint(m.ID), role, state, fmt.Sprint(m.Lag), address, broker})
 		}
 		return cli.PrintTable(os.Stdout, rows)
 	})
@@ -86,7 +91,7 @@ func newVoterChange(verb, short, long string, change func(context.Context, *clie
 		Long:              long,
 		Example:           "  millrace cluster voter " + verb + " 4\n  millrace cluster voter " + verb + " 4 -o json | jq '.voters[].id'",
 		Args:              cli.Needs("ID"),
-		ValidArgsFunction: connect.Complete(connect.EveryBroker),
+		ValidArgsFunction: connect.Complete(connect.EveryNode),
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
 	output := cli.AddOutput(c, "text", "json")
@@ -95,8 +100,8 @@ func newVoterChange(verb, short, long string, change func(context.Context, *clie
 		if err != nil {
 			return err
 		}
-		if v.survey.Node(id) == nil && v.member(id) == nil {
-			return v.survey.NoSuchNode(id)
+		if err := v.checkExists(id); err != nil {
+			return err
 		}
 		if err := change(ctx, cl, v, id); err != nil {
 			return err
@@ -123,7 +128,7 @@ func giveVote(ctx context.Context, cl *client.Cluster, v *votes, id int32) error
 	switch n := v.survey.Node(id); {
 	case v.votes(id):
 		return nil
-	case n != nil && !n.Up:
+	case !v.isUp(id):
 		return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and a voter that does not run weakens the quorum", id),
 			"start the node first")
 	case n != nil && !mayVote(ctx, cl, id):
@@ -139,5 +144,20 @@ func takeVote(ctx context.Context, cl *client.Cluster, v *votes, id int32) error
 		return cli.NewFailure(cli.ExitFailed, "joins_again", fmt.Sprintf("node %d has %s=true, so it would take its vote back at once", id, autoJoin),
 			"restart it with "+autoJoin+"=false first")
 	}
-	return removeVoter(ctx, cl, id)
+	if err := removeVoter(ctx, cl, id); err != nil || !v.votes(id) || v.survey.Node(id) != nil || !v.isUp(id) {
+		return err
+	}
+	// Brokers do not tell the settings of a controller, so only its next attempt to join shows this one.
+	if err := clock.Sleep(ctx, rejoinWithin); err != nil {
+		return err
+	}
+	v, err := readVotes(ctx, cl, v.survey)
+	if err == nil && v.votes(id) {
+		return cli.NewFailure(cli.ExitFailed, "joins_again", fmt.Sprintf("node %d has taken its vote back, as %s=true does", id, autoJoin),
+			"restart it with "+autoJoin+"=false first, or take it out with millrace cluster decommission")
+	}
+	return err
 }
+
+// rejoinWithin is the time in which a running node with automatic joins has asked for a vote.
+const rejoinWithin = time.Second

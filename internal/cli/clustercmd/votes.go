@@ -21,12 +21,14 @@ import (
 type votes struct {
 	*client.QuorumState
 	survey *survey.Cluster // only its nodes are used
+	// controllers are the members that are not brokers. readVotes leaves them out.
+	controllers []client.ControllerState
 }
 
 // readVotes returns the quorum. It has no members if the brokers do not have the API.
 func readVotes(ctx context.Context, cl *client.Cluster, s *survey.Cluster) (*votes, error) {
 	q, err := retry.Get(ctx, cl, cl.Quorum)
-	return &votes{cmp.Or(q, new(client.QuorumState)), s}, err
+	return &votes{QuorumState: cmp.Or(q, new(client.QuorumState)), survey: s}, err
 }
 
 // surveyVotes returns the quorum with a new survey of the nodes.
@@ -35,7 +37,44 @@ func surveyVotes(ctx context.Context, cl *client.Cluster) (_ *votes, err error) 
 	if s.ClusterID, s.Nodes, err = survey.Nodes(ctx, cl); err != nil {
 		return nil, err
 	}
-	return readVotes(ctx, cl, s)
+	return readMembers(ctx, cl, s)
+}
+
+// readMembers is like readVotes, and also finds out which controllers run.
+func readMembers(ctx context.Context, cl *client.Cluster, s *survey.Cluster) (*votes, error) {
+	v, err := readVotes(ctx, cl, s)
+	if err == nil {
+		v.controllers, err = retry.Get(ctx, cl, func(ctx context.Context) ([]client.ControllerState, error) {
+			return cl.Controllers(ctx, v.QuorumState, s.IDs())
+		})
+	}
+	return v, err
+}
+
+// controller returns a member that is not a broker, or nil.
+func (v *votes) controller(id int32) *client.ControllerState {
+	if at := slices.IndexFunc(v.controllers, func(c client.ControllerState) bool { return c.ID == id }); at >= 0 {
+		return &v.controllers[at]
+	}
+	return nil
+}
+
+// isUp reports whether a broker or a controller runs.
+func (v *votes) isUp(id int32) bool {
+	c := v.controller(id)
+	return v.survey.IsUp(id) || c != nil && c.Up
+}
+
+// checkExists returns an error unless a node is a broker or a member of the quorum.
+func (v *votes) checkExists(id int32) error {
+	if v.survey.Node(id) != nil || v.member(id) != nil {
+		return nil
+	}
+	var others []int32
+	for _, c := range v.controllers {
+		others = append(others, c.ID)
+	}
+	return v.survey.NoSuchNode(id, others...)
 }
 
 // member returns a voter or an observer, or nil.
@@ -50,12 +89,10 @@ func (v *votes) member(id int32) *client.Voter {
 
 func (v *votes) votes(id int32) bool { return slices.Contains(v.VoterIDs(), id) }
 
-// runs reports whether a voter takes part in the quorum. A controller of Kafka need not be a broker.
+// runs reports whether a member takes part in the quorum.
 func (v *votes) runs(m client.Voter) bool {
-	if n := v.survey.Node(m.ID); n != nil {
-		return n.Up && !slices.Contains(v.Behind(), m.ID)
-	}
-	return m.ID == v.Leader || m.CaughtUp != nil && !slices.Contains(v.Behind(), m.ID)
+	hasCaughtUp := v.survey.Node(m.ID) != nil || m.ID == v.Leader || m.CaughtUp != nil
+	return v.isUp(m.ID) && hasCaughtUp && !slices.Contains(v.Behind(), m.ID)
 }
 
 // others returns the voters other than a node: those that run, and those that do not.
@@ -91,7 +128,7 @@ func (v *votes) checkRemoval(id int32, successors []int32) error {
 // candidates returns the observers that can take the vote of a leaving node.
 func (v *votes) candidates(ctx context.Context, cl *client.Cluster, leaving int32) (ids []int32) {
 	for _, m := range v.Observers {
-		if n := v.survey.Node(m.ID); n != nil && n.Up && !n.Cordoned && m.ID != leaving && mayVote(ctx, cl, m.ID) {
+		if n := v.survey.Node(m.ID); m.ID != leaving && v.runs(m) && (n == nil || !n.Cordoned && mayVote(ctx, cl, m.ID)) {
 			ids = append(ids, m.ID)
 		}
 	}
@@ -113,11 +150,14 @@ func settingOf(ctx context.Context, cl *client.Cluster, id int32, name string) s
 
 // successors chooses the candidates that get a vote when a voter leaves, so that an odd number of at
 // least three voters remains. The choice depends only on the other voters, so a repeated command adds
-// no further one. Racks with few voters come first.
+// no further one. Separate controllers come first, and then the racks with few voters.
 func (v *votes) successors(leaving int32, candidates []int32) (chosen []int32) {
 	running, down := v.others(leaving)
 	voters := slices.Concat(running, down)
 	inRack := func(id int32) (count int) {
+		if v.survey.Node(id) == nil {
+			return -1
+		}
 		for _, voter := range voters {
 			if n := v.survey.Node(voter); n != nil && n.Rack == v.survey.Node(id).Rack {
 				count++

@@ -20,6 +20,7 @@ type State struct {
 	// Hidden: the quorum exists, but this client may not ask it, or not through that broker
 	Hidden        bool
 	Brokers       []client.BrokerState
+	Controllers   []client.ControllerState // members of the quorum that are not brokers
 	VoterProblems []VoterProblem
 	Cordoned      []int32            // brokers that get no new replicas
 	CordonedDirs  map[int32][]string // the cordoned log directories of each broker
@@ -52,7 +53,16 @@ func Read(ctx context.Context, cl *client.Cluster) (*State, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	beside.Go(func() { s.Buckets, s.Gaps.Buckets = cl.Buckets(ctx) })
-	if s.Quorum, s.QuorumErr = cl.Quorum(ctx); s.QuorumErr != nil {
+	var all []int32
+	for _, b := range s.Brokers {
+		all = append(all, b.ID)
+	}
+	if s.Quorum, s.QuorumErr = cl.Quorum(ctx); s.Quorum != nil {
+		if s.Controllers, s.QuorumErr = cl.Controllers(ctx, s.Quorum, all); s.QuorumErr != nil {
+			s.Quorum = nil
+		}
+	}
+	if s.QuorumErr != nil {
 		if e := client.Classify(s.QuorumErr); e.Denied() || e.Kind == client.Unreachable {
 			// Other clients may see it, or queryVersions reports the problem of that broker.
 			if s.Gaps.Quorum = client.Gap("the metadata quorum", s.QuorumErr); e.Denied() {
@@ -79,10 +89,6 @@ func Read(ctx context.Context, cl *client.Cluster) (*State, error) {
 	}
 	if len(s.Unreachable)+len(s.fenced()) == len(s.Brokers) {
 		s.QuorumErr = nil // no broker could be asked, which is reported already
-	}
-	var all []int32
-	for _, b := range s.Brokers {
-		all = append(all, b.ID)
 	}
 	if s.Quorum != nil {
 		var configured map[int32][]int32

@@ -18,6 +18,7 @@ type Health struct {
 	Unreachable     []int32                `json:"unreachable"` // brokers
 	Fenced          []int32                `json:"fenced"`      // brokers without heartbeats
 	Behind          []int32                `json:"voters_behind"`
+	ControllersDown []int32                `json:"controllers_down"` // voters that are not brokers
 	Offline         []client.PartitionName `json:"offline"`
 	UnderMinISR     []client.PartitionName `json:"under_min_isr"`
 	UnderReplicated []client.PartitionName `json:"under_replicated"`
@@ -51,6 +52,13 @@ func (s *State) Health() Health {
 		}
 	} else if s.Quorum != nil {
 		h.Behind = s.Quorum.Behind()
+	}
+	down, _ := client.DownControllers(s.Controllers)
+	h.ControllersDown = client.EmptyIfNil(down)
+	for _, p := range s.ControllerProblems() {
+		if p.harmless {
+			h.Notes = append(h.Notes, p.Text+"; "+p.Fix)
+		}
 	}
 	for _, p := range s.VoterProblems {
 		if p.harmless {
@@ -99,7 +107,9 @@ func (h *Health) problems() []string {
 	}
 	add(len(h.Unreachable), "broker", "cannot be reached", cli.JoinNumbers(h.Unreachable))
 	add(len(h.Fenced), "broker", "fenced", cli.JoinNumbers(h.Fenced))
-	add(len(h.Behind), "voter", "behind in the metadata quorum", cli.JoinNumbers(h.Behind))
+	add(len(h.ControllersDown), "controller", "down", cli.JoinNumbers(h.ControllersDown))
+	behind := slices.DeleteFunc(slices.Clone(h.Behind), func(id int32) bool { return slices.Contains(h.ControllersDown, id) })
+	add(len(behind), "voter", "behind in the metadata quorum", cli.JoinNumbers(behind))
 	all = append(all, h.Quorum...)
 	for _, d := range h.Disks {
 		all = append(all, fmt.Sprintf("%s of broker %d %s", d.Path, d.Broker, d.What))

@@ -83,12 +83,18 @@ func voterProblems(q *client.QuorumState, brokers []int32, configured map[int32]
 			differ = append(differ, id)
 		}
 	}
-	const add = "give the vote to running nodes with millrace cluster voter add ID"
+	add, members := "give the vote to running nodes with millrace cluster voter add ID", slices.Clone(brokers)
+	if !slices.ContainsFunc(voters, func(id int32) bool { return slices.Contains(brokers, id) }) {
+		add = "give the vote to running nodes that have the controller role with millrace cluster voter add ID"
+	}
+	for _, c := range q.Controllers(brokers) {
+		members = append(members, c.ID)
+	}
 	if differ != nil {
 		// The setting only leads a new node to the cluster. It shows a weakness if the quorum is smaller
-		// than the operator wanted, and has either no reserve or a named broker without a vote.
+		// than the operator wanted, and has either no reserve or a named member without a vote.
 		weaker := func(id int32) bool {
-			waits := slices.ContainsFunc(configured[id], func(named int32) bool { return slices.Contains(brokers, named) && !slices.Contains(voters, named) })
+			waits := slices.ContainsFunc(configured[id], func(named int32) bool { return slices.Contains(members, named) && !slices.Contains(voters, named) })
 			return len(voters) < len(configured[id]) && (len(voters) < 3 || waits)
 		}
 		at := slices.IndexFunc(differ, weaker)
@@ -114,4 +120,28 @@ func voterProblems(q *client.QuorumState, brokers []int32, configured map[int32]
 		problems = append(problems, p)
 	}
 	return problems
+}
+
+// ControllerProblems describes the separate controllers that are down. One without a vote is harmless,
+// until an upgrade needs all nodes.
+func (s *State) ControllerProblems() (problems []VoterProblem) {
+	voters, observers := client.DownControllers(s.Controllers)
+	const fix = "start the node; if it is gone for good, run millrace cluster decommission %d"
+	if voters != nil {
+		problems = append(problems, VoterProblem{
+			Text: fmt.Sprintf("%s down (%s)", cli.Counted(len(voters), "controller"), cli.JoinNumbers(voters)), Fix: fmt.Sprintf(fix, voters[0]),
+		})
+	}
+	for _, id := range observers {
+		problems = append(problems, VoterProblem{
+			Text: fmt.Sprintf("node %d is down, and is still an observer of the metadata quorum", id), Fix: fmt.Sprintf(fix, id), harmless: true,
+		})
+	}
+	return problems
+}
+
+// VotersBehind returns the voters that are behind, without those that ControllerProblems names.
+func (s *State) VotersBehind() []int32 {
+	down, _ := client.DownControllers(s.Controllers)
+	return slices.DeleteFunc(s.Quorum.Behind(), func(id int32) bool { return slices.Contains(down, id) })
 }

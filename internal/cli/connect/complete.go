@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -77,6 +78,19 @@ func EveryTopic(ctx context.Context, cl *client.Cluster, _ []string, _ string) [
 // EveryBroker is the WordSource for the ids of brokers.
 func EveryBroker(ctx context.Context, cl *client.Cluster, _ []string, _ string) []string {
 	ids, _ := cl.BrokerIDs(ctx) // after an error the list is empty
+	return ids
+}
+
+// EveryNode is the WordSource for the ids of the running brokers and of the members of the quorum.
+func EveryNode(ctx context.Context, cl *client.Cluster, args []string, word string) []string {
+	ids := EveryBroker(ctx, cl, args, word)
+	if q, _ := cl.Quorum(ctx); q != nil { // without it the list has only brokers
+		for _, m := range slices.Concat(q.Voters, q.Observers) {
+			if id := fmt.Sprint(m.ID); m.ID >= 0 && !slices.Contains(ids, id) {
+				ids = append(ids, id)
+			}
+		}
+	}
 	return ids
 }
 

@@ -82,6 +82,10 @@ func (f *Flags) Connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, e
 	target := client.Target{Brokers: f.Brokers, Timeout: f.Timeout, Security: f.Secured}
 	raw, err := target.Connect(ctx, append([]kgo.Opt{kgo.ClientID("millrace-cli")}, options...)...)
 	if err == nil {
+		if err := f.checkNotControllers(ctx, raw); err != nil {
+			raw.Close()
+			return nil, err
+		}
 		return raw, nil
 	}
 	if known := explainHandshake(ctx, f.Secured, f.Brokers, err); known != nil {

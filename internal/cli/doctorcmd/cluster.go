@@ -89,6 +89,9 @@ func controllerCheck(ctx context.Context, cl *client.Cluster, m kadm.Metadata) (
 		return check{name, broken, "no controller responds, so topics cannot be created or changed",
 			"a majority of the controllers must run and reach each other; see the logs of the controllers"}, nil
 	}
+	if !slices.Contains(m.Brokers.NodeIDs(), id) {
+		return check{name, healthy, fmt.Sprintf("node %d, a separate controller", id), ""}, nil
+	}
 	return check{name, healthy, fmt.Sprintf("broker %d", id), ""}, nil
 }
 

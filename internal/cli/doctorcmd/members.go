@@ -58,9 +58,9 @@ func votersCheck(s *clusterinfo.State) check {
 	case s.Quorum == nil:
 		return check{name, unknown, "these brokers have no API for it", ""}
 	}
-	problems := s.VoterProblems
-	if behind := s.Quorum.Behind(); len(behind) > 0 {
-		problems = slices.Insert(slices.Clone(problems), 0, clusterinfo.VoterProblem{
+	problems := slices.Concat(s.ControllerProblems(), s.VoterProblems)
+	if behind := s.VotersBehind(); len(behind) > 0 {
+		problems = slices.Insert(problems, 0, clusterinfo.VoterProblem{
 			Text: fmt.Sprintf("%s behind in the metadata quorum (%s)", cli.Counted(len(behind), "voter"), cli.JoinNumbers(behind)),
 			Fix:  fmt.Sprintf("start the node or see its log; if it is gone for good, run millrace cluster decommission %d", behind[0]),
 		})

@@ -8,8 +8,10 @@ import (
 
 // Ports is the content of the ports file.
 type Ports struct {
-	Kafka string `json:"kafka"`
-	Admin string `json:"admin,omitempty"` // "" if it is off
+	Kafka string `json:"kafka"` // "" on a node with only the controller role
+	// Controller is the address of the controller listener of such a node.
+	Controller string `json:"controller,omitempty"`
+	Admin      string `json:"admin,omitempty"` // "" if it is off
 	// Schemas is the address of the schema registry, or "" if it is off.
 	Schemas string `json:"schemas,omitempty"`
 	PID     int    `json:"pid"`

@@ -30,7 +30,8 @@ func NewHealthcheck() *cobra.Command {
 		Long: `Ask a broker as a client does. The exit code is 0 if the broker responds and knows its controller, else 3. For a user who may not
 describe the cluster, the command says that the controller is not checked, and the exit code is 0 if the broker responds.
 
-With --container it needs no login: if the listeners demand TLS or SASL, it asks the admin listener of the container.
+With --container it needs no login: if the listeners demand TLS or SASL, it asks the admin listener of the container. It does
+the same for a node with only the controller role, which is healthy while the quorum has a leader, also before any broker runs.
 
 HTTP probes use the admin listener instead (millrace.admin.listener, default 127.0.0.1:9644). /livez returns 200 while the
 process serves requests. /readyz returns 503 with the reason while the broker starts or stops, and while its log directory is
@@ -57,7 +58,7 @@ offline.`,
 		switch {
 		case *output == "json":
 			return cli.PrintJSON(os.Stdout, health)
-		case health.Brokers == 0:
+		case health.ClusterID == "" && health.Brokers == 0:
 			_, err = fmt.Println("healthy: the listener responds; without the admin listener or a login the controller is not checked")
 		case health.Controller < 0:
 			_, err = fmt.Printf("healthy: cluster %s, %s; the controller is not checked, because this user may not describe the cluster\n",

@@ -54,10 +54,14 @@ func checkContainer(ctx context.Context, flags *connect.Flags) (*healthDocument,
 			return health, err
 		}
 	}
-	if len(cfg.Listeners()) == 0 {
+	listeners := cfg.Listeners()
+	if config.ControllerOnly(cfg) && cfg.ControllerListener().Name != "" {
+		listeners = []config.Listener{cfg.ControllerListener()}
+	}
+	if len(listeners) == 0 {
 		return nil, errors.New("the admin listener does not respond, and the settings have no valid listener")
 	}
-	address := ownAddress(cfg.Listeners()[0])
+	address := ownAddress(listeners[0])
 	o, err := flags.Secured.Probe(ctx, address)
 	switch {
 	case err != nil:

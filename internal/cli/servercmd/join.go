@@ -41,12 +41,13 @@ func issuerOf(dir string) *join.Issuer {
 // for `millrace cluster join-token`, because other nodes need them before the cluster exists.
 type clusterSettings struct {
 	Node      int32    `json:"node"`
-	Addresses []string `json:"addresses"` // controller listeners, one of which is this node's; none if it runs alone
-	Nodes     []string `json:"nodes"`     // of controller.quorum.voters or controller.quorum.bootstrap.servers
+	Addresses []string `json:"addresses"`          // controller listeners, one of which is this node's; none if it runs alone
+	Nodes     []string `json:"nodes"`              // of controller.quorum.voters or controller.quorum.bootstrap.servers
+	Separate  bool     `json:"separate,omitempty"` // this node has only the controller role
 }
 
 func clusterSettingsOf(cfg *config.Config) clusterSettings {
-	s := clusterSettings{Node: int32(cfg.Int("node.id"))}
+	s := clusterSettings{Node: int32(cfg.Int("node.id")), Separate: config.ControllerOnly(cfg)}
 	own := ""
 	for _, v := range cfg.Voters() {
 		s.Nodes, s.Addresses = append(s.Nodes, v.String()), append(s.Addresses, v.Address())
@@ -67,13 +68,31 @@ func clusterSettingsOf(cfg *config.Config) clusterSettings {
 func (s *clusterSettings) fixed() bool { return len(s.Nodes) > 0 && strings.Contains(s.Nodes[0], "@") }
 
 // options returns the settings that a new node needs.
-func (s *clusterSettings) options() []string {
-	list := strings.Join(s.Nodes, ",")
-	if s.fixed() {
-		return []string{"controller.quorum.voters=" + list}
+func (s *clusterSettings) options(n *newcomer) []string {
+	all, list := []string{fmt.Sprintf("node.id=%d", n.Node)}, strings.Join(s.Nodes, ",")
+	if n.Role != "" {
+		all = append(all, "process.roles="+n.Role)
+	}
+	switch {
+	case s.fixed():
+		return append(all, "controller.quorum.voters="+list)
+	case n.Role == "broker":
+		return append(all, "controller.quorum.bootstrap.servers="+list)
 	}
 	// Without a vote for the new nodes, the cluster would stop with its first node.
-	return []string{"controller.quorum.bootstrap.servers=" + list, "controller.quorum.auto.join.enable=true"}
+	return append(all, "controller.quorum.bootstrap.servers="+list, "controller.quorum.auto.join.enable=true")
+}
+
+// roleOf returns the role of a new node, or "" for both. Beside separate controllers, the nodes that the
+// settings name are controllers, and all others are brokers.
+func (s *clusterSettings) roleOf(named bool) string {
+	switch {
+	case !s.Separate:
+		return ""
+	case named:
+		return "controller"
+	}
+	return "broker"
 }
 
 // newcomers returns the ids and places of the nodes that may join next. known are the members of
@@ -85,19 +104,19 @@ func (s *clusterSettings) newcomers(known, invited []int32) (list []newcomer) {
 		for _, text := range s.Nodes {
 			id, address, _ := strings.Cut(text, "@")
 			if n, err := strconv.ParseInt(id, 10, 32); err == nil && !slices.Contains(known, int32(n)) {
-				list = append(list, newcomer{Node: int32(n), Address: address})
+				list = append(list, newcomer{Node: int32(n), Address: address, Role: s.roleOf(true)})
 			}
 		}
 	}
 	if list != nil {
 		return list
 	}
-	missing := 1
-	if len(known) == 1 && !s.fixed() {
-		missing = max(len(s.Nodes)-1, 1) // all named nodes create the cluster together
+	missing, named := 1, len(known) == 1 && !s.fixed() && len(s.Nodes) > 1
+	if named {
+		missing = len(s.Nodes) - 1 // all named nodes create the cluster together
 	}
 	for next := slices.Max(slices.Concat(known, invited)) + 1; len(list) < missing; next++ {
-		list = append(list, newcomer{Node: next})
+		list = append(list, newcomer{Node: next, Role: s.roleOf(named)})
 	}
 	return list
 }
@@ -244,6 +263,7 @@ type (
 	newcomer struct {
 		Node    int32  `json:"node"`
 		Address string `json:"address,omitempty"` // of its controller listener, if the settings name it
+		Role    string `json:"role,omitempty"`    // broker or controller; empty for both
 		Command string `json:"command"`
 	}
 	joinToken struct {
@@ -260,7 +280,9 @@ func NewJoinToken() *cobra.Command {
 		Use:   "join-token [--data-dir DIR]",
 		Short: "Create a token with which the next node joins this secure cluster",
 		Long: `Run this on the first node of a cluster of millrace server --secure. It prints the command for each node that is missing. Whoever has
-the token can join the cluster as a node, and then do everything. It ends after one hour, or when that many nodes have used it.`,
+the token can join the cluster as a node, and then do everything. It ends after one hour, or when that many nodes have used it.
+
+If the first node has only the controller role, the commands start the other controllers that its settings name, and then brokers.`,
 		Example: `  millrace cluster join-token
   millrace cluster join-token --data-dir /var/lib/millrace
   millrace cluster join-token -o token | ssh node2 'umask 077; cat > join-token'   # then: millrace server --join join-token ...`,
@@ -326,7 +348,7 @@ func createJoinToken(ctx context.Context, dir string) (*joinToken, error) {
 	t := &joinToken{"millrace.cluster.join-token/v1", token.String(), now.Add(join.Valid).UTC().Truncate(time.Second), list}
 	for i := range list {
 		command := "MILLRACE_JOIN=" + t.Token + " millrace server --secure"
-		for _, option := range append([]string{fmt.Sprintf("node.id=%d", list[i].Node)}, s.options()...) {
+		for _, option := range s.options(&list[i]) {
 			command += " -o " + option
 		}
 		list[i].Command = command

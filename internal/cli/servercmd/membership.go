@@ -25,6 +25,7 @@ const placeFile = engine.SecurePrefix + "place"
 // other, so an option for one of them replaces the whole group.
 var placeSettings = [][]string{
 	{"node.id", "broker.id"},
+	{"process.roles"},
 	{"controller.quorum.voters", "controller.quorum.bootstrap.servers"},
 	{"controller.quorum.auto.join.enable"},
 	{"listeners", "advertised.listeners"},

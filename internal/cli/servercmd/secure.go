@@ -242,11 +242,11 @@ func ownHosts(cfg *config.Config) []string {
 }
 
 // clientFiles writes the files with which clients connect. It returns their directory, or "" if
-// they exist already or the server does not run with --secure.
+// they exist already or the server does not run with --secure. A controller has no address for them.
 func clientFiles(cfg *config.Config, address string) (dir string, err error) {
 	users := cfg.String("millrace.first.users.file")
 	dir = filepath.Dir(users)
-	if filepath.Base(users) != usersFile || cfg.Source("millrace.first.users.file") != config.Default {
+	if address == "" || filepath.Base(users) != usersFile || cfg.Source("millrace.first.users.file") != config.Default {
 		return "", nil
 	}
 	if _, err := os.Stat(filepath.Join(dir, environmentFile)); err == nil {

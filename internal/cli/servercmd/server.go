@@ -57,7 +57,9 @@ next start then has to recover the logs.
 
 For a cluster, give every node its own node.id, and all nodes the same controller.quorum.voters, a list of id@host:port. Unless
 listeners is set, a node opens its controller listener at its own address in that list. The cluster is ready when a majority of
-the voters runs. Three nodes on this machine, with three replicas of each topic, to paste into a shell:
+the voters runs. With process.roles=controller a node only votes, and with process.roles=broker it only serves clients.
+
+Three nodes on this machine, with three replicas of each topic, to paste into a shell:
 
 ` + threeNodes,
 		Example: `  millrace server
@@ -72,7 +74,7 @@ the voters runs. Three nodes on this machine, with three replicas of each topic,
 	c.Flags().Lookup("port").DefValue = "0" // hides the default in the help
 	c.Flags().StringVar(&f.portsFile,
 		"ports-file", "", "file that is written when the broker is ready: {\"kafka\": \"127.0.0.1:PORT\", \"admin\": \"127.0.0.1:PORT\", \"pid\": N}; "+
-			"with --schemas it also has \"schemas\"")
+			"with --schemas it also has \"schemas\"; a node with only the controller role has \"controller\" and an empty \"kafka\"")
 	c.Flags().StringArrayVarP(&f.options, "option", "o", nil, "a setting, key=value; overrides the configuration file; repeatable")
 	c.Flags().BoolVar(&f.container, "container", false,
 		"run as in a container: listen on all addresses, and take settings from the variables KAFKA_*, as the images of Apache Kafka, Confluent and Bitnami do")
@@ -145,6 +147,10 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) e
 	if err != nil {
 		return cli.NewFailure(cli.ExitUsage, "config", "the configuration is not valid:\n  "+strings.ReplaceAll(err.Error(), "\n", "\n  "), "")
 	}
+	if f.schemas && config.ControllerOnly(cfg) {
+		return cli.NewFailure(cli.ExitUsage, "config", "--schemas asks for a schema registry, but this node has only the controller role",
+			"use it on the brokers")
+	}
 	if f.schemas && !cfg.Schemas().On {
 		return cli.NewFailure(cli.ExitUsage, "config", "--schemas asks for a schema registry, but millrace.schemas.listener is off", "remove one of the two")
 	}
@@ -209,7 +215,9 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) e
 	admin.show(node, cfg)
 	f.rememberPlace(secured, cfg, log)
 	at := launch.Ports{Admin: admin.address(), PID: os.Getpid()}
-	if !config.ControllerOnly(cfg) {
+	if config.ControllerOnly(cfg) {
+		at.Controller = node.View().ControllerAddress()
+	} else {
 		at.Kafka = node.Addrs()[cfg.Listeners()[0].Name].String()
 	}
 	at.Schemas = node.View().Schemas().Address
@@ -249,9 +257,13 @@ func isNew(dirs []string) bool {
 	})
 }
 
-// checkPorts returns an error if the port of a client listener is in use.
+// checkPorts returns an error if the port of a client listener is in use, or the only port of a controller.
 func checkPorts(cfg *config.Config) error {
-	for _, l := range cfg.Listeners() {
+	listeners := cfg.Listeners()
+	if config.ControllerOnly(cfg) {
+		listeners = []config.Listener{cfg.ControllerListener()}
+	}
+	for _, l := range listeners {
 		if l.Port == 0 {
 			continue
 		}
@@ -281,7 +293,10 @@ func startFailure(cfg *config.Config, err error) error {
 		return schemasFailure(cfg, err)
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
-		listeners := cfg.Listeners()
+		listeners, another := cfg.Listeners(), "use another port with --port N; --port 0 chooses a free port"
+		if config.ControllerOnly(cfg) {
+			another = "give the controller another port in listeners, and in the settings that name the voters"
+		}
 		if cfg.Voters() != nil {
 			listeners = append(listeners[:len(listeners):len(listeners)], cfg.ControllerListener())
 		}
@@ -291,14 +306,14 @@ func startFailure(cfg *config.Config, err error) error {
 				continue
 			}
 			return cli.NewFailure(cli.ExitFailed, "port_in_use", fmt.Sprintf("port %d is in use by process %d (%s)", l.Port, pid, command),
-				"stop that process, or use another port with --port N; --port 0 chooses a free port")
+				"stop that process, or "+another)
 		}
 		var taken []string
 		for _, l := range listeners {
 			taken = append(taken, l.Address())
 		}
 		return cli.NewFailure(cli.ExitFailed, "port_in_use", strings.Join(taken, ", ")+": the port is in use by a process of another user or container",
-			"use another port with --port N; --port 0 chooses a free port")
+			another)
 	}
 	var lost *engine.LostIdentityError
 	var path *fs.PathError

@@ -178,6 +178,7 @@ func (d *document) head() []row {
 			{text: fmt.Sprintf("in %s/s, %s records/s; out %s/s", size(d.Total.BytesIn), short(d.Total.RecordsIn), size(d.Total.BytesOut))},
 		}
 	}
+	rows = append(rows, d.controllers()...)
 	for _, note := range d.Notes {
 		rows = append(rows, row{cli.Truncate(note, width), true})
 	}

@@ -69,6 +69,7 @@ The key q ends the view. Without a terminal, or with -o json, the command prints
 				return cli.Frame{Problem: err}, nil
 			}
 			d := newDocument(before, now)
+			d.setControllers(now.Controllers, client.GlanceAtControllers(ctx, cl.Raw, now.Controllers))
 			if before = now; *output == "json" {
 				return cli.Frame{Document: d}, nil
 			}
@@ -90,6 +91,8 @@ type document struct {
 	Slow    []slowRow            `json:"slow"`    // requests and pauses, the slowest first
 	Silent  []int32              `json:"silent_brokers"`
 	Notes   []string             `json:"notes"`
+
+	Controllers []client.ControllerState `json:"controllers"` // nodes with only the controller role
 }
 
 type brokerRow struct {

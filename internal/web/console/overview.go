@@ -34,6 +34,8 @@ type overview struct {
 	TopicCount int           `json:"topic_count"`
 	Partitions int           `json:"partitions"`
 
+	Controllers []controllerCard `json:"controllers"` // nodes with only the controller role
+
 	Brokers       []brokerCard `json:"brokers"`
 	Topics        []topicCard  `json:"topics"`
 	Producers     []clientCard `json:"producers"`
@@ -125,7 +127,9 @@ func (c *call) overview() (any, error) {
 	asking.Go(func() { groups, o.MoreGroups = c.picturedGroups() })
 	report, rates := c.traffic()
 	asking.Wait()
-	existing := c.console.view.Node().Topics
+	before := c.console.view.Node()
+	existing := before.Topics
+	o.Controllers = c.controllerCards(&before)
 	topics, err := c.metadata(c.ctx) // last, so that the leaders are the newest part of the picture
 	if err != nil {
 		return nil, err
@@ -155,8 +159,8 @@ func (c *call) overview() (any, error) {
 			o.Brokers[i].Cordons = &c
 		}
 	}
-	o.Health = assess(o.Brokers, node.Controller >= 0, topics, report.Groups, found).withBuckets(report.Buckets)
-	o.Health = o.Health.without(append(unseenIn(report, hidesTopics), found.unseen...))
+	o.Health = assess(o.Brokers, node.Controller >= 0, topics, report.Groups, found).withBuckets(report.Buckets).withControllers(o.Controllers)
+	o.Health = o.Health.without(slices.Concat(unseenIn(report, hidesTopics), found.unseen, unseenControllers(o.Controllers)))
 	if report.Upgrading {
 		o.Gaps = gapsOf(report)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +23,7 @@ func NewHealth() *cobra.Command {
 		Long: `The exit code is 3 if a check fails. The message lists each problem with the brokers or partitions. The checks fail in these
 cases:
 
-  controller      no controller responds, or a voter of the metadata quorum is behind
+  controller      no controller responds, a separate controller with a vote is down, or a voter of the metadata quorum is behind
   voters          a node that controller.quorum.voters names lacks its vote, or fewer than three of three or more nodes vote
   broker          it cannot be reached, or it is fenced: the controller receives no heartbeats from it
   log directory   it has failed, is full, or has a damaged partition
@@ -54,8 +55,11 @@ The new replicas of a move need not be in sync; the command names the move.
 				clusterinfo.Health
 			}{"millrace.cluster.health/v1", h})
 		} else if h.Healthy {
-			_, err = fmt.Printf("healthy: %s; %s, %s\n",
-				h.Sentence(), cli.Counted(len(state.Brokers), "broker"), cli.Counted(len(state.Partitions), "partition"))
+			nodes := cli.Counted(len(state.Brokers), "broker")
+			if n := len(slices.DeleteFunc(state.Controllers, func(c client.ControllerState) bool { return !c.Up })); n > 0 {
+				nodes += ", " + cli.Counted(n, "controller")
+			}
+			_, err = fmt.Printf("healthy: %s; %s, %s\n", h.Sentence(), nodes, cli.Counted(len(state.Partitions), "partition"))
 			for _, note := range h.Notes {
 				cli.Tell("note: %s", note)
 			}

@@ -3,6 +3,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -37,19 +38,20 @@ type (
 		Speaks       *string  `json:"speaks"`    // the Kafka release with the same APIs, or null
 	}
 	clusterInfo struct {
-		Schema     string              `json:"schema"`
-		ClusterID  string              `json:"cluster_id"`
-		Controller int32               `json:"controller"` // the leader of the metadata quorum, or -1
-		Quorum     *client.QuorumState `json:"quorum"`
-		Speaks     *string             `json:"speaks"`
-		APIs       int                 `json:"apis"`
-		Features   map[string]int16    `json:"features"`
-		Brokers    []brokerRow         `json:"brokers"`
-		Topics     int                 `json:"topics"`
-		Internal   int                 `json:"internal_topics"`
-		Partitions int                 `json:"partitions"`
-		Groups     *int                `json:"groups"`
-		Health     clusterinfo.Health  `json:"health"`
+		Schema      string                   `json:"schema"`
+		ClusterID   string                   `json:"cluster_id"`
+		Controller  int32                    `json:"controller"` // the leader of the metadata quorum, or -1
+		Quorum      *client.QuorumState      `json:"quorum"`
+		Speaks      *string                  `json:"speaks"`
+		APIs        int                      `json:"apis"`
+		Features    map[string]int16         `json:"features"`
+		Brokers     []brokerRow              `json:"brokers"`
+		Controllers []client.ControllerState `json:"controllers"` // members of the quorum that are not brokers
+		Topics      int                      `json:"topics"`
+		Internal    int                      `json:"internal_topics"`
+		Partitions  int                      `json:"partitions"`
+		Groups      *int                     `json:"groups"`
+		Health      clusterinfo.Health       `json:"health"`
 	}
 )
 
@@ -59,7 +61,8 @@ func NewInfo() *cobra.Command {
 		Use:   "info",
 		Short: "Show brokers, controller, totals and health",
 		Long: `The controller is the leader of the metadata quorum. LEADS and REPLICAS are numbers of partitions. SIZE is the size of all logs
-on the disks of the broker, without records that are only in a bucket. The exit code is that of millrace cluster health.`,
+on the disks of the broker, without records that are only in a bucket. A second table has the nodes with only the controller role.
+The exit code is that of millrace cluster health.`,
 		Example: `  millrace cluster info
   millrace cluster info -b kafka-1:9092,kafka-2:9092
   millrace cluster info -o json | jq .quorum`,
@@ -90,7 +93,7 @@ func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, err
 		return nil, err
 	}
 	info := &clusterInfo{Schema: "millrace.cluster.info/v1", ClusterID: s.ID, Controller: m.Controller,
-		Quorum: s.Quorum, Features: s.Features, Brokers: []brokerRow{},
+		Quorum: s.Quorum, Features: s.Features, Brokers: []brokerRow{}, Controllers: client.EmptyIfNil(s.Controllers),
 		Partitions: len(s.Partitions), Health: s.Health()}
 	switch {
 	case s.QuorumErr != nil, s.Hidden && len(s.Brokers) > 1:
@@ -185,6 +188,20 @@ func (i *clusterInfo) print(output string) error {
 		}
 		rows = append(rows,
 			[]string{fmt.Sprint(b.ID), fmt.Sprintf("%s:%d", b.Host, b.Port), rack, fmt.Sprint(b.Leads), fmt.Sprint(b.Replicas), size, strings.Join(role, ", ")})
+	}
+	if err := cli.PrintTable(os.Stdout, rows); err != nil || len(i.Controllers) == 0 {
+		return err
+	}
+	rows = [][]string{{"CONTROLLER", "ADDRESS", "ROLE", "STATE", "LAG"}}
+	for _, c := range i.Controllers {
+		state := "down"
+		if c.Up {
+			state = "up"
+		}
+		rows = append(rows, []string{fmt.Sprint(c.ID), cmp.Or(c.Address, "-"), c.Role(), state, fmt.Sprint(c.Lag)})
+	}
+	if _, err := fmt.Println(); err != nil {
+		return err
 	}
 	return cli.PrintTable(os.Stdout, rows)
 }

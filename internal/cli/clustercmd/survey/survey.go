@@ -129,12 +129,18 @@ func (s *Cluster) Size(name client.PartitionName, replicas []int32) (size int64)
 	return size
 }
 
-// NoSuchNode returns the error for an id that is not in the cluster.
-func (s *Cluster) NoSuchNode(id int32) error {
-	var ids []int32
+// IDs returns the ids of all nodes of the survey.
+func (s *Cluster) IDs() (ids []int32) {
 	for _, n := range s.Nodes {
 		ids = append(ids, n.ID)
 	}
+	return ids
+}
+
+// NoSuchNode returns the error for an id that is not in the cluster. The message also names the
+// controllers.
+func (s *Cluster) NoSuchNode(id int32, controllers ...int32) error {
+	ids := slices.Sorted(slices.Values(append(s.IDs(), controllers...)))
 	return cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("node %d is not in the cluster, which has the nodes %s", id, cli.JoinNumbers(ids)),
 		"millrace cluster info shows all nodes")
 }

@@ -1,6 +1,7 @@
 // The first page: the system as a live picture.
 import { useEffect, useMemo, useRef, useState } from "./lib/hooks.js";
 import { link, post, server, useAction, usePoll } from "./api.js";
+import { Controllers } from "./controllers.js";
 import { byteRate, bytes, count, counted, duration, ranges, rounded, visible } from "./format.js";
 import { Flows, useMoves } from "./motion.js";
 import { Alert, Figure, Heading, badge, groupLink, html, none, time, topicLink, verdict } from "./parts.js";
@@ -26,6 +27,7 @@ export function OverviewPage() {
         <${Figure} label="Partitions" value=${count(o.partitions)} />
       </div>
       <${Picture} o=${o} controls=${controls} stale=${Boolean(problem)} />
+      <${Controllers} cards=${o.controllers} />
       ${demo.data && html`<p class="note demo">${demo.data.sentence}</p>`}
       <section class="panel"><h2>Changes</h2>
         ${events.length
@@ -153,6 +155,10 @@ function useEvents(o) {
     for (const b of o.brokers) {
       if (changed(`broker ${b.id}`, b.state)) news.push(`Broker ${b.id} ${{ up: "is up again", down: "is down", silent: "does not respond" }[b.state]}.`);
       if (b.controller && changed("controller", `${b.id}`)) news.push(`Broker ${b.id} is the new controller.`);
+    }
+    for (const c of o.controllers) {
+      if (c.state !== "unknown" && changed(`controller ${c.id}`, c.state)) news.push(`Controller ${c.id} ${c.state === "up" ? "is up again" : "is down"}.`);
+      if (c.leader && changed("controller", `${c.id}`)) news.push(`Controller ${c.id} is the new leader of the quorum.`);
     }
     for (const t of o.topics) {
       const moved = (t.partitions ?? []).filter((p) => changed(`leader ${t.name} ${p.index}`, `${p.leader}`));

@@ -19,6 +19,7 @@ interface BrokerCard {
   produce_p99_ns: number; disk_free: Int; disk_size: Int; others: Roles;
   cordons: { dirs: string[]; all: boolean } | null;
 }
+interface ControllerCard { id: number; address: string; leader: boolean; votes: boolean; state: "up" | "down" | "unknown"; lag: Int }
 interface TopicCard { name: string; partitions: Partition[] | null; roles: Record<number, Roles | undefined> }
 interface ClientCard { id: string; host: string; bytes: number; topics: string[]; brokers: number[] }
 interface MemberCard { id: string; name: string; count: number; assignment: Assigned[] | null }
@@ -26,6 +27,7 @@ interface GroupCard extends GroupSummary { members: MemberCard[]; more_members: 
 interface Overview {
   gaps: Problem | null;
   health: { level: string; sentence: string }; rate: Rate | null; topic_count: number; partitions: number;
+  controllers: ControllerCard[];
   brokers: BrokerCard[]; topics: TopicCard[]; producers: ClientCard[]; more_producers: number;
   readers: ClientCard[]; more_readers: number; groups: GroupCard[]; more_groups: number;
 }
