@@ -14,6 +14,25 @@ voters: 3
 # The ids that `millrace cluster decommission` has taken out. Lowering `replicas` needs them.
 decommissioned: []
 
+# Separate controllers, in a StatefulSet of their own. The other pods are then only brokers, and do not
+# vote. Controller N has the node id 9000 + N.
+controllers:
+  # 0, 1, 3, 5 or 7. It cannot be lowered, and not be raised from 0 after the installation.
+  replicas: 0
+  storage:
+    size: 2Gi
+    className: "" # the default is storage.className
+  resources:
+    requests:
+      cpu: 100m
+      memory: 512Mi
+    limits:
+      memory: 512Mi
+
+# Only the pods of the cluster may reach port 9093. Everybody may reach the other ports. Policies add
+# up, so leave it off if yours limit those.
+networkPolicy: false
+
 # Settings of the brokers, such as `num.partitions: 6`. A change restarts one pod after the other.
 # They become arguments of the pods, so take passwords from a Secret with `config.providers`.
 config: {}

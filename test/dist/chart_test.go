@@ -51,6 +51,12 @@ func TestDeployChartChecksItsValues(t *testing.T) {
 
 		`{"schemas": {"enabled": true}, "security": {"certificateNames": ["a.example"]}}`: "orders-millrace.default.svc.cluster.local,a.example\"",
 		`{"schemas": {"enabled": true}}`: "port: 8081, targetPort: schemas",
+
+		`{"controllers": {"replicas": 2}}`:                              "must be one of",
+		`{"controllers": {"replicas": 3, "storage": {"size": "much"}}}`: "does not match pattern",
+		`{"controllers": {"replicas": 3}, "voters": 5}`:                 "voters has no effect",
+		`{"controllers": {"replicas": 5}}`:                              "node.id=9004\n",
+		`{"controllers": null, "networkPolicy": true}`:                  "- ports: [{port: 9093}]",
 	} {
 		helm := l.tool("helm", "template", "orders", chart, "--values", "-")
 		helm.Stdin = strings.NewReader(values)
@@ -92,16 +98,23 @@ func (r *release) refuses(value, message string) {
 // awaitPods waits until all pods are current and ready, and the cluster is healthy.
 func (r *release) awaitPods() {
 	r.t.Helper()
-	r.until("the pods of "+r.name, func() error {
+	r.awaitSet(r.name)
+	r.until("the health of "+r.name, func() error { return try(r.pod(0).exec("cluster", "health")) })
+}
+
+// awaitSet waits until the pods of a StatefulSet are current and ready.
+func (r *release) awaitSet(name string) {
+	r.t.Helper()
+	r.until("the pods of "+name, func() error {
 		var set struct {
 			Metadata struct{ Generation int }
 			Spec     struct{ Replicas int }
 			Status   struct{ ObservedGeneration, Replicas, UpdatedReplicas, ReadyReplicas int }
 		}
-		r.get("/apis/apps/v1/namespaces/"+namespace+"/statefulsets/"+r.name, &set)
+		r.get("/apis/apps/v1/namespaces/"+namespace+"/statefulsets/"+name, &set)
 		n, s := set.Spec.Replicas, set.Status
 		for i := range n {
-			if p := r.pod(i); p == nil || !p.ready {
+			if p := r.pods[fmt.Sprint(name, "-", i)]; p == nil || !p.ready {
 				return fmt.Errorf("pod %d is not ready: %+v", i, set)
 			}
 		}
@@ -110,7 +123,6 @@ func (r *release) awaitPods() {
 		}
 		return nil
 	})
-	r.until("the health of "+r.name, func() error { return try(r.pod(0).exec("cluster", "health")) })
 }
 
 func (r *release) pod(i int) *livePod { return r.pods[fmt.Sprint(r.name, "-", i)] }
@@ -162,7 +174,7 @@ func TestDeployChartOnKubernetes(t *testing.T) {
 	for _, story := range []struct {
 		name string
 		run  func(*testing.T, *release)
-	}{{"life", lifeOfARelease}, {"grow", onePodGrowsToThree}, {"authority", authorityIsReplaced}, {"options", optionsAreValid}} {
+	}{{"life", lifeOfARelease}, {"grow", onePodGrowsToThree}, {"separate", controllersAreSeparate}, {"authority", authorityIsReplaced}, {"options", optionsAreValid}} {
 		passed := t.Run(story.name, func(t *testing.T) {
 			k.t, k.lan.t = t, t
 			story.run(t, &release{kubernetes: k, name: "millrace-" + story.name})
@@ -183,7 +195,7 @@ func lifeOfARelease(t *testing.T, r *release) {
 	run(t, addUser)
 	orders := startTraffic(t, inside, "orders")
 	must(t, r.probe(r.pod(0), r.pod(0).Spec.Containers[0].LivenessProbe))
-	checkServiceMonitor(t, r)
+	checkServiceMonitor(t, r, r.pod(1))
 	brokers, err := admin.ListBrokers(t.Context())
 	must(t, err)
 	racks := map[string]bool{}
@@ -234,6 +246,7 @@ func lifeOfARelease(t *testing.T, r *release) {
 	}
 	r.refuses("security.enabled=false", "must stay true")
 	r.refuses("replicas=2", "has 3 voters")
+	r.refuses("controllers.replicas=3", "must stay 0")
 
 	t.Log("all pods die at once")
 	for name := range maps.Clone(r.pods) {
@@ -294,7 +307,7 @@ func lifeOfARelease(t *testing.T, r *release) {
 }
 
 // checkServiceMonitor scrapes a pod as the ServiceMonitor tells Prometheus to.
-func checkServiceMonitor(t *testing.T, r *release) {
+func checkServiceMonitor(t *testing.T, r *release, p *livePod) {
 	type key struct{ Name, Key string }
 	var monitor struct {
 		Spec struct {
@@ -317,7 +330,8 @@ func checkServiceMonitor(t *testing.T, r *release) {
 	var services struct {
 		Items []struct {
 			Spec struct {
-				Ports []struct{ Name, TargetPort string }
+				Selector map[string]string
+				Ports    []struct{ Name, TargetPort string }
 			}
 		}
 	}
@@ -325,10 +339,10 @@ func checkServiceMonitor(t *testing.T, r *release) {
 	e, value, scraped := monitor.Spec.Endpoints[0], func(k key) string { return string(r.secret(k.Name)[k.Key]) }, 0
 	for _, s := range services.Items {
 		for _, port := range s.Spec.Ports {
-			if port.Name != e.Port {
+			if port.Name != e.Port || !p.matches(s.Spec.Selector) {
 				continue
 			}
-			request, err := http.NewRequest(http.MethodGet, e.Scheme+"://"+r.pod(1).endpoint(port.TargetPort)+e.Path, nil)
+			request, err := http.NewRequest(http.MethodGet, e.Scheme+"://"+p.endpoint(port.TargetPort)+e.Path, nil)
 			must(t, err)
 			request.SetBasicAuth(value(e.BasicAuth.Username), value(e.BasicAuth.Password))
 			transport := &http.Transport{DialContext: r.lan.dial, TLSClientConfig: trusting(value(e.TLSConfig.CA.Secret), e.TLSConfig.ServerName)}
@@ -387,6 +401,6 @@ func optionsAreValid(t *testing.T, r *release) {
 	wait.For(t, "the pods", func() bool {
 		var list struct{ Items []pod }
 		r.get("pods", &list)
-		return len(list.Items) == 5
+		return len(list.Items) == 8
 	})
 }

@@ -73,7 +73,7 @@ func startKubernetes(t testing.TB) *kubernetes {
 		k.create("/api/v1/nodes", `{"metadata": {"name": "node-%d", "labels": {"kubernetes.io/os": "linux", "kubernetes.io/hostname": "node-%[1]d",
 			"topology.kubernetes.io/zone": "zone-%d"}}, "status": {"allocatable": {"cpu": "8", "memory": "32Gi", "pods": "20"}}}`, i, i/2)
 	}
-	for i := range 16 {
+	for i := range 24 {
 		k.create("/api/v1/persistentvolumes", `{"metadata": {"name": "volume-%d"}, "spec": {"capacity": {"storage": "20Gi"},
 			"accessModes": ["ReadWriteOnce"], "csi": {"driver": "test", "volumeHandle": "%[1]d"}}}`, i)
 	}

@@ -8,7 +8,9 @@
 {{- end -}}
 {{- $backup := .Values.backup | default dict -}}
 {{- if and $backup.url (not $backup.schedule) }}{{ fail "backup.url has no effect without backup.schedule, such as */5 * * * *" }}{{ end -}}
-{{- range $key, $_ := include "millrace.ownPods" . | fromYaml -}}
+{{- $separate := include "millrace.controllers" . | empty | not -}}
+{{- if and $separate (ne (int .Values.voters) 3) }}{{ fail "voters has no effect with controllers.replicas, because only the controllers vote" }}{{ end -}}
+{{- range $key, $_ := include (ternary "millrace.controllerPods" "millrace.ownPods" $separate) . | fromYaml -}}
   {{- if hasKey $.Values.podLabels $key }}{{ fail (printf "podLabels: the chart sets %s itself" $key) }}{{ end -}}
 {{- end -}}
 
@@ -21,9 +23,13 @@
   {{- if and $secure (ne $secure (toString $.Values.security.enabled)) -}}
     {{- fail (printf "security.enabled must stay %s: restarted pods could not talk to the others" $secure) -}}
   {{- end -}}
+  {{- if ne $separate (dig "metadata" "annotations" "millrace/separate-controllers" "" . | eq "true") -}}
+    {{- fail (printf "controllers.replicas must stay %s: the chart does not move the votes of a running cluster" (ternary "0" "above 0" $separate)) -}}
+  {{- end -}}
   {{- $voters := dig "metadata" "annotations" "millrace/voters" "0" . | int -}}
   {{- if lt (include "millrace.voters" $ | int) $voters -}}
-    {{- fail (printf "the cluster has %d voters, so neither replicas nor voters can be lower" $voters) -}}
+    {{- $values := ternary "controllers.replicas cannot" "neither replicas nor voters can" $separate -}}
+    {{- fail (printf "the cluster has %d voters, so %s be lower" $voters $values) -}}
   {{- end -}}
   {{- range untilStep $replicas (int .spec.replicas) 1 -}}
     {{- if not (has (toString .) (toStrings $.Values.decommissioned)) -}}

@@ -92,5 +92,5 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 
 {{- define "millrace.voters" -}}
-{{ min .Values.voters .Values.replicas }}
+{{ include "millrace.controllers" . | default (min .Values.voters .Values.replicas) }}
 {{- end -}}

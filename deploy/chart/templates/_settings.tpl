@@ -26,7 +26,9 @@
 
 {{/*
 The settings, as arguments of the server. With a configuration file the cluster would have Kafka's
-defaults for replication. Pods beyond the voters do not change the arguments.
+defaults for replication. Pods beyond the voters do not change the arguments. The key
+millraceController of the context asks for those of a separate controller. It gets the settings of
+the brokers, too, because some of them take effect on the controller.
 */}}
 {{- define "millrace.settings" -}}
 {{- $set := dict -}}
@@ -37,8 +39,9 @@ defaults for replication. Pods beyond the voters do not change the arguments.
   {{- if hasKey $set . }}{{ fail (printf "config: the chart sets %s itself; see values.yaml for its options" .) }}{{ end -}}
 {{- end -}}
 
+{{- $controller := .millraceController -}}
 {{- $bucket := .Values.bucket | default dict -}}
-{{- with $bucket.url -}}
+{{- with and (not $controller) $bucket.url -}}
   {{- $own := dict "millrace.bucket" (replace "$" "$$" .) -}}
   {{- range $key, $value := include "millrace.bucketOptions" (dict "url" . "bucket" $bucket) | fromYaml -}}
     {{- $_ := set $own (print "millrace.bucket." $key) $value -}}
@@ -56,14 +59,22 @@ defaults for replication. Pods beyond the voters do not change the arguments.
 
 {{- $voters := include "millrace.voters" . | int -}}
 {{- $servers := list -}}
+{{- $name := include "millrace.name" . -}}
+{{- $domain := include "millrace.domain" . -}}
+{{- if include "millrace.controllers" . -}}
+  {{- $name = include "millrace.controllerName" . -}}
+  {{- $domain = include "millrace.controllerDomain" . -}}
+  {{- $_ := set $set "process.roles" (ternary "broker" "controller" (not $controller)) -}}
+{{- end -}}
 {{- range until $voters -}}
-  {{- $servers = append $servers (printf "%s-%d.%s:9093" (include "millrace.name" $) . (include "millrace.domain" $)) -}}
+  {{- $servers = append $servers (printf "%s-%d.%s:9093" $name . $domain) -}}
 {{- end -}}
 {{- $_ := set $set "controller.quorum.bootstrap.servers" (join "," $servers) -}}
 {{- $_ = set $set "log.dirs" "/var/lib/millrace/data" -}}
 
 {{- $protocol := ternary "SASL_SSL" "PLAINTEXT" .Values.security.enabled -}}
 {{- $_ = set $set "listeners" (print "CLIENTS://:9092,CONTROLLER://:9093" (ternary ",EXTERNAL://:9094" "" .Values.external.enabled)) -}}
+{{- if $controller }}{{ $_ = set $set "listeners" "CONTROLLER://:9093" }}{{ end -}}
 {{- $_ = set $set "listener.security.protocol.map"
   (printf "CLIENTS:%s,EXTERNAL:%s,CONTROLLER:%s" $protocol $protocol (ternary "SSL" "PLAINTEXT" .Values.security.enabled)) -}}
 {{- if and .Values.security.enabled (hasKey $set "super.users") -}}
@@ -72,7 +83,7 @@ defaults for replication. Pods beyond the voters do not change the arguments.
   {{- $_ = set $set "super.users" (print "User:admin;User:CN=millrace-node;" (get $set "super.users")) -}}
 {{- end -}}
 
-{{- if include "millrace.schemas" . -}}
+{{- if and (include "millrace.schemas" .) (not $controller) -}}
   {{- $short := printf "%s.%s" (include "millrace.name" .) .Release.Namespace -}}
   {{- $hosts := list (include "millrace.name" .) $short (print $short ".svc") (include "millrace.host" .) (get $set "millrace.schemas.hosts") -}}
   {{- $_ = set $set "millrace.schemas.hosts" (concat $hosts .Values.security.certificateNames | compact | join ",") -}}
@@ -86,7 +97,7 @@ defaults for replication. Pods beyond the voters do not change the arguments.
   {{- $_ := set $set . (printf "${pod:/etc/millrace/pods/$(POD_NAME):%s}" .) -}}
 {{- end -}}
 {{- $_ = set $set "broker.rack" "$(RACK)" -}}
-{{- if and .Values.external.enabled (not .Values.external.hosts) -}}
+{{- if and .Values.external.enabled (not .Values.external.hosts) (not $controller) -}}
   {{- $port := "${pod:/etc/millrace/pods/$(POD_NAME):external.port}" -}}
   {{- $_ = set $set "advertised.listeners" (print (get $set "advertised.listeners") ",EXTERNAL://[$(HOST_IP)]:" $port) -}}
 {{- end -}}

@@ -23,6 +23,13 @@ data:
     node.id={{ $id }}
     advertised.listeners={{ $advertised }}
     # A voter that starts with a new volume replaces its lost vote.
-    controller.quorum.auto.join.enable={{ lt $id (include "millrace.voters" $ | int) }}
+    controller.quorum.auto.join.enable={{ and (not (include "millrace.controllers" $)) (lt $id (include "millrace.voters" $ | int)) }}
     external.port={{ $port }}
+  {{- end }}
+  {{- range $number := until (include "millrace.controllers" . | int) }}
+  {{- $pod := printf "%s-%d" (include "millrace.controllerName" $) $number }}
+  {{ $pod }}: |
+    node.id={{ add 9000 $number }}
+    advertised.listeners=CONTROLLER://{{ $pod }}.{{ include "millrace.controllerDomain" $ }}:9093
+    controller.quorum.auto.join.enable=true
   {{- end }}

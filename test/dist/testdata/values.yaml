@@ -1,7 +1,8 @@
 # Each option of the chart that needs a cloud or a registry to run.
 image: {repository: registry.example/millrace, tag: 1234567, pullSecrets: [registry]}
 replicas: 5
-voters: 5
+controllers: {replicas: 3, storage: {size: 5Gi, className: fastest}, resources: {limits: {memory: 1Gi}}}
+networkPolicy: true
 security: {certificateNames: [kafka.example.com]}
 schemas: {enabled: true}
 storage: {size: 1Ti, className: fast}
