@@ -109,9 +109,16 @@ func (h *controllerHalf) Frame(conn *netio.Conn, reply *netio.Reply) {
 	}
 	reply.Frame = frame
 	header, body, err := wire.DecodeHeader(frame)
-	if a := apiFor(header.Key); err != nil || a == nil || a.control == nil {
+	a := apiFor(header.Key)
+	if err != nil || a == nil || a.control == nil {
 		h.broker.frame(conn, reply, from)
-	} else if c := h.newCall(conn, reply, a, &header, body, from); c != nil {
+		return
+	}
+	switch c := h.newCall(conn, reply, a, &header, body, from); {
+	case c == nil:
+	case from != nil && !h.member.MayDecideForClients():
+		c.respond(func(dst []byte) []byte { return dst }) // undecided: the broker waits for another leader
+	default:
 		a.control(h, c)
 	}
 }

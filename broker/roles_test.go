@@ -20,8 +20,9 @@ import (
 // fleet is a cluster whose nodes have different roles. Node 1 is its only initial voter.
 type fleet struct {
 	t         *testing.T
-	at        []string // three addresses for each node
-	container bool     // the nodes read their settings as in a container
+	at        []string   // three addresses for each node
+	container bool       // the nodes read their settings as in a container
+	disks     map[int]FS // by node; a missing one has the file system of the machine
 	log       logText
 
 	mu      sync.Mutex
@@ -62,7 +63,7 @@ func (f *fleet) try(id int, roles string, settings ...string) error {
 	if err != nil {
 		return err
 	}
-	n, err := Start(Options{Config: c, DataDir: f.dirs[id], Shared: true, Log: slog.New(slog.NewTextHandler(&f.log, nil)),
+	n, err := Start(Options{Config: c, DataDir: f.dirs[id], FS: f.disks[id], Shared: true, Log: slog.New(slog.NewTextHandler(&f.log, nil)),
 		Fatal:   func(err error) { f.t.Errorf("node %d gave up: %v", id, err) },
 		Removed: func() { f.mu.Lock(); f.removed[id] = true; f.mu.Unlock() },
 	})

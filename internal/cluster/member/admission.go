@@ -57,6 +57,10 @@ func (m *Member) findQuorum() ([]meta.Node, error) {
 	}
 }
 
+// levelWithin is the time for which a new node waits for the level that it needs. The node that reports
+// a lower one may still fetch the metadata log, or the last node of an upgrade may just have started.
+const levelWithin = time.Second
+
 // enter makes this node a member of the quorum, unless it is one. If ok is false, the caller has to
 // try again.
 func (m *Member) enter(found *quorum.Introduction, via *peer.Link) (ok bool, err error) {
@@ -66,6 +70,12 @@ func (m *Member) enter(found *quorum.Introduction, via *peer.Link) (ok bool, err
 		return true, nil
 	}
 	if found.ClusterID != "" && found.Level < m.neededLevel() { // as a member it would keep the level from rising
+		if s.lowLevelSince.IsZero() {
+			s.lowLevelSince = time.Now()
+		}
+		if time.Since(s.lowLevelSince) < levelWithin {
+			return false, nil
+		}
 		return false, fmt.Errorf("this node needs a cluster of level %d, for process.roles=controller or for replication over inter.broker.listener.name: "+
 			"upgrade and start all other nodes first", m.neededLevel())
 	}

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"crypto/rand"
 	"slices"
 	"sync"
@@ -49,6 +50,9 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 		c.decideRegistration(a.Register, a.Epoch, decided)
 	case a.Controller != nil:
 		c.decideController(a, decided)
+	case a.Heartbeat != nil && a.Cluster != "" && a.Cluster != c.image().ClusterID():
+		// A controller that has lost its disk may have created a new cluster, which lacks this broker.
+		decided(c.image(), wire.InconsistentClusterID)
 	case a.Heartbeat != nil:
 		c.decideHeartbeat(a.Heartbeat, b, decided)
 	case a.Grant != nil:
@@ -251,6 +255,11 @@ func (c *Controller) decideRegistration(r *meta.Registration, epoch int64, done 
 			// The sender has locked the directory, so the previous process has ended.
 			c.sessions.Forget(r.Broker.ID)
 		}
+		if epoch == 0 {
+			if err := checkPaths(im, &r.Broker, c.sessions.Has); err != nil {
+				return nil, err
+			}
+		}
 		return meta.BrokerRegistration(im, c.sessions.Sessions, r, now, c.Rules())
 	}, done)
 }
@@ -261,16 +270,18 @@ func (c *Controller) decideAdmission(a *controllerRequest, done func(*meta.Image
 		if a.Cluster != "" && a.Cluster != im.ClusterID() {
 			return nil, wire.InconsistentClusterID
 		}
-		if err := meta.CheckNotRemoved(im, a.Admit.ID, a.Epoch); err != nil {
+		if err := cmp.Or(meta.CheckNotRemoved(im, a.Admit.ID, a.Epoch), checkNotReplaced(im, a.Admit.ID, a.Epoch)); err != nil {
 			return nil, err
 		}
 		rs, err := meta.AdmitNode(im, *a.Admit, a.Replaces)
 		if len(rs) == 0 {
 			return nil, err
 		}
-		if raise, _ := meta.NeedLevel(im, a.Level); raise != nil { // with a second node it could not rise
-			rs = append(raise, rs...)
+		raise, ok := meta.NeedLevel(im, a.Level) // with a second node the level could not rise
+		if !ok {
+			return nil, meta.LevelTooLow(im.Level(), "This node")
 		}
+		rs = append(raise, rs...)
 		c.sessions.Lock()
 		defer c.sessions.Unlock()
 		return rs, meta.CheckNoOtherProcess(im, c.sessions.Sessions, a.Admit.ID, a.Incarnation, now)

@@ -47,6 +47,12 @@ func (r *controllerRole) register() error {
 	if self == nil {
 		return errors.New("this controller was removed from the cluster during its start")
 	}
+	// A copied directory keeps its mark until this call. With the mark, each start needs all voters.
+	remembered := make(chan error, 1)
+	r.quorum.Remember(func(err error) { remembered <- err })
+	if failed, err := await(r.start, remembered, nil); err != nil || failed != nil {
+		return cmp.Or(err, failed)
+	}
 	r.epoch.Store(self.Epoch)
 	return nil
 }
@@ -72,7 +78,7 @@ func (r *controllerRole) tick(count int, _ int32) {
 
 func (r *controllerRole) onRemoved() {
 	r.removed.Do(func() {
-		r.o.Log.Warn("this node has been removed from the cluster; a new start joins it as a new controller")
+		r.o.Log.Warn("this controller has been removed from the cluster, or another process has replaced it; a new start joins it again")
 		if r.o.Removed != nil {
 			r.o.Removed()
 		}
@@ -96,6 +102,16 @@ func (c *Controller) decideController(a *controllerRequest, done func(*meta.Imag
 	}, done)
 }
 
+// checkNotReplaced returns an error if a later process has registered as the controller that had this
+// epoch. Controllers send no heartbeats, so a copy can replace one that is paused or cut off. Both
+// would then take the address and the vote of the node in turn.
+func checkNotReplaced(im *meta.Image, id int32, epoch int64) error {
+	if c := im.Controller(id); c != nil && epoch > 0 && epoch < c.Epoch {
+		return &meta.Refusal{Code: wire.BrokerIDNotRegistered, Message: fmt.Sprintf("Another process has started as controller %d and has replaced this one", id)}
+	}
+	return nil
+}
+
 // authorizerSetting is in meta.Broker.Defaults if the broker checks the permissions of clients.
 const authorizerSetting = "authorizer.class.name"
 
@@ -108,6 +124,23 @@ func (n *local) checkAuthorizer(b *meta.Broker) error {
 	}
 	return &meta.Refusal{Code: wire.InvalidRegistration, Message: fmt.Sprintf("Broker %d checks the permissions of clients, but controller %d does not. "+
 		"Give the controllers the same %s, super.users and allow.everyone.if.no.acl.found", b.ID, n.id, authorizerSetting)}
+}
+
+// MayDecideForClients reports whether this node may decide the requests that brokers forward. A
+// controller without an authorizer can become the leader after brokers with one have registered.
+func (m *Member) MayDecideForClients() bool {
+	if !m.controllerOnly || m.o.Config.Authorizer().Enabled {
+		return true
+	}
+	var err error
+	m.image().EachBroker(func(b *meta.Broker) bool {
+		err = m.checkAuthorizer(b)
+		return err == nil
+	})
+	if logged := m.refusesClients.Swap(err != nil); err != nil && !logged {
+		m.o.Log.Error("this controller decides no requests of clients", "err", err)
+	}
+	return err == nil
 }
 
 // adoptDefaults lets a node with only the controller role decide with the settings of the brokers. Those

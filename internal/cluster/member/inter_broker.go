@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
+	"github.com/millrace/millrace/wire"
 )
 
 // Brokers exchange records, markers of transactions and reports over their controller listeners. A
@@ -42,6 +44,36 @@ func (n *local) interBroker(im *meta.Image) (string, error) {
 	n.o.Log.Warn("this broker has no login for the listener between brokers, so it replicates over the controller listener",
 		"listener", set.Listener, "err", err)
 	return "", nil
+}
+
+// checkPaths returns an error if a starting broker and a running one could not replicate from each
+// other. running reports whether a broker sends heartbeats.
+func checkPaths(im *meta.Image, b *meta.Broker, running func(id int32) bool) (err error) {
+	im.EachBroker(func(other *meta.Broker) bool {
+		if other.ID != b.ID && !other.Fenced && running(other.ID) {
+			err = cmp.Or(checkPath(other, b), checkPath(b, other))
+		}
+		return err == nil
+	})
+	return err
+}
+
+// checkPath returns an error if a broker cannot connect to the listener that another one has registered.
+// It connects with the protocol of its own listener with that name, or else with PLAINTEXT.
+func checkPath(from, to *meta.Broker) error {
+	target, protocol := to.Endpoint(to.InterBroker), protocolNumber("PLAINTEXT")
+	if target == nil {
+		return nil
+	}
+	if own := from.Endpoint(target.Name); own != nil {
+		protocol = own.Protocol
+	}
+	if protocol == target.Protocol {
+		return nil
+	}
+	return &meta.Refusal{Code: wire.InvalidRegistration, Message: fmt.Sprintf("Broker %d replicates over its listener %s, but broker %d has no listener "+
+		"with that name and security protocol. First add a new listener to all brokers, and then name it in inter.broker.listener.name",
+		to.ID, target.Name, from.ID)}
 }
 
 // neededLevel returns the level that the settings of this node need, or 0.

@@ -141,6 +141,8 @@ type Member struct {
 	replacesVoter bool // this start has taken the place of a voter whose disk is lost
 	hasVoted      bool // this start was a voter; it belongs to run
 
+	refusesClients atomic.Bool // MayDecideForClients has logged its reason
+
 	stop      chan struct{} // ends run
 	running   sync.WaitGroup
 	closeOnce sync.Once

@@ -43,7 +43,8 @@ type controllerRequest struct {
 	Endpoints *meta.EndpointChange `json:",omitempty"`
 	// Admit is a node that becomes a member of the quorum, or has a new address.
 	Admit *meta.Node `json:",omitempty"`
-	// Incarnation and Cluster identify the sender of Admit. Older releases leave them empty.
+	// Incarnation and Cluster identify the sender of Admit, and Cluster also that of Heartbeat and
+	// Controller. Older releases leave them empty.
 	Incarnation wire.UUID `json:",omitzero"`
 	Cluster     string    `json:",omitempty"`
 	// Epoch is the broker epoch of the sender of Admit or Register, if it has registered since its start.

@@ -27,6 +27,8 @@ type search struct {
 	// still has, or "". Such a node has lost the directory with its metadata log.
 	keeps   string
 	applied bool // the node has found a quorum and has asked for its admission
+	// lowLevelSince is the time at which the quorum first reported a level that is too low.
+	lowLevelSince time.Time
 
 	mu struct {
 		sync.Mutex
