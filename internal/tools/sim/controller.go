@@ -12,14 +12,14 @@ import (
 
 const sessionTimeout = 2000 // ms
 
-// controller makes the decisions of package meta without a quorum. They are final at once, and
-// brokers learn of them late.
+// controller makes the decisions of package meta without Raft. They are final at once, and
+// brokers learn of them late. With separate controllers, type quorum says when it decides.
 type controller struct {
 	w         *world
 	images    []*meta.Image
 	rules     meta.Rules
-	sessions  *meta.Sessions
-	responses []*request // on their way to the brokers
+	sessions  *meta.Sessions // with separate controllers: those of the last leader
+	responses []*request     // on their way to the brokers
 }
 
 // request is a leader's change of the ISR, on its way to the controller or back.
@@ -149,6 +149,9 @@ func (c *controller) commit(what string, rs ...meta.Record) {
 		return
 	}
 	c.images = append(c.images, im)
+	if c.w.quorum != nil {
+		c.w.quorum.check(im)
+	}
 	if c.w.tiering != nil {
 		c.w.tiering.noteDrops(old, im)
 	}
@@ -187,7 +190,10 @@ func (c *controller) register(n *node) {
 	c.sessions.Forget(n.id)
 	r := meta.Registration{ClusterID: "sim", PreviousEpoch: n.epoch, Intact: !n.dir.TailLost(), Broker: meta.Broker{
 		ID: n.id, Incarnation: n.incarnation(), Directories: []wire.UUID{n.dir.ID()}}}
-	if c.w.tiering != nil {
+	if c.w.quorum != nil {
+		r.Level = meta.NewestLevel
+		c.w.quorum.admit(n)
+	} else if c.w.tiering != nil {
 		r.Level = meta.BucketLevel
 	}
 	rs, err := meta.BrokerRegistration(c.newest(), c.sessions, &r, c.w.now, &c.rules)
@@ -209,7 +215,11 @@ func (c *controller) heartbeat(n *node) {
 		return
 	}
 	h := meta.Heartbeat{Broker: n.id, Epoch: n.epoch, Offset: n.known.Index()}
-	c.sessions.Touch(c.newest(), &h, c.w.now)
+	if c.w.quorum == nil {
+		c.sessions.Touch(c.newest(), &h, c.w.now)
+	} else if c.w.quorum.touch(&h); !c.w.quorum.serves(n) {
+		return
+	}
 	rs, _, err := meta.BrokerHeartbeat(c.newest(), c.sessions, &h, &c.rules)
 	if err != nil {
 		c.w.fail("controller: heartbeat of broker %d: %v", n.id, err)
@@ -220,6 +230,9 @@ func (c *controller) heartbeat(n *node) {
 
 // notice fences a broker that is known to be gone, or that has sent no heartbeat.
 func (c *controller) notice() {
+	if !c.w.quorum.decides() {
+		return
+	}
 	id, ok := c.gone()
 	if !ok {
 		id, ok = c.sessions.Expired(c.newest(), c.w.now)
@@ -296,7 +309,7 @@ func (c *controller) reassign() {
 // lost.
 func (c *controller) serve() {
 	n := c.w.anyNode()
-	if len(n.requests) == 0 {
+	if len(n.requests) == 0 || !c.w.quorum.serves(n) {
 		return
 	}
 	i := c.w.r.IntN(len(n.requests))

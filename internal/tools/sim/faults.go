@@ -14,7 +14,7 @@ func (w *world) fault() {
 		w.restart()
 		return
 	}
-	if w.policy.changesMode && w.r.IntN(4) == 0 {
+	if w.policy.changesMode && w.quorum.decides() && w.r.IntN(4) == 0 {
 		w.controller.changeMode()
 		return
 	}
@@ -36,6 +36,7 @@ func (w *world) fault() {
 		from, to := 1+w.r.IntN(len(w.nodes)), 1+w.r.IntN(len(w.nodes))
 		w.cut[from][to] = !w.cut[from][to]
 		w.tell("network from %d to %d cut: %v", from, to, w.cut[from][to])
+	case x < 22 && !w.quorum.decides():
 	case x < 19:
 		w.controller.move()
 	case x < 20:
@@ -189,7 +190,7 @@ func (w *world) again(n *node) {
 
 // enter registers a broker that was started.
 func (w *world) enter(n *node) {
-	if n.runs() && n.known == nil {
+	if n.runs() && n.known == nil && w.quorum.serves(n) {
 		w.controller.register(n)
 		n.apply(w.controller.image())
 	}
@@ -198,7 +199,7 @@ func (w *world) enter(n *node) {
 // unregister removes a stopped broker from the cluster. It returns as a new one.
 func (w *world) unregister(n *node) {
 	b := w.controller.newest().Broker(n.id)
-	if n.up || b == nil || !b.Fenced || !w.spare(n) {
+	if n.up || b == nil || !b.Fenced || !w.spare(n) || !w.quorum.decides() {
 		return
 	}
 	rs, err := meta.UnregisterBroker(w.controller.newest(), n.id, &w.controller.rules)

@@ -52,6 +52,8 @@ type node struct {
 	receivers []*replica.Receiver
 	requests  []*request // on their way to the controller
 
+	quorumLeader int32 // the separate controller that it takes for the leader
+
 	coordinators *coordinators // nil without transactions
 	tier         *tierNode     // nil without a bucket
 }
@@ -81,7 +83,7 @@ func (n *node) start() {
 	later := func(job func()) { n.jobs = append(n.jobs, job) }
 	n.lives++
 	n.up, n.jobs, n.receivers, n.requests, n.known = true, nil, nil, nil, nil
-	n.paused, n.slow, n.tolerant = 0, 0, false
+	n.paused, n.slow, n.tolerant, n.quorumLeader = 0, 0, false, meta.NoLeader
 	n.empty()
 	log := slog.New(&alarm{n})
 	// Names that an earlier life has left on the disk must not repeat.

@@ -65,4 +65,5 @@ func (s *Sum) add(r *Result) {
 	s.Shared += r.Shared
 	s.Checkpoints += r.Checkpoints
 	s.Bucket.add(&r.Bucket)
+	s.Quorum.add(&r.Quorum)
 }

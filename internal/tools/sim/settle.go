@@ -33,6 +33,9 @@ func (w *world) heal() {
 			c.break_("healed")
 		}
 	}
+	if w.quorum != nil {
+		w.quorum.heal()
+	}
 	if w.tiering != nil {
 		w.tiering.heal()
 	}
@@ -95,7 +98,7 @@ func (w *world) settled() bool {
 	if w.transactions != nil && !w.transactions.settled() {
 		return false
 	}
-	if !w.inSync() {
+	if !w.inSync() || w.quorum != nil && !w.quorum.settled() {
 		return false
 	}
 	p := w.controller.partition()
@@ -137,6 +140,9 @@ func (w *world) agreed() {
 func (w *world) state() (s string) {
 	if w.tiering != nil {
 		s = w.tiering.state()
+	}
+	if w.quorum != nil {
+		s += w.quorum.state()
 	}
 	if w.transactions != nil {
 		return s + w.transactions.state()

@@ -30,7 +30,7 @@
 // has those of a share partition.
 //
 // Two of seven seeds have a bucket, and their brokers run the tiered storage. Type tiering has its
-// invariants.
+// invariants. Three of eleven seeds have separate controllers with faults. Type quorum has theirs.
 package sim
 
 import (
@@ -98,6 +98,7 @@ type Result struct {
 	// Checkpoints counts the requests to cut the log of the share coordinator.
 	Checkpoints int          `json:"share_checkpoints"`
 	Bucket      BucketResult `json:"bucket"`
+	Quorum      QuorumResult `json:"controllers"`
 }
 
 const topicName = "t"
@@ -129,6 +130,7 @@ type world struct {
 	// transactions is nil if there are none
 	transactions *transactions
 	tiering      *tiering // nil without a bucket
+	quorum       *quorum  // nil without separate controllers
 	policy       policy
 	healing      bool
 	produced     int
@@ -202,6 +204,9 @@ func Run(o Options) (Result, error) {
 		count, w.policy.replicas, w.policy.minISR, w.policy.durability, w.policy.unclean, w.policy.deletes, w.policy.hostile)
 	w.check.init(w)
 	w.controller.init(w)
+	if isSeparate(o.Seed) {
+		w.quorum = newQuorum(w)
+	}
 	w.meet()
 	if o.Transactions {
 		w.transactions = newTransactions(w)
@@ -294,6 +299,10 @@ func (w *world) pick(n int, hasWork func(i int) bool) int {
 
 // step runs one random event. An event that is impossible now is skipped.
 func (w *world) step() {
+	if w.quorum != nil && w.r.IntN(100) < 4 {
+		w.quorum.step()
+		return
+	}
 	if w.tiering != nil && w.r.IntN(100) < w.tiering.share() {
 		w.tiering.step()
 		return
@@ -350,6 +359,12 @@ func (w *world) after() {
 // learn gives a broker a newer image of the cluster, which may not be the newest.
 func (w *world) learn() {
 	n := w.anyNode()
+	if !w.quorum.serves(n) {
+		return
+	}
+	if w.quorum != nil && n.runs() {
+		n.quorumLeader = w.quorum.leader.id
+	}
 	if newest := w.controller.image(); n.runs() && n.at < newest {
 		n.apply(n.at + 1 + w.r.IntN(newest-n.at))
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"os"
+	"reflect"
 	"runtime"
 	"testing"
 	"time"
@@ -44,6 +45,11 @@ func TestSeeds(t *testing.T) {
 		all.Pauses == 0 || all.Moves == 0 || all.Unclean == 0 || all.BuffersLost == 0 || all.OnlyInJournal == 0 || all.ModeChanges == 0 || all.Most < Most {
 		t.Error("what the checks are for did not come up")
 	}
+	for field, n := range reflect.ValueOf(all.Quorum).Fields() {
+		if n.IsZero() {
+			t.Errorf("no seed with separate controllers has reached the case %s", field.Name)
+		}
+	}
 }
 
 // Seeds that something was found with. A change of the code may tell them another story.
@@ -81,7 +87,7 @@ func TestSameSeedSameStory(t *testing.T) {
 		return r
 	}
 	other := uint64(0)
-	for seed := uint64(1); seed <= effort.Pick[uint64](3, 10); seed++ { // 3, 5 and 10 have a bucket
+	for seed := uint64(1); seed <= effort.Pick[uint64](3, 10); seed++ { // 3, 5 and 10 have a bucket; 2, 5 and 8 separate controllers
 		a, b := play(seed, 1), play(seed, 4)
 		if a != b {
 			t.Errorf("seed %d: %+v, then %+v", seed, a, b)

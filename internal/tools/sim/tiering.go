@@ -83,7 +83,7 @@ type tiering struct {
 	// The limits of the topic while it is tiered. -1: none.
 	localBytes, localMs, totalBytes, totalMs int64
 
-	collector int32 // the broker that takes itself for the controller
+	collector int32 // the broker that takes itself for the controller, unless those are separate
 	changes   []*remoteChange
 	readers   []*historyReader
 	segments  map[uint64][]place // the batches of each segment that was in a list, by its name
@@ -132,7 +132,9 @@ func newTiering(w *world) *tiering {
 
 // found raises the level of the cluster. Most clusters begin with tiering.
 func (t *tiering) found() {
-	t.w.controller.commit("the level of the bucket", meta.FeatureLevelRecord{Name: meta.LevelFeature, Level: meta.BucketLevel})
+	if c := &t.w.controller; c.newest().Level() < meta.BucketLevel {
+		c.commit("the level of the bucket", meta.FeatureLevelRecord{Name: meta.LevelFeature, Level: meta.BucketLevel})
+	}
 	if t.w.r.IntN(4) > 0 {
 		t.turn(true)
 	}
@@ -186,7 +188,7 @@ func newTierNode(n *node, c *config.Config, log *slog.Logger) *tierNode {
 			w.tiering.checkExpiry(n, change.Trim)
 			w.tiering.changes = append(w.tiering.changes, &remoteChange{from: x, change: change, done: done})
 		},
-		Controls: func() bool { return w.tiering.collector == n.id },
+		Controls: n.actsForController,
 		Go:       x.threads.start,
 		After: func(ms int64, job func()) {
 			due := w.now + ms/4 // a run lasts only a few seconds
@@ -196,6 +198,14 @@ func newTierNode(n *node, c *config.Config, log *slog.Logger) *tierNode {
 	})
 	x.Remote = x.service.Reader()
 	return x
+}
+
+// actsForController reports whether the broker believes that it has to delete dropped objects.
+func (n *node) actsForController() bool {
+	if n.w.quorum == nil {
+		return n.w.tiering.collector == n.id
+	}
+	return n.image.ActingBroker(n.quorumLeader) == n.id
 }
 
 func (x *tierNode) alive() bool { return x.n.up && x.n.tier == x }
@@ -276,6 +286,7 @@ func (t *tiering) fault(n *node) {
 		w.tell("the bucket is down for %d ms", t.bucket.downUntil-w.now)
 	case x < 6:
 		t.collector = n.id
+	case x < 13 && !w.quorum.decides():
 	case x < 12 && !t.isOn():
 		t.turn(true)
 	case x == 12 && t.isOn() && w.policy.deletes && w.transactions == nil:
@@ -320,6 +331,7 @@ func (t *tiering) serve() {
 			t.changes = append(t.changes, &remoteChange{from: c.from, change: c.change})
 		}
 		c.decided, c.err = true, wire.NotController
+	case !c.decided && !w.quorum.serves(n):
 	case !c.decided:
 		t.decide(c)
 	case c.done == nil || !c.from.alive():
