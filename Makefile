@@ -195,10 +195,10 @@ compat-three: build ## the clients of compat against three brokers that are rest
 	@$(WITH_BINARY) .ci/compat-three '$(GOTESTSUM)' $(COMPATFLAGS)
 	$(if $(SECURE),,$(WITH_BINARY) $(GOTESTSUM) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat -run 'TestProgramsTransact|TestTransactionsSurviveRestarts|TestExactlyOnce|TestShareGroupUnderKills|TestShareConsumerOfJavaSurvivesRestarts' -txn.nodes 3 -txn.faults 5s -txn.kills 5 $(COMPATFLAGS))
 
-chaos: build ## an order system on three nodes with KILLS kills and other faults (15; 200 before a release); TRANSACTIONS under kills (as many as 6 s allow; 1000000); SEED repeats the faults
+chaos: build ## an order system on three nodes with KILLS kills and other faults (15; 200 before a release); TRANSACTIONS under kills (as many as 6 s allow; 1000000); SEED repeats the faults; SEPARATE=1 adds three separate controllers
 	@test/compat/setup.sh chaos
-	@$(GO) run ./test/chaos -kills $(or $(KILLS),15) $(if $(SEED),-seed $(SEED))
-	@$(GO) run ./test/chaos transactions -count $(if $(TRANSACTIONS),$(TRANSACTIONS) -writers 100,1000000 -limit 6s) $(if $(SEED),-seed $(SEED))
+	@$(GO) run ./test/chaos -kills $(or $(KILLS),15) $(if $(SEED),-seed $(SEED)) $(if $(SEPARATE),-separate)
+	@$(GO) run ./test/chaos transactions -count $(if $(TRANSACTIONS),$(TRANSACTIONS) -writers 100,1000000 -limit 6s) $(if $(SEED),-seed $(SEED)) $(if $(SEPARATE),-separate)
 
 lint: lint-go lint-scripts ## gofmt, the width of lines, go vet, staticcheck, actionlint, ShellCheck, and the types of the Python and JavaScript sources
 

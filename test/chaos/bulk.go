@@ -181,7 +181,7 @@ func (b *bulk) killBrokers(chance *rand.Rand, total int64, end time.Time) (kills
 	shownAt, before := time.Now(), int64(0)
 	for b.tally.finished() < total && time.Now().Before(end) {
 		i, why := b.victim(chance)
-		if err := n.kill(i, n.between(50*time.Millisecond, 2*time.Second), why); err != nil {
+		if err := n.kill(n.between(50*time.Millisecond, 2*time.Second), why, i); err != nil {
 			return kills, err
 		}
 		kills++
@@ -210,13 +210,13 @@ func (b *bulk) killBrokers(chance *rand.Rand, total int64, end time.Time) (kills
 }
 
 func runBulk(
-	h *history, total int64, seed uint64, each int, limit time.Duration, dir, binary, jars string, say func(string, ...any),
+	h *history, total int64, seed uint64, each int, limit time.Duration, dir string, s *subject, say func(string, ...any),
 ) (anomalies []string, err error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	c, err := newCluster(dir, binary, jars, false, "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000")
+	c, err := newCluster(dir, s, false, "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000")
 	if c != nil {
 		defer c.close()
 	}
@@ -278,8 +278,8 @@ func runBulk(
 	if err := errors.Join(noneOpen(c), copied.reachEnd(2*time.Minute)); err != nil { // with the last transactions of the copiers
 		anomalies = append(anomalies, "hanging: "+err.Error())
 	}
-	if out, err := exec.Command(binary, "txn", "list", "--bootstrap-server", c.at.Clients[0],
-		"--state", "ongoing,preparecommit,prepareabort,hanging", "-o", "name").CombinedOutput(); jars == "" && (err != nil || len(out) > 0) {
+	if out, err := exec.Command(s.binary, "txn", "list", "--bootstrap-server", c.at.Clients[0],
+		"--state", "ongoing,preparecommit,prepareabort,hanging", "-o", "name").CombinedOutput(); !s.kafka && (err != nil || len(out) > 0) {
 		anomalies = append(anomalies, fmt.Sprintf("hanging: millrace txn list: %v\n%s", err, out))
 	}
 	// What the readers have got during the faults is still there.
@@ -294,7 +294,7 @@ func runBulk(
 	anomalies = append(anomalies, original.differences(again, "changed: a later reader of")...)
 	anomalies = append(anomalies, original.differences(copied, "copied: the copy of")...)
 	anomalies = append(anomalies, b.tally.check()...)
-	for i := range nodes {
+	for i := range c.nodes {
 		if err := c.stop(i); err != nil {
 			anomalies = append(anomalies, err.Error())
 		}

@@ -3,12 +3,15 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -20,54 +23,88 @@ import (
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
+// nodes is the number of brokers, and of separate controllers.
 const nodes = 3
 
 // startLimit is the longest wait until a node accepts clients.
 const startLimit = 2 * time.Minute
 
-// cluster consists of three processes, each a broker and a controller, and the links between them.
+// subject is the kind of cluster under test.
+type subject struct {
+	binary   string // of Millrace
+	kafka    bool   // the nodes are those of Apache Kafka
+	separate bool   // three brokers and three controllers instead of three nodes with both roles
+}
+
+func subjectFlags(f *flag.FlagSet) *subject {
+	s := new(subject)
+	f.StringVar(&s.binary, "millrace", filepath.Join("bin", "millrace"), "the binary under test")
+	f.BoolVar(&s.kafka, "kafka", false, "run Apache Kafka instead, to verify the checker or to compare")
+	f.BoolVar(&s.separate, "separate", false, "run three brokers and three controllers; the brokers replicate over a listener of their own")
+	return s
+}
+
+// A broker of separate controllers advertises one address for each listener, so all other nodes share
+// the links to it. These sources stand for them.
+const (
+	anyNode   = -1 // the link to its controller listener
+	anyBroker = -2 // the link to its listener between brokers
+)
+
+// cluster consists of three brokers, the separate controllers after them if there are any, and the links
+// between these processes.
 type cluster struct {
 	dir    string
 	at     brokerproc.Cluster
-	nodes  [nodes]*brokerproc.Process
+	nodes  []*brokerproc.Process
 	links  map[[2]int]*link // by source and target; nil if the nodes are connected directly
 	client *kgo.Client
 	admin  *kadm.Client
 }
 
-// newCluster starts three nodes of Millrace, or of Apache Kafka if jars is set. With links, the
-// connections between Millrace nodes can be blocked. A link to a stopped node resets connections
-// instead of refusing them, which the other nodes notice sooner. more contains settings.
-func newCluster(dir, millrace, jars string, links bool, more ...string) (*cluster, error) {
-	at, err := brokerproc.NewCluster(nodes)
+// newCluster starts the nodes. With links, the connections between Millrace nodes can be blocked. A
+// link to a stopped node resets connections instead of refusing them, which the other nodes notice
+// sooner. more contains settings.
+func newCluster(dir string, s *subject, links bool, more ...string) (*cluster, error) {
+	controllers := 0
+	if s.separate && s.kafka {
+		return nil, errors.New("-separate works only with Millrace")
+	} else if s.separate {
+		controllers = nodes
+	}
+	at, err := brokerproc.NewCluster(nodes + controllers)
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{dir: dir, at: at}
+	c := &cluster{dir: dir, at: at.Separate(controllers), nodes: make([]*brokerproc.Process, nodes+controllers)}
 	if links {
 		c.links = map[[2]int]*link{}
 	}
-	for i := range nodes {
+	for i := range c.nodes {
 		if err := os.MkdirAll(c.nodeDir(i), 0o755); err != nil {
 			return nil, err
 		}
 		var argv []string
-		if jars == "" {
-			argv, err = c.millrace(i, millrace, more)
+		if s.kafka {
+			argv, err = c.kafka(i, kafkaJars(), more)
 		} else {
-			argv, err = c.kafka(i, jars, more)
+			argv, err = c.millrace(i, s.binary, more)
 		}
 		if err != nil {
 			return nil, err
 		}
-		c.nodes[i] = brokerproc.Listening(c.nodeDir(i), at.Clients[i], argv...)
+		if i < nodes {
+			c.nodes[i] = brokerproc.Listening(c.nodeDir(i), at.Clients[i], argv...)
+		} else {
+			c.nodes[i] = brokerproc.Server(c.nodeDir(i), argv...)
+		}
 	}
 	client, err := c.newClient()
 	if err != nil {
 		return nil, err
 	}
 	c.client, c.admin = client, kadm.NewClient(client)
-	return c, brokerproc.StartAll(context.Background(), startLimit, c.nodes[:]...)
+	return c, brokerproc.StartAll(context.Background(), startLimit, c.nodes...)
 }
 
 // fastRetries makes a client find new leaders quickly and retry without limit.
@@ -78,22 +115,59 @@ func fastRetries() []kgo.Opt {
 		kgo.RequestTimeoutOverhead(2 * time.Second)}
 }
 
-// millrace returns the command line of a node. With links, the node reaches each of the others
+// millrace returns the command line of a node. With links, the node reaches each other voter
 // through a link of its own.
 func (c *cluster) millrace(i int, binary string, more []string) ([]string, error) {
 	view := brokerproc.Cluster{Clients: c.at.Clients, Controllers: slices.Clone(c.at.Controllers)}
 	for to, address := range c.at.Controllers {
-		if c.links == nil || to == i {
+		if to == i || c.at.IsSeparate() && to < nodes {
 			continue
 		}
-		l, err := newLink(address)
+		var err error
+		if view.Controllers[to], err = c.link(i, to, address); err != nil {
+			return nil, err
+		}
+	}
+	settings := append(view.Settings(i), "millrace.admin.listener=off", "group.initial.rebalance.delay.ms=0")
+	if c.at.IsSeparate() && i < nodes {
+		listeners, err := c.brokerListeners(i)
 		if err != nil {
 			return nil, err
 		}
-		c.links[[2]int{i, to}], view.Controllers[to] = l, l.address()
+		settings = append(settings, listeners...)
 	}
-	settings := append(view.Settings(i), "millrace.admin.listener=off", "group.initial.rebalance.delay.ms=0")
 	return append([]string{binary, "server", "--data-dir", c.data(i)}, brokerproc.Options(append(settings, more...)...)...), nil
+}
+
+// link returns the address at which a source reaches the address of a node.
+func (c *cluster) link(from, to int, address string) (string, error) {
+	if c.links == nil {
+		return address, nil
+	}
+	l, err := newLink(address)
+	if err != nil {
+		return "", err
+	}
+	c.links[[2]int{from, to}] = l
+	return l.address(), nil
+}
+
+// brokerListeners returns the settings that give a broker of separate controllers a listener between brokers.
+func (c *cluster) brokerListeners(i int) ([]string, error) {
+	inner, err := brokerproc.FreeAddresses(brokerproc.IsolatedHost())
+	if err != nil {
+		return nil, err
+	}
+	forBrokers, err := c.link(anyBroker, i, inner[0])
+	if err != nil {
+		return nil, err
+	}
+	forNodes, err := c.link(anyNode, i, c.at.Controllers[i])
+	const listeners = "listeners=PLAINTEXT://%s,BROKERS://%s,CONTROLLER://%s"
+	return []string{
+		fmt.Sprintf(listeners, c.at.Clients[i], inner[0], c.at.Controllers[i]), fmt.Sprintf("advertised."+listeners, c.at.Clients[i], forBrokers, forNodes),
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,BROKERS:PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=BROKERS",
+	}, err
 }
 
 // kafka formats the directory of a node and returns the command line.
@@ -123,9 +197,22 @@ func (c *cluster) stop(i int) error { return c.nodes[i].Stop(time.Minute) }
 
 func (c *cluster) signal(i int, s syscall.Signal) error { return c.nodes[i].Cmd.Process.Signal(s) }
 
-// restart starts a node after kill or stop.
-func (c *cluster) restart(i int) error {
-	return brokerproc.StartAll(context.Background(), startLimit, c.nodes[i])
+// kill ends nodes with SIGKILL, all at the same time.
+func (c *cluster) kill(indexes ...int) {
+	var all sync.WaitGroup
+	for _, i := range indexes {
+		all.Go(c.nodes[i].Kill)
+	}
+	all.Wait()
+}
+
+// restart starts nodes after kill or stop.
+func (c *cluster) restart(indexes ...int) error {
+	var all []*brokerproc.Process
+	for _, i := range indexes {
+		all = append(all, c.nodes[i])
+	}
+	return brokerproc.StartAll(context.Background(), startLimit, all...)
 }
 
 // close ends all running nodes.
@@ -229,7 +316,7 @@ func (c *cluster) endOffsets(ctx context.Context, topic string) (kadm.ListedOffs
 	return ends, nil
 }
 
-// replicaDirs returns the directories of a partition on all nodes.
+// replicaDirs returns the directories of a partition on all brokers.
 func (c *cluster) replicaDirs(topic string, partition int32) (dirs []string) {
 	for i := range nodes {
 		dirs = append(dirs, filepath.Join(c.data(i), fmt.Sprintf("%s-%d", topic, partition)))

@@ -23,7 +23,7 @@ import (
 // still acknowledges afterwards, it begins with its last acknowledgement. It ends with the first
 // acknowledgement by another node. probe.go contains the client.
 //
-//	kill      kill -9 of the leader, which is also the controller every second time
+//	kill      kill -9 of the leader, and every second time of the controller, which may be the same node
 //	pause     SIGSTOP of the leader
 //	move      election of another leader while the old one runs
 //	shutdown  SIGTERM of the leader
@@ -38,15 +38,16 @@ func failover(args []string) error {
 	f := flag.NewFlagSet("chaos failover", flag.ExitOnError)
 	n := f.Int("n", 50, "number of events of each kind")
 	only := f.String("events", "kill pause move shutdown", "kinds of events")
-	binary := f.String("millrace", filepath.Join("bin", "millrace"), "the binary to measure")
-	kafka := f.Bool("kafka", false, "measure Apache Kafka instead")
+	s := subjectFlags(f)
 	samples := f.String("samples", "", "file to which each time is appended; the table contains all times in it")
 	commits := f.Bool("commits", false, "measure the commits of a group instead")
 	limit := f.Duration("limit", time.Hour, "start no further event after this time")
 	_ = f.Parse(args)
-	name, jars := "millrace", ""
-	if *kafka {
-		name, jars = "kafka", kafkaJars()
+	name := "millrace"
+	if s.kafka {
+		name = "kafka"
+	} else if s.separate {
+		name = "millrace, separate"
 	}
 	dir, err := os.MkdirTemp("", "chaos-failover-")
 	if err != nil {
@@ -57,19 +58,19 @@ func failover(args []string) error {
 	if *commits {
 		name += ", commits"
 	}
-	if err := events(dir, *binary, jars, name, path, strings.Fields(*only), *n, *commits, end); err != nil {
+	if err := events(dir, s, name, path, strings.Fields(*only), *n, *commits, end); err != nil {
 		return fmt.Errorf("%w; the nodes' logs are in %s", err, dir)
 	}
 	return errors.Join(table(path), os.RemoveAll(dir))
 }
 
-func events(dir, binary, jars, name, path string, only []string, n int, commits bool, end time.Time) error {
+func events(dir string, s *subject, name, path string, only []string, n int, commits bool, end time.Time) error {
 	out, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
-	c, err := newCluster(dir, binary, jars, false, "offsets.topic.num.partitions=1")
+	c, err := newCluster(dir, s, false, "offsets.topic.num.partitions=1")
 	if c != nil {
 		defer c.close()
 	}
@@ -129,16 +130,19 @@ func (c *cluster) event(p *probe, topic, what string, i int) (took time.Duration
 		return 0, "", err
 	}
 	old, was := int(all[0].Leader)-1, what
+	victims := []int{old}
 	if what == "kill" {
 		chief, err := c.controller()
-		if err == nil && i%2 == 1 && chief != old {
+		if err == nil && i%2 == 1 && chief >= nodes {
+			victims = []int{chief, old}
+		} else if err == nil && i%2 == 1 && chief != old {
 			err = c.makeLeader(topic, chief)
-			old = chief
+			old, victims = chief, []int{chief}
 		}
 		if err != nil {
 			return 0, "", err
 		}
-		if chief == old {
+		if chief == victims[0] {
 			was = "kill, quorum"
 		}
 	}
@@ -153,7 +157,7 @@ func (c *cluster) event(p *probe, topic, what string, i int) (took time.Duration
 	g := p.startGap(old)
 	switch what {
 	case "kill":
-		c.nodes[old].Kill()
+		c.kill(victims...)
 	case "pause":
 		err = c.signal(old, syscall.SIGSTOP)
 	case "move":
@@ -171,7 +175,7 @@ func (c *cluster) event(p *probe, topic, what string, i int) (took time.Duration
 	}
 	switch what {
 	case "kill":
-		err = c.restart(old)
+		err = c.restart(victims...)
 	case "pause", "shutdown":
 		if what == "pause" {
 			err = c.signal(old, syscall.SIGCONT)
@@ -254,7 +258,7 @@ func table(path string) error {
 	}
 	fmt.Println("| event | broker | n | p50 ms | p90 ms | p99 ms | max ms |\n|---|---|---|---|---|---|---|")
 	for _, was := range ways {
-		for _, name := range []string{"millrace", "kafka", "millrace, commits", "kafka, commits"} {
+		for _, name := range []string{"millrace", "millrace, separate", "kafka", "millrace, commits", "millrace, separate, commits", "kafka, commits"} {
 			if all := times[[2]string{name, was}]; len(all) > 0 {
 				slices.Sort(all)
 				at := func(q float64) float64 { return all[int(q*float64(len(all)-1)+0.5)] }

@@ -284,27 +284,26 @@ func transactions(args []string) error {
 	seed := f.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the faults")
 	each := f.Int("writers", 2, "writers with each client library, or with -count of each of eight processes")
 	dir := f.String("dir", filepath.Join("dist", "chaos"), "directory for the files of a failed run")
-	binary := f.String("millrace", filepath.Join("bin", "millrace"), "the binary under test")
-	kafka := f.Bool("kafka", false, "test Apache Kafka instead, to verify the checker")
+	s := subjectFlags(f)
 	total := f.Int64("count", 0, "run this many transactions of many writers instead, with kills until their end")
 	limit := f.Duration("limit", time.Hour, "with -count: stop after this time")
 	_ = f.Parse(args)
 	if *total > 0 {
-		return run(fmt.Sprint("-count ", *total), *seed, *dir, *kafka, func(h *history, dir, jars string, say func(string, ...any)) ([]string, error) {
-			return runBulk(h, *total, *seed, *each, *limit, dir, *binary, jars, say)
+		return run(fmt.Sprint("-count ", *total), *seed, *dir, s, func(h *history, dir string, say func(string, ...any)) ([]string, error) {
+			return runBulk(h, *total, *seed, *each, *limit, dir, s, say)
 		})
 	}
-	return run(fmt.Sprint("-kills ", *kills), *seed, *dir, *kafka, func(h *history, dir, jars string, say func(string, ...any)) ([]string, error) {
-		return runLedger(h, *kills, *seed, *each, dir, *binary, jars, say)
+	return run(fmt.Sprint("-kills ", *kills), *seed, *dir, s, func(h *history, dir string, say func(string, ...any)) ([]string, error) {
+		return runLedger(h, *kills, *seed, *each, dir, s, say)
 	})
 }
 
-func runLedger(h *history, kills int, seed uint64, each int, dir, binary, jars string, say func(string, ...any)) (anomalies []string, err error) {
+func runLedger(h *history, kills int, seed uint64, each int, dir string, s *subject, say func(string, ...any)) (anomalies []string, err error) {
 	libs, err := libraries(dir, say)
 	if err != nil {
 		return nil, err
 	}
-	c, err := newCluster(dir, binary, jars, true, "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000")
+	c, err := newCluster(dir, s, true, "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000")
 	if c != nil {
 		defer c.close()
 	}

@@ -8,6 +8,9 @@
 // runs with the same seed. After a failure, one directory contains the history as JSON lines, the
 // logs and the data of the nodes.
 //
+// With -separate, which is SEPARATE=1 for make, three further nodes are the controllers. The faults hit
+// both kinds of nodes.
+//
 // `chaos transactions` does the same with transactions of three client libraries, see ledger.go. With
 // -count it runs very many small transactions, see bulk.go.
 //
@@ -46,11 +49,10 @@ func main() {
 	kills := f.Int("kills", 15, "number of kills; other faults happen between them")
 	seed := f.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the faults")
 	dir := f.String("dir", filepath.Join("dist", "chaos"), "directory for the files of a failed run")
-	binary := f.String("millrace", filepath.Join("bin", "millrace"), "the binary under test")
-	kafka := f.Bool("kafka", false, "test Apache Kafka instead, to verify the checker")
+	s := subjectFlags(f)
 	_ = f.Parse(os.Args[1:])
-	exit(run(fmt.Sprint("-kills ", *kills), *seed, *dir, *kafka, func(h *history, dir, jars string, say func(string, ...any)) ([]string, error) {
-		return runFaults(h, *kills, *seed, dir, *binary, jars, say)
+	exit(run(fmt.Sprint("-kills ", *kills), *seed, *dir, s, func(h *history, dir string, say func(string, ...any)) ([]string, error) {
+		return runFaults(h, *kills, *seed, dir, s, say)
 	}))
 }
 
@@ -70,7 +72,10 @@ type client interface {
 
 // run calls faults, which returns the anomalies, or an error if it could not continue. It reports
 // them, and keeps the files of a failed run. flags are those that repeat the run with the seed.
-func run(flags string, seed uint64, dir string, kafka bool, faults func(h *history, dir, jars string, say func(string, ...any)) ([]string, error)) error {
+func run(flags string, seed uint64, dir string, s *subject, faults func(h *history, dir string, say func(string, ...any)) ([]string, error)) error {
+	if s.separate {
+		flags += " -separate"
+	}
 	began := time.Now()
 	say := func(format string, args ...any) {
 		fmt.Printf("%7.2f s  %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...))
@@ -87,11 +92,7 @@ func run(flags string, seed uint64, dir string, kafka bool, faults func(h *histo
 	if err != nil {
 		return err
 	}
-	jars := ""
-	if kafka {
-		jars = kafkaJars()
-	}
-	anomalies, err := faults(h, dir, jars, say)
+	anomalies, err := faults(h, dir, say)
 	if err := cmp.Or(err, h.close()); err != nil {
 		anomalies = append(anomalies, err.Error())
 	}
@@ -102,8 +103,8 @@ func run(flags string, seed uint64, dir string, kafka bool, faults func(h *histo
 	return os.RemoveAll(dir)
 }
 
-func runFaults(h *history, kills int, seed uint64, dir, binary, jars string, say func(string, ...any)) (anomalies []string, err error) {
-	c, err := newCluster(dir, binary, jars, true)
+func runFaults(h *history, kills int, seed uint64, dir string, s *subject, say func(string, ...any)) (anomalies []string, err error) {
+	c, err := newCluster(dir, s, true)
 	if c != nil {
 		defer c.close()
 	}
@@ -158,7 +159,7 @@ func runFaults(h *history, kills int, seed uint64, dir, binary, jars string, say
 		}
 	}
 	stop()
-	for i := range nodes {
+	for i := range c.nodes {
 		if err := c.stop(i); err != nil {
 			anomalies = append(anomalies, err.Error())
 		}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -68,20 +70,24 @@ func (n *nemesis) between(low, high time.Duration) time.Duration {
 // inject runs one fault to its end. It makes all random choices first, so that they do not depend
 // on the cluster.
 func (n *nemesis) inject(f fault) error {
-	lot, partition, rest := n.rand.IntN(nodes), n.rand.IntN(partitions), n.between(50*time.Millisecond, 2*time.Second)
-	length, way, order := n.between(100*time.Millisecond, 20*time.Second), n.rand.IntN(3), n.rand.Perm(nodes)
+	lot, partition, rest := n.rand.IntN(len(n.c.nodes)), n.rand.IntN(partitions), n.between(50*time.Millisecond, 2*time.Second)
+	length, way, order := n.between(100*time.Millisecond, 20*time.Second), n.rand.IntN(3), n.rand.Perm(len(n.c.nodes))
 	var err error
 	switch f {
 	case killLeader:
-		err = n.kill(n.leader(partition, lot), rest, fmt.Sprintf("the leader of partition %d", partition))
+		err = n.kill(rest, fmt.Sprintf("the leader of partition %d", partition), n.leader(partition, lot%nodes))
 	case killController:
 		victim, unknown := n.c.controller()
 		if unknown != nil {
 			victim = lot
 		}
-		err = n.kill(victim, rest, "the controller")
+		if leader := n.leader(partition, lot%nodes); victim >= nodes && way == 0 {
+			err = n.kill(rest, fmt.Sprintf("the controller and the leader of partition %d", partition), victim, leader)
+		} else {
+			err = n.kill(rest, "the controller", victim)
+		}
 	case killAny:
-		err = n.kill(lot, rest, "chosen at random")
+		err = n.kill(rest, "chosen at random", lot)
 	case pause:
 		n.report("pause node %d for %s", lot+1, length)
 		if err = n.c.signal(lot, syscall.SIGSTOP); err == nil {
@@ -104,7 +110,7 @@ func (n *nemesis) inject(f fault) error {
 			}
 		}
 	case reassign:
-		err = n.reassign(int32(partition), order)
+		err = n.reassign(int32(partition), slices.DeleteFunc(order, func(i int) bool { return i >= nodes }))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", f, err)
@@ -121,30 +127,41 @@ func (n *nemesis) leader(partition, otherwise int) int {
 	return int(all[partition].Leader) - 1
 }
 
-func (n *nemesis) kill(i int, rest time.Duration, why string) error {
-	n.report("kill -9 node %d, %s; restart it after %s", i+1, why, rest)
-	n.c.nodes[i].Kill()
+func (n *nemesis) kill(rest time.Duration, why string, victims ...int) error {
+	var names []string
+	for _, i := range victims {
+		names = append(names, fmt.Sprint("node ", i+1))
+	}
+	n.report("kill -9 %s, %s; restart after %s", strings.Join(names, " and "), why, rest)
+	n.c.kill(victims...)
 	time.Sleep(rest)
-	return n.c.restart(i)
+	return n.c.restart(victims...)
 }
 
 // cut isolates a node, separates two nodes, or blocks one direction between them. Afterwards it
-// opens all links.
+// opens all links. A broker of separate controllers shares its links, so its faults are other ones. An
+// isolated one still reaches the other brokers.
 func (n *nemesis) cut(i int, order []int, way int, length time.Duration) {
 	if n.c.links == nil {
 		n.report("network fault skipped: these nodes have no links")
 		return
 	}
-	other := (i + 1 + order[0]%2) % nodes
-	switch way {
-	case 0:
+	other := i/nodes*nodes + (i+1+order[0]%2)%nodes // a node of the same kind
+	switch shared := n.c.links[[2]int{anyBroker, i}] != nil; {
+	case way == 0:
 		n.report("isolate node %d for %s", i+1, length)
 		for pair, l := range n.c.links {
 			if pair[0] == i || pair[1] == i {
 				l.setBlocked(true, true)
 			}
 		}
-	case 1:
+	case shared && way == 1:
+		n.report("block the listener between brokers of node %d for %s", i+1, length)
+		n.c.links[[2]int{anyBroker, i}].setBlocked(true, true)
+	case shared:
+		n.report("block the controller listener of node %d for %s", i+1, length)
+		n.c.links[[2]int{anyNode, i}].setBlocked(true, true)
+	case way == 1:
 		n.report("separate the nodes %d and %d for %s", i+1, other+1, length)
 		n.c.links[[2]int{i, other}].setBlocked(true, true)
 		n.c.links[[2]int{other, i}].setBlocked(true, true)
