@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -90,6 +91,11 @@ func TestBrokersReplicateOverTheProtectedListener(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+			// A batch in progress would make the cleanup wait 5 s for a follower that it has killed.
+			wait.For(t, "the last record of the transaction", func() bool {
+				all, _ := kadm.NewClient(p).DescribeTransactions(testContext(t), "id") // an error leaves no state
+				return all["id"].State == "CompleteCommit"
+			})
 		})
 	}
 }
