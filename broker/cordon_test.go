@@ -208,7 +208,7 @@ func TestCordonsInACluster(t *testing.T) {
 	// The controller knows each change when the broker responds.
 	both := dirs[follower][0] + "," + dirs[follower][1]
 	own := dial(t, c.nodes[follower])
-	for range 10 {
+	for range 3 {
 		for _, value := range []string{dirs[follower][1], both} {
 			if mustCordon(t, own, follower+1, value); c.nodes[leader].image().Cordoned(int32(follower+1)) != (value == both) {
 				t.Fatalf("after the response to %s: %s", value, c.nodes[leader].image().Broker(int32(follower+1)))

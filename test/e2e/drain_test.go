@@ -190,6 +190,20 @@ func TestADiskLeavesACluster(t *testing.T) {
 	expectRecords(c.Tool, "only", 300)
 }
 
+func TestCommandsOverrideACordonOfTheFile(t *testing.T) {
+	t.Parallel()
+	a, b, address := t.TempDir(), t.TempDir(), brokertest.Addresses(t, 1).Clients[0]
+	node := newBroker(t).Set("listeners=PLAINTEXT://"+address, "millrace.admin.listener=off", "log.dirs="+a+","+b, "cordoned.log.dirs=*").StartAndAwait()
+	tool := commands(t, "-b", address)
+	tool.Must(0, "cluster decommission 1 --cancel", "still shows a cordon")
+	tool.Must(0, "cluster disk uncordon 1 "+a, "overrides cordoned.log.dirs=*")
+	node.Restart()
+	tool.Must(0, "topic create orders -p 2")
+	if counts := replicasByDisk(tool); counts[a] != 2 {
+		t.Errorf("replicas: %v", counts)
+	}
+}
+
 // The first disk of a secure node has its certificates, and the settings that it remembers.
 func TestTheFirstDiskLeavesASecureNode(t *testing.T) {
 	effort.OnlyFull(t, "it starts a secure cluster")

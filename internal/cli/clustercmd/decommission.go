@@ -206,6 +206,11 @@ func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, v *vot
 		return cordon
 	}
 	cordoned := cordon == nil
+	var earlier *string // the cordons of single directories
+	if n := s.Node(id); cordoned && n != nil && !n.Cordoned && len(n.CordonedPaths()) > 0 {
+		earlier = new(survey.PathList(n.CordonedPaths()))
+		cli.Tell("note: the cordon of node %d replaces that of %s, and --cancel does not set it again", id, *earlier)
+	}
 	// The plan is made again, because the question may have waited long, and another node may have
 	// begun to leave. Of two commands, at least one sees the cordon of the other here.
 	if v, err = surveyAll(ctx, cl); err == nil {
@@ -215,7 +220,7 @@ func (f *planFlags) decommission(ctx context.Context, cl *client.Cluster, v *vot
 		d.Applied = true
 		err = d.carryOut(ctx, e, v.survey)
 	} else if cordoned && s.IsUp(id) && !s.Node(id).Cordoned { // the new cordon is the only change
-		cordoned = setCordon(context.WithoutCancel(ctx), cl, s, id, nil) != nil
+		cordoned = setCordon(context.WithoutCancel(ctx), cl, s, id, earlier) != nil
 	}
 	if err != nil {
 		failure := *cli.Explain(err)
@@ -313,6 +318,11 @@ func (f *planFlags) keep(ctx context.Context, cl *client.Cluster, s *survey.Clus
 	if d.Cordon && d.Applied {
 		if err := setCordon(ctx, cl, s, id, nil); err != nil {
 			return err
+		}
+		if s.IsUp(id) {
+			if dirs, err := survey.DescribeDirs(ctx, cl, id, nil); err == nil && dirs.Cordoned { // only a note depends on it
+				cli.Tell("note: node %d still shows a cordon, which its configuration file may have; millrace cluster disk uncordon overrides that", id)
+			}
 		}
 		cli.Tell("note: millrace cluster rebalance gives the node its share of replicas again, and millrace cluster voter add %d a vote", id)
 	}

@@ -4,7 +4,6 @@ package kerberostest
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/security/kerberos/krbconfig"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -67,7 +67,7 @@ func program(name string) string {
 
 // configure chooses a free port, because the KDC cannot, and writes the two files of settings.
 func (k *KDC) configure() {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := tcpport.Listen("127.0.0.1:0")
 	k.must(err)
 	k.Address = l.Addr().String()
 	k.must(l.Close())

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
+	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 )
@@ -76,22 +77,12 @@ func newCordonChange(name, short, long string, change func(ctx context.Context, 
 			Schema   string   `json:"schema"`
 			Node     int32    `json:"node"`
 			Cordoned []string `json:"cordoned_dirs"`
-		}{"millrace.cluster.disk." + name + "/v1", n.id, n.cordonedPaths()})
+		}{"millrace.cluster.disk." + name + "/v1", n.id, n.CordonedPaths()})
 	})
 	return c
 }
 
-func (n *node) cordonedPaths() []string {
-	paths := []string{}
-	for _, d := range n.All {
-		if d.Cordoned {
-			paths = append(paths, d.Path)
-		}
-	}
-	return paths
-}
-
-func (n *node) isCordoned(dir string) bool { return slices.Contains(n.cordonedPaths(), dir) }
+func (n *node) isCordoned(dir string) bool { return slices.Contains(n.CordonedPaths(), dir) }
 
 // cordon appends to the setting, so that two commands at once keep both cordons. The first dynamic
 // value replaces that of the file, so the request has the present cordons, too.
@@ -99,7 +90,7 @@ func (n *node) cordon(ctx context.Context, dir string) error {
 	if n.isCordoned(dir) {
 		return nil
 	}
-	if err := n.changeCordons(ctx, kmsg.IncrementalAlterConfigOpAppend, new(listOf(append(n.cordonedPaths(), dir)))); err != nil {
+	if err := n.changeCordons(ctx, kmsg.IncrementalAlterConfigOpAppend, new(survey.PathList(append(n.CordonedPaths(), dir)))); err != nil {
 		return err
 	}
 	return n.awaitCordon(ctx, dir, true)
@@ -112,8 +103,8 @@ func (n *node) uncordon(ctx context.Context, dir string) error {
 	if err != nil || !n.isCordoned(dir) && !names(values.dynamic, dir) {
 		return err
 	}
-	others := slices.DeleteFunc(n.cordonedPaths(), func(other string) bool { return other == dir })
-	op, value := kmsg.IncrementalAlterConfigOpSet, new(listOf(others))
+	others := slices.DeleteFunc(n.CordonedPaths(), func(other string) bool { return other == dir })
+	op, value := kmsg.IncrementalAlterConfigOpSet, new(survey.PathList(others))
 	if *value == values.file {
 		op, value = kmsg.IncrementalAlterConfigOpDelete, nil
 	}
@@ -124,15 +115,6 @@ func (n *node) uncordon(ctx context.Context, dir string) error {
 		cli.Tell("note: the setting now overrides %s=%s in the configuration file of node %d", cordonSetting, values.file, n.id)
 	}
 	return n.awaitCordon(ctx, dir, false)
-}
-
-// listOf returns the value of a list setting.
-func listOf(paths []string) string {
-	escaped := make([]string, len(paths))
-	for i, p := range paths {
-		escaped[i] = strings.ReplaceAll(p, ",", `\,`)
-	}
-	return strings.Join(escaped, ",")
 }
 
 // names reports whether the value of a list setting has a path.

@@ -82,7 +82,7 @@ func TestPlanOfADrain(t *testing.T) {
 }
 
 func TestPathsInSettingsAndCommands(t *testing.T) {
-	if list := listOf([]string{"/a,b", "/c d"}); !names(list, "/a,b/") || !names(" "+list+"/ ", "/c d") || names(list, "/a") || names("", "") {
+	if list := survey.PathList([]string{"/a,b", "/c d"}); !names(list, "/a,b/") || !names(" "+list+"/ ", "/c d") || names(list, "/a") || names("", "") {
 		t.Errorf("the list %s", list)
 	}
 	if got := quoted("/disk2/data") + " " + quoted("/it's; $here"); got != `/disk2/data '/it'\''s; $here'` {

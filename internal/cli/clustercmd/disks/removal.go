@@ -94,10 +94,13 @@ func (n *node) removalSteps(dir string, r *remains, inFile bool) []string {
 		settings += " and " + cordonSetting
 	}
 	steps = append(steps, fmt.Sprintf("remove %s from %s in its configuration", dir, settings))
-	if r != nil && r.Certificates {
+	if r == nil { // Kafka checks the dynamic value against log.dirs
+		return append(steps, "remove it from "+cordonSetting+" through the controllers, with kafka-configs.sh --bootstrap-controller", "start the node")
+	}
+	if r.Certificates {
 		steps = append(steps, fmt.Sprintf("move %s/millrace-secure-* to the directory that is now the first of log.dirs", quoted(dir)))
 	}
-	if r != nil && r.Metadata {
+	if r.Metadata {
 		// The vote of a node belongs to the ID of this directory, so the directory is copied as a whole.
 		steps = append(steps,
 			fmt.Sprintf("copy the metadata log to a new path on a disk that stays, outside of its log directory: cp -a %s NEW", quoted(dir+"/.")),

@@ -54,6 +54,26 @@ func (d *LogDirs) RoomIn(dir string) int64 {
 	return d.Room
 }
 
+// CordonedPaths returns the paths of the cordoned directories.
+func (d *LogDirs) CordonedPaths() []string {
+	paths := []string{}
+	for _, dir := range d.All {
+		if dir.Cordoned {
+			paths = append(paths, dir.Path)
+		}
+	}
+	return paths
+}
+
+// PathList returns paths as the value of a list setting.
+func PathList(paths []string) string {
+	escaped := make([]string, len(paths))
+	for i, p := range paths {
+		escaped[i] = strings.ReplaceAll(p, ",", `\,`)
+	}
+	return strings.Join(escaped, ",")
+}
+
 // Lacks reports whether a replica of the broker is in a directory that has failed.
 func (d *LogDirs) Lacks(name client.PartitionName) bool {
 	_, listed := d.Replicas[name]
