@@ -72,6 +72,8 @@ func (s *SecurityFlags) kerberosLogin(set map[string]string) (login krbconfig.Lo
 func explainKerberos(s *client.Security, err error) *cli.Failure {
 	var own *kerberos.Error
 	switch {
+	case errors.As(err, &own) && errors.Is(own, kerberos.ErrNoKDC):
+		return cli.NewFailure(cli.ExitFailed, "unreachable", own.Error(), "check that the KDC runs, and its address in krb5.conf")
 	case errors.As(err, &own):
 		return cli.NewFailure(cli.ExitDenied, "kerberos", own.Error(), "klist shows the ticket cache, and klist -k -e FILE a keytab")
 	case s.Kerberos != nil && errors.Is(err, kerr.SaslAuthenticationFailed):

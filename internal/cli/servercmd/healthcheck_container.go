@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -112,6 +113,9 @@ func askOwnListener(ctx context.Context, flags *connect.Flags, cfg *config.Confi
 		}
 	}
 	flags.Brokers, flags.BrokersFlag = []string{address}, nil
+	if flags.Secured.Kerberos != nil { // the principal of the broker has the advertised name
+		flags.Brokers = []string{net.JoinHostPort(name, strconv.Itoa(int(l.Port)))}
+	}
 	return askBroker(ctx, flags, kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
 		if flags.Secured.TLS != nil {
 			return (&tls.Dialer{Config: flags.Secured.TLS.To(name)}).DialContext(ctx, network, address)

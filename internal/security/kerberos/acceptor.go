@@ -10,11 +10,8 @@ import (
 	"time"
 
 	"github.com/oiweiwei/gokrb5.fork/v9/gssapi"
-	"github.com/oiweiwei/gokrb5.fork/v9/iana"
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/flags"
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/keyusage"
-	"github.com/oiweiwei/gokrb5.fork/v9/iana/msgtype"
-	"github.com/oiweiwei/gokrb5.fork/v9/messages"
 	"github.com/oiweiwei/gokrb5.fork/v9/types"
 
 	"github.com/millrace/millrace/internal/security/kerberos/krbconfig"
@@ -81,19 +78,19 @@ func explained(format string, args ...any) *sasl.Refusal {
 	return &sasl.Refusal{Reason: cause, Client: "Authentication failed: " + cause}
 }
 
-// accept checks the AP-REQ (RFC 4120, section 3.2.3). The library's own check compares names without
-// their case, reads the clock itself, and does not tell the causes of a failure apart.
+// accept checks the AP-REQ (RFC 4120, section 3.2.3).
 func (a *Acceptor) accept(message []byte) ([]byte, error) {
-	var request messages.APReq
-	if inner, ok := unframe(kindRequest, message); !ok || !decodes(request.Unmarshal, inner) {
+	var request apRequest
+	var outer sealedTicket
+	if inner, ok := unframe(kindRequest, message); !ok || !decode(inner, apRequestTag, &request) || !decode(request.Ticket.Bytes, ticketTag, &outer) {
 		return nil, errors.New("the first message is not an AP-REQ of Kerberos 5 in the frame of GSS-API")
 	}
-	state, ticket, err := a.decryptTicket(&request.Ticket)
+	state, ticket, err := a.decryptTicket(&outer)
 	if err != nil {
 		return nil, err
 	}
-	client := principalOf(ticket.CName, ticket.CRealm)
-	authenticator, err := decryptAuthenticator(request.EncryptedAuthenticator, ticket)
+	client := ticket.client()
+	authenticator, err := decryptAuthenticator(request.Authenticator, ticket)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +102,7 @@ func (a *Acceptor) accept(message []byte) ([]byte, error) {
 		return nil, &sasl.Refusal{Reason: fmt.Sprintf("the principal %s has no user: %v", quoted(client), err),
 			Client: fmt.Sprintf("Authentication failed: sasl.kerberos.principal.to.local.rules of the broker gives no user for %s", quoted(client))}
 	}
-	if !a.Replays.add(client.String(), request.EncryptedAuthenticator.Cipher, made, now, state.skew) {
+	if !a.Replays.add(client.String(), request.Authenticator.Cipher, made, now, state.skew) {
 		return nil, &sasl.Refusal{Reason: fmt.Sprintf("the request of %s is a replay of an earlier one", quoted(client)), Transient: true}
 	}
 	a.context = securityContext{key: ticket.Key, sequence: uint32(authenticator.SeqNumber)}
@@ -120,31 +117,31 @@ func (a *Acceptor) accept(message []byte) ([]byte, error) {
 
 // decryptTicket decrypts a ticket with the keys of the service's own principal, whatever name the
 // ticket shows. That name is not protected, and Active Directory gives one key several names.
-func (a *Acceptor) decryptTicket(t *messages.Ticket) (*serviceState, *messages.EncTicketPart, error) {
+func (a *Acceptor) decryptTicket(t *sealedTicket) (*serviceState, *ticketContent, error) {
 	state := a.Service.current.Load()
 	var plain []byte
 	var ok bool
 	if state != nil {
-		plain, ok = state.keys.decrypt(t.EncPart, keyusage.KDC_REP_TICKET)
+		plain, ok = state.keys.decrypt(t.Content, keyusage.KDC_REP_TICKET)
 	}
 	if !ok { // the keytab may have a new key
 		a.Service.Refresh()
 		if newer := a.Service.current.Load(); newer != state {
 			state = newer
-			plain, ok = state.keys.decrypt(t.EncPart, keyusage.KDC_REP_TICKET)
+			plain, ok = state.keys.decrypt(t.Content, keyusage.KDC_REP_TICKET)
 		}
 	}
-	ticket, target := new(messages.EncTicketPart), principalOf(t.SName, t.Realm)
+	ticket, target := new(ticketContent), principalOf(t.Server, t.Realm)
 	switch {
 	case state == nil:
 		return nil, nil, explained("the broker cannot use its keytab")
 	case !ok && !strings.EqualFold(target.String(), state.keys.principal.String()):
 		return nil, nil, explained("the ticket is for %s, but the principal of this listener is %s", quoted(target), quoted(state.keys.principal))
 	case !ok:
-		refusal := explained("the broker cannot decrypt the ticket for %s: it is encrypted with %s", quoted(target), state.keys.whyNoKey(t.EncPart))
+		refusal := explained("the broker cannot decrypt the ticket for %s: it is encrypted with %s", quoted(target), state.keys.whyNoKey(t.Content))
 		refusal.Reason += " (" + a.Service.login.Keytab + ")"
 		return nil, nil, refusal
-	case !decodes(ticket.Unmarshal, plain):
+	case !decode(plain, ticketContentTag, ticket):
 		return nil, nil, errors.New("the content of the ticket cannot be decoded")
 	case !isUsable(ticket.Key):
 		return nil, nil, explained("the session key of the ticket has the type %s, and only AES is supported", typeName(ticket.Key.KeyType))
@@ -153,8 +150,8 @@ func (a *Acceptor) decryptTicket(t *messages.Ticket) (*serviceState, *messages.E
 }
 
 // decryptAuthenticator returns the authenticator, which proves that the client has the session key.
-func decryptAuthenticator(data types.EncryptedData, ticket *messages.EncTicketPart) (*types.Authenticator, error) {
-	a, client := new(types.Authenticator), principalOf(ticket.CName, ticket.CRealm)
+func decryptAuthenticator(data types.EncryptedData, ticket *ticketContent) (*types.Authenticator, error) {
+	a, client := new(types.Authenticator), ticket.client()
 	plain, ok := decrypt(data, ticket.Key, keyusage.AP_REQ_AUTHENTICATOR)
 	switch {
 	case !ok || !decodes(a.Unmarshal, plain):
@@ -171,8 +168,8 @@ func decryptAuthenticator(data types.EncryptedData, ticket *messages.EncTicketPa
 
 // checkTimes compares the clock with the time at which the client made its authenticator, and with
 // the times of the ticket.
-func checkTimes(ticket *messages.EncTicketPart, made, now time.Time, skew time.Duration) error {
-	client, start := quoted(principalOf(ticket.CName, ticket.CRealm)), ticket.StartTime
+func checkTimes(ticket *ticketContent, made, now time.Time, skew time.Duration) error {
+	client, start := quoted(ticket.client()), ticket.StartTime
 	if start.IsZero() {
 		start = ticket.AuthTime
 	}
@@ -196,14 +193,14 @@ func (a *Acceptor) reply(authenticator *types.Authenticator, sessionKey types.En
 	subkey := types.EncryptionKey{KeyType: a.context.key.KeyType, KeyValue: make([]byte, len(a.context.key.KeyValue))}
 	rand.Read(subkey.KeyValue)
 	a.context = securityContext{key: subkey, acceptorSubkey: true, sequence: randomNumber()}
-	part := messages.EncAPRepPart{CTime: authenticator.CTime, Cusec: authenticator.Cusec, Subkey: subkey, SequenceNumber: int64(a.context.sequence)}
-	encrypted, err := encrypt(part.Marshal, sessionKey, keyusage.AP_REP_ENCPART)
+	part := apReplyPart{Time: authenticator.CTime, Microseconds: authenticator.Cusec, Subkey: subkey, Sequence: int64(a.context.sequence)}
+	encrypted, err := encrypt(func() ([]byte, error) { return encode(apReplyPartTag, part) }, sessionKey, keyusage.AP_REP_ENCPART)
 	if err != nil {
 		return nil, err
 	}
-	reply, err := (&messages.APRep{PVNO: iana.PVNO, MsgType: msgtype.KRB_AP_REP, EncPart: encrypted}).Marshal()
+	reply, err := encode(apReplyTag, apReply{Version: protocolVersion, Kind: apReplyTag, Part: encrypted})
 	if err != nil {
-		return nil, errCipher
+		return nil, err
 	}
 	a.awaits = mutualReply
 	return frame(kindReply, reply), nil

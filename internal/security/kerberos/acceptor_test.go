@@ -58,7 +58,7 @@ func keytabOf(entries ...keytab.Entry) []byte {
 	return must((&keytab.Keytab{Version: 2, Entries: entries}).Marshal())
 }
 
-func write(t *testing.T, path string, content []byte) string {
+func write(t testing.TB, path string, content []byte) string {
 	t.Helper()
 	if err := os.WriteFile(path, content, 0o600); err != nil {
 		t.Fatal(err)
@@ -84,9 +84,13 @@ func validRequest() *forged {
 		authenticator: (&credential{client: alice}).authenticator(types.Checksum{CksumType: gssChecksumType, Checksum: make([]byte, gssChecksumSize)}, noon)}
 }
 
+func (f *forged) ticketContent() []byte {
+	return asn1tools.AddASNAppTag(must(asn1.Marshal(f.ticket)), asnAppTag.EncTicketPart)
+}
+
 func (f *forged) message() []byte {
 	content := func() ([]byte, error) {
-		return asn1tools.AddASNAppTag(must(asn1.Marshal(f.ticket)), asnAppTag.EncTicketPart), nil
+		return f.ticketContent(), nil
 	}
 	request := messages.APReq{PVNO: 5, MsgType: 14, APOptions: types.NewKrbFlags(),
 		Ticket:                 messages.Ticket{TktVNO: 5, Realm: f.target.Realm, SName: nameOf(f.target), EncPart: must(encrypt(content, f.key, keyusage.KDC_REP_TICKET))},
@@ -105,7 +109,7 @@ type testBroker struct {
 	log    bytes.Buffer
 }
 
-func newTestBroker(t *testing.T) *testBroker {
+func newTestBroker(t testing.TB) *testBroker {
 	b := &testBroker{keytab: write(t, filepath.Join(t.TempDir(), "kafka.keytab"),
 		keytabOf(keytabEntry("HTTP/host@A", 2, testKey(18, "h")), keytabEntry("kafka/host@A", 2, testKey(18, "a"))))}
 	b.Acceptor = Acceptor{Rules: must(krbconfig.ParseRules([]string{"DEFAULT"})), Replays: new(ReplayCache), Now: func() time.Time { return noon },
@@ -351,5 +355,15 @@ func TestKeytabsThatCannotBeUsed(t *testing.T) {
 		err := NewService(krbconfig.Login{Principal: named("kafka/host@A"), Keytab: path}, nil).Load()
 		checkError(t, err, want)
 		checkError(t, err, path)
+	}
+}
+
+func BenchmarkFirstMessage(b *testing.B) {
+	broker, message := newTestBroker(b), validRequest().message()
+	for b.Loop() {
+		broker.Replays = new(ReplayCache)
+		if _, _, err := broker.first(message); err != nil {
+			b.Fatal(err)
+		}
 	}
 }

@@ -96,9 +96,8 @@ func parseCache(content []byte) (owner principal, tgt *credential, ok bool) {
 				r.data()
 			}
 		}
-		ticket, _ := r.data(), r.data()
-		if c.client.Equal(owner) && c.server.Equal(ticketGranter(owner.Realm, owner.Realm)) && (tgt == nil || c.end.After(tgt.end)) &&
-			decodes(c.ticket.Unmarshal, ticket) {
+		c.ticket, _ = r.data(), r.data()
+		if c.client.Equal(owner) && c.server.Equal(ticketGranter(owner.Realm, owner.Realm)) && (tgt == nil || c.end.After(tgt.end)) {
 			tgt = c
 		}
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/errorcode"
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/flags"
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/keyusage"
-	"github.com/oiweiwei/gokrb5.fork/v9/messages"
 	"github.com/oiweiwei/gokrb5.fork/v9/types"
 
 	"github.com/millrace/millrace/internal/security/kerberos/krbconfig"
@@ -76,16 +75,6 @@ func NewInitiator(login krbconfig.Login) *Initiator {
 // that the broker proves its identity, too. All its errors have the type *Error.
 func (i *Initiator) Client(ctx context.Context, host string) sasl.Client {
 	return &client{initiator: i, ctx: ctx, host: strings.ToLower(strings.TrimSuffix(host, "."))}
-}
-
-// Prepare gets the ticket for a host, so that the next login does not wait for the KDC. It returns
-// the principal of the client.
-func (i *Initiator) Prepare(ctx context.Context, host string) (krbconfig.Principal, error) {
-	ticket, err := i.ticketFor(ctx, strings.ToLower(strings.TrimSuffix(host, ".")))
-	if err != nil {
-		return principal{}, &Error{err}
-	}
-	return ticket.client, nil
 }
 
 // stored returns the ticket for a host if it is still valid, and whether the KDC must be asked.
@@ -255,13 +244,13 @@ func (c *client) request() (_ []byte, err error) {
 
 // checkReply checks the AP-REP, with which the broker proves that it has the key of its principal.
 func (c *client) checkReply(message []byte) error {
-	var reply messages.APRep
-	var part messages.EncAPRepPart
+	var reply apReply
+	var part apReplyPart
 	inner, ok := unframe(kindReply, message)
-	if ok = ok && decodes(reply.Unmarshal, inner); ok {
-		inner, ok = decrypt(reply.EncPart, c.ticket.key, keyusage.AP_REP_ENCPART)
+	if ok = ok && decode(inner, apReplyTag, &reply); ok {
+		inner, ok = decrypt(reply.Part, c.ticket.key, keyusage.AP_REP_ENCPART)
 	}
-	if !ok || !decodes(part.Unmarshal, inner) || !part.CTime.Equal(c.sent.CTime) || part.Cusec != c.sent.Cusec {
+	if !ok || !decode(inner, apReplyPartTag, &part) || !part.Time.Equal(c.sent.CTime) || part.Microseconds != c.sent.Cusec {
 		return fmt.Errorf("the broker has not proved that it is %s", quoted(c.ticket.server))
 	}
 	c.context = securityContext{key: c.ticket.key, sequence: uint32(c.sent.SeqNumber)}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/adtype"
+	"github.com/oiweiwei/gokrb5.fork/v9/messages"
 	"github.com/oiweiwei/gokrb5.fork/v9/types"
 
 	"github.com/millrace/millrace/internal/security/kerberos/krbconfig"
@@ -67,9 +68,9 @@ func TestLoginsWithAKDC(t *testing.T) {
 		if n := strings.Count(kdc.Log(), "TGS_REQ") - before; n != 1 {
 			t.Errorf("the KDC got %d requests for the ticket", n)
 		}
-		ticket := i.hosts["localhost"].ticket.ticket
-		_, content, err := broker.decryptTicket(&ticket)
-		if err != nil || !slices.ContainsFunc(content.AuthorizationData, func(e types.AuthorizationDataEntry) bool {
+		var ticket messages.Ticket
+		err := errors.Join(ticket.Unmarshal(i.hosts["localhost"].ticket.ticket), ticket.Decrypt(broker.Service.current.Load().keys.entries[0].Key))
+		if err != nil || !slices.ContainsFunc(ticket.DecryptedEncPart.AuthorizationData, func(e types.AuthorizationDataEntry) bool {
 			var inner types.AuthorizationData
 			return inner.Unmarshal(e.ADData) == nil && len(inner) > 0 && inner[0].ADType == adtype.ADWin2KPAC
 		}) {

@@ -7,15 +7,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jcmturner/gofork/encoding/asn1"
 	"github.com/oiweiwei/gokrb5.fork/v9/crypto"
-	"github.com/oiweiwei/gokrb5.fork/v9/iana"
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/errorcode"
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/flags"
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/keyusage"
-	"github.com/oiweiwei/gokrb5.fork/v9/iana/msgtype"
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/nametype"
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/patype"
-	"github.com/oiweiwei/gokrb5.fork/v9/messages"
 	"github.com/oiweiwei/gokrb5.fork/v9/types"
 )
 
@@ -25,7 +23,7 @@ import (
 // credential is a ticket with its session key. It is immutable.
 type credential struct {
 	client, server principal
-	ticket         messages.Ticket
+	ticket         []byte // encoded
 	key            types.EncryptionKey
 	end            time.Time
 	renewAt        time.Time // when four fifths of its life have passed
@@ -42,26 +40,23 @@ func (c *credential) request(a types.Authenticator, usage uint32, options ...int
 	if err != nil {
 		return nil, err
 	}
-	request := messages.APReq{PVNO: iana.PVNO, MsgType: msgtype.KRB_AP_REQ, APOptions: types.NewKrbFlags(), Ticket: c.ticket, EncryptedAuthenticator: encrypted}
-	types.SetFlags(&request.APOptions, options)
-	b, err := request.Marshal()
-	if err != nil {
-		return nil, errCipher
-	}
-	return b, nil
+	request := apRequest{Version: protocolVersion, Kind: apRequestTag, Options: types.NewKrbFlags(), Authenticator: encrypted,
+		Ticket: asn1.RawValue{Class: asn1.ClassContextSpecific, Tag: 3, IsCompound: true, Bytes: c.ticket}}
+	types.SetFlags(&request.Options, options)
+	return encode(apRequestTag, request)
 }
 
 func (c *credential) authenticator(checksum types.Checksum, now time.Time) types.Authenticator {
-	return types.Authenticator{AVNO: iana.PVNO, CRealm: c.client.Realm, CName: nameOf(c.client), Cksum: checksum,
+	return types.Authenticator{AVNO: protocolVersion, CRealm: c.client.Realm, CName: nameOf(c.client), Cksum: checksum,
 		CTime: now.UTC().Truncate(time.Second), Cusec: now.Nanosecond() / 1000, SeqNumber: int64(randomNumber())}
 }
 
 // askedLife is the life of a ticket in a request. The KDC shortens it to its own limit.
 const askedLife = 24 * time.Hour
 
-func newKDCRequest(kind int, server principal, etypes []int32) messages.KDCReqFields {
-	return messages.KDCReqFields{PVNO: iana.PVNO, MsgType: kind, ReqBody: messages.KDCReqBody{KDCOptions: types.NewKrbFlags(),
-		Realm: server.Realm, SName: nameOf(server), Till: time.Now().UTC().Add(askedLife), Nonce: int(randomNumber()), EType: etypes}}
+func newKDCRequest(kind int, server principal, etypes []int32) *kdcRequest {
+	return &kdcRequest{Version: protocolVersion, Kind: kind, Body: kdcRequestBody{Options: types.NewKrbFlags(),
+		Realm: server.Realm, Server: nameOf(server), Till: time.Now().UTC().Add(askedLife), Nonce: int64(randomNumber()), Types: etypes}}
 }
 
 // kdcError is the refusal of a KDC.
@@ -81,28 +76,30 @@ func refusedWith(err error, code int32) *kdcError {
 	return nil
 }
 
-// ask sends a request for a ticket of client for server, and decodes the response.
-func (t *transport) ask(ctx context.Context, client, server principal, marshal func() ([]byte, error), unmarshal func([]byte) error) error {
-	request, err := marshal()
-	if err != nil {
-		return errCipher
+// ask sends a request for a ticket of the client, and decodes the response.
+func (t *transport) ask(ctx context.Context, client principal, request *kdcRequest) (*kdcReply, error) {
+	server, replyTag := principalOf(request.Body.Server, request.Body.Realm), tgsReplyTag
+	if request.Kind == asRequestTag {
+		replyTag = asReplyTag
 	}
-	response, err := t.send(ctx, server.Realm, request)
-	if err != nil {
-		return err
+	b, err := encode(request.Kind, *request)
+	if err == nil {
+		b, err = t.send(ctx, server.Realm, b)
 	}
-	var refusal messages.KRBError
+	reply, refusal := new(kdcReply), new(errorReply)
 	switch {
-	case decodes(refusal.Unmarshal, response):
-		return &kdcError{code: refusal.ErrorCode, data: refusal.EData, text: explainRefusal(&refusal, client, server)}
-	case !decodes(unmarshal, response):
-		return fmt.Errorf("the response of the KDC of the realm %q cannot be decoded", server.Realm)
+	case err != nil:
+		return nil, err
+	case decode(b, errorTag, refusal):
+		return nil, &kdcError{code: refusal.Code, data: refusal.Data, text: explainRefusal(refusal, client, server)}
+	case !decode(b, replyTag, reply):
+		return nil, fmt.Errorf("the response of the KDC of the realm %q cannot be decoded", server.Realm)
 	}
-	return nil
+	return reply, nil
 }
 
-func explainRefusal(e *messages.KRBError, client, server principal) string {
-	switch e.ErrorCode {
+func explainRefusal(e *errorReply, client, server principal) string {
+	switch e.Code {
 	case errorcode.KDC_ERR_C_PRINCIPAL_UNKNOWN:
 		return "the KDC does not know the principal " + quoted(client)
 	case errorcode.KDC_ERR_S_PRINCIPAL_UNKNOWN:
@@ -112,28 +109,25 @@ func explainRefusal(e *messages.KRBError, client, server principal) string {
 	case errorcode.KDC_ERR_ETYPE_NOSUPP:
 		return fmt.Sprintf("the KDC has no fitting AES key for %s or %s, and only AES is supported", quoted(client), quoted(server))
 	case errorcode.KRB_AP_ERR_SKEW, errorcode.KRB_AP_ERR_TKT_NYV, errorcode.KDC_ERR_NEVER_VALID:
-		return skewedKDC(e.STime)
+		return "the clock of the KDC is " + skewText(e.Time, time.Now()) + " that of this machine; synchronize the clocks"
 	case errorcode.KRB_AP_ERR_TKT_EXPIRED:
 		return "the KDC says that the ticket of " + quoted(client) + " has expired; run kinit"
 	}
-	return fmt.Sprintf("the KDC refused a ticket of %s for %s: %s", quoted(client), quoted(server), errorcode.Lookup(e.ErrorCode))
-}
-
-func skewedKDC(kdcTime time.Time) string {
-	return "the clock of the KDC is " + skewText(kdcTime, time.Now()) + " that of this machine; synchronize the clocks"
+	return fmt.Sprintf("the KDC refused a ticket of %s for %s: %s", quoted(client), quoted(server), errorcode.Lookup(e.Code))
 }
 
 // credentialOf checks the decrypted part of a response.
-func credentialOf(request *messages.KDCReqBody, fields *messages.KDCRepFields, plain []byte) (*credential, error) {
-	var part messages.EncKDCRepPart
+func credentialOf(request *kdcRequest, reply *kdcReply, plain []byte) (*credential, error) {
+	var part kdcReplyPart
+	decoded := decode(plain, tgsReplyPartTag, &part) || decode(plain, asReplyPartTag, &part) // KDCs use both tags for both
 	switch {
-	case !decodes(part.Unmarshal, plain) || part.Nonce != request.Nonce || len(part.SName.NameString) == 0:
+	case !decoded || part.Nonce != request.Body.Nonce || len(part.Server.NameString) == 0:
 		return nil, errors.New("the response of the KDC does not belong to the request")
 	case !isUsable(part.Key):
 		return nil, fmt.Errorf("the KDC chose a session key of the type %s, and only AES is supported", typeName(part.Key.KeyType))
 	}
 	now := time.Now()
-	return &credential{client: principalOf(fields.CName, fields.CRealm), server: principalOf(part.SName, part.SRealm), ticket: fields.Ticket,
+	return &credential{client: principalOf(reply.Client, reply.Realm), server: principalOf(part.Server, part.Realm), ticket: reply.Ticket.Bytes,
 		key: part.Key, end: part.EndTime, renewAt: now.Add(part.EndTime.Sub(now) / 5 * 4)}, nil
 }
 
@@ -151,25 +145,27 @@ func (t *transport) logIn(ctx context.Context, k *keys, keytab string) (*credent
 		}
 	}
 	etypes := slices.Concat(own, others)
-	request, response := messages.ASReq{KDCReqFields: newKDCRequest(msgtype.KRB_AS_REQ, server, etypes)}, new(messages.ASRep)
-	request.ReqBody.CName = types.PrincipalName{NameType: nametype.KRB_NT_PRINCIPAL, NameString: client.Names}
-	err := t.ask(ctx, client, server, request.Marshal, response.Unmarshal)
+	request := newKDCRequest(asRequestTag, server, etypes)
+	request.Body.Client = types.PrincipalName{NameType: nametype.KRB_NT_PRINCIPAL, NameString: client.Names}
+	response, err := t.ask(ctx, client, request)
 	if refusal := refusedWith(err, errorcode.KDC_ERR_PREAUTH_REQUIRED); refusal != nil {
-		if request.PAData, err = encryptedTimestamp(k, append(typesOfKDC(refusal.data), etypes...)); err == nil {
-			err = t.ask(ctx, client, server, request.Marshal, response.Unmarshal)
+		if request.Proof, err = encryptedTimestamp(k, append(typesOfKDC(refusal.data), etypes...)); err == nil {
+			response, err = t.ask(ctx, client, request)
 		}
 	}
 	if refusedWith(err, errorcode.KDC_ERR_PREAUTH_FAILED) != nil || refusedWith(err, errorcode.KRB_AP_ERR_BAD_INTEGRITY) != nil {
-		return nil, fmt.Errorf("the KDC has another key for %s than version %d in the keytab %s; export the current key", quoted(client), k.entries[0].KVNO, keytab)
+		return nil, fmt.Errorf("the KDC has another key for %s than version %d in the keytab %s; export the current key",
+			quoted(client), k.entries[0].KVNO, keytab)
 	}
 	if err != nil {
 		return nil, err
 	}
-	plain, ok := k.decrypt(response.EncPart, keyusage.AS_REP_ENCPART)
+	plain, ok := k.decrypt(response.Part, keyusage.AS_REP_ENCPART)
 	if !ok {
-		return nil, fmt.Errorf("the keytab %s does not fit: the response of the KDC for %s is encrypted with %s", keytab, quoted(client), k.whyNoKey(response.EncPart))
+		return nil, fmt.Errorf("the keytab %s does not fit: the response of the KDC for %s is encrypted with %s",
+			keytab, quoted(client), k.whyNoKey(response.Part))
 	}
-	return credentialOf(&request.ReqBody, &response.KDCRepFields, plain)
+	return credentialOf(request, response, plain)
 }
 
 // typesOfKDC returns the encryption types that a KDC names in its demand for pre-authentication.
@@ -227,12 +223,12 @@ func (t *transport) serviceTicket(ctx context.Context, tgt *credential, service 
 
 // exchangeTicket shows a ticket-granting ticket to the KDC of the server's realm.
 func (t *transport) exchangeTicket(ctx context.Context, tgt *credential, server principal) (*credential, error) {
-	request, response := messages.TGSReq{KDCReqFields: newKDCRequest(msgtype.KRB_TGS_REQ, server, aesTypes)}, new(messages.TGSRep)
-	types.SetFlag(&request.ReqBody.KDCOptions, flags.Canonicalize)
+	request := newKDCRequest(tgsRequestTag, server, aesTypes)
+	types.SetFlag(&request.Body.Options, flags.Canonicalize)
 	if server.Names[0] != "krbtgt" {
-		request.ReqBody.SName.NameType = nametype.KRB_NT_SRV_HST // MIT's KDC refers only such names
+		request.Body.Server.NameType = nametype.KRB_NT_SRV_HST // MIT's KDC refers only such names
 	}
-	body, err := request.ReqBody.Marshal()
+	body, err := asn1.Marshal(request.Body)
 	cipher, unknown := crypto.GetEtype(tgt.key.KeyType)
 	if err != nil || unknown != nil {
 		return nil, errCipher
@@ -246,10 +242,11 @@ func (t *transport) exchangeTicket(ctx context.Context, tgt *credential, server 
 	if err != nil {
 		return nil, err
 	}
-	request.PAData = types.PADataSequence{{PADataType: patype.PA_TGS_REQ, PADataValue: proof}}
-	if err := t.ask(ctx, tgt.client, server, request.Marshal, response.Unmarshal); err != nil {
+	request.Proof = types.PADataSequence{{PADataType: patype.PA_TGS_REQ, PADataValue: proof}}
+	response, err := t.ask(ctx, tgt.client, request)
+	if err != nil {
 		return nil, err
 	}
-	plain, _ := decrypt(response.EncPart, tgt.key, keyusage.TGS_REP_ENCPART_SESSION_KEY) // credentialOf refuses nil
-	return credentialOf(&request.ReqBody, &response.KDCRepFields, plain)
+	plain, _ := decrypt(response.Part, tgt.key, keyusage.TGS_REP_ENCPART_SESSION_KEY) // credentialOf refuses nil
+	return credentialOf(request, response, plain)
 }

@@ -1,5 +1,5 @@
 // Package kerberos has both sides of the SASL mechanism GSSAPI (RFC 4752) with Kerberos 5. The
-// library gokrb5 supplies the messages and the ciphers. A login has these messages:
+// library gokrb5 supplies the ciphers and the encodings. A login has these messages:
 //
 //	client                                    broker
 //	AP-REQ: ticket and authenticator    -->

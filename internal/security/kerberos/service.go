@@ -37,17 +37,6 @@ func NewService(login krbconfig.Login, log *slog.Logger) *Service {
 	return &Service{login: login, log: log}
 }
 
-// FixedService returns a service with the first principal of a keytab in memory, for fuzzing.
-func FixedService(keytab []byte) (*Service, error) {
-	k, err := parseKeytab("the keytab", keytab, principal{}, "")
-	if err != nil {
-		return nil, err
-	}
-	s := new(Service)
-	s.current.Store(&serviceState{keys: k, defaultRealm: k.principal.Realm, skew: defaultSkew})
-	return s, nil
-}
-
 // Load reads the keytab, and krb5.conf at the first time. After an error the old keys stay in use.
 func (s *Service) Load() error {
 	s.mu.Lock()
@@ -83,9 +72,6 @@ func (s *Service) Refresh() (changed bool) {
 func (s *Service) Failed() bool { return s.failed.Load() }
 
 func (s *Service) loadLocked() (changed bool, err error) {
-	if s.login.Keytab == "" { // a FixedService
-		return false, nil
-	}
 	defer func() { s.failed.Store(err != nil) }()
 	if s.conf == nil {
 		if s.conf, err = readKrb5Conf(s.login.Environment); err != nil {

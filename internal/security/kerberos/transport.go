@@ -3,6 +3,7 @@ package kerberos
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -15,6 +16,9 @@ const (
 	kdcTimeout     = 3 * time.Second // for one request to one KDC
 	maxKDCResponse = 1 << 20         // bytes
 )
+
+// ErrNoKDC is in the error of a login for which no KDC has responded.
+var ErrNoKDC = errors.New("no KDC")
 
 // transport sends requests to the KDCs of a realm. It uses TCP, which each KDC must offer (RFC 4120,
 // section 7.2.2). One goroutine uses it at a time.
@@ -42,7 +46,7 @@ func (t *transport) send(ctx context.Context, realm string, request []byte) ([]b
 			break
 		}
 	}
-	return nil, fmt.Errorf("no KDC of the realm %q responds over TCP: %s", realm, listed(causes))
+	return nil, fmt.Errorf("%w of the realm %q responds over TCP: %s", ErrNoKDC, realm, listed(causes))
 }
 
 // find returns the addresses of the KDCs from krb5.conf, or else from DNS.

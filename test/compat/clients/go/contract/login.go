@@ -11,6 +11,7 @@ import (
 type Login struct {
 	User, Password, Mechanism string
 	CA                        string // file with the certificate of the authority, PEM
+	Keytab                    string // for GSSAPI; KRB5_CONFIG names the file with the realm
 }
 
 // Security returns the login of this process, or nil if it connects in plaintext.
@@ -18,7 +19,7 @@ func Security() *Login {
 	if os.Getenv("KAFKA_USER") == "" {
 		return nil
 	}
-	return &Login{os.Getenv("KAFKA_USER"), os.Getenv("KAFKA_PASSWORD"), os.Getenv("KAFKA_MECHANISM"), os.Getenv("KAFKA_CA")}
+	return &Login{os.Getenv("KAFKA_USER"), os.Getenv("KAFKA_PASSWORD"), os.Getenv("KAFKA_MECHANISM"), os.Getenv("KAFKA_CA"), os.Getenv("KAFKA_KEYTAB")}
 }
 
 // TLS returns the settings of the connections.
@@ -30,6 +31,9 @@ func (l *Login) TLS() *tls.Config {
 	}
 	return &tls.Config{RootCAs: pool}
 }
+
+// Realm is the Kerberos realm of the tests.
+const Realm = "EXAMPLE.TEST"
 
 // Librdkafka returns the settings of librdkafka. They are empty in plaintext.
 func Librdkafka() map[string]string {

@@ -37,6 +37,8 @@ func to(f contract.Flags, opts ...kgo.Opt) []kgo.Opt {
 		switch l.Mechanism {
 		case "SCRAM-SHA-256":
 			mechanism = scram.Auth{User: l.User, Pass: l.Password}.AsSha256Mechanism()
+		case "GSSAPI":
+			mechanism = withKeytab(l)
 		case "PLAIN":
 			mechanism = plain.Auth{User: l.User, Pass: l.Password}.AsMechanism()
 		}
