@@ -6,8 +6,8 @@ import "github.com/millrace/millrace/wire"
 // (KIP-714).
 //
 //   - A client without an instance id gets one.
-//   - ApiVersions lists this API and PushTelemetry only while a subscription exists. Both are always
-//     served, because clients remember the list.
+//   - ApiVersions lists this API and PushTelemetry only while a subscription exists. Both are
+//     always served, because clients remember the list.
 //   - As in Kafka, neither needs a permission.
 
 func (n *Node) handleGetTelemetrySubscriptions(c *call, req *wire.GetTelemetrySubscriptionsRequest) {

@@ -3,6 +3,8 @@ package broker
 import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/node/telemetry"
+	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/vfs"
 )
@@ -56,4 +58,16 @@ type (
 	PhaseTimes       = recorder.Phases
 	PhaseCounts      = recorder.Counts
 	LatencyStep      = recorder.Step
+)
+
+// Names for Report.Telemetry and for the result of View.Telemetry.
+type (
+	TelemetryRow        = verdict.Row
+	TelemetryClient     = verdict.Client
+	TelemetrySource     = verdict.Source
+	TelemetryVerdict    = verdict.Cause
+	TelemetryStats      = telemetry.Stats
+	TelemetryReported   = telemetry.Reported
+	TelemetrySeries     = telemetry.Series
+	TelemetrySeriesKind = telemetry.Kind
 )

@@ -17,8 +17,9 @@ func (n *common) newTelemetry() *telemetry.Collector {
 	return telemetry.New(telemetry.Options{NodeID: n.id, MaxBytes: n.config.Int("telemetry.max.bytes"), Now: recorder.Now, Random: member.Random64, Log: n.log})
 }
 
-// withoutTelemetry returns the advertised APIs for a cluster without subscriptions. A client that sees
-// these APIs asks for its subscription, and librdkafka then logs a line that looks like an error.
+// withoutTelemetry returns the advertised APIs for a cluster without subscriptions. A client that
+// sees these APIs asks for its subscription, and librdkafka then logs a line that looks like an
+// error.
 func withoutTelemetry(all []wire.ApiVersionsResponseAPIKey) []wire.ApiVersionsResponseAPIKey {
 	return slices.DeleteFunc(slices.Clone(all), func(a wire.ApiVersionsResponseAPIKey) bool {
 		return a.Key == wire.KeyGetTelemetrySubscriptions || a.Key == wire.KeyPushTelemetry
@@ -46,7 +47,7 @@ func (m *metrics) countForTelemetry(conn *netio.Conn, cl *client, role verdict.R
 }
 
 // reportTelemetry is reporter.Options.Telemetry.
-func (h *brokerHalf) reportTelemetry() []verdict.Part {
+func (h *brokerHalf) reportTelemetry() *verdict.Part {
 	if !h.metrics.telemetry.Active() {
 		return nil
 	}
@@ -54,8 +55,14 @@ func (h *brokerHalf) reportTelemetry() []verdict.Part {
 	for _, p := range h.recorder.Pauses(recorder.Remembered) {
 		part.Pauses = append(part.Pauses, verdict.Pause{Age: time.Since(p.At), Length: p.Length})
 	}
-	return []verdict.Part{part}
+	return &part
 }
 
-// Telemetry returns the collector of the metrics that clients push to this node.
-func (v View) Telemetry() *telemetry.Collector { return v.n.metrics.telemetry }
+// Telemetry returns the state of client telemetry on this node, or nil without a subscription.
+// Observe has the values of the clients beside the times of the brokers.
+func (v View) Telemetry() *TelemetryStats {
+	if !v.n.metrics.telemetry.Active() {
+		return nil
+	}
+	return new(v.n.metrics.telemetry.Stats())
+}

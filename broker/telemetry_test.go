@@ -142,12 +142,12 @@ func TestTelemetryIsJoinedAcrossNodes(t *testing.T) {
 		return resp.Topics[0].Partitions[0].ErrorCode == 0
 	}
 	wait.For(t, "a record", produce)
-	if part := c.nodes[leader].View().Telemetry().Part(); len(part.Requests) > 0 {
+	if part := c.nodes[leader].metrics.telemetry.Part(); len(part.Requests) > 0 {
 		t.Errorf("requests are counted without a subscription: %+v", part)
 	}
 	subscribe(t, c.nodes[0])
 	for _, n := range c.nodes {
-		wait.For(t, "the subscription", n.View().Telemetry().Active)
+		wait.For(t, "the subscription", n.metrics.telemetry.Active)
 	}
 	produce()
 	fetch := fetchRequest(12, "t", wire.UUID{}, 0, 2)

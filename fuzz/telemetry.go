@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// TelemetryPush decodes any metrics of a client. The values must survive the way to another node and
-// give rows. OpenTelemetry's decoder for the whole message must find each series.
+// TelemetryPush decodes any metrics of a client. The values must survive the way to another node
+// and give rows. OpenTelemetry's decoder for the whole message must find each series.
 func TelemetryPush(t T, codec uint8, metrics []byte) {
 	const maxBytes = 64 << 10
 	codec %= uint8(record.Zstd) + 1

@@ -136,7 +136,7 @@ type ResourceType int8
 const (
 	TopicResource  ResourceType = 2
 	BrokerResource ResourceType = 4
-	// SubscriptionResource is a subscription to the metrics of clients. Kafka calls it client-metrics.
+	// SubscriptionResource is a subscription to the metrics of clients: client-metrics in Kafka.
 	SubscriptionResource ResourceType = 16
 	GroupResource        ResourceType = 32
 )

@@ -1,7 +1,7 @@
 package meta
 
-// A subscription to the metrics of clients (KIP-714) is a resource with settings. It exists while it
-// has a setting.
+// A subscription to the metrics of clients (KIP-714) is a resource with settings. It exists while
+// it has a setting.
 
 // EachSubscription calls f for every subscription, ordered by name, until f returns false. f must
 // not change the map.

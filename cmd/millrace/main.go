@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/recordcmd"
 	"github.com/millrace/millrace/internal/cli/schemacmd"
 	"github.com/millrace/millrace/internal/cli/servercmd"
+	"github.com/millrace/millrace/internal/cli/telemetrycmd"
 	"github.com/millrace/millrace/internal/cli/topcmd"
 	"github.com/millrace/millrace/internal/cli/topiccmd"
 	"github.com/millrace/millrace/internal/cli/txncmd"
@@ -126,7 +127,7 @@ valid; 5 no response in time; 6 not authorized; 130 after Ctrl-C.`,
 			recordcmd.NewProduce(), recordcmd.NewConsume(),
 			topiccmd.New(configcmd.NewTopicAlter()), groupcmd.New(), txncmd.New(), schemacmd.New(), configcmd.New(),
 			accesscmd.NewUser(), accesscmd.NewACL(), accesscmd.NewQuota(),
-			clustercmd.New(clusterOfDirectory()...), topcmd.New(), doctorcmd.New(), servercmd.NewHealthcheck(), benchcmd.New(),
+			clustercmd.New(clusterOfDirectory()...), topcmd.New(), telemetrycmd.New(), doctorcmd.New(), servercmd.NewHealthcheck(), benchcmd.New(),
 			cli.NewCompletion(), cli.NewMan(func() *cobra.Command { return newRoot() }), newVersion(),
 		)
 		root.AddCommand(brokerCommands()...)

@@ -74,6 +74,9 @@ func scrapeEverything(t *testing.T) catalogue {
 	offsets.AddOffset("orders", 0, 1, -1)
 	wait.ForNoError(t, "the commit", func() error { return kadm.NewClient(consumer).CommitAllOffsets(within(t), "billing", offsets) })
 
+	plain.create("pushed", 1)
+	plain.pushEverything(t, "pushed", "app")
+
 	node, _ := startSecure(t)
 	secure := listen(t, io.Discard, Options{})
 	secure.Show(node.View())
@@ -95,7 +98,8 @@ func scrapeEverything(t *testing.T) catalogue {
 				c.add(text)
 			}
 		}
-		return c["kafka_consumergroup_lag"] != nil && c["millrace_group_records_rate"] != nil && c["millrace_bucket_backup_age_seconds"] != nil
+		return c["kafka_consumergroup_lag"] != nil && c["millrace_group_records_rate"] != nil && c["millrace_bucket_backup_age_seconds"] != nil &&
+			c["millrace_client_fetch_wait_seconds"] != nil
 	})
 	return c
 }

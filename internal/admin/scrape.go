@@ -56,6 +56,7 @@ func (s *scrape) collect(out *sink, detail bool) {
 	mbeans(out, &node, &all, &from, &now)
 	cluster(out, &node)
 	s.groups(out, detail)
+	s.clients(out, node.ID)
 	schemaRegistry(out, s.view.Schemas())
 }
 

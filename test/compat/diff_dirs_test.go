@@ -60,7 +60,7 @@ func listConfigResources(c *talk) {
 			resp := answered[*kmsg.ListConfigResourcesResponse](c.speaker, label, v, r)
 			listed := []string{"error " + itoa(int(resp.ErrorCode))}
 			for _, x := range resp.ConfigResources {
-				// Other conversations also give settings to groups and client metrics in Kafka.
+				// Other conversations also give settings to groups and subscriptions.
 				if x.Name == a || x.Type == 4 || x.Type == 8 {
 					listed = append(listed, itoa(int(x.Type))+"/"+x.Name)
 				}

@@ -38,8 +38,6 @@ func explanations() explanationTable {
 			why: "A new regular expression raises the group epoch at once, and again when its topics are known."},
 		{in: "handshake", at: `.*ApiKeys\[8[01]\]`, kafka: none,
 			why: "AddRaftVoter and RemoveRaftVoter are always available. Kafka offers them only in a directory that was formatted for them."},
-		{in: "topicconfigs|incremental", at: `.*Resources\[CLIENT_METRICS/.*`,
-			why: "Settings of client telemetry (KIP-714) are not available."},
 		{in: "brokerconfigs", at: `.*of broker '1?', per broker: .*ErrorMessage`, other: `"Cannot update these configs dynamically: .*`,
 			why: "Listeners cannot be changed at run time."},
 		{at: `.*Configs\["millrace\.[a-z.]+"\]`, kafka: none, why: "There are additional settings with the prefix `millrace.`."},

@@ -25,7 +25,7 @@ func TestDifferencesAreDocumented(t *testing.T) {
 			listed = append(listed, strings.TrimSpace(item))
 		}
 	}
-	for _, e := range slices.Concat(explanations(), clusterExplanations(), permissionExplanations(), cordonExplanations()) {
+	for _, e := range slices.Concat(explanations(), clusterExplanations(), permissionExplanations(), cordonExplanations(), telemetryExplanations()) {
 		explained = append(explained, e.why)
 	}
 	slices.Sort(listed)

@@ -5,9 +5,9 @@ import (
 	"io"
 )
 
-// Decompress appends the content of src to dst. src is compressed like the records of a batch, which
-// is also the form of the metrics in PushTelemetry. Decompress stops and reports tooLarge when the
-// content has more than maxRaw bytes. maxRaw must be above 0.
+// Decompress appends the content of src to dst. src is compressed like the records of a batch,
+// which is also the form of the metrics in PushTelemetry. Decompress stops and reports tooLarge
+// when the content has more than maxRaw bytes. maxRaw must be above 0.
 func Decompress(dst []byte, codec Codec, src []byte, maxRaw int64) (content []byte, tooLarge bool, err error) {
 	if codec == None {
 		if int64(len(src)) > maxRaw {

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -141,6 +142,15 @@ func (d *document) clients() section {
 	return s
 }
 
+func (d *document) telemetry() section {
+	w := []int{-18, 6, 7, 6, 6, 9, 5, 6, -7}
+	s := section{heading: cells(w, append([]string{"TELEMETRY"}, verdict.Headings()...)...)}
+	for _, r := range d.Telemetry {
+		s.rows = append(s.rows, row{cells(w, append([]string{cmp.Or(r.ID, r.Host)}, verdict.Cells(&r)...)...), r.Cause.Slow()})
+	}
+	return s
+}
+
 func (d *document) slow() section {
 	s := section{heading: "SLOWEST REQUESTS OF THE LAST " + strings.ToUpper(text.Duration(slowFor))}
 	for _, r := range d.Slow {
@@ -238,7 +248,7 @@ func (d *document) render(height int, coloured bool) string {
 			write(r.text, map[bool]string{true: "31"}[r.alarm])
 		}
 	}
-	head, sections := d.head(), []section{d.brokers(), d.topics(), d.groups(), d.clients(), d.slow()}
+	head, sections := d.head(), []section{d.brokers(), d.topics(), d.groups(), d.clients(), d.telemetry(), d.slow()}
 	lines := -1
 	if height > 0 {
 		lines = max(height-len(head), 0)

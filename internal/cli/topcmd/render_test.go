@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -24,6 +25,8 @@ func TestTheViewFitsTheTerminal(t *testing.T) {
 		now.Groups = append(now.Groups, observe.Group{Name: name, Topics: []observe.GroupTopic{{
 			Partitions: []observe.Committed{{Lag: 1 << 62, Age: 1 << 62}}, Recent: observe.Flow{In: 1e6, Out: 1, Over: time.Minute},
 		}}})
+		now.Telemetry = append(now.Telemetry,
+			verdict.Row{Client: verdict.Client{ID: name}, Queue: new(time.Duration(1 << 60)), BatchBytes: new(1e300), Retries: new(1e300), Cause: verdict.InNetwork})
 		now.Slow = append(now.Slow, recorder.Slow{API: "Produce", Topic: strings.Repeat("t", 249), Cause: recorder.Follower})
 	}
 	d := newDocument(before, now)
@@ -38,7 +41,7 @@ func TestTheViewFitsTheTerminal(t *testing.T) {
 				t.Errorf("too wide: %s", line)
 			}
 		}
-		for _, want := range []string{"broker 99 is down", "lags are missing", "146 y", "BROKER", "TOPIC", "falling behind", "CLIENT", "waiting for follower"} {
+		for _, want := range []string{"broker 99 is down", "lags are missing", "146 y", "BROKER", "TOPIC", "falling behind", "CLIENT", "TELEMETRY", "network", "waiting for follower"} {
 			if !strings.Contains(view, want) {
 				t.Errorf("height %d lacks %q:\n%s", height, want, view)
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -31,6 +32,9 @@ func New() *cobra.Command {
 of the last five minutes. Rates and percentiles cover the last interval; the rates of groups cover 30 seconds. FETCH is the time
 of a fetch without its wait for records. BUSY is the share of the time in which the event loops work. * marks the controller.
 SIZE is that of all replicas on the disks, without records that are only in a bucket.
+
+After millrace telemetry on, the section TELEMETRY says for each client whether it, the network or a broker is slow.
+millrace telemetry status --help explains its columns.
 
 The key q ends the view. Without a terminal, or with -o json, the command prints once, unless --count is given.`,
 		Example: `  millrace top
@@ -55,7 +59,7 @@ The key q ends the view. Without a terminal, or with -o json, the command prints
 		defer cl.Close()
 		observer := cl.Observer()
 		defer observer.Close()
-		q := observe.Query{Nodes: true, Topics: true, Clients: true, Groups: true, Ages: true, Slow: true, Since: slowFor}
+		q := observe.Query{Nodes: true, Topics: true, Clients: true, Groups: true, Ages: true, Slow: true, Telemetry: true, Since: slowFor}
 		before, err := observer.Ask(c.Context(), q)
 		if err != nil {
 			return err
@@ -93,6 +97,7 @@ type document struct {
 	Notes   []string             `json:"notes"`
 
 	Controllers []client.ControllerState `json:"controllers"` // nodes with only the controller role
+	Telemetry   []verdict.Row            `json:"telemetry"`   // the slowest first
 }
 
 type brokerRow struct {
@@ -133,7 +138,7 @@ func newDocument(before, now *observe.Report) *document {
 	d := &document{
 		Schema: "millrace.top/v1", At: now.At, Total: rates.Total, Brokers: []brokerRow{}, Topics: []topicRow{}, Groups: []groupRow{}, Slow: []slowRow{},
 		Clients: append([]observe.ClientRate{}, rates.Clients...), Silent: append([]int32{},
-			now.Silent...), Notes: append([]string{}, client.ReportGaps(now)...),
+			now.Silent...), Notes: append([]string{}, client.ReportGaps(now)...), Telemetry: append([]verdict.Row{}, now.Telemetry...),
 	}
 	for _, n := range now.Nodes {
 		row := brokerRow{ID: n.ID, Controller: n.Controller, Leaders: n.Leaders, UnderReplicated: n.UnderReplicated,

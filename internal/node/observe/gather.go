@@ -3,6 +3,7 @@ package observe
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"slices"
 	"strings"
 	"time"
@@ -53,7 +54,7 @@ func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
 	}
 	all.Silent = append(all.Silent, c.askAll(ctx, reportPatience, queries, all.add)...)
 	all.Groups = q.Select(all.Groups)
-	all.Subscribed, all.Telemetry, all.TelemetryParts = len(all.TelemetryParts) > 0, verdict.Join(all.TelemetryParts), nil
+	all.joinTelemetry()
 	all.sort()
 	all.restrict(user)
 	if q.Ages {
@@ -113,6 +114,18 @@ func (r *Report) add(other *Report) {
 	r.Buckets = append(r.Buckets, other.Buckets...)
 	r.TelemetryParts = append(r.TelemetryParts, other.TelemetryParts...)
 	r.GroupsMissing = r.GroupsMissing || other.GroupsMissing
+}
+
+// joinTelemetry replaces the parts of the nodes by the rows that are made from them.
+func (r *Report) joinTelemetry() {
+	var parts []verdict.Part
+	for _, encoded := range r.TelemetryParts {
+		var part verdict.Part
+		if json.Unmarshal(encoded, &part) == nil { // otherwise the times of that node are shown as missing
+			parts = append(parts, part)
+		}
+	}
+	r.Subscribed, r.Telemetry, r.TelemetryParts = len(r.TelemetryParts) > 0, verdict.Join(parts), nil
 }
 
 func (r *Report) sort() {

@@ -8,6 +8,7 @@
 package observe
 
 import (
+	"encoding/json"
 	"slices"
 	"time"
 
@@ -81,11 +82,12 @@ type Report struct {
 	// GroupsMissing reports that a coordinator is loading, or has more offsets than a report takes.
 	GroupsMissing bool `json:"groups_missing,omitempty"`
 
-	// The report of a node has its part if a subscription to the metrics of clients exists. The report
-	// of the cluster has Subscribed and the rows that are made from all parts, the slowest first.
-	TelemetryParts []verdict.Part `json:"telemetry_parts,omitempty"`
-	Subscribed     bool           `json:"subscribed,omitempty"`
-	Telemetry      []verdict.Row  `json:"telemetry,omitempty"`
+	// The report of a node has its verdict.Part if a subscription to the metrics of clients exists.
+	// The report of the cluster has Subscribed and the rows that are made from all parts, the
+	// slowest first.
+	TelemetryParts []json.RawMessage `json:"telemetry_parts,omitempty"`
+	Subscribed     bool              `json:"subscribed,omitempty"`
+	Telemetry      []verdict.Row     `json:"telemetry,omitempty"`
 }
 
 // Traffic counts the records of clients since the start of a broker.

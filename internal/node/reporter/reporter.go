@@ -42,7 +42,7 @@ type Options struct {
 	Clients   func(ctx context.Context) []observe.Client
 	Groups    func(ctx context.Context, q *observe.Query, r *observe.Report)
 	Bucket    func(ctx context.Context, check bool) observe.Bucket
-	Telemetry func() []verdict.Part // none without a subscription
+	Telemetry func() *verdict.Part // nil without a subscription
 }
 
 // A Reporter makes reports on goroutines of its own. Any goroutine may call its methods.
@@ -204,7 +204,10 @@ func (p *Reporter) ownReport(ctx context.Context, q *observe.Query) *observe.Rep
 		r.Clients = p.o.Clients(ctx)
 	}
 	if q.Telemetry {
-		r.TelemetryParts = p.o.Telemetry()
+		if part := p.o.Telemetry(); part != nil {
+			encoded, _ := json.Marshal(part) // its numbers are finite
+			r.TelemetryParts = []json.RawMessage{encoded}
+		}
 	}
 	if q.Groups {
 		p.o.Groups(ctx, q, r)

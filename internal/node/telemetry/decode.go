@@ -59,8 +59,8 @@ type Decoded struct {
 	Dropped int      // metrics and numbers that exceed a limit, are not valid, or are histograms
 }
 
-// Decode reads the metrics of a push, which are a MetricsData of OpenTelemetry. maxBytes limits them
-// before and after their decompression. After an error only Size is valid.
+// Decode reads the metrics of a push, which are a MetricsData of OpenTelemetry. maxBytes limits
+// them before and after their decompression. After an error only Size is valid.
 func Decode(codec record.Codec, metrics []byte, maxBytes int) (*Decoded, error) {
 	d := new(Decoded)
 	if len(metrics) > maxBytes {
@@ -76,7 +76,8 @@ func Decode(codec record.Codec, metrics []byte, maxBytes int) (*Decoded, error) 
 		metrics = content
 	}
 	d.Size = len(metrics)
-	// The fields are MetricsData.resource_metrics, ResourceMetrics.scope_metrics and ScopeMetrics.metrics.
+	// The fields are MetricsData.resource_metrics, ResourceMetrics.scope_metrics and
+	// ScopeMetrics.metrics.
 	if err := d.descend(metrics, []protowire.Number{1, 2, 2}); err != nil {
 		return d, fmt.Errorf("the metrics are no MetricsData of OpenTelemetry: %w", err)
 	}
@@ -167,7 +168,8 @@ func (d *Decoded) addValue(name string, labels []*common.KeyValue, value float64
 	case verdict.PollIdleMetric:
 		v.PollIdle = number
 	case verdict.ProduceLatencyMetric:
-		// librdkafka sends 0 for no requests. Java also has a latency for each broker, which may be 0.
+		// librdkafka sends 0 for no requests. Java also has a latency for each broker, which may be
+		// 0.
 		if value > 0 {
 			d.addLatency(verdict.Producer, verdict.AllNodes, duration)
 		}
@@ -185,8 +187,8 @@ func (d *Decoded) addValue(name string, labels []*common.KeyValue, value float64
 	return true
 }
 
-// nodeOf returns the broker of a latency. Java writes node_id=node-1, franz-go node_id=1 and librdkafka
-// node.id=1. Connections to bootstrap servers have negative ids.
+// nodeOf returns the broker of a latency. Java writes node_id=node-1, franz-go node_id=1 and
+// librdkafka node.id=1. Connections to bootstrap servers have negative ids.
 func nodeOf(labels []*common.KeyValue, latency float64) (node int32, ok bool) {
 	for _, l := range labels {
 		if l.Key == "node_id" || l.Key == "node.id" && latency > 0 { // librdkafka sends 0 for no requests
@@ -197,8 +199,8 @@ func nodeOf(labels []*common.KeyValue, latency float64) (node int32, ok bool) {
 	return 0, false
 }
 
-// addLatency adds the latency for a node. Of two for one node the lower one stays, because librdkafka
-// has a second connection to a coordinator, whose requests wait for rebalances.
+// addLatency adds the latency for a node. Of two for one node the lower one stays, because
+// librdkafka has a second connection to a coordinator, whose requests wait for rebalances.
 func (d *Decoded) addLatency(role verdict.Role, node int32, mean *time.Duration) {
 	if mean == nil {
 		return

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// An event loop decodes a push of up to smallPush bytes that has up to smallContent bytes of content.
-	// Later responses of the connection would otherwise wait for a worker. A push of the ready-made
-	// subscription has about 1 KiB of content.
+	// An event loop decodes a push of up to smallPush bytes that has up to smallContent bytes of
+	// content. Later responses of the connection would otherwise wait for a worker. A push of the
+	// ready-made subscription has about 1 KiB of content.
 	smallPush    = 4 << 10
 	smallContent = 16 << 10
 
@@ -45,8 +45,8 @@ type Push struct {
 	kept
 }
 
-// Admit makes the checks of PushTelemetry that need no decoding, in Kafka's order. It returns nil and
-// the code of the response, or a push for Small and Decode.
+// Admit makes the checks of PushTelemetry that need no decoding, in Kafka's order. It returns nil
+// and the code of the response, or a push for Small and Decode.
 func (c *Collector) Admit(who *Caller, req *wire.PushTelemetryRequest) (*Push, wire.Code) {
 	now := c.o.Now()
 	c.mu.Lock()
@@ -124,8 +124,8 @@ func (p *Push) Decode(metrics []byte) wire.Code {
 func (p *Push) end(d *Decoded, err error) wire.Code {
 	c, code := p.c, wire.None
 	if err == ErrTooLarge {
-		// After INVALID_RECORD, which Kafka sends for large content, the Java client never pushes again
-		// (KAFKA-21076).
+		// After INVALID_RECORD, which Kafka sends for large content, the Java client never pushes
+		// again (KAFKA-21076).
 		code = wire.TelemetryTooLarge
 	} else if err != nil {
 		code = wire.InvalidRecord
@@ -169,8 +169,8 @@ func compareSeries(a, b Series) int {
 	return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Labels, b.Labels))
 }
 
-// withTotals adds the totals of earlier pushes to the deltas of a new one. A total stays if the push
-// lacks it, because some clients leave out a delta of 0.
+// withTotals adds the totals of earlier pushes to the deltas of a new one. A total stays if the
+// push lacks it, because some clients leave out a delta of 0.
 func withTotals(pushed, before []Series) []Series {
 	all := pushed
 	for _, old := range before {

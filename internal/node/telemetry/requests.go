@@ -52,8 +52,8 @@ type Connection struct {
 	retryAt int64 // the table was full
 }
 
-// Count counts a request whose response has left. clientID is at most 64 bytes long and no view. Only
-// the first request of a connection allocates.
+// Count counts a request whose response has left. clientID is an observe.ShortClientID, and no view
+// of the request. Only the first request of a connection allocates.
 func (c *Collector) Count(conn *Connection, clientID, principal string, host netip.Addr, role verdict.Role, trace *recorder.Trace) {
 	request := verdict.Step{
 		Count: 1, Total: time.Duration(max(trace.Left-trace.Read, 0)), Throttle: time.Duration(slices.Max(trace.Throttles[:])) * time.Millisecond,

@@ -100,8 +100,8 @@ func (c *Collector) Subscribe(who *Caller, id wire.UUID) *wire.GetTelemetrySubsc
 	}
 }
 
-// instanceLocked returns an instance with the present subscriptions. Without a subscription it is not
-// kept.
+// instanceLocked returns an instance with the present subscriptions. Without a subscription it is
+// not kept.
 func (c *Collector) instanceLocked(who *Caller, id wire.UUID, now int64) *instance {
 	key, current := instanceKey{id, who.Principal}, c.current.Load()
 	in := c.instances[key]
@@ -145,8 +145,8 @@ func (c *Collector) dropPushLocked(in *instance) {
 	}
 }
 
-// subscribe combines all subscriptions that match the client, and returns their metrics. The id of the
-// result is the same on all brokers, so a client may push to any of them.
+// subscribe combines all subscriptions that match the client, and returns their metrics. The id of
+// the result is the same on all brokers, so a client may push to any of them.
 func (in *instance) subscribe(who *Caller) (metrics []string) {
 	in.interval = idleInterval
 	if in.of != nil {

@@ -1,6 +1,6 @@
-// Package telemetry is the broker's side of client telemetry (KIP-714). It tells clients which metrics
-// to push, keeps the newest push of each instance, and counts the broker's own time for the requests
-// of each client. Package verdict compares the two.
+// Package telemetry is the broker's side of client telemetry (KIP-714). It tells clients which
+// metrics to push, keeps the newest push of each instance, and counts the broker's own time for the
+// requests of each client. Package verdict compares the two.
 //
 // Everything is in memory, and ends with the last subscription. The package starts no goroutine.
 package telemetry
@@ -8,6 +8,8 @@ package telemetry
 import (
 	"log/slog"
 	"maps"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,7 +36,8 @@ type Collector struct {
 	settings map[string]map[string]string  // of each subscription; the caller of Apply owns it
 	current  atomic.Pointer[subscriptions] // nil without a subscription
 
-	// mu guards the fields below, and those of the instances. It is not held while a push is decoded.
+	// mu guards the fields below, and those of the instances. It is not held while a push is
+	// decoded.
 	mu        sync.Mutex
 	instances map[instanceKey]*instance
 	byUse     list.List[instance] // the one that was used longest ago is first
@@ -58,6 +61,8 @@ type Stats struct {
 	Pushes                           map[wire.Code]int64 // by the code of the response
 	// These count the things that a limit has left out.
 	EvictedInstances, DroppedSeries, UncountedClients int64
+
+	Reported []Reported // of the running instances, sorted by their ids
 }
 
 // New returns a collector without subscriptions.
@@ -158,21 +163,25 @@ func (c *Collector) Part() verdict.Part {
 	return part
 }
 
-// EachInstance calls f for each running instance that has pushed to this node. series has the metrics
-// that are not among the values of the push. f must change neither.
-func (c *Collector) EachInstance(f func(push *verdict.Push, series []Series)) {
-	for _, k := range c.pushes(c.o.Now()) {
-		if !k.Closed {
-			f(&k.Push, k.series)
-		}
-	}
+// Reported has the metrics of an instance that are not among the values for package verdict.
+type Reported struct {
+	ClientID, Instance string
+	Series             []Series // must not be changed
 }
 
-// Stats returns the counters.
+// Stats returns the counters and the reported metrics.
 func (c *Collector) Stats() Stats {
+	var reported []Reported
+	for _, k := range c.pushes(c.o.Now()) {
+		if !k.Closed && len(k.series) > 0 {
+			reported = append(reported, Reported{k.ID, k.Instance, k.series})
+		}
+	}
+	slices.SortFunc(reported, func(a, b Reported) int { return strings.Compare(a.Instance, b.Instance) })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.stats
+	s.Reported = reported
 	s.Pushes, s.Instances, s.Series, s.UncountedClients = maps.Clone(s.Pushes), len(c.instances), c.series, c.tallies.refused.Load()
 	if current := c.current.Load(); current != nil {
 		s.Subscriptions = len(current.all)

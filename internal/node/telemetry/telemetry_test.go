@@ -212,9 +212,7 @@ func TestDeltasAreAddedUp(t *testing.T) {
 	w.now += 10 * time.Second
 	req.Metrics = pushtest.Encode(pushtest.Gauge("open", 4), pushtest.Delta("sent", 3, "partition=0", "topic=t"))
 	w.expect(wire.None, req)
-	var got []Series
-	w.EachInstance(func(_ *verdict.Push, series []Series) { got = series })
-	if !slices.Equal(got, []Series{{"errors", "", 1, Delta}, {"open", "", 4, Gauge}, {"sent", "partition=0,topic=t", 5, Delta}}) {
+	if got := w.Stats().Reported[0].Series; !slices.Equal(got, []Series{{"errors", "", 1, Delta}, {"open", "", 4, Gauge}, {"sent", "partition=0,topic=t", 5, Delta}}) {
 		t.Errorf("%+v", got)
 	}
 }

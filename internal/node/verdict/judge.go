@@ -32,7 +32,7 @@ type findings struct {
 	push      *Push
 	instances int
 	throttle  time.Duration // mean
-	blocked   bool          // a producer always has a request in flight
+	blocked   bool          // a producer waits for responses before it can send more
 }
 
 // judge returns the verdict, and its explanation.
@@ -72,7 +72,8 @@ func (f *findings) cause(r *Row) (Cause, string) {
 	case r.InBroker == nil && r.Latency != nil && *r.Latency > client:
 		return Unknown, fmt.Sprintf("Requests take %s, but the time in %s is not known.", text.Duration(*r.Latency), other)
 	case notable && longest == client && f.role == Producer:
-		return InClient, fmt.Sprintf("Batches wait %s in the producer before it sends them; see its linger.ms.", text.Duration(client))
+		return InClient, fmt.Sprintf("Batches wait %s in the producer before it sends them; see its linger.ms and max.in.flight.requests.per.connection.",
+			text.Duration(client))
 	case notable && longest == client:
 		return InClient, fmt.Sprintf("The application works for %s between two polls.", text.Duration(client))
 	case notable && longest == network:

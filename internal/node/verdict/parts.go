@@ -78,7 +78,8 @@ const AllNodes = -1
 type Requests struct {
 	Client
 	Role Role `json:"role"`
-	// Steps has the four fields of each Step as varints, with times in µs. The newest step is first.
+	// Steps has the four fields of each Step as varints, with times in µs. The newest step is
+	// first.
 	Steps []byte `json:"steps"`
 }
 

@@ -1,6 +1,7 @@
 package verdict
 
-// The metrics from which the rows are made. A latency for each broker has the label node_id or node.id.
+// The metrics from which the rows are made. A latency for each broker has the label node_id or
+// node.id.
 const (
 	QueueMetric           = "org.apache.kafka.producer.record.queue.time.avg"
 	BatchSizeMetric       = "org.apache.kafka.producer.batch.size.avg"

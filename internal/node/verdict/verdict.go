@@ -2,9 +2,9 @@
 // It is pure.
 //
 // A client pushes its metrics to one broker, and they are about its requests to all brokers. Each
-// node has a Part with the pushes that it got and with its own time for the requests of each client.
-// Join compares the two. The time that the client has seen and the broker has not is that of the
-// network.
+// node has a Part with the pushes that it got and with its own time for the requests of each
+// client. Join compares the two. The time that the client has seen and the broker has not is that
+// of the network.
 package verdict
 
 import (
@@ -48,8 +48,8 @@ type Source struct {
 	Closed   bool          `json:"closed"`
 }
 
-// Longest returns the longest of the times in the client, the network and the broker.
-func (r *Row) Longest() time.Duration {
+// longest returns the longest of the times in the client, the network and the broker.
+func (r *Row) longest() time.Duration {
 	return max(orZero(r.InClient), orZero(r.Network), orZero(r.InBroker))
 }
 
@@ -93,7 +93,7 @@ func Join(parts []Part) []Row {
 		part := &parts[i]
 		for j := range part.Requests {
 			if r := &part.Requests[j]; r.Role < NumRoles && part.StepLength > 0 {
-				of(r.Client, r.Role).histories[part.Node] = history{part, r.steps()}
+				of(r.Client, r.Role).histories[part.Node] = history{part, r.Role, r.steps()}
 			}
 		}
 		for j := range part.Pushes {
@@ -128,7 +128,7 @@ func Join(parts []Part) []Row {
 		}
 	}
 	slices.SortFunc(rows, func(a, b Row) int {
-		return cmp.Or(cmp.Compare(b.Longest(), a.Longest()), strings.Compare(a.ID, b.ID), strings.Compare(a.Host, b.Host),
+		return cmp.Or(cmp.Compare(b.longest(), a.longest()), strings.Compare(a.ID, b.ID), strings.Compare(a.Host, b.Host),
 			strings.Compare(a.Principal, b.Principal), strings.Compare(a.Role, b.Role), strings.Compare(a.instance(), b.instance()))
 	})
 	return rows
@@ -150,8 +150,8 @@ func (v *Values) has(role Role) bool {
 }
 
 // lowestLatencies returns the lowest latency of all instances for each node. A broker cannot tell
-// the requests of these instances apart. Its mean is that of all of them, so only the lowest latency
-// is sure to have no more than the network on top.
+// the requests of these instances apart. Its mean is that of all of them, so only the lowest
+// latency is sure to have no more than the network on top.
 func (e *evidence) lowestLatencies(role Role) map[int32]time.Duration {
 	lowest := map[int32]time.Duration{}
 	for _, p := range e.pushes {
@@ -171,9 +171,6 @@ type path struct {
 	served
 	inBroker, network time.Duration
 }
-
-// mostInFlight is the default of max.in.flight.requests.per.connection.
-const mostInFlight = 5
 
 // paths returns the brokers that either side knows. The latency for all brokers is used only if
 // the push has none for single ones.
@@ -198,16 +195,16 @@ func (e *evidence) paths(w window, latencies []Latency, lowest map[int32]time.Du
 	for i := range paths {
 		if p := &paths[i]; p.Count > 0 {
 			rest := max(lowest[p.node]-p.mean(p.Total), 0)
-			// Requests that arrive during a pause wait in the kernel, where the broker does not see them.
-			inKernel := min(rest, p.mean(mostInFlight*p.paused))
+			inKernel := min(rest, p.mean(p.paused))
 			p.inBroker, p.network = p.mean(p.Total-p.Wait)+inKernel, rest-inKernel
 		}
 	}
 	return paths
 }
 
-// slowest returns the path that loses most time, or nil. A path without the broker's side counts only
-// if there is no other: its broker is silent, or the client names a connection without such requests.
+// slowest returns the path that loses most time, or nil. A path without the broker's side counts
+// only if there is no other: its broker is silent, or the client names a connection without such
+// requests.
 func slowest(paths []path) (worst *path) {
 	rank := func(p *path) time.Duration {
 		if p.Count == 0 {
@@ -253,7 +250,7 @@ func (e *evidence) row(u user, p received, lowest map[int32]time.Duration) Row {
 	case p.Push == nil:
 	case u.role == Producer:
 		r.Queue, r.BatchBytes, r.Retries, r.InClient = p.Queue, p.BatchBytes, p.Retries, p.Queue
-		f.blocked = slices.ContainsFunc(paths, func(p path) bool { return p.isAlwaysBusy(len(e.pushes)) })
+		f.blocked = slices.ContainsFunc(paths, func(p path) bool { return p.isSaturated(len(e.pushes)) })
 	default:
 		r.BetweenPolls = p.BetweenPolls
 		e.addConsumer(&r, p.Push, paths)
@@ -262,13 +259,14 @@ func (e *evidence) row(u user, p received, lowest map[int32]time.Duration) Row {
 	return r
 }
 
-// isAlwaysBusy reports whether each instance has a request in flight nearly all of the time. The mean
+// isSaturated reports whether each instance has most of its possible requests in flight. The mean
 // number in flight is the rate of requests times their latency (Little's law).
-func (p *path) isAlwaysBusy(instances int) bool {
-	return p.Count > 0 && p.latency != nil && float64(p.Count)*float64(*p.latency) >= 0.9*float64(p.over)*float64(instances)
+func (p *path) isSaturated(instances int) bool {
+	return p.Count > 0 && p.latency != nil && float64(p.Count)*float64(*p.latency) >= 0.6*mostInFlight*float64(p.over)*float64(instances)
 }
 
-// addConsumer adds the time that a consumer spends outside of poll, and corrects that of the network.
+// addConsumer adds the time that a consumer spends outside of poll, and corrects that of the
+// network.
 func (e *evidence) addConsumer(r *Row, p *Push, paths []path) {
 	for _, h := range e.histories {
 		// The waits of fetches change quickly, so the steps must be shorter than the window.
@@ -287,7 +285,8 @@ func (e *evidence) addConsumer(r *Row, p *Push, paths []path) {
 	hasBacklog := slices.ContainsFunc(paths, func(p path) bool { return p.Count > 0 && p.Wait < p.over/2*time.Duration(len(e.pushes)) })
 	switch busy := idle < 0.25 && hasBacklog; {
 	case busy && outside >= Notable:
-		// A consumer of the classic protocol reads responses only in poll, which adds to its latency.
+		// A consumer of the classic protocol reads responses only in poll, which adds to its
+		// latency.
 		r.InClient, r.Network = &outside, nil
 	case r.Network != nil:
 		r.Network = new(max(*r.Network-outside, 0))

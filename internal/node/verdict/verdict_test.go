@@ -82,6 +82,8 @@ func TestVerdicts(t *testing.T) {
 			"network at 1 3000 80 1", "behind the requests in flight"},
 		{"a queue behind many fast requests", []Part{node(1, Producer, each(30, 8000, 2*ms, 0), push(java, Producer, queue(900*ms), Latency{1, 3 * ms}))},
 			"broker at 1 900 1 2", "behind the requests in flight"},
+		{"linger of a busy producer", []Part{node(1, Producer, each(30, 2500, ms, 0), push(java, Producer, queue(100*ms), Latency{1, 2 * ms}))},
+			"client at 1 100 1 1", "linger.ms"},
 		{"a quota", []Part{node(1, Producer, slices.Repeat([]Step{{Count: 10, Total: 10 * ms, Throttle: 4000 * ms}}, 30),
 			push(java, Producer, queue(700*ms), Latency{1, 2 * ms}))}, "broker at 1 700 1 1", "A quota"},
 		{"a broker that was slow a minute ago, and Java", []Part{node(1, Producer, slices.Concat(each(12, 20, ms, 0), each(6, 20, 298*ms, 0), fast[:12]),

@@ -6,8 +6,8 @@ import (
 )
 
 // A push does not say which requests its means cover. So the broker's time is computed for each
-// window that the client may have used, and the window with the longest mean counts. The rest of the
-// client's latency, which is blamed on the network, is then too small rather than too large.
+// window that the client may have used, and the window with the longest mean counts. The rest of
+// the client's latency, which is blamed on the network, is then too small rather than too large.
 
 // window describes the times that the means of a push may cover.
 type window struct {
@@ -31,8 +31,10 @@ func (p *Push) window() window {
 // served has the requests of a client in a window.
 type served struct {
 	Step
-	over   time.Duration // the time from the first step with a request to the last one
-	paused time.Duration // the pauses of the node
+	over time.Duration // the time from the first step with a request to the last one
+	// paused is at least the time that the requests have waited in the kernel while the node did
+	// not run. The broker does not see that time.
+	paused time.Duration
 }
 
 func (s *served) mean(sum time.Duration) time.Duration { return sum / time.Duration(s.Count) }
@@ -43,9 +45,13 @@ func (s *served) add(other served) {
 	s.over, s.paused = s.over+other.over, s.paused+other.paused
 }
 
+// mostInFlight is the default of max.in.flight.requests.per.connection.
+const mostInFlight = 5
+
 // history has the steps of a client on one node.
 type history struct {
 	part  *Part
+	role  Role
 	steps []Step
 }
 
@@ -79,9 +85,14 @@ func (h history) in(w window) (slowest served) {
 		}
 	}
 	for _, p := range h.part.Pauses {
-		if p.Age >= w.age && p.Age-p.Length <= w.age+w.longest {
-			slowest.paused += p.Length
+		if slowest.Count == 0 || p.Age < w.age || p.Age-p.Length > w.age+w.longest {
+			continue
 		}
+		delayed := 1.0 // a consumer has one fetch in flight
+		if h.role == Producer {
+			delayed = min(1+float64(slowest.Count)*p.Length.Seconds()/slowest.over.Seconds(), mostInFlight)
+		}
+		slowest.paused += time.Duration(delayed * float64(p.Length))
 	}
 	return slowest
 }

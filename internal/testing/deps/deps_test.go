@@ -51,6 +51,7 @@ var packages = []rule{
 	{8, "internal/cli/recordcmd", commandImports},
 	{8, "internal/cli/schemacmd", commandImports},
 	{8, "internal/cli/servercmd", commandImports},
+	{8, "internal/cli/telemetrycmd", commandImports},
 	{8, "internal/cli/topcmd", commandImports},
 	{8, "internal/cli/topiccmd", commandImports},
 	{8, "internal/cli/txncmd", commandImports},

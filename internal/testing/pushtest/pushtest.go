@@ -62,8 +62,8 @@ func Subscribe(t testing.TB, broker kmsg.Requestor, name string, settings ...str
 	}
 }
 
-// Push pushes metrics as a new instance. The client must have connected after the first subscription
-// was created.
+// Push pushes metrics as a new instance. The client must have connected after the first
+// subscription was created.
 func Push(t testing.TB, broker kmsg.Requestor, metrics ...*otlp.Metric) {
 	t.Helper()
 	s, err := new(kmsg.GetTelemetrySubscriptionsRequest).RequestWith(context.Background(), broker)

@@ -88,6 +88,7 @@ func (c *Console) routes() http.Handler {
 		"GET reset":          (*call).planReset,
 		"POST reset":         (*call).applyReset,
 		"GET latency":        (*call).latency,
+		"GET clients":        (*call).clients,
 		"GET transactions":   (*call).transactions,
 		"GET access":         (*call).permissions,
 		"GET subjects":       (*call).subjects,

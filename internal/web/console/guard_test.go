@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/testing/pushtest"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/web"
 )
@@ -103,7 +104,7 @@ func TestEachCallHasTheRightsOfItsUser(t *testing.T) {
 		check(t, err)
 	}
 
-	reads := []string{"overview", "topics?internal=1", "groups", "latency", "transactions", "access"}
+	reads := []string{"overview", "topics?internal=1", "groups", "latency", "clients", "transactions", "access"}
 	for _, route := range reads {
 		nobody.expect(401, "log in", route, nil)
 	}
@@ -125,6 +126,12 @@ func TestEachCallHasTheRightsOfItsUser(t *testing.T) {
 	check(t, raw.ProduceSync(t.Context(), &kgo.Record{Topic: "secret", Value: make([]byte, 600_000)}).FirstErr())
 	wait.For(t, "the throttled request on the page", func() bool {
 		return strings.Contains(admin.do("latency?cause=quota", nil).Body.String(), "secret-client")
+	})
+
+	pushtest.Subscribe(t, raw, "all", "metrics=*")
+	check(t, raw.ProduceSync(t.Context(), &kgo.Record{Topic: "secret"}).FirstErr())
+	wait.For(t, "the client on the page", func() bool {
+		return strings.Contains(admin.do("clients?filter=SECRET", nil).Body.String(), "secret-client")
 	})
 
 	for _, route := range reads {

@@ -83,6 +83,13 @@ interface Latency {
   points: (Quantiles & { at: number })[]; causes: Record<string, number>; slow: List<{ request: Slow; sentence: string }>;
   pauses: { at: string; node: number; sentence: string }[];
 }
+interface ClientRow {
+  id: string; principal: string; host: string; role: string; verdict: string; sentence: string; broker: number | null;
+  push: { instance: string; software: string; age_ns: number; closed: boolean } | null;
+  queue_ns: number | null; batch_bytes: number | null; retries_per_second: number | null; between_polls_ns: number | null;
+  latency_ns: number | null; wait_ns: number | null; client_ns: number | null; network_ns: number | null; broker_ns: number | null;
+}
+interface Clients { subscribed: boolean; restricted: boolean; verdicts: Record<string, number>; clients: List<ClientRow> }
 interface Transaction {
   transactional_id: string; state: string; producer_id: Int; producer_epoch: number; age_ms: number | null;
   coordinator: number | null; partitions: Assigned[] | null;

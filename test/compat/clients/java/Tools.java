@@ -324,7 +324,19 @@ final class Tools {
     }
 
     private void clientMetrics() throws Exception {
-        tool("ClientMetricsCommand", "--list").saysOnly(List.of());
+        String command = "ClientMetricsCommand";
+        String[] one = {"--entity-type", "client-metrics", "--entity-name", "basic"};
+        tool(command, "--list").saysOnly(List.of());
+        // The subscription matches no client, because other steps share the broker.
+        tool(command, "--alter", "--name", "basic", "--metrics", "a.,b.", "--interval", "20000", "--match", "client_id=nobody")
+            .says("Altered client metrics config for basic.");
+        eventually("it is listed", 20, () -> tool(command, "--list").lines().contains("basic"));
+        tool(command, "--describe", "--name", "basic").says("  metrics=a.,b.").says("  interval.ms=20000").says("  match=client_id=nobody");
+        fails(command, "--alter", "--name", "basic", "--interval", "5").tells("interval must be between 100 and 3600000");
+        config(one, "--alter", "--add-config", "interval.ms=30000").says("Completed updating config for client-metric basic.");
+        eventually("it is changed", 20, () -> config(one, "--describe").out.contains("interval.ms=30000 sensitive=false"));
+        tool(command, "--delete", "--name", "basic").says("Deleted client metrics config for basic.");
+        eventually("it is gone", 20, () -> tool(command, "--list").lines().isEmpty());
     }
 
     private void logDirs() throws Exception {
