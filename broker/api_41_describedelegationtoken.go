@@ -8,9 +8,10 @@ import (
 
 // DescribeDelegationToken, versions 1-3: the tokens that the client may see, with their secrets.
 //
-//   - Owner, requester and renewers see a token. Others need Describe on it, or DescribeTokens on its
-//     owner.
-//   - Tokens that were created with another key are left out, because their secrets are unknown here.
+//   - Owner, requester and renewers see a token. Others need Describe on it, or DescribeTokens on
+//     its owner.
+//   - Tokens that were created with another key are left out, because their secrets are unknown
+//     here.
 
 func (n *Node) handleDescribeDelegationToken(c *call, req *wire.DescribeDelegationTokenRequest) {
 	if c.client.node || !c.client.auth.MayManageTokens() {

@@ -17,7 +17,7 @@ import (
 // of a node, and its session has no end.
 func (h *brokerHalf) admitPeer(conn *netio.Conn, reply *netio.Reply) {
 	cl, im := conn.Context.(*client), h.image()
-	if self := im.Broker(h.id); self == nil || self.InterBroker != conn.Listener() {
+	if self := im.Broker(h.id); self == nil || self.InterBroker != conn.Listener() || cl.auth.HasToken() { // a node outlasts a token
 		h.metrics.unknown.Add(1)
 		reply.Abort(errUnsupported)
 		return

@@ -70,6 +70,12 @@ func (im *Image) ScramCredential(user string, mechanism int8) (c ScramCredential
 // false.
 func (im *Image) EachScramUser(f func(user string, cs []ScramCredential) bool) { im.scram.each(f) }
 
+// SameScramUsers reports whether no record between two images of one log has changed a credential.
+func (im *Image) SameScramUsers(old *Image) bool {
+	a, b := im.scram.chunks, old.scram.chunks
+	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
+}
+
 // usersToCompare is the number of users that UsualIterations reads. Event loops call it for each
 // login of an unknown user, and clients need no password for that.
 const usersToCompare = 100

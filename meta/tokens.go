@@ -12,8 +12,8 @@ import (
 // immutable. Its principals are names of the type User, and its times are ms since 1970.
 type Token struct {
 	ID string
-	// Digest is a hash of the secret. It finds the token for a request that has only the secret, and
-	// shows whether a node has the key with which the token was created.
+	// Digest is a hash of the secret. It finds the token for a request that has only the secret,
+	// and shows whether a node has the key with which the token was created.
 	Digest    wire.UUID
 	Owner     string // a login with the token acts as this user
 	Requester string // has created the token

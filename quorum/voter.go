@@ -218,8 +218,9 @@ func (v *voter) finish() {
 	}
 	v.ready = nil
 	v.raft.Advance(*rd)
-	if !v.sole && !v.image.SameNodes(old) {
-		// The next start then knows the present members and their addresses.
+	if !v.sole && !(v.image.SameNodes(old) && v.image.SameScramUsers(old)) {
+		// The next start then knows the present members and their addresses. It also knows the
+		// users with which they log in, without which no leader can be elected.
 		if _ = v.noteCommit(); v.dead != nil { // on a full disk the start finds the members in the log
 			return
 		}

@@ -24,6 +24,15 @@ func (u FirstUser) login() *sasl.JAAS {
 	return sasl.PlainLogin(sasl.Option{Name: "username", Value: sasl.Secret(u.Name)}, sasl.Option{Name: "password", Value: u.Password}, u.option())
 }
 
+// loginWith is login for PLAIN or a SCRAM mechanism.
+func (u FirstUser) loginWith(mechanism string) *sasl.JAAS {
+	line := u.login()
+	if mechanism != sasl.Plain {
+		line.Module = kafkaSecurity + "scram.ScramLoginModule"
+	}
+	return line
+}
+
 func (u FirstUser) option() sasl.Option {
 	return sasl.Option{Name: "user_" + u.Name, Value: u.Password}
 }
@@ -79,12 +88,40 @@ func (l *loader) addBitnamiUsers(hasJAASFile bool) {
 			}
 		}
 	}
-	if own := st.scope(st.controller.Name).Mechanism(sasl.Plain); st.controller.SASL() && !own.Prefixed(jaasLine) {
+	m := strings.ToUpper(cmp.Or(l.set[ofNodes].text, sasl.Plain))
+	if own := st.scope(st.controller.Name).Mechanism(m); st.controller.SASL() && hasPassword(m) && !own.Prefixed(jaasLine) {
 		if l.env.variables["KAFKA_CONTROLLER_PASSWORD"] != "" || !hasJAASFile && l.hasBitnamiListeners() {
-			l.setDefault(ofNodes, sasl.Plain, "")
-			l.setDefault(own.key(jaasLine), l.bitnamiNodeUser("KAFKA_CONTROLLER", "controller_user").login().Line(), "")
+			l.setDefault(ofNodes, m, "")
+			l.setDefault(own.key(jaasLine), l.bitnamiNodeUser("KAFKA_CONTROLLER", "controller_user").loginWith(m).Line(), "")
 		}
 	}
+}
+
+func hasPassword(mechanism string) bool {
+	_, isScram := sasl.ScramOf(mechanism)
+	return isScram || mechanism == sasl.Plain
+}
+
+// addBitnamiBrokerLogin gives a broker of separate controllers its login at the listener between
+// brokers, if that has a password of its own.
+func (l *loader) addBitnamiBrokerLogin() {
+	st := l.preview()
+	brokers, _ := st.interBrokerListener()
+	m := st.interBrokerMechanism()
+	if !brokers.SASL() || st.controls || !hasPassword(m) || l.env.variables["KAFKA_INTER_BROKER_PASSWORD"] == "" {
+		return
+	}
+	own := st.scope(brokers.Name).Mechanism(m)
+	line, err := own.login(m)
+	if err != nil || line != nil && line.Get("username") != "" { // finish reports the mistake
+		return
+	}
+	login := l.bitnamiNodeUser("KAFKA_INTER_BROKER", "user").loginWith(m)
+	if line != nil {
+		login.Options = append(login.Options, line.Options...)
+	}
+	l.setDefault(interBrokerMechanism, m, "")
+	l.set[own.key(jaasLine)] = value{login.Line(), "KAFKA_INTER_BROKER_PASSWORD", Default}
 }
 
 // bitnamiClients returns the users of the variables. Commas, semicolons and blanks separate the names

@@ -139,6 +139,7 @@ type state struct {
 	controllerOnly       bool              // process.roles lacks broker
 	adopted              map[string]string // see AdoptDefaults
 	interBroker          InterBroker
+	principalHost        string // see PrincipalHostOf
 	admin                Admin
 	schemas              Schemas
 	authorizer           Authorizer

@@ -81,6 +81,9 @@ func (l *loader) completeContainer() {
 	}
 	l.readJAASFile(jaas)
 	l.protectReplication()
+	if l.env.isBitnami() {
+		l.addBitnamiBrokerLogin()
+	}
 	l.readRegistryVariables()
 }
 

@@ -88,7 +88,8 @@ func (l *loader) interBrokerLogin(st *state, brokers Listener) *sasl.JAAS {
 		return nil
 	}
 	if isScram {
-		// The nodes log in with PLAIN. SCRAM never sends the password, so they send a hash of it.
+		// The nodes log in with PLAIN, as those of 0.3.0 do. SCRAM never sends the password, so
+		// they send a hash of it.
 		node.Password = sasl.Secret(hex.EncodeToString(scram.Salted(node.Password, []byte("millrace controller "+node.Name), sasl.DefaultIterations)))
 	}
 	return node.login()

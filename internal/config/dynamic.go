@@ -193,6 +193,9 @@ func (c *Config) checkWhole(set map[string]string, oneBroker bool) error {
 		if _, err := is.scope(l.Name).SASL(); err != nil {
 			return invalid(err.Error())
 		}
+		if err := newBrokerLoginMistake(was, &is, l); err != nil {
+			return invalid(err.Error())
+		}
 		if err := newKerberosMistake(was, &is, l); err != nil {
 			return invalid(err.Error())
 		}

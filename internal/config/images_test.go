@@ -94,6 +94,12 @@ func describeContainer(t *testing.T, c *Config, key string) string {
 		slices.Sort(list)
 	case strings.HasPrefix(key, "kerberos "):
 		return describeKerberos(t, c, strings.TrimPrefix(key, "kerberos "))
+	case strings.HasPrefix(key, "broker "):
+		login, err := ScopeOf(c, strings.TrimPrefix(key, "broker ")).BrokerLogin()
+		if err != nil {
+			return err.Error()
+		}
+		list = []string{login.Mechanism, login.User + ":" + string(login.Password)}
 	case key == "first":
 		for _, u := range FirstUsersOf(c) {
 			list = append(list, u.Name+":"+string(u.Password))
@@ -101,7 +107,7 @@ func describeContainer(t *testing.T, c *Config, key string) string {
 	case key == "node":
 		if list = []string{c.ControllerListener().Protocol}; c.ControllerListener().SASL() {
 			set := logins(c.ControllerListener().Name)
-			list = append(list, set.User+":"+string(set.Password))
+			list = append(list, set.Node.User+":"+string(set.Node.Password))
 		}
 	case strings.HasPrefix(key, "listener.name."):
 		return c.state.Load().set[key].text
@@ -170,6 +176,10 @@ func TestVariablesOfBitnami(t *testing.T) {
 		{name: "passwords in a file", variables: bitnamiLogins + "KAFKA_CLIENT_USERS=alice\nKAFKA_CLIENT_PASSWORDS_FILE=$ROOT/p", files: map[string]string{"/p": "\ufeffa-word\r\n"}, want: "first=alice:a-word"},
 		{name: "that file is missing", variables: bitnamiLogins + "KAFKA_CLIENT_USERS=alice\nKAFKA_CLIENT_PASSWORDS_FILE=$ROOT/p", refused: "KAFKA_CLIENT_PASSWORDS_FILE: open"},
 		{name: "a cluster", variables: bitnamiLogins + bitnamiVoters + bitnamiAlice + "KAFKA_CONTROLLER_USER=c\nKAFKA_CONTROLLER_PASSWORD=c-word", want: "node=SASL_PLAINTEXT c:c-word\nusers CONTROLLER=c:c-word"},
+		{name: "SCRAM between nodes", variables: bitnamiLogins + bitnamiVoters + bitnamiAlice + "KAFKA_CONTROLLER_PASSWORD=c-word\nKAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL=SCRAM-SHA-256",
+			want: "node=SASL_PLAINTEXT controller_user:c-word\nusers CONTROLLER="},
+		{name: "a broker of separate controllers", variables: bitnamiLogins + bitnamiVoters + bitnamiAlice + "KAFKA_CFG_NODE_ID=5\nKAFKA_CFG_PROCESS_ROLES=broker\nKAFKA_INTER_BROKER_PASSWORD=i-word",
+			want: "broker INNER=PLAIN user:i-word\nusers INNER=alice:a-word user:i-word\nusers CONTROLLER=controller_user:bitnami", warned: "set KAFKA_CONTROLLER_PASSWORD"},
 		{name: "a cluster with the default password", variables: bitnamiLogins + bitnamiVoters + bitnamiAlice, want: "node=SASL_PLAINTEXT controller_user:bitnami", warned: "set KAFKA_CONTROLLER_PASSWORD on all nodes"},
 		{name: "a mounted JAAS file", variables: bitnamiLogins, files: map[string]string{"/bitnami/kafka/config/kafka_jaas.conf": jaasFileText}, want: "users OUTER=olga:o-word\nfirst="},
 		{name: "mounted settings", files: map[string]string{"/bitnami/kafka/config/server.properties": "num.partitions=4"}, want: "num.partitions=4"},

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-
-	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 const (
@@ -76,27 +74,10 @@ func (l *loader) betweenBrokers(st *state) {
 	if !st.interBroker.Required || !one.SASL() {
 		return
 	}
-	if _, _, err := st.scope(one.Name).BrokerLogin(); err != nil {
+	if _, err := st.scope(one.Name).BrokerLogin(); err != nil {
 		e := err.(*settingError)
 		l.fail(e.name, "the brokers replicate over %s, because %s has less protection: %s", one.Name, controller.Name, e.text)
 	}
-}
-
-// BrokerLogin returns the login of this broker at the same listener of other brokers. No error contains
-// a secret.
-func (s Scope) BrokerLogin() (user string, password sasl.Secret, err error) {
-	if m := strings.ToUpper(s.String(interBrokerMechanism)); m != sasl.Plain {
-		return "", "", wrong(interBrokerMechanism, "%q is not supported between brokers (allowed PLAIN)", m)
-	}
-	own := s.Mechanism(sasl.Plain)
-	line, err := own.login(sasl.Plain)
-	if err != nil {
-		return "", "", err
-	}
-	if line == nil || line.Get("username") == "" || line.Get("password") == "" {
-		return "", "", wrong(own.key(jaasLine), "it needs the username and the password with which this broker logs in at the others; write: %s", nodeExample)
-	}
-	return string(line.Get("username")), line.Get("password"), nil
 }
 
 // unusedBetweenBrokers reports whether name is a setting of the listener between brokers, and the node

@@ -76,8 +76,8 @@ func (e environment) jaasLogin(path string, choose func(sasl.JAASFile) (*sasl.JA
 }
 
 // readJAASFile takes the JAAS lines that the settings lack from the file. A listener uses the section
-// name.KafkaServer, or else KafkaServer. Only the errors of PLAIN stop the start, and those of GSSAPI
-// if the listener has no other mechanism.
+// name.KafkaServer, or else KafkaServer. Only the errors of PLAIN stop the start, those of GSSAPI
+// if the listener has no other mechanism, and those of the login between nodes.
 func (l *loader) readJAASFile(path string) {
 	if path == "" {
 		return
@@ -95,7 +95,8 @@ func (l *loader) readJAASFile(path string) {
 			switch {
 			case err == nil:
 				l.set[scope.key(jaasLine)] = value{login.Line(), path, Default}
-			case m == sasl.Plain, m == sasl.GSSAPI && len(st.mechanismsOf(one)) == 1:
+			case one == st.controller && m != st.mechanismsOf(one)[0]: // SASL warns of it
+			case m == sasl.Plain, one == st.controller && m != sasl.OAuthBearer, m == sasl.GSSAPI && len(st.mechanismsOf(one)) == 1:
 				l.errs = append(l.errs, fmt.Errorf("%s: listener %s: %w", jaasProperty, one.Name, err))
 			}
 		}
@@ -105,7 +106,7 @@ func (l *loader) readJAASFile(path string) {
 // mechanismsOf returns the mechanisms of a listener with SASL, in upper case.
 func (st *state) mechanismsOf(one Listener) []string {
 	if one == st.controller {
-		return []string{sasl.Plain}
+		return st.scope(one.Name).controllerMechanisms()
 	}
 	return splitList(strings.ToUpper(st.scope(one.Name).String(mechanisms)))
 }

@@ -76,6 +76,9 @@ func (st *state) unusedProtection(name, text string) string {
 		if !st.uses(func(o Listener) bool { return concerned(o) && o.SASL() }) {
 			return "it protects nothing: no listener authenticates clients with it"
 		}
+		if slices.Contains(tokenSourceSettings, s.Name) && !st.uses(func(o Listener) bool { return concerned(o) && o.SASL() && st.logsInWithTokens(o) }) {
+			return "this node does not log in at others with OAUTHBEARER"
+		}
 		if strings.HasPrefix(s.Name, "sasl.kerberos.") && !st.uses(func(o Listener) bool { return concerned(o) && st.enablesKerberos(o) }) {
 			return "no listener has the mechanism GSSAPI"
 		}

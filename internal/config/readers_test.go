@@ -24,7 +24,7 @@ var detected = []string{"ssl.keystore.type", "ssl.truststore.type"}
 
 // onlyChecked has the settings without effect that the code reads to refuse an unsafe value, or to
 // warn of a Java class.
-var onlyChecked = []string{"group.share.assignors", "group.streams.assignors",
+var onlyChecked = []string{"group.share.assignors", "group.streams.assignors", "sasl.login.callback.handler.class", "sasl.oauthbearer.jwt.retriever.class",
 	"inter.broker.listener.name", "sasl.mechanism.inter.broker.protocol", "sasl.oauthbearer.jwt.validator.class",
 	"security.inter.broker.protocol", "ssl.keymanager.algorithm", "ssl.provider", "ssl.trustmanager.algorithm"}
 

@@ -28,9 +28,10 @@ type SASL struct {
 	MaxRequest   int // largest request before the login, in bytes
 	Warnings     []string
 
-	// User and Password are the login of this node at the other nodes. They are empty for clients.
-	User     string
-	Password sasl.Secret
+	// Node is the login of this node at the controller listeners of the others, and ScramNodes has
+	// its logins for each SCRAM mechanism of that listener. They are nil on listeners for clients.
+	Node       *NodeLogin
+	ScramNodes []*NodeLogin
 	// Allowed has the principals that may log in. nil: all users.
 	Allowed []string
 }
@@ -129,56 +130,6 @@ func (set *SASL) plain(s Scope, login *sasl.JAAS) error {
 	return nil
 }
 
-// nodes reads the settings of the controller listener. The nodes log in with one mechanism, so the
-// listener offers no others. Their sessions have no end, because the links between them stay open.
-func (set *SASL) nodes(s Scope) error {
-	own := s.Mechanism(sasl.Plain)
-	switch m := strings.ToUpper(s.String(ofNodes)); m {
-	case sasl.Plain:
-	case "GSSAPI":
-		return wrong(ofNodes, "GSSAPI (Kerberos), Kafka's default, is not supported; write %s=PLAIN and %s=%s", ofNodes, own.key(jaasLine), nodeExample)
-	case sasl.ScramSHA256, sasl.ScramSHA512:
-		return wrong(ofNodes,
-			"%s is not possible between nodes: its users are in the metadata log, which a node gets over this listener only after its login; use PLAIN", m)
-	default:
-		return wrong(ofNodes, "%q is not supported between nodes (allowed PLAIN)", m)
-	}
-	if list := s.List(mechanisms); s.Prefixed(mechanisms) && !slices.ContainsFunc(list, func(m string) bool { return strings.EqualFold(m, sasl.Plain) }) {
-		return wrong(s.key(mechanisms), "the nodes log in with PLAIN (%s), which is not in this list (got %q)", ofNodes, strings.Join(list, ","))
-	}
-	line, err := own.login(sasl.Plain)
-	if err != nil {
-		return err
-	}
-	if line == nil || line.Get("username") == "" || line.Get("password") == "" {
-		return wrong(own.key(jaasLine), "it needs the username and the password with which this node logs in at the others; write: %s", nodeExample)
-	}
-	set.User, set.Password = string(line.Get("username")), line.Get("password")
-	if len(line.Users()) == 0 {
-		// A broker of Kafka has no controller listener, so its line needs no users.
-		line.Options = append(line.Options, sasl.Option{Name: "user_" + set.User, Value: set.Password})
-	}
-	set.Mechanisms = []string{sasl.Plain}
-	if err := set.plain(own, line); err != nil {
-		return err
-	}
-	if set.Users[set.User] != set.Password {
-		set.Warnings = append(set.Warnings,
-			fmt.Sprintf("nodes with the same line as this one cannot log in here: %s has no user_%s with the password of this node",
-				own.key(jaasLine), set.User))
-	}
-	if a := s.state.authorizer; a.Enabled {
-		if me := "User:" + set.User; !slices.Contains(a.SuperUsers, me) {
-			return wrong(superUsers, "this node logs in at the others as %s, and they admit only the principals in this list; add it", me)
-		}
-		set.Allowed = a.SuperUsers
-	}
-	return nil
-}
-
-// nodeExample is a JAAS line for the controller listener.
-const nodeExample = `org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="..." user_node="...";`
-
 // bearerHandlers are the classes of Kafka that check tokens. Both are replaced by code of this
 // broker.
 var bearerHandlers = []string{
@@ -206,12 +157,7 @@ func (set *SASL) bearer(s Scope, login *sasl.JAAS) error {
 	if login == nil {
 		login = new(sasl.JAAS)
 	}
-	set.KeysTLS = map[string]string{}
-	for _, o := range login.Options {
-		if strings.HasPrefix(o.Name, "ssl.") {
-			set.KeysTLS[o.Name] = string(o.Value)
-		}
-	}
+	set.KeysTLS = tlsOptions(login)
 	switch scheme, _, _ := strings.Cut(set.KeysURL, ":"); {
 	case set.Tokens.Unsigned && set.KeysURL != "":
 		return wrong(unsigned, "tokens are either unsigned or checked with the keys from %s; remove one of the two settings", keysURL)
@@ -256,10 +202,13 @@ func (l *loader) sasl(st *state) {
 			l.fail(e.name, "listener %s: %s", one.Name, e.text)
 			continue
 		}
+		if set.Node != nil && set.Kerberos != nil && len(set.Kerberos.Login.Principal.Names) == 2 {
+			st.principalHost = set.Kerberos.Login.Principal.Names[1]
+		}
 		if slices.Contains(set.Mechanisms, sasl.Plain) && !one.TLS() && !one.Loopback() {
 			who, remedy := "clients send their passwords", "SASL_SSL, or a SCRAM mechanism"
-			if set.User != "" {
-				who, remedy = "the nodes send their password", "SASL_SSL"
+			if set.Node != nil {
+				who, remedy = "the nodes send their password", "SASL_SSL, or SCRAM"
 			}
 			set.Warnings = append(set.Warnings, who+" in clear text with PLAIN; use "+remedy)
 		}

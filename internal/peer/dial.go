@@ -18,8 +18,9 @@ import (
 type Dialer struct {
 	// TLS returns the configuration for a host. nil, also as a result: the connection has no TLS.
 	TLS func(host string) *tls.Config
-	// Login returns a new login of this node. nil, also as a result: the nodes do not log in.
-	Login func() sasl.Client
+	// Login returns a new login of this node at a host. It may wait for a ticket or a token until
+	// ctx ends. nil, also as a result: the nodes do not log in.
+	Login func(ctx context.Context, host string) (sasl.Client, error)
 	// Plain reports whether a node that does not have TLS or logins yet is reached without them. nil:
 	// it is not.
 	Plain func() bool
@@ -47,6 +48,12 @@ func (e *SetupError) Error() string {
 }
 
 func (e *SetupError) Unwrap() error { return e.err }
+
+// noLogin is the error of Dialer.Login. It has only the text, because a KDC or a provider that
+// refuses or closes connections must not be taken for the other node.
+type noLogin string
+
+func (e noLogin) Error() string { return string(e) }
 
 // closed reports whether the other node has closed the connection without a response. It may be
 // stopping.
@@ -85,17 +92,16 @@ func (d *Dialer) Dial(
 
 // connect connects with TLS and a login, as far as d has them.
 func (d *Dialer) connect(ctx context.Context, address string, control func(network, address string, c syscall.RawConn) error) (net.Conn, error) {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
 	dialer := net.Dialer{Control: control}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	if d.TLS != nil {
-		host, _, err := net.SplitHostPort(address)
-		if err != nil {
-			_ = conn.Close()
-			return nil, err
-		}
 		if config := d.TLS(host); config != nil {
 			secure := tls.Client(conn, config)
 			if err := secure.HandshakeContext(ctx); err != nil {
@@ -105,7 +111,7 @@ func (d *Dialer) connect(ctx context.Context, address string, control func(netwo
 			conn = secure
 		}
 	}
-	if err := d.logIn(ctx, conn); err != nil {
+	if err := d.logIn(ctx, conn, host); err != nil {
 		_ = closeNow(conn)
 		return nil, &SetupError{Address: address, login: true, err: err}
 	}
@@ -113,10 +119,12 @@ func (d *Dialer) connect(ctx context.Context, address string, control func(netwo
 }
 
 // logIn logs in and sends the greeting within the time limit of ctx, as far as d has them.
-func (d *Dialer) logIn(ctx context.Context, conn net.Conn) (err error) {
+func (d *Dialer) logIn(ctx context.Context, conn net.Conn, host string) (err error) {
 	var client sasl.Client
 	if d.Login != nil {
-		client = d.Login()
+		if client, err = d.Login(ctx, host); err != nil {
+			return noLogin(err.Error())
+		}
 	}
 	if client == nil && d.Greeting == nil {
 		return nil

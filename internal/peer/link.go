@@ -179,7 +179,7 @@ func (l *Link) run() {
 			pause.Reset(0) // reconnect at once
 		case errors.Is(err, syscall.ECONNREFUSED) && l.o.Refused != nil:
 			l.o.Refused()
-		case errors.As(err, &refused):
+		case errors.As(err, &refused), errors.As(err, new(noLogin)):
 			pause.Reset(refusedPause)
 		case errors.As(err, &lookup):
 			pause.Reset(lookupPause)

@@ -304,6 +304,9 @@ func (l *locator) address() (host string, port int, ok bool) {
 	if at := l.o.Config.ControllerListener(); !at.Everywhere() {
 		return at.Host, port, true
 	}
+	if host := config.PrincipalHostOf(l.o.Config); host != "" { // the others get their tickets for this name
+		return host, port, true
+	}
 	l.search.mu.Lock()
 	host = l.search.mu.seen
 	l.search.mu.Unlock()

@@ -1,6 +1,7 @@
 package login
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 
@@ -14,33 +15,18 @@ import (
 // the settings of this broker's listener with that name, as they are at each attempt.
 func (ls *Listeners) BrokerDialer(listener string) peer.Dialer {
 	return peer.Dialer{
-		TLS: func(host string) *tls.Config { return ls.tlsTo(listener, host) },
-		Login: func() sasl.Client {
-			client, _ := ls.brokerSASLClient(listener) // without a login the other broker refuses, which is logged
-			return client
-		},
+		TLS:    func(host string) *tls.Config { return ls.tlsTo(listener, host) },
+		Login:  func(ctx context.Context, host string) (sasl.Client, error) { return ls.loginAt(ctx, listener, host) },
 		Failed: func(err *peer.SetupError) { ls.noteNodeFailure(listener, err) },
 	}
 }
 
 // CheckBrokerLogin returns an error if this broker cannot log in at that listener of other brokers.
 func (ls *Listeners) CheckBrokerLogin(listener string) error {
-	_, err := ls.brokerSASLClient(listener)
-	return err
-}
-
-// brokerSASLClient returns the client that authenticates this broker at a listener for clients. It
-// returns nil without SASL.
-func (ls *Listeners) brokerSASLClient(listener string) (sasl.Client, error) {
-	s := ls.securityOf(listener)
-	if s == nil || s.sasl == nil {
-		return nil, nil
+	if s := ls.securityOf(listener); s != nil && s.sasl != nil {
+		return s.sasl.noOwn
 	}
-	user, password, err := s.settings.BrokerLogin()
-	if err != nil {
-		return nil, err
-	}
-	return &sasl.PlainClient{User: user, Password: password}, nil
+	return nil
 }
 
 // In a container, the controller listener of a broker may have borrowed the protection of the listener
@@ -56,6 +42,7 @@ var errBorrowedProtection = errors.New("the other node does not use the protecti
 
 // NoteImage tells the listeners about a new cluster image.
 func (ls *Listeners) NoteImage(im *meta.Image) {
+	ls.image.Store(im)
 	switch {
 	case im.CreatedSeparate():
 		ls.founders.Store(foundersSeparate)

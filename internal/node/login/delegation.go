@@ -9,11 +9,14 @@ import (
 
 var errTokenEnded = errors.New("the delegation token of the session has expired or was removed")
 
+// HasToken reports whether the connection has logged in with a delegation token.
+func (st *State) HasToken() bool { return st.sasl != nil && st.sasl.session.TokenID != "" }
+
 // MayManageTokens reports whether the connection may send the requests for delegation tokens. As in
 // Kafka it needs a login or a certificate. A token is not enough, because it could prolong itself.
 func (st *State) MayManageTokens() bool {
 	if st.sasl != nil {
-		return st.sasl.state == authenticated && st.sasl.session.TokenID == ""
+		return st.sasl.state == authenticated && !st.HasToken()
 	}
 	return st.Principal != Anonymous
 }

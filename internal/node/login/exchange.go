@@ -162,7 +162,7 @@ func keyOf(frame []byte) int16 {
 // until they disconnect.
 func (ls *Listeners) stillExists(l *saslConn) bool {
 	m, scram := sasl.ScramOf(l.sessionMechanism)
-	if !scram || l.session.TokenID != "" {
+	if !scram || l.session.TokenID != "" || l.session.OfNode || l.listener.ofNodes {
 		return true // a node authenticates at the controller listener before there is an image
 	}
 	im := ls.o.Image()

@@ -66,7 +66,7 @@ func (ls *Listeners) newSecurity(c *config.Config, l config.Listener) (*listener
 	s := &listenerSecurity{listener: l, settings: config.ScopeOf(c, l.Name)}
 	if l.SASL() {
 		var err error
-		if s.sasl, err = ls.newSASLListener(s.settings); err != nil {
+		if s.sasl, err = ls.newSASLListener(l.Name, s.settings); err != nil {
 			return nil, err
 		}
 		if err := s.sasl.loadKeytab(); err != nil {

@@ -60,6 +60,8 @@ type Listeners struct {
 	nodeFailures nodeFailures
 	founders     atomic.Int32 // foundersUnknown, or the roles of the nodes that have created the cluster
 	keytabs      keytabs
+	image        atomic.Pointer[meta.Image] // the last one of NoteImage; nil while the node has no metadata
+	firstUsers   nodeUsers
 	counts       counts
 
 	lastLook time.Time   // for new certificates; Tick owns it
@@ -70,6 +72,7 @@ type Listeners struct {
 // the keys of an OAuth provider.
 func Open(o Options) (*Listeners, error) {
 	ls := &Listeners{o: o, timers: work.NewTimers(), providers: newProviders(o.Log), lastLook: time.Now()}
+	ls.firstUsers = sync.OnceValue(ls.readFirstNodeUsers)
 	if err := ls.openSecurity(); err != nil {
 		ls.Close()
 		return nil, err

@@ -1,6 +1,7 @@
 package login
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -59,18 +60,31 @@ func (ls *Listeners) AdmitNode(conn *netio.Conn, st *State, reply *netio.Reply) 
 }
 
 // Dialer returns the dialer for connections to other nodes. It uses the certificates and the
-// password that are current at each attempt.
+// login that are current at each attempt.
 func (ls *Listeners) Dialer() peer.Dialer {
 	failed := func(err *peer.SetupError) { ls.noteNodeFailure(ls.o.Config.ControllerListener().Name, err) }
-	return peer.Dialer{TLS: ls.tlsToNode, Login: ls.peerSASLClient, Plain: ls.unprotectedNodes, Failed: failed}
+	return peer.Dialer{TLS: ls.tlsToNode, Login: ls.loginAtNode, Plain: ls.unprotectedNodes, Failed: failed}
 }
 
-// peerSASLClient returns the client that authenticates this node to another, or nil without SASL.
-func (ls *Listeners) peerSASLClient() sasl.Client {
-	if s := ls.securityOf(ls.o.Config.ControllerListener().Name); s != nil && s.sasl != nil && !ls.skips(config.InterBrokerOf(ls.o.Config).BorrowedLogin) {
-		return &sasl.PlainClient{User: s.sasl.user, Password: s.sasl.password}
+// loginAtNode is loginAt for the controller listener.
+func (ls *Listeners) loginAtNode(ctx context.Context, host string) (sasl.Client, error) {
+	if ls.skips(config.InterBrokerOf(ls.o.Config).BorrowedLogin) {
+		return nil, nil
 	}
-	return nil
+	return ls.loginAt(ctx, ls.o.Config.ControllerListener().Name, host)
+}
+
+// loginAt returns the client that authenticates this node at a listener of another, or nil without
+// SASL.
+func (ls *Listeners) loginAt(ctx context.Context, listener, host string) (sasl.Client, error) {
+	switch s := ls.securityOf(listener); {
+	case s == nil || s.sasl == nil:
+		return nil, nil
+	case s.sasl.own == nil:
+		return nil, s.sasl.noOwn
+	default:
+		return s.sasl.own.client(ctx, host)
+	}
 }
 
 // nodeFailures limits the log of failed connections to other nodes, which are retried
@@ -97,10 +111,23 @@ func (ls *Listeners) noteNodeFailure(listener string, err *peer.SetupError) {
 	f.mu.Unlock()
 	args := []any{"err", err}
 	if refused := (*sasl.LoginError)(nil); errors.As(err, &refused) && wire.Code(refused.Code) == wire.SASLAuthenticationFailed {
-		args = append(args,
-			"remedy", fmt.Sprintf("compare listener.name.%s.plain.sasl.jaas.config of both nodes", strings.ToLower(listener)))
+		args = append(args, "remedy", ls.loginRemedy(listener))
 	}
 	ls.o.Log.Warn("the connection to another node has failed", args...)
+}
+
+// loginRemedy says what to do if another node refuses the login of this one.
+func (ls *Listeners) loginRemedy(listener string) string {
+	s := ls.securityOf(listener)
+	if s == nil || s.sasl == nil || s.sasl.own == nil {
+		return "the log of the other node has the reason"
+	}
+	login := s.sasl.own.settings
+	line := strings.ToLower("listener.name." + listener + "." + login.Mechanism + ".sasl.jaas.config")
+	if login.Accepted != nil {
+		return fmt.Sprintf("give all nodes the same user in %s, or add user_%s=\"PASSWORD\" to that line on the other node", line, login.User)
+	}
+	return "compare " + line + " of both nodes; the log of the other node has the reason"
 }
 
 // tlsToNode returns the configuration for a connection to the controller listener of another node.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/sasl"
+	"github.com/millrace/millrace/meta"
 )
 
 // saslListener says how clients authenticate at one listener. It is immutable.
@@ -22,9 +23,13 @@ type saslListener struct {
 	maxFrame   int   // largest request before authentication, in bytes
 
 	allowed []string // principals that may authenticate; nil: all users
-	// user and password authenticate this node to the other nodes. Listeners for clients have none.
-	user     string
-	password sasl.Secret
+	name    string   // of the listener
+	ofNodes bool     // it is the controller listener
+	// own authenticates this node at the same listener of other nodes. If it is nil, noOwn says
+	// why.
+	own       *ownLogin
+	noOwn     error
+	nodeUsers nodeUsers // the SCRAM users of its JAAS lines; may be nil on a listener for clients
 }
 
 // Largest requests before authentication, in bytes. Tokens and tickets are longer than passwords.
@@ -43,14 +48,21 @@ func frameLimit(asked, most int) int {
 }
 
 // newSASLListener builds the SASL part of a listener from its settings.
-func (ls *Listeners) newSASLListener(s config.Scope) (*saslListener, error) {
+func (ls *Listeners) newSASLListener(name string, s config.Scope) (*saslListener, error) {
 	set, err := s.SASL()
 	if err != nil {
 		return nil, err
 	}
 	l := &saslListener{mechanisms: set.Mechanisms, lifetimes: map[string]int64{}, delay: set.FailureDelay,
 		maxFrame: frameLimit(set.MaxRequest, maxPasswordFrame),
-		allowed:  set.Allowed, user: set.User, password: set.Password}
+		allowed:  set.Allowed, name: name, ofNodes: set.Node != nil}
+	if l.ofNodes {
+		l.own, l.nodeUsers = ls.newOwnLogin(set.Node), usersOf(set.ScramNodes...)
+	} else if login, err := s.BrokerLogin(); err == nil {
+		l.own, l.nodeUsers = ls.newOwnLogin(login), usersOf(login)
+	} else {
+		l.noOwn = err
+	}
 	for _, m := range set.Mechanisms {
 		l.lifetimes[m] = set.Lifetimes[m]
 		switch m {
@@ -76,12 +88,13 @@ func (ls *Listeners) changeSASL() {
 			continue
 		}
 		settings := config.ScopeOf(ls.o.Config, name)
-		changed, err := ls.newSASLListener(settings)
+		changed, err := ls.newSASLListener(name, settings)
 		if err != nil {
 			ls.o.Log.Error("changed settings for logins cannot be used; the old ones stay in use", "listener", name, "err", err)
 			continue
 		}
 		_ = l.change(func(next *listenerSecurity) error { // it never fails
+			changed.own = changed.own.orUnchanged(next.sasl.own)
 			next.settings, next.sasl = settings, changed
 			return nil
 		})
@@ -92,6 +105,8 @@ func (ls *Listeners) changeSASL() {
 func (s *saslListener) lifetime(mechanism string, session sasl.Session, now int64) (ms int64, limited bool) {
 	most := s.lifetimes[mechanism]
 	switch {
+	case s.ofNodes:
+		return 0, false
 	case session.Expires == 0:
 		return max(most, 0), most > 0
 	case most <= 0:
@@ -103,8 +118,7 @@ func (s *saslListener) lifetime(mechanism string, session sasl.Session, now int6
 // newSASLServer returns the broker's side of a mechanism, for one authentication.
 func (ls *Listeners) newSASLServer(s *saslListener, mechanism string) sasl.Server {
 	if m, ok := sasl.ScramOf(mechanism); ok {
-		return &sasl.ScramServer{Mechanism: m, LookupToken: ls.tokenLookup(m),
-			Lookup: func(user string) (sasl.Credential, bool) { return ls.scramCredential(m, user) }}
+		return ls.newScramServer(s, m)
 	}
 	if mechanism == sasl.Plain {
 		return &sasl.PlainServer{Passwords: s.passwords}
@@ -118,7 +132,10 @@ func (ls *Listeners) newSASLServer(s *saslListener, mechanism string) sasl.Serve
 // scramCredential returns the credential of a user. A user that does not exist gets one that looks
 // like that of another user.
 func (ls *Listeners) scramCredential(m sasl.Scram, user string) (sasl.Credential, bool) {
-	im := ls.o.Image()
+	return storedCredential(ls.o.Image(), m, user)
+}
+
+func storedCredential(im *meta.Image, m sasl.Scram, user string) (sasl.Credential, bool) {
 	if c, ok := im.ScramCredential(user, int8(m)); ok {
 		return sasl.Credential{Salt: c.Salt, StoredKey: c.StoredKey, ServerKey: c.ServerKey, Iterations: int(c.Iterations)}, true
 	}

@@ -156,7 +156,10 @@ func (k *tokenKeys) fetch() {
 // plainURL returns a URL without a user, a password and parameters.
 func plainURL(url string) string {
 	url, _, _ = strings.Cut(url, "?")
-	scheme, rest, _ := strings.Cut(url, "://")
+	scheme, rest, ok := strings.Cut(url, "://")
+	if !ok { // file:/path
+		return url
+	}
 	if at := strings.LastIndexByte(rest, '@'); at >= 0 {
 		rest = rest[at+1:]
 	}
@@ -183,6 +186,13 @@ func clientFor(provider *neturl.URL, settings map[string]string) (*http.Client, 
 }
 
 func readKeys(ctx context.Context, url string, tls map[string]string) ([]byte, error) {
+	return readURL(ctx, url, tls, func(ctx context.Context) (*http.Request, error) {
+		return http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	})
+}
+
+// readURL returns the content of a file, or the response of a provider to the request for the URL.
+func readURL(ctx context.Context, url string, tls map[string]string, newRequest func(context.Context) (*http.Request, error)) ([]byte, error) {
 	if path, ok := strings.CutPrefix(url, "file:"); ok {
 		if strings.HasPrefix(path, "//") {
 			path = strings.TrimPrefix(path[2:], "localhost")
@@ -196,7 +206,7 @@ func readKeys(ctx context.Context, url string, tls map[string]string) ([]byte, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, keysWait)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	request, err := newRequest(ctx)
 	if err != nil {
 		return nil, errors.New("the URL is not valid")
 	}
@@ -221,7 +231,7 @@ func readKeys(ctx context.Context, url string, tls map[string]string) ([]byte, e
 func readLimited(r io.Reader) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxKeysSize+1))
 	if err == nil && len(b) > maxKeysSize {
-		err = fmt.Errorf("the key set has more than %d bytes", maxKeysSize)
+		err = fmt.Errorf("the content has more than %d bytes", maxKeysSize)
 	}
 	return []byte(textfile.Decode(string(b))), err
 }

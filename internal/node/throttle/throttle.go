@@ -208,8 +208,8 @@ func Write(request *wire.Header, body []byte, ms int32) {
 	}
 }
 
-// endsWithThrottle returns the distance of the throttle time from the end of the response, or 0. The
-// responses about delegation tokens have it as their last field.
+// endsWithThrottle returns the distance of the throttle time from the end of the response, or 0.
+// The responses about delegation tokens have it as their last field.
 func endsWithThrottle(request *wire.Header) int {
 	switch {
 	case request.Key < wire.KeyCreateDelegationToken || request.Key > wire.KeyDescribeDelegationToken:

@@ -39,7 +39,8 @@ func (ts *Tokens) Create(
 	switch {
 	case (kind != userType || owner != c.User) && !c.Allowed(meta.OpCreateTokens, meta.ACLUser, kind+":"+owner):
 		return nil, nil, wire.DelegationTokenAuthorizationFailed
-	// A login acts as User:NAME, so the permission for an owner of another type must not give a token.
+	// A login acts as User:NAME, so the permission for an owner of another type must not give a
+	// token.
 	case kind != userType, slices.ContainsFunc(req.Renewers, func(r wire.CreateDelegationTokenRequestRenewer) bool { return r.PrincipalType != userType }):
 		return nil, nil, wire.InvalidPrincipalType
 	case !ts.Enabled():
