@@ -47,6 +47,8 @@ func (st *state) withoutEffect(name, text string) (why string) {
 	const atStart = "it is read only at the start; set it in the configuration file and restart the broker"
 	s, base := brokerSetting(name)
 	switch {
+	case IsListenerSetting(name): // WantedListeners has checked it
+		return ""
 	case slices.Contains(authorizerNames, name), name == "config.providers" && text != "":
 		return atStart
 	case s == nil:

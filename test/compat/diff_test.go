@@ -18,7 +18,7 @@ var (
 	withItself    = flag.Bool("diff.self", false, "compare Kafka with Kafka: shows that the normalisation hides what differs by chance, and nothing is left")
 	onlySpeak     = flag.String("diff.only", "", "hold only the conversations whose names match")
 	showAnswers   = flag.Bool("diff.answers", false, "print every answer of Kafka, normalised")
-	conversations = slices.Concat(apiConversations, topicConversations, replicaConversations, configConversations, recordConversations, groupConversations, rebalanceConversations, offsetConversations, missingConversations, dirConversations, txnConversations, consumerConversations, streamsConversations, shareConversations)
+	conversations = slices.Concat(apiConversations, topicConversations, replicaConversations, configConversations, recordConversations, groupConversations, rebalanceConversations, offsetConversations, missingConversations, dirConversations, txnConversations, consumerConversations, streamsConversations, shareConversations, listenerConversations)
 )
 
 // talking is a conversation. Its script sends requests in an order that gives deterministic

@@ -221,7 +221,11 @@ func (s *Service) logChange(set *config.ListenerSet) {
 			s.o.Log.Warn("the certificate of a listener is not valid for its advertised host, so clients may refuse it", "listener", l.Name, "host", l.Host)
 		}
 	}
-	s.o.Log.Info("the listeners have changed by settings of run time", "listeners", strings.Join(open, ","), "advertised", strings.Join(advertised, ","))
+	source := "settings of run time"
+	if set.Equal(config.FileListeners(s.o.Config)) {
+		source = "configuration file"
+	}
+	s.o.Log.Info("the listeners have changed", "listeners", strings.Join(open, ","), "advertised", strings.Join(advertised, ","), "source", source)
 	for _, note := range set.Warnings {
 		s.o.Log.Warn("configuration", "note", note)
 	}
