@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"syscall"
@@ -63,8 +64,8 @@ func (s *Server) CheckListeners(remove []string, add []Listener) error {
 	}
 	for i, o := range add {
 		probe, err := bindListener(o)
-		if errors.Is(err, syscall.EADDRINUSE) && hasPort(leaving, o.Port) && !hasPort(staying, o.Port) &&
-			!slices.ContainsFunc(add[:i], func(other Listener) bool { return other.Port == o.Port }) {
+		if errors.Is(err, syscall.EADDRINUSE) && hasPort(leaving, o.Port) && !slices.ContainsFunc(add[:i], o.mayOverlap) &&
+			!slices.ContainsFunc(staying, func(l *listener) bool { return o.mayOverlap(Listener{Host: l.addr.Addr().String(), Port: int(l.addr.Port())}) }) {
 			continue // the kernel has accepted the host, and the port becomes free
 		}
 		if err != nil {
@@ -73,6 +74,13 @@ func (s *Server) CheckListeners(remove []string, add []Listener) error {
 		defer probe.stop() // the later probes must not get the same address
 	}
 	return nil
+}
+
+// mayOverlap reports whether two listeners may need the same address. A host name may stand for any.
+func (o Listener) mayOverlap(other Listener) bool {
+	a, _ := netip.ParseAddr(o.Host) // a name gives the zero value
+	b, _ := netip.ParseAddr(other.Host)
+	return o.Port == other.Port && (a == b || !a.IsValid() || !b.IsValid() || a.IsUnspecified() || b.IsUnspecified())
 }
 
 func hasPort(list []*listener, port int) bool {

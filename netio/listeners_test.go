@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -125,6 +127,9 @@ func TestAPortPassesToAnotherListenerOrStays(t *testing.T) {
 		t.Errorf("the port of a listener that stays: %v", err)
 	}
 
+	if err := s.CheckListeners([]string{"test"}, []Listener{{Name: "twin", Host: "127.0.0.2", Port: heir.Port}, heir}); err != nil {
+		t.Errorf("one port on two hosts: %v", err)
+	}
 	mustReplace(t, s, []string{"test"}, heir)
 	before.expectClosed()
 	c, err := net.Dial("tcp", address.String())
@@ -140,4 +145,34 @@ func TestAPortPassesToAnotherListenerOrStays(t *testing.T) {
 	if err := s.ReplaceListeners(nil, []Listener{{Name: "late", Host: "127.0.0.1"}}, func() {}); !errors.Is(err, ErrShutdown) {
 		t.Errorf("after Close: %v", err)
 	}
+}
+
+// serve checks at the end that no connection and no memory is left.
+func TestListenersAreReplacedWhileClientsConnect(t *testing.T) {
+	t.Parallel()
+	s, _ := serve(t, funcs{frame: echo}, nil)
+	steady := dial(t, s)
+	var clients sync.WaitGroup
+	var stop atomic.Bool
+	defer clients.Wait()
+	defer stop.Store(true)
+	mustReplace(t, s, nil, Listener{Name: "moving", Host: "127.0.0.1"})
+	for range 50 {
+		c, err := net.Dial("tcp", s.Addr("moving").String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		clients.Go(func() { // it sends until the server ends the connection
+			defer c.Close()
+			for err := error(nil); err == nil && !stop.Load(); {
+				if _, err = c.Write(frameOf([]byte("a"))); err == nil {
+					_, err = readFrame(c)
+				}
+			}
+		})
+		mustReplace(t, s, []string{"moving"}, Listener{Name: "moving", Host: "127.0.0.1"})
+		steady.send([]byte("b"))
+		steady.expect([]byte("b"))
+	}
+	wait.For(t, "the end of the connections to the old addresses", func() bool { return s.Stats().Connections == 1 })
 }

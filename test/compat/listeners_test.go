@@ -23,7 +23,7 @@ func TestKafkasToolAddsAListener(t *testing.T) {
 	host, _, _ := net.SplitHostPort(address)
 	configs := func(args ...string) {
 		t.Helper()
-		run(t, limit, nil, nil, java(kafkaJars, "kafka.admin.ConfigCommand", append([]string{"--bootstrap-server", b.Kafka, "--broker", "1", "--alter"}, args...)...)...)
+		run(t, limit, nil, nil, java(kafkaJars, "org.apache.kafka.tools.ConfigCommand", append([]string{"--bootstrap-server", b.Kafka, "--broker", "1", "--alter"}, args...)...)...)
 	}
 	file := func(lines ...string) string {
 		path := filepath.Join(t.TempDir(), "settings.properties")

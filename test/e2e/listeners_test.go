@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/certtest"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -180,20 +181,40 @@ func TestChangedListenersOfACluster(t *testing.T) {
 	c.Nodes[2].KillAndRestart()
 	allTell(added[0], added[1], moved)
 
+	// A listener that cannot be opened is not registered.
+	c.Nodes[2].Stop()
+	occupy(t, moved)
+	c.Nodes[2].StartAndAwait()
+	allTell(c.At.Clients...)
+	allTell(added[:2]...)
+
 	// A broker that is down can only return to its file.
 	c.Nodes[2].Stop()
 	tool.Until(1, "config set broker/3 advertised.listeners=NEW://"+added[2], "broker 3 does not run")
 	tool.Must(1, "config set broker/3 -d listeners", "Only broker 3 can check its listeners")
 	tool.Must(0, "config set broker/3"+backToTheFile)
-	occupy(t, moved)
 	c.Nodes[2].StartAndAwait()
-	allTell(c.At.Clients...)
-	if log := c.Nodes[2].Tail(100); strings.Contains(log, "not in force") {
-		t.Errorf("the node has used its old settings:\n%s", log)
+	tool.Must(0, "config get broker/3 listeners -o json", `"source": "STATIC_BROKER_CONFIG"`)
+}
+
+func TestTheListenerBetweenBrokersDoesNotChange(t *testing.T) {
+	t.Parallel()
+	c := brokertest.NewSeparateCluster(t, binary.Path(t), 2, 1)
+	c.Start(0, 1, 2)
+	tool, added := commands(t, "-b", c.At.Clients[1]), brokertest.Addresses(t, 1).Clients[0]
+	tool.Must(1, "config set broker/1 advertised.listeners=PLAINTEXT://"+added, "the nodes of a cluster reach each other over the listener PLAINTEXT")
+	tool.Must(1, "config set broker/1 listeners-=PLAINTEXT://"+c.At.Clients[0], "must keep PLAINTEXT://"+c.At.Clients[0])
+	tool.Must(0, "config set broker/1 listeners+=NEW://"+added+" listener.security.protocol.map+=NEW:PLAINTEXT")
+	if got := addressesFrom(t, added); !slices.Equal(got, []string{added}) {
+		t.Errorf("the new listener tells %v", got)
 	}
+	client := c.Client(kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	createTopic(t, kadm.NewClient(client), 2, 2, map[string]*string{"min.insync.replicas": new("2")}, "t")
+	brokertest.Produce(t, client, &kgo.Record{Partition: 0}, &kgo.Record{Partition: 1})
 }
 
 func TestListenersDoNotChangeBesideAnOlderRelease(t *testing.T) {
+	effort.OnlyFull(t, "it upgrades three nodes")
 	t.Parallel()
 	c := brokertest.NewCluster(t, releaseBinary(t, "0.3.0"), make([]string, 3))
 	c.Start(0, 1, 2)

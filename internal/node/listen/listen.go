@@ -176,12 +176,16 @@ func (s *Service) switchTo(set *config.ListenerSet) error {
 	if set.Equal(inForce) && slices.Equal(s.bound, set.Listeners) {
 		return nil
 	}
+	// The check comes first, because a replacement that fails may close a port for a moment.
+	remove, add := s.difference(set.Listeners)
+	if err := s.server.CheckListeners(remove, add); err != nil {
+		return err
+	}
 	defer s.o.Logins.ForgetUnusedProviders()
 	logins, err := s.o.Logins.Prepare(config.WithListeners(c, set))
 	if err != nil {
 		return err
 	}
-	remove, add := s.difference(set.Listeners)
 	err = s.server.ReplaceListeners(remove, add, func() {
 		s.o.Logins.Adopt(logins) // first, because readers of the settings ask for the security by name
 		config.UseListeners(c, set)

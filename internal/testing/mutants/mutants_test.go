@@ -65,7 +65,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"origins.Check(&checked) != nil {",
 		"origins.Check(&checked) != nil && false {"},
 	{"the console refuses unknown host names", "internal/web/console TestOtherSitesReadAndChangeNothing", "internal/web/guard.go",
-		"!knownHost(g.Hosts, name) {",
+		"!knownHost(g.Hosts, name) && !g.namesListener(name) {",
 		"!knownHost(g.Hosts, name) && false {"},
 	{"the console is off beyond loopback", "internal/web/console TestConsoleIsOffBeyondLoopback", "internal/web/login.go",
 		"	case !loopback && !insecure:\n",
