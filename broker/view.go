@@ -62,7 +62,8 @@ type NodeStats struct {
 
 	Net       netio.Stats
 	Listeners []ListenerStats
-	// ListenerFailure is the reason why the listeners that were set at run time are not in force, or "".
+	// ListenerFailure is the reason why the listeners that were set at run time are not in force,
+	// or "".
 	ListenerFailure string
 	// Certificates has the listeners with TLS, sorted by name.
 	Certificates []ListenerCertificate

@@ -36,8 +36,8 @@ type Rules struct {
 	// CheckSubscription does the same for a subscription. Its error may wrap a wire.Code.
 	CheckSubscription func(set map[string]string) error
 	// CheckedBy is the id of the broker, in decimal, that has checked the request against its log
-	// directories and its listeners. The cordons of other brokers can only shrink, or become *. Their
-	// listeners can only return to the configuration file.
+	// directories and its listeners. The cordons of other brokers can only shrink, or become *.
+	// Their listeners can only return to the configuration file.
 	CheckedBy string
 }
 

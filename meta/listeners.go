@@ -14,8 +14,8 @@ var listenerSettings = [...]string{"listeners", "advertised.listeners", "listene
 // IsListenerSetting reports whether a setting defines the listeners of a broker or their addresses.
 func IsListenerSetting(name string) bool { return slices.Contains(listenerSettings[:], name) }
 
-// onlyDeletesListeners reports whether the change only deletes settings of listeners. Any broker may
-// pass such a change on, so that a broker which cannot be reached can return to its file.
+// onlyDeletesListeners reports whether the change only deletes settings of listeners. Any broker
+// may pass such a change on, so that a broker which cannot be reached can return to its file.
 func (c *ResourceChange) onlyDeletesListeners() bool {
 	return !c.Replace && slices.ContainsFunc(c.Changes, func(one ConfigChange) bool { return IsListenerSetting(one.Name) }) &&
 		!slices.ContainsFunc(c.Changes, func(one ConfigChange) bool {

@@ -21,9 +21,9 @@ const removalGrace = 10 * time.Second
 // ReplaceListeners closes the listeners with the names in remove, and opens those in add. A name in
 // both moves its listener. After an error the listeners and their connections are as before.
 //
-// The connections of a removed listener read no further request, and close when their responses have
-// left. between is called when the old listeners admit no more connections and the new ones admit
-// none yet. The caller changes there what Options.TLS and the Handler know about the names.
+// The connections of a removed listener read no further request, and close when their responses
+// have left. between is called when the old listeners admit no more connections and the new ones
+// admit none yet. The caller changes there what Options.TLS and the Handler know about the names.
 func (s *Server) ReplaceListeners(remove []string, add []Listener, between func()) error {
 	a := &s.accept
 	a.changing.Lock()
@@ -65,7 +65,9 @@ func (s *Server) CheckListeners(remove []string, add []Listener) error {
 	for i, o := range add {
 		probe, err := bindListener(o)
 		if errors.Is(err, syscall.EADDRINUSE) && hasPort(leaving, o.Port) && !slices.ContainsFunc(add[:i], o.mayOverlap) &&
-			!slices.ContainsFunc(staying, func(l *listener) bool { return o.mayOverlap(Listener{Host: l.addr.Addr().String(), Port: int(l.addr.Port())}) }) {
+			!slices.ContainsFunc(staying, func(l *listener) bool {
+				return o.mayOverlap(Listener{Host: l.addr.Addr().String(), Port: int(l.addr.Port())})
+			}) {
 			continue // the kernel has accepted the host, and the port becomes free
 		}
 		if err != nil {
@@ -76,7 +78,8 @@ func (s *Server) CheckListeners(remove []string, add []Listener) error {
 	return nil
 }
 
-// mayOverlap reports whether two listeners may need the same address. A host name may stand for any.
+// mayOverlap reports whether two listeners may need the same address. A host name may stand for
+// any.
 func (o Listener) mayOverlap(other Listener) bool {
 	a, _ := netip.ParseAddr(o.Host) // a name gives the zero value
 	b, _ := netip.ParseAddr(other.Host)

@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// Three settings define the listeners for clients. A value of run time is not in force as soon as it is
-// stored, because the node must first bind the ports and read the keys. WantedListeners returns the
-// listeners that the stored values ask for, and UseListeners puts them in force.
+// Three settings define the listeners for clients. A value of run time is not in force as soon as
+// it is stored, because the node must first bind the ports and read the keys. WantedListeners
+// returns the listeners that the stored values ask for, and UseListeners puts them in force.
 //
-// Some listeners are pinned: the controller listener, and in a cluster the listener between brokers.
-// Their entries always come from the configuration file.
+// Some listeners are pinned: the controller listener, and in a cluster the listener between
+// brokers. Their entries always come from the configuration file.
 
 const (
 	listenersSetting  = "listeners"
@@ -22,7 +22,8 @@ const (
 	// atRunTime is the place of a stored value, in the messages of the loader.
 	atRunTime = "run time"
 
-	// MaxListeners is the largest number of entries in a value of listeners that is set at run time.
+	// MaxListeners is the largest number of entries in a value of listeners that is set at run
+	// time.
 	MaxListeners = 32
 )
 
@@ -93,8 +94,8 @@ func ListenersRemedy(broker int) string {
 		broker, strings.Join(ListenerSettings[:], " -d "))
 }
 
-// ChangedListeners returns the set of the last UseListeners, or nil. Code that derives values from the
-// listeners compares this pointer.
+// ChangedListeners returns the set of the last UseListeners, or nil. Code that derives values from
+// the listeners compares this pointer.
 func ChangedListeners(c *Config) *ListenerSet { return c.state.Load().changes.inForce }
 
 // FileListeners returns the listeners of the configuration file and of the flags.
@@ -121,8 +122,8 @@ func (st *state) hasStoredListeners() bool {
 	return !st.controllerOnly && slices.ContainsFunc(ListenerSettings[:], func(name string) bool { _, ok := st.dynamic[0].set[name]; return ok })
 }
 
-// IsAbandoned reports whether neither the file nor the stored value has a listener that is in force.
-// The listener is about to close, and its own settings may be deleted already.
+// IsAbandoned reports whether neither the file nor the stored value has a listener that is in
+// force. The listener is about to close, and its own settings may be deleted already.
 func IsAbandoned(c *Config, listener string) bool {
 	st := c.state.Load()
 	return listener != st.controller.Name && named(st.fileListeners().Listeners, listener) == nil &&
@@ -203,9 +204,9 @@ func (l *loader) checkNewListeners(st *state, file *ListenerSet) {
 }
 
 // FallbackListeners returns the listeners for a start at which those of run time cannot all be
-// opened. It has each stored listener that usable accepts. Each other one gets its entry of the file,
-// if that has the same protocol. A listener that was removed at run time stays closed, so the result
-// may be empty.
+// opened. It has each stored listener that usable accepts. Each other one gets its entry of the
+// file, if that has the same protocol. A listener that was removed at run time stays closed, so the
+// result may be empty.
 func FallbackListeners(c *Config, usable func(Listener) bool) *ListenerSet {
 	st := c.state.Load()
 	file, set := st.fileListeners(), &ListenerSet{texts: map[string]string{}}
@@ -301,7 +302,8 @@ func (st *state) storedEntries(name string) []string {
 	return st.fileEntries(name)
 }
 
-// withPinned returns the entries of a setting, with those of the pinned listeners taken from the file.
+// withPinned returns the entries of a setting, with those of the pinned listeners taken from the
+// file.
 func (st *state) withPinned(name string, entries []string) []string {
 	entries, file := slices.Clone(entries), st.fileEntries(name)
 	for _, listener := range st.pinnedListeners() {
@@ -318,8 +320,8 @@ func (st *state) withPinned(name string, entries []string) []string {
 	return entries
 }
 
-// impliedEntries returns the entries for the controller listener that the start has derived, because
-// the file lacks them.
+// impliedEntries returns the entries for the controller listener that the start has derived,
+// because the file lacks them.
 func (st *state) impliedEntries(name string, entries []string) (implied []string) {
 	for _, listener := range st.controllerNames() {
 		switch own := listener == st.controller.Name; {

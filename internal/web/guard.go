@@ -68,7 +68,8 @@ func (g Guard) Protect(next http.Handler) http.Handler {
 	})
 }
 
-// namesListener reports whether a Kafka listener has a host name now. It may have got it at run time.
+// namesListener reports whether a Kafka listener has a host name now. It may have got it at run
+// time.
 func (g Guard) namesListener(name string) bool {
 	return g.Listeners != nil && name != "" && slices.ContainsFunc(slices.Concat(g.Listeners.Listeners(), g.Listeners.AdvertisedListeners()),
 		func(l config.Listener) bool { return strings.EqualFold(l.Host, name) })

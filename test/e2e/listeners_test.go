@@ -107,7 +107,9 @@ func TestChangedListenersOfASingleNode(t *testing.T) {
 	if err := os.Remove(key); err != nil {
 		t.Fatal(err)
 	}
-	b.Restart()
+	b.Stop()
+	commands(t).Must(0, "log export "+filepath.Join(t.TempDir(), "kafka")+" --dry-run --data-dir "+b.Dir, "listeners=SSL://"+secure+" was ignored")
+	b.StartAndAwait()
 	at(inFile).Must(3, "doctor", "changed listeners", key)
 	at(inFile).Must(0, "config set broker/1"+backToTheFile)
 	if failed := b.Scrape("/metrics")["millrace_listener_change_failed"]; failed != 0 {

@@ -55,8 +55,8 @@ func (s anySeed) Request(ctx context.Context, request kmsg.Request) (response km
 	return response, err
 }
 
-// withWholeLists replaces += and -= on the settings of listeners by the resulting list. A broker would
-// apply them to the default, and not to the value in its configuration file.
+// withWholeLists replaces += and -= on the settings of listeners by the resulting list. A broker
+// would apply them to the default, and not to the value in its configuration file.
 func withWholeLists(changes []alteration, settings []client.Setting) []alteration {
 	changes = slices.Clone(changes)
 	for i, a := range changes {

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace/millrace/internal/node/observe"
 )
 
-// changedListenerChecks returns a check for each broker that cannot put the listeners in force which
-// were set at run time. Other checks report the brokers that do not respond.
+// changedListenerChecks returns a check for each broker that cannot put the listeners in force
+// which were set at run time. Other checks report the brokers that do not respond.
 func changedListenerChecks(ctx context.Context, cl *client.Cluster) (checks []check) {
 	observer := cl.Observer()
 	defer observer.Close()

@@ -7,9 +7,9 @@ import (
 	"github.com/millrace/millrace/meta"
 )
 
-// UpdateEndpoints puts the listeners that are in force into the registration of this broker. done is
-// called when this node has the new registration. It must not be called on an event loop, or before
-// Join has returned.
+// UpdateEndpoints puts the listeners that are in force into the registration of this broker. done
+// is called when this node has the new registration. It must not be called on an event loop, or
+// before Join has returned.
 func (br *Broker) UpdateEndpoints(done func(error)) {
 	endpoints := br.self().Endpoints
 	if !br.alone {
@@ -23,7 +23,8 @@ func (br *Broker) UpdateEndpoints(done func(error)) {
 		done(nil) // the broker has been removed from the cluster
 		return
 	}
-	// After a request without a result the controller may have endpoints that this node has not seen.
+	// After a request without a result the controller may have endpoints that this node has not
+	// seen.
 	if slices.Equal(was.Endpoints, endpoints) && !br.endpointsUnknown.Load() {
 		done(nil)
 		return

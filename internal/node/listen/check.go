@@ -115,7 +115,8 @@ func (c *Change) checkKept() error {
 			//lint:ignore ST1005 Kafka's wording
 			return fmt.Errorf("Security protocol cannot be updated for existing listener %s: add one with another name, or remove this one first", is.Name)
 		}
-		// A port may be published under another number, so only a request that omits the setting is refused.
+		// A port may be published under another number, so only a request that omits the setting is
+		// refused.
 		at, ok := find(c.After.AdvertisedListeners(), is.Name)
 		if ok && at.Port == was.Port && at.Port != is.Port && !c.names("advertised.listeners") {
 			return fmt.Errorf("%s moves to port %d, but clients would still be told %s; set advertised.listeners in the same request", is.Name, is.Port, at)

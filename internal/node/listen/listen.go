@@ -155,7 +155,8 @@ func (s *Service) run() {
 	}
 }
 
-// applyWanted puts the listeners in force that the settings ask for. After an error the old ones stay.
+// applyWanted puts the listeners in force that the settings ask for. After an error the old ones
+// stay.
 func (s *Service) applyWanted() error {
 	wanted, err := config.WantedListeners(s.o.Config)
 	if err != nil {
@@ -164,7 +165,8 @@ func (s *Service) applyWanted() error {
 	return s.switchTo(wanted)
 }
 
-// switchTo opens and closes listeners, so that a set is in force. After an error nothing has changed.
+// switchTo opens and closes listeners, so that a set is in force. After an error nothing has
+// changed.
 func (s *Service) switchTo(set *config.ListenerSet) error {
 	s.switching.Lock()
 	defer s.switching.Unlock()

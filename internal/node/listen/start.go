@@ -25,8 +25,8 @@ func (s *Service) Prepare(o netio.Options, clients netio.Handler) (_ *netio.Serv
 
 var errNoServer = errors.New("the server for clients could not be created")
 
-// Open replaces the listeners of the file by those that were set at run time. The node calls it when
-// it has its metadata, and may do so more than once.
+// Open replaces the listeners of the file by those that were set at run time. The node calls it
+// when it has its metadata, and may do so more than once.
 //
 // If those cannot all be opened, the node gets config.FallbackListeners, or else all listeners of
 // its file. An error means that not even these can be opened.
@@ -55,8 +55,8 @@ func (s *Service) usable(l config.Listener) bool {
 	return err == nil
 }
 
-// Start is called when the broker is registered, before it accepts clients. It opens the listeners as
-// Open does, and registers them. From then on the listeners follow their settings.
+// Start is called when the broker is registered, before it accepts clients. It opens the listeners
+// as Open does, and registers them. From then on the listeners follow their settings.
 func (s *Service) Start() error {
 	if err := s.Open(); err != nil {
 		return err

@@ -11,16 +11,16 @@ import (
 // securedListeners has the listeners by name. It is immutable.
 type securedListeners struct {
 	open map[string]*securedListener
-	// removed has the listeners that were removed at run time. Their last connections and the logins
-	// over HTTP may still ask for them, and must not find a listener without protection.
+	// removed has the listeners that were removed at run time. Their last connections and the
+	// logins over HTTP may still ask for them, and must not find a listener without protection.
 	removed map[string]*securedListener
 }
 
 // byName returns the open listeners. The caller must not change the map.
 func (ls *Listeners) byName() map[string]*securedListener { return ls.secured.Load().open }
 
-// Prepare returns the security for the listeners of another configuration. It reads the keys of each
-// listener that has a new name or a new protocol. The result only describes the listeners, by
+// Prepare returns the security for the listeners of another configuration. It reads the keys of
+// each listener that has a new name or a new protocol. The result only describes the listeners, by
 // methods such as TLS and TakesPasswords, until Adopt puts it in use.
 func (ls *Listeners) Prepare(c *config.Config) (*Listeners, error) {
 	was, open := ls.byName(), map[string]*securedListener{}
