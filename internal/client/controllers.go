@@ -71,7 +71,11 @@ func confirmControllers(ctx context.Context, q *QuorumState, brokers []int32, re
 	if len(all) == 0 || !q.hasTimes {
 		return all, nil
 	}
-	for begin, waits := time.Now(), true; waits; {
+	// Kafka also counts the end of a waiting fetch as a message, although its sender may be dead. So
+	// a controller needs two messages, the second after the response that has shown the first.
+	const needed = 2
+	begin, messages, since := time.Now(), map[int32]int{}, map[int32]time.Duration{}
+	for waits := true; waits; {
 		if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return nil, err
 		}
@@ -86,9 +90,12 @@ func confirmControllers(ctx context.Context, q *QuorumState, brokers []int32, re
 		for i := range all {
 			c := &all[i]
 			m := &members[slices.IndexFunc(members, func(m Voter) bool { return m.ID == c.ID })]
-			c.Up = c.Leader || m.heardWithin(min(elapsed, controllerSilence))
-			// A new leader has heard nobody yet.
-			waits = waits || !c.Up && elapsed < controllerSilence && (m.Heard == nil || m.heardWithin(controllerSilence))
+			if m.heardWithin(elapsed - since[c.ID]) {
+				messages[c.ID], since[c.ID] = messages[c.ID]+1, time.Since(begin)
+			}
+			mayRespond := c.Up || m.Heard == nil // a new leader has heard nobody yet
+			c.Up = c.Leader || c.Up && messages[c.ID] >= needed
+			waits = waits || !c.Up && mayRespond && elapsed-since[c.ID] < controllerSilence
 		}
 	}
 	return all, nil

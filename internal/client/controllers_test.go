@@ -10,15 +10,22 @@ import (
 
 // Node 1 leads, node 2 is a broker, and node 3 is a controller.
 func TestAControllerIsUpOnlyAfterAFreshMessage(t *testing.T) {
+	lastFetchEnds := func(elapsed time.Duration) *time.Duration { // as in Kafka, 250 ms after the death of its sender
+		if elapsed < 250*time.Millisecond {
+			return new(elapsed + 250*time.Millisecond)
+		}
+		return new(elapsed - 250*time.Millisecond)
+	}
 	for name, c := range map[string]struct {
 		heard func(elapsed time.Duration) *time.Duration
 		want  string
 	}{
-		"it runs": {func(time.Duration) *time.Duration { return new(20 * time.Millisecond) }, "true after 100ms"},
+		"it runs": {func(time.Duration) *time.Duration { return new(20 * time.Millisecond) }, "true after 200ms"},
 		"it fetches as Kafka": {func(e time.Duration) *time.Duration {
 			return new((e + 150*time.Millisecond) % (500 * time.Millisecond))
-		}, "true after 400ms"},
+		}, "true after 900ms"},
 		"it has just stopped":  {func(e time.Duration) *time.Duration { return new(e + 20*time.Millisecond) }, "false after 3s"},
+		"its last fetch ends":  {lastFetchEnds, "false after 3.3s"},
 		"it stopped long ago":  {func(e time.Duration) *time.Duration { return new(e + time.Minute) }, "false after 100ms"},
 		"it has missed a term": {func(time.Duration) *time.Duration { return nil }, "false after 3s"},
 	} {

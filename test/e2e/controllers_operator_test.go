@@ -137,8 +137,8 @@ func TestVotesOfSeparateControllers(t *testing.T) {
 	stopped := c.Nodes[1+leader%3]
 	stopped.Stop()
 	commands(t).Expect(0, "log verify "+stopped.Dir)
-	commands(t).Expect(0, "log dump --records "+filepath.Join(stopped.Dir, "__cluster_metadata-0"), "controllerEpoch=")
-	commands(t).Expect(1, "log export --data-dir "+stopped.Dir+" "+filepath.Join(t.TempDir(), "kafka"), "millrace backup and restore")
+	commands(t).Expect(0, "log dump "+stopped.Dir+" --all", "__cluster_metadata-0")
+	commands(t).Expect(1, "log export --data-dir "+stopped.Dir+" "+filepath.Join(t.TempDir(), "kafka"), " members\n", "millrace backup and restore")
 }
 
 func TestSeparateControllersAreRestoredInEachShape(t *testing.T) {

@@ -56,10 +56,6 @@ func (e *kafkaExport) plan(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if im.Controller(e.NodeID) != nil {
-		return &Error{"controller", fmt.Sprintf("%s belongs to node %d, which has only the controller role and no partitions", e.From[0], e.NodeID),
-			copyOfCluster}
-	}
 	refused := func(_ meta.ResourceType, name, _ string) string {
 		switch {
 		case strings.HasPrefix(name, "millrace."):
@@ -95,9 +91,6 @@ func (e *kafkaExport) plan(ctx context.Context) (err error) {
 	}
 	return nil
 }
-
-// copyOfCluster is the remedy for the directory of a node of a cluster.
-const copyOfCluster = "log export only supports the directory of a single node, not of a cluster; millrace backup and restore make one from a cluster"
 
 const tieredSetting = "remote.storage.enable"
 
@@ -217,7 +210,9 @@ func (e *kafkaExport) metadata(ctx context.Context) (*meta.Image, error) {
 	}
 	s, err := openStore(scratch, e.NodeID, e.ClusterID, e.options.Log)
 	if err != nil {
-		return nil, &Error{"no_metadata", path + ": " + err.Error(), copyOfCluster}
+		reason, _, _ := strings.Cut(err.Error(), ", but the configuration") // the remedy of a server does not apply
+		return nil, &Error{"no_metadata", path + ": " + reason,
+			"log export only supports the directory of a single node, not of a cluster; millrace backup and restore make one from a cluster"}
 	}
 	defer s.abandon()
 	return s.quorum.Image(), nil
