@@ -336,7 +336,7 @@ final class Tools {
         config(one, "--alter", "--add-config", "interval.ms=30000").says("Completed updating config for client-metric basic.");
         eventually("it is changed", 20, () -> config(one, "--describe").out.contains("interval.ms=30000 sensitive=false"));
         tool(command, "--delete", "--name", "basic").says("Deleted client metrics config for basic.");
-        eventually("it is gone", 20, () -> tool(command, "--list").lines().isEmpty());
+        eventually("it is gone", 20, () -> tool(command, "--list").out.isBlank());
     }
 
     private void logDirs() throws Exception {
