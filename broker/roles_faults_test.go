@@ -221,7 +221,8 @@ func TestABrokerThatCouldNotReplicateIsRefused(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
 	f.start(1, "broker,controller")
-	stopNode(t, f.start(2, "broker")) // raises the level
+	untilImage(t, f.start(2, "broker"), "level 6", func(im *meta.Image) bool { return im.Level() >= meta.ControllerLevel })
+	stopNode(t, f.nodes[2])
 	f.mustRefuse("Broker 2 replicates over its listener INNER, but broker 1 has no listener with that name and security protocol", 2, "broker", innerLogin("node")...)
 
 	stopNode(t, f.nodes[1])

@@ -35,7 +35,8 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 // A cluster of an earlier release is upgraded node by node while a producer runs. When one node
 // of the old release is left, leadership returns to the preferred replicas, a throttled
 // reassignment moves a partition, and an unclean election takes place. No acknowledged record of
-// the producer is lost, and the cluster keeps its defaults. The schema registry waits for the last node.
+// the producer is lost, and the cluster keeps its defaults. The schema registry waits for the last node,
+// and so do the features of level 6.
 func TestUpgradeNodeByNode(t *testing.T) {
 	t.Parallel()
 	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0"} {
@@ -60,9 +61,16 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	createTopic(t, admin, 3, 3, map[string]*string{"min.insync.replicas": &two}, "t")
 	c.AwaitInSync(admin, "t")
 	s := newStream(t, c.Seeds(), "t", 3, streamRate)
+	var six *levelSix
+	if release == "0.3.0" {
+		six = newLevelSix(c)
+	}
 	restart := func(i int, path string) {
 		c.Nodes[i].Stop()
 		c.Nodes[i].Command[0] = path
+		if path == millrace {
+			c.Nodes[i].Set("delegation.token.secret.key=the-key-of-this-test")
+		}
 		if i == 0 { // this node never goes back
 			c.Nodes[i].Set("millrace.schemas.listener=127.0.0.1:0")
 		}
@@ -79,6 +87,9 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	work("no node upgraded")
 	restart(0, millrace)
 	work("one node upgraded")
+	if six != nil {
+		six.mustRefuse("") // the controller is probably of the old release
+	}
 	// The upgraded node returns from a backup, so it needs the answers of two nodes of the old release.
 	c.Nodes[0].Stop()
 	backup := copyOfDir(t, c.dirs[0])
@@ -99,6 +110,10 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	c.AwaitPartitions(admin, "t", "its preferred leaders", func(p kadm.PartitionDetail) bool { return p.Leader == p.Replicas[0] })
 
 	work("two nodes upgraded")
+	if six != nil {
+		six.mustRefuse("when all nodes of the cluster are upgraded")
+		six.mustRefuseTokens()
+	}
 	registryOf(c.Nodes[0]).Want(schemas.NoLeader, "POST /subjects/s/versions", brokertest.AvroBody("R"), "Upgrade the other nodes")
 
 	c.topic(client, "moves", 1)
@@ -142,6 +157,10 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	} else if err := c.transact("stale"); err == nil {
 		t.Error("a transaction was committed although a node of the old release cannot take part")
 	}
+	if six != nil {
+		c.Nodes[stays].Stop()
+		six.checkRecords(stays, false)
+	}
 	restart(stays, millrace)
 	wait.ForNoError(t, "a transaction after the upgrade of all nodes", func() error { return c.transact("stale") })
 	wait.ForNoError(t, "the registry after the upgrade of all nodes", func() error {
@@ -150,12 +169,18 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	if replicas, least := c.defaults(admin, "later"); replicas != oldReplicas || least != oldLeast {
 		t.Errorf("after the upgrade a new topic has %d replicas and min.insync.replicas=%s", replicas, least)
 	}
+	if six != nil {
+		six.mustWork()
+	}
 	s.end()
 	t.Logf("%d records", s.count.Load())
 	for _, b := range c.Nodes {
 		verify(t, b, "t", s.sent, true)
 	}
 	brokertest.StopAll(c.Nodes...)
+	if six != nil {
+		six.checkRecords(0, true)
+	}
 }
 
 // workOff writes records to all partitions of a topic. The share group "workers" must get exactly these.

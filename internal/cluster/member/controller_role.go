@@ -107,7 +107,7 @@ func (c *Controller) decideController(a *controllerRequest, done func(*meta.Imag
 // would then take the address and the vote of the node in turn.
 func checkNotReplaced(im *meta.Image, id int32, epoch int64) error {
 	if c := im.Controller(id); c != nil && epoch > 0 && epoch < c.Epoch {
-		return &meta.Refusal{Code: wire.BrokerIDNotRegistered, Message: fmt.Sprintf("Another process has started as controller %d and has replaced this one", id)}
+		return &meta.Refusal{Code: wire.BrokerIDNotRegistered, Message: fmt.Sprintf("Another process has replaced controller %d", id)}
 	}
 	return nil
 }
