@@ -113,6 +113,13 @@ func (l *Link) Reset() {
 	}
 }
 
+// Connected reports whether the link has a connection.
+func (l *Link) Connected() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.conn != nil
+}
+
 // LostWithin reports whether the link lost its connection less than d ago and has no new one. A
 // connection that ended right after it was made does not count, as with a proxy without its server.
 func (l *Link) LostWithin(d time.Duration) bool {

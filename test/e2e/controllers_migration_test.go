@@ -106,6 +106,7 @@ func separateControllers(t *testing.T, missed bool, quorum func(first int, at []
 	for i := range c.Nodes {
 		c.Nodes[i] = roleNode(t, i+1, c.dirs[i], "broker,controller", "PLAINTEXT://"+c.At.Clients[i]+",CONTROLLER://"+c.At.Controllers[i], before)
 		c.Nodes[i].Set("group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3", "num.partitions=2")
+		c.Nodes[i].Set("replica.lag.time.max.ms=600000") // a follower that cannot reach its leader stops the producer
 	}
 	c.Start(0, 1, 2)
 	o, tool := newOrders(c), commands(t, "-b", c.At.Clients[1])
@@ -122,13 +123,14 @@ func separateControllers(t *testing.T, missed bool, quorum func(first int, at []
 		tool.Until(0, fmt.Sprint("cluster voter add ", 4+i), "votes")
 		tool.Until(0, fmt.Sprint("cluster voter remove ", 1+i), "has no vote")
 	}
-	for _, controller := range controllers {
-		controller.Set(after).Restart()
-	}
-	for i, b := range c.Nodes {
+	for i, b := range c.Nodes { // the settings of the others still name the port that a broker gives up
 		b.Stop()
 		b.Set("process.roles=broker", "listeners=PLAINTEXT://"+c.At.Clients[i], after).StartAndAwait()
 		o.awaitFlow()
+		tool.Until(0, "cluster health")
+	}
+	for _, controller := range controllers {
+		controller.Set(after).Restart()
 	}
 	tool.Until(0, "cluster health")
 

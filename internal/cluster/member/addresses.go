@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,9 @@ type locator struct {
 	links       *Links
 	linkedImage *meta.Image // image from which the links were made
 	listenPort  func() int  // returns the port of the controller listener
+	// overridden has the recorded addresses of observers whose links go to other, configured ones. It
+	// belongs to connectNodes.
+	overridden []config.Voter
 
 	ctx     context.Context
 	stop    context.CancelFunc
@@ -50,7 +54,8 @@ type locator struct {
 // location is an address at which a member has responded.
 type location struct {
 	at config.Voter
-	// recorded is the address in the metadata log at that time. The location ends when it changes.
+	// recorded is the address in the metadata log at that time. The location ends when it changes
+	// to a third one.
 	recorded config.Voter
 }
 
@@ -82,8 +87,8 @@ func (l *locator) addLocations(im *meta.Image, all map[int32]config.Voter) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, one := range l.mu.found {
-		if one.recorded == addressOf(im.Node(id)) {
-			all[id] = one.at
+		if recorded := addressOf(im.Node(id)); recorded == one.recorded || recorded == one.at {
+			all[id], l.mu.found[id] = one.at, location{one.at, recorded}
 		} else {
 			delete(l.mu.found, id)
 		}
@@ -263,7 +268,15 @@ func (l *locator) selfAsMember(raftID uint64) (self meta.Node, ok bool) {
 // connectNodes keeps connections to all members of the quorum. Their addresses come from the
 // configuration, then from the locator, then from the metadata log. While the log has none, they are
 // those at which nodes have responded to the search.
+//
+// For an observer the locator comes first. A former voter may have moved while the configuration of this
+// node still names it.
 func (l *locator) connectNodes() {
+	for _, recorded := range l.overridden {
+		if present := l.links.to(recorded.ID); present != nil && !present.raft.Connected() {
+			l.consider(recorded)
+		}
+	}
 	im := l.image()
 	if located := l.changed.Swap(false); im.NodeCount() == 0 {
 		l.search.ask()
@@ -278,10 +291,20 @@ func (l *locator) connectNodes() {
 		at[n.ID] = addressOf(n)
 		return true
 	})
-	l.addLocations(im, at)
+	locations := map[int32]config.Voter{}
+	l.addLocations(im, locations)
+	maps.Copy(at, locations)
+	l.overridden = nil
 	for _, v := range l.o.Config.Voters() {
-		if _, there := at[v.ID]; there {
-			at[v.ID] = v
+		n := im.Node(v.ID)
+		_, there := at[v.ID]
+		_, located := locations[v.ID]
+		observes := n != nil && !n.Votes
+		if !there || observes && located {
+			continue
+		}
+		if at[v.ID] = v; observes && addressOf(n) != v {
+			l.overridden = append(l.overridden, addressOf(n))
 		}
 	}
 	delete(at, l.id)
