@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -233,9 +234,10 @@ func (one *handshake) run(c *Conn, config *tls.Config) error {
 		return err
 	}
 	if either := c.loop.server.options.Unencrypted; either != nil && either(c.listener.name) {
-		if first, err := one.peek(); err != nil {
+		// A client with TLS sends at once. An idle link between nodes without TLS may send nothing.
+		if first, err := one.peek(); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			return explainHandshake(err)
-		} else if first != recordTypeHandshake {
+		} else if err != nil || first != recordTypeHandshake {
 			return one.nc.SetDeadline(time.Time{})
 		}
 	}
