@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 )
@@ -259,6 +260,21 @@ func TestAListenerTakesConnectionsWithAndWithoutTLS(t *testing.T) {
 	c.expect([]byte("TLS x"))
 	c = dial(t, s)
 	c.over = nil
+	c.send([]byte("x"))
+	c.expect([]byte("x"))
+}
+
+func TestAnIdleConnectionWithoutTLSOutlivesTheTimeForHandshakes(t *testing.T) {
+	effort.OnlyFull(t, "it waits for 10 s")
+	t.Parallel()
+	opened := make(chan struct{}, 1)
+	s, _ := serve(t, funcs{opened: func(*Conn) { opened <- struct{}{} }}, func(o *Options) {
+		encrypted(o)
+		o.Unencrypted = func(string) bool { return true }
+	})
+	c := dial(t, s)
+	c.over = nil
+	wait.For(t, "the end of the wait for a handshake", func() bool { return len(opened) > 0 })
 	c.send([]byte("x"))
 	c.expect([]byte("x"))
 }
