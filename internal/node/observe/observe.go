@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/millrace/millrace/internal/metric"
 	"github.com/millrace/millrace/internal/node/verdict"
@@ -145,8 +146,18 @@ type Client struct {
 	Reads  []string `json:"reads,omitempty"`
 }
 
-// ShortClientID returns the part of a client.id that reports have.
-func ShortClientID(id string) string { return id[:min(len(id), 64)] }
+// ShortClientID returns the part of a client.id that reports have. It splits no character.
+func ShortClientID(id string) string {
+	const longest = 64
+	if len(id) <= longest {
+		return id
+	}
+	end := longest
+	for end > longest-(utf8.UTFMax-1) && !utf8.RuneStart(id[end]) {
+		end--
+	}
+	return id[:end]
+}
 
 // Record is a place in a partition. Timestamp is that of the first record there, in ms since 1970.
 // It is NoRecord if only markers and aborted records follow.

@@ -85,7 +85,7 @@ func (in *instance) admit(req *wire.PushTelemetryRequest, now int64) (code wire.
 		in.wait(now)
 	}
 	in.mayAsk = code == wire.UnknownSubscriptionID || code == wire.UnsupportedCompressionType
-	in.terminated = req.Terminating
+	in.terminated = req.Terminating && code == wire.None // the client may repeat a refused push
 	return code
 }
 

@@ -97,6 +97,31 @@ func TestAClientGetsAllSubscriptionsThatMatch(t *testing.T) {
 	}
 }
 
+// Kafka refuses all further pushes of such a client (KAFKA-20898).
+func TestARefusedLastPushCanBeRepeated(t *testing.T) {
+	w := newWorld(t, tenSeconds)
+	req := w.join(pushtest.Gauge(verdict.QueueMetric, 1))
+	req.Terminating = true
+	req.SubscriptionID++
+	w.expect(wire.UnknownSubscriptionID, req)
+	req.SubscriptionID = w.Subscribe(&w.who, req.ClientInstanceID).SubscriptionID
+	w.expect(wire.None, req)
+}
+
+func TestALongClientIDIsCutBetweenCharacters(t *testing.T) {
+	for id, want := range map[string]string{
+		strings.Repeat("a", 62) + "€": strings.Repeat("a", 62), strings.Repeat("é", 40): strings.Repeat("é", 32),
+		strings.Repeat("a", 61) + "😀": strings.Repeat("a", 61), strings.Repeat("\x80", 70): strings.Repeat("\x80", 61),
+	} {
+		w := newWorld(t, tenSeconds)
+		w.who.ClientID = id
+		w.expect(wire.None, w.join(pushtest.Gauge(verdict.QueueMetric, 1)))
+		if got := w.Part().Pushes[0].ID; got != want {
+			t.Errorf("%q is cut to %q, want %q", id, got, want)
+		}
+	}
+}
+
 func TestTheConversation(t *testing.T) {
 	w := newWorld(t, tenSeconds)
 	req := w.join(pushtest.Gauge(verdict.QueueMetric, 1))

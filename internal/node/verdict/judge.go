@@ -32,6 +32,7 @@ type findings struct {
 	push      *Push
 	instances int
 	throttle  time.Duration // mean
+	atQuota   bool          // a quota stops the client for most of the time
 	blocked   bool          // a producer waits for responses before it can send more
 }
 
@@ -42,6 +43,8 @@ func (f *findings) judge(r *Row) (Cause, string) {
 	switch {
 	case f.push == nil:
 		sentences = append(sentences, "The client pushes no telemetry.")
+	case r.Latency == nil && cause.Slow():
+		sentences = append(sentences, "The client reports no latency, so the time in the network is not known.")
 	case f.role == Consumer || r.Latency == nil:
 	case r.Queue == nil:
 		sentences = append(sentences, "The client does not report the time in its queue.")
@@ -49,6 +52,11 @@ func (f *findings) judge(r *Row) (Cause, string) {
 		sentences = append(sentences, "The queue time of librdkafka does not include linger.ms.")
 	case f.blocked && *r.Queue >= Notable && cause != InClient:
 		sentences = append(sentences, fmt.Sprintf("Batches wait %s in the producer, behind the requests in flight.", text.Duration(*r.Queue)))
+	}
+	if f.push != nil && f.push.Closed {
+		sentences = append(sentences, "The client has closed.")
+	} else if f.push != nil && f.push.Age > 2*f.push.Interval {
+		sentences = append(sentences, fmt.Sprintf("Its last push is %s old.", text.Duration(f.push.Age)))
 	}
 	if f.instances > 1 {
 		sentences = append(sentences, fmt.Sprintf("The broker's time is the mean of %d instances on this host with the same client id.", f.instances))
@@ -67,10 +75,14 @@ func (f *findings) cause(r *Row) (Cause, string) {
 		client = 0 // the queue grows because responses are late, also if each one is fast
 	}
 	switch longest := max(client, network, broker); {
-	case f.throttle >= Notable && 2*f.throttle >= max(orZero(r.InClient), longest):
+	// The queue of a producer at its quota may be far longer than each delay.
+	case f.atQuota && notable, f.throttle >= Notable && 2*f.throttle >= max(orZero(r.InClient), longest):
 		return InBroker, fmt.Sprintf("A quota on %s delays the client by %s for each request.", other, text.Duration(f.throttle))
 	case r.InBroker == nil && r.Latency != nil && *r.Latency > client:
 		return Unknown, fmt.Sprintf("Requests take %s, but the time in %s is not known.", text.Duration(*r.Latency), other)
+	case notable && longest == client && f.role == Producer && r.Retries != nil && *r.Retries > 0:
+		// The queue time of a batch includes its failed attempts, and the latency does not.
+		return Unknown, fmt.Sprintf("Batches wait %s in the producer, which includes retries after errors of a broker or the network.", text.Duration(client))
 	case notable && longest == client && f.role == Producer:
 		return InClient, fmt.Sprintf("Batches wait %s in the producer before it sends them; see its linger.ms and max.in.flight.requests.per.connection.",
 			text.Duration(client))

@@ -75,15 +75,16 @@ type user struct {
 // evidence is what all nodes know about a user.
 type evidence struct {
 	histories map[int32]history
-	pushes    []received // several if instances on one host have the same client id
+	pushes    []received     // several if instances on one host have the same client id
+	responded map[int32]bool // the nodes that have a Part; all users share the map
 }
 
 // Join returns the rows of all clients in the parts, the slowest first.
 func Join(parts []Part) []Row {
-	users := map[user]*evidence{}
+	users, responded := map[user]*evidence{}, map[int32]bool{}
 	of := func(c Client, role Role) *evidence {
 		if users[user{c, role}] == nil {
-			users[user{c, role}] = &evidence{histories: map[int32]history{}}
+			users[user{c, role}] = &evidence{histories: map[int32]history{}, responded: responded}
 		}
 		return users[user{c, role}]
 	}
@@ -91,6 +92,7 @@ func Join(parts []Part) []Row {
 	newest := map[[2]string]received{}
 	for i := range parts {
 		part := &parts[i]
+		responded[part.Node] = true
 		for j := range part.Requests {
 			if r := &part.Requests[j]; r.Role < NumRoles && part.StepLength > 0 {
 				of(r.Client, r.Role).histories[part.Node] = history{part, r.Role, r.steps()}
@@ -118,7 +120,7 @@ func Join(parts []Part) []Row {
 	var rows []Row
 	for u, e := range users {
 		lowest := e.lowestLatencies(u.role)
-		for _, p := range e.pushes {
+		for _, p := range e.shown() {
 			rows = append(rows, e.row(u, p, lowest))
 		}
 		if len(e.pushes) == 0 {
@@ -132,6 +134,18 @@ func Join(parts []Part) []Row {
 			strings.Compare(a.Principal, b.Principal), strings.Compare(a.Role, b.Role), strings.Compare(a.instance(), b.instance()))
 	})
 	return rows
+}
+
+// shown returns the instances that get a row: the running ones, or else the one that has closed
+// last. A program that opens a client for each record would otherwise fill the table.
+func (e *evidence) shown() []received {
+	running := slices.DeleteFunc(slices.Clone(e.pushes), func(p received) bool { return p.Closed })
+	if len(running) > 0 || len(e.pushes) == 0 {
+		return running
+	}
+	return []received{slices.MinFunc(e.pushes, func(a, b received) int {
+		return cmp.Or(cmp.Compare(a.Age, b.Age), strings.Compare(a.Instance, b.Instance))
+	})}
 }
 
 func (r *Row) instance() string {
@@ -170,16 +184,20 @@ type path struct {
 	latency *time.Duration
 	served
 	inBroker, network time.Duration
+	silent            bool    // the broker has no Part
+	muted             float64 // the share of the time in which a quota has stopped a connection
+	// inQuota is the mean delay by quotas: of a request itself, or by the requests before it.
+	inQuota time.Duration
 }
 
 // paths returns the brokers that either side knows. The latency for all brokers is used only if
 // the push has none for single ones.
-func (e *evidence) paths(w window, latencies []Latency, lowest map[int32]time.Duration) (paths []path) {
+func (e *evidence) paths(role Role, w window, latencies []Latency, lowest map[int32]time.Duration) (paths []path) {
 	if single := slices.DeleteFunc(slices.Clone(latencies), func(l Latency) bool { return l.Node == AllNodes }); len(single) > 0 {
 		latencies = single
 	}
 	for _, l := range latencies {
-		p := path{node: l.Node, latency: &l.Mean}
+		p := path{node: l.Node, latency: &l.Mean, silent: l.Node != AllNodes && l.Node < firstCoordinatorID && !e.responded[l.Node]}
 		for node, h := range e.histories {
 			if node == l.Node || l.Node == AllNodes {
 				p.add(h.in(w))
@@ -196,18 +214,39 @@ func (e *evidence) paths(w window, latencies []Latency, lowest map[int32]time.Du
 		if p := &paths[i]; p.Count > 0 {
 			rest := max(lowest[p.node]-p.mean(p.Total), 0)
 			inKernel := min(rest, p.mean(p.paused))
-			p.inBroker, p.network = p.mean(p.Total-p.Wait)+inKernel, rest-inKernel
+			p.muted = min(float64(p.Throttle)/float64(p.over)/float64(max(len(e.pushes), 1)), 1)
+			behindQuota := p.behindQuota(role, rest-inKernel)
+			p.inBroker, p.network = p.mean(p.Total-p.Wait)+inKernel+behindQuota, rest-inKernel-behindQuota
+			p.inQuota = max(p.mean(p.Throttle), behindQuota)
 		}
 	}
 	return paths
 }
 
-// slowest returns the path that loses most time, or nil. A path without the broker's side counts
-// only if there is no other: its broker is silent, or the client names a connection without such
-// requests.
-func slowest(paths []path) (worst *path) {
+// firstCoordinatorID is below the ids that Java gives its connections to coordinators. It subtracts
+// the id of the broker from the largest int32.
+const firstCoordinatorID = 1 << 30
+
+// behindQuota returns the part of an unexplained latency that a request may have waited unread. The
+// broker does not read a throttled connection, so a request waits for the delays of all requests in
+// flight before it. librdkafka has no useful limit for their number.
+func (p *path) behindQuota(role Role, rest time.Duration) time.Duration {
+	before := time.Duration(1)
+	if role == Producer {
+		before = mostInFlight
+	}
+	return min(rest, max(before*p.mean(p.Throttle), time.Duration(p.muted*float64(rest))))
+}
+
+// slowest returns the path that loses most time, or nil.
+func slowest(role Role, paths []path) (worst *path) {
 	rank := func(p *path) time.Duration {
-		if p.Count == 0 {
+		switch suspect := p.silent && orZero(p.latency) >= Notable; {
+		case suspect && role == Producer:
+			return *p.latency
+		case suspect: // the latency may be the wait for records, so a path that is known to be slow wins
+			return Notable - 1
+		case p.Count == 0: // the client may name a connection without such requests
 			return orZero(p.latency) - 1<<62
 		}
 		return p.inBroker + p.network + p.mean(p.Throttle)
@@ -231,13 +270,13 @@ func (e *evidence) row(u user, p received, lowest map[int32]time.Duration) Row {
 			w, latencies = p.window(), p.Latencies[u.role]
 		}
 	}
-	paths := e.paths(w, latencies, lowest)
-	if worst := slowest(paths); worst != nil {
+	paths := e.paths(u.role, w, latencies, lowest)
+	if worst := slowest(u.role, paths); worst != nil {
 		if r.Latency = worst.latency; worst.node != AllNodes {
 			r.Node = &worst.node
 		}
 		if worst.Count > 0 {
-			r.InBroker, f.throttle = &worst.inBroker, worst.mean(worst.Throttle)
+			r.InBroker, f.throttle, f.atQuota = &worst.inBroker, worst.inQuota, worst.muted >= 0.5
 			if u.role == Consumer {
 				r.Wait = new(worst.mean(worst.Wait))
 			}

@@ -22,6 +22,12 @@ func each(steps, count int, own, wait time.Duration) []Step {
 	return slices.Repeat([]Step{{Count: int64(count), Total: n * (own + wait), Wait: n * wait}}, steps)
 }
 
+// throttled returns steps in which each request takes 1 ms, and is followed by a delay.
+func throttled(count int, delay time.Duration) []Step {
+	n := time.Duration(count)
+	return slices.Repeat([]Step{{Count: int64(count), Total: n * ms, Throttle: n * delay}}, 30)
+}
+
 // node returns a part whose newest step is almost complete.
 func node(id int32, role Role, steps []Step, pushes ...Push) Part {
 	p := Part{Node: id, StepLength: 5 * time.Second, StepAge: 4900 * ms, Pushes: pushes}
@@ -85,13 +91,39 @@ func TestVerdicts(t *testing.T) {
 		{"linger of a busy producer", []Part{node(1, Producer, each(30, 2500, ms, 0), push(java, Producer, queue(100*ms), Latency{1, 2 * ms}))},
 			"client at 1 100 1 1", "linger.ms"},
 		{"a quota", []Part{node(1, Producer, slices.Repeat([]Step{{Count: 10, Total: 10 * ms, Throttle: 4000 * ms}}, 30),
-			push(java, Producer, queue(700*ms), Latency{1, 2 * ms}))}, "broker at 1 700 1 1", "A quota"},
+			push(java, Producer, queue(700*ms), Latency{1, 2 * ms}))}, "broker at 1 700 0 2", "A quota"},
+		{"requests in flight behind a quota", []Part{node(1, Producer, throttled(1, 1000*ms), push(franz, Producer, Values{}, Latency{1, 4001 * ms}))},
+			"broker at 1 - 0 4001", "A quota on broker 1 delays the client by 4 s"},
+		{"more than five requests behind a quota", []Part{node(1, Producer, throttled(50, 100*ms), push(franz, Producer, Values{}, Latency{1, 9001 * ms}))},
+			"broker at 1 - 0 9001", "A quota"},
+		{"a full buffer behind a quota", []Part{node(1, Producer, throttled(800, 5*ms), push(java, Producer, queue(30000*ms), Latency{1, 2 * ms}))},
+			"broker at 1 30000 0 2", "A quota"},
+		{"a slow link and a quota that hardly acts", []Part{node(1, Producer, throttled(10, 2*ms), push(java, Producer, queue(ms), Latency{1, 201 * ms}))},
+			"network at 1 1 190 11", ""},
+		{"a consumer behind a quota", []Part{node(1, Consumer, throttled(1, 4000*ms), push(franz, Consumer, Values{}, Latency{1, 4001 * ms}))},
+			"broker at 1 - 0 4001", "A quota"},
+		{"a fast broker and a slow one that is silent", []Part{node(1, Producer, fast,
+			push(java, Producer, queue(ms), Latency{1, 2 * ms}, Latency{2, 900 * ms}))},
+			"unknown at 2 1 - -", "the time in broker 2 is not known"},
+		{"the same for a consumer", []Part{node(1, Consumer, fast, push(franz, Consumer, Values{}, Latency{1, 2 * ms}, Latency{2, 900 * ms}))},
+			"unknown at 2 - - -", "the time in broker 2 is not known"},
+		{"a consumer with a slow link and a silent broker", []Part{node(1, Consumer, fast,
+			push(franz, Consumer, Values{}, Latency{1, 81 * ms}, Latency{2, 580 * ms}))},
+			"network at 1 - 80 1", ""},
+		{"connections without such requests", []Part{
+			node(1, Consumer, fast, push(java, Consumer, Values{}, Latency{1, 2 * ms}, Latency{2, 900 * ms}, Latency{1<<31 - 2, 900 * ms})),
+			node(2, Consumer, nil),
+		}, "none at 1 - 1 1", ""},
+		{"a queue after the failure of a leader", []Part{node(1, Producer, fast,
+			push(java, Producer, Values{Queue: new(800 * ms), Retries: new(0.1)}, Latency{1, 2 * ms}))},
+			"unknown at 1 800 1 1", "includes retries"},
+		{"acks=0 in Java", []Part{node(1, Producer, fast, push(java, Producer, queue(200*ms)))}, "client at 1 200 - 1", "network is not known"},
 		{"a broker that was slow a minute ago, and Java", []Part{node(1, Producer, slices.Concat(each(12, 20, ms, 0), each(6, 20, 298*ms, 0), fast[:12]),
 			push(java, Producer, queue(ms), Latency{1, 101 * ms}))}, "broker at 1 1 0 105", ""},
 		{"the same, and a client with a short window", []Part{node(1, Producer, slices.Concat(each(12, 20, ms, 0), each(6, 20, 298*ms, 0)),
 			push(franz, Producer, Values{}, Latency{1, 101 * ms}))}, "network at 1 - 100 1", "does not report the time in its queue"},
 		{"an old push", []Part{with(node(1, Producer, slices.Concat(each(5, 20, ms, 0), each(20, 20, 50*ms, 0)), push(franz, Producer, Values{}, Latency{1, 50 * ms})),
-			func(p *Part) { p.Pushes[0].Age = 26 * time.Second })}, "broker at 1 - 0 50", ""},
+			func(p *Part) { p.Pushes[0].Age = 26 * time.Second })}, "broker at 1 - 0 50", "last push is 26 s old"},
 		{"a paused broker", []Part{with(node(1, Producer, fast, push(java, Producer, queue(ms), Latency{1, 41 * ms})),
 			func(p *Part) { p.Pauses = []Pause{{20 * time.Second, 4 * time.Second}} })}, "broker at 1 1 0 41", ""},
 		{"a silent broker", []Part{node(1, Producer, nil, push(java, Producer, queue(ms), Latency{2, 90 * ms}))}, "unknown at 2 1 - -", "not known"},
@@ -135,6 +167,25 @@ func TestInstancesWithOneClientIDBlameNoNetwork(t *testing.T) {
 	busy.Instance = "j"
 	rows := Join([]Part{node(1, Consumer, each(30, 2500, ms, 2*ms), idle, busy)})
 	if len(rows) != 2 || rows[0].Cause != None || rows[1].Cause != None || *rows[0].Latency != 501*ms || !strings.Contains(rows[0].Sentence, "2 instances") {
+		t.Errorf("%+v", rows)
+	}
+}
+
+// Some programs open a client for each record (KAFKA-17778).
+func TestClosedInstancesDoNotFillTheTable(t *testing.T) {
+	var pushes []Push
+	for i := range 20 {
+		p := push(java, Producer, queue(200*ms), Latency{1, 2 * ms})
+		p.Instance, p.Closed, p.Age = fmt.Sprint(i), true, time.Duration(20-i)*time.Second
+		pushes = append(pushes, p)
+	}
+	rows := Join([]Part{node(1, Producer, each(30, 20, ms, 0), pushes...)})
+	if len(rows) != 1 || rows[0].Push.Instance != "19" || !strings.Contains(rows[0].Sentence, "has closed") {
+		t.Errorf("%+v", rows)
+	}
+	pushes[3].Closed, pushes[4].Closed = false, false
+	rows = Join([]Part{node(1, Producer, each(30, 20, ms, 0), pushes...)})
+	if len(rows) != 2 || rows[0].Push.Instance != "3" || rows[1].Push.Instance != "4" || strings.Contains(rows[0].Sentence, "has closed") {
 		t.Errorf("%+v", rows)
 	}
 }
