@@ -24,6 +24,7 @@ var ErrNoReports = NewError(NoReports, "unsupported", "the brokers make no repor
 type Observer struct {
 	cl   *Cluster
 	conn net.Conn // nil: not connected
+	node int32    // the broker of conn
 	// unsupported is set when all brokers have said that they do not know the request.
 	unsupported bool
 }
@@ -37,6 +38,15 @@ func (o *Observer) Close() {
 		_ = o.conn.Close() // nothing is unsent
 		o.conn = nil
 	}
+}
+
+// Broker returns the broker that has made the last report, or any broker if there is none. A
+// request to any broker may go to one that is frozen.
+func (o *Observer) Broker() kmsg.Requestor {
+	if o.conn == nil {
+		return o.cl.Raw
+	}
+	return o.cl.Raw.Broker(int(o.node))
 }
 
 // reportWithin is the time after which the observer tries another broker. A broker waits three
@@ -73,20 +83,21 @@ func (o *Observer) connect(ctx context.Context) error {
 	if o.unsupported {
 		return ErrNoReports
 	}
-	cluster, err := o.cl.BrokerMetadata(ctx)
+	cluster, err := o.metadata(ctx)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type response struct {
+		node    int32
 		address string
 		err     error
 	}
 	responses := make(chan response, len(cluster.Brokers))
 	for _, b := range cluster.Brokers {
 		go func() {
-			responses <- response{net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), o.knowsRequest(ctx, b.NodeID)}
+			responses <- response{b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), o.knowsRequest(ctx, b.NodeID)}
 		}()
 	}
 	failed := error(ErrNoReports)
@@ -94,6 +105,7 @@ func (o *Observer) connect(ctx context.Context) error {
 		a := <-responses
 		if a.err == nil {
 			if o.conn, a.err = cmp.Or(o.cl.Security, new(Security)).Connect(ctx, a.address); a.err == nil {
+				o.node = a.node
 				return nil
 			}
 			o.conn = nil
@@ -104,6 +116,35 @@ func (o *Observer) connect(ctx context.Context) error {
 	}
 	o.unsupported = errors.Is(failed, ErrNoReports) && len(cluster.Brokers) > 0
 	return failed
+}
+
+// metadata returns the brokers of the cluster. If the broker that the client chooses is silent for
+// a moment, all others are asked, too.
+func (o *Observer) metadata(ctx context.Context) (*kmsg.MetadataResponse, error) {
+	type result struct {
+		response *kmsg.MetadataResponse
+		err      error
+	}
+	first := make(chan result, 1)
+	ask := func(broker kmsg.Requestor, reportError bool) {
+		request := kmsg.NewPtrMetadataRequest()
+		request.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all
+		if response, err := request.RequestWith(ctx, broker); err == nil || reportError {
+			select {
+			case first <- result{response, err}:
+			default:
+			}
+		}
+	}
+	go ask(o.cl.Raw, true)
+	askAll := time.AfterFunc(firstSeedPatience, func() {
+		for _, broker := range o.cl.Raw.DiscoveredBrokers() {
+			go ask(broker, false)
+		}
+	})
+	defer askAll.Stop()
+	r := <-first
+	return r.response, r.err
 }
 
 func (o *Observer) knowsRequest(ctx context.Context, broker int32) error {

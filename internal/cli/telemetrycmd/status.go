@@ -27,16 +27,16 @@ func newStatus() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show the subscriptions, and for each client where its time goes",
-		Long: `All values are means, and a dash is a value that the client does not send. The slowest client is first.
+		Long: `All values are means, and a dash is a value that is missing. The slowest client is first.
 
-  QUEUE    wait of a batch in the producer, with linger.ms
+  QUEUE    wait of a batch in the producer; Java includes linger.ms, librdkafka does not
   LATENCY  time of a request as the client sees it, for its slowest broker
   BROKER   time of these requests in that broker
   NET      the rest of LATENCY, without the wait of a fetch for records
   BATCH    bytes of a batch
   RETRY    records per second that are sent again
   POLLS    time between two polls of a consumer
-  VERDICT  client, network or broker; none if no part takes 10 ms`,
+  VERDICT  client, network or broker; none if no part takes 10 ms; unknown if missing values leave it open`,
 		Example: `  millrace telemetry status
   millrace telemetry status -o json | jq '.clients[] | select(.verdict == "network")'`,
 		Args: cli.Needs(),
@@ -75,21 +75,43 @@ type subscription struct {
 	Metrics    []string `json:"metrics"`
 }
 
+// mistakes returns a note for each setting that the brokers accept, as Kafka does, although it
+// selects no metric.
+func (s *subscription) mistakes() (notes []string) {
+	if len(s.Metrics) == 0 {
+		notes = append(notes, fmt.Sprintf("the subscription %q asks for no metric; set its metrics to prefixes of names, or to *", s.Name))
+	}
+	for _, prefix := range s.Metrics {
+		if prefix != "*" && strings.Contains(prefix, "*") {
+			notes = append(notes, fmt.Sprintf("%q in the subscription %q matches no metric; write a prefix without *", prefix, s.Name))
+		} else if strings.HasPrefix(prefix, "producer.") || strings.HasPrefix(prefix, "consumer.") {
+			notes = append(notes, fmt.Sprintf("%q in the subscription %q matches no standard metric; their names begin with org.apache.kafka.", prefix, s.Name))
+		}
+	}
+	return notes
+}
+
 func readStatus(ctx context.Context, cl *client.Cluster) (*statusDocument, error) {
 	d := &statusDocument{Schema: "millrace.telemetry.status/v1", Clients: []verdict.Row{}, Notes: []string{}}
-	var denied error
-	if d.Subscriptions, denied = readSubscriptions(ctx, cl); denied != nil && !client.Classify(denied).Denied() {
-		return nil, denied
-	}
 	observer := cl.Observer()
 	defer observer.Close()
 	report, err := observer.Ask(ctx, observe.Query{Telemetry: true})
+	if err != nil && !errors.Is(err, client.ErrNoReports) {
+		return nil, err
+	}
+	var denied error
+	if d.Subscriptions, denied = readSubscriptions(ctx, cl, observer.Broker()); denied != nil && !client.Classify(denied).Denied() {
+		return nil, denied
+	}
+	for _, s := range d.Subscriptions {
+		d.Notes = append(d.Notes, s.mistakes()...)
+	}
 	switch {
-	case errors.Is(err, client.ErrNoReports) && denied == nil:
+	case err != nil && denied == nil:
 		d.Notes = append(d.Notes, "clients cannot be shown: "+client.ErrNoReports.Error())
 		return d, nil
 	case err != nil:
-		return nil, cmp.Or(denied, err)
+		return nil, denied
 	case denied != nil:
 		d.Notes = append(d.Notes, "you may not describe the settings of the cluster, so the subscriptions are missing")
 	}
@@ -99,19 +121,27 @@ func readStatus(ctx context.Context, cl *client.Cluster) (*statusDocument, error
 		d.Notes = append(d.Notes, "telemetry is off; millrace telemetry on switches it on")
 	case !slices.ContainsFunc(d.Clients, func(r verdict.Row) bool { return r.Push != nil }):
 		d.Notes = append(d.Notes, "no client has pushed yet; restart Java and franz-go clients that ran before the first subscription")
+		if slices.ContainsFunc(d.Subscriptions, func(s subscription) bool { return len(s.Match) > 0 }) {
+			d.Notes = append(d.Notes, "an expression of match must cover the whole value, as client_id=billing-.* does for billing-1")
+		}
 	}
 	return d, nil
 }
 
 // subscriptionNames returns the sorted names. Brokers that cannot list subscriptions have none.
-func subscriptionNames(ctx context.Context, cl *client.Cluster) (names []string, err error) {
-	versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, cl.Raw)
+func subscriptionNames(ctx context.Context, broker kmsg.Requestor) (names []string, err error) {
+	askVersions := kmsg.NewPtrApiVersionsRequest()
+	askVersions.ClientSoftwareName, askVersions.ClientSoftwareVersion = "millrace", "0" // brokers refuse empty ones
+	versions, err := askVersions.RequestWith(ctx, broker)
+	if err == nil {
+		err = kerr.ErrorForCode(versions.ErrorCode)
+	}
 	request := kmsg.NewPtrListConfigResourcesRequest()
 	if err != nil || !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == request.Key() }) {
 		return nil, err
 	}
 	request.ResourceTypes = []int8{int8(kmsg.ConfigResourceTypeClientMetrics)}
-	response, err := request.RequestWith(ctx, cl.Raw)
+	response, err := request.RequestWith(ctx, broker)
 	if err != nil {
 		return nil, err
 	}
@@ -122,14 +152,14 @@ func subscriptionNames(ctx context.Context, cl *client.Cluster) (names []string,
 	return names, kerr.ErrorForCode(response.ErrorCode)
 }
 
-func readSubscriptions(ctx context.Context, cl *client.Cluster) ([]subscription, error) {
-	names, err := subscriptionNames(ctx, cl)
+func readSubscriptions(ctx context.Context, cl *client.Cluster, broker kmsg.Requestor) ([]subscription, error) {
+	names, err := subscriptionNames(ctx, broker)
 	if err != nil {
 		return nil, err
 	}
 	all := []subscription{}
 	for _, name := range names {
-		settings, err := cl.Settings(ctx, subscriptionResource(name))
+		settings, err := cl.SettingsFrom(ctx, broker, subscriptionResource(name))
 		if err != nil {
 			return nil, err
 		}
@@ -161,7 +191,7 @@ func (d *statusDocument) print() error {
 	for _, r := range d.Clients {
 		clients = append(clients, append([]string{cmp.Or(r.ID, "-"), r.Host, r.Role}, verdict.Cells(&r)...))
 		if r.Cause.Slow() {
-			sentences = append(sentences, cli.Printable(cmp.Or(r.ID, r.Host)+": "+r.Sentence))
+			sentences = append(sentences, cli.Printable(cmp.Or(r.ID, r.Host))+": "+cli.Printable(r.Sentence))
 		}
 	}
 	if len(d.Subscriptions) > 0 {

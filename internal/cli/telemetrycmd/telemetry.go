@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp/syntax"
 	"slices"
 	"strconv"
 	"strings"
@@ -79,7 +80,11 @@ client_source_address or client_source_port. The regular expression must match t
 		if *output == "json" {
 			return cli.PrintJSON(os.Stdout, changeDocument{"millrace.telemetry.on/v1", verdict.SubscriptionName, true})
 		}
-		return cli.PrintLine(fmt.Sprintf("telemetry is on: clients push every %s; millrace telemetry status shows the results", text.Duration(interval)))
+		clients := "clients"
+		if len(*match) > 0 {
+			clients += " with " + cli.Printable(strings.Join(*match, " and "))
+		}
+		return cli.PrintLine(fmt.Sprintf("telemetry is on: %s push every %s; millrace telemetry status shows the results", clients, text.Duration(interval)))
 	}
 	return c
 }
@@ -97,7 +102,7 @@ func settingsOf(interval time.Duration, match []string) (map[string]*string, err
 		case strings.Contains(condition, ","):
 			return nil, fmt.Errorf(`--match %q: a condition cannot contain a comma; write \x2c for one, and --match for each condition`, condition)
 		case err != nil:
-			return nil, fmt.Errorf("--match: %w; expected NAME=EXPRESSION, such as client_id=billing-.*", err)
+			return nil, fmt.Errorf("--match %q: %s; expected NAME=EXPRESSION, such as client_id=billing-.*", condition, whyRefused(condition, err))
 		case name == "":
 			return nil, errors.New("--match is empty; expected NAME=EXPRESSION, such as client_id=billing-.*")
 		case slices.Contains(names, name):
@@ -110,6 +115,27 @@ func settingsOf(interval time.Duration, match []string) (map[string]*string, err
 		values["match"] = new(strings.Join(match, ","))
 	}
 	return values, nil
+}
+
+// whyRefused explains why config.ParseSubscription has refused a condition. Its error has Kafka's
+// wording, which names no cause.
+func whyRefused(condition string, refusal error) string {
+	name, expression, hasName := strings.Cut(condition, "=")
+	_, nameErr := config.ParseSubscription(map[string]string{"match": name + "=x"})
+	_, expressionErr := syntax.Parse(strings.TrimSpace(expression), syntax.Perl)
+	switch {
+	case !hasName:
+		return "the = is missing"
+	case nameErr != nil:
+		return fmt.Sprintf("%q is not a property of a client", name)
+	case expression == "":
+		return "the expression is empty"
+	case expressionErr != nil:
+		return expressionErr.Error() + " (the syntax is that of RE2, without look-around and back references)"
+	case strings.Contains(expression, "="):
+		return `an expression cannot contain =; write \x3d for it`
+	}
+	return refusal.Error()
 }
 
 type changeDocument struct {
@@ -143,7 +169,7 @@ reconnected in between needs a restart.`,
 		}
 		line := fmt.Sprintf("the subscription %s is off", verdict.SubscriptionName)
 		// The list only adds to the result, and may need a right that the user lacks.
-		others, _ := subscriptionNames(c.Context(), cl)
+		others, _ := subscriptionNames(c.Context(), cl.Raw)
 		if others = slices.DeleteFunc(others, func(name string) bool { return name == verdict.SubscriptionName }); len(others) > 0 {
 			line += "; clients still push for " + cli.Printable(strings.Join(others, ", "))
 		}
