@@ -362,6 +362,9 @@ func requestsOf(topic, group string, open *writer) (all []guardedRequest) {
 	unregister := kmsg.NewPtrUnregisterBrokerRequest()
 	unregister.BrokerID = 77
 	add("", 0, meta.ACLCluster, false, unregister)
+	controller := kmsg.NewPtrUnregisterControllerRequest()
+	controller.ControllerID = 77
+	add("", 0, meta.ACLCluster, false, controller)
 	quotas := kmsg.NewPtrDescribeClientQuotasRequest()
 	add("", 1, meta.ACLCluster, false, quotas)
 	limit := kmsg.NewPtrAlterClientQuotasRequest()

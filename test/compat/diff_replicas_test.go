@@ -71,11 +71,17 @@ func reassignments(c *talk) {
 	list("nothing", []kmsg.ListPartitionReassignmentsRequestTopic{}...)
 }
 
-// unregister compares the removal of brokers that do not exist.
+// unregister compares the removal of brokers and controllers that do not exist, and that of the active
+// controller.
 func unregister(c *talk) {
 	for _, id := range []int32{99, 0, -1} {
 		r := kmsg.NewPtrUnregisterBrokerRequest()
 		r.BrokerID = id
+		c.ask("of "+itoa(int(id)), 0, r)
+	}
+	for _, id := range []int32{99, -1, 1} {
+		r := kmsg.NewPtrUnregisterControllerRequest()
+		r.ControllerID = id
 		c.ask("of "+itoa(int(id)), 0, r)
 	}
 }
