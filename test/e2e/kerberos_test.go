@@ -49,6 +49,14 @@ func TestCommandsLogInWithKerberos(t *testing.T) {
 	tool("KAFKA_OPTS=-Djava.security.auth.login.config="+file("client.conf", "KafkaClient {\n"+kdc.JAAS("alice", users)+"\n};")).
 		Expect(0, "topic list --command-config "+file("short.properties", usual), "orders")
 
+	tool().Expect(0, "topic list --sasl-keytab FILE:"+users, "orders")
+	// The ticket of kinit must not replace the login that a file for librdkafka describes.
+	afterKinit := tool("KRB5CCNAME=" + kdc.Kinit("alice", users))
+	for name, value := range map[string]string{"sasl.kerberos.keytab": users, "sasl.kerberos.principal": "bob", "sasl.mechanisms": "PLAIN"} {
+		afterKinit.Expect(2, "topic list --command-config "+file("kcat.conf", usual+name+"="+value), name+" is a setting of librdkafka")
+	}
+	afterKinit.Expect(0, "topic list --command-config "+file("kcat.conf", usual+"sasl.mechanisms=GSSAPI"), "orders")
+
 	tool().Expect(6, "topic list", "SASL_PLAINTEXT with GSSAPI", "--sasl-keytab FILE")
 	tool().Expect(6, "topic list --sasl-mechanism GSSAPI", "there is no ticket cache", "run kinit")
 	alice.Expect(2, "topic list --sasl-mechanism PLAIN", "belong to the mechanism GSSAPI")

@@ -83,19 +83,40 @@ func compare(s *client.Security, address string, o *client.Offer) *cli.Failure {
 		f.Hint = "use the port of a listener with SASL, or leave out the --sasl flags"
 	case o.Mechanisms != nil && !slices.Contains(o.Mechanisms, s.Mechanism):
 		f.Message += fmt.Sprintf(", and this command logs in with %s", s.Mechanism)
-		f.Hint = "use --sasl-mechanism " + o.Mechanisms[0]
+		f.Hint = mechanismHint(s, o)
 	default:
 		return nil
 	}
 	return f
 }
 
+// mechanismHint names a mechanism of the listener, if possible one that fits the command's secret.
+func mechanismHint(s *client.Security, o *client.Offer) string {
+	for _, name := range o.Mechanisms {
+		if _, isScram := sasl.ScramOf(name); isScram || name == sasl.Plain && !s.Delegated {
+			return "use --sasl-mechanism " + name
+		}
+	}
+	switch {
+	case s.Delegated:
+		return "a delegation token needs a listener with SCRAM; add SCRAM-SHA-512 to its sasl.enabled.mechanisms"
+	case o.Mechanisms[0] == sasl.GSSAPI:
+		return "use " + kerberosFlags
+	}
+	return "use --sasl-mechanism " + o.Mechanisms[0]
+}
+
+const kerberosFlags = "--sasl-mechanism GSSAPI after kinit, or --sasl-keytab FILE"
+
 // loginFlag returns the flag with which a command logs in at a listener with SASL.
 func loginFlag(o *client.Offer) string {
-	if slices.Equal(o.Mechanisms, []string{sasl.GSSAPI}) {
-		return "--sasl-mechanism GSSAPI after kinit, or --sasl-keytab FILE"
+	switch {
+	case !slices.Contains(o.Mechanisms, sasl.GSSAPI):
+		return "--sasl-user USER"
+	case len(o.Mechanisms) > 1:
+		return "--sasl-user USER, or " + kerberosFlags
 	}
-	return "--sasl-user USER"
+	return kerberosFlags
 }
 
 // explainCertificate returns the failure for an error about a certificate, or nil.

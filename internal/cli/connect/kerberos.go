@@ -27,7 +27,7 @@ func (s *SecurityFlags) readKerberos(to *client.Security, set map[string]string)
 		return err
 	}
 	if s.keytab != "" {
-		login.Keytab, login.UseCache = s.keytab, false
+		login.Keytab, login.UseCache = strings.TrimPrefix(s.keytab, "FILE:"), false // as klist and KRB5_KTNAME have it
 	}
 	if s.user != "" {
 		if login.Principal, err = krbconfig.ParsePrincipal(s.user); err != nil {
@@ -53,6 +53,9 @@ func (s *SecurityFlags) kerberosLogin(set map[string]string) (login krbconfig.Lo
 	case s.keytab == "":
 		line, err = config.ClientLogin(sasl.GSSAPI)
 	}
+	if err == nil && line == nil && s.keytab == "" {
+		origin, err = s.File, s.checkUnreadLogin(set)
+	}
 	var warnings []string
 	if err == nil && line != nil {
 		login, warnings, err = krbconfig.LoginOf(line, login.Service, login.Environment)
@@ -66,6 +69,21 @@ func (s *SecurityFlags) kerberosLogin(set map[string]string) (login krbconfig.Lo
 		}
 	}
 	return login, nil
+}
+
+// checkUnreadLogin refuses a file that describes its login with the settings of librdkafka. The
+// command would ignore them, and act as the user of the ticket cache.
+func (s *SecurityFlags) checkUnreadLogin(set map[string]string) error {
+	isDefault := s.mechanism == "" && set["sasl.mechanism"] == ""
+	switch other := set["sasl.mechanisms"]; {
+	case isDefault && other != "" && !strings.EqualFold(other, sasl.GSSAPI):
+		return errors.New("sasl.mechanisms is a setting of librdkafka; write sasl.mechanism, or use --sasl-mechanism")
+	case set["sasl.kerberos.keytab"] != "":
+		return errors.New("sasl.kerberos.keytab is a setting of librdkafka; name the keytab in sasl.jaas.config, or with --sasl-keytab")
+	case set["sasl.kerberos.principal"] != "" && s.user == "":
+		return errors.New("sasl.kerberos.principal is a setting of librdkafka; name the principal in sasl.jaas.config, or with --sasl-user")
+	}
+	return nil
 }
 
 // explainKerberos returns the failure for an error of a login with GSSAPI, or nil for other errors.

@@ -31,11 +31,37 @@ func cachePath(login krbconfig.Login, conf *krb5Conf) (string, error) {
 	case kind == "DIR" && strings.HasPrefix(rest, ":"):
 		return rest[1:], nil
 	case kind == "DIR":
-		primary, _ := readFile(filepath.Join(rest, "primary")) // without it MIT's library uses tkt
-		return filepath.Join(rest, cmp.Or(strings.TrimSpace(string(primary)), "tkt")), nil
+		return cacheInDirectory(rest, login, conf), nil
 	}
 	return "", fmt.Errorf("the ticket cache %s is not a file, and only files can be read; "+
 		"run `export KRB5CCNAME=FILE:/tmp/krb5cc_%s` and then kinit, or use a keytab", name, uid)
+}
+
+// cacheInDirectory returns the cache of the login's principal, or else the primary cache. kinit
+// keeps one cache for each principal in such a directory.
+func cacheInDirectory(dir string, login krbconfig.Login, conf *krb5Conf) string {
+	name, _ := readFile(filepath.Join(dir, "primary")) // without it MIT's library uses tkt
+	primary := filepath.Join(dir, cmp.Or(strings.TrimSpace(string(name)), "tkt"))
+	paths := []string{primary}
+	entries, _ := os.ReadDir(dir) // readCache reports a failure, for the primary cache
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), "tkt") {
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	for _, path := range paths {
+		content, _ := readFile(path) // parseCache refuses nil
+		owner, _, ok := parseCache(content)
+		if want := wantedOwner(login, conf, owner); want.IsZero() || ok && want.Equal(owner) {
+			return path
+		}
+	}
+	return primary
+}
+
+// wantedOwner returns the principal of a login with its realm. It is zero if any owner will do.
+func wantedOwner(login krbconfig.Login, conf *krb5Conf, owner principal) principal {
+	return principal{Names: login.Principal.Names, Realm: cmp.Or(login.Principal.Realm, conf.defaultRealm, owner.Realm)}
 }
 
 // readCache returns the ticket-granting ticket in the ticket cache of a login.
@@ -52,7 +78,7 @@ func readCache(login krbconfig.Login, conf *krb5Conf, now time.Time) (*credentia
 		return nil, err
 	}
 	owner, tgt, ok := parseCache(content)
-	want := principal{Names: login.Principal.Names, Realm: cmp.Or(login.Principal.Realm, conf.defaultRealm, owner.Realm)}
+	want := wantedOwner(login, conf, owner)
 	switch {
 	case !ok:
 		return nil, fmt.Errorf("%s is not a ticket cache, or is incomplete; run kinit", path)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/adtype"
+	"github.com/oiweiwei/gokrb5.fork/v9/iana/errorcode"
 	"github.com/oiweiwei/gokrb5.fork/v9/messages"
 	"github.com/oiweiwei/gokrb5.fork/v9/types"
 
@@ -125,6 +126,31 @@ func TestLoginsWithAKDC(t *testing.T) {
 			checkLogin(t, NewInitiator(login), "localhost", broker, c.want)
 		})
 	}
+	t.Run("a directory with the caches of two principals", func(t *testing.T) {
+		dir := t.TempDir()
+		write(t, filepath.Join(dir, "tkt"), must(os.ReadFile(cache)))
+		write(t, filepath.Join(dir, "tktB"), must(os.ReadFile(kdc.Kinit("bob/admin", users))))
+		write(t, filepath.Join(dir, "primary"), []byte("tktB\n"))
+		as := func(p principal) *Initiator {
+			return NewInitiator(krbconfig.Login{Principal: p, Cache: "DIR:" + dir, Environment: krbconfig.Environment{Files: kdc.Conf}})
+		}
+		checkLogin(t, as(principal{}), "localhost", broker, "bob")
+		checkLogin(t, as(named("eve")), "localhost", broker, `tktB belongs to "bob/admin@`)
+		if user, _, err := logIn(as(named("alice")), "localhost", broker); user != "alice" {
+			t.Errorf("got the user %q and the error %v", user, err)
+		}
+	})
+	t.Run("only the service demands pre-authentication", func(t *testing.T) {
+		keytab := kdc.Keytab("carol")
+		kdc.Admin("modprinc -requires_preauth carol")
+		checkLogin(t, NewInitiator(kdc.Login("carol", keytab)), "localhost", broker, "set +requires_preauth for the principal of the client")
+	})
+	t.Run("a realm on one line", func(t *testing.T) {
+		login := kdc.Login("alice", users)
+		login.Environment.Files = write(t, filepath.Join(t.TempDir(), "krb5.conf"),
+			fmt.Appendf(nil, "[libdefaults]\ndefault_realm = %s\ndns_lookup_kdc = no\n[realms]\n%[1]s = { kdc = %s }\n", kdc.Realm, kdc.Address))
+		checkLogin(t, NewInitiator(login), "localhost", broker, "their own lines")
+	})
 	t.Run("expired cache", func(t *testing.T) {
 		i := NewInitiator(krbconfig.Login{Cache: cache, Environment: krbconfig.Environment{Files: kdc.Conf}})
 		i.now = func() time.Time { return time.Now().Add(25 * time.Hour) }
@@ -232,5 +258,13 @@ func TestTheNextKDCTakesOver(t *testing.T) {
 	checkLogin(t, i, "localhost", acceptorOf(login), "kafka")
 	if len(i.kdc.failed) != 1 || i.kdc.failed[broken].IsZero() {
 		t.Errorf("these KDCs have failed: %v", i.kdc.failed)
+	}
+}
+
+func TestARefusalHasTheTextOfTheKDC(t *testing.T) {
+	t.Parallel()
+	got := explainRefusal(&errorReply{Code: errorcode.KDC_ERR_POLICY, Text: "NOT\nALLOWED\x00"}, named("alice@A"), named("kafka/b@A"))
+	if !strings.Contains(got, "KDC_ERR_POLICY") || !strings.HasSuffix(got, `: "NOT\nALLOWED"`) {
+		t.Error(got)
 	}
 }

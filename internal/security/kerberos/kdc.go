@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jcmturner/gofork/encoding/asn1"
@@ -113,7 +114,15 @@ func explainRefusal(e *errorReply, client, server principal) string {
 	case errorcode.KRB_AP_ERR_TKT_EXPIRED:
 		return "the KDC says that the ticket of " + quoted(client) + " has expired; run kinit"
 	}
-	return fmt.Sprintf("the KDC refused a ticket of %s for %s: %s", quoted(client), quoted(server), errorcode.Lookup(e.Code))
+	cause, detail := errorcode.Lookup(e.Code), strings.TrimRight(e.Text, "\x00")
+	switch detail {
+	case "":
+	case "NO PREAUTH": // MIT's KDC has no code for it
+		cause = "the service demands pre-authentication; set +requires_preauth for the principal of the client, too, and run kinit again"
+	default:
+		cause += fmt.Sprintf(": %.200q", detail)
+	}
+	return fmt.Sprintf("the KDC refused a ticket of %s for %s: %s", quoted(client), quoted(server), cause)
 }
 
 // credentialOf checks the decrypted part of a response.

@@ -61,6 +61,9 @@ func (t *transport) find(ctx context.Context, realm string) ([]string, error) {
 	switch {
 	case addresses != nil:
 		return addresses, nil
+	case t.conf.values["realms "+realm] != nil: // MIT's library also reads "{ kdc = HOST }" as a text
+		return nil, fmt.Errorf("no KDC is known for the realm %q, because its entry in %s is one line; give kdc = HOST and } their own lines",
+			realm, t.conf.files[0])
 	case t.conf.files == nil:
 		return nil, fmt.Errorf("no KDC is known for the realm %q, and there is no krb5.conf; set KRB5_CONFIG to its path", realm)
 	}
