@@ -332,6 +332,22 @@ func TestNodesLogInWithOAuth(t *testing.T) {
 	c.checkLogsLack("eyJ") // the start of each token
 }
 
+func TestNodesWithDifferentMechanismsNameTheSetting(t *testing.T) {
+	t.Parallel()
+	c := newLoginCluster(t, 2, 0, "admin", "node")
+	c.Nodes[0].Set("sasl.mechanism.controller.protocol=PLAIN", "listener.name.controller.plain.sasl.jaas.config="+jaas("admin-secret"))
+	c.Nodes[1].Set("sasl.mechanism.controller.protocol=SCRAM-SHA-512")
+	c.setLine(1, sasl.ScramSHA512, scramLine("node", "node-secret"))
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.awaitLog(0, "give all nodes the same sasl.mechanism.controller.protocol")
+	c.awaitLog(1, "this listener has SCRAM-SHA-512, and a node uses its sasl.mechanism.controller.protocol")
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+}
+
 // The three rounds of restarts are those of docs/node-logins.md.
 func TestAClusterChangesItsMechanismNodeByNode(t *testing.T) {
 	effort.OnlyFull(t, "it restarts each node of a cluster several times")

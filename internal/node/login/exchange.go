@@ -214,7 +214,7 @@ func (ls *Listeners) handshake(conn *netio.Conn, st *State, q *saslRequest, body
 	}
 	q.respond(func(version int16, dst []byte) []byte { return resp.Append(version, dst) })
 	if resp.ErrorCode != wire.None {
-		ls.failAuthentication(conn, st, q, unsupportedMechanism(req.Mechanism, l.listener.mechanisms))
+		ls.failAuthentication(conn, st, q, l.listener.unsupportedMechanism(req.Mechanism))
 		return
 	}
 	l.headers, l.mechanism, l.state = q.header.Version >= 1, req.Mechanism, awaitsMessage
@@ -227,14 +227,16 @@ func (ls *Listeners) handshake(conn *netio.Conn, st *State, q *saslRequest, body
 }
 
 // unsupportedMechanism returns the error for the log. It names the setting of the client.
-func unsupportedMechanism(name string, enabled []string) error {
-	if name == sasl.GSSAPI {
-		return fmt.Errorf("login failed: the client uses GSSAPI, the default of Java clients; set its sasl.mechanism to one of %s", strings.Join(enabled, ", "))
+func (l *saslListener) unsupportedMechanism(name string) error {
+	name, enabled := name[:min(len(name), 40)], strings.Join(l.mechanisms, ", ")
+	switch {
+	case l.ofNodes:
+		return fmt.Errorf("login failed: the mechanism %q is not enabled; this listener has %s, and a node uses its sasl.mechanism.controller.protocol",
+			name, enabled)
+	case name == sasl.GSSAPI:
+		return fmt.Errorf("login failed: the client uses GSSAPI, the default of Java clients; set its sasl.mechanism to one of %s", enabled)
 	}
-	if len(name) > 40 {
-		name = name[:40]
-	}
-	return fmt.Errorf("login failed: the mechanism %q is not enabled; sasl.enabled.mechanisms of this listener has %s", name, strings.Join(enabled, ", "))
+	return fmt.Errorf("login failed: the mechanism %q is not enabled; sasl.enabled.mechanisms of this listener has %s", name, enabled)
 }
 
 // authenticate takes the next message out of a SaslAuthenticate request.

@@ -110,10 +110,25 @@ func (ls *Listeners) noteNodeFailure(listener string, err *peer.SetupError) {
 	f.logged[kind] = now
 	f.mu.Unlock()
 	args := []any{"err", err}
-	if refused := (*sasl.LoginError)(nil); errors.As(err, &refused) && wire.Code(refused.Code) == wire.SASLAuthenticationFailed {
-		args = append(args, "remedy", ls.loginRemedy(listener))
+	if refused := (*sasl.LoginError)(nil); errors.As(err, &refused) {
+		switch wire.Code(refused.Code) {
+		case wire.SASLAuthenticationFailed:
+			args = append(args, "remedy", ls.loginRemedy(listener))
+		case wire.UnsupportedSASLMechanism:
+			args = append(args, "remedy", ls.mechanismRemedy(listener))
+		}
 	}
 	ls.o.Log.Warn("the connection to another node has failed", args...)
+}
+
+// mechanismRemedy says what to do if another node does not offer the mechanism of this one.
+func (ls *Listeners) mechanismRemedy(listener string) string {
+	setting := "sasl.mechanism.inter.broker.protocol"
+	if listener == ls.o.Config.ControllerListener().Name {
+		setting = "sasl.mechanism.controller.protocol"
+	}
+	return fmt.Sprintf("give all nodes the same %s, or add this node's mechanism to listener.name.%s.sasl.enabled.mechanisms on the other node",
+		setting, strings.ToLower(listener))
 }
 
 // loginRemedy says what to do if another node refuses the login of this one.

@@ -98,6 +98,9 @@ func requestToken(ctx context.Context, set *config.TokenSource) (sasl.Secret, ti
 		}
 		return request, err
 	})
+	if refusal := (*statusError)(nil); errors.As(err, &refusal) && (refusal.code == http.StatusBadRequest || refusal.code == http.StatusUnauthorized) {
+		err = fmt.Errorf("%w; check the client id, the client secret and the scope, and whether the provider wants the first two URL-encoded", err)
+	}
 	if err != nil {
 		return "", 0, err
 	}

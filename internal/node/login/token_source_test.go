@@ -60,3 +60,13 @@ func TestATokenComesFromAFile(t *testing.T) {
 		t.Errorf("an empty file: %v", err)
 	}
 }
+
+func TestARefusalOfTheProviderNamesTheRemedy(t *testing.T) {
+	t.Parallel()
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "quoted-secret", http.StatusUnauthorized) }))
+	defer provider.Close()
+	_, err := newTokenSource(t, provider.URL).current(t.Context())
+	if text := fmt.Sprint(err); !strings.Contains(text, "401 Unauthorized; check the client id") || strings.Contains(text, "quoted-secret") {
+		t.Error(text)
+	}
+}

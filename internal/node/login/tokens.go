@@ -223,10 +223,19 @@ func readURL(ctx context.Context, url string, tls map[string]string, newRequest 
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the server responded with %s", response.Status)
+		return nil, &statusError{code: response.StatusCode, status: response.Status}
 	}
 	return readLimited(response.Body)
 }
+
+// statusError is a response of a provider other than 200. It lacks the body, which may quote a
+// secret.
+type statusError struct {
+	code   int
+	status string
+}
+
+func (e *statusError) Error() string { return "the server responded with " + e.status }
 
 func readLimited(r io.Reader) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxKeysSize+1))
