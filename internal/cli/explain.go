@@ -58,6 +58,7 @@ var hints = map[client.Kind]string{
 	client.UnknownGroup:     "millrace group list shows all groups",
 	client.UnknownBroker:    "millrace cluster info shows all brokers",
 	client.BrokerDown:       "millrace cluster health shows the problems",
+	client.NoListener:       "add that listener to each broker, or use -b with the address of a listener that all brokers have",
 	client.NoRegistry:       "name a registry with --registry URL, or start the brokers with millrace server --schemas",
 	client.RegistryDown:     "check the address, and http or https; --registry URL names another registry, and --registry-ca FILE its certificate authority",
 	client.RegistryLogin:    "use --registry-user, or check the password; the login for Kafka is sent only to a host of -b, with https or on loopback",

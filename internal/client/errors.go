@@ -34,6 +34,7 @@ const (
 	UnknownGroup
 	UnknownBroker
 	BrokerDown    // the broker is registered, but does not run
+	NoListener    // a broker lacks the listener through which the client is connected
 	NoRegistry    // the cluster announces no schema registry
 	RegistryDown  // a schema registry cannot be reached, or has failed
 	RegistryLogin // a schema registry has refused the login, or needs one

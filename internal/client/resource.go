@@ -209,9 +209,19 @@ func (cl *Cluster) CheckBrokerExists(ctx context.Context, r Resource) error {
 	if err != nil || slices.Contains(ids, r.Name) {
 		return err
 	}
-	if _, all, err := cl.AllBrokers(ctx); err == nil && slices.ContainsFunc(all, func(b BrokerState) bool { return fmt.Sprint(b.ID) == r.Name }) {
-		return NewError(BrokerDown, "broker_away", "broker %s does not run, and only this broker can return its settings (running: %s)",
-			r.Name, strings.Join(ids, ", "))
+	if _, all, err := cl.AllBrokers(ctx); err == nil {
+		named := func(id int32) bool { return fmt.Sprint(id) == r.Name }
+		if slices.ContainsFunc(all, func(b BrokerState) bool { return named(b.ID) }) {
+			return NewError(BrokerDown, "broker_away", "broker %s does not run, and only this broker can return its settings (running: %s)",
+				r.Name, strings.Join(ids, ", "))
+		}
+		switch u := cl.Unlisted(ctx, all); {
+		case slices.ContainsFunc(u.Brokers(), named):
+			return LacksListener(u.Brokers()...)
+		case slices.ContainsFunc(u.Controllers, named):
+			return NewError(UnknownBroker, "unknown_broker", "node %s has only the controller role, and this command cannot reach its settings (brokers: %s)",
+				r.Name, strings.Join(ids, ", "))
+		}
 	}
 	return NewError(UnknownBroker, "unknown_broker", "broker %s does not exist (the cluster has %s)", r.Name, strings.Join(ids, ", "))
 }

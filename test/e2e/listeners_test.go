@@ -73,6 +73,9 @@ func TestChangedListenersOfASingleNode(t *testing.T) {
 	if b.Kafka != moved {
 		t.Fatalf("the node serves at %s, want %s", b.Kafka, moved)
 	}
+	if log := b.Tail(100); !strings.Contains(log, "setting=listeners entry=PLAINTEXT://"+inFile) {
+		t.Errorf("the log does not say that the entry of the file has no effect:\n%s", log)
+	}
 	overTLS.Must(0, "consume t -o 0 -n 1", "kept")
 
 	// A wrong advertised address is corrected through the address of --brokers.
@@ -98,6 +101,7 @@ func TestChangedListenersOfASingleNode(t *testing.T) {
 	}
 	overTLS.Must(0, "config get broker/1 listeners -o value", "PLAINTEXT://"+inFile+",SSL://"+secure)
 	at(inFile).Must(3, "doctor", "changed listeners", "address already in use")
+	at(inFile).Must(1, "config set broker/1 listeners-=SSL://"+secure, "would delete stored listeners that are not in force")
 	if failed := b.Scrape("/metrics")["millrace_listener_change_failed"]; failed != 1 {
 		t.Errorf("millrace_listener_change_failed is %v", failed)
 	}
@@ -213,6 +217,33 @@ func TestTheListenerBetweenBrokersDoesNotChange(t *testing.T) {
 	client := c.Client(kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	createTopic(t, kadm.NewClient(client), 2, 2, map[string]*string{"min.insync.replicas": new("2")}, "t")
 	brokertest.Produce(t, client, &kgo.Record{Partition: 0}, &kgo.Record{Partition: 1})
+}
+
+// A client is not told a broker that lacks its listener, but the quorum still lists that broker.
+func TestABrokerWithoutTheListenerIsNoController(t *testing.T) {
+	t.Parallel()
+	c := brokertest.NewSeparateCluster(t, binary.Path(t), 2, 1, patientSessions)
+	c.Start(0, 1, 2)
+	added := brokertest.Addresses(t, 2).Clients
+	old, partial := commands(t, "-b", c.At.Clients[0]), commands(t, "-b", added[0])
+	old.Until(0, "topic create single -p 2 -r 1")
+	old.Must(0, "config set broker/1 listeners+=NEW://"+added[0]+" listener.security.protocol.map+=NEW:PLAINTEXT")
+	old.Must(0, "config set broker/2 listeners+=OTHER://"+added[1]+" listener.security.protocol.map+=OTHER:PLAINTEXT")
+	const missing = "the listener to which this command is connected is missing on broker 2"
+	for _, command := range []string{"cluster restart-check 2", "cluster decommission 2 --yes", "cluster disk list", "config get broker/2"} {
+		partial.Must(1, command, missing, "add that listener to each broker")
+	}
+	partial.Must(3, "cluster health", "1 broker without the listener to which this command is connected (2)")
+	partial.Must(3, "doctor --only cluster", missing)
+	partial.Must(1, "config get broker/3", "node 3 has only the controller role")
+	old.Must(1, "cluster disk cordon 3 /data", "node 3 has only the controller role")
+
+	// Any broker takes the request to return to the file.
+	partial.Must(0, "config set broker/2"+backToTheFile)
+	old.Until(0, "config get broker/2 listeners -o json", `"source": "STATIC_BROKER_CONFIG"`)
+
+	c.Nodes[1].Kill()
+	partial.Until(1, "cluster disk list", "the list lacks node 2, which is down")
 }
 
 func TestListenersDoNotChangeBesideAnOlderRelease(t *testing.T) {

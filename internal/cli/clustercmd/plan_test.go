@@ -118,6 +118,15 @@ func TestEffectsOfAStop(t *testing.T) {
 	}
 }
 
+// Kafka does not list a broker that lacks the listener of the command.
+func TestAnUnlistedNodeWithReplicasIsNoController(t *testing.T) {
+	p := partition(0, 4, 4)
+	p.Replicas = []int32{4}
+	if d := effectsOfStop(4, votesOf(surveyOf(3, nil), 1, 2, 3), []client.PartitionState{p}, nil); d.controller || d.Safe {
+		t.Errorf("%+v", d)
+	}
+}
+
 func TestRemedyOfAnUnsafeStop(t *testing.T) {
 	single := partition(0, 1, 1)
 	single.Replicas = []int32{1}

@@ -89,9 +89,6 @@ func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffec
 	if err := v.checkExists(id); err != nil {
 		return nil, err
 	}
-	if v.survey.Node(id) == nil && v.isUp(id) { // before 4.0, Kafka does not list a broker that is down
-		return effectsOfStop(id, v, nil, nil), nil
-	}
 	var partitions []client.PartitionState
 	var least map[string]int
 	var unread error
@@ -105,7 +102,11 @@ func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffec
 	}); err != nil {
 		return nil, err
 	}
-	d, hidden := effectsOfStop(id, v, partitions, least), cl.HiddenTopics(ctx)
+	d := effectsOfStop(id, v, partitions, least)
+	if d.controller && d.Running { // before 4.0, Kafka does not list a broker that is down
+		return d, nil
+	}
+	hidden := cl.HiddenTopics(ctx)
 	unknown := "there may be further effects"
 	if d.Safe {
 		unknown = fmt.Sprintf("it is unknown whether node %d can be stopped", id)
@@ -125,7 +126,9 @@ func (d *stopEffects) mayPassLater() bool {
 // failed is still listed as in sync.
 func effectsOfStop(id int32, v *votes, partitions []client.PartitionState, least map[string]int) *stopEffects {
 	d := &stopEffects{Schema: "millrace.cluster.restart-check/v1", Node: id, Running: v.isUp(id), Offline: []client.PartitionName{},
-		UnderMinISR: []client.PartitionName{}, DiskFull: []client.PartitionName{}, controller: v.survey.Node(id) == nil}
+		UnderMinISR: []client.PartitionName{}, DiskFull: []client.PartitionName{}}
+	// Kafka also omits a broker that lacks the listener of the command. Only its replicas show it.
+	d.controller = v.survey.Node(id) == nil && !slices.ContainsFunc(partitions, func(p client.PartitionState) bool { return slices.Contains(p.Replicas, id) })
 	if running, down := v.others(id); v.votes(id) && 2*len(running) <= len(v.Voters) {
 		d.Quorum = fmt.Sprintf("the metadata quorum would lose its majority: %d of %s would run", len(running), cli.Counted(len(v.Voters), "voter"))
 		if d.fewVoters = len(v.Voters) < 3; len(down) > 0 {

@@ -25,6 +25,7 @@ type State struct {
 	Cordoned      []int32            // brokers that get no new replicas
 	CordonedDirs  map[int32][]string // the cordoned log directories of each broker
 	Unreachable   []int32
+	Unlisted      []int32 // brokers without the listener of this client; Brokers lacks them
 	Partitions    []client.PartitionState
 	MinISR        map[string]int // min.insync.replicas of the topics
 	Disks         []DiskTrouble
@@ -58,6 +59,10 @@ func Read(ctx context.Context, cl *client.Cluster) (*State, error) {
 		all = append(all, b.ID)
 	}
 	if s.Quorum, s.QuorumErr = cl.Quorum(ctx); s.Quorum != nil {
+		if len(s.Quorum.Controllers(all)) > 0 { // such a member may be a broker
+			s.Unlisted = cl.Unlisted(ctx, s.Brokers).Brokers()
+			all = append(all, s.Unlisted...)
+		}
 		if s.Controllers, s.QuorumErr = cl.Controllers(ctx, s.Quorum, all); s.QuorumErr != nil {
 			s.Quorum = nil
 		}

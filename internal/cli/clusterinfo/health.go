@@ -19,6 +19,7 @@ type Health struct {
 	Fenced          []int32                `json:"fenced"`      // brokers without heartbeats
 	Behind          []int32                `json:"voters_behind"`
 	ControllersDown []int32                `json:"controllers_down"` // voters that are not brokers
+	WithoutListener []int32                `json:"without_listener"` // brokers that lack the listener of the command
 	Offline         []client.PartitionName `json:"offline"`
 	UnderMinISR     []client.PartitionName `json:"under_min_isr"`
 	UnderReplicated []client.PartitionName `json:"under_replicated"`
@@ -54,7 +55,7 @@ func (s *State) Health() Health {
 		h.Behind = s.Quorum.Behind()
 	}
 	down, _ := client.DownControllers(s.Controllers)
-	h.ControllersDown = client.EmptyIfNil(down)
+	h.ControllersDown, h.WithoutListener = client.EmptyIfNil(down), client.EmptyIfNil(s.Unlisted)
 	for _, p := range s.ControllerProblems() {
 		if p.harmless {
 			h.Notes = append(h.Notes, p.Text+"; "+p.Fix)
@@ -106,6 +107,7 @@ func (h *Health) problems() []string {
 		all = append(all, "no controller responds ("+h.Controller+")")
 	}
 	add(len(h.Unreachable), "broker", "cannot be reached", cli.JoinNumbers(h.Unreachable))
+	add(len(h.WithoutListener), "broker", "without the listener to which this command is connected", cli.JoinNumbers(h.WithoutListener))
 	add(len(h.Fenced), "broker", "fenced", cli.JoinNumbers(h.Fenced))
 	add(len(h.ControllersDown), "controller", "down", cli.JoinNumbers(h.ControllersDown))
 	behind := slices.DeleteFunc(slices.Clone(h.Behind), func(id int32) bool { return slices.Contains(h.ControllersDown, id) })
@@ -154,6 +156,9 @@ func (h *Health) Failure() error {
 		return cli.NoVerdict("the health of the cluster is unknown", h.gaps...)
 	}
 	hint := "run millrace doctor --only cluster to find the cause"
+	if len(h.WithoutListener) > 0 {
+		hint = cli.Explain(client.LacksListener(h.WithoutListener...)).Hint
+	}
 	if h.Controller != "" {
 		hint = "a majority of the voters must run and reach each other; see the logs of the voters"
 	}

@@ -198,8 +198,12 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 	var before []client.Setting
 	var err error
 	if changesListeners(r, changes) {
-		broker, before, err = reachBroker(ctx, cl, r, changes)
-		changes = withWholeLists(changes, before)
+		if broker, before, err = reachBroker(ctx, cl, r, changes); err == nil {
+			err = checkInForce(ctx, cl, r, changes)
+		}
+		if err == nil {
+			changes, err = withWholeLists(r, changes, before)
+		}
 	} else {
 		before, err = cl.Settings(ctx, r)
 	}

@@ -31,3 +31,20 @@ func TestAlterationsAreForeseen(t *testing.T) {
 		t.Errorf("hours: %s", *got)
 	}
 }
+
+func TestEntriesOfListenersAreFoundInAnySpelling(t *testing.T) {
+	settings := []client.Setting{{Name: "listeners", Value: new("A://h:1, b://h:2")}}
+	for change, want := range map[string]string{
+		"listeners-=B://h:2": "A://h:1", "listeners+=B://h:2": "A://h:1,b://h:2", "listeners+= C://h:3 ": "A://h:1,b://h:2,C://h:3",
+		"listeners-=B://h:9": "", "listeners-=B": "", // these are refused
+	} {
+		a, err := parseAlteration(change)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := withWholeLists(client.Resource{}, []alteration{a}, settings)
+		if (err != nil) != (want == "") || err == nil && got[0].value != want {
+			t.Errorf("%s: %v, %v; want %q", change, got, err, want)
+		}
+	}
+}

@@ -15,8 +15,13 @@ import (
 
 // memberChecks checks brokers and voters in the state from which `cluster health` decides.
 func memberChecks(ctx context.Context, cl *client.Cluster, s *clusterinfo.State) []check {
-	return []check{fencedCheck(s), votersCheck(s).unless(s.Gaps.Voters), placementCheck(s).unless(s.Gaps.Topics, s.Gaps.Disks),
+	checks := []check{fencedCheck(s), votersCheck(s).unless(s.Gaps.Voters), placementCheck(s).unless(s.Gaps.Topics, s.Gaps.Disks),
 		throttleCheck(ctx, cl, s).unless(s.Gaps.Topics), internalTopicsCheck(ctx, cl, s)}
+	if len(s.Unlisted) > 0 {
+		f := cli.Explain(client.LacksListener(s.Unlisted...))
+		checks = append(checks, check{"missing listener", broken, f.Message, f.Hint})
+	}
+	return checks
 }
 
 // internalTopicsCheck finds internal topics that their first use cannot create. It only warns,

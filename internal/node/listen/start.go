@@ -2,6 +2,8 @@ package listen
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/netio"
@@ -65,10 +67,28 @@ func (s *Service) Start() error {
 		if err := s.register(); err != nil {
 			s.report(err)
 		}
+		s.warnOfOverriddenFile()
 	}
 	s.mu.Lock()
 	s.mu.started = true
 	s.mu.Unlock()
 	s.Changed() // the settings may have changed since Open
 	return nil
+}
+
+// warnOfOverriddenFile names the entries of the configuration file that values of run time replace.
+// The operator may have edited the file just before this start.
+func (s *Service) warnOfOverriddenFile() {
+	c := s.o.Config
+	file := config.FileListeners(c)
+	warn := func(setting string, inFile, inForce []config.Listener) {
+		for _, l := range inFile {
+			if !slices.Contains(inForce, l) {
+				s.o.Log.Warn("an entry of the configuration file has no effect, because the setting was changed at run time", "setting", setting,
+					"entry", l.String(), "remedy", fmt.Sprintf("give the file and millrace config set broker/%d the same list", c.Int("node.id")))
+			}
+		}
+	}
+	warn("listeners", file.Listeners, c.Listeners())
+	warn("advertised.listeners", file.Advertised, c.AdvertisedListeners())
 }

@@ -79,7 +79,12 @@ func findNode(ctx context.Context, cl *client.Cluster, id int32) (*node, error) 
 	}
 	switch found := s.Node(id); {
 	case found == nil:
-		return nil, s.NoSuchNode(id)
+		controllers := cl.Unlisted(ctx, nil).Controllers
+		if slices.Contains(controllers, id) {
+			return nil, cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("node %d has only the controller role, so its disk has no replicas", id),
+				"millrace cluster disk list shows the disks of the brokers")
+		}
+		return nil, s.NoSuchNode(id, controllers...)
 	case !found.Up:
 		return nil, cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and only it knows its log directories", id), "start it")
 	case !found.HasCordons:

@@ -64,7 +64,8 @@ func Take(ctx context.Context, cl *client.Cluster) (s *Cluster, err error) {
 	return s, nil
 }
 
-// Nodes returns the id of the cluster and its registered brokers.
+// Nodes returns the id of the cluster and its registered brokers. It fails if a running broker lacks
+// the listener of the command, because a plan would take that broker for dead or for a controller.
 func Nodes(ctx context.Context, cl *client.Cluster) (id string, nodes []Node, err error) {
 	var brokers []client.BrokerState
 	if err := retry.Do(ctx, cl, func(ctx context.Context) (err error) {
@@ -76,6 +77,8 @@ func Nodes(ctx context.Context, cl *client.Cluster) (id string, nodes []Node, er
 	nodes = make([]Node, len(brokers))
 	errs := make([]error, len(brokers))
 	var all sync.WaitGroup
+	var unlisted client.Unlisted
+	all.Go(func() { unlisted = cl.Unlisted(ctx, brokers) })
 	for i, b := range brokers {
 		n := &nodes[i]
 		n.ID, n.Rack = b.ID, client.OrEmpty(b.Rack)
@@ -91,6 +94,13 @@ func Nodes(ctx context.Context, cl *client.Cluster) (id string, nodes []Node, er
 		if err != nil && cli.Explain(err).Exit == cli.ExitDenied {
 			return "", nil, err
 		}
+	}
+	if len(unlisted.Running) > 0 {
+		return "", nil, client.LacksListener(unlisted.Running...)
+	}
+	for _, down := range unlisted.Down {
+		at, _ := slices.BinarySearchFunc(nodes, down, CompareNode)
+		nodes = slices.Insert(nodes, at, Node{ID: down})
 	}
 	return id, nodes, ctx.Err()
 }
