@@ -18,6 +18,8 @@ type Unlisted struct {
 // Unlisted returns the nodes that are not in a result of AllBrokers. Only a report names them, so the
 // result is empty for Kafka, and for a user who may not describe the cluster.
 func (cl *Cluster) Unlisted(ctx context.Context, listed []BrokerState) (u Unlisted) {
+	ctx, cancel := context.WithTimeout(ctx, reportWithin) // the first request may go to a broker that hangs
+	defer cancel()
 	observer := cl.Observer()
 	defer observer.Close()
 	report, err := observer.Ask(ctx, observe.Query{Nodes: true})

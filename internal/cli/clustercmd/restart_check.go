@@ -89,6 +89,9 @@ func checkRestart(ctx context.Context, cl *client.Cluster, id int32) (*stopEffec
 	if err := v.checkExists(id); err != nil {
 		return nil, err
 	}
+	if slices.Contains(v.survey.Controllers, id) { // a broker that hangs would delay the partitions
+		return effectsOfStop(id, v, nil, nil), nil
+	}
 	var partitions []client.PartitionState
 	var least map[string]int
 	var unread error

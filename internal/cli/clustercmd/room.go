@@ -93,7 +93,7 @@ func (d *moveDocument) findRoom(ctx context.Context, cl *client.Cluster) (places
 		return nil, nil
 	}
 	s := new(survey.Cluster)
-	if _, s.Nodes, err = survey.Nodes(ctx, cl); err != nil {
+	if err := s.ReadNodes(ctx, cl); err != nil {
 		return nil, err
 	}
 	var before, after []balance.Partition

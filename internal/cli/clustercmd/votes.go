@@ -32,9 +32,9 @@ func readVotes(ctx context.Context, cl *client.Cluster, s *survey.Cluster) (*vot
 }
 
 // surveyVotes returns the quorum with a new survey of the nodes.
-func surveyVotes(ctx context.Context, cl *client.Cluster) (_ *votes, err error) {
+func surveyVotes(ctx context.Context, cl *client.Cluster) (*votes, error) {
 	s := new(survey.Cluster)
-	if s.ClusterID, s.Nodes, err = survey.Nodes(ctx, cl); err != nil {
+	if err := s.ReadNodes(ctx, cl); err != nil {
 		return nil, err
 	}
 	return readMembers(ctx, cl, s)

@@ -73,18 +73,15 @@ func nodeOrDirectory(ctx context.Context, cl *client.Cluster, args []string, wor
 
 func findNode(ctx context.Context, cl *client.Cluster, id int32) (*node, error) {
 	var s survey.Cluster
-	var err error
-	if _, s.Nodes, err = survey.Nodes(ctx, cl); err != nil {
+	if err := s.ReadNodes(ctx, cl); err != nil {
 		return nil, err
 	}
 	switch found := s.Node(id); {
+	case slices.Contains(s.Controllers, id):
+		return nil, cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("node %d has only the controller role, so its disk has no replicas", id),
+			"millrace cluster disk list shows the disks of the brokers")
 	case found == nil:
-		controllers := cl.Unlisted(ctx, nil).Controllers
-		if slices.Contains(controllers, id) {
-			return nil, cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("node %d has only the controller role, so its disk has no replicas", id),
-				"millrace cluster disk list shows the disks of the brokers")
-		}
-		return nil, s.NoSuchNode(id, controllers...)
+		return nil, s.NoSuchNode(id, s.Controllers...)
 	case !found.Up:
 		return nil, cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and only it knows its log directories", id), "start it")
 	case !found.HasCordons:

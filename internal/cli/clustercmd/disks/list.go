@@ -66,13 +66,13 @@ code is 1 if a node is down.`,
 }
 
 func list(ctx context.Context, cl *client.Cluster) (*listDocument, error) {
-	_, nodes, err := survey.Nodes(ctx, cl)
-	if err != nil {
+	var s survey.Cluster
+	if err := s.ReadNodes(ctx, cl); err != nil {
 		return nil, err
 	}
 	reported, _ := reportedDirectories(ctx, cl) // without it the place of the metadata log is unknown
 	d := &listDocument{Schema: "millrace.cluster.disk.list/v1", Disks: []diskRow{}, Down: []int32{}}
-	for _, n := range nodes {
+	for _, n := range s.Nodes {
 		if !n.Up {
 			d.Down = append(d.Down, n.ID)
 		}

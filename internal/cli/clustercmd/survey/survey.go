@@ -14,10 +14,12 @@ import (
 
 // Cluster is the state of a cluster from which a plan is made.
 type Cluster struct {
-	ClusterID  string
-	Nodes      []Node // by id; with those that are not registered, but have replicas
-	Partitions []client.PartitionState
-	Moving     map[client.PartitionName]Move
+	ClusterID string
+	Nodes     []Node // by id; with those that are not registered, but have replicas
+	// Controllers has the nodes with only the controller role. It is empty if the brokers do not tell.
+	Controllers []int32
+	Partitions  []client.PartitionState
+	Moving      map[client.PartitionName]Move
 }
 
 // Node is a broker in a survey.
@@ -51,7 +53,7 @@ func Take(ctx context.Context, cl *client.Cluster) (s *Cluster, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.ClusterID, s.Nodes, err = Nodes(ctx, cl); err != nil {
+	if err := s.ReadNodes(ctx, cl); err != nil {
 		return nil, err
 	}
 	for i := range s.Partitions {
@@ -64,17 +66,17 @@ func Take(ctx context.Context, cl *client.Cluster) (s *Cluster, err error) {
 	return s, nil
 }
 
-// Nodes returns the id of the cluster and its registered brokers. It fails if a running broker lacks
+// ReadNodes reads the id of the cluster and its registered nodes. It fails if a running broker lacks
 // the listener of the command, because a plan would take that broker for dead or for a controller.
-func Nodes(ctx context.Context, cl *client.Cluster) (id string, nodes []Node, err error) {
+func (s *Cluster) ReadNodes(ctx context.Context, cl *client.Cluster) error {
 	var brokers []client.BrokerState
 	if err := retry.Do(ctx, cl, func(ctx context.Context) (err error) {
-		id, brokers, err = cl.AllBrokers(ctx)
+		s.ClusterID, brokers, err = cl.AllBrokers(ctx)
 		return err
 	}); err != nil {
-		return "", nil, err
+		return err
 	}
-	nodes = make([]Node, len(brokers))
+	nodes := make([]Node, len(brokers))
 	errs := make([]error, len(brokers))
 	var all sync.WaitGroup
 	var unlisted client.Unlisted
@@ -92,17 +94,18 @@ func Nodes(ctx context.Context, cl *client.Cluster) (id string, nodes []Node, er
 	all.Wait()
 	for _, err := range errs {
 		if err != nil && cli.Explain(err).Exit == cli.ExitDenied {
-			return "", nil, err
+			return err
 		}
 	}
 	if len(unlisted.Running) > 0 {
-		return "", nil, client.LacksListener(unlisted.Running...)
+		return client.LacksListener(unlisted.Running...)
 	}
 	for _, down := range unlisted.Down {
 		at, _ := slices.BinarySearchFunc(nodes, down, CompareNode)
 		nodes = slices.Insert(nodes, at, Node{ID: down})
 	}
-	return id, nodes, ctx.Err()
+	s.Nodes, s.Controllers = nodes, unlisted.Controllers
+	return ctx.Err()
 }
 
 // CompareNode orders nodes by id, for a binary search.
