@@ -25,7 +25,7 @@ cases:
 
   controller      no controller responds, a separate controller with a vote is down, or a voter of the metadata quorum is behind
   voters          a node that controller.quorum.voters names lacks its vote, or fewer than three of three or more nodes vote
-  broker          it cannot be reached, lacks the listener of -b, or is fenced: the controller receives no heartbeats from it
+  broker          it cannot be reached, lacks the listener of -b, or is fenced: its heartbeats are missing
   log directory   it has failed, is full, or has a damaged partition
   partition       it is offline: it has no leader
                   it is under min ISR: it has too few in-sync replicas for acks=all
