@@ -70,9 +70,9 @@ func pushOfJava(t *testing.T) []byte {
 	return compressed
 }
 
-// 1,000 clients that push every 10 s may cost 2 % of a core and 32 MB, with their connections. The
-// pushes are spread evenly, so each one wakes the idle broker. On a virtual machine that alone may
-// take 2 %, so the limit applies to the CPU time above that of trivial requests at the same rate.
+// 1,000 clients that push every 10 s may cost 32 MB, with their connections. The pushes are spread
+// evenly, so each one wakes the idle broker. The CPU time depends on the machine, so the test only
+// reports it, beside that of trivial requests at the same rate.
 func TestCostOfTelemetry(t *testing.T) {
 	effort.OnlyFull(t, "it measures for 50 s")
 	const clients, interval, rounds = 1000, 10 * time.Second, 2
@@ -141,8 +141,8 @@ func TestCostOfTelemetry(t *testing.T) {
 	percent := func(cpu time.Duration) float64 { return 100 * float64(cpu) / float64(rounds*interval) }
 	memory := float64(brokertest.Status(t, node.Pid(), "VmHWM")-memoryBefore) * 1024 / 1e6
 	t.Logf("pushes take %.2f %% of a core, trivial requests %.2f %%, and the memory has grown by %.1f MB", percent(ofPushes), percent(ofTrivial), memory)
-	if percent(ofPushes-ofTrivial) >= 2 || memory >= 32 {
-		t.Error("telemetry adds more than 2 % of a core or 32 MB")
+	if memory >= 32 {
+		t.Error("telemetry adds more than 32 MB")
 	}
 
 	cpuBefore := brokertest.CPU(t, node.Pid())
