@@ -65,3 +65,13 @@ func TestChangedEndpointsKeepTheRegistration(t *testing.T) {
 		}
 	}
 }
+
+func TestListenersEndWithTheRegistration(t *testing.T) {
+	broker := Resource{BrokerResource, "1"}
+	im := followedBy(t, Empty(), append(Bootstrap("c"), BrokerRegistrationRecord{Broker{ID: 1, Fenced: true}},
+		ConfigRecord{Resource: broker, Name: "advertised.listeners", Value: "A://old:1"}, ConfigRecord{Resource: broker, Name: "log.retention.ms", Value: "1"}))
+	rs, err := UnregisterBroker(im, 1, &Rules{})
+	if left := followedBy(t, im, rs).Config(broker); err != nil || len(left) != 1 || left["log.retention.ms"] == "" {
+		t.Errorf("a new broker 1 would get %v; %v", left, err)
+	}
+}

@@ -188,7 +188,8 @@ func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Re
 // and has neither a replica nor a vote. Kafka removes any running broker, and records that only this
 // broker has are then unavailable until it restarts.
 //
-// The cordon ends with the registration, so that a new broker with the same id gets replicas.
+// The cordon and the listeners of run time end with the registration. So a new broker with the same id
+// gets replicas, and advertises its own addresses.
 func UnregisterBroker(im *Image, id int32, rules *Rules) ([]Record, error) {
 	b := im.Broker(id)
 	if n := im.Node(id); b == nil && n != nil && !n.Votes && im.Controller(id) == nil { // it was unregistered while it had a vote
@@ -212,8 +213,11 @@ func removeBroker(im *Image, b *Broker, rules *Rules) []Record {
 	id := b.ID
 	eligible := func(p *Partition) bool { return contains(p.ELR, id) }
 	rs := im.sweep(rules, noLimit, eligible, func(c *change) { c.lost = id })
-	if im.DynamicCordon(id) != nil {
-		rs = append(rs, ConfigRecord{Resource: Resource{BrokerResource, strconv.Itoa(int(id))}, Name: CordonSetting, Remove: true})
+	own := Resource{BrokerResource, strconv.Itoa(int(id))}
+	for _, name := range append([]string{CordonSetting}, listenerSettings[:]...) {
+		if _, set := im.Config(own)[name]; set {
+			rs = append(rs, ConfigRecord{Resource: own, Name: name, Remove: true})
+		}
 	}
 	return append(rs, UnregisterBrokerRecord{id, b.Epoch})
 }
