@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 	"time"
+	"wire"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -65,6 +66,7 @@ func TestBrokenRequestClosesTheConnectionOfItsClient(t *testing.T) {
 func TestOldNodesGetNoRequestsThatTheyDoNotKnow(t *testing.T) {
 	t.Parallel()
 	known := []int16{19, 20, 33, 37, 43, 44, 45, 55, 64, 80, 81}
+	known = append(known, wire.KeyUnregisterController) // TestANodeOfLevelSixWaitsForTheUpgrade shows that it stays local
 	for i := range apis {
 		if a := &apis[i]; a.decided && a.level < 2 && !slices.Contains(known, a.key) {
 			t.Errorf("%s is forwarded in a cluster of level %d", a.name, max(a.level, 1))

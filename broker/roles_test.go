@@ -206,6 +206,9 @@ func TestANodeOfLevelSixWaitsForTheUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.mustRefuse("upgrade and start all other nodes first", 2, "controller")
+	if !apiFor(wire.KeyUnregisterController).local(&call{node: first.common}) {
+		t.Error("UnregisterController is forwarded to a controller that may not know it")
+	}
 	if im := first.image(); im.Node(2) != nil || im.Broker(1).Defaults != nil {
 		t.Errorf("below level 6 the image has new records:\n%s", im)
 	}

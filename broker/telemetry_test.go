@@ -109,7 +109,8 @@ func TestPushAboveTheLimitIsRefusedAndTheClientGoesOn(t *testing.T) {
 		}
 	}
 	rows := telemetryOf(t, n, "")
-	if len(rows) != 15 || slices.ContainsFunc(rows, func(r verdict.Row) bool { return *r.Queue != 7*time.Millisecond }) {
+	// The five instances that have closed leave no row beside the running ones.
+	if len(rows) != 10 || slices.ContainsFunc(rows, func(r verdict.Row) bool { return *r.Queue != 7*time.Millisecond }) {
 		t.Errorf("%+v", rows)
 	}
 }

@@ -151,7 +151,8 @@ func newOff() *cobra.Command {
 		Long: `Other subscriptions stay; kafka-client-metrics.sh --delete deletes them. With the last subscription the brokers forget all values.
 After the next millrace telemetry on, clients that have pushed before begin again within five minutes. A Java client that has
 reconnected in between needs a restart.`,
-		Example: `  millrace telemetry off`,
+		Example: `  millrace telemetry off
+  millrace telemetry off -b broker1:9092 -o json`,
 		Args:    cli.Needs(),
 	}
 	flags, output := connect.AddFlags(c, 15*time.Second), cli.AddOutput(c, "text", "json")

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/clustercmd/diskmove"
 	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
@@ -106,7 +105,7 @@ func (n *node) planDrain(dir string) (*plan, error) {
 		case m.From != dir:
 		case n.Damaged[name]:
 			p.Damaged = append(p.Damaged, name)
-		case !engine.Movable(name.Topic, name.Partition):
+		case !movable(name):
 			p.LongNames = append(p.LongNames, name)
 		case slices.Contains(n.Usable, m.To):
 			p.Moves, p.Bytes = append(p.Moves, m), p.Bytes+m.Size
@@ -178,4 +177,11 @@ func (p *plan) rows(n *node, dir string) [][]string {
 			change(cli.SizeOf(was.bytes), cli.SizeOf(is.bytes))})
 	}
 	return rows
+}
+
+// movable reports whether the directory of a move can have the whole name of the partition. Kafka has
+// the same limit (KAFKA-4893). It repeats engine.Movable, because that package needs 64-bit Linux.
+func movable(name client.PartitionName) bool {
+	const longestName, idDigits = 255, 32
+	return len(fmt.Sprintf("%s-%d.-future", name.Topic, name.Partition))+idDigits <= longestName
 }
