@@ -20,7 +20,7 @@ import (
 // time goes into page faults, so the test counts the bytes that it allocates.
 func TestPackagesAllocateLittleBeforeMain(t *testing.T) {
 	// The libraries of Protobuf take 250 KB of the total, and the messages of OpenTelemetry 29 KB.
-	const ourLimit, totalLimit = 48 << 10, 656 << 10
+	const ourLimit, totalLimit = 48 << 10, 624 << 10
 	cmd := exec.Command(binary.Path(t), "version")
 	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
 	out, err := cmd.CombinedOutput()
