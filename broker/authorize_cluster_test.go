@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-	"wire"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 

@@ -153,7 +153,7 @@ After the next millrace telemetry on, clients that have pushed before begin agai
 reconnected in between needs a restart.`,
 		Example: `  millrace telemetry off
   millrace telemetry off -b broker1:9092 -o json`,
-		Args:    cli.Needs(),
+		Args: cli.Needs(),
 	}
 	flags, output := connect.AddFlags(c, 15*time.Second), cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, _ []string) error {

@@ -8,6 +8,7 @@ package telemetry
 import (
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -42,7 +43,7 @@ type Collector struct {
 	instances map[instanceKey]*instance
 	byUse     list.List[instance] // the one that was used longest ago is first
 	series    int                 // of all instances
-	busyUntil int64               // see charge
+	busyUntil int64               // pushes before this time exceed bytesPerSecond
 	nextSweep int64
 	nextLog   int64
 	stats     Stats
@@ -66,7 +67,9 @@ type Stats struct {
 }
 
 // New returns a collector without subscriptions.
-func New(o Options) *Collector { return &Collector{o: o} }
+func New(o Options) *Collector {
+	return &Collector{o: o, busyUntil: math.MinInt64} // the clock may begin at 0, and the budget is full at once
+}
 
 // Active reports whether a subscription exists.
 func (c *Collector) Active() bool { return c.current.Load() != nil }
