@@ -29,7 +29,7 @@ func TestKrb5ConfAsPeopleHaveIt(t *testing.T) {
 		}
 		; comment
 		kdc = tcp/two.a.com:750 # spare
-		kdc = https://proxy.a.com/KdcProxy
+		kdc = https://proxy.example.com/KdcProxy
 		kdc = [::1]
 	}
 	B.COM =
