@@ -60,7 +60,7 @@ func TestLogCommandsBesideARunningBroker(t *testing.T) {
 	for i := range effort.Pick(10, 300) {
 		commands := [][]string{{"verify", data}}
 		if i%5 == 0 {
-			commands = append(commands, []string{"dump", data}, []string{"dump", "--all", data})
+			commands = append(commands, []string{"dump", data}, []string{"dump", "--all", data}, []string{"stat", data})
 		}
 		for _, args := range commands {
 			if out, said, exit := millrace(t, append([]string{"log"}, args...)...); exit != cli.ExitOK {

@@ -19,28 +19,19 @@ import (
 // the first bytes that are not a batch. It returns how many bytes follow there, without space
 // allocated ahead of the tail. An entry is valid only during the call of fn.
 func Batches(ctx context.Context, fs vfs.FS, path string, from, to int64, fn func(e *Entry) error) (rest int64, err error) {
-	err = Content(fs, path, func(content []byte) error {
-		p := content
-		for {
-			e, rest, err := next(p)
-			if err != nil {
-				break
+	err = scanFile(fs, path, func(content []byte, at int) (int, error) {
+		e, behind, err := next(content[at:])
+		if err != nil {
+			if !zeros(content[at:]) {
+				rest = int64(len(content) - at)
 			}
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			if e.Header.LastOffset() >= from && e.Header.BaseOffset() < to {
-				e.Position = int64(len(content) - len(p))
-				if err := fn(&e); err != nil {
-					return err
-				}
-			}
-			p = rest
+			return len(content), nil
 		}
-		if !zeros(p) {
-			rest = int64(len(p))
+		if err = ctx.Err(); err == nil && e.Header.LastOffset() >= from && e.Header.BaseOffset() < to {
+			e.Position = int64(at)
+			err = fn(&e)
 		}
-		return nil
+		return len(content) - len(behind), err
 	})
 	return rest, err
 }

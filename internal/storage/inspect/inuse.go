@@ -21,7 +21,7 @@ const (
 	readingsOfDamage = 3
 	// An incomplete last batch looks the same as long as its write waits for the disk.
 	readingsOfTornTail = 4
-	// mostFailures limits the readings that end with an error, as when the broker trims a file.
+	// mostFailures limits the readings that end with an error, as when a follower truncates its log.
 	mostFailures = 8
 
 	// ShortPause precedes the second reading. LongPause precedes the later ones, so that the broker

@@ -2,9 +2,12 @@ package inspect
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
+	"math"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -76,6 +79,78 @@ func TestOnlyFindingsThatStayAreDamage(t *testing.T) {
 				t.Errorf("%s: %v, %+v, unread %v", c.name, r.Checked.Counts, r.Checked.Damages, r.Checked.Unread)
 			}
 		})
+	}
+}
+
+// A broker cuts the allocated space off the last segment when it rolls. A reader that is slower
+// than the broker meets such a cut in every reading.
+func TestReadersContinueAfterTheCutOfAllocatedSpace(t *testing.T) {
+	dir := t.TempDir()
+	if err := Synth(vfs.OS, dir, 1, nil); err != nil {
+		t.Fatal(err)
+	}
+	f := check(t, vfs.OS, filepath.Join(dir, "plain-0")).Folder
+	last := segment.Path(f.Path, f.Bases[len(f.Bases)-1], ".log")
+	info, err := os.Stat(last)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resize := func(size int64) {
+		if err := os.Truncate(last, size); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// Each reader calls read after every batch, and returns its result as text.
+	for name, reader := range map[string]func(read func(int64)) (string, error){
+		"Verify": func(read func(int64)) (string, error) {
+			c, err := Verify(t.Context(), vfs.OS, &f, read)
+			if err != nil {
+				return "", err
+			}
+			return fmt.Sprint(c.Batches, c.Bytes, c.Next, c.Damages, c.Unread), nil
+		},
+		"ReadStat": func(read func(int64)) (string, error) {
+			s, err := ReadStat(t.Context(), vfs.OS, &f, read)
+			return fmt.Sprint(s), err
+		},
+		"Batches": func(read func(int64)) (string, error) {
+			var positions []int64
+			rest, err := Batches(t.Context(), vfs.OS, last, 0, math.MaxInt64, func(e *Entry) error {
+				positions = append(positions, e.Position)
+				read(0)
+				return nil
+			})
+			return fmt.Sprint(positions, rest), err
+		},
+	} {
+		batches := 0
+		resize(info.Size())
+		want, err := reader(func(int64) { batches++ })
+		if err != nil {
+			t.Fatal(err)
+		}
+		cutAfterLastBatch := func(size int64) (string, error) {
+			resize(info.Size() + 1<<20)
+			left := batches
+			return reader(func(int64) {
+				if left--; left == 0 {
+					resize(size)
+				}
+			})
+		}
+		if got, err := cutAfterLastBatch(info.Size()); err != nil || got != want {
+			t.Errorf("%s: %v\ngot  %s\nwant %s", name, err, got, want)
+		}
+		content, err := os.ReadFile(last)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := cutAfterLastBatch(0); !errors.Is(err, errPage) {
+			t.Errorf("%s after the loss of batches that it has read: %v", name, err)
+		}
+		if err := os.WriteFile(last, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

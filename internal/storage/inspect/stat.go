@@ -72,24 +72,18 @@ func ReadStat(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n in
 }
 
 func (s *Stat) segment(ctx context.Context, fs vfs.FS, path string, producers map[int64]struct{}, read func(int64)) error {
-	return Content(fs, path, func(rest []byte) error {
-		for {
-			e, behind, err := next(rest)
-			if err != nil {
-				break
+	return scanFile(fs, path, func(content []byte, at int) (int, error) {
+		e, behind, err := next(content[at:])
+		if err != nil {
+			if !zeros(content[at:]) {
+				s.Unread += int64(len(content) - at)
 			}
-			s.add(&e, producers)
-			read(int64(e.Header.Size()))
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			rest = behind
+			read(int64(len(content) - at))
+			return len(content), nil
 		}
-		if !zeros(rest) {
-			s.Unread += int64(len(rest))
-		}
-		read(int64(len(rest)))
-		return nil
+		s.add(&e, producers)
+		read(int64(e.Header.Size()))
+		return len(content) - len(behind), ctx.Err()
 	})
 }
 

@@ -389,14 +389,19 @@ func (v *verifier) endLostRange(to int64) {
 func (v *verifier) segment(base, nextBase int64) error {
 	v.path, v.base, v.nextBase = segment.Path(v.out.Folder.Path, base, ".log"), base, nextBase
 	if v.out.noLogFile && base == v.out.Folder.Bases[0] {
-		return v.walk(nil)
+		return v.walk(&mapped{})
 	}
-	return Content(v.fs, v.path, v.walk)
+	m, err := openMapped(v.fs, v.path)
+	if err != nil {
+		return err
+	}
+	defer m.close()
+	return guarded(v.path, func() error { return v.walk(m) })
 }
 
-func (v *verifier) walk(b []byte) error {
-	v.b, v.pieces, v.aborted, v.reindex, v.lastWhole = b, nil, nil, false, 0
-	v.resyncLeft = 4*int64(len(b)) + maxMended
+func (v *verifier) walk(m *mapped) error {
+	v.b, v.pieces, v.aborted, v.reindex, v.lastWhole = m.b, nil, nil, false, 0
+	v.resyncLeft = 4*int64(len(m.b)) + maxMended
 	if err := v.openCursors(); err != nil {
 		return err
 	}
@@ -422,23 +427,20 @@ func (v *verifier) walk(b []byte) error {
 		v.fillBefore()
 	}
 	v.next = max(v.next, v.base)
-	at := 0
-	for at < len(b) {
-		if err := v.ctx.Err(); err != nil {
-			return err
-		}
-		to, done, err := v.step(at)
-		if err != nil {
-			return err
+	used := 0 // only zeros follow this position
+	if err := m.scan(func(content []byte, at int) (int, error) {
+		v.b = content
+		to, done := v.step(at)
+		if used = to; done {
+			to = len(content)
 		}
 		v.read(int64(to - at))
-		if at = to; done {
-			break
-		}
+		return to, v.ctx.Err()
+	}); err != nil {
+		return err
 	}
-	v.read(int64(len(b) - at))
 	v.finishCursors()
-	v.out.segments = append(v.out.segments, checkedSegment{v.base, v.pieces, v.lastWhole != at, int64(v.lastWhole), v.reindex})
+	v.out.segments = append(v.out.segments, checkedSegment{v.base, v.pieces, v.lastWhole != used, int64(v.lastWhole), v.reindex})
 	v.pieces = nil // out.segments has them
 	return nil
 }
@@ -451,17 +453,17 @@ func (v *verifier) fillBefore() {
 
 // step reads the batch at a position and returns the position of the next one. done means that no
 // batch follows.
-func (v *verifier) step(at int) (to int, done bool, err error) {
+func (v *verifier) step(at int) (to int, done bool) {
 	b, _, err := record.Next(v.b[at:])
 	if err == nil {
 		err = readable(b)
 		if err == nil {
 			v.batch(b, at)
-			return at + len(b), false, nil
+			return at + len(b), false
 		}
 		if record.CRC32C(b[coveredAt:]) == b.CRC() {
 			v.reportDamaged(BadRecords, at, at+len(b), "%v", err)
-			return at + len(b), false, nil
+			return at + len(b), false
 		}
 	}
 	if e, _, err := next(v.b[at:]); err == nil && e.Old != nil && e.Old.CheckSum() == nil {
@@ -470,7 +472,7 @@ func (v *verifier) step(at int) (to int, done bool, err error) {
 		} else {
 			v.old(&e, at)
 		}
-		return at + len(e.Old), false, nil
+		return at + len(e.Old), false
 	}
 	size := len(b)
 	if to = at + size; size == 0 || to < len(v.b) && !v.begins(to, 0) && !zeros(v.b[to:]) {
@@ -478,10 +480,10 @@ func (v *verifier) step(at int) (to int, done bool, err error) {
 	}
 	if to == len(v.b) && zeros(v.b[at:]) {
 		v.out.Allocated += int64(len(v.b) - at)
-		return at, true, nil // end checks whether there were batches once
+		return at, true // end checks whether there were batches once
 	}
 	v.unreadable(b, at, to)
-	return to, false, nil
+	return to, false
 }
 
 // unreadable reports the bytes between two good batches, or behind the last one. b is a batch with
