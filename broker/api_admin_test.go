@@ -889,7 +889,7 @@ func TestDescribeConfigs(t *testing.T) {
 	for _, c := range r.Configs {
 		got[c.Name] = c
 	}
-	if len(got) != len(config.Broker) {
+	if len(got) != len(config.Broker)-1 { // an internal setting is described only if it is set
 		t.Errorf("the broker has %d settings, the table %d", len(got), len(config.Broker))
 	}
 	if c := got["num.partitions"]; *c.Value != "2" || c.Source != kmsg.ConfigSourceStaticBrokerConfig || !c.ReadOnly || len(c.ConfigSynonyms) != 2 {
@@ -991,7 +991,7 @@ func TestDescribeConfigsIsBounded(t *testing.T) {
 	answered, refused := 0, 0
 	for _, r := range resp.Resources {
 		switch {
-		case r.ErrorCode == 0 && len(r.Configs) == len(config.Broker):
+		case r.ErrorCode == 0 && len(r.Configs) == len(config.Broker)-1:
 			answered++
 		case r.ErrorCode == kerr.PolicyViolation.Code && len(r.Configs) == 0 && r.ErrorMessage != nil:
 			refused++

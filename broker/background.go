@@ -12,10 +12,6 @@ import (
 	"github.com/millrace/millrace/replica"
 )
 
-// firstRetention is the time from the start to the first run of retention. It is Kafka's default of
-// log.initial.task.delay.ms.
-const firstRetention = 30 * time.Second
-
 // restingTick is the time between two ticks of a single node that has neither clients nor work.
 const restingTick = observe.SampleEvery
 
@@ -32,7 +28,7 @@ func (h *brokerHalf) runBackgroundTasks() {
 	if retention <= 0 {
 		retention = 5 * time.Minute
 	}
-	due := time.Now().Add(firstRetention)
+	due := time.Now().Add(h.config.Duration("log.initial.task.delay.ms"))
 	ticking := make([]atomic.Bool, len(h.disks.All))
 	var ticks sync.WaitGroup
 	defer ticks.Wait()

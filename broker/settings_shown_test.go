@@ -95,6 +95,7 @@ var observedElsewhere = map[string]string{
 	"log.cleaner.io.max.bytes.per.second":                         "broker/TestThrottledCleaningEndsWithTheNode",
 	"log.dir":                                                     "broker/TestDirectoriesAreThoseOfTheSettings",
 	"log.dirs":                                                    "broker/TestDirectoriesAreThoseOfTheSettings",
+	"log.initial.task.delay.ms":                                   "broker/TestRetentionBeginsAfterItsInitialDelay",
 	"log.retention.check.interval.ms":                             "test/compat/TestPictureRetention",
 	"max.connections.per.ip":                                      "broker/TestAlterConfigsMaxConnections",
 	"max.connections.per.ip.overrides":                            "broker/TestAlterConfigsMaxConnections",

@@ -22,7 +22,8 @@ func TestLogCommandsBesideARunningBroker(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	data := filepath.Join(dir, "data")
-	server := startServer(t, dir, "log.retention.check.interval.ms=50", "log.cleaner.backoff.ms=10", "log.segment.delete.delay.ms=10")
+	server := startServer(t, dir, "log.initial.task.delay.ms=1000", "log.retention.check.interval.ms=50", "log.cleaner.backoff.ms=10",
+		"log.segment.delete.delay.ms=10")
 	create := func(topic, settings string) {
 		args := []string{"topic", "create", topic, "-b", server.Kafka}
 		for setting := range strings.FieldsSeq(settings) {

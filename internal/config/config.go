@@ -101,6 +101,7 @@ type Setting struct {
 	// Synonyms are the broker settings that give a topic setting its default, in order of precedence.
 	Synonyms  []Synonym
 	Sensitive bool // never shown
+	Internal  bool // as in Kafka it is described only if it is set
 	Support   Support
 	Why       string // Refused: the reason, or the alternative
 }

@@ -41,7 +41,7 @@ func TestTheTableIsKafkas(t *testing.T) {
 			}
 		}
 		for _, s := range table.settings {
-			if strings.HasPrefix(s.Name, "millrace.") || kafkaDiffers[s.Name] != "" {
+			if strings.HasPrefix(s.Name, "millrace.") || s.Internal || kafkaDiffers[s.Name] != "" { // Kafka does not list its internal ones
 				continue
 			}
 			def, update, sensitive := s.Default, "dynamic", "-"

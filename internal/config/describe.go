@@ -31,7 +31,9 @@ func (c *Config) Describe() []Entry {
 	st := c.state.Load()
 	entries := make([]Entry, 0, len(Broker))
 	for i := range Broker {
-		entries = append(entries, st.brokerEntry(&Broker[i], Broker[i].Name))
+		if e := st.brokerEntry(&Broker[i], Broker[i].Name); !Broker[i].Internal || e.Source != Default {
+			entries = append(entries, e)
+		}
 	}
 	others := map[string]bool{}
 	note := func(name string) {
@@ -261,7 +263,7 @@ func (g GroupScope) Describe() []Entry {
 	for i := range groupSettings {
 		s := &groupSettings[i]
 		text, source := g.get(s.Name)
-		if s.internal && source != DynamicGroup {
+		if s.Internal && source != DynamicGroup {
 			continue
 		}
 		e := Entry{Name: s.Name, Value: s.shown(text), Source: source, Type: s.Type, Doc: s.Doc}
@@ -282,7 +284,7 @@ func (g GroupScope) Describe() []Entry {
 // broker setting here.
 func (s *groupSetting) nameOfDefault() string {
 	switch {
-	case s.internal:
+	case s.Internal:
 		return "group." + s.Name
 	case s.Name == "streams.assignor.name":
 		return "group.streams.assignors"

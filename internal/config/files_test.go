@@ -60,7 +60,7 @@ func TestNamesThatAreNoSettings(t *testing.T) {
 		{"zookeeper.connect=localhost:2181\nzookeeper.connection.timeout.ms=6000", "", "zookeeper.connect, zookeeper.connection.timeout.ms (Millrace does not use ZooKeeper"},
 		{"zookeeper.metadata.migration.enable=true\nbroker.id.generation.enable=false", "", "Millrace does not use ZooKeeper"},
 		{"inter.broker.protocol.version=3.6\nlog.message.format.version=3.0", "", "Millrace has no older protocol"},
-		{"log.initial.task.delay.ms=1000\nunstable.api.versions.enable=true", "", "internal to Kafka"},
+		{"server.max.startup.time.ms=1000\nunstable.api.versions.enable=true", "", "internal to Kafka"},
 		{"confluent.balancer.enable=true\nconfig.storage.replication.factor=1\ncruise.control.metrics.topic=x", "", "a plug-in or another program"},
 		{"max.request.size=1000\ngroup.id=x\nbootstrap.servers=localhost:9092", "", "max.request.size, group.id, bootstrap.servers (it is for clients)"},
 		{"port.9092.tcp.port=9092\njmx.port=9999", "", "port.9092.tcp.port, jmx.port (Kafka brokers have no such setting)"},

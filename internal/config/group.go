@@ -21,7 +21,6 @@ type groupSetting struct {
 	// broker is the broker setting that has the default. least and most are the broker settings that
 	// limit the value of a group. Each may be empty.
 	broker, least, most string
-	internal            bool // as in Kafka it is described only if it is set
 }
 
 const offloadIsAutomatic = "Millrace decides by the size of the group"
@@ -32,7 +31,7 @@ var groupSettings = []groupSetting{
 		Doc: "Least time between two assignments of the consumer group."}, broker: "group.consumer.assignment.interval.ms",
 		least: "group.consumer.min.assignment.interval.ms", most: "group.consumer.max.assignment.interval.ms"},
 	{Setting: Setting{Name: "consumer.assignor.offload.enable", Type: Boolean, Default: "true", Support: Refused, Why: offloadIsAutomatic,
-		Doc: "Whether a worker computes the assignments of the consumer group."}, internal: true},
+		Doc: "Whether a worker computes the assignments of the consumer group.", Internal: true}},
 	{Setting: Setting{Name: "consumer.heartbeat.interval.ms", Type: Int, Default: "5000", Min: 1, Max: maxInt,
 		Doc: "Heartbeat interval that the members of the consumer group are told."}, broker: "group.consumer.heartbeat.interval.ms",
 		least: "group.consumer.min.heartbeat.interval.ms", most: "group.consumer.max.heartbeat.interval.ms"},
@@ -47,7 +46,7 @@ var groupSettings = []groupSetting{
 		Doc: "Least time between two assignments of the share group."}, broker: "group.share.assignment.interval.ms",
 		least: "group.share.min.assignment.interval.ms", most: "group.share.max.assignment.interval.ms"},
 	{Setting: Setting{Name: "share.assignor.offload.enable", Type: Boolean, Default: "true", Support: Refused, Why: offloadIsAutomatic,
-		Doc: "Whether a worker computes the assignments of the share group."}, internal: true},
+		Doc: "Whether a worker computes the assignments of the share group.", Internal: true}},
 	{Setting: Setting{Name: "share.auto.offset.reset", Type: String, Default: "latest",
 		Doc: "Where the share group starts in a partition: earliest, latest, or by_duration: with a duration such as PT1H."}},
 	{Setting: Setting{Name: "share.delivery.count.limit", Type: Int, Default: "5", Min: 2, Max: maxInt,
@@ -70,13 +69,13 @@ var groupSettings = []groupSetting{
 		Doc: "A member of the share group that is silent for this long is removed."}, broker: "group.share.session.timeout.ms",
 		least: "group.share.min.session.timeout.ms", most: "group.share.max.session.timeout.ms"},
 	{Setting: Setting{Name: "streams.acceptable.recovery.lag", Type: Long, Default: "10000", Min: 0, Max: maxLong,
-		Doc: "Lag of a state store that the members of the streams group are told to count as caught up."}, internal: true},
+		Doc: "Lag of a state store that the members of the streams group are told to count as caught up.", Internal: true}},
 	{Setting: Setting{Name: "streams.assignment.interval.ms", Type: Int, Default: "1000", Min: 0, Max: maxInt,
 		Doc: "Least time between two assignments of the streams group."}, broker: "group.streams.assignment.interval.ms",
 		least: "group.streams.min.assignment.interval.ms", most: "group.streams.max.assignment.interval.ms"},
 	{Setting: Setting{Name: "streams.assignor.name", Type: String, Default: "sticky", Doc: "Assignor of the streams group. There is only sticky."}},
 	{Setting: Setting{Name: "streams.assignor.offload.enable", Type: Boolean, Default: "true", Support: Refused, Why: offloadIsAutomatic,
-		Doc: "Whether a worker computes the assignments of the streams group."}, internal: true},
+		Doc: "Whether a worker computes the assignments of the streams group.", Internal: true}},
 	{Setting: Setting{Name: "streams.heartbeat.interval.ms", Type: Int, Default: "5000", Min: 1, Max: maxInt,
 		Doc: "Heartbeat interval that the members of the streams group are told."}, broker: "group.streams.heartbeat.interval.ms",
 		least: "group.streams.min.heartbeat.interval.ms", most: "group.streams.max.heartbeat.interval.ms"},
@@ -85,14 +84,14 @@ var groupSettings = []groupSetting{
 	{Setting: Setting{Name: "streams.num.standby.replicas", Type: Int, Default: "0", Min: 0, Max: maxInt,
 		Doc: "Standby replicas of each task of the streams group."}, broker: "group.streams.num.standby.replicas", most: "group.streams.max.standby.replicas"},
 	{Setting: Setting{Name: "streams.num.warmup.replicas", Type: Int, Default: "2", Min: 0, Max: maxInt, Support: Refused,
-		Why: "no assignor makes warm-up tasks", Doc: "Most warm-up tasks of the streams group."}, internal: true},
+		Why: "no assignor makes warm-up tasks", Doc: "Most warm-up tasks of the streams group.", Internal: true}},
 	{Setting: Setting{Name: "streams.rack.aware.assignment.tags", Type: List, Doc: "Client tags that the members of the streams group must send."},
 		broker: "group.streams.rack.aware.assignment.tags"},
 	{Setting: Setting{Name: "streams.session.timeout.ms", Type: Int, Default: "45000", Min: 1, Max: maxInt,
 		Doc: "A member of the streams group that is silent for this long is removed."}, broker: "group.streams.session.timeout.ms",
 		least: "group.streams.min.session.timeout.ms", most: "group.streams.max.session.timeout.ms"},
 	{Setting: Setting{Name: "streams.task.offset.interval.ms", Type: Int, Default: "60000", Min: 1, Max: maxInt,
-		Doc: "Time between two reports of task offsets that the members of the streams group are told."}, internal: true},
+		Doc: "Time between two reports of task offsets that the members of the streams group are told.", Internal: true}},
 }
 
 // lookupGroup returns a group setting by its name, or nil.

@@ -277,6 +277,8 @@ var Broker = []Setting{
 		Topic: "index.interval.bytes", Doc: "One index entry is written for about this many bytes of log."},
 	{Name: "log.index.size.max.bytes", Type: Int, Default: "10485760", Min: 4, Max: maxInt, Update: ClusterWide,
 		Topic: "segment.index.bytes", Doc: "Size of the index at which a new segment is begun."},
+	{Name: "log.initial.task.delay.ms", Type: Long, Default: "30000", Min: 0, Max: maxLong, Least: 1000, Internal: true,
+		Doc: "Time from the start to the first search for segments to delete."},
 	{Name: "log.local.retention.bytes", Type: Long, Default: "-2", Min: -2, Max: maxLong, Update: ClusterWide, Topic: "local.retention.bytes",
 		Doc: "Size of the part of a tiered log that stays on this disk; -2 follows log.retention.bytes."},
 	{Name: "log.local.retention.ms", Type: Long, Default: "-2", Min: -2, Max: maxLong, Update: ClusterWide, Topic: "local.retention.ms",

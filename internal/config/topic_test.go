@@ -135,8 +135,11 @@ func TestDescribeNamesWhereAValueComesFrom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := len(c.Describe()); got != len(Broker) {
-		t.Errorf("%d entries, want all %d", got, len(Broker))
+	if got := len(c.Describe()); got != len(Broker)-1 {
+		t.Errorf("%d entries, want all %d except log.initial.task.delay.ms", got, len(Broker))
+	}
+	if c, err := load(t, loopback+"log.initial.task.delay.ms=1000"); err != nil || len(c.Describe()) != len(Broker) {
+		t.Errorf("an internal setting is not described although it is set (%v)", err)
 	}
 	find := func(list []Entry, name string) Entry {
 		for _, e := range list {

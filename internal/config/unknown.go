@@ -32,7 +32,7 @@ var ignoredNames = []struct {
 			"group.streams.acceptable.recovery.lag", "group.streams.assignor.offload.enable",
 			"group.streams.max.warmup.replicas", "group.streams.min.task.offset.interval.ms",
 			"group.streams.num.warmup.replicas", "group.streams.task.offset.interval.ms",
-			"internal.", "kafka.csv.metrics.", "log.cleaner.hash.algorithm", "log.initial.task.delay.ms", "producer.id.expiration.check.interval.ms",
+			"internal.", "kafka.csv.metrics.", "log.cleaner.hash.algorithm", "producer.id.expiration.check.interval.ms",
 			"remote.log.index.file.cache.ttl.ms", "remote.log.manager.task.retry.", "server.max.startup.time.ms",
 			"share.coordinator.cold.partition.snapshot.interval.ms",
 			"share.coordinator.state.topic.prune.interval.ms", "unclean.leader.election.interval.ms", "unstable."}},

@@ -19,11 +19,11 @@ import (
 func TestPictureRetention(t *testing.T) {
 	addr := bootstrap
 	if bootstrap == "" {
-		addr = startMillrace(t, t.TempDir(), "log.retention.check.interval.ms=200").Kafka
+		addr = startMillrace(t, t.TempDir(), "log.initial.task.delay.ms=1000", "log.retention.check.interval.ms=200").Kafka
 	} else if os.Getenv("MILLRACE_COMPAT_RETENTION") == "" {
 		t.Skip("the broker is not ours; if it has log.retention.check.interval.ms=200, set MILLRACE_COMPAT_RETENTION")
 	}
-	t.Parallel() // most of the time it waits for the first run of retention
+	t.Parallel()
 	admin := kadm.NewClient(connect(t, addr))
 	old, fresh := time.Now().Add(-2*time.Hour), time.Now()
 	hour := "3600000"
