@@ -136,13 +136,27 @@ func (p *Partition) subscribed(f *following, h *peer.Header) {
 		p.changeLog(f, h, func(*peer.Header) error { return p.forgetSourceMarks() }, asked)
 		return
 	}
+	flush := false
 	if p.isCurrentLocked(f, h, asked) {
 		f.state, f.outdated, f.pendingReset = streaming, false, 0
 		p.followLocked(f, h.HighWatermark, h.LogStart, &wake)
 		p.ackLocked(f)
+		flush = p.flushForLeaderLocked(h, p.Topic.Config())
 	}
 	p.mu.Unlock()
+	p.flushUnlocked(flush)
 	wake.fire()
+}
+
+// flushForLeaderLocked starts a flush that only the durability of the leader asks for. Brokers
+// differ in it while a new configuration file reaches one after the other. If the result is true,
+// the caller queues the flush after unlock.
+func (p *Partition) flushForLeaderLocked(h *peer.Header, c *config.TopicConfig) bool {
+	if h.Code != peer.AwaitsFlush || c.Durability == config.Fsync || p.Log().FlushedTo() >= p.Log().LogEnd() {
+		return false
+	}
+	p.mu.again = p.mu.flushing // the running flush may have begun before the last append
+	return p.startFlushLocked()
 }
 
 // again makes f subscribe again: at once, or with the next Tick of the receiver.
@@ -297,6 +311,7 @@ func (p *Partition) appendDataLocked(f *following, h peer.Header, body []byte, n
 		p.mu.unflushed += bytesIn
 		f.unacked += bytesIn
 		flush, later = p.dirtyLocked(c)
+		flush = flush || p.flushForLeaderLocked(&h, c)
 	}
 	if errors.Is(err, ErrWait) {
 		h.BaseOffset = p.Log().LogEnd()

@@ -72,6 +72,14 @@ func (f *follower) progress(c *config.TopicConfig) int64 {
 	return f.writtenTo
 }
 
+// flushCode returns the Code of the frames that tell a follower how progress counts its records.
+func flushCode(c *config.TopicConfig) wire.Code {
+	if c.Durability == config.Fsync {
+		return peer.AwaitsFlush
+	}
+	return wire.None
+}
+
 // update applies the replicas and the ISR of the cluster image. A newer partition epoch shows the
 // outcome of the changes that were asked for: they are part of it, or can never succeed.
 func (l *leading) update(self int32, m *meta.Partition, im *meta.Image, wake *woken) {
@@ -325,7 +333,7 @@ func (p *Partition) compareLocked(sub *subscription, at *peer.Position, start, f
 	if !p.addCompactionLocked(f, &sub.compaction, &response) {
 		return response, false, nil
 	}
-	response.Kind, response.BaseOffset = peer.Subscribed, p.mu.epochStart
+	response.Kind, response.Code, response.BaseOffset = peer.Subscribed, flushCode(p.Topic.Config()), p.mu.epochStart
 	return response, true, nil
 }
 

@@ -536,7 +536,7 @@ func (s *Sender) Close() {
 // release can append these. They are in converted, and slice is empty.
 func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.Header, slice vfs.Slice, converted []byte, err error) {
 	p := sub.p
-	h = peer.Header{Kind: peer.Data, Handle: sub.handle, LeaderEpoch: sub.leaderEpoch, BaseOffset: from}
+	h = peer.Header{Kind: peer.Data, Code: flushCode(p.Topic.Config()), Handle: sub.handle, LeaderEpoch: sub.leaderEpoch, BaseOffset: from}
 	if end := p.Log().LogEnd(); from < end {
 		start := p.Log().LogStart()
 		if slice, err = p.Log().Read(max(from, start), end, room, alone, wait); err != nil {

@@ -870,3 +870,32 @@ func TestABatchOf64KiBIsSentByTheAppend(t *testing.T) {
 		t.Errorf("%d bytes, a slice of %d, more: %v", len(p), slice.Length, more)
 	}
 }
+
+// The files of the brokers differ, as during a rolling restart that changes the durability.
+func TestAFollowerFlushesForItsLeader(t *testing.T) {
+	x := newPair(t)
+	setMode := func(id int32, mode string) {
+		x.tables[id].configure(x.partition(id).Topic, map[string]string{"millrace.durability": mode})
+		x.partition(id).reconfigure()
+	}
+	setMode(1, "os")
+	setMode(2, "os")
+	x.connect()
+	x.settle()
+	done := x.append(100)
+	if x.settle(); !*done || x.partition(2).Log().FlushedTo() != 0 {
+		t.Fatalf("with os: acknowledged %t, the follower has flushed up to %d", *done, x.partition(2).Log().FlushedTo())
+	}
+
+	x.sender.Close()
+	x.receiver.Disconnected()
+	setMode(1, "fsync")
+	x.connect()
+	if x.settle(); x.partition(2).Log().FlushedTo() != 1 {
+		t.Error("the follower has not flushed the record that it had before its subscription")
+	}
+	done = x.append(100)
+	if x.settle(); !*done || x.partition(2).Log().FlushedTo() != 2 {
+		t.Errorf("with fsync: acknowledged %t, the follower has flushed up to %d", *done, x.partition(2).Log().FlushedTo())
+	}
+}

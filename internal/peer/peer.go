@@ -13,6 +13,8 @@
 // since, are recognised and dropped.
 package peer
 
+import "github.com/millrace/millrace/wire"
+
 // Kind of a frame.
 type Kind uint8
 
@@ -20,7 +22,7 @@ const (
 	Hello     Kind = iota + 1 // follower: its identity and the expected leader; the first frame
 	Subscribe                 // follower: the end of its log
 	// Leader: Data follows. BaseOffset is the end of its log when its epoch began. Detail is
-	// CompactionChecked or 0.
+	// CompactionChecked or 0. Code is AwaitsFlush or 0.
 	Subscribed
 	// Leader: Detail is its largest epoch up to the follower's last one, and BaseOffset the end of
 	// that epoch. The Code OffsetOutOfRange means that compaction may have removed later epochs there.
@@ -30,7 +32,7 @@ const (
 	// whose index has the producers there.
 	OutOfRange
 	Refused // leader: Code is the reason; handle 0 means the whole stream
-	// leader: batches; Detail is the number of offsets from BaseOffset on
+	// Leader: batches. Detail is the number of offsets from BaseOffset on. Code is AwaitsFlush or 0.
 	Data
 	Ack   // follower: the ends of its logs; Detail is Buffered or 0
 	Marks // leader: high watermarks without Data
@@ -45,6 +47,11 @@ const (
 	Compacted
 	lastKind = Compacted
 )
+
+// AwaitsFlush is the Code of Subscribed and Data from a leader that counts only flushed records. The
+// follower then flushes, even if its own settings give the topic another durability. Release 0.3.0
+// and earlier ones do not read the Code of these frames.
+const AwaitsFlush wire.Code = 1
 
 func (k Kind) String() string {
 	names := [...]string{

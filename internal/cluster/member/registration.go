@@ -133,8 +133,7 @@ func (br *Broker) defaults() map[string]string {
 	return values
 }
 
-// compareDurability warns if the file of another broker has another durability. A leader with fsync
-// waits for flushes that such a follower does not make.
+// compareDurability warns if the file of another broker has another durability.
 func (br *Broker) compareDurability(im *meta.Image) {
 	const name = "millrace.durability"
 	if _, shared := im.BrokerConfig(br.id); shared[name] != "" {
@@ -144,8 +143,8 @@ func (br *Broker) compareDurability(im *meta.Image) {
 	im.EachBroker(func(b *meta.Broker) bool {
 		other := cmp.Or(b.Defaults[name], own)
 		if other != own {
-			br.o.Log.Warn("brokers have different values of "+name+", so requests with acks=all may time out", "here", own, "broker", b.ID, "there", other,
-				"remedy", "set it for all brokers at once: millrace config set brokers "+name+"="+own)
+			br.o.Log.Warn("brokers have different values of "+name+", so the durability of a partition depends on its leader",
+				"here", own, "broker", b.ID, "there", other, "remedy", "set it for all brokers at once: millrace config set brokers "+name+"="+own)
 		}
 		return other == own
 	})
