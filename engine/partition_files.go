@@ -123,6 +123,13 @@ func (pf *partitionFiles) offline() error {
 
 func isCorrupt(err error) bool { return errors.As(err, new(*segment.CorruptError)) }
 
+func (pf *partitionFiles) remedyForDamage() string {
+	if pf.topic == metadataTopic {
+		return "the node cannot run without this log; restore the node from a backup, or in a cluster treat " + pf.dir.Path() + " as a lost disk"
+	}
+	return "a replica on another broker restores it automatically; without one, stop the broker and see millrace log repair " + pf.path("")
+}
+
 // fail handles an error of the disk. Damage takes this log offline, a full disk nothing, and any
 // other error the whole directory.
 func (pf *partitionFiles) fail(err error) error {
@@ -133,8 +140,7 @@ func (pf *partitionFiles) fail(err error) error {
 		pf.damaged.Store(true)
 		if pf.failed.CompareAndSwap(nil, &failure{err}) {
 			pf.dir.damaged.Store(true)
-			pf.logError("log offline: corrupt", "err", err,
-				"remedy", "a replica on another broker restores it automatically; without one, stop the broker and see millrace log repair "+pf.path(""))
+			pf.logError("log offline: corrupt", "err", err, "remedy", pf.remedyForDamage())
 		}
 		return pf.failed.Load().err
 	case isFull(err):
