@@ -12,7 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/sasl"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // With an authorizer only super users log in at the controller listener, because they may do
@@ -76,5 +78,38 @@ func TestOnlySuperUsersLogInAsNodes(t *testing.T) {
 	request.EndpointType = controllerEndpoints
 	if r, err := tool.SeedBrokers()[0].Request(testContext(t), request); err != nil || len(r.(*kmsg.DescribeClusterResponse).Brokers) != 3 {
 		t.Errorf("describe the controllers: %+v, %v", r, err)
+	}
+}
+
+func TestAStartThatGivesUpNamesItsRefusedLogin(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	withPassword := func(password string) []string {
+		return []string{"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "sasl.mechanism.controller.protocol=PLAIN",
+			"connection.failed.authentication.delay.ms=0",
+			`listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="` +
+				password + `";`}
+	}
+	for i := range c.more {
+		c.more[i] = withPassword("secret")
+	}
+	c.start(0, 1, 2)
+	stopNode(t, c.nodes[0])
+	_, at, _ := strings.Cut(strings.Split(c.voters, ",")[0], "@")
+	o, err := config.Load("", append(withPassword("wrong"), "node.id=1", "controller.quorum.voters="+c.voters,
+		"listeners=PLAINTEXT://"+c.clients[0]+",CONTROLLER://"+at, "initial.broker.registration.timeout.ms=300"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, dir := range []string{c.dirs[0], t.TempDir()} {
+		// On a busy machine the time of a start may end before its first login.
+		wait.For(t, "an error that names the login", func() bool {
+			n, err := Start(Options{Config: o, DataDir: dir})
+			if err == nil {
+				n.Kill()
+				t.Fatal("it serves")
+			}
+			return strings.Contains(err.Error(), "that has failed: login at 127.0.0.1:")
+		})
 	}
 }

@@ -87,6 +87,11 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 		node.Address = s.Brokers[i].Address
 	}
 	node.ListenerFailure = s.ListenerFailure
+	for _, k := range s.Keytabs {
+		if k.Failed {
+			node.FailedKeytabs = append(node.FailedKeytabs, k.Listener)
+		}
+	}
 	for _, busy := range s.Busy {
 		node.Busy += busy / time.Duration(len(s.Busy))
 	}

@@ -132,6 +132,8 @@ func IsUnsupported(err error) bool {
 func DialReason(err *net.OpError) string {
 	var dns *net.DNSError
 	switch {
+	case errors.As(err, &dns) && errors.Is(err, context.DeadlineExceeded): // a new attempt after the deadline fails in its look-up
+		return "no response from " + dns.Name
 	case errors.As(err, &dns):
 		return dns.Name + ": unknown host"
 	case errors.Is(err, syscall.ECONNREFUSED):

@@ -52,21 +52,28 @@ func (s *Security) dial(ctx context.Context, network, address string) (net.Conn,
 	return (&tls.Dialer{Config: s.TLS.To(host)}).DialContext(ctx, network, address)
 }
 
-// Connect opens a connection that is ready for requests. bench uses it for its own client.
-func (s *Security) Connect(ctx context.Context, address string) (conn net.Conn, err error) {
+// Connect opens a connection that is ready for requests.
+func (s *Security) Connect(ctx context.Context, address string) (net.Conn, error) {
+	conn, _, err := s.BeginSession(ctx, address)
+	return conn, err
+}
+
+// BeginSession is Connect with the time after which the broker closes the connection for lack of a
+// new login. 0 means no limit.
+func (s *Security) BeginSession(ctx context.Context, address string) (conn net.Conn, lifetime time.Duration, err error) {
 	if s.TLS != nil {
 		conn, err = s.dial(ctx, "tcp", address)
 	} else {
 		conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
 	}
 	if err != nil || !s.Login {
-		return conn, err
+		return conn, 0, err
 	}
 	limitTime(ctx, conn)
-	if err := sasl.Login(conn, s.own(ctx, address)); err != nil {
-		return nil, errors.Join(err, conn.Close())
+	if lifetime, err = sasl.BeginSession(conn, s.own(ctx, address)); err != nil {
+		return nil, 0, errors.Join(err, conn.Close())
 	}
-	return conn, conn.SetDeadline(time.Time{})
+	return conn, lifetime, conn.SetDeadline(time.Time{})
 }
 
 func (s *Security) own(ctx context.Context, address string) sasl.Client {

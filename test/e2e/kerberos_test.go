@@ -70,6 +70,13 @@ func TestCommandsLogInWithKerberos(t *testing.T) {
 		t.Fatal(err)
 	}
 	alice.Expect(0, "topic list", "orders")
+
+	// A ticket that the broker cannot decrypt makes it read its keytab at once.
+	if err := os.Remove(keytab); err != nil {
+		t.Fatal(err)
+	}
+	alice.Expect(6, "topic list --sasl-service other")
+	alice.Expect(3, "doctor --only cluster", "broker 1 cannot use the keytab of SASL_PLAINTEXT")
 	kdc.Stop()
 	alice.Expect(1, "topic list", `no KDC of the realm "EXAMPLE.TEST" responds`, kdc.Address)
 
@@ -87,7 +94,7 @@ func TestCommandsLogInWithKerberos(t *testing.T) {
 	if page, err := io.ReadAll(response.Body); !strings.Contains(string(page), "or Kerberos, and the console needs a password") {
 		t.Errorf("the console shows %.500s, %v", page, err)
 	}
-	if log := b.Log(); !strings.Contains(log, "login failed: GSSAPI: the ticket is for") || !strings.Contains(log, "took over the keys of a keytab") {
+	if log := b.Log(); !strings.Contains(log, "--command-config client.properties") || !strings.Contains(log, "login failed: GSSAPI: the ticket is for") || !strings.Contains(log, "took over the keys of a keytab") {
 		t.Errorf("the log is:\n%s", log)
 	}
 }

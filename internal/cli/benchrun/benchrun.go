@@ -6,9 +6,11 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/bench"
@@ -102,12 +104,23 @@ func (r *Runner) Run(ctx context.Context, t bench.Target, spec bench.Spec) (*ben
 	defer s.close()
 	setup := bench.Setup{Target: t, Pids: t.Pids, Command: r.Command, Version: cli.Version, Live: s.show, Keep: r.Keep,
 		Notes: r.Notes, Shard: r.Shard, StartAt: r.StartAt, Interrupted: r.Interrupted}
+	var session atomic.Int64 // lifetime of the last login of mode raw; 0: no limit
 	if r.Secured != nil && *r.Secured != nil {
-		setup.Client, setup.Connect = (*r.Secured).Options(), (*r.Secured).Connect
+		setup.Client = (*r.Secured).Options()
+		setup.Connect = func(ctx context.Context, address string) (net.Conn, error) {
+			conn, lifetime, err := (*r.Secured).BeginSession(ctx, address)
+			session.Store(int64(lifetime))
+			return conn, err
+		}
 	}
+	began := time.Now()
 	result, err := bench.Run(ctx, setup, spec)
 	if err != nil && ctx.Err() != nil {
 		return nil, context.Cause(ctx)
+	}
+	if limit := time.Duration(session.Load()); limit > 0 && time.Since(began) > limit && (err != nil || result.Errors > 0 || !result.Verdict.Intact()) {
+		s.close()
+		cli.Tell("note: the broker ends a session after %s, and the mode raw does not log in again; use --mode kgo, or a shorter run", limit)
 	}
 	return result, err
 }

@@ -164,7 +164,7 @@ func Unreachable(brokers []string, err error) error {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return cli.NewFailure(cli.ExitFailed, "unreachable", "no broker listens on "+at,
 			"start one with `millrace server`, or use another address with -b HOST:PORT")
-	case errors.As(err, &dns):
+	case errors.As(err, &dns) && !errors.Is(err, context.DeadlineExceeded): // a new attempt after the deadline fails in its look-up
 		return cli.NewFailure(cli.ExitFailed, "unreachable", "unknown host: "+dns.Name, "check the address in -b HOST:PORT")
 	case errors.Is(err, context.DeadlineExceeded):
 		return cli.NewFailure(cli.ExitTimeout, "timeout", "no response from "+at+" in time",

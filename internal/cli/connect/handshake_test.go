@@ -1,9 +1,12 @@
 package connect
 
 import (
+	"context"
+	"net"
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -24,5 +27,18 @@ func TestTheHintFitsTheSecretOfTheCommand(t *testing.T) {
 		if f := compare(test.security, "broker:9092", &client.Offer{Mechanisms: strings.Fields(test.offered)}); !strings.Contains(f.Hint, test.want) {
 			t.Errorf("%s: the hint is %q, want %q", f.Message, f.Hint, test.want)
 		}
+	}
+}
+
+// The client dials again when a frozen broker has used up the time.
+func TestALookUpAfterTheDeadlineIsNoUnknownHost(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	_, err := new(net.Dialer).DialContext(ctx, "tcp", "localhost:0")
+	if f := cli.Explain(Unreachable([]string{"localhost:0"}, err)); f.Exit != cli.ExitTimeout {
+		t.Errorf("%v gives %+v", err, f)
+	}
+	if message := client.Classify(err).Message; !strings.Contains(message, "no response from ") {
+		t.Errorf("%v gives %q", err, message)
 	}
 }

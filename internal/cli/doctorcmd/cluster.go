@@ -48,7 +48,7 @@ func examineCluster(ctx context.Context, cl *client.Cluster, flags *connect.Flag
 	watched, unread, idleErr := idleGroups(ctx, cl) // the groups are checked again after the other checks
 	first := time.Now()
 	d.add(listenerCheck(ctx, cl, flags.Brokers, m.Brokers))
-	for _, c := range changedListenerChecks(ctx, cl) {
+	for _, c := range failedListenerChecks(ctx, cl) {
 		d.add(c)
 	}
 	d.add(apiCheck(ctx, cl))

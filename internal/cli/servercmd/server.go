@@ -414,6 +414,9 @@ func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminList
 		fmt.Fprintf(&b, "  clients     log in as %s with %s\n", firstUser, filepath.Join(secured, propertiesFile))
 		fmt.Fprintf(&b, "  next        . %s; echo hello | millrace produce greetings\n", shellWord(filepath.Join(secured, environmentFile)))
 	default:
+		if l := cfg.Listeners()[0]; l.SASL() || l.TLS() {
+			where += " --command-config client.properties   # with the settings for " + l.Protocol
+		}
 		fmt.Fprintf(&b, "  next        echo hello | millrace produce greetings%s\n", where)
 	}
 	_, _ = io.WriteString(w, cli.Fit(b.String(), cli.TerminalWidth(os.Stderr), 12)) // the broker runs even if stderr is closed

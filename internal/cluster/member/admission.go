@@ -28,7 +28,7 @@ func (m *Member) findQuorum() ([]meta.Node, error) {
 	for {
 		s.ask()
 		if _, err := await(m.start, again.C, over); err == errTimeout {
-			return nil, s.timeoutError(m.start.lastRefusal.Load())
+			return nil, m.withSetupError(s.timeoutError(m.start.lastRefusal.Load()))
 		} else if err != nil {
 			return nil, err
 		}

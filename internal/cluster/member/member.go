@@ -100,6 +100,8 @@ type local struct {
 
 	controllerOnly bool // the node lacks the broker role
 
+	lastSetupError atomic.Pointer[peer.SetupError] // for the error of a start
+
 	quorum     *quorum.Quorum
 	quorumOpen atomic.Bool // the quorum is open, so the node takes part in it
 }
@@ -153,6 +155,11 @@ func New(o Options) *Member {
 	n := &local{o: o, id: int32(o.Config.Int("node.id")), alone: o.Config.Voters() == nil, controllerOnly: config.ControllerOnly(o.Config)}
 	for _, v := range o.Config.Voters() {
 		n.named = append(n.named, v.Address())
+	}
+	n.o.Dialer.Failed = func(err *peer.SetupError) {
+		if n.lastSetupError.Store(err); o.Dialer.Failed != nil {
+			o.Dialer.Failed(err)
+		}
 	}
 	m := &Member{local: n, Links: &Links{dialer: &n.o.Dialer}, stop: make(chan struct{})}
 	m.images.applied.Store(meta.Empty())

@@ -72,7 +72,16 @@ func (s *start) timeoutError(what string) error {
 	if refusal := s.lastRefusal.Load(); refusal != nil {
 		why += ". The controller has refused this node: " + *refusal
 	}
-	return fmt.Errorf("%s did not happen within initial.broker.registration.timeout.ms: %s", what, why)
+	return s.withSetupError(fmt.Errorf("%s did not happen within initial.broker.registration.timeout.ms: %s", what, why))
+}
+
+// withSetupError adds the last failed TLS handshake or login to the error of a start. A node that
+// refuses this one looks like a node that does not run.
+func (n *local) withSetupError(err error) error {
+	if last := n.lastSetupError.Load(); last != nil {
+		return fmt.Errorf("%w. The last connection to another node that has failed: %v", err, last)
+	}
+	return err
 }
 
 // errTimeout is returned by await when its time is over.

@@ -117,6 +117,8 @@ type Node struct {
 	Directories []Directory `json:"directories,omitempty"`
 	// ListenerFailure is the reason why the listeners that were set at run time are not in force.
 	ListenerFailure string `json:"listener_failure,omitempty"`
+	// FailedKeytabs has the listeners whose keytab cannot be used.
+	FailedKeytabs []string `json:"failed_keytabs,omitempty"`
 	// Produce and Fetch have the times of requests, without the wait of a fetch for records.
 	Produce metric.Counts `json:"produce"`
 	Fetch   metric.Counts `json:"fetch"`

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
+	"time"
 )
 
 // LoginError is the refusal of a login by a server.
@@ -39,20 +41,26 @@ const (
 // Login logs in at a Kafka broker, on a connection that has not been used yet. It blocks; the caller
 // sets deadlines.
 func Login(conn io.ReadWriter, c Client) error {
+	_, err := BeginSession(conn, c)
+	return err
+}
+
+// BeginSession is Login with the time after which the broker ends the session. 0 means no limit.
+func BeginSession(conn io.ReadWriter, c Client) (lifetime time.Duration, err error) {
 	if _, err := handshake(conn, c.Mechanism()); err != nil {
-		return err
+		return 0, err
 	}
 	message, err := c.Step(nil)
 	for err == nil {
-		response, refused := authenticate(conn, message)
+		response, lifetime, refused := authenticate(conn, message)
 		if refused != nil {
-			return refused
+			return 0, refused
 		}
 		if message, err = c.Step(response); err == nil && c.Done() {
-			return nil
+			return lifetime, nil
 		}
 	}
-	return err
+	return 0, err
 }
 
 // Offered returns the mechanisms that a broker offers. It returns an error if the listener has no
@@ -87,20 +95,23 @@ func handshake(conn io.ReadWriter, mechanism string) ([]string, error) {
 	return offered, r.err
 }
 
-func authenticate(conn io.ReadWriter, message []byte) ([]byte, error) {
+func authenticate(conn io.ReadWriter, message []byte) (response []byte, lifetime time.Duration, err error) {
 	r, err := exchange(conn, authenticateKey, append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...))
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	code, text := r.int16(), ""
 	if n := r.int16(); n > 0 {
 		text = string(r.take(int(n)))
 	}
-	response := r.take(int(r.int32()))
+	response = r.take(int(r.int32()))
 	if r.err == nil && code != 0 {
-		return nil, &LoginError{Code: code, Message: text}
+		return nil, 0, &LoginError{Code: code, Message: text}
 	}
-	return response, r.err
+	if len(r.b) >= 8 {
+		lifetime = time.Duration(min(binary.BigEndian.Uint64(r.b), math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond
+	}
+	return response, lifetime, r.err
 }
 
 // maxResponse is the largest response of a server in bytes.
