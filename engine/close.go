@@ -329,6 +329,13 @@ func (l *Log) finishLocked() error {
 // partition.
 func (l *Log) Leave() { l.leaving.Store(true) }
 
+// KeepFiles makes Remove rename the partition directory to *-stray, which is never deleted.
+func (l *Log) KeepFiles() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.keep = true
+}
+
 // Remove ends the log and renames its partition directory, which is deleted later. Slices that
 // readers hold stay valid. It blocks.
 func (l *Log) Remove() error {
@@ -343,13 +350,21 @@ func (l *Log) Remove() error {
 			return err
 		}
 	}
+	keep := l.mu.keepsFiles()
+	if keep {
+		// The journal and the buffers forget the log. After a failure the files stay as they are.
+		if l.redo != nil {
+			_ = l.open(false)
+		}
+		_, _ = l.Sync()
+	}
 	onDisk := l.mu.hasDir()
 	o := l.takeOpen(phaseGone)
 	defer l.flushing.Unlock()
 	if o != nil {
 		l.files.dir.removeOpen(l)
 		for _, s := range slices.Backward(o.list.segments) {
-			_ = s.Close(false) // the files are deleted anyway
+			_ = s.Close(false) // the files are deleted, or they are synced
 		}
 		if o.roller.spare != nil {
 			_ = o.roller.spare.Discard()
@@ -361,7 +376,12 @@ func (l *Log) Remove() error {
 	l.mu.waiters = nil
 	l.mu.Unlock()
 	var err error
-	if onDisk {
+	if onDisk && keep {
+		var name string
+		if name, err = l.moveAside(strayDirSuffix, nil); err == nil {
+			l.files.logWarn("the partition is not on this broker any more; its directory is kept until you delete it", "kept", l.files.dir.path(name))
+		}
+	} else if onDisk {
 		_, err = l.moveAside(deleteDirSuffix, l.files.dir.removePartitionDir)
 	}
 	l.files.dir.mu.Lock()

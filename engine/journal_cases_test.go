@@ -522,3 +522,38 @@ func TestWhenTheLogsOfTheJournalAreSynced(t *testing.T) {
 		}
 	}
 }
+
+// A directory that is kept has the records that were only in the journal.
+func TestKeptFilesHaveTheRecordsOfTheJournal(t *testing.T) {
+	for _, afterPowerCut := range []bool{false, true} {
+		w := journalWorld(t)
+		l := w.d.Log("t", testID, 0, Config{Durable: true})
+		w.mustAppend(l, batch(2, 30, w.now), 1)
+		w.flush(l)
+		w.mustAppend(l, batch(2, 30, w.now), 1)
+		w.journalled(l)
+		if afterPowerCut {
+			w = w.cut()
+			l = w.d.Log("t", testID, 0, Config{Durable: true})
+		}
+		l.KeepFiles()
+		must(t, l.Remove())
+		w = w.cut()
+		entries, err := w.fs.ReadDir(w.path)
+		must(t, err)
+		var end int64
+		for _, e := range entries {
+			if strings.HasPrefix(e.Name(), "t-0.") && strings.HasSuffix(e.Name(), strayDirSuffix) {
+				rest, err := readFile(w.fs, w.d.path(e.Name(), offsetName(0, logSuffix)))
+				for b := record.Batch(nil); err == nil; {
+					if b, rest, err = record.Next(rest); err == nil {
+						end = b.NextOffset()
+					}
+				}
+			}
+		}
+		if end != 4 || exists(w, "t-0") {
+			t.Errorf("after a power cut %t: the kept log ends at offset %d, and the directory has %v", afterPowerCut, end, entries)
+		}
+	}
+}

@@ -19,10 +19,17 @@ type logState struct {
 	jobs    job // jobs that were given to Go and have not ended
 	create  bool
 	moved   bool  // a Log in another directory has replaced this one
+	keep    bool  // KeepFiles was called
 	err     error // error of the last job, returned once by the next call that needs the job
 	waiters []func()
 	o       *opened // nil unless the phase is phaseOpen
 	txns    *txnState
+}
+
+func (s *logState) keepsFiles() bool {
+	s.Lock()
+	defer s.Unlock()
+	return s.keep
 }
 
 type phase uint8

@@ -367,6 +367,9 @@ func (m *Move) handOver(next *Log) *Log {
 	next.files.config.Store(l.files.config.Load())
 	next.offsets.highWatermark.Store(l.offsets.highWatermark.Load())
 	next.leaving.Store(l.leaving.Load())
+	if l.mu.keepsFiles() {
+		next.KeepFiles()
+	}
 	if l.files.damaged.Swap(false) {
 		next.files.damaged.Store(true)
 	}

@@ -27,6 +27,7 @@ const NoLeader int32 = -1
 // returns are immutable.
 type Image struct {
 	index          int64 // offset of the last applied record; -1 before the first record
+	snapshotEnd    int64 // offset after the snapshot from which the image descends; 0 without one
 	clusterID      string
 	features       sorted[string, int16]
 	brokers        sorted[int32, *Broker]
@@ -154,6 +155,12 @@ func Empty() *Image { return &Image{index: -1} }
 // Index returns the offset of the last applied record, or -1 if there is none. Each record counts,
 // also when the log stores several records of one decision together.
 func (im *Image) Index() int64 { return im.index }
+
+// SkipsRecordsAfter reports whether the image descends from a snapshot that is newer than old. The
+// records between them are then unknown, and the snapshot may even be of another history.
+func (im *Image) SkipsRecordsAfter(old *Image) bool {
+	return old != nil && im.snapshotEnd > old.index+1
+}
 
 // ClusterID returns the id of the cluster. It is "" before the ClusterRecord.
 func (im *Image) ClusterID() string { return im.clusterID }

@@ -156,7 +156,7 @@ func DecodeSnapshot(b []byte) (*Image, error) {
 			return nil, fmt.Errorf("meta: snapshot: %w", err)
 		}
 	}
-	e.Image.index = index
+	e.Image.index, e.Image.snapshotEnd = index, index+1
 	return &e.Image, nil
 }
 

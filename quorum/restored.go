@@ -38,6 +38,10 @@ type recovery struct {
 // recoveryContext marks the question of a recovery and its response.
 var recoveryContext = []byte("recovery")
 
+// aheadContext marks the leader's reply to a member that has committed more entries than the leader
+// has. Older releases ignore it, as each response to a pre-vote that they have not asked for.
+var aheadContext = []byte("ahead")
+
 // entryID identifies an entry of the log.
 type entryID struct{ term, index uint64 }
 
@@ -211,6 +215,12 @@ func (v *voter) screen(m *raftpb.Message) bool {
 			Reject: new(true), LogTerm: new(last.term), Index: new(last.index), Context: recoveryContext})
 		return false
 	}
+	if kind == raftpb.MsgPreVoteResp && bytes.Equal(m.GetContext(), aheadContext) {
+		if m.GetIndex() < v.applied {
+			v.refuseLeader(from)
+		}
+		return false
+	}
 	end := entryID{m.GetLogTerm(), m.GetIndex()}
 	asksForVote := kind == raftpb.MsgPreVote || kind == raftpb.MsgVote
 	if r := v.recovery; r != nil {
@@ -237,11 +247,28 @@ func (v *voter) screen(m *raftpb.Message) bool {
 		v.recovery.fence = max(v.recovery.fence, m.GetTerm())
 		v.leaveTerm(m.GetTerm())
 	case kind == raftpb.MsgApp && v.contradictsApplied(m):
-		v.die(fmt.Errorf("node %d leads with a log that lacks committed entries of this node, so the voters were restored from older copies. "+
-			"Restore %s from the same time as theirs, or start this node with an empty directory", nodeID(from), v.o.Path))
+		v.refuseLeader(from)
+		return false
+	case kind == raftpb.MsgAppResp && v.isBeyondLog(m):
+		v.sendMessage(&raftpb.Message{Type: raftpb.MsgPreVoteResp.Enum(), From: new(v.id), To: new(from), Term: new(v.term), Reject: new(true),
+			Index: new(v.disk.known), Context: aheadContext})
 		return false
 	}
 	return true
+}
+
+// refuseLeader stops a voter whose leader lacks committed entries.
+func (v *voter) refuseLeader(leader uint64) {
+	v.die(fmt.Errorf("node %d leads with a log that lacks committed entries of this node, so the voters were restored from older copies. "+
+		"Do not empty or restore %s, which may have the only copy of newer records. Put the newest directories of the voters back, "+
+		`or give them the metadata log of this node, as docs/backup.md describes under "Restoring only the controllers"`, nodeID(leader), v.o.Path))
+}
+
+// isBeyondLog reports whether a member acknowledges entries that this leader has never had. Raft
+// responds with its commit index to older entries. A member that has deleted those from its log
+// cannot compare them, so only the leader can notice the difference.
+func (v *voter) isBeyondLog(m *raftpb.Message) bool {
+	return v.leads && m.GetTerm() == v.term && !m.GetReject() && m.GetIndex() > v.disk.known
 }
 
 // hasForgotten reports whether a heartbeat proves that this voter has lost an acknowledgement. The

@@ -324,3 +324,46 @@ func TestCopiesOfABallotAreRecognised(t *testing.T) {
 		t.Error("an older copy in the same file is not recognised")
 	}
 }
+
+// A member that has deleted the first entries of its log cannot compare them with those of a leader.
+func TestAMemberAheadOfItsLeaderStops(t *testing.T) {
+	s := calm(t, 3)
+	ahead, a, b := s.roles()
+	first, second := a.backup(), b.backup()
+	for range 200 {
+		s.decided()
+	}
+	s.run(100)
+	kept := ahead.v
+	ahead.v = nil
+	a.halt()
+	b.halt()
+	a.restore(first, false)
+	b.restore(second, false)
+	clear(s.committed)
+	clear(s.hashes)
+	s.run(500)
+	a.start()
+	b.start()
+	s.decided()
+	leader := s.leader().v
+	if leader.disk.known >= kept.disk.first {
+		t.Fatalf("that was no test: the leader has %d entries, and the member those from %d on", leader.disk.known, kept.disk.first)
+	}
+	send := leader.send
+	leader.send = func(to int32, message []byte) {
+		if r, err := parseMessage(message); err == nil && to == ahead.id {
+			kept.receive(r)
+			kept.runDueWork()
+		} else {
+			send(to, message)
+		}
+	}
+	s.run(1000)
+	if kept.dead == nil || !strings.Contains(kept.dead.Error(), "restored from older copies") {
+		t.Errorf("the member with the lost decisions: %v", kept.dead)
+	}
+	if end := leader.contacts[kept.id].end; end > leader.disk.known {
+		t.Errorf("the leader counts on %d entries of that member, and has %d", end, leader.disk.known)
+	}
+}

@@ -155,6 +155,8 @@ func (v *voter) startRaft(committed uint64) error {
 	// A single voter does not store its terms, and a new one has no ballot yet.
 	case only && (d.ballot.known || v.image.ClusterID() != "" && v.image.BrokerCount() <= 1):
 		b.term, b.vote = lastTerm, v.id
+	case v.o.TrustCopy && d.ballot.known: // an operator has put in the newer log of another node
+		b.term, b.vote = lastTerm, v.id
 	default:
 		return fmt.Errorf("the log has term %d, but %s ends at term %d: this voter has lost its latest votes. "+
 			"Restore %s from a backup, or start with an empty directory in its place; records that only this directory had are then lost",

@@ -195,6 +195,9 @@ func (t *Table) Apply(old, new *meta.Image) {
 	defer t.mu.Unlock()
 	t.image.Store(new)
 	t.throttle.plan.Store(planThrottle(new, t.o.NodeID, t.throttle.plan.Load()))
+	if new.SkipsRecordsAfter(old) {
+		t.keepFilesOfMissingReplicas(new)
+	}
 	// Removals first: a topic may have been deleted and created again under its name.
 	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
 		if is == nil {
@@ -217,6 +220,17 @@ func (t *Table) Apply(old, new *meta.Image) {
 				p.setRemoteList(l)
 			}
 		}
+	})
+}
+
+// keepFilesOfMissingReplicas protects the replicas that a snapshot lacks. It does not show why they
+// are missing: voters that were restored from older copies have never known them.
+func (t *Table) keepFilesOfMissingReplicas(im *meta.Image) {
+	t.Each(func(p *Partition) bool {
+		if is := im.TopicByID(p.Topic.ID); is == nil || is.Partition(p.Index) == nil || !slices.Contains(is.Partition(p.Index).Replicas, t.o.NodeID) {
+			p.Log().KeepFiles()
+		}
+		return true
 	})
 }
 

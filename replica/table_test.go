@@ -2,7 +2,9 @@ package replica
 
 import (
 	"fmt"
+	"io/fs"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -245,5 +247,29 @@ func TestAStartIgnoresOldImages(t *testing.T) {
 	tr.apply(meta.BrokerRegistrationRecord{Broker: meta.Broker{ID: 1, Incarnation: o.Incarnation}})
 	if p := tr.table.Lookup(name, 0); !p.Follows() || p.Log().LogEnd() != 1 || p.HighWatermark() != 0 {
 		t.Errorf("once it is registered: follows %v, %d records, high watermark %d", p.Follows(), p.Log().LogEnd(), p.HighWatermark())
+	}
+}
+
+// A snapshot may come from voters that were restored from older copies, and never knew a replica.
+func TestOnlyARecordDeletesTheFilesOfAReplica(t *testing.T) {
+	for _, bySnapshot := range []bool{false, true} {
+		x := newPair(t)
+		x.connect()
+		x.append(100)
+		x.settle()
+		im, err := x.image.Apply([]meta.Record{meta.RemoveTopicRecord{ID: pairTopic}}, x.image.Index()+1)
+		if err == nil && bySnapshot {
+			im, err = meta.DecodeSnapshot(im.AppendSnapshot(nil))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		x.tables[1].Apply(x.image, im)
+		x.work()
+		entries, err := x.disks[1].ReadDir("/d")
+		kept := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasSuffix(e.Name(), "-stray") })
+		if err != nil || kept != bySnapshot || x.partition(1) != nil {
+			t.Errorf("by a snapshot %t: the directory has %v, %v", bySnapshot, entries, err)
+		}
 	}
 }

@@ -400,7 +400,7 @@ var Broker = []Setting{
 			"-1 sends all appends through the page cache and leaves it to the kernel, which suits topics that are read again and again."},
 	{Name: "millrace.quorum.trust.copy", Type: Boolean, Default: "false",
 		Doc: "Whether a node whose directory is a copy votes in the metadata quorum before all other voters have responded. " +
-			"Set it for one start, and only if the copy has the last state of the node."},
+			"Set it for one start, and only if the copy has the last state of the node, or the newest metadata log of another node."},
 	{Name: schemasCompatibility, Type: String, Default: "BACKWARD", AnyCase: true,
 		OneOf: []string{"NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"},
 		Doc:   "Level of compatibility in the schema registry, until PUT /config sets another."},

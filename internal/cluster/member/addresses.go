@@ -122,8 +122,8 @@ func (l *locator) noteIntroduction(who *quorum.Introduction, address string) {
 	defer l.mu.Unlock()
 	if !l.mu.foreign[who.Node] {
 		l.mu.foreign[who.Node] = true
-		l.o.Log.Error("a configured node belongs to another cluster; only a node with an empty directory can join this one",
-			"address", address, "cluster", who.ClusterID, "own", l.image().ClusterID())
+		l.o.Log.Error("a configured node belongs to another cluster", "address", address, "cluster", who.ClusterID, "own", l.image().ClusterID(),
+			"remedy", "correct its address, or give that node its directory back; "+meta.LostMajority)
 	}
 }
 
