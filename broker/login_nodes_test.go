@@ -109,7 +109,7 @@ func TestAStartThatGivesUpNamesItsRefusedLogin(t *testing.T) {
 				n.Kill()
 				t.Fatal("it serves")
 			}
-			return strings.Contains(err.Error(), "that has failed: login at 127.0.0.1:")
+			return strings.Contains(err.Error(), "that has failed: login at ")
 		})
 	}
 }

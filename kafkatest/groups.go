@@ -44,7 +44,7 @@ func groupType(n *node, group string) (string, error) {
 
 // Rebalance makes the members of a consumer group join again, as if a member had come and gone. It
 // returns when the rebalance has begun. The members notice it at their next heartbeat, by default
-// within three seconds.
+// within three seconds. A very quick member may first get only its share beside the new one.
 //
 // With group.protocol=consumer the members do not join again. There a new member takes its share of
 // the partitions and leaves, and Rebalance returns when it has left. Share groups and streams groups
@@ -77,7 +77,7 @@ func (k *Cluster) Rebalance(group string) {
 	})
 }
 
-// comeAndGo joins a group as a new member and leaves it before the others have joined again.
+// comeAndGo joins a group as a new member and leaves it as soon as the rebalance has begun.
 func (k *Cluster) comeAndGo(n *node, g *kmsg.DescribeGroupsResponseGroup) error {
 	join := newest(kmsg.NewPtrJoinGroupRequest())
 	join.Group, join.ProtocolType = g.Group, g.ProtocolType

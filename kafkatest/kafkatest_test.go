@@ -296,7 +296,11 @@ func TestRebalance(t *testing.T) {
 		t.Fatalf("assigned %v", got)
 	}
 	k.Rebalance("billing")
-	if got := <-assigned; len(got) != 2 {
+	got := <-assigned
+	if len(got) == 1 { // the member has joined again before the new one has left
+		got = <-assigned
+	}
+	if len(got) != 2 {
 		t.Errorf("after the rebalance: assigned %v", got)
 	}
 }
