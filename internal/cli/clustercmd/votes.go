@@ -28,6 +28,11 @@ type votes struct {
 // readVotes returns the quorum. It has no members if the brokers do not have the API.
 func readVotes(ctx context.Context, cl *client.Cluster, s *survey.Cluster) (*votes, error) {
 	q, err := retry.Get(ctx, cl, cl.Quorum)
+	if errors.Is(err, kerr.NotLeaderForPartition) || client.Is(err, client.Timeout) {
+		failure := *cli.Explain(err)
+		failure.Message, failure.Hint = "no controller responds: "+failure.Message, "a majority of the voters must run and reach each other"
+		err = &failure
+	}
 	return &votes{QuorumState: cmp.Or(q, new(client.QuorumState)), survey: s}, err
 }
 

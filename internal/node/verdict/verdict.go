@@ -308,8 +308,9 @@ func (p *path) isSaturated(instances int) bool {
 // network.
 func (e *evidence) addConsumer(r *Row, p *Push, paths []path) {
 	for _, h := range e.histories {
-		// The waits of fetches change quickly, so the steps must be shorter than the window.
-		if p.window().shortest < 2*h.part.StepLength {
+		// The waits of fetches change quickly, so the steps must be shorter than the window. The last
+		// push of a client that begins anew after each push may cover only a moment.
+		if p.window().shortest < 2*h.part.StepLength || p.Closed && !p.isJava() {
 			r.Network = nil
 		}
 	}

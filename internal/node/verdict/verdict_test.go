@@ -190,6 +190,17 @@ func TestClosedInstancesDoNotFillTheTable(t *testing.T) {
 	}
 }
 
+// The last push of librdkafka may cover only one idle fetch, whose wait the mean of the broker hides.
+func TestTheLastPushOfAConsumerDoesNotBlameTheNetwork(t *testing.T) {
+	for closed, want := range map[bool]Cause{false: InNetwork, true: Unknown} {
+		p := push("librdkafka 2.12.0", Consumer, Values{}, Latency{1, 500 * ms})
+		p.Closed = closed
+		if rows := Join([]Part{node(1, Consumer, each(30, 50, ms, 100*ms), p)}); len(rows) != 1 || rows[0].Cause != want {
+			t.Errorf("closed %t: %+v", closed, rows)
+		}
+	}
+}
+
 func TestClientsAreJoinedByIDPrincipalAndHost(t *testing.T) {
 	for _, other := range []Client{{"x", app.Principal, app.Host}, {app.ID, "User:x", app.Host}, {app.ID, app.Principal, "10.0.0.2"}} {
 		p := push(java, Producer, queue(200*ms), Latency{1, 2 * ms})
