@@ -113,7 +113,8 @@ test: build ## unit and integration tests against the real binary; FULL=1: with 
 	$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -vet=off -count=1 -timeout $(if $(FULL),60m,20m) $(TESTFLAGS) ./...
 
 # Long tests with a single goroutine, which cannot have data races.
-ALONE = TestSimulatedQuorums|TestCrashAtEveryDirectOperation|TestCleaningMeetsEverything|TestCompactionAgainstModel|TestCrashDuringCompaction|TestRepairInterrupted|TestRandomHistoriesLoseNothing|TestIntervalCoversWhatItPromises|TestTenPerCentAreFound|TestABuildAgainstItselfDoesNotDiffer
+ALONE := TestSimulatedQuorums|TestCrashAtEveryDirectOperation|TestCleaningMeetsEverything|TestCompactionAgainstModel|TestCrashDuringCompaction|TestRepairInterrupted|TestRandomHistoriesLoseNothing|TestIntervalCoversWhatItPromises|TestTenPerCentAreFound|TestABuildAgainstItselfDoesNotDiffer
+ALONE := $(ALONE)|TestStateFollowsTheBatchesOfACompactedFollower|TestAnInterruptedCutLeavesNoState
 # Packages without goroutines, and tests of the binary, which is built without the race detector.
 SINGLE = test/(e2e|crash)|examples.*|cmd/.*|internal/(cli|client|web)(/.*)?|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|cluster/(balance|streams)|testing/.*|tools/sim)|bench/(report|internal/).*
 
