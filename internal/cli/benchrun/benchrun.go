@@ -109,7 +109,9 @@ func (r *Runner) Run(ctx context.Context, t bench.Target, spec bench.Spec) (*ben
 		setup.Client = (*r.Secured).Options()
 		setup.Connect = func(ctx context.Context, address string) (net.Conn, error) {
 			conn, lifetime, err := (*r.Secured).BeginSession(ctx, address)
-			session.Store(int64(lifetime))
+			if err == nil {
+				session.Store(int64(lifetime))
+			}
 			return conn, err
 		}
 	}
