@@ -75,3 +75,24 @@ func TestABrokerWithoutHeartbeatsIsFenced(t *testing.T) {
 		}
 	}
 }
+
+// A new leader has committed entries in its log that it has not applied yet. Here a decision in
+// progress stands for them.
+func TestCatchUpWaitsForTheWholeLogOfTheLeader(t *testing.T) {
+	m := startAlone(t)
+	proceed, caughtUp := make(chan struct{}), make(chan *meta.Image, 1)
+	m.quorum.Propose(func(*meta.Image, int64) ([]meta.Record, error) {
+		<-proceed
+		return meta.CreateSeparate(), nil
+	}, func(*meta.Image, error) {})
+	m.Client.CatchUp(func(err error) {
+		if err != nil {
+			t.Error(err)
+		}
+		caughtUp <- m.image()
+	})
+	close(proceed)
+	if im := <-caughtUp; !im.CreatedSeparate() {
+		t.Errorf("the image lacks the decision:\n%s", im)
+	}
+}
