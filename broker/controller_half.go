@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/internal/security/delegation"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
+	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -51,6 +52,7 @@ func newControllerHalf(n *common) *controllerHalf {
 		Metadata:    h.disks.Metadata,
 		All:         h.disks.All,
 		Dirs:        h.disks.Data,
+		Opened:      func(q *quorum.Quorum) { h.quorum = q },
 		OnImage:     func(old, new *meta.Image) { h.listeners.NoteImage(new); h.broker.onImage(old, new) },
 		Clients:     h,
 		Admit:       h.admit,
@@ -70,7 +72,7 @@ func newControllerHalf(n *common) *controllerHalf {
 // open opens the controller listener and the metadata log, and joins the cluster. That includes the
 // registration of a broker half. After an error nothing stays open.
 func (h *controllerHalf) open() (err error) {
-	if h.quorum, err = h.member.Open(); err != nil {
+	if err = h.member.Open(); err != nil {
 		return err
 	}
 	if err = h.member.Join(); err == nil {

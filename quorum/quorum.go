@@ -66,6 +66,9 @@ type Options struct {
 	Now       func() int64  // returns ms for decisions; nil: a monotonic clock that begins at Wall
 	Wall      func() int64  // returns ms since 1970 for timestamps; nil: Now, or the system clock
 	Rand      func() uint64 // nil: math/rand/v2
+	// Opened receives the result of Open before the first call of OnImage. The only voter of a cluster
+	// can elect itself and publish images before Open has returned. Opened may be nil.
+	Opened func(*Quorum)
 	// OnImage receives each new image. It runs on the quorum's goroutine, before the done funcs of
 	// the proposals that the image contains. The first call is made by Open. OnImage must not
 	// block.
@@ -195,6 +198,9 @@ func Open(o Options) (*Quorum, error) {
 		return nil, err
 	}
 	q.voter, q.initialVoters = v, v.disk.ballot.ballot.initialVoters()
+	if o.Opened != nil {
+		o.Opened(q)
+	}
 	if im := q.Image(); im.Index() >= 0 {
 		o.OnImage(meta.Empty(), im)
 	}

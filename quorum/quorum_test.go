@@ -70,9 +70,13 @@ func startBooted(t testing.TB, fs *vfs.Mem, boot int64, o Options) (*node, error
 	n.dir = dir
 	o.Dir, o.FS, o.Path, o.Log = dir, fs, dataDir, logger
 	o.Now = func() int64 { return 1_700_000_000_000 }
+	o.Opened = func(q *Quorum) { n.q = q }
 	o.OnImage = func(old, new *meta.Image) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
+		if n.q == nil {
+			t.Error("OnImage runs before Opened")
+		}
 		if len(n.images) > 0 && n.images[len(n.images)-1] != old {
 			t.Errorf("OnImage goes from an image nobody was told of")
 		}
@@ -83,8 +87,7 @@ func startBooted(t testing.TB, fs *vfs.Mem, boot int64, o Options) (*node, error
 		defer n.mu.Unlock()
 		n.fatal = append(n.fatal, err)
 	}
-	n.q, err = Open(o)
-	if err != nil {
+	if _, err = Open(o); err != nil {
 		n.jobs.Wait()
 		return nil, errors.Join(err, dir.Close(false))
 	}

@@ -4,7 +4,7 @@
 //
 //	m := member.New(options)
 //	b, table := m.AddBroker(o)        // a node that is only a controller may leave this out
-//	q, err := m.Open()                // listens, finds the other nodes, opens the metadata log
+//	err := m.Open()                   // listens, finds the other nodes, opens the metadata log
 //	err = m.Join()                    // takes part in the quorum, and registers the broker
 //	...
 //	b.Leave(timeout); m.Resign(); m.Client.Stop(); err = m.Close()
@@ -72,6 +72,8 @@ type Options struct {
 	// RaftHeartbeat is quorum.Options.Heartbeat.
 	RaftHeartbeat time.Duration
 
+	// Opened receives the metadata log before the first image. It may be nil.
+	Opened func(*quorum.Quorum)
 	// OnImage receives each new cluster image. See quorum.Options.OnImage.
 	OnImage func(old, new *meta.Image)
 	// Clients handles the requests of clients that other nodes forward to this one.
@@ -177,10 +179,10 @@ func New(o Options) *Member {
 	return m
 }
 
-// Open opens the metadata log and returns it. In a cluster it first opens the controller listener,
-// and a node with a new directory waits until it has found the quorum. After an error nothing stays
-// open. Close closes the log.
-func (m *Member) Open() (q *quorum.Quorum, err error) {
+// Open opens the metadata log. In a cluster it first opens the controller listener, and a node with
+// a new directory waits until it has found the quorum. After an error nothing stays open. Close
+// closes the log.
+func (m *Member) Open() (err error) {
 	defer func() {
 		if err != nil {
 			_ = m.Close() // the first error is reported
@@ -194,6 +196,7 @@ func (m *Member) Open() (q *quorum.Quorum, err error) {
 		Log:     m.o.Log,
 		Now:     m.o.Now,
 		Wall:    m.o.Wall,
+		Opened:  m.onOpened,
 		OnImage: m.onImage,
 		Fatal:   m.fatal,
 
@@ -201,13 +204,20 @@ func (m *Member) Open() (q *quorum.Quorum, err error) {
 	}
 	if !m.alone {
 		if err = m.listen(); err != nil {
-			return nil, err
+			return err
 		}
 		o.Transport, o.TrustCopy = m.Links, m.o.Config.Bool(trustCopy)
 		o.Found, o.HasPartitions, o.OthersVote = m.findQuorum, m.holdsPartitions, m.locator.othersVote
 	}
-	m.quorum, err = quorum.Open(o)
-	return m.quorum, err
+	_, err = quorum.Open(o)
+	return err
+}
+
+func (m *Member) onOpened(q *quorum.Quorum) {
+	m.quorum = q
+	if m.o.Opened != nil {
+		m.o.Opened(q)
+	}
 }
 
 // Join makes the node take part in the quorum, and registers its broker. If there is no cluster

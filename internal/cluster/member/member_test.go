@@ -31,7 +31,7 @@ func startAlone(t *testing.T, settings ...string) *Member {
 		OnImage: func(old, new *meta.Image) {},
 	})
 	m.AddBroker(BrokerOptions{})
-	if _, err := m.Open(); err != nil {
+	if err := m.Open(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
