@@ -66,6 +66,8 @@ func (f *fleet) try(id int, roles string, settings ...string) error {
 	n, err := Start(Options{Config: c, DataDir: f.dirs[id], FS: f.disks[id], Shared: true, Log: slog.New(slog.NewTextHandler(&f.log, nil)),
 		Fatal:   func(err error) { f.t.Errorf("node %d gave up: %v", id, err) },
 		Removed: func() { f.mu.Lock(); f.removed[id] = true; f.mu.Unlock() },
+
+		raftHeartbeat: slowRaftHeartbeat,
 	})
 	if err == nil {
 		f.mu.Lock()
