@@ -177,8 +177,8 @@ func TestCompactionFreesNoID(t *testing.T) {
 	r.Want(200, "GET /subjects", "", `["gone","kept"]`)
 }
 
+// The test is not parallel, because its 16 MiB must arrive within the time limit for a body.
 func TestSlowClientsOfTheRegistryHoldNothing(t *testing.T) {
-	t.Parallel()
 	n := startNode(t, withRegistry)
 	r := registryOf(t, n)
 	begin := func(bytes int, sent string) *bufio.Reader {

@@ -173,7 +173,7 @@ func TestADiskLeavesACluster(t *testing.T) {
 	c.Nodes[1].Stop()
 	c.Nodes[1].Set("log.dirs="+disk(2, "b")+","+disk(2, "c"), "metadata.log.dir="+removeDisk(t, disk(2, "a"))).StartAndAwait()
 	c.Until(0, "cluster health", "healthy")
-	c.Must(0, "cluster disk uncordon 2 "+disk(2, "a"))
+	c.Until(0, "cluster disk uncordon 2 "+disk(2, "a")) // another broker may still list node 2 as fenced
 	if out := c.Must(0, "cluster voter list"); strings.Contains(out, "observer") {
 		t.Errorf("the node has lost its vote:\n%s", out)
 	}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -216,15 +217,26 @@ func smallDisk(t *testing.T, mebibytes int) string {
 	return disk
 }
 
-// fillDisk writes the file "other", which leaves that many bytes free.
+// fillDisk writes the file "other", which leaves at most that many bytes free. It writes in steps,
+// because a broker may allocate space meanwhile, for example for its journal.
 func fillDisk(t *testing.T, disk string, left int64) {
 	t.Helper()
-	free, err := vfs.OS.FreeBytes(disk)
-	if err == nil {
-		err = os.WriteFile(filepath.Join(disk, "other"), make([]byte, free-left), 0o600)
-	}
+	file, err := os.Create(filepath.Join(disk, "other"))
 	if err != nil {
 		t.Fatal(err)
+	}
+	defer file.Close()
+	for step := make([]byte, 256<<10); ; {
+		free, err := vfs.OS.FreeBytes(disk)
+		if err == nil && free > left {
+			_, err = file.Write(step[:min(free-left, int64(len(step)))])
+		}
+		if err != nil && !errors.Is(err, unix.ENOSPC) {
+			t.Fatal(err)
+		}
+		if err != nil || free <= left {
+			return
+		}
 	}
 }
 
