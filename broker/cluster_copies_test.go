@@ -103,7 +103,7 @@ func inSyncEverywhere(name string) func(im *meta.Image) bool {
 
 // quick returns options for a client that looks for a new leader at once. It also retries if a
 // node dies before its first answer on a connection, which franz-go takes for a missing login.
-// It waits for a node that does not know a new topic yet; four retries would end within 100 ms.
+// It retries without a limit while a node does not know a new topic yet.
 func quick() []kgo.Opt {
 	return []kgo.Opt{kgo.AlwaysRetryEOF(), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(20 * time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond })}

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,9 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/testing/brokertest"
-	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
-	"github.com/millrace/millrace/internal/vfs"
 )
 
 // The disk of a leader has 4 % free. `cluster health` and `doctor` say so, and producers continue
@@ -26,17 +23,7 @@ func TestNearlyFullDiskOfALeader(t *testing.T) {
 	admin := kadm.NewClient(client)
 	c.topic(client, "t", 3, 1, 2)
 	c.AwaitInSync(admin, "t")
-	// The broker may take space meanwhile, so the disk is filled in small files.
-	for i := 0; ; i++ {
-		free, err := vfs.OS.FreeBytes(disk)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if free <= size*4/100 {
-			break
-		}
-		testfile.Write(t, filepath.Join(disk, fmt.Sprint("other-", i)), make([]byte, min(free-size*4/100, 256<<10)))
-	}
+	fillDisk(t, disk, size*4/100)
 	c.until(0, "of broker 3 is full")
 	if out, said, _ := commands(t).Run("", "doctor", "-b", c.At.Clients[0]); !strings.Contains(out+said, "of broker 3 is full") {
 		t.Errorf("doctor says:\n%s%s", out, said)

@@ -176,7 +176,7 @@ func (c *Client) CreateSchemasTopic(name string, done func(err error)) {
 	c.askController(&controllerRequest{Schemas: name}, func(b *controllerResponse) { done(b.err()) })
 }
 
-// CatchUp calls done when this node has applied all decisions that the log of the controller has now.
+// CatchUp calls done when this node has applied all decisions in the log of the controller.
 func (c *Client) CatchUp(done func(err error)) {
 	c.askController(&controllerRequest{}, func(b *controllerResponse) { done(b.err()) })
 }

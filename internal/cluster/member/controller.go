@@ -105,8 +105,8 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 	case a.Join != nil:
 		c.AddVoter(a.Join.ID, a.Join.Directory, time.Now(), func(err error) { decided(c.image(), err) })
 	default:
-		// An empty request asks for the index of an image with all decisions so far. The present image
-		// may lack some: a new leader applies the entries of earlier terms only after its first commit.
+		// An empty request asks for the index of an image with all decisions so far. The present
+		// image may lack some, because a new leader applies older entries at its first commit.
 		c.quorum.Propose(func(*meta.Image, int64) ([]meta.Record, error) { return nil, nil }, decided)
 	}
 }
